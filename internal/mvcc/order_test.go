@@ -12,6 +12,10 @@ import (
 // Otherwise everybody who looks for such records would have to step over its deletions.
 func TestCompactionDeletesOnlyOrderThatExists(t *testing.T) {
 	w := newWorld(t, vfs.NewMem(), Options{})
+	// A merge would drop the deletions before they are counted.
+	w.close(false)
+	w.store.ManualCompactions = true
+	w.open()
 	const keys, rounds = 10, 30
 	w.do(func(wr *Writer) {
 		wr.KeepOrder()
