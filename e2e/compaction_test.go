@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"fmt"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -42,5 +44,56 @@ func TestCompactsByItself(t *testing.T) {
 			t.Errorf("at the compacted revision %d: %v, %v", at, r, err)
 		}
 		<-pause.C
+	}
+}
+
+// A member has three ways to delete compacted versions, and chooses by the size of the store and of the
+// compaction. Each of them must work with the file system and the settings of a real member.
+func TestCompactionsOfEverySize(t *testing.T) {
+	const rounds, together = 6, 100
+	for _, c := range []struct {
+		name             string
+		keys, valueBytes int
+	}{
+		{"step by step", 200, 10},
+		{"by rewriting a small store", 2000, 10},
+		{"by tables of deletions", 2000, 5 << 10},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			kv := client(t, membertest.StartOnDisk(t, settings()).ClientEndpoints()[0])
+			var value string
+			var head int64
+			for round := range rounds {
+				value = strings.Repeat(fmt.Sprint(round), c.valueBytes)
+				var writers sync.WaitGroup
+				for first := range together {
+					writers.Go(func() {
+						for i := first; i < c.keys; i += together {
+							if _, err := kv.Put(within(t), fmt.Sprint("key", i), value); err != nil {
+								t.Error(err)
+								return
+							}
+						}
+					})
+				}
+				writers.Wait()
+				head += int64(c.keys)
+			}
+			if _, err := kv.Compact(within(t), head, clientv3.WithCompactPhysical()); err != nil {
+				t.Fatal(err)
+			}
+			r, err := kv.Get(within(t), "key", clientv3.WithPrefix())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if len(r.Kvs) != c.keys {
+				t.Fatalf("%d of %d keys are left", len(r.Kvs), c.keys)
+			}
+			for _, row := range r.Kvs {
+				if string(row.Value) != value {
+					t.Fatalf("%s has version %d of %d", row.Key, row.Version, rounds)
+				}
+			}
+		})
 	}
 }

@@ -23,6 +23,9 @@ import (
 // Pebble retries a failed flush or compaction at once, for as long as the store is open, although
 // nothing will use the result. So guardedFS creates no table in a failed store: Create blocks until
 // the store is being closed.
+//
+// It is used by pointer. Pebble compares file systems with == when it ingests tables, and that would
+// panic for a value with a file system that is not comparable.
 type guardedFS struct {
 	vfs.FS
 	alarm *alarm
@@ -31,7 +34,7 @@ type guardedFS struct {
 // Open implements vfs.FS. It presents Pebble's OPTIONS files as empty. Pebble reads them only to
 // refuse other settings, and our format fixes the settings that matter. The files have no checksum,
 // so any damaged byte in them could prevent the opening of an intact store.
-func (g guardedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+func (g *guardedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if strings.HasPrefix(g.PathBase(name), "OPTIONS-") {
 		return vfs.NewMemFile(nil), nil
 	}
@@ -39,7 +42,7 @@ func (g guardedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 }
 
 // OpenDir implements vfs.FS.
-func (g guardedFS) OpenDir(name string) (vfs.File, error) {
+func (g *guardedFS) OpenDir(name string) (vfs.File, error) {
 	f, err := g.FS.OpenDir(name)
 	if err != nil {
 		return nil, err
@@ -48,7 +51,7 @@ func (g guardedFS) OpenDir(name string) (vfs.File, error) {
 }
 
 // Create implements vfs.FS.
-func (g guardedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (g *guardedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if err := g.alarm.failed(); err != nil && strings.HasSuffix(name, ".sst") {
 		<-g.alarm.closing
 		return nil, err
@@ -89,7 +92,7 @@ func (m *guardedManifest) Sync() error {
 }
 
 // Remove implements vfs.FS.
-func (g guardedFS) Remove(name string) error {
+func (g *guardedFS) Remove(name string) error {
 	if err := g.beforeMarker(name); err != nil {
 		return err
 	}
@@ -97,7 +100,7 @@ func (g guardedFS) Remove(name string) error {
 }
 
 // beforeMarker syncs the directory if name is that of a marker.
-func (g guardedFS) beforeMarker(name string) error {
+func (g *guardedFS) beforeMarker(name string) error {
 	if !strings.HasPrefix(g.PathBase(name), "marker.") {
 		return nil
 	}

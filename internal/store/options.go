@@ -84,7 +84,7 @@ func pebbleOptions(fs vfs.FS, o Options, a *alarm) *pebble.Options {
 		o.MaxOpenFiles = DefaultMaxOpenFiles
 	}
 	p := &pebble.Options{
-		FS:                          guardedFS{fs, a},
+		FS:                          &guardedFS{fs, a},
 		Comparer:                    Comparer,
 		FormatMajorVersion:          FormatMajorVersion,
 		DisableWAL:                  true,
