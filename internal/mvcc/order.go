@@ -111,7 +111,7 @@ func (w *Writer) noteOrder(p pending, again bool) {
 type orderWalk struct {
 	it    *pebble.Iterator
 	found bool
-	key   []byte
+	key   []byte // of the record that sub has looked for last
 }
 
 func newOrderWalk(r pebble.Reader) (*orderWalk, error) {
@@ -154,8 +154,8 @@ func (o *orderWalk) close() { _ = o.it.Close() }
 // sweepBatch is how many 'o' records sweepOrder deletes at a time.
 const sweepBatch = 1000
 
-// sweepOrder deletes the 'o' records whose versions are gone. Rewrite and Prune, which delete
-// versions without looking at each change, call it at the end.
+// sweepOrder deletes the 'o' records whose versions are gone. Rewrite, which deletes versions
+// without looking at each of them, calls it at the end.
 func (s *Store) sweepOrder(rest func()) error {
 	if err := s.db.Enter(); err != nil {
 		return err

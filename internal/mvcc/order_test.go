@@ -6,11 +6,18 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/store"
 )
 
 // A compaction deletes the 'o' records of the versions that have one, and writes nothing for the others.
 // Otherwise everybody who looks for such records would have to step over its deletions.
 func TestCompactionDeletesOnlyOrderThatExists(t *testing.T) {
+	t.Run("step by step", func(t *testing.T) { deletesOnlyOrderThatExists(t, (*world).deleteAll) })
+	t.Run("by tables", func(t *testing.T) { deletesOnlyOrderThatExists(t, func(w *world) { w.prune(nil) }) })
+}
+
+func deletesOnlyOrderThatExists(t *testing.T, deleteAll func(*world)) {
 	w := newWorld(t, vfs.NewMem(), Options{})
 	// A merge would drop the deletions before they are counted.
 	w.close(false)
@@ -32,7 +39,7 @@ func TestCompactionDeletesOnlyOrderThatExists(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.compact(w.s.Revision())
-	w.deleteAll()
+	deleteAll(w)
 	if err := w.db.Flush(); err != nil {
 		t.Fatal(err)
 	}
@@ -43,6 +50,9 @@ func TestCompactionDeletesOnlyOrderThatExists(t *testing.T) {
 	deletions, ranges := 0, 0
 	for _, level := range levels {
 		for _, table := range level {
+			if table.Smallest.UserKey[0] == store.FamilyMeta && table.Largest.UserKey[0] == store.FamilyMeta {
+				continue // the mark of a store.Removal
+			}
 			deletions += int(table.Properties.NumDeletions)
 			ranges += int(table.Properties.NumRangeDeletions)
 		}

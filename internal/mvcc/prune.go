@@ -23,6 +23,9 @@ const (
 	// Pebble examines what each range deletion covers, which takes as long as merging about twenty
 	// deletions.
 	pruneSingly = 32
+	// pruneShare is how many versions Prune reads at most for each change. A client that compacts to
+	// the revision of its last compaction, as Kubernetes does, always deletes less than half of them.
+	pruneShare = 4
 )
 
 // ErrNotPruned means that Prune could not write its tables, for example because the disk is full.
@@ -34,14 +37,15 @@ var ErrNotPruned = errors.New("the versions that go cannot be written down at on
 //
 // It reads the versions instead of the history, writes the deletions into tables, and has Pebble
 // ingest all of them together. The deletions do not pass through the memtable, so neither the
-// applier nor readers wait. If the store is small, Prune also calls Tidy at the end, and holds back
-// Pebble's own compactions until then.
+// applier nor readers wait. They also reach each table of versions together, so Pebble rewrites it
+// once and not for each flush of deletions. If the store is small, Prune also calls Tidy at the
+// end, and holds back Pebble's own compactions until then.
 //
 // Prune belongs to the caller of CompactStep. rest is called while the store is read. The errors
 // are ErrNotPruned, the error of ctx, and failures of the store.
 func (s *Store) Prune(ctx context.Context, rest func()) (done bool, err error) {
 	changes, versions := s.deletable()-s.deleting.progress.walked.revision, s.Counts().Versions
-	if versions < s.options.RewriteVersions || int64(changes) < versions/2 {
+	if versions < s.options.RewriteVersions || int64(changes) < versions/pruneShare {
 		return false, nil
 	}
 	if s.Counts().LiveBytes <= tidyBytes {
@@ -63,7 +67,7 @@ func (s *Store) prune(ctx context.Context, rest func()) (done bool, err error) {
 		return false, err
 	}
 	defer s.db.Leave()
-	p := pruning{removal: s.db.NewRemoval(), target: target, rest: rest}
+	p := pruning{removal: s.db.NewRemoval(), target: target, ordered: kind.Revision(s.lastOrdered.Load()), rest: rest}
 	defer p.removal.Close()
 	at, start, end := s.atOnce(target)
 	if start != nil {
@@ -81,13 +85,15 @@ func (s *Store) prune(ctx context.Context, rest func()) (done bool, err error) {
 		return false, fmt.Errorf("%w: %w", ErrNotPruned, p.failed)
 	}
 	s.deleting.moved(at)
-	return true, s.sweepOrder(rest)
+	return true, nil
 }
 
 // pruning collects the versions that no read can see.
 type pruning struct {
 	removal *store.Removal
 	target  kind.Revision
+	ordered kind.Revision // later versions have no 'o' record
+	order   *orderWalk    // lives as long as the iterator over the versions
 	rest    func()
 	gone    int64  // number of versions to be deleted
 	key     []byte // prefix of the current key, whose last version up to the target has been read
@@ -131,6 +137,10 @@ func (p *pruning) some(ctx context.Context, db *store.DB, from, end []byte) (nex
 		return nil, err
 	}
 	defer it.Close()
+	if p.order, err = newOrderWalk(db.DB); err != nil {
+		return nil, err
+	}
+	defer p.order.close()
 	c := stored{it}
 	for ok, n := c.First(), 1; ok && p.failed == nil; ok, n = c.Next(), n+1 {
 		if n%pruneSteps == 0 {
@@ -148,14 +158,14 @@ func (p *pruning) some(ctx context.Context, db *store.DB, from, end []byte) (nex
 	return nil, it.Error()
 }
 
-// look decides whether the current version of c is to be deleted.
+// look decides whether the current version of c is to be deleted, with its 'o' record.
 func (p *pruning) look(c stored) error {
 	at := c.Key()
-	if len(at) != len(p.key)+suffixLen || !bytes.HasPrefix(at, p.key) {
-		prefix, rev, sound := splitVersionKey(at)
-		if !sound {
-			return corrupt("a key of the versions has no revision: %x", at)
-		}
+	prefix, rev, sound := splitVersionKey(at)
+	if !sound {
+		return corrupt("a key of the versions has no revision: %x", at)
+	}
+	if !bytes.Equal(prefix, p.key) {
 		if rev > p.target {
 			return nil
 		}
@@ -171,7 +181,14 @@ func (p *pruning) look(c stored) error {
 	} else if p.older == pruneSingly {
 		p.others = append(p.others[:0], at...)
 	}
-	return nil
+	if rev > p.ordered {
+		return nil
+	}
+	sub, err := p.order.sub(at)
+	if sub > 0 {
+		p.write(p.removal.Delete(p.order.key))
+	}
+	return err
 }
 
 // endKey deletes the versions of the current key that are to go as a range.

@@ -70,3 +70,28 @@ func TestPrune(t *testing.T) {
 		}
 	}
 }
+
+// Kubernetes compacts to the revision that was current at its last compaction. Prune takes that work, but
+// does not read all versions for a few changes.
+func TestPruneTakesCompactionsThatLagByAnInterval(t *testing.T) {
+	w := newWorld(t, vfs.NewMem(), Options{RewriteVersions: 1})
+	interval := func() {
+		for i := range 300 {
+			w.put(fmt.Sprint("lease", i%100), "renewed")
+		}
+	}
+	interval()
+	for round := range 3 {
+		last := w.s.Revision()
+		interval()
+		w.compact(last)
+		if done, err := w.s.Prune(t.Context(), nil); !done || err != nil || w.s.Counts().Versions != 400 {
+			t.Fatalf("round %d: done is %v, %v, with %d versions left", round, done, err, w.s.Counts().Versions)
+		}
+		w.check()
+	}
+	w.compact(w.s.Compacted() + 20)
+	if done, err := w.s.Prune(t.Context(), nil); done || err != nil {
+		t.Errorf("for 20 changes: done is %v, %v", done, err)
+	}
+}

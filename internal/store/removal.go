@@ -14,10 +14,14 @@ import (
 // Close at the end.
 type Removal struct {
 	db     *DB
-	table  *TableWriter
+	open   [256]removalTable // by family
 	tables []string
-	family byte // family of the keys in table
-	ranges int  // number of range deletions in table
+}
+
+// removalTable is the table of a family that is being written. w is nil if there is none.
+type removalTable struct {
+	w      *TableWriter
+	ranges int // number of range deletions
 }
 
 // A table of a Removal has at most removalRanges range deletions, because a reader loads all of
@@ -43,7 +47,7 @@ func (r *Removal) Delete(key []byte) error {
 // keys of earlier calls.
 func (r *Removal) DeleteRange(start, end []byte) error {
 	return r.write(start, func(w *TableWriter) error {
-		r.ranges++
+		r.open[start[0]].ranges++
 		return w.w.DeleteRange(start, end)
 	})
 }
@@ -54,30 +58,38 @@ func (r *Removal) Set(key, value []byte) error {
 }
 
 func (r *Removal) write(key []byte, do func(w *TableWriter) error) (err error) {
-	if r.table != nil && (r.family != key[0] || r.ranges >= removalRanges || r.table.Size() >= removalBytes) {
-		if err := r.finish(); err != nil {
+	t := &r.open[key[0]]
+	if t.w != nil && (t.ranges >= removalRanges || t.w.Size() >= removalBytes) {
+		if err := t.finish(); err != nil {
 			return err
 		}
 	}
-	if r.table == nil {
+	if t.w == nil {
 		// Pebble removes files with such a name when it opens.
 		path := r.db.fs.PathJoin(r.db.dir, fmt.Sprintf("temporary.%06d.dbtmp", len(r.tables)+1))
-		if r.table, err = createTable(r.db.fs, path, 0); err != nil {
+		if t.w, err = createTable(r.db.fs, path, 0); err != nil {
 			return err
 		}
 		r.tables = append(r.tables, path)
-		r.family, r.ranges = key[0], 0
 	}
-	return do(r.table)
+	return do(t.w)
 }
 
-func (r *Removal) finish() error {
-	if r.table == nil {
+func (t *removalTable) finish() error {
+	w := t.w
+	if w == nil {
 		return nil
 	}
-	w := r.table
-	r.table = nil
+	*t = removalTable{}
 	return w.Close()
+}
+
+// finish finishes the tables of all families.
+func (r *Removal) finish() (err error) {
+	for family := range r.open {
+		err = errors.Join(err, r.open[family].finish())
+	}
+	return err
 }
 
 // Commit makes all deletions take effect, after everything committed before the call. Writers and
