@@ -27,7 +27,9 @@ func placeOf(b []byte) uint64 {
 	return binary.LittleEndian.Uint64(b) * 0x9e3779b185ebca87 >> (64 - seenBits)
 }
 
-// common returns the text that at least sharers of the samples have, each part of it once.
+// common returns the text that at least sharers of the samples have. Each sample adds what the
+// earlier ones have not. What a sample repeats within itself stays repeated: a value then consists of few
+// long matches, which take less space and time than many short ones.
 func common(samples [][]byte) []byte {
 	table := make([]seen, 1<<seenBits)
 	for i, s := range samples {
@@ -39,6 +41,7 @@ func common(samples [][]byte) []byte {
 		}
 	}
 	var text []byte
+	var taken []uint64 // places of the texts that the current sample has added
 	for _, s := range samples {
 		run := 0 // begin of the current run
 		end := func(at int) {
@@ -46,7 +49,7 @@ func common(samples [][]byte) []byte {
 			if to := at + window - 1; at > run && to-run >= leastRun && len(text)+to-run <= textBytes {
 				text = append(text, s[run:to]...)
 				for ; run < at; run++ {
-					table[placeOf(s[run:])].samples = 0
+					taken = append(taken, placeOf(s[run:]))
 				}
 			}
 		}
@@ -58,6 +61,10 @@ func common(samples [][]byte) []byte {
 			}
 		}
 		end(at)
+		for _, place := range taken {
+			table[place].samples = 0
+		}
+		taken = taken[:0]
 	}
 	return text
 }
