@@ -29,12 +29,20 @@ type Changes struct {
 type arena struct {
 	block []byte
 	size  int
+	apart bool // the slice last returned by take is not a part of block
 }
+
+// arenaLarge is the size from which on a slice is allocated by itself. Larger ones would leave much of each
+// block unused.
+const arenaLarge = 2 << 10
 
 // take returns a slice of length 0 and capacity n. The space stays free until keep is called.
 func (a *arena) take(n int) []byte {
+	if a.apart = n >= arenaLarge; a.apart {
+		return make([]byte, 0, n)
+	}
 	if cap(a.block)-len(a.block) < n {
-		a.size = min(max(2*a.size, 1<<10), 64<<10)
+		a.size = min(max(2*a.size, 1<<10), 8<<10)
 		a.block = make([]byte, 0, max(a.size, n))
 	}
 	at := len(a.block)
@@ -42,4 +50,8 @@ func (a *arena) take(n int) []byte {
 }
 
 // keep marks the first n bytes of the slice last returned by take as used.
-func (a *arena) keep(n int) { a.block = a.block[:len(a.block)+n] }
+func (a *arena) keep(n int) {
+	if !a.apart {
+		a.block = a.block[:len(a.block)+n]
+	}
+}
