@@ -96,6 +96,10 @@ func (b *batch) beginMessage(stream uint32, length, frameSize int) {
 
 func (b *batch) endMessage() { b.shared.to = len(b.bytes) }
 
+// joined has buffers for batches that are written in one piece, as with TLS. Otherwise every large
+// event would make garbage for each of its watchers.
+var joined = sync.Pool{New: func() any { return new([]byte) }}
+
 // write writes the batch to conn, with one system call if vectored is true.
 func (b *batch) write(conn net.Conn, vectored bool) error {
 	if len(b.before) > 0 {
@@ -111,9 +115,11 @@ func (b *batch) write(conn net.Conn, vectored bool) error {
 		return err
 	}
 	if !vectored {
-		whole := make([]byte, 0, len(b.bytes)+b.size)
-		b.each(func(data []byte) { whole = append(whole, data...) })
-		_, err := conn.Write(whole)
+		whole := joined.Get().(*[]byte)
+		defer joined.Put(whole)
+		*whole = slices.Grow((*whole)[:0], len(b.bytes)+b.size)
+		b.each(func(data []byte) { *whole = append(*whole, data...) })
+		_, err := conn.Write(*whole)
 		return err
 	}
 	b.pieces = slices.Grow(b.pieces[:0], 2*len(b.insets)+1)
