@@ -27,6 +27,8 @@ type writer struct {
 
 	began atomic.Int64 // when the current write began, in the node's time; 0 if there is none
 
+	resized time.Duration // when the number of segments last changed; belongs to the writer goroutine
+
 	// preparing is set from the request for a spare segment until its file is in use. It belongs to
 	// the writer goroutine. The preparer always writes to the same file name, so it must not begin
 	// the next file before then.
@@ -71,7 +73,7 @@ func (w *writer) run() {
 			}
 			log.Evict(w.node.keeper.evictable())
 			if now := log.Bytes(); now != size { // a new segment has begun
-				size = now
+				size, w.resized = now, w.node.now()
 				w.node.space.want()
 			}
 			w.wantSpare()
@@ -96,6 +98,10 @@ func (w *writer) run() {
 				w.node.Fail(err)
 				return
 			}
+		}
+		if err := w.dropSpares(); err != nil {
+			w.node.Fail(err)
+			return
 		}
 		for _, in := range w.fetched.take(nil) {
 			if err := w.adoptFetched(in); err != nil {
@@ -128,6 +134,22 @@ func (w *writer) run() {
 			w.wantSpare()
 		}
 	}
+}
+
+// spareTime is how long after the last new segment the log counts as busy.
+const spareTime = 10 * time.Second
+
+// dropSpares removes the spare segments that only a busy log needs. If disk space is scarce, it removes
+// all of them, and otherwise one for each spareTime without a new segment.
+func (w *writer) dropSpares() error {
+	space := &w.node.space
+	for space.short.Load() || space.room.Load() < 0 || w.node.now()-w.resized >= spareTime {
+		w.resized = w.node.now()
+		if dropped, err := w.node.Replica.Log().DropSpare(); !dropped {
+			return err
+		}
+	}
+	return nil
 }
 
 // wantSpare asks the preparer for the next segment unless one is ready. One can be ready although

@@ -375,7 +375,7 @@ func (l *Log) tidy(have files, older []uint64) error {
 		if err != nil {
 			return err
 		}
-		if info.Size() == l.opts.SegmentBytes && len(l.spares) < maxSpares {
+		if info.Size() == l.opts.SegmentBytes && len(l.spares) < fewSpares {
 			l.spares = append(l.spares, spare{path: path, recycled: true})
 		} else {
 			remove = append(remove, name)

@@ -63,6 +63,20 @@ func (l *Log) AddSpare(made string) error {
 	return nil
 }
 
+// DropSpare removes a spare file that only a busy log needs, and reports whether there was one.
+func (l *Log) DropSpare() (dropped bool, err error) {
+	if err := l.usable(); err != nil || len(l.spares) <= fewSpares {
+		return false, err
+	}
+	last := len(l.spares) - 1
+	path := l.spares[last].path
+	l.spares = l.spares[:last]
+	if err := l.fs.Remove(path); err != nil {
+		return false, fmt.Errorf("remove a spare log segment: %w", err)
+	}
+	return true, nil
+}
+
 // sparePath returns a path for a spare with the given number, or with the next one that is free.
 func (l *Log) sparePath(number uint64) string {
 	for ; ; number++ {

@@ -19,9 +19,12 @@ const (
 	newName     = "new.tmp"   // file that the owner of the log is creating
 	aheadName   = "ahead.tmp" // file that MakeSpare is creating
 
-	// maxSpares is the number of spare files that are kept. With the default sizes, one flush of
-	// the store frees that many segments.
-	maxSpares = 4
+	// maxSpares is the number of spare files that a busy log keeps. With the default sizes, one flush
+	// of the store frees four to twelve segments. Removing one delays appends by 10 ms, and the zeros
+	// of a new one double what is written.
+	maxSpares = 12
+	// fewSpares is the number of spare files that Open and DropSpare leave.
+	fewSpares = 4
 
 	category = vfs.DiskWriteCategory("raft-log")
 )

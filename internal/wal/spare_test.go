@@ -109,3 +109,32 @@ func TestMissingSpare(t *testing.T) {
 		t.Error("the log goes on in a segment that is shorter than its header says")
 	}
 }
+
+// A log that is cut by ten segments at a time needs no new file. DropSpare gives the space back.
+func TestBusyLogReusesItsSegments(t *testing.T) {
+	fs := vfs.NewMem()
+	l := newLog(t, fs, smallLog)
+	last := uint64(0)
+	for round := range 3 {
+		for end := l.tail.sequence + 10; l.tail.sequence < end; {
+			before := l.tail
+			last++
+			must(t, l.Append(entriesOf(last, last, 1, 2000), nil))
+			if round > 0 && l.tail != before && !l.tail.recycled {
+				t.Fatalf("segment %d is a new file", l.tail.sequence)
+			}
+		}
+		must(t, l.Truncate(kind.Index(last)))
+	}
+	for dropped := true; dropped; {
+		var err error
+		dropped, err = l.DropSpare()
+		must(t, err)
+	}
+	have, err := listFiles(fs, l.dir)
+	must(t, err)
+	if len(have.spares) != fewSpares {
+		t.Errorf("%d spares are left, want %d", len(have.spares), fewSpares)
+	}
+	must(t, l.Close())
+}
