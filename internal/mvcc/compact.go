@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -159,13 +158,10 @@ func (s *Store) CompactStep(rest func()) (done bool, err error) {
 		return false, store.WrapRead("read the history for a compaction", err)
 	}
 	defer w.it.Close()
-	o := store.FamilyOptions(store.FamilyOrder)
-	o.UseL6Filters = true
-	if w.order, err = s.db.NewIter(o); err != nil {
-		return false, store.WrapRead("read the order of changes", err)
+	if w.order, err = s.newOrderSearch(); err != nil {
+		return false, err
 	}
-	defer w.order.Close()
-	w.ordered = kind.Revision(s.lastOrdered.Load())
+	defer w.order.close()
 	w.more = w.it.First()
 	b := s.db.NewBatch()
 	defer b.Close()
@@ -227,9 +223,8 @@ type walk struct {
 	progress progress
 	target   kind.Revision
 	end      position
-	from     kind.Revision    // the first revision whose history stays
-	order    *pebble.Iterator // over the 'o' records
-	ordered  kind.Revision    // later versions have none
+	from     kind.Revision // the first revision whose history stays
+	order    *orderSearch
 	key      []byte
 }
 
@@ -276,14 +271,14 @@ func (w *walk) remove(b *pebble.Batch, changes int) error {
 func (w *walk) removeVersion(b *pebble.Batch, key []byte, rev kind.Revision) error {
 	w.progress.removed++
 	w.key = appendVersionKey(w.key[:0], key, rev)
-	if err := b.Delete(w.key, nil); err != nil || rev > w.ordered {
+	if err := b.Delete(w.key, nil); err != nil {
 		return err
 	}
-	// Few versions have an 'o' record. Deletions of the others would be in the way of later readers.
-	if record := orderOf(w.key); w.order.SeekPrefixGE(record) && bytes.Equal(w.order.Key(), record) {
-		return b.Delete(record, nil)
+	record, err := w.order.find(w.key, rev)
+	if record == nil {
+		return err
 	}
-	return w.order.Error()
+	return b.Delete(record, nil)
 }
 
 // drop returns the bounds of the history that may be deleted, and moves the cursor beyond them.

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
@@ -111,7 +112,7 @@ func (w *Writer) noteOrder(p pending, again bool) {
 type orderWalk struct {
 	it    *pebble.Iterator
 	found bool
-	key   []byte // of the record that sub has looked for last
+	key   []byte
 }
 
 func newOrderWalk(r pebble.Reader) (*orderWalk, error) {
@@ -150,6 +151,40 @@ func (o *orderWalk) sub(version []byte) (uint32, error) {
 }
 
 func (o *orderWalk) close() { _ = o.it.Close() }
+
+// orderSearch finds the 'o' records of versions that a compaction deletes. Few versions have one, and
+// deletions for the others would be in the way of later readers. Unlike orderWalk, it never steps over
+// the deletions of earlier compactions.
+type orderSearch struct {
+	it   *pebble.Iterator
+	last kind.Revision // later versions have no record
+	key  []byte
+}
+
+func (s *Store) newOrderSearch() (*orderSearch, error) {
+	o := store.FamilyOptions(store.FamilyOrder)
+	o.UseL6Filters = true
+	it, err := s.db.NewIter(o)
+	if err != nil {
+		return nil, store.WrapRead("open an iterator over the order of changes", err)
+	}
+	return &orderSearch{it: it, last: kind.Revision(s.lastOrdered.Load())}, nil
+}
+
+// find returns the key of the record of the version with this 'v' key and revision, or nil. The key is
+// valid until the next call.
+func (o *orderSearch) find(version []byte, rev kind.Revision) ([]byte, error) {
+	if rev > o.last {
+		return nil, nil
+	}
+	o.key = orderOf(append(o.key[:0], version...))
+	if o.it.SeekPrefixGE(o.key) && bytes.Equal(o.it.Key(), o.key) {
+		return o.key, nil
+	}
+	return nil, o.it.Error()
+}
+
+func (o *orderSearch) close() { _ = o.it.Close() }
 
 // sweepBatch is how many 'o' records sweepOrder deletes at a time.
 const sweepBatch = 1000

@@ -67,13 +67,13 @@ func (s *Store) prune(ctx context.Context, rest func()) (done bool, err error) {
 		return false, err
 	}
 	defer s.db.Leave()
-	p := pruning{removal: s.db.NewRemoval(), target: target, ordered: kind.Revision(s.lastOrdered.Load()), rest: rest}
+	p := pruning{removal: s.db.NewRemoval(), target: target, rest: rest}
 	defer p.removal.Close()
 	at, start, end := s.atOnce(target)
 	if start != nil {
 		p.write(p.removal.DeleteRange(start, end))
 	}
-	if err := p.versions(ctx, s.db); err != nil {
+	if err := p.versions(ctx, s); err != nil {
 		return false, store.WrapRead("read the versions that a compaction leaves behind", err)
 	}
 	at.removed += p.gone
@@ -92,8 +92,7 @@ func (s *Store) prune(ctx context.Context, rest func()) (done bool, err error) {
 type pruning struct {
 	removal *store.Removal
 	target  kind.Revision
-	ordered kind.Revision // later versions have no 'o' record
-	order   *orderWalk    // lives as long as the iterator over the versions
+	order   *orderSearch // lives as long as the iterator over the versions
 	rest    func()
 	gone    int64  // number of versions to be deleted
 	key     []byte // prefix of the current key, whose last version up to the target has been read
@@ -110,11 +109,11 @@ func (p *pruning) write(err error) {
 
 // versions deletes all versions of each key up to the target except the last one, and that one too
 // if it is a tombstone.
-func (p *pruning) versions(ctx context.Context, db *store.DB) error {
+func (p *pruning) versions(ctx context.Context, s *Store) error {
 	next, end := store.FamilyBounds(store.FamilyVersion)
 	for next != nil && p.failed == nil {
 		var err error
-		if next, err = p.some(ctx, db, next, end); err != nil {
+		if next, err = p.some(ctx, s, next, end); err != nil {
 			return err
 		}
 	}
@@ -131,13 +130,13 @@ func (p *pruning) pause(ctx context.Context) error {
 
 // some processes up to pruneView versions from a version on, and returns the version to continue
 // at, or nil at the end. A new iterator for each call lets Pebble remove replaced tables.
-func (p *pruning) some(ctx context.Context, db *store.DB, from, end []byte) (next []byte, err error) {
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: end})
+func (p *pruning) some(ctx context.Context, s *Store, from, end []byte) (next []byte, err error) {
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: end})
 	if err != nil {
 		return nil, err
 	}
 	defer it.Close()
-	if p.order, err = newOrderWalk(db.DB); err != nil {
+	if p.order, err = s.newOrderSearch(); err != nil {
 		return nil, err
 	}
 	defer p.order.close()
@@ -181,12 +180,9 @@ func (p *pruning) look(c stored) error {
 	} else if p.older == pruneSingly {
 		p.others = append(p.others[:0], at...)
 	}
-	if rev > p.ordered {
-		return nil
-	}
-	sub, err := p.order.sub(at)
-	if sub > 0 {
-		p.write(p.removal.Delete(p.order.key))
+	record, err := p.order.find(at, rev)
+	if record != nil {
+		p.write(p.removal.Delete(record))
 	}
 	return err
 }
