@@ -352,11 +352,43 @@ func (s *shard) room(c *cache, n int) int {
 		m.chunks = append(m.chunks, cacheChunk{bytes: make([]byte, 0, c.chunkBytes), small: small, begun: m.begun})
 	} else {
 		at = s.oldest(small, most)
+		for tries := 0; tries < sparedChunks && small == 1 && s.spare(at); tries++ {
+			at = s.oldest(small, most)
+		}
 		s.empty(c, at, m.chunks[at].small != small)
 		m.chunks[at].small, m.chunks[at].begun = small, m.begun
 	}
 	m.current[small] = at
 	return at
+}
+
+// sparedChunks is how many chunks room passes over at most.
+const sparedChunks = 4
+
+// spare makes a chunk the newest one if most of it are small records that were read since it last was the
+// oldest, and reports whether it has. empty would have to drop some of them, however large the cache is.
+func (s *shard) spare(chunk int) bool {
+	b := &s.mu.chunks[chunk]
+	each := func(do func(cached)) {
+		for at := 0; at < len(b.bytes); {
+			r := s.record(newPlace(chunk, at, false))
+			do(r)
+			at += len(r)
+		}
+	}
+	used := 0
+	each(func(r cached) {
+		if r[0]&flagUsed != 0 {
+			used += len(r)
+		}
+	})
+	if b.small == 0 || used <= len(b.bytes)/3*2 {
+		return false
+	}
+	each(func(r cached) { r[0] &^= flagUsed })
+	b.begun = s.mu.begun
+	s.mu.begun++
+	return true
 }
 
 // oldest returns the number of the chunk to be reused for records of a kind: the oldest one of this

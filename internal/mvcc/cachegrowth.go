@@ -30,6 +30,9 @@ type growth struct {
 const (
 	// growthRows is the number of needed rows after which growth decides.
 	growthRows = 4096
+	// growthMisses lets the cache grow when more than one of this many needed rows is missing. A search
+	// costs about as much as that many hits.
+	growthMisses = 16
 	// growthSpan is the number of revisions over which the size of written records is averaged.
 	growthSpan = 1 << 16
 	// growthRoom is how much room records need that are to stay. A chunk keeps three quarters of its
@@ -85,7 +88,7 @@ func (g *growth) need(mod, rev kind.Revision, searched bool, largest, live int64
 		return 0
 	}
 	want := int64(0)
-	if g.searched > g.needed/5 && g.near > 3*g.far {
+	if g.searched > g.needed/growthMisses && g.near > 3*g.far {
 		// Records that are written once make way for the others.
 		want = int64(growthRoom * float64(g.age) / float64(g.near) * float64(g.again) / float64(rev-g.from+1))
 		g.grown = rev
