@@ -219,8 +219,9 @@ func (q *queue) remove(sequence uint64) *proposal {
 	delete(q.mu.pending, sequence)
 	q.dequeue(p)
 	q.mu.bytes -= len(p.command.Payload)
-	invariant.Check(q.mu.bytes >= 0 && q.mu.idle >= 0 && q.mu.count >= 0, "the proposal queue counts %d bytes, %d of %d waiting",
-		q.mu.bytes, q.mu.idle, q.mu.count)
+	if q.mu.bytes < 0 || q.mu.idle < 0 || q.mu.count < 0 { // passing the numbers allocates
+		invariant.Check(false, "the proposal queue counts %d bytes, %d of %d waiting", q.mu.bytes, q.mu.idle, q.mu.count)
+	}
 	return p
 }
 

@@ -1,8 +1,8 @@
 package rpc
 
 import (
-	"bytes"
 	"io"
+	"slices"
 
 	"google.golang.org/grpc/mem"
 )
@@ -113,17 +113,16 @@ func (c *Call) Say(head []byte, parts ...[]byte) {
 			return
 		}
 	}
-	message := make(mem.BufferSlice, 0, 1+len(parts))
-	message = append(message, mem.SliceBuffer(bytes.Clone(head)))
+	c.out.parts = slices.Grow(c.out.parts, 1+len(parts))
+	conn.say(c, part{data: append(appendPrefix(make([]byte, 0, prefixBytes+len(head)), 0, length), head...)})
 	for _, p := range parts {
-		message = append(message, shared{mem.SliceBuffer(p)})
+		conn.say(c, part{p, shared})
 	}
-	conn.sayMessage(c, message, 0)
 }
 
-// shared is data that does not count against maxOwedBytes: many calls may send the same data, and
-// the attendant limits what it sends.
-type shared struct{ mem.SliceBuffer }
+// shared is the owner of data that does not count against maxOwedBytes: many calls may send the same
+// data, and the attendant limits what it sends. Freeing it has no effect.
+var shared mem.Buffer = mem.SliceBuffer(nil)
 
 // Finish ends the call with the status of err after all messages have been sent.
 func (c *Call) Finish(err error) { c.end(err) }

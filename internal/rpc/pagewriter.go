@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 	"golang.org/x/net/http2"
-	"google.golang.org/grpc/mem"
 )
 
 // pageWriter is the http.ResponseWriter of a page. It also implements http.Flusher and the
@@ -314,7 +313,7 @@ func (c *connection) sayBody(call *Call, data []byte) {
 		return
 	}
 	kept := bytes.Clone(data)
-	call.out.parts = append(call.out.parts, part{kept, shared{mem.SliceBuffer(kept)}})
+	call.out.parts = append(call.out.parts, part{kept, shared})
 	call.out.bytes += len(data)
 	c.queue(call)
 }

@@ -155,7 +155,9 @@ func (h *Hub) Publish(c mvcc.Changes) {
 		for n < len(events) && events[n].Revision == events[0].Revision {
 			n++
 		}
-		invariant.Check(events[0].Revision == h.mu.rev+1, "revision %d is published after %d", events[0].Revision, h.mu.rev)
+		if events[0].Revision != h.mu.rev+1 { // passing the numbers allocates
+			invariant.Check(false, "revision %d is published after %d", events[0].Revision, h.mu.rev)
+		}
 		if !whole(events[:n]) {
 			h.mu.ring.bare = events[0].Revision
 		}
