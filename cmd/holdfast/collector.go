@@ -11,16 +11,18 @@ import (
 // By default, the Go runtime starts a garbage collection when the heap has doubled. This wastes
 // memory on the caches, which have no pointers and cost a collection nothing. And with a small
 // heap, collections are too frequent. So tuneCollector allows a fixed amount of garbage. It allows more
-// if a collection has more memory to scan, or if there would be many collections in a second.
+// if a collection has more memory to scan, or if collections would take much time.
 
 const (
 	collectorInterval = time.Second // between two measurements
 	minGCPercent      = 10
 	maxGCPercent      = 1000
 
-	// Under a high load there are at most this many collections in a second, unless that takes more than
-	// mostGarbage times the usual garbage. Each of them slows down all goroutines for some milliseconds.
+	// A collection slows down all goroutines while it runs. So there are at most mostCollections in a second,
+	// and they take at most collectorShare of one processor, unless that needs more than mostGarbage times
+	// the usual garbage.
 	mostCollections = 4
+	collectorShare  = 0.015
 	mostGarbage     = 4
 )
 
@@ -32,14 +34,19 @@ func tuneCollector(ctx context.Context, garbage int64) {
 	}
 	tick := time.NewTicker(collectorInterval)
 	defer tick.Stop()
-	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
+	heap := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}, {Name: "/gc/heap/allocs:bytes"},
+		{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/cpu/classes/gc/total:cpu-seconds"},
+	}
 	metrics.Read(heap)
 	set, allocated := 0, heap[2].Value.Uint64()
+	var cost collectionCost
 	for {
 		metrics.Read(heap)
 		second := heap[2].Value.Uint64() - allocated
 		allocated += second
-		percent := gcPercent(heap[0].Value.Uint64(), heap[1].Value.Uint64(), second, uint64(garbage))
+		cost.update(heap[3].Value.Uint64(), heap[4].Value.Float64())
+		percent := gcPercent(heap[0].Value.Uint64(), heap[1].Value.Uint64(), second, uint64(garbage), cost.each)
 		// SetGCPercent stops all goroutines for a moment, so small changes are ignored.
 		if change := percent - set; change*8 > set || change*8 < -set {
 			debug.SetGCPercent(percent)
@@ -53,9 +60,25 @@ func tuneCollector(ctx context.Context, garbage int64) {
 	}
 }
 
+// collectionCost is a moving average of the processor time of a collection.
+type collectionCost struct {
+	collections uint64
+	all, each   float64 // in seconds
+}
+
+// update takes the number and the processor time of all collections so far.
+func (c *collectionCost) update(collections uint64, all float64) {
+	if collections > c.collections {
+		c.each += ((all-c.all)/float64(collections-c.collections) - c.each) / 4
+		c.collections, c.all = collections, all
+	}
+}
+
 // gcPercent returns the GOGC that allows this much garbage, or as much as a collection has to scan
 // if that is more. With much that is allocated in a second, it allows up to mostGarbage times as much.
-func gcPercent(live, scanned, second, garbage uint64) int {
-	garbage = max(garbage, scanned, min(second/mostCollections, mostGarbage*garbage))
+// cost is the processor time of a collection in seconds.
+func gcPercent(live, scanned, second, garbage uint64, cost float64) int {
+	between := max(1.0/mostCollections, cost/collectorShare) // in seconds
+	garbage = max(garbage, scanned, min(uint64(float64(second)*between), mostGarbage*garbage))
 	return int(min(max(garbage*100/max(live, 1), minGCPercent), maxGCPercent))
 }
