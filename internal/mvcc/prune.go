@@ -25,7 +25,7 @@ const (
 	pruneSingly = 32
 	// pruneShare is how many versions Prune reads at most for each change. A client that compacts to
 	// the revision of its last compaction, as Kubernetes does, always deletes less than half of them.
-	pruneShare = 4
+	pruneShare = 10
 )
 
 // ErrNotPruned means that Prune could not write its tables, for example because the disk is full.
