@@ -214,3 +214,15 @@ func TestGolden(t *testing.T) {
 		t.Errorf("read %q (%v), want %q", got, err, want)
 	}
 }
+
+// A long common text stays in one piece, although words of it have occurred before.
+func TestCommonTextStaysWhole(t *testing.T) {
+	const first, second = "image registry.example.com/platform/web", "sidecar registry.example.com/platform/log with 64Mi"
+	var samples [][]byte
+	for n := range learnValues {
+		samples = append(samples, fmt.Appendf(nil, "%s%c%s", first, 'A'+n, second))
+	}
+	if got := string(common(samples)); got != first+second {
+		t.Errorf("the common text is %q", got)
+	}
+}
