@@ -280,6 +280,7 @@ func (m *Member) open() error {
 		MaxPending:      cmp.Or(m.o.Sizes.MaxPending, int(c.MaxPendingRequests)),
 		MaxPendingBytes: int(c.MaxPendingBytes),
 		CatchUpEntries:  max(1, c.CatchUpEntries), // the node takes 0 for the default
+		CommitInterval:  c.GroupCommitInterval,
 		SweepPause:      c.CompactionSleepInterval,
 		Sweeping:        moreThreads,
 		SlowApply:       c.WarningApplyDuration,

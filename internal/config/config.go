@@ -294,6 +294,8 @@ type Config struct {
 	// be committed. MaxPendingBytes is the maximum size of all of them.
 	MaxPendingRequests uint64
 	MaxPendingBytes    int64
+	// GroupCommitInterval is the minimum time between two entries of the log under a steady load.
+	GroupCommitInterval time.Duration
 	// ViewMaxAge is the maximum time for which a reader can keep a view of the store.
 	ViewMaxAge time.Duration
 	// SnapshotRateBytes is the maximum number of bytes per second for sending all snapshots. 0

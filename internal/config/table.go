@@ -551,7 +551,7 @@ var table = []Setting{
 	},
 	{
 		Name: "compaction-batch-limit", Section: Features, Kind: Number, Default: "1000", Min: 0, Max: 1_000_000,
-		Help:  "How many revisions one step of a compaction deletes. 0 means 1000.",
+		Help:  "How many revisions one step of a compaction deletes. 0 means 1000. A compaction of a tenth of all versions or more usually has no steps: it deletes them at once, beside the writes.",
 		field: func(c *Config) any { return &c.CompactionBatchLimit },
 	},
 	{
@@ -734,6 +734,11 @@ var table = []Setting{
 		Name: "max-pending-bytes", Section: Holdfast, Kind: Bytes, Default: "256MiB", Own: true, Min: kib, Max: 1 << 46,
 		Help:  "The total size of the write requests that may wait until they are committed. The same limit holds for JSON requests that have not arrived completely. Further ones are refused at once.",
 		field: func(c *Config) any { return &c.MaxPendingBytes },
+	},
+	{
+		Name: "group-commit-interval", Section: Holdfast, Kind: Duration, Default: "2ms", Own: true, Min: 0, Max: int64(20 * time.Millisecond),
+		Help:  "How long writes gather for one sync of the log while at least four arrive in that time. It saves processor time. The leader keeps the interval only while it measures that clients do not write less because of it. 0 starts each sync as early as possible.",
+		field: func(c *Config) any { return &c.GroupCommitInterval },
 	},
 	{
 		Name: "view-max-age", Section: Holdfast, Kind: Duration, Default: "5m0s", Own: true, Min: int64(time.Second), Max: int64(24 * time.Hour),

@@ -11,3 +11,15 @@ func (n *Node) Park() (resume func(), err error) { return n.applier.park() }
 func (n *Node) Refetching() bool                 { return n.snapshots.refetching() }
 func (n *Node) SpareFailed(err error)            { n.space.spareFailed(err) }
 func (n *Node) SpareReady()                      { n.space.spareReady() }
+
+// HoldLoop stops the loop in its next turn, until release is called.
+func (n *Node) HoldLoop() (release func()) {
+	held, released := make(chan struct{}), make(chan struct{})
+	n.order(func(*loopState) error {
+		close(held)
+		<-released
+		return nil
+	})
+	<-held
+	return func() { close(released) }
+}

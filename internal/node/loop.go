@@ -12,7 +12,8 @@ package node
 //	5  ask for a read index on behalf of all reads that wait, dispatch again, and answer the reads
 //	   whose index is applied
 //
-// The next turn begins with a tick, or when another goroutine rings Node.loop.
+// The next turn begins with a tick, at the end of a gap between entries, or when another goroutine
+// rings Node.loop.
 
 import (
 	"errors"
@@ -37,7 +38,8 @@ const packBytes = 1 << 20
 const packWait = 20 * time.Millisecond
 
 // fewCommands is the most undecided commands with which a new commit index may be postponed. With
-// more, writing it costs less than it saves: meanwhile commands gather for the next entry.
+// more, writing it costs less than it saves: meanwhile commands gather for the next entry. While
+// entries are spaced they gather anyway.
 const fewCommands = 2
 
 // maxAppending is how many appends the writer may have before packing waits for one to finish.
@@ -70,6 +72,10 @@ type loopState struct {
 	data      []transport.Message
 	outgoing  []transport.Message // messages for the transport; see flush
 
+	spacing spacing
+	gapOver Timer         // wakes the loop when spacing allows the next entry
+	gapEnds time.Duration // the time for which gapOver is set; 0 if it is not
+
 	forwarding forwarding
 	arrived    []arrival
 	guests     guests
@@ -99,6 +105,8 @@ func (n *Node) runLoop() {
 	l.readiness.floor, l.readiness.alone, l.born = l.state.Commit, l.started, l.state.Term
 	ticker := n.Clock.NewTicker(n.TickInterval)
 	defer ticker.Stop()
+	l.spacing.interval, l.gapOver = n.CommitInterval, n.Clock.NewTimer(0)
+	defer l.gapOver.Stop()
 	if l.state.SoleVoter {
 		if err := n.Replica.Campaign(); err != nil {
 			n.Fail(err)
@@ -129,6 +137,8 @@ func (n *Node) runLoop() {
 		case <-ticker.C():
 			l.tick()
 		case <-n.loop.wake:
+		case <-l.gapOver.C():
+			l.gapEnds = 0
 		}
 	}
 }
@@ -256,8 +266,8 @@ func (l *loopState) propose() error {
 	return l.pack()
 }
 
-// pack puts the waiting commands into entries, up to about packBytes each. If the log is busy and
-// little waits, it leaves them to gather.
+// pack puts the waiting commands into entries, up to about packBytes each. If little waits, it
+// leaves them to gather while the log is busy, and for the gap that spacing asks for.
 func (l *loopState) pack() error {
 	for {
 		count, bytes := l.node.queue.waiting()
@@ -265,6 +275,9 @@ func (l *loopState) pack() error {
 			return l.logTime()
 		}
 		if l.appending > 0 && (l.appending >= maxAppending || bytes+l.guests.bytes < packBytes) && l.node.now()-l.packed < packWait {
+			return nil
+		}
+		if bytes+l.guests.bytes < packBytes && l.inGap() {
 			return nil
 		}
 		lanes := l.guests.busy()
@@ -280,6 +293,7 @@ func (l *loopState) pack() error {
 		}
 		err := l.node.Replica.Propose(l.encode(l.batch, l.fellows))
 		l.packed = l.node.now()
+		l.spacing.packed(l.packed, len(l.batch)+len(l.fellows))
 		if errors.Is(err, raft.ErrProposalDropped) {
 			if err := l.dispatch(); err != nil {
 				return err
@@ -296,6 +310,17 @@ func (l *loopState) pack() error {
 			return err
 		}
 	}
+}
+
+// inGap reports whether spacing allows no entry yet. The loop then wakes when it does.
+func (l *loopState) inGap() bool {
+	ends := l.packed + l.spacing.gap()
+	left := ends - l.node.now()
+	if left > 0 && ends != l.gapEnds {
+		l.gapEnds = ends
+		l.gapOver.Reset(left)
+	}
+	return left > 0
 }
 
 // dropped handles a batch that raft did not append. Either too much of the log is uncommitted, or
@@ -379,7 +404,7 @@ func (l *loopState) dispatch() error {
 		}
 		switch w := w.(type) {
 		case *replica.Append:
-			if w.Postponable() && l.state.SoleVoter && l.node.queue.pending() <= fewCommands {
+			if w.Postponable() && l.state.SoleVoter && (l.spacing.gap() > 0 || l.node.queue.pending() <= fewCommands) {
 				l.postponed = w
 				continue
 			}

@@ -97,6 +97,8 @@ type Config struct {
 	MaxPending      int // the most undecided commands of this member
 	MaxPendingBytes int // the most bytes of them
 
+	CommitInterval time.Duration // between two entries under a steady load, see spacing; 0 means none
+
 	FS           vfs.FS // with Dir, to ask for the free space
 	Dir          string
 	QuotaBytes   int64  // of live keys and values; a command that would reach it is refused; 0 means no quota
