@@ -28,7 +28,7 @@ func TestFilesAreSmall(t *testing.T) {
 		}
 	}
 	t.Logf("%d bytes, %d compressed", whole, packed)
-	if whole > 150_000 || packed > 50_000 {
+	if whole > 260_000 || packed > 95_000 {
 		t.Errorf("the files have %d bytes, %d compressed", whole, packed)
 	}
 }

@@ -8,6 +8,7 @@ import { keys } from './keys.js'
 import { leases } from './leases.js'
 import { live } from './live.js'
 import { load } from './load.js'
+import { leaving, mayLeave, onNavigate } from './route.js'
 import { space } from './space.js'
 import { users } from './users.js'
 
@@ -71,7 +72,7 @@ function frame(s) {
       el('div', { class: 'who' },
         s.mayEdit ? toggle(s) : el('span', { class: 'dim', title: 'Start the member with --console=write to change data here.' }, 'Read only'),
         s.user ? el('span', { class: 'user' }, s.user) : null,
-        s.signed ? button('Sign out', () => api.signOut(), { class: 'quiet' }) : null),
+        s.signed ? button('Sign out', leaving(api.signOut), { class: 'quiet' }) : null),
     ])
   mark()
 }
@@ -131,9 +132,10 @@ api.whenSession(s => {
   }
   if (shownTo !== s.user) {
     shownTo = s.user
-    show()
-  } else document.dispatchEvent(new Event('editing'))
+    mayLeave().then(yes => yes && show())
+  }
+  document.dispatchEvent(new Event('editing'))
 })
-addEventListener('hashchange', show)
+onNavigate(show)
 document.body.append(bar, main)
 api.load().catch(error => fill(main, problem(error)))

@@ -31,6 +31,7 @@ export function svg(tag, attributes, ...children) {
 export function button(label, press, attributes) {
   const made = el('button', { type: 'button', ...attributes }, label)
   made.addEventListener('click', async event => {
+    if (made.hasAttribute('aria-disabled')) return
     made.setAttribute('aria-disabled', 'true')
     try {
       await press(event)

@@ -4,6 +4,7 @@ import * as api from './api.js'
 import { bytesOf, changed, count, fromAddress, name, plain, progress, size, toAddress } from './text.js'
 import { newKey, removeAll } from './edit.js'
 import { keyPane } from './key.js'
+import { record } from './route.js'
 
 const pageSize = 200
 const delay = 150 // ms between a keystroke and what it does
@@ -83,7 +84,7 @@ class Tree {
   // lookAt puts what is shown into the address, so that it can be kept and sent.
   lookAt(key) {
     this.key = key
-    history.replaceState(null, '', '#/keys/' + toAddress(this.root) + (key === undefined ? '' : '?' + toAddress(key)))
+    record('#/keys/' + toAddress(this.root) + (key === undefined ? '' : '?' + toAddress(key)), 'tree')
   }
 
   // load reads a page of a level and puts it behind a row. after is the last name that is there already.

@@ -1,5 +1,6 @@
 // Changes of keys as they happen.
 import { button, el, empty, fill, problem, row, table } from './dom.js'
+import { record } from './route.js'
 import { bytesOf, count, fromAddress, name, plain, plural, shown, toAddress, toQuery, utf8 } from './text.js'
 
 const maxRows = 500
@@ -91,10 +92,12 @@ export function live(rest) {
     seen = leftOut = 0
     rows.replaceChildren()
     none.hidden = false
-    history.replaceState(null, '', '#/live/' + toAddress(bytesOf(prefix.value)))
     open()
   }
-  prefix.addEventListener('change', begin)
+  prefix.addEventListener('change', () => {
+    record('#/live/' + toAddress(bytesOf(prefix.value)))
+    begin()
+  })
   filter.addEventListener('input', () => [...rows.children].forEach(passes))
   begin()
   return [el('section', { 'aria-label': 'Live changes' },

@@ -1,6 +1,7 @@
 // The largest prefixes and values.
 import { button, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
+import { record } from './route.js'
 import { bytesOf, count, fromAddress, name, plain, progress, size, toAddress } from './text.js'
 
 export function space(rest) {
@@ -13,7 +14,6 @@ export function space(rest) {
     stop.abort()
     const mine = stop = new AbortController()
     const under = bytesOf(prefix.value)
-    history.replaceState(null, '', '#/space/' + toAddress(under))
     halt.hidden = false
     fill(place)
     fill(said, 'Reading …')
@@ -29,7 +29,7 @@ export function space(rest) {
     if (mine === stop) halt.hidden = true
   }
   look()
-  return [el('section', { 'aria-label': 'Space' }, el('form', { class: 'tools', onsubmit: e => { e.preventDefault(); look() } },
+  return [el('section', { 'aria-label': 'Space' }, el('form', { class: 'tools', onsubmit: e => { e.preventDefault(); record('#/space/' + toAddress(bytesOf(prefix.value))); look() } },
     el('label', { class: 'wide' }, el('span', {}, 'Prefix'), prefix), el('button', {}, 'Look'), halt), said, place), () => stop.abort()]
 }
 
