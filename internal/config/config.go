@@ -228,6 +228,11 @@ type Config struct {
 	// ArchiveSpool is how much data can wait for the archive on the member's disk, in bytes. Use
 	// Spool, which knows the default.
 	ArchiveSpool int64
+	// EncryptionKey has the files and KMS plugins with the master keys for encryption at rest.
+	// RecoveryKey has the files with public recovery keys.
+	EncryptionKey, RecoveryKey []string
+	// ScratchDir is where a member with an encrypted data directory may write plain files, or "".
+	ScratchDir string
 	// Follow has the client URLs of the cluster that this one copies and follows, or none. The
 	// other settings are for connecting and logging in there.
 	Follow                                      []url.URL

@@ -770,6 +770,21 @@ var table = []Setting{
 		field: func(c *Config) any { return &c.ArchiveSpool },
 	},
 	{
+		Name: "encryption-key", Section: Holdfast, Kind: TextList, Default: "", Own: true,
+		Help:  "Files with master keys from \"holdfast key new\", or unix:// addresses of Kubernetes KMS v2 plugins. With a key, a new data directory and the archive are encrypted. Each item alone can open them. A file is read again when it changes.",
+		field: func(c *Config) any { return &c.EncryptionKey },
+	},
+	{
+		Name: "recovery-key", Section: Holdfast, Kind: TextList, Default: "", Own: true,
+		Help:  "Files with public keys from \"holdfast key new --recovery\". Their private halves also open everything that --encryption-key encrypts.",
+		field: func(c *Config) any { return &c.RecoveryKey },
+	},
+	{
+		Name: "scratch-dir", Section: Holdfast, Kind: Text, Default: "", Own: true,
+		Help:  "A directory in memory or on an encrypted volume. A member with an encrypted data directory writes etcd's plain file there, for \"snapshot save\" and --follow, and refuses both without it. Other members use their data directory.",
+		field: func(c *Config) any { return &c.ScratchDir },
+	},
+	{
 		Name: "follow", Section: Holdfast, Kind: URLList, Default: "", Own: true,
 		Help:  "Members of an etcd or another Holdfast cluster, as URLs. A new cluster copies that source and follows it: it has the same keys, revisions and leases, until it takes over. Set it on every member, since the leader follows. It has no effect on a cluster that was not made in this way.",
 		field: func(c *Config) any { return &c.Follow }, check: checkFollowURLs,

@@ -29,6 +29,7 @@ import (
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/feature/migrate/follow"
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/memlimit"
 	"holdfast/internal/lib/tlsconf"
 )
@@ -76,6 +77,7 @@ type Member struct {
 	node     *node.Node     // the node of core
 	server   *server.Server
 	registry *prometheus.Registry
+	keys     *crypt.Keyring // nil without --encryption-key
 
 	tls         *tlsconf.Builder // nil if no client port uses TLS
 	trustFile   string           // file that clients need to trust a generated certificate
@@ -154,6 +156,9 @@ func Start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 		}
 	}()
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	if m.keys, err = crypt.Open(m.config.EncryptionKey, m.config.RecoveryKey); err != nil {
+		return nil, err
+	}
 	if err := m.findLegacyDirectory(); err != nil {
 		return nil, err
 	}
@@ -173,7 +178,7 @@ func Start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 		return nil, err
 	}
 	m.core, err = wiring.Open(&m.config, wiring.Options{
-		FS: o.FS, Logger: m.logger, Registerer: m.registry, Sizes: o.sizes, LatestVersion: m.env.machineMax,
+		FS: o.FS, Logger: m.logger, Registerer: m.registry, Sizes: o.sizes, Keys: m.keys, LatestVersion: m.env.machineMax,
 		Bootstrap: func() (wiring.Bootstrap, error) { return m.bootstrap(ctx) },
 		Transport: m.newTransport,
 	})
@@ -408,6 +413,7 @@ func (m *Member) shutdown(clean bool) (closed bool) {
 		if m.core != nil {
 			m.core.Close(clean)
 		}
+		m.keys.Close()
 	}()
 	select {
 	case <-ended:

@@ -41,7 +41,7 @@ type tool struct {
 // and backup, it adds their offline subcommands to them.
 func AddTo(root *cobra.Command) {
 	(&tool{}).addTo(root)
-	root.AddCommand(inspectCommand(), doctorCommand())
+	root.AddCommand(inspectCommand(), doctorCommand(), keyCommand())
 	for _, c := range root.Commands() {
 		if c.Name() == "follow" {
 			c.AddCommand(keepEtcdCommand())

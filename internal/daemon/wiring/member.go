@@ -41,6 +41,7 @@ import (
 	"holdfast/internal/feature/audit/auditor"
 	"holdfast/internal/feature/recovery/archiver"
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/machine"
@@ -60,6 +61,7 @@ type Options struct {
 	Logger     *zap.Logger
 	Registerer prometheus.Registerer // for the metrics
 	Sizes      Sizes
+	Keys       *crypt.Keyring // of --encryption-key and --recovery-key; nil without them
 
 	// Bootstrap is called if the directory is empty, and decides how the member begins. If nil, the
 	// member belongs to the new cluster that the configuration lists.

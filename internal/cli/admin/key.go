@@ -1,0 +1,122 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/internal/cli/client"
+	"holdfast/internal/lib/charset"
+	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/shell"
+)
+
+// keyCommand returns the commands for the keys of encryption at rest.
+func keyCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "key",
+		Short: "Make and rotate the keys for encryption at rest",
+	}
+	c.AddCommand(keyNewCommand(), keyRotateCommand())
+	return c
+}
+
+func keyNewCommand() *cobra.Command {
+	var recovery bool
+	c := &cobra.Command{
+		Use:   "new FILE",
+		Short: "Write a new master key, or a recovery key, to a file",
+		Long: "Write a new master key to FILE, for --encryption-key. The file must not exist.\n\n" +
+			"With --recovery, write the private half of a recovery key to FILE and the public half to FILE.pub. " +
+			"Members get only the public half, as --recovery-key.",
+		RunE: onePath("key new needs one argument, the file to write", func(cmd *cobra.Command, path string) error {
+			if recovery {
+				return newRecoveryKey(cmd, path)
+			}
+			key := crypt.NewMasterKey()
+			if err := createKeyFile(path, key, 0o600); err != nil {
+				return err
+			}
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "Wrote the master key %s. Start each member with --encryption-key=%s.\n"+
+				"Keep a copy away from the members and their backups: without a key, the data is lost.\n", key.ID(), shell.Quote(path))
+			return err
+		}),
+	}
+	c.Flags().BoolVar(&recovery, "recovery", false, "write a recovery key: the private half to FILE, the public half to FILE.pub")
+	return c
+}
+
+func newRecoveryKey(cmd *cobra.Command, path string) error {
+	private, public := crypt.NewRecoveryKey()
+	if err := createKeyFile(path, private, 0o600); err != nil {
+		return err
+	}
+	if err := createKeyFile(path+".pub", public, 0o644); err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), "Wrote the recovery key %s. Give the members and \"holdfast backup\" --recovery-key=%s.\n"+
+		"Move %s to a safe place. To open data with it, give it as --encryption-key.\n", public.ID(), shell.Quote(path+".pub"), shell.Quote(path))
+	return err
+}
+
+func createKeyFile(path string, key crypt.FileKey, mode fs.FileMode) error {
+	err := directory.CreateFile(path, keyEntry(key), mode)
+	if errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("%s exists, and data may depend on it; \"holdfast key rotate\" adds a master key to a file", path)
+	}
+	return err
+}
+
+// keyEntry returns the lines for key in a key file. The comment has the id that messages use.
+func keyEntry(key crypt.FileKey) []byte {
+	return fmt.Appendf(nil, "# %s, made %s\n%s", key.ID(), time.Now().UTC().Format(time.DateOnly), key.Line())
+}
+
+func keyRotateCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "rotate FILE",
+		Short: "Add a new master key to a key file, and keep the old ones",
+		Long: "Add a new master key at the top of FILE. Then copy the file to all members. " +
+			"Within seconds they wrap their data keys with the new key; no data is rewritten.\n\n" +
+			"An old key opens the data until you delete its line. Backups keep needing the key that they were made with.",
+		RunE: onePath("key rotate needs one argument, the key file", func(cmd *cobra.Command, path string) error {
+			if crypt.IsPlugin(path) {
+				return client.BadArguments("the key of a KMS plugin is rotated in its KMS; members notice the new key within seconds")
+			}
+			key, err := rotateKeyFile(path)
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Added the master key %s. Copy %s to every member and to your safe copy.\n"+
+				"\"holdfast key status\" shows when the old keys are no longer needed.\n", key.ID(), shell.Quote(path))
+			return err
+		}),
+	}
+}
+
+// rotateKeyFile puts a new master key before the content of the file at path.
+func rotateKeyFile(path string) (crypt.FileKey, error) {
+	key := crypt.NewMasterKey()
+	return key, directory.UpdateFile(path, func(file string) ([]byte, error) {
+		keys, err := crypt.ReadFile(file)
+		switch {
+		case err != nil:
+			return nil, err
+		case keys[0].ID().IsRecovery():
+			return nil, fmt.Errorf("%s has a recovery key; to replace it, make another with \"holdfast key new --recovery\"", path)
+		case len(keys) == crypt.MaxFileKeys:
+			return nil, fmt.Errorf("%s has %d keys, which is the limit; move the oldest ones to a file of their own", path, len(keys))
+		}
+		content, err := os.ReadFile(file)
+		if err != nil {
+			return nil, err
+		}
+		content, err = charset.Decode(content)
+		return append(keyEntry(key), content...), err
+	})
+}

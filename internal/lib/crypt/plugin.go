@@ -1,0 +1,159 @@
+package crypt
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+	kms "k8s.io/kms/apis/v2"
+)
+
+const (
+	// pluginTimeout bounds one call to a plugin.
+	pluginTimeout = 10 * time.Second
+	// statusAge is how long the answer about a plugin's current key is used. Many plugins ask their KMS for each one.
+	statusAge = 5 * time.Second
+	// maxPluginAnswer bounds an answer. The API allows 1 KiB each for the text and the key id, and 32 KiB of annotations.
+	maxPluginAnswer = 40 << 10
+)
+
+// plugin is a client of a Kubernetes KMS v2 plugin.
+type plugin struct {
+	address string // as the user wrote it
+	conn    *grpc.ClientConn
+	client  kms.KeyManagementServiceClient
+
+	mu      sync.Mutex
+	keyID   string // the plugin's id of its current key
+	checked time.Time
+}
+
+// IsPlugin reports whether a value of --encryption-key is the address of a plugin and not a file.
+func IsPlugin(source string) bool { return strings.HasPrefix(source, "unix:") }
+
+// newPlugin does not connect yet. As for kube-apiserver, unix:///@name is a socket in Linux's abstract namespace.
+func newPlugin(address string) (*plugin, error) {
+	path, ok := strings.CutPrefix(address, "unix://")
+	if !ok || !strings.HasPrefix(path, "/") || len(path) < 2 {
+		return nil, fmt.Errorf("the address of a KMS plugin must have the form unix:///path/of/socket, but is %q", address)
+	}
+	if strings.HasPrefix(path, "/@") {
+		path = path[1:]
+	}
+	conn, err := grpc.NewClient("passthrough:///localhost",
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", path)
+		}),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, MaxDelay: time.Second},
+			MinConnectTimeout: pluginTimeout,
+		}),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxPluginAnswer)))
+	if err != nil {
+		return nil, fmt.Errorf("make a client for the KMS plugin at %s: %w", address, err)
+	}
+	return &plugin{address: address, conn: conn, client: kms.NewKeyManagementServiceClient(conn)}, nil
+}
+
+// current returns the id of the key that the plugin encrypts with. The answer may be statusAge old.
+func (p *plugin) current(ctx context.Context) (MasterID, error) {
+	p.mu.Lock()
+	keyID, checked := p.keyID, p.checked
+	p.mu.Unlock()
+	if keyID == "" || time.Since(checked) > statusAge {
+		var err error
+		if keyID, err = p.status(ctx); err != nil {
+			return "", err
+		}
+	}
+	return idOf(pluginPrefix, []byte(keyID)), nil
+}
+
+// status asks the plugin for its health and the id of its key. Every error is ErrUnavailable.
+func (p *plugin) status(ctx context.Context) (keyID string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, pluginTimeout)
+	defer cancel()
+	answer, err := p.client.Status(ctx, &kms.StatusRequest{})
+	switch {
+	case status.Code(err) == codes.Unimplemented:
+		err = p.unavailable("it does not speak version 2 of the KMS API")
+	case err != nil:
+		err = p.unavailable("%.300q", status.Convert(err).Message())
+	case answer.Version != "v2" && answer.Version != "v2beta1":
+		err = p.unavailable("it speaks version %.20q of the KMS API, not v2", answer.Version)
+	case answer.Healthz != "ok":
+		err = p.unavailable("it reports its health as %.300q", answer.Healthz)
+	case answer.KeyId == "":
+		err = p.unavailable("it names no key")
+	default:
+		keyID = answer.KeyId
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.keyID, p.checked = keyID, time.Now()
+	return keyID, err
+}
+
+func (p *plugin) unavailable(format string, args ...any) error {
+	return fmt.Errorf("%w at %s: %s", ErrUnavailable, p.address, fmt.Sprintf(format, args...))
+}
+
+// wrap encrypts key with the plugin's key id. Every error is ErrUnavailable.
+func (p *plugin) wrap(ctx context.Context, key *DataKey, id MasterID) (Wrapping, error) {
+	call, cancel := context.WithTimeout(ctx, pluginTimeout)
+	defer cancel()
+	answer, err := p.client.Encrypt(call, &kms.EncryptRequest{Plaintext: key.secret[:], Uid: rand.Text()})
+	if err != nil {
+		return Wrapping{}, p.unavailable("it does not encrypt: %.300q", status.Convert(err).Message())
+	}
+	w := Wrapping{DataKey: key.id, Master: idOf(pluginPrefix, []byte(answer.KeyId)), Sealed: answer.Ciphertext, PluginKey: answer.KeyId, Annotations: answer.Annotations}
+	if w.Master != id {
+		// The key has changed since the last status, or the plugin contradicts itself.
+		keyID, err := p.status(ctx)
+		if err != nil {
+			return Wrapping{}, err
+		}
+		if keyID != answer.KeyId {
+			return Wrapping{}, p.unavailable("its status names the key %.200q, but it encrypts with %.200q", keyID, answer.KeyId)
+		}
+	}
+	if _, err := p.unwrap(ctx, w); errors.Is(err, ErrUnavailable) { // K3
+		return Wrapping{}, err
+	} else if err != nil {
+		return Wrapping{}, p.unavailable("it does not decrypt what it has just encrypted: %v", err)
+	}
+	return w, nil
+}
+
+// unwrap decrypts w. An error is ErrUnavailable unless the plugin is healthy and refuses.
+func (p *plugin) unwrap(ctx context.Context, w Wrapping) (*DataKey, error) {
+	call, cancel := context.WithTimeout(ctx, pluginTimeout)
+	defer cancel()
+	answer, err := p.client.Decrypt(call, &kms.DecryptRequest{Ciphertext: w.Sealed, Uid: rand.Text(), KeyId: w.PluginKey, Annotations: w.Annotations})
+	message := status.Convert(err).Message()
+	switch status.Code(err) {
+	case codes.OK:
+		if key := w.check(answer.Plaintext); key != nil {
+			return key, nil
+		}
+		return nil, fmt.Errorf("the plugin at %s returns another key than the one that it was given", p.address)
+	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.ResourceExhausted, codes.Aborted:
+		return nil, p.unavailable("%.300q", message)
+	}
+	// Most plugins use one code both for an unknown key and for a KMS that is down.
+	if _, err := p.status(ctx); err != nil {
+		return nil, err
+	}
+	return nil, fmt.Errorf("the plugin at %s answers %.300q", p.address, message)
+}

@@ -1,0 +1,70 @@
+package directory
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// CreateFile writes a new file durably, and creates its directory if that is missing. The error is fs.ErrExist if the
+// file exists. After a crash the file is whole or absent.
+func CreateFile(path string, content []byte, mode fs.FileMode) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	return writeBeside(path, content, func(f *os.File) error { return f.Chmod(mode) }, os.Link)
+}
+
+// UpdateFile replaces an existing file atomically and durably by what edit returns, and keeps its mode and owner. It
+// follows a symbolic link, and passes the real path to edit. Concurrent calls for one directory take turns.
+func UpdateFile(path string, edit func(path string) ([]byte, error)) error {
+	path, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return err
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX); err != nil {
+		return fmt.Errorf("lock %s: %w", dir.Name(), err)
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	if !info.Mode().IsRegular() {
+		return fmt.Errorf("%s is not a regular file", path)
+	}
+	content, err := edit(path)
+	if err != nil {
+		return err
+	}
+	return writeBeside(path, content, func(f *os.File) error {
+		owner := info.Sys().(*syscall.Stat_t)
+		return errors.Join(f.Chown(int(owner.Uid), int(owner.Gid)), f.Chmod(info.Mode().Perm()))
+	}, os.Rename)
+}
+
+// writeBeside writes content to a temporary file next to path, and gives it the name path with publish.
+func writeBeside(path string, content []byte, prepare func(*os.File) error, publish func(from, to string) error) error {
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	if err != nil {
+		return fmt.Errorf("write %s: %w", path, err)
+	}
+	_, err = f.Write(content)
+	if err = errors.Join(err, prepare(f), f.Sync(), f.Close()); err == nil {
+		err = publish(f.Name(), path)
+	}
+	os.Remove(f.Name()) // it is gone already after a rename
+	if err != nil {
+		return fmt.Errorf("write %s: %w", path, err)
+	}
+	return SyncDir(vfs.Default, filepath.Dir(path))
+}
