@@ -60,6 +60,7 @@ func (c *Config) complete(given func(name string) bool) (warnings []Warning) {
 // Derive sets empty fields that follow from the listen URLs: the advertised URLs, and the initial
 // cluster, which then has only this member.
 func (c *Config) Derive() {
+	c.secureDefaults()
 	if len(c.AdvertiseClientURLs) == 0 {
 		c.AdvertiseClientURLs = withReachableHosts(c.ListenClientURLs)
 	}

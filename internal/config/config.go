@@ -146,6 +146,11 @@ type Config struct {
 	// With ClientCertAuth, the common name of a client's certificate is its user. Use
 	// ClientCertificates to find out whether clients need a certificate.
 	ClientCertAuth bool
+	// ClientCertUser is "uri" if the URI of a certificate names its user instead of the common name.
+	ClientCertUser string
+	// SecretFile has the secret from which the member derives its authorities and certificates. Clients then need a
+	// certificate, unless Parse has read --client-cert-auth=false.
+	SecretFile string
 	// TrustedCAFile, ClientCRLFile and ClientCertAllowedHostnames decide which client certificates are accepted.
 	TrustedCAFile, ClientCRLFile string
 	ClientCertAllowedHostnames   []string

@@ -7,14 +7,14 @@ import (
 
 // checkPeerSecurity refuses contradictory TLS settings for connections between members.
 func (c *Config) checkPeerSecurity() error {
-	if i := slices.IndexFunc(c.ListenPeerURLs, IsSecure); i >= 0 && c.PeerCertFile == "" && !c.PeerAutoTLS {
+	if i := slices.IndexFunc(c.ListenPeerURLs, IsSecure); i >= 0 && c.PeerCertFile == "" && !c.PeerAutoTLS && c.SecretFile == "" {
 		return valueError("--listen-peer-urls has %s, but there is no certificate for it: set --peer-cert-file and --peer-key-file, "+
 			"or --peer-auto-tls to have one made", c.ListenPeerURLs[i].String())
 	}
 	if len(c.PeerCertAllowedCNs) > 0 && len(c.PeerCertAllowedHostnames) > 0 {
 		return valueError("--peer-cert-allowed-cn and --peer-cert-allowed-hostname are both set: only one of the two can be asked of certificates")
 	}
-	if c.PeerClientCertAuth && c.PeerTrustedCAFile == "" && !c.MakesPeerCertificate() && c.Program != etcdProgram {
+	if c.PeerClientCertAuth && c.PeerTrustedCAFile == "" && c.SecretFile == "" && !c.MakesPeerCertificate() && c.Program != etcdProgram {
 		return valueError("--peer-client-cert-auth is on, but --peer-trusted-ca-file is not set: without it every stranger could come in " +
 			"as a member that any of the public authorities of the Internet has given a certificate")
 	}
@@ -65,7 +65,7 @@ func (c *Config) peerSecurityWarnings() []Warning {
 	if c.MakesPeerCertificate() {
 		warn("--peer-auto-tls: what members say to each other is secret, but any stranger who reaches the peer URLs may pass for a member.")
 	}
-	if c.PeerClientCertAuth && c.PeerTrustedCAFile == "" {
+	if c.PeerClientCertAuth && c.PeerTrustedCAFile == "" && c.SecretFile == "" {
 		warn("--peer-client-cert-auth is on without --peer-trusted-ca-file: every member comes in that an authority trusted by this " +
 			"operating system has given a certificate.")
 	}

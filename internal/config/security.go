@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"net/url"
@@ -15,12 +16,14 @@ func IsSecure(u url.URL) bool { return u.Scheme == "https" || u.Scheme == "unixs
 
 // ClientCertificates reports whether clients that use TLS need a certificate. As in etcd, that
 // follows from setting their authorities.
-func (c *Config) ClientCertificates() bool { return c.ClientCertAuth || c.TrustedCAFile != "" }
+func (c *Config) ClientCertificates() bool {
+	return c.ClientCertAuth || c.TrustedCAFile != "" || c.secretRequiresCertificates()
+}
 
 // PeerClientCertificates reports whether members that connect need a certificate. As in etcd, that
 // follows from setting their authorities.
 func (c *Config) PeerClientCertificates() bool {
-	return c.PeerClientCertAuth || c.PeerTrustedCAFile != ""
+	return c.PeerClientCertAuth || c.PeerTrustedCAFile != "" || c.SecretFile != "" && !c.MakesPeerCertificate()
 }
 
 // TLSVersions returns the oldest and the newest version of TLS, with the numbers of crypto/tls.
@@ -119,16 +122,16 @@ func (c *Config) checkSecurity() error {
 		"--listen-metrics-urls":     c.ListenMetricsURLs,
 		"--listen-console-urls":     c.ListenConsoleURLs,
 	} {
-		if i := slices.IndexFunc(urls, IsSecure); i >= 0 && c.CertFile == "" && !c.AutoTLS {
+		if i := slices.IndexFunc(urls, IsSecure); i >= 0 && c.CertFile == "" && !c.AutoTLS && c.SecretFile == "" {
 			return valueError("%s has %s, but there is no certificate for it: set --cert-file and --key-file, "+
 				"or --auto-tls to have one made", setting, urls[i].String())
 		}
 	}
-	if c.ClientCertAuth && c.TrustedCAFile == "" && c.Program != etcdProgram {
+	if c.ClientCertAuth && c.TrustedCAFile == "" && c.SecretFile == "" && c.Program != etcdProgram {
 		return valueError("--client-cert-auth is on, but --trusted-ca-file is not set: without it every client could come in " +
 			"that any of the public authorities of the Internet has given a certificate")
 	}
-	if err := c.checkPeerSecurity(); err != nil {
+	if err := cmp.Or(c.checkPeerSecurity(), c.checkSecret()); err != nil {
 		return err
 	}
 	oldest, newest := c.TLSVersions()
@@ -173,20 +176,20 @@ func (c *Config) securityWarnings() []Warning {
 	if c.AutoTLS && c.CertFile != "" {
 		warn("--auto-tls is ignored: --cert-file is stronger.")
 	}
-	if c.ClientCertAuth && c.TrustedCAFile == "" {
+	if c.ClientCertAuth && c.TrustedCAFile == "" && c.SecretFile == "" {
 		warn("--client-cert-auth is on without --trusted-ca-file: every client comes in that an authority trusted by this " +
 			"operating system has given a certificate.")
 	}
 	if !c.ClientCertAuth && c.TrustedCAFile != "" {
 		warn("--trusted-ca-file is set without --client-cert-auth: clients need a certificate, but it does not make them a user.")
 	}
-	if !c.ClientCertificates() && c.ClientCRLFile != "" {
+	if !c.ClientCertificates() && c.SecretFile == "" && c.ClientCRLFile != "" {
 		warn("--client-crl-file is ignored: clients are asked for no certificate without --client-cert-auth and --trusted-ca-file.")
 	}
 	if !c.ClientCertificates() && len(c.ClientCertAllowedHostnames) > 0 {
 		warn("--client-cert-allowed-hostname is ignored: clients are asked for no certificate without --client-cert-auth and --trusted-ca-file.")
 	}
-	warnings = append(warnings, c.peerSecurityWarnings()...)
+	warnings = slices.Concat(warnings, c.peerSecurityWarnings(), c.secretWarnings())
 	if useless := c.uselessSuites(); len(useless) > 0 {
 		warn("--cipher-suites names suites of TLS 1.3, which cannot be chosen and are always allowed: %s.", strings.Join(useless, ", "))
 	}

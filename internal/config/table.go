@@ -329,6 +329,16 @@ var table = []Setting{
 		field: func(c *Config) any { return &c.ClientCertAuth },
 	},
 	{
+		Name: "client-cert-user", Section: Security, Kind: Word, Default: "common-name", OneOf: []string{"common-name", "uri"}, Own: true,
+		Help:  "What names the user in a client's certificate. With uri, it is the certificate's URI, such as a SPIFFE ID, and the common name only if there is no URI.",
+		field: func(c *Config) any { return &c.ClientCertUser },
+	},
+	{
+		Name: "secret-file", Section: Security, Kind: Text, Default: "", Own: true,
+		Help:  "The cluster's secret, from \"holdfast secret new\". The member makes and renews its certificates from it. Default URLs then use TLS, and clients need a certificate unless --client-cert-auth=false is given. The file is read again when it changes.",
+		field: func(c *Config) any { return &c.SecretFile },
+	},
+	{
 		Name: "trusted-ca-file", Section: Security, Kind: Text, Default: "",
 		Help:  "The certificate authorities of clients (PEM). As in etcd, clients need a certificate as soon as this is set.",
 		field: func(c *Config) any { return &c.TrustedCAFile },
@@ -350,7 +360,7 @@ var table = []Setting{
 	},
 	{
 		Name: "self-signed-cert-validity", Section: Security, Kind: Number, Default: "1", Min: 1, Max: 100,
-		Help:  "How many years a certificate made by --auto-tls or --peer-auto-tls is valid.",
+		Help:  "How many years a certificate made by --auto-tls or --peer-auto-tls is valid, or one for the client URLs made from --secret-file.",
 		field: func(c *Config) any { return &c.SelfSignedCertValidity },
 	},
 	{

@@ -20,16 +20,23 @@ import (
 
 // loadCertificate loads the configured certificate. It runs before the member changes anything on the disk.
 func (m *Member) loadCertificate(fs vfs.FS) error {
-	if !m.servesTLS() || m.config.CertFile == "" {
+	c := &m.config
+	if c.SecretFile != "" && m.secretExposed() {
+		m.logger.Warn("every user of this machine may read the secret file, and so act as a member or as root; restrict it with chmod", zap.String("secret-file", c.SecretFile))
+	}
+	if !m.servesTLS() || c.CertFile == "" && (c.SecretFile == "" || c.AutoTLS) {
 		return nil
 	}
-	return m.useCertificate(fs, m.config.CertFile, m.config.KeyFile)
+	return m.useCertificate(fs, c.CertFile, c.KeyFile)
 }
 
 // makeCertificate creates the member's own certificate in the data directory if none is configured.
 func (m *Member) makeCertificate(fs vfs.FS) error {
 	c := &m.config
-	if !m.servesTLS() || c.CertFile != "" {
+	if m.tls != nil {
+		m.tls.SetHosts(m.ownHosts()) // the URLs are final now
+	}
+	if !m.servesTLS() || m.tls != nil {
 		return nil
 	}
 	hosts, everywhere := certificateHosts(c.ListenClientURLs, c.ListenConsoleURLs, c.AdvertiseClientURLs)
@@ -106,6 +113,10 @@ func (m *Member) useCertificate(fs vfs.FS, cert, key string) (err error) {
 		ClientCertificates: c.ClientCertificates(),
 		TrustedCAFile:      c.TrustedCAFile,
 		CRLFile:            c.ClientCRLFile,
+		SecretFile:         c.SecretFile,
+		Role:               tlsconf.AsClientPort,
+		Hosts:              m.ownHosts(),
+		Life:               m.certificateLife(),
 		AllowedNames:       c.ClientCertAllowedHostnames,
 		MinVersion:         oldest,
 		MaxVersion:         newest,
@@ -113,7 +124,7 @@ func (m *Member) useCertificate(fs vfs.FS, cert, key string) (err error) {
 		Logger:             m.logger.Named("tls"),
 	})
 	if err != nil {
-		return fmt.Errorf("%w; check --cert-file, --key-file, --trusted-ca-file and --client-crl-file", err)
+		return fmt.Errorf("%w; check %s--cert-file, --key-file, --trusted-ca-file and --client-crl-file", err, m.secretFlag())
 	}
 	m.closeRevoked(m.tls)
 	until := m.tls.Certificate().NotAfter
@@ -180,12 +191,19 @@ func (m *Member) describeTLS() []string {
 		return nil
 	}
 	file := cmp.Or(m.trustFile, m.config.CertFile)
+	if file == "" {
+		need := `Clients need a certificate: "holdfast certificate issue NAME" makes one.`
+		if !m.config.ClientCertificates() {
+			need = "Clients need no certificate."
+		}
+		return []string{fmt.Sprintf("TLS by %s, which has %v.", m.config.SecretFile, m.tls.Secrets()), need}
+	}
 	lines := []string{fmt.Sprintf("TLS by the certificate %s, valid until %s.", file, m.tls.Certificate().NotAfter.UTC().Format(time.DateOnly))}
 	if m.trustFile != "" {
 		lines = append(lines, fmt.Sprintf("Clients trust this member with --cacert=%s.", m.trustFile))
 	}
 	if m.config.ClientCertificates() {
-		lines = append(lines, fmt.Sprintf("Clients need a certificate that %s vouches for.", cmp.Or(m.config.TrustedCAFile, "an authority of this operating system")))
+		lines = append(lines, fmt.Sprintf("Clients need a certificate that %s vouches for.", cmp.Or(m.config.TrustedCAFile, m.config.SecretFile, "an authority of this operating system")))
 	}
 	return lines
 }

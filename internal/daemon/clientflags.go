@@ -25,6 +25,12 @@ func (m *Member) ClientFlags() []string {
 	if scheme != "https" && scheme != "unixs" {
 		return flags
 	}
+	if c.SecretFile != "" {
+		if own := cmp.Or(m.trustFile, c.CertFile); own != "" {
+			flags = append(flags, "--cacert="+own)
+		}
+		return append(flags, "--secret-file="+c.SecretFile)
+	}
 	flags = append(flags, "--cacert="+cmp.Or(m.trustFile, c.CertFile))
 	if !c.ClientCertificates() {
 		return flags

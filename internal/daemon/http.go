@@ -36,18 +36,18 @@ func (m *Member) addHTTPHandlers() error {
 		return nil
 	}
 	pages := console.New(console.Config{
-		Server:           m.server,
-		Gateway:          g,
-		Conn:             conn,
-		Name:             c.Name,
-		ID:               m.core.Dir().Identity().Member.String(),
-		Hosts:            m.ownHosts(),
-		Certificates:     c.ClientCertificates(),
-		CertificateUsers: c.ClientCertAuth,
-		Write:            c.BrowserConsole == "write",
-		Cluster:          m.overview,
-		Launch:           m.startCommand,
-		Repair:           m.repair,
+		Server:       m.server,
+		Gateway:      g,
+		Conn:         conn,
+		Name:         c.Name,
+		ID:           m.core.Dir().Identity().Member.String(),
+		Hosts:        m.ownHosts(),
+		Certificates: c.ClientCertificates(),
+		Naming:       m.naming(),
+		Write:        c.BrowserConsole == "write",
+		Cluster:      m.overview,
+		Launch:       m.startCommand,
+		Repair:       m.repair,
 	})
 	handle := m.server.Handle
 	if len(c.ListenConsoleURLs) > 0 {

@@ -293,7 +293,7 @@ func (m *Member) serveClients() error {
 		MaxTxnOps:            int(c.MaxTxnOps),
 		Tokens:               tokens,
 		BcryptCost:           int(c.BcryptCost),
-		ClientCertAuth:       c.ClientCertAuth,
+		Naming:               m.naming(),
 		Secured:              m.tls.Track,
 		MaxStreamAge:         c.ViewMaxAge,
 		MinLeaseTTL:          minLeaseTTL(c),
@@ -327,6 +327,7 @@ func (m *Member) serveClients() error {
 		return nil, err
 	})
 	m.registerInfoMetrics(reported)
+	m.registry.MustRegister(certificateCollector{m})
 	if err := m.addHTTPHandlers(); err != nil {
 		return err
 	}

@@ -14,15 +14,25 @@ import (
 )
 
 // preparePeerTLS loads the certificates for connections between members, unless they are loaded.
-// With --peer-auto-tls, it creates one in the data directory, which must be open.
+// With --peer-auto-tls, it creates one in the data directory, which must be open. A certificate from the secret
+// is issued again if the URLs have changed since the last call.
 func (m *Member) preparePeerTLS() error {
 	c := &m.config
-	if m.peerTLS != nil || !m.peersUseTLS() {
+	if !m.peersUseTLS() {
+		return nil
+	}
+	hosts, everywhere := certificateHosts(c.ListenPeerURLs, c.InitialAdvertisePeerURLs)
+	secretHosts := slices.Concat(hosts, m.ownHosts())
+	if everywhere {
+		addresses, _ := tlsconf.OwnAddresses() // the advertised hosts usually suffice
+		secretHosts = append(secretHosts, addresses...)
+	}
+	if m.peerTLS != nil {
+		m.peerTLS.SetHosts(secretHosts)
 		return nil
 	}
 	cert, key := c.PeerCertFile, c.PeerKeyFile
-	if cert == "" && c.PeerAutoTLS {
-		hosts, everywhere := certificateHosts(c.ListenPeerURLs, c.InitialAdvertisePeerURLs)
+	if cert == "" && c.PeerAutoTLS && c.SecretFile == "" {
 		made := tlsconf.SelfSigned{
 			FS:    m.fs,
 			Dir:   m.fs.PathJoin(c.DataDir, "fixtures", "peer"),
@@ -54,6 +64,9 @@ func (m *Member) preparePeerTLS() error {
 		ClientCertificates: c.PeerClientCertificates(),
 		TrustedCAFile:      c.PeerTrustedCAFile,
 		CRLFile:            c.PeerCRLFile,
+		SecretFile:         c.SecretFile,
+		Role:               tlsconf.AsPeer,
+		Hosts:              secretHosts,
 		AllowedNames:       c.PeerCertAllowedHostnames,
 		AllowedCommonNames: c.PeerCertAllowedCNs,
 		CheckAddresses:     !c.PeerSkipClientSANVerification,
@@ -64,7 +77,7 @@ func (m *Member) preparePeerTLS() error {
 		Logger:             m.logger.Named("peer-tls"),
 	})
 	if err != nil {
-		return fmt.Errorf("%w; check --peer-cert-file, --peer-key-file, --peer-trusted-ca-file and --peer-crl-file", err)
+		return fmt.Errorf("%w; check %s--peer-cert-file, --peer-key-file, --peer-trusted-ca-file and --peer-crl-file", err, m.secretFlag())
 	}
 	m.closeRevoked(m.peerTLS)
 	return nil
@@ -75,7 +88,7 @@ func (m *Member) preparePeerTLS() error {
 func (m *Member) peersUseTLS() bool {
 	c := &m.config
 	secure := func(urls []url.URL) bool { return slices.ContainsFunc(urls, config.IsSecure) }
-	return c.PeerCertFile != "" || c.PeerClientCertFile != "" || c.PeerAutoTLS || c.PeerTrustedCAFile != "" || c.DiscoverySRV != "" ||
+	return c.SecretFile != "" || c.PeerCertFile != "" || c.PeerClientCertFile != "" || c.PeerAutoTLS || c.PeerTrustedCAFile != "" || c.DiscoverySRV != "" ||
 		secure(c.ListenPeerURLs) || slices.ContainsFunc(c.InitialCluster, func(i config.InitialMember) bool { return secure(i.PeerURLs) })
 }
 
@@ -85,7 +98,7 @@ func (m *Member) peerClientTLS() func(host string) *tls.Config {
 		return nil
 	}
 	return func(host string) *tls.Config {
-		if m.config.DiscoverySRV != "" && m.config.PeerTrustedCAFile == "" {
+		if m.config.DiscoverySRV != "" && m.config.PeerTrustedCAFile == "" && m.config.SecretFile == "" {
 			host = m.config.DiscoverySRV // like etcd, which requires a certificate for the domain if the members come from its records
 		}
 		return m.peerTLS.ClientConfig(host)

@@ -14,7 +14,7 @@ import (
 //	authentication   client certificates   who
 //	on               required or not       a user, by password or certificate; a password needs TLS or the member's own machine
 //	off              required              whoever has shown one
-//	off              not required          browsers on the member's own machine
+//	off              not required          browsers on the member's own machine, and whoever has shown one from the secret
 //
 // A request comes from the member's own machine if the address that it has reached, the one that it
 // comes from and the host that it names are all loopback ones, and no proxy has passed it on.
@@ -53,12 +53,11 @@ func (c *Console) checkAccess(r *http.Request) *httpError {
 		}
 		return &httpError{http.StatusForbidden, "Without TLS, the console takes passwords only from the member's own machine. " +
 			"Open it at an https:// address, or through a tunnel: " + tunnelHint(r)}
+	case hasVerifiedCert(r):
+		return nil
 	case c.config.Certificates:
-		if hasVerifiedCert(r) {
-			return nil
-		}
 		return &httpError{http.StatusForbidden, "This cluster asks its clients for certificates, and the browser has shown none. " +
-			"Import a client certificate into the browser, and open the console at an https:// address."}
+			"Run \"holdfast console\", or import a client certificate into the browser and open the console at an https:// address."}
 	case isLocalRequest(r):
 		return nil
 	}
@@ -100,10 +99,11 @@ func hasVerifiedCert(r *http.Request) bool { return r.TLS != nil && len(r.TLS.Ve
 
 // certificateUser returns the user that the browser's certificate names, or nothing.
 func (c *Console) certificateUser(r *http.Request) string {
-	if !c.config.CertificateUsers || !hasVerifiedCert(r) || len(r.TLS.VerifiedChains[0]) == 0 {
+	if r.TLS == nil {
 		return ""
 	}
-	return r.TLS.VerifiedChains[0][0].Subject.CommonName
+	name, _ := c.config.Naming.User(r.TLS.VerifiedChains)
+	return name
 }
 
 // proxyHeaders are the headers that proxies add to a forwarded request.

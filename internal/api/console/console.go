@@ -36,6 +36,7 @@ import (
 	"holdfast/internal/api/jsonapi"
 	"holdfast/internal/api/requestmem"
 	"holdfast/internal/api/server"
+	"holdfast/internal/lib/tlsconf"
 )
 
 // Config has the settings of a Console.
@@ -48,9 +49,9 @@ type Config struct {
 	Name, ID string
 	// Hosts are the names and addresses of the member; "*" stands for all.
 	Hosts []string
-	// Certificates says that clients that speak TLS need a certificate, and CertificateUsers that
-	// its common name is their user.
-	Certificates, CertificateUsers bool
+	// Certificates says that clients that speak TLS need a certificate, and Naming how it names their user.
+	Certificates bool
+	Naming       tlsconf.Naming
 	// Write allows changes even if the cluster requires neither a user nor a certificate.
 	Write bool
 	// Cluster returns the status and the problems of the members, to be encoded as JSON.

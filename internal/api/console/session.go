@@ -177,8 +177,8 @@ func (c *Console) user(r *http.Request, n *session) (name string, ok bool) {
 }
 
 // mayEdit reports whether a session may be allowed to change anything.
-func (c *Console) mayEdit() bool {
-	return c.config.Write || c.config.Certificates || c.config.Server.Authenticating()
+func (c *Console) mayEdit(r *http.Request) bool {
+	return c.config.Write || hasVerifiedCert(r) || c.config.Server.Authenticating()
 }
 
 // sessionInfo describes a session to its pages.
@@ -197,7 +197,7 @@ func (c *Console) sessionInfo(r *http.Request, n *session) sessionInfo {
 	name, ok := c.user(r, n)
 	v := sessionInfo{Member: c.config.Name, ID: c.config.ID, Version: server.Version, SignIn: !ok}
 	if ok {
-		v.User, v.Signed, v.MayEdit, v.Editing = name, n.login != nil, c.mayEdit(), n.editing()
+		v.User, v.Signed, v.MayEdit, v.Editing = name, n.login != nil, c.mayEdit(r), n.editing()
 	}
 	return v
 }
@@ -259,7 +259,7 @@ func (c *Console) setEditing(w http.ResponseWriter, r *http.Request, n *session)
 		err.write(w)
 		return
 	}
-	if asked.On && !c.mayEdit() {
+	if asked.On && !c.mayEdit(r) {
 		(&httpError{http.StatusForbidden, "This console only reads, because the cluster has neither users nor client certificates. " +
 			"Start the member with --console=write to change data here."}).write(w)
 		return

@@ -227,6 +227,9 @@ func (s *Server) startConnection(conn net.Conn) {
 		return
 	}
 	c := newConnection(s, conn)
+	if d, ok := conn.(interface{ OnDrain(func()) }); ok {
+		d.OnDrain(c.drain)
+	}
 	s.mu.connections[c] = true
 	s.serving.Add(1)
 	go func() {

@@ -32,6 +32,7 @@ import (
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 )
@@ -459,7 +460,7 @@ func TestAdvisoryCVE_2020_15115_EmptyPassword(t *testing.T) {
 func TestAdvisoryCVE_2018_16886_GatewayCommonName(t *testing.T) {
 	w := newWorld(t, Options{})
 	with := func(auth bool, names []string, headers ...string) string {
-		s := New(w.node, Options{ClientCertAuth: auth})
+		s := New(w.node, Options{Naming: tlsconf.Naming{Others: auth}})
 		info := credentials.TLSInfo{State: tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{}}}
 		for _, name := range names {
 			info.State.VerifiedChains = append(info.State.VerifiedChains, []*x509.Certificate{{Subject: pkix.Name{CommonName: name}}})
@@ -496,7 +497,7 @@ func TestAdvisoryCVE_2018_16886_GatewayCommonName(t *testing.T) {
 // A certificate without a common name identifies nobody over the gateway. Over gRPC it identifies a
 // user with an empty name, whose requests are denied.
 func TestNamelessCertificate(t *testing.T) {
-	s := New(newWorld(t, Options{}).node, Options{ClientCertAuth: true})
+	s := New(newWorld(t, Options{}).node, Options{Naming: tlsconf.Naming{Others: true}})
 	info := credentials.TLSInfo{State: tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}}
 	ctx := peer.NewContext(timeout(t), &peer.Peer{Addr: &net.TCPAddr{}, AuthInfo: info})
 	err := s.Local().Invoke(ctx, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("a")}, &pb.RangeResponse{})

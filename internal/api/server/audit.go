@@ -79,7 +79,7 @@ func (s *Server) callerOf(ctx context.Context, user string) *command.Caller {
 	if isLocal(ctx) {
 		known.Through = "gateway"
 	} else if info, ok := from.AuthInfo.(credentials.TLSInfo); ok && len(info.State.VerifiedChains) > 0 {
-		known.Certificate = info.State.VerifiedChains[0][0].Subject.CommonName
+		known.Certificate = s.o.Naming.Name(info.State.VerifiedChains[0][0])
 	}
 	slot.Store(known)
 	return &known.Caller

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/mvcc"
@@ -26,8 +27,8 @@ type caller struct {
 
 // identify resolves the identity of the caller, and is the only function that does so. A Login or a
 // token takes precedence, and a wrong one is refused even if the caller has a valid certificate.
-// Without a token, the common name of the connection's verified certificate counts, if the member
-// requires client certificates. With authentication disabled, the identity has no name.
+// Without a token, the connection's verified certificate counts, as far as Options.Naming
+// says so. With authentication disabled, the identity has no name.
 func (s *Server) identify(ctx context.Context) (caller, error) {
 	return s.identifyAmong(ctx, s.node.Auth().Snapshot())
 }
@@ -66,12 +67,13 @@ func tokenOf(ctx context.Context) (string, bool) {
 	return "", false
 }
 
-// certificateUser returns the common name of the client's verified certificate. For a call that comes
+// certificateUser returns the user of the client's verified certificate. For a call that comes
 // through a gateway, the certificate is that of the gateway and does not identify the client, so it
 // does not count. As in etcd, a certificate without a common name identifies a user with an empty
 // name over gRPC, and nobody over the member's own gateway.
 func (s *Server) certificateUser(ctx context.Context) (name string, ok bool) {
-	if !s.o.ClientCertAuth {
+	naming := s.o.Naming
+	if !naming.Others && !naming.Secret {
 		return "", false
 	}
 	p, ok := peer.FromContext(ctx)
@@ -82,13 +84,11 @@ func (s *Server) certificateUser(ctx context.Context) (name string, ok bool) {
 	if !ok || len(metadata.ValueFromIncomingContext(ctx, "grpcgateway-accept")) > 0 {
 		return "", false
 	}
-	for _, chain := range info.State.VerifiedChains {
-		if len(chain) > 0 {
-			name = chain[0].Subject.CommonName
-			return name, name != "" || !isLocal(ctx)
-		}
+	if naming.URI && len(metadata.ValueFromIncomingContext(ctx, tlsconf.ProxyHeader)) > 0 {
+		return "", false
 	}
-	return "", false
+	name, ok = naming.User(info.State.VerifiedChains)
+	return name, ok && (name != "" || !isLocal(ctx))
 }
 
 // authorise returns the identity of the caller, and an error if the caller may not make the request. Every handler that

@@ -18,6 +18,7 @@ import (
 	"holdfast/internal/feature/audit/history"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/lib/tlsconf"
 )
 
 // Options are the settings of a Server. A zero value means the default, which is that of package
@@ -78,9 +79,9 @@ type Options struct {
 	ReadTime     time.Duration // the same, while others wait for the budget; see readRate
 	QuotaBytes   int64         // the quota that Status reports; default 2 GiB, as in etcd
 
-	Tokens         Tokens // which tokens callers get; default simple tokens
-	BcryptCost     int    // of password hashes
-	ClientCertAuth bool   // the common name of a client's verified certificate identifies its user
+	Tokens     Tokens         // which tokens callers get; default simple tokens
+	BcryptCost int            // of password hashes
+	Naming     tlsconf.Naming // how a client's verified certificate identifies its user
 
 	Secured func(*tls.Conn) // called after the TLS handshake of each client; may be nil
 

@@ -41,6 +41,7 @@ type tool struct {
 // and backup, it adds their offline subcommands to them.
 func AddTo(root *cobra.Command) {
 	(&tool{}).addTo(root)
+	root.AddCommand(secretCommand(), certificateCommand(), consoleCommand())
 	root.AddCommand(inspectCommand(), doctorCommand(), keyCommand())
 	for _, c := range root.Commands() {
 		if c.Name() == "follow" {

@@ -49,7 +49,7 @@ func (f *program) connector(cmd *cobra.Command) (*connector, error) {
 	case os.Getenv("ETCD_CLIENT_DEBUG") == "":
 		c.log = &lastError{}
 	}
-	for _, file := range []struct{ name, value string }{{"cert", g.cert}, {"key", g.key}, {"cacert", g.cacert}} {
+	for _, file := range []struct{ name, value string }{{"cert", g.cert}, {"key", g.key}, {"cacert", g.cacert}, {"secret-file", g.secretFile}} {
 		if file.value == "" && cmd.Flags().Changed(file.name) {
 			return nil, badArguments("empty string is passed to --%s option", file.name)
 		}
@@ -72,7 +72,7 @@ func (f *program) connector(cmd *cobra.Command) (*connector, error) {
 		Secure: &clientv3.SecureConfig{
 			Cert:               g.cert,
 			Key:                g.key,
-			Cacert:             g.cacert,
+			Cacert:             tlsconf.WithSecret(g.cacert, g.secretFile),
 			InsecureTransport:  g.insecureTransport,
 			InsecureSkipVerify: g.insecureSkipTLS,
 		},

@@ -181,7 +181,7 @@ func (o *failbackOptions) diagnoseTLS(ctx context.Context, config *tls.Config) e
 			return nil
 		}
 	}
-	advice := strings.NewReplacer("--cacert", "--to-cacert", "--cert", "--to-cert", "--key", "--to-key", "--endpoints", "--to").Replace(refusal.hint)
+	advice := strings.NewReplacer(secretHint, "", "--cacert", "--to-cacert", "--cert", "--to-cert", "--key", "--to-key", "--endpoints", "--to").Replace(refusal.hint)
 	_, alert := errors.AsType[*net.OpError](refusal.err)
 	switch {
 	case alert && o.cert != "":

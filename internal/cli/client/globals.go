@@ -28,6 +28,7 @@ type globals struct {
 	insecureDiscovery bool
 	insecureSkipTLS   bool
 	cert, key, cacert string
+	secretFile        string
 
 	user, password string
 	token          string
@@ -67,6 +68,7 @@ func (g *globals) register(fs *pflag.FlagSet) {
 	own.StringVar(&g.cert, "cert", "", "`file` of the client's certificate (PEM)")
 	own.StringVar(&g.key, "key", "", "`file` of the client's private key (PEM)")
 	own.StringVar(&g.cacert, "cacert", "", "`file` of the authorities that vouch for the servers (PEM)")
+	own.StringVar(&g.secretFile, "secret-file", "", "`file` of the cluster's secret: trust its members, and be root unless --cert or --user is given")
 	own.StringVar(&g.token, "auth-jwt-token", "", "JSON web `token` to be known by, instead of a user and password")
 	own.StringVar(&g.user, "user", "", "user to log in as, as `name[:password]`; without a password it is asked for")
 	own.StringVar(&g.password, "password", "", "password of the user; then --user holds the name alone")

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -38,6 +39,23 @@ func (s *Settings) Read(cmd *cobra.Command) (spec clientv3.ConfigSpec, timeout t
 // printed (ToCluster). Call Read first.
 func (s *Settings) ConnectionFlags(cmd *cobra.Command) []string {
 	return s.program.globals.connectionFlags(cmd)
+}
+
+// SecretFileFlag adds --secret-file to a command that needs no cluster. The function that it returns yields the path,
+// from the flag or from the environment of the client's commands.
+func SecretFileFlag(cmd *cobra.Command) func() (string, error) {
+	path := cmd.Flags().String("secret-file", "", "`file` of the cluster's secret")
+	return func() (string, error) {
+		for _, prefix := range envPrefixes {
+			if *path == "" && !cmd.Flags().Changed("secret-file") {
+				*path = os.Getenv(envName(prefix, "secret-file"))
+			}
+		}
+		if *path == "" {
+			return "", badArguments("%s needs --secret-file", cmd.CommandPath())
+		}
+		return NormalizePath(cmd, *path)
+	}
 }
 
 // Exit returns the error for a command that has already printed its result, with an exit code.

@@ -24,6 +24,9 @@ import (
 // handshakeTimeout is the time limit of a handshake that only serves to explain a failure.
 const handshakeTimeout = 2 * time.Second
 
+// secretHint follows the advice to name an authority.
+const secretHint = " If the members have a secret, --secret-file is enough."
+
 // cancelOnTLSError calls refuse with the reason if TLS settings prevent connections to all endpoints.
 // It returns at the latest when ctx ends.
 func (c *connector) cancelOnTLSError(ctx context.Context, client *clientv3.Client, refuse context.CancelCauseFunc) {
@@ -70,7 +73,7 @@ func diagnoseTLS(ctx context.Context, endpoint string, config *tls.Config) *exit
 	if scheme == "http" || scheme == "" && config == nil {
 		err := handshake(ctx, address, &tls.Config{InsecureSkipVerify: true}) //nolint:gosec // it sends nothing; it only asks whether TLS is spoken
 		if err == nil || isAlert(err) {
-			return refused("Write https://"+address+", and name the authority of its certificate with --cacert.", "%s speaks TLS only", endpoint)
+			return refused("Write https://"+address+", and name the authority of its certificate with --cacert."+secretHint, "%s speaks TLS only", endpoint)
 		}
 		return nil
 	}
@@ -82,7 +85,7 @@ func diagnoseTLS(ctx context.Context, endpoint string, config *tls.Config) *exit
 		return refused("Write http://"+address+", without --cacert, --cert and --key.", "%s does not speak TLS", endpoint)
 	}
 	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
-		return refused("Name the file with the authority's certificate with --cacert.", "the certificate of %s comes from an authority that is not trusted", endpoint)
+		return refused("Name the file with the authority's certificate with --cacert."+secretHint, "the certificate of %s comes from an authority that is not trusted", endpoint)
 	}
 	if name, other := errors.AsType[x509.HostnameError](err); other {
 		return refused(name.Error()+". Name the member with --endpoints as its certificate does.", "the certificate of %s is for other names", endpoint)

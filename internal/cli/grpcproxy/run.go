@@ -22,6 +22,8 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/test/bufconn"
 
+	"google.golang.org/grpc/metadata"
+
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/lib/tlsconf"
 )
@@ -190,6 +192,14 @@ func (s *settings) client(logger *zap.Logger) (*clientv3.Client, error) {
 	cfg.Logger = logger.Named("client")
 	// Forwarded calls bypass the library's methods, which set these limits.
 	cfg.DialOptions = append(cfg.DialOptions, grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(s.send+grpcOverheadBytes), grpc.MaxCallRecvMsgSize(s.recv)))
+	// Members that name users by URI must not take every client of the proxy for the URI in its certificate.
+	cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(
+		func(ctx context.Context, method string, in, out any, cc *grpc.ClientConn, call grpc.UnaryInvoker, o ...grpc.CallOption) error {
+			return call(metadata.AppendToOutgoingContext(ctx, tlsconf.ProxyHeader, "1"), method, in, out, cc, o...)
+		}), grpc.WithChainStreamInterceptor(
+		func(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, o ...grpc.CallOption) (grpc.ClientStream, error) {
+			return open(metadata.AppendToOutgoingContext(ctx, tlsconf.ProxyHeader, "1"), d, cc, method, o...)
+		}))
 	return clientv3.New(*cfg)
 }
 

@@ -57,6 +57,10 @@ func (c *Conn) Close() error {
 	return err
 }
 
+// OnDrain sets the function that ends the connection after its running calls. The receiver of Options.Secured calls it
+// as Drain of the connection below TLS.
+func (c *Conn) OnDrain(drain func()) { c.raw.drain.Store(&drain) }
+
 // Bare returns the operating system's connection, to which several buffers can be written in one
 // call. With TLS it returns the encrypting connection.
 func (c *Conn) Bare() net.Conn {

@@ -18,7 +18,18 @@ type rawConn struct {
 	handshaking *pendingConn // nil unless a handshake is in progress
 	offersHTTP1 bool         // the client offered HTTP/1 beside HTTP/2 by ALPN; set only with Options.Mixed, see recordALPN
 
-	closing atomic.Bool // Close has been called
+	closing atomic.Bool            // Close has been called
+	drain   atomic.Pointer[func()] // see Conn.OnDrain
+}
+
+// Closed reports whether the connection's server has closed it.
+func (w *rawConn) Closed() bool { return w.closing.Load() }
+
+// Drain asks the client to finish its calls and to connect again, if the connection's server can do that.
+func (w *rawConn) Drain() {
+	if drain := w.drain.Load(); drain != nil {
+		(*drain)()
+	}
 }
 
 // Read replays what was read before, then reads the connection. Only a few handshakes may compute at a time, so one

@@ -1,9 +1,13 @@
 package tlsconf
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"io/fs"
+	"net"
+	"strings"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -23,6 +27,15 @@ func NewClientConfig(spec *clientv3.ConfigSpec, logger *zap.Logger) (*clientv3.C
 	return c, err
 }
 
+// WithSecret returns a value for SecureConfig.Cacert that names a secret file beside the file of authorities. Both may
+// be empty. A client of NewClientConfig then trusts the secret's members, and is root unless it has a certificate.
+func WithSecret(cacert, secretFile string) string {
+	if secretFile == "" {
+		return cacert
+	}
+	return cacert + "\x00" + secretFile // no path contains this byte
+}
+
 // clientTLS returns the TLS settings for s, or nil if the schemes of the endpoints decide alone.
 func clientTLS(s *clientv3.SecureConfig, logger *zap.Logger) (*tls.Config, error) {
 	if s.Cert == "" && s.Key == "" && s.Cacert == "" && s.ServerName == "" {
@@ -31,7 +44,8 @@ func clientTLS(s *clientv3.SecureConfig, logger *zap.Logger) (*tls.Config, error
 		}
 		return &tls.Config{InsecureSkipVerify: s.InsecureSkipVerify}, nil
 	}
-	b, err := New(Options{FS: vfs.Default, CallCertFile: s.Cert, CallKeyFile: s.Key, TrustedCAFile: s.Cacert,
+	cacert, secretFile, _ := strings.Cut(s.Cacert, "\x00")
+	b, err := New(Options{FS: vfs.Default, CallCertFile: s.Cert, CallKeyFile: s.Key, TrustedCAFile: cacert, SecretFile: secretFile,
 		TrustServers: s.InsecureSkipVerify, Logger: logger})
 	if missing, ok := errors.AsType[*fs.PathError](err); ok && errors.Is(missing, fs.ErrNotExist) {
 		return nil, &fs.PathError{Op: "open", Path: missing.Path, Err: missing.Err} // the format of etcdctl's message
@@ -40,4 +54,13 @@ func clientTLS(s *clientv3.SecureConfig, logger *zap.Logger) (*tls.Config, error
 		return nil, err
 	}
 	return b.ClientConfig(s.ServerName), nil
+}
+
+// Dial opens a TLS connection with the files of s as they are now. s must name a file.
+func Dial(ctx context.Context, s *clientv3.SecureConfig, address string, timeout time.Duration) (net.Conn, error) {
+	config, err := clientTLS(s, nil)
+	if err != nil {
+		return nil, err
+	}
+	return (&tls.Dialer{NetDialer: &net.Dialer{Timeout: timeout}, Config: config}).DialContext(ctx, "tcp", address)
 }

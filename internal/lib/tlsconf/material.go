@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"time"
 
 	"holdfast/internal/lib/pemfile"
 )
@@ -13,7 +14,12 @@ type material struct {
 	certificate tls.Certificate // server certificate; without a Leaf if there is none
 	clientCert  tls.Certificate // client certificate; without a Leaf if there is none
 	authorities *x509.CertPool  // nil for those of the operating system
+	roots       map[string]bool // the authorities, in DER
 	revoked     revoked
+
+	secrets *Secrets          // nil without a secret file
+	oldRoot *x509.Certificate // the trusted authority of the old one of two secrets, or nil
+	issued  time.Time         // when certificate was issued, if it must be renewed
 }
 
 // contents has the contents of a Builder's files, in the order of Builder.mu.files.
@@ -40,12 +46,9 @@ func (b *Builder) load(contents contents) (*material, error) {
 	if m.clientCert, err = loadPair(b.o.CallCertFile, b.o.CallKeyFile, contents[callCertFile], contents[callKeyFile]); err != nil {
 		return nil, err
 	}
-	if m.clientCert.Leaf == nil {
-		m.clientCert = m.certificate
-	}
 	m.revoked = revoked{}
 	if b.o.TrustedCAFile != "" {
-		if m.authorities, err = loadAuthorities(contents[caFile], m.revoked); err != nil {
+		if err := m.loadAuthorities(contents[caFile]); err != nil {
 			return nil, fmt.Errorf("the file of authorities %s: %w", b.o.TrustedCAFile, err)
 		}
 	}
@@ -54,35 +57,51 @@ func (b *Builder) load(contents contents) (*material, error) {
 			return nil, fmt.Errorf("the revocation list %s: %w", b.o.CRLFile, err)
 		}
 	}
+	if b.o.SecretFile != "" {
+		if err := b.addSecrets(m, contents[secretFile]); err != nil {
+			return nil, err
+		}
+	}
+	if m.clientCert.Leaf == nil {
+		m.clientCert = m.certificate
+	}
 	return m, nil
 }
 
 // loadAuthorities parses the certificates of a CA file. Revocation lists in the file are used like those in CRLFile.
-func loadAuthorities(content []byte, r revoked) (*x509.CertPool, error) {
-	blocks, err := pemfile.Read(content, pemfile.Certificate)
+func (m *material) loadAuthorities(content []byte) error {
+	certificates, blocks, err := readCertificates(content)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	certificates, err := parseCertificates(blocks)
-	if err != nil {
-		return nil, err
-	}
-	pool := x509.NewCertPool()
 	for _, c := range certificates {
-		pool.AddCert(c)
+		m.trust(c)
 	}
-	return pool, r.add(blocks)
+	return m.revoked.add(blocks)
 }
 
-func parseCertificates(blocks pemfile.Blocks) (certificates []*x509.Certificate, err error) {
+// trust adds an authority.
+func (m *material) trust(c *x509.Certificate) {
+	if m.authorities == nil {
+		m.authorities, m.roots = x509.NewCertPool(), map[string]bool{}
+	}
+	m.authorities.AddCert(c)
+	m.roots[string(c.Raw)] = true
+}
+
+// readCertificates parses a file with at least one certificate.
+func readCertificates(content []byte) (certificates []*x509.Certificate, blocks pemfile.Blocks, err error) {
+	if blocks, err = pemfile.Read(content, pemfile.Certificate); err != nil {
+		return nil, blocks, err
+	}
 	for _, b := range blocks.Of(pemfile.Certificate) {
 		c, err := x509.ParseCertificate(b.DER)
 		if err != nil {
-			return nil, b.At(err)
+			return nil, blocks, b.At(err)
 		}
 		certificates = append(certificates, c)
 	}
-	return certificates, nil
+	return certificates, blocks, nil
 }
 
 // loadPair loads a certificate and its key. If both file names are empty, the certificate is empty.
@@ -93,11 +112,7 @@ func loadPair(certFile, keyFile string, cert, key []byte) (c tls.Certificate, er
 	if certFile == "" || keyFile == "" {
 		return c, fmt.Errorf("a certificate needs its key, and a key its certificate, but the files given are %q and %q", certFile, keyFile)
 	}
-	chain, err := pemfile.Read(cert, pemfile.Certificate)
-	if err != nil {
-		return c, fmt.Errorf("the certificate %s: %w", certFile, err)
-	}
-	certificates, err := parseCertificates(chain)
+	certificates, chain, err := readCertificates(cert)
 	if err != nil {
 		return c, fmt.Errorf("the certificate %s: %w", certFile, err)
 	}

@@ -59,3 +59,21 @@ func (r revoked) check(of side, shown []*x509.Certificate, chains [][]*x509.Cert
 	}
 	return fmt.Errorf("an authority above the %s's certificate (%s) is revoked", of, describe(shown[0]))
 }
+
+// checkRevoked returns an error if a revocation list or the secret file revokes the other side's certificate.
+func (m *material) checkRevoked(of side, shown []*x509.Certificate, chains [][]*x509.Certificate) error {
+	if m.fromSecret(chains) && m.secrets.revokes(shown[0]) {
+		return fmt.Errorf("the %s's certificate (%s) is revoked in the secret file", of, describe(shown[0]))
+	}
+	return m.revoked.check(of, shown, chains)
+}
+
+// fromSecret reports whether there is a secret file, and a verified certificate is from a secret.
+func (m *material) fromSecret(chains [][]*x509.Certificate) bool {
+	return m.secrets != nil && slices.ContainsFunc(chains, FromSecret)
+}
+
+// dropped reports whether a certificate that was verified earlier is from a secret that is no longer trusted.
+func (m *material) dropped(chains [][]*x509.Certificate) bool {
+	return m.fromSecret(chains) && !slices.ContainsFunc(chains, func(chain []*x509.Certificate) bool { return m.roots[string(chain[len(chain)-1].Raw)] })
+}

@@ -1,5 +1,6 @@
 // Package tlsconf creates the TLS settings for all listeners of a member and for its connections to other members. It
-// reads them from files: certificates, keys, trusted authorities and a revocation list.
+// reads them from files: certificates, keys, trusted authorities and a revocation list. From a secret file it derives
+// authorities and issues certificates, which stay in memory.
 //
 // Invariants:
 //
@@ -12,7 +13,10 @@
 //	    has all checks.
 //	T4  The lowest version is TLS 1.2. No log or error contains a secret.
 //	T5  While CloseRevoked runs, a connection that was passed to Track is closed within a second
-//	    after a file has revoked its certificate. Other changes have no effect on open connections.
+//	    after a file has revoked its certificate, and within three seconds after its secret has left the
+//	    secret file. Other changes have no effect on open connections.
+//	T6  A secret has one authority for members and one for clients. Peer ports trust only the first and
+//	    client ports only the second, so no certificate from a secret passes at both.
 //
 // Use:
 //
@@ -31,6 +35,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
@@ -54,6 +59,14 @@ type Options struct {
 	TrustedCAFile string
 	// CRLFile has revocation lists, in PEM or DER format. It may be empty.
 	CRLFile string
+	// SecretFile is a secret file, or empty. Its authorities for the Role are trusted beside those in TrustedCAFile, and
+	// it issues the certificate if no file has one. Allowed names and addresses are not checked for its certificates,
+	// because whoever has the secret can choose them.
+	SecretFile string
+	Role       Role
+	// Hosts are the first value of SetHosts, and Life is the lifetime of the certificate for AsClientPort.
+	Hosts []string
+	Life  time.Duration
 	// AllowedNames are host names and IP addresses. If there are any, the certificate of the other side must be valid
 	// for one of them. AllowedCommonNames restrict its common name in the same way.
 	AllowedNames, AllowedCommonNames []string
@@ -79,6 +92,7 @@ type Builder struct {
 		sync.Mutex
 		files     []*watchedFile // state at the last check
 		changed   bool           // a file has changed since the last attempt to load all
+		hosts     []string       // for certificates from the secret
 		lastError string         // last logged error, so that it is logged once
 	}
 	material atomic.Pointer[material] // the last good files
@@ -94,6 +108,7 @@ const (
 	callKeyFile
 	caFile
 	crlFile
+	secretFile
 	fileCount
 )
 
@@ -110,9 +125,11 @@ func New(o Options) (*Builder, error) {
 	}
 	b := &Builder{o: o, resolver: net.DefaultResolver}
 	b.mu.files = make([]*watchedFile, fileCount)
-	for i, path := range []string{o.CertFile, o.KeyFile, o.CallCertFile, o.CallKeyFile, o.TrustedCAFile, o.CRLFile} {
+	for i, path := range []string{o.CertFile, o.KeyFile, o.CallCertFile, o.CallKeyFile, o.TrustedCAFile, o.CRLFile, o.SecretFile} {
 		b.mu.files[i] = &watchedFile{fs: o.FS, path: path}
 	}
+	b.mu.files[secretFile].limit, b.mu.hosts = MaxSecretBytes, o.Hosts
+	b.open.conns, b.open.seen = map[weak.Pointer[tls.Conn]]struct{}{}, map[string]sighting{}
 	b.mu.changed = true // so that the material is loaded even if there are no files
 	m, err := b.reload()
 	if err != nil {
@@ -160,7 +177,7 @@ func (b *Builder) serverConfigs(ask tls.ClientAuthType, protocols []string) *tls
 			}
 			config := l.config.Clone()
 			config.VerifyConnection = func(s tls.ConnectionState) error {
-				if err := b.verify(m, s, clientSide); err != nil {
+				if err := b.verify(m, s, clientSide); err != nil || m.fromSecret(s.VerifiedChains) {
 					return err
 				}
 				return b.checkAddress(client.Context(), s, client.Conn.RemoteAddr())
@@ -184,6 +201,8 @@ func (b *Builder) serverConfig(m *material, ask tls.ClientAuthType, protocols []
 	}
 	if b.o.ClientCertificates {
 		c.ClientAuth = ask
+	} else if b.o.SecretFile != "" && b.o.Role == AsClientPort {
+		c.ClientAuth = tls.VerifyClientCertIfGiven
 	}
 	return c
 }
@@ -193,6 +212,11 @@ func (b *Builder) serverConfig(m *material, ask tls.ClientAuthType, protocols []
 func (b *Builder) current() *material {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if last := b.material.Load(); b.needsRenewal(last) { // from the secret in memory, whatever has become of its file
+		renewed := *last
+		b.renew(&renewed)
+		b.material.Store(&renewed)
+	}
 	m, err := b.reload()
 	if err != nil {
 		if text := err.Error(); text != b.mu.lastError {
@@ -206,6 +230,10 @@ func (b *Builder) current() *material {
 		return b.material.Load()
 	}
 	b.material.Store(m)
+	if m.secrets != nil {
+		b.o.Logger.Info("the secret file was read and is in use", zap.Stringer("content", m.secrets.Summary()))
+		return m
+	}
 	if m.leaf() == nil {
 		b.o.Logger.Info("the files for TLS have changed and are in use for new connections")
 		return m

@@ -26,7 +26,7 @@ func (b *Builder) verify(m *material, s tls.ConnectionState, of side) error {
 	if len(s.PeerCertificates) == 0 {
 		return nil // crypto/tls has checked that no certificate is required
 	}
-	if err := m.revoked.check(of, s.PeerCertificates, s.VerifiedChains); err != nil {
+	if err := m.checkRevoked(of, s.PeerCertificates, s.VerifiedChains); err != nil || m.fromSecret(s.VerifiedChains) {
 		return err
 	}
 	leaf := s.PeerCertificates[0]

@@ -1,6 +1,7 @@
 package tlsconf
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"io"
@@ -11,8 +12,9 @@ import (
 
 // watchedFile is a file that is read again after it has changed.
 type watchedFile struct {
-	fs   vfs.FS
-	path string // empty if there is no file; content is then always nil
+	fs    vfs.FS
+	path  string // empty if there is no file; content is then always nil
+	limit int    // of the size; 0 means maxFileBytes
 
 	content []byte
 	read    bool
@@ -84,9 +86,10 @@ func (w *watchedFile) load() ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	content, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
-	if err == nil && len(content) > maxFileBytes {
-		err = fmt.Errorf("it is larger than %d bytes", maxFileBytes)
+	limit := cmp.Or(w.limit, maxFileBytes)
+	content, err := io.ReadAll(io.LimitReader(f, int64(limit)+1))
+	if err == nil && len(content) > limit {
+		err = fmt.Errorf("it is larger than %d bytes", limit)
 	}
 	return content, err
 }

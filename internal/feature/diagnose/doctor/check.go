@@ -22,6 +22,7 @@ func checkAll(f *facts) []Finding {
 	members := f.responding()
 	f.compareMembers(r, members)
 	f.checkAddresses(r)
+	f.checkSecrets(r, members)
 	for _, m := range members {
 		f.checkMember(r, m)
 		f.checkMetrics(r, m)

@@ -109,7 +109,7 @@ func (f *facts) checkAddresses(r *findingList) {
 // checkAuthRequired reports endpoints that other machines can use without authentication.
 func (f *facts) checkAuthRequired(r *findingList) {
 	for _, m := range f.responding() {
-		if m.authEnabled == nil || *m.authEnabled || m.requestsCertificate {
+		if m.authEnabled == nil || *m.authEnabled || m.requiresCertificate() {
 			continue
 		}
 		if !m.isLoopback() {

@@ -135,6 +135,28 @@ func Cluster(ctx context.Context, o Options) ([]Finding, error) {
 
 // collectFacts questions the given endpoints, then those that members advertise, then the cluster as a whole.
 func collectFacts(ctx context.Context, o *Options) (*facts, error) {
+	f, err := observeMembers(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	defer f.close()
+	f.refreshTerms(ctx, o)
+	f.collectHashes(ctx, o)
+	f.queryClusterData(ctx, o)
+	return f, ctx.Err()
+}
+
+// close closes the clients of the endpoints.
+func (f *facts) close() {
+	for _, m := range f.endpoints {
+		if m.client != nil {
+			_ = m.client.Close()
+		}
+	}
+}
+
+// observeMembers questions the given endpoints and those that members advertise. The caller must close the result.
+func observeMembers(ctx context.Context, o *Options) (*facts, error) {
 	spec := o.Spec
 	config, err := tlsconf.NewClientConfig(&spec, zap.NewNop())
 	if err != nil {
@@ -142,13 +164,6 @@ func collectFacts(ctx context.Context, o *Options) (*facts, error) {
 	}
 	config.Logger = zap.NewNop() // problems are reported as findings
 	f := &facts{limits: o.Limits, connectionFlags: o.ConnectionFlags, now: time.Now()}
-	defer func() {
-		for _, m := range f.endpoints {
-			if m.client != nil {
-				_ = m.client.Close()
-			}
-		}
-	}()
 	for _, endpoint := range spec.Endpoints {
 		f.endpoints = append(f.endpoints, &endpointState{address: address{endpoint: endpoint}})
 	}
@@ -159,10 +174,7 @@ func collectFacts(ctx context.Context, o *Options) (*facts, error) {
 		}
 	}
 	f.observe(ctx, o, config, f.addAdvertised())
-	f.refreshTerms(ctx, o)
-	f.collectHashes(ctx, o)
-	f.queryClusterData(ctx, o)
-	return f, ctx.Err()
+	return f, nil
 }
 
 // addAdvertised adds the endpoints that the members advertise and the user has not given.

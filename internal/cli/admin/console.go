@@ -1,0 +1,188 @@
+package admin
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"os"
+	"os/signal"
+	"path"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/client"
+	"holdfast/internal/lib/tlsconf"
+)
+
+// consoleCommand returns the command "console".
+func consoleCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "console",
+		Short: "Print a link that opens the console in a browser without a certificate",
+		Long: "Prints a link that works once, for a browser on this machine. Until Ctrl-C, the command passes that browser's requests to\n" +
+			"the first endpoint that has a console, with the certificate of --secret-file or --cert.\n\n" +
+			"For a browser on another machine, forward the port:\n\n" +
+			"  ssh -t -L 2378:127.0.0.1:2378 HOST holdfast console --port=2378 --secret-file=/etc/holdfast/secret",
+	}
+	settings := client.NewSettings(c)
+	port := c.Flags().Uint16("port", 0, "`port` on the loopback address; 0 means any free one")
+	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {
+		spec, timeout, form, err := settings.Read(cmd)
+		if err != nil {
+			return err
+		}
+		if len(args) > 0 || spec.Auth != nil || form != "simple" || spec.Secure.Cacert+spec.Secure.Cert == "" {
+			return client.BadArguments("console needs --secret-file, or --cacert, --cert and --key; it takes no arguments, --user or --write-out")
+		}
+		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+		defer stop()
+		members := &http.Transport{DialTLSContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			return tlsconf.Dial(ctx, spec.Secure, address, timeout)
+		}}
+		defer members.CloseIdleConnections()
+		member, err := findConsole(ctx, members, spec, timeout)
+		if err != nil {
+			return err
+		}
+		listeners, err := listenAtLoopback(int(*port))
+		if err != nil {
+			return fmt.Errorf("%w; choose another --port", err)
+		}
+		proxy := newConsoleProxy(members, member)
+		server := &http.Server{Handler: proxy, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute}
+		defer server.Close()
+		failed := make(chan error, len(listeners))
+		for _, l := range listeners {
+			go func() { failed <- server.Serve(l) }()
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "The console of %s is at this link, which works once. Ctrl-C ends the access.\nhttp://%s:%d/?ticket=%s\n",
+			member, proxy.host, listeners[0].Addr().(*net.TCPAddr).Port, proxy.ticket)
+		select {
+		case <-ctx.Done():
+			return nil
+		case err := <-failed:
+			return err
+		}
+	})
+	return c
+}
+
+// findConsole returns the address of the first endpoint whose console admits this client.
+func findConsole(ctx context.Context, members http.RoundTripper, spec clientv3.ConfigSpec, timeout time.Duration) (string, error) {
+	failed := errors.New("no endpoint has a console for this client; with --listen-console-urls, give that URL as --endpoints")
+	for _, endpoint := range spec.Endpoints {
+		address := strings.TrimSuffix(strings.TrimPrefix(endpoint, "https://"), "/")
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+address+"/console/session", nil)
+		if err != nil || strings.Contains(address, "/") {
+			return "", client.BadArguments("the endpoint %q must be host:port or an https URL", endpoint)
+		}
+		answer, err := (&http.Client{Transport: members, Timeout: timeout}).Do(request)
+		if err == nil {
+			text, _ := io.ReadAll(io.LimitReader(answer.Body, 500))
+			_ = answer.Body.Close()
+			if answer.StatusCode == http.StatusOK {
+				return address, nil
+			}
+			err = fmt.Errorf("%s answers %s: %q", endpoint, answer.Status, text)
+		}
+		failed = errors.Join(failed, err)
+	}
+	return "", failed
+}
+
+// listenAtLoopback opens a port at 127.0.0.1, and at ::1 if the machine has it. Browsers try both for a name in
+// localhost, so another user's program at the other address would receive the link.
+func listenAtLoopback(port int) ([]net.Listener, error) {
+	four, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port))
+	if err != nil {
+		return nil, err
+	}
+	six, err := net.Listen("tcp", "[::1]:"+strconv.Itoa(four.Addr().(*net.TCPAddr).Port))
+	switch {
+	case err == nil:
+		return []net.Listener{four, six}, nil
+	case errors.Is(err, syscall.EADDRINUSE):
+		return nil, errors.Join(err, four.Close())
+	}
+	return []net.Listener{four}, nil
+}
+
+// consoleProxy passes the requests of one browser to a member's console.
+//
+// The browser exchanges the ticket for a cookie, which keeps other users of the machine out. Browsers send cookies to
+// every port of a host, so the host is a random name that no other local server can ask for. Requests for other hosts
+// are refused, which defeats DNS rebinding, and so are requests from other origins.
+type consoleProxy struct {
+	host, ticket, cookie string
+	used                 atomic.Bool // the ticket
+	next                 http.Handler
+}
+
+const proxyCookie = "holdfast-console-proxy"
+
+func newConsoleProxy(members http.RoundTripper, member string) *consoleProxy {
+	return &consoleProxy{host: strings.ToLower(rand.Text()) + ".localhost", ticket: rand.Text(), cookie: rand.Text(), next: &httputil.ReverseProxy{
+		Transport: members,
+		ErrorLog:  log.New(io.Discard, "", 0),
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Host = "https", member, member
+			r.Out.Header.Del("Origin") // it was checked, and is not the member's
+			r.Out.Header.Del("Cookie")
+			for _, c := range r.In.Cookies() {
+				if c.Name != proxyCookie {
+					r.Out.AddCookie(&http.Cookie{Name: "__Host-" + c.Name, Value: c.Value})
+				}
+			}
+		},
+		ModifyResponse: func(r *http.Response) error { // not every browser accepts the cookies of https over http
+			cookies := r.Cookies()
+			r.Header.Del("Set-Cookie")
+			for _, c := range cookies {
+				c.Name, c.Secure = strings.TrimPrefix(c.Name, "__Host-"), false
+				r.Header.Add("Set-Cookie", c.String())
+			}
+			return nil
+		},
+		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
+			http.Error(w, "The member does not answer: "+err.Error(), http.StatusBadGateway)
+		},
+	}}
+}
+
+// ServeHTTP implements http.Handler.
+func (p *consoleProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	same := func(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
+	host, _, _ := strings.Cut(r.Host, ":")
+	cookie, err := r.Cookie(proxyCookie)
+	admitted := err == nil && same(cookie.Value, p.cookie)
+	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
+	firstPage := r.Method == http.MethodGet && r.URL.Path == "/"
+	switch {
+	case !same(host, p.host):
+		http.Error(w, `Open the link that "holdfast console" has printed.`, http.StatusMisdirectedRequest)
+	case firstPage && same(r.URL.Query().Get("ticket"), p.ticket) && (admitted || !p.used.Swap(true)):
+		http.SetCookie(w, &http.Cookie{Name: proxyCookie, Value: p.cookie, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode})
+		http.Redirect(w, r, "/", http.StatusSeeOther)
+	case !admitted:
+		http.Error(w, `The link works once, in one browser. Run "holdfast console" again.`, http.StatusForbidden)
+	case origin != "" && origin != "http://"+r.Host, !firstPage && site != "" && site != "same-origin" && site != "none":
+		http.Error(w, "Only the console's own pages may ask for this.", http.StatusForbidden)
+	case !firstPage && !strings.HasPrefix(path.Clean(r.URL.Path), "/console/"):
+		http.NotFound(w, r)
+	default:
+		p.next.ServeHTTP(w, r)
+	}
+}

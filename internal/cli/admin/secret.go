@@ -1,0 +1,206 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/internal/cli/client"
+	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/tlsconf"
+)
+
+// secretEdit is one of the three edits of a change of the secret. It leads from one step to the next.
+type secretEdit struct{ name, short, from, to, next string }
+
+var secretEdits = []secretEdit{
+	{"add", "Begin a change of the secret: add a new one, which members only trust", tlsconf.StepSingle, tlsconf.StepAdded,
+		`Then give every client new files with "holdfast certificate issue", and run "holdfast secret switch".`},
+	{"switch", "Let the members use the new secret, and still trust the old one", tlsconf.StepAdded, tlsconf.StepSwitched,
+		`Then run "holdfast secret drop".`},
+	{"drop", "Finish a change: delete the old secret, which closes its connections", tlsconf.StepSwitched, tlsconf.StepSingle,
+		"That finishes the change."},
+}
+
+// editFrom returns the edit that follows a step.
+func editFrom(step string) secretEdit {
+	return secretEdits[slices.IndexFunc(secretEdits, func(e secretEdit) bool { return e.from == step })]
+}
+
+// secretCommand returns the commands for the secret from which a cluster derives its certificates.
+func secretCommand() *cobra.Command {
+	c := &cobra.Command{Use: "secret", Short: "Make and change the secret from which a cluster derives its certificates"}
+	c.AddCommand(secretStatusCommand(), &cobra.Command{
+		Use:   "new <file>",
+		Short: "Write a new secret to a file, for \"serve --secret-file\"",
+		Long:  "Writes a new secret to a file that only its owner may read. Whoever has the secret can be a member and any user.",
+		RunE: onePath("secret new takes the file to write", func(cmd *cobra.Command, path string) error {
+			err := directory.CreateFile(path, tlsconf.NewSecrets().Text(), 0o600)
+			if errors.Is(err, fs.ErrExist) {
+				return fmt.Errorf(`%s exists and was left as it is; "holdfast secret add" begins to change the secret of a cluster`, path)
+			}
+			if err == nil {
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s. Copy it to each member's machine, readable only by the member's user.\n", path)
+			}
+			return err
+		}),
+	})
+	for _, e := range secretEdits {
+		c.AddCommand(e.command())
+	}
+	return c
+}
+
+// editSecrets replaces the secret file by what edit makes of it.
+func editSecrets(path string, edit func(*tlsconf.Secrets) error) error {
+	return directory.UpdateFile(path, func(path string) ([]byte, error) {
+		s, err := tlsconf.ReadSecrets(path)
+		if err == nil {
+			err = edit(s)
+		}
+		if err != nil {
+			return nil, err
+		}
+		text := s.Text()
+		if len(text) > tlsconf.MaxSecretBytes {
+			return nil, fmt.Errorf("%s would be larger than %d bytes: change the secret, and then delete the lines that revoke certificates", path, tlsconf.MaxSecretBytes)
+		}
+		return text, nil
+	})
+}
+
+// askFunc returns what the members say about their secrets.
+type askFunc func() ([]doctor.MemberSecret, error)
+
+// secretAction adds the client's flags to a command without arguments, and runs it with run.
+func secretAction(c *cobra.Command, run func(cmd *cobra.Command, path, form string, ask askFunc) error) {
+	settings := client.NewSettings(c)
+	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {
+		spec, timeout, form, err := settings.Read(cmd)
+		if err != nil {
+			return err
+		}
+		path := cmd.Flag("secret-file").Value.String()
+		if len(args) > 0 || path == "" {
+			return client.BadArguments("secret %s takes no arguments, and needs --secret-file", cmd.Name())
+		}
+		if form != "simple" && (cmd.Name() != "status" || form != "json" && form != "table") {
+			return client.BadArguments("--write-out is %q, which secret %s does not know", form, cmd.Name())
+		}
+		return run(cmd, path, form, func() ([]doctor.MemberSecret, error) {
+			return doctor.Secrets(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout})
+		})
+	})
+}
+
+// command returns the command that makes the edit. It changes nothing if the edit was made before.
+func (e secretEdit) command() *cobra.Command {
+	c := &cobra.Command{Use: e.name, Short: e.short, Long: e.short + ".\n\nIt edits the file of --secret-file, which you then copy to every member. " +
+		"It first asks all members, and refuses\nif the edit would lock out a member or a known client."}
+	force := c.Flags().Bool("force", false, "edit the file without asking the members")
+	secretAction(c, func(cmd *cobra.Command, path, _ string, ask askFunc) error {
+		var after tlsconf.Summary
+		err := editSecrets(path, func(s *tlsconf.Secrets) error {
+			before := s.Summary()
+			if after = before; before.Step == e.to {
+				return nil
+			}
+			if before.Step != e.from {
+				return fmt.Errorf(`%s has %v: "holdfast secret %s" comes first`, path, before, editFrom(before.Step).name)
+			}
+			s.Advance()
+			if after = s.Summary(); *force {
+				return nil
+			}
+			members, err := ask()
+			if err == nil {
+				err = errors.Join(checkMembers(members, path, before, after), checkClients(members))
+			}
+			if err != nil {
+				return fmt.Errorf("%w\n%s is unchanged; --force edits it anyway", err, path)
+			}
+			return nil
+		})
+		if err == nil {
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has %v. Copy it to every member. %s\n", path, after, e.next)
+		}
+		return err
+	})
+	return c
+}
+
+// checkMembers returns an error for each member that does not answer, or whose secret file is none of the allowed ones.
+func checkMembers(members []doctor.MemberSecret, path string, allowed ...tlsconf.Summary) (err error) {
+	for _, m := range members {
+		if m.Problem != "" {
+			err = errors.Join(err, fmt.Errorf("member %s: %s", shell.Text(m.Name), shell.Text(m.Problem)))
+		} else if !slices.Contains(allowed, m.Summary) {
+			err = errors.Join(err, fmt.Errorf("member %s has %s, but %s has %v: copy the newest file to every machine",
+				shell.Text(m.Name), shell.Text(m.Summary.String()), path, allowed[0]))
+		}
+	}
+	return err
+}
+
+// checkClients returns an error that names the clients with certificates from the old secret, if there are any.
+func checkClients(members []doctor.MemberSecret) error {
+	var old []string
+	for _, m := range members {
+		old = append(old, m.OldClients...)
+	}
+	if len(old) == 0 {
+		return nil
+	}
+	slices.Sort(old)
+	return fmt.Errorf(`these clients use certificates from the old secret, or did so in the last day: %s; give them new files with "holdfast certificate issue", `+
+		"and let them connect again", shell.Text(strings.Join(slices.Compact(old), ", ")))
+}
+
+// secretStatusCommand returns the command "secret status".
+func secretStatusCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "status",
+		Short: "Show which secrets each member has, and the next step of a change",
+		Long:  "Asks every member which secrets and revocations it has. Exits with 1 unless all have the same as the file of --secret-file.",
+	}
+	secretAction(c, func(cmd *cobra.Command, path, form string, ask askFunc) error {
+		s, err := tlsconf.ReadSecrets(path)
+		if err != nil {
+			return err
+		}
+		members, err := ask()
+		if err != nil {
+			return err
+		}
+		own := s.Summary()
+		var rows [][]string
+		for _, m := range members {
+			rows = append(rows, []string{m.Name, m.Step, m.Signs, m.Trusts, m.Revocations, strings.Join(m.OldClients, ", ")})
+		}
+		if form == "json" {
+			err = writeJSON(cmd.OutOrStdout(), map[string]any{"file": own, "members": members})
+		} else {
+			err = client.TextTable(cmd, []string{"member", "step", "signs", "also trusts", "revocations", "clients of the old secret"}, rows)
+		}
+		if err = errors.Join(err, checkMembers(members, path, own)); err != nil || form == "json" {
+			return err
+		}
+		next := ""
+		if own.Step != tlsconf.StepSingle {
+			next = fmt.Sprintf(` Next: "holdfast secret %s".`, editFrom(own.Step).name)
+		}
+		if waiting := checkClients(members); waiting != nil {
+			next = fmt.Sprintf(" But %v.%s", waiting, next)
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "All members have the same as %s.%s\n", path, next)
+		return err
+	})
+	c.Flags().Lookup("wide").Hidden = false
+	return c
+}

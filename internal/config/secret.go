@@ -1,0 +1,53 @@
+package config
+
+import (
+	"net/url"
+)
+
+// secretRequiresCertificates reports whether clients need a certificate because of the secret.
+func (c *Config) secretRequiresCertificates() bool {
+	return c.SecretFile != "" && c.Source("client-cert-auth") == FromDefault
+}
+
+// secureDefaults replaces http by https in the URLs that have their default, if there is a secret.
+func (c *Config) secureDefaults() {
+	if c.SecretFile == "" {
+		return
+	}
+	for name, urls := range map[string]*[]url.URL{
+		"listen-client-urls": &c.ListenClientURLs, "advertise-client-urls": &c.AdvertiseClientURLs,
+		"listen-peer-urls": &c.ListenPeerURLs, "initial-advertise-peer-urls": &c.InitialAdvertisePeerURLs,
+	} {
+		if s, _ := lookup(name); c.Source(name) == FromDefault && FormatURLs(*urls) == s.DefaultFor(c.Program) {
+			secure := (*urls)[0]
+			secure.Scheme = "https"
+			*urls = []url.URL{secure}
+		}
+	}
+}
+
+// checkSecret refuses settings with which members that have a secret would not trust each other.
+func (c *Config) checkSecret() error {
+	if c.SecretFile != "" && (c.PeerCertFile != "" || c.PeerClientCertFile != "") && c.PeerTrustedCAFile == "" {
+		return valueError("--secret-file is set beside a peer certificate, but --peer-trusted-ca-file is not: " +
+			"name the authority of that certificate, or leave the certificate out")
+	}
+	return nil
+}
+
+// secretWarnings returns a warning for each setting that does less than its name suggests, because of the secret.
+func (c *Config) secretWarnings() (warnings []Warning) {
+	if c.ClientCertUser == "uri" && !c.ClientCertAuth {
+		warnings = append(warnings, "--client-cert-user=uri is ignored: without --client-cert-auth, the certificates of --trusted-ca-file name no users.")
+	}
+	if c.SecretFile == "" {
+		return warnings
+	}
+	if len(c.ClientCertAllowedHostnames) > 0 {
+		warnings = append(warnings, "--client-cert-allowed-hostname does not apply to certificates from --secret-file.")
+	}
+	if len(c.PeerCertAllowedCNs)+len(c.PeerCertAllowedHostnames) > 0 {
+		warnings = append(warnings, "--peer-cert-allowed-cn and --peer-cert-allowed-hostname do not apply to certificates from --secret-file.")
+	}
+	return warnings
+}
