@@ -44,6 +44,7 @@ func document() string {
 	}{
 		{"The cluster", clusterConditions},
 		{"Connections to a member", connectionConditions},
+		{"The secret and the certificates of clients", secretConditions},
 		{"A member", memberConditions},
 		{"A data directory", directoryConditions},
 	} {
