@@ -130,6 +130,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The archive of {{ $labels.job }} has failed its daily trial, or there was none for two days.'
+      - alert: holdfastClientCertificateEnds
+        expr: min by (job, client) (holdfast_client_certificate_end_seconds{job=~".*(etcd|holdfast).*"}) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: 'The certificate of the client {{ $labels.client }} of {{ $labels.job }} ends within two weeks; give it a new one.'
       - alert: holdfastNoSpace
         expr: etcd_debugging_server_alarms{job=~".*(etcd|holdfast).*",alarm_type="NOSPACE"} == 1
         labels: {severity: critical}

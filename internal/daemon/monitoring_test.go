@@ -89,6 +89,8 @@ func TestMonitoring(t *testing.T) {
 				switch name {
 				case "etcd_debugging_server_alarms":
 					continue // it only exists while there is an alarm
+				case "holdfast_client_certificate_end_seconds":
+					continue // it needs a client with a certificate; the doctor's tests have one
 				case "grpc_type", "grpc_code", "grpc_service", "grpc_method":
 					continue // labels
 				}

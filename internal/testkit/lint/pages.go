@@ -93,8 +93,9 @@ const maxWords = 1500
 
 // references lists the pages that may be longer, with the reason.
 var references = map[string]string{
-	"docs/compat.md":        "it lists every difference from etcd",
-	"docs/configuration.md": "it lists every setting",
+	"docs/compat.md":            "it lists every difference from etcd",
+	"docs/configuration.md":     "it lists every setting",
+	"docs/operations/doctor.md": "it lists every finding",
 }
 
 var shortPages = Rule{

@@ -75,10 +75,13 @@ func (a address) handshake(ctx context.Context, c *tls.Config) (certificates []*
 	}
 	defer conn.Close()
 	own := &tls.Config{InsecureSkipVerify: true, ServerName: a.hostname(), NextProtos: []string{"h2", "http/1.1"}}
-	own.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	own.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		asked = true
 		if c != nil && len(c.Certificates) > 0 {
 			return &c.Certificates[0], nil
+		}
+		if c != nil && c.GetClientCertificate != nil { // otherwise the member logs a refusal
+			return c.GetClientCertificate(request)
 		}
 		return &tls.Certificate{}, nil
 	}

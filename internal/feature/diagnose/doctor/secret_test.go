@@ -1,0 +1,57 @@
+package doctor
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/lib/tlsconf"
+	"holdfast/internal/testkit/servertest"
+)
+
+func TestSecretAndClientCertificates(t *testing.T) {
+	dir, secrets := t.TempDir(), tlsconf.NewSecrets()
+	file := servertest.WriteFile(t, dir, "secret", secrets.Text())
+	m := prepare(t, "one")
+	m.client = "https" + strings.TrimPrefix(m.client, "http")
+	if err := m.start(t, "--secret-file="+file); err != nil {
+		t.Fatal(err)
+	}
+	spec := clientv3.ConfigSpec{Endpoints: []string{m.client}, Secure: &clientv3.SecureConfig{Cacert: tlsconf.WithSecret("", file)}}
+	absent(t, examineAs(t, spec, nil), "secret-readable", "secrets-differ", "secret-change-unfinished", "client-certificate-ending",
+		"certificate-asked", "certificate-untrusted", "certificate-ending", "member-silent")
+
+	cert, key := secrets.Issue("app", true, 20*24*time.Hour)
+	spec.Secure.Cert, spec.Secure.Key = servertest.WriteFile(t, dir, "app.crt", cert), servertest.WriteFile(t, dir, "app.key", key)
+	leaf, _ := servertest.CertificateIn(t, spec.Secure.Cert)
+	secrets.Advance()
+	servertest.WriteFile(t, dir, "secret", secrets.Text())
+	if err := os.Chmod(file, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	found := examineAs(t, spec, nil)
+	expect(t, found, "secret-readable", "Every user on the machine of "+m.client+" may read the secret file, and so act as a member or as root.")
+	expect(t, found, "secret-change-unfinished", "A change of the secret is unfinished: the members still trust the old secret.")
+	expect(t, found, "client-certificate-ending", "The certificate of the client app ends on "+leaf.NotAfter.Format("2 January 2006 at 15:04 UTC")+".")
+}
+
+func TestSecretsDiffer(t *testing.T) {
+	at := func(endpoint, metrics string) *endpointState {
+		return &endpointState{address: address{endpoint: endpoint}, metrics: parseMetrics(metrics), requestsCertificate: true}
+	}
+	members := []*endpointState{
+		at("a", `holdfast_secret_info{step="single",signs="1",certificates_required="false"} 1`),
+		at("b", `holdfast_secret_info{step="added",signs="1",trusts="2",certificates_required="true"} 1`),
+		at("c", "other 1"),
+		at("without metrics", ""),
+	}
+	r := &findingList{}
+	(&facts{}).checkSecrets(r, members)
+	expect(t, r.findings, "secrets-differ", "The members have different secret files: none (c), secret 1 (a), secret 1 with 2 added (b).")
+	if members[0].requiresCertificate() || !members[1].requiresCertificate() {
+		t.Error("only the second member requires certificates")
+	}
+}
