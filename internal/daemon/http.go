@@ -45,7 +45,7 @@ func (m *Member) addHTTPHandlers() error {
 		Certificates: c.ClientCertificates(),
 		Naming:       m.naming(),
 		Write:        c.BrowserConsole == "write",
-		Cluster:      m.overview,
+		Cluster:      m.summary,
 		Launch:       m.startCommand,
 		Repair:       m.repair,
 	})

@@ -313,6 +313,7 @@ func (m *Member) serveClients() error {
 
 		Snapshot: m.snapshots(),
 		CallPeer: m.callPeer,
+		Overview: m.overview,
 
 		Hosts:    c.HostWhitelist,
 		Profiles: c.EnablePprof,
@@ -320,7 +321,7 @@ func (m *Member) serveClients() error {
 
 		Fail: m.node.Fail,
 	})
-	m.node.HandleCall(node.CallReport, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.server.Report(ctx) })
+	m.node.HandleCall(node.CallReport, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.report(ctx) })
 	m.node.HandleCall(node.CallBusy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.server.ActivityReport(ctx) })
 	m.node.HandleCall(node.CallRepair, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 		_, err := m.core.Guard().Repair(ctx)

@@ -1,13 +1,11 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -18,130 +16,84 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/state/member"
 )
 
 // reportTimeout is the time limit for the report of another member.
 const reportTimeout = 3 * time.Second
 
-// overview is the cluster as the console shows it. Ids and revisions are strings: JavaScript rounds large numbers.
-type overview struct {
-	Members        []overviewMember `json:"members"`
-	Alarms         []overviewAlarm  `json:"alarms"`
-	Findings       []doctor.Finding `json:"findings"`
-	Backups        overviewBackups  `json:"backups"`
-	MachineVersion uint32           `json:"machineVersion"`
-}
-
-// overviewBackups describes what can be restored. Backups and the archive leave marks in the store,
-// but the member does not know where their files are.
-type overviewBackups struct {
-	Revision string  `json:"revision"` // of the last backup; empty if none is known
-	Time     int64   `json:"time"`     // of that revision, in seconds since 1970; 0 if it is unknown
-	Archive  bool    `json:"archive"`  // whether the cluster writes an archive
-	Archived string  `json:"archived"` // the last revision in it
-	Until    float64 `json:"until"`    // the time of that revision, in seconds since 1970
-	Failing  bool    `json:"failing"`
-	Keep     float64 `json:"keep"` // how many seconds the archive covers, if it is old enough
-}
-
-type overviewMember struct {
-	ID         string   `json:"id"`
-	Name       string   `json:"name"`
-	ClientURLs []string `json:"clientURLs"`
-	PeerURLs   []string `json:"peerURLs"`
-	Learner    bool     `json:"learner"`
-	Role       string   `json:"role"`             // leader, follower or learner; empty without a report
-	Silent     string   `json:"silent,omitempty"` // why there is no report
-	Older      bool     `json:"older,omitempty"`  // it runs, but its version has no reports
-	Version    string   `json:"version"`
-	Behind     uint64   `json:"behind"` // entries that another member has applied and this one has not
-	Revision   string   `json:"revision"`
-	Bytes      int64    `json:"bytes"`     // of the store on disk
-	FreeBytes  float64  `json:"freeBytes"` // of the disk
-	DiskBytes  float64  `json:"diskBytes"`
-	Started    float64  `json:"started"`     // in seconds since 1970
-	Quarantine bool     `json:"quarantined"` // its data differs from the majority's
-}
-
-type overviewAlarm struct {
-	Type   string `json:"type"`
-	Member string `json:"member"`
-}
-
-// memberReport is the report of a member with other information about it.
-type memberReport struct {
-	doctor.Report
-	version string
-}
-
-// overview requests the reports of all members and lists the problems.
-func (m *Member) overview(ctx context.Context) (any, error) {
+// overview requests the reports of all members, and adds what this one knows about the cluster. It needs no quorum.
+func (m *Member) overview(ctx context.Context) (*holdfastpb.OverviewResponse, error) {
 	members, err := m.node.Members(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	reports := make([]memberReport, len(members))
+	o := &holdfastpb.OverviewResponse{
+		Members:     make([]*holdfastpb.MemberReport, len(members)),
+		AuthEnabled: m.server.Authenticating(), ClientCertificates: m.config.ClientCertificates(),
+		Archive: m.config.Archive != "", ArchiveKeepSeconds: int64(m.config.ArchiveKeep.Seconds()),
+	}
 	var asked sync.WaitGroup
 	for i, other := range members {
-		reports[i].Member = &pb.Member{ID: uint64(other.ID), Name: other.Name, PeerURLs: other.PeerURLs, ClientURLs: other.ClientURLs, IsLearner: other.Learner}
-		asked.Go(func() { reports[i].Err = m.fetchReport(ctx, other.ID, &reports[i]) })
+		asked.Go(func() { o.Members[i] = m.reportOf(ctx, other) })
 	}
 	asked.Wait()
-	slices.SortStableFunc(reports, func(a, b memberReport) int { // members without a name come last
-		switch {
-		case a.Member.Name == "" && b.Member.Name != "":
-			return 1
-		case a.Member.Name != "" && b.Member.Name == "":
-			return -1
-		}
-		return cmp.Compare(a.Member.Name, b.Member.Name)
-	})
-	o := overview{Alarms: []overviewAlarm{}, Members: []overviewMember{}, Findings: []doctor.Finding{}}
-	known := doctor.ClusterReports{AuthEnabled: m.server.Authenticating(), ClientCertAuth: m.config.ClientCertificates(), ConnectionFlags: m.ClientFlags()}
-	for _, a := range m.server.Alarms() {
-		known.Alarms = append(known.Alarms, a)
-		o.Alarms = append(o.Alarms, overviewAlarm{a.Alarm.String(), strconv.FormatUint(a.MemberID, 16)})
+	revision, state, following := m.node.KV().Revision(), m.node.Status(), m.node.Following()
+	o.Header = &holdfastpb.ResponseHeader{ClusterId: uint64(m.node.ClusterID()), MemberId: uint64(m.node.MemberID()), Revision: int64(revision), RaftTerm: uint64(state.Term)}
+	o.MachineVersion, o.FollowState, o.Fences = m.node.Applied().MachineVersion, following.State.String(), following.Fences
+	o.RevisionTime = m.madeAt(revision)
+	for _, a := range m.node.Alarms() {
+		o.Alarms = append(o.Alarms, &holdfastpb.OverviewAlarm{Member: uint64(a.Member), Type: int32(a.Type)})
 	}
-	var maxApplied uint64
-	for _, r := range reports {
-		maxApplied = max(maxApplied, r.Status.GetRaftAppliedIndex())
+	// Backups leave marks in the store, and so does the archive.
+	if marks, err := machine.ReadBackups(m.node.DB().DB); err == nil && len(marks) > 0 && !o.Archive {
+		last := marks[len(marks)-1].Revision
+		o.BackupRevision, o.BackupTime = int64(last), m.madeAt(last)
 	}
-	for _, r := range reports {
-		if !errors.Is(r.Err, errOtherVersion) {
-			known.Reports = append(known.Reports, r.Report)
-		}
-		o.Members = append(o.Members, r.toOverview(maxApplied))
-	}
-	o.Findings = append(o.Findings, doctor.CheckReports(known)...)
-	o.Backups, o.MachineVersion = m.backups(reports), m.node.Applied().MachineVersion
 	return o, nil
 }
 
-// backups returns what can be restored, as far as the members know: how far the archive (the continuous backup of
-// --archive) reaches, or else the revision of the last backup.
-func (m *Member) backups(reports []memberReport) overviewBackups {
-	b := overviewBackups{Archive: m.config.Archive != "", Keep: m.config.ArchiveKeep.Seconds()}
-	for _, r := range reports { // the leader writes the archive
-		revision, _ := r.Metric("holdfast_archive_revision")
-		if until, _ := r.Metric("holdfast_archive_time_seconds"); until > b.Until {
-			b.Archived, b.Until = strconv.FormatInt(int64(revision), 10), until
+// madeAt returns when a revision was made, in seconds since 1970, or 0 if the member does not remember it.
+func (m *Member) madeAt(revision ident.Revision) int64 {
+	if at, ok := m.core.Times().MadeAt(revision); ok {
+		return at.Unix()
+	}
+	return 0
+}
+
+// summary returns the overview with its verdict, for the console.
+func (m *Member) summary(ctx context.Context) (any, error) {
+	o, err := m.overview(ctx)
+	if err != nil {
+		return nil, err
+	}
+	flags := m.ClientFlags()
+	if o.AuthEnabled {
+		flags = append(flags, "--user=root")
+	}
+	return doctor.Summarize(o, flags), nil
+}
+
+// report returns this member's own report, as a server.Report in JSON.
+func (m *Member) report(ctx context.Context) ([]byte, error) {
+	state, last := m.node.Status(), m.node.LastEntry()
+	d := &holdfastpb.MemberDetails{LastIndex: uint64(last.Index), LastTerm: uint64(last.Term), HadLeader: state.HadLeader}
+	if state.Leader == 0 {
+		d.LeaderlessNanoseconds = int64(time.Since(state.Leaderless))
+	}
+	add := func(b *tlsconf.Builder, peer bool, file string) {
+		if b != nil && b.Certificate() != nil {
+			d.Certificates = append(d.Certificates, &holdfastpb.MemberCertificate{Peer: peer, NotAfter: b.Certificate().NotAfter.Unix(), Renews: file == ""})
 		}
-		failing, _ := r.Metric("holdfast_archive_failing")
-		b.Failing = b.Failing || failing == 1
 	}
-	marks, err := machine.ReadBackups(m.node.DB().DB)
-	if err != nil || len(marks) == 0 || b.Archive { // the archive leaves marks too
-		return b
-	}
-	last := marks[len(marks)-1].Revision
-	b.Revision = strconv.FormatInt(int64(last), 10)
-	if at, ok := m.core.Times().MadeAt(last); ok {
-		b.Time = at.Unix()
-	}
-	return b
+	add(m.tls, false, m.config.CertFile)
+	add(m.peerTLS, true, m.config.PeerCertFile)
+	return m.server.Report(ctx, d)
 }
 
 // errOtherVersion is the error for a member whose version has no reports.
@@ -151,6 +103,9 @@ var errOtherVersion = errors.New("it runs another version of Holdfast, which can
 func (m *Member) callPeer(ctx context.Context, to ident.MemberID, method string) ([]byte, error) {
 	b, err := m.transport.Call(ctx, to, method, nil)
 	if _, ok := errors.AsType[*transport.RemoteError](err); ok {
+		if strings.Contains(err.Error(), node.ErrStarting.Error()) {
+			return nil, node.ErrStarting
+		}
 		return nil, errOtherVersion
 	}
 	if errors.Is(err, transport.ErrUnreachable) {
@@ -159,13 +114,34 @@ func (m *Member) callPeer(ctx context.Context, to ident.MemberID, method string)
 	return b, err
 }
 
-func (m *Member) fetchReport(ctx context.Context, id ident.MemberID, into *memberReport) error {
+// reportOf returns the report of a member, or what this one knows about it if it sends none.
+func (m *Member) reportOf(ctx context.Context, of member.Member) *holdfastpb.MemberReport {
+	r := &holdfastpb.MemberReport{Member: &holdfastpb.Member{Id: uint64(of.ID), Name: of.Name, PeerUrls: of.PeerURLs, ClientUrls: of.ClientURLs, IsLearner: of.Learner}}
+	begun := time.Now()
+	err := m.fetchReport(ctx, of.ID, r)
+	if err == nil {
+		return r
+	}
+	heard := m.transport.Heard(of.ID)
+	if !heard.IsZero() {
+		r.SilentNanoseconds = int64(time.Since(heard))
+	}
+	r.Error, r.Older = err.Error(), errors.Is(err, errOtherVersion)
+	r.Connected = r.Older || errors.Is(err, node.ErrStarting)
+	if errors.Is(err, context.DeadlineExceeded) {
+		// Older releases wait for a leader before they report, but answer probes meanwhile.
+		r.Error, r.Connected = fmt.Sprintf("it has sent no report within %v", reportTimeout), heard.After(begun.Add(reportTimeout/3))
+	}
+	return r
+}
+
+func (m *Member) fetchReport(ctx context.Context, id ident.MemberID, into *holdfastpb.MemberReport) error {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	var b []byte
 	var err error
 	if id == m.node.MemberID() {
-		b, err = m.server.Report(ctx)
+		b, err = m.report(ctx)
 	} else {
 		b, err = m.callPeer(ctx, id, node.CallReport)
 	}
@@ -173,12 +149,16 @@ func (m *Member) fetchReport(ctx context.Context, id ident.MemberID, into *membe
 		return err
 	}
 	var r server.Report
-	if err := json.Unmarshal(b, &r); err != nil {
+	var details *holdfastpb.MemberDetails
+	if err = json.Unmarshal(b, &r); err == nil && len(r.Details) > 0 {
+		details = new(holdfastpb.MemberDetails)
+		err = proto.Unmarshal(r.Details, details)
+	}
+	if err != nil {
 		return fmt.Errorf("read the report of member %v: %w", id, err)
 	}
-	into.Status = new(pb.StatusResponse)
-	into.Metrics, into.Unready, into.version = r.Metrics, r.Unready, r.Version
-	return proto.Unmarshal(r.Status, into.Status)
+	into.Status, into.Metrics, into.Unready, into.Release, into.Details = r.Status, r.Metrics, r.Unready, r.Version, details
+	return nil
 }
 
 // startCommand returns the command that starts a member that was added to the cluster.
@@ -204,32 +184,4 @@ func (m *Member) repair(ctx context.Context, id uint64) error {
 	}
 	_, err := m.core.Guard().Repair(ctx)
 	return err
-}
-
-// toOverview returns a member as the console shows it. maxApplied is the highest applied index of all members.
-func (r *memberReport) toOverview(maxApplied uint64) overviewMember {
-	v := overviewMember{
-		ID: strconv.FormatUint(r.Member.ID, 16), Name: r.Member.Name, ClientURLs: r.Member.ClientURLs, PeerURLs: r.Member.PeerURLs, Learner: r.Member.IsLearner, Version: r.version,
-	}
-	if r.Err != nil {
-		v.Silent, v.Older = r.Err.Error(), errors.Is(r.Err, errOtherVersion)
-		return v
-	}
-	switch {
-	case r.Status.IsLearner:
-		v.Role = "learner"
-	case r.Status.Leader == r.Member.ID:
-		v.Role = "leader"
-	default:
-		v.Role = "follower"
-	}
-	v.Behind = maxApplied - r.Status.RaftAppliedIndex
-	v.Revision = strconv.FormatInt(r.Status.Header.GetRevision(), 10)
-	v.Bytes = r.Status.DbSize
-	v.FreeBytes, _ = r.Metric("holdfast_disk_free_bytes")
-	v.DiskBytes, _ = r.Metric("holdfast_disk_total_bytes")
-	v.Started, _ = r.Metric("process_start_time_seconds")
-	held, _ := r.Metric("holdfast_quarantined")
-	v.Quarantine = held == 1
-	return v
 }

@@ -316,7 +316,8 @@ type MemberReport struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Member            *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	Error             string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`                                                   // why it has sent no report
-	Connected         bool                   `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`                                          // with an error: it runs, but is of a release without reports or did not send one in time
+	Connected         bool                   `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`                                          // with an error: it runs, and is connected to the member that is asked
+	Older             bool                   `protobuf:"varint,10,opt,name=older,proto3" json:"older,omitempty"`                                                 // with an error: its release has no reports
 	SilentNanoseconds int64                  `protobuf:"varint,4,opt,name=silent_nanoseconds,json=silentNanoseconds,proto3" json:"silent_nanoseconds,omitempty"` // with an error: the time since its last answer; 0 if there was none since the start
 	// Its report:
 	Status        []byte         `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`   // an encoded etcdserverpb.StatusResponse
@@ -375,6 +376,13 @@ func (x *MemberReport) GetError() string {
 func (x *MemberReport) GetConnected() bool {
 	if x != nil {
 		return x.Connected
+	}
+	return false
+}
+
+func (x *MemberReport) GetOlder() bool {
+	if x != nil {
+		return x.Older
 	}
 	return false
 }
@@ -585,11 +593,13 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\tpeer_list\x18\x0e \x01(\bR\bpeerList\";\n" +
 	"\rOverviewAlarm\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\x04R\x06member\x12\x12\n" +
-	"\x04type\x18\x02 \x01(\x05R\x04type\"\xba\x02\n" +
+	"\x04type\x18\x02 \x01(\x05R\x04type\"\xd0\x02\n" +
 	"\fMemberReport\x12+\n" +
 	"\x06member\x18\x01 \x01(\v2\x13.holdfast.v1.MemberR\x06member\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1c\n" +
-	"\tconnected\x18\x03 \x01(\bR\tconnected\x12-\n" +
+	"\tconnected\x18\x03 \x01(\bR\tconnected\x12\x14\n" +
+	"\x05older\x18\n" +
+	" \x01(\bR\x05older\x12-\n" +
 	"\x12silent_nanoseconds\x18\x04 \x01(\x03R\x11silentNanoseconds\x12\x16\n" +
 	"\x06status\x18\x05 \x01(\fR\x06status\x12\x18\n" +
 	"\ametrics\x18\x06 \x01(\tR\ametrics\x12\x18\n" +

@@ -15,6 +15,7 @@
 //	    ones wait or are refused.
 //	C6  The requests of a session end with it. A page with live changes also ends when its user
 //	    may no longer read them.
+//	C7  A session that began without a quorum gets the overview and nothing else, and ends with the outage.
 //
 // Use:
 //
@@ -76,6 +77,12 @@ type Console struct {
 // Paths are the patterns of paths that a Console serves.
 func Paths() []string { return []string{"/{$}", "/console/"} }
 
+// Both paths return the members, the findings and the verdict. A request for healthPath does not keep its session alive.
+const (
+	clusterPath = "/console/cluster"
+	healthPath  = "/console/health"
+)
+
 // New makes a Console.
 func New(c Config) *Console {
 	n := &Console{config: c, mux: http.NewServeMux(), hosts: map[string]bool{}, origin: http.NewCrossOriginProtection()}
@@ -92,7 +99,8 @@ func New(c Config) *Console {
 	n.mux.HandleFunc("POST /console/value", n.withSession(n.showValue))
 	n.mux.HandleFunc("GET /console/value", n.withSession(n.downloadValue))
 	n.mux.HandleFunc("GET /console/changes", n.withSession(n.showChanges))
-	n.mux.HandleFunc("POST /console/cluster", n.withSession(n.cached(n.showCluster)))
+	n.mux.HandleFunc("POST "+clusterPath, n.withSession(n.cached(n.showCluster)))
+	n.mux.HandleFunc("POST "+healthPath, n.withSession(n.cached(n.showCluster)))
 	n.mux.HandleFunc("POST /console/members", n.withSession(n.changeMembers))
 	n.mux.HandleFunc("POST /console/launch", n.withSession(n.showLaunch))
 	n.mux.HandleFunc("POST /console/repair", n.withSession(n.repair))

@@ -3,14 +3,18 @@ package console
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"holdfast/internal/api/server"
 )
@@ -33,7 +37,8 @@ type sessions struct {
 
 // session is the state of one browser.
 type session struct {
-	login   *server.Login // nil without a password
+	login   *server.Login       // nil without a password
+	outage  *server.OutageLogin // set instead of login if the member had no quorum; the session then sees only the overview
 	created time.Time
 	ctx     context.Context // ends with the session
 	stop    context.CancelFunc
@@ -50,7 +55,12 @@ type session struct {
 
 // create makes a session and returns its handle.
 func (s *sessions) create(login *server.Login, now time.Time) (string, *session) {
-	n := &session{login: login, created: now, calls: make(chan struct{}, maxCalls), watches: make(chan struct{}, maxWatches)}
+	return s.add(&session{login: login}, now)
+}
+
+// add begins a session of which only the user is set, and returns its handle.
+func (s *sessions) add(n *session, now time.Time) (string, *session) {
+	n.created, n.calls, n.watches = now, make(chan struct{}, maxCalls), make(chan struct{}, maxWatches)
 	n.ctx, n.stop = context.WithTimeout(context.Background(), maxAge)
 	n.mu.used = now
 	handle := rand.Text() + rand.Text()
@@ -75,6 +85,17 @@ func (s *sessions) create(login *server.Login, now time.Time) (string, *session)
 
 // find returns the session with a handle, or nil, and records the use.
 func (s *sessions) find(handle string, now time.Time) *session {
+	n := s.peek(handle, now)
+	if n != nil {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.mu.used = now
+	}
+	return n
+}
+
+// peek is find for a request that does not count as use.
+func (s *sessions) peek(handle string, now time.Time) *session {
 	s.Lock()
 	defer s.Unlock()
 	n := s.byHandle[handle]
@@ -85,9 +106,6 @@ func (s *sessions) find(handle string, now time.Time) *session {
 		s.remove(handle)
 		return nil
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.mu.used = now
 	return n
 }
 
@@ -107,6 +125,9 @@ func (s *sessions) remove(handle string) {
 
 // errSignIn is the answer to a request without a valid session.
 var errSignIn = &httpError{http.StatusUnauthorized, "Sign in first: the session has ended."}
+
+// errOutage is the answer to a session that began without a quorum, if it asks for more than the overview.
+var errOutage = &httpError{http.StatusServiceUnavailable, "This member has no quorum, so this session shows only the health of the cluster. The Overview page says what to do."}
 
 // expired reports whether the session is too old, or unused. A page that shows live changes uses it.
 func (n *session) expired(now time.Time) bool {
@@ -161,7 +182,16 @@ func (c *Console) sessionOf(r *http.Request) (string, *session) {
 	if err != nil {
 		return "", nil
 	}
-	return cookie.Value, c.sessions.find(cookie.Value, time.Now())
+	find := c.sessions.find
+	if r.URL.Path == healthPath { // every page repeats it, so no session would ever be idle
+		find = c.sessions.peek
+	}
+	n := find(cookie.Value, time.Now())
+	if n != nil && n.outage != nil && !c.config.Server.OutageLasts(r.Context(), *n.outage) {
+		c.sessions.end(cookie.Value)
+		n = nil
+	}
+	return cookie.Value, n
 }
 
 // user returns who makes the calls of a session. It returns false if the user has to sign in.
@@ -171,6 +201,9 @@ func (c *Console) user(r *http.Request, n *session) (name string, ok bool) {
 	}
 	if n != nil && n.login != nil {
 		return n.login.User, c.config.Server.Valid(*n.login)
+	}
+	if n != nil && n.outage != nil {
+		return n.outage.User, true
 	}
 	name = c.certificateUser(r)
 	return name, name != ""
@@ -191,6 +224,7 @@ type sessionInfo struct {
 	Signed  bool   `json:"signed"`  // with a password, so that signing out means something
 	MayEdit bool   `json:"mayEdit"` // editing can be switched on
 	Editing bool   `json:"editing"`
+	Outage  bool   `json:"outage"` // the password was checked without a quorum, so only the overview is shown
 }
 
 func (c *Console) sessionInfo(r *http.Request, n *session) sessionInfo {
@@ -198,6 +232,9 @@ func (c *Console) sessionInfo(r *http.Request, n *session) sessionInfo {
 	v := sessionInfo{Member: c.config.Name, ID: c.config.ID, Version: server.Version, SignIn: !ok}
 	if ok {
 		v.User, v.Signed, v.MayEdit, v.Editing = name, n.login != nil, c.mayEdit(r), n.editing()
+	}
+	if ok && n.outage != nil {
+		v.Signed, v.MayEdit, v.Outage = true, false, true
 	}
 	return v
 }
@@ -220,7 +257,7 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
 		err.write(w)
 		return
 	}
-	login, err := c.config.Server.Login(c.config.Gateway.WithPeer(r).Context(), asked.User, asked.Password)
+	n, err := c.checkPassword(c.config.Gateway.WithPeer(r).Context(), asked.User, asked.Password)
 	if err != nil {
 		signInFailed(err).write(w)
 		return
@@ -228,19 +265,39 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
 	if old, _ := c.sessionOf(r); old != "" {
 		c.sessions.end(old)
 	}
-	handle, n := c.sessions.create(&login, time.Now())
+	handle, _ := c.sessions.add(n, time.Now())
 	c.setCookie(w, r, handle)
 	writeJSON(w, http.StatusOK, c.sessionInfo(r, n))
 }
 
-// signInFailed returns the answer to a failed login. The page reports 401 as a wrong password, so
-// a member that could not check the password answers otherwise.
+// checkPassword returns a session that has only its user. Without a quorum, that is a session for the outage.
+func (c *Console) checkPassword(ctx context.Context, name, password string) (*session, error) {
+	s := c.config.Server
+	outage, err := s.LoginWithoutQuorum(ctx, name, password)
+	if status.Code(err) == codes.FailedPrecondition {
+		login, failed := s.Login(ctx, name, password)
+		if failed == nil || errors.Is(failed, rpctypes.ErrGRPCAuthFailed) {
+			return &session{login: &login}, failed
+		}
+		// The member may have noticed only now that the quorum is lost.
+		if outage, err = s.LoginWithoutQuorum(ctx, name, password); status.Code(err) == codes.FailedPrecondition {
+			return nil, failed
+		}
+	}
+	return &session{outage: &outage}, err
+}
+
+// signInFailed returns the answer to a failed login. The page reports 401 as a wrong password, so only
+// a password that was compared gets it.
 func signInFailed(err error) *httpError {
-	switch status.Code(err) {
-	case codes.ResourceExhausted, codes.Unavailable, codes.DeadlineExceeded:
+	switch {
+	case errors.Is(err, rpctypes.ErrGRPCAuthFailed):
+		return &httpError{http.StatusUnauthorized, status.Convert(err).Message()}
+	case status.Code(err) == codes.PermissionDenied, status.Code(err) == codes.ResourceExhausted:
 		return httpErrorOf(err)
 	}
-	return &httpError{http.StatusUnauthorized, status.Convert(err).Message()}
+	return &httpError{http.StatusServiceUnavailable, "The member could not check the password (" + strings.TrimPrefix(status.Convert(err).Message(), "etcdserver: ") +
+		"). Try again, or open the console of another member."}
 }
 
 // signOut ends a session.
@@ -277,6 +334,10 @@ func (c *Console) withSession(serve func(http.ResponseWriter, *http.Request, *se
 		_, n := c.sessionOf(r)
 		if _, ok := c.user(r, n); !ok || n == nil {
 			errSignIn.write(w)
+			return
+		}
+		if n.outage != nil && r.URL.Path != healthPath && r.URL.Path != clusterPath {
+			errOutage.write(w)
 			return
 		}
 		ctx, cancel := context.WithCancel(c.config.Gateway.WithPeer(r).Context())

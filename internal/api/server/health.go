@@ -103,12 +103,17 @@ func (h *healthChecks) serveChecks(w http.ResponseWriter, r *http.Request, check
 }
 
 // readyzFailures returns the checks of /readyz that fail, with their reasons. It skips the check non_learner.
+// It does not wait for an election, so that a member without a quorum reports in time.
 func (h *healthChecks) readyzFailures(ctx context.Context) (failed []string) {
+	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
+	defer cancel()
 	for _, c := range h.checks {
 		if c.kind != "readyz" || c.name == "non_learner" {
 			continue
 		}
-		if err := c.run(ctx); err != nil {
+		if c.name == "linearizable_read" && h.s.node.Status().Leader == 0 {
+			failed = append(failed, c.name+" failed: no leader")
+		} else if err := c.run(ctx); err != nil {
 			failed = append(failed, fmt.Sprintf("%s failed: %v", c.name, err))
 		}
 	}

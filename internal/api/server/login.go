@@ -76,11 +76,3 @@ func (s *Server) Users() any { return s.node.Auth().Snapshot() }
 func (s *Server) MadeAt(revision int64) (at time.Time, ok bool) {
 	return s.o.Times.MadeAt(ident.Revision(revision))
 }
-
-// Alarms lists the alarms that are raised in the cluster.
-func (s *Server) Alarms() (alarms []*pb.AlarmMember) {
-	for _, a := range s.node.Alarms() {
-		alarms = append(alarms, &pb.AlarmMember{MemberID: uint64(a.Member), Alarm: alarmType(a.Type)})
-	}
-	return alarms
-}

@@ -16,6 +16,7 @@ import (
 	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/audit/history"
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/tlsconf"
@@ -43,6 +44,8 @@ type Options struct {
 	// Purge removes compacted values from the member's files. It also returns a sentence for each thing
 	// that may still hold them. It may be nil.
 	Purge func(context.Context) (node.Purged, []string, error)
+	// Overview returns what the member knows about the health of the cluster. It may be nil.
+	Overview func(context.Context) (*holdfastpb.OverviewResponse, error)
 	// CallPeer makes a peer call to another member; nil if there are no others.
 	CallPeer func(ctx context.Context, to ident.MemberID, method string) ([]byte, error)
 	Writers  *throttle.Writers // large answers pause for them; nil means that nobody writes

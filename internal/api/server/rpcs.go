@@ -105,6 +105,9 @@ func rpcs() []rpcRow {
 		{name: "/holdfast.v1.Cluster/MachineVersion", caller: anyUser, learner: true},
 		{name: "/holdfast.v1.Cluster/RaiseMachineVersion", caller: admin, audited: true},
 
+		{name: "/holdfast.v1.Overview/Get", caller: anyUser, learner: true},
+		{name: "/holdfast.v1.Overview/GetWithoutQuorum", caller: public, learner: true}, // it checks a password itself
+
 		{name: "/holdfast.v1.Browse/Level", caller: anyUser, learner: true, state: true},
 		{name: "/holdfast.v1.Browse/Search", caller: anyUser, learner: true, state: true},
 		{name: "/holdfast.v1.Browse/Largest", caller: anyUser, learner: true, state: true},
@@ -173,6 +176,7 @@ func (s *Server) services() []registration {
 		{&lockDesc, s},
 		{&electionDesc, s},
 		{&holdfastpb.Cluster_ServiceDesc, &holdfastClusterServer{s: s}},
+		{&holdfastpb.Overview_ServiceDesc, &overviewServer{s: s}},
 		{&holdfastpb.Browse_ServiceDesc, &browseServer{s: s}},
 		{&holdfastpb.History_ServiceDesc, &historyServer{s: s}},
 		{&holdfastpb.Follow_ServiceDesc, &followServer{s: s}},

@@ -43,33 +43,32 @@ func doctorCommand() *cobra.Command {
 		if form != "simple" && form != "json" && form != "table" {
 			return client.BadArguments("--write-out is %q, but doctor knows simple, json and table", form)
 		}
-		var findings []doctor.Finding
-		var version uint32
+		summary := &doctor.Summary{}
 		if dataDir != "" {
 			progress := client.StartProgress(cmd, "reading the log and the store in %s", dataDir)
-			findings, err = doctor.Directory(cmd.Context(), dataDir, doctor.DirectoryOptions{})
+			summary.Findings, err = doctor.Directory(cmd.Context(), dataDir, doctor.DirectoryOptions{})
 			progress.End()
 		} else {
-			findings, err = doctor.Cluster(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout, ConnectionFlags: settings.ConnectionFlags(cmd), MachineVersion: &version})
+			summary, err = doctor.Cluster(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout, ConnectionFlags: settings.ConnectionFlags(cmd)})
 		}
 		if err != nil {
 			return err
 		}
-		if err := printFindings(cmd, form, findings, version); err != nil {
+		if err := printFindings(cmd, form, summary); err != nil {
 			return err
 		}
-		if code := doctor.ExitCode(findings); code != 0 {
-			return client.Exit(code, errors.New(summarizeFindings(findings)))
+		if code := doctor.ExitCode(summary.Findings); code != 0 {
+			return client.Exit(code, errors.New(summarizeFindings(summary.Findings)))
 		}
 		return nil
 	})
 	return c
 }
 
-// printFindings prints the problems that doctor has found. JSON and a terminal also get version, the machine version:
-// the number of the rules by which all members apply the log. It is 0 if it is unknown.
-func printFindings(cmd *cobra.Command, form string, findings []doctor.Finding, version uint32) error {
-	out := cmd.OutOrStdout()
+// printFindings prints the problems that doctor has found. For a cluster, JSON also has the verdict, and text begins with it
+// if there is an error. JSON and a terminal get the machine version: the number of the rules by which all members apply the log.
+func printFindings(cmd *cobra.Command, form string, s *doctor.Summary) error {
+	out, findings, version := cmd.OutOrStdout(), s.Findings, s.MachineVersion
 	if form == "json" {
 		if findings == nil {
 			findings = []doctor.Finding{}
@@ -79,7 +78,8 @@ func printFindings(cmd *cobra.Command, form string, findings []doctor.Finding, v
 			Errors   int              `json:"errors"`
 			Warnings int              `json:"warnings"`
 			Version  uint32           `json:"machineVersion,omitempty"`
-		}{findings, countFindings(findings, doctor.Error), countFindings(findings, doctor.Warning), version})
+			Verdict  doctor.Verdict   `json:"verdict,omitzero"`
+		}{findings, countFindings(findings, doctor.Error), countFindings(findings, doctor.Warning), version, s.Verdict})
 		if err != nil {
 			return err
 		}
@@ -89,10 +89,15 @@ func printFindings(cmd *cobra.Command, form string, findings []doctor.Finding, v
 	if version > 0 {
 		client.PrintIfTerminal(cmd, "The cluster has machine version %d.", version)
 	}
+	if form == "simple" && s.Verdict.Health.ExitCode() > 1 {
+		if _, err := fmt.Fprintln(out, verdictLines(cmd, s.Verdict)); err != nil {
+			return err
+		}
+	}
 	if form == "table" && len(findings) > 0 {
 		var rows [][]string
 		for _, f := range findings {
-			rows = append(rows, []string{f.Severity.String(), f.ID, f.Sentence, f.Advice})
+			rows = append(rows, []string{f.Severity.String(), f.ID, f.Sentence, strings.ReplaceAll(f.Advice, "\n", " ")})
 		}
 		return client.TextTable(cmd, []string{"severity", "id", "message", "advice"}, rows)
 	}
@@ -101,7 +106,7 @@ func printFindings(cmd *cobra.Command, form string, findings []doctor.Finding, v
 		if f.Severity == doctor.Error {
 			word = client.ErrorWord
 		}
-		if _, err := fmt.Fprintf(out, "%s (%s): %s\n    %s\n", word(cmd, out, strings.ToUpper(f.Severity.String())), f.ID, f.Sentence, f.Advice); err != nil {
+		if _, err := fmt.Fprintf(out, "%s (%s): %s\n    %s\n", word(cmd, out, strings.ToUpper(f.Severity.String())), f.ID, f.Sentence, strings.ReplaceAll(f.Advice, "\n", "\n    ")); err != nil {
 			return err
 		}
 	}

@@ -110,7 +110,11 @@ func (c *connector) open(endpoints ...string) (*clientv3.Client, error) {
 	cfg.DialOptions = append(cfg.DialOptions, c.transfer.dialOptions(cfg, endpoints)...)
 	client, err := clientv3.New(*cfg)
 	if err != nil {
-		return nil, &exitError{code: exitNoConnection, err: err, hint: c.hint(err, endpoints, c.spec.DialTimeout)}
+		hint := c.hint(err, endpoints, c.spec.DialTimeout)
+		if cfg.Username != "" && timedOut(err) {
+			hint += fmt.Sprintf(" The password was not checked: a login needs a quorum. \"%s\" works without one.", shell.ToCluster(c.flags, "status"))
+		}
+		return nil, &exitError{code: exitNoConnection, err: err, hint: strings.TrimSpace(hint)}
 	}
 	return client, nil
 }
@@ -152,8 +156,7 @@ func (c *connector) hint(err error, endpoints []string, waited time.Duration) st
 	if errors.Is(err, rpctypes.ErrNoSpace) {
 		return fmt.Sprintf(noSpaceHint, shell.ToCluster(c.flags, "endpoint", "status", "--cluster"))
 	}
-	code := status.Code(err)
-	if !errors.Is(err, context.DeadlineExceeded) && code != codes.DeadlineExceeded && code != codes.Unavailable {
+	if !timedOut(err) {
 		return ""
 	}
 	if hint := c.transfer.hint(waited); hint != "" {
@@ -165,6 +168,12 @@ func (c *connector) hint(err error, endpoints []string, waited time.Duration) st
 	}
 	return fmt.Sprintf("No answer from %s within %v%s. Check that a member serves clients there, name others with --endpoints, or wait longer with --command-timeout.",
 		strings.Join(endpoints, ", "), waited, cause)
+}
+
+// timedOut reports whether err means that no member has answered in time.
+func timedOut(err error) bool {
+	code := status.Code(err)
+	return errors.Is(err, context.DeadlineExceeded) || code == codes.DeadlineExceeded || code == codes.Unavailable
 }
 
 // discover returns the endpoints: those from DNS if a domain is given, otherwise those of the flag.

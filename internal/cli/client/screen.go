@@ -80,6 +80,14 @@ func ErrorWord(cmd *cobra.Command, stream any, word string) string {
 	return screenOf(cmd, stream).paint(red, word)
 }
 
+// GoodWord returns a word of cmd on a stream that says that all is well, in green on a terminal.
+func GoodWord(cmd *cobra.Command, stream any, word string) string {
+	return screenOf(cmd, stream).paint(green, word)
+}
+
+// Width returns the number of columns of a stream of cmd, or 0 if it is no terminal.
+func Width(cmd *cobra.Command, stream any) int { return screenOf(cmd, stream).width }
+
 // WarningWord returns the first word of a warning of cmd on a stream, in yellow on a terminal.
 func WarningWord(cmd *cobra.Command, stream any, word string) string {
 	return screenOf(cmd, stream).paint(yellow, word)

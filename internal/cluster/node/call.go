@@ -26,6 +26,9 @@ type CallHandler func(ctx context.Context, argument string, request []byte) ([]b
 // HandleCall sets the handler of a peer call. Until then the member refuses that call.
 func (n *Node) HandleCall(name string, h CallHandler) { n.callHandlers.Store(name, h) }
 
+// ErrStarting is the answer to a peer call whose handler is not registered yet.
+var ErrStarting = errors.New("this member is still starting")
+
 // Call answers a peer call of another member.
 func (n *Node) Call(ctx context.Context, from ident.MemberID, method string, request []byte) ([]byte, error) {
 	name, argument, _ := strings.Cut(method, " ")
@@ -40,7 +43,7 @@ func (n *Node) Call(ctx context.Context, from ident.MemberID, method string, req
 		if h, ok := n.callHandlers.Load(name); ok {
 			return h.(CallHandler)(ctx, argument, request)
 		}
-		return nil, errors.New("this member is still starting")
+		return nil, ErrStarting
 	}
 	return nil, fmt.Errorf("this member knows no question %q; it runs another version of Holdfast", method)
 }

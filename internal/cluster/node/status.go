@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"time"
 
 	"go.etcd.io/raft/v3"
 
@@ -23,6 +24,9 @@ type Status struct {
 	SoleVoter bool
 	Leading   bool
 	Failed    error // why the node failed, if it has
+
+	HadLeader  bool      // at any time since the start
+	Leaderless time.Time // since when Leader is 0; zero while it is not
 }
 
 // Status returns the state of the node.
@@ -49,12 +53,21 @@ func (n *Node) publishStatus(r replica.State) {
 		SoleVoter: r.SoleVoter,
 		Leading:   r.Role == raft.StateLeader,
 	}
+	s.HadLeader = s.Leader != 0 || old != nil && old.HadLeader
+	if s.Leader == 0 && old != nil && old.Leader == 0 {
+		s.Leaderless = old.Leaderless
+	} else if s.Leader == 0 {
+		s.Leaderless = n.Clock.Wall()
+	}
 	if old != nil && *old == s {
 		return
 	}
 	n.status.Store(&s)
 	n.Metrics.status(old, &s)
 }
+
+// LastEntry returns the position of the last entry in the log, which may not be committed.
+func (n *Node) LastEntry() ident.Position { return n.Replica.Log().Last() }
 
 // ClusterID returns the id of the cluster.
 func (n *Node) ClusterID() ident.ClusterID { return n.Identity.Cluster }

@@ -34,6 +34,7 @@ type peer struct {
 		hasHello    bool
 		outbound    bool      // the urgent link is up
 		answered    time.Time // when the last probe on the urgent link was answered
+		heard       time.Time // like answered, but kept when the link is down
 		inbound     int       // urgent connections from the peer
 		active      bool
 		since       time.Time
@@ -129,6 +130,7 @@ func (p *peer) recordProbe(sent time.Time, roundTrip time.Duration, wall time.Ti
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.answered = time.Now()
+	p.mu.heard = p.mu.answered
 	p.mu.clock.add(wall.Sub(sent.Add(roundTrip/2)), roundTrip)
 	p.updateActive()
 }

@@ -276,6 +276,17 @@ func (t *Transport) Active(id ident.MemberID) (since time.Time, ok bool) {
 	return time.Time{}, false
 }
 
+// Heard returns when a peer last answered a probe, or the zero time if it has not since the start.
+func (t *Transport) Heard(id ident.MemberID) time.Time {
+	p := t.peer(id)
+	if p == nil {
+		return time.Time{}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.heard
+}
+
 // Hello returns the versions that a peer sent when it last connected, in either direction.
 func (t *Transport) Hello(id ident.MemberID) (h Hello, ok bool) {
 	p := t.peer(id)

@@ -49,6 +49,13 @@ func (l *Log) LastIndex() ident.Index {
 	return l.last().Index
 }
 
+// Last returns the index and the term of the last entry.
+func (l *Log) Last() ident.Position {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.last()
+}
+
 // Term returns the term of the entry i, which can be between FirstIndex-1 and LastIndex. Otherwise
 // the error is raft.ErrCompacted or raft.ErrUnavailable.
 func (l *Log) Term(i ident.Index) (ident.Term, error) {

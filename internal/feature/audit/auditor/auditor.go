@@ -182,8 +182,12 @@ func (a *Auditor) propose(ctx context.Context, k command.Kind, payload []byte) e
 	return errors.Join(err, reply.Err)
 }
 
-// proposeNotices proposes the refused requests and logins of the last second.
+// proposeNotices proposes the refused requests and logins of the last second. Without a leader they keep waiting,
+// because a proposal that times out cannot be repeated.
 func (a *Auditor) proposeNotices(ctx context.Context) error {
+	if a.node.Status().Leader == 0 {
+		return nil
+	}
 	list, any := a.notices.take()
 	if !any || !a.ChangelogEnabled() {
 		return nil

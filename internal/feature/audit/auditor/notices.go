@@ -16,7 +16,7 @@ const (
 	maxCallerText  = 256
 )
 
-// noticeQueue holds refused requests and logins until they are proposed, for at most a second.
+// noticeQueue holds refused requests and logins until they are proposed: for a second, or until there is a leader.
 type noticeQueue struct {
 	mu      sync.Mutex
 	waiting changelog.Notices

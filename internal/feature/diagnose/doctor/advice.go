@@ -1,16 +1,13 @@
 package doctor
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
 
 	"holdfast/internal/lib/shell"
 )
-
-// command matches the commands in an advice, which are in quotes. They are printed ready to be
-// typed: replaced placeholders are quoted for the shell, and client commands get the flags with
-// which the doctor has reached the cluster.
 
 // quotedCommand matches the commands in an advice, which are in quotes. They are printed ready to be typed: replaced
 // placeholders are quoted for the shell, and client commands get the flags with which the doctor has reached the
@@ -20,14 +17,15 @@ var quotedCommand = regexp.MustCompile(`"(holdfast|chmod|chown) [^"]+"`)
 // offlineCommands lists the commands of holdfast that do not talk to a cluster.
 var offlineCommands = []string{"import", "inspect", "doctor", "restore"}
 
-// advise returns an advice with its placeholders replaced and its commands ready to be typed.
-func (r *findingList) advise(advice string, fill func(string) string) string {
+// advise returns a step of an advice with its placeholders replaced and its commands ready to be typed.
+func (r *findingList) advise(advice string, fill func(string) string) Step {
 	var b strings.Builder
+	var first string
 	for {
 		at := quotedCommand.FindStringIndex(advice)
 		if at == nil {
 			b.WriteString(fill(advice))
-			return b.String()
+			return Step{shell.Text(b.String()), shell.Text(first)}
 		}
 		b.WriteString(fill(advice[:at[0]]))
 		words := strings.Fields(advice[at[0]+1 : at[1]-1])
@@ -38,6 +36,7 @@ func (r *findingList) advise(advice string, fill func(string) string) string {
 		if words[0] == "holdfast" && !slices.Contains(offlineCommands, words[1]) && !slices.Contains(words, "--help") {
 			line = shell.ToCluster(r.connectionFlags, words[1:]...)
 		}
+		first = cmp.Or(first, line)
 		b.WriteString(`"` + line + `"`)
 		advice = advice[at[1]:]
 	}

@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -25,7 +23,7 @@ const settleTime = time.Second
 
 // refreshTerms asks for the terms again if they differ, because they do for a moment during an election.
 func (f *facts) refreshTerms(ctx context.Context, o *Options) {
-	if len(termsOf(f.responding())) < 2 {
+	if len(termsOf(f.askable())) < 2 {
 		return
 	}
 	select {
@@ -33,7 +31,7 @@ func (f *facts) refreshTerms(ctx context.Context, o *Options) {
 	case <-ctx.Done():
 		return
 	}
-	for _, m := range f.responding() {
+	for _, m := range f.askable() {
 		_ = m.request(ctx, o, "how it is", func(ctx context.Context) error {
 			again, err := m.client.Status(ctx, m.endpoint)
 			if err == nil {
@@ -46,7 +44,7 @@ func (f *facts) refreshTerms(ctx context.Context, o *Options) {
 
 // collectHashes makes every member hash its keys at a revision that all of them have.
 func (f *facts) collectHashes(ctx context.Context, o *Options) {
-	members := f.responding()
+	members := f.askable()
 	if len(members) < 2 || len(clustersOf(members)) > 1 {
 		return
 	}
@@ -81,7 +79,7 @@ var errOtherCompaction = errors.New("it has applied another compaction than the 
 
 // queryClusterData asks the first member that answers for data that is the same on all of them.
 func (f *facts) queryClusterData(ctx context.Context, o *Options) {
-	members := f.responding()
+	members := f.askable()
 	if len(members) == 0 {
 		return
 	}
@@ -120,8 +118,7 @@ func (m *endpointState) rootPasswordEmpty(ctx context.Context, o *Options) (bool
 	}
 	defer client.Close()
 	_, err = client.Authenticate(ctx, "root", "")
-	// etcd has a message of its own for a user without a password.
-	if errors.Is(err, rpctypes.ErrAuthFailed) || err != nil && strings.Contains(err.Error(), "authentication failed") {
+	if wrongPassword(err) {
 		return false, nil
 	}
 	return err == nil, err

@@ -13,7 +13,7 @@ import (
 
 // checkAll derives the findings from the facts, which the endpoints have answered. It sends no requests. In this file,
 // r.add takes the id of a finding, and then pairs of a placeholder and its text.
-func checkAll(f *facts) []Finding {
+func checkAll(f *facts) *findingList {
 	r := &findingList{connectionFlags: f.connectionFlags}
 	for _, m := range f.endpoints {
 		f.checkConnection(r, m)
@@ -26,9 +26,11 @@ func checkAll(f *facts) []Finding {
 	for _, m := range members {
 		f.checkMember(r, m)
 		f.checkMetrics(r, m)
+		f.checkOwnCertificates(r, m)
 	}
 	f.checkContent(r)
-	return r.sorted()
+	r.sorted()
+	return r
 }
 
 // groupBy groups the members by what valueOf returns. The text has the form "A (x and y), B (z)".
@@ -84,26 +86,17 @@ func (f *facts) checkQuorum(r *findingList) {
 			r.add("advertised-unreachable", "name", m.advertisedBy, "url", m.endpoint, "cause", m.err.Error())
 			continue
 		}
-		r.add("member-silent", "endpoint", m.endpoint, "cause", m.err.Error())
-	}
-	voters, answering, led := 0, 0, false
-	for _, m := range members {
-		led = led || m.status.Leader != 0
+		f.addSilent(r, m)
 	}
 	for _, member := range f.members {
-		if len(member.ClientURLs) == 0 && !reached[member.ID] {
+		if len(member.ClientURLs) == 0 && !f.runs(member) {
 			where := strings.Join(member.PeerURLs, " and ")
 			r.add("member-silent", "endpoint", where, "cause", "it has not run yet, or has not reached the others")
 		}
-		if !member.IsLearner {
-			voters++
-			if reached[member.ID] {
-				answering++
-			}
-		}
 	}
-	if quorum := voters/2 + 1; answering < quorum && !led && voters > 0 {
-		r.add("no-quorum", "answering", fmt.Sprint(answering), "voters", fmt.Sprint(voters), "quorum", fmt.Sprint(quorum))
+	voters, missing := f.votes()
+	if answering, quorum := voters-len(missing), voters/2+1; answering < quorum && !f.hasQuorum() && voters > 0 {
+		f.addNoQuorum(r, "no-quorum", "answering", fmt.Sprint(answering), "voters", fmt.Sprint(voters), "quorum", fmt.Sprint(quorum))
 	}
 }
 

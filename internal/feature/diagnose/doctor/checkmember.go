@@ -3,6 +3,7 @@ package doctor
 import (
 	"crypto/x509"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,13 +33,18 @@ func (f *facts) checkConnection(r *findingList, m *endpointState) {
 	for _, what := range m.denied {
 		r.add("not-allowed", "endpoint", endpoint, "what", what)
 	}
-	// A member that refuses its status to this user still says in its metrics whether it has a leader.
-	refuses := !m.responded() && m.err == nil
-	led, known := m.metrics.get("etcd_server_has_leader")
-	if refuses && known && led == 0 {
+	// A member that refuses its status to this user still says in its metrics whether it has a leader, and is in quarantine.
+	switch {
+	case !m.refuses() || !m.leaderless():
+	case len(f.members) == 0 && !f.hasQuorum(): // a lost majority is the likeliest cause, but the members cannot be counted
+		f.addNoQuorum(r, "no-leader", "endpoint", endpoint)
+	default:
 		r.add("no-leader", "endpoint", endpoint)
 	}
-	if refuses || m.responded() && m.status.Leader != 0 { // otherwise, that is reported and explains the failures
+	if m.refuses() && m.quarantined() {
+		f.addDamaged(r, "quarantined", "endpoint", endpoint)
+	}
+	if m.refuses() || m.responded() && m.status.Leader != 0 { // otherwise, that is reported and explains the failures
 		for _, c := range m.failed {
 			r.add("check-failed", "endpoint", endpoint, "what", c.what, "cause", c.err.Error())
 		}
@@ -52,15 +58,11 @@ func (f *facts) checkConnection(r *findingList, m *endpointState) {
 // not trusted.
 func (f *facts) checkCertificate(r *findingList, m *endpointState, c *x509.Certificate) {
 	endpoint := m.endpoint
-	date := func(t time.Time) string { return t.UTC().Format("2 January 2006 at 15:04 UTC") }
-	left := c.NotAfter.Sub(f.now)
-	switch {
-	case left <= 0:
-		r.add("certificate-ended", "endpoint", endpoint, "date", date(c.NotAfter))
-	case f.now.Before(c.NotBefore):
-		r.add("certificate-not-begun", "endpoint", endpoint, "date", date(c.NotBefore))
-	case left < f.limits.Certificate:
-		r.add("certificate-ending", "endpoint", endpoint, "date", date(c.NotAfter), "days", formatDuration(left))
+	if f.now.Before(c.NotBefore) {
+		r.add("certificate-not-begun", "endpoint", endpoint, "date", formatDate(c.NotBefore))
+	} else {
+		renews := slices.Contains(m.ownCertificates(), Certificate{"client", c.NotAfter.Unix(), true})
+		f.checkExpiry(r, endpoint, "", c.NotAfter, renews)
 	}
 	if m.network != "unix" && c.VerifyHostname(m.hostname()) != nil {
 		names := append([]string(nil), c.DNSNames...)
@@ -78,6 +80,29 @@ func (f *facts) checkCertificate(r *findingList, m *endpointState, c *x509.Certi
 			issuer = c.Issuer.String()
 		}
 		r.add("certificate-untrusted", "endpoint", endpoint, "issuer", issuer)
+	}
+}
+
+func formatDate(t time.Time) string { return t.UTC().Format("2 January 2006 at 15:04 UTC") }
+
+// checkExpiry reports a certificate that has expired, or soon will unless the member renews it. An empty advice means that
+// of the table.
+func (f *facts) checkExpiry(r *findingList, endpoint, advice string, end time.Time, renews bool) {
+	if left := end.Sub(f.now); left <= 0 {
+		r.addAdvised("certificate-ended", advice, "endpoint", endpoint, "date", formatDate(end))
+	} else if left < f.limits.Certificate && !renews {
+		r.addAdvised("certificate-ending", advice, "endpoint", endpoint, "date", formatDate(end), "days", formatDuration(left))
+	}
+}
+
+// checkOwnCertificates checks the certificates that a member has reported, and that no handshake has shown.
+func (f *facts) checkOwnCertificates(r *findingList, m *endpointState) {
+	for _, c := range m.details.GetCertificates() {
+		if c.Peer {
+			f.checkExpiry(r, f.peerURLs(fmt.Sprintf("%x", m.id)), advicePeerCertificate, time.Unix(c.NotAfter, 0), c.Renews)
+		} else if len(m.certificates) == 0 {
+			f.checkExpiry(r, m.endpoint, "", time.Unix(c.NotAfter, 0), c.Renews)
+		}
 	}
 }
 
@@ -139,10 +164,14 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 		case etcdserverpb.AlarmType_NOSPACE:
 			r.add("alarm-no-space", "member", fmt.Sprintf("%x", a.MemberID))
 		case etcdserverpb.AlarmType_CORRUPT:
-			r.add("alarm-corrupt", "member", fmt.Sprintf("%x", a.MemberID), "endpoint", f.endpointOf(a.MemberID))
+			if f.isFence(a) {
+				r.addAdvised("alarm-corrupt", adviceFenced, "member", fmt.Sprintf("%x", a.MemberID))
+				continue
+			}
+			f.addDamaged(r, "alarm-corrupt", "member", fmt.Sprintf("%x", a.MemberID), "endpoint", f.endpointOf(a.MemberID))
 		}
 	}
-	if len(m.unready) > 0 {
+	if len(m.unready) > 0 && m.status.Leader != 0 { // a missing leader is reported above
 		r.add("not-ready", "endpoint", m.endpoint, "checks", strings.Join(m.unready, "; "))
 	}
 	// Holdfast's quota counts the live bytes. Its earlier releases report them as the size in use.
@@ -172,8 +201,8 @@ func (f *facts) checkMetrics(r *findingList, m *endpointState) {
 	if off, ok := setting("unsafe-no-fsync"); ok && off == 1 {
 		r.add("syncs-off", "endpoint", m.endpoint)
 	}
-	if held, ok := m.metrics.get("holdfast_quarantined"); ok && held == 1 {
-		r.add("quarantined", "endpoint", m.endpoint)
+	if m.quarantined() {
+		f.addDamaged(r, "quarantined", "endpoint", m.endpoint)
 	}
 	f.checkArchive(r, m)
 	if failing, ok := m.metrics.get("holdfast_audit_failing"); ok && failing == 1 {

@@ -262,7 +262,7 @@ func TestAuthentication(t *testing.T) {
 	}
 }
 
-// Without a majority nobody can log in. The doctor reports that, and not a lack of permissions.
+// Without a majority nobody can log in. The doctor still reports the lost quorum to root.
 func TestAuthenticationWithoutMajority(t *testing.T) {
 	members := together(t, 2)
 	a, client := members[0], connect(t, members[0].client)
@@ -279,13 +279,14 @@ func TestAuthenticationWithoutMajority(t *testing.T) {
 	spec := clientv3.ConfigSpec{Endpoints: []string{a.client}, Secure: &clientv3.SecureConfig{InsecureTransport: true},
 		Auth: &clientv3.AuthConfig{Username: "root", Password: "r"}}
 	found := eventually(t, "no-leader", "The member at "+a.client+" knows of no leader.", func() []Finding {
-		findings, err := Cluster(within(t), Options{Spec: spec, Timeout: 3 * time.Second})
+		summary, err := Cluster(within(t), Options{Spec: spec, Timeout: 3 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
-		return findings
+		return summary.Findings
 	})
-	absent(t, found, "not-allowed", "login-failed")
+	absent(t, found, "not-allowed", "login-failed", "check-failed")
+	expect(t, found, "no-quorum", "Only 1 of 2 voting members answer, and 2 are needed: nothing can be written, and only serializable reads are answered.")
 }
 
 func TestPeriod(t *testing.T) {

@@ -8,9 +8,9 @@ var conditions = slices.Concat(clusterConditions, memberConditions, connectionCo
 // clusterConditions are about the members together.
 var clusterConditions = []Condition{
 	{"no-endpoint-answers", Error, "None of the endpoints answers: {endpoints}.",
-		"Check that the members run (their logs say why not), that the addresses and ports are right, and that no firewall blocks the way."},
+		adviceNobodyAnswers},
 	{"no-quorum", Error, "Only {answering} of {voters} voting members answer, and {quorum} are needed: nothing can be written, and only serializable reads are answered.",
-		"Start the missing members with their data directories, or restore the cluster from a backup if they are lost for good."},
+		adviceNoQuorum + adviceGrowAgain},
 	{"cluster-mismatch", Error, "The endpoints belong to different clusters: {clusters}.",
 		"Name the endpoints of one cluster only. If they were meant to be one, the odd member was started with another list or token: remove its data directory and let it join again."},
 	{"hash-differs", Error, "The members hold different keys at revision {revision}: {hashes}.",
@@ -39,11 +39,11 @@ var clusterConditions = []Condition{
 
 var memberConditions = []Condition{
 	{"alarm-corrupt", Error, "The alarm CORRUPT is active for member {member}: its state differs from the others', or is damaged.",
-		"Run \"holdfast member repair --endpoints={endpoint}\"; the member fetches its data again from the others and clears the alarm."},
+		adviceRepair},
 	{"quarantined", Error, "The member at {endpoint} is in quarantine and refuses reads and writes.",
-		"Run \"holdfast member repair --endpoints={endpoint}\"; it fetches its data again from the others."},
+		adviceRepair},
 	{"alarm-no-space", Error, "The alarm NOSPACE is active for member {member}: writes that need space are refused.",
-		"Make room: compact, delete keys, enlarge the disk or raise --quota-backend-bytes. The member's log says whether it is that or --min-free-bytes. If it is still active after a minute: \"holdfast alarm disarm\"."},
+		adviceNoSpace},
 	{"no-leader", Error, "The member at {endpoint} knows of no leader.",
 		"Check that a majority of the members run and that each reaches the peer URLs of the others; an election takes a few seconds at most."},
 	{"syncs-off", Error, "The member at {endpoint} runs with --unsafe-no-fsync: a power cut loses acknowledged writes.",
@@ -122,7 +122,7 @@ var connectionConditions = []Condition{
 	{"login-failed", Error, "{endpoint} does not accept the user and password: {cause}.",
 		"Check --user and --password."},
 	{"not-allowed", Warning, "{endpoint} does not tell this user {what}, so that was not looked at.",
-		"Run the doctor as root: --user=root."},
+		"Ask as root: \"holdfast status --user=root\", or the doctor with the same flag."},
 	{"check-failed", Warning, "{endpoint} did not tell {what}, so that was not looked at: {cause}.",
 		"Mend what else was found, and run the doctor again. If the member is only slow, raise --command-timeout."},
 	{"no-metrics", Warning, "The metrics of {endpoint} cannot be read: {cause}. Disk, network and queues were not looked at.",

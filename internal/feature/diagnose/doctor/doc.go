@@ -7,19 +7,21 @@
 //	    the lock. It sends a user's name and password only over connections on which a client
 //	    would send them.
 //	Y2  Each condition is defined once in the table (conditions.go), with its id, severity,
-//	    sentence and advice. docs/operations/doctor.md is generated from the table. The doctor
-//	    prints no other sentences.
+//	    sentence and advice. docs/operations/doctor.md is generated from the table. Advice that
+//	    depends on the cluster, and follows docs/operations/disaster.md, is in recovery.go.
 //	Y3  A failed request is never evidence for a condition. What could not be examined is reported
 //	    as a condition of its own.
 //	Y4  The most severe findings come first. Findings of the same severity have the order of the
 //	    table, and then that of the endpoints.
+//	Y5  "holdfast status", "holdfast doctor" and the console all show a Summary, and one function
+//	    derives it (summary.go, verdict.go). They differ only in the facts that they can collect.
 //
 // The doctor works in two steps. First it collects facts from all members concurrently, including
-// those that the given ones list (observe.go, probe.go, directory.go). Then it derives the findings
+// those that the given ones list (observe.go, report.go, directory.go). Then it derives the findings
 // from the facts and the Limits alone (check.go, checkmember.go).
 //
 // Use:
 //
-//	findings, err := doctor.Cluster(ctx, doctor.Options{Spec: spec})
+//	summary, err := doctor.Cluster(ctx, doctor.Options{Spec: spec})
 //	findings, err := doctor.Directory(ctx, path, doctor.DirectoryOptions{})
 package doctor

@@ -88,11 +88,11 @@ func examineAs(t testing.TB, spec clientv3.ConfigSpec, change func(*Limits)) []F
 	if change != nil {
 		change(&limits)
 	}
-	findings, err := Cluster(within(t), Options{Spec: spec, Timeout: 10 * time.Second, Limits: limits})
+	summary, err := Cluster(within(t), Options{Spec: spec, Timeout: 10 * time.Second, Limits: limits})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return findings
+	return summary.Findings
 }
 
 // eventually repeats look until the condition is found with its sentence, or until waitTimeout ends.

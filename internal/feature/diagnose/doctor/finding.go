@@ -2,8 +2,10 @@ package doctor
 
 import (
 	"cmp"
+	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/lib/shell"
@@ -30,6 +32,7 @@ func (s Severity) String() string {
 func (s Severity) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
 // Condition is a possible problem. Names in braces in Sentence and Advice are placeholders for details.
+// An Advice of several lines is a sequence of steps.
 type Condition struct {
 	ID       string
 	Severity Severity
@@ -58,12 +61,16 @@ var placeholder = regexp.MustCompile(`\{[a-z]+\}`)
 
 type findingList struct {
 	findings        []Finding
-	connectionFlags []string // the flags to reach the cluster
+	steps           map[Finding][]Step // the advice of each finding
+	connectionFlags []string           // the flags to reach the cluster
 }
 
 // add adds a finding for a condition of the table. pairs has the names of the placeholders, each
 // followed by its text, which is escaped for terminals.
-func (r *findingList) add(id string, pairs ...string) {
+func (r *findingList) add(id string, pairs ...string) { r.addAdvised(id, "", pairs...) }
+
+// addAdvised is add with an advice that fits the cluster better than that of the table. An empty one means the table's.
+func (r *findingList) addAdvised(id, advice string, pairs ...string) {
 	i := slices.IndexFunc(conditions, func(c Condition) bool { return c.ID == id })
 	invariant.Check(i >= 0 && len(pairs)%2 == 0, "condition %s is not in the table, or its pairs are odd", id)
 	c := conditions[i]
@@ -78,9 +85,22 @@ func (r *findingList) add(id string, pairs ...string) {
 			return name
 		})
 	}
-	f := Finding{c.ID, c.Severity, shell.Text(fill(c.Sentence)), shell.Text(r.advise(c.Advice, fill))}
-	if !slices.Contains(r.findings, f) {
-		r.findings = append(r.findings, f)
+	var steps []Step
+	var lines []string
+	templates := strings.Split(cmp.Or(advice, c.Advice), "\n")
+	for i, template := range templates {
+		steps = append(steps, r.advise(template, fill))
+		lines = append(lines, steps[i].Text)
+		if len(templates) > 1 {
+			lines[i] = fmt.Sprintf("%d. %s", i+1, lines[i])
+		}
+	}
+	f := Finding{c.ID, c.Severity, shell.Text(fill(c.Sentence)), strings.Join(lines, "\n")}
+	if r.steps == nil {
+		r.steps = map[Finding][]Step{}
+	}
+	if r.steps[f] == nil {
+		r.findings, r.steps[f] = append(r.findings, f), steps
 	}
 }
 

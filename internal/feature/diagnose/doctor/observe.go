@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -26,8 +28,9 @@ type Options struct {
 	Timeout         time.Duration       // time limit of each request; 0 means 5 s
 	Limits          Limits              // the zero value means DefaultLimits
 	ConnectionFlags []string            // the flags to reach the cluster, for the commands in the advice
-	// MachineVersion, if not nil, receives the machine version of the cluster, or 0 if no member reports it.
-	MachineVersion *uint32
+	// Quick limits the examination to what the members report. It reads no keys, compares no hashes, and asks other
+	// members than the given ones only if the reports leave their state open.
+	Quick bool
 }
 
 // endpointState has the observations about one endpoint.
@@ -60,7 +63,12 @@ type endpointState struct {
 	clockOffset time.Duration // by how much its clock is ahead of the local one, with a resolution of one second
 	hash        *clientv3.HashKVResponse
 
-	client *clientv3.Client
+	overview *holdfastpb.OverviewResponse // nil if the member has given none
+	relayed  bool                         // the status is from another member's overview
+	release  string
+	details  *holdfastpb.MemberDetails
+
+	client *clientv3.Client // nil if the member cannot be asked further
 }
 
 type failedCheck struct {
@@ -86,13 +94,29 @@ func (o *endpointState) unreachable() bool {
 
 func (o *endpointState) responded() bool { return o.status != nil }
 
+// refuses reports whether the endpoint answers, but not with its status.
+func (o *endpointState) refuses() bool { return !o.responded() && o.err == nil }
+
+// leaderless reports whether the member's metrics say that it knows no leader.
+func (o *endpointState) leaderless() bool {
+	led, known := o.metrics.get("etcd_server_has_leader")
+	return known && led == 0
+}
+
+// is reports whether a client URL names the endpoint.
+func (o *endpointState) is(u string) bool {
+	_, host, _ := strings.Cut(u, "://")
+	return o.endpoint == u || o.host == host
+}
+
 // facts has all observations about a cluster.
 type facts struct {
 	limits          Limits
 	connectionFlags []string
 	now             time.Time
 	endpoints       []*endpointState
-	members         []*etcdserverpb.Member // as listed by one of them; empty if no member has answered
+	members         []*etcdserverpb.Member       // as listed by one of them; empty if no member has answered
+	overview        *holdfastpb.OverviewResponse // the most current one; nil if no member has given one
 	hashRev         int64
 
 	emptyRoot bool
@@ -115,8 +139,13 @@ func (f *facts) responding() (answering []*endpointState) {
 	return answering
 }
 
+// askable returns those of responding that can be asked further.
+func (f *facts) askable() []*endpointState {
+	return slices.DeleteFunc(f.responding(), func(m *endpointState) bool { return m.client == nil || m.relayed })
+}
+
 // Cluster examines a running cluster. It returns an error only for unusable settings, or that of ctx.
-func Cluster(ctx context.Context, o Options) ([]Finding, error) {
+func Cluster(ctx context.Context, o Options) (*Summary, error) {
 	if o.Timeout == 0 {
 		o.Timeout = 5 * time.Second
 	}
@@ -127,10 +156,7 @@ func Cluster(ctx context.Context, o Options) ([]Finding, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.MachineVersion != nil {
-		*o.MachineVersion, _ = machineVersions(f.responding())
-	}
-	return checkAll(f), nil
+	return summarize(f), nil
 }
 
 // collectFacts questions the given endpoints, then those that members advertise, then the cluster as a whole.
@@ -141,8 +167,10 @@ func collectFacts(ctx context.Context, o *Options) (*facts, error) {
 	}
 	defer f.close()
 	f.refreshTerms(ctx, o)
-	f.collectHashes(ctx, o)
-	f.queryClusterData(ctx, o)
+	if !o.Quick {
+		f.collectHashes(ctx, o)
+		f.queryClusterData(ctx, o)
+	}
 	return f, ctx.Err()
 }
 
@@ -173,18 +201,22 @@ func observeMembers(ctx context.Context, o *Options) (*facts, error) {
 			f.members = m.memberList
 		}
 	}
-	f.observe(ctx, o, config, f.addAdvertised())
+	f.adopt(f.overviews())
+	f.observe(ctx, o, config, f.addAdvertised(o.Quick))
+	f.adopt(f.overviews())
+	f.addUnreported()
 	return f, nil
 }
 
-// addAdvertised adds the endpoints that the members advertise and the user has not given.
-func (f *facts) addAdvertised() (added []*endpointState) {
+// addAdvertised adds the endpoints that the members advertise and the user has not given. With quick, it leaves out
+// members about which the overviews say enough.
+func (f *facts) addAdvertised(quick bool) (added []*endpointState) {
 	for _, member := range f.members {
+		if quick && !f.worthAsking(member.ID) {
+			continue
+		}
 		for _, u := range member.ClientURLs {
-			same := func(o *endpointState) bool {
-				_, known, _ := strings.Cut(u, "://")
-				return o.endpoint == u || o.host == known
-			}
+			same := func(o *endpointState) bool { return o.is(u) }
 			if !slices.ContainsFunc(f.endpoints, same) && !slices.ContainsFunc(added, same) {
 				added = append(added, &endpointState{address: address{endpoint: u}, advertisedBy: member.Name, advertiserID: member.ID})
 			}
@@ -226,19 +258,40 @@ func (m *endpointState) observe(ctx context.Context, o *Options, config clientv3
 		return
 	}
 	m.client = client
-	timedOut := m.queryAuthStatus(ctx, o)
+	defer func() {
+		if m.take(ownReport(m.overview), m.overview); o.Quick && m.overview != nil {
+			m.metricsErr = nil // the report has the metrics
+		}
+	}()
+	if user == "" {
+		m.queryOverview(ctx, o)
+	} else if m.queryWithoutQuorum(ctx, o, user, password) {
+		return
+	}
+	if m.overview != nil {
+		return
+	}
+	timedOut := m.leaderless() || m.queryAuthStatus(ctx, o)
 	if m.err != nil {
 		return
 	}
 	if user != "" && !timedOut && (m.authEnabled == nil || *m.authEnabled) {
-		_ = client.Close()
 		config.Username, config.Password = user, password
-		if m.client, err = clientv3.New(config); err != nil {
-			m.client, m.loginErr = nil, err
+		if !m.logIn(ctx, o, config) {
+			return
+		}
+	}
+	if user != "" {
+		// The member may have noticed only now that the quorum is lost.
+		if timedOut && m.queryWithoutQuorum(ctx, o, user, password) {
+			return
+		}
+		if m.queryOverview(ctx, o); m.overview != nil {
 			return
 		}
 	}
 	m.queryStatus(ctx, o)
+	m.queryReady(ctx, o, config.TLS)
 	if user != "" && timedOut { // the questions were asked without the user
 		for _, what := range m.denied {
 			m.failed = append(m.failed, failedCheck{what, errNoLogin})
@@ -247,7 +300,29 @@ func (m *endpointState) observe(ctx context.Context, o *Options, config clientv3
 	}
 }
 
-var errNoLogin = errors.New("the member does not answer in time, so the login was left out; a login needs a majority of the members")
+var errNoLogin = errors.New("a login needs a quorum, and the member has none or does not answer in time")
+
+// logIn replaces the client by one that is logged in, and reports whether that has worked. Only a password that the member
+// has compared counts as a failed login.
+func (m *endpointState) logIn(ctx context.Context, o *Options, config clientv3.Config) bool {
+	client, err := clientv3.New(config)
+	switch {
+	case wrongPassword(err):
+		m.loginErr = err
+	case err != nil && m.queryWithoutQuorum(ctx, o, config.Username, config.Password):
+		return false
+	case err != nil:
+		m.failed = append(m.failed, failedCheck{"how it is", fmt.Errorf("it could not check the password: %w", err)})
+	}
+	_ = m.client.Close()
+	m.client = client
+	return err == nil
+}
+
+// wrongPassword reports whether a member has refused a password. etcd has a message of its own for a user without one.
+func wrongPassword(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "authentication failed")
+}
 
 // probe checks whether the endpoint accepts connections, and whether it uses TLS.
 func (m *endpointState) probe(ctx context.Context, o *Options, c *tls.Config) {
@@ -364,7 +439,7 @@ func (m *endpointState) queryStatus(ctx context.Context, o *Options) {
 	})
 }
 
-// scrape reads /metrics and /readyz.
+// scrape reads /metrics.
 func (m *endpointState) scrape(ctx context.Context, o *Options, c *tls.Config) {
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
@@ -380,7 +455,19 @@ func (m *endpointState) scrape(ctx context.Context, o *Options, c *tls.Config) {
 		return
 	}
 	m.metrics, m.clockOffset, m.hasDate = parseMetrics(body), ahead, true
-	if code, body, _, err = g.get(ctx, "/readyz?verbose&exclude=non_learner"); err != nil {
+}
+
+// queryReady reads /readyz of a member that serves its metrics.
+func (m *endpointState) queryReady(ctx context.Context, o *Options, c *tls.Config) {
+	if m.metricsErr != nil || m.leaderless() { // it would wait for a leader
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
+	defer cancel()
+	g := m.httpClient(c)
+	defer g.close()
+	code, body, _, err := g.get(ctx, "/readyz?verbose&exclude=non_learner")
+	if err != nil {
 		m.failed = append(m.failed, failedCheck{"whether it is ready", err})
 	}
 	if code != 503 {

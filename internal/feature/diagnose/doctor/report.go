@@ -1,53 +1,221 @@
 package doctor
 
 import (
-	"strconv"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/holdfastpb"
 )
 
-// Report is the status that a member has sent to a peer. It replaces client requests, for which a member has neither a user nor a
-// certificate.
-type Report struct {
-	Member  *pb.Member
-	Err     error // why there is no report; the other fields are empty then
-	Status  *pb.StatusResponse
-	Metrics string // as /metrics shows them
-	Unready []string
+// An overview is what one member knows about its cluster: its own report, and those of the members that it reaches. It
+// needs no quorum. This file asks for overviews and adds them to the facts.
+
+// Summarize derives the summary from an overview alone. connectionFlags are the flags by which a client reaches the
+// cluster, for the commands in the advice.
+func Summarize(overview *holdfastpb.OverviewResponse, connectionFlags []string) *Summary {
+	f := &facts{limits: DefaultLimits(), connectionFlags: connectionFlags, now: time.Now()}
+	f.adopt([]*holdfastpb.OverviewResponse{overview})
+	f.addUnreported()
+	return summarize(f)
 }
 
-// ClusterReports has the reports of all members, and the settings of the cluster.
-type ClusterReports struct {
-	Reports         []Report
-	Alarms          []*pb.AlarmMember
-	AuthEnabled     bool     // authentication is enabled
-	ClientCertAuth  bool     // for certificates of clients
-	ConnectionFlags []string // the flags by which a client reaches the cluster, for the commands in the advice
+// queryOverview asks for the member's overview as the client's user. If there is none, as with etcd, an older release or a
+// user who is refused, the caller asks through etcd's API and reports those failures.
+func (m *endpointState) queryOverview(ctx context.Context, o *Options) {
+	ctx, cancel := context.WithTimeout(ctx, o.overviewTimeout())
+	defer cancel()
+	m.overview, _ = holdfastpb.NewOverviewClient(m.client.ActiveConnection()).Get(ctx, &holdfastpb.OverviewRequest{})
 }
 
-// CheckReports derives findings from the reports of the members. It compares no key hashes: the members compare digests of their
-// changes all the time, and a difference raises an alarm.
-func CheckReports(t ClusterReports) []Finding {
-	f := &facts{limits: DefaultLimits(), connectionFlags: t.ConnectionFlags, now: time.Now()}
-	for _, r := range t.Reports {
-		f.members = append(f.members, r.Member)
+// overviewTimeout is the time limit for an overview. The member itself waits three seconds for silent members.
+func (o *Options) overviewTimeout() time.Duration { return o.Timeout + 3*time.Second }
+
+// queryWithoutQuorum asks for the overview with a password instead of a login. It reports whether the member has no
+// quorum and has checked the password. Either way the client is of no further use then, and is closed.
+func (m *endpointState) queryWithoutQuorum(ctx context.Context, o *Options, user, password string) (checked bool) {
+	ctx, cancel := context.WithTimeout(ctx, o.overviewTimeout())
+	defer cancel()
+	overview, err := holdfastpb.NewOverviewClient(m.client.ActiveConnection()).GetWithoutQuorum(ctx, &holdfastpb.OverviewPasswordRequest{User: user, Password: password})
+	if err != nil && status.Code(err) != codes.PermissionDenied {
+		return false
 	}
-	for _, r := range t.Reports {
-		// A member is named by where clients reach it, and one that has not published that by where members do.
-		given := "member " + strconv.FormatUint(r.Member.ID, 16)
-		for _, u := range append(r.Member.PeerURLs, r.Member.ClientURLs...) {
-			given = u
+	if m.overview, m.failed = overview, nil; err != nil {
+		m.loginErr = errors.New(status.Convert(err).Message())
+	}
+	_ = m.client.Close()
+	m.client = nil
+	return true
+}
+
+// ownReport returns the report of the member that has made an overview, or nil.
+func ownReport(overview *holdfastpb.OverviewResponse) *holdfastpb.MemberReport {
+	for _, r := range overview.GetMembers() {
+		if r.GetMember().GetId() == overview.GetHeader().GetMemberId() {
+			return r
 		}
-		a, _ := parseEndpoint(given, false) // of what is no address, only the name is needed
-		f.endpoints = append(f.endpoints, &endpointState{
-			address: a, id: r.Member.ID, err: r.Err, status: (*clientv3.StatusResponse)(r.Status), memberList: f.members, alarms: t.Alarms, authEnabled: &t.AuthEnabled, requestsCertificate: t.ClientCertAuth,
-			metrics: parseMetrics(r.Metrics), unready: r.Unready,
-		})
 	}
-	return checkAll(f)
+	return nil
 }
 
-// Metric returns the value of a metric, and false if the member does not report it.
-func (r *Report) Metric(name string) (float64, bool) { return parseMetrics(r.Metrics).get(name) }
+// statusOf returns the status in a report, or nil if it has none.
+func statusOf(r *holdfastpb.MemberReport) *clientv3.StatusResponse {
+	s := new(pb.StatusResponse)
+	if proto.Unmarshal(r.GetStatus(), s) != nil || s.Header == nil {
+		return nil
+	}
+	return (*clientv3.StatusResponse)(s)
+}
+
+// take fills in the member's state from its report in an overview.
+func (m *endpointState) take(r *holdfastpb.MemberReport, overview *holdfastpb.OverviewResponse) {
+	s := statusOf(r)
+	if s == nil {
+		return
+	}
+	m.id, m.status, m.metrics, m.unready = s.Header.MemberId, s, parseMetrics(r.Metrics), r.Unready
+	m.release, m.details, m.authEnabled = r.Release, r.Details, &overview.AuthEnabled
+	m.requestsCertificate = m.requestsCertificate || overview.ClientCertificates
+	m.alarms = nil
+	for _, a := range overview.Alarms {
+		m.alarms = append(m.alarms, &pb.AlarmMember{MemberID: a.Member, Alarm: pb.AlarmType(a.Type)})
+	}
+	for _, id := range overview.Fences {
+		m.alarms = append(m.alarms, &pb.AlarmMember{MemberID: id, Alarm: pb.AlarmType_CORRUPT})
+	}
+}
+
+// hasQuorum reports whether the member knows a leader, and no read has shown that leader to be gone. A voter remembers a
+// dead leader for an election timeout, and a learner forever.
+func (m *endpointState) hasQuorum() bool {
+	if !m.responded() {
+		led, _ := m.metrics.get("etcd_server_has_leader")
+		learner, _ := m.metrics.get("etcd_server_is_learner")
+		return led == 1 && learner == 0
+	}
+	return m.status.Leader != 0 && !slices.ContainsFunc(m.unready, func(check string) bool { return strings.HasPrefix(check, "linearizable_read") })
+}
+
+// overviews returns those of all endpoints.
+func (f *facts) overviews() (all []*holdfastpb.OverviewResponse) {
+	for _, m := range f.endpoints {
+		if m.overview != nil {
+			all = append(all, m.overview)
+		}
+	}
+	return all
+}
+
+// adopt chooses the overview that is most likely to be current, and takes the list of members from it.
+func (f *facts) adopt(overviews []*holdfastpb.OverviewResponse) {
+	if len(overviews) == 0 {
+		return
+	}
+	rank := func(o *holdfastpb.OverviewResponse) []uint64 {
+		var own endpointState
+		if own.take(ownReport(o), o); !own.responded() {
+			return nil
+		}
+		if own.hasQuorum() {
+			return []uint64{1}
+		}
+		return []uint64{0, own.status.RaftAppliedIndex}
+	}
+	f.overview = slices.MaxFunc(overviews, func(a, b *holdfastpb.OverviewResponse) int { return slices.Compare(rank(a), rank(b)) })
+	f.members = nil
+	for _, r := range f.overview.Members {
+		m := r.GetMember()
+		f.members = append(f.members, &pb.Member{ID: m.GetId(), Name: m.GetName(), PeerURLs: m.GetPeerUrls(), ClientURLs: m.GetClientUrls(), IsLearner: m.GetIsLearner()})
+	}
+}
+
+// reportOf returns the report of a member and the overview that has it. If no overview has its status, it returns what the
+// chosen one says about the member, or nil.
+func (f *facts) reportOf(id uint64) (found *holdfastpb.MemberReport, in *holdfastpb.OverviewResponse) {
+	for _, overview := range append([]*holdfastpb.OverviewResponse{f.overview}, f.overviews()...) {
+		if overview.GetHeader().GetClusterId() != f.overview.GetHeader().GetClusterId() {
+			continue
+		}
+		for _, r := range overview.GetMembers() {
+			if r.GetMember().GetId() == id && (found == nil || statusOf(found) == nil && statusOf(r) != nil) {
+				found, in = r, overview
+			}
+		}
+	}
+	return found, in
+}
+
+// worthAsking reports whether asking a member directly can add to the overviews. Without a quorum it can: the silent
+// members may be the majority, on the other side of a partition.
+func (f *facts) worthAsking(id uint64) bool {
+	r, overview := f.reportOf(id)
+	if statusOf(r) != nil {
+		return false
+	}
+	var reporter endpointState
+	reporter.take(ownReport(overview), overview)
+	return r.GetConnected() || !reporter.hasQuorum()
+}
+
+// addUnreported takes from the overviews the state of the members that have not given it themselves.
+func (f *facts) addUnreported() {
+	for _, member := range f.members {
+		r, overview := f.reportOf(member.ID)
+		if r == nil || f.stateOf(member.ID) != nil {
+			continue
+		}
+		var at *endpointState // where it was asked
+		for _, m := range f.endpoints {
+			if !m.responded() && slices.ContainsFunc(member.ClientURLs, m.is) && (at == nil || m.err == nil) {
+				at = m
+			}
+		}
+		if at != nil && statusOf(r) == nil {
+			continue
+		}
+		if at == nil || at.err != nil {
+			// A member is named by where clients reach it, and one that has not published that by where members do.
+			a, _ := parseEndpoint(cmp.Or(append(slices.Concat(member.ClientURLs, member.PeerURLs), "member "+nameOf(member))...), false)
+			at = &endpointState{address: a, id: member.ID}
+			switch {
+			case statusOf(r) != nil:
+			case r.Older, len(member.ClientURLs) == 0 && !r.Connected: // checkQuorum reports one that has never run
+				continue
+			case r.Connected:
+				at.failed = []failedCheck{{"how it is", errors.New(r.Error)}}
+			default:
+				at.err = errors.New(r.Error)
+			}
+			f.endpoints = append(f.endpoints, at)
+		}
+		at.take(r, overview)
+		at.relayed = true
+	}
+}
+
+// stateOf returns the state of a member whose status is known, or nil.
+func (f *facts) stateOf(id uint64) *endpointState {
+	for _, m := range f.endpoints {
+		if m.responded() && m.id == id {
+			return m
+		}
+	}
+	return nil
+}
+
+// runs reports whether a member is known to run: it has given its status or its metrics, or is connected to another member.
+func (f *facts) runs(member *pb.Member) bool {
+	r, _ := f.reportOf(member.ID)
+	return f.stateOf(member.ID) != nil || r.GetConnected() || slices.ContainsFunc(f.endpoints, func(m *endpointState) bool {
+		return m.refuses() && m.metrics != nil && slices.ContainsFunc(member.ClientURLs, m.is)
+	})
+}

@@ -1,0 +1,194 @@
+package admin
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/internal/cli/client"
+	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/lib/shell"
+)
+
+// statusCommand returns the command "status", whose exit code tells the health of the cluster.
+func statusCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "status",
+		Short: "Show whether the cluster is well, and what to do if it is not",
+		Long: "Shows on one screen the health of the cluster, its members, alarms, backups and certificates, and the next step.\n" +
+			"One member is enough, even without a quorum. With passwords, that needs a user with the role root. It changes nothing.\n\n" +
+			"Exits with 0 if the cluster is healthy, 1 if there are warnings, 2 if it is degraded or unavailable, and 3 if no member\n" +
+			"has told its state.",
+	}
+	settings := client.NewSettings(c)
+	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return client.BadArguments("status takes no arguments: name the cluster with --endpoints")
+		}
+		spec, timeout, form, err := settings.Read(cmd)
+		if err != nil {
+			return err
+		}
+		if form != "simple" && form != "json" && form != "table" {
+			return client.BadArguments("--write-out is %q, but status knows simple, json and table", form)
+		}
+		s, err := doctor.Cluster(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout, ConnectionFlags: settings.ConnectionFlags(cmd), Quick: true})
+		if err != nil {
+			return client.BadArguments("%w", err) // exit code 1 would mean warnings
+		}
+		if form == "json" {
+			err = json.NewEncoder(cmd.OutOrStdout()).Encode(s)
+		} else {
+			_, err = io.WriteString(cmd.OutOrStdout(), statusScreen(cmd, s))
+		}
+		if code := s.Verdict.Health.ExitCode(); err == nil && code != 0 {
+			return client.Exit(code, errors.New(s.Verdict.Sentence))
+		}
+		return err
+	})
+	return c
+}
+
+// verdictLines returns the health, the reason for it, and the age of the knowledge.
+func verdictLines(cmd *cobra.Command, v doctor.Verdict) string {
+	out, paint := cmd.OutOrStdout(), client.ErrorWord
+	switch v.Health {
+	case doctor.Healthy:
+		paint = client.GoodWord
+	case doctor.Warnings:
+		paint = client.WarningWord
+	}
+	word, width := strings.ToUpper(string(v.Health)), client.Width(cmd, out)
+	text := paint(cmd, out, word) + strings.TrimPrefix(wrap(word+": ", v.Sentence, width), word)
+	if v.Source != "" {
+		text += wrap("", v.Source, width)
+	}
+	return text
+}
+
+// maxOtherFindings is how many kinds of findings the screen lists.
+const maxOtherFindings = 4
+
+// statusScreen returns the text of "status".
+func statusScreen(cmd *cobra.Command, s *doctor.Summary) string {
+	var b strings.Builder
+	v, width := s.Verdict, client.Width(cmd, cmd.OutOrStdout())
+	b.WriteString(verdictLines(cmd, v))
+	if len(s.Members) > 0 {
+		b.WriteString("\n")
+		writeMembers(&b, s)
+	}
+	if len(s.Facts) > 0 {
+		b.WriteString("\n")
+	}
+	for _, f := range s.Facts {
+		b.WriteString(wrap(fmt.Sprintf("%-14s", f.Name+":"), f.Text, width))
+	}
+	if others := otherFindings(s); len(others) > 0 {
+		b.WriteString("\n")
+		for _, line := range others {
+			b.WriteString(wrap("- ", line, width))
+		}
+	}
+	if v.Health.ExitCode() > 1 {
+		b.WriteString("\nWhat to do:\n")
+		for i, step := range v.Steps {
+			b.WriteString(wrap(fmt.Sprintf("%d. ", i+1), step.Text, width))
+		}
+	}
+	if v.Next != "" {
+		fmt.Fprintf(&b, "\nNext: %s\n", v.Next)
+	}
+	return b.String()
+}
+
+// writeMembers writes a table of the members. Without a quorum it has the terms too, by which survivors are compared first.
+func writeMembers(out io.Writer, s *doctor.Summary) {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "MEMBER\tROLE\tLAG\tRAFT INDEX\tSTORE\tDISK FREE\tVERSION")
+	for _, m := range s.Members {
+		name := shell.Text(cmp.Or(m.Name, m.ID))
+		if m.Role == "" {
+			state := "no answer"
+			switch {
+			case m.Older:
+				state = "up, no report"
+			case m.Name == "":
+				state = "not started"
+			case m.SilentSeconds > 0:
+				state += " for " + time.Duration(max(m.SilentSeconds, 1)*float64(time.Second)).Round(time.Second).String()
+			}
+			fmt.Fprintf(w, "%s\t%s\t-\t-\t-\t-\t-\n", name, state)
+			continue
+		}
+		lag, store, disk := "-", "-", "-"
+		if m.Revision != "" {
+			lag, store = fmt.Sprint(m.Behind), shell.Size(m.Bytes)
+		}
+		if m.DiskBytes > 0 {
+			disk = fmt.Sprintf("%s (%.0f%%)", shell.Size(int64(m.FreeBytes)), 100*m.FreeBytes/m.DiskBytes)
+		}
+		if m.Quarantined {
+			m.Role = "quarantined"
+		}
+		if m.Term != "" && s.Verdict.Health == doctor.Unavailable {
+			m.Index += " (term " + m.Term + ")"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", name, m.Role, lag, m.Index, store, disk, shell.Text(cmp.Or(m.Version, "-")))
+	}
+	_ = w.Flush() // the caller writes to memory
+}
+
+// otherFindings returns a line for each kind of finding that the verdict and the table do not show. Beside an error, warnings
+// are only counted.
+func otherFindings(s *doctor.Summary) (lines []string) {
+	broken, hidden := s.Verdict.Health.ExitCode() > 1 && len(s.Facts) > 0, 0
+	var listed []string
+	for _, f := range s.Findings {
+		inTable := len(s.Facts) > 0 && (f.ID == "member-silent" || f.ID == "no-leader")
+		switch {
+		case inTable || strings.Contains(s.Verdict.Sentence, f.Sentence):
+		case slices.Contains(listed, f.ID) || len(listed) == maxOtherFindings || broken && f.Severity == doctor.Warning:
+			hidden++
+		default:
+			listed, lines = append(listed, f.ID), append(lines, f.Sentence)
+		}
+	}
+	if hidden > 0 {
+		lines = append(lines, fmt.Sprintf("\"holdfast doctor\" lists %d more.", hidden))
+	}
+	return lines
+}
+
+// unbroken matches a word, or a quoted command, which must stay on one line to be copied.
+var unbroken = regexp.MustCompile(`"holdfast [^"]*"\S*|\S+`)
+
+// wrap returns text in lines of at most width columns, after a prefix. A width of 0 means one line.
+func wrap(prefix, text string, width int) string {
+	if width <= 0 {
+		return prefix + text + "\n"
+	}
+	var b strings.Builder
+	line, empty := prefix, true
+	for _, word := range unbroken.FindAllString(text, -1) {
+		if !empty && utf8.RuneCountInString(line+word) >= width {
+			b.WriteString(line + "\n")
+			line, empty = strings.Repeat(" ", len(prefix)), true
+		}
+		if !empty {
+			line += " "
+		}
+		line, empty = line+word, false
+	}
+	return b.String() + line + "\n"
+}

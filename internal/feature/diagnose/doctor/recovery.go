@@ -1,0 +1,156 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+// The advice for the situations of docs/operations/disaster.md. A line is a step. A test compares the steps with that page.
+const (
+	adviceNobodyAnswers = "Check that the members run (their logs say why not), that the addresses and ports are right, and that no firewall blocks the way. " +
+		"Start stopped members with their data directories, then check again: \"holdfast status\".\n" +
+		"If a member does not start, check its files: \"holdfast doctor --data-dir=DIRECTORY\".\n" +
+		"Only if no member's data survives, restore the archive or the last backup: \"holdfast restore SOURCE --data-dir=new.holdfast\"."
+
+	// A survivor cannot tell dead members from a partition, so the steps that rule out a partition come first.
+	adviceNoQuorum = "Bring {missing} back: start stopped members with their data directories, and check the network. " +
+		"They may still be serving behind a partition. Then check again: \"holdfast status\".\n" +
+		"Only if they are lost for good, compare the raft index of all survivors while they run. {highest}\n" +
+		"Stop all survivors, and make sure that the lost members stay down.\n" +
+		"Start the survivor with the highest index once with --force-new-cluster. Writes that only the lost members had are lost.\n"
+	adviceGrowAgain      = "Remove that flag, and add members with empty data directories: \"holdfast member add NAME --learner --peer-urls=URL\"."
+	adviceGrowAgainPeers = "Remove that flag, and start the other members of --peers with empty data directories. They join by themselves."
+
+	adviceMemberDown = "Start {name} again with its data directory. If it runs, check its log and the network. Then check again: \"holdfast status\".\n"
+	adviceReplace    = "If its data is lost, replace it: \"holdfast member replace {member} --name=NAME --peer-urls=URL\"."
+	adviceRejoin     = "If its data is lost, start it with the same --peers and an empty data directory. It joins by itself."
+	adviceRemove     = "If it is not coming back, remove it: \"holdfast member remove {id}\"."
+
+	adviceRepair = "Run \"holdfast member repair --endpoints={endpoint}\"; the member fetches its data again from the others and clears the alarm."
+	adviceAlone  = "There is no other member to fetch the data from. Stop the member, and restore the archive or the last backup: " +
+		"\"holdfast restore SOURCE --data-dir=new.holdfast\"."
+	adviceFenced = "This is no member's id: a cut-over or a failback has raised the alarm to stop writes here. " +
+		"Run \"holdfast follow status\" here and at the other cluster to see which of them takes the writes."
+
+	adviceNoSpace = "See whether the disk's reserve (--min-free-bytes) or the quota (--quota-backend-bytes) is reached: \"holdfast endpoint status --cluster\".\n" +
+		"Free space on the disk, raise the quota, or delete keys and compact: \"holdfast compaction REVISION\".\n" +
+		"The alarm clears itself. Check that it has: \"holdfast alarm list\"."
+
+	advicePeerCertificate = "Replace the file that --peer-cert-file names; the member takes a new one without a restart."
+)
+
+// nameOf returns the name of a member, or its id if it has never run.
+func nameOf(m *pb.Member) string { return cmp.Or(m.Name, fmt.Sprintf("%x", m.ID)) }
+
+// member returns the member with an id, or nil.
+func (f *facts) member(id uint64) *pb.Member {
+	if i := slices.IndexFunc(f.members, func(m *pb.Member) bool { return m.ID == id }); i >= 0 {
+		return f.members[i]
+	}
+	return nil
+}
+
+// nameAt returns the name of the member at an endpoint, or the endpoint if that is unknown.
+func (f *facts) nameAt(m *endpointState) string {
+	if member := f.member(m.id); member != nil {
+		return nameOf(member)
+	}
+	return m.endpoint
+}
+
+// votes returns how many voting members there are, and the sorted names of those that are not known to run.
+func (f *facts) votes() (voters int, missing []string) {
+	for _, m := range f.members {
+		if m.IsLearner {
+			continue
+		}
+		if voters++; !f.runs(m) {
+			missing = append(missing, nameOf(m))
+		}
+	}
+	slices.Sort(missing)
+	return voters, missing
+}
+
+// hasQuorum reports whether any member has a quorum.
+func (f *facts) hasQuorum() bool { return slices.ContainsFunc(f.endpoints, (*endpointState).hasQuorum) }
+
+// enumerate joins words as a sentence does.
+func enumerate(words []string) string {
+	if len(words) < 2 {
+		return strings.Join(words, "")
+	}
+	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
+}
+
+// addNoQuorum adds a finding whose advice is the way back from a lost majority.
+func (f *facts) addNoQuorum(r *findingList, id string, pairs ...string) {
+	advice := adviceNoQuorum + adviceGrowAgain
+	if f.overview.GetPeerList() {
+		advice = adviceNoQuorum + adviceGrowAgainPeers
+	}
+	_, missing := f.votes()
+	r.addAdvised(id, advice, append(pairs, "missing", cmp.Or(enumerate(missing), "the other members"), "highest", f.describeHighest())...)
+}
+
+// describeHighest says which of the members that answer has the most complete log. As in an election, the term of the last
+// entry counts before its index. The commit index is only a substitute: a member may hold an acknowledged write without
+// knowing that it is committed.
+func (f *facts) describeHighest() string {
+	members := slices.DeleteFunc(f.responding(), (*endpointState).quarantined)
+	if len(members) == 0 {
+		return "Name them all in --endpoints."
+	}
+	exact := !slices.ContainsFunc(members, func(m *endpointState) bool { return m.details == nil })
+	position := func(m *endpointState) []uint64 {
+		if exact {
+			return []uint64{m.details.LastTerm, m.details.LastIndex}
+		}
+		return []uint64{0, m.status.RaftIndex}
+	}
+	best := slices.MaxFunc(members, func(a, b *endpointState) int {
+		return cmp.Or(slices.Compare(position(a), position(b)), cmp.Compare(f.nameAt(b), f.nameAt(a)))
+	})
+	return fmt.Sprintf("Of those that answer now, %s has the highest: %d.", f.nameAt(best), position(best)[1])
+}
+
+// addSilent reports an endpoint that does not answer. If it is that of a member, and the cluster has the quorum that a change
+// of the membership needs, the advice includes the replacement.
+func (f *facts) addSilent(r *findingList, m *endpointState) {
+	pairs := []string{"endpoint", m.endpoint, "cause", m.err.Error()}
+	i := slices.IndexFunc(f.members, func(member *pb.Member) bool { return member.ID == m.id || slices.ContainsFunc(member.ClientURLs, m.is) })
+	if i < 0 || f.runs(f.members[i]) || !f.hasQuorum() {
+		r.add("member-silent", pairs...)
+		return
+	}
+	member, lost := f.members[i], adviceReplace
+	if f.overview.GetPeerList() {
+		lost = adviceRejoin
+	} else if member.IsLearner {
+		lost = adviceRemove
+	}
+	id := fmt.Sprintf("%x", member.ID)
+	argument := id // names need not be unique, and may look like flags
+	if !strings.HasPrefix(member.Name, "-") && !slices.ContainsFunc(f.members, func(other *pb.Member) bool { return other != member && other.Name == member.Name }) {
+		argument = nameOf(member)
+	}
+	r.addAdvised("member-silent", adviceMemberDown+lost, append(pairs, "name", nameOf(member), "member", argument, "id", id)...)
+}
+
+// addDamaged adds a finding about a member whose data is wrong.
+func (f *facts) addDamaged(r *findingList, id string, pairs ...string) {
+	if len(f.members) == 1 {
+		r.addAdvised(id, adviceAlone, pairs...)
+		return
+	}
+	r.add(id, pairs...)
+}
+
+func (m *endpointState) quarantined() bool {
+	held, _ := m.metrics.get("holdfast_quarantined")
+	return held == 1
+}

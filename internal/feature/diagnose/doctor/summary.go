@@ -1,0 +1,330 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/lib/shell"
+)
+
+// Summary is a cluster as status, doctor and the console show it. In its JSON, ids and revisions are strings, because
+// JavaScript rounds large numbers. Times are in seconds since 1970.
+type Summary struct {
+	Verdict        Verdict   `json:"verdict"`
+	Members        []Member  `json:"members"`
+	Alarms         []Alarm   `json:"alarms"`
+	Findings       []Finding `json:"findings"`
+	Backups        Backups   `json:"backups"`
+	Following      Following `json:"following"`
+	Facts          []Fact    `json:"facts"` // alarms, backups, following and certificates in words
+	MachineVersion uint32    `json:"machineVersion"`
+}
+
+// Member is the state of one member.
+type Member struct {
+	ID         string   `json:"id"`
+	Name       string   `json:"name"`
+	ClientURLs []string `json:"clientURLs"`
+	PeerURLs   []string `json:"peerURLs"`
+	Learner    bool     `json:"learner"`
+	Role       string   `json:"role"`             // leader, follower, learner or "no leader"; empty if its state is unknown
+	Silent     string   `json:"silent,omitempty"` // why its state is unknown
+	Older      bool     `json:"older,omitempty"`  // it runs nevertheless
+	// SilentSeconds is the time since it last answered the member that reports; 0 if that is unknown.
+	SilentSeconds float64       `json:"silentSeconds,omitempty"`
+	Version       string        `json:"version"`
+	Behind        uint64        `json:"behind"` // entries that another member has applied and this one has not
+	Index         string        `json:"index"`  // of the last entry in its log; for older releases, the commit index
+	Term          string        `json:"term"`   // of that entry; empty for older releases
+	Revision      string        `json:"revision"`
+	Bytes         int64         `json:"bytes"`     // of the store on disk
+	FreeBytes     float64       `json:"freeBytes"` // of the disk
+	DiskBytes     float64       `json:"diskBytes"`
+	Started       float64       `json:"started"`
+	Quarantined   bool          `json:"quarantined"` // its data differs from the majority's
+	Certificates  []Certificate `json:"certificates,omitempty"`
+}
+
+// Certificate is one that a member shows.
+type Certificate struct {
+	Use     string `json:"use"` // client or peer: to whom it is shown
+	Expires int64  `json:"expires"`
+	Renews  bool   `json:"renews"` // the member replaces it by itself
+}
+
+// Alarm is an alarm that is raised for a member.
+type Alarm struct {
+	Type   string `json:"type"`
+	Member string `json:"member"`
+}
+
+// Backups describes what can be restored. The members do not know where the files of backups are.
+type Backups struct {
+	Revision string  `json:"revision"` // of the last backup; empty if none is known
+	Time     int64   `json:"time"`     // of that revision; 0 if it is unknown
+	Archive  bool    `json:"archive"`  // whether the cluster writes an archive
+	Archived string  `json:"archived"` // the last revision in it
+	Until    float64 `json:"until"`    // the time of that revision
+	Failing  bool    `json:"failing"`
+	Keep     float64 `json:"keep"` // how many seconds the archive covers, if it is old enough
+}
+
+// Following describes whether the cluster follows another one.
+type Following struct {
+	State      string  `json:"state"`  // alone, following, broken or took over; empty if it is unknown
+	Behind     int64   `json:"behind"` // revisions
+	LagSeconds float64 `json:"lagSeconds"`
+	Failing    bool    `json:"failing"`
+}
+
+// Fact is a line of the status screen and of the console's overview.
+type Fact struct {
+	Name string `json:"name"`
+	Text string `json:"text"`
+}
+
+// summarize derives everything that the tools show from the facts. It sends no requests.
+func summarize(f *facts) *Summary {
+	r := checkAll(f)
+	s := &Summary{Verdict: f.judge(r), Findings: append([]Finding{}, r.findings...), Members: f.listMembers(), Alarms: []Alarm{}, Facts: []Fact{}}
+	members := f.responding()
+	if len(members) == 0 {
+		return s
+	}
+	s.MachineVersion, _ = machineVersions(members)
+	s.MachineVersion = max(s.MachineVersion, f.overview.GetMachineVersion())
+	var alarms []string
+	for _, m := range members {
+		for _, a := range m.alarms {
+			alarm, member := Alarm{a.Alarm.String(), fmt.Sprintf("%x", a.MemberID)}, f.member(a.MemberID)
+			text := alarm.Type + " on " + alarm.Member
+			if member != nil {
+				text = alarm.Type + " on " + nameOf(member)
+			}
+			if f.isFence(a) {
+				text = "writes are fenced by a migration"
+			} else if !slices.Contains(s.Alarms, alarm) {
+				s.Alarms = append(s.Alarms, alarm)
+			}
+			if !slices.Contains(alarms, text) {
+				alarms = append(alarms, text)
+			}
+		}
+	}
+	none := "none"
+	if f.overview == nil && !f.hasQuorum() {
+		none = "unknown without a leader"
+	}
+	s.Backups, s.Following = f.backups(), f.following()
+	s.Facts = []Fact{
+		{"Alarms", cmp.Or(enumerate(alarms), none)},
+		{"Last backup", f.describeBackup(s.Backups)},
+		{"Archive", f.describeArchive(s.Backups)},
+		{"Following", describeFollowing(s.Following)},
+		{"Certificates", f.describeCertificates(s.Members)},
+	}
+	for i := range s.Facts {
+		s.Facts[i].Text = shell.Text(s.Facts[i].Text)
+	}
+	return s
+}
+
+// isFence reports whether an alarm is the fence of a cut-over or a failback, which has an id of its own.
+func (f *facts) isFence(a *pb.AlarmMember) bool {
+	return a.Alarm == pb.AlarmType_CORRUPT && slices.Contains(f.overview.GetFences(), a.MemberID)
+}
+
+// listMembers returns the members by name; those without one come last. If no member has told who they are, it lists the
+// endpoints that show their metrics.
+func (f *facts) listMembers() []Member {
+	front := uint64(0)
+	for _, m := range f.responding() {
+		front = max(front, m.status.RaftAppliedIndex)
+	}
+	list := []Member{}
+	for _, member := range f.members {
+		v := Member{ID: fmt.Sprintf("%x", member.ID), Name: member.Name, ClientURLs: member.ClientURLs, PeerURLs: member.PeerURLs, Learner: member.IsLearner}
+		if m := f.stateOf(member.ID); m != nil {
+			v.fill(m, front)
+		} else {
+			r, _ := f.reportOf(member.ID)
+			v.Silent, v.Older, v.SilentSeconds = cmp.Or(r.GetError(), "it does not answer"), f.runs(member), time.Duration(r.GetSilentNanoseconds()).Seconds()
+			if v.Older && r == nil {
+				v.Silent = "it does not tell its state"
+			}
+		}
+		list = append(list, v)
+	}
+	for _, m := range f.endpoints {
+		if _, ours := m.metrics.get("etcd_server_has_leader"); len(f.members) == 0 && (ours || m.responded()) {
+			v := Member{Name: m.endpoint, ClientURLs: []string{m.endpoint}}
+			v.fill(m, front)
+			list = append(list, v)
+		}
+	}
+	slices.SortStableFunc(list, func(a, b Member) int {
+		if a.Name == "" || b.Name == "" {
+			return cmp.Compare(b.Name, a.Name)
+		}
+		return cmp.Compare(a.Name, b.Name)
+	})
+	return list
+}
+
+// fill sets the state of a member. front is the highest applied index of all members.
+func (v *Member) fill(m *endpointState, front uint64) {
+	metric := func(name string) float64 {
+		value, _ := m.metrics.get(name)
+		return value
+	}
+	led, leads, learner := metric("etcd_server_has_leader") == 1, metric("etcd_server_is_leader") == 1, metric("etcd_server_is_learner") == 1
+	v.Index, v.Version = fmt.Sprintf("%.0f", metric("etcd_server_proposals_committed_total")), m.release
+	if s := m.status; s != nil {
+		led, leads, learner = s.Leader != 0, s.Leader == m.id, s.IsLearner
+		v.Index, v.Revision = strconv.FormatUint(s.RaftIndex, 10), strconv.FormatInt(s.Header.Revision, 10)
+		v.Behind, v.Bytes = front-s.RaftAppliedIndex, s.DbSize
+	}
+	if releases := m.metrics.values("holdfast_version", "version"); v.Version == "" && len(releases) > 0 {
+		v.Version = releases[0]
+	} else if v.Version == "" && m.responded() {
+		v.Version = "etcd " + m.status.Version
+	}
+	switch {
+	case learner:
+		v.Role = "learner"
+	case leads:
+		v.Role = "leader"
+	case led:
+		v.Role = "follower"
+	default:
+		v.Role = "no leader"
+	}
+	if d := m.details; d != nil {
+		v.Index, v.Term = strconv.FormatUint(d.LastIndex, 10), strconv.FormatUint(d.LastTerm, 10)
+	}
+	v.FreeBytes, v.DiskBytes, v.Started = metric("holdfast_disk_free_bytes"), metric("holdfast_disk_total_bytes"), metric("process_start_time_seconds")
+	v.Quarantined, v.Certificates = m.quarantined(), m.ownCertificates()
+}
+
+// ownCertificates returns the certificates that the member has reported, or else the one that it has shown.
+func (m *endpointState) ownCertificates() (list []Certificate) {
+	for _, c := range m.details.GetCertificates() {
+		use := "client"
+		if c.Peer {
+			use = "peer"
+		}
+		list = append(list, Certificate{use, c.NotAfter, c.Renews})
+	}
+	if m.details == nil && len(m.certificates) > 0 {
+		list = append(list, Certificate{Use: "client", Expires: m.certificates[0].NotAfter.Unix()})
+	}
+	return list
+}
+
+// backups returns how far the last backup and the archive reach. The leader writes the archive.
+func (f *facts) backups() Backups {
+	b := Backups{Time: f.overview.GetBackupTime(), Archive: f.overview.GetArchive(), Keep: float64(f.overview.GetArchiveKeepSeconds())}
+	if revision := f.overview.GetBackupRevision(); revision > 0 {
+		b.Revision = strconv.FormatInt(revision, 10)
+	}
+	for _, m := range f.responding() {
+		revision, _ := m.metrics.get("holdfast_archive_revision")
+		if until, _ := m.metrics.get("holdfast_archive_time_seconds"); until > b.Until {
+			b.Archive, b.Archived, b.Until = true, strconv.FormatInt(int64(revision), 10), until
+		}
+		if failing, _ := m.metrics.get("holdfast_archive_failing"); failing == 1 {
+			b.Archive, b.Failing = true, true
+		}
+	}
+	return b
+}
+
+// following returns the state of the migration. The leader follows the source, so only its metrics have the lag.
+func (f *facts) following() Following {
+	v := Following{State: f.overview.GetFollowState()}
+	for _, m := range f.responding() {
+		behind, _ := m.metrics.get("holdfast_follow_behind_revisions")
+		lag, _ := m.metrics.get("holdfast_follow_lag_seconds")
+		failing, _ := m.metrics.get("holdfast_follow_failing")
+		v.Behind, v.LagSeconds, v.Failing = max(v.Behind, int64(behind)), max(v.LagSeconds, lag), v.Failing || failing == 1
+	}
+	return v
+}
+
+// notReported stands for a fact that only an overview has.
+const notReported = "not reported by this release"
+
+func (f *facts) describeBackup(b Backups) string {
+	switch {
+	case f.overview == nil:
+		return notReported
+	case b.Revision == "" && b.Archive:
+		return "not tracked beside the archive"
+	case b.Revision == "":
+		return "none known"
+	case b.Time == 0:
+		return "up to revision " + b.Revision
+	}
+	return "up to revision " + b.Revision + ", which was written " + formatAge(f.now.Sub(time.Unix(b.Time, 0))) + " ago"
+}
+
+func (f *facts) describeArchive(b Backups) string {
+	text := "empty so far"
+	switch {
+	case !b.Archive && f.overview == nil:
+		return "none reported"
+	case !b.Archive:
+		return "off"
+	case b.Until > 0:
+		text = "up to revision " + b.Archived + ", current " + formatAge(f.now.Sub(time.Unix(int64(b.Until), 0))) + " ago"
+	case !f.hasQuorum():
+		text = "on; its last revision is unknown without a leader"
+	}
+	if b.Failing {
+		return "failing; " + text
+	}
+	return text
+}
+
+func describeFollowing(v Following) string {
+	switch {
+	case v.State == "":
+		return notReported
+	case v.State == "alone":
+		return "no"
+	case v.State == "took over":
+		return "no, this cluster has taken over from its source"
+	case v.State == "broken":
+		return "broken: a new copy is needed"
+	case v.Failing:
+		return "yes, but the source does not answer"
+	}
+	return fmt.Sprintf("yes, %d revisions behind the source", v.Behind)
+}
+
+// describeCertificates names the certificate that expires first, of those that an operator has to replace.
+func (f *facts) describeCertificates(members []Member) string {
+	text, first := "none", int64(0)
+	for _, m := range members {
+		for _, c := range m.Certificates {
+			if c.Renews && first == 0 {
+				text = "renewed automatically"
+			}
+			if c.Renews || first != 0 && c.Expires >= first {
+				continue
+			}
+			first = c.Expires
+			end := time.Unix(first, 0)
+			text = fmt.Sprintf("the first expires on %s, in %s (%s certificate of %s)", end.UTC().Format(time.DateOnly), formatAge(end.Sub(f.now)), c.Use, m.Name)
+			if end.Before(f.now) {
+				text = fmt.Sprintf("expired on %s (%s certificate of %s)", end.UTC().Format(time.DateOnly), c.Use, m.Name)
+			}
+		}
+	}
+	return text
+}

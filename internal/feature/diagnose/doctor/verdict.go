@@ -1,0 +1,180 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"holdfast/internal/lib/shell"
+)
+
+// Health is the state of a cluster in one word.
+type Health string
+
+// The states of a cluster.
+const (
+	Healthy     Health = "healthy"     // there are no findings
+	Warnings    Health = "warning"     // there are only warnings
+	Degraded    Health = "degraded"    // there is an error, but no sign that the quorum is lost
+	Unavailable Health = "unavailable" // no member that answers has a quorum
+	Unknown     Health = "unknown"     // no member has told its state
+)
+
+// ExitCode returns the exit code of "holdfast status". The codes are those of monitoring plugins.
+func (h Health) ExitCode() int {
+	return map[Health]int{Healthy: 0, Warnings: 1, Degraded: 2, Unavailable: 2, Unknown: 3}[h]
+}
+
+// Verdict answers "is the cluster well, and if not, what do I do?".
+type Verdict struct {
+	Health   Health `json:"health"`
+	Sentence string `json:"sentence"`
+	// Source says whose knowledge this is, and how old. AgeSeconds is for how long that member has had no leader. If it
+	// has had none since its start, its knowledge is older than that.
+	Source     string  `json:"source"`
+	AgeSeconds float64 `json:"ageSeconds"`
+	Finding    string  `json:"finding"` // the id of the finding to act on first; empty if there is none
+	Steps      []Step  `json:"steps"`   // its advice
+	Next       string  `json:"next"`    // the command to run next; may be empty
+}
+
+// Step is one step of an advice.
+type Step struct {
+	Text    string `json:"text"`
+	Command string `json:"command,omitempty"` // the first one in Text
+}
+
+// urgent lists the findings to act on before all others, in that order. A quorum comes first, because the other remedies need one.
+var urgent = []string{"no-endpoint-answers", "cluster-mismatch", "no-quorum", "alarm-corrupt", "quarantined", "alarm-no-space", "member-silent"}
+
+// judge derives the verdict from the facts and their sorted findings.
+func (f *facts) judge(r *findingList) Verdict {
+	v := Verdict{Health: Healthy, Sentence: f.describeVotes(), Steps: []Step{}}
+	v.Source, v.AgeSeconds = f.describeSource()
+	v.Sentence, v.Source = shell.Text(v.Sentence), shell.Text(v.Source)
+	if len(r.findings) == 0 {
+		return v
+	}
+	first, ids := r.findings[0], urgent
+	leaderless := !f.hasQuorum() && (r.find("no-quorum") != nil || r.find("no-leader") != nil)
+	if leaderless {
+		ids = []string{"cluster-mismatch", "no-quorum", "no-leader"}
+	}
+	if len(f.responding()) == 0 { // the operator must get in first
+		ids = slices.Concat([]string{"login-failed", "not-allowed"}, ids)
+		if r.find("quarantined") != nil {
+			ids = append([]string{"quarantined"}, ids...)
+		}
+	}
+	for _, id := range ids {
+		if found := r.find(id); found != nil {
+			first = *found
+			break
+		}
+	}
+	v.Finding, v.Steps = first.ID, r.steps[first]
+	switch {
+	case leaderless:
+		v.Health = Unavailable
+	case len(f.responding()) == 0 && first.ID != "quarantined":
+		v.Health = Unknown
+	case first.Severity == Error:
+		v.Health = Degraded
+	default:
+		v.Health = Warnings
+	}
+	switch {
+	case v.Health == Warnings:
+		// The commands for warnings are not urgent, and some cannot be undone.
+		v.Next = shell.ToCluster(f.connectionFlags, "doctor")
+		return v
+	case v.Sentence == "" || first.ID == "no-quorum" || first.ID == "cluster-mismatch":
+		v.Sentence = first.Sentence
+	case first.ID != "member-silent" || len(v.Steps) == 1:
+		v.Sentence = first.Sentence + " " + v.Sentence
+	}
+	if other := r.find("no-leader"); leaderless && len(f.responding()) == 0 && other != nil && *other != first {
+		v.Sentence = other.Sentence + " " + v.Sentence
+	}
+	for _, step := range v.Steps {
+		if v.Next == "" {
+			v.Next = step.Command
+		}
+	}
+	return v
+}
+
+// find returns the finding with an id that has the most detailed advice, or nil.
+func (r *findingList) find(id string) (found *Finding) {
+	for i, f := range r.findings {
+		if f.ID == id && (found == nil || len(r.steps[f]) > len(r.steps[*found])) {
+			found = &r.findings[i]
+		}
+	}
+	return found
+}
+
+// describeVotes says how many voting members run, and how many more may fail. It is empty if the members are unknown.
+func (f *facts) describeVotes() string {
+	voters, missing := f.votes()
+	running := voters - len(missing)
+	spare := running - (voters/2 + 1)
+	switch {
+	case voters == 0:
+		return ""
+	case voters == 1 && running == 1:
+		return "The only voting member is up."
+	case len(missing) == 0:
+		return fmt.Sprintf("All %d voting members are up.", voters)
+	}
+	text := fmt.Sprintf("No answer from %s; %d of %d voting members are up.", enumerate(missing), running, voters)
+	switch {
+	case !f.hasQuorum():
+		return text
+	case spare <= 0:
+		return text + " The cluster has a quorum, and loses it with the next failure."
+	}
+	return text + fmt.Sprintf(" The cluster has a quorum, and survives the loss of %d more.", spare)
+}
+
+// describeSource says which member's knowledge the verdict rests on, and how old that is.
+func (f *facts) describeSource() (text string, ageSeconds float64) {
+	members := f.responding()
+	if len(members) == 0 {
+		return "", 0
+	}
+	m := f.stateOf(f.overview.GetHeader().GetMemberId())
+	if i := slices.IndexFunc(members, (*endpointState).hasQuorum); i >= 0 && (m == nil || !m.hasQuorum()) {
+		m = members[i]
+	} else if m == nil {
+		m = members[0]
+	}
+	if m.hasQuorum() {
+		return fmt.Sprintf("Current, as %s sees it at revision %d.", f.nameAt(m), m.status.Header.Revision), 0
+	}
+	age := time.Duration(m.details.GetLeaderlessNanoseconds())
+	text = fmt.Sprintf("Last known state of %s, at revision %d", f.nameAt(m), m.status.Header.Revision)
+	if at := f.overview.GetRevisionTime(); at > 0 && m.details.GetHadLeader() {
+		text += " (written " + formatAge(f.now.Sub(time.Unix(at, 0))) + " ago)"
+	}
+	switch {
+	case m.status.Leader != 0:
+		return text + ". Its leader does not answer.", 0
+	case m.details == nil:
+		return text + ". It has no leader, and its release does not say since when.", 0
+	case m.details.HadLeader:
+		return text + ". It has had no leader for " + formatAge(age) + ".", age.Seconds()
+	}
+	return text + ". It has had no leader since it started " + formatAge(age) + " ago, so this state is older than that.", age.Seconds()
+}
+
+// formatAge is formatDuration with a resolution of one second.
+func formatAge(d time.Duration) string {
+	switch {
+	case d < 2*time.Second:
+		return "1 second"
+	case d < 10*time.Second:
+		return fmt.Sprintf("%d seconds", d/time.Second)
+	}
+	return formatDuration(d)
+}
