@@ -141,8 +141,12 @@ func writeMembers(out io.Writer, s *doctor.Summary) {
 		if m.Quarantined {
 			m.Role = "quarantined"
 		}
-		if m.Term != "" && s.Verdict.Health == doctor.Unavailable {
+		switch {
+		case s.Verdict.Health != doctor.Unavailable:
+		case m.Term != "":
 			m.Index += " (term " + m.Term + ")"
+		default:
+			m.Index += " (committed)"
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", name, m.Role, lag, m.Index, store, disk, shell.Text(cmp.Or(m.Version, "-")))
 	}
@@ -165,7 +169,7 @@ func otherFindings(s *doctor.Summary) (lines []string) {
 		}
 	}
 	if hidden > 0 {
-		lines = append(lines, fmt.Sprintf("\"holdfast doctor\" lists %d more.", hidden))
+		lines = append(lines, fmt.Sprintf("Further findings: %d. \"holdfast doctor\" lists them.", hidden))
 	}
 	return lines
 }

@@ -111,10 +111,11 @@ func (c *connector) open(endpoints ...string) (*clientv3.Client, error) {
 	client, err := clientv3.New(*cfg)
 	if err != nil {
 		hint := c.hint(err, endpoints, c.spec.DialTimeout)
-		if cfg.Username != "" && timedOut(err) {
-			hint += fmt.Sprintf(" The password was not checked: a login needs a quorum. \"%s\" works without one.", shell.ToCluster(c.flags, "status"))
+		if cfg.Username != "" && timedOut(err) { // a login has the time limit of a connection
+			hint = strings.Replace(hint, "--command-timeout", "--dial-timeout", 1) +
+				fmt.Sprintf(" The password was not refused. A login needs a quorum; \"%s\" works without one.", shell.ToCluster(c.flags, "status"))
 		}
-		return nil, &exitError{code: exitNoConnection, err: err, hint: strings.TrimSpace(hint)}
+		return nil, &exitError{code: exitNoConnection, err: err, hint: hint}
 	}
 	return client, nil
 }

@@ -83,7 +83,7 @@ func TestTree(t *testing.T) {
 	filling.Wait()
 	took("writing them")
 	w := open(t)
-	w.visit(at)
+	w.visit(at + "#/keys/")
 	w.sees("greeting")
 	begun = time.Now()
 	w.press("Reload")

@@ -17,6 +17,7 @@ var rewrite = flag.Bool("rewrite", false, "take the pictures of docs/console.md 
 
 // pages are the pages of the console, with a text that each shows when it is complete.
 var pages = []struct{ name, address, text string }{
+	{"overview", "#/", "The only voting member is up."},
 	{"keys", "#/keys/?/config/payments/limits", `"daily": 1234567890123456789`},
 	{"live", "#/live/", "Watching."},
 	{"history", "#/history//config/shop/banner", "created"},

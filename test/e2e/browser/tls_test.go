@@ -65,7 +65,7 @@ func TestPassword(t *testing.T) {
 	w := open(t)
 	w.trust()
 	w.expects("401")
-	w.visit(m.ClientEndpoints()[0] + "/")
+	w.visit(m.ClientEndpoints()[0] + "/#/keys/")
 	w.types("[name=user]", "ann")
 	w.types("[name=password]", "wrong"+kb.Enter)
 	w.sees("No user has this name and password.")
@@ -144,7 +144,7 @@ func TestClientCertificate(t *testing.T) {
 	hers.start(owning(t, ca, ann))
 	defer hers.stop()
 	w := hers.open(t)
-	w.visit(m.ClientEndpoints()[0] + "/")
+	w.visit(m.ClientEndpoints()[0] + "/#/keys/")
 	w.sees("mine/")
 	w.until("document.querySelector('.user').innerText === 'ann'")
 	if value[bool](w, "document.body.innerText.includes('secret')") {

@@ -29,29 +29,49 @@ async function request(method, path, body, signal) {
       body: body === undefined ? undefined : JSON.stringify(body),
     })
   } catch (error) {
-    if (error.name === 'AbortError') throw error
-    throw new Error('This member does not answer. It may have stopped, or the connection is lost. Try again.')
+    lost(error)
   }
   if (response.ok) return response
-  const text = await response.text()
-  let message = text
-  try {
-    message = JSON.parse(text).message ?? text
-  } catch { /* it is a sentence */ }
-  const error = new Error(sentence(message))
+  const error = new Error(describe(await response.text().catch(() => ''), response.status))
   error.status = response.status
   // A session ends by itself after a while, and with it the user's right to call.
-  if (response.status === 401 && !path.startsWith('session')) changed({ ...await json(request('GET', 'session')), ended: true })
+  if (response.status === 401 && !path.startsWith('session')) changed({ ...await json(request('GET', 'session')), ended: true, wasOutage: session.outage })
   throw error
 }
 
-// sentence makes one of an error of the API.
-const sentence = words => {
-  words = words.trim().replace(/^etcdserver: /, '')
+/**
+ * describe returns a sentence for the body of a failed request. That is the JSON of a call or of a stream, a sentence, or a proxy's page.
+ * @param {string} body
+ * @param {number} status
+ */
+function describe(body, status) {
+  let message = /^\s*[[{<]/.test(body) ? '' : body
+  try {
+    const json = JSON.parse(body.split('\n')[0])
+    message = [json.message, json.error?.message, json.error].find(m => typeof m === 'string') ?? ''
+  } catch { /* it is no JSON */ }
+  return sentence(message.trim() || 'the request failed with HTTP status ' + status)
+}
+
+/**
+ * sentence makes one of an error of the API.
+ * @param {string} words
+ */
+export function sentence(words) {
+  words = words.trim().replace(/^(rpc error: code = \w+ desc = )?(etcdserver: )?/, '')
+  if (/^(request timed out|context deadline exceeded|no leader$)/.test(words)) {
+    return 'The cluster did not answer in time; a change may or may not have been made. The Overview page shows whether it has a quorum.'
+  }
   return words.charAt(0).toUpperCase() + words.slice(1) + (/[.!?]$/.test(words) ? '' : '.')
 }
 
-const json = async response => (await response).json()
+/** @param {Error} error of a connection that was lost, or that carried something else than JSON */
+function lost(error) {
+  if (error.name === 'AbortError') throw error
+  throw new Error('This member does not answer. It may have stopped, or the connection is lost. Try again.')
+}
+
+const json = async response => (await response).json().catch(lost)
 
 export const load = async () => changed(await json(request('GET', 'session')))
 export const signIn = async (user, password) => changed(await json(request('POST', 'session', { user, password })))
@@ -73,11 +93,20 @@ export async function value(key, revision = '0', signal) {
   return { ...v, key, value: atob(v.value ?? '') }
 }
 
+/** @param {Response} response */
+async function* pieces(response) {
+  try {
+    yield* response.body.pipeThrough(new TextDecoderStream())
+  } catch (error) {
+    lost(error)
+  }
+}
+
 // stream makes a call whose answer has several parts, and gives each to take.
 export async function stream(path, body, take, signal) {
   const response = await request('POST', 'v3/' + path, body, signal)
   let rest = ''
-  for await (const piece of response.body.pipeThrough(new TextDecoderStream())) {
+  for await (const piece of pieces(response)) {
     const lines = (rest + piece).split('\n')
     rest = lines.pop()
     for (const line of lines) {

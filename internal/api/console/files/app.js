@@ -3,11 +3,13 @@ import { button, el, fill, problem } from './dom.js'
 import * as api from './api.js'
 import { backups } from './backups.js'
 import { cluster } from './cluster.js'
+import { healthBanner, healthMark } from './health.js'
 import { history } from './history.js'
 import { keys } from './keys.js'
 import { leases } from './leases.js'
 import { live } from './live.js'
 import { load } from './load.js'
+import { overview } from './overview.js'
 import { leaving, mayLeave, onNavigate } from './route.js'
 import { space } from './space.js'
 import { users } from './users.js'
@@ -15,6 +17,7 @@ import { users } from './users.js'
 // Each page is made by a function of what follows its name in the address. It returns an element, or an element and a function that is
 // called when the page is left.
 const pages = [
+  ['overview', 'Overview', overview],
   ['keys', 'Keys', keys],
   ['live', 'Live', live],
   ['history', 'History', history],
@@ -32,10 +35,13 @@ let leave = () => {}
 let shownPage = ''
 let shownTo = null // the user whom the page was made for; null before there is one
 
+// offered returns the pages of this session. One that began without a quorum has only the overview.
+const offered = () => api.session.outage ? pages.slice(0, 1) : pages
+
 // address returns the name of the page and what follows it.
 function address() {
   const [, name, rest] = /^#\/?([a-z]*)\/?(.*)$/s.exec(location.hash) ?? []
-  return pages.some(p => p[0] === name) ? [name, rest] : [pages[0][0], '']
+  return offered().some(p => p[0] === name) ? [name, rest] : [pages[0][0], '']
 }
 
 function show() {
@@ -68,7 +74,8 @@ function frame(s) {
     el('a', { class: 'skip', href: '#main', onclick: e => { e.preventDefault(); main.focus() } }, 'Skip to the page'),
     el('a', { class: 'brand', href: '#/', title: 'Member ' + s.id + ', Holdfast ' + s.version }, 'Holdfast ', el('span', { class: 'dim' }, s.member)),
     s.signIn ? null : [
-      el('nav', { 'aria-label': 'Pages' }, pages.map(([name, title]) => el('a', { href: '#/' + name }, title))),
+      healthMark,
+      el('nav', { 'aria-label': 'Pages' }, offered().map(([name, title]) => el('a', { href: '#/' + name }, title))),
       el('div', { class: 'who' },
         s.mayEdit ? toggle(s) : el('span', { class: 'dim', title: 'Start the member with --console=write to change data here.' }, 'Read only'),
         s.user ? el('span', { class: 'user' }, s.user) : null,
@@ -100,7 +107,7 @@ function signIn(reason) {
         await api.signIn(user.value, password.value)
       } catch (error) {
         fill(said, problem(error.status === 401 ? new Error('No user has this name and password. Check both and try again.') : error))
-        password.value = ''
+        if (error.status === 401) password.value = ''
         password.focus()
       }
       go.removeAttribute('aria-disabled')
@@ -114,7 +121,8 @@ api.whenSession(s => {
   if (s.signIn && shownTo !== null && s.ended) {
     // What was being written stays below until the user is back.
     if (above) return
-    const again = el('dialog', { class: 'again', 'aria-label': 'Sign in', oncancel: e => e.preventDefault() }, signIn('Your session has ended. Sign in again to go on where you were.'))
+    const again = el('dialog', { class: 'again', 'aria-label': 'Sign in', oncancel: e => e.preventDefault() }, signIn(s.wasOutage ? 'The session for the outage has ended, usually because the quorum is back. Sign in again.'
+      : 'Your session has ended. Sign in again to go on where you were.'))
     document.body.append(again)
     again.showModal()
     return
@@ -137,5 +145,5 @@ api.whenSession(s => {
   document.dispatchEvent(new Event('editing'))
 })
 onNavigate(show)
-document.body.append(bar, main)
+document.body.append(bar, healthBanner, main)
 api.load().catch(error => fill(main, problem(error)))

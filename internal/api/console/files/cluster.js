@@ -1,22 +1,20 @@
 // The members, the alarms, and what is wrong.
 import { button, dialog, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
-import { renew, repeat } from './repeat.js'
+import { observe } from './health.js'
+import { advice } from './overview.js'
+import { renew } from './repeat.js'
 import { count, lasting, shown, size } from './text.js'
 
 export function cluster() {
   const findings = el('section', { 'aria-label': 'Findings' })
   const members = el('section', { 'aria-label': 'Members' }, el('p', { class: 'dim' }, 'Asking the members …'))
   const said = el('div', { 'aria-live': 'polite' })
-  const [look, stop] = repeat(async () => {
-    try {
-      const c = await api.send('cluster')
-      fill(said)
-      renew(findings, found(c, () => look()))
-      renew(members, el('h2', {}, 'Members'), list(c.members, () => look()), el('p', { class: 'dim small' }, 'Machine version ' + c.machineVersion))
-    } catch (error) {
-      fill(said, problem(error))
-    }
+  const [look, stop] = observe(({ summary: c, error }) => {
+    fill(said, error && problem(error))
+    if (!c) return
+    renew(findings, found(c, () => look()))
+    renew(members, el('h2', {}, 'Members'), list(c.members, () => look()), el('p', { class: 'dim small' }, 'Machine version ' + c.machineVersion))
   })
   return [el('div', { class: 'page' }, said, members, findings), stop]
 }
@@ -32,9 +30,6 @@ function found({ findings, alarms }, look) {
     el('p', {}, el('strong', {}, f.severity === 'error' ? 'Error: ' : 'Warning: '), shown(f.sentence)), el('p', { class: 'dim' }, advice(f.advice))))), disarm]
 }
 
-// advice sets the commands apart, which stand in quotes.
-const advice = text => text.split(/"((?:holdfast|chmod|chown) [^"]+)"/).map((part, i) => i % 2 ? el('code', {}, part) : shown(part))
-
 function list(all, look) {
   if (!all.length) return empty('No member is known.')
   const columns = [['Member', 'main'], ['Role'], ['Version'], ['Behind', 'number'], ['Revision', 'number'], ['Store', 'number'], ['Disk free', 'number'], ['Running for', 'number'], ['Data'],
@@ -44,7 +39,7 @@ function list(all, look) {
       el('div', { class: 'dim small' }, m.id, ' · ', shown((m.clientURLs ?? m.peerURLs ?? []).join(', ')))]
     const act = api.session.editing ? actions(m, all, look) : null
     if (m.silent) {
-      return el('tr', {}, el('th', { scope: 'row', class: 'main' }, who), el('td', { colspan: 8, class: m.older ? 'dim' : 'bad' }, 'It tells nothing: ', shown(m.silent)), columns.at(-1) && el('td', {}, act))
+      return el('tr', {}, el('th', { scope: 'row', class: 'main' }, who), el('td', { colspan: 8, class: m.older ? 'dim' : 'bad' }, 'No report: ', shown(m.silent)), columns.at(-1) && el('td', {}, act))
     }
     return row(columns, [who, m.role, shown(m.version), m.behind ? count(m.behind) + ' entries' : '–', count(m.revision), size(m.bytes),
       [size(m.freeBytes), el('span', { class: 'dim' }, ' of ' + size(m.diskBytes))], lasting(Date.now() / 1000 - m.started),

@@ -1,5 +1,6 @@
 // Changes of keys as they happen.
 import { button, el, empty, fill, problem, row, table } from './dom.js'
+import * as api from './api.js'
 import { record } from './route.js'
 import { bytesOf, count, fromAddress, name, plain, plural, shown, toAddress, toQuery, utf8 } from './text.js'
 
@@ -62,7 +63,7 @@ export function live(rest) {
       last = '0'
       fill(status, 'The watch has ended.')
       none.hidden = true
-      return fill(said, problem(new Error(news.error)))
+      return fill(said, problem(new Error(api.sentence(news.error))))
     }
     const time = new Date().toLocaleTimeString('en-GB')
     const made = (news.events ?? []).map(e => change(e, time))

@@ -27,7 +27,9 @@ func (f *facts) checkConnection(r *findingList, m *endpointState) {
 	if len(m.certificates) > 0 {
 		f.checkCertificate(r, m, m.certificates[0])
 	}
-	if m.loginErr != nil {
+	if m.loginErr != nil && m.leaderless() {
+		r.addAdvised("login-failed", "Check the password. "+adviceAskAsRoot, "endpoint", endpoint, "cause", m.loginErr.Error())
+	} else if m.loginErr != nil {
 		r.add("login-failed", "endpoint", endpoint, "cause", m.loginErr.Error())
 	}
 	for _, what := range m.denied {

@@ -122,7 +122,7 @@ var connectionConditions = []Condition{
 	{"login-failed", Error, "{endpoint} does not accept the user and password: {cause}.",
 		"Check --user and --password."},
 	{"not-allowed", Warning, "{endpoint} does not tell this user {what}, so that was not looked at.",
-		"Ask as root: \"holdfast status --user=root\", or the doctor with the same flag."},
+		adviceAskAsRoot},
 	{"check-failed", Warning, "{endpoint} did not tell {what}, so that was not looked at: {cause}.",
 		"Mend what else was found, and run the doctor again. If the member is only slow, raise --command-timeout."},
 	{"no-metrics", Warning, "The metrics of {endpoint} cannot be read: {cause}. Disk, network and queues were not looked at.",

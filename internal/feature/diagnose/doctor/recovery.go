@@ -11,9 +11,9 @@ import (
 
 // The advice for the situations of docs/operations/disaster.md. A line is a step. A test compares the steps with that page.
 const (
-	adviceNobodyAnswers = "Check that the members run (their logs say why not), that the addresses and ports are right, and that no firewall blocks the way. " +
+	adviceNobodyAnswers = "Check that --endpoints names all members, and that no firewall blocks the way. " +
 		"Start stopped members with their data directories, then check again: \"holdfast status\".\n" +
-		"If a member does not start, check its files: \"holdfast doctor --data-dir=DIRECTORY\".\n" +
+		"If a member does not start, read its log and check its files: \"holdfast doctor --data-dir=DIRECTORY\".\n" +
 		"Only if no member's data survives, restore the archive or the last backup: \"holdfast restore SOURCE --data-dir=new.holdfast\"."
 
 	// A survivor cannot tell dead members from a partition, so the steps that rule out a partition come first.
@@ -39,6 +39,8 @@ const (
 	adviceNoSpace = "See whether the disk's reserve (--min-free-bytes) or the quota (--quota-backend-bytes) is reached: \"holdfast endpoint status --cluster\".\n" +
 		"Free space on the disk, raise the quota, or delete keys and compact: \"holdfast compaction REVISION\".\n" +
 		"The alarm clears itself. Check that it has: \"holdfast alarm list\"."
+
+	adviceAskAsRoot = "Ask as a user with the role root: \"holdfast status --user=root\"."
 
 	advicePeerCertificate = "Replace the file that --peer-cert-file names; the member takes a new one without a restart."
 )

@@ -1,0 +1,68 @@
+// The first page: is the cluster well, and if not, what to do. It shows what “holdfast status” shows.
+import { el, row, table } from './dom.js'
+import * as api from './api.js'
+import { observe, words } from './health.js'
+import { renew } from './repeat.js'
+import { count, lasting, plural, shown, size } from './text.js'
+
+export function overview() {
+  const page = el('div', { class: 'page overview' }, el('p', { class: 'dim' }, 'Asking the members …'))
+  const [, stop] = observe(({ summary, at, error }) => renew(page,
+    error ? silent(error, at) : [verdict(summary.verdict), steps(summary.verdict)],
+    summary && [members(summary), facts(summary.facts), error ? null : others(summary)]))
+  return [page, stop]
+}
+
+/**
+ * advice sets the commands in a text apart. They stand in quotes.
+ * @param {string} text
+ */
+export const advice = text => text.split(/"((?:holdfast|chmod|chown) [^"]+)"/).map((part, i) => i % 2 ? el('code', {}, shown(part)) : shown(part))
+
+/** @param {import('./health.js').Verdict} v */
+const verdict = v => el('section', { class: 'verdict', 'data-health': v.health, 'aria-label': 'Health' },
+  el('h1', { class: 'health' }, words[v.health]), el('p', {}, shown(v.sentence)), el('p', { class: 'dim' }, shown(v.source)),
+  api.session.outage ? el('p', { class: 'dim' }, 'Your password was checked against that state. This session shows only this page, and ends when the quorum returns.') : null)
+
+/**
+ * silent says that the member gives no summary, and how old the rest of the page is.
+ * @param {Error} error
+ * @param {number} [at]
+ */
+const silent = (error, at) => el('section', { class: 'verdict', 'data-health': 'unknown', 'aria-label': 'Health' },
+  el('h1', { class: 'health' }, words.unknown), el('p', {}, error.message),
+  el('p', {}, 'Open the console of another member, or run ', el('code', {}, 'holdfast status'), ' with the endpoints of all members.'),
+  at ? el('p', { class: 'dim' }, 'What follows is ' + lasting((Date.now() - at) / 1000) + ' old.') : null)
+
+/** @param {import('./health.js').Verdict} v */
+const steps = v => v.health === 'healthy' || v.health === 'warning' ? null : el('section', { 'aria-label': 'What to do' },
+  el('h2', {}, 'What to do'), el('ol', { class: 'steps' }, v.steps.map(s => el('li', {}, advice(s.text)))))
+
+/** @param {import('./health.js').Summary} s */
+function members(s) {
+  const columns = [['Member', 'main'], ['Role'], ['Lag', 'number'], ['Raft index', 'number'], ['Store', 'number'], ['Disk free', 'number'], ['Version']]
+  return el('section', { 'aria-label': 'Members' }, el('h2', {}, 'Members'), table(columns, s.members.map(m => {
+    const who = [shown(m.name || m.id), m.id === api.session.id ? el('span', { class: 'dim' }, ' (this one)') : null]
+    const bad = text => el('span', { class: 'bad' }, text)
+    if (!m.role) return row(columns, [who, m.older ? 'up, no report' : bad(!m.name ? 'not started' : 'no answer' + (m.silentSeconds ? ' for ' + lasting(m.silentSeconds) : ''))])
+    return row(columns, [who, m.quarantined ? bad('quarantined') : m.role === 'no leader' ? bad(m.role) : m.role, count(m.behind),
+      count(m.index) + (m.term && s.verdict.health === 'unavailable' ? ' (term ' + m.term + ')' : ''), size(m.bytes),
+      [size(m.freeBytes), el('span', { class: 'dim' }, ' of ' + size(m.diskBytes))], shown(m.version)])
+  })))
+}
+
+/** @param {{name: string, text: string}[]} list */
+const facts = list => el('dl', { class: 'tiles' }, list.map(f => el('div', {}, el('dt', {}, f.name), el('dd', {}, shown(f.text)))))
+
+/**
+ * others lists the findings that the verdict and the table do not show, with one entry for each kind.
+ * @param {import('./health.js').Summary} s
+ */
+function others(s) {
+  const rest = s.findings.filter(f => f.id !== 'member-silent' && f.id !== 'no-leader' && !s.verdict.sentence.includes(f.sentence))
+  const kinds = [...new Set(rest.map(f => f.id))].map(id => rest.filter(f => f.id === id))
+  return rest.length ? el('section', { 'aria-label': 'Findings' }, el('h2', {}, s.verdict.health === 'warning' ? 'Warnings' : 'Other findings'),
+    el('ul', { class: 'findings' }, kinds.map(([f, ...same]) => el('li', { class: f.severity },
+      el('p', {}, shown(f.sentence), same.length ? el('span', { class: 'dim' }, ' (' + plural(same.length, 'more case') + ')') : null),
+      el('p', { class: 'dim' }, advice(f.advice)))))) : null
+}
