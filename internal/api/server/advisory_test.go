@@ -262,7 +262,12 @@ func (w *world) call(ctx context.Context, m *method) error {
 // table has every registered RPC, with its policy, and no other. Each RPC refuses callers without
 // permission before it has any effect.
 func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
-	w := newWorld(t, Options{VersionStatus: func() (none node.VersionStatus) { return none }})
+	w := newWorld(t, Options{
+		VersionStatus: func() (none node.VersionStatus) { return none },
+		Overview: func(context.Context) (*holdfastpb.OverviewResponse, error) {
+			return &holdfastpb.OverviewResponse{}, nil
+		},
+	})
 	s := New(w.node, Options{})
 	listed := map[string]bool{}
 	for _, m := range s.methods {
@@ -303,7 +308,10 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 	for _, m := range s.methods {
 		err := w.call(w.as(""), m)
 		code, text := status.Code(err), status.Convert(err).Message()
-		if code == codes.Unimplemented {
+		if m.name == "GetWithoutQuorum" && code != codes.FailedPrecondition {
+			t.Errorf("%s answers %v, although the member has a quorum", m.full, err)
+		}
+		if code == codes.Unimplemented || m.name == "GetWithoutQuorum" {
 			continue
 		}
 		if m.policy == public || m.policy == anybody {

@@ -111,6 +111,7 @@ func TestEverySentinelIsInTheTable(t *testing.T) {
 		"mvcc.ErrHistoryGone":           "a backup becomes a whole one, and says so",
 		"mvcc.ErrNotPruned":             "versions are deleted one by one, and the log says so",
 		"node.ErrTimeoutLeaderTransfer": "MoveLeader has the words for it, which are not among the API's",
+		"node.ErrStarting":              "only other members get it",
 		"node.ErrRemoved":               "the member ends by itself",
 		"node.ErrRefetch":               "as above",
 		"command.ErrMemberChange":       "no request makes such a change",
