@@ -48,6 +48,10 @@ type Options struct {
 // ErrRemoved is the error of a member that was removed from the cluster.
 var ErrRemoved = daemon.ErrRemoved
 
+// ErrStillListed accompanies ErrRemoved if the member is still in the list of --peers. The next Start
+// joins the cluster anew.
+var ErrStillListed = daemon.ErrStillListed
+
 // ErrStillOpen is returned by Close if a part of the member does not end in time. The member has
 // stopped serving, and no acknowledged write is lost. But its files stay open, and its directory
 // locked, until the process ends.

@@ -35,7 +35,7 @@ const (
 
 // removedMessage is the message of a member that was removed from the cluster.
 const removedMessage = "the cluster has removed this member, so it ends; keep its data directory until you know that the others have everything. " +
-	"To bring this machine back, have it added anew (holdfast member add) and start it with an empty data directory and --initial-cluster-state=existing"
+	"To bring this machine back, list it in --peers again and start it; without --peers, have it added anew (holdfast member add) and start it with an empty data directory and --initial-cluster-state=existing"
 
 // serve runs a member until it receives a signal or fails.
 func serve(program string, args []string) int {
@@ -78,6 +78,11 @@ func serve(program string, args []string) int {
 	defer stop()
 	limitMemory(&c)
 	go tuneCollector(ctx, c.GarbageBytes)
+	return runMember(ctx, stop, c, logger, console)
+}
+
+// runMember starts a member and returns the exit code when it has ended. A signal ends ctx, and stop ends the handling of signals.
+func runMember(ctx context.Context, stop func(), c config.Config, logger *zap.Logger, console bool) int {
 	m, err := holdfast.Start(ctx, c, holdfast.Options{Logger: logger, Starting: extendStart})
 	if err != nil {
 		if ctx.Err() != nil {
@@ -104,6 +109,14 @@ func serve(program string, args []string) int {
 		stop() // a second signal ends the process at once
 		logger.Info("stopping, as a signal asked for")
 	case <-m.Done():
+	}
+	if errors.Is(m.Err(), holdfast.ErrStillListed) {
+		if err := m.Close(); errors.Is(err, holdfast.ErrStillOpen) {
+			fail(logger, console, "the member stopped: "+err.Error())
+			return exitFailed
+		}
+		report(logger.Warn, console, "the cluster has removed this member, but it is still listed, so it asks to join anew")
+		return runMember(ctx, stop, c, logger, console)
 	}
 	_, _ = daemon.SdNotify(false, daemon.SdNotifyStopping)
 	started := time.Now()

@@ -28,7 +28,7 @@ func (c *Config) complete(given func(name string) bool) (warnings []Warning) {
 		c.InitialCluster = nil
 	}
 	c.Derive()
-	if !given("advertise-client-urls") && c.Program != etcdProgram {
+	if !given("advertise-client-urls") && c.Program != etcdProgram && !c.ListsPeers() {
 		if FormatURLs(c.AdvertiseClientURLs) != FormatURLs(c.ListenClientURLs) {
 			warnings = append(warnings, Warning(fmt.Sprintf("Clients are told to connect to %s, which only works on "+
 				"this machine: set --advertise-client-urls to URLs that clients elsewhere can reach.",
@@ -58,8 +58,12 @@ func (c *Config) complete(given func(name string) bool) (warnings []Warning) {
 }
 
 // Derive sets empty fields that follow from the listen URLs: the advertised URLs, and the initial
-// cluster, which then has only this member.
+// cluster, which then has only this member. With a list of peers, TakePlace sets them later.
 func (c *Config) Derive() {
+	if c.ListsPeers() {
+		c.derivePeerList()
+		return
+	}
 	c.secureDefaults()
 	if len(c.AdvertiseClientURLs) == 0 {
 		c.AdvertiseClientURLs = withReachableHosts(c.ListenClientURLs)
@@ -102,10 +106,10 @@ func (c *Config) checkCombinations(given func(name string) bool) error {
 		return valueError("--max-request-bytes is %d, but --answer-budget-bytes is %d: a value could be written and never be read",
 			c.MaxRequestBytes, c.AnswerBudgetBytes)
 	}
-	if err := cmp.Or(c.checkArchive(), c.checkRotation(), c.checkCompaction(), c.checkSecurity(), c.checkDiscovery()); err != nil {
+	if err := cmp.Or(c.CheckPeerList(), c.checkArchive(), c.checkRotation(), c.checkCompaction(), c.checkSecurity(), c.checkDiscovery()); err != nil {
 		return err
 	}
-	if c.Program == etcdProgram && c.ConfigFile == "" && given("listen-client-urls") && !given("advertise-client-urls") {
+	if c.Program == etcdProgram && c.ConfigFile == "" && given("listen-client-urls") && !given("advertise-client-urls") && !c.ListsPeers() {
 		return valueError("--advertise-client-urls is not set, but must be when --listen-client-urls is")
 	}
 	return nil

@@ -50,6 +50,13 @@ type Config struct {
 	// InitialClusterToken is one of the inputs for the ids of a new cluster and its members.
 	InitialClusterToken string
 
+	// Peers has the items of the list of members, and PeersFile is a file with such a list (see ParsePeers). At most
+	// one is set. With either, InitialCluster is empty, and TakePlace sets the name and the URLs that were not configured.
+	Peers     []string
+	PeersFile string
+	// PeersRemoveAfter is how long a member must be unlisted and silent before it is removed.
+	PeersRemoveAfter time.Duration
+
 	// DiscoverySRV is a DNS domain with SRV records for the first members. DiscoverySRVName is a
 	// part of the names of the records.
 	DiscoverySRV, DiscoverySRVName string

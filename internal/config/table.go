@@ -639,8 +639,23 @@ var table = []Setting{
 		field: func(c *Config) any { return &c.AutoCompactionRetentionRevisions },
 	},
 	{
+		Name: "peers", Section: Holdfast, Kind: TextList, Default: "", Own: true,
+		Help:  "All members of the cluster: hosts, or name=https://host:port. It replaces --initial-cluster, and is the same on every machine and at every start. The member finds itself in the list by --name or by its addresses, and takes its default URLs from there. An emptied or newly listed member joins by itself. It needs verified peer certificates.",
+		field: func(c *Config) any { return &c.Peers }, check: checkPeers,
+	},
+	{
+		Name: "peers-file", Section: Holdfast, Kind: Text, Default: "", Own: true,
+		Help:  "A file with the list of --peers: items on lines or between commas, and comments after #. It is read again when it changes.",
+		field: func(c *Config) any { return &c.PeersFile },
+	},
+	{
+		Name: "peers-remove-after", Section: Holdfast, Kind: Duration, Default: "5m0s", Own: true, Min: int64(time.Second), Max: int64(10000 * time.Hour),
+		Help:  "How long a member must be both missing from the list of --peers and silent before the leader removes it.",
+		field: func(c *Config) any { return &c.PeersRemoveAfter },
+	},
+	{
 		Name: "auto-promote-learners", Section: Holdfast, Kind: Bool, Default: "false", Own: true,
-		Help:  "Promote a learner as soon as it runs and has caught up. The leader's setting counts.",
+		Help:  "Promote a learner as soon as it runs and has caught up. The leader's setting counts. Learners in the list of --peers are always promoted.",
 		field: func(c *Config) any { return &c.AutoPromoteLearners },
 	},
 	{

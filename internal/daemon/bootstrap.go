@@ -21,6 +21,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/member"
+	"holdfast/internal/storage/datadir"
 )
 
 const (
@@ -35,8 +36,8 @@ const (
 )
 
 // bootstrap returns how a member with an empty directory starts: as one of the configured or discovered
-// members of a new cluster, or as a member of an existing one.
-func (m *Member) bootstrap(ctx context.Context) (b wiring.Bootstrap, err error) {
+// members of a new cluster, or as a member of an existing one. With --peers, the answers of the others decide.
+func (m *Member) bootstrap(ctx context.Context, dir *datadir.Dir) (b wiring.Bootstrap, err error) {
 	m.bootstrapped = true
 	m.startup.setStep("the other members are looked for, and asked whom they know", true)
 	defer m.startup.setStep(openingStore, false)
@@ -49,6 +50,9 @@ func (m *Member) bootstrap(ctx context.Context) (b wiring.Bootstrap, err error) 
 	}
 	if err := m.preparePeerTLS(); err != nil {
 		return b, err
+	}
+	if m.list != nil {
+		return m.enter(ctx, dir)
 	}
 	b.Token = c.InitialClusterToken
 	self := config.InitialMember{Name: c.Name, PeerURLs: c.InitialAdvertisePeerURLs}
@@ -83,7 +87,7 @@ func (m *Member) bootstrap(ctx context.Context) (b wiring.Bootstrap, err error) 
 	if err := m.checkNotBootstrapped(answers, b.Token, b.Members); err != nil || len(c.Follow) == 0 {
 		return b, err
 	}
-	err = m.bootstrapFollower(ctx, &b)
+	err = m.bootstrapFollower(ctx, &b, slices.MinFunc(b.Members, func(a, b config.InitialMember) int { return cmp.Compare(a.Name, b.Name) }))
 	return b, err
 }
 

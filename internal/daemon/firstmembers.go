@@ -16,13 +16,12 @@ import (
 )
 
 // The first members of a new cluster need identical stores, but two copies of a live source differ. So with --follow,
-// the member whose name sorts first makes the copy and is the only voter. The others start as learners, get a snapshot
-// from it, and are promoted when they are in sync. The ids are the same as in any new cluster.
+// the member whose name (with --peers: URL) sorts first makes the copy and is the only voter. The others start as learners,
+// get a snapshot from it, and are promoted when they are in sync. The ids are the same as in any new cluster.
 
 // bootstrapFollower completes the initial state of a member of a new cluster that follows a source.
-func (m *Member) bootstrapFollower(ctx context.Context, b *wiring.Bootstrap) error {
+func (m *Member) bootstrapFollower(ctx context.Context, b *wiring.Bootstrap, copier config.InitialMember) error {
 	m.firstToken = b.Token
-	copier := slices.MinFunc(b.Members, func(a, b config.InitialMember) int { return cmp.Compare(a.Name, b.Name) })
 	if copier.Name == m.config.Name {
 		return m.copySource(ctx, b)
 	}

@@ -96,6 +96,10 @@ func (m *Member) openPortsOf(urls []url.URL, kind server.Kind, setting string, p
 		p := byAddress[network+address]
 		if p == nil {
 			l, err := m.listenAt(network, address)
+			if err != nil && u == m.optionalURL {
+				m.logger.Warn("clients on this machine have to use the listed address, because the loopback address cannot be used", zap.Error(err))
+				continue
+			}
 			if err != nil {
 				return fmt.Errorf("listen for clients at %s: %w; another process may be using the address, choose another with %s", u.String(), err, setting)
 			}

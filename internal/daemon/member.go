@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"net/url"
 	"os"
 	"slices"
 	"sync"
@@ -25,6 +26,7 @@ import (
 	"holdfast/internal/api/server"
 	"holdfast/internal/cluster/discovery"
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/peerlist"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
@@ -32,6 +34,7 @@ import (
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/memlimit"
 	"holdfast/internal/lib/tlsconf"
+	"holdfast/internal/storage/datadir"
 )
 
 // Config has the settings of a member, which docs/configuration.md describes. Start from DefaultConfig.
@@ -93,6 +96,15 @@ type Member struct {
 	peerTLS      *tlsconf.Builder // nil if no member uses TLS
 	peersServed  sync.WaitGroup
 
+	list        *peerlist.Source // nil without --peers and --peers-file
+	listedURL   string           // this member's peer URL in the list
+	listedIP    net.IP           // its host, if that is an address of this machine
+	optionalURL url.URL          // a default client URL without which the member can run
+	waitLogged  struct {         // the last line about what the start waits for
+		at  time.Time
+		why string
+	}
+
 	tracing *tracing // nil if tracing is disabled
 
 	follower        *follow.Follower
@@ -130,7 +142,17 @@ const serverTimeout = time.Second
 
 // Start starts a member with the data directory of c. It creates a new member if the directory is
 // empty. It returns when the member serves clients. Canceling ctx later does not affect the member.
-func Start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
+// A removed member that is still in its list of peers joins anew.
+func Start(ctx context.Context, c Config, o Options) (*Member, error) {
+	for {
+		if m, err := start(ctx, c, o); !errors.Is(err, ErrStillListed) || ctx.Err() != nil {
+			return m, err
+		}
+	}
+}
+
+// start is one attempt of Start.
+func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	if o.FS == nil {
 		o.FS = vfs.Default
 	}
@@ -153,10 +175,15 @@ func Start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	defer func() {
 		if err != nil {
 			m.shutdown(false)
+			err = m.explainRemoval(err)
 		}
 	}()
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	if m.keys, err = crypt.Open(m.config.EncryptionKey, m.config.RecoveryKey); err != nil {
+		return nil, err
+	}
+	defer m.reportStartProgress(o.Starting)()
+	if err := m.findPlace(ctx); err != nil {
 		return nil, err
 	}
 	if err := m.findLegacyDirectory(); err != nil {
@@ -170,19 +197,22 @@ func Start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	}
 	m.startup.setStep(openingStore, false)
 	m.openProbes()
-	defer m.reportStartProgress(o.Starting)()
 	if m.tracing, err = newTracing(&m.config); err != nil {
 		return nil, err
 	}
 	if err := m.importEtcd(ctx); err != nil {
 		return nil, err
 	}
-	m.core, err = wiring.Open(&m.config, wiring.Options{
+	options := wiring.Options{
 		FS: o.FS, Logger: m.logger, Registerer: m.registry, Sizes: o.sizes, Keys: m.keys, LatestVersion: m.env.machineMax,
-		Bootstrap: func() (wiring.Bootstrap, error) { return m.bootstrap(ctx) },
+		Bootstrap: func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
 		Transport: m.newTransport,
-	})
-	if err != nil {
+	}
+	if m.list != nil {
+		options.Peers, options.ListedURL = m.list.URLs, m.listedURL
+		options.Rejoin = func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.rejoin(ctx, dir) }
+	}
+	if m.core, err = wiring.Open(&m.config, options); err != nil {
 		return nil, m.addRevisions(ctx, err)
 	}
 	if m.core.Dir().Nested() {
@@ -211,6 +241,9 @@ func Start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	m.core.StartTasks()
 	m.startFollowing()
 	if err := m.awaitCluster(ctx); err != nil {
+		return nil, err
+	}
+	if err := m.awaitFirstContact(ctx); err != nil {
 		return nil, err
 	}
 	m.awaitPromotion(ctx)
@@ -370,7 +403,7 @@ func (m *Member) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.err == nil && !m.mu.closed {
-		m.mu.err = err
+		m.mu.err = m.explainRemoval(err)
 		close(m.done)
 	}
 }

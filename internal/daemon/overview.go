@@ -36,7 +36,7 @@ func (m *Member) overview(ctx context.Context) (*holdfastpb.OverviewResponse, er
 	o := &holdfastpb.OverviewResponse{
 		Members:     make([]*holdfastpb.MemberReport, len(members)),
 		AuthEnabled: m.server.Authenticating(), ClientCertificates: m.config.ClientCertificates(),
-		Archive: m.config.Archive != "", ArchiveKeepSeconds: int64(m.config.ArchiveKeep.Seconds()),
+		Archive: m.config.Archive != "", ArchiveKeepSeconds: int64(m.config.ArchiveKeep.Seconds()), PeerList: m.list != nil,
 	}
 	var asked sync.WaitGroup
 	for i, other := range members {

@@ -1,13 +1,14 @@
 package daemon
 
 import (
-	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -20,6 +21,7 @@ import (
 
 	"holdfast/internal/api/server"
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/peerlist"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
@@ -78,6 +80,7 @@ func (m *Member) newTransport(id wiring.Identity) (node.Transport, error) {
 		ClientTLS: m.peerClientTLS(),
 		Secured:   m.peerTLS.Track,
 		Page:      m.servePeerHTTP,
+		Join:      m.admit,
 		Dial:      m.dial,
 
 		Incarnations:     id.Incarnations,
@@ -159,6 +162,9 @@ func (m *Member) dial(ctx context.Context, network, address string) (net.Conn, e
 		return m.env.dial(ctx, network, address)
 	}
 	d := net.Dialer{LocalAddr: m.ownAddress(network)}
+	if d.LocalAddr == nil && network == "tcp" {
+		d.LocalAddr = m.listedSource(address)
+	}
 	return d.DialContext(ctx, network, address)
 }
 
@@ -202,6 +208,8 @@ func (m *Member) servePeerHTTP(_ context.Context, path string) (status int, body
 		answer = map[string]string{"health": strconv.FormatBool(m.node.Status().Leader != 0)}
 	case "/members":
 		answer = m.listMembers()
+	case "/peers":
+		answer = peerlist.StatusOf(m.node, m.transport.HasMet)
 	default:
 		return 0, nil
 	}
@@ -236,10 +244,28 @@ var errEtcdPeer = errors.New(`members of etcd and Holdfast cannot be mixed in on
 
 // fetchMembers requests the members of the cluster from a peer URL.
 func (m *Member) fetchMembers(ctx context.Context, u url.URL, timeout time.Duration) (page membersResponse, err error) {
+	response, body, err := m.requestPeer(ctx, u, "/members", nil, timeout)
+	if err != nil {
+		return page, err
+	}
+	if response.StatusCode != http.StatusOK {
+		return page, fmt.Errorf("ask %s who the members are: it answers %s; is it the peer URL of a Holdfast member?", u.String(), response.Status)
+	}
+	if bytes.HasPrefix(body, []byte("[")) && response.Header.Get("X-Etcd-Cluster-ID") != "" { // etcd sends a bare list
+		return page, fmt.Errorf("%s is a member of an etcd cluster: %w", u.String(), errEtcdPeer)
+	}
+	if err := json.Unmarshal(body, &page); err != nil {
+		return page, fmt.Errorf("ask %s who the members are: %w; is it the peer URL of a Holdfast member?", u.String(), err)
+	}
+	return page, nil
+}
+
+// requestPeer sends an HTTP request to a peer URL, and returns the response and its body. With content it is a POST.
+func (m *Member) requestPeer(ctx context.Context, u url.URL, path string, content []byte, timeout time.Duration) (*http.Response, []byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	network, address := addressOf(u)
-	request := url.URL{Scheme: "http", Host: u.Host, Path: "/members"}
+	request := url.URL{Scheme: "http", Host: u.Host, Path: path}
 	httpTransport := &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return m.dial(ctx, network, address) },
@@ -248,33 +274,27 @@ func (m *Member) fetchMembers(ctx context.Context, u url.URL, timeout time.Durat
 		request.Scheme = "https"
 		tls := m.peerClientTLS()
 		if tls == nil {
-			return page, fmt.Errorf("%s speaks TLS, and there is no certificate for it: set --peer-cert-file and --peer-key-file, or --peer-auto-tls", u.String())
+			return nil, nil, fmt.Errorf("%s speaks TLS, and there is no certificate for it: set --peer-cert-file and --peer-key-file, or --peer-auto-tls", u.String())
 		}
 		httpTransport.TLSClientConfig = tls(u.Hostname())
 	}
 	if network == "unix" {
 		request.Host = "localhost"
 	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, request.String(), nil)
+	method := http.MethodGet
+	if content != nil {
+		method = http.MethodPost
+	}
+	r, err := http.NewRequestWithContext(ctx, method, request.String(), bytes.NewReader(content))
 	if err != nil {
-		return page, err
+		return nil, nil, err
 	}
 	client := &http.Client{Transport: httpTransport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	response, err := client.Do(r)
 	if err != nil {
-		return page, err
+		return nil, nil, err
 	}
 	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return page, fmt.Errorf("ask %s who the members are: it answers %s; is it the peer URL of a Holdfast member?", u.String(), response.Status)
-	}
-	body := bufio.NewReader(http.MaxBytesReader(nil, response.Body, maxResponseBytes))
-	if first, _ := body.Peek(1); string(first) == "[" && response.Header.Get("X-Etcd-Cluster-ID") != "" { // etcd sends a bare list
-		return page, fmt.Errorf("%s is a member of an etcd cluster: %w", u.String(), errEtcdPeer)
-	}
-	decoder := json.NewDecoder(body)
-	if err := decoder.Decode(&page); err != nil {
-		return page, fmt.Errorf("ask %s who the members are: %w; is it the peer URL of a Holdfast member?", u.String(), err)
-	}
-	return page, nil
+	body, err := io.ReadAll(http.MaxBytesReader(nil, response.Body, maxResponseBytes))
+	return response, body, err
 }

@@ -23,11 +23,21 @@ import (
 // leader decides with member.Check when every earlier change is applied. The errors are those of
 // package member, command.ErrMemberChange and those of Propose.
 func (n *Node) ChangeMembers(ctx context.Context, change command.MemberChange) (machine.Reply, error) {
+	return n.changeMembers(ctx, change, n.StrictReconfiguration)
+}
+
+// ChangeMembersStrictly is ChangeMembers for changes that no operator has asked for. It protects the majority whatever
+// the StrictReconfiguration setting is.
+func (n *Node) ChangeMembersStrictly(ctx context.Context, change command.MemberChange) (machine.Reply, error) {
+	return n.changeMembers(ctx, change, true)
+}
+
+func (n *Node) changeMembers(ctx context.Context, change command.MemberChange, strict bool) (machine.Reply, error) {
 	if err := change.Check(); err != nil {
 		return machine.Reply{}, err
 	}
 	by := command.ByLenientMember
-	if n.StrictReconfiguration {
+	if strict {
 		by = command.ByStrictMember
 	}
 	c := command.Command{Kind: command.KindMemberChange, AuthRevision: by, Payload: command.AppendMemberChange(nil, &change)}

@@ -55,7 +55,7 @@ func (t *Transport) receive(s *pendingConn, secure *tls.Config, plain bool) {
 			return
 		}
 		_ = conn.SetDeadline(time.Time{})
-		t.http.take(&prefixedConn{conn, []byte{first}})
+		t.http.take(conn, first)
 		return
 	}
 	var h hello

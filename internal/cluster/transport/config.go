@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"net"
 	"time"
 
@@ -32,9 +33,12 @@ type Config struct {
 	ClientTLS func(host string) *tls.Config
 	// Secured is called after each TLS handshake with another member, whichever side has connected.
 	Secured func(*tls.Conn)
-	// Page answers HTTP GET requests for /version, /health and /members on the peer port with JSON.
+	// Page answers HTTP GET requests for /version, /health, /members and /peers on the peer port with JSON.
 	// If it is nil or returns the status 0, the answer is "not found".
 	Page func(ctx context.Context, path string) (status int, body []byte)
+	// Join answers POST /join on the peer port, with JSON or the text of a refusal. caller is the certificate of the
+	// connection if it was verified, and otherwise nil. If Join is nil, the answer is "not found".
+	Join func(ctx context.Context, caller *x509.Certificate, request []byte) (status int, body []byte)
 	// Limits bound the resources that peers and unidentified connections can use.
 	Limits Limits
 	// SnapshotBytesPerSecond limits the rate of all outgoing snapshots together. 0 means no limit.

@@ -168,7 +168,7 @@ func withAdvice(err error) error {
 			"--peer-client-cert-file, against its --peer-trusted-ca-file, --peer-cert-allowed-cn, --peer-cert-allowed-hostname "+
 			"and --peer-crl-file: %w", err)
 	case errors.Is(err, errNotAPeer):
-		return fmt.Errorf("%w; check that the URL is a peer URL and not a client URL, and whether it asks for TLS", err)
+		return fmt.Errorf("%w; check that the URL is a peer URL and not a client URL, whether it asks for TLS, and whether the member there still waits to join", err)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return fmt.Errorf("the other side hung up without a word; check whether the URL should begin with https://: %w", err)
 	}

@@ -2,6 +2,8 @@ package transport
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"io"
 	"log"
@@ -42,6 +44,7 @@ func newHTTPServer(t *Transport) *httpServer {
 		IdleTimeout:       httpTimeout,
 		MaxHeaderBytes:    16 * kib,
 		BaseContext:       func(net.Listener) context.Context { return t.ctx },
+		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		ErrorLog:          log.New(io.Discard, "", 0),
 	}
 	return p
@@ -64,9 +67,12 @@ func (p *httpServer) close() {
 	}
 }
 
-// take passes a connection to the server. If there are too many, it closes the connection.
-func (p *httpServer) take(conn net.Conn) {
-	c := &httpConn{Conn: conn, server: p}
+// take passes a connection whose first byte was read to the server. If there are too many, it closes the connection.
+func (p *httpServer) take(conn net.Conn, first byte) {
+	c := &httpConn{Conn: &prefixedConn{conn, []byte{first}}, server: p}
+	if secure, ok := conn.(*tls.Conn); ok && len(secure.ConnectionState().VerifiedChains) > 0 {
+		c.verified = secure.ConnectionState().PeerCertificates[0]
+	}
 	p.mu.Lock()
 	full := len(p.mu.open) >= p.t.limits.HTTPConnections
 	if full || p.mu.closed {
@@ -89,8 +95,12 @@ func (p *httpServer) take(conn net.Conn) {
 // httpConn is a connection that is removed from httpServer.mu.open when it is closed.
 type httpConn struct {
 	net.Conn
-	server *httpServer
+	server   *httpServer
+	verified *x509.Certificate // of the client; nil without TLS, or if it was not verified
 }
+
+// connKey is the key of a request's httpConn in its context.
+type connKey struct{}
 
 // Close closes the connection. It may be called several times.
 func (c *httpConn) Close() error {
@@ -117,12 +127,16 @@ func (p *httpServer) Close() error { return nil }
 func (p *httpServer) Addr() net.Addr { return &net.TCPAddr{} }
 
 // pagePaths are the paths that are served.
-var pagePaths = map[string]bool{"/version": true, "/health": true, "/members": true}
+var pagePaths = map[string]bool{"/version": true, "/health": true, "/members": true, "/peers": true}
 
 // answer handles a request. Every answer has the cluster id in a header, as in etcd. A joining
 // member learns the id from it.
 func (p *httpServer) answer(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Etcd-Cluster-ID", p.t.config.Identity.Cluster.String())
+	if r.URL.Path == "/join" && p.t.config.Join != nil {
+		p.answerJoin(w, r)
+		return
+	}
 	if !pagePaths[r.URL.Path] {
 		http.Error(w, "There is nothing here; this is the port for the members of a cluster.", http.StatusNotFound)
 		return
@@ -142,5 +156,29 @@ func (p *httpServer) answer(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
+	_, _ = w.Write(body)
+}
+
+// maxJoinBytes limits the body of POST /join.
+const maxJoinBytes = 16 * kib
+
+// answerJoin passes a request for admission to Config.Join.
+func (p *httpServer) answerJoin(w http.ResponseWriter, r *http.Request) {
+	if r.Method != http.MethodPost {
+		w.Header().Set("Allow", http.MethodPost)
+		http.Error(w, "Method Not Allowed", http.StatusMethodNotAllowed)
+		return
+	}
+	request, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxJoinBytes))
+	if err != nil {
+		http.Error(w, "the request is incomplete, or larger than 16 KiB", http.StatusBadRequest)
+		return
+	}
+	code, body := p.t.config.Join(r.Context(), r.Context().Value(connKey{}).(*httpConn).verified, request)
+	if code != http.StatusOK {
+		http.Error(w, string(body), code)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
 	_, _ = w.Write(body)
 }

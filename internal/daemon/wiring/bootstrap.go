@@ -39,7 +39,7 @@ func (m *Member) bootstrap() error {
 	b := Bootstrap{Token: c.InitialClusterToken, Members: c.InitialCluster}
 	var err error
 	if m.o.Bootstrap != nil {
-		b, err = m.o.Bootstrap()
+		b, err = m.o.Bootstrap(m.dir)
 	} else {
 		err = c.CheckBootstrap()
 	}

@@ -33,6 +33,7 @@ import (
 	"holdfast/internal/cluster/integrity"
 	"holdfast/internal/cluster/leadertask"
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/peerlist"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/cluster/watch"
@@ -65,7 +66,13 @@ type Options struct {
 
 	// Bootstrap is called if the directory is empty, and decides how the member begins. If nil, the
 	// member belongs to the new cluster that the configuration lists.
-	Bootstrap func() (Bootstrap, error)
+	Bootstrap func(*datadir.Dir) (Bootstrap, error)
+	// Rejoin, if not nil, is called if the directory has a member. If it returns the ids of a new member, the files of the
+	// old one are set aside.
+	Rejoin func(*datadir.Dir) (Bootstrap, error)
+	// Peers, if not nil, is the list that decides who is a member, and ListedURL is this member's item.
+	Peers     peerlist.List
+	ListedURL string
 	// Transport connects the member to the others. It is called when the member's identity is known. It is nil
 	// for a member that never has others. The caller closes the result, after Stop.
 	Transport func(Identity) (node.Transport, error)
@@ -120,6 +127,7 @@ type Member struct {
 	audit  *auditor.Auditor // nil before StartTasks
 
 	versions *leadertask.Versions
+	keeper   *peerlist.Keeper // nil without Options.Peers
 
 	minFree uint64 // disk space that must stay free, in bytes
 	spool   int64  // how many bytes may wait for the archive
@@ -176,20 +184,20 @@ func Open(c *config.Config, o Options) (*Member, error) {
 func (m *Member) open() error {
 	c, fs := m.config, m.o.FS
 	warn := func(format string, args ...any) { m.o.Logger.Warn(fmt.Sprintf(format, args...)) }
-	dir, err := datadir.Open(fs, c.DataDir, datadir.Options{StrictPermissions: c.StrictPermissions, Modes: Modes(fs), Nested: c.AsEtcd(), WALDir: c.WALDir})
+	err := m.openDir()
 	if err != nil {
 		return err
 	}
-	m.dir = dir
-	for _, w := range dir.Warnings() {
-		m.o.Logger.Warn(w)
-	}
 	m.fitDisk()
-	if dir.Fresh() {
-		if err := m.bootstrap(); err != nil {
-			return err
-		}
+	if m.dir.Fresh() {
+		err = m.bootstrap()
+	} else if m.o.Rejoin != nil {
+		err = m.rejoin()
 	}
+	if err != nil {
+		return err
+	}
+	dir := m.dir
 	marks, err := dir.Marks()
 	if err != nil {
 		return err
@@ -322,6 +330,9 @@ func (m *Member) open() error {
 	m.times.Begin(m.node.KV().Revision(), m.node.Clock.Wall())
 	m.versions = leadertask.NewVersions(leadertask.VersionsConfig{Node: m.node, Logger: m.o.Logger.Named("chore"),
 		Latest: m.o.LatestVersion, NewCluster: first, Begun: dir.EndNewCluster})
+	if m.o.Peers != nil {
+		m.keeper = peerlist.NewKeeper(m.node, m.o.Peers, m.o.ListedURL, c.PeersRemoveAfter, m.o.Logger.Named("peers"))
+	}
 	m.debt.setSource(func() store.Debt { return m.node.DB().Debt() })
 	m.node.Register(m.o.Registerer)
 	archived := archiver.NewMetrics(m.o.Registerer)
@@ -335,6 +346,20 @@ func (m *Member) open() error {
 	early := m.mu.storeErr
 	m.mu.Unlock()
 	return early
+}
+
+// openDir opens and locks the data directory.
+func (m *Member) openDir() error {
+	c, fs := m.config, m.o.FS
+	dir, err := datadir.Open(fs, c.DataDir, datadir.Options{StrictPermissions: c.StrictPermissions, Modes: Modes(fs), Nested: c.AsEtcd(), WALDir: c.WALDir})
+	if err != nil {
+		return err
+	}
+	m.dir = dir
+	for _, w := range dir.Warnings() {
+		m.o.Logger.Warn(w)
+	}
+	return nil
 }
 
 func (m *Member) openStore(path string) (*store.DB, error) {
@@ -491,6 +516,9 @@ func (m *Member) StartTasks() {
 		})
 		if m.config.AutoPromoteLearners {
 			tasks.Go(func() { leadertask.NewPromoter(m.node, log).Run(ctx) })
+		}
+		if m.keeper != nil {
+			tasks.Go(func() { m.keepList(ctx) })
 		}
 		tasks.Go(func() { m.checks(log).Run(ctx) })
 		if m.archiver != nil {

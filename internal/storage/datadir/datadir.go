@@ -15,12 +15,16 @@
 //	DISOWNED       only if the cluster refuses the directory, with the reason
 //	NEW            only until a new cluster has its machine version
 //	WALDIR         only if the log is outside the data directory: where it is
+//	PLEDGE         only before the member exists: the peer URLs of the cluster that it has agreed to found
+//	WITNESS        only before the member exists: the peer URLs of members that know it with another directory
+//	REMOVING       only while the files of a removed member are moved: the folder in removed/
 //	member         the guard, a file that keeps etcd out (D6); in the nested layout, it is snap/db
 //	log/           the Raft log (package wal)
 //	store-N/       a store (package store); N grows, and one of them is current
 //	store-N/incoming/  the received part of a snapshot (package snapshot); the store is unfinished while it exists
 //	scratch/       temporary files, such as a snapshot for a client; removed when the directory is opened
 //	fixtures/      certificates that the member has created for itself (package tlsconf)
+//	removed/ID/    the data directory of an earlier member, which the cluster has removed; only an operator deletes it
 //	*.tmp          new version of a text file before it is renamed; removed when the directory is opened
 //
 // The files with capital letters, except LOCK, are text, so that people can read them. To write
@@ -53,6 +57,8 @@
 //	    created, except by ReplaceEtcd.
 //	D6  After Init, and after Open for writing, a file is in the way of etcd, which would
 //	    otherwise found an empty cluster in the directory.
+//	D7  SetAside deletes nothing. While REMOVING exists, each file of the member is in the directory
+//	    or in the folder that REMOVING names, and no member starts.
 //
 // Use:
 //
@@ -99,10 +105,15 @@ const (
 	disownedName     = "DISOWNED"
 	newClusterName   = "NEW"
 	walDirName       = "WALDIR"
+	pledgeName       = "PLEDGE"
+	witnessName      = "WITNESS"
+	removingName     = "REMOVING"
+	removedName      = "removed"
 )
 
 // sealedNames are the text files of the directory. Each is written through a temporary file.
-var sealedNames = []string{formatName, storeName, markerName, restoringName, forcedName, quarantineName, incarnationsName, disownedName, newClusterName, walDirName, memberName}
+var sealedNames = []string{formatName, storeName, markerName, restoringName, forcedName, quarantineName, incarnationsName, disownedName, newClusterName, walDirName,
+	pledgeName, witnessName, removingName, memberName}
 
 // Options are the settings for opening a directory.
 type Options struct {

@@ -77,6 +77,9 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 			return err
 		}
 	}
+	if err := d.removeFreshMarks(); err != nil {
+		return err
+	}
 	d.fresh, d.identity, d.name, d.store = false, id, name, first
 	return nil
 }

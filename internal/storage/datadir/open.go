@@ -111,6 +111,9 @@ func (d *Dir) load() error {
 		return err
 	}
 	switch {
+	case has(removingName):
+		d.fresh = true
+		return d.finishSetAside()
 	case has(formatName):
 		return d.loadInitialized(names)
 	case has(restoringName) && !d.options.Restoring:
@@ -177,7 +180,10 @@ func (d *Dir) loadInitialized(names []string) error {
 			}
 		}
 	}
-	return nil
+	if d.options.ReadOnly {
+		return nil
+	}
+	return d.removeFreshMarks()
 }
 
 func isStoreName(name string) bool {
@@ -210,7 +216,7 @@ func (d *Dir) removeTemporary(names []string) error {
 
 // warnOfForeign adds a warning for each unknown file. File systems create the directory lost+found.
 func (d *Dir) warnOfForeign(names []string) {
-	own := []string{lockName, logName, scratchName, spoolName, fixturesName, "lost+found"}
+	own := []string{lockName, logName, scratchName, spoolName, fixturesName, removedName, "lost+found"}
 	if d.Nested() {
 		own = append(own, snapName)
 	} else if slices.Contains(names, snapName) {

@@ -21,6 +21,7 @@ import (
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/testkit/sim/check"
 )
@@ -226,7 +227,7 @@ func (h *host) settings() *config.Config {
 }
 
 // bootstrapConfig returns how the member joins or founds its cluster.
-func (h *host) bootstrapConfig() (b wiring.Bootstrap, err error) {
+func (h *host) bootstrapConfig(*datadir.Dir) (b wiring.Bootstrap, err error) {
 	if h.joins {
 		b.Join.Cluster, b.Join.Member = h.w.cluster, h.id
 		return b, nil

@@ -1,0 +1,226 @@
+package peerlist
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/command"
+	"holdfast/internal/state/member"
+)
+
+const (
+	// interval is how often a Keeper reads the list and looks at the connections.
+	interval = 250 * time.Millisecond
+	// readmitAfter is how long a URL is refused whose last newcomer never became a voter. It keeps a member that crashes
+	// at each start from using up ids, whose records stay forever.
+	readmitAfter = time.Minute
+)
+
+// Keeper makes the membership follow the list while its member leads. Any goroutine may call its methods.
+type Keeper struct {
+	node        *node.Node
+	list        List
+	self        string // this member's peer URL in the list
+	removeAfter time.Duration
+	log         *zap.Logger
+
+	changing chan struct{}       // holds a value while a change is decided and made
+	admitted map[string]admitted // the last admission of each URL; guarded by changing
+
+	mu struct {
+		sync.Mutex
+		// When the leader first saw each member silent, and each unwanted member both silent and unlisted.
+		silent, unwanted map[ident.MemberID]time.Duration
+	}
+}
+
+type admitted struct {
+	id      ident.MemberID
+	attempt ID
+	at      time.Duration
+}
+
+// NewKeeper returns the Keeper of the member that is listed as self. It removes members that have been unlisted and
+// silent for removeAfter.
+func NewKeeper(n *node.Node, list List, self string, removeAfter time.Duration, log *zap.Logger) *Keeper {
+	return &Keeper{node: n, list: list, self: self, removeAfter: removeAfter, log: log, changing: make(chan struct{}, 1), admitted: map[string]admitted{}}
+}
+
+// StatusOf returns the Status of a running member. met reports whether it has ever been connected to another one.
+func StatusOf(n *node.Node, met func(ident.MemberID) bool) Status {
+	s := Status{Cluster: ID(n.ClusterID())}
+	if status := n.Status(); status.Leading {
+		s.Leads = uint64(status.Term)
+	}
+	for _, m := range n.Replica.Machine().AllMembers() {
+		if m.Removed {
+			s.Removed = append(s.Removed, ID(m.ID))
+		} else if m.Name != "" || met(m.ID) {
+			s.Ran = append(s.Ran, ID(m.ID))
+		}
+	}
+	return s
+}
+
+// Lists reports whether the list has a member.
+func (k *Keeper) Lists(m member.Member) bool {
+	list, _ := k.list() // the last good list will do
+	return m.In(list)
+}
+
+var errNotLeading = errors.New("it does not lead any more")
+
+// roll compares the members with the list and the connections, and returns those that are due for removal. Only time
+// in which this member leads counts as silence, because otherwise it may be the one that is cut off.
+func (k *Keeper) roll() (r member.Roll, due []member.Member, err error) {
+	n := k.node
+	r = member.Roll{Leader: n.MemberID(), Members: n.Replica.Machine().Members(), MaxLearners: n.MaxLearners, Silent: map[ident.MemberID]time.Duration{}}
+	r.List, err = k.list()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	silent, unwanted, now := k.mu.silent, k.mu.unwanted, n.Clock.Now()
+	k.mu.silent, k.mu.unwanted = map[ident.MemberID]time.Duration{}, map[ident.MemberID]time.Duration{}
+	if _, leading := n.ClusterTime(); !leading {
+		return r, nil, errNotLeading
+	}
+	// lasts carries the beginning of a state over from the last call, and returns how long the state has lasted.
+	lasts := func(id ident.MemberID, before, after map[ident.MemberID]time.Duration) time.Duration {
+		began, known := before[id]
+		if !known {
+			began = now
+		}
+		after[id] = began
+		return now - began
+	}
+	for _, m := range r.Members {
+		if _, connected := n.Transport.Active(m.ID); connected || m.ID == r.Leader {
+			continue
+		}
+		r.Silent[m.ID] = lasts(m.ID, silent, k.mu.silent)
+		if err == nil && r.Unwanted(m) && lasts(m.ID, unwanted, k.mu.unwanted) >= k.removeAfter {
+			due = append(due, m)
+		}
+	}
+	return r, due, err
+}
+
+// Run removes unlisted members, and corrects the peer URL of a cluster of one, until ctx ends.
+func (k *Keeper) Run(ctx context.Context) {
+	ticker := k.node.Clock.NewTicker(interval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C():
+		}
+		r, due, err := k.roll()
+		switch {
+		case err != nil:
+		case len(due) > 0:
+			k.remove(ctx, due[0])
+		default:
+			if err := k.takeListedURL(ctx, r); err != nil && ctx.Err() == nil {
+				k.log.Warn("could not change this member's peer URL to the listed one; it is tried again", zap.Error(err))
+			}
+		}
+	}
+}
+
+// remove removes an unwanted member, unless an admission is under way. That may remove the same member.
+func (k *Keeper) remove(ctx context.Context, m member.Member) {
+	select {
+	case k.changing <- struct{}{}:
+		defer func() { <-k.changing }()
+	default:
+		return
+	}
+	log := k.log.With(zap.Stringer("member", m.ID), zap.String("name", m.Name), zap.Strings("peer-urls", m.PeerURLs))
+	if err := k.change(ctx, command.MemberChange{Steps: []command.MemberStep{{Op: command.RemoveMember, ID: m.ID}}}); err == nil {
+		log.Info("removed a member that is silent and no longer listed")
+	} else if ctx.Err() == nil {
+		log.Warn("could not remove a member that is silent and no longer listed; it is tried again later", zap.Error(err))
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		delete(k.mu.unwanted, m.ID)
+	}
+}
+
+func (k *Keeper) change(ctx context.Context, change command.MemberChange) error {
+	reply, err := k.node.ChangeMembersStrictly(ctx, change)
+	return cmp.Or(err, reply.Err)
+}
+
+// takeListedURL gives the only member of a cluster the peer URL at which it is listed. A restored directory, or one that
+// has run without a list, has another. Among several members that would be unsafe: a copy of a member's disk that starts
+// on another machine would take the place of the original.
+func (k *Keeper) takeListedURL(ctx context.Context, r member.Roll) error {
+	if len(r.Members) != 1 || r.Members[0].In([]string{k.self}) {
+		return nil
+	}
+	update := command.MemberUpdate{ID: r.Leader, PeerURLs: []string{k.self}}
+	reply, err := k.node.Propose(ctx, command.Command{Kind: command.KindMemberUpdate, AuthRevision: command.ByMember, Payload: command.AppendMemberUpdate(nil, &update)})
+	if err = cmp.Or(err, reply.Err); err == nil {
+		k.log.Info("changed this member's peer URL to the listed one", zap.Strings("before", r.Members[0].PeerURLs), zap.String("now", k.self))
+	}
+	return err
+}
+
+// Admit makes a newcomer a learner, or returns why not. The caller has checked that the request comes from its URL.
+func (k *Keeper) Admit(ctx context.Context, request Request) (Admission, error) {
+	select {
+	case k.changing <- struct{}{}:
+		defer func() { <-k.changing }()
+	case <-ctx.Done():
+		return Admission{}, ctx.Err()
+	}
+	n := k.node
+	r, _, err := k.roll()
+	if err == nil {
+		err = k.takeListedURL(ctx, r) // the newcomer must be able to reach this member
+	}
+	if err != nil {
+		return Admission{}, err
+	}
+	if version := n.Applied().MachineVersion; version < request.MachineMin || version > request.MachineMax {
+		return Admission{}, fmt.Errorf("the cluster has machine version %d, but the newcomer supports %d to %d: start it with the release of the other members",
+			version, request.MachineMin, request.MachineMax)
+	}
+	last, now := k.admitted[request.URL], n.Clock.Now()
+	pending := slices.ContainsFunc(r.Members, func(m member.Member) bool { return m.ID == last.id && m.Learner })
+	if pending && last.attempt == request.Attempt {
+		return Admission{ID(n.ClusterID()), ID(last.id)}, nil
+	}
+	id := n.NewMemberID([]string{request.URL})
+	change, err := member.Admit(r, request.URL, id)
+	switch {
+	case err != nil:
+		return Admission{}, err
+	case pending && now-last.at < readmitAfter:
+		return Admission{}, errors.New("a newcomer with this peer URL was admitted less than a minute ago, and has not become a voter")
+	}
+	k.admitted[request.URL] = admitted{id, request.Attempt, now} // the change may be made even if it seems to fail
+	if err := k.change(ctx, change); errors.Is(err, member.ErrTooManyLearners) {
+		return Admission{}, fmt.Errorf("%w: another newcomer has to catch up first, or --max-learners has to be raised", err)
+	} else if errors.Is(err, member.ErrUnhealthy) {
+		return Admission{}, fmt.Errorf("%w: a majority has to be connected for 5 s first", err)
+	} else if err != nil {
+		return Admission{}, err
+	}
+	var replaced []ident.MemberID
+	for _, s := range change.Steps[:len(change.Steps)-1] {
+		replaced = append(replaced, s.ID)
+	}
+	k.log.Info("admitted a listed member as a learner", zap.Stringer("member", id), zap.String("name", request.Name), zap.String("peer-url", request.URL),
+		zap.Stringers("removed", replaced))
+	return Admission{ID(n.ClusterID()), ID(id)}, nil
+}

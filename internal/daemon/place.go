@@ -1,0 +1,159 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+
+	"holdfast/internal/cluster/peerlist"
+	"holdfast/internal/config"
+	"holdfast/internal/lib/tlsconf"
+)
+
+// lookupTimeout is the time limit for resolving the hosts of the list.
+const lookupTimeout = 5 * time.Second
+
+// findPlace finds this member in the list of --peers or --peers-file, and sets the name and the URLs that follow from
+// that. It waits while the member may yet appear: if a name does not resolve, or if the list is a file.
+func (m *Member) findPlace(ctx context.Context) (err error) {
+	c := &m.config
+	if err := c.CheckPeerList(); err != nil || !c.ListsPeers() {
+		return err
+	}
+	if m.list, err = peerlist.NewSource(c, m.fs, m.logger.Named("peers")); err != nil {
+		return err
+	}
+	for pause := peerlist.SettleTime; ; pause = min(2*pause, time.Second) {
+		peers, err := m.list.Peers()
+		if err == nil {
+			err = m.takePlace(ctx, peers)
+			if _, transient := errors.AsType[*transientError](err); !transient {
+				return err
+			}
+		}
+		if !errors.Is(err, peerlist.ErrUnsettled) {
+			m.waitingFor(err.Error())
+			m.openProbes()
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return fmt.Errorf("start: %w: %w", err, context.Cause(ctx))
+		}
+	}
+}
+
+// takePlace configures the member as its item of peers.
+func (m *Member) takePlace(ctx context.Context, peers []config.Peer) (err error) {
+	self, err := m.findItem(ctx, peers)
+	if err != nil {
+		return err
+	}
+	// The address behind a name may change, and a listed address may be that of a router. Then all addresses are used.
+	listen, host := "0.0.0.0", self.URL.Hostname()
+	ip := net.ParseIP(host)
+	if host == "localhost" || ip != nil && isOwnAddress(ip) {
+		listen, m.listedIP = host, ip
+	}
+	loopback := m.listedIP != nil && !ip.IsLoopback()
+	m.listedURL = self.URL.String()
+	m.optionalURL, err = m.config.TakePlace(self, listen, loopback)
+	return err
+}
+
+// findItem returns the item of this member: the one with its name, its advertised peer URL, or one of its addresses.
+func (m *Member) findItem(ctx context.Context, peers []config.Peer) (config.Peer, error) {
+	c := &m.config
+	if i := slices.IndexFunc(peers, func(p config.Peer) bool { return p.Name == c.Name }); i >= 0 && c.NameGiven() {
+		return peers[i], nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	var mine []config.Peer
+	var names, all []string
+	var unresolved error
+	for _, p := range peers {
+		all = append(all, p.Name)
+		own := slices.Contains(c.InitialAdvertisePeerURLs, p.URL)
+		if p.Named && c.NameGiven() {
+			continue // the item of a member with another name
+		}
+		if len(c.InitialAdvertisePeerURLs) == 0 {
+			var err error
+			if own, err = m.isOwnHost(ctx, p.URL.Hostname()); err != nil {
+				unresolved = err
+			}
+		}
+		if own {
+			mine, names = append(mine, p), append(names, p.Name)
+		}
+	}
+	switch {
+	case len(mine) == 1:
+		return mine[0], nil
+	case len(mine) > 1:
+		return config.Peer{}, fmt.Errorf("several listed members are on this machine: say with --name which one this is (%s)", strings.Join(names, ", "))
+	}
+	err := fmt.Errorf("this member is not in the list: no item has its name or one of its addresses; add it, or say with --name which one it is (%s)", strings.Join(all, ", "))
+	if unresolved != nil {
+		return config.Peer{}, transientErrorf("%w; %w", err, unresolved)
+	}
+	if c.PeersFile != "" {
+		return config.Peer{}, &transientError{err}
+	}
+	return config.Peer{}, err
+}
+
+// isOwnHost reports whether host is this machine's name or one of its addresses, or resolves to one.
+func (m *Member) isOwnHost(ctx context.Context, host string) (bool, error) {
+	if ip := net.ParseIP(host); ip != nil {
+		return isOwnAddress(ip), nil
+	}
+	if name, err := os.Hostname(); err == nil && strings.EqualFold(name, host) {
+		return true, nil
+	}
+	addresses, err := m.resolver().LookupIPAddr(ctx, host)
+	return slices.ContainsFunc(addresses, func(a net.IPAddr) bool { return isOwnAddress(a.IP) }), err
+}
+
+// isOwnAddress reports whether this machine has an address. If the system does not list them, it tries to bind it.
+func isOwnAddress(ip net.IP) bool {
+	if own, err := tlsconf.OwnAddresses(); err == nil {
+		return ip.IsLoopback() || slices.Contains(own, ip.String())
+	}
+	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: ip})
+	return err == nil && conn.Close() == nil
+}
+
+// listedSource returns the source address for a connection to another member, or nil to let the system choose. The other
+// member refuses a connection from an address that the certificate lacks, and a machine may have several.
+func (m *Member) listedSource(address string) net.Addr {
+	host, _, _ := net.SplitHostPort(address)
+	own, other := m.listedIP, net.ParseIP(host)
+	if own == nil || other == nil || own.IsLoopback() != other.IsLoopback() || (own.To4() == nil) != (other.To4() == nil) {
+		return nil
+	}
+	return &net.TCPAddr{IP: own}
+}
+
+// waitLogInterval is the shortest time between two lines about what the start waits for.
+const waitLogInterval = 5 * time.Second
+
+// waitingFor shows in /readyz and in the log what the start waits for.
+func (m *Member) waitingFor(why string) {
+	m.startup.setStep(why, true)
+	if m.waitLogged.at.IsZero() {
+		m.waitLogged.at = time.Now().Add(2*time.Second - waitLogInterval) // a short wait is part of every first start
+	}
+	if since := time.Since(m.waitLogged.at); since >= waitLogInterval && why != m.waitLogged.why || since >= time.Minute {
+		m.waitLogged.at, m.waitLogged.why = time.Now(), why
+		m.logger.Warn("the start waits", zap.String("reason", why))
+	}
+}

@@ -1,0 +1,104 @@
+package wiring
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.uber.org/zap"
+
+	"holdfast/internal/cluster/peerlist"
+	"holdfast/internal/config"
+	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/shell"
+)
+
+// promoteListedInterval is how often the leader tries to promote listed learners. Other newcomers wait for their place.
+const promoteListedInterval = 250 * time.Millisecond
+
+// BootstrapOf returns how the member with this name and peer URL begins after e.
+func BootstrapOf(e peerlist.Entry, token, name, self string) (b Bootstrap, err error) {
+	b.Token = token
+	b.Join.Cluster, b.Join.Member = ident.ClusterID(e.Admitted.Cluster), ident.MemberID(e.Admitted.Member)
+	for _, text := range e.Founders {
+		u, err := url.Parse(text)
+		if err != nil {
+			return b, err
+		}
+		founder := config.InitialMember{PeerURLs: []url.URL{*u}}
+		if text == self {
+			founder.Name = name
+		}
+		b.Members = append(b.Members, founder)
+	}
+	return b, nil
+}
+
+// archiveTimeout is how long CheckNoArchive tries to list the archive.
+const archiveTimeout = 20 * time.Second
+
+// CheckNoArchive returns an error if --archive holds the history of a cluster, or cannot be read. Members that are all
+// empty have then lost their disks, and must not found an empty cluster.
+func CheckNoArchive(ctx context.Context, c *config.Config, fs vfs.FS) error {
+	if c.Archive == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
+	defer cancel()
+	var lines []archive.Line
+	place, err := objstore.Open(fs, c.Archive)
+	if err == nil {
+		lines, err = archive.Lines(ctx, place)
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("--archive cannot be read, and may hold the data of an earlier cluster: %w", err)
+	case len(lines) > 0:
+		return fmt.Errorf("--archive holds the data of an earlier cluster. Stop one member, run \"%s\" there, and start it as before; the others "+
+			"then join it. To begin without data, give --archive an empty place", shell.Command("holdfast", "restore", c.Archive, "--data-dir="+c.DataDir))
+	}
+	return nil
+}
+
+// Keeper returns what admits and removes members by the list, or nil without a list.
+func (m *Member) Keeper() *peerlist.Keeper { return m.keeper }
+
+// keepList makes the membership follow the list while this member leads, until ctx ends.
+func (m *Member) keepList(ctx context.Context) {
+	promoted := make(chan struct{})
+	go func() {
+		defer close(promoted)
+		m.Promote(ctx, promoteListedInterval, m.keeper.Lists)
+	}()
+	m.keeper.Run(ctx)
+	<-promoted
+}
+
+// rejoin replaces the member in the directory if the cluster has removed it and admits it anew.
+func (m *Member) rejoin() error {
+	b, err := m.o.Rejoin(m.dir)
+	if err != nil || b.Join.Member == 0 {
+		return err
+	}
+	kept, err := m.dir.SetAside()
+	if err != nil {
+		return err
+	}
+	m.o.Logger.Warn("the cluster had removed this member and has admitted it anew; delete its old files when you know that the cluster has everything",
+		zap.String("old-files", kept))
+	err, m.dir = m.dir.Close(), nil
+	if err == nil {
+		err = m.openDir()
+	}
+	if err != nil {
+		return err
+	}
+	if err := m.join(b); err != nil {
+		return fmt.Errorf("make a new member in %s: %w", m.config.DataDir, err)
+	}
+	return nil
+}

@@ -1,0 +1,74 @@
+package datadir
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// The files PLEDGE and WITNESS exist only in a fresh directory. They have lines with "url" and a Go string literal.
+const (
+	pledgeMagic  = "holdfast founders of a cluster"
+	witnessMagic = "holdfast member that knows an earlier data directory"
+)
+
+// Pledge returns the peer URLs that SetPledge has recorded, or nil.
+func (d *Dir) Pledge() ([]string, error) { return d.readURLs(pledgeName, pledgeMagic) }
+
+// SetPledge records durably in a fresh directory that the members at these peer URLs were all empty, and will found a
+// cluster. The record outlasts an interrupted Init, and is gone when the member exists.
+func (d *Dir) SetPledge(urls []string) error { return d.writeURLs(pledgeName, pledgeMagic, urls) }
+
+// Witnesses returns the peer URLs that SetWitnesses has recorded, or nil, and the path of their file.
+func (d *Dir) Witnesses() (urls []string, path string, err error) {
+	urls, err = d.readURLs(witnessName, witnessMagic)
+	return urls, d.join(witnessName), err
+}
+
+// SetWitnesses records durably in a fresh directory that the members at these peer URLs have refused it, because they
+// know a cluster that has run. The record is gone when a member exists in the directory.
+func (d *Dir) SetWitnesses(urls []string) error { return d.writeURLs(witnessName, witnessMagic, urls) }
+
+func encodeURLs(magic string, urls []string) []byte {
+	lines := make([]string, len(urls))
+	for i, url := range urls {
+		lines[i] = "url " + strconv.QuoteToASCII(url)
+	}
+	return seal(magic, lines...)
+}
+
+func (d *Dir) writeURLs(name, magic string, urls []string) error {
+	d.mustBeWritable()
+	return d.writeSealed(name, encodeURLs(magic, urls))
+}
+
+func (d *Dir) readURLs(name, magic string) (urls []string, err error) {
+	content, exists, err := d.readSealed(name)
+	if err != nil || !exists {
+		return nil, err
+	}
+	lines, err := unseal(magic, d.join(name), content)
+	if err != nil {
+		return nil, err
+	}
+	for i, line := range lines {
+		quoted, ok := strings.CutPrefix(line, "url ")
+		url, err := strconv.Unquote(quoted)
+		if !ok || err != nil {
+			return nil, &Corruption{d.join(name), lineOffset(content, i+2), "the line must be \"url\" and a quoted URL"}
+		}
+		urls = append(urls, url)
+	}
+	return urls, nil
+}
+
+// removeFreshMarks removes PLEDGE and WITNESS from a directory in which a member exists.
+func (d *Dir) removeFreshMarks() error {
+	names, err := listIfExists(d.fs, d.path)
+	for _, name := range []string{pledgeName, witnessName} {
+		if err == nil && slices.Contains(names, name) {
+			err = d.removeMark(name)
+		}
+	}
+	return err
+}

@@ -1,0 +1,92 @@
+package datadir
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+
+	"holdfast/internal/lib/directory"
+)
+
+// removingMagic is the first line of the file REMOVING. Its contents are one line, "folder" and a name in removed/.
+const removingMagic = "holdfast member whose files are being moved"
+
+var removingLine = regexp.MustCompile(`^folder ([0-9a-f]+(?:-[0-9]+)?)$`)
+
+// SetAside moves the files of the member into a new folder of removed/, which is then a data directory itself, and
+// returns its path. Nothing is deleted. The log and the store must be closed, and afterwards this Dir can only be closed.
+// After an error or a crash, the next Open finds the member untouched or finishes the move (D7).
+func (d *Dir) SetAside() (path string, err error) {
+	d.mustBeInitialized()
+	d.mustBeWritable()
+	taken, err := listIfExists(d.fs, d.join(removedName))
+	if err != nil {
+		return "", err
+	}
+	folder := d.identity.Member.String()
+	for n := 2; slices.Contains(taken, folder); n++ {
+		folder = fmt.Sprintf("%v-%d", d.identity.Member, n)
+	}
+	if err := d.writeSealed(removingName, seal(removingMagic, "folder "+folder)); err != nil {
+		return "", err
+	}
+	return d.fs.PathJoin(d.join(removedName), folder), d.finishSetAside()
+}
+
+// finishSetAside moves the member's files to the folder that REMOVING names, and then removes that file.
+func (d *Dir) finishSetAside() error {
+	content, _, err := d.readSealed(removingName)
+	if err != nil {
+		return err
+	}
+	lines, err := unseal(removingMagic, d.join(removingName), content)
+	if err != nil {
+		return err
+	}
+	if len(lines) != 1 || !removingLine.MatchString(lines[0]) {
+		return &Corruption{d.join(removingName), lineOffset(content, 2), "there must be one line, \"folder\" and a member's id"}
+	}
+	to := d.fs.PathJoin(d.join(removedName), removingLine.FindStringSubmatch(lines[0])[1])
+	if d.options.ReadOnly {
+		return newOpenError(ErrUnpaired, "The files of a removed member were being moved from %s to %s. Start the member, which finishes that.", d.path, to)
+	}
+	names, err := listIfExists(d.fs, d.path)
+	if err != nil {
+		return err
+	}
+	for _, folder := range []string{d.join(removedName), to} {
+		if err := directory.MakeDir(d.fs, folder); err != nil {
+			return fmt.Errorf("make %s: %w", folder, err)
+		}
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		// The guard of the flat layout stays. That of the nested one would be taken for the rest of a partial copy.
+		own := isMemberData(name) || name == spoolName || name == snapName && d.Nested() || slices.Contains(sealedNames, name)
+		if !own || name == removingName || name == memberName {
+			continue
+		}
+		if err := d.fs.Rename(d.join(name), d.fs.PathJoin(to, name)); err != nil {
+			return fmt.Errorf("move the files of a removed member to %s: %w", to, err)
+		}
+	}
+	// The new names must be durable before the old ones are gone, and both before REMOVING is.
+	if err := directory.SyncDir(d.fs, to); err != nil {
+		return err
+	}
+	if err := d.sync(); err != nil {
+		return err
+	}
+	return d.removeMark(removingName)
+}
+
+// SetAsideCopies returns the folders that SetAside has made and no operator has deleted, in order. Unlike most methods,
+// it may run concurrently with any other.
+func (d *Dir) SetAsideCopies() (paths []string, err error) {
+	names, err := listIfExists(d.fs, d.join(removedName))
+	slices.Sort(names)
+	for _, name := range names {
+		paths = append(paths, d.fs.PathJoin(d.join(removedName), name))
+	}
+	return paths, err
+}
