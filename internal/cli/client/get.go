@@ -55,6 +55,7 @@ func (f *program) getCommand() *cobra.Command {
 	}
 	flags.register(cmd.Flags())
 	past.register(cmd.Flags(), "read the keys as they were at this")
+	addDecodeFlags(cmd)
 	completeWith(cmd, "consistency", "l", "s")
 	completeWith(cmd, "order", "ASCEND", "DESCEND")
 	completeWith(cmd, "sort-by", "CREATE", "KEY", "MODIFY", "VALUE", "VERSION")

@@ -64,6 +64,7 @@ compaction. If changes are missing, the command says so.`,
 	flags.StringVar(&since, "since", "", "only changes since this `time or revision`: 17:03, \"2026-01-31 17:00:05\", 20m for so long ago, or a number")
 	flags.Int64Var(&limit, "limit", 100, "how many changes to show at most (0 means all)")
 	addFromFlag(flags, &from)
+	addDecodeFlags(cmd)
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) != 1:
@@ -78,6 +79,8 @@ compaction. If changes are missing, the command says so.`,
 		if err != nil {
 			return err
 		}
+		decode, _ := flags.GetBool("decode")
+		values = values || decode
 		op := clientv3.OpGet(key, opts...)
 		r := &holdfastpb.VersionsRequest{Key: op.KeyBytes(), RangeEnd: op.RangeBytes(), Values: values}
 		if since != "" {
@@ -174,7 +177,7 @@ func (p *simplePrinter) Versions(versions []keyVersion, values bool) error {
 		if !values || v.Change != "put" {
 			continue
 		}
-		value := p.encoded(v.Value)
+		value := p.value(v.Key, v.Value)
 		if s.terminal() { // indented, so that no line of a value looks like a change
 			value = bytes.ReplaceAll(append([]byte("  "), value...), []byte("\n"), []byte("\n  "))
 		}

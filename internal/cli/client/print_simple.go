@@ -9,6 +9,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/lib/kubeobject"
 )
 
 // simplePrinter prints only what people and shell scripts need: keys and values, unchanged, each in its own line.
@@ -17,6 +19,7 @@ type simplePrinter struct {
 	cmd       *cobra.Command // unhealthy endpoints are printed on its standard error
 	hex       bool
 	valueOnly bool
+	decode    *kubeobject.Options // nil without --decode
 }
 
 func (p *simplePrinter) Get(r *clientv3.GetResponse) error {
@@ -79,7 +82,7 @@ func (p *simplePrinter) kvs(s *errWriter, kvs []*mvccpb.KeyValue) {
 		if !p.valueOnly {
 			s.printf("%s\n", p.encoded(kv.GetKey()))
 		}
-		s.printf("%s\n", multiline(p.encoded(kv.GetValue())))
+		s.printf("%s\n", multiline(p.value(kv.GetKey(), kv.GetValue())))
 	}
 }
 

@@ -49,10 +49,15 @@ func printerOf[P any](g *globals, cmd *cobra.Command) (P, error) {
 	if g.wide && g.writeOut != formatTable {
 		return none, badArguments("--wide is for --write-out=table")
 	}
+	decode, err := decodeOptions(g, cmd)
+	if err != nil {
+		return none, err
+	}
 	var printer any
 	switch g.writeOut {
 	case formatSimple:
-		printer = simplePrinterOf(g, cmd)
+		simple := simplePrinterOf(g, cmd)
+		simple.decode, printer = decode, simple
 	case formatFields:
 		printer = &fieldsPrinter{out: out, hex: g.hex}
 	case formatJSON:

@@ -57,6 +57,7 @@ beginning with the word watch; a line with the word progress asks up to which re
 	}
 	flags.register(cmd.Flags())
 	cmd.Flags().BoolVarP(&interactive, "interactive", "i", false, "read watches from standard input")
+	addDecodeFlags(cmd)
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		key, end, err := watchEnvironment()
 		if err != nil {
