@@ -126,7 +126,7 @@ func Cut(fs vfs.FS, dir string, planned Loss) error {
 		return fmt.Errorf("make a log segment of %d bytes: %w", last.size, err)
 	}
 	s, err := l.install(path, header{
-		sequence: last.sequence + 1, id: l.id, start: l.last(), size: last.size, previous: end, state: st,
+		sequence: last.sequence + 1, id: l.id, start: l.last(), size: last.size, previous: end, state: st, encrypted: last.encrypted,
 	})
 	if err != nil {
 		return fmt.Errorf("begin a log segment behind the cut: %w", err)

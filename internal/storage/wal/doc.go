@@ -57,7 +57,14 @@
 //	        3 mark:        no payload; it is written only for its witness
 //
 // Since head covers incarnation, sequence and offset, a misplaced record and a record from an
-// earlier use of the file are not valid. Version 1 is the only one so far.
+// earlier use of the file are not valid.
+//
+// Version 2 is an encrypted log (Options.Cipher). It differs only in the data of entries:
+//
+//	random nonce (12) | data, encrypted with AES-256-GCM | tag (16)
+//
+// Term, index and type stay readable and are authenticated. The checksums cover the encrypted bytes, so recovery,
+// Inspect and Cut need no key.
 //
 // # Recovery
 //

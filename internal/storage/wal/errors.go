@@ -15,6 +15,8 @@ var (
 	ErrIdentity = errors.New("the log belongs to another data directory")
 	// ErrNewerFormat means that a later version of Holdfast has written the log.
 	ErrNewerFormat = errors.New("the log has a newer format")
+	// ErrEncryption means that the log is encrypted and Options.Cipher is nil, or the reverse.
+	ErrEncryption = errors.New("only one of the log and its data directory is encrypted")
 	// ErrTooLarge means that an entry is larger than MaxEntryBytes. Nothing of its group was appended.
 	ErrTooLarge = errors.New("the entry is too large for the log")
 	// ErrClosed means that the log was closed.

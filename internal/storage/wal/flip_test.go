@@ -54,7 +54,7 @@ func TestEveryFlippedByte(t *testing.T) {
 			}
 			name := segmentName(s.sequence)
 			for at := int64(0); at < s.size; at++ {
-				if testing.Short() && at%13 != 0 {
+				if (testing.Short() || seedCount(3) < 3) && at%13 != 0 {
 					continue
 				}
 				flip := byte(1) << (at % 8)

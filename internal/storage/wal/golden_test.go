@@ -15,7 +15,7 @@ import (
 
 // goldenWork creates the files and file operations that are stored in testdata.
 func goldenWork(t *testing.T, fs vfs.FS, say func(string)) (want content) {
-	o := Options{SegmentBytes: 8192}
+	o := smallLog
 	say("create")
 	create(t, fs, o)
 	say("open")

@@ -9,8 +9,10 @@ import (
 )
 
 const (
+	plainVersion     = 1
+	encryptedVersion = 2 // the same, but the data of entries is encrypted
+
 	magic      = "HOLDFLOG"
-	version    = 1
 	diskBlock  = 4096 // the unit in which disks write and lose data
 	headerSize = diskBlock
 
@@ -30,14 +32,15 @@ type hardState struct {
 
 // header is the first block of a segment.
 type header struct {
-	begins   bool
-	recycled bool
-	sequence uint64
-	id       ident.Identity
-	start    ident.Position // the entry before the first that this segment may contain
-	size     int64          // size of the segment with its header
-	previous int64          // end of the records in the previous segment; 0 if begins
-	state    hardState      // hard state when the header was written
+	begins    bool
+	recycled  bool
+	encrypted bool
+	sequence  uint64
+	id        ident.Identity
+	start     ident.Position // the entry before the first that this segment may contain
+	size      int64          // size of the segment with its header
+	previous  int64          // end of the records in the previous segment; 0 if begins
+	state     hardState      // hard state when the header was written
 }
 
 // encode returns the header block: magic, version, flags, eleven numbers, and a checksum in the last four bytes.
@@ -52,6 +55,10 @@ func (h *header) encode() []byte {
 	}
 	if h.state.set {
 		flags |= flagState
+	}
+	version := uint32(plainVersion)
+	if h.encrypted {
+		version = encryptedVersion
 	}
 	le := binary.LittleEndian
 	copy(b, magic)
@@ -79,9 +86,9 @@ func decodeHeader(b []byte) (header, error) {
 	if crc32.Checksum(b[:headerSize-4], castagnoli) != le.Uint32(b[headerSize-4:]) {
 		return header{}, fmt.Errorf("the checksum of the header does not match")
 	}
-	if v := le.Uint32(b[8:]); v > version {
+	if v := le.Uint32(b[8:]); v > encryptedVersion {
 		return header{}, fmt.Errorf("%w: version %d, and this program reads up to %d",
-			ErrNewerFormat, v, version)
+			ErrNewerFormat, v, encryptedVersion)
 	} else if v == 0 {
 		return header{}, fmt.Errorf("the header has version 0, which never existed")
 	}
@@ -91,14 +98,15 @@ func decodeHeader(b []byte) (header, error) {
 		v[i] = le.Uint64(b[16+8*i:])
 	}
 	h := header{
-		begins:   flags&flagBegins != 0,
-		recycled: flags&flagRecycled != 0,
-		sequence: v[0],
-		id:       ident.Identity{Cluster: ident.ClusterID(v[1]), Member: ident.MemberID(v[2]), Incarnation: v[3]},
-		start:    ident.Position{Index: ident.Index(v[4]), Term: ident.Term(v[5])},
-		size:     int64(v[6]),
-		previous: int64(v[7]),
-		state:    hardState{v[8], v[9], v[10], flags&flagState != 0},
+		begins:    flags&flagBegins != 0,
+		recycled:  flags&flagRecycled != 0,
+		encrypted: le.Uint32(b[8:]) == encryptedVersion,
+		sequence:  v[0],
+		id:        ident.Identity{Cluster: ident.ClusterID(v[1]), Member: ident.MemberID(v[2]), Incarnation: v[3]},
+		start:     ident.Position{Index: ident.Index(v[4]), Term: ident.Term(v[5])},
+		size:      int64(v[6]),
+		previous:  int64(v[7]),
+		state:     hardState{v[8], v[9], v[10], flags&flagState != 0},
 	}
 	switch {
 	case flags&^knownFlags != 0:

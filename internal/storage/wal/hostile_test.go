@@ -117,7 +117,7 @@ func TestHostileSearch(t *testing.T) {
 // damaged.
 func TestNewerFormat(t *testing.T) {
 	file := oneSegment(8192, nil)
-	binary.LittleEndian.PutUint32(file[8:], version+1)
+	binary.LittleEndian.PutUint32(file[8:], encryptedVersion+1)
 	binary.LittleEndian.PutUint32(file[headerSize-4:], crc32.Checksum(file[:headerSize-4], castagnoli))
 	if _, err := openBytes(t, file); !errors.Is(err, ErrNewerFormat) {
 		t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 // Report is the result of Inspect.
 type Report struct {
 	Identity  ident.Identity
+	Encrypted bool           // the data of the entries is encrypted
 	Start     ident.Position // the entry before the first
 	Last      ident.Position // the last intact entry before the end or the damage
 	HardState *pb.HardState  // the last intact hard state before the end or the damage; nil if there is none
@@ -38,7 +39,7 @@ func (r Report) Accepts(id ident.Identity, w Witness) error {
 	return r.log.checkApplied(w)
 }
 
-// Inspect reads the log in dir without changing it, even if it is damaged. It prints a line for
+// Inspect reads the log in dir without changing it, even if it is damaged. It needs no key. It prints a line for
 // each record to out, unless out is nil. Damage is part of the report and not an error. Errors are
 // ErrNoLog, ErrNewerFormat and failed reads.
 func Inspect(fs vfs.FS, dir string, out io.Writer) (Report, error) {
@@ -124,7 +125,7 @@ func (v *inspector) read() error {
 		}
 	}
 	if len(l.mu.segments) > 0 {
-		r.Identity, r.Start, r.Last = l.id, l.mu.start, l.last()
+		r.Identity, r.Encrypted, r.Start, r.Last = l.id, l.mu.segments[0].encrypted, l.mu.start, l.last()
 		r.HardState, r.Segments, r.log = l.mu.state.proto(), len(l.mu.segments), l
 	}
 	return nil
@@ -209,7 +210,7 @@ func (r scannedRecord) describe() string {
 	case kindEntry:
 		le := binary.LittleEndian
 		return fmt.Sprintf("%s entry %d term %d %v, %d bytes", at, le.Uint64(r.head[8:]), le.Uint64(r.head),
-			pb.EntryType(r.head[16]), r.length-entryHead)
+			pb.EntryType(r.head[16]), r.length-len(r.head))
 	case kindState:
 		st := decodeState(r.head)
 		return fmt.Sprintf("%s hard state term %d vote %x commit %d", at, st.term, st.vote, st.commit)

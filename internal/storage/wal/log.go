@@ -22,8 +22,10 @@ const (
 	writeChunkBytes     = 1 << 20
 )
 
-// Options are the settings of a log. They are not part of the format, so they may differ at each Open.
+// Options are the settings of a log. Except for Cipher they are not part of the format, so they may differ at each Open.
 type Options struct {
+	// Cipher, if not nil, encrypts the data of entries. A log is encrypted from its creation or never.
+	Cipher Cipher
 	// SegmentBytes is the size of a segment; 16 MiB if 0. It is at least 5 KiB, and rounded up to a multiple of 8.
 	SegmentBytes int64
 	// CacheBytes limits the memory for the newest entries; 64 MiB if 0. Older entries are read from the files.
@@ -76,6 +78,8 @@ type Log struct {
 	purged       uint64 // segments up to this sequence are never reused; see BeginPurge
 	chunk        []byte // encoded records that are not written yet
 	chunkEnd     int64  // offset for the next write of chunk
+	sealed       []byte // buffer for the encrypted data of an entry
+	sealedHead   []byte // buffer for what is authenticated with it
 
 	mu struct {
 		sync.Mutex
@@ -136,7 +140,7 @@ func (l *Log) Append(entries []*pb.Entry, hs *pb.HardState) error {
 	}
 	l.mu.Unlock()
 
-	size, newLast, err := groupSize(entries, before)
+	size, newLast, err := groupSize(entries, before, l.tail.overhead())
 	if err != nil {
 		return err
 	}
@@ -176,8 +180,8 @@ func (l *Log) Append(entries []*pb.Entry, hs *pb.HardState) error {
 }
 
 // groupSize checks that the entries can follow before. It returns the size of their records, and
-// the position of the last entry.
-func groupSize(entries []*pb.Entry, before ident.Position) (size int64, last ident.Position, err error) {
+// the position of the last entry. overhead is the size of a payload without its data.
+func groupSize(entries []*pb.Entry, before ident.Position, overhead int) (size int64, last ident.Position, err error) {
 	last = before
 	for _, e := range entries {
 		if len(e.GetData()) > MaxEntryBytes {
@@ -187,7 +191,7 @@ func groupSize(entries []*pb.Entry, before ident.Position) (size int64, last ide
 		invariant.Check(e.GetIndex() == uint64(last.Index)+1, "entry %d cannot follow entry %d", e.GetIndex(), last.Index)
 		invariant.Check(e.GetTerm() >= uint64(last.Term), "entry %d of term %d follows term %d", e.GetIndex(), e.GetTerm(), last.Term)
 		last = ident.Position{Index: ident.Index(e.GetIndex()), Term: ident.Term(e.GetTerm())}
-		size += recordSize(entryHead + len(e.GetData()))
+		size += recordSize(overhead + len(e.GetData()))
 	}
 	return size, last, nil
 }
@@ -202,7 +206,7 @@ func (l *Log) write(entries []*pb.Entry, st hardState) (offsets []int64, err err
 	for i, e := range entries {
 		offsets[i] = l.end
 		putEntryHead(&head, e)
-		if err := l.record(kindEntry, head[:], e.GetData()); err != nil {
+		if err := l.record(kindEntry, head[:], l.stored(head[:], e)); err != nil {
 			return nil, err
 		}
 	}

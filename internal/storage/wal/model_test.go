@@ -17,13 +17,13 @@ import (
 // TestModel compares the log with a slice during random work, with restarts under other options,
 // kills, and reads from the cache, from the files, and from both.
 func TestModel(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range seedCount(20) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			fs := vfs.NewMem()
 			a := newAuthor(seed)
 			rng := rand.New(rand.NewPCG(seed, 3))
 			options := func() Options {
-				return Options{SegmentBytes: 6000 + rng.Int64N(20000), CacheBytes: 1 + rng.Int64N(4000)}
+				return Options{SegmentBytes: 6000 + rng.Int64N(20000), CacheBytes: 1 + rng.Int64N(4000), Cipher: smallLog.Cipher}
 			}
 			create(t, fs, options())
 			a.log = open(t, fs, ident.Position{}, options())

@@ -41,7 +41,7 @@ func Create(fs vfs.FS, dir string, id ident.Identity, start ident.Position, o Op
 	if err != nil {
 		return fmt.Errorf("make a log segment of %d bytes: %w", o.SegmentBytes, err)
 	}
-	s, err := l.install(path, header{begins: true, sequence: 1, id: id, start: start, size: o.SegmentBytes})
+	s, err := l.install(path, header{begins: true, encrypted: o.Cipher != nil, sequence: 1, id: id, start: start, size: o.SegmentBytes})
 	if err != nil {
 		return fmt.Errorf("begin the log in %s: %w", dir, err)
 	}
@@ -57,8 +57,8 @@ type Witness struct {
 	Adopted bool
 }
 
-// Open recovers the log in dir. The errors are ErrNoLog, ErrIdentity, ErrNewerFormat, a *Corruption, or a failed read
-// or write. Open changes files only after it has read and accepted all of them. When it returns, the contents of the
+// Open recovers the log in dir. The errors are ErrNoLog, ErrIdentity, ErrEncryption, ErrNewerFormat, a *Corruption, or a
+// failed read or write. Open changes files only after it has read and accepted all of them. When it returns, the contents of the
 // log are durable. After an error, Open may be called again.
 func Open(fs vfs.FS, dir string, id ident.Identity, w Witness, o Options) (_ *Log, err error) {
 	l := &Log{fs: fs, dir: dir, id: id, opts: o.withDefaults()}
@@ -130,6 +130,11 @@ func (l *Log) openSegments(sequences []uint64) (older []uint64, err error) {
 		if s.id != l.id {
 			return nil, fmt.Errorf("%w: %s is of %v, and the store is of %v; put the directories back as they belong "+
 				"together, or restore both", ErrIdentity, s.path, s.id, l.id)
+		}
+		if s.encrypted != (l.opts.Cipher != nil) {
+			return nil, fmt.Errorf("%w: %s; put the directories back as they belong together, or restore both", ErrEncryption, s.path)
+		} else if s.encrypted {
+			s.aead = l.opts.Cipher(seq)
 		}
 		if s.begins {
 			older = sequences[:i:i]

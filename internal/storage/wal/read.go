@@ -91,7 +91,7 @@ func (l *Log) Entries(lo, hi ident.Index, maxBytes uint64) ([]*pb.Entry, error) 
 	slots := l.mu.slots[lo-first : hi-first]
 	n, size := 0, uint64(0)
 	for ; n < len(slots); n++ {
-		size += entryBytes(slots[n].term, uint64(lo)+uint64(n), slots[n].length-entryHead)
+		size += entryBytes(slots[n].term, uint64(lo)+uint64(n), slots[n].length-slots[n].segment.overhead())
 		if size > maxBytes && n > 0 {
 			break
 		}
@@ -163,10 +163,13 @@ func (sc *scan) entry(s slot, index uint64) (*pb.Entry, error) {
 			return nil, fmt.Errorf("log segment %s: %w", s.segment.path, err)
 		}
 		le := binary.LittleEndian
-		if r.kind == kindEntry && r.length == s.length && le.Uint64(payload) == s.term && le.Uint64(payload[8:]) == index {
-			return newEntry(payload[:entryHead], append([]byte(nil), payload[entryHead:]...)), nil
+		if r.kind != kindEntry || r.length != s.length || le.Uint64(payload) != s.term || le.Uint64(payload[8:]) != index {
+			reason = "another record stands where the entry was written"
+		} else if data, ok := s.segment.data(payload); ok {
+			return newEntry(payload[:entryHead], data), nil
+		} else {
+			reason = "the entry was changed after it was encrypted"
 		}
-		reason = "another record stands where the entry was written"
 	}
 	return nil, &Corruption{s.segment.path, s.offset, reason}
 }
@@ -187,7 +190,7 @@ func (l *Log) replace(entries []*pb.Entry, offsets []int64) {
 	}
 	for i, e := range entries {
 		l.mu.slots = append(l.mu.slots, slot{
-			term: e.GetTerm(), offset: offsets[i], length: entryHead + len(e.GetData()),
+			term: e.GetTerm(), offset: offsets[i], length: l.tail.overhead() + len(e.GetData()),
 			position: l.tail.base + offsets[i], segment: l.tail,
 		})
 		l.mu.cache = append(l.mu.cache, e)

@@ -23,8 +23,9 @@ const (
 	// single request, and operators may allow requests of many MiB.
 	maxPayload = 1 << 30
 
-	// MaxEntryBytes is the largest size of an entry's data.
-	MaxEntryBytes = maxPayload - entryHead
+	// MaxEntryBytes is the largest size of an entry's data. It is the same in plain and encrypted logs, because
+	// they can be in one cluster.
+	MaxEntryBytes = maxPayload - entryHead - cipherOverhead
 )
 
 var noPadding [recordAlign]byte

@@ -116,6 +116,7 @@ func (l *Log) roll(h header, group int64) error {
 		return err
 	}
 	h.sequence, h.id, h.size, h.recycled = l.tail.sequence+1, l.id, size, taken.recycled
+	h.encrypted = l.tail.encrypted
 	if !h.begins {
 		h.previous = l.end
 	}
@@ -146,6 +147,9 @@ func (l *Log) install(path string, h header) (*segment, error) {
 	s := &segment{
 		header: h, path: l.fs.PathJoin(l.dir, segmentName(h.sequence)), file: f,
 		seed: checksumSeed(h.id.Incarnation, h.sequence),
+	}
+	if l.opts.Cipher != nil {
+		s.aead = l.opts.Cipher(h.sequence)
 	}
 	if err := l.writeHeaderAndRename(f, path, s); err != nil {
 		f.Close()

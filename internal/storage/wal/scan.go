@@ -9,7 +9,7 @@ import "encoding/binary"
 type scannedRecord struct {
 	frame
 	offset int64
-	head   []byte // the first entryHead bytes of an entry, or a whole hard state; valid during the call
+	head   []byte // the payload of an entry up to the length without data, or a whole hard state; valid during the call
 }
 
 func (r scannedRecord) end() int64 { return r.offset + recordSize(r.length) }
@@ -17,11 +17,12 @@ func (r scannedRecord) end() int64 { return r.offset + recordSize(r.length) }
 // scan reads the records of a segment in order.
 type scan struct {
 	window
-	seed uint32
+	seed     uint32
+	overhead int // size of an entry's payload without its data
 }
 
 func newScan(s *segment, limit int64) *scan {
-	return &scan{window: window{file: s.file, limit: limit}, seed: s.seed}
+	return &scan{window: window{file: s.file, limit: limit}, seed: s.seed, overhead: s.overhead()}
 }
 
 // at reads the record at offset. If it is not valid, reason says why. err is a failed read.
@@ -47,7 +48,7 @@ func (s *scan) at(offset int64) (r scannedRecord, reason string, err error) {
 	var least, most int
 	switch r.kind {
 	case kindEntry:
-		least, most = entryHead, maxPayload
+		least, most = s.overhead, maxPayload
 	case kindState:
 		least, most = stateBytes, stateBytes
 	case kindMark:

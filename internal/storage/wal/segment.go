@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"crypto/cipher"
 	"errors"
 	"fmt"
 	"slices"
@@ -35,7 +36,8 @@ type segment struct {
 	path string
 	file vfs.File
 	seed uint32
-	base int64 // added to offsets in this segment, so that positions ascend through the whole log
+	aead cipher.AEAD // nil in a plain log, and for Inspect and Cut
+	base int64       // added to offsets in this segment, so that positions ascend through the whole log
 
 	// Guarded by Log.mu.
 	pins    int  // readers that use the file

@@ -260,7 +260,7 @@ func TestStrictDisk(t *testing.T) {
 	if testing.Short() {
 		seeds = 20
 	}
-	for seed := range seeds {
+	for seed := range seedCount(seeds) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 11))
 			disk := newStrictDisk(rng)
@@ -301,7 +301,7 @@ func (a *author) opensOn(t *testing.T, disk *strictDisk) *strictDisk {
 		if tries < 4 {
 			disk.injectFaults()
 		}
-		o := Options{SegmentBytes: []int64{5200, 8192}[rng.IntN(2)], CacheBytes: 1 + rng.Int64N(9000)}
+		o := Options{SegmentBytes: []int64{5200, 8192}[rng.IntN(2)], CacheBytes: 1 + rng.Int64N(9000), Cipher: smallLog.Cipher}
 		var err error
 		if a.log, err = Open(disk, testDir, testID, Witness{a.applied, a.adopted}, o); err == nil {
 			break
