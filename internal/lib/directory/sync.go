@@ -27,7 +27,7 @@ func SyncDir(fs vfs.FS, dir string) error {
 // CreatePrivate creates a file that only its owner can read, for data with values or password hashes.
 func CreatePrivate(fs vfs.FS, path string) (vfs.File, error) {
 	f, err := fs.Create(path, vfs.WriteCategoryUnspecified)
-	if err != nil || fs != vfs.Default {
+	if err != nil || vfs.Root(fs) != vfs.Default {
 		return f, err
 	}
 	if err := os.Chmod(path, 0o600); err != nil {

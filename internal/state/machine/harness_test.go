@@ -43,7 +43,7 @@ func initialMembers(t testing.TB) []member.Member {
 func createHarness(t testing.TB, fs vfs.FS, mo mvcc.Options, o Options) *harness {
 	t.Helper()
 	members := initialMembers(t)
-	err := store.Create(fs, "store", testIdentity, func(set func(key, value []byte)) error {
+	err := store.Create(keyed(fs), "store", testIdentity, func(set func(key, value []byte)) error {
 		Genesis(set, members)
 		return nil
 	})
@@ -59,7 +59,7 @@ func openHarness(t testing.TB, fs vfs.FS, mo mvcc.Options, o Options) *harness {
 	if _, measuring := t.(*testing.B); measuring {
 		so = store.Options{}
 	}
-	db, err := store.Open(fs, "store", testIdentity, so)
+	db, err := store.Open(keyed(fs), "store", testIdentity, so)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -40,10 +40,10 @@ type history map[ident.Index]string
 // a range deletion.
 func buildHistory(t testing.TB, fs vfs.FS, rounds int) history {
 	t.Helper()
-	if err := Create(fs, "data/store", testIdentity, nil); err != nil {
+	if err := Create(keyed(fs), "data/store", testIdentity, nil); err != nil {
 		t.Fatal(err)
 	}
-	db, err := Open(fs, "data/store", testIdentity, Options{})
+	db, err := Open(keyed(fs), "data/store", testIdentity, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +197,7 @@ func TestFlippedByte(t *testing.T) {
 // flipped opens a changed store and returns which of the allowed outcomes it has.
 func flipped(t *testing.T, fs vfs.FS, h history, latest ident.Index, what string) string {
 	t.Helper()
-	broken, checkErr := Check(fs, "data/store")
+	broken, checkErr := Check(keyed(fs), "data/store")
 	found := len(broken) > 0 || checkErr != nil
 	for _, c := range broken {
 		if c.File == "" {
@@ -205,7 +205,7 @@ func flipped(t *testing.T, fs vfs.FS, h history, latest ident.Index, what string
 		}
 	}
 	var told error
-	db, err := Open(fs, "data/store", testIdentity, Options{OnFailure: func(err error) { told = err }})
+	db, err := Open(keyed(fs), "data/store", testIdentity, Options{OnFailure: func(err error) { told = err }})
 	if err != nil {
 		return "refused"
 	}

@@ -18,7 +18,7 @@ import (
 func failingStore(t *testing.T, part string, failure error) (db *DB, mem *vfs.MemFS, broken *atomic.Bool, told chan error) {
 	t.Helper()
 	mem = vfs.NewCrashableMem()
-	if err := Create(mem, "data/store", testIdentity, nil); err != nil {
+	if err := Create(keyed(mem), "data/store", testIdentity, nil); err != nil {
 		t.Fatal(err)
 	}
 	broken, told = new(atomic.Bool), make(chan error, 8)
@@ -29,7 +29,7 @@ func failingStore(t *testing.T, part string, failure error) (db *DB, mem *vfs.Me
 		}
 		return nil
 	}))
-	db, err := Open(fs, "data/store", testIdentity, Options{OnFailure: func(err error) { told <- err }})
+	db, err := Open(keyed(fs), "data/store", testIdentity, Options{OnFailure: func(err error) { told <- err }})
 	if err != nil {
 		t.Fatal(err)
 	}

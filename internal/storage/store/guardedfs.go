@@ -32,8 +32,11 @@ type guardedFS struct {
 // Open implements vfs.FS. It presents Pebble's OPTIONS files as empty. Pebble reads them only to
 // refuse other settings, and our format fixes the settings that matter. The files have no checksum,
 // so any damaged byte in them could prevent the opening of an intact store.
+//
+// It does the same for the files of Pebble's WAL, which never have a record (S3). They only get an end
+// mark, and in an encrypted store a header. A power cut may tear both, which Pebble would take for damage.
 func (g *guardedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	if strings.HasPrefix(g.PathBase(name), "OPTIONS-") {
+	if strings.HasPrefix(g.PathBase(name), "OPTIONS-") || strings.HasSuffix(name, ".log") {
 		return vfs.NewMemFile(nil), nil
 	}
 	return g.FS.Open(name, opts...)

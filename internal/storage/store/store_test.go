@@ -20,7 +20,7 @@ var testIdentity = ident.Identity{Cluster: 0xc1, Member: 0x3e, Incarnation: 0x1c
 // testOpen opens a store and closes it at the end of the test.
 func testOpen(t testing.TB, fs vfs.FS, o Options) *DB {
 	t.Helper()
-	db, err := Open(fs, "data/store", testIdentity, o)
+	db, err := Open(keyed(fs), "data/store", testIdentity, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,12 +75,12 @@ func TestCreateInterrupted(t *testing.T) {
 	for n := 1; ; n++ {
 		fs := vfs.NewCrashableMem()
 		counted := &stopFS{FS: fs, left: n}
-		err := Create(counted, "data/store", testIdentity, nil)
+		err := Create(keyed(counted), "data/store", testIdentity, nil)
 		clone := counted.clone
 		if clone == nil {
 			clone = fs.CrashClone(vfs.CrashCloneCfg{})
 		}
-		db, openErr := Open(clone, "data/store", testIdentity, Options{})
+		db, openErr := Open(keyed(clone), "data/store", testIdentity, Options{})
 		switch {
 		case openErr == nil:
 			if p, err := db.Durable(); err != nil || p != (ident.Position{}) {
@@ -146,7 +146,7 @@ func TestPowerCuts(t *testing.T) {
 		if fs.clone == nil {
 			break
 		}
-		db, err := Open(fs.clone, "data/store", testIdentity, Options{})
+		db, err := Open(keyed(fs.clone), "data/store", testIdentity, Options{})
 		if errors.Is(err, ErrAbsent) || errors.Is(err, ErrUnfinished) {
 			continue // Create had not finished
 		}
