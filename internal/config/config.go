@@ -243,6 +243,8 @@ type Config struct {
 	// EncryptionKey has the files and KMS plugins with the master keys for encryption at rest.
 	// RecoveryKey has the files with public recovery keys.
 	EncryptionKey, RecoveryKey []string
+	// EncryptDataDir lets EncryptionKey encrypt a new data directory.
+	EncryptDataDir bool
 	// ScratchDir is where a member with an encrypted data directory may write plain files, or "".
 	ScratchDir string
 	// Follow has the client URLs of the cluster that this one copies and follows, or none. The

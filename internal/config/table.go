@@ -805,6 +805,11 @@ var table = []Setting{
 		field: func(c *Config) any { return &c.RecoveryKey },
 	},
 	{
+		Name: "encrypt-data-dir", Section: Holdfast, Kind: Bool, Default: "true", Own: true,
+		Help:  "With false, a new data directory is not encrypted although there is an --encryption-key. The key still opens an encrypted directory and encrypts the archive. Use it to go back to plain members.",
+		field: func(c *Config) any { return &c.EncryptDataDir },
+	},
+	{
 		Name: "scratch-dir", Section: Holdfast, Kind: Text, Default: "", Own: true,
 		Help:  "A directory in memory or on an encrypted volume. A member with an encrypted data directory writes etcd's plain file there, for \"snapshot save\" and --follow, and refuses both without it. Other members use their data directory.",
 		field: func(c *Config) any { return &c.ScratchDir },

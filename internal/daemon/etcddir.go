@@ -22,6 +22,7 @@ func (m *Member) importEtcd(ctx context.Context) error {
 	}
 	kept, err := restore.Convert(ctx, restore.Options{
 		DataDir: c.DataDir, LogDir: c.WALDir, WALDir: c.WALDir, Name: c.Name, Token: c.InitialClusterToken,
+		DirKeys: datadir.KeyOptions{Ring: m.keys, Plain: !c.EncryptDataDir, Retry: m.awaitPlugin(ctx)},
 		Members: []config.InitialMember{{Name: c.Name, PeerURLs: c.InitialAdvertisePeerURLs}},
 	})
 	if err != nil {
@@ -62,11 +63,11 @@ func etcdRevision(ctx context.Context, root string) (any, error) {
 
 // storeRevision reads the revision of Holdfast's store in a directory that also has data of etcd.
 func (m *Member) storeRevision(mixed *datadir.Mixed) (any, error) {
-	dir, err := mixed.CurrentStore(m.fs)
+	fs, dir, err := mixed.CurrentStore(m.fs, m.keys)
 	if err != nil {
 		return nil, err
 	}
-	db, err := store.OpenReadOnly(m.fs, dir, store.Options{})
+	db, err := store.OpenReadOnly(fs, dir, store.Options{})
 	if err != nil {
 		return nil, err
 	}

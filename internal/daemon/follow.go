@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
 	"holdfast/internal/api/server"
@@ -15,20 +16,14 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
-	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
 )
 
 // The source is the cluster named by --follow. This cluster copies it and replays its changes until it takes over.
 
-// openFollower creates the follower from the settings about the source cluster.
+// openFollower creates the follower from the settings about the source cluster. useScratch gives it its directory.
 func (m *Member) openFollower() (err error) {
 	c := &m.config
-	files, err := datadir.Locate(m.fs, c.DataDir, c.AsEtcd())
-	if err != nil {
-		return err
-	}
-	disk, _ := m.fs.GetDiskUsage(m.fs.PathDir(c.DataDir)) // if the size is unknown, the disk counts as large
 	m.follower, err = follow.New(follow.Config{
 		Source: source.Options{
 			Endpoints: c.Follow,
@@ -37,8 +32,6 @@ func (m *Member) openFollower() (err error) {
 			User:     c.FollowUser, PasswordFile: c.FollowPasswordFile,
 		},
 		FS:      m.fs,
-		Dir:     m.fs.PathJoin(datadir.ScratchOf(m.fs, files), "follow"),
-		MinFree: c.Reserve(disk.TotalBytes),
 		Logger:  m.logger.Named("follow"),
 		Metrics: follow.NewMetrics(m.registry),
 	})
@@ -57,12 +50,12 @@ func (m *Member) copySource(ctx context.Context, b *wiring.Bootstrap) error {
 	if err != nil {
 		return fmt.Errorf("copy the source of --follow: %w", err)
 	}
-	b.Fill = func(id ident.Identity, members []member.Member, storeDir string) (ident.Position, error) {
+	b.Fill = func(id ident.Identity, members []member.Member, fs vfs.FS, storeDir string) (ident.Position, error) {
 		m.startup.setStep("the copy of the source is read", true)
 		for i := range members {
 			members[i].Learner = members[i].ID != id.Member // see firstmembers.go
 		}
-		r, at, err := restore.Fill(ctx, restore.Options{From: copied.Path, FS: m.fs, Finish: func(db *store.DB) error { return machine.Follow(db, copied.Cluster, follow.Random()) }}, id, members, storeDir)
+		r, at, err := restore.Fill(ctx, restore.Options{From: copied.Path, FS: fs, Finish: func(db *store.DB) error { return machine.Follow(db, copied.Cluster, follow.Random()) }}, id, members, storeDir)
 		if err = errors.Join(err, m.fs.Remove(copied.Path)); err != nil {
 			return at, fmt.Errorf("read the copy of the source: %w", err)
 		}

@@ -105,6 +105,8 @@ type Member struct {
 		why string
 	}
 
+	scratchReserve uint64 // bytes that temporary files leave free on their disk
+
 	tracing *tracing // nil if tracing is disabled
 
 	follower        *follow.Follower
@@ -113,7 +115,7 @@ type Member struct {
 	stopFollowing   context.CancelFunc
 	followed        sync.WaitGroup
 
-	stopRenewing []context.CancelFunc // for generated certificates and revocation lists
+	stopRenewing []context.CancelFunc // for generated certificates, revocation lists and the data directory's key
 	renewing     sync.WaitGroup
 
 	serving sync.WaitGroup
@@ -206,7 +208,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	options := wiring.Options{
 		FS: o.FS, Logger: m.logger, Registerer: m.registry, Sizes: o.sizes, Keys: m.keys, LatestVersion: m.env.machineMax,
 		Bootstrap: func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
-		Transport: m.newTransport,
+		Transport: m.newTransport, AwaitKey: m.awaitPlugin(ctx), Opened: m.useScratch,
 	}
 	if m.list != nil {
 		options.Peers, options.ListedURL = m.list.URLs, m.listedURL
@@ -218,6 +220,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	if m.core.Dir().Nested() {
 		m.logger.Info("member/snap/db holds no data here, so a copy of it is no backup; use \"etcdctl snapshot save\"")
 	}
+	m.watchKeys()
 	m.node = m.core.Node()
 	m.startup.setNode(m.node)
 	m.registry.MustRegister(memberCollector{m})

@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"holdfast/internal/api/server"
 	"holdfast/internal/feature/migrate/etcdfile"
@@ -28,6 +30,11 @@ type snapshotter struct {
 func (m *Member) snapshots() func(context.Context) (server.SnapshotFile, error) {
 	if m.fs != vfs.Default {
 		return nil
+	}
+	if m.core.Dir().ScratchDir() == "" {
+		return func(context.Context) (server.SnapshotFile, error) {
+			return nil, status.Error(codes.FailedPrecondition, needsScratch("a snapshot")+`; "holdfast backup" needs none`)
+		}
 	}
 	s := &snapshotter{m: m, fs: m.fs, dir: m.core.Dir().ScratchDir(), token: make(chan struct{}, 1)}
 	s.token <- struct{}{}
@@ -82,12 +89,12 @@ func (s *snapshotter) make(ctx context.Context) (*etcdfile.Snapshot, error) {
 
 // checkSpace returns an error unless this many bytes fit on the disk beside the reserve of --min-free-bytes.
 func (s *snapshotter) checkSpace(bytes int64) error {
-	usage, err := s.fs.GetDiskUsage(s.m.core.Dir().Path())
+	usage, err := s.fs.GetDiskUsage(s.fs.PathDir(s.dir))
 	if err != nil {
 		return fmt.Errorf("ask for the free space: %w", err)
 	}
-	if need := uint64(bytes) + s.m.node.MinFreeBytes; usage.AvailBytes < need {
-		return fmt.Errorf("%w: it may take %d bytes, and %d are free", errNoSpace, need, usage.AvailBytes)
+	if need := uint64(bytes) + s.m.scratchReserve; usage.AvailBytes < need {
+		return fmt.Errorf("%w: it may take %d bytes, and %d are free in %s", errNoSpace, need, usage.AvailBytes, s.fs.PathDir(s.dir))
 	}
 	return nil
 }

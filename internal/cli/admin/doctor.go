@@ -10,12 +10,14 @@ import (
 
 	"holdfast/internal/cli/client"
 	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/lib/crypt"
 )
 
 // doctorCommand returns the command "doctor". It exits with 0 if there are no problems, 1 after warnings
 // and 2 after errors.
 func doctorCommand() *cobra.Command {
 	var dataDir string
+	var keys crypt.Flags
 	c := &cobra.Command{
 		Use:   "doctor",
 		Short: "Say what is wrong with a cluster or a data directory, and what to do",
@@ -26,6 +28,7 @@ func doctorCommand() *cobra.Command {
 	settings := client.NewSettings(c)
 	c.Flags().Lookup("wide").Hidden = false
 	c.Flags().StringVar(&dataDir, "data-dir", "", "look at the `directory` of a stopped member instead of a cluster")
+	keys.AddTo(c.Flags())
 	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return client.BadArguments("doctor takes no arguments: name a cluster with --endpoints or a data directory with --data-dir")
@@ -36,6 +39,9 @@ func doctorCommand() *cobra.Command {
 		if dataDir != "" && cmd.Flags().Changed("endpoints") {
 			return client.BadArguments("doctor looks at a cluster or at a data directory: give --endpoints or --data-dir, not both")
 		}
+		if dataDir == "" && cmd.Flags().Changed("encryption-key") {
+			return client.BadArguments("--encryption-key is for --data-dir: the members of a cluster check their own keys")
+		}
 		spec, timeout, form, err := settings.Read(cmd)
 		if err != nil {
 			return err
@@ -45,9 +51,7 @@ func doctorCommand() *cobra.Command {
 		}
 		summary := &doctor.Summary{}
 		if dataDir != "" {
-			progress := client.StartProgress(cmd, "reading the log and the store in %s", dataDir)
-			summary.Findings, err = doctor.Directory(cmd.Context(), dataDir, doctor.DirectoryOptions{})
-			progress.End()
+			summary.Findings, err = examineDirectory(cmd, dataDir, &keys)
 		} else {
 			summary, err = doctor.Cluster(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout, ConnectionFlags: settings.ConnectionFlags(cmd)})
 		}
@@ -63,6 +67,16 @@ func doctorCommand() *cobra.Command {
 		return nil
 	})
 	return c
+}
+
+func examineDirectory(cmd *cobra.Command, dataDir string, keys *crypt.Flags) ([]doctor.Finding, error) {
+	ring, err := keys.Open()
+	if err != nil {
+		return nil, err
+	}
+	defer ring.Close()
+	defer client.StartProgress(cmd, "reading the log and the store in %s", dataDir).End()
+	return doctor.Directory(cmd.Context(), dataDir, doctor.DirectoryOptions{Keys: ring})
 }
 
 // printFindings prints the problems that doctor has found. For a cluster, JSON also has the verdict, and text begins with it

@@ -2,7 +2,8 @@ package admin
 
 import (
 	"fmt"
-	"io"
+
+	"github.com/spf13/cobra"
 
 	"holdfast/internal/config"
 	"holdfast/internal/feature/recovery/restore"
@@ -10,13 +11,13 @@ import (
 )
 
 // printStartCommand prints the command that starts a restored member. It names peer URLs that are not the default.
-func printStartCommand(stderr io.Writer, o restore.Options) error {
+func printStartCommand(cmd *cobra.Command, o restore.Options) error {
 	words := []string{"holdfast", "serve", "--data-dir", o.DataDir, "--name", o.Name, "--initial-cluster-token", o.Token, "--initial-cluster", config.FormatMembers(o.Members)}
 	for _, m := range o.Members {
 		if peers := config.FormatURLs(m.PeerURLs); m.Name == o.Name && peers != defaultPeerURLs {
 			words = append(words, "--listen-peer-urls", config.FormatURLs(shell.ListenAt(m.PeerURLs)), "--initial-advertise-peer-urls", peers)
 		}
 	}
-	_, err := fmt.Fprintf(stderr, "Start it with: %s\n", shell.Command(words...))
+	_, err := fmt.Fprintf(cmd.ErrOrStderr(), "Start it with: %s\n", shell.Command(append(words, keyWords(cmd)...)...))
 	return err
 }

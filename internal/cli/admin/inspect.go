@@ -12,6 +12,7 @@ import (
 	"holdfast/internal/cli/client"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/lease"
@@ -28,32 +29,34 @@ func inspectCommand() *cobra.Command {
 		Use:   "inspect",
 		Short: "Look into the files of a stopped member and check them",
 	}
-	var dataDir string
-	c.PersistentFlags().StringVar(&dataDir, "data-dir", "default.holdfast", "the data directory of the member")
-	c.AddCommand(walCommand(&dataDir), storeCommand(&dataDir))
+	var member stoppedMember
+	member.keys.AddTo(c.PersistentFlags())
+	c.PersistentFlags().StringVar(&member.dataDir, "data-dir", "default.holdfast", "the data directory of the member")
+	c.AddCommand(walCommand(&member), storeCommand(&member))
 	return c
+}
+
+// stoppedMember has the flags that all inspections share.
+type stoppedMember struct {
+	dataDir string
+	keys    crypt.Flags
 }
 
 // errDamaged makes the process exit with an error after the damage was printed.
 var errDamaged = errors.New("damage was found")
 
 // runInspection returns the RunE of a command that reads a part of the data directory. It prints errors itself, except errDamaged.
-func runInspection(dataDir *string, part string, inspect func(*cobra.Command, io.Writer, *datadir.Dir) error) func(*cobra.Command, []string) error {
+// Only the log can be inspected without a key.
+func runInspection(m *stoppedMember, part string, inspect func(*cobra.Command, io.Writer, *datadir.Dir) error) func(*cobra.Command, []string) error {
 	run := func(cmd *cobra.Command) error {
 		if err := client.NormalizeFlags(cmd); err != nil {
 			return err
 		}
-		d, err := datadir.Open(vfs.Default, *dataDir, datadir.Options{Modes: datadir.OSModes(), ReadOnly: true})
-		if err != nil {
-			return err
-		}
-		defer d.Close()
-		if d.Fresh() {
-			return fmt.Errorf("%s holds no member yet: there is nothing to inspect", *dataDir)
-		}
-		progress := client.StartProgress(cmd, "reading the %s in %s", part, *dataDir)
-		defer progress.End()
-		return inspect(cmd, progress.Writer(cmd.OutOrStdout()), d)
+		return withDirectory(m.dataDir, &m.keys, part == "log" && len(m.keys.Keys) == 0, func(d *datadir.Dir) error {
+			progress := client.StartProgress(cmd, "reading the %s in %s", part, m.dataDir)
+			defer progress.End()
+			return inspect(cmd, progress.Writer(cmd.OutOrStdout()), d)
+		})
 	}
 	return func(cmd *cobra.Command, _ []string) error {
 		cmd.SilenceUsage, cmd.SilenceErrors = true, true
@@ -65,19 +68,20 @@ func runInspection(dataDir *string, part string, inspect func(*cobra.Command, io
 	}
 }
 
-func walCommand(dataDir *string) *cobra.Command {
+func walCommand(m *stoppedMember) *cobra.Command {
 	var records, cut, yes bool
 	c := &cobra.Command{
 		Use:   "wal",
 		Short: "Dump and check the log",
-		Long: "Reads the whole log, checks every record, and says where it ends and whether it is damaged.\n\n" +
+		Long: "Reads the whole log, checks every record, and says where it ends and whether it is damaged. " +
+			"An encrypted log needs no key, except to be compared with the store.\n\n" +
 			"With --cut it says what would be lost by cutting a damaged log at the damage, and with --yes as well it cuts.",
 		Args: cobra.NoArgs,
-		RunE: runInspection(dataDir, "log", func(cmd *cobra.Command, out io.Writer, d *datadir.Dir) error {
+		RunE: runInspection(m, "log", func(cmd *cobra.Command, out io.Writer, d *datadir.Dir) error {
 			if cut {
 				return cutLog(out, d.LogDir(), yes)
 			}
-			return dumpLog(out, *dataDir, d, records)
+			return dumpLog(out, m.dataDir, d, records)
 		}),
 	}
 	c.Flags().BoolVar(&records, "records", false, "print a line for each record")
@@ -100,6 +104,9 @@ func dumpLog(out io.Writer, dataDir string, d *datadir.Dir, records bool) error 
 	}
 	fmt.Fprintf(out, "log              %s\n", dir)
 	fmt.Fprintf(out, "identity         %v\n", r.Identity)
+	if r.Encrypted {
+		fmt.Fprintln(out, "entries          encrypted")
+	}
 	fmt.Fprintf(out, "begins after     entry %d of term %d\n", r.Start.Index, r.Start.Term)
 	fmt.Fprintf(out, "last entry       %d of term %d\n", r.Last.Index, r.Last.Term)
 	if h := r.HardState; h != nil {
@@ -129,7 +136,11 @@ func dumpLog(out io.Writer, dataDir string, d *datadir.Dir, records bool) error 
 // compareWithStore checks whether the log continues the store's last applied entry. An intact log may still belong to
 // another store.
 func compareWithStore(out io.Writer, r wal.Report, d *datadir.Dir) error {
-	db, err := store.OpenReadOnly(vfs.Default, d.StoreDir(), store.Options{})
+	if needed, ok := errors.AsType[*crypt.KeyError](d.KeyError()); ok {
+		_, err := fmt.Fprintf(out, "It was not compared with the store, because %v.\n", needed)
+		return err
+	}
+	db, err := store.OpenReadOnly(d.Encrypting(vfs.Default), d.StoreDir(), store.Options{})
 	if err != nil {
 		fmt.Fprintf(out, "The store cannot be opened, so the log was not compared with it: %v\n", err)
 		return errDamaged
@@ -170,7 +181,7 @@ func cutLog(out io.Writer, dir string, yes bool) error {
 	return err
 }
 
-func storeCommand(dataDir *string) *cobra.Command {
+func storeCommand(m *stoppedMember) *cobra.Command {
 	var records, check bool
 	c := &cobra.Command{
 		Use:   "store",
@@ -178,11 +189,12 @@ func storeCommand(dataDir *string) *cobra.Command {
 		Long: "Says whose store it is, where it stands, and what it holds.\n\n" +
 			"With --check every block of every file is read and its checksum compared, and the history is held against the versions.",
 		Args: cobra.NoArgs,
-		RunE: runInspection(dataDir, "store", func(cmd *cobra.Command, out io.Writer, d *datadir.Dir) error {
+		RunE: runInspection(m, "store", func(cmd *cobra.Command, out io.Writer, d *datadir.Dir) error {
+			fs := d.Encrypting(vfs.Default)
 			if check {
-				return checkStore(cmd, out, d.StoreDir())
+				return checkStore(cmd, out, fs, d.StoreDir())
 			}
-			return store.Inspect(vfs.Default, d.StoreDir(), out, store.Dump{Records: records, Describe: map[byte]store.Describer{
+			return store.Inspect(fs, d.StoreDir(), out, store.Dump{Records: records, Describe: map[byte]store.Describer{
 				store.FamilyAuth:    auth.Describe,
 				store.FamilyLease:   lease.Describe,
 				store.FamilyVersion: mvcc.DescribeRow,
@@ -195,8 +207,8 @@ func storeCommand(dataDir *string) *cobra.Command {
 }
 
 // checkStore checks the checksums of the store's files and, if they are intact, the consistency of its records.
-func checkStore(cmd *cobra.Command, out io.Writer, dir string) error {
-	broken, err := store.Check(vfs.Default, dir)
+func checkStore(cmd *cobra.Command, out io.Writer, fs vfs.FS, dir string) error {
+	broken, err := store.Check(fs, dir)
 	if err != nil {
 		return err
 	}
@@ -207,7 +219,7 @@ func checkStore(cmd *cobra.Command, out io.Writer, dir string) error {
 		fmt.Fprintln(out, "Restore the member from a backup, or remove it from its cluster and let it join anew.")
 		return errDamaged
 	}
-	db, err := store.OpenReadOnly(vfs.Default, dir, store.Options{})
+	db, err := store.OpenReadOnly(fs, dir, store.Options{})
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"time"
@@ -79,6 +78,7 @@ func (t *tool) restoreCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			defer o.DirKeys.Ring.Close()
 			o.FS, o.WALDir = t.fs, walDir
 			if info, err := os.Stat(o.From); err == nil && !info.IsDir() {
 				return restoreBackups(cmd, o, want) // it says what to do with a file
@@ -144,9 +144,9 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, want archive.Query) e
 		return err
 	}
 	if want.Revision > 0 {
-		return printPeerCommands(cmd.ErrOrStderr(), o, o.From, fmt.Sprint("--to-revision=", want.Revision))
+		return printPeerCommands(cmd, o, o.From, fmt.Sprint("--to-revision=", want.Revision))
 	}
-	return printPeerCommands(cmd.ErrOrStderr(), o, o.From, "--at="+timetext.Exact(last.Time))
+	return printPeerCommands(cmd, o, o.From, "--at="+timetext.Exact(last.Time))
 }
 
 // restoreArchive makes a data directory from one of an archive's lines, the folders that each hold a cluster's history.
@@ -187,7 +187,7 @@ func restoreArchive(cmd *cobra.Command, o restore.Options, lines []archive.Summa
 			return restore.Archive(ctx, o, plan, func(records int64) { progress.Set("%d records restored", records) })
 		})
 		if failed == nil {
-			return printPeerCommands(stderr, o, place, fmt.Sprint("--to-revision=", same.Revision), fmt.Sprint("--to-index=", same.Index))
+			return printPeerCommands(cmd, o, place, fmt.Sprint("--to-revision=", same.Revision), fmt.Sprint("--to-index=", same.Index))
 		}
 		// Damage behind the head of a file shows only now. Other files may lead to the same state.
 		f, unusable := archive.Unusable(failed)
@@ -203,20 +203,20 @@ func restoreArchive(cmd *cobra.Command, o restore.Options, lines []archive.Summa
 }
 
 // printPeerCommands prints the restore commands for the other members. state has the flags that select the same state.
-func printPeerCommands(stderr io.Writer, o restore.Options, place string, state ...string) error {
+func printPeerCommands(cmd *cobra.Command, o restore.Options, place string, state ...string) error {
 	for _, m := range o.Members {
 		if m.Name == o.Name {
 			continue
 		}
 		words := slices.Concat([]string{"holdfast", "restore", place}, state, []string{"--name=" + m.Name, "--data-dir=" + m.Name + ".holdfast",
-			"--initial-advertise-peer-urls=" + config.FormatURLs(m.PeerURLs), "--initial-cluster=" + config.FormatMembers(o.Members), "--initial-cluster-token=" + o.Token})
+			"--initial-advertise-peer-urls=" + config.FormatURLs(m.PeerURLs), "--initial-cluster=" + config.FormatMembers(o.Members), "--initial-cluster-token=" + o.Token}, keyWords(cmd))
 		if o.WALDir != "" {
 			words = append(words, "--wal-dir="+o.WALDir)
 		}
 		if o.BumpRevision != safeBump {
 			words = append(words, fmt.Sprint("--bump-revision=", o.BumpRevision), fmt.Sprint("--mark-compacted=", o.MarkCompacted))
 		}
-		if _, err := fmt.Fprintf(stderr, "Restore the same state for %s with: %s\n", m.Name, shell.Command(words...)); err != nil {
+		if _, err := fmt.Fprintf(cmd.ErrOrStderr(), "Restore the same state for %s with: %s\n", m.Name, shell.Command(words...)); err != nil {
 			return err
 		}
 	}

@@ -76,6 +76,7 @@ type memberFlags struct {
 	suffix        string // of the default data directory's name
 	bump          uint64
 	markCompacted bool
+	keys          newDirKeys
 }
 
 func (g *memberFlags) addTo(c *cobra.Command, suffix string) {
@@ -87,6 +88,7 @@ func (g *memberFlags) addTo(c *cobra.Command, suffix string) {
 	f.StringVar(&g.token, "initial-cluster-token", "etcd-cluster", "what tells the new cluster from others; the same for all its members")
 	f.StringVar(&g.peerURLs, "initial-advertise-peer-urls", defaultPeerURLs, "the new member's peer URLs, as in --initial-cluster")
 	_ = c.MarkFlagDirname("data-dir")
+	g.keys.addTo(c)
 }
 
 // addBumpFlags adds the flags that raise the revision. Without them it stays as it is.
@@ -97,6 +99,7 @@ func (g *memberFlags) addBumpFlags(c *cobra.Command, defaultBump uint64) {
 }
 
 // options checks the flags with the server's own parser, and returns the options to restore from the path from.
+// The caller closes their DirKeys.Ring.
 func (g *memberFlags) options(from string) (restore.Options, error) {
 	cluster := cmp.Or(g.cluster, g.name+"="+g.peerURLs)
 	args := []string{"--name=" + g.name, "--initial-cluster=" + cluster, "--initial-advertise-peer-urls=" + g.peerURLs, "--initial-cluster-token=" + g.token}
@@ -112,7 +115,8 @@ func (g *memberFlags) options(from string) (restore.Options, error) {
 	}
 	o := restore.Options{From: from, DataDir: cmp.Or(g.dataDir, g.name+g.suffix), Name: c.Name, Token: c.InitialClusterToken, Members: c.InitialCluster}
 	o.BumpRevision, o.MarkCompacted = int64(min(g.bump, 1<<62)), g.markCompacted
-	return o, nil
+	err = g.keys.open(&o)
+	return o, err
 }
 
 func (t *tool) snapshotRestoreCommand() *cobra.Command {
@@ -132,11 +136,13 @@ func (t *tool) snapshotRestoreCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			defer o.DirKeys.Ring.Close()
 			o.SkipChecksum, o.WALDir, o.Nested = skipHash, walDir, t.etcdutl
 			return restoreSnapshot(cmd, o)
 		}),
 	}
 	g.addTo(c, suffix)
+	g.keys.addScratchTo(c)
 	f := c.Flags()
 	f.StringVar(&walDir, "wal-dir", "", "the directory for the new member's log (default: the data directory)")
 	f.BoolVar(&skipHash, "skip-hash-check", false, "take a file without a checksum behind it, such as one copied from a data directory")
@@ -161,11 +167,13 @@ func (t *tool) importCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			defer o.DirKeys.Ring.Close()
 			o.SkipChecksum, o.LogDir = skipHash, walDir
 			return restoreSnapshot(cmd, o)
 		}),
 	}
 	g.addTo(c, ".holdfast")
+	g.keys.addScratchTo(c)
 	c.Flags().StringVar(&walDir, "wal-dir", "", "the `directory` of etcd's log, if it was started with --wal-dir")
 	_ = c.MarkFlagDirname("wal-dir")
 	c.Flags().BoolVar(&skipHash, "skip-hash-check", false, "take a file without a checksum behind it, such as one copied from a data directory")
@@ -206,5 +214,5 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*client.Progress)
 		printf("%d entries at the end of etcd's log were left out: it does not say whether the other members have them. If they do, clients may "+
 			"have been told that they were written: start that etcd with its cluster once more, stop it (not with kill -9), and import it again.", r.Dropped)
 	}
-	return printStartCommand(stderr, o)
+	return printStartCommand(cmd, o)
 }

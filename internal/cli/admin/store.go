@@ -11,6 +11,7 @@ import (
 	etcdversion "go.etcd.io/etcd/api/v3/version"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/datadir"
@@ -26,13 +27,14 @@ type hashStatus struct {
 
 func (t *tool) hashCommand() *cobra.Command {
 	var revision int64
+	var keys crypt.Flags
 	c := &cobra.Command{
 		Use:   "hashkv <data directory>",
 		Short: "Hash what a stopped member holds, as the API's HashKV does",
 		RunE: onePath("hashkv needs the data directory of a stopped member", func(cmd *cobra.Command, path string) error {
 			var s hashStatus
 			progress := client.StartProgress(cmd, "hashing the keys in %s", path)
-			err := withStore(path, func(db *store.DB) error {
+			err := withStore(path, &keys, func(db *store.DB) error {
 				kv, err := mvcc.Open(db, mvcc.Options{})
 				if err != nil {
 					return err
@@ -53,34 +55,30 @@ func (t *tool) hashCommand() *cobra.Command {
 		}),
 	}
 	c.Flags().Int64Var(&revision, "rev", 0, "the revision up to which is hashed; 0 for the latest")
+	keys.AddTo(c.Flags())
 	return c
 }
 
 // withStore opens the store of a stopped member for reading. If path is a file, the error names the
 // command for snapshots.
-func withStore(path string, read func(*store.DB) error) (err error) {
+func withStore(path string, keys *crypt.Flags, read func(*store.DB) error) error {
 	if info, statErr := os.Stat(path); statErr == nil && !info.IsDir() {
 		return fmt.Errorf("%s is a file: name the data directory of a stopped member; \"snapshot status\" looks at snapshots", path)
 	}
-	d, err := datadir.Open(vfs.Default, path, datadir.Options{Modes: datadir.OSModes(), ReadOnly: true})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, d.Close()) }()
-	if d.Fresh() {
-		return fmt.Errorf("%s holds no member yet", path)
-	}
-	db, err := store.OpenReadOnly(vfs.Default, d.StoreDir(), store.Options{})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, db.Close(false)) }()
-	return read(db)
+	return withDirectory(path, keys, false, func(d *datadir.Dir) (err error) {
+		db, err := store.OpenReadOnly(d.Encrypting(vfs.Default), d.StoreDir(), store.Options{})
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, db.Close(false)) }()
+		return read(db)
+	})
 }
 
 func (t *tool) migrateCommand() *cobra.Command {
 	var dir, target string
 	var force bool
+	var keys crypt.Flags
 	c := &cobra.Command{
 		Use:   "migrate --data-dir {directory} --target-version {version}",
 		Short: "Say whether a data directory fits a version",
@@ -90,7 +88,7 @@ func (t *tool) migrateCommand() *cobra.Command {
 			if dir == "" || target == "" {
 				return client.BadArguments("migrate needs --data-dir and --target-version")
 			}
-			return withStore(dir, func(db *store.DB) error {
+			return withStore(dir, &keys, func(db *store.DB) error {
 				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s needs no migration: Holdfast's format does not depend on etcd's version %s. "+
 					"To run etcd on this data, save a snapshot of the running member and restore it with etcd's etcdutl.\n", dir, target)
 				return err
@@ -100,6 +98,7 @@ func (t *tool) migrateCommand() *cobra.Command {
 	c.Flags().StringVar(&dir, "data-dir", "", "the data directory")
 	c.Flags().StringVar(&target, "target-version", "", "the version of etcd, as in 3.6")
 	c.Flags().BoolVar(&force, "force", false, "accepted for compatibility; has no effect because nothing is changed")
+	keys.AddTo(c.Flags())
 	_ = c.MarkFlagDirname("data-dir")
 	return c
 }

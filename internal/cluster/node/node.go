@@ -97,7 +97,7 @@ type Config struct {
 
 	CommitInterval time.Duration // between two entries under a steady load, see spacing; 0 means none
 
-	FS           vfs.FS // with Dir, to ask for the free space
+	FS           vfs.FS // for the stores that snapshots fill; with Dir, to ask for the free space
 	Dir          string
 	QuotaBytes   int64  // of live keys and values; a command that would reach it is refused; 0 means no quota
 	MinFreeBytes uint64 // with less free space, commands that grow the store are refused; 0 means no check

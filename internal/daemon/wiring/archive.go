@@ -30,7 +30,7 @@ func (m *Member) newArchiver(metrics *archiver.Metrics) (*archiver.Archiver, err
 	}
 	var spool objstore.Store
 	if m.spool > 0 {
-		spool = objstore.Directory(m.o.FS, m.dir.SpoolDir())
+		spool = objstore.Directory(m.dir.Encrypting(m.o.FS), m.dir.SpoolDir())
 	}
 	return archiver.New(archiver.Config{
 		Spool: spool, SpoolBytes: m.spool, Recent: &m.recent, Times: &m.times,

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/replica"
@@ -22,9 +23,9 @@ type Bootstrap struct {
 	// Token and Members describe a new cluster. One of the members has the configured name.
 	Token   string
 	Members []config.InitialMember
-	// Fill, if not nil, makes the first store of the new cluster in the directory storeDir, and returns
+	// Fill, if not nil, makes the first store of the new cluster in the directory storeDir of fs, and returns
 	// the position at which the log begins. Otherwise the store has no keys.
-	Fill func(id ident.Identity, members []member.Member, storeDir string) (ident.Position, error)
+	Fill func(id ident.Identity, members []member.Member, fs vfs.FS, storeDir string) (ident.Position, error)
 	// Join has the ids of the cluster and of the member, if that joins an existing cluster. Members is empty then.
 	Join struct {
 		Cluster ident.ClusterID
@@ -86,7 +87,9 @@ func (m *Member) initNewCluster(b Bootstrap) error {
 		return ident.Position{Index: 1, Term: 1}, m.createStore(storeDir, id, func(set func(key, value []byte)) { machine.Genesis(set, made) })
 	}
 	if b.Fill != nil {
-		fill = func(storeDir string) (ident.Position, error) { return b.Fill(id, made, storeDir) }
+		fill = func(storeDir string) (ident.Position, error) {
+			return b.Fill(id, made, m.dir.Encrypting(m.o.FS), storeDir)
+		}
 	}
 	return m.initDir(id, fill, "made a member of a new cluster")
 }
@@ -101,7 +104,7 @@ func (m *Member) join(b Bootstrap) error {
 }
 
 func (m *Member) createStore(storeDir string, id ident.Identity, genesis func(set func(key, value []byte))) error {
-	return store.Create(m.o.FS, storeDir, id, func(set func(key, value []byte)) error {
+	return store.Create(m.dir.Encrypting(m.o.FS), storeDir, id, func(set func(key, value []byte)) error {
 		genesis(set)
 		return nil
 	})
@@ -118,6 +121,7 @@ func (m *Member) initDir(id ident.Identity, fill func(storeDir string) (ident.Po
 		return wal.Create(fs, logDir, id, begin, wal.Options{
 			SegmentBytes: m.o.Sizes.SegmentBytes,
 			NoSync:       c.UnsafeNoFsync,
+			Cipher:       m.dir.LogCipher(),
 		})
 	})
 	if err != nil {

@@ -64,6 +64,11 @@ type Options struct {
 	Sizes      Sizes
 	Keys       *crypt.Keyring // of --encryption-key and --recovery-key; nil without them
 
+	// AwaitKey is datadir.KeyOptions.Retry.
+	AwaitKey func(try func(context.Context) error) error
+	// Opened, if not nil, is called whenever the data directory was opened, before Bootstrap. Its error ends the start.
+	Opened func(*datadir.Dir) error
+
 	// Bootstrap is called if the directory is empty, and decides how the member begins. If nil, the
 	// member belongs to the new cluster that the configuration lists.
 	Bootstrap func(*datadir.Dir) (Bootstrap, error)
@@ -226,6 +231,7 @@ func (m *Member) open() error {
 		SegmentBytes: m.o.Sizes.SegmentBytes,
 		NoSync:       c.UnsafeNoFsync,
 		Logf:         warn,
+		Cipher:       dir.LogCipher(),
 	})
 	if err != nil {
 		return withAdvice(err)
@@ -301,7 +307,7 @@ func (m *Member) open() error {
 		ElectionTimeout: c.ElectionTimeout,
 		MaxRequestBytes: int(c.MaxRequestBytes),
 		QuotaBytes:      quota,
-		FS:              fs,
+		FS:              dir.Encrypting(fs),
 		Dir:             c.DataDir,
 		MinFreeBytes:    m.minFree,
 		FlushLogBytes:   m.o.Sizes.FlushLogBytes,
@@ -351,7 +357,10 @@ func (m *Member) open() error {
 // openDir opens and locks the data directory.
 func (m *Member) openDir() error {
 	c, fs := m.config, m.o.FS
-	dir, err := datadir.Open(fs, c.DataDir, datadir.Options{StrictPermissions: c.StrictPermissions, Modes: Modes(fs), Nested: c.AsEtcd(), WALDir: c.WALDir})
+	dir, err := datadir.Open(fs, c.DataDir, datadir.Options{
+		StrictPermissions: c.StrictPermissions, Modes: Modes(fs), Nested: c.AsEtcd(), WALDir: c.WALDir,
+		Keys: datadir.KeyOptions{Ring: m.o.Keys, Plain: !c.EncryptDataDir, Retry: m.o.AwaitKey}, ScratchDir: c.ScratchDir,
+	})
 	if err != nil {
 		return err
 	}
@@ -359,11 +368,15 @@ func (m *Member) openDir() error {
 	for _, w := range dir.Warnings() {
 		m.o.Logger.Warn(w)
 	}
-	return nil
+	if m.o.Opened == nil {
+		return nil
+	}
+	return m.o.Opened(dir)
 }
 
 func (m *Member) openStore(path string) (*store.DB, error) {
-	return store.Open(m.debt.throttle(m.o.FS), path, m.dir.Identity(), store.Options{
+	// The throttle lies below the encryption, because it opens tables for writing to free their space.
+	return store.Open(m.dir.Encrypting(m.debt.throttle(m.o.FS)), path, m.dir.Identity(), store.Options{
 		BlockCacheBytes:   m.config.BlockCacheBytes,
 		MemTableBytes:     min(m.o.Sizes.MemTableBytes, uint64(m.config.MostMemTableBytes())),
 		LevelBytes:        m.o.Sizes.LevelBytes,

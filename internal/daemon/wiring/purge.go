@@ -35,7 +35,7 @@ func (m *Member) Purge(ctx context.Context) (purged node.Purged, holders []strin
 		{m.dir.SpoolDir(), "changes that wait for the archive"},
 		{m.dir.ScratchDir(), "snapshots that are being sent, or changes of a followed cluster"},
 	} {
-		if m.hasFiles(dir.path) {
+		if dir.path != "" && m.hasFiles(dir.path) {
 			add("%s, with %s", dir.path, dir.what)
 		}
 	}

@@ -87,17 +87,17 @@ func TestPowerCutInAForeignDirectory(t *testing.T) {
 }
 
 func initialise(fs vfs.FS) error {
-	d, err := Open(fs, root, Options{})
+	d, err := Open(fs, root, testOptions)
 	if err != nil {
 		return err
 	}
-	return errors.Join(d.Init(identity, "alpha", makeBoth(fs)), d.Close())
+	return errors.Join(d.Init(identity, "alpha", makeBoth(d.Encrypting(fs))), d.Close())
 }
 
 // checkFreshOrComplete opens the directory, and checks its contents if it is complete.
 func checkFreshOrComplete(t *testing.T, name string, disk vfs.FS) (complete bool) {
 	t.Helper()
-	d, err := Open(disk, root, Options{})
+	d, err := Open(disk, root, testOptions)
 	if err != nil {
 		t.Fatalf("%s: %v", name, err)
 	}
@@ -109,11 +109,11 @@ func checkFreshOrComplete(t *testing.T, name string, disk vfs.FS) (complete bool
 		}
 		return false
 	}
-	if d.Identity() != identity || d.Name() != "alpha" {
+	if d.Encrypted() != testOptions.Keys.Encrypts() || d.Identity() != identity || d.Name() != "alpha" {
 		t.Errorf("%s: belongs to %v, %q", name, d.Identity(), d.Name())
 	}
-	checkWhole(t, name, disk, d.LogDir())
-	checkWhole(t, name, disk, d.StoreDir())
+	checkWhole(t, name, d.Encrypting(disk), d.LogDir())
+	checkWhole(t, name, d.Encrypting(disk), d.StoreDir())
 	if _, err := disk.Stat(root + "/" + markerName); err == nil {
 		t.Errorf("%s: complete, but the marker is still there", name)
 	}
@@ -139,12 +139,12 @@ func TestPowerCutDuringSwitch(t *testing.T) {
 	mem := made(t)
 	seen := map[string]int{}
 	found := clones(t, mem, 8, func(fs vfs.FS) error {
-		d, err := Open(fs, root, Options{})
+		d, err := Open(fs, root, testOptions)
 		if err != nil {
 			return err
 		}
 		name, path, err := d.NextStoreDir()
-		return errors.Join(err, fill(fs, path), d.SwitchStore(name), d.RemoveStaleStores(), d.Close())
+		return errors.Join(err, fill(d.Encrypting(fs), path), d.SwitchStore(name), d.RemoveStaleStores(), d.Close())
 	})
 	for i, disk := range found {
 		name := fmt.Sprintf("clone %d", i)
@@ -205,7 +205,7 @@ func TestEveryOperationFailsOnce(t *testing.T) {
 		d.fs = failing(mem, n)
 		name, path, err := d.NextStoreDir()
 		if err == nil {
-			err = errors.Join(fill(mem, path), d.SwitchStore(name))
+			err = errors.Join(fill(d.Encrypting(mem), path), d.SwitchStore(name))
 		}
 		if err == nil {
 			break
@@ -223,12 +223,12 @@ func TestEveryOperationFailsOnce(t *testing.T) {
 // it again. A member would start there without data.
 func TestPowerCutDuringRestore(t *testing.T) {
 	restore := func(fs vfs.FS) error {
-		d, err := Open(fs, root, Options{Restoring: true})
+		d, err := Open(fs, root, Options{Restoring: true, Keys: testOptions.Keys})
 		if err != nil {
 			return err
 		}
 		if d.Fresh() {
-			err = d.Init(identity, "alpha", makeBoth(fs))
+			err = d.Init(identity, "alpha", makeBoth(d.Encrypting(fs)))
 		}
 		return errors.Join(err, d.Close())
 	}
@@ -236,14 +236,14 @@ func TestPowerCutDuringRestore(t *testing.T) {
 	for i, disk := range clones(t, vfs.NewCrashableMem(), 4, restore) {
 		names, _ := disk.List(root)
 		begun := len(slices.DeleteFunc(names, func(name string) bool { return name == lockName || isTemporary(name) })) > 0
-		d, err := Open(disk, root, Options{})
+		d, err := Open(disk, root, testOptions)
 		switch {
 		case errors.Is(err, ErrRestoring):
 			refused++
 			if err := restore(disk); err != nil {
 				t.Fatalf("clone %d: another restore: %v", i, err)
 			}
-			if d, err = Open(disk, root, Options{}); err != nil || d.Fresh() {
+			if d, err = Open(disk, root, testOptions); err != nil || d.Fresh() {
 				t.Fatalf("clone %d: after another restore: %v", i, err)
 			}
 		case err != nil:

@@ -6,6 +6,7 @@
 //
 //	LOCK           locked by the process that uses the directory; empty
 //	FORMAT         format version, identity and name of the member
+//	KEYS           only in an encrypted directory: its data key, wrapped by the master keys
 //	STORE          name of the current store directory, for example store-1
 //	INITIALISING   only during the creation: what to remove if it is interrupted
 //	RESTORING      only during a restore, or after an interrupted one: a member does not start
@@ -59,6 +60,10 @@
 //	    otherwise found an empty cluster in the directory.
 //	D7  SetAside deletes nothing. While REMOVING exists, each file of the member is in the directory
 //	    or in the folder that REMOVING names, and no member starts.
+//	D8  A directory is encrypted from its creation or never. If its key is missing or wrong, nothing in it is
+//	    changed, and the error is not one of damage.
+//	D9  KEYS is durable before anything that its data key encrypts. It is only ever replaced by other wrappings of
+//	    the same key.
 //
 // Use:
 //
@@ -76,15 +81,21 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 )
 
-// FormatVersion is the format version of new directories, and the newest that this program opens.
-const FormatVersion = 1
+// The format versions of the text files. A file has the lowest one that can express it, so that older programs open
+// a plain directory and refuse an encrypted one.
+const (
+	plainFormat     = 1
+	encryptedFormat = 2 // FORMAT, KEYS and QUARANTINE in an encrypted directory
+)
 
 const (
 	lockName       = "LOCK"
@@ -105,6 +116,7 @@ const (
 	disownedName     = "DISOWNED"
 	newClusterName   = "NEW"
 	walDirName       = "WALDIR"
+	keysName         = "KEYS"
 	pledgeName       = "PLEDGE"
 	witnessName      = "WITNESS"
 	removingName     = "REMOVING"
@@ -112,7 +124,7 @@ const (
 )
 
 // sealedNames are the text files of the directory. Each is written through a temporary file.
-var sealedNames = []string{formatName, storeName, markerName, restoringName, forcedName, quarantineName, incarnationsName, disownedName, newClusterName, walDirName,
+var sealedNames = []string{formatName, keysName, storeName, markerName, restoringName, forcedName, quarantineName, incarnationsName, disownedName, newClusterName, walDirName,
 	pledgeName, witnessName, removingName, memberName}
 
 // Options are the settings for opening a directory.
@@ -131,6 +143,10 @@ type Options struct {
 	Nested bool
 	// WALDir, if not empty, is the directory in which a new member keeps its log.
 	WALDir string
+	// Keys open an encrypted directory, and encrypt a new one.
+	Keys KeyOptions
+	// ScratchDir, if not empty, is where an encrypted directory keeps its plain temporary files.
+	ScratchDir string
 }
 
 // Dir is an open data directory. Its methods must not be called concurrently.
@@ -152,6 +168,19 @@ type Dir struct {
 	logLock   io.Closer
 
 	unfinished string // store directory with an unfinished snapshot
+
+	keyID  *crypt.KeyID   // nil if the directory is not encrypted
+	key    *crypt.DataKey // nil too if there is a keyErr
+	keyErr error
+	keys   struct {
+		sync.Mutex                  // Rewrap holds it to write, and other goroutines to read
+		wrappings  []crypt.Wrapping // as last read from KEYS, or durably written
+		failure    error            // of the last Rewrap
+		uncertain  bool             // a write of KEYS has failed, so the file may have other wrappings
+	}
+
+	scratchFolder string // in Options.ScratchDir
+	scratchLock   io.Closer
 }
 
 // Path returns the directory with the files of the member (see Locate).
@@ -181,13 +210,6 @@ func (d *Dir) Name() string {
 // LogDir returns the path of the log directory.
 func (d *Dir) LogDir() string { return d.fs.PathJoin(cmp.Or(d.logFolder, d.path), logName) }
 
-// ScratchDir returns the path of the directory for temporary files. Its user creates and removes
-// it. After a crash, it is removed when the data directory is opened.
-func (d *Dir) ScratchDir() string { return d.join(scratchName) }
-
-// ScratchOf returns the same path for a result of Locate. The directory need not be open.
-func ScratchOf(fs vfs.FS, path string) string { return fs.PathJoin(path, scratchName) }
-
 // SpoolDir returns the path of the directory with changes that wait to be written to the archive (--archive). It exists
 // only if there are any.
 func (d *Dir) SpoolDir() string { return d.join(spoolName) }
@@ -207,11 +229,14 @@ func (d *Dir) Close() error {
 	return nil
 }
 
-func (d *Dir) unlock() error {
-	if d.logLock != nil {
-		return errors.Join(d.logLock.Close(), d.lock.Close())
+func (d *Dir) unlock() (err error) {
+	if d.scratchLock != nil {
+		err = errors.Join(d.removeScratch(d.scratchFolder), d.scratchLock.Close())
 	}
-	return d.lock.Close()
+	if d.logLock != nil {
+		err = errors.Join(err, d.logLock.Close())
+	}
+	return errors.Join(err, d.lock.Close())
 }
 
 func (d *Dir) mustBeInitialized() {

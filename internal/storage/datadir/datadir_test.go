@@ -53,7 +53,7 @@ func mustWrite(t *testing.T, fs vfs.FS, path, content string) {
 
 func mustOpen(t *testing.T, fs vfs.FS) *Dir {
 	t.Helper()
-	d, err := Open(fs, root, Options{})
+	d, err := Open(fs, root, testOptions)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func made(t *testing.T) *vfs.MemFS {
 	t.Helper()
 	fs := vfs.NewCrashableMem()
 	d := mustOpen(t, fs)
-	if err := d.Init(identity, "alpha", makeBoth(fs)); err != nil {
+	if err := d.Init(identity, "alpha", makeBoth(d.Encrypting(fs))); err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, d)
@@ -194,8 +194,8 @@ func TestRefusals(t *testing.T) {
 		{"FORMAT empty", put("FORMAT", ""), ErrCorrupt, "FORMAT is damaged at offset 0"},
 		{"STORE empty", put("STORE", ""), ErrCorrupt, "STORE is damaged at offset 0"},
 		{"FORMAT is a STORE", put("FORMAT", string(encodeStore("store-1"))), ErrCorrupt, "the first line is not"},
-		{"newer", put("FORMAT", golden(t, "FORMAT.v2")), ErrNewerFormat, "made by a newer Holdfast"},
-		{"newer STORE", put("STORE", golden(t, "STORE.v2")), ErrNewerFormat, "made by a newer Holdfast"},
+		{"newer", put("FORMAT", golden(t, "FORMAT.v3")), ErrNewerFormat, "made by a newer Holdfast"},
+		{"newer STORE", put("STORE", golden(t, "STORE.v3")), ErrNewerFormat, "made by a newer Holdfast"},
 	} {
 		t.Run(c.title, func(t *testing.T) {
 			fs := made(t)

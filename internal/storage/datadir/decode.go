@@ -1,10 +1,12 @@
 package datadir
 
 import (
+	"bytes"
 	"fmt"
 	"strconv"
 	"strings"
 
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
 )
 
@@ -20,36 +22,50 @@ const (
 	restoringMagic = "holdfast data directory being restored"
 )
 
-func encodeFormat(id ident.Identity, name string) []byte {
-	return seal(formatMagic, fmt.Sprintf("cluster %x", uint64(id.Cluster)), fmt.Sprintf("member %x", uint64(id.Member)),
-		fmt.Sprintf("incarnation %x", id.Incarnation), "name "+strconv.QuoteToASCII(name))
+// encodeFormat returns the content of FORMAT. key is the id of the data key, or nil in a plain directory.
+func encodeFormat(id ident.Identity, name string, key *crypt.KeyID) []byte {
+	lines := []string{fmt.Sprintf("cluster %x", uint64(id.Cluster)), fmt.Sprintf("member %x", uint64(id.Member)),
+		fmt.Sprintf("incarnation %x", id.Incarnation), "name " + strconv.QuoteToASCII(name)}
+	if key == nil {
+		return seal(formatMagic, lines...)
+	}
+	return sealAs(encryptedFormat, formatMagic, append(lines, "key "+key.String())...)
 }
 
-// decodeFormat reads the member's identity and name from the content of the file FORMAT.
-func decodeFormat(path string, content []byte) (id ident.Identity, name string, err error) {
+// decodeFormat is the inverse of encodeFormat.
+func decodeFormat(path string, content []byte) (id ident.Identity, name string, key *crypt.KeyID, err error) {
 	lines, err := unseal(formatMagic, path, content)
 	if err != nil {
-		return id, "", err
+		return id, "", nil, err
+	}
+	want := 4
+	if bytes.HasPrefix(content, fmt.Appendf(nil, "%s\nformat %d\n", formatMagic, encryptedFormat)) {
+		want, key = 5, new(crypt.KeyID)
+	}
+	if len(lines) != want {
+		return id, "", nil, &Corruption{path, 0, fmt.Sprintf("it has %d lines between format and checksum, but must have %d", len(lines), want)}
 	}
 	numbers := make([]uint64, 3)
-	if len(lines) != 4 {
-		return id, "", &Corruption{path, 0, fmt.Sprintf("it has %d lines between format and checksum, but must have 4", len(lines))}
-	}
 	for i, label := range []string{"cluster ", "member ", "incarnation "} {
 		text, ok := strings.CutPrefix(lines[i], label)
 		if numbers[i], err = strconv.ParseUint(text, 16, 64); !ok || err != nil {
-			return id, "", &Corruption{path, lineOffset(content, i+2), fmt.Sprintf("the line must be %q and a hexadecimal number", strings.TrimSpace(label))}
+			return id, "", nil, &Corruption{path, lineOffset(content, i+2), fmt.Sprintf("the line must be %q and a hexadecimal number", strings.TrimSpace(label))}
 		}
 	}
 	quoted, ok := strings.CutPrefix(lines[3], "name ")
 	if name, err = strconv.Unquote(quoted); !ok || err != nil {
-		return id, "", &Corruption{path, lineOffset(content, 5), "the line must be \"name\" and a quoted text"}
+		return id, "", nil, &Corruption{path, lineOffset(content, 5), "the line must be \"name\" and a quoted text"}
+	}
+	if key != nil {
+		if text, ok := strings.CutPrefix(lines[4], "key "); !ok || key.UnmarshalText([]byte(text)) != nil {
+			return id, "", nil, &Corruption{path, lineOffset(content, 6), "the line must be \"key\" and 16 hexadecimal digits"}
+		}
 	}
 	id = ident.Identity{Cluster: ident.ClusterID(numbers[0]), Member: ident.MemberID(numbers[1]), Incarnation: numbers[2]}
 	if id.Cluster == 0 || id.Member == 0 {
-		return ident.Identity{}, "", &Corruption{path, lineOffset(content, 2), "cluster and member must not be 0"}
+		return ident.Identity{}, "", nil, &Corruption{path, lineOffset(content, 2), "cluster and member must not be 0"}
 	}
-	return id, name, nil
+	return id, name, key, nil
 }
 
 func encodeStore(name string) []byte { return seal(storeMagic, "store "+name) }

@@ -13,7 +13,7 @@ var (
 	ErrNewerFormat = errors.New("data directory has a newer format")
 	// ErrEtcd means that the directory belongs to etcd.
 	ErrEtcd = errors.New("data directory belongs to etcd")
-	// ErrUnpaired means that the log or the store is missing.
+	// ErrUnpaired means that the log, the store or KEYS is missing, or belongs to another directory.
 	ErrUnpaired = errors.New("log and store of the data directory do not belong together")
 	// ErrNoFormat means that there is a log or a store but no FORMAT file.
 	ErrNoFormat = errors.New("data directory has no FORMAT file")

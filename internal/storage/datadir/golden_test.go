@@ -23,10 +23,10 @@ func golden(t *testing.T, name string) string {
 	return string(content)
 }
 
-// version2 returns a file as a later program might write it. Only the lines that all versions share
+// version3 returns a file as a later program might write it. Only the lines that all versions share
 // are known.
-func version2(magic string) []byte {
-	text := magic + "\nformat 2\nshape unknown\n"
+func version3(magic string) []byte {
+	text := magic + "\nformat 3\nshape unknown\n"
 	return fmt.Appendf([]byte(text), "checksum %08x\n", crc32.Checksum([]byte(text), castagnoli))
 }
 
@@ -34,12 +34,12 @@ func version2(magic string) []byte {
 // the same way.
 func TestGolden(t *testing.T) {
 	files := map[string][]byte{
-		"FORMAT.v1":       encodeFormat(identity, "Rafał"),
+		"FORMAT.v1":       encodeFormat(identity, "Rafał", nil),
 		"STORE.v1":        encodeStore("store-12"),
 		"INITIALISING.v1": encodeMarker([]string{"log", "STORE", "store-1"}),
 		"WALDIR.v1":       encodeLogFolder("/fast/Rafał/holdfast-1f"),
-		"FORMAT.v2":       version2(formatMagic),
-		"STORE.v2":        version2(storeMagic),
+		"FORMAT.v3":       version3(formatMagic),
+		"STORE.v3":        version3(storeMagic),
 	}
 	for name, content := range files {
 		if *rewrite {
@@ -51,7 +51,7 @@ func TestGolden(t *testing.T) {
 			t.Errorf("%s is\n%s\nbut today's program writes\n%s", name, got, content)
 		}
 	}
-	if id, name, err := decodeFormat("FORMAT", []byte(golden(t, "FORMAT.v1"))); err != nil || id != identity || name != "Rafał" {
+	if id, name, _, err := decodeFormat("FORMAT", []byte(golden(t, "FORMAT.v1"))); err != nil || id != identity || name != "Rafał" {
 		t.Error(id, name, err)
 	}
 	if name, err := decodeStore("STORE", []byte(golden(t, "STORE.v1"))); err != nil || name != "store-12" {
@@ -65,23 +65,23 @@ func TestGolden(t *testing.T) {
 	if folder, err := d.readLogFolder(); err != nil || folder != "/fast/Rafał/holdfast-1f" {
 		t.Error(folder, err)
 	}
-	if _, _, err := decodeFormat("FORMAT", []byte(golden(t, "FORMAT.v2"))); !errors.Is(err, ErrNewerFormat) {
+	if _, _, _, err := decodeFormat("FORMAT", []byte(golden(t, "FORMAT.v3"))); !errors.Is(err, ErrNewerFormat) {
 		t.Error(err)
 	}
 }
 
 // Every flipped bit and every truncation is detected.
 func TestDamageIsFound(t *testing.T) {
-	whole := encodeFormat(identity, "alpha")
+	whole := encodeFormat(identity, "alpha", nil)
 	for i := range whole {
 		for bit := range 8 {
 			damaged := bytes.Clone(whole)
 			damaged[i] ^= 1 << bit
-			if _, _, err := decodeFormat("FORMAT", damaged); !errors.Is(err, ErrCorrupt) {
+			if _, _, _, err := decodeFormat("FORMAT", damaged); !errors.Is(err, ErrCorrupt) {
 				t.Fatalf("byte %d, bit %d: %v", i, bit, err)
 			}
 		}
-		if _, _, err := decodeFormat("FORMAT", whole[:i]); !errors.Is(err, ErrCorrupt) {
+		if _, _, _, err := decodeFormat("FORMAT", whole[:i]); !errors.Is(err, ErrCorrupt) {
 			t.Fatalf("cut to %d bytes: %v", i, err)
 		}
 	}
@@ -102,7 +102,7 @@ func TestNonsenseIsFound(t *testing.T) {
 		{[]string{"cluster 1", "member 1", "incarnation 1", "name a"}, 66},
 		{[]string{"cluster 0", "member 1", "incarnation 1", "name \"a\""}, 33},
 	} {
-		_, _, err := decodeFormat("FORMAT", seal(formatMagic, c.lines...))
+		_, _, _, err := decodeFormat("FORMAT", seal(formatMagic, c.lines...))
 		var damage *Corruption
 		if !errors.As(err, &damage) || damage.Offset != c.offset {
 			t.Errorf("%q: %v, want offset %d", c.lines, err, c.offset)
@@ -111,19 +111,19 @@ func TestNonsenseIsFound(t *testing.T) {
 }
 
 func FuzzFormat(f *testing.F) {
-	f.Add(encodeFormat(identity, "Rafał"))
+	f.Add(encodeFormat(identity, "Rafał", nil))
 	f.Add(encodeStore("store-1"))
 	f.Add([]byte("checksum 00000000\n"))
-	f.Add(version2(formatMagic))
+	f.Add(version3(formatMagic))
 	f.Add(seal(formatMagic, "cluster 1", "member 1", "incarnation 1", "name `a`"))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		for _, c := range [][]byte{content, reseal(content)} {
-			id, name, err := decodeFormat("FORMAT", c)
+			id, name, _, err := decodeFormat("FORMAT", c)
 			if err != nil {
 				mustBeKnown(t, err)
 				continue
 			}
-			if again, sameName, err := decodeFormat("FORMAT", encodeFormat(id, name)); err != nil || again != id || sameName != name {
+			if again, sameName, _, err := decodeFormat("FORMAT", encodeFormat(id, name, nil)); err != nil || again != id || sameName != name {
 				t.Fatalf("%v %q came back as %v %q: %v", id, name, again, sameName, err)
 			}
 			if id == (ident.Identity{}) {

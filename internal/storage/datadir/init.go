@@ -15,6 +15,7 @@ import (
 
 // Init creates the contents of a fresh directory. It calls makeBoth with the paths of two empty directories, into which
 // makeBoth writes a log and a store. When makeBoth returns, all its data must be synced, with the directory entries.
+// It must use Encrypting for the store and LogCipher for the log.
 //
 // The directory is durable when Init returns without an error. After an error or a crash, the next
 // Open finds it fresh or complete (D1, D2). After an error, this Dir can only be closed.
@@ -37,6 +38,9 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 			}
 		}
 	}
+	if err := d.removeOldKey(); err != nil {
+		return err
+	}
 	first := nameOfStore(1)
 	if d.options.Restoring {
 		if err := d.writeSealed(restoringName, seal(restoringMagic)); err != nil {
@@ -45,6 +49,11 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 	}
 	if err := d.writeSealed(markerName, encodeMarker([]string{logName, storeName, first})); err != nil {
 		return err
+	}
+	if d.Encrypted() {
+		if err := d.writeSealed(keysName, encodeKeys(d.keys.wrappings)); err != nil {
+			return err
+		}
 	}
 	if d.options.WALDir != "" {
 		if err := d.makeLogFolder(id.Incarnation); err != nil {
@@ -63,7 +72,7 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 	if err := d.writeSealed(storeName, encodeStore(first)); err != nil {
 		return err
 	}
-	if err := d.writeSealed(formatName, encodeFormat(id, name)); err != nil {
+	if err := d.writeSealed(formatName, encodeFormat(id, name, d.keyID)); err != nil {
 		return err
 	}
 	if err := d.writeGuard(); err != nil {
@@ -104,6 +113,9 @@ func (d *Dir) removeUnfinishedInit() error {
 		}
 	}
 	if err := d.sync(); err != nil {
+		return err
+	}
+	if err := d.removeOldKey(); err != nil { // the marker does not name KEYS, because older programs would refuse it
 		return err
 	}
 	return d.removeMark(markerName)

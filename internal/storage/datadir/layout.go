@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
 )
@@ -201,16 +202,22 @@ func (m *Mixed) Error() string {
 		"To go on with Holdfast's data, move %s out of the directory. To go on with etcd's, move that into an empty directory and import it.", m.Root, etcds)
 }
 
-// CurrentStore returns the path of the current store in the mixed directory.
-func (m *Mixed) CurrentStore(fs vfs.FS) (string, error) {
-	d := &Dir{fs: fs, root: m.Root, path: m.Root}
+// CurrentStore returns the path of the current store in the mixed directory, and the file system that reads it.
+func (m *Mixed) CurrentStore(fs vfs.FS, ring *crypt.Keyring) (vfs.FS, string, error) {
+	d := &Dir{fs: fs, root: m.Root, path: m.Root, options: Options{Keys: KeyOptions{Ring: ring}}}
 	if m.Nested {
 		d.path = d.join(memberName)
 	}
+	if _, err := d.readFormat(); err != nil {
+		return nil, "", err
+	}
+	if err := d.unwrapKey(); err != nil {
+		return nil, "", err
+	}
 	content, _, err := d.readSealed(storeName)
 	if err != nil {
-		return "", err
+		return nil, "", err
 	}
 	name, err := decodeStore(d.join(storeName), content)
-	return d.join(name), err
+	return d.Encrypting(fs), d.join(name), err
 }

@@ -23,7 +23,8 @@ import (
 // either happened completely or not at all (D3).
 //
 // If the directory is refused, the error wraps one of the errors of this package, and says what to do. Damage is a
-// *Corruption. Other errors are failures of the file system. After an error the lock is not held.
+// *Corruption. For a missing or wrong key, crypt.IsKeyProblem is true. Other errors are failures of the file system.
+// After an error the lock is not held.
 func Open(fs vfs.FS, path string, options Options) (*Dir, error) {
 	d := &Dir{fs: fs, root: path, path: path, options: options}
 	if d.options.WALDir = UsableWALDir(path, options.WALDir); d.options.WALDir != options.WALDir {
@@ -42,7 +43,13 @@ func Open(fs vfs.FS, path string, options Options) (*Dir, error) {
 	if d.lock, err = d.lockIn(d.path); err != nil {
 		return nil, err
 	}
-	if err := d.load(); err != nil {
+	if err = d.load(); err == nil && d.fresh {
+		err = d.makeKey()
+	}
+	if err == nil {
+		err = d.openScratch()
+	}
+	if err != nil {
 		return nil, errors.Join(err, d.unlock())
 	}
 	if !d.fresh && !options.ReadOnly {
@@ -107,6 +114,14 @@ func (d *Dir) load() error {
 	slices.Sort(names)
 	d.warnOfForeign(names)
 	has := func(name string) bool { return slices.Contains(names, name) }
+	if has(formatName) { // before anything is changed (D8)
+		if _, err := d.readFormat(); err != nil {
+			return err
+		}
+		if err := d.unwrapKey(); err != nil {
+			return err
+		}
+	}
 	if err := d.removeTemporary(names); err != nil {
 		return err
 	}
@@ -134,15 +149,8 @@ func (d *Dir) load() error {
 	return nil
 }
 
-// loadInitialized opens a directory that has FORMAT. It is complete or damaged (D1).
+// loadInitialized opens a directory whose FORMAT has been read. It is complete or damaged (D1).
 func (d *Dir) loadInitialized(names []string) error {
-	content, _, err := d.readSealed(formatName)
-	if err != nil {
-		return err
-	}
-	if d.identity, d.name, err = decodeFormat(d.join(formatName), content); err != nil {
-		return err
-	}
 	if err := d.findLogFolder(); err != nil {
 		return err
 	}

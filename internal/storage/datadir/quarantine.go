@@ -1,6 +1,8 @@
 package datadir
 
 import (
+	"crypto/cipher"
+	"encoding/base64"
 	"fmt"
 	"strconv"
 	"strings"
@@ -17,7 +19,8 @@ import (
 //	| checksum 9b2c6e51                  |
 //	+------------------------------------+
 //
-// It is valid as long as that store is the current one.
+// It is valid as long as that store is the current one. A cause may quote a key. So in an encrypted directory the file
+// has format 2, and its cause is encrypted and in base64.
 type Quarantine struct {
 	Store   string
 	Damaged bool
@@ -30,8 +33,8 @@ const quarantineMagic = "holdfast quarantine"
 // the file below maxSealedBytes.
 const maxCauseBytes = 4 << 10
 
-func encodeQuarantine(q Quarantine) []byte {
-	return seal(quarantineMagic, "store "+q.Store, "damaged "+strconv.FormatBool(q.Damaged), "cause "+strconv.QuoteToASCII(q.Cause))
+func encodeQuarantine(version int, q Quarantine) []byte {
+	return sealAs(version, quarantineMagic, "store "+q.Store, "damaged "+strconv.FormatBool(q.Damaged), "cause "+strconv.QuoteToASCII(q.Cause))
 }
 
 func decodeQuarantine(path string, content []byte) (q Quarantine, err error) {
@@ -69,6 +72,9 @@ func (d *Dir) Quarantine() (q Quarantine, marked bool, err error) {
 		return Quarantine{}, false, err
 	}
 	if q.Store == d.store {
+		if q.Cause, err = d.decryptCause(q.Cause); err != nil {
+			return Quarantine{}, false, &Corruption{d.join(quarantineName), lineOffset(content, 4), "the cause cannot be decrypted"}
+		}
 		return q, true, nil
 	}
 	if d.options.ReadOnly {
@@ -82,7 +88,28 @@ func (d *Dir) SetQuarantine(cause string, damaged bool) error {
 	d.mustBeInitialized()
 	d.mustBeWritable()
 	cause = cause[:min(len(cause), maxCauseBytes)]
-	return d.writeSealed(quarantineName, encodeQuarantine(Quarantine{d.store, damaged, cause}))
+	version := plainFormat
+	if d.Encrypted() {
+		version, cause = encryptedFormat, base64.StdEncoding.EncodeToString(d.causeCipher().Seal(nil, nil, []byte(cause), nil))
+	}
+	return d.writeSealed(quarantineName, encodeQuarantine(version, Quarantine{d.store, damaged, cause}))
+}
+
+func (d *Dir) causeCipher() cipher.AEAD { return d.key.AEAD("quarantine", nil) }
+
+// decryptCause returns the cause that QUARANTINE has stored.
+func (d *Dir) decryptCause(stored string) (string, error) {
+	switch {
+	case !d.Encrypted():
+		return stored, nil
+	case d.key == nil:
+		return "the cause is encrypted", nil
+	}
+	cause, err := base64.StdEncoding.DecodeString(stored)
+	if err == nil {
+		cause, err = d.causeCipher().Open(nil, nil, cause, nil)
+	}
+	return string(cause), err
 }
 
 // EndQuarantine removes the mark durably if there is one.

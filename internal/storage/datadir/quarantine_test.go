@@ -91,7 +91,7 @@ func TestQuarantine(t *testing.T) {
 
 // The format of the file is frozen, and invalid contents are refused.
 func TestQuarantineFile(t *testing.T) {
-	b := encodeQuarantine(Quarantine{"store-3", false, "digest"})
+	b := encodeQuarantine(plainFormat, Quarantine{"store-3", false, "digest"})
 	const want = "holdfast quarantine\nformat 1\nstore store-3\ndamaged false\ncause \"digest\"\nchecksum "
 	if !strings.HasPrefix(string(b), want) {
 		t.Errorf("it is written as %q", b)
@@ -114,10 +114,10 @@ func TestQuarantineFile(t *testing.T) {
 
 // FuzzQuarantine checks that decoding any file succeeds, or fails with one of the package's errors.
 func FuzzQuarantine(f *testing.F) {
-	f.Add([]byte(encodeQuarantine(Quarantine{"store-3", true, "c"})))
+	f.Add([]byte(encodeQuarantine(plainFormat, Quarantine{"store-3", true, "c"})))
 	f.Add([]byte("holdfast quarantine\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if q, err := decodeQuarantine("f", b); err == nil && string(encodeQuarantine(q)) != string(b) {
+		if q, err := decodeQuarantine("f", b); err == nil && string(encodeQuarantine(plainFormat, q)) != string(b) {
 			t.Errorf("%q is read as %+v", b, q)
 		}
 	})

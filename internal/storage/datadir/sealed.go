@@ -14,15 +14,18 @@ import (
 	"holdfast/internal/lib/directory"
 )
 
-// maxSealedBytes is the largest size of a text file.
+// maxSealedBytes is the largest size of a text file other than KEYS.
 const maxSealedBytes = 64 << 10
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // seal returns a text file with these lines, a header and a checksum. They must not contain line breaks.
-func seal(magic string, lines ...string) []byte {
+func seal(magic string, lines ...string) []byte { return sealAs(plainFormat, magic, lines...) }
+
+// sealAs is seal for a format version.
+func sealAs(version int, magic string, lines ...string) []byte {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s\nformat %d\n", magic, FormatVersion)
+	fmt.Fprintf(&b, "%s\nformat %d\n", magic, version)
 	for _, line := range lines {
 		b.WriteString(line + "\n")
 	}
@@ -47,9 +50,9 @@ func unseal(magic, path string, content []byte) ([]string, error) {
 	if !ok || err != nil || n == 0 || strconv.FormatUint(n, 10) != version {
 		return nil, &Corruption{path, int64(len(magic)) + 1, "the second line is no format version"}
 	}
-	if n > FormatVersion {
+	if n > encryptedFormat {
 		return nil, newOpenError(ErrNewerFormat, "%s has format %d, but this program knows only %d: it was made by a newer "+
-			"Holdfast. Start that version or a newer one.", path, n, FormatVersion)
+			"Holdfast. Start that version or a newer one.", path, n, encryptedFormat)
 	}
 	return lines[2 : len(lines)-1], nil
 }
@@ -87,12 +90,16 @@ func (d *Dir) writeSealedSteps(name string, content []byte) error {
 
 // readSealed returns the contents of a text file, at most maxSealedBytes, and whether the file exists.
 func (d *Dir) readSealed(name string) (content []byte, exists bool, err error) {
+	return d.readAtMost(name, maxSealedBytes)
+}
+
+func (d *Dir) readAtMost(name string, limit int64) (content []byte, exists bool, err error) {
 	f, err := d.fs.Open(d.join(name))
 	if oserror.IsNotExist(err) {
 		return nil, false, nil
 	}
 	if err == nil {
-		content, err = io.ReadAll(io.LimitReader(f, maxSealedBytes))
+		content, err = io.ReadAll(io.LimitReader(f, limit))
 		err = errors.Join(err, f.Close())
 	}
 	if err != nil {

@@ -177,6 +177,8 @@ var directoryConditions = []Condition{
 		"It is from before --import-etcd, and takes up space. Remove it when you no longer need it."},
 	{"foreign-file", Warning, "{path} is not of a data directory's layout.",
 		"Move it elsewhere; Holdfast neither uses it nor removes it."},
+	{"directory-key-needed", Warning, "{path} is encrypted, and its store was not examined: {cause}.",
+		"Run doctor again with the member's --encryption-key. The member does not start without it."},
 	{"no-member-yet", Warning, "{path} holds no member yet.",
 		"If a member should be here, check --data-dir and whether its disk is mounted."},
 	{"directory-disk-full", Warning, "Only {free} are free on the disk of {path}.",

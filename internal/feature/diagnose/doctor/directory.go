@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/cluster/replica"
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/lease"
@@ -25,6 +26,8 @@ import (
 // DirectoryOptions are the options of Directory.
 type DirectoryOptions struct {
 	Limits Limits // the zero value means DefaultLimits
+	// Keys open the store of an encrypted directory. Everything else is examined without them.
+	Keys *crypt.Keyring
 	// FS and Modes give access to the files, and Owner returns the user id of a file's owner. Zero
 	// values mean the operating system's.
 	FS    vfs.FS
@@ -70,7 +73,7 @@ func (d *directoryCheck) run() {
 	if err == nil && info.IsDir() {
 		d.checkMetadata()
 	}
-	dir, err := datadir.Open(d.FS, d.path, datadir.Options{ReadOnly: true})
+	dir, err := datadir.Open(d.FS, d.path, datadir.Options{ReadOnly: true, Keys: datadir.KeyOptions{Ring: d.Keys, Optional: true}})
 	if err != nil {
 		d.addError(err)
 		return
@@ -104,6 +107,10 @@ func (d *directoryCheck) run() {
 		d.add("log-damaged", "path", d.path, "damage", err.Error())
 	case r.Damage != nil:
 		d.add("log-damaged", "path", d.path, "damage", fmt.Sprintf("at offset %d of %s, %s", r.Damage.Offset, r.Damage.File, r.Damage.Reason))
+	}
+	if err := dir.KeyError(); err != nil {
+		d.add("directory-key-needed", "path", d.path, "cause", errors.Unwrap(err).Error())
+		return
 	}
 	d.checkStore(dir, r, logIntact)
 }
@@ -227,7 +234,8 @@ func (d *directoryCheck) checkLayout(dir *datadir.Dir) {
 
 // checkStore reads the whole store, and compares it with the log if that is intact.
 func (d *directoryCheck) checkStore(dir *datadir.Dir, r wal.Report, logIntact bool) {
-	broken, err := store.Check(d.FS, dir.StoreDir())
+	fs := dir.Encrypting(d.FS)
+	broken, err := store.Check(fs, dir.StoreDir())
 	if err != nil {
 		d.addStoreError(err)
 		return
@@ -238,7 +246,7 @@ func (d *directoryCheck) checkStore(dir *datadir.Dir, r wal.Report, logIntact bo
 	if len(broken) > 0 {
 		return
 	}
-	db, err := store.OpenReadOnly(d.FS, dir.StoreDir(), store.Options{})
+	db, err := store.OpenReadOnly(fs, dir.StoreDir(), store.Options{})
 	if err != nil {
 		d.addStoreError(err)
 		return

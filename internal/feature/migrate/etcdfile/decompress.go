@@ -23,10 +23,13 @@ const (
 // ErrNoRoom means that the decompressed file does not fit on the disk.
 var ErrNoRoom = errors.New("there is no room to unpack it")
 
+// ErrNoScratch means that a file must be unpacked, and OpenOptions.OnlyScratch allows no directory for that.
+var ErrNoScratch = errors.New("it is compressed or a pipe, so it must be copied to a plain file first: give --scratch-dir a directory in memory or on an encrypted volume")
+
 // decompressToFile returns a path to the content of a file. For a plain file that is name. bbolt needs random access,
-// so compressed files and pipes are copied to a temporary file in the directory scratch, or in the system's if scratch
+// so compressed files and pipes are copied to a temporary file in the directory o.Scratch, or in the system's if that
 // is empty or not writable. The path is valid until remove is called. A file that is already open stays readable.
-func decompressToFile(name, scratch string) (path string, remove func(), err error) {
+func decompressToFile(name string, o OpenOptions) (path string, remove func(), err error) {
 	file, err := os.Open(name)
 	if err != nil {
 		return "", nil, err
@@ -40,8 +43,11 @@ func decompressToFile(name, scratch string) (path string, remove func(), err err
 	if info, err := file.Stat(); err != nil || !r.Compressed() && info.Mode().IsRegular() {
 		return name, func() {}, err
 	}
-	out, err := os.CreateTemp(scratch, "holdfast-unpacked-*.tmp")
-	if errors.Is(err, os.ErrPermission) && scratch != "" {
+	if o.OnlyScratch && o.Scratch == "" {
+		return "", nil, ErrNoScratch
+	}
+	out, err := os.CreateTemp(o.Scratch, "holdfast-unpacked-*.tmp")
+	if errors.Is(err, os.ErrPermission) && o.Scratch != "" && !o.OnlyScratch {
 		out, err = os.CreateTemp("", "holdfast-unpacked-*.tmp")
 	}
 	if err != nil {

@@ -48,6 +48,8 @@ type OpenOptions struct {
 	SkipChecksum bool
 	// Scratch is where a compressed snapshot is unpacked; "" means the system's directory. Close leaves nothing there.
 	Scratch string
+	// OnlyScratch rules out the system's directory. If Scratch is "", a file that must be unpacked is then refused.
+	OnlyScratch bool
 }
 
 // File is an etcd bbolt file that is open for reading.
@@ -63,7 +65,7 @@ const lockTimeout = time.Second
 // it. The errors are ErrNotSnapshot, ErrBackup, ErrChecksum, ErrNoChecksum, ErrInUse, those of
 // package decompress, and those of the operating system.
 func Open(name string, o OpenOptions) (_ *File, err error) {
-	path, remove, err := decompressToFile(name, o.Scratch)
+	path, remove, err := decompressToFile(name, o)
 	if err != nil {
 		return nil, fmt.Errorf("read the snapshot %s: %w", name, err)
 	}

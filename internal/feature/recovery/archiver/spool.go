@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/storage/cryptfs"
 )
 
 // While the archive is unreachable, its files go to a spool on the disk of the member that writes them. So compactions need
@@ -129,6 +130,10 @@ func (a *Archiver) drainSpool(ctx context.Context) error {
 // uploadSpooled moves one file from the spool to the archive.
 func (a *Archiver) uploadSpooled(ctx context.Context, name string, size int64) error {
 	content, err := a.Spool.Read(ctx, name, 0, int(size))
+	if errors.Is(err, cryptfs.ErrDamaged) { // it would keep all later files from the archive
+		a.Logger.Warn("a damaged file of the spool is dropped, so the archive lacks its changes", zap.Error(err))
+		return a.Spool.Remove(ctx, name)
+	}
 	if err != nil {
 		return err
 	}

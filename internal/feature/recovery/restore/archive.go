@@ -30,18 +30,18 @@ func Archive(ctx context.Context, o Options, plan archive.Plan, progress func(re
 	o.Line = cmp.Or(plan.Line.Folder, o.Line)
 	o.state = fmt.Sprint(o.Line, plan.Target)
 	return run(o, func(r *Result, id ident.Identity, members []member.Member, storeDir string) (at ident.Position, err error) {
-		t := tableBuilder{ctx: ctx, fs: o.FS, dir: o.FS.PathJoin(storeDir, "incoming"), progress: progress}
+		t := tableBuilder{ctx: ctx, fs: r.storeFS, dir: o.FS.PathJoin(storeDir, "incoming"), progress: progress}
 		if err := t.fill(plan); err != nil {
 			return at, err
 		}
-		if err := store.Assemble(o.FS, storeDir, id, t.paths); err != nil {
+		if err := store.Assemble(r.storeFS, storeDir, id, t.paths); err != nil {
 			return at, err
 		}
 		if err := o.FS.RemoveAll(t.dir); err != nil {
 			return at, err
 		}
 		b := &backupReader{ctx: ctx, o: o, storeDir: storeDir, baseRevision: plan.Files[0].Until.Revision}
-		if b.db, err = r.openStore(o.FS, storeDir, id); err != nil {
+		if b.db, err = r.openStore(storeDir, id); err != nil {
 			return at, err
 		}
 		defer func() { err = errors.Join(err, b.db.Close(err == nil)) }()

@@ -57,10 +57,10 @@ type backupReader struct {
 // run builds the store from the full backup, applies the incremental ones, and gives it the new cluster's
 // members. It returns the position at which the log begins.
 func (b *backupReader) run(r *Result, chain backup.Chain, revision ident.Revision, id ident.Identity, members []member.Member) (at ident.Position, err error) {
-	if err := b.readFull(&chain[0], id); err != nil {
+	if err := b.readFull(&chain[0], id, r.storeFS); err != nil {
 		return at, err
 	}
-	if b.db, err = r.openStore(b.o.FS, b.storeDir, id); err != nil {
+	if b.db, err = r.openStore(b.storeDir, id); err != nil {
 		return at, err
 	}
 	defer func() { err = errors.Join(err, b.db.Close(err == nil)) }()
@@ -105,7 +105,7 @@ func checkVersion(version uint32) error {
 }
 
 // readFull creates the store from a full backup.
-func (b *backupReader) readFull(f *backup.File, id ident.Identity) error {
+func (b *backupReader) readFull(f *backup.File, id ident.Identity, storeFS vfs.FS) error {
 	var builder *snapshot.Builder
 	err := f.Read(b.o.FS, b.o.From, func(chunk []byte) error {
 		if builder == nil {
@@ -117,7 +117,7 @@ func (b *backupReader) readFull(f *backup.File, id ident.Identity) error {
 			if err := checkVersion(h.MachineVersion); err != nil {
 				return err
 			}
-			builder = snapshot.NewBuilder(b.o.FS, b.storeDir, id, snapshot.Expected{ID: h.ID, Cluster: h.Cluster, Position: h.Position}, snapshot.BuilderOptions{})
+			builder = snapshot.NewBuilder(storeFS, b.storeDir, id, snapshot.Expected{ID: h.ID, Cluster: h.Cluster, Position: h.Position}, snapshot.BuilderOptions{})
 		}
 		b.reportProgress(chunk, f)
 		return errors.Join(builder.Write(builder.Next(), chunk), b.ctx.Err())

@@ -62,6 +62,10 @@ type Options struct {
 	// Nested and WALDir are the datadir.Options of the new member.
 	Nested bool
 	WALDir string
+	// DirKeys say whether the new directory is encrypted.
+	DirKeys datadir.KeyOptions
+	// ScratchDir is where a compressed snapshot is unpacked if the new directory is encrypted.
+	ScratchDir string
 	// Finish, if not nil, adds to a store that is filled otherwise.
 	Finish func(db *store.DB) error
 	// Line is the folder of the archive's line, if From is that folder itself.
@@ -85,7 +89,8 @@ type Result struct {
 	Replayed int // commands from etcd's log that its backend did not contain
 	Dropped  int // entries at the end of etcd's log that may or may not be committed
 
-	failed chan error // the first failure of the store
+	failed  chan error // the first failure of the store
+	storeFS vfs.FS     // for the files of the store
 }
 
 // Reasons to refuse a data directory.
@@ -110,7 +115,7 @@ func Run(ctx context.Context, o Options) (_ Result, err error) {
 	} else if o.LogDir != "" {
 		return Result{}, fmt.Errorf("%s is a snapshot, which needs no log: leave --wal-dir out", path)
 	}
-	f, err := etcdfile.Open(path, etcdfile.OpenOptions{SkipChecksum: o.SkipChecksum || isDir, Scratch: o.scratchDir()})
+	f, err := etcdfile.Open(path, etcdfile.OpenOptions{SkipChecksum: o.SkipChecksum || isDir, Scratch: o.scratchDir(), OnlyScratch: o.DirKeys.Encrypts()})
 	if err != nil {
 		return Result{}, err
 	}
@@ -128,8 +133,12 @@ func Run(ctx context.Context, o Options) (_ Result, err error) {
 }
 
 // scratchDir returns the directory for a decompressed snapshot: the new data directory if it exists and is empty,
-// otherwise its nearest existing parent. That disk needs space for the data in any case.
+// otherwise its nearest existing parent. That disk needs space for the data in any case. But the disk of an encrypted
+// directory must not get plain data.
 func (o *Options) scratchDir() string {
+	if o.DirKeys.Encrypts() {
+		return o.ScratchDir
+	}
 	if o.FS != vfs.Default {
 		return ""
 	}
@@ -185,7 +194,7 @@ func Fill(ctx context.Context, o Options, id ident.Identity, members []member.Me
 	if err != nil {
 		return Result{}, ident.Position{}, err
 	}
-	r := Result{failed: make(chan error, 1), Identity: id}
+	r := Result{failed: make(chan error, 1), Identity: id, storeFS: o.FS}
 	at, err := r.runUntilStoreFails(func(r *Result) (ident.Position, error) {
 		at, err := r.importEtcd(ctx, o, f, false, id, members, storeDir)
 		return at, errors.Join(err, f.Close())
@@ -194,8 +203,8 @@ func Fill(ctx context.Context, o Options, id ident.Identity, members []member.Me
 }
 
 // openStore opens the new store so that its failure ends runUntilStoreFails.
-func (r *Result) openStore(fs vfs.FS, dir string, id ident.Identity) (*store.DB, error) {
-	return store.Open(fs, dir, id, store.Options{OnFailure: func(err error) { r.failed <- err }}) // OnFailure is called once
+func (r *Result) openStore(dir string, id ident.Identity) (*store.DB, error) {
+	return store.Open(r.storeFS, dir, id, store.Options{OnFailure: func(err error) { r.failed <- err }}) // OnFailure is called once
 }
 
 // rejectDirectory returns an error that says what a directory is if it is not etcd's.
@@ -249,7 +258,7 @@ func (r *Result) createDataDir(o Options, fill func(id ident.Identity, members [
 	if o.FS == vfs.Default {
 		modes = datadir.OSModes()
 	}
-	dir, err := datadir.Open(o.FS, o.DataDir, datadir.Options{Modes: modes, Restoring: true, Nested: o.Nested, WALDir: o.WALDir})
+	dir, err := datadir.Open(o.FS, o.DataDir, datadir.Options{Modes: modes, Restoring: true, Nested: o.Nested, WALDir: o.WALDir, Keys: o.DirKeys})
 	if err != nil {
 		return err
 	}
@@ -271,7 +280,7 @@ func (r *Result) createDataDir(o Options, fill func(id ident.Identity, members [
 			}
 		}
 	}
-	r.Identity = id
+	r.Identity, r.storeFS = id, dir.Encrypting(o.FS)
 	err = dir.Init(id, o.Name, func(logDir, storeDir string) error {
 		at, err := fill(id, made, storeDir)
 		if err == nil && o.newest {
@@ -280,7 +289,7 @@ func (r *Result) createDataDir(o Options, fill func(id ident.Identity, members [
 		if err != nil {
 			return err
 		}
-		return wal.Create(o.FS, logDir, id, at, wal.Options{})
+		return wal.Create(o.FS, logDir, id, at, wal.Options{Cipher: dir.LogCipher()})
 	})
 	if err != nil {
 		return fmt.Errorf("make a member of %s: %w", o.From, err)
@@ -290,14 +299,14 @@ func (r *Result) createDataDir(o Options, fill func(id ident.Identity, members [
 
 // importEtcd creates the store from etcd's data, and returns the position at which the log begins.
 func (r *Result) importEtcd(ctx context.Context, o Options, f *etcdfile.File, isDir bool, id ident.Identity, members []member.Member, storeDir string) (at ident.Position, err error) {
-	err = store.Create(o.FS, storeDir, id, func(set func(key, value []byte)) error {
+	err = store.Create(r.storeFS, storeDir, id, func(set func(key, value []byte)) error {
 		machine.Genesis(set, members)
 		return nil
 	})
 	if err != nil {
 		return at, err
 	}
-	db, err := r.openStore(o.FS, storeDir, id)
+	db, err := r.openStore(storeDir, id)
 	if err != nil {
 		return at, err
 	}

@@ -1,0 +1,76 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/spf13/cobra"
+
+	"holdfast/internal/feature/recovery/restore"
+	"holdfast/internal/lib/crypt"
+	"holdfast/internal/storage/datadir"
+)
+
+// withDirectory opens the data directory of a stopped member for reading. With optional, it does so even if keys do not
+// open its store.
+func withDirectory(path string, keys *crypt.Flags, optional bool, read func(*datadir.Dir) error) (err error) {
+	ring, err := keys.Open()
+	if err != nil {
+		return err
+	}
+	defer ring.Close()
+	d, err := datadir.Open(vfs.Default, path, datadir.Options{Modes: datadir.OSModes(), ReadOnly: true, Keys: datadir.KeyOptions{Ring: ring, Optional: optional}})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	if d.Fresh() {
+		return fmt.Errorf("%s holds no member yet: there is nothing to inspect", path)
+	}
+	return read(d)
+}
+
+// newDirKeys has the flags that encrypt a new data directory.
+type newDirKeys struct {
+	crypt.Flags
+	encrypt bool
+	scratch string
+}
+
+func (k *newDirKeys) addTo(c *cobra.Command) {
+	k.AddTo(c.Flags())
+	k.AddRecoveryTo(c.Flags())
+	encrypt, unset := strconv.ParseBool(os.Getenv("HOLDFAST_ENCRYPT_DATA_DIR"))
+	c.Flags().BoolVar(&k.encrypt, "encrypt-data-dir", encrypt || unset != nil, "with false, the new directory is plain although there is an --encryption-key")
+}
+
+// addScratchTo adds the flag for the commands that read etcd's files.
+func (k *newDirKeys) addScratchTo(c *cobra.Command) {
+	c.Flags().StringVar(&k.scratch, "scratch-dir", os.Getenv("HOLDFAST_SCRATCH_DIR"),
+		"with --encryption-key: a `directory` in memory or on an encrypted volume, in which a compressed snapshot is unpacked")
+	_ = c.MarkFlagDirname("scratch-dir")
+}
+
+// open sets the keys in o. The caller closes o.DirKeys.Ring.
+func (k *newDirKeys) open(o *restore.Options) error {
+	ring, err := k.Open()
+	o.DirKeys, o.ScratchDir = datadir.KeyOptions{Ring: ring, Plain: !k.encrypt}, k.scratch
+	return err
+}
+
+// keyWords returns the flags of cmd that the new member, or the restore of another member, needs too.
+func keyWords(cmd *cobra.Command) (words []string) {
+	for _, name := range []string{"encryption-key", "recovery-key"} {
+		if values, _ := cmd.Flags().GetStringSlice(name); len(values) > 0 {
+			words = append(words, "--"+name+"="+strings.Join(values, ","))
+		}
+	}
+	if encrypt, err := cmd.Flags().GetBool("encrypt-data-dir"); err == nil && !encrypt {
+		words = append(words, "--encrypt-data-dir=false")
+	}
+	return words
+}

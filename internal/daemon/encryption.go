@@ -1,0 +1,126 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+
+	"holdfast/internal/lib/crypt"
+	"holdfast/internal/storage/datadir"
+)
+
+// keyInterval is the time between two looks at the master keys, and between two calls of a plugin that is away.
+const keyInterval = time.Second
+
+// awaitPlugin returns the function with which a start waits for its KMS plugin, until ctx ends. Meanwhile the member
+// is alive but not ready.
+func (m *Member) awaitPlugin(ctx context.Context) func(try func(context.Context) error) error {
+	return func(try func(context.Context) error) error {
+		defer m.startup.setStep(openingStore, false)
+		for warned := false; ; warned = true {
+			err := try(ctx)
+			if !errors.Is(err, crypt.ErrUnavailable) {
+				return err
+			}
+			if !warned {
+				m.logger.Warn("waiting for the KMS plugin", zap.Error(err))
+			}
+			m.startup.setStep("the KMS plugin has to answer: "+err.Error(), true)
+			select {
+			case <-time.After(keyInterval):
+			case <-ctx.Done():
+				return fmt.Errorf("start: %w: %w", err, ctx.Err())
+			}
+		}
+	}
+}
+
+// needsScratch returns the reason why an encrypted member refuses what.
+func needsScratch(what string) string {
+	return what + " needs room for etcd's plain file, and this member's data directory is encrypted: " +
+		"start the member with --scratch-dir, a directory in memory or on an encrypted volume"
+}
+
+// useScratch gives the follower its directory for plain files, and decides how much space such files leave free.
+func (m *Member) useScratch(dir *datadir.Dir) error {
+	c, scratch := &m.config, dir.ScratchDir()
+	if scratch == "" {
+		if len(c.Follow) > 0 {
+			return errors.New(needsScratch("--follow"))
+		}
+		return nil
+	}
+	data, dataErr := m.fs.Stat(dir.Path())
+	parent, parentErr := m.fs.Stat(m.fs.PathDir(scratch))
+	if err := errors.Join(dataErr, parentErr); err != nil {
+		return fmt.Errorf("look at the directory for temporary files: %w", err)
+	}
+	m.scratchReserve = 0
+	if data.DeviceID() == parent.DeviceID() {
+		disk, _ := m.fs.GetDiskUsage(dir.Path()) // if the size is unknown, the disk counts as large
+		m.scratchReserve = c.Reserve(disk.TotalBytes)
+		if dir.Encrypted() {
+			m.logger.Warn("--scratch-dir is on the volume of the encrypted data directory, so snapshots and --follow write plain data there; " +
+				"use a directory in memory or on an encrypted volume")
+		}
+	}
+	m.follower.Dir, m.follower.MinFree = m.fs.PathJoin(scratch, "follow"), m.scratchReserve
+	return nil
+}
+
+// watchKeys reports whether the data directory is encrypted. If it is, a goroutine keeps its data key wrapped by the
+// master keys that are listed.
+func (m *Member) watchKeys() {
+	dir := m.core.Dir()
+	gauge := func(name, help string, on bool) prometheus.Gauge {
+		g := prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
+		m.registry.MustRegister(g)
+		if on {
+			g.Set(1)
+		}
+		return g
+	}
+	plain := m.keys != nil && m.config.EncryptDataDir && !dir.Encrypted()
+	gauge("holdfast_data_directory_encrypted", "Whether the data directory is encrypted: 1 or 0.", dir.Encrypted())
+	gauge("holdfast_data_directory_awaits_encryption", "1 if the data directory is plain and a new one would be encrypted, else 0.", plain)
+	failing := gauge("holdfast_data_directory_key_failing", "1 while a key file or a KMS plugin fails, or KEYS cannot be written, else 0.", false)
+	if plain {
+		m.logger.Warn("the data directory is not encrypted, because it was made without --encryption-key; " +
+			"to encrypt its data, replace this member by one on a fresh volume")
+	}
+	if !dir.Encrypted() {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	m.stopRenewing = append(m.stopRenewing, cancel)
+	m.renewing.Go(func() { m.rewrap(ctx, dir, failing) })
+}
+
+// rewrap follows the rotations of the master keys until ctx ends. A failure is logged once, and stops nothing.
+func (m *Member) rewrap(ctx context.Context, dir *datadir.Dir, failing prometheus.Gauge) {
+	ticker := time.NewTicker(keyInterval)
+	defer ticker.Stop()
+	for failed := false; ; {
+		changed, err := dir.Rewrap(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err != nil && !failed:
+			m.logger.Warn("the data directory cannot follow its master keys; the member goes on, but may not be able to start again", zap.Error(err))
+			failing.Set(1)
+		case err == nil && (changed || failed):
+			m.logger.Info("the data directory has its current master keys", zap.Any("keys", crypt.Masters(dir.Encryption().Wrappings)))
+			failing.Set(0)
+		}
+		failed = err != nil
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

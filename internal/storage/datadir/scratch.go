@@ -1,0 +1,90 @@
+package datadir
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+
+	"holdfast/internal/lib/directory"
+)
+
+// An encrypted directory must not hold temporary files in etcd's format, because they are plain. They go to
+// Options.ScratchDir, which other members may share. Each process has a folder of its own there and holds the lock
+// in it. So a folder whose lock is free was left by a process that was killed.
+
+const scratchPrefix = "holdfast-scratch-"
+
+// ScratchDir returns the path of the directory for plain temporary files. Its user creates and removes it. After a
+// crash, it is removed when the data directory is opened. The result is "" if the data directory is encrypted and
+// Options.ScratchDir is empty.
+func (d *Dir) ScratchDir() string {
+	switch {
+	case !d.Encrypted():
+		return d.join(scratchName)
+	case d.scratchLock == nil:
+		return ""
+	}
+	return d.fs.PathJoin(d.scratchFolder, scratchName)
+}
+
+// openScratch removes what killed processes have left in Options.ScratchDir. If the directory is encrypted, it creates
+// the folder of this process there.
+func (d *Dir) openScratch() (err error) {
+	parent := d.options.ScratchDir
+	if parent == "" {
+		return nil
+	}
+	names, _ := d.fs.List(parent) // a missing directory is created below
+	for _, name := range names {
+		if strings.HasPrefix(name, scratchPrefix) {
+			d.removeIfAbandoned(d.fs.PathJoin(parent, name))
+		}
+	}
+	if !d.Encrypted() {
+		return nil
+	}
+	for range 3 { // another process may remove the folder before it is locked
+		if err = d.takeScratch(d.fs.PathJoin(parent, scratchPrefix+rand.Text())); err == nil {
+			return nil
+		}
+	}
+	return fmt.Errorf("make a folder in --scratch-dir: %w", err)
+}
+
+func (d *Dir) takeScratch(folder string) error {
+	if err := d.fs.MkdirAll(folder, 0o700); err != nil {
+		return err
+	}
+	lock, err := directory.Take(d.fs, folder, lockName)
+	if err != nil {
+		return err
+	}
+	if _, err := d.fs.Stat(d.fs.PathJoin(folder, lockName)); err != nil {
+		return errors.Join(err, lock.Close())
+	}
+	d.scratchFolder, d.scratchLock = folder, lock
+	return nil
+}
+
+// removeIfAbandoned removes a scratch folder unless it is in use or belongs to another user.
+func (d *Dir) removeIfAbandoned(folder string) {
+	if _, err := d.fs.Stat(d.fs.PathJoin(folder, lockName)); err != nil {
+		return
+	}
+	lock, err := directory.Take(d.fs, folder, lockName)
+	if err != nil {
+		return
+	}
+	if err := errors.Join(d.removeScratch(folder), lock.Close()); err != nil {
+		d.warn("%s may have unencrypted data of a member that was killed, and cannot be removed: %v.", folder, err)
+	}
+}
+
+// removeScratch removes a locked scratch folder. The lock's file goes last, so that a crash leaves the rest to be found.
+func (d *Dir) removeScratch(folder string) error {
+	if err := d.fs.RemoveAll(d.fs.PathJoin(folder, scratchName)); err != nil {
+		return err
+	}
+	return d.fs.RemoveAll(folder)
+}
