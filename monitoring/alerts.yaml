@@ -102,6 +102,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} has not been able to use the archive for five minutes; "holdfast archive" says why, and whether changes are kept for it.'
+      - alert: holdfastKeyFails
+        expr: holdfast_data_directory_key_failing{job=~".*(etcd|holdfast).*"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot use its master keys, so it may not start again; its log says why.'
       - alert: holdfastAuditFails
         expr: holdfast_audit_failing{job=~".*(etcd|holdfast).*"} == 1
         for: 1m
