@@ -163,6 +163,7 @@ func TestConsoleUsers(t *testing.T) {
 	v.wants(200, "kvs", "POST", rangeAt, `{"key":"bWluZQ=="}`)
 	v.wants(403, "permission denied", "POST", rangeAt, `{"key":"c2VjcmV0"}`)
 	v.wants(403, "permission denied", "POST", "/console/value", `{"key":"c2VjcmV0","revision":"0"}`)
+	v.wants(403, "permission denied", "POST", "/console/object", `{"key":"c2VjcmV0","revision":"0"}`)
 	v.wants(403, "permission denied", "GET", "/console/value?key=c2VjcmV0&revision=0", "")
 	// A token of another user changes nothing: the session says who asks.
 	token, err := root.Authenticate(within(t), "root", "root's")

@@ -469,7 +469,7 @@ func TestPasswordWithoutQuorum(t *testing.T) {
 		t.Fatalf("root gets %d %s", code, text)
 	}
 	v.wants(200, "no-quorum", "POST", "/console/health", "{}")
-	for _, path := range []string{rangeAt, writeAt, switchAt, "/console/value", "/console/members", "/console/launch", "/console/repair", "/console/v3/browse/busiest"} {
+	for _, path := range []string{rangeAt, writeAt, switchAt, "/console/value", "/console/object", "/console/members", "/console/launch", "/console/repair", "/console/v3/browse/busiest"} {
 		v.wants(503, "no quorum", "POST", path, `{"key":"aGlkZGVuLWtleQ==","serializable":true,"on":true}`)
 	}
 	v.wants(503, "no quorum", "GET", "/console/changes", "")

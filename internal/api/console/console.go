@@ -31,6 +31,7 @@ import (
 	"errors"
 	"net/http"
 	"strings"
+	"sync"
 
 	"google.golang.org/grpc"
 
@@ -72,6 +73,7 @@ type Console struct {
 	cache    responseCache
 	hosts    map[string]bool
 	origin   *http.CrossOriginProtection
+	decoding sync.Mutex // one Kubernetes object at a time, since a large one takes much memory
 }
 
 // Paths are the patterns of paths that a Console serves.
@@ -97,6 +99,7 @@ func New(c Config) *Console {
 	n.mux.HandleFunc("DELETE /console/session", n.signOut)
 	n.mux.HandleFunc("POST /console/editing", n.withSession(n.setEditing))
 	n.mux.HandleFunc("POST /console/value", n.withSession(n.showValue))
+	n.mux.HandleFunc("POST /console/object", n.withSession(n.showObject))
 	n.mux.HandleFunc("GET /console/value", n.withSession(n.downloadValue))
 	n.mux.HandleFunc("GET /console/changes", n.withSession(n.showChanges))
 	n.mux.HandleFunc("POST "+clusterPath, n.withSession(n.cached(n.showCluster)))

@@ -3,6 +3,7 @@ import { button, dialog, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
 import { diff } from './diff.js'
 import { put } from './edit.js'
+import { kindOf, yamlDiff } from './kubernetes.js'
 import { bytesOf, count, fromAddress, name, plain, range, shown, size, toAddress, utf8, when } from './text.js'
 
 const pageSize = '100'
@@ -123,6 +124,8 @@ const compare = v => dialog('Revision ' + v.revision, close => {
 
 // difference shows two versions side by side if they are texts. null stands for no key.
 function difference(a, b) {
+  const stored = [a, b].map(v => v?.deleted ? null : v)
+  if (stored.some(v => v && kindOf(v.value))) return yamlDiff(...stored)
   const texts = [a, b].map(v => !v || v.deleted ? undefined : v.value.length > maxShownBytes ? null : utf8(v.value))
   if (texts.includes(null)) return el('p', {}, 'Before: ' + size(a?.size) + '. After: ' + size(b?.size) + '. The values are no texts, or too large to be compared here.')
   return diff(...texts)

@@ -1,6 +1,7 @@
 // Changes of keys as they happen.
 import { button, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
+import { kindOf, yamlButton } from './kubernetes.js'
 import { record } from './route.js'
 import { bytesOf, count, fromAddress, name, plain, plural, shown, toAddress, toQuery, utf8 } from './text.js'
 
@@ -81,7 +82,7 @@ export function live(rest) {
     const text = utf8(value, true)
     const what = e.deleted ? 'deleted' : e.version === '1' ? 'created' : 'changed'
     const made = row(columns, [el('a', { href: '#/keys/?' + toAddress(key) }, name(key)),
-      text === null ? name(value.slice(0, 100)) : shown(text.slice(0, 200).replace(/\s+/g, ' ')), what, count(e.mod_revision), time], { class: what })
+      kindOf(value) ? yamlButton({ ...e, key, value }) : text === null ? name(value.slice(0, 100)) : shown(text.slice(0, 200).replace(/\s+/g, ' ')), what, count(e.mod_revision), time], { class: what })
     made.text = plain(key)
     passes(made)
     return made
