@@ -87,3 +87,11 @@ func TestNames(t *testing.T) {
 		}
 	}
 }
+
+// TestHelpGroups checks that the help begins with serve, and that every command is in a group.
+func TestHelpGroups(t *testing.T) {
+	out, err := exec.Command(servertest.Binary(t), "--help").CombinedOutput()
+	if err != nil || !strings.Contains(string(out), "[command]\n\nRun a member:\n  serve ") || strings.Contains(string(out), "Commands:") {
+		t.Errorf("%v\n%s", err, out)
+	}
+}

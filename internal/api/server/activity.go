@@ -47,12 +47,13 @@ func (r *activityRecorder) classify(m *method) {
 	}
 }
 
-// record records a call that has ended. A call that waits for a lock or an election is not slow.
+// record records a call that has ended. A call that waits for a lock or an election is not slow. The call that
+// asks for the slow calls is not listed among them.
 func (r *activityRecorder) record(ctx context.Context, m *method, start time.Time, took time.Duration, request []byte) {
 	if m.durations != nil {
 		m.durations.Observe(took)
 	}
-	if !r.slow.Qualifies(took) || strings.HasPrefix(m.service, "v3") {
+	if !r.slow.Qualifies(took) || strings.HasPrefix(m.service, "v3") || m.name == "Busiest" {
 		return
 	}
 	r.slow.Observe(activity.Call{Began: start, Took: took, Method: m.full, Client: remoteAddress(ctx), Request: describe(m.name, request)})

@@ -32,9 +32,10 @@ var allowPrefixes = sync.OnceFunc(func() { cobra.EnablePrefixMatching = true })
 
 // program has the state that all client commands of one process share.
 type program struct {
-	version  Version
-	globals  *globals
-	archives []OpenArchive // one, or none if the program reads no archives
+	version   Version
+	globals   *globals
+	archives  []OpenArchive                 // one, or none if the program reads no archives
+	connected map[*cobra.Command]*connector // of a command that needs one twice, so that it asks for a password once
 }
 
 // Commands returns new client commands. Each has the client's flags, so that the root command can have other flags.
@@ -59,7 +60,7 @@ func Commands(v Version, archives ...OpenArchive) []*cobra.Command {
 func AddTo(root *cobra.Command, v Version, archives ...OpenArchive) {
 	root.AddCommand(Commands(v, archives...)...)
 	root.SetFlagErrorFunc(badFlag) // for the commands beside ours, which have none of their own
-	groupCommands(root)
+	root.SetUsageFunc(usage)
 }
 
 // Main runs the client as a separate program. args[0] is its name or path. Main returns the exit code, and does
@@ -78,7 +79,6 @@ func Main(v Version, args []string, stdin io.Reader, stdout, stderr io.Writer) i
 	f.globals.register(root.PersistentFlags())
 	completeWith(root, "write-out", formats...)
 	root.AddCommand(f.commands()...)
-	groupCommands(root)
 	root.SetUsageFunc(usage)
 	root.SetFlagErrorFunc(badFlag)
 	root.SetArgs(args)

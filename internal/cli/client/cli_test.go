@@ -189,8 +189,8 @@ func TestUnderAnotherRoot(t *testing.T) {
 		t.Errorf("version knows --endpoints")
 	}
 	help := run("get", "--help").stdout
-	own, client, ok := strings.Cut(help, "Flags of every client command")
-	if !ok || !strings.Contains(own, "--prefix") || strings.Contains(own, "--endpoints") || !strings.Contains(client, "--endpoints") {
+	if !strings.Contains(help, "--prefix") || strings.Contains(help, "--cacert") || !strings.Contains(help, "holdfast options") ||
+		!strings.Contains(run("options").stdout, "--cacert") {
 		t.Errorf("the help of get is:\n%s", help)
 	}
 }

@@ -36,6 +36,9 @@ type connector struct {
 // connector reads the environment, checks the settings, and asks for a password if necessary. It
 // sends nothing, except a DNS query for --discovery-srv.
 func (f *program) connector(cmd *cobra.Command) (*connector, error) {
+	if c := f.connected[cmd]; c != nil {
+		return c, nil
+	}
 	if err := applyEnvironment(cmd); err != nil {
 		return nil, err
 	}

@@ -1,30 +1,37 @@
 package client
 
-import "github.com/spf13/cobra"
+import (
+	"slices"
 
-// The groups in which help lists the commands, as etcdctl does.
+	"github.com/spf13/cobra"
+)
+
+// commandGroups are the jobs by which help lists the commands. Within a group, the most used commands come first.
 var commandGroups = []struct {
-	id, title string
-	commands  []string
+	title    string
+	commands []string
 }{
-	{"kv", "Keys and values:", []string{"get", "put", "del", "txn", "compaction", "lease", "ls", "find", "du", "watch", "history", "undelete"}},
-	{"cluster", "The cluster:", []string{"alarm", "backup", "defrag", "downgrade", "endpoint", "follow", "member", "move-leader", "snapshot", "top", "upgrade", "verify"}},
-	{"concurrency", "Concurrency:", []string{"lock", "elect"}},
-	{"auth", "Users and permissions:", []string{"auth", "user", "role", "can", "audit"}},
-	{"utility", "Utilities:", []string{"check", "completion", "make-mirror", "man", "options", "version"}},
+	{"Run a member:", []string{"serve", "dev"}},
+	{"Read and write keys:", []string{"get", "put", "del", "txn", "watch", "lease", "lock", "elect", "ls", "find", "du", "history", "undelete"}},
+	{"Check a cluster:", []string{"status", "doctor", "console", "top", "endpoint", "alarm", "check", "inspect", "hashkv"}},
+	{"Maintain a cluster:", []string{"member", "move-leader", "upgrade", "downgrade", "compaction", "defrag"}},
+	{"Back up and restore:", []string{"backup", "archive", "restore", "snapshot"}},
+	{"Secure a cluster:", []string{"secret", "certificate", "key", "auth", "user", "role", "can", "audit"}},
+	{"Move from etcd:", []string{"follow", "verify", "import", "make-mirror", "migrate"}},
+	{"Run a proxy:", []string{"gateway", "grpc-proxy"}},
+	{"Help and version:", []string{"help", "options", "man", "completion", "version"}},
 }
 
-// groupCommands puts the commands of root into their groups.
-func groupCommands(root *cobra.Command) {
-	of := map[string]string{}
+// groupOf returns the title of the group of a command, and the command's position in it. The title is empty for a
+// subcommand.
+func groupOf(cmd *cobra.Command) (title string, position int) {
+	if cmd.Parent() != cmd.Root() {
+		return "", 0
+	}
 	for _, g := range commandGroups {
-		root.AddGroup(&cobra.Group{ID: g.id, Title: g.title})
-		for _, name := range g.commands {
-			of[name] = g.id
+		if i := slices.Index(g.commands, cmd.Name()); i >= 0 {
+			return g.title, i
 		}
 	}
-	for _, c := range root.Commands() {
-		c.GroupID = of[c.Name()]
-	}
-	root.SetHelpCommandGroupID("utility")
+	return "", 0
 }

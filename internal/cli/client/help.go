@@ -1,7 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -9,7 +11,7 @@ import (
 )
 
 // usage prints the usage text of a command. Unlike cobra's own, it separates the command's flags
-// from those of all client commands.
+// from those of all client commands. It lists the latter only under the name etcdctl, as that tool does.
 func usage(cmd *cobra.Command) error {
 	var b strings.Builder
 	b.WriteString("Usage:\n")
@@ -18,10 +20,10 @@ func usage(cmd *cobra.Command) error {
 	}
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(&b, "  %s [command]\n", cmd.CommandPath())
-		for _, g := range cmd.Groups() {
-			listCommands(&b, cmd, g.ID, g.Title)
+		for _, g := range commandGroups {
+			listCommands(&b, cmd, g.title)
 		}
-		listCommands(&b, cmd, "", "Commands:")
+		listCommands(&b, cmd, "")
 	}
 	if cmd.HasExample() {
 		fmt.Fprintf(&b, "\nExamples:\n%s\n", cmd.Example)
@@ -41,7 +43,11 @@ func usage(cmd *cobra.Command) error {
 	if own.HasAvailableFlags() {
 		fmt.Fprintf(&b, "\nFlags:\n%s", own.FlagUsages())
 	}
-	if client.HasAvailableFlags() {
+	switch {
+	case !client.HasAvailableFlags():
+	case cmd.Root().Name() == "holdfast":
+		b.WriteString("\n\"holdfast options\" lists the flags of every client command, such as --endpoints, --user and --write-out.\n")
+	default:
 		fmt.Fprintf(&b, "\nFlags of every client command (also as HOLDFASTCTL_<NAME> or ETCDCTL_<NAME> in the environment):\n%s", client.FlagUsages())
 	}
 	if cmd.HasAvailableSubCommands() {
@@ -51,17 +57,18 @@ func usage(cmd *cobra.Command) error {
 	return err
 }
 
-// listCommands lists the subcommands of cmd in a group, if there are any.
-func listCommands(b *strings.Builder, cmd *cobra.Command, group, title string) {
-	first := true
-	for _, sub := range cmd.Commands() {
-		if sub.GroupID != group || !sub.IsAvailableCommand() && sub.Name() != "help" {
-			continue
-		}
-		if first {
-			fmt.Fprintf(b, "\n%s\n", title)
-			first = false
-		}
+// listCommands lists the subcommands of cmd in the group with a title, if there are any.
+func listCommands(b *strings.Builder, cmd *cobra.Command, title string) {
+	listed := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(sub *cobra.Command) bool {
+		group, _ := groupOf(sub)
+		return group != title || !sub.IsAvailableCommand() && sub.Name() != "help"
+	})
+	position := func(sub *cobra.Command) int { _, i := groupOf(sub); return i }
+	slices.SortStableFunc(listed, func(a, b *cobra.Command) int { return position(a) - position(b) })
+	if len(listed) > 0 {
+		fmt.Fprintf(b, "\n%s\n", cmp.Or(title, "Commands:"))
+	}
+	for _, sub := range listed {
 		fmt.Fprintf(b, "  %-*s %s\n", sub.NamePadding(), sub.Name(), sub.Short)
 	}
 }

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -97,13 +96,14 @@ In the simple format this prints the settings with which the new member is to be
 
 func (f *program) memberRemoveCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "remove <memberID>",
-		Short:   "Remove a member from the cluster",
-		Example: `  member remove 8211f1d0f64f3269`,
+		Use:   "remove <member name or ID>",
+		Short: "Remove a member from the cluster",
+		Example: `  member remove node3
+  member remove 8211f1d0f64f3269`,
 	}
 	addYesFlag(cmd)
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
-		id, err := memberArgument(args)
+		id, err := f.memberArgument(cmd, args)
 		if err != nil {
 			return err
 		}
@@ -124,13 +124,13 @@ func (f *program) memberRemoveCommand() *cobra.Command {
 func (f *program) memberUpdateCommand() *cobra.Command {
 	var urls string
 	cmd := &cobra.Command{
-		Use:     "update <memberID> [options]",
+		Use:     "update <member name or ID> [options]",
 		Short:   "Give a member other peer URLs",
 		Example: `  member update 8211f1d0f64f3269 --peer-urls=http://10.0.0.7:2380`,
 	}
 	cmd.Flags().StringVar(&urls, "peer-urls", "", "where the other members reach it from now on, separated by commas")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
-		id, err := memberArgument(args)
+		id, err := f.memberArgument(cmd, args)
 		if err != nil {
 			return err
 		}
@@ -150,11 +150,11 @@ func (f *program) memberUpdateCommand() *cobra.Command {
 
 func (f *program) memberPromoteCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "promote <memberID>",
+		Use:   "promote <member name or ID>",
 		Short: "Make a learner a member that votes",
 	}
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
-		id, err := memberArgument(args)
+		id, err := f.memberArgument(cmd, args)
 		if err != nil {
 			return err
 		}
@@ -167,16 +167,4 @@ func (f *program) memberPromoteCommand() *cobra.Command {
 		})
 	})
 	return cmd
-}
-
-// memberArgument parses the single argument of a command, a member's id in hexadecimal.
-func memberArgument(args []string) (uint64, error) {
-	if len(args) != 1 {
-		return 0, badArguments("member ID is not provided")
-	}
-	id, err := strconv.ParseUint(args[0], 16, 64)
-	if err != nil {
-		return 0, badArguments("bad member ID arg (%w), expecting ID in Hex", err)
-	}
-	return id, nil
 }

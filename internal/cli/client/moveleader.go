@@ -10,7 +10,7 @@ import (
 
 func (f *program) moveLeaderCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "move-leader <transferee-member-id>",
+		Use:   "move-leader <member name or ID>",
 		Short: "Have the leader hand leadership over to another member",
 		Long: `Have the leader hand leadership over to another member.
 
@@ -22,7 +22,11 @@ The endpoint of the leader must be among those given.`,
 			return badArguments("move-leader command needs 1 argument")
 		}
 		target, err := strconv.ParseUint(args[0], 16, 64)
-		if err != nil {
+		if acceptsNames(cmd) {
+			if target, err = f.findMember(cmd, args[0]); err != nil {
+				return err
+			}
+		} else if err != nil {
 			return badArguments("%w", err)
 		}
 		c, err := f.connector(cmd)

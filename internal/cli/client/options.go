@@ -14,7 +14,10 @@ func (f *program) optionsCommand() *cobra.Command {
 			flags := pflag.NewFlagSet("client", pflag.ContinueOnError)
 			(&globals{}).register(flags)
 			s := &errWriter{w: cmd.OutOrStdout()}
-			s.printf("The following options can be passed to any command:\n\n%s", flags.FlagUsages())
+			s.printf("The following options can be passed to any command:\n\n%s", multiline(flags.FlagUsages()))
+			if cmd.Root().Name() == "holdfast" {
+				s.printf("\nEach is also read from HOLDFASTCTL_<NAME> or ETCDCTL_<NAME> in the environment.\n")
+			}
 			return s.err
 		}),
 	}

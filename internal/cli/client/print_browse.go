@@ -8,9 +8,16 @@ import (
 )
 
 // List prints a line for each key or prefix: its number of keys and size, unless names is set, and its name.
-func (p *simplePrinter) List(keys []listEntry, names bool) error {
+func (p *simplePrinter) List(keys []listEntry, names bool) error { return p.list("NAME", keys, names) }
+
+// list is List with the heading of the names. Only a terminal gets headings, once, so that scripts read only entries.
+func (p *simplePrinter) list(heading string, keys []listEntry, names bool) error {
 	s := &errWriter{w: p.out}
 	terminal := screenOf(p.cmd, p.cmd.OutOrStdout()).terminal
+	if terminal && !names && len(keys) > 0 && p.heading != heading {
+		p.heading = heading
+		s.printf("%10s %12s  %s\n", "KEYS", "SIZE", heading)
+	}
 	for _, k := range keys {
 		size := strconv.FormatInt(k.Bytes, 10)
 		if terminal {
@@ -60,10 +67,11 @@ func (p *dataTablePrinter) ListEnd(names bool) error {
 
 // Largest prints the result of du: the largest prefixes, and after an empty line the largest keys.
 func (p *simplePrinter) Largest(prefixes, keys []listEntry) error {
-	if err := p.List(prefixes, false); err != nil || len(prefixes) == 0 || len(keys) == 0 {
-		return errors.Join(err, p.List(keys, false))
+	err := p.list("LARGEST PREFIXES", prefixes, false)
+	if len(prefixes) > 0 && len(keys) > 0 {
+		err = errors.Join(err, p.line(""))
 	}
-	return errors.Join(p.line(""), p.List(keys, false))
+	return errors.Join(err, p.list("LARGEST KEYS", keys, false))
 }
 
 func (p *jsonPrinter) Largest(prefixes, keys []listEntry) error {

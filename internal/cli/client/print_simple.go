@@ -19,6 +19,7 @@ type simplePrinter struct {
 	cmd       *cobra.Command // unhealthy endpoints are printed on its standard error
 	hex       bool
 	valueOnly bool
+	heading   string              // of the list that is being printed
 	decode    *kubeobject.Options // nil without --decode
 }
 

@@ -14,3 +14,6 @@ func terminalRows(*os.File) int { return 0 }
 func disableEcho(*os.File) (restore func(), err error) {
 	return nil, errNoTerminal
 }
+
+// onKey is only implemented on Linux.
+func onKey(*os.File, byte, func()) (stop func()) { return func() {} }

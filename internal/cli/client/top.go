@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -14,6 +15,8 @@ import (
 
 	"github.com/olekukonko/tablewriter/pkg/twwidth"
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
 
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
@@ -70,9 +73,9 @@ func (f *program) topCommand() *cobra.Command {
 		Short: "Show the most written and most read prefixes, and the slowest calls",
 		Long: `Show the prefixes and keys that were written and read most in the last five minutes, and the slowest calls, which only the role root may
 see. A prefix is left out if a longer one, or a key, has nine tenths of its rate. The first lines are what each member did in its last
-seconds, or why it has told nothing: its reads and calls are then missing.
+seconds. If a member did not answer, its reads and calls are missing.
 
-At a terminal the picture is renewed until Ctrl-C; otherwise it is printed once.`,
+At a terminal the screen is refreshed until you press q or Ctrl-C. Otherwise it is printed once.`,
 		Example: `  top
   top /registry/ --interval=10s
   top -w json --text`,
@@ -80,7 +83,7 @@ At a terminal the picture is renewed until Ctrl-C; otherwise it is printed once.
 	flags := cmd.Flags()
 	flags.StringVar(&delimiter, "delimiter", "/", "the text with which prefixes end")
 	flags.Int64Var(&limit, "limit", 10, "how many entries each list has at most, up to 1000; at a terminal, as many of them as fit")
-	flags.DurationVar(&interval, "interval", 2*time.Second, "how often the picture is renewed")
+	flags.DurationVar(&interval, "interval", 2*time.Second, "how often the screen is refreshed")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 1:
@@ -114,9 +117,14 @@ At a terminal the picture is renewed until Ctrl-C; otherwise it is printed once.
 		}
 		return c.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient) error {
 			terminal := cmd.OutOrStdout().(*os.File)
+			ctx, quit := context.WithCancel(ctx)
+			defer quit()
+			if keyboard, ok := cmd.InOrStdin().(*os.File); ok {
+				defer onKey(keyboard, 'q', quit)()
+			}
 			for first := true; ; first = false {
 				b, err := fetchTopReport(ctx, client, r)
-				if ctx.Err() != nil && !first {
+				if errors.Is(ctx.Err(), context.Canceled) || ctx.Err() != nil && !first {
 					return nil
 				}
 				if err != nil {
@@ -137,7 +145,8 @@ At a terminal the picture is renewed until Ctrl-C; otherwise it is printed once.
 }
 
 func fetchTopReport(ctx context.Context, client holdfastpb.BrowseClient, r *holdfastpb.BusiestRequest) (topReport, error) {
-	busiest, err := client.Busiest(ctx, r)
+	var connection peer.Peer
+	busiest, err := client.Busiest(ctx, r, grpc.Peer(&connection))
 	if err != nil {
 		return topReport{}, err
 	}
@@ -145,6 +154,9 @@ func fetchTopReport(ctx context.Context, client holdfastpb.BrowseClient, r *hold
 	b := topReport{Written: busyKeys(busiest.Written), Read: busyKeys(busiest.Read), Members: []memberLoad{},
 		written: seconds(busiest.WrittenSeconds), read: seconds(busiest.ReadSeconds)}
 	for _, call := range busiest.Slowest {
+		if call.Client == fmt.Sprint(connection.LocalAddr) { // this command's own log-in
+			continue
+		}
 		method := call.Method[strings.LastIndexByte(call.Method, '/')+1:]
 		b.Slowest = append(b.Slowest, slowCall{time.UnixMilli(call.Time), call.Seconds, call.Member, method, call.Client, call.Request})
 	}
@@ -173,7 +185,7 @@ func (b *topReport) lines(most int, key func([]byte) string) (lines []string) {
 		for _, m := range b.Members {
 			name := cmp.Or(m.Name, m.ID)
 			if m.Silent != "" {
-				add("%10s  %s has told nothing: %s", "-", name, m.Silent)
+				add("%10s  %s did not answer: %s", "-", name, m.Silent)
 				continue
 			}
 			add("%10.1f %11s %10.1f %11s %11s %10s %9d  %s", m.Reads, milliseconds(m.ReadP99), m.Writes, milliseconds(m.WriteP99), milliseconds(m.SyncP99),
@@ -186,7 +198,7 @@ func (b *topReport) lines(most int, key func([]byte) string) (lines []string) {
 		over  time.Duration
 		keys  []busyKey
 	}{{"written", b.written, b.Written}, {"read", b.read, b.Read}} {
-		add("%10s  %s", "A SECOND", strings.ToUpper("most "+list.title)+" IN "+strings.ToUpper(list.over.String()))
+		add("%10s  %s", "PER SECOND", strings.ToUpper("most "+list.title)+" IN "+strings.ToUpper(list.over.String()))
 		if len(list.keys) == 0 {
 			add("%10s  none", "-")
 		}

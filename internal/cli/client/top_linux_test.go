@@ -24,7 +24,13 @@ func TestTop(t *testing.T) {
 	if got := ask(s.Endpoint(), "top", "-w=json", "--text"); !strings.Contains(got.stdout, `{"written":[{"key":"/hot/`) || strings.Count(got.stdout, "\n") != 1 {
 		t.Errorf("as JSON: %s%s", got.stdout, got.stderr)
 	}
+	if again := ask(s.Endpoint(), "top"); strings.Contains(again.stdout, "Busiest") {
+		t.Errorf("top lists its own calls:\n%s", again.stdout)
+	}
 	t.Setenv("TERM", "xterm")
+	if quit := atTerminal(t, 60, "xq", "top", "--endpoints="+s.Endpoint()); quit.code != 0 {
+		t.Errorf("after q: code %d:\n%q", quit.code, quit.text)
+	}
 	drawn := atTerminal(t, 60, "", "top", "--interval=100ms", "--command-timeout=1s", "--endpoints="+s.Endpoint())
 	pictures := strings.Split(drawn.text, "\x1b[H")
 	if drawn.code != 0 || len(pictures) < 3 || strings.Count(drawn.text, "\x1b[2J") != 1 {
@@ -37,6 +43,22 @@ func TestTop(t *testing.T) {
 	for line := range strings.Lines(strings.ReplaceAll(last, "\x1b[K", "")) {
 		if twwidth.Width(strings.TrimRight(line, "\r\n")) > 60 {
 			t.Errorf("wider than the terminal: %q", line)
+		}
+	}
+}
+
+// ls and du have headings at a terminal. Scripts get only the entries.
+func TestHeadings(t *testing.T) {
+	s := servertest.Start(t)
+	for _, key := range []string{"/a/b", "/a/c", "/d/e"} {
+		ask(s.Endpoint(), "put", key, "value")
+	}
+	for command, headings := range map[string][]string{"ls": {"SIZE  NAME\n"}, "du": {"SIZE  LARGEST PREFIXES\n", "SIZE  LARGEST KEYS\n"}} {
+		shown, piped := atTerminal(t, 80, "", command, "/", "--endpoints="+s.Endpoint()).text, ask(s.Endpoint(), command, "/").stdout
+		for _, heading := range headings {
+			if strings.Count(shown, heading) != 1 || strings.Contains(piped, "SIZE") {
+				t.Errorf("%s, heading %q:\n%s\nand in a pipe:\n%s", command, heading, shown, piped)
+			}
 		}
 	}
 }
