@@ -24,6 +24,55 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type LeasesRequest_Order int32
+
+const (
+	LeasesRequest_EXPIRES_FIRST LeasesRequest_Order = 0
+	LeasesRequest_EXPIRES_LAST  LeasesRequest_Order = 1
+	LeasesRequest_ID            LeasesRequest_Order = 2 // renewals do not change this order
+)
+
+// Enum value maps for LeasesRequest_Order.
+var (
+	LeasesRequest_Order_name = map[int32]string{
+		0: "EXPIRES_FIRST",
+		1: "EXPIRES_LAST",
+		2: "ID",
+	}
+	LeasesRequest_Order_value = map[string]int32{
+		"EXPIRES_FIRST": 0,
+		"EXPIRES_LAST":  1,
+		"ID":            2,
+	}
+)
+
+func (x LeasesRequest_Order) Enum() *LeasesRequest_Order {
+	p := new(LeasesRequest_Order)
+	*p = x
+	return p
+}
+
+func (x LeasesRequest_Order) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LeasesRequest_Order) Descriptor() protoreflect.EnumDescriptor {
+	return file_internal_holdfastpb_browse_proto_enumTypes[0].Descriptor()
+}
+
+func (LeasesRequest_Order) Type() protoreflect.EnumType {
+	return &file_internal_holdfastpb_browse_proto_enumTypes[0]
+}
+
+func (x LeasesRequest_Order) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LeasesRequest_Order.Descriptor instead.
+func (LeasesRequest_Order) EnumDescriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_browse_proto_rawDescGZIP(), []int{21, 0}
+}
+
 type LevelRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`              // only keys that begin with it; a name is what follows it
@@ -1663,6 +1712,210 @@ func (x *Contender) GetValue() []byte {
 	return nil
 }
 
+type LeasesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Text          string                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"` // only leases whose ID (16 hexadecimal digits) or one of whose keys contains it, in any case; at most 1024 bytes
+	Order         LeasesRequest_Order    `protobuf:"varint,2,opt,name=order,proto3,enum=holdfast.v1.LeasesRequest_Order" json:"order,omitempty"`
+	Offset        int64                  `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"` // how many leases are skipped
+	Limit         int64                  `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`   // 100 if it is 0, and at most 1000
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeasesRequest) Reset() {
+	*x = LeasesRequest{}
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeasesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeasesRequest) ProtoMessage() {}
+
+func (x *LeasesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeasesRequest.ProtoReflect.Descriptor instead.
+func (*LeasesRequest) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_browse_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *LeasesRequest) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *LeasesRequest) GetOrder() LeasesRequest_Order {
+	if x != nil {
+		return x.Order
+	}
+	return LeasesRequest_EXPIRES_FIRST
+}
+
+func (x *LeasesRequest) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *LeasesRequest) GetLimit() int64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+type LeasesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Leases        []*LeaseSummary        `protobuf:"bytes,2,rep,name=leases,proto3" json:"leases,omitempty"`
+	All           int64                  `protobuf:"varint,3,opt,name=all,proto3" json:"all,omitempty"` // how many leases match
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeasesResponse) Reset() {
+	*x = LeasesResponse{}
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeasesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeasesResponse) ProtoMessage() {}
+
+func (x *LeasesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeasesResponse.ProtoReflect.Descriptor instead.
+func (*LeasesResponse) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_browse_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *LeasesResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *LeasesResponse) GetLeases() []*LeaseSummary {
+	if x != nil {
+		return x.Leases
+	}
+	return nil
+}
+
+func (x *LeasesResponse) GetAll() int64 {
+	if x != nil {
+		return x.All
+	}
+	return 0
+}
+
+type LeaseSummary struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Ttl           int64                  `protobuf:"varint,2,opt,name=ttl,proto3" json:"ttl,omitempty"`                        // as granted, in seconds
+	Seconds       int64                  `protobuf:"varint,3,opt,name=seconds,proto3" json:"seconds,omitempty"`                // remaining TTL
+	Keys          [][]byte               `protobuf:"bytes,4,rep,name=keys,proto3" json:"keys,omitempty"`                       // at most 5, those that contain the text first; fewer if the response has 1 MiB of keys
+	AllKeys       int64                  `protobuf:"varint,5,opt,name=all_keys,json=allKeys,proto3" json:"all_keys,omitempty"` // how many keys it has
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaseSummary) Reset() {
+	*x = LeaseSummary{}
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaseSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaseSummary) ProtoMessage() {}
+
+func (x *LeaseSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaseSummary.ProtoReflect.Descriptor instead.
+func (*LeaseSummary) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_browse_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *LeaseSummary) GetId() int64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *LeaseSummary) GetTtl() int64 {
+	if x != nil {
+		return x.Ttl
+	}
+	return 0
+}
+
+func (x *LeaseSummary) GetSeconds() int64 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+func (x *LeaseSummary) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *LeaseSummary) GetAllKeys() int64 {
+	if x != nil {
+		return x.AllKeys
+	}
+	return 0
+}
+
 var File_internal_holdfastpb_browse_proto protoreflect.FileDescriptor
 
 const file_internal_holdfastpb_browse_proto_rawDesc = "" +
@@ -1806,14 +2059,34 @@ const file_internal_holdfastpb_browse_proto_rawDesc = "" +
 	"\x05lease\x18\x02 \x01(\x03R\x05lease\x12\x18\n" +
 	"\aseconds\x18\x03 \x01(\x03R\aseconds\x12\x18\n" +
 	"\acreated\x18\x04 \x01(\x03R\acreated\x12\x14\n" +
-	"\x05value\x18\x05 \x01(\fR\x05value2\xe0\x03\n" +
+	"\x05value\x18\x05 \x01(\fR\x05value\"\xbf\x01\n" +
+	"\rLeasesRequest\x12\x12\n" +
+	"\x04text\x18\x01 \x01(\tR\x04text\x126\n" +
+	"\x05order\x18\x02 \x01(\x0e2 .holdfast.v1.LeasesRequest.OrderR\x05order\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\x03R\x06offset\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\x03R\x05limit\"4\n" +
+	"\x05Order\x12\x11\n" +
+	"\rEXPIRES_FIRST\x10\x00\x12\x10\n" +
+	"\fEXPIRES_LAST\x10\x01\x12\x06\n" +
+	"\x02ID\x10\x02\"\x8a\x01\n" +
+	"\x0eLeasesResponse\x123\n" +
+	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x121\n" +
+	"\x06leases\x18\x02 \x03(\v2\x19.holdfast.v1.LeaseSummaryR\x06leases\x12\x10\n" +
+	"\x03all\x18\x03 \x01(\x03R\x03all\"y\n" +
+	"\fLeaseSummary\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x10\n" +
+	"\x03ttl\x18\x02 \x01(\x03R\x03ttl\x12\x18\n" +
+	"\aseconds\x18\x03 \x01(\x03R\aseconds\x12\x12\n" +
+	"\x04keys\x18\x04 \x03(\fR\x04keys\x12\x19\n" +
+	"\ball_keys\x18\x05 \x01(\x03R\aallKeys2\xa3\x04\n" +
 	"\x06Browse\x12@\n" +
 	"\x05Level\x12\x19.holdfast.v1.LevelRequest\x1a\x1a.holdfast.v1.LevelResponse0\x01\x12C\n" +
 	"\x06Search\x12\x1a.holdfast.v1.SearchRequest\x1a\x1b.holdfast.v1.SearchResponse0\x01\x12F\n" +
 	"\aLargest\x12\x1b.holdfast.v1.LargestRequest\x1a\x1c.holdfast.v1.LargestResponse0\x01\x12D\n" +
 	"\aBusiest\x12\x1b.holdfast.v1.BusiestRequest\x1a\x1c.holdfast.v1.BusiestResponse\x12D\n" +
 	"\aFigures\x12\x1b.holdfast.v1.FiguresRequest\x1a\x1c.holdfast.v1.FiguresResponse\x12A\n" +
-	"\x06Queues\x12\x1a.holdfast.v1.QueuesRequest\x1a\x1b.holdfast.v1.QueuesResponse\x128\n" +
+	"\x06Queues\x12\x1a.holdfast.v1.QueuesRequest\x1a\x1b.holdfast.v1.QueuesResponse\x12A\n" +
+	"\x06Leases\x12\x1a.holdfast.v1.LeasesRequest\x1a\x1b.holdfast.v1.LeasesResponse\x128\n" +
 	"\x03Can\x12\x17.holdfast.v1.CanRequest\x1a\x18.holdfast.v1.CanResponseB\x1eZ\x1choldfast/internal/holdfastpbb\x06proto3"
 
 var (
@@ -1828,70 +2101,80 @@ func file_internal_holdfastpb_browse_proto_rawDescGZIP() []byte {
 	return file_internal_holdfastpb_browse_proto_rawDescData
 }
 
-var file_internal_holdfastpb_browse_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_internal_holdfastpb_browse_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_internal_holdfastpb_browse_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_internal_holdfastpb_browse_proto_goTypes = []any{
-	(*LevelRequest)(nil),    // 0: holdfast.v1.LevelRequest
-	(*LevelResponse)(nil),   // 1: holdfast.v1.LevelResponse
-	(*Name)(nil),            // 2: holdfast.v1.Name
-	(*SearchRequest)(nil),   // 3: holdfast.v1.SearchRequest
-	(*SearchResponse)(nil),  // 4: holdfast.v1.SearchResponse
-	(*LargestRequest)(nil),  // 5: holdfast.v1.LargestRequest
-	(*LargestResponse)(nil), // 6: holdfast.v1.LargestResponse
-	(*CanRequest)(nil),      // 7: holdfast.v1.CanRequest
-	(*CanResponse)(nil),     // 8: holdfast.v1.CanResponse
-	(*BusiestRequest)(nil),  // 9: holdfast.v1.BusiestRequest
-	(*BusiestResponse)(nil), // 10: holdfast.v1.BusiestResponse
-	(*Busy)(nil),            // 11: holdfast.v1.Busy
-	(*SlowCall)(nil),        // 12: holdfast.v1.SlowCall
-	(*MemberLoad)(nil),      // 13: holdfast.v1.MemberLoad
-	(*FiguresRequest)(nil),  // 14: holdfast.v1.FiguresRequest
-	(*FiguresResponse)(nil), // 15: holdfast.v1.FiguresResponse
-	(*Point)(nil),           // 16: holdfast.v1.Point
-	(*QueuesRequest)(nil),   // 17: holdfast.v1.QueuesRequest
-	(*QueuesResponse)(nil),  // 18: holdfast.v1.QueuesResponse
-	(*Queue)(nil),           // 19: holdfast.v1.Queue
-	(*Contender)(nil),       // 20: holdfast.v1.Contender
-	(*ResponseHeader)(nil),  // 21: holdfast.v1.ResponseHeader
+	(LeasesRequest_Order)(0), // 0: holdfast.v1.LeasesRequest.Order
+	(*LevelRequest)(nil),     // 1: holdfast.v1.LevelRequest
+	(*LevelResponse)(nil),    // 2: holdfast.v1.LevelResponse
+	(*Name)(nil),             // 3: holdfast.v1.Name
+	(*SearchRequest)(nil),    // 4: holdfast.v1.SearchRequest
+	(*SearchResponse)(nil),   // 5: holdfast.v1.SearchResponse
+	(*LargestRequest)(nil),   // 6: holdfast.v1.LargestRequest
+	(*LargestResponse)(nil),  // 7: holdfast.v1.LargestResponse
+	(*CanRequest)(nil),       // 8: holdfast.v1.CanRequest
+	(*CanResponse)(nil),      // 9: holdfast.v1.CanResponse
+	(*BusiestRequest)(nil),   // 10: holdfast.v1.BusiestRequest
+	(*BusiestResponse)(nil),  // 11: holdfast.v1.BusiestResponse
+	(*Busy)(nil),             // 12: holdfast.v1.Busy
+	(*SlowCall)(nil),         // 13: holdfast.v1.SlowCall
+	(*MemberLoad)(nil),       // 14: holdfast.v1.MemberLoad
+	(*FiguresRequest)(nil),   // 15: holdfast.v1.FiguresRequest
+	(*FiguresResponse)(nil),  // 16: holdfast.v1.FiguresResponse
+	(*Point)(nil),            // 17: holdfast.v1.Point
+	(*QueuesRequest)(nil),    // 18: holdfast.v1.QueuesRequest
+	(*QueuesResponse)(nil),   // 19: holdfast.v1.QueuesResponse
+	(*Queue)(nil),            // 20: holdfast.v1.Queue
+	(*Contender)(nil),        // 21: holdfast.v1.Contender
+	(*LeasesRequest)(nil),    // 22: holdfast.v1.LeasesRequest
+	(*LeasesResponse)(nil),   // 23: holdfast.v1.LeasesResponse
+	(*LeaseSummary)(nil),     // 24: holdfast.v1.LeaseSummary
+	(*ResponseHeader)(nil),   // 25: holdfast.v1.ResponseHeader
 }
 var file_internal_holdfastpb_browse_proto_depIdxs = []int32{
-	21, // 0: holdfast.v1.LevelResponse.header:type_name -> holdfast.v1.ResponseHeader
-	2,  // 1: holdfast.v1.LevelResponse.names:type_name -> holdfast.v1.Name
-	21, // 2: holdfast.v1.SearchResponse.header:type_name -> holdfast.v1.ResponseHeader
-	2,  // 3: holdfast.v1.SearchResponse.keys:type_name -> holdfast.v1.Name
-	21, // 4: holdfast.v1.LargestResponse.header:type_name -> holdfast.v1.ResponseHeader
-	2,  // 5: holdfast.v1.LargestResponse.prefixes:type_name -> holdfast.v1.Name
-	2,  // 6: holdfast.v1.LargestResponse.values:type_name -> holdfast.v1.Name
-	21, // 7: holdfast.v1.CanResponse.header:type_name -> holdfast.v1.ResponseHeader
-	21, // 8: holdfast.v1.BusiestResponse.header:type_name -> holdfast.v1.ResponseHeader
-	11, // 9: holdfast.v1.BusiestResponse.written:type_name -> holdfast.v1.Busy
-	11, // 10: holdfast.v1.BusiestResponse.read:type_name -> holdfast.v1.Busy
-	12, // 11: holdfast.v1.BusiestResponse.slowest:type_name -> holdfast.v1.SlowCall
-	13, // 12: holdfast.v1.BusiestResponse.members:type_name -> holdfast.v1.MemberLoad
-	16, // 13: holdfast.v1.MemberLoad.now:type_name -> holdfast.v1.Point
-	21, // 14: holdfast.v1.FiguresResponse.header:type_name -> holdfast.v1.ResponseHeader
-	16, // 15: holdfast.v1.FiguresResponse.points:type_name -> holdfast.v1.Point
-	21, // 16: holdfast.v1.QueuesResponse.header:type_name -> holdfast.v1.ResponseHeader
-	19, // 17: holdfast.v1.QueuesResponse.queues:type_name -> holdfast.v1.Queue
-	20, // 18: holdfast.v1.Queue.contenders:type_name -> holdfast.v1.Contender
-	0,  // 19: holdfast.v1.Browse.Level:input_type -> holdfast.v1.LevelRequest
-	3,  // 20: holdfast.v1.Browse.Search:input_type -> holdfast.v1.SearchRequest
-	5,  // 21: holdfast.v1.Browse.Largest:input_type -> holdfast.v1.LargestRequest
-	9,  // 22: holdfast.v1.Browse.Busiest:input_type -> holdfast.v1.BusiestRequest
-	14, // 23: holdfast.v1.Browse.Figures:input_type -> holdfast.v1.FiguresRequest
-	17, // 24: holdfast.v1.Browse.Queues:input_type -> holdfast.v1.QueuesRequest
-	7,  // 25: holdfast.v1.Browse.Can:input_type -> holdfast.v1.CanRequest
-	1,  // 26: holdfast.v1.Browse.Level:output_type -> holdfast.v1.LevelResponse
-	4,  // 27: holdfast.v1.Browse.Search:output_type -> holdfast.v1.SearchResponse
-	6,  // 28: holdfast.v1.Browse.Largest:output_type -> holdfast.v1.LargestResponse
-	10, // 29: holdfast.v1.Browse.Busiest:output_type -> holdfast.v1.BusiestResponse
-	15, // 30: holdfast.v1.Browse.Figures:output_type -> holdfast.v1.FiguresResponse
-	18, // 31: holdfast.v1.Browse.Queues:output_type -> holdfast.v1.QueuesResponse
-	8,  // 32: holdfast.v1.Browse.Can:output_type -> holdfast.v1.CanResponse
-	26, // [26:33] is the sub-list for method output_type
-	19, // [19:26] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	25, // 0: holdfast.v1.LevelResponse.header:type_name -> holdfast.v1.ResponseHeader
+	3,  // 1: holdfast.v1.LevelResponse.names:type_name -> holdfast.v1.Name
+	25, // 2: holdfast.v1.SearchResponse.header:type_name -> holdfast.v1.ResponseHeader
+	3,  // 3: holdfast.v1.SearchResponse.keys:type_name -> holdfast.v1.Name
+	25, // 4: holdfast.v1.LargestResponse.header:type_name -> holdfast.v1.ResponseHeader
+	3,  // 5: holdfast.v1.LargestResponse.prefixes:type_name -> holdfast.v1.Name
+	3,  // 6: holdfast.v1.LargestResponse.values:type_name -> holdfast.v1.Name
+	25, // 7: holdfast.v1.CanResponse.header:type_name -> holdfast.v1.ResponseHeader
+	25, // 8: holdfast.v1.BusiestResponse.header:type_name -> holdfast.v1.ResponseHeader
+	12, // 9: holdfast.v1.BusiestResponse.written:type_name -> holdfast.v1.Busy
+	12, // 10: holdfast.v1.BusiestResponse.read:type_name -> holdfast.v1.Busy
+	13, // 11: holdfast.v1.BusiestResponse.slowest:type_name -> holdfast.v1.SlowCall
+	14, // 12: holdfast.v1.BusiestResponse.members:type_name -> holdfast.v1.MemberLoad
+	17, // 13: holdfast.v1.MemberLoad.now:type_name -> holdfast.v1.Point
+	25, // 14: holdfast.v1.FiguresResponse.header:type_name -> holdfast.v1.ResponseHeader
+	17, // 15: holdfast.v1.FiguresResponse.points:type_name -> holdfast.v1.Point
+	25, // 16: holdfast.v1.QueuesResponse.header:type_name -> holdfast.v1.ResponseHeader
+	20, // 17: holdfast.v1.QueuesResponse.queues:type_name -> holdfast.v1.Queue
+	21, // 18: holdfast.v1.Queue.contenders:type_name -> holdfast.v1.Contender
+	0,  // 19: holdfast.v1.LeasesRequest.order:type_name -> holdfast.v1.LeasesRequest.Order
+	25, // 20: holdfast.v1.LeasesResponse.header:type_name -> holdfast.v1.ResponseHeader
+	24, // 21: holdfast.v1.LeasesResponse.leases:type_name -> holdfast.v1.LeaseSummary
+	1,  // 22: holdfast.v1.Browse.Level:input_type -> holdfast.v1.LevelRequest
+	4,  // 23: holdfast.v1.Browse.Search:input_type -> holdfast.v1.SearchRequest
+	6,  // 24: holdfast.v1.Browse.Largest:input_type -> holdfast.v1.LargestRequest
+	10, // 25: holdfast.v1.Browse.Busiest:input_type -> holdfast.v1.BusiestRequest
+	15, // 26: holdfast.v1.Browse.Figures:input_type -> holdfast.v1.FiguresRequest
+	18, // 27: holdfast.v1.Browse.Queues:input_type -> holdfast.v1.QueuesRequest
+	22, // 28: holdfast.v1.Browse.Leases:input_type -> holdfast.v1.LeasesRequest
+	8,  // 29: holdfast.v1.Browse.Can:input_type -> holdfast.v1.CanRequest
+	2,  // 30: holdfast.v1.Browse.Level:output_type -> holdfast.v1.LevelResponse
+	5,  // 31: holdfast.v1.Browse.Search:output_type -> holdfast.v1.SearchResponse
+	7,  // 32: holdfast.v1.Browse.Largest:output_type -> holdfast.v1.LargestResponse
+	11, // 33: holdfast.v1.Browse.Busiest:output_type -> holdfast.v1.BusiestResponse
+	16, // 34: holdfast.v1.Browse.Figures:output_type -> holdfast.v1.FiguresResponse
+	19, // 35: holdfast.v1.Browse.Queues:output_type -> holdfast.v1.QueuesResponse
+	23, // 36: holdfast.v1.Browse.Leases:output_type -> holdfast.v1.LeasesResponse
+	9,  // 37: holdfast.v1.Browse.Can:output_type -> holdfast.v1.CanResponse
+	30, // [30:38] is the sub-list for method output_type
+	22, // [22:30] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_internal_holdfastpb_browse_proto_init() }
@@ -1905,13 +2188,14 @@ func file_internal_holdfastpb_browse_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_holdfastpb_browse_proto_rawDesc), len(file_internal_holdfastpb_browse_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   21,
+			NumEnums:      1,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_internal_holdfastpb_browse_proto_goTypes,
 		DependencyIndexes: file_internal_holdfastpb_browse_proto_depIdxs,
+		EnumInfos:         file_internal_holdfastpb_browse_proto_enumTypes,
 		MessageInfos:      file_internal_holdfastpb_browse_proto_msgTypes,
 	}.Build()
 	File_internal_holdfastpb_browse_proto = out.File

@@ -28,6 +28,7 @@ const (
 	Browse_Busiest_FullMethodName = "/holdfast.v1.Browse/Busiest"
 	Browse_Figures_FullMethodName = "/holdfast.v1.Browse/Figures"
 	Browse_Queues_FullMethodName  = "/holdfast.v1.Browse/Queues"
+	Browse_Leases_FullMethodName  = "/holdfast.v1.Browse/Leases"
 	Browse_Can_FullMethodName     = "/holdfast.v1.Browse/Can"
 )
 
@@ -53,6 +54,8 @@ type BrowseClient interface {
 	Figures(ctx context.Context, in *FiguresRequest, opts ...grpc.CallOption) (*FiguresResponse, error)
 	// Queues returns the locks and elections, with their holders and waiters.
 	Queues(ctx context.Context, in *QueuesRequest, opts ...grpc.CallOption) (*QueuesResponse, error)
+	// Leases returns one page of the leases. A caller who may not read all keys gets the leases of the keys that it may read.
+	Leases(ctx context.Context, in *LeasesRequest, opts ...grpc.CallOption) (*LeasesResponse, error)
 	// Can says whether a user may read or write keys, and by which roles. The root role may ask about any user, and others only
 	// about themselves.
 	Can(ctx context.Context, in *CanRequest, opts ...grpc.CallOption) (*CanResponse, error)
@@ -153,6 +156,16 @@ func (c *browseClient) Queues(ctx context.Context, in *QueuesRequest, opts ...gr
 	return out, nil
 }
 
+func (c *browseClient) Leases(ctx context.Context, in *LeasesRequest, opts ...grpc.CallOption) (*LeasesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LeasesResponse)
+	err := c.cc.Invoke(ctx, Browse_Leases_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *browseClient) Can(ctx context.Context, in *CanRequest, opts ...grpc.CallOption) (*CanResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CanResponse)
@@ -185,6 +198,8 @@ type BrowseServer interface {
 	Figures(context.Context, *FiguresRequest) (*FiguresResponse, error)
 	// Queues returns the locks and elections, with their holders and waiters.
 	Queues(context.Context, *QueuesRequest) (*QueuesResponse, error)
+	// Leases returns one page of the leases. A caller who may not read all keys gets the leases of the keys that it may read.
+	Leases(context.Context, *LeasesRequest) (*LeasesResponse, error)
 	// Can says whether a user may read or write keys, and by which roles. The root role may ask about any user, and others only
 	// about themselves.
 	Can(context.Context, *CanRequest) (*CanResponse, error)
@@ -215,6 +230,9 @@ func (UnimplementedBrowseServer) Figures(context.Context, *FiguresRequest) (*Fig
 }
 func (UnimplementedBrowseServer) Queues(context.Context, *QueuesRequest) (*QueuesResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Queues not implemented")
+}
+func (UnimplementedBrowseServer) Leases(context.Context, *LeasesRequest) (*LeasesResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Leases not implemented")
 }
 func (UnimplementedBrowseServer) Can(context.Context, *CanRequest) (*CanResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Can not implemented")
@@ -327,6 +345,24 @@ func _Browse_Queues_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Browse_Leases_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LeasesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BrowseServer).Leases(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Browse_Leases_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BrowseServer).Leases(ctx, req.(*LeasesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Browse_Can_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CanRequest)
 	if err := dec(in); err != nil {
@@ -363,6 +399,10 @@ var Browse_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Queues",
 			Handler:    _Browse_Queues_Handler,
+		},
+		{
+			MethodName: "Leases",
+			Handler:    _Browse_Leases_Handler,
 		},
 		{
 			MethodName: "Can",

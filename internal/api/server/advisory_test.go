@@ -219,6 +219,7 @@ var requests = map[string]proto.Message{
 	"/holdfast.v1.Browse/Largest":              &pb.StatusRequest{},
 	"/holdfast.v1.Browse/Busiest":              &pb.StatusRequest{},
 	"/holdfast.v1.Browse/Queues":               &pb.StatusRequest{},
+	"/holdfast.v1.Browse/Leases":               &pb.StatusRequest{},
 	"/holdfast.v1.Browse/Figures":              &pb.StatusRequest{},
 	"/holdfast.v1.Browse/Can":                  &pb.PutRequest{Key: []byte("root"), Value: []byte("a")}, // user 1, key 2
 	"/grpc.health.v1.Health/Check":             &pb.StatusRequest{},
@@ -297,7 +298,7 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 		"/holdfast.v1.Browse/Level": anyUser, "/holdfast.v1.Browse/Search": anyUser, "/holdfast.v1.Browse/Largest": anyUser,
 		"/holdfast.v1.Follow/State": anyUser, "/etcdserverpb.Maintenance/Alarm": anyUser, "/etcdserverpb.Maintenance/Status": anyUser,
 		"/holdfast.v1.Cluster/MachineVersion": anyUser,
-		"/holdfast.v1.Browse/Busiest":         anyUser, "/holdfast.v1.Browse/Figures": anyUser, "/holdfast.v1.Browse/Queues": anyUser,
+		"/holdfast.v1.Browse/Busiest":         anyUser, "/holdfast.v1.Browse/Figures": anyUser, "/holdfast.v1.Browse/Queues": anyUser, "/holdfast.v1.Browse/Leases": anyUser,
 	}
 	for _, m := range s.methods {
 		if want, is := open[m.full]; (m.policy == public || m.policy == anybody || m.policy == anyUser) != is || is && m.policy != want {

@@ -113,6 +113,7 @@ func rpcs() []rpcRow {
 		{name: "/holdfast.v1.Browse/Largest", caller: anyUser, learner: true, state: true},
 		{name: "/holdfast.v1.Browse/Busiest", caller: anyUser, learner: true, state: true},
 		{name: "/holdfast.v1.Browse/Queues", caller: anyUser, state: true},
+		{name: "/holdfast.v1.Browse/Leases", caller: anyUser, state: true},
 		{name: "/holdfast.v1.Browse/Figures", caller: anyUser, learner: true},
 		{name: "/holdfast.v1.Browse/Can", caller: byRequest, state: true},
 

@@ -1,0 +1,137 @@
+package server
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/command"
+	"holdfast/internal/state/lease"
+	"holdfast/internal/state/machine"
+)
+
+// Limits for Browse.Leases.
+const (
+	defaultLeases  = 100
+	maxLeaseSearch = 1 << 10 // bytes of the text to search for
+	maxLeaseKeys   = 5       // that are listed for one lease
+	leasePageBytes = 1 << 20 // of keys in a response; further keys are only counted
+)
+
+// Leases serves Browse.Leases: it lists a page of the leases that the caller may see and that match r.Text.
+func (b *browseServer) Leases(ctx context.Context, r *holdfastpb.LeasesRequest) (*holdfastpb.LeasesResponse, error) {
+	if err := rejectUnknownFields("the request for leases", r); err != nil {
+		return nil, err
+	}
+	limit, err := limitOrDefault(r.Limit, defaultLeases)
+	switch _, known := holdfastpb.LeasesRequest_Order_name[int32(r.Order)]; {
+	case err != nil:
+		return nil, err
+	case !known:
+		return nil, status.Errorf(codes.InvalidArgument, "the order %d is unknown", r.Order)
+	case r.Offset < 0:
+		return nil, status.Error(codes.InvalidArgument, "the offset must not be negative")
+	case len(r.Text) > maxLeaseSearch:
+		return nil, status.Errorf(codes.InvalidArgument, "the text to search for has %d bytes, and the limit is %d", len(r.Text), maxLeaseSearch)
+	}
+	response := &holdfastpb.LeasesResponse{}
+	err = b.read(ctx, "list of leases", readPoint{}, func(q *browseCall, _ func()) error {
+		search := leaseSearch{browseCall: q, text: bytes.ToLower([]byte(r.Text)), room: leasePageBytes}
+		found, err := search.find()
+		if err != nil {
+			return err
+		}
+		switch r.Order {
+		case holdfastpb.LeasesRequest_ID:
+			slices.SortFunc(found, func(a, b lease.Lease) int { return cmp.Compare(uint64(a.ID), uint64(b.ID)) })
+		case holdfastpb.LeasesRequest_EXPIRES_LAST:
+			slices.Reverse(found)
+		}
+		response.All = int64(len(found))
+		found = found[min(r.Offset, response.All):]
+		for _, l := range found[:min(limit, len(found))] {
+			one, err := search.describe(l)
+			if err != nil {
+				return err
+			}
+			response.Leases = append(response.Leases, one)
+		}
+		response.Header = q.header()
+		return q.reauthorise()
+	})
+	if err != nil {
+		return nil, err
+	}
+	return response, nil
+}
+
+// leaseSearch is one call of Browse.Leases.
+type leaseSearch struct {
+	*browseCall
+	text []byte // in lower case
+	room int    // bytes of keys that still fit into the response
+}
+
+// matches reports whether a key contains the text, in any case.
+func (q *leaseSearch) matches(key []byte) bool { return bytes.Contains(bytes.ToLower(key), q.text) }
+
+// find returns the matching leases, ordered by deadline. An ID lets its holder renew the lease, so a caller sees only
+// the IDs that Range would also show: those of keys that the caller may read. Whoever may read all keys sees all leases.
+func (q *leaseSearch) find() ([]lease.Lease, error) {
+	table := q.s.node.Leases()
+	seesAll := q.Readable.Cover(command.Interval{Shape: command.From, Start: []byte{0}})
+	all := table.All()
+	if seesAll && len(q.text) == 0 {
+		return all, nil
+	}
+	keyMatches := map[ident.LeaseID]bool{} // has an entry for each lease with a readable key
+	err := table.Attachments(func(id ident.LeaseID, key []byte) error {
+		if !keyMatches[id] && q.Readable.Contain(string(key)) {
+			keyMatches[id] = q.matches(key)
+		}
+		return q.ctx.Err()
+	})
+	digits := string(q.text)
+	return slices.DeleteFunc(all, func(l lease.Lease) bool {
+		matches, visible := keyMatches[l.ID]
+		return !matches && !((visible || seesAll) && strings.Contains(fmt.Sprintf("%016x", uint64(l.ID)), digits))
+	}), err
+}
+
+// describe returns a lease with some of its keys. Those that match the text come first.
+func (q *leaseSearch) describe(l lease.Lease) (*holdfastpb.LeaseSummary, error) {
+	one := &holdfastpb.LeaseSummary{Id: int64(l.ID), Ttl: l.TTL, Seconds: l.TTL}
+	if q.s.node.Following().State != machine.Follows { // otherwise only the source knows how much time is left
+		now, _ := q.s.node.ClusterTime()
+		deadline := q.s.node.LeaseDeadline(l)
+		one.Seconds = min(int64((deadline-min(now, deadline))/lease.NanosPerSecond), l.TTL)
+	}
+	var matching, others [][]byte
+	err := q.s.node.Leases().Keys(l.ID, func(key []byte) bool {
+		if q.Readable.Contain(string(key)) {
+			one.AllKeys++
+			switch {
+			case len(matching) == maxLeaseKeys:
+			case q.matches(key):
+				matching = append(matching, bytes.Clone(key))
+			case len(others) < maxLeaseKeys:
+				others = append(others, bytes.Clone(key))
+			}
+		}
+		return q.ctx.Err() == nil
+	})
+	for _, key := range slices.Concat(matching, others) {
+		if len(one.Keys) < maxLeaseKeys && len(key) <= q.room {
+			one.Keys, q.room = append(one.Keys, key), q.room-len(key)
+		}
+	}
+	return one, cmp.Or(err, q.ctx.Err())
+}
