@@ -20,7 +20,6 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/tlsconf"
-	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
 )
 
@@ -50,9 +49,7 @@ func (m *Member) overview(ctx context.Context) (*holdfastpb.OverviewResponse, er
 	for _, a := range m.node.Alarms() {
 		o.Alarms = append(o.Alarms, &holdfastpb.OverviewAlarm{Member: uint64(a.Member), Type: int32(a.Type)})
 	}
-	// Backups leave marks in the store, and so does the archive.
-	if marks, err := machine.ReadBackups(m.node.DB().DB); err == nil && len(marks) > 0 && !o.Archive {
-		last := marks[len(marks)-1].Revision
+	if last, ok, err := m.node.LastBackup(o.Archive); ok && err == nil {
 		o.BackupRevision, o.BackupTime = int64(last), m.madeAt(last)
 	}
 	return o, nil

@@ -47,7 +47,7 @@ const (
 // earlier backup and its history reaches back far enough. Before it opens the view, Backup puts a mark into the log,
 // which needs a majority like every write. The errors are those of Propose and failures of the store.
 func (n *Node) Backup(ctx context.Context, since *BackupPoint) (*Backup, error) {
-	mark, err := n.MarkBackup(ctx)
+	mark, err := n.markBackup(ctx, true)
 	if err != nil {
 		return nil, err
 	}
@@ -65,11 +65,44 @@ func (n *Node) Backup(ctx context.Context, since *BackupPoint) (*Backup, error) 
 // MarkBackup puts a new backup mark into the log, and returns when this member's store knows it. A store that has the
 // mark continues the history of that backup, so a later backup of it can be incremental.
 func (n *Node) MarkBackup(ctx context.Context) (id uint64, err error) {
+	return n.markBackup(ctx, false)
+}
+
+// requestedTag is the top 16 bits of the marks of backups that a client has requested. They are thus told from the marks
+// that the archive leaves.
+const requestedTag = 0xbac0
+
+// LastBackup returns the revision at which a client last began a backup. ok is false if the store knows of none. Earlier
+// releases did not tag their marks, so an untagged one counts unless the cluster writes an archive.
+func (n *Node) LastBackup(archive bool) (revision ident.Revision, ok bool, err error) {
+	db := n.DB()
+	if err := db.Enter(); err != nil {
+		return 0, false, err
+	}
+	defer db.Leave()
+	marks, err := machine.ReadBackups(db.DB)
+	for _, m := range slices.Backward(marks) {
+		if m.ID>>48 == requestedTag {
+			return m.Revision, true, nil
+		}
+	}
+	if len(marks) == 0 || archive {
+		return 0, false, err
+	}
+	return marks[len(marks)-1].Revision, true, nil
+}
+
+func (n *Node) markBackup(ctx context.Context, requested bool) (id uint64, err error) {
 	s := &n.snapshots
 	s.mu.Lock()
 	s.mu.count++
 	mark := command.BackupMark{ID: n.Boot + s.mu.count}
 	s.mu.Unlock()
+	if requested {
+		mark.ID = requestedTag<<48 | mark.ID&(1<<48-1)
+	} else if mark.ID>>48 == requestedTag {
+		mark.ID ^= 1 << 48
+	}
 	_, err = n.Propose(ctx, command.Command{Kind: command.KindBackupMark, AuthRevision: command.ByMember, Payload: command.AppendBackupMark(nil, &mark)})
 	return mark.ID, err
 }
