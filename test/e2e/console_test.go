@@ -7,6 +7,9 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -92,7 +95,7 @@ func TestConsoleWithoutUsers(t *testing.T) {
 	v.wants(401, "Sign in first", "POST", rangeAt, readKey)
 	v.wants(200, `"editing":false`, "GET", "/console/session", "")
 	v.wants(200, "revision", "POST", rangeAt, readKey)
-	v.wants(403, "only reads", "POST", writeAt, write)
+	v.wants(403, "read-only", "POST", writeAt, write)
 	v.wants(403, "--console=write", "POST", switchAt, editing)
 	v.wants(404, "does not make this call", "POST", "/console/v3/auth/enable", "{}")
 
@@ -123,7 +126,7 @@ func TestConsoleWrites(t *testing.T) {
 	m := membertest.StartOnDisk(t, c)
 	v := visit(t, m.ClientEndpoints()[0], nil)
 	v.wants(200, `"mayEdit":true`, "GET", "/console/session", "")
-	v.wants(403, "Allow editing first", "POST", writeAt, write)
+	v.wants(403, "Turn on Editing first", "POST", writeAt, write)
 	v.wants(200, `"editing":true`, "POST", switchAt, editing)
 	v.wants(403, "own pages", "POST", writeAt, write, "Origin", "http://evil.example")
 	v.wants(415, "application/json", "POST", writeAt, write, "Content-Type", "text/plain")
@@ -135,7 +138,7 @@ func TestConsoleWrites(t *testing.T) {
 	v.wants(200, "v", "GET", "/console/value?key=aw&revision=0", "")
 	v.wants(404, "no such key", "POST", "/console/value", `{"key":"eA==","revision":"0"}`)
 	v.wants(200, "", "POST", switchAt, `{"on":false}`)
-	v.wants(403, "Allow editing first", "POST", writeAt, write)
+	v.wants(403, "Turn on Editing first", "POST", writeAt, write)
 }
 
 // TestConsoleOff: there is no console if nobody wants one, and by default none under the name etcd.
@@ -193,6 +196,51 @@ func TestConsoleUsers(t *testing.T) {
 	v.wants(200, `"user":"ann"`, "POST", "/console/session", `{"user":"ann","password":"new"}`)
 	v.wants(200, "", "DELETE", "/console/session", "{}")
 	v.wants(401, "Sign in first", "POST", rangeAt, `{"key":"bWluZQ=="}`)
+}
+
+// TestConsoleEditsUsers: a change of users or roles needs the role root, a session with editing on and a page of the
+// console. It is audited under the session's user, without the password.
+func TestConsoleEditsUsers(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit.log")
+	at := servertest.Start(t, "--audit-log", path, "--bcrypt-cost=4").Endpoint()
+	withUsers(t, at)
+	root, reader, ann := visit(t, at, nil), visit(t, at, nil), visit(t, at, nil)
+	for v, user := range map[*consoleClient]string{root: "root", reader: "root", ann: "ann"} {
+		v.wants(200, user, "POST", "/console/session", `{"user":"`+user+`","password":"`+user+`'s"}`)
+		if v != reader {
+			v.wants(200, `"editing":true`, "POST", switchAt, editing)
+		}
+	}
+	ann.wants(403, "permission denied", "POST", "/console/passwordless", "{}")
+	changes := []struct{ path, body, method string }{
+		{"role/add", `{"name":"r"}`, "RoleAdd"},
+		{"role/grant", `{"name":"r","perm":{"key":"aw=="}}`, "RoleGrantPermission"},
+		{"user/add", `{"name":"u","password":"hidden-1"}`, "UserAdd"},
+		{"user/changepw", `{"name":"u","password":"hidden-2"}`, "UserChangePassword"},
+		{"user/grant", `{"user":"u","role":"r"}`, "UserGrantRole"},
+		{"user/revoke", `{"name":"u","role":"r"}`, "UserRevokeRole"},
+		{"role/revoke", `{"role":"r","key":"aw=="}`, "RoleRevokePermission"},
+		{"user/delete", `{"name":"u"}`, "UserDelete"},
+		{"role/delete", `{"role":"r"}`, "RoleDelete"},
+	}
+	for _, c := range changes {
+		call := "/console/v3/auth/" + c.path
+		ann.wants(403, "permission denied", "POST", call, c.body)
+		reader.wants(403, "read-only", "POST", call, c.body)
+		root.wants(403, "own pages", "POST", call, c.body, "Sec-Fetch-Site", "cross-site")
+		root.wants(415, "application/json", "POST", call, c.body, "Content-Type", "text/plain")
+		root.wants(200, "header", "POST", call, c.body)
+	}
+	for _, c := range changes {
+		line := regexp.MustCompile(`"user":"root".*"through":"gateway".*"method":"[\w.]*` + c.method + `".*"result":"ok"`)
+		servertest.WaitFor(t, "an audit line that matches "+line.String(), func() bool {
+			audit, err := os.ReadFile(path)
+			if err != nil || strings.Contains(string(audit), "hidden-") {
+				t.Fatalf("want an audit file without passwords: %v\n%s", err, audit)
+			}
+			return line.Match(audit)
+		})
+	}
 }
 
 // withUsers makes root, and ann who may read the key mine, and enables authentication. It returns a
@@ -343,7 +391,7 @@ func TestConsoleCluster(t *testing.T) {
 	})
 
 	learner := `{"steps":[{"operation":"ADD_LEARNER","peerURLs":["http://127.0.0.1:1"]}]}`
-	v.wants(403, "only reads", "POST", "/console/members", learner)
+	v.wants(403, "read-only", "POST", "/console/members", learner)
 	v.wants(200, "", "POST", switchAt, editing)
 	servertest.WaitFor(t, "the learner to be added", func() bool { // the members have to be connected for some seconds
 		status, _ := v.ask("POST", "/console/members", learner)

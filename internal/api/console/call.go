@@ -11,11 +11,13 @@ import (
 var (
 	readPaths = set(
 		"kv/range", "lease/leases", "lease/timetolive", "cluster/member/list", "maintenance/status",
-		"browse/level", "browse/search", "browse/largest", "browse/can", "browse/busiest", "browse/figures", "browse/queues",
+		"browse/level", "browse/search", "browse/largest", "browse/can", "browse/busiest", "browse/figures", "browse/queues", "browse/leases",
 		"history/versions", "auth/status", "auth/user/get", "auth/user/list", "auth/role/get", "auth/role/list",
 	)
 	writePaths = set(
 		"kv/txn", "kv/deleterange", "lease/revoke", "maintenance/alarm",
+		"auth/user/add", "auth/user/delete", "auth/user/changepw", "auth/user/grant", "auth/user/revoke",
+		"auth/role/add", "auth/role/delete", "auth/role/grant", "auth/role/revoke",
 	)
 )
 
@@ -61,7 +63,7 @@ func (c *Console) proxyAPICall(w http.ResponseWriter, r *http.Request, n *sessio
 }
 
 // errReadOnly is the answer to a change in a session that only reads.
-var errReadOnly = &httpError{http.StatusForbidden, "This session only reads. Allow editing first."}
+var errReadOnly = &httpError{http.StatusForbidden, "This session is read-only. Turn on Editing first."}
 
 // errBusy is the answer to a call that got no slot in its session.
-var errBusy = &httpError{http.StatusTooManyRequests, "The console is still busy with other requests of yours. Try again when they are done."}
+var errBusy = &httpError{http.StatusTooManyRequests, "Your session has too many requests in progress. Try again in a moment."}

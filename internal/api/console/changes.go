@@ -55,7 +55,7 @@ func (c *Console) showChanges(w http.ResponseWriter, r *http.Request, n *session
 	case n.watches <- struct{}{}:
 		defer func() { <-n.watches }()
 	default:
-		(&httpError{http.StatusTooManyRequests, "Too many pages of yours show live changes. Close some."}).write(w)
+		(&httpError{http.StatusTooManyRequests, "Your session has too many Live pages open. Close some."}).write(w)
 		return
 	}
 	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{CompressionMode: websocket.CompressionDisabled})
@@ -132,7 +132,7 @@ func (c *Console) sendChanges(ctx context.Context, conn *websocket.Conn, n *sess
 }
 
 // mayNotRead is what a page shows instead of changes that its user may not read.
-const mayNotRead = "You may not read all of these keys. Type a prefix whose keys you may read."
+const mayNotRead = "You may not read all of these keys. Type a prefix that your roles cover."
 
 // prefixRange returns the interval of the keys with a prefix, as requests have it.
 func prefixRange(prefix []byte) (key, end []byte) {
@@ -152,7 +152,7 @@ func prefixRange(prefix []byte) (key, end []byte) {
 // cancelReason returns why the server has ended a watch.
 func cancelReason(r *pb.WatchResponse) string {
 	if r.CompactRevision > 0 {
-		return "The changes since then are compacted. Begin again to see those from now on."
+		return "The revision has been compacted. Resume to watch from the current revision."
 	}
 	if strings.Contains(r.CancelReason, rpctypes.ErrorDesc(rpctypes.ErrGRPCPermissionDenied)) {
 		return mayNotRead

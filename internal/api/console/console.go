@@ -107,6 +107,7 @@ func New(c Config) *Console {
 	n.mux.HandleFunc("POST /console/members", n.withSession(n.changeMembers))
 	n.mux.HandleFunc("POST /console/launch", n.withSession(n.showLaunch))
 	n.mux.HandleFunc("POST /console/repair", n.withSession(n.repair))
+	n.mux.HandleFunc("POST /console/passwordless", n.withSession(n.showPasswordless))
 	n.mux.HandleFunc("POST /console/v3/browse/busiest", n.withSession(n.cached(n.proxyAPICall)))
 	n.mux.HandleFunc("POST /console/v3/", n.withSession(n.proxyAPICall))
 	return n

@@ -56,7 +56,7 @@ func (c *Console) changeMembers(w http.ResponseWriter, r *http.Request, n *sessi
 		id, err := strconv.ParseUint("0"+s.ID, 16, 64)
 		operation, known := holdfastpb.Operation_value[s.Operation]
 		if err != nil || !known {
-			(&httpError{http.StatusBadRequest, "This is no step of a change of the members."}).write(w)
+			(&httpError{http.StatusBadRequest, "The membership change has an unknown operation or an invalid member ID."}).write(w)
 			return
 		}
 		change.Steps = append(change.Steps, &holdfastpb.Step{Operation: holdfastpb.Operation(operation), Id: id, PeerUrls: s.PeerURLs})
@@ -67,9 +67,9 @@ func (c *Console) changeMembers(w http.ResponseWriter, r *http.Request, n *sessi
 	case "":
 		writeJSON(w, http.StatusOK, struct{}{})
 	case rpctypes.ErrorDesc(rpctypes.ErrGRPCUnhealthy):
-		(&httpError{http.StatusServiceUnavailable, "Too few members have been connected for some seconds. Wait a moment, and try again."}).write(w)
+		(&httpError{http.StatusServiceUnavailable, "Too few members have been connected long enough for a safe change. Try again in a few seconds."}).write(w)
 	case rpctypes.ErrorDesc(rpctypes.ErrGRPCLearnerNotReady):
-		(&httpError{http.StatusServiceUnavailable, "The new member has not caught up yet. Try again when it is no longer behind."}).write(w)
+		(&httpError{http.StatusServiceUnavailable, "The new member has not caught up yet. Try again when it has no lag."}).write(w)
 	default:
 		httpErrorOf(err).write(w)
 	}
@@ -105,7 +105,7 @@ func (c *Console) repair(w http.ResponseWriter, r *http.Request, n *session) {
 	}
 	id, err := strconv.ParseUint(asked.ID, 16, 64)
 	if err != nil {
-		(&httpError{http.StatusBadRequest, "This is no id of a member."}).write(w)
+		(&httpError{http.StatusBadRequest, "The member ID is invalid."}).write(w)
 		return
 	}
 	if !n.editing() {

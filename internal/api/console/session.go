@@ -317,7 +317,7 @@ func (c *Console) setEditing(w http.ResponseWriter, r *http.Request, n *session)
 		return
 	}
 	if asked.On && !c.mayEdit(r) {
-		(&httpError{http.StatusForbidden, "This console only reads, because the cluster has neither users nor client certificates. " +
+		(&httpError{http.StatusForbidden, "This console is read-only, because the cluster has neither users nor client certificates. " +
 			"Start the member with --console=write to change data here."}).write(w)
 		return
 	}

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -71,6 +72,12 @@ func (s *Server) Authenticating() bool { return s.node.Auth().Snapshot().Enabled
 
 // Users returns a value that differs from earlier ones when users or their permissions have changed.
 func (s *Server) Users() any { return s.node.Auth().Snapshot() }
+
+// PasswordlessUsers returns the users that were created without a password, by name.
+func (s *Server) PasswordlessUsers() []string {
+	users := s.node.Auth().Snapshot()
+	return slices.DeleteFunc(users.Users(), func(name string) bool { return !users.User(name).NoPassword })
+}
 
 // MadeAt returns when a revision was made. ok is false if the member does not remember it.
 func (s *Server) MadeAt(revision int64) (at time.Time, ok bool) {

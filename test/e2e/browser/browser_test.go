@@ -162,6 +162,12 @@ func (w *window) visit(address string) {
 	w.until("document.querySelector('main')?.childElementCount > 0")
 }
 
+// goTo changes the address within the console, as a link does.
+func (w *window) goTo(hash string) {
+	w.t.Helper()
+	value[string](w, "location.hash = "+quote(hash))
+}
+
 // until waits for a condition in the page.
 func (w *window) until(condition string) {
 	w.t.Helper()
@@ -184,13 +190,13 @@ func (w *window) sees(text string) {
 	w.until("document.body.innerText.includes(" + quote(text) + ")")
 }
 
-// press clicks on the first button, link or line that can be seen and has a text. Only those of a
-// dialog count while one is open.
+// press clicks on the first button, link or line that can be seen and has a text. Only those of the
+// topmost dialog count while one is open.
 func (w *window) press(text string) {
 	w.t.Helper()
 	w.until(`(() => {
-		const all = [...(document.querySelector('dialog') ?? document).querySelectorAll('button, a, .key, .below, .more, label')]
-		const found = all.find(e => (e.querySelector('.label') ?? e).innerText?.trim() === ` + quote(text) + ` && e.checkVisibility())
+		const all = [...([...document.querySelectorAll('dialog')].at(-1) ?? document).querySelectorAll('button, a, .key, .below, .more, label')]
+		const found = all.find(e => (e.querySelector('.label') ?? e).innerText?.trim() === ` + quote(text) + ` && e.checkVisibility() && !e.matches(':disabled, [aria-disabled]'))
 		found?.click()
 		return found
 	})()`)

@@ -109,7 +109,7 @@ func TestTree(t *testing.T) {
 	w.do(chromedp.KeyEvent(kb.Enter))
 	w.sees("12345678901234567890") // which JavaScript would round
 	w.types("#prefix", "nothing")
-	w.sees("No key begins with this.")
+	w.sees("No key has this prefix.")
 }
 
 // odd are names and values that must stay text wherever they are shown.
@@ -165,7 +165,7 @@ func TestOddNames(t *testing.T) {
 		intact("a key")
 	}
 	w.visit(at + "#/keys/?large")
-	w.sees("These are the first 66 kB of 10 MB")
+	w.sees("Showing the first 66 kB of 10 MB")
 	intact("a large value")
 	w.visit(at + "#/live/")
 	w.sees("Watching.")
@@ -184,42 +184,6 @@ func TestOddNames(t *testing.T) {
 	intact("users")
 }
 
-// TestEditors: of two editors of a key, the second is told of the first and loses nothing.
-func TestEditors(t *testing.T) {
-	at, c := start(t)
-	put(t, c, "shared", "one\ntwo\nthree\n")
-	var editors [2]*window
-	for i := range editors {
-		w := open(t)
-		editors[i] = w
-		w.visit(at + "#/keys/?shared")
-		w.sees("three")
-		if value[bool](w, "[...document.querySelectorAll('button')].some(b => b.innerText === 'Edit')") {
-			t.Error("a session does not begin read-only")
-		}
-		w.press("Editing")
-		w.press("Edit")
-		w.types("textarea", fmt.Sprintf("one\ntwo\nthree\nby %d\n", i))
-		w.press("Review the change")
-		w.sees(fmt.Sprintf("+ by %d", i))
-	}
-	first, second := editors[0], editors[1]
-	first.press("Save")
-	first.until("document.querySelector('.contents')?.innerText.includes('by 0')")
-	second.press("Save")
-	second.sees("Somebody has changed this key since you opened it, at revision 3. Nothing was saved.")
-	second.sees("+ by 0")
-	second.sees("+ by 1")
-	if got, err := c.Get(servertest.Within(t), "shared"); err != nil || string(got.Kvs[0].Value) != "one\ntwo\nthree\nby 0\n" {
-		t.Fatalf("the first change is lost: %v, %v", got, err)
-	}
-	second.press("Edit yours on top of theirs")
-	second.press("Review the change")
-	second.sees("- by 0")
-	second.press("Save")
-	second.until("document.querySelector('.contents')?.innerText.includes('by 1')")
-}
-
 // TestDeleteAll: deleting many keys says how many first, and wants the prefix typed.
 func TestDeleteAll(t *testing.T) {
 	at, c := start(t)
@@ -228,17 +192,17 @@ func TestDeleteAll(t *testing.T) {
 	w.visit(at + "#/keys/old/")
 	w.press("Editing")
 	w.press("Delete all …")
-	w.sees("3 keys begin with old/")
+	w.sees("3 keys have the prefix old/")
 	w.types("dialog input", "old")
 	w.press("Delete 3 keys")
 	w.sees("This is not the prefix.")
 	put(t, c, "old/4", "") // meanwhile
 	w.types("dialog input", "old/")
 	w.press("Delete 3 keys")
-	w.sees("none was deleted")
+	w.sees("Nothing was deleted")
 	w.types("dialog input", "old/")
 	w.press("Delete 4 keys")
-	w.sees("No key begins with this.")
+	w.sees("No key has this prefix.")
 	if got, err := c.Get(servertest.Within(t), "", clientv3.WithPrefix()); err != nil || got.Count != 1 {
 		t.Errorf("%v, %v", got, err)
 	}
@@ -255,7 +219,7 @@ func TestLive(t *testing.T) {
 	w.press("Pause")
 	put(t, c, "a2", "second")
 	w.sees("Paused.")
-	w.press("Go on")
+	w.press("Resume")
 	w.sees("second")
 	if value[bool](w, "document.body.innerText.includes('other')") {
 		t.Error("a key without the prefix is shown")

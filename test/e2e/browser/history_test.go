@@ -32,7 +32,7 @@ func TestDeletedKey(t *testing.T) {
 	w.sees("holdfast undelete /shop/price")
 	w.press("Compare")
 	w.sees("This value had a lease.")
-	w.press("Put it back")
+	w.press("Restore this value")
 	w.until("location.hash.startsWith('#/keys/')")
 	if r, err := c.Get(ctx, "/shop/price"); err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != large {
 		t.Errorf("the value is not back: %v", err)

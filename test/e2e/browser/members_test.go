@@ -85,11 +85,11 @@ func TestRepairAndReplace(t *testing.T) {
 	w.visit(list[0].Endpoint() + "/#/cluster")
 	w.press("Editing")
 	put(t, client, "b", "2") // with the next entry, the members compare
-	w.sees("differs: in quarantine")
+	w.sees("differs: quarantined")
 	w.press("Repair")
 	w.sees("Repair m3?")
 	w.press("Repair") // of the dialog
-	w.until("document.querySelectorAll('tbody tr').length === 3 && !document.body.innerText.includes('quarantine') && document.body.innerText.match(/agrees/g)?.length === 3")
+	w.until("document.querySelectorAll('tbody tr').length === 3 && !document.body.innerText.includes('quarantine') && document.body.innerText.match(/consistent/g)?.length === 3")
 
 	last.Kill()
 	w.press("Replace")
@@ -110,9 +110,9 @@ func TestRepairAndReplace(t *testing.T) {
 	fresh := servertest.NewMember(t, servertest.Member{Name: "m4", DataDir: filepath.Join(t.TempDir(), "m4"), Client: "http://" + servertest.FreeAddress(t), Peer: peer, Flags: flags})
 	fresh.Launch()
 	w.press("Let it replace m3")
-	w.sees("m4 gets the vote, and m3 leaves the cluster")
+	w.sees("m4 becomes a voting member and m3 is removed")
 	w.press("Replace")
-	w.until("document.querySelectorAll('tbody tr').length === 3 && !document.body.innerText.includes('m3') && document.body.innerText.match(/agrees/g)?.length === 3")
+	w.until("document.querySelectorAll('tbody tr').length === 3 && !document.body.innerText.includes('m3') && document.body.innerText.match(/consistent/g)?.length === 3")
 
 	found, err := client.MemberList(servertest.Within(t))
 	if err != nil {

@@ -23,10 +23,10 @@ var pages = []struct{ name, address, text string }{
 	{"history", "#/history//config/shop/banner", "created"},
 	{"cluster", "#/cluster", "leader"},
 	{"load", "#/load", "Most written"},
-	{"space", "#/space/", "Looked at all keys: 3"},
+	{"space", "#/space/", "Scanned all 3"},
 	{"leases", "#/leases", "/locks/deploy/694d"},
-	{"users", "#/users", "There is no user."},
-	{"backups", "#/backups", "knows of no backup"},
+	{"users", "#/users", "No users."},
+	{"backups", "#/backups", "No backup is recorded"},
 }
 
 // TestEveryPage: each page fits a window of 360 pixels, also with text of twice the size, in both
@@ -65,7 +65,7 @@ func TestEveryPage(t *testing.T) {
 	w.do(emulate(360, 740, "dark"))
 	w.visit(at)
 	for _, p := range pages {
-		value[string](w, "location.hash = "+quote(p.address))
+		w.goTo(p.address)
 		w.sees(p.text)
 		for _, size := range []string{"100%", "200%"} {
 			if wide := value[int](w, "document.documentElement.style.fontSize = "+quote(size)+", document.documentElement.scrollWidth"); wide > 360 {

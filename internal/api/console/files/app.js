@@ -77,7 +77,7 @@ function frame(s) {
       healthMark,
       el('nav', { 'aria-label': 'Pages' }, offered().map(([name, title]) => el('a', { href: '#/' + name }, title))),
       el('div', { class: 'who' },
-        s.mayEdit ? toggle(s) : el('span', { class: 'dim', title: 'Start the member with --console=write to change data here.' }, 'Read only'),
+        s.mayEdit ? toggle(s) : el('span', { class: 'dim', title: 'Start the member with --console=write to change data here.' }, 'Read-only'),
         s.user ? el('span', { class: 'user' }, s.user) : null,
         s.signed ? button('Sign out', leaving(api.signOut), { class: 'quiet' }) : null),
     ])
@@ -88,7 +88,7 @@ function frame(s) {
 const toggle = s => button('Editing', async () => {
   await api.allowEditing(!s.editing)
   bar.querySelector('.switch').focus()
-}, { role: 'switch', 'aria-checked': String(s.editing), class: 'switch', title: s.editing ? 'Changes are allowed' : 'This session only reads' })
+}, { role: 'switch', 'aria-checked': String(s.editing), class: 'switch', title: s.editing ? 'This session can change data' : 'This session is read-only' })
 
 // signIn is a form for a user and a password.
 function signIn(reason) {
@@ -121,8 +121,8 @@ api.whenSession(s => {
   if (s.signIn && shownTo !== null && s.ended) {
     // What was being written stays below until the user is back.
     if (above) return
-    const again = el('dialog', { class: 'again', 'aria-label': 'Sign in', oncancel: e => e.preventDefault() }, signIn(s.wasOutage ? 'The session for the outage has ended, usually because the quorum is back. Sign in again.'
-      : 'Your session has ended. Sign in again to go on where you were.'))
+    const again = el('dialog', { class: 'again', 'aria-label': 'Sign in', oncancel: e => e.preventDefault(), onclose: () => again.isConnected && again.showModal() }, signIn(s.wasOutage ? 'The session for the outage has ended, usually because the quorum is back. Sign in again.'
+      : 'Your session has ended. Sign in again to continue. Unsaved edits are kept.'))
     document.body.append(again)
     again.showModal()
     return

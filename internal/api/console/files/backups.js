@@ -1,34 +1,60 @@
-// What can be restored, and how.
+// What can be restored, and how: the last backup beside the archive.
 import { el, fill, problem } from './dom.js'
 import * as api from './api.js'
-import { count, lasting, when } from './text.js'
+import { renew, repeat } from './repeat.js'
+import { count, lasting, plural, when } from './text.js'
+
+/**
+ * What the members know of backups. Times are seconds since 1970.
+ * @typedef {{revision: string, time: number, archive: boolean, archived: string, until: number, failing: boolean, keep: number}} Backups
+ */
 
 export function backups() {
-  const place = el('div', { class: 'page' }, el('p', { class: 'dim' }, 'Reading …'))
-  api.send('cluster').then(c => fill(place, saved(c.backups), archive(c.backups)), error => fill(place, problem(error)))
-  return place
+  const place = el('div', { class: 'halves page' }, el('p', { class: 'dim' }, 'Loading …'))
+  const [, stop] = repeat(async () => {
+    try {
+      const c = await api.send('cluster')
+      const revision = Math.max(0, ...c.members.map(m => Number(m.revision || 0)))
+      renew(place, lastBackup(c.backups, revision), archive(c.backups, revision))
+    } catch (error) {
+      fill(place, problem(error))
+    }
+  })
+  return [place, stop]
 }
 
-const seconds = s => when(String(BigInt(Math.round(s)) * 1000000000n))
-const command = text => el('pre', { tabindex: '0' }, text)
+/** @param {number} seconds */
+const moment = seconds => when(String(BigInt(Math.round(seconds)) * 1000000000n)) + ' (' + lasting(Math.max(0, Date.now() / 1000 - seconds)) + ' ago)'
 
-function saved(b) {
-  return el('section', { 'aria-label': 'Backups' }, el('h2', {}, 'Backups'),
-    b.archive ? null : b.revision
-      ? el('p', {}, 'The last backup has everything up to revision ', el('strong', {}, count(b.revision)), b.time ? ' of ' + seconds(b.time) : null, '. The next one saves only what has changed since.')
-      : el('p', { class: 'note' }, 'The cluster knows of no backup. Make one, and let cron repeat it:'),
-    command('holdfast backup DIRECTORY'),
-    el('p', { class: 'dim' }, 'These commands show the backups in a directory, and bring one back into a new data directory:'),
-    command('holdfast backup list DIRECTORY\nholdfast restore DIRECTORY --data-dir=new.holdfast'))
+/** @type {(title: string, text: string) => HTMLElement[]} */
+const command = (title, text) => [el('h3', {}, title), el('pre', { tabindex: '0' }, text)]
+
+/** @type {(title: string, value: string) => HTMLElement} */
+const fact = (title, value) => el('div', {}, el('dt', {}, title), el('dd', {}, value))
+
+/** @type {(saved: string, revision: number) => HTMLElement} */
+const behind = (saved, revision) => fact('Changes since', revision > Number(saved) ? plural(revision - Number(saved), 'revision') : 'none')
+
+/** @type {(b: Backups, revision: number) => HTMLElement} */
+function lastBackup(b, revision) {
+  return el('section', { class: 'card', 'aria-label': 'Backups' }, el('h2', {}, 'Last backup'),
+    b.revision ? [
+      el('dl', { class: 'facts' }, fact('Up to revision', count(b.revision)), b.time ? fact('Newest change in it', moment(b.time)) : null, behind(b.revision, revision)),
+      el('p', { class: 'dim' }, 'The cluster records when a backup starts, but cannot see its files. List the directory to check them.'),
+    ] : el('p', { class: b.archive ? 'dim' : 'warning' }, 'No backup is recorded.', b.archive ? '' : ' Take one now, and schedule it.'),
+    command('Take a backup', 'holdfast backup DIRECTORY'),
+    command('List and restore', 'holdfast backup list DIRECTORY\nholdfast restore DIRECTORY --data-dir=new.holdfast'))
 }
 
-function archive(b) {
-  const age = Date.now() / 1000 - b.until
-  return el('section', { 'aria-label': 'Archive' }, el('h2', {}, 'Archive'),
-    !b.archive ? el('p', {}, 'There is none. With ', el('code', {}, '--archive'), ', the cluster keeps every change, and any second can be restored.')
-      : b.failing ? el('p', { class: 'problem' }, 'A member cannot use the archive, or knows that a restore from it would fail. The page Cluster says what to do.')
-        : b.until ? el('p', { class: 'good' }, 'The archive has everything up to revision ', el('strong', {}, count(b.archived)), ', which was current ', lasting(Math.max(0, age)), ' ago. ',
-          'Any second of the last ', lasting(b.keep), ' can be restored, if the archive is that old.')
-          : el('p', {}, 'The archive is empty so far.'),
-    b.archive ? command('holdfast restore ARCHIVE --at=20m --data-dir=new.holdfast') : null)
+/** @type {(b: Backups, revision: number) => HTMLElement} */
+function archive(b, revision) {
+  return el('section', { class: 'card', 'aria-label': 'Archive' }, el('h2', {}, 'Archive'), b.archive ? [
+    b.failing ? el('p', { class: 'problem' }, 'The archive is failing: a member cannot write to it, or a restore from it would fail. See ', el('a', { href: '#/cluster' }, 'Cluster'), '.') : null,
+    b.until ? el('dl', { class: 'facts' }, fact('Up to revision', count(b.archived)), fact('Current as of', moment(b.until)), behind(b.archived, revision), fact('Retention', lasting(b.keep)))
+      : el('p', { class: 'warning' }, 'Nothing has been archived yet.'),
+    command('Restore the state of 20 minutes ago', 'holdfast restore ARCHIVE --at=20m --data-dir=new.holdfast'),
+  ] : [
+    el('p', { class: 'dim' }, 'The archive is off. It saves every change continuously, so that you can restore to any second.'),
+    command('Turn it on, on every member', 'holdfast serve --archive=LOCATION …'),
+  ])
 }

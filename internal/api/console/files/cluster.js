@@ -1,6 +1,7 @@
 // The members, the alarms, and what is wrong.
 import { button, dialog, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
+import { ask, textField } from './form.js'
 import { observe } from './health.js'
 import { advice } from './overview.js'
 import { renew } from './repeat.js'
@@ -14,25 +15,25 @@ export function cluster() {
     fill(said, error && problem(error))
     if (!c) return
     renew(findings, found(c, () => look()))
-    renew(members, el('h2', {}, 'Members'), list(c.members, () => look()), el('p', { class: 'dim small' }, 'Machine version ' + c.machineVersion))
+    renew(members, el('h2', {}, 'Members'), list(c.members, () => look()), el('p', { class: 'dim small' }, 'State machine version ' + c.machineVersion))
   })
   return [el('div', { class: 'page' }, said, members, findings), stop]
 }
 
 // found lists what is wrong, in the sentences of “holdfast doctor”.
 function found({ findings, alarms }, look) {
-  const disarm = alarms.length && api.session.editing ? button('End the alarms', async () => {
-    for (const a of alarms) await api.call('maintenance/alarm', { action: 'DEACTIVATE', memberID: String(BigInt('0x' + a.member)), alarm: a.type })
-    await look()
-  }) : null
-  if (!findings.length) return el('p', { class: 'good' }, el('strong', {}, 'Nothing is wrong.'), ' This is what “holdfast doctor” looks for as well.')
-  return [el('h2', {}, 'What is wrong'), el('ul', { class: 'findings' }, findings.map(f => el('li', { class: f.severity },
+  const disarm = alarms.length && api.session.editing ? el('p', {}, button('Disarm the alarms', () => confirm('Disarm all alarms?',
+    'An alarm is raised again if its cause remains.', 'Disarm', async () => {
+      for (const a of alarms) await api.call('maintenance/alarm', { action: 'DEACTIVATE', memberID: String(BigInt('0x' + a.member)), alarm: a.type })
+    }, look))) : null
+  if (!findings.length) return el('p', { class: 'good' }, el('strong', {}, 'No problems found.'), ' These are the checks of ', el('code', {}, 'holdfast doctor'), '.')
+  return [el('h2', {}, 'Problems'), el('ul', { class: 'findings' }, findings.map(f => el('li', { class: f.severity },
     el('p', {}, el('strong', {}, f.severity === 'error' ? 'Error: ' : 'Warning: '), shown(f.sentence)), el('p', { class: 'dim' }, advice(f.advice))))), disarm]
 }
 
 function list(all, look) {
-  if (!all.length) return empty('No member is known.')
-  const columns = [['Member', 'main'], ['Role'], ['Version'], ['Behind', 'number'], ['Revision', 'number'], ['Store', 'number'], ['Disk free', 'number'], ['Running for', 'number'], ['Data'],
+  if (!all.length) return empty('No members.')
+  const columns = [['Member', 'main'], ['Role'], ['Version'], ['Lag', 'number'], ['Revision', 'number'], ['DB size', 'number'], ['Disk free', 'number'], ['Uptime', 'number'], ['Data'],
     api.session.editing ? [''] : null]
   return table(columns, all.map(m => {
     const who = [shown(m.name || 'not started yet'), m.id === api.session.id ? el('span', { class: 'dim' }, ' (this one)') : null,
@@ -43,42 +44,31 @@ function list(all, look) {
     }
     return row(columns, [who, m.role, shown(m.version), m.behind ? count(m.behind) + ' entries' : '–', count(m.revision), size(m.bytes),
       [size(m.freeBytes), el('span', { class: 'dim' }, ' of ' + size(m.diskBytes))], lasting(Date.now() / 1000 - m.started),
-      m.quarantined ? el('span', { class: 'bad' }, 'differs: in quarantine') : 'agrees', act])
+      m.quarantined ? el('span', { class: 'bad' }, 'differs: quarantined') : 'consistent', act])
   }))
 }
 
 // actions are what can be done about a member from here: root may repair it, give it a vote, or replace it.
 function actions(m, list, look) {
   if (m.older) return null
-  if (m.quarantined) return button('Repair', () => ask('Repair ' + m.name + '?', 'It fetches its whole state again from the other members, and serves clients when that agrees with theirs.', 'Repair',
+  if (m.quarantined) return button('Repair', () => confirm('Repair ' + m.name + '?', 'It discards its data and copies it from the other members. It serves clients again when the copy is verified.', 'Repair',
     () => api.send('repair', { id: m.id }), look))
   if (m.learner) {
     const gone = list.filter(o => o.silent && !o.older && !o.learner)
     return m.silent ? [m.name ? null : button('How to start it', () => start(m)), ' ', remove(m, look)] : gone.length === 1
-      ? button('Let it replace ' + (gone[0].name || gone[0].id), () => ask('Replace ' + gone[0].name + '?', m.name + ' gets the vote, and ' + gone[0].name + ' leaves the cluster, in one step.', 'Replace',
+      ? button('Let it replace ' + (gone[0].name || gone[0].id), () => confirm('Replace ' + gone[0].name + '?', m.name + ' becomes a voting member and ' + gone[0].name + ' is removed, in one step.', 'Replace',
         () => change({ operation: 'PROMOTE', id: m.id }, { operation: 'REMOVE', id: gone[0].id }), look))
-      : button('Promote', () => ask('Promote ' + m.name + '?', 'It gets a vote.', 'Promote', () => change({ operation: 'PROMOTE', id: m.id }), look))
+      : button('Promote', () => confirm('Promote ' + m.name + '?', 'It becomes a voting member.', 'Promote', () => change({ operation: 'PROMOTE', id: m.id }), look))
   }
   return m.silent ? button('Replace', () => replace(m, look)) : null
 }
 
 const change = (...steps) => api.send('members', { steps })
 
-const remove = (m, look) => button('Remove', () => ask('Remove this learner?', 'It has no vote, so the cluster loses nothing.', 'Remove', () => change({ operation: 'REMOVE', id: m.id }), look))
+const remove = (m, look) => button('Remove', () => confirm('Remove this learner?', 'It does not vote, so the quorum is not affected.', 'Remove', () => change({ operation: 'REMOVE', id: m.id }), look))
 
-// ask does something after the user has agreed.
-const ask = (title, text, label, go, look) => dialog(title, close => {
-  const said = el('div', { 'aria-live': 'assertive' })
-  return [el('p', {}, shown(text)), said, el('div', { class: 'tools' }, button(label, async () => {
-    try {
-      await go()
-      close()
-      await look()
-    } catch (error) {
-      fill(said, problem(error))
-    }
-  }, { class: 'first' }), button('Cancel', close))]
-})
+// confirm does something after the user has agreed.
+const confirm = (title, text, label, go, done) => ask(title, { body: el('p', {}, shown(text)), label, go, done })
 
 // replace adds a learner for a member that is gone. When it runs and has caught up, it can take the other one's vote.
 const replace = (m, look) => dialog('Replace ' + (m.name || m.id), close => {
@@ -94,18 +84,18 @@ const replace = (m, look) => dialog('Replace ' + (m.name || m.id), close => {
     } catch (error) {
       fill(said, problem(error))
     }
-  } }, el('p', {}, 'The new member first joins without a vote. At no moment are there fewer living members with a vote than now.'),
-  el('label', {}, 'Name of the new member', label), el('label', {}, 'Where the other members will reach it', url), said,
+  } }, el('p', {}, 'The new member joins as a learner, so the quorum is not affected while it catches up.'),
+  el('label', {}, 'Name of the new member', label), el('label', {}, 'Peer URL of the new member', url), said,
   el('div', { class: 'tools' }, el('button', { class: 'first' }, 'Add the new member'), button('Cancel', close)))
 })
 
-const named = () => el('input', { required: true, autocapitalize: 'none', autocomplete: 'off', spellcheck: 'false' })
+const named = () => textField({ required: true })
 
 // launch says how to start a member that was added.
 async function launch(name, peerURLs) {
   const { command, files } = await api.send('launch', { name, peerURLs })
   return [el('p', {}, 'Start ', shown(name), ' on its machine, in an empty directory' + (files ? ' with its certificates:' : ':')), el('pre', { tabindex: '0', 'aria-label': 'Command' }, shown(command)),
-    el('p', { class: 'dim' }, 'When it runs and has caught up, this page lets it take the place of the old member.')]
+    el('p', { class: 'dim' }, 'When it has caught up, finish the replacement on this page.')]
 }
 
 // start asks for the name of a member that was added and has not been started.

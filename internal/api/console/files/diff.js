@@ -1,70 +1,91 @@
-// The differences between two texts, line by line.
+// The differences between two values, by lines, with the changed words marked.
 import { el } from './dom.js'
-import { shown } from './text.js'
+import { hunks } from './compare.js'
+import { formatOf, toEditor } from './format.js'
+import { plural, shown } from './text.js'
 
 const context = 3 // unchanged lines around a change
-const maxCells = 4e6 // of the table; larger texts count as changed from the first difference to the last
+const maxMarked = 200_000 // characters of a change whose words are compared
 
-// changes returns the lines of both texts in order, each with " ", "-" or "+". undefined stands for no text, which has no line.
-export function changes(before, after) {
-  const a = before?.split('\n') ?? []
-  const b = after?.split('\n') ?? []
-  let from = 0
-  while (from < a.length && from < b.length && a[from] === b[from]) from++
-  let same = 0
-  while (same < a.length - from && same < b.length - from && a.at(-1 - same) === b.at(-1 - same)) same++
-  const old = a.slice(from, a.length - same)
-  const now = b.slice(from, b.length - same)
-  return [
-    ...a.slice(0, from).map(line => [' ', line]),
-    ...(old.length * now.length > maxCells
-      ? [...old.map(line => ['-', line]), ...now.map(line => ['+', line])]
-      : shortest(old, now)),
-    ...(same ? a.slice(-same) : []).map(line => [' ', line]),
-  ]
+/** What a difference in format is called: if the newer value has the trait, and if it has lost it. */
+const traits = {
+  oneLine: ['the JSON is now on one line', 'the JSON is no longer on one line'],
+  crlf: ['lines now end with CRLF', 'lines no longer end with CRLF'],
+  finalNewline: ['a final newline is added', 'the final newline is removed'],
+  bom: ['a byte order mark is added', 'the byte order mark is removed'],
 }
 
-// shortest finds the longest lines that both have in common, in a table of how many there are from each pair on.
-function shortest(a, b) {
-  const width = b.length + 1
-  const common = new Uint32Array((a.length + 1) * width)
-  for (let i = a.length - 1; i >= 0; i--) {
-    for (let j = b.length - 1; j >= 0; j--) {
-      common[i * width + j] = a[i] === b[j] ? common[(i + 1) * width + j + 1] + 1 : Math.max(common[(i + 1) * width + j], common[i * width + j + 1])
-    }
-  }
-  const lines = []
-  let i = 0
-  let j = 0
-  while (i < a.length || j < b.length) {
-    if (i < a.length && j < b.length && a[i] === b[j]) {
-      lines.push([' ', a[i]])
-      i++
-      j++
-    } else if (j === b.length || i < a.length && common[(i + 1) * width + j] >= common[i * width + j + 1]) lines.push(['-', a[i++]])
-    else lines.push(['+', b[j++]])
-  }
-  return lines
-}
-
-// diff shows the changes with a few lines around them. Where there is room, what is gone and what is new stand side by side.
+/**
+ * diff shows how a value has changed. JSON on one line is compared indented, and a change of format is named below.
+ * @param {string | undefined} before undefined if there was no value
+ * @param {string | undefined} after undefined if there is none
+ * @returns {HTMLElement}
+ */
 export function diff(before, after) {
-  const lines = changes(before, after)
-  const near = lines.map((_, i) => lines.slice(Math.max(0, i - context), i + context + 1).some(([sign]) => sign !== ' '))
-  if (!near.includes(true)) return el('p', { class: 'dim' }, 'There is no difference.')
-  const parts = []
-  for (let i = 0; i < lines.length; i++) {
-    const [sign, line] = lines[i]
-    if (!near[i]) {
-      if (i === 0 || near[i - 1]) parts.push(el('span', { class: 'dim' }, '⋯\n'))
-    } else if (sign === ' ') parts.push(el('span', {}, '  ', shown(line), '\n'))
-    else {
-      let end = i
-      while (end < lines.length && lines[end][0] !== ' ') end++
-      const side = (sign, tag) => el('span', {}, lines.slice(i, end).filter(l => l[0] === sign).map(([, line]) => el(tag, {}, sign + ' ', shown(line), '\n')))
-      parts.push(el('span', { class: 'sides' }, side('-', 'del'), side('+', 'ins')))
-      i = end - 1
+  if (before === after) return el('p', { class: 'dim' }, 'No difference.')
+  const [a, b] = [before, after].map(text => text ? toEditor(text).replace(/\n$/, '').split('\n') : [])
+  const [was, is] = [formatOf(before ?? ''), formatOf(after ?? '')]
+  const notes = Object.entries(traits).flatMap(([trait, [gained, lost]]) => {
+    const [had, has] = [was, is].map(format => format[/** @type {keyof traits} */ (trait)])
+    return before && after && had !== has ? [has ? gained : lost] : []
+  })
+  const changes = lineDiff(a, b)
+  const note = notes.length ? 'Format: ' + notes.join(', ') + '.'
+    : !changes ? before && after ? 'Only white space differs.' : 'The value is empty.'
+      : is.oneLine ? 'Shown indented. The value is JSON on one line.' : null
+  return el('div', {}, changes, note && el('p', { class: notes.length ? 'note' : 'dim small' }, note))
+}
+
+/**
+ * lineDiff shows the changed lines with a few around them. It returns null if there are none.
+ * @param {string[]} a
+ * @param {string[]} b
+ */
+export function lineDiff(a, b) {
+  const all = hunks(a, b)
+  if (!all.length) return null
+  /** @type {(tag: string, sign: string, number: number, content: unknown) => HTMLElement} */
+  const line = (tag, sign, number, content) => el(tag, { class: 'line', 'data-line': number + 1 }, sign + ' ', content, '\n')
+  /** @type {(from: number, to: number) => HTMLElement[]} */
+  const same = (from, to) => b.slice(from, to).map((text, i) => line('span', ' ', from + i, shown(text)))
+  /** @type {(from: number, to: number, head: number, tail: number) => unknown} */
+  const between = (from, to, head, tail) => to - from <= head + tail + 1 ? same(from, to)
+    : [same(from, from + head), el('span', { class: 'line skipped' }, plural(to - from - head - tail, 'unchanged line'), '\n'), same(to - tail, to)]
+  return el('pre', { class: 'diff', tabindex: '0', 'aria-label': 'Differences' }, all.map((h, i) => {
+    const [gone, added] = marked(a.slice(h.from, h.to), b.slice(h.start, h.end))
+    return [between(all[i - 1]?.end ?? 0, h.start, i ? context : 0, context),
+      gone.map((content, k) => line('del', '-', h.from + k, content)), added.map((content, k) => line('ins', '+', h.start + k, content))]
+  }), between(all[all.length - 1].end, b.length, context, 0))
+}
+
+/**
+ * marked returns the contents of removed and of added lines, with the words marked that differ.
+ * @param {string[]} gone
+ * @param {string[]} added
+ * @returns {unknown[][]}
+ */
+function marked(gone, added) {
+  const texts = [gone.join('\n'), added.join('\n')]
+  if (!gone.length || !added.length || texts[0].length + texts[1].length > maxMarked) return [gone.map(shown), added.map(shown)]
+  const [a, b] = texts.map(text => text.match(/[\p{L}\p{M}\p{N}_]+|[ \t]+|./gsu) ?? [])
+  const all = hunks(a, b)
+  return [a, b].map((words, side) => {
+    /** @type {unknown[][]} */
+    const lines = [[]]
+    let at = 0
+    /** @type {(to: number, changed: boolean) => void} */
+    const add = (to, changed) => {
+      words.slice(at, to).join('').split('\n').forEach((piece, i) => {
+        if (i) lines.push([])
+        if (piece) lines[lines.length - 1].push(changed ? el('mark', {}, shown(piece)) : shown(piece))
+      })
+      at = to
     }
-  }
-  return el('pre', { class: 'diff', tabindex: '0', 'aria-label': 'Differences' }, parts)
+    for (const h of all) {
+      add(side ? h.start : h.from, false)
+      add(side ? h.end : h.to, true)
+    }
+    add(words.length, false)
+    return lines
+  })
 }

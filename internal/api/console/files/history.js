@@ -2,7 +2,7 @@
 import { button, dialog, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
 import { diff } from './diff.js'
-import { put } from './edit.js'
+import { put } from './editor.js'
 import { kindOf, yamlDiff } from './kubernetes.js'
 import { bytesOf, count, fromAddress, name, plain, range, shown, size, toAddress, utf8, when } from './text.js'
 
@@ -20,12 +20,12 @@ export function history(rest) {
       const chosen = form.querySelector(':checked').value
       location.hash = '#/history/' + toAddress(bytesOf(key.value)) + (chosen === 'key' ? '' : '?' + chosen)
     },
-  }, el('label', { class: 'wide' }, el('span', {}, 'Key, or the beginning of keys'), key),
-  el('fieldset', { class: 'segments' }, el('legend', {}, 'Which versions'), [['key', 'This key'], ['all', 'With this prefix'], ['deleted', 'Deleted']].map(([value, title]) =>
+  }, el('label', { class: 'wide' }, el('span', {}, 'Key or prefix'), key),
+  el('fieldset', { class: 'segments' }, el('legend', {}, 'Which versions'), [['key', 'This key'], ['all', 'Prefix'], ['deleted', 'Deleted keys']].map(([value, title]) =>
     el('label', {}, el('input', { type: 'radio', name: 'which', value, checked: value === which, onchange: () => form.requestSubmit() }), title))),
   el('button', {}, 'Show'))
   if (address || which !== 'key') list(place, fromAddress(address), which)
-  else fill(place, empty('Which key?', 'Type a key, or the beginning of keys. An empty beginning shows the latest changes of all.'))
+  else fill(place, empty('Type a key or a prefix.', 'Or see ', el('a', { href: '#/history/?all' }, 'the latest changes of all keys'), '.'))
   return el('section', { 'aria-label': 'History' }, form, place)
 }
 
@@ -46,7 +46,7 @@ const undelete = (key, deletion) => 'holdfast undelete ' + (deletion ? '--prefix
 const keysOf = (key, which) => which === 'key' ? { key: btoa(key) } : range(key)
 
 async function list(place, key, which) {
-  const columns = [which === 'key' ? null : ['Key', 'main'], ['When'], ['What', 'what'], ['Size', 'number'], ['Revision', 'number'], ['Who', which === 'key' ? 'main' : null], ['']]
+  const columns = [which === 'key' ? null : ['Key', 'main'], ['Time'], ['Event', 'what'], ['Size', 'number'], ['Revision', 'number'], ['Changed by', which === 'key' ? 'main' : null], ['']]
   const whole = table(columns)
   const rows = whole.querySelector('tbody')
   const end = el('div')
@@ -62,11 +62,11 @@ async function list(place, key, which) {
     }
     const last = answer.versions.at(-1)
     fill(end,
-      rows.childElementCount ? null : empty(which === 'deleted' ? 'No deleted key was found so far.' : 'Nothing is known of this key.'),
-      which === 'deleted' && deletion ? el('p', { class: 'dim' }, 'This brings back those that were there before the newest deletion: ', el('code', {}, undelete(key, deletion))) : null,
-      which === 'key' && deletion ? el('p', { class: 'dim' }, 'This brings back its last value: ', el('code', {}, undelete(key))) : null,
+      rows.childElementCount ? null : empty(which === 'deleted' ? answer.more ? 'No deleted keys among the latest changes.' : 'No deleted keys.' : 'No history found.'),
+      which === 'deleted' && deletion ? el('p', { class: 'dim' }, 'To restore the keys that existed before the latest deletion: ', el('code', {}, undelete(key, deletion))) : null,
+      which === 'key' && deletion ? el('p', { class: 'dim' }, 'To restore its last value: ', el('code', {}, undelete(key))) : null,
       answer.more ? button('Show older changes', () => read({ revision: last.revision, after: btoa(last.key) })) : null,
-      !answer.more && answer.missing ? el('p', { class: 'dim' }, 'Complete from revision ' + count(answer.first) + ' on. ', shown(answer.missing)) : null)
+      !answer.more && answer.missing ? el('p', { class: 'dim' }, 'The history is complete from revision ' + count(answer.first) + '. ', shown(answer.missing)) : null)
   }
   fill(place, whole, end)
   try {
@@ -86,12 +86,12 @@ function version(columns, v) {
 function who(v) {
   if (v.cause) return shown(v.cause)
   const parts = [v.user, v.certificate && 'certificate ' + v.certificate, v.address && 'from ' + v.address, v.through && 'through the ' + v.through]
-  return parts.some(Boolean) ? shown(parts.filter(Boolean).join(', ')) : el('span', { class: 'dim' }, 'not noted')
+  return parts.some(Boolean) ? shown(parts.filter(Boolean).join(', ')) : el('span', { class: 'dim' }, 'not recorded')
 }
 
 // compare shows a version beside the one before it, and beside what is stored now.
 const compare = v => dialog('Revision ' + v.revision, close => {
-  const place = el('div', {}, el('p', { class: 'dim' }, 'Reading …'))
+  const place = el('div', {}, el('p', { class: 'dim' }, 'Loading …'))
   const read = async () => {
     const older = await ask({ key: btoa(v.key), values: true, limit: '2', revision: String(BigInt(v.revision) + 1n) })
     const [self, before] = older.versions
@@ -99,18 +99,18 @@ const compare = v => dialog('Revision ' + v.revision, close => {
       if (error.status !== 404) throw error
       return null
     })
-    if (self?.revision !== v.revision) throw new Error('This version is not known any more: it was compacted.')
+    if (self?.revision !== v.revision) throw new Error('This revision has been compacted.')
     // After a deletion, what can be put back is the value before it.
     const kept = self.deleted ? before : self
     const same = kept && now && now.value === kept.value && now.size === kept.value.length
     fill(place,
-      el('h3', {}, before ? 'What it changed' : 'What it wrote'), difference(before, self),
-      same || !kept ? el('p', { class: 'dim' }, same ? 'This is what the key holds now.' : 'The value before is not known any more.')
-        : [el('h3', {}, 'What changes if it is put back'), difference(now, kept)],
-      kept?.lease && !now ? el('p', {}, 'This value had a lease. If you put it back here it has none, and stays until somebody deletes it.') : null,
-      el('div', { class: 'tools' }, api.session.editing && kept && !same ? button('Put it back', async () => {
+      el('h3', {}, before ? 'Changes in this revision' : 'Value written'), difference(before, self),
+      same || !kept ? el('p', { class: 'dim' }, same ? 'This is the current value.' : 'The earlier value has been compacted.')
+        : [el('h3', {}, 'Changes if you restore it'), difference(now, kept)],
+      kept?.lease && !now ? el('p', {}, 'This value had a lease. The restored key has none and does not expire.') : null,
+      el('div', { class: 'tools' }, api.session.editing && kept && !same ? button('Restore this value', async () => {
         try {
-          if (!await put(v.key, now?.mod_revision ?? '0', kept.value)) throw new Error('Somebody has changed the key meanwhile. Nothing was saved. Compare again.')
+          if (!await put(v.key, now?.mod_revision ?? '0', kept.value)) throw new Error('Not restored. The key has changed since this comparison. Compare again.')
           close()
           location.hash = '#/keys/?' + toAddress(v.key)
         } catch (error) {
@@ -122,11 +122,11 @@ const compare = v => dialog('Revision ' + v.revision, close => {
   return [el('p', {}, name(v.key)), place]
 })
 
-// difference shows two versions side by side if they are texts. null stands for no key.
+// difference shows the differences of two versions if they are whole texts. null stands for no key.
 function difference(a, b) {
   const stored = [a, b].map(v => v?.deleted ? null : v)
   if (stored.some(v => v && kindOf(v.value))) return yamlDiff(...stored)
-  const texts = [a, b].map(v => !v || v.deleted ? undefined : v.value.length > maxShownBytes ? null : utf8(v.value))
-  if (texts.includes(null)) return el('p', {}, 'Before: ' + size(a?.size) + '. After: ' + size(b?.size) + '. The values are no texts, or too large to be compared here.')
+  const texts = [a, b].map(v => !v || v.deleted ? undefined : v.value.length > maxShownBytes || v.size > v.value.length ? null : utf8(v.value))
+  if (texts.includes(null)) return el('p', {}, 'Before: ' + size(a?.size) + '. After: ' + size(b?.size) + '. The values are binary, or too large to compare here.')
   return diff(...texts)
 }

@@ -1,39 +1,43 @@
 // One key: its value as people read it, and what the store knows about it.
 import { button, el, fill, problem } from './dom.js'
 import * as api from './api.js'
-import { changed, count, lasting, name, plain, size, toAddress, toQuery } from './text.js'
-import { edit, remove, uneditable } from './edit.js'
+import { changed, count, lasting, leaseID, name, plain, size, toAddress, toQuery } from './text.js'
+import { remove } from './edit.js'
+import { edit, uneditable } from './editor.js'
+import { leaving } from './route.js'
 import { views } from './value.js'
 
 // keyPane shows a key. close leaves it, and written is called after it was changed here.
 export function keyPane(key, { close, written }) {
-  const body = el('div', {}, el('p', { class: 'dim' }, 'Reading …'))
+  const body = el('div', {})
   const actions = el('span', { class: 'actions' })
   let v = null
   // Editing is allowed and forbidden in the frame, while the key stays open.
   const offer = () => fill(actions, api.session.editing && v ? [button('Edit', change), button('Delete', () => remove(v, () => { close(); written() }))] : null)
   const read = async () => {
+    fill(actions) // an editor that was opened now would be replaced
+    fill(body, el('p', { class: 'dim' }, 'Loading …'))
+    v = null
     try {
       v = await api.value(key)
       fill(body, facts(v), contents(v))
     } catch (error) {
-      v = null
-      fill(body, error.status === 404 ? el('p', { class: 'problem' }, 'There is no such key. It may have been deleted.') : problem(error))
+      fill(body, error.status === 404 ? el('p', { class: 'problem' }, 'This key does not exist. If it was deleted, History has its last value.') : problem(error))
     }
     offer()
   }
   const change = () => {
     const why = uneditable(v)
-    if (why) return body.prepend(el('p', { class: 'note', role: 'alert' }, why))
+    if (why) return fill(body, el('p', { class: 'note', role: 'alert' }, why), facts(v), contents(v))
     fill(actions)
-    fill(body, facts(v), edit(key, v, { saved: () => { read(); written() }, cancel: read }))
+    fill(body, edit(key, v, { saved: () => { read(); written() }, cancel: read }))
   }
   api.onEditing(body, () => body.querySelector('.editor') || offer())
   read()
   return [
-    el('div', { class: 'title' }, button('Back', close, { class: 'quiet back' }), el('h2', {}, name(key)), actions,
+    el('div', { class: 'title' }, button('All keys', close, { class: 'quiet back' }), el('h2', {}, name(key)), actions,
       el('a', { class: 'button quiet', href: '#/history/' + toAddress(key) }, 'History'),
-      el('a', { class: 'button quiet', href: '#/live/' + toAddress(key) }, 'Watch'), button('Copy name', () => copy(plain(key)), { class: 'quiet' }), button('Reload', read, { class: 'quiet' })),
+      el('a', { class: 'button quiet', href: '#/live/' + toAddress(key) }, 'Watch'), button('Copy name', () => copy(plain(key)), { class: 'quiet' }), button('Reload', leaving(read, body), { class: 'quiet' })),
     body,
   ]
 }
@@ -44,16 +48,16 @@ const copy = text => navigator.clipboard?.writeText(text)
 function facts(v) {
   const fact = (title, ...value) => el('div', {}, el('dt', {}, title), el('dd', {}, value))
   return el('dl', { class: 'facts' },
-    fact('Changed', changed(v.time, v.mod_revision)), fact('Revision', count(v.mod_revision)), fact('Version', count(v.version)),
-    fact('Created at revision', count(v.create_revision)), fact('Value', size(v.size)), v.lease === '0' ? null : fact('Lease', lease(v.lease)))
+    fact('Changed', changed(v.time, v.mod_revision)), fact('Mod revision', count(v.mod_revision)), fact('Create revision', count(v.create_revision)),
+    fact('Version', count(v.version)), fact('Size', size(v.size)), v.lease === '0' ? null : fact('Lease', lease(v.lease)))
 }
 
 // lease shows how long a lease still lasts.
 function lease(id) {
   const left = el('span', {})
   api.call('lease/timetolive', { ID: id }).then(l =>
-    fill(left, Number(l.TTL ?? 0) > 0 ? ', ends in ' + lasting(l.TTL) : ', has ended'), () => {})
-  return [BigInt(id).toString(16), left]
+    fill(left, Number(l.TTL ?? 0) > 0 ? ', expires in ' + lasting(l.TTL) : ', expired'), () => {})
+  return [el('a', { class: 'name', href: '#/leases?q=' + leaseID(id) }, leaseID(id)), left]
 }
 
 // contents shows a value in the form that fits it best. The others are a click away.
@@ -67,6 +71,6 @@ export function contents(v) {
       el('fieldset', { class: 'segments' }, el('legend', {}, 'Show the value as'), able.map((view, i) =>
         el('label', {}, el('input', { type: 'radio', name: 'view', checked: i === 0, onchange: () => choose(view) }), view.title))),
       el('a', { class: 'button', href: '/console/value?key=' + toQuery(v.key) + '&revision=' + v.mod_revision, download: '' }, 'Download')),
-    v.size > v.value.length ? el('p', { class: 'note' }, 'These are the first ' + size(v.value.length) + ' of ' + size(v.size) + '. Download the rest.') : null,
+    v.size > v.value.length ? el('p', { class: 'note' }, 'Showing the first ' + size(v.value.length) + ' of ' + size(v.size) + '. Download has the whole value.') : null,
     place)
 }

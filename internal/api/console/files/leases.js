@@ -1,71 +1,124 @@
-// Leases with the time they have left and their keys; locks and elections with who holds them and who waits.
-import { button, dialog, el, empty, fill, problem, row, table } from './dom.js'
+// Leases with their remaining TTL and their keys; locks and elections with their holders and waiters.
+import { button, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
+import { ask, textField } from './form.js'
 import { renew, repeat } from './repeat.js'
-import { bytesOf, count, lasting, name, plural, shown, toAddress, utf8 } from './text.js'
+import { record } from './route.js'
+import { bytesOf, count, lasting, leaseID, name, plural, shown, toAddress, utf8 } from './text.js'
 
-const shownLeases = 100
+const pageSize = 50
+const queuesShown = '20'
+const delay = 250 // ms between a keystroke and the search
+const orders = ['Expires first', 'Expires last', 'ID'] // by their numbers in LeasesRequest
 
-export function leases() {
-  const held = el('section', { 'aria-label': 'Leases' }, el('p', { class: 'dim' }, 'Reading …'))
-  const queues = waiting()
-  const [look, stop] = repeat(() => Promise.all([queues.look(), list(held, () => look()).catch(error => fill(held, problem(error)))]))
-  return [el('div', { class: 'page' }, queues.element, held), stop]
+/** @typedef {{id: string, ttl?: string, seconds?: string, keys?: string[], all_keys?: string}} Lease see LeaseSummary in browse.proto */
+
+/** @param {string} rest the query: q for the search, order, and page from 1 */
+export function leases(rest) {
+  const queues = locks()
+  const list = leaseList(new URLSearchParams(rest))
+  const [, stop] = repeat(() => Promise.all([queues.look(), list.look()]))
+  return [el('div', { class: 'page' }, queues.element, list.element), stop]
 }
 
-async function list(place, look) {
-  const ids = ((await api.call('lease/leases')).leases ?? []).map(l => l.ID)
-  const some = await Promise.all(ids.slice(0, shownLeases).map(id => api.call('lease/timetolive', { ID: id, keys: true }).catch(() => null)))
-  const rows = some.filter(l => l && Number(l.TTL) > 0).sort((a, b) => Number(a.TTL) - Number(b.TTL))
-  if (!rows.length) return renew(place, el('h2', {}, 'Leases'), empty('There is no lease.', 'Make one: ', el('code', {}, 'holdfast lease grant 60')))
-  const columns = [['Lease'], ['Ends in', 'number'], ['Granted for', 'number'], ['Keys', 'main'], api.session.editing ? [''] : null]
-  renew(place, el('h2', {}, 'Leases'),
-    ids.length > shownLeases ? el('p', { class: 'note' }, 'These are ' + shownLeases + ' of ' + plural(ids.length, 'lease') + '.') : null,
-    table(columns, rows.map(l => row(columns, [el('span', { class: 'name' }, BigInt(l.ID).toString(16)), lasting(l.TTL), lasting(l.grantedTTL), links(l.keys ?? []),
-      button('Revoke', () => revoke(l, look), { class: 'quiet' })]))))
-}
+/** @param {URLSearchParams} query */
+function leaseList(query) {
+  const search = textField({ type: 'search', id: 'lease-search', value: query.get('q') ?? '', placeholder: 'all leases', maxlength: 256 })
+  const order = el('select', {}, orders.map((title, i) => el('option', { selected: String(i) === query.get('order') }, title)))
+  const pager = el('div', { class: 'pager' })
+  const place = el('div', {}, el('p', { class: 'dim' }, 'Loading …'))
+  let page = Math.max(0, Math.min(1e9, Math.floor(Number(query.get('page'))) - 1 || 0))
+  let asked = 0
+  let timer = 0
 
-function links(keys) {
-  const few = keys.slice(0, 5).map(k => el('div', {}, el('a', { href: '#/keys/?' + toAddress(atob(k)) }, name(atob(k)))))
-  return keys.length ? [few, keys.length > 5 ? 'and ' + count(keys.length - 5) + ' more' : null] : el('span', { class: 'dim' }, 'none')
-}
+  /** @type {(to: number, cause?: string) => Promise<void>} */
+  async function turn(to, cause) {
+    if (!place.isConnected) return
+    page = to
+    if (getSelection()?.containsNode(place, true)) getSelection()?.removeAllRanges() // a selection would keep the old rows
+    const parts = Object.entries({ q: search.value, order: order.selectedIndex, page: page && page + 1 }).filter(([, value]) => value)
+    record('#/leases' + (parts.length ? '?' + new URLSearchParams(parts.map(([key, value]) => [key, String(value)])) : ''), cause)
+    await look()
+  }
 
-const revoke = (lease, done) => dialog('Revoke this lease?', close => {
-  const said = el('div', { 'aria-live': 'assertive' })
-  return [el('p', {}, 'Its ', plural((lease.keys ?? []).length, 'key'), ' will be deleted.'), said, el('div', { class: 'tools' }, button('Revoke', async () => {
+  async function look() {
+    const mine = ++asked
     try {
-      await api.call('lease/revoke', { ID: lease.ID })
-      close()
-      await done()
+      const found = await api.call('browse/leases', { text: search.value.trim(), order: order.selectedIndex, offset: String(page * pageSize), limit: String(pageSize) })
+      if (mine !== asked) return
+      const all = Number(found.all ?? 0)
+      const last = Math.max(0, Math.ceil(all / pageSize) - 1)
+      if (page > last) { // leases have expired
+        page = last
+        return await look()
+      }
+      /** @type {(label: string, to: number) => HTMLElement} */
+      const step = (label, to) => button(label, () => turn(to), { disabled: to === page || to < 0 || to > last })
+      renew(pager, all ? el('span', { role: 'status' }, last ? count(page * pageSize + 1) + '–' + count(Math.min(all, (page + 1) * pageSize)) + ' of ' : '', plural(all, 'lease')) : null,
+        last ? [step('First', 0), step('Previous', page - 1), step('Next', page + 1), step('Last', last)] : null)
+      renew(place, all ? rows(found.leases, look) : search.value ? empty('No lease matches.', 'The search covers lease IDs and the names of attached keys.')
+        : empty('No leases.', 'Grant one: ', el('code', {}, 'holdfast lease grant 60')))
     } catch (error) {
-      fill(said, problem(error))
-    }
-  }, { class: 'danger' }), button('Cancel', close))]
-})
-
-// waiting lists locks and elections. Both are keys below a name: the oldest holds it, the others wait in their order.
-function waiting() {
-  const field = el('input', { type: 'search', autocapitalize: 'none', autocomplete: 'off', spellcheck: 'false', placeholder: 'all names' })
-  const place = el('div', { role: 'status' }, el('p', { class: 'dim' }, 'Reading …'))
-  const look = async () => {
-    try {
-      const found = await api.call('browse/queues', { prefix: btoa(bytesOf(field.value)) })
-      const queues = found.queues ?? []
-      renew(place, queues.length ? queues.map(queue) : empty('Nobody holds a lock or an election.'),
-        found.more ? el('p', { class: 'note' }, 'There are more. Type the beginning of a name.') : null)
-    } catch (error) {
-      fill(place, problem(error))
+      if (mine === asked) fill(place, problem(error))
     }
   }
-  return { look, element: el('section', { 'aria-label': 'Locks and elections' }, el('h2', {}, 'Locks and elections'),
-    el('form', { class: 'tools', onsubmit: event => { event.preventDefault(); look() } },
-      el('label', { class: 'wide' }, el('span', {}, 'Name begins with'), field), el('button', {}, 'Look')), place) }
+
+  search.oninput = () => {
+    clearTimeout(timer)
+    timer = setTimeout(() => turn(0, 'typing'), delay)
+  }
+  order.onchange = () => turn(0)
+  return { look, element: el('section', { 'aria-label': 'Leases' }, el('h2', {}, 'Leases'),
+    el('div', { class: 'tools' }, el('label', { class: 'wide' }, el('span', {}, 'Lease ID or key contains'), search), el('label', {}, el('span', {}, 'Order'), order), pager), place) }
 }
 
-function queue(q) {
-  const left = Number(q.all) - q.contenders.length
-  return [el('h3', { class: 'name' }, name(atob(q.name ?? ''))), el('ol', { class: 'queue' }, q.contenders.map((c, i) => el('li', {},
-    el('strong', {}, i === 0 ? 'holds it' : 'waits'), ' ', el('a', { href: '#/keys/?' + toAddress(atob(c.key)) }, name(atob(c.key))), ' ',
-    el('span', { class: 'dim' }, shown(utf8(atob(c.value ?? ''), true) ?? ''), ' since revision ' + count(c.created) + '; its lease ends in ' + lasting(c.seconds ?? 0))))),
-  left > 0 ? el('p', { class: 'note' }, 'and ' + count(left) + ' more') : null]
+/** @type {(list: Lease[], look: () => unknown) => HTMLElement} */
+function rows(list, look) {
+  const columns = [['Lease ID'], ['Expires in', 'number'], ['TTL', 'number'], ['Keys', 'main'], api.session.editing ? [''] : null]
+  return table(columns, list.map(l => row(columns, [el('span', { class: 'name' }, leaseID(l.id)), lasting(l.seconds ?? 0), lasting(l.ttl), keysOf(l),
+    button('Revoke', () => revoke(l, look), { class: 'quiet' })])))
+}
+
+/** @param {string} key in base64 */
+const link = key => el('a', { href: '#/keys/?' + toAddress(atob(key)) }, name(atob(key)))
+
+/** @param {Lease} lease */
+function keysOf({ keys = [], all_keys: all = '0' }) {
+  const more = Number(all) - keys.length
+  return [keys.map(key => el('div', {}, link(key))), more || !keys.length ? el('span', { class: 'dim' }, !more ? 'none' : keys.length ? 'and ' + count(more) + ' more' : plural(more, 'key')) : null]
+}
+
+/** @type {(lease: Lease, done: () => unknown) => void} */
+const revoke = (lease, done) => ask('Revoke lease ' + leaseID(lease.id) + '?', {
+  body: lease.all_keys ? [el('p', {}, 'This deletes its ', plural(lease.all_keys, 'key'), ':'), keysOf(lease)] : el('p', {}, 'It has no keys.'),
+  label: 'Revoke', danger: true, go: () => api.call('lease/revoke', { ID: lease.id }), done,
+})
+
+/** locks lists locks and elections. Both are keys under a name: the oldest holds it, and the others wait in order. */
+function locks() {
+  const field = textField({ type: 'search', placeholder: 'all names', oninput: () => look() })
+  const filter = el('div', { class: 'tools', hidden: true }, el('label', { class: 'wide' }, el('span', {}, 'Name begins with'), field))
+  const place = el('div', {}, el('p', { class: 'dim' }, 'Loading …'))
+  const columns = [['Name', 'main'], ['Holder', 'rest'], ['Expires in', 'number'], ['Since revision', 'number'], ['Waiting', 'number']]
+  const opened = new Set() // the names whose waiters are shown
+  let asked = 0
+  /** @param {{key: string, value?: string}} c */
+  const contender = c => [link(c.key), ' ', el('span', { class: 'dim' }, shown(utf8(atob(c.value ?? ''), true) ?? ''))]
+  async function look() {
+    const mine = ++asked
+    try {
+      const { queues = [], more } = await api.call('browse/queues', { prefix: btoa(bytesOf(field.value)), limit: queuesShown })
+      if (mine !== asked) return
+      if (more) filter.hidden = false
+      renew(place, queues.length ? table(columns, queues.map(({ name: bytes = '', all, contenders: [holder, ...waiters] }) => row(columns, [
+        name(atob(bytes)),
+        [contender(holder), waiters.length ? el('details', { open: opened.has(bytes), ontoggle: event => event.target.open ? opened.add(bytes) : opened.delete(bytes) },
+          el('summary', {}, waiters.length < all - 1 ? 'The first ' + waiters.length + ' waiters' : 'Waiters, in order'), el('ol', { class: 'queue' }, waiters.map(c => el('li', {}, contender(c))))) : null],
+        lasting(holder.seconds ?? 0), count(holder.created), count(all - 1)]))) : el('p', { class: 'dim' }, field.value ? 'No name begins with this.' : 'No lock or election is held.'),
+      more ? el('p', { class: 'dim' }, 'There are more. Type the beginning of a name to find one.') : null)
+    } catch (error) {
+      if (mine === asked) fill(place, problem(error))
+    }
+  }
+  return { look, element: el('section', { 'aria-label': 'Locks and elections' }, el('h2', {}, 'Locks and elections'), filter, place) }
 }

@@ -8,7 +8,7 @@ import { bytesOf, count, fromAddress, name, plain, plural, shown, toAddress, toQ
 const maxRows = 500
 const pause = 1000 // ms before a lost connection is tried again
 
-const columns = [['Key', 'main'], ['Value', 'value'], ['What', 'what'], ['Revision', 'number'], ['Time']]
+const columns = [['Key', 'main'], ['Value', 'value'], ['Event', 'what'], ['Revision', 'number'], ['Time']]
 
 export function live(rest) {
   const whole = table(columns)
@@ -18,7 +18,7 @@ export function live(rest) {
   const prefix = el('input', { type: 'search', value: plain(fromAddress(rest)), placeholder: 'all keys', autocapitalize: 'none', autocomplete: 'off', spellcheck: 'false' })
   const filter = el('input', { type: 'search', autocapitalize: 'none', autocomplete: 'off', spellcheck: 'false' })
   const stop = button('Pause', () => paused ? open() : shut(true))
-  const none = empty('No change yet.', 'Changes of these keys appear here when they happen.')
+  const none = empty('No changes yet.', 'Puts and deletes under this prefix appear here as they happen.')
   let socket
   let timer
   let paused = false
@@ -28,7 +28,7 @@ export function live(rest) {
 
   const passes = row => row.hidden = !(row.text.includes(filter.value))
   const tell = text => fill(status, text, seen || leftOut ? ' ' + plural(seen + leftOut, 'change') + ' so far' : '',
-    leftOut ? ', of which ' + count(leftOut) + ' came too fast to be shown.' : seen ? '.' : '')
+    leftOut ? ', ' + count(leftOut) + ' of them skipped because they came too fast.' : seen ? '.' : '')
 
   function open() {
     paused = false
@@ -39,7 +39,7 @@ export function live(rest) {
     socket.onmessage = message => mine === socket && take(JSON.parse(message.data))
     socket.onclose = () => {
       if (mine !== socket || paused) return
-      tell('The connection is lost and is tried again.')
+      tell('Connection lost. Reconnecting …')
       timer = setTimeout(open, pause)
     }
   }
@@ -52,8 +52,8 @@ export function live(rest) {
     socket = null
     old?.close()
     if (byHand) {
-      stop.textContent = 'Go on'
-      tell('Paused. What changes meanwhile is shown when you go on.')
+      stop.textContent = 'Resume'
+      tell('Paused. Resume continues from the same revision.')
     }
   }
 
@@ -103,7 +103,7 @@ export function live(rest) {
   filter.addEventListener('input', () => [...rows.children].forEach(passes))
   begin()
   return [el('section', { 'aria-label': 'Live changes' },
-    el('div', { class: 'tools' }, el('label', { class: 'wide' }, el('span', {}, 'Prefix'), prefix), el('label', { class: 'wide' }, el('span', {}, 'Only names that contain'), filter),
+    el('div', { class: 'tools' }, el('label', { class: 'wide' }, el('span', {}, 'Prefix'), prefix), el('label', { class: 'wide' }, el('span', {}, 'Name contains'), filter),
       stop, button('Clear', () => rows.replaceChildren())),
     status, said,
     whole,

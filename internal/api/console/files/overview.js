@@ -40,7 +40,7 @@ const steps = v => v.health === 'healthy' || v.health === 'warning' ? null : el(
 
 /** @param {import('./health.js').Summary} s */
 function members(s) {
-  const columns = [['Member', 'main'], ['Role'], ['Lag', 'number'], ['Raft index', 'number'], ['Store', 'number'], ['Disk free', 'number'], ['Version']]
+  const columns = [['Member', 'main'], ['Role'], ['Lag', 'number'], ['Raft index', 'number'], ['DB size', 'number'], ['Disk free', 'number'], ['Version']]
   return el('section', { 'aria-label': 'Members' }, el('h2', {}, 'Members'), table(columns, s.members.map(m => {
     const who = [shown(m.name || m.id), m.id === api.session.id ? el('span', { class: 'dim' }, ' (this one)') : null]
     const bad = text => el('span', { class: 'bad' }, text)

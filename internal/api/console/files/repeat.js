@@ -27,7 +27,7 @@ export function repeat(look) {
 
 const reachable = 'a, button, input, [tabindex]'
 
-// renew replaces what is in an element, and leaves the reader where he was: the focus, and how far a table is scrolled. While a text in it is
+// renew replaces what is in an element, and leaves the reader in place: the focus, and how far a table is scrolled. While a text in it is
 // selected, nothing changes.
 export function renew(parent, ...children) {
   const selected = getSelection()

@@ -66,6 +66,15 @@ export function record(hash, cause = '') {
 }
 
 /**
+ * amend replaces the address by a more exact one, without a step for Back.
+ * @param {string} hash
+ */
+export function amend(hash) {
+  history.replaceState(history.state, '', hash)
+  shown.hash = location.hash
+}
+
+/**
  * remember stores a page's state with the current entry of the history, where it survives a reload.
  * @param {object} state
  */

@@ -2,7 +2,7 @@
 import { button, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
 import { record } from './route.js'
-import { bytesOf, count, fromAddress, name, plain, progress, size, toAddress } from './text.js'
+import { bytesOf, count, fromAddress, name, plain, plural, progress, size, toAddress } from './text.js'
 
 export function space(rest) {
   let stop = new AbortController()
@@ -16,10 +16,10 @@ export function space(rest) {
     const under = bytesOf(prefix.value)
     halt.hidden = false
     fill(place)
-    fill(said, 'Reading …')
+    fill(said, 'Scanning …')
     try {
       await api.stream('browse/largest', { prefix: btoa(under), delimiter: btoa('/'), limit: '20' }, part => {
-        fill(said, part.exact ? 'Looked at all keys: ' + count(part.searched) + '.' : 'Looked at ' + progress(part.searched, part.all) + ' so far.')
+        fill(said, part.exact ? 'Scanned all ' + plural(part.searched ?? 0, 'key') + '.' : 'Scanned ' + progress(part.searched, part.all) + ' so far.')
         fill(place, largest('Largest prefixes', part.prefixes, true), largest('Largest values', part.values, false))
       }, mine.signal)
     } catch (error) {
@@ -30,7 +30,7 @@ export function space(rest) {
   }
   look()
   return [el('section', { 'aria-label': 'Space' }, el('form', { class: 'tools', onsubmit: e => { e.preventDefault(); record('#/space/' + toAddress(bytesOf(prefix.value))); look() } },
-    el('label', { class: 'wide' }, el('span', {}, 'Prefix'), prefix), el('button', {}, 'Look'), halt), said, place), () => stop.abort()]
+    el('label', { class: 'wide' }, el('span', {}, 'Prefix'), prefix), el('button', {}, 'Scan'), halt), said, place), () => stop.abort()]
 }
 
 function largest(title, list = [], below) {
@@ -41,5 +41,5 @@ function largest(title, list = [], below) {
     const bar = el('div', { class: 'bar' })
     bar.style.width = 100 * Number(n.bytes ?? 0) / most + '%'
     return row(columns, [el('a', { href: '#/keys/' + (below ? '' : '?') + toAddress(key) }, name(key)), count(n.keys), size(n.bytes), bar])
-  })) : empty('There is none.'))
+  })) : empty('None.'))
 }

@@ -109,13 +109,13 @@ export function progress(searched, all) {
 
 // when returns a time that is given in nanoseconds since 1970, in the browser's time zone.
 export function when(nanoseconds) {
-  if (!nanoseconds || nanoseconds === '0') return 'not known'
+  if (!nanoseconds || nanoseconds === '0') return 'unknown'
   return new Date(Number(BigInt(nanoseconds) / 1000000n)).toLocaleString('sv')
 }
 
 // changed says when a revision was made, or names it if the member does not remember its time. moment is in milliseconds since 1970.
 export function changed(moment, revision) {
-  if (!Number(moment)) return el('span', { title: 'This member does not remember when that was' }, 'at ' + count(revision))
+  if (!Number(moment)) return el('span', { title: 'The time of this revision is unknown' }, 'rev. ' + count(revision))
   const seconds = (Date.now() - Number(moment)) / 1000
   return el('time', { title: 'Revision ' + count(revision) + ', ' + when(String(moment) + '000000') },
     seconds < 5 ? 'just now' : lasting(seconds).split(' ').slice(0, 2).join(' ') + ' ago')
@@ -123,6 +123,12 @@ export function changed(moment, revision) {
 
 // plural returns a number with its noun.
 export const plural = (n, one, many = one + 's') => count(n) + ' ' + (String(n) === '1' ? one : many)
+
+/**
+ * leaseID returns the ID of a lease as the commands print it.
+ * @param {string} id in decimal digits
+ */
+export const leaseID = id => BigInt.asUintN(64, BigInt(id)).toString(16).padStart(16, '0')
 
 // Keys in addresses of pages.
 export const toAddress = bytes => Array.from(bytes, c =>

@@ -1,79 +1,131 @@
 // Users, roles and their permissions, and whether a user may read or write a key.
-import { el, empty, fill, problem, row, table } from './dom.js'
+import { button, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
-import { bytesOf, end, name, range, shown } from './text.js'
+import * as accounts from './accounts.js'
+import { textField } from './form.js'
+import { renew } from './repeat.js'
+import { bytesOf, count, range, shown } from './text.js'
+
+/** @import { Permission } from './accounts.js' */
+
+const maxShown = 100 // users, and roles; each costs a call
+const delay = 250 // ms between a keystroke and the search
 
 export function users() {
-  const place = el('div', { class: 'page' }, el('p', { class: 'dim' }, 'Reading …'))
-  read(place).catch(error => fill(place, problem(error)))
-  return place
-}
-
-async function read(place) {
-  const on = (await api.call('auth/status')).enabled
-  const said = on ? null : el('p', { class: 'note' }, 'Authentication is off: every client may do everything. ',
-    'Switch it on with ', el('code', {}, 'holdfast auth enable'), ' when there is a user root.')
-  let people
-  try {
-    people = (await api.call('auth/user/list')).users ?? []
-  } catch (error) {
-    if (error.status !== 403) throw error
-    people = [api.session.user] // who is not root sees himself
+  const filter = textField({ type: 'search', placeholder: 'all users and roles' })
+  const tools = el('div', { class: 'tools', hidden: true }, el('label', { class: 'wide' }, el('span', {}, 'Name contains'), filter))
+  const place = el('div', { class: 'page' }, el('p', { class: 'dim' }, 'Loading …'))
+  const names = el('datalist', { id: 'people' })
+  let asked = 0
+  let timer = 0
+  const look = async () => {
+    const mine = ++asked
+    try {
+      const all = await read(filter.value.toLowerCase())
+      if (mine !== asked) return
+      if (Math.max(all.userNames.length, all.roleNames.length) > 10) tools.hidden = false
+      fill(names, all.userNames.map(user => el('option', { value: user })))
+      renew(place, lists(all, look))
+    } catch (error) {
+      if (mine === asked) fill(place, problem(error))
+    }
   }
-  const known = await Promise.all(people.map(async user => [user, (await api.call('auth/user/get', { name: user })).roles ?? []]))
-  const roles = await api.call('auth/role/list').then(r => r.roles ?? [], () => [...new Set(known.flatMap(([, of]) => of))])
-  const rights = await Promise.all(roles.map(async role => [role, (await api.call('auth/role/get', { role })).perm ?? []]))
-  fill(place, said, question(people),
-    el('section', { 'aria-label': 'Users' }, el('h2', {}, 'Users'), known.length
-      ? named(['User', 'Roles'], known.map(([user, of]) => [shown(user), of.length ? shown(of.join(', ')) : el('span', { class: 'dim' }, 'none')]))
-      : empty('There is no user.', 'Make one: ', el('code', {}, 'holdfast user add NAME'))),
-    el('section', { 'aria-label': 'Roles' }, el('h2', {}, 'Roles'), rights.length
-      ? named(['Role', 'May'], rights.map(([role, may]) => [shown(role), may.length ? may.map(p => el('div', {}, permission(p))) : el('span', { class: 'dim' }, 'nothing')]))
-      : empty('There is no role.', 'Make one: ', el('code', {}, 'holdfast role add NAME'))))
+  filter.oninput = () => {
+    clearTimeout(timer)
+    timer = setTimeout(look, delay)
+  }
+  api.onEditing(place, look)
+  return el('div', { class: 'page' }, tools, place, accessCheck(names))
 }
 
-// named is a table of names and what is said of each.
-function named([first, second], rows) {
-  const columns = [[first, 'main'], [second, 'rest']]
-  return table(columns, rows.map(cells => row(columns, cells)))
+/**
+ * read returns the names of all users and roles, and the details of the first that match.
+ * @param {string} text in lower case
+ */
+async function read(text) {
+  const enabled = Boolean((await api.call('auth/status')).enabled)
+  const listed = await api.call('auth/user/list').catch(error => {
+    if (error.status !== 403) throw error
+  })
+  /** @type {string[]} Without the role root, users see only themselves. */
+  const userNames = listed ? listed.users ?? [] : [api.session.user]
+  /** @param {string[]} list */
+  const matching = list => list.filter(n => n.toLowerCase().includes(text))
+  /** @type {{name: string, roles: string[]}[]} */
+  const people = await Promise.all((listed ? matching(userNames) : userNames).slice(0, maxShown).map(async name =>
+    ({ name, roles: (await api.call('auth/user/get', { name })).roles ?? [] })))
+  /** @type {string[]} */
+  const roleNames = listed ? (await api.call('auth/role/list')).roles ?? [] : people[0].roles
+  /** @type {{name: string, permissions: Permission[]}[]} */
+  const roles = await Promise.all(matching(roleNames).slice(0, maxShown).map(async name =>
+    ({ name, permissions: (await api.call('auth/role/get', { role: name })).perm ?? [] })))
+  /** @type {string[]} */
+  const passwordless = listed && (await api.send('passwordless')).users || []
+  return { enabled, passwordless, admin: Boolean(listed), userNames, roleNames, people, roles, userMatches: matching(userNames).length, roleMatches: matching(roleNames).length }
 }
 
-// permission says what a role may do with which keys.
-function permission({ permType, key, range_end }) {
-  const what = { WRITE: 'write ', READWRITE: 'read and write ' }[permType] ?? 'read '
-  const from = atob(key ?? '')
-  const to = atob(range_end ?? '')
-  if (!to) return [what, name(from)]
-  if (to === '\0') return from === '' || from === '\0' ? [what, 'every key'] : [what, 'all keys from ', name(from), ' on']
-  return to === end(from) ? [what, 'all keys that begin with ', name(from)] : [what, 'the keys from ', name(from), ' to before ', name(to)]
+/** @type {(all: Awaited<ReturnType<typeof read>>, look: () => unknown) => unknown[]} */
+function lists({ enabled, passwordless, admin, userNames, roleNames, people, roles, userMatches, roleMatches }, look) {
+  const editing = admin && api.session.editing
+  /** @type {(label: string, press: () => unknown) => unknown} */
+  const action = (label, press) => editing && button(label, press, { class: 'quiet' })
+  /** @param {string} text */
+  const dim = text => el('span', { class: 'dim' }, text)
+  /** @param {string} name */
+  const fixed = name => enabled && name === 'root' // the cluster refuses to delete the user and the role
+  /** @type {(title: string, add: unknown, columns: unknown[], rows: unknown[][], matches: number, none: unknown) => HTMLElement} */
+  const section = (title, add, columns, rows, matches, none) => el('section', { 'aria-label': title }, el('div', { class: 'heading' }, el('h2', {}, title), editing && add),
+    rows.length ? table(columns, rows.map(cells => row(columns, cells))) : none,
+    matches > maxShown ? el('p', { class: 'dim' }, 'The first ' + maxShown + ' of ' + count(matches) + '. Search to find the others.') : null)
+  const actions = editing ? ['', 'row-actions'] : null
+  return [
+    enabled ? null : el('p', { class: 'warning' }, 'Authentication is disabled, so every client has full access. To enable it, add the user root with the role root, and run ', el('code', {}, 'holdfast auth enable'), '.'),
+    admin ? null : el('p', { class: 'note' }, 'You see only your own user and roles. Managing users needs the role root.'),
+    section('Users', button('Add user', () => accounts.addUser(roleNames, look)), [['User', 'main'], ['Roles', 'rest'], actions], people.map(({ name, roles: granted }) => [
+      [shown(name), name === api.session.user && dim(' (you)'), passwordless.includes(name) && el('div', { class: 'dim small' }, 'certificate only')],
+      granted.length ? granted.map(role => [el('span', { class: 'tag' }, shown(role)), ' ']) : dim('none'),
+      [action('Change roles', () => accounts.editRoles(name, granted, roleNames, look)),
+        !passwordless.includes(name) && action('Change password', () => accounts.changePassword(name, look)),
+        !fixed(name) && action('Delete', () => accounts.deleteUser(name, look))],
+    ]), userMatches, userNames.length ? empty('No user matches.') : empty('No users.', 'Turn on Editing to add one, or run ', el('code', {}, 'holdfast user add NAME'))),
+    section('Roles', button('Add role', () => accounts.addRole(look)), [['Role', 'main'], ['Permissions', 'rest'], actions], roles.map(({ name, permissions }) => [
+      shown(name),
+      name === 'root' ? 'All keys, and the administration of the cluster' : permissions.length
+        ? permissions.map(p => el('div', { class: 'permission' }, accounts.describe(p), ' ', action('Revoke', () => accounts.revoke(name, p, look)))) : dim('none'),
+      [name !== 'root' && action('Grant permission', () => accounts.grant(name, look)), !fixed(name) && action('Delete', () => accounts.deleteRole(name, look))],
+    ]), roleMatches, roleNames.length ? empty('No role matches.') : empty('No roles.', 'Turn on Editing to add one, or run ', el('code', {}, 'holdfast role add NAME'))),
+  ]
 }
 
-// question asks whether a user may read or write a key, and by which role.
-function question(people) {
-  const user = el('input', { list: 'people', autocapitalize: 'none', autocomplete: 'off', spellcheck: 'false', value: api.session.user ?? '' })
-  const key = el('input', { autocapitalize: 'none', autocomplete: 'off', spellcheck: 'false' })
+/**
+ * accessCheck asks whether a user may read or write a key, and by which role.
+ * @param {HTMLElement} names the list of users
+ */
+function accessCheck(names) {
+  const user = textField({ list: names.id, value: api.session.user ?? '' })
+  const key = textField()
   const all = el('input', { type: 'checkbox' })
   const place = el('div', { role: 'status' })
-  return el('section', { 'aria-label': 'Rights' }, el('h2', {}, 'Who may do what?'), el('form', {
-    class: 'tools', onsubmit: async event => {
+  return el('section', { 'aria-label': 'Check access' }, el('h2', {}, 'Check access'), el('form', {
+    class: 'tools', onsubmit: async (/** @type {Event} */ event) => {
       event.preventDefault()
       const bytes = bytesOf(key.value)
       const keys = all.checked ? range(bytes) : { key: btoa(bytes) }
       try {
         const [read, write] = await Promise.all([false, true].map(write => api.call('browse/can', { user: user.value, ...keys, write })))
-        fill(place, el('dl', { class: 'facts' }, el('div', {}, el('dt', {}, 'Read'), el('dd', {}, allowed(read))), el('div', {}, el('dt', {}, 'Write'), el('dd', {}, allowed(write)))))
+        fill(place, el('dl', { class: 'facts' }, el('div', {}, el('dt', {}, 'Read'), el('dd', {}, verdict(read))), el('div', {}, el('dt', {}, 'Write'), el('dd', {}, verdict(write)))))
       } catch (error) {
         fill(place, problem(error))
       }
     },
-  }, el('datalist', { id: 'people' }, people.map(p => el('option', { value: p }))),
-  el('label', {}, el('span', {}, 'User'), user), el('label', { class: 'wide' }, el('span', {}, 'Key'), key),
-  el('label', { class: 'check' }, all, 'and all that begin with it'), el('button', {}, 'Ask')), place)
+  }, names, el('label', {}, el('span', {}, 'User'), user), el('label', { class: 'wide' }, el('span', {}, 'Key'), key),
+  el('label', { class: 'check' }, all, 'as a prefix'), el('button', {}, 'Check')), place)
 }
 
-function allowed(a) {
-  if (a.open) return 'Yes, because authentication is off.'
+/** @param {{open?: boolean, allowed?: boolean, together?: boolean, partly?: boolean, roles?: string[]}} a see CanResponse in browse.proto */
+function verdict(a) {
+  if (a.open) return 'Allowed: authentication is disabled.'
   const roles = (a.roles ?? []).join(a.together ? ' and ' : ' or ')
-  if (a.allowed) return roles ? ['Yes, by the role ', shown(roles), '.'] : 'Yes.'
-  return a.partly ? 'Only some of these keys.' : 'No.'
+  if (a.allowed) return roles ? ['Allowed by the role ', shown(roles), '.'] : 'Allowed.'
+  return a.partly ? 'Allowed for only some of these keys.' : 'Denied.'
 }

@@ -1,5 +1,6 @@
 // What a value may be: a text, JSON, an object of Kubernetes, or bytes.
 import { el } from './dom.js'
+import { indent } from './json.js'
 import { kindOf, yaml } from './kubernetes.js'
 import { name, shown, utf8 } from './text.js'
 
@@ -20,32 +21,6 @@ function storedViews(v) {
 }
 
 const pre = (...lines) => el('pre', { tabindex: '0', 'aria-label': 'Value' }, lines)
-
-// indent lays out an object or a list of JSON, and returns null for anything else. It does not touch numbers, which JavaScript would
-// round.
-export function indent(text) {
-  if (!/^\s*[[{]/.test(text)) return null
-  try {
-    JSON.parse(text)
-  } catch {
-    return null
-  }
-  let depth = 0
-  const line = () => '\n' + '  '.repeat(depth)
-  const out = []
-  for (const [token] of text.matchAll(/"(?:[^"\\]|\\.)*"|[{[]\s*[}\]]|[{}[\],:]|[^\s{}[\],:"]+/g)) {
-    if (token === '{' || token === '[') {
-      depth++
-      out.push(token, line())
-    } else if (token === '}' || token === ']') {
-      depth--
-      out.push(line(), token)
-    } else if (token === ',') out.push(token, line())
-    else if (token === ':') out.push(': ')
-    else out.push(/^[{[]/.test(token) ? token[0] + token.at(-1) : token)
-  }
-  return out.join('')
-}
 
 // coloured sets the names of fields apart, which begin the lines that indent has made.
 const coloured = neat => neat.split(/^( *"(?:[^"\\]|\\.)*")(?=: )/m).map((part, i) => i % 2 ? el('span', { class: 'field' }, shown(part)) : shown(part))

@@ -263,8 +263,6 @@ func (f *facts) describeBackup(b Backups) string {
 	switch {
 	case f.overview == nil:
 		return notReported
-	case b.Revision == "" && b.Archive:
-		return "not tracked beside the archive"
 	case b.Revision == "":
 		return "none known"
 	case b.Time == 0:
