@@ -173,6 +173,17 @@ func archivePuts(ctx context.Context, t *trial) ([]figure, error) {
 // archivedPerSecond is the rate of changes of archiveWriter, as 500 nodes of Kubernetes cause it with some new pods.
 const archivedPerSecond = 500
 
+// controlPlaneWrites returns a load of leases, events and pods at the rate archivedPerSecond.
+func controlPlaneWrites(seconds int) load {
+	began := time.Now()
+	return load{clients: 20, operations: archivedPerSecond * seconds, perSecond: archivedPerSecond, do: func(ctx context.Context, kv api, r *rand.Rand, n int) error {
+		k := [...]kind{leaseKind, leaseKind, eventKind, leaseKind, leaseKind, podKind, eventKind, leaseKind, leaseKind, eventKind}[n%10]
+		object := r.IntN(500)
+		_, err := kv.Put(ctx, &pb.PutRequest{Key: k.key(object), Value: k.value(nil, object, time.Since(began))})
+		return err
+	}}
+}
+
 // archiveWriter measures which share of a core a member takes more if it writes the archive of a Kubernetes cluster.
 func archiveWriter(ctx context.Context, t *trial) ([]figure, error) {
 	p, err := t.startPair(ctx, 1, 0, archiveFlag)
@@ -180,14 +191,8 @@ func archiveWriter(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, err
 	}
 	defer p.kill()
-	began := time.Now()
 	seconds := 2 * int(t.scale.Paced/time.Second)
-	l := load{clients: 20, operations: archivedPerSecond * seconds, perSecond: archivedPerSecond, do: func(ctx context.Context, kv api, r *rand.Rand, n int) error {
-		k := [...]kind{leaseKind, leaseKind, eventKind, leaseKind, leaseKind, podKind, eventKind, leaseKind, leaseKind, eventKind}[n%10]
-		object := r.IntN(500)
-		_, err := kv.Put(ctx, &pb.PutRequest{Key: k.key(object), Value: k.value(nil, object, time.Since(began))})
-		return err
-	}}
+	l := controlPlaneWrites(seconds)
 	with, without, err := p.runTogether(ctx, l)
 	if err != nil {
 		return nil, err
