@@ -79,12 +79,11 @@ func TestEncryptedMemberAndEtcdsFiles(t *testing.T) {
 	own := []string{key, "--initial-advertise-peer-urls=" + peer, "--initial-cluster=default=" + peer}
 	s := servertest.NewMember(t, servertest.Member{Name: "default", DataDir: filepath.Join(base, "data"), Client: "http://" + servertest.FreeAddress(t), Peer: peer})
 	launch := func(flags ...string) error {
-		s.End()
 		s.SetFlags(append(flags, own...)...)
 		s.Launch()
 		return s.Ready()
 	}
-	if err := launch("--follow=" + e.Endpoint()); err == nil || !strings.Contains(s.Output(), "with --scratch-dir") {
+	if err := launch("--follow=" + e.Endpoint()); err == nil || s.Wait(waitTimeout) == nil || !strings.Contains(s.Output(), "with --scratch-dir") {
 		t.Fatalf("--follow without --scratch-dir: %v", err)
 	}
 	if err := launch("--follow="+e.Endpoint(), withScratch); err != nil {

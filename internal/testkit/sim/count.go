@@ -22,6 +22,7 @@ var Wanted = []string{
 	"forwarded commands", "lost and reproposed commands", "lost messages", "doubled messages", "hand-overs", "compactions of the engine",
 	"stopped for a bad disk", "refused for want of room", "requests of unknown fate", "progress notifications", "flipped bits", "refused to start from damage",
 	"worlds with auth", "refused for want of rights", "worlds of five members", "indexes of keys", "members with packed values",
+	"encrypted members with packed values",
 }
 
 // takenLease is a lease that exists after its first grant. The machine refuses every further grant

@@ -20,6 +20,7 @@ import (
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
@@ -247,7 +248,12 @@ func (h *host) url() url.URL { return url.URL{Scheme: "http", Host: h.name + ":2
 func (l *life) run(c *config.Config) {
 	w := l.host.w
 	logger := w.logger(l)
+	var keys *crypt.Keyring
+	if w.o.Keys != nil {
+		keys = w.o.Keys(l.host.name)
+	}
 	m, err := wiring.Open(c, wiring.Options{
+		Keys:              keys,
 		FS:                l.disk,
 		Logger:            logger,
 		Registerer:        prometheus.NewRegistry(),

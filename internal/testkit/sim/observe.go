@@ -30,7 +30,7 @@ func (s *observedState) end(w *World, h *host) {
 	*s = observedState{}
 }
 
-// countDictionaries counts the members whose stores have packed values.
+// countDictionaries counts the members whose stores have packed values, and those of them that are encrypted.
 func (w *World) countDictionaries() {
 	for _, h := range w.present() {
 		db := h.life.handler().DB()
@@ -39,6 +39,9 @@ func (w *World) countDictionaries() {
 		}
 		if all, err := store.Dictionaries(db.DB); err == nil && len(all) > 0 {
 			w.count("members with packed values")
+			if h.life.member().Dir().Encrypted() {
+				w.count("encrypted members with packed values")
+			}
 		}
 		db.Leave()
 	}

@@ -18,6 +18,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/testkit/sim/check"
 )
 
@@ -68,8 +70,17 @@ func TestSeed(t *testing.T) {
 }
 
 // runSeed runs a seed on one processor and without garbage collection, so that Go's scheduler makes
-// the same decisions each time.
+// the same decisions each time. For one seed in seven all members are encrypted, and for another every second one is.
 func runSeed(t *testing.T, seed uint64, o Options) (Result, string, check.Report) {
+	if kind := seed % 7; kind == 1 || kind == 2 {
+		ring := crypttest.Keyring(t)
+		o.Keys = func(host string) *crypt.Keyring {
+			if kind == 2 && host[len(host)-1]%2 == 0 {
+				return nil
+			}
+			return ring
+		}
+	}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	runtime.GC()
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))

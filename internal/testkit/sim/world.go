@@ -18,6 +18,7 @@ import (
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
@@ -32,6 +33,8 @@ type Options struct {
 
 	// Tune changes the settings of every member. It may be nil.
 	Tune func(*config.Config)
+	// Keys returns the master keys of a host's member, or nil for a plain member. Keys may be nil.
+	Keys func(host string) *crypt.Keyring
 	// Bucket returns the archive of a host's member. It is needed if Tune enables the archive.
 	Bucket func(host string) objstore.Store
 	// Archived reports whether the archive includes a revision. At the end, the run waits until it
