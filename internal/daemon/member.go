@@ -347,9 +347,10 @@ func (m *Member) serveClients() error {
 		WatchProgressInterval: c.WatchProgressNotifyInterval,
 		ElectionTimeout:       c.ElectionTimeout,
 
-		Snapshot: m.snapshots(),
-		CallPeer: m.callPeer,
-		Overview: m.overview,
+		Snapshot:     m.snapshots(),
+		CallPeer:     m.callPeer,
+		Overview:     m.overview,
+		RepairMember: m.repair,
 
 		Hosts:    c.HostWhitelist,
 		Profiles: c.EnablePprof,

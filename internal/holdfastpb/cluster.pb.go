@@ -382,7 +382,10 @@ func (x *Member) GetIsLearner() bool {
 }
 
 type RepairRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The member to repair; 0 means the one that is asked. A member in quarantine cannot check a password, so such callers ask
+	// another one. The response then has only the header and the duration.
+	Member        uint64 `protobuf:"varint,1,opt,name=member,proto3" json:"member,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -415,6 +418,13 @@ func (x *RepairRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use RepairRequest.ProtoReflect.Descriptor instead.
 func (*RepairRequest) Descriptor() ([]byte, []int) {
 	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RepairRequest) GetMember() uint64 {
+	if x != nil {
+		return x.Member
+	}
+	return 0
 }
 
 type RepairResponse struct {
@@ -1358,8 +1368,9 @@ const file_internal_holdfastpb_cluster_proto_rawDesc = "" +
 	"\vclient_urls\x18\x04 \x03(\tR\n" +
 	"clientUrls\x12\x1d\n" +
 	"\n" +
-	"is_learner\x18\x05 \x01(\bR\tisLearner\"\x0f\n" +
-	"\rRepairRequest\"\xaf\x01\n" +
+	"is_learner\x18\x05 \x01(\bR\tisLearner\"'\n" +
+	"\rRepairRequest\x12\x16\n" +
+	"\x06member\x18\x01 \x01(\x04R\x06member\"\xaf\x01\n" +
 	"\x0eRepairResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x14\n" +

@@ -313,7 +313,9 @@ func TestDisasterPage(t *testing.T) {
 	o.stop(2)
 	o.settings[2].MinFreeBytes = reserve
 	o.start(2)
-	o.serves()
+	waitFor(t, "the end of the alarm", func() bool { // after a restart, the member itself would wait a minute
+		return servertest.Run(t, "", append([]string{"alarm", "disarm"}, o.flags...)...).Code == 0 && o.ask("status").code < 2
+	})
 
 	var id uint64
 	if _, err := fmt.Sscanf(a.Members[2].ID, "%x", &id); err != nil {
@@ -325,13 +327,15 @@ func TestDisasterPage(t *testing.T) {
 		return err == nil
 	})
 	a = expect("A member is damaged or has different data")
-	if !strings.Contains(a.Verdict.Next, "--endpoints="+o.endpoint(2)) {
-		t.Errorf("%q is not for m3", a.Verdict.Next)
-	}
-	waitFor(t, "the damaged member itself to advise its repair", func() bool {
+	waitFor(t, "the damaged member, which cannot check the password, to advise a repair", func() bool {
 		r := servertest.Run(t, "", "status", "--endpoints="+o.endpoint(2), "--user=root:"+o.password)
-		return r.Code == 2 && strings.Contains(r.Stdout, "Next: "+a.Verdict.Next)
+		return r.Code == 2 && strings.Contains(r.Stdout, "Next: holdfast member repair NAME")
 	})
+	for name, said := range map[string]string{"m2": "nothing to repair", "m9": "0 members have the name"} {
+		if r := o.run(strings.Replace(a.Verdict.Next, " m3 ", " "+name+" ", 1)); r.Code != 1 || !strings.Contains(r.Stderr, said) {
+			t.Errorf("a repair of %s: code %d\n%s%s", name, r.Code, r.Stdout, r.Stderr)
+		}
+	}
 	if r := o.run(a.Verdict.Next); r.Code != 0 {
 		t.Fatalf("%s: code %d\n%s%s", a.Verdict.Next, r.Code, r.Stdout, r.Stderr)
 	}

@@ -46,6 +46,8 @@ type Options struct {
 	Purge func(context.Context) (node.Purged, []string, error)
 	// Overview returns what the member knows about the health of the cluster. It may be nil.
 	Overview func(context.Context) (*holdfastpb.OverviewResponse, error)
+	// RepairMember makes another member in quarantine fetch its state again. It may be nil.
+	RepairMember func(ctx context.Context, member uint64) error
 	// CallPeer makes a peer call to another member; nil if there are no others.
 	CallPeer func(ctx context.Context, to ident.MemberID, method string) ([]byte, error)
 	Writers  *throttle.Writers // large answers pause for them; nil means that nobody writes

@@ -3,12 +3,15 @@ package server
 import (
 	"context"
 	"errors"
+	"strings"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/cluster/integrity"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/ident"
 )
 
 // Repair serves Cluster.Repair, for a member in quarantine: one that refuses requests because its state is wrong. It
@@ -17,6 +20,9 @@ import (
 func (c *holdfastClusterServer) Repair(ctx context.Context, r *holdfastpb.RepairRequest) (*holdfastpb.RepairResponse, error) {
 	if err := rejectUnknownFields("the request", r); err != nil {
 		return nil, err
+	}
+	if r.Member != 0 && ident.MemberID(r.Member) != c.s.node.MemberID() {
+		return c.repairOther(ctx, r.Member)
 	}
 	cause := c.s.o.Integrity.Quarantine()
 	repaired, err := c.s.o.Integrity.Repair(ctx)
@@ -35,4 +41,21 @@ func (c *holdfastClusterServer) Repair(ctx context.Context, r *holdfastpb.Repair
 		Revision:    int64(repaired.Revision),
 		Nanoseconds: int64(repaired.Took),
 	}, nil
+}
+
+// repairOther passes a repair on to another member.
+func (c *holdfastClusterServer) repairOther(ctx context.Context, member uint64) (*holdfastpb.RepairResponse, error) {
+	if c.s.o.RepairMember == nil {
+		return nil, unimplemented("holdfast.v1.Cluster", "Repair of another member")
+	}
+	begun := time.Now()
+	switch err := c.s.o.RepairMember(ctx, member); {
+	case err != nil && ctx.Err() != nil:
+		return nil, status.FromContextError(ctx.Err()).Err()
+	case err != nil && strings.Contains(err.Error(), integrity.ErrNothingToRepair.Error()): // only its text comes from the other member
+		return nil, status.Error(codes.FailedPrecondition, integrity.ErrNothingToRepair.Error())
+	case err != nil:
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
+	return &holdfastpb.RepairResponse{Header: c.s.holdfastHeader(c.s.node.KV().Revision()), Nanoseconds: int64(time.Since(begun))}, nil
 }

@@ -4,29 +4,34 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/shell"
 )
 
 func (f *program) memberRepairCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
-		Use:   "repair",
+		Use:   "repair [name or id]",
 		Short: "Fetch the state of a member in quarantine anew from the others",
 		Long: "Fetch the state of a member in quarantine anew from the others: of one whose state differs from the majority's, or whose store is\n" +
 			"damaged, which the alarm CORRUPT and the member's log say. Give its own client URL as --endpoints; members that are well are\n" +
 			"left alone. Its digest and the hash of its keys are compared with the majority's before it serves again.\n\n" +
+			"A member in quarantine cannot check a password. With passwords, name it as the argument, and give other members as --endpoints.\n\n" +
 			"The others go on serving meanwhile. The command may be stopped and run again at any moment.",
 	}
 	cmd.Flags().DurationVar(&wait, "wait", time.Hour, "how long it may take")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
-		if len(args) > 0 {
-			return badArguments("member repair takes no arguments; give the endpoint of the member as --endpoints")
+		if len(args) > 1 {
+			return badArguments("member repair takes the name or id of one member, or its endpoint as --endpoints")
 		}
 		connector, err := f.connector(cmd)
 		if err != nil {
@@ -34,11 +39,14 @@ func (f *program) memberRepairCommand() *cobra.Command {
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), wait)
 		defer cancel()
+		if len(args) == 1 {
+			return withExitCode(exitFailed, repairNamed(ctx, cmd, connector, args[0]))
+		}
 		repaired := 0
 		var failures error
 		for _, endpoint := range connector.spec.Endpoints {
 			progress := StartProgress(cmd, "the member at %s fetches its state anew", endpoint)
-			r, err := repair(ctx, connector, endpoint)
+			r, err := repair(ctx, connector, endpoint, 0)
 			progress.End()
 			switch {
 			case err != nil:
@@ -62,18 +70,61 @@ func (f *program) memberRepairCommand() *cobra.Command {
 	return cmd
 }
 
-// repair makes the member at endpoint fetch its state from the others, if it is in quarantine because its own is
-// damaged or differs from theirs. Otherwise it returns nil, nil.
-func repair(ctx context.Context, connector *connector, endpoint string) (*holdfastpb.RepairResponse, error) {
+// repairNamed has the first endpoint that lists the members pass the repair on to the member with a name or id.
+func repairNamed(ctx context.Context, cmd *cobra.Command, connector *connector, name string) (failures error) {
+	for _, endpoint := range connector.spec.Endpoints {
+		var named []uint64
+		err := connector.at(endpoint).request(func(ctx context.Context, client *clientv3.Client) error {
+			list, err := client.MemberList(ctx, clientv3.WithSerializable())
+			if err != nil {
+				return err
+			}
+			for _, m := range list.Members {
+				if id, _ := strconv.ParseUint(name, 16, 64); m.Name == name || m.ID == id {
+					named = append(named, m.ID)
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			failures = errors.Join(failures, fmt.Errorf("%s: %w", endpoint, err))
+			continue
+		}
+		if len(named) != 1 {
+			return fmt.Errorf("%d members have the name or id %q; \"%s\" shows the ids", len(named), name, shell.ToCluster(connector.flags, "member", "list"))
+		}
+		progress := StartProgress(cmd, "the member %s fetches its state anew", name)
+		r, err := repair(ctx, connector, endpoint, named[0])
+		progress.End()
+		switch {
+		case err != nil:
+			return err
+		case r == nil:
+			return fmt.Errorf("%s is not in quarantine; there is nothing to repair", name)
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: repaired in %v. Its digest and its keys agree with the majority's.\n", name, time.Duration(r.Nanoseconds).Round(time.Millisecond))
+		return err
+	}
+	return failures
+}
+
+// repair makes the member with an id, or for 0 the one at endpoint, fetch its state from the others, if it is in
+// quarantine because its own is damaged or differs from theirs. Otherwise it returns nil, nil.
+func repair(ctx context.Context, connector *connector, endpoint string, id uint64) (*holdfastpb.RepairResponse, error) {
 	client, err := connector.open(endpoint)
+	if errors.Is(err, rpctypes.ErrCorrupt) {
+		return nil, errors.New("a member in quarantine cannot check a password: run \"holdfast member repair NAME\" with another member as --endpoints")
+	}
 	if err != nil {
 		return nil, err
 	}
 	defer client.Close()
-	answer, err := holdfastpb.NewClusterClient(client.ActiveConnection()).Repair(ctx, &holdfastpb.RepairRequest{})
+	answer, err := holdfastpb.NewClusterClient(client.ActiveConnection()).Repair(ctx, &holdfastpb.RepairRequest{Member: id})
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return nil, errors.New("this member cannot be repaired so: it is etcd's, or of an earlier Holdfast; use member replace")
+	case status.Code(err) == codes.InvalidArgument && id != 0:
+		return nil, errors.New("this member's release cannot pass a repair on; use its console, or give the damaged member as --endpoints and no argument")
 	case status.Code(err) == codes.FailedPrecondition && status.Convert(err).Message() == nothingToRepair:
 		return nil, nil
 	case err != nil:

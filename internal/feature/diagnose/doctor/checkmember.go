@@ -44,7 +44,7 @@ func (f *facts) checkConnection(r *findingList, m *endpointState) {
 		r.add("no-leader", "endpoint", endpoint)
 	}
 	if m.refuses() && m.quarantined() {
-		f.addDamaged(r, "quarantined", "endpoint", endpoint)
+		f.addDamaged(r, "quarantined", 0, "endpoint", endpoint)
 	}
 	if m.refuses() || m.responded() && m.status.Leader != 0 { // otherwise, that is reported and explains the failures
 		for _, c := range m.failed {
@@ -170,7 +170,7 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 				r.addAdvised("alarm-corrupt", adviceFenced, "member", fmt.Sprintf("%x", a.MemberID))
 				continue
 			}
-			f.addDamaged(r, "alarm-corrupt", "member", fmt.Sprintf("%x", a.MemberID), "endpoint", f.endpointOf(a.MemberID))
+			f.addDamaged(r, "alarm-corrupt", a.MemberID, "member", fmt.Sprintf("%x", a.MemberID), "endpoint", f.endpointOf(a.MemberID))
 		}
 	}
 	if len(m.unready) > 0 && m.status.Leader != 0 { // a missing leader is reported above
@@ -204,7 +204,7 @@ func (f *facts) checkMetrics(r *findingList, m *endpointState) {
 		r.add("syncs-off", "endpoint", m.endpoint)
 	}
 	if m.quarantined() {
-		f.addDamaged(r, "quarantined", "endpoint", m.endpoint)
+		f.addDamaged(r, "quarantined", m.id, "endpoint", m.endpoint)
 	}
 	f.checkArchive(r, m)
 	if failing, ok := m.metrics.get("holdfast_audit_failing"); ok && failing == 1 {

@@ -31,14 +31,17 @@ const (
 	adviceRemove     = "If it is not coming back, remove it: \"holdfast member remove {id}\"."
 
 	adviceRepair = "Run \"holdfast member repair --endpoints={endpoint}\"; the member fetches its data again from the others and clears the alarm."
-	adviceAlone  = "There is no other member to fetch the data from. Stop the member, and restore the archive or the last backup: " +
+	// A member in quarantine cannot check a password.
+	adviceRepairThrough = "Run \"holdfast member repair {name} --endpoints={other}\"; the member fetches its data again from the others and clears the alarm."
+	adviceAskAnother    = "It cannot check a password in that state. Ask another member for the repair: \"holdfast member repair NAME --endpoints=OTHER\"."
+	adviceAlone         = "There is no other member to fetch the data from. Stop the member, and restore the archive or the last backup: " +
 		"\"holdfast restore SOURCE --data-dir=new.holdfast\"."
 	adviceFenced = "This is no member's id: a cut-over or a failback has raised the alarm to stop writes here. " +
 		"Run \"holdfast follow status\" here and at the other cluster to see which of them takes the writes."
 
 	adviceNoSpace = "See whether the disk's reserve (--min-free-bytes) or the quota (--quota-backend-bytes) is reached: \"holdfast endpoint status --cluster\".\n" +
 		"Free space on the disk, raise the quota, or delete keys and compact: \"holdfast compaction REVISION\".\n" +
-		"The alarm clears itself. Check that it has: \"holdfast alarm list\"."
+		"The alarm clears itself within a minute. Check that it has: \"holdfast alarm list\"."
 
 	adviceAskAsRoot = "Ask as a user with the role root: \"holdfast status --user=root\"."
 
@@ -135,21 +138,34 @@ func (f *facts) addSilent(r *findingList, m *endpointState) {
 	} else if member.IsLearner {
 		lost = adviceRemove
 	}
-	id := fmt.Sprintf("%x", member.ID)
-	argument := id // names need not be unique, and may look like flags
-	if !strings.HasPrefix(member.Name, "-") && !slices.ContainsFunc(f.members, func(other *pb.Member) bool { return other != member && other.Name == member.Name }) {
-		argument = nameOf(member)
-	}
-	r.addAdvised("member-silent", adviceMemberDown+lost, append(pairs, "name", nameOf(member), "member", argument, "id", id)...)
+	r.addAdvised("member-silent", adviceMemberDown+lost, append(pairs, "name", nameOf(member), "member", f.argumentFor(member), "id", fmt.Sprintf("%x", member.ID))...)
 }
 
-// addDamaged adds a finding about a member whose data is wrong.
-func (f *facts) addDamaged(r *findingList, id string, pairs ...string) {
-	if len(f.members) == 1 {
-		r.addAdvised(id, adviceAlone, pairs...)
-		return
+// argumentFor returns how a command names a member. Names need not be unique, and may look like flags.
+func (f *facts) argumentFor(member *pb.Member) string {
+	if strings.HasPrefix(member.Name, "-") || slices.ContainsFunc(f.members, func(other *pb.Member) bool { return other != member && other.Name == member.Name }) {
+		return fmt.Sprintf("%x", member.ID)
 	}
-	r.add(id, pairs...)
+	return nameOf(member)
+}
+
+// addDamaged adds a finding about the member with an id, whose data is wrong. The id is 0 if the member has not told it.
+func (f *facts) addDamaged(r *findingList, finding string, id uint64, pairs ...string) {
+	others := slices.DeleteFunc(f.responding(), func(m *endpointState) bool { return m.id == id || m.quarantined() || m.status.IsLearner })
+	// All tools choose the same one: the member that reports, or else the first that answers.
+	if reporter := f.stateOf(f.overview.GetHeader().GetMemberId()); slices.Contains(others, reporter) {
+		others = []*endpointState{reporter}
+	}
+	advice := ""
+	switch member := f.member(id); {
+	case len(f.members) == 1:
+		advice = adviceAlone
+	case id == 0:
+		advice = adviceAskAnother
+	case f.overview.GetAuthEnabled() && member != nil && len(others) > 0:
+		advice, pairs = adviceRepairThrough, append(pairs, "name", f.argumentFor(member), "other", others[0].endpoint)
+	}
+	r.addAdvised(finding, advice, pairs...)
 }
 
 func (m *endpointState) quarantined() bool {
