@@ -30,7 +30,7 @@ func members(t testing.TB) []*servertest.Server {
 	for i, peer := range peers {
 		name := fmt.Sprintf("m%d", i+1)
 		list = append(list, servertest.NewMember(t, servertest.Member{Name: name, DataDir: filepath.Join(t.TempDir(), name), Client: "http://" + servertest.FreeAddress(t), Peer: peer,
-			Flags: []string{"--initial-advertise-peer-urls=" + peer, "--initial-cluster=" + strings.Join(initial, ","), "--console=write"}}))
+			Flags: []string{"--initial-advertise-peer-urls=" + peer, "--initial-cluster=" + strings.Join(initial, ","), "--console=write", "--bcrypt-cost=4"}}))
 	}
 	for _, m := range list {
 		m.Launch()

@@ -158,7 +158,8 @@ func (f *facts) checkAuthRequired(r *findingList) {
 
 // checkMember reports problems in the status and the alarms of a member.
 func (f *facts) checkMember(r *findingList, m *endpointState) {
-	if m.status.Leader == 0 {
+	leaderless := m.status.Leader == 0 || m.status.IsLearner && !m.hasQuorum()
+	if leaderless {
 		r.add("no-leader", "endpoint", m.endpoint)
 	}
 	for _, a := range m.alarms {
@@ -173,7 +174,7 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 			f.addDamaged(r, "alarm-corrupt", a.MemberID, "member", fmt.Sprintf("%x", a.MemberID), "endpoint", f.endpointOf(a.MemberID))
 		}
 	}
-	if len(m.unready) > 0 && m.status.Leader != 0 { // a missing leader is reported above
+	if len(m.unready) > 0 && !leaderless { // a missing leader is reported above
 		r.add("not-ready", "endpoint", m.endpoint, "checks", strings.Join(m.unready, "; "))
 	}
 	// Holdfast's quota counts the live bytes. Its earlier releases report them as the size in use.

@@ -209,10 +209,10 @@ func observeMembers(ctx context.Context, o *Options) (*facts, error) {
 }
 
 // addAdvertised adds the endpoints that the members advertise and the user has not given. With quick, it leaves out
-// members about which the overviews say enough.
+// members whose state is in an overview. The others may run behind a partition, and even be the majority.
 func (f *facts) addAdvertised(quick bool) (added []*endpointState) {
 	for _, member := range f.members {
-		if quick && !f.worthAsking(member.ID) {
+		if r, _ := f.reportOf(member.ID); quick && statusOf(r) != nil {
 			continue
 		}
 		for _, u := range member.ClientURLs {

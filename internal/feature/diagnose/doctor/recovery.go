@@ -23,7 +23,7 @@ const (
 		"Stop all survivors, and make sure that the lost members stay down.\n" +
 		"Start the survivor with the highest index once with --force-new-cluster. Writes that only the lost members had are lost.\n"
 	adviceGrowAgain      = "Remove that flag, and add members with empty data directories: \"holdfast member add NAME --learner --peer-urls=URL\"."
-	adviceGrowAgainPeers = "Remove that flag, and start the other members of --peers with empty data directories. They join by themselves."
+	adviceGrowAgainPeers = "Remove that flag, and start the other members of --peers with empty data directories, never with their old data. They join by themselves."
 
 	adviceMemberDown = "Start {name} again with its data directory. If it runs, check its log and the network. Then check again: \"holdfast status\".\n"
 	adviceReplace    = "If its data is lost, replace it: \"holdfast member replace {member} --name=NAME --peer-urls=URL\"."

@@ -154,18 +154,6 @@ func (f *facts) reportOf(id uint64) (found *holdfastpb.MemberReport, in *holdfas
 	return found, in
 }
 
-// worthAsking reports whether asking a member directly can add to the overviews. Without a quorum it can: the silent
-// members may be the majority, on the other side of a partition.
-func (f *facts) worthAsking(id uint64) bool {
-	r, overview := f.reportOf(id)
-	if statusOf(r) != nil {
-		return false
-	}
-	var reporter endpointState
-	reporter.take(ownReport(overview), overview)
-	return r.GetConnected() || !reporter.hasQuorum()
-}
-
 // addUnreported takes from the overviews the state of the members that have not given it themselves.
 func (f *facts) addUnreported() {
 	for _, member := range f.members {
