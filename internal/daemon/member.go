@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.uber.org/zap"
+	"golang.org/x/sync/singleflight"
 
 	"holdfast/internal/api/jsonapi"
 	"holdfast/internal/api/server"
@@ -106,6 +107,8 @@ type Member struct {
 	}
 
 	scratchReserve uint64 // bytes that temporary files leave free on their disk
+
+	overviews singleflight.Group // see overview
 
 	tracing *tracing // nil if tracing is disabled
 

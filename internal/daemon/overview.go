@@ -26,8 +26,23 @@ import (
 // reportTimeout is the time limit for the report of another member.
 const reportTimeout = 3 * time.Second
 
-// overview requests the reports of all members, and adds what this one knows about the cluster. It needs no quorum.
+// overview returns what the member knows about the cluster. It needs no quorum. Concurrent callers share one result, which
+// they must not change, so that any number of them costs each member one report at a time.
 func (m *Member) overview(ctx context.Context) (*holdfastpb.OverviewResponse, error) {
+	for ctx.Err() == nil {
+		o, err, _ := m.overviews.Do("", func() (any, error) { return m.collectOverview(ctx) })
+		if !errors.Is(err, errCallerGone) {
+			return o.(*holdfastpb.OverviewResponse), err
+		}
+	}
+	return nil, ctx.Err()
+}
+
+// errCallerGone means that the caller who collected an overview has given up, so that it would call members silent.
+var errCallerGone = errors.New("the caller has given up")
+
+// collectOverview requests the reports of all members, and adds the state of the cluster.
+func (m *Member) collectOverview(ctx context.Context) (*holdfastpb.OverviewResponse, error) {
 	members, err := m.node.Members(ctx, false)
 	if err != nil {
 		return nil, err
@@ -41,7 +56,9 @@ func (m *Member) overview(ctx context.Context) (*holdfastpb.OverviewResponse, er
 	for i, other := range members {
 		asked.Go(func() { o.Members[i] = m.reportOf(ctx, other) })
 	}
-	asked.Wait()
+	if asked.Wait(); ctx.Err() != nil {
+		return nil, errCallerGone
+	}
 	revision, state, following := m.node.KV().Revision(), m.node.Status(), m.node.Following()
 	o.Header = &holdfastpb.ResponseHeader{ClusterId: uint64(m.node.ClusterID()), MemberId: uint64(m.node.MemberID()), Revision: int64(revision), RaftTerm: uint64(state.Term)}
 	o.MachineVersion, o.FollowState, o.Fences = m.node.Applied().MachineVersion, following.State.String(), following.Fences
@@ -124,7 +141,7 @@ func (m *Member) reportOf(ctx context.Context, of member.Member) *holdfastpb.Mem
 		r.SilentNanoseconds = int64(time.Since(heard))
 	}
 	r.Error, r.Older = err.Error(), errors.Is(err, errOtherVersion)
-	r.Connected = r.Older || errors.Is(err, node.ErrStarting)
+	r.Connected = r.Older || errors.Is(err, node.ErrStarting) || errors.Is(err, transport.ErrBusy)
 	if errors.Is(err, context.DeadlineExceeded) {
 		// Older releases wait for a leader before they report, but answer probes meanwhile.
 		r.Error, r.Connected = fmt.Sprintf("it has sent no report within %v", reportTimeout), heard.After(begun.Add(reportTimeout/3))

@@ -75,7 +75,7 @@ func (s *Server) lacksQuorum(ctx context.Context) bool {
 	// The caller's deadline must not pass for the silence of the leader.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), quorumTimeout)
 	defer cancel()
-	return s.readOwnIndex(ctx) != nil
+	return s.readOwnIndex(ctx) != nil && ctx.Err() != nil // a refusal says nothing about the quorum
 }
 
 // checkWithoutQuorum returns a gRPC status unless the member has no quorum, and its last state has a user with the role

@@ -37,14 +37,14 @@ func statusCommand() *cobra.Command {
 		}
 		spec, timeout, form, err := settings.Read(cmd)
 		if err != nil {
-			return err
+			return client.BadArguments("%w", err) // exit code 1 would mean warnings
 		}
 		if form != "simple" && form != "json" && form != "table" {
 			return client.BadArguments("--write-out is %q, but status knows simple, json and table", form)
 		}
 		s, err := doctor.Cluster(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout, ConnectionFlags: settings.ConnectionFlags(cmd), Quick: true})
 		if err != nil {
-			return client.BadArguments("%w", err) // exit code 1 would mean warnings
+			return client.BadArguments("%w", err)
 		}
 		if form == "json" {
 			err = json.NewEncoder(cmd.OutOrStdout()).Encode(s)

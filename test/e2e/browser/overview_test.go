@@ -29,6 +29,7 @@ func TestOutage(t *testing.T) {
 		w.until("document.querySelector('header .health')?.innerText === " + quote(word))
 	}
 	w.visit(list[0].Endpoint())
+	w.until("setInterval(() => document.dispatchEvent(new Event('visibilitychange')), 1000)") // so that the page asks more often
 	signIn("root", "root's")
 	w.sees("All 3 voting members are up.")
 

@@ -24,10 +24,12 @@ const readers = new Set()
 let health = {}
 /** @type {[() => Promise<void>, () => void] | null} */
 let polling = null
-let latest = 0 // numbers the requests, so that a late answer does not replace a newer one
+// Requests are numbered, so that a late answer does not replace a newer one.
+let asked = 0
+let answered = 0
 
 async function look() {
-  const mine = ++latest
+  const mine = ++asked
   let now
   try {
     // Only a page that shows the summary keeps the session alive.
@@ -35,7 +37,8 @@ async function look() {
   } catch (error) {
     now = { ...health, error }
   }
-  if (mine !== latest) return
+  if (mine < answered) return
+  answered = mine
   health = now
   draw()
 }
@@ -72,7 +75,7 @@ api.whenSession(s => {
   }
   polling?.[1]()
   polling = null
-  latest++
+  answered = ++asked
   health = {}
   draw()
 })

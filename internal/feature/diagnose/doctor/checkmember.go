@@ -158,7 +158,9 @@ func (f *facts) checkAuthRequired(r *findingList) {
 
 // checkMember reports problems in the status and the alarms of a member.
 func (f *facts) checkMember(r *findingList, m *endpointState) {
-	leaderless := m.status.Leader == 0 || m.status.IsLearner && !m.hasQuorum()
+	// A learner never forgets its leader. Its reads also fail while it catches up, but then a member with a quorum reports it.
+	_, reportedIn := f.reportOf(m.id)
+	leaderless := m.status.Leader == 0 || m.status.IsLearner && !m.hasQuorum() && (reportedIn != f.overview || !f.hasQuorum())
 	if leaderless {
 		r.add("no-leader", "endpoint", m.endpoint)
 	}

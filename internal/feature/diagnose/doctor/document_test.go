@@ -16,7 +16,9 @@ The first command checks a running cluster: the endpoints that you name, and eve
 know. It uses the API, /metrics and /readyz, and checks the certificates. The second command checks
 the data directory of a stopped member. It reads every block of the log and of the store.
 
-The doctor changes nothing. It prints each problem and what to do about it, the worst first.
+The doctor changes nothing. It prints each problem and what to do about it, the worst first. For a
+cluster with an error it begins with the verdict of [holdfast status](status.md), and like that
+command it works [without a quorum](status.md#without-a-quorum).
 ` + "`--write-out=table`" + ` prints the same as a table, and ` + "`--write-out=json`" + ` for programs.
 
 | exit code | |

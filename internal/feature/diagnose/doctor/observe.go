@@ -205,6 +205,11 @@ func observeMembers(ctx context.Context, o *Options) (*facts, error) {
 	f.observe(ctx, o, config, f.addAdvertised(o.Quick))
 	f.adopt(f.overviews())
 	f.addUnreported()
+	for _, m := range f.endpoints {
+		if o.Quick && m.relayed { // such as a learner, which refuses logins; nothing more is needed from it
+			m.failed, m.denied = nil, nil
+		}
+	}
 	return f, nil
 }
 

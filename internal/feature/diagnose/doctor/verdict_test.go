@@ -177,6 +177,12 @@ func TestVerdictOfOverview(t *testing.T) {
 		"an odd name":         {func(o *overview) { lose(o, 1); o.Members[1].Member.Name = "a\x1b[2J; rm" }, Degraded, "member replace $'", "\x1b"},
 		"an older release":    {func(o *overview) { lose(o, 1); o.Members[1].Connected, o.Members[1].Older = true, true }, Healthy, "All 3", "holdfast"},
 		"a slow report":       {func(o *overview) { lose(o, 1); o.Members[1].Connected = true }, Warnings, "All 3", "replace"},
+		"a learner that catches up": {func(o *overview) {
+			s := statusOf(o.Members[1])
+			s.IsLearner = true
+			o.Members[1].Status, _ = proto.Marshal((*pb.StatusResponse)(s))
+			o.Members[1].Unready = []string{"linearizable_read failed: context deadline exceeded"}
+		}, Warnings, "not-ready", "no-leader"},
 		"a fence":             {func(o *overview) { o.Fences = []uint64{99} }, Degraded, "holdfast follow status", "repair"},
 		"a peer certificate":  {certificate(true, -time.Hour, false), Degraded, "--peer-cert-file", "--cert-file"},
 		"a certificate":       {certificate(false, 100*time.Hour, false), Warnings, "in 4 days (client certificate of m2)", "--peer-cert-file"},
