@@ -39,6 +39,8 @@ type endpointState struct {
 	id           uint64 // of the member, if it has answered
 	advertisedBy string // name of the member that advertises the endpoint, if the user has not given it
 	advertiserID uint64 // id of that member
+	suspected    bool   // an overview says that it is not connected
+	stalled      bool   // it has accepted a connection, and then let the time limit pass
 
 	err                 error // why the endpoint does not answer; nil if it does
 	tlsExpected         bool
@@ -217,13 +219,15 @@ func observeMembers(ctx context.Context, o *Options) (*facts, error) {
 // members whose state is in an overview. The others may run behind a partition, and even be the majority.
 func (f *facts) addAdvertised(quick bool) (added []*endpointState) {
 	for _, member := range f.members {
-		if r, _ := f.reportOf(member.ID); quick && statusOf(r) != nil {
+		r, _ := f.reportOf(member.ID)
+		if quick && statusOf(r) != nil {
 			continue
 		}
 		for _, u := range member.ClientURLs {
 			same := func(o *endpointState) bool { return o.is(u) }
 			if !slices.ContainsFunc(f.endpoints, same) && !slices.ContainsFunc(added, same) {
-				added = append(added, &endpointState{address: address{endpoint: u}, advertisedBy: member.Name, advertiserID: member.ID})
+				added = append(added, &endpointState{address: address{endpoint: u}, advertisedBy: member.Name, advertiserID: member.ID,
+					suspected: r.GetError() != "" && !r.GetConnected()})
 			}
 		}
 	}
@@ -251,7 +255,10 @@ func (m *endpointState) observe(ctx context.Context, o *Options, config clientv3
 	if m.probe(ctx, o, config.TLS); m.err != nil || m.tlsExpected || m.plainExpected || m.certificateRejected {
 		return
 	}
-	m.scrape(ctx, o, config.TLS)
+	if m.scrape(ctx, o, config.TLS); m.stalled && errors.Is(m.metricsErr, context.DeadlineExceeded) {
+		m.err = errFrozen // each further question would wait as long
+		return
+	}
 	config.Endpoints = []string{m.endpoint}
 	config.Context = ctx
 	config.DialTimeout = o.Timeout
@@ -329,9 +336,20 @@ func wrongPassword(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "authentication failed")
 }
 
+var errFrozen = errors.New("it accepts connections, but sends nothing")
+
+// reachTimeout returns the time limit for the first signs of life. It is short for a member that the others have lost
+// already, because an outage is no time to wait.
+func (m *endpointState) reachTimeout(o *Options) time.Duration {
+	if m.suspected {
+		return min(o.Timeout, 2*time.Second)
+	}
+	return o.Timeout
+}
+
 // probe checks whether the endpoint accepts connections, and whether it uses TLS.
 func (m *endpointState) probe(ctx context.Context, o *Options, c *tls.Config) {
-	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, m.reachTimeout(o))
 	defer cancel()
 	conn, err := m.dial(ctx)
 	if err != nil {
@@ -340,6 +358,7 @@ func (m *endpointState) probe(ctx context.Context, o *Options, c *tls.Config) {
 	}
 	_ = conn.Close()
 	certificates, asks, err := m.handshake(ctx, c)
+	m.stalled = err != nil && ctx.Err() != nil
 	switch {
 	case !m.secure:
 		m.tlsExpected = err == nil
@@ -446,7 +465,7 @@ func (m *endpointState) queryStatus(ctx context.Context, o *Options) {
 
 // scrape reads /metrics.
 func (m *endpointState) scrape(ctx context.Context, o *Options, c *tls.Config) {
-	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, m.reachTimeout(o))
 	defer cancel()
 	g := m.httpClient(c)
 	defer g.close()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"reflect"
 	"slices"
 	"strings"
@@ -230,4 +231,20 @@ func TestWithoutOverview(t *testing.T) {
 	if absent(t, s.Findings, "login-failed"); s.Verdict.Health != Unknown || !strings.Contains(s.Verdict.Sentence, "could not check the password") {
 		t.Errorf("a login that times out: %+v", s)
 	}
+}
+
+// TestFrozenMember: a stopped process still accepts connections. It is given up after two questions, not after all of them.
+func TestFrozenMember(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	at := l.Addr().String()
+	s, err := Cluster(within(t), Options{Spec: clientv3.ConfigSpec{Endpoints: []string{at}, Secure: &clientv3.SecureConfig{InsecureTransport: true}}, Timeout: time.Second, Quick: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect(t, s.Findings, "member-silent", "The member at "+at+" does not answer: it accepts connections, but sends nothing.")
 }
