@@ -46,8 +46,8 @@ kubeadm: ## the recipes for kubeadm, with its phases and real kube-apiservers, a
 tabs: ## what ten browsers cost other clients, in periods of TABS_SECONDS (5) with and without them
 	TABS_SECONDS=$${TABS_SECONDS:-5} go test -count=1 -v -run TestTabs ./test/e2e
 
-console: ## the console in Chromium over CONSOLE_KEYS (10000000) keys, with the times
-	CONSOLE_KEYS=$${CONSOLE_KEYS:-10000000} go test -count=1 -v -timeout 1h -run TestTree ./test/e2e/browser
+console: ## the console in Chromium over CONSOLE_KEYS (10000000) keys and CONSOLE_LEASES (100000) leases, with the times
+	CONSOLE_KEYS=$${CONSOLE_KEYS:-10000000} CONSOLE_LEASES=$${CONSOLE_LEASES:-100000} go test -count=1 -v -timeout 1h -run 'TestTree$$|TestLeasePages' ./test/e2e/browser
 
 proxies: ## watches behind nginx, HAProxy, Caddy and a proxy in Go that are silent for PROXY_SECONDS (300)
 	PROXY_SECONDS=$${PROXY_SECONDS:-300} go test -count=1 -v -parallel 8 -timeout 4h ./internal/testkit/reverseproxy

@@ -297,8 +297,8 @@ func TestConsoleCertificates(t *testing.T) {
 
 	visit(t, m.ClientEndpoints()[0], certified).wants(404, "", "GET", "/", "")
 	bare := visit(t, own.String(), w.ca.Client())
-	bare.wants(403, "Import a client certificate", "GET", "/", "")
-	bare.wants(403, "Import a client certificate", "GET", "/console/session", "")
+	bare.wants(403, "import a client certificate", "GET", "/", "")
+	bare.wants(403, "import a client certificate", "GET", "/console/session", "")
 	shown := visit(t, own.String(), certified)
 	shown.wants(200, `"mayEdit":true`, "GET", "/console/session", "")
 	shown.wants(200, "revision", "POST", rangeAt, readKey)

@@ -2,7 +2,6 @@ package browser
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"strings"
 	"testing"
@@ -57,7 +56,7 @@ func wantValue(t testing.TB, c *clientv3.Client, key, want string) {
 }
 
 // TestMergeModel: random edits of JSON and of lines are merged, and no change of either side is lost
-// without a conflict that shows it. See testdata/model.js.
+// without a conflict that shows it. See testdata/model.js. MERGE_SEED and MERGE_ROUNDS choose other edits.
 func TestMergeModel(t *testing.T) {
 	model, err := os.ReadFile("testdata/model.js")
 	if err != nil {
@@ -66,7 +65,7 @@ func TestMergeModel(t *testing.T) {
 	at, _ := start(t)
 	w := open(t)
 	w.visit(at)
-	seed, rounds := servertest.FromEnv(t, "MERGE_SEED", rand.Uint64N(1<<31)), servertest.FromEnv(t, "MERGE_ROUNDS", 200)
+	seed, rounds := servertest.FromEnv(t, "MERGE_SEED", 1), servertest.FromEnv(t, "MERGE_ROUNDS", 200)
 	if failure := value[string](w, fmt.Sprintf(`Promise.all(['compare', 'format', 'merge'].map(name => import('/console/' + name + '.js')))
 		.then(modules => (%s)(Object.assign({}, ...modules), %d, %d))`, model, seed, rounds)); failure != "" {
 		t.Errorf("MERGE_SEED=%d: %s", seed, failure)

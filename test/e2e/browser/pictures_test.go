@@ -61,6 +61,17 @@ func TestEveryPage(t *testing.T) {
 				w.picture(p.name)
 			}
 		}
+		put(t, c, "/config/patroni", `{"ttl":30,"postgresql":{"max_connections":200}}`)
+		w.press("Editing")
+		w.edits("/config/patroni")
+		w.replaces("200", "400")
+		put(t, c, "/config/patroni", `{"ttl":60,"postgresql":{"max_connections":900}}`)
+		w.saves()
+		w.sees("Conflict in")
+		w.picture("conflict")
+		w.press("Cancel")
+		w.press("Discard changes")
+		w.until("!document.querySelector('.editor')")
 	}
 	w.do(emulate(360, 740, "dark"))
 	w.visit(at)

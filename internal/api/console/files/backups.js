@@ -54,7 +54,7 @@ function archive(b, revision) {
       : el('p', { class: 'warning' }, 'Nothing has been archived yet.'),
     command('Restore the state of 20 minutes ago', 'holdfast restore ARCHIVE --at=20m --data-dir=new.holdfast'),
   ] : [
-    el('p', { class: 'dim' }, 'The archive is off. It saves every change continuously, so that you can restore to any second.'),
+    el('p', { class: 'dim' }, 'The archive is off. With one, every change is saved continuously, and you can restore to any second.'),
     command('Turn it on, on every member', 'holdfast serve --archive=LOCATION …'),
   ])
 }

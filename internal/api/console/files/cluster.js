@@ -27,8 +27,11 @@ function found({ findings, alarms }, look) {
       for (const a of alarms) await api.call('maintenance/alarm', { action: 'DEACTIVATE', memberID: String(BigInt('0x' + a.member)), alarm: a.type })
     }, look))) : null
   if (!findings.length) return el('p', { class: 'good' }, el('strong', {}, 'No problems found.'), ' These are the checks of ', el('code', {}, 'holdfast doctor'), '.')
-  return [el('h2', {}, 'Problems'), el('ul', { class: 'findings' }, findings.map(f => el('li', { class: f.severity },
-    el('p', {}, el('strong', {}, f.severity === 'error' ? 'Error: ' : 'Warning: '), shown(f.sentence)), el('p', { class: 'dim' }, advice(f.advice))))), disarm]
+  // Findings with the same advice, such as one for each member, share an entry.
+  const groups = [...new Set(findings.map(f => f.severity + f.advice))].map(kind => findings.filter(f => f.severity + f.advice === kind))
+  return [el('h2', {}, 'Problems'), el('ul', { class: 'findings' }, groups.map(group => el('li', { class: group[0].severity },
+    group.map(f => el('p', {}, el('strong', {}, f.severity === 'error' ? 'Error: ' : 'Warning: '), shown(f.sentence))),
+    el('p', { class: 'dim' }, advice(group[0].advice))))), disarm]
 }
 
 function list(all, look) {
@@ -42,7 +45,7 @@ function list(all, look) {
     if (m.silent) {
       return el('tr', {}, el('th', { scope: 'row', class: 'main' }, who), el('td', { colspan: 8, class: m.older ? 'dim' : 'bad' }, 'No report: ', shown(m.silent)), columns.at(-1) && el('td', {}, act))
     }
-    return row(columns, [who, m.role, shown(m.version), m.behind ? count(m.behind) + ' entries' : '–', count(m.revision), size(m.bytes),
+    return row(columns, [who, m.role, shown(m.version), count(m.behind), count(m.revision), size(m.bytes),
       [size(m.freeBytes), el('span', { class: 'dim' }, ' of ' + size(m.diskBytes))], lasting(Date.now() / 1000 - m.started),
       m.quarantined ? el('span', { class: 'bad' }, 'differs: quarantined') : 'consistent', act])
   }))

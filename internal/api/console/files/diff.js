@@ -5,6 +5,7 @@ import { formatOf, toEditor } from './format.js'
 import { plural, shown } from './text.js'
 
 const context = 3 // unchanged lines around a change
+const maxLines = 2000 // that are shown of one side of a change
 const maxMarked = 200_000 // characters of a change whose words are compared
 
 /** What a difference in format is called: if the newer value has the trait, and if it has lost it. */
@@ -46,15 +47,18 @@ export function lineDiff(a, b) {
   if (!all.length) return null
   /** @type {(tag: string, sign: string, number: number, content: unknown) => HTMLElement} */
   const line = (tag, sign, number, content) => el(tag, { class: 'line', 'data-line': number + 1 }, sign + ' ', content, '\n')
+  /** @type {(n: number, what: string) => unknown} */
+  const skipped = (n, what) => n > 0 && el('span', { class: 'line skipped' }, plural(n, what), '\n')
   /** @type {(from: number, to: number) => HTMLElement[]} */
   const same = (from, to) => b.slice(from, to).map((text, i) => line('span', ' ', from + i, shown(text)))
   /** @type {(from: number, to: number, head: number, tail: number) => unknown} */
   const between = (from, to, head, tail) => to - from <= head + tail + 1 ? same(from, to)
-    : [same(from, from + head), el('span', { class: 'line skipped' }, plural(to - from - head - tail, 'unchanged line'), '\n'), same(to - tail, to)]
+    : [same(from, from + head), skipped(to - from - head - tail, 'unchanged line'), same(to - tail, to)]
   return el('pre', { class: 'diff', tabindex: '0', 'aria-label': 'Differences' }, all.map((h, i) => {
-    const [gone, added] = marked(a.slice(h.from, h.to), b.slice(h.start, h.end))
+    const [gone, added] = marked(a.slice(h.from, h.to).slice(0, maxLines), b.slice(h.start, h.end).slice(0, maxLines))
     return [between(all[i - 1]?.end ?? 0, h.start, i ? context : 0, context),
-      gone.map((content, k) => line('del', '-', h.from + k, content)), added.map((content, k) => line('ins', '+', h.start + k, content))]
+      gone.map((content, k) => line('del', '-', h.from + k, content)), skipped(h.to - h.from - gone.length, 'more removed line'),
+      added.map((content, k) => line('ins', '+', h.start + k, content)), skipped(h.end - h.start - added.length, 'more added line')]
   }), between(all[all.length - 1].end, b.length, context, 0))
 }
 

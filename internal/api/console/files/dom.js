@@ -9,7 +9,7 @@ export function el(tag, attributes, ...children) {
     else if (name === 'value') made.value = value
     else made.setAttribute(name, value === true ? '' : value)
   }
-  made.append(...children.flat(Infinity).filter(c => c != null && c !== false))
+  for (const child of children.flat(Infinity)) if (child != null && child !== false) made.append(child) // there may be too many for one call
   return made
 }
 

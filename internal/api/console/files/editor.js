@@ -68,7 +68,8 @@ export function edit(key, base, { saved, cancel }) {
   let model = textOf(base) // the stored value whose format is kept; a new key is saved as it is typed
   let done = false
   const value = () => model === undefined ? field.value : fromEditor(field.value, format, model)
-  const invalid = () => isJSON(toEditor(model ?? '')) ? syntaxError(field.value) : ''
+  let wasJSON = isJSON(field.value)
+  const invalid = () => wasJSON ? syntaxError(field.value) : ''
   const cancelButton = () => button('Cancel', leaving(cancel, place))
   protect(place, () => !done && value() !== (textOf(base) ?? ''))
 
@@ -159,6 +160,7 @@ export function edit(key, base, { saved, cancel }) {
       field.value = merged.text
       format = merged.format
       model = stored
+      wasJSON = isJSON(toEditor(stored))
       base = theirs
       write('Your changes are merged into revision ' + count(theirs.mod_revision) + '. Nothing is saved until you review and save.')
     }, { class: 'first' })
@@ -189,7 +191,7 @@ export function edit(key, base, { saved, cancel }) {
  */
 function question({ where, base, mine, theirs, both }, index, chosen) {
   /** @param {string} [text] */
-  const change = text => lineDiff(base?.split('\n') ?? [], text?.split('\n') ?? []) ?? el('p', { class: 'dim' }, 'No change here. What the other side moved here was changed or deleted on this side.')
+  const change = text => lineDiff(base?.split('\n') ?? [], text?.split('\n') ?? []) ?? el('p', { class: 'dim' }, 'Nothing is added here. This side changed, moved or deleted the same text elsewhere.')
   /** @type {(choice: Choice, title: string, body?: HTMLElement) => HTMLElement} */
   const option = (choice, title, body) => el('div', { class: 'option' },
     el('label', { class: 'check' }, el('input', { type: 'radio', name: 'conflict' + index, onchange: () => chosen(choice) }), title), body)

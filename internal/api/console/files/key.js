@@ -14,17 +14,22 @@ export function keyPane(key, { close, written }) {
   let v = null
   // Editing is allowed and forbidden in the frame, while the key stays open.
   const offer = () => fill(actions, api.session.editing && v ? [button('Edit', change), button('Delete', () => remove(v, () => { close(); written() }))] : null)
+  let reads = 0
+  // No editor can be open while a value is read, because the response would replace it.
   const read = async () => {
-    fill(actions) // an editor that was opened now would be replaced
-    fill(body, el('p', { class: 'dim' }, 'Loading …'))
+    const mine = ++reads
     v = null
-    try {
-      v = await api.value(key)
-      fill(body, facts(v), contents(v))
-    } catch (error) {
-      fill(body, error.status === 404 ? el('p', { class: 'problem' }, 'This key does not exist. If it was deleted, History has its last value.') : problem(error))
-    }
     offer()
+    fill(body, el('p', { class: 'dim' }, 'Loading …'))
+    try {
+      const found = await api.value(key)
+      if (mine !== reads) return
+      v = found
+      fill(body, facts(v), contents(v))
+      offer()
+    } catch (error) {
+      if (mine === reads) fill(body, problem(error.status === 404 ? new Error('This key does not exist. If it was deleted, see its History.') : error))
+    }
   }
   const change = () => {
     const why = uneditable(v)
@@ -35,7 +40,7 @@ export function keyPane(key, { close, written }) {
   api.onEditing(body, () => body.querySelector('.editor') || offer())
   read()
   return [
-    el('div', { class: 'title' }, button('All keys', close, { class: 'quiet back' }), el('h2', {}, name(key)), actions,
+    el('div', { class: 'title' }, button('← Tree', close, { class: 'quiet back' }), el('h2', {}, name(key)), actions,
       el('a', { class: 'button quiet', href: '#/history/' + toAddress(key) }, 'History'),
       el('a', { class: 'button quiet', href: '#/live/' + toAddress(key) }, 'Watch'), button('Copy name', () => copy(plain(key)), { class: 'quiet' }), button('Reload', leaving(read, body), { class: 'quiet' })),
     body,

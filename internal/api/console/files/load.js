@@ -23,20 +23,20 @@ const plainTick = scaled([[1, ''], [1e3, 'k'], [1e6, 'M']])
 /** @type {Record<string, Unit>} */
 const units = {
   rate: { name: 'per second', value: rate, tick: plainTick, least: 0.1 },
-  latency: { name: 'latency', value: time, tick: scaled([[1e-6, ' µs'], [1e-3, ' ms'], [1, ' s']]), least: 1e-5, sparse: true },
+  latency: { name: '', value: time, tick: scaled([[1e-6, ' µs'], [1e-3, ' ms'], [1, ' s']]), least: 1e-5, sparse: true },
   cores: { name: 'cores', value: n => n.toFixed(2), tick: plainTick, least: 0.01 },
-  bytes: { name: 'bytes', value: size, tick: scaled([[1, ' B'], [1e3, ' kB'], [1e6, ' MB'], [1e9, ' GB'], [1e12, ' TB']]), least: 1e3 },
-  count: { name: 'count', value: whole, tick: plainTick, least: 1 },
+  bytes: { name: '', value: size, tick: scaled([[1, ' B'], [1e3, ' kB'], [1e6, ' MB'], [1e9, ' GB'], [1e12, ' TB']]), least: 1e3 },
+  count: { name: '', value: whole, tick: plainTick, least: 1 },
 }
 
 /** @type {[string, Unit, string[][]][]} Each graph has a title, a unit and its lines: a label and a field of Point in browse.proto. */
 const graphs = [
   ['Key-value requests', units.rate, [['ranges', 'ranges'], ['puts', 'puts'], ['txns', 'txns'], ['deletes', 'deletes']]],
-  ['Reads', units.latency, [['p50', 'read_p50'], ['p99', 'read_p99']]],
-  ['Writes', units.latency, [['p50', 'write_p50'], ['p99', 'write_p99']]],
+  ['Read latency', units.latency, [['p50', 'read_p50'], ['p99', 'read_p99']]],
+  ['Write latency', units.latency, [['p50', 'write_p50'], ['p99', 'write_p99']]],
   ['Watch events and other requests', units.rate, [['events', 'events'], ['lease requests', 'leases'], ['others', 'others']]],
   ['Watchers', units.count, [['watchers', 'watchers']]],
-  ['WAL fsync', units.latency, [['p50', 'sync_p50'], ['p99', 'sync_p99']]],
+  ['WAL fsync latency', units.latency, [['p50', 'sync_p50'], ['p99', 'sync_p99']]],
   ['CPU', units.cores, [['in use', 'processors']]],
   ['Memory', units.bytes, [['process', 'memory']]],
   ['Database size', units.bytes, [['on disk', 'disk'], ['current keys and values', 'live']]],

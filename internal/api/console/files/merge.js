@@ -62,15 +62,19 @@ const pick = (base, mine, theirs) => theirs === base ? mine : theirs
  * @param {string[]} base
  * @param {string[]} mine
  * @param {string[]} theirs
+ * @param {(item: string) => string[]} marksOf returns what an item is recognised by after it was moved
  * @returns {Run[]}
  */
-function align(base, mine, theirs) {
+function align(base, mine, theirs, marksOf) {
   const sides = [mine, theirs]
   const all = sides.flatMap((list, side) => hunks(base, list).map(h => ({ ...h, side, growth: h.end - h.start - (h.to - h.from) })))
     .sort((a, b) => a.from - b.from || a.to - b.to)
-  const once = new Map()
-  for (const item of base) once.set(item, !once.has(item) && item.trim() !== '')
-  const removed = sides.map((_, side) => new Set(all.flatMap(h => h.side === side ? base.slice(h.from, h.to) : []).filter(item => once.get(item))))
+  // contested has the marks of the items that both sides have changed, moved or deleted, if no other item has the same mark.
+  const marks = base.map(item => [...new Set(marksOf(item))])
+  const unique = new Map()
+  for (const mark of marks.flat()) unique.set(mark, !unique.has(mark))
+  const [myMarks, theirMarks] = sides.map((_, side) => new Set(all.flatMap(h => h.side === side ? marks.slice(h.from, h.to).flat() : [])))
+  const contested = new Set([...myMarks].filter(mark => theirMarks.has(mark) && unique.get(mark)))
   /** @type {Run[]} */
   const runs = []
   const shift = [0, 0]
@@ -93,7 +97,7 @@ function align(base, mine, theirs) {
     const side = group[0].side
     const alone = group.every(h => h.side === side)
     // An item that one side has moved here must not come back if the other side has changed, moved or deleted it.
-    const revives = alone && [m, t][side].some(item => removed[1 - side].has(item))
+    const revives = alone && [m, t][side].some(item => marksOf(item).some(mark => contested.has(mark)))
     const agree = m.length === t.length && m.every((item, k) => item === t[k])
     runs.push({ base: [from, to], mine: spans[0], theirs: spans[1], take: agree ? 'either' : !alone || revives ? 'conflict' : side ? 'theirs' : 'mine' })
     at = to
@@ -118,7 +122,7 @@ function choose(decide, where, [b, m, t], show) {
 /** @type {(base: string, mine: string, theirs: string, decide: Decide) => string} */
 function mergeLines(base, mine, theirs, decide) {
   const [b, m, t] = [base, mine, theirs].map(text => text.split('\n').slice(0, -1))
-  return align(b, m, t).flatMap(run => {
+  return align(b, m, t, line => line.trim() ? [line] : []).flatMap(run => {
     const lists = [b.slice(...run.base), m.slice(...run.mine), t.slice(...run.theirs)]
     if (run.take !== 'conflict') return lists[run.take === 'mine' ? 1 : 2]
     return choose(decide, 'line ' + (run.base[0] + 1), lists, lines => lines.join('\n'))
@@ -200,7 +204,8 @@ function mergeFields(base, mine, theirs, path, decide) {
 /** @type {(base: Item[], mine: Item[], theirs: Item[], path: string, decide: Decide) => Item[]} */
 function mergeElements(base, mine, theirs, path, decide) {
   const [inBase, inMine, inTheirs] = [base, mine, theirs].map(items => items.map(item => item.value.compact))
-  return align(inBase, inMine, inTheirs).flatMap(run => {
+  const values = new Map([base, mine, theirs].flat().map(({ value }) => [value.compact, leaves(value, '')]))
+  return align(inBase, inMine, inTheirs, element => values.get(element) ?? []).flatMap(run => {
     const [b, m, t] = [base.slice(...run.base), mine.slice(...run.mine), theirs.slice(...run.theirs)]
     const from = run.base[0]
     if (run.take === 'mine') return m
@@ -211,6 +216,9 @@ function mergeElements(base, mine, theirs, path, decide) {
     return choose(decide, `${path}[${from}]`, [b, m, t], items => items.map(item => display(item.value)).join(',\n'))
   })
 }
+
+/** @type {(value: Value, path: string) => string[]} leaves returns the scalars in a value, each with its path. */
+const leaves = (value, path) => value.open ? value.items.flatMap(item => leaves(item.value, path + '\0' + item.name)) : [path + '\0' + value.text]
 
 const maxComparisons = 1e5 // of elements, in keptPlaces
 
@@ -223,8 +231,6 @@ const maxComparisons = 1e5 // of elements, in keptPlaces
  */
 function keptPlaces(base, from, elements) {
   if (base.length * elements.length > maxComparisons) return false
-  /** @type {(value: Value, path: string) => string[]} */
-  const leaves = (value, path) => value.open ? value.items.flatMap(item => leaves(item.value, path + '\0' + item.name)) : [path + '\0' + value.text]
   const originals = base.map(item => leaves(item.value, ''))
   return elements.every(({ value }, i) => {
     if (value.compact === base[from + i].value.compact) return true

@@ -51,12 +51,12 @@
   const dress = (text, s) => (s.bom ? '\ufeff' : '') + (text + (s.final ? '\n' : '')).replaceAll('\n', s.crlf ? '\r\n' : '\n')
   const stored = (v, s) => dress(print(v, s), s)
 
-  // owners returns for each word of a JSON text the object and the field that it is in.
+  // owners returns the path of each word of a JSON text. An object in an array is named by its id.
   function owners(text) {
     const found = new Map()
     const walk = (v, place) => {
       if (typeof v === 'string') wordsIn(v).forEach(w => found.set(w, place))
-      else for (const [name, e] of Object.entries(v)) walk(e, Array.isArray(v) ? place : v.id + '.' + name)
+      else for (const [name, e] of Object.entries(v)) walk(e, Array.isArray(v) ? place + '[' + (e.id ?? '') + ']' : place + '.' + name)
     }
     walk(JSON.parse(text.replace(/^\ufeff/, '').replace(/"(?:[^"\\]|\\.)*"|\d[\d.e+]*/g, token => `"${token.replace(/[^\w]/g, '')}"`)), '')
     return found
@@ -137,6 +137,14 @@
       const both = (...parts) => stored({ fields: parts.map((v, i) => [`"${9 - i}"`, v]) }, s)
       const result = merged(both(a, b), both(myA, b), both(a, theirB))
       check(!shown.conflicts.length && result === both(myA, theirB), 'the result is not both changes, byte for byte')
+    },
+    'moved and edited'() {
+      const elements = times(3 + below(3), () => ({ fields: [['"id"', word()], ['"a"', word()]] }))
+      const [first, ...rest] = elements
+      const sides = [rest, [...rest, { fields: [first.fields[0], ['"a"', word()]] }]]
+      const s = style()
+      merged(...[elements, ...below(2) ? sides : sides.reverse()].map(list => stored({ elements: list }, s)))
+      check(shown.conflicts.length > 0, 'one side has deleted an element that the other has edited, and there is no conflict')
     },
     'uneven white space'() {
       const base = print(object(2), { unit: '', colon: '\0:\0', comma: '\0,\0' }).replaceAll('\0', () => oneOf(['', ' ', '\t ']))
