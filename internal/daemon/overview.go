@@ -181,7 +181,7 @@ func (m *Member) startCommand(ctx context.Context, name string, peerURLs []strin
 	if err != nil {
 		return "", false, err
 	}
-	fresh := shell.Member{Name: name, PeerURLs: peerURLs, Certificates: m.config.ClientCertificates()}
+	fresh := shell.Member{Name: name, PeerURLs: peerURLs, Certificates: m.config.ClientCertificates(), SecretFile: m.config.SecretFile}
 	for _, one := range members {
 		fresh.Cluster = append(fresh.Cluster, &pb.Member{ID: uint64(one.ID), Name: one.Name, PeerURLs: one.PeerURLs, ClientURLs: one.ClientURLs})
 	}

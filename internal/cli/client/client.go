@@ -30,6 +30,7 @@ type connector struct {
 	log         *lastError        // nil if the client prints its own log
 	failFastTLS bool              // a TLS error ends a request at once; etcd's tools wait for their timeout
 	flags       []string          // the flags to reach the cluster, for commands that are printed
+	secretFile  string            // of the cluster, or empty
 	transfer    *transferProgress // progress of large answers
 }
 
@@ -84,7 +85,7 @@ func (f *program) connector(cmd *cobra.Command) (*connector, error) {
 	if !g.insecureDiscovery {
 		c.spec.Secure.ServerName = g.discoverySRV
 	}
-	c.flags = g.connectionFlags(cmd)
+	c.flags, c.secretFile = g.connectionFlags(cmd), g.secretFile
 	return c, nil
 }
 

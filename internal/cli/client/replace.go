@@ -291,7 +291,8 @@ func (r *replacement) add(ctx context.Context, client *clientv3.Client, s member
 
 // printStartCommand prints how to start the new member.
 func (r *replacement) printStartCommand(s membership) {
-	line, files := (&shell.Member{Name: r.name, PeerURLs: r.urls, Cluster: s.members, Certificates: r.connector.spec.Secure.Cert != ""}).Command()
+	line, files := (&shell.Member{Name: r.name, PeerURLs: r.urls, Cluster: s.members,
+		Certificates: r.connector.spec.Secure.Cert != "" || r.connector.secretFile != "", SecretFile: r.connector.secretFile}).Command()
 	note := ""
 	if files {
 		note = " with its certificates"

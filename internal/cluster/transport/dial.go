@@ -156,7 +156,7 @@ func withAdvice(err error) error {
 	case err == nil:
 		return nil
 	case errors.As(err, &unknown):
-		return fmt.Errorf("no authority in --peer-trusted-ca-file vouches for the other member's certificate: %w", err)
+		return fmt.Errorf("no authority in --peer-trusted-ca-file vouches for the other member's certificate, or it has another --secret-file: %w", err)
 	case errors.As(err, &name):
 		return fmt.Errorf("the other member's certificate does not bear the host of its peer URL: %w", err)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
@@ -166,7 +166,7 @@ func withAdvice(err error) error {
 	case strings.Contains(err.Error(), "remote error: tls"):
 		return fmt.Errorf("the other member refuses this member's certificate, as its log says: check --peer-cert-file, or "+
 			"--peer-client-cert-file, against its --peer-trusted-ca-file, --peer-cert-allowed-cn, --peer-cert-allowed-hostname "+
-			"and --peer-crl-file: %w", err)
+			"and --peer-crl-file, or compare the two --secret-file: %w", err)
 	case errors.Is(err, errNotAPeer):
 		return fmt.Errorf("%w; check that the URL is a peer URL and not a client URL, whether it asks for TLS, and whether the member there still waits to join", err)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):

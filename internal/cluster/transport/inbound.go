@@ -11,6 +11,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"os"
+
 	"holdfast/internal/lib/ident"
 )
 
@@ -70,6 +72,9 @@ func (t *Transport) serve(conn net.Conn, h hello, p *peer) {
 		close(in.ended)
 	}()
 	if older != nil {
+		if h.class == ClassUrgent || h.class == ClassData {
+			older.awaitLastMessages()
+		}
 		_ = older.conn.Close()
 		if !in.await(older) {
 			<-older.ended // the next connection must wait for the older one too
@@ -97,6 +102,19 @@ func (t *Transport) serve(conn net.Conn, h hello, p *peer) {
 		if errors.Is(err, errFrame) {
 			p.logProtocolError(err)
 		}
+	}
+}
+
+// lastMessagesTime is how long a replaced connection is still read.
+const lastMessagesTime = 200 * time.Millisecond
+
+// awaitLastMessages waits shortly for the end of a connection that the peer has replaced. If the peer has closed it in
+// order, as after a change of the secret, its last messages may be unread, and nobody sends forwarded commands again.
+func (in *inbound) awaitLastMessages() {
+	select {
+	case <-in.ended:
+	case <-in.t.ctx.Done():
+	case <-time.After(lastMessagesTime):
 	}
 }
 
@@ -134,7 +152,14 @@ func (in *inbound) answerProbe(body []byte) error {
 	if !ok {
 		return fmt.Errorf("%w: a probe of %d bytes", errFrame, len(body))
 	}
-	return in.writeFrame(probeAnswer(number, in.t.wall()))
+	in.writing.Lock()
+	defer in.writing.Unlock()
+	n, err := writeAll(in.conn, probeAnswer(number, in.t.wall()), in.t.limits.WriteTimeout)
+	in.p.metrics.sentBytes.Add(float64(n))
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
+	}
+	return nil // after any other error the connection is ending, and the frames behind the probe must still be read
 }
 
 // messages passes messages to the handler. On the urgent connection, frames are small, and messages

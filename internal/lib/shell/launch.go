@@ -35,6 +35,7 @@ type Member struct {
 	PeerURLs     []string
 	Cluster      []*etcdserverpb.Member // all members, this one too
 	Certificates bool                   // clients need certificates
+	SecretFile   string                 // replaces the files of certificates
 }
 
 // Command returns the command that starts the member, in several lines. files reports whether it
@@ -61,10 +62,16 @@ func (m *Member) Command() (line string, files bool) {
 		{"--initial-advertise-peer-urls=" + strings.Join(m.PeerURLs, ","), "--listen-peer-urls=" + joinURLs(ListenAt(peers))},
 		{"--advertise-client-urls=" + client.String(), "--listen-client-urls=" + joinURLs(ListenAt([]url.URL{client}))},
 	}
-	if slices.ContainsFunc(peers, func(u url.URL) bool { return u.Scheme == "https" }) {
+	if m.SecretFile != "" {
+		words := []string{"--secret-file=" + m.SecretFile}
+		if !m.Certificates {
+			words = append(words, "--client-cert-auth=false")
+		}
+		lines = append(lines, words)
+	} else if slices.ContainsFunc(peers, func(u url.URL) bool { return u.Scheme == "https" }) {
 		lines, files = append(lines, []string{"--peer-cert-file=server.crt", "--peer-key-file=server.key", "--peer-client-cert-auth", "--peer-trusted-ca-file=ca.crt"}), true
 	}
-	if client.Scheme == "https" {
+	if client.Scheme == "https" && m.SecretFile == "" {
 		words := []string{"--cert-file=server.crt", "--key-file=server.key"}
 		if m.Certificates {
 			words = append(words, "--client-cert-auth", "--trusted-ca-file=ca.crt")

@@ -10,6 +10,7 @@ import (
 	"encoding/pem"
 	"math/big"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"testing"
@@ -31,6 +32,7 @@ type Authority struct {
 type Leaf struct {
 	Name    string    // common name
 	Hosts   []string  // host names and IP addresses
+	URIs    []string  // such as a SPIFFE ID
 	Expired bool      // expired an hour ago
 	From    time.Time // start of the validity; zero means an hour ago
 }
@@ -82,6 +84,13 @@ func (a *Authority) Issue(l Leaf) Pair {
 	}
 	if !l.From.IsZero() {
 		template.NotBefore = l.From
+	}
+	for _, text := range l.URIs {
+		u, err := url.Parse(text)
+		if err != nil {
+			a.t.Fatal(err)
+		}
+		template.URIs = append(template.URIs, u)
 	}
 	for _, host := range l.Hosts {
 		if ip := net.ParseIP(host); ip != nil {

@@ -57,7 +57,7 @@ func (p *process) start(prepare func(profile string) error) {
 	options := append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(path), chromedp.UserDataDir(profile), chromedp.Env("HOME="+profile), chromedp.StartTimeout(waitTimeout),
 		chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-background-networking", true), chromedp.Flag("disable-sync", true),
-		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
+		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE *.localhost"),
 		chromedp.ModifyCmdFunc(servertest.Tie))
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // without which Chromium does not run as root
