@@ -76,7 +76,7 @@ func pages(t *testing.T) []string {
 // runPages are the pages whose blocks are run, from the first to the last, in one shell.
 var runPages = []string{
 	"README.md", "docs/quickstart.md", "docs/migration.md",
-	"docs/operations/secure-cluster.md", "docs/operations/tls.md", "docs/operations/auth.md", "docs/operations/audit.md", "docs/operations/contents.md", "docs/operations/backup.md", "docs/operations/archive.md", "docs/operations/follow.md", "docs/operations/upgrade.md", "docs/operations/disaster.md", "docs/operations/purge.md",
+	"docs/operations/secure-cluster.md", "docs/operations/own-certificates.md", "docs/operations/tls.md", "docs/operations/auth.md", "docs/operations/audit.md", "docs/operations/contents.md", "docs/operations/backup.md", "docs/operations/archive.md", "docs/operations/follow.md", "docs/operations/upgrade.md", "docs/operations/disaster.md", "docs/operations/purge.md",
 }
 
 // harness comes before the commands of a page. "holdfast serve" runs in the background, and the next command waits until it
@@ -104,8 +104,8 @@ settled() {
 		--listen-client-urls=*)
 			for one in $(echo "${word#*=}" | tr ',' ' '); do
 				code=0; curl -sk -o curl.out "${one}/version" || code=$?
-				# 56 and 58: the server wants a certificate, and is there.
-				case $code in 0|35|56|58) ;; *) return 1 ;; esac
+				# 55, 56 and 58: the server wants a certificate, and is there.
+				case $code in 0|35|55|56|58) ;; *) return 1 ;; esac
 			done ;;
 		esac
 	done
