@@ -33,9 +33,6 @@ func (m *Member) loadCertificate(fs vfs.FS) error {
 // makeCertificate creates the member's own certificate in the data directory if none is configured.
 func (m *Member) makeCertificate(fs vfs.FS) error {
 	c := &m.config
-	if m.tls != nil {
-		m.tls.SetHosts(m.ownHosts()) // the URLs are final now
-	}
 	if !m.servesTLS() || m.tls != nil {
 		return nil
 	}

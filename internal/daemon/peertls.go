@@ -14,11 +14,10 @@ import (
 )
 
 // preparePeerTLS loads the certificates for connections between members, unless they are loaded.
-// With --peer-auto-tls, it creates one in the data directory, which must be open. A certificate from the secret
-// is issued again if the URLs have changed since the last call.
+// With --peer-auto-tls, it creates one in the data directory, which must be open.
 func (m *Member) preparePeerTLS() error {
 	c := &m.config
-	if !m.peersUseTLS() {
+	if m.peerTLS != nil || !m.peersUseTLS() {
 		return nil
 	}
 	hosts, everywhere := certificateHosts(c.ListenPeerURLs, c.InitialAdvertisePeerURLs)
@@ -26,10 +25,6 @@ func (m *Member) preparePeerTLS() error {
 	if everywhere {
 		addresses, _ := tlsconf.OwnAddresses() // the advertised hosts usually suffice
 		secretHosts = append(secretHosts, addresses...)
-	}
-	if m.peerTLS != nil {
-		m.peerTLS.SetHosts(secretHosts)
-		return nil
 	}
 	cert, key := c.PeerCertFile, c.PeerKeyFile
 	if cert == "" && c.PeerAutoTLS && c.SecretFile == "" {

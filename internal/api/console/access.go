@@ -57,7 +57,7 @@ func (c *Console) checkAccess(r *http.Request) *httpError {
 		return nil
 	case c.config.Certificates:
 		return &httpError{http.StatusForbidden, "This cluster asks its clients for certificates, and the browser has shown none. " +
-			"Import a client certificate into the browser and open the console at an https:// address, or run \"holdfast console\"."}
+			"Run \"holdfast console\", or import a client certificate into the browser and open the console at an https:// address."}
 	case isLocalRequest(r):
 		return nil
 	}

@@ -93,8 +93,10 @@ func TestTLSAndRotation(t *testing.T) {
 			p.closeConns()
 		}
 	}
-	a.Send([]Message{forward(1, 2, "with new certificates")})
-	eventually(t, "they are connected anew", func() bool { return len(b.all()) == 2 && both() })
+	eventually(t, "they are connected anew", func() bool {
+		a.Send([]Message{forward(1, 2, "with new certificates")}) // it is dropped if it meets the closed connection
+		return len(b.all()) >= 2 && both()
+	})
 	if builders[0].Certificate().SerialNumber.Cmp(before) == 0 {
 		t.Error("the old certificate is in use")
 	}

@@ -45,7 +45,7 @@ func clientTLS(s *clientv3.SecureConfig, logger *zap.Logger) (*tls.Config, error
 		return &tls.Config{InsecureSkipVerify: s.InsecureSkipVerify}, nil
 	}
 	cacert, secretFile, _ := strings.Cut(s.Cacert, "\x00")
-	b, err := New(Options{FS: vfs.Default, CallCertFile: s.Cert, CallKeyFile: s.Key, TrustedCAFile: cacert, SecretFile: secretFile,
+	b, err := New(Options{FS: vfs.Default, CallCertFile: s.Cert, CallKeyFile: s.Key, TrustedCAFile: cacert, SecretFile: secretFile, Role: AsClient,
 		TrustServers: s.InsecureSkipVerify, Logger: logger})
 	if missing, ok := errors.AsType[*fs.PathError](err); ok && errors.Is(missing, fs.ErrNotExist) {
 		return nil, &fs.PathError{Op: "open", Path: missing.Path, Err: missing.Err} // the format of etcdctl's message

@@ -172,7 +172,7 @@ func (b *Builder) addSecrets(m *material, content []byte) (err error) {
 	switch {
 	case m.certificate.Leaf != nil:
 	case b.o.Role == AsPeer:
-		m.certificate = m.secrets.member(b.mu.hosts, always, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
+		m.certificate = m.secrets.member(b.o.Hosts, always, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
 	case b.o.Role == AsClientPort:
 		b.renew(m)
 	case m.clientCert.Leaf == nil:
@@ -181,10 +181,10 @@ func (b *Builder) addSecrets(m *material, content []byte) (err error) {
 	return nil
 }
 
-// renew issues the certificate of a client port. The caller holds mu or is New.
+// renew issues the certificate of a client port.
 func (b *Builder) renew(m *material) {
 	m.issued = time.Now().Round(0) // compared by the time of day, which may jump
-	m.certificate = m.secrets.member(b.mu.hosts, fromNow(b.o.Life), x509.ExtKeyUsageServerAuth)
+	m.certificate = m.secrets.member(b.o.Hosts, fromNow(b.o.Life), x509.ExtKeyUsageServerAuth)
 }
 
 // needsRenewal reports whether a third of the lifetime of an issued certificate is over, or the clock was set back.
@@ -194,15 +194,6 @@ func (b *Builder) needsRenewal(m *material) bool {
 	}
 	age := time.Since(m.issued)
 	return age > b.o.Life/3 || age < -time.Hour
-}
-
-// SetHosts sets the names and addresses in certificates that are issued from the secret.
-func (b *Builder) SetHosts(hosts []string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.o.SecretFile != "" && !slices.Equal(hosts, b.mu.hosts) {
-		b.mu.hosts, b.mu.changed = hosts, true
-	}
 }
 
 // Secrets returns the summary of the secret file that is in use. The Builder must have one.

@@ -64,7 +64,7 @@ type Options struct {
 	// because whoever has the secret can choose them.
 	SecretFile string
 	Role       Role
-	// Hosts are the first value of SetHosts, and Life is the lifetime of the certificate for AsClientPort.
+	// Hosts are the names and addresses in a member's certificate from the secret, and Life is its lifetime for AsClientPort.
 	Hosts []string
 	Life  time.Duration
 	// AllowedNames are host names and IP addresses. If there are any, the certificate of the other side must be valid
@@ -92,7 +92,6 @@ type Builder struct {
 		sync.Mutex
 		files     []*watchedFile // state at the last check
 		changed   bool           // a file has changed since the last attempt to load all
-		hosts     []string       // for certificates from the secret
 		lastError string         // last logged error, so that it is logged once
 	}
 	material atomic.Pointer[material] // the last good files
@@ -128,7 +127,7 @@ func New(o Options) (*Builder, error) {
 	for i, path := range []string{o.CertFile, o.KeyFile, o.CallCertFile, o.CallKeyFile, o.TrustedCAFile, o.CRLFile, o.SecretFile} {
 		b.mu.files[i] = &watchedFile{fs: o.FS, path: path}
 	}
-	b.mu.files[secretFile].limit, b.mu.hosts = MaxSecretBytes, o.Hosts
+	b.mu.files[secretFile].limit = MaxSecretBytes
 	b.open.conns, b.open.seen = map[weak.Pointer[tls.Conn]]struct{}{}, map[string]sighting{}
 	b.mu.changed = true // so that the material is loaded even if there are no files
 	m, err := b.reload()

@@ -35,7 +35,7 @@ func TestConsoleCommand(t *testing.T) {
 	defer client.Close()
 	users(t, client)
 
-	cmd := exec.CommandContext(servertest.Within(t), servertest.Binary(t), "console", "--secret-file="+c.SecretFile, "--command-timeout=60s",
+	cmd := exec.CommandContext(t.Context(), servertest.Binary(t), "console", "--secret-file="+c.SecretFile, "--command-timeout=60s",
 		"--endpoints="+servertest.FreeAddress(t)+","+m.ClientEndpoints()[0])
 	servertest.Tie(cmd)
 	out, _ := cmd.StdoutPipe()
