@@ -78,6 +78,8 @@ type Config struct {
 	HeartbeatInterval, ElectionTimeout time.Duration
 	// With PreVote, a candidate asks the others whether it could win before it increases the term.
 	PreVote bool
+	// LeaderPriority is from -100 to 100. A leader hands over to a voter with a higher one.
+	LeaderPriority int64
 	// StrictReconfigCheck refuses membership changes that would cost the cluster its quorum.
 	StrictReconfigCheck bool
 	// AutoPromoteLearners makes learners voting members when they are in sync.

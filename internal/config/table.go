@@ -279,8 +279,13 @@ var table = []Setting{
 	},
 	{
 		Name: "pre-vote", Section: Clustering, Kind: Bool, Default: "true",
-		Help:  "Ask the other members whether they would vote before standing for election, so that a member that comes back does not depose a leader.",
+		Help:  "Ask the other members whether they would vote before standing for election, so that a member that comes back does not depose a leader. Without it, a leader whose process has ended is replaced only after --election-timeout.",
 		field: func(c *Config) any { return &c.PreVote },
+	},
+	{
+		Name: "leader-priority", Section: Clustering, Kind: Number, Default: "0", Min: -100, Max: 100, Own: true,
+		Help:  "How much this member is preferred as leader. A leader hands over to a voter with a higher priority when that one has caught up.",
+		field: func(c *Config) any { return &c.LeaderPriority },
 	},
 	{
 		Name: "v2-deprecation", Section: Clustering, Kind: Word, Default: "write-only",

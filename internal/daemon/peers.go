@@ -74,9 +74,10 @@ func (m *Member) newTransport(id wiring.Identity) (node.Transport, error) {
 		return nil, err
 	}
 	m.transport = transport.New(transport.Config{
-		Identity:  id.Identity,
-		URLs:      config.URLStrings(m.config.InitialAdvertisePeerURLs),
-		Hello:     transport.Hello{MachineMin: machine.Oldest(), MachineMax: cmp.Or(m.env.machineMax, machine.Latest()), Version: server.Version, Existing: !id.New},
+		Identity: id.Identity,
+		URLs:     config.URLStrings(m.config.InitialAdvertisePeerURLs),
+		Hello: transport.Hello{MachineMin: machine.Oldest(), MachineMax: cmp.Or(m.env.machineMax, machine.Latest()), Version: server.Version, Existing: !id.New,
+			Priority: int8(m.config.LeaderPriority)},
 		ClientTLS: m.peerClientTLS(),
 		Secured:   m.peerTLS.Track,
 		Page:      m.servePeerHTTP,

@@ -12,6 +12,10 @@ import (
 // CallHash is the peer call that asks for the hash of a member's keys. The Observer answers it.
 const CallHash = "hashkv"
 
+// CallLead is the peer call by which a leader asks a voter with a higher priority whether it can lead. The answer is
+// empty, or the reason why it cannot.
+const CallLead = "lead"
+
 // Peer calls that the layers above the node serve; see HandleCall.
 const (
 	CallReport = "report" // asks for a member's status report
@@ -37,6 +41,8 @@ func (n *Node) Call(ctx context.Context, from ident.MemberID, method string, req
 		return n.snapshots.answerFetch(from, request)
 	case CallPieces:
 		return n.snapshots.answerPieces(from, request)
+	case CallLead:
+		return []byte(n.refusalToLead(ctx, request)), nil
 	case CallHash:
 		return n.Observer.Hash(ctx, request)
 	case CallReport, CallBusy, CallRepair, CallFollow:

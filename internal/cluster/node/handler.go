@@ -55,8 +55,8 @@ func (n *Node) Refused(id ident.MemberID, why error) {
 }
 
 // receive handles one message of another member: a raft message, commands forwarded to this leader, a leader's refusal
-// of such commands, or digests of the sender's state to compare. It drops misaddressed messages and those of removed
-// members.
+// of such commands, digests of the sender's state to compare, or the mark of Gone. It drops misaddressed messages and
+// those of removed members.
 func (l *loopState) receive(m transport.Message) error {
 	if m.To != l.node.Identity.Member || l.node.IsRemoved(m.From) {
 		return nil
@@ -82,6 +82,8 @@ func (l *loopState) receive(m transport.Message) error {
 		l.handleRejection(m.From, &f)
 	case transport.KindDigest:
 		l.node.Observer.Report(m)
+	case kindGone:
+		l.handleGone(m.From)
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -18,11 +19,13 @@ import (
 // transferTimeout is the longest time that a member waits for another leader when it stops or its disk has failed.
 const transferTimeout = 500 * time.Millisecond
 
-// pickTransferee returns the connected voter with the longest log, if that log reaches at least the
-// index least. It skips members for which exclude returns true and members with a CORRUPT alarm.
+// pickTransferee returns a connected voter whose log reaches at least the index least. Of those that are fit to lead, it
+// is the one with the highest priority, and then the longest log. If none is fit, it is the one with the longest log.
+// It skips members for which exclude returns true and members with a CORRUPT alarm.
 func (l *loopState) pickTransferee(exclude func(ident.MemberID) bool, least ident.Index) (id ident.MemberID, found bool) {
 	l.progress = l.node.Replica.Followers(l.progress[:0])
 	var best ident.Index
+	var highest int
 	for _, f := range l.progress {
 		if f.Learner || f.State == replica.Snapshotting || f.Match < least || exclude != nil && exclude(f.ID) || l.node.HasCorruptAlarm(f.ID) {
 			continue
@@ -30,8 +33,12 @@ func (l *loopState) pickTransferee(exclude func(ident.MemberID) bool, least iden
 		if _, connected := l.node.Transport.Active(f.ID); !connected && !f.Active {
 			continue
 		}
-		if !found || f.Match > best {
-			id, best, found = f.ID, f.Match, true
+		priority := math.MinInt
+		if l.fitToLead(f) {
+			priority = l.node.priorityOf(f.ID)
+		}
+		if !found || priority > highest || priority == highest && f.Match > best {
+			id, best, highest, found = f.ID, f.Match, priority, true
 		}
 	}
 	return id, found

@@ -12,7 +12,8 @@ package node
 //	5  ask for a read index on behalf of all reads that wait, dispatch again, and answer the reads
 //	   whose index is applied
 //
-// The next turn begins with a tick, at the end of a gap between entries, or when another goroutine signals Node.loop.
+// The next turn begins with a tick, at the end of a gap between entries, when held pre-votes are due, or when another
+// goroutine signals Node.loop.
 
 import (
 	"errors"
@@ -78,6 +79,10 @@ type loopState struct {
 	forwarded        forwardedQueue
 	memberChanges    memberChanges
 
+	votesDue   Timer // wakes the loop when the replica wants to release pre-votes
+	preference preference
+	readTerm   ident.Term // the term whose leader was asked for the read indexes under way; 0 if none can be asked
+
 	progress   []replica.Follower
 	lastActive map[ident.MemberID]time.Duration // when each follower was last known to be active
 	readiness  readiness
@@ -104,6 +109,9 @@ func (n *Node) runLoop() {
 	defer ticker.Stop()
 	l.spacing.interval, l.gapOver = n.CommitInterval, n.Clock.NewTimer(0)
 	defer l.gapOver.Stop()
+	l.votesDue = n.Clock.NewTimer(0)
+	defer l.votesDue.Stop()
+	l.preference = preference{setbacks: map[ident.MemberID]int{}, preferred: map[ident.MemberID]*preferredVoter{}}
 	if l.state.SoleVoter {
 		if err := n.Replica.Campaign(); err != nil {
 			n.Fail(err)
@@ -134,6 +142,7 @@ func (n *Node) runLoop() {
 		case <-ticker.C():
 			l.tick()
 		case <-n.loop.wake:
+		case <-l.votesDue.C():
 		case <-l.gapOver.C():
 			l.gapEnds = 0
 		}
@@ -166,6 +175,7 @@ func (l *loopState) tick() {
 	l.advanceElectionTicks()
 	l.transferIfDiskSlow()
 	l.transferIfCorrupt()
+	l.transferIfOutranked()
 	if l.canReadIndex() {
 		l.node.Metrics.readsSlow.Add(float64(l.node.reads.retry(l.node.now(), l.node.Replica.ReadIndex)))
 	}
@@ -215,6 +225,7 @@ func (l *loopState) step() error {
 			return err
 		}
 	}
+	l.releaseVotes()
 	if err := l.dispatch(); err != nil {
 		return err
 	}
@@ -226,9 +237,7 @@ func (l *loopState) step() error {
 	if err := l.propose(); err != nil {
 		return err
 	}
-	if l.canReadIndex() {
-		l.node.reads.request(l.node.now(), l.node.Replica.ReadIndex)
-	}
+	l.requestReadIndex()
 	if err := l.dispatch(); err != nil {
 		return err
 	}
@@ -245,6 +254,20 @@ func (l *loopState) publishCommitIndex(a *replica.Append) {
 	if committed := &l.node.lookahead.committed; a.HardState.GetCommit() > committed.Load() {
 		committed.Store(a.HardState.GetCommit())
 	}
+}
+
+// requestReadIndex asks for a read index for the reads that wait. A leader that can be asked for the first time, or
+// again, also gets the requests that are under way, because they will not be answered.
+func (l *loopState) requestReadIndex() {
+	if !l.canReadIndex() {
+		l.readTerm = 0
+		return
+	}
+	if l.readTerm != l.state.Term {
+		l.readTerm = l.state.Term
+		l.node.reads.requestAgain(l.node.now(), l.node.Replica.ReadIndex)
+	}
+	l.node.reads.request(l.node.now(), l.node.Replica.ReadIndex)
 }
 
 // canReadIndex reports whether a read index can be obtained: a leader is known, and if this member is
@@ -470,15 +493,13 @@ func (l *loopState) updateLeadership() {
 			l.node.loop.signal() // changes and reads may have waited for this
 		}
 	}
-	if old := l.node.status.Load(); old.Leader != l.state.Leader || old.Term != l.state.Term {
-		if l.state.Leader != 0 && l.state.Leader != old.Leader {
+	if old, leader := l.node.status.Load(), shownLeader(l.state); old.Leader != leader || old.Term != l.state.Term {
+		if leader != 0 && leader != old.Leader {
 			l.elected = l.node.now()
+			l.noteLeader(leader)
 		}
 		l.publishStatus(l.state)
-		if l.canReadIndex() {
-			l.node.reads.requestAgain(l.node.now(), l.node.Replica.ReadIndex) // the previous leader will not answer
-			l.node.loop.signal()
-		}
+		l.node.loop.signal() // reads and commands may have waited for a leader
 		broadcast(&l.node.leaderChanged)
 		return
 	}

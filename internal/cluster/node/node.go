@@ -12,7 +12,8 @@
 // Other goroutines run in the background. The preparer creates the next segment of the log. The sweeper deletes
 // compacted versions, and the reclaimer frees their disk space. The indexer reads all keys for the applier's index of
 // them. The goroutine "stores" sends snapshots and removes stores that were replaced. The purger runs the calls of
-// Purge. The lookahead answers committed renewals of leases while the applier is behind.
+// Purge. The lookahead answers committed renewals of leases while the applier is behind. The goroutine "priority"
+// asks a voter with a higher priority whether it can lead.
 //
 // The goroutines are connected by queues. The bounds of the proposal queue and raft's own limits
 // bound these queues too. Messages of other members have bounds of their own. Ticks come first,
@@ -90,6 +91,7 @@ type Config struct {
 	InitialElectionTickAdvance bool
 	StrictReconfiguration      bool // a membership change must leave a connected majority
 	MaxLearners                int  // the most learners allowed
+	LeaderPriority             int  // a leader hands over to a voter with a higher one; the Transport tells it to the others
 
 	MaxRequestBytes int // a larger command is refused
 	MaxPending      int // the most undecided commands of this member
@@ -216,6 +218,8 @@ type Node struct {
 	leading       atomic.Pointer[leaderTerm]
 	leaderChanged atomic.Pointer[chan struct{}] // see LeaderChanged
 
+	leadQuestions chan leadQuestion // from the loop to runLeadQuestions
+
 	followers atomic.Pointer[[]Follower] // see Followers
 	ready     chan struct{}              // see Ready
 
@@ -238,6 +242,7 @@ func New(c Config) *Node {
 		failed:     make(chan struct{}),
 		alarmCheck: make(chan struct{}, 1),
 	}
+	n.leadQuestions = make(chan leadQuestion, 1)
 	n.space.wanted = make(chan struct{}, 1)
 	n.writer.node, n.applier.node, n.flusher.node, n.sweeper.node, n.stores.node, n.snapshots.node, n.peers.node = n, n, n, n, n, n, n
 	n.lookahead.node, n.lookahead.wake = n, make(chan struct{}, 1)
@@ -300,6 +305,7 @@ func (n *Node) Run(ctx context.Context) error {
 		"lookahead": n.lookahead.run,
 		"preparer":  n.writer.runPreparer,
 		"observer":  func() { n.Observer.Run(running) },
+		"priority":  func() { n.runLeadQuestions(running) },
 		"stores":    n.stores.run,
 		"watchers":  func() { n.runWatchers(running) },
 	} {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -42,11 +43,15 @@ func (n *Node) Status() Status {
 	return s
 }
 
+// shownLeader returns the leader for Status. One that is only suspected to be gone is still shown, as it would be until
+// the election timeout. So clients that require a leader are not refused while the other members are asked.
+func shownLeader(r replica.State) ident.MemberID { return cmp.Or(r.Leader, r.Suspected) }
+
 // publishStatus makes the loop's view of raft available to Status.
 func (n *Node) publishStatus(r replica.State) {
 	old := n.status.Load()
 	s := Status{
-		Leader:    r.Leader,
+		Leader:    shownLeader(r),
 		Term:      r.Term,
 		Index:     r.Commit,
 		Learner:   r.Learner,

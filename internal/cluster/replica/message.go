@@ -36,7 +36,8 @@ func (r *Replica) Receive(m *raftpb.Message) error {
 		r.logger.Warningf("dropping a message of type %v from member %v: its entries do not follow each other", m.GetType(), ident.MemberID(m.GetFrom()))
 		return nil
 	}
-	if r.dropsCampaign(m) {
+	delete(r.gone, m.GetFrom())
+	if r.dropsCampaign(m) || r.holdsVote(m) {
 		return nil
 	}
 	err := r.raw.Step(m)

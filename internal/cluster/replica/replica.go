@@ -15,11 +15,14 @@
 //	    position (I2).
 //	R4  raft starts with the configuration that the store has for its applied position, and with a
 //	    hard state whose commit index is at least that position (I6).
+//	R5  No answer relies on followers refusing their votes for an election timeout. A member may
+//	    forget its leader at any time, so each read index is confirmed by a majority.
 package replica
 
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -69,7 +72,11 @@ type Replica struct {
 	state       State
 	singleVoter bool // the configuration has a single voter, not necessarily this member
 	abstention  abstention
-	durable     hardState // the hard state of the latest Append returned by Next
+	preVote     bool
+	voters      []uint64        // of the configuration; of both halves of a joint one
+	gone        map[uint64]bool // voters that were reported to Gone and have sent nothing since
+	failover    *failover       // nil unless an election is under way because the leader is gone
+	durable     hardState       // the hard state of the latest Append returned by Next
 
 	adopted ident.Index // applied index of the machine at Adopt; used by the applier
 }
@@ -81,6 +88,7 @@ type hardState struct{ term, vote uint64 }
 type State struct {
 	Term       ident.Term
 	Leader     ident.MemberID // 0 when unknown
+	Suspected  ident.MemberID // the leader of Term, for a short time after it was forgotten because of Gone; else 0
 	Role       raft.StateType
 	Commit     ident.Index
 	Last       ident.Index    // last index of the log, written but maybe not synced
@@ -114,6 +122,7 @@ func Open(c Config) (*Replica, error) {
 		MaxInflightMsgs:           maxInflightMessages,
 		MaxInflightBytes:          maxInflightBytes,
 		CheckQuorum:               true,
+		ReadOnlyOption:            raft.ReadOnlySafe, // R5
 		PreVote:                   c.PreVote,
 		DisableProposalForwarding: true,
 		StepDownOnRemoval:         true,
@@ -122,7 +131,7 @@ func Open(c Config) (*Replica, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
-	r := &Replica{id: c.Member, raw: raw, storage: s, log: c.Log, logger: c.Logger,
+	r := &Replica{id: c.Member, raw: raw, storage: s, log: c.Log, logger: c.Logger, preVote: c.PreVote, gone: map[uint64]bool{},
 		abstention: abstention{election: c.ElectionTicks}, durable: hardState{s.hard.GetTerm(), s.hard.GetVote()}}
 	r.machine.Store(c.Machine)
 	r.configured(confState)
@@ -139,6 +148,7 @@ func (r *Replica) Tick() {
 	if !r.abstainTick() {
 		r.raw.Tick()
 	}
+	r.failoverTick()
 }
 
 // Campaign starts an election now. The only voter of a cluster uses it to avoid the election timeout.
@@ -209,6 +219,9 @@ func (r *Replica) queueReady(ready raft.Ready) {
 		case raft.LocalApplyThread:
 			r.queueCommitted(m)
 		default:
+			if f := r.failover; f != nil && m.GetType() == raftpb.MsgPreVote {
+				f.own = f.claimOf(m)
+			}
 			out = append(out, m)
 		}
 	}
@@ -249,12 +262,14 @@ func (r *Replica) configure(e *raftpb.Entry) *Configure {
 	return &Configure{Entry: e, ConfState: cs, context: change.AsV2().GetContext()}
 }
 
-// configured derives the member's role in State, and singleVoter, from cs. In a joint configuration no member is the
-// sole voter.
+// configured derives the member's role in State, singleVoter and voters from cs. In a joint configuration no member
+// is the sole voter.
 func (r *Replica) configured(cs *raftpb.ConfState) {
 	r.state.SoleVoter = len(cs.GetVoters()) == 1 && cs.GetVoters()[0] == uint64(r.id) &&
 		len(cs.GetVotersOutgoing()) == 0 && len(cs.GetLearners()) == 0 && len(cs.GetLearnersNext()) == 0
 	r.singleVoter = len(cs.GetVoters()) == 1 && len(cs.GetVotersOutgoing()) == 0
+	r.voters = slices.Compact(slices.Sorted(slices.Values(slices.Concat(cs.GetVoters(), cs.GetVotersOutgoing()))))
+	maps.DeleteFunc(r.gone, func(id uint64, _ bool) bool { return !slices.Contains(r.voters, id) })
 	r.state.Joint = len(cs.GetVotersOutgoing()) > 0
 	r.state.Voter = slices.Contains(cs.GetVoters(), uint64(r.id))
 	r.state.Learner = slices.Contains(cs.GetLearners(), uint64(r.id)) || slices.Contains(cs.GetLearnersNext(), uint64(r.id))
@@ -302,6 +317,7 @@ func (r *Replica) refresh() {
 	r.state.Last = r.log.LastIndex()
 	r.state.Applied = ident.Index(s.Applied)
 	r.state.Transferee = ident.MemberID(s.LeadTransferee)
+	r.refreshFailover(s)
 }
 
 // decodeChange decodes the configuration change in an entry, in either of raft's two formats.

@@ -118,7 +118,11 @@ func golden(t testing.TB) map[string][]byte {
 	versions := Hello{MachineMin: 1, MachineMax: 2, Version: "1.0.0"}
 	existing := versions
 	existing.Existing = true
+	lower := versions
+	lower.Priority = -1
 	return map[string][]byte{
+		"hello-priority":   hello{min: 1, max: 1, class: ClassData, cluster: testCluster, from: 1, to: 2, versions: lower}.encode(),
+		"welcome-priority": helloReply{status: statusAccepted, protocol: 1, min: 1, max: 1, cluster: testCluster, member: 2, versions: lower}.encode(),
 		"hello-existing":   hello{min: 1, max: 1, class: ClassData, cluster: testCluster, from: 1, to: 2, versions: existing}.encode(),
 		"welcome-existing": helloReply{status: statusAccepted, protocol: 1, min: 1, max: 1, cluster: testCluster, member: 2, versions: existing}.encode(),
 		"hello": hello{min: 1, max: 1, class: ClassData, cluster: testCluster, from: 1, to: 2, versions: versions,
@@ -176,12 +180,12 @@ func TestGoldenFrames(t *testing.T) {
 			t.Errorf("%s is encoded as\n%x\nwant\n%x", name, b, want)
 		}
 		switch name {
-		case "hello", "hello-told", "hello-existing":
+		case "hello", "hello-priority", "hello-told", "hello-existing":
 			h, err := readHello(bytes.NewReader(want))
 			if err != nil || !bytes.Equal(h.encode(), want) {
 				t.Errorf("%s: %+v, %v", name, h, err)
 			}
-		case "welcome", "welcome-told", "welcome-existing":
+		case "welcome", "welcome-priority", "welcome-told", "welcome-existing":
 			body, err := readSealed(bytes.NewReader(want))
 			if err != nil {
 				t.Fatal(err)

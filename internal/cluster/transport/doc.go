@@ -25,6 +25,9 @@
 //	P8  A member is known by the incarnation of its data directory at the first contact. A member
 //	    that comes back with another incarnation has lost its votes and acknowledged entries.
 //	    Nothing is exchanged with it, and both sides are told why.
+//	P9  A peer is reported as gone if a connection to its URLs has ended, all its URLs refuse a new
+//	    one, and its own connections for messages have ended. The report follows the last message
+//	    of those connections, and is made once until the peer is reached again.
 //
 // This member opens one connection of each class to a peer. The peer's messages arrive on connections that the peer
 // opens. On each connection, messages flow in one direction, and answers to probes, calls and snapshots in the other:

@@ -18,6 +18,9 @@ type Handler interface {
 	// Unreachable reports that Raft messages to a peer were dropped, or that a connection to it was
 	// lost. It is called at most about ten times a second for each peer.
 	Unreachable(id ident.MemberID)
+	// Gone reports that the process of a peer seems to have ended (P9). A firewall can make a
+	// living peer look the same.
+	Gone(id ident.MemberID)
 	// Unsent gets KindForward messages that were certainly never sent (P4). If a peer cannot be
 	// reached, Unsent is called after the next failed attempt to connect, not at once.
 	Unsent(ms []Message)

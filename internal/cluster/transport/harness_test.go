@@ -56,6 +56,7 @@ type member struct {
 		received    []Message
 		unsent      []Message
 		unreachable map[ident.MemberID]int
+		gone        []int // for each call of Gone, the number of messages received before it
 		sent        []error
 		refused     []error
 	}
@@ -142,6 +143,12 @@ func (m *member) Unreachable(id ident.MemberID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.unreachable[id]++
+}
+
+func (m *member) Gone(ident.MemberID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.gone = append(m.mu.gone, len(m.mu.received))
 }
 
 func (m *member) Unsent(ms []Message) {

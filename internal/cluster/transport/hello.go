@@ -49,7 +49,8 @@ const (
 	helloCanReverse = 1 << iota
 	helloReverse
 	helloProbeOnly
-	helloExisting // Hello.Existing; the only flag of a helloReply
+	helloExisting // Hello.Existing; also a flag of a helloReply
+	helloPriority // a byte with Hello.Priority follows the flags; also a flag of a helloReply
 )
 
 // status is the answer to a hello.
@@ -97,13 +98,36 @@ func (h hello) encode() []byte {
 			b = append(b, u...)
 		}
 	}
-	if h.incarnation == 0 && !h.canReverse && !h.reverse && !h.probeOnly && !h.versions.Existing {
+	if h.incarnation == 0 && !h.canReverse && !h.reverse && !h.probeOnly && h.versions.flags() == 0 {
 		return seal(b)
 	}
 	b = binary.BigEndian.AppendUint64(b, h.incarnation)
 	b = binary.BigEndian.AppendUint64(b, h.known)
-	return seal(append(b, flagIf(h.canReverse, helloCanReverse)|flagIf(h.reverse, helloReverse)|flagIf(h.probeOnly, helloProbeOnly)|
-		flagIf(h.versions.Existing, helloExisting)))
+	return seal(h.versions.appendFlags(b, flagIf(h.canReverse, helloCanReverse)|flagIf(h.reverse, helloReverse)|flagIf(h.probeOnly, helloProbeOnly)))
+}
+
+// flags returns the flags that a hello and its answer have in common.
+func (h Hello) flags() byte {
+	return flagIf(h.Existing, helloExisting) | flagIf(h.Priority != 0, helloPriority)
+}
+
+// appendFlags appends the flags of h together with others, and the fields that they announce.
+func (h Hello) appendFlags(b []byte, others byte) []byte {
+	b = append(b, h.flags()|others)
+	if h.Priority != 0 {
+		b = append(b, byte(h.Priority))
+	}
+	return b
+}
+
+// flags reads what appendFlags writes into h, and returns all flags.
+func (d *decoder) flags(h *Hello) byte {
+	flags := d.octet()
+	h.Existing = flags&helloExisting != 0
+	if flags&helloPriority != 0 {
+		h.Priority = int8(d.octet())
+	}
+	return flags
 }
 
 func flagIf(on bool, flag byte) byte {
@@ -123,11 +147,11 @@ func (w helloReply) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(w.cluster))
 	b = binary.BigEndian.AppendUint64(b, uint64(w.member))
 	b = w.versions.append(b)
-	if w.incarnation != 0 || w.versions.Existing {
+	if w.incarnation != 0 || w.versions.flags() != 0 {
 		b = binary.BigEndian.AppendUint64(b, w.incarnation)
 	}
-	if w.versions.Existing {
-		b = append(b, helloExisting)
+	if w.versions.flags() != 0 {
+		b = w.versions.appendFlags(b, 0)
 	}
 	return seal(b)
 }
@@ -223,9 +247,8 @@ func decodeHello(body []byte) (h hello, err error) {
 	}
 	if !d.bad && len(d.rest) >= 8+8+1 {
 		h.incarnation, h.known = d.fixed(8), d.fixed(8)
-		flags := d.octet()
+		flags := d.flags(&h.versions)
 		h.canReverse, h.reverse, h.probeOnly = flags&helloCanReverse != 0, flags&helloReverse != 0, flags&helloProbeOnly != 0
-		h.versions.Existing = flags&helloExisting != 0
 	}
 	if d.bad || len(h.versions.Version) > maxVersionBytes || h.from == 0 {
 		return hello{}, fmt.Errorf("%w: a hello that is not understood", errFrame)
@@ -244,7 +267,9 @@ func decodeHelloReply(body []byte) (w helloReply, err error) {
 	w.versions = d.versions()
 	if !d.bad && len(d.rest) >= 8 {
 		w.incarnation = d.fixed(8)
-		w.versions.Existing = len(d.rest) > 0 && d.octet()&helloExisting != 0
+		if len(d.rest) > 0 {
+			d.flags(&w.versions)
+		}
 	}
 	if d.bad || len(w.versions.Version) > maxVersionBytes {
 		return helloReply{}, fmt.Errorf("%w: an answer to a hello that is not understood", errFrame)

@@ -70,6 +70,9 @@ func (t *Transport) serve(conn net.Conn, h hello, p *peer) {
 		}
 		t.mu.Unlock()
 		close(in.ended)
+		if h.class <= ClassData && !t.receivesFrom(p) {
+			signal(p.urgent.kick) // the next attempt to connect tells whether the peer is gone
+		}
 	}()
 	if older != nil {
 		if h.class == ClassUrgent || h.class == ClassData {

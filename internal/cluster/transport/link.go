@@ -53,6 +53,7 @@ func (l *link) init(p *peer, class Class, o outbox, limit int) {
 func (l *link) run(ctx context.Context) {
 	t := l.p.t
 	backoff := newBackoff(t.limits.MinBackoff, t.limits.MaxBackoff)
+	var gone goneWatch
 	for ctx.Err() == nil {
 		conn, h, err := t.dial(ctx, l.p.id, l.p.urls(), l.class)
 		if err != nil {
@@ -74,10 +75,11 @@ func (l *link) run(ctx context.Context) {
 					t.expireUnlisted(l.p)
 				}
 			}
-			l.pause(ctx, pause)
+			l.pause(ctx, gone.failed(l.p, err, pause))
 			continue
 		}
 		backoff.reset()
+		gone = goneWatch{armed: l.class == ClassUrgent && !l.p.usesReverse()}
 		l.p.setHello(h)
 		l.down.Store(false)
 		started := time.Now()

@@ -106,12 +106,14 @@ type Peer struct {
 	URLs []string
 }
 
-// Hello has the versions of a member, which members exchange when they connect.
+// Hello has the versions and settings of a member, which members exchange when they connect.
 type Hello struct {
 	// MachineMin and MachineMax are the range of machine versions that the member supports.
 	MachineMin, MachineMax uint32
 	// Existing means that the member started in an existing cluster, not in a new one. Older releases never set it.
 	Existing bool
+	// Priority is the member's --leader-priority. Older releases never set it.
+	Priority int8
 	// Version is the version of the member's build, for logs. At most 64 bytes are sent.
 	Version string
 }

@@ -304,6 +304,7 @@ func (m *Member) open() error {
 		StrictReconfiguration:      c.StrictReconfigCheck,
 		MaxLearners:                orOff(int(c.MaxLearners)),
 
+		LeaderPriority:  int(c.LeaderPriority),
 		ElectionTimeout: c.ElectionTimeout,
 		MaxRequestBytes: int(c.MaxRequestBytes),
 		QuotaBytes:      quota,

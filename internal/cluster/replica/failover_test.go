@@ -1,0 +1,139 @@
+package replica
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"holdfast/internal/lib/ident"
+)
+
+func samePriority(ident.MemberID) int { return 0 }
+
+// TestFailoverTiming ends leaders under random conditions: the followers have logs of different
+// lengths, notice at different moments, and their messages take different times. With short delays
+// one election is enough. With delays that can split the votes, there is still a leader before the
+// election timeout.
+func TestFailoverTiming(t *testing.T) {
+	const tick = 100 * time.Millisecond
+	rounds := 60
+	if testing.Short() {
+		rounds = 10
+	}
+	for _, size := range []int{3, 5} {
+		rng := rand.New(rand.NewPCG(uint64(size), 1))
+		peers := cluster(t, size)
+		must(t, peers[0].Campaign())
+		swap(peers)
+		for round := range rounds {
+			old := peers[slices.IndexFunc(peers, (*peer).leads)]
+			rest := slices.DeleteFunc(slices.Clone(peers), func(p *peer) bool { return p == old })
+			term := old.State().Term
+			var behind []*peer
+			for i := range rng.IntN(3) {
+				behind = append(behind, rest[rng.IntN(len(rest))])
+				must(t, old.Propose(entry(uint64(round*10+i+1))))
+				swap(peers, behind...)
+			}
+			latency, far := 5, round%3 == 2
+			if far {
+				latency = 60
+			}
+			notices, phase := map[*peer]int{}, map[*peer]int{}
+			for _, p := range rest {
+				notices[p], phase[p] = 1+rng.IntN([]int{1, 10, 150}[rng.IntN(3)]), rng.IntN(100)
+			}
+			arriving := map[int][]*raftpb.Message{}
+			last := map[[2]uint64]int{} // keeps the messages between two members in order
+			ms := 1
+			for ; ms < 900 && !slices.ContainsFunc(rest, (*peer).leads); ms++ {
+				for _, p := range rest {
+					for _, m := range arriving[ms] {
+						if m.GetTo() == uint64(p.id.Member) {
+							must(t, p.Receive(m))
+						}
+					}
+					if ms == notices[p] {
+						p.Gone(old.id.Member, samePriority)
+					}
+					if ms%100 == phase[p] {
+						p.Tick()
+					}
+					p.ReleaseVotes(time.Duration(ms)*time.Millisecond, tick)
+					p.settle()
+					for _, m := range p.sent {
+						way := [2]uint64{m.GetFrom(), m.GetTo()}
+						last[way] = max(last[way], ms+1+rng.IntN(latency))
+						arriving[last[way]] = append(arriving[last[way]], m)
+					}
+					p.sent = nil
+				}
+			}
+			i := slices.IndexFunc(rest, (*peer).leads)
+			if i < 0 {
+				t.Fatalf("%d members, round %d: no leader after %d ms", size, round, ms)
+			}
+			if now := rest[i].State().Term; !far && (now != term+1 || ms > 300) {
+				t.Errorf("%d members, round %d: %d elections in %d ms", size, round, now-term, ms)
+			}
+			for range 3 {
+				rest[i].Tick()
+				swap(peers)
+			}
+		}
+	}
+}
+
+// If the votes split after all, the candidates try again without waiting for the election timeout.
+func TestFailoverAfterSplitVote(t *testing.T) {
+	peers := cluster(t, 3)
+	old, rest := peers[0], peers[1:]
+	must(t, old.Campaign())
+	swap(peers)
+	for _, p := range rest {
+		p.Gone(old.id.Member, samePriority)
+	}
+	swap(peers, old)
+	for _, p := range rest { // both have waited long enough before either hears of the other's candidacy
+		p.ReleaseVotes(1, time.Second)
+		p.ReleaseVotes(time.Hour, time.Second)
+		if p.settle(); p.State().Role != raft.StateCandidate {
+			t.Fatalf("member %v is %v", p.id.Member, p.State().Role)
+		}
+	}
+	swap(peers, old)
+	for _, p := range rest {
+		p.ReleaseVotes(time.Hour, time.Second)
+	}
+	swap(peers, old)
+	if !slices.ContainsFunc(rest, (*peer).leads) {
+		t.Error("nobody leads")
+	}
+}
+
+// An abstaining member votes at once when its leader is gone, but does not stand.
+func TestFailoverWithAbstention(t *testing.T) {
+	for quiet := 1; quiet <= 2; quiet++ {
+		peers := cluster(t, 3)
+		old, other := peers[0], peers[3-quiet]
+		must(t, old.Campaign())
+		swap(peers)
+		peers[quiet].Abstain(true)
+		for _, p := range peers[1:] {
+			p.Gone(old.id.Member, samePriority)
+		}
+		for now := time.Duration(1); now < time.Second; now += 100 * time.Millisecond {
+			for _, p := range peers[1:] {
+				p.ReleaseVotes(now, time.Second)
+			}
+			swap(peers, old)
+		}
+		if !other.leads() {
+			t.Errorf("member %d does not lead", 3-quiet)
+		}
+	}
+}

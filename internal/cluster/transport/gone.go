@@ -1,0 +1,68 @@
+package transport
+
+import (
+	"errors"
+	"net"
+	"syscall"
+	"time"
+)
+
+// When a process ends, the kernel closes its connections and refuses new ones. The urgent link reports a peer of which
+// it sees both to Handler.Gone (P9). Neither is enough alone: a proxy may reset connections, and the URLs of a peer
+// that is reached by reverse connections may always refuse.
+
+// The kernel closes the sockets of a process one by one, so the listener may still take a connection and then reset it.
+// Therefore the first attempts after a lost connection follow each other quickly. The pause doubles each time.
+const (
+	quickAttempts   = 4
+	firstQuickPause = 2 * time.Millisecond
+)
+
+// goneWatch is what the urgent link remembers in order to tell that its peer is gone.
+type goneWatch struct {
+	armed    bool // the last connection was one to the peer's URLs, and the peer was not reported since
+	attempts int  // failed attempts since that connection
+}
+
+// failed handles a failed attempt to connect to p. It returns the pause before the next one, which is at most pause.
+func (w *goneWatch) failed(p *peer, err error, pause time.Duration) time.Duration {
+	if !w.armed {
+		return pause
+	}
+	if nobodyListens(err) && !p.t.receivesFrom(p) {
+		w.armed = false
+		p.t.handler().Gone(p.id)
+		return pause
+	}
+	if w.attempts++; w.attempts <= quickAttempts && refusalOf(err) == nil {
+		return min(pause, firstQuickPause<<(w.attempts-1))
+	}
+	return pause
+}
+
+// nobodyListens reports whether an error of dialURLs says that the connection was refused at every URL.
+func nobodyListens(err error) bool {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		for _, one := range joined.Unwrap() {
+			if !nobodyListens(one) {
+				return false
+			}
+		}
+		return true
+	}
+	op, ok := errors.AsType[*net.OpError](err)
+	if !ok || op.Op != "dial" {
+		return false
+	}
+	if _, lookup := errors.AsType[*net.DNSError](op); lookup {
+		return false
+	}
+	return errors.Is(op, syscall.ECONNREFUSED) || op.Net == "unix" && errors.Is(op, syscall.ENOENT)
+}
+
+// receivesFrom reports whether messages of a peer may still reach the Handler over a connection that it has opened.
+func (t *Transport) receivesFrom(p *peer) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mu.inbound[inboundKey{p.id, ClassUrgent}] != nil || t.mu.inbound[inboundKey{p.id, ClassData}] != nil
+}
