@@ -102,9 +102,6 @@ func (t *trial) filledCluster(ctx context.Context, keys int) (*cluster, error) {
 	return c, nil
 }
 
-// electionTimeout is the default of both systems.
-const electionTimeout = time.Second
-
 // failover repeatedly kills the leader and measures the time until another member accepts a write.
 // It also stops leaders gracefully, and measures the longest time between two accepted writes.
 func failover(ctx context.Context, t *trial) ([]figure, error) {
@@ -134,10 +131,9 @@ func failover(ctx context.Context, t *trial) ([]figure, error) {
 			return nil, err
 		}
 	}
-	elections := func(d time.Duration) float64 { return float64(d) / float64(electionTimeout) }
 	return []figure{
-		{metric: "kill -9, p50", unit: "elections", value: elections(percentile(killed, 0.5))},
-		{metric: "kill -9, p99", unit: "elections", value: elections(percentile(killed, 0.99))},
+		{metric: "kill -9, p50", unit: "ms", value: milliseconds(percentile(killed, 0.5))},
+		{metric: "kill -9, longest", unit: "ms", value: milliseconds(percentile(killed, 1))},
 		{metric: "graceful stop, p50", unit: "ms", value: milliseconds(percentile(stopped, 0.5))},
 		{metric: "graceful stop, longest", unit: "ms", value: milliseconds(percentile(stopped, 1))},
 	}, nil

@@ -45,7 +45,7 @@ var (
 		Reading: time.Minute, Settle: time.Minute,
 		Watchers: 1000, Fans: 500, Own: 10_000, Behind: 100_000, Laggards: 10, Leases: 100_000, Horizon: time.Minute,
 		Cluster: 15 * time.Minute, Compaction: 5 * time.Minute, ClusterPart: 1,
-		Pairs: 9, Kills: 20, Stops: 10,
+		Pairs: 9, Kills: 100, Stops: 10,
 		Careless: carelessScale{Keys: 1_000_000, Bytes: 100_000_000, Guessers: 300, Lasting: 10 * time.Second},
 	}
 	shortScale = scale{

@@ -252,15 +252,13 @@ func TestKillLeaders(t *testing.T) {
 			break
 		}
 	}
-	in := func(d time.Duration) string { return fmt.Sprintf("%.2f", float64(d)/float64(election)) }
-	t.Logf("%d leaders killed: the first write after it came after a median of %s and a p99 of %s election timeouts of %v (the longest: %s)",
-		len(killed), in(killed.at(0.5)), in(killed.at(0.99)), election, in(killed.at(1)))
+	t.Logf("%d leaders killed: the first write after it came after a median of %v, and at most %v", len(killed), killed.at(0.5), killed.at(1))
 	t.Logf("%d leaders stopped: the longest gap between two answers had a median of %v and was at most %v", len(stopped), stopped.at(0.5), stopped.at(1))
 	if len(killed) < kills {
 		t.Logf("the time was over after %d of %d kills", len(killed), kills)
 	}
-	if killed.at(0.5) > election*3/2 || killed.at(0.99) > 3*election {
-		t.Errorf("writes came back too late: the mark is a median of 1.5 and a p99 of 3 election timeouts")
+	if killed.at(0.5) > 100*time.Millisecond || killed.at(1) > 300*time.Millisecond {
+		t.Errorf("writes came back too late: the mark is a median of 100 ms, and 300 ms at most")
 	}
 	if stopped.at(1) > 200*time.Millisecond {
 		t.Errorf("a graceful stop left a gap of %v: the mark is 200 ms", stopped.at(1))

@@ -136,6 +136,7 @@ func (f *fleet) start() {
 
 func (f *fleet) launch(b *box) {
 	f.t.Helper()
+	f.refuse(b, false)
 	b.Launch()
 	f.pids[b.index].Store(int64(b.Pid()))
 	f.record.event(check.Started, b, "")
@@ -236,6 +237,7 @@ func (f *fleet) leader() *box {
 
 // kill ends a member with SIGKILL.
 func (f *fleet) kill(b *box) {
+	f.refuse(b, true)
 	b.Kill()
 	f.pids[b.index].Store(0)
 	f.record.event(check.Crashed, b, "kill -9")

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"holdfast/internal/testkit/servertest"
 )
 
 // links has the proxies between the members of one fleet. Each member has one address for all
@@ -20,17 +22,17 @@ type links struct {
 	t   testing.TB
 	pid func(member int) int // 0 if it is not running
 
-	mu        sync.Mutex
-	changed   *sync.Cond
-	cut       map[[2]int]bool // pairs (from, to) whose data is held back
-	listeners map[int]net.Listener
-	conns     map[net.Conn]bool
-	closed    bool
-	group     sync.WaitGroup
+	mu      sync.Mutex
+	changed *sync.Cond
+	cut     map[[2]int]bool // pairs (from, to) whose data is held back
+	proxies map[int]*proxy
+	conns   map[net.Conn][2]int // with the members (from, to); from is -1 for the side that a member has opened
+	closed  bool
+	group   sync.WaitGroup
 }
 
 func newLinks(t testing.TB, pid func(member int) int) *links {
-	l := &links{t: t, pid: pid, cut: map[[2]int]bool{}, listeners: map[int]net.Listener{}, conns: map[net.Conn]bool{}}
+	l := &links{t: t, pid: pid, cut: map[[2]int]bool{}, proxies: map[int]*proxy{}, conns: map[net.Conn][2]int{}}
 	l.changed = sync.NewCond(&l.mu)
 	t.Cleanup(l.close)
 	return l
@@ -38,34 +40,40 @@ func newLinks(t testing.TB, pid func(member int) int) *links {
 
 // open opens a proxy for a member that listens at target, and returns the proxy's address.
 func (l *links) open(member int, target string) string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	p := &proxy{address: servertest.FreeAddress(l.t), target: target}
+	l.mu.Lock()
+	l.proxies[member] = p
+	l.mu.Unlock()
+	l.listen(member, p)
+	return p.address
+}
+
+func (l *links) listen(member int, p *proxy) {
+	listener, err := net.Listen("tcp", p.address)
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	l.mu.Lock()
-	l.listeners[member] = listener
-	l.mu.Unlock()
+	p.listener = listener
 	l.group.Go(func() {
 		for {
 			conn, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			l.group.Go(func() { l.serve(conn, member, target) })
+			l.group.Go(func() { l.serve(conn, member, p.target) })
 		}
 	})
-	return listener.Addr().String()
 }
 
 func (l *links) serve(conn net.Conn, to int, target string) {
-	if !l.keep(conn) {
+	if !l.keep(conn, -1, to) {
 		return
 	}
 	defer l.drop(conn)
 	from := l.who(conn)
 	l.wait(from, to) // No connection can be opened over a cut link.
 	other, err := net.Dial("tcp", target)
-	if err != nil || !l.keep(other) {
+	if err != nil || !l.keep(other, from, to) {
 		return
 	}
 	defer l.drop(other)
@@ -94,14 +102,14 @@ func (l *links) serve(conn net.Conn, to int, target string) {
 	pumps.Wait()
 }
 
-func (l *links) keep(conn net.Conn) bool {
+func (l *links) keep(conn net.Conn, from, to int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
 		conn.Close()
 		return false
 	}
-	l.conns[conn] = true
+	l.conns[conn] = [2]int{from, to}
 	return true
 }
 
@@ -145,8 +153,10 @@ func (l *links) heal() {
 func (l *links) close() {
 	l.mu.Lock()
 	l.closed = true
-	for _, listener := range l.listeners {
-		listener.Close()
+	for _, p := range l.proxies {
+		if p.listener != nil {
+			p.listener.Close()
+		}
 	}
 	for conn := range l.conns {
 		conn.Close()

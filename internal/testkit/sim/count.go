@@ -23,6 +23,7 @@ var Wanted = []string{
 	"stopped for a bad disk", "refused for want of room", "requests of unknown fate", "progress notifications", "flipped bits", "refused to start from damage",
 	"worlds with auth", "refused for want of rights", "worlds of five members", "indexes of keys", "members with packed values",
 	"encrypted members with packed values",
+	"firewalls", "leaders found gone", "hand-overs by priority",
 }
 
 // takenLease is a lease that exists after its first grant. The machine refuses every further grant
@@ -93,6 +94,8 @@ func (w *World) observeEntry(e *command.Entry) {
 var logEvents = []struct{ words, count string }{
 	{"behind it lies what is left of a write", "cut tails"},
 	{"found conflict at index", "overwritten entries"},
+	{"electing another one at once", "leaders found gone"},
+	{"handing over to a member with a higher", "hand-overs by priority"},
 	{"made an index of all keys", "indexes of keys"},
 }
 

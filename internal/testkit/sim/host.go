@@ -41,6 +41,8 @@ type host struct {
 	life  *life // guarded by the network's lock
 	lives int
 
+	noticesAfter time.Duration // added to the time that it takes to find another member gone; 0 means that the seed decides
+
 	stalled atomic.Bool // the applier waits; see stall
 
 	// Used by the driver only.
@@ -217,6 +219,7 @@ func (h *host) settings() *config.Config {
 	c.WatchCacheBytes = 16 << 10
 	c.MinFreeBytes = 64 << 10
 	c.PreVote = true
+	c.LeaderPriority = int64(h.hello.Priority)
 	c.CatchUpEntries = 20
 	c.ScrubInterval = 3 * time.Second
 	c.InitialAdvertisePeerURLs = []url.URL{h.url()}
@@ -329,6 +332,9 @@ func (h *host) crash(cut bool, why string) {
 	l.end()
 	l.disk.leave()
 	h.lost()
+	if !cut {
+		w.net.refuseAll(h)
+	}
 	w.event(check.Crashed, h.id, 0, why)
 	w.record("crash %s: %s", h.name, why)
 	w.reap(l)
@@ -404,6 +410,7 @@ func (h *host) stop() {
 		l.disk.leave()
 		l.end()
 		h.lost()
+		w.net.refuseAll(h)
 		w.event(check.StoppedClean, h.id, 0, "")
 		w.record("stopped %s", h.name)
 	})

@@ -167,5 +167,6 @@ func (w *World) stoppedByItself(h *host, l *life, err error) {
 	l.end()
 	l.disk.leave()
 	h.lost()
+	w.net.refuseAll(h)
 	w.reap(l)
 }

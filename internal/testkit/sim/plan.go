@@ -44,6 +44,9 @@ func newPlan(w *World, span time.Duration) *plan {
 	if p.rng.IntN(3) == 0 {
 		p.slowApplier()
 	}
+	if len(w.hosts) >= 3 && p.rng.IntN(4) == 0 {
+		p.firewall()
+	}
 	slices.SortStableFunc(p.faults, func(a, b *fault) int { return cmp.Compare(a.at, b.at) })
 	return p
 }

@@ -16,6 +16,9 @@ import (
 // twice as long.
 const fifthOf = 12
 
+// prioritiesOf: in one of this many seeds the members have different leader priorities.
+const prioritiesOf = 5
+
 // Seed runs the world of a seed: a cluster, clients of all kinds, and the seed's faults. Then all
 // faults are healed, the cluster must make progress, and the state of every member is read. Seed
 // also returns the plan as text.
@@ -24,6 +27,9 @@ func Seed(t *testing.T, seed uint64, o Options) (Result, string) {
 	var text string
 	if o.Members == 0 && seed%fifthOf == 5 {
 		o.Members = 5
+	}
+	if o.Priorities == nil && seed%prioritiesOf == 3 {
+		o.Priorities = []int8{1, 0, -1, 2}
 	}
 	r := Run(t, seed, o, func(w *World) {
 		dice := w.rng("shape")

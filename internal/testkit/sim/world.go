@@ -31,6 +31,8 @@ type Options struct {
 	Heartbeat time.Duration // 0 means 100 ms
 	Election  time.Duration // 0 means 1 s
 
+	// Priorities are the leader priorities of the first hosts. Those of the others are 0.
+	Priorities []int8
 	// Tune changes the settings of every member. It may be nil.
 	Tune func(*config.Config)
 	// Keys returns the master keys of a host's member, or nil for a plain member. Keys may be nil.
@@ -161,6 +163,9 @@ func (w *World) build() {
 func (w *World) addHost() *host {
 	h := &host{w: w, number: len(w.hosts), name: fmt.Sprintf("n%d", len(w.hosts)+1)}
 	h.hello = transport.Hello{MachineMin: machine.Oldest(), MachineMax: machine.Latest(), Version: "sim"}
+	if h.number < len(w.o.Priorities) {
+		h.hello.Priority = w.o.Priorities[h.number]
+	}
 	h.clock = newClock(h)
 	h.disk = newDisk(h)
 	w.hostsMu.Lock()

@@ -1,0 +1,136 @@
+package chaos
+
+import (
+	"context"
+	"net"
+	"testing"
+	"time"
+
+	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/sim/check"
+)
+
+// refuse closes the port of a member's proxy, or opens it again. Open connections stay.
+func (l *links) refuse(member int, on bool) {
+	l.mu.Lock()
+	p := l.proxies[member]
+	l.mu.Unlock()
+	switch {
+	case on && p.listener != nil:
+		p.listener.Close()
+		p.listener = nil
+	case !on && p.listener == nil:
+		l.listen(member, p)
+	}
+}
+
+// reset closes the connections between two members, whichever has opened them.
+func (l *links) reset(a, b int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for conn, ends := range l.conns {
+		if ends == [2]int{a, b} || ends == [2]int{b, a} {
+			conn.Close()
+		}
+	}
+}
+
+// proxy is the port at which the other members reach one member.
+type proxy struct {
+	address, target string
+	listener        net.Listener // nil while connections are refused
+}
+
+// refuse makes the address of a member refuse connections, as the kernel does when its process has
+// ended. Without proxies the kernel does that itself.
+func (f *fleet) refuse(b *box, on bool) {
+	if l, proxied := f.network.(*links); proxied {
+		l.refuse(b.index, on)
+	}
+}
+
+// firewall makes a living member look gone to others: their connections are reset, it cannot open
+// new ones, and theirs are refused. The returned function ends that.
+func (f *fleet) firewall(b *box, others ...*box) (end func()) {
+	l := f.network.(*links)
+	f.record.event(check.FaultBegins, b, "a firewall rejects its connections")
+	l.refuse(b.index, true)
+	for _, other := range others {
+		l.set(b.index, other.index, true)
+		l.reset(b.index, other.index)
+	}
+	return func() {
+		l.refuse(b.index, false)
+		f.heal()
+	}
+}
+
+// term returns the term of the leader.
+func (f *fleet) term() uint64 {
+	f.t.Helper()
+	leader := f.leader()
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	status, err := leader.client.Status(ctx, leader.Endpoint())
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return status.RaftTerm
+}
+
+// TestLeaderIsGone checks that a killed leader is replaced before the election timeout, and that
+// nothing else that closes connections does harm. The timeout is long, so that a busy machine
+// neither causes an election nor delays one for that long.
+func TestLeaderIsGone(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
+	f := newFleet(t, 3, 4*time.Second, "--heartbeat-interval=200")
+	l := f.work(seedOf(t), 6, 15)
+	for i := range fromEnv(t, "HOLDFAST_CHAOS_ROUNDS", 1) {
+		if i > 0 && over(t, 0.05) {
+			break
+		}
+		leader, term := f.leader(), f.term()
+		for range 3 {
+			for _, other := range f.others(leader) {
+				f.network.(*links).reset(leader.index, other.index)
+			}
+			f.pass(150 * time.Millisecond)
+		}
+		l.writes(f.live(), "the proxies have reset all connections of the leader")
+		mistaken := f.others(leader)[0]
+		end := f.firewall(leader, mistaken)
+		f.pass(500 * time.Millisecond)
+		l.writes(f.others(mistaken), "one follower takes the leader for gone")
+		end()
+		l.writes([]*box{mistaken}, "the firewall is gone")
+		if now := f.term(); now != term {
+			t.Errorf("the term has changed from %d to %d, although a majority heard the leader", term, now)
+		}
+
+		end = f.firewall(leader, f.others(leader)...)
+		l.writes(f.others(leader), "a firewall rejects all connections of the leader")
+		f.pass(300 * time.Millisecond) // the old leader still believes that it leads, and has clients
+		end()
+		f.connected()
+
+		if took := l.killLeader(); took > f.election*9/10 {
+			t.Errorf("the first write after kill -9 took %v, as if the election timeout of %v had found it", took, f.election)
+		}
+		f.connected()
+	}
+	l.finish()
+}
+
+// connected waits until the proxies have the three connections from each member to each other one.
+func (f *fleet) connected() {
+	f.t.Helper()
+	l, n := f.network.(*links), len(f.live())
+	servertest.WaitFor(f.t, "all members are connected", func() bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return len(l.conns) >= 2*3*n*(n-1) // a proxy has two sockets for each
+	})
+	f.pass(100 * time.Millisecond)
+}
