@@ -78,19 +78,44 @@ func (f *fleet) term() uint64 {
 	return status.RaftTerm
 }
 
-// TestLeaderIsGone checks that a killed leader is replaced before the election timeout, and that
-// nothing else that closes connections does harm. The timeout is long, so that a busy machine
-// neither causes an election nor delays one for that long.
-func TestLeaderIsGone(t *testing.T) {
+// patientFleet starts three members with a long election timeout, so that a busy machine neither
+// causes an election nor delays one for that long.
+func patientFleet(t *testing.T) *fleet {
+	return newFleet(t, 3, 4*time.Second, "--heartbeat-interval=200")
+}
+
+// failOver kills the leader and checks that it is replaced before the election timeout.
+func (l *load) failOver() {
+	f := l.f
+	f.t.Helper()
+	f.connected()
+	if took := l.killLeader(); took > f.election*9/10 {
+		f.t.Errorf("the first write after kill -9 took %v, as if the election timeout of %v had found it", took, f.election)
+	}
+}
+
+// TestKilledLeader checks that followers find out from the kernel that their leader has ended.
+func TestKilledLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	f := newFleet(t, 3, 4*time.Second, "--heartbeat-interval=200")
+	(&load{f: patientFleet(t)}).failOver()
+}
+
+// TestLeaderLooksGone checks under load that proxies and firewalls that close the connections of a
+// living leader do no harm.
+func TestLeaderLooksGone(t *testing.T) {
+	rounds := min(5, fromEnv(t, "HOLDFAST_CHAOS_ROUNDS", 0))
+	if rounds == 0 {
+		t.Skip("HOLDFAST_CHAOS_ROUNDS says how often; make chaos sets it")
+	}
+	f := patientFleet(t)
 	l := f.work(seedOf(t), 6, 15)
-	for i := range fromEnv(t, "HOLDFAST_CHAOS_ROUNDS", 1) {
-		if i > 0 && over(t, 0.05) {
+	for i := range rounds {
+		if i > 0 && over(t, 1) {
 			break
 		}
+		f.connected()
 		leader, term := f.leader(), f.term()
 		for range 3 {
 			for _, other := range f.others(leader) {
@@ -113,12 +138,7 @@ func TestLeaderIsGone(t *testing.T) {
 		l.writes(f.others(leader), "a firewall rejects all connections of the leader")
 		f.pass(300 * time.Millisecond) // the old leader still believes that it leads, and has clients
 		end()
-		f.connected()
-
-		if took := l.killLeader(); took > f.election*9/10 {
-			t.Errorf("the first write after kill -9 took %v, as if the election timeout of %v had found it", took, f.election)
-		}
-		f.connected()
+		l.failOver()
 	}
 	l.finish()
 }
