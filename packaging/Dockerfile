@@ -29,6 +29,8 @@ ARG TARGETARCH
 COPY --from=build /out/root/ /
 COPY --from=build --chown=65532:65532 /out/member/ /
 USER 65532:65532
+# Memory, for the files that an encrypted member cannot encrypt. --shm-size sets its size.
+ENV HOLDFAST_SCRATCH_DIR=/dev/shm
 VOLUME /data
 EXPOSE 2379 2380
 ENTRYPOINT ["/usr/bin/holdfast"]

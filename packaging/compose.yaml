@@ -9,6 +9,10 @@ x-member: &member
   image: holdfast
   restart: on-failure
   stop_grace_period: 15s
+  # For encryption at rest, with a file of "holdfast key new" that the user 65532 can read:
+  # environment: {HOLDFAST_ENCRYPTION_KEY: /master.key}
+  # shm_size: 512m
+  # and add "./master.key:/master.key:ro" to the volumes of each member.
 
 services:
   m1:

@@ -168,6 +168,22 @@ func TestInstall(t *testing.T) {
 	stop()
 }
 
+// TestEncryptedService: with the key that the settings file offers, the service encrypts its data and can still save a snapshot.
+func TestEncryptedService(t *testing.T) {
+	if !inRoot(t) {
+		return
+	}
+	install(t, "1.0.0")
+	run(t, "sh", "-ec", `sed -n 's/^# *holdfast key new/holdfast key new/p' `+settingsFile+` | sh -e; sed -i 's/^#HOLDFAST_ENCRYPTION_KEY/HOLDFAST_ENCRYPTION_KEY/' `+settingsFile)
+	stop := readUnit(t, packagedUnit).start(t)
+	defer stop()
+	run(t, "holdfast", "put", endpoint, "greeting", "a secret value")
+	run(t, "holdfast", "snapshot", "save", endpoint, "/tmp/plain.db")
+	if found := run(t, "grep", "-rl", "a secret value", "/var/lib/holdfast", "/tmp/plain.db"); found != "/tmp/plain.db\n" {
+		t.Errorf("the value is readable in:\n%s", found)
+	}
+}
+
 // TestTakeOver: the package goes on with the data and the settings of a member that was installed
 // by hand, with the unit of the first release.
 func TestTakeOver(t *testing.T) {

@@ -60,6 +60,9 @@ func (u unit) start(t *testing.T) (stop func()) {
 	}
 	uid, gid := u.owner(t)
 	u.stateDirectory(t, uid, gid)
+	for _, name := range u["RuntimeDirectory"] {
+		run(t, "install", "-d", "-m", u["RuntimeDirectoryMode"][0], "-o", fmt.Sprint(uid), "-g", fmt.Sprint(gid), "/run/"+name)
+	}
 	words := strings.Fields(u["ExecStart"][0])
 	c := exec.Command(words[0], words[1:]...)
 	c.Env = append([]string{"PATH=" + os.Getenv("PATH"), "NOTIFY_SOCKET=" + socket}, u["Environment"]...)
