@@ -1,6 +1,6 @@
 # CI runs "make test". docs/testing.md describes each test target and its duration.
 
-.PHONY: build release serve check test race lint fuzz parity etcds etcd patroni kubeadm console tabs proxies kube crash sim chaos soak upgrade careless memory damage s3 browse bench
+.PHONY: build release serve check test race lint fuzz parity etcds etcd patroni kubeadm chart console tabs proxies kube crash sim chaos soak upgrade careless memory damage s3 browse bench
 
 build: ## the binary, in bin/
 	@[ -e bin/holdfast ] || echo "The first build takes some minutes."
@@ -42,6 +42,9 @@ patroni: ## a real Patroni with three members, as root
 
 kubeadm: ## the recipes for kubeadm, with its phases and real kube-apiservers, as root
 	@scripts/kubeadm.sh
+
+chart: ## the Helm chart with real Helm and Kubernetes, as root: CHART_TESTS, a regular expression (all), HELM_VERSION (4.2.0)
+	@scripts/chart.sh
 
 tabs: ## what ten browsers cost other clients, in periods of TABS_SECONDS (5) with and without them
 	TABS_SECONDS=$${TABS_SECONDS:-5} go test -count=1 -v -run TestTabs ./test/e2e

@@ -1,7 +1,6 @@
 package packaging
 
 import (
-	"context"
 	"encoding/json"
 	"flag"
 	"maps"
@@ -23,22 +22,22 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write kubernetes/statefulset.yaml anew from the chart")
 
-// render renders the chart in dir as helm does at the first installation under the name holdfast.
-// It returns the files by name.
-func render(dir string, values map[string]any) (map[string]string, error) {
-	chart, err := loader.LoadDir(dir)
+// render renders the chart as helm does under the name holdfast: as an upgrade of what is in a
+// namespace, or as an installation if that is nil. It returns the files by name.
+func render(values map[string]any, n namespace) (map[string]string, error) {
+	chart, err := loader.LoadDir("helm")
 	if err != nil {
 		return nil, err
 	}
 	if err := chart.Validate(); err != nil {
 		return nil, err
 	}
-	release := common.ReleaseOptions{Name: "holdfast", Namespace: "default", IsInstall: true}
+	release := common.ReleaseOptions{Name: "holdfast", Namespace: "default", IsInstall: n == nil, IsUpgrade: n != nil}
 	all, err := util.ToRenderValues(chart, values, release, common.DefaultCapabilities)
 	if err != nil {
 		return nil, err
 	}
-	files, err := engine.Engine{Strict: true}.RenderWithContext(context.Background(), chart, all)
+	files, err := engine.RenderWithClientProvider(chart, all, n)
 	named := map[string]string{}
 	for path, text := range files {
 		named[strings.TrimPrefix(path, "holdfast/templates/")] = text
@@ -46,12 +45,10 @@ func render(dir string, values map[string]any) (map[string]string, error) {
 	return named, err
 }
 
-// objects are the objects of a rendered chart by kind. There may be two services.
+// objects are the kinds of the objects of a rendered chart, and the templates of its pods.
 type objects struct {
-	statefulSet *appsv1.StatefulSet
-	cronJob     *batchv1.CronJob
-	secret      *corev1.Secret
-	kinds       []string
+	kinds []string
+	pods  []*corev1.PodTemplateSpec
 }
 
 // decode reads the objects as Kubernetes does, which refuses unknown fields and values of another
@@ -72,14 +69,16 @@ func decode(t *testing.T, files map[string]string) (o objects) {
 			case "":
 				continue
 			case "StatefulSet":
-				o.statefulSet = &appsv1.StatefulSet{}
-				into = o.statefulSet
+				set := &appsv1.StatefulSet{}
+				into, o.pods = set, append(o.pods, &set.Spec.Template)
 			case "CronJob":
-				o.cronJob = &batchv1.CronJob{}
-				into = o.cronJob
+				job := &batchv1.CronJob{}
+				into, o.pods = job, append(o.pods, &job.Spec.JobTemplate.Spec.Template)
+			case "Job":
+				job := &batchv1.Job{}
+				into, o.pods = job, append(o.pods, &job.Spec.Template)
 			case "Secret":
-				o.secret = &corev1.Secret{}
-				into = o.secret
+				into = &corev1.Secret{}
 			case "Service":
 				into = &corev1.Service{}
 			case "ConfigMap":
@@ -103,18 +102,41 @@ func decode(t *testing.T, files map[string]string) (o objects) {
 }
 
 // everything is a set of values with which the chart makes every object.
-func everything() map[string]any {
-	return map[string]any{
-		"settings":          map[string]any{"auto-compaction-retention": "1h"},
-		"resources":         map[string]any{"requests": map[string]any{"memory": "1Gi"}},
-		"nodeSelector":      map[string]any{"disk": "fast"},
-		"tolerations":       []any{map[string]any{"key": "store", "operator": "Exists"}},
-		"priorityClassName": "high",
-		"tls":               map[string]any{"clientCertificates": true},
-		"storage":           map[string]any{"className": "fast"},
-		"serviceMonitor":    map[string]any{"enabled": true, "labels": map[string]any{"release": "prometheus"}},
-		"backup":            map[string]any{"enabled": true, "className": "slow", "userSecret": "backup-user"},
+const everything = `
+settings: {auto-compaction-retention: 5m}
+resources: {limits: {memory: 1.5Gi}}
+imagePullSecrets: [{name: pull-secret}]
+labels: {team: common-label}
+annotations: {note: common-annotation}
+podLabels: {mesh: pod-label}
+podAnnotations: {scrape: "pod: annotation"}
+nodeSelector: {disk: node-selector}
+tolerations: [{key: toleration, operator: Exists}]
+affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [{key: node-affinity, operator: Exists}]}]}}}
+topologySpreadConstraints: [{topologyKey: spread-zone, maxSkew: 1, whenUnsatisfiable: DoNotSchedule}]
+priorityClassName: priority-class
+serviceAccountName: service-account
+extraEnv: [{name: EXTRA_VARIABLE, value: "1"}]
+extraVolumes: [{name: extra, configMap: {name: extra-volume}}]
+extraVolumeMounts: [{name: extra, mountPath: /extra-mount}]
+podSecurityContext: {runAsUser: 1234}
+securityContext: {runAsGroup: 5678}
+service: {type: LoadBalancer, annotations: {balancer: internal}}
+tls: {clientCertificates: true, clients: [app]}
+storage: {className: fast}
+serviceMonitor: {enabled: true, labels: {release: prometheus}}
+backup: {enabled: true, className: slow, userSecret: backup-user}
+archive: {url: "s3://a/b?region=c&sse=AES256", secret: bucket, caConfigMap: bucket}
+encryption: {secret: master-key, socket: /run/kms/socket, plugin: {image: plugin-image}, recoveryConfigMap: recovery-key, scratchSize: 1Gi}
+restore: {from: holdfast, claim: holdfast-backup, flags: [--at=20m]}
+`
+
+func parse(t *testing.T, text string) (values map[string]any) {
+	t.Helper()
+	if err := yaml.Unmarshal([]byte(text), &values); err != nil {
+		t.Fatal(err)
 	}
+	return values
 }
 
 // TestObjects: the chart makes objects that Kubernetes takes, each only if it is asked for.
@@ -124,11 +146,12 @@ func TestObjects(t *testing.T) {
 		values map[string]any
 		kinds  string
 	}{
-		"by default": {nil, "PodDisruptionBudget Service Service StatefulSet Secret ConfigMap"},
-		"plain":      {plain, "Service Service StatefulSet"},
-		"everything": {everything(), "PersistentVolumeClaim CronJob PodDisruptionBudget ServiceMonitor Service Service StatefulSet Secret ConfigMap"},
+		"by default": {nil, "PodDisruptionBudget ConfigMap Service Service StatefulSet Secret ConfigMap"},
+		"plain":      {plain, "ConfigMap Service Service StatefulSet"},
+		"everything": {parse(t, everything), "PersistentVolumeClaim CronJob PodDisruptionBudget ConfigMap PersistentVolumeClaim Job ServiceMonitor " +
+			"Service Service StatefulSet Secret ConfigMap Secret Secret"},
 	} {
-		files, err := render("helm", c.values)
+		files, err := render(c.values, nil)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -138,18 +161,71 @@ func TestObjects(t *testing.T) {
 	}
 }
 
-// TestValuesAreChecked: the schema refuses values that are misspelt or would be misread.
-func TestValuesAreChecked(t *testing.T) {
-	for _, values := range []string{
-		`{"replicas": 0}`, `{"replica": 3}`, `{"storage": {"size": 8}}`, `{"clusterState": "old"}`, `{"tls": {"secrets": "a"}}`,
-		`{"settings": {"quota-backend-bytes": 8589934592}}`, `{"settings": {"HOLDFAST_NAME": "a"}}`, `{"backup": {"keep": 0}}`,
-	} {
-		var v map[string]any
-		if err := json.Unmarshal([]byte(values), &v); err != nil {
+// TestValuesReachThePods: no value for pods is ignored by members, backups or restores.
+func TestValuesReachThePods(t *testing.T) {
+	files, err := render(parse(t, everything), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, pod := range decode(t, files).pods {
+		text, err := json.Marshal(pod)
+		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := render("helm", v); err == nil {
-			t.Errorf("%s is accepted", values)
+		want := strings.Fields(`pull-secret common-label pod-label node-selector "toleration" node-affinity priority-class service-account "scrape"
+			EXTRA_VARIABLE extra-volume /extra-mount "runAsUser":1234 "runAsGroup":5678 master-key plugin-image recovery-key
+			unix:///run/kms/socket,/keys/master.key "limits"`)
+		c := pod.Spec.Containers[0]
+		switch c.Name {
+		case "holdfast":
+			want = append(want, `spread-zone","whenUnsatisfiable":"DoNotSchedule","labelSelector":{"matchLabels":{"app":"holdfast"}}`, "podAntiAffinity",
+				"--memory-bytes=536870912", `"medium":"Memory","sizeLimit":"1Gi"`, "--scratch-dir=/scratch", "--auto-compaction-retention=5m", "sse=AES256")
+		case "restore":
+			want = append(want, "--at=20m", "/source/holdfast", "SSL_CERT_FILE", "secretRef")
+		}
+		for _, part := range want {
+			if !strings.Contains(string(text), part) {
+				t.Errorf("the pod of %s lacks %s:\n%s", c.Name, part, text)
+			}
+		}
+		if slices.Contains(c.Args, "--auto-compaction-retention=1h") || (pod.Labels["app"] == "holdfast") != (c.Name == "holdfast") {
+			t.Errorf("the pod of %s has the labels %v and the arguments %q", c.Name, pod.Labels, c.Args)
+		}
+	}
+}
+
+// TestValuesAreChecked: values that are misspelt, would be misread or contradict each other are refused with the reason.
+func TestValuesAreChecked(t *testing.T) {
+	for values, reason := range map[string]string{
+		`replicas: 0`:         "replicas",
+		`replica: 3`:          "replica",
+		`storage: {size: 8}`:  "size",
+		`clusterState: old`:   "clusterState",
+		`tls: {secrets: a}`:   "secrets",
+		`backup: {keep: 0}`:   "keep",
+		`archive: {url: /a}`:  "url",
+		`podLabels: {app: a}`: "The label app cannot be set",
+		`survivor: "0"`:       "survivor=0 is not a member with a volume",
+
+		`settings: {quota-backend-bytes: 8589934592}`:                   "quota-backend-bytes",
+		`settings: {HOLDFAST_NAME: a}`:                                  "settings.HOLDFAST_NAME is not a setting",
+		`settings: {max-txn-op: "5"}`:                                   "settings.max-txn-op is not a setting",
+		`settings: {"": "5"}`:                                           "is not a setting",
+		`settings: {data-dir: /tmp}`:                                    "settings.data-dir cannot be set",
+		`settings: {force-new-cluster: "true"}`:                         "Use the value survivor",
+		`archive: {url: "s3://a", claim: b}`:                            "one archive",
+		`tls: {secret: own, clients: [app]}`:                            "your own authority",
+		`encryption: {plugin: {image: a}}`:                              "needs encryption.socket",
+		`encryption: {recoveryConfigMap: a}`:                            "needs a master key",
+		`{encryption: {secret: a}, resources: {limits: {memory: 6e8}}}`: "less than 256Mi",
+		`{tls: {enabled: false}, restore: {from: a}}`:                   "needs replicas=1",
+	} {
+		parsed := parse(t, values)
+		if parsed["tls"] == nil {
+			parsed["tls"] = map[string]any{"secret": "own"} // making certificates takes long
+		}
+		if _, err := render(parsed, nil); err == nil || !strings.Contains(err.Error(), reason) {
+			t.Errorf("%s is not refused with %q: %v", values, reason, err)
 		}
 	}
 }
@@ -165,14 +241,15 @@ const manifestHeader = `# Three members in Kubernetes, without TLS. Each has a s
 # is made from it: cd packaging && go test -run TestManifestIsCurrent -rewrite
 `
 
-// TestManifestIsCurrent: the manifest for kubectl is what the chart makes without TLS.
+// TestManifestIsCurrent: the manifest for kubectl is what the chart makes of an existing installation without TLS,
+// because kubectl applies it to those too. Nothing checks the members before restarts, so it makes none.
 func TestManifestIsCurrent(t *testing.T) {
-	files, err := render("helm", map[string]any{"tls": map[string]any{"enabled": false}})
+	files, err := render(parse(t, "{tls: {enabled: false}, updateStrategy: OnDelete}"), namespace{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	parts := []string{}
-	for _, name := range []string{"services.yaml", "disruptionbudget.yaml", "statefulset.yaml"} {
+	for _, name := range []string{"services.yaml", "members.yaml", "disruptionbudget.yaml", "statefulset.yaml"} {
 		parts = append(parts, strings.TrimSpace(files[name])+"\n")
 	}
 	want := manifestHeader + strings.Join(parts, "---\n")

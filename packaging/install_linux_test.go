@@ -45,7 +45,7 @@ func packages(t *testing.T) string {
 			built.err = build("", "go", "-C", "..", "build", "-ldflags=-s -w", "-o", binary, "./cmd/holdfast")
 		}
 		if built.err == nil {
-			built.err = build("", "cp", "-r", "testdata/released.service", "helm", built.dir)
+			built.err = build("", "cp", "testdata/released.service", built.dir)
 		}
 		for _, version := range []string{"1.0.0", "1.1.0"} {
 			if built.err == nil {

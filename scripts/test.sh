@@ -18,6 +18,7 @@ if command -v npm >/dev/null && ! [ -d test/e2e/testdata/node/node_modules/etcd3
 fi
 
 scripts/lint.sh --install
+scripts/kubernetes.sh
 
 # -count=1 disables go's cache of test results, because go does not know that many tests depend on
 # the holdfast binary. The two longest packages are named first, so that they start first.

@@ -10,21 +10,26 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "rewrite files that are made from the code")
 
-// docs/configuration.md equals the output of Document.
+// docs/configuration.md equals the output of Document, and the Helm chart knows the names of all settings.
 func TestDocumentIsCurrent(t *testing.T) {
-	const path = "../../docs/configuration.md"
-	var want bytes.Buffer
-	if err := Document(&want); err != nil {
+	var document bytes.Buffer
+	if err := Document(&document); err != nil {
 		t.Fatal(err)
 	}
-	if *rewrite {
-		if err := os.WriteFile(path, want.Bytes(), 0o644); err != nil {
-			t.Fatal(err)
-		}
+	const command = "go test ./internal/config -run TestDocumentIsCurrent -rewrite"
+	names := "# The chart refuses other names under settings. Made by: " + command + "\n"
+	for _, s := range Flags() {
+		names += s.Name + "\n"
 	}
-	got, err := os.ReadFile(path)
-	if err != nil || !bytes.Equal(got, want.Bytes()) {
-		t.Errorf("%s is not what the table says (%v); run go test ./internal/config -run TestDocumentIsCurrent -rewrite", path, err)
+	for path, want := range map[string]string{"../../docs/configuration.md": document.String(), "../../packaging/helm/settings.txt": names} {
+		if *rewrite {
+			if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got, err := os.ReadFile(path); err != nil || string(got) != want {
+			t.Errorf("%s is not what the table says (%v); run %s", path, err, command)
+		}
 	}
 }
 

@@ -9,67 +9,83 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: holdfast
-  labels: {app: holdfast}
+  name: "holdfast"
+  labels: {"app":"holdfast","app.kubernetes.io/instance":"holdfast","app.kubernetes.io/name":"holdfast"}
 spec:
-  selector: {app: holdfast}
+  type: ClusterIP
+  selector: {app: "holdfast"}
   ports:
     - {name: client, port: 2379}
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  name: holdfast-members
-  labels: {app: holdfast}
+  name: "holdfast-members"
+  labels: {"app":"holdfast","app.kubernetes.io/instance":"holdfast","app.kubernetes.io/name":"holdfast"}
 spec:
   clusterIP: None
   # Members have to find each other before any of them is ready.
   publishNotReadyAddresses: true
-  selector: {app: holdfast}
+  selector: {app: "holdfast"}
   ports:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}
     - {name: metrics, port: 2381}
 ---
+# The members are not listed in the pods' template, so a change of their number restarts no pod.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "holdfast-members"
+  labels: {"app":"holdfast","app.kubernetes.io/instance":"holdfast","app.kubernetes.io/name":"holdfast"}
+  annotations: {"helm.sh/resource-policy":"keep","holdfast/defaults":"1","holdfast/replicas":"3","holdfast/scheme":"http"}
+data:
+  initial-cluster: holdfast-0=http://holdfast-0.holdfast-members:2380,holdfast-1=http://holdfast-1.holdfast-members:2380,holdfast-2=http://holdfast-2.holdfast-members:2380
+  initial-cluster-state: new
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: holdfast
+  name: "holdfast"
+  labels: {"app":"holdfast","app.kubernetes.io/instance":"holdfast","app.kubernetes.io/name":"holdfast"}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app: holdfast}
+    matchLabels: {app: "holdfast"}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: holdfast
-  labels: {app: holdfast}
+  name: "holdfast"
+  labels: {"app":"holdfast","app.kubernetes.io/instance":"holdfast","app.kubernetes.io/name":"holdfast"}
+  annotations: {"holdfast/template":"096975143d8c61e3"}
 spec:
   serviceName: holdfast-members
   replicas: 3
   # All members of a new cluster are needed for the first election, so none waits for the one
   # before.
   podManagementPolicy: Parallel
-  # A change restarts no member by itself, since it would also do so while another is down. Delete
-  # the pods one after another, and wait until each is ready.
+  # A change restarts no member by itself. Delete the pods one after another, and wait until each
+  # is ready.
   updateStrategy: {type: OnDelete}
   selector:
-    matchLabels: {app: holdfast}
+    matchLabels: {app: "holdfast"}
   template:
     metadata:
-      labels: {app: holdfast}
+      labels: {"app":"holdfast","app.kubernetes.io/instance":"holdfast","app.kubernetes.io/name":"holdfast"}
     spec:
       terminationGracePeriodSeconds: 15
       # Without it Kubernetes puts HOLDFAST_PORT and the like into the environment, for the services
       # of this name.
       enableServiceLinks: false
+      automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -77,14 +93,22 @@ spec:
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
-                  matchLabels: {app: holdfast}
+                  matchLabels: {app: "holdfast"}
       containers:
         - name: holdfast
           image: "holdfast:latest"
           imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+            readOnlyRootFilesystem: false
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: INITIAL_CLUSTER
+              valueFrom: {configMapKeyRef: {name: holdfast-members, key: initial-cluster}}
+            - name: INITIAL_CLUSTER_STATE
+              valueFrom: {configMapKeyRef: {name: holdfast-members, key: initial-cluster-state}}
           args:
             - serve
             - --name=$(POD)
@@ -95,9 +119,10 @@ spec:
             - --listen-metrics-urls=http://0.0.0.0:2381
             - --listen-peer-urls=http://0.0.0.0:2380
             - --initial-advertise-peer-urls=http://$(POD).holdfast-members:2380
-            - --initial-cluster=holdfast-0=http://holdfast-0.holdfast-members:2380,holdfast-1=http://holdfast-1.holdfast-members:2380,holdfast-2=http://holdfast-2.holdfast-members:2380
-            - --initial-cluster-state=new
             - --initial-cluster-token=holdfast
+            - --initial-cluster=$(INITIAL_CLUSTER)
+            - --initial-cluster-state=$(INITIAL_CLUSTER_STATE)
+            - --auto-promote-learners
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
@@ -116,6 +141,7 @@ spec:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 10
             failureThreshold: 6
+          resources: {"requests":{"cpu":"100m","memory":"512Mi"}}
           volumeMounts:
             - {name: data, mountPath: /data}
   volumeClaimTemplates:

@@ -62,9 +62,11 @@ func TestStatefulSet(t *testing.T) {
 		t.Fatal(err)
 	}
 	found := false
+	var variables []string // references and values, from the ConfigMap
 	for _, document := range strings.Split(string(text), "\n---\n") {
 		var o struct {
 			Kind string
+			Data map[string]string
 			Spec struct {
 				Replicas int
 				Template struct {
@@ -84,6 +86,9 @@ func TestStatefulSet(t *testing.T) {
 		}
 		if err := yaml.Unmarshal([]byte(document), &o); err != nil {
 			t.Fatal(err)
+		}
+		for key, value := range o.Data {
+			variables = append(variables, "$("+strings.ToUpper(strings.ReplaceAll(key, "-", "_"))+")", value)
 		}
 		if o.Kind != "StatefulSet" {
 			continue
@@ -108,7 +113,7 @@ func TestStatefulSet(t *testing.T) {
 			pod := "holdfast-" + string(rune('0'+i))
 			var args []string
 			for _, a := range o.Spec.Template.Spec.Containers[0].Args {
-				args = append(args, strings.ReplaceAll(a, "$(POD)", pod))
+				args = append(args, strings.NewReplacer(append(variables, "$(POD)", pod)...).Replace(a))
 			}
 			accepted(t, pod, args)
 		}

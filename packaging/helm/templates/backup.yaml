@@ -1,64 +1,57 @@
+{{- include "holdfast.load" . }}
 {{- if .Values.backup.enabled }}
+{{- $name := printf "%s-backup" .Release.Name }}
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata:
-  name: {{ .Release.Name }}-backup
-  labels: {app: {{ .Release.Name }}}
-  annotations: {helm.sh/resource-policy: keep}
+{{ include "holdfast.metadata" (list . $name (dict "helm.sh/resource-policy" "keep")) }}
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .Values.backup.className }}
-  storageClassName: {{ . }}
+  storageClassName: {{ quote . }}
   {{- end }}
   resources: {requests: {storage: {{ .Values.backup.size }}}}
 ---
 apiVersion: batch/v1
 kind: CronJob
-metadata:
-  name: {{ .Release.Name }}-backup
-  labels: {app: {{ .Release.Name }}}
+{{ include "holdfast.metadata" (list . $name dict) }}
 spec:
   schedule: {{ .Values.backup.schedule | quote }}
   concurrencyPolicy: Forbid
+  {{- if .Values.restore.from }}
+  suspend: true
+  {{- end }}
   jobTemplate:
     spec:
       backoffLimit: 2
       template:
+        {{- include "holdfast.podMetadata" (list . (dict "app" $name)) | nindent 8 }}
         spec:
           restartPolicy: Never
-          enableServiceLinks: false
-          securityContext:
-            {{- include "securityContext" . | nindent 12 }}
+          {{- include "holdfast.podSpec" . | nindent 10 }}
+          {{- with dig "nodeAffinity" "" (.Values.affinity | default dict) }}
+          affinity: {nodeAffinity: {{ toJson . }}}
+          {{- end }}
           containers:
             - name: backup
-              image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
-              imagePullPolicy: {{ .Values.image.pullPolicy }}
+              {{- include "holdfast.container" . | nindent 14 }}
               args:
                 - backup
                 - /backup/{{ .Release.Name }}
-                - --endpoints={{ include "scheme" . }}://{{ .Release.Name }}:2379
+                - --endpoints={{ include "holdfast.scheme" . }}://{{ .Release.Name }}:2379
                 - --full-every={{ .Values.backup.fullEvery }}
                 - --keep={{ .Values.backup.keep }}
-              {{- if or .Values.tls.enabled .Values.backup.userSecret }}
               env:
-                {{- if .Values.tls.enabled }}
-                {{- include "clientTLS" . | nindent 16 }}
-                {{- end }}
+                {{- include "holdfast.lines" (list "holdfast.clientEnv" . 16) }}
                 {{- with .Values.backup.userSecret }}
                 - name: HOLDFASTCTL_USER
-                  valueFrom: {secretKeyRef: {name: {{ . }}, key: user}}
+                  valueFrom: {secretKeyRef: {name: {{ quote . }}, key: user}}
                 {{- end }}
-              {{- end }}
+                {{- include "holdfast.lines" (list "holdfast.env" . 16) }}
+              resources: {{ .Values.backup.resources | default (dict "requests" (dict "cpu" "100m" "memory" "128Mi") "limits" (dict "memory" "1Gi")) | toJson }}
               volumeMounts:
                 - {name: backup, mountPath: /backup}
-                {{- if .Values.tls.enabled }}
-                - {name: tls, mountPath: /tls, readOnly: true}
-                {{- end }}
+                {{- include "holdfast.lines" (list "holdfast.mounts" . 16) }}
           volumes:
-            - name: backup
-              persistentVolumeClaim: {claimName: {{ .Release.Name }}-backup}
-            {{- if .Values.tls.enabled }}
-            - name: tls
-              secret: {secretName: {{ include "tlsSecret" . }}, defaultMode: 0440}
-            {{- end }}
+            - {name: backup, persistentVolumeClaim: {claimName: {{ $name }}}}
+            {{- include "holdfast.lines" (list "holdfast.volumes" . 12) }}
 {{- end }}

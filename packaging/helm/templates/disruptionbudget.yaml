@@ -1,10 +1,10 @@
+{{- include "holdfast.load" . }}
 {{- if .Values.disruptionBudget }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ .Release.Name }}
+{{ include "holdfast.metadata" (list . .Release.Name dict) }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app: {{ .Release.Name }}}
+    matchLabels: {app: {{ quote .Release.Name }}}
 {{- end }}

@@ -1,12 +1,14 @@
+{{- include "holdfast.load" . }}
 {{- if .Values.serviceMonitor.enabled }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{ merge (dict "app" .Release.Name) .Values.serviceMonitor.labels | toJson }}
+  name: {{ quote .Release.Name }}
+  labels: {{ merge (include "holdfast.labels" . | fromJson) .Values.serviceMonitor.labels | toJson }}
+  annotations: {{ toJson .Values.annotations }}
 spec:
   selector:
-    matchLabels: {app: {{ .Release.Name }}}
+    matchLabels: {app: {{ quote .Release.Name }}}
   endpoints:
     - {port: metrics, interval: {{ .Values.serviceMonitor.interval }}}
 {{- end }}

@@ -1,23 +1,23 @@
+{{- include "holdfast.load" . -}}
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ .Release.Name }}
-  labels: {app: {{ .Release.Name }}}
+{{ include "holdfast.metadata" (list . .Release.Name (.Values.service.annotations | default dict)) }}
 spec:
-  selector: {app: {{ .Release.Name }}}
+  {{- with .Values.service.type }}
+  type: {{ . }}
+  {{- end }}
+  selector: {app: {{ quote .Release.Name }}}
   ports:
     - {name: client, port: 2379}
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "members" . }}
-  labels: {app: {{ .Release.Name }}}
+{{ include "holdfast.metadata" (list . (include "holdfast.members" .) dict) }}
 spec:
   clusterIP: None
   # Members have to find each other before any of them is ready.
   publishNotReadyAddresses: true
-  selector: {app: {{ .Release.Name }}}
+  selector: {app: {{ quote .Release.Name }}}
   ports:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}

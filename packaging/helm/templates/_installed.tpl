@@ -1,0 +1,69 @@
+{{- /*
+Every template begins with this one. It sets .Installed to what the namespace has of this release:
+
+  set       the StatefulSet, or an empty map
+  pod       the spec of its pods, or an empty map
+  pods      the members' pods
+  ready     the numbers of the pods that are ready
+  claims    the numbers of the members that have a volume claim
+  replicas  the number of members before this change; 0 without a cluster
+  voters    the number of members that may still vote; more than replicas soon after shrinking
+  until     the Unix time until which that holds
+  scheme    the scheme of the members' peer URLs; empty without a cluster
+  modern    false if the cluster was installed by a chart that neither compacted nor limited memory
+
+Tools that only render the chart see no namespace, so for them every installation is new.
+
+It also sets .Listed: whether the members follow a list of peers, which needs certificates.
+*/ -}}
+{{- define "holdfast.load" }}
+{{- if not (hasKey . "Installed") }}
+
+{{- /* With --reuse-values, Helm takes the defaults of the chart before, which lack newer values. */}}
+{{- range list "settings" "labels" "annotations" "podLabels" "podAnnotations" "service" "archive" "restore" "encryption" }}
+{{- if not (get $.Values .) }}{{ $_ := set $.Values . dict }}{{ end }}
+{{- end }}
+{{- $_ := set .Values.encryption "scratchSize" (.Values.encryption.scratchSize | default "512Mi") }}
+{{- $_ = set . "Listed" (and .Values.tls.enabled (not (hasKey .Values.settings "initial-cluster"))) }}
+
+{{- $name := .Release.Name }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $pod := dig "spec" "template" "spec" dict $set }}
+{{- $pods := list }}
+{{- $ready := list }}
+{{- $claims := list }}
+{{- range $i := until 7 }}
+{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name $i) }}
+{{- $claims = append $claims $i }}
+{{- with $p := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name $i) }}
+{{- $pods = append $pods $p }}
+{{- $pod = $pod | default $p.spec }}
+{{- range dig "status" "conditions" list $p }}
+{{- if and (eq .type "Ready") (eq .status "True") (not (hasKey $p.metadata "deletionTimestamp")) }}{{ $ready = append $ready $i }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* The annotations of members.yaml count for as long as the cluster or its volumes exist. */}}
+{{- $exists := or $set $claims }}
+{{- $record := dict }}
+{{- if or $exists .Release.IsUpgrade }}
+{{- $record = lookup "v1" "ConfigMap" .Release.Namespace (include "holdfast.members" .) | dig "metadata" "annotations" dict }}
+{{- end }}
+{{- $replicas := 0 }}
+{{- $scheme := "" }}
+{{- if $exists }}
+{{- $replicas = max (get $record "holdfast/replicas") (dig "spec" "replicas" 0 $set) | default (len $claims) }}
+{{- $scheme = get $record "holdfast/scheme" }}
+{{- with regexFind "--listen-peer-urls=https?" (toJson $pod) }}{{ $scheme = trimPrefix "--listen-peer-urls=" . }}{{ end }}
+{{- end }}
+{{- $voters := $replicas }}
+{{- $until := get $record "holdfast/voters-until" | int64 }}
+{{- if and $exists (lt (now | unixEpoch | int64) $until) }}{{ $voters = max $replicas (get $record "holdfast/voters") }}{{ end }}
+{{- $modern := or (eq (get $record "holdfast/defaults") "2") (and (not $exists) (not .Release.IsUpgrade)) }}
+
+{{- $_ = set . "Installed" (dict "set" $set "pod" $pod "pods" $pods "ready" $ready "claims" $claims "replicas" (int $replicas)
+  "voters" (int $voters) "until" $until "scheme" $scheme "modern" $modern) }}
+{{- end }}
+{{- end -}}

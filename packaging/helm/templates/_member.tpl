@@ -1,0 +1,162 @@
+{{- /* The template of the members' pods. */ -}}
+{{- define "holdfast.member" -}}
+{{- $members := include "holdfast.members" . }}
+{{- $scheme := include "holdfast.scheme" . }}
+{{- $encrypted := include "holdfast.keys" . }}
+{{- $scratch := .Values.encryption.scratchSize }}
+{{- $issues := and .Values.tls.enabled .Values.tls.clientCertificates (not .Values.tls.secret) }}
+{{- $own := dict "app" .Release.Name "app.kubernetes.io/name" "holdfast" "app.kubernetes.io/instance" .Release.Name }}
+{{- include "holdfast.podMetadata" (list . $own) }}
+spec:
+  terminationGracePeriodSeconds: 15
+  {{- include "holdfast.podSpec" . | nindent 2 }}
+  affinity:
+    {{- with .Values.affinity }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+    {{- if not (hasKey (.Values.affinity | default dict) "podAntiAffinity") }}
+    podAntiAffinity:
+      preferredDuringSchedulingIgnoredDuringExecution:
+        - weight: 100
+          podAffinityTerm:
+            topologyKey: kubernetes.io/hostname
+            labelSelector:
+              matchLabels: {app: {{ quote .Release.Name }}}
+    {{- end }}
+  {{- with .Values.topologySpreadConstraints }}
+  topologySpreadConstraints:
+    {{- range . }}
+    - {{ merge dict . (ternary dict (dict "labelSelector" (dict "matchLabels" (dict "app" $.Release.Name))) (hasKey . "labelSelector")) | toJson }}
+    {{- end }}
+  {{- end }}
+  containers:
+    - name: holdfast
+      {{- include "holdfast.container" . | nindent 6 }}
+      env:
+        - name: POD
+          valueFrom: {fieldRef: {fieldPath: metadata.name}}
+        {{- if not .Listed }}
+        - name: INITIAL_CLUSTER
+          valueFrom: {configMapKeyRef: {name: {{ $members }}, key: initial-cluster}}
+        - name: INITIAL_CLUSTER_STATE
+          valueFrom: {configMapKeyRef: {name: {{ $members }}, key: initial-cluster-state}}
+        {{- end }}
+        {{- if .Values.tls.enabled }}
+        # For "kubectl exec POD -- holdfast ...".
+        - {name: HOLDFASTCTL_ENDPOINTS, value: "https://127.0.0.1:2379"}
+        {{- end }}
+        {{- include "holdfast.lines" (list "holdfast.clientEnv" . 8) }}
+        {{- include "holdfast.lines" (list "holdfast.env" . 8) }}
+      {{- with .Values.archive.secret }}
+      envFrom: [{secretRef: {name: {{ quote . }}}}]
+      {{- end }}
+      args:
+        - serve
+        - --name=$(POD)
+        - --data-dir=/data/member
+        - --log-format=json
+        - --listen-client-urls={{ $scheme }}://0.0.0.0:2379
+        - --advertise-client-urls={{ $scheme }}://$(POD).{{ $members }}:2379
+        - --listen-metrics-urls=http://0.0.0.0:2381
+        - --listen-peer-urls={{ $scheme }}://0.0.0.0:2380
+        - --initial-advertise-peer-urls={{ $scheme }}://$(POD).{{ $members }}:2380
+        - --initial-cluster-token={{ .Release.Name }}
+        {{- if .Listed }}
+        - --peers-file=/members/peers
+        {{- else }}
+        - --initial-cluster=$(INITIAL_CLUSTER)
+        - --initial-cluster-state=$(INITIAL_CLUSTER_STATE)
+        - --auto-promote-learners
+        {{- end }}
+        {{- if .Values.survivor }}
+        - --force-new-cluster
+        {{- end }}
+        {{- if .Values.tls.enabled }}
+        - --cert-file=/tls/tls.crt
+        - --key-file=/tls/tls.key
+        {{- if .Values.tls.clientCertificates }}
+        - --client-cert-auth
+        - --trusted-ca-file={{ if $issues }}/clients/trusted.crt{{ else }}/tls/ca.crt{{ end }}
+        {{- end }}
+        - --peer-cert-file=/tls/tls.crt
+        - --peer-key-file=/tls/tls.key
+        - --peer-client-cert-auth
+        - --peer-trusted-ca-file=/tls/ca.crt
+        # A pod's address has no name in the certificate, and not always one in the DNS.
+        - --peer-skip-client-san-verification
+        {{- end }}
+        {{- if and .Installed.modern (not (pick .Values.settings "auto-compaction-retention" "auto-compaction-mode")) }}
+        - --auto-compaction-retention=1h
+        {{- end }}
+        {{- with .Values.archive.url }}
+        - {{ printf "--archive=%s" . | quote }}
+        {{- end }}
+        {{- if .Values.archive.claim }}
+        - --archive=/archive/{{ .Release.Name }}
+        {{- end }}
+        {{- if $encrypted }}
+        - --scratch-dir=/scratch
+        {{- with include "holdfast.resources" . | fromJson | dig "limits" "memory" "" }}
+        {{- $rest := sub (include "holdfast.bytes" .) (include "holdfast.bytes" $scratch) }}
+        {{- if lt $rest 268435456 }}
+        {{- fail (printf "The memory limit of %v includes encryption.scratchSize of %s, which leaves the member less than 256Mi. Raise the limit, or lower that size." . $scratch) }}
+        {{- end }}
+        # The files in /scratch count toward the container's limit.
+        - --memory-bytes={{ $rest }}
+        {{- end }}
+        {{- end }}
+        {{- range $name, $value := .Values.settings }}
+        - {{ printf "--%s=%s" $name $value | quote }}
+        {{- end }}
+      ports:
+        - {name: client, containerPort: 2379}
+        - {name: peer, containerPort: 2380}
+        - {name: metrics, containerPort: 2381}
+      # This port answers from the first moment. A member that takes over a large state, or
+      # waits for the others, is alive and not ready, however long that takes; /readyz says what
+      # it waits for.
+      startupProbe:
+        httpGet: {path: /livez, port: metrics}
+        periodSeconds: 2
+        failureThreshold: 30
+      readinessProbe:
+        httpGet: {path: /readyz, port: metrics}
+        periodSeconds: 5
+      livenessProbe:
+        httpGet: {path: /livez, port: metrics}
+        periodSeconds: 10
+        failureThreshold: 6
+      resources: {{ include "holdfast.resources" . }}
+      volumeMounts:
+        - {name: data, mountPath: /data}
+        {{- if .Listed }}
+        - {name: members, mountPath: /members, readOnly: true}
+        {{- end }}
+        {{- if $issues }}
+        - {name: clients, mountPath: /clients, readOnly: true}
+        {{- end }}
+        {{- if .Values.archive.claim }}
+        - {name: archive, mountPath: /archive}
+        {{- end }}
+        {{- if $encrypted }}
+        - {name: scratch, mountPath: /scratch}
+        {{- end }}
+        {{- include "holdfast.lines" (list "holdfast.mounts" . 8) }}
+  {{- if or .Values.archive.claim $encrypted (include "holdfast.volumes" .) }}
+  volumes:
+    {{- if .Listed }}
+    - {name: members, configMap: {name: {{ $members }}}}
+    {{- end }}
+    {{- if $issues }}
+    # Without the key of the clients' authority.
+    - {name: clients, secret: {secretName: {{ .Release.Name }}-clients-ca, items: [{key: trusted.crt, path: trusted.crt}]}}
+    {{- end }}
+    {{- with .Values.archive.claim }}
+    - {name: archive, persistentVolumeClaim: {claimName: {{ quote . }}}}
+    {{- end }}
+    {{- if $encrypted }}
+    - {name: scratch, emptyDir: {medium: Memory, sizeLimit: {{ $scratch }}}}
+    {{- end }}
+    {{- include "holdfast.lines" (list "holdfast.volumes" . 4) }}
+  {{- end }}
+{{- end -}}
