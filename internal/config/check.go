@@ -50,6 +50,7 @@ func (c *Config) complete(given func(name string) bool) (warnings []Warning) {
 	}
 	c.LogOutputs = slices.Compact(c.LogOutputs)
 	warnings = append(warnings, c.securityWarnings()...)
+	warnings = append(warnings, c.peerListWarnings()...)
 	if c.UnsafeNoFsync {
 		warnings = append(warnings, "--unsafe-no-fsync is on: a power cut or a crash of the system loses acknowledged "+
 			"writes and may make the data unreadable. Use it only for data that you can lose.")

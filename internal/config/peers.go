@@ -100,7 +100,7 @@ func decodePeer(item string) (p Peer, complaint string) {
 }
 
 func checkPeers(c *Config) (complaint string) {
-	if len(c.Peers) > 0 || c.Source("peers") != FromDefault {
+	if len(c.Peers) > 0 {
 		_, complaint = decodePeers(strings.Join(c.Peers, ","))
 	}
 	return complaint
@@ -113,8 +113,6 @@ func (c *Config) CheckPeerList() error {
 		flag = "--peers-file"
 	}
 	switch {
-	case !c.ListsPeers() && c.Source("peers-remove-after") != FromDefault:
-		return valueError("--peers-remove-after is set, but neither --peers nor --peers-file is")
 	case !c.ListsPeers():
 		return nil
 	case len(c.Peers) > 0 && c.PeersFile != "":
@@ -127,6 +125,20 @@ func (c *Config) CheckPeerList() error {
 		return valueError("--max-learners is 0, but with %s every new member begins as a learner", flag)
 	}
 	return nil
+}
+
+// peerListWarnings returns a warning for each setting that has no effect because there is no list.
+func (c *Config) peerListWarnings() (warnings []Warning) {
+	if c.ListsPeers() {
+		return nil
+	}
+	if c.Source("peers") != FromDefault || c.Source("peers-file") != FromDefault {
+		warnings = append(warnings, "--peers or --peers-file is empty, so the member runs without a list.")
+	}
+	if s, _ := lookup("peers-remove-after"); s.format(c) != s.Default {
+		warnings = append(warnings, "--peers-remove-after is ignored without --peers or --peers-file.")
+	}
+	return warnings
 }
 
 // isUnset reports whether a setting has its default, or one of the values others. A program may have changed a field
