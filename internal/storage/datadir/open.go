@@ -114,7 +114,7 @@ func (d *Dir) load() error {
 	slices.Sort(names)
 	d.warnOfForeign(names)
 	has := func(name string) bool { return slices.Contains(names, name) }
-	if has(formatName) { // before anything is changed (D8)
+	if has(formatName) && !has(removingName) { // before anything is changed (D8)
 		if _, err := d.readFormat(); err != nil {
 			return err
 		}
