@@ -1,6 +1,6 @@
 # CI runs "make test". docs/testing.md describes each test target and its duration.
 
-.PHONY: build release serve check test race lint fuzz parity etcds etcd patroni kubeadm chart console tabs proxies kube crash sim chaos soak upgrade careless memory damage s3 browse bench
+.PHONY: build release serve check test race lint fuzz parity etcds etcd patroni kubeadm chart console tabs proxies kube crash sim chaos soak upgrade healing careless memory damage s3 browse bench
 
 build: ## the binary, in bin/
 	@[ -e bin/holdfast ] || echo "The first build takes some minutes."
@@ -72,6 +72,10 @@ soak: ## SOAK_KILLS (200) times kill -9 under load
 
 upgrade: ## a cluster under load from each release in RELEASED to this build, back, and forward again
 	@scripts/upgrade.sh
+
+healing: ## clusters with --peers: 200 seeds of each story in the simulator, and real processes that are killed at each step
+	go test -count=1 -timeout 1h -run TestListed ./internal/testkit/sim -args -listed-seeds=200
+	HEALING=full go test -count=1 -v -timeout 1h -run 'TestThreeCommands|TestAllStartOrders' ./test/e2e
 
 careless: ## a careful client at three members beside careless loads of full size
 	cd bench && CARELESS=full go test -count=1 -v -timeout 1h -run TestCarefulClient .

@@ -84,7 +84,10 @@ func (m *Member) bootstrap(ctx context.Context, dir *datadir.Dir) (b wiring.Boot
 	}
 	answers := m.queryPeers(ctx, b.Members, peerQueryTimeout)
 	b.Token = m.chooseClusterToken(answers, b.Token, b.Members)
-	if err := m.checkNotBootstrapped(answers, b.Token, b.Members); err != nil || len(c.Follow) == 0 {
+	if err := m.checkNotBootstrapped(answers, b.Token, b.Members); err != nil {
+		return b, errors.Join(err, recordWitnesses(dir, answers, err))
+	}
+	if err := checkWitnesses(dir, answers); err != nil || len(c.Follow) == 0 {
 		return b, err
 	}
 	err = m.bootstrapFollower(ctx, &b, slices.MinFunc(b.Members, func(a, b config.InitialMember) int { return cmp.Compare(a.Name, b.Name) }))
@@ -178,12 +181,12 @@ func (m *Member) checkNotBootstrapped(answers []peerResponse, token string, list
 				"(holdfast member add) and start it with --initial-cluster-state=existing", a.url.String(), a.members.Cluster, cluster)
 		}
 		if slices.Contains(a.members.Removed, id.String()) {
-			return fmt.Errorf("the member at %s says that this member (%v) was removed from the cluster: have it added anew (holdfast member add), "+
-				"and start it with --initial-cluster-state=existing", a.url.String(), id)
+			return hasRunError{fmt.Errorf("the member at %s says that this member (%v) was removed from the cluster: have it added anew (holdfast member add), "+
+				"and start it with --initial-cluster-state=existing", a.url.String(), id)}
 		}
 		for _, one := range a.members.Members {
 			if one.ID == id.String() && (one.HasRun || len(one.ClientURLs) > 0) {
-				return alreadyBootstrappedError(a.url, id, m.config.DataDir)
+				return hasRunError{alreadyBootstrappedError(a.url, id, m.config.DataDir)}
 			}
 		}
 	}

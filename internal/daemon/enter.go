@@ -25,9 +25,9 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/peerlist"
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/machine"
-	"holdfast/internal/state/member"
 	"holdfast/internal/storage/datadir"
 )
 
@@ -209,25 +209,35 @@ func (n peerNetwork) ask(ctx context.Context, timeout time.Duration, peerURL, pa
 	return json.Unmarshal(content, answer)
 }
 
-// awaitFirstContact delays serving clients until a listed member has caught up with the cluster for the first time.
-// Before that, its store may be empty although the cluster has data, and it would answer serializable reads from it.
-// It then gives a learner some time to be promoted, because a learner refuses most requests.
-func (m *Member) awaitFirstContact(ctx context.Context) error {
-	if m.list == nil {
-		return nil
-	}
-	published := func(one member.Member) bool { return one.ID == m.node.MemberID() && one.Name != "" }
-	if !slices.ContainsFunc(m.node.Replica.Machine().Members(), published) {
-		select {
-		case <-m.core.Published():
-		case <-m.node.Failed():
-			return m.node.Status().Failed
-		case <-ctx.Done():
-			return fmt.Errorf("start: %s: %w", m.startup.describe(), context.Cause(ctx))
-		}
-	}
-	for began := time.Now(); m.bootstrapped && m.node.Status().Learner && time.Since(began) < promotionTimeout && ctx.Err() == nil; {
+// awaitVote gives a newcomer some time to be promoted before it serves clients, because a learner refuses most requests.
+func (m *Member) awaitVote(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, promotionTimeout)
+	defer cancel()
+	for m.list != nil && m.bootstrapped && m.node.Status().Learner && ctx.Err() == nil {
 		time.Sleep(20 * time.Millisecond)
 	}
-	return nil
+}
+
+// listedMembers returns the ids of the members that the list has.
+func (m *Member) listedMembers() (ids []uint64) {
+	for _, one := range m.node.Replica.Machine().Members() {
+		if m.list != nil && m.core.Keeper().Lists(one) {
+			ids = append(ids, uint64(one.ID))
+		}
+	}
+	return ids
+}
+
+// reportList adds the list and the files of removed members to this member's report.
+func (m *Member) reportList(d *holdfastpb.MemberDetails) {
+	d.RemovedFolders, _ = m.core.Dir().SetAsideCopies() // a directory that cannot be listed has other symptoms
+	for i, path := range d.RemovedFolders {
+		d.RemovedFolders[i] = strings.ToValidUTF8(path, "?")
+	}
+	if m.list != nil {
+		var err error
+		if d.Peers, err = m.list.URLs(); err != nil {
+			d.PeersError = strings.ToValidUTF8(err.Error(), "?")
+		}
+	}
 }

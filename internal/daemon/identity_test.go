@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/daemon"
 	"holdfast/internal/testkit/servertest"
@@ -110,4 +111,53 @@ func TestMemberThatNobodyCanDial(t *testing.T) {
 	// With one of three members down, its vote is needed.
 	rest[0].kill()
 	c.put(c.to(hidden, rest[1]), "two of three", "z")
+}
+
+// TestEmptiedMajorityWithInitialCluster shows how far etcd's flags protect a cluster of three whose majority is emptied.
+// A majority may found a cluster, so two that have never heard from the survivor serve an empty store until it is back.
+// Two that it has refused once do not.
+func TestEmptiedMajorityWithInitialCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
+	t.Parallel()
+	for _, refusedBefore := range []bool{true, false} {
+		c := newCluster(t, 3)
+		c.start(c.list...)
+		survivor, emptied := c.list[2], c.list[:2]
+		c.put(c.to(survivor), "before", "x")
+		servertest.WaitFor(t, "the survivor to meet both others", func() bool {
+			return strings.Count(servertest.Page(t, t.Context(), "http://"+survivor.peer+"/members"), `"hasRun":true`) == 2
+		})
+		for _, m := range emptied {
+			c.stop(m)
+			m.fs = vfs.NewMem()
+			if refusedBefore {
+				if why := c.restartRefused(m); !strings.Contains(why, "has run before") {
+					t.Fatalf("beside the survivor, %s ends with: %s", m.name, why)
+				}
+			}
+		}
+		survivor.kill()
+		if refusedBefore {
+			for _, m := range emptied {
+				if err := c.try(m); err == nil || !strings.Contains(err.Error(), "at an earlier start") || !strings.Contains(err.Error(), "data/WITNESS") {
+					t.Fatalf("while the survivor is down, %s starts with: %v", m.name, err)
+				}
+			}
+			continue
+		}
+		c.start(emptied...)
+		if r, err := c.to(emptied...).Get(servertest.Within(t), "before", clientv3.WithSerializable()); err != nil || r.Count != 0 {
+			t.Fatalf("the manual says that this gives an empty store, but: %v, %v", r, err)
+		}
+		ended := make(chan error, 1)
+		go func() { ended <- c.try(survivor) }()
+		for _, m := range emptied {
+			servertest.WaitFor(t, m.name+" to end when the survivor is back", func() bool { return m.Err() != nil })
+		}
+		if err := <-ended; err != nil {
+			t.Errorf("the survivor: %v", err)
+		}
+	}
 }

@@ -249,9 +249,10 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	if err := m.awaitCluster(ctx); err != nil {
 		return nil, err
 	}
-	if err := m.awaitFirstContact(ctx); err != nil {
+	if err := m.core.AwaitFirstContact(ctx); err != nil {
 		return nil, err
 	}
+	m.awaitVote(ctx)
 	m.awaitPromotion(ctx)
 	if err := m.awaitFormerPeers(ctx); err != nil {
 		return nil, err
@@ -354,6 +355,7 @@ func (m *Member) serveClients() error {
 		CallPeer:     m.callPeer,
 		Overview:     m.overview,
 		RepairMember: m.repair,
+		Listed:       m.listedMembers,
 
 		Hosts:    c.HostWhitelist,
 		Profiles: c.EnablePprof,

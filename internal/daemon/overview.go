@@ -107,6 +107,7 @@ func (m *Member) report(ctx context.Context) ([]byte, error) {
 	}
 	add(m.tls, false, m.config.CertFile)
 	add(m.peerTLS, true, m.config.PeerCertFile)
+	m.reportList(d)
 	return m.server.Report(ctx, d)
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,10 +15,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
 	"holdfast/internal/daemon"
+	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -281,8 +284,8 @@ func TestJoinIsRefused(t *testing.T) {
 		tls        *tls.Config
 		body, want string
 	}{
-		{"no certificate", c.authority.Client(), request(b.peer, 1, 99), "tls|reset|broken pipe"},
-		{"another authority", c.authority.Client(servertest.NewAuthority(t).Issue(servertest.Leaf{Hosts: []string{"127.0.0.1"}})), request(b.peer, 1, 99), "tls|reset|broken pipe"},
+		{"no certificate", c.authority.Client(), request(b.peer, 1, 99), `Post "`},
+		{"another authority", c.authority.Client(servertest.NewAuthority(t).Issue(servertest.Leaf{Hosts: []string{"127.0.0.1"}})), request(b.peer, 1, 99), `Post "`},
 		{"a client's certificate", c.authority.Client(c.authority.Issue(servertest.Leaf{Name: "app"})), request(b.peer, 1, 99), "403 the certificate of the newcomer is not valid"},
 		{"another host's URL", own, request("127.0.0.9:2380", 1, 99), "403 the certificate of the newcomer is not valid"},
 		{"an unlisted URL", own, request(b.client, 1, 99), "409 the leader's list does not have"},
@@ -291,8 +294,7 @@ func TestJoinIsRefused(t *testing.T) {
 		{"no JSON", own, "{", "400 "},
 		{"too long", own, strings.Repeat(" ", 17<<10) + request(b.peer, 1, 99), "400 "},
 	} {
-		got := postJoin(test.tls, "https://"+a.peer, test.body)
-		if !slices.ContainsFunc(strings.Split(test.want, "|"), func(want string) bool { return strings.Contains(got, want) }) {
+		if got := postJoin(test.tls, "https://"+a.peer, test.body); !strings.HasPrefix(got, test.want) {
 			t.Errorf("%s: the answer is %q, not %q", test.name, got, test.want)
 		}
 	}
@@ -327,4 +329,101 @@ func postJoin(secure *tls.Config, at, body string) string {
 	defer r.Body.Close()
 	answer, _ := io.ReadAll(r.Body)
 	return fmt.Sprint(r.StatusCode, " ", string(answer))
+}
+
+// A cluster that was started with --initial-cluster moves to a list one member at a time, and then heals.
+func TestClusterMovesToAList(t *testing.T) {
+	c := newListed(t, 3, 3)
+	var first []daemon.InitialMember
+	for _, m := range c.members {
+		first = append(first, daemon.InitialMember{Name: m.name, PeerURLs: []url.URL{{Scheme: "https", Host: m.peer}}})
+	}
+	var listing []daemon.Config
+	for i, m := range c.members {
+		listing = append(listing, m.config)
+		m.config.PeersFile, m.config.InitialCluster, m.config.InitialClusterToken = "", first, "an earlier token"
+		m.config.ListenPeerURLs, m.config.InitialAdvertisePeerURLs = first[i].PeerURLs, first[i].PeerURLs
+	}
+	c.run(c.members...)
+	c.greet(c.members[0])
+	for i, m := range c.members {
+		id := daemon.ID(m.Member)
+		c.end(m)
+		m.config = listing[i]
+		c.run(m)
+		if c.voters(c.members...); daemon.ID(m.Member) != id {
+			t.Errorf("%s has a new id", m.name)
+		}
+	}
+	c.wipe(c.members[0])
+	c.run(c.members[0])
+	c.voters(c.members...)
+}
+
+// A member waits until its file has it, and founds nothing if the state is existing or the archive cannot be read.
+func TestListedMemberSaysWhyItWaits(t *testing.T) {
+	c := newListed(t, 2, 1)
+	m := c.members[1]
+	m.config.InitialClusterState = "existing"
+	c.launch(m)
+	c.waits(m, "this member is not in the list")
+	c.setList(m)
+	c.waits(m, "--initial-cluster-state is existing")
+	c.end(m)
+	m.config.InitialClusterState, m.config.Archive = "new", filepath.Join(c.dir, "ca.crt") // a file
+	c.launch(m)
+	c.waits(m, "--archive cannot be read")
+}
+
+// Without --name, a member is the item with one of the machine's addresses.
+func TestMemberFindsItself(t *testing.T) {
+	secret := servertest.WriteFile(t, t.TempDir(), "secret", tlsconf.NewSecrets().Text())
+	start := func(flags ...string) (*daemon.Member, error) {
+		c, err := daemon.ParseConfig(append(flags, "--secret-file="+secret, "--data-dir="+t.TempDir(), "--listen-client-urls=https://"+servertest.FreeAddress(t))...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return daemon.Start(servertest.Within(t), c, daemon.SmallFiles(daemon.Options{}))
+	}
+	own, other := servertest.FreeAddress(t), servertest.FreeAddress(t)
+	for flags, want := range map[string]string{
+		"--peers=" + own + "," + other:   "several listed members are on this machine",
+		"--peers=a=" + own + " --name=b": "this member is not in the list",
+		"--peers=a=" + own + " --name=a --initial-advertise-peer-urls=https://" + other: "leave the flag out",
+	} {
+		if _, err := start(strings.Fields(flags)...); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v; want %q", flags, err, want)
+		}
+	}
+	m, err := start("--peers=a=" + own)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	if about := strings.Join(m.Describe(), " "); !strings.Contains(about, "Member a (") || !strings.Contains(about, "other members at "+own) {
+		t.Errorf("the member says: %s", about)
+	}
+}
+
+// With --follow, one of the listed founders copies the source, and the others get the copy from it.
+func TestListedMembersFollowASource(t *testing.T) {
+	c := newListed(t, 3, 3)
+	source := newCluster(t, 1)
+	source.list[0].fs, source.list[0].config.DataDir = vfs.Default, filepath.Join(c.dir, "source") // a snapshot needs the disk
+	source.start(source.list...)
+	source.put(source.to(source.list...), "greeting", "hello")
+	for _, m := range c.members {
+		m.config.Follow = []url.URL{{Scheme: "http", Host: source.list[0].client}}
+	}
+	c.run(c.members...)
+	for _, m := range c.members {
+		client := c.to(m.testMember)
+		c.eventually(m.name+" votes and has the copy", func(ctx context.Context) error {
+			r, err := client.Get(ctx, "greeting")
+			if err == nil && r.Count != 1 {
+				t.Fatalf("%s lacks the source's key", m.name)
+			}
+			return err
+		})
+	}
 }

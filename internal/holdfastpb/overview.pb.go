@@ -25,6 +25,7 @@ const (
 
 type OverviewRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	OnlyListed    bool                   `protobuf:"varint,1,opt,name=only_listed,json=onlyListed,proto3" json:"only_listed,omitempty"` // the response has only the field listed, and no other member is asked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -57,6 +58,13 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
 	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *OverviewRequest) GetOnlyListed() bool {
+	if x != nil {
+		return x.OnlyListed
+	}
+	return false
 }
 
 type OverviewPasswordRequest struct {
@@ -127,6 +135,7 @@ type OverviewResponse struct {
 	ArchiveKeepSeconds int64                  `protobuf:"varint,12,opt,name=archive_keep_seconds,json=archiveKeepSeconds,proto3" json:"archive_keep_seconds,omitempty"`
 	FollowState        string                 `protobuf:"bytes,13,opt,name=follow_state,json=followState,proto3" json:"follow_state,omitempty"` // alone, following, broken or took over
 	PeerList           bool                   `protobuf:"varint,14,opt,name=peer_list,json=peerList,proto3" json:"peer_list,omitempty"`         // the member runs with --peers
+	Listed             []uint64               `protobuf:"varint,20,rep,packed,name=listed,proto3" json:"listed,omitempty"`                      // with only_listed: the ids of the members that its --peers has
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -257,6 +266,13 @@ func (x *OverviewResponse) GetPeerList() bool {
 		return x.PeerList
 	}
 	return false
+}
+
+func (x *OverviewResponse) GetListed() []uint64 {
+	if x != nil {
+		return x.Listed
+	}
+	return nil
 }
 
 type OverviewAlarm struct {
@@ -436,6 +452,9 @@ type MemberDetails struct {
 	LeaderlessNanoseconds int64                  `protobuf:"varint,3,opt,name=leaderless_nanoseconds,json=leaderlessNanoseconds,proto3" json:"leaderless_nanoseconds,omitempty"` // for how long it has known no leader; 0 while it knows one
 	HadLeader             bool                   `protobuf:"varint,4,opt,name=had_leader,json=hadLeader,proto3" json:"had_leader,omitempty"`                                     // at any time since its start
 	Certificates          []*MemberCertificate   `protobuf:"bytes,5,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	Peers                 []string               `protobuf:"bytes,20,rep,name=peers,proto3" json:"peers,omitempty"`                                         // the peer URLs of its --peers or --peers-file, sorted
+	PeersError            string                 `protobuf:"bytes,21,opt,name=peers_error,json=peersError,proto3" json:"peers_error,omitempty"`             // why its file cannot be used; peers is then the last good list
+	RemovedFolders        []string               `protobuf:"bytes,22,rep,name=removed_folders,json=removedFolders,proto3" json:"removed_folders,omitempty"` // in its data directory, with the files of removed members
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -505,6 +524,27 @@ func (x *MemberDetails) GetCertificates() []*MemberCertificate {
 	return nil
 }
 
+func (x *MemberDetails) GetPeers() []string {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetPeersError() string {
+	if x != nil {
+		return x.PeersError
+	}
+	return ""
+}
+
+func (x *MemberDetails) GetRemovedFolders() []string {
+	if x != nil {
+		return x.RemovedFolders
+	}
+	return nil
+}
+
 type MemberCertificate struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Peer          bool                   `protobuf:"varint,1,opt,name=peer,proto3" json:"peer,omitempty"`                         // it is shown to members, not to clients
@@ -569,11 +609,13 @@ var File_internal_holdfastpb_overview_proto protoreflect.FileDescriptor
 
 const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\n" +
-	"\"internal/holdfastpb/overview.proto\x12\vholdfast.v1\x1a!internal/holdfastpb/cluster.proto\"\x11\n" +
-	"\x0fOverviewRequest\"I\n" +
+	"\"internal/holdfastpb/overview.proto\x12\vholdfast.v1\x1a!internal/holdfastpb/cluster.proto\"2\n" +
+	"\x0fOverviewRequest\x12\x1f\n" +
+	"\vonly_listed\x18\x01 \x01(\bR\n" +
+	"onlyListed\"I\n" +
 	"\x17OverviewPasswordRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
-	"\bpassword\x18\x02 \x01(\tR\bpassword\"\xc0\x04\n" +
+	"\bpassword\x18\x02 \x01(\tR\bpassword\"\xd8\x04\n" +
 	"\x10OverviewResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x123\n" +
 	"\amembers\x18\x02 \x03(\v2\x19.holdfast.v1.MemberReportR\amembers\x122\n" +
@@ -590,7 +632,8 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\aarchive\x18\v \x01(\bR\aarchive\x120\n" +
 	"\x14archive_keep_seconds\x18\f \x01(\x03R\x12archiveKeepSeconds\x12!\n" +
 	"\ffollow_state\x18\r \x01(\tR\vfollowState\x12\x1b\n" +
-	"\tpeer_list\x18\x0e \x01(\bR\bpeerList\";\n" +
+	"\tpeer_list\x18\x0e \x01(\bR\bpeerList\x12\x16\n" +
+	"\x06listed\x18\x14 \x03(\x04R\x06listed\";\n" +
 	"\rOverviewAlarm\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\x04R\x06member\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\x05R\x04type\"\xd0\x02\n" +
@@ -605,7 +648,7 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\ametrics\x18\x06 \x01(\tR\ametrics\x12\x18\n" +
 	"\aunready\x18\a \x03(\tR\aunready\x12\x18\n" +
 	"\arelease\x18\b \x01(\tR\arelease\x124\n" +
-	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xe5\x01\n" +
+	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xc5\x02\n" +
 	"\rMemberDetails\x12\x1d\n" +
 	"\n" +
 	"last_index\x18\x01 \x01(\x04R\tlastIndex\x12\x1b\n" +
@@ -613,7 +656,11 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\x16leaderless_nanoseconds\x18\x03 \x01(\x03R\x15leaderlessNanoseconds\x12\x1d\n" +
 	"\n" +
 	"had_leader\x18\x04 \x01(\bR\thadLeader\x12B\n" +
-	"\fcertificates\x18\x05 \x03(\v2\x1e.holdfast.v1.MemberCertificateR\fcertificates\"\\\n" +
+	"\fcertificates\x18\x05 \x03(\v2\x1e.holdfast.v1.MemberCertificateR\fcertificates\x12\x14\n" +
+	"\x05peers\x18\x14 \x03(\tR\x05peers\x12\x1f\n" +
+	"\vpeers_error\x18\x15 \x01(\tR\n" +
+	"peersError\x12'\n" +
+	"\x0fremoved_folders\x18\x16 \x03(\tR\x0eremovedFolders\"\\\n" +
 	"\x11MemberCertificate\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\bR\x04peer\x12\x1b\n" +
 	"\tnot_after\x18\x02 \x01(\x03R\bnotAfter\x12\x16\n" +

@@ -48,6 +48,8 @@ type Options struct {
 	Overview func(context.Context) (*holdfastpb.OverviewResponse, error)
 	// RepairMember makes another member in quarantine fetch its state again. It may be nil.
 	RepairMember func(ctx context.Context, member uint64) error
+	// Listed returns the ids of the members that --peers has. It may be nil.
+	Listed func() []uint64
 	// CallPeer makes a peer call to another member; nil if there are no others.
 	CallPeer func(ctx context.Context, to ident.MemberID, method string) ([]byte, error)
 	Writers  *throttle.Writers // large answers pause for them; nil means that nobody writes

@@ -43,6 +43,9 @@ func (o *overviewServer) Get(ctx context.Context, r *holdfastpb.OverviewRequest)
 	if err := rejectUnknownFields("the request for the overview", r); err != nil {
 		return nil, err
 	}
+	if r.OnlyListed && o.s.o.Listed != nil {
+		return &holdfastpb.OverviewResponse{Listed: o.s.o.Listed()}, nil
+	}
 	if o.s.o.Overview == nil {
 		return nil, unimplemented("holdfast.v1.Overview", "Get")
 	}

@@ -111,9 +111,13 @@ func (f *program) memberRemoveCommand() *cobra.Command {
 			return err
 		}
 		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p memberPrinter) error {
+			listed := isListed(ctx, client, id)
 			resp, err := client.MemberRemove(ctx, id)
 			if err != nil {
 				return err
+			}
+			if listed {
+				defer fmt.Fprintf(cmd.ErrOrStderr(), stillListedNote, id)
 			}
 			return p.MemberRemove(id, resp)
 		})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -15,6 +16,7 @@ import (
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/state/member"
 )
 
 // promoteListedInterval is how often the leader tries to promote listed learners. Other newcomers wait for their place.
@@ -66,6 +68,23 @@ func CheckNoArchive(ctx context.Context, c *config.Config, fs vfs.FS) error {
 
 // Keeper returns what admits and removes members by the list, or nil without a list.
 func (m *Member) Keeper() *peerlist.Keeper { return m.keeper }
+
+// AwaitFirstContact waits until a member with a list has caught up with its cluster for the first time. Before that its
+// store may be empty although the cluster has data, so it must not answer even serializable reads. Call it after StartTasks.
+func (m *Member) AwaitFirstContact(ctx context.Context) error {
+	published := func(one member.Member) bool { return one.ID == m.node.MemberID() && one.Name != "" }
+	if m.keeper == nil || slices.ContainsFunc(m.node.Replica.Machine().Members(), published) {
+		return nil
+	}
+	select {
+	case <-m.published:
+		return nil
+	case <-m.node.Failed():
+		return m.node.Status().Failed
+	case <-ctx.Done():
+		return fmt.Errorf("start: this member has not caught up with the cluster yet: %w", context.Cause(ctx))
+	}
+}
 
 // keepList makes the membership follow the list while this member leads, until ctx ends.
 func (m *Member) keepList(ctx context.Context) {

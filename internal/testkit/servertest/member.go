@@ -11,13 +11,16 @@ import (
 type Member struct {
 	Name    string
 	DataDir string
-	Client  string   // URL for clients; it is also advertised
+	Client  string   // URL for clients; it is also advertised. If it is empty, Name and Peer are not used either.
 	Peer    string   // URL that it listens at for other members
 	Flags   []string // all other flags, such as the advertised peer URLs and the initial cluster
 	Through []string // a command that replaces itself with the binary, such as "ip netns exec NAME"
 }
 
 func (m *Member) args() []string {
+	if m.Client == "" { // the flags say everything
+		return append([]string{"serve", "--data-dir", m.DataDir}, m.Flags...)
+	}
 	return append([]string{"serve", "--name", m.Name, "--data-dir", m.DataDir,
 		"--listen-client-urls", m.Client, "--advertise-client-urls", m.Client, "--listen-peer-urls", m.Peer, "--log-format", "json"}, m.Flags...)
 }

@@ -17,6 +17,7 @@ import (
 
 	"holdfast/internal/api/server"
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/peerlist"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
@@ -37,6 +38,8 @@ type host struct {
 	disk   *disk
 	hello  transport.Hello
 	joins  bool // the member was added to an existing cluster
+
+	listing listing
 
 	life  *life // guarded by the network's lock
 	lives int
@@ -79,6 +82,9 @@ type life struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	group  sync.WaitGroup
+
+	early   atomic.Pointer[peerlist.Status] // with a list: its answer while it has no member
+	waiting atomic.Pointer[string]          // and what it waits for
 
 	mu struct {
 		sync.Mutex
@@ -255,19 +261,23 @@ func (l *life) run(c *config.Config) {
 	if w.o.Keys != nil {
 		keys = w.o.Keys(l.host.name)
 	}
-	m, err := wiring.Open(c, wiring.Options{
+	o := wiring.Options{
 		Keys:              keys,
 		FS:                l.disk,
 		Logger:            logger,
 		Registerer:        prometheus.NewRegistry(),
 		Sizes:             w.sizes(),
 		Bootstrap:         l.host.bootstrapConfig,
-		Transport:         func(wiring.Identity) (node.Transport, error) { return l.port, nil },
+		Transport:         func(id wiring.Identity) (node.Transport, error) { return l.port, l.identify(id.Identity) },
 		Clock:             lifeClock{l.host.clock, l},
 		ManualCompactions: true,
 		BeforeApply:       l.beforeApply,
 		ObjectStore:       w.bucket(l.host.name),
-	})
+	}
+	if w.o.Listed {
+		l.followList(&o)
+	}
+	m, err := wiring.Open(c, o)
 	if err != nil {
 		l.fail(fmt.Errorf("open: %w", err))
 		return
@@ -290,6 +300,9 @@ func (l *life) run(c *config.Config) {
 		return
 	}
 	m.StartTasks()
+	if m.AwaitFirstContact(l.ctx) != nil {
+		return
+	}
 	s := server.New(m.Node(), server.Options{
 		Integrity:       m.Guard(),
 		Writers:         m.Node().Writers,

@@ -231,6 +231,7 @@ func (p *port) put(l *link, class transport.Class, ms []transport.Message) {
 			p.refuse(to.host.id, transport.ErrRemoved)
 			return
 		}
+		to.host.meet(p.life.host)
 		to.handler().Receive(copied)
 	}})
 }

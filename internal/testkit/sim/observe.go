@@ -1,8 +1,10 @@
 package sim
 
 import (
+	"errors"
 	"slices"
 
+	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/testkit/sim/check"
@@ -149,6 +151,7 @@ func (w *World) stoppedByItself(h *host, l *life, err error) {
 	w.event(check.Failed, h.id, 0, err.Error())
 	w.record("%s has stopped: %v", h.name, err)
 	switch {
+	case w.o.Listed && errors.Is(err, node.ErrRemoved): // the script starts it again
 	case h.removed:
 		h.gone = true
 	case !h.damaged:

@@ -33,6 +33,8 @@ type Options struct {
 
 	// Priorities are the leader priorities of the first hosts. Those of the others are 0.
 	Priorities []int8
+	// Listed makes the members follow a list of peers. A script then gives the hosts their lists, and starts them.
+	Listed bool
 	// Tune changes the settings of every member. It may be nil.
 	Tune func(*config.Config)
 	// Keys returns the master keys of a host's member, or nil for a plain member. Keys may be nil.

@@ -79,6 +79,13 @@ func (d *directoryCheck) run() {
 		return
 	}
 	defer func() { _ = dir.Close() }()
+	kept, err := dir.SetAsideCopies()
+	if err != nil {
+		d.addError(err)
+	}
+	for _, path := range kept {
+		d.add("removed-files", "path", path)
+	}
 	if dir.Fresh() {
 		d.add("no-member-yet", "path", d.path)
 		return

@@ -288,6 +288,13 @@ func TestDirectories(t *testing.T) {
 		}
 		only(t, diagnose(t, dir), "etcd-copy", dir+"/member.before-holdfast-1 has etcd's old data.")
 	})
+	t.Run("files of a removed member", func(t *testing.T) {
+		dir := copied(t, whole)
+		if err := os.MkdirAll(filepath.Join(dir, "removed", "1f"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		only(t, diagnose(t, dir), "removed-files", dir+"/removed/1f has the files of a member that the cluster has removed.")
+	})
 	t.Run("no member yet", func(t *testing.T) {
 		dir := t.TempDir()
 		if err := os.Chmod(dir, 0o700); err != nil {

@@ -47,6 +47,7 @@ func document() string {
 		{"The cluster", clusterConditions},
 		{"Connections to a member", connectionConditions},
 		{"The secret and the certificates of clients", secretConditions},
+		{"The list of --peers", peerListConditions},
 		{"A member", memberConditions},
 		{"A data directory", directoryConditions},
 	} {

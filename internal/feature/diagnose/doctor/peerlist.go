@@ -1,0 +1,59 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+// peerListConditions are about the list of --peers and --peers-file.
+var peerListConditions = []Condition{
+	{"peers-unreadable", Warning, "The member at {endpoint} cannot use its list: {cause}.",
+		"Correct the file. Until then this member admits and removes nobody while it leads."},
+	{"peers-differ", Warning, "The members have different lists: {lists}.",
+		"Give every member the same --peers or --peers-file. The leader's list counts, so the next election may change who is admitted or removed."},
+	{"member-unlisted", Warning, "The member {name} at {urls} is not in the list.",
+		"If it is to leave, stop it: the leader removes it after --peers-remove-after. Otherwise list it with exactly that URL."},
+	{"peer-not-joined", Warning, "{url} is in the list, but is no member.",
+		"Start the member there, or take it out of the list. If it runs, its log and its /readyz say what it waits for."},
+	{"removed-files", Warning, "{path} has the files of a member that the cluster has removed.",
+		"Delete the folder when you know that the cluster has everything. After a mistaken --force-new-cluster it may be the only copy of some writes."},
+}
+
+// checkPeerLists compares the lists of the members with each other and with the membership.
+func (f *facts) checkPeerLists(r *findingList, members []*endpointState) {
+	var known []*endpointState
+	for _, m := range members {
+		if m.details != nil {
+			known = append(known, m)
+		}
+		if cause := m.details.GetPeersError(); cause != "" {
+			r.add("peers-unreadable", "endpoint", m.endpoint, "cause", cause)
+		}
+		for _, path := range m.details.GetRemovedFolders() {
+			r.add("removed-files", "path", fmt.Sprintf("%s on the machine of %s", path, f.nameAt(m)))
+		}
+	}
+	lists, text := groupBy(known, func(m *endpointState) string { return cmp.Or(strings.Join(m.details.Peers, ","), "none") })
+	if len(lists) > 1 {
+		r.add("peers-differ", "lists", text)
+		return
+	}
+	if len(known) == 0 || len(known[0].details.Peers) == 0 {
+		return
+	}
+	list := known[0].details.Peers
+	for _, m := range f.members {
+		if !slices.ContainsFunc(m.PeerURLs, func(url string) bool { return slices.Contains(list, url) }) {
+			r.add("member-unlisted", "name", nameOf(m), "urls", strings.Join(m.PeerURLs, ","))
+		}
+	}
+	for _, url := range list {
+		if len(f.members) > 0 && !slices.ContainsFunc(f.members, func(m *pb.Member) bool { return slices.Contains(m.PeerURLs, url) }) {
+			r.add("peer-not-joined", "url", url)
+		}
+	}
+}

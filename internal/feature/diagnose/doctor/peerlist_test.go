@@ -1,0 +1,30 @@
+package doctor
+
+import (
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/holdfastpb"
+)
+
+func TestPeerLists(t *testing.T) {
+	f := &facts{members: []*pb.Member{{ID: 1, Name: "a", PeerURLs: []string{"u1"}}, {ID: 2, Name: "b", PeerURLs: []string{"u2"}}}}
+	check := func(a, b *holdfastpb.MemberDetails) []Finding {
+		r := &findingList{}
+		f.checkPeerLists(r, []*endpointState{{address: address{endpoint: "e1"}, id: 1, details: a}, {address: address{endpoint: "e2"}, id: 2, details: b}})
+		return r.findings
+	}
+	listing := func(urls ...string) *holdfastpb.MemberDetails { return &holdfastpb.MemberDetails{Peers: urls} }
+	for _, found := range [][]Finding{check(listing("u1", "u2"), listing("u1", "u2")), check(listing(), listing()), check(listing("u1", "u2"), nil), check(nil, nil)} {
+		if len(found) > 0 {
+			t.Errorf("nothing is wrong, but the findings are %+v", found)
+		}
+	}
+	expect(t, check(listing("u1", "u2"), listing()), "peers-differ", "The members have different lists: none (e2), u1,u2 (e1).")
+	found := check(listing("u1", "u3"), &holdfastpb.MemberDetails{Peers: []string{"u1", "u3"}, PeersError: "gone", RemovedFolders: []string{"d/removed/2"}})
+	expect(t, found, "member-unlisted", "The member b at u2 is not in the list.")
+	expect(t, found, "peer-not-joined", "u3 is in the list, but is no member.")
+	expect(t, found, "peers-unreadable", "The member at e2 cannot use its list: gone.")
+	expect(t, found, "removed-files", "d/removed/2 on the machine of b has the files of a member that the cluster has removed.")
+}

@@ -1,0 +1,218 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"holdfast/internal/cluster/peerlist"
+	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/machine"
+	"holdfast/internal/storage/datadir"
+)
+
+// In a world with Options.Listed, the members run as with --peers-file. They get their ids from package peerlist.
+
+// listing is what a host needs in such a world. Its lock guards it.
+type listing struct {
+	sync.Mutex
+	list        []string                  // the contents of the host's file
+	late        bool                      // once the host has pledged, its questions get no answers
+	incarnation uint64                    // of the host's data directory
+	met         map[ident.MemberID]uint64 // the incarnations of the members that this directory has heard from
+}
+
+// setList gives hosts the list of members.
+func setList(hosts, members []*host) {
+	var list []string
+	for _, m := range members {
+		list = append(list, m.peerURL())
+	}
+	slices.Sort(list)
+	for _, h := range hosts {
+		h.listing.Lock()
+		h.listing.list = list
+		h.listing.Unlock()
+	}
+}
+
+func (h *host) peerURL() string { return "http://" + h.name + ":2380" }
+
+func (h *host) readList() ([]string, error) {
+	h.listing.Lock()
+	defer h.listing.Unlock()
+	return h.listing.list, nil
+}
+
+// wipe ends the host's process and replaces its disk by an empty one.
+func (h *host) wipe() {
+	h.crash(false, "its disk is lost")
+	h.disk = newDisk(h)
+	h.listing.Lock()
+	defer h.listing.Unlock()
+	h.listing.met = nil
+	h.w.count("wiped disks")
+}
+
+// meet records that a message of from has arrived, as the transport does in the file INCARNATIONS.
+func (h *host) meet(from *host) {
+	from.listing.Lock()
+	incarnation := from.listing.incarnation
+	from.listing.Unlock()
+	h.listing.Lock()
+	defer h.listing.Unlock()
+	if h.listing.met == nil {
+		h.listing.met = map[ident.MemberID]uint64{}
+	}
+	h.listing.met[from.id] = incarnation
+}
+
+func (h *host) metAs(id ident.MemberID) uint64 {
+	h.listing.Lock()
+	defer h.listing.Unlock()
+	return h.listing.met[id]
+}
+
+var errIDTakenOver = errors.New("H1: an empty directory has taken over the id of a member that has run")
+
+// identify records with which directory a life runs. It fails if another host remembers the id with another directory.
+func (l *life) identify(id ident.Identity) error {
+	h, w := l.host, l.host.w
+	if !w.o.Listed || l.over() {
+		return nil
+	}
+	h.listing.Lock()
+	h.listing.incarnation = id.Incarnation
+	h.listing.Unlock()
+	w.hostsMu.Lock()
+	defer w.hostsMu.Unlock()
+	h.id = id.Member
+	if slices.ContainsFunc(w.hosts, func(o *host) bool { known := o.metAs(id.Member); return known != 0 && known != id.Incarnation }) {
+		return errIDTakenOver
+	}
+	return nil
+}
+
+// followList makes a life find its cluster by the list, as package daemon does.
+func (l *life) followList(o *wiring.Options) {
+	h := l.host
+	newcomer := func(dir *datadir.Dir) *peerlist.Newcomer {
+		return &peerlist.Newcomer{
+			Request: peerlist.Request{Name: h.name, URL: h.peerURL(), MachineMin: machine.Oldest(), MachineMax: machine.Latest(), Attempt: peerlist.ID(l.number)},
+			Token:   clusterToken, List: h.readList, Dir: dir, Network: peerPages{l}, Clock: o.Clock,
+			Obstacle: func(context.Context) error { return nil },
+			Announce: func(s peerlist.Status) { l.early.Store(&s) },
+			Waiting:  func(why string) { l.waiting.Store(&why) },
+		}
+	}
+	o.Peers, o.ListedURL = h.readList, h.peerURL()
+	o.Bootstrap = func(dir *datadir.Dir) (wiring.Bootstrap, error) {
+		defer l.early.Store(nil)
+		entry, err := newcomer(dir).Enter(l.ctx)
+		if err != nil {
+			return wiring.Bootstrap{}, err
+		}
+		if entry.Founders == nil {
+			h.w.count("admissions")
+		}
+		return wiring.BootstrapOf(entry, clusterToken, h.name, h.peerURL())
+	}
+	o.Rejoin = func(dir *datadir.Dir) (wiring.Bootstrap, error) {
+		if !newcomer(dir).WasRemoved(l.ctx, dir.Identity()) {
+			return wiring.Bootstrap{}, nil
+		}
+		h.w.count("removed members that ask again")
+		return o.Bootstrap(dir)
+	}
+}
+
+// peerPages are the pages of the other hosts' peer ports, as one life reaches them.
+type peerPages struct{ l *life }
+
+var errSilent = errors.New("no answer")
+
+// travel lets a request or an answer take its time, and returns the life at its end, or nil if the link is cut.
+func (p peerPages) travel(from, to *host, lossPercent int) *life {
+	w := p.l.host.w
+	s := w.source("pages " + p.l.host.name + " " + from.name + ">" + to.name)
+	d := s.between(time.Millisecond, 30*time.Millisecond)
+	if s.chance(10) {
+		d += s.between(0, 700*time.Millisecond) // so that decisions rest on outdated answers
+	}
+	arrived := make(chan *life, 1)
+	s.after(d, p.l, "a page", func() {
+		w.net.mu.Lock()
+		defer w.net.mu.Unlock()
+		if w.net.link(from, to).cut || s.chance(lossPercent) {
+			arrived <- nil
+			return
+		}
+		arrived <- to.life
+	})
+	select {
+	case at := <-arrived:
+		return at
+	case <-p.l.ended:
+		return nil
+	}
+}
+
+func (p peerPages) hostAt(url string) *host {
+	w := p.l.host.w
+	w.hostsMu.Lock()
+	defer w.hostsMu.Unlock()
+	return w.hosts[slices.IndexFunc(w.hosts, func(h *host) bool { return h.peerURL() == url })]
+}
+
+// Status implements peerlist.Network.
+func (p peerPages) Status(_ context.Context, url string) (s peerlist.Status, err error) {
+	to, own := p.hostAt(url), p.l.early.Load()
+	p.l.host.listing.Lock()
+	late := p.l.host.listing.late
+	p.l.host.listing.Unlock()
+	if late && own != nil && own.Pledged != 0 {
+		return s, errSilent
+	}
+	switch at := p.travel(p.l.host, to, 0); {
+	case at.listens():
+		s = peerlist.StatusOf(at.handler(), func(id ident.MemberID) bool { return to.metAs(id) != 0 })
+	case !at.over() && at.early.Load() != nil:
+		s = *at.early.Load()
+	default:
+		return s, errSilent
+	}
+	if p.travel(to, p.l.host, 0) == nil {
+		return peerlist.Status{}, errSilent
+	}
+	return s, nil
+}
+
+// Join implements peerlist.Network. Some answers are lost.
+func (p peerPages) Join(_ context.Context, url string, r peerlist.Request) (peerlist.Admission, error) {
+	to := p.hostAt(url)
+	at := p.travel(p.l.host, to, 0)
+	if !at.serves() {
+		return peerlist.Admission{}, errSilent
+	}
+	var a peerlist.Admission
+	var err error
+	decided := make(chan struct{})
+	at.work(func(ctx context.Context) {
+		defer close(decided)
+		a, err = at.member().Keeper().Admit(ctx, r)
+	})
+	select {
+	case <-decided:
+	case <-at.ended:
+		return peerlist.Admission{}, errSilent
+	case <-p.l.ended:
+		return peerlist.Admission{}, errSilent
+	}
+	if p.travel(to, p.l.host, 25) == nil {
+		return peerlist.Admission{}, errSilent
+	}
+	return a, err
+}
