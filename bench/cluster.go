@@ -30,15 +30,40 @@ type cluster struct {
 
 // startCluster starts three members with empty directories and waits until all of them answer.
 func (t *trial) startCluster(ctx context.Context) (*cluster, error) {
+	return t.startMembers(ctx, clusterSize)
+}
+
+// productionCluster starts members as kubeadm does: clients and members need a certificate. The first member is the leader.
+func (t *trial) productionCluster(ctx context.Context, members int) (c *cluster, err error) {
+	if t.identity, err = newIdentity(t.dir); err != nil {
+		return nil, err
+	}
+	t.identity.mutual = true
+	if c, err = t.startMembers(ctx, members); err != nil {
+		return nil, err
+	}
+	if err := c.leaderFirst(ctx); err != nil {
+		c.kill()
+		return nil, err
+	}
+	return c, nil
+}
+
+func (t *trial) startMembers(ctx context.Context, members int) (*cluster, error) {
 	c := &cluster{}
 	var entries []string
-	for i := range clusterSize {
+	for i := range members {
 		v, err := locate(t.system, fmt.Sprintf("%s-%d", t.data(), i), fmt.Sprintf("m%d", i))
 		if err != nil {
 			return nil, err
 		}
 		if err := os.RemoveAll(v.dir); err != nil {
 			return nil, err
+		}
+		if v.identity, v.syncDelay = t.identity, t.shape.syncDelay; t.shape.roundTrip > 0 {
+			if v.relay, err = startRelay(v.peer, t.shape.roundTrip); err != nil {
+				return nil, err
+			}
 		}
 		c.members = append(c.members, v)
 		entries = append(entries, v.entry())
@@ -64,6 +89,9 @@ func (c *cluster) kill() {
 	for _, v := range c.members {
 		if v.process != nil {
 			_ = v.stop(syscall.SIGKILL)
+		}
+		if v.relay != nil {
+			_ = v.relay.Close()
 		}
 		_ = os.RemoveAll(v.dir)
 	}
@@ -132,6 +160,9 @@ func (v *server) reaches(ctx context.Context, index uint64) error {
 		}
 	}
 }
+
+// memberOf returns the member that an apiserver uses.
+func (c *cluster) memberOf(apiserver int) *server { return c.members[apiserver%len(c.members)] }
 
 func (c *cluster) pids() []int {
 	var pids []int

@@ -7,12 +7,14 @@ import (
 	"os/signal"
 	"syscall"
 
+	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/server/v3/embed"
 )
 
 // etcdCommand turns this program into an etcd server. Its arguments are the data directory, the
 // client URL, the peer URL, the name, the initial cluster and its state, as in etcd's flags. With
-// TLS for clients, the files of a certificate and its key follow.
+// TLS for clients, the files of a certificate and its key follow. If the peer URL has TLS too,
+// clients and members must show that certificate.
 const etcdCommand = "serve-etcd"
 
 // etcdQuota is the only setting that differs from etcd's defaults, because the large stores would
@@ -37,9 +39,18 @@ func serveEtcd(args []string) int {
 	}
 	c.Dir, c.Name, c.InitialCluster, c.ClusterState = args[0], args[3], args[4], args[5]
 	c.ListenClientUrls, c.AdvertiseClientUrls = []url.URL{*client}, []url.URL{*client}
-	c.ListenPeerUrls, c.AdvertisePeerUrls = []url.URL{*peer}, []url.URL{*peer}
+	members, err := types.NewURLsMap(c.InitialCluster)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 2
+	}
+	c.ListenPeerUrls, c.AdvertisePeerUrls = []url.URL{*peer}, members[c.Name]
 	if len(args) == 8 {
 		c.ClientTLSInfo.CertFile, c.ClientTLSInfo.KeyFile = args[6], args[7]
+	}
+	if peer.Scheme == "https" {
+		c.ClientTLSInfo.ClientCertAuth, c.ClientTLSInfo.TrustedCAFile = true, c.ClientTLSInfo.CertFile
+		c.PeerTLSInfo = c.ClientTLSInfo
 	}
 	c.QuotaBackendBytes = etcdQuota
 	signals := make(chan os.Signal, 1)

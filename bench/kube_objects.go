@@ -1,7 +1,9 @@
 package main
 
 import (
+	"encoding/binary"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -46,6 +48,13 @@ func (k kind) key(n int) []byte {
 // value appends the value of an object at the time of a write.
 func (k kind) value(b []byte, n int, now time.Duration) []byte {
 	return objectTemplates[k].appendTo(b, uint64(n)<<2|uint64(k), now)
+}
+
+// scramble replaces a value by random bytes, as an apiserver's encryption does. It keeps the time of the write.
+func scramble(value []byte) {
+	for rest := value[len(stampMark)+stampDigits:]; len(rest) > 0; {
+		rest = rest[copy(rest, binary.LittleEndian.AppendUint64(make([]byte, 0, 8), rand.Uint64())):]
+	}
 }
 
 // valueBytes returns the length of the values of a kind.

@@ -89,6 +89,9 @@ func (v *server) fillRegistry(ctx context.Context, z kubeSize, length time.Durat
 			for i := range some {
 				object := n*together + i
 				put := &pb.PutRequest{Key: k.key(object), Value: k.value(nil, object, time.Since(epoch))}
+				if z.encrypted {
+					scramble(put.Value)
+				}
 				txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 			}
 			a, err := kv.Txn(ctx, txn)

@@ -1,10 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
-	"syscall"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -22,10 +22,12 @@ type kubeSize struct {
 	renewals    int // of the leases of nodes; each is renewed every ten seconds
 	statuses    int // of nodes
 	events      int
+	encrypted   bool // the values do not compress
 }
 
 var (
 	kube5k   = kubeSize{nodes: 5_000, pods: 150_000, fewPods: 20_000, churn: 20, renewals: 500, statuses: 24, events: 105}
+	kube20k  = kubeSize{nodes: 20_000, pods: 200_000, fewPods: 30_000, churn: 80, renewals: 2_000, statuses: 98, events: 420}
 	kube50k  = kubeSize{nodes: 50_000, pods: 500_000, fewPods: 50_000, churn: 200, renewals: 5_000, statuses: 244, events: 1_050}
 	kube100k = kubeSize{nodes: 100_000, pods: 1_000_000, fewPods: 100_000, churn: 500, renewals: 10_000, statuses: 488, events: 2_600}
 )
@@ -70,15 +72,15 @@ const takeInTimeout = 20 * time.Minute
 // kubernetes returns the row of a control plane. It writes at a constant rate, watches all types
 // and compacts. At the end, another apiserver starts. If a system other than Holdfast fails, the
 // marks are open, and the report has the reason.
-func kubernetes(z kubeSize) func(context.Context, *trial) ([]figure, error) {
+func kubernetes(z kubeSize, own shape) func(context.Context, *trial) ([]figure, error) {
 	return func(ctx context.Context, t *trial) ([]figure, error) {
-		v, err := t.filled(ctx, 0)
+		c, err := t.productionCluster(ctx, cmp.Or(t.shape.members, own.members))
 		if err != nil {
 			return nil, err
 		}
-		defer os.RemoveAll(v.dir) // the disk has no space for the objects of both systems
-		defer v.stop(syscall.SIGKILL)
-		z := z.at(t.scale)
+		defer c.kill()
+		v, z := c.members[0], z.at(t.scale)
+		z.encrypted = own.encrypted || t.shape.encrypted
 		began := time.Now()
 		loading, cancel := context.WithTimeout(ctx, takeInTimeout)
 		defer cancel()
@@ -89,7 +91,10 @@ func kubernetes(z kubeSize) func(context.Context, *trial) ([]figure, error) {
 		}
 		var figures []figure
 		if err == nil {
-			figures, err = t.controlPlane(ctx, v, z, revisions)
+			err = c.level(loading)
+		}
+		if err == nil {
+			figures, err = t.controlPlane(ctx, c, z, revisions)
 		}
 		if err != nil && !t.system.ours && ctx.Err() == nil {
 			filled.open = fmt.Sprintf("%s failed: %v", t.system.name, err)
@@ -98,38 +103,39 @@ func kubernetes(z kubeSize) func(context.Context, *trial) ([]figure, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 		}
-		return append(figures, filled), v.stop(syscall.SIGTERM)
+		return append(figures, filled), nil
 	}
 }
 
-// controlPlane runs all apiservers with a server that has their objects, and then starts another
+// controlPlane runs all apiservers with a cluster that has their objects, and then starts another
 // one.
-func (t *trial) controlPlane(ctx context.Context, v *server, z kubeSize, revisions [kinds][]int64) ([]figure, error) {
+func (t *trial) controlPlane(ctx context.Context, c *cluster, z kubeSize, revisions [kinds][]int64) ([]figure, error) {
+	v := c.members[0] // the leader; memory, disk and the read of everything are its own
 	head, err := v.revision(ctx)
 	if err != nil {
 		return nil, err
 	}
 	working, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	watches, err := newKubeWatches(working, v, head+1, fail)
+	watches, err := newKubeWatches(working, c, head+1, fail)
 	if err != nil {
 		return nil, err
 	}
 	defer watches.close()
-	p, err := t.newKubeWriter(working, v, z, revisions)
+	p, err := t.newKubeWriter(working, c, z, revisions)
 	if err != nil {
 		return nil, err
 	}
 	defer p.close()
 	// The remaining work for the objects and connections does not count.
-	before, err := settle(ctx, v.pid(), t.scale.Settle)
+	before, err := settleAll(ctx, c.pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
 	if err := resetPeak(v.pid()); err != nil {
 		return nil, err
 	}
-	profiled := t.profiledFor(ctx, t.scale.Cluster, []*server{v})
+	profiled := t.profiledFor(ctx, t.scale.Cluster, c.members)
 	generator, err := t.work(working, v, p, watches)
 	if err != nil {
 		return nil, err
@@ -137,7 +143,7 @@ func (t *trial) controlPlane(ctx context.Context, v *server, z kubeSize, revisio
 	if err := profiled(); err != nil {
 		return nil, err
 	}
-	after, err := settle(ctx, v.pid(), t.scale.Settle)
+	after, err := settleAll(ctx, c.pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +168,15 @@ func (t *trial) controlPlane(ctx context.Context, v *server, z kubeSize, revisio
 	if err != nil {
 		return nil, err
 	}
-	figures := append([]figure{{metric: "cpu/write", unit: "µs", value: microseconds(after-before) / float64(p.written())}}, p.figures()...)
+	var all time.Duration
+	for i := range after {
+		all += after[i] - before[i]
+	}
+	figures := []figure{{metric: "cpu/write", unit: "µs", value: microseconds(all) / float64(p.written())}}
+	if len(after) > 1 {
+		figures = append(figures, figure{metric: "cpu/write leader", unit: "µs", value: microseconds(after[0]-before[0]) / float64(p.written())})
+	}
+	figures = append(figures, p.figures()...)
 	figures = append(figures, distribution("event delay", &watches.delays)...)
 	figures = append(figures, figure{metric: "peak memory", unit: "MiB", value: float64(peak) / (1 << 20)})
 	figures = append(figures, stored...)

@@ -1,10 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"os"
-	"syscall"
 	"time"
 )
 
@@ -16,17 +15,17 @@ const starts = 5
 // all objects.
 func apiserverStarts(z kubeSize) func(context.Context, *trial) ([]figure, error) {
 	return func(ctx context.Context, t *trial) ([]figure, error) {
-		v, err := t.filled(ctx, 0)
+		c, err := t.productionCluster(ctx, cmp.Or(t.shape.members, clusterSize))
 		if err != nil {
 			return nil, err
 		}
-		defer os.RemoveAll(v.dir)
-		defer v.stop(syscall.SIGKILL)
-		z := z.at(t.scale)
+		defer c.kill()
+		v, z := c.members[0], z.at(t.scale)
+		z.encrypted = t.shape.encrypted
 		if _, err := v.fillRegistry(ctx, z, 0); err != nil {
 			return nil, fmt.Errorf("create the objects of %d nodes: %w\n%s", z.nodes, err, v.logTail())
 		}
-		before, err := settle(ctx, v.pid(), t.scale.Settle)
+		before, err := settleAll(ctx, c.pids(), t.scale.Settle)
 		if err != nil {
 			return nil, err
 		}
@@ -57,9 +56,9 @@ func apiserverStarts(z kubeSize) func(context.Context, *trial) ([]figure, error)
 			return nil, err
 		}
 		return []figure{
-			{metric: "cpu/start", unit: "ms", value: milliseconds(after-before) / starts},
+			{metric: "cpu/start", unit: "ms", value: milliseconds(after-before[0]) / starts},
 			{metric: "everything read", unit: "s", value: percentile(took, 0.5).Seconds()},
 			{metric: "peak memory", unit: "MiB", value: float64(peak) / (1 << 20)},
-		}, v.stop(syscall.SIGTERM)
+		}, nil
 	}
 }

@@ -30,7 +30,8 @@ type objectWrite struct {
 	now      time.Duration
 	// read requests the current object if the revision differs, as apiservers do except when they
 	// create an object.
-	read bool
+	read      bool
+	encrypted bool // the value does not compress
 }
 
 // appendTo appends the encoded transaction. It writes the value directly into b, to avoid
@@ -60,6 +61,9 @@ func (w objectWrite) appendTo(b []byte) []byte {
 		b = appendContent(b, requestKey, key)
 		b = appendLength(b, putValue, w.kind.valueBytes())
 		b = w.kind.value(b, w.object, w.now)
+		if w.encrypted {
+			scramble(b[len(b)-w.kind.valueBytes():])
+		}
 		if w.lease != 0 {
 			b = appendNumber(b, putLease, uint64(w.lease))
 		}

@@ -40,11 +40,11 @@ type kubeWatch struct {
 
 // newKubeWatches opens all watches at a revision and waits until they are open. It calls failed if
 // a watch ends.
-func newKubeWatches(ctx context.Context, v *server, from int64, failed func(error)) (*kubeWatches, error) {
+func newKubeWatches(ctx context.Context, c *cluster, from int64, failed func(error)) (*kubeWatches, error) {
 	all := &kubeWatches{}
-	for range apiservers {
+	for i := range apiservers {
 		for _, prefix := range watchedPrefixes {
-			w, err := all.open(v, prefix, from, failed)
+			w, err := all.open(c.memberOf(i), prefix, from, failed)
 			if err != nil {
 				all.close()
 				return nil, fmt.Errorf("watch %s: %w", prefix, err)

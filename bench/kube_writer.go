@@ -40,6 +40,7 @@ type kubeWriter struct {
 	connections [kinds][apiservers]*connection
 	flows       [kinds]*flow
 	leases      *eventLeases
+	encrypted   bool
 	// revisions has the revision of each object by its number. Events have none, because each is
 	// written only once.
 	revisions [kinds][]int64
@@ -210,7 +211,7 @@ func (p *kubeWriter) issue(k kind, f *flow, now time.Duration) error {
 		}
 	}
 	w.due, w.holds, w.stale, w.doubtful = f.due(f.next), false, false, false
-	w.objectWrite = objectWrite{kind: k, now: p.began.Sub(epoch) + w.due}
+	w.objectWrite = objectWrite{encrypted: p.encrypted, kind: k, now: p.began.Sub(epoch) + w.due}
 	w.step, w.object = f.plan(f.next)
 	if w.step == update {
 		if w.stale = p.updates%updatesPerConflict == 0; w.stale {
@@ -352,9 +353,9 @@ func (p *kubeWriter) close() {
 	}
 }
 
-// newKubeWriter connects all apiservers to a server whose objects have these revisions.
-func (t *trial) newKubeWriter(ctx context.Context, v *server, z kubeSize, revisions [kinds][]int64) (p *kubeWriter, err error) {
-	p = &kubeWriter{revisions: revisions, renewed: make([]time.Duration, z.nodes)}
+// newKubeWriter connects all apiservers to a cluster whose objects have these revisions.
+func (t *trial) newKubeWriter(ctx context.Context, c *cluster, z kubeSize, revisions [kinds][]int64) (p *kubeWriter, err error) {
+	p = &kubeWriter{encrypted: z.encrypted, revisions: revisions, renewed: make([]time.Duration, z.nodes)}
 	inTurn := func(n int) (step, int) { return update, n % z.nodes }
 	p.flows = [kinds]*flow{
 		leaseKind: {schedule: schedule{z.renewals}, plan: inTurn},
@@ -364,7 +365,7 @@ func (t *trial) newKubeWriter(ctx context.Context, v *server, z kubeSize, revisi
 	}
 	for k := range p.connections {
 		for i := range p.connections[k] {
-			if p.connections[k][i], err = v.connect(false); err != nil {
+			if p.connections[k][i], err = c.memberOf(i).connect(false); err != nil {
 				p.close()
 				return nil, err
 			}

@@ -120,7 +120,7 @@ func written(t *testing.T, v *server, z kubeSize, length time.Duration, begun fu
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := (&trial{scale: scale{Cluster: length}}).newKubeWriter(t.Context(), v, z, revisions)
+	p, err := (&trial{scale: scale{Cluster: length}}).newKubeWriter(t.Context(), &cluster{[]*server{v}}, z, revisions)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -208,10 +208,10 @@ func TestReadPages(t *testing.T) {
 // lives long enough to be written as often as it is.
 func TestKubeSizes(t *testing.T) {
 	chosen, err := chooseRows(kubeGroup)
-	if err != nil || len(chosen) != 4 {
+	if err != nil || len(chosen) != 7 {
 		t.Errorf("the group has %d rows: %v", len(chosen), err)
 	}
-	for _, z := range []kubeSize{kube5k, kube50k, kube100k} {
+	for _, z := range []kubeSize{kube5k, kube20k, kube50k, kube100k} {
 		for _, s := range []scale{fullScale, shortScale, smokeScale} {
 			z := z.at(s)
 			if z.nodes != 10*z.renewals || z.pods < writesPerPod*z.churn {

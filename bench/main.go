@@ -27,7 +27,10 @@
 //	    Writes are due at fixed times, and the values are compressible and have the sizes of real
 //	    objects. If 600 writes of a kind are pending, further ones wait in the generator, and this
 //	    time counts. So does the waiting time of writes that have not started at the end. The row
-//	    fails if an apiserver misses a write. If etcd fails, the marks are open.
+//	    fails if an apiserver misses a write. If etcd fails, the marks are open. As with kubeadm,
+//	    clients and members have certificates, and each apiserver has a member of its own.
+//	B10 A delay of syncs or between members is added from outside, in the same way for both
+//	    systems. It costs the generator CPU time, and the servers some context switches.
 //
 // The machine should do nothing else meanwhile. See -help.
 package main
@@ -67,6 +70,8 @@ type settings struct {
 	profile string
 	alone   bool
 	scale   scale
+	shape   shape
+	chart   string
 }
 
 func parse(args []string) (settings, error) {
@@ -84,11 +89,19 @@ func parse(args []string) (settings, error) {
 	alone := flags.Bool("alone", false, "measure Holdfast only")
 	lasting := flags.Duration("lasting", 0, "how long the rows of a Kubernetes control plane write, instead of 15 minutes or one with -short; they compact after each quarter of it")
 	keys := flags.Int("keys", 0, "keys of the rows that fill a large store, instead of what the row's name and -short say")
+	flags.IntVar(&s.shape.members, "members", 0, "members of the rows kube-*, 1 or 3, instead of the row's own number")
+	flags.BoolVar(&s.shape.encrypted, "encrypted-values", false, "in the rows kube-*, write values that do not compress, like those that an apiserver has encrypted")
+	flags.DurationVar(&s.shape.syncDelay, "sync-delay", 0, "add this to every sync in the rows members-* and kube-*; a cloud disk takes 1ms")
+	flags.DurationVar(&s.shape.roundTrip, "round-trip", 0, "add this to every round trip between members; within a cloud's region it takes 500us")
+	flags.StringVar(&s.chart, "chart", "", "write the chart of the row members-timeline to this SVG file")
 	if err := flags.Parse(args); err != nil {
 		return s, err
 	}
 	if flags.NArg() > 0 {
 		return s, fmt.Errorf("there are no arguments besides flags, but %q was given", flags.Args())
+	}
+	if m := s.shape.members; m != 0 && m != 1 && m != clusterSize || s.shape.syncDelay < 0 || s.shape.roundTrip < 0 {
+		return s, errors.New("-members must be 1 or 3, and delays must not be negative")
 	}
 	s.scale = fullScale
 	if s.short {
@@ -143,6 +156,11 @@ func run(args []string) error {
 			_ = report.writeTable(os.Stderr)
 		}
 		return err
+	}
+	if s.chart != "" {
+		if err := writeChart(s.chart, systems, report.timelines); err != nil {
+			return errors.Join(err, report.writeTable(os.Stderr))
+		}
 	}
 	if s.json {
 		return report.writeJSON(os.Stdout)
@@ -202,7 +220,7 @@ func measure(ctx context.Context, s settings, dir string, systems []system, chos
 					continue
 				}
 				fmt.Fprintf(os.Stderr, "%s, %s, %d of %d\n", row.name, system.name, repeat+1, repeats)
-				figures, err := row.measure(ctx, &trial{row: row.name, scale: s.scale, dir: dir, profile: s.profile, system: system})
+				figures, err := row.measure(ctx, &trial{row: row.name, scale: s.scale, dir: dir, profile: s.profile, system: system, shape: s.shape, timelines: r.timelines})
 				if err != nil {
 					return r, fmt.Errorf("%s on %s: %w", row.name, system.name, err)
 				}

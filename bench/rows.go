@@ -25,6 +25,16 @@ type trial struct {
 	system  system
 	// identity is the certificate of the servers, or nil without TLS.
 	identity *identity
+	shape    shape
+	// timelines gets the result of the row members-timeline, by system.
+	timelines map[string]timeline
+}
+
+// A shape has the flags that change the clusters and values of rows. Zero values leave a row as it is.
+type shape struct {
+	members              int
+	encrypted            bool
+	syncDelay, roundTrip time.Duration
 }
 
 // data returns the data directory of the system.
@@ -81,6 +91,8 @@ var rows = []row{
 	{name: "members-get-linearizable", measure: membersGet(false), extra: true},
 	{name: "members-get-serializable", measure: membersGet(true), extra: true},
 	{name: "members-failover", measure: failover, extra: true},
+	{name: "members-put-1", measure: cloudPuts, extra: true},
+	{name: "members-timeline", measure: latencyOverTime, extra: true, once: true},
 	{name: "members-catch-up", measure: newMember, extra: true},
 	{name: "archive-put", measure: archivePuts, extra: true, once: true, alone: true},
 	{name: "archive-writer", measure: archiveWriter, extra: true, once: true, alone: true},
@@ -91,9 +103,12 @@ var rows = []row{
 	{name: "encrypted-read", measure: encryptedReads, extra: true, once: true, alone: true},
 	{name: "follow", measure: follow, extra: true, once: true, alone: true},
 	{name: "kube-start", measure: apiserverStarts(kube5k), extra: true},
-	{name: "kube-5k", measure: kubernetes(kube5k), extra: true, once: true},
-	{name: "kube-50k", measure: kubernetes(kube50k), extra: true, once: true},
-	{name: "kube-100k", measure: kubernetes(kube100k), extra: true, once: true},
+	{name: "kube-5k", measure: kubernetes(kube5k, shape{members: 3}), extra: true, once: true},
+	{name: "kube-20k", measure: kubernetes(kube20k, shape{members: 3}), extra: true, once: true},
+	{name: "kube-20k-encrypted", measure: kubernetes(kube20k, shape{members: 1, encrypted: true}), extra: true, once: true},
+	{name: "kube-50k", measure: kubernetes(kube50k, shape{members: 1}), extra: true, once: true},
+	{name: "kube-100k", measure: kubernetes(kube100k, shape{members: 1}), extra: true, once: true},
+	{name: "kube-apiserver", measure: realAPIServer, extra: true, once: true},
 }
 
 func rowNames() []string {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -24,9 +25,11 @@ type place struct {
 	dir          string
 	client, peer string // host and port
 	name         string
-	cluster      string    // value of the initial cluster
-	state        string    // "new" or "existing"
-	identity     *identity // certificate for clients, or nil
+	cluster      string       // value of the initial cluster
+	state        string       // "new" or "existing"
+	identity     *identity    // certificate for clients, or nil
+	relay        net.Listener // where other members reach peer with a delay, or nil
+	syncDelay    time.Duration
 }
 
 // A server is a running process of a system.
@@ -65,7 +68,21 @@ func locate(s system, dir, name string) (*server, error) {
 }
 
 // entry returns the server's part of an initial cluster.
-func (p place) entry() string { return p.name + "=http://" + p.peer }
+func (p place) entry() string { return p.name + "=" + p.advertisedPeerURL() }
+
+func (p place) peerURL(address string) string {
+	if p.identity != nil && p.identity.mutual {
+		return "https://" + address
+	}
+	return "http://" + address
+}
+
+func (p place) advertisedPeerURL() string {
+	if p.relay != nil {
+		return p.peerURL(p.relay.Addr().String())
+	}
+	return p.peerURL(p.peer)
+}
 
 func (v *server) exec() error {
 	command := v.system.command(v.place)
@@ -82,14 +99,23 @@ func (v *server) exec() error {
 	v.process.Stdout, v.process.Stderr = log, log
 	// servers must end with this process
 	v.process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := v.process.Start(); err != nil {
+	process, ended, started := v.process, make(chan struct{}), make(chan error, 2)
+	v.ended = ended
+	go func() {
+		defer close(ended)
+		// The thread that has started the process must last as long, because its end sends the signal.
+		started <- withSlowSyncs(v.syncDelay, func() error {
+			err := process.Start()
+			if started <- err; err == nil {
+				v.exit = process.Wait()
+			}
+			return nil
+		})
+	}()
+	if err := <-started; err != nil {
+		v.process = nil
 		return fmt.Errorf("start %s: %w", v.system.name, err)
 	}
-	v.ended = make(chan struct{})
-	go func(process *exec.Cmd, ended chan struct{}) {
-		v.exit = process.Wait()
-		close(ended)
-	}(v.process, v.ended)
 	return nil
 }
 

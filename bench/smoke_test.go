@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -21,7 +22,7 @@ func TestMain(m *testing.M) {
 var smokeScale = scale{Operations: 2000, Single: 50, Preload: 500, List: 500, Lists: 10, Keys: 2000, Many: 3000, Loading: time.Minute,
 	Overwrites: 1000, Paced: time.Second, Reading: 100 * time.Millisecond, Settle: 200 * time.Millisecond,
 	Watchers: 150, Fans: 5, Own: 150, Behind: 450, Laggards: 2, Leases: 100, Horizon: 3 * time.Second,
-	Cluster: 2 * time.Second, Compaction: 400 * time.Millisecond, FewPods: true, ClusterPart: 50,
+	Cluster: 2 * time.Second, Compaction: 400 * time.Millisecond, FewPods: true, ClusterPart: 50, RealPods: 40, Timeline: 1500 * time.Millisecond,
 	Pairs: 1, Kills: 2, Stops: 2, Careless: carelessScale{Keys: 1000, Bytes: 100_000, Guessers: 2, Lasting: 100 * time.Millisecond}}
 
 // TestSmoke checks that every row runs with both systems and returns a positive figure for each
@@ -44,7 +45,9 @@ func TestSmoke(t *testing.T) {
 	t.Run("kube", func(t *testing.T) {
 		var some []row
 		for _, r := range rows {
-			if ofKubernetes(r) {
+			if _, err := findAPIServer(); r.name == "kube-apiserver" && err != nil {
+				t.Logf("%s is left out: %v", r.name, err)
+			} else if ofKubernetes(r) && r.name != "kube-20k" && r.name != "kube-100k" { // these two differ from others only in their numbers
 				some = append(some, r)
 			}
 		}
@@ -94,6 +97,18 @@ func smoke(t *testing.T, s settings, dir string, systems []system, some []row) [
 	})
 	if marked != len(marks) {
 		t.Errorf("%d of %d marks were held against a metric", marked, len(marks))
+	}
+	if len(report.timelines) > 0 {
+		path := filepath.Join(dir, "chart.svg")
+		err := writeChart(path, systems, report.timelines)
+		if chart, _ := os.ReadFile(path); err != nil || bytes.Count(chart, []byte("<polyline")) != 2 || bytes.Contains(chart, []byte("NaN")) {
+			t.Errorf("the chart: %v\n%s", err, chart)
+		}
+	}
+	if i := slices.IndexFunc(lines, func(l line) bool { return l.Row == "members-put-1" && l.Metric == "latency p50" }); i >= 0 {
+		if least := milliseconds(cloudSync + cloudRoundTrip); min(lines[i].Holdfast, lines[i].Peer) < least {
+			t.Errorf("a put takes %v and %v ms, which is less than the delays of %v ms", lines[i].Holdfast, lines[i].Peer, least)
+		}
 	}
 	var table, json bytes.Buffer
 	if err := report.writeTable(&table); err != nil {

@@ -48,13 +48,17 @@ func holdfast(name, binary string, profiles bool, flags ...string) (system, erro
 		return system{}, err
 	}
 	return system{name, true, func(p place) []string {
-		client, peer := p.url(), "http://"+p.peer
+		client := p.url()
 		c := []string{binary, "serve", "--data-dir", p.dir, "--log-format", "json", "--name", p.name,
 			"--listen-client-urls", client, "--advertise-client-urls", client,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+			"--listen-peer-urls", p.peerURL(p.peer), "--initial-advertise-peer-urls", p.advertisedPeerURL(),
 			"--initial-cluster", p.cluster, "--initial-cluster-state", p.state}
 		if p.identity != nil {
 			c = append(c, "--cert-file", p.identity.certificate, "--key-file", p.identity.key)
+		}
+		if i := p.identity; i != nil && i.mutual {
+			c = append(c, "--client-cert-auth", "--trusted-ca-file", i.certificate,
+				"--peer-cert-file", i.certificate, "--peer-key-file", i.key, "--peer-client-cert-auth", "--peer-trusted-ca-file", i.certificate)
 		}
 		if profiles {
 			c = append(c, "--enable-pprof")
@@ -70,7 +74,7 @@ func etcd(name string) (system, error) {
 		return system{}, err
 	}
 	return system{name, false, func(p place) []string {
-		c := []string{self, etcdCommand, p.dir, p.url(), "http://" + p.peer, p.name, p.cluster, p.state}
+		c := []string{self, etcdCommand, p.dir, p.url(), p.peerURL(p.peer), p.name, p.cluster, p.state}
 		if p.identity != nil {
 			c = append(c, p.identity.certificate, p.identity.key)
 		}

@@ -1,0 +1,71 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+)
+
+// The delays of the row members-put-1, unless flags set them.
+const (
+	cloudSync      = time.Millisecond
+	cloudRoundTrip = 500 * time.Microsecond
+)
+
+// cloudPuts measures the puts of one client at the leader of three members, with slow syncs and a slow network. Between the
+// puts it measures one such sync and one such round trip, which no system can avoid.
+func cloudPuts(ctx context.Context, t *trial) ([]figure, error) {
+	t.shape.syncDelay, t.shape.roundTrip = cmp.Or(t.shape.syncDelay, cloudSync), cmp.Or(t.shape.roundTrip, cloudRoundTrip)
+	c, err := t.productionCluster(ctx, clusterSize)
+	if err != nil {
+		return nil, err
+	}
+	defer c.kill()
+	disk, err := newProbe(t.dir)
+	if err != nil {
+		return nil, err
+	}
+	defer disk.close()
+	network, err := newPinger(t.shape.roundTrip)
+	if err != nil {
+		return nil, err
+	}
+	defer network.conn.Close()
+	syncs, synced := make(chan struct{}), make(chan error, 1)
+	defer close(syncs)
+	go func() {
+		synced <- withSlowSyncs(t.shape.syncDelay, func() error {
+			for range syncs {
+				synced <- disk.sync()
+			}
+			return nil
+		})
+	}()
+
+	l := puts(1, t.scale.Single)
+	var latencies []time.Duration
+	put := l.do
+	l.do = func(ctx context.Context, kv api, r *rand.Rand, n int) error {
+		began := time.Now()
+		if err := put(ctx, kv, r, n); err != nil {
+			return err
+		}
+		latencies = append(latencies, time.Since(began))
+		syncs <- struct{}{} // the servers have the same filter, so it works
+		return errors.Join(<-synced, network.ping())
+	}
+	if _, err := l.run(ctx, c.members[0]); err != nil {
+		return nil, fmt.Errorf("%w\n%s", err, c.members[0].logTail())
+	}
+	latency, sync, roundTrip := percentile(latencies, 0.5), percentile(disk.took, 0.5), percentile(network.took, 0.5)
+	return []figure{
+		{metric: "latency p50", unit: "ms", value: milliseconds(latency)},
+		{metric: "latency p99", unit: "ms", value: milliseconds(percentile(latencies, 0.99))},
+		{metric: "one sync", unit: "ms", value: milliseconds(sync)},
+		{metric: "one round trip", unit: "ms", value: milliseconds(roundTrip)},
+		{metric: "beyond these", unit: "ms", value: milliseconds(max(latency-sync-roundTrip, time.Microsecond))},
+	}, nil
+}

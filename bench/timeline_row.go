@@ -1,0 +1,126 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"syscall"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+const (
+	// timelineRate is the number of writes a second.
+	timelineRate = 1000
+	// timelineSteps is the number of points of a timeline.
+	timelineSteps = 150
+	// A write without an answer is sent again after patience, as a client with a short timeout does. Otherwise one that
+	// etcd has lost with its leader would wait for seven seconds.
+	patience = 250 * time.Millisecond
+)
+
+// A timeline has the latencies of writes over time. After a third of it the history is compacted, and after two thirds
+// the leader is killed.
+type timeline struct {
+	length  time.Duration
+	longest [timelineSteps]time.Duration // of the writes that were due in each step
+}
+
+// latencyOverTime writes at a constant rate through the followers of three members, through a compaction and a failover.
+func latencyOverTime(ctx context.Context, t *trial) ([]figure, error) {
+	c, err := t.productionCluster(ctx, clusterSize)
+	if err != nil {
+		return nil, err
+	}
+	defer c.kill()
+	leader, keys := c.members[0], t.scale.Preload
+	for range 20 { // the history that the compaction removes
+		if _, err := fillUp(keys).run(ctx, leader); err != nil {
+			return nil, fmt.Errorf("%w\n%s", err, leader.logTail())
+		}
+	}
+	old, err := leader.revision(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := settleAll(ctx, c.pids(), t.scale.Settle); err != nil {
+		return nil, err
+	}
+	var followers []pb.KVClient
+	for _, v := range c.members[1:] {
+		conn, err := v.dial()
+		if err != nil {
+			return nil, err
+		}
+		defer conn.Close()
+		followers = append(followers, pb.NewKVClient(conn))
+		if _, err := followers[len(followers)-1].Range(ctx, &pb.RangeRequest{Key: keyOf(0)}); err != nil { // connects
+			return nil, err
+		}
+	}
+
+	line := timeline{length: t.scale.Timeline}
+	writes := schedule{timelineRate}
+	count := writes.before(line.length)
+	latencies := make([]time.Duration, count)
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var running sync.WaitGroup
+	began := time.Now()
+	for n := 0; n < count && ctx.Err() == nil; n++ {
+		due := began.Add(writes.due(n))
+		sleepUntil(due)
+		running.Go(func() {
+			if err := putPatiently(ctx, followers[n%len(followers)], keyOf(n%keys)); err != nil {
+				fail(err)
+			}
+			latencies[n] = time.Since(due)
+		})
+		switch n {
+		case count / 3:
+			running.Go(func() {
+				if _, err := followers[0].Compact(ctx, &pb.CompactionRequest{Revision: old}); err != nil {
+					fail(fmt.Errorf("compact: %w", err))
+				}
+			})
+		case 2 * count / 3:
+			running.Go(func() { _ = leader.stop(syscall.SIGKILL) })
+		}
+	}
+	if running.Wait(); ctx.Err() != nil {
+		return nil, fmt.Errorf("%w\n%s", context.Cause(ctx), c.members[1].logTail())
+	}
+	for n, latency := range latencies {
+		step := &line.longest[n*timelineSteps/count]
+		*step = max(*step, latency)
+	}
+	t.timelines[t.system.name] = line
+	var figures []figure
+	for i, third := range []string{"before", "after the compaction", "after the kill"} {
+		figures = append(figures, figure{metric: "longest " + third, unit: "ms", value: milliseconds(percentile(latencies[i*count/3:(i+1)*count/3], 1))})
+	}
+	return figures, nil
+}
+
+// putPatiently writes a key. It sends the write again after each period of patience, and returns with the first success.
+func putPatiently(ctx context.Context, kv pb.KVClient, key []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	done := make(chan struct{})
+	succeed := sync.OnceFunc(func() { close(done) })
+	for {
+		go func() {
+			if _, err := kv.Put(ctx, &pb.PutRequest{Key: key, Value: noise[:valueBytes]}); err == nil {
+				succeed()
+			}
+		}()
+		select {
+		case <-done:
+			return nil
+		case <-ctx.Done():
+			return fmt.Errorf("a write does not succeed: %w", ctx.Err())
+		case <-time.After(patience):
+		}
+	}
+}
