@@ -16,7 +16,7 @@ func TestOutage(t *testing.T) {
 	list := members(t)
 	users(t, servertest.Client(t, list[0].Endpoint()))
 	w := open(t)
-	for _, complaint := range []string{"401", "403", "503", "504", "ERR_CONNECTION"} {
+	for _, complaint := range []string{"401", "403", "503", "504", "net::ERR_"} {
 		w.expects(complaint)
 	}
 	signIn := func(user, password string) {

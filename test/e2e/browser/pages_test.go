@@ -102,6 +102,7 @@ func TestEditUsers(t *testing.T) {
 	w := open(t)
 	w.expects("401")
 	w.expects("403")
+	w.expects("400") // the page may still be reading a role or user that is deleted next
 	w.visit(at + "#/users")
 	w.signIn("root", "root's")
 	w.press("Editing")

@@ -130,6 +130,7 @@ api.whenSession(s => {
   above?.remove()
   frame(s)
   if (s.signIn) {
+    if (main.querySelector('.sign-in')) return // a request from before the sign-out has failed; the user may be typing
     leave()
     leave = () => {}
     shownTo = null

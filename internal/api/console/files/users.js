@@ -21,7 +21,9 @@ export function users() {
   const look = async () => {
     const mine = ++asked
     try {
-      const all = await read(filter.value.toLowerCase())
+      // The calls fail if users or roles change between them, for example if one is deleted. They are then made once more.
+      const text = filter.value.toLowerCase()
+      const all = await read(text).catch(error => error.status === 400 && mine === asked ? read(text) : Promise.reject(error))
       if (mine !== asked) return
       if (Math.max(all.userNames.length, all.roleNames.length) > 10) tools.hidden = false
       fill(names, all.userNames.map(user => el('option', { value: user })))
