@@ -76,6 +76,7 @@ upgrade: ## a cluster under load from each release in RELEASED to this build, ba
 healing: ## clusters with --peers: 200 seeds of each story in the simulator, and real processes that are killed at each step
 	go test -count=1 -timeout 1h -run TestListed ./internal/testkit/sim -args -listed-seeds=200
 	HEALING=full go test -count=1 -v -timeout 1h -run 'TestThreeCommands|TestAllStartOrders' ./test/e2e
+	HOLDFAST_SECRET_CHANGES=100 go test -count=1 -run TestDroppedSecretLosesNoRequest ./test/e2e
 
 careless: ## a careful client at three members beside careless loads of full size
 	cd bench && CARELESS=full go test -count=1 -v -timeout 1h -run TestCarefulClient .

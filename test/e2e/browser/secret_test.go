@@ -20,6 +20,7 @@ import (
 // TestConsoleCommand: the link of "holdfast console" lets one browser without a certificate in as root, and nobody else.
 func TestConsoleCommand(t *testing.T) {
 	w := open(t)
+	w.expects("Failed to load resource") // the page is still open when the command ends
 	c := membertest.Settings()
 	c.ListenClientURLs = []url.URL{{Scheme: "https", Host: "127.0.0.1:0"}}
 	c.SecretFile = servertest.WriteFile(t, t.TempDir(), "secret", tlsconf.NewSecrets().Text())

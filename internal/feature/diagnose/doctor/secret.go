@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"holdfast/internal/lib/tlsconf"
@@ -110,6 +111,7 @@ func Secrets(ctx context.Context, o Options) ([]MemberSecret, error) {
 		}
 		all = append(all, one)
 	}
+	slices.SortFunc(all, func(a, b MemberSecret) int { return cmp.Compare(a.Name, b.Name) })
 	return all, nil
 }
 
