@@ -13,7 +13,9 @@ import (
 
 	"holdfast/internal/cli/client"
 	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/feature/recovery/backup"
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/timetext"
 )
@@ -31,6 +33,9 @@ type archiveLine struct {
 	Size          int64     `json:"size"`
 	Problem       string    `json:"problem,omitempty"` // of the whole line; the last stretch has it
 	Beyond        int64     `json:"beyond,omitempty"`  // what follows up to this revision cannot be restored
+	// Encrypted lines have these. Each of Keys opens the whole line.
+	Encrypted bool             `json:"encrypted,omitempty"`
+	Keys      []crypt.MasterID `json:"keys,omitempty"`
 
 	state string
 }
@@ -43,12 +48,17 @@ func (t *tool) archiveCommand() *cobra.Command {
 large it is, and how its last trial went. The members are asked. With a directory or bucket no member is asked, and all that is in it is listed.`,
 	}
 	settings := client.NewSettings(c)
+	var keys client.KeyFlags
+	keys.Flags.AddTo(c.Flags())
 	c.RunE = client.PathAction(func(cmd *cobra.Command, args []string) error {
 		switch len(args) {
 		case 0:
+			if err := client.RefuseKeyFlags(cmd, "a directory or bucket"); err != nil {
+				return err
+			}
 			return settings.ShowArchive(cmd)
 		case 1:
-			return t.showArchive(cmd, args[0], false)
+			return t.showArchive(cmd, args[0], &keys, false)
 		}
 		return client.BadArguments("archive needs one directory or none, and got %d arguments", len(args))
 	})
@@ -56,21 +66,33 @@ large it is, and how its last trial went. The members are asked. With a director
 		Use:   "verify <directory or s3://bucket/prefix>",
 		Short: "Read all files of an archive and check that none is damaged or missing",
 		RunE: onePath("archive verify needs one directory", func(cmd *cobra.Command, path string) error {
-			return t.showArchive(cmd, path, true)
+			return t.showArchive(cmd, path, &keys, true)
 		}),
 	}
 	verify.Flags().StringP("write-out", "w", "simple", "`format` of the answer: simple, fields, json, table")
+	keys.AddTo(verify.Flags())
 	c.AddCommand(verify)
 	return c
 }
 
 // listLines returns the lines of the archive at a location.
-func (t *tool) listLines(ctx context.Context, place string) ([]archive.Summary, error) {
+func (t *tool) listLines(ctx context.Context, place string, keys client.Keys) ([]archive.Summary, error) {
 	b, err := t.openObjectStore(place)
 	if err != nil {
 		return nil, err
 	}
-	return archive.Summarize(ctx, b)
+	return archive.Summarize(ctx, b, archive.NewKeys(keys.Ring))
+}
+
+// checkReadable returns an error if keys do not open a line, or if they refuse it because it is plain.
+func checkReadable(place string, s *archive.Summary, keys client.Keys) error {
+	switch {
+	case s.Locked != nil:
+		return fmt.Errorf("%s: %w", place, s.Locked)
+	case keys.RefusesPlain() && !s.Line.Encrypted():
+		return fmt.Errorf("%s: %w", objstore.Join(place, s.Line.Folder), backup.ErrUnencrypted)
+	}
+	return nil
 }
 
 // openObjectStore opens the directory or bucket at place, unless a test has set another store.
@@ -82,12 +104,17 @@ func (t *tool) openObjectStore(place string) (objstore.Store, error) {
 }
 
 // showArchive lists the archive in dir. With verify it reads all files. It fails if a part cannot be used.
-func (t *tool) showArchive(cmd *cobra.Command, dir string, verify bool) error {
+func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *client.KeyFlags, verify bool) error {
 	form, err := t.outputFormat(cmd)
 	if err != nil {
 		return err
 	}
-	lines, err := t.listLines(cmd.Context(), dir)
+	keys, err := flags.Open()
+	if err != nil {
+		return err
+	}
+	defer keys.Ring.Close()
+	lines, err := t.listLines(cmd.Context(), dir, keys)
 	if err != nil {
 		return err
 	}
@@ -98,7 +125,11 @@ func (t *tool) showArchive(cmd *cobra.Command, dir string, verify bool) error {
 		if err != nil {
 			return err
 		}
-		if last := some[len(some)-1]; last.Problem != "" && !slices.Contains(bad, last.state) {
+		last := &some[len(some)-1]
+		if err := checkReadable(dir, &lines[i], keys); err != nil && verify && last.Problem == "" {
+			last.state, last.Problem = "not encrypted", err.Error()
+		}
+		if last.Problem != "" && !slices.Contains(bad, last.state) {
 			bad = append(bad, last.state)
 		}
 		found = append(found, some...)
@@ -120,6 +151,12 @@ func (t *tool) showArchive(cmd *cobra.Command, dir string, verify bool) error {
 		var rows [][]string
 		for _, l := range found {
 			row := []string{l.Line, "", "", "none", shell.Size(l.Size), l.state}
+			if l.Encrypted {
+				row[5] += ", encrypted"
+			}
+			if l.state == "no key" {
+				row[3], row[4] = "", ""
+			}
 			if l.LastRevision > 0 {
 				row[1], row[2], row[3] = timetext.Format(l.FirstTime), timetext.Format(l.LastTime), fmt.Sprintf("%d to %d", l.FirstRevision, l.LastRevision)
 			}
@@ -131,7 +168,7 @@ func (t *tool) showArchive(cmd *cobra.Command, dir string, verify bool) error {
 				fmt.Fprintln(cmd.ErrOrStderr(), l.Problem)
 			}
 		}
-		if _, choice := archive.Choose(lines, "", archive.Query{}); choice != nil {
+		if _, choice := archive.Choose(lines, "", archive.Query{}); choice != nil && !archive.IsLocked(choice) {
 			fmt.Fprintln(cmd.ErrOrStderr(), explainChoice(dir, choice))
 		}
 	}
@@ -156,13 +193,24 @@ func describeLine(cmd *cobra.Command, s *archive.Summary, verify bool) (found []
 			progress.Set("%s of files read", shell.Size(size))
 		}
 	}
-	findings, err := s.Line.Verify(cmd.Context(), read)
+	encryption, err := s.Line.Encryption(cmd.Context())
 	if err != nil {
 		return nil, err
 	}
-	line := archiveLine{Line: s.Line.Folder, state: "ok"}
+	line := archiveLine{Line: s.Line.Folder, Encrypted: encryption.Encrypted, Keys: encryption.Masters, state: "ok"}
 	if s.Cluster != 0 {
 		line.Cluster = s.Cluster.String()
+	}
+	var findings archive.Findings
+	if err = s.Locked; err == nil {
+		findings, err = s.Line.Verify(cmd.Context(), read)
+	}
+	if archive.IsLocked(err) {
+		line.state, line.Problem = "no key", err.Error()
+		return []archiveLine{line}, nil
+	}
+	if err != nil {
+		return nil, err
 	}
 	for _, stretch := range findings.Stretches {
 		l := line

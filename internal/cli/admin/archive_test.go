@@ -27,6 +27,8 @@ import (
 	"holdfast/internal/feature/recovery/archiver"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/testkit/servertest"
@@ -88,6 +90,7 @@ type ledger struct {
 	spool  *failing
 	seat   *nodetest.Member
 	stop   func()
+	ring   *crypt.Keyring // nil for a plain archive
 
 	keys    map[string]string
 	users   []string
@@ -121,6 +124,7 @@ func (s *ledger) archive() {
 	s.seat.OnApplied(recent.OnApplied)
 	a := archiver.New(archiver.Config{Node: s.seat.Node, Recent: recent, Times: s.seat.Times,
 		Integrity: confirmed{}, ObjectStore: s.place, Location: "place", Retention: 720 * time.Hour, BootID: s.seat.Node.Boot,
+		Keyring: s.ring, Versions: func() node.VersionStatus { return node.VersionStatus{} },
 		Spool: s.spool, SpoolBytes: 1 << 20, Logger: zap.NewNop(), Metrics: archiver.NewMetrics(prometheus.NewRegistry()), FanIn: 4})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
@@ -192,7 +196,7 @@ func (s *ledger) report() {
 	s.step(8 * time.Second)
 	s.step(8 * time.Second)
 	s.shutDown()
-	lines, err := archive.Lines(context.Background(), s.place)
+	lines, err := archive.Lines(context.Background(), s.place, nil)
 	check(s.t, err)
 	time.Sleep(time.Hour)
 	s.bootstrap(lines[0].Folder)
@@ -294,9 +298,9 @@ type probe struct {
 }
 
 // probes asks for each revision, each moment, and the time just before it.
-func probes(t *testing.T, b objstore.Store) (all []probe) {
+func probes(t *testing.T, b objstore.Store, ring *crypt.Keyring) (all []probe) {
 	ctx := context.Background()
-	lines, err := archive.Lines(ctx, b)
+	lines, err := archive.Lines(ctx, b, archive.NewKeys(ring))
 	check(t, err)
 	for _, line := range lines {
 		files, err := line.Files(ctx)
@@ -328,9 +332,13 @@ type question struct {
 }
 
 // lost returns a question that the archive can no longer answer.
-func lost(b objstore.Store, all []probe) error {
+func lost(b objstore.Store, ring *crypt.Keyring, all []probe) error {
+	lines, err := archive.Lines(context.Background(), b, archive.NewKeys(ring))
+	if err != nil {
+		return err
+	}
 	for _, p := range all {
-		line := archive.Line{ObjectStore: b, Folder: p.folder}
+		line := lines[slices.IndexFunc(lines, func(l archive.Line) bool { return l.Folder == p.folder })]
 		if way, err := line.Find(context.Background(), p.want); err != nil || way.Target.Revision != p.target.Revision {
 			return fmt.Errorf("%v is lost: %v, %w", p.want, way.Target, err)
 		}
@@ -340,19 +348,30 @@ func lost(b objstore.Store, all []probe) error {
 
 // Whatever happens to one file or to one request, restore, get and history give what the ledger has, or they fail. verify fails
 // exactly when a file is damaged or a state is lost. With ARCHIVE_SEEDS there are so many archives, and each state is asked for after each damage.
-func TestArchiveDamage(t *testing.T) {
+func TestArchiveDamage(t *testing.T) { testArchiveDamage(t, nil) }
+
+// The same holds for an encrypted archive. The commands take the key from the environment.
+func TestEncryptedArchiveDamage(t *testing.T) {
+	path := crypttest.KeyFile(t)
+	t.Setenv("HOLDFAST_ENCRYPTION_KEY", path)
+	t.Setenv("HOLDFAST_ENCRYPT_DATA_DIR", "false")
+	testArchiveDamage(t, crypttest.Keyring(t, path))
+}
+
+func testArchiveDamage(t *testing.T, ring *crypt.Keyring) {
 	seeds := servertest.FromEnv(t, "ARCHIVE_SEEDS", 0)
 	for seed := range max(seeds, 1) {
 		var s *ledger
 		synctest.Test(t, func(t *testing.T) {
 			s = newLedger(t, seed)
+			s.ring = ring
 			s.report()
 		})
 		s.t = t
 		s.checkWhole()
 		if !testing.Short() {
 			s.checkDamages(seeds > 0)
-			s.checkRequests()
+			s.checkRequests(ring == nil || seeds > 0)
 		}
 	}
 }
@@ -383,13 +402,16 @@ func (s *ledger) checkWhole() {
 
 func (s *ledger) checkDamages(thorough bool) {
 	t, b, ctx := s.t, s.place.Store, context.Background()
-	questions := probes(t, b)
+	questions := probes(t, b, s.ring)
 	for _, name := range names(t, b, "") {
 		whole, err := b.Read(ctx, name, 0, 1<<20)
 		check(t, err)
 		for _, damage := range damages {
 			if len(whole) == 0 {
 				break
+			}
+			if s.ring != nil && !thorough && s.random.IntN(2) == 0 {
+				continue
 			}
 			at := s.random.IntN(len(whole))
 			what := fmt.Sprintf("%s %s (byte %d of %d)", name, damage.name, at, len(whole))
@@ -410,8 +432,8 @@ func (s *ledger) checkDamages(thorough bool) {
 			_ = s.history(b, what)
 			var wrong error
 			if content == nil {
-				wrong = lost(b, questions)
-			} else if !strings.HasSuffix(name, "/about") && !strings.Contains(name, "/trials/") { // these are only for people
+				wrong = lost(b, s.ring, questions)
+			} else if !strings.HasSuffix(name, "/about") && (s.ring != nil || !strings.Contains(name, "/trials/")) { // these are only for people
 				wrong = errors.New("the file is damaged")
 			}
 			if said := verify(b); (said == nil) != (wrong == nil) {
@@ -422,7 +444,8 @@ func (s *ledger) checkDamages(thorough bool) {
 	}
 }
 
-func (s *ledger) checkRequests() {
+// checkRequests fails one request of each command: each in turn if thorough, and otherwise some.
+func (s *ledger) checkRequests(thorough bool) {
 	t, n := s.t, len(s.entries)
 	last, byTime := s.entries[n-1], s.entries[n-2]
 	for name, run := range map[string]func(b objstore.Store, what string) error{
@@ -434,6 +457,9 @@ func (s *ledger) checkRequests() {
 		"verify":       func(b objstore.Store, _ string) error { return verify(b) },
 	} {
 		for at := int64(1); ; at++ {
+			if !thorough {
+				at += s.random.Int64N(6)
+			}
 			b := &failing{Store: s.place.Store, failAt: at}
 			err := run(b, fmt.Sprintf("request %d fails", at))
 			if b.requests.Load() < at {
@@ -468,10 +494,10 @@ func TestTwoClusters(t *testing.T) {
 			}
 		}
 	}
-	lines, err := archive.Summarize(context.Background(), b)
+	lines, err := archive.Summarize(context.Background(), b, nil)
 	check(t, err)
 	for i, s := range []*ledger{one, other} {
-		past, err := (&tool{objects: b}).openHistory(context.Background(), "place", client.TargetCluster{Cluster: uint64(lines[i].Cluster), Line: lines[i].Line.Folder})
+		past, err := (&tool{objects: b}).openHistory(context.Background(), "place", client.Keys{}, client.TargetCluster{Cluster: uint64(lines[i].Cluster), Line: lines[i].Line.Folder})
 		check(t, err)
 		got := ""
 		check(t, past.Keys(context.Background(), &holdfastpb.KeysRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: 2}, func(r *holdfastpb.KeysResponse) error {
@@ -511,7 +537,7 @@ func TestArchiveRefusals(t *testing.T) {
 	base := all[slices.IndexFunc(all, func(name string) bool { return strings.Contains(name, "/bases/") })]
 	content, err := b.Read(ctx, base, 0, 1<<20)
 	check(t, err)
-	content[11]++
+	content[11] += 2
 	check(t, b.Put(ctx, base, content))
 	out, notes, err := (&tool{objects: b}).execute("archive", "verify", "place")
 	if said := fmt.Sprint(out, notes, err); err == nil || !strings.Contains(out, "newer") || strings.Contains(said, "damaged") {
@@ -543,6 +569,27 @@ func TestHistoryAcrossLines(t *testing.T) {
 		out, _, err := (&tool{objects: s.place}).execute("history", "", "--prefix", "--from=place", "-w=json", fmt.Sprint("--limit=", limit), "--since="+began.Format(time.RFC3339))
 		if got := strings.Count(out, "\n"); err != nil || got != min(limit, len(want)) {
 			t.Errorf("--limit=%d gives %d of %d changes, %v", limit, got, len(want), err)
+		}
+	}
+}
+
+// With a key, the commands refuse a plain line unless it is allowed: anybody who can write to the bucket could have made it.
+func TestPlainLineWithKey(t *testing.T) {
+	var s *ledger
+	synctest.Test(t, func(t *testing.T) {
+		s = newLedger(t, 1)
+		s.bootstrap("")
+		s.step(8 * time.Second)
+		s.shutDown()
+	})
+	key := " --encryption-key=" + crypttest.KeyFile(t)
+	for _, command := range []string{"restore place --data-dir=new", "get k --prefix --from=place", "history k --prefix --from=place", "archive verify place"} {
+		tool := &tool{objects: s.place, fs: vfs.NewMem()}
+		if _, notes, err := tool.execute(strings.Fields(command + key)...); err == nil || !strings.Contains(notes+err.Error(), "add --allow-unencrypted") {
+			t.Errorf("%s: %v, %s", command, err, notes)
+		}
+		if _, _, err := tool.execute(strings.Fields(command + key + " --allow-unencrypted")...); err != nil {
+			t.Errorf("%s --allow-unencrypted: %v", command, err)
 		}
 	}
 }

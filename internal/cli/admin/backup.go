@@ -12,6 +12,7 @@ import (
 
 	"holdfast/internal/cli/client"
 	"holdfast/internal/feature/recovery/backup"
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/decompress"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/timetext"
@@ -28,10 +29,14 @@ type backupFile struct {
 	Size      int64     `json:"size"`
 	Cluster   string    `json:"cluster"`
 	Problem   string    `json:"problem,omitempty"`
+	// Encrypted files have these. Each of Keys opens the file.
+	Encrypted bool             `json:"encrypted,omitempty"`
+	Keys      []crypt.MasterID `json:"keys,omitempty"`
 }
 
 func (t *tool) backupListCommand() *cobra.Command {
-	return &cobra.Command{
+	var flags client.KeyFlags
+	c := &cobra.Command{
 		Use:   "list <directory>",
 		Short: "Say which backups are in a directory, and what can be restored",
 		RunE: onePath("backup list needs one directory", func(cmd *cobra.Command, path string) error {
@@ -39,9 +44,23 @@ func (t *tool) backupListCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			keys, err := flags.Open()
+			if err != nil {
+				return err
+			}
+			defer keys.Ring.Close()
+			for _, chain := range chains {
+				for i := range chain {
+					if f := &chain[i]; f.Problem == nil && keys.Ring != nil { // a list needs no key, but checks one that is given
+						f.Problem = f.Unlock(cmd.Context(), keys.Ring)
+					}
+				}
+			}
 			return t.showBackups(cmd, path, chains)
 		}),
 	}
+	flags.Flags.AddTo(c.Flags())
+	return c
 }
 
 // listBackups returns the backups in a directory as chains: a full backup and the incremental ones that continue it. If
@@ -64,7 +83,8 @@ func listBackups(path string) ([]backup.Chain, error) {
 }
 
 func (t *tool) backupVerifyCommand() *cobra.Command {
-	return &cobra.Command{
+	var flags client.KeyFlags
+	c := &cobra.Command{
 		Use:   "verify <directory>",
 		Short: "Read all backups in a directory and check that they are what was written",
 		RunE: onePath("backup verify needs one directory", func(cmd *cobra.Command, path string) error {
@@ -72,11 +92,19 @@ func (t *tool) backupVerifyCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			keys, err := flags.Open()
+			if err != nil {
+				return err
+			}
+			defer keys.Ring.Close()
 			progress := client.NewProgress(cmd.ErrOrStderr())
 			defer progress.End()
 			for _, chain := range chains {
 				for i := range chain {
 					f := &chain[i]
+					if f.Problem == nil {
+						f.Problem = f.Unlock(cmd.Context(), keys.Ring)
+					}
 					if f.Problem != nil {
 						continue
 					}
@@ -88,6 +116,9 @@ func (t *tool) backupVerifyCommand() *cobra.Command {
 					})
 					if err := cmd.Context().Err(); err != nil {
 						return err
+					}
+					if f.Problem == nil && !f.Encrypted && keys.RefusesPlain() {
+						f.Problem = backup.ErrUnencrypted
 					}
 				}
 			}
@@ -104,6 +135,8 @@ func (t *tool) backupVerifyCommand() *cobra.Command {
 			return nil
 		}),
 	}
+	flags.AddTo(c.Flags())
+	return c
 }
 
 // showBackups lists the backups in dir. It fails if one is unusable, or follows an unusable one in its chain.
@@ -115,20 +148,31 @@ func (t *tool) showBackups(cmd *cobra.Command, dir string, chains []backup.Chain
 	files := []backupFile{}
 	var rows [][]string
 	var problems []string
-	bad := 0
+	bad, locked := 0, 0
 	for i, chain := range chains {
 		broken, aside := false, false
 		for _, f := range chain {
 			// What another program has compressed does not make a run fail as long as there are newer backups.
 			aside = aside || i < len(chains)-1 && errors.Is(f.Problem, decompress.ErrFormat)
-			b := backupFile{f.Name, f.IsFull(), int64(f.Since), int64(f.Revision), int64(f.Compacted), f.Time, f.Size, f.Cluster.String(), ""}
+			b := backupFile{f.Name, f.IsFull(), int64(f.Since), int64(f.Revision), int64(f.Compacted), f.Time, f.Size, f.Cluster.String(), "", f.Encrypted, f.Masters()}
 			state := "ok"
+			if f.Encrypted {
+				state = "ok, encrypted"
+			}
 			if f.Problem != nil {
 				b.Problem = f.Problem.Error()
 			} else if broken {
 				b.Problem = backup.ErrUnlinked.Error()
 			}
 			switch {
+			case crypt.IsKeyProblem(f.Problem), errors.Is(f.Problem, backup.ErrUnencrypted):
+				locked, state = locked+1, "NOT ENCRYPTED"
+				if f.Encrypted {
+					state = "NO KEY"
+				}
+				if f.IsFull() { // its changes have the same keys
+					problems = append(problems, f.Name+": "+b.Problem)
+				}
 			case b.Problem != "" && aside:
 				broken, state = true, "PACKED"
 				problems = append(problems, f.Name+": "+b.Problem)
@@ -163,6 +207,8 @@ func (t *tool) showBackups(cmd *cobra.Command, dir string, chains []backup.Chain
 		}
 	}
 	switch {
+	case err == nil && bad == 0 && locked > 0:
+		err = fmt.Errorf("%d of %d files cannot be restored with the given keys", locked, len(files))
 	case err != nil || bad == 0:
 	case files[len(files)-1].Problem == "":
 		err = fmt.Errorf("%d of %d files cannot be restored; the last backup does not need them", bad, len(files))

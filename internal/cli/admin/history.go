@@ -19,21 +19,21 @@ import (
 // OpenArchive returns the earlier versions of keys in the archive at place. An archive consists of lines, and place may
 // also name one. A line is a folder with the unbroken history of one cluster. Lines are related if they have a common
 // ancestor. Each request goes to the line that a restore would use. If a cluster is given, only its own lines count.
-func OpenArchive(ctx context.Context, place string, cluster client.TargetCluster) (client.HistoryReader, error) {
-	return (&tool{}).openHistory(ctx, place, cluster)
+func OpenArchive(ctx context.Context, place string, keys client.Keys, cluster client.TargetCluster) (client.HistoryReader, error) {
+	return (&tool{}).openHistory(ctx, place, keys, cluster)
 }
 
 // openHistory opens the archive at place. If the cluster has written into it, only its own lines and those
 // related to them are used.
-func (t *tool) openHistory(ctx context.Context, place string, cluster client.TargetCluster) (client.HistoryReader, error) {
-	lines, err := t.listLines(ctx, place)
+func (t *tool) openHistory(ctx context.Context, place string, keys client.Keys, cluster client.TargetCluster) (client.HistoryReader, error) {
+	lines, err := t.listLines(ctx, place, keys)
 	if err != nil {
 		return nil, err
 	}
 	if len(lines) == 0 {
 		return nil, fmt.Errorf("there is no archive in %s", place)
 	}
-	p := &archiveHistory{location: place, lines: lines, ownFolder: cluster.Line, lineOfRevision: map[int64]archive.Summary{}}
+	p := &archiveHistory{location: place, keys: keys, lines: lines, ownFolder: cluster.Line, lineOfRevision: map[int64]archive.Summary{}}
 	if cluster.Cluster == 0 || slices.ContainsFunc(lines, func(s archive.Summary) bool { return cluster.Line != "" && s.Line.Folder == cluster.Line }) {
 		return p, nil
 	}
@@ -49,13 +49,14 @@ func (t *tool) openHistory(ctx context.Context, place string, cluster client.Tar
 		_, err := fmt.Fprintf(cluster.Warnings, "Warning: this cluster (%v) has not written the archive in %s.\n", ident.ClusterID(cluster.Cluster), place)
 		return p, err
 	}
-	p.lines = slices.DeleteFunc(lines, func(s archive.Summary) bool { return !own[s.Line.Folder] })
+	p.lines = slices.DeleteFunc(lines, func(s archive.Summary) bool { return !own[s.Line.Folder] && s.Locked == nil })
 	return p, nil
 }
 
 // archiveHistory is the history in the lines of an archive, without a running member.
 type archiveHistory struct {
 	location       string
+	keys           client.Keys
 	lines          []archive.Summary
 	ownFolder      string
 	lineOfRevision map[int64]archive.Summary // the line in which a time has led to a revision; other lines may have that revision too
@@ -70,7 +71,7 @@ func (p *archiveHistory) choose(want archive.Query) (archive.Summary, error) {
 	if err != nil {
 		return s, explainChoice(p.location, err)
 	}
-	return s, nil
+	return s, checkReadable(p.location, &s, p.keys)
 }
 
 func (p *archiveHistory) reader(s archive.Summary) *history.Reader {
@@ -129,6 +130,9 @@ func (p *archiveHistory) Versions(ctx context.Context, r *holdfastpb.VersionsReq
 		}
 		if r.Revision == 0 || r.Revision > int64(s.Revision) {
 			r.Revision, r.After = int64(s.Revision)+1, nil
+		}
+		if err := checkReadable(p.location, &earlier, p.keys); err != nil {
+			return err
 		}
 		s = earlier
 	}

@@ -61,6 +61,7 @@ func (t *tool) restoreCommand() *cobra.Command {
 	var g memberFlags
 	var state stateFlags
 	var walDir string
+	var allowUnencrypted bool
 	c := &cobra.Command{
 		Use:   "restore <directory> --data-dir {directory} [options]",
 		Short: "Make the data directory of a member of a new cluster out of an archive or out of backups",
@@ -80,18 +81,19 @@ func (t *tool) restoreCommand() *cobra.Command {
 			}
 			defer o.DirKeys.Ring.Close()
 			o.FS, o.WALDir = t.fs, walDir
+			keys := client.Keys{Ring: o.DirKeys.Ring, AllowUnencrypted: allowUnencrypted}
 			if info, err := os.Stat(o.From); err == nil && !info.IsDir() {
-				return restoreBackups(cmd, o, want) // it says what to do with a file
+				return restoreBackups(cmd, o, keys, want) // it says what to do with a file
 			}
-			switch lines, err := t.listLines(cmd.Context(), o.From); {
+			switch lines, err := t.listLines(cmd.Context(), o.From, keys); {
 			case err != nil:
 				return err
 			case len(lines) > 0:
-				return restoreArchive(cmd, o, lines, want)
+				return restoreArchive(cmd, o, keys, lines, want)
 			case objstore.IsRemote(o.From):
 				return fmt.Errorf("%s holds no archive", o.From)
 			}
-			return restoreBackups(cmd, o, want)
+			return restoreBackups(cmd, o, keys, want)
 		}),
 	}
 	g.addTo(c, ".holdfast")
@@ -99,6 +101,7 @@ func (t *tool) restoreCommand() *cobra.Command {
 	token.DefValue, token.Usage = "", "what tells the new cluster from all others; the same for all its members (default one that is made of the source)"
 	g.addBumpFlags(c, safeBump)
 	state.addTo(c.Flags())
+	client.AddAllowUnencrypted(c.Flags(), &allowUnencrypted)
 	c.Flags().StringVar(&walDir, "wal-dir", "", "the `directory` for the new member's log (default: the data directory)")
 	_ = c.MarkFlagDirname("wal-dir")
 	return c
@@ -113,7 +116,7 @@ func setDefaultToken(cmd *cobra.Command, o *restore.Options, source string) {
 }
 
 // restoreBackups makes a data directory from the chain (a full backup and its increments) that has the wanted state.
-func restoreBackups(cmd *cobra.Command, o restore.Options, want archive.Query) error {
+func restoreBackups(cmd *cobra.Command, o restore.Options, keys client.Keys, want archive.Query) error {
 	chains, err := listBackups(o.From)
 	if err != nil {
 		return err
@@ -128,6 +131,9 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, want archive.Query) e
 		chain, err = backup.AtTime(chains, want.Time)
 	default:
 		chain, err = backup.Latest(chains)
+	}
+	if err == nil {
+		err = chain.Unlock(cmd.Context(), keys.Ring, keys.AllowUnencrypted)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", o.From, err)
@@ -151,7 +157,7 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, want archive.Query) e
 
 // restoreArchive makes a data directory from one of an archive's lines, the folders that each hold a cluster's history.
 // If a file turns out to be unusable, it tries to reach the same state without that file.
-func restoreArchive(cmd *cobra.Command, o restore.Options, lines []archive.Summary, want archive.Query) error {
+func restoreArchive(cmd *cobra.Command, o restore.Options, keys client.Keys, lines []archive.Summary, want archive.Query) error {
 	ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
 	chosen, err := archive.Choose(lines, "", want)
 	if err != nil {
@@ -170,6 +176,9 @@ func restoreArchive(cmd *cobra.Command, o restore.Options, lines []archive.Summa
 			return fmt.Errorf("%s: %w; --to-revision restores a state by its revision", place, err)
 		}
 		return fmt.Errorf("%s: %w", place, err)
+	}
+	if err := checkReadable(o.From, &chosen, keys); err != nil {
+		return err
 	}
 	fmt.Fprintf(stderr, "Restoring revision %d of %s.\n", plan.Target.Revision, timetext.Format(plan.Moment.Wall))
 	if plan.Last && !want.Time.IsZero() {
@@ -210,6 +219,9 @@ func printPeerCommands(cmd *cobra.Command, o restore.Options, place string, stat
 		}
 		words := slices.Concat([]string{"holdfast", "restore", place}, state, []string{"--name=" + m.Name, "--data-dir=" + m.Name + ".holdfast",
 			"--initial-advertise-peer-urls=" + config.FormatURLs(m.PeerURLs), "--initial-cluster=" + config.FormatMembers(o.Members), "--initial-cluster-token=" + o.Token}, keyWords(cmd))
+		if allow, _ := cmd.Flags().GetBool("allow-unencrypted"); allow {
+			words = append(words, "--allow-unencrypted")
+		}
 		if o.WALDir != "" {
 			words = append(words, "--wal-dir="+o.WALDir)
 		}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 
 	"holdfast/internal/feature/recovery/backup"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
 )
@@ -25,6 +27,7 @@ type backupOptions struct {
 	full      bool
 	fullEvery time.Duration
 	keep      int
+	keys      KeyFlags
 }
 
 func (f *program) backupCommand() *cobra.Command {
@@ -38,6 +41,8 @@ cluster of them, as of any run.
 
 Writes go on meanwhile. A file has its name when it is whole, checked and on the disk. The command may take as long as it needs,
 unless --command-timeout is given.
+
+With --encryption-key the file is encrypted on this machine. If the last backup needs a key that is not given, nothing is written.
 
 It exits with 0 when the backup is there, with 1 if it is not, with 2 if no member could be reached or logged in to, with 5 if it
 was interrupted, and with 6 if another run is writing into the directory.`,
@@ -95,6 +100,9 @@ was interrupted, and with 6 if another run is writing into the directory.`,
 	flags.BoolVar(&o.full, "full", false, "write everything, not only what has changed")
 	flags.DurationVar(&o.fullEvery, "full-every", 7*24*time.Hour, "write everything when the last such file is older than this; 0 for never")
 	flags.IntVar(&o.keep, "keep", 0, "afterwards, remove all but the last so many full files with the changes after them; 0 removes nothing")
+	o.keys.Flags.AddTo(flags)
+	o.keys.AddRecoveryTo(flags)
+	flags.BoolVar(&o.keys.AllowUnencrypted, "allow-unencrypted", false, "without --encryption-key: write a plain backup although the last one is encrypted")
 	return cmd
 }
 
@@ -104,18 +112,40 @@ const exitInUse = 6
 // backup writes one backup into the directory at path, incremental if its last file can be continued, and
 // then prunes by --keep.
 func (c *connector) backup(ctx context.Context, cmd *cobra.Command, path string, o backupOptions) (err error) {
+	keys, err := o.keys.Open()
+	if err != nil {
+		return err
+	}
+	defer keys.Ring.Close()
+	if keys.Ring != nil && keys.AllowUnencrypted {
+		return badArguments("--allow-unencrypted is for a backup without a key, but --encryption-key or HOLDFAST_ENCRYPTION_KEY names one")
+	}
 	dir, err := backup.Open(vfs.Default, path)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
+	if err := dir.UseKeys(ctx, keys.Ring); err != nil {
+		return err
+	}
+	// A forgotten or wrong key must not begin a chain that is plain, or that the usual key does not open.
+	switch err := dir.CheckKeys(ctx); {
+	case err == nil, keys.AllowUnencrypted, keys.Ring != nil && o.full:
+	case keys.Ring == nil:
+		return &exitError{code: exitFailed, err: err, hint: "Nothing was written. To go back to plain backups, add --allow-unencrypted once."}
+	default:
+		return &exitError{code: exitFailed, err: err, hint: "Nothing was written. If the key was replaced on purpose, add --full once."}
+	}
 	earlier := slices.Concat(dir.Chains()...)
 	since, reason := o.base(dir, path, time.Now())
 	if since != nil {
 		// Check the last file, because a backup that continues a damaged file can never be restored.
-		err := since.EachRecord(vfs.Default, path, func(_, _ []byte) error { return ctx.Err() })
-		if ctx.Err() != nil {
-			return ctx.Err()
+		err := since.Unlock(ctx, keys.Ring)
+		if err == nil {
+			err = since.EachRecord(vfs.Default, path, func(_, _ []byte) error { return ctx.Err() })
+		}
+		if ctx.Err() != nil || crypt.IsKeyProblem(err) {
+			return cmp.Or(ctx.Err(), err)
 		}
 		if errors.Is(err, backup.ErrNewer) {
 			since, reason = nil, fmt.Sprintf("%s was written by a newer version of Holdfast", since.Name)
@@ -164,7 +194,10 @@ func (c *connector) backup(ctx context.Context, cmd *cobra.Command, path string,
 		}
 	}
 	if o.keep > 0 {
-		removed, err := dir.Prune(o.keep)
+		removed, locked, err := dir.Prune(ctx, o.keep)
+		if len(locked) > 0 {
+			warn(cmd, "--keep has left %s and the changes after them, because they need a key that is not given. Remove them yourself when nobody needs them.", strings.Join(locked, ", "))
+		}
 		if len(removed) > 0 {
 			s.printf("Removed %s.\n", strings.Join(removed, ", "))
 		}
@@ -184,6 +217,9 @@ func (o *backupOptions) base(dir *backup.Dir, path string, now time.Time) (*back
 	}
 	if !whole {
 		return nil, fmt.Sprintf("%s cannot be continued: run \"%s\"", last.Name, shell.Command("holdfast", "backup", "verify", path))
+	}
+	if !dir.SameKeys(&last) {
+		return nil, "the encryption keys have changed"
 	}
 	chains := dir.Chains()
 	if age := now.Sub(chains[len(chains)-1][0].Time); o.fullEvery > 0 && age >= o.fullEvery {

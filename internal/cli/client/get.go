@@ -67,7 +67,7 @@ func (f *program) getCommand() *cobra.Command {
 		if cmd.Flags().Changed("at") && past.at == "" {
 			return badArguments("--at is empty, but must be a time or a revision")
 		}
-		if err := checkFrom(cmd, past.from); err != nil {
+		if err := past.checkFrom(cmd); err != nil {
 			return err
 		}
 		if past.at != "" || past.from != "" {

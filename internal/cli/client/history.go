@@ -45,7 +45,8 @@ const versionsPage = 1000
 
 func (f *program) historyCommand() *cobra.Command {
 	var prefix, values bool
-	var since, from string
+	var since string
+	var source sourceFlags
 	var limit int64
 	cmd := &cobra.Command{
 		Use:   "history <key>",
@@ -63,7 +64,7 @@ compaction. If changes are missing, the command says so.`,
 	flags.BoolVar(&values, "value", false, "show the values, too")
 	flags.StringVar(&since, "since", "", "only changes since this `time or revision`: 17:03, \"2026-01-31 17:00:05\", 20m for so long ago, or a number")
 	flags.Int64Var(&limit, "limit", 100, "how many changes to show at most (0 means all)")
-	addFromFlag(flags, &from)
+	source.register(flags)
 	addDecodeFlags(cmd)
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -72,7 +73,7 @@ compaction. If changes are missing, the command says so.`,
 		case limit < 0:
 			return badArguments("--limit must be 0 or more")
 		}
-		if err := checkFrom(cmd, from); err != nil {
+		if err := source.checkFrom(cmd); err != nil {
 			return err
 		}
 		key, opts, err := keyRange(args, prefix, false)
@@ -95,7 +96,7 @@ compaction. If changes are missing, the command says so.`,
 		if limit == 0 {
 			limit = math.MaxInt64
 		}
-		return f.withHistory(cmd, from, func(ctx context.Context, past HistoryReader) error {
+		return f.withHistory(cmd, &source, func(ctx context.Context, past HistoryReader) error {
 			last, err := eachVersion(ctx, past, r, limit, func(versions []keyVersion) error { return p.Versions(versions, values) })
 			if err == nil {
 				err = p.VersionsEnd(values)

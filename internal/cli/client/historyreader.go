@@ -30,7 +30,7 @@ type HistoryReader interface {
 }
 
 // OpenArchive opens the archive in a directory or object store. This package does not read archives itself.
-type OpenArchive func(ctx context.Context, place string, asker TargetCluster) (HistoryReader, error)
+type OpenArchive func(ctx context.Context, place string, keys Keys, asker TargetCluster) (HistoryReader, error)
 
 // TargetCluster is the cluster for which an archive is read. Its zero value means none.
 type TargetCluster struct {
@@ -69,20 +69,25 @@ func receiveAll[T any](stream grpc.ServerStreamingClient[T], err error, visit fu
 	return err
 }
 
-// withHistory runs do on the archive at from, or on the cluster if from is empty.
-func (f *program) withHistory(cmd *cobra.Command, from string, do func(ctx context.Context, past HistoryReader) error) error {
+// withHistory runs do on the archive at --from, or on the cluster if that is empty.
+func (f *program) withHistory(cmd *cobra.Command, source *sourceFlags, do func(ctx context.Context, past HistoryReader) error) error {
 	c, err := f.connector(cmd)
 	if err != nil {
 		return err
 	}
-	if from == "" {
+	if source.from == "" {
 		return c.withExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
 			return do(ctx, clusterHistory{holdfastpb.NewHistoryClient(client.ActiveConnection())})
 		})
 	}
 	ctx, stop := c.commandContext(cmd)
 	defer stop()
-	past, err := f.openArchive(ctx, from, TargetCluster{})
+	keys, err := source.keys.Open()
+	if err != nil {
+		return withExitCode(exitFailed, err)
+	}
+	defer keys.Ring.Close()
+	past, err := f.openArchive(ctx, source.from, keys, TargetCluster{})
 	if err == nil {
 		err = do(ctx, past)
 	}
@@ -92,19 +97,19 @@ func (f *program) withHistory(cmd *cobra.Command, from string, do func(ctx conte
 	return withExitCode(exitFailed, err)
 }
 
-func (f *program) openArchive(ctx context.Context, from string, target TargetCluster) (HistoryReader, error) {
+func (f *program) openArchive(ctx context.Context, from string, keys Keys, target TargetCluster) (HistoryReader, error) {
 	if len(f.archives) == 0 {
 		return nil, badArguments("--from is only for the program holdfast")
 	}
-	return f.archives[0](ctx, from, target)
+	return f.archives[0](ctx, from, keys, target)
 }
 
 // openArchiveFor opens an archive whose keys are to be written into the cluster of client. If the location has
 // archives of several clusters, it selects that cluster's.
-func (f *program) openArchiveFor(ctx context.Context, cmd *cobra.Command, from string, client *clientv3.Client) (HistoryReader, error) {
+func (f *program) openArchiveFor(ctx context.Context, cmd *cobra.Command, from string, keys Keys, client *clientv3.Client) (HistoryReader, error) {
 	r, err := holdfastpb.NewHistoryClient(client.ActiveConnection()).Archive(ctx, &holdfastpb.ArchiveRequest{})
 	if err == nil {
-		return f.openArchive(ctx, from, TargetCluster{r.GetHeader().GetClusterId(), r.Line, cmd.ErrOrStderr()})
+		return f.openArchive(ctx, from, keys, TargetCluster{r.GetHeader().GetClusterId(), r.Line, cmd.ErrOrStderr()})
 	}
 	if code := status.Code(err); code != codes.Unimplemented && code != codes.PermissionDenied {
 		return nil, err
@@ -113,27 +118,40 @@ func (f *program) openArchiveFor(ctx context.Context, cmd *cobra.Command, from s
 	if err != nil {
 		return nil, err
 	}
-	return f.openArchive(ctx, from, TargetCluster{Cluster: members.Header.ClusterId, Warnings: cmd.ErrOrStderr()})
+	return f.openArchive(ctx, from, keys, TargetCluster{Cluster: members.Header.ClusterId, Warnings: cmd.ErrOrStderr()})
 }
 
 // historyFlags has the flags --at (a time or a revision) and --from (an archive).
-type historyFlags struct{ at, from string }
+type historyFlags struct {
+	at string
+	sourceFlags
+}
 
 func (p *historyFlags) register(flags *pflag.FlagSet, usage string) {
 	flags.StringVar(&p.at, "at", "", usage+" `time or revision`: 17:03, \"2026-01-31 17:00:05\", 20m for so long ago, or a number")
-	addFromFlag(flags, &p.from)
+	p.sourceFlags.register(flags)
 }
 
-func addFromFlag(flags *pflag.FlagSet, from *string) {
-	flags.StringVar(from, "from", "", "ask no member, but read the archive in this `directory or bucket` (s3://bucket/prefix)")
+// sourceFlags has the flag --from (an archive), and the keys for it.
+type sourceFlags struct {
+	from string
+	keys KeyFlags
 }
 
-// checkFrom refuses an empty --from, which an unset variable leaves in a script.
-func checkFrom(cmd *cobra.Command, from string) error {
-	if from == "" && cmd.Flags().Changed("from") {
+func (s *sourceFlags) register(flags *pflag.FlagSet) {
+	flags.StringVar(&s.from, "from", "", "ask no member, but read the archive in this `directory or bucket` (s3://bucket/prefix)")
+	s.keys.AddTo(flags)
+}
+
+// checkFrom refuses an empty --from, which an unset variable leaves in a script, and keys without --from.
+func (s *sourceFlags) checkFrom(cmd *cobra.Command) error {
+	switch {
+	case s.from != "":
+		return nil
+	case cmd.Flags().Changed("from"):
 		return badArguments("--from is empty, but must be a directory or a bucket; leave it out to ask the members")
 	}
-	return nil
+	return RefuseKeyFlags(cmd, "--from")
 }
 
 // parseRevisionOrTime reads a revision or a time (Unix nanoseconds); the other is 0. Only --since may be in the future.
@@ -203,7 +221,7 @@ func (f *program) getHistorical(cmd *cobra.Command, args []string, g *getFlags, 
 	if err := g.onlyValues(p); err != nil {
 		return err
 	}
-	return f.withHistory(cmd, past.from, func(ctx context.Context, from HistoryReader) error {
+	return f.withHistory(cmd, &past.sourceFlags, func(ctx context.Context, from HistoryReader) error {
 		answer, state := &pb.RangeResponse{}, ""
 		err := from.Keys(ctx, r, func(part *holdfastpb.KeysResponse) error {
 			if state == "" {

@@ -71,7 +71,12 @@ back. That command undoes only these changes, and only of keys that nobody has w
 		return c.withExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
 			u.client, u.history = client, clusterHistory{holdfastpb.NewHistoryClient(client.ActiveConnection())}
 			if o.from != "" {
-				if u.history, err = f.openArchiveFor(ctx, cmd, o.from, client); err != nil {
+				keys, err := o.keys.Open()
+				if err != nil {
+					return withExitCode(exitFailed, err)
+				}
+				defer keys.Ring.Close()
+				if u.history, err = f.openArchiveFor(ctx, cmd, o.from, keys, client); err != nil {
 					return withExitCode(exitFailed, err)
 				}
 			}
@@ -106,7 +111,7 @@ func (o *undeleteFlags) parse(cmd *cobra.Command, args []string) (*undeletion, e
 	case o.written != nil && !o.exact:
 		return nil, badArguments("--written is for --exact")
 	}
-	if err := checkFrom(cmd, o.from); err != nil {
+	if err := o.checkFrom(cmd); err != nil {
 		return nil, err
 	}
 	r, err := keysAtRequest(args, o.prefix, false, cmp.Or(o.at, "now")) // findLastRevision replaces the time

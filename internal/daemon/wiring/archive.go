@@ -1,6 +1,8 @@
 package wiring
 
 import (
+	"context"
+
 	"holdfast/internal/feature/audit/history"
 	"holdfast/internal/feature/recovery/archiver"
 	"holdfast/internal/feature/recovery/objstore"
@@ -14,6 +16,15 @@ func (m *Member) History() *history.Archive {
 		return nil
 	}
 	return history.NewArchive(m.archiver)
+}
+
+// ArchiveEncryption reads which lines of the archive are encrypted, and whether this member can open its cluster's line. It returns
+// the zero value without --archive.
+func (m *Member) ArchiveEncryption(ctx context.Context) (archiver.Encryption, error) {
+	if m.archiver == nil {
+		return archiver.Encryption{}, nil
+	}
+	return m.archiver.Encryption(ctx)
 }
 
 // newArchiver returns the archiver, which writes the cluster's archive while this member leads.
@@ -35,6 +46,7 @@ func (m *Member) newArchiver(metrics *archiver.Metrics) (*archiver.Archiver, err
 	return archiver.New(archiver.Config{
 		Spool: spool, SpoolBytes: m.spool, Recent: &m.recent, Times: &m.times,
 		Node: m.node, Integrity: m.guard, ObjectStore: place, Location: c.Archive, Retention: c.ArchiveKeep, BootID: m.node.Boot,
+		Keyring: m.o.Keys, Versions: m.versions.Status,
 		Logger: m.o.Logger.Named("archive"), Metrics: metrics, Clock: m.o.Clock,
 		Interval: m.o.Sizes.ArchiveInterval, FanIn: m.o.Sizes.ArchiveFanIn,
 	}), nil

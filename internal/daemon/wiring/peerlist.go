@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -54,14 +55,18 @@ func CheckNoArchive(ctx context.Context, c *config.Config, fs vfs.FS) error {
 	var lines []archive.Line
 	place, err := objstore.Open(fs, c.Archive)
 	if err == nil {
-		lines, err = archive.Lines(ctx, place)
+		lines, err = archive.Lines(ctx, place, nil)
 	}
 	switch {
 	case err != nil:
 		return fmt.Errorf("--archive cannot be read, and may hold the data of an earlier cluster: %w", err)
 	case len(lines) > 0:
+		restore := []string{"holdfast", "restore", c.Archive, "--data-dir=" + c.DataDir}
+		if len(c.EncryptionKey) > 0 {
+			restore = append(restore, "--encryption-key="+strings.Join(c.EncryptionKey, ","))
+		}
 		return fmt.Errorf("--archive holds the data of an earlier cluster. Stop one member, run \"%s\" there, and start it as before; the others "+
-			"then join it. To begin without data, give --archive an empty place", shell.Command("holdfast", "restore", c.Archive, "--data-dir="+c.DataDir))
+			"then join it. To begin without data, give --archive an empty place", shell.Command(restore...))
 	}
 	return nil
 }

@@ -117,7 +117,7 @@ func (c *cloud) archived(last ident.Revision) bool {
 	c.mu.Lock()
 	c.well = true
 	c.mu.Unlock()
-	lines, err := archive.Lines(context.Background(), c.Store)
+	lines, err := archive.Lines(context.Background(), c.Store, nil)
 	for i := range lines {
 		if way, findErr := lines[i].Find(context.Background(), archive.Query{}); findErr == nil && way.Target.Revision >= last {
 			return err == nil
@@ -162,7 +162,7 @@ func TestArchive(t *testing.T) {
 // restoreAll reads every revision from the archive and adds the reads to the history.
 func restoreAll(t *testing.T, h *check.History, b objstore.Store) (states, gaps int, last ident.Revision) {
 	ctx := context.Background()
-	lines, err := archive.Lines(ctx, b)
+	lines, err := archive.Lines(ctx, b, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -69,7 +69,7 @@ func (a *Archive) Describe(ctx context.Context, contents bool) (*holdfastpb.Arch
 	if err != nil {
 		return nil, err
 	}
-	all, err := archive.Summarize(ctx, line.ObjectStore)
+	all, err := archive.Summarize(ctx, line.ObjectStore, line.Keys)
 	if err != nil {
 		return nil, err
 	}
@@ -88,6 +88,9 @@ func (a *Archive) Describe(ctx context.Context, contents bool) (*holdfastpb.Arch
 			LastRevision: int64(s.Last.Point.Revision), LastTime: s.Last.Wall.UnixNano(), Bytes: size})
 	}
 	t, tried, err := line.LastTrial(ctx)
+	if _, unusable := archive.Unusable(err); unusable {
+		err = nil // the leader runs a new trial
+	}
 	if tried {
 		m.Trial = &holdfastpb.ArchiveTrial{Time: t.Time.UnixNano(), Revision: int64(t.Revision), Nanoseconds: int64(t.Took), Failure: t.Failure}
 	}

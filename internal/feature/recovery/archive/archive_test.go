@@ -38,7 +38,7 @@ func check(t testing.TB, err error) {
 }
 
 func newPast(t *testing.T, seed uint64) *past {
-	p := &past{t: t, rng: rand.New(rand.NewPCG(seed, 1)), line: Line{objstore.Directory(vfs.NewMem(), "bucket"), LineFolder(seed)}, point: Point{1, 1},
+	p := &past{t: t, rng: rand.New(rand.NewPCG(seed, 1)), line: Line{ObjectStore: objstore.Directory(vfs.NewMem(), "bucket"), Folder: LineFolder(seed)}, point: Point{1, 1},
 		keys: map[ident.Revision]map[string]string{1: {}}, others: map[ident.Index]map[string]string{1: {}}, now: map[string]string{}}
 	check(t, p.line.ObjectStore.Put(context.Background(), p.line.Folder+"/about", nil))
 	p.moment(1)
@@ -128,7 +128,7 @@ func (p *past) write(f File, moments []Moment, rows []Row) File {
 func (p *past) put(f File, content []byte) File {
 	p.unique++
 	f.Unique, f.Size = fmt.Sprint(p.unique), int64(len(content))
-	check(p.t, p.line.ObjectStore.Put(context.Background(), p.line.join(f.Name()), content))
+	check(p.t, p.line.Objects().Put(context.Background(), p.line.join(f.Name()), content))
 	return f
 }
 
@@ -192,10 +192,13 @@ func (p *past) state(want Query) (keys, others map[string]string, way Plan, err 
 }
 
 // Whatever files are merged with each other, and whichever overlap, every revision and every moment
-// behind the first base has the state that the cluster had (C1, C2).
+// behind the first base has the state that the cluster had (C1, C2). Every second line is encrypted.
 func TestStates(t *testing.T) {
 	for seed := range uint64(10) {
 		p := newPast(t, seed)
+		if seed%2 == 1 {
+			p.line = *encryptedLine(t, p.line.ObjectStore, seed, ringOf(t))
+		}
 		p.base(0)
 		var parts []File
 		for range 20 + p.rng.IntN(30) {

@@ -21,13 +21,15 @@ type Summary struct {
 	Origin
 	End  time.Time // when its writer was last known to work; zero if nothing says it
 	Last ident.Revision
+	// Locked says why the keys do not open the line, or is nil. Only what names and "about" tell is known of a locked line.
+	Locked error
 
 	guessed bool // the line has no record of its origin
 }
 
 // Summarize returns the lines in an object store, in the order in which they began. It leaves out folders that never had a file.
-func Summarize(ctx context.Context, b objstore.Store) (all []Summary, err error) {
-	lines, err := Lines(ctx, b)
+func Summarize(ctx context.Context, b objstore.Store, keys *Keys) (all []Summary, err error) {
+	lines, err := Lines(ctx, b, keys)
 	if err != nil {
 		return nil, err
 	}
@@ -59,10 +61,19 @@ func (l *Line) summary(ctx context.Context) (Summary, error) {
 	if _, s.guessed = Unusable(err); s.guessed {
 		s.Origin, err = l.guessOrigin(ctx, files)
 	}
-	if err != nil {
-		return s, err
+	var end Moment
+	if err == nil {
+		_, end, err = l.Newest(ctx, files)
 	}
-	_, end, err := l.Newest(ctx, files)
+	if IsLocked(err) {
+		if s.Locked = l.Unlock(ctx); !IsLocked(s.Locked) { // its message is shorter
+			s.Locked = err
+		}
+		err = nil
+		if s.Cluster == 0 {
+			s.Origin, err = l.guessOrigin(ctx, nil)
+		}
+	}
 	if err != nil && !errors.Is(err, ErrEmpty) {
 		return s, err
 	}
@@ -128,7 +139,7 @@ func (e *ChoiceError) Error() string {
 
 // Choose returns the line that has a state, if that is beyond doubt. It is so if all lines are related, and only one of them
 // was written at that time, or has that revision. own, if not empty, is the folder of the line that the asking cluster writes; only
-// this one and its predecessors count then.
+// this one and its predecessors count then. A locked line may be the right one, so it is an error.
 func Choose(all []Summary, own string, want Query) (Summary, error) {
 	if len(all) == 0 {
 		return Summary{}, ErrEmpty
@@ -138,6 +149,13 @@ func Choose(all []Summary, own string, want Query) (Summary, error) {
 			return mine, nil
 		}
 		all = Related(all[:i+1], i)
+	}
+	for _, s := range all {
+		if s.Locked != nil && len(all) > 1 {
+			return Summary{}, fmt.Errorf("%w; to read another line without that key, name its folder", s.Locked)
+		} else if s.Locked != nil {
+			return Summary{}, s.Locked
+		}
 	}
 	if len(all) == 1 {
 		return all[0], nil

@@ -17,6 +17,9 @@
 //	C4  A file that was changed or cut short is recognised before any of its rows is used for a result.
 //	C5  An unusable file or a failed request never leads to another state or another line.
 //	C6  The state at a time is given only if the archive shows that the cluster had it then.
+//	C7  A line is encrypted from its beginning or never. Without a key, an encrypted line shows only names, sizes and "about". A key
+//	    that is missing, wrong or out of reach never makes a file unusable.
+//	C8  A data key is stored before its first use, and always has a key object from then on.
 //
 // # A file
 //
@@ -48,6 +51,8 @@
 // the first row of a block that names an author has it in full after the number. Version 1 has neither. A row without a record says
 // that there is none from here on. A row whose key is a family alone says that the file lists all
 // records of that family at this index, and that all others are gone.
+//
+// cipher.go describes the objects of an encrypted line, and keys.go its data keys.
 //
 // # Use
 //

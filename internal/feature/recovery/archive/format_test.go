@@ -195,7 +195,7 @@ func TestForeignNames(t *testing.T) {
 	for _, name := range []string{"readme", "000001-full.backup", "notes/a", p.line.Folder + "/parts/readme"} {
 		check(t, p.line.ObjectStore.Put(ctx, name, []byte("x")))
 	}
-	lines, err := Lines(ctx, p.line.ObjectStore)
+	lines, err := Lines(ctx, p.line.ObjectStore, nil)
 	if err != nil || len(lines) != 1 || lines[0].Folder != p.line.Folder {
 		t.Fatalf("lines %v, %v", lines, err)
 	}

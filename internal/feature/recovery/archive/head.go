@@ -25,7 +25,7 @@ var (
 
 const (
 	magic      = "HFARCHIV"
-	version    = 2 // of the files that are written; those of version 1 are read too
+	version    = 2 // of the files that are written; those of version 1 are read too. See also encryptedVersion.
 	headLen    = len(magic) + 4 + 1 + 4 + 3*8 + 4 + 4
 	maxMoments = 64 << 20 // bytes of the moments of one file
 )
@@ -107,11 +107,14 @@ func decodeHead(b []byte) (h Head, moments int, err error) {
 		return h, 0, ErrNotArchive
 	}
 	format := binary.BigEndian.Uint32(b[len(magic):])
-	if format < 1 || format > plausibleVersion && checksumMatchesKnownVersion(b) {
+	if format < 1 || (format == encryptedVersion || format > plausibleVersion) && checksumMatchesKnownVersion(b) {
 		return h, 0, fmt.Errorf("%w: the version in its head is wrong", ErrDamaged)
 	}
+	if format == encryptedVersion {
+		return h, 0, errKeyObjectsLost
+	}
 	if format > version {
-		return h, 0, fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, format, version)
+		return h, 0, fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, format, encryptedVersion)
 	}
 	if len(b) < headLen || crc32.Checksum(b[:headLen-4], castagnoli) != binary.BigEndian.Uint32(b[headLen-4:]) {
 		return h, 0, fmt.Errorf("%w: the checksum of its head does not match", ErrDamaged)

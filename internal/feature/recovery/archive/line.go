@@ -13,26 +13,44 @@ import (
 // Line is the folder with the unbroken history of one cluster. Its files have levels: parts with the changes of a
 // second, two levels merged from them, and bases with the whole state. A moment is a revision and index with its time.
 type Line struct {
-	ObjectStore objstore.Store
-	Folder      string // "" if the bucket begins at the folder of the line
+	ObjectStore objstore.Store // as it is; see Objects
+	Folder      string         // "" if the bucket begins at the folder of the line
+	Keys        *Keys          // nil without --encryption-key
+
+	encrypted *encryptedStore // nil if the line is plain
 }
 
-// Lines returns the lines in an object store, ordered by name. The root of the store may itself be a line.
-func Lines(ctx context.Context, b objstore.Store) ([]Line, error) {
+// Lines returns the lines in an object store, ordered by name. The root of the store may itself be a line. It unwraps no
+// key yet, so keys may be wrong or nil.
+func Lines(ctx context.Context, b objstore.Store, keys *Keys) ([]Line, error) {
 	entries, err := b.List(ctx, "", "")
 	if err != nil {
 		return nil, err
 	}
 	var lines []Line
 	for _, e := range entries {
-		switch {
-		case e.Folder && slices.Contains(folders[:], e.Name):
-			return []Line{{b, ""}}, nil
-		case e.Folder && isLine(e.Name):
-			lines = append(lines, Line{b, e.Name})
+		if e.Folder && slices.Contains(folders[:], e.Name) {
+			lines = []Line{{ObjectStore: b, Keys: keys}}
+			break
+		}
+		if e.Folder && isLine(e.Name) {
+			lines = append(lines, Line{ObjectStore: b, Folder: e.Name, Keys: keys})
+		}
+	}
+	for i := range lines {
+		if err := lines[i].detectEncryption(ctx); err != nil {
+			return nil, err
 		}
 	}
 	return lines, nil
+}
+
+// Objects returns the store through which the line's files are read and written. It encrypts them if the line is encrypted.
+func (l *Line) Objects() objstore.Store {
+	if l.encrypted != nil {
+		return l.encrypted
+	}
+	return l.ObjectStore
 }
 
 // Path returns the object name of a file.
@@ -67,7 +85,7 @@ func (l *Line) FilesAfter(ctx context.Context, level Level, last File) ([]File, 
 	if last != (File{}) {
 		after = strings.TrimPrefix(last.Name(), level.Folder()+"/")
 	}
-	entries, err := l.ObjectStore.List(ctx, l.join(level.Folder()), after)
+	entries, err := l.Objects().List(ctx, l.join(level.Folder()), after)
 	if err != nil {
 		return nil, fmt.Errorf("list the archive: %w", err)
 	}
@@ -82,12 +100,17 @@ func (l *Line) FilesAfter(ctx context.Context, level Level, last File) ([]File, 
 
 // Open returns a Reader of a file, after checking that its head fits its name. The error is a FileError.
 func (l *Line) Open(ctx context.Context, f *File) (*Reader, error) {
-	r, err := NewReader(objstore.NewReader(ctx, l.ObjectStore, l.Path(f)))
+	r, err := NewReader(objstore.NewReader(ctx, l.Objects(), l.Path(f)))
 	if err == nil && (r.Head.Level != f.Level || r.Head.After != f.After || r.Moments[len(r.Moments)-1].Point != f.Until) {
 		err = fmt.Errorf("%w: its head does not fit its name", ErrDamaged)
 	}
 	if errors.Is(err, ErrNotArchive) { // the name says that it was one
 		err = fmt.Errorf("%w: its beginning is missing or wrong", ErrDamaged)
+	}
+	if errors.Is(err, errKeyObjectsLost) && l.Keys == nil {
+		err = fmt.Errorf("%w; %w", ErrNoKey, err) // a member without a key must not take the line for a damaged plain one
+	} else if errors.Is(err, errKeyObjectsLost) {
+		err = fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	if err != nil {
 		return nil, &FileError{*f, l.Path(f), err}

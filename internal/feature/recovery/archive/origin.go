@@ -40,7 +40,7 @@ func (l *Line) WriteOrigin(ctx context.Context, o Origin) error {
 	if isLine(o.Follows) {
 		b = append(b, o.Follows...)
 	}
-	return l.ObjectStore.Put(ctx, l.join(originName), encodeRecord(originMagic, originVersion, b))
+	return l.Objects().Put(ctx, l.join(originName), encodeRecord(originMagic, originVersion, b))
 }
 
 func (l *Line) readOrigin(ctx context.Context) (Origin, error) {

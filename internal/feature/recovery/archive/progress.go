@@ -53,17 +53,17 @@ func (l *Line) WriteProgress(ctx context.Context, p Progress, spans []Span) erro
 			b = binary.BigEndian.AppendUint64(b, n)
 		}
 	}
-	return l.ObjectStore.Put(ctx, l.progressPath(p), encodeRecord(progressMagic, progressVersion, b))
+	return l.Objects().Put(ctx, l.progressPath(p), encodeRecord(progressMagic, progressVersion, b))
 }
 
 // RemoveProgress removes a record that a later one has replaced.
 func (l *Line) RemoveProgress(ctx context.Context, p Progress) error {
-	return l.ObjectStore.Remove(ctx, l.progressPath(p))
+	return l.Objects().Remove(ctx, l.progressPath(p))
 }
 
 // ListProgress returns the progress records of a line, the last one last.
 func (l *Line) ListProgress(ctx context.Context) (all []Progress, err error) {
-	entries, err := l.ObjectStore.List(ctx, l.join(progressFolder), "")
+	entries, err := l.Objects().List(ctx, l.join(progressFolder), "")
 	if err != nil {
 		return nil, fmt.Errorf("list the archive: %w", err)
 	}
@@ -131,7 +131,7 @@ func encodeRecord(magic string, version uint32, body []byte) []byte {
 // readRecord reads an object that encodeRecord has made, and returns its body of at most limit bytes.
 func (l *Line) readRecord(ctx context.Context, path, magic string, version uint32, limit int) ([]byte, error) {
 	head := len(magic) + 4
-	b, err := l.ObjectStore.Read(ctx, path, 0, head+limit+4)
+	b, err := l.Objects().Read(ctx, path, 0, head+limit+4)
 	switch end := len(b) - 4; {
 	case err != nil:
 	case end < head || string(b[:len(magic)]) != magic || crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]):

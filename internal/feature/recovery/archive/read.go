@@ -244,10 +244,14 @@ func (r *Reader) readEnd() {
 }
 
 func (r *Reader) checkEOF() error {
-	if n, _ := r.in.Read(make([]byte, 1)); n > 0 {
+	n, err := r.in.Read(make([]byte, 1))
+	if n > 0 {
 		return fmt.Errorf("%w: something stands behind its end", ErrDamaged)
 	}
-	return nil
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
 }
 
 // checkFooter reads and checks the index, the filter and the footer.

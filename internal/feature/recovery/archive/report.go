@@ -36,25 +36,25 @@ var trialName = regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16}
 
 // WriteTrial writes the result of a trial into the line (the cluster's folder), and removes older ones.
 func (l *Line) WriteTrial(ctx context.Context, t Trial) error {
-	old, err := l.ObjectStore.List(ctx, l.join(trialFolder), "")
+	old, err := l.Objects().List(ctx, l.join(trialFolder), "")
 	if err != nil {
 		return err
 	}
 	name := fmt.Sprintf("%016x-%016x-%016x", t.Time.UnixNano(), uint64(t.Revision), int64(t.Took))
-	if err := l.ObjectStore.Put(ctx, l.join(trialFolder)+"/"+name, []byte(t.Failure)); err != nil {
+	if err := l.Objects().Put(ctx, l.join(trialFolder)+"/"+name, []byte(t.Failure)); err != nil {
 		return err
 	}
 	for _, e := range old {
-		if err := l.ObjectStore.Remove(ctx, l.join(trialFolder)+"/"+e.Name); err != nil {
+		if err := l.Objects().Remove(ctx, l.join(trialFolder)+"/"+e.Name); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// LastTrial returns the result of the last trial. ok is false if there was none.
+// LastTrial returns the result of the last trial. ok is false if there was none. A damaged result is an error that is Unusable.
 func (l *Line) LastTrial(ctx context.Context) (t Trial, ok bool, err error) {
-	entries, err := l.ObjectStore.List(ctx, l.join(trialFolder), "")
+	entries, err := l.Objects().List(ctx, l.join(trialFolder), "")
 	if err != nil {
 		return t, false, err
 	}
@@ -64,9 +64,10 @@ func (l *Line) LastTrial(ctx context.Context) (t Trial, ok bool, err error) {
 			continue
 		}
 		n := parseHex(m[1:4])
-		text, err := l.ObjectStore.Read(ctx, l.join(trialFolder)+"/"+entries[i].Name, 0, maxFailure)
+		path := l.join(trialFolder) + "/" + entries[i].Name
+		text, err := l.Objects().Read(ctx, path, 0, maxFailure)
 		if err != nil {
-			return t, false, err
+			return t, false, &FileError{Path: path, Err: err}
 		}
 		return Trial{time.Unix(0, int64(n[0])), ident.Revision(n[1]), time.Duration(n[2]), string(text)}, true, nil
 	}

@@ -50,7 +50,7 @@ func (l *Line) Section(ctx context.Context, f *File, keys KeyRange) (r *Reader, 
 func (l *Line) section(ctx context.Context, f *File, keys KeyRange) (*Reader, footer, error) {
 	path := l.Path(f)
 	from := max(f.Size-footerReadBytes, 0)
-	end, err := l.ObjectStore.Read(ctx, path, from, int(f.Size-from))
+	end, err := l.Objects().Read(ctx, path, from, int(f.Size-from))
 	if err != nil {
 		return nil, footer{}, err
 	}
@@ -70,7 +70,7 @@ func (l *Line) section(ctx context.Context, f *File, keys KeyRange) (*Reader, fo
 		if until-at > maxBlock {
 			return nil, errIndex
 		}
-		b, err := l.ObjectStore.Read(ctx, path, int64(at), int(until-at))
+		b, err := l.Objects().Read(ctx, path, int64(at), int(until-at))
 		if err == nil && uint64(len(b)) != until-at {
 			err = errIndex
 		}
@@ -100,7 +100,7 @@ func (l *Line) section(ctx context.Context, f *File, keys KeyRange) (*Reader, fo
 	if err != nil || length == 0 {
 		return none, t, err
 	}
-	in := objstore.NewSection(ctx, l.ObjectStore, path, int64(at), length)
+	in := objstore.NewSection(ctx, l.Objects(), path, int64(at), length)
 	return &Reader{Head: Head{format: version}, in: countingReader{in: in}, keys: &keys, section: true}, t, nil
 }
 

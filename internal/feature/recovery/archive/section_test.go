@@ -74,7 +74,7 @@ func (c *counting) Read(ctx context.Context, name string, offset int64, length i
 }
 
 // The rows of some keys are found in a file with many blocks, also where the versions of one key fill several of them. For a key
-// that is not there hardly anything is read.
+// that is not there hardly anything is read, also in an encrypted line.
 func TestSection(t *testing.T) {
 	random := rand.New(rand.NewPCG(5, 6))
 	var rows []Row
@@ -92,10 +92,14 @@ func TestSection(t *testing.T) {
 		}
 	}
 	ctx := context.Background()
-	for _, level := range []Level{Part, Merged, Base} {
+	for _, level := range []Level{Part, Merged, Base, Hour} {
 		count := &counting{Store: objstore.Directory(vfs.NewMem(), "bucket")}
-		p := &past{t: t, line: Line{count, LineFolder(1)}}
+		p := &past{t: t, line: Line{ObjectStore: count, Folder: LineFolder(1)}}
 		check(t, count.Put(ctx, p.line.Folder+"/about", nil))
+		mostBytes := footerReadBytes * 3 / 2
+		if level == Hour {
+			p.line, mostBytes = *encryptedLine(t, count, 1, ringOf(t)), mostBytes+storedChunkBytes
+		}
 		f := File{Level: level, Until: Point{5000, 9}}
 		if level != Base {
 			f.After = Point{1, 1}
@@ -133,7 +137,7 @@ func TestSection(t *testing.T) {
 		for i := range missing {
 			look(KeyRange{First: fmt.Appendf(nil, "vkey/%05d\x00", 2*i+1), Single: true})
 		}
-		if count.requests > missing*12/10 || count.bytes > missing*footerReadBytes*3/2 {
+		if count.requests > missing*12/10 || count.bytes > missing*mostBytes {
 			t.Errorf("looking for %d keys that are not there took %d requests and %d bytes", missing, count.requests, count.bytes)
 		}
 	}

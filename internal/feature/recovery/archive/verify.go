@@ -105,7 +105,7 @@ type Findings struct {
 }
 
 // Verify finds what can be restored from a line, and what is wrong with it. It reads a few headers. If read is not nil, it reads all
-// files completely, and calls read after each. An error means that the object store has failed.
+// files completely, and calls read after each. An error means that the object store has failed, or that a key is missing.
 func (l *Line) Verify(ctx context.Context, read func(File)) (found Findings, err error) {
 	var gone, unusable []File
 	record := func(err error) error {
@@ -122,6 +122,15 @@ func (l *Line) Verify(ctx context.Context, read func(File)) (found Findings, err
 	}
 	if _, err := l.readOrigin(ctx); record(err) != nil {
 		return found, err
+	}
+	if l.Encrypted() && read != nil {
+		if _, _, err := l.LastTrial(ctx); record(err) != nil {
+			return found, err
+		}
+		problems, err := l.verifyKeyObjects(ctx)
+		if found.Problems = append(found.Problems, problems...); err != nil {
+			return found, err
+		}
 	}
 	checked := map[File]bool{}
 	var files []File

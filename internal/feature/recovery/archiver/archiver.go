@@ -17,6 +17,7 @@
 //	    leaves no gap, as long as the spool has room.
 //	T6  A file is removed only when another one that was read back replaces it, or when it is too old.
 //	T7  While this member knows that the last state could not be restored, it reports a failure.
+//	T8  A member with a key writes no plain file. A member without one writes nothing to an archive that has an encrypted line.
 //
 // The only state outside the object store are local records of the store: the line that was last seen, which distinguishes an
 // unreachable archive from one that never existed, and the order to begin a new line.
@@ -41,6 +42,7 @@ import (
 	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 )
@@ -82,6 +84,8 @@ type Config struct {
 	ObjectStore objstore.Store
 	Location    string // of the object store, as the user has written it
 	Retention   time.Duration
+	Keyring     *crypt.Keyring            // nil for a plain archive
+	Versions    func() node.VersionStatus // the releases of the members; needed with Keyring
 	// Spool is on the disk of this member. It takes up to SpoolBytes of files while the archive is unreachable; nil for none.
 	Spool      objstore.Store
 	SpoolBytes int64
@@ -108,6 +112,7 @@ const (
 // Archiver writes the archive of one member's cluster. Call Run once.
 type Archiver struct {
 	Config
+	keys        *archive.Keys // of Keyring
 	fileCounter atomic.Uint64 // names that were given
 
 	// writing is the line that this member writes, nil while it does not lead.
@@ -115,6 +120,8 @@ type Archiver struct {
 	knownLine       atomic.Pointer[archive.Line] // see Line
 	wakeMaintenance chan struct{}                // wakes runMaintenance, because a base is due
 	parts           atomic.Int64                 // that were written
+
+	sawEncrypted atomic.Bool // maintenance has seen an encrypted line; see checkStillPlain
 
 	archivedViews chan *view  // to a trial or a base that waits for one
 	viewWanted    atomic.Bool // one of them waits
@@ -152,7 +159,7 @@ func New(c Config) *Archiver {
 	}
 	c.Interval, c.FanIn = cmp.Or(c.Interval, time.Second), cmp.Or(c.FanIn, archive.FanIn)
 	c.Node.KeepVersions(1)
-	a := &Archiver{Config: c, wakeMaintenance: make(chan struct{}, 1), archivedViews: make(chan *view), advancedAt: c.Clock.Now()}
+	a := &Archiver{Config: c, keys: archive.NewKeys(c.Keyring), wakeMaintenance: make(chan struct{}, 1), archivedViews: make(chan *view), advancedAt: c.Clock.Now()}
 	a.spoolPending.Store(c.Spool != nil) // this member may have stopped while the archive was unreachable
 	return a
 }
@@ -166,15 +173,21 @@ func (a *Archiver) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var group sync.WaitGroup
-	var maintenanceErr error
+	var maintenanceErr, rewrapErr error
 	group.Go(func() {
 		defer cancel()
 		maintenanceErr = a.recoverPanic(func() { a.runMaintenance(ctx) })
 	})
+	if a.keys != nil {
+		group.Go(func() {
+			defer cancel()
+			rewrapErr = a.recoverPanic(func() { a.runRewrapping(ctx) })
+		})
+	}
 	err := a.recoverPanic(func() { a.runWriter(ctx) })
 	cancel()
 	group.Wait()
-	return errors.Join(err, maintenanceErr)
+	return errors.Join(err, maintenanceErr, rewrapErr)
 }
 
 func (a *Archiver) recoverPanic(run func()) (err error) {

@@ -62,7 +62,7 @@ func begin(t *testing.T, seat *nodetest.Member, disk vfs.FS, changes ...func(*Co
 	seat.OnApplied(recent.OnApplied)
 	c := Config{Node: seat.Node, Recent: recent, Times: seat.Times,
 		Integrity: agreed{}, ObjectStore: objstore.Directory(disk, "a"), Location: "a", Retention: 48 * time.Hour, BootID: seat.Boot,
-		Logger: zap.NewNop(), Metrics: NewMetrics(prometheus.NewRegistry()), FanIn: 4}
+		Logger: zap.NewNop(), Metrics: NewMetrics(prometheus.NewRegistry()), FanIn: 4, Versions: func() node.VersionStatus { return node.VersionStatus{} }}
 	for _, change := range changes {
 		change(&c)
 	}
@@ -98,7 +98,7 @@ func (r *fixture) compact(to ident.Revision) {
 }
 
 func (r *fixture) lines() []archive.Line {
-	lines, err := archive.Lines(context.Background(), objstore.Directory(r.disk, "a"))
+	lines, err := archive.Lines(context.Background(), objstore.Directory(r.disk, "a"), r.archiver.keys)
 	check(r.t, err)
 	return lines
 }

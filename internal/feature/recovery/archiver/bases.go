@@ -26,7 +26,7 @@ func (a *Archiver) writeBase(ctx context.Context, line *archive.Line, v *view) (
 		return f, errors.New("the store knows no mark")
 	}
 	f = archive.File{Level: archive.Base, Until: v.point(), Unique: a.uniqueSuffix()}
-	u, err := a.ObjectStore.Create(ctx, line.Path(&f))
+	u, err := line.Objects().Create(ctx, line.Path(&f))
 	if err != nil {
 		return f, err
 	}

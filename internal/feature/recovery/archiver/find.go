@@ -34,38 +34,65 @@ type lineMatch struct {
 	line      archive.Line // has no ObjectStore if there is none
 	end       archive.Moment
 	mine      bool // a writer of this cluster has written its end
-	continues bool // the store has the end of the line in its past
+	continues bool // the store has the end of the line in its past, and this member may add to the line
+	empty     bool // the line has no file
 }
 
 // findLine looks for the line of this store. Marks order the lines: a store knows the mark with which its line began, or that of a
 // later file. Unusable files do not stop it. What they held is written again, or a base follows.
-func (a *Archiver) findLine(ctx context.Context) (f lineMatch, err error) {
-	lines, err := archive.Lines(ctx, a.ObjectStore)
+//
+// It fails if a line that the keys do not open may be the line of this store. Without keys it fails for any encrypted line (T8).
+func (a *Archiver) findLine(ctx context.Context) (lineMatch, error) {
+	f, err := a.findLineExcept(ctx, archive.LineFolder(a.mark))
+	if archive.IsLocked(err) {
+		err = a.refuseLocked(err)
+	}
+	return f, err
+}
+
+// findLineExcept is findLine for any goroutine. It ignores the folder beginning while that has no files.
+func (a *Archiver) findLineExcept(ctx context.Context, beginning string) (f lineMatch, err error) {
+	lines, err := archive.Lines(ctx, a.ObjectStore, a.keys)
 	if err != nil {
 		return f, err
 	}
-	best := -1
+	best, lockedRank := -1, -1
+	var locked error
 	for _, line := range lines {
 		files, err := line.Files(ctx)
 		if err != nil {
 			return f, err
 		}
-		if len(files) == 0 && line.Folder == archive.LineFolder(a.mark) {
+		if len(files) == 0 && line.Folder == beginning {
 			continue // this member is about to begin it
 		}
-		head, end, err := line.Newest(ctx, files)
-		if err != nil && !errors.Is(err, archive.ErrEmpty) {
-			return f, err
+		var head archive.Head
+		var end archive.Moment
+		readErr := line.Unlock(ctx)
+		if readErr == nil {
+			head, end, readErr = line.Newest(ctx, files)
+		}
+		if readErr != nil && !errors.Is(readErr, archive.ErrEmpty) && !archive.IsLocked(readErr) {
+			return f, readErr
 		}
 		marks, err := machine.ReadBackups(a.Node.DB().DB)
 		if err != nil {
 			return f, err
 		}
 		rank := max(markAt(marks, head.Mark), slices.IndexFunc(marks, func(m machine.BackupMark) bool { return archive.LineFolder(m.ID) == line.Folder }))
-		if rank > best || rank == best && rank >= 0 && f.end.Point.Before(end.Point) {
+		switch {
+		case archive.IsLocked(readErr):
+			if rank >= lockedRank {
+				locked, lockedRank = readErr, rank
+			}
+		case rank > best || rank == best && rank >= 0 && f.end.Point.Before(end.Point):
 			ahead := slices.ContainsFunc(files, func(file archive.File) bool { return a.isBehind(file.Until) })
-			best, f = rank, lineMatch{line, end, markAt(marks, head.Mark) >= 0, !ahead && a.hasInHistory(marks, head, end)}
+			writable := line.Encrypted() || a.keys == nil
+			best, f = rank, lineMatch{line, end, markAt(marks, head.Mark) >= 0, writable && !ahead && a.hasInHistory(marks, head, end), len(files) == 0}
 		}
+	}
+	if locked != nil && (lockedRank >= best || !f.line.Encrypted()) {
+		return lineMatch{}, locked
 	}
 	return f, nil
 }
@@ -196,8 +223,14 @@ func (a *Archiver) pollProgress(ctx context.Context) error {
 
 // The local record with the line that was last seen:
 //
-//	m "local/archive" 00  ->  version (1 byte: 1) | length of the folder (1 byte) | folder | place | crc32c (4, big endian)
-const recordVersion = 1
+//	m "local/archive" 00  ->  version (1 byte) | length of the folder (1 byte) | folder | place | crc32c (4, big endian)
+//
+// The version is 2 if the archive has an encrypted line. Older releases ignore such a record, so they have no line to which they
+// could add plain files from their spool.
+const (
+	plainRecord     = 1
+	encryptedRecord = 2
+)
 
 var (
 	recordKey  = store.LocalKey("archive")
@@ -240,7 +273,14 @@ func (a *Archiver) readLocal(key []byte) (value []byte, there bool, err error) {
 // saveLine records the line in this member's store.
 func (a *Archiver) saveLine(line archive.Line) error {
 	a.knownLine.Store(&line)
-	b := append([]byte{recordVersion, byte(len(line.Folder))}, line.Folder...)
+	if line.Encrypted() {
+		return a.saveFolder(line.Folder, encryptedRecord)
+	}
+	return a.saveFolder(line.Folder, plainRecord)
+}
+
+func (a *Archiver) saveFolder(folder string, version byte) error {
+	b := append([]byte{version, byte(len(folder))}, folder...)
 	b = append(b, a.Location...)
 	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	db := a.Node.DB()
@@ -254,7 +294,7 @@ func (a *Archiver) savedLine() (folder string, err error) {
 		return "", err
 	}
 	end := len(value) - 4
-	if end < 2 || value[0] != recordVersion || crc32.Checksum(value[:end], castagnoli) != binary.BigEndian.Uint32(value[end:]) || 2+int(value[1]) > end {
+	if end < 2 || value[0] != plainRecord && value[0] != encryptedRecord || crc32.Checksum(value[:end], castagnoli) != binary.BigEndian.Uint32(value[end:]) || 2+int(value[1]) > end {
 		return "", nil
 	}
 	folder, place := string(value[2:2+value[1]]), string(value[2+value[1]:end])

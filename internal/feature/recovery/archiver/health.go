@@ -18,6 +18,7 @@ const (
 	problemDrain                          // the spool cannot be moved
 	problemMaintenance                    // merges, bases, removals or trials fail
 	problemShared                         // another cluster writes into the same place
+	problemKeys                           // the key objects cannot be brought up to date
 	problemKinds
 )
 
@@ -68,7 +69,7 @@ func (a *Archiver) hasProblem(t problemKind) bool {
 // stopWriting forgets the problems that only the writer of a line can solve. The next writer finds them again.
 func (a *Archiver) stopWriting() {
 	a.writing.Store(nil)
-	for _, t := range []problemKind{problemRestore, problemMaintenance, problemShared} {
+	for _, t := range []problemKind{problemRestore, problemMaintenance, problemShared, problemKeys} {
 		a.setProblem(t, nil)
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
@@ -31,14 +33,15 @@ func TestLeaderChangesWhileAway(t *testing.T) {
 	for _, c := range []struct {
 		killed bool
 		minute int // with compactions that wait for the archive, and that no longer do
-	}{{true, 4}, {false, 12}, {true, 12}} {
-		t.Run(fmt.Sprintf("killed=%v minute=%d", c.killed, c.minute), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { changeLeader(t, c.killed, c.minute) })
+		ring   *crypt.Keyring
+	}{{true, 4, nil}, {false, 12, nil}, {true, 12, nil}, {true, 3, crypttest.Keyring(t)}} {
+		t.Run(fmt.Sprintf("killed=%v minute=%d encrypted=%v", c.killed, c.minute, c.ring != nil), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { changeLeader(t, c.killed, c.minute, c.ring) })
 		})
 	}
 }
 
-func changeLeader(t *testing.T, killed bool, at int) {
+func changeLeader(t *testing.T, killed bool, at int, ring *crypt.Keyring) {
 	_, seats := nodetest.StartCluster(t, 3, nil)
 	disk := vfs.NewMem()
 	store := &unreliable{Store: objstore.Directory(disk, "a")}
@@ -49,6 +52,7 @@ func changeLeader(t *testing.T, killed bool, at int) {
 			spools[s] = vfs.NewMem()
 		}
 		rigs[s] = begin(t, s, disk, func(c *Config) {
+			c.Keyring = ring
 			c.Integrity, c.ObjectStore, c.Spool, c.SpoolBytes = several{}, store, objstore.Directory(spools[s], "spool"), 1<<20
 		})
 	}

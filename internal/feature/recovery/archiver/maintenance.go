@@ -108,12 +108,15 @@ func (a *Archiver) checkShared(ctx context.Context, line *archive.Line) {
 	ctx, cancel := withRequestTimeout(ctx)
 	defer cancel()
 	t := &a.maintenance
-	lines, err := archive.Lines(ctx, a.ObjectStore)
+	lines, err := archive.Lines(ctx, a.ObjectStore, a.keys)
+	if !line.Encrypted() && slices.ContainsFunc(lines, isEncrypted) {
+		a.sawEncrypted.Store(true)
+	}
 	same := slices.EqualFunc(lines, t.lines, func(a, b archive.Line) bool { return a.Folder == b.Folder })
 	if err != nil || same && !t.otherLineActive && (len(lines) == 1 || a.Clock.Now()-t.summarizedAt < maxMaintenanceInterval) {
 		return // the writer reports an archive that cannot be reached
 	}
-	all, err := archive.Summarize(ctx, a.ObjectStore)
+	all, err := archive.Summarize(ctx, a.ObjectStore, a.keys)
 	if err != nil {
 		return
 	}
@@ -297,7 +300,7 @@ func (a *Archiver) merge(ctx context.Context, line *archive.Line, level archive.
 		return f, err
 	}
 	f = archive.File{Level: level, After: group[0].After, Until: group[len(group)-1].Until, Unique: a.uniqueSuffix()}
-	u, err := a.ObjectStore.Create(ctx, line.Path(&f))
+	u, err := line.Objects().Create(ctx, line.Path(&f))
 	if err != nil {
 		return f, err
 	}

@@ -14,6 +14,7 @@ import (
 
 // While the archive is unreachable, its files go to a spool on the disk of the member that writes them. So compactions need
 // not wait, and nothing is missing later. The spool has the files under the names that they get in the archive.
+// It is encrypted if the data directory is. The files get the archive's encryption when they are moved.
 // A line is the archive's folder for one unbroken history, and a view is a snapshot of the store.
 
 const (
@@ -48,7 +49,7 @@ func (a *Archiver) spoolView(ctx context.Context, t *lineWriter, v *view) error 
 // put writes a file of a line to the archive, or to the spool.
 func (a *Archiver) put(ctx context.Context, t *lineWriter, name string, content []byte) error {
 	if !t.spooling {
-		return a.ObjectStore.Put(ctx, name, content)
+		return t.line.Objects().Put(ctx, name, content)
 	}
 	used, err := a.spoolBytes(ctx)
 	if err != nil {
@@ -81,7 +82,7 @@ func (a *Archiver) advance(t *lineWriter, m archive.Moment) {
 }
 
 func (a *Archiver) spoolBytes(ctx context.Context) (size int64, err error) {
-	lines, err := archive.Lines(ctx, a.Spool)
+	lines, err := archive.Lines(ctx, a.Spool, nil)
 	if err != nil {
 		return 0, err
 	}
@@ -104,7 +105,7 @@ func (a *Archiver) drainSpool(ctx context.Context) error {
 	}
 	a.drainMu.Lock()
 	defer a.drainMu.Unlock()
-	lines, err := archive.Lines(ctx, a.Spool)
+	lines, err := archive.Lines(ctx, a.Spool, nil)
 	if err != nil {
 		return err
 	}
@@ -113,14 +114,17 @@ func (a *Archiver) drainSpool(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for _, f := range files {
-			if err := a.uploadSpooled(ctx, line.Path(&f), f.Size); err != nil {
-				return fmt.Errorf("move what waits for the archive: %w", err)
-			}
+		if len(files) == 0 {
+			continue
 		}
-		if len(files) > 0 {
-			a.Logger.Info("the archive has what has changed while it was away", zap.String("line", line.Folder), zap.Int("files", len(files)))
+		target, err := a.drainTarget(ctx, line.Folder)
+		for i := 0; i < len(files) && err == nil; i++ {
+			err = a.uploadSpooled(ctx, &line, target, &files[i])
 		}
+		if err != nil {
+			return fmt.Errorf("move what waits for the archive: %w", err)
+		}
+		a.Logger.Info("the archive has what has changed while it was away", zap.String("line", target.Folder), zap.Int("files", len(files)))
 	}
 	a.spoolPending.Store(false)
 	a.Metrics.spool.Set(0)
@@ -128,22 +132,22 @@ func (a *Archiver) drainSpool(ctx context.Context) error {
 }
 
 // uploadSpooled moves one file from the spool to the archive.
-func (a *Archiver) uploadSpooled(ctx context.Context, name string, size int64) error {
-	content, err := a.Spool.Read(ctx, name, 0, int(size))
+func (a *Archiver) uploadSpooled(ctx context.Context, spooled, target *archive.Line, f *archive.File) error {
+	content, err := a.Spool.Read(ctx, spooled.Path(f), 0, int(f.Size))
 	if errors.Is(err, cryptfs.ErrDamaged) { // it would keep all later files from the archive
 		a.Logger.Warn("a damaged file of the spool is dropped, so the archive lacks its changes", zap.Error(err))
-		return a.Spool.Remove(ctx, name)
+		return a.Spool.Remove(ctx, spooled.Path(f))
 	}
 	if err != nil {
 		return err
 	}
 	requestCtx, cancel := withRequestTimeout(ctx)
 	defer cancel()
-	if err := a.ObjectStore.Put(requestCtx, name, content); err != nil {
+	if err := target.Objects().Put(requestCtx, target.Path(f), content); err != nil {
 		return err
 	}
-	a.Metrics.bytes.Add(float64(size))
-	return a.Spool.Remove(ctx, name)
+	a.Metrics.bytes.Add(float64(f.Size))
+	return a.Spool.Remove(ctx, spooled.Path(f))
 }
 
 // beginOffline continues the saved line in the spool, although the archive cannot be read. It writes all history that the store still
@@ -185,6 +189,7 @@ func (a *Archiver) verifyLine(ctx context.Context) error {
 		a.lineWriter = nil
 		return fmt.Errorf("%w: the line %s is not that of this store", errMissing, t.line.Folder)
 	}
+	a.lineWriter.line = f.line // only now is it known whether the line is encrypted
 	if err := a.takeOver(ctx, a.lineWriter); err != nil {
 		return err
 	}

@@ -123,7 +123,7 @@ func TestSpool(t *testing.T) {
 				t.Errorf("revision %d was\n%s, restored is\n%s", at, held, got)
 			}
 		}
-		waiting, err := archive.Lines(context.Background(), objstore.Directory(own, "spool"))
+		waiting, err := archive.Lines(context.Background(), objstore.Directory(own, "spool"), nil)
 		check(t, err)
 		for _, line := range waiting {
 			if files, err := line.Files(context.Background()); err != nil || len(files) > 0 {
@@ -185,7 +185,7 @@ func TestSpoolIsFull(t *testing.T) {
 				if got := r.archiver.Report().Failure; !strings.Contains(got, "access denied; changes are not kept for it either") || !strings.Contains(got, c.said) {
 					t.Errorf("the report says %q", got)
 				}
-				lines, err := archive.Lines(context.Background(), objstore.Directory(own, "spool"))
+				lines, err := archive.Lines(context.Background(), objstore.Directory(own, "spool"), nil)
 				check(t, err)
 				for _, line := range lines {
 					list, err := line.Files(context.Background())

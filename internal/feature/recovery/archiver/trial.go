@@ -27,7 +27,7 @@ var errTrial = errors.New("the archive has not what the store has")
 // runTrialIfDue runs the daily test restore. After a failure it writes a new base, so that later states can be restored again.
 func (a *Archiver) runTrialIfDue(ctx context.Context, line *archive.Line) error {
 	last, tried, err := line.LastTrial(ctx)
-	if err != nil {
+	if ignoreUnusable(err) != nil {
 		return err
 	}
 	if tried {

@@ -36,6 +36,8 @@ type lineWriter struct {
 	checkedFile archive.File  // the parts up to this name were looked at
 	checkedAt   time.Duration
 
+	term ident.Term // of the last view; see checkStillPlain
+
 	progress   archive.Progress // the last record of this member
 	progressAt time.Duration
 
@@ -79,6 +81,8 @@ func (a *Archiver) write(ctx context.Context, last bool) error {
 	}
 	if t.unverified {
 		err = a.verifyLine(ctx)
+	} else {
+		err = a.checkStillPlain(ctx, t, v)
 	}
 	if err == nil {
 		err = a.writeView(ctx, t, v)
@@ -132,7 +136,7 @@ func (a *Archiver) proposeMark(ctx context.Context) error {
 // begin sets a.lineWriter. It continues the line whose end is in this store's past, unless that was abandoned, and
 // otherwise begins a new one. During a long outage it continues the saved line in the spool.
 func (a *Archiver) begin(ctx context.Context) error {
-	if err := a.drainSpool(ctx); err != nil && !a.shouldSpool() { // what this member has kept is the end of the line
+	if err := a.drainSpool(ctx); err != nil && !a.shouldSpool() && !errors.Is(err, errNoEncryptedLine) { // what this member has kept is the end of the line
 		return err
 	}
 	// With its mark the store knows those of all leaders before.
@@ -159,6 +163,9 @@ func (a *Archiver) begin(ctx context.Context) error {
 	}
 	t := &lineWriter{line: f.line, mark: a.mark, at: f.end.Point}
 	if own := f.line.Folder == archive.LineFolder(a.mark); !f.continues || leaving && !own {
+		if err := a.checkCanEncrypt(requestCtx, &f); err != nil {
+			return err
+		}
 		if own || f.line.ObjectStore != nil && !leaving && a.attemptedMark != a.mark {
 			// The line needs a name of its own. And a member that no longer leads may take the files of the next leader for those
 			// of a copy: a new mark shows that.
@@ -172,7 +179,7 @@ func (a *Archiver) begin(ctx context.Context) error {
 			t.mark = a.mark
 		}
 		a.attemptedMark = t.mark // if the first base fails, the next try is in the same folder
-		if err := a.beginLine(ctx, t, f.line.Folder); err != nil {
+		if err := a.beginLine(ctx, t, &f); err != nil {
 			return err
 		}
 	}
@@ -208,11 +215,15 @@ func (a *Archiver) takeOver(ctx context.Context, t *lineWriter) error {
 // smallBase is the size of the live data up to which the first base is written before anything else.
 const smallBase = 16 << 20
 
-// beginLine begins a new line at the present state. follows is the line that the store was part of, if one is known.
-func (a *Archiver) beginLine(ctx context.Context, t *lineWriter, follows string) error {
+// beginLine begins a new line at the present state. before is the line that the store was part of, if one is known.
+func (a *Archiver) beginLine(ctx context.Context, t *lineWriter, before *lineMatch) error {
 	remembered, err := a.savedLine()
 	if err != nil {
 		return err
+	}
+	follows := before.line.Folder
+	if before.empty && remembered != "" { // its beginning has failed, so readers may not know it
+		follows = remembered
 	}
 	restored, _, err := a.readLocal(archive.RestoredKey)
 	if err != nil {
@@ -223,17 +234,23 @@ func (a *Archiver) beginLine(ctx context.Context, t *lineWriter, follows string)
 		return err
 	}
 	defer v.close()
-	t.line, t.at = archive.Line{ObjectStore: a.ObjectStore, Folder: archive.LineFolder(t.mark)}, v.point()
+	t.line, t.at = archive.Line{ObjectStore: a.ObjectStore, Folder: archive.LineFolder(t.mark), Keys: a.keys}, v.point()
 	origin := archive.Origin{Cluster: a.Node.DB().Identity.Cluster, Began: v.wall, Revision: v.applied.Revision, Follows: cmp.Or(follows, remembered, string(restored))}
 	if err := a.writeAbout(ctx, a.ObjectStore, t.line.Folder); err != nil {
 		return err
 	}
 	requestCtx, cancel := withRequestTimeout(ctx)
 	defer cancel()
+	if a.keys != nil {
+		if err := t.line.Encrypt(requestCtx); err != nil {
+			return err
+		}
+	}
 	if err := t.line.WriteOrigin(requestCtx, origin); err != nil {
 		return err
 	}
-	a.Logger.Info("begins a new line of the archive", zap.String("archive", a.Location), zap.String("line", t.line.Folder), zap.String("follows", origin.Follows))
+	a.Logger.Info("begins a new line of the archive", zap.String("archive", a.Location), zap.String("line", t.line.Folder), zap.String("follows", origin.Follows),
+		zap.Bool("encrypted", t.line.Encrypted()))
 	if v.applied.LiveBytes > smallBase {
 		return nil // maintenance writes the base, while changes are already written
 	}

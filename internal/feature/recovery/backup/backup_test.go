@@ -180,7 +180,7 @@ func TestDamage(t *testing.T) {
 // A file of a newer version, and a file that is not a backup, are distinguished from a damaged one.
 func TestForeignFiles(t *testing.T) {
 	newer := (&Head{Number: 1}).encode()
-	newer[len(magic)+3]++
+	newer[len(magic)+3] = encryptedVersion + 1
 	if _, err := decodeHead(newer); !errors.Is(err, ErrNewer) {
 		t.Errorf("a newer one: %v", err)
 	}
@@ -352,17 +352,17 @@ func TestKeep(t *testing.T) {
 	for _, f := range [][2]ident.Revision{{0, 10}, {10, 20}, {0, 30}, {0, 40}, {40, 50}} {
 		write(t, d, f[0], f[1])
 	}
-	if removed, err := d.Prune(3); len(removed) != 0 || err != nil {
+	if removed, _, err := d.Prune(t.Context(), 3); len(removed) != 0 || err != nil {
 		t.Errorf("removed %v, %v", removed, err)
 	}
 	f, err := fs.Create("b/000003-full.backup", vfs.WriteCategoryUnspecified)
 	check(t, errors.Join(err, f.Close()))
 	check(t, d.Close())
 	d = open(t, fs)
-	if removed, err := d.Prune(2); len(removed) != 0 || err != nil {
+	if removed, _, err := d.Prune(t.Context(), 2); len(removed) != 0 || err != nil {
 		t.Errorf("removed %v, %v", removed, err)
 	}
-	removed, err := d.Prune(1)
+	removed, _, err := d.Prune(t.Context(), 1)
 	if fmt.Sprint(removed) != "[000002-changes.backup 000001-full.backup 000003-full.backup]" || err != nil {
 		t.Errorf("removed %v, %v", removed, err)
 	}

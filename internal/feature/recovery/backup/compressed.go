@@ -58,6 +58,12 @@ func (f *File) scanCompressed(r io.Reader) error {
 	if f.Head, err = decodeHead(head[:n]); err != nil {
 		return err
 	}
+	if f.Encrypted {
+		n, err := f.readKeyBlock(r)
+		if f.Size += n; err != nil {
+			return err
+		}
+	}
 	var end [footerLen]byte
 	for {
 		if err := read(end[:4]); err != nil {

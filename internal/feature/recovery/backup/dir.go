@@ -2,6 +2,7 @@ package backup
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/decompress"
 	"holdfast/internal/lib/directory"
 )
@@ -120,6 +122,11 @@ type Dir struct {
 	path   string
 	lock   io.Closer
 	chains []Chain
+
+	// See UseKeys.
+	ring      *crypt.Keyring
+	key       *crypt.DataKey
+	wrappings []crypt.Wrapping
 }
 
 // Open creates the directory if it does not exist, locks it against other writers, and deletes the files of
@@ -193,11 +200,12 @@ func (d *Dir) add(f File) { d.chains = appendFile(d.chains, f) }
 
 // Prune deletes all chains before the last n that can be restored. It leaves chains with a file that
 // exists only compressed, because the user may want to keep them, and it leaves compressed copies.
-// It returns the names of the deleted files.
-func (d *Dir) Prune(n int) (removed []string, err error) {
+// A chain that the keys of UseKeys do not open neither counts nor goes, because those keys may be the wrong ones.
+// Prune returns the names of the deleted files, and those of the first files of the old chains that it has left for their keys.
+func (d *Dir) Prune(ctx context.Context, n int) (removed, locked []string, err error) {
 	first := len(d.chains)
 	for whole := 0; first > 0 && whole < n; first-- {
-		if len(d.chains[first-1].Usable()) > 0 {
+		if chain := d.chains[first-1]; len(chain.Usable()) > 0 && !chain.locked(ctx, d.ring) {
 			whole++
 		}
 	}
@@ -207,19 +215,23 @@ func (d *Dir) Prune(n int) (removed []string, err error) {
 			left = append(left, chain)
 			continue
 		}
+		if chain.locked(ctx, d.ring) {
+			left, locked = append(left, chain), append(locked, chain[0].Name)
+			continue
+		}
 		for i := len(chain) - 1; i >= 0; i-- { // last first, so that what remains is still a chain
 			name := uncompressedName(chain[i].Name)
 			if err := d.fs.Remove(d.fs.PathJoin(d.path, name)); err != nil {
-				return removed, fmt.Errorf("remove an old backup: %w", err)
+				return removed, locked, fmt.Errorf("remove an old backup: %w", err)
 			}
 			removed = append(removed, name)
 		}
 	}
 	d.chains = append(left, d.chains[first:]...)
 	if len(removed) == 0 {
-		return nil, nil
+		return nil, locked, nil
 	}
-	return removed, d.sync()
+	return removed, locked, d.sync()
 }
 
 func (d *Dir) sync() error { return directory.SyncDir(d.fs, d.path) }

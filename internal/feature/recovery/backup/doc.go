@@ -11,6 +11,8 @@
 //	K3  Only one run may write into a directory at a time.
 //	K4  The files of a chain are deleted from the last to the first, so the remaining files always
 //	    form a chain.
+//	K5  All files of a chain are plain, or all have the same master keys. A key that is missing, wrong
+//	    or out of reach never makes a file count as damaged, and never gets it deleted.
 //
 // # A file
 //
@@ -24,6 +26,8 @@
 // The positions of magic and version are the same in all future versions. The number is the file's place in the
 // directory. Mark is the id by which the cluster recognizes the backup. The time is the client's, in nanoseconds since
 // 1970. In a full backup, since is 0 and the hash of the previous file is all zeros.
+//
+// A plain file has version 1. An encrypted one has version 2; see encryption.go.
 //
 // Files that a user has compressed with gzip or zstd are read directly, with or without the usual ending of the name.
 //

@@ -26,10 +26,11 @@ var (
 )
 
 const (
-	magic     = "HFBACKUP"
-	version   = 1
-	headLen   = len(magic) + 4 + 7*8 + sha256.Size + 4
-	footerLen = 4 + 8 + sha256.Size
+	magic            = "HFBACKUP"
+	version          = 1 // of plain files, which older releases therefore read
+	encryptedVersion = 2
+	headLen          = len(magic) + 4 + 7*8 + sha256.Size + 4
+	footerLen        = 4 + 8 + sha256.Size
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -47,6 +48,7 @@ type Head struct {
 	Compacted ident.Revision // the compacted revision at that time; -1 if there was no compaction
 	Time      time.Time      // time of the view, or shortly after it
 	Previous  Sum            // hash of the previous file; zeros in a full backup
+	Encrypted bool
 }
 
 // IsFull reports whether this is a full backup.
@@ -54,7 +56,11 @@ func (h *Head) IsFull() bool { return h.Since == 0 }
 
 func (h *Head) encode() []byte {
 	b := append(make([]byte, 0, headLen), magic...)
-	b = binary.BigEndian.AppendUint32(b, version)
+	if h.Encrypted {
+		b = binary.BigEndian.AppendUint32(b, encryptedVersion)
+	} else {
+		b = binary.BigEndian.AppendUint32(b, version)
+	}
 	for _, v := range []uint64{h.Number, uint64(h.Cluster), h.Mark, uint64(h.Since), uint64(h.Revision), uint64(h.Compacted), uint64(h.Time.UnixNano())} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
@@ -67,8 +73,9 @@ func decodeHead(b []byte) (Head, error) {
 	if len(b) < len(magic)+4 || string(b[:len(magic)]) != magic {
 		return Head{}, ErrNotBackup
 	}
-	if v := binary.BigEndian.Uint32(b[len(magic):]); v > version {
-		return Head{}, fmt.Errorf("%w: its format is %d, this program reads %d", ErrNewer, v, version)
+	v := binary.BigEndian.Uint32(b[len(magic):])
+	if v > encryptedVersion {
+		return Head{}, fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, v, encryptedVersion)
 	}
 	if len(b) < headLen || crc32.Checksum(b[:headLen-4], castagnoli) != binary.BigEndian.Uint32(b[headLen-4:]) {
 		return Head{}, fmt.Errorf("%w: the checksum of its head does not match", ErrDamaged)
@@ -82,6 +89,7 @@ func decodeHead(b []byte) (Head, error) {
 		Revision:  ident.Revision(u64(4)),
 		Compacted: ident.Revision(u64(5)),
 		Time:      time.Unix(0, int64(u64(6))).UTC(),
+		Encrypted: v == encryptedVersion,
 	}
 	copy(h.Previous[:], b[headLen-4-sha256.Size:])
 	return h, nil

@@ -104,10 +104,10 @@ func AtTime(chains []Chain, at time.Time) (Chain, error) {
 }
 
 // FirstMissing returns the first number that is missing between the files, or 0. Prune leaves such a gap only after a chain with
-// compressed files, and that is not counted.
+// compressed files or with other keys than the next, and that is not counted.
 func FirstMissing(chains []Chain) uint64 {
 	before := uint64(0)
-	for _, chain := range chains {
+	for c, chain := range chains {
 		for i := range chain {
 			n := chain[i].number()
 			if before != 0 && n > before+1 {
@@ -115,7 +115,8 @@ func FirstMissing(chains []Chain) uint64 {
 			}
 			before = n
 		}
-		if slices.ContainsFunc(chain, func(f File) bool { return f.compressed }) {
+		otherKeys := chain[0].Encrypted && c+1 < len(chains) && !slices.Equal(chain[0].Masters(), chains[c+1][0].Masters())
+		if otherKeys || slices.ContainsFunc(chain, func(f File) bool { return f.compressed }) {
 			before = 0
 		}
 	}

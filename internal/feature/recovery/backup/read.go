@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"crypto/cipher"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"holdfast/internal/cluster/snapshot"
+	"holdfast/internal/lib/crypt"
 )
 
 // maxChunk limits the memory for a chunk. It is far above the size of the largest value.
@@ -26,6 +28,9 @@ type File struct {
 	Problem error // why the file is unusable, as far as its header and its end show; nil if it is usable
 
 	compressed bool // the file exists only in a compressed form
+
+	wrappings []crypt.Wrapping // of its data key; nil if it is plain
+	key       *crypt.DataKey   // see Unlock
 }
 
 func statFile(fs vfs.FS, dir, name string) File {
@@ -61,6 +66,11 @@ func (f *File) readHeadAndFooter(fs vfs.FS, dir string) error {
 	if f.Head, err = decodeHead(head); err != nil {
 		return err
 	}
+	if f.Encrypted {
+		if _, err := f.readKeyBlock(io.NewSectionReader(file, int64(headLen), f.Size-int64(headLen))); err != nil {
+			return err
+		}
+	}
 	end := make([]byte, footerLen)
 	if f.Size < int64(headLen+footerLen) {
 		return fmt.Errorf("%w: it has %d bytes", ErrDamaged, f.Size)
@@ -77,9 +87,13 @@ func (f *File) readHeadAndFooter(fs vfs.FS, dir string) error {
 
 // Read passes the chunks of the file to visit, in order. Each is valid only during the call. The content is verified
 // only when Read returns without an error. The errors are ErrDamaged, those of visit, and those of the file system.
+// An encrypted file must be unlocked first.
 func (f *File) Read(fs vfs.FS, dir string, visit func(chunk []byte) error) error {
 	if f.Problem != nil {
 		return fmt.Errorf("%s: %w", f.Name, f.Problem)
+	}
+	if f.Encrypted && f.key == nil {
+		return fmt.Errorf("%s: %w", f.Name, &crypt.KeyError{Needed: f.wrappings})
 	}
 	file, err := fs.Open(fs.PathJoin(dir, f.Name), vfs.SequentialReadsOption)
 	if err != nil {
@@ -132,8 +146,13 @@ func (f *File) read(file io.Reader, visit func(chunk []byte) error) error {
 	if !bytes.Equal(head, f.Head.encode()) {
 		return fmt.Errorf("%w: it was exchanged a moment ago", ErrDamaged)
 	}
+	var aead cipher.AEAD
+	if f.Encrypted {
+		aead = blockCipher(f.key, &f.Head)
+	}
 	var newer error
-	for {
+	ended := !f.Encrypted // the last block of an encrypted file is marked
+	for number := uint64(0); ; number++ {
 		at := f.Size - sha256.Size - left
 		b, err := next(4)
 		if err != nil {
@@ -145,6 +164,16 @@ func (f *File) read(file io.Reader, visit func(chunk []byte) error) error {
 		}
 		if b, err = next(int64(n)); err != nil {
 			return err
+		}
+		if f.Encrypted {
+			if number == 0 {
+				continue // it has the key
+			}
+			method := b[0]
+			if b, err = aead.Open(b[1:1], nil, b[1:], blockContext(number-1, method)); err != nil || len(b) == 0 {
+				return fmt.Errorf("%w: the block at byte %d fails authentication", ErrDamaged, at)
+			}
+			ended = method == methodEncryptedLast
 		}
 		switch b[0] {
 		case methodPlain:
@@ -170,6 +199,9 @@ func (f *File) read(file io.Reader, visit func(chunk []byte) error) error {
 	}
 	if b, err := next(8); err != nil || int64(binary.BigEndian.Uint64(b)) != f.Size || left != 0 {
 		return fmt.Errorf("%w: something stands behind its end", ErrDamaged)
+	}
+	if !ended {
+		return fmt.Errorf("%w: its last block is missing", ErrDamaged)
 	}
 	if Sum(sum.Sum(nil)) != f.Sum {
 		return fmt.Errorf("%w: its SHA-256 does not match", ErrDamaged)

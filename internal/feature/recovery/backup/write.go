@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"crypto/cipher"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -20,6 +21,13 @@ const (
 	methodZstd  = 1
 )
 
+// The methods of the blocks of an encrypted file.
+const (
+	methodKeys          = 2
+	methodEncrypted     = 3
+	methodEncryptedLast = 4
+)
+
 // Writer writes one file. It checks each chunk, and the file counts only when it is complete.
 type Writer struct {
 	dir    *Dir
@@ -31,15 +39,19 @@ type Writer struct {
 	reader snapshot.Reader
 	zstd   *zstd.Encoder
 	buffer []byte
+
+	aead   cipher.AEAD // nil for a plain file
+	blocks uint64      // that were encrypted
+	sealed []byte
 }
 
 // Create begins the next file. The Writer takes Cluster and Revision of the header from the first
-// chunk. Create sets Number and Previous: an incremental backup continues the last file.
+// chunk. Create sets Number, Encrypted and Previous: an incremental backup continues the last file.
 func (d *Dir) Create(h Head) (*Writer, error) {
 	last, continues := d.Last()
-	h.Number, h.Previous = d.nextNumber(), Sum{}
+	h.Number, h.Previous, h.Encrypted = d.nextNumber(), Sum{}, d.ring != nil
 	if !h.IsFull() {
-		if !continues || last.Revision != h.Since {
+		if !continues || last.Revision != h.Since || !d.SameKeys(&last) {
 			return nil, fmt.Errorf("the changes after revision %d do not continue %s, which ends at revision %d", h.Since, last.Name, last.Revision)
 		}
 		h.Previous = last.Sum
@@ -63,7 +75,11 @@ func (w *Writer) Write(chunk []byte) error {
 	}
 	if w.size == 0 {
 		w.head.Cluster, w.head.Revision = w.reader.Header().Cluster, w.reader.Header().Revision
-		if err := w.put(w.head.encode()); err != nil {
+		head := w.head.encode()
+		if w.head.Encrypted {
+			head, w.aead = append(head, keyBlock(w.dir.wrappings)...), blockCipher(w.dir.key, &w.head)
+		}
+		if err := w.put(head); err != nil {
 			return err
 		}
 	}
@@ -71,8 +87,15 @@ func (w *Writer) Write(chunk []byte) error {
 	if b = w.zstd.EncodeAll(chunk, b); len(b) >= 5+len(chunk) {
 		b = append(append(b[:4], methodPlain), chunk...)
 	}
+	if w.buffer = b; w.aead != nil {
+		method := byte(methodEncrypted)
+		if w.reader.Ended() {
+			method = methodEncryptedLast
+		}
+		w.sealed = w.aead.Seal(append(w.sealed[:0], 0, 0, 0, 0, method), nil, b[4:], blockContext(w.blocks, method))
+		b, w.blocks = w.sealed, w.blocks+1
+	}
 	binary.BigEndian.PutUint32(b, uint32(len(b)-4))
-	w.buffer = b
 	return w.put(b)
 }
 
@@ -98,7 +121,7 @@ func (w *Writer) Finish() (File, error) {
 	if err := w.put(end); err != nil {
 		return File{}, err
 	}
-	f := File{Name: fileName(&w.head), Head: w.head, Size: w.size + sha256.Size, Sum: Sum(w.sum.Sum(nil))}
+	f := File{Name: fileName(&w.head), Head: w.head, Size: w.size + sha256.Size, Sum: Sum(w.sum.Sum(nil)), wrappings: w.dir.wrappings, key: w.dir.key}
 	if _, err := w.file.Write(f.Sum[:]); err != nil {
 		return File{}, fmt.Errorf("write %s: %w", w.path, err)
 	}

@@ -1,0 +1,301 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"sync"
+
+	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/lib/crypt"
+)
+
+// A line is encrypted if its folder "keys" has a key object. A key object holds the wrappings of one data key. Data keys
+// are numbered, and new files get the last. Each has two objects, because the loss of the only one would cost all its files.
+
+const (
+	keysFolder = "keys"
+	keyMagic   = "HFARCKEY"
+	keyVersion = 1
+	keyCopies  = 2
+)
+
+// keyName matches the name of a key object: the line, the number and id of the data key, a generation, and a unique suffix.
+var keyName = regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{8})-[0-9a-f]{8}$`)
+
+// errKeyObjectsLost is the error for an encrypted file in a line that looks plain.
+var errKeyObjectsLost = errors.New(`the folder "keys" of its line is missing or empty`)
+
+// Keys opens encrypted lines. It keeps the data keys that it has unwrapped, so that a running member does not depend on a KMS
+// plugin. A nil Keys opens none. Any goroutine may use it.
+type Keys struct {
+	ring *crypt.Keyring
+
+	mu        sync.Mutex
+	unwrapped map[keyRef]*crypt.DataKey
+}
+
+// NewKeys returns the Keys for a keyring, or nil if that is nil.
+func NewKeys(ring *crypt.Keyring) *Keys {
+	if ring == nil {
+		return nil
+	}
+	return &Keys{ring: ring, unwrapped: map[keyRef]*crypt.DataKey{}}
+}
+
+// Keyring returns the master keys.
+func (k *Keys) Keyring() *crypt.Keyring {
+	if k == nil {
+		return nil
+	}
+	return k.ring
+}
+
+// find returns the unwrapped data keys that match.
+func (k *Keys) find(match func(keyRef) bool) map[keyRef]*crypt.DataKey {
+	found := map[keyRef]*crypt.DataKey{}
+	if k == nil {
+		return found
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for ref, key := range k.unwrapped {
+		if match(ref) {
+			found[ref] = key
+		}
+	}
+	return found
+}
+
+func (k *Keys) keep(ref keyRef, key *crypt.DataKey) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.unwrapped[ref] = key
+}
+
+// keyRef names a data key of a line.
+type keyRef struct {
+	line   string
+	number uint64
+	id     crypt.KeyID
+}
+
+// keyObject is a key object as its name describes it.
+type keyObject struct {
+	keyRef
+	generation uint64
+	path       string
+	size       int64
+
+	// read sets one of these.
+	wrappings []crypt.Wrapping
+	problem   error // a FileError that is Unusable
+}
+
+// listKeyObjects returns the key objects in the folder of a line, in order.
+func (l *Line) listKeyObjects(ctx context.Context) (objects []keyObject, err error) {
+	entries, err := l.ObjectStore.List(ctx, l.join(keysFolder), "")
+	if err != nil {
+		return nil, fmt.Errorf("list the archive: %w", err)
+	}
+	for _, e := range entries {
+		if m := keyName.FindStringSubmatch(e.Name); m != nil {
+			n := parseHex([]string{m[2], m[4]})
+			o := keyObject{keyRef: keyRef{line: m[1], number: n[0]}, generation: n[1], path: l.join(keysFolder + "/" + e.Name), size: e.Size}
+			_ = o.id.UnmarshalText([]byte(m[3])) // the pattern has matched
+			objects = append(objects, o)
+		}
+	}
+	return objects, nil
+}
+
+// detectEncryption makes the line an encrypted one if it has key objects.
+func (l *Line) detectEncryption(ctx context.Context) error {
+	objects, err := l.listKeyObjects(ctx)
+	if len(objects) == 0 {
+		return err
+	}
+	name := l.Folder
+	if !slices.ContainsFunc(objects, func(o keyObject) bool { return o.line == name }) {
+		name = objects[0].line // the folder was renamed, or is the root of the store
+	}
+	l.encrypted = &encryptedStore{Store: l.ObjectStore, plain: *l, lineName: name}
+	l.encrypted.setObjects(objects)
+	return nil
+}
+
+// Encrypt makes a new line an encrypted one. The line must have Keys, and its folder must exist and have no plain file but "about".
+func (l *Line) Encrypt(ctx context.Context) error {
+	s := &encryptedStore{Store: l.ObjectStore, plain: *l, lineName: l.Folder}
+	_, err := s.refresh(ctx) // an earlier attempt may have left a key
+	if err == nil {
+		_, err = s.writingKey(ctx)
+	}
+	l.encrypted = s
+	return err
+}
+
+// Encrypted reports whether the line is encrypted.
+func (l *Line) Encrypted() bool { return l.encrypted != nil }
+
+// Unlock returns an error if the line is encrypted and its keys do not open the data key for new files. With keys, a damaged data key is no
+// error, because a writer makes a new one.
+func (l *Line) Unlock(ctx context.Context) error {
+	if !l.Encrypted() {
+		return nil
+	}
+	_, err := l.encrypted.dataKey(ctx, l.encrypted.newestKey().id)
+	if isDamage(err) && l.Keys == nil {
+		err = ErrNoKey
+	}
+	if err == nil || isDamage(err) {
+		return nil
+	}
+	return l.named(err)
+}
+
+// ErrNoKey means that a line is encrypted and no key was given. If the line tells which key it needs, the error is a crypt.KeyError instead.
+var ErrNoKey = errors.New("it is encrypted, and there is no --encryption-key")
+
+// IsLocked reports whether an error is about the keys that were given, and says nothing about the files.
+func IsLocked(err error) bool {
+	return crypt.IsKeyProblem(err) || errors.Is(err, ErrNoKey)
+}
+
+func isDamage(err error) bool { return errors.Is(err, ErrDamaged) || errors.Is(err, ErrNewer) }
+
+// named adds the line's folder to an error.
+func (l *Line) named(err error) error {
+	if l.Folder == "" {
+		return err
+	}
+	return fmt.Errorf("the line %s: %w", l.Folder, err)
+}
+
+// setObjects keeps the key objects of this line. Those that were copied from another line open nothing here.
+func (s *encryptedStore) setObjects(objects []keyObject) []keyObject {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.objects = slices.DeleteFunc(objects, func(o keyObject) bool { return o.line != s.lineName })
+	return s.objects
+}
+
+// refresh lists the key objects again, and returns them.
+func (s *encryptedStore) refresh(ctx context.Context) ([]keyObject, error) {
+	objects, err := s.plain.listKeyObjects(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return s.setObjects(objects), nil
+}
+
+// dataKeys returns the line's data keys in order: those that were listed, and those that this process has unwrapped or made.
+func (s *encryptedStore) dataKeys() []keyRef {
+	refs := slices.Collect(maps.Keys(s.plain.Keys.find(func(ref keyRef) bool { return ref.line == s.lineName })))
+	s.mu.Lock()
+	for _, o := range s.objects {
+		refs = append(refs, o.keyRef)
+	}
+	s.mu.Unlock()
+	slices.SortFunc(refs, func(a, b keyRef) int {
+		return cmp.Or(cmp.Compare(a.number, b.number), slices.Compare(a.id[:], b.id[:]))
+	})
+	return slices.Compact(refs)
+}
+
+// newestKey returns the last data key, or the zero keyRef.
+func (s *encryptedStore) newestKey() (ref keyRef) {
+	if refs := s.dataKeys(); len(refs) > 0 {
+		ref = refs[len(refs)-1]
+	}
+	return ref
+}
+
+// maxListings is how often the objects of a data key are listed while the leader replaces them.
+const maxListings = 5
+
+// read returns the objects of a data key, the newest last. An error means that the object store has failed.
+func (s *encryptedStore) read(ctx context.Context, id crypt.KeyID) (objects []keyObject, err error) {
+	for listings, replaced := 0, true; replaced && listings < maxListings; listings++ {
+		listed, err := s.refresh(ctx)
+		if err != nil {
+			return nil, err
+		}
+		objects, replaced = nil, false
+		for _, o := range listed {
+			if o.id != id {
+				continue
+			}
+			o.wrappings, o.problem = s.readWrappings(ctx, &o)
+			switch _, unusable := Unusable(o.problem); {
+			case errors.Is(o.problem, objstore.ErrNotFound):
+				replaced = true
+			case o.problem != nil && !unusable:
+				return nil, errors.Unwrap(o.problem)
+			default:
+				objects = append(objects, o)
+			}
+		}
+	}
+	return objects, nil
+}
+
+func (s *encryptedStore) readWrappings(ctx context.Context, o *keyObject) ([]crypt.Wrapping, error) {
+	body, err := s.plain.readRecord(ctx, o.path, keyMagic, keyVersion, int(min(o.size, crypt.MaxEncodedBytes)))
+	if err != nil {
+		return nil, err
+	}
+	wrappings, err := crypt.Decode(body)
+	if err != nil || wrappings[0].DataKey != o.id {
+		return nil, &FileError{Path: o.path, Err: ErrDamaged}
+	}
+	return wrappings, nil
+}
+
+// wrappingsOf returns the wrappings of all intact objects, the newest first and each once.
+func wrappingsOf(objects []keyObject) (all []crypt.Wrapping) {
+	for _, o := range slices.Backward(objects) {
+		for _, w := range o.wrappings {
+			if !slices.ContainsFunc(all, func(have crypt.Wrapping) bool { return have.Master == w.Master && slices.Equal(have.Sealed, w.Sealed) }) {
+				all = append(all, w)
+			}
+		}
+	}
+	return all
+}
+
+// dataKey returns the data key with an id. The error is ErrDamaged only if no master key could open it.
+func (s *encryptedStore) dataKey(ctx context.Context, id crypt.KeyID) (*crypt.DataKey, error) {
+	keys := s.plain.Keys
+	for _, key := range keys.find(func(ref keyRef) bool { return ref.line == s.lineName && ref.id == id }) {
+		return key, nil
+	}
+	objects, err := s.read(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	key, err := keys.Keyring().Unwrap(ctx, wrappingsOf(objects))
+	switch {
+	case err == nil:
+		keys.keep(objects[0].keyRef, key)
+	case !errors.Is(err, crypt.ErrDamaged):
+	case slices.ContainsFunc(objects, func(o keyObject) bool { return errors.Is(o.problem, ErrNewer) }):
+		err = fmt.Errorf("%w: the objects of its data key %v have a newer format", ErrNewer, id)
+	default:
+		err = fmt.Errorf("%w: the folder %q has no intact object of its data key %v", ErrDamaged, keysFolder, id)
+	}
+	return key, err
+}
+
+// writingKey returns the data key for new files. It makes one if the line has none, or if the last one is lost.
+func (s *encryptedStore) writingKey(ctx context.Context) (*crypt.DataKey, error) {
+	key, err := s.dataKey(ctx, s.newestKey().id)
+	if isDamage(err) {
+		return s.addKey(ctx)
+	}
+	return key, err
+}

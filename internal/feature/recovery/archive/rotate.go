@@ -1,0 +1,137 @@
+package archive
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"math"
+	"slices"
+
+	"holdfast/internal/lib/crypt"
+)
+
+// This file writes and replaces key objects. Objects never change (objstore, U1), so new wrappings get new objects of a later generation. An
+// object is removed only for one with a later name that was read back. So writers that are killed, or that run at the same time, never
+// remove the last one (C8).
+
+// addKey makes the line's next data key.
+func (s *encryptedStore) addKey(ctx context.Context) (*crypt.DataKey, error) {
+	key := crypt.NewDataKey()
+	ref := keyRef{s.lineName, s.newestKey().number + 1, key.ID()}
+	wrappings, err := s.plain.Keys.Keyring().WrapShared(ctx, key)
+	if err == nil {
+		err = s.writeKeyObjects(ctx, ref, nil, wrappings)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("make a data key for the archive: %w", err)
+	}
+	s.plain.Keys.keep(ref, key)
+	return key, nil
+}
+
+// writeKeyObjects writes the copies of a data key's wrappings, with later names than those of old, and reads them back.
+func (s *encryptedStore) writeKeyObjects(ctx context.Context, ref keyRef, old []keyObject, wrappings []crypt.Wrapping) error {
+	generation := uint64(1)
+	for _, o := range old {
+		generation = max(generation, o.generation+1)
+	}
+	if max(ref.number, generation) > math.MaxUint32 {
+		return fmt.Errorf("%s has an object with the highest possible number, which Holdfast has not written", s.plain.join(keysFolder))
+	}
+	content := encodeRecord(keyMagic, keyVersion, crypt.Encode(wrappings))
+	for range keyCopies {
+		var unique [4]byte
+		rand.Read(unique[:]) // never fails
+		name := fmt.Sprintf("%s/%s-%08x-%v-%08x-%x", keysFolder, ref.line, ref.number, ref.id, generation, unique)
+		o := keyObject{keyRef: ref, path: s.plain.join(name), size: int64(len(content))}
+		if err := s.Store.Put(ctx, o.path, content); err != nil {
+			return err
+		}
+		if _, err := s.readWrappings(ctx, &o); err != nil {
+			return fmt.Errorf("read a key object back: %v", err) // not %w: the file that needs the key is not damaged
+		}
+	}
+	return nil
+}
+
+// Rewrap wraps the line's data keys with the master keys that are listed now, and replaces damaged and missing key objects. No
+// other file changes. It reports whether it has written anything.
+//
+// written says that the line still gets files. It then gets a new data key if a master key that opened the last one is no longer
+// listed, because whoever has that master key may also have a copy of the old object.
+func (l *Line) Rewrap(ctx context.Context, written bool) (changed bool, err error) {
+	s, ring := l.encrypted, l.Keys.Keyring()
+	if s == nil {
+		return false, nil
+	}
+	if _, err := s.refresh(ctx); err != nil {
+		return false, err
+	}
+	// All data keys get their new objects before any old one goes. So after a kill, the old master key opens all of them, or the new one does.
+	var replaced []keyObject
+	retire := false
+	for _, ref := range s.dataKeys() {
+		key, err := s.dataKey(ctx, ref.id)
+		if isDamage(err) {
+			continue // readers report the files that need it
+		} else if err != nil {
+			return changed, err
+		}
+		objects, err := s.read(ctx, ref.id)
+		if err != nil {
+			return changed, err
+		}
+		if len(objects) == 0 && !written {
+			continue // somebody is deleting the line
+		}
+		stored := wrappingsOf(objects)
+		want, _, err := ring.Rewrap(ctx, key, stored)
+		if err != nil {
+			return changed, err
+		}
+		masters := crypt.Masters(want)
+		retire = slices.ContainsFunc(stored, func(w crypt.Wrapping) bool { return !slices.Contains(masters, w.Master) })
+		outdated := func(o keyObject) bool { return !slices.Equal(crypt.Masters(o.wrappings), masters) }
+		old := len(objects) - keyCopies
+		if old < 0 || slices.ContainsFunc(objects[old:], outdated) {
+			if err := s.writeKeyObjects(ctx, ref, objects, want); err != nil {
+				return changed, err
+			}
+			old, changed = len(objects), true
+		}
+		if old > 0 {
+			if _, err := ring.Unwrap(ctx, want); err != nil {
+				return changed, fmt.Errorf("check the wrappings of the data key %v: %w", ref.id, err)
+			}
+			replaced = append(replaced, objects[:old]...)
+		}
+	}
+	if retire && written {
+		if _, err := s.addKey(ctx); err != nil {
+			return changed, err
+		}
+		changed = true
+	}
+	for _, o := range replaced {
+		if err := s.Store.Remove(ctx, o.path); err != nil {
+			return changed, fmt.Errorf("remove an old key object: %w", err)
+		}
+	}
+	return changed, nil
+}
+
+// Predecessors returns the lines among all from which this one descends, as far as their origins can be read.
+func (l *Line) Predecessors(ctx context.Context, all []Line) (found []Line, err error) {
+	for line := l; len(found) < len(all); {
+		origin, err := line.readOrigin(ctx)
+		if _, unusable := Unusable(err); err != nil && !unusable && !IsLocked(err) {
+			return nil, err
+		}
+		i := slices.IndexFunc(all, func(other Line) bool { return origin.Follows != "" && other.Folder == origin.Follows })
+		if i < 0 {
+			break
+		}
+		line, found = &all[i], append(found, all[i])
+	}
+	return found, nil
+}

@@ -1,0 +1,210 @@
+package archiver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+
+	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/lib/crypt"
+)
+
+// This file keeps plain files out of an encrypted archive (T8), and has the leader follow a rotation of the master key. A line is the archive's
+// folder for one unbroken history. The spool holds files on the local disk during an outage.
+
+func isEncrypted(l archive.Line) bool { return l.Encrypted() }
+
+// refuseLocked returns the error of a member whose keys do not open a line, and records that the archive is encrypted.
+func (a *Archiver) refuseLocked(locked error) error {
+	folder, err := a.savedLine()
+	if err == nil && folder != "" {
+		err = a.saveFolder(folder, encryptedRecord)
+	}
+	if errors.Is(locked, crypt.ErrUnavailable) {
+		return errors.Join(locked, err)
+	}
+	return errors.Join(fmt.Errorf("%w; this member writes nothing to the archive until it has the key or another --archive", locked), err)
+}
+
+// checkPlain returns the error of a member without a key if any of lines is encrypted.
+func (a *Archiver) checkPlain(ctx context.Context, lines []archive.Line) error {
+	if i := slices.IndexFunc(lines, isEncrypted); i >= 0 {
+		return a.refuseLocked(lines[i].Unlock(ctx))
+	}
+	return nil
+}
+
+// checkStillPlain stops the writer of a plain line if another member has begun an encrypted one. That member may have led so briefly that
+// this one has noticed only a new term.
+func (a *Archiver) checkStillPlain(ctx context.Context, t *lineWriter, v *view) error {
+	term := v.applied.Position.Term
+	if t.line.Encrypted() || term == t.term && !a.sawEncrypted.Load() {
+		return nil
+	}
+	ctx, cancel := withRequestTimeout(ctx)
+	defer cancel()
+	lines, err := archive.Lines(ctx, a.ObjectStore, nil)
+	if err != nil {
+		return err
+	}
+	t.term = term
+	a.sawEncrypted.Store(false)
+	if err = a.checkPlain(ctx, lines); err != nil {
+		a.stopWriting()
+		a.lineWriter = nil
+	}
+	return err
+}
+
+// plainOnlyReleases are the beginnings of the versions of releases that know no encryption.
+var plainOnlyReleases = []string{"0.1.", "0.2."}
+
+// checkCanEncrypt returns an error if this member has a key but cannot begin an encrypted line after the line before.
+//
+// An older release cannot read an encrypted line and takes that for an outage. As leader it would then add plain files to the line that
+// it last saw, through its spool. So a plain line ends only when no member runs such a release.
+func (a *Archiver) checkCanEncrypt(ctx context.Context, before *lineMatch) error {
+	if a.keys == nil {
+		return nil
+	}
+	if _, err := a.Keyring.Keys(ctx); errors.Is(err, crypt.ErrUnavailable) {
+		return fmt.Errorf("an encrypted line cannot begin: %w", err)
+	}
+	if before.line.ObjectStore == nil || before.line.Encrypted() {
+		return nil
+	}
+	for _, m := range a.Versions().Members {
+		release := strings.TrimPrefix(m.Release, "v")
+		if m.Latest == 0 {
+			return fmt.Errorf("an encrypted line cannot begin while %v is not connected, because its release may not know encryption: start or remove it", m)
+		}
+		if slices.ContainsFunc(plainOnlyReleases, func(old string) bool { return strings.HasPrefix(release, old) }) {
+			return fmt.Errorf("an encrypted line cannot begin while %v runs release %s, which knows no encryption: upgrade it", m, release)
+		}
+	}
+	return nil
+}
+
+var errNoEncryptedLine = errors.New("the archive has no encrypted line of this cluster yet")
+
+// drainTarget returns the line that gets the files that the spool has in a folder. If this member has a key and the folder is not that of an
+// encrypted line, it is the encrypted line that continues the store's past.
+func (a *Archiver) drainTarget(ctx context.Context, folder string) (*archive.Line, error) {
+	ctx, cancel := withRequestTimeout(ctx)
+	defer cancel()
+	lines, err := archive.Lines(ctx, a.ObjectStore, a.keys)
+	if err != nil {
+		return nil, err
+	}
+	if a.keys == nil {
+		return &archive.Line{ObjectStore: a.ObjectStore, Folder: folder}, a.checkPlain(ctx, lines)
+	}
+	folders := []string{folder}
+	if known := a.Line(); known != nil {
+		folders = append(folders, known.Folder)
+	}
+	for _, folder := range folders {
+		if i := slices.IndexFunc(lines, func(l archive.Line) bool { return l.Folder == folder && l.Encrypted() }); i >= 0 {
+			return &lines[i], nil
+		}
+	}
+	if err := a.checkMounted(ctx); err != nil {
+		return nil, err
+	}
+	return nil, errNoEncryptedLine
+}
+
+// runRewrapping keeps the key objects up to date while this member writes a line. It looks at them when the listed master keys change, and
+// otherwise as often as maintenance does. It does not wait for maintenance, which may take hours.
+func (a *Archiver) runRewrapping(ctx context.Context) {
+	ticker := a.Clock.NewTicker(2 * a.Interval)
+	defer ticker.Stop()
+	var lastLine *archive.Line
+	var lastListed string
+	var due time.Duration
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C():
+		}
+		line := a.writing.Load()
+		if line == nil {
+			continue
+		}
+		keys, err := a.Keyring.Keys(ctx)
+		if err != nil {
+			continue // the member reports its key files and plugins itself, and the archive works without them
+		}
+		listed := ""
+		for _, k := range keys {
+			listed += fmt.Sprint(k.ID, k.Current)
+		}
+		if line == lastLine && listed == lastListed && a.Clock.Now() < due {
+			continue
+		}
+		lastLine, lastListed, due = line, listed, a.Clock.Now()+maxMaintenanceInterval
+		if err = a.rewrap(ctx, line); err != nil {
+			due = a.Clock.Now() + 10*a.Interval
+			err = fmt.Errorf("its key objects cannot be brought up to date, so keep the old master keys: %w", err)
+		}
+		if ctx.Err() == nil && a.writing.Load() == line {
+			a.setProblem(problemKeys, err)
+		}
+	}
+}
+
+// rewrap brings the key objects of a line up to date, and those of the earlier lines that the keys open.
+func (a *Archiver) rewrap(ctx context.Context, line *archive.Line) error {
+	ctx, cancel := context.WithTimeout(ctx, maxMaintenanceInterval)
+	defer cancel()
+	one := func(l *archive.Line) error {
+		changed, err := l.Rewrap(ctx, l == line)
+		if changed && err == nil {
+			a.Logger.Info("wrapped the data keys of the archive with the listed master keys", zap.String("line", l.Folder))
+		}
+		return err
+	}
+	if err := one(line); err != nil {
+		return err
+	}
+	lines, err := archive.Lines(ctx, a.ObjectStore, a.keys)
+	if err != nil {
+		return err
+	}
+	earlier, err := line.Predecessors(ctx, lines)
+	for i := range earlier {
+		failed := one(&earlier[i])
+		if _, locked := errors.AsType[*crypt.KeyError](failed); !locked {
+			err = errors.Join(err, failed)
+		}
+	}
+	return err
+}
+
+// Encryption is what a member knows of the encryption of its archive.
+type Encryption struct {
+	Lines   []archive.Encryption // all in the archive
+	Current string               // the folder of this cluster's line; empty if none is known, or with Locked
+	Locked  error                // why this member's keys do not let it write to the archive; nil if they do
+}
+
+// Encryption reads which lines are encrypted, and whether this member can open its cluster's line. Any goroutine may call it. An error
+// means that the archive cannot be read.
+func (a *Archiver) Encryption(ctx context.Context) (e Encryption, err error) {
+	ctx, cancel := withRequestTimeout(ctx)
+	defer cancel()
+	if e.Lines, err = archive.ListEncryption(ctx, a.ObjectStore); err != nil {
+		return e, err
+	}
+	f, err := a.findLineExcept(ctx, "")
+	if e.Current = f.line.Folder; archive.IsLocked(err) {
+		e.Locked, err = err, nil
+	}
+	return e, err
+}
