@@ -269,6 +269,13 @@ func checkLine(t *testing.T, where string, words, environ []string) {
 		path = append(path, w)
 	}
 	help := helpOf(t, path...)
+	if strings.Contains(help, `"holdfast options"`) {
+		options, err := exec.Command(servertest.Binary(t), "options").Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		help += string(options)
+	}
 	for _, w := range words[len(path):] {
 		name, _, _ := strings.Cut(w, "=")
 		if strings.HasPrefix(w, "-") && len(w) > 1 && !regexp.MustCompile(`(^|[\s,])`+regexp.QuoteMeta(name)+`\b`).MatchString(help) {
