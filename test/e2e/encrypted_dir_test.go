@@ -112,6 +112,10 @@ func TestEncryptedMemberAndEtcdsFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	commandSays(t, false, "with --scratch-dir", "snapshot", "save", snapshot+"2", "--endpoints="+s.Endpoint())
+	backups, fromBackup := filepath.Join(base, "backups"), filepath.Join(base, "from-backup")
+	commandSays(t, true, "", "backup", backups, key, "--endpoints="+s.Endpoint())
+	commandSays(t, true, key, "restore", backups, key, "--data-dir="+fromBackup)
+	commandSays(t, true, "The store is whole", "inspect", "store", "--check", key, "--data-dir="+fromBackup)
 	s.Stop()
 
 	dir, needs := "--data-dir="+s.DataDir(), "the data needs "+master.String()
@@ -141,7 +145,7 @@ func TestEncryptedMemberAndEtcdsFiles(t *testing.T) {
 	commandSays(t, true, "", "import", snapshot, "--data-dir="+back, key, "--encrypt-data-dir=false")
 	commandSays(t, true, "", "inspect", "store", "--data-dir="+back)
 	mustHaveMarker(t, servertest.StartIn(t, restored, key).Endpoint())
-	for dir, readable := range map[string]bool{s.DataDir(): false, restored: false, scratch: false, back: true} {
+	for dir, readable := range map[string]bool{s.DataDir(): false, restored: false, fromBackup: false, scratch: false, back: true} {
 		if found := filesWithMarker(t, dir); len(found) > 0 != readable {
 			t.Errorf("in %s the marker is in %q", dir, found)
 		}
