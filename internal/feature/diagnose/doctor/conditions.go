@@ -45,7 +45,7 @@ var memberConditions = []Condition{
 	{"alarm-no-space", Error, "The alarm NOSPACE is active for member {member}: writes that need space are refused.",
 		adviceNoSpace},
 	{"no-leader", Error, "The member at {endpoint} knows of no leader.",
-		"Check that a majority of the members run and that each reaches the peer URLs of the others; an election takes a few seconds at most."},
+		"Check that a majority of the members run and that each reaches the peer URLs of the others; an election takes a few seconds at most. Then check again: \"holdfast status\"."},
 	{"syncs-off", Error, "The member at {endpoint} runs with --unsafe-no-fsync: a power cut loses acknowledged writes.",
 		"Restart it without --unsafe-no-fsync, and let it join again if the machine has crashed since."},
 	{"not-ready", Warning, "The member at {endpoint} is not ready: {checks}.",
