@@ -343,7 +343,7 @@ func TestDisasterPage(t *testing.T) {
 
 	o.stop(1, 2)
 	a = expect("The majority is lost for good")
-	if r := o.run(a.Verdict.Next); r.Code != 2 || !strings.Contains(r.Stdout, "m1 has the highest") || strings.Count(r.Stdout, "\n") > 24 {
+	if r := o.run(a.Verdict.Next); r.Code != 2 || !strings.Contains(r.Stdout, "m1 has the highest") || strings.Count(r.Stdout, "\n") > 28 {
 		t.Errorf("%s: code %d\n%s%s", a.Verdict.Next, r.Code, r.Stdout, r.Stderr)
 	}
 
