@@ -417,17 +417,21 @@ func TestPasswordWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	o := newOutage(t, 2, func(_ *outage, c *daemon.Config) { c.AuditLog = filepath.Join(t.TempDir(), "audit.log") })
 	o.enableUsers("secret")
-	audited := func(words ...string) bool {
+	audited := func(words ...string) (lines int) {
 		text, _ := os.ReadFile(o.settings[0].AuditLog)
 		if strings.Contains(string(text), o.password) {
 			t.Fatalf("the audit file has the password:\n%s", text)
 		}
-		return slices.ContainsFunc(strings.Split(string(text), "\n"), func(line string) bool {
-			return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(line, word) })
-		})
+		for line := range strings.Lines(string(text)) {
+			if !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(line, word) }) {
+				lines++
+			}
+		}
+		return lines
 	}
-	waitFor(t, "the audit to begin", func() bool { return o.ask("status").code < 2 && audited("Authenticate") })
-	overviews := holdfastpb.NewOverviewClient(o.connect("").ActiveConnection())
+	waitFor(t, "the audit to begin", func() bool { return o.ask("status").code < 2 && audited("Authenticate") > 0 })
+	anonymous := o.connect("").ActiveConnection()
+	overviews := holdfastpb.NewOverviewClient(anonymous)
 	check := func(user, password string) (*holdfastpb.OverviewResponse, error) {
 		return overviews.GetWithoutQuorum(within(t), &holdfastpb.OverviewPasswordRequest{User: user, Password: password})
 	}
@@ -436,7 +440,11 @@ func TestPasswordWithoutQuorum(t *testing.T) {
 
 	o.stop(1)
 	// The member may still believe in its leader.
-	if _, code, text := o.signIn("root", o.password); code == 401 {
+	accepted := 4 // checks below
+	switch _, code, text := o.signIn("root", o.password); code {
+	case 200:
+		accepted++
+	case 401:
 		t.Errorf("the right password is called wrong: %s", text)
 	}
 	waitFor(t, "the check to be accepted", func() bool { return !refusedWithQuorum() })
@@ -479,11 +487,15 @@ func TestPasswordWithoutQuorum(t *testing.T) {
 	v.wants(503, "no quorum", "GET", "/console/changes", "")
 	v.wants(503, "no quorum", "GET", "/console/value", "")
 
+	// The outage outlasts the time limit of a proposal, which would lose what the member had tried to log.
+	if _, err := pb.NewAuthClient(anonymous).AuthStatus(within(t), &pb.AuthStatusRequest{}); err == nil {
+		t.Error("a linearizable request is answered without a quorum")
+	}
 	o.start(1)
 	waitFor(t, "the check to be refused again", refusedWithQuorum)
 	v.wants(401, "Sign in first", "POST", "/console/cluster", "{}")
 	waitFor(t, "the checks in the audit file", func() bool {
-		return audited("GetWithoutQuorum", "ann", "role root") && audited("GetWithoutQuorum", `"user":"root"`)
+		return audited("GetWithoutQuorum", "ann", "role root") >= 4 && audited("GetWithoutQuorum", `"user":"root"`) >= accepted
 	})
 
 	// A session does not come back to life in the next outage.
