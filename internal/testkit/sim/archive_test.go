@@ -19,6 +19,8 @@ import (
 	"holdfast/internal/config"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/testkit/sim/check"
@@ -35,6 +37,7 @@ type cloud struct {
 	well  bool                 // there are no more faults
 	total int
 	lost  int
+	ring  *crypt.Keyring // of the members; nil for a plain archive
 }
 
 var errCloud = errors.New("the cloud is not in the mood")
@@ -117,7 +120,7 @@ func (c *cloud) archived(last ident.Revision) bool {
 	c.mu.Lock()
 	c.well = true
 	c.mu.Unlock()
-	lines, err := archive.Lines(context.Background(), c.Store, nil)
+	lines, err := archive.Lines(context.Background(), c.Store, archive.NewKeys(c.ring))
 	for i := range lines {
 		if way, findErr := lines[i].Find(context.Background(), archive.Query{}); findErr == nil && way.Target.Revision >= last {
 			return err == nil
@@ -128,7 +131,7 @@ func (c *cloud) archived(last ident.Revision) bool {
 
 // TestArchive: whatever happens to the members and to the bucket, the archive has every
 // acknowledged revision correctly. A missing revision must be reported as a gap, and gaps must be
-// rare.
+// rare. Every fourth archive is encrypted.
 func TestArchive(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
@@ -137,16 +140,20 @@ func TestArchive(t *testing.T) {
 	states, gaps := 0, 0
 	for seed := uint64(1); seed <= 16; seed++ {
 		c := &cloud{Store: objstore.Directory(vfs.NewMem(), "cloud"), rng: rand.New(rand.NewPCG(seed, 7)), born: map[string]time.Time{}}
+		if seed%4 == 0 {
+			c.ring = crypttest.Keyring(t)
+		}
 		r, plan := Seed(t, seed, Options{
 			Tune:     func(s *config.Config) { s.Archive, s.ArchiveKeep = "cloud", 24*time.Hour },
 			Bucket:   func(string) objstore.Store { return c },
 			Archived: c.archived,
+			Keys:     func(string) *crypt.Keyring { return c.ring },
 		})
 		if said := verdict(seed, r, plan, check.Judge(r.History)); said != "" {
 			t.Error(said)
 			continue
 		}
-		some, missing, last := restoreAll(t, r.History, c.Store)
+		some, missing, last := restoreAll(t, r.History, c.Store, c.ring)
 		states, gaps = states+some, gaps+missing
 		told := r.History.Finals[0].Applied.Revision
 		if err := check.Judge(r.History, check.Reads{}).Err(); err != nil {
@@ -160,9 +167,9 @@ func TestArchive(t *testing.T) {
 }
 
 // restoreAll reads every revision from the archive and adds the reads to the history.
-func restoreAll(t *testing.T, h *check.History, b objstore.Store) (states, gaps int, last ident.Revision) {
+func restoreAll(t *testing.T, h *check.History, b objstore.Store, ring *crypt.Keyring) (states, gaps int, last ident.Revision) {
 	ctx := context.Background()
-	lines, err := archive.Lines(ctx, b, nil)
+	lines, err := archive.Lines(ctx, b, archive.NewKeys(ring))
 	if err != nil {
 		t.Fatal(err)
 	}

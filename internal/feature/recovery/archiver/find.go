@@ -225,7 +225,7 @@ func (a *Archiver) pollProgress(ctx context.Context) error {
 //
 //	m "local/archive" 00  ->  version (1 byte) | length of the folder (1 byte) | folder | place | crc32c (4, big endian)
 //
-// The version is 2 if the archive has an encrypted line. Older releases ignore such a record, so they have no line to which they
+// The version is 2 if this member has a key, or has seen an encrypted line. Older releases ignore such a record, so they have no line to which they
 // could add plain files from their spool.
 const (
 	plainRecord     = 1
@@ -273,7 +273,7 @@ func (a *Archiver) readLocal(key []byte) (value []byte, there bool, err error) {
 // saveLine records the line in this member's store.
 func (a *Archiver) saveLine(line archive.Line) error {
 	a.knownLine.Store(&line)
-	if line.Encrypted() {
+	if a.keys != nil {
 		return a.saveFolder(line.Folder, encryptedRecord)
 	}
 	return a.saveFolder(line.Folder, plainRecord)
