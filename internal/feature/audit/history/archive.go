@@ -103,6 +103,9 @@ var errNoLine = errors.New("the archive was not found yet")
 // acquire waits for one of the maxArchiveReads slots, and limits ctx to archiveTimeout. The caller frees the slot with leave.
 func (a *Archive) acquire(ctx context.Context) (_ context.Context, line *archive.Line, leave func(), err error) {
 	if line = a.source.Line(); line == nil {
+		if failure := a.source.Report().Failure; failure != "" { // a missing key, for example
+			return nil, nil, nil, fmt.Errorf("%w: %s", errNoLine, failure)
+		}
 		return nil, nil, nil, errNoLine
 	}
 	select {
