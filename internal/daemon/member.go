@@ -354,6 +354,7 @@ func (m *Member) serveClients() error {
 		Snapshot:     m.snapshots(),
 		CallPeer:     m.callPeer,
 		Overview:     m.overview,
+		ArchiveKeys:  m.archiveKeys,
 		RepairMember: m.repair,
 		Listed:       m.listedMembers,
 

@@ -96,7 +96,7 @@ func (m *Member) summary(ctx context.Context) (any, error) {
 // report returns this member's own report, as a server.Report in JSON.
 func (m *Member) report(ctx context.Context) ([]byte, error) {
 	state, last := m.node.Status(), m.node.LastEntry()
-	d := &holdfastpb.MemberDetails{LastIndex: uint64(last.Index), LastTerm: uint64(last.Term), HadLeader: state.HadLeader}
+	d := &holdfastpb.MemberDetails{LastIndex: uint64(last.Index), LastTerm: uint64(last.Term), HadLeader: state.HadLeader, Keys: m.keyReport(ctx)}
 	if state.Leader == 0 {
 		d.LeaderlessNanoseconds = int64(time.Since(state.Leaderless))
 	}

@@ -452,6 +452,7 @@ type MemberDetails struct {
 	LeaderlessNanoseconds int64                  `protobuf:"varint,3,opt,name=leaderless_nanoseconds,json=leaderlessNanoseconds,proto3" json:"leaderless_nanoseconds,omitempty"` // for how long it has known no leader; 0 while it knows one
 	HadLeader             bool                   `protobuf:"varint,4,opt,name=had_leader,json=hadLeader,proto3" json:"had_leader,omitempty"`                                     // at any time since its start
 	Certificates          []*MemberCertificate   `protobuf:"bytes,5,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	Keys                  *MemberKeys            `protobuf:"bytes,30,opt,name=keys,proto3" json:"keys,omitempty"`
 	Peers                 []string               `protobuf:"bytes,20,rep,name=peers,proto3" json:"peers,omitempty"`                                         // the peer URLs of its --peers or --peers-file, sorted
 	PeersError            string                 `protobuf:"bytes,21,opt,name=peers_error,json=peersError,proto3" json:"peers_error,omitempty"`             // why its file cannot be used; peers is then the last good list
 	RemovedFolders        []string               `protobuf:"bytes,22,rep,name=removed_folders,json=removedFolders,proto3" json:"removed_folders,omitempty"` // in its data directory, with the files of removed members
@@ -520,6 +521,13 @@ func (x *MemberDetails) GetHadLeader() bool {
 func (x *MemberDetails) GetCertificates() []*MemberCertificate {
 	if x != nil {
 		return x.Certificates
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetKeys() *MemberKeys {
+	if x != nil {
+		return x.Keys
 	}
 	return nil
 }
@@ -605,6 +613,287 @@ func (x *MemberCertificate) GetRenews() bool {
 	return false
 }
 
+// MemberKeys is about encryption at rest. It has the ids of keys, never the keys.
+type MemberKeys struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Given             bool                   `protobuf:"varint,1,opt,name=given,proto3" json:"given,omitempty"`                               // the member runs with --encryption-key
+	Current           []string               `protobuf:"bytes,2,rep,name=current,proto3" json:"current,omitempty"`                            // the master keys and recovery keys that it wraps data keys with
+	Older             []string               `protobuf:"bytes,3,rep,name=older,proto3" json:"older,omitempty"`                                // the other keys of its files
+	Error             string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`                                // why a key file or plugin fails, or KEYS cannot be written
+	Directory         []string               `protobuf:"bytes,5,rep,name=directory,proto3" json:"directory,omitempty"`                        // each opens its data directory; none if that is plain
+	StaysPlain        bool                   `protobuf:"varint,6,opt,name=stays_plain,json=staysPlain,proto3" json:"stays_plain,omitempty"`   // it runs with --encrypt-data-dir=false
+	PlainCopies       []string               `protobuf:"bytes,7,rep,name=plain_copies,json=plainCopies,proto3" json:"plain_copies,omitempty"` // folders in its data directory with the plain data of an earlier member
+	AuditFile         string                 `protobuf:"bytes,8,opt,name=audit_file,json=auditFile,proto3" json:"audit_file,omitempty"`
+	NoScratch         bool                   `protobuf:"varint,9,opt,name=no_scratch,json=noScratch,proto3" json:"no_scratch,omitempty"`                             // it is encrypted and has no --scratch-dir
+	FileOnDataVolume  string                 `protobuf:"bytes,10,opt,name=file_on_data_volume,json=fileOnDataVolume,proto3" json:"file_on_data_volume,omitempty"`    // a key file on the file system of the data directory
+	FileReadableByAll string                 `protobuf:"bytes,11,opt,name=file_readable_by_all,json=fileReadableByAll,proto3" json:"file_readable_by_all,omitempty"` // a key file that every user may read
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *MemberKeys) Reset() {
+	*x = MemberKeys{}
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberKeys) ProtoMessage() {}
+
+func (x *MemberKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberKeys.ProtoReflect.Descriptor instead.
+func (*MemberKeys) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *MemberKeys) GetGiven() bool {
+	if x != nil {
+		return x.Given
+	}
+	return false
+}
+
+func (x *MemberKeys) GetCurrent() []string {
+	if x != nil {
+		return x.Current
+	}
+	return nil
+}
+
+func (x *MemberKeys) GetOlder() []string {
+	if x != nil {
+		return x.Older
+	}
+	return nil
+}
+
+func (x *MemberKeys) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *MemberKeys) GetDirectory() []string {
+	if x != nil {
+		return x.Directory
+	}
+	return nil
+}
+
+func (x *MemberKeys) GetStaysPlain() bool {
+	if x != nil {
+		return x.StaysPlain
+	}
+	return false
+}
+
+func (x *MemberKeys) GetPlainCopies() []string {
+	if x != nil {
+		return x.PlainCopies
+	}
+	return nil
+}
+
+func (x *MemberKeys) GetAuditFile() string {
+	if x != nil {
+		return x.AuditFile
+	}
+	return ""
+}
+
+func (x *MemberKeys) GetNoScratch() bool {
+	if x != nil {
+		return x.NoScratch
+	}
+	return false
+}
+
+func (x *MemberKeys) GetFileOnDataVolume() string {
+	if x != nil {
+		return x.FileOnDataVolume
+	}
+	return ""
+}
+
+func (x *MemberKeys) GetFileReadableByAll() string {
+	if x != nil {
+		return x.FileReadableByAll
+	}
+	return ""
+}
+
+type ArchiveKeysRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveKeysRequest) Reset() {
+	*x = ArchiveKeysRequest{}
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveKeysRequest) ProtoMessage() {}
+
+func (x *ArchiveKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveKeysRequest.ProtoReflect.Descriptor instead.
+func (*ArchiveKeysRequest) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{8}
+}
+
+type ArchiveKeysResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lines         []*LineKeys            `protobuf:"bytes,1,rep,name=lines,proto3" json:"lines,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveKeysResponse) Reset() {
+	*x = ArchiveKeysResponse{}
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveKeysResponse) ProtoMessage() {}
+
+func (x *ArchiveKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveKeysResponse.ProtoReflect.Descriptor instead.
+func (*ArchiveKeysResponse) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ArchiveKeysResponse) GetLines() []*LineKeys {
+	if x != nil {
+		return x.Lines
+	}
+	return nil
+}
+
+type LineKeys struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        string                 `protobuf:"bytes,1,opt,name=folder,proto3" json:"folder,omitempty"`
+	Encrypted     bool                   `protobuf:"varint,2,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
+	Keys          []string               `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`        // each opens the whole line
+	Current       bool                   `protobuf:"varint,4,opt,name=current,proto3" json:"current,omitempty"` // the cluster writes to it
+	Damage        string                 `protobuf:"bytes,5,opt,name=damage,proto3" json:"damage,omitempty"`    // of its wrapped keys
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LineKeys) Reset() {
+	*x = LineKeys{}
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LineKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LineKeys) ProtoMessage() {}
+
+func (x *LineKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LineKeys.ProtoReflect.Descriptor instead.
+func (*LineKeys) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *LineKeys) GetFolder() string {
+	if x != nil {
+		return x.Folder
+	}
+	return ""
+}
+
+func (x *LineKeys) GetEncrypted() bool {
+	if x != nil {
+		return x.Encrypted
+	}
+	return false
+}
+
+func (x *LineKeys) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *LineKeys) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
+}
+
+func (x *LineKeys) GetDamage() string {
+	if x != nil {
+		return x.Damage
+	}
+	return ""
+}
+
 var File_internal_holdfastpb_overview_proto protoreflect.FileDescriptor
 
 const file_internal_holdfastpb_overview_proto_rawDesc = "" +
@@ -648,7 +937,7 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\ametrics\x18\x06 \x01(\tR\ametrics\x12\x18\n" +
 	"\aunready\x18\a \x03(\tR\aunready\x12\x18\n" +
 	"\arelease\x18\b \x01(\tR\arelease\x124\n" +
-	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xc5\x02\n" +
+	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xf2\x02\n" +
 	"\rMemberDetails\x12\x1d\n" +
 	"\n" +
 	"last_index\x18\x01 \x01(\x04R\tlastIndex\x12\x1b\n" +
@@ -656,7 +945,8 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\x16leaderless_nanoseconds\x18\x03 \x01(\x03R\x15leaderlessNanoseconds\x12\x1d\n" +
 	"\n" +
 	"had_leader\x18\x04 \x01(\bR\thadLeader\x12B\n" +
-	"\fcertificates\x18\x05 \x03(\v2\x1e.holdfast.v1.MemberCertificateR\fcertificates\x12\x14\n" +
+	"\fcertificates\x18\x05 \x03(\v2\x1e.holdfast.v1.MemberCertificateR\fcertificates\x12+\n" +
+	"\x04keys\x18\x1e \x01(\v2\x17.holdfast.v1.MemberKeysR\x04keys\x12\x14\n" +
 	"\x05peers\x18\x14 \x03(\tR\x05peers\x12\x1f\n" +
 	"\vpeers_error\x18\x15 \x01(\tR\n" +
 	"peersError\x12'\n" +
@@ -664,10 +954,37 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\x11MemberCertificate\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\bR\x04peer\x12\x1b\n" +
 	"\tnot_after\x18\x02 \x01(\x03R\bnotAfter\x12\x16\n" +
-	"\x06renews\x18\x03 \x01(\bR\x06renews2\xa7\x01\n" +
+	"\x06renews\x18\x03 \x01(\bR\x06renews\"\xe8\x02\n" +
+	"\n" +
+	"MemberKeys\x12\x14\n" +
+	"\x05given\x18\x01 \x01(\bR\x05given\x12\x18\n" +
+	"\acurrent\x18\x02 \x03(\tR\acurrent\x12\x14\n" +
+	"\x05older\x18\x03 \x03(\tR\x05older\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\x12\x1c\n" +
+	"\tdirectory\x18\x05 \x03(\tR\tdirectory\x12\x1f\n" +
+	"\vstays_plain\x18\x06 \x01(\bR\n" +
+	"staysPlain\x12!\n" +
+	"\fplain_copies\x18\a \x03(\tR\vplainCopies\x12\x1d\n" +
+	"\n" +
+	"audit_file\x18\b \x01(\tR\tauditFile\x12\x1d\n" +
+	"\n" +
+	"no_scratch\x18\t \x01(\bR\tnoScratch\x12-\n" +
+	"\x13file_on_data_volume\x18\n" +
+	" \x01(\tR\x10fileOnDataVolume\x12/\n" +
+	"\x14file_readable_by_all\x18\v \x01(\tR\x11fileReadableByAll\"\x14\n" +
+	"\x12ArchiveKeysRequest\"B\n" +
+	"\x13ArchiveKeysResponse\x12+\n" +
+	"\x05lines\x18\x01 \x03(\v2\x15.holdfast.v1.LineKeysR\x05lines\"\x86\x01\n" +
+	"\bLineKeys\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x1c\n" +
+	"\tencrypted\x18\x02 \x01(\bR\tencrypted\x12\x12\n" +
+	"\x04keys\x18\x03 \x03(\tR\x04keys\x12\x18\n" +
+	"\acurrent\x18\x04 \x01(\bR\acurrent\x12\x16\n" +
+	"\x06damage\x18\x05 \x01(\tR\x06damage2\xf9\x01\n" +
 	"\bOverview\x12B\n" +
 	"\x03Get\x12\x1c.holdfast.v1.OverviewRequest\x1a\x1d.holdfast.v1.OverviewResponse\x12W\n" +
-	"\x10GetWithoutQuorum\x12$.holdfast.v1.OverviewPasswordRequest\x1a\x1d.holdfast.v1.OverviewResponseB\x1eZ\x1choldfast/internal/holdfastpbb\x06proto3"
+	"\x10GetWithoutQuorum\x12$.holdfast.v1.OverviewPasswordRequest\x1a\x1d.holdfast.v1.OverviewResponse\x12P\n" +
+	"\vArchiveKeys\x12\x1f.holdfast.v1.ArchiveKeysRequest\x1a .holdfast.v1.ArchiveKeysResponseB\x1eZ\x1choldfast/internal/holdfastpbb\x06proto3"
 
 var (
 	file_internal_holdfastpb_overview_proto_rawDescOnce sync.Once
@@ -681,7 +998,7 @@ func file_internal_holdfastpb_overview_proto_rawDescGZIP() []byte {
 	return file_internal_holdfastpb_overview_proto_rawDescData
 }
 
-var file_internal_holdfastpb_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_internal_holdfastpb_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_internal_holdfastpb_overview_proto_goTypes = []any{
 	(*OverviewRequest)(nil),         // 0: holdfast.v1.OverviewRequest
 	(*OverviewPasswordRequest)(nil), // 1: holdfast.v1.OverviewPasswordRequest
@@ -690,25 +1007,33 @@ var file_internal_holdfastpb_overview_proto_goTypes = []any{
 	(*MemberReport)(nil),            // 4: holdfast.v1.MemberReport
 	(*MemberDetails)(nil),           // 5: holdfast.v1.MemberDetails
 	(*MemberCertificate)(nil),       // 6: holdfast.v1.MemberCertificate
-	(*ResponseHeader)(nil),          // 7: holdfast.v1.ResponseHeader
-	(*Member)(nil),                  // 8: holdfast.v1.Member
+	(*MemberKeys)(nil),              // 7: holdfast.v1.MemberKeys
+	(*ArchiveKeysRequest)(nil),      // 8: holdfast.v1.ArchiveKeysRequest
+	(*ArchiveKeysResponse)(nil),     // 9: holdfast.v1.ArchiveKeysResponse
+	(*LineKeys)(nil),                // 10: holdfast.v1.LineKeys
+	(*ResponseHeader)(nil),          // 11: holdfast.v1.ResponseHeader
+	(*Member)(nil),                  // 12: holdfast.v1.Member
 }
 var file_internal_holdfastpb_overview_proto_depIdxs = []int32{
-	7, // 0: holdfast.v1.OverviewResponse.header:type_name -> holdfast.v1.ResponseHeader
-	4, // 1: holdfast.v1.OverviewResponse.members:type_name -> holdfast.v1.MemberReport
-	3, // 2: holdfast.v1.OverviewResponse.alarms:type_name -> holdfast.v1.OverviewAlarm
-	8, // 3: holdfast.v1.MemberReport.member:type_name -> holdfast.v1.Member
-	5, // 4: holdfast.v1.MemberReport.details:type_name -> holdfast.v1.MemberDetails
-	6, // 5: holdfast.v1.MemberDetails.certificates:type_name -> holdfast.v1.MemberCertificate
-	0, // 6: holdfast.v1.Overview.Get:input_type -> holdfast.v1.OverviewRequest
-	1, // 7: holdfast.v1.Overview.GetWithoutQuorum:input_type -> holdfast.v1.OverviewPasswordRequest
-	2, // 8: holdfast.v1.Overview.Get:output_type -> holdfast.v1.OverviewResponse
-	2, // 9: holdfast.v1.Overview.GetWithoutQuorum:output_type -> holdfast.v1.OverviewResponse
-	8, // [8:10] is the sub-list for method output_type
-	6, // [6:8] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	11, // 0: holdfast.v1.OverviewResponse.header:type_name -> holdfast.v1.ResponseHeader
+	4,  // 1: holdfast.v1.OverviewResponse.members:type_name -> holdfast.v1.MemberReport
+	3,  // 2: holdfast.v1.OverviewResponse.alarms:type_name -> holdfast.v1.OverviewAlarm
+	12, // 3: holdfast.v1.MemberReport.member:type_name -> holdfast.v1.Member
+	5,  // 4: holdfast.v1.MemberReport.details:type_name -> holdfast.v1.MemberDetails
+	6,  // 5: holdfast.v1.MemberDetails.certificates:type_name -> holdfast.v1.MemberCertificate
+	7,  // 6: holdfast.v1.MemberDetails.keys:type_name -> holdfast.v1.MemberKeys
+	10, // 7: holdfast.v1.ArchiveKeysResponse.lines:type_name -> holdfast.v1.LineKeys
+	0,  // 8: holdfast.v1.Overview.Get:input_type -> holdfast.v1.OverviewRequest
+	1,  // 9: holdfast.v1.Overview.GetWithoutQuorum:input_type -> holdfast.v1.OverviewPasswordRequest
+	8,  // 10: holdfast.v1.Overview.ArchiveKeys:input_type -> holdfast.v1.ArchiveKeysRequest
+	2,  // 11: holdfast.v1.Overview.Get:output_type -> holdfast.v1.OverviewResponse
+	2,  // 12: holdfast.v1.Overview.GetWithoutQuorum:output_type -> holdfast.v1.OverviewResponse
+	9,  // 13: holdfast.v1.Overview.ArchiveKeys:output_type -> holdfast.v1.ArchiveKeysResponse
+	11, // [11:14] is the sub-list for method output_type
+	8,  // [8:11] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_internal_holdfastpb_overview_proto_init() }
@@ -723,7 +1048,7 @@ func file_internal_holdfastpb_overview_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_holdfastpb_overview_proto_rawDesc), len(file_internal_holdfastpb_overview_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

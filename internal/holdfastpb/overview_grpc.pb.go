@@ -23,13 +23,14 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Overview_Get_FullMethodName              = "/holdfast.v1.Overview/Get"
 	Overview_GetWithoutQuorum_FullMethodName = "/holdfast.v1.Overview/GetWithoutQuorum"
+	Overview_ArchiveKeys_FullMethodName      = "/holdfast.v1.Overview/ArchiveKeys"
 )
 
 // OverviewClient is the client API for Overview service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Both methods work without a quorum. Their response contains no key and no value.
+// All methods work without a quorum. Their response contains no key and no value.
 type OverviewClient interface {
 	// Get returns the member's own report, and those of the members that it reaches. Every user may call it.
 	Get(ctx context.Context, in *OverviewRequest, opts ...grpc.CallOption) (*OverviewResponse, error)
@@ -37,6 +38,8 @@ type OverviewClient interface {
 	// against its last state, and accepts only a user with the role root; all others get PERMISSION_DENIED. It issues no token.
 	// While a login is possible or not needed, it answers FAILED_PRECONDITION and checks nothing.
 	GetWithoutQuorum(ctx context.Context, in *OverviewPasswordRequest, opts ...grpc.CallOption) (*OverviewResponse, error)
+	// ArchiveKeys reads from the archive which master keys open each line. It is for the role root.
+	ArchiveKeys(ctx context.Context, in *ArchiveKeysRequest, opts ...grpc.CallOption) (*ArchiveKeysResponse, error)
 }
 
 type overviewClient struct {
@@ -67,11 +70,21 @@ func (c *overviewClient) GetWithoutQuorum(ctx context.Context, in *OverviewPassw
 	return out, nil
 }
 
+func (c *overviewClient) ArchiveKeys(ctx context.Context, in *ArchiveKeysRequest, opts ...grpc.CallOption) (*ArchiveKeysResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ArchiveKeysResponse)
+	err := c.cc.Invoke(ctx, Overview_ArchiveKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // OverviewServer is the server API for Overview service.
 // All implementations must embed UnimplementedOverviewServer
 // for forward compatibility.
 //
-// Both methods work without a quorum. Their response contains no key and no value.
+// All methods work without a quorum. Their response contains no key and no value.
 type OverviewServer interface {
 	// Get returns the member's own report, and those of the members that it reaches. Every user may call it.
 	Get(context.Context, *OverviewRequest) (*OverviewResponse, error)
@@ -79,6 +92,8 @@ type OverviewServer interface {
 	// against its last state, and accepts only a user with the role root; all others get PERMISSION_DENIED. It issues no token.
 	// While a login is possible or not needed, it answers FAILED_PRECONDITION and checks nothing.
 	GetWithoutQuorum(context.Context, *OverviewPasswordRequest) (*OverviewResponse, error)
+	// ArchiveKeys reads from the archive which master keys open each line. It is for the role root.
+	ArchiveKeys(context.Context, *ArchiveKeysRequest) (*ArchiveKeysResponse, error)
 	mustEmbedUnimplementedOverviewServer()
 }
 
@@ -94,6 +109,9 @@ func (UnimplementedOverviewServer) Get(context.Context, *OverviewRequest) (*Over
 }
 func (UnimplementedOverviewServer) GetWithoutQuorum(context.Context, *OverviewPasswordRequest) (*OverviewResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method GetWithoutQuorum not implemented")
+}
+func (UnimplementedOverviewServer) ArchiveKeys(context.Context, *ArchiveKeysRequest) (*ArchiveKeysResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ArchiveKeys not implemented")
 }
 func (UnimplementedOverviewServer) mustEmbedUnimplementedOverviewServer() {}
 func (UnimplementedOverviewServer) testEmbeddedByValue()                  {}
@@ -152,6 +170,24 @@ func _Overview_GetWithoutQuorum_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Overview_ArchiveKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ArchiveKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OverviewServer).ArchiveKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Overview_ArchiveKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OverviewServer).ArchiveKeys(ctx, req.(*ArchiveKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Overview_ServiceDesc is the grpc.ServiceDesc for Overview service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -166,6 +202,10 @@ var Overview_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetWithoutQuorum",
 			Handler:    _Overview_GetWithoutQuorum_Handler,
+		},
+		{
+			MethodName: "ArchiveKeys",
+			Handler:    _Overview_ArchiveKeys_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

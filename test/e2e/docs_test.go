@@ -270,11 +270,7 @@ func checkLine(t *testing.T, where string, words, environ []string) {
 	}
 	help := helpOf(t, path...)
 	if strings.Contains(help, `"holdfast options"`) {
-		options, err := exec.Command(servertest.Binary(t), "options").Output()
-		if err != nil {
-			t.Fatal(err)
-		}
-		help += string(options)
+		help += servertest.Run(t, "", "options").Stdout
 	}
 	for _, w := range words[len(path):] {
 		name, _, _ := strings.Cut(w, "=")

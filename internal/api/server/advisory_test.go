@@ -213,6 +213,7 @@ var requests = map[string]proto.Message{
 	"/holdfast.v1.Follow/Release":              &pb.StatusRequest{},
 	"/holdfast.v1.Follow/Beside":               &pb.StatusRequest{},
 	"/holdfast.v1.Overview/Get":                &pb.StatusRequest{},
+	"/holdfast.v1.Overview/ArchiveKeys":        &pb.StatusRequest{},
 	"/holdfast.v1.Overview/GetWithoutQuorum":   &pb.StatusRequest{},
 	"/holdfast.v1.Browse/Level":                &pb.StatusRequest{},
 	"/holdfast.v1.Browse/Search":               &pb.StatusRequest{},
@@ -265,6 +266,9 @@ func (w *world) call(ctx context.Context, m *method) error {
 func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 	w := newWorld(t, Options{
 		VersionStatus: func() (none node.VersionStatus) { return none },
+		ArchiveKeys: func(context.Context) (*holdfastpb.ArchiveKeysResponse, error) {
+			return &holdfastpb.ArchiveKeysResponse{}, nil
+		},
 		Overview: func(context.Context) (*holdfastpb.OverviewResponse, error) {
 			return &holdfastpb.OverviewResponse{}, nil
 		},
@@ -293,7 +297,7 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 		"/etcdserverpb.Auth/AuthStatus": anybody, "/etcdserverpb.Auth/Authenticate": public,
 		"/grpc.health.v1.Health/Check": public, "/grpc.health.v1.Health/Watch": public, "/grpc.health.v1.Health/List": public,
 		"/etcdserverpb.Lease/LeaseGrant": anyUser, "/etcdserverpb.Cluster/MemberList": anyUser,
-		"/holdfast.v1.Overview/Get": anyUser, "/holdfast.v1.Overview/GetWithoutQuorum": public,
+		"/holdfast.v1.Overview/Get": anyUser, "/holdfast.v1.Overview/GetWithoutQuorum": public, "/holdfast.v1.Overview/ArchiveKeys": admin,
 		// These show what the user may read.
 		"/holdfast.v1.Browse/Level": anyUser, "/holdfast.v1.Browse/Search": anyUser, "/holdfast.v1.Browse/Largest": anyUser,
 		"/holdfast.v1.Follow/State": anyUser, "/etcdserverpb.Maintenance/Alarm": anyUser, "/etcdserverpb.Maintenance/Status": anyUser,

@@ -56,6 +56,21 @@ func (o *overviewServer) Get(ctx context.Context, r *holdfastpb.OverviewRequest)
 	return response, nil
 }
 
+// ArchiveKeys serves Overview.ArchiveKeys.
+func (o *overviewServer) ArchiveKeys(ctx context.Context, r *holdfastpb.ArchiveKeysRequest) (*holdfastpb.ArchiveKeysResponse, error) {
+	if err := rejectUnknownFields("the request for the keys of the archive", r); err != nil {
+		return nil, err
+	}
+	if o.s.o.ArchiveKeys == nil {
+		return nil, unimplemented("holdfast.v1.Overview", "ArchiveKeys")
+	}
+	response, err := o.s.o.ArchiveKeys(ctx)
+	if err != nil {
+		return nil, status.Errorf(codes.FailedPrecondition, "the archive cannot be read: %v", err)
+	}
+	return response, nil
+}
+
 // GetWithoutQuorum serves Overview.GetWithoutQuorum.
 func (o *overviewServer) GetWithoutQuorum(ctx context.Context, r *holdfastpb.OverviewPasswordRequest) (*holdfastpb.OverviewResponse, error) {
 	password := r.Password

@@ -106,6 +106,7 @@ func rpcs() []rpcRow {
 		{name: "/holdfast.v1.Cluster/RaiseMachineVersion", caller: admin, audited: true},
 
 		{name: "/holdfast.v1.Overview/Get", caller: anyUser, learner: true},
+		{name: "/holdfast.v1.Overview/ArchiveKeys", caller: admin, learner: true},
 		{name: "/holdfast.v1.Overview/GetWithoutQuorum", caller: public, learner: true}, // it checks a password itself
 
 		{name: "/holdfast.v1.Browse/Level", caller: anyUser, learner: true, state: true},

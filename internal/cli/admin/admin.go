@@ -42,7 +42,7 @@ type tool struct {
 func AddTo(root *cobra.Command) {
 	(&tool{}).addTo(root)
 	root.AddCommand(secretCommand(), certificateCommand(), consoleCommand())
-	root.AddCommand(inspectCommand(), doctorCommand(), statusCommand(), keyCommand())
+	root.AddCommand(inspectCommand(), doctorCommand(), statusCommand(), (&tool{}).keyCommand())
 	for _, c := range root.Commands() {
 		if c.Name() == "follow" {
 			c.AddCommand(keepEtcdCommand())

@@ -17,12 +17,12 @@ import (
 )
 
 // keyCommand returns the commands for the keys of encryption at rest.
-func keyCommand() *cobra.Command {
+func (t *tool) keyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "key",
-		Short: "Make and rotate the keys for encryption at rest",
+		Short: "Make and rotate the keys for encryption at rest, and show what they encrypt",
 	}
-	c.AddCommand(keyNewCommand(), keyRotateCommand())
+	c.AddCommand(keyNewCommand(), keyRotateCommand(), t.keyStatusCommand())
 	return c
 }
 

@@ -23,6 +23,7 @@ func checkAll(f *facts) *findingList {
 	f.compareMembers(r, members)
 	f.checkAddresses(r)
 	f.checkSecrets(r, members)
+	f.checkKeys(r)
 	f.checkPeerLists(r, members)
 	for _, m := range members {
 		f.checkMember(r, m)

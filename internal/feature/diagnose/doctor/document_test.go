@@ -48,6 +48,7 @@ func document() string {
 		{"Connections to a member", connectionConditions},
 		{"The secret and the certificates of clients", secretConditions},
 		{"The list of --peers", peerListConditions},
+		{"Encryption at rest", keyConditions},
 		{"A member", memberConditions},
 		{"A data directory", directoryConditions},
 	} {

@@ -121,6 +121,9 @@ type facts struct {
 	overview        *holdfastpb.OverviewResponse // the most current one; nil if no member has given one
 	hashRev         int64
 
+	archiveLines []*holdfastpb.LineKeys // nil if nobody was asked for them
+	archiveErr   error
+
 	emptyRoot bool
 	leases    int
 	large     []largeValue // one per key, the largest first
@@ -172,6 +175,9 @@ func collectFacts(ctx context.Context, o *Options) (*facts, error) {
 	if !o.Quick {
 		f.collectHashes(ctx, o)
 		f.queryClusterData(ctx, o)
+		if slices.ContainsFunc(f.memberKeys(), hasKey) {
+			f.askArchiveKeys(ctx, o)
+		}
 	}
 	return f, ctx.Err()
 }

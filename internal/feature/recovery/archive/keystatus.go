@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/crypt"
 )
 
@@ -16,6 +17,18 @@ type Encryption struct {
 	Masters   []crypt.MasterID // each of these opens the whole line
 	Partial   []crypt.MasterID // each of these opens only some files, as during a rotation
 	Damage    error            // of its key objects; nil if there is none
+}
+
+// Report returns e as the API has it.
+func (e Encryption) Report() *holdfastpb.LineKeys {
+	r := &holdfastpb.LineKeys{Folder: e.Folder, Encrypted: e.Encrypted}
+	for _, id := range e.Masters {
+		r.Keys = append(r.Keys, string(id))
+	}
+	if e.Damage != nil {
+		r.Damage = e.Damage.Error()
+	}
+	return r
 }
 
 // ListEncryption returns the encryption of each line in an object store, ordered by name. It needs no key.

@@ -1,0 +1,170 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/spf13/cobra"
+
+	"holdfast/internal/cli/client"
+	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/shell"
+	"holdfast/internal/storage/datadir"
+)
+
+func (t *tool) keyStatusCommand() *cobra.Command {
+	var dataDir, place, backups string
+	c := &cobra.Command{
+		Use:   "status",
+		Short: "Show what is encrypted, which keys open it, and the next step",
+		Long: "Show for each member and for the archive whether it is encrypted, and which keys open it. It needs no key and changes nothing.\n" +
+			"With --data-dir, --archive or --backups, it reads those files and asks no member.\n\n" +
+			"Exits with 1 if there is a step to take, or if a part cannot be checked.",
+	}
+	settings := client.NewSettings(c)
+	c.Flags().StringVar(&dataDir, "data-dir", "", "read the data `directory` of a member")
+	c.Flags().StringVar(&place, "archive", "", "read the archive in a `directory` or bucket")
+	c.Flags().StringVar(&backups, "backups", "", "read a `directory` of backups")
+	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return client.BadArguments("key status takes no arguments: name files with --data-dir, --archive or --backups")
+		}
+		spec, timeout, form, err := settings.Read(cmd)
+		if err != nil {
+			return err
+		}
+		if form != "simple" && form != "json" && form != "table" {
+			return client.BadArguments("--write-out is %q, but key status knows simple, json and table", form)
+		}
+		s := &doctor.KeyStatus{}
+		if slices.ContainsFunc([]string{"data-dir", "archive", "backups"}, cmd.Flags().Changed) {
+			s.Parts, err = t.keysOfFiles(cmd, dataDir, place, backups)
+		} else {
+			s, err = doctor.Keys(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout, ConnectionFlags: settings.ConnectionFlags(cmd)})
+		}
+		if err != nil {
+			return err
+		}
+		if form == "json" {
+			err = writeJSON(cmd.OutOrStdout(), s)
+		} else {
+			_, err = fmt.Fprint(cmd.OutOrStdout(), keyScreen(s, client.Width(cmd, cmd.OutOrStdout())))
+		}
+		switch {
+		case err != nil:
+		case slices.ContainsFunc(s.Parts, func(p doctor.KeyPart) bool { return p.Encrypted == "unknown" }):
+			err = client.Exit(1, errors.New("not every part could be checked"))
+		case len(s.Findings) > 0 || s.Rotation != "" && len(s.Retirable) == 0:
+			err = client.Exit(1, errors.New("there are steps to take"))
+		}
+		return err
+	})
+	return c
+}
+
+// keysOfFiles returns the parts in the places whose flags are set.
+func (t *tool) keysOfFiles(cmd *cobra.Command, dataDir, place, backups string) (parts []doctor.KeyPart, err error) {
+	for _, source := range []struct {
+		flag, path string
+		read       func(context.Context, string) ([]doctor.KeyPart, error)
+	}{{"data-dir", dataDir, directoryParts}, {"archive", place, t.archiveParts}, {"backups", backups, backupParts}} {
+		if !cmd.Flags().Changed(source.flag) {
+			continue
+		}
+		if source.path == "" {
+			return nil, client.BadArguments("--%s is empty", source.flag)
+		}
+		found, err := source.read(cmd.Context(), source.path)
+		if err != nil {
+			return nil, err
+		}
+		if len(found) == 0 {
+			return nil, fmt.Errorf("--%s has no data: %s", source.flag, source.path)
+		}
+		parts = append(parts, found...)
+	}
+	return parts, nil
+}
+
+func directoryParts(_ context.Context, path string) (parts []doctor.KeyPart, err error) {
+	e, err := datadir.ReadEncryption(vfs.Default, path)
+	if e.Made {
+		parts = append(parts, doctor.NewKeyPart(path, crypt.Masters(e.Wrappings), ""))
+	}
+	for _, path := range e.PlainCopies {
+		parts = append(parts, doctor.NewKeyPart[string](path, nil, "a copy that was moved aside"))
+	}
+	return parts, err
+}
+
+func (t *tool) archiveParts(ctx context.Context, place string) (parts []doctor.KeyPart, err error) {
+	store, err := t.openObjectStore(place)
+	if err != nil {
+		return nil, err
+	}
+	lines, err := archive.ListEncryption(ctx, store)
+	for _, l := range lines {
+		parts = append(parts, doctor.LinePart(l.Report()))
+	}
+	return parts, err
+}
+
+// backupParts returns a part for each full backup. Its incremental ones have the same keys.
+func backupParts(_ context.Context, path string) (parts []doctor.KeyPart, err error) {
+	chains, err := listBackups(path)
+	for _, chain := range chains {
+		for i := range chain {
+			f := &chain[i]
+			p := doctor.NewKeyPart("backup "+f.Name, f.Masters(), "")
+			switch {
+			case f.Problem != nil:
+				p.Encrypted, p.Note = "unknown", f.Problem.Error()
+			case i > 0 && slices.Equal(f.Masters(), chain[0].Masters()):
+				continue
+			case len(chain) > 1:
+				p.Note = fmt.Sprintf("with its incremental backups: %d files", len(chain))
+			}
+			parts = append(parts, p)
+		}
+	}
+	return parts, err
+}
+
+// keyScreen returns the text of "key status".
+func keyScreen(s *doctor.KeyStatus, width int) string {
+	var b strings.Builder
+	list := func(ids []string) string { return cmp.Or(shell.Text(strings.Join(ids, ", ")), "-") }
+	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "PART\tENCRYPTED\tOPENS WITH ANY OF\tNOTE")
+	for _, p := range s.Parts {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", shell.Text(p.Name), p.Encrypted, list(p.Keys), shell.Text(p.Note))
+	}
+	if len(s.Members) > 0 {
+		fmt.Fprintln(w, "\nMEMBER\tCURRENT KEYS\tOLDER KEYS")
+	}
+	for _, m := range s.Members {
+		fmt.Fprintf(w, "%s\t%s\t%s\n", shell.Text(m.Name), list(m.Current), list(m.Older))
+	}
+	_ = w.Flush() // it writes to memory
+	if s.Rotation != "" {
+		b.WriteString("\n" + wrap("", shell.Text(s.Rotation), width))
+	}
+	for i, f := range s.Findings {
+		if i == 0 || s.Findings[i-1].ID != f.ID {
+			b.WriteString("\n")
+		}
+		b.WriteString(wrap("- ", f.Sentence, width))
+		if i+1 == len(s.Findings) || s.Findings[i+1].ID != f.ID { // findings of one kind have the same advice
+			b.WriteString(wrap("  ", f.Advice, width))
+		}
+	}
+	return b.String()
+}

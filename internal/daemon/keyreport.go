@@ -1,0 +1,73 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/crypt"
+)
+
+// pluginReportTimeout is how long a report waits for a KMS plugin. It leaves most of reportTimeout.
+const pluginReportTimeout = time.Second
+
+// keyReport returns which master keys the member has, and what they encrypt.
+func (m *Member) keyReport(ctx context.Context) *holdfastpb.MemberKeys {
+	ctx, cancel := context.WithTimeout(ctx, pluginReportTimeout)
+	defer cancel()
+	dir := m.core.Dir()
+	e := dir.Encryption()
+	r := &holdfastpb.MemberKeys{
+		Directory: idTexts(crypt.Masters(e.Wrappings)), StaysPlain: !m.config.EncryptDataDir, PlainCopies: e.PlainCopies,
+		AuditFile: m.config.AuditLog, NoScratch: dir.ScratchDir() == "",
+	}
+	keys, err := m.keys.Keys(ctx)
+	if r.Given = m.keys != nil; err != nil || e.RotationError != nil {
+		r.Error = cmp.Or(err, e.RotationError).Error()
+	}
+	data, dataErr := m.fs.Stat(dir.Path())
+	for _, k := range keys {
+		if !k.Current {
+			r.Older = append(r.Older, string(k.ID))
+			continue
+		}
+		r.Current = append(r.Current, string(k.ID))
+		if k.ID.IsPlugin() || k.ID.IsRecovery() {
+			continue
+		}
+		if file, err := vfs.Default.Stat(k.Source); err == nil && file.Mode().IsRegular() {
+			if dataErr == nil && m.fs == vfs.Default && file.DeviceID() == data.DeviceID() {
+				r.FileOnDataVolume = k.Source
+			}
+			if file.Mode()&0o004 != 0 {
+				r.FileReadableByAll = k.Source
+			}
+		}
+	}
+	return r
+}
+
+// archiveKeys reads from the archive which keys open its lines.
+func (m *Member) archiveKeys(ctx context.Context) (*holdfastpb.ArchiveKeysResponse, error) {
+	e, err := m.core.ArchiveEncryption(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r := &holdfastpb.ArchiveKeysResponse{}
+	for _, l := range e.Lines {
+		line := l.Report()
+		line.Current = l.Folder == e.Current
+		r.Lines = append(r.Lines, line)
+	}
+	return r, nil
+}
+
+func idTexts(ids []crypt.MasterID) (texts []string) {
+	for _, id := range ids {
+		texts = append(texts, string(id))
+	}
+	return texts
+}

@@ -1,0 +1,279 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/crypt"
+)
+
+// keyConditions are about encryption at rest. Their order is that of the steps by which a cluster becomes encrypted.
+var keyConditions = []Condition{
+	{"key-failing", Warning, "Member {name} cannot use its master keys, and may not start again: {cause}.",
+		"Repair the key file or the KMS plugin before you restart the member. Keep the old keys until then."},
+	{"key-missing", Warning, "Member {name} has no --encryption-key, but other members have one.",
+		"Restart it with the same --encryption-key as the others."},
+	{"archive-key-missing", Warning, "Member {name} has none of the keys that open the archive: {keys}. While it leads, nothing is archived.",
+		"Give it one of those keys: copy the key file from another member."},
+	{"directory-not-encrypted", Warning, "The data directory of member {name} is not encrypted, because it was made without a key.",
+		"Replace the member by one on a fresh volume, and wait until \"holdfast status\" shows it as a voter before you replace the next. " +
+			"With --peers, stop it and start it on the empty volume. Otherwise follow \"holdfast member replace --help\". Then destroy the old volume."},
+	{"plain-copy", Warning, "Member {name} keeps unencrypted data in {path}.",
+		"Delete that folder when you no longer need it. Its blocks stay on the disk, so only a fresh volume is certain."},
+	{"plain-archive-line", Warning, "The archive has unencrypted data in {line}.",
+		"Delete that folder when you no longer need its history. In a bucket with versioning, delete its old versions too."},
+	{"no-recovery-key", Warning, "Member {name} has no recovery key. If all master keys are lost, so is the data.",
+		"Make one with \"holdfast key new --recovery FILE\", and restart each member with --recovery-key=FILE.pub."},
+	{"key-on-data-volume", Warning, "Member {name} has its key file {path} on the volume of its data, so a stolen disk reveals both.",
+		"Put the key file in memory or on another volume, or use a KMS plugin."},
+	{"key-readable", Warning, "Every user on the machine of member {name} may read the key file {path}.",
+		"Let only the member's user read it. If others may have read it, rotate the key."},
+}
+
+// memberKeys is a member's name and what it says about its keys. keys is nil if it has sent no report.
+type memberKeys struct {
+	name string
+	keys *holdfastpb.MemberKeys
+}
+
+func (f *facts) memberKeys() (all []memberKeys) {
+	for _, member := range f.members {
+		one := memberKeys{name: cmp.Or(member.Name, fmt.Sprintf("%x", member.ID))}
+		for _, m := range f.endpoints {
+			if m.id == member.ID && m.status != nil && one.keys == nil {
+				one.keys = cmp.Or(m.details.GetKeys(), &holdfastpb.MemberKeys{}) // an older release has no keys
+			}
+		}
+		all = append(all, one)
+	}
+	return all
+}
+
+func hasKey(m memberKeys) bool { return m.keys.GetGiven() }
+
+// opens reports whether one of the keys in listed is among those that open some data.
+func opens(listed, masters []string) bool {
+	return slices.ContainsFunc(listed, func(id string) bool { return !isRecovery(id) && slices.Contains(masters, id) })
+}
+
+func isRecovery(id string) bool { return crypt.MasterID(id).IsRecovery() }
+
+// askArchiveKeys asks one member which keys open the archive. It prefers one that has a key, which knows its cluster's line.
+func (f *facts) askArchiveKeys(ctx context.Context, o *Options) {
+	var asked *endpointState
+	for _, m := range f.endpoints {
+		if m.client != nil && m.overview.GetArchive() && m.details.GetKeys() != nil && !asked.givenKey() {
+			asked = m
+		}
+	}
+	if asked == nil {
+		return
+	}
+	f.archiveErr = asked.request(ctx, o, "which keys open the archive", func(ctx context.Context) error {
+		answer, err := holdfastpb.NewOverviewClient(asked.client.ActiveConnection()).ArchiveKeys(ctx, &holdfastpb.ArchiveKeysRequest{})
+		f.archiveLines = answer.GetLines()
+		return err
+	})
+}
+
+func (m *endpointState) givenKey() bool { return m != nil && m.details.GetKeys().GetGiven() }
+
+// checkKeys reports what keeps a cluster with a key from being encrypted, or puts its keys at risk.
+func (f *facts) checkKeys(r *findingList) {
+	members := f.memberKeys()
+	// On the way back, all members keep their key until they have plain directories.
+	encrypting := slices.ContainsFunc(members, func(m memberKeys) bool { return hasKey(m) && !m.keys.StaysPlain })
+	for _, m := range members {
+		k := m.keys
+		if k != nil && !k.Given && encrypting {
+			r.add("key-missing", "name", m.name)
+		}
+		if !hasKey(m) {
+			continue
+		}
+		if k.Error != "" {
+			r.add("key-failing", "name", m.name, "cause", k.Error)
+		}
+		if len(k.Directory) == 0 && !k.StaysPlain {
+			r.add("directory-not-encrypted", "name", m.name)
+		}
+		if !slices.ContainsFunc(k.Current, isRecovery) && !slices.ContainsFunc(k.Directory, isRecovery) {
+			r.add("no-recovery-key", "name", m.name)
+		}
+		if k.FileReadableByAll != "" {
+			r.add("key-readable", "name", m.name, "path", k.FileReadableByAll)
+		}
+		if len(k.Directory) > 0 {
+			for _, path := range k.PlainCopies {
+				r.add("plain-copy", "name", m.name, "path", path)
+			}
+			if k.FileOnDataVolume != "" {
+				r.add("key-on-data-volume", "name", m.name, "path", k.FileOnDataVolume)
+			}
+		}
+		for _, l := range f.archiveLines {
+			if l.Current && l.Encrypted && k.Error == "" && !opens(slices.Concat(k.Current, k.Older), l.Keys) {
+				r.add("archive-key-missing", "name", m.name, "keys", cmp.Or(strings.Join(l.Keys, ", "), "no single key does"))
+			}
+		}
+	}
+	for _, l := range f.archiveLines {
+		if !l.Encrypted && slices.ContainsFunc(members, hasKey) {
+			r.add("plain-archive-line", "line", l.Folder)
+		}
+	}
+}
+
+// KeyPart is a place that has data of the cluster.
+type KeyPart struct {
+	Name      string   `json:"name"`
+	Encrypted string   `json:"encrypted"`      // yes, no or unknown
+	Keys      []string `json:"keys,omitempty"` // each of them opens it
+	Note      string   `json:"note,omitempty"`
+}
+
+// NewKeyPart returns the part that keys open. It is plain if there are none.
+func NewKeyPart[ID ~string](name string, keys []ID, note string) KeyPart {
+	p := KeyPart{Name: name, Encrypted: "no", Note: note}
+	for _, id := range keys {
+		p.Encrypted, p.Keys = "yes", append(p.Keys, string(id))
+	}
+	return p
+}
+
+// KeyHolder is a member with the keys that it was given.
+type KeyHolder struct {
+	Name    string   `json:"name"`
+	Current []string `json:"current"`
+	Older   []string `json:"older,omitempty"`
+}
+
+// KeyStatus says what is encrypted, and with which keys.
+type KeyStatus struct {
+	Parts    []KeyPart   `json:"parts"`
+	Members  []KeyHolder `json:"members,omitempty"`
+	Findings []Finding   `json:"findings,omitempty"`
+	// Rotation says whether the older keys are still needed. It is empty if no member lists one.
+	Rotation string `json:"rotation,omitempty"`
+	// Retirable are the older keys that no member and no line of the archive depends on.
+	Retirable []string `json:"retirable,omitempty"`
+}
+
+// Keys asks a cluster what is encrypted. One member is enough, even without a quorum.
+func Keys(ctx context.Context, o Options) (*KeyStatus, error) {
+	o.Quick = true
+	f, err := observeMembers(ctx, &o)
+	if err != nil {
+		return nil, err
+	}
+	defer f.close()
+	if len(f.overviews()) == 0 {
+		err = errors.New("no endpoint reports its keys")
+		for _, m := range f.endpoints {
+			err = errors.Join(err, fmt.Errorf("%s: %w", m.endpoint, m.whySilent()))
+		}
+		return nil, err
+	}
+	f.askArchiveKeys(ctx, &o)
+	return f.keyStatus(), nil
+}
+
+func (f *facts) keyStatus() *KeyStatus {
+	r := &findingList{connectionFlags: f.connectionFlags}
+	f.checkKeys(r)
+	s := &KeyStatus{Findings: r.sorted()}
+	members := f.memberKeys()
+	for _, m := range members {
+		k := m.keys
+		if k == nil {
+			s.Parts = append(s.Parts, KeyPart{Name: "member " + m.name, Encrypted: "unknown", Note: "it does not answer"})
+			continue
+		}
+		note := ""
+		if k.NoScratch {
+			note = "no --scratch-dir, so it refuses snapshot save"
+		}
+		s.Parts = append(s.Parts, NewKeyPart("member "+m.name, k.Directory, note))
+		for _, path := range k.PlainCopies {
+			s.Parts = append(s.Parts, NewKeyPart[string]("member "+m.name+": "+path, nil, "a copy that was moved aside"))
+		}
+		if k.AuditFile != "" {
+			s.Parts = append(s.Parts, NewKeyPart[string]("member "+m.name+": "+k.AuditFile, nil, "audit files are never encrypted"))
+		}
+		s.Members = append(s.Members, KeyHolder{m.name, append([]string{}, k.Current...), k.Older})
+	}
+	archived := slices.ContainsFunc(f.endpoints, func(m *endpointState) bool { return m.overview.GetArchive() })
+	if archived && f.archiveLines == nil {
+		s.Parts = append(s.Parts, KeyPart{Name: "archive", Encrypted: "unknown", Note: cmp.Or(f.archiveErr, errors.New("it has no line yet")).Error()})
+	}
+	for _, l := range f.archiveLines {
+		s.Parts = append(s.Parts, LinePart(l))
+	}
+	s.judgeRotation(members)
+	return s
+}
+
+// LinePart returns the part for a line of an archive.
+func LinePart(l *holdfastpb.LineKeys) KeyPart {
+	p := NewKeyPart(strings.TrimSpace("archive "+l.Folder), l.Keys, l.Damage)
+	if l.Encrypted {
+		p.Encrypted = "yes"
+	}
+	switch {
+	case p.Note != "":
+	case l.Encrypted && len(l.Keys) == 0:
+		p.Note = "no single key opens all of it"
+	case l.Current:
+		p.Note = "the current line"
+	}
+	return p
+}
+
+// judgeRotation decides whether the older keys can be deleted from the key files. That is so if every member can open its
+// own directory and each line of the archive with its current keys alone.
+func (s *KeyStatus) judgeRotation(members []memberKeys) {
+	var older, waiting []string
+	for _, m := range members {
+		older = append(older, m.keys.GetOlder()...)
+	}
+	if older = slices.Compact(slices.Sorted(slices.Values(older))); len(older) == 0 {
+		return
+	}
+	for _, p := range s.Parts {
+		if p.Encrypted == "unknown" {
+			waiting = append(waiting, p.Name+" cannot be checked")
+		}
+	}
+	for _, m := range members {
+		k := m.keys
+		switch {
+		case !hasKey(m):
+			continue
+		case k.Error != "":
+			waiting = append(waiting, "the keys of member "+m.name+" fail")
+			continue
+		case opens(older, k.Current):
+			waiting = append(waiting, "member "+m.name+" does not have the new key file")
+			continue
+		case len(k.Directory) > 0 && !opens(k.Current, k.Directory):
+			waiting = append(waiting, "member "+m.name+" has not wrapped its data key anew")
+		}
+		for _, p := range s.Parts {
+			if strings.HasPrefix(p.Name, "archive") && p.Encrypted == "yes" && !opens(k.Current, p.Keys) && (len(p.Keys) == 0 || opens(older, p.Keys)) {
+				waiting = append(waiting, "the newest key of member "+m.name+" does not open the "+p.Name)
+			}
+		}
+	}
+	if len(waiting) > 0 {
+		s.Rotation = "Keep the older keys: " + strings.Join(waiting, "; ") + "."
+		return
+	}
+	s.Retirable = older
+	s.Rotation = "No member and no line of the archive needs " + strings.Join(older, " or ") + ". You can move the older keys from the key files to a safe place. " +
+		"Backups still need the key that they were made with."
+}
