@@ -14,10 +14,16 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
+// keyStatus is the JSON of "key status".
+type keyStatus struct {
+	doctor.KeyStatus
+	Findings []struct{ ID string } `json:"findings"`
+}
+
 // keysBecome waits until "key status" satisfies done, and returns what it said.
-func (h *healing) keysBecome(what string, done func(s *doctor.KeyStatus) bool) *doctor.KeyStatus {
+func (h *healing) keysBecome(what string, done func(s *keyStatus) bool) *keyStatus {
 	h.t.Helper()
-	var s *doctor.KeyStatus
+	var s *keyStatus
 	var last servertest.Result
 	defer func() {
 		if h.t.Failed() {
@@ -25,7 +31,7 @@ func (h *healing) keysBecome(what string, done func(s *doctor.KeyStatus) bool) *
 		}
 	}()
 	servertest.WaitFor(h.t, "key status to say that "+what, func() bool {
-		last, s = h.command("key", "status", "-w", "json"), &doctor.KeyStatus{}
+		last, s = h.command("key", "status", "-w", "json"), &keyStatus{}
 		known := json.Unmarshal([]byte(last.Stdout), s) == nil && !slices.ContainsFunc(s.Parts, func(p doctor.KeyPart) bool { return p.Encrypted == "unknown" })
 		return known && done(s)
 	})
@@ -33,7 +39,7 @@ func (h *healing) keysBecome(what string, done func(s *doctor.KeyStatus) bool) *
 }
 
 // findings returns how many findings of s have an id.
-func findings(s *doctor.KeyStatus, id string) (n int) {
+func findings(s *keyStatus, id string) (n int) {
 	for _, f := range s.Findings {
 		if f.ID == id {
 			n++
@@ -73,23 +79,24 @@ func TestKeyStatusLeadsTheWay(t *testing.T) {
 	h.commonFlags = plain
 	h.launch(0, 1, 2)
 	h.votes(3)
-	h.keysBecome("nothing is encrypted", func(s *doctor.KeyStatus) bool { return len(s.Parts) == 4 && len(s.Findings) == 0 })
+	h.keysBecome("nothing is encrypted", func(s *keyStatus) bool { return len(s.Parts) == 4 && len(s.Findings) == 0 })
 
 	for i := range 3 {
 		h.servers[i].Stop()
 		launch(i)
 		h.votes(3)
-		h.keysBecome("members lack the key or encryption", func(s *doctor.KeyStatus) bool {
-			return findings(s, "key-missing") == 2-i && findings(s, "directory-not-encrypted") == i+1
+		h.keysBecome("members lack the key or encryption", func(s *keyStatus) bool {
+			return findings(s, "key-missing") == 2-i && findings(s, "directory-not-encrypted") == i+1 &&
+				findings(s, "plain-archive-line") == len(s.Parts)-4 // never for the only line
 		})
 	}
 	for i := range 3 {
 		h.wipe(i)
 		launch(i)
 		h.votes(3)
-		h.keysBecome("one more member is encrypted", func(s *doctor.KeyStatus) bool { return findings(s, "directory-not-encrypted") == 2-i })
+		h.keysBecome("one more member is encrypted", func(s *keyStatus) bool { return findings(s, "directory-not-encrypted") == 2-i })
 	}
-	s := h.keysBecome("the archive has a plain and an encrypted line", func(s *doctor.KeyStatus) bool {
+	s := h.keysBecome("the archive has a plain and an encrypted line", func(s *keyStatus) bool {
 		return len(s.Parts) == 5 && findings(s, "plain-archive-line") == 1
 	})
 	if r := h.command("doctor"); !strings.Contains(r.Stdout, "The archive has unencrypted data") {
@@ -105,11 +112,11 @@ func TestKeyStatusLeadsTheWay(t *testing.T) {
 
 	commandSays(t, true, "Added the master key", "key", "rotate", files[0])
 	keys := listed()
-	h.keysBecome("the other members need the new file", func(s *doctor.KeyStatus) bool {
+	h.keysBecome("the other members need the new file", func(s *keyStatus) bool {
 		return len(s.Retirable) == 0 && strings.Count(s.Rotation, "does not have the new key file") == 2
 	})
 	spread(keys...)
-	h.keysBecome("the old key is unneeded", func(s *doctor.KeyStatus) bool { return slices.Equal(s.Retirable, []string{string(keys[1].ID())}) })
+	h.keysBecome("the old key is unneeded", func(s *keyStatus) bool { return slices.Equal(s.Retirable, []string{string(keys[1].ID())}) })
 	for i := range 3 {
 		h.servers[i].Kill()
 	}
@@ -120,7 +127,7 @@ func TestKeyStatusLeadsTheWay(t *testing.T) {
 		launch(i)
 	}
 	h.votes(3)
-	h.keysBecome("only the new key and the recovery key open the data", func(s *doctor.KeyStatus) bool {
+	h.keysBecome("only the new key and the recovery key open the data", func(s *keyStatus) bool {
 		return !slices.ContainsFunc(s.Parts, func(p doctor.KeyPart) bool { return len(p.Keys) != 2 || p.Keys[0] != string(keys[0].ID()) })
 	})
 }

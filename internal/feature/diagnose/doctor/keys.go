@@ -26,7 +26,7 @@ var keyConditions = []Condition{
 	{"plain-copy", Warning, "Member {name} keeps unencrypted data in {path}.",
 		"Delete that folder when you no longer need it. Its blocks stay on the disk, so only a fresh volume is certain."},
 	{"plain-archive-line", Warning, "The archive has unencrypted data in {line}.",
-		"Delete that folder when you no longer need its history. In a bucket with versioning, delete its old versions too."},
+		"When \"holdfast archive verify\" accepts the encrypted line, and you no longer need the older history, delete that folder. In a bucket with versioning, delete its old versions too."},
 	{"no-recovery-key", Warning, "Member {name} has no recovery key. If all master keys are lost, so is the data.",
 		"Make one with \"holdfast key new --recovery FILE\", and restart each member with --recovery-key=FILE.pub."},
 	{"key-on-data-volume", Warning, "Member {name} has its key file {path} on the volume of its data, so a stolen disk reveals both.",
@@ -122,8 +122,10 @@ func (f *facts) checkKeys(r *findingList) {
 			}
 		}
 	}
+	// A plain line may go only when an encrypted one has taken its place.
+	replaced := slices.ContainsFunc(f.archiveLines, func(l *holdfastpb.LineKeys) bool { return l.Current && l.Encrypted && len(l.Keys) > 0 })
 	for _, l := range f.archiveLines {
-		if !l.Encrypted && slices.ContainsFunc(members, hasKey) {
+		if !l.Encrypted && replaced {
 			r.add("plain-archive-line", "line", l.Folder)
 		}
 	}
