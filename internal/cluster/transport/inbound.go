@@ -6,12 +6,11 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
-
-	"os"
 
 	"holdfast/internal/lib/ident"
 )
