@@ -32,8 +32,9 @@ AWS_EC2_METADATA_DISABLED=true
 	if err := os.MkdirAll(s.dir+"/s3/backups", 0o755); err != nil {
 		s.t.Fatal(err)
 	}
-	server := exec.Command("versitygw", "--access=test", "--secret=test-secret", "--port="+address, "--cert=bucket.crt", "--key=bucket.key", "posix", s.dir+"/s3")
-	server.Dir = s.dir
+	server := exec.Command("versitygw", "--access=test", "--secret=test-secret", "--port="+address,
+		"--cert="+s.dir+"/bucket.crt", "--key="+s.dir+"/bucket.key", "posix", s.dir+"/s3")
+	server.Stderr = s.t.Output()
 	if err := server.Start(); err != nil {
 		s.t.Fatal(err)
 	}

@@ -111,9 +111,7 @@ func TestRestoreSnapshot(t *testing.T) {
 	s.sh("kubectl exec holdfast-0 -- holdfast snapshot save /files/etcd.db")
 	s.sh("gzip " + s.find("holdfast-0").volumes["files"] + "/etcd.db; holdfast key new master.key; kubectl create secret generic key --from-file=master.key")
 	s.restore("restore.claim=files,restore.from=etcd.db.gz,restore.snapshot=true,encryption.secret=key")
-	if files := s.plainFiles(s.members(isReady)...); files != "" {
-		t.Errorf("values are readable in:\n%s", files)
-	}
+	s.encrypted()
 }
 
 // TestLargerVolumes: the manual's steps enlarge the volumes while all members run, and a later member gets the new size.
@@ -139,14 +137,28 @@ func TestLargerVolumes(t *testing.T) {
 	}
 }
 
-// plainFiles returns the files on the members' volumes, and on a backup's, in which a value of the ledger is readable.
-func (s *site) plainFiles(pods ...*pod) string {
+// plainFiles returns the files on the members' volumes in which a value of the ledger is readable.
+func (s *site) plainFiles() string {
 	s.t.Helper()
 	command := "grep -rlF '" + marker + "'"
-	for _, p := range pods {
-		command += " " + p.volumes["data"] + p.volumes["backup"]
+	for _, p := range s.members(isReady) {
+		command += " " + p.volumes["data"]
 	}
 	return s.sh(command + " || [ $? = 1 ]")
+}
+
+func (s *site) encrypted() {
+	s.t.Helper()
+	if files := s.plainFiles(); files != "" {
+		s.t.Errorf("values are readable in:\n%s", files)
+	}
+}
+
+// backUpEncrypted runs the CronJob once. Its backup must need a key.
+func (s *site) backUpEncrypted() {
+	s.t.Helper()
+	s.follow("Backups")
+	s.refused("holdfast restore "+s.find("job/first-backup").volumes["backup"]+"/holdfast --data-dir=stolen", "--encryption-key")
 }
 
 // TestEncryption: a running cluster gets a key by the manual. Its new volumes and backups reveal no value, the key can be
@@ -157,7 +169,7 @@ func TestEncryption(t *testing.T) {
 	s.sh(install)
 	s.healthy(3)
 	s.rolls(3, func() { s.follow("Encryption") })
-	if s.plainFiles(s.members(isReady)...) == "" {
+	if s.plainFiles() == "" {
 		t.Fatal("no value is found on plain volumes")
 	}
 	for number := range 3 {
@@ -170,15 +182,11 @@ func TestEncryption(t *testing.T) {
 		s.healthy(3)
 	})
 	s.ledger.pause(true)
-	s.follow("Backups")
-	if files := s.plainFiles(append(s.members(isReady), s.find("job/first-backup"))...); files != "" {
-		t.Errorf("values are readable in:\n%s", files)
-	}
+	s.encrypted()
+	s.backUpEncrypted()
 	s.sh("holdfast key new new.key; cat recovery >> new.key; kubectl create secret generic new-key --from-file=master.key=new.key")
 	s.restore("restore.claim=holdfast-backup,restore.from=holdfast,encryption.secret=new-key")
-	if files := s.plainFiles(s.members(isReady)...); files != "" {
-		t.Errorf("after the restore, values are readable in:\n%s", files)
-	}
+	s.encrypted()
 }
 
 // TestKMSPlugin: members, a backup and a restore use the sidecar of the manual's values.
@@ -189,10 +197,8 @@ func TestKMSPlugin(t *testing.T) {
 	s.sh(install + "--values=kms.yaml")
 	s.healthy(3)
 	s.ledger.pause(true)
-	s.follow("Backups")
-	if files := s.plainFiles(append(s.members(isReady), s.find("job/first-backup"))...); files != "" {
-		t.Errorf("values are readable in:\n%s", files)
-	}
+	s.encrypted()
+	s.backUpEncrypted()
 	s.restore("restore.claim=holdfast-backup,restore.from=holdfast")
 }
 
