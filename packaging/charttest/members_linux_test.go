@@ -115,6 +115,22 @@ func TestFromOneToSeven(t *testing.T) {
 	s.healthy(7)
 }
 
+// TestClusterStateExisting: with that value, which restarts nobody, the only member does not come back with an empty store.
+func TestClusterStateExisting(t *testing.T) {
+	long(t)
+	s := newSite(t)
+	s.sh(install + "--set replicas=1")
+	s.healthy(1)
+	s.undisturbed(func() {
+		s.sh(upgrade + "--set clusterState=existing")
+		s.healthy(1)
+	})
+	s.lose(0)
+	s.sh("kubectl wait --for=create pod/holdfast-0 --timeout=2m")
+	s.sh("kubectl wait --for=jsonpath={.status.phase}=Running pod/holdfast-0 --timeout=2m")
+	s.refused("kubectl wait --for=condition=Ready pod/holdfast-0 --timeout=10s", "timed out")
+}
+
 // lose deletes the volumes and pods of members.
 func (s *site) lose(numbers ...int) {
 	s.t.Helper()

@@ -29,7 +29,8 @@ tls:
   clientCertificates: false
   # Names of clients. Each gets a certificate in the Secret RELEASE-client-NAME.
   clients: []
-# Only without TLS: existing lets a pod with an empty volume join a cluster that runs.
+# With existing, members never found a new cluster, not even when all their volumes are empty. Without
+# TLS, a pod with an empty volume also needs it to join.
 clusterState: new
 
 storage:

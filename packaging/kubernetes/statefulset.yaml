@@ -58,7 +58,7 @@ kind: StatefulSet
 metadata:
   name: "holdfast"
   labels: {"app":"holdfast","app.kubernetes.io/instance":"holdfast","app.kubernetes.io/name":"holdfast"}
-  annotations: {"holdfast/template":"096975143d8c61e3"}
+  annotations: {"holdfast/template":"107872cbf1972483"}
 spec:
   serviceName: holdfast-members
   replicas: 3
@@ -120,8 +120,8 @@ spec:
             - --listen-peer-urls=http://0.0.0.0:2380
             - --initial-advertise-peer-urls=http://$(POD).holdfast-members:2380
             - --initial-cluster-token=holdfast
-            - --initial-cluster=$(INITIAL_CLUSTER)
             - --initial-cluster-state=$(INITIAL_CLUSTER_STATE)
+            - --initial-cluster=$(INITIAL_CLUSTER)
             - --auto-promote-learners
           ports:
             - {name: client, containerPort: 2379}

@@ -38,9 +38,9 @@ spec:
         {{- if not .Listed }}
         - name: INITIAL_CLUSTER
           valueFrom: {configMapKeyRef: {name: {{ $members }}, key: initial-cluster}}
+        {{- end }}
         - name: INITIAL_CLUSTER_STATE
           valueFrom: {configMapKeyRef: {name: {{ $members }}, key: initial-cluster-state}}
-        {{- end }}
         {{- if .Values.tls.enabled }}
         # For "kubectl exec POD -- holdfast ...".
         - {name: HOLDFASTCTL_ENDPOINTS, value: "https://127.0.0.1:2379"}
@@ -61,11 +61,11 @@ spec:
         - --listen-peer-urls={{ $scheme }}://0.0.0.0:2380
         - --initial-advertise-peer-urls={{ $scheme }}://$(POD).{{ $members }}:2380
         - --initial-cluster-token={{ .Release.Name }}
+        - --initial-cluster-state=$(INITIAL_CLUSTER_STATE)
         {{- if .Listed }}
         - --peers-file=/members/peers
         {{- else }}
         - --initial-cluster=$(INITIAL_CLUSTER)
-        - --initial-cluster-state=$(INITIAL_CLUSTER_STATE)
         - --auto-promote-learners
         {{- end }}
         {{- if .Values.survivor }}

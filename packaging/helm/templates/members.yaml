@@ -26,5 +26,5 @@ data:
     {{- join "\n" $peers | nindent 4 }}
   {{- else }}
   initial-cluster: {{ join "," $peers }}
-  initial-cluster-state: {{ .Values.clusterState }}
   {{- end }}
+  initial-cluster-state: {{ .Values.clusterState }}
