@@ -38,6 +38,8 @@ spec:
                 - backup
                 - /backup/{{ .Release.Name }}
                 - --endpoints={{ include "holdfast.scheme" . }}://{{ .Release.Name }}:2379
+                # A login at a busy member can take longer than the default.
+                - --dial-timeout=30s
                 - --full-every={{ .Values.backup.fullEvery }}
                 - --keep={{ .Values.backup.keep }}
               env:
