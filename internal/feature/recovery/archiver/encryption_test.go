@@ -361,3 +361,24 @@ func TestLeaderRotates(t *testing.T) {
 		v.stop()
 	})
 }
+
+// A follower with a key hides its line from older releases at once, although it has seen no encrypted line yet. After a downgrade it would
+// otherwise spool plain files for that line.
+func TestFollowerHidesPlainLine(t *testing.T) {
+	ring := crypttest.Keyring(t)
+	synctest.Test(t, func(t *testing.T) {
+		v := newVault(t)
+		v.restart(nil)
+		v.archived()
+		v.restart(ring, func(c *Config) { c.Node = following{c.Node} })
+		pass(time.Second)
+		if record, _, err := v.archiver.readLocal(recordKey); err != nil || record[0] != encryptedRecord {
+			t.Errorf("an older release would understand the record %q: %v", record, err)
+		}
+	})
+}
+
+// following is a member that never leads.
+type following struct{ Node }
+
+func (following) ClusterTime() (uint64, bool) { return 0, false }

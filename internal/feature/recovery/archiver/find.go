@@ -283,8 +283,18 @@ func (a *Archiver) saveFolder(folder string, version byte) error {
 	b := append([]byte{version, byte(len(folder))}, folder...)
 	b = append(b, a.Location...)
 	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	before, _, err := a.readLocal(recordKey)
+	if err != nil || slices.Equal(before, b) {
+		return err
+	}
 	db := a.Node.DB()
-	return updateLocal(db, func() error { return db.Set(recordKey, b, pebble.NoSync) })
+	return updateLocal(db, func() error {
+		err := db.Set(recordKey, b, pebble.NoSync)
+		if err == nil && version == encryptedRecord && len(before) > 0 && before[0] == plainRecord {
+			err = db.Flush() // a kill must not bring the plain record back
+		}
+		return err
+	})
 }
 
 // savedLine returns the folder that saveLine has recorded for this location, or "". A damaged record counts as none.
