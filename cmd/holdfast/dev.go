@@ -61,8 +61,8 @@ func devCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "dev [flags] [-- flags of serve]",
 		Short: "Run a whole cluster on this machine, for trying things out",
-		Long: "Run a whole cluster on this machine, for trying things out. Ctrl-C ends it and removes what it has written, unless --dir is\n" +
-			"given. All members run in one process, or each in its own, so that it can be killed. What stands after -- goes to every\n" +
+		Long: "Run a whole cluster on this machine, for trying things out. Ctrl-C stops it and removes what it has written, unless --dir is\n" +
+			"given. All members run in one process, or each in its own, so that it can be killed. Flags after -- go to every\n" +
 			"member.",
 		Example: "  holdfast dev --members=3\n  holdfast dev --members=5 --processes --dir=cluster -- --log-level=info",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -82,8 +82,8 @@ func devCommand() *cobra.Command {
 	}
 	c.Flags().IntVar(&d.members, "members", 3, "how many members")
 	c.Flags().BoolVar(&d.processes, "processes", false, "give each member a process of its own")
-	c.Flags().StringVar(&d.dir, "dir", "", "`directory` for the data, which then stays; without it a temporary one is used and removed")
-	c.Flags().IntVar(&d.basePort, "base-port", 2379, "client port of the first member; the next has one that is 10 higher, and members talk at the port after it. 0 picks free ones")
+	c.Flags().StringVar(&d.dir, "dir", "", "`directory` in which the data is kept; by default a temporary one, which is removed at exit")
+	c.Flags().IntVar(&d.basePort, "base-port", 2379, "client port of the first member; each further member adds 10, and a peer port is the client port plus 1. 0 picks free ports")
 	return c
 }
 
@@ -123,7 +123,7 @@ func (d *devCluster) run(ctx context.Context, stop func()) (err error) {
 		return d.fail("no member is left")
 	}
 	stop() // a second signal ends the process at once
-	fmt.Fprintln(d.out, "Ending the cluster.")
+	fmt.Fprintln(d.out, "Stopping the cluster.")
 	return nil
 }
 
@@ -136,7 +136,7 @@ func (d *devCluster) chooseBasePort() error {
 		port, notNumber := strconv.Atoi(strings.TrimSpace(string(kept)))
 		switch {
 		case (err != nil || notNumber != nil) && d.basePort == 0:
-			return fmt.Errorf("%s holds a cluster, whose members know each other by their ports: give --base-port the value of before", d.dir)
+			return fmt.Errorf("%s holds a cluster, whose members know each other by their ports: use the same --base-port as before", d.dir)
 		case err != nil || notNumber != nil:
 			return nil
 		case d.basePortSet && d.basePort != 0 && d.basePort != port:
@@ -162,7 +162,7 @@ func (d *devCluster) chooseBasePort() error {
 		}
 		d.list, d.basePort = nil, 0
 	}
-	return errors.New("there are not enough free ports next to each other; give --base-port")
+	return errors.New("there are not enough consecutive free ports; give --base-port")
 }
 
 // portFile returns the file with the base port of a cluster with a permanent directory.
@@ -294,7 +294,7 @@ func (d *devCluster) spawn(ctx context.Context, m *devMember) error {
 		}
 		select {
 		case <-m.ended:
-			return errors.New("it ended; what it said stands above")
+			return errors.New("it exited; its output is above")
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(50 * time.Millisecond):
@@ -329,7 +329,7 @@ func (d *devCluster) printReady() {
 		fmt.Fprintln(d.out)
 	}
 	all := "--endpoints=" + strings.Join(endpoints, ",")
-	fmt.Fprintf(d.out, "\nTry:\n\n  %s\n  %s\n\nCtrl-C ends it.\n", shell.Command("holdfast", "put", all, "greeting", "hello"),
+	fmt.Fprintf(d.out, "\nTry:\n\n  %s\n  %s\n\nCtrl-C stops it.\n", shell.Command("holdfast", "put", all, "greeting", "hello"),
 		shell.Command("holdfast", "endpoint", "status", all, "--write-out=table"))
 }
 
@@ -352,7 +352,7 @@ func (d *devCluster) wait(ctx context.Context) (none bool) {
 			return false
 		case m := <-gone:
 			left = slices.DeleteFunc(left, func(o *devMember) bool { return o == m })
-			fmt.Fprintf(d.out, "Member %s has ended (%v). To start it again:\n\n  %s\n\n", m.name, m.err, shell.Command(append([]string{"holdfast", "serve"}, m.args...)...))
+			fmt.Fprintf(d.out, "Member %s has exited (%v). To start it again:\n\n  %s\n\n", m.name, m.err, shell.Command(append([]string{"holdfast", "serve"}, m.args...)...))
 		}
 	}
 	return true

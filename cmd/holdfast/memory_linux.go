@@ -15,10 +15,10 @@ import (
 func lockMemory() error {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_MEMLOCK, &limit); err != nil {
-		return fmt.Errorf("ask for the limit of locked memory: %w", err)
+		return fmt.Errorf("read the limit of locked memory: %w", err)
 	}
 	if limit.Cur != unix.RLIM_INFINITY && !mayLockMemory() {
-		return errors.New("the limit of locked memory is finite, and would end the member when it is reached: raise it to unlimited " +
+		return errors.New("the limit of locked memory is finite, and would kill the member when it is reached: raise it to unlimited " +
 			"(LimitMEMLOCK=infinity in systemd, ulimit -l unlimited), give the process CAP_IPC_LOCK, or leave the flag out")
 	}
 	if err := unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT); err != nil {

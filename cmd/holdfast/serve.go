@@ -34,8 +34,8 @@ const (
 )
 
 // removedMessage is the message of a member that was removed from the cluster.
-const removedMessage = "the cluster has removed this member, so it ends; keep its data directory until you know that the others have everything. " +
-	"To bring this machine back, list it in --peers again and start it; without --peers, have it added anew (holdfast member add) and start it with an empty data directory and --initial-cluster-state=existing"
+const removedMessage = "the cluster has removed this member, so it exits; keep its data directory until you know that the others have everything. " +
+	"To bring this machine back, list it in --peers again and start it; without --peers, add it again (holdfast member add) and start it with an empty data directory and --initial-cluster-state=existing"
 
 // serve runs a member until it receives a signal or fails.
 func serve(program string, args []string) int {
@@ -101,13 +101,13 @@ func runMember(ctx context.Context, stop func(), c config.Config, logger *zap.Lo
 		printReady(logger, console, m)
 		// A systemd unit with Type=notify, like etcd's, counts as started after this. Without systemd it does nothing.
 		if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
-			logger.Warn("systemd could not be told that the member serves; it may end it", zap.Error(err))
+			logger.Warn("could not notify systemd that the member is ready; systemd may stop it", zap.Error(err))
 		}
 	}
 	select {
 	case <-ctx.Done():
 		stop() // a second signal ends the process at once
-		logger.Info("stopping, as a signal asked for")
+		logger.Info("stopping on a signal")
 	case <-m.Done():
 	}
 	if errors.Is(m.Err(), holdfast.ErrStillListed) {
@@ -115,7 +115,7 @@ func runMember(ctx context.Context, stop func(), c config.Config, logger *zap.Lo
 			fail(logger, console, "the member stopped: "+err.Error())
 			return exitFailed
 		}
-		report(logger.Warn, console, "the cluster has removed this member, but it is still listed, so it asks to join anew")
+		report(logger.Warn, console, "the cluster has removed this member, but it is still listed, so it asks to join again")
 		return runMember(ctx, stop, c, logger, console)
 	}
 	_, _ = daemon.SdNotify(false, daemon.SdNotifyStopping)

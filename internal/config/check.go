@@ -149,7 +149,7 @@ func checkName(c *Config) string {
 	case strings.ContainsAny(c.Name, ",=") || strings.ContainsFunc(c.Name, unicode.IsControl):
 		return "must not contain a comma, an equals sign or a line break"
 	case strings.TrimSpace(c.Name) != c.Name || !utf8.ValidString(c.Name):
-		return "must not begin or end with a blank, and must be UTF-8"
+		return "must not begin or end with a space, and must be UTF-8"
 	}
 	return ""
 }
@@ -200,7 +200,7 @@ func (c *Config) checkArchive() error {
 	archive, archiveErr := filepath.Abs(c.Archive)
 	inside, err := filepath.Rel(data, archive)
 	if dataErr == nil && archiveErr == nil && err == nil && inside != ".." && !strings.HasPrefix(inside, ".."+string(filepath.Separator)) {
-		return valueError("--archive is %s, but must not be in the data directory %s, with which it would be lost", c.Archive, c.DataDir)
+		return valueError("--archive is %s, but must not be in the data directory %s, because both would be lost together", c.Archive, c.DataDir)
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func (c *Config) decodeRetention() (period time.Duration, revisions int64, compl
 	}
 	if isNumber {
 		if number > int64(maxRetention/time.Hour) {
-			return 0, 0, "a bare number is one of hours, of which there may be 100000; for a number of revisions set --auto-compaction-mode=revision"
+			return 0, 0, "a number without a unit means hours, at most 100000; for a number of revisions set --auto-compaction-mode=revision"
 		}
 		return time.Duration(number) * time.Hour, 0, ""
 	}

@@ -19,9 +19,9 @@ var formerGates = map[string]string{
 
 // obsoleteSettings are settings of etcd up to 3.5 that have no meaning any more, with what to do instead.
 var obsoleteSettings = map[string]string{
-	"enable-v2":                "the v2 API is no more; leave it out, and move clients that need it to v3",
-	"experimental-enable-v2v3": "the v2 API is no more; leave it out, and move clients that need it to v3",
-	"proxy":                    "the proxy that it starts is no more; leave it out, or use grpc-proxy start",
+	"enable-v2":                "the v2 API has been removed; leave it out, and move clients that need it to v3",
+	"experimental-enable-v2v3": "the v2 API has been removed; leave it out, and move clients that need it to v3",
+	"proxy":                    "the proxy that it starts has been removed; leave it out, or use grpc-proxy start",
 }
 
 // deprecatedSetting returns the setting for a name that etcd used until 3.6, and the feature gate if it has
@@ -70,7 +70,7 @@ func applyDeprecated(values, deprecated, current map[string]rawValue) (warnings 
 		if gate != "" || !stronger {
 			values[s.Name] = g
 		}
-		warnings = append(warnings, Warning(fmt.Sprintf("%s is a name that etcd had until 3.6; today it is %s.", place, flag)))
+		warnings = append(warnings, Warning(fmt.Sprintf("%s is the name that etcd used until 3.6; it is now %s.", place, flag)))
 	}
 	return warnings
 }

@@ -23,14 +23,14 @@ func (c *Config) checkDiscovery() error {
 	}
 	switch {
 	case len(ways) > 1:
-		return valueError("%s are set, but only one of them may be: each says who the first members are", strings.Join(ways, " and "))
+		return valueError("%s are set, but only one of them may be: each defines the initial members", strings.Join(ways, " and "))
 	case (c.DiscoveryToken == "") != (len(c.DiscoveryEndpoints) == 0):
 		return valueError("--discovery-token and --discovery-endpoints must be set together: the token names the new cluster at the endpoints")
 	case len(c.DiscoveryEndpoints) > 0 && c.InitialClusterState == "existing":
-		return valueError("--discovery-endpoints is set, but --initial-cluster-state is existing: through discovery only new " +
-			"clusters are made; list the members of the existing one in --initial-cluster")
+		return valueError("--discovery-endpoints is set, but --initial-cluster-state is existing: discovery can create only new " +
+			"clusters; list the members of the existing one in --initial-cluster")
 	case (c.DiscoveryCertFile == "") != (c.DiscoveryKeyFile == ""):
-		return valueError("--discovery-cert and --discovery-key must be set together: a certificate is of use only with its private key")
+		return valueError("--discovery-cert and --discovery-key must be set together: a certificate needs its private key")
 	}
 	return nil
 }
@@ -44,7 +44,7 @@ func checkDiscoveryToken(c *Config) string {
 
 func checkDiscoveryFallback(c *Config) string {
 	if c.DiscoveryFallback != "exit" && c.Discovers() {
-		return "must be exit: the proxy that etcd once started instead is no more"
+		return "must be exit: etcd's fallback proxy has been removed"
 	}
 	return ""
 }

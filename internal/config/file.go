@@ -83,7 +83,7 @@ func decodeFile(path string, content []byte, lenient bool) (map[string]rawValue,
 		into[key] = g
 	}
 	if len(unknown) > 0 {
-		warnings = append(warnings, Warning(fmt.Sprintf("In the configuration file %s these are no settings, and are ignored: %s.", path, strings.Join(unknown, ", "))))
+		warnings = append(warnings, Warning(fmt.Sprintf("In the configuration file %s these keys are not settings, and are ignored: %s.", path, strings.Join(unknown, ", "))))
 	}
 	return values, append(warnings, applyDeprecated(values, deprecated, maps.Clone(values))...), nil
 }
@@ -96,7 +96,7 @@ var proxyKeys = []string{"proxy", "proxy-dial-timeout", "proxy-failure-wait", "p
 // because a member would start instead.
 func removeProxyKeys(path string, keys map[string]value) ([]Warning, error) {
 	if mode := keys["proxy"]; !mode.isEmpty() && mode.text != "off" && mode.read != false {
-		return nil, atLine(mode.line, unknownError("proxy is %v, but that proxy is no more; holdfast grpc-proxy start is one for today's clients.", mode))
+		return nil, atLine(mode.line, unknownError("proxy is %v, but that proxy has been removed; for v3 clients use holdfast grpc-proxy start.", mode))
 	}
 	var ignored []string
 	for _, key := range proxyKeys {
@@ -108,7 +108,7 @@ func removeProxyKeys(path string, keys map[string]value) ([]Warning, error) {
 	if len(ignored) == 0 {
 		return nil, nil
 	}
-	return []Warning{Warning(fmt.Sprintf("In the configuration file %s these belong to a proxy that is no more, and are ignored: %s.",
+	return []Warning{Warning(fmt.Sprintf("In the configuration file %s these belong to a proxy that has been removed, and are ignored: %s.",
 		path, strings.Join(ignored, ", ")))}, nil
 }
 

@@ -13,7 +13,7 @@ func checkFollowURLs(c *Config) string {
 
 func checkFollowKey(c *Config) string {
 	if (c.FollowKeyFile == "") != (c.FollowCertFile == "") {
-		return "must be set together with --follow-cert: a certificate is of use only with its private key"
+		return "must be set together with --follow-cert: a certificate needs its private key"
 	}
 	return ""
 }

@@ -30,12 +30,12 @@ const (
 )
 
 var gates = []Gate{
-	{CompactHashCheck, alpha, false, "After a compaction the leader has all members hash their data at the compacted revision, and compares the hashes. --compact-hash-check-time says how often it looks."},
+	{CompactHashCheck, alpha, false, "After a compaction the leader has all members hash their data at the compacted revision, and compares the hashes. --compact-hash-check-time sets how often it checks."},
 	{"FastLeaseKeepAlive", beta, true, "None, because it is always on: a keep-alive waits for no read, and is answered when it has committed."},
 	{InitialCorruptCheck, alpha, false, "Before a member serves clients, it compares the hash of its keys with the other members'. If the majority has another hash, it serves nothing."},
 	{"LeaseCheckpoint", alpha, false, "None, because it is always on: every entry of the log holds the remaining time of leases."},
 	{"LeaseCheckpointPersist", alpha, false, "None, because it is always on, as LeaseCheckpoint is. As in etcd, switching it on requires LeaseCheckpoint."},
-	{"PriorityRequest", alpha, false, "None, because it is always on: the cluster's own commands, such as the end of leases, have reserved room in every queue and go first."},
+	{"PriorityRequest", alpha, false, "None, because it is always on: the cluster's own commands, such as lease expiry, have reserved space in every queue and go first."},
 	{SetMemberLocalAddr, alpha, false, "Connections to other members come from the first IP address in --initial-advertise-peer-urls."},
 	{"StopGRPCServiceOnDefrag", alpha, false, "None, because there is nothing to defragment."},
 	{"TxnModeWriteWithSharedBuffer", beta, true, "None, because a transaction reads its own changes without a copy of a buffer."},
@@ -79,7 +79,7 @@ func decodeGates(text string) (on map[string]bool, complaint string) {
 		case allOf[name] != "":
 			stages[allOf[name]] = v
 		case !known:
-			return nil, fmt.Sprintf("names %s, which is no feature gate: there are %s", name, strings.Join(gateNames(), ", "))
+			return nil, fmt.Sprintf("names %s, which is not a feature gate; the gates are %s", name, strings.Join(gateNames(), ", "))
 		default:
 			named[name], on[name] = true, v
 		}

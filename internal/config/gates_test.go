@@ -55,7 +55,7 @@ func TestDecodeGates(t *testing.T) {
 	for text, says := range map[string]string{
 		"InitialCorruptCheck":         "without =true or =false",
 		"InitialCorruptCheck=maybe":   "neither true nor false",
-		"initialcorruptcheck=true":    "no feature gate: there are CompactHashCheck",
+		"initialcorruptcheck=true":    "not a feature gate; the gates are CompactHashCheck",
 		"LeaseCheckpointPersist=true": "without LeaseCheckpoint",
 	} {
 		if _, complaint := decodeGates(text); !strings.Contains(complaint, says) {

@@ -39,10 +39,10 @@ func unknownVariable(variable string) Warning {
 	}
 	if near := nearest(name); near != "" {
 		s, _ := lookup(near)
-		return Warning(fmt.Sprintf("The environment variable %s is ignored: it belongs to no setting; did you mean %s?",
+		return Warning(fmt.Sprintf("The environment variable %s is ignored: it matches no setting; did you mean %s?",
 			variable, s.Environment()[0]))
 	}
-	return Warning(fmt.Sprintf("The environment variable %s is ignored: it belongs to no setting.", variable))
+	return Warning(fmt.Sprintf("The environment variable %s is ignored: it matches no setting.", variable))
 }
 
 // nearest returns the setting whose name is most similar, or "" if none is similar enough.

@@ -34,7 +34,7 @@ func normalize(values map[string]rawValue) (warnings []Warning) {
 			place = g.from
 		}
 		warnings = append(warnings, Warning(fmt.Sprintf("%s ends in a line break, which is left out. If the value comes from a file that "+
-			"was saved on Windows, save that file with the line ends of Unix.", place)))
+			"was saved on Windows, save that file with Unix line endings.", place)))
 	}
 	return warnings
 }

@@ -275,7 +275,7 @@ func scanEnvironment(environ []string, flags map[string]rawValue) (map[string]ra
 			case s.Name == "version":
 				warnings = append(warnings, Warning(name+" is set and ignored: --version is a flag only."))
 			case winner != "":
-				warnings = append(warnings, Warning(fmt.Sprintf("%s is set and ignored: %s is stronger.", name, winner)))
+				warnings = append(warnings, Warning(fmt.Sprintf("%s is set and ignored: %s takes precedence.", name, winner)))
 			case withoutLineEnd(value) == "": // absent, but earlier releases used the line end as the value
 				env[s.Name] = rawValue{legacy: value, from: name}
 			default:
@@ -299,7 +299,7 @@ func scanEnvironment(environ []string, flags map[string]rawValue) (map[string]ra
 			warnings = append(warnings, unknownVariable(name))
 		case withoutLineEnd(found[name]) == "":
 		case hidden:
-			warnings = append(warnings, Warning(fmt.Sprintf("%s is set and ignored: --%s is stronger.", name, s.Name)))
+			warnings = append(warnings, Warning(fmt.Sprintf("%s is set and ignored: --%s takes precedence.", name, s.Name)))
 		default:
 			deprecated[setting] = rawValue{text: found[name], source: FromEtcdEnvironment, from: name}
 		}

@@ -202,7 +202,7 @@ func TestUnknownEnvironmentWarns(t *testing.T) {
 	_, warnings := mustParse(t, "holdfast", nil, []string{"ETCD_NMAE=x", "HOLDFAST_DISCOVERY=x", "ETCD_CACHE_BYTES=1",
 		"ETCD_VERSION=3", "ETCDCTL_API=3", "ETCD_QQQQQQQQQQ=1", "PATH=/bin"}, nil)
 	text := []string{"ETCD_VERSION", "did you mean HOLDFAST_CACHE_BYTES?", "did you mean HOLDFAST_NAME?",
-		"ETCD_QQQQQQQQQQ is ignored: it belongs to no setting.", "has been switched off"}
+		"ETCD_QQQQQQQQQQ is ignored: it matches no setting.", "has been switched off"}
 	if len(warnings) != len(text) {
 		t.Fatalf("%d warnings: %q", len(warnings), warnings)
 	}

@@ -77,7 +77,7 @@ func decodePeer(item string) (p Peer, complaint string) {
 	}
 	address = strings.TrimPrefix(strings.TrimSpace(address), "https://")
 	if strings.Contains(address, "://") {
-		return p, fmt.Sprintf("must have only https URLs, because a member is admitted by its certificate (%q is none)", item)
+		return p, fmt.Sprintf("must have only https URLs, because a member is admitted by its certificate (%q is invalid)", item)
 	}
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -85,7 +85,7 @@ func decodePeer(item string) (p Peer, complaint string) {
 	}
 	ip := net.ParseIP(host)
 	if n, err := strconv.Atoi(port); err != nil || n < 2 || n > 65535 || strconv.Itoa(n) != port || ip == nil && !hostName.MatchString(host) || ip.IsUnspecified() {
-		return p, fmt.Sprintf("must have items such as 10.0.0.1, host:2380 or name=https://host:2380, at which others reach a member (%q is none)", item)
+		return p, fmt.Sprintf("must have items such as 10.0.0.1, host:2380 or name=https://host:2380, at which others reach a member (%q is invalid)", item)
 	}
 	p = Peer{Name: strings.TrimSpace(name), Named: named, URL: url.URL{Scheme: "https", Host: net.JoinHostPort(host, port)}}
 	if !named {
@@ -118,7 +118,7 @@ func (c *Config) CheckPeerList() error {
 	case len(c.Peers) > 0 && c.PeersFile != "":
 		return valueError("--peers and --peers-file are both set, but only one of them may be")
 	case len(c.InitialCluster) > 0 || c.Discovers():
-		return valueError("%s says who the members are: leave out --initial-cluster, --discovery-srv and --discovery-endpoints", flag)
+		return valueError("%s defines the members: leave out --initial-cluster, --discovery-srv and --discovery-endpoints", flag)
 	case !c.PeerClientCertificates():
 		return valueError("%s admits members by their certificates: set --secret-file, or --peer-cert-file, --peer-key-file and --peer-trusted-ca-file", flag)
 	case c.MaxLearners == 0:

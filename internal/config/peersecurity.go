@@ -12,11 +12,11 @@ func (c *Config) checkPeerSecurity() error {
 			"or --peer-auto-tls to have one made", c.ListenPeerURLs[i].String())
 	}
 	if len(c.PeerCertAllowedCNs) > 0 && len(c.PeerCertAllowedHostnames) > 0 {
-		return valueError("--peer-cert-allowed-cn and --peer-cert-allowed-hostname are both set: only one of the two can be asked of certificates")
+		return valueError("--peer-cert-allowed-cn and --peer-cert-allowed-hostname are both set: set only one of them")
 	}
 	if c.PeerClientCertAuth && c.PeerTrustedCAFile == "" && c.SecretFile == "" && !c.MakesPeerCertificate() && c.Program != etcdProgram {
-		return valueError("--peer-client-cert-auth is on, but --peer-trusted-ca-file is not set: without it every stranger could come in " +
-			"as a member that any of the public authorities of the Internet has given a certificate")
+		return valueError("--peer-client-cert-auth is on, but --peer-trusted-ca-file is not set: without it anybody could connect " +
+			"as a member with a certificate from any public CA")
 	}
 	if !c.MakesPeerCertificate() {
 		return nil
@@ -33,7 +33,7 @@ func (c *Config) checkPeerSecurity() error {
 		{"--peer-crl-file", c.PeerCRLFile != ""},
 	} {
 		if s.set {
-			return valueError("--peer-auto-tls makes a certificate that nobody vouches for, but %s asks who the others are: "+
+			return valueError("--peer-auto-tls makes a self-signed certificate, but %s needs verified peers: "+
 				"set --peer-cert-file and --peer-key-file instead of --peer-auto-tls", s.flag)
 		}
 	}
@@ -53,21 +53,21 @@ func (c *Config) peerSecurityWarnings() []Warning {
 			continue
 		}
 		if c.PeerCertFile != "" {
-			warn("Members that call at %s speak without TLS, although --peer-cert-file is set: write https:// (or unixs://) for TLS.", u.String())
+			warn("Members that connect to %s do not use TLS, although --peer-cert-file is set: write https:// (or unixs://) for TLS.", u.String())
 		}
 		if c.PeerClientCertificates() {
-			warn("Members that call at %s need no certificate, although one is asked for: they speak without TLS there.", u.String())
+			warn("Members that connect to %s need no certificate, although certificates are required: that URL does not use TLS.", u.String())
 		}
 	}
 	if c.PeerAutoTLS && c.PeerCertFile != "" {
-		warn("--peer-auto-tls is ignored: --peer-cert-file is stronger.")
+		warn("--peer-auto-tls is ignored: --peer-cert-file takes precedence.")
 	}
 	if c.MakesPeerCertificate() {
-		warn("--peer-auto-tls: what members say to each other is secret, but any stranger who reaches the peer URLs may pass for a member.")
+		warn("--peer-auto-tls: peer traffic is encrypted, but anybody who reaches the peer URLs can pose as a member.")
 	}
 	if c.PeerClientCertAuth && c.PeerTrustedCAFile == "" && c.SecretFile == "" {
-		warn("--peer-client-cert-auth is on without --peer-trusted-ca-file: every member comes in that an authority trusted by this " +
-			"operating system has given a certificate.")
+		warn("--peer-client-cert-auth is on without --peer-trusted-ca-file: a member is accepted with a certificate from any CA that this " +
+			"operating system trusts.")
 	}
 	if !c.PeerClientCertificates() && slices.ContainsFunc(c.ListenPeerURLs, IsSecure) && !c.MakesPeerCertificate() {
 		for _, s := range []struct {
@@ -79,7 +79,7 @@ func (c *Config) peerSecurityWarnings() []Warning {
 			{"--peer-cert-allowed-hostname", len(c.PeerCertAllowedHostnames) > 0},
 		} {
 			if s.set {
-				warn("%s counts only for members that are called: those that call are asked for no certificate without "+
+				warn("%s applies only to outgoing peer connections: incoming ones need no certificate without "+
 					"--peer-client-cert-auth and --peer-trusted-ca-file.", s.flag)
 			}
 		}

@@ -29,8 +29,8 @@ func (c *Config) secureDefaults() {
 // checkSecret refuses settings with which members that have a secret would not trust each other.
 func (c *Config) checkSecret() error {
 	if c.SecretFile != "" && (c.PeerCertFile != "" || c.PeerClientCertFile != "") && c.PeerTrustedCAFile == "" {
-		return valueError("--secret-file is set beside a peer certificate, but --peer-trusted-ca-file is not: " +
-			"name the authority of that certificate, or leave the certificate out")
+		return valueError("--secret-file is set together with a peer certificate, but --peer-trusted-ca-file is not: " +
+			"set it to the CA of that certificate, or leave the certificate out")
 	}
 	return nil
 }
@@ -38,7 +38,7 @@ func (c *Config) checkSecret() error {
 // secretWarnings returns a warning for each setting that does less than its name suggests, because of the secret.
 func (c *Config) secretWarnings() (warnings []Warning) {
 	if c.ClientCertUser == "uri" && !c.ClientCertAuth {
-		warnings = append(warnings, "--client-cert-user=uri is ignored: without --client-cert-auth, the certificates of --trusted-ca-file name no users.")
+		warnings = append(warnings, "--client-cert-user=uri is ignored: without --client-cert-auth, the certificates of --trusted-ca-file do not identify users.")
 	}
 	if c.SecretFile == "" {
 		return warnings

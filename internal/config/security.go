@@ -78,7 +78,7 @@ func checkCipherSuites(c *Config) string {
 		if findSuite(tls.CipherSuites(), name) != nil {
 			continue
 		}
-		flaw := "is none that is known"
+		flaw := "is unknown"
 		if findSuite(tls.InsecureCipherSuites(), name) != nil {
 			flaw = "is insecure"
 		}
@@ -110,10 +110,10 @@ func (c *Config) checkSecurity() error {
 		{c.PeerClientCertFile, c.PeerClientKeyFile, "--peer-client-cert-file", "--peer-client-key-file"},
 	} {
 		if pair.key == "" && pair.cert != "" {
-			return valueError("%s is %q, but %s is not set: a certificate is of use only with its private key", pair.certFlag, pair.cert, pair.keyFlag)
+			return valueError("%s is %q, but %s is not set: a certificate needs its private key", pair.certFlag, pair.cert, pair.keyFlag)
 		}
 		if pair.cert == "" && pair.key != "" {
-			return valueError("%s is %q, but %s is not set: a private key is of use only with its certificate", pair.keyFlag, pair.key, pair.certFlag)
+			return valueError("%s is %q, but %s is not set: a private key needs its certificate", pair.keyFlag, pair.key, pair.certFlag)
 		}
 	}
 	for setting, urls := range map[string][]url.URL{
@@ -128,8 +128,8 @@ func (c *Config) checkSecurity() error {
 		}
 	}
 	if c.ClientCertAuth && c.TrustedCAFile == "" && c.SecretFile == "" && c.Program != etcdProgram {
-		return valueError("--client-cert-auth is on, but --trusted-ca-file is not set: without it every client could come in " +
-			"that any of the public authorities of the Internet has given a certificate")
+		return valueError("--client-cert-auth is on, but --trusted-ca-file is not set: without it any client could connect " +
+			"with a certificate from any public CA")
 	}
 	if err := cmp.Or(c.checkPeerSecurity(), c.checkSecret()); err != nil {
 		return err
@@ -167,27 +167,27 @@ func (c *Config) securityWarnings() []Warning {
 			continue
 		}
 		if c.CertFile != "" {
-			warn("Clients at %s speak without TLS, although --cert-file is set: write https:// (or unixs://) for TLS.", u.String())
+			warn("Clients at %s do not use TLS, although --cert-file is set: write https:// (or unixs://) for TLS.", u.String())
 		}
 		if c.ClientCertificates() {
-			warn("Clients at %s need no certificate, although one is asked for: they speak without TLS there.", u.String())
+			warn("Clients at %s need no certificate, although certificates are required: that URL does not use TLS.", u.String())
 		}
 	}
 	if c.AutoTLS && c.CertFile != "" {
-		warn("--auto-tls is ignored: --cert-file is stronger.")
+		warn("--auto-tls is ignored: --cert-file takes precedence.")
 	}
 	if c.ClientCertAuth && c.TrustedCAFile == "" && c.SecretFile == "" {
-		warn("--client-cert-auth is on without --trusted-ca-file: every client comes in that an authority trusted by this " +
-			"operating system has given a certificate.")
+		warn("--client-cert-auth is on without --trusted-ca-file: a client is accepted with a certificate from any CA that this " +
+			"operating system trusts.")
 	}
 	if !c.ClientCertAuth && c.TrustedCAFile != "" {
 		warn("--trusted-ca-file is set without --client-cert-auth: clients need a certificate, but it does not make them a user.")
 	}
 	if !c.ClientCertificates() && c.SecretFile == "" && c.ClientCRLFile != "" {
-		warn("--client-crl-file is ignored: clients are asked for no certificate without --client-cert-auth and --trusted-ca-file.")
+		warn("--client-crl-file is ignored: clients need no certificate without --client-cert-auth and --trusted-ca-file.")
 	}
 	if !c.ClientCertificates() && len(c.ClientCertAllowedHostnames) > 0 {
-		warn("--client-cert-allowed-hostname is ignored: clients are asked for no certificate without --client-cert-auth and --trusted-ca-file.")
+		warn("--client-cert-allowed-hostname is ignored: clients need no certificate without --client-cert-auth and --trusted-ca-file.")
 	}
 	warnings = slices.Concat(warnings, c.peerSecurityWarnings(), c.secretWarnings())
 	if useless := c.uselessSuites(); len(useless) > 0 {

@@ -13,7 +13,7 @@ const (
 var table = []Setting{
 	{
 		Name: "name", Section: Member, Kind: Text, Default: "default",
-		Help:  "The member's name, for people. Each member of a cluster needs its own.",
+		Help:  "The member's human-readable name. Each member of a cluster needs its own.",
 		field: func(c *Config) any { return &c.Name }, check: checkName,
 	},
 	{
@@ -24,7 +24,7 @@ var table = []Setting{
 	{
 		Name: "snapshot-count", Section: Member, Kind: Number, Default: "10000",
 		Help:     "Number of committed transactions to trigger a snapshot to disk.",
-		NoEffect: "the log is cut by its size and by what the store has made durable, not by a count",
+		NoEffect: "the log is truncated by its size and by what the store has made durable, not by a count",
 		field:    func(c *Config) any { return &c.SnapshotCount },
 	},
 	{
@@ -46,7 +46,7 @@ var table = []Setting{
 	},
 	{
 		Name: "memory-mlock", Section: Member, Kind: Bool, Default: "false",
-		Help:  "Keep the memory of the process out of the swap space. The process needs an unlimited limit of locked memory (LimitMEMLOCK=infinity in systemd), or the capability CAP_IPC_LOCK.",
+		Help:  "Keep the memory of the process out of the swap space. The process needs unlimited locked memory (LimitMEMLOCK=infinity in systemd), or the capability CAP_IPC_LOCK.",
 		field: func(c *Config) any { return &c.MemoryMlock },
 	},
 	{
@@ -57,14 +57,14 @@ var table = []Setting{
 	},
 	{
 		Name: "backend-batch-interval", Section: Member, Kind: Duration, Default: "0s", Min: 0, Max: int64(24 * time.Hour),
-		Help:     "How long changes gather before they are committed to the store.",
-		NoEffect: "a change is durable in the log when it is acknowledged, and the store follows by the size of what has gathered",
+		Help:     "How long changes are batched before they are committed to the store.",
+		NoEffect: "a change is durable in the log when it is acknowledged, and the store is flushed by the size of the pending changes",
 		field:    func(c *Config) any { return &c.BackendBatchInterval },
 	},
 	{
 		Name: "backend-batch-limit", Section: Member, Kind: Number, Default: "0", Min: 0, Max: 1 << 40,
-		Help:     "How many changes gather before they are committed to the store.",
-		NoEffect: "a change is durable in the log when it is acknowledged, and the store follows by the size of what has gathered",
+		Help:     "How many changes are batched before they are committed to the store.",
+		NoEffect: "a change is durable in the log when it is acknowledged, and the store is flushed by the size of the pending changes",
 		field:    func(c *Config) any { return &c.BackendBatchLimit },
 	},
 	{
@@ -95,7 +95,7 @@ var table = []Setting{
 	},
 	{
 		Name: "election-timeout", Section: Member, Kind: Milliseconds, Default: "1000", Min: 1, Max: 50_000,
-		Help:  "How long a member waits for a leader before it stands for election, in milliseconds; at least five times --heartbeat-interval.",
+		Help:  "How long a member waits for a leader before it starts an election, in milliseconds; at least five times --heartbeat-interval.",
 		field: func(c *Config) any { return &c.ElectionTimeout },
 	},
 	{
@@ -128,7 +128,7 @@ var table = []Setting{
 	},
 	{
 		Name: "quota-backend-bytes", Section: Member, Kind: Bytes, Default: "0",
-		Help:  "How large the live data may grow before writes are refused. Deleting keys makes room again. A negative value means no limit. 0 means 2GiB under the name etcd, and no limit but the disk's under the name holdfast.",
+		Help:  "How large the live data may grow before writes are refused. Deleting keys frees quota again. A negative value means no limit. 0 means 2GiB if the program runs as etcd, and only the disk's limit if it runs as holdfast.",
 		field: func(c *Config) any { return &c.QuotaBackendBytes },
 	},
 	{
@@ -170,7 +170,7 @@ var table = []Setting{
 	},
 	{
 		Name: "initial-cluster", Section: Clustering, Kind: Members, Default: "${name}=${initial-advertise-peer-urls}",
-		Help:  "The first members of a new cluster, as name=URL pairs. With --initial-cluster-state=existing: the members of the cluster to join, and this one. A member with several URLs is listed once for each. Read only when the data directory is new.",
+		Help:  "The initial members of a new cluster, as name=URL pairs. With --initial-cluster-state=existing: the members of the cluster to join, and this one. A member with several URLs is listed once for each. Read only when the data directory is new.",
 		field: func(c *Config) any { return &c.InitialCluster },
 	},
 	{
@@ -180,29 +180,29 @@ var table = []Setting{
 	},
 	{
 		Name: "initial-cluster-token", Section: Clustering, Kind: Text, Default: "etcd-cluster",
-		Help:  "A word that goes into the ids of a new cluster and its members. Two clusters with different tokens cannot be mixed up.",
+		Help:  "A token from which the ids of a new cluster and its members are derived. Two clusters with different tokens cannot be mixed up.",
 		field: func(c *Config) any { return &c.InitialClusterToken },
 	},
 	{
 		Name: "advertise-client-urls", Section: Clustering, Kind: URLList,
 		Default: "${listen-client-urls}", EtcdDefault: "http://localhost:2379",
-		Help:  "The URLs that the member tells clients to use. etcd requires it whenever --listen-client-urls is set.",
+		Help:  "The client URLs that the member advertises. etcd requires it whenever --listen-client-urls is set.",
 		field: func(c *Config) any { return &c.AdvertiseClientURLs },
 		check: func(c *Config) string { return checkAdvertisedURLs(c.AdvertiseClientURLs) },
 	},
 	{
 		Name: "discovery-srv", Section: Clustering, Kind: Text, Default: "",
-		Help:  "A DNS domain whose SRV records _etcd-server-ssl._tcp and _etcd-server._tcp name the first members of a new cluster. It replaces --initial-cluster. A record with the target \".\" says that the domain does not offer the service, and is skipped.",
+		Help:  "A DNS domain whose SRV records _etcd-server-ssl._tcp and _etcd-server._tcp name the initial members of a new cluster. It replaces --initial-cluster. A record with the target \".\" says that the domain does not offer the service, and is skipped.",
 		field: func(c *Config) any { return &c.DiscoverySRV },
 	},
 	{
 		Name: "discovery-srv-name", Section: Clustering, Kind: Text, Default: "",
-		Help:  "A word that goes into the names of the SRV records that --discovery-srv looks up: _etcd-server-ssl-NAME._tcp and _etcd-server-NAME._tcp.",
+		Help:  "A suffix for the names of the SRV records that --discovery-srv looks up: _etcd-server-ssl-NAME._tcp and _etcd-server-NAME._tcp.",
 		field: func(c *Config) any { return &c.DiscoverySRVName },
 	},
 	{
 		Name: "discovery-endpoints", Section: Clustering, Kind: TextList, Default: "",
-		Help:  "Members of another cluster (Holdfast or etcd) that serves as the registry for the first members of a new cluster. It replaces --initial-cluster and needs --discovery-token.",
+		Help:  "Members of another cluster (Holdfast or etcd) that serves as the registry for the initial members of a new cluster. It replaces --initial-cluster and needs --discovery-token.",
 		field: func(c *Config) any { return &c.DiscoveryEndpoints },
 	},
 	{
@@ -243,7 +243,7 @@ var table = []Setting{
 	},
 	{
 		Name: "discovery-cert", Section: Clustering, Kind: Text, Default: "",
-		Help:  "The certificate to show to --discovery-endpoints (PEM).",
+		Help:  "The client certificate for --discovery-endpoints (PEM).",
 		field: func(c *Config) any { return &c.DiscoveryCertFile },
 	},
 	{
@@ -253,7 +253,7 @@ var table = []Setting{
 	},
 	{
 		Name: "discovery-cacert", Section: Clustering, Kind: Text, Default: "",
-		Help:  "The certificate authorities that are trusted for --discovery-endpoints (PEM).",
+		Help:  "The trusted CA certificates for --discovery-endpoints (PEM).",
 		field: func(c *Config) any { return &c.DiscoveryCAFile },
 	},
 	{
@@ -274,17 +274,17 @@ var table = []Setting{
 	},
 	{
 		Name: "strict-reconfig-check", Section: Clustering, Kind: Bool, Default: "true",
-		Help:  "Refuse membership changes that would cost the cluster its quorum. The setting of the member that receives the request counts.",
+		Help:  "Refuse membership changes that would cost the cluster its quorum. The setting of the member that receives the request applies.",
 		field: func(c *Config) any { return &c.StrictReconfigCheck },
 	},
 	{
 		Name: "pre-vote", Section: Clustering, Kind: Bool, Default: "true",
-		Help:  "Ask the other members whether they would vote before standing for election, so that a member that comes back does not depose a leader. Without it, a leader whose process has ended is replaced only after --election-timeout.",
+		Help:  "Ask the other members whether they would vote before starting an election, so that a member that comes back does not disrupt the leader. Without it, a leader whose process has exited is replaced only after --election-timeout.",
 		field: func(c *Config) any { return &c.PreVote },
 	},
 	{
 		Name: "leader-priority", Section: Clustering, Kind: Number, Default: "0", Min: -100, Max: 100, Own: true,
-		Help:  "How much this member is preferred as leader. A leader hands over to a voter with a higher priority when that one has caught up.",
+		Help:  "How much this member is preferred as leader. The leader transfers leadership to a voter with a higher priority when that one has caught up.",
 		field: func(c *Config) any { return &c.LeaderPriority },
 	},
 	{
@@ -302,13 +302,13 @@ var table = []Setting{
 	{
 		Name: "auto-compaction-retention", Section: Clustering, Kind: Retention, Default: "0",
 		Help: "How much history automatic compaction keeps: with --auto-compaction-mode=periodic a duration such as 5m, or a number of hours; with revision a number of revisions. 0 switches it off. " +
-			"The first periodic compaction runs after that duration, and further ones as often, but at least every hour. The other kind runs every five minutes. The leader's settings count.",
+			"The first periodic compaction runs after that duration, and further ones as often, but at least every hour. Compaction by revision runs every five minutes. The leader's settings apply.",
 		field: func(c *Config) any { return &c.AutoCompactionRetention }, check: checkRetention,
 	},
 
 	{
 		Name: "cert-file", Section: Security, Kind: Text, Default: "",
-		Help:  "The certificate that clients see at https:// and unixs:// URLs, with the intermediate ones after it (PEM). It is read again when it changes, as are all files of this section.",
+		Help:  "The certificate that clients see at https:// and unixs:// URLs, followed by any intermediate certificates (PEM). It is read again when it changes, as are all files of this section.",
 		field: func(c *Config) any { return &c.CertFile },
 	},
 	{
@@ -335,7 +335,7 @@ var table = []Setting{
 	},
 	{
 		Name: "client-cert-user", Section: Security, Kind: Word, Default: "common-name", OneOf: []string{"common-name", "uri"}, Own: true,
-		Help:  "What names the user in a client's certificate. With uri, it is the certificate's URI, such as a SPIFFE ID, and the common name only if there is no URI.",
+		Help:  "Which field of a client certificate is the user name. With uri, it is the certificate's URI, such as a SPIFFE ID, and the common name only if there is no URI.",
 		field: func(c *Config) any { return &c.ClientCertUser },
 	},
 	{
@@ -345,7 +345,7 @@ var table = []Setting{
 	},
 	{
 		Name: "trusted-ca-file", Section: Security, Kind: Text, Default: "",
-		Help:  "The certificate authorities of clients (PEM). As in etcd, clients need a certificate as soon as this is set.",
+		Help:  "The trusted CA certificates for clients (PEM). As in etcd, clients need a certificate as soon as this is set.",
 		field: func(c *Config) any { return &c.TrustedCAFile },
 	},
 	{
@@ -380,7 +380,7 @@ var table = []Setting{
 	},
 	{
 		Name: "peer-cert-file", Section: Security, Kind: Text, Default: "",
-		Help:  "The certificate that other members see at https:// and unixs:// peer URLs, with the intermediate ones after it (PEM).",
+		Help:  "The certificate that other members see at https:// and unixs:// peer URLs, followed by any intermediate certificates (PEM).",
 		field: func(c *Config) any { return &c.PeerCertFile },
 	},
 	{
@@ -390,7 +390,7 @@ var table = []Setting{
 	},
 	{
 		Name: "peer-client-cert-file", Section: Security, Kind: Text, Default: "",
-		Help:  "The certificate that this member shows when it connects to another one (PEM). Without it that is --peer-cert-file.",
+		Help:  "The certificate that this member presents when it connects to a peer (PEM). The default is --peer-cert-file.",
 		field: func(c *Config) any { return &c.PeerClientCertFile },
 	},
 	{
@@ -405,7 +405,7 @@ var table = []Setting{
 	},
 	{
 		Name: "peer-trusted-ca-file", Section: Security, Kind: Text, Default: "",
-		Help:  "The certificate authorities of members (PEM). As in etcd, members that connect need a certificate as soon as this is set.",
+		Help:  "The trusted CA certificates for peers (PEM). As in etcd, members that connect need a certificate as soon as this is set.",
 		field: func(c *Config) any { return &c.PeerTrustedCAFile },
 	},
 	{
@@ -430,7 +430,7 @@ var table = []Setting{
 	},
 	{
 		Name: "peer-skip-client-san-verification", Section: Security, Kind: Bool, Default: "false",
-		Help:  "Accept the certificate of a member that connects even if none of its hosts and IP addresses is the origin of the connection.",
+		Help:  "Accept the certificate of a member that connects even if none of its host names and IP addresses matches the source address of the connection.",
 		field: func(c *Config) any { return &c.PeerSkipClientSANVerification },
 	},
 	{
@@ -470,7 +470,7 @@ var table = []Setting{
 
 	{
 		Name: "enable-pprof", Section: Monitoring, Kind: Bool, Default: "false",
-		Help:  "Serve Go's profiles under /debug/pprof/ on the HTTP ports for clients. Profiles reveal what the member does and cost processor time, so do not leave this on where strangers can connect.",
+		Help:  "Serve Go's profiles under /debug/pprof/ on the HTTP ports for clients. Profiles reveal what the member does and cost CPU time, so do not leave this on where untrusted clients can connect.",
 		field: func(c *Config) any { return &c.EnablePprof },
 	},
 	{
@@ -480,7 +480,7 @@ var table = []Setting{
 	},
 	{
 		Name: "listen-metrics-urls", Section: Monitoring, Kind: URLList, Default: "",
-		Help:  "Further URLs that serve only /metrics, /health, /livez and /readyz. They answer from the first moment of a start. With http:// they need no TLS, even if clients do.",
+		Help:  "Additional URLs that serve only /metrics, /health, /livez and /readyz. They answer as soon as the member starts. With http:// they need no TLS, even if clients do.",
 		field: func(c *Config) any { return &c.ListenMetricsURLs },
 		check: func(c *Config) string { return checkListenURLs(c.ListenMetricsURLs) },
 	},
@@ -491,30 +491,30 @@ var table = []Setting{
 	},
 	{
 		Name: "log-outputs", Section: Logging, Kind: TextList, Default: "default",
-		Help:  "Where log lines go: default (standard error), stderr, stdout, or paths of files. When the reader of standard error or output ends, the member goes on and its lines there are lost.",
+		Help:  "Where log lines go: default (standard error), stderr, stdout, or paths of files. If the process that reads standard error or output exits, the member keeps running and those lines are lost.",
 		field: func(c *Config) any { return &c.LogOutputs }, check: checkOutputs,
 	},
 	{
 		Name: "log-level", Section: Logging, Kind: Word, Default: "info",
 		OneOf: []string{"debug", "info", "warn", "error", "dpanic", "panic", "fatal"},
-		Help:  "The least important log lines that are written.",
+		Help:  "The lowest level that is logged.",
 		field: func(c *Config) any { return &c.LogLevel },
 	},
 	{
 		Name: "log-format", Section: Logging, Kind: Word, Default: "auto", EtcdDefault: "json",
 		OneOf: []string{"json", "console", "auto"},
-		Help:  "json (one object a line), console (lines for people), or auto: console when standard error is a terminal, else json.",
+		Help:  "json (one object a line), console (human-readable), or auto: console when standard error is a terminal, else json.",
 		field: func(c *Config) any { return &c.LogFormat },
 	},
 	{
 		Name: "enable-log-rotation", Section: Logging, Kind: Bool, Default: "false",
-		Help:  "Begin a new log file when the present one is large, as --log-rotation-config-json says. --log-outputs then has exactly one file.",
+		Help:  "Rotate the log file by size, as --log-rotation-config-json specifies. --log-outputs must then have exactly one file.",
 		field: func(c *Config) any { return &c.EnableLogRotation },
 	},
 	{
 		Name: "log-rotation-config-json", Section: Logging, Kind: Text,
 		Default: `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`,
-		Help:    "With --enable-log-rotation: maxsize is how many MB a log file may have, maxage how many days an old one is kept (0: for ever), maxbackups how many old ones are kept (0: all), localtime names them by local time instead of UTC, compress packs them by gzip.",
+		Help:    "With --enable-log-rotation: maxsize is how many MB a log file may have, maxage how many days an old one is kept (0: for ever), maxbackups how many old ones are kept (0: all), localtime names them by local time instead of UTC, compress compresses them with gzip.",
 		field:   func(c *Config) any { return &c.LogRotationConfigJSON }, check: checkRotationJSON, SpansLines: true,
 	},
 	{
@@ -561,12 +561,12 @@ var table = []Setting{
 	},
 	{
 		Name: "compact-hash-check-time", Section: Features, Kind: Duration, Default: "1m0s", Min: int64(time.Millisecond), Max: int64(10000 * time.Hour),
-		Help:  "With --feature-gates=CompactHashCheck=true: how often the leader looks whether there was a compaction whose result the members have not compared yet.",
+		Help:  "With --feature-gates=CompactHashCheck=true: how often the leader checks whether there was a compaction whose result the members have not compared yet.",
 		field: func(c *Config) any { return &c.CompactHashCheckTime },
 	},
 	{
 		Name: "compaction-batch-limit", Section: Features, Kind: Number, Default: "1000", Min: 0, Max: 1_000_000,
-		Help:  "How many revisions one step of a compaction deletes. 0 means 1000. A compaction of a tenth of all versions or more usually has no steps: it deletes them at once, beside the writes.",
+		Help:  "How many revisions one step of a compaction deletes. 0 means 1000. A compaction of a tenth of all versions or more usually has no steps: it deletes them at once, while writes continue.",
 		field: func(c *Config) any { return &c.CompactionBatchLimit },
 	},
 	{
@@ -591,13 +591,13 @@ var table = []Setting{
 	},
 	{
 		Name: "bootstrap-defrag-threshold-megabytes", Section: Features, Kind: Number, Default: "0",
-		Help:     "Defragment the store at the start if that frees so much.",
+		Help:     "Defragment the store at the start if that frees at least this much.",
 		NoEffect: "the store frees space automatically",
 		field:    func(c *Config) any { return &c.BootstrapDefragThreshold },
 	},
 	{
 		Name: "downgrade-check-time", Section: Features, Kind: Duration, Default: "5s", Min: 0, Max: int64(24 * time.Hour),
-		Help:     "How often the leader looks whether a downgrade is complete.",
+		Help:     "How often the leader checks whether a downgrade is complete.",
 		NoEffect: "members tell each other their versions when they connect",
 		field:    func(c *Config) any { return &c.DowngradeCheckTime },
 	},
@@ -609,7 +609,7 @@ var table = []Setting{
 
 	{
 		Name: "force-new-cluster", Section: Unsafe, Kind: Bool, Default: "false",
-		Help:  "Make this member a cluster of its own, with all its data, and remove all others. For the last survivor of a cluster that has lost its majority for good. UNSAFE: writes that only the lost members had acknowledged are lost, and if those members still run there are two clusters. Remove the flag before the next start.",
+		Help:  "Make this member a cluster of its own, with all its data, and remove all others. For the last survivor of a cluster that has lost its quorum for good. UNSAFE: writes that only the lost members had acknowledged are lost, and if those members still run there are two clusters. Remove the flag before the next start.",
 		field: func(c *Config) any { return &c.ForceNewCluster },
 	},
 	{
@@ -620,27 +620,27 @@ var table = []Setting{
 
 	{
 		Name: "audit-log", Section: Holdfast, Kind: Text, Default: "", Own: true,
-		Help:  "A file for one line of JSON about each change, login and refusal of the whole cluster. --log-rotation-config-json says when a new file begins and how long old ones stay.",
+		Help:  "A file for one line of JSON about each change, login and refusal of the whole cluster. --log-rotation-config-json sets when the file is rotated and how long old files are kept.",
 		field: func(c *Config) any { return &c.AuditLog },
 	},
 	{
 		Name: "audit-required", Section: Holdfast, Kind: Bool, Default: "false", Own: true,
-		Help:  "This member refuses changes of clients while --audit-log cannot be written.",
+		Help:  "Refuse changes from clients at this member while --audit-log cannot be written.",
 		field: func(c *Config) any { return &c.AuditRequired }, check: checkAuditFile,
 	},
 	{
 		Name: "audit-skip-prefix", Section: Holdfast, Kind: TextList, Default: "", Own: true,
-		Help:  "Changes of nothing but keys that begin with one of these texts are left out of --audit-log.",
+		Help:  "Changes that touch only keys with one of these prefixes are left out of --audit-log.",
 		field: func(c *Config) any { return &c.AuditSkipPrefix }, check: checkAuditFile,
 	},
 	{
 		Name: "audit-skip-user", Section: Holdfast, Kind: TextList, Default: "", Own: true,
-		Help:  "Changes by these users are left out of --audit-log. Refusals stay in.",
+		Help:  "Changes by these users are left out of --audit-log. Refused requests are still logged.",
 		field: func(c *Config) any { return &c.AuditSkipUser }, check: checkAuditFile,
 	},
 	{
 		Name: "auto-compaction-retention-revisions", Section: Holdfast, Kind: Number, Default: "0", Own: true, Max: 1 << 62,
-		Help:  "How many revisions are kept in addition to a periodic --auto-compaction-retention. A revision is compacted when neither setting keeps it. 0 sets no number.",
+		Help:  "How many revisions are kept in addition to a periodic --auto-compaction-retention. A revision is compacted when neither setting keeps it. 0 switches it off.",
 		field: func(c *Config) any { return &c.AutoCompactionRetentionRevisions },
 	},
 	{
@@ -655,17 +655,17 @@ var table = []Setting{
 	},
 	{
 		Name: "peers-remove-after", Section: Holdfast, Kind: Duration, Default: "5m0s", Own: true, Min: int64(time.Second), Max: int64(10000 * time.Hour),
-		Help:  "How long a member must be both missing from the list of --peers and silent before the leader removes it.",
+		Help:  "How long a member must be both missing from the list of --peers and unreachable before the leader removes it.",
 		field: func(c *Config) any { return &c.PeersRemoveAfter },
 	},
 	{
 		Name: "auto-promote-learners", Section: Holdfast, Kind: Bool, Default: "false", Own: true,
-		Help:  "Promote a learner as soon as it runs and has caught up. The leader's setting counts. Learners in the list of --peers are always promoted.",
+		Help:  "Promote a learner as soon as it runs and has caught up. The leader's setting applies. Learners in the list of --peers are always promoted.",
 		field: func(c *Config) any { return &c.AutoPromoteLearners },
 	},
 	{
 		Name: "console", Section: Holdfast, Kind: Word, Default: "on", EtcdDefault: "off", OneOf: []string{"on", "write", "off"}, Own: true,
-		Help:  "Serve the console, the pages for a browser, at / of the client URLs. Without users and client certificates, only browsers on the member's own machine get in, and can only read; write lets these browsers change data too. off closes the console.",
+		Help:  "Serve the web console at / of the client URLs. Without users and client certificates, only browsers on the member's own machine get in, and can only read; write lets these browsers change data too. off closes the console.",
 		field: func(c *Config) any { return &c.BrowserConsole },
 	},
 	{
@@ -695,7 +695,7 @@ var table = []Setting{
 	},
 	{
 		Name: "index-bytes", Section: Holdfast, Kind: Bytes, Default: "512MiB", Own: true, Min: 0, Max: 1 << 46,
-		Help:  "Memory for an index of all keys, 35 bytes for each. With it a put need not look up the version that it replaces. The member makes the index when these lookups have become expensive, in stores of a few hundred thousand keys and more, and only if all keys fit (0 switches it off).",
+		Help:  "Memory for an index of all keys, 35 bytes for each. With it a put need not look up the version that it replaces. The member builds the index when these lookups have become expensive, in stores of a few hundred thousand keys and more, and only if all keys fit (0 switches it off).",
 		field: func(c *Config) any { return &c.IndexBytes },
 	},
 	{
@@ -705,18 +705,18 @@ var table = []Setting{
 	},
 	{
 		Name: "garbage-bytes", Section: Holdfast, Kind: Bytes, Default: "20MiB", Own: true, Min: mib, Max: 1 << 46,
-		Help:  "How much garbage may gather in memory before Go's garbage collector runs; more if the heap is large, and up to four times as much under a high load. A smaller value takes more processor time. GOGC in the environment takes precedence.",
+		Help:  "How much garbage may accumulate in memory before Go's garbage collector runs; more if the heap is large, and up to four times as much under a high load. A smaller value takes more CPU time. GOGC in the environment takes precedence.",
 		field: func(c *Config) any { return &c.GarbageBytes },
 	},
 	{
 		// 10 ms would save twice as much processor time, but increases the p99 of puts at a steady rate by half.
 		Name: "timer-slack", Section: Holdfast, Kind: Duration, Default: "5ms", Own: true, Min: 0, Max: int64(10 * time.Millisecond),
-		Help:  "How late the operating system may wake the threads of the process. A larger value saves processor time. While a compaction deletes, it is at most 0.2 ms. 0 leaves the system's own value, and so does a system whose value is larger. To set it, the program restarts itself once, with the same process id. Only on Linux with more than one processor.",
+		Help:  "The timer slack: how late the operating system may wake the threads of the process. A larger value saves CPU time. While a compaction deletes, it is at most 0.2 ms. 0 leaves the system's own value, and so does a system whose value is larger. To set it, the program restarts itself once, with the same process id. Only on Linux with more than one CPU.",
 		field: func(c *Config) any { return &c.TimerSlack },
 	},
 	{
 		Name: "huge-pages", Section: Holdfast, Kind: Bool, Default: "true", Own: true,
-		Help:  "Put the buffers of the storage engine into huge pages, which saves processor time. To do that, the program restarts itself once, with the same process id. GLIBC_TUNABLES in the environment takes precedence. Only on Linux with glibc 2.35 or later, and not with the static binaries of a release.",
+		Help:  "Put the buffers of the storage engine into huge pages, which saves CPU time. To do that, the program restarts itself once, with the same process id. GLIBC_TUNABLES in the environment takes precedence. Only on Linux with glibc 2.35 or later, and not with the static binaries of a release.",
 		field: func(c *Config) any { return &c.HugePages },
 	},
 	{
@@ -776,7 +776,7 @@ var table = []Setting{
 	},
 	{
 		Name: "group-commit-interval", Section: Holdfast, Kind: Duration, Default: "2ms", Own: true, Min: 0, Max: int64(20 * time.Millisecond),
-		Help:  "How long writes gather for one sync of the log while at least four arrive in that time. It saves processor time. The leader keeps the interval only while it measures that clients do not write less because of it. 0 starts each sync as early as possible.",
+		Help:  "How long writes are batched for one sync of the log, if at least four arrive in that time. It saves CPU time. The leader keeps the interval only while it measures no loss of write throughput. 0 starts each sync as early as possible.",
 		field: func(c *Config) any { return &c.GroupCommitInterval },
 	},
 	{
@@ -786,42 +786,42 @@ var table = []Setting{
 	},
 	{
 		Name: "archive", Section: Holdfast, Kind: Text, Default: "", Own: true,
-		Help:  "Where the cluster keeps everything that it stores, so that \"holdfast restore\" can bring back any revision and any second: a directory that all members reach, or a bucket of a store that speaks S3, as s3://bucket/prefix?endpoint=URL&region=NAME.",
+		Help:  "Where the cluster archives all its changes, so that \"holdfast restore\" can bring back any revision and any second: a directory that all members reach, or an S3-compatible bucket, as s3://bucket/prefix?endpoint=URL&region=NAME.",
 		field: func(c *Config) any { return &c.Archive }, check: checkArchiveLocation,
 	},
 	{
 		Name: "archive-keep", Section: Holdfast, Kind: Duration, Default: "720h0m0s", Own: true, Min: int64(24 * time.Hour), Max: int64(1_000_000 * time.Hour),
-		Help:  "How long the archive keeps what was stored.",
+		Help:  "How long the archive keeps history.",
 		field: func(c *Config) any { return &c.ArchiveKeep },
 	},
 	{
 		Name: "archive-spool", Section: Holdfast, Kind: Bytes, Default: "10GiB", Own: true, Min: 0, Max: 1 << 46,
-		Help:  "How much of the member's disk its changes may take while the archive is away; they go there when it is back. Unless you set it, it is at most a tenth of the disk. 0 means that nothing is kept so.",
+		Help:  "How much disk space the member may use to spool changes while the archive is unreachable; they are uploaded when it is back. Unless you set it, it is at most a tenth of the disk. 0 switches spooling off.",
 		field: func(c *Config) any { return &c.ArchiveSpool },
 	},
 	{
 		Name: "encryption-key", Section: Holdfast, Kind: TextList, Default: "", Own: true,
-		Help:  "Files with master keys from \"holdfast key new\", or unix:// addresses of Kubernetes KMS v2 plugins. With a key, a new data directory and the archive are encrypted. Each item alone can open them. A file is read again when it changes.",
+		Help:  "Files with master keys from \"holdfast key new\", or unix:// addresses of Kubernetes KMS v2 plugins. With a key, a new data directory and the archive are encrypted. Any one of the keys can decrypt them. A file is read again when it changes.",
 		field: func(c *Config) any { return &c.EncryptionKey },
 	},
 	{
 		Name: "recovery-key", Section: Holdfast, Kind: TextList, Default: "", Own: true,
-		Help:  "Files with public keys from \"holdfast key new --recovery\". Their private halves also open everything that --encryption-key encrypts.",
+		Help:  "Files with public keys from \"holdfast key new --recovery\". Their private keys can also decrypt everything that --encryption-key encrypts.",
 		field: func(c *Config) any { return &c.RecoveryKey },
 	},
 	{
 		Name: "encrypt-data-dir", Section: Holdfast, Kind: Bool, Default: "true", Own: true,
-		Help:  "With false, a new data directory is not encrypted although there is an --encryption-key. The key still opens an encrypted directory and encrypts the archive. Use it to go back to plain members.",
+		Help:  "With false, a new data directory is not encrypted although there is an --encryption-key. The key still opens an encrypted directory and encrypts the archive. Use it to go back to unencrypted members.",
 		field: func(c *Config) any { return &c.EncryptDataDir },
 	},
 	{
 		Name: "scratch-dir", Section: Holdfast, Kind: Text, Default: "", Own: true,
-		Help:  "A directory in memory or on an encrypted volume. A member with an encrypted data directory writes etcd's plain file there, for \"snapshot save\" and --follow, and refuses both without it. Other members use their data directory.",
+		Help:  "A directory in memory or on an encrypted volume. A member with an encrypted data directory writes the unencrypted etcd snapshot there, for \"snapshot save\" and --follow, and refuses both without it. Other members use their data directory.",
 		field: func(c *Config) any { return &c.ScratchDir },
 	},
 	{
 		Name: "follow", Section: Holdfast, Kind: URLList, Default: "", Own: true,
-		Help:  "Members of an etcd or another Holdfast cluster, as URLs. A new cluster copies that source and follows it: it has the same keys, revisions and leases, until it takes over. Set it on every member, since the leader follows. It has no effect on a cluster that was not made in this way.",
+		Help:  "Members of an etcd or another Holdfast cluster, as URLs. A new cluster copies that source and follows it: it has the same keys, revisions and leases, until it takes over. Set it on every member, because whichever member is the leader does the copying. It has no effect on a cluster that was not made in this way.",
 		field: func(c *Config) any { return &c.Follow }, check: checkFollowURLs,
 	},
 	{
@@ -831,12 +831,12 @@ var table = []Setting{
 	},
 	{
 		Name: "follow-cacert", Section: Holdfast, Kind: Text, Default: "", Own: true,
-		Help:  "The certificate authorities that are trusted for --follow (PEM). Without it, those of the operating system are. This file and the next two are read again when they change.",
+		Help:  "The trusted CA certificates for --follow (PEM). Without it, those of the operating system are. This file and the next two are read again when they change.",
 		field: func(c *Config) any { return &c.FollowCAFile },
 	},
 	{
 		Name: "follow-cert", Section: Holdfast, Kind: Text, Default: "", Own: true,
-		Help:  "The certificate to show to --follow (PEM).",
+		Help:  "The client certificate for --follow (PEM).",
 		field: func(c *Config) any { return &c.FollowCertFile },
 	},
 	{
@@ -846,7 +846,7 @@ var table = []Setting{
 	},
 	{
 		Name: "follow-insecure", Section: Holdfast, Kind: Bool, Default: "false", Own: true,
-		Help:  "Allow --follow to name other machines without TLS. Everybody on the way can then read and change what is copied.",
+		Help:  "Allow --follow to connect to other machines without TLS. Anybody on the network path can then read and change what is copied.",
 		field: func(c *Config) any { return &c.FollowInsecure },
 	},
 	{
@@ -866,12 +866,12 @@ var table = []Setting{
 	},
 	{
 		Name: "scrub-bytes", Section: Holdfast, Kind: Bytes, Default: "4MiB", Own: true, Min: 4 * kib, Max: 1 << 40,
-		Help:  "How much of the store that check reads in a second, at most. It takes at most a fiftieth of a processor in any case.",
+		Help:  "How much of the store that check reads in a second, at most. It takes at most 2% of one CPU in any case.",
 		field: func(c *Config) any { return &c.ScrubBytes },
 	},
 	{
 		Name: "snapshot-rate-bytes", Section: Holdfast, Kind: Bytes, Default: "0", Own: true, Min: 0, Max: 1 << 40,
-		Help:  "How many bytes a second this member sends of snapshots to members that lag behind its log, all together (0 sets no limit).",
+		Help:  "The total rate, in bytes a second, at which this member sends snapshots to members that lag behind its log (0 sets no limit).",
 		field: func(c *Config) any { return &c.SnapshotRateBytes },
 	},
 	{
@@ -886,7 +886,7 @@ var table = []Setting{
 	},
 	{
 		Name: "grpc-server", Section: Holdfast, Kind: Word, Default: "fast", Own: true, OneOf: []string{"fast", "grpc-go"},
-		Help:  "The gRPC server for clients. fast is Holdfast's own, which needs a fraction of the processor time. grpc-go is the usual one in Go. Reverse proxies that offer both HTTP/1.1 and HTTP/2 over TLS always get fast.",
+		Help:  "The gRPC server for clients. fast is Holdfast's own, which needs a fraction of the CPU time. grpc-go is the usual one in Go. Reverse proxies that offer both HTTP/1.1 and HTTP/2 over TLS always get fast.",
 		field: func(c *Config) any { return &c.GRPCServer },
 	},
 	{
@@ -896,7 +896,7 @@ var table = []Setting{
 	},
 	{
 		Name: "min-free-bytes", Section: Holdfast, Kind: Bytes, Default: "256MiB", Own: true, Min: 0, Max: 1 << 46,
-		Help:  "Free disk space below which puts are refused, so that deletes and compactions still fit. By default a disk below 2 GiB keeps an eighth free, and at least 16 MiB. 0 switches the check off: a member whose disk is then full stops, and starts again only when there is room.",
+		Help:  "Free disk space below which puts are refused, so that deletes and compactions still fit. By default a disk below 2 GiB keeps an eighth free, and at least 16 MiB. 0 switches the check off: a member whose disk is then full stops, and starts again only when there is free space.",
 		field: func(c *Config) any { return &c.MinFreeBytes },
 	},
 	{

@@ -36,13 +36,13 @@ func (v value) asFlag(s Setting) (g rawValue, complaint string) {
 		parts := make([]string, len(v.list))
 		for i, part := range v.list {
 			if part.shape != scalar || part.read == nil {
-				return rawValue{}, "must be a list of texts"
+				return rawValue{}, "must be a list of strings"
 			}
 			parts[i] = part.text
 		}
 		return rawValue{text: strings.Join(parts, ",")}, ""
 	case v.shape == mapping && s.Kind == Text:
-		return rawValue{}, "must be a single value; a text that begins with { needs quotes"
+		return rawValue{}, "must be a single value; a string that begins with { needs quotes"
 	case v.shape != scalar:
 		return rawValue{}, "must be a single value"
 	case isList || s.Kind == Text || s.Kind == Word || s.Kind == Retention && strings.Trim(v.text, "0123456789") == "":

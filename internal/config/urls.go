@@ -60,7 +60,7 @@ func decodeURL(text string) (_ url.URL, complaint string) {
 		return url.URL{}, fmt.Sprintf("a URL must not have a path (%s ends in %s)", text, u.Path)
 	}
 	if u.RawQuery != "" || u.ForceQuery || u.Fragment != "" || u.User != nil {
-		return url.URL{}, fmt.Sprintf("a URL must be only scheme://host:port (%s is more)", text)
+		return url.URL{}, fmt.Sprintf("a URL must be only scheme://host:port (%s has more parts)", text)
 	}
 	return *u, ""
 }
@@ -112,7 +112,7 @@ func decodeMembers(text string) (members []InitialMember, complaint string) {
 	for _, pair := range pairs {
 		name, u, ok := strings.Cut(pair, "=")
 		if !ok || name == "" {
-			return nil, fmt.Sprintf("must be name=URL pairs with commas between them (%q is none)", pair)
+			return nil, fmt.Sprintf("must be name=URL pairs with commas between them (%q is invalid)", pair)
 		}
 		urls[name] = append(urls[name], u)
 	}

@@ -92,18 +92,18 @@ func notYAML(text string, err error) error {
 		_, message, _ = strings.Cut(message, ": ")
 	} else if name, _, ok := strings.Cut(strings.TrimPrefix(message, "unknown anchor '"), "' referenced"); ok {
 		before, _, _ := strings.Cut(text, "*"+name)
-		return fileError(1+strings.Count(before, "\n"), "*%s refers to a value marked &%[1]s, and there is none before it; a text that begins with * needs quotes", name)
+		return fileError(1+strings.Count(before, "\n"), "*%s refers to a value marked &%[1]s, and there is none before it; a string that begins with * needs quotes", name)
 	}
 	if strings.HasSuffix(message, "alphabetic or numeric character") {
-		return fileError(line, "a text that begins with * or & needs quotes, such as \"*\"")
+		return fileError(line, "a string that begins with * or & needs quotes, such as \"*\"")
 	}
 	lines := strings.Split(strings.ReplaceAll(text, "\r\n", "\n"), "\n")
 	for i := max(0, line-2); i < min(len(lines), line+1); i++ { // the mistake may be in the line before or after
 		switch indent := lines[i][:len(lines[i])-len(strings.TrimLeft(lines[i], " \t"))]; {
 		case strings.Contains(indent, "\t"):
-			return fileError(i+1, "the line begins with a tab: YAML takes blanks alone there")
+			return fileError(i+1, "the line begins with a tab: YAML allows only spaces there")
 		case strings.Contains(lines[i], "\u00A0"):
-			return fileError(i+1, "there is a no-break space (U+00A0), as texts have that were copied from a page: write a blank instead")
+			return fileError(i+1, "there is a no-break space (U+00A0), which is common in text copied from a web page: replace it with a normal space")
 		}
 	}
 	return fileError(line, "this is not understood: %s. It must be YAML with one \"name: value\" a line, where name is that of a flag", message)
@@ -114,7 +114,7 @@ type documentReader struct{ left int }
 // value converts a YAML node. It limits depth and number, because aliases can expand without bound.
 func (r *documentReader) value(n *yaml.Node, depth int) (value, error) {
 	if r.left--; r.left < 0 || depth > maxDepth {
-		return value{}, fileError(n.Line, "the values stand too deep in each other, or are too many: a file may have %d, %d deep", maxValues, maxDepth)
+		return value{}, fileError(n.Line, "the values are nested too deeply, or there are too many: a file may have %d values, nested %d deep", maxValues, maxDepth)
 	}
 	switch n.Kind {
 	case yaml.AliasNode:
@@ -154,7 +154,7 @@ func (r *documentReader) mapping(n *yaml.Node, depth int) (value, error) {
 		first, twice := v.keys[key.Value]
 		switch {
 		case key.Kind != yaml.ScalarNode:
-			return value{}, fileError(one.line, "a list or a mapping stands where the name of a setting must be")
+			return value{}, fileError(one.line, "expected the name of a setting, but found a list or a mapping")
 		case key.Tag == "!!merge" && one.shape == list:
 			merged = append(merged, one.list...)
 		case key.Tag == "!!merge":
@@ -167,7 +167,7 @@ func (r *documentReader) mapping(n *yaml.Node, depth int) (value, error) {
 	}
 	for _, from := range merged {
 		if from.shape != mapping {
-			return value{}, fileError(from.line, "what << brings in must be a mapping")
+			return value{}, fileError(from.line, "the value of the merge key << must be a mapping")
 		}
 		for name, one := range from.keys {
 			if _, own := v.keys[name]; !own {

@@ -61,7 +61,7 @@ func TestDev(t *testing.T) {
 			if len(endpoints) != 3 {
 				t.Fatalf("the endpoints are %q", endpoints)
 			}
-			until("Ctrl-C ends it.")
+			until("Ctrl-C stops it.")
 			client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
 			if err != nil {
 				t.Fatal(err)
@@ -96,7 +96,7 @@ func TestDev(t *testing.T) {
 			if err := cmd.Process.Signal(syscall.SIGINT); err != nil {
 				t.Fatal(err)
 			}
-			until("Ending the cluster.")
+			until("Stopping the cluster.")
 			if err := cmd.Wait(); err != nil {
 				t.Errorf("it ended with %v\n%s", err, stderr.String())
 			}

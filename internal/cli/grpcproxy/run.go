@@ -125,7 +125,7 @@ func (s *settings) run(ctx context.Context) error {
 	select {
 	case err = <-failures:
 	case <-ctx.Done():
-		logger.Info("stopping, as a signal asked for")
+		logger.Info("stopping on a signal")
 	}
 	port.Close()
 	p.watch.cancel() // ends watch streams, which would last for ever

@@ -32,7 +32,7 @@ func (f *facts) refreshTerms(ctx context.Context, o *Options) {
 		return
 	}
 	for _, m := range f.askable() {
-		_ = m.request(ctx, o, "how it is", func(ctx context.Context) error {
+		_ = m.request(ctx, o, "its status", func(ctx context.Context) error {
 			again, err := m.client.Status(ctx, m.endpoint)
 			if err == nil {
 				m.status = again
@@ -75,7 +75,7 @@ func (f *facts) collectHashes(ctx context.Context, o *Options) {
 }
 
 // errOtherCompaction is why two hashes cannot be compared: they cover different histories.
-var errOtherCompaction = errors.New("it has applied another compaction than the other members")
+var errOtherCompaction = errors.New("its compaction revision differs from that of the other members")
 
 // queryClusterData asks the first member that answers for data that is the same on all of them.
 func (f *facts) queryClusterData(ctx context.Context, o *Options) {

@@ -39,9 +39,9 @@ func TestTwoMembersAndThenOne(t *testing.T) {
 	members := together(t, 2)
 	a, b := members[0], members[1]
 	found := examine(t, nil, a.client)
-	expect(t, found, "even-voters", "The cluster has 2 voting members; it survives the loss of no more members than 1 would.")
+	expect(t, found, "even-voters", "The cluster has 2 voting members; it tolerates no more failures than 1 would.")
 	expect(t, found, "peer-localhost", "The member m2 has the peer URL "+b.peer+", which only members on the same machine reach.")
-	expect(t, found, "advertised-localhost", "The member m1 advertises "+a.client+" to clients, which leads each machine to itself.")
+	expect(t, found, "advertised-localhost", "The member m1 advertises "+a.client+" to clients, which works only for clients on the same machine.")
 	absent(t, found, "no-quorum", "no-leader", "member-silent", "hash-differs", "clocks-apart", "leader-changes", "not-ready")
 	if ExitCode(found) != 1 {
 		t.Errorf("the code is %d", ExitCode(found))
@@ -56,20 +56,20 @@ func TestTwoMembersAndThenOne(t *testing.T) {
 	for _, m := range list.Members {
 		ids[m.Name] = m.ID
 	}
-	eventually(t, "slow-peer", fmt.Sprintf("The round trip from %s to member %x takes 102µs or longer one time in a hundred.", a.client, ids["m2"]), func() []Finding {
+	eventually(t, "slow-peer", fmt.Sprintf("The p99 round-trip time from %s to member %x is 102µs or more.", a.client, ids["m2"]), func() []Finding {
 		found = examine(t, func(l *Limits) { l.RoundTrip, l.ElectionFactor, l.Observations = 1, 1e9, 1 }, a.client)
 		// The measured time depends on the machine, so replace it by a fixed value.
 		for i, f := range found {
 			if before, _, ok := strings.Cut(f.Sentence, "takes "); ok && f.ID == "slow-peer" {
-				found[i].Sentence = before + "takes 102µs or longer one time in a hundred."
+				found[i].Sentence = before + "is 102µs or more."
 			}
 			if before, _, ok := strings.Cut(f.Sentence, "takes "); ok && f.ID == "election-too-short" {
-				found[i].Sentence = before + "takes 102µs: leaders will be given up without need."
+				found[i].Sentence = before + "takes 102µs: this causes needless elections."
 			}
 		}
 		return found
 	})
-	expect(t, found, "election-too-short", "The election timeout of "+a.client+" is 500ms, but a round trip to a peer takes 102µs: leaders will be given up without need.")
+	expect(t, found, "election-too-short", "The election timeout of "+a.client+" is 500ms, but a round trip to a peer takes 102µs: this causes needless elections.")
 
 	leader := func() (m *member, other uint64) {
 		s, err := connect(t, a.client).Status(within(t), a.client)
@@ -90,7 +90,7 @@ func TestTwoMembersAndThenOne(t *testing.T) {
 	cut := func() []Finding {
 		found := examine(t, nil, a.client)
 		for i, f := range found {
-			if f.ID == "leader-changes" && strings.HasSuffix(f.Sentence, "as "+a.client+" has seen.") {
+			if f.ID == "leader-changes" && strings.HasSuffix(f.Sentence, "according to "+a.client+".") {
 				found[i].Sentence = "changed"
 			}
 		}
@@ -101,7 +101,7 @@ func TestTwoMembersAndThenOne(t *testing.T) {
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	found = eventually(t, "no-leader", "The member at "+a.client+" knows of no leader.", func() []Finding { return examine(t, nil, a.client) })
+	found = eventually(t, "no-leader", "The member at "+a.client+" has no leader.", func() []Finding { return examine(t, nil, a.client) })
 	expect(t, found, "no-quorum", "Only 1 of 2 voting members answer, and 2 are needed: nothing can be written, and only serializable reads are answered.")
 	expect(t, found, "member-silent", "The member at "+b.client+" does not answer: dial tcp "+hostOf(t, b.client)+": connect: connection refused.")
 	if found[0].Severity != Error || found[0].ID != "no-quorum" {
@@ -190,7 +190,7 @@ func TestContent(t *testing.T) {
 		l.Revisions, l.Leases, l.FreeBytes, l.Observations, l.Sync, l.Apply = 10, 2, 1<<62, 1, 1, 1
 	}, m.client)
 	for i, f := range found { // replace times and sizes that depend on the machine
-		for _, c := range []struct{ id, before, after string }{{"slow-apply", "takes ", " or longer"}, {"slow-sync", "takes ", " or longer"}, {"little-disk-space", "Only ", " are free"}} {
+		for _, c := range []struct{ id, before, after string }{{"slow-apply", "batch is ", " or more"}, {"slow-sync", "syncs is ", " or more"}, {"little-disk-space", "Only ", " are free"}} {
 			start, end := strings.Index(f.Sentence, c.before), strings.Index(f.Sentence, c.after)
 			if f.ID == c.id && start >= 0 && end > start {
 				found[i].Sentence = f.Sentence[:start+len(c.before)] + "#" + f.Sentence[end:]
@@ -200,9 +200,9 @@ func TestContent(t *testing.T) {
 	expect(t, found, "oversized-value", `The value of the key "large" has 900 kB; many such values make every snapshot and every restart slow.`)
 	expect(t, found, "many-leases", "There are 3 leases.")
 	expect(t, found, "near-quota", "The member at "+m.client+" uses 90% of its quota: 900 kB of 1.0 MB.")
-	expect(t, found, "no-compaction", "The history is never compacted: "+m.client+" keeps 15 revisions and has no policy.")
+	expect(t, found, "no-compaction", "The history is never compacted: "+m.client+" keeps 15 revisions and has no auto-compaction.")
 	expect(t, found, "syncs-off", "The member at "+m.client+" runs with --unsafe-no-fsync: a power cut loses acknowledged writes.")
-	expect(t, found, "slow-apply", "The member at "+m.client+" applies slowly: one in a hundred batches takes # or longer.")
+	expect(t, found, "slow-apply", "The member at "+m.client+" applies slowly: the p99 latency of a batch is # or more.")
 	expect(t, found, "little-disk-space", "Only # are free on the disk of "+m.client+".")
 	absent(t, examine(t, func(l *Limits) { l.FreeBytes = 0 }, m.client), "many-leases", "no-compaction", "slow-apply", "little-disk-space")
 }
@@ -215,7 +215,7 @@ func TestSlowDisk(t *testing.T) {
 			found[i].Sentence = before + "takes #"
 		}
 	}
-	expect(t, found, "slow-sync", "The disk of "+m.client+" is slow: one in a hundred syncs of the log takes #")
+	expect(t, found, "slow-sync", "The disk of "+m.client+" is slow: the p99 latency of log syncs is #")
 }
 
 func TestOpenToTheWorld(t *testing.T) {
@@ -255,7 +255,7 @@ func TestAuthentication(t *testing.T) {
 		return examineAs(t, spec, nil)
 	}
 	absent(t, as("eve", "e"), "root-without-password") // a Holdfast member refuses logins with an empty password
-	expect(t, as("", ""), "not-allowed", m.client+" does not tell this user how it is, so that was not looked at.")
+	expect(t, as("", ""), "not-allowed", m.client+" does not let this user see its status, so that check was skipped.")
 	expect(t, as("eve", "wrong"), "login-failed", m.client+" does not accept the user and password: etcdserver: authentication failed, invalid user ID or password.")
 	if _, err := raw.UserChangePassword(within(t), &etcdserverpb.AuthUserChangePasswordRequest{Name: "root", Password: "r"}); err == nil {
 		t.Error("without a user the password was changed")
@@ -278,7 +278,7 @@ func TestAuthenticationWithoutMajority(t *testing.T) {
 	}
 	spec := clientv3.ConfigSpec{Endpoints: []string{a.client}, Secure: &clientv3.SecureConfig{InsecureTransport: true},
 		Auth: &clientv3.AuthConfig{Username: "root", Password: "r"}}
-	found := eventually(t, "no-leader", "The member at "+a.client+" knows of no leader.", func() []Finding {
+	found := eventually(t, "no-leader", "The member at "+a.client+" has no leader.", func() []Finding {
 		summary, err := Cluster(within(t), Options{Spec: spec, Timeout: 3 * time.Second})
 		if err != nil {
 			t.Fatal(err)

@@ -35,7 +35,7 @@ func TestCertificateThatEnds(t *testing.T) {
 	m, spec := secure(t, servertest.Leaf{Hosts: []string{"127.0.0.1"}})
 	found := examineAs(t, spec, nil)
 	for i, f := range found {
-		if before, after, ok := strings.Cut(f.Sentence, " ends on "); ok && f.ID == "certificate-ending" {
+		if before, after, ok := strings.Cut(f.Sentence, " expires on "); ok && f.ID == "certificate-ending" {
 			if !strings.HasPrefix(after, end.UTC().Format("2 January 2006")) || !strings.HasSuffix(after, "hours.") {
 				t.Errorf("the sentence is %q", f.Sentence)
 			}
@@ -48,7 +48,7 @@ func TestCertificateThatEnds(t *testing.T) {
 
 	plain := "http" + strings.TrimPrefix(m.client, "https")
 	spec.Endpoints = []string{plain}
-	expect(t, examineAs(t, spec, nil), "tls-expected", plain+" speaks TLS, but was asked without it.")
+	expect(t, examineAs(t, spec, nil), "tls-expected", plain+" uses TLS, but the client connected without TLS.")
 }
 
 func TestCertificateOfStrangers(t *testing.T) {
@@ -58,19 +58,19 @@ func TestCertificateOfStrangers(t *testing.T) {
 	absent(t, found, "member-silent", "no-endpoint-answers")
 	other := servertest.NewAuthority(t)
 	spec.Secure.Cacert = servertest.WriteFile(t, t.TempDir(), "other.crt", other.PEM)
-	expect(t, examineAs(t, spec, nil), "certificate-untrusted", "The certificate of "+m.client+" was issued by an authority that is not trusted here: authority of a test.")
+	expect(t, examineAs(t, spec, nil), "certificate-untrusted", "The certificate of "+m.client+" was issued by a CA that is not trusted here: authority of a test.")
 }
 
 func TestCertificateIsAsked(t *testing.T) {
 	m, spec := secure(t, servertest.Leaf{Hosts: []string{"127.0.0.1"}}, "--client-cert-auth", "--trusted-ca-file=CA")
-	expect(t, examineAs(t, spec, nil), "certificate-asked", m.client+" asks clients for a certificate, and was shown none.")
+	expect(t, examineAs(t, spec, nil), "certificate-asked", m.client+" requires a client certificate, and none was given.")
 }
 
 func TestPlainWhereTLSIsAsked(t *testing.T) {
 	m := single(t)
 	asked := "https" + strings.TrimPrefix(m.client, "http")
 	found := examineAs(t, clientv3.ConfigSpec{Endpoints: []string{asked}, Secure: &clientv3.SecureConfig{}}, nil)
-	expect(t, found, "plain-expected", asked+" speaks no TLS, but was asked with it.")
+	expect(t, found, "plain-expected", asked+" does not use TLS, but the client connected with TLS.")
 	absent(t, found, "member-silent", "no-endpoint-answers")
 }
 
@@ -83,8 +83,8 @@ func TestCertificateThatDoesNotCount(t *testing.T) {
 		leaf servertest.Leaf
 		says string
 	}{
-		"certificate-ended":     {servertest.Leaf{Hosts: []string{"127.0.0.1"}, Expired: true}, " ended on "},
-		"certificate-not-begun": {servertest.Leaf{Hosts: []string{"127.0.0.1"}, From: begins}, " is valid only from "},
+		"certificate-ended":     {servertest.Leaf{Hosts: []string{"127.0.0.1"}, Expired: true}, " expired on "},
+		"certificate-not-begun": {servertest.Leaf{Hosts: []string{"127.0.0.1"}, From: begins}, " is not valid before "},
 	} {
 		pair := authority.Issue(c.leaf)
 		certificate, err := tls.X509KeyPair(pair.Cert, pair.Key)

@@ -152,12 +152,12 @@ func TestDirectories(t *testing.T) {
 	})
 	t.Run("in use", func(t *testing.T) {
 		m := single(t)
-		only(t, diagnose(t, m.dir), "directory-in-use", "The data directory "+m.dir+" is in use by another process, so its files were not looked at.")
+		only(t, diagnose(t, m.dir), "directory-in-use", "The data directory "+m.dir+" is in use by another process, so its files were not checked.")
 	})
 	t.Run("no FORMAT", func(t *testing.T) {
 		dir := copied(t, whole)
 		remove(t, dir, "FORMAT")
-		only(t, diagnose(t, dir), "no-format-file", dir+" holds a log or a store but no file FORMAT, so that nobody can tell whose data it is.")
+		only(t, diagnose(t, dir), "no-format-file", dir+" holds a log or a store but no FORMAT file, so it is unknown which member the data belongs to.")
 	})
 	for _, name := range []string{"NEW", "QUARANTINE", "DISOWNED"} {
 		t.Run("damaged "+name, func(t *testing.T) {
@@ -216,7 +216,7 @@ func TestDirectories(t *testing.T) {
 	t.Run("store without log", func(t *testing.T) {
 		dir := copied(t, whole)
 		remove(t, dir, "log")
-		only(t, diagnose(t, dir), "store-without-log", dir+" holds a store but no log. What was acknowledged last stands only in the log.")
+		only(t, diagnose(t, dir), "store-without-log", dir+" holds a store but no log. The latest acknowledged writes are only in the log.")
 	})
 	t.Run("log without store", func(t *testing.T) {
 		dir := copied(t, whole)
@@ -261,7 +261,7 @@ func TestDirectories(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		only(t, diagnose(t, dir, foreign), "wrong-owner", filepath.Join(dir, "store-1", entries[0].Name())+" belongs to the user with number 4242, but the data directory to 77.")
+		only(t, diagnose(t, dir, foreign), "wrong-owner", filepath.Join(dir, "store-1", entries[0].Name())+" is owned by uid 4242, but the data directory by 77.")
 	})
 	t.Run("two stores", func(t *testing.T) {
 		dir := copied(t, whole)
@@ -273,7 +273,7 @@ func TestDirectories(t *testing.T) {
 	t.Run("foreign file", func(t *testing.T) {
 		dir := copied(t, whole)
 		write1(t, nil, dir, "notes.txt")
-		only(t, diagnose(t, dir), "foreign-file", dir+"/notes.txt is not of a data directory's layout.")
+		only(t, diagnose(t, dir), "foreign-file", dir+"/notes.txt does not belong in a data directory.")
 	})
 	t.Run("copy of etcd's files", func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "data")
@@ -402,7 +402,7 @@ func TestDirectories(t *testing.T) {
 				found[i].Sentence = before
 			}
 		}
-		expect(t, found, "store-wrong", "The store does not agree with itself")
+		expect(t, found, "store-wrong", "The store is inconsistent")
 	})
 	t.Run("table damaged", func(t *testing.T) {
 		dir := copied(t, whole)

@@ -330,7 +330,7 @@ func (m *endpointState) logIn(ctx context.Context, o *Options, config clientv3.C
 	case err != nil && m.queryWithoutQuorum(ctx, o, config.Username, config.Password):
 		return false
 	case err != nil:
-		m.failed = append(m.failed, failedCheck{"how it is", fmt.Errorf("it could not check the password: %w", err)})
+		m.failed = append(m.failed, failedCheck{"its status", fmt.Errorf("it could not check the password: %w", err)})
 	}
 	_ = m.client.Close()
 	m.client = client
@@ -438,7 +438,7 @@ func (m *endpointState) queryAuthStatus(ctx context.Context, o *Options) (timedO
 
 // queryStatus asks the endpoint for its status, the members and the alarms.
 func (m *endpointState) queryStatus(ctx context.Context, o *Options) {
-	err := m.request(ctx, o, "how it is", func(ctx context.Context) (err error) {
+	err := m.request(ctx, o, "its status", func(ctx context.Context) (err error) {
 		m.status, err = m.client.Status(ctx, m.endpoint)
 		return err
 	})
@@ -450,7 +450,7 @@ func (m *endpointState) queryStatus(ctx context.Context, o *Options) {
 		return
 	}
 	m.id = m.status.Header.MemberId
-	_ = m.request(ctx, o, "who the members are", func(ctx context.Context) error {
+	_ = m.request(ctx, o, "the member list", func(ctx context.Context) error {
 		answer, err := m.client.MemberList(ctx, clientv3.WithSerializable())
 		if err == nil {
 			m.memberList = answer.Members
@@ -460,7 +460,7 @@ func (m *endpointState) queryStatus(ctx context.Context, o *Options) {
 	if m.status.Leader == 0 {
 		return // the list of alarms waits for a leader
 	}
-	_ = m.request(ctx, o, "which alarms there are", func(ctx context.Context) error {
+	_ = m.request(ctx, o, "the alarms", func(ctx context.Context) error {
 		answer, err := m.client.AlarmList(ctx)
 		if err == nil {
 			m.alarms = answer.Alarms

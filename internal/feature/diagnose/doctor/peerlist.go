@@ -11,13 +11,13 @@ import (
 
 // peerListConditions are about the list of --peers and --peers-file.
 var peerListConditions = []Condition{
-	{"peers-unreadable", Warning, "The member at {endpoint} cannot use its list: {cause}.",
-		"Correct the file. Until then this member admits and removes nobody while it leads."},
-	{"peers-differ", Warning, "The members have different lists: {lists}.",
-		"Give every member the same --peers or --peers-file. The leader's list counts, so the next election may change who is admitted or removed."},
-	{"member-unlisted", Warning, "The member {name} at {urls} is not in the list.",
-		"If it is to leave, stop it: the leader removes it after --peers-remove-after. Otherwise list it with exactly that URL."},
-	{"peer-not-joined", Warning, "{url} is in the list, but is no member.",
+	{"peers-unreadable", Warning, "The member at {endpoint} cannot use its peer list: {cause}.",
+		"Correct the file. Until then this member neither admits nor removes members while it is the leader."},
+	{"peers-differ", Warning, "The members have different peer lists: {lists}.",
+		"Give every member the same --peers or --peers-file. The leader's list applies, so the next election may change who is admitted or removed."},
+	{"member-unlisted", Warning, "The member {name} at {urls} is not in the peer list.",
+		"To remove it, stop it: the leader removes it after --peers-remove-after. Otherwise list it with exactly that URL."},
+	{"peer-not-joined", Warning, "{url} is in the peer list, but is not a member.",
 		"Start the member there, or take it out of the list. If it runs, its log and its /readyz say what it waits for."},
 	{"removed-files", Warning, "{path} has the files of a member that the cluster has removed.",
 		"Delete the folder when you know that the cluster has everything. After a mistaken --force-new-cluster it may be the only copy of some writes."},

@@ -21,10 +21,10 @@ func TestPeerLists(t *testing.T) {
 			t.Errorf("nothing is wrong, but the findings are %+v", found)
 		}
 	}
-	expect(t, check(listing("u1", "u2"), listing()), "peers-differ", "The members have different lists: none (e2), u1,u2 (e1).")
+	expect(t, check(listing("u1", "u2"), listing()), "peers-differ", "The members have different peer lists: none (e2), u1,u2 (e1).")
 	found := check(listing("u1", "u3"), &holdfastpb.MemberDetails{Peers: []string{"u1", "u3"}, PeersError: "gone", RemovedFolders: []string{"d/removed/2"}})
-	expect(t, found, "member-unlisted", "The member b at u2 is not in the list.")
-	expect(t, found, "peer-not-joined", "u3 is in the list, but is no member.")
-	expect(t, found, "peers-unreadable", "The member at e2 cannot use its list: gone.")
+	expect(t, found, "member-unlisted", "The member b at u2 is not in the peer list.")
+	expect(t, found, "peer-not-joined", "u3 is in the peer list, but is not a member.")
+	expect(t, found, "peers-unreadable", "The member at e2 cannot use its peer list: gone.")
 	expect(t, found, "removed-files", "d/removed/2 on the machine of b has the files of a member that the cluster has removed.")
 }

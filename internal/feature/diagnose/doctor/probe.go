@@ -36,11 +36,11 @@ func parseEndpoint(endpoint string, secure bool) (address, error) {
 		return a, nil
 	case "http", "https":
 	default:
-		return a, fmt.Errorf("the scheme %q is none of http, https, unix and unixs", scheme)
+		return a, fmt.Errorf("the scheme %q is not http, https, unix or unixs", scheme)
 	}
 	u, err := url.Parse(endpoint)
 	if err != nil {
-		return a, fmt.Errorf("it is no URL: %w", err)
+		return a, fmt.Errorf("it is not a URL: %w", err)
 	}
 	a.host, a.secure = u.Host, scheme == "https"
 	return a, nil
@@ -91,7 +91,7 @@ func (a address) handshake(ctx context.Context, c *tls.Config) (certificates []*
 		return state.PeerCertificates, asked, nil
 	}
 	if err == nil {
-		err = errors.New("it showed no certificate")
+		err = errors.New("it presented no certificate")
 	}
 	return nil, asked, err
 }

@@ -11,7 +11,7 @@ import (
 
 // The advice for the situations of docs/operations/disaster.md. A line is a step. A test compares the steps with that page.
 const (
-	adviceNobodyAnswers = "Check that --endpoints names all members, and that no firewall blocks the way. " +
+	adviceNobodyAnswers = "Check that --endpoints lists all members, and that no firewall blocks them. " +
 		"Start stopped members with their data directories, then check again: \"holdfast status\".\n" +
 		"If a member does not start, read its log and check its files: \"holdfast doctor --data-dir=DIRECTORY\".\n" +
 		"Only if no member's data survives, restore the archive or the last backup: \"holdfast restore SOURCE --data-dir=new.holdfast\"."
@@ -36,7 +36,7 @@ const (
 	adviceAskAnother    = "It cannot check a password in that state. Ask another member for the repair: \"holdfast member repair NAME --endpoints=OTHER\"."
 	adviceAlone         = "There is no other member to fetch the data from. Stop the member, and restore the archive or the last backup: " +
 		"\"holdfast restore SOURCE --data-dir=new.holdfast\"."
-	adviceFenced = "This is no member's id: a cut-over or a failback has raised the alarm to stop writes here. " +
+	adviceFenced = "This is not a member's id: a cut-over or a failback has raised the alarm to stop writes here. " +
 		"Run \"holdfast follow status\" here and at the other cluster to see which of them takes the writes."
 
 	adviceNoSpace = "See whether the disk's reserve (--min-free-bytes) or the quota (--quota-backend-bytes) is reached: \"holdfast endpoint status --cluster\".\n" +
@@ -45,7 +45,7 @@ const (
 
 	adviceAskAsRoot = "Ask as a user with the role root: \"holdfast status --user=root\"."
 
-	advicePeerCertificate = "Replace the file that --peer-cert-file names; the member takes a new one without a restart."
+	advicePeerCertificate = "Replace the file of --peer-cert-file; the member reloads it without a restart."
 )
 
 // nameOf returns the name of a member, or its id if it has never run.
@@ -108,7 +108,7 @@ func (f *facts) addNoQuorum(r *findingList, id string, pairs ...string) {
 func (f *facts) describeHighest() string {
 	members := slices.DeleteFunc(f.responding(), (*endpointState).quarantined)
 	if len(members) == 0 {
-		return "Name them all in --endpoints."
+		return "List them all in --endpoints."
 	}
 	exact := !slices.ContainsFunc(members, func(m *endpointState) bool { return m.details == nil })
 	position := func(m *endpointState) []uint64 {

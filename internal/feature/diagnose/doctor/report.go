@@ -179,7 +179,7 @@ func (f *facts) addUnreported() {
 			case r.Older, len(member.ClientURLs) == 0 && !r.Connected: // checkQuorum reports one that has never run
 				continue
 			case r.Connected:
-				at.failed = []failedCheck{{"how it is", errors.New(r.Error)}}
+				at.failed = []failedCheck{{"its status", errors.New(r.Error)}}
 			default:
 				at.err = errors.New(r.Error)
 			}

@@ -14,12 +14,12 @@ import (
 // secretConditions are about the cluster's secret and the certificates of clients.
 var secretConditions = []Condition{
 	{"secret-readable", Warning, "Every user on the machine of {endpoint} may read the secret file, and so act as a member or as root.",
-		"Let only the member's user read the file of --secret-file. If strangers may have read it, change the secret."},
+		"Let only the member's user read the file of --secret-file. If others may have read it, change the secret."},
 	{"secrets-differ", Warning, "The members have different secret files: {secrets}.",
 		"Copy the newest file to every member before the next edit. \"holdfast secret status\" shows each member's step."},
 	{"secret-change-unfinished", Warning, "A change of the secret is unfinished: the members still trust the old secret.",
-		"\"holdfast secret status\" names the next step."},
-	{"client-certificate-ending", Warning, "The certificate of the client {client} ends on {date}.",
+		"\"holdfast secret status\" shows the next step."},
+	{"client-certificate-ending", Warning, "The certificate of the client {client} expires on {date}.",
 		"Give the client a new certificate, and let it connect again. With a secret, holdfast certificate issue makes one."},
 }
 

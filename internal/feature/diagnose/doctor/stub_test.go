@@ -173,7 +173,7 @@ func TestMembersThatDiffer(t *testing.T) {
 		},
 		"proposals-pending": {
 			func(a, b *stub) { b.metrics = "etcd_server_proposals_pending 1001\n" },
-			func(a, b *stub) string { return "1001 writes wait at " + b.url + " to be decided." },
+			func(a, b *stub) string { return "1001 writes at " + b.url + " are waiting to be committed." },
 		},
 		"slow-watchers": {
 			func(a, b *stub) {
@@ -190,7 +190,7 @@ func TestMembersThatDiffer(t *testing.T) {
 		"no-metrics": {
 			func(a, b *stub) { b.metrics = "" },
 			func(a, b *stub) string {
-				return "The metrics of " + b.url + " cannot be read: the answer is 404 Not Found. Disk, network and queues were not looked at."
+				return "The metrics of " + b.url + " cannot be read: the answer is 404 Not Found. Disk, network and queues were not checked."
 			},
 		},
 		"root-without-password": {
@@ -238,7 +238,7 @@ func TestFailedChecks(t *testing.T) {
 				t.Errorf("found %+v", found)
 			}
 			if method == "KV/Range" {
-				expect(t, found, "check-failed", a.url+" did not tell the keys and values, so that was not looked at: rpc error: code = DeadlineExceeded desc = too slow.")
+				expect(t, found, "check-failed", a.url+" did not report the keys and values, so that check was skipped: rpc error: code = DeadlineExceeded desc = too slow.")
 			}
 		})
 	}

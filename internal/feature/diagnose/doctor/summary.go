@@ -155,7 +155,7 @@ func (f *facts) listMembers() []Member {
 			r, _ := f.reportOf(member.ID)
 			v.Silent, v.Older, v.SilentSeconds = cmp.Or(r.GetError(), "it does not answer"), f.runs(member), time.Duration(r.GetSilentNanoseconds()).Seconds()
 			if v.Older && r == nil {
-				v.Silent = "it does not tell its state"
+				v.Silent = "it does not report its state"
 			}
 		}
 		list = append(list, v)
