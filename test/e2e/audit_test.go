@@ -50,7 +50,7 @@ func TestAuditCommands(t *testing.T) {
 	}
 	do(c.Delete(ctx, "/app/", clientv3.WithPrefix()))
 	await(0, []string{"audit", "--prefix=/app/secrets/", "--kind=DeleteRange"}, `last_key:"/app/secrets/99"`)
-	await(0, []string{"audit", "--prefix=/app/t"}, "No line fits")
+	await(0, []string{"audit", "--prefix=/app/t"}, "No line matches")
 
 	do(nil, os.Rename(path, path+".1"))
 	do(c.Put(ctx, "rotated", "1"))

@@ -268,7 +268,7 @@ func TestBackupsOfTwoClusters(t *testing.T) {
 	b := &backedUp{t: t, dir: filepath.Join(t.TempDir(), "backups")}
 	one, other := servertest.Start(t, "--initial-cluster-token=one"), servertest.Start(t, "--initial-cluster-token=other")
 	b.run(0, "Saved", "backup", b.dir, "--endpoints", one.Endpoint())
-	b.run(0, "is of another cluster", "backup", b.dir, "--endpoints", other.Endpoint())
+	b.run(0, "belongs to another cluster", "backup", b.dir, "--endpoints", other.Endpoint())
 	b.run(0, "--keep has removed nothing", "backup", b.dir, "--endpoints", one.Endpoint(), "--keep=1")
 	if chains, err := backup.List(vfs.Default, b.dir); err != nil || len(chains) != 3 {
 		t.Errorf("the directory has %v, %v", chains, err)

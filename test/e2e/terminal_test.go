@@ -44,11 +44,11 @@ func TestTerminal(t *testing.T) {
 		t.Errorf("after yes: %q, stored %q", out, stored())
 	}
 	put()
-	if out := typed("del '' --prefix --yes", ""); strings.Contains(out, "Go on?") || stored() != "" {
+	if out := typed("del '' --prefix --yes", ""); strings.Contains(out, "Continue?") || stored() != "" {
 		t.Errorf("with --yes: %q, stored %q", out, stored())
 	}
 	put()
-	if out := typed("del key", ""); strings.Contains(out, "Go on?") || stored() != "" {
+	if out := typed("del key", ""); strings.Contains(out, "Continue?") || stored() != "" {
 		t.Errorf("one key: %q, stored %q", out, stored())
 	}
 	if out := typed("auth disable", "n\n"); !strings.Contains(out, "nothing was done") {
@@ -75,7 +75,7 @@ func TestTerminal(t *testing.T) {
 	put()
 	r := run(t, "del", "", "--prefix", "--endpoints="+server.Endpoint())
 	mustPrint(t, r, 0)
-	if strings.Contains(r.Stderr, "Go on?") || stored() != "" {
+	if strings.Contains(r.Stderr, "Continue?") || stored() != "" {
 		t.Errorf("a script is asked: %q", r.Stderr)
 	}
 }

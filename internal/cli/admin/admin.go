@@ -80,7 +80,7 @@ func Main(version client.Version, args []string, out, failures io.Writer) int {
 	}
 	cobra.EnablePrefixMatching = true
 	flags := root.PersistentFlags()
-	flags.StringVarP(&t.format, "write-out", "w", "simple", "the form of the output: fields, json, protobuf, simple or table")
+	flags.StringVarP(&t.format, "write-out", "w", "simple", "output format: fields, json, protobuf, simple or table")
 	flags.DurationVar(&t.timeout, "timeout", 10*time.Second, "accepted for compatibility; has no effect because a directory that is in use is refused at once")
 	root.AddCommand(t.snapshotCommand(), t.importCommand(), t.hashCommand(), t.migrateCommand(), t.defragCommand(), t.boltCommand(), t.versionCommand(version))
 	root.SetArgs(args)

@@ -43,9 +43,9 @@ type archiveLine struct {
 func (t *tool) archiveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "archive [directory or s3://bucket/prefix]",
-		Short: "Say how the archive of a cluster is, and what can be restored from it",
-		Long: `Say how far the archive has come that members write with --archive, who cannot use it and why, from when to when it can be restored, how
-large it is, and how its last trial went. The members are asked. With a directory or bucket no member is asked, and all that is in it is listed.`,
+		Short: "Show the state of a cluster's archive, and what can be restored from it",
+		Long: `Show the archive that members write with --archive: its latest revision, which members cannot use it and why, the time range that can be
+restored, its size, and the result of its last trial restore. With a directory or bucket, the command lists its contents and contacts no member.`,
 	}
 	settings := client.NewSettings(c)
 	var keys client.KeyFlags
@@ -69,7 +69,7 @@ large it is, and how its last trial went. The members are asked. With a director
 			return t.showArchive(cmd, path, &keys, true)
 		}),
 	}
-	verify.Flags().StringP("write-out", "w", "simple", "`format` of the answer: simple, fields, json, table")
+	verify.Flags().StringP("write-out", "w", "simple", "output `format`: simple, fields, json, table")
 	keys.AddTo(verify.Flags())
 	c.AddCommand(verify)
 	return c
@@ -260,5 +260,5 @@ func explainChoice(place string, err error) error {
 	for _, s := range choice.Lines {
 		fmt.Fprintf(&list, "\n  %s (%v)", objstore.Join(place, s.Line.Folder), s)
 	}
-	return client.BadArguments("%s holds several clusters, or several pasts of one; name the folder of the one that you want:%s", place, list.String())
+	return client.BadArguments("%s holds several clusters, or several histories of one; specify the folder of the one that you want:%s", place, list.String())
 }

@@ -38,7 +38,7 @@ func (t *tool) backupListCommand() *cobra.Command {
 	var flags client.KeyFlags
 	c := &cobra.Command{
 		Use:   "list <directory>",
-		Short: "Say which backups are in a directory, and what can be restored",
+		Short: "List the backups in a directory, and what can be restored",
 		RunE: onePath("backup list needs one directory", func(cmd *cobra.Command, path string) error {
 			chains, err := listBackups(path)
 			if err != nil {
@@ -79,14 +79,14 @@ func listBackups(path string) ([]backup.Chain, error) {
 		return nil, fmt.Errorf("%s is a file, but must be a directory of backups: %w", path, err)
 	}
 	r.Close()
-	return nil, fmt.Errorf("%s is a file, but must be a directory of backups: name the directory that holds it; \"snapshot status\" and \"snapshot restore\" read snapshots", path)
+	return nil, fmt.Errorf("%s is a file, but must be a directory of backups: specify the directory that holds it; \"snapshot status\" and \"snapshot restore\" read snapshots", path)
 }
 
 func (t *tool) backupVerifyCommand() *cobra.Command {
 	var flags client.KeyFlags
 	c := &cobra.Command{
 		Use:   "verify <directory>",
-		Short: "Read all backups in a directory and check that they are what was written",
+		Short: "Read all backups in a directory and check that they are intact",
 		RunE: onePath("backup verify needs one directory", func(cmd *cobra.Command, path string) error {
 			chains, err := listBackups(path)
 			if err != nil {

@@ -54,7 +54,7 @@ type outputFile struct {
 func issueCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "issue <name>",
-		Short: "Write a client's certificate, its key, and the authority of the members",
+		Short: "Write a client's certificate, its key, and the members' CA certificate",
 		Long: "Writes <name>.crt, <name>.key and ca.crt, which a client needs as --cert, --key and --cacert. If authentication is\n" +
 			"enabled, the client is the user <name>. No member needs to run.",
 		Example: "  holdfast certificate issue app --secret-file=/etc/holdfast/secret",
@@ -62,7 +62,7 @@ func issueCommand() *cobra.Command {
 	dir := c.Flags().String("dir", ".", "`directory` for the files")
 	days := c.Flags().Int("days", 365, "how many `days` the certificate is valid")
 	force := c.Flags().Bool("force", false, "replace files that exist")
-	noUser := c.Flags().Bool("no-user", false, "name no user, for grpc-proxy and for clients that log in with a password")
+	noUser := c.Flags().Bool("no-user", false, "put no user name in the certificate, for grpc-proxy and for clients that log in with a password")
 	nameAction(c, func(cmd *cobra.Command, secretFile, name string) error {
 		if err := tlsconf.CheckName(name); err != nil {
 			return client.BadArguments("%v", err)
@@ -102,7 +102,7 @@ func writeFiles(files []outputFile, replace bool) error {
 			return err
 		case bytes.Equal(old, f.content):
 		case !replace:
-			return fmt.Errorf("%s exists with another content, so nothing was written: choose another --dir, or replace the files with --force", f.path)
+			return fmt.Errorf("%s exists with different content, so nothing was written: choose another --dir, or replace the files with --force", f.path)
 		default:
 			writes = append(writes, func() error {
 				return directory.UpdateFile(f.path, func(string) ([]byte, error) { return f.content, nil })

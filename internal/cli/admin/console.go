@@ -179,7 +179,7 @@ func (p *consoleProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case !admitted:
 		http.Error(w, `The link works once, in one browser. Run "holdfast console" again.`, http.StatusForbidden)
 	case origin != "" && origin != "http://"+r.Host, !firstPage && site != "" && site != "same-origin" && site != "none":
-		http.Error(w, "Only the console's own pages may ask for this.", http.StatusForbidden)
+		http.Error(w, "Only the console's own pages may make this request.", http.StatusForbidden)
 	case !firstPage && !strings.HasPrefix(path.Clean(r.URL.Path), "/console/"):
 		http.NotFound(w, r)
 	default:

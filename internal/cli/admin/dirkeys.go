@@ -45,7 +45,7 @@ func (k *newDirKeys) addTo(c *cobra.Command) {
 	k.AddTo(c.Flags())
 	k.AddRecoveryTo(c.Flags())
 	encrypt, unset := strconv.ParseBool(os.Getenv("HOLDFAST_ENCRYPT_DATA_DIR"))
-	c.Flags().BoolVar(&k.encrypt, "encrypt-data-dir", encrypt || unset != nil, "with false, the new directory is plain although there is an --encryption-key")
+	c.Flags().BoolVar(&k.encrypt, "encrypt-data-dir", encrypt || unset != nil, "with false, the new directory is unencrypted although there is an --encryption-key")
 }
 
 // addScratchTo adds the flag for the commands that read etcd's files.

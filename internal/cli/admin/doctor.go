@@ -20,24 +20,24 @@ func doctorCommand() *cobra.Command {
 	var keys crypt.Flags
 	c := &cobra.Command{
 		Use:   "doctor",
-		Short: "Say what is wrong with a cluster or a data directory, and what to do",
-		Long: "Looks at a running cluster (--endpoints, and every member that these name), or at the data directory of a stopped member\n" +
-			"(--data-dir), and says in plain sentences what is wrong and what to do, the worst first. It changes nothing.\n\n" +
+		Short: "Diagnose a cluster or a data directory, and show what to do",
+		Long: "Checks a running cluster (--endpoints, and every member in their member lists), or the data directory of a stopped member\n" +
+			"(--data-dir), and reports what is wrong and what to do, the most severe first. It changes nothing.\n\n" +
 			"Exits with 0 if nothing is wrong, with 1 if there are warnings, with 2 if there are errors.",
 	}
 	settings := client.NewSettings(c)
 	c.Flags().Lookup("wide").Hidden = false
-	c.Flags().StringVar(&dataDir, "data-dir", "", "look at the `directory` of a stopped member instead of a cluster")
+	c.Flags().StringVar(&dataDir, "data-dir", "", "check the data `directory` of a stopped member instead of a cluster")
 	keys.AddTo(c.Flags())
 	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return client.BadArguments("doctor takes no arguments: name a cluster with --endpoints or a data directory with --data-dir")
+			return client.BadArguments("doctor takes no arguments: specify a cluster with --endpoints or a data directory with --data-dir")
 		}
 		if dataDir == "" && cmd.Flags().Changed("data-dir") {
-			return client.BadArguments("--data-dir is empty: name a directory, or leave it out to look at a cluster")
+			return client.BadArguments("--data-dir is empty: specify a directory, or leave it out to check a cluster")
 		}
 		if dataDir != "" && cmd.Flags().Changed("endpoints") {
-			return client.BadArguments("doctor looks at a cluster or at a data directory: give --endpoints or --data-dir, not both")
+			return client.BadArguments("doctor checks a cluster or a data directory: give --endpoints or --data-dir, not both")
 		}
 		if dataDir == "" && cmd.Flags().Changed("encryption-key") {
 			return client.BadArguments("--encryption-key is for --data-dir: the members of a cluster check their own keys")
@@ -47,7 +47,7 @@ func doctorCommand() *cobra.Command {
 			return err
 		}
 		if form != "simple" && form != "json" && form != "table" {
-			return client.BadArguments("--write-out is %q, but doctor knows simple, json and table", form)
+			return client.BadArguments("--write-out is %q, but doctor supports simple, json and table", form)
 		}
 		summary := &doctor.Summary{}
 		if dataDir != "" {

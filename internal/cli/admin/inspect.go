@@ -27,7 +27,7 @@ import (
 func inspectCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "inspect",
-		Short: "Look into the files of a stopped member and check them",
+		Short: "Inspect and check the files of a stopped member",
 	}
 	var member stoppedMember
 	member.keys.AddTo(c.PersistentFlags())
@@ -85,7 +85,7 @@ func walCommand(m *stoppedMember) *cobra.Command {
 		}),
 	}
 	c.Flags().BoolVar(&records, "records", false, "print a line for each record")
-	c.Flags().BoolVar(&cut, "cut", false, "say what cutting a damaged log would lose")
+	c.Flags().BoolVar(&cut, "cut", false, "show what cutting a damaged log would lose")
 	c.Flags().BoolVar(&yes, "yes", false, "with --cut: cut it")
 	return c
 }
@@ -118,8 +118,8 @@ func dumpLog(out io.Writer, dataDir string, d *datadir.Dir, records bool) error 
 	if r.Damage != nil {
 		fmt.Fprintf(out, "DAMAGED          %v\n", r.Damage)
 		fmt.Fprintf(out, "behind it        %d intact records\n", r.Behind)
-		fmt.Fprintf(out, "Restore the member from a backup, or remove it from its cluster and let it join anew; "+
-			"\"%s\" says what the last resort would lose.\n", shell.Command("holdfast", "inspect", "wal", "--cut", "--data-dir="+dataDir))
+		fmt.Fprintf(out, "Restore the member from a backup, or remove it from its cluster and let it join again; "+
+			"\"%s\" shows what would be lost by cutting the log, which is the last resort.\n", shell.Command("holdfast", "inspect", "wal", "--cut", "--data-dir="+dataDir))
 		return errDamaged
 	}
 	if _, err := fmt.Fprintln(out, "The log is whole."); err != nil {
@@ -186,8 +186,8 @@ func storeCommand(m *stoppedMember) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "store",
 		Short: "Dump and check the store",
-		Long: "Says whose store it is, where it stands, and what it holds.\n\n" +
-			"With --check every block of every file is read and its checksum compared, and the history is held against the versions.",
+		Long: "Shows which member the store belongs to, how far it has applied the log, and what it holds.\n\n" +
+			"With --check every block of every file is read and its checksum compared, and the history is checked against the versions.",
 		Args: cobra.NoArgs,
 		RunE: runInspection(m, "store", func(cmd *cobra.Command, out io.Writer, d *datadir.Dir) error {
 			fs := d.Encrypting(vfs.Default)
@@ -216,7 +216,7 @@ func checkStore(cmd *cobra.Command, out io.Writer, fs vfs.FS, dir string) error 
 		fmt.Fprintf(out, "DAMAGED          %v\n", c)
 	}
 	if len(broken) > 0 {
-		fmt.Fprintln(out, "Restore the member from a backup, or remove it from its cluster and let it join anew.")
+		fmt.Fprintln(out, "Restore the member from a backup, or remove it from its cluster and let it join again.")
 		return errDamaged
 	}
 	db, err := store.OpenReadOnly(fs, dir, store.Options{})

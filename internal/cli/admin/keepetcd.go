@@ -23,19 +23,19 @@ func keepEtcdCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "keep-etcd --file=<file>",
 		Short: "Keep an etcd data file current, from which an etcd can be started",
-		Long: `Keep a file equal to this cluster, a fraction of a second behind, until the command is stopped. At any time, "etcdutl snapshot restore"
-makes an etcd of it that has the same keys, revisions, versions, leases, users and passwords.
+		Long: `Keep a file in sync with this cluster, a fraction of a second behind, until the command is stopped. At any time, "etcdutl snapshot restore"
+turns it into an etcd that has the same keys, revisions, versions, leases, users and passwords.
 
 The file may be copied or restored from meanwhile; give etcdutl --skip-hash-check then. When the command is stopped, it writes the hash
-that etcdutl wants otherwise. When it starts again, it goes on with the file. If the cluster has compacted what came since, it makes a new
-one, which needs room for both.
+that etcdutl otherwise requires. When it starts again, it resumes with the same file. If the cluster has compacted the changes since then, it
+writes a new file, which needs disk space for both.
 
-It exits with 0 when a signal stops it, and with 1 if it cannot begin. After that it tries again whatever fails, and says so in its log.`,
+It exits with 0 when a signal stops it, and with 1 if it cannot start. After that it logs every failure and retries.`,
 		Example: `  follow keep-etcd --endpoints=10.0.0.1:2379,10.0.0.2:2379 --file=/srv/etcd-ready.db
   etcdutl snapshot restore /srv/etcd-ready.db --skip-hash-check --data-dir=/var/lib/etcd`,
 	}
 	settings := client.NewSettings(c)
-	c.Flags().StringVar(&file, "file", "", "the `file` to keep current; a directory beside it holds what is on its way")
+	c.Flags().StringVar(&file, "file", "", "the `file` to keep current; a directory beside it holds its temporary files")
 	c.Flags().StringVar(&metrics, "metrics-addr", "", "`host:port` of a listener for /metrics, and for /health, which fails while the file is 10 s behind")
 	_ = c.MarkFlagFilename("file")
 	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {

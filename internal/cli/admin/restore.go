@@ -33,7 +33,7 @@ func (s *stateFlags) addTo(f *pflag.FlagSet) {
 	f.Int64Var(&s.revision, "to-revision", 0, "restore the keys as of this `revision` (default the last)")
 	f.Uint64Var(&s.index, "to-index", 0, "with --to-revision and an archive: take leases, users and roles as of the log entry with this `index`; "+
 		"the commands that are printed for the other members have it")
-	f.StringVar(&s.at, "at", "", "restore the state of this `time`, or the last backup before it: 17:03, \"2026-01-31 17:00:05\", or 36h or 7d for so long ago")
+	f.StringVar(&s.at, "at", "", "restore the state of this `time`, or the last backup before it: 17:03, \"2026-01-31 17:00:05\", or 36h or 7d for that long ago")
 }
 
 // wanted returns the state that the flags select. An unusable value, as from an unset variable of a script, is an error
@@ -45,7 +45,7 @@ func (s *stateFlags) wanted(f *pflag.FlagSet) (want archive.Query, err error) {
 	case f.Changed("to-index") && (s.index < 1 || s.revision < 1):
 		return want, client.BadArguments("--to-index must be above 0, and needs --to-revision")
 	case f.Changed("at") && s.revision > 0:
-		return want, client.BadArguments("--to-revision and --at both say what is restored: give one of them")
+		return want, client.BadArguments("--to-revision and --at both select the state to restore: give one of them")
 	case f.Changed("at") && s.at == "":
 		return want, client.BadArguments("--at is empty; leave it out to restore the last state")
 	case f.Changed("at"):
@@ -64,12 +64,12 @@ func (t *tool) restoreCommand() *cobra.Command {
 	var allowUnencrypted bool
 	c := &cobra.Command{
 		Use:   "restore <directory> --data-dir {directory} [options]",
-		Short: "Make the data directory of a member of a new cluster out of an archive or out of backups",
-		Long: "Makes the data directory of a member of a new cluster out of an archive, which members write with --archive, or out of what " +
-			"\"backup\" has written: the last state, that of a time (--at), or that of a revision (--to-revision). An archive has every " +
-			"second, a directory of backups the moments at which one was taken.\n\n" +
+		Short: "Restore an archive or backups into the data directory of a new cluster's member",
+		Long: "Creates the data directory of a new cluster's member from an archive, which members write with --archive, or from what " +
+			"\"backup\" has written: the latest state, or the state at a time (--at) or a revision (--to-revision). An archive can restore any " +
+			"second; backups can restore only the moments at which they were taken.\n\n" +
 			"For a cluster run it for one member with the whole --initial-cluster. It prints the commands that restore the same state for the " +
-			"others. Or restore a single member and let the others join it. What is read is not changed.",
+			"others. Or restore a single member and let the others join it. The source is not changed.",
 		RunE: onePath("restore needs one directory with an archive or backups", func(cmd *cobra.Command, path string) error {
 			want, err := state.wanted(cmd.Flags())
 			if err != nil {
@@ -98,7 +98,7 @@ func (t *tool) restoreCommand() *cobra.Command {
 	}
 	g.addTo(c, ".holdfast")
 	token := c.Flags().Lookup("initial-cluster-token")
-	token.DefValue, token.Usage = "", "what tells the new cluster from all others; the same for all its members (default one that is made of the source)"
+	token.DefValue, token.Usage = "", "token that distinguishes the new cluster from all others; the same for all its members (default derived from the source)"
 	g.addBumpFlags(c, safeBump)
 	state.addTo(c.Flags())
 	client.AddAllowUnencrypted(c.Flags(), &allowUnencrypted)
@@ -185,7 +185,7 @@ func restoreArchive(cmd *cobra.Command, o restore.Options, keys client.Keys, lin
 		fmt.Fprintln(stderr, "That is the last state in the archive.")
 	}
 	if len(lines) > 1 {
-		fmt.Fprintf(stderr, "It is from %s (%v); the place has other lines, too.\n", place, chosen)
+		fmt.Fprintf(stderr, "It is from %s (%v); the archive has other histories, too.\n", place, chosen)
 	}
 	same := archive.Query{Revision: plan.Target.Revision, Index: plan.Target.Index}
 	for {

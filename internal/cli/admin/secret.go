@@ -20,11 +20,11 @@ import (
 type secretEdit struct{ name, short, from, to, next string }
 
 var secretEdits = []secretEdit{
-	{"add", "Begin a change of the secret: add a new one, which members only trust", tlsconf.StepSingle, tlsconf.StepAdded,
+	{"add", "Start rotating the secret: add a new one, which members trust but do not use yet", tlsconf.StepSingle, tlsconf.StepAdded,
 		`Then give every client new files with "holdfast certificate issue", and run "holdfast secret switch".`},
-	{"switch", "Let the members use the new secret, and still trust the old one", tlsconf.StepAdded, tlsconf.StepSwitched,
+	{"switch", "Switch the members to the new secret; they still trust the old one", tlsconf.StepAdded, tlsconf.StepSwitched,
 		`Then run "holdfast secret drop".`},
-	{"drop", "Finish a change: delete the old secret, which closes its connections", tlsconf.StepSwitched, tlsconf.StepSingle,
+	{"drop", "Finish the rotation: delete the old secret, and close the connections that use it", tlsconf.StepSwitched, tlsconf.StepSingle,
 		"That finishes the change."},
 }
 
@@ -35,7 +35,7 @@ func editFrom(step string) secretEdit {
 
 // secretCommand returns the commands for the secret from which a cluster derives its certificates.
 func secretCommand() *cobra.Command {
-	c := &cobra.Command{Use: "secret", Short: "Make and change the secret from which a cluster derives its certificates"}
+	c := &cobra.Command{Use: "secret", Short: "Create and rotate the secret from which a cluster derives its certificates"}
 	c.AddCommand(secretStatusCommand(), &cobra.Command{
 		Use:   "new <file>",
 		Short: "Write a new secret to a file, for \"serve --secret-file\"",
@@ -91,7 +91,7 @@ func secretAction(c *cobra.Command, run func(cmd *cobra.Command, path, form stri
 			return client.BadArguments("secret %s takes no arguments, and needs --secret-file", cmd.Name())
 		}
 		if form != "simple" && (cmd.Name() != "status" || form != "json" && form != "table") {
-			return client.BadArguments("--write-out is %q, which secret %s does not know", form, cmd.Name())
+			return client.BadArguments("--write-out is %q, which secret %s does not support", form, cmd.Name())
 		}
 		return run(cmd, path, form, func() ([]doctor.MemberSecret, error) {
 			return doctor.Secrets(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout})
@@ -166,7 +166,7 @@ func checkClients(members []doctor.MemberSecret) error {
 func secretStatusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
-		Short: "Show which secrets each member has, and the next step of a change",
+		Short: "Show which secrets each member has, and the next step of a rotation",
 		Long:  "Asks every member which secrets and revocations it has. Exits with 1 unless all have the same as the file of --secret-file.",
 	}
 	secretAction(c, func(cmd *cobra.Command, path, form string, ask askFunc) error {

@@ -17,7 +17,7 @@ import (
 )
 
 func (t *tool) snapshotCommand() *cobra.Command {
-	c := &cobra.Command{Use: "snapshot <subcommand>", Short: "Save, look at and restore snapshots"}
+	c := &cobra.Command{Use: "snapshot <subcommand>", Short: "Save, inspect and restore snapshots"}
 	c.AddCommand(t.snapshotStatusCommand(), t.snapshotRestoreCommand())
 	return c
 }
@@ -34,7 +34,7 @@ type snapshotStatus struct {
 func (t *tool) snapshotStatusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status <filename>",
-		Short: "Say what is in a snapshot: hash, revision, records, bytes, version of the storage",
+		Short: "Show a snapshot's hash, revision, number of records, size and storage version",
 		RunE: onePath("snapshot status needs one file", func(cmd *cobra.Command, path string) error {
 			progress := client.StartProgress(cmd, "reading %s", path)
 			defer progress.End()
@@ -85,7 +85,7 @@ func (g *memberFlags) addTo(c *cobra.Command, suffix string) {
 	f.StringVar(&g.name, "name", "default", "the new member's name, as in --initial-cluster")
 	f.StringVar(&g.dataDir, "data-dir", "", "the directory to make; it must be empty or not exist (default <name>"+suffix+")")
 	f.StringVar(&g.cluster, "initial-cluster", "", "all members of the new cluster, as name=peer URL with commas between them (default \"default=http://localhost:2380\", with the member's own name)")
-	f.StringVar(&g.token, "initial-cluster-token", "etcd-cluster", "what tells the new cluster from others; the same for all its members")
+	f.StringVar(&g.token, "initial-cluster-token", "etcd-cluster", "token that distinguishes the new cluster from others; the same for all its members")
 	f.StringVar(&g.peerURLs, "initial-advertise-peer-urls", defaultPeerURLs, "the new member's peer URLs, as in --initial-cluster")
 	_ = c.MarkFlagDirname("data-dir")
 	g.keys.addTo(c)
@@ -94,8 +94,8 @@ func (g *memberFlags) addTo(c *cobra.Command, suffix string) {
 // addBumpFlags adds the flags that raise the revision. Without them it stays as it is.
 func (g *memberFlags) addBumpFlags(c *cobra.Command, defaultBump uint64) {
 	f := c.Flags()
-	f.Uint64Var(&g.bump, "bump-revision", defaultBump, "by how much the revision is raised, so that none is given out twice; 0 leaves it")
-	f.BoolVar(&g.markCompacted, "mark-compacted", defaultBump > 0, "call everything up to the raised revision compacted, so that watchers read anew; needed with --bump-revision")
+	f.Uint64Var(&g.bump, "bump-revision", defaultBump, "how much to raise the revision, so that no revision is used twice; 0 leaves it unchanged")
+	f.BoolVar(&g.markCompacted, "mark-compacted", defaultBump > 0, "mark everything up to the raised revision as compacted, so that watchers list their keys again; needed with --bump-revision")
 }
 
 // options checks the flags with the server's own parser, and returns the options to restore from the path from.
@@ -111,7 +111,7 @@ func (g *memberFlags) options(from string) (restore.Options, error) {
 		return restore.Options{}, err
 	}
 	if g.bump > 0 != g.markCompacted {
-		return restore.Options{}, client.BadArguments("--mark-compacted must be given with --bump-revision above 0, and only then: watchers have to read anew when revisions are raised")
+		return restore.Options{}, client.BadArguments("--mark-compacted must be given with --bump-revision above 0, and only then: watchers must list their keys again when revisions are raised")
 	}
 	o := restore.Options{From: from, DataDir: cmp.Or(g.dataDir, g.name+g.suffix), Name: c.Name, Token: c.InitialClusterToken, Members: c.InitialCluster}
 	o.BumpRevision, o.MarkCompacted = int64(min(g.bump, 1<<62)), g.markCompacted
@@ -130,7 +130,7 @@ func (t *tool) snapshotRestoreCommand() *cobra.Command {
 	}
 	c := &cobra.Command{
 		Use:   "restore <filename> --data-dir {directory} [options]",
-		Short: "Make the data directory of a member of a new cluster out of a snapshot",
+		Short: "Restore a snapshot into the data directory of a new cluster's member",
 		RunE: onePath("snapshot restore needs one file", func(cmd *cobra.Command, path string) error {
 			o, err := g.options(path)
 			if err != nil {
@@ -145,7 +145,7 @@ func (t *tool) snapshotRestoreCommand() *cobra.Command {
 	g.keys.addScratchTo(c)
 	f := c.Flags()
 	f.StringVar(&walDir, "wal-dir", "", "the directory for the new member's log (default: the data directory)")
-	f.BoolVar(&skipHash, "skip-hash-check", false, "take a file without a checksum behind it, such as one copied from a data directory")
+	f.BoolVar(&skipHash, "skip-hash-check", false, "accept a file without a checksum at its end, such as one copied from a data directory")
 	f.Uint64Var(&mmap, "initial-memory-map-size", 0, "accepted for compatibility; has no effect because the file is only read")
 	g.addBumpFlags(c, defaultBump)
 	return c
@@ -157,11 +157,11 @@ func (t *tool) importCommand() *cobra.Command {
 	var walDir string
 	c := &cobra.Command{
 		Use:   "import <snapshot or etcd data directory> --data-dir {directory} [options]",
-		Short: "Make the data directory of a member out of etcd's data, with all revisions",
+		Short: "Create a member's data directory from etcd's data, with all revisions",
 		Long: "Reads a snapshot (\"etcdctl snapshot save\"), or the data directory of an etcd that has stopped, its log included, and makes " +
 			"the data directory of a Holdfast member with the same revisions, versions, leases, users and roles.\n\n" +
 			"For a cluster run it for each member, from the same file and with the same --initial-cluster and --initial-cluster-token, or " +
-			"for one member and let the others join it. What is read is not changed.",
+			"for one member and let the others join it. The source is not changed.",
 		RunE: onePath("import needs a snapshot or an etcd data directory", func(cmd *cobra.Command, path string) error {
 			o, err := g.options(path)
 			if err != nil {
@@ -176,7 +176,7 @@ func (t *tool) importCommand() *cobra.Command {
 	g.keys.addScratchTo(c)
 	c.Flags().StringVar(&walDir, "wal-dir", "", "the `directory` of etcd's log, if it was started with --wal-dir")
 	_ = c.MarkFlagDirname("wal-dir")
-	c.Flags().BoolVar(&skipHash, "skip-hash-check", false, "take a file without a checksum behind it, such as one copied from a data directory")
+	c.Flags().BoolVar(&skipHash, "skip-hash-check", false, "accept a file without a checksum at its end, such as one copied from a data directory")
 	return c
 }
 
@@ -204,7 +204,7 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*client.Progress)
 		printf("Revisions below %d are compacted.", r.Compacted)
 	}
 	if o.BumpRevision > 0 {
-		printf("The revision was raised by %d and everything before called compacted, so that no client takes what was restored for what it "+
+		printf("The revision was raised by %d and all earlier ones were marked as compacted, so that no client mistakes restored data for what it "+
 			"saw before; --bump-revision=0 --mark-compacted=false keeps the revisions.", o.BumpRevision)
 	}
 	if r.Replayed > 0 {

@@ -24,23 +24,23 @@ import (
 func statusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
-		Short: "Show whether the cluster is well, and what to do if it is not",
+		Short: "Show whether the cluster is healthy, and what to do if it is not",
 		Long: "Shows on one screen the health of the cluster, its members, alarms, backups and certificates, and the next step.\n" +
 			"One member is enough, even without a quorum. With passwords, that needs a user with the role root. It changes nothing.\n\n" +
 			"Exits with 0 if the cluster is healthy, 1 if there are warnings, 2 if it is degraded or unavailable, and 3 if no member\n" +
-			"has told its state.",
+			"has reported its state.",
 	}
 	settings := client.NewSettings(c)
 	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return client.BadArguments("status takes no arguments: name the cluster with --endpoints")
+			return client.BadArguments("status takes no arguments: specify the cluster with --endpoints")
 		}
 		spec, timeout, form, err := settings.Read(cmd)
 		if err != nil {
 			return client.BadArguments("%w", err) // exit code 1 would mean warnings
 		}
 		if form != "simple" && form != "json" && form != "table" {
-			return client.BadArguments("--write-out is %q, but status knows simple, json and table", form)
+			return client.BadArguments("--write-out is %q, but status supports simple, json and table", form)
 		}
 		s, err := doctor.Cluster(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout, ConnectionFlags: settings.ConnectionFlags(cmd), Quick: true})
 		if err != nil {

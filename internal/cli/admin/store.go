@@ -30,7 +30,7 @@ func (t *tool) hashCommand() *cobra.Command {
 	var keys crypt.Flags
 	c := &cobra.Command{
 		Use:   "hashkv <data directory>",
-		Short: "Hash what a stopped member holds, as the API's HashKV does",
+		Short: "Hash the keys of a stopped member, as the API's HashKV does",
 		RunE: onePath("hashkv needs the data directory of a stopped member", func(cmd *cobra.Command, path string) error {
 			var s hashStatus
 			progress := client.StartProgress(cmd, "hashing the keys in %s", path)
@@ -54,7 +54,7 @@ func (t *tool) hashCommand() *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().Int64Var(&revision, "rev", 0, "the revision up to which is hashed; 0 for the latest")
+	c.Flags().Int64Var(&revision, "rev", 0, "hash up to this revision; 0 for the latest")
 	keys.AddTo(c.Flags())
 	return c
 }
@@ -63,7 +63,7 @@ func (t *tool) hashCommand() *cobra.Command {
 // command for snapshots.
 func withStore(path string, keys *crypt.Flags, read func(*store.DB) error) error {
 	if info, statErr := os.Stat(path); statErr == nil && !info.IsDir() {
-		return fmt.Errorf("%s is a file: name the data directory of a stopped member; \"snapshot status\" looks at snapshots", path)
+		return fmt.Errorf("%s is a file: specify the data directory of a stopped member; \"snapshot status\" inspects snapshots", path)
 	}
 	return withDirectory(path, keys, false, func(d *datadir.Dir) (err error) {
 		db, err := store.OpenReadOnly(d.Encrypting(vfs.Default), d.StoreDir(), store.Options{})
@@ -81,7 +81,7 @@ func (t *tool) migrateCommand() *cobra.Command {
 	var keys crypt.Flags
 	c := &cobra.Command{
 		Use:   "migrate --data-dir {directory} --target-version {version}",
-		Short: "Say whether a data directory fits a version",
+		Short: "Check whether a data directory needs migration for a version",
 		Long: "etcd's data directories have a schema for each version, and migrate changes it. A Holdfast directory has one format, which " +
 			"every version since the first reads, so there is nothing to migrate; to go to etcd, restore a snapshot there.",
 		RunE: client.PathAction(func(cmd *cobra.Command, args []string) error {
@@ -107,7 +107,7 @@ func (t *tool) defragCommand() *cobra.Command {
 	var dir string
 	c := &cobra.Command{
 		Use:   "defrag --data-dir {directory}",
-		Short: "Say that a store needs no defragmentation",
+		Short: "Do nothing: a Holdfast store needs no defragmentation",
 		RunE: client.PathAction(func(cmd *cobra.Command, args []string) error {
 			if dir == "" {
 				return client.BadArguments("defrag needs --data-dir")
@@ -117,9 +117,9 @@ func (t *tool) defragCommand() *cobra.Command {
 				_, err = os.Stat(filepath.Join(files, "FORMAT"))
 			}
 			if err != nil {
-				return fmt.Errorf("%s is no data directory of Holdfast's: %w", dir, err)
+				return fmt.Errorf("%s is not a Holdfast data directory: %w", dir, err)
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s needs no defragmentation: Holdfast gives the space of what is deleted back by itself.\n", dir)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s needs no defragmentation: Holdfast frees the space of deleted data automatically.\n", dir)
 			return err
 		}),
 	}
@@ -131,7 +131,7 @@ func (t *tool) defragCommand() *cobra.Command {
 func (t *tool) boltCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:                "bbolt",
-		Short:              "Say why there is no bbolt file to look into",
+		Short:              "Explain why there is no bbolt file to inspect",
 		DisableFlagParsing: true,
 		RunE: client.Action(func(*cobra.Command, []string) error {
 			return errors.New("there is no bbolt file: \"holdfast inspect store\" shows what a data directory holds, and " +

@@ -33,7 +33,7 @@ func (f *program) alarmDisarmCommand() *cobra.Command {
 		Short: "Clear all alarms",
 		Long: `Clear all alarms.
 
-An alarm whose cause is still there comes back. Those about room clear themselves when there is room again.`,
+An alarm whose cause is still there comes back. NOSPACE clears itself when there is free space again.`,
 	}
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 0 {

@@ -130,7 +130,7 @@ func (c *connector) archiveState(cmd *cobra.Command) (*archiveState, error) {
 		return nil, withExitCode(exitFailed, errors.New(state.Failures[0].Error))
 	}
 	if state.Place == "" {
-		return nil, &exitError{code: exitFailed, err: errors.New("this cluster has no archive"), hint: "Start all members with --archive, or name an archive: holdfast archive DIRECTORY."}
+		return nil, &exitError{code: exitFailed, err: errors.New("this cluster has no archive"), hint: "Start all members with --archive, or specify an archive: holdfast archive DIRECTORY."}
 	}
 	state.checkLocations(places)
 	return state, nil
@@ -146,7 +146,7 @@ func (a *archiveState) checkLocations(places []memberArchive) {
 		switch p.place {
 		case a.Place:
 		case "":
-			a.Failures = append(a.Failures, archiveFailure{Endpoint: p.endpoint, Error: "it has no --archive, so nothing is archived while it leads; start all members with the same"})
+			a.Failures = append(a.Failures, archiveFailure{Endpoint: p.endpoint, Error: "it has no --archive, so nothing is archived while it is the leader; start all members with the same"})
 		default:
 			a.Failures = append(a.Failures, archiveFailure{Endpoint: p.endpoint, Error: fmt.Sprintf("its --archive is %s; start all members with the same", p.place)})
 		}

@@ -35,7 +35,7 @@ func (f *program) auditCommand() *cobra.Command {
 		Use:   "audit [file]",
 		Short: "Show who has changed what, and who was refused",
 		Long: `Show the lines of an audit file: changes, logins and refusals, with time, user, address, method and keys. Without a file, the
-file of the member at --endpoints is read, which is for root only. With one, it and the full files beside it are read, and no
+file of the member at --endpoints is read, which is for root only. With one, it and the rotated files beside it are read, and no
 member is asked. Members write such files with "serve --audit-log".
 
 If lines are damaged or missing, the others are shown, and the command exits with 1.
@@ -89,11 +89,11 @@ If lines are damaged or missing, the others are shown, and the command exits wit
 		}),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.prefix, "prefix", "", "only what concerns keys that begin with this text")
+	flags.StringVar(&o.prefix, "prefix", "", "only lines about keys with this prefix")
 	flags.StringVar(&o.by, "by", "", "only what this user has done or tried")
 	flags.StringVar(&o.kind, "kind", "", "only this method, or refused")
-	flags.StringVar(&o.since, "since", "", "only what is newer than this `time`: 17:03, \"2026-01-31 17:00:05\", or 30m or 7d for so long ago")
-	flags.BoolVar(&follow, "follow", false, "go on with what happens from now on")
+	flags.StringVar(&o.since, "since", "", "only what is newer than this `time`: 17:03, \"2026-01-31 17:00:05\", or 30m or 7d for that long ago")
+	flags.BoolVar(&follow, "follow", false, "keep printing new lines as they are written")
 	cmd.AddCommand(f.auditVerifyCommand())
 	return cmd
 }
@@ -107,7 +107,7 @@ func (o *auditFilter) parse(now time.Time) (err error) {
 
 // printNoMatch prints that no line has passed the filter, and which methods the file contains.
 func (o *auditFilter) printNoMatch(w io.Writer, kinds map[string]bool) {
-	text := "No line fits."
+	text := "No line matches."
 	if o.kind != "" && len(kinds) > 0 {
 		text += " The kinds in the file are " + strings.Join(slices.Sorted(maps.Keys(kinds)), ", ") + "."
 	}
@@ -223,7 +223,7 @@ func (c *connector) auditLines(ctx context.Context, endpoints []string, request 
 	defer cancel()
 	refused := func(err error) error {
 		if status.Code(err) == codes.Unimplemented {
-			err = errors.New("the server has no audit: it is etcd's, of an earlier Holdfast, or a proxy; name the members themselves, or read a file")
+			err = errors.New("the server has no audit: it is an etcd, an earlier Holdfast or a proxy; point --endpoints at the members, or read a file")
 		} else {
 			err = plainError(ctx, err)
 		}

@@ -21,7 +21,7 @@ func (f *program) auditVerifyCommand() *cobra.Command {
 minute each member tells the cluster the hash of its last line, so that a file that was rewritten as a whole is found, too.
 
 Without a file, those of the members at --endpoints are checked against what every one of them knows. With a file, it and the
-full files beside it are checked, against the cluster only if --endpoints is given.
+rotated files beside it are checked, against the cluster only if --endpoints is given.
 
 It exits with 0 if every line is as it was written, and with 1 if one is not, if lines are missing, or if a file is empty.`,
 		Example: `  audit verify --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379

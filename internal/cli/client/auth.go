@@ -13,18 +13,18 @@ import (
 func (f *program) authCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "auth <subcommand>",
-		Short: "Let permissions count, or not",
-		Long: `Let permissions count, or not.
+		Short: "Enable or disable authentication",
+		Long: `Enable or disable authentication.
 
 As long as authentication is not enabled, everybody may do everything. To enable it there must be a user root who
-has the role root; "auth enable" makes that role, and gives it to that user, if need be.`,
+has the role root; "auth enable" creates that role and grants it to that user if necessary.`,
 	}
 	cmd.AddCommand(f.authStatusCommand(), f.authEnableCommand(), f.authDisableCommand())
 	return cmd
 }
 
 func (f *program) authStatusCommand() *cobra.Command {
-	return requestCommand(f, "status", "Show whether permissions count", 0, "auth status command does not accept any arguments",
+	return requestCommand(f, "status", "Show whether authentication is enabled", 0, "auth status command does not accept any arguments",
 		func(ctx context.Context, client *clientv3.Client, p authInfoPrinter, _ []string) error {
 			resp, err := client.AuthStatus(ctx)
 			if err != nil {
@@ -35,7 +35,7 @@ func (f *program) authStatusCommand() *cobra.Command {
 }
 
 func (f *program) authEnableCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "enable", Short: "Let permissions count"}
+	cmd := &cobra.Command{Use: "enable", Short: "Enable authentication"}
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 0 {
 			return badArguments("auth enable command does not accept any arguments")
@@ -59,13 +59,13 @@ func (f *program) authEnableCommand() *cobra.Command {
 }
 
 func (f *program) authDisableCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "disable", Short: "Let everybody do everything"}
+	cmd := &cobra.Command{Use: "disable", Short: "Disable authentication"}
 	addYesFlag(cmd)
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 0 {
 			return badArguments("auth disable command does not accept any arguments")
 		}
-		if err := confirm(cmd, "Everybody who reaches the cluster can then read and write everything. Go on?"); err != nil {
+		if err := confirm(cmd, "Everybody who reaches the cluster can then read and write everything. Continue?"); err != nil {
 			return err
 		}
 		return f.setAuthEnabled(cmd, "Authentication Disabled", func(ctx context.Context, client *clientv3.Client) error {

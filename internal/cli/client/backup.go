@@ -34,12 +34,12 @@ func (f *program) backupCommand() *cobra.Command {
 	var o backupOptions
 	cmd := &cobra.Command{
 		Use:   "backup <directory>",
-		Short: "Back a cluster up into a directory: everything once, then what has changed",
-		Long: `Back a cluster up into a directory. The first run writes everything that the cluster holds, each later one only what has
-changed since the last: keys with their history, leases, users and roles, as they were at one moment. "restore" makes a new
-cluster of them, as of any run.
+		Short: "Back up a cluster into a directory: a full backup first, then incremental ones",
+		Long: `Back up a cluster into a directory. The first run writes everything that the cluster holds, each later one only what has
+changed since the last: keys with their history, leases, users and roles, as they were at one moment. "restore" creates a new
+cluster from them, as of any run.
 
-Writes go on meanwhile. A file has its name when it is whole, checked and on the disk. The command may take as long as it needs,
+Writes continue meanwhile. A file gets its final name only when it is complete, checked and synced. The command may take as long as it needs,
 unless --command-timeout is given.
 
 With --encryption-key the file is encrypted on this machine. If the last backup needs a key that is not given, nothing is written.
@@ -66,7 +66,7 @@ was interrupted, and with 6 if another run is writing into the directory.`,
 				return err
 			}
 			if meant := didYouMean(cmd, path); meant != "" && isEmptyOrMissing(path) {
-				if err := confirm(cmd, fmt.Sprintf("%q is no command of backup%s Make a backup in a new directory of that name?", path, meant)); err != nil {
+				if err := confirm(cmd, fmt.Sprintf("%q is not a command of backup%s Make a backup in a new directory of that name?", path, meant)); err != nil {
 					return err
 				}
 				warn(cmd, "%q is taken for a new directory%s", path, meant)
@@ -88,7 +88,7 @@ was interrupted, and with 6 if another run is writing into the directory.`,
 			case ctx.Err() != nil:
 				said.code = exitInterrupted
 			case strings.HasPrefix(status.Convert(err).Message(), "etcdserver: ") && status.Code(err) == codes.Unavailable:
-				said.hint = "A backup needs a majority of the members, as a write does; \"snapshot save\" works on any one of them."
+				said.hint = "A backup needs a quorum, as a write does; \"snapshot save\" works on any one of them."
 			case status.Code(err) == codes.Unavailable:
 				said.code = exitNoConnection
 			}
@@ -97,12 +97,12 @@ was interrupted, and with 6 if another run is writing into the directory.`,
 	}
 	flags := cmd.Flags()
 	addYesFlag(cmd)
-	flags.BoolVar(&o.full, "full", false, "write everything, not only what has changed")
-	flags.DurationVar(&o.fullEvery, "full-every", 7*24*time.Hour, "write everything when the last such file is older than this; 0 for never")
-	flags.IntVar(&o.keep, "keep", 0, "afterwards, remove all but the last so many full files with the changes after them; 0 removes nothing")
+	flags.BoolVar(&o.full, "full", false, "write a full backup instead of an incremental one")
+	flags.DurationVar(&o.fullEvery, "full-every", 7*24*time.Hour, "write a full backup when the last one is older than this; 0 for never")
+	flags.IntVar(&o.keep, "keep", 0, "afterwards, keep only this many of the latest full backups, with their incremental ones; 0 removes nothing")
 	o.keys.Flags.AddTo(flags)
 	o.keys.AddRecoveryTo(flags)
-	flags.BoolVar(&o.keys.AllowUnencrypted, "allow-unencrypted", false, "without --encryption-key: write a plain backup although the last one is encrypted")
+	flags.BoolVar(&o.keys.AllowUnencrypted, "allow-unencrypted", false, "without --encryption-key: write an unencrypted backup although the last one is encrypted")
 	return cmd
 }
 
@@ -186,10 +186,10 @@ func (c *connector) backup(ctx context.Context, cmd *cobra.Command, path string,
 		s.printf("Saved everything up to revision %d in %s: %s in %v.\n", file.Revision, file.Name, shell.Size(file.Size), time.Since(began).Round(time.Millisecond))
 	}
 	if n := len(earlier); n > 0 && earlier[n-1].Problem == nil && earlier[n-1].Cluster != file.Cluster {
-		warn(cmd, "%s is of another cluster (%v). That is right after a restore. Otherwise give each cluster its own directory: restore and --keep do not tell them apart.",
+		warn(cmd, "%s belongs to another cluster (%v). That is expected after a restore. Otherwise give each cluster its own directory: restore and --keep do not tell them apart.",
 			earlier[n-1].Name, earlier[n-1].Cluster)
 		if o.keep > 0 && slices.ContainsFunc(earlier, func(f backup.File) bool { return f.Cluster == file.Cluster }) {
-			warn(cmd, "--keep has removed nothing, because two clusters take turns in %s.", path)
+			warn(cmd, "--keep has removed nothing, because backups of two clusters alternate in %s.", path)
 			return s.err
 		}
 	}
@@ -264,7 +264,7 @@ func (r *backupReceiver) receive(ctx context.Context, client *clientv3.Client, s
 			break
 		}
 		if status.Code(err) == codes.Unimplemented {
-			return errors.New("the server knows no such backup: it is etcd's, of an earlier Holdfast, or a proxy; name the members themselves, or use \"snapshot save\"")
+			return errors.New("the server does not support this backup: it is an etcd, an earlier Holdfast or a proxy; point --endpoints at the members, or use \"snapshot save\"")
 		}
 		if err != nil {
 			return plainError(ctx, err)

@@ -44,7 +44,7 @@ func (c *connector) withExtension(cmd *cobra.Command, do func(context.Context, *
 	}
 	hint := c.hint(err, c.spec.Endpoints, c.timeout)
 	if status.Code(err) == codes.Unimplemented {
-		err = errors.New("the server does not know this question: it is etcd's, of an earlier Holdfast, or a proxy; name the members themselves")
+		err = errors.New("the server does not support this request: it is an etcd, an earlier Holdfast or a proxy; point --endpoints at the members")
 	} else {
 		err = plainError(ctx, err)
 	}

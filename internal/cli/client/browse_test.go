@@ -72,7 +72,7 @@ func TestBrowse(t *testing.T) {
 			"         1            9  /a/1\n" +
 			"         1            9  /a/2\n"},
 		{args: []string{"find", "/", "-w=json", "--text", "--limit=1"}, stdout: `{"key":"/a/1","keys":1,"bytes":9,"changed":2}` + "\n"},
-		{args: []string{"find"}, stderr: "Error: find needs a text and perhaps a prefix, as in: find limits /shop/\n", code: 128},
+		{args: []string{"find"}, stderr: "Error: find needs a text and an optional prefix, as in: find limits /shop/\n", code: 128},
 		{args: []string{"can", "alice", "read", "/a"}, stdout: "yes: authentication is disabled, so everybody may\n"},
 		{args: []string{"can", "alice", "eat", "/a"}, stderr: "Error: can needs a user, read or write, and a key, as in: can alice read /shop/price\n", code: 128},
 		{args: []string{"ls", "--rev=99"}, stderr: "Error: etcdserver: mvcc: required revision is a future revision\n", code: 1},

@@ -47,8 +47,8 @@ func (f *program) canCommand() *cobra.Command {
 	var prefix, fromKey bool
 	cmd := &cobra.Command{
 		Use:   "can <user> read|write <key> [range_end]",
-		Short: "Answer whether a user may read or write a key, and by which role",
-		Long: `Answer whether a user may read or write a key, or all keys of a range, and by which role. It exits with 0 for yes, and with 1 for no.
+		Short: "Check whether a user may read or write a key, and by which role",
+		Long: `Check whether a user may read or write a key, or all keys of a range, and by which role. It exits with 0 for yes, and with 1 for no.
 
 Users may ask about themselves. The role root may ask about everybody.`,
 		Example: `  can alice read /shop/price

@@ -28,7 +28,7 @@ type checkFlags struct {
 func (f *program) checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check <subcommand>",
-		Short: "Try out what the cluster can do: perf, datascale",
+		Short: "Test the cluster's performance and memory use: perf, datascale",
 	}
 	cmd.AddCommand(f.checkPerfCommand(), f.checkDatascaleCommand())
 	return cmd
@@ -37,9 +37,9 @@ func (f *program) checkCommand() *cobra.Command {
 func (c *checkFlags) register(cmd *cobra.Command, prefix string) {
 	flags := cmd.Flags()
 	flags.StringVar(&c.load, "load", "s", "how much to write: s(mall), m(edium), l(arge) or xl(arge)")
-	flags.StringVar(&c.prefix, "prefix", prefix, "what the keys begin with; all keys that do are deleted at the end")
+	flags.StringVar(&c.prefix, "prefix", prefix, "prefix of the test keys; all keys with this prefix are deleted at the end")
 	flags.BoolVar(&c.autoCompact, "auto-compact", false, "compact the history at the end")
-	flags.BoolVar(&c.autoDefrag, "auto-defrag", false, "have the members give free space back at the end")
+	flags.BoolVar(&c.autoDefrag, "auto-defrag", false, "defragment the members at the end")
 	completeWith(cmd, "load", "small", "medium", "large", "xLarge")
 }
 
@@ -79,7 +79,7 @@ func (c *checkFlags) checkPrefixEmpty(ctx context.Context, from *connector, clie
 		return withExitCode(exitFailed, err)
 	}
 	if len(resp.Kvs) > 0 && from.failFastTLS {
-		return withExitCode(exitBadInput, fmt.Errorf("prefix %q has keys, which would be deleted at the end: name another with --prefix, or delete them first: %s",
+		return withExitCode(exitBadInput, fmt.Errorf("prefix %q has keys, which would be deleted at the end: choose another with --prefix, or delete them first: %s",
 			c.prefix, shell.ToCluster(from.flags, "del", "--prefix", c.prefix)))
 	}
 	if len(resp.Kvs) > 0 {

@@ -34,8 +34,8 @@ func (f *program) checkDatascaleCommand() *cobra.Command {
 	flags := &checkFlags{}
 	cmd := &cobra.Command{
 		Use:   "datascale",
-		Short: "Write many keys and say how much memory they take in the first endpoint",
-		Long: `Write many keys of 1 KiB and say how much memory they take in the first endpoint: small 10,000 by 50 clients, medium
+		Short: "Write many keys and report how much memory they take in the first endpoint",
+		Long: `Write many keys of 1 KiB and report how much memory they take in the first endpoint: small 10,000 by 50 clients, medium
 100,000 by 200, large 1,000,000 by 500, xLarge 3,000,000 by 1000. What was written is deleted at the end, and after Ctrl-C.`,
 	}
 	flags.register(cmd, "/etcdctl-check-datascale/")

@@ -38,10 +38,10 @@ func (f *program) checkPerfCommand() *cobra.Command {
 	flags := &checkFlags{}
 	cmd := &cobra.Command{
 		Use:   "perf",
-		Short: "Write for a minute at a fixed rate and say whether the cluster keeps up",
-		Long: `Write for a minute at a fixed rate and say whether the cluster keeps up: small 150 writes a second by 50 clients, medium
-1000 by 200, large 8000 by 500, xLarge 15000 by 1000. It passes with nine tenths of that, no write above half a second,
-and a standard deviation of at most a tenth. What was written is deleted at the end, and after Ctrl-C.`,
+		Short: "Write for a minute at a fixed rate and report whether the cluster keeps up",
+		Long: `Write for a minute at a fixed rate and report whether the cluster keeps up: small 150 writes a second by 50 clients, medium
+1000 by 200, large 8000 by 500, xLarge 15000 by 1000. It passes with 90% of that rate, no write slower than 500 ms,
+and a standard deviation of at most 100 ms. What was written is deleted at the end, and after Ctrl-C.`,
 	}
 	flags.register(cmd, "/etcdctl-check-perf/")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {

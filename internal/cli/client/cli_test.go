@@ -74,7 +74,7 @@ func TestSettingsPrecedence(t *testing.T) {
 func TestVariableThatDoesNotFit(t *testing.T) {
 	t.Setenv("ETCDCTL_COMMAND_TIMEOUT", "soon")
 	got := client("", append(unreachableEndpoint[:2:2], "get", "a")...)
-	if got.code != exitBadArguments || !strings.Contains(got.stderr, `ETCDCTL_COMMAND_TIMEOUT="soon" does not fit the flag --command-timeout`) {
+	if got.code != exitBadArguments || !strings.Contains(got.stderr, `ETCDCTL_COMMAND_TIMEOUT="soon" is not valid for the flag --command-timeout`) {
 		t.Errorf("code %d, said %q", got.code, got.stderr)
 	}
 }
@@ -85,7 +85,7 @@ func TestUnknownVariable(t *testing.T) {
 	t.Setenv("ETCDCTL_ENDPOINT", "127.0.0.1:2379")
 	t.Setenv("ETCDCTL_API", "3")
 	got := client("", append(unreachableEndpoint, "get", "a")...)
-	if !strings.Contains(got.stderr, "ETCDCTL_ENDPOINT belongs to no setting") || strings.Contains(got.stderr, "ETCDCTL_API") {
+	if !strings.Contains(got.stderr, "ETCDCTL_ENDPOINT matches no setting") || strings.Contains(got.stderr, "ETCDCTL_API") {
 		t.Errorf("said %q", got.stderr)
 	}
 }

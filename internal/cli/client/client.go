@@ -152,8 +152,8 @@ func (c *connector) request(do func(ctx context.Context, client *clientv3.Client
 
 // noSpaceHint names the settings that may have caused NOSPACE. The error itself has etcd's
 // text, because clients compare it. The placeholder is a command.
-const noSpaceHint = "A member has less free on its disk than --min-free-bytes says, or as much live data as --quota-backend-bytes allows. " +
-	"Make room there: delete keys and compact, or enlarge the disk. \"%s\" says which it is."
+const noSpaceHint = "A member has less free disk space than --min-free-bytes, or as much live data as --quota-backend-bytes allows. " +
+	"Free up space there: delete keys and compact, or enlarge the disk. \"%s\" says which it is."
 
 // hint returns advice for err if no member answered or if there is no space. Other errors explain
 // themselves, and have no hint.
@@ -171,7 +171,7 @@ func (c *connector) hint(err error, endpoints []string, waited time.Duration) st
 	if c.log != nil && c.log.text() != "" {
 		cause = ": " + c.log.text()
 	}
-	return fmt.Sprintf("No answer from %s within %v%s. Check that a member serves clients there, name others with --endpoints, or wait longer with --command-timeout.",
+	return fmt.Sprintf("No answer from %s within %v%s. Check that a member serves clients there, try others with --endpoints, or wait longer with --command-timeout.",
 		strings.Join(endpoints, ", "), waited, cause)
 }
 

@@ -13,9 +13,9 @@ func (f *program) compactionCommand() *cobra.Command {
 	var physical bool
 	cmd := &cobra.Command{
 		Use:   "compaction <revision>",
-		Short: "Forget the history of keys before a revision",
+		Short: "Compact the history of keys before a revision",
 	}
-	cmd.Flags().BoolVar(&physical, "physical", false, "wait until the old versions have left the disk")
+	cmd.Flags().BoolVar(&physical, "physical", false, "wait until the old versions are removed from the disk")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
 			return badArguments("compaction command needs 1 argument")

@@ -10,8 +10,8 @@ import (
 func (f *program) completionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "completion [bash|zsh|fish|powershell]",
-		Short: "Print the script by which a shell completes commands and flags",
-		Long: `Print the script by which a shell completes commands and flags. For this session:
+		Short: "Print a shell completion script",
+		Long: `Print a shell completion script. For this session:
 
   bash:        source <(PROGRAM completion bash)
   zsh:         source <(PROGRAM completion zsh)
@@ -36,7 +36,7 @@ when it starts, such as /etc/bash_completion.d/PROGRAM, or _PROGRAM in a directo
 			case "powershell":
 				return root.GenPowerShellCompletionWithDesc(out)
 			}
-			return withExitCode(exitFailed, fmt.Errorf("%q is no shell; choose one of bash, zsh, fish and powershell", shell))
+			return withExitCode(exitFailed, fmt.Errorf("%q is not a supported shell; choose one of bash, zsh, fish and powershell", shell))
 		}),
 	}
 }

@@ -15,11 +15,11 @@ func (f *program) defragCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "defrag",
-		Short: "Have etcd members give free space back; Holdfast's do so by themselves",
-		Long: "Have etcd members give free space back. Holdfast's do so by themselves, and answer at once.\n\n" +
+		Short: "Defragment etcd members; Holdfast members free space automatically",
+		Long: "Defragment etcd members. Holdfast members free space automatically, and answer at once.\n\n" +
 			"With --purge, a Holdfast member rewrites its store and its log, so that no file keeps a value that was deleted or replaced and\n" +
 			"then compacted. Later backups and snapshots do not have it either. The member serves meanwhile. The command checks the disk space\n" +
-			"first, names what may still hold deleted values, and may be stopped and run again at any moment. Use it with --cluster.",
+			"first, lists what may still hold deleted values, and may be stopped and run again at any moment. Use it with --cluster.",
 	}
 	cmd.Flags().BoolVar(&purge, "purge", false, "remove compacted values from all files of the members")
 	cmd.Flags().DurationVar(&wait, "wait", time.Hour, "with --purge: how long each member may take")

@@ -30,8 +30,8 @@ func (f *program) delCommand() *cobra.Command {
 	flags := &delFlags{}
 	cmd := &cobra.Command{
 		Use:   "del <key> [range_end]",
-		Short: "Delete a key, or the keys from <key> up to but without [range_end]",
-		Long: `Delete a key, or the keys from <key> up to but without [range_end].
+		Short: "Delete a key, or the keys from <key> up to but excluding [range_end]",
+		Long: `Delete a key, or the keys from <key> up to but excluding [range_end].
 
 Two arguments are a range, not two keys. Since that is easily mistaken, the command says so and waits two seconds,
 in which it can be interrupted, unless --range is set.`,
@@ -44,7 +44,7 @@ in which it can be interrupted, unless --range is set.`,
 			return err
 		}
 		if args[0] == "" && (flags.prefix || flags.fromKey) {
-			if err := confirm(cmd, "This deletes all keys of the cluster. Go on?"); err != nil {
+			if err := confirm(cmd, "This deletes all keys of the cluster. Continue?"); err != nil {
 				return err
 			}
 		}

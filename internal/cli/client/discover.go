@@ -21,7 +21,7 @@ func FromDNS(domain, suffix string) (*srv.SRVClients, error) {
 		}
 	}
 	if len(offered.SRVs) == 0 && len(found.SRVs) > 0 {
-		return nil, fmt.Errorf("the SRV records of %s say that it offers no service to clients (their target is \".\"): name the members with --endpoints, or correct the records", domain)
+		return nil, fmt.Errorf("the SRV records of %s say that it offers no service to clients (their target is \".\"): specify the members with --endpoints, or correct the records", domain)
 	}
 	return &offered, nil
 }

@@ -23,9 +23,9 @@ Holdfast's own files do not depend on the version, so nothing is converted: the 
 "endpoint status". To go to etcd itself, restore a snapshot there.`,
 	}
 	cmd.AddCommand(
-		f.downgradeStep("validate", "validate <version>", "Check whether the cluster can go to a version", clientv3.DowngradeValidate),
-		f.downgradeStep("enable", "enable <version>", "Begin to go to a version", clientv3.DowngradeEnable),
-		f.downgradeStep("cancel", "cancel", "Stay at the present version after all", clientv3.DowngradeCancel),
+		f.downgradeStep("validate", "validate <version>", "Check whether the cluster can be downgraded to a version", clientv3.DowngradeValidate),
+		f.downgradeStep("enable", "enable <version>", "Start a downgrade to a version", clientv3.DowngradeEnable),
+		f.downgradeStep("cancel", "cancel", "Cancel the downgrade", clientv3.DowngradeCancel),
 	)
 	return cmd
 }

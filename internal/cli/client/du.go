@@ -22,14 +22,14 @@ func (f *program) duCommand() *cobra.Command {
 		Long: `Show the prefixes that take the most space, and then the largest keys. Each line has the number of keys, the bytes of these keys with
 their values, and the prefix or key.
 
-A prefix is left out if nine tenths of its bytes are under a longer one. Old revisions, which take space until a compaction, do not
+A prefix is left out if 90% of its bytes are under a longer one. Old revisions, which take space until a compaction, do not
 count. All keys are read, which takes a few seconds for ten million.`,
 		Example: `  du
   du /registry/ --limit=50
   du -w json --text`,
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&delimiter, "delimiter", "/", "the text with which prefixes end")
+	flags.StringVar(&delimiter, "delimiter", "/", "the delimiter that ends a prefix")
 	flags.Int64Var(&limit, "limit", 20, "how many prefixes and how many keys to show, at most 1000")
 	flags.StringVar(&consistency, "consistency", "l", "l for a linearizable read, s for a serializable one, which one member answers alone")
 	completeWith(cmd, "consistency", "l", "s")

@@ -13,15 +13,15 @@ func (f *program) electCommand() *cobra.Command {
 	var listen bool
 	cmd := &cobra.Command{
 		Use:   "elect <name> [proposal]",
-		Short: "Take part in an election, or watch who leads",
-		Long: `Take part in an election, or watch who leads.
+		Short: "Take part in an election, or observe its leader",
+		Long: `Take part in an election, or observe its leader.
 
-With a proposal the command waits until it leads, shows its key and proposal, and leads until it is stopped. With
+With a proposal the command waits until it is elected, shows its key and proposal, and stays leader until it is stopped. With
 --listen it shows the leader and every change.`,
 		Example: `  elect boss "$(hostname)"
   elect boss --listen`,
 	}
-	cmd.Flags().BoolVarP(&listen, "listen", "l", false, "show who leads instead of taking part")
+	cmd.Flags().BoolVarP(&listen, "listen", "l", false, "observe the leader instead of taking part")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) != 1 && len(args) != 2:

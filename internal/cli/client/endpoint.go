@@ -24,7 +24,7 @@ func (f *program) endpointCommand() *cobra.Command {
 	var cluster bool
 	cmd := &cobra.Command{
 		Use:   "endpoint <subcommand>",
-		Short: "Ask single members how they are: health, status, hashkv",
+		Short: "Query individual members: health, status, hashkv",
 	}
 	cmd.PersistentFlags().BoolVar(&cluster, "cluster", false, "ask all members of the cluster, found through the given endpoints")
 	cmd.PersistentFlags().Lookup("cluster").Annotations = map[string][]string{settingAnnotation: {"true"}}
@@ -39,7 +39,7 @@ func (f *program) endpointStatusCommand(cluster *bool) *cobra.Command {
 		Long: `Show the status of each endpoint.
 
 In the simple format a line holds, separated by commas: endpoint, member id, version, storage version, size of the
-store, how much of it is in use, the percentage that is not, quota, whether it leads, whether it is a learner, Raft
+store, how much of it is in use, the percentage that is not, quota, whether it is the leader, whether it is a learner, Raft
 term, Raft index, applied Raft index, errors, version to downgrade to, whether a downgrade is under way.`,
 		RunE: action(func(cmd *cobra.Command, args []string) error {
 			c, p, err := f.endpointConnector(cmd)

@@ -52,10 +52,10 @@ func applyEnvironment(cmd *cobra.Command) error {
 				}
 			} else if strings.HasSuffix(value, "\r") {
 				warn(cmd, "%s ends in a carriage return, which counts as a part of it; if it comes from a file that was saved on "+
-					"Windows, save it with the line ends of Unix.", name)
+					"Windows, save it with Unix line endings.", name)
 			}
 			if err := cmd.Flags().Set(f.Name, value); err != nil {
-				failure = badArguments("the environment variable %s=%q does not fit the flag --%s: %w", name, value, f.Name, err)
+				failure = badArguments("the environment variable %s=%q is not valid for the flag --%s: %w", name, value, f.Name, err)
 			}
 			return
 		}
@@ -82,6 +82,6 @@ func warnUnknown(cmd *cobra.Command, known map[string]bool) {
 	}
 	sort.Strings(unknown)
 	for _, name := range unknown {
-		warn(cmd, "the environment variable %s belongs to no setting and is ignored; unset it or correct its name.", name)
+		warn(cmd, "the environment variable %s matches no setting and is ignored; unset it or correct its name.", name)
 	}
 }

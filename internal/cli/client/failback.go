@@ -33,18 +33,18 @@ func (f *program) returnCommand() *cobra.Command {
 	var o failbackOptions
 	cmd := &cobra.Command{
 		Use:   "return --to=<endpoints>",
-		Short: "Give the keys back to an etcd, which accepts writes from then on",
-		Long: `Repeat all changes of this cluster at an etcd, with the same revisions and leases, and then stop the writes here and accept them there.
+		Short: "Fail back to an etcd, which accepts writes from then on",
+		Long: `Replay all changes of this cluster on an etcd, with the same revisions and leases, and then stop the writes here and accept them there.
 Members that were started with --follow=<URLs of that etcd> pass requests on, so clients need not notice.
 
 The etcd must hold an earlier state of this cluster: it is the one from which "follow cutover" took over, or it was restored from a
 snapshot of this cluster. Nothing is changed there before all keys were compared. From then on the etcd accepts no other client:
 authentication is enabled there, if need be with the user root and the password "` + failback.LockPassword + `".
 
-If the writes would have to wait longer than --max-hold, this cluster goes on, and the etcd stays as it is. The command can be ended
-at any moment. Run it again, and it goes on. It must not be away for longer than the shortest lease.
+If the writes would have to wait longer than --max-hold, this cluster keeps accepting them, and the etcd stays as it is. You can stop the
+command at any moment and run it again to resume. Do not leave it stopped for longer than the shortest lease TTL.
 
-The etcd can only get changes that this cluster has not compacted. --keep-ready repeats them as they come. It can be started before
+The etcd can only get changes that this cluster has not compacted. --keep-ready replays them as they happen. It can be started before
 the cut-over, and waits for that.`,
 		Example: `  follow return --to=https://10.0.0.1:2379 --to-cacert=ca.pem --to-user=root:secret
   follow return --to=10.0.0.1:2379 --keep-ready`,
@@ -53,15 +53,15 @@ the cut-over, and waits for that.`,
 	flags.StringSliceVar(&o.to, "to", nil, "members of the etcd, as `host:port` or URL, separated by commas")
 	flags.StringVar(&o.cert, "to-cert", "", "`file` of the client's certificate for the etcd (PEM)")
 	flags.StringVar(&o.key, "to-key", "", "`file` of the client's private key for the etcd (PEM)")
-	flags.StringVar(&o.cacert, "to-cacert", "", "`file` of the authorities that vouch for the etcd (PEM)")
+	flags.StringVar(&o.cacert, "to-cacert", "", "`file` of the trusted CA certificates for the etcd (PEM)")
 	flags.StringVar(&o.user, "to-user", "", "the user root at the etcd, as `name[:password]`; without a password it is asked for")
-	flags.StringVar(&o.password, "to-password", "", "password of that user; then --to-user holds the name alone")
-	flags.DurationVar(&o.hold, "max-hold", time.Second, "how long nobody may accept writes")
-	flags.BoolVar(&o.ready, "keep-ready", false, "repeat all changes until Ctrl-C, and leave the writes here; waits for the cut-over")
+	flags.StringVar(&o.password, "to-password", "", "password of that user; then --to-user holds only the name")
+	flags.DurationVar(&o.hold, "max-hold", time.Second, "longest time for which neither cluster accepts writes")
+	flags.BoolVar(&o.ready, "keep-ready", false, "replay all changes until Ctrl-C, and keep accepting writes here; waits for the cut-over")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 0:
-			return badArguments("follow return takes no arguments; name the etcd with --to")
+			return badArguments("follow return takes no arguments; specify the etcd with --to")
 		case len(o.to) == 0:
 			return badArguments("follow return needs --to, the etcd")
 		case o.hold <= 0 || o.hold > time.Minute:
@@ -185,9 +185,9 @@ func (o *failbackOptions) diagnoseTLS(ctx context.Context, config *tls.Config) e
 	_, alert := errors.AsType[*net.OpError](refusal.err)
 	switch {
 	case alert && o.cert != "":
-		advice = "The etcd must trust the authority of " + o.cert + "."
-	case strings.HasPrefix(advice, "Name the file") && o.cacert != "":
-		advice = o.cacert + " does not contain that authority."
+		advice = "The etcd must trust the CA of " + o.cert + "."
+	case strings.HasPrefix(advice, "Pass the CA certificate") && o.cacert != "":
+		advice = o.cacert + " does not contain that CA."
 	}
 	return &failback.RefusedError{Cause: refusal.err, Advice: advice}
 }
@@ -202,7 +202,7 @@ func printFailbackResult(w io.Writer, ready bool, r *failback.Result) {
 		fmt.Fprintln(w, "This cluster has not taken over yet. Nothing was changed at the etcd.")
 		return
 	case ready:
-		fmt.Fprintf(w, "The etcd is at revision %d, and accepts no client. Its leases end unless this command runs again before.\n", r.Revision)
+		fmt.Fprintf(w, "The etcd is at revision %d, and accepts no client. Its leases expire unless this command runs again in time.\n", r.Revision)
 		return
 	case r.Held > 0:
 		fmt.Fprintf(w, "The etcd accepts writes. The last revision of this cluster is %d. Nobody accepted writes for %v.\n", r.Revision, r.Held.Round(time.Millisecond/10))
@@ -212,6 +212,6 @@ func printFailbackResult(w io.Writer, ready bool, r *failback.Result) {
 	if r.Fronts {
 		fmt.Fprintln(w, "This cluster follows it, and passes requests on.")
 	} else {
-		fmt.Fprintln(w, "This cluster refuses writes, because its members were started without --follow: lead the clients to the etcd.")
+		fmt.Fprintln(w, "This cluster refuses writes, because its members were started without --follow: point clients at the etcd.")
 	}
 }

@@ -20,10 +20,10 @@ func (f *program) findCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "find <text> [prefix]",
 		Short: "Find the keys whose names contain a text",
-		Long: `Print the keys whose names contain a text, in any case, as they are found. With a prefix, only keys that begin with it are looked at.
+		Long: `Print the keys whose names contain a text, in any case, as they are found. With a prefix, only keys that begin with it are searched.
 A table and -w json also have the size of each key and the revision of its latest change.
 
-The member looks at all of these keys, which takes a few seconds for ten million. Ctrl-C ends the search.`,
+The member scans all of these keys, which takes a few seconds for ten million. Ctrl-C ends the search.`,
 		Example: `  find limits
   find web-7 /registry/pods/
   find Limits --exact-case --long`,
@@ -32,13 +32,13 @@ The member looks at all of these keys, which takes a few seconds for ten million
 	flags := cmd.Flags()
 	flags.BoolVar(&r.ExactCase, "exact-case", false, "find only names that have the text in the same case")
 	flags.BoolVarP(&long, "long", "l", false, "print lines as ls does: 1, the bytes of the key with its value, and the key")
-	flags.Int64Var(&limit, "limit", 0, "end the search after so many keys (0 means all)")
+	flags.Int64Var(&limit, "limit", 0, "stop after this many keys (0 means all)")
 	flags.StringVar(&consistency, "consistency", "l", "l for a linearizable read, s for a serializable one, which one member answers alone")
 	completeWith(cmd, "consistency", "l", "s")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < 1 || len(args) > 2 || args[0] == "":
-			return badArguments("find needs a text and perhaps a prefix, as in: find limits /shop/")
+			return badArguments("find needs a text and an optional prefix, as in: find limits /shop/")
 		case limit < 0:
 			return badArguments("--limit must be 0 or more")
 		case consistency != "l" && consistency != "s":

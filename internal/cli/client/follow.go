@@ -22,8 +22,8 @@ import (
 func (f *program) followCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "follow <subcommand>",
-		Short: "A cluster that follows an etcd or another cluster, and can take over from it",
-		Long: `Look after a cluster that was started with "serve --follow": it follows an etcd or another Holdfast cluster, its source, and can take
+		Short: "Manage a cluster that follows an etcd or another cluster, and can take over from it",
+		Long: `Manage a cluster that was started with "serve --follow": it follows an etcd or another Holdfast cluster, its source, and can take
 over from it. Any member may be asked.`,
 	}
 	var hold time.Duration
@@ -32,8 +32,8 @@ over from it. Any member may be asked.`,
 		`Stop all writes of the source, wait until this cluster has the last one, and accept writes here from then on. Clients of the source
 get the error "corrupt cluster" until they use the addresses of this cluster.
 
-If that takes longer than --max-hold, the source accepts writes again, and nothing has changed. The command is not begun if "follow
-check" finds something. It first compares the keys like "follow verify", unless they were equal within the last hour and the connection
+If that takes longer than --max-hold, the source accepts writes again, and nothing has changed. The cut-over does not start if "follow
+check" finds a problem. It first compares the keys like "follow verify", unless they were equal within the last hour and the connection
 to the source has lasted or was checked since. --force skips both.
 
 If the source is lost, --source-is-lost takes over without it. Writes that have not arrived here are lost then. Revisions rise by
@@ -50,11 +50,11 @@ If the source is lost, --source-is-lost takes over without it. Writes that have 
 			}
 			return r, err
 		})
-	cutover.Flags().DurationVar(&hold, "max-hold", time.Second, "how long nobody may accept writes")
-	cutover.Flags().BoolVar(&force, "force", false, "begin although \"follow check\" finds something, and do not compare the keys")
+	cutover.Flags().DurationVar(&hold, "max-hold", time.Second, "longest time for which neither cluster accepts writes")
+	cutover.Flags().BoolVar(&force, "force", false, "start even if \"follow check\" finds a problem, and do not compare the keys")
 	cutover.Flags().BoolVar(&lost, "source-is-lost", false, "take over without the source, which does not answer")
 	cmd.AddCommand(
-		f.followAction("status", "Show how far this cluster is behind the source", "Show how this cluster stands to the source, and how far it is behind. It exits with 1 if the state is broken.",
+		f.followAction("status", "Show how far this cluster is behind the source", "Show the state of following, and how far this cluster is behind the source. It exits with 1 if the state is broken.",
 			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
 				r, err := c.State(ctx, &holdfastpb.FollowStateRequest{})
 				if err == nil {
@@ -68,7 +68,7 @@ If the source is lost, --source-is-lost takes over without it. Writes that have 
 			}),
 		f.followAction("verify", "Compare the hash of all keys with the source",
 			`Compare the hash of all keys, with their revisions, versions and leases, with the one that the source computes. While an etcd computes
-it, writes to that member wait, about three seconds a gigabyte. A member that does not lead is asked if --follow names one.
+it, writes to that member wait, about three seconds a gigabyte. A member other than the leader is used if --follow lists one.
 
 It exits with 1 if the hashes differ. "holdfast verify --against" then shows the keys that do.`,
 			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
@@ -87,7 +87,7 @@ It exits with 1 if the hashes differ. "holdfast verify --against" then shows the
 				fmt.Fprintf(w, "Equal to the source at revision %d: hash %08x.\n", r.Proof.Revision, r.Proof.Hash)
 				return r, nil
 			}),
-		f.followAction("check", "Say what would stop a cut-over", "Say what would stop a cut-over. It changes nothing, and exits with 1 if it finds something.",
+		f.followAction("check", "Check what would block a cut-over", "Check what would block a cut-over. It changes nothing, and exits with 1 if it finds a problem.",
 			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
 				r, err := c.Check(ctx, &holdfastpb.FollowCheckRequest{})
 				if err != nil {
@@ -100,7 +100,7 @@ It exits with 1 if the hashes differ. "holdfast verify --against" then shows the
 				return r, nil
 			}),
 		cutover,
-		f.followAction("unfence", "Let the source accept writes again after a cut-over that was cut off",
+		f.followAction("unfence", "Let the source accept writes again after an interrupted cut-over",
 			`Let the source accept writes again, after a cut-over that did not finish because members or the source failed. It is refused if this
 cluster has taken over.`,
 			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
@@ -185,7 +185,7 @@ func printCutOver(w io.Writer, r *holdfastpb.FollowCutOverResponse, lost bool, n
 		return
 	}
 	if r.Asked == 0 {
-		fmt.Fprintln(w, "How many those are cannot be known: the member that leads has no answer of the source to go by.")
+		fmt.Fprintln(w, "The number of lost revisions cannot be known: the current leader has had no answer from the source.")
 	} else {
 		fmt.Fprintf(w, "The source was at revision %d when it last answered, %v ago", r.Latest, now.Sub(time.Unix(0, r.Asked)).Round(time.Second))
 		if r.Latest > r.FinalRevision {
@@ -205,11 +205,11 @@ func printSourceActivity(w io.Writer, r *holdfastpb.FollowStateResponse) {
 		fmt.Fprintln(w, "Users or roles were changed there afterwards; the change is not in this cluster.")
 	}
 	if r.StragglerCount > 0 {
-		fmt.Fprintf(w, "Clients still renew %d of the leases at the source. Before you stop it, give them the addresses of this cluster:\n", r.StragglerCount)
+		fmt.Fprintf(w, "Clients still renew %d of the leases at the source. Before you stop it, point them at this cluster:\n", r.StragglerCount)
 	}
 	for _, s := range r.Stragglers {
 		if s.Ended {
-			fmt.Fprintf(w, "  lease %016x (TTL %ds) has ended here, and its client does not know\n", uint64(s.Lease), s.Ttl)
+			fmt.Fprintf(w, "  lease %016x (TTL %ds) has expired here, and its client does not know\n", uint64(s.Lease), s.Ttl)
 		} else {
 			fmt.Fprintf(w, "  lease %016x (TTL %ds) is kept alive here\n", uint64(s.Lease), s.Ttl)
 		}
@@ -244,10 +244,10 @@ func printFollowState(w io.Writer, r *holdfastpb.FollowStateResponse, now time.T
 			r.Source, strings.Join(r.Endpoints, ", "), r.Header.Revision, r.Behind, time.Duration(r.LagNanoseconds).Round(time.Millisecond))
 	}
 	if r.Attempt != 0 { // the id of a cut-over in progress
-		fmt.Fprintln(w, "A cut-over is going on.")
+		fmt.Fprintln(w, "A cut-over is in progress.")
 	}
 	if r.Opening { // "follow return" has handed over, but has not finished
-		fmt.Fprintln(w, "It has given its keys back to that one, which accepts no writes yet. Run \"holdfast follow return\" again if it does not run.")
+		fmt.Fprintln(w, "It is failing back to that cluster, which accepts no writes yet. Run \"holdfast follow return\" again unless it is still running.")
 	}
 	if r.Error != "" {
 		fmt.Fprintf(w, "The source does not answer: %s\n", r.Error)

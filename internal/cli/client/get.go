@@ -51,7 +51,7 @@ func (f *program) getCommand() *cobra.Command {
 	flags, past := &getFlags{}, &historyFlags{}
 	cmd := &cobra.Command{
 		Use:   "get <key> [range_end]",
-		Short: "Get a key, or the keys from <key> up to but without [range_end]",
+		Short: "Get a key, or the keys from <key> up to but excluding [range_end]",
 	}
 	flags.register(cmd.Flags())
 	past.register(cmd.Flags(), "read the keys as they were at this")

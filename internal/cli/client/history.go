@@ -51,9 +51,9 @@ func (f *program) historyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "history <key>",
 		Short: "Show what a key has held, when it was changed, and by whom",
-		Long: `Show the changes of a key, or of all keys with a prefix, newest first: time, revision, put or delete, who has asked for it, and the key.
+		Long: `Show the changes of a key, or of all keys with a prefix, newest first: time, revision, put or delete, the user, and the key.
 
-Who it was is known if a member has --audit-log. With --archive, the history reaches back as far as the archive, and otherwise to the last
+The user is known if a member has --audit-log. With --archive, the history reaches back as far as the archive, and otherwise to the last
 compaction. If changes are missing, the command says so.`,
 		Example: `  history /shop/price --value
   history --prefix /shop/ --since=2h
@@ -62,7 +62,7 @@ compaction. If changes are missing, the command says so.`,
 	flags := cmd.Flags()
 	flags.BoolVar(&prefix, "prefix", false, "show the changes of all keys that begin with the given one")
 	flags.BoolVar(&values, "value", false, "show the values, too")
-	flags.StringVar(&since, "since", "", "only changes since this `time or revision`: 17:03, \"2026-01-31 17:00:05\", 20m for so long ago, or a number")
+	flags.StringVar(&since, "since", "", "only changes since this `time or revision`: 17:03, \"2026-01-31 17:00:05\", 20m for that long ago, or a number")
 	flags.Int64Var(&limit, "limit", 100, "how many changes to show at most (0 means all)")
 	source.register(flags)
 	addDecodeFlags(cmd)

@@ -128,7 +128,7 @@ type historyFlags struct {
 }
 
 func (p *historyFlags) register(flags *pflag.FlagSet, usage string) {
-	flags.StringVar(&p.at, "at", "", usage+" `time or revision`: 17:03, \"2026-01-31 17:00:05\", 20m for so long ago, or a number")
+	flags.StringVar(&p.at, "at", "", usage+" `time or revision`: 17:03, \"2026-01-31 17:00:05\", 20m for that long ago, or a number")
 	p.sourceFlags.register(flags)
 }
 
@@ -139,7 +139,7 @@ type sourceFlags struct {
 }
 
 func (s *sourceFlags) register(flags *pflag.FlagSet) {
-	flags.StringVar(&s.from, "from", "", "ask no member, but read the archive in this `directory or bucket` (s3://bucket/prefix)")
+	flags.StringVar(&s.from, "from", "", "read the archive in this `directory or bucket` (s3://bucket/prefix) instead of asking a member")
 	s.keys.AddTo(flags)
 }
 

@@ -13,11 +13,11 @@ import (
 func (f *program) leaseCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lease <subcommand>",
-		Short: "Grant leases, keep them alive, end them, and look at them",
-		Long: `Grant leases, keep them alive, end them, and look at them.
+		Short: "Grant, renew, revoke and inspect leases",
+		Long: `Grant, renew, revoke and inspect leases.
 
-A lease is a promise to keep keys for a time. Keys that are put with --lease=<id> are deleted when the lease ends:
-when its time to live has passed without a keep-alive, or when it is revoked. Ids are written in hexadecimal.`,
+Keys that are put with --lease=<id> are deleted when the lease expires or is revoked. A lease expires when its time to
+live (TTL) has passed without a keep-alive. Ids are written in hexadecimal.`,
 	}
 	cmd.AddCommand(f.leaseGrantCommand(), f.leaseRevokeCommand(), f.leaseTimeToLiveCommand(), f.leaseListCommand(),
 		f.leaseKeepAliveCommand())
@@ -37,7 +37,7 @@ func leaseID(args []string, usage string) (clientv3.LeaseID, error) {
 }
 
 func (f *program) leaseGrantCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "grant <ttl>", Short: "Grant a lease that lives so many seconds"}
+	cmd := &cobra.Command{Use: "grant <ttl>", Short: "Grant a lease with a TTL in seconds"}
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
 			return badArguments("lease grant command needs TTL argument")
@@ -58,7 +58,7 @@ func (f *program) leaseGrantCommand() *cobra.Command {
 }
 
 func (f *program) leaseRevokeCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "revoke <leaseID>", Short: "End a lease and delete its keys"}
+	cmd := &cobra.Command{Use: "revoke <leaseID>", Short: "Revoke a lease and delete its keys"}
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		id, err := leaseID(args, "lease revoke command needs 1 argument")
 		if err != nil {
@@ -100,7 +100,7 @@ func (f *program) leaseTimeToLiveCommand() *cobra.Command {
 }
 
 func (f *program) leaseListCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List the leases, the one that ends first in front"}
+	cmd := &cobra.Command{Use: "list", Short: "List the leases in the order in which they expire"}
 	cmd.RunE = action(func(cmd *cobra.Command, _ []string) error {
 		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p leasePrinter) error {
 			resp, err := client.Leases(ctx)
@@ -116,7 +116,7 @@ func (f *program) leaseListCommand() *cobra.Command {
 func (f *program) leaseKeepAliveCommand() *cobra.Command {
 	var once bool
 	cmd := &cobra.Command{Use: "keep-alive [--once] <leaseID>", Short: "Keep a lease alive until the command is stopped"}
-	cmd.Flags().BoolVar(&once, "once", false, "give the lease its whole time again once, and end")
+	cmd.Flags().BoolVar(&once, "once", false, "renew the lease once and exit")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		id, err := leaseID(args, "lease keep-alive command needs lease ID as argument")
 		if err != nil {

@@ -43,13 +43,13 @@ func (f *program) lsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ls [prefix]",
 		Short: "Show what is directly under a prefix, with the number of keys and their size",
-		Long: `Show what is directly under a prefix: keys, and beginnings of keys up to the next delimiter. A beginning ends with the delimiter and
-stands for all keys that have it.
+		Long: `Show what is directly under a prefix: keys, and longer prefixes up to the next delimiter. Such a prefix ends with the delimiter and
+stands for all keys under it.
 
-Each line has the number of keys, the bytes of these keys with their values, and the key or beginning. A table and -w json also have the
+Each line has the number of keys, the bytes of these keys with their values, and the key or prefix. A table and -w json also have the
 revision of the latest change. Users see and count only the keys that they may read.
 
-Without a prefix, ls starts behind the first delimiter if all keys begin with it.`,
+Without a prefix, ls starts after the first delimiter if all keys begin with it.`,
 		Example: `  ls
   ls /registry/ --depth=2
   ls /registry/pods/ --names-only
@@ -58,7 +58,7 @@ Without a prefix, ls starts behind the first delimiter if all keys begin with it
 	flags := cmd.Flags()
 	flags.StringVar(&o.delimiter, "delimiter", "/", "the text that divides keys into levels; \"\" shows every key")
 	flags.IntVar(&o.depth, "depth", 1, "how many levels to show")
-	flags.BoolVar(&o.namesOnly, "names-only", false, "do not count, which takes time where there are many keys")
+	flags.BoolVar(&o.namesOnly, "names-only", false, "skip counting, which is slow with many keys")
 	flags.Int64Var(&o.rev, "rev", 0, "show the keys as of this revision (0 means the latest)")
 	flags.StringVar(&o.consistency, "consistency", "l", "l for a linearizable read, s for a serializable one, which one member answers alone")
 	completeWith(cmd, "consistency", "l", "s")

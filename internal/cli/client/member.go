@@ -28,7 +28,7 @@ func (f *program) memberListCommand() *cobra.Command {
 In the simple format a line holds, separated by commas: id, whether it has started, name, peer URLs, client URLs,
 whether it is a learner.`,
 	}
-	cmd.Flags().StringVar(&consistency, "consistency", "l", "l: what the whole cluster knows; s: what the asked member knows")
+	cmd.Flags().StringVar(&consistency, "consistency", "l", "l for a linearizable read, s for a serializable one, which one member answers alone")
 	completeWith(cmd, "consistency", "l", "s")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		var options []clientv3.OpOption
@@ -62,8 +62,8 @@ In the simple format this prints the settings with which the new member is to be
 		Example: `  member add fourth --peer-urls=http://10.0.0.4:2380
   member add fourth --peer-urls=http://10.0.0.4:2380 --learner`,
 	}
-	cmd.Flags().StringVar(&urls, "peer-urls", "", "where the other members reach the new one, separated by commas")
-	cmd.Flags().BoolVar(&learner, "learner", false, "the new member receives what is written and does not vote")
+	cmd.Flags().StringVar(&urls, "peer-urls", "", "peer URLs of the new member, separated by commas")
+	cmd.Flags().BoolVar(&learner, "learner", false, "add the member as a learner, which replicates the data but does not vote")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < 1:
@@ -129,10 +129,10 @@ func (f *program) memberUpdateCommand() *cobra.Command {
 	var urls string
 	cmd := &cobra.Command{
 		Use:     "update <member name or ID> [options]",
-		Short:   "Give a member other peer URLs",
+		Short:   "Change the peer URLs of a member",
 		Example: `  member update 8211f1d0f64f3269 --peer-urls=http://10.0.0.7:2380`,
 	}
-	cmd.Flags().StringVar(&urls, "peer-urls", "", "where the other members reach it from now on, separated by commas")
+	cmd.Flags().StringVar(&urls, "peer-urls", "", "new peer URLs of the member, separated by commas")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		id, err := f.memberArgument(cmd, args)
 		if err != nil {
@@ -155,7 +155,7 @@ func (f *program) memberUpdateCommand() *cobra.Command {
 func (f *program) memberPromoteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "promote <member name or ID>",
-		Short: "Make a learner a member that votes",
+		Short: "Promote a learner to a voting member",
 	}
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		id, err := f.memberArgument(cmd, args)

@@ -37,8 +37,8 @@ func (f *program) mirrorCommand() *cobra.Command {
 	m := &mirrorOptions{}
 	cmd := &cobra.Command{
 		Use:   "make-mirror [flags] <destination>",
-		Short: "Copy keys to another cluster, and go on copying what changes",
-		Long: `Copy keys to another cluster, and go on copying what changes, until it is stopped or fails.
+		Short: "Copy keys to another cluster, and keep copying their changes",
+		Long: `Copy keys to another cluster, and keep copying their changes, until it is stopped or fails.
 
 The number of changes made is printed every 30 seconds. Keys that only the destination has are left alone; leases and
 revisions are not copied.`,
@@ -46,16 +46,16 @@ revisions are not copied.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&m.prefix, "prefix", "", "copy only keys that begin with this")
-	flags.Int64Var(&m.rev, "rev", 0, "copy no base, but what has changed since this revision (0 means: begin with all keys)")
+	flags.Int64Var(&m.rev, "rev", 0, "skip the initial copy, and copy the changes since this revision (0 means copy all keys first)")
 	flags.UintVar(&m.maxTxnOps, "max-txn-ops", 128, "largest number of changes in one transaction")
 	flags.StringVar(&m.destPrefix, "dest-prefix", "", "put this in place of --prefix at the destination")
-	flags.BoolVar(&m.noDestPrefix, "no-dest-prefix", false, "leave --prefix away at the destination")
+	flags.BoolVar(&m.noDestPrefix, "no-dest-prefix", false, "strip --prefix from the keys at the destination")
 	flags.StringVar(&m.cert, "dest-cert", "", "`file` of the client's certificate for the destination (PEM)")
 	flags.StringVar(&m.key, "dest-key", "", "`file` of the client's private key for the destination (PEM)")
-	flags.StringVar(&m.cacert, "dest-cacert", "", "`file` of the authorities that vouch for the destination (PEM)")
-	flags.BoolVar(&m.insecure, "dest-insecure-transport", true, "speak to the destination without TLS unless it or a certificate asks for it")
+	flags.StringVar(&m.cacert, "dest-cacert", "", "`file` of the trusted CA certificates for the destination (PEM)")
+	flags.BoolVar(&m.insecure, "dest-insecure-transport", true, "connect to the destination without TLS unless its URL or a certificate requires it")
 	flags.StringVar(&m.user, "dest-user", "", "user at the destination, as `name[:password]`; without a password it is asked for")
-	flags.StringVar(&m.password, "dest-password", "", "password of that user; then --dest-user holds the name alone")
+	flags.StringVar(&m.password, "dest-password", "", "password of that user; then --dest-user holds only the name")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) != 1:
@@ -115,7 +115,7 @@ func (m *mirrorOptions) report(ctx context.Context, out io.Writer, progress *Pro
 }
 
 // errMirrorEnded is the error if the watch of the source ends without a reason.
-var errMirrorEnded = errors.New("the source has ended the watch; run the command again with --rev, or without to copy everything anew")
+var errMirrorEnded = errors.New("the source has ended the watch; run the command again with --rev, or without to copy everything again")
 
 // run copies all keys, unless --rev names a later start, and then each change, until it fails.
 func (m *mirrorOptions) run(ctx context.Context, source, target *clientv3.Client) error {

@@ -11,8 +11,8 @@ import (
 func (f *program) moveLeaderCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "move-leader <member name or ID>",
-		Short: "Have the leader hand leadership over to another member",
-		Long: `Have the leader hand leadership over to another member.
+		Short: "Transfer leadership to another member",
+		Long: `Transfer leadership to another member.
 
 The endpoint of the leader must be among those given.`,
 		Example: `  move-leader 8211f1d0f64f3269 --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379`,

@@ -62,10 +62,10 @@ func normalizeText(cmd *cobra.Command, what, text string) (string, error) {
 			return text, nil
 		}
 		warn(cmd, "%s ends in a line break, which is left out; if the value comes from a file that was saved on Windows, save it "+
-			"with the line ends of Unix.", what)
+			"with Unix line endings.", what)
 	}
 	if at := strings.IndexFunc(trimmed, unicode.IsControl); at >= 0 && !exists(trimmed) {
-		return "", badArguments("%s is %q, but must not hold control characters: remove what stands after %d bytes", what, trimmed, at)
+		return "", badArguments("%s is %q, but must not hold control characters: remove what comes after %d bytes", what, trimmed, at)
 	}
 	return trimmed, nil
 }

@@ -12,7 +12,7 @@ import (
 
 var (
 	// errNoTerminal: the input is not a terminal, so there is no echo to turn off.
-	errNoTerminal = errors.New("this is no terminal")
+	errNoTerminal = errors.New("this is not a terminal")
 	// errNoPassword: the standard input has ended.
 	errNoPassword = errors.New("there is no password on standard input, and no terminal to ask for one")
 )

@@ -62,7 +62,7 @@ func purgeAll(cmd *cobra.Command, c *connector, endpoints []string, cluster bool
 		advice := "use --cluster while all members run"
 		if cluster && allAnswered {
 			advice = "give its address with --endpoints"
-			failures = errors.Join(failures, fmt.Errorf("member %x (%q) was not purged: it advertises no client URL that leads to it", m.Id, m.Name))
+			failures = errors.Join(failures, fmt.Errorf("member %x (%q) was not purged: it advertises no client URL that reaches it", m.Id, m.Name))
 		}
 		holders = append(holders, fmt.Sprintf("member %x (%q), which this command has not purged: %s", m.Id, m.Name, advice))
 	}

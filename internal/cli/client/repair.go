@@ -21,12 +21,12 @@ func (f *program) memberRepairCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "repair [name or id]",
-		Short: "Fetch the state of a member in quarantine anew from the others",
-		Long: "Fetch the state of a member in quarantine anew from the others: of one whose state differs from the majority's, or whose store is\n" +
-			"damaged, which the alarm CORRUPT and the member's log say. Give its own client URL as --endpoints; members that are well are\n" +
+		Short: "Repair a quarantined member by copying the state from the others",
+		Long: "Repair a quarantined member by copying the state from the others. A member is quarantined if its state differs from the majority's or its store is\n" +
+			"damaged; the alarm CORRUPT and the member's log report that. Give its own client URL as --endpoints; healthy members are\n" +
 			"left alone. Its digest and the hash of its keys are compared with the majority's before it serves again.\n\n" +
 			"A member in quarantine cannot check a password. With passwords, name it as the argument, and give other members as --endpoints.\n\n" +
-			"The others go on serving meanwhile. The command may be stopped and run again at any moment.",
+			"The others keep serving meanwhile. The command may be stopped and run again at any moment.",
 	}
 	cmd.Flags().DurationVar(&wait, "wait", time.Hour, "how long it may take")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
@@ -45,7 +45,7 @@ func (f *program) memberRepairCommand() *cobra.Command {
 		repaired := 0
 		var failures error
 		for _, endpoint := range connector.spec.Endpoints {
-			progress := StartProgress(cmd, "the member at %s fetches its state anew", endpoint)
+			progress := StartProgress(cmd, "the member at %s is fetching its state again", endpoint)
 			r, err := repair(ctx, connector, endpoint, 0)
 			progress.End()
 			switch {
@@ -93,7 +93,7 @@ func repairNamed(ctx context.Context, cmd *cobra.Command, connector *connector, 
 		if len(named) != 1 {
 			return fmt.Errorf("%d members have the name or id %q; \"%s\" shows the ids", len(named), name, shell.ToCluster(connector.flags, "member", "list"))
 		}
-		progress := StartProgress(cmd, "the member %s fetches its state anew", name)
+		progress := StartProgress(cmd, "the member %s is fetching its state again", name)
 		r, err := repair(ctx, connector, endpoint, named[0])
 		progress.End()
 		switch {
@@ -122,7 +122,7 @@ func repair(ctx context.Context, connector *connector, endpoint string, id uint6
 	answer, err := holdfastpb.NewClusterClient(client.ActiveConnection()).Repair(ctx, &holdfastpb.RepairRequest{Member: id})
 	switch {
 	case status.Code(err) == codes.Unimplemented:
-		return nil, errors.New("this member cannot be repaired so: it is etcd's, or of an earlier Holdfast; use member replace")
+		return nil, errors.New("this member cannot be repaired this way: it is an etcd or an earlier Holdfast; use member replace")
 	case status.Code(err) == codes.InvalidArgument && id != 0:
 		return nil, errors.New("this member's release cannot pass a repair on; use its console, or give the damaged member as --endpoints and no argument")
 	case status.Code(err) == codes.FailedPrecondition && status.Convert(err).Message() == nothingToRepair:

@@ -26,12 +26,12 @@ func (f *program) memberReplaceCommand() *cobra.Command {
 	r := &replacement{pollInterval: 500 * time.Millisecond, printed: map[string]bool{}}
 	cmd := &cobra.Command{
 		Use:   "replace <id or name of the old member> --name=NAME --peer-urls=URL[,URL]",
-		Short: "Swap a member that is gone for a new one",
-		Long: "Swap a member that is gone for a new one: the new member is added as a learner, which does not vote; when it runs and has\n" +
-			"caught up, it is given the vote and the old member is removed, both in one step. At no moment are there fewer living\n" +
-			"members with a vote than before, nor less than a majority.\n\n" +
-			"The command says how to start the new member and waits for it. It may be stopped and run again at any moment: it goes on\n" +
-			"where the cluster stands, and says so when there is nothing left to do.",
+		Short: "Replace a lost member with a new one",
+		Long: "Replace a lost member with a new one: the new member is added as a learner, which does not vote; when it runs and has\n" +
+			"caught up, it is promoted and the old member is removed, both in one step. At no moment are there fewer running\n" +
+			"voting members than before, or fewer than a quorum.\n\n" +
+			"The command says how to start the new member and waits for it. It may be stopped and run again at any moment: it resumes\n" +
+			"from the cluster's current state, and says so when there is nothing left to do.",
 		RunE: action(func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
 				return badArguments("member replace needs the id or the name of the member that is gone")
@@ -154,7 +154,7 @@ func (r *replacement) readMembership(ctx context.Context, client *clientv3.Clien
 			continue
 		}
 		if s.old != nil {
-			return s, withExitCode(exitFailed, fmt.Errorf("two members have the name %q: give the id of the one that is to go: %s", r.old, shell.ToCluster(r.connector.flags, "member", "list")))
+			return s, withExitCode(exitFailed, fmt.Errorf("two members have the name %q: give the id of the one to replace: %s", r.old, shell.ToCluster(r.connector.flags, "member", "list")))
 		}
 		s.old = m
 	}
@@ -243,7 +243,7 @@ func (r *replacement) checkQuorum(ctx context.Context, s membership) error {
 		alive++ // it is a voter, and had caught up when it was promoted
 	}
 	if need := voters/2 + 1; alive < need && voters > 1 {
-		return withExitCode(exitFailed, fmt.Errorf("of the %d members with a vote, %d must live without the one that is to go, but only %d do (no answer from %s at "+
+		return withExitCode(exitFailed, fmt.Errorf("of the %d voting members, %d must be up apart from the one to replace, but only %d are (no answer from %s at "+
 			"their client URLs): bring one of them back first", voters, need, alive, strings.Join(silent, ", ")))
 	}
 	if voters == 1 && s.new != nil {
@@ -279,7 +279,7 @@ func (r *replacement) add(ctx context.Context, client *clientv3.Client, s member
 	response, err := client.MemberAddAsLearner(ctx, r.urls)
 	switch {
 	case errors.Is(err, rpctypes.ErrTooManyLearners):
-		return withExitCode(exitFailed, fmt.Errorf("the cluster has as many learners as it may: promote or remove one first, or raise --max-learners on the members (%w)", err))
+		return withExitCode(exitFailed, fmt.Errorf("the cluster has the maximum number of learners: promote or remove one first, or raise --max-learners on the members (%w)", err))
 	case errors.Is(err, rpctypes.ErrPeerURLExist):
 		return nil // an earlier attempt has succeeded, which the next request for the state shows
 	case err != nil:
@@ -345,7 +345,7 @@ func (r *replacement) change(ctx context.Context, client *clientv3.Client, steps
 	// If the outcome is unknown, the next state of the cluster shows it.
 	_, err := holdfastpb.NewClusterClient(client.ActiveConnection()).Change(ctx, &holdfastpb.ChangeRequest{Steps: steps})
 	if status.Code(err) == codes.Unimplemented {
-		return withExitCode(exitFailed, errors.New("the cluster cannot change several members at once: it is etcd's, or of an earlier Holdfast; use member add --learner, "+
+		return withExitCode(exitFailed, errors.New("the cluster cannot change several members at once: it is an etcd or an earlier Holdfast; use member add --learner, "+
 			"member promote and member remove one after the other"))
 	}
 	return rpctypes.Error(err)

@@ -12,7 +12,7 @@ import (
 func (f *program) roleCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "role <subcommand>",
-		Short: "Add, delete and look at roles and what they may do",
+		Short: "Manage roles and their permissions",
 	}
 	cmd.AddCommand(f.roleAddCommand(), f.roleDeleteCommand(), f.roleGetCommand(), f.roleListCommand(),
 		f.roleGrantCommand(), f.roleRevokeCommand())
@@ -31,7 +31,7 @@ func (f *program) roleAddCommand() *cobra.Command {
 }
 
 func (f *program) roleDeleteCommand() *cobra.Command {
-	return requestCommand(f, "delete <role name>", "Delete a role, and take it from everybody who has it", 1, "role delete command requires role name as its argument",
+	return requestCommand(f, "delete <role name>", "Delete a role, and revoke it from all users", 1, "role delete command requires role name as its argument",
 		func(ctx context.Context, client *clientv3.Client, p authPrinter, args []string) error {
 			resp, err := client.RoleDelete(ctx, args[0])
 			if err != nil {
@@ -42,7 +42,7 @@ func (f *program) roleDeleteCommand() *cobra.Command {
 }
 
 func (f *program) roleGetCommand() *cobra.Command {
-	return requestCommand(f, "get <role name>", "Show what a role may do", 1, "role get command requires role name as its argument",
+	return requestCommand(f, "get <role name>", "Show the permissions of a role", 1, "role get command requires role name as its argument",
 		func(ctx context.Context, client *clientv3.Client, p authPrinter, args []string) error {
 			resp, err := client.RoleGet(ctx, args[0])
 			if err != nil {
@@ -100,7 +100,7 @@ func (f *program) roleGrantCommand() *cobra.Command {
 	flags := &permissionFlags{}
 	cmd := &cobra.Command{
 		Use:   "grant-permission [options] <role name> <permission type> <key> [endkey]",
-		Short: "Let a role read, write or readwrite keys",
+		Short: "Grant a role read, write or readwrite permission on keys",
 		Example: `  role grant-permission readers read config/ --prefix
   role grant-permission writers readwrite a m`,
 	}
@@ -132,7 +132,7 @@ func (f *program) roleRevokeCommand() *cobra.Command {
 	flags := &permissionFlags{}
 	cmd := &cobra.Command{
 		Use:   "revoke-permission <role name> <key> [endkey]",
-		Short: "Take back what a role was granted, named as it was granted",
+		Short: "Revoke a permission from a role; give the same key or range as in the grant",
 	}
 	flags.register(cmd.Flags())
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {

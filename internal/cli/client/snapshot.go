@@ -25,7 +25,7 @@ import (
 func (f *program) snapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot <subcommand>",
-		Short: "Save, look at and restore snapshots",
+		Short: "Save, inspect and restore snapshots",
 		Example: `  snapshot save /backup/holdfast.db --endpoints=10.0.0.1:2379
   snapshot save /backup/holdfast-$(date +%Y%m%d-%H%M%S).db --user=root:secret`,
 	}
@@ -36,10 +36,10 @@ func (f *program) snapshotCommand() *cobra.Command {
 func (f *program) snapshotSaveCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "save <filename>",
-		Short: "Save what one member holds as a file in etcd's format",
-		Long: `Save what one member holds as a file in etcd's format, which etcd's tools check and restore as well.
+		Short: "Save a snapshot of one member as a file in etcd's format",
+		Long: `Save a snapshot of one member as a file in etcd's format, which etcd's tools check and restore as well.
 
-The file gets its name when it is whole, checked and on the disk; until then it has ".part" at its end. It may take as
+The file gets its final name when it is complete, checked and synced; until then its name ends in ".part". It may take as
 long as it needs, unless --command-timeout is given.`,
 		RunE: action(func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {

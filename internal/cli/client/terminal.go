@@ -13,7 +13,7 @@ import (
 
 // addYesFlag adds the flag --yes to a command that may ask for confirmation.
 func addYesFlag(cmd *cobra.Command) {
-	cmd.Flags().Bool("yes", false, "do not ask before what cannot be undone; only a person at a terminal is asked")
+	cmd.Flags().Bool("yes", false, "skip the confirmation of steps that cannot be undone; it is only asked for at a terminal")
 }
 
 // confirm asks for confirmation before an action that cannot be undone. It only asks a user at a

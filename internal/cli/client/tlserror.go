@@ -73,7 +73,7 @@ func diagnoseTLS(ctx context.Context, endpoint string, config *tls.Config) *exit
 	if scheme == "http" || scheme == "" && config == nil {
 		err := handshake(ctx, address, &tls.Config{InsecureSkipVerify: true}) //nolint:gosec // it sends nothing; it only asks whether TLS is spoken
 		if err == nil || isAlert(err) {
-			return refused("Write https://"+address+", and name the authority of its certificate with --cacert."+secretHint, "%s speaks TLS only", endpoint)
+			return refused("Write https://"+address+", and pass its CA certificate with --cacert."+secretHint, "%s speaks TLS only", endpoint)
 		}
 		return nil
 	}
@@ -85,13 +85,13 @@ func diagnoseTLS(ctx context.Context, endpoint string, config *tls.Config) *exit
 		return refused("Write http://"+address+", without --cacert, --cert and --key.", "%s does not speak TLS", endpoint)
 	}
 	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
-		return refused("Name the file with the authority's certificate with --cacert."+secretHint, "the certificate of %s comes from an authority that is not trusted", endpoint)
+		return refused("Pass the CA certificate with --cacert."+secretHint, "the certificate of %s comes from a CA that is not trusted", endpoint)
 	}
 	if name, other := errors.AsType[x509.HostnameError](err); other {
-		return refused(name.Error()+". Name the member with --endpoints as its certificate does.", "the certificate of %s is for other names", endpoint)
+		return refused(name.Error()+". In --endpoints, use a name that is in the certificate.", "the certificate of %s is for other names", endpoint)
 	}
 	if isAlert(err) {
-		return refused("Name a certificate and its key with --cert and --key.", "%s refuses this client's certificate, or wants one: %w", endpoint, err)
+		return refused("Pass a client certificate and its key with --cert and --key.", "%s refuses this client's certificate, or requires one: %w", endpoint, err)
 	}
 	return nil
 }

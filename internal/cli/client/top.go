@@ -72,7 +72,7 @@ func (f *program) topCommand() *cobra.Command {
 		Use:   "top [prefix]",
 		Short: "Show the most written and most read prefixes, and the slowest calls",
 		Long: `Show the prefixes and keys that were written and read most in the last five minutes, and the slowest calls, which only the role root may
-see. A prefix is left out if a longer one, or a key, has nine tenths of its rate. The first lines are what each member did in its last
+see. A prefix is left out if a longer one, or a key, has 90% of its rate. The first lines are what each member did in its last
 seconds. If a member did not answer, its reads and calls are missing.
 
 At a terminal the screen is refreshed until you press q or Ctrl-C. Otherwise it is printed once.`,
@@ -81,7 +81,7 @@ At a terminal the screen is refreshed until you press q or Ctrl-C. Otherwise it 
   top -w json --text`,
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&delimiter, "delimiter", "/", "the text with which prefixes end")
+	flags.StringVar(&delimiter, "delimiter", "/", "the delimiter that ends a prefix")
 	flags.Int64Var(&limit, "limit", 10, "how many entries each list has at most, up to 1000; at a terminal, as many of them as fit")
 	flags.DurationVar(&interval, "interval", 2*time.Second, "how often the screen is refreshed")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {

@@ -42,7 +42,7 @@ func (a *transferProgress) hint(waited time.Duration) string {
 	}
 	enough := max(10*time.Second, time.Duration(2*float64(waited)*float64(a.expected)/float64(a.received)))
 	enough = (enough + 10*time.Second - 1).Truncate(10 * time.Second)
-	return fmt.Sprintf("The member has answered: %s are on their way, of which %s came within %v. Take --command-timeout=%ds, or read in pages (--limit).",
+	return fmt.Sprintf("The member has answered: %s are on their way, of which %s came within %v. Use --command-timeout=%ds, or read in pages (--limit).",
 		shell.Size(a.expected), shell.Size(a.received), waited, int(enough.Seconds()))
 }
 

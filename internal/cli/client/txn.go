@@ -18,11 +18,11 @@ func (f *program) txnCommand() *cobra.Command {
 	var interactive bool
 	cmd := &cobra.Command{
 		Use:   "txn",
-		Short: "Carry out several requests as one transaction, under conditions",
-		Long: `Carry out several requests as one transaction, under conditions.
+		Short: "Run several requests as one conditional transaction",
+		Long: `Run several requests as one conditional transaction.
 
 Standard input holds three lists, one item a line, each list ended by an empty line: the conditions; the requests
-to carry out if all conditions hold; the requests to carry out if not. Any of them may be empty.
+to run if all conditions hold; the requests to run if not. Any of them may be empty.
 
 A condition compares one fact about a key, with =, !=, < or >, to a quoted value:
 
@@ -32,7 +32,7 @@ A condition compares one fact about a key, with =, !=, < or >, to a quoted value
 
 (val, ver, c and m are short for value, version, create and mod.) A key that does not exist has version, create,
 mod and lease 0. A request is a get, put or del with its flags, as on the command line; a word that holds spaces
-stands in quotes: 'as it is', or "with \n and other escapes".`,
+needs quotes: 'as it is', or "with \n and other escapes".`,
 		Example: `  txn <<'END'
   version("seat") = "0"
 

@@ -33,27 +33,27 @@ func (f *program) undeleteCommand() *cobra.Command {
 	var o undeleteFlags
 	cmd := &cobra.Command{
 		Use:   "undelete <key> [--at=<time or revision>]",
-		Short: "Write keys again that were deleted",
-		Long: `Write keys again that were there at a time and are gone. The command first shows them and then asks; without a terminal it needs --yes.
+		Short: "Restore deleted keys",
+		Long: `Restore keys that existed at a given time and have been deleted since. The command first shows them and then asks; without a terminal it needs --yes.
 Without --at, one key gets the value that it had before it was deleted.
 
 A line begins with + for a key that is written, with ~ for one that has another value today, and with - for one that did not exist then.
 Only + is written, unless --changed or --exact is set. A key that somebody changes meanwhile keeps what was written last.
 
-Large prefixes take several transactions. If the command is interrupted, the same command goes on. In the end it prints the command that takes it
-back. That command undoes only these changes, and only of keys that nobody has written since.`,
+Large prefixes take several transactions. If the command is interrupted, run it again to resume. At the end it prints an undo
+command. That command undoes only these changes, and only of keys that nobody has written since.`,
 		Example: `  undelete /shop/price
   undelete --prefix /shop/ --at=17:03
   undelete /shop/price --at=48211903 --yes`,
 	}
 	flags := cmd.Flags()
 	o.register(flags, "the state to take the keys from, as a")
-	flags.BoolVar(&o.prefix, "prefix", false, "write all keys that began with the given one")
-	flags.BoolVar(&o.changed, "changed", false, "also give keys back the values that they had")
+	flags.BoolVar(&o.prefix, "prefix", false, "restore all keys with the given prefix")
+	flags.BoolVar(&o.changed, "changed", false, "also restore the earlier values of changed keys")
 	flags.BoolVar(&o.exact, "exact", false, "as --changed, and delete the keys that did not exist: everything is as it was")
-	flags.BoolVar(&o.withoutLease, "without-lease", false, "write keys whose lease has ended, too; they stay until somebody deletes them")
+	flags.BoolVar(&o.withoutLease, "without-lease", false, "also restore keys whose lease has expired or was revoked; they stay until somebody deletes them")
 	flags.StringArrayVar(&o.written, "written", nil, "with --exact, only keys that were last written or deleted in these `revisions`, as in 100-200,205")
-	flags.IntVar(&o.maxTxnOps, "max-txn-ops", 128, "the most keys of one transaction; the server has a limit of the same name")
+	flags.IntVar(&o.maxTxnOps, "max-txn-ops", 128, "maximum number of keys in one transaction; the server has a limit of the same name")
 	addYesFlag(cmd)
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		u, err := o.parse(cmd, args)
@@ -89,9 +89,9 @@ back. That command undoes only these changes, and only of keys that nobody has w
 				return err
 			}
 			if yes, _ := cmd.Flags().GetBool("yes"); !yes && !isInteractive(cmd) {
-				return &exitError{code: exitFailed, err: errors.New("nothing was written, because nobody can be asked"), hint: "With --yes the command does not ask."}
+				return &exitError{code: exitFailed, err: errors.New("nothing was written, because there is no terminal to confirm at"), hint: "With --yes the command does not ask."}
 			}
-			if err := confirm(cmd, "Go on?"); err != nil {
+			if err := confirm(cmd, "Continue?"); err != nil {
 				return err
 			}
 			return u.write(ctx, c.flags)

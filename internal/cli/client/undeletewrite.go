@@ -81,13 +81,13 @@ func (u *undeletion) write(ctx context.Context, flags []string) error {
 		s.printf("%d keys were changed by somebody else meanwhile, and stay as they are.\n", w.conflicts)
 	}
 	if w.unknown > 0 {
-		s.printf("The last write had no answer. Its %d keys may have been written, and no command takes them back.\n", w.unknown)
+		s.printf("The last write had no answer. Its %d keys may have been written, and no command undoes that.\n", w.unknown)
 	}
 	if w.written > 0 {
 		s.printf("%d keys were written or deleted. To take it back:\n%s\n", w.written, u.undoCommand(flags, w.revisions))
 	}
 	if err != nil {
-		return &exitError{code: exitFailed, err: plainError(ctx, err), hint: "The same command goes on with what is missing."}
+		return &exitError{code: exitFailed, err: plainError(ctx, err), hint: "Run the same command again to write the rest."}
 	}
 	return s.err
 }

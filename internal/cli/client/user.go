@@ -15,7 +15,7 @@ import (
 func (f *program) userCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "user <subcommand>",
-		Short: "Add, delete and look at users, their passwords and their roles",
+		Short: "Manage users, their passwords and their roles",
 	}
 	cmd.AddCommand(f.userAddCommand(), f.userDeleteCommand(), f.userGetCommand(), f.userListCommand(),
 		f.userPasswdCommand(), f.userGrantRoleCommand(), f.userRevokeRoleCommand())
@@ -30,15 +30,15 @@ func (f *program) userAddCommand() *cobra.Command {
 		Short: "Add a user",
 		Long: `Add a user.
 
-The password is asked for twice, unless it stands behind a colon after the name, or --new-user-password has it, or
---interactive=false lets it be read from standard input. What stands on a command line can be seen by others.`,
+The password is asked for twice, unless it follows the name after a colon, or --new-user-password has it, or
+--interactive=false lets it be read from standard input. Other users of the machine can see a command line.`,
 		Example: `  user add alice
   user add --no-password host1.example.com
   user add bob --interactive=false < password.txt`,
 	}
 	cmd.Flags().BoolVar(&interactive, "interactive", true, "ask for the password on the terminal; if false, read it from standard input")
 	cmd.Flags().StringVar(&fromFlag, "new-user-password", "", "the password")
-	cmd.Flags().BoolVar(&noPassword, "no-password", false, "add a user without a password, who is known by the common name of a certificate alone")
+	cmd.Flags().BoolVar(&noPassword, "no-password", false, "add a user without a password, who authenticates only by the common name of a certificate")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
 			return badArguments("user add command requires user name as its argument")
@@ -192,7 +192,7 @@ func (f *program) userPasswdCommand() *cobra.Command {
 }
 
 func (f *program) userGrantRoleCommand() *cobra.Command {
-	return requestCommand(f, "grant-role <user name> <role name>", "Give a user a role", 2, "user grant command requires user name and role name as its argument",
+	return requestCommand(f, "grant-role <user name> <role name>", "Grant a role to a user", 2, "user grant command requires user name and role name as its argument",
 		func(ctx context.Context, client *clientv3.Client, p authPrinter, args []string) error {
 			resp, err := client.UserGrantRole(ctx, args[0], args[1])
 			if err != nil {
@@ -203,7 +203,7 @@ func (f *program) userGrantRoleCommand() *cobra.Command {
 }
 
 func (f *program) userRevokeRoleCommand() *cobra.Command {
-	return requestCommand(f, "revoke-role <user name> <role name>", "Take a role from a user", 2, "user revoke-role requires user name and role name as its argument",
+	return requestCommand(f, "revoke-role <user name> <role name>", "Revoke a role from a user", 2, "user revoke-role requires user name and role name as its argument",
 		func(ctx context.Context, client *clientv3.Client, p authPrinter, args []string) error {
 			resp, err := client.UserRevokeRole(ctx, args[0], args[1])
 			if err != nil {

@@ -26,15 +26,15 @@ func (f *program) verifyCommand() *cobra.Command {
 	var o verifyOptions
 	cmd := &cobra.Command{
 		Use:   "verify --against=<endpoints>",
-		Short: "Check that an etcd or another cluster holds the same as this one",
+		Short: "Check that an etcd or another cluster holds the same data as this one",
 		Long: `Check that two clusters hold the same keys, with the same values, revisions, versions and leases, at one revision that both have.
 The other one may be an etcd from 3.4 on, or Holdfast.
 
 Both compute the hash that etcd's HashKV returns. If the hashes differ, all keys are compared, and those that differ are printed;
 values never are. Leases, users and roles are compared too, as they are now.
 
-Other clients may go on writing to both. While an etcd member computes its hash, its writes wait, about three seconds a gigabyte, so
-a member that does not lead is asked if --against names one.
+Other clients may keep writing to both. While an etcd member computes its hash, its writes wait, about three seconds a gigabyte, so
+a member other than the leader is used if --against lists one.
 
 It exits with 0 if both hold the same, and with 1 if not.`,
 		Example: `  verify --endpoints=10.0.0.1:2379 --against=10.1.0.1:2379,10.1.0.2:2379
@@ -44,15 +44,15 @@ It exits with 0 if both hold the same, and with 1 if not.`,
 	flags.StringSliceVar(&o.against, "against", nil, "members of the other cluster, as `host:port` or URL, separated by commas")
 	flags.StringVar(&o.cert, "against-cert", "", "`file` of the client's certificate for the other cluster (PEM)")
 	flags.StringVar(&o.key, "against-key", "", "`file` of the client's private key for the other cluster (PEM)")
-	flags.StringVar(&o.cacert, "against-cacert", "", "`file` of the authorities that vouch for the other cluster (PEM)")
+	flags.StringVar(&o.cacert, "against-cacert", "", "`file` of the trusted CA certificates for the other cluster (PEM)")
 	flags.StringVar(&o.user, "against-user", "", "user at the other cluster, as `name[:password]`; without a password it is asked for")
-	flags.StringVar(&o.password, "against-password", "", "password of that user; then --against-user holds the name alone")
+	flags.StringVar(&o.password, "against-password", "", "password of that user; then --against-user holds only the name")
 	flags.Int64Var(&o.rev, "rev", 0, "the revision to compare (0 means the latest that both have)")
 	flags.IntVar(&o.limit, "limit", 100, "how many differences to print")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 0:
-			return badArguments("verify takes no arguments; name the other cluster with --against")
+			return badArguments("verify takes no arguments; specify the other cluster with --against")
 		case len(o.against) == 0:
 			return badArguments("verify needs --against, the other cluster")
 		case o.rev < 0 || o.limit < 1:
@@ -261,7 +261,7 @@ func (s *comparedCluster) followerEndpoint(ctx context.Context) (string, error) 
 		}
 	}
 	if found == "" {
-		return "", s.wrapError("ask for the state of a member", failures)
+		return "", s.wrapError("get the status of a member", failures)
 	}
 	return found, nil
 }

@@ -19,7 +19,7 @@ type Version struct {
 func (f *program) versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:         "version",
-		Short:       "Print the version of this program and of the API it speaks",
+		Short:       "Print the version of this program and of its API",
 		Annotations: map[string]string{localAnnotation: "true"},
 		RunE: action(func(cmd *cobra.Command, args []string) error {
 			s := &errWriter{w: cmd.OutOrStdout()}
@@ -50,6 +50,6 @@ func (f *program) versionCommand() *cobra.Command {
 // allowFormats adds the flag to print the version as JSON or as a table. The program etcdctl does not have it,
 // because there the general flag has no effect on this command, as in the original.
 func allowFormats(version *cobra.Command) {
-	version.Flags().StringP("write-out", "w", "simple", "`format` of the answer: simple, json, table")
+	version.Flags().StringP("write-out", "w", "simple", "output `format`: simple, json, table")
 	completeWith(version, "write-out", formatSimple, formatJSON, formatTable)
 }

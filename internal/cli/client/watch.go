@@ -35,9 +35,9 @@ type watchFlags struct {
 
 func (w *watchFlags) register(fs *pflag.FlagSet) {
 	fs.BoolVar(&w.prefix, "prefix", false, "watch all keys that begin with the given one")
-	fs.Int64Var(&w.rev, "rev", 0, "show what has happened from this revision on (0 means from now on)")
+	fs.Int64Var(&w.rev, "rev", 0, "start watching at this revision (0 means from now on)")
 	fs.BoolVar(&w.prevKV, "prev-kv", false, "show what a key held before it was changed or deleted")
-	fs.BoolVar(&w.progressNotify, "progress-notify", false, "show now and then up to which revision everything has been shown")
+	fs.BoolVar(&w.progressNotify, "progress-notify", false, "print periodic progress notifications")
 }
 
 func (f *program) watchCommand() *cobra.Command {
@@ -45,15 +45,15 @@ func (f *program) watchCommand() *cobra.Command {
 	var interactive bool
 	cmd := &cobra.Command{
 		Use:   "watch [key or prefix] [range_end] [-- command arguments...]",
-		Short: "Show what happens to a key, or to the keys from it up to but without [range_end]",
-		Long: `Show what happens to a key, or to the keys from it up to but without [range_end], until the command is stopped.
+		Short: "Watch a key, or the keys from it up to but excluding [range_end]",
+		Long: `Watch a key, or the keys from it up to but excluding [range_end], until the command is stopped.
 
 A command after -- is run once for each event, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and
 ETCD_WATCH_VALUE in its environment; the last three are quoted. The key and the end may also come from the variables
 ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END.
 
 With --interactive each line of standard input is a watch of its own, written like the arguments of this command and
-beginning with the word watch; a line with the word progress asks up to which revision everything has been shown.`,
+beginning with the word watch; a line with the word progress requests a progress notification.`,
 	}
 	flags.register(cmd.Flags())
 	cmd.Flags().BoolVarP(&interactive, "interactive", "i", false, "read watches from standard input")

@@ -70,7 +70,7 @@ func (c *clusterServer) register(ctx context.Context) error {
 	defer func() {
 		// ctx may have ended. Close revokes the lease with a context of its own.
 		if err := session.Close(); err != nil {
-			c.p.o.Logger.Warn("this proxy stays registered until its lease ends", zap.Error(err))
+			c.p.o.Logger.Warn("this proxy stays registered until its lease expires", zap.Error(err))
 		}
 	}()
 	manager, err := endpoints.NewManager(c.p.client, c.p.o.ResolverPrefix)
@@ -85,7 +85,7 @@ func (c *clusterServer) register(ctx context.Context) error {
 	c.p.o.Logger.Info("registered session with lease", zap.String("addr", url), zap.Int("lease-ttl", c.p.o.ResolverTTL))
 	select {
 	case <-session.Done():
-		return fmt.Errorf("the lease has ended")
+		return fmt.Errorf("the lease has expired")
 	case <-ctx.Done():
 		return nil
 	}

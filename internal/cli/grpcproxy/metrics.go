@@ -16,17 +16,17 @@ func newMetrics() *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
 		sharing: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "etcd_grpc_proxy_watchers_coalescing_total", Help: "Watchers that share another's at present.",
+			Name: "etcd_grpc_proxy_watchers_coalescing_total", Help: "Watchers that currently share a watch on the cluster.",
 		}),
 		shared: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "etcd_grpc_proxy_events_coalescing_total", Help: "Events that reached a watcher over another's.",
+			Name: "etcd_grpc_proxy_events_coalescing_total", Help: "Events delivered through a shared watch.",
 		}),
 	}
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), m.sharing, m.shared)
 	for name, help := range map[string]string{
-		"etcd_grpc_proxy_cache_keys_total":   "Always 0: answers are not kept here.",
-		"etcd_grpc_proxy_cache_hits_total":   "Always 0: answers are not kept here.",
-		"etcd_grpc_proxy_cache_misses_total": "Always 0: answers are not kept here.",
+		"etcd_grpc_proxy_cache_keys_total":   "Always 0: the proxy does not cache responses.",
+		"etcd_grpc_proxy_cache_hits_total":   "Always 0: the proxy does not cache responses.",
+		"etcd_grpc_proxy_cache_misses_total": "Always 0: the proxy does not cache responses.",
 	} {
 		m.registry.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help}))
 	}

@@ -64,7 +64,7 @@ func (s *settings) run(ctx context.Context) error {
 					logger.Warn("could not renew the certificate that this proxy has made; it is tried again", zap.Error(err))
 					return
 				}
-				logger.Info("renewed the certificate that this proxy has made; who trusts it by a copy of the file needs the new one before the old one ends")
+				logger.Info("renewed the certificate that this proxy has made; clients that trust a copy of the file need the new one before the old one expires")
 			})
 		})
 	})
@@ -186,7 +186,7 @@ func (s *settings) client(logger *zap.Logger) (*clientv3.Client, error) {
 		return nil, err
 	}
 	if s.skipVerify {
-		logger.Warn("--insecure-skip-tls-verify was given: nobody checks who the members are; this is for tests only")
+		logger.Warn("--insecure-skip-tls-verify was given: the members' certificates are not verified; this is for tests only")
 	}
 	cfg.AutoSyncInterval, cfg.PermitWithoutStream = s.sync, s.withoutStream
 	cfg.Logger = logger.Named("client")

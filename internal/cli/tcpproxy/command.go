@@ -30,7 +30,7 @@ func startCommand() *cobra.Command {
 		Use:   "start",
 		Short: "Start the gateway",
 		Long: "Listens for clients and passes each connection on to one of the endpoints, byte by byte. TLS stays between the client and " +
-			"the member, whose certificate must bear the name by which the client knows the gateway.",
+			"the member, whose certificate must include the name that clients use for the gateway.",
 		RunE: client.Action(func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return client.BadArguments("gateway start takes no arguments, and got %q", args)
@@ -70,12 +70,12 @@ func startCommand() *cobra.Command {
 		}),
 	}
 	f := c.Flags()
-	f.StringVar(&listen, "listen-addr", "127.0.0.1:23790", "where clients connect, as `host:port`")
+	f.StringVar(&listen, "listen-addr", "127.0.0.1:23790", "`host:port` to listen on for clients")
 	f.StringSliceVar(&d.Given, "endpoints", []string{"127.0.0.1:2379"}, "members to pass connections on to, separated by commas")
-	f.StringVar(&d.Domain, "discovery-srv", "", "DNS `domain` whose SRV records name the members")
+	f.StringVar(&d.Domain, "discovery-srv", "", "DNS `domain` whose SRV records list the members")
 	f.StringVar(&d.Service, "discovery-srv-name", "", "`suffix` of the service name in the SRV records")
-	f.BoolVar(&d.Insecure, "insecure-discovery", false, "take all members that DNS names, not only reachable ones with https")
-	f.DurationVar(&pause, "retry-delay", time.Minute, "how long a member that cannot be reached is left alone")
-	f.StringVar(&d.CAFile, "trusted-ca-file", "", "`file` of authorities (PEM); it is read, but discovery checks no certificates")
+	f.BoolVar(&d.Insecure, "insecure-discovery", false, "use all members in the SRV records, not only reachable ones with https")
+	f.DurationVar(&pause, "retry-delay", time.Minute, "how long to wait before retrying an unreachable member")
+	f.StringVar(&d.CAFile, "trusted-ca-file", "", "`file` of CA certificates (PEM); it is read, but discovery checks no certificates")
 	return c
 }

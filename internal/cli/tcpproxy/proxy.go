@@ -103,7 +103,7 @@ func (p *Proxy) forward(ctx context.Context, in net.Conn) {
 	defer func() { _ = in.Close() }()
 	out := p.dial(ctx)
 	if out == nil {
-		p.logger.Warn("no endpoint takes connections; a client was sent away", zap.Stringer("client", in.RemoteAddr()))
+		p.logger.Warn("no endpoint accepts connections; a client was disconnected", zap.Stringer("client", in.RemoteAddr()))
 		return
 	}
 	defer func() { _ = out.Close() }()

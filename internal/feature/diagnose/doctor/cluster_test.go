@@ -60,8 +60,8 @@ func TestTwoMembersAndThenOne(t *testing.T) {
 		found = examine(t, func(l *Limits) { l.RoundTrip, l.ElectionFactor, l.Observations = 1, 1e9, 1 }, a.client)
 		// The measured time depends on the machine, so replace it by a fixed value.
 		for i, f := range found {
-			if before, _, ok := strings.Cut(f.Sentence, "takes "); ok && f.ID == "slow-peer" {
-				found[i].Sentence = before + "is 102µs or more."
+			if before, _, ok := strings.Cut(f.Sentence, " is "); ok && f.ID == "slow-peer" {
+				found[i].Sentence = before + " is 102µs or more."
 			}
 			if before, _, ok := strings.Cut(f.Sentence, "takes "); ok && f.ID == "election-too-short" {
 				found[i].Sentence = before + "takes 102µs: this causes needless elections."
