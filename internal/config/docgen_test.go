@@ -10,14 +10,14 @@ import (
 
 // essentials are the settings at the beginning of the page, with their purposes.
 var essentials = []struct{ name, use string }{
-	{"name", "tells this member from the others of its cluster"},
+	{"name", "this member's name, unique in its cluster"},
 	{"data-dir", "where the data is"},
 	{"listen-client-urls", "where this member listens for clients"},
 	{"advertise-client-urls", "the address that clients on other machines use"},
 	{"listen-peer-urls", "where this member listens for other members"},
 	{"initial-advertise-peer-urls", "the address that other members use"},
 	{"initial-cluster", "the members of a new cluster"},
-	{"initial-cluster-token", "tells the new cluster from your other clusters"},
+	{"initial-cluster-token", "distinguishes the new cluster from your other clusters"},
 	{"auto-compaction-retention", "how much history is kept; without it, history is never compacted"},
 	{"cert-file", "TLS for clients, together with `--key-file`"},
 }
@@ -25,7 +25,7 @@ var essentials = []struct{ name, use string }{
 // topics describes each section for the table of contents.
 var topics = map[Section]string{
 	Member:     "name, data directory, addresses to listen on, heartbeats, sizes of requests, quota",
-	Clustering: "first members, addresses to advertise, discovery, automatic compaction",
+	Clustering: "initial members, addresses to advertise, discovery, automatic compaction",
 	Security:   "certificates, TLS versions, origins of web pages",
 	Auth:       "tokens and passwords",
 	Monitoring: "metrics, health checks, profiles",
@@ -96,13 +96,13 @@ flags:
 
 - Unknown keys are refused. An error message names the line.
 - A key without a value, or with ` + "`null` or `~`" + `, counts as absent.
-- Lists are YAML lists, or texts with commas.
-- A text means what you typed, with or without quotes: ` + "`name: 010` is 010, not 8, and `name: no`" + ` is
-  no. Release 0.1.0 read such texts differently; [operations/upgrade.md](operations/upgrade.md)
+- Lists are YAML lists, or comma-separated strings.
+- A string means what you typed, with or without quotes: ` + "`name: 010` is 010, not 8, and `name: no`" + ` is
+  no. Release 0.1.0 read such strings differently; [operations/upgrade.md](operations/upgrade.md)
   says what that means for their data.
 - Numbers and bools are read as in YAML: ` + "`1_000` is 1000, and `no`" + ` is false.
 - A duration is written ` + "`5s`" + `. A bare number is in nanoseconds, as in etcd.
-- The file is UTF-8 or UTF-16, with the line ends of any system, and has at most 4 MiB.
+- The file is UTF-8 or UTF-16, with any line endings, and has at most 4 MiB.
 `)
 	for _, section := range Sections() {
 		fmt.Fprintf(&b, "\n## %s\n", section)

@@ -12,11 +12,11 @@ holdfast doctor --endpoints=https://10.0.0.1:2379 --cacert=ca.crt --user=root
 holdfast doctor --data-dir=/var/lib/holdfast
 ` + "```" + `
 
-The first command checks a running cluster: the endpoints that you name, and every member that they
+The first command checks a running cluster: the endpoints that you give, and every member that they
 know. It uses the API, /metrics and /readyz, and checks the certificates. The second command checks
 the data directory of a stopped member. It reads every block of the log and of the store.
 
-The doctor changes nothing. It prints each problem and what to do about it, the worst first. For a
+The doctor changes nothing. It prints each problem and what to do about it, the most severe first. For a
 cluster with an error it begins with the verdict of [holdfast status](status.md), and like that
 command it works [without a quorum](status.md#without-a-quorum).
 ` + "`--write-out=table`" + ` prints the same as a table, and ` + "`--write-out=json`" + ` for programs.
