@@ -35,7 +35,7 @@ func TestSecretAndClientCertificates(t *testing.T) {
 	found := examineAs(t, spec, nil)
 	expect(t, found, "secret-readable", "Every user on the machine of "+m.client+" may read the secret file, and so act as a member or as root.")
 	expect(t, found, "secret-change-unfinished", "A change of the secret is unfinished: the members still trust the old secret.")
-	expect(t, found, "client-certificate-ending", "The certificate of the client app ends on "+leaf.NotAfter.Format("2 January 2006 at 15:04 UTC")+".")
+	expect(t, found, "client-certificate-ending", "The certificate of the client app expires on "+leaf.NotAfter.Format("2 January 2006 at 15:04 UTC")+".")
 }
 
 func TestSecretsDiffer(t *testing.T) {
