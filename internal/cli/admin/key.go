@@ -20,7 +20,7 @@ import (
 func (t *tool) keyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "key",
-		Short: "Make and rotate the keys for encryption at rest, and show what they encrypt",
+		Short: "Create and rotate the keys for encryption at rest, and show what they encrypt",
 	}
 	c.AddCommand(keyNewCommand(), keyRotateCommand(), t.keyStatusCommand())
 	return c

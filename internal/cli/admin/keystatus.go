@@ -35,14 +35,14 @@ func (t *tool) keyStatusCommand() *cobra.Command {
 	c.Flags().StringVar(&backups, "backups", "", "read a `directory` of backups")
 	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return client.BadArguments("key status takes no arguments: name files with --data-dir, --archive or --backups")
+			return client.BadArguments("key status takes no arguments: specify files with --data-dir, --archive or --backups")
 		}
 		spec, timeout, form, err := settings.Read(cmd)
 		if err != nil {
 			return err
 		}
 		if form != "simple" && form != "json" && form != "table" {
-			return client.BadArguments("--write-out is %q, but key status knows simple, json and table", form)
+			return client.BadArguments("--write-out is %q, but key status supports simple, json and table", form)
 		}
 		s := &doctor.KeyStatus{}
 		if slices.ContainsFunc([]string{"data-dir", "archive", "backups"}, cmd.Flags().Changed) {

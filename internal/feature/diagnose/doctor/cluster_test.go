@@ -211,8 +211,8 @@ func TestSlowDisk(t *testing.T) {
 	m := single(t)
 	found := examine(t, func(l *Limits) { l.Sync, l.Observations = 1, 1 }, m.client)
 	for i, f := range found {
-		if before, _, ok := strings.Cut(f.Sentence, "takes "); ok && f.ID == "slow-sync" {
-			found[i].Sentence = before + "takes #"
+		if before, _, ok := strings.Cut(f.Sentence, "syncs is "); ok && f.ID == "slow-sync" {
+			found[i].Sentence = before + "syncs is #"
 		}
 	}
 	expect(t, found, "slow-sync", "The disk of "+m.client+" is slow: the p99 latency of log syncs is #")

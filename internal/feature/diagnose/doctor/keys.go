@@ -18,13 +18,13 @@ var keyConditions = []Condition{
 		"Repair the key file or the KMS plugin before you restart the member. Keep the old keys until then."},
 	{"key-missing", Warning, "Member {name} has no --encryption-key, but other members have one.",
 		"Restart it with the same --encryption-key as the others."},
-	{"archive-key-missing", Warning, "Member {name} has none of the keys that open the archive: {keys}. While it leads, nothing is archived.",
+	{"archive-key-missing", Warning, "Member {name} has none of the keys that open the archive: {keys}. While it is the leader, nothing is archived.",
 		"Give it one of those keys: copy the key file from another member."},
 	{"directory-not-encrypted", Warning, "The data directory of member {name} is not encrypted, because it was made without a key.",
 		"Replace the member by one on a fresh volume, and wait until \"holdfast status\" shows it as a voter before you replace the next. " +
 			"With --peers, stop it and start it on the empty volume. Otherwise follow \"holdfast member replace --help\". Then destroy the old volume."},
 	{"plain-copy", Warning, "Member {name} keeps unencrypted data in {path}.",
-		"Delete that folder when you no longer need it. Its blocks stay on the disk, so only a fresh volume is certain."},
+		"Delete that folder when you no longer need it. Its blocks stay on the disk, so only a fresh volume is sure to hold none of it."},
 	{"plain-archive-line", Warning, "The archive has unencrypted data in {line}.",
 		"When \"holdfast archive verify\" accepts the encrypted line, and you no longer need the older history, delete that folder. In a bucket with versioning, delete its old versions too."},
 	{"no-recovery-key", Warning, "Member {name} has no recovery key. If all master keys are lost, so is the data.",
@@ -263,7 +263,7 @@ func (s *KeyStatus) judgeRotation(members []memberKeys) {
 			waiting = append(waiting, "member "+m.name+" does not have the new key file")
 			continue
 		case len(k.Directory) > 0 && !opens(k.Current, k.Directory):
-			waiting = append(waiting, "member "+m.name+" has not wrapped its data key anew")
+			waiting = append(waiting, "member "+m.name+" has not rewrapped its data key")
 		}
 		for _, p := range s.Parts {
 			if strings.HasPrefix(p.Name, "archive") && p.Encrypted == "yes" && !opens(k.Current, p.Keys) && (len(p.Keys) == 0 || opens(older, p.Keys)) {
