@@ -1,5 +1,5 @@
-# Alert rules for Prometheus. The names, and the metrics they ask, are those of etcd's own rules, so that routing and
-# silences made for etcd go on working; the last group is Holdfast's own.
+# Alert rules for Prometheus. The names, and the metrics they query, are those of etcd's own rules, so that routing and
+# silences made for etcd keep working; the last group is Holdfast's own.
 #
 # The scrape job's name has to match ".*etcd.*" or ".*holdfast.*"; change the selectors if yours does not.
 groups:
@@ -16,19 +16,19 @@ groups:
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: 'The cluster {{ $labels.job }} has lost its majority: only {{ $value }} members are up.'
+          summary: 'The cluster {{ $labels.job }} has lost quorum: only {{ $value }} members are up.'
       - alert: etcdNoLeader
         expr: etcd_server_has_leader{job=~".*(etcd|holdfast).*"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: 'The member {{ $labels.instance }} of {{ $labels.job }} knows no leader.'
+          summary: 'The member {{ $labels.instance }} of {{ $labels.job }} has no leader.'
       - alert: etcdHighNumberOfLeaderChanges
         expr: increase((max without (instance, pod) (etcd_server_leader_changes_seen_total{job=~".*(etcd|holdfast).*"}) or 0 * absent(etcd_server_leader_changes_seen_total{job=~".*(etcd|holdfast).*"}))[15m:1m]) >= 4
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'The leader of {{ $labels.job }} has changed {{ $value }} times within 15 minutes: look at the disks and the network.'
+          summary: 'The leader of {{ $labels.job }} has changed {{ $value }} times within 15 minutes: check disk and network latency.'
       - alert: etcdHighNumberOfFailedGRPCRequests
         expr: 100 * sum without (grpc_type, grpc_code) (rate(grpc_server_handled_total{job=~".*(etcd|holdfast).*",grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])) / sum without (grpc_type, grpc_code) (rate(grpc_server_handled_total{job=~".*(etcd|holdfast).*"}[5m])) > 1
         for: 10m
@@ -46,7 +46,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'The member {{ $labels.instance }} reaches {{ $labels.To }} in {{ $value }} s only.'
+          summary: 'The round-trip time from {{ $labels.instance }} to {{ $labels.To }} is {{ $value }} s (99th percentile).'
       - alert: etcdHighNumberOfFailedProposals
         expr: rate(etcd_server_proposals_failed_total{job=~".*(etcd|holdfast).*"}[15m]) > 5
         for: 15m
@@ -58,13 +58,13 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'The disk of {{ $labels.instance }} takes {{ $value }} s for a sync of the log.'
+          summary: 'The fsync latency of the log on {{ $labels.instance }} is {{ $value }} s (99th percentile).'
       - alert: etcdHighFsyncDurations
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*(etcd|holdfast).*"}[5m])) > 1
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: 'The disk of {{ $labels.instance }} takes {{ $value }} s for a sync of the log.'
+          summary: 'The fsync latency of the log on {{ $labels.instance }} is {{ $value }} s (99th percentile).'
       - alert: etcdHighCommitDurations
         expr: histogram_quantile(0.99, rate(etcd_disk_backend_commit_duration_seconds_bucket{job=~".*(etcd|holdfast).*"}[5m])) > 0.25
         for: 10m
@@ -82,7 +82,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'The data of {{ $labels.instance }} will reach its quota within four hours, as it grows now.'
+          summary: 'The data of {{ $labels.instance }} will reach its quota within four hours at its current rate of growth.'
       # etcdDatabaseHighFragmentationRatio has no counterpart: space comes back by itself, so there is nothing to defragment.
   - name: holdfast
     rules:
@@ -90,12 +90,12 @@ groups:
         expr: holdfast_quarantined{job=~".*(etcd|holdfast).*"} == 1
         labels: {severity: critical}
         annotations:
-          summary: 'The state of {{ $labels.instance }} differs from that of the majority; it serves nothing. "holdfast member repair" fetches it anew.'
+          summary: 'The state of {{ $labels.instance }} differs from that of the majority; it serves no requests. "holdfast member repair" fetches a new copy.'
       - alert: holdfastStoreDamaged
         expr: increase(holdfast_scrub_problems_total{job=~".*(etcd|holdfast).*"}[1h]) > 0
         labels: {severity: critical}
         annotations:
-          summary: 'Reading over the store of {{ $labels.instance }} has found damage.'
+          summary: 'The scrub of the store on {{ $labels.instance }} has found damage.'
       - alert: holdfastArchiveFails
         expr: holdfast_archive_failing{job=~".*(etcd|holdfast).*"} == 1
         for: 5m
@@ -107,7 +107,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} cannot use its master keys, so it may not start again; its log says why.'
+          summary: '{{ $labels.instance }} cannot use its master keys, so it may fail to restart; its log says why.'
       - alert: holdfastAuditFails
         expr: holdfast_audit_failing{job=~".*(etcd|holdfast).*"} == 1
         for: 1m
@@ -119,7 +119,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} does not follow its source; "holdfast follow status" says why.'
+          summary: '{{ $labels.instance }} is not following its source; "holdfast follow status" says why.'
       - alert: holdfastArchiveLags
         expr: time() - max by (job) (holdfast_archive_time_seconds{job=~".*(etcd|holdfast).*"} > 0) > 300
         for: 1m
@@ -130,19 +130,19 @@ groups:
         expr: increase(holdfast_archive_gaps_total{job=~".*(etcd|holdfast).*"}[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: 'Changes were lost for the archive of {{ $labels.job }}; "holdfast archive" says from when to when it can be restored.'
+          summary: 'The archive of {{ $labels.job }} has a gap; "holdfast archive" shows the periods that can be restored.'
       - alert: holdfastArchiveTrial
         expr: holdfast_archive_trial_failed{job=~".*(etcd|holdfast).*"} == 1 or time() - max by (job) (holdfast_archive_trial_time_seconds{job=~".*(etcd|holdfast).*"} > 0) > 172800
         labels: {severity: critical}
         annotations:
-          summary: 'The archive of {{ $labels.job }} has failed its daily trial, or there was none for two days.'
+          summary: 'The archive of {{ $labels.job }} has failed its daily trial restore, or there was none for two days.'
       - alert: holdfastClientCertificateEnds
         expr: min by (job, client) (holdfast_client_certificate_end_seconds{job=~".*(etcd|holdfast).*"}) - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: 'The certificate of the client {{ $labels.client }} of {{ $labels.job }} ends within two weeks; give it a new one.'
+          summary: 'The certificate of the client {{ $labels.client }} of {{ $labels.job }} expires within two weeks; issue a new one.'
       - alert: holdfastNoSpace
         expr: etcd_debugging_server_alarms{job=~".*(etcd|holdfast).*",alarm_type="NOSPACE"} == 1
         labels: {severity: critical}
         annotations:
-          summary: 'A member of {{ $labels.job }} has too little room; writes that grow the store are refused. The alarm clears itself when there is room again.'
+          summary: 'A member of {{ $labels.job }} is out of space; writes that grow the store are refused. The alarm clears itself when there is enough space again.'

@@ -39,11 +39,11 @@ const (
 // members of a new cluster, or as a member of an existing one. With --peers, the answers of the others decide.
 func (m *Member) bootstrap(ctx context.Context, dir *datadir.Dir) (b wiring.Bootstrap, err error) {
 	m.bootstrapped = true
-	m.startup.setStep("the other members are looked for, and asked whom they know", true)
+	m.startup.setStep("asking the other members for their member lists", true)
 	defer m.startup.setStep(openingStore, false)
 	c := &m.config
 	if c.ForceNewCluster && (len(c.InitialCluster) != 1 || c.InitialClusterState == "existing") {
-		return b, fmt.Errorf("--force-new-cluster is on, but there is no member in %s that it could make a cluster of; check --data-dir", c.DataDir)
+		return b, fmt.Errorf("--force-new-cluster is set, but %s has no member data to start the cluster from; check --data-dir", c.DataDir)
 	}
 	if err := m.openPeerPorts(); err != nil {
 		return b, err
@@ -177,11 +177,11 @@ func (m *Member) checkNotBootstrapped(answers []peerResponse, token string, list
 		}
 		if a.members.Cluster != cluster.String() {
 			return fmt.Errorf("the member at %s belongs to the cluster %s, but --initial-cluster and --initial-cluster-token of this member make "+
-				"the cluster %v: they must be the same on all members of a new cluster; to join a cluster that exists, have this member added "+
+				"the cluster %v: they must be the same on all members of a new cluster; to join an existing cluster, add this member "+
 				"(holdfast member add) and start it with --initial-cluster-state=existing", a.url.String(), a.members.Cluster, cluster)
 		}
 		if slices.Contains(a.members.Removed, id.String()) {
-			return hasRunError{fmt.Errorf("the member at %s says that this member (%v) was removed from the cluster: have it added anew (holdfast member add), "+
+			return hasRunError{fmt.Errorf("the member at %s says that this member (%v) was removed from the cluster: add it again (holdfast member add), "+
 				"and start it with --initial-cluster-state=existing", a.url.String(), id)}
 		}
 		for _, one := range a.members.Members {
@@ -212,7 +212,7 @@ func (m *Member) checkSameRestore(ctx context.Context) error {
 	for _, a := range m.queryPeers(ctx, others, peerQueryTimeout) {
 		listed := slices.ContainsFunc(a.members.Members, func(p memberInfo) bool { return p.ID == id.Member.String() })
 		if a.err == nil && listed && a.members.Cluster != id.Cluster.String() {
-			return fmt.Errorf("the member at %s was restored to another state than this one (cluster %s, and %v here), or is still part of the old "+
+			return fmt.Errorf("the member at %s was restored to a different state than this one (cluster %s, and %v here), or is still part of the old "+
 				"cluster: restore all members with the commands that \"holdfast restore\" has printed for the first", a.url.String(), a.members.Cluster, id.Cluster)
 		}
 	}
@@ -244,7 +244,7 @@ func (m *Member) awaitFormerPeers(ctx context.Context) error {
 // alreadyBootstrappedError refuses a member that starts with an empty directory although the peer at knows it has run.
 func alreadyBootstrappedError(at url.URL, id ident.MemberID, dir string) error {
 	return fmt.Errorf("the member at %s says that this member (%v) has run before, but its data is not in %s: bring the data back or correct --data-dir; "+
-		"if it is lost, replace the member (holdfast member replace %v), since one that has forgotten what it acknowledged must not come back", at.String(), id, dir, id)
+		"if it is lost, replace the member (holdfast member replace %v), because a member that has lost acknowledged writes must not rejoin", at.String(), id, dir, id)
 }
 
 // join asks the members of an existing cluster for the id of this member. Each of them may not have applied the change
@@ -296,10 +296,10 @@ func (m *Member) joinOnce(ctx context.Context, list []config.InitialMember) (ide
 	case refused != nil:
 		return 0, 0, refused
 	case len(answers) == 0:
-		return 0, 0, errors.New("--initial-cluster-state is existing, but --initial-cluster lists this member alone: list the members of the cluster to join, and this one")
+		return 0, 0, errors.New("--initial-cluster-state is existing, but --initial-cluster lists this member alone: list the members of the cluster to join, including this one")
 	}
-	return 0, 0, transientErrorf("--initial-cluster-state is existing, but no other member of --initial-cluster answers: %s; list members that run, "+
-		"or leave the state at new to make a new cluster", strings.Join(failures, "; "))
+	return 0, 0, transientErrorf("--initial-cluster-state is existing, but no other member of --initial-cluster answers: %s; list running members, "+
+		"or use --initial-cluster-state=new to create a cluster", strings.Join(failures, "; "))
 }
 
 // findSelf finds this member in another member's list by its peer URLs. That list must match the configured one.
@@ -322,22 +322,22 @@ func (m *Member) findSelf(ctx context.Context, a peerResponse, list []config.Ini
 	at := a.url.String()
 	switch {
 	case mine == nil:
-		return 0, 0, transientErrorf("the member at %s knows no member with this one's peer URLs (%s): have it added first, by \"%s\", or "+
+		return 0, 0, transientErrorf("the member at %s knows no member with this one's peer URLs (%s): add it first with \"%s\", or "+
 			"correct --initial-cluster", at, config.FormatURLs(me.PeerURLs), shell.Command("holdfast", "member", "add", me.Name, "--peer-urls="+config.FormatURLs(me.PeerURLs)))
 	case len(unlisted) > 0:
-		return 0, 0, transientErrorf("--initial-cluster lists %d members, but the cluster has %d: %s is missing in the list; list all members, "+
-			"and this one", len(list), len(a.members.Members), strings.Join(unlisted, " and "))
+		return 0, 0, transientErrorf("--initial-cluster lists %d members, but the cluster has %d: %s is missing from the list; list all members, "+
+			"including this one", len(list), len(a.members.Members), strings.Join(unlisted, " and "))
 	case len(left) > 0:
 		return 0, 0, transientErrorf("--initial-cluster lists %d members, but the cluster has %d: %s is not one of them; list the members of the cluster, "+
-			"and this one", len(list), len(a.members.Members), config.FormatMembers(left))
+			"including this one", len(list), len(a.members.Members), config.FormatMembers(left))
 	}
 	cluster, err := strconv.ParseUint(a.members.Cluster, 16, 64)
 	if err != nil {
-		return 0, 0, fmt.Errorf("the member at %s calls its cluster %q, which is no id", at, a.members.Cluster)
+		return 0, 0, fmt.Errorf("the member at %s reports the invalid cluster ID %q", at, a.members.Cluster)
 	}
 	id, err := strconv.ParseUint(mine.ID, 16, 64)
 	if err != nil || id == 0 {
-		return 0, 0, fmt.Errorf("the member at %s calls this member %q, which is no id", at, mine.ID)
+		return 0, 0, fmt.Errorf("the member at %s reports the invalid ID %q for this member", at, mine.ID)
 	}
 	if mine.HasRun || mine.Name != "" || len(mine.ClientURLs) > 0 {
 		return 0, 0, alreadyBootstrappedError(a.url, ident.MemberID(id), m.config.DataDir)
@@ -373,7 +373,7 @@ func (m *Member) logIgnoredBootstrapFlags() {
 		cluster, _, err := identityOf(c.InitialClusterToken, c.InitialCluster, c.Name)
 		before, _, _ := identityOf(cmp.Or(c.EarlierToken(), c.InitialClusterToken), c.InitialCluster, c.Name)
 		if err == nil && cluster != id.Cluster && before != id.Cluster {
-			m.logger.Info("the data directory holds a member already; --initial-cluster, --initial-cluster-token and --initial-cluster-state are not looked at",
+			m.logger.Info("the data directory holds a member already; --initial-cluster, --initial-cluster-token and --initial-cluster-state are ignored",
 				zap.Stringer("cluster", id.Cluster), zap.Stringer("member", id.Member), zap.Stringer("cluster-of-the-settings", cluster))
 		}
 	}

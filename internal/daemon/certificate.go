@@ -53,7 +53,7 @@ func (m *Member) makeCertificate(fs vfs.FS) error {
 		return fmt.Errorf("--auto-tls: %w", err)
 	}
 	if made {
-		m.logger.Info("made a certificate; clients trust this member by the file", zap.String("cert-file", cert), zap.Strings("hosts", hosts))
+		m.logger.Info("generated a self-signed certificate; clients need this file to trust the member", zap.String("cert-file", cert), zap.Strings("hosts", hosts))
 	}
 	m.trustFile = cert
 	if err := m.useCertificate(fs, cert, key); err != nil {
@@ -70,10 +70,10 @@ func (m *Member) startRenewing(own tlsconf.SelfSigned, whose, cert string) {
 	m.renewing.Go(func() {
 		own.Renew(ctx, func(err error) {
 			if err != nil {
-				m.logger.Warn("could not renew the certificate that this member has made; it is tried again in an hour", zap.String("for", whose), zap.Error(err))
+				m.logger.Warn("could not renew this member's self-signed certificate; will retry in an hour", zap.String("for", whose), zap.Error(err))
 				return
 			}
-			m.logger.Info("renewed the certificate that this member has made; who trusts it by a copy of the file needs the new one before the old one ends",
+			m.logger.Info("renewed this member's self-signed certificate; clients with a copy of the file need the new one before the old one expires",
 				zap.String("for", whose), zap.String("cert-file", cert))
 		})
 	})
@@ -129,7 +129,7 @@ func (m *Member) useCertificate(fs vfs.FS, cert, key string) (err error) {
 	case left < 0:
 		m.logger.Warn("the certificate has expired: clients will refuse this member until there is a new one in the same file", zap.String("cert-file", cert), zap.Time("not-after", until))
 	case left < expiryWarning:
-		m.logger.Warn("the certificate will expire soon; put a new one into the same file before", zap.String("cert-file", cert), zap.Time("not-after", until))
+		m.logger.Warn("the certificate will expire soon; replace it in the same file before then", zap.String("cert-file", cert), zap.Time("not-after", until))
 	}
 	return nil
 }
@@ -167,8 +167,8 @@ func (m *Member) addOwnNames(own *tlsconf.SelfSigned, setting string) {
 	}
 	addresses, err := tlsconf.OwnAddresses()
 	if err != nil {
-		m.logger.Warn("a certificate that this member makes lacks the IP addresses of this machine: whoever connects by one of them will refuse it. "+
-			"Allow the member to list them and start it again, or name them in "+setting,
+		m.logger.Warn("this member's generated certificate lacks the IP addresses of this machine: clients and peers that connect to one of them will reject it. "+
+			"Allow the member to list the addresses and restart it, or name them in "+setting,
 			zap.Strings("named", slices.Concat(own.Hosts, own.Extra)), zap.Error(err))
 	}
 	own.Reachable = without(own.Hosts, addresses)
@@ -193,14 +193,14 @@ func (m *Member) describeTLS() []string {
 		if !m.config.ClientCertificates() {
 			need = "Clients need no certificate."
 		}
-		return []string{fmt.Sprintf("TLS by %s, which has %v.", m.config.SecretFile, m.tls.Secrets()), need}
+		return []string{fmt.Sprintf("TLS uses %s, which has %v.", m.config.SecretFile, m.tls.Secrets()), need}
 	}
-	lines := []string{fmt.Sprintf("TLS by the certificate %s, valid until %s.", file, m.tls.Certificate().NotAfter.UTC().Format(time.DateOnly))}
+	lines := []string{fmt.Sprintf("TLS uses the certificate %s, valid until %s.", file, m.tls.Certificate().NotAfter.UTC().Format(time.DateOnly))}
 	if m.trustFile != "" {
 		lines = append(lines, fmt.Sprintf("Clients trust this member with --cacert=%s.", m.trustFile))
 	}
 	if m.config.ClientCertificates() {
-		lines = append(lines, fmt.Sprintf("Clients need a certificate that %s vouches for.", cmp.Or(m.config.TrustedCAFile, m.config.SecretFile, "an authority of this operating system")))
+		lines = append(lines, fmt.Sprintf("Clients need a certificate signed by %s.", cmp.Or(m.config.TrustedCAFile, m.config.SecretFile, "a CA that this operating system trusts")))
 	}
 	return lines
 }

@@ -9,9 +9,9 @@ import (
 
 var (
 	settingDesc = prometheus.NewDesc("holdfast_setting",
-		"A setting that decides how a member fares: durations in seconds, sizes in bytes, switches as 1 or 0.", []string{"name"}, nil)
-	freeDesc   = prometheus.NewDesc("holdfast_disk_free_bytes", "Bytes that are free on the file system of the data directory.", nil, nil)
-	totalDesc  = prometheus.NewDesc("holdfast_disk_total_bytes", "Bytes that the file system of the data directory has in all.", nil, nil)
+		"The value of a tuning setting: durations in seconds, sizes in bytes, switches as 1 or 0.", []string{"name"}, nil)
+	freeDesc   = prometheus.NewDesc("holdfast_disk_free_bytes", "Free bytes on the file system of the data directory.", nil, nil)
+	totalDesc  = prometheus.NewDesc("holdfast_disk_total_bytes", "Size in bytes of the file system of the data directory.", nil, nil)
 	offsetDesc = prometheus.NewDesc("holdfast_peer_clock_offset_seconds",
 		"How far the wall clock of a peer is ahead of this member's.", []string{"To"}, nil)
 	detourDesc = prometheus.NewDesc("holdfast_peer_detour",

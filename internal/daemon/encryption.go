@@ -29,7 +29,7 @@ func (m *Member) awaitPlugin(ctx context.Context) func(try func(context.Context)
 			if !warned {
 				m.logger.Warn("waiting for the KMS plugin", zap.Error(err))
 			}
-			m.startup.setStep("the KMS plugin has to answer: "+err.Error(), true)
+			m.startup.setStep("waiting for the KMS plugin to answer: "+err.Error(), true)
 			select {
 			case <-time.After(keyInterval):
 			case <-ctx.Done():
@@ -57,7 +57,7 @@ func (m *Member) useScratch(dir *datadir.Dir) error {
 	data, dataErr := m.fs.Stat(dir.Path())
 	parent, parentErr := m.fs.Stat(m.fs.PathDir(scratch))
 	if err := errors.Join(dataErr, parentErr); err != nil {
-		return fmt.Errorf("look at the directory for temporary files: %w", err)
+		return fmt.Errorf("check the directory for temporary files: %w", err)
 	}
 	m.scratchReserve = 0
 	if data.DeviceID() == parent.DeviceID() {
@@ -86,7 +86,7 @@ func (m *Member) watchKeys() {
 	}
 	plain := m.keys != nil && m.config.EncryptDataDir && !dir.Encrypted()
 	gauge("holdfast_data_directory_encrypted", "Whether the data directory is encrypted: 1 or 0.", dir.Encrypted())
-	gauge("holdfast_data_directory_awaits_encryption", "1 if the data directory is plain and a new one would be encrypted, else 0.", plain)
+	gauge("holdfast_data_directory_awaits_encryption", "1 if the data directory is unencrypted and a new one would be encrypted, else 0.", plain)
 	failing := gauge("holdfast_data_directory_key_failing", "1 while a key file or a KMS plugin fails, or KEYS cannot be written, else 0.", false)
 	if plain {
 		m.logger.Warn("the data directory is not encrypted, because it was made without --encryption-key; " +
@@ -110,10 +110,10 @@ func (m *Member) rewrap(ctx context.Context, dir *datadir.Dir, failing prometheu
 		case ctx.Err() != nil:
 			return
 		case err != nil && !failed:
-			m.logger.Warn("the data directory cannot follow its master keys; the member goes on, but may not be able to start again", zap.Error(err))
+			m.logger.Warn("could not update the data directory to the current master keys; the member keeps running, but may not be able to restart", zap.Error(err))
 			failing.Set(1)
 		case err == nil && (changed || failed):
-			m.logger.Info("the data directory has its current master keys", zap.Any("keys", crypt.Masters(dir.Encryption().Wrappings)))
+			m.logger.Info("the data directory uses the current master keys", zap.Any("keys", crypt.Masters(dir.Encryption().Wrappings)))
 			failing.Set(0)
 		}
 		failed = err != nil

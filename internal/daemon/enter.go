@@ -39,7 +39,7 @@ const (
 )
 
 // ErrStillListed accompanies ErrRemoved if the member is still in its list of peers. Its next start joins anew.
-var ErrStillListed = errors.New("it is still listed, so its next start joins the cluster anew")
+var ErrStillListed = errors.New("it is still listed, so its next start joins the cluster as a new member")
 
 // explainRemoval adds ErrStillListed to the error of a removed member, if that applies.
 func (m *Member) explainRemoval(err error) error {
@@ -146,11 +146,11 @@ func (m *Member) admit(ctx context.Context, caller *x509.Certificate, body []byt
 	case err != nil || urlErr != nil || u.Hostname() == "":
 		return http.StatusBadRequest, []byte("the request must be JSON with a peer URL")
 	case caller == nil:
-		return http.StatusForbidden, []byte("a newcomer needs a verified certificate, but this connection has none")
+		return http.StatusForbidden, []byte("a joining member needs a verified certificate, but this connection has none")
 	case caller.VerifyHostname(u.Hostname()) != nil:
-		return http.StatusForbidden, fmt.Appendf(nil, "the certificate of the newcomer is not valid for %q, the host of its peer URL", u.Hostname())
+		return http.StatusForbidden, fmt.Appendf(nil, "the certificate of the joining member is not valid for %q, the host of its peer URL", u.Hostname())
 	case m.core.Keeper() == nil:
-		return http.StatusConflict, []byte("it runs without --peers and --peers-file, so it admits nobody")
+		return http.StatusConflict, []byte("it runs without --peers and --peers-file, so it admits no new members")
 	}
 	ctx, cancel := context.WithTimeout(ctx, admitTimeout)
 	defer cancel()
@@ -198,7 +198,7 @@ func (n peerNetwork) ask(ctx context.Context, timeout time.Duration, peerURL, pa
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	switch {
 	case untrusted:
-		return fmt.Errorf("%w; all members need the same secret or authority", err)
+		return fmt.Errorf("%w; all members need the same secret or CA", err)
 	case err != nil:
 		return err
 	case response.StatusCode == http.StatusNotFound:

@@ -25,7 +25,7 @@ func (m *Member) bootstrapFollower(ctx context.Context, b *wiring.Bootstrap, cop
 	if copier.Name == m.config.Name {
 		return m.copySource(ctx, b)
 	}
-	waiting := fmt.Sprintf("the member %s copies the source of --follow, and is waited for", copier.Name)
+	waiting := fmt.Sprintf("waiting for the member %s to copy the source of --follow", copier.Name)
 	m.startup.setStep(waiting, true)
 	m.logger.Info(waiting, zap.Strings("peer-urls", config.URLStrings(copier.PeerURLs)))
 	for {

@@ -45,13 +45,13 @@ func (m *Member) openFollower() (err error) {
 // members begin as learners and get this store, because two copies of a live source would differ.
 func (m *Member) copySource(ctx context.Context, b *wiring.Bootstrap) error {
 	copied, err := m.follower.Copy(ctx, func(bytes, all int64) {
-		m.startup.setStep(fmt.Sprintf("the source is copied: %s of about %s are here", mebibytes(uint64(bytes)), mebibytes(uint64(all))), false)
+		m.startup.setStep(fmt.Sprintf("copying the source: received %s of about %s", mebibytes(uint64(bytes)), mebibytes(uint64(all))), false)
 	})
 	if err != nil {
 		return fmt.Errorf("copy the source of --follow: %w", err)
 	}
 	b.Fill = func(id ident.Identity, members []member.Member, fs vfs.FS, storeDir string) (ident.Position, error) {
-		m.startup.setStep("the copy of the source is read", true)
+		m.startup.setStep("importing the copy of the source", true)
 		for i := range members {
 			members[i].Learner = members[i].ID != id.Member // see firstmembers.go
 		}
@@ -71,10 +71,10 @@ func (m *Member) startFollowing() {
 	following := m.node.Following()
 	switch {
 	case len(m.config.Follow) == 0 && following.State == machine.Follows:
-		m.logger.Warn("this cluster follows another one, but this member has no --follow, so it cannot do that when it leads: set it as on the other members",
+		m.logger.Warn("this cluster follows another one, but this member has no --follow, so following stops while it is the leader: set it as on the other members",
 			zap.Stringer("source", following.Source))
 	case len(m.config.Follow) > 0 && following.State == machine.Alone && !m.bootstrapped:
-		m.logger.Warn("--follow has no effect: the data directory belongs to a cluster that follows nobody")
+		m.logger.Warn("--follow has no effect: the data directory belongs to a cluster that does not follow a source")
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	m.stopFollowing = cancel

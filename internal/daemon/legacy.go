@@ -28,12 +28,12 @@ func (m *Member) findLegacyDirectory() error {
 		return err
 	}
 	if taken {
-		m.logger.Warn(fmt.Sprintf("The member uses the data directory %q. Earlier releases read these settings otherwise and used %q, which holds a member, too: "+
+		m.logger.Warn(fmt.Sprintf("The member uses the data directory %q. Earlier releases interpreted these settings differently and used %q, which holds a member, too: "+
 			"if that is the right one, give it as data-dir.", here, before))
 		return nil
 	}
-	m.logger.Warn(fmt.Sprintf("The member goes on with the data directory %q, which an earlier release has made by these settings. By today's reading it is %q: "+
-		"stop the member and rename the directory before anything is changed in these settings, quotes too.", before, here))
+	m.logger.Warn(fmt.Sprintf("The member keeps using the data directory %q, which an earlier release created from these settings. This release interprets them as %q: "+
+		"stop the member and rename the directory before you change anything in these settings, even their quotes.", before, here))
 	m.config.DataDir = before
 	return nil
 }
@@ -51,7 +51,7 @@ func (m *Member) discover(ctx context.Context, self config.InitialMember) (token
 	if errors.Is(earlierErr, discovery.ErrSize) {
 		return token, nil, err // this error names the token that the user has configured
 	}
-	m.logger.Warn("nothing is known at discovery-endpoints under the discovery token; this member uses the one that earlier releases read in the same settings",
+	m.logger.Warn("the discovery token is not registered at discovery-endpoints; using the token as earlier releases interpreted the same settings",
 		zap.String("token", token), zap.String("used", before))
 	return before, members, earlierErr
 }
@@ -69,8 +69,8 @@ func (m *Member) chooseClusterToken(answers []peerResponse, token string, list [
 	}
 	for _, a := range answers {
 		if a.err == nil && a.members.Cluster == cluster.String() {
-			m.logger.Warn("the other members belong to a cluster that an earlier release has made by these settings, which read initial-cluster-token "+
-				"otherwise; this member takes that reading, too", zap.String("token", before), zap.String("at", a.url.String()))
+			m.logger.Warn("the other members belong to a cluster that an earlier release created from these settings; that release interpreted initial-cluster-token "+
+				"differently, and this member uses the same interpretation", zap.String("token", before), zap.String("at", a.url.String()))
 			return before
 		}
 	}

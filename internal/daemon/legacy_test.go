@@ -101,7 +101,7 @@ func TestEarlierDirectoryIsUsed(t *testing.T) {
 			if err := m.Close(); err != nil {
 				t.Error(err)
 			}
-			if n := logs.FilterMessageSnippet("an earlier release has made").Len(); n != 1 {
+			if n := logs.FilterMessageSnippet("an earlier release created").Len(); n != 1 {
 				t.Errorf("%d warnings: %v", n, logs.All())
 			}
 			entries, err := os.ReadDir(".")

@@ -136,7 +136,7 @@ var ErrRemoved = node.ErrRemoved
 
 // ErrStillOpen is returned by Close if a part of the member does not end in time. The member has stopped serving, and
 // no acknowledged write is lost. But its files stay open, and its directory locked, until the process ends.
-var ErrStillOpen = errors.New("the member has stopped serving, but a part of it did not end in time; its files stay open until the process exits")
+var ErrStillOpen = errors.New("the member has stopped serving, but a component did not shut down in time; its files stay open until the process exits")
 
 // closeTimeout is the time limit for closing the parts below the server. After a failure, a
 // goroutine may wait for the storage engine forever. The data is safe in the log then.
@@ -175,7 +175,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	}
 	m.config.Derive()
 	m.config.FitMemory(memlimit.Limit())
-	m.logger.Info("sized the caches and limits by the memory", zap.Int64("memory-bytes", m.config.MemoryBytes),
+	m.logger.Info("sized the caches and limits from the available memory", zap.Int64("memory-bytes", m.config.MemoryBytes),
 		zap.Int64("answer-budget-bytes", m.config.AnswerBudgetBytes), zap.Int64("max-pending-bytes", m.config.MaxPendingBytes))
 	defer func() {
 		if err != nil {
@@ -274,11 +274,11 @@ func (m *Member) awaitCluster(ctx context.Context) error {
 	select {
 	case <-m.core.Published():
 	case <-time.After(timeout):
-		m.logger.Warn("serving clients without having reached a majority of the members yet")
+		m.logger.Warn("serving clients before a quorum of members is reachable")
 	case <-m.node.Failed():
 		return m.node.Status().Failed
 	case <-ctx.Done():
-		return fmt.Errorf("start: the other members are waited for: %w", ctx.Err())
+		return fmt.Errorf("start: waiting for the other members: %w", ctx.Err())
 	}
 	return nil
 }

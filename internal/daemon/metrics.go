@@ -30,9 +30,9 @@ func (m *Member) registerInfoMetrics(quota int64) {
 	gauge := func(name, help string, value func() float64) {
 		m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value))
 	}
-	gauge("etcd_server_quota_backend_bytes", "How many bytes of live data there may be; -1 if there is no quota.", func() float64 { return float64(quota) })
+	gauge("etcd_server_quota_backend_bytes", "The quota for live data in bytes; -1 if there is no quota.", func() float64 { return float64(quota) })
 	gauge("etcd_debugging_auth_revision", "The auth revision.", func() float64 { return float64(m.node.Auth().Snapshot().Revision()) })
-	gauge("etcd_disk_defrag_inflight", "Whether a defragmentation runs: never, since none is needed.", func() float64 { return 0 })
+	gauge("etcd_disk_defrag_inflight", "Whether a defragmentation is running: always 0, because none is needed.", func() float64 { return 0 })
 	gauge("os_fd_used", "Open files of the process.", openFiles)
 	gauge("os_fd_limit", "How many files the process may have open.", fileLimit)
 

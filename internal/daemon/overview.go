@@ -39,7 +39,7 @@ func (m *Member) overview(ctx context.Context) (*holdfastpb.OverviewResponse, er
 }
 
 // errCallerGone means that the caller who collected an overview has given up, so that it would call members silent.
-var errCallerGone = errors.New("the caller has given up")
+var errCallerGone = errors.New("the caller canceled the request")
 
 // collectOverview requests the reports of all members, and adds the state of the cluster.
 func (m *Member) collectOverview(ctx context.Context) (*holdfastpb.OverviewResponse, error) {
@@ -112,7 +112,7 @@ func (m *Member) report(ctx context.Context) ([]byte, error) {
 }
 
 // errOtherVersion is the error for a member whose version has no reports.
-var errOtherVersion = errors.New("it runs another version of Holdfast, which cannot be asked from here")
+var errOtherVersion = errors.New("it runs another version of Holdfast, which this member cannot query")
 
 // callPeer makes a peer call to a member that may have another version.
 func (m *Member) callPeer(ctx context.Context, to ident.MemberID, method string) ([]byte, error) {

@@ -286,8 +286,8 @@ func TestJoinIsRefused(t *testing.T) {
 	}{
 		{"no certificate", c.authority.Client(), request(b.peer, 1, 99), `Post "`},
 		{"another authority", c.authority.Client(servertest.NewAuthority(t).Issue(servertest.Leaf{Hosts: []string{"127.0.0.1"}})), request(b.peer, 1, 99), `Post "`},
-		{"a client's certificate", c.authority.Client(c.authority.Issue(servertest.Leaf{Name: "app"})), request(b.peer, 1, 99), "403 the certificate of the newcomer is not valid"},
-		{"another host's URL", own, request("127.0.0.9:2380", 1, 99), "403 the certificate of the newcomer is not valid"},
+		{"a client's certificate", c.authority.Client(c.authority.Issue(servertest.Leaf{Name: "app"})), request(b.peer, 1, 99), "403 the certificate of the joining member is not valid"},
+		{"another host's URL", own, request("127.0.0.9:2380", 1, 99), "403 the certificate of the joining member is not valid"},
 		{"an unlisted URL", own, request(b.client, 1, 99), "409 the leader's list does not have"},
 		{"a live member's URL", own, request(a.peer, 1, 99), "409 a connected member has this peer URL"},
 		{"another machine version", own, request(b.peer, 98, 99), "409 the cluster has machine version"},
@@ -314,7 +314,7 @@ func TestJoinNeedsACertificate(t *testing.T) {
 	c := newCluster(t, 1)
 	c.start(c.list...)
 	at := "http://" + c.list[0].peer
-	if got := postJoin(nil, at, `{"peerURL":"`+at+`"}`); !strings.HasPrefix(got, "403 a newcomer needs a verified certificate") {
+	if got := postJoin(nil, at, `{"peerURL":"`+at+`"}`); !strings.HasPrefix(got, "403 a joining member needs a verified certificate") {
 		t.Errorf("the answer is %q", got)
 	}
 }

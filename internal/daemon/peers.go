@@ -145,7 +145,7 @@ func (m *Member) describePeers() []string {
 	case len(others) > 0:
 		return []string{line + ".", fmt.Sprintf("The other members: %s.", strings.Join(others, "; "))}
 	case len(members) == 0:
-		return []string{line + "; waiting for the leader to send what the cluster holds."}
+		return []string{line + "; waiting for the leader to send the cluster's data."}
 	}
 	return []string{line + "; there are none."}
 }

@@ -45,7 +45,7 @@ func (m *Member) preparePeerTLS() error {
 		}
 		m.startRenewing(made, "other members", cert)
 		if fresh {
-			m.logger.Info("made a certificate for the other members", zap.String("cert-file", cert), zap.Strings("hosts", hosts))
+			m.logger.Info("generated a self-signed peer certificate", zap.String("cert-file", cert), zap.Strings("hosts", hosts))
 		}
 	}
 	oldest, newest := c.TLSVersions()

@@ -99,9 +99,9 @@ func (m *Member) findItem(ctx context.Context, peers []config.Peer) (config.Peer
 	case len(mine) == 1:
 		return mine[0], nil
 	case len(mine) > 1:
-		return config.Peer{}, fmt.Errorf("several listed members are on this machine: say with --name which one this is (%s)", strings.Join(names, ", "))
+		return config.Peer{}, fmt.Errorf("several listed members are on this machine: choose this one with --name (%s)", strings.Join(names, ", "))
 	}
-	err := fmt.Errorf("this member is not in the list: no item has its name or one of its addresses; add it, or say with --name which one it is (%s)", strings.Join(all, ", "))
+	err := fmt.Errorf("this member is not in the list: no entry has its name or one of its addresses; add it, or choose its entry with --name (%s)", strings.Join(all, ", "))
 	if unresolved != nil {
 		return config.Peer{}, transientErrorf("%w; %w", err, unresolved)
 	}
@@ -154,6 +154,6 @@ func (m *Member) waitingFor(why string) {
 	}
 	if since := time.Since(m.waitLogged.at); since >= waitLogInterval && why != m.waitLogged.why || since >= time.Minute {
 		m.waitLogged.at, m.waitLogged.why = time.Now(), why
-		m.logger.Warn("the start waits", zap.String("reason", why))
+		m.logger.Warn("startup is waiting", zap.String("reason", why))
 	}
 }

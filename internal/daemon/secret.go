@@ -36,7 +36,7 @@ var (
 	oldClient      = prometheus.NewDesc("holdfast_secret_old_client", "During a change of the secret, 1 for each client whose certificate is from the old one; at most 100.",
 		[]string{"client"}, nil)
 	clientCertificateEnd = prometheus.NewDesc("holdfast_client_certificate_end_seconds",
-		"When the first certificate ends among the clients that are connected or were in the last day, in seconds since 1970.", []string{"client"}, nil)
+		"The earliest certificate expiry among the clients that were connected in the last day, in seconds since 1970.", []string{"client"}, nil)
 )
 
 // certificateCollector exports the state of the secret and of the clients' certificates.

@@ -42,7 +42,7 @@ func (m *Member) snapshots() func(context.Context) (server.SnapshotFile, error) 
 }
 
 // errNoSpace is the error if there is too little disk space for a snapshot.
-var errNoSpace = errors.New("there is too little room on the disk to make a snapshot")
+var errNoSpace = errors.New("not enough disk space to create a snapshot")
 
 // take waits for its turn and creates a snapshot.
 func (s *snapshotter) take(ctx context.Context) (server.SnapshotFile, error) {
@@ -91,7 +91,7 @@ func (s *snapshotter) make(ctx context.Context) (*etcdfile.Snapshot, error) {
 func (s *snapshotter) checkSpace(bytes int64) error {
 	usage, err := s.fs.GetDiskUsage(s.fs.PathDir(s.dir))
 	if err != nil {
-		return fmt.Errorf("ask for the free space: %w", err)
+		return fmt.Errorf("check the free disk space: %w", err)
 	}
 	if need := uint64(bytes) + s.m.scratchReserve; usage.AvailBytes < need {
 		return fmt.Errorf("%w: it may take %d bytes, and %d are free in %s", errNoSpace, need, usage.AvailBytes, s.fs.PathDir(s.dir))

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	openingStore = "the data directory is opened"
+	openingStore = "opening the data directory"
 	// stuckAfter is how long a step of the start that only depends on this machine may take without progress.
 	stuckAfter = 10 * time.Minute
 	// probeTimeout is the time limit for requests that are pending when the server takes over the ports.
@@ -75,17 +75,17 @@ func (s *startup) describe() string {
 		if a.Of > 0 {
 			of = " of about " + mebibytes(a.Of)
 		}
-		return fmt.Sprintf("the state of the cluster is taken over from member %v: %s%s are here", a.From, mebibytes(a.Bytes), of)
+		return fmt.Sprintf("receiving a snapshot from member %v: %s%s so far", a.From, mebibytes(a.Bytes), of)
 	}
 	switch {
 	case status.Leader == 0:
-		return "no leader is known: a majority of the members has to run and to reach each other"
+		return "no leader is known: a majority of the members must be running and able to reach each other"
 	case status.Applied == 0:
-		return fmt.Sprintf("the leader, member %v, has to send what the cluster holds", status.Leader)
+		return fmt.Sprintf("waiting for the leader, member %v, to send the cluster's data", status.Leader)
 	case status.Applied < status.Index:
-		return fmt.Sprintf("the log is applied: %d of %d entries", status.Applied, status.Index)
+		return fmt.Sprintf("applying the log: %d of %d entries", status.Applied, status.Index)
 	}
-	return fmt.Sprintf("the leader, member %v, has to confirm that this member is up to date", status.Leader)
+	return fmt.Sprintf("waiting for the leader, member %v, to confirm that this member is up to date", status.Leader)
 }
 
 func mebibytes(n uint64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
@@ -110,7 +110,7 @@ func (s *startup) checkStuck() error {
 		return nil
 	}
 	if took := time.Since(s.mu.since); took > stuckAfter {
-		return fmt.Errorf("nothing has moved for %v: %s", took.Round(time.Second), now.step)
+		return fmt.Errorf("no progress for %v: %s", took.Round(time.Second), now.step)
 	}
 	return nil
 }

@@ -52,6 +52,6 @@ func checkWitnesses(dir *datadir.Dir, answers []peerResponse) error {
 		return nil
 	}
 	return fmt.Errorf("at an earlier start, the member at %s said that this member has run before with other data, and now it does not answer. "+
-		"A new cluster would serve an empty store, so none is founded. If all members were emptied on purpose, start that member first, or remove %s",
+		"A new cluster would serve an empty store, so none is created. If all members were emptied on purpose, start that member first, or remove %s",
 		strings.Join(silent, " or "), file)
 }

@@ -95,7 +95,7 @@ func TestImportAtStartAndRollback(t *testing.T) {
 	p.put(4, syscall.SIGTERM, p.ours, "--import-etcd", walDir)
 
 	copied := filepath.Join(p.dir, "member", "snap", "db")
-	if r := servertest.Run(t, "", "snapshot", "restore", copied, "--skip-hash-check", "--data-dir", t.TempDir()); !strings.Contains(r.Stderr, "no backup") {
+	if r := servertest.Run(t, "", "snapshot", "restore", copied, "--skip-hash-check", "--data-dir", t.TempDir()); !strings.Contains(r.Stderr, "not a backup") {
 		t.Errorf("the restore of member/snap/db: %+v", r)
 	}
 	if err := os.RemoveAll(filepath.Join(p.dir, "member")); err != nil {
@@ -122,7 +122,7 @@ func TestImportAtStartRefusesOneOfSeveral(t *testing.T) {
 	if _, err := servertest.Client(t, p.client).MemberAdd(servertest.Within(t), []string{"http://" + servertest.FreeAddress(t)}); err != nil {
 		t.Fatal(err)
 	}
-	p.mustFail("an etcd is running", p.ours, "--import-etcd")
+	p.mustFail("a running etcd is using it", p.ours, "--import-etcd")
 	end(syscall.SIGKILL)
 	p.mustFail("not the only one", p.ours, "--import-etcd")
 	if entries, err := os.ReadDir(p.dir); err != nil || len(entries) != 1 {

@@ -213,7 +213,7 @@ func TestThreeCommands(t *testing.T) {
 	if !strings.Contains(removal.Stderr, "it will come back") || !strings.Contains(removal.Stderr, "take it out of the list") {
 		t.Errorf("member remove says:\n%s%s", removal.Stdout, removal.Stderr)
 	}
-	h.says(4, "has admitted it anew", 0)
+	h.says(4, "has admitted it again", 0)
 	h.votes(5)
 	if r := h.command("doctor"); !strings.Contains(r.Stdout, fmt.Sprintf("removed/%x on the machine of", ids[h.items[4]])) {
 		t.Errorf("the doctor says:\n%s%s", r.Stdout, r.Stderr)
@@ -229,7 +229,7 @@ func TestThreeCommands(t *testing.T) {
 	list(5)
 	h.launch(3, 4) // with their old directories
 	h.votes(5)
-	for _, step := range []string{"the start waits", "made a member that joins", "peer became active", "published the name"} {
+	for _, step := range []string{"startup is waiting", "initialized a member that joins", "peer became active", "published the name"} {
 		for _, victim := range []string{"leader", "newcomer"} {
 			leader := h.leader(5)
 			newcomer := 1 + leader%4

@@ -58,7 +58,7 @@ func TestRestoredMembersAgree(t *testing.T) {
 		return servertest.Run(t, "", "get", "k", "--print-value-only", "--endpoints", members["b"].Endpoint()).Stdout == "first\n"
 	})
 	members["c"].Launch()
-	if err := members["c"].Ready(); err == nil || !strings.Contains(members["c"].Output(), "was restored to another state") {
+	if err := members["c"].Ready(); err == nil || !strings.Contains(members["c"].Output(), "was restored to a different state") {
 		t.Errorf("the member with another state starts with %v", err)
 	}
 }

@@ -165,7 +165,7 @@ func TestRollingUpgrade(t *testing.T) {
 			t.Fatalf("%s: the alarms are %v, %v", what, r, err)
 		}
 		for _, s := range u.members {
-			if strings.Contains(s.Output(), "whose state differs") || strings.Contains(s.Output(), "states differ") {
+			if strings.Contains(s.Output(), "state differs") || strings.Contains(s.Output(), "states differ") {
 				t.Fatalf("%s: a member has found a difference:\n%s", what, s.Output())
 			}
 		}

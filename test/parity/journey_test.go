@@ -374,7 +374,7 @@ func (j *journey) goBack(step string) {
 	j.lastChange()
 	j.during(step, j.etcd, func() {
 		j.interrupt(func() *child { return j.command(j.returnLine()...) },
-			"closing the etcd", "revisions behind", "handing the writes over", "opening the etcd", "opening the etcd")
+			"locking other clients out", "revisions behind", "handing the writes over", "opening the etcd", "opening the etcd")
 		finished := func() bool {
 			said := j.wait(j.command("follow", "status"))
 			return strings.Contains(said, "This cluster follows the cluster") && !strings.Contains(said, "follow return")

@@ -39,7 +39,7 @@ func (h *bufferedBytes) Add(n int64) {
 	}
 }
 
-var errTooManyBuffered = status.Errorf(codes.ResourceExhausted, "too many bytes of unfinished requests on this connection; %d are the most", int64(maxBufferedBytes))
+var errTooManyBuffered = status.Errorf(codes.ResourceExhausted, "too many bytes of unfinished requests on this connection; the limit is %d", int64(maxBufferedBytes))
 
 // check returns a gRPC status if there is no room for n more bytes of a request of whole bytes.
 func (h *bufferedBytes) check(n, whole int) error {

@@ -34,7 +34,7 @@ func (c *Call) serve() {
 			err = c.failure
 		}
 		if err != nil || !m.direct(c) {
-			c.end(status.Error(codes.Unimplemented, "this call needs a handler that there is not"))
+			c.end(status.Error(codes.Unimplemented, "this call has no handler"))
 		}
 	}
 }

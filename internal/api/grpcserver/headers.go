@@ -81,7 +81,7 @@ func (p *headerParser) field(f hpack.HeaderField) {
 	if strings.HasPrefix(f.Name, ":") {
 		i := slices.Index(pseudoHeaders[:], f.Name)
 		if i < 0 || p.seen[i] || p.regular {
-			p.problem = "the pseudo header " + strconv.Quote(f.Name) + " is unknown, there twice, or after others"
+			p.problem = "the pseudo header " + strconv.Quote(f.Name) + " is unknown, repeated, or follows a regular header"
 			return
 		}
 		p.seen[i], p.pseudo[i] = true, f.Value
@@ -92,7 +92,7 @@ func (p *headerParser) field(f hpack.HeaderField) {
 	}
 	p.regular = true
 	if !validName(f.Name) || !httpguts.ValidHeaderFieldValue(f.Value) {
-		p.problem = "the header " + strconv.Quote(f.Name) + " has characters that headers do not have"
+		p.problem = "the header " + strconv.Quote(f.Name) + " has invalid characters"
 		return
 	}
 	switch f.Name {
@@ -106,7 +106,7 @@ func (p *headerParser) field(f hpack.HeaderField) {
 		if n, err := strconv.ParseUint(f.Value, 10, 62); err == nil {
 			p.length = int(n)
 		} else {
-			p.problem = "the length is no number"
+			p.problem = "the content length is not a number"
 		}
 	case "content-type":
 		p.requestType = f.Value
@@ -141,7 +141,7 @@ func (p *headerParser) finish() string {
 	case p.problem != "":
 		return p.problem
 	case p.pseudo[0] == "CONNECT":
-		return "there is no CONNECT here"
+		return "CONNECT is not supported"
 	case !p.seen[0] || !p.seen[1] || p.pseudo[2] == "":
 		return ":method, :scheme or :path is missing"
 	}
@@ -217,7 +217,7 @@ func readMetadata(name, value string) (string, error) {
 // parseTimeout parses a grpc-timeout, which has at most eight digits and a unit.
 func parseTimeout(s string) (time.Duration, error) {
 	if len(s) < 2 || len(s) > 9 {
-		return 0, fmt.Errorf("malformed grpc-timeout: %q has not 1 to 8 digits and a unit", s)
+		return 0, fmt.Errorf("malformed grpc-timeout: %q must be 1 to 8 digits and a unit", s)
 	}
 	var unit time.Duration
 	switch s[len(s)-1] {
@@ -239,7 +239,7 @@ func parseTimeout(s string) (time.Duration, error) {
 	var n time.Duration
 	for i := range len(s) - 1 {
 		if s[i] < '0' || s[i] > '9' {
-			return 0, fmt.Errorf("malformed grpc-timeout: %q is no number", s)
+			return 0, fmt.Errorf("malformed grpc-timeout: %q is not a number", s)
 		}
 		n = n*10 + time.Duration(s[i]-'0')
 	}

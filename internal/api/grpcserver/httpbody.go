@@ -76,4 +76,4 @@ func (b *httpBody) Close() error { return nil }
 
 // errClientCancelled is the error for reads and writes of a plain HTTP request that the client has
 // cancelled. After a deadline the error is os.ErrDeadlineExceeded.
-var errClientCancelled = errors.New("the client has given up the request")
+var errClientCancelled = errors.New("the client canceled the request")

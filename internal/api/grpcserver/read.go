@@ -52,7 +52,7 @@ func (c *connection) read() error {
 			return err
 		}
 		if in.unread > maxUnreadBytes {
-			return connectionErrorf(http2.ErrCodeEnhanceYourCalm, "the client asks and does not read the answers")
+			return connectionErrorf(http2.ErrCodeEnhanceYourCalm, "the client sends requests and does not read the responses")
 		}
 		in.makeRoom()
 		n, err := c.conn.Read(in.buffer[in.to:])
@@ -92,7 +92,7 @@ func (c *connection) handleFrames() error {
 		h := in.buffer[in.from:in.to]
 		length := int(h[0])<<16 | int(h[1])<<8 | int(h[2])
 		if length > maxFrameBytes {
-			return connectionErrorf(http2.ErrCodeFrameSize, "a frame of %d bytes; %d are the most", length, maxFrameBytes)
+			return connectionErrorf(http2.ErrCodeFrameSize, "a frame of %d bytes; the limit is %d", length, maxFrameBytes)
 		}
 		if len(h) < frameHeaderBytes+length {
 			return nil
@@ -372,7 +372,7 @@ func (f *floodCounters) countUseless(what string) error {
 // countReset counts a call that the client has cancelled. open is the number of its other calls.
 func (f *floodCounters) countReset(open int) error {
 	if f.resets++; f.resets > maxResets+open {
-		return connectionErrorf(http2.ErrCodeEnhanceYourCalm, "too many calls are opened and given up")
+		return connectionErrorf(http2.ErrCodeEnhanceYourCalm, "too many streams were opened and canceled")
 	}
 	return nil
 }

@@ -56,7 +56,7 @@ func (o *Origins) Wrap(h http.Handler) http.Handler {
 			h.ServeHTTP(w, r)
 		case !o.isOwnHost(r):
 			writeErrorBody(w, http.StatusForbidden, codes.PermissionDenied,
-				"a page from "+origin+" may not call this member by the host "+strconv.Quote(r.Host)+", which it does not know as its own: "+
+				"a page from "+origin+" may not call this member by the host "+strconv.Quote(r.Host)+", which is not one of the member's own hosts: "+
 					"start it with --cors="+origin+" to allow that, or name all its hosts with --host-whitelist")
 		case isSameOrigin(r, origin) || isReadOnly(r):
 			h.ServeHTTP(w, r)

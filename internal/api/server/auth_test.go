@@ -374,7 +374,7 @@ func TestJSONWebTokens(t *testing.T) {
 		"jwt,sign-method=RS256,priv-key=no":                   "no file no",
 		"jwt,sign-method=RS256,priv-key=ec":                   "cannot be read",
 		"jwt,sign-method=RS256,pub-key=rsa":                   "cannot be read",
-		"jwt,sign-method=ES256,priv-key=ec,pub-key=other.pub": "do not belong together",
+		"jwt,sign-method=ES256,priv-key=ec,pub-key=other.pub": "does not match the public key",
 		"jwt,ttl=x,sign-method=HS256,priv-key=secret":         "not a duration",
 		"jwt,ttl=1m,ttl=2m":                                   "once",
 		"jwt,ttl":                                             "name=value",

@@ -125,7 +125,7 @@ func (b *browseServer) read(ctx context.Context, what string, at readPoint, read
 // Level serves Browse.Level: it sends a page of the names directly below a prefix. With r.Figures it then counts the
 // keys below them, and sends the names whose figures have changed.
 func (b *browseServer) Level(r *holdfastpb.LevelRequest, stream grpc.ServerStreamingServer[holdfastpb.LevelResponse]) error {
-	if err := rejectUnknownFields("the request for a level", r); err != nil {
+	if err := rejectUnknownFields("the request for a level of the key tree", r); err != nil {
 		return err
 	}
 	limit, err := limitOrDefault(r.Limit, defaultNames)

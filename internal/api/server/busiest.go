@@ -101,7 +101,7 @@ func slowestOf(all []memberActivity, limit int) []*holdfastpb.SlowCall {
 // Figures serves Browse.Figures: this member's request rates, latencies and resource use in the last hour, after
 // r.After.
 func (b *browseServer) Figures(_ context.Context, r *holdfastpb.FiguresRequest) (*holdfastpb.FiguresResponse, error) {
-	if err := rejectUnknownFields("the request for figures", r); err != nil {
+	if err := rejectUnknownFields("the request for statistics", r); err != nil {
 		return nil, err
 	}
 	response := &holdfastpb.FiguresResponse{Header: b.s.holdfastHeader(b.s.node.KV().Revision()), Seconds: activity.Interval.Seconds()}

@@ -83,7 +83,7 @@ func (c *Codec) Marshal(v any) (mem.BufferSlice, error) {
 	}
 	m := messageOf(v)
 	if m == nil {
-		return nil, fmt.Errorf("cannot encode a %T, which is no protobuf message", v)
+		return nil, fmt.Errorf("cannot encode a %T, which is not a protobuf message", v)
 	}
 	data, err := proto.Marshal(m)
 	if err != nil {
@@ -107,7 +107,7 @@ func (c *Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 	m := messageOf(v)
 	if m == nil {
-		return fmt.Errorf("cannot decode into a %T, which is no protobuf message", v)
+		return fmt.Errorf("cannot decode into a %T, which is not a protobuf message", v)
 	}
 	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	defer buffer.Free()

@@ -19,7 +19,7 @@ import (
 )
 
 // errFollowing is the error for a write that this cluster cannot proxy to its migration source.
-var errFollowing = status.Error(codes.FailedPrecondition, machine.ErrFollowing.Error()+": write there. Members pass writes on only if they were started with --follow=<its URLs> and without --follow-front=false, and only those of keys and leases")
+var errFollowing = status.Error(codes.FailedPrecondition, machine.ErrFollowing.Error()+": write there. Members forward writes only if they were started with --follow=<its URLs> and without --follow-front=false, and only writes to keys and leases")
 
 // etcdErrors is the only table that maps our errors to etcd's codes and texts, which clients
 // compare literally. The first row that errors.Is matches counts.

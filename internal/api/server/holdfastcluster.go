@@ -33,15 +33,15 @@ const maxSteps = 64
 
 // Change serves Cluster.Change: it changes the membership in several steps at once, and returns the members after it.
 func (c *holdfastClusterServer) Change(ctx context.Context, r *holdfastpb.ChangeRequest) (*holdfastpb.ChangeResponse, error) {
-	if err := rejectUnknownFields("the change of the membership", r); err != nil {
+	if err := rejectUnknownFields("the membership change", r); err != nil {
 		return nil, err
 	}
 	if len(r.Steps) > maxSteps {
-		return nil, status.Errorf(codes.InvalidArgument, "the change of the membership has %d steps, and the limit is %d", len(r.Steps), maxSteps)
+		return nil, status.Errorf(codes.InvalidArgument, "the membership change has %d steps, and the limit is %d", len(r.Steps), maxSteps)
 	}
 	var change command.MemberChange
 	for _, step := range r.Steps {
-		if err := rejectUnknownFields("the change of the membership", step); err != nil {
+		if err := rejectUnknownFields("the membership change", step); err != nil {
 			return nil, err
 		}
 		next := command.MemberStep{Op: command.MemberOp(step.Operation), ID: ident.MemberID(step.Id)}
@@ -53,7 +53,7 @@ func (c *holdfastClusterServer) Change(ctx context.Context, r *holdfastpb.Change
 			}
 			next.ID = c.s.node.NewMemberID(next.PeerURLs)
 		case len(step.PeerUrls) > 0:
-			return nil, status.Error(codes.InvalidArgument, "only a member that is added brings peer URLs")
+			return nil, status.Error(codes.InvalidArgument, "peer URLs are allowed only when a member is added")
 		}
 		change.Steps = append(change.Steps, next)
 	}

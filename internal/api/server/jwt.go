@@ -35,7 +35,7 @@ func ParseTokens(setting string, ttl time.Duration, read func(name string) ([]by
 		for option := range strings.SplitSeq(rest, ",") {
 			name, value, ok := strings.Cut(option, "=")
 			if _, twice := options[name]; !ok || twice || strings.Contains(value, "=") {
-				return Tokens{}, fmt.Errorf("--auth-token: %q is not an option of the form name=value that stands there once", option)
+				return Tokens{}, fmt.Errorf("--auth-token: %q must have the form name=value and appear only once", option)
 			}
 			options[name] = value
 		}
@@ -82,7 +82,7 @@ const maxVerified = 1 << 14
 
 var (
 	errNoKey       = errors.New("a key is missing: name the file with priv-key=, or with pub-key= to verify tokens only")
-	errKeyMismatch = errors.New("the private and the public key do not belong together")
+	errKeyMismatch = errors.New("the private key does not match the public key")
 )
 
 // parseJWT reads the options of --auth-token=jwt, and the key files that they name.
@@ -135,7 +135,7 @@ func keyOf(content []byte, k pemfile.Kind) ([]byte, error) {
 	}
 	keys := blocks.Of(k)
 	if len(keys) > 1 {
-		return nil, fmt.Errorf("it holds more than one %s, at lines %d and %d; leave the one that counts", k, keys[0].Line, keys[1].Line)
+		return nil, fmt.Errorf("it holds more than one %s, at lines %d and %d; keep only the one to use", k, keys[0].Line, keys[1].Line)
 	}
 	return keys[0].PEM(), nil
 }
@@ -198,7 +198,7 @@ func parsePair[Private crypto.PrivateKey, Public crypto.PublicKey](k *jwtKeys, p
 }
 
 // errVerifyOnly is returned by a member that has only the public key, and so cannot issue tokens.
-var errVerifyOnly = errors.New("this member can only verify tokens; give its --auth-token a priv-key, or ask whoever signs them")
+var errVerifyOnly = errors.New("this member can only verify tokens; give its --auth-token a priv-key, or get a token from their issuer")
 
 // sign returns a token with etcd's claims.
 func (k *jwtKeys) sign(user string, revision uint64, now time.Time) (string, error) {

@@ -134,7 +134,7 @@ func (l *localConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, name s
 func (l *localConn) encode(v any) (mem.BufferSlice, error) {
 	m := messageOf(v)
 	if m == nil {
-		return nil, fmt.Errorf("cannot encode a %T, which is no protobuf message", v)
+		return nil, fmt.Errorf("cannot encode a %T, which is not a protobuf message", v)
 	}
 	var clientSide Codec
 	return clientSide.Marshal(m)

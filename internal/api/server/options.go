@@ -116,7 +116,7 @@ func (o *Options) setDefaults() {
 	}
 	if o.Fail == nil {
 		log := o.Logger
-		o.Fail = func(err error) { log.Fatal("the member cannot go on", zap.Error(err)) }
+		o.Fail = func(err error) { log.Fatal("fatal error; the member cannot continue", zap.Error(err)) }
 	}
 	settings := config.Default("holdfast")
 	o.MaxRequestBytes = cmp.Or(o.MaxRequestBytes, int(settings.MaxRequestBytes))

@@ -32,9 +32,9 @@ func Protocols() []string { return []string{"h2", "http/1.1"} }
 
 // The errors for requests that reach the wrong port or have the wrong protocol.
 const (
-	onlyGRPC   = "this port serves gRPC alone: HTTP is served at the addresses of --listen-client-http-urls"
-	onlyHTTP   = "this port serves HTTP alone: gRPC is served at the addresses of --listen-client-urls"
-	needsHTTP2 = "gRPC needs HTTP/2, and this request came over HTTP/1.1: let the proxy before this member speak HTTP/2 (gRPC) to it"
+	onlyGRPC   = "this port serves only gRPC: HTTP is served at the addresses of --listen-client-http-urls"
+	onlyHTTP   = "this port serves only HTTP: gRPC is served at the addresses of --listen-client-urls"
+	needsHTTP2 = "gRPC needs HTTP/2, and this request came over HTTP/1.1: configure the proxy in front of this member to use HTTP/2 (gRPC)"
 )
 
 // ServeKind serves a port of a kind on l until GracefulStop, and closes l. Clients use TLS with the settings of secure.

@@ -64,7 +64,7 @@ func (s *Server) startReadDeadline(ctx context.Context, least time.Duration) (re
 		reset = true
 		timer.Reset(s.o.ReadTime / 2)
 		mu.Unlock() // the reset frees the answer, which calls read
-		s.log.Warn("ending a call: its client has not read a large answer in time",
+		s.log.Warn("canceling a call: the client did not read a large response in time",
 			zap.String("remote", remoteAddress(ctx)), zap.Duration("after", time.Since(began)))
 		return !grpcserver.Reset(ctx)
 	}

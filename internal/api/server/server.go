@@ -202,14 +202,14 @@ func New(n Node, o Options) *Server {
 		passwords:     newPasswords(o.BcryptCost),
 		grpcHealth:    health.NewServer(),
 		streams:       listener.NewLimiter("streams", "close some, or put several watches on one stream", o.MaxStreams),
-		browseSlots:   listener.NewLimiter("searches and counts of keys", "let some end, or stop them", maxBrowses),
+		browseSlots:   listener.NewLimiter("searches and counts of keys", "wait for some to finish, or cancel them", maxBrowses),
 		webSockets:    listener.NewLimiter("WebSockets", "close some, or put several watches on one", o.MaxWebSockets),
 		lists:         semaphore.NewWeighted(listWindow),
 		stopping:      make(chan struct{}),
 		direct:        map[string]grpcserver.DirectHandler{},
 		streamOpeners: map[string]grpcserver.StreamOpener{},
 	}
-	s.httpSlots = listener.NewLimiter("HTTP requests", "close some, or ask for one after another", o.MaxConnections)
+	s.httpSlots = listener.NewLimiter("HTTP requests", "close some, or request them one at a time", o.MaxConnections)
 	s.front, _ = n.(Front)
 	s.requestMemory = requestmem.NewBudget(max(o.MaxPendingBytes, minRequests*int64(o.MaxRequestBytes+grpcOverheadBytes)))
 	s.renewals.s = s

@@ -35,7 +35,7 @@ func TestEarly(t *testing.T) {
 		Awaited: func() string { return "the others" },
 		Stuck: func() error {
 			if stuck.Load() {
-				return errors.New("nothing has moved")
+				return errors.New("no progress for")
 			}
 			return nil
 		},
@@ -71,7 +71,7 @@ func TestEarly(t *testing.T) {
 		}
 	}
 	stuck.Store(true)
-	if code, body := ask("http", "/livez"); code != http.StatusServiceUnavailable || !strings.Contains(body, "nothing has moved") {
+	if code, body := ask("http", "/livez"); code != http.StatusServiceUnavailable || !strings.Contains(body, "no progress for") {
 		t.Errorf("stuck: %d %q", code, body)
 	}
 

@@ -148,7 +148,7 @@ func (s *Server) sendWithIdleTimeout(what string, release func() error, send fun
 		case <-s.node.CorruptNotify():
 			return rpctypes.ErrGRPCCorrupt
 		case <-limit.C:
-			return status.Errorf(codes.DeadlineExceeded, "nothing of the %s was taken for %v", what, s.o.MaxStreamAge)
+			return status.Errorf(codes.DeadlineExceeded, "the client has read nothing of the %s for %v", what, s.o.MaxStreamAge)
 		}
 	}
 }

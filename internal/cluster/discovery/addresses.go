@@ -20,7 +20,7 @@ const retryInterval = time.Second
 func Difference(ctx context.Context, r Resolver, listed, advertised []url.URL) string {
 	onlyListed, onlyAdvertised := without(listed, advertised), without(advertised, listed)
 	if len(listed) != len(advertised) {
-		return fmt.Sprintf("the one list has %d and the other %d", len(listed), len(advertised))
+		return fmt.Sprintf("one list has %d and the other %d", len(listed), len(advertised))
 	}
 	for _, u := range onlyListed {
 		i := slices.IndexFunc(onlyAdvertised, func(other url.URL) bool { return sameAddress(ctx, r, u, other) })

@@ -39,5 +39,5 @@ var (
 	// ErrFull means that all places in the new cluster were taken before this member registered.
 	ErrFull = errors.New("the new cluster is full")
 	// ErrMembers means that the registered members cannot form a cluster, because two share a name or a URL.
-	ErrMembers = errors.New("the members that were discovered do not make a cluster")
+	ErrMembers = errors.New("the members that were discovered do not form a valid cluster")
 )

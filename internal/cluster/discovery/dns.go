@@ -76,11 +76,11 @@ func FromDNS(ctx context.Context, r Resolver, d DNS) ([]config.InitialMember, er
 		return nil, operatorErrorf(ErrNoMembers, "no SRV record of %s names a member of the new cluster%s; check --discovery-srv and "+
 			"--discovery-srv-name, and the records _etcd-server._tcp and _etcd-server-ssl._tcp of the domain", d.Domain, formatCauses(failures))
 	case len(me.PeerURLs) == 0:
-		return nil, operatorErrorf(ErrNotListed, "the SRV records of %s name %s, but none leads to this member, which advertises %s%s; "+
+		return nil, operatorErrorf(ErrNotListed, "the SRV records of %s name %s, but none resolves to this member, which advertises %s%s; "+
 			"add a record for it or correct --initial-advertise-peer-urls", d.Domain, join(others), join(d.Self.PeerURLs), formatCauses(failures))
 	case unsure:
 		// A member that left out an unresolved record would create another cluster than the others (D2).
-		return nil, operatorErrorf(ErrMembers, "not every SRV record of %s leads to a member%s; start again when the name server knows all of them", d.Domain, formatCauses(failures))
+		return nil, operatorErrorf(ErrMembers, "not every SRV record of %s resolves to a member%s; start again when the name server knows all of them", d.Domain, formatCauses(failures))
 	}
 	return nameByNumber(me, others), nil
 }

@@ -190,7 +190,7 @@ func TestFromDNSRefuses(t *testing.T) {
 		domain, advertised, says string
 		kind                     error
 	}{
-		{"example.test", "http://d.invalid:2380", "none leads to this member", ErrNotListed},
+		{"example.test", "http://d.invalid:2380", "none resolves to this member", ErrNotListed},
 		{"example.test", "https://a.example.test:2380", "but this member advertises https://a.example.test:2380", ErrNotListed},
 		{"other.test", "http://a.example.test:2380", "no SRV record of other.test", ErrNoMembers},
 		{"half.test", "http://a.example.test:2380", "unknown.test", ErrMembers},
@@ -226,7 +226,7 @@ func TestDifference(t *testing.T) {
 		{listed: []string{"http://here.test:1", "http://b:2"}, advertised: []string{"http://b:2", "http://here.test:1"}},
 		{listed: []string{"http://localhost:1"}, advertised: []string{"http://127.0.0.1:1"}},
 		{listed: []string{"unix:///a"}, advertised: []string{"unix:///b"}, says: "unix:///a is not the address of unix:///b"},
-		{listed: []string{"http://a:1"}, advertised: []string{"http://a:1", "http://a:2"}, says: "the one list has 1 and the other 2"},
+		{listed: []string{"http://a:1"}, advertised: []string{"http://a:1", "http://a:2"}, says: "one list has 1 and the other 2"},
 		{listed: []string{"http://127.0.0.1:1"}, advertised: []string{"https://127.0.0.1:1"}, says: "is not the address"},
 		{listed: []string{"http://a.example.test:1"}, advertised: []string{"http://192.0.2.1:1"}, asks: true},
 		{listed: []string{"http://a.example.test:1"}, advertised: []string{"http://192.0.2.2:1"}, asks: true, says: "is not the address"},

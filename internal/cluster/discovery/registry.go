@@ -159,7 +159,7 @@ func (v *registration) read(ctx context.Context) (s registryState, err error) {
 		id := strings.TrimPrefix(string(kv.Key), v.prefix()+"members/")
 		m, err := decodeRecord(kv.Value)
 		if err != nil {
-			v.Logger.Warn("a record of the registry is no member's, and is left out", zap.ByteString("key", kv.Key), zap.Error(err))
+			v.Logger.Warn("ignoring a discovery record that does not describe a member", zap.ByteString("key", kv.Key), zap.Error(err))
 			continue
 		}
 		s.records = append(s.records, record{id, m, kv.CreateRevision})
@@ -214,7 +214,7 @@ func (v *registration) members(s registryState) ([]config.InitialMember, error) 
 	}
 	members, err := config.ParseMembers(config.FormatMembers(members))
 	if err != nil {
-		return nil, operatorErrorf(ErrMembers, "what has registered under the discovery token %q makes no cluster: %v; start all members "+
+		return nil, operatorErrorf(ErrMembers, "the members registered under the discovery token %q do not form a valid cluster: %v; start all members "+
 			"with a new token", v.Token, err)
 	}
 	return members, nil
@@ -251,7 +251,7 @@ func (v *registration) retry(ctx context.Context, what string, request func(ctx 
 		case isPermanent(err):
 			return fmt.Errorf("%s at --discovery-endpoints: %w", what, err)
 		}
-		v.Logger.Warn("could not "+what+"; it is tried again", zap.Strings("discovery-endpoints", v.Endpoints), zap.Error(err), zap.Duration("after", pause))
+		v.Logger.Warn("could not "+what+"; will retry", zap.Strings("discovery-endpoints", v.Endpoints), zap.Error(err), zap.Duration("after", pause))
 		if err := wait(ctx, pause); err != nil {
 			return fmt.Errorf("%s: %w", what, err)
 		}

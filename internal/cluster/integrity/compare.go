@@ -109,7 +109,7 @@ func memberIDs(list []uint64) (ids []ident.MemberID) {
 func (g *Guard) Report(m transport.Message) {
 	r, err := digest.DecodeReport(m.Payload)
 	if err != nil {
-		g.Logger.Warn("a report of another member is dropped", zap.Stringer("member", m.From), zap.Error(err))
+		g.Logger.Warn("dropped a digest report from another member", zap.Stringer("member", m.From), zap.Error(err))
 		return
 	}
 	g.reports.put(event{from: m.From, report: r})
@@ -233,7 +233,7 @@ func (g *Guard) applyVerdict(v digest.Verdict) {
 	g.reports.mu.Unlock()
 	for _, d := range v.Found {
 		g.Metrics.differing.Inc()
-		g.Logger.Error("a member whose state differs from the majority's", zap.Stringer("member", d.Member), zap.Uint64("index", uint64(d.Index)),
+		g.Logger.Error("a member's state differs from the majority's", zap.Stringer("member", d.Member), zap.Uint64("index", uint64(d.Index)),
 			zap.Uint64("digest", d.Digest), zap.Uint64("majority", d.Majority))
 	}
 	for _, id := range v.Recovered {

@@ -130,7 +130,7 @@ func (g *Guard) Advise(failure error) error {
 		return fmt.Errorf("%w; restore the data directory from a backup; \"holdfast inspect store --check\" lists all that is damaged", failure)
 	}
 	return fmt.Errorf("%w; start the member again: it then serves nothing, and \"%s\" fetches its "+
-		"state anew from the other members", failure, g.RepairCommand)
+		"state again from the other members", failure, g.RepairCommand)
 }
 
 // Failed implements node.Observer. If damage has stopped the member and there is another member to
@@ -141,6 +141,6 @@ func (g *Guard) Failed(failure error) {
 		return
 	}
 	if err := g.persistQuarantine(damage.Error(), true); err != nil {
-		g.Logger.Error("the quarantine could not be noted", zap.Error(err))
+		g.Logger.Error("the quarantine could not be saved to disk", zap.Error(err))
 	}
 }

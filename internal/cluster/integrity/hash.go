@@ -138,7 +138,7 @@ func (g *Guard) RaiseCorruptAlarms(ctx context.Context, c Comparison) error {
 	}
 	for _, id := range accused {
 		g.Metrics.differing.Inc()
-		g.Logger.Error("a member whose state differs from the majority's", zap.Stringer("member", id), zap.Int64("revision", int64(c.Revision)))
+		g.Logger.Error("a member's state differs from the majority's", zap.Stringer("member", id), zap.Int64("revision", int64(c.Revision)))
 		if _, err := g.node.Propose(ctx, corruptAlarm(command.AlarmRaise, id)); err != nil {
 			return fmt.Errorf("raise the alarm CORRUPT against member %v: %w", id, err)
 		}
@@ -163,9 +163,9 @@ func (g *Guard) InitialCheck(ctx context.Context) error {
 		return fmt.Errorf("at revision %d the keys of members %v have different hashes, and no majority agrees; start the other members, or this one "+
 			"without --feature-gates=InitialCorruptCheck=true", c.Revision, c.Differ)
 	case err != nil:
-		g.Logger.Warn("the members have not read all their keys in time, so they were not compared before this one serves")
+		g.Logger.Warn("the members did not hash their keys in time; this member starts serving without the initial corruption check")
 	case len(c.Unanswered) > 0:
-		g.Logger.Warn("not all members have said what they hold at the revision of this one", zap.Stringers("silent", c.Unanswered))
+		g.Logger.Warn("not all members have reported their hash at this member's revision", zap.Stringers("silent", c.Unanswered))
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func (g *Guard) beginQuarantine() {
 	if g.QuarantineFile.Cause != "" {
 		q.mu.cause = g.QuarantineFile.Cause
 		g.node.SetDiscarding(g.QuarantineFile.Damaged)
-		g.Logger.Error("this member is in quarantine: it refuses reads and writes until \""+g.RepairCommand+"\" has fetched its state anew",
+		g.Logger.Error("this member is in quarantine: it refuses reads and writes until \""+g.RepairCommand+"\" has replaced its state",
 			zap.String("cause", g.QuarantineFile.Cause))
 	}
 	g.readAlarms(g.node.Replica.Machine().Alarms())
@@ -105,10 +105,10 @@ func (g *Guard) enterQuarantine(cause string) {
 	}
 	g.updateTrust() // refuse at once; the record on disk follows
 	g.node.TriggerAlarmCheck()
-	g.Logger.Error("this member's state is wrong: it refuses reads and writes until \""+g.RepairCommand+"\" has fetched its state anew",
+	g.Logger.Error("this member's state is wrong: it refuses reads and writes until \""+g.RepairCommand+"\" has replaced its state",
 		zap.String("cause", cause))
 	if err := g.persistQuarantine(cause, false); err != nil {
-		g.Logger.Error("the quarantine could not be noted; a restart forgets it until the members compare again", zap.Error(err))
+		g.Logger.Error("the quarantine could not be saved to disk; a restart forgets it until the members compare again", zap.Error(err))
 	}
 }
 
@@ -135,7 +135,7 @@ func (g *Guard) setNoQuorumAgrees(v digest.Verdict) {
 		g.Logger.Error("the members' states differ, and no majority agrees: reads and writes are refused until one does",
 			zap.Uint64("index", uint64(v.At.Index)), zap.Uint64("digest", v.At.Digest))
 	} else {
-		g.Logger.Info("the members' states are decided upon again", zap.Stringer("standing", v.Standing))
+		g.Logger.Info("a majority of the members agrees on the state again", zap.Stringer("standing", v.Standing))
 	}
 	g.updateTrust()
 }

@@ -45,9 +45,9 @@ func (g *Guard) Repair(ctx context.Context) (Repaired, error) {
 		return Repaired{}, ErrRepairing
 	}
 	defer g.repairing.Store(false)
-	g.Logger.Info("fetching the state of this member anew", zap.String("cause", g.Quarantine()))
+	g.Logger.Info("fetching a new copy of this member's state", zap.String("cause", g.Quarantine()))
 	if err := g.node.Refetch(ctx); err != nil {
-		return Repaired{}, fmt.Errorf("fetch the state anew: %w", err)
+		return Repaired{}, fmt.Errorf("fetch a new copy of the state: %w", err)
 	}
 	r := Repaired{}
 	var err error
@@ -61,7 +61,7 @@ func (g *Guard) Repair(ctx context.Context) (Repaired, error) {
 		return Repaired{}, err
 	}
 	r.Took = g.node.Clock.Now() - started
-	g.Logger.Info("this member's state agrees with the majority's again; it serves", zap.Uint64("index", uint64(r.Index)),
+	g.Logger.Info("this member's state agrees with the majority's again; serving requests", zap.Uint64("index", uint64(r.Index)),
 		zap.Int64("revision", int64(r.Revision)), zap.Duration("took", r.Took))
 	return r, nil
 }
@@ -81,7 +81,7 @@ func (g *Guard) waitConfirmed(ctx context.Context) (ident.Index, error) {
 			case digest.Agrees:
 				return v.At.Index, nil
 			case digest.Differs:
-				return 0, errors.New("it differs again; look into the log of this member, and replace its disk or the member")
+				return 0, errors.New("it differs again; check this member's log, and replace its disk or the member")
 			}
 		}
 		if err := g.wait(ctx, judgeInterval); err != nil {
@@ -124,11 +124,11 @@ func (g *Guard) leaveQuarantine(ctx context.Context) error {
 	v := g.verdict()
 	if v.Standing == digest.Differs { // it differs again since waitConfirmed, and applyVerdict acts only once
 		g.enterQuarantine(differsCause(v))
-		return errors.New("it differs again; look into the log of this member, and replace its disk or the member")
+		return errors.New("it differs again; check this member's log, and replace its disk or the member")
 	}
 	g.updateTrust()
 	if _, err := g.node.Propose(ctx, corruptAlarm(command.AlarmClear, g.node.Identity.Member)); err != nil {
-		return fmt.Errorf("clear the alarm: %w (it is tried again)", err)
+		return fmt.Errorf("clear the alarm: %w (will retry)", err)
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ const scrubStartDelay = time.Minute
 const scrubCheckInterval = 10 * time.Second
 
 // errInterrupted ends a pass because the node stops or a snapshot has replaced the store.
-var errInterrupted = errors.New("the pass over the store is interrupted")
+var errInterrupted = errors.New("the scrub was interrupted")
 
 // runScrubber calls scrub at intervals until ctx ends, so that damage in data that nobody reads is found. A
 // failure stops the member.
@@ -48,7 +48,7 @@ func (g *Guard) runScrubber(ctx context.Context) {
 			continue
 		}
 		if err := g.scrub(ctx); err != nil && !errors.Is(err, errInterrupted) && !errors.Is(err, store.ErrReplaced) {
-			g.node.Fail(fmt.Errorf("read the store over: %w", err))
+			g.node.Fail(fmt.Errorf("scrub the store: %w", err))
 			return
 		}
 		timer.Reset(scrubCheckInterval)
@@ -88,7 +88,7 @@ func (g *Guard) scrub(ctx context.Context) error {
 	problems := 0
 	err = g.node.KV().CheckThrottled(reading.pause, func(problem string) {
 		if problems++; problems <= maxProblems {
-			g.Logger.Error("the store does not fit together", zap.String("problem", problem))
+			g.Logger.Error("the store is inconsistent", zap.String("problem", problem))
 		}
 	})
 	if err != nil {
@@ -99,7 +99,7 @@ func (g *Guard) scrub(ctx context.Context) error {
 	if problems > 0 {
 		g.compareAfterScrub(ctx, problems)
 	}
-	g.Logger.Info("the whole store was read over", zap.Int64("bytes", reading.bytes), zap.Duration("took", g.node.Clock.Now()-started), zap.Int("problems", problems))
+	g.Logger.Info("finished scrubbing the store", zap.Int64("bytes", reading.bytes), zap.Duration("took", g.node.Clock.Now()-started), zap.Int("problems", problems))
 	return g.recordScrub(db, store.Scrubbed{Finished: g.node.Clock.Wall().Unix()})
 }
 

@@ -73,6 +73,6 @@ func (a *Alarms) propose(ctx context.Context, change command.Command) {
 		err = reply.Err
 	}
 	if err != nil && ctx.Err() == nil {
-		a.log.Warn("could not raise or clear an alarm of this member; it is tried again", zap.Error(err))
+		a.log.Warn("could not raise or clear an alarm of this member; will retry", zap.Error(err))
 	}
 }

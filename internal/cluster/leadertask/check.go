@@ -113,12 +113,12 @@ func (c *Checks) compare(ctx context.Context, rev ident.Revision) (result integr
 	}
 	switch {
 	case err != nil && !errors.Is(err, context.Canceled):
-		c.Logger.Warn("could not compare what the members hold", zap.Error(err))
+		c.Logger.Warn("could not compare the members' data", zap.Error(err))
 		return result, false
 	case err != nil:
 		return result, false
 	}
-	c.Logger.Info("compared what the members hold", zap.Int64("revision", int64(result.Revision)), zap.Stringers("agreed", result.Agreed),
+	c.Logger.Info("compared the members' data", zap.Int64("revision", int64(result.Revision)), zap.Stringers("agreed", result.Agreed),
 		zap.Stringers("differ", result.Differ), zap.Stringers("silent", result.Unanswered))
 	return result, true
 }

@@ -147,7 +147,7 @@ func (c *Compactor) compactIfDue(ctx context.Context) {
 		c.last, c.compacted = now, true
 		c.Logger.Info("completed auto compaction", zap.Int64("revision", int64(to)), zap.Duration("retention", c.Period), zap.Int64("retention-revisions", c.Revisions))
 	case ctx.Err() == nil:
-		c.Logger.Warn("could not compact by --auto-compaction-retention; it is tried again", zap.Int64("revision", int64(to)), zap.Duration("after", c.interval()), zap.Error(err))
+		c.Logger.Warn("auto compaction (--auto-compaction-retention) failed; will retry", zap.Int64("revision", int64(to)), zap.Duration("after", c.interval()), zap.Error(err))
 	}
 }
 

@@ -108,7 +108,7 @@ func (c *Runner) propose(ctx context.Context, ids []ident.LeaseID) bool {
 	}
 	if err != nil {
 		if ctx.Err() == nil {
-			c.log.Warn("could not end leases whose time is over; it is tried again", zap.Int("leases", len(ids)), zap.Error(err))
+			c.log.Warn("could not revoke expired leases; will retry", zap.Int("leases", len(ids)), zap.Error(err))
 		}
 		return false
 	}

@@ -79,7 +79,7 @@ func (p *Promoter) promoteReady(ctx context.Context) {
 		case err == nil:
 			p.log.Info("promoted a learner that is in sync", zap.Stringer("member", m.ID), zap.String("name", m.Name))
 		case ctx.Err() == nil && !errors.Is(err, member.ErrLearnerNotReady):
-			p.log.Warn("could not promote a learner; it is tried again", zap.Stringer("member", m.ID), zap.Error(err))
+			p.log.Warn("could not promote a learner; will retry", zap.Stringer("member", m.ID), zap.Error(err))
 		}
 	}
 }

@@ -97,8 +97,8 @@ func clockOr(c node.Clock) node.Clock {
 func (c *Runner) Run(ctx context.Context) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			c.log.Error("stopping: a duty of the leader panicked", zap.Any("panic", p), zap.ByteString("stack", debug.Stack()))
-			err = fmt.Errorf("a duty of the leader panicked: %v", p)
+			c.log.Error("stopping: a leader task panicked", zap.Any("panic", p), zap.ByteString("stack", debug.Stack()))
+			err = fmt.Errorf("a leader task panicked: %v", p)
 		}
 	}()
 	timer := c.clock.NewTimer(0)

@@ -92,7 +92,7 @@ func (t *Tokens) propose(ctx context.Context, used []*auth.Token) bool {
 		token.LogFailed()
 	}
 	if ctx.Err() == nil {
-		t.log.Warn("could not log the last uses of tokens; it is tried again when they are used again", zap.Int("tokens", len(used)), zap.Error(err))
+		t.log.Warn("could not log the last uses of tokens; will retry when they are next used", zap.Int("tokens", len(used)), zap.Error(err))
 		sleep(ctx, t.clock, usesRetryInterval)
 	}
 	return false

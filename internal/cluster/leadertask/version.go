@@ -62,7 +62,7 @@ func (v *Versions) Begin(ctx context.Context) {
 		return
 	}
 	if err := v.begin(ctx, target); err != nil && ctx.Err() == nil {
-		v.c.Logger.Info("could not set the machine version of the new cluster; it is tried again", zap.Error(err))
+		v.c.Logger.Info("could not set the machine version of the new cluster; will retry", zap.Error(err))
 	}
 }
 
@@ -92,7 +92,7 @@ func (v *Versions) begin(ctx context.Context, target uint32) error {
 	if !v.target.CompareAndSwap(target, 0) {
 		return nil
 	}
-	v.c.Logger.Info("the new cluster has its machine version", zap.Uint32("machine-version", v.current()))
+	v.c.Logger.Info("set the machine version of the new cluster", zap.Uint32("machine-version", v.current()))
 	if err := v.c.Begun(); err != nil {
 		v.c.Logger.Warn("could not record that the cluster is no longer new; the next start tries again", zap.Error(err))
 	}

@@ -93,7 +93,7 @@ func (w *writer) adopt(meta *raftpb.SnapshotMetadata) error {
 		return errors.Join(err, closeStore(in.machine))
 	}
 	if err := n.Replica.Log().Reset(at); err != nil {
-		return errors.Join(fmt.Errorf("begin the log after a snapshot: %w", err), closeStore(in.machine))
+		return errors.Join(fmt.Errorf("start the log after a snapshot: %w", err), closeStore(in.machine))
 	}
 	if err := in.machine.DB().ForgetAdoption(); err != nil {
 		return errors.Join(err, closeStore(in.machine))
@@ -109,7 +109,7 @@ func (w *writer) adopt(meta *raftpb.SnapshotMetadata) error {
 func (st *stores) adopt(name string) error {
 	s := st.node.Stores
 	if err := s.Locked(func() error { return s.Dir.SwitchStore(name) }); err != nil {
-		return fmt.Errorf("adopt the store of a snapshot: %w", err)
+		return fmt.Errorf("install the store of a snapshot: %w", err)
 	}
 	return nil
 }
@@ -137,7 +137,7 @@ func (w *writer) replaceMachine(m *machine.Machine, oldName string) {
 	n.notifyFollowing()
 	n.stores.retire(oldName, old, retireGrace)
 	n.stores.removeUnfinished()
-	n.Logger.Info("adopted a snapshot", zap.Uint64("index", uint64(applied.Position.Index)), zap.Uint64("term", uint64(applied.Position.Term)),
+	n.Logger.Info("installed a snapshot", zap.Uint64("index", uint64(applied.Position.Index)), zap.Uint64("term", uint64(applied.Position.Term)),
 		zap.Int64("revision", int64(applied.Revision)))
 	n.loop.signal()
 }

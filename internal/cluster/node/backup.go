@@ -38,9 +38,9 @@ type Backup struct {
 
 // Reasons for a whole backup, for people to read.
 const (
-	backupOfOther = "the cluster does not know the last backup: it was restored or set back since, or has had a thousand other backups"
+	backupOfOther = "the cluster does not know the last backup: it was restored or rolled back since, or a thousand other backups were taken"
 	backupPurged  = "the member was purged since the last backup, which may hold deleted values"
-	backupTooOld  = "more has changed and been compacted since the last backup than the history is kept for"
+	backupTooOld  = "more history was compacted since the last backup than is retained for backups"
 )
 
 // Backup opens a view of the store for a backup. With since, the backup is incremental if the store continues that

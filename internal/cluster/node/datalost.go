@@ -14,8 +14,8 @@ import (
 func (n *Node) failDataLost(why error) {
 	id := n.Identity.Member
 	n.Fail(fmt.Errorf("%w, but the data is not in %s: bring it back or correct --data-dir; if it is lost, remove the member at another "+
-		"one's endpoint (holdfast member remove %v) and have it added anew (holdfast member add), since one that has forgotten what it "+
-		"acknowledged must not come back", why, n.Config.Dir, id))
+		"one's endpoint (holdfast member remove %v) and add it again (holdfast member add), because a member that has lost writes it "+
+		"acknowledged must not rejoin", why, n.Config.Dir, id))
 }
 
 // recordDataLost records in the data directory that the member was stopped by failDataLost, so that
@@ -25,6 +25,6 @@ func (n *Node) recordDataLost(failure error) {
 		return
 	}
 	if err := n.Stores.Locked(func() error { return n.Stores.Dir.Disown(failure.Error()) }); err != nil {
-		n.Logger.Error("the next start will have to be told again that this member has run before with another data directory", zap.Error(err))
+		n.Logger.Error("could not record that this member has run before with another data directory; the next start must learn it from a peer again", zap.Error(err))
 	}
 }

@@ -94,15 +94,15 @@ func (k *flusher) flushDue(durable, applied ident.Index, age time.Duration) bool
 // logSpaceChange writes a log line when disk space has become short or is sufficient again.
 func (k *flusher) logSpaceChange(short bool, free, want uint64, cause error) {
 	if !short {
-		k.node.Logger.Info("there is room on the disk again; writes that grow the store are accepted")
+		k.node.Logger.Info("there is enough disk space again; writes that grow the store are accepted")
 		return
 	}
 	if cause == nil {
-		k.node.Logger.Warn("less is free on the disk than has to stay free (--min-free-bytes); writes that grow the store are refused, reads, deletes and "+
-			"compactions go on: make room, or enlarge the disk", zap.String("directory", k.node.Dir), zap.Uint64("free-bytes", free), zap.Uint64("wanted-bytes", want))
+		k.node.Logger.Warn("free disk space is below --min-free-bytes; writes that grow the store are refused, but reads, deletes and "+
+			"compactions continue: free up space, or enlarge the disk", zap.String("directory", k.node.Dir), zap.Uint64("free-bytes", free), zap.Uint64("wanted-bytes", want))
 		return
 	}
 	// free is about the disk of the data directory, and the log may be on another. cause names the log's directory.
-	k.node.Logger.Warn("the disk has no room for the next segment of the log; writes that grow the store are refused, reads, deletes and compactions go on",
+	k.node.Logger.Warn("the disk has no room for the next segment of the log; writes that grow the store are refused, but reads, deletes and compactions continue",
 		zap.Error(cause))
 }

@@ -89,11 +89,11 @@ type receivedForward struct {
 func (n *Node) parseForward(m transport.Message) (a receivedForward, ok bool) {
 	f, err := decodeForward(m.Payload)
 	if err != nil {
-		n.Logger.Warn("commands of another member are dropped", zap.Stringer("member", m.From), zap.Error(err))
+		n.Logger.Warn("dropped commands forwarded by another member", zap.Stringer("member", m.From), zap.Error(err))
 		return receivedForward{}, false
 	}
 	if name := f.commands[0].Origin.Member; name != m.From {
-		n.Logger.Warn("commands are dropped that a member has sent in the name of another", zap.Stringer("member", m.From),
+		n.Logger.Warn("dropped commands that one member sent in the name of another", zap.Stringer("member", m.From),
 			zap.Stringer("name", name))
 		return receivedForward{}, false
 	}

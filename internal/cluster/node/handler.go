@@ -32,7 +32,7 @@ func (n *Node) Unreachable(id ident.MemberID) {
 // SnapshotSent reports the result of sending a snapshot.
 func (n *Node) SnapshotSent(id ident.MemberID, err error) {
 	if err != nil {
-		n.Logger.Warn("a snapshot did not reach a member; it is sent again", zap.Stringer("member", id), zap.Error(err))
+		n.Logger.Warn("a snapshot did not reach a member; will send it again", zap.Stringer("member", id), zap.Error(err))
 	}
 	n.runOnLoop(func(l *loopState) error {
 		l.node.Replica.SnapshotSent(id, err == nil)
@@ -51,7 +51,7 @@ func (n *Node) Refused(id ident.MemberID, why error) {
 		n.failDataLost(why)
 		return
 	}
-	n.Logger.Warn("another member refuses this one", zap.Stringer("member", id), zap.Error(why))
+	n.Logger.Warn("another member rejects this member's connections", zap.Stringer("member", id), zap.Error(why))
 }
 
 // receive handles one message of another member: a raft message, commands forwarded to this leader, a leader's refusal
@@ -76,7 +76,7 @@ func (l *loopState) receive(m transport.Message) error {
 	case transport.KindRefused:
 		f, err := decodeRejection(m.Payload)
 		if err != nil {
-			l.node.Logger.Warn("a refusal of another member is dropped", zap.Stringer("member", m.From), zap.Error(err))
+			l.node.Logger.Warn("dropped a rejection message from another member", zap.Stringer("member", m.From), zap.Error(err))
 			return nil
 		}
 		l.handleRejection(m.From, &f)

@@ -21,9 +21,9 @@ import (
 
 // Reasons for refusing a snapshot, for its sender to read.
 var (
-	errSnapshotLate     = errors.New("this member is in a later term, or has applied that already")
-	errSnapshotBusy     = errors.New("this member is taking another snapshot")
-	errSnapshotReplaced = errors.New("another snapshot has taken its place")
+	errSnapshotLate     = errors.New("this member is in a later term, or has already applied the snapshot's entries")
+	errSnapshotBusy     = errors.New("this member is receiving another snapshot")
+	errSnapshotReplaced = errors.New("another snapshot has replaced it")
 )
 
 // incomingSnapshot is a snapshot that is being received. It is a transport.Sink.
@@ -56,7 +56,7 @@ type incomingSnapshot struct {
 func (n *Node) Snapshot(from ident.MemberID, m *raftpb.Message, id uint64) (_ transport.Sink, err error) {
 	meta := m.GetSnapshot().GetMetadata()
 	if m.GetType() != raftpb.MsgSnap || meta == nil || ident.MemberID(m.GetFrom()) != from || ident.MemberID(m.GetTo()) != n.Identity.Member {
-		return nil, errors.New("that does not announce a snapshot for this member")
+		return nil, errors.New("the message does not offer a snapshot to this member")
 	}
 	if n.Stores == nil {
 		return nil, errNoStores
@@ -222,7 +222,7 @@ func (in *incomingSnapshot) Abort(why error) {
 	}
 	s.mu.Unlock()
 	if current {
-		in.node.Logger.Warn("a snapshot is given up", zap.Stringer("from", in.from), zap.Uint64("index", uint64(in.at.Index)), zap.Error(why))
+		in.node.Logger.Warn("abandoned a snapshot", zap.Stringer("from", in.from), zap.Uint64("index", uint64(in.at.Index)), zap.Error(why))
 	}
 	in.end(why)
 }

@@ -42,7 +42,7 @@ func (i *indexer) run(ctx context.Context, n *Node) {
 			n.Fail(fmt.Errorf("read all keys for their index: %w", err))
 			return
 		case keys > 0:
-			n.Logger.Info("made an index of all keys", zap.Int64("keys", keys), zap.Int64("bytes", bytes), zap.Duration("took", n.now()-started))
+			n.Logger.Info("built the key index", zap.Int64("keys", keys), zap.Int64("bytes", bytes), zap.Duration("took", n.now()-started))
 		}
 	}
 }

@@ -56,7 +56,7 @@ func (l *loopState) transferIfCorrupt() {
 		return
 	}
 	if to, found := l.pickTransferee(nil, 0); found {
-		l.node.Logger.Info("handing over because this member's state is not trusted", zap.Stringer("to", to))
+		l.node.Logger.Info("transferring leadership because this member's state is not trusted", zap.Stringer("to", to))
 		l.node.Replica.Transfer(to)
 	}
 }
@@ -112,7 +112,7 @@ func (n *Node) transferBeforeStop() {
 	defer timeout.Stop()
 	n.runOnLoop(func(l *loopState) error {
 		if to, found := l.pickTransferee(nil, 0); found {
-			l.node.Logger.Info("handing over before this member stops", zap.Stringer("to", to))
+			l.node.Logger.Info("transferring leadership before this member stops", zap.Stringer("to", to))
 			l.node.Replica.Transfer(to)
 		}
 		return nil
@@ -140,7 +140,7 @@ func (l *loopState) transferAfterFailure(ticks <-chan time.Time) {
 	if l.state.Role != raft.StateLeader || !found {
 		return
 	}
-	l.node.Logger.Info("handing over because this member has failed", zap.Stringer("to", to))
+	l.node.Logger.Info("transferring leadership because this member has failed", zap.Stringer("to", to))
 	l.node.Replica.Transfer(to)
 	until := l.node.now() + min(transferTimeout, l.node.ElectionTimeout)
 	for l.state.Role == raft.StateLeader && l.node.now() < until {
@@ -170,7 +170,7 @@ func (l *loopState) transferIfDiskSlow() {
 		return
 	}
 	if to, found := l.pickTransferee(nil, l.state.Last); found {
-		l.node.Logger.Warn("handing over because the disk is slow", zap.Duration("sync", l.node.now()-time.Duration(began)), zap.Stringer("to", to))
+		l.node.Logger.Warn("transferring leadership because the disk is slow", zap.Duration("sync", l.node.now()-time.Duration(began)), zap.Stringer("to", to))
 		l.node.Replica.Transfer(to)
 	}
 }

@@ -147,7 +147,7 @@ func (l *loopState) proposeMemberChange(next waitingChange) (done bool, err erro
 	case errors.Is(err, member.ErrChangeInProgress):
 		return false, nil
 	case err != nil:
-		l.node.Logger.Warn("a change of the membership is refused", zap.Error(err))
+		l.node.Logger.Warn("rejected a membership change", zap.Error(err))
 		l.rejectMemberChange(rejectError, err.Error())
 		return true, nil
 	}
@@ -156,7 +156,7 @@ func (l *loopState) proposeMemberChange(next waitingChange) (done bool, err erro
 		// If no other member takes over, the change comes back and this member makes it anyway.
 		l.memberChanges.handedOver = l.state.Term
 		if to, found := l.pickTransferee(func(id ident.MemberID) bool { return removes(change, id) }, 0); found {
-			l.node.Logger.Info("handing over before this member is removed", zap.Stringer("to", to))
+			l.node.Logger.Info("transferring leadership before this member is removed", zap.Stringer("to", to))
 			l.node.Replica.Transfer(to)
 			l.rejectMemberChange(rejectRetry, "")
 			return true, l.dispatch()
@@ -172,7 +172,7 @@ func (l *loopState) proposeMemberChange(next waitingChange) (done bool, err erro
 		l.rejectMemberChange(l.dropReason(), "")
 		return true, nil
 	case err != nil:
-		return false, fmt.Errorf("propose a change of the membership: %w", err)
+		return false, fmt.Errorf("propose a membership change: %w", err)
 	}
 	l.memberChanges.proposed = l.state.Term
 	l.memberChanges.waiting = l.memberChanges.waiting[1:]

@@ -48,27 +48,27 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	}
 	return &Metrics{
 		LogSync: f.NewHistogram(prometheus.HistogramOpts{
-			Name: "etcd_disk_wal_fsync_duration_seconds", Help: "The latency of a sync of the log.", Buckets: buckets}),
+			Name: "etcd_disk_wal_fsync_duration_seconds", Help: "The fsync latency of the log.", Buckets: buckets}),
 		Commit: f.NewHistogram(prometheus.HistogramOpts{
 			Name: "etcd_disk_backend_commit_duration_seconds", Help: "The latency of applying a batch of entries to the store.", Buckets: buckets}),
-		ProposalsFailed:  counter("etcd_server_proposals_failed_total", "Commands that were not applied: refused by a full queue, or out of time."),
+		ProposalsFailed:  counter("etcd_server_proposals_failed_total", "Commands that were not applied: rejected by a full queue, or timed out."),
 		hasLeader:        gauge("etcd_server_has_leader", "Whether a leader is known: 1 or 0."),
-		isLeader:         gauge("etcd_server_is_leader", "Whether this member leads: 1 or 0."),
-		leaderChanges:    counter("etcd_server_leader_changes_seen_total", "Changes of the leader that this member has seen."),
+		isLeader:         gauge("etcd_server_is_leader", "Whether this member is the leader: 1 or 0."),
+		leaderChanges:    counter("etcd_server_leader_changes_seen_total", "Leader changes that this member has seen."),
 		committed:        gauge("etcd_server_proposals_committed_total", "The index of the last committed entry."),
 		appliedIndex:     gauge("etcd_server_proposals_applied_total", "The index of the last applied entry."),
 		isLearner:        gauge("etcd_server_is_learner", "Whether this member is a learner: 1 or 0."),
 		heartbeatsLost:   counter("etcd_server_heartbeat_send_failures_total", "Heartbeats that this member, as leader, was late to send because it was held up."),
 		readsFailed:      counter("etcd_server_read_indexes_failed_total", "Linearizable reads that got no index in time."),
-		readsSlow:        counter("etcd_server_slow_read_indexes_total", "Attempts to learn a read index that brought nothing and were made again."),
-		slowApplies:      counter("etcd_server_slow_apply_total", "Batches of entries whose applying took longer than --warning-apply-duration."),
-		snapshotApplying: gauge("etcd_server_snapshot_apply_in_progress_total", "1 while a snapshot of another member takes the place of the store."),
-		snapshotsAdopted: counter("holdfast_snapshots_adopted_total", "Snapshots of other members that have taken the place of this member's store."),
-		snapshotBytes:    counter("holdfast_snapshot_received_bytes_total", "Bytes of snapshots that other members have sent, given up ones included."),
+		readsSlow:        counter("etcd_server_slow_read_indexes_total", "Read index requests that failed and were retried."),
+		slowApplies:      counter("etcd_server_slow_apply_total", "Batches of entries that took longer to apply than --warning-apply-duration."),
+		snapshotApplying: gauge("etcd_server_snapshot_apply_in_progress_total", "1 while a snapshot of another member replaces the store."),
+		snapshotsAdopted: counter("holdfast_snapshots_adopted_total", "Snapshots of other members that have replaced this member's store."),
+		snapshotBytes:    counter("holdfast_snapshot_received_bytes_total", "Bytes of snapshots that other members have sent, including abandoned ones."),
 		granted:          counter("etcd_debugging_lease_granted_total", "Leases granted."),
 		renewed:          counter("etcd_debugging_lease_renewed_total", "Leases kept alive."),
-		revoked:          counter("etcd_debugging_lease_revoked_total", "Leases that have ended, by revocation or expiry."),
-		expired:          counter("etcd_debugging_server_lease_expired_total", "Leases that have ended by expiry."),
+		revoked:          counter("etcd_debugging_lease_revoked_total", "Leases that were revoked or have expired."),
+		expired:          counter("etcd_debugging_server_lease_expired_total", "Leases that have expired."),
 	}
 }
 
@@ -78,8 +78,8 @@ func (n *Node) Register(r prometheus.Registerer) {
 	gauge := func(name, help string, value func() float64) {
 		r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value))
 	}
-	gauge("etcd_server_proposals_pending", "Commands of this member that are undecided.", func() float64 { return float64(n.queue.pending()) })
-	gauge("holdfast_snapshots_sending", "Members to which a snapshot is on its way.", func() float64 { return float64(n.SnapshotsSending()) })
+	gauge("etcd_server_proposals_pending", "Proposals of this member that are pending.", func() float64 { return float64(n.queue.pending()) })
+	gauge("holdfast_snapshots_sending", "Members to which a snapshot is being sent.", func() float64 { return float64(n.SnapshotsSending()) })
 	r.MustRegister(storageMetrics{n})
 	gauge("etcd_debugging_mvcc_current_revision", "The revision of the store.", func() float64 { return float64(n.applied.Load().Revision) })
 	gauge("etcd_debugging_mvcc_compact_revision", "The compacted revision.", func() float64 { return float64(n.applied.Load().Compacted) })
@@ -92,9 +92,9 @@ func (n *Node) Register(r prometheus.Registerer) {
 	// A gauge as in etcd, although the value only grows.
 	gauge("etcd_debugging_mvcc_total_put_size_in_bytes", "Bytes of the keys and values that this member has put, since the start or the last snapshot from the leader.",
 		func() float64 { return float64(n.KV().Totals().PutBytes.Load()) })
-	total("etcd_mvcc_delete_total", "Deletions that it has applied and that found a key", func(t *mvcc.Totals) *atomic.Int64 { return &t.Deletes })
-	total("etcd_mvcc_range_total", "Ranges that it has read, in transactions too", func(t *mvcc.Totals) *atomic.Int64 { return &t.Ranges })
-	total("etcd_mvcc_txn_total", "Transactions that it has applied or answered", func(t *mvcc.Totals) *atomic.Int64 { return &t.Txns })
+	total("etcd_mvcc_delete_total", "Deletions that this member has applied and that found a key", func(t *mvcc.Totals) *atomic.Int64 { return &t.Deletes })
+	total("etcd_mvcc_range_total", "Ranges that this member has read, including those in transactions", func(t *mvcc.Totals) *atomic.Int64 { return &t.Ranges })
+	total("etcd_mvcc_txn_total", "Transactions that this member has applied or answered", func(t *mvcc.Totals) *atomic.Int64 { return &t.Txns })
 }
 
 func (m *Metrics) applied(a store.Applied) { m.appliedIndex.Set(float64(a.Position.Index)) }

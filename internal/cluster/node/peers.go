@@ -76,7 +76,7 @@ func (n *Node) IsRemoved(id ident.MemberID) bool {
 func (p *peers) stopRemoved(why error) {
 	p.node.runOnLoop(func(l *loopState) error {
 		if l.stopAt == 0 {
-			l.node.Logger.Info("the cluster has removed this member; it stops", zap.Error(why))
+			l.node.Logger.Info("the cluster has removed this member; stopping", zap.Error(why))
 			l.stopAt, l.stopCause = l.node.now()+l.node.ElectionTimeout, why
 		}
 		return nil

@@ -207,7 +207,7 @@ func (l *loopState) handleLeadAnswer(q leadQuestion, refusal string) {
 	}
 	l.progress = n.Replica.Followers(l.progress[:0])
 	if slices.ContainsFunc(l.progress, func(f replica.Follower) bool { return f.ID == q.to && l.fitToLead(f) }) {
-		n.Logger.Info("handing over to a member with a higher leader priority", zap.Stringer("to", q.to),
+		n.Logger.Info("transferring leadership to a member with a higher leader priority", zap.Stringer("to", q.to),
 			zap.Int("its-priority", n.priorityOf(q.to)), zap.Int("own-priority", n.LeaderPriority))
 		p.handingTo = q.to
 		n.Replica.Transfer(q.to)
@@ -219,7 +219,7 @@ func (l *loopState) handleLeadAnswer(q leadQuestion, refusal string) {
 func (n *Node) refusalToLead(ctx context.Context, request []byte) string {
 	switch {
 	case len(request)%8 != 0:
-		return "the question is not understood"
+		return "the request is malformed"
 	case n.Corrupt():
 		return "its state is not trusted"
 	case n.space.low.Load():

@@ -57,7 +57,7 @@ func (n *Node) Refetch(ctx context.Context) error {
 	case status.Leader == 0:
 		return ErrNoLeader
 	case status.Leader == n.Identity.Member:
-		return fmt.Errorf("%w: this member leads; move the leadership to another member first", ErrRefetch)
+		return fmt.Errorf("%w: this member is the leader; transfer leadership to another member first", ErrRefetch)
 	}
 	s := &n.snapshots
 	s.mu.Lock()
@@ -89,7 +89,7 @@ func (n *Node) Refetch(ctx context.Context) error {
 			return nil
 		case <-late.C():
 			if !r.offered.Load() {
-				return fmt.Errorf("%w: member %v has promised it %v ago and sends nothing; try again", ErrRefetch, r.from, snapshotOfferTimeout)
+				return fmt.Errorf("%w: member %v agreed to send it %v ago and has sent nothing; try again", ErrRefetch, r.from, snapshotOfferTimeout)
 			}
 		case <-ctx.Done():
 			return ctx.Err()
@@ -112,7 +112,7 @@ func (s *snapshots) refetching() bool {
 // answerFetch answers CallSnapshot on the leader: it starts sending a snapshot to the member that asks.
 func (s *snapshots) answerFetch(from ident.MemberID, request []byte) ([]byte, error) {
 	if len(request) != 9 || request[0] != callSnapshotVersion {
-		return nil, errors.New("that does not ask for a snapshot in a way that this version knows")
+		return nil, errors.New("this version does not understand the snapshot request")
 	}
 	status := s.node.Status()
 	if !status.Leading {
@@ -135,7 +135,7 @@ func (w *writer) adoptFetched(in *incomingSnapshot) error {
 		return err
 	}
 	refuse := func(err error) error {
-		n.Logger.Warn("the state of the leader cannot be adopted", zap.Error(err))
+		n.Logger.Warn("the state of the leader cannot be installed", zap.Error(err))
 		in.refetch.finish(err)
 		in.drop()
 		return nil

@@ -68,7 +68,7 @@ func (o *outgoingSnapshot) Close() error {
 func (s *snapshots) send(m *raftpb.Message) {
 	to := ident.MemberID(m.GetTo())
 	if err := s.start(m, 0); err != nil {
-		s.node.Logger.Debug("a snapshot is not sent now", zap.Stringer("member", to), zap.Error(err))
+		s.node.Logger.Debug("cannot send a snapshot now", zap.Stringer("member", to), zap.Error(err))
 		s.node.runOnLoop(func(l *loopState) error {
 			l.node.Replica.SnapshotSent(to, false)
 			return nil
@@ -98,9 +98,9 @@ func (s *snapshots) take(m *raftpb.Message, id uint64) (*outgoingSnapshot, error
 	case s.node.trust.atLeast(Wrong):
 		return nil, fmt.Errorf("the state of this member is not sent to others: %w", ErrCorrupt)
 	case s.mu.sending[to] != nil:
-		return nil, fmt.Errorf("%w: one is on its way to that member", ErrTooManyRequests)
+		return nil, fmt.Errorf("%w: one is already being sent to that member", ErrTooManyRequests)
 	case len(s.mu.sending) >= s.node.MaxSnapshots:
-		return nil, fmt.Errorf("%w: as many as may be are on their way already", ErrTooManyRequests)
+		return nil, fmt.Errorf("%w: the limit of concurrent snapshots is reached", ErrTooManyRequests)
 	}
 	if id == 0 {
 		s.mu.count++
@@ -142,7 +142,7 @@ func (s *snapshots) claim(at ident.Position) (*incomingSnapshot, error) {
 	if in == nil && s.mu.closed {
 		return nil, errStopping
 	}
-	invariant.Check(in != nil, "the snapshot at %v that is to be adopted has not arrived", at)
+	invariant.Check(in != nil, "the snapshot at %v that is to be installed has not arrived", at)
 	return in, nil
 }
 
@@ -152,7 +152,7 @@ func (s *snapshots) expire(n *Node) {
 	defer s.mu.Unlock()
 	for to, o := range s.mu.sending {
 		if n.SnapshotMaxAge > 0 && n.now()-o.since > n.SnapshotMaxAge {
-			n.Logger.Warn("a snapshot takes longer to send than its view of the store may live; it begins anew",
+			n.Logger.Warn("a snapshot took longer to send than a view of the store may stay open; starting over",
 				zap.Stringer("member", to), zap.Duration("limit", n.SnapshotMaxAge))
 			_ = o.Source.Close()
 		}

@@ -118,7 +118,7 @@ func (n *Node) NoSpaceReason() string {
 	case n.space.low.Load():
 		return "no room: the next segment of the log cannot be made on the disk of the data directory, or of --wal-dir"
 	case n.space.full(n), n.QuotaBytes > 0 && slices.Contains(n.Replica.Machine().Alarms(), machine.Alarm{Member: n.Identity.Member, Type: command.AlarmNoSpace}):
-		return fmt.Sprintf("no room: the live data has %d bytes, and --quota-backend-bytes allows %d, with the request that is asked about",
+		return fmt.Sprintf("no room: the live data has %d bytes, and --quota-backend-bytes allows %d, including this request",
 			n.applied.Load().LiveBytes, n.QuotaBytes)
 	}
 	return ""

@@ -13,7 +13,7 @@ const stalledAfter = time.Minute
 // or the disk does not respond.
 func (n *Node) Stalled() error {
 	if at := time.Duration(n.lastTick.Load()); at > 0 && n.now()-at > stalledAfter {
-		return fmt.Errorf("the member has not done anything for %v", (n.now() - at).Round(time.Second))
+		return fmt.Errorf("the member has made no progress for %v", (n.now() - at).Round(time.Second))
 	}
 	if began := time.Duration(n.writer.writeStarted.Load()); began > 0 && n.now()-began > stalledAfter {
 		return fmt.Errorf("the disk has not finished a write to the log for %v", (n.now() - began).Round(time.Second))

@@ -7,7 +7,7 @@ import (
 )
 
 var (
-	diskSizeDesc = prometheus.NewDesc("etcd_mvcc_db_total_size_in_bytes", "Bytes of the store on disk, and at least those in use.", nil, nil)
+	diskSizeDesc = prometheus.NewDesc("etcd_mvcc_db_total_size_in_bytes", "Bytes of the store on disk; never less than the bytes in use.", nil, nil)
 	usedSizeDesc = prometheus.NewDesc("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of the store that are in use, including history that is not compacted.", nil, nil)
 	liveSizeDesc = prometheus.NewDesc("holdfast_live_bytes", "Bytes of the live keys and values. The quota counts these.", nil, nil)
 	alarmsDesc   = prometheus.NewDesc("etcd_debugging_server_alarms", "The alarms that the cluster has recorded: 1 for each member and type.",

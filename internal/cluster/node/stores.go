@@ -139,7 +139,7 @@ func (st *stores) closeRetired() {
 }
 
 // errNoStores refuses snapshots if Config.Stores is nil.
-var errNoStores = errors.New("this member was started without a place for snapshots")
+var errNoStores = errors.New("this member was started without a directory for snapshots")
 
 // open opens a complete store that was built from a snapshot, and checks that it has this member's identity.
 func (st *stores) open(path string) (*machine.Machine, error) {

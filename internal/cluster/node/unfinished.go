@@ -41,7 +41,7 @@ func (st *stores) nextDir() (name, path string, left *snapshot.Partial, err erro
 		return "", "", nil, err
 	}
 	if bytes := left.Bytes(); bytes > 0 {
-		st.node.Logger.Info("going on with a snapshot that did not arrive whole", zap.String("store", name), zap.Uint64("bytes", bytes))
+		st.node.Logger.Info("resuming a partly received snapshot", zap.String("store", name), zap.Uint64("bytes", bytes))
 	}
 	return name, path, left, nil
 }
@@ -110,7 +110,7 @@ func (s *snapshots) askPieces(to ident.MemberID, id uint64, after []byte) ([]sna
 // answerPieces answers CallPieces on the receiver.
 func (s *snapshots) answerPieces(from ident.MemberID, request []byte) ([]byte, error) {
 	if len(request) < 9 || request[0] != callPiecesVersion {
-		return nil, errors.New("that does not ask for the pieces of a snapshot in a way that this version knows")
+		return nil, errors.New("this version does not understand the request for the pieces of a snapshot")
 	}
 	s.mu.Lock()
 	in := s.mu.arriving

@@ -89,13 +89,13 @@ func decide(v view) decision {
 	case holders != nil:
 		return findLeader(holders, len(v.list), silent)
 	case silent != nil:
-		return waitBecause("a new cluster needs an answer from every listed member; silent: %s", strings.Join(silent, ", "))
+		return waitBecause("a new cluster needs an answer from every listed member; no answer from: %s", strings.Join(silent, ", "))
 	case differing != nil:
 		return waitBecause("a new cluster needs the same list and --initial-cluster-token on every member; they differ at %s", strings.Join(differing, ", "))
 	case pledged != planned:
 		return decision{action: pledge}
 	case unpledged != nil:
-		return waitBecause("not ready to found the cluster yet: %s; if that lasts, the log there says why", strings.Join(unpledged, ", "))
+		return waitBecause("not ready to create the cluster yet: %s; if that lasts, see the log there", strings.Join(unpledged, ", "))
 	}
 	return decision{action: found}
 }
@@ -121,10 +121,10 @@ func findLeader(holders []answer, listed int, silent []string) decision {
 	case len(size) > 1:
 		return waitBecause("the listed members have the data of different clusters: %s; stop those that do not belong, and move their data away", strings.Join(where, ", "))
 	}
-	why := "there is data at " + strings.Join(where, ", ") + ", but no listed member leads and could admit this one: a majority has to run with its data, " +
+	why := "there is data at " + strings.Join(where, ", ") + ", but no listed member is a leader that could admit this one: a majority must be running with its data, " +
 		"or a survivor has to start with --force-new-cluster"
 	if silent != nil {
-		why += "; silent: " + strings.Join(silent, ", ")
+		why += "; no answer from: " + strings.Join(silent, ", ")
 	}
 	return decision{why: why}
 }

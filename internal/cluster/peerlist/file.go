@@ -19,7 +19,7 @@ import (
 const SettleTime = 250 * time.Millisecond
 
 // ErrUnsettled means that the file has not had the same items for SettleTime since the start.
-var ErrUnsettled = errors.New("--peers-file is read a second time before it counts")
+var ErrUnsettled = errors.New("--peers-file takes effect after it has been read a second time")
 
 // Source has the items of --peers or --peers-file. Any goroutine may call its methods.
 type Source struct {
@@ -58,7 +58,7 @@ func (s *Source) Peers() ([]config.Peer, error) {
 	if err != nil {
 		if s.mu.next = nil; err.Error() != s.mu.lastError {
 			s.mu.lastError = err.Error()
-			s.log.Warn("no member is admitted or removed by this one until its list can be read", zap.Error(err))
+			s.log.Warn("this member admits and removes no members until it can read its peer list", zap.Error(err))
 		}
 		return s.mu.current, err
 	}

@@ -77,7 +77,7 @@ func (k *Keeper) Lists(m member.Member) bool {
 	return m.In(list)
 }
 
-var errNotLeading = errors.New("it does not lead any more")
+var errNotLeading = errors.New("it is no longer the leader")
 
 // roll compares the members with the list and the connections, and returns those that are due for removal. Only time
 // in which this member leads counts as silence, because otherwise it may be the one that is cut off.
@@ -130,7 +130,7 @@ func (k *Keeper) Run(ctx context.Context) {
 			k.remove(ctx, due[0])
 		default:
 			if err := k.takeListedURL(ctx, r); err != nil && ctx.Err() == nil {
-				k.log.Warn("could not change this member's peer URL to the listed one; it is tried again", zap.Error(err))
+				k.log.Warn("could not change this member's peer URL to the listed one; will retry", zap.Error(err))
 			}
 		}
 	}
@@ -146,9 +146,9 @@ func (k *Keeper) remove(ctx context.Context, m member.Member) {
 	}
 	log := k.log.With(zap.Stringer("member", m.ID), zap.String("name", m.Name), zap.Strings("peer-urls", m.PeerURLs))
 	if err := k.change(ctx, command.MemberChange{Steps: []command.MemberStep{{Op: command.RemoveMember, ID: m.ID}}}); err == nil {
-		log.Info("removed a member that is silent and no longer listed")
+		log.Info("removed a member that is unreachable and no longer listed")
 	} else if ctx.Err() == nil {
-		log.Warn("could not remove a member that is silent and no longer listed; it is tried again later", zap.Error(err))
+		log.Warn("could not remove a member that is unreachable and no longer listed; will retry later", zap.Error(err))
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		delete(k.mu.unwanted, m.ID)
@@ -192,7 +192,7 @@ func (k *Keeper) Admit(ctx context.Context, request Request) (Admission, error) 
 		return Admission{}, err
 	}
 	if version := n.Applied().MachineVersion; version < request.MachineMin || version > request.MachineMax {
-		return Admission{}, fmt.Errorf("the cluster has machine version %d, but the newcomer supports %d to %d: start it with the release of the other members",
+		return Admission{}, fmt.Errorf("the cluster has machine version %d, but the joining member supports %d to %d: start it with the release of the other members",
 			version, request.MachineMin, request.MachineMax)
 	}
 	last, now := k.admitted[request.URL], n.Clock.Now()
@@ -206,11 +206,11 @@ func (k *Keeper) Admit(ctx context.Context, request Request) (Admission, error) 
 	case err != nil:
 		return Admission{}, err
 	case pending && now-last.at < readmitAfter:
-		return Admission{}, errors.New("a newcomer with this peer URL was admitted less than a minute ago, and has not become a voter")
+		return Admission{}, errors.New("a member with this peer URL was admitted less than a minute ago, and has not become a voter")
 	}
 	k.admitted[request.URL] = admitted{id, request.Attempt, now} // the change may be made even if it seems to fail
 	if err := k.change(ctx, change); errors.Is(err, member.ErrTooManyLearners) {
-		return Admission{}, fmt.Errorf("%w: another newcomer has to catch up first, or --max-learners has to be raised", err)
+		return Admission{}, fmt.Errorf("%w: another learner has to catch up first, or --max-learners has to be raised", err)
 	} else if errors.Is(err, member.ErrUnhealthy) {
 		return Admission{}, fmt.Errorf("%w: a majority has to be connected for 5 s first", err)
 	} else if err != nil {

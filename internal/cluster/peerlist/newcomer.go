@@ -61,7 +61,7 @@ func (n *Newcomer) Enter(ctx context.Context) (Entry, error) {
 			return Entry{Founders: v.pledge}, nil
 		case pledge:
 			if err := n.obstacle(ctx); err != nil {
-				d.why = "all listed members are empty, but no new cluster is founded: " + err.Error()
+				d.why = "all listed members are empty, but no new cluster is created: " + err.Error()
 				break
 			}
 			if err := n.Dir.SetPledge(v.list); err != nil {

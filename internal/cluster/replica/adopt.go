@@ -47,7 +47,7 @@ func (r *Replica) Replay(m *machine.Machine, through ident.Index) error {
 					break // a configuration change needs a batch of its own
 				}
 				change, err := decodeChange(e)
-				invariant.Check(err == nil, "entry %d is committed and no change of the membership: %v", e.GetIndex(), err)
+				invariant.Check(err == nil, "entry %d is committed but is not a valid membership change: %v", e.GetIndex(), err)
 				if err := p.Configure(position(e), scratch.ApplyConfChange(change), change.AsV2().GetContext()); err != nil {
 					return err
 				}

@@ -17,7 +17,7 @@ import (
 // The errors of Isolate.
 var (
 	// ErrEmptyMember: the member has joined a cluster, but has not received its data yet.
-	ErrEmptyMember = errors.New("the member has joined a cluster and has not been given its data yet; it has nothing to make a cluster of")
+	ErrEmptyMember = errors.New("the member has joined a cluster but has not received its data yet, so it cannot start a new cluster")
 	// ErrRemovedMember: the cluster has removed the member. A removed id cannot be used again.
 	ErrRemovedMember = errors.New("the member's own log says that it is removed from the cluster; use another one, or restore a backup")
 )
@@ -128,7 +128,7 @@ func configurationAtEnd(log *wal.Log, m *machine.Machine) (*raftpb.ConfState, er
 			}
 			change, err := decodeChange(e)
 			if err != nil {
-				return nil, fmt.Errorf("entry %d is no change of the configuration: %w", e.GetIndex(), err)
+				return nil, fmt.Errorf("entry %d is not a valid configuration change: %w", e.GetIndex(), err)
 			}
 			if cs, err = confAfter(cs, change.AsV2(), e.GetIndex()); err != nil {
 				return nil, fmt.Errorf("entry %d changes the configuration: %w", e.GetIndex(), err)

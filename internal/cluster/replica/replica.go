@@ -256,7 +256,7 @@ func (r *Replica) queueCommitted(m *raftpb.Message) {
 // configure makes raft adopt a committed configuration change.
 func (r *Replica) configure(e *raftpb.Entry) *Configure {
 	change, err := decodeChange(e)
-	invariant.Check(err == nil, "entry %d is committed and no change of the membership: %v", e.GetIndex(), err)
+	invariant.Check(err == nil, "entry %d is committed but is not a valid membership change: %v", e.GetIndex(), err)
 	cs := r.raw.ApplyConfChange(change)
 	r.configured(cs)
 	return &Configure{Entry: e, ConfState: cs, context: change.AsV2().GetContext()}

@@ -94,7 +94,7 @@ func (b *Builder) Write(number uint64, chunk []byte) error {
 // write checks a chunk and stores its records. Chunk 0 is the header.
 func (b *Builder) write(number uint64, chunk []byte) error {
 	if number != b.Next() {
-		return fmt.Errorf("%w: chunk %d comes where chunk %d is wanted", ErrChunk, number, b.Next())
+		return fmt.Errorf("%w: chunk %d arrived where chunk %d was expected", ErrChunk, number, b.Next())
 	}
 	if err := b.reader.Read(chunk, b.record); err != nil || number > 0 {
 		return err
@@ -105,7 +105,7 @@ func (b *Builder) write(number uint64, chunk []byte) error {
 // head compares the header with the announced snapshot, checks the disk space, and creates the directories.
 func (b *Builder) head(h Header) error {
 	if have := (Expected{h.ID, h.Cluster, h.Position}); have != b.want {
-		return fmt.Errorf("%w: it is %+v, and %+v was", ErrWrongSnapshot, have, b.want)
+		return fmt.Errorf("%w: it is %+v, but %+v was announced", ErrWrongSnapshot, have, b.want)
 	}
 	free := uint64(0) // space of earlier transfers, which is freed as this one proceeds
 	if b.options.Partial != nil {
@@ -127,7 +127,7 @@ func (b *Builder) head(h Header) error {
 // record adds a received record. Keys must ascend, as tables require, and must not be private to a member.
 func (b *Builder) record(key, value []byte) error {
 	if store.IsLocal(key) || b.last != nil && store.Compare(b.last, key) >= 0 {
-		return fmt.Errorf("%w: the key %x does not belong behind %x", ErrChunk, key, b.last)
+		return fmt.Errorf("%w: the key %x is out of order after %x", ErrChunk, key, b.last)
 	}
 	b.last = append(b.last[:0], key...)
 	return b.add(key, value)
@@ -213,7 +213,7 @@ func (b *Builder) finish() error {
 		return err
 	}
 	if err := b.fs.RemoveAll(b.fs.PathJoin(b.dir, incoming)); err != nil {
-		return fmt.Errorf("remove what a snapshot was assembled of: %w", err)
+		return fmt.Errorf("remove the temporary files of a snapshot: %w", err)
 	}
 	return directory.SyncDir(b.fs, b.dir)
 }
@@ -227,7 +227,7 @@ func (b *Builder) Abandon() (useful bool) {
 		useful = b.failed == nil && err == nil && (len(b.tables) > 0 || b.options.Partial.Bytes() > 0)
 	}
 	if b.failed == nil {
-		b.failed = errors.New("the snapshot was given up")
+		b.failed = errors.New("the snapshot was abandoned")
 	}
 	return useful
 }

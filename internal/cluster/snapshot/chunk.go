@@ -28,7 +28,7 @@ const (
 // Errors for chunks that are refused.
 var (
 	// ErrChunk means that the data is not the expected chunk.
-	ErrChunk = errors.New("a chunk of a snapshot is not what it should be")
+	ErrChunk = errors.New("a snapshot chunk is invalid")
 	// ErrNewer means that the format of the snapshot or of its store is newer than this program supports.
 	ErrNewer = errors.New("the snapshot was made by a newer version of Holdfast; start this member with that version or a later one")
 )
@@ -56,7 +56,7 @@ func appendHeader(dst []byte, h Header) []byte {
 
 func decodeHeader(b []byte) (Header, error) {
 	if len(b) != headerLen {
-		return Header{}, fmt.Errorf("%w: its head has %d bytes instead of %d", ErrChunk, len(b), headerLen)
+		return Header{}, fmt.Errorf("%w: its header has %d bytes instead of %d", ErrChunk, len(b), headerLen)
 	}
 	u64 := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
 	return Header{
@@ -136,7 +136,7 @@ func openChunk(b []byte, number uint64) (what byte, payload []byte, err error) {
 	case b[4] != version || b[6] != 0 || b[7] != 0:
 		return 0, nil, fmt.Errorf("%w: it has no version", ErrChunk)
 	case binary.BigEndian.Uint64(b[8:]) != number:
-		return 0, nil, fmt.Errorf("%w: it is number %d where number %d is wanted", ErrChunk, binary.BigEndian.Uint64(b[8:]), number)
+		return 0, nil, fmt.Errorf("%w: it is number %d where number %d was expected", ErrChunk, binary.BigEndian.Uint64(b[8:]), number)
 	}
 	return b[5], b[headLen:], nil
 }

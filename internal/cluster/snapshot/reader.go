@@ -35,7 +35,7 @@ func (r *Reader) Ended() bool { return r.ended }
 // an error, the Reader cannot be used any more.
 func (r *Reader) Read(chunk []byte, record func(key, value []byte) error) error {
 	if r.ended {
-		return fmt.Errorf("%w: something comes behind the end", ErrChunk)
+		return fmt.Errorf("%w: there is data after the end", ErrChunk)
 	}
 	what, payload, err := openChunk(chunk, r.next)
 	if err != nil {
@@ -89,7 +89,7 @@ func (r *Reader) resolveReference(name []byte) ([]byte, error) {
 		return nil, fmt.Errorf("%w: what had arrived before cannot be read: %w", ErrChunk, err)
 	}
 	if xxhash.Sum64(payload) != sum {
-		return nil, fmt.Errorf("%w: what had arrived before, up to the key %x, is not what it was", ErrChunk, last)
+		return nil, fmt.Errorf("%w: what had arrived before, up to the key %x, has changed", ErrChunk, last)
 	}
 	return payload, nil
 }
@@ -101,7 +101,7 @@ func (r *Reader) end(payload []byte) error {
 		return err
 	}
 	if want != r.totals {
-		return fmt.Errorf("%w: its end counts %d records, %d bytes, checksum %016x, and there came %d, %d, %016x", ErrChunk,
+		return fmt.Errorf("%w: its end counts %d records, %d bytes, checksum %016x, but the data has %d, %d, %016x", ErrChunk,
 			want.records, want.bytes, want.sum, r.totals.records, r.totals.bytes, r.totals.sum)
 	}
 	r.ended = true

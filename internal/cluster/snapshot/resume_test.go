@@ -201,7 +201,7 @@ func TestDamagedRemains(t *testing.T) {
 			err = b.Write(n, c)
 		}
 	}
-	if !errors.Is(err, ErrChunk) || !strings.Contains(err.Error(), "not what it was") {
+	if !errors.Is(err, ErrChunk) || !strings.Contains(err.Error(), "has changed") {
 		t.Errorf("other records: %v", err)
 	}
 	if b.Abandon() {

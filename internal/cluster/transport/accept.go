@@ -63,7 +63,7 @@ func (t *Transport) receive(s *pendingConn, secure *tls.Config, plain bool) {
 		h, err = readHello(&prefixedConn{conn, []byte{first}})
 	}
 	if !t.pending.remove(s) {
-		err = errors.New("it did not say who it is while others waited")
+		err = errors.New("it did not identify itself while other connections were waiting")
 	}
 	if err != nil {
 		_ = s.conn.Close()
@@ -81,12 +81,12 @@ func (t *Transport) unwrap(raw net.Conn, secure *tls.Config, plain bool) (conn n
 	}
 	if b[0] != handshakeRecord {
 		if secure != nil && !plain {
-			return nil, 0, errors.New("it speaks without TLS, where members need it; its peer URL for this member should begin with https://")
+			return nil, 0, errors.New("it connects without TLS, which this peer port requires; its peer URL for this member should begin with https://")
 		}
 		return raw, b[0], nil
 	}
 	if secure == nil {
-		return nil, 0, errors.New("it speaks TLS, which this member does not here; its peer URL for this member should begin with http://")
+		return nil, 0, errors.New("it connects with TLS, which this peer port does not use; its peer URL for this member should begin with http://")
 	}
 	server := tls.Server(&prefixedConn{raw, b[:]}, secure)
 	if err := server.HandshakeContext(t.ctx); err != nil {
@@ -168,7 +168,7 @@ func (t *Transport) answerHello(conn net.Conn, h hello) {
 		if why == nil {
 			why = errors.New(w.status.String())
 		}
-		t.reject(conn.RemoteAddr(), fmt.Errorf("it says that it is member %v of cluster %v and calls member %v: %w", h.from, h.cluster, h.to, why))
+		t.reject(conn.RemoteAddr(), fmt.Errorf("it identifies as member %v of cluster %v and wants to reach member %v: %w", h.from, h.cluster, h.to, why))
 		if errors.Is(why, ErrDataLost) {
 			t.handler().Refused(h.from, fmt.Errorf("member %v says: %w", h.from, why))
 		}
@@ -219,13 +219,13 @@ func (s status) String() string {
 	case statusRemoved:
 		return "it was removed"
 	case statusWrongCluster:
-		return "that is another cluster"
+		return "that is a different cluster"
 	case statusWrongMember:
 		return "that is not this member"
 	case statusVersion:
-		return "it speaks no version of the protocol that this member speaks"
+		return "it has no protocol version in common with this member"
 	case statusBusy:
-		return "too many members call that are not known here"
+		return "too many unknown members are connecting"
 	case statusDataLost:
 		return "one of the two has run before with another data directory"
 	}

@@ -68,7 +68,7 @@ func (t *Transport) dialURL(ctx context.Context, id ident.MemberID, peerURL stri
 	w, err := handshake(conn, h)
 	if err != nil {
 		_ = conn.Close()
-		return nil, Hello{}, fmt.Errorf("greet member %v at %s: %w", id, peerURL, err)
+		return nil, Hello{}, fmt.Errorf("handshake with member %v at %s: %w", id, peerURL, err)
 	}
 	err = h.rejectionError(w, peerURL)
 	if err == nil {
@@ -156,13 +156,13 @@ func withAdvice(err error) error {
 	case err == nil:
 		return nil
 	case errors.As(err, &unknown):
-		return fmt.Errorf("no authority in --peer-trusted-ca-file vouches for the other member's certificate, or it has another --secret-file: %w", err)
+		return fmt.Errorf("the other member's certificate is not signed by a CA in --peer-trusted-ca-file, or that member has a different --secret-file: %w", err)
 	case errors.As(err, &name):
-		return fmt.Errorf("the other member's certificate does not bear the host of its peer URL: %w", err)
+		return fmt.Errorf("the other member's certificate is not valid for the host of its peer URL: %w", err)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return fmt.Errorf("the other member's certificate is not valid now (or this member's clock is wrong): %w", err)
 	case errors.As(err, &record):
-		return fmt.Errorf("the other member does without TLS there; its peer URL should begin with http://: %w", err)
+		return fmt.Errorf("the other member does not use TLS there; its peer URL should begin with http://: %w", err)
 	case strings.Contains(err.Error(), "remote error: tls"):
 		return fmt.Errorf("the other member refuses this member's certificate, as its log says: check --peer-cert-file, or "+
 			"--peer-client-cert-file, against its --peer-trusted-ca-file, --peer-cert-allowed-cn, --peer-cert-allowed-hostname "+
@@ -170,7 +170,7 @@ func withAdvice(err error) error {
 	case errors.Is(err, errNotAPeer):
 		return fmt.Errorf("%w; check that the URL is a peer URL and not a client URL, whether it asks for TLS, and whether the member there still waits to join", err)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return fmt.Errorf("the other side hung up without a word; check whether the URL should begin with https://: %w", err)
+		return fmt.Errorf("the other side closed the connection without a response; check whether the URL should begin with https://: %w", err)
 	}
 	return err
 }

@@ -107,7 +107,7 @@ func (r *frameReader) next(share bool) (frameKind byte, body []byte, err error) 
 	}
 	sum := crc32.Update(crc32.Checksum(header[:4], castagnoli), castagnoli, header[8:])
 	if sum = crc32.Update(sum, castagnoli, body); sum != binary.BigEndian.Uint32(header[4:]) {
-		return 0, nil, fmt.Errorf("%w: a frame of %d bytes (kind %#x) arrived changed: %w", errFrame, length, header[8], ErrCorrupt)
+		return 0, nil, fmt.Errorf("%w: a frame of %d bytes (kind %#x) arrived corrupted: %w", errFrame, length, header[8], ErrCorrupt)
 	}
 	if r.received != nil {
 		r.received(frameHeaderBytes + len(body))

@@ -78,13 +78,13 @@ var (
 	// ErrDataLost means that this member has run before with another data directory. So it has lost its votes and the
 	// entries that it had acknowledged. ErrPeerDataLost means the same for the other member.
 	ErrDataLost     = errors.New("this member has run before with another data directory")
-	ErrPeerDataLost = errors.New("it has run before with another data directory, and has forgotten what it acknowledged")
+	ErrPeerDataLost = errors.New("it has run before with another data directory, and has lost writes that it acknowledged")
 	// ErrWrongCluster means that the two members belong to different clusters.
 	ErrWrongCluster = errors.New("the other member belongs to another cluster")
 	// ErrWrongMember means that another member than expected answers at the URL.
 	ErrWrongMember = errors.New("another member answers there")
 	// ErrVersion means that the two members have no protocol version in common.
-	ErrVersion = errors.New("the other member speaks no version of the peer protocol that this one speaks")
+	ErrVersion = errors.New("the other member has no peer protocol version in common with this one")
 )
 
 // Errors of Call and SendSnapshot.
@@ -96,9 +96,9 @@ var (
 	// ErrLost means that the connection was lost after sending. The peer may have received the request.
 	ErrLost = errors.New("the connection was lost before an answer came")
 	// ErrBusy means that too many requests are in progress. Nothing was done, and the caller can try again later.
-	ErrBusy = errors.New("too much is under way to the member")
+	ErrBusy = errors.New("too much data is in flight to the member")
 	// ErrTooLarge means that a request or an answer exceeds the limit.
-	ErrTooLarge = errors.New("larger than the limit for what members send each other")
+	ErrTooLarge = errors.New("larger than the size limit for peer messages")
 	// ErrCorrupt means that a checksum does not match.
 	ErrCorrupt = errors.New("the checksum does not match")
 	// ErrClosed means that the Transport was closed.

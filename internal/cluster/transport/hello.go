@@ -201,7 +201,7 @@ func readSealed(r io.Reader) ([]byte, error) {
 	}
 	sum := crc32.Update(crc32.Checksum(head[:len(preface)+2], castagnoli), castagnoli, body)
 	if sum != binary.BigEndian.Uint32(head[len(preface)+2:]) {
-		return nil, fmt.Errorf("%w: the hello arrived changed: %w", errFrame, ErrCorrupt)
+		return nil, fmt.Errorf("%w: the hello arrived corrupted: %w", errFrame, ErrCorrupt)
 	}
 	return body, nil
 }
@@ -298,5 +298,5 @@ func (h hello) rejectionError(w helloReply, url string) error {
 	case w.status == statusAccepted:
 		return nil
 	}
-	return fmt.Errorf("member %v at %s has no room for this one now", w.member, url)
+	return fmt.Errorf("member %v at %s cannot accept this member's connection now", w.member, url)
 }

@@ -141,7 +141,7 @@ func (in *inbound) await(older *inbound) bool {
 
 // logProtocolError logs that a peer has violated the protocol.
 func (p *peer) logProtocolError(err error) {
-	p.t.log.Warn("a connection from a peer was closed because of what came over it", zap.Stringer("peer-id", p.id), zap.Error(err))
+	p.t.log.Warn("a connection from a peer was closed because it sent invalid data", zap.Stringer("peer-id", p.id), zap.Error(err))
 }
 
 func (in *inbound) reader(limit int) *frameReader {

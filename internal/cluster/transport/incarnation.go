@@ -63,7 +63,7 @@ func (i *incarnations) check(id ident.MemberID, incarnation uint64, needed func(
 	next[id] = incarnation
 	if i.persist != nil {
 		if err := i.persist(next); err != nil {
-			return fmt.Errorf("note that member %v was met: %w", id, err)
+			return fmt.Errorf("record the first contact with member %v: %w", id, err)
 		}
 	}
 	i.mu.Lock()
@@ -74,7 +74,7 @@ func (i *incarnations) check(id ident.MemberID, incarnation uint64, needed func(
 
 // peerDataLost returns the error for a member that has come back with another data directory, with advice.
 func peerDataLost(id ident.MemberID) error {
-	return fmt.Errorf("member %v: %w: bring back the data that it had, or remove it (holdfast member remove %v) and add it anew", id, ErrPeerDataLost, id)
+	return fmt.Errorf("member %v: %w: bring back the data that it had, or remove it (holdfast member remove %v) and add it again", id, ErrPeerDataLost, id)
 }
 
 // checkIncarnation checks the incarnation that a peer has sent, and stores it at the first contact.

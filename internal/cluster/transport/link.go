@@ -270,10 +270,10 @@ func (l *link) read(conn net.Conn, pending *atomic.Pointer[probe]) error {
 			if len(body) == 1 && status(body[0]) == statusRemoved {
 				l.p.t.handler().Refused(l.p.id, fmt.Errorf("member %v says: %w", l.p.id, ErrRemoved))
 			}
-			return errors.New("the peer has hung up")
+			return errors.New("the peer closed the connection")
 		case frameReverseDial:
 			if len(body) != 1 {
-				return fmt.Errorf("%w: a wish for a connection of %d bytes", errFrame, len(body))
+				return fmt.Errorf("%w: a reverse connection request of %d bytes", errFrame, len(body))
 			}
 			l.p.dialReverse(Class(body[0]))
 		default:

@@ -196,7 +196,7 @@ func (p *peer) deliverReverse(class Class, conn net.Conn, versions Hello) bool {
 
 // errReverseUnauthenticated means that a reverse connection does not authenticate the peer as a
 // connection to its URL would.
-var errReverseUnauthenticated = errors.New("it lends a connection that does not prove who it is as its peer URL would have to")
+var errReverseUnauthenticated = errors.New("its reverse connection is not authenticated as its peer URL requires")
 
 // verifyReverse checks that a connection opened by the peer authenticates it as well as one to its URL.
 // With an https or unixs URL, the peer needs a verified certificate for the host of the URL.
@@ -217,7 +217,7 @@ func (p *peer) verifyReverse(conn net.Conn) error {
 		}
 		switch {
 		case !isTLS || settings == nil:
-			why = errors.New("it does without TLS")
+			why = errors.New("it does not use TLS")
 			continue
 		case settings.InsecureSkipVerify: // the settings require no verification
 			return nil
@@ -245,7 +245,7 @@ func (p *peer) dialReverse(class Class) {
 	if !p.reverse.logged {
 		p.reverse.logged = true
 		p.t.log.Warn("a peer cannot reach this member at its peer URLs, so this one opens the connections for both; "+
-			"check --initial-advertise-peer-urls, or change what the cluster has by \"holdfast member update\"",
+			"check --initial-advertise-peer-urls, or change the registered URLs with \"holdfast member update\"",
 			zap.Stringer("peer-id", p.id), zap.Strings("urls", p.t.ownURLs()))
 	}
 	p.t.work.Go(func() {
@@ -256,7 +256,7 @@ func (p *peer) dialReverse(class Class) {
 		delete(p.reverse.opening, class)
 		p.reverse.Unlock()
 		if err != nil {
-			p.t.log.Debug("a connection could not be lent to a peer", zap.Stringer("peer-id", p.id), zap.Stringer("class", class), zap.Error(err))
+			p.t.log.Debug("could not open a reverse connection to a peer", zap.Stringer("peer-id", p.id), zap.Stringer("class", class), zap.Error(err))
 			return
 		}
 		defer conn.Close()

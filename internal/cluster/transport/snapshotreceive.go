@@ -216,7 +216,7 @@ func (t *Transport) park(tr *transfer) {
 	if t.mu.closed {
 		return // Close aborts it
 	}
-	t.log.Info("the transfer of a snapshot broke; waiting for its sender", zap.Stringer("peer-id", tr.from), zap.Uint64("snapshot", tr.id), zap.Uint64("chunks", tr.whole.chunks))
+	t.log.Info("a snapshot transfer was interrupted; waiting for its sender", zap.Stringer("peer-id", tr.from), zap.Uint64("snapshot", tr.id), zap.Uint64("chunks", tr.whole.chunks))
 	var expiry *time.Timer
 	expiry = time.AfterFunc(t.limits.SnapshotResumeTimeout, func() {
 		t.mu.Lock()

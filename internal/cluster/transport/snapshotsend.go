@@ -119,7 +119,7 @@ func (s *snapshotSender) run(ctx context.Context) error {
 		if failures++; failures >= limits.SnapshotAttempts {
 			return fmt.Errorf("given up after %d attempts in a row without progress: %w", failures, err)
 		}
-		s.t.log.Info("the transfer of a snapshot broke; trying again", zap.Stringer("peer-id", s.p.id),
+		s.t.log.Info("a snapshot transfer was interrupted; trying again", zap.Stringer("peer-id", s.p.id),
 			zap.Uint64("chunks", s.arrived()), zap.Error(err))
 		s.p.urgent.pause(ctx, pause.next())
 	}
@@ -187,7 +187,7 @@ func (s *snapshotSender) readReplies(conn net.Conn, answers chan<- snapshotAnswe
 		frameKind, body, err := r.next(true)
 		if err != nil {
 			_ = conn.Close() // ends a blocked write
-			return fmt.Errorf("hear the receiver: %w", err)
+			return fmt.Errorf("read from the receiver: %w", err)
 		}
 		switch frameKind {
 		case frameKeepAlive:
@@ -222,7 +222,7 @@ func (s *snapshotSender) readReplies(conn net.Conn, answers chan<- snapshotAnswe
 
 // errReceiverRestarted means that the receiver has lost the transfer. A new transfer finds out which
 // chunks it still has.
-var errReceiverRestarted = errors.New("the receiver was started anew in the middle of it; it is offered another one")
+var errReceiverRestarted = errors.New("the receiver restarted during the transfer; it will be offered a new snapshot")
 
 // errDone means that the receiver has the whole snapshot.
 var errDone = errors.New("the snapshot has arrived")
@@ -306,7 +306,7 @@ func (s *snapshotSender) chunk(n uint64) ([]byte, error) {
 	case n == uint64(len(s.chunks)):
 		s.chunks = append(s.chunks, c)
 	case s.chunks[n] != c:
-		return nil, fmt.Errorf("it is not what it was before: %w", ErrCorrupt)
+		return nil, fmt.Errorf("it has changed since it was first sent: %w", ErrCorrupt)
 	}
 	return chunk, nil
 }

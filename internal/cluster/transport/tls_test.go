@@ -135,20 +135,20 @@ func TestTLSRefusals(t *testing.T) {
 		callerOptions  func(*tlsconf.Options)
 		called, logged string // error on the side that connects, and log of the other side
 	}{
-		{"no authority", stranger.Issue(leaf), good, strict, strict, "no authority in --peer-trusted-ca-file vouches for the other member's certificate", ""},
-		{"another host", ca.Issue(elsewhere), good, strict, strict, "does not bear the host of its peer URL", ""},
+		{"no authority", stranger.Issue(leaf), good, strict, strict, "the other member's certificate is not signed by a CA in --peer-trusted-ca-file", ""},
+		{"another host", ca.Issue(elsewhere), good, strict, strict, "is not valid for the host of its peer URL", ""},
 		{"expired", ca.Issue(expired), good, strict, strict, "is not valid now", ""},
 		{"a server of another name", ca.Issue(other), good, strict, and(func(o *tlsconf.Options) { o.AllowedCommonNames = []string{"member"} }),
 			"the server's certificate (CN=other", ""},
 		{"a server without an allowed host", good, good, strict, and(func(o *tlsconf.Options) { o.AllowedNames = []string{"m.example"} }),
-			"bears none of the allowed names: m.example", ""},
+			"has none of the allowed names: m.example", ""},
 		{"a revoked server", revoked, good, strict, and(func(o *tlsconf.Options) { o.CRLFile = crl }), "the server's certificate", ""},
 		{"a caller nobody knows", good, stranger.Issue(leaf), strict, strict, "the other member refuses this member's certificate", "certificate signed by unknown authority"},
 		{"an expired caller", good, ca.Issue(expired), strict, strict, "the other member refuses this member's certificate", "expired"},
 		{"a caller of another name", good, ca.Issue(other), and(func(o *tlsconf.Options) { o.AllowedCommonNames = []string{"member", "m2"} }), strict,
 			"the other member refuses this member's certificate", "has none of the allowed common names: member, m2"},
 		{"a caller without an allowed host", good, good, and(func(o *tlsconf.Options) { o.AllowedNames = []string{"m.example"} }), strict,
-			"the other member refuses this member's certificate", "bears none of the allowed names"},
+			"the other member refuses this member's certificate", "has none of the allowed names"},
 		{"a revoked caller", good, revoked, and(func(o *tlsconf.Options) { o.CRLFile = crl }), strict,
 			"the other member refuses this member's certificate", "is revoked"},
 		{"a caller from elsewhere", good, ca.Issue(elsewhere), strict, strict,
@@ -200,7 +200,7 @@ func TestTLSOnOneSide(t *testing.T) {
 	if _, _, err := secure.dial(t.Context(), 2, []string{"https://" + plain.listener.Addr().String()}, ClassUrgent); err == nil {
 		t.Error("TLS with a member that does without")
 	}
-	for _, want := range []string{"it speaks without TLS, where members need it", "it speaks TLS, which this member does not here"} {
+	for _, want := range []string{"it connects without TLS, which this peer port requires", "it connects with TLS, which this peer port does not use"} {
 		eventually(t, want, func() bool {
 			for _, e := range logged.All() {
 				for _, f := range e.Context {

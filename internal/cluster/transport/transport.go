@@ -202,7 +202,7 @@ func (t *Transport) peerForHello(h hello) *peer {
 	p := t.newPeer(h.from, h.urls, true)
 	next[h.from] = p
 	t.peers.Store(&next)
-	t.log.Info("a member has called that is not known yet", zap.Stringer("peer-id", h.from), zap.Strings("urls", h.urls))
+	t.log.Info("a member that is not known yet has connected", zap.Stringer("peer-id", h.from), zap.Strings("urls", h.urls))
 	return p
 }
 
@@ -242,7 +242,7 @@ func (t *Transport) Send(ms []Message) {
 		}
 		l := p.link(m.Class())
 		if len(m.Raft.GetEntries()) > maxFrameEntries || m.size() > t.limits.MaxMessageBytes {
-			t.log.Error("a message is larger than members may send each other, and is dropped",
+			t.log.Error("dropped a message that exceeds the size limit for peer messages",
 				zap.Stringer("peer-id", m.To), zap.Stringer("kind", m.Kind), zap.Int("bytes", m.size()))
 			l.drop(*m)
 			continue

@@ -91,7 +91,7 @@ func (m *Member) initNewCluster(b Bootstrap) error {
 			return b.Fill(id, made, m.dir.Encrypting(m.o.FS), storeDir)
 		}
 	}
-	return m.initDir(id, fill, "made a member of a new cluster")
+	return m.initDir(id, fill, "initialized a member of a new cluster")
 }
 
 // join creates a member of an existing cluster. Its store and log are empty, and the other members send it everything.
@@ -100,7 +100,7 @@ func (m *Member) join(b Bootstrap) error {
 	fill := func(storeDir string) (ident.Position, error) {
 		return ident.Position{}, m.createStore(storeDir, id, machine.JoiningGenesis)
 	}
-	return m.initDir(id, fill, "made a member that joins a cluster")
+	return m.initDir(id, fill, "initialized a member that joins an existing cluster")
 }
 
 func (m *Member) createStore(storeDir string, id ident.Identity, genesis func(set func(key, value []byte))) error {
@@ -153,8 +153,8 @@ func (m *Member) forceNewCluster() error {
 		if alone {
 			break
 		}
-		return errors.New("--force-new-cluster has done its work, and members have joined since, whom it would remove with what they alone have " +
-			"acknowledged: leave the flag out; if their majority is lost too, start this member once without the flag, and then with it")
+		return errors.New("--force-new-cluster was already applied, and members have joined since; it would remove them and lose the writes that only they have " +
+			"acknowledged: leave the flag out; if quorum is lost again, start this member once without the flag, and then with it")
 	}
 	// The cluster that this member was part of may still run, as in a drill with a copy of its disk. So this one must
 	// not continue that cluster's line, its sequence of files in the archive.
@@ -171,10 +171,10 @@ func (m *Member) forceNewCluster() error {
 		}
 	}
 	if len(left) == 0 {
-		m.o.Logger.Warn("--force-new-cluster is on and changes nothing: the member is a cluster of its own; leave the flag out at the next start")
+		m.o.Logger.Warn("--force-new-cluster has no effect: this is already a single-member cluster; leave the flag out at the next start")
 		return nil
 	}
-	m.o.Logger.Warn("--force-new-cluster: this member is now a cluster of its own, with all that it holds; writes that only the other members "+
+	m.o.Logger.Warn("--force-new-cluster: this member is now a single-member cluster, with all its data; writes that only the other members "+
 		"had acknowledged are lost; never start the others again with their old data; leave the flag out at the next start",
 		zap.Stringers("removed", left))
 	return nil

@@ -19,8 +19,8 @@ func (m *Member) fitDisk() {
 	m.minFree = m.config.Reserve(total)
 	m.spool = m.config.Spool(total)
 	if total > 0 && m.minFree >= total {
-		m.o.Logger.Warn("--min-free-bytes wants more to stay free than the disk of the data directory has: all writes that need space are refused; "+
-			"lower it, or leave it out and it follows the size of the disk", zap.Uint64("min-free-bytes", m.minFree), zap.Uint64("disk-bytes", total))
+		m.o.Logger.Warn("--min-free-bytes is larger than the disk of the data directory: all writes that need space are refused; "+
+			"lower it, or omit it for a default based on the disk size", zap.Uint64("min-free-bytes", m.minFree), zap.Uint64("disk-bytes", total))
 	}
 }
 
@@ -30,7 +30,7 @@ const mergePause = time.Second
 // postponeMerge delays the retry of a compaction that did not fit on the disk. It warns at most once a minute.
 func (m *Member) postponeMerge(closing <-chan struct{}) {
 	if now, last := time.Now().Unix(), m.postponed.Load(); now-last >= 60 && m.postponed.CompareAndSwap(last, now) {
-		m.o.Logger.Warn("a merge of the store's tables does not fit on the disk and is tried again later: delete and compact keys, or enlarge the disk")
+		m.o.Logger.Warn("a merge of the store's tables needs more disk space and will be retried later: delete and compact keys, or enlarge the disk")
 	}
 	select {
 	case <-time.After(mergePause):

@@ -265,7 +265,7 @@ func (m *Member) open() error {
 	if m.o.Transport != nil {
 		incarnations, err := dir.Incarnations()
 		if errors.Is(err, datadir.ErrCorrupt) {
-			m.o.Logger.Warn("with which data directories the other members run is learnt anew", zap.Error(err))
+			m.o.Logger.Warn("the record of the other members' data directories is damaged and will be rebuilt", zap.Error(err))
 		} else if err != nil {
 			return err
 		}
@@ -335,7 +335,7 @@ func (m *Member) open() error {
 		Writers:        m.debt.writers,
 	})
 	m.times.Begin(m.node.KV().Revision(), m.node.Clock.Wall())
-	m.versions = leadertask.NewVersions(leadertask.VersionsConfig{Node: m.node, Logger: m.o.Logger.Named("chore"),
+	m.versions = leadertask.NewVersions(leadertask.VersionsConfig{Node: m.node, Logger: m.o.Logger.Named("leader-task"),
 		Latest: m.o.LatestVersion, NewCluster: first, Begun: dir.EndNewCluster})
 	if m.o.Peers != nil {
 		m.keeper = peerlist.NewKeeper(m.node, m.o.Peers, m.o.ListedURL, c.PeersRemoveAfter, m.o.Logger.Named("peers"))
@@ -504,7 +504,7 @@ func (m *Member) Versions() *leadertask.Versions { return m.versions }
 func (m *Member) StartTasks() {
 	ctx, cancel := context.WithCancel(context.Background())
 	m.stopTasks = cancel
-	log := m.o.Logger.Named("chore")
+	log := m.o.Logger.Named("leader-task")
 	m.audit = auditor.New(m.auditConfig())
 	m.o.Registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "holdfast_audit_failing", Help: "Whether this member cannot write its audit file: 1 or 0."}, func() float64 {
@@ -577,16 +577,16 @@ func withAdvice(err error) error {
 		errnos []syscall.Errno
 		advice string
 	}{
-		{[]syscall.Errno{syscall.ENOSPC, syscall.EDQUOT}, "make room on the disk of the data directory"},
-		{[]syscall.Errno{syscall.EACCES, syscall.EPERM, syscall.EROFS}, "let the user that the member runs as own the data directory and all in it"},
-		{[]syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM}, "raise that limit of the system"},
+		{[]syscall.Errno{syscall.ENOSPC, syscall.EDQUOT}, "free up space on the disk of the data directory"},
+		{[]syscall.Errno{syscall.EACCES, syscall.EPERM, syscall.EROFS}, "make the member's user the owner of the data directory and its contents"},
+		{[]syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM}, "raise that system limit"},
 	} {
 		if slices.ContainsFunc(cause.errnos, func(e syscall.Errno) bool { return errors.Is(err, e) }) {
 			return fmt.Errorf("%w; nothing is lost: %s, and start the member again", err, cause.advice)
 		}
 	}
-	return fmt.Errorf("%w; \"holdfast inspect\" shows what is there; in a cluster whose majority runs, replace this member (holdfast member "+
-		"replace), as neither an older copy of its data nor an empty directory may take its place; a member that is alone is restored from "+
+	return fmt.Errorf("%w; \"holdfast inspect\" shows what is there; if the cluster has quorum, replace this member (holdfast member "+
+		"replace), as neither an older copy of its data nor an empty directory may take its place; restore a single-member cluster from "+
 		"a backup (holdfast snapshot restore)", err)
 }
 
@@ -638,19 +638,19 @@ func (m *Member) Close(clean bool) {
 	}
 	if m.state != nil {
 		if err := m.state.Close(); err != nil && clean {
-			m.o.Logger.Warn("closing the machine failed", zap.Error(err))
+			m.o.Logger.Warn("closing the state machine failed", zap.Error(err))
 		}
 	}
 	if m.log != nil {
 		if err := m.log.Close(); err != nil && clean {
-			m.o.Logger.Warn("closing the log failed; what was acknowledged is synced", zap.Error(err))
+			m.o.Logger.Warn("closing the log failed; all acknowledged writes are synced", zap.Error(err))
 		}
 	}
 	if m.db != nil {
 		// A clean stop flushes the memtables, so that the next start has nothing to apply again.
 		// This only saves time, because the log holds everything.
 		if err := m.db.Close(clean); err != nil && clean {
-			m.o.Logger.Warn("closing the store failed; the next start applies from the log what is missing", zap.Error(err))
+			m.o.Logger.Warn("closing the store failed; the next start replays the missing changes from the log", zap.Error(err))
 		}
 	}
 	if m.dir != nil {

@@ -66,7 +66,7 @@ func CheckNoArchive(ctx context.Context, c *config.Config, fs vfs.FS) error {
 			restore = append(restore, "--encryption-key="+strings.Join(c.EncryptionKey, ","))
 		}
 		return fmt.Errorf("--archive holds the data of an earlier cluster. Stop one member, run \"%s\" there, and start it as before; the others "+
-			"then join it. To begin without data, give --archive an empty place", shell.Command(restore...))
+			"then join it. To begin without data, point --archive at an empty location", shell.Command(restore...))
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func (m *Member) rejoin() error {
 	if err != nil {
 		return err
 	}
-	m.o.Logger.Warn("the cluster had removed this member and has admitted it anew; delete its old files when you know that the cluster has everything",
+	m.o.Logger.Warn("the cluster had removed this member and has admitted it again; delete its old files when you know that the cluster has everything",
 		zap.String("old-files", kept))
 	err, m.dir = m.dir.Close(), nil
 	if err == nil {

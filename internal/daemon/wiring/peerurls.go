@@ -25,7 +25,7 @@ func peerURLWarning(id ident.MemberID, everyone []member.Member, advertised []st
 	if len(known) == 0 || slices.Equal(known, now) {
 		return ""
 	}
-	return fmt.Sprintf("the other members know this one at %s as far as it knows, but --initial-advertise-peer-urls is %s: they cannot reach it "+
-		"there until somebody runs \"%s\" at another member's endpoint",
+	return fmt.Sprintf("as far as this member knows, the cluster lists it at %s, but --initial-advertise-peer-urls is %s: the other members cannot reach it "+
+		"there until you run \"%s\" at another member's endpoint",
 		strings.Join(known, ","), strings.Join(now, ","), shell.Command("holdfast", "member", "update", id.String(), "--peer-urls="+strings.Join(now, ",")))
 }

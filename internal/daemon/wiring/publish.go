@@ -36,7 +36,7 @@ func (m *Member) publish(ctx context.Context) {
 			return // the member is stopping or about to stop
 		case err.Error() != lastError:
 			lastError = err.Error()
-			m.o.Logger.Warn("could not publish the name and the client URLs of this member; it is tried again", zap.Error(err))
+			m.o.Logger.Warn("could not publish the name and the client URLs of this member; will retry", zap.Error(err))
 		}
 		timer := m.node.Clock.NewTimer(publishRetryInterval)
 		select {

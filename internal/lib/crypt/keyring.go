@@ -96,7 +96,7 @@ func (f *keySource) read() ([]FileKey, error) {
 	case f.recovery && slices.ContainsFunc(keys, FileKey.opens):
 		err = fmt.Errorf("--recovery-key takes the public half of a recovery key, but %s has a private key", f.path)
 	case !f.recovery && slices.ContainsFunc(keys, func(k FileKey) bool { return !k.opens() }):
-		err = fmt.Errorf("%s has the public half of a recovery key, which belongs in --recovery-key and opens nothing", f.path)
+		err = fmt.Errorf("%s has the public half of a recovery key, which belongs in --recovery-key and cannot decrypt", f.path)
 	default:
 		f.keys = keys
 	}

@@ -147,7 +147,7 @@ func (p *plugin) unwrap(ctx context.Context, w Wrapping) (*DataKey, error) {
 		if key := w.check(answer.Plaintext); key != nil {
 			return key, nil
 		}
-		return nil, fmt.Errorf("the plugin at %s returns another key than the one that it was given", p.address)
+		return nil, fmt.Errorf("the plugin at %s returns a different key than the one that it was given", p.address)
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.ResourceExhausted, codes.Aborted:
 		return nil, p.unavailable("%.300q", message)
 	}

@@ -65,9 +65,9 @@ func detect(head []byte) *format {
 func formatError(name string, outer, f *format) error {
 	switch {
 	case outer == nil:
-		return fmt.Errorf("it is %s, which Holdfast does not read: %w, with \"%s %s\", and use what comes of that", f.description, ErrFormat, f.unpackCommand, name)
+		return fmt.Errorf("it is %s, which Holdfast does not read: %w, with \"%s %s\", and use the result", f.description, ErrFormat, f.unpackCommand, name)
 	case strings.HasPrefix(f.unpackCommand, "tar"):
-		return fmt.Errorf("it is %s, %s: %w, with \"%s %s\", and use what comes of that", f.description, outer.description, ErrFormat, f.unpackCommand, name)
+		return fmt.Errorf("it is %s, %s: %w, with \"%s %s\", and use the result", f.description, outer.description, ErrFormat, f.unpackCommand, name)
 	}
-	return fmt.Errorf("it is %s, and what is in it is %s once more: %w until nothing is packed, and use what comes of that", outer.description, f.description, ErrFormat)
+	return fmt.Errorf("it is %s, and its content is again %s: %w until nothing is packed, and use the result", outer.description, f.description, ErrFormat)
 }

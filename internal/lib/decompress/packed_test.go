@@ -81,7 +81,7 @@ func TestRefuses(t *testing.T) {
 		{"age-encryption.org/v1\n", "encrypted by age"},
 		{string(tar), `"tar -xf x.db"`},
 		{string(gzipped(t, tar)), `it is a tar archive, packed by gzip: unpack it first, with "tar -xf x.db"`},
-		{string(zstded(t, gzipped(t, []byte("x")))), "it is packed by zstd, and what is in it is packed by gzip once more"},
+		{string(zstded(t, gzipped(t, []byte("x")))), "it is packed by zstd, and its content is again packed by gzip"},
 		{"\x28\xb5\x2f\xfd\x00\x90\x09\x00\x00x", "zstd -d --long=31"}, // a window of 256 MiB, and one block of one byte
 	} {
 		if _, _, err := readAll([]byte(c.file)); !errors.Is(err, ErrFormat) || !strings.Contains(err.Error(), c.says) {

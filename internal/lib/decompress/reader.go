@@ -100,7 +100,7 @@ func (r *Reader) decompress(f *format) error {
 // wrap turns an error of the decoder into ErrDamaged or ErrFormat.
 func wrap(err error) error {
 	if errors.Is(err, zstd.ErrWindowSizeExceeded) {
-		return fmt.Errorf("it was packed by zstd with a window of more than %d MiB: %w, with \"zstd -d --long=31\", and use what comes of that", maxWindow>>20, ErrFormat)
+		return fmt.Errorf("it was packed by zstd with a window of more than %d MiB: %w, with \"zstd -d --long=31\", and use the result", maxWindow>>20, ErrFormat)
 	}
 	return fmt.Errorf("%w (%w)", ErrDamaged, err)
 }

@@ -42,14 +42,14 @@ func CreatePrivate(fs vfs.FS, path string) (vfs.File, error) {
 func MakeDir(fs vfs.FS, dir string) error {
 	_, missing := fs.Stat(dir)
 	if missing != nil && !oserror.IsNotExist(missing) {
-		return fmt.Errorf("look at %s: %w", dir, missing)
+		return fmt.Errorf("stat %s: %w", dir, missing)
 	}
 	parents := []string{fs.PathDir(dir)}
 	for {
 		top := parents[len(parents)-1]
 		_, err := fs.Stat(top)
 		if err != nil && !oserror.IsNotExist(err) {
-			return fmt.Errorf("look at %s: %w", top, err)
+			return fmt.Errorf("stat %s: %w", top, err)
 		}
 		if err == nil || fs.PathDir(top) == top {
 			break

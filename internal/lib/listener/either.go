@@ -55,7 +55,7 @@ func (c *eitherConn) Read(p []byte) (int, error) {
 
 func (c *eitherConn) Write(p []byte) (int, error) {
 	if c.stream == nil {
-		return 0, errors.New("the client has said nothing yet")
+		return 0, errors.New("the client has sent nothing yet")
 	}
 	return c.stream.Write(p)
 }

@@ -41,7 +41,7 @@ func (r *rejectionLog) allow(now time.Time) (silent int64, ok bool) {
 // has no TLS, or if the connection ended before the client sent anything, which is usually a health probe.
 func (p *Port) logRejected(conn *Conn, err error) {
 	if p.tlsConfig == nil || errors.Is(err, net.ErrClosed) || (errors.Is(err, io.EOF) && len(conn.raw.peeked) == 0) {
-		p.log.Debug("a connection ended before it asked for anything", zap.Stringer("remote-addr", conn.raw.RemoteAddr()), zap.Error(err))
+		p.log.Debug("a connection closed before it sent a request", zap.Stringer("remote-addr", conn.raw.RemoteAddr()), zap.Error(err))
 		return
 	}
 	silent, ok := p.rejections.allow(time.Now())

@@ -95,7 +95,7 @@ func Read(content []byte, wanted Kind) (Blocks, error) {
 	}
 	for _, b := range found {
 		if b.encrypted {
-			return nil, b.At(errors.New("it is encrypted, and nobody is asked for its password; store it without one (openssl pkey -in FILE -out NEW)"))
+			return nil, b.At(errors.New("it is encrypted, and Holdfast does not prompt for passwords; store it without one (openssl pkey -in FILE -out NEW)"))
 		}
 	}
 	return blocks, nil
@@ -108,7 +108,7 @@ const beginMarkerUTF16 = "-\x00-\x00-\x00-\x00-\x00B\x00E\x00G\x00I\x00N\x00"
 func decode(content []byte) ([]byte, error) {
 	if at := bytes.Index(content, []byte(beginMarkerUTF16)); at >= 0 {
 		if bytes.Contains(content, []byte(beginMarker)) {
-			return nil, errors.New("one part of it is UTF-16 and another is not, as when files are joined; save it anew as UTF-8")
+			return nil, errors.New("one part of it is UTF-16 and another is not, as when files are joined; save it again as UTF-8")
 		}
 		if content[0] < 0xFE { // there is no byte-order mark, so the place of the first dash tells the order
 			content = append([][]byte{{0xFF, 0xFE}, {0xFE, 0xFF}}[at%2], content...)
@@ -139,9 +139,9 @@ func kindOf(label string) (k Kind, library string, err error) {
 	case strings.HasSuffix(label, " PARAMETERS"), strings.HasSuffix(label, "CERTIFICATE REQUEST"):
 		return other, label, nil
 	case label == "TRUSTED CERTIFICATE":
-		return other, "", errors.New("it is in a form of OpenSSL's own; convert it (openssl x509 -in FILE -out NEW)")
+		return other, "", errors.New("it is in an OpenSSL-specific format; convert it (openssl x509 -in FILE -out NEW)")
 	case label == "PKCS7", label == "CMS":
-		return other, "", errors.New("it is a container; take out what it holds (openssl pkcs7 -print_certs -in FILE -out NEW)")
+		return other, "", errors.New("it is a container; extract its certificates (openssl pkcs7 -print_certs -in FILE -out NEW)")
 	}
-	return other, "", errors.New("nothing is known by that name; correct it, or remove the block")
+	return other, "", errors.New("that block type is unknown; correct it, or remove the block")
 }

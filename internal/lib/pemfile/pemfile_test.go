@@ -106,7 +106,7 @@ func TestRefused(t *testing.T) {
 		"two ends that differ":      {a + strings.Replace(b, "END PRIVATE", "END PUBLIC", 1), `is not "-----END PRIVATE KEY-----"`},
 		"a mistyped beginning":      {a + strings.Replace(b, "-----BEGIN", "----BEGIN", 1), "looks like the content of a block"},
 		"other dashes":              {a + strings.ReplaceAll(b, "-----", "—–"), "looks like the content of a block"},
-		"an end alone":              {a + b[strings.Index(b, "-----END"):], "a block ends whose beginning is missing"},
+		"an end alone":              {a + b[strings.Index(b, "-----END"):], "ends a block whose first line is missing"},
 		"text before the beginning": {a + "key: " + b, "looks like the content of a block"},
 		"an unknown label":          {a + strings.ReplaceAll(b, "PRIVATE KEY", "PRIVATE KYE"), `the block "PRIVATE KYE" at line`},
 		"a strange character":       {a + strings.Replace(b, content, content[:30]+"\u00A0"+content[30:], 1), `holds '\u00a0', which is not base64`},

@@ -43,7 +43,7 @@ func scan(text []byte) (blocks Blocks, err error) {
 			}
 			blocks = append(blocks, b)
 		case bytes.HasPrefix(start, []byte(endMarker)):
-			return nil, fmt.Errorf("at line %d a block ends whose beginning is missing or mistyped", s.line)
+			return nil, fmt.Errorf("line %d ends a block whose first line is missing or mistyped", s.line)
 		case isContent(start):
 			return nil, fmt.Errorf("line %d looks like the content of a block, but the line that begins the block is missing or mistyped", s.line)
 		default:

@@ -140,7 +140,7 @@ func zoneIn(offset, name string, local func() (*time.Location, error)) (zone *ti
 		return time.UTC, "", nil
 	case strings.Contains(name, "/"):
 		if zone, err = time.LoadLocation(name); err != nil {
-			return nil, "", fmt.Errorf("%s is no zone that this machine knows", name)
+			return nil, "", fmt.Errorf("%s is not a time zone that this machine knows", name)
 		}
 		return zone, "", nil
 	}

@@ -34,7 +34,7 @@ func zoneOf(tz string) (*time.Location, error) {
 			return zone, nil
 		}
 	}
-	return nil, fmt.Errorf("TZ=%q is no zone that this machine knows", tz)
+	return nil, fmt.Errorf("TZ=%q is not a time zone that this machine knows", tz)
 }
 
 // noRule is the abbreviation that a zone of zoneFile has if its rule is not valid.

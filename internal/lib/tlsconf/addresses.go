@@ -11,7 +11,7 @@ func OwnAddresses() (ips []string, err error) {
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {
 		return nil, fmt.Errorf("the addresses of this machine cannot be listed, as the system allows no netlink sockets "+
-			"(a unit of systemd needs AF_NETLINK in RestrictAddressFamilies=, a container a seccomp profile that allows them): %w", err)
+			"(a systemd unit needs AF_NETLINK in RestrictAddressFamilies=, a container a seccomp profile that allows them): %w", err)
 	}
 	for _, a := range addresses {
 		if n, ok := a.(*net.IPNet); ok && !n.IP.IsLoopback() {

@@ -49,7 +49,7 @@ func (b *Builder) load(contents contents) (*material, error) {
 	m.revoked = revoked{}
 	if b.o.TrustedCAFile != "" {
 		if err := m.loadAuthorities(contents[caFile]); err != nil {
-			return nil, fmt.Errorf("the file of authorities %s: %w", b.o.TrustedCAFile, err)
+			return nil, fmt.Errorf("the CA file %s: %w", b.o.TrustedCAFile, err)
 		}
 	}
 	if b.o.CRLFile != "" {

@@ -57,7 +57,7 @@ func (r revoked) check(of side, shown []*x509.Certificate, chains [][]*x509.Cert
 			return nil
 		}
 	}
-	return fmt.Errorf("an authority above the %s's certificate (%s) is revoked", of, describe(shown[0]))
+	return fmt.Errorf("a CA in the chain of the %s's certificate (%s) is revoked", of, describe(shown[0]))
 }
 
 // checkRevoked returns an error if a revocation list or the secret file revokes the other side's certificate.

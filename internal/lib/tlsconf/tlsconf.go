@@ -112,7 +112,7 @@ const (
 )
 
 // ErrFiles means that a file cannot be read or used. The error names the file and the reason.
-var ErrFiles = errors.New("the files for TLS cannot be used")
+var ErrFiles = errors.New("the TLS files cannot be used")
 
 // New reads the files and returns a Builder. The error wraps ErrFiles.
 func New(o Options) (*Builder, error) {
@@ -220,7 +220,7 @@ func (b *Builder) current() *material {
 	if err != nil {
 		if text := err.Error(); text != b.mu.lastError {
 			b.mu.lastError = text
-			b.o.Logger.Warn("a file for TLS cannot be used; the one before stays in use", zap.Error(err))
+			b.o.Logger.Warn("a TLS file cannot be used; the previous version stays in use", zap.Error(err))
 		}
 		return b.material.Load()
 	}
@@ -234,10 +234,10 @@ func (b *Builder) current() *material {
 		return m
 	}
 	if m.leaf() == nil {
-		b.o.Logger.Info("the files for TLS have changed and are in use for new connections")
+		b.o.Logger.Info("the TLS files have changed and are in use for new connections")
 		return m
 	}
-	b.o.Logger.Info("the files for TLS have changed and are in use for new connections",
+	b.o.Logger.Info("the TLS files have changed and are in use for new connections",
 		zap.String("certificate", describe(m.leaf())), zap.Time("not-after", m.leaf().NotAfter))
 	return m
 }

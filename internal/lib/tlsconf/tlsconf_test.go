@@ -136,8 +136,8 @@ func TestWhoComesIn(t *testing.T) {
 		{"revoked, PEM", inPEM, ca.Client(revoked), "is revoked"},
 		{"an allowed name", allowed, ca.Client(good), ""},
 		{"an allowed address", allowedIP, ca.Client(good), ""},
-		{"no allowed name", allowed, ca.Client(ca.Issue(servertest.Leaf{Name: "client.example"})), "bears none of the allowed names"},
-		{"no allowed address", allowedIP, ca.Client(revoked), "bears none of the allowed names"},
+		{"no allowed name", allowed, ca.Client(ca.Issue(servertest.Leaf{Name: "client.example"})), "has none of the allowed names"},
+		{"no allowed address", allowedIP, ca.Client(revoked), "has none of the allowed names"},
 	} {
 		for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 			client := named(c.client.Clone(), "member.example")
@@ -338,7 +338,7 @@ func TestRefusals(t *testing.T) {
 		{"s.crt", "other.key", "", "", "the certificate s.crt and the key other.key"},
 		{"s.key", "s.key", "", "", "the certificate s.key"},
 		{"s.crt", "s.crt", "", "", "the key s.crt"},
-		{"s.crt", "s.key", "nonsense", "", "the file of authorities nonsense: it holds no certificate"},
+		{"s.crt", "s.key", "nonsense", "", "the CA file nonsense: it holds no certificate"},
 		{"s.crt", "s.key", "", "nonsense", "the revocation list nonsense"},
 		{"s.crt", "s.key", "", "ca.crt", "it holds no revocation list"},
 	} {

@@ -32,7 +32,7 @@ func (b *Builder) verify(m *material, s tls.ConnectionState, of side) error {
 	leaf := s.PeerCertificates[0]
 	validFor := func(name string) bool { return leaf.VerifyHostname(name) == nil }
 	if len(b.o.AllowedNames) > 0 && !slices.ContainsFunc(b.o.AllowedNames, validFor) {
-		return fmt.Errorf("the %s's certificate (%s) bears none of the allowed names: %s", of, describe(leaf), strings.Join(b.o.AllowedNames, ", "))
+		return fmt.Errorf("the %s's certificate (%s) has none of the allowed names: %s", of, describe(leaf), strings.Join(b.o.AllowedNames, ", "))
 	}
 	if len(b.o.AllowedCommonNames) > 0 && !slices.Contains(b.o.AllowedCommonNames, leaf.Subject.CommonName) {
 		return fmt.Errorf("the %s's certificate (%s) has none of the allowed common names: %s", of, describe(leaf), strings.Join(b.o.AllowedCommonNames, ", "))

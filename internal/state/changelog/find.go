@@ -25,14 +25,14 @@ func OpenFinder(view pebble.Reader) (*Finder, error) {
 	_, upper := store.FamilyBounds(store.FamilyChangelog)
 	it, err := view.NewIter(&pebble.IterOptions{LowerBound: AppendKey(nil, 0), UpperBound: upper})
 	if err != nil {
-		return nil, store.WrapRead("look for notes", err)
+		return nil, store.WrapRead("search the changelog", err)
 	}
 	for _, end := range []struct {
 		move func() bool
 		at   *ident.Index
 	}{{it.First, &f.first}, {it.Last, &f.last}} {
 		if !end.move() {
-			return f, errors.Join(store.WrapRead("look for notes", it.Error()), it.Close())
+			return f, errors.Join(store.WrapRead("search the changelog", it.Error()), it.Close())
 		}
 		n, err := current(it)
 		if err != nil {
@@ -47,7 +47,7 @@ func OpenFinder(view pebble.Reader) (*Finder, error) {
 func current(it *pebble.Iterator) (Record, error) {
 	value, err := it.ValueAndErr()
 	if err != nil {
-		return Record{}, store.WrapRead("read the notes", err)
+		return Record{}, store.WrapRead("read the changelog", err)
 	}
 	return Decode(it.Key(), value)
 }
@@ -64,7 +64,7 @@ func (f *Finder) Find(revision ident.Revision) (n *Record, c *Command, ok bool, 
 	if known := f.record.Revision; known > 0 && known < revision { // sequential lookups need only a step
 		f.record = Record{}
 		if !f.it.Next() {
-			return nil, nil, false, store.WrapRead("look for notes", f.it.Error())
+			return nil, nil, false, store.WrapRead("search the changelog", f.it.Error())
 		}
 		if f.record, err = current(f.it); err != nil {
 			return nil, nil, false, err
@@ -79,7 +79,7 @@ func (f *Finder) Find(revision ident.Revision) (n *Record, c *Command, ok bool, 
 	for {
 		middle := low + (high-low)/2
 		if !f.it.SeekGE(AppendKey(nil, middle)) {
-			return nil, nil, false, store.WrapRead("look for notes", f.it.Error())
+			return nil, nil, false, store.WrapRead("search the changelog", f.it.Error())
 		}
 		if f.record, err = current(f.it); err != nil {
 			return nil, nil, false, err
@@ -132,5 +132,5 @@ func (f *Finder) Close() error {
 	if f.it == nil {
 		return nil
 	}
-	return store.WrapRead("look for notes", f.it.Close())
+	return store.WrapRead("search the changelog", f.it.Close())
 }

@@ -16,7 +16,7 @@ import (
 
 // ErrCorrupt means that a record or the floor (the index up to which records were deleted) is damaged, or of a version
 // that this program does not know.
-var ErrCorrupt = errors.New("a note of what was changed cannot be read")
+var ErrCorrupt = errors.New("a changelog record cannot be read")
 
 const (
 	version  = 1
@@ -134,7 +134,7 @@ func Decode(key, value []byte) (Record, error) {
 	}
 	index := ident.Index(binary.BigEndian.Uint64(key[1:]))
 	if end < 0 || checksum(key, value[:end+8]) != binary.BigEndian.Uint32(value[end+8:]) {
-		return Record{}, fmt.Errorf("%w: the checksum of that of entry %d does not match", ErrCorrupt, index)
+		return Record{}, fmt.Errorf("%w: the checksum of the record of entry %d does not match", ErrCorrupt, index)
 	}
 	n, err := DecodeBody(value[:end:end])
 	if err != nil {

@@ -95,7 +95,7 @@ func LoadReaders(view pebble.Reader) (Readers, error) {
 		return Readers{}, nil
 	}
 	if err != nil {
-		return Readers{}, store.WrapRead("read the members that read notes", err)
+		return Readers{}, store.WrapRead("read the members that read the changelog", err)
 	}
 	defer closer.Close()
 	end := len(value) - 4

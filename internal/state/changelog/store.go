@@ -16,7 +16,7 @@ import (
 
 // ErrGone means that a reader asks for records that this store does not have: they were deleted, or
 // none were made then.
-var ErrGone = errors.New("the notes of what was changed do not go back that far")
+var ErrGone = errors.New("the changelog records do not go back that far")
 
 // Floor returns the index above which a view of a store has all records. ok is false while nobody reads
 // records, because none are made then.
@@ -30,7 +30,7 @@ func Floor(view pebble.Reader) (floor ident.Index, ok bool, err error) {
 		return readers.Since, true, nil
 	}
 	if err != nil {
-		return 0, false, store.WrapRead("read the floor of the notes", err)
+		return 0, false, store.WrapRead("read the floor of the changelog", err)
 	}
 	defer closer.Close()
 	if len(value) != floorLen || value[0] != version || checksum(floorKey, value[:floorLen-4]) != binary.BigEndian.Uint32(value[floorLen-4:]) {
@@ -46,11 +46,11 @@ func Delete(db *store.DB, floor ident.Index) error {
 	first, end := AppendKey(nil, 0), AppendKey(nil, floor+1)
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: first, UpperBound: end})
 	if err != nil {
-		return store.WrapRead("look for old notes", err)
+		return store.WrapRead("find old changelog records", err)
 	}
 	any := it.First()
 	if err := it.Close(); err != nil || !any {
-		return store.WrapRead("look for old notes", err)
+		return store.WrapRead("find old changelog records", err)
 	}
 	b := db.NewBatch()
 	defer b.Close()
@@ -60,7 +60,7 @@ func Delete(db *store.DB, floor ident.Index) error {
 	if err == nil {
 		err = b.Commit(pebble.NoSync)
 	}
-	return store.WrapRead("delete old notes", err)
+	return store.WrapRead("delete old changelog records", err)
 }
 
 // Read calls visit for the records of all entries after the entry last, in order. A record is valid only during the
@@ -73,18 +73,18 @@ func Read(view pebble.Reader, last ident.Index, visit func(*Record) error) (err 
 	case !ok:
 		return ErrGone
 	case last < floor:
-		return fmt.Errorf("%w: they begin after entry %d, asked are those after entry %d", ErrGone, floor, last)
+		return fmt.Errorf("%w: they begin after entry %d, but the request is for those after entry %d", ErrGone, floor, last)
 	}
 	_, upper := store.FamilyBounds(store.FamilyChangelog)
 	it, err := view.NewIter(&pebble.IterOptions{LowerBound: AppendKey(nil, last+1), UpperBound: upper})
 	if err != nil {
-		return store.WrapRead("read the notes", err)
+		return store.WrapRead("read the changelog", err)
 	}
-	defer func() { err = errors.Join(err, store.WrapRead("read the notes", it.Close())) }()
+	defer func() { err = errors.Join(err, store.WrapRead("read the changelog", it.Close())) }()
 	for valid := it.First(); valid; valid = it.Next() {
 		value, err := it.ValueAndErr()
 		if err != nil {
-			return store.WrapRead("read the notes", err)
+			return store.WrapRead("read the changelog", err)
 		}
 		n, err := Decode(it.Key(), value)
 		if err != nil {
@@ -94,5 +94,5 @@ func Read(view pebble.Reader, last ident.Index, visit func(*Record) error) (err 
 			return err
 		}
 	}
-	return store.WrapRead("read the notes", it.Error())
+	return store.WrapRead("read the changelog", it.Error())
 }

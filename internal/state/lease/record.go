@@ -70,14 +70,14 @@ func appendRecord(dst []byte, l Lease) []byte {
 func Decode(id ident.LeaseID, b []byte) (Lease, error) {
 	switch {
 	case len(b) > 0 && b[0] > recordVersion:
-		return Lease{}, fmt.Errorf("%w: that of %v has version %d, this build knows %d", ErrRecord, id, b[0], recordVersion)
+		return Lease{}, fmt.Errorf("%w: lease %v has version %d, this build knows %d", ErrRecord, id, b[0], recordVersion)
 	case len(b) != recordLen || b[0] != recordVersion ||
 		crc32.Checksum(b[:recordLen-4], castagnoli) != binary.BigEndian.Uint32(b[recordLen-4:]):
-		return Lease{}, fmt.Errorf("%w: the checksum of that of %v does not match", ErrRecord, id)
+		return Lease{}, fmt.Errorf("%w: the checksum of lease %v does not match", ErrRecord, id)
 	}
 	l := Lease{ID: id, TTL: int64(binary.BigEndian.Uint64(b[1:])), Deadline: binary.BigEndian.Uint64(b[9:])}
 	if l.TTL <= 0 || l.TTL > MaxTTL {
-		return Lease{}, fmt.Errorf("%w: that of %v has a TTL of %d s", ErrRecord, id, l.TTL)
+		return Lease{}, fmt.Errorf("%w: lease %v has a TTL of %d s", ErrRecord, id, l.TTL)
 	}
 	return l, nil
 }

@@ -45,7 +45,7 @@ func (c *ChangedKeys) At(revision ident.Revision, visit func(key []byte, deleted
 		}
 		change, known := decodeChange(record)
 		if !sound || !known {
-			return corrupt("a record of the history at %x is not what was written", c.it.Key())
+			return corrupt("a record of the history at %x is damaged", c.it.Key())
 		}
 		visit(change.key, change.deleted)
 	}

@@ -88,7 +88,7 @@ func ChangedSince(ctx context.Context, r pebble.Reader, since, to ident.Revision
 		}
 		c, known := decodeChange(record)
 		if !sound || !known {
-			return corrupt("a record of the history at %x is not what was written", changes.Key())
+			return corrupt("a record of the history at %x is damaged", changes.Key())
 		}
 		if err := visit(changes.Key(), record); err != nil {
 			return err
@@ -132,7 +132,7 @@ func eachVersionOf(it *versionIter, keys []createdVersion, at compactProgress, v
 			}
 			prefix, rev, _ := splitVersionKey(key)
 			if !(historyPos{revision: rev}).before(at.walked) {
-				return corrupt("the history knows a version of %q at revision %d that is not there", UserKey(prefix), rev)
+				return corrupt("the history refers to a missing version of %q at revision %d", UserKey(prefix), rev)
 			}
 			continue
 		}

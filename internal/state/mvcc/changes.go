@@ -111,7 +111,7 @@ func (h *historyRead) walk(q *HistoryQuery) (to ident.Revision, err error) {
 		}
 		c, known := decodeChange(value)
 		if !sound || !known {
-			return 0, corrupt("a record of the history at %x is not what was written", it.Key())
+			return 0, corrupt("a record of the history at %x is damaged", it.Key())
 		}
 		if w := q.Want(rev, c.deleted, c.key); w != NotWanted {
 			if err := h.addEvent(c, rev, sub, w == WantPrevKV); err != nil {
@@ -215,7 +215,7 @@ func (h *historyRead) read(it *pebble.Iterator, maxBytes, events int) (full bool
 			if err := it.Error(); err != nil {
 				return false, store.WrapRead("read versions of keys", err)
 			}
-			return false, corrupt("the history knows a version of %q at revision %d that is not there", r.key, r.rev)
+			return false, corrupt("the history refers to a missing version of %q at revision %d", r.key, r.rev)
 		}
 		value, err := it.ValueAndErr()
 		if err != nil {

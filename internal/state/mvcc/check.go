@@ -222,7 +222,7 @@ func (c *checker) history() error {
 			return err
 		}
 		if last.revision > 0 && rev > last.revision+1 && last.revision > c.view.compacted {
-			c.report("the history leads from revision %d to %d", last.revision, rev)
+			c.report("the history jumps from revision %d to %d", last.revision, rev)
 		}
 		expected := uint32(0)
 		if rev == last.revision {
@@ -234,7 +234,7 @@ func (c *checker) history() error {
 		last = historyPos{rev, sub}
 		ch, sound := decodeChange(record)
 		if !sound {
-			c.report("change %d of revision %d is not what was written", sub, rev)
+			c.report("change %d of revision %d is damaged", sub, rev)
 			return nil
 		}
 		if ch.superseded || rev <= c.view.compacted {

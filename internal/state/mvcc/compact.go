@@ -70,7 +70,7 @@ func decodeProgress(b []byte) (compactProgress, error) {
 	}
 	if len(b) != progressLen || b[0] != progressVersion ||
 		crc32.Checksum(b[:progressLen-4], castagnoli) != binary.BigEndian.Uint32(b[progressLen-4:]) {
-		return compactProgress{}, corrupt("the cursor of the compaction is not what was written")
+		return compactProgress{}, corrupt("the cursor of the compaction is damaged")
 	}
 	at := func(i int) historyPos {
 		return historyPos{ident.Revision(binary.BigEndian.Uint64(b[i:])), binary.BigEndian.Uint32(b[i+8:])}
@@ -229,7 +229,7 @@ func (w *historyCompactor) remove(b *pebble.Batch, changes int) error {
 		}
 		c, known := decodeChange(value)
 		if !sound || !known {
-			return corrupt("a record of the history at %x is not what was written", w.it.Key())
+			return corrupt("a record of the history at %x is damaged", w.it.Key())
 		}
 		// A superseded change names the same previous version as the last change of its key in the revision.
 		if c.superseded {

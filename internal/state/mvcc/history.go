@@ -53,7 +53,7 @@ func changeAt(it *pebble.Iterator) (rev ident.Revision, c change, err error) {
 	}
 	c, known := decodeChange(value)
 	if !sound || !known {
-		return 0, change{}, corrupt("a record of the history at %x is not what was written", it.Key())
+		return 0, change{}, corrupt("a record of the history at %x is damaged", it.Key())
 	}
 	return rev, c, nil
 }

@@ -78,7 +78,7 @@ func readUnordered(r pebble.Reader) (unorderedRevisions, error) {
 		return unorderedRevisions{}, store.ErrNewer
 	}
 	if len(b) != unorderedLen || crc32.Checksum(b[:unorderedLen-4], castagnoli) != binary.BigEndian.Uint32(b[unorderedLen-4:]) {
-		return unorderedRevisions{}, corrupt("the record of revisions without order is not what was written")
+		return unorderedRevisions{}, corrupt("the record of revisions without order is damaged")
 	}
 	return unorderedRevisions{ident.Revision(binary.BigEndian.Uint64(b[1:])), ident.Revision(binary.BigEndian.Uint64(b[9:]))}, nil
 }
@@ -146,7 +146,7 @@ func (o *orderWalk) sub(version []byte) (uint32, error) {
 		return 0, store.WrapRead("read the order of changes", err)
 	}
 	if len(value) != 4 {
-		return 0, corrupt("the order of a change at %x is not what was written", o.key)
+		return 0, corrupt("the order of a change at %x is damaged", o.key)
 	}
 	return binary.BigEndian.Uint32(value), nil
 }

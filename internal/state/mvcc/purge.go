@@ -162,7 +162,7 @@ func (p *purger) repack(b *pebble.Batch, key, stored []byte) error {
 func (p *purger) stripValue(b *pebble.Batch, key, record []byte) error {
 	c, known := decodeChange(record)
 	if !known {
-		return corrupt("a record of the history at %x is not what was written", key)
+		return corrupt("a record of the history at %x is damaged", key)
 	}
 	if len(c.row) == 0 {
 		return nil

@@ -45,7 +45,7 @@ func readBumps(r pebble.Reader) ([]revisionBump, error) {
 	}
 	end := len(b) - 4
 	if end < 1 || (end-1)%12 != 0 || crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]) {
-		return nil, corrupt("the marks of raised revisions are not what was written")
+		return nil, corrupt("the marks of raised revisions are damaged")
 	}
 	var marks []revisionBump
 	for at := 1; at < end; at += 12 {

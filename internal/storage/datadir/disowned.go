@@ -38,7 +38,7 @@ func (d *Dir) CheckOwned() error {
 	if err != nil || cause == "" {
 		return err
 	}
-	return newOpenError(ErrDisowned, "The cluster refuses the data directory %s: %s. If it is the other member that is out of place, because "+
+	return newOpenError(ErrDisowned, "The cluster refuses the data directory %s: %s. If the other member is the stale one, because "+
 		"the cluster was restored from a backup without it, stop that one, remove the file %s, and start this member again.",
 		d.path, cause, d.join(disownedName))
 }
@@ -49,7 +49,7 @@ func (d *Dir) Disown(cause string) error {
 	d.mustBeWritable()
 	cause = cause[:min(len(cause), maxCauseBytes)]
 	if err := d.writeSealed(disownedName, seal(disownedMagic, "cause "+strconv.QuoteToASCII(cause))); err != nil {
-		return fmt.Errorf("note that the cluster refuses this directory: %w", err)
+		return fmt.Errorf("record that the cluster refuses this directory: %w", err)
 	}
 	return nil
 }

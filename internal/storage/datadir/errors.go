@@ -20,7 +20,7 @@ var (
 	// ErrCorrupt means that a file differs from what was written. The error is a *Corruption.
 	ErrCorrupt = errors.New("data directory is damaged")
 	// ErrRestoring means that a restore into the directory was interrupted.
-	ErrRestoring = errors.New("data directory was not restored to the end")
+	ErrRestoring = errors.New("data directory is only partly restored")
 	// ErrDisowned means that the cluster refuses the member with this directory, because the member
 	// has run before with another one.
 	ErrDisowned = errors.New("data directory is refused by the cluster")
@@ -57,7 +57,7 @@ type Corruption struct {
 
 func (c *Corruption) Error() string {
 	return fmt.Sprintf("%s is damaged at offset %d: %s. Do not change anything in the data directory; restore the "+
-		"member from a backup, or remove it from its cluster and let it join anew.", c.File, c.Offset, c.What)
+		"member from a backup, or remove it from its cluster and add it again.", c.File, c.Offset, c.What)
 }
 
 // Is reports whether target is ErrCorrupt.

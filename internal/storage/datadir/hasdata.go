@@ -15,7 +15,7 @@ func HasData(fs vfs.FS, path string) (bool, error) {
 	case oserror.IsNotExist(err) || isNotDirectory(err):
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("look at the data directory %s: %w", path, err)
+		return false, fmt.Errorf("check the data directory %s: %w", path, err)
 	}
 	return slices.ContainsFunc(names, func(name string) bool {
 		switch name {

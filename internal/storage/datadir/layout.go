@@ -49,7 +49,7 @@ func Survey(fs vfs.FS, root string) (c Contents, err error) {
 	member := fs.PathJoin(root, memberName)
 	info, err := fs.Stat(member)
 	if err != nil {
-		return c, fmt.Errorf("look at %s: %w", member, err)
+		return c, fmt.Errorf("stat %s: %w", member, err)
 	}
 	if c.memberIsDir, c.memberIsFile = info.IsDir(), !info.IsDir(); c.memberIsFile {
 		return c, nil
@@ -95,7 +95,7 @@ func isMemberData(name string) bool {
 func listIfExists(fs vfs.FS, path string) ([]string, error) {
 	names, err := fs.List(path)
 	if err != nil && !oserror.IsNotExist(err) && !isNotDirectory(err) {
-		return nil, fmt.Errorf("look at the data directory %s: %w", path, err)
+		return nil, fmt.Errorf("check the data directory %s: %w", path, err)
 	}
 	return names, nil
 }

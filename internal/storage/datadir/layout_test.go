@@ -89,7 +89,7 @@ func TestLayoutRefusals(t *testing.T) {
 	}
 
 	mustWrite(t, fs, root+"/member/snap/db", GuardText)
-	if _, err := Open(fs, root, Options{}); !errors.Is(err, ErrNoFormat) || !strings.Contains(err.Error(), "no backup") {
+	if _, err := Open(fs, root, Options{}); !errors.Is(err, ErrNoFormat) || !strings.Contains(err.Error(), "not a backup") {
 		t.Errorf("only a copy of the guard: %v", err)
 	}
 

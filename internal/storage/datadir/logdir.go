@@ -126,7 +126,7 @@ func (d *Dir) findLogFolder() error {
 			if recorded != "" {
 				current = d.fs.PathJoin(recorded, logName)
 			}
-			d.warn("--wal-dir is %s, but the member goes on with its log in %s. To move the log, stop the member and move that folder to %s.",
+			d.warn("--wal-dir is %s, but the member keeps using its log in %s. To move the log, stop the member and move that folder to %s.",
 				d.options.WALDir, current, d.fs.PathJoin(wanted, logName))
 		}
 	}

@@ -41,7 +41,7 @@ func (d *Dir) checkModes() error {
 	}
 	sentence := fmt.Sprintf("The data directory %s is open to other users (its mode is %04o): run \"chmod 700 %s\".", d.root, mode.Perm(), d.root)
 	if d.options.StrictPermissions {
-		return newOpenError(ErrPermissions, "%s With --strict-permissions the member does not start before that.", sentence)
+		return newOpenError(ErrPermissions, "%s With --strict-permissions the member does not start until you do.", sentence)
 	}
 	d.warn("%s", sentence)
 	return nil

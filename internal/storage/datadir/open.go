@@ -70,7 +70,7 @@ func (d *Dir) makeDirectory() error {
 	case err == nil:
 		return nil
 	case !oserror.IsNotExist(err):
-		return fmt.Errorf("look at the data directory %s: %w", d.path, err)
+		return fmt.Errorf("check the data directory %s: %w", d.path, err)
 	case d.options.ReadOnly:
 		return newOpenError(ErrMissing, "There is no data directory at %s: check --data-dir.", d.path)
 	}
@@ -93,7 +93,7 @@ func (d *Dir) lockIn(dir string) (io.Closer, error) {
 	lock, err := directory.Take(d.fs, dir, lockName)
 	switch {
 	case errors.Is(err, directory.ErrHeldHere):
-		return nil, newOpenError(ErrLocked, "The data directory %s is in use by another member in this process, perhaps by another path that leads to "+
+		return nil, newOpenError(ErrLocked, "The data directory %s is in use by another member in this process, perhaps through another path to "+
 			"it. Stop that member first, or give --data-dir another path.", dir)
 	case errors.Is(err, directory.ErrHeld):
 		return nil, newOpenError(ErrLocked, "The data directory %s is in use by another process. Stop that process first, or give "+
@@ -132,18 +132,18 @@ func (d *Dir) load() error {
 	case has(formatName):
 		return d.loadInitialized(names)
 	case has(restoringName) && !d.options.Restoring:
-		return newOpenError(ErrRestoring, "A restore into %s was not finished, so a member would begin there with nothing. Run the restore again, "+
+		return newOpenError(ErrRestoring, "A restore into %s was not finished, so a member would start there with no data. Run the restore again, "+
 			"or remove the directory.", d.path)
 	case has(markerName):
 		d.fresh = true
 		return d.removeUnfinishedInit()
 	case has(logName) || has(storeName) || slices.ContainsFunc(names, isStoreName):
-		return newOpenError(ErrNoFormat, "%s holds a log or a store but no file FORMAT, so it cannot be told whose data it is. If "+
+		return newOpenError(ErrNoFormat, "%s holds a log or a store but no file FORMAT, so the owner of the data is unknown. If "+
 			"FORMAT was lost in copying, copy the directory again; if the data is not needed, give --data-dir an empty "+
 			"directory.", d.path)
 	case d.Nested() && has(snapName):
-		return newOpenError(ErrNoFormat, "%s holds member/snap/db but no data. In a directory of Holdfast that file is only a short text, so a copy "+
-			"of it is no backup. Restore a snapshot or a backup, or remove the folder member to begin with nothing.", d.root)
+		return newOpenError(ErrNoFormat, "%s holds member/snap/db but no data. In a Holdfast directory that file is only a placeholder, so a copy "+
+			"of it is not a backup. Restore a snapshot or a backup, or remove the folder member to start empty.", d.root)
 	}
 	d.fresh = true
 	return nil
@@ -157,7 +157,7 @@ func (d *Dir) loadInitialized(names []string) error {
 	hasLog, hasStore := d.logFolder != "" || slices.Contains(names, logName), slices.ContainsFunc(names, isStoreName)
 	switch {
 	case hasStore && !hasLog:
-		return newOpenError(ErrUnpaired, "%s holds a store but no log. What was acknowledged last is only in the log, so the member "+
+		return newOpenError(ErrUnpaired, "%s holds a store but no log. The latest acknowledged writes are only in the log, so the member "+
 			"does not start with the store alone. Bring the directory log back, or restore the member from a backup.", d.path)
 	case hasLog && !hasStore:
 		return newOpenError(ErrUnpaired, "%s holds a log but no store. The log does not go back to the beginning, so the member does "+
@@ -171,7 +171,7 @@ func (d *Dir) loadInitialized(names []string) error {
 		return err
 	}
 	if !exists {
-		return newOpenError(ErrUnpaired, "%s holds no file STORE, so it cannot be told which of its stores is current. Bring the file "+
+		return newOpenError(ErrUnpaired, "%s holds no file STORE, so it is unknown which of its stores is current. Bring the file "+
 			"back, or restore the member from a backup.", d.path)
 	}
 	if d.store, err = decodeStore(d.join(storeName), content); err != nil {

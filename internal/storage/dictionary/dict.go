@@ -36,7 +36,7 @@ const (
 // ErrNewer means that a later version of this program has written a dictionary.
 var ErrNewer = errors.New("a dictionary is newer than this build")
 
-var errRecord = errors.New("a dictionary is not what was written")
+var errRecord = errors.New("a dictionary is damaged")
 
 func newDict(kind string, number uint32, text []byte) (*Dict, error) {
 	b := append(make([]byte, 0, recordHead+len(kind)+binary.MaxVarintLen16+len(text)), recordVersion)

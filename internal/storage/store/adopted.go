@@ -46,7 +46,7 @@ func decodeAdopted(b []byte) (ident.Position, error) {
 	}
 	if len(b) != adoptedLen || b[0] != adoptedVersion ||
 		crc32.Checksum(b[:adoptedLen-4], castagnoli) != binary.BigEndian.Uint32(b[adoptedLen-4:]) {
-		return ident.Position{}, corrupted("the mark of an adopted snapshot is not what was written")
+		return ident.Position{}, corrupted("the mark of an installed snapshot is damaged")
 	}
 	return ident.Position{Index: ident.Index(binary.BigEndian.Uint64(b[1:])), Term: ident.Term(binary.BigEndian.Uint64(b[9:]))}, nil
 }
@@ -60,7 +60,7 @@ func (db *DB) Adopted() (bool, error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, WrapRead("read the mark of an adopted snapshot", err)
+		return false, WrapRead("read the mark of an installed snapshot", err)
 	}
 	mark, err := decodeAdopted(value)
 	closer.Close()
@@ -80,11 +80,11 @@ func (db *DB) ForgetAdoption() error {
 		return nil
 	}
 	if err != nil {
-		return WrapRead("read the mark of an adopted snapshot", err)
+		return WrapRead("read the mark of an installed snapshot", err)
 	}
 	closer.Close()
 	if err := db.Delete(adoptedKey, pebble.NoSync); err != nil {
-		return WrapRead("remove the mark of an adopted snapshot", err)
+		return WrapRead("remove the mark of an installed snapshot", err)
 	}
 	return db.Flush()
 }

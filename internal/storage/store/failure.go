@@ -12,7 +12,7 @@ import (
 var (
 	ErrAbsent     = errors.New("there is no store in this directory")
 	ErrUnfinished = errors.New("the store was never finished: the power failed or the process ended while it was being created")
-	ErrIdentity   = errors.New("the store belongs to another member or another life of it")
+	ErrIdentity   = errors.New("the store belongs to another member, or to another data directory of this member")
 	ErrNewer      = errors.New("the store was written by a newer version of Holdfast")
 	ErrLocked     = errors.New("another process holds the store")
 )

@@ -47,7 +47,7 @@ func checkManifest(fs vfs.FS, name string) error {
 	}
 	defer f.Close() // it was only read
 	damaged := func(offset int64) error {
-		return &Corruption{File: name, Offset: offset, Err: errors.New("a record of which tables there are is broken, and it was durable")}
+		return &Corruption{File: name, Offset: offset, Err: errors.New("a synced record of the manifest is damaged")}
 	}
 	block := make([]byte, manifestBlock)
 	records, broken, later := 0, int64(-1), false

@@ -109,7 +109,7 @@ func (l *logger) Errorf(format string, args ...any) {
 
 // Fatalf implements pebble.Logger.
 func (l *logger) Fatalf(format string, args ...any) {
-	l.monitor.fatal(fmt.Errorf("the store cannot go on: %w", fatalError(format, args)))
+	l.monitor.fatal(fmt.Errorf("the store cannot continue: %w", fatalError(format, args)))
 }
 
 // Eventf implements pebble.LoggerAndTracer.

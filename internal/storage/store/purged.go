@@ -45,7 +45,7 @@ func PurgedAfter(r pebble.Reader) (mark uint64, ok bool, err error) {
 		return 0, false, ErrNewer
 	}
 	if len(b) != purgedLen || crc32.Checksum(b[:purgedLen-4], castagnoli) != binary.BigEndian.Uint32(b[purgedLen-4:]) {
-		return 0, false, corrupted("the record of the last purge is not what was written")
+		return 0, false, corrupted("the record of the last purge is damaged")
 	}
 	return binary.BigEndian.Uint64(b[1:]), true, nil
 }

@@ -45,7 +45,7 @@ func decodeScrubbed(b []byte) (Scrubbed, error) {
 	}
 	if len(b) != scrubbedLen || b[0] != scrubbedVersion || b[9] > 1 ||
 		crc32.Checksum(b[:scrubbedLen-4], castagnoli) != binary.BigEndian.Uint32(b[scrubbedLen-4:]) {
-		return Scrubbed{}, corrupted("the record of how far the store was read over is not what was written")
+		return Scrubbed{}, corrupted("the record of the scrub's progress is damaged")
 	}
 	return Scrubbed{Finished: int64(binary.BigEndian.Uint64(b[1:])), Running: b[9] == 1, Next: binary.BigEndian.Uint64(b[10:])}, nil
 }
@@ -57,7 +57,7 @@ func (db *DB) Scrubbed() (s Scrubbed, ok bool, err error) {
 		return Scrubbed{}, false, nil
 	}
 	if err != nil {
-		return Scrubbed{}, false, WrapRead("read how far the store was read over", err)
+		return Scrubbed{}, false, WrapRead("read the scrub's progress", err)
 	}
 	s, err = decodeScrubbed(value)
 	return s, err == nil, errors.Join(err, closer.Close())
@@ -66,5 +66,5 @@ func (db *DB) Scrubbed() (s Scrubbed, ok bool, err error) {
 // SetScrubbed writes the record. It may run beside the store's other writers.
 func (db *DB) SetScrubbed(s Scrubbed) (err error) {
 	defer Recover(&err)
-	return WrapRead("note how far the store was read over", db.Set(scrubbedKey, encodeScrubbed(s), pebble.NoSync))
+	return WrapRead("record the scrub's progress", db.Set(scrubbedKey, encodeScrubbed(s), pebble.NoSync))
 }

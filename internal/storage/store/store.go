@@ -179,17 +179,17 @@ func checkPresent(fs vfs.FS, dir string) error {
 	desc, err := pebble.Peek(dir, fs)
 	switch {
 	case err != nil && pebble.IsCorruptionError(err):
-		return fmt.Errorf("look at the store %s: %w", dir, asCorruption(err))
+		return fmt.Errorf("check the store %s: %w", dir, asCorruption(err))
 	case err == nil && desc.Exists && desc.FormatMajorVersion > FormatMajorVersion,
 		err != nil && strings.Contains(err.Error(), "unknown format major version"):
 		return fmt.Errorf("%w: the table format of %s is newer than this build writes; start it with that version or a later one", ErrNewer, dir)
 	case err != nil && !errors.Is(err, vfs.ErrUnsupported) && !isNotExist(err):
-		return fmt.Errorf("look at the store %s: %w", dir, err)
+		return fmt.Errorf("check the store %s: %w", dir, err)
 	case err != nil || !desc.Exists:
 		return fmt.Errorf("%w: %s", ErrAbsent, dir)
 	}
 	if err := checkManifest(fs, desc.ManifestFilename); err != nil {
-		return fmt.Errorf("look at the store %s: %w", dir, err)
+		return fmt.Errorf("check the store %s: %w", dir, err)
 	}
 	return nil
 }

@@ -31,18 +31,18 @@ type Loss struct {
 func (c Loss) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "The log file %s is damaged at offset %d: %s.\n", c.Damage.File, c.Damage.Offset, c.Damage.Reason)
-	fmt.Fprintf(&b, "A cut keeps the entries up to %d (term %d) and drops everything behind.\n", c.LastKept.Index, c.LastKept.Term)
+	fmt.Fprintf(&b, "A cut keeps the entries up to %d (term %d) and drops everything after them.\n", c.LastKept.Index, c.LastKept.Term)
 	if c.Entries > 0 {
 		fmt.Fprintf(&b, "Lost with it are %d intact entries with indexes %d to %d, and those that can no longer be read.\n",
 			c.Entries, c.Lowest, c.Highest)
 	} else {
-		b.WriteString("Behind it no intact entry was found; entries that can no longer be read are lost.\n")
+		b.WriteString("No intact entry was found after the damage; entries that can no longer be read are lost.\n")
 	}
 	if c.Committed > c.LastKept.Index {
-		fmt.Fprintf(&b, "Entries up to %d were COMMITTED: writes that clients were promised are lost.\n", c.Committed)
+		fmt.Fprintf(&b, "Entries up to %d were COMMITTED: acknowledged writes are lost.\n", c.Committed)
 	}
-	b.WriteString("Term and vote are kept as far as they can be read. A member of a cluster whose log was cut may break the " +
-		"cluster's promises; remove it and add it again instead. If the store has applied more than is kept, the member " +
+	b.WriteString("Term and vote are kept as far as they can be read. A member of a cluster whose log was cut may violate the " +
+		"cluster's consistency guarantees; remove it and add it again instead. If the store has applied more than is kept, the member " +
 		"will not start on this log.\n")
 	return b.String()
 }
@@ -63,9 +63,9 @@ func PlanCut(fs vfs.FS, dir string) (Loss, error) {
 func (v *inspector) loss() (Loss, error) {
 	switch {
 	case v.report.Damage == nil:
-		return Loss{}, fmt.Errorf("%w: the log in %s is whole", ErrNothingToCut, v.log.dir)
+		return Loss{}, fmt.Errorf("%w: the log in %s is intact", ErrNothingToCut, v.log.dir)
 	case len(v.log.mu.segments) == 0 || v.stop == 0 && v.report.EndOffset == 0:
-		return Loss{}, fmt.Errorf("%w: no part of the log in %s before the damage is whole; add the member again with an "+
+		return Loss{}, fmt.Errorf("%w: no part of the log in %s before the damage is intact; add the member again with an "+
 			"empty data directory, or restore a backup", ErrNothingToCut, v.log.dir)
 	}
 	c := Loss{Damage: *v.report.Damage, LastKept: v.report.Last, Entries: len(v.entries)}
@@ -129,7 +129,7 @@ func Cut(fs vfs.FS, dir string, planned Loss) error {
 		sequence: last.sequence + 1, id: l.id, start: l.last(), size: last.size, previous: end, state: st, encrypted: last.encrypted,
 	})
 	if err != nil {
-		return fmt.Errorf("begin a log segment behind the cut: %w", err)
+		return fmt.Errorf("start a log segment after the cut: %w", err)
 	}
 	return s.file.Close()
 }

@@ -92,14 +92,14 @@ func Open(fs vfs.FS, dir string, id ident.Identity, w Witness, o Options) (_ *Lo
 		return Open(fs, dir, id, w, o)
 	}
 	if err := l.cleanup(have, older); err != nil {
-		return nil, fmt.Errorf("tidy the log directory %s: %w", dir, err)
+		return nil, fmt.Errorf("clean up the log directory %s: %w", dir, err)
 	}
 	if err := l.syncRecovered(behind); err != nil {
 		return nil, fmt.Errorf("make the recovered log in %s durable: %w", dir, err)
 	}
 	if w.Adopted && !l.contains(w.Applied) {
 		if err := l.Reset(w.Applied); err != nil {
-			return nil, fmt.Errorf("begin the log after the adopted snapshot: %w", err)
+			return nil, fmt.Errorf("begin the log after the installed snapshot: %w", err)
 		}
 	}
 	if err := l.Mark(); err != nil {
@@ -347,8 +347,8 @@ func (l *Log) syncRecovered(behind trailingData) error {
 	if !behind.currentUse && (behind.zero || l.tail.recycled) {
 		return nil
 	}
-	l.opts.Logf("the log segment %s ends at offset %d with entry %d; behind it lies what is left of a write that was never "+
-		"acknowledged, or a damaged mark, and is dropped; the log goes on in a new segment", l.tail.path, l.end, l.last().Index)
+	l.opts.Logf("the log segment %s ends at offset %d with entry %d; the rest is a partial write that was never "+
+		"acknowledged, or a damaged sync mark, and is dropped; the log continues in a new segment", l.tail.path, l.end, l.last().Index)
 	return l.roll(header{start: l.last(), state: l.mu.state}, 0)
 }
 

@@ -164,7 +164,7 @@ func (sc *scan) entry(s slot, index uint64) (*pb.Entry, error) {
 		}
 		le := binary.LittleEndian
 		if r.kind != kindEntry || r.length != s.length || le.Uint64(payload) != s.term || le.Uint64(payload[8:]) != index {
-			reason = "another record stands where the entry was written"
+			reason = "a different record is where the entry was written"
 		} else if data, ok := s.segment.data(payload); ok {
 			return newEntry(payload[:entryHead], data), nil
 		} else {

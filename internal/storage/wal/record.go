@@ -84,11 +84,11 @@ func decodeFrame(b []byte, seed uint32, offset, limit int64) (f frame, reason st
 	case length > maxPayload:
 		return f, fmt.Sprintf("a record claims %d bytes, more than any may have", length)
 	case synced < headerSize || synced > uint64(offset):
-		return f, "a record claims a sync that cannot have been"
+		return f, "a record has an impossible sync offset"
 	case recordSize(int(length)) > limit-offset:
 		return f, fmt.Sprintf("a record claims %d bytes, more than are left", length)
 	case headChecksum(seed, offset, b) != le.Uint32(b):
-		return f, "the checksum of a record's head does not match"
+		return f, "the checksum of a record's header does not match"
 	}
 	return frame{body: le.Uint32(b[4:]), length: int(length), kind: byte(kindWord), synced: int64(synced)}, ""
 }

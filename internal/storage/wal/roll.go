@@ -213,7 +213,7 @@ func (l *Log) truncate(through ident.Index) error {
 	l.mu.Unlock()
 	for _, s := range old {
 		if err := l.discard(s); err != nil {
-			return l.fail("give up the log segment "+s.path, err)
+			return l.fail("release the log segment "+s.path, err)
 		}
 	}
 	return nil
@@ -288,7 +288,7 @@ func (l *Log) Reset(start ident.Position) error {
 	l.mu.Unlock()
 	for _, s := range old {
 		if err := l.discard(s); err != nil {
-			return l.fail("give up the log segment "+s.path, err)
+			return l.fail("release the log segment "+s.path, err)
 		}
 	}
 	return nil

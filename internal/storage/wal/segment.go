@@ -116,7 +116,7 @@ func openSegment(fs vfs.FS, dir string, sequence uint64, write bool) (*segment, 
 func readHeader(f vfs.File, path string, sequence uint64) (*segment, error) {
 	info, err := f.Stat()
 	if err != nil {
-		return nil, fmt.Errorf("look at log segment %s: %w", path, err)
+		return nil, fmt.Errorf("stat log segment %s: %w", path, err)
 	}
 	if info.Size() < headerSize {
 		return nil, &Corruption{path, 0, fmt.Sprintf("the file has %d bytes, fewer than a header", info.Size())}

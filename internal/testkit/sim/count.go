@@ -92,11 +92,11 @@ func (w *World) observeEntry(e *command.Entry) {
 
 // logEvents lists events that only a member's log shows.
 var logEvents = []struct{ words, count string }{
-	{"behind it lies what is left of a write", "cut tails"},
+	{"the rest is a partial write", "cut tails"},
 	{"found conflict at index", "overwritten entries"},
 	{"electing another one at once", "leaders found gone"},
-	{"handing over to a member with a higher", "hand-overs by priority"},
-	{"made an index of all keys", "indexes of keys"},
+	{"transferring leadership to a member with a higher", "hand-overs by priority"},
+	{"built the key index", "indexes of keys"},
 }
 
 // logCounter is a log core that counts messages.

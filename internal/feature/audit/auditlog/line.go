@@ -60,7 +60,7 @@ type Chain [sha256.Size]byte
 func (c Chain) String() string { return hex.EncodeToString(c[:]) }
 
 // ErrLine means that a line is none of an audit file, or that its chain does not follow from the one before.
-var ErrLine = errors.New("the line is not what was written")
+var ErrLine = errors.New("the line is damaged or was altered")
 
 // ErrNewer means that a file has a later version of the format.
 var ErrNewer = errors.New("a newer release has written the file; use a newer build")

@@ -81,7 +81,7 @@ func (f *File) resume(known cursor, own bool) error {
 		}
 		l, _, chain, err := parse(last)
 		if err != nil {
-			return fmt.Errorf("%s: its last line is none of an audit file; move the file away", newest)
+			return fmt.Errorf("%s: its last line is not an audit record; move the file away", newest)
 		}
 		f.cursor, f.first = cursor{l.Line, chain, Position{l.Index, l.Part}, l.Revision}, head.Line
 		hasHeader := head.Method == MethodFile

@@ -15,7 +15,7 @@ import (
 // errStop ends a call of eachLine early.
 var errStop = errors.New("no more lines are wanted")
 
-var errTruncated = fmt.Errorf("%w: the file ends within it", ErrLine)
+var errTruncated = fmt.Errorf("%w: the file ends in the middle of the line", ErrLine)
 
 // A reader may see a part of a line that is being written. It looks again tailRetries times for the rest.
 const (
@@ -155,11 +155,11 @@ func (c *Checker) checkLink(l *Line, body []byte, chain Chain) (err error) {
 		return fmt.Errorf("%w: it has the number %d after the number %d", ErrLine, l.Line, c.Last.Line)
 	}
 	if before.next(body) != chain || l.Method == MethodFile && l.Previous != before.String() {
-		return fmt.Errorf("%w: its chain does not follow from the line before, so one of the two was altered", ErrLine)
+		return fmt.Errorf("%w: its hash chain does not match the previous line, so one of the two was altered", ErrLine)
 	}
 	if mark, known := c.Marks[l.Line]; known {
 		if mark != chain {
-			return fmt.Errorf("%w: the cluster knows another chain for line %d, so this line or one before it was rewritten", ErrLine, l.Line)
+			return fmt.Errorf("%w: the cluster has recorded a different chain hash for line %d, so this line or one before it was rewritten", ErrLine, l.Line)
 		}
 		c.Marked++
 	}

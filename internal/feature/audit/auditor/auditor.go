@@ -111,7 +111,7 @@ func (a *Auditor) Run(ctx context.Context) {
 		case <-ticker.C():
 		}
 		if err := a.tick(ctx); err != nil && ctx.Err() == nil {
-			a.log.Warn("a duty of the audit has failed; it is tried again", zap.Error(err))
+			a.log.Warn("an audit task failed; will retry", zap.Error(err))
 		}
 	}
 }
@@ -230,7 +230,7 @@ func (a *Auditor) pruneChangelog() error {
 	if size > a.maxChangelogBytes {
 		half := floor + (applied-floor)/2
 		if half > old && a.writer != nil && half > a.writer.prunableIndex() {
-			a.log.Error("the notes that the audit file still needs are too large, and the older half of them is deleted", zap.Uint64("bytes", size))
+			a.log.Error("the changelog records that wait for the audit file are too large; deleting the older half", zap.Uint64("bytes", size))
 		}
 		old = max(old, half)
 	}
@@ -261,7 +261,7 @@ func (a *Auditor) changelogSize() (size uint64, floor ident.Index, err error) {
 	}
 	size, err = db.EstimateDiskUsage(changelog.AppendKey(nil, 0), changelog.AppendKey(nil, a.node.Applied().Position.Index))
 	if err != nil {
-		return 0, 0, fmt.Errorf("estimate the size of the notes: %w", err)
+		return 0, 0, fmt.Errorf("estimate the size of the changelog: %w", err)
 	}
 	return size, floor, nil
 }
@@ -285,7 +285,7 @@ func (a *Auditor) CheckWritable() error {
 	if a.writer.required && a.node.Applied().MachineVersion < machine.ChangelogVersion {
 		// While some members run an older build, the audit cannot begin, and a rolling upgrade must go on.
 		if status := a.versions.Status(); !a.versions.New() && status.Supported() >= machine.ChangelogVersion {
-			return fmt.Errorf("this member refuses changes because it cannot note them (--audit-required): %w", node.NeedsVersion(machine.ChangelogVersion, status.Current))
+			return fmt.Errorf("this member refuses changes because it cannot write them to the audit log (--audit-required): %w", node.NeedsVersion(machine.ChangelogVersion, status.Current))
 		}
 	}
 	return a.writer.checkWritable()

@@ -100,7 +100,7 @@ func (w *writer) handleResult(err error) {
 		w.file, w.closed = nil, w.file
 	}
 	if errors.Is(err, auditlog.ErrMoved) { // the next pass opens the file, so logrotate has time to create it
-		w.log.Info("another program has moved or changed the audit file; a new one begins", zap.String("file", w.path))
+		w.log.Info("another program has moved or changed the audit file; starting a new file", zap.String("file", w.path))
 		return
 	}
 	w.failure.Store(&err)
@@ -187,7 +187,7 @@ func (w *writer) checkWritable() error {
 		return nil
 	}
 	if err := w.failure.Load(); err != nil {
-		return fmt.Errorf("this member refuses changes because it cannot note them (--audit-required): %w", *err)
+		return fmt.Errorf("this member refuses changes because it cannot write them to the audit log (--audit-required): %w", *err)
 	}
 	return nil
 }

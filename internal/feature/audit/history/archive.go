@@ -318,7 +318,7 @@ func (p *Reader) keysInArchive(ctx context.Context, q query, revision ident.Revi
 			var completeFrom ident.Revision
 			readers[i], completeFrom, failures[i] = line.Section(ctx, &chain[i], keys)
 			if failures[i] == nil && i == len(chain)-1 && revision < completeFrom {
-				failures[i] = fmt.Errorf("%w: revision %d was compacted before it was archived; the next that is whole is %d", archive.ErrGap, revision, completeFrom)
+				failures[i] = fmt.Errorf("%w: revision %d was compacted before it was archived; the next complete revision is %d", archive.ErrGap, revision, completeFrom)
 			}
 		})
 	}

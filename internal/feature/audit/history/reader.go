@@ -155,11 +155,11 @@ func (p *Reader) revisionAt(ctx context.Context, by time.Time) (revision ident.R
 		}
 	}
 	if p.Archive == nil {
-		return 0, at, fmt.Errorf("%w which revision was the last one then: this member has started later, or nothing had changed yet; ask for a revision", ErrUnknown)
+		return 0, at, fmt.Errorf("%w which revision was current at that time: this member started later, or nothing had changed yet; ask for a revision", ErrUnknown)
 	}
 	revision, at, err = p.archivedRevisionAt(ctx, by)
 	if notInArchive(err) {
-		err = fmt.Errorf("%w which revision was the last one then: %w", ErrUnknown, err)
+		err = fmt.Errorf("%w which revision was current at that time: %w", ErrUnknown, err)
 	}
 	return revision, at, err
 }

@@ -226,7 +226,7 @@ func TestDirectories(t *testing.T) {
 	t.Run("incomplete", func(t *testing.T) {
 		dir := copied(t, whole)
 		remove(t, dir, "STORE")
-		only(t, diagnose(t, dir), "directory-incomplete", dir+" is not complete: "+dir+" holds no file STORE, so it cannot be told which of its stores is current. "+
+		only(t, diagnose(t, dir), "directory-incomplete", dir+" is not complete: "+dir+" holds no file STORE, so it is unknown which of its stores is current. "+
 			"Bring the file back, or restore the member from a backup.")
 	})
 	t.Run("disowned", func(t *testing.T) {

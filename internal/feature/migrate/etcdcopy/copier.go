@@ -58,7 +58,7 @@ func Open(c Config) (*Copier, error) {
 	}
 	k := &Copier{Config: c, scratch: c.File + scratchSuffix}
 	if err := os.Mkdir(k.scratch, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return nil, fmt.Errorf("make a directory for what is on its way into the file: %w", err)
+		return nil, fmt.Errorf("create the spool directory for the file: %w", err)
 	}
 	var err error
 	if k.lock, err = directory.Take(vfs.Default, k.scratch, "LOCK"); err != nil {
@@ -93,10 +93,10 @@ func (k *Copier) Run(ctx context.Context) (err error) {
 		case !k.begun, errors.Is(err, etcdfile.ErrTooLarge):
 			return err
 		case source.NeedsCopy(err), errors.Is(err, errDiffers):
-			k.Logger.Warn("the file cannot go on; a new copy replaces it", zap.Error(err))
+			k.Logger.Warn("the file can no longer be updated; replacing it with a new copy", zap.Error(err))
 			k.stale = true
 		default:
-			k.Logger.Warn("the file is not kept current at the moment; it is tried again", zap.Error(err), zap.Duration("after", pause))
+			k.Logger.Warn("the file is not kept current at the moment; will retry", zap.Error(err), zap.Duration("after", pause))
 		}
 		k.updateStatus(func(s *Status) { s.Error = err.Error() })
 		if time.Since(began) > time.Minute {
@@ -150,10 +150,10 @@ func (k *Copier) keep(ctx context.Context) error {
 	}
 	defer r.Close()
 	if _, _, err := r.AuthStatus(ctx); status.Code(err) == codes.Unimplemented {
-		return fmt.Errorf("%s is an etcd %s, which does not tell whether users have changed: name members of a Holdfast cluster", r.Endpoint, r.Version)
+		return fmt.Errorf("%s is an etcd %s, which does not report whether users have changed: name members of a Holdfast cluster", r.Endpoint, r.Version)
 	}
 	if k.cluster != 0 && r.Cluster != k.cluster {
-		k.Logger.Warn("the endpoints lead to another cluster than before", zap.Stringer("before", k.cluster), zap.Stringer("now", r.Cluster))
+		k.Logger.Warn("the endpoints now belong to a different cluster", zap.Stringer("before", k.cluster), zap.Stringer("now", r.Cluster))
 	}
 	k.cluster = r.Cluster
 	var changes *source.Stream
@@ -198,7 +198,7 @@ func (k *Copier) copy(ctx context.Context, r *source.Remote) (_ *source.Stream, 
 	part, err := k.snapshot(ctx, r, "snapshot")
 	if err != nil {
 		if _, missing := os.Stat(k.File); errors.Is(err, syscall.ENOSPC) && missing == nil {
-			err = fmt.Errorf("%w; the old file stays until the new one is whole: make room for both, or remove %s", err, k.File)
+			err = fmt.Errorf("%w; the old file stays until the new one is complete: make room for both, or remove %s", err, k.File)
 		}
 		return nil, err
 	}

@@ -36,7 +36,7 @@ func (l *sharedConn) call(ctx context.Context, question func(*source.Remote) err
 	}
 	if text := err.Error(); text != l.warned {
 		l.warned = text
-		l.log.Warn("could not ask the cluster; it is tried again", zap.Error(err))
+		l.log.Warn("could not query the cluster; will retry", zap.Error(err))
 	}
 	return err
 }

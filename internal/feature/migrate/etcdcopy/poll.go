@@ -161,7 +161,7 @@ func (k *Copier) syncUsers(ctx context.Context, l *sharedConn) error {
 	if err != nil {
 		return err
 	}
-	k.Logger.Info("taking over the users and roles")
+	k.Logger.Info("copying the users and roles")
 	return errors.Join(k.file.ReplaceUsers(f), f.Close())
 }
 

@@ -86,7 +86,7 @@ func (k *Copier) register(r prometheus.Registerer) {
 	}{
 		"holdfast_keep_revision":         {"The latest revision in the file.", func(s Status) float64 { return float64(s.Revision) }},
 		"holdfast_keep_behind_revisions": {"How many revisions the cluster has that the file lacks.", func(s Status) float64 { return float64(max(s.Latest-s.Revision, 0)) }},
-		"holdfast_keep_lag_seconds":      {"For how long the file has not had all that the cluster has.", func(s Status) float64 { return s.Lag.Seconds() }},
+		"holdfast_keep_lag_seconds":      {"How long the file has lagged behind the cluster.", func(s Status) float64 { return s.Lag.Seconds() }},
 		"holdfast_keep_proved_seconds":   {"When the file was last compared with the cluster and was equal, in seconds since 1970.", func(s Status) float64 { return float64(max(s.ProvedAt.Unix(), 0)) }},
 	} {
 		r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: one.help}, func() float64 { return one.value(k.Status()) }))

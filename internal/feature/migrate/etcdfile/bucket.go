@@ -57,7 +57,7 @@ func appendRevision(dst []byte, rev ident.Revision, sub uint64, deleted bool) []
 	return dst
 }
 
-var errRevision = errors.New("it is no revision")
+var errRevision = errors.New("it is not a revision")
 
 // splitRevision decodes the key of a change.
 func splitRevision(b []byte) (rev ident.Revision, sub uint64, deleted bool, err error) {

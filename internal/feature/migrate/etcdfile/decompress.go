@@ -100,7 +100,7 @@ func isFull(dir string) bool {
 // explainDecompressError adds advice to the error about a damaged compressed file.
 func explainDecompressError(err error) error {
 	if errors.Is(err, decompress.ErrDamaged) {
-		return fmt.Errorf("%w: it was changed or cut short; take another copy", err)
+		return fmt.Errorf("%w: it was modified or truncated; take another copy", err)
 	}
 	return err
 }

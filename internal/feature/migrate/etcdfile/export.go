@@ -316,7 +316,7 @@ func (e *exporter) writeChange(w *fileWriter, rows *pebble.Iterator, rev ident.R
 		if err := rows.Error(); err != nil {
 			return err
 		}
-		return fmt.Errorf("the history names a version of %q at revision %d that is not there", rest, rev)
+		return fmt.Errorf("the history refers to a missing version of %q at revision %d", rest, rev)
 	}
 	row, err := rows.ValueAndErr()
 	if err != nil {

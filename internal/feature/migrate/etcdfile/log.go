@@ -81,7 +81,7 @@ func (r *logReader) readAll(dir string) error {
 	}
 	slices.Sort(files) // file names begin with the sequence in hexadecimal, with a fixed width
 	if len(files) == 0 {
-		return fmt.Errorf("%w: %s holds no file of it", ErrLog, dir)
+		return fmt.Errorf("%w: %s has no log files", ErrLog, dir)
 	}
 	for i, file := range files {
 		if err := r.read(file, i == len(files)-1); err != nil {

@@ -28,18 +28,18 @@ import (
 // The errors of Open and of the methods of File.
 var (
 	// ErrNotSnapshot: the file is not one of etcd's.
-	ErrNotSnapshot = errors.New("it is no snapshot or backend of etcd's")
+	ErrNotSnapshot = errors.New("it is not an etcd snapshot or backend file")
 	// ErrBackup: the file belongs to a directory of backups.
 	ErrBackup = errors.New("it is a file that \"holdfast backup\" has written: \"holdfast restore\" reads it, given the directory that holds it and the others")
 	// ErrGuard: the file is member/snap/db of a data directory of Holdfast.
-	ErrGuard = errors.New("it is member/snap/db of a Holdfast member, which is a short text without data, so a copy of it is no backup: " +
+	ErrGuard = errors.New("it is member/snap/db of a Holdfast member, which is a placeholder without data, so a copy of it is not a backup: " +
 		"back up with \"etcdctl snapshot save\" or \"holdfast backup\"")
 	// ErrChecksum: the file has changed since it was written.
-	ErrChecksum = errors.New("its checksum does not match: it was changed or cut short; take another copy")
+	ErrChecksum = errors.New("its checksum does not match: it was modified or truncated; take another copy")
 	// ErrInUse: an etcd has the file open.
-	ErrInUse = errors.New("an etcd is running with it: stop that first, or save a snapshot of it and use that")
+	ErrInUse = errors.New("a running etcd is using it: stop that etcd first, or save a snapshot of it and use that")
 	// ErrNoChecksum: the file has no checksum, like a copy from a data directory.
-	ErrNoChecksum = errors.New("it has no checksum behind it, so it was not made by \"snapshot save\"; if it is a copy of a stopped member's file, use --skip-hash-check")
+	ErrNoChecksum = errors.New("it has no checksum at its end, so it was not made by \"snapshot save\"; if it is a copy of a stopped member's file, use --skip-hash-check")
 )
 
 // OpenOptions are the options of Open.
@@ -153,7 +153,7 @@ func checkMagic(path string) error {
 		return ErrGuard
 	}
 	if err != nil || binary.NativeEndian.Uint32(head[16:]) != boltMagic {
-		return fmt.Errorf("%w; if a program has packed or encrypted it, undo that first", ErrNotSnapshot)
+		return fmt.Errorf("%w; if a program has compressed or encrypted it, undo that first", ErrNotSnapshot)
 	}
 	return nil
 }

@@ -115,7 +115,7 @@ func (p *pages) read(number uint64) (kind, elements int, err error) {
 	kind = int(binary.NativeEndian.Uint16(p.page[8:]))
 	elements = int(binary.NativeEndian.Uint16(p.page[10:]))
 	if binary.NativeEndian.Uint64(p.page) != number || kind != pageBranch && kind != pageLeaf || kind == pageBranch && elements == 0 {
-		return 0, 0, errors.New("it is none of the tree's")
+		return 0, 0, errors.New("it is not a branch or leaf page")
 	}
 	if more := pageHead + elements*pageElement; more > len(p.page) {
 		p.page = slices.Grow(p.page[:0], more)[:more]
@@ -137,7 +137,7 @@ func (p *pages) bucket(at int64) (uint64, error) {
 		return 0, err
 	}
 	if binary.NativeEndian.Uint16(b[16+8:]) != pageLeaf {
-		return 0, errors.New("a small bucket is no leaf")
+		return 0, errors.New("an inline bucket is not a leaf page")
 	}
 	return 0, nil
 }

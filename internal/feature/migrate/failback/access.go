@@ -101,9 +101,9 @@ func (r *run) closeTarget(ctx context.Context) error {
 	switch own := here.users[root]; {
 	case t.enabled || r.User != "":
 	case here.enabled:
-		return errors.New("authentication is enabled at this cluster, and not at the etcd: choose the password that closes the etcd meanwhile, with --to-user=root:PASSWORD")
+		return errors.New("authentication is enabled at this cluster, and not at the etcd: choose the password that locks clients out of the etcd during the return, with --to-user=root:PASSWORD")
 	case own != nil && !own.noPassword && !t.takesHashes():
-		return errors.New("an etcd 3.4 cannot take over the password of the user root: name it with --to-user=root:PASSWORD")
+		return errors.New("an etcd 3.4 cannot import the password of the user root: name it with --to-user=root:PASSWORD")
 	}
 	if err := r.syncAccess(ctx, here); err != nil {
 		return err
@@ -126,7 +126,7 @@ func (r *run) closeTarget(ctx context.Context) error {
 		err = do(ctx, t.auth.AuthEnable, &pb.AuthEnableRequest{})
 	}
 	if err != nil {
-		return fmt.Errorf("close the etcd to other clients: %w", err)
+		return fmt.Errorf("lock other clients out of the etcd: %w", err)
 	}
 	return r.connect(ctx)
 }
@@ -146,7 +146,7 @@ func closedRoles(here *access, name string) []string {
 func (r *run) takesUsers(here *access) error {
 	for _, name := range slices.Sorted(maps.Keys(here.users)) {
 		if name != root && r.targetAccess.users[name] == nil && len(here.users[name].hash) > 0 && !r.target.takesHashes() {
-			return fmt.Errorf("an etcd 3.4 cannot take over the password of the new user %q: add that user at the etcd, with its password, or start the etcd from a new snapshot of this cluster", name)
+			return fmt.Errorf("an etcd 3.4 cannot import the password of the new user %q: add that user at the etcd, with its password, or start the etcd from a new snapshot of this cluster", name)
 		}
 	}
 	return nil
@@ -161,7 +161,7 @@ func (r *run) warnOfPasswords(here *access) {
 		}
 	}
 	if slices.Sort(kept); len(kept) > 0 {
-		r.Warn("an etcd 3.4 keeps the passwords that it has. If one of these users has a new one since, change it there too: %s", strings.Join(kept, ", "))
+		r.Warn("an etcd 3.4 keeps the passwords that it has. If one of these users has changed its password since, change it there too: %s", strings.Join(kept, ", "))
 	}
 	if own := here.users[root]; here.enabled && len(own.hash) == 0 && r.User != "" {
 		r.Warn("root has no password in this cluster, but keeps that of --to-user at the etcd")
@@ -181,7 +181,7 @@ func (r *run) syncAccess(ctx context.Context, here *access) error {
 			}
 		} else if name != root {
 			if err := r.setRoles(ctx, name, nil); err != nil {
-				return fmt.Errorf("close the etcd to the user %q: %w", name, err)
+				return fmt.Errorf("lock the user %q out of the etcd: %w", name, err)
 			}
 		}
 	}

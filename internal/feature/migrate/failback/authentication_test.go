@@ -33,7 +33,7 @@ func TestAuthentication(t *testing.T) {
 	}
 	anonymous := servertest.Client(t, e.Endpoint())
 	run("", "", "--to-user=root:PASSWORD")
-	run("ann", "hers", "cannot close the etcd")
+	run("ann", "hers", "cannot lock other clients out")
 	if _, err := anonymous.Get(servertest.Within(t), "a"); err != nil {
 		t.Fatalf("after the refusals the etcd is closed: %v", err)
 	}

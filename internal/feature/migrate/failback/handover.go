@@ -17,7 +17,7 @@ import (
 type UnfinishedError struct{ Cause error }
 
 func (e *UnfinishedError) Error() string {
-	return fmt.Sprintf("this cluster has given its keys back, but the return is not finished: run this command again at once: %v", e.Cause)
+	return fmt.Sprintf("this cluster has handed over to the etcd, but the return is not finished: run this command again at once: %v", e.Cause)
 }
 
 func (e *UnfinishedError) Unwrap() error { return e.Cause }
@@ -45,7 +45,7 @@ func (r *run) handOver(ctx context.Context) (result Result, err error) {
 	began := time.Now()
 	hold, err := call(ctx, r.follow.Hold, &holdfastpb.FollowHoldRequest{Target: r.target.cluster, MaxHoldNanoseconds: int64(r.MaxHold)})
 	if err != nil {
-		return result, fmt.Errorf("let the writes of this cluster wait: %w", withoutGRPCPrefix(err))
+		return result, fmt.Errorf("pause the writes of this cluster: %w", withoutGRPCPrefix(err))
 	}
 	final := hold.Header.Revision
 	last, err := r.lastChanges(ctx, final, began.Add(r.MaxHold))
@@ -54,7 +54,7 @@ func (r *run) handOver(ctx context.Context) (result Result, err error) {
 	} else if err = do(ctx, r.follow.HandOver, &holdfastpb.FollowHandOverRequest{Hold: hold.Hold, Target: r.target.cluster, Revision: final}); err != nil {
 		switch handed, known := r.handedOver(ctx, hold.Hold); {
 		case !known:
-			return result, fmt.Errorf("nobody knows whether this cluster has given its keys back: run this command again at once: %w", withoutGRPCPrefix(err))
+			return result, fmt.Errorf("it is unknown whether this cluster has handed over to the etcd: run this command again at once: %w", withoutGRPCPrefix(err))
 		case handed:
 			err = nil
 		}
@@ -125,7 +125,7 @@ func (r *run) resume(ctx context.Context) error {
 // finish opens the target after the cluster has handed over, and tells the cluster. last has the leases
 // and users of the cluster. finish gives up only if ctx ends or the target refuses the login.
 func (r *run) finish(ctx context.Context, last *holdfastpb.FollowBesideResponse) error {
-	r.Progress("opening the etcd")
+	r.Progress("opening the etcd to clients")
 	for open := false; ; sleep(ctx, pollInterval) {
 		var err error
 		if !open {
@@ -142,7 +142,7 @@ func (r *run) finish(ctx context.Context, last *holdfastpb.FollowBesideResponse)
 			}
 			err = fmt.Errorf("tell this cluster that the etcd accepts writes: %w", withoutGRPCPrefix(err))
 		} else {
-			err = fmt.Errorf("open the etcd: %w", withoutGRPCPrefix(err))
+			err = fmt.Errorf("open the etcd to clients: %w", withoutGRPCPrefix(err))
 		}
 		if ctx.Err() != nil {
 			return &UnfinishedError{err}
@@ -150,7 +150,7 @@ func (r *run) finish(ctx context.Context, last *holdfastpb.FollowBesideResponse)
 		if s, err := r.state(ctx); err == nil && !s.Opening { // an answer was lost, or another process was faster
 			return nil
 		}
-		r.warn("the return is not finished, and the step is tried again: %v", err)
+		r.warn("the return is not finished, retrying the step: %v", err)
 		if !open {
 			r.targetAccess = nil // nobody knows what the target has done
 			if err := r.connect(ctx); err != nil {

@@ -99,7 +99,7 @@ func (l *leases) keepAlive(ctx context.Context) {
 		case failing.IsZero():
 			failing = time.Now()
 		case ctx.Err() == nil && time.Since(failing) > warnAfter:
-			l.warn("the leases of the etcd could not be kept alive, which is tried again: %v", withoutGRPCPrefix(err))
+			l.warn("the leases of the etcd could not be kept alive; will retry: %v", withoutGRPCPrefix(err))
 		}
 		sleep(ctx, keepPause)
 	}
@@ -145,7 +145,7 @@ func (l *leases) checkForClients(ctx context.Context, at *target, due []*targetL
 			}
 			if t.observe(asked, time.Duration(a.TTL)*time.Second); t.straggler && !t.warned {
 				t.warned = true
-				l.warn("a client renews the lease %016x at the etcd, so it is kept alive in this cluster: give that client the addresses of this cluster", uint64(t.id))
+				l.warn("a client renews the lease %016x at the etcd, so it is kept alive in this cluster: point that client at this cluster", uint64(t.id))
 			}
 		})
 	}

@@ -30,7 +30,7 @@ func (r *run) awaitCutOver(ctx context.Context) (*holdfastpb.FollowStateResponse
 		case loginRefused(err):
 			return nil, err
 		case err != nil:
-			r.warn("%v; it is tried again", err)
+			r.warn("%v; will retry", err)
 		case s.State == "broken":
 			return nil, errors.New("this cluster can no longer follow the etcd, so it will not take over from it: " + s.Reason)
 		case s.State != following:
@@ -58,11 +58,11 @@ func (r *run) keepReady(ctx context.Context) (Result, error) {
 		case failing.IsZero():
 			failing = time.Now()
 		case time.Since(failing) > warnAfter:
-			r.warn("the etcd is not up to date, and this is tried again: %v", err)
+			r.warn("the etcd is not up to date; will retry: %v", err)
 		}
 	}
 	if _, count := r.leases.stragglers(); count > 0 {
-		r.warn("clients still renew %d of the leases at the etcd. These now end in this cluster, so others can take the locks of those clients: stop the etcd, or run this command again at once", count)
+		r.warn("clients still renew %d of the leases at the etcd. These leases will now expire in this cluster, so others can take the locks of those clients: stop the etcd, or run this command again at once", count)
 	}
 	return Result{Revision: r.at.Load()}, nil
 }

@@ -68,7 +68,7 @@ func (r *run) replay(ctx context.Context, next Revision) error {
 			}
 		}
 		if time.Since(began) > warnAfter {
-			r.warn("%v; it is tried again", err)
+			r.warn("%v; will retry", err)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func (r *run) replayOnce(ctx context.Context, next Revision) error {
 		}
 	}
 	if err != nil {
-		if err = fmt.Errorf("repeat revision %d at the etcd: %w", next.Number, err); refused(err) {
+		if err = fmt.Errorf("replay revision %d at the etcd: %w", next.Number, err); refused(err) {
 			return err
 		}
 	}

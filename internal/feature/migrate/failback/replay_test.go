@@ -38,7 +38,7 @@ func TestLimit(t *testing.T) {
 	}
 	fits := last
 	put(limit)
-	if _, err := Run(servertest.Within(t), options(t, s, e)); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("repeat revision %d ", last)) || !strings.Contains(err.Error(), "--max-request-bytes=9") {
+	if _, err := Run(servertest.Within(t), options(t, s, e)); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("replay revision %d ", last)) || !strings.Contains(err.Error(), "--max-request-bytes=9") {
 		t.Errorf("it ends with %v", err)
 	}
 	there := clientAs(t, e.Endpoint(), root, LockPassword)

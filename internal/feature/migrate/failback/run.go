@@ -94,7 +94,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 func runOnce(ctx context.Context, o Options) (result Result, err error) {
 	switch {
 	case o.User != "" && o.User != root:
-		return Result{}, fmt.Errorf("the user %q cannot close the etcd to other clients: only its user root can", o.User)
+		return Result{}, fmt.Errorf("the user %q cannot lock other clients out of the etcd: only its user root can", o.User)
 	case o.User != "" && o.Password == "":
 		return Result{}, errors.New("the password of root at the etcd must not be empty")
 	}
@@ -131,7 +131,7 @@ func runOnce(ctx context.Context, o Options) (result Result, err error) {
 	switch {
 	case !r.followsTarget(state):
 	case state.Opening && r.KeepReady:
-		return Result{}, errors.New("this cluster has given its keys back, but the return is not finished: run this command without --keep-ready at once")
+		return Result{}, errors.New("this cluster has handed over to the etcd, but the return is not finished: run this command without --keep-ready at once")
 	case state.Opening:
 		return Result{Revision: state.Header.Revision, Fronts: len(state.Endpoints) > 0}, r.resume(ctx)
 	case !r.KeepReady:
@@ -277,9 +277,9 @@ func (r *run) prepare(ctx context.Context, state *holdfastpb.FollowStateResponse
 	case err != nil:
 		return err
 	case expired != 0:
-		return fmt.Errorf("the lease %x has run out at the etcd, and would end as soon as that accepts changes: restart the members of the etcd, which gives all leases their whole time, and run this again at once", uint64(expired))
+		return fmt.Errorf("the lease %x has run out at the etcd, and would expire as soon as the etcd accepts changes: restart the members of the etcd, which resets all leases to their full TTL, and run this again at once", uint64(expired))
 	}
-	r.Progress("closing the etcd to other clients")
+	r.Progress("locking other clients out of the etcd")
 	if err := r.closeTarget(ctx); err != nil {
 		return err
 	}
@@ -300,7 +300,7 @@ func (r *run) prepare(ctx context.Context, state *holdfastpb.FollowStateResponse
 	return r.target.disarm(ctx, alarms)
 }
 
-var errHandedOver = errors.New("another process has given the keys back meanwhile")
+var errHandedOver = errors.New("another process has handed over to the etcd meanwhile")
 
 const following = "following" // the state of a cluster that follows the target, or another one
 

@@ -42,7 +42,7 @@ type target struct {
 type ForeignError struct{ Revision int64 }
 
 func (e *ForeignError) Error() string {
-	return fmt.Sprintf("the etcd has made revision %d by itself: somebody else has written there, or a lease has ended. Nothing has happened to this cluster. Start the etcd again from a new snapshot of this cluster", e.Revision)
+	return fmt.Sprintf("the etcd has made revision %d by itself: somebody else has written there, or a lease has expired. Nothing has happened to this cluster. Start the etcd again from a new snapshot of this cluster", e.Revision)
 }
 
 // handshake asks the target who it is.
@@ -54,7 +54,7 @@ func (t *target) handshake(ctx context.Context) error {
 		return rpctypes.Error(err)
 	}
 	if s.Leader == 0 {
-		return errors.New("it knows no leader")
+		return errors.New("it has no leader")
 	}
 	t.cluster, t.version = s.Header.ClusterId, s.Version
 	return nil

@@ -140,7 +140,7 @@ func (r *run) verifyHash(ctx context.Context) error {
 			return r.checkBothEmpty(ctx, at)
 		}
 	}
-	return errors.New("the hashes of all keys cannot be compared, because the history is compacted again and again: try again")
+	return errors.New("the hashes of all keys cannot be compared, because the history keeps being compacted: try again")
 }
 
 // checkBothEmpty returns errHash unless neither side has a key at a revision. An etcd's hash of no keys covers what it

@@ -102,7 +102,7 @@ func (f *Follower) obstacles(ctx context.Context) (found []string, err error) {
 	}
 	for _, id := range fences {
 		if !ownFence(now, id) {
-			add("At the source the alarm CORRUPT stands for member %x: it refuses writes already.", id)
+			add("The source has an active CORRUPT alarm for member %x: it already refuses writes.", id)
 		}
 	}
 	return found, nil
@@ -117,7 +117,7 @@ func ownFence(now *machine.Following, id uint64) bool {
 // cutOver serves the RPC CutOver: this cluster takes over the writes from the source, by the steps above.
 func (f *Follower) cutOver(ctx context.Context, q *holdfastpb.FollowCutOverRequest) (*holdfastpb.FollowCutOverResponse, error) {
 	if !f.cutOverMu.TryLock() {
-		return nil, errors.New("a cut-over is going on already")
+		return nil, errors.New("a cut-over is already in progress")
 	}
 	defer f.cutOverMu.Unlock()
 	// A new leader leaves an unfinished attempt to whoever holds the lock.
@@ -206,7 +206,7 @@ func (f *Follower) takeOver(ctx context.Context, hold time.Duration, watch int64
 		return f.Node.Follow(context.WithoutCancel(ctx), &command.Follow{Op: op, Epoch: now.Epoch, Attempt: attempt, Revision: final})
 	}
 	if err := order(command.OpenAttempt, 0); err != nil {
-		return nil, fmt.Errorf("open an attempt: %w", err)
+		return nil, fmt.Errorf("start a cut-over attempt: %w", err)
 	}
 	began := time.Now()
 	f.Logger.Info("taking over from the source: its writes are stopped", zap.Uint64("attempt", attempt))
@@ -233,7 +233,7 @@ func (f *Follower) takeOver(ctx context.Context, hold time.Duration, watch int64
 			return nil, fmt.Errorf("the source accepts writes again after %v: %w", time.Since(began).Round(time.Millisecond), err)
 		}
 		if _, leading := f.Node.ClusterTime(); !leading || errors.Is(abort, node.ErrStopped) {
-			return nil, fmt.Errorf("another member leads, and finishes or aborts the attempt: %w", err)
+			return nil, fmt.Errorf("another member is now the leader, and will finish or abort the attempt: %w", err)
 		}
 		sleep(context.WithoutCancel(ctx), retryPause)
 	}
@@ -296,7 +296,7 @@ func (f *Follower) unfence(ctx context.Context, _ *holdfastpb.FollowUnfenceReque
 		return nil, ErrNoSource
 	}
 	if !f.cutOverMu.TryLock() {
-		return nil, errors.New("a cut-over is going on; it lowers the fence itself if it fails")
+		return nil, errors.New("a cut-over is in progress; if it fails, it unblocks the source's writes by itself")
 	}
 	defer f.cutOverMu.Unlock()
 	now := f.Node.Following()
@@ -337,7 +337,7 @@ func (f *Follower) endAttempt(ctx context.Context, now *machine.Following) error
 	defer r.Close()
 	lowered, err := f.lowerAbortedFences(ctx, r)
 	if len(lowered) > 0 {
-		f.Logger.Warn("the source accepts writes again: attempts to take over had stopped them", zap.Int("fences", len(lowered)))
+		f.Logger.Warn("the source accepts writes again: earlier cut-over attempts had blocked them", zap.Int("fences", len(lowered)))
 	}
 	return err
 }
@@ -351,7 +351,7 @@ func (f *Follower) abortOpen(ctx context.Context, now *machine.Following) error 
 	if err := f.Node.Follow(ctx, &c); err != nil {
 		return fmt.Errorf("abort attempt %d to take over: %w", now.Open, err)
 	}
-	f.Logger.Warn("an attempt to take over was not finished, and is aborted", zap.Uint64("attempt", now.Open))
+	f.Logger.Warn("aborted an unfinished cut-over attempt", zap.Uint64("attempt", now.Open))
 	return nil
 }
 

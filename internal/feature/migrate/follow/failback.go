@@ -41,9 +41,9 @@ const (
 )
 
 var (
-	errOpening  = errors.New("this cluster has given its keys back, but the etcd accepts no writes yet: run \"holdfast follow return\" again")
+	errOpening  = errors.New("this cluster has handed over to the etcd, but the etcd accepts no writes yet: run \"holdfast follow return\" again")
 	errHeld     = errors.New("another \"holdfast follow return\" is about to finish, or another cluster takes over from this one")
-	errHoldOver = errors.New("the writes of this cluster go on: the time for them to wait is over, or another member leads")
+	errHoldOver = errors.New("this cluster has resumed writes: the hold has expired, or the leader has changed")
 )
 
 // hold serves the RPC Hold, step 1 above: it makes all writes wait.
@@ -64,7 +64,7 @@ func (f *Follower) hold(ctx context.Context, q *holdfastpb.FollowHoldRequest) (*
 	defer f.holdMu.Unlock()
 	f.held = heldWrites{command.HoldOf(Random()), time.Now().Add(min(max(time.Duration(q.MaxHoldNanoseconds), minHold), maxHold))}
 	if err := f.Node.Follow(ctx, &command.Follow{Op: command.RaiseFence, Fence: f.held.id}); err != nil {
-		return nil, fmt.Errorf("let the writes wait: %w", err)
+		return nil, fmt.Errorf("pause writes: %w", err)
 	}
 	return &holdfastpb.FollowHoldResponse{Header: f.header(), Hold: f.held.id, Fronts: f.source != nil}, nil
 }
@@ -111,7 +111,7 @@ func (f *Follower) handOver(ctx context.Context, q *holdfastpb.FollowHandOverReq
 		return nil, fmt.Errorf("hand over to the etcd: %w", err)
 	}
 	f.failback.forget()
-	f.Logger.Info("this cluster has given its keys back, and follows", zap.Stringer("cluster", begin.Source), zap.Int64("revision", q.Revision))
+	f.Logger.Info("this cluster has handed over to the etcd, and now follows it", zap.Stringer("cluster", begin.Source), zap.Int64("revision", q.Revision))
 	return &holdfastpb.FollowHandOverResponse{Header: f.header()}, nil
 }
 
@@ -123,13 +123,13 @@ func (f *Follower) release(ctx context.Context, q *holdfastpb.FollowReleaseReque
 	case q.Hold == 0 && now.Opening():
 		opened := command.Follow{Op: command.AbortAttempt, Epoch: now.Epoch, Attempt: 1}
 		if err := f.Node.Follow(ctx, &opened); err != nil {
-			return nil, fmt.Errorf("say that the etcd accepts writes: %w", err)
+			return nil, fmt.Errorf("record that the etcd accepts writes: %w", err)
 		}
 	case command.IsHold(q.Hold):
 		f.holdMu.Lock()
 		defer f.holdMu.Unlock()
 		if err := f.Node.Follow(ctx, &command.Follow{Op: command.LowerFence, Fence: q.Hold}); err != nil {
-			return nil, fmt.Errorf("let the writes go on: %w", err)
+			return nil, fmt.Errorf("resume writes: %w", err)
 		}
 	}
 	return &holdfastpb.FollowReleaseResponse{Header: f.header()}, nil
@@ -148,7 +148,7 @@ func (f *Follower) endHolds(ctx context.Context) {
 				continue
 			}
 			if err := f.Node.Follow(ctx, &command.Follow{Op: command.LowerFence, Fence: fence}); err == nil {
-				f.Logger.Warn("writes go on: the keys were not given back in time")
+				f.Logger.Warn("resuming writes: the handover to the etcd did not finish in time")
 			}
 		}
 		f.holdMu.Unlock()

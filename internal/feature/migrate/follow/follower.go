@@ -159,7 +159,7 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 		case isBroken:
 			f.markBroken(ctx, following, b.Reason)
 		default:
-			f.Logger.Warn("could not follow the source; it is tried again", zap.Error(err), zap.Duration("after", pause))
+			f.Logger.Warn("could not follow the source; will retry", zap.Error(err), zap.Duration("after", pause))
 			f.recordSourceError(err)
 		}
 		if time.Since(began) > source.MaxBackoff {
@@ -223,7 +223,7 @@ func (f *Follower) markBroken(ctx context.Context, following *machine.Following,
 	f.Logger.Error("this cluster can no longer follow the source; make a new copy", zap.String("reason", reason))
 	reason = reason[:min(len(reason), command.MaxReasonBytes)]
 	if err := f.Node.Follow(ctx, &command.Follow{Op: command.FollowBroken, Epoch: following.Epoch, Reason: []byte(reason)}); err != nil && ctx.Err() == nil {
-		f.Logger.Warn("could not record that; it is tried again", zap.Error(err))
+		f.Logger.Warn("could not record that following has stopped; will retry", zap.Error(err))
 	}
 }
 

@@ -124,6 +124,6 @@ func (g *sourceGuard) keepFence(ctx context.Context, r *source.Remote) error {
 			return err
 		}
 	}
-	g.Logger.Error("the source accepted writes although this cluster has taken over; it is stopped again", zap.String("source", r.Endpoint))
+	g.Logger.Error("the source accepted writes although this cluster has taken over; its writes are blocked again", zap.String("source", r.Endpoint))
 	return r.RaiseFence(ctx, fence)
 }

@@ -80,7 +80,7 @@ func (f *Follower) verifyAfterReconnect(ctx context.Context, changes *source.Str
 		}
 		switch {
 		case err != nil && ctx.Err() == nil:
-			f.Logger.Warn("could not compare the keys with the source after a new connection; it is tried again", zap.Error(err))
+			f.Logger.Warn("could not compare the keys with the source after a new connection; will retry", zap.Error(err))
 			sleep(ctx, source.MaxBackoff)
 		case difference != "":
 			return source.Broken("%s: the source was restored from a backup, or its data is damaged", difference)

@@ -22,7 +22,7 @@ const keepInterval = 500 * time.Millisecond
 func (f *Follower) keepLeases(ctx context.Context, r *source.Remote) {
 	for sleep(ctx, keepInterval); ctx.Err() == nil; sleep(ctx, keepInterval) {
 		if _, err := r.KeepAlive(ctx, f.leaseIDs()); err != nil && ctx.Err() == nil {
-			f.Logger.Warn("could not keep the leases of the source alive; it is tried again", zap.Error(err))
+			f.Logger.Warn("could not keep the leases of the source alive; will retry", zap.Error(err))
 		}
 	}
 }

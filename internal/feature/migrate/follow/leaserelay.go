@@ -139,7 +139,7 @@ func (s *leaseRelay) tick(ctx context.Context, r *source.Remote) error {
 	if len(ids) > 0 {
 		c := command.Command{Kind: command.KindLeaseRenew, AuthRevision: command.ByMember, Payload: command.AppendLeaseRenew(nil, &command.LeaseRenew{IDs: ids})}
 		if _, err := s.Node.Propose(context.WithoutCancel(ctx), c); err != nil {
-			s.Logger.Warn("could not renew leases that were renewed at the source; it is tried again", zap.Error(err))
+			s.Logger.Warn("could not renew leases that were renewed at the source; will retry", zap.Error(err))
 			for _, id := range ids {
 				s.leases[id].term = 0
 			}
@@ -208,7 +208,7 @@ func (s *leaseRelay) checkLease(ctx context.Context, r *source.Remote, l *source
 		l.renewed = before // a failback renews all leases, so no client is named
 	}
 	if before.IsZero() && !l.renewed.IsZero() {
-		s.Logger.Warn("a client renews its lease at the source, which accepts no writes: give it the addresses of this cluster", zap.Stringer("lease", l.id))
+		s.Logger.Warn("a client renews its lease at the source, which accepts no writes: point the client at this cluster", zap.Stringer("lease", l.id))
 	}
 	if there {
 		// An etcd does not answer if the lease has just run out.

@@ -31,7 +31,7 @@ func (f *Follower) replaceLost(ctx context.Context, force bool) (*holdfastpb.Fol
 	}
 	c := command.Follow{Op: command.OpenAttempt, Epoch: now.Epoch, Attempt: now.Last + 1}
 	if err := f.Node.Follow(ctx, &c); err != nil {
-		return nil, fmt.Errorf("open an attempt: %w", err)
+		return nil, fmt.Errorf("start a cut-over attempt: %w", err)
 	}
 	c.Op, c.Raise = command.CutOver, lostRaise
 	for {
@@ -75,7 +75,7 @@ func (f *Follower) mustBeLost(ctx context.Context, force bool) error {
 			}
 		}
 		if !force && hasNoLeader(err) {
-			return fmt.Errorf("the source may not be lost: %s runs without a leader, and accepts writes again when it finds a majority; "+
+			return fmt.Errorf("the source may not be lost: %s runs without a leader, and accepts writes again when it regains quorum; "+
 				"stop it, or add --force", f.source.Options().Endpoints[at].String())
 		}
 		if !force && refusesLogin(err) {

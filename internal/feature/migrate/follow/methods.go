@@ -13,7 +13,7 @@ import (
 )
 
 // ErrNoSource means that this member, which leads, has no --follow.
-var ErrNoSource = errors.New("the member that leads has no --follow, so it cannot reach the source: set it there, or let another member lead (holdfast move-leader)")
+var ErrNoSource = errors.New("the leader has no --follow, so it cannot reach the source: set it there, or transfer leadership (holdfast move-leader)")
 
 // unknownMethodPrefix begins the answer to a method that the leader does not have. Earlier versions say the same.
 const unknownMethodPrefix = "this member knows no question"

@@ -57,7 +57,7 @@ func (f *Follower) poll(ctx context.Context, changes *source.Stream, following *
 			f.recordSourceError(err)
 			if text := err.Error(); text != warned {
 				warned = text
-				f.Logger.Warn("could not ask the source; it is tried again", zap.Error(err))
+				f.Logger.Warn("could not query the source; will retry", zap.Error(err))
 			}
 		} else {
 			warned = ""

@@ -14,7 +14,7 @@ func (f *Follower) Attach(n *node.Node) {
 	f.Node = proposer{n}
 	n.HandleCall(node.CallFollow, func(ctx context.Context, method string, request []byte) ([]byte, error) {
 		if _, leading := n.ClusterTime(); !leading {
-			return nil, errors.New("the member that was asked does not lead: try again")
+			return nil, errors.New("the member that was asked is not the leader: try again")
 		}
 		return f.Answer(ctx, method, request)
 	})
@@ -31,7 +31,7 @@ func (n proposer) AskLeader(ctx context.Context, method string, request []byte) 
 	}
 	leader := n.Status().Leader
 	if leader == 0 || leader == n.MemberID() {
-		return nil, errors.New("no member leads at the moment: try again")
+		return nil, errors.New("there is no leader at the moment: try again")
 	}
 	return n.Transport.Call(ctx, leader, method, request)
 }

@@ -109,11 +109,11 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		return prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
 	}
 	m := &Metrics{
-		behind:  gauge("holdfast_follow_behind_revisions", "How many revisions the source has that this cluster lacks, if this member leads."),
-		lag:     gauge("holdfast_follow_lag_seconds", "For how long the source has had a revision that this cluster lacks, if this member leads."),
-		spooled: gauge("holdfast_follow_spool_bytes", "Bytes of changes of the source that wait in files of this member."),
-		failing: gauge("holdfast_follow_failing", "Whether this member leads and cannot follow the source at the moment: 1 or 0."),
-		broken:  gauge("holdfast_follow_broken", "Whether this cluster can no longer become equal to the source, so that a new copy is needed: 1 or 0."),
+		behind:  gauge("holdfast_follow_behind_revisions", "How many revisions the source has that this cluster lacks; reported by the leader."),
+		lag:     gauge("holdfast_follow_lag_seconds", "How long the source has had a revision that this cluster lacks; reported by the leader."),
+		spooled: gauge("holdfast_follow_spool_bytes", "Bytes of the source's changes that are spooled on this member's disk."),
+		failing: gauge("holdfast_follow_failing", "Whether this member is the leader and cannot follow the source at the moment: 1 or 0."),
+		broken:  gauge("holdfast_follow_broken", "Whether this cluster can no longer catch up with the source, so that a new copy is needed: 1 or 0."),
 	}
 	r.MustRegister(m.behind, m.lag, m.spooled, m.failing, m.broken)
 	return m

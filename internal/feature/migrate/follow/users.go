@@ -37,7 +37,7 @@ func (f *Follower) pollUsers(ctx context.Context, copyChanges func() error) erro
 		if err := copyChanges(); errors.Is(err, machine.ErrEpoch) {
 			return err
 		} else if err != nil && ctx.Err() == nil {
-			f.Logger.Warn("could not compare users and roles with the source; it is tried again", zap.Error(err), zap.Duration("after", usersInterval))
+			f.Logger.Warn("could not compare users and roles with the source; will retry", zap.Error(err), zap.Duration("after", usersInterval))
 		}
 		if sleep(ctx, usersInterval); ctx.Err() != nil {
 			return ctx.Err()

@@ -156,7 +156,7 @@ const retryPause = 20 * time.Millisecond
 var final = []error{machine.ErrEpoch, machine.ErrDiffers, machine.ErrLeaseNotFound, command.ErrReplay}
 
 // errNotLeading means that another member leads, and follows the source from there on.
-var errNotLeading = errors.New("this member does not lead")
+var errNotLeading = errors.New("this member is not the leader")
 
 // notify wakes the receiver of c, unless a wake-up is pending.
 func notify(c chan struct{}) {

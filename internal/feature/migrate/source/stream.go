@@ -91,7 +91,7 @@ func (f *Stream) Close() {
 	f.end()
 	<-f.ended
 	if err := f.Spool.Close(); err != nil {
-		f.log.Warn("could not remove the changes that were kept", zap.Error(err))
+		f.log.Warn("could not remove the spooled changes", zap.Error(err))
 	}
 }
 
@@ -158,7 +158,7 @@ func (f *Stream) run(ctx context.Context, r *Remote, w *Watch, stop context.Canc
 			}
 			if !logged {
 				logged = true
-				f.log.Warn("the connection to the source is lost; it is tried again", zap.Error(err))
+				f.log.Warn("the connection to the source is lost; will retry", zap.Error(err))
 			}
 			sleep(ctx, pause)
 			pause = min(2*pause, MaxBackoff)

@@ -134,7 +134,7 @@ func (s *search) checkAtEnd(ctx context.Context) error {
 		return s.checkUsers(ctx) // a release that writes no progress records
 	}
 	if s.want.Time.Sub(known) > slack+progressSlack {
-		return &AfterError{s.last, fmt.Errorf("%w: it knows nothing after %s; the nearest state is its last, %s", ErrOutOfRange, timetext.Format(known), s.last.describe())}
+		return &AfterError{s.last, fmt.Errorf("%w: it has no data after %s; the nearest state is its last, %s", ErrOutOfRange, timetext.Format(known), s.last.describe())}
 	}
 	return s.checkUsers(ctx)
 }

@@ -134,7 +134,7 @@ func Related(all []Summary, one int) (related []Summary) {
 type ChoiceError struct{ Lines []Summary }
 
 func (e *ChoiceError) Error() string {
-	return fmt.Sprintf("%d lines of the archive could be meant", len(e.Lines))
+	return fmt.Sprintf("the archive has %d lines that match", len(e.Lines))
 }
 
 // Choose returns the line that has a state, if that is beyond doubt. It is so if all lines are related, and only one of them
@@ -195,7 +195,7 @@ func CheckAlone(all []Summary, own string, now time.Time) error {
 	for _, s := range all {
 		predecessor := s.End.Before(all[i].Began) && slices.ContainsFunc(related, func(r Summary) bool { return r.Line.Folder == s.Line.Folder })
 		if s.Line.Folder != own && !predecessor && s.Alive(now) {
-			return fmt.Errorf("another cluster writes into the same place, in the folder %s (%v); give each cluster its own --archive. This cluster's folder is %s",
+			return fmt.Errorf("another cluster writes to the same location, in the folder %s (%v); give each cluster its own --archive. This cluster's folder is %s",
 				s.Line.Folder, s, own)
 		}
 	}

@@ -16,11 +16,11 @@ import (
 // The errors of this package.
 var (
 	// ErrDamaged means that a file is not what was written.
-	ErrDamaged = errors.New("it is damaged: it was changed or cut short")
+	ErrDamaged = errors.New("it is damaged: it was modified or truncated")
 	// ErrNewer means that a file was written by a later version of this program.
 	ErrNewer = errors.New("it was written by a newer version of Holdfast; use that version or a later one")
 	// ErrNotArchive means that a file is something else.
-	ErrNotArchive = errors.New("it is no file of an archive")
+	ErrNotArchive = errors.New("it is not an archive file")
 )
 
 const (
@@ -108,7 +108,7 @@ func decodeHead(b []byte) (h Head, moments int, err error) {
 	}
 	format := binary.BigEndian.Uint32(b[len(magic):])
 	if format < 1 || (format == encryptedVersion || format > plausibleVersion) && checksumMatchesKnownVersion(b) {
-		return h, 0, fmt.Errorf("%w: the version in its head is wrong", ErrDamaged)
+		return h, 0, fmt.Errorf("%w: the version in its header is wrong", ErrDamaged)
 	}
 	if format == encryptedVersion {
 		return h, 0, errKeyObjectsLost
@@ -117,7 +117,7 @@ func decodeHead(b []byte) (h Head, moments int, err error) {
 		return h, 0, fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, format, encryptedVersion)
 	}
 	if len(b) < headLen || crc32.Checksum(b[:headLen-4], castagnoli) != binary.BigEndian.Uint32(b[headLen-4:]) {
-		return h, 0, fmt.Errorf("%w: the checksum of its head does not match", ErrDamaged)
+		return h, 0, fmt.Errorf("%w: the checksum of its header does not match", ErrDamaged)
 	}
 	b = b[len(magic)+4:]
 	u64 := func(i int) uint64 { return binary.BigEndian.Uint64(b[5+8*i:]) }
@@ -130,7 +130,7 @@ func decodeHead(b []byte) (h Head, moments int, err error) {
 	}
 	moments = int(binary.BigEndian.Uint32(b[5+3*8:]))
 	if h.Level > Base || moments > maxMoments {
-		return h, 0, fmt.Errorf("%w: its head cannot be true", ErrDamaged)
+		return h, 0, fmt.Errorf("%w: its header is inconsistent", ErrDamaged)
 	}
 	return h, moments, nil
 }
@@ -173,7 +173,7 @@ func appendMoments(dst []byte, moments []Moment) []byte {
 
 // decodeMoments reads what appendMoments writes, and checks that the moments are in order.
 func decodeMoments(b []byte) ([]Moment, error) {
-	damaged := fmt.Errorf("%w: its list of moments is not what was written", ErrDamaged)
+	damaged := fmt.Errorf("%w: its list of timestamps is damaged", ErrDamaged)
 	end := len(b) - 4
 	if end < 1 || crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]) {
 		return nil, damaged

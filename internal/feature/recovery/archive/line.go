@@ -102,7 +102,7 @@ func (l *Line) FilesAfter(ctx context.Context, level Level, last File) ([]File, 
 func (l *Line) Open(ctx context.Context, f *File) (*Reader, error) {
 	r, err := NewReader(objstore.NewReader(ctx, l.Objects(), l.Path(f)))
 	if err == nil && (r.Head.Level != f.Level || r.Head.After != f.After || r.Moments[len(r.Moments)-1].Point != f.Until) {
-		err = fmt.Errorf("%w: its head does not fit its name", ErrDamaged)
+		err = fmt.Errorf("%w: its header does not match its name", ErrDamaged)
 	}
 	if errors.Is(err, ErrNotArchive) { // the name says that it was one
 		err = fmt.Errorf("%w: its beginning is missing or wrong", ErrDamaged)

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrMixed means that the files of a line (the folder of one cluster) record different histories.
-var ErrMixed = errors.New("two clusters with different pasts have written into this line")
+var ErrMixed = errors.New("two clusters with different histories have written into this line")
 
 // CheckUnmixed returns ErrMixed if files of different writers disagree about the changes between two points. It reads only
 // files that overlap, which are few. It ignores unusable ones.

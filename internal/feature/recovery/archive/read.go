@@ -82,7 +82,7 @@ func (r *Reader) next() bool {
 		shared = nil // the first row of a block has its whole key
 	}
 	if !r.decode(shared) || r.rows > 0 && before.compare(&r.row) >= 0 {
-		r.err = fmt.Errorf("%w: a row is not what was written", ErrDamaged)
+		r.err = fmt.Errorf("%w: a row is damaged", ErrDamaged)
 		return false
 	}
 	r.rows++
@@ -235,7 +235,7 @@ func (r *Reader) readEnd() {
 		return
 	}
 	if crc32.Checksum(b[:20], castagnoli) != binary.BigEndian.Uint32(b[20:]) || binary.BigEndian.Uint64(b[4:]) != r.rows || binary.BigEndian.Uint64(b[12:]) != r.in.n {
-		r.err = fmt.Errorf("%w: its end does not fit", ErrDamaged)
+		r.err = fmt.Errorf("%w: its footer does not match its contents", ErrDamaged)
 		return
 	}
 	if r.err = r.checkEOF(); r.err == nil {
@@ -246,7 +246,7 @@ func (r *Reader) readEnd() {
 func (r *Reader) checkEOF() error {
 	n, err := r.in.Read(make([]byte, 1))
 	if n > 0 {
-		return fmt.Errorf("%w: something stands behind its end", ErrDamaged)
+		return fmt.Errorf("%w: it has trailing data", ErrDamaged)
 	}
 	if errors.Is(err, io.EOF) {
 		return nil
@@ -279,7 +279,7 @@ func (r *Reader) checkFooter() error {
 	want.length = r.in.n
 	t, ok := decodeFooter(b)
 	if want.completeFrom = t.completeFrom; !ok || t != want {
-		return fmt.Errorf("%w: its end does not fit", ErrDamaged)
+		return fmt.Errorf("%w: its footer does not match its contents", ErrDamaged)
 	}
 	return r.checkEOF()
 }

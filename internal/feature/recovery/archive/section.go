@@ -180,7 +180,7 @@ func FilesTo(files []File, to Point) ([]File, error) {
 		if !at.Before(to) {
 			return chain, nil
 		}
-		notFound = fmt.Errorf("%w: nothing leads from revision %d to revision %d", ErrGap, at.Revision, to.Revision)
+		notFound = fmt.Errorf("%w: no files cover the changes from revision %d to revision %d", ErrGap, at.Revision, to.Revision)
 		if !slices.ContainsFunc(files, func(f File) bool { return f.Until.Revision > at.Revision }) {
 			notFound = fmt.Errorf("%w: its last revision is %d", ErrOutOfRange, at.Revision)
 		}

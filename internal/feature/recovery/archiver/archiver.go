@@ -252,7 +252,7 @@ func (a *Archiver) writeFinalPart() {
 		}
 	}()
 	if err := a.write(ctx, true); err != nil {
-		a.Logger.Warn("the last changes are not in the archive yet; they are written when a member leads again", zap.Error(err))
+		a.Logger.Warn("the last changes are not in the archive yet; they will be written when there is a leader again", zap.Error(err))
 	}
 }
 
@@ -281,7 +281,7 @@ func (a *Archiver) reportOutage(err error, leading bool) {
 		f.logged = true
 		what := "the archive cannot be read"
 		if leading {
-			what = "the archive cannot be written; it is tried again, and what changes meanwhile is written later"
+			what = "the archive cannot be written; will retry, and will then write the changes made meanwhile"
 		}
 		a.Logger.Warn(what, zap.String("archive", a.Location), zap.Duration("since", now-f.since), zap.Error(err))
 	}

@@ -74,7 +74,7 @@ func TestCopy(t *testing.T) {
 					if got, err := keysIn(one.archiver.Line()); got != want {
 						t.Errorf("a line has %q, %v; want %q", got, err, want)
 					}
-					if said := one.archiver.Report().Failure; !one.failing() || !strings.Contains(said, "another cluster writes into the same place") {
+					if said := one.archiver.Report().Failure; !one.failing() || !strings.Contains(said, "another cluster writes to the same location") {
 						t.Errorf("the report says %q", said)
 					}
 				}

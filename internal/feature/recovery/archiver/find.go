@@ -178,7 +178,7 @@ func (a *Archiver) abandonLine(t *lineWriter) error {
 	if err := AbandonLine(a.Node.DB()); err != nil {
 		return err
 	}
-	a.Logger.Error("a cluster with another past has written into the line of this one, probably a copy of a member's disk; give it another --archive",
+	a.Logger.Error("a cluster with a different history has written into the line of this one, probably a copy of a member's disk; give it another --archive",
 		zap.String("archive", a.Location), zap.String("line", t.line.Folder))
 	a.stopWriting()
 	a.mark, a.lineWriter = 0, nil
@@ -237,7 +237,7 @@ var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 )
 
-var errMissing = errors.New("the archive is not there")
+var errMissing = errors.New("the archive is missing")
 
 // abandonKey is that of a local record without a value. While it is there, the member continues no line.
 var abandonKey = store.LocalKey("archive-leave")
@@ -254,7 +254,7 @@ func updateLocal(db *store.DB, do func() error) (err error) {
 		return err
 	}
 	defer db.Leave()
-	return store.WrapRead("note where the archive is", do())
+	return store.WrapRead("record the archive's position", do())
 }
 
 // readLocal returns a local record.
@@ -264,7 +264,7 @@ func (a *Archiver) readLocal(key []byte) (value []byte, there bool, err error) {
 		return nil, false, nil
 	}
 	if err != nil {
-		return nil, false, store.WrapRead("read where the archive is", err)
+		return nil, false, store.WrapRead("read the archive's position", err)
 	}
 	defer closer.Close()
 	return slices.Clone(value), true, nil
@@ -328,5 +328,5 @@ func (a *Archiver) checkMounted(ctx context.Context) error {
 	if slices.ContainsFunc(entries, func(e objstore.Entry) bool { return e.Name == folder }) {
 		return nil
 	}
-	return fmt.Errorf("%w: %s has no folder %s, where this cluster has written before; mount it, or make an empty folder of that name to begin anew", errMissing, a.Location, folder)
+	return fmt.Errorf("%w: %s has no folder %s, where this cluster has written before; mount it, or make an empty folder of that name to start a new archive", errMissing, a.Location, folder)
 }

@@ -95,9 +95,9 @@ func (a *Archiver) runMaintenance(ctx context.Context) {
 		case err == nil:
 			a.setProblem(problemMaintenance, nil)
 		case failed:
-			a.setProblem(problemMaintenance, fmt.Errorf("its files cannot be tidied: %w", err))
+			a.setProblem(problemMaintenance, fmt.Errorf("its files cannot be merged or cleaned up: %w", err))
 		default:
-			a.Logger.Warn("could not tidy the archive; it is tried again", zap.String("archive", a.Location), zap.Error(err))
+			a.Logger.Warn("could not merge or clean up the archive's files; will retry", zap.String("archive", a.Location), zap.Error(err))
 		}
 		failed = err != nil
 	}
@@ -287,7 +287,7 @@ func (a *Archiver) removeLeftovers(ctx context.Context, line *archive.Line, reco
 	}
 	for level := archive.Part; level <= archive.Base; level++ {
 		if err := a.ObjectStore.Clean(ctx, line.Folder+"/"+level.Folder(), a.Clock.Wall().Add(-baseInterval)); err != nil {
-			return fmt.Errorf("remove what was never completed: %w", err)
+			return fmt.Errorf("remove incomplete uploads: %w", err)
 		}
 	}
 	return nil

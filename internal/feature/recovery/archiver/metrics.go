@@ -30,13 +30,13 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		bytes: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "holdfast_archive_written_bytes_total", Help: "Bytes that this member has written to the archive."}),
 		gaps: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "holdfast_archive_gaps_total", Help: "How often changes were lost for the archive, because they were compacted before this member could write them, or were too large."}),
+			Name: "holdfast_archive_gaps_total", Help: "How often changes were left out of the archive, because they were compacted before this member could write them, or were too large."}),
 		spool: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "holdfast_archive_spool_bytes", Help: "Bytes on this member's disk that wait for the archive."}),
 		trial: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "holdfast_archive_trial_time_seconds", Help: "When the archive was last compared with the store, in seconds since 1970, as far as this member knows."}),
 		trialFailed: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "holdfast_archive_trial_failed", Help: "Whether the last trial of the archive that this member knows of has failed: 1 or 0."}),
+			Name: "holdfast_archive_trial_failed", Help: "Whether the last trial restore of the archive that this member knows of has failed: 1 or 0."}),
 	}
 	r.MustRegister(m.revision, m.time, m.failing, m.bytes, m.gaps, m.spool, m.trial, m.trialFailed)
 	return m

@@ -35,7 +35,7 @@ func (a *Archiver) spoolView(ctx context.Context, t *lineWriter, v *view) error 
 	defer func() { t.spooling = false }()
 	if err := a.writeView(ctx, t, v); err != nil {
 		if !a.spoolErrorLogged {
-			a.Logger.Warn("the archive is away, and its changes cannot be kept in the spool", zap.Error(err))
+			a.Logger.Warn("the archive is unavailable, and changes cannot be kept in the spool", zap.Error(err))
 		}
 		a.spoolErrorLogged = true
 		a.setSpoolStatus(fmt.Sprintf("; changes are not kept for it either, and those that are compacted now will be missing: %v", err))
@@ -59,7 +59,7 @@ func (a *Archiver) put(ctx context.Context, t *lineWriter, name string, content 
 		return fmt.Errorf("%w: it has %d bytes and may have %d; see --archive-spool", errSpoolFull, used, a.SpoolBytes)
 	}
 	if int64(len(content)) > a.Node.SpareDiskBytes() { // never may the archive be the reason why writes are refused
-		return fmt.Errorf("%w: the disk has hardly more room than --min-free-bytes keeps free", errSpoolFull)
+		return fmt.Errorf("%w: free disk space is close to --min-free-bytes", errSpoolFull)
 	}
 	if err := a.writeAbout(ctx, a.Spool, t.line.Folder); err != nil {
 		return err
@@ -122,9 +122,9 @@ func (a *Archiver) drainSpool(ctx context.Context) error {
 			err = a.uploadSpooled(ctx, &line, target, &files[i])
 		}
 		if err != nil {
-			return fmt.Errorf("move what waits for the archive: %w", err)
+			return fmt.Errorf("upload the spool to the archive: %w", err)
 		}
-		a.Logger.Info("the archive has what has changed while it was away", zap.String("line", target.Folder), zap.Int("files", len(files)))
+		a.Logger.Info("the archive has caught up with the changes made while it was unavailable", zap.String("line", target.Folder), zap.Int("files", len(files)))
 	}
 	a.spoolPending.Store(false)
 	a.Metrics.spool.Set(0)
@@ -169,7 +169,7 @@ func (a *Archiver) beginOffline(ctx context.Context) error {
 	}
 	defer v.close()
 	a.lineWriter = &lineWriter{line: archive.Line{ObjectStore: a.ObjectStore, Folder: folder}, mark: a.mark, at: archive.Point{Revision: max(v.completeFrom, 1)}, unverified: true}
-	a.Logger.Info("the archive is away; changes are kept in the spool", zap.String("line", folder), zap.Int64("after-revision", int64(a.lineWriter.at.Revision)))
+	a.Logger.Info("the archive is unavailable; changes are kept in the spool", zap.String("line", folder), zap.Int64("after-revision", int64(a.lineWriter.at.Revision)))
 	return nil
 }
 

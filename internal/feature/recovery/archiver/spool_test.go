@@ -163,7 +163,7 @@ func TestSpoolIsFull(t *testing.T) {
 		said   string
 	}{
 		"bound": {func(c *Config) { c.SpoolBytes = 1000 }, "and may have 1000; see --archive-spool"},
-		"disk":  {func(c *Config) { c.Node = cramped{c.Node} }, "--min-free-bytes keeps free"},
+		"disk":  {func(c *Config) { c.Node = cramped{c.Node} }, "close to --min-free-bytes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

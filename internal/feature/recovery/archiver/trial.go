@@ -22,7 +22,7 @@ import (
 
 const trialInterval = 24 * time.Hour
 
-var errTrial = errors.New("the archive has not what the store has")
+var errTrial = errors.New("the archive differs from the store")
 
 // runTrialIfDue runs the daily test restore. After a failure it writes a new base, so that later states can be restored again.
 func (a *Archiver) runTrialIfDue(ctx context.Context, line *archive.Line) error {
@@ -51,11 +51,11 @@ func (a *Archiver) runTrialIfDue(ctx context.Context, line *archive.Line) error 
 		}
 	}
 	if err != nil && t.Failure == "" {
-		return fmt.Errorf("try the archive: %w", err)
+		return fmt.Errorf("run the archive's trial restore: %w", err)
 	}
 	a.Metrics.setTrial(t)
 	if t.Failure != "" {
-		a.Logger.Error("the archive has failed its daily trial, and a new base is written", zap.String("archive", a.Location), zap.String("line", line.Folder),
+		a.Logger.Error("the archive has failed its daily trial restore; writing a new base", zap.String("archive", a.Location), zap.String("line", line.Folder),
 			zap.Int64("revision", int64(t.Revision)), zap.String("failure", t.Failure))
 		a.setProblem(problemRestore, fmt.Errorf("it has failed its trial, and needs a new base: %w", err))
 		files, err := line.Files(ctx)

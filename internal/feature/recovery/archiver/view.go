@@ -23,7 +23,7 @@ type view struct {
 	completeFrom ident.Revision // the first revision at which a read finds every version
 }
 
-var errUnconfirmed = errors.New("no majority of the members has confirmed the state of this one")
+var errUnconfirmed = errors.New("a quorum has not confirmed this member's state")
 
 // The longest time to wait for a majority, and between two looks.
 const (

@@ -249,7 +249,7 @@ func (a *Archiver) beginLine(ctx context.Context, t *lineWriter, before *lineMat
 	if err := t.line.WriteOrigin(requestCtx, origin); err != nil {
 		return err
 	}
-	a.Logger.Info("begins a new line of the archive", zap.String("archive", a.Location), zap.String("line", t.line.Folder), zap.String("follows", origin.Follows),
+	a.Logger.Info("starting a new line of the archive", zap.String("archive", a.Location), zap.String("line", t.line.Folder), zap.String("follows", origin.Follows),
 		zap.Bool("encrypted", t.line.Encrypted()))
 	if v.applied.LiveBytes > smallBase {
 		return nil // maintenance writes the base, while changes are already written

@@ -83,7 +83,7 @@ func (f *File) scanCompressed(r io.Reader) error {
 		return err
 	}
 	if n, err := io.CopyN(io.Discard, r, 1); n > 0 || int64(binary.BigEndian.Uint64(end[4:])) != f.Size {
-		return fmt.Errorf("%w: something stands behind its end", ErrDamaged)
+		return fmt.Errorf("%w: it has trailing data", ErrDamaged)
 	} else if !errors.Is(err, io.EOF) {
 		return decompressError(err)
 	}

@@ -14,13 +14,13 @@ import (
 // The errors of this package.
 var (
 	// ErrDamaged means that a file has changed since it was written.
-	ErrDamaged = errors.New("it is damaged: it was changed or cut short")
+	ErrDamaged = errors.New("it is damaged: it was modified or truncated")
 	// ErrNewer means that a file was written by a later version of this program.
 	ErrNewer = errors.New("it was written by a newer version of Holdfast; use that version or a later one")
 	// ErrNotBackup means that a file is not a backup.
-	ErrNotBackup = errors.New("it is no backup of Holdfast's")
+	ErrNotBackup = errors.New("it is not a Holdfast backup")
 	// ErrUnlinked means that a file does not continue the previous one in the directory.
-	ErrUnlinked = errors.New("the file that it continues is missing or was exchanged")
+	ErrUnlinked = errors.New("the file that it continues is missing or was replaced")
 	// ErrInUse means that another run is writing into the directory.
 	ErrInUse = errors.New("another backup is being written into this directory; wait until it is done")
 )
@@ -78,7 +78,7 @@ func decodeHead(b []byte) (Head, error) {
 		return Head{}, fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, v, encryptedVersion)
 	}
 	if len(b) < headLen || crc32.Checksum(b[:headLen-4], castagnoli) != binary.BigEndian.Uint32(b[headLen-4:]) {
-		return Head{}, fmt.Errorf("%w: the checksum of its head does not match", ErrDamaged)
+		return Head{}, fmt.Errorf("%w: the checksum of its header does not match", ErrDamaged)
 	}
 	u64 := func(i int) uint64 { return binary.BigEndian.Uint64(b[len(magic)+4+8*i:]) }
 	h := Head{

@@ -144,7 +144,7 @@ func (f *File) read(file io.Reader, visit func(chunk []byte) error) error {
 		return err
 	}
 	if !bytes.Equal(head, f.Head.encode()) {
-		return fmt.Errorf("%w: it was exchanged a moment ago", ErrDamaged)
+		return fmt.Errorf("%w: it was just replaced", ErrDamaged)
 	}
 	var aead cipher.AEAD
 	if f.Encrypted {
@@ -198,7 +198,7 @@ func (f *File) read(file io.Reader, visit func(chunk []byte) error) error {
 		}
 	}
 	if b, err := next(8); err != nil || int64(binary.BigEndian.Uint64(b)) != f.Size || left != 0 {
-		return fmt.Errorf("%w: something stands behind its end", ErrDamaged)
+		return fmt.Errorf("%w: it has trailing data", ErrDamaged)
 	}
 	if !ended {
 		return fmt.Errorf("%w: its last block is missing", ErrDamaged)

@@ -132,7 +132,7 @@ func (w *Writer) Finish() (File, error) {
 	}
 	w.file = nil
 	if err := w.dir.fs.Rename(w.path, w.dir.fs.PathJoin(w.dir.path, f.Name)); err != nil {
-		return File{}, fmt.Errorf("give a backup its name: %w", err)
+		return File{}, fmt.Errorf("rename the finished backup: %w", err)
 	}
 	if err := w.dir.sync(); err != nil {
 		return File{}, err

@@ -17,7 +17,7 @@ func Open(fs vfs.FS, location string) (Store, error) {
 	}
 	u, err := url.Parse(location)
 	if err != nil {
-		return nil, fmt.Errorf("the place of the archive: %w", err)
+		return nil, fmt.Errorf("the archive location: %w", err)
 	}
 	if u.Scheme != s3Scheme {
 		return nil, fmt.Errorf("%s is neither a directory nor a bucket: s3://bucket/prefix", location)

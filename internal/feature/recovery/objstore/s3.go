@@ -47,7 +47,7 @@ func openS3(u *url.URL) (Store, error) {
 	}
 	for name, values := range settings {
 		if !slices.Contains(s3Settings, name) {
-			return nil, fmt.Errorf("%q is no setting of a bucket: there are %s", name, strings.Join(s3Settings, ", "))
+			return nil, fmt.Errorf("%q is not a bucket setting; the settings are %s", name, strings.Join(s3Settings, ", "))
 		}
 		if slices.ContainsFunc(values, func(v string) bool { return v != values[0] }) {
 			return nil, fmt.Errorf("%s has several values", name)
@@ -120,7 +120,7 @@ func (b *s3Store) wrapError(name, permission string, err error) error {
 	case code == minio.AccessDenied && unsigned != nil:
 		return fmt.Errorf("%s: %w (%s)", name, err, *unsigned)
 	case code == minio.AccessDenied:
-		return fmt.Errorf("%s: %w (the request needs the right %s)", name, err, permission)
+		return fmt.Errorf("%s: %w (the request needs the permission %s)", name, err, permission)
 	}
 	return fmt.Errorf("%s: %w", name, err)
 }

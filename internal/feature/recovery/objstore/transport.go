@@ -44,13 +44,13 @@ func (c checkedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	body, err := io.ReadAll(io.TeeReader(io.LimitReader(answer.Body, limit), timerResetter{silence}))
 	if err != nil {
 		// The library replaces an error that says EOF with one of its own.
-		return nil, fmt.Errorf("the answer broke off after %d bytes", len(body))
+		return nil, fmt.Errorf("the response was cut off after %d bytes", len(body))
 	}
 	switch status := answer.StatusCode; {
 	case status == http.StatusNotFound && !bytes.Contains(body, []byte("<Code>")):
-		err = errors.New("the answer is 404, but not from a store that speaks S3")
+		err = errors.New("the response is 404, but not from an S3-compatible store")
 	case status == http.StatusOK && r.URL.Query().Has("list-type") && !bytes.Contains(body, []byte("ListBucketResult")):
-		err = errors.New("the answer is no list of objects")
+		err = errors.New("the response is not an object listing")
 	case status == http.StatusOK && ranged && first > 0 && len(body) > 0 && answer.Header.Get("Content-Range") == "":
 		err = errors.New("the store has ignored the header Range")
 	case status < http.StatusMultipleChoices && ranged:

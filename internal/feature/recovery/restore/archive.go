@@ -51,7 +51,7 @@ func Archive(ctx context.Context, o Options, plan archive.Plan, progress func(re
 			return at, err
 		}
 		if err := b.db.Set(archive.RestoredKey, []byte(o.Line), pebble.NoSync); err != nil {
-			return at, store.WrapRead("note the line of the archive", err)
+			return at, store.WrapRead("record the line of the archive", err)
 		}
 		return b.finalize(r, 0)
 	})

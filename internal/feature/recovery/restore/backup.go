@@ -195,7 +195,7 @@ func (b *backupReader) finalize(r *Result, revision ident.Revision) (at ident.Po
 		}
 		applied.Revision = revision
 		if err := b.db.Set(store.AppliedKey(), store.EncodeApplied(applied), pebble.NoSync); err != nil {
-			return at, store.WrapRead("take the revision back", err)
+			return at, store.WrapRead("roll back the revision", err)
 		}
 	}
 	kv, err := mvcc.Open(b.db, mvcc.Options{})
@@ -222,7 +222,7 @@ func (b *backupReader) finalize(r *Result, revision ident.Revision) (at ident.Po
 	applied.LiveKeys, applied.LiveBytes, applied.Versions = counts.LiveKeys, counts.LiveBytes, counts.Versions
 	r.Revision, r.Compacted, r.Keys = applied.Revision, applied.Compacted, counts.LiveKeys
 	if err := b.db.Set(store.AppliedKey(), store.EncodeApplied(applied), pebble.NoSync); err != nil {
-		return at, store.WrapRead("write where the store stands", err)
+		return at, store.WrapRead("write the store's applied position", err)
 	}
 	if err := r.bumpRevision(b.db, b.o.ImportOptions); err != nil {
 		return at, err

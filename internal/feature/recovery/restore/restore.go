@@ -216,7 +216,7 @@ func rejectDirectory(path string) error {
 	for _, e := range entries {
 		switch {
 		case e.Name() == "FORMAT":
-			return fmt.Errorf("%s is a data directory of Holdfast's already: start a member with it, or save a backup or a snapshot of the running one", path)
+			return fmt.Errorf("%s is already a Holdfast data directory: start a member with it, or save a backup or a snapshot of the running one", path)
 		case strings.Contains(e.Name(), ".backup"): // includes compressed backups
 			return fmt.Errorf("%s holds backups: \"holdfast restore\" reads them", path)
 		}

@@ -11,7 +11,7 @@ import (
 // The error for a wrong source says what the source is, and which command accepts it.
 func TestWrongSource(t *testing.T) {
 	for name, want := range map[string]string{
-		"FORMAT": "is a data directory of Holdfast's already", "000001-full.backup": "\"holdfast restore\" reads them", "notes": "not an etcd data directory",
+		"FORMAT": "is already a Holdfast data directory", "000001-full.backup": "\"holdfast restore\" reads them", "notes": "not an etcd data directory",
 	} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
