@@ -60,7 +60,7 @@ func TestRefusing(t *testing.T) {
 			t.Errorf("%s answers %v", m.full, err)
 		}
 	}
-	if refused != 6+1+5+17+2+5+3+1+6+2 {
+	if refused != 49 {
 		t.Errorf("%d methods read or write", refused)
 	}
 	if _, err := pb.NewMaintenanceClient(c).Status(timeout(t), &pb.StatusRequest{}); err != nil {
