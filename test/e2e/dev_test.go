@@ -89,7 +89,7 @@ func TestDev(t *testing.T) {
 					time.Sleep(100 * time.Millisecond)
 				}
 			}
-			line := until("Member m3 has ended")
+			line := until("Member m3 has exited")
 			if mode == "--processes" && !strings.Contains(line, "<nil>") {
 				t.Errorf("a member that was removed ends badly: %s", line)
 			}
