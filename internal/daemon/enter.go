@@ -28,6 +28,7 @@ import (
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/state/member"
 	"holdfast/internal/storage/datadir"
 )
 
@@ -106,6 +107,22 @@ func (m *Member) rejoin(ctx context.Context, dir *datadir.Dir) (b wiring.Bootstr
 	}
 	m.logger.Warn("the cluster has removed this member; it asks for admission, and keeps its files as they are until then", zap.Stringer("member", dir.Identity().Member))
 	return m.bootstrap(ctx, dir)
+}
+
+// checkOnlyCopy refuses a member that has yet to take its listed URL if another listed process is the same member. That
+// happens when a backup was restored on several machines, and each would become a cluster of its own. The peer ports
+// answer by now, so of two that start together at least one sees the other.
+func (m *Member) checkOnlyCopy(ctx context.Context) error {
+	id := m.core.Dir().Identity().Member
+	elsewhere := func(one member.Member) bool { return one.ID == id && !one.In([]string{m.listedURL}) }
+	if m.list == nil || !slices.ContainsFunc(m.node.Replica.Machine().Members(), elsewhere) {
+		return nil
+	}
+	if at := m.newcomer(m.core.Dir()).FindCopy(ctx, id); at != "" {
+		return fmt.Errorf("%s is also member %v, so both were restored or copied from the same data, and each would become a cluster of its own: "+
+			"keep the data on one listed member, and start the others with empty directories", at, id)
+	}
+	return nil
 }
 
 // serveEarly answers GET /peers at the peer ports until end, with the status that was last passed to announce.

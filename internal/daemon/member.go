@@ -241,6 +241,9 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	if err := m.checkSameRestore(ctx); err != nil {
 		return nil, err
 	}
+	if err := m.checkOnlyCopy(ctx); err != nil {
+		return nil, err
+	}
 	if err := m.choosePorts(); err != nil {
 		return nil, err
 	}

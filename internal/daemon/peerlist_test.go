@@ -307,6 +307,13 @@ func TestJoinIsRefused(t *testing.T) {
 	if first, again, other := attempt(1), attempt(1), attempt(2); !strings.HasPrefix(first, "200 ") || again != first || !strings.HasPrefix(other, "409 ") {
 		t.Errorf("the answers are %q, %q and %q", first, again, other)
 	}
+	servertest.WaitFor(t, "the limit of one admission a minute", func() bool {
+		got := attempt(2)
+		if strings.HasPrefix(got, "200 ") {
+			t.Fatalf("a second newcomer was admitted at once: %s", got)
+		}
+		return strings.Contains(got, "less than a minute ago")
+	})
 }
 
 // A peer port that asks for no certificate admits nobody.
@@ -426,4 +433,63 @@ func TestListedMembersFollowASource(t *testing.T) {
 			return err
 		})
 	}
+}
+
+// refused checks that a member does not start, and says why.
+func (c *listedCluster) refused(m *listedMember, why string) {
+	c.t.Helper()
+	c.launch(m)
+	select {
+	case err := <-m.started:
+		if m.started = nil; err == nil || !strings.Contains(err.Error(), why) {
+			c.t.Fatalf("%s starts with the error %v; want %q", m.name, err, why)
+		}
+	case <-time.After(waitTimeout):
+		c.t.Fatalf("%s neither starts nor fails: %s", m.name, m.readiness())
+	}
+}
+
+// clone copies the directory of a stopped member.
+func (c *listedCluster) clone(from, to *listedMember) {
+	if err := os.CopyFS(to.data, os.DirFS(from.data)); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// A copy of a listed member's directory does not start as another item, even while the original is stopped.
+func TestClonedDirectoryIsRefused(t *testing.T) {
+	c := newListed(t, 2, 1)
+	a, b := c.members[0], c.members[1]
+	c.run(a)
+	c.greet(a)
+	c.end(a)
+	c.clone(a, b)
+	c.setList(a, b)
+	c.refused(b, "has the data of the member at https://"+a.peer)
+
+	// The operator may choose the copy. It then starts again without the flag.
+	c.wipe(a)
+	b.config.ForceNewCluster = true
+	c.run(b)
+	c.voters(b)
+	c.end(b)
+	b.config.ForceNewCluster = false
+	c.run(b)
+	c.voters(b)
+}
+
+// Two members with the same data at an unlisted URL, as after a restore on each machine, do not become two clusters.
+func TestSecondRestoredMemberIsRefused(t *testing.T) {
+	c := newListed(t, 3, 1)
+	source, a, b := c.members[0], c.members[1], c.members[2]
+	c.run(source)
+	c.greet(source)
+	c.end(source)
+	c.clone(source, a)
+	c.clone(source, b)
+	c.setList(a, b)
+	c.run(a)
+	c.voters(a)
+	c.refused(b, "https://"+a.peer+" is also member")
+	c.voters(a)
 }

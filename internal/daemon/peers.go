@@ -210,7 +210,9 @@ func (m *Member) servePeerHTTP(_ context.Context, path string) (status int, body
 	case "/members":
 		answer = m.listMembers()
 	case "/peers":
-		answer = peerlist.StatusOf(m.node, m.transport.HasMet)
+		status := peerlist.StatusOf(m.node, m.transport.HasMet)
+		status.URL = m.listedURL
+		answer = status
 	default:
 		return 0, nil
 	}

@@ -18,6 +18,10 @@ func printStartCommand(cmd *cobra.Command, o restore.Options) error {
 			words = append(words, "--listen-peer-urls", config.FormatURLs(shell.ListenAt(m.PeerURLs)), "--initial-advertise-peer-urls", peers)
 		}
 	}
-	_, err := fmt.Fprintf(cmd.ErrOrStderr(), "Start it with: %s\n", shell.Command(append(words, keyWords(cmd)...)...))
+	listed := ""
+	if len(o.Members) == 1 {
+		listed = "If the cluster uses --peers, restore no other member, and start this one with its usual flags instead of the command below.\n"
+	}
+	_, err := fmt.Fprintf(cmd.ErrOrStderr(), "%sStart it with: %s\n", listed, shell.Command(append(words, keyWords(cmd)...)...))
 	return err
 }

@@ -57,7 +57,7 @@ func NewKeeper(n *node.Node, list List, self string, removeAfter time.Duration, 
 
 // StatusOf returns the Status of a running member. met reports whether it has ever been connected to another one.
 func StatusOf(n *node.Node, met func(ident.MemberID) bool) Status {
-	s := Status{Cluster: ID(n.ClusterID())}
+	s := Status{Cluster: ID(n.ClusterID()), Member: ID(n.MemberID())}
 	if status := n.Status(); status.Leading {
 		s.Leads = uint64(status.Term)
 	}

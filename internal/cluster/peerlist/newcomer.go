@@ -135,3 +135,14 @@ func (n *Newcomer) WasRemoved(ctx context.Context, id ident.Identity) bool {
 		return a.err == nil && a.Cluster == ID(id.Cluster) && slices.Contains(a.Removed, ID(id.Member))
 	})
 }
+
+// FindCopy asks the listed members once, and returns the peer URL of another process that runs as the member id, or "".
+func (n *Newcomer) FindCopy(ctx context.Context, id ident.MemberID) string {
+	list, _ := n.List() // the last good list will do
+	for _, a := range n.ask(ctx, list) {
+		if a.err == nil && a.Member == ID(id) && a.URL != n.Request.URL { // another item may lead to this process
+			return a.from
+		}
+	}
+	return ""
+}

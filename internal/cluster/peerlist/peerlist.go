@@ -43,15 +43,17 @@ func (i *ID) UnmarshalText(text []byte) error {
 type Status struct {
 	// Cluster is the cluster whose data the member has. It is 0 for an empty member.
 	Cluster ID `json:"cluster,omitempty"`
+	// Member is the id of a running member.
+	Member ID `json:"member,omitempty"`
 	// Leads is the term in which the member leads, or 0.
 	Leads uint64 `json:"leads,omitempty"`
 	// Ran has the members that it knows to have run, and Removed those that it knows to be removed.
 	Ran     []ID `json:"ran,omitempty"`
 	Removed []ID `json:"removed,omitempty"`
 
-	// The other fields are those of an empty member. URL is its place in the list.
+	// URL is the member's place in its list.
 	URL string `json:"url,omitempty"`
-	// Planned is the cluster that its list and token define. Pledged is the one that its pledge defines, or 0.
+	// Planned is the cluster that an empty member's list and token define. Pledged is the one that its pledge defines, or 0.
 	Planned ID `json:"planned,omitempty"`
 	Pledged ID `json:"pledged,omitempty"`
 }

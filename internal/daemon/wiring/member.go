@@ -245,6 +245,9 @@ func (m *Member) open() error {
 	if err := m.forceNewCluster(); err != nil {
 		return err
 	}
+	if err := m.checkOwnDirectory(); err != nil {
+		return err
+	}
 	if warning := peerURLWarning(id.Member, m.state.AllMembers(), config.URLStrings(c.InitialAdvertisePeerURLs)); warning != "" && c.PeerURLsGiven() {
 		m.o.Logger.Warn(warning)
 	}
