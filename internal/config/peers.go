@@ -46,7 +46,7 @@ func ParsePeers(text string) ([]Peer, error) {
 }
 
 func decodePeers(text string) (peers []Peer, complaint string) {
-	for line := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {
+	for line := range strings.Lines(strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r", "\n")) {
 		line, _, _ = strings.Cut(line, "#")
 		for _, item := range splitList(line) {
 			p, complaint := decodePeer(item)
@@ -75,7 +75,7 @@ func decodePeer(item string) (p Peer, complaint string) {
 	if !named {
 		address = item
 	}
-	address = strings.TrimPrefix(strings.TrimSpace(address), "https://")
+	address = strings.TrimSuffix(strings.TrimPrefix(strings.TrimSpace(address), "https://"), "/")
 	if strings.Contains(address, "://") {
 		return p, fmt.Sprintf("must have only https URLs, because a member is admitted by its certificate (%q is invalid)", item)
 	}

@@ -16,6 +16,8 @@ func TestParsePeers(t *testing.T) {
 		"10.0.0.1, b.example:7000":         "10.0.0.1 https://10.0.0.1:2380;b.example:7000 https://b.example:7000;",
 		"# all\r\na = https://h:1234\nb=h": "a https://h:1234;b https://h:2380;",
 		"fd00::1,[fd00::2]:80,c=[::1]":     "fd00::1 https://[fd00::1]:2380;[fd00::2]:80 https://[fd00::2]:80;c https://[::1]:2380;",
+		"a # first\rb # second\r":          "a https://a:2380;b https://b:2380;",
+		"https://h:2380/":                  "h https://h:2380;",
 		"# nobody":                         "at least one",
 		"a=http://h:2380":                  "only https",
 		"a=h,b=H":                          "each address once",
