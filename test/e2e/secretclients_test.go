@@ -125,6 +125,7 @@ assert c.get("/app/k")[0] == b"blue"`, at, app.Cacert, app.Cert, app.Key},
 	if mustHave(t, "not revoked", c.fetch(second, at, "/version", ""), "etcdserver"); secondClosed() {
 		t.Error("the connection of another certificate was closed")
 	}
+	mustPrint(t, c.run("certificate", "revoke", "app.key"), 128, "nothing was revoked")
 	c.must("certificate", "revoke", "app")
 	c.copyTo(0)
 	servertest.WaitFor(t, "the second connection is closed", secondClosed)

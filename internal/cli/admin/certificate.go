@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -43,6 +44,11 @@ func isCertificateFile(arg string) bool {
 	return strings.HasSuffix(arg, ".crt") || strings.HasSuffix(arg, ".pem")
 }
 
+// looksLikeFile reports whether the name of a client is more likely that of a key or of a certificate in another format.
+func looksLikeFile(name string) bool {
+	return slices.Contains([]string{".crt", ".pem", ".key", ".cer", ".cert", ".der", ".p12", ".pfx"}, strings.ToLower(filepath.Ext(name)))
+}
+
 // outputFile is a file that "certificate issue" writes.
 type outputFile struct {
 	path    string
@@ -67,7 +73,7 @@ func issueCommand() *cobra.Command {
 		if err := tlsconf.CheckName(name); err != nil {
 			return client.BadArguments("%v", err)
 		}
-		if strings.EqualFold(name, "ca") || isCertificateFile(name) {
+		if strings.EqualFold(name, "ca") || looksLikeFile(name) {
 			return client.BadArguments("the name %q would be mistaken for a file: choose the name of the client's user, such as app", name)
 		}
 		if *days < 1 || *days > 36500 {
@@ -126,7 +132,10 @@ func revokeCommand() *cobra.Command {
 			"connections within a second. An argument that ends in .crt or .pem is a file.",
 	}
 	nameAction(c, func(cmd *cobra.Command, secretFile, arg string) error {
-		what := fmt.Sprintf("all certificates that were issued for %q so far", arg)
+		if !isCertificateFile(arg) && looksLikeFile(arg) {
+			return client.BadArguments("%s looks like a file, so nothing was revoked: give the client's name, or its certificate in a file that ends in .crt or .pem", arg)
+		}
+		what := fmt.Sprintf("all certificates that were issued for %q with this secret so far", arg)
 		err := editSecrets(secretFile, func(s *tlsconf.Secrets) error {
 			if !isCertificateFile(arg) {
 				s.RevokeName(arg)

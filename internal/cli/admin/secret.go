@@ -106,9 +106,13 @@ func (e secretEdit) command() *cobra.Command {
 	force := c.Flags().Bool("force", false, "edit the file without asking the members")
 	secretAction(c, func(cmd *cobra.Command, path, _ string, ask askFunc) error {
 		var after tlsconf.Summary
+		next := e.next
 		err := editSecrets(path, func(s *tlsconf.Secrets) error {
 			before := s.Summary()
 			if after = before; before.Step == e.to {
+				if e.to == tlsconf.StepSingle {
+					next = `Nothing was dropped, because it has only one secret. "holdfast secret add" begins a change.`
+				}
 				return nil
 			}
 			if before.Step != e.from {
@@ -128,7 +132,7 @@ func (e secretEdit) command() *cobra.Command {
 			return nil
 		})
 		if err == nil {
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has %v. Copy it to every member. %s\n", path, after, e.next)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has %v. Copy it to every member. %s\n", path, after, next)
 		}
 		return err
 	})
