@@ -91,7 +91,11 @@ func diagnoseTLS(ctx context.Context, endpoint string, config *tls.Config) *exit
 		return refused(name.Error()+". In --endpoints, use a name that is in the certificate.", "the certificate of %s is for other names", endpoint)
 	}
 	if isAlert(err) {
-		return refused("Pass a client certificate and its key with --cert and --key.", "%s refuses this client's certificate, or requires one: %w", endpoint, err)
+		hint := "Pass a client certificate and its key with --cert and --key."
+		if len(config.Certificates) > 0 || config.GetClientCertificate != nil {
+			hint = "Check --cert and --key. The certificate may be expired, revoked, or from another authority or secret; the member's log says why."
+		}
+		return refused(hint, "%s refuses this client's certificate, or requires one: %w", endpoint, err)
 	}
 	return nil
 }

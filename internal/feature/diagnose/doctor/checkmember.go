@@ -91,6 +91,9 @@ func formatDate(t time.Time) string { return t.UTC().Format("2 January 2006 at 1
 // of the table.
 func (f *facts) checkExpiry(r *findingList, endpoint, advice string, end time.Time, renews bool) {
 	if left := end.Sub(f.now); left <= 0 {
+		if renews {
+			advice = "The member renews this certificate by its own clock. Check the clocks of the member and of this machine."
+		}
 		r.addAdvised("certificate-ended", advice, "endpoint", endpoint, "date", formatDate(end))
 	} else if left < f.limits.Certificate && !renews {
 		r.addAdvised("certificate-ending", advice, "endpoint", endpoint, "date", formatDate(end), "days", formatDuration(left))
