@@ -63,6 +63,9 @@ func (c *secretCluster) copyTo(i int) {
 // withSecret is a flag of launch that stands for the member's own copy of the secret file.
 const withSecret = "--secret-file"
 
+// withList is a flag of launch that replaces --initial-cluster by --peers.
+const withList = "--peers"
+
 // launch starts a member with peer URLs of a scheme. In the flags, CLIENT and PEER stand for its addresses.
 func (c *secretCluster) launch(i int, scheme string, flags ...string) {
 	var list []string
@@ -71,6 +74,10 @@ func (c *secretCluster) launch(i int, scheme string, flags ...string) {
 	}
 	all := []string{"--initial-cluster=" + strings.Join(list, ","), "--initial-advertise-peer-urls=" + scheme + "://" + c.peers[i]}
 	for _, f := range flags {
+		if f == withList {
+			all[0] = withList + "=" + strings.Join(list, ",")
+			continue
+		}
 		all = append(all, strings.NewReplacer("CLIENT", c.clients[i], "PEER", c.peers[i], withSecret, withSecret+"="+c.path(fmt.Sprint("secret", i))).Replace(f))
 	}
 	c.members[i].SetFlags(all...)
@@ -237,6 +244,7 @@ func TestChangeOfSecret(t *testing.T) {
 		mustPrint(t, c.run("secret", "status"), 0, "All members have the same")
 	}
 	mustPrint(t, c.run("secret", "switch"), 1, `"holdfast secret add" comes first`)
+	mustPrint(t, c.run("secret", "drop"), 0, "Nothing was dropped")
 	c.must("secret", "add")
 	added := string(c.read("secret"))
 	mustPrint(t, c.run("secret", "add"), 0, "added")
@@ -324,7 +332,51 @@ func (c *secretCluster) roll(l *secretLoad, scheme string, flags ...string) {
 	}
 }
 
-// TestMoveToSecret follows the manual's steps for clusters without a secret, under load.
+// startPlain starts the members without TLS, and a load. If HOLDFAST_RELEASED names a binary, they begin with that
+// release and are upgraded under the load.
+func (c *secretCluster) startPlain() *secretLoad {
+	flags := []string{"--listen-client-urls=http://CLIENT", "--advertise-client-urls=http://CLIENT", "--listen-peer-urls=http://PEER"}
+	released, current := os.Getenv("HOLDFAST_RELEASED"), slices.Clone(c.members)
+	if released != "" {
+		for i, m := range current {
+			c.members[i] = servertest.NewMember(c.t, servertest.Member{Name: fmt.Sprint("m", i), DataDir: m.DataDir(),
+				Client: m.Endpoint(), Peer: "http://" + c.peers[i], Through: instead(released)})
+		}
+	}
+	c.start("http", flags...)
+	l := c.load(c.connect(clientv3.SecureConfig{InsecureTransport: true}))
+	for i := 0; released != "" && i < len(current); i++ {
+		c.members[i].Terminate()
+		c.members[i].End()
+		c.members[i] = current[i]
+		c.launch(i, "http", flags...)
+		c.awaitStart(i, 0)
+		l.advance()
+	}
+	return l
+}
+
+// moveToList gives the members --peers one at a time under load, and checks that all keep their ids.
+func (c *secretCluster) moveToList(l *secretLoad) {
+	ids := func() (ids []uint64) {
+		list, err := l.client.MemberList(servertest.Within(c.t))
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		for _, m := range list.Members {
+			ids = append(ids, m.ID)
+		}
+		return slices.Sorted(slices.Values(ids))
+	}
+	before := ids()
+	c.roll(l, "https", withSecret, withList)
+	if after := ids(); !slices.Equal(before, after) {
+		c.t.Errorf("the members were %x, and are %x", before, after)
+	}
+}
+
+// TestMoveToSecret follows the manual's steps for clusters without a secret, under load. The cluster without TLS then
+// moves on to --peers.
 func TestMoveToSecret(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it restarts members many times")
@@ -350,8 +402,7 @@ func TestMoveToSecret(t *testing.T) {
 	})
 	t.Run("from no TLS", func(t *testing.T) {
 		c := newSecretCluster(t, 3)
-		c.start("http", "--listen-client-urls=http://CLIENT", "--advertise-client-urls=http://CLIENT", "--listen-peer-urls=http://PEER")
-		old := c.load(c.connect(clientv3.SecureConfig{InsecureTransport: true}))
+		old := c.startPlain()
 		c.roll(old, "http", withSecret, "--listen-client-urls=http://CLIENT,https://CLIENT", "--listen-peer-urls=http://PEER,https://PEER")
 		list, err := old.client.MemberList(servertest.Within(t))
 		if err != nil {
@@ -365,6 +416,7 @@ func TestMoveToSecret(t *testing.T) {
 		old.end()
 		c.roll(renewed, "https", withSecret)
 		mustPrint(t, servertest.Run(t, "", "get", "k", "--endpoints="+c.clients[0]), 1, "speaks TLS only", "--secret-file")
+		c.moveToList(renewed)
 	})
 	t.Run("from generated certificates", func(t *testing.T) {
 		c := newSecretCluster(t, 3)
