@@ -90,15 +90,16 @@ func TestKeyStatusLeadsTheWay(t *testing.T) {
 				findings(s, "plain-archive-line") == len(s.Parts)-4 // never for the only line
 		})
 	}
+	// A leader that is killed while it begins the encrypted line would leave a third, empty one.
+	s := h.keysBecome("the archive has a plain and an encrypted line", func(s *keyStatus) bool {
+		return len(s.Parts) == 5 && findings(s, "plain-archive-line") == 1
+	})
 	for i := range 3 {
 		h.wipe(i)
 		launch(i)
 		h.votes(3)
 		h.keysBecome("one more member is encrypted", func(s *keyStatus) bool { return findings(s, "directory-not-encrypted") == 2-i })
 	}
-	s := h.keysBecome("the archive has a plain and an encrypted line", func(s *keyStatus) bool {
-		return len(s.Parts) == 5 && findings(s, "plain-archive-line") == 1
-	})
 	if r := h.command("doctor"); !strings.Contains(r.Stdout, "The archive has unencrypted data") {
 		t.Errorf("the doctor does not name the plain line:\n%s%s", r.Stdout, r.Stderr)
 	}
