@@ -297,7 +297,7 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 		"/etcdserverpb.Auth/AuthStatus": anybody, "/etcdserverpb.Auth/Authenticate": public,
 		"/grpc.health.v1.Health/Check": public, "/grpc.health.v1.Health/Watch": public, "/grpc.health.v1.Health/List": public,
 		"/etcdserverpb.Lease/LeaseGrant": anyUser, "/etcdserverpb.Cluster/MemberList": anyUser,
-		"/holdfast.v1.Overview/Get": anyUser, "/holdfast.v1.Overview/GetWithoutQuorum": public, "/holdfast.v1.Overview/ArchiveKeys": admin,
+		"/holdfast.v1.Overview/Get": anyUser, "/holdfast.v1.Overview/GetWithoutQuorum": public,
 		// These show what the user may read.
 		"/holdfast.v1.Browse/Level": anyUser, "/holdfast.v1.Browse/Search": anyUser, "/holdfast.v1.Browse/Largest": anyUser,
 		"/holdfast.v1.Follow/State": anyUser, "/etcdserverpb.Maintenance/Alarm": anyUser, "/etcdserverpb.Maintenance/Status": anyUser,
