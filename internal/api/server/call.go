@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"sync/atomic"
@@ -20,6 +21,7 @@ import (
 	"holdfast/internal/api/requestmem"
 	"holdfast/internal/feature/diagnose/activity"
 	"holdfast/internal/lib/invariant"
+	"holdfast/internal/state/auth"
 )
 
 // A permit ends a long call when its caller loses a right that the call has used. A claim is a request's share of the
@@ -142,6 +144,12 @@ func (s *Server) wrapStream(m *method, h grpc.StreamHandler) grpc.StreamHandler 
 			}
 			s.endCall(stream.Context(), m, start, err, nil, served.request())
 		}()
+		if m.policy != public {
+			// Go's client logs in before each stream, at any member, and does not repeat a stream that is refused.
+			if _, err := s.identify(stream.Context()); errors.Is(err, auth.ErrInvalidToken) {
+				s.catchUpWithToken(stream.Context())
+			}
+		}
 		permit := s.newPermit(stream.Context())
 		defer permit.Close()
 		if err := s.admit(permit.ctx, m, &s.streamVersions); err != nil {

@@ -38,8 +38,8 @@ func tokenID(token string) command.TokenID {
 }
 
 // catchUpWithToken reports whether the simple token of a call was refused only because this member
-// was behind the one that has issued it. Clients repeat other calls after such a refusal, but not a
-// watch. It runs on the goroutine that reads the connection, so it waits for a second at most.
+// was behind the one that has issued it. Clients repeat unary calls after such a refusal, but not a
+// stream. For a watch it runs on the goroutine that reads the connection, so it waits for a second at most.
 func (s *Server) catchUpWithToken(ctx context.Context) bool {
 	token, ok := tokenOf(ctx)
 	if !ok || !s.o.Tokens.simple || s.o.Tokens.jwt != nil || s.node.Status().Leader == 0 {

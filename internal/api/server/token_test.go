@@ -37,3 +37,19 @@ func TestWatchWithNewToken(t *testing.T) {
 		}
 	}
 }
+
+// The same holds for the streams of "undelete", "history", "backup" and "audit".
+func TestStreamWithNewToken(t *testing.T) {
+	w := newWorld(t, Options{})
+	_, address := serve(t, behindNode{w.node}, Options{})
+	for _, token := range []string{"late", "wrong"} {
+		w.of["root"] = token
+		stream, err := pb.NewKVClient(dial(t, address)).RangeStream(w.as("root"), &pb.RangeRequest{Key: []byte("a"), Serializable: true})
+		if err == nil {
+			_, err = stream.Recv()
+		}
+		if (err != nil) != (token == "wrong") {
+			t.Errorf("with the token %q: %v", token, err)
+		}
+	}
+}
