@@ -62,6 +62,8 @@ func (t *tool) keyStatusCommand() *cobra.Command {
 		case err != nil:
 		case slices.ContainsFunc(s.Parts, func(p doctor.KeyPart) bool { return p.Encrypted == "unknown" }):
 			err = client.Exit(1, errors.New("not every part could be checked"))
+		case slices.ContainsFunc(s.Parts, func(p doctor.KeyPart) bool { return p.Encrypted == "yes" && len(p.Keys) == 0 }):
+			err = client.Exit(1, errors.New("there is a part that no single key opens"))
 		case len(s.Findings) > 0 || s.Rotation != "" && len(s.Retirable) == 0:
 			err = client.Exit(1, errors.New("there are steps to take"))
 		}
@@ -100,7 +102,7 @@ func directoryParts(_ context.Context, path string) (parts []doctor.KeyPart, err
 		parts = append(parts, doctor.NewKeyPart(path, crypt.Masters(e.Wrappings), ""))
 	}
 	for _, path := range e.PlainCopies {
-		parts = append(parts, doctor.NewKeyPart[string](path, nil, "a copy that was moved aside"))
+		parts = append(parts, doctor.PlainCopyPart("", path))
 	}
 	return parts, err
 }
@@ -162,7 +164,7 @@ func keyScreen(s *doctor.KeyStatus, width int) string {
 			b.WriteString("\n")
 		}
 		b.WriteString(wrap("- ", f.Sentence, width))
-		if i+1 == len(s.Findings) || s.Findings[i+1].ID != f.ID { // findings of one kind have the same advice
+		if i+1 == len(s.Findings) || s.Findings[i+1].Advice != f.Advice {
 			b.WriteString(wrap("  ", f.Advice, width))
 		}
 	}

@@ -1,11 +1,14 @@
 package datadir
 
 import (
+	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/storage/wal"
 )
 
 // Encryption says how a data directory is protected.
@@ -14,7 +17,8 @@ type Encryption struct {
 	Made bool
 	// Wrappings name the master keys, of which any one opens the directory. There are none if it is not encrypted.
 	Wrappings []crypt.Wrapping
-	// PlainCopies are the folders within the data directory that have the unencrypted data of an earlier member.
+	// PlainCopies are the folders within the data directory that have the unencrypted data of an earlier member, and
+	// the unencrypted logs beside that of an encrypted directory in --wal-dir.
 	PlainCopies []string
 	// RotationError is why the last Rewrap has failed, or nil.
 	RotationError error
@@ -40,10 +44,32 @@ func ReadEncryption(fs vfs.FS, root string) (Encryption, error) {
 func (d *Dir) Encryption() Encryption {
 	e := Encryption{Made: !d.fresh, PlainCopies: d.plainCopies()}
 	d.keys.Lock()
-	defer d.keys.Unlock()
 	e.Wrappings, e.RotationError = slices.Clone(d.keys.wrappings), d.keys.failure
+	d.keys.Unlock()
+	if e.Encrypted() {
+		e.PlainCopies = append(e.PlainCopies, d.plainLogs()...)
+	}
 	return e
 }
+
+// plainLogs returns the folders in --wal-dir that have an unencrypted log. An emptied data directory leaves one.
+func (d *Dir) plainLogs() (folders []string) {
+	own, _ := d.readLogFolder() // Encryption describes what can be read
+	if own == "" {
+		return nil
+	}
+	names, _ := d.fs.List(d.fs.PathDir(own))
+	slices.Sort(names)
+	for _, name := range names {
+		if folder := d.fs.PathJoin(d.fs.PathDir(own), name); IsLogFolder(folder) && wal.IsPlain(d.fs, d.fs.PathJoin(folder, logName)) {
+			folders = append(folders, folder)
+		}
+	}
+	return folders
+}
+
+// IsLogFolder reports whether an item of PlainCopies is a log in --wal-dir. That may belong to a running member.
+func IsLogFolder(path string) bool { return strings.HasPrefix(filepath.Base(path), logFolderPrefix) }
 
 // plainCopies returns etcd's old files, and the folders of removed members that have no KEYS.
 func (d *Dir) plainCopies() []string {

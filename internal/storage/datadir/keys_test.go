@@ -18,6 +18,8 @@ import (
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/storage/wal"
 )
 
 // testOptions have a key while TestEncrypted runs.
@@ -312,5 +314,29 @@ func TestSetAsideWithKey(t *testing.T) {
 		if moved < 3 {
 			t.Errorf("only %d clones were set aside", moved)
 		}
+	}
+}
+
+// TestPlainLogInWALDir checks that an encrypted directory names the plain log that its predecessor has left.
+func TestPlainLogInWALDir(t *testing.T) {
+	fs, o := vfs.NewMem(), keyed(ringOf(t))
+	o.WALDir = "/fast"
+	plain, err := Open(fs, "/earlier", Options{WALDir: o.WALDir})
+	must(t, err)
+	must(t, plain.Init(identity, "alpha", func(logDir, storeDir string) error {
+		return errors.Join(wal.Create(fs, logDir, identity, ident.Position{}, wal.Options{}), fill(fs, storeDir))
+	}))
+	want := []string{fs.PathDir(plain.LogDir())}
+	if copies := plain.Encryption().PlainCopies; len(copies) > 0 {
+		t.Errorf("a plain directory names %q", copies)
+	}
+	must(t, plain.Close())
+	d, err := Open(fs, root, o)
+	must(t, err)
+	next := identity
+	next.Incarnation++
+	must(t, errors.Join(d.Init(next, "alpha", makeBoth(fs)), d.Close()))
+	if e, err := ReadEncryption(fs, root); err != nil || !slices.Equal(e.PlainCopies, want) || !IsLogFolder(want[0]) {
+		t.Errorf("the plain copies are %q, want %q: %v", e.PlainCopies, want, err)
 	}
 }

@@ -217,3 +217,15 @@ func (r scannedRecord) describe() string {
 	}
 	return at + " mark"
 }
+
+// IsPlain reports whether dir has a log that is not encrypted. It reads only headers. Unreadable segments do not count.
+func IsPlain(fs vfs.FS, dir string) bool {
+	have, _ := listFiles(fs, dir)
+	for _, sequence := range have.segments {
+		if s, err := openSegment(fs, dir, sequence, false); err == nil {
+			s.file.Close() // it was only read
+			return !s.encrypted
+		}
+	}
+	return false
+}

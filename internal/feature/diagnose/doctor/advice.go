@@ -15,7 +15,7 @@ import (
 var quotedCommand = regexp.MustCompile(`"(holdfast|chmod|chown) [^"]+"`)
 
 // offlineCommands lists the commands of holdfast that do not talk to a cluster.
-var offlineCommands = []string{"import", "inspect", "doctor", "restore"}
+var offlineCommands = []string{"import", "inspect", "doctor", "restore", "key new", "archive verify"}
 
 // advise returns a step of an advice with its placeholders replaced and its commands ready to be typed.
 func (r *findingList) advise(advice string, fill func(string) string) Step {
@@ -33,7 +33,8 @@ func (r *findingList) advise(advice string, fill func(string) string) Step {
 			words[i] = fill(words[i])
 		}
 		line := shell.Command(words...)
-		if words[0] == "holdfast" && !slices.Contains(offlineCommands, words[1]) && !slices.Contains(words, "--help") {
+		offline := slices.ContainsFunc(offlineCommands, func(name string) bool { return strings.HasPrefix(line+" ", "holdfast "+name+" ") })
+		if words[0] == "holdfast" && !offline && !slices.Contains(words, "--help") {
 			line = shell.ToCluster(r.connectionFlags, words[1:]...)
 		}
 		first = cmp.Or(first, line)

@@ -77,7 +77,7 @@ var memberConditions = []Condition{
 	{"archive-gap", Warning, "The archive lacks changes that {endpoint} could not write in time: there were {count} gaps since its start.",
 		"The next base (a full copy) will contain what the members still have. \"holdfast archive\" lists the time ranges that can be restored. Keep the archive reachable."},
 	{"archive-untrue", Error, "The archive failed its last trial restore, according to {endpoint}: its contents differ from the store.",
-		"A new base was written, so the current state can be restored. \"holdfast archive\" says what differed; \"holdfast archive verify\" finds damaged files."},
+		"A new base was written, so the current state can be restored. \"holdfast archive\" says what differed; \"holdfast archive verify PLACE\" finds damaged files."},
 	{"slow-apply", Warning, "The member at {endpoint} applies slowly: the p99 latency of a batch is {time} or more.",
 		"Look for very large transactions, an overloaded CPU, or a slow disk."},
 	{"slow-peer", Warning, "The p99 round-trip time from {endpoint} to member {peer} is {time} or more.",

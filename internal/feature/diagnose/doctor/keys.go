@@ -8,8 +8,11 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/grpc/status"
+
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/storage/datadir"
 )
 
 // keyConditions are about encryption at rest. Their order is that of the steps by which a cluster becomes encrypted.
@@ -17,16 +20,22 @@ var keyConditions = []Condition{
 	{"key-failing", Warning, "Member {name} cannot use its master keys, and may not start again: {cause}.",
 		"Repair the key file or the KMS plugin before you restart the member. Keep the old keys until then."},
 	{"key-missing", Warning, "Member {name} has no --encryption-key, but other members have one.",
-		"Restart it with the same --encryption-key as the others."},
+		"Restart it with the same --encryption-key as the others. Upgrade it first if its release is before 0.3.0."},
+	{"only-recovery-key", Warning, "Member {name} runs with the private half of a recovery key, and has no master key.",
+		"Make one with \"holdfast key new FILE\", and add that file to --encryption-key. When it opens every part, take the recovery key out."},
 	{"archive-key-missing", Warning, "Member {name} has none of the keys that open the archive: {keys}. While it is the leader, nothing is archived.",
-		"Give it one of those keys: copy the key file from another member."},
+		"Add one of those keys to its key file, and keep the keys that the file has."},
+	{"archive-keys-damaged", Warning, "The archive has lost key objects of {line}: {cause}.",
+		"The leader replaces those of the current line within ten minutes: do not restart it until then. Otherwise put the line's folder \"keys\" back " +
+			"from a copy or from the bucket's old versions. Without it, no key opens the line."},
 	{"directory-not-encrypted", Warning, "The data directory of member {name} is not encrypted, because it was made without a key.",
 		"Replace the member by one on a fresh volume, and wait until \"holdfast status\" shows it as a voter before you replace the next. " +
 			"With --peers, stop it and start it on the empty volume. Otherwise follow \"holdfast member replace --help\". Then destroy the old volume."},
 	{"plain-copy", Warning, "Member {name} keeps unencrypted data in {path}.",
 		"Delete that folder when you no longer need it. Its blocks stay on the disk, so only a fresh volume is sure to hold none of it."},
 	{"plain-archive-line", Warning, "The archive has unencrypted data in {line}.",
-		"When \"holdfast archive verify\" accepts the encrypted line, and you no longer need the older history, delete that folder. In a bucket with versioning, delete its old versions too."},
+		"When \"holdfast archive verify PLACE --encryption-key=FILE --allow-unencrypted\" accepts the encrypted line, and you no longer need the older history, " +
+			"delete that folder. In a bucket with versioning, delete its old versions too."},
 	{"no-recovery-key", Warning, "Member {name} has no recovery key. If all master keys are lost, so is the data.",
 		"Make one with \"holdfast key new --recovery FILE\", and restart each member with --recovery-key=FILE.pub."},
 	{"key-on-data-volume", Warning, "Member {name} has its key file {path} on the volume of its data, so a stolen disk reveals both.",
@@ -34,6 +43,10 @@ var keyConditions = []Condition{
 	{"key-readable", Warning, "Every user on the machine of member {name} may read the key file {path}.",
 		"Let only the member's user read it. If others may have read it, rotate the key."},
 }
+
+// plainLogAdvice is the advice for a plain copy in --wal-dir, which several members may share.
+const plainLogAdvice = "A folder in --wal-dir is the log of another data directory. Delete it only if that directory is gone. " +
+	"Its blocks stay on the disk, so only a fresh volume is sure to hold none of it."
 
 // memberKeys is a member's name and what it says about its keys. keys is nil if it has sent no report.
 type memberKeys struct {
@@ -62,6 +75,15 @@ func opens(listed, masters []string) bool {
 }
 
 func isRecovery(id string) bool { return crypt.MasterID(id).IsRecovery() }
+
+func isMaster(id string) bool { return !isRecovery(id) }
+
+func isPlugin(id string) bool { return crypt.MasterID(id).IsPlugin() }
+
+// sharePlugin reports whether both lists have a key of a KMS plugin. A plugin also decrypts with its earlier keys.
+func sharePlugin(a, b []string) bool {
+	return slices.ContainsFunc(a, isPlugin) && slices.ContainsFunc(b, isPlugin)
+}
 
 // askArchiveKeys asks one member which keys open the archive. It prefers one that has a key, which knows its cluster's line.
 func (f *facts) askArchiveKeys(ctx context.Context, o *Options) {
@@ -110,14 +132,25 @@ func (f *facts) checkKeys(r *findingList) {
 		}
 		if len(k.Directory) > 0 {
 			for _, path := range k.PlainCopies {
-				r.add("plain-copy", "name", m.name, "path", path)
+				advice := ""
+				if datadir.IsLogFolder(path) {
+					advice = plainLogAdvice
+				}
+				r.addAdvised("plain-copy", advice, "name", m.name, "path", path)
 			}
 			if k.FileOnDataVolume != "" {
 				r.add("key-on-data-volume", "name", m.name, "path", k.FileOnDataVolume)
 			}
 		}
+		if k.Error != "" {
+			continue
+		}
+		if !slices.ContainsFunc(k.Current, isMaster) {
+			r.add("only-recovery-key", "name", m.name)
+			continue
+		}
 		for _, l := range f.archiveLines {
-			if l.Current && l.Encrypted && k.Error == "" && !opens(slices.Concat(k.Current, k.Older), l.Keys) {
+			if l.Current && l.Encrypted && l.Damage == "" && !opens(slices.Concat(k.Current, k.Older), l.Keys) && !sharePlugin(k.Current, l.Keys) {
 				r.add("archive-key-missing", "name", m.name, "keys", cmp.Or(strings.Join(l.Keys, ", "), "no single key does"))
 			}
 		}
@@ -127,6 +160,9 @@ func (f *facts) checkKeys(r *findingList) {
 	for _, l := range f.archiveLines {
 		if !l.Encrypted && replaced {
 			r.add("plain-archive-line", "line", l.Folder)
+		}
+		if l.Damage != "" {
+			r.add("archive-keys-damaged", "line", l.Folder, "cause", l.Damage)
 		}
 	}
 }
@@ -160,7 +196,8 @@ type KeyStatus struct {
 	Parts    []KeyPart   `json:"parts"`
 	Members  []KeyHolder `json:"members,omitempty"`
 	Findings []Finding   `json:"findings,omitempty"`
-	// Rotation says whether the older keys are still needed. It is empty if no member lists one.
+	// Rotation says whether the older keys are still needed. It is empty if no member lists one, and no part
+	// needs an earlier key of a KMS plugin.
 	Rotation string `json:"rotation,omitempty"`
 	// Retirable are the older keys that no member and no line of the archive depends on.
 	Retirable []string `json:"retirable,omitempty"`
@@ -202,7 +239,7 @@ func (f *facts) keyStatus() *KeyStatus {
 		}
 		s.Parts = append(s.Parts, NewKeyPart("member "+m.name, k.Directory, note))
 		for _, path := range k.PlainCopies {
-			s.Parts = append(s.Parts, NewKeyPart[string]("member "+m.name+": "+path, nil, "a copy that was moved aside"))
+			s.Parts = append(s.Parts, PlainCopyPart("member "+m.name+": ", path))
 		}
 		if k.AuditFile != "" {
 			s.Parts = append(s.Parts, NewKeyPart[string]("member "+m.name+": "+k.AuditFile, nil, "audit files are never encrypted"))
@@ -211,13 +248,27 @@ func (f *facts) keyStatus() *KeyStatus {
 	}
 	archived := slices.ContainsFunc(f.endpoints, func(m *endpointState) bool { return m.overview.GetArchive() })
 	if archived && f.archiveLines == nil {
-		s.Parts = append(s.Parts, KeyPart{Name: "archive", Encrypted: "unknown", Note: cmp.Or(f.archiveErr, errors.New("it has no line yet")).Error()})
+		note := "it has no line yet"
+		if f.archiveErr != nil && unauthorised(f.archiveErr) {
+			note = "only a user with the role root may ask"
+		} else if f.archiveErr != nil {
+			note = status.Convert(f.archiveErr).Message()
+		}
+		s.Parts = append(s.Parts, KeyPart{Name: "archive", Encrypted: "unknown", Note: note})
 	}
 	for _, l := range f.archiveLines {
 		s.Parts = append(s.Parts, LinePart(l))
 	}
 	s.judgeRotation(members)
 	return s
+}
+
+// PlainCopyPart returns the part for one of a data directory's plain copies. Its name is prefix and path.
+func PlainCopyPart(prefix, path string) KeyPart {
+	if datadir.IsLogFolder(path) {
+		return NewKeyPart[string](prefix+path, nil, "the log of another data directory")
+	}
+	return NewKeyPart[string](prefix+path, nil, "a copy that was moved aside")
 }
 
 // LinePart returns the part for a line of an archive.
@@ -239,11 +290,16 @@ func LinePart(l *holdfastpb.LineKeys) KeyPart {
 // judgeRotation decides whether the older keys can be deleted from the key files. That is so if every member can open its
 // own directory and each line of the archive with its current keys alone.
 func (s *KeyStatus) judgeRotation(members []memberKeys) {
-	var older, waiting []string
+	var older, current, waiting []string
 	for _, m := range members {
-		older = append(older, m.keys.GetOlder()...)
+		older, current = append(older, m.keys.GetOlder()...), append(current, m.keys.GetCurrent()...)
 	}
-	if older = slices.Compact(slices.Sorted(slices.Values(older))); len(older) == 0 {
+	for _, p := range s.Parts {
+		if sharePlugin(current, p.Keys) && !opens(current, p.Keys) {
+			waiting = append(waiting, p.Name+" needs an earlier key of the KMS plugin")
+		}
+	}
+	if older = slices.Compact(slices.Sorted(slices.Values(older))); len(older)+len(waiting) == 0 {
 		return
 	}
 	for _, p := range s.Parts {
@@ -277,5 +333,10 @@ func (s *KeyStatus) judgeRotation(members []memberKeys) {
 	}
 	s.Retirable = older
 	s.Rotation = "No member and no line of the archive needs " + strings.Join(older, " or ") + ". You can move the older keys from the key files to a safe place. " +
-		"Backups still need the key that they were made with."
+		"Do not destroy them: older backups, copies of volumes and the folders in removed/ still need them."
+	if slices.ContainsFunc(members, func(m memberKeys) bool {
+		return hasKey(m) && slices.ContainsFunc(current, func(id string) bool { return isMaster(id) && !slices.Contains(m.keys.Current, id) })
+	}) {
+		s.Rotation += " The members have different newest keys, so keep a copy of each."
+	}
 }

@@ -219,6 +219,9 @@ func TestLockedLine(t *testing.T) {
 		if err := errors.Join(l.Unlock(ctx), l.CheckFile(ctx, &f)); !IsLocked(err) {
 			t.Errorf("without a key, a line whose data key is lost does not count as encrypted: %v", err)
 		}
+		if e, err := l.Encryption(ctx); err != nil || !e.Encrypted || e.Damage == nil || len(e.Masters) > 0 {
+			t.Errorf("a line whose data key is lost is listed as %+v: %v", e, err)
+		}
 	}
 }
 

@@ -50,6 +50,12 @@ func ListEncryption(ctx context.Context, b objstore.Store) (all []Encryption, er
 // Encryption reads the key objects of the line. It needs no key.
 func (l *Line) Encryption(ctx context.Context) (e Encryption, err error) {
 	e = Encryption{Folder: l.Folder, Encrypted: l.Encrypted()}
+	if !e.Encrypted {
+		if e.Encrypted, err = l.hasLostKeyObjects(ctx); e.Encrypted {
+			e.Damage = errKeyObjectsLost
+		}
+		return e, err
+	}
 	keys, err := l.readKeyObjects(ctx)
 	var wrappings []crypt.Wrapping
 	for _, objects := range keys {
@@ -66,6 +72,16 @@ func (l *Line) Encryption(ctx context.Context) (e Encryption, err error) {
 		}
 	}
 	return e, err
+}
+
+// hasLostKeyObjects reports whether a line without key objects has an encrypted base.
+func (l *Line) hasLostKeyObjects(ctx context.Context) (bool, error) {
+	bases, err := l.FilesAfter(ctx, Base, File{})
+	if len(bases) == 0 {
+		return false, err
+	}
+	_, err = l.Open(ctx, &bases[len(bases)-1])
+	return errors.Is(err, errKeyObjectsLost), nil // other faults of a file are for Verify
 }
 
 // readKeyObjects returns the objects of each data key.
