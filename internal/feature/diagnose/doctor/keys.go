@@ -110,6 +110,10 @@ func (f *facts) checkKeys(r *findingList) {
 	members := f.memberKeys()
 	// On the way back, all members keep their key until they have plain directories.
 	encrypting := slices.ContainsFunc(members, func(m memberKeys) bool { return hasKey(m) && !m.keys.StaysPlain })
+	// Without --recovery-key, a directory keeps its wrapping, but a new data key of the archive gets none.
+	unrecoverable := slices.ContainsFunc(f.archiveLines, func(l *holdfastpb.LineKeys) bool {
+		return l.Current && len(l.Keys) > 0 && !slices.ContainsFunc(l.Keys, isRecovery)
+	})
 	for _, m := range members {
 		k := m.keys
 		if k != nil && !k.Given && encrypting {
@@ -124,7 +128,7 @@ func (f *facts) checkKeys(r *findingList) {
 		if len(k.Directory) == 0 && !k.StaysPlain {
 			r.add("directory-not-encrypted", "name", m.name)
 		}
-		if !slices.ContainsFunc(k.Current, isRecovery) && !slices.ContainsFunc(k.Directory, isRecovery) {
+		if !slices.ContainsFunc(k.Current, isRecovery) && (!slices.ContainsFunc(k.Directory, isRecovery) || unrecoverable) {
 			r.add("no-recovery-key", "name", m.name)
 		}
 		if k.FileReadableByAll != "" {
