@@ -207,6 +207,11 @@ func TestRepairDamage(t *testing.T) {
 	for i := range 20 {
 		c.put(c.to(c.others(bad)...), fmt.Sprint("key", i), "new")
 	}
+	bad.config.ForceNewCluster = true
+	if err := c.try(bad); err == nil || !strings.Contains(err.Error(), "--force-new-cluster cannot use") {
+		t.Fatalf("a start with --force-new-cluster: %v", err)
+	}
+	bad.config.ForceNewCluster = false
 	c.start(bad)
 	through := c.to(bad)
 	if _, err := through.Get(within(t), "key1", clientv3.WithSerializable()); !errors.Is(err, rpctypes.ErrCorrupt) {

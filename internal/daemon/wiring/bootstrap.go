@@ -143,6 +143,10 @@ func (m *Member) forceNewCluster() error {
 		return m.dir.SetForced(false)
 	case !m.config.ForceNewCluster:
 		return nil
+	case m.storeDamaged:
+		// It could not apply the removal of the others. With those entries in its log, it would also deny its vote to members that return.
+		return errors.New("--force-new-cluster cannot use this member, because its store is damaged; nothing was changed: leave the flag out, and use " +
+			"another survivor; if there is none, restore the archive or the last backup (holdfast restore)")
 	case forced:
 		// Read the log too, because the store may be behind it: the removal of the old members and
 		// the joining of new ones may be in the log alone.
