@@ -17,8 +17,12 @@ const (
 		"Only if no member's data survives, restore the archive or the last backup: \"holdfast restore SOURCE --data-dir=new.holdfast\"."
 
 	// A survivor cannot tell dead members from a partition, so the steps that rule out a partition come first.
-	adviceNoQuorum = "Bring {missing} back: start stopped members with their data directories, and check the network. " +
-		"They may still be serving behind a partition. Then check again: \"holdfast status\".\n" +
+	adviceBringBack = "Bring {missing} back: start stopped members with their data directories, and check the network. " +
+		"They may still be serving behind a partition. Then check again: \"holdfast status\".\n"
+	adviceNoSoundSurvivor = adviceBringBack +
+		"Every member that answers is in quarantine, and cannot start a new cluster. Only if no other member's data survives, " +
+		"stop all members and restore the archive or the last backup: \"holdfast restore SOURCE --data-dir=new.holdfast\"."
+	adviceNoQuorum = adviceBringBack +
 		"Only if they are lost for good, compare the raft index of all survivors while they run. {highest}\n" +
 		"Stop all survivors, and make sure that the lost members stay down.\n" +
 		"Start the survivor with the highest index once with --force-new-cluster. Writes that only the lost members had are lost.\n"
@@ -98,8 +102,26 @@ func (f *facts) addNoQuorum(r *findingList, id string, pairs ...string) {
 	if f.overview.GetPeerList() {
 		advice = adviceNoQuorum + adviceGrowAgainPeers
 	}
+	var quarantined, unreported []string
+	for _, m := range f.members {
+		if state := f.stateOf(m.ID); state == nil && f.runs(m) {
+			unreported = append(unreported, nameOf(m))
+		} else if state != nil && state.quarantined() {
+			quarantined = append(quarantined, nameOf(m))
+		}
+	}
+	highest := f.describeHighest()
+	if len(unreported) > 0 {
+		highest += " The index of " + enumerate(slices.Sorted(slices.Values(unreported))) + " is not known yet and may be higher: check again before you choose."
+	}
+	if len(quarantined) > 0 {
+		highest += " Do not use a member in quarantine: " + enumerate(slices.Sorted(slices.Values(quarantined))) + "."
+		if len(quarantined) == len(f.responding()) && len(unreported) == 0 {
+			advice = adviceNoSoundSurvivor
+		}
+	}
 	_, missing := f.votes()
-	r.addAdvised(id, advice, append(pairs, "missing", cmp.Or(enumerate(missing), "the other members"), "highest", f.describeHighest())...)
+	r.addAdvised(id, advice, append(pairs, "missing", cmp.Or(enumerate(missing), "the other members"), "highest", highest)...)
 }
 
 // describeHighest says which of the members that answer has the most complete log. As in an election, the term of the last

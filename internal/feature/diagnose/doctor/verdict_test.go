@@ -212,6 +212,28 @@ func TestVerdictOfOverview(t *testing.T) {
 	}
 }
 
+// TestSurvivorsThatCannotBeCompared: the advice for a lost majority names the survivors that it has left out.
+func TestSurvivorsThatCannotBeCompared(t *testing.T) {
+	const held = "holdfast_quarantined 1\n"
+	type reports = []*holdfastpb.MemberReport
+	for name, x := range map[string]struct {
+		change      func(reports)
+		has, hasNot string
+	}{
+		"one in quarantine": {func(m reports) { m[1].Metrics = held }, "m1 has the highest: 10. Do not use a member in quarantine: m2.", "restore"},
+		"all in quarantine": {func(m reports) { m[0].Metrics, m[1].Metrics = held, held }, "holdfast restore", "with --force-new-cluster"},
+		"one without a report": {func(m reports) { m[1].Status, m[1].Error, m[1].Connected = nil, "starting", true },
+			"The index of m2 is not known yet and may be higher", "restore"},
+	} {
+		c := model{{id: 1, running: true, index: 10}, {id: 2, running: true, index: 20}, {id: 3}, {id: 4}, {id: 5}}
+		o := c.overview(c[0])
+		x.change(o.Members)
+		if v := Summarize(o, nil).Verdict; v.Finding != "no-quorum" || !strings.Contains(fmt.Sprint(v.Steps), x.has) || strings.Contains(fmt.Sprint(v.Steps), x.hasNot) {
+			t.Errorf("%s: want %q and not %q, got %+v", name, x.has, x.hasNot, v)
+		}
+	}
+}
+
 // TestWithoutOverview: members of earlier releases have no overview, and are asked through etcd's API.
 func TestWithoutOverview(t *testing.T) {
 	examine := func(auth *clientv3.AuthConfig, endpoints ...string) *Summary {
