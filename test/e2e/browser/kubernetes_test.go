@@ -1,6 +1,7 @@
 package browser
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 
@@ -61,6 +62,18 @@ func TestKubernetesObjects(t *testing.T) {
 	w.sees("tier: old")
 	w.sees("tier: <b>new")
 	w.press("Close")
+
+	// JSON as kube-apiserver stores it, as kubectl prints it, and with data that is longer than what Keys reads at first.
+	for i, text := range []string{
+		`{"kind":"Secret","apiVersion":"v1","metadata":{},"data":{"password":"` + encoded + `"}}`,
+		"{\n    \"apiVersion\": \"v1\",\n    \"data\": {\"password\": \"" + encoded + "\"},\n    \"kind\": \"Secret\",\n    \"metadata\": {}\n}\n",
+		`{"apiVersion":"v1","data":{"password":"` + encoded + `","tls":"` + strings.Repeat("QUFB", 20_000) + `"},"kind":"Secret","metadata":{}}`,
+	} {
+		key := "/registry/json/" + strconv.Itoa(i)
+		put(key, text)
+		w.visit(at + "#/keys/?" + key)
+		hidesUntilClick()
+	}
 
 	w.visit(at + "#/keys/?/registry/encrypted")
 	w.sees(`provider aescbc:v1 and the key "first"`)

@@ -59,12 +59,13 @@ func TestOutage(t *testing.T) {
 		t.Errorf("the session is offered the pages %q", links)
 	}
 
+	w.until("location.hash = '#/keys/'") // a link, which has to wait for the quorum
+
 	list[1].Launch()
 	w.sees("The session for the outage has ended")
 	w.types("dialog [name=password]", "root's"+kb.Enter)
 	w.until("!document.querySelector('dialog')")
 	marked("Degraded")
-	w.press("Keys")
 	w.sees("secret/")
 
 	list[0].Kill()

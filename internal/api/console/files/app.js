@@ -142,7 +142,7 @@ api.whenSession(s => {
   if (shownTo !== s.user) {
     shownTo = s.user
     mayLeave().then(yes => yes && show())
-  }
+  } else if (shownPage === 'overview' && address()[0] !== shownPage) show() // the address named a page that had to wait for the quorum
   document.dispatchEvent(new Event('editing'))
 })
 onNavigate(show)

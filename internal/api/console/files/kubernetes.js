@@ -21,7 +21,11 @@ export function kindOf(bytes) {
   const found = /^k8s\0\n[^]\n[^](?<version>[\w./-]+)\x12[^](?<kind>\w+)/.exec(bytes) ??
     /^\{"kind":"(?<kind>\w+)","apiVersion":"(?<version>[\w./-]+)"/.exec(bytes) ??
     /^\{"apiVersion":"(?<version>[\w./-]+)",(?:.{0,4000}?,)?"kind":"(?<kind>\w+)","metadata":/.exec(bytes)
-  return found && `${found.groups.kind} (${found.groups.version})`
+  if (found) return `${found.groups.kind} (${found.groups.version})`
+  // A Secret's data is also hidden if its JSON is indented, or has the data before the kind, as kubectl prints it.
+  if (/^\{\s*"kind":\s*"Secret",\s*"apiVersion":\s*"v1"/.test(bytes)) return 'Secret (v1)'
+  if (!/^\{\s*"apiVersion":\s*"v1",\s*"data":\s*\{/.test(bytes)) return null
+  return /"kind":\s*"Secret"/.test(bytes) ? 'Secret (v1)' : bytes.includes('}') ? null : 'Object (v1)' // it is cut off before its kind
 }
 
 /**
