@@ -164,7 +164,9 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 	// A learner never forgets its leader. Its reads also fail while it catches up, but then a member with a quorum reports it.
 	_, reportedIn := f.reportOf(m.id)
 	leaderless := m.status.Leader == 0 || m.status.IsLearner && !m.hasQuorum() && (reportedIn != f.overview || !f.hasQuorum())
-	if leaderless {
+	if leaderless && f.quarantineBlocksElection() {
+		f.addNoQuorum(r, "no-leader", "endpoint", m.endpoint)
+	} else if leaderless {
 		r.add("no-leader", "endpoint", m.endpoint)
 	}
 	for _, a := range m.alarms {

@@ -115,13 +115,28 @@ func (f *facts) addNoQuorum(r *findingList, id string, pairs ...string) {
 		highest += " The index of " + enumerate(slices.Sorted(slices.Values(unreported))) + " is not known yet and may be higher: check again before you choose."
 	}
 	if len(quarantined) > 0 {
-		highest += " Do not use a member in quarantine: " + enumerate(slices.Sorted(slices.Values(quarantined))) + "."
+		highest += " Do not use a member in quarantine: " + enumerate(slices.Sorted(slices.Values(quarantined))) + ". Writes that only it has are lost too."
 		if len(quarantined) == len(f.responding()) && len(unreported) == 0 {
 			advice = adviceNoSoundSurvivor
 		}
 	}
 	_, missing := f.votes()
 	r.addAdvised(id, advice, append(pairs, "missing", cmp.Or(enumerate(missing), "the other members"), "highest", highest)...)
+}
+
+// quarantineBlocksElection reports whether a bare majority runs, but needs the vote of a member in quarantine whose log is ahead
+// of all others. That member does not lead, and votes for nobody.
+func (f *facts) quarantineBlocksElection() bool {
+	voters, missing := f.votes()
+	running := slices.DeleteFunc(f.responding(), func(m *endpointState) bool { return m.status.IsLearner || m.details == nil })
+	if f.hasQuorum() || len(missing) == 0 || len(running) != voters/2+1 || len(running) != voters-len(missing) {
+		return false
+	}
+	return slices.ContainsFunc(running, func(held *endpointState) bool {
+		return held.quarantined() && !slices.ContainsFunc(running, func(m *endpointState) bool {
+			return !m.quarantined() && cmp.Or(cmp.Compare(m.details.LastTerm, held.details.LastTerm), cmp.Compare(m.details.LastIndex, held.details.LastIndex)) >= 0
+		})
+	})
 }
 
 // describeHighest says which of the members that answer has the most complete log. As in an election, the term of the last

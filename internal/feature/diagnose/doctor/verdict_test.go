@@ -234,6 +234,24 @@ func TestSurvivorsThatCannotBeCompared(t *testing.T) {
 	}
 }
 
+// TestQuarantineBlocksElection: two of three members run, but elect nobody if the one in quarantine has the longer log.
+func TestQuarantineBlocksElection(t *testing.T) {
+	for index, blocked := range map[uint64]bool{9: false, 10: false, 11: true} {
+		c := model{{id: 1, running: true, index: 10}, {id: 2, running: true, index: index}, {id: 3}}
+		o := c.overview(c[0])
+		o.Members[1].Metrics = "holdfast_quarantined 1\n"
+		for _, m := range o.Members[:2] {
+			s := statusOf(m)
+			s.Leader = 0
+			m.Status, _ = proto.Marshal((*pb.StatusResponse)(s))
+		}
+		v := Summarize(o, nil).Verdict
+		if text := fmt.Sprint(v.Steps); v.Health != Unavailable || blocked != (strings.Contains(text, "Bring m3 back") && strings.Contains(text, "m1 has the highest")) {
+			t.Errorf("with the index %d: %+v", index, v)
+		}
+	}
+}
+
 // TestWithoutOverview: members of earlier releases have no overview, and are asked through etcd's API.
 func TestWithoutOverview(t *testing.T) {
 	examine := func(auth *clientv3.AuthConfig, endpoints ...string) *Summary {
