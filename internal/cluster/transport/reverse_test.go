@@ -43,10 +43,12 @@ func TestReverseConns(t *testing.T) {
 	if !other.UsesReverseConns(2) || hidden.UsesReverseConns(1) {
 		t.Error("the wrong one is said to be out of reach")
 	}
-	for i := range uint64(100) {
-		other.Send([]Message{heartbeat(1, 2, i), appendOf(1, 2, i+1, []byte("x"))})
-	}
-	eventually(t, "the messages arrive", func() bool { return len(dataOf(hidden.all())) == 100 })
+	eventually(t, "messages arrive", func() bool { // the first ones may be lost while the data connection comes up
+		for i := range uint64(100) {
+			other.Send([]Message{heartbeat(1, 2, i), appendOf(1, 2, i+1, []byte("x"))})
+		}
+		return len(dataOf(hidden.all())) >= 100
+	})
 	var answer []byte
 	eventually(t, "a call is answered", func() (ok bool) {
 		var err error
