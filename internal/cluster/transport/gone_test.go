@@ -7,9 +7,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"holdfast/internal/testkit/servertest"
 )
@@ -146,4 +148,33 @@ func TestHelloHasPriority(t *testing.T) {
 			t.Errorf("answer: %+v, %v, want %+v", w.versions, err, want)
 		}
 	}
+}
+
+// A peer that was reached by reverse connections is reported again once the urgent link has dialled it. That can
+// happen before the check of its URLs ends the use of reverse connections.
+func TestGoneAfterReverseConns(t *testing.T) {
+	var refuse atomic.Bool
+	refuse.Store(true)
+	noCheck := limited(func(l *Limits) { l.DirectRetryInterval = time.Hour })
+	a, b := start(t, 1, limited(eager), noCheck, countDials(new(atomic.Int64), &refuse)), start(t, 2, limited(eager))
+	toA := newProxy(t, a.listener.Addr())
+	a.SetPeers([]Peer{b.peer()}, nil)
+	b.SetPeers([]Peer{a.peer(toA.url)}, nil)
+	bothActive(t, a, b)
+	p := a.Transport.peer(2)
+	eventually(t, "the urgent link has a reverse connection", func() bool { return p.usesReverse() && !dialled(p) })
+	toA.breakUp(true)
+	eventually(t, "the connections of the peer have ended", func() bool { return !a.receivesFrom(p) })
+	refuse.Store(false)
+	eventually(t, "the urgent link has dialled", func() bool { return dialled(p) })
+	b.Close()
+	eventually(t, "it is reported", func() bool { return len(a.goneNow()) == 1 })
+}
+
+// dialled reports whether the urgent link to p has a connection that this member has opened.
+func dialled(p *peer) bool {
+	p.urgent.link.mu.Lock()
+	conn := p.urgent.link.mu.conn
+	p.urgent.link.mu.Unlock()
+	return conn != nil && conn.RemoteAddr().String() == strings.TrimPrefix(p.urls()[0], "http://")
 }

@@ -79,7 +79,7 @@ func (l *link) run(ctx context.Context) {
 			continue
 		}
 		backoff.reset()
-		gone = goneWatch{armed: l.class == ClassUrgent && !l.p.usesReverse()}
+		gone = goneWatch{armed: l.class == ClassUrgent && l.p.answersAtURLs(l.class, conn)}
 		l.p.setHello(h)
 		l.down.Store(false)
 		started := time.Now()

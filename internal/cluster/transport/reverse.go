@@ -293,6 +293,15 @@ func (p *peer) usesReverse() bool {
 	return p.mu.reversed
 }
 
+// answersAtURLs reports whether the peer is known to answer at its URLs, given the new connection of a class.
+// That connection may be a direct one while the peer is still marked as reversed, and it then outlasts the mark.
+func (p *peer) answersAtURLs(class Class, conn net.Conn) bool {
+	p.reverse.Lock()
+	direct := p.reverse.used[class] != conn
+	p.reverse.Unlock()
+	return direct || !p.usesReverse()
+}
+
 // retryDirect checks the peer's URLs regularly until one answers. Then it closes the reverse
 // connections, except one with a snapshot.
 func (p *peer) retryDirect() {
