@@ -153,6 +153,10 @@ func (l *loopState) passedProbation(f replica.Follower, now time.Duration) bool 
 	if v == nil || !v.connection.Equal(connection) {
 		v = &preferredVoter{connection: connection, connectedSince: now, keepsUpSince: now}
 		p.preferred[f.ID] = v
+		if setbacks := p.setbacks[f.ID]; setbacks > 0 {
+			l.node.Logger.Info("a member with a higher leader priority must stay connected for longer before it leads again",
+				zap.Stringer("member", f.ID), zap.Int("setbacks", setbacks), zap.Duration("wait", l.probation(f.ID)))
+		}
 	}
 	if !l.fitToLead(f) {
 		v.keepsUpSince = now
