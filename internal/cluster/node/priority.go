@@ -84,6 +84,9 @@ func (l *loopState) noteLeader(id ident.MemberID) {
 		p.setbacks[p.leader]++
 	}
 	p.leader, p.ledSince = id, n.now()
+	if id == p.handingTo {
+		p.handingTo = 0 // the handover has succeeded, even if another member leads by the next tick
+	}
 }
 
 // probation returns how long a voter must have been connected before it is handed leadership: an election timeout,
@@ -106,11 +109,9 @@ func (l *loopState) transferIfOutranked() {
 	p, n, now := &l.preference, l.node, l.node.now()
 	p.lastIndexes = [3]ident.Index{p.lastIndexes[1], p.lastIndexes[2], l.state.Last}
 	if p.handingTo != 0 && l.state.Transferee == 0 && l.state.Leader != 0 {
-		if p.leader != p.handingTo {
-			p.setbacks[p.handingTo]++
-			n.Logger.Warn("a member with a higher leader priority has not taken over", zap.Stringer("member", p.handingTo),
-				zap.Duration("next-attempt-after", l.probation(p.handingTo)))
-		}
+		p.setbacks[p.handingTo]++
+		n.Logger.Warn("a member with a higher leader priority has not taken over", zap.Stringer("member", p.handingTo),
+			zap.Duration("next-attempt-after", l.probation(p.handingTo)))
 		delete(p.preferred, p.handingTo)
 		p.handingTo = 0
 	}

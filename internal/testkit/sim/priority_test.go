@@ -78,6 +78,15 @@ func TestLeaderPriority(t *testing.T) {
 				s.wrong("it has led in %d of its 7 lives; it must wait 1, 4 and then 16 seconds", led)
 			}
 		}},
+		{title: "a crash right after a handover is one setback", options: Options{Priorities: []int8{2, 1}}, tell: func(s *story) {
+			preferred := displaced(s, func(*host, *host) {})
+			s.must("it leads again", 10*time.Second, func() bool { return s.leader() == preferred })
+			s.Sleep(20 * time.Millisecond)
+			preferred.crash(false, "killed")
+			s.led()
+			s.begun(preferred)
+			s.must("it leads after 16 seconds, not 64", 40*time.Second, func() bool { return s.leader() == preferred })
+		}},
 		{title: "a preferred member with a slow disk does not lead", options: first, tell: func(s *story) {
 			preferred := displaced(s, func(h, _ *host) { h.disk.change(diskFault{slow: 2 * time.Second}) })
 			staysAway(s, preferred, func() { preferred.disk.change(diskFault{}) })
