@@ -204,7 +204,7 @@ func TestListedMembersFoundOnlyTogether(t *testing.T) {
 	c := newListed(t, 3, 3)
 	a, b, third := c.members[0], c.members[1], c.members[2]
 	c.launch(a, b)
-	c.waits(a, "silent: https://"+third.peer)
+	c.waits(a, "no answer from: https://"+third.peer)
 	c.launch(third)
 	c.serve(c.members...)
 	c.greet(third)
@@ -213,8 +213,8 @@ func TestListedMembersFoundOnlyTogether(t *testing.T) {
 	c.end(third)
 	c.wipe(a, b)
 	c.launch(a, b)
-	c.waits(a, "silent: https://"+third.peer)
-	c.waits(b, "silent: https://"+third.peer)
+	c.waits(a, "no answer from: https://"+third.peer)
+	c.waits(b, "no answer from: https://"+third.peer)
 	c.launch(third)
 	c.waits(a, "there is data at https://"+third.peer, "--force-new-cluster")
 

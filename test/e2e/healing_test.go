@@ -258,7 +258,7 @@ func TestAllStartOrders(t *testing.T) {
 			h.commonFlags = []string{"--peers=" + strings.Join(h.items, ",")}
 			for _, i := range order[:2] {
 				h.launch(i)
-				h.says(i, "silent: ", 0)
+				h.says(i, "no answer from: ", 0)
 			}
 			h.launch(order[2])
 			h.votes(3)

@@ -253,7 +253,7 @@ func wipeMajority(s *listedStory) {
 		h.wipe()
 		h.start()
 	}
-	for _, want := range []string{"silent: " + third.peerURL(), "--force-new-cluster"} {
+	for _, want := range []string{"no answer from: " + third.peerURL(), "--force-new-cluster"} {
 		if s.Until(15*time.Second, func() bool { return wiped[0].life.listens() || wiped[1].life.listens() }) {
 			s.wrong("a wiped member runs although the majority is lost: %s", s.describeHosts())
 			return
