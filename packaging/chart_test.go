@@ -25,6 +25,11 @@ var rewrite = flag.Bool("rewrite", false, "write kubernetes/statefulset.yaml ane
 // render renders the chart as helm does under the name holdfast: as an upgrade of what is in a
 // namespace, or as an installation if that is nil. It returns the files by name.
 func render(values map[string]any, n namespace) (map[string]string, error) {
+	return renderRelease(values, n, n == nil)
+}
+
+// renderRelease is render, also for an installation into a namespace that has objects.
+func renderRelease(values map[string]any, n namespace, installs bool) (map[string]string, error) {
 	chart, err := loader.LoadDir("helm")
 	if err != nil {
 		return nil, err
@@ -32,7 +37,7 @@ func render(values map[string]any, n namespace) (map[string]string, error) {
 	if err := chart.Validate(); err != nil {
 		return nil, err
 	}
-	release := common.ReleaseOptions{Name: "holdfast", Namespace: "default", IsInstall: n == nil, IsUpgrade: n != nil}
+	release := common.ReleaseOptions{Name: "holdfast", Namespace: "default", IsInstall: installs, IsUpgrade: !installs}
 	all, err := util.ToRenderValues(chart, values, release, common.DefaultCapabilities)
 	if err != nil {
 		return nil, err
@@ -179,7 +184,8 @@ func TestValuesReachThePods(t *testing.T) {
 		switch c.Name {
 		case "holdfast":
 			want = append(want, `spread-zone","whenUnsatisfiable":"DoNotSchedule","labelSelector":{"matchLabels":{"app":"holdfast"}}`, "podAntiAffinity",
-				"--memory-bytes=536870912", `"medium":"Memory","sizeLimit":"1Gi"`, "--scratch-dir=/scratch", "--auto-compaction-retention=5m", "sse=AES256")
+				"--memory-bytes=536870912", `"medium":"Memory","sizeLimit":"1Gi"`, `"HOLDFAST_SCRATCH_DIR","value":"/scratch"`,
+				"--auto-compaction-retention=5m", "sse=AES256")
 		case "restore":
 			want = append(want, "--at=20m", "/source/holdfast", "SSL_CERT_FILE", "secretRef")
 		}
@@ -198,6 +204,9 @@ func TestValuesReachThePods(t *testing.T) {
 func TestValuesAreChecked(t *testing.T) {
 	for values, reason := range map[string]string{
 		`replicas: 0`:         "replicas",
+		`replicas: `:          "replicas",
+		`tls: {enabled: }`:    "enabled",
+		`backup: `:            "missing property 'backup'",
 		`replica: 3`:          "replica",
 		`storage: {size: 8}`:  "size",
 		`clusterState: old`:   "clusterState",

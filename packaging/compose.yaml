@@ -10,9 +10,10 @@ x-member: &member
   restart: on-failure
   stop_grace_period: 15s
   # For encryption at rest, with a file of "holdfast key new" that the user 65532 can read:
-  # environment: {HOLDFAST_ENCRYPTION_KEY: /master.key}
+  # environment: {HOLDFAST_ENCRYPTION_KEY: /keys/master.key}
   # shm_size: 512m
-  # and add "./master.key:/master.key:ro" to the volumes of each member.
+  # and add "./keys:/keys:ro" to the volumes of each member. The mount of a single file would not
+  # show the change by "holdfast key rotate".
 
 services:
   m1:

@@ -7,12 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/dynamic/fake"
-	"sigs.k8s.io/yaml"
 )
 
 // namespace holds the objects that the chart's lookups find.
@@ -25,7 +23,7 @@ func (n namespace) GetClientFor(apiVersion, kind string) (dynamic.NamespaceableR
 }
 
 // installed returns the namespace of a cluster. A bit of ready is set for each pod that is ready.
-func installed(t *testing.T, members int, ready uint) (n namespace) {
+func installed(t *testing.T, members int, ready uint) namespace {
 	t.Helper()
 	files, err := render(map[string]any{"replicas": members, "tls": map[string]any{"secret": "own"}}, nil)
 	if err != nil {
@@ -33,20 +31,11 @@ func installed(t *testing.T, members int, ready uint) (n namespace) {
 	}
 	documents := []string{files["statefulset.yaml"], files["members.yaml"]}
 	for i := range members {
-		documents = append(documents,
-			fmt.Sprintf(`{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data-holdfast-%d}}`, i),
+		documents = append(documents, claim(i),
 			fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: holdfast-%d}, spec: {containers: [{args: [--peers-file=/members/peers]}]},
  status: {conditions: [{type: Ready, status: %q}]}}`, i, []string{"False", "True"}[ready>>i&1]))
 	}
-	for _, document := range documents {
-		var object unstructured.Unstructured
-		if err := yaml.Unmarshal([]byte(document), &object); err != nil {
-			t.Fatalf("%v\n%s", err, document)
-		}
-		object.SetNamespace("default")
-		n = append(n, &object)
-	}
-	return n
+	return holding(t, documents...)
 }
 
 // losesMajority does to the pods what the StatefulSet controller does, and reports whether too few run at some moment.

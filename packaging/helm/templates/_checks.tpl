@@ -54,7 +54,7 @@
 {{- range dig "spec" "volumeClaimTemplates" list .Installed.set }}
 {{- $size := .spec.resources.requests.storage }}
 {{- $class := dig "storageClassName" "" .spec }}
-{{- if or (ne (include "holdfast.bytes" $size) (include "holdfast.bytes" $.Values.storage.size)) (ne $class $.Values.storage.className) }}
+{{- if or (ne (include "holdfast.bytes" $size) (include "holdfast.bytes" $.Values.storage.size)) (ne $class ($.Values.storage.className | default "")) }}
 {{- fail (printf "The StatefulSet has storage.size=%s and storage.className=%q, and Kubernetes cannot change them. Run \"kubectl delete statefulset %s --cascade=orphan\", which leaves the members running, and upgrade again." $size $class $.Release.Name) }}
 {{- end }}
 {{- end }}
@@ -179,15 +179,20 @@ is the restart of the last pod that is ready.
 {{- if and (not (dig "status" "succeeded" 0 .)) (not (dig "spec" "replicas" 0 $.Installed.set)) }}
 {{- fail (printf "The restore has not succeeded, so the members would start without data. See \"kubectl logs job/%s\"." .metadata.name) }}
 {{- end }}
+{{- else }}
+{{- if and (dig "metadata" "annotations" "holdfast/restore" "" .Installed.set) (ne .Values.clusterState "existing") }}
+{{- fail (printf "The Job %s-restore is gone, so the members might start without data. If the restore has succeeded, add --set clusterState=existing. Otherwise uninstall, delete the claim data-%[1]s-0, and restore again." .Release.Name) }}
+{{- end }}
 {{- end }}
 {{- with $survivor := dig "metadata" "annotations" "holdfast/survivor" "" .Installed.set }}
+{{- /* This comes first: a survivor that is not ready may have no data. */}}
+{{- if not $.Installed.ready }}
+{{- fail (printf "The survivor %s is not ready. Keep all volumes until it is. See its log, and name another survivor if it has no data." $survivor) }}
+{{- end }}
 {{- range $.Installed.claims }}
 {{- if ne $survivor (printf "%s-%d" $.Release.Name .) }}
 {{- fail (printf "The volume claim data-%s-%d belongs to the cluster before %s became its survivor. Delete it, so that its member starts empty." $.Release.Name . $survivor) }}
 {{- end }}
-{{- end }}
-{{- if not $.Installed.ready }}
-{{- fail (printf "The survivor %s is not ready yet. Wait until it is, or see its log." $survivor) }}
 {{- end }}
 {{- end }}
 {{- end -}}

@@ -45,10 +45,10 @@ It also sets .Listed: whether the members follow a list of peers, which needs ce
 {{- end }}
 {{- end }}
 
-{{- /* The annotations of members.yaml count for as long as the cluster or its volumes exist. */}}
+{{- /* The annotations of members.yaml count for as long as the cluster or its volumes exist, and for its restore. */}}
 {{- $exists := or $set $claims }}
 {{- $record := dict }}
-{{- if or $exists .Release.IsUpgrade }}
+{{- if or $exists .Release.IsUpgrade .Values.restore.from }}
 {{- $record = lookup "v1" "ConfigMap" .Release.Namespace (include "holdfast.members" .) | dig "metadata" "annotations" dict }}
 {{- end }}
 {{- $replicas := 0 }}
@@ -61,7 +61,7 @@ It also sets .Listed: whether the members follow a list of peers, which needs ce
 {{- $voters := $replicas }}
 {{- $until := get $record "holdfast/voters-until" | int64 }}
 {{- if and $exists (lt (now | unixEpoch | int64) $until) }}{{ $voters = max $replicas (get $record "holdfast/voters") }}{{ end }}
-{{- $modern := or (eq (get $record "holdfast/defaults") "2") (and (not $exists) (not .Release.IsUpgrade)) }}
+{{- $modern := or (eq (get $record "holdfast/defaults") "2") (not (or $exists $record .Release.IsUpgrade)) }}
 
 {{- $_ = set . "Installed" (dict "set" $set "pod" $pod "pods" $pods "ready" $ready "claims" $claims "replicas" (int $replicas)
   "voters" (int $voters) "until" $until "scheme" $scheme "modern" $modern) }}

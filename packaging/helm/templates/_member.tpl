@@ -45,6 +45,10 @@ spec:
         # For "kubectl exec POD -- holdfast ...".
         - {name: HOLDFASTCTL_ENDPOINTS, value: "https://127.0.0.1:2379"}
         {{- end }}
+        {{- if $encrypted }}
+        # The image has this variable too, so a flag would not reach commands in the pod.
+        - {name: HOLDFAST_SCRATCH_DIR, value: /scratch}
+        {{- end }}
         {{- include "holdfast.lines" (list "holdfast.clientEnv" . 8) }}
         {{- include "holdfast.lines" (list "holdfast.env" . 8) }}
       {{- with .Values.archive.secret }}
@@ -85,7 +89,7 @@ spec:
         # A pod's address has no name in the certificate, and not always one in the DNS.
         - --peer-skip-client-san-verification
         {{- end }}
-        {{- if and .Installed.modern (not (pick .Values.settings "auto-compaction-retention" "auto-compaction-mode")) }}
+        {{- if and .Installed.modern (not (hasKey .Values.settings "auto-compaction-retention")) (ne (get .Values.settings "auto-compaction-mode") "revision") }}
         - --auto-compaction-retention=1h
         {{- end }}
         {{- with .Values.archive.url }}
@@ -95,8 +99,7 @@ spec:
         - --archive=/archive/{{ .Release.Name }}
         {{- end }}
         {{- if $encrypted }}
-        - --scratch-dir=/scratch
-        {{- with include "holdfast.resources" . | fromJson | dig "limits" "memory" "" }}
+        {{- with get (get (include "holdfast.resources" . | fromJson) "limits" | default dict) "memory" }}
         {{- $rest := sub (include "holdfast.bytes" .) (include "holdfast.bytes" $scratch) }}
         {{- if lt $rest 268435456 }}
         {{- fail (printf "The memory limit of %v includes encryption.scratchSize of %s, which leaves the member less than 256Mi. Raise the limit, or lower that size." . $scratch) }}

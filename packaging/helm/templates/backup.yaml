@@ -23,6 +23,8 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
+      # A pod that cannot start, as with a wrong image, never fails, and would block all later backups.
+      activeDeadlineSeconds: 43200
       template:
         {{- include "holdfast.podMetadata" (list . (dict "app" $name)) | nindent 8 }}
         spec:
@@ -41,7 +43,7 @@ spec:
                 # A login at a busy member can take longer than the default.
                 - --dial-timeout=30s
                 - --full-every={{ .Values.backup.fullEvery }}
-                - --keep={{ .Values.backup.keep }}
+                - --keep={{ int .Values.backup.keep }}
               env:
                 {{- include "holdfast.lines" (list "holdfast.clientEnv" . 16) }}
                 {{- with .Values.backup.userSecret }}

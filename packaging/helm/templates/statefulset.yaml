@@ -18,6 +18,7 @@
 {{- if and $rolls (not (and $same $rolled)) }}{{ include "holdfast.checkRestarts" . }}{{ end }}
 {{- end }}
 {{- $annotations := dict "holdfast/template" $digest }}
+{{- if .Values.restore.from }}{{ $_ := set $annotations "holdfast/restore" "true" }}{{ end }}
 {{- with .Values.survivor }}{{ $_ := set $annotations "holdfast/survivor" . }}{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
