@@ -99,6 +99,7 @@ func (p *peer) connect(ctx context.Context, urls []string, class Class) (net.Con
 			cancel()
 			if d := <-direct; d.err == nil { // the URL has answered after all
 				_ = lent.conn.Close()
+				p.markDirect()
 				return d.conn, d.versions, nil
 			}
 			p.switchToReverse(fmt.Errorf("it does not answer within %v", p.t.limits.ReverseDialAfter))
@@ -317,6 +318,7 @@ func (p *peer) retryDirect() {
 			break
 		}
 	}
+	p.markDirect() // else the next dial would race a reverse connection from its first moment
 	p.mu.Lock()
 	p.mu.reversed = false
 	p.mu.Unlock()

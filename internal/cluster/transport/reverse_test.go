@@ -71,6 +71,25 @@ func TestReverseConns(t *testing.T) {
 	})
 }
 
+// A peer whose URL answers again gets the whole time for the next dial. Otherwise a reverse connection
+// could overtake that dial, and the two kinds would replace each other forever.
+func TestDirectDialGetsItsTimeAgain(t *testing.T) {
+	patient := limited(func(l *Limits) { l.ReverseDialAfter, l.DirectRetryInterval = time.Hour, 10*time.Millisecond })
+	a, b := start(t, 1, patient), start(t, 2, patient)
+	b.SetPeers([]Peer{a.peer()}, nil)
+	a.SetPeers([]Peer{b.peer()}, nil)
+	eventually(t, "the peer is active", func() bool { _, ok := a.Active(2); return ok })
+	p := a.Transport.peer(2)
+	p.mu.Lock()
+	p.mu.unanswered = time.Now().Add(-2 * time.Hour)
+	p.mu.Unlock()
+	p.switchToReverse(errors.New("its name is not known yet"))
+	eventually(t, "its URL answers", func() bool { return !a.UsesReverseConns(2) })
+	if left := p.directTimeLeft(); left <= 0 {
+		t.Errorf("the next dial has %v", left)
+	}
+}
+
 // A reverse connection without a request is refused, and a member of an older version is not asked for one.
 func TestReverseConnsAreRequested(t *testing.T) {
 	a := start(t, 1, limited(eager), limited(func(l *Limits) { l.HelloTimeout = 200 * time.Millisecond }))
