@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -105,19 +104,8 @@ func (m *Member) watchKeys() {
 func (m *Member) rewrap(ctx context.Context, dir *datadir.Dir, failing prometheus.Gauge) {
 	ticker := time.NewTicker(keyInterval)
 	defer ticker.Stop()
-	masters := crypt.Masters(dir.Encryption().Wrappings)
 	for failed := false; ; {
 		changed, err := dir.Rewrap(ctx)
-		if changed {
-			before := masters
-			masters = crypt.Masters(dir.Encryption().Wrappings)
-			if !slices.ContainsFunc(before, func(id crypt.MasterID) bool {
-				return id.IsPlugin() || !id.IsRecovery() && slices.Contains(masters, id)
-			}) {
-				m.logger.Warn("all master keys were replaced at once, so copies of the earlier ones no longer open the data; "+
-					"keep a copy of the new key file, or put the earlier one back while the member runs", zap.Any("earlier", before))
-			}
-		}
 		switch {
 		case ctx.Err() != nil:
 			return
@@ -125,7 +113,7 @@ func (m *Member) rewrap(ctx context.Context, dir *datadir.Dir, failing prometheu
 			m.logger.Warn("could not update the data directory to the current master keys; the member keeps running, but may not be able to restart", zap.Error(err))
 			failing.Set(1)
 		case err == nil && (changed || failed):
-			m.logger.Info("the data directory uses the current master keys", zap.Any("keys", masters))
+			m.logger.Info("the data directory uses the current master keys", zap.Any("keys", crypt.Masters(dir.Encryption().Wrappings)))
 			failing.Set(0)
 		}
 		failed = err != nil

@@ -253,6 +253,8 @@ func TestKeyRotation(t *testing.T) {
 	mustSucceed(t)(nil, os.WriteFile(file, []byte("half a key"), 0o600))
 	awaitMetric(t, m, "holdfast_data_directory_key_failing 1")
 	write()
+	crypttest.WriteKeys(t, file, next, old)
+	waitFor(t, "both keys", func() bool { return len(mastersOf(t, fs)) == 2 })
 	crypttest.WriteKeys(t, file, next)
 	waitFor(t, "the new key alone", func() bool {
 		write()

@@ -66,6 +66,7 @@ func TestGolden(t *testing.T) {
 }
 
 // Keys are added to a file and dropped from it at random. After each Rewrap, exactly the keys of the model open the data.
+// A file without any of those changes nothing.
 func TestRotation(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	private, public := crypt.NewRecoveryKey()
@@ -76,7 +77,17 @@ func TestRotation(t *testing.T) {
 	wrappings := check(check(crypt.Open([]string{path}, []string{crypttest.KeyFile(t, public)}))(t).Wrap(t.Context(), key))(t)
 	ring := crypttest.Keyring(t, path) // without the recovery key, whose wrapping must stay
 	model := map[crypt.MasterID]bool{listed[0].ID(): true}
-	for range 30 {
+	wrongFiles := 0
+	defer func() {
+		if wrongFiles == 0 {
+			t.Error("no file was a wrong one")
+		}
+	}()
+	for range 40 {
+		if r.IntN(8) == 0 {
+			all = append(all, crypt.NewMasterKey())
+			listed = slices.Clone(all[len(all)-1:])
+		}
 		for range r.IntN(3) {
 			if i := r.IntN(len(listed)); len(listed) > 1 && r.IntN(2) == 0 {
 				listed = slices.Delete(listed, i, i+1)
@@ -93,6 +104,13 @@ func TestRotation(t *testing.T) {
 			}
 		}
 		next, changed, err := ring.Rewrap(t.Context(), key, wrappings)
+		if !slices.ContainsFunc(listed, func(k crypt.FileKey) bool { return model[k.ID()] }) { // a wrong file
+			if wrongFiles++; changed || !crypt.IsKeyProblem(err) || !bytes.Equal(crypt.Encode(next), crypt.Encode(wrappings)) {
+				t.Fatalf("Rewrap from %v with the unrelated keys %v: changed %v, %v", model, listed, changed, err)
+			}
+			listed = append(listed, all[slices.IndexFunc(all, func(k crypt.FileKey) bool { return model[k.ID()] })])
+			continue
+		}
 		if err != nil || changed != (fmt.Sprint(want) != fmt.Sprint(model)) {
 			t.Fatalf("Rewrap from %v to %v: changed %v, %v", model, want, changed, err)
 		}
@@ -211,8 +229,8 @@ func TestPrintingShowsNoKey(t *testing.T) {
 	_, text, _ := strings.Cut(strings.TrimSpace(master.Line()), ":")
 	secret := check(base64.RawURLEncoding.DecodeString(text))(t)[:8]
 	keys := check(crypttest.Keyring(t, crypttest.KeyFile(t, master)).Keys(t.Context()))(t)
-	printed := fmt.Sprintf("%v %+v %x", keys, keys, keys)
-	if strings.Contains(printed, strings.Trim(fmt.Sprint(secret), "[]")) || strings.Contains(printed, fmt.Sprintf("%x", secret)) {
+	printed := fmt.Sprintf("%v %+v %#v", keys, keys, keys)
+	if strings.Contains(printed, strings.Trim(fmt.Sprint(secret), "[]")) || strings.Contains(printed, fmt.Sprintf("%#x, %#x, %#x, %#x", secret[0], secret[1], secret[2], secret[3])) {
 		t.Errorf("the key is in %s", printed)
 	}
 }

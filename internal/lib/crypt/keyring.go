@@ -206,7 +206,8 @@ func addWrappings(ctx context.Context, key *DataKey, wrappings []Wrapping, keys 
 //
 // It drops a wrapping only for one of the same kind: those of recovery keys stay without --recovery-key, and those of
 // master keys stay while only the private half of a recovery key is given. While any file or plugin fails, it changes
-// nothing and returns the error.
+// nothing and returns the error. It does the same if no listed key opens the stored wrappings. That is a wrong file and
+// not a rotation, and to follow it would lock out the right one.
 func (r *Keyring) Rewrap(ctx context.Context, key *DataKey, stored []Wrapping) (wrappings []Wrapping, changed bool, err error) {
 	keys, err := r.Keys(ctx)
 	if err != nil {
@@ -222,7 +223,13 @@ func (r *Keyring) Rewrap(ctx context.Context, key *DataKey, stored []Wrapping) (
 	if wrappings, err = addWrappings(ctx, key, wrappings, slices.DeleteFunc(keys, func(k Key) bool { return !k.Current })); err != nil {
 		return stored, false, err
 	}
-	return wrappings, !slices.Equal(Masters(wrappings), Masters(stored)), nil
+	if slices.Equal(Masters(wrappings), Masters(stored)) {
+		return wrappings, false, nil
+	}
+	if _, err := r.Unwrap(ctx, stored); IsKeyProblem(err) {
+		return stored, false, err
+	}
+	return wrappings, true, nil
 }
 
 // Unwrap opens any one of the wrappings of a data key. It tries files before plugins. The error is ErrUnavailable if a

@@ -276,7 +276,7 @@ func newRotated(t *testing.T) *rotated {
 func (r *rotated) begin() (*Line, *mortal) {
 	t := r.t
 	r.bucket = objstore.Directory(vfs.NewMem(), "bucket")
-	crypttest.WriteKeys(t, r.path, crypt.NewMasterKey())
+	crypttest.WriteKeys(t, r.path, r.old, crypt.NewMasterKey())
 	m := &mortal{Store: r.bucket, writesLeft: 1000}
 	l := encryptedLine(t, m, 1, r.ring)
 	check(t, l.Objects().Put(t.Context(), l.join("parts/0"), []byte("0")))
@@ -318,35 +318,27 @@ func (r *rotated) checkDone(what string) {
 // leader finishes the rotation (C8).
 func TestRotationWithKills(t *testing.T) {
 	r := newRotated(t)
-	for name, steps := range map[string][][]crypt.FileKey{"in two steps": {{r.next, r.old}, {r.next}}, "at once": {{r.next}}} {
-		for kill, killed := 0, true; killed; kill++ {
-			what := fmt.Sprintf("%s, killed at write %d (it counts: %v)", name, kill/2, kill%2 == 1)
-			l, m := r.begin()
-			m.writesLeft, m.lastCounts, killed = kill/2, kill%2 == 1, false
-			for _, keys := range steps {
-				crypttest.WriteKeys(t, r.path, keys...)
-				if _, err := l.Rewrap(t.Context(), true); errors.Is(err, errKilled) {
-					killed = true
-					if oldErr, nextErr, safeErr := r.read(r.oldRing), r.read(r.nextRing), r.read(r.inSafe); oldErr != nil && nextErr != nil || safeErr != nil {
-						t.Fatalf("%s: the old key gives %v, the next %v, the recovery key %v", what, oldErr, nextErr, safeErr)
-					}
-					if l = firstLine(t, r.bucket, r.ring); r.read(r.ring) != nil { // only if the old key was taken away at once
-						if name != "at once" {
-							t.Fatalf("%s: the listed keys give %v", what, r.read(r.ring))
-						}
-						crypttest.WriteKeys(t, r.path, r.next, r.old)
-						_, err := l.Rewrap(t.Context(), true)
-						check(t, err)
-						crypttest.WriteKeys(t, r.path, keys...)
-					}
-					_, err = l.Rewrap(t.Context(), true)
-					check(t, err)
-				} else {
-					check(t, err)
+	for kill, killed := 0, true; killed; kill++ {
+		what := fmt.Sprintf("killed at write %d (it counts: %v)", kill/2, kill%2 == 1)
+		l, m := r.begin()
+		m.writesLeft, m.lastCounts, killed = kill/2, kill%2 == 1, false
+		for _, keys := range [][]crypt.FileKey{{r.next, r.old}, {r.next}} {
+			crypttest.WriteKeys(t, r.path, keys...)
+			if _, err := l.Rewrap(t.Context(), true); errors.Is(err, errKilled) {
+				killed = true
+				if oldErr, nextErr, safeErr := r.read(r.oldRing), r.read(r.nextRing), r.read(r.inSafe); oldErr != nil && nextErr != nil || safeErr != nil {
+					t.Fatalf("%s: the old key gives %v, the next %v, the recovery key %v", what, oldErr, nextErr, safeErr)
 				}
+				if l = firstLine(t, r.bucket, r.ring); r.read(r.ring) != nil {
+					t.Fatalf("%s: the listed keys give %v", what, r.read(r.ring))
+				}
+				_, err = l.Rewrap(t.Context(), true)
+				check(t, err)
+			} else {
+				check(t, err)
 			}
-			r.checkDone(what)
 		}
+		r.checkDone(what)
 	}
 }
 

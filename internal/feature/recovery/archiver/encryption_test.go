@@ -347,7 +347,7 @@ func TestLeaderRotates(t *testing.T) {
 		check(t, err)
 		forgotten := &lines[slices.IndexFunc(lines, func(l archive.Line) bool { return l.Folder == first })]
 		check(t, forgotten.Unlock(context.Background()))
-		crypttest.WriteKeys(t, path, next, old)
+		crypttest.WriteKeys(t, path, old, next)
 		_, err = forgotten.Rewrap(context.Background(), false)
 		crypttest.WriteKeys(t, path, old)
 		_, again := forgotten.Rewrap(context.Background(), false)
