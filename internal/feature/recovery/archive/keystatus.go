@@ -81,7 +81,10 @@ func (l *Line) hasLostKeyObjects(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	_, err = l.Open(ctx, &bases[len(bases)-1])
-	return errors.Is(err, errKeyObjectsLost), nil // other faults of a file are for Verify
+	if _, unusable := Unusable(err); unusable || errors.Is(err, errKeyObjectsLost) {
+		return errors.Is(err, errKeyObjectsLost), nil // other faults of a file are for Verify
+	}
+	return false, err
 }
 
 // readKeyObjects returns the objects of each data key.
