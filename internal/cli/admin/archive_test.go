@@ -368,11 +368,24 @@ func testArchiveDamage(t *testing.T, ring *crypt.Keyring) {
 			s.report()
 		})
 		s.t = t
+		s.leaveEarlierProgress()
 		s.checkWhole()
 		if !testing.Short() {
 			s.checkDamages(seeds > 0)
 			s.checkRequests(ring == nil || seeds > 0)
 		}
+	}
+}
+
+// leaveEarlierProgress gives each line the progress record of an earlier writer. Whether maintenance has left one depends on timing.
+func (s *ledger) leaveEarlierProgress() {
+	lines, err := archive.Lines(context.Background(), s.place.Store, archive.NewKeys(s.ring))
+	check(s.t, err)
+	for _, line := range lines {
+		last, spans, err := line.ExpectedSpans(context.Background())
+		check(s.t, err)
+		last.Wall = last.Wall.Add(-time.Millisecond)
+		check(s.t, line.WriteProgress(context.Background(), last, spans))
 	}
 }
 

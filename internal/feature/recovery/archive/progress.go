@@ -105,6 +105,17 @@ func (l *Line) ExpectedSpans(ctx context.Context) (p Progress, spans []Span, err
 	return p, spans, err
 }
 
+// checkEarlierProgress reads the records before the last one, and passes each result to record. An earlier writer's record stays
+// until maintenance removes it, and takes the place of the last one if that is lost.
+func (l *Line) checkEarlierProgress(ctx context.Context, record func(error) error) error {
+	all, err := l.ListProgress(ctx)
+	for i := 0; i < len(all)-1 && err == nil; i++ {
+		_, err = l.readRecord(ctx, l.progressPath(all[i]), progressMagic, progressVersion, maxSpans*spanLen)
+		err = record(err)
+	}
+	return err
+}
+
 // Union returns spans in order, with those that overlap joined, and without what lies before a point.
 func Union(spans []Span, from Point) (joined []Span) {
 	for _, s := range slices.SortedFunc(slices.Values(spans), func(a, b Span) int { return a.First.Compare(b.First) }) {

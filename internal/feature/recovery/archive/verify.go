@@ -123,6 +123,11 @@ func (l *Line) Verify(ctx context.Context, read func(File)) (found Findings, err
 	if _, err := l.readOrigin(ctx); record(err) != nil {
 		return found, err
 	}
+	if read != nil {
+		if err := l.checkEarlierProgress(ctx, record); err != nil {
+			return found, err
+		}
+	}
 	if l.Encrypted() && read != nil {
 		if _, _, err := l.LastTrial(ctx); record(err) != nil {
 			return found, err
