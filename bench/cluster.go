@@ -53,17 +53,9 @@ func (t *trial) startMembers(ctx context.Context, members int) (*cluster, error)
 	c := &cluster{}
 	var entries []string
 	for i := range members {
-		v, err := locate(t.system, fmt.Sprintf("%s-%d", t.data(), i), fmt.Sprintf("m%d", i))
+		v, err := t.locateMember(fmt.Sprintf("%s-%d", t.data(), i), fmt.Sprintf("m%d", i))
 		if err != nil {
 			return nil, err
-		}
-		if err := os.RemoveAll(v.dir); err != nil {
-			return nil, err
-		}
-		if v.identity, v.syncDelay = t.identity, t.shape.syncDelay; t.shape.roundTrip > 0 {
-			if v.relay, err = startRelay(v.peer, t.shape.roundTrip); err != nil {
-				return nil, err
-			}
 		}
 		c.members = append(c.members, v)
 		entries = append(entries, v.entry())
@@ -82,6 +74,21 @@ func (t *trial) startMembers(ctx context.Context, members int) (*cluster, error)
 		}
 	}
 	return c, nil
+}
+
+// locateMember returns a member that is not started yet, with an empty directory and the trial's certificates and delays.
+func (t *trial) locateMember(dir, name string) (*server, error) {
+	v, err := locate(t.system, dir, name)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.RemoveAll(v.dir); err != nil {
+		return nil, err
+	}
+	if v.identity, v.syncDelay = t.identity, t.shape.syncDelay; t.shape.roundTrip > 0 {
+		v.relay, err = startRelay(v.peer, t.shape.roundTrip)
+	}
+	return v, err
 }
 
 // kill kills all running members and removes their data, because the next row needs the disk space.
@@ -174,7 +181,7 @@ func (c *cluster) pids() []int {
 
 // replace removes a follower and its data, and starts a new member with other addresses instead. It
 // returns the time just before the start.
-func (c *cluster) replace(ctx context.Context, i int, dir string) (began time.Time, err error) {
+func (c *cluster) replace(ctx context.Context, i int, t *trial) (began time.Time, err error) {
 	old := c.members[i]
 	conn, err := c.members[0].dial()
 	if err != nil {
@@ -199,16 +206,17 @@ func (c *cluster) replace(ctx context.Context, i int, dir string) (began time.Ti
 	if err := os.RemoveAll(old.dir); err != nil {
 		return began, err
 	}
-	v, err := locate(old.system, filepath.Join(dir, old.system.name+"-again"), old.name)
+	v, err := t.locateMember(filepath.Join(t.dir, old.system.name+"-again"), old.name)
 	if err != nil {
 		return began, err
 	}
-	if err := os.RemoveAll(v.dir); err != nil {
-		return began, err
+	if old.relay != nil {
+		_ = old.relay.Close()
 	}
+	c.members[i] = v
 	// Both systems refuse this until the other members have been connected for five seconds.
 	for {
-		_, err = api.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://" + v.peer}})
+		_, err = api.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{v.advertisedPeerURL()}})
 		if status.Code(err) != codes.Unavailable {
 			break
 		}
@@ -221,7 +229,6 @@ func (c *cluster) replace(ctx context.Context, i int, dir string) (began time.Ti
 	if err != nil {
 		return began, fmt.Errorf("add a member: %w", err)
 	}
-	c.members[i] = v
 	var entries []string
 	for _, m := range c.members {
 		entries = append(entries, m.entry())

@@ -251,7 +251,7 @@ func newMember(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	began, err := c.replace(ctx, clusterSize-1, t.dir)
+	began, err := c.replace(ctx, clusterSize-1, t)
 	if err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, leader.logTail())
 	}
