@@ -20,13 +20,26 @@ fi
 scripts/lint.sh --install
 scripts/kubernetes.sh
 
+outputs=$(mktemp -d)
+trap 'rm -rf "$outputs"' EXIT
+
+# suite runs a command. After a failure it repeats the first lines of each failed test and crash,
+# because the lines of many packages follow them, and a CI system may show only the end.
+suite() {
+	local code=0
+	"$@" 2>&1 | tee "$outputs/suite" || code=$?
+	[ "$code" = 0 ] || grep -aE -A12 '^(--- FAIL|panic: |fatal error: |signal: |WARNING: DATA RACE)' "$outputs/suite" |
+		grep -avE '^(ok|\?) ' | cut -c1-300 | sed -n 1,40p >&2 || true
+	return "$code"
+}
+
 # -count=1 disables go's cache of test results, because go does not know that many tests depend on
 # the holdfast binary. The two longest packages are named first, so that they start first.
-go test -count=1 -timeout=30m ./test/e2e ./internal/daemon ./...
+suite go test -count=1 -timeout=30m ./test/e2e ./internal/daemon ./...
 
 # "make race" runs all tests with the race detector, so this run is short.
 if command -v "${CC:-gcc}" >/dev/null; then
-	scripts/race.sh -count=1 -short
+	suite scripts/race.sh -count=1 -short
 fi
 
 # The tests of kube return to an etcd while leases of a few seconds run, so nothing runs beside them.
@@ -36,8 +49,6 @@ go test -C test/kube -count=1 -timeout=20m ./...
 # Each has its own process group, to which an interrupt is forwarded. Their outputs are printed one
 # after the other, with those of failed modules last.
 modules=(test/parity bench packaging)
-outputs=$(mktemp -d)
-trap 'rm -rf "$outputs"' EXIT
 set -m
 groups=()
 trap 'kill -INT -- "${groups[@]/#/-}"' INT TERM
