@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
+	"holdfast/internal/cli/client"
 	"holdfast/internal/feature/recovery/restore"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/storage/datadir"
@@ -39,13 +41,18 @@ type newDirKeys struct {
 	crypt.Flags
 	encrypt bool
 	scratch string
+	invalid error // of the environment
 }
 
 func (k *newDirKeys) addTo(c *cobra.Command) {
 	k.AddTo(c.Flags())
 	k.AddRecoveryTo(c.Flags())
-	encrypt, unset := strconv.ParseBool(os.Getenv("HOLDFAST_ENCRYPT_DATA_DIR"))
-	c.Flags().BoolVar(&k.encrypt, "encrypt-data-dir", encrypt || unset != nil, "with false, the new directory is unencrypted although there is an --encryption-key")
+	text := cmp.Or(os.Getenv("HOLDFAST_ENCRYPT_DATA_DIR"), "true")
+	encrypt, err := strconv.ParseBool(text)
+	if err != nil {
+		k.invalid = client.BadArguments("HOLDFAST_ENCRYPT_DATA_DIR is %q, and must be true or false", text)
+	}
+	c.Flags().BoolVar(&k.encrypt, "encrypt-data-dir", encrypt, "with false, the new directory is unencrypted although there is an --encryption-key")
 }
 
 // addScratchTo adds the flag for the commands that read etcd's files.
@@ -57,6 +64,9 @@ func (k *newDirKeys) addScratchTo(c *cobra.Command) {
 
 // open sets the keys in o. The caller closes o.DirKeys.Ring.
 func (k *newDirKeys) open(o *restore.Options) error {
+	if k.invalid != nil {
+		return k.invalid
+	}
 	ring, err := k.Open()
 	o.DirKeys, o.ScratchDir = datadir.KeyOptions{Ring: ring, Plain: !k.encrypt}, k.scratch
 	return err

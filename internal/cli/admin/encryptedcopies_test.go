@@ -101,6 +101,8 @@ func TestEncryptedBackups(t *testing.T) {
 	backup(true, "000006-full", "--allow-unencrypted")
 	backup(true, "000007-changes")
 	restore(true, "with 2 keys")
+	t.Setenv("HOLDFAST_ENCRYPT_DATA_DIR", "off")
+	restore(false, "must be true or false")
 }
 
 // A member's archive is encrypted with the key of a KMS plugin. The member writes and reads it while the plugin is away. Each command that
