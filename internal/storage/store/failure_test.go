@@ -114,6 +114,23 @@ func TestFailedFlushRests(t *testing.T) {
 	})
 }
 
+// A failed manifest ends a goroutine of Pebble, so Close must leave the database open. Its retries stay blocked.
+func TestAbandonedStoreRests(t *testing.T) {
+	db, _, broken, _ := failingStore(t, "MANIFEST", syscall.EIO)
+	if err := apply(db, 1); err != nil {
+		t.Fatal(err)
+	}
+	broken.Store(true)
+	if err := db.Close(true); !errors.Is(err, syscall.EIO) || !db.monitor.goroutineEnded.Load() {
+		t.Fatalf("closing says %v", err)
+	}
+	select {
+	case <-db.monitor.closing:
+		t.Error("failed flushes and compactions are released, and nothing ends their retries")
+	default:
+	}
+}
+
 // Nothing more is written to the manifest once a sync of it has failed. The record of that sync may
 // be lost, and others behind it would turn the loss into a gap.
 func TestFailedManifestRests(t *testing.T) {

@@ -53,15 +53,16 @@ func (a *monitor) err() error {
 	return nil
 }
 
-// signalClosing releases the goroutines that wait for the store to close; see guardedFS.Create.
+// signalClosing releases the goroutines that wait for the store to close; see guardedFS.Create. It must not be called
+// for a database that stays open, because Pebble would retry their failed work in a busy loop until the process ends.
 func (a *monitor) signalClosing() { a.closeOnce.Do(func() { close(a.closing) }) }
 
 // close closes db, unless that would never return, and returns the first failure of the store.
 func (a *monitor) close(db *pebble.DB) error {
-	a.signalClosing()
 	if a.goroutineEnded.Load() {
 		return a.err()
 	}
+	a.signalClosing()
 	return errors.Join(WrapRead("close the store", db.Close()), a.err())
 }
 
@@ -164,10 +165,10 @@ func openPebble(dir string, p *pebble.Options, a *monitor) (*pebble.DB, error) {
 		return o.db, o.err
 	case <-a.failedCh:
 	}
-	a.signalClosing()
 	if a.goroutineEnded.Load() {
 		return nil, a.err()
 	}
+	a.signalClosing()
 	o := <-done
 	return o.db, o.err
 }
