@@ -77,12 +77,16 @@ type Replica struct {
 	gone        map[uint64]bool // voters that were reported to Gone and have sent nothing since
 	failover    *failover       // nil unless an election is under way because the leader is gone
 	durable     hardState       // the hard state of the latest Append returned by Next
+	acked       ack             // the latest acknowledgement in such an Append
 
 	adopted ident.Index // applied index of the machine at Adopt; used by the applier
 }
 
 // hardState is the part of raft's hard state that other members rely on, so a change of it needs a sync.
 type hardState struct{ term, vote uint64 }
+
+// ack is a follower's statement to the leader of a term that its log matches up to an index.
+type ack struct{ term, index uint64 }
 
 // State is the state of the replica as raft sees it.
 type State struct {
@@ -215,6 +219,7 @@ func (r *Replica) queueReady(ready raft.Ready) {
 				a.Sync = true
 				r.configured(a.Snapshot.GetMetadata().GetConfState())
 			}
+			r.dropRepeatedAcks(a)
 			r.work = append(r.work, a)
 		case raft.LocalApplyThread:
 			r.queueCommitted(m)
@@ -228,6 +233,20 @@ func (r *Replica) queueReady(ready raft.Ready) {
 	if len(out) > 0 {
 		r.work = append(r.work, &Send{out})
 	}
+}
+
+// dropRepeatedAcks removes a follower's answer to a message that has only raised its commit index. The answer repeats
+// the last one, and would cost both members a wake-up for each entry. If the last one was lost, the leader asks again
+// after each heartbeat. That message soon raises nothing, so it is answered.
+func (r *Replica) dropRepeatedAcks(a *Append) {
+	a.responses = slices.DeleteFunc(a.responses, func(m *raftpb.Message) bool {
+		if m.GetType() != raftpb.MsgAppResp || m.GetReject() || m.GetTo() == uint64(r.id) {
+			return false
+		}
+		last := r.acked
+		r.acked = ack{m.GetTerm(), m.GetIndex()}
+		return r.acked == last && a.HardState != nil
+	})
 }
 
 // queueCommitted splits a run of committed entries at configuration changes. Each change is a batch of

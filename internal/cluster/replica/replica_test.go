@@ -359,3 +359,57 @@ func TestReadIndexOfALoneVoter(t *testing.T) {
 		t.Errorf("reads: %+v, the log ends at %d", reads, last)
 	}
 }
+
+// TestCommitAloneIsNotAcknowledged tests that a follower acknowledges each entry once.
+func TestCommitAloneIsNotAcknowledged(t *testing.T) {
+	peers := cluster(t, 3)
+	leader, follower := peers[0], peers[1]
+	must(t, leader.Campaign())
+	swap(peers)
+	must(t, leader.Propose(entry(1)))
+	acks := 0
+	for range 4 {
+		for _, from := range peers {
+			from.settle()
+			for _, m := range from.sent {
+				if from == follower && m.GetType() == raftpb.MsgAppResp {
+					acks++
+				}
+				must(t, peers[slices.IndexFunc(peers, func(p *peer) bool { return uint64(p.id.Member) == m.GetTo() })].Receive(m))
+			}
+			from.sent = nil
+		}
+	}
+	if acks != 1 || !slices.Equal(follower.applied, []uint64{1}) {
+		t.Errorf("the follower has sent %d acknowledgements and applied %v", acks, follower.applied)
+	}
+}
+
+// TestLostAcknowledgement tests that the leader learns how far a follower is, although the follower's only
+// acknowledgement was lost and its commit index has risen since.
+func TestLostAcknowledgement(t *testing.T) {
+	for _, reported := range []bool{false, true} {
+		peers := cluster(t, 3)
+		leader, follower := peers[0], peers[1]
+		must(t, leader.Campaign())
+		swap(peers)
+		must(t, leader.Propose(entry(1)))
+		leader.settle()
+		for _, m := range leader.sent {
+			must(t, peers[slices.IndexFunc(peers, func(p *peer) bool { return uint64(p.id.Member) == m.GetTo() })].Receive(m))
+		}
+		follower.settle()
+		leader.sent, follower.sent = nil, nil
+		if reported {
+			leader.Unreachable(follower.id.Member)
+		}
+		swap(peers)
+		leader.Tick()
+		swap(peers)
+		for _, f := range leader.Followers(nil) {
+			if f.Match != leader.State().Last {
+				t.Errorf("one heartbeat later (reported: %v), the leader has entry %d, and knows %+v", reported, leader.State().Last, f)
+			}
+		}
+	}
+}
