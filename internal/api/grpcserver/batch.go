@@ -6,6 +6,8 @@ import (
 	"sync"
 
 	"google.golang.org/grpc/mem"
+
+	"holdfast/internal/lib/tlsjoin"
 )
 
 // batch is the data of one write: encoded frames, and between them large pieces of data that are not copied.
@@ -109,7 +111,7 @@ func (b *batch) write(conn net.Conn, vectored bool) error {
 		if len(b.bytes) == 0 {
 			return nil
 		}
-		_, err := conn.Write(b.bytes)
+		_, err := tlsjoin.Write(conn, b.bytes)
 		return err
 	}
 	if !vectored {
@@ -117,7 +119,7 @@ func (b *batch) write(conn net.Conn, vectored bool) error {
 		defer joinBuffers.Put(whole)
 		*whole = slices.Grow((*whole)[:0], len(b.bytes)+b.size)
 		b.each(func(data []byte) { *whole = append(*whole, data...) })
-		_, err := conn.Write(*whole)
+		_, err := tlsjoin.Write(conn, *whole)
 		return err
 	}
 	b.pieces = slices.Grow(b.pieces[:0], 2*len(b.insets)+1)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"holdfast/internal/lib/tlsjoin"
 )
 
 // A peer first sends a hello with its cluster, id, protocol versions and incarnation, the random number of its data
@@ -88,7 +90,7 @@ func (t *Transport) unwrap(raw net.Conn, secure *tls.Config, plain bool) (conn n
 	if secure == nil {
 		return nil, 0, errors.New("it connects with TLS, which this peer port does not use; its peer URL for this member should begin with http://")
 	}
-	server := tls.Server(&prefixedConn{raw, b[:]}, secure)
+	server := tls.Server(&tlsjoin.Conn{Conn: &prefixedConn{raw, b[:]}}, secure)
 	if err := server.HandshakeContext(t.ctx); err != nil {
 		return nil, 0, fmt.Errorf("TLS: %w", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/tlsjoin"
 )
 
 // dialDefault connects with TCP keep-alive, so that the kernel detects hosts that have vanished.
@@ -129,7 +130,7 @@ func connect(ctx context.Context, peerURL string, settings func(host string) *tl
 	if config == nil {
 		return conn, nil
 	}
-	client := tls.Client(conn, config)
+	client := tls.Client(&tlsjoin.Conn{Conn: conn}, config)
 	if err := client.HandshakeContext(ctx); err != nil {
 		_ = conn.Close()
 		return nil, fmt.Errorf("connect to %s: TLS: %w", peerURL, withAdvice(err))

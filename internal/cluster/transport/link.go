@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"holdfast/internal/lib/tlsjoin"
 )
 
 // outbox is the queue of a link. The link's writer goroutine calls all methods except answer, which
@@ -238,7 +240,7 @@ func writeAll(conn net.Conn, b []byte, timeout time.Duration) (n int, err error)
 	for n < len(b) && err == nil {
 		if err = conn.SetWriteDeadline(time.Now().Add(timeout)); err == nil {
 			var m int
-			m, err = conn.Write(b[n:min(len(b), n+writeBytes+groupBytes)])
+			m, err = tlsjoin.Write(conn, b[n:min(len(b), n+writeBytes+groupBytes)])
 			n += m
 		}
 	}

@@ -67,7 +67,7 @@ func (c *Conn) Bare() net.Conn {
 	if _, ok := c.TLS(); ok {
 		return c.Conn
 	}
-	return c.raw.Conn
+	return c.raw.Conn.Conn
 }
 
 // TLS returns the state of TLS, and false for a connection without TLS.

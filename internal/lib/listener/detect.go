@@ -53,7 +53,7 @@ func (p *Port) detect(conn *Conn, g *pendingConn) (*branch, error) {
 		return p.detectPlain(conn)
 	}
 	var first [1]byte
-	if _, err := io.ReadFull(conn.raw.Conn, first[:]); err != nil {
+	if _, err := io.ReadFull(conn.raw.Conn.Conn, first[:]); err != nil {
 		return nil, err
 	}
 	conn.raw.peeked = first[:]

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io"
 	"net"
+
+	"holdfast/internal/lib/tlsjoin"
 )
 
 // EitherTLS returns a listener over l whose connections speak TLS with the settings of secure. If
@@ -45,7 +47,7 @@ func (c *eitherConn) Read(p []byte) (int, error) {
 		if _, err := io.ReadFull(c.Conn, first[:]); err != nil {
 			return 0, err
 		}
-		c.stream = &rawConn{Conn: c.Conn, peeked: first[:]}
+		c.stream = &rawConn{Conn: tlsjoin.Conn{Conn: c.Conn}, peeked: first[:]}
 		if first[0] == handshakeRecord || !c.l.plain {
 			c.stream = tls.Server(c.stream, c.l.secure)
 		}

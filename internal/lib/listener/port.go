@@ -44,6 +44,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"holdfast/internal/lib/tlsjoin"
 )
 
 // Options are the settings of a Port.
@@ -162,7 +164,7 @@ func (p *Port) Run() error {
 			return err
 		}
 		withinLimit := p.acquire(addressOf(accepted.RemoteAddr()))
-		w := &rawConn{Conn: accepted, pending: p.pending}
+		w := &rawConn{Conn: tlsjoin.Conn{Conn: accepted}, pending: p.pending}
 		conn := &Conn{Conn: w, raw: w, port: p}
 		g := p.pending.add(accepted, p.done)
 		if g == nil {

@@ -2,16 +2,17 @@ package listener
 
 import (
 	"crypto/tls"
-	"net"
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"holdfast/internal/lib/tlsjoin"
 )
 
 // rawConn is a client's connection below TLS. It replays the byte that was read to detect TLS, and
 // notifies pendingConns when a handshake waits for the client.
 type rawConn struct {
-	net.Conn
+	tlsjoin.Conn
 	peeked []byte // read to detect TLS and not yet replayed; only one goroutine reads at a time
 
 	pending     *pendingConns

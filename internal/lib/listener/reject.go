@@ -79,7 +79,7 @@ func (p *Port) refuse(conn *Conn, to *branch) {
 	}
 	// Closing a connection with unread data would reset it, and the client might not see the
 	// answer. So the rest is read first.
-	if half, ok := conn.raw.Conn.(interface{ CloseWrite() error }); ok {
+	if half, ok := conn.raw.Conn.Conn.(interface{ CloseWrite() error }); ok {
 		_ = half.CloseWrite()
 	}
 	_, _ = io.CopyN(io.Discard, conn, 64<<10)
