@@ -53,11 +53,10 @@ const (
 	// The pause after a trial doubles with each one that fails, up to longestPause.
 	longestPause = 30 * time.Second
 	// A trial needs a load that has lasted for steadyTime. It has spacedCommands in an interval, so
-	// that there is something to save. It also has sharedEntry commands per entry, which a single
-	// client with one write at a time never reaches.
+	// that there is something to save. It also has entries with several commands, which a single
+	// client with one write at a time never causes.
 	steadyTime     = time.Second
-	spacedCommands = 4
-	sharedEntry    = 1.25
+	spacedCommands = 1.25
 )
 
 // gap returns the minimum time between the last entry and the next one.
@@ -88,7 +87,7 @@ func (s *spacing) packed(now time.Duration, commands int) {
 			s.phase, s.until = unspaced, now
 		}
 	default:
-		many := rate*s.interval.Seconds() >= spacedCommands && float64(s.commands) >= sharedEntry*float64(s.entries)
+		many := rate*s.interval.Seconds() >= spacedCommands && s.commands > s.entries
 		if !many || rate > 2*s.rate { // the load has just begun, if at all
 			s.until = max(s.until, now+steadyTime)
 		}

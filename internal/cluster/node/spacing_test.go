@@ -1,6 +1,7 @@
 package node
 
 import (
+	"math/rand/v2"
 	"testing"
 	"time"
 )
@@ -41,7 +42,8 @@ func TestSpacing(t *testing.T) {
 	}{
 		{"a steady load", interval, steady, 25, 31},
 		{"spacing is off", 0, steady, 100, 100},
-		{"too few commands in an interval", 600 * time.Microsecond, inTurn(2), 100, 100},
+		{"too few commands in an interval", 300 * time.Microsecond, inTurn(2), 100, 100},
+		{"two clients that wait for answers", interval, inTurn(2), 99, 100},
 		{"one client", 2 * interval, inTurn(1), 100, 100},
 		{"clients that wait for answers", interval, inTurn(10), 99, 100},
 		{"the same beside a steady load", interval, func(since time.Duration) int { return 2 + steady(since) }, 99, 100},
@@ -49,6 +51,29 @@ func TestSpacing(t *testing.T) {
 		l := spacedLog{spacing: spacing{interval: c.interval}}
 		if entries, _ := l.run(time.Minute, c.arrive); 100*entries < c.least*unspacedEntries || 100*entries > c.most*unspacedEntries {
 			t.Errorf("%s: %d of %d entries, want %d to %d %%", c.name, entries, unspacedEntries, c.least, c.most)
+		}
+	}
+}
+
+// Writes arrive at random moments, like those of a Kubernetes cluster. Spacing needs more than one in an interval.
+func TestSpacingOfRandomArrivals(t *testing.T) {
+	for perSecond, wantSpaced := range map[float64]bool{300: false, 1000: true} {
+		r := rand.New(rand.NewPCG(1, 1))
+		s := spacing{interval: 2 * time.Millisecond}
+		var now, arrival time.Duration
+		entries, spacedEntries := 0, 0
+		for ; now < time.Minute; entries++ {
+			now = max(now+max(modelSync, s.gap()), arrival)
+			commands := 0
+			for ; arrival <= now; commands++ {
+				arrival += time.Duration(r.ExpFloat64() / perSecond * float64(time.Second))
+			}
+			if s.packed(now, commands); s.gap() > 0 {
+				spacedEntries++
+			}
+		}
+		if wantSpaced && 2*spacedEntries < entries || !wantSpaced && spacedEntries > 0 {
+			t.Errorf("%v writes a second: %d of %d entries are spaced", perSecond, spacedEntries, entries)
 		}
 	}
 }
