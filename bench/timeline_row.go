@@ -16,7 +16,8 @@ const (
 	// timelineSteps is the number of points of a timeline.
 	timelineSteps = 150
 	// A write without an answer is sent again after patience, as a client with a short timeout does. Otherwise one that
-	// etcd has lost with its leader would wait for seven seconds.
+	// etcd has lost with its leader would wait for seven seconds. The wait doubles each time, because the copies
+	// would overload etcd for good.
 	patience = 250 * time.Millisecond
 )
 
@@ -97,19 +98,21 @@ func latencyOverTime(ctx context.Context, t *trial) ([]figure, error) {
 	}
 	t.timelines[t.system.name] = line
 	var figures []figure
+	// The writes of the last moments before the kill are still under way when it comes.
+	bounds := []int{0, count / 3, 2*count/3 - count/timelineSteps, count}
 	for i, third := range []string{"before", "after the compaction", "after the kill"} {
-		figures = append(figures, figure{metric: "longest " + third, unit: "ms", value: milliseconds(percentile(latencies[i*count/3:(i+1)*count/3], 1))})
+		figures = append(figures, figure{metric: "longest " + third, unit: "ms", value: milliseconds(percentile(latencies[bounds[i]:bounds[i+1]], 1))})
 	}
 	return figures, nil
 }
 
-// putPatiently writes a key. It sends the write again after each period of patience, and returns with the first success.
+// putPatiently writes a key. It sends the write again while there is no answer, and returns with the first success.
 func putPatiently(ctx context.Context, kv pb.KVClient, key []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	done := make(chan struct{})
 	succeed := sync.OnceFunc(func() { close(done) })
-	for {
+	for wait := patience; ; wait *= 2 {
 		go func() {
 			if _, err := kv.Put(ctx, &pb.PutRequest{Key: key, Value: noise[:valueBytes]}); err == nil {
 				succeed()
@@ -120,7 +123,7 @@ func putPatiently(ctx context.Context, kv pb.KVClient, key []byte) error {
 			return nil
 		case <-ctx.Done():
 			return fmt.Errorf("a write does not succeed: %w", ctx.Err())
-		case <-time.After(patience):
+		case <-time.After(wait):
 		}
 	}
 }
