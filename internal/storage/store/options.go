@@ -17,7 +17,7 @@ const FormatMajorVersion = pebble.FormatValueSeparation
 // The defaults of Options.
 const (
 	DefaultBlockCacheBytes = 64 << 20
-	DefaultMemTableBytes   = 16 << 20 // the size at which applying is cheapest: docs/performance.md
+	DefaultMemTableBytes   = 16 << 20 // the size at which applying is cheapest
 	DefaultLevelBytes      = 64 << 20
 	DefaultMaxOpenFiles    = 1000
 )
@@ -102,7 +102,7 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 		MemTableSize:                o.MemTableBytes,
 		MemTableStopWritesThreshold: 6,
 		MaxOpenFiles:                o.MaxOpenFiles,
-		L0CompactionThreshold:       12, // half as many flushes start a compaction: docs/performance.md
+		L0CompactionThreshold:       12, // half as many flushes start a compaction
 		L0CompactionFileThreshold:   500,
 		L0StopWritesThreshold:       l0StopWrites,
 		LBaseMaxBytes:               o.LevelBytes,
