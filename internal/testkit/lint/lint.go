@@ -86,7 +86,7 @@ func newTree(content map[string]string) Tree {
 // of pictures are needed, to check links.
 var (
 	textSuffixes = []string{".go", ".md", ".sh", ".py", ".mod", ".txt", ".yml", ".yaml", ".json", ".proto", ".js", ".css", ".html"}
-	pictures     = []string{".png"}
+	pictures     = []string{".png", ".svg"}
 	textNames    = []string{"Makefile", "run", ".gitignore", "LICENSE"}
 )
 
