@@ -24,7 +24,7 @@ type Conn struct {
 	net.Conn
 	holding atomic.Bool
 	sent    atomic.Bool // the socket has taken some of the records that were held last
-	held    *[]byte // nil if no record is held; crypto/tls lets one goroutine write at a time
+	held    *[]byte     // nil if no record is held; crypto/tls lets one goroutine write at a time
 }
 
 func (c *Conn) joiner() *Conn { return c }
