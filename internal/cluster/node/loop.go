@@ -159,9 +159,7 @@ func (l *loopState) tick() {
 	l.ticked = now
 	l.node.lastTick.Store(int64(now))
 	if l.postponed != nil {
-		l.appending++
-		l.node.writer.queue.put(l.postponed)
-		l.postponed = nil
+		l.queueAppend(&replica.Append{})
 	}
 	l.node.Replica.Tick()
 	l.node.Leases().SetTime(l.node.elapsed())
@@ -442,18 +440,15 @@ func (l *loopState) dispatch() error {
 				l.postponed = w
 				continue
 			}
-			if l.postponed != nil {
-				w.Join(l.postponed)
-				l.postponed = nil
-			}
-			l.appending++
 			if at := w.Snapshot.GetMetadata(); at != nil {
 				l.adopting = ident.Position{Index: ident.Index(at.GetIndex()), Term: ident.Term(at.GetTerm())}
 			}
-			l.node.writer.queue.put(w)
+			l.queueAppend(w)
 		case *replica.Apply:
 			l.node.applier.queue.put(w)
 		case *replica.Configure:
+			// Sync the commit index. A member that starts without it would wait for the vote of a removed member.
+			l.queueAppend(&replica.Append{Sync: true})
 			// Publish the new configuration before any message of it leaves: a member that is no
 			// longer the sole voter must not answer reads as if it were.
 			l.memberChanges.configuring++
@@ -473,6 +468,16 @@ func (l *loopState) dispatch() error {
 	l.state = l.node.Replica.State()
 	l.node.raftApplied.Store(uint64(l.state.Applied))
 	return nil
+}
+
+// queueAppend passes an append to the writer, with the postponed commit index if there is one.
+func (l *loopState) queueAppend(a *replica.Append) {
+	if l.postponed != nil {
+		a.Join(l.postponed)
+		l.postponed = nil
+	}
+	l.appending++
+	l.node.writer.queue.put(a)
 }
 
 // updateLeadership looks for changes since the last turn: of the leader or the term, and whether

@@ -271,3 +271,26 @@ func TestStrictOfTheAsked(t *testing.T) {
 		}
 	}
 }
+
+// TestSurvivorOfARemovalLeads cuts the power of the last member right after the other one was removed. It must know that
+// the removal is committed, because it gets no vote from the other.
+func TestSurvivorOfARemovalLeads(t *testing.T) {
+	for _, led := range []bool{true, false} {
+		bubble(t, func(t *testing.T) {
+			_, all := seats(t, 2, func(*node.Config) {})
+			survivor := leader(t, all)
+			if !led {
+				survivor = others(all, survivor)[0]
+			}
+			removed := others(all, survivor)[0]
+			if reply, err := survivor.ChangeMembers(t.Context(), remove(removed.ID.Member)); err != nil || reply.Err != nil {
+				t.Fatalf("remove: %v, %v", err, reply.Err)
+			}
+			synctest.Wait()
+			survivor.Kill()
+			removed.Kill()
+			survivor.Start()
+			write(t, leader(t, []*seat{survivor}), "key", "value")
+		})
+	}
+}
