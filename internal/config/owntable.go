@@ -162,7 +162,7 @@ var ownSection = []Setting{
 	},
 	{
 		Name: "group-commit-interval", Section: Holdfast, Kind: Duration, Default: "2ms", Own: true, Min: 0, Max: int64(20 * time.Millisecond),
-		Help:  "How long writes are batched for one sync of the log, if more than one arrives in that time on average. It saves CPU time. The leader keeps the interval only while it measures no loss of write throughput. 0 starts each sync as early as possible.",
+		Help:  "How long writes are batched for one sync of the log, if at least 1.25 arrive in that time on average: 625 a second with the default. It saves CPU time, and delays a write by half the interval on average. The leader keeps the interval only while it measures no loss of write throughput. 0 starts each sync as early as possible.",
 		field: func(c *Config) any { return &c.GroupCommitInterval },
 	},
 	{
