@@ -3,6 +3,9 @@ package node_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
+
+	"holdfast/internal/cluster/node"
 )
 
 // TestCluster elects a leader, writes to all members, and continues with the others after the
@@ -55,4 +58,20 @@ func TestCluster(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestCommitIndexIsWrittenAtOnce tests that each member's log knows what the member has applied. After a kill and
+// without a majority, the member serves no more than that.
+func TestCommitIndexIsWrittenAtOnce(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		_, all := seats(t, 3, func(*node.Config) {})
+		for i := range 9 {
+			s := all[i%len(all)]
+			write(t, s, "key", "value")
+			synctest.Wait()
+			if written, applied := s.Replica.Log().HardState().GetCommit(), s.Replica.Machine().Applied().Index; written < uint64(applied) {
+				t.Fatalf("member %v has applied entry %d, and its log has the commit index %d", s.ID.Member, applied, written)
+			}
+		}
+	})
 }

@@ -423,7 +423,7 @@ func (n *Node) elapsed() uint64 {
 }
 
 // dispatch hands out all work that the replica has ready: appends to the writer, committed entries to the applier,
-// messages to the transport, read indexes to the reads. It saves a write by postponing an append that has
+// messages to the transport, read indexes to the reads. A sole voter saves a write by postponing an append that has
 // only a new commit index. A failing member only sends.
 func (l *loopState) dispatch() error {
 	for {
@@ -436,8 +436,9 @@ func (l *loopState) dispatch() error {
 		}
 		switch w := w.(type) {
 		case *replica.Append:
-			if w.Postponable() && (l.spacing.gap() > 0 || l.node.queue.pending() <= fewCommands) {
+			if w.Postponable() && l.state.SoleVoter && (l.spacing.gap() > 0 || l.node.queue.pending() <= fewCommands) {
 				l.postponed = w
+				l.publishCommitIndex(w) // a sole voter commits only what its log has
 				continue
 			}
 			if at := w.Snapshot.GetMetadata(); at != nil {
@@ -459,9 +460,6 @@ func (l *loopState) dispatch() error {
 		}
 	}
 	l.sendMessages()
-	if l.postponed != nil && l.appending == 0 { // the log has all entries that it commits
-		l.publishCommitIndex(l.postponed)
-	}
 	for _, r := range l.node.Replica.Reads() {
 		l.node.reads.setIndex(r)
 	}

@@ -29,8 +29,9 @@ type Append struct {
 	responses []*raftpb.Message
 }
 
-// Postponable reports whether a has nothing but a new commit index, which promises nothing to anybody. A member
-// that starts without it learns it again from a leader, so it may wait for the next append: see Join.
+// Postponable reports whether a has nothing but a new commit index, which promises nothing to anybody. A sole voter
+// commits everything that its log has when it starts, so its commit index may wait for the next append: see Join.
+// Any other member must write it at once. Killed and started without a majority, it would serve an older state than before.
 func (a *Append) Postponable() bool {
 	return !a.Sync && a.HardState != nil && len(a.Entries) == 0 && len(a.responses) == 0
 }
