@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -20,9 +19,6 @@ const (
 // writeChart draws the timelines of the systems into an SVG file.
 func writeChart(path string, systems []system, timelines map[string]timeline) error {
 	length := timelines[systems[0].name].length
-	if length == 0 {
-		return errors.New("-chart needs the row members-timeline")
-	}
 	x := func(share float64) float64 { return chartLeft + share*(chartRight-chartLeft) }
 	y := func(d time.Duration) float64 {
 		return chartBottom - min(max(math.Log10(milliseconds(d)), 0), chartDecades)/chartDecades*(chartBottom-chartTop)

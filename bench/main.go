@@ -42,6 +42,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -111,8 +112,8 @@ func parse(args []string) (settings, error) {
 	if s.alone = *alone; s.alone && s.peer != "" {
 		return s, errors.New("-alone leaves out what -peer names")
 	}
-	if *lasting < 0 {
-		return s, fmt.Errorf("-lasting is %v", *lasting)
+	if *lasting < 0 || *keys < 0 || s.repeats < 0 {
+		return s, errors.New("-lasting, -keys and -repeats must not be negative")
 	}
 	if *lasting > 0 {
 		s.scale.Cluster, s.scale.Compaction = *lasting, *lasting/4
@@ -137,6 +138,14 @@ func run(args []string) error {
 	chosen, err := chooseRows(s.rows)
 	if err != nil {
 		return err
+	}
+	if s.chart != "" {
+		if !slices.ContainsFunc(chosen, func(r row) bool { return r.name == "members-timeline" }) {
+			return errors.New("-chart needs the row members-timeline")
+		}
+		if _, err := os.Stat(filepath.Dir(s.chart)); err != nil {
+			return fmt.Errorf("-chart: %w", err)
+		}
 	}
 	dir, err := os.MkdirTemp(s.dir, "holdfast-bench-")
 	if err != nil {
