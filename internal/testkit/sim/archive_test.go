@@ -179,16 +179,16 @@ func restoreAll(t *testing.T, h *check.History, b objstore.Store, ring *crypt.Ke
 		if err != nil {
 			t.Fatal(err)
 		}
-		var first ident.Revision
+		var first, end ident.Revision // of this line; that of an early leader may have only a base
 		for _, f := range files {
-			if last = max(last, f.Until.Revision); f.Level == archive.Base && (first == 0 || f.Until.Revision < first) {
+			if end = max(end, f.Until.Revision); f.Level == archive.Base && (first == 0 || f.Until.Revision < first) {
 				first = f.Until.Revision
 			}
 		}
-		if first == 0 {
+		if last = max(last, end); first == 0 {
 			continue // the member has lost the leadership before it wrote a base
 		}
-		for revision := first; revision <= last; revision++ {
+		for revision := first; revision <= end; revision++ {
 			way, err := line.Find(ctx, archive.Query{Revision: revision})
 			if errors.Is(err, archive.ErrGap) {
 				gaps++
