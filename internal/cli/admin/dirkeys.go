@@ -41,7 +41,7 @@ type newDirKeys struct {
 	crypt.Flags
 	encrypt bool
 	scratch string
-	invalid error // of the environment
+	check   func() error // refuses an invalid variable that the flag does not override
 }
 
 func (k *newDirKeys) addTo(c *cobra.Command) {
@@ -49,8 +49,11 @@ func (k *newDirKeys) addTo(c *cobra.Command) {
 	k.AddRecoveryTo(c.Flags())
 	text := cmp.Or(os.Getenv("HOLDFAST_ENCRYPT_DATA_DIR"), "true")
 	encrypt, err := strconv.ParseBool(text)
-	if err != nil {
-		k.invalid = client.BadArguments("HOLDFAST_ENCRYPT_DATA_DIR is %q, and must be true or false", text)
+	k.check = func() error {
+		if err != nil && !c.Flags().Changed("encrypt-data-dir") {
+			return client.BadArguments("HOLDFAST_ENCRYPT_DATA_DIR is %q, and must be true or false", text)
+		}
+		return nil
 	}
 	c.Flags().BoolVar(&k.encrypt, "encrypt-data-dir", encrypt, "with false, the new directory is unencrypted although there is an --encryption-key")
 }
@@ -64,8 +67,8 @@ func (k *newDirKeys) addScratchTo(c *cobra.Command) {
 
 // open sets the keys in o. The caller closes o.DirKeys.Ring.
 func (k *newDirKeys) open(o *restore.Options) error {
-	if k.invalid != nil {
-		return k.invalid
+	if err := k.check(); err != nil {
+		return err
 	}
 	ring, err := k.Open()
 	o.DirKeys, o.ScratchDir = datadir.KeyOptions{Ring: ring, Plain: !k.encrypt}, k.scratch

@@ -103,6 +103,7 @@ func TestEncryptedBackups(t *testing.T) {
 	restore(true, "with 2 keys")
 	t.Setenv("HOLDFAST_ENCRYPT_DATA_DIR", "off")
 	restore(false, "must be true or false")
+	restore(true, "with 2 keys", "--encrypt-data-dir=false")
 }
 
 // A member's archive is encrypted with the key of a KMS plugin. The member writes and reads it while the plugin is away. Each command that
