@@ -126,8 +126,8 @@ type Archiver struct {
 	archivedViews chan *view  // to a trial or a base that waits for one
 	viewWanted    atomic.Bool // one of them waits
 
-	spoolPending atomic.Bool // files may be in the spool
-	drainMu      sync.Mutex  // held while they are moved
+	spooled atomic.Int64 // files put into the spool that no finished drain has covered
+	drainMu sync.Mutex   // held while they are moved
 
 	health      health
 	maintenance maintenanceState
@@ -160,7 +160,9 @@ func New(c Config) *Archiver {
 	c.Interval, c.FanIn = cmp.Or(c.Interval, time.Second), cmp.Or(c.FanIn, archive.FanIn)
 	c.Node.KeepVersions(1)
 	a := &Archiver{Config: c, keys: archive.NewKeys(c.Keyring), wakeMaintenance: make(chan struct{}, 1), archivedViews: make(chan *view), advancedAt: c.Clock.Now()}
-	a.spoolPending.Store(c.Spool != nil) // this member may have stopped while the archive was unreachable
+	if c.Spool != nil {
+		a.spooled.Store(1) // this member may have stopped while the archive was unreachable
+	}
 	return a
 }
 

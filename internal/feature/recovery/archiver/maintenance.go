@@ -70,7 +70,7 @@ func (a *Archiver) runMaintenance(ctx context.Context) {
 			urgent = true
 		}
 		// What waits in the spool comes first: without it the archive seems to have a gap.
-		urgent = urgent || a.spoolPending.Load()
+		urgent = urgent || a.spoolPending()
 		if err := a.drainSpool(ctx); err != nil {
 			a.setProblem(problemDrain, err)
 			continue

@@ -29,6 +29,9 @@ func (a *Archiver) shouldSpool() bool {
 	return a.Spool != nil && a.outage.active && a.Clock.Now()-a.outage.since >= spoolAfter
 }
 
+// spoolPending reports whether files may be in the spool.
+func (a *Archiver) spoolPending() bool { return a.spooled.Load() > 0 }
+
 // spoolView writes what has changed up to a view into the spool.
 func (a *Archiver) spoolView(ctx context.Context, t *lineWriter, v *view) error {
 	t.spooling = true
@@ -67,14 +70,14 @@ func (a *Archiver) put(ctx context.Context, t *lineWriter, name string, content 
 	if err := a.Spool.Put(ctx, name, content); err != nil {
 		return err
 	}
-	a.spoolPending.Store(true)
+	a.spooled.Add(1)
 	a.Metrics.spool.Set(float64(used + int64(len(content))))
 	return nil
 }
 
 // advance records that everything up to a moment is in the archive or in the spool.
 func (a *Archiver) advance(t *lineWriter, m archive.Moment) {
-	if t.spooling || a.spoolPending.Load() {
+	if t.spooling || a.spoolPending() {
 		a.allowCompaction(m.Point.Revision)
 		return
 	}
@@ -98,13 +101,25 @@ func (a *Archiver) spoolBytes(ctx context.Context) (size int64, err error) {
 	return size, nil
 }
 
-// drainSpool moves what is in the spool to the archive, oldest first. It does not matter whether this member still leads.
+// drainSpool moves what is in the spool to the archive. It does not matter whether this member still leads.
 func (a *Archiver) drainSpool(ctx context.Context) error {
-	if a.Spool == nil || !a.spoolPending.Load() {
+	if !a.spoolPending() {
 		return nil
 	}
 	a.drainMu.Lock()
 	defer a.drainMu.Unlock()
+	// The writer may add a file during an upload. That file takes another round.
+	for n := a.spooled.Load(); n > 0; n = a.spooled.Add(-n) {
+		if err := a.uploadSpool(ctx); err != nil {
+			return err
+		}
+	}
+	a.Metrics.spool.Set(0)
+	return nil
+}
+
+// uploadSpool moves the files that are in the spool now, oldest first.
+func (a *Archiver) uploadSpool(ctx context.Context) error {
 	lines, err := archive.Lines(ctx, a.Spool, nil)
 	if err != nil {
 		return err
@@ -126,8 +141,6 @@ func (a *Archiver) drainSpool(ctx context.Context) error {
 		}
 		a.Logger.Info("the archive has caught up with the changes made while it was unavailable", zap.String("line", target.Folder), zap.Int("files", len(files)))
 	}
-	a.spoolPending.Store(false)
-	a.Metrics.spool.Set(0)
 	return nil
 }
 

@@ -6,12 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/feature/recovery/archive"
@@ -210,4 +213,39 @@ func TestSpoolIsFull(t *testing.T) {
 			})
 		})
 	}
+}
+
+// observed is an object store that calls a function before each Put.
+type observed struct {
+	objstore.Store
+	beforePut func()
+}
+
+func (o observed) Put(ctx context.Context, name string, content []byte) error {
+	o.beforePut()
+	return o.Store.Put(ctx, name, content)
+}
+
+// The writer's last attempt may fail just before the archive returns. The file that it then adds to the spool is uploaded too,
+// although the upload of the others has begun.
+func TestFileAddedDuringDrain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, seats := nodetest.StartCluster(t, 1, nil)
+		synctest.Wait() // until the member has measured its free space
+		store, spool := objstore.Directory(vfs.NewMem(), "a"), objstore.Directory(vfs.NewMem(), "spool")
+		a := New(Config{Node: seats[0].Node, Spool: spool, SpoolBytes: 1 << 20, Logger: zap.NewNop(), Metrics: NewMetrics(prometheus.NewRegistry())})
+		w := &lineWriter{line: archive.Line{ObjectStore: store, Folder: archive.LineFolder(1)}, at: archive.Point{Revision: 1, Index: 1}, spooling: true}
+		add := func() {
+			f := archive.File{Level: archive.Part, After: w.at, Until: archive.Point{Revision: w.at.Revision + 1, Index: w.at.Index + 1}, Unique: a.uniqueSuffix()}
+			check(t, a.put(t.Context(), w, w.line.Path(&f), []byte("rows")))
+			w.at = f.Until
+		}
+		check(t, a.writeAbout(t.Context(), store, w.line.Folder))
+		add()
+		a.ObjectStore = observed{store, sync.OnceFunc(add)}
+		check(t, a.drainSpool(t.Context()))
+		if files, err := w.line.Files(t.Context()); err != nil || len(files) != 2 {
+			t.Errorf("the archive has %v, %v; want two files", files, err)
+		}
+	})
 }

@@ -94,7 +94,7 @@ func (a *Archiver) archivedView(ctx context.Context, least ident.Index) (*view, 
 
 // offerView passes a view that was just written to a trial or a base, if one waits for it.
 func (a *Archiver) offerView(t *lineWriter, v *view) bool {
-	if a.spoolPending.Load() || t.at != v.point() { // something is in the spool, or missing
+	if a.spoolPending() || t.at != v.point() { // something is in the spool, or missing
 		return false
 	}
 	select {

@@ -105,7 +105,7 @@ func (a *Archiver) writeProgress(ctx context.Context, t *lineWriter, v *view, la
 	idle := now-t.writtenAt >= a.Interval/2 // no part was written just now
 	due := before == archive.Progress{} || last || now-t.progressAt >= archive.ProgressInterval ||
 		idle && before.End != t.at && now-t.progressAt >= archive.ProgressDelay
-	if !due || t.at.Index == 0 || a.spoolPending.Load() {
+	if !due || t.at.Index == 0 || a.spoolPending() {
 		return nil
 	}
 	ctx, cancel := withRequestTimeout(ctx)
