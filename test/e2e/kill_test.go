@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"os/exec"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -36,6 +37,23 @@ func TestKill(t *testing.T) {
 	}
 	t.Logf("%d writes were acknowledged, %d kills", l.Writes(), kills)
 	s.Stop()
+}
+
+// TestHashOfAKilledMember: "hashkv" reads only the store, so it warns until the member has applied its log.
+func TestHashOfAKilledMember(t *testing.T) {
+	s := servertest.Start(t)
+	if _, err := client(t, s.Endpoint()).Put(within(t), "key", "value"); err != nil {
+		t.Fatal(err)
+	}
+	s.Kill()
+	if r := servertest.Run(t, "", "hashkv", s.DataDir()); r.Code != 0 || !strings.Contains(r.Stderr, "may lack changes after revision 1,") {
+		t.Errorf("after a kill: %+v", r)
+	}
+	s.Restart()
+	s.Stop()
+	if r := servertest.Run(t, "", "hashkv", s.DataDir(), "-w", "json"); r.Code != 0 || r.Stderr != "" || !strings.Contains(r.Stdout, `"hashRevision":2,`) {
+		t.Errorf("after a stop: %+v", r)
+	}
 }
 
 // loadAndKill runs all clients for a while, and kills the server meanwhile.

@@ -16,6 +16,7 @@ import (
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
+	"holdfast/internal/storage/wal"
 )
 
 // hashStatus is the JSON output of etcdutl.
@@ -34,7 +35,15 @@ func (t *tool) hashCommand() *cobra.Command {
 		RunE: onePath("hashkv needs the data directory of a stopped member", func(cmd *cobra.Command, path string) error {
 			var s hashStatus
 			progress := client.StartProgress(cmd, "hashing the keys in %s", path)
-			err := withStore(path, &keys, func(db *store.DB) error {
+			var warning string
+			err := withStore(path, &keys, func(d *datadir.Dir, db *store.DB) error {
+				applied, err := db.Applied()
+				if err != nil {
+					return err
+				}
+				if revision == 0 {
+					warning = describeUnapplied(d, applied)
+				}
 				kv, err := mvcc.Open(db, mvcc.Options{})
 				if err != nil {
 					return err
@@ -47,6 +56,7 @@ func (t *tool) hashCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			fmt.Fprint(cmd.ErrOrStderr(), warning)
 			return t.printFields(cmd, s, []outputField{
 				{"hash", "Hash", fmt.Sprint(s.Hash), s.Hash},
 				{"hash revision", "Hash revision", fmt.Sprint(s.HashRevision), s.HashRevision},
@@ -55,13 +65,30 @@ func (t *tool) hashCommand() *cobra.Command {
 		}),
 	}
 	c.Flags().Int64Var(&revision, "rev", 0, "hash up to this revision; 0 for the latest")
+	if !t.etcdutl { // etcdutl has the flag for all commands
+		c.Flags().StringP("write-out", "w", "simple", "output format: fields, json, simple or table")
+	}
 	keys.AddTo(c.Flags())
 	return c
 }
 
+// describeUnapplied returns a warning if the log may have changes that the store lacks. Only the log is synced, so
+// that is usual after a crash.
+func describeUnapplied(d *datadir.Dir, applied store.Applied) string {
+	r, err := wal.Inspect(vfs.Default, d.LogDir(), nil)
+	switch {
+	case err != nil:
+		return fmt.Sprintf("Warning: the hash may lack changes after revision %d, because the log cannot be read: %v\n", applied.Revision, err)
+	case r.Last.Index > applied.Position.Index:
+		return fmt.Sprintf("Warning: the hash may lack changes after revision %d, because the log has entries that the store has not applied. "+
+			"To apply them, start the member and stop it with SIGTERM.\n", applied.Revision)
+	}
+	return ""
+}
+
 // withStore opens the store of a stopped member for reading. If path is a file, the error names the
 // command for snapshots.
-func withStore(path string, keys *crypt.Flags, read func(*store.DB) error) error {
+func withStore(path string, keys *crypt.Flags, read func(*datadir.Dir, *store.DB) error) error {
 	if info, statErr := os.Stat(path); statErr == nil && !info.IsDir() {
 		return fmt.Errorf("%s is a file: specify the data directory of a stopped member; \"snapshot status\" inspects snapshots", path)
 	}
@@ -71,7 +98,7 @@ func withStore(path string, keys *crypt.Flags, read func(*store.DB) error) error
 			return err
 		}
 		defer func() { err = errors.Join(err, db.Close(false)) }()
-		return read(db)
+		return read(d, db)
 	})
 }
 
@@ -88,7 +115,7 @@ func (t *tool) migrateCommand() *cobra.Command {
 			if dir == "" || target == "" {
 				return client.BadArguments("migrate needs --data-dir and --target-version")
 			}
-			return withStore(dir, &keys, func(db *store.DB) error {
+			return withStore(dir, &keys, func(*datadir.Dir, *store.DB) error {
 				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s needs no migration: Holdfast's format does not depend on etcd's version %s. "+
 					"To run etcd on this data, save a snapshot of the running member and restore it with etcd's etcdutl.\n", dir, target)
 				return err
