@@ -81,6 +81,11 @@ const maxOtherFindings = 4
 
 // statusScreen returns the text of "status".
 func statusScreen(cmd *cobra.Command, s *doctor.Summary) string {
+	if s.Verdict.Health == doctor.Warnings { // the first line names a cause; the console lists warnings with their advice instead
+		named := *s
+		named.Verdict.Sentence = strings.TrimSpace(s.Findings[0].Sentence + " " + s.Verdict.Sentence)
+		s = &named
+	}
 	var b strings.Builder
 	v, width := s.Verdict, client.Width(cmd, cmd.OutOrStdout())
 	b.WriteString(verdictLines(cmd, v))
