@@ -44,7 +44,20 @@ func (n *Node) changeMembers(ctx context.Context, change command.MemberChange, s
 	if c.Caller = command.CallerIn(ctx); c.Caller != nil {
 		c.User = c.Caller.User
 	}
-	return n.Propose(ctx, c)
+	reply, err := n.Propose(ctx, c)
+	if err != nil || reply.Err != nil {
+		return reply, err
+	}
+	// Wait for the sync of the change's commit index; see dispatch.
+	synced := make(chan struct{})
+	n.writer.tasks.put(func() { close(synced) })
+	select {
+	case <-ctx.Done():
+		return machine.Reply{}, ctx.Err()
+	case <-synced:
+	case <-n.stop: // the change may have removed this member
+	}
+	return reply, nil
 }
 
 // strictReconfig reports whether a membership change must leave a connected majority. The command carries the setting

@@ -9,6 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -273,11 +276,18 @@ func TestStrictOfTheAsked(t *testing.T) {
 }
 
 // TestSurvivorOfARemovalLeads cuts the power of the last member right after the other one was removed. It must know that
-// the removal is committed, because it gets no vote from the other.
+// the removal is committed, because it gets no vote from the other. Syncs are slow, so an answer before the sync would show.
 func TestSurvivorOfARemovalLeads(t *testing.T) {
 	for _, led := range []bool{true, false} {
 		bubble(t, func(t *testing.T) {
-			_, all := seats(t, 2, func(*node.Config) {})
+			_, all := seatsOn(t, 2, nil, func(s *seat) vfs.FS {
+				return errorfs.Wrap(s.Disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+					if op.Kind == errorfs.OpFileSyncData && strings.HasPrefix(op.Path, "log/") {
+						time.Sleep(testTick / 2)
+					}
+					return nil
+				}))
+			})
 			survivor := leader(t, all)
 			if !led {
 				survivor = others(all, survivor)[0]
@@ -286,7 +296,6 @@ func TestSurvivorOfARemovalLeads(t *testing.T) {
 			if reply, err := survivor.ChangeMembers(t.Context(), remove(removed.ID.Member)); err != nil || reply.Err != nil {
 				t.Fatalf("remove: %v, %v", err, reply.Err)
 			}
-			synctest.Wait()
 			survivor.Kill()
 			removed.Kill()
 			survivor.Start()

@@ -52,7 +52,7 @@ func (w *writer) init() {
 	w.tasks = newMailbox[func()]()
 }
 
-// do runs a task on the writer's goroutine, between two appends, and returns its error.
+// do runs a task on the writer's goroutine, after the appends that are queued now, and returns its error.
 func (w *writer) do(task func() error) error {
 	done := make(chan error, 1)
 	w.tasks.put(func() { done <- task() })
@@ -76,6 +76,7 @@ func (w *writer) run() {
 	busy := true
 	size := log.Bytes()
 	for {
+		tasks := w.tasks.take(nil) // before the appends; see do
 		appends = w.queue.take(appends)
 		if len(appends) > 0 {
 			busy = true
@@ -118,7 +119,7 @@ func (w *writer) run() {
 			w.node.Fail(err)
 			return
 		}
-		for _, task := range w.tasks.take(nil) {
+		for _, task := range tasks {
 			task()
 			w.wantSpare()
 		}
