@@ -42,6 +42,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -73,6 +74,7 @@ type settings struct {
 	scale   scale
 	shape   shape
 	chart   string
+	given   []string // names of the flags on the command line
 }
 
 func parse(args []string) (settings, error) {
@@ -98,6 +100,7 @@ func parse(args []string) (settings, error) {
 	if err := flags.Parse(args); err != nil {
 		return s, err
 	}
+	flags.Visit(func(f *flag.Flag) { s.given = append(s.given, f.Name) })
 	if flags.NArg() > 0 {
 		return s, fmt.Errorf("there are no arguments besides flags, but %q was given", flags.Args())
 	}
@@ -139,10 +142,10 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
+	if err := checkFlagsApply(s.given, chosen); err != nil {
+		return err
+	}
 	if s.chart != "" {
-		if !slices.ContainsFunc(chosen, func(r row) bool { return r.name == "members-timeline" }) {
-			return errors.New("-chart needs the row members-timeline")
-		}
 		if _, err := os.Stat(filepath.Dir(s.chart)); err != nil {
 			return fmt.Errorf("-chart: %w", err)
 		}
@@ -175,6 +178,34 @@ func run(args []string) error {
 		return report.writeJSON(os.Stdout)
 	}
 	return report.writeTable(os.Stdout)
+}
+
+// rowsOfFlags has the patterns of the rows that use a flag. Other flags apply to all rows.
+var rowsOfFlags = map[string][]string{
+	"chart":            {"members-timeline"},
+	"encrypted-values": {"kube-start", "kube-[0-9]*"},
+	"keys":             {"archive-restore", "compaction", "count", "encrypted-read", "follow", "growth", "large", "members-catch-up", "memory", "pages", "restart"},
+	"lasting":          {"kube-[0-9]*"},
+	"members":          {"kube-*"},
+	"round-trip":       {"members-*", "kube-*", "archive-put"},
+	"sync-delay":       {"members-*", "kube-*", "archive-put"},
+}
+
+// checkFlagsApply refuses a flag that none of the chosen rows uses.
+func checkFlagsApply(given []string, chosen []row) error {
+	for _, name := range given {
+		patterns := rowsOfFlags[name]
+		uses := func(r row) bool {
+			return slices.ContainsFunc(patterns, func(pattern string) bool {
+				matches, _ := path.Match(pattern, r.name) // the patterns are valid
+				return matches
+			})
+		}
+		if patterns != nil && !slices.ContainsFunc(chosen, uses) {
+			return fmt.Errorf("-%s needs one of these rows: %s", name, strings.Join(patterns, ", "))
+		}
+	}
+	return nil
 }
 
 // marksGroup is the name of the group of rows that the table of marks needs.

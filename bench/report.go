@@ -208,7 +208,17 @@ func (r *report) writeTable(w io.Writer) error {
 			verdict = "open"
 		}
 		verdicts[verdict]++
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%.2f\t%s\t%s\t\n", l.Row, l.Metric, l.Unit, digits(l.Holdfast), digits(l.Peer), l.Ratio, l.Mark, verdict)
+		ours, other, ratio := "-", "-", "-"
+		if len(r.values[key(l.Row, l.Metric, "holdfast")]) > 0 {
+			ours = digits(l.Holdfast)
+		}
+		if len(r.values[key(l.Row, l.Metric, r.Peer)]) > 0 {
+			other = digits(l.Peer)
+		}
+		if ours != "-" && l.Peer > 0 {
+			ratio = fmt.Sprintf("%.2f", l.Ratio)
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t\n", l.Row, l.Metric, l.Unit, ours, other, ratio, l.Mark, verdict)
 	}
 	if err := t.Flush(); err != nil {
 		return err
