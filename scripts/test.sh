@@ -5,7 +5,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # With -trimpath, the tests share the build cache with "make build" and with other checkouts.
-export GOFLAGS="${GOFLAGS:-} -trimpath"
+# The linters include go vet, so go test need not repeat it.
+export GOFLAGS="${GOFLAGS:-} -trimpath -vet=off"
 
 # Python client, etcdctl and etcd, the tested proxies, rpm, and a browser for the tests of the
 # console.
@@ -34,12 +35,13 @@ suite() {
 }
 
 # -count=1 disables go's cache of test results, because go does not know that many tests depend on
-# the holdfast binary. The two longest packages are named first, so that they start first.
-suite go test -count=1 -timeout=30m ./test/e2e ./internal/daemon ./...
+# the holdfast binary. The longest packages are named first, so that they start first.
+suite go test -count=1 -timeout=30m ./test/e2e ./internal/daemon ./internal/testkit/sim ./test/e2e/browser ./...
 
-# "make race" runs all tests with the race detector, so this run is short.
+# "make race" runs all tests with the race detector, so this run is short. Many of its tests wait
+# for members, so one more package runs than there are cores.
 if command -v "${CC:-gcc}" >/dev/null; then
-	suite scripts/race.sh -count=1 -short
+	suite scripts/race.sh -count=1 -short -p $(($(getconf _NPROCESSORS_ONLN) + 1))
 fi
 
 # The tests of kube return to an etcd while leases of a few seconds run, so nothing runs beside them.

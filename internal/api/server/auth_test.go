@@ -274,6 +274,9 @@ func TestHashedPassword(t *testing.T) {
 
 // Authentication takes as long for a user that does not exist as for one that does.
 func TestUnknownUserTakesAsLong(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
 	p := newPasswords(9)
 	hash, err := p.hash(context.Background(), "password")
 	if err != nil {

@@ -359,6 +359,9 @@ func TestEncryptedArchiveDamage(t *testing.T) {
 }
 
 func testArchiveDamage(t *testing.T, ring *crypt.Keyring) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
 	seeds := servertest.FromEnv(t, "ARCHIVE_SEEDS", 0)
 	for seed := range max(seeds, 1) {
 		var s *ledger

@@ -71,6 +71,9 @@ func (f *cutFile) SyncData() error {
 // record names. The cursor of local deleting matches what was deleted, and the deleting continues
 // from there (machine.I2, mvcc.V5).
 func TestPowerCutAtEverySync(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
 	mem := vfs.NewCrashableMem()
 	var clones []*vfs.MemFS
 	var armed atomic.Bool

@@ -219,6 +219,9 @@ func (w *harness) packedRows() (packed, plain int) {
 
 // Nobody can tell from the outside whether a store packs its rows.
 func TestPackedRowsReadLikePlainOnes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
 	for _, o := range []Options{
 		{StepChanges: 10, IndexSearches: 20},
 		{StepChanges: 10, PendingRows: 3, EventBytes: 10_000, RowCacheBytes: -1, AnswerBudgetBytes: 64 << 20},

@@ -16,7 +16,7 @@ import (
 func TestPowerCuts(t *testing.T) {
 	seeds, steps := uint64(12), 60
 	if testing.Short() {
-		seeds = 3
+		seeds = 1
 	}
 	for seed := range seedCount(seeds) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {

@@ -17,6 +17,9 @@ import (
 // TestEveryFailingOperation checks W3 and I4. Whichever operation of the file system fails, the
 // caller gets an error, the log accepts no more writes, and the next Open finds what was synced.
 func TestEveryFailingOperation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
 	for seed := range uint64(4) {
 		total := 0
 		for n := 0; n == 0 || n < total; n++ {

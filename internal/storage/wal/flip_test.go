@@ -44,6 +44,9 @@ func idleLog(t testing.TB, recycled bool) (fs *vfs.MemFS, want content, l *Log) 
 // TestEveryFlippedByte checks W1 for damage. Whichever byte of an idle log changes, Open names the
 // file and the offset, or the byte had no meaning and all synced entries are there.
 func TestEveryFlippedByte(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
 	for _, recycled := range []bool{false, true} {
 		fs, want, l := idleLog(t, recycled)
 		applied := want.start
