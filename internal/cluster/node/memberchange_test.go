@@ -283,7 +283,7 @@ func TestSurvivorOfARemovalLeads(t *testing.T) {
 			_, all := seatsOn(t, 2, nil, func(s *seat) vfs.FS {
 				return errorfs.Wrap(s.Disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 					if op.Kind == errorfs.OpFileSyncData && strings.HasPrefix(op.Path, "log/") {
-						time.Sleep(testTick / 2)
+						<-time.After(testTick / 2)
 					}
 					return nil
 				}))
