@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"strconv"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -51,12 +52,16 @@ func oneCore(ctx context.Context, t *trial) (figures []figure, err error) {
 	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
-	before, err := idleTime(cores[0])
-	if err != nil {
-		return nil, err
-	}
 	// With fewer clients, all of them sometimes wait for the disk, and the core is idle.
-	o, err := puts(4000, 2*t.scale.Operations).run(ctx, v)
+	l := puts(4000, 2*t.scale.Operations)
+	var began time.Time
+	var before time.Duration
+	l.connected = func() (err error) {
+		began = time.Now()
+		before, err = idleTime(cores[0])
+		return err
+	}
+	o, err := l.run(ctx, v)
 	if err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 	}
@@ -64,7 +69,7 @@ func oneCore(ctx context.Context, t *trial) (figures []figure, err error) {
 	if err != nil {
 		return nil, err
 	}
-	share := 1 - float64(after-before)/float64(o.wall)
+	share := 1 - float64(after-before)/float64(time.Since(began)) // both cover the same period
 	open := ""
 	if share < fullCore {
 		open = fmt.Sprintf("the core of %s was full to %.0f %% only", t.system.name, 100*share)
