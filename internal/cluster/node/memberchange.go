@@ -55,7 +55,10 @@ func (n *Node) changeMembers(ctx context.Context, change command.MemberChange, s
 	case <-ctx.Done():
 		return machine.Reply{}, ctx.Err()
 	case <-synced:
-	case <-n.stop: // the change may have removed this member
+	case <-n.stop:
+		if !removes(change, n.Identity.Member) { // the sync may have failed
+			return machine.Reply{}, ErrStopped
+		}
 	}
 	return reply, nil
 }

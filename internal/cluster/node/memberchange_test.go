@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -302,4 +304,27 @@ func TestSurvivorOfARemovalLeads(t *testing.T) {
 			write(t, leader(t, []*seat{survivor}), "key", "value")
 		})
 	}
+}
+
+// TestFailedSyncOfAChange fails the sync of the commit index, which follows that of the entry. The caller gets no success.
+func TestFailedSyncOfAChange(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var failing atomic.Pointer[seat]
+		var syncs atomic.Int64
+		_, all := seatsOn(t, 2, nil, func(s *seat) vfs.FS {
+			return errorfs.Wrap(s.Disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+				if op.Kind == errorfs.OpFileSyncData && strings.HasPrefix(op.Path, "log/") && failing.Load() == s && syncs.Add(1) > 1 {
+					<-time.After(testTick / 2) // the change is applied meanwhile
+					return syscall.EIO
+				}
+				return nil
+			}))
+		})
+		survivor := leader(t, all)
+		write(t, survivor, "key", "value")
+		failing.Store(survivor)
+		if _, err := survivor.ChangeMembers(t.Context(), remove(others(all, survivor)[0].ID.Member)); !errors.Is(err, node.ErrStopped) {
+			t.Errorf("got %v, want %v", err, node.ErrStopped)
+		}
+	})
 }
