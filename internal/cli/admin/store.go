@@ -76,6 +76,9 @@ func (t *tool) hashCommand() *cobra.Command {
 // that is usual after a crash.
 func describeUnapplied(d *datadir.Dir, applied store.Applied) string {
 	r, err := wal.Inspect(vfs.Default, d.LogDir(), nil)
+	if err == nil && r.Damage != nil { // entries may follow the damage
+		err = r.Damage
+	}
 	switch {
 	case err != nil:
 		return fmt.Sprintf("Warning: the hash may lack changes after revision %d, because the log cannot be read: %v\n", applied.Revision, err)
