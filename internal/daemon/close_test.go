@@ -1,7 +1,15 @@
 package daemon_test
 
 import (
+	"bytes"
+	"context"
+	"crypto/rand"
 	"errors"
+	"fmt"
+	"path"
+	"runtime/debug"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -9,8 +17,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+	"google.golang.org/grpc"
 
 	"holdfast/internal/daemon"
+	"holdfast/internal/holdfastpb"
 )
 
 // TestCloseDoesNotWaitForEver checks a member that has failed while a goroutine is blocked in a
@@ -55,4 +67,67 @@ func TestCloseDoesNotWaitForEver(t *testing.T) {
 		t.Errorf("Close: %v", err)
 	}
 	close(over)
+}
+
+// TestCloseWaitsForTransfers closes a member while a transfer reads a table. The goroutine of a transfer outlives its
+// call, and Pebble panics if it is closed while a table is being read.
+func TestCloseWaitsForTransfers(t *testing.T) {
+	const keys = 8
+	for method, request := range map[string]any{
+		holdfastpb.Cluster_Backup_FullMethodName: &holdfastpb.BackupRequest{},
+		holdfastpb.History_Keys_FullMethodName:   &holdfastpb.KeysRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: keys},
+	} {
+		t.Run(path.Base(method), func(t *testing.T) {
+			t.Parallel()
+			reading, resume := make(chan struct{}), make(chan struct{})
+			block := sync.OnceFunc(func() { close(reading); <-resume })
+			o := inMemory(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+				if op.Kind == errorfs.OpFileReadAt && bytes.Contains(debug.Stack(), []byte("server.sendAsync")) {
+					block()
+				}
+				return nil
+			})))
+			m := start(t, settings(), o)
+			c := testClient(t, m.ClientEndpoints()[0])
+			for i := range keys {
+				if _, err := c.Put(within(t), fmt.Sprint("k", i), strings.Repeat(rand.Text(), 1000)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if err := m.Close(); err != nil { // the next start has the keys only in tables
+				t.Fatal(err)
+			}
+
+			core, warnings := observer.New(zap.WarnLevel)
+			o.Logger = zap.New(core)
+			m = start(t, settings(), o)
+			ctx, cancel := context.WithCancel(within(t))
+			defer cancel()
+			stream, err := testClient(t, m.ClientEndpoints()[0]).ActiveConnection().NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := stream.SendMsg(request); err != nil {
+				t.Fatal(err)
+			}
+			select {
+			case <-reading:
+			case <-ctx.Done():
+				t.Fatal("the transfer reads no table")
+			}
+			cancel()
+			time.AfterFunc(500*time.Millisecond, func() { close(resume) })
+			if err := m.Close(); err != nil {
+				t.Errorf("Close: %v", err)
+			}
+			select {
+			case <-resume:
+			default:
+				t.Error("Close has returned while a table is being read")
+			}
+			for _, w := range warnings.FilterMessageSnippet("closing").All() {
+				t.Errorf("%s %v", w.Message, w.ContextMap())
+			}
+		})
+	}
 }

@@ -130,10 +130,13 @@ func (st *stores) run() {
 	}
 }
 
-// closeRetired closes the remaining retired stores after every goroutine has ended. The next start
-// removes their directories.
+// closeRetired closes the remaining retired stores after every goroutine has ended, and waits for their readers first.
+// The next start removes their directories.
 func (st *stores) closeRetired() {
 	for _, r := range st.closing.take(nil) {
+		if r.machine != nil {
+			r.machine.DB().AwaitReaders()
+		}
 		r.close()
 	}
 }

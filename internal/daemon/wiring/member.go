@@ -632,8 +632,9 @@ func randomNumber() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// Close closes the machine, the log, the store and the directory. Call it after Stop. clean means
-// that the member has not failed. Then the store is flushed, and errors are logged.
+// Close closes the machine, the log, the store and the directory. Call it after Stop, and after all calls of clients were
+// ended. It waits for those that still read the store. clean means that the member has not failed. Then the store is
+// flushed, and errors are logged.
 func (m *Member) Close(clean bool) {
 	if m.node != nil {
 		// A snapshot may have replaced the ones that were opened at the start.
@@ -650,6 +651,7 @@ func (m *Member) Close(clean bool) {
 		}
 	}
 	if m.db != nil {
+		m.db.AwaitReaders()
 		// A clean stop flushes the memtables, so that the next start has nothing to apply again.
 		// This only saves time, because the log holds everything.
 		if err := m.db.Close(clean); err != nil && clean {

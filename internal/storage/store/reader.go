@@ -9,10 +9,12 @@ import (
 // is closed. The caller can read from the current store instead.
 var ErrReplaced = errors.New("the store was replaced by a snapshot from another member; ask again")
 
-// readers counts the users of a store that keep it open when another store takes its place.
+// readers counts the users of a store that keep it open when another store takes its place, or when its member stops.
 type readers struct {
 	// n is the number of readers. It is negative once the store admits no more readers.
 	n atomic.Int64
+	// none gets a value when n has fallen to 0. It has room for one.
+	none chan struct{}
 }
 
 const readersRejected = -1 << 62
@@ -28,10 +30,25 @@ func (db *DB) Enter() error {
 }
 
 // Leave ends the registration made by Enter.
-func (db *DB) Leave() { db.readers.n.Add(-1) }
+func (db *DB) Leave() {
+	if db.readers.n.Add(-1) == 0 {
+		select {
+		case db.readers.none <- struct{}{}:
+		default:
+		}
+	}
+}
 
 // RejectReaders makes later calls of Enter fail, if there is no reader at the moment. It reports whether Enter
 // fails from now on; the store may then be closed.
 func (db *DB) RejectReaders() bool {
 	return db.readers.n.CompareAndSwap(0, readersRejected) || db.readers.n.Load() < 0
+}
+
+// AwaitReaders waits until there is no reader, and makes later calls of Enter fail. It does not wait after a failure
+// has ended one of Pebble's goroutines: a reader may then wait forever, and Close leaves the files open.
+func (db *DB) AwaitReaders() {
+	for !db.RejectReaders() && !db.monitor.goroutineEnded.Load() {
+		<-db.readers.none
+	}
 }

@@ -170,7 +170,7 @@ func openUnverified(fs vfs.FS, dir string, o Options, readOnly bool) (*DB, error
 		return nil, fmt.Errorf("open the store %s: %w", dir, err)
 	}
 	a.spans.db.Store(pdb)
-	return &DB{DB: pdb, fs: fs, dir: dir, monitor: a, manual: o.ManualCompactions}, nil
+	return &DB{DB: pdb, fs: fs, dir: dir, monitor: a, manual: o.ManualCompactions, readers: readers{none: make(chan struct{}, 1)}}, nil
 }
 
 // checkPresent refuses a directory without a store, or with a damaged manifest, before Pebble opens it. Pebble creates
@@ -272,8 +272,8 @@ func (d Debt) NearStall() bool { return d.Memtables >= 4 || d.Sublevels > l0Stop
 func (db *DB) Usage() uint64 { return db.Metrics().DiskSpaceUsage() }
 
 // Close closes the store. If flush is true, it flushes first; otherwise the next Open finds the store at its last
-// durable position. All snapshots and iterators must have been closed. If a failure has ended one of Pebble's
-// goroutines, Close leaves the files open until the process ends, because Pebble would wait for that goroutine forever.
+// durable position. All snapshots and iterators must have been closed; see AwaitReaders. If a failure has ended one of
+// Pebble's goroutines, Close leaves the files open until the process ends, because Pebble would wait for it forever.
 // A second Close returns the result of the first.
 func (db *DB) Close(flush bool) error {
 	db.closed.Do(func() {
