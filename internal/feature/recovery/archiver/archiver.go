@@ -120,6 +120,7 @@ type Archiver struct {
 	knownLine       atomic.Pointer[archive.Line] // see Line
 	wakeMaintenance chan struct{}                // wakes runMaintenance, because a base is due
 	parts           atomic.Int64                 // that were written
+	skippedTo       atomic.Int64                 // the revision at which the writer's last gap ends
 
 	sawEncrypted atomic.Bool // maintenance has seen an encrypted line; see checkStillPlain
 

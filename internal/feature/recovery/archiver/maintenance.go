@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/lib/ident"
 )
 
 // Maintenance works on a line, the archive's folder for one cluster's history. A base is a file with the
@@ -181,6 +182,11 @@ func ignoreUnusable(err error) error {
 
 // ensureBase writes a base if the last state cannot be restored, or if the last base is old. end is where the line is known to reach.
 func (a *Archiver) ensureBase(ctx context.Context, line *archive.Line, files []archive.File, end archive.Point) ([]archive.File, error) {
+	// The files do not show a gap until the writer has added a part after it.
+	skipped := archive.Point{Revision: ident.Revision(a.skippedTo.Load())}
+	if end.Before(skipped) {
+		end = skipped
+	}
 	var age time.Duration
 	var err error
 	for again := true; again; again = a.markUnusable(err) {
@@ -191,7 +197,7 @@ func (a *Archiver) ensureBase(ctx context.Context, line *archive.Line, files []a
 	case broken:
 		// A writer counts the gaps that it leaves itself.
 		bases := archive.Bases(files)
-		left := len(bases) == 0 || slices.ContainsFunc(files, func(f archive.File) bool {
+		left := len(bases) == 0 || bases[0].Until.Before(skipped) || slices.ContainsFunc(files, func(f archive.File) bool {
 			return f.Level != archive.Base && f.After.Index == 0 && bases[0].Until.Before(f.Until)
 		})
 		if !a.hasProblem(problemRestore) && !left {

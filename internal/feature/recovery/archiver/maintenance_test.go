@@ -172,3 +172,42 @@ type jumping struct {
 }
 
 func (j *jumping) Wall() time.Time { return j.Clock.Wall().Add(time.Duration(j.ahead.Load())) }
+
+// After a gap, maintenance may look at the archive before the writer's next part is there. The files that it sees are
+// complete then, but the last state still needs a base.
+func TestBaseFollowsGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, seats := nodetest.StartCluster(t, 1, nil)
+		disk := vfs.NewMem()
+		store := &unreliable{Store: objstore.Directory(disk, "a")}
+		var slow atomic.Bool
+		r := begin(t, seats[0], disk, func(c *Config) {
+			c.ObjectStore = observed{store, func() {
+				if slow.CompareAndSwap(true, false) {
+					pass(15 * time.Second) // longer than between two runs of maintenance
+				}
+			}}
+		})
+		defer r.stop()
+		<-r.seat.Ready()
+		r.put("first", 0)
+		r.archived()
+		pass(time.Minute) // until the daily trial is done, which would also find the gap
+		store.away.Store(true)
+		for range 5 {
+			r.put("lost", 0)
+		}
+		pass(maxCompactionHold + time.Minute)
+		r.compact(r.seat.KV().Revision())
+		r.put("last", 0)
+		pass(time.Minute + time.Second/2)
+		slow.Store(true)
+		store.away.Store(false)
+		r.archived()
+		var gaps dto.Metric
+		check(t, r.archiver.Metrics.gaps.Write(&gaps))
+		if n := gaps.GetCounter().GetValue(); n != 1 {
+			t.Errorf("%v gaps are counted, want 1", n)
+		}
+	})
+}

@@ -283,6 +283,7 @@ func (a *Archiver) leaveGap(t *lineWriter, to ident.Revision, why error) {
 	a.Metrics.gaps.Inc()
 	a.Logger.Warn("the archive has a gap until its next base", zap.Int64("after-revision", int64(t.at.Revision)), zap.Int64("revision", int64(to)), zap.Error(why))
 	t.at, t.samples = archive.Point{Revision: to}, samples{}
+	a.skippedTo.Store(int64(to))
 	a.setProblem(problemRestore, fmt.Errorf("the last state cannot be restored until a new base is written: %w", why))
 	a.triggerMaintenance()
 }
