@@ -76,13 +76,14 @@ func serve(program string, args []string) int {
 	// From here on, a signal cancels the start.
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
+	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 	limitMemory(&c)
 	go tuneCollector(ctx, c.GarbageBytes)
-	return runMember(ctx, stop, c, logger, console)
+	return runMember(ctx, c, logger, console)
 }
 
-// runMember starts a member and returns the exit code when it has ended. A signal ends ctx, and stop ends the handling of signals.
-func runMember(ctx context.Context, stop func(), c config.Config, logger *zap.Logger, console bool) int {
+// runMember starts a member and returns the exit code when it has ended. A signal ends ctx.
+func runMember(ctx context.Context, c config.Config, logger *zap.Logger, console bool) int {
 	m, err := holdfast.Start(ctx, c, holdfast.Options{Logger: logger, Starting: extendStart})
 	if err != nil {
 		if ctx.Err() != nil {
@@ -106,7 +107,6 @@ func runMember(ctx context.Context, stop func(), c config.Config, logger *zap.Lo
 	}
 	select {
 	case <-ctx.Done():
-		stop() // a second signal ends the process at once
 		logger.Info("stopping on a signal")
 	case <-m.Done():
 	}
@@ -116,7 +116,7 @@ func runMember(ctx context.Context, stop func(), c config.Config, logger *zap.Lo
 			return exitFailed
 		}
 		report(logger.Warn, console, "the cluster has removed this member, but it is still listed, so it asks to join again")
-		return runMember(ctx, stop, c, logger, console)
+		return runMember(ctx, c, logger, console)
 	}
 	_, _ = daemon.SdNotify(false, daemon.SdNotifyStopping)
 	started := time.Now()

@@ -211,7 +211,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	options := wiring.Options{
 		FS: o.FS, Logger: m.logger, Registerer: m.registry, Sizes: o.sizes, Keys: m.keys, LatestVersion: m.env.machineMax,
 		Bootstrap: func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
-		Transport: m.newTransport, AwaitKey: m.awaitPlugin(ctx), Opened: m.useScratch,
+		Transport: m.newTransport, AwaitKey: m.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,
 	}
 	if m.list != nil {
 		options.Peers, options.ListedURL = m.list.URLs, m.listedURL

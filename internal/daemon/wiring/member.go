@@ -68,6 +68,8 @@ type Options struct {
 	AwaitKey func(try func(context.Context) error) error
 	// Opened, if not nil, is called whenever the data directory was opened, before Bootstrap. Its error ends the start.
 	Opened func(*datadir.Dir) error
+	// Canceled, if not nil, is called during long steps of Open. Its error ends the start.
+	Canceled func() error
 
 	// Bootstrap is called if the directory is empty, and decides how the member begins. If nil, the
 	// member belongs to the new cluster that the configuration lists.
@@ -239,7 +241,7 @@ func (m *Member) open() error {
 	if err := m.db.ForgetAdoption(); err != nil {
 		return withAdvice(err)
 	}
-	if m.state, err = m.openMachine(m.db); err != nil {
+	if m.state, err = m.openMachine(m.db, machine.Options{Undoing: m.undoing()}); err != nil {
 		return err
 	}
 	if err := m.forceNewCluster(); err != nil {
@@ -399,7 +401,7 @@ func (m *Member) openStore(path string) (*store.DB, error) {
 const rowCacheGrowth = 4
 
 // openMachine opens the machine of a store.
-func (m *Member) openMachine(db *store.DB) (*machine.Machine, error) {
+func (m *Member) openMachine(db *store.DB, o machine.Options) (*machine.Machine, error) {
 	c := m.config
 	kv, err := mvcc.Open(db, mvcc.Options{
 		RowCacheBytes: orOff(c.CacheBytes), RowCacheGrowthBytes: min(rowCacheGrowth*c.CacheBytes, c.MemoryShare(32)), AnswerBudgetBytes: c.AnswerBudgetBytes, StepChanges: int(c.CompactionBatchLimit),
@@ -408,7 +410,21 @@ func (m *Member) openMachine(db *store.DB) (*machine.Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	return machine.Open(db, kv, machine.Options{})
+	return machine.Open(db, kv, o)
+}
+
+// undoing returns machine.Options.Undoing for the start. Taking back millions of changes needs many seconds.
+func (m *Member) undoing() func() error {
+	announce := sync.OnceFunc(func() {
+		m.o.Logger.Info("the member stopped in the middle of a large command; its changes are taken back, and it is then applied again")
+	})
+	return func() error {
+		announce()
+		if m.o.Canceled == nil {
+			return nil
+		}
+		return m.o.Canceled()
+	}
 }
 
 // openStoreAndMachine opens a store that was built from a snapshot, and its machine.
@@ -417,7 +433,7 @@ func (m *Member) openStoreAndMachine(path string) (*machine.Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	state, err := m.openMachine(db)
+	state, err := m.openMachine(db, machine.Options{})
 	if err != nil {
 		return nil, errors.Join(err, db.Close(false))
 	}

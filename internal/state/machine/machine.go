@@ -52,6 +52,9 @@ type Machine struct {
 type Options struct {
 	// Spilled is called after each spill of an unfinished command. It is for tests and may be nil.
 	Spilled func()
+	// Undoing is called before each change that Open takes back, of a command that was interrupted. Its error ends
+	// Open, and a later Open takes back the rest. It may be nil.
+	Undoing func() error
 }
 
 // Genesis sets the records of a new cluster's store: the members, the Raft configuration that they form (see
@@ -114,7 +117,7 @@ func Open(db *store.DB, kv *mvcc.Store, o Options) (*Machine, error) {
 		return nil, fmt.Errorf("open the machine: %w", err)
 	}
 	m.following.Store(following)
-	if err := m.openCursor(); err != nil {
+	if err := m.openCursor(o.Undoing); err != nil {
 		return nil, fmt.Errorf("open the machine: %w", err)
 	}
 	if m.leases, err = lease.Open(db); err != nil {
@@ -136,7 +139,7 @@ func Open(db *store.DB, kv *mvcc.Store, o Options) (*Machine, error) {
 
 // openCursor undoes a command that a crash interrupted after a part of its changes was committed. The cursor, if there
 // is one, names that command. Replay continues there, so each command takes effect exactly once (I2).
-func (m *Machine) openCursor() error {
+func (m *Machine) openCursor(undoing func() error) error {
 	value, closer, err := m.db.Get(cursorKey)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil
@@ -154,7 +157,14 @@ func (m *Machine) openCursor() error {
 			c.entry.Index, c.entry.Term, m.state.Position.Index, m.state.Position.Term)
 	}
 	m.cursor = &c
-	return mvcc.Undo(m.db, m.state.Revision, restoreAttachment)
+	return mvcc.Undo(m.db, m.state.Revision, func(b *pebble.Batch, key []byte, gone, back mvcc.Row) error {
+		if undoing != nil {
+			if err := undoing(); err != nil {
+				return err
+			}
+		}
+		return restoreAttachment(b, key, gone, back)
+	})
 }
 
 // Close frees the resources of the machine and drops a batch that was not committed. The store stays open.

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/mvcc"
+	"holdfast/internal/storage/store"
 )
 
 const manyKeys = 4000
@@ -125,8 +127,11 @@ func crashAtSpills(t *testing.T, entries [][]byte, want []string, commands uint6
 		t.Fatalf("%d replies, %d commands, %d spills", replies, commands, spills)
 	}
 
-	taken := 0
+	taken, canceled := 0, 0
 	for n, m := range moments {
+		if n%3 == 0 && cancelOpen(t, m.fs, mo, 1+n*manyKeys/len(moments)) {
+			canceled++
+		}
 		// In the second life, the member crashes once more at the next spill.
 		for life, clone := 0, m.fs; ; life++ {
 			var again *vfs.MemFS
@@ -164,6 +169,40 @@ func crashAtSpills(t *testing.T, entries [][]byte, want []string, commands uint6
 	if taken < 10 {
 		t.Errorf("only %d of %d lives began at a cursor", taken, len(moments))
 	}
+	if canceled == 0 {
+		t.Error("no start was canceled while it took changes back")
+	}
+}
+
+// cancelOpen opens the machine of a store, and cancels that at the nth change that is taken back. It reports whether
+// there were so many.
+func cancelOpen(t *testing.T, fs vfs.FS, mo mvcc.Options, n int) bool {
+	db, err := store.Open(keyed(fs), "store", testIdentity, store.Options{BlockCacheBytes: 4 << 20, MemTableBytes: 4 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	kv, err := mvcc.Open(db, mo)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := Open(db, kv, Options{Undoing: func() error {
+		if n--; n <= 0 {
+			return context.Canceled
+		}
+		return nil
+	}})
+	switch {
+	case n > 0 && err == nil:
+		err = m.Close()
+	case n == 0 && errors.Is(err, context.Canceled):
+		err = nil
+	default:
+		t.Fatalf("Open returns %v, with %d changes left until it is canceled", err, n)
+	}
+	if err := errors.Join(err, db.Close(true)); err != nil {
+		t.Fatal(err)
+	}
+	return n == 0
 }
 
 // A cursor that does not match the log stops the member.
