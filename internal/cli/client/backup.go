@@ -88,7 +88,9 @@ was interrupted, and with 6 if another run is writing into the directory.`,
 			case ctx.Err() != nil:
 				said.code = exitInterrupted
 			case strings.HasPrefix(status.Convert(err).Message(), "etcdserver: ") && status.Code(err) == codes.Unavailable:
-				said.hint = "A backup needs a quorum, as a write does; \"snapshot save\" works on any one of them."
+				if !memberLost(err) {
+					said.hint = "A backup needs a quorum, as a write does; \"snapshot save\" works on any one of them."
+				}
 			case status.Code(err) == codes.Unavailable:
 				said.code = exitNoConnection
 			}

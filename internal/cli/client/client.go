@@ -45,7 +45,7 @@ func (f *program) connector(cmd *cobra.Command) (*connector, error) {
 	}
 	g := f.globals
 	stderr := cmd.ErrOrStderr()
-	c := &connector{transfer: &transferProgress{}, timeout: g.commandTimeout, failFastTLS: cmd.Root().Name() == "holdfast"}
+	c := &connector{transfer: &transferProgress{pages: cmd.Flags().Lookup("limit") != nil}, timeout: g.commandTimeout, failFastTLS: cmd.Root().Name() == "holdfast"}
 	switch {
 	case g.debug:
 		showSettings(cmd, stderr)
@@ -164,12 +164,16 @@ func (c *connector) hint(err error, endpoints []string, waited time.Duration) st
 	if !timedOut(err) {
 		return ""
 	}
-	if hint := c.transfer.hint(waited); hint != "" {
-		return hint
-	}
 	var cause string
 	if c.log != nil && c.log.text() != "" {
 		cause = ": " + c.log.text()
+	}
+	if memberLost(err) {
+		return fmt.Sprintf("The connection to %s has failed, or the member has stopped%s. Check that a member serves clients there, or try others with --endpoints.",
+			strings.Join(endpoints, ", "), cause)
+	}
+	if hint := c.transfer.hint(waited); hint != "" {
+		return hint
 	}
 	return fmt.Sprintf("No answer from %s within %v%s. Check that a member serves clients there, try others with --endpoints, or wait longer with --command-timeout.",
 		strings.Join(endpoints, ", "), waited, cause)
@@ -179,6 +183,12 @@ func (c *connector) hint(err error, endpoints []string, waited time.Duration) st
 func timedOut(err error) bool {
 	code := status.Code(err)
 	return errors.Is(err, context.DeadlineExceeded) || code == codes.DeadlineExceeded || code == codes.Unavailable
+}
+
+// memberLost reports whether err means that the connection has failed or the member has stopped. More time does not help then.
+func memberLost(err error) bool {
+	s := status.Convert(err)
+	return s.Code() == codes.Unavailable && (!strings.Contains(s.Message(), "etcdserver: ") || strings.HasSuffix(s.Message(), "etcdserver: server stopped"))
 }
 
 // discover returns the endpoints: those from DNS if a domain is given, otherwise those of the flag.

@@ -24,6 +24,8 @@ import (
 
 // transferProgress is the progress of the large response that is being received.
 type transferProgress struct {
+	pages bool // the command has --limit
+
 	mu       sync.Mutex
 	expected int64 // size in bytes; 0 if no large answer is arriving
 	received int64
@@ -42,8 +44,12 @@ func (a *transferProgress) hint(waited time.Duration) string {
 	}
 	enough := max(10*time.Second, time.Duration(2*float64(waited)*float64(a.expected)/float64(a.received)))
 	enough = (enough + 10*time.Second - 1).Truncate(10 * time.Second)
-	return fmt.Sprintf("The member has answered: %s are on their way, of which %s came within %v. Use --command-timeout=%ds, or read in pages (--limit).",
-		shell.Size(a.expected), shell.Size(a.received), waited, int(enough.Seconds()))
+	var or string
+	if a.pages {
+		or = ", or read in pages (--limit)"
+	}
+	return fmt.Sprintf("The member has answered: %s are on their way, of which %s came within %v. Use --command-timeout=%ds%s.",
+		shell.Size(a.expected), shell.Size(a.received), waited, int(enough.Seconds()), or)
 }
 
 // dialOptions returns the dial options that observe the connections of a client of these endpoints. It returns none if

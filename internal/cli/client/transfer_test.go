@@ -5,6 +5,11 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"holdfast/internal/testkit/servertest"
 )
@@ -41,10 +46,24 @@ func TestSlowAnswer(t *testing.T) {
 		}
 	}()
 	o := client("", "--endpoints="+l.Addr().String(), "--command-timeout=1s", "get", "large")
-	if o.code != exitFailed || !strings.Contains(o.stderr, "1.4 MB are on their way, of which 500 kB came within 1s. Use --command-timeout=10s") {
+	if o.code != exitFailed || !strings.Contains(o.stderr, "1.4 MB are on their way, of which 500 kB came within 1s. Use --command-timeout=10s, or read in pages") {
 		t.Errorf("code %d, %q", o.code, o.stderr)
 	}
 	if o := client("", "--endpoints="+server, "get", "large"); o.code != 0 || len(o.stdout) < 1_400_000 {
 		t.Errorf("without a slow network: code %d, %q", o.code, o.stderr)
+	}
+}
+
+// TestHintAfterAPartOfTheAnswer: more time is advised only if the time has run out, and --limit only if the command has it.
+func TestHintAfterAPartOfTheAnswer(t *testing.T) {
+	c := &connector{transfer: &transferProgress{expected: 1 << 20, received: 1 << 19}}
+	for err, want := range map[error]string{
+		rpctypes.ErrGRPCStopped: "or try others with --endpoints.",
+		status.Error(codes.Unavailable, "error reading from server: EOF"): "or try others with --endpoints.",
+		status.Error(codes.DeadlineExceeded, "context deadline exceeded"): "Use --command-timeout=10s.",
+	} {
+		if hint := c.hint(err, []string{"a:2379"}, time.Second); !strings.HasSuffix(hint, want) {
+			t.Errorf("%v: the hint is %q, want one that ends with %q", err, hint, want)
+		}
 	}
 }
