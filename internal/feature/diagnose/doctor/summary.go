@@ -282,6 +282,8 @@ func (f *facts) describeArchive(b Backups) string {
 		text = "up to revision " + b.Archived + ", current " + formatAge(f.now.Sub(time.Unix(int64(b.Until), 0))) + " ago"
 	case !f.hasQuorum():
 		text = "on; its last revision is unknown without a leader"
+	case b.Failing:
+		text = "its last revision is unknown"
 	}
 	if b.Failing {
 		return "failing; " + text

@@ -195,6 +195,9 @@ func TestVerdictOfOverview(t *testing.T) {
 		"an archive": {func(o *overview) {
 			o.Archive, o.Members[2].Metrics = true, fmt.Sprint("holdfast_archive_revision 9\nholdfast_archive_time_seconds ", time.Now().Unix()-630)
 		}, Warnings, "up to revision 9, current 10 minutes ago", "Archive off"},
+		"an archive that fails since the start": {func(o *overview) {
+			o.Archive, o.Members[2].Metrics = true, "holdfast_archive_failing 1\n"
+		}, Warnings, "failing; its last revision is unknown", "empty so far"},
 	} {
 		c := model{{id: 1, running: true}, {id: 2, running: true}, {id: 3, running: true}}
 		o := c.overview(c[0])
