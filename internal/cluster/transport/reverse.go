@@ -246,7 +246,7 @@ func (p *peer) dialReverse(class Class) {
 	if !p.reverse.logged {
 		p.reverse.logged = true
 		p.t.log.Warn("a peer cannot reach this member at its peer URLs, so this one opens the connections for both; "+
-			"check --initial-advertise-peer-urls, or change the registered URLs with \"holdfast member update\"",
+			"unless this member was down or paused, check --initial-advertise-peer-urls, or change the registered URLs with \"holdfast member update\"",
 			zap.Stringer("peer-id", p.id), zap.Strings("urls", p.t.ownURLs()))
 	}
 	p.t.work.Go(func() {
