@@ -163,8 +163,11 @@ func cancelReason(r *pb.WatchResponse) string {
 	return "The member has ended the watch."
 }
 
+// send writes a message. A write that is canceled closes the connection, and the page would not learn why its watch has
+// ended. So the write has another second when ctx ends.
 func send(ctx context.Context, conn *websocket.Conn, message []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, eventsWriteTimeout)
+	writing, cancel := context.WithTimeout(context.WithoutCancel(ctx), eventsWriteTimeout)
 	defer cancel()
-	return conn.Write(ctx, websocket.MessageText, message)
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, cancel) })()
+	return conn.Write(writing, websocket.MessageText, message)
 }

@@ -2,8 +2,12 @@ package console
 
 import (
 	"context"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/coder/websocket"
 )
 
 // A page that joins a shared watch gets what it has not seen and nothing twice, and one that is too far behind is
@@ -74,5 +78,34 @@ func TestFeedEnds(t *testing.T) {
 	<-ended
 	if len(n.mu.sharedWatches) != 0 {
 		t.Error("the session keeps a shared watch without pages")
+	}
+}
+
+// A session may end while a message is being written. The connection must stay open, so that the page learns why its
+// watch has ended.
+func TestSendOutlivesItsSession(t *testing.T) {
+	const messages = 100
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		conn, err := websocket.Accept(w, r, nil)
+		if err != nil {
+			return
+		}
+		defer func() { _ = conn.CloseNow() }()
+		ended, end := context.WithCancel(r.Context())
+		end()
+		for range messages {
+			_ = send(ended, conn, []byte("{}")) // the page notices a failure
+		}
+	}))
+	defer server.Close()
+	conn, _, err := websocket.Dial(t.Context(), server.URL, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.CloseNow() }()
+	for i := range messages {
+		if _, _, err := conn.Read(t.Context()); err != nil {
+			t.Fatalf("message %d: %v", i, err)
+		}
 	}
 }
