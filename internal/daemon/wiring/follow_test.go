@@ -37,6 +37,7 @@ func TestLivesThroughAdoption(t *testing.T) {
 	until(t, "the follower to follow", func() bool {
 		return all[2].applied() == all[0].applied() && all[2].applied() == all[1].applied()
 	})
+	until(t, "the last revision to be published", func() bool { return late.KV().Revision() == all[2].applied().Revision })
 	start := late.KV().Revision()
 	view, err := late.KV().View()
 	must(t, err)
