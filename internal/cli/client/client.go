@@ -169,7 +169,7 @@ func (c *connector) hint(err error, endpoints []string, waited time.Duration) st
 		cause = ": " + c.log.text()
 	}
 	if memberLost(err) {
-		return fmt.Sprintf("The connection to %s has failed, or the member has stopped%s. Check that a member serves clients there, or try others with --endpoints.",
+		return fmt.Sprintf("No answer from %s%s. The connection has failed, or the member has stopped. Check that a member serves clients there, or try others with --endpoints.",
 			strings.Join(endpoints, ", "), cause)
 	}
 	if hint := c.transfer.hint(waited); hint != "" {
