@@ -185,6 +185,7 @@ type Node struct {
 	hub       *watch.Hub
 	sweeper   sweeper
 	indexer   indexer
+	monitor   monitor
 
 	reclaimer reclaimer
 	purger    purger
@@ -252,6 +253,7 @@ func New(c Config) *Node {
 	n.followingChanged.Store(new(make(chan struct{})))
 	n.tokens.wake = make(chan struct{}, 1)
 	n.writer.init()
+	n.monitor.init()
 	n.applier.init(n.Replica.Machine().Applied().Index)
 	n.stores.closing = newMailbox[*retiredStore]()
 	n.snapshots.init()
