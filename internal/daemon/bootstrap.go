@@ -95,8 +95,8 @@ func (m *Member) bootstrap(ctx context.Context, dir *datadir.Dir) (b wiring.Boot
 }
 
 func (m *Member) resolver() discovery.Resolver {
-	if m.env.resolver != nil {
-		return m.env.resolver
+	if m.env.Resolver != nil {
+		return m.env.Resolver
 	}
 	return net.DefaultResolver
 }

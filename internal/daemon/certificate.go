@@ -88,7 +88,7 @@ func (m *Member) closeRevoked(b *tlsconf.Builder) {
 
 // certificateLife returns how long generated certificates are valid.
 func (m *Member) certificateLife() time.Duration {
-	return cmp.Or(m.env.certificateLife, time.Duration(m.config.SelfSignedCertValidity)*tlsconf.Year)
+	return cmp.Or(m.env.CertificateLife, time.Duration(m.config.SelfSignedCertValidity)*tlsconf.Year)
 }
 
 // endRenewing stops the goroutines that startRenewing and closeRevoked have started.

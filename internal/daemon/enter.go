@@ -58,7 +58,7 @@ func (m *Member) newcomer(dir *datadir.Dir) *peerlist.Newcomer {
 	c := &m.config
 	return &peerlist.Newcomer{
 		Request: peerlist.Request{Name: c.Name, URL: m.listedURL, Attempt: peerlist.ID(rand.Uint64()),
-			MachineMin: machine.Oldest(), MachineMax: cmp.Or(m.env.machineMax, machine.Latest())},
+			MachineMin: machine.Oldest(), MachineMax: cmp.Or(m.env.MachineMax, machine.Latest())},
 		Token: c.InitialClusterToken, List: m.list.URLs, Dir: dir, Network: peerNetwork{m}, Clock: node.SystemClock(),
 		Waiting: m.waitingFor,
 		Obstacle: func(ctx context.Context) error {

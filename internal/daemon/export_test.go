@@ -12,37 +12,37 @@ import (
 // SmallFiles returns o with small segments and memtables, so that a short test often rotates and
 // trims the log and flushes the store.
 func SmallFiles(o Options) Options {
-	o.sizes = wiring.Sizes{SegmentBytes: 32 << 10, MemTableBytes: 256 << 10, FlushLogBytes: 48 << 10}
+	o.Sizes = wiring.Sizes{SegmentBytes: 32 << 10, MemTableBytes: 256 << 10, FlushLogBytes: 48 << 10}
 	return o
 }
 
 // KeepingLog returns o with a small log that keeps this many bytes for lagging members.
 func KeepingLog(o Options, bytes int64) Options {
-	o.sizes = wiring.Sizes{SegmentBytes: 128 << 10, MemTableBytes: 1 << 20, FlushLogBytes: 256 << 10, KeepLogBytes: bytes}
+	o.Sizes = wiring.Sizes{SegmentBytes: 128 << 10, MemTableBytes: 1 << 20, FlushLogBytes: 256 << 10, KeepLogBytes: bytes}
 	return o
 }
 
 // Listening returns o with a function that opens addresses.
 func Listening(o Options, listen func(network, address string) (net.Listener, error)) Options {
-	o.env.listen = listen
+	o.Env.Listen = listen
 	return o
 }
 
 // ShortLived returns o with a short validity of generated certificates.
 func ShortLived(o Options, life time.Duration) Options {
-	o.env.certificateLife = life
+	o.Env.CertificateLife = life
 	return o
 }
 
 // Supporting returns o for a member that claims to support versions of the machine up to latest.
 func Supporting(o Options, latest uint32) Options {
-	o.env.machineMax = latest
+	o.Env.MachineMax = latest
 	return o
 }
 
 // Resolving returns o with a resolver for names.
 func Resolving(o Options, r discovery.Resolver) Options {
-	o.env.resolver = r
+	o.Env.Resolver = r
 	return o
 }
 

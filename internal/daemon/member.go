@@ -58,23 +58,23 @@ type Options struct {
 	// calls while the start is stuck. nil means no calls.
 	Starting func(awaited string)
 
-	sizes wiring.Sizes
-	env   environment
+	Sizes wiring.Sizes // for tests
+	Env   Environment
 }
 
-// environment has replacements for the network and other parts, for tests. Zero fields mean the real ones.
-type environment struct {
-	certificateLife time.Duration // validity of generated certificates
-	listen          func(network, address string) (net.Listener, error)
-	dial            func(ctx context.Context, network, address string) (net.Conn, error)
-	resolver        discovery.Resolver
-	machineMax      uint32 // latest version of the machine that the member claims to support
+// Environment has replacements for the network and other parts, for tests. Zero fields mean the real ones.
+type Environment struct {
+	CertificateLife time.Duration // validity of generated certificates
+	Listen          func(network, address string) (net.Listener, error)
+	Dial            func(ctx context.Context, network, address string) (net.Conn, error)
+	Resolver        discovery.Resolver
+	MachineMax      uint32 // latest version of the machine that the member claims to support
 }
 
 // Member is a running member.
 type Member struct {
 	config   Config
-	env      environment
+	env      Environment
 	fs       vfs.FS
 	logger   *zap.Logger
 	core     *wiring.Member // everything below the server
@@ -166,7 +166,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	}
 	m := &Member{
 		config:      c,
-		env:         o.env,
+		env:         o.Env,
 		fs:          o.FS,
 		logger:      o.Logger,
 		registry:    prometheus.NewRegistry(),
@@ -209,7 +209,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 		return nil, err
 	}
 	options := wiring.Options{
-		FS: o.FS, Logger: m.logger, Registerer: m.registry, Sizes: o.sizes, Keys: m.keys, LatestVersion: m.env.machineMax,
+		FS: o.FS, Logger: m.logger, Registerer: m.registry, Sizes: o.Sizes, Keys: m.keys, LatestVersion: m.env.MachineMax,
 		Bootstrap: func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
 		Transport: m.newTransport, AwaitKey: m.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,
 	}
@@ -396,6 +396,9 @@ func (m *Member) Describe() []string {
 	lines = append(lines, m.describeTLS()...)
 	return append(lines, m.describeConsole()...)
 }
+
+// Node returns the node of the member, for tests.
+func (m *Member) Node() *node.Node { return m.node }
 
 // Ready returns a channel that is closed when a majority has confirmed this member's name and
 // client URLs since its start. etcd calls itself ready at that moment.

@@ -76,7 +76,7 @@ func (m *Member) newTransport(id wiring.Identity) (node.Transport, error) {
 	m.transport = transport.New(transport.Config{
 		Identity: id.Identity,
 		URLs:     config.URLStrings(m.config.InitialAdvertisePeerURLs),
-		Hello: transport.Hello{MachineMin: machine.Oldest(), MachineMax: cmp.Or(m.env.machineMax, machine.Latest()), Version: server.Version, Existing: !id.New,
+		Hello: transport.Hello{MachineMin: machine.Oldest(), MachineMax: cmp.Or(m.env.MachineMax, machine.Latest()), Version: server.Version, Existing: !id.New,
 			Priority: int8(m.config.LeaderPriority)},
 		ClientTLS: m.peerClientTLS(),
 		Secured:   m.peerTLS.Track,
@@ -152,15 +152,15 @@ func (m *Member) describePeers() []string {
 
 // listenAt opens an address, through the replacement network if a test has set one.
 func (m *Member) listenAt(network, address string) (net.Listener, error) {
-	if m.env.listen != nil {
-		return m.env.listen(network, address)
+	if m.env.Listen != nil {
+		return m.env.Listen(network, address)
 	}
 	return listen(network, address, m.config.SocketReusePort)
 }
 
 func (m *Member) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	if m.env.dial != nil {
-		return m.env.dial(ctx, network, address)
+	if m.env.Dial != nil {
+		return m.env.Dial(ctx, network, address)
 	}
 	d := net.Dialer{LocalAddr: m.ownAddress(network)}
 	if d.LocalAddr == nil && network == "tcp" {

@@ -1,0 +1,65 @@
+package membertest
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+)
+
+// Each fault of the harness keeps the leader from acknowledging a write, and the cluster has all
+// acknowledged writes when it ends.
+func TestFaults(t *testing.T) {
+	for name, fault := range map[string]func(c *Cluster, leader *Member){
+		"isolate":   func(c *Cluster, leader *Member) { c.Isolate(leader) },
+		"kill":      func(_ *Cluster, leader *Member) { leader.Kill() },
+		"power cut": func(_ *Cluster, leader *Member) { leader.PowerCut() },
+		"stop":      func(_ *Cluster, leader *Member) { leader.Stop() },
+		"cut one direction": func(c *Cluster, leader *Member) {
+			for _, m := range c.Others(leader) {
+				c.Net.Cut(m.Host, leader.Host)
+			}
+		},
+		"refuse": func(c *Cluster, leader *Member) {
+			for _, m := range c.Others(leader) {
+				c.Net.Refuse(m.Host, leader.Host)
+				c.Net.Refuse(leader.Host, m.Host)
+			}
+		},
+		"stall": func(c *Cluster, _ *Member) {
+			for _, m := range c.Members {
+				m.StallDisk()
+			}
+		},
+		"slow disks": func(c *Cluster, _ *Member) {
+			for _, m := range c.Members {
+				m.SlowDisk(time.Minute / 2)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			Virtual(t, func(t *testing.T) {
+				c := StartCluster(t, 3)
+				leader := c.Leader()
+				client := c.Client(leader)
+				for i := range 20 {
+					c.Put(client, "before", fmt.Sprint(i))
+				}
+				fault(c, leader)
+				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+				defer cancel()
+				if _, err := client.Put(ctx, "during", "x"); err == nil {
+					t.Error("a write succeeds")
+				}
+				c.Net.HealAll()
+				for _, m := range c.Members {
+					if m.ResumeDisk(); m.Member == nil {
+						c.Start(m)
+					}
+				}
+				c.Put(client, "after", "x")
+				c.MustRead(client, "before", "19")
+			})
+		})
+	}
+}

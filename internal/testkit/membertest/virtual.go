@@ -1,0 +1,143 @@
+package membertest
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+
+	"holdfast/internal/testkit/memnet"
+	"holdfast/internal/testkit/servertest"
+)
+
+// networks has the *memnet.Network of each test that runs in Virtual, by its testing.TB.
+var networks sync.Map
+
+// Virtual runs test in virtual time, with a network in memory. The test fails if a goroutine outlasts
+// its cleanup. It must not call Run or Parallel of its own t.
+func Virtual(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	var bubble string
+	defer func() {
+		switch p := recover(); {
+		case p == nil:
+		case strings.Contains(fmt.Sprint(p), "deadlock"):
+			t.Errorf("%v\n%s", p, stacksWith(bubble))
+		default:
+			panic(p)
+		}
+	}()
+	synctest.Test(t, func(t *testing.T) {
+		header, _, _ := strings.Cut(stacks(false), "\n")
+		bubble = header[strings.LastIndex(header, ",")+1:] // " synctest bubble 7]:"
+		networks.Store(t, memnet.New())
+		t.Cleanup(func() {
+			networks.Delete(t)
+			time.Sleep(servertest.WaitTimeout) // time stops after the cleanup, and a goroutine may need a timeout to end
+		})
+		test(t)
+	})
+}
+
+func stacks(all bool) string {
+	buffer := make([]byte, 1<<10)
+	if all {
+		buffer = make([]byte, 8<<20)
+	}
+	return string(buffer[:runtime.Stack(buffer, all)])
+}
+
+// stacksWith returns the stacks of the goroutines that contain text.
+func stacksWith(text string) (found string) {
+	for stack := range strings.SplitAfterSeq(stacks(true), "\n\n") {
+		if strings.Contains(stack, text) {
+			found += stack
+		}
+	}
+	return found
+}
+
+// Network returns the network of a test in Virtual, and nil for another test.
+func Network(t testing.TB) *memnet.Network {
+	n, _ := networks.Load(t)
+	network, _ := n.(*memnet.Network)
+	return network
+}
+
+// ClientHost returns the host of all clients of a test in Virtual.
+func ClientHost(t testing.TB) *memnet.Host { return Network(t).Host("clients") }
+
+// Dialer returns the function with which the clients of a test open connections.
+func Dialer(t testing.TB) func(ctx context.Context, network, address string) (net.Conn, error) {
+	if Network(t) != nil {
+		return ClientHost(t).Dial
+	}
+	return new(net.Dialer).DialContext
+}
+
+// DialOption makes a gRPC client use the network of the test.
+func DialOption(t testing.TB) grpc.DialOption {
+	if Network(t) == nil {
+		return grpc.EmptyDialOption{}
+	}
+	dial := Dialer(t)
+	return grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) { return dial(ctx, "tcp", address) })
+}
+
+// Connect returns a client with the given settings on the network of the test, and closes it when the
+// test ends. It adds no other option, so the client behaves as that of an application does.
+func Connect(t testing.TB, c clientv3.Config) (*clientv3.Client, error) {
+	if c.Logger == nil {
+		c.Logger = zap.NewNop()
+	}
+	c.DialOptions = append([]grpc.DialOption{DialOption(t)}, c.DialOptions...)
+	client, err := clientv3.New(c)
+	if err == nil {
+		t.Cleanup(func() { _ = client.Close() })
+	}
+	return client, err
+}
+
+// Client returns a client of the endpoints that connects again after short pauses.
+func Client(t testing.TB, endpoints ...string) *clientv3.Client {
+	t.Helper()
+	pause := backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1.5, MaxDelay: 100 * time.Millisecond}
+	client, err := Connect(t, clientv3.Config{Endpoints: endpoints,
+		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{Backoff: pause, MinConnectTimeout: 5 * time.Second})}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return client
+}
+
+// HTTP returns an HTTP client on the network of the test. secure may be nil.
+func HTTP(t testing.TB, secure *tls.Config) *http.Client {
+	return &http.Client{Transport: &http.Transport{DialContext: Dialer(t), TLSClientConfig: secure, DisableKeepAlives: true}, Timeout: servertest.WaitTimeout}
+}
+
+// Get requests a URL, and returns the status and the body. After an error they are 0 and its text.
+func Get(t testing.TB, url string) (status int, body string) {
+	r, err := HTTP(t, nil).Get(url)
+	if err != nil {
+		return 0, err.Error()
+	}
+	defer r.Body.Close()
+	content, err := io.ReadAll(r.Body)
+	if err != nil {
+		return 0, err.Error()
+	}
+	return r.StatusCode, strings.TrimSpace(string(content))
+}
