@@ -12,6 +12,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // Etcd is the server of Debian's package etcd-server, as a member of a cluster, mostly of one.
@@ -23,7 +25,7 @@ type Etcd struct {
 	dir    string
 	output *output
 
-	process *process // nil when it does not run
+	process *launch.Process // nil when it does not run
 }
 
 // StartEtcd starts an etcd and waits until it answers. The test is skipped if the package is not installed. The test's cleanup
@@ -57,7 +59,7 @@ func StartEtcds(t testing.TB, n int, flags ...string) []*Etcd {
 func newEtcd(t testing.TB, flags ...string) *Etcd {
 	t.Helper()
 	if _, err := exec.LookPath("etcd"); err != nil {
-		t.Skipf("Debian's package etcd-server is not installed: %v", err)
+		t.Skip("it needs etcd: apt install etcd-server")
 	}
 	e := &Etcd{t: t, flags: flags, client: "http://" + FreeAddress(t), peer: "http://" + FreeAddress(t), dir: filepath.Join(t.TempDir(), "etcd"), output: &output{}}
 	t.Cleanup(func() {
@@ -76,8 +78,7 @@ func (e *Etcd) Peer() string { return e.peer }
 // Kill ends it with SIGKILL. It does nothing if it does not run.
 func (e *Etcd) Kill() {
 	if e.process != nil {
-		_ = e.process.cmd.Process.Signal(syscall.SIGKILL)
-		<-e.process.done
+		e.process.Kill()
 		e.process = nil
 	}
 }
@@ -104,18 +105,11 @@ func (e *Etcd) launch() {
 	e.t.Helper()
 	cmd := exec.Command("etcd", append([]string{"--data-dir", e.dir, "--initial-cluster", "default=" + e.peer,
 		"--listen-client-urls", e.client, "--advertise-client-urls", e.client, "--listen-peer-urls", e.peer, "--initial-advertise-peer-urls", e.peer}, e.flags...)...)
-	cmd.Env = environment()
 	cmd.Stdout, cmd.Stderr = e.output, e.output
-	dieWithParent(cmd)
-	if err := cmd.Start(); err != nil {
+	var err error
+	if e.process, err = launch.Start(cmd); err != nil {
 		e.t.Fatalf("start etcd: %v", err)
 	}
-	p := &process{cmd: cmd, done: make(chan struct{})}
-	e.process = p
-	go func() {
-		p.err = cmd.Wait()
-		close(p.done)
-	}()
 }
 
 // await waits until the etcd answers.
@@ -132,7 +126,7 @@ func (e *Etcd) await() {
 		switch {
 		case err == nil, rpctypes.Error(err) == rpctypes.ErrUserEmpty:
 			return
-		case ended(e.process) || ctx.Err() != nil:
+		case !e.process.Running() || ctx.Err() != nil:
 			e.t.Fatalf("etcd does not answer: %v\nIt wrote:\n%s", err, e.output.String())
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -140,7 +134,7 @@ func (e *Etcd) await() {
 }
 
 // Signal sends a signal to the process, which must run.
-func (e *Etcd) Signal(signal syscall.Signal) { _ = e.process.cmd.Process.Signal(signal) }
+func (e *Etcd) Signal(signal syscall.Signal) { _ = e.process.Signal(signal) }
 
 // Backup stops the etcd, copies its directory and starts it again. The function that it returns starts it on that copy.
 func (e *Etcd) Backup() (restore func()) {

@@ -2,6 +2,10 @@ package servertest
 
 import (
 	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 )
@@ -25,6 +29,42 @@ func (m *Member) args() []string {
 		"--listen-client-urls", m.Client, "--advertise-client-urls", m.Client, "--listen-peer-urls", m.Peer, "--log-format", "json"}, m.Flags...)
 }
 
+// Members describes the n members of a new cluster, m0 and so on, with free ports and their own
+// directories. Each gets the flags, in which MEMBER stands for its name.
+func Members(t testing.TB, n int, flags ...string) []Member {
+	t.Helper()
+	members, initial := make([]Member, n), make([]string, n)
+	for i := range members {
+		name := fmt.Sprint("m", i)
+		members[i] = Member{Name: name, DataDir: filepath.Join(t.TempDir(), name), Client: "http://" + FreeAddress(t), Peer: "http://" + FreeAddress(t)}
+		initial[i] = name + "=" + members[i].Peer
+	}
+	for i := range members {
+		m := &members[i]
+		m.Flags = []string{"--initial-advertise-peer-urls", m.Peer, "--initial-cluster", strings.Join(initial, ",")}
+		for _, flag := range flags {
+			m.Flags = append(m.Flags, strings.ReplaceAll(flag, "MEMBER", m.Name))
+		}
+	}
+	return members
+}
+
+// StartCluster starts the members, the last one first, and waits until all of them answer.
+func StartCluster(t testing.TB, members []Member) []*Server {
+	t.Helper()
+	servers := make([]*Server, len(members))
+	for i, m := range slices.Backward(members) {
+		servers[i] = NewMember(t, m)
+		servers[i].Launch()
+	}
+	for i, s := range servers {
+		if err := s.Ready(); err != nil {
+			t.Fatalf("member %s did not come up: %v", members[i].Name, err)
+		}
+	}
+	return servers
+}
+
 // NewMember returns a server that is not running yet. The members of a new cluster wait for each
 // other, so a test must launch all of them before it waits for one. The test's cleanup ends the
 // server.
@@ -32,7 +72,7 @@ func NewMember(t testing.TB, m Member) *Server {
 	t.Helper()
 	s := &Server{t: t, dataDir: m.DataDir, client: m.Client, peer: m.Peer, own: &m, output: &output{}}
 	t.Cleanup(func() {
-		s.end(syscall.SIGKILL)
+		s.close()
 		logIfFailed(t, "member "+m.Name, s.Output())
 	})
 	return s
@@ -68,7 +108,7 @@ func (s *Server) Signal(signal syscall.Signal) {
 	if s.process == nil {
 		s.t.Fatal("the server does not run")
 	}
-	if err := s.process.cmd.Process.Signal(signal); err != nil {
+	if err := s.process.Signal(signal); err != nil {
 		s.t.Fatalf("signal %v: %v", signal, err)
 	}
 }
@@ -80,10 +120,10 @@ func (s *Server) Terminate() { s.Signal(syscall.SIGTERM) }
 // if the exit code is not 0.
 func (s *Server) End() {
 	s.t.Helper()
-	if err := s.Wait(stopTimeout); err != nil {
+	if err := s.Wait(WaitTimeout); err != nil {
 		s.t.Errorf("the server did not stop as asked: %v\nIt wrote:\n%s", err, s.Output())
 	}
 }
 
 // Alive reports whether the server's process is running.
-func (s *Server) Alive() bool { return s.process != nil && !ended(s.process) }
+func (s *Server) Alive() bool { return s.process != nil && s.process.Running() }

@@ -27,10 +27,8 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -40,13 +38,12 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // readyTimeout is the time limit for the start of a server. It allows for a busy machine.
 const readyTimeout = 60 * time.Second
-
-// stopTimeout is the time limit for the end of a server after SIGTERM.
-const stopTimeout = 30 * time.Second
 
 // Server is a holdfast server. Only the test's goroutine may call its methods, except Output,
 // Endpoint and DataDir.
@@ -59,15 +56,8 @@ type Server struct {
 	dataDir string
 	output  *output
 
-	own     *Member  // set if it is one of several members; nil if it is the only member of its cluster
-	process *process // nil while it is not running
-}
-
-// process is one run of a server.
-type process struct {
-	cmd  *exec.Cmd
-	done chan struct{} // closed when the process has ended and err is set
-	err  error
+	own     *Member         // set if it is one of several members; nil if it is the only member of its cluster
+	process *launch.Process // nil while it is not running
 }
 
 // Start starts a cluster of one member in a new data directory, and waits until it answers. flags
@@ -96,22 +86,15 @@ func start(t testing.TB, dataDir string, config *tls.Config, flags []string) *Se
 	if config != nil {
 		scheme = "https://"
 	}
-	s := &Server{t: t, flags: flags, tls: config, dataDir: dataDir, output: &output{}}
+	s := &Server{t: t, flags: flags, tls: config, client: scheme + FreeAddress(t), peer: "http://" + FreeAddress(t), dataDir: dataDir, output: &output{}}
 	t.Cleanup(func() {
-		s.end(syscall.SIGKILL)
+		s.close()
 		logIfFailed(t, "the server", s.Output())
 	})
-	// Another process may take a free port before the server listens on it.
-	for attempt := 1; ; attempt++ {
-		s.client, s.peer = scheme+FreeAddress(t), "http://"+FreeAddress(t)
-		err := s.run()
-		if err == nil {
-			return s
-		}
-		if attempt == 3 || !strings.Contains(s.Output(), "address already in use") {
-			t.Fatalf("the server did not come up: %v\nIt wrote:\n%s", err, s.Output())
-		}
+	if err := s.run(); err != nil {
+		t.Fatalf("the server did not come up: %v\nIt wrote:\n%s", err, s.Output())
 	}
+	return s
 }
 
 // Endpoint returns the client URL of the server.
@@ -129,7 +112,7 @@ func (s *Server) Pid() int {
 	if s.process == nil {
 		return 0
 	}
-	return s.process.cmd.Process.Pid
+	return s.process.Cmd.Process.Pid
 }
 
 // Kill ends the server with SIGKILL and waits until it has ended. It does nothing if the server is
@@ -165,8 +148,8 @@ func (s *Server) Wait(timeout time.Duration) error {
 		return nil
 	}
 	select {
-	case <-s.process.done:
-		err := s.process.err
+	case <-s.process.Done():
+		err := s.process.Wait()
 		s.process = nil
 		return err
 	case <-time.After(timeout):
@@ -200,25 +183,15 @@ func (s *Server) launch() error {
 	return s.exec(append(args, s.flags...))
 }
 
-func (s *Server) exec(args []string) error {
+func (s *Server) exec(args []string) (err error) {
 	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Env = environment()
 	cmd.Stdout, cmd.Stderr = s.output, s.output
-	dieWithParent(cmd)
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	p := &process{cmd: cmd, done: make(chan struct{})}
-	s.process = p
-	go func() {
-		p.err = cmd.Wait()
-		close(p.done)
-	}()
-	return nil
+	s.process, err = launch.Start(cmd)
+	return err
 }
 
 // ready waits until the server answers a serializable read, which needs no leader.
-func (s *Server) ready(p *process) error {
+func (s *Server) ready(p *launch.Process) error {
 	// The first attempts fail because the server does not listen yet. With gRPC's usual pause of a
 	// second, tests would spend most of their time waiting.
 	pause := backoff.Config{BaseDelay: 5 * time.Millisecond, Multiplier: 1.5, MaxDelay: 100 * time.Millisecond}
@@ -236,7 +209,7 @@ func (s *Server) ready(p *process) error {
 	defer cancel()
 	go func() {
 		select {
-		case <-p.done:
+		case <-p.Done():
 			cancel()
 		case <-ctx.Done():
 		}
@@ -248,43 +221,29 @@ func (s *Server) ready(p *process) error {
 		switch {
 		case err == nil, errors.Is(err, rpctypes.ErrUserEmpty): // with authentication enabled, this answer is enough
 			return nil
-		case ended(p):
-			return errors.New("it ended by itself: " + exitText(p.err))
+		case !p.Running():
+			return errors.New("it ended by itself: " + exitText(p.Wait()))
 		case ctx.Err() != nil:
 			return errors.New("no answer within " + readyTimeout.String() + ": " + err.Error())
 		}
 	}
 }
 
-// end sends the signal and waits until the process has ended. If this takes too long, end kills it.
-// It returns the process's exit error, or nil after SIGKILL.
+// end ends the process with a signal, as launch.Process.End does.
 func (s *Server) end(signal syscall.Signal) error {
 	p := s.process
 	if p == nil {
 		return nil
 	}
 	s.process = nil
-	_ = p.cmd.Process.Signal(signal) // it fails only if the process has ended already
-	if signal == syscall.SIGKILL {
-		<-p.done
-		return nil
-	}
-	select {
-	case <-p.done:
-		return p.err
-	case <-time.After(stopTimeout):
-		_ = p.cmd.Process.Kill()
-		<-p.done
-		return errors.New("it still ran " + stopTimeout.String() + " after the signal, and was killed")
-	}
+	return p.End(signal)
 }
 
-func ended(p *process) bool {
-	select {
-	case <-p.done:
-		return true
-	default:
-		return false
+// close ends the process at the end of the test.
+func (s *Server) close() {
+	if s.process != nil {
+		s.process.Close()
+		s.process = nil
 	}
 }
 
@@ -293,16 +252,4 @@ func exitText(err error) string {
 		return "exit status 0"
 	}
 	return err.Error()
-}
-
-// environment returns this process's environment without settings of Holdfast and etcd.
-func environment() []string {
-	var env []string
-	for _, entry := range os.Environ() {
-		if strings.HasPrefix(entry, "HOLDFAST") || strings.HasPrefix(entry, "ETCD") {
-			continue
-		}
-		env = append(env, entry)
-	}
-	return env
 }

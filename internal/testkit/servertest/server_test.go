@@ -2,7 +2,6 @@ package servertest
 
 import (
 	"context"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,16 +13,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	_ "holdfast/internal/daemon" // makes go test rerun the tests when the server's code has changed
+	"holdfast/internal/testkit/launch"
 )
 
-func TestMain(m *testing.M) {
-	if os.Getenv("SERVERTEST_ORPHAN") != "" {
-		// this is the child process of TestNoServerOutlivesItsTestProcess
-		m.Run()
-		return
-	}
-	os.Exit(Main(m))
-}
+func TestMain(m *testing.M) { os.Exit(Main(m)) }
 
 // TestLives checks P1 and P3: a server answers after Start and after Restart, keeps its address and
 // its data after Kill, and ends properly after Stop.
@@ -64,7 +57,7 @@ func TestLives(t *testing.T) {
 		if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Wait(stopTimeout); err != nil {
+		if err := s.Wait(WaitTimeout); err != nil {
 			t.Errorf("Wait: %v", err)
 		}
 	})
@@ -132,8 +125,8 @@ func TestNoServerOutlivesItsTestProcess(t *testing.T) {
 	}
 	file := filepath.Join(t.TempDir(), "pid")
 	child := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$")
-	child.Env = append(os.Environ(), "SERVERTEST_ORPHAN="+file, binaryVariable+"="+Binary(t))
-	dieWithParent(child)
+	child.Env = append(os.Environ(), "SERVERTEST_ORPHAN="+file, "HOLDFAST_BINARY="+Binary(t))
+	launch.Tie(child)
 	if err := child.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -153,22 +146,6 @@ func TestNoServerOutlivesItsTestProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	WaitFor(t, "the end of its server", func() bool { return !alive(pid) })
-}
-
-// TestOldBuildsAreRemoved checks that the builds of killed test processes are removed.
-func TestOldBuildsAreRemoved(t *testing.T) {
-	gone := exec.Command("true")
-	if err := gone.Run(); err != nil {
-		t.Fatal(err)
-	}
-	dir := filepath.Join(os.TempDir(), buildPrefix+strconv.Itoa(gone.Process.Pid))
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	removeOldBuilds()
-	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the build of a process that is gone is still there: %v", err)
-	}
 }
 
 // alive reports whether a process is running. Zombies do not count.

@@ -1,0 +1,17 @@
+package launch
+
+import (
+	"os/exec"
+	"syscall"
+)
+
+// Tie makes the kernel kill the process of cmd when this one ends, even after SIGKILL. cmd must not
+// have been started. For the kernel, the parent is the thread that has started the process. Go ends
+// a thread only together with a goroutine that is locked to it. So a goroutine that is locked to its
+// thread must not start processes.
+func Tie(cmd *exec.Cmd) {
+	if cmd.SysProcAttr == nil {
+		cmd.SysProcAttr = &syscall.SysProcAttr{}
+	}
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
+}

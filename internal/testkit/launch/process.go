@@ -1,0 +1,122 @@
+// Package launch builds the holdfast binary, finds free ports and starts processes, for the tests of
+// all modules. It imports only the standard library, so that the nested modules can use it. Tests of
+// the main module use it through package servertest.
+//
+//	L1  No process outlives the process that has started it, however that ends.
+//	L2  All tests of a checkout share one binary, which is linked again only if its sources change.
+//	L3  No other test gets a port until its owner releases it.
+package launch
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// stopTimeout is the time limit for the end of a process after a signal. It allows for a busy
+// machine.
+const stopTimeout = time.Minute
+
+// Process is one run of a program. Any goroutine may call its methods.
+type Process struct {
+	// Cmd is the command that was started. Its ProcessState is set when Done is closed.
+	Cmd *exec.Cmd
+
+	done chan struct{}
+	err  error // set before done is closed
+}
+
+// Start starts cmd. If cmd has no environment, it gets Environment.
+func Start(cmd *exec.Cmd) (*Process, error) {
+	if cmd.Env == nil {
+		cmd.Env = Environment()
+	}
+	Tie(cmd)
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	p := &Process{Cmd: cmd, done: make(chan struct{})}
+	go func() {
+		p.err = cmd.Wait()
+		close(p.done)
+	}()
+	return p, nil
+}
+
+// StartLogged is like Start, and appends the output of the process to a file.
+func StartLogged(cmd *exec.Cmd, log string) (*Process, error) {
+	file, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	cmd.Stdout, cmd.Stderr = file, file
+	return Start(cmd)
+}
+
+// Done returns a channel that is closed when the process has ended.
+func (p *Process) Done() <-chan struct{} { return p.done }
+
+// Running reports whether the process has not ended yet.
+func (p *Process) Running() bool {
+	select {
+	case <-p.done:
+		return false
+	default:
+		return true
+	}
+}
+
+// Wait waits until the process has ended, and returns its exit error. This is nil for exit code 0.
+func (p *Process) Wait() error {
+	<-p.done
+	return p.err
+}
+
+// Signal sends a signal, and does not wait for its effect.
+func (p *Process) Signal(signal syscall.Signal) error { return p.Cmd.Process.Signal(signal) }
+
+// Kill ends the process with SIGKILL, unless it has ended already, and waits for that.
+func (p *Process) Kill() {
+	_ = p.Signal(syscall.SIGKILL) // it fails only if the process has ended already
+	<-p.done
+}
+
+// End sends a signal and waits until the process has ended. If this takes too long, End kills it. It
+// returns the exit error, or nil after SIGKILL.
+func (p *Process) End(signal syscall.Signal) error {
+	if signal == syscall.SIGKILL {
+		p.Kill()
+		return nil
+	}
+	_ = p.Signal(signal) // it fails only if the process has ended already
+	select {
+	case <-p.done:
+		return p.err
+	case <-time.After(stopTimeout):
+		p.Kill()
+		return fmt.Errorf("it still ran %v after the signal %q, and was killed", stopTimeout, signal)
+	}
+}
+
+// Close ends a process that is no longer needed. It kills the process, unless coverage is measured:
+// a killed process writes no counters.
+func (p *Process) Close() {
+	if os.Getenv("TEST_COVERAGE") == "" {
+		p.Kill()
+		return
+	}
+	_ = p.Signal(syscall.SIGCONT)
+	_ = p.End(syscall.SIGTERM)
+}
+
+// Environment returns this process's environment without settings of Holdfast and etcd.
+func Environment() []string {
+	return slices.DeleteFunc(os.Environ(), func(entry string) bool {
+		return strings.HasPrefix(entry, "HOLDFAST") || strings.HasPrefix(entry, "ETCD")
+	})
+}
