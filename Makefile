@@ -1,62 +1,40 @@
-# CI runs "make test". docs/testing.md describes each test target and its duration.
+# "make help" lists the targets. docs/testing.md describes those that test.
 
-.PHONY: build release serve check test race lint fuzz parity etcds etcd patroni kubeadm chart console tabs proxies kube crash sim chaos soak upgrade healing careless memory damage s3 browse bench
+.PHONY: build serve release help test integration lint race fuzz crash sim chaos soak damage healing upgrade parity etcds etcd kube kubeadm chart patroni proxies s3 bench coverage careless memory browse console tabs
+
+##@ Build and run
 
 build: ## the binary, in bin/
 	@[ -e bin/holdfast ] || echo "The first build takes some minutes."
 	go build -trimpath -o bin/holdfast ./cmd/holdfast
 
-release: ## for linux on amd64 and arm64, in dist/: static binaries, packages, the files of two images, checksums
-	@scripts/release.sh
-
 serve: build ## a single member in ./default.holdfast
 	bin/holdfast serve
 
-check: ## linters and short tests, within five minutes; installs nothing
-	@scripts/check.sh
+release: ## for linux on amd64 and arm64, in dist/: static binaries, packages, the files of two images, checksums
+	@scripts/release.sh
 
-test: ## the ordinary tests; what CI runs
-	@scripts/test.sh
+help: ## this list
+	@awk '/^##@ / { print gap substr($$0, 5); gap = "\n" } /^[a-z0-9]+:.* ## / { print "  " sprintf("%-12s", substr($$1, 1, length($$1) - 1)) substr($$0, index($$0, " ## ") + 4) }' Makefile
 
-race: ## the race detector over all packages with goroutines or shared state
-	@scripts/race.sh
+##@ What CI runs
+
+test: ## the tests to run before each change; they need only Go
+	@scripts/test.sh test
+
+integration: ## the race detector, the browser, proxies, packages, Kubernetes, migrations and the other tests of processes
+	@scripts/test.sh integration
 
 lint: ## golangci-lint, which it installs in bin/tools, and the rules for layers and documents
-	@scripts/lint.sh --install
-	go test -count=1 ./internal/testkit/lint
+	@scripts/test.sh lint
+
+##@ Longer runs under faults
+
+race: ## the race detector over all packages with goroutines or shared state
+	go test -race -timeout=1h $$(scripts/concurrent.sh)
 
 fuzz: ## every fuzz target for FUZZTIME (30s)
 	@scripts/fuzz.sh
-
-parity: ## PARITY_OPS (100000) random operations on etcd and on Holdfast
-	cd test/parity && PARITY_OPS=$${PARITY_OPS:-100000} go test -count=1 -v -timeout 4h -run TestParity ./...
-
-etcds: ## migration from every version of etcd and back: ETCDS ("3.4 3.5 3.6 3.7 3.8"), CUTOVER_KILLS for each (4)
-	cd test/parity && ETCDS="$${ETCDS:-3.4 3.5 3.6 3.7 3.8}" CUTOVER_KILLS="$${CUTOVER_KILLS:-4}" go test -count=1 -v -timeout 4h -run TestEtcds ./...
-
-etcd: ## etcd's own end-to-end tests against Holdfast: ETCD_TESTS, a regular expression (all, an hour), each for ETCD_SECONDS (300) at most
-	@scripts/etcd.sh
-
-patroni: ## a real Patroni with three members, as root
-	@scripts/patroni.sh
-
-kubeadm: ## the recipes for kubeadm, with its phases and real kube-apiservers, as root
-	@scripts/kubeadm.sh
-
-chart: ## the Helm chart with real Helm and Kubernetes, as root: CHART_TESTS, a regular expression (all), HELM_VERSION (4.2.0)
-	@scripts/chart.sh
-
-tabs: ## what ten browsers cost other clients, in periods of TABS_SECONDS (5) with and without them
-	TABS_SECONDS=$${TABS_SECONDS:-5} go test -count=1 -v -run TestTabs ./test/e2e
-
-console: ## the console in Chromium over CONSOLE_KEYS (10000000) keys and CONSOLE_LEASES (100000) leases, with the times
-	CONSOLE_KEYS=$${CONSOLE_KEYS:-10000000} CONSOLE_LEASES=$${CONSOLE_LEASES:-100000} go test -count=1 -v -timeout 1h -run 'TestTree$$|TestLeasePages' ./test/e2e/browser
-
-proxies: ## watches behind nginx, HAProxy, Caddy and a proxy in Go that are silent for PROXY_SECONDS (300)
-	PROXY_SECONDS=$${PROXY_SECONDS:-300} go test -count=1 -v -parallel 8 -timeout 4h ./internal/testkit/reverseproxy
-
-kube: ## KUBE_SECONDS (60) of load from two apiservers; KUBE_PEER=etcd for comparison
-	cd test/kube && KUBE_SECONDS=$${KUBE_SECONDS:-60} go test -count=1 -v -timeout 4h ./...
 
 crash: ## the tests of power cuts and failing disks, CRASH_COUNT (20) times
 	@scripts/crash.sh
@@ -70,28 +48,65 @@ chaos: ## CHAOS_KILLS (100) leaders of real clusters killed, within CHAOS_MINUTE
 soak: ## SOAK_KILLS (200) times kill -9 under load
 	@scripts/soak.sh
 
-upgrade: ## a cluster under load from each release in RELEASED to this build, back, and forward again
-	@scripts/upgrade.sh
+damage: ## every kind of damage to ARCHIVE_SEEDS (10) archives, against every state of their ledgers
+	ARCHIVE_SEEDS=$${ARCHIVE_SEEDS:-10} go test -count=1 -v -timeout 2h -run TestArchiveDamage ./internal/cli/admin
 
 healing: ## clusters with --peers: 200 seeds of each story in the simulator, and real processes that are killed at each step
 	go test -count=1 -timeout 1h -run TestListed ./internal/testkit/sim -args -listed-seeds=200
 	HEALING=full go test -count=1 -v -timeout 1h -run 'TestThreeCommands|TestAllStartOrders' ./test/e2e
 	HOLDFAST_SECRET_CHANGES=100 go test -count=1 -run TestDroppedSecretLosesNoRequest ./test/e2e
 
-careless: ## a careful client at three members beside careless loads of full size
-	cd bench && CARELESS=full go test -count=1 -v -timeout 1h -run TestCarefulClient .
+upgrade: ## a cluster under load from each release in RELEASED to this build, back, and forward again
+	@scripts/upgrade.sh
 
-browse: ## the first page of any level among BROWSE_KEYS (10000000) keys within 100 ms
-	BROWSE_KEYS=$${BROWSE_KEYS:-10000000} go test -count=1 -v -timeout 1h -run TestManyKeys ./internal/feature/diagnose/keyspace
+##@ Longer runs with other programs
 
-memory: ## a member with 512 MiB under large lists and requests, with its peaks
-	MEMORY_LISTS=1 go test -count=1 -v -timeout 1h -run TestSmallMemory ./test/e2e
+parity: ## PARITY_OPS (100000) random operations on etcd and on Holdfast
+	cd test/parity && PARITY_OPS=$${PARITY_OPS:-100000} go test -count=1 -v -timeout 4h -run TestParity ./...
 
-damage: ## every kind of damage to ARCHIVE_SEEDS (10) archives, against every state of their ledgers
-	ARCHIVE_SEEDS=$${ARCHIVE_SEEDS:-10} go test -count=1 -v -timeout 2h -run TestArchiveDamage ./internal/cli/admin
+etcds: ## migration from every version of etcd and back: ETCDS ("3.4 3.5 3.6 3.7 3.8"), CUTOVER_KILLS for each (4)
+	cd test/parity && ETCDS="$${ETCDS:-3.4 3.5 3.6 3.7 3.8}" CUTOVER_KILLS="$${CUTOVER_KILLS:-4}" go test -count=1 -v -timeout 4h -run TestEtcds ./...
+
+etcd: ## etcd's own end-to-end tests against Holdfast: ETCD_TESTS, a regular expression (all, an hour), each for ETCD_SECONDS (300) at most
+	@scripts/etcd.sh
+
+kube: ## KUBE_SECONDS (60) of load from two apiservers; KUBE_PEER=etcd for comparison
+	cd test/kube && KUBE_SECONDS=$${KUBE_SECONDS:-60} go test -count=1 -v -timeout 4h ./...
+
+kubeadm: ## the recipes for kubeadm, with its phases and real kube-apiservers, as root
+	@scripts/kubeadm.sh
+
+chart: ## the Helm chart with real Helm and Kubernetes, as root: CHART_TESTS, a regular expression (all), HELM_VERSION (4.2.0)
+	@scripts/chart.sh
+
+patroni: ## a real Patroni with three members, as root
+	@scripts/patroni.sh
+
+proxies: ## watches behind nginx, HAProxy, Caddy and a proxy in Go that are silent for PROXY_SECONDS (300)
+	PROXY_SECONDS=$${PROXY_SECONDS:-300} go test -count=1 -v -parallel 8 -timeout 4h ./internal/testkit/reverseproxy
 
 s3: ## the archive with a real S3 server
 	@scripts/s3.sh
 
+##@ Measurements
+
 bench: ## Holdfast and etcd side by side: BENCH_ROWS (marks); kube is a Kubernetes control plane
 	cd bench && go run . -rows "$${BENCH_ROWS:-marks}"
+
+coverage: ## the statement coverage of the product over test and integration, with that of its processes
+	@scripts/coverage.sh
+
+careless: ## a careful client at three members beside careless loads of full size
+	cd bench && CARELESS=full go test -count=1 -v -timeout 1h -run TestCarefulClient .
+
+memory: ## a member with 512 MiB under large lists and requests, with its peaks
+	MEMORY_LISTS=1 go test -count=1 -v -timeout 1h -run TestSmallMemory ./test/e2e
+
+browse: ## the first page of any level among BROWSE_KEYS (10000000) keys within 100 ms
+	BROWSE_KEYS=$${BROWSE_KEYS:-10000000} go test -count=1 -v -timeout 1h -run TestManyKeys ./internal/feature/diagnose/keyspace
+
+console: ## the console in Chromium over CONSOLE_KEYS (10000000) keys and CONSOLE_LEASES (100000) leases, with the times
+	CONSOLE_KEYS=$${CONSOLE_KEYS:-10000000} CONSOLE_LEASES=$${CONSOLE_LEASES:-100000} go test -count=1 -v -timeout 1h -run 'TestTree$$|TestLeasePages' ./test/e2e/browser
+
+tabs: ## what ten browsers cost other clients, in periods of TABS_SECONDS (5) with and without them
+	TABS_SECONDS=$${TABS_SECONDS:-5} go test -count=1 -v -run TestTabs ./test/e2e

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs golangci-lint on every module that has code. With --install, it first puts the linter into
-# bin/tools if it is not there: from conda-forge if there is micromamba, and otherwise from source.
+# Runs golangci-lint on every module that has code. It first puts the linter into bin/tools if it
+# is not there: from conda-forge if there is micromamba, and otherwise from source.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -10,15 +10,13 @@ PATH=$tools/bin:$PATH
 # Cached findings have the paths of the checkout that made them, and would miss the exclusions here.
 export GOLANGCI_LINT_CACHE=$PWD/bin/lint-cache
 
-if [ "${1:-}" = --install ] && ! [ -x "$tools/bin/golangci-lint" ]; then
+if ! [ -x "$tools/bin/golangci-lint" ]; then
 	if ! { command -v micromamba && micromamba create -y -q -p "$tools" -c conda-forge "golangci-lint=$version"; } >/dev/null; then
 		GOBIN=$tools/bin go install "github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v$version"
 	fi
 fi
-if ! command -v golangci-lint >/dev/null; then
-	echo 'golangci-lint is missing, so only go vet runs. "make lint" installs it.' >&2
-	exec go vet ./...
-fi
+code=0
 for module in . bench packaging test/kube test/parity; do
-	(cd "$module" && golangci-lint run --allow-parallel-runners --show-stats=false)
+	(cd "$module" && golangci-lint run --allow-parallel-runners --show-stats=false) || code=$?
 done
+exit "$code"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs those of the given Debian packages that are missing. Without root or apt-get, it only
-# lists them, and the tests that need them report it too. It does not start the services of packages
+# lists them, and the tests that need them are skipped. It does not start the services of packages
 # such as etcd-server, because the tests start them.
 set -euo pipefail
 
@@ -10,7 +10,7 @@ for package in "$@"; do
 done
 [ ${#missing[@]} -gt 0 ] || exit 0
 if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
-	echo "These Debian packages are missing: ${missing[*]}. The tests that need them say so." >&2
+	echo "Tests that need these Debian packages are skipped: apt install ${missing[*]}" >&2
 	exit 0
 fi
 

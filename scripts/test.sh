@@ -1,72 +1,208 @@
 #!/usr/bin/env bash
-# Runs the ordinary tests, for "make test" and CI. It stops at the first suite that fails, with the
-# output and exit code of go test. No test gets a second run.
-set -euo pipefail
-cd "$(dirname "$0")/.."
+# Runs the tests, for "make test", "make integration", "make lint" and CI. Each argument is one of
+# these commands, or one of their stages:
+#
+#   test         unit simulator parity
+#   integration  processes browser race kube migration bench packaging
+#   lint
+#
+# A test belongs to "make integration" if its name ends in Integration, or if a stage of that command
+# has its whole package. All stages run, even after one has failed. No test gets a second run.
+set -uo pipefail
+cd "$(dirname "$0")/.." || exit
 
 # With -trimpath, the tests share the build cache with "make build" and with other checkouts.
 # The linters include go vet, so go test need not repeat it.
 export GOFLAGS="${GOFLAGS:-} -trimpath -vet=off"
 
-# Python client, etcdctl and etcd, the tested proxies, rpm, and a browser for the tests of the
-# console.
-scripts/packages.sh python3-etcd3 etcd-client etcd-server nginx-light haproxy caddy rpm chromium libnss3-tools openssl
+marked='Integration$'
+simulator=./internal/testkit/sim
+proxies=./internal/testkit/reverseproxy
+browser=./test/e2e/browser
 
-# One test uses grpc-js and is skipped without Node.
-if command -v npm >/dev/null && ! [ -d test/e2e/testdata/node/node_modules/etcd3 ]; then
-	npm install --prefix test/e2e/testdata/node --no-package-lock --ignore-scripts --no-audit --no-fund --silent ||
-		echo "npm cannot install the package etcd3. The test that needs it says so." >&2
-fi
+stage_unit() {
+	need etcd-server etcd-client python3-etcd3
+	# The longest packages are named first, so that they start first.
+	# shellcheck disable=SC2046 # one argument for each package
+	go_test . -skip "$marked" ./test/e2e ./internal/daemon $(packages_except "$simulator" "$proxies" "$browser")
+}
 
-scripts/lint.sh --install
-scripts/kubernetes.sh
+# The simulator uses every core, so no test in real time runs beside it.
+stage_simulator() {
+	go_test . -skip "$marked" "$simulator"
+}
 
-outputs=$(mktemp -d)
-trap 'rm -rf "$outputs"' EXIT
+stage_parity() {
+	need etcd-server etcd-client
+	go_test test/parity -skip "$marked" ./...
+}
 
-# suite runs a command. After a failure it repeats the first lines of each failed test and crash,
-# because the lines of many packages follow them, and a CI system may show only the end.
-suite() {
-	local code=0
-	"$@" 2>&1 | tee "$outputs/suite" || code=$?
-	[ "$code" = 0 ] || grep -aE -A12 '^(--- FAIL|panic: |fatal error: |signal: |WARNING: DATA RACE)' "$outputs/suite" |
-		grep -avE '^(ok|\?) ' | cut -c1-300 | sed -n 1,40p >&2 || true
+stage_processes() {
+	need etcd-server etcd-client python3-etcd3 curl iproute2 nginx-light haproxy caddy
+	if command -v npm >/dev/null && ! [ -d test/e2e/testdata/node/node_modules/etcd3 ]; then
+		npm install --prefix test/e2e/testdata/node --no-package-lock --ignore-scripts --no-audit --no-fund --silent ||
+			echo "npm cannot install the package etcd3. The test that needs it is skipped." >&2
+	fi
+	local package found=() code=0
+	# Only the packages that have such a test are linked.
+	for package in $(packages_except "$proxies" "$browser"); do
+		if grep -qsE '^func (Test|Fuzz|Example)\w*Integration\(' "$package"/*_test.go; then
+			found+=("$package")
+		fi
+	done
+	go_test . -run "$marked" ./test/e2e "${found[@]}" || code=$?
+	go_test . "$proxies"
 	return "$code"
 }
 
-# -count=1 disables go's cache of test results, because go does not know that many tests depend on
-# the holdfast binary. The longest packages are named first, so that they start first.
-suite go test -count=1 -timeout=30m ./test/e2e ./internal/daemon ./internal/testkit/sim ./test/e2e/browser ./...
+stage_browser() {
+	need chromium libnss3-tools openssl
+	go_test . "$browser"
+}
 
-# "make race" runs all tests with the race detector, so this run is short. Many of its tests wait
-# for members, so one more package runs than there are cores.
-if command -v "${CC:-gcc}" >/dev/null; then
-	suite scripts/race.sh -count=1 -short -p $(($(getconf _NPROCESSORS_ONLN) + 1))
-fi
+# The other stages run the same tests at full length, and "make race" does so with the race detector.
+# The machine has a single caller, and its tests take minutes here.
+stage_race() {
+	if ! command -v "${CC:-gcc}" >/dev/null; then
+		printf 'skip\t0\tthe race detector\tit needs a C compiler: apt install gcc\n' >>"$results"
+		return
+	fi
+	local packages
+	packages=$(scripts/concurrent.sh | grep -vx holdfast/internal/state/machine)
+	# Without this setting, each process sleeps for a second at its end.
+	# shellcheck disable=SC2086 # one argument for each package
+	GORACE="atexit_sleep_ms=0 ${GORACE:-}" go_test . -race -short $packages
+}
 
-# The tests of kube return to an etcd while leases of a few seconds run, so nothing runs beside them.
-go test -C test/kube -count=1 -timeout=20m ./...
+# These tests return to an etcd while leases of a few seconds run, so nothing runs beside them.
+stage_kube() {
+	scripts/kubernetes.sh
+	go_test test/kube ./...
+}
 
-# The tests of the other nested modules mostly wait for members to start, so the modules run concurrently.
-# Each has its own process group, to which an interrupt is forwarded. Their outputs are printed one
-# after the other, with those of failed modules last.
-modules=(test/parity bench packaging)
-set -m
-groups=()
-trap 'kill -INT -- "${groups[@]/#/-}"' INT TERM
-for module in "${modules[@]}"; do
-	(cd "$module" && exec go test -count=1 -timeout=20m ./...) >"$outputs/${module##*/}" 2>&1 &
-	groups+=($!)
-done
-code=0
-failed=()
-for i in "${!modules[@]}"; do
-	if wait "${groups[$i]}"; then
-		cat "$outputs/${modules[$i]##*/}"
-	else
-		code=$?
-		failed+=("$outputs/${modules[$i]##*/}")
+stage_migration() {
+	need etcd-server etcd-client
+	go_test test/parity -run "$marked" ./...
+}
+
+stage_bench() {
+	go_test bench ./...
+}
+
+stage_packaging() {
+	need rpm
+	scripts/kubernetes.sh
+	HOLDFAST_BINARY=${HOLDFAST_BINARY:-$PWD/bin/test/holdfast} go_test packaging ./...
+}
+
+stage_lint() {
+	local code=0
+	scripts/lint.sh || code=$?
+	go_test . ./internal/testkit/lint
+	return "$code"
+}
+
+# need installs Debian packages as root. If that fails, the tests that need them are skipped, except
+# in CI.
+need() {
+	scripts/packages.sh "$@" || [ -z "${CI:-}" ]
+}
+
+# packages_except lists the directories of the main module's packages, without the given ones.
+packages_except() {
+	go list -e ./... | sed 's/^holdfast/./' | grep -vxF "$(printf '%s\n' "$@")"
+}
+
+# go_test runs go test in the directory of a module.
+go_test() {
+	local module=$1 cover=()
+	shift
+	[ -z "${TEST_COVERAGE:-}" ] || [ "$module" != . ] || cover=(-coverpkg=./... -args "-test.gocoverdir=$TEST_COVERAGE")
+	# -count=1 disables go's cache of test results, because go does not know that many tests depend on
+	# the holdfast binary. Many tests wait for members, so one more package runs than there are cores.
+	go test -C "$module" -json -count=1 -timeout=30m -p $(($(getconf _NPROCESSORS_ONLN) + 1)) "$@" ${cover[@]+"${cover[@]}"} |
+		bin/test/summary "$results"
+}
+
+# stage runs a stage, and records its result and its time.
+stage() {
+	local began=$SECONDS verdict=ok results=$work/$1.tests
+	echo "== $1"
+	: >"$results"
+	# In a condition, set -e would have no effect.
+	(
+		set -e
+		"stage_$1"
+	)
+	# shellcheck disable=SC2181
+	[ $? = 0 ] || verdict=FAILED
+	printf '%-12s %-6s %5d s\n' "$1" "$verdict" $((SECONDS - began)) | tee -a "$work/stages" | sed 's/^/== /'
+}
+
+# summarize prints what was skipped, what has failed, and the stages. A CI system may show only this.
+summarize() {
+	local all=("$work"/*.tests)
+	printf '\n== summary\n'
+	# -short skips many tests in the stage race, which other stages run.
+	awk -F '\t' '$1 == "skip" && (FILENAME !~ /race.tests$/ || $3 == "the race detector") {
+		sub(/^holdfast\//, "", $3)
+		if (!count[$4]++) { reasons[++n] = $4; first[$4] = $3 }
+	}
+	END {
+		if (n) print "Skipped:"
+		for (i = 1; i <= n; i++) {
+			more = count[reasons[i]] - 1
+			printf "  %s%s\n      %s\n", first[reasons[i]], more ? " and " more " more" : "", substr(reasons[i], 1, 200)
+		}
+	}' "${all[@]}"
+	echo "Slowest:"
+	awk -F '\t' '$3 ~ / [^\/]*$/ && $1 != "skip" { printf "%6d s  %s\n", $2, $3 }' "${all[@]}" | sort -rn | sed -n 1,10p
+	awk -F '\t' '$1 == "fail" && n++ < 40 {
+		stage = FILENAME; gsub(/.*\/|\.tests$/, "", stage)
+		printf "%s  %s: %s\n", n == 1 ? "Failed:\n" : "", stage, $3
+		if ($4 != "") print "      " substr($4, 1, 300)
+	}' "${all[@]}"
+	echo "Stages:"
+	sed 's/^/  /' "$work/stages"
+	printf '  %-19s %5d s\n' all "$SECONDS"
+	awk -F '\t' '{ n[$1]++ } END { printf "%d passed, %d failed, %d skipped\n", n["pass"], n["fail"], n["skip"] }' "${all[@]}"
+}
+
+for name in "${@:-}"; do
+	if [ "$name" != test ] && [ "$name" != integration ] && ! declare -F "stage_$name" >/dev/null; then
+		sed -n '2,/^set /s/^# \{0,1\}//p' scripts/test.sh >&2
+		exit 2
 	fi
 done
-[ "$code" = 0 ] || cat "${failed[@]}"
-exit "$code"
+work=$(mktemp -d) || exit
+trap 'rm -rf "$work"' EXIT
+trap 'exit 130' INT TERM
+
+echo "== building; with an empty build cache this takes some minutes"
+go build -buildvcs=false -o bin/test/summary ./internal/testkit/summary || exit
+# Package launch would build the binary with the same flags, but within the time limit of a test.
+if [ "$*" != lint ] && [ -z "${HOLDFAST_BINARY:-}" ]; then
+	go build -buildvcs=false -ldflags='-s -w' -o bin/test/holdfast ./cmd/holdfast || exit
+fi
+
+for name; do
+	case $name in
+	test)
+		stage unit
+		stage simulator
+		stage parity
+		;;
+	integration)
+		stage processes
+		stage browser
+		stage race
+		stage kube
+		# These mostly wait for members to start, so they run at the same time. In a pipeline they get
+		# an interrupt, which background jobs would ignore.
+		{ stage migration >&3 | stage bench >&3 | stage packaging; } 3>&1
+		;;
+	*) stage "$name" ;;
+	esac
+done
+summarize
+! grep -q FAILED "$work/stages"

@@ -14,7 +14,8 @@ jobs:
   test:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 90
+    # .ci/run runs "make lint", "make test" and "make integration", and reports every stage that fails.
     # The tests use Debian's packages, which .ci/run installs as root. Some create namespaces and
     # mount small disks.
     container:

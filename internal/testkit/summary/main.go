@@ -1,0 +1,127 @@
+// Command summary reads the output of "go test -json". For each package that ends, it prints what go
+// test prints without -json. Unlike go test, it does not wait for the packages before it.
+//
+// It also appends a line for each test to the file that its argument names, from which
+// scripts/test.sh makes its summary. Tabs separate the columns: pass, fail or skip; the seconds; the
+// package and the test; the first message of a test that has not passed.
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log"
+	"os"
+	"regexp"
+	"strings"
+)
+
+func main() {
+	if len(os.Args) != 2 {
+		log.Fatal("usage: go test -json | summary FILE")
+	}
+	results, err := os.OpenFile(os.Args[1], os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err == nil {
+		err = summarize(os.Stdin, os.Stdout, results)
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// event is a line of "go test -json".
+type event struct {
+	Action, Package, Test, Output string
+	Elapsed                       float64
+}
+
+func summarize(in io.Reader, out, results io.Writer) error {
+	packages := map[string][]event{}
+	lines := bufio.NewScanner(in)
+	lines.Buffer(nil, 1<<26)
+	for lines.Scan() {
+		var e event
+		switch err := json.Unmarshal(lines.Bytes(), &e); {
+		case err != nil:
+			fmt.Fprintln(out, lines.Text())
+		case e.Action == "build-output":
+			fmt.Fprint(out, e.Output)
+		case e.Test == "" && isResult(e.Action):
+			report(e, packages[e.Package], out, results)
+			delete(packages, e.Package)
+		default:
+			packages[e.Package] = append(packages[e.Package], e)
+		}
+	}
+	return lines.Err()
+}
+
+func isResult(action string) bool { return action == "pass" || action == "fail" || action == "skip" }
+
+var (
+	// progress matches the lines that only say which test runs.
+	progress = regexp.MustCompile(`^=== (RUN|PAUSE|CONT|NAME) `)
+	// message matches the first line of a message of a test, or of a crash.
+	message = regexp.MustCompile(`^(?:\s+[\w.]+\.go:\d+: (.*)|((?:panic|fatal error): .*))`)
+)
+
+// report prints a package that has ended. Of a failed one, it prints the output of all tests that
+// have failed or have not ended.
+func report(end event, events []event, out, results io.Writer) {
+	// A package may run a test more than once, so the events are assigned to runs.
+	type run struct {
+		result, first, last string
+		text                strings.Builder
+	}
+	var text, rows strings.Builder
+	var runs []*run
+	current, own, blamed := map[string]*run{}, &run{}, false
+	for _, e := range events {
+		if e.Test != "" && (e.Action == "run" || current[e.Test] == nil) {
+			current[e.Test] = &run{}
+			runs = append(runs, current[e.Test])
+		}
+		r := cmp.Or(current[e.Test], own)
+		switch {
+		case isResult(e.Action):
+			r.result, blamed = e.Action, blamed || e.Action == "fail"
+			// The reason for a skip is the last message.
+			said := map[string]string{"fail": r.first, "skip": r.last}[e.Action]
+			fmt.Fprintf(&rows, "%s\t%.0f\t%s %s\t%s\n", e.Action, e.Elapsed, end.Package, e.Test, said)
+		case e.Action == "output" && !progress.MatchString(e.Output):
+			r.text.WriteString(e.Output)
+			if m := message.FindStringSubmatch(e.Output); m != nil {
+				r.last = strings.ReplaceAll(m[1]+m[2], "\t", " ")
+				r.first = cmp.Or(r.first, r.last)
+			}
+		}
+	}
+	switch end.Action {
+	case "pass":
+		for line := range strings.Lines(own.text.String()) {
+			if strings.HasPrefix(line, "ok  \t") {
+				text.WriteString(line)
+			}
+		}
+	case "fail":
+		crash := own.first
+		for _, r := range runs {
+			// The report of a race goes to whichever test has written last.
+			if r.result == "fail" || r.result == "" || strings.Contains(r.text.String(), "WARNING: DATA RACE") {
+				text.WriteString(r.text.String())
+			}
+			if r.result == "" && strings.HasPrefix(r.last, "panic: ") {
+				crash = r.last
+			}
+		}
+		text.WriteString(own.text.String())
+		if !blamed {
+			fmt.Fprintf(&rows, "fail\t%.0f\t%s\t%s\n", end.Elapsed, end.Package, crash)
+		}
+	}
+	// Stages may run at the same time, so each text is a single write.
+	fmt.Fprint(out, text.String())
+	fmt.Fprint(results, rows.String())
+}
