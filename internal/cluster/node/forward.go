@@ -24,9 +24,11 @@ const (
 
 // forwarding is the state of a follower's forwards to the leader.
 type forwarding struct {
-	number uint64 // number of the last forward
-	sent   time.Duration
-	batch  []*proposal
+	number    uint64         // number of the last forward
+	to        ident.MemberID // the leader that it went to
+	sent      time.Duration
+	batch     []*proposal
+	resending resending
 
 	// After a refusal, nothing is sent to the same leader in the same term until resumeAt. That
 	// leader is about to hand over, or no longer leads.
@@ -44,7 +46,7 @@ func (l *loopState) forward() {
 	if leader == 0 || leader == l.node.Identity.Member || l.state.Role == raft.StateLeader {
 		return
 	}
-	if f.refusedBy == leader && f.refusedTerm == term && l.node.now() < f.resumeAt {
+	if f.refusedBy == leader && f.refusedTerm == term && l.node.now() < f.resumeAt || !l.resend() {
 		return
 	}
 	for {
@@ -61,19 +63,27 @@ func (l *loopState) forward() {
 			return
 		}
 		f.number++
-		f.sent = l.node.now()
-		size := command.EntryHeaderBytes + 32
+		f.to, f.sent = leader, l.node.now()
 		for _, p := range f.batch {
-			size += command.CommandBytes(&p.command)
+			p.forward = f.number
 		}
-		encoder := l.node.encoder()
-		payload := appendForwardHeader(make([]byte, 0, size), &encoder, term, f.number, len(f.batch))
-		for _, p := range f.batch {
-			payload = encoder.AppendCommand(payload, &p.command)
-		}
+		l.sendForward(f.number, len(f.batch), func(i int) *command.Command { return &f.batch[i].command })
 		clear(f.batch)
-		l.outgoing = append(l.outgoing, transport.Message{From: l.node.Identity.Member, To: leader, Kind: transport.KindForward, Payload: payload})
 	}
+}
+
+// sendForward sends a forward with count commands to the leader of the current term.
+func (l *loopState) sendForward(number uint64, count int, commandAt func(int) *command.Command) {
+	size := command.EntryHeaderBytes + 32
+	for i := range count {
+		size += command.CommandBytes(commandAt(i))
+	}
+	encoder := l.node.encoder()
+	payload := appendForwardHeader(make([]byte, 0, size), &encoder, l.state.Term, number, count)
+	for i := range count {
+		payload = encoder.AppendCommand(payload, commandAt(i))
+	}
+	l.outgoing = append(l.outgoing, transport.Message{From: l.node.Identity.Member, To: l.state.Leader, Kind: transport.KindForward, Payload: payload})
 }
 
 // receivedForward is a forward that has arrived. admitForwards accepts or refuses it when the loop has an up-to-date
@@ -185,20 +195,6 @@ func (l *loopState) handleRejection(from ident.MemberID, f *rejection) {
 // pauseForwarding stops forwards to that leader for a tick, unless a new term begins earlier.
 func (l *loopState) pauseForwarding(leader ident.MemberID, term ident.Term) {
 	l.forwarding.refusedBy, l.forwarding.refusedTerm, l.forwarding.resumeAt = leader, term, l.node.now()+l.node.TickInterval
-}
-
-// Unsent handles messages that the transport certainly never sent. Forwarded commands among them wait again.
-func (n *Node) Unsent(ms []transport.Message) {
-	n.runOnLoop(func(l *loopState) error {
-		for _, m := range ms {
-			f, err := decodeForward(m.Payload)
-			if m.Kind != transport.KindForward || err != nil {
-				continue
-			}
-			l.handleRejection(m.To, &rejection{reason: rejectRetry, term: f.term, sequences: f.sequences()})
-		}
-		return nil
-	})
 }
 
 // rejectDropped refuses commands for which the inbox had no space. It keeps only their sequences.

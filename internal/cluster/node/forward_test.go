@@ -99,8 +99,8 @@ func TestFate(t *testing.T) {
 	}
 }
 
-// TestLostForwards loses forwards. The sender cannot know that, so it does not send them again in
-// the same term. The caller gets a timeout in time.
+// TestLostForwards loses a forward and all its copies. The caller gets a timeout in time, and no
+// copy is sent after that.
 func TestLostForwards(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		net, all := seats(t, 3, nil)

@@ -21,10 +21,11 @@ func (n *Node) Receive(ms []transport.Message) {
 	n.loop.signal()
 }
 
-// Unreachable reports that raft messages to a member were lost.
+// Unreachable reports that messages to a member may have been lost.
 func (n *Node) Unreachable(id ident.MemberID) {
 	n.runOnLoop(func(l *loopState) error {
 		l.node.Replica.Unreachable(id)
+		l.forwarding.lostTo(id)
 		return nil
 	})
 }

@@ -26,8 +26,8 @@
 //
 // The command is certainly lost when this member has applied an entry of a later term without having met the command,
 // because the terms in a log never decrease. In that case, and when the leader has refused it, the command is proposed
-// again with its old deadline. The network may deliver a forward twice, so forwards are numbered and a leader accepts
-// each number once. Only an adopted snapshot hides the outcome of a command.
+// again with its old deadline. A forward is sent again after a lost connection, so forwards are numbered and a leader
+// accepts each number once. Only an adopted snapshot hides the outcome of a command.
 //
 // Invariants (those named I are in ARCHITECTURE.md):
 //

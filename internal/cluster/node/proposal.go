@@ -27,6 +27,7 @@ type proposal struct {
 	deadline time.Duration
 	waits    bool       // it is in the queue's list priority or waiting
 	term     ident.Term // the term that it is bound to while it does not wait
+	forward  uint64     // the number of its forward while it is bound to another member's term; belongs to the loop
 	detached bool       // the caller has left, or has its answer; the queue drops the proposal when it meets it
 
 	reply  machine.Reply

@@ -1,0 +1,94 @@
+package node
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"holdfast/internal/cluster/transport"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/command"
+)
+
+// A forward can be lost with its connection, and its sender cannot know whether it has arrived. So the sender sends a
+// copy. These rules keep node.N1, with leaders of every release:
+//
+//   - A copy has the number of the first forward. The leader accepts a number once, and ignores one
+//     that is too old for its dedupWindow. The commands of such a forward time out.
+//   - A copy goes only to the leader of the forward's term. No other member knows which numbers it has accepted.
+//   - Once a forward has a copy, the transport's report that one of the two was not sent proves nothing
+//     about the other. Its commands stay bound to their term.
+
+// resending is the state of a follower's copies of forwards.
+type resending struct {
+	due    bool          // forwards may have been lost since the last copies
+	next   time.Duration // no copies are sent before this time
+	copied uint64        // forwards up to this number may have a copy
+}
+
+// forwardedCommand is an undecided command with the number of its forward.
+type forwardedCommand struct {
+	number  uint64
+	command command.Command
+}
+
+// resend sends a copy of each undecided forward of this term if some may have been lost, at most once in a tick. The
+// transport keeps the copies until it has connected again, or reports them as unsent. resend reports whether new
+// forwards may follow. They must not overtake the copies, because they move the leader's window.
+func (l *loopState) resend() bool {
+	r := &l.forwarding.resending
+	if !r.due {
+		return true
+	}
+	if l.node.now() < r.next {
+		return false
+	}
+	r.due = false
+	for list := l.node.queue.forwardedIn(l.state.Term); len(list) > 0; {
+		number, n := list[0].number, 1
+		for n < len(list) && list[n].number == number {
+			n++
+		}
+		l.sendForward(number, n, func(i int) *command.Command { return &list[i].command })
+		r.copied, r.next, list = max(r.copied, number), l.node.now()+l.node.TickInterval, list[n:]
+	}
+	return true
+}
+
+// forwardedIn returns the commands that are bound to term and whose callers still wait, in the order in which they were
+// forwarded. Only the loop calls it, in a term in which this member is a follower.
+func (q *proposalQueue) forwardedIn(term ident.Term) (list []forwardedCommand) {
+	q.mu.Lock()
+	for _, p := range q.mu.pending {
+		if !p.waits && p.term == term && (p.caller == nil || !p.caller.Canceled()) {
+			list = append(list, forwardedCommand{p.forward, p.command})
+		}
+	}
+	q.mu.Unlock()
+	slices.SortFunc(list, func(a, b forwardedCommand) int {
+		return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(a.command.Origin.Sequence, b.command.Origin.Sequence))
+	})
+	return list
+}
+
+// Unsent handles messages that the transport certainly never sent. The commands of a forward without a copy wait again.
+func (n *Node) Unsent(ms []transport.Message) {
+	n.runOnLoop(func(l *loopState) error {
+		for _, m := range ms {
+			f, err := decodeForward(m.Payload)
+			switch {
+			case m.Kind != transport.KindForward || err != nil:
+			case f.number <= l.forwarding.resending.copied:
+				l.forwarding.lostTo(m.To)
+			default:
+				l.handleRejection(m.To, &rejection{reason: rejectRetry, term: f.term, sequences: f.sequences()})
+			}
+		}
+		return nil
+	})
+}
+
+// lostTo records that messages to a member may have been lost.
+func (f *forwarding) lostTo(id ident.MemberID) {
+	f.resending.due = f.resending.due || id == f.to
+}
