@@ -16,8 +16,9 @@ const maxKeepAlives = 1024
 
 // keepAlives is the state of a stream of Lease.LeaseKeepAlive. An answer promises that the renewal
 // is in the log, except within lease.Grace, which a lease gets anyway. Answers come in the order of
-// the requests, except that a lease whose end is being applied does not delay the answers for other
-// leases. A lease that does not exist is answered with a TTL of 0, and the stream continues.
+// the requests, except that neither a lease whose end is being applied nor a renewal that was lost on
+// its way to the leader delays other answers. A lease that does not exist is answered with a TTL of 0,
+// and the stream continues.
 type keepAlives struct {
 	notify func() // called when take may return something new; must not block
 	mu     struct {

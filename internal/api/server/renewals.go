@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"encoding/binary"
 	"sync"
 	"time"
@@ -16,14 +15,25 @@ import (
 // renewals collects the keep-alives of all streams. Those that arrive while a command is in progress go into the next
 // command. So the cost of a keep-alive falls as their number rises. The next command waits for at most renewalWait, so
 // a keep-alive that arrives before the deadline of its lease is proposed before the expiry, however slow the log is.
+// Commands are answered in the order of their results, so one that is lost on its way to the leader delays no other.
 type renewals struct {
 	s  *Server
 	mu struct {
 		sync.Mutex
-		waiting []renewal
-		busy    bool          // a goroutine is running
-		last    chan struct{} // closed when the last command is answered; nil before the first
+		waiting   []renewal
+		busy      bool            // run is running
+		decided   []*renewCommand // commands whose results the streams have not got yet
+		answering bool            // answerDecided is running
 	}
+}
+
+// renewCommand is the node.Caller of a command that renews leases.
+type renewCommand struct {
+	r     *renewals
+	list  []renewal
+	done  chan struct{} // closed when the streams have the result
+	reply machine.Reply
+	err   error // a gRPC status
 }
 
 // renewal is a keep-alive that was authorised, with the stream that it came from.
@@ -58,26 +68,22 @@ func (r *renewals) add(list ...renewal) {
 
 // run sends commands until the queue is empty.
 func (r *renewals) run() {
+	defer r.recoverPanic()
 	timer := time.NewTimer(renewalWait)
 	defer timer.Stop()
 	for {
 		r.mu.Lock()
 		list := r.mu.waiting
 		r.mu.waiting, r.mu.busy = nil, len(list) > 0
+		r.mu.Unlock()
 		if len(list) == 0 {
-			r.mu.Unlock()
 			return
 		}
+		var last <-chan struct{}
 		for len(list) > 0 {
-			part, previous, done := list[:batchLength(list, maxRenewals)], r.mu.last, make(chan struct{})
-			list, r.mu.last = list[len(part):], done
-			go func() {
-				defer close(done)
-				r.renew(part, previous)
-			}()
+			n := batchLength(list, maxRenewals)
+			last, list = r.propose(list[:n]), list[n:]
 		}
-		last := r.mu.last
-		r.mu.Unlock()
 		timer.Reset(renewalWait)
 		select {
 		case <-last:
@@ -104,19 +110,73 @@ func batchLength(list []renewal, most int) int {
 // startsNewLease reports whether a keep-alive is for another lease than the one before it.
 func startsNewLease(list []renewal, i int) bool { return i == 0 || list[i].id != list[i-1].id }
 
-// renew proposes one command, whose reply has a varint TTL for each lease. machine.Undecided in its place means that
-// the lease depends on a command not applied yet, so it is renewed again later. The streams get the results after
-// previous, if not nil, is closed, which keeps them in order.
-func (r *renewals) renew(list []renewal, previous <-chan struct{}) {
-	defer func() {
-		if p := recover(); p != nil {
-			r.s.stopAfterPanic("/etcdserverpb.Lease/LeaseKeepAlive", p)
-		}
-	}()
-	reply, err := r.propose(list)
-	if previous != nil {
-		<-previous
+// recoverPanic stops the member after a panic.
+func (r *renewals) recoverPanic() {
+	if p := recover(); p != nil {
+		r.s.stopAfterPanic("/etcdserverpb.Lease/LeaseKeepAlive", p)
 	}
+}
+
+// propose proposes the renewal of the leases, and returns a channel that is closed when the streams have the result.
+// Each request was authorised when it arrived.
+func (r *renewals) propose(list []renewal) <-chan struct{} {
+	renew := command.LeaseRenew{IDs: make([]ident.LeaseID, 0, min(len(list), maxRenewals))}
+	for i := range list {
+		if startsNewLease(list, i) {
+			renew.IDs = append(renew.IDs, list[i].id)
+		}
+	}
+	c := &renewCommand{r: r, list: list, done: make(chan struct{})}
+	r.s.node.ProposeAsync(c, command.Command{
+		Kind:         command.KindLeaseRenew,
+		AuthRevision: r.s.node.Auth().Snapshot().Stamp(),
+		Payload:      command.AppendLeaseRenew(nil, &renew),
+	})
+	return c.done
+}
+
+// Canceled is always false: the command serves many clients.
+func (c *renewCommand) Canceled() bool { return false }
+
+// OnResult queues the result. Another goroutine passes it to the streams, which may be thousands.
+func (c *renewCommand) OnResult(reply machine.Reply, err error, _ bool) {
+	c.reply = reply
+	if err != nil {
+		c.err = proposalFailed(err)
+	} else if reply.Err != nil {
+		c.err = toStatus(reply.Err)
+	}
+	r := c.r
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.decided = append(r.mu.decided, c)
+	if !r.mu.answering {
+		r.mu.answering = true
+		go r.answerDecided()
+	}
+}
+
+// answerDecided passes results to the streams until none is left.
+func (r *renewals) answerDecided() {
+	defer r.recoverPanic()
+	for {
+		r.mu.Lock()
+		decided := r.mu.decided
+		r.mu.decided, r.mu.answering = nil, len(decided) > 0
+		r.mu.Unlock()
+		if len(decided) == 0 {
+			return
+		}
+		for _, c := range decided {
+			r.answer(c.list, c.reply, c.err)
+			close(c.done)
+		}
+	}
+}
+
+// answer passes the result of one command to the streams. The reply has a varint TTL for each lease. machine.Undecided
+// in its place means that the lease depends on a command not applied yet, so it is renewed again later.
+func (r *renewals) answer(list []renewal, reply machine.Reply, err error) {
 	var again []renewal
 	ttls, ttl := reply.Body, uint64(0)
 	for i, a := range list {
@@ -149,27 +209,4 @@ func (r *renewals) renew(list []renewal, previous <-chan struct{}) {
 	if len(again) > 0 {
 		time.AfterFunc(undecidedPause, func() { r.add(again...) })
 	}
-}
-
-// propose proposes the renewal of the leases. Its errors are gRPC statuses. Each request was authorised when it
-// arrived. The command serves many clients, so it does not end with the context of any of them.
-func (r *renewals) propose(list []renewal) (machine.Reply, error) {
-	renew := command.LeaseRenew{IDs: make([]ident.LeaseID, 0, min(len(list), maxRenewals))}
-	for i := range list {
-		if startsNewLease(list, i) {
-			renew.IDs = append(renew.IDs, list[i].id)
-		}
-	}
-	reply, err := r.s.node.Propose(context.Background(), command.Command{
-		Kind:         command.KindLeaseRenew,
-		AuthRevision: r.s.node.Auth().Snapshot().Stamp(),
-		Payload:      command.AppendLeaseRenew(nil, &renew),
-	})
-	switch {
-	case err != nil:
-		return machine.Reply{}, proposalFailed(err)
-	case reply.Err != nil:
-		return machine.Reply{}, toStatus(reply.Err)
-	}
-	return reply, nil
 }

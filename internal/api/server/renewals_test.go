@@ -80,8 +80,8 @@ func TestRepeatedKeepAlives(t *testing.T) {
 	}
 	r := &renewals{s: New(f, Options{})}
 	n := batchLength(list, 2)
-	r.renew(list[:n], nil)
-	r.renew(list[n:], nil)
+	<-r.propose(list[:n])
+	<-r.propose(list[n:])
 	if len(renewed) != 2 || string(renewed[0]) != "\x0a\x14" || string(renewed[1]) != "\x0a\x1e" {
 		t.Errorf("renewed are %v", renewed)
 	}
@@ -134,7 +134,7 @@ func TestUndecidedRenewal(t *testing.T) {
 	}
 }
 
-// A renewal is proposed while the previous command is undecided, and the answers keep their order.
+// A renewal is proposed and answered while the previous command is undecided.
 func TestRenewalsOverlap(t *testing.T) {
 	f := newFakeNode(t)
 	first, second := make(chan struct{}), make(chan struct{})
@@ -142,8 +142,6 @@ func TestRenewalsOverlap(t *testing.T) {
 		if r, _, _ := command.DecodeLeaseRenew(c.Payload); r.IDs[0] == 1 {
 			close(first)
 			<-second
-		} else {
-			close(second)
 		}
 		return machine.Reply{Revision: 2, Body: []byte{5}}, nil
 	}
@@ -157,9 +155,11 @@ func TestRenewalsOverlap(t *testing.T) {
 	if err := errors.Join(err, k.Send(&pb.LeaseKeepAliveRequest{ID: 2})); err != nil {
 		t.Fatal(err)
 	}
-	for id := int64(1); id <= 2; id++ {
-		if a, err := k.Recv(); err != nil || a.ID != id {
-			t.Fatalf("answer %d is %v, %v", id, a, err)
-		}
+	if a, err := k.Recv(); err != nil || a.ID != 2 {
+		t.Errorf("the first answer is %v, %v", a, err)
+	}
+	close(second)
+	if a, err := k.Recv(); err != nil || a.ID != 1 {
+		t.Errorf("the second answer is %v, %v", a, err)
 	}
 }
