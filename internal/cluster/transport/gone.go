@@ -24,20 +24,21 @@ type goneWatch struct {
 	attempts int  // failed attempts since that connection
 }
 
-// failed handles a failed attempt to connect to p. It returns the pause before the next one, which is at most pause.
-func (w *goneWatch) failed(p *peer, err error, pause time.Duration) time.Duration {
+// failed handles a failed attempt to connect to p. It returns the pause before the next one if that is a quick attempt,
+// and otherwise 0. Quick attempts do not raise the link's backoff.
+func (w *goneWatch) failed(p *peer, err error) time.Duration {
 	if !w.armed {
-		return pause
+		return 0
 	}
 	if nobodyListens(err) && !p.t.receivesFrom(p) {
 		w.armed = false
 		p.t.handler().Gone(p.id)
-		return pause
+		return 0
 	}
-	if w.attempts++; w.attempts <= quickAttempts && refusalOf(err) == nil {
-		return min(pause, firstQuickPause<<(w.attempts-1))
+	if w.attempts++; w.attempts <= quickAttempts {
+		return firstQuickPause << (w.attempts - 1)
 	}
-	return pause
+	return 0
 }
 
 // nobodyListens reports whether an error of dialURLs says that the connection was refused at every URL.

@@ -64,12 +64,14 @@ func (l *link) run(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
-			pause := backoff.next()
+			pause := gone.failed(l.p, err)
 			if refused := refusalOf(err); refused != nil {
 				pause = jitter(t.limits.RefusedBackoff)
 				if l.class == ClassUrgent && !errors.Is(refused, ErrPeerDataLost) {
 					t.handler().Refused(l.p.id, err)
 				}
+			} else if pause == 0 {
+				pause = backoff.next()
 			}
 			if l.class == ClassUrgent {
 				l.p.logUnreachable(err)
@@ -77,7 +79,7 @@ func (l *link) run(ctx context.Context) {
 					t.expireUnlisted(l.p)
 				}
 			}
-			l.pause(ctx, gone.failed(l.p, err, pause))
+			l.pause(ctx, pause)
 			continue
 		}
 		backoff.reset()
