@@ -38,7 +38,7 @@ func ParseConfig(flags ...string) (Config, error) { return daemon.ParseConfig(fl
 // log.
 type Options struct {
 	FS     vfs.FS      // for all files; nil means the disk
-	Logger *zap.Logger // nil means no log
+	Logger *zap.Logger // nil means no log; the member waits for each line, so its output must not block
 
 	// Start calls Starting every few seconds with a description of what it waits for. It makes no
 	// calls while the start is stuck. nil means no calls.

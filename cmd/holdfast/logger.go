@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -12,6 +11,7 @@ import (
 	"gopkg.in/natefinch/lumberjack.v2"
 
 	"holdfast/internal/config"
+	"holdfast/internal/lib/logqueue"
 )
 
 // newLogger creates the configured logger. It writes JSON objects with level, ts, caller and msg, or readable lines.
@@ -31,30 +31,44 @@ func newLogger(c *config.Config, console bool) (*zap.Logger, error) {
 		encoder = zapcore.NewConsoleEncoder
 		e.EncodeLevel = zapcore.CapitalLevelEncoder
 	}
-	sink, err := logSink(c)
+	sink, err := logSink(c, encoder(e))
 	if err != nil {
 		return nil, err
 	}
-	return zap.New(zapcore.NewCore(encoder(e), sink, level), zap.AddCaller(), zap.ErrorOutput(zapcore.Lock(os.Stderr))), nil
+	return zap.New(zapcore.NewCore(encoder(e), sink, level), zap.AddCaller()), nil
 }
 
-// logSink opens --log-outputs. The file with rotation is written by lumberjack, which creates it for its owner only.
-func logSink(c *config.Config) (zapcore.WriteSyncer, error) {
+// stderr is the standard error of a member. Sentences for a terminal share the log's queue, which keeps their order.
+var stderr zapcore.WriteSyncer = os.Stderr
+
+// logSink opens --log-outputs. Each output has its own queue, so one that stalls delays neither the member nor the
+// other outputs. The file with rotation is written by lumberjack, which creates it for its owner only.
+func logSink(c *config.Config, encoder zapcore.Encoder) (zapcore.WriteSyncer, error) {
 	rotated, how := c.Rotation()
+	stderr = logqueue.New(os.Stderr, encoder)
 	var sinks []zapcore.WriteSyncer
-	if rest := slices.DeleteFunc(slices.Clone(c.LogOutputs), func(o string) bool { return o == rotated }); len(rest) > 0 {
-		sink, _, err := zap.Open(rest...)
-		if err != nil {
-			return nil, fmt.Errorf("--log-outputs: %w", err)
+	for _, name := range c.LogOutputs {
+		switch name {
+		case rotated:
+		case "stderr":
+			sinks = append(sinks, stderr)
+		default:
+			output, _, err := zap.Open(name)
+			if err != nil {
+				return nil, fmt.Errorf("--log-outputs: %w", err)
+			}
+			sinks = append(sinks, logqueue.New(output, encoder))
 		}
-		sinks = append(sinks, sink)
 	}
 	if c.EnableLogRotation {
-		sinks = append(sinks, zapcore.AddSync(&lumberjack.Logger{Filename: rotated, MaxSize: how.MaxSize, MaxAge: how.MaxAge,
-			MaxBackups: how.MaxBackups, LocalTime: how.LocalTime, Compress: how.Compress}))
+		sinks = append(sinks, logqueue.New(&lumberjack.Logger{Filename: rotated, MaxSize: how.MaxSize, MaxAge: how.MaxAge,
+			MaxBackups: how.MaxBackups, LocalTime: how.LocalTime, Compress: how.Compress}, encoder))
 	}
 	return zapcore.NewMultiWriteSyncer(sinks...), nil
 }
+
+// flushLog waits up to a second for the last lines. The process calls it before it ends.
+func flushLog(logger *zap.Logger) { _, _ = logger.Sync(), stderr.Sync() }
 
 // grpcLogger writes the messages of the gRPC library to the member's log at level debug. The code that uses the library
 // reports important errors itself. The library's own format would break a JSON log.

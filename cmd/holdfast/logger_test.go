@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"go.uber.org/zap"
@@ -40,6 +41,7 @@ func TestLogFile(t *testing.T) {
 	said := &grpcLogger{logger.Sugar()}
 	said.Warningf("the transport says\n%d lines", 2)
 	said.Errorln("and", "an error")
+	awaitLog(t, logger)
 	files, err := filepath.Glob(filepath.Join(dir, "*"))
 	if err != nil || len(files) < 2 {
 		t.Fatalf("files: %q, %v", files, err)
@@ -79,8 +81,40 @@ func TestLogLevel(t *testing.T) {
 	}
 	logger.Info("not this")
 	logger.Warn("but this")
+	awaitLog(t, logger)
 	content, err := os.ReadFile(path)
 	if err != nil || strings.Count(string(content), "\n") != 1 || !strings.Contains(string(content), `"level":"warn"`) {
 		t.Errorf("%s, %v", content, err)
 	}
+}
+
+// awaitLog waits until the outputs have all lines.
+func awaitLog(t *testing.T, logger *zap.Logger) {
+	t.Helper()
+	eventually(t, "the log is written", func() bool { return logger.Sync() == nil })
+}
+
+// TestStalledLogReader checks that a pipe that nobody reads delays neither the member nor its other outputs.
+func TestStalledLogReader(t *testing.T) {
+	pipe, path := filepath.Join(t.TempDir(), "pipe"), filepath.Join(t.TempDir(), "member.log")
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	reader, err := os.OpenFile(pipe, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reader.Close()
+	c := parsed(t, "--log-outputs="+pipe+","+path)
+	logger, err := newLogger(&c, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 20 {
+		logger.Info("a line", zap.String("text", strings.Repeat("x", 100_000)))
+	}
+	eventually(t, "the file has all lines", func() bool {
+		content, _ := os.ReadFile(path)
+		return strings.Count(string(content), "\n") == 20
+	})
 }

@@ -62,7 +62,7 @@ func serve(program string, args []string) int {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", program, err)
 		return exitRefused
 	}
-	defer func() { _ = logger.Sync() }()
+	defer flushLog(logger)
 	grpclog.SetLoggerV2(&grpcLogger{logger.Named("grpc").WithOptions(zap.AddCallerSkip(1)).Sugar()})
 	for _, w := range warnings {
 		logger.Warn(string(w))
@@ -162,7 +162,7 @@ func endBySignal(logger *zap.Logger) int {
 	if os.Getenv("SYSTEMD_EXEC_PID") != strconv.Itoa(os.Getpid()) {
 		return exitOK
 	}
-	_ = logger.Sync()
+	flushLog(logger)
 	signal.Reset(syscall.SIGTERM)
 	if syscall.Kill(os.Getpid(), syscall.SIGTERM) == nil {
 		time.Sleep(time.Second) // the process ends during this sleep, unless it ignores the signal
@@ -185,7 +185,7 @@ func printReady(logger *zap.Logger, console bool, m *holdfast.Member) {
 	lines := append(m.Describe(), fmt.Sprintf("Serving clients at %s.", strings.Join(m.ClientEndpoints(), ",")), try)
 	if console {
 		for _, line := range lines {
-			fmt.Fprintln(os.Stderr, line)
+			fmt.Fprintln(stderr, line)
 		}
 		return
 	}
@@ -198,7 +198,7 @@ func fail(logger *zap.Logger, console bool, sentence string) { report(logger.Err
 // report prints a sentence on a terminal, and otherwise passes it to log.
 func report(log func(string, ...zap.Field), console bool, sentence string) {
 	if console {
-		fmt.Fprintln(os.Stderr, "holdfast: "+sentence)
+		fmt.Fprintln(stderr, "holdfast: "+sentence)
 		return
 	}
 	log(sentence)

@@ -497,7 +497,7 @@ var etcdSections = []Setting{
 	},
 	{
 		Name: "log-outputs", Section: Logging, Kind: TextList, Default: "default",
-		Help:  "Where log lines go: default (standard error), stderr, stdout, or paths of files. If the process that reads standard error or output exits, the member keeps running and those lines are lost.",
+		Help:  "Where log lines go: default (standard error), stderr, stdout, or paths of files. The member never waits for an output: up to 4 MiB of lines wait for one that is slow, and further lines are dropped and counted.",
 		field: func(c *Config) any { return &c.LogOutputs }, check: checkOutputs,
 	},
 	{

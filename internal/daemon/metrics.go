@@ -10,6 +10,7 @@ import (
 
 	"holdfast/internal/api/server"
 	"holdfast/internal/config"
+	"holdfast/internal/lib/logqueue"
 )
 
 // registerInfoMetrics registers metrics with constant facts about the member, such as its id, versions
@@ -35,6 +36,8 @@ func (m *Member) registerInfoMetrics(quota int64) {
 	gauge("etcd_disk_defrag_inflight", "Whether a defragmentation is running: always 0, because none is needed.", func() float64 { return 0 })
 	gauge("os_fd_used", "Open files of the process.", openFiles)
 	gauge("os_fd_limit", "How many files the process may have open.", fileLimit)
+	m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "holdfast_log_lines_dropped_total",
+		Help: "Log lines that were dropped because the log's reader or disk did not take them."}, func() float64 { return float64(logqueue.Dropped()) }))
 
 	features := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "etcd_server_feature_enabled", Help: "Whether a feature gate is on: 1 or 0."}, []string{"name", "stage"})
 	for _, g := range config.Gates() {

@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"holdfast/internal/lib/listener"
+	"holdfast/internal/lib/logqueue"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -39,14 +40,11 @@ const (
 
 // run serves until ctx ends or a listener fails.
 func (s *settings) run(ctx context.Context) error {
-	logging := zap.NewProductionConfig()
+	level := zap.InfoLevel
 	if s.debug {
-		logging.Level.SetLevel(zap.DebugLevel)
+		level = zap.DebugLevel
 	}
-	logger, err := logging.Build()
-	if err != nil {
-		return err
-	}
+	logger := logqueue.NewProduction(level)
 	defer func() { _ = logger.Sync() }()
 	members, err := s.client(logger)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/lib/logqueue"
 )
 
 // Command returns the command gateway with its subcommand start.
@@ -39,10 +40,7 @@ func startCommand() *cobra.Command {
 				return client.BadArguments("--retry-delay is %v, but must be above 0", pause)
 			}
 			client.IgnoreBrokenPipe()
-			logger, err := zap.NewProduction()
-			if err != nil {
-				return err
-			}
+			logger := logqueue.NewProduction(zap.InfoLevel)
 			defer func() { _ = logger.Sync() }()
 			endpoints, records, err := d.Find(logger)
 			if err != nil {
