@@ -259,6 +259,7 @@ func (m *devMember) startInProcess(ctx context.Context) error {
 	go func() {
 		<-m.embedded.Done()
 		m.err = m.embedded.Err()
+		_ = logger.Sync()
 		close(m.ended)
 	}()
 	return nil
