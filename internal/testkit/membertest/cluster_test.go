@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 // Each fault of the harness keeps the leader from acknowledging a write, and the cluster has all
@@ -45,6 +47,7 @@ func TestFaults(t *testing.T) {
 				for i := range 20 {
 					c.Put(client, "before", fmt.Sprint(i))
 				}
+				watch := client.Watch(t.Context(), "after", clientv3.WithRev(1))
 				fault(c, leader)
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 				defer cancel()
@@ -59,6 +62,9 @@ func TestFaults(t *testing.T) {
 				}
 				c.Put(client, "after", "x")
 				c.MustRead(client, "before", "19")
+				if r := <-watch; len(r.Events) == 0 {
+					t.Errorf("the watch ends with %v", r.Err())
+				}
 			})
 		})
 	}

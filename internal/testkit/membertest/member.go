@@ -15,8 +15,8 @@
 //	})
 //
 // Virtual time moves only while every goroutine waits for a channel, a condition or a timer. So a test
-// hangs if a goroutine waits for a mutex whose holder waits for the network or for a stalled disk. The
-// stacks that "go test -timeout" prints then show one in sync.Mutex.Lock.
+// hangs if a goroutine waits for a mutex whose holder waits for the network or for a stalled disk.
+// Virtual then ends the process and prints that goroutine.
 package membertest
 
 import (

@@ -7,9 +7,10 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,19 +31,22 @@ var networks sync.Map
 // its cleanup. It must not call Run or Parallel of its own t.
 func Virtual(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
-	var bubble string
+	var bubble atomic.Value // the end of the first line of its stacks, such as " synctest bubble 7]:"
+	over := make(chan struct{})
+	go watchForHang(t.Name(), &bubble, over)
 	defer func() {
+		close(over)
 		switch p := recover(); {
 		case p == nil:
 		case strings.Contains(fmt.Sprint(p), "deadlock"):
-			t.Errorf("%v\n%s", p, stacksWith(bubble))
+			t.Errorf("%v\n%s", p, strings.Join(stacksOf(&bubble), ""))
 		default:
 			panic(p)
 		}
 	}()
 	synctest.Test(t, func(t *testing.T) {
-		header, _, _ := strings.Cut(stacks(false), "\n")
-		bubble = header[strings.LastIndex(header, ",")+1:] // " synctest bubble 7]:"
+		header, _, _ := strings.Cut(string(debug.Stack()), "\n")
+		bubble.Store(header[strings.LastIndex(header, ",")+1:])
 		networks.Store(t, memnet.New())
 		t.Cleanup(func() {
 			networks.Delete(t)
@@ -52,22 +56,10 @@ func Virtual(t *testing.T, test func(t *testing.T)) {
 	})
 }
 
-func stacks(all bool) string {
-	buffer := make([]byte, 1<<10)
-	if all {
-		buffer = make([]byte, 8<<20)
-	}
-	return string(buffer[:runtime.Stack(buffer, all)])
-}
-
-// stacksWith returns the stacks of the goroutines that contain text.
-func stacksWith(text string) (found string) {
-	for stack := range strings.SplitAfterSeq(stacks(true), "\n\n") {
-		if strings.Contains(stack, text) {
-			found += stack
-		}
-	}
-	return found
+// RunVirtual runs test as a subtest in Virtual.
+func RunVirtual(t *testing.T, name string, test func(t *testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) { Virtual(t, test) })
 }
 
 // Network returns the network of a test in Virtual, and nil for another test.
