@@ -19,11 +19,14 @@ const (
 
 var built struct {
 	sync.Once
-	dir string
-	err error
+	binary string
+	dir    string
+	err    error
 }
 
 func TestMain(m *testing.M) {
+	built.binary = os.Getenv("HOLDFAST_BINARY")
+	_ = os.Unsetenv("HOLDFAST_BINARY") // a member would warn that it is no setting
 	code := m.Run()
 	if built.dir != "" {
 		_ = os.RemoveAll(built.dir)
@@ -39,7 +42,7 @@ func packages(t *testing.T) string {
 		if built.dir, built.err = os.MkdirTemp("", "holdfast-packages-"); built.err != nil {
 			return
 		}
-		binary := os.Getenv("HOLDFAST_BINARY")
+		binary := built.binary
 		if binary == "" {
 			binary = filepath.Join(built.dir, "holdfast")
 			built.err = build("", "go", "-C", "..", "build", "-ldflags=-s -w", "-o", binary, "./cmd/holdfast")

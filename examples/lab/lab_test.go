@@ -28,8 +28,8 @@ func inGo(t *testing.T, args ...string) telling {
 
 func inPython(t *testing.T, args ...string) telling {
 	t.Helper()
-	if words, err := exec.Command(python, "-c", "import etcd3").CombinedOutput(); err != nil {
-		t.Skipf("the lab in Python needs %s with the package etcd3 (Debian: apt install python3-etcd3): %v\n%s", python, err, words)
+	if exec.Command(python, "-c", "import etcd3").Run() != nil {
+		t.Skip("it needs the Python package etcd3: apt install python3-etcd3")
 	}
 	var stdout, stderr bytes.Buffer
 	cmd := exec.Command(python, append([]string{"lab.py"}, args...)...)
@@ -70,8 +70,9 @@ func TestLab(t *testing.T) {
 	tellEverywhere(t, "--endpoint", strings.TrimPrefix(servertest.Start(t).Endpoint(), "http://"))
 }
 
-// TestNobodyThere: without a server the lab ends with 1 and says what to do.
-func TestNobodyThere(t *testing.T) {
+// TestNobodyThereIntegration: without a server the lab ends with 1 and says what to do.
+func TestNobodyThereIntegration(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it waits for its timeout")
 	}

@@ -13,27 +13,20 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// TestLabTLS tells the story through TLS, and one who does not know the signer hears nothing.
-func TestLabTLS(t *testing.T) {
-	t.Parallel()
-	c := newCertificates(t)
-	s := startSecure(t, c)
-	tellEverywhere(t, "--endpoint", s.address, "--cacert", c.cacert)
-	turnedAway(t, "--endpoint", s.address, "--cacert", newCertificates(t).cacert)
-}
-
-// TestLabClientCertificates tells the story to a server that asks for certificates, and one who has none hears nothing.
-func TestLabClientCertificates(t *testing.T) {
+// TestLabClientCertificatesIntegration tells the story to a server that asks for certificates, and one who has none, or
+// does not know the signer, hears nothing.
+func TestLabClientCertificatesIntegration(t *testing.T) {
 	t.Parallel()
 	c := newCertificates(t)
 	s := startSecure(t, c, "--client-cert-auth", "--trusted-ca-file", c.cacert)
 	tellEverywhere(t, "--endpoint", s.address, "--cacert", c.cacert, "--cert", c.cert, "--key", c.key)
 	turnedAway(t, "--endpoint", s.address, "--cacert", c.cacert)
+	turnedAway(t, "--endpoint", s.address, "--cacert", newCertificates(t).cacert, "--cert", c.cert, "--key", c.key)
 }
 
-// TestLabUsers tells the story as a user with a password whose role reaches just the lab's keys, through TLS; with a wrong password,
+// TestLabUsersIntegration tells the story as a user with a password whose role reaches just the lab's keys, through TLS; with a wrong password,
 // or as nobody, one hears nothing.
-func TestLabUsers(t *testing.T) {
+func TestLabUsersIntegration(t *testing.T) {
 	t.Parallel()
 	c := newCertificates(t)
 	s := startSecure(t, c)
@@ -48,10 +41,12 @@ func TestLabUsers(t *testing.T) {
 func turnedAway(t *testing.T, args ...string) {
 	t.Helper()
 	for language, tell := range languages {
-		got := tell(t, args...)
-		if got.code != 1 || !strings.Contains(got.stderr, "failed: ") {
-			t.Errorf("in %s with %q it ended with %d: %s", language, args, got.code, got.stderr)
-		}
+		t.Run("turned away in "+language, func(t *testing.T) {
+			t.Parallel() // it waits for its timeout
+			if got := tell(t, args...); got.code != 1 || !strings.Contains(got.stderr, "failed: ") {
+				t.Errorf("with %q it ended with %d: %s", args, got.code, got.stderr)
+			}
+		})
 	}
 }
 

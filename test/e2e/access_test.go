@@ -45,6 +45,7 @@ func (v *consoleClient) live() (next func() string) {
 // TestConsoleLiveEnds: a page with live changes ends with its session and with its user's rights. It
 // says why, and shows nothing that was written afterwards.
 func TestConsoleLiveEnds(t *testing.T) {
+	t.Parallel()
 	at := membertest.StartOnDisk(t, settings()).ClientEndpoints()[0]
 	root := withUsers(t, at)
 	must := func(_ any, err error) {
@@ -90,6 +91,7 @@ func TestConsoleLiveEnds(t *testing.T) {
 // TestRevocationClosesConnections: a changed revocation list ends the open connections of its
 // certificates, whatever their protocol, and no others.
 func TestRevocationClosesConnections(t *testing.T) {
+	t.Parallel()
 	w := newTLSFixture(t)
 	good, bad := w.ca.Issue(servertest.Leaf{Name: "good"}), w.ca.Issue(servertest.Leaf{Name: "bad"})
 	c := w.settings("https")

@@ -13,6 +13,7 @@ import (
 // TestAdvertisesWhereItListens checks that an embedded member advertises the address that it
 // listens at, even if the system chooses the port.
 func TestAdvertisesWhereItListens(t *testing.T) {
+	t.Parallel()
 	c := daemon.DefaultConfig()
 	c.Name = "embedded"
 	c.DataDir = filepath.Join(t.TempDir(), "data")

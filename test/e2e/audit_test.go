@@ -15,7 +15,8 @@ import (
 )
 
 // The audit finds a key within a large deletion, notes refused reads, goes on after logrotate, and finds an emptied file.
-func TestAuditCommands(t *testing.T) {
+func TestAuditCommandsIntegration(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
 	server := servertest.Start(t, "--audit-log", path, "--audit-required", "--bcrypt-cost=4")
 	c, ctx := client(t, server.Endpoint()), within(t)
@@ -81,7 +82,8 @@ func TestAuditCommands(t *testing.T) {
 }
 
 // The doctor reports an audit file that cannot be written, until it can.
-func TestAuditFails(t *testing.T) {
+func TestAuditFailsIntegration(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "missing")
 	server := servertest.Start(t, "--audit-log", filepath.Join(dir, "audit.log"))
 	await := func(want bool) {

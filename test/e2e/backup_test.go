@@ -84,6 +84,7 @@ func connectAs(t *testing.T, endpoint, user, password string) *clientv3.Client {
 // answer the same users in the same way as the source at that revision. A backup that is killed, or
 // that is refused because another one is running, must leave no files.
 func TestBackup(t *testing.T) {
+	t.Parallel()
 	b := &backedUp{t: t, server: servertest.Start(t, "--bcrypt-cost=4"), dir: filepath.Join(t.TempDir(), "backups")}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
@@ -231,6 +232,7 @@ func (b *backedUp) killed() {
 // TestBackupRefusals checks that the exit codes distinguish an unwritable directory from an
 // unreachable member.
 func TestBackupRefusals(t *testing.T) {
+	t.Parallel()
 	b := &backedUp{t: t, dir: t.TempDir()}
 	b.run(2, "No answer from", "backup", b.dir, "--endpoints=127.0.0.1:1", "--command-timeout=300ms")
 	b.run(128, "needs one directory", "backup")
@@ -242,9 +244,10 @@ func TestBackupRefusals(t *testing.T) {
 	b.run(1, "make the directory for backups", "backup", file, "--endpoints=127.0.0.1:1")
 }
 
-// TestRestoredIdentity checks that a restored cluster has a new id, so that members of the old one
+// TestRestoredIdentityIntegration checks that a restored cluster has a new id, so that members of the old one
 // do not accept it. Restoring the same backup again must lead to the same id.
-func TestRestoredIdentity(t *testing.T) {
+func TestRestoredIdentityIntegration(t *testing.T) {
+	t.Parallel()
 	b := &backedUp{t: t, server: servertest.Start(t), dir: filepath.Join(t.TempDir(), "backups")}
 	b.save("000001-full.backup")
 	made := regexp.MustCompile(`of cluster ([0-9a-f]+)`)
@@ -264,7 +267,8 @@ func TestRestoredIdentity(t *testing.T) {
 }
 
 // Two clusters take turns in one directory. Both are warned, and --keep removes nothing.
-func TestBackupsOfTwoClusters(t *testing.T) {
+func TestBackupsOfTwoClustersIntegration(t *testing.T) {
+	t.Parallel()
 	b := &backedUp{t: t, dir: filepath.Join(t.TempDir(), "backups")}
 	one, other := servertest.Start(t, "--initial-cluster-token=one"), servertest.Start(t, "--initial-cluster-token=other")
 	b.run(0, "Saved", "backup", b.dir, "--endpoints", one.Endpoint())

@@ -191,6 +191,7 @@ func after(prefix string) string {
 // TestPatroni sends the requests of Patroni's etcd3 module (patroni/dcs/etcd3.py) in the order of a
 // new PostgreSQL cluster, without a Content-Type. It checks the fields that Patroni reads.
 func TestPatroni(t *testing.T) {
+	t.Parallel()
 	s := startServer(t)
 	c := newJSONClient(t, s.Endpoint()+"/v3beta", map[string]string{"User-Agent": "Patroni/4.0.4", "Accept-Encoding": "identity"})
 	server, cluster := c.version(s.Endpoint())
@@ -301,6 +302,7 @@ func TestPatroni(t *testing.T) {
 // the version and the whole configuration, watches for changes, changes the configuration like the
 // admin API, and uses leases with the paths that contain kv.
 func TestAPISIX(t *testing.T) {
+	t.Parallel()
 	s := startServer(t)
 	c := newJSONClient(t, s.Endpoint()+"/v3", map[string]string{"User-Agent": "lua-resty-http/0.17.1 (Lua) ngx_lua/10026", "Content-Type": "application/json"})
 	if server, _ := c.version(s.Endpoint()); slices.Compare(server, []int{3, 4, 0}) < 0 {

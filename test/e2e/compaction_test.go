@@ -16,6 +16,7 @@ import (
 // TestCompactsByItself checks that a member automatically compacts revisions older than
 // --auto-compaction-retention, while a client writes and also compacts every 200 ms.
 func TestCompactsByItself(t *testing.T) {
+	t.Parallel()
 	c := settings()
 	c.AutoCompactionRetention = "200ms"
 	m := membertest.StartOnDisk(t, c)
@@ -49,7 +50,8 @@ func TestCompactsByItself(t *testing.T) {
 
 // A member has three ways to delete compacted versions, and chooses by the size of the store and of the
 // compaction. Each of them must work with the file system and the settings of a real member.
-func TestCompactionsOfEverySize(t *testing.T) {
+func TestCompactionsOfEverySizeIntegration(t *testing.T) {
+	t.Parallel()
 	const rounds, together = 6, 100
 	for _, c := range []struct {
 		name             string

@@ -26,9 +26,10 @@ func gzipFile(t *testing.T, path string) {
 	}
 }
 
-// TestPackedBackups checks that every command that reads backups or snapshots accepts compressed
+// TestPackedBackupsIntegration checks that every command that reads backups or snapshots accepts compressed
 // ones, and that it leaves no temporary files.
-func TestPackedBackups(t *testing.T) {
+func TestPackedBackupsIntegration(t *testing.T) {
+	t.Parallel()
 	dir, made := t.TempDir(), t.TempDir()
 	b := &backedUp{t: t, server: servertest.Start(t), dir: filepath.Join(dir, "backups")}
 	snapshot := filepath.Join(dir, "snapshot.db")

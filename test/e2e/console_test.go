@@ -88,6 +88,7 @@ const (
 // TestConsoleWithoutUsers: where there are neither users nor certificates, a browser on this
 // machine gets in, and only reads.
 func TestConsoleWithoutUsers(t *testing.T) {
+	t.Parallel()
 	m := membertest.StartOnDisk(t, settings())
 	at := m.ClientEndpoints()[0]
 	v := visit(t, at, nil)
@@ -120,6 +121,7 @@ func TestConsoleWithoutUsers(t *testing.T) {
 
 // TestConsoleWrites: --console=write lets a browser change data, after somebody has allowed it.
 func TestConsoleWrites(t *testing.T) {
+	t.Parallel()
 	c := settings()
 	c.BrowserConsole = "write"
 	c.CORS = []string{"http://evil.example"} // which may use the API, but not the console
@@ -143,6 +145,7 @@ func TestConsoleWrites(t *testing.T) {
 
 // TestConsoleOff: there is no console if nobody wants one, and by default none under the name etcd.
 func TestConsoleOff(t *testing.T) {
+	t.Parallel()
 	c := settings()
 	c.BrowserConsole = "off"
 	m := membertest.StartOnDisk(t, c)
@@ -153,6 +156,7 @@ func TestConsoleOff(t *testing.T) {
 
 // TestConsoleUsers: with authentication, a browser is a user, who may what he may elsewhere.
 func TestConsoleUsers(t *testing.T) {
+	t.Parallel()
 	m := membertest.StartOnDisk(t, settings())
 	other := membertest.StartOnDisk(t, settings())
 	at := m.ClientEndpoints()[0]
@@ -201,6 +205,7 @@ func TestConsoleUsers(t *testing.T) {
 // TestConsoleEditsUsers: a change of users or roles needs the role root, a session with editing on and a page of the
 // console. It is audited under the session's user, without the password.
 func TestConsoleEditsUsers(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
 	at := servertest.Start(t, "--audit-log", path, "--bcrypt-cost=4").Endpoint()
 	withUsers(t, at)
@@ -287,6 +292,7 @@ func withUsers(t testing.TB, at string, more ...func(*clientv3.Config)) *clientv
 // TestConsoleCertificates: where clients need certificates, so do browsers. On a port of its own, a
 // password is as good if there are users.
 func TestConsoleCertificates(t *testing.T) {
+	t.Parallel()
 	w := newTLSFixture(t)
 	c := w.settings("https")
 	c.TrustedCAFile, c.ClientCertAuth = w.caFile, true
@@ -348,6 +354,7 @@ func (v *consoleClient) cluster() (o overview) {
 // TestConsoleCluster: each member tells the others how it is. The console says who does not, in the
 // doctor's sentences, and can begin to replace him.
 func TestConsoleCluster(t *testing.T) {
+	t.Parallel()
 	var settingsOf [3]daemon.Config
 	var initial []config.InitialMember
 	for i := range settingsOf {

@@ -16,6 +16,7 @@ import (
 // browser presents, even though --cors=* allows its requests. This is the default under the name
 // etcd.
 func TestStrangersPage(t *testing.T) {
+	t.Parallel()
 	w := newTLSFixture(t)
 	c := w.settings("https")
 	c.ClientCertAuth, c.TrustedCAFile, c.CORS = true, w.caFile, []string{"*"}

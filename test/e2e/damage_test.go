@@ -13,6 +13,7 @@ import (
 // TestDamageOnDisk checks that the binary refuses a damaged directory with an exit code and an
 // explanation.
 func TestDamageOnDisk(t *testing.T) {
+	t.Parallel()
 	s := startServer(t)
 	c := client(t, s.Endpoint())
 	for i := range 50 {

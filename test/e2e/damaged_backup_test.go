@@ -14,9 +14,10 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// TestDamagedBackup checks that the advice of restore about a damaged backup works, and that no
+// TestDamagedBackupIntegration checks that the advice of restore about a damaged backup works, and that no
 // later backup continues the damaged one.
-func TestDamagedBackup(t *testing.T) {
+func TestDamagedBackupIntegration(t *testing.T) {
+	t.Parallel()
 	b := &backedUp{t: t, server: servertest.Start(t), dir: filepath.Join(t.TempDir(), "backups")}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -51,16 +52,18 @@ func TestDamagedBackup(t *testing.T) {
 	}
 }
 
-// TestRestoreIntoBackups checks that restore refuses a data directory that is not empty.
-func TestRestoreIntoBackups(t *testing.T) {
+// TestRestoreIntoBackupsIntegration checks that restore refuses a data directory that is not empty.
+func TestRestoreIntoBackupsIntegration(t *testing.T) {
+	t.Parallel()
 	b := &backedUp{t: t, server: servertest.Start(t), dir: filepath.Join(t.TempDir(), "backups")}
 	b.save("000001-full.backup")
 	b.run(1, "empty", "restore", b.dir, "--data-dir", b.dir)
 }
 
-// TestSnapshotThatNobodyReads checks that a snapshot stream whose client does not read does not
+// TestSnapshotThatNobodyReadsIntegration checks that a snapshot stream whose client does not read does not
 // block other snapshots.
-func TestSnapshotThatNobodyReads(t *testing.T) {
+func TestSnapshotThatNobodyReadsIntegration(t *testing.T) {
+	t.Parallel()
 	server := servertest.Start(t)
 	client := connectAs(t, server.Endpoint(), "", "")
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

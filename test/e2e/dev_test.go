@@ -16,11 +16,13 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// TestDev checks that one command runs a whole cluster in one process or in several, and that it
+// TestDevIntegration checks that one command runs a whole cluster in one process or in several, and that it
 // leaves no files after an interrupt. A member that the cluster removes must end with exit code 0.
-func TestDev(t *testing.T) {
+func TestDevIntegration(t *testing.T) {
+	t.Parallel()
 	for _, mode := range []string{"--processes=false", "--processes"} {
 		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
 			scratch := t.TempDir()
 			cmd := command(t, servertest.Binary(t), []string{"TMPDIR=" + scratch}, "dev", "--members=3", "--base-port=0", mode)
 			stdout, err := cmd.StdoutPipe()

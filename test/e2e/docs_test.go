@@ -124,13 +124,14 @@ ctrl_c() {
 trap 'for p in $pids; do kill -KILL $p || true; done' EXIT
 `
 
-// TestDocsRun runs the commands of the pages as a reader types them, with other ports, in an empty directory.
-func TestDocsRun(t *testing.T) {
+// TestDocsRunIntegration runs the commands of the pages as a reader types them, with other ports, in an empty directory.
+func TestDocsRunIntegration(t *testing.T) {
+	t.Parallel()
 	for _, page := range runPages {
 		t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) {
 			t.Parallel()
 			if _, err := exec.LookPath("etcd"); err != nil && strings.HasSuffix(page, "/follow.md") {
-				t.Skipf("Debian's package etcd-server is not installed: %v", err)
+				t.Skip("it needs etcd: apt install etcd-server")
 			}
 			ports := make(map[string]string)
 			replace := func(text string) string {
@@ -280,8 +281,9 @@ func checkLine(t *testing.T, where string, words, environ []string) {
 	}
 }
 
-// TestDocsCommands: every command and flag of holdfast that a page shows exists, even if the page's commands cannot run here.
-func TestDocsCommands(t *testing.T) {
+// TestDocsCommandsIntegration: every command and flag of holdfast that a page shows exists, even if the page's commands cannot run here.
+func TestDocsCommandsIntegration(t *testing.T) {
+	t.Parallel()
 	n := 0
 	for _, page := range pages(t) {
 		var environ []string
@@ -300,6 +302,7 @@ func TestDocsCommands(t *testing.T) {
 
 // TestDocsLinks: linked pages exist, and every page is linked.
 func TestDocsLinks(t *testing.T) {
+	t.Parallel()
 	linked := map[string]bool{}
 	for _, page := range pages(t) {
 		text, err := os.ReadFile(filepath.Join(repository, page))

@@ -22,8 +22,8 @@ type place struct {
 
 func newPlace(t *testing.T) *place {
 	stock, err := exec.LookPath("etcd")
-	if err != nil || testing.Short() {
-		t.Skip("needs etcd and some seconds")
+	if err != nil {
+		t.Skip("it needs etcd: apt install etcd-server")
 	}
 	p := &place{t, filepath.Join(t.TempDir(), "data"), "http://" + servertest.FreeAddress(t), "http://" + servertest.FreeAddress(t), stock, filepath.Join(t.TempDir(), "etcd")}
 	if err := os.Symlink(servertest.Binary(t), p.ours); err != nil {
@@ -41,25 +41,8 @@ func (p *place) command(ctx context.Context, program string, flags ...string) *e
 
 // start returns functions that give the log so far, and that end the process with a signal.
 func (p *place) start(program string, flags ...string) (log func() string, end func(syscall.Signal)) {
-	out, err := os.Create(filepath.Join(p.t.TempDir(), "log"))
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	defer out.Close()
-	cmd := p.command(p.t.Context(), program, flags...)
-	cmd.Stdout, cmd.Stderr = out, out
-	if err := cmd.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	log = func() string { b, _ := os.ReadFile(out.Name()); return string(b) }
-	end = func(s syscall.Signal) { _ = cmd.Process.Signal(s); _ = cmd.Wait() }
-	p.t.Cleanup(func() {
-		end(syscall.SIGKILL)
-		if p.t.Failed() {
-			p.t.Logf("%s wrote:\n%s", program, log())
-		}
-	})
-	return log, end
+	running := servertest.StartProgram(p.t, p.command(context.Background(), program, flags...))
+	return running.Output, func(s syscall.Signal) { _ = running.End(s) }
 }
 
 const readyLine = "ready to serve client requests"
@@ -85,6 +68,7 @@ func (p *place) mustFail(says, program string, flags ...string) {
 }
 
 func TestImportAtStartAndRollback(t *testing.T) {
+	t.Parallel()
 	p := newPlace(t)
 	walDir := "--wal-dir=" + filepath.Join(t.TempDir(), "wal")
 	p.put(2, syscall.SIGKILL, p.stock, walDir)
@@ -104,7 +88,8 @@ func TestImportAtStartAndRollback(t *testing.T) {
 	p.put(2, syscall.SIGTERM, p.ours)
 }
 
-func TestEtcdInFlatDirectory(t *testing.T) {
+func TestEtcdInFlatDirectoryIntegration(t *testing.T) {
+	t.Parallel()
 	p := newPlace(t)
 	servertest.StartIn(t, p.dir).Stop()
 	p.mustFail("", p.stock)
@@ -116,7 +101,8 @@ func TestEtcdInFlatDirectory(t *testing.T) {
 	p.mustFail("store is at revision 2, and etcd's database is at revision 2", p.ours, "--import-etcd")
 }
 
-func TestImportAtStartRefusesOneOfSeveral(t *testing.T) {
+func TestImportAtStartRefusesOneOfSeveralIntegration(t *testing.T) {
+	t.Parallel()
 	p := newPlace(t)
 	_, end := p.start(p.stock)
 	if _, err := servertest.Client(t, p.client).MemberAdd(servertest.Within(t), []string{"http://" + servertest.FreeAddress(t)}); err != nil {
@@ -130,7 +116,8 @@ func TestImportAtStartRefusesOneOfSeveral(t *testing.T) {
 	}
 }
 
-func TestReadyNeedsMajorityAsEtcd(t *testing.T) {
+func TestReadyNeedsMajorityAsEtcdIntegration(t *testing.T) {
+	t.Parallel()
 	a, b := newPlace(t), newPlace(t)
 	flags := []string{"--initial-cluster=a=" + a.peer + ",b=" + b.peer, "--heartbeat-interval=50", "--election-timeout=500"}
 	log, _ := a.start(a.ours, append(flags, "--name=a")...)
@@ -145,7 +132,8 @@ func TestReadyNeedsMajorityAsEtcd(t *testing.T) {
 }
 
 // Some launchers spell out etcd's default for --wal-dir.
-func TestImportAtStartWithDefaultWALDir(t *testing.T) {
+func TestImportAtStartWithDefaultWALDirIntegration(t *testing.T) {
+	t.Parallel()
 	p := newPlace(t)
 	walDir := "--wal-dir=" + filepath.Join(p.dir, "member", "wal")
 	p.put(2, syscall.SIGTERM, p.stock, walDir)

@@ -60,9 +60,9 @@ func mustHaveMarker(t *testing.T, endpoint string) {
 	}
 }
 
-// TestEncryptedMemberAndEtcdsFiles takes data in etcd's plain format into encrypted directories and out again. It may
+// TestEncryptedMemberAndEtcdsFilesIntegration takes data in etcd's plain format into encrypted directories and out again. It may
 // be in --scratch-dir only, and only while it is needed.
-func TestEncryptedMemberAndEtcdsFiles(t *testing.T) {
+func TestEncryptedMemberAndEtcdsFilesIntegration(t *testing.T) {
 	e := servertest.StartEtcd(t, "--bcrypt-cost=4")
 	source, master, base := client(t, e.Endpoint()), crypt.NewMasterKey(), t.TempDir()
 	_, errPut := source.Put(within(t), diskMarker, diskMarker)
@@ -152,8 +152,9 @@ func TestEncryptedMemberAndEtcdsFiles(t *testing.T) {
 	}
 }
 
-// TestImportAtStartWithKey checks that only etcd's old files are readable after --import-etcd.
-func TestImportAtStartWithKey(t *testing.T) {
+// TestImportAtStartWithKeyIntegration checks that only etcd's old files are readable after --import-etcd.
+func TestImportAtStartWithKeyIntegration(t *testing.T) {
+	t.Parallel()
 	p, key := newPlace(t), "--encryption-key="+crypttest.KeyFile(t)
 	log, end := p.start(p.stock)
 	waitFor(t, "etcd", func() bool { return strings.Contains(log(), readyLine) })

@@ -16,9 +16,9 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// TestReturn: a cluster takes over from an etcd and fails back to it, while clients count by compare-and-swap through the cluster
+// TestReturnIntegration: a cluster takes over from an etcd and fails back to it, while clients count by compare-and-swap through the cluster
 // and others still write to the etcd. No increment is lost or made twice, no revision goes back, and a watch has no gap.
-func TestReturn(t *testing.T) {
+func TestReturnIntegration(t *testing.T) {
 	e := servertest.StartEtcd(t, "--bcrypt-cost=4")
 	source := client(t, e.Endpoint())
 	for i := range counters {
@@ -55,11 +55,12 @@ func TestReturn(t *testing.T) {
 	})
 	var straggler atomic.Int64 // the last value that the etcd has acknowledged
 	wg.Go(func() {
+		pace := time.Tick(20 * time.Millisecond)
 		for i := int64(1); ctx.Err() == nil; i++ {
 			if _, err := source.Put(ctx, "straggler", fmt.Sprint(i)); err == nil {
 				straggler.Store(i)
 			}
-			<-time.After(20 * time.Millisecond)
+			<-pace
 		}
 	})
 	python := countInPython(t, members[1].Endpoint())

@@ -15,9 +15,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// TestFailoverBesideRelease kills leaders while the release in HOLDFAST_RELEASED has the majority, and then the
+// TestFailoverBesideReleaseIntegration kills leaders while the release in HOLDFAST_RELEASED has the majority, and then the
 // minority. The upgraded members have a lower priority than the release's 0, so they hand leadership back to it.
-func TestFailoverBesideRelease(t *testing.T) {
+func TestFailoverBesideReleaseIntegration(t *testing.T) {
+	t.Parallel()
 	if os.Getenv("HOLDFAST_RELEASED") == "" {
 		t.Skip("it needs the binary of a release; make upgrade runs it")
 	}

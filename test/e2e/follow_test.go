@@ -3,8 +3,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,9 +15,10 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// TestFollow: a cluster copies an etcd under load and follows it, whoever is killed meanwhile: a member, the leader, the source. In the
+// TestFollowIntegration: a cluster copies an etcd under load and follows it, whoever is killed meanwhile: a member, the leader, the source. In the
 // end both hold the same, down to etcd's hash. Clients read here.
-func TestFollow(t *testing.T) {
+func TestFollowIntegration(t *testing.T) {
+	t.Parallel()
 	e := servertest.StartEtcd(t, "--bcrypt-cost=4")
 	source := client(t, e.Endpoint())
 	if _, err := source.RoleAdd(within(t), "reader"); err != nil {
@@ -88,10 +87,10 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// TestCutOver: clients count by compare-and-swap through the cluster while the source decides, and go on without an error when the
+// TestCutOverIntegration: clients count by compare-and-swap through the cluster while the source decides, and go on without an error when the
 // cluster takes over. No increment is lost or made twice, no revision goes back, and a watch has no gap. The source accepts nothing
 // afterwards, also after a restart.
-func TestCutOver(t *testing.T) {
+func TestCutOverIntegration(t *testing.T) {
 	e := servertest.StartEtcd(t, "--bcrypt-cost=4")
 	source := client(t, e.Endpoint())
 	for i := range counters {
@@ -111,7 +110,7 @@ func TestCutOver(t *testing.T) {
 	var wg sync.WaitGroup
 	for w := range 6 {
 		c := client(t, members[w%3].Endpoint())
-		wg.Go(func() { countUp(ctx, t, c, w, &done, 0) })
+		wg.Go(func() { countUp(ctx, t, c, w, &done, time.Millisecond) })
 	}
 	watcher := client(t, members[1].Endpoint())
 	seen := make(chan int64, 1)
@@ -126,11 +125,12 @@ func TestCutOver(t *testing.T) {
 	})
 	var straggler int64 // the last value that the source has acknowledged
 	wg.Go(func() {
+		pace := time.Tick(time.Millisecond)
 		for i := int64(1); ctx.Err() == nil; i++ {
 			if _, err := source.Put(ctx, "straggler", fmt.Sprint(i)); err == nil {
 				straggler = i
 			}
-			<-time.After(time.Millisecond)
+			<-pace
 		}
 	})
 	total := func() (n int64) {
@@ -208,11 +208,12 @@ func TestCutOver(t *testing.T) {
 // counters is how many keys are counted up.
 const counters = 10
 
-// countUp increments counters by compare-and-swap until ctx ends, and notes each increment that was acknowledged. It pauses after each.
+// countUp increments counters by compare-and-swap until ctx ends, and notes each increment that was acknowledged. It tries one in each pause.
 func countUp(ctx context.Context, t *testing.T, c *clientv3.Client, w int, done *[counters]atomic.Int64, pause time.Duration) {
 	var revision int64
+	pace := time.Tick(pause)
 	for n := w; ctx.Err() == nil; n++ {
-		<-time.After(pause)
+		<-pace
 		i := n % counters
 		key := fmt.Sprint("counter", i)
 		got, err := c.Get(ctx, key)
@@ -265,26 +266,8 @@ func watchAll(ctx context.Context, t *testing.T, c *clientv3.Client) (increments
 // the name of the member.
 func followers(t *testing.T, e *servertest.Etcd, n int, flags ...string) (members []*servertest.Server) {
 	t.Helper()
-	all, initial := make([]servertest.Member, n), make([]string, n)
-	for i := range all {
-		all[i] = servertest.Member{Name: fmt.Sprint("m", i), DataDir: filepath.Join(t.TempDir(), fmt.Sprint("m", i)),
-			Client: "http://" + servertest.FreeAddress(t), Peer: "http://" + servertest.FreeAddress(t)}
-		initial[i] = all[i].Name + "=" + all[i].Peer
-	}
-	for _, m := range all {
-		m.Flags = []string{"--follow", e.Endpoint(), "--initial-advertise-peer-urls", m.Peer, "--initial-cluster", strings.Join(initial, ",")}
-		for _, flag := range flags {
-			m.Flags = append(m.Flags, strings.ReplaceAll(flag, "MEMBER", m.Name))
-		}
-		members = append(members, servertest.NewMember(t, m))
-	}
-	for _, s := range slices.Backward(members) {
-		s.Launch()
-	}
+	members = servertest.StartCluster(t, servertest.Members(t, n, append([]string{"--follow", e.Endpoint()}, flags...)...))
 	for _, s := range members {
-		if err := s.Ready(); err != nil {
-			t.Fatal(err)
-		}
 		c := client(t, s.Endpoint())
 		waitFor(t, "the member to have a vote", func() bool {
 			status, err := c.Status(within(t), s.Endpoint())
@@ -302,6 +285,7 @@ func askMember(t *testing.T, s *servertest.Server, args ...string) servertest.Re
 
 // TestStandby: without --follow-front a cluster can be read and refuses writes, with the reason.
 func TestStandby(t *testing.T) {
+	t.Parallel()
 	e := servertest.StartEtcd(t)
 	source := client(t, e.Endpoint())
 	if _, err := source.Put(within(t), "k", "v"); err != nil {
@@ -327,8 +311,9 @@ func TestStandby(t *testing.T) {
 	}
 }
 
-// TestLostSource: a standby takes over from a source that is gone, with revisions that no client has seen, and not from one that answers.
-func TestLostSource(t *testing.T) {
+// TestLostSourceIntegration: a standby takes over from a source that is gone, with revisions that no client has seen, and not from one that answers.
+func TestLostSourceIntegration(t *testing.T) {
+	t.Parallel()
 	e := servertest.StartEtcd(t)
 	if _, err := client(t, e.Endpoint()).Put(within(t), "k", "v"); err != nil {
 		t.Fatal(err)
@@ -355,9 +340,10 @@ func TestLostSource(t *testing.T) {
 	})
 }
 
-// TestSourceReplaced: another etcd at the address of the source is not followed. Clients are told so instead of getting old keys, unless
+// TestSourceReplacedIntegration: another etcd at the address of the source is not followed. Clients are told so instead of getting old keys, unless
 // they ask for what is here.
-func TestSourceReplaced(t *testing.T) {
+func TestSourceReplacedIntegration(t *testing.T) {
+	t.Parallel()
 	e := servertest.StartEtcd(t)
 	if _, err := client(t, e.Endpoint()).Put(within(t), "k", "v"); err != nil {
 		t.Fatal(err)
@@ -379,8 +365,9 @@ func TestSourceReplaced(t *testing.T) {
 	}
 }
 
-// TestFollowHoldfast: the source may be another Holdfast cluster, which is stopped in the same way.
-func TestFollowHoldfast(t *testing.T) {
+// TestFollowHoldfastIntegration: the source may be another Holdfast cluster, which is stopped in the same way.
+func TestFollowHoldfastIntegration(t *testing.T) {
+	t.Parallel()
 	e := servertest.Start(t)
 	source := client(t, e.Endpoint())
 	if _, err := source.Put(within(t), "k", "v"); err != nil {

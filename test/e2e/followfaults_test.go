@@ -30,9 +30,10 @@ func cutOver(t *testing.T, c *clientv3.Client) {
 	}
 }
 
-// TestRestoredSource: a source that was restored and has passed its old revision is noticed, also if its last changes are the same as
+// TestRestoredSourceIntegration: a source that was restored and has passed its old revision is noticed, also if its last changes are the same as
 // before. The cluster then takes over only with --source-is-lost, and says what is missing.
-func TestRestoredSource(t *testing.T) {
+func TestRestoredSourceIntegration(t *testing.T) {
+	t.Parallel()
 	for _, same := range []int{0, 20} {
 		t.Run(fmt.Sprint(same, " equal changes"), func(t *testing.T) {
 			e := sourceWithUsers(t, true)
@@ -78,9 +79,10 @@ func TestRestoredSource(t *testing.T) {
 	}
 }
 
-// TestRestoredUsers: a source that was restored has other users under the same auth revision, and the same keys. The cut-over takes
+// TestRestoredUsersIntegration: a source that was restored has other users under the same auth revision, and the same keys. The cut-over takes
 // those users. The source is a Holdfast, because an etcd 3.4 has no such revision.
-func TestRestoredUsers(t *testing.T) {
+func TestRestoredUsersIntegration(t *testing.T) {
+	t.Parallel()
 	source, must := servertest.Start(t, "--bcrypt-cost=4"), succeeds(t)
 	c := client(t, source.Endpoint())
 	must(c.UserAdd(within(t), "ann", "pw"))
@@ -113,9 +115,10 @@ func TestRestoredUsers(t *testing.T) {
 	}
 }
 
-// TestLostSourceWithUsers: root logs in without the source, whether that refuses connections or is frozen. A source that only refuses
+// TestLostSourceWithUsersIntegration: root logs in without the source, whether that refuses connections or is frozen. A source that only refuses
 // the follower's password is not lost.
-func TestLostSourceWithUsers(t *testing.T) {
+func TestLostSourceWithUsersIntegration(t *testing.T) {
+	t.Parallel()
 	e := sourceWithUsers(t, true)
 	flags := followAsRoot(t)
 	s := followers(t, e, 1, flags...)[0]
@@ -138,9 +141,10 @@ func TestLostSourceWithUsers(t *testing.T) {
 	}
 }
 
-// TestFullSource: a cluster takes over from an etcd that is full and compacted up to its last revision. The etcd refuses writes also
+// TestFullSourceIntegration: a cluster takes over from an etcd that is full and compacted up to its last revision. The etcd refuses writes also
 // after its alarm NOSPACE is cleared.
-func TestFullSource(t *testing.T) {
+func TestFullSourceIntegration(t *testing.T) {
+	t.Parallel()
 	e := servertest.StartEtcd(t, "--quota-backend-bytes=1000000")
 	source := client(t, e.Endpoint())
 	waitFor(t, "the source to be full", func() bool {
@@ -166,9 +170,10 @@ func TestFullSource(t *testing.T) {
 	})
 }
 
-// TestStraggler: a lease that a client renews at the fenced source outlives one that nobody renews, is named, and ends when the client
+// TestStragglerIntegration: a lease that a client renews at the fenced source outlives one that nobody renews, is named, and ends when the client
 // does.
-func TestStraggler(t *testing.T) {
+func TestStragglerIntegration(t *testing.T) {
+	t.Parallel()
 	e := servertest.StartEtcd(t)
 	source := client(t, e.Endpoint())
 	s := followers(t, e, 1)[0]
@@ -198,9 +203,10 @@ func TestStraggler(t *testing.T) {
 	}
 }
 
-// TestFrozenSourceMember: whichever member of the source is frozen, a write and a read through the follower succeed long before gRPC
+// TestFrozenSourceMemberIntegration: whichever member of the source is frozen, a write and a read through the follower succeed long before gRPC
 // would give up the connection, which takes 15 seconds.
-func TestFrozenSourceMember(t *testing.T) {
+func TestFrozenSourceMemberIntegration(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it waits for elections")
 	}
@@ -233,8 +239,9 @@ func TestFrozenSourceMember(t *testing.T) {
 	}
 }
 
-// TestRenewalWithNewPermission: a follower lets a user renew a lease as soon as the source does.
-func TestRenewalWithNewPermission(t *testing.T) {
+// TestRenewalWithNewPermissionIntegration: a follower lets a user renew a lease as soon as the source does.
+func TestRenewalWithNewPermissionIntegration(t *testing.T) {
+	t.Parallel()
 	e, must := sourceWithUsers(t, true), succeeds(t)
 	root := connectAs(t, e.Endpoint(), "root", "pw")
 	ann := connectAs(t, followers(t, e, 1, followAsRoot(t)...)[0].Endpoint(), "ann", "pw")
@@ -254,8 +261,9 @@ func TestRenewalWithNewPermission(t *testing.T) {
 	}
 }
 
-// TestSourceWithoutLeaderIsNotLost: a member of the source that still runs may find a majority again.
-func TestSourceWithoutLeaderIsNotLost(t *testing.T) {
+// TestSourceWithoutLeaderIsNotLostIntegration: a member of the source that still runs may find a majority again.
+func TestSourceWithoutLeaderIsNotLostIntegration(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it waits for elections")
 	}

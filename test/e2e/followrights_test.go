@@ -48,9 +48,10 @@ func followAsRoot(t *testing.T) []string {
 	return []string{"--follow-user=root", "--follow-password-file=" + servertest.WriteFile(t, t.TempDir(), "password", []byte("pw"))}
 }
 
-// TestFollowerAnswersAsTheSource makes the same random requests through a follower and at a twin of its source, while root changes
+// TestFollowerAnswersAsTheSourceIntegration makes the same random requests through a follower and at a twin of its source, while root changes
 // rights and leases at both etcds. Nothing waits for the follower, and all answers are equal, also after a cut-over.
-func TestFollowerAnswersAsTheSource(t *testing.T) {
+func TestFollowerAnswersAsTheSourceIntegration(t *testing.T) {
+	t.Parallel()
 	e, twin := sourceWithUsers(t, true), sourceWithUsers(t, true)
 	members := followers(t, e, 2, followAsRoot(t)...)
 	names := []string{"ann", "bob"}
@@ -153,8 +154,9 @@ func TestFollowerAnswersAsTheSource(t *testing.T) {
 	}
 }
 
-// TestSourceEnablesAuthentication: a follower that may log in as root does not lend that to clients without a user.
-func TestSourceEnablesAuthentication(t *testing.T) {
+// TestSourceEnablesAuthenticationIntegration: a follower that may log in as root does not lend that to clients without a user.
+func TestSourceEnablesAuthenticationIntegration(t *testing.T) {
+	t.Parallel()
 	for _, ask := range []clientv3.Op{clientv3.OpPut("k", "v"), clientv3.OpGet("k")} {
 		e := sourceWithUsers(t, false)
 		c := client(t, followers(t, e, 1, followAsRoot(t)...)[0].Endpoint())
@@ -166,9 +168,10 @@ func TestSourceEnablesAuthentication(t *testing.T) {
 	}
 }
 
-// TestFollowerNamesAuthors: audit and history name the user of each change that went through the follower, and nobody for one that
+// TestFollowerNamesAuthorsIntegration: audit and history name the user of each change that went through the follower, and nobody for one that
 // was made at the source.
-func TestFollowerNamesAuthors(t *testing.T) {
+func TestFollowerNamesAuthorsIntegration(t *testing.T) {
+	t.Parallel()
 	e := sourceWithUsers(t, true)
 	members := followers(t, e, 2, append(followAsRoot(t), "--audit-log="+filepath.Join(t.TempDir(), "MEMBER.log"))...)
 	ann, bob, root := connectAs(t, members[0].Endpoint(), "ann", "pw"), connectAs(t, members[1].Endpoint(), "bob", "pw"), connectAs(t, e.Endpoint(), "root", "pw")

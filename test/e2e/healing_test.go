@@ -173,9 +173,9 @@ func (h *healing) leader(n int) int {
 	return 0
 }
 
-// TestThreeCommands forms a cluster with the three commands of the manual, wipes a member, and grows and shrinks the
+// TestThreeCommandsIntegration forms a cluster with the three commands of the manual, wipes a member, and grows and shrinks the
 // cluster. With HEALING=full it also kills the leader and the newcomer at each step of an admission.
-func TestThreeCommands(t *testing.T) {
+func TestThreeCommandsIntegration(t *testing.T) {
 	t.Parallel()
 	h := newHealing(t, 5)
 	h.commonFlags = []string{"--peers=" + strings.Join(h.items[:3], ",")}
@@ -247,8 +247,9 @@ func TestThreeCommands(t *testing.T) {
 	}
 }
 
-// TestAllStartOrders starts each member when the one before it waits.
-func TestAllStartOrders(t *testing.T) {
+// TestAllStartOrdersIntegration starts each member when the one before it waits.
+func TestAllStartOrdersIntegration(t *testing.T) {
+	t.Parallel()
 	if !fullHealing() {
 		t.Skip("make healing runs it")
 	}
@@ -266,8 +267,8 @@ func TestAllStartOrders(t *testing.T) {
 	}
 }
 
-// TestAllDisksAreLost checks that empty members found nothing beside an archive, and join the one that is restored from it.
-func TestAllDisksAreLost(t *testing.T) {
+// TestAllDisksAreLostIntegration checks that empty members found nothing beside an archive, and join the one that is restored from it.
+func TestAllDisksAreLostIntegration(t *testing.T) {
 	t.Parallel()
 	h := newHealing(t, 3)
 	archive := filepath.Join(h.dir, "archive")

@@ -16,7 +16,8 @@ import (
 
 // The history of keys and each of their states are the same before a compaction and after it, from the members and from the archive
 // alone. What was deleted is written again, loses no newer write, and can be taken back.
-func TestHistoryAndUndelete(t *testing.T) {
+func TestHistoryAndUndeleteIntegration(t *testing.T) {
+	t.Parallel()
 	place := filepath.Join(t.TempDir(), "archive")
 	server := servertest.Start(t, "--archive", place)
 	c, ctx := client(t, server.Endpoint()), within(t)

@@ -6,8 +6,8 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// TestJoinAnEtcd checks that a member whose initial cluster lists an etcd refuses to start, and names the ways to move.
-func TestJoinAnEtcd(t *testing.T) {
+// TestJoinAnEtcdIntegration checks that a member whose initial cluster lists an etcd refuses to start, and names the ways to move.
+func TestJoinAnEtcdIntegration(t *testing.T) {
 	t.Parallel()
 	etcd := servertest.StartEtcd(t)
 	const own = "http://127.0.0.1:1"

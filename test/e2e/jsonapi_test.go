@@ -84,6 +84,7 @@ var gatewayPaths = strings.Fields(`
 
 // TestGatewayPaths checks that every path exists with every prefix.
 func TestGatewayPaths(t *testing.T) {
+	t.Parallel()
 	if len(gatewayPaths) != 51 {
 		t.Fatalf("%d paths, want etcd's 51", len(gatewayPaths))
 	}
@@ -106,6 +107,7 @@ func TestGatewayPaths(t *testing.T) {
 
 // TestGateway sends requests as curl, Patroni and APISIX do.
 func TestGateway(t *testing.T) {
+	t.Parallel()
 	m := membertest.StartOnDisk(t, settings())
 	at0 := m.ClientEndpoints()[0]
 	code, put := post(t, at0+"/v3/kv/put", `{"key":"`+b64("k")+`","value":"`+b64("v")+`","of the future":1}`)
@@ -159,6 +161,7 @@ func TestGateway(t *testing.T) {
 // TestGatewayWatch reads a watch as chunked JSON, and sends a second request over the same HTTP
 // request. Some HTTP/1.1 clients can do that.
 func TestGatewayWatch(t *testing.T) {
+	t.Parallel()
 	m := membertest.StartOnDisk(t, settings())
 	at0 := m.ClientEndpoints()[0]
 	body, ask := io.Pipe()
@@ -202,6 +205,7 @@ func TestGatewayWatch(t *testing.T) {
 
 // TestGatewayWebSocket checks a watch and a put over WebSockets, as a page in a browser uses them.
 func TestGatewayWebSocket(t *testing.T) {
+	t.Parallel()
 	m := membertest.StartOnDisk(t, settings())
 	at0 := strings.Replace(m.ClientEndpoints()[0], "http://", "ws://", 1)
 	ctx := within(t)
@@ -256,6 +260,7 @@ func TestGatewayWebSocket(t *testing.T) {
 // TestOrigins checks that pages cannot write unless the configuration allows their origin. Requests
 // without an Origin are always allowed.
 func TestOrigins(t *testing.T) {
+	t.Parallel()
 	c := settings()
 	c.CORS = []string{"https://good.example"}
 	m := membertest.StartOnDisk(t, c)
@@ -293,6 +298,7 @@ func TestOrigins(t *testing.T) {
 // requests look like same-origin requests. It must not write unless the member knows the name.
 // Requests without an Origin are always allowed.
 func TestRebinding(t *testing.T) {
+	t.Parallel()
 	put := `{"key":"` + b64("k") + `"}`
 	for _, x := range []struct {
 		what              string
@@ -335,6 +341,7 @@ func TestRebinding(t *testing.T) {
 
 // TestPorts checks separate ports for gRPC, HTTP and probes.
 func TestPorts(t *testing.T) {
+	t.Parallel()
 	free := func() url.URL { return url.URL{Scheme: "http", Host: servertest.FreeAddress(t)} }
 	c := settings()
 	c.ListenClientHTTPURLs = []url.URL{free()}
@@ -374,6 +381,7 @@ func TestPorts(t *testing.T) {
 
 // TestHostWhitelist checks that requests with an unknown host name are refused.
 func TestHostWhitelist(t *testing.T) {
+	t.Parallel()
 	c := settings()
 	c.HostWhitelist = []string{"good.example"}
 	m := membertest.StartOnDisk(t, c)

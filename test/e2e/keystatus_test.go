@@ -48,9 +48,10 @@ func findings(s *keyStatus, id string) (n int) {
 	return n
 }
 
-// TestKeyStatusLeadsTheWay encrypts a running cluster and rotates its key, by the steps that "key status" names. When it
+// TestKeyStatusLeadsTheWayIntegration encrypts a running cluster and rotates its key, by the steps that "key status" names. When it
 // calls the old key unneeded, all members start and the archive is restored without that key.
-func TestKeyStatusLeadsTheWay(t *testing.T) {
+func TestKeyStatusLeadsTheWayIntegration(t *testing.T) {
+	t.Parallel()
 	h := newHealing(t, 3)
 	place, recovery := filepath.Join(h.dir, "archive"), filepath.Join(h.dir, "recovery")
 	files := []string{filepath.Join(h.dir, "key0"), filepath.Join(h.dir, "key1"), filepath.Join(h.dir, "key2")}

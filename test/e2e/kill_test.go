@@ -3,9 +3,9 @@ package e2e
 import (
 	"context"
 	"math/rand/v2"
-	"os/exec"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -17,23 +17,25 @@ import (
 // TestKill checks I1: it repeatedly kills the binary under mixed load, and checks that all
 // acknowledged writes exist after the restart. HOLDFAST_KILLS is the number of kills.
 func TestKill(t *testing.T) {
+	t.Parallel()
 	kills := int(servertest.FromEnv(t, "HOLDFAST_KILLS", 20))
 	seed := servertest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 99))
 	l := servertest.NewLedger(seed, 6, 40)
 	s := servertest.Start(t)
 	for kill := range kills {
-		loadAndKill(t, s, l, time.Duration(50+rng.IntN(500))*time.Millisecond)
+		loadAndKill(t, s, l, 10+rng.IntN(500))
+		if t.Failed() {
+			return
+		}
 		if kill%3 == 2 {
-			killWhileStarting(t, s, time.Duration(rng.IntN(60))*time.Millisecond)
+			s.Launch()
+			killAfter(t, s, time.Duration(rng.IntN(60))*time.Millisecond)
 		}
 		s.Restart()
 		if err := l.Verify(within(t), client(t, s.Endpoint())); err != nil {
 			t.Fatalf("after kill %d: %v", kill+1, err)
 		}
-	}
-	if l.Writes() < 10*kills {
-		t.Errorf("only %d writes were acknowledged before %d kills", l.Writes(), kills)
 	}
 	t.Logf("%d writes were acknowledged, %d kills", l.Writes(), kills)
 	s.Stop()
@@ -41,6 +43,7 @@ func TestKill(t *testing.T) {
 
 // TestHashOfAKilledMember: "hashkv" reads only the store, so it warns until the member has applied its log.
 func TestHashOfAKilledMember(t *testing.T) {
+	t.Parallel()
 	s := servertest.Start(t)
 	if _, err := client(t, s.Endpoint()).Put(within(t), "key", "value"); err != nil {
 		t.Fatal(err)
@@ -56,11 +59,11 @@ func TestHashOfAKilledMember(t *testing.T) {
 	}
 }
 
-// loadAndKill runs all clients for a while, and kills the server meanwhile.
-func loadAndKill(t *testing.T, s *servertest.Server, l *servertest.Ledger, after time.Duration) {
+// loadAndKill runs all clients, and kills the server when this many more writes are acknowledged.
+func loadAndKill(t *testing.T, s *servertest.Server, l *servertest.Ledger, writes int) {
 	t.Helper()
+	writes += l.Writes()
 	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
 	var dying atomic.Bool
 	done := make(chan struct{})
 	go func() {
@@ -68,25 +71,22 @@ func loadAndKill(t *testing.T, s *servertest.Server, l *servertest.Ledger, after
 		l.Run(ctx, func() (*clientv3.Client, error) { return servertest.Connect(s.Endpoint()) },
 			func() bool { return !dying.Load() }, func(err error) { t.Error(err) })
 	}()
-	<-time.After(after)
-	dying.Store(true)
-	s.Kill()
-	// Clients that wait for an answer notice this at once. Clients that would retry are cancelled.
-	cancel()
-	<-done
-	if t.Failed() {
-		t.FailNow()
-	}
+	defer func() {
+		dying.Store(true)
+		s.Kill()
+		// Clients that wait for an answer notice this at once. Clients that would retry are cancelled.
+		cancel()
+		<-done
+	}()
+	waitFor(t, "acknowledged writes", func() bool { return l.Writes() >= writes || t.Failed() })
 }
 
-// killWhileStarting starts the server with the same directory, and kills it shortly afterwards.
-func killWhileStarting(t *testing.T, s *servertest.Server, after time.Duration) {
+// killAfter kills a running server after a delay, which selects a moment of its work.
+func killAfter(t *testing.T, s *servertest.Server, after time.Duration) {
 	t.Helper()
-	cmd := exec.Command(servertest.Binary(t), "serve", "--data-dir", s.DataDir(), "--listen-client-urls", s.Endpoint(), "--log-format", "json")
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
+	pid := s.Pid()
+	defer time.AfterFunc(after, func() { _ = syscall.Kill(pid, syscall.SIGKILL) }).Stop()
+	if err := s.Wait(waitTimeout); err == nil || !strings.Contains(err.Error(), "killed") {
+		t.Fatalf("the server has not ended by the kill: %v", err)
 	}
-	<-time.After(after)
-	_ = cmd.Process.Kill()
-	_ = cmd.Wait() // the error is that of the kill
 }

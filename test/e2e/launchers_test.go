@@ -17,7 +17,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -61,18 +60,19 @@ type launchedMember struct {
 	end    func(syscall.Signal)
 }
 
-// TestLaunchers runs the sequence of each tool with its settings: found a cluster, add members,
+// TestLaunchersIntegration runs the sequence of each tool with its settings: found a cluster, add members,
 // restart them, remove one and add it again. After each step every member has every write.
-func TestLaunchers(t *testing.T) {
+func TestLaunchersIntegration(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it runs five clusters")
 	}
-	servertest.Binary(t)
-	var group sync.WaitGroup // not t.Parallel, which runs one test per core: these mostly wait
 	for _, name := range []string{"kubeadm", "talos", "k0s", "operator", "hypershift"} {
-		group.Go(func() { t.Run(name, func(t *testing.T) { newLaunchedCluster(t, name).run() }) })
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			newLaunchedCluster(t, name).run()
+		})
 	}
-	group.Wait()
 }
 
 func (c *launchedCluster) run() {
@@ -211,21 +211,11 @@ func (c *launchedCluster) start(m *launchedMember, settings []string) {
 			cmd.Env = append(cmd.Env, s)
 		}
 	}
-	var log strings.Builder
-	cmd.Stdout, cmd.Stderr = &log, &log
-	servertest.Tie(cmd)
-	c.must(cmd.Start())
+	running := servertest.StartProgram(c.t, cmd)
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{c.scheme + "://" + m.vars["CLIENT"]}, TLS: c.tls, Logger: zap.NewNop()})
-	end := func(s syscall.Signal) { _ = cmd.Process.Signal(s); _ = cmd.Wait() }
-	c.t.Cleanup(func() {
-		end(syscall.SIGKILL)
-		if c.t.Failed() {
-			c.t.Logf("%s wrote:\n%s", m.vars["NAME"], &log)
-		}
-	})
 	c.must(err)
 	c.t.Cleanup(func() { _ = client.Close() })
-	m.client, m.end = client, end
+	m.client, m.end = client, func(s syscall.Signal) { _ = running.End(s) }
 }
 
 // listed returns the entry of a member in the cluster's list, or nil. A change whose answer was
@@ -313,7 +303,7 @@ func (c *launchedCluster) check(step string) {
 func (c *launchedCluster) recover() {
 	etcdctl, err := exec.LookPath("etcdctl")
 	if err != nil {
-		c.t.Skip("the recovery needs etcdctl")
+		c.t.Skip("the recovery needs etcdctl: apt install etcd-client")
 	}
 	m := c.members[0]
 	stream, err := m.client.Snapshot(within(c.t))

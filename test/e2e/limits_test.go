@@ -336,10 +336,10 @@ var limits = []struct {
 	}},
 }
 
-// TestLimits exceeds every limit of a running member. The client must get the error that
+// TestLimitsIntegration exceeds every limit of a running member. The client must get the error that
 // docs/limits.md describes, the member's memory must stay bounded, and a client with another
 // address must be served.
-func TestLimits(t *testing.T) {
+func TestLimitsIntegration(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, smallLimits...)
 	other, err := clientv3.New(clientv3.Config{Endpoints: []string{s.Endpoint()}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
@@ -32,6 +31,7 @@ const (
 // TestLockContention checks that calls of the Lock service and mutexes of clientv3 exclude each
 // other, and that all of them get the lock.
 func TestLockContention(t *testing.T) {
+	t.Parallel()
 	s := servertest.Start(t)
 	conn := dial(t, s)
 	c := client(t, s.Endpoint())
@@ -42,7 +42,9 @@ func TestLockContention(t *testing.T) {
 			t.Errorf("%d have the lock", n)
 		}
 		turns.Add(1)
-		<-time.After(time.Millisecond) // long enough for a second holder to be noticed
+		if _, err := c.Put(within(t), "inside", ""); err != nil { // a second holder has this time to enter
+			t.Error(err)
+		}
 		inside.Add(-1)
 	}
 	var group sync.WaitGroup
@@ -100,6 +102,7 @@ func keysOf(t testing.TB, c *clientv3.Client, prefix string, want int64) {
 // TestLockLeaves checks waiting callers. The key of a caller that gives up must be deleted. A
 // caller whose lease expires must get an error. The next one must still get the lock.
 func TestLockLeaves(t *testing.T) {
+	t.Parallel()
 	s := servertest.Start(t)
 	conn, c := dial(t, s), client(t, s.Endpoint())
 	holder := grant(t, c, 0, 600)
@@ -155,6 +158,7 @@ func TestLockLeaves(t *testing.T) {
 
 // TestLockWords checks that errors have etcd's texts.
 func TestLockWords(t *testing.T) {
+	t.Parallel()
 	s := servertest.Start(t)
 	conn, c := dial(t, s), client(t, s.Endpoint())
 	lease := int64(grant(t, c, 0, 600))
@@ -202,6 +206,7 @@ func TestLockWords(t *testing.T) {
 // that it can proclaim and resign. Observers must receive each of its values, also after a
 // compaction, and then the next leader.
 func TestElection(t *testing.T) {
+	t.Parallel()
 	s := servertest.Start(t)
 	conn, c := dial(t, s), client(t, s.Endpoint())
 	ctx, cancel := context.WithCancel(within(t))
@@ -299,6 +304,7 @@ func TestElection(t *testing.T) {
 
 // TestElectionLeaseEnds checks that a candidate whose lease expires while it waits is not elected.
 func TestElectionLeaseEnds(t *testing.T) {
+	t.Parallel()
 	s := servertest.Start(t)
 	conn, c := dial(t, s), client(t, s.Endpoint())
 	if _, err := invoke(within(t), conn, campaignMethod, 1, "e", 2, int64(grant(t, c, 0, 600)), 3, "leads"); err != nil {

@@ -1,6 +1,9 @@
 // Package e2e tests whole members from outside: the binary, a member that is embedded in another
 // program, and files for users such as the documentation and the packaging. Tests that need
 // unexported parts of a member are in internal/daemon.
+//
+// Tests run in parallel, each with its own ports and directories. The exceptions load the whole
+// machine, set environment variables, or need a closed socket that no starting process has a copy of.
 package e2e
 
 import (

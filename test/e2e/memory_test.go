@@ -172,9 +172,9 @@ func (g abusiveClient) lists(n int, r *pb.RangeRequest) {
 	})
 }
 
-// TestSmallMemory: a member that knows that it has 512 MiB stays below that, whatever requests it gets.
+// TestSmallMemoryIntegration: a member that knows that it has 512 MiB stays below that, whatever requests it gets.
 // With MEMORY_LISTS=1 it also serves answerLoads, for which the test needs some gigabytes.
-func TestSmallMemory(t *testing.T) {
+func TestSmallMemoryIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it takes several seconds")
 	}

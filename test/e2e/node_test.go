@@ -9,14 +9,14 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// TestNode runs all calls of the npm package etcd3, which uses grpc-js, and checks the answers
+// TestNodeIntegration runs all calls of the npm package etcd3, which uses grpc-js, and checks the answers
 // against its documentation.
-func TestNode(t *testing.T) {
+func TestNodeIntegration(t *testing.T) {
 	if _, err := exec.LookPath("node"); err != nil {
-		t.Skip("this needs Node")
+		t.Skip("it needs Node: apt install nodejs npm")
 	}
 	if _, err := os.Stat("testdata/node/node_modules/etcd3"); err != nil {
-		t.Skip("this needs the npm package etcd3, which scripts/test.sh installs")
+		t.Skip("it needs the npm package etcd3: npm install --prefix test/e2e/testdata/node --no-package-lock")
 	}
 	t.Parallel()
 	s := servertest.Start(t)

@@ -275,9 +275,9 @@ func (r disasterRow) compare(t *testing.T, v doctor.Verdict) {
 	}
 }
 
-// TestDisasterPage brings a cluster with passwords into each situation of docs/operations/disaster.md. Status, doctor and the
+// TestDisasterPageIntegration brings a cluster with passwords into each situation of docs/operations/disaster.md. Status, doctor and the
 // console must agree with each other and with the page, and following their advice must help.
-func TestDisasterPage(t *testing.T) {
+func TestDisasterPageIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
@@ -361,8 +361,8 @@ func TestDisasterPage(t *testing.T) {
 	}
 }
 
-// TestSurvivor: with every kind of authentication, the three tools work from a member without a quorum, also after its restart.
-func TestSurvivor(t *testing.T) {
+// TestSurvivorIntegration: with every kind of authentication, the three tools work from a member without a quorum, also after its restart.
+func TestSurvivorIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
@@ -372,8 +372,6 @@ func TestSurvivor(t *testing.T) {
 	cert, key := root.Write(t, dir, "root")
 	trusted := servertest.WriteFile(t, dir, "ca.crt", ca.PEM)
 	signing := servertest.WriteFile(t, dir, "jwt.key", []byte(strings.Repeat("k", 64)))
-	var running sync.WaitGroup
-	defer running.Wait()
 	for kind, change := range map[string]func(*outage, *daemon.Config){
 		"none": nil, "simple": nil,
 		"jwt": func(_ *outage, c *daemon.Config) { c.AuthToken = "jwt,sign-method=HS256,priv-key=" + signing },
@@ -382,35 +380,34 @@ func TestSurvivor(t *testing.T) {
 			o.tls, o.flags = ca.Client(root), []string{"--cacert=" + trusted, "--cert=" + cert, "--key=" + key}
 		},
 	} {
-		running.Go(func() { // they mostly wait, so more of them may run at a time than t.Parallel allows
-			t.Run(kind, func(t *testing.T) {
-				o := newOutage(t, 2, change)
-				if password, users := map[string]string{"simple": "secret", "jwt": "secret", "certificates": ""}[kind]; users {
-					o.enableUsers(password)
-				}
-				o.serves()
-				o.stop(1)
-				waitFor(t, "the survivor to give up its leader", func() bool { return o.ask("status").Verdict.AgeSeconds > 0 })
-				a := o.agree(doctor.Unavailable, "no-quorum")
-				if !strings.Contains(a.Verdict.Source, "It has had no leader for") || a.Members[0].Role != "no leader" || a.Members[1].Silent == "" {
-					t.Errorf("the survivor says %+v", a)
-				}
-				if kind == "certificates" && !strings.Contains(a.Facts[4].Text, "(client certificate of m1)") {
-					t.Errorf("the facts are %v", a.Facts)
-				}
-				o.stop(0)
-				o.start(0)
-				if a = o.agree(doctor.Unavailable, "no-quorum"); !strings.Contains(a.Verdict.Source, "no leader since it started") {
-					t.Errorf("after its restart the survivor says %q", a.Verdict.Source)
-				}
-			})
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			o := newOutage(t, 2, change)
+			if password, users := map[string]string{"simple": "secret", "jwt": "secret", "certificates": ""}[kind]; users {
+				o.enableUsers(password)
+			}
+			o.serves()
+			o.stop(1)
+			waitFor(t, "the survivor to give up its leader", func() bool { return o.ask("status").Verdict.AgeSeconds > 0 })
+			a := o.agree(doctor.Unavailable, "no-quorum")
+			if !strings.Contains(a.Verdict.Source, "It has had no leader for") || a.Members[0].Role != "no leader" || a.Members[1].Silent == "" {
+				t.Errorf("the survivor says %+v", a)
+			}
+			if kind == "certificates" && !strings.Contains(a.Facts[4].Text, "(client certificate of m1)") {
+				t.Errorf("the facts are %v", a.Facts)
+			}
+			o.stop(0)
+			o.start(0)
+			if a = o.agree(doctor.Unavailable, "no-quorum"); !strings.Contains(a.Verdict.Source, "no leader since it started") {
+				t.Errorf("after its restart the survivor says %q", a.Verdict.Source)
+			}
 		})
 	}
 }
 
-// TestPasswordWithoutQuorum: the check of a password without a quorum is for root only, opens only the overview, ends with the
+// TestPasswordWithoutQuorumIntegration: the check of a password without a quorum is for root only, opens only the overview, ends with the
 // outage, and is audited afterwards.
-func TestPasswordWithoutQuorum(t *testing.T) {
+func TestPasswordWithoutQuorumIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}

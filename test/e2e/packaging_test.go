@@ -35,6 +35,7 @@ func accepted(t *testing.T, what string, args []string) {
 
 // TestCompose checks that the server accepts the settings in the compose file.
 func TestCompose(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile(filepath.Join(repository, "packaging/compose.yaml"))
 	if err != nil {
 		t.Fatal(err)
@@ -57,6 +58,7 @@ func TestCompose(t *testing.T) {
 // TestStatefulSet checks that the server accepts the settings in the StatefulSet for each of its
 // pods.
 func TestStatefulSet(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile(filepath.Join(repository, "packaging/kubernetes/statefulset.yaml"))
 	if err != nil {
 		t.Fatal(err)
@@ -125,6 +127,7 @@ func TestStatefulSet(t *testing.T) {
 
 // TestUnit checks the environment variables of the systemd unit, and the command of the image.
 func TestUnit(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile(filepath.Join(repository, "packaging/holdfast.service"))
 	if err != nil {
 		t.Fatal(err)
@@ -174,6 +177,7 @@ func TestUnit(t *testing.T) {
 // TestReleaseVersion checks that the release script, the chart, the changelog and the manual have
 // the version of the source.
 func TestReleaseVersion(t *testing.T) {
+	t.Parallel()
 	tag := server.EtcdVersion + "-holdfast." + server.Version
 	cmd := exec.Command(filepath.Join(repository, "scripts/release.sh"), "tag")
 	cmd.Env = append(os.Environ(), "VERSION="+server.Version+"+0123abc")

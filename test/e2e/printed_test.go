@@ -3,7 +3,6 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/url"
 	"os"
 	"os/exec"
@@ -13,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/internal/testkit/launch"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -39,10 +39,10 @@ func (w *commandRunner) types(line string) string {
 	return string(out)
 }
 
-// TestPrintedCommands checks that the commands that holdfast prints work without changes, even if
+// TestPrintedCommandsIntegration checks that the commands that holdfast prints work without changes, even if
 // the member requires client certificates and the paths have spaces and quotes.
-func TestPrintedCommands(t *testing.T) {
-	t.Parallel() // it mostly waits: a member must be connected for 5 s before it is promoted
+func TestPrintedCommandsIntegration(t *testing.T) {
+	t.Parallel()
 	w := &commandRunner{t: t, dir: filepath.Join(t.TempDir(), "it's two words"), bin: t.TempDir()}
 	if err := os.Mkdir(w.dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -117,19 +117,7 @@ func TestPrintedCommands(t *testing.T) {
 // serve starts a member with a printed command. It runs until the test ends.
 func (w *commandRunner) serve(line string, env ...string) {
 	w.t.Helper()
-	cmd := w.command(line, env...)
-	var out strings.Builder
-	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := cmd.Start(); err != nil {
-		w.t.Fatal(err)
-	}
-	w.t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-		if w.t.Failed() {
-			w.t.Logf("%s\nwrote:\n%s", line, out.String())
-		}
-	})
+	servertest.StartProgram(w.t, w.command(line, env...))
 }
 
 // addressBeside returns a peer URL for a new member, or "" if the client port that corresponds to
@@ -148,10 +136,11 @@ func (w *commandRunner) addressBeside(client, peer string) string {
 		return n
 	}
 	address := "https://" + servertest.FreeAddress(w.t)
-	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port(address)+port(client)-port(peer)))
-	if err != nil {
+	n := port(address) + port(client) - port(peer)
+	beside := fmt.Sprint("127.0.0.1:", n)
+	if n < 11_000 || n > 31_000 || !launch.Claim(beside) { // higher ports are those of outgoing connections
 		return ""
 	}
-	_ = l.Close()
+	w.t.Cleanup(func() { launch.Release(beside) })
 	return address
 }

@@ -12,9 +12,10 @@ import (
 // documentation. It also checks its leases and locks: they have a TTL, can be refreshed and
 // released, wait for another holder, and end with a dead one.
 func TestPython(t *testing.T) {
+	t.Parallel()
 	const python = "/usr/bin/python3"
-	if words, err := exec.Command(python, "-c", "import etcd3").CombinedOutput(); err != nil {
-		t.Skipf("this needs %s with the package etcd3 (Debian: apt install python3-etcd3): %v\n%s", python, err, words)
+	if exec.Command(python, "-c", "import etcd3").Run() != nil {
+		t.Skip(needsClients)
 	}
 	for _, script := range []string{"testdata/calls.py", "testdata/leases.py"} {
 		t.Run(script, func(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 // TestGoesOnOverQuota checks that above the quota, writes that need space are refused for all
 // clients. Reads, deletions, compactions and revocations must still work.
 func TestGoesOnOverQuota(t *testing.T) {
+	t.Parallel()
 	c := settings()
 	c.QuotaBackendBytes = 64 << 10
 	m := membertest.StartOnDisk(t, c)
@@ -83,6 +84,7 @@ func TestGoesOnOverQuota(t *testing.T) {
 // that the stored data never exceeds it. It also checks the metrics, which have etcd's names and
 // types.
 func TestQuotaCountsTheRequest(t *testing.T) {
+	t.Parallel()
 	c := settings()
 	c.QuotaBackendBytes = 2 << 20
 	m := membertest.StartOnDisk(t, c)

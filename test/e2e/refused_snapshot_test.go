@@ -14,6 +14,7 @@ import (
 // TestRefusedSnapshotOverJSON checks that a snapshot request without permission gets the same error
 // as in etcd.
 func TestRefusedSnapshotOverJSON(t *testing.T) {
+	t.Parallel()
 	server := servertest.Start(t, "--bcrypt-cost=4")
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()

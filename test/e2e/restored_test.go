@@ -12,7 +12,8 @@ import (
 
 // The command that restore prints gives the next member the same state, although the archive has grown. A member with another state
 // stops before it serves, even with the same token.
-func TestRestoredMembersAgree(t *testing.T) {
+func TestRestoredMembersAgreeIntegration(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	place := filepath.Join(dir, "archive")
 	source := servertest.Start(t, "--archive", place)
@@ -64,7 +65,8 @@ func TestRestoredMembersAgree(t *testing.T) {
 }
 
 // A member that is forced into a new cluster leaves the line of the old one alone.
-func TestForcedMemberBeginsLine(t *testing.T) {
+func TestForcedMemberBeginsLineIntegration(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	place := filepath.Join(dir, "archive")
 	for i, flags := range [][]string{nil, {"--force-new-cluster"}} {

@@ -20,7 +20,7 @@ import (
 type objectStore struct {
 	t                     *testing.T
 	program, dir, address string
-	process               *exec.Cmd
+	process               *servertest.Program
 }
 
 func newObjectStore(t *testing.T) *objectStore {
@@ -35,7 +35,6 @@ func newObjectStore(t *testing.T) *objectStore {
 		t.Fatal(err)
 	}
 	s.begin("test-secret")
-	t.Cleanup(s.end)
 	return s
 }
 
@@ -44,47 +43,28 @@ func (s *objectStore) place() string {
 }
 
 func (s *objectStore) begin(secret string) {
-	s.process = exec.Command(s.program, "--port", s.address, "posix", s.dir)
-	s.process.Env = append(os.Environ(), "ROOT_ACCESS_KEY=test", "ROOT_SECRET_KEY="+secret)
-	servertest.Tie(s.process)
-	if err := s.process.Start(); err != nil {
-		s.t.Fatal(err)
-	}
+	cmd := exec.Command(s.program, "--port", s.address, "posix", s.dir)
+	cmd.Env = append(os.Environ(), "ROOT_ACCESS_KEY=test", "ROOT_SECRET_KEY="+secret)
+	s.process = servertest.StartProgram(s.t, cmd)
 }
 
-func (s *objectStore) end() {
-	_ = s.process.Process.Kill()
-	_ = s.process.Wait()
-}
+func (s *objectStore) end() { s.process.Kill() }
 
 // A cluster's archive is in a store that speaks S3. The store goes away for so long that the leader writes to its spool. Then the
 // leader is killed and the cluster compacts. When everything is back, the bucket alone tells each change that was acknowledged.
-func TestArchiveInBucket(t *testing.T) {
+func TestArchiveInBucketIntegration(t *testing.T) {
 	store := newObjectStore(t)
 	place := store.place()
-	var members []*servertest.Server
-	var endpoints, initial []string
-	var described []servertest.Member
-	for i := range 3 {
-		name := fmt.Sprint("m", i)
-		m := servertest.Member{Name: name, DataDir: filepath.Join(t.TempDir(), name), Client: "http://" + servertest.FreeAddress(t), Peer: "http://" + servertest.FreeAddress(t)}
-		described, endpoints, initial = append(described, m), append(endpoints, m.Client), append(initial, name+"="+m.Peer)
-	}
-	for _, m := range described {
-		m.Flags = []string{"--archive", place, "--initial-advertise-peer-urls", m.Peer, "--initial-cluster", strings.Join(initial, ",")}
-		members = append(members, servertest.NewMember(t, m))
-		members[len(members)-1].Launch()
+	members := servertest.StartCluster(t, servertest.Members(t, 3, "--archive", place))
+	var endpoints []string
+	for _, m := range members {
+		endpoints = append(endpoints, m.Endpoint())
 	}
 	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	for _, m := range members {
-		if err := m.Ready(); err != nil {
-			t.Fatal(err)
-		}
-	}
 	run := func(args ...string) servertest.Result { return servertest.Run(t, "", args...) }
 
 	states := map[int64]string{} // by revision

@@ -50,6 +50,7 @@ func forbidNetlink() error {
 // a warning that its generated certificate lacks them, and how to fix that. When it is started
 // outside of the sandbox, it must replace the certificate. The sandbox is a separate process.
 func TestSandbox(t *testing.T) {
+	t.Parallel()
 	dir := os.Getenv("TEST_SANDBOX")
 	if dir == "" {
 		dir = filepath.Join(t.TempDir(), "data")

@@ -227,8 +227,9 @@ func (c *secretCluster) hold(files clientv3.SecureConfig, address string) (close
 	return ended.Load
 }
 
-// TestChangeOfSecret changes the secret under load, with the commands, and copies each edit to one member at a time.
-func TestChangeOfSecret(t *testing.T) {
+// TestChangeOfSecretIntegration changes the secret under load, with the commands, and copies each edit to one member at a time.
+func TestChangeOfSecretIntegration(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it takes several seconds")
 	}
@@ -286,9 +287,9 @@ func (c *secretCluster) retired() (n int) {
 	return n
 }
 
-// TestDroppedSecretLosesNoRequest closes the connections between members while commands are on their way, as often as
+// TestDroppedSecretLosesNoRequestIntegration closes the connections between members while commands are on their way, as often as
 // HOLDFAST_SECRET_CHANGES says.
-func TestDroppedSecretLosesNoRequest(t *testing.T) {
+func TestDroppedSecretLosesNoRequestIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it takes several seconds")
 	}
@@ -375,13 +376,15 @@ func (c *secretCluster) moveToList(l *secretLoad) {
 	}
 }
 
-// TestMoveToSecret follows the manual's steps for clusters without a secret, under load. The cluster without TLS then
+// TestMoveToSecretIntegration follows the manual's steps for clusters without a secret, under load. The cluster without TLS then
 // moves on to --peers.
-func TestMoveToSecret(t *testing.T) {
+func TestMoveToSecretIntegration(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it restarts members many times")
 	}
 	t.Run("from certificates", func(t *testing.T) {
+		t.Parallel()
 		c := newSecretCluster(t, 3)
 		ca := servertest.NewAuthority(t)
 		cert, key := ca.Issue(servertest.Leaf{Name: "member", Hosts: []string{"127.0.0.1"}}).Write(t, c.dir, "member")
@@ -401,6 +404,7 @@ func TestMoveToSecret(t *testing.T) {
 		mustPrint(t, c.run("get", "k", "--cert="+cert, "--key="+key), 1, "refuses this client's certificate")
 	})
 	t.Run("from no TLS", func(t *testing.T) {
+		t.Parallel()
 		c := newSecretCluster(t, 3)
 		old := c.startPlain()
 		c.roll(old, "http", withSecret, "--listen-client-urls=http://CLIENT,https://CLIENT", "--listen-peer-urls=http://PEER,https://PEER")
@@ -419,6 +423,7 @@ func TestMoveToSecret(t *testing.T) {
 		c.moveToList(renewed)
 	})
 	t.Run("from generated certificates", func(t *testing.T) {
+		t.Parallel()
 		c := newSecretCluster(t, 3)
 		c.start("https", "--auto-tls", "--peer-auto-tls")
 		l := c.load(c.connect(clientv3.SecureConfig{InsecureSkipVerify: true}))

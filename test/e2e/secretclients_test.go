@@ -52,6 +52,7 @@ func mustHave(t *testing.T, what, text, part string) {
 
 // TestClientsOfSecret checks who gets into a member that has only a secret, and with which programs.
 func TestClientsOfSecret(t *testing.T) {
+	t.Parallel()
 	c := newSecretCluster(t, 1)
 	c.start("https", withSecret)
 	at := c.clients[0]
@@ -89,7 +90,7 @@ assert c.get("/app/k")[0] == b"blue"`, at, app.Cacert, app.Cert, app.Key},
 			cmd.Env = []string{}
 			words, err := cmd.CombinedOutput()
 			if _, missing := exec.LookPath(line[0]); missing != nil || strings.Contains(string(words), "No module named") {
-				t.Skipf("it is not installed: %v %s", err, words)
+				t.Skip(needsClients)
 			}
 			if err != nil {
 				t.Errorf("%v\n%s", err, words)
@@ -133,8 +134,9 @@ assert c.get("/app/k")[0] == b"blue"`, at, app.Cacert, app.Cert, app.Key},
 	mustHave(t, "issued after the revocation", c.fetch(third, at, "/version", ""), "etcdserver")
 }
 
-// TestSecretWithoutClientCertificates checks that commands are still root where clients need no certificate.
-func TestSecretWithoutClientCertificates(t *testing.T) {
+// TestSecretWithoutClientCertificatesIntegration checks that commands are still root where clients need no certificate.
+func TestSecretWithoutClientCertificatesIntegration(t *testing.T) {
+	t.Parallel()
 	c := newSecretCluster(t, 1)
 	c.start("https", withSecret, "--client-cert-auth=false")
 	bare := c.connect(clientv3.SecureConfig{Cacert: c.issue("app", "app").Cacert})
@@ -148,8 +150,9 @@ func TestSecretWithoutClientCertificates(t *testing.T) {
 	mustPrint(t, c.run("get", "k"), 0, "v")
 }
 
-// TestUsersByURI checks every path on which a certificate names a user.
-func TestUsersByURI(t *testing.T) {
+// TestUsersByURIIntegration checks every path on which a certificate names a user.
+func TestUsersByURIIntegration(t *testing.T) {
+	t.Parallel()
 	const id = "spiffe://example.org/app"
 	c := newSecretCluster(t, 1)
 	ca := servertest.NewAuthority(t)
@@ -175,11 +178,7 @@ func TestUsersByURI(t *testing.T) {
 
 	// The clients of a proxy do not become the user of its certificate.
 	own, listen := with("proxy", servertest.Leaf{URIs: []string{id}}), servertest.FreeAddress(t)
-	proxy := command(t, servertest.Binary(t), nil, "grpc-proxy", "start", "--listen-addr="+listen, "--endpoints="+at, "--cacert="+trusted, "--cert="+own.Cert, "--key="+own.Key)
-	if err := proxy.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _, _ = proxy.Process.Kill(), proxy.Wait() }()
+	servertest.StartProgram(t, command(t, servertest.Binary(t), nil, "grpc-proxy", "start", "--listen-addr="+listen, "--endpoints="+at, "--cacert="+trusted, "--cert="+own.Cert, "--key="+own.Key))
 	through := c.connect(clientv3.SecureConfig{InsecureTransport: true}, listen)
 	if _, err := through.Put(servertest.Within(t), "/app/k", "v"); err != rpctypes.ErrUserEmpty {
 		t.Errorf("a put through the proxy: %v", err)

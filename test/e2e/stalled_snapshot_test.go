@@ -13,9 +13,10 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// TestStalledSnapshotGoes checks that the temporary file of a snapshot is removed if the client
+// TestStalledSnapshotGoesIntegration checks that the temporary file of a snapshot is removed if the client
 // does not read it within the time limit.
-func TestStalledSnapshotGoes(t *testing.T) {
+func TestStalledSnapshotGoesIntegration(t *testing.T) {
+	t.Parallel()
 	server := servertest.Start(t, "--view-max-age=1s")
 	client := connectAs(t, server.Endpoint(), "", "")
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

@@ -61,7 +61,7 @@ func command(t *testing.T, program string, env []string, args ...string) *exec.C
 func serveOnce(t *testing.T, flags ...string) servertest.Result {
 	t.Helper()
 	address := "http://" + servertest.FreeAddress(t)
-	args := append([]string{"serve", "--listen-client-urls", address, "--log-format", "json"}, flags...)
+	args := append([]string{"serve", "--listen-client-urls", address, "--listen-peer-urls", "http://" + servertest.FreeAddress(t), "--log-format", "json"}, flags...)
 	cmd := command(t, servertest.Binary(t), nil, args...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
@@ -85,6 +85,7 @@ func newestSegment(t *testing.T, dataDir string) string {
 // TestSignals checks that SIGTERM and SIGINT end the server quickly with exit code 0, and that its
 // port is free afterwards.
 func TestSignals(t *testing.T) {
+	t.Parallel()
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
 		t.Run(sig.String(), func(t *testing.T) {
 			s := startServer(t)
@@ -116,6 +117,7 @@ func TestSignals(t *testing.T) {
 // TestLogLines checks that every log line is a JSON object with level, ts, caller and msg, and that
 // normal operation logs no errors.
 func TestLogLines(t *testing.T) {
+	t.Parallel()
 	s := startServer(t, "--warning-unary-request-duration=1ns")
 	c := client(t, s.Endpoint())
 	put, err := c.Put(within(t), "a", "1")
@@ -156,8 +158,9 @@ func TestLogLines(t *testing.T) {
 
 // TestConsole checks that the console output says where the data is and how to connect.
 func TestConsole(t *testing.T) {
+	t.Parallel()
 	dir, address := filepath.Join(t.TempDir(), "d"), "http://"+servertest.FreeAddress(t)
-	stderr := serveUntilReady(t, command(t, servertest.Binary(t), nil, "--data-dir", dir, "--listen-client-urls", address, "--log-format", "console"), address)
+	stderr := serveUntilReady(t, command(t, servertest.Binary(t), nil, "--data-dir", dir, "--listen-client-urls", address, "--listen-peer-urls", "http://"+servertest.FreeAddress(t), "--log-format", "console"), address)
 	for _, part := range []string{dir, address, "Serving clients at", "holdfast put --endpoints=" + address} {
 		if !strings.Contains(stderr, part) {
 			t.Errorf("it did not say %q:\n%s", part, stderr)
@@ -200,9 +203,11 @@ func serveUntilReady(t *testing.T, cmd *exec.Cmd, address string) string {
 // TestEnvironment checks that the server reads HOLDFAST_ and ETCD_ variables, and needs neither
 // HOME nor TMPDIR.
 func TestEnvironment(t *testing.T) {
+	t.Parallel()
 	for _, prefix := range []string{"HOLDFAST_", "ETCD_"} {
 		dir, address := filepath.Join(t.TempDir(), "d"), "http://"+servertest.FreeAddress(t)
-		env := []string{prefix + "DATA_DIR=" + dir, prefix + "LISTEN_CLIENT_URLS=" + address, prefix + "ADVERTISE_CLIENT_URLS=" + address}
+		env := []string{prefix + "DATA_DIR=" + dir, prefix + "LISTEN_CLIENT_URLS=" + address, prefix + "ADVERTISE_CLIENT_URLS=" + address,
+			prefix + "LISTEN_PEER_URLS=http://" + servertest.FreeAddress(t)}
 		serveUntilReady(t, command(t, servertest.Binary(t), env), address)
 		if _, err := os.Stat(filepath.Join(dir, "FORMAT")); err != nil {
 			t.Errorf("%sDATA_DIR: %v", prefix, err)
@@ -213,6 +218,7 @@ func TestEnvironment(t *testing.T) {
 // TestNames checks the names of the binary. As etcd, it is a server that prints etcd's version and
 // uses etcd's default directory. As etcdctl, it is the client.
 func TestNames(t *testing.T) {
+	t.Parallel()
 	bin := t.TempDir()
 	for _, name := range []string{"etcd", "etcdctl"} {
 		if err := os.Symlink(servertest.Binary(t), filepath.Join(bin, name)); err != nil {
@@ -224,7 +230,7 @@ func TestNames(t *testing.T) {
 		t.Errorf("etcd --version: %v\n%s", err, out)
 	}
 	address := "http://" + servertest.FreeAddress(t)
-	etcd := command(t, filepath.Join(bin, "etcd"), nil, "--listen-client-urls", address, "--advertise-client-urls", address)
+	etcd := command(t, filepath.Join(bin, "etcd"), nil, "--listen-client-urls", address, "--advertise-client-urls", address, "--listen-peer-urls", "http://"+servertest.FreeAddress(t))
 	output := serveUntilReady(t, etcd, address)
 	if _, err := os.Stat(filepath.Join(etcd.Dir, "default.etcd", "member", "FORMAT")); err != nil {
 		t.Errorf("the directory of a server called etcd: %v", err)
@@ -244,6 +250,7 @@ func TestNames(t *testing.T) {
 // TestRefusals checks that the server refuses data directories that it must not open, explains why,
 // and does not change them.
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	s := startServer(t)
 	if _, err := client(t, s.Endpoint()).Put(within(t), "a", "1"); err != nil {
 		t.Fatal(err)
@@ -304,6 +311,7 @@ func TestRefusals(t *testing.T) {
 // TestOldLog checks that an older copy of the log next to a newer store is refused (I6), and that
 // inspect reports which of the two is older.
 func TestOldLog(t *testing.T) {
+	t.Parallel()
 	s := startServer(t)
 	put := func(key string) {
 		t.Helper()
@@ -342,6 +350,7 @@ func edit(file, was, will string) error {
 // accepted. If others can access the directory, the server logs a warning, or refuses to start with
 // --strict-permissions. Others must not be able to access new files and directories.
 func TestDirectories(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "d")
 	if err := os.MkdirAll(filepath.Join(dir, "lost+found"), 0o700); err != nil {
 		t.Fatal(err)

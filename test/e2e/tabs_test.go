@@ -16,17 +16,17 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// How TestTabs loads the member.
+// How TestTabsIntegration loads the member.
 const (
 	tabs       = 10
 	tabWriters = 32
 	tabPuts    = 2000 // a second, of all writers together
 )
 
-// TestTabs measures what ten browsers cost other clients that show live changes of all keys, or the
+// TestTabsIntegration measures what ten browsers cost other clients that show live changes of all keys, or the
 // load: the 99th percentile of puts and the member's processor time, in turns with and without them.
 // TABS_SECONDS is the length of each turn; the ordinary tests only see that everything is served.
-func TestTabs(t *testing.T) {
+func TestTabsIntegration(t *testing.T) {
 	turn := time.Duration(servertest.FromEnv(t, "TABS_SECONDS", 1)) * time.Second
 	s := servertest.Start(t, "--console=write")
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{s.Endpoint()}})

@@ -9,9 +9,10 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// TestTerminal checks that commands at a terminal ask before they do something irreversible, and
+// TestTerminalIntegration checks that commands at a terminal ask before they do something irreversible, and
 // say what they wait for. Scripts must never be asked.
-func TestTerminal(t *testing.T) {
+func TestTerminalIntegration(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("script"); err != nil {
 		t.Skip("no program makes a terminal here: ", err)
 	}

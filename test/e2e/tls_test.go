@@ -65,6 +65,7 @@ func (w tlsFixture) settings(schemes ...string) daemon.Config {
 // TestTLSClients checks that clientv3 can connect with a valid certificate, and not with any
 // invalid one.
 func TestTLSClients(t *testing.T) {
+	t.Parallel()
 	w := newTLSFixture(t)
 	good, revoked := w.ca.Issue(servertest.Leaf{Name: "good"}), w.ca.Issue(servertest.Leaf{Name: "revoked"})
 	c := w.settings("https")
@@ -104,6 +105,7 @@ func TestTLSClients(t *testing.T) {
 // TestTLSReload checks that new connections get a new certificate, and that existing connections
 // stay open.
 func TestTLSReload(t *testing.T) {
+	t.Parallel()
 	w := newTLSFixture(t)
 	m := start(t, w.settings("https"), daemon.Options{})
 	endpoint := m.ClientEndpoints()[0]
@@ -143,6 +145,7 @@ func TestTLSReload(t *testing.T) {
 // TestBothSchemes checks that http and https URLs can share an address, and that unix and unixs
 // URLs can too.
 func TestBothSchemes(t *testing.T) {
+	t.Parallel()
 	w := newTLSFixture(t)
 	c := w.settings("http", "https")
 	socket := filepath.Join(t.TempDir(), socketName)
@@ -197,6 +200,7 @@ func TestKilledSocketIsReplaced(t *testing.T) {
 // TestBadCertificateTouchesNothing checks that an unusable certificate is reported before the data
 // directory is created.
 func TestBadCertificateTouchesNothing(t *testing.T) {
+	t.Parallel()
 	w := newTLSFixture(t)
 	c := w.settings("https")
 	c.KeyFile = w.caFile
@@ -211,13 +215,16 @@ func TestBadCertificateTouchesNothing(t *testing.T) {
 	}
 }
 
+// needsClients is the reason for skipping a test with a client of Debian.
+const needsClients = "it needs other clients: apt install curl etcd-client python3-etcd3"
+
 // program runs a program without this process's environment and returns its output. It skips the
 // test if the program is not installed.
 func program(t testing.TB, name string, args ...string) (string, error) {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	if err != nil {
-		t.Skipf("%s is not installed", name)
+		t.Skip(needsClients)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
@@ -230,6 +237,7 @@ func program(t testing.TB, name string, args ...string) (string, error) {
 // TestTLSPrograms checks that holdfast's commands, etcdctl, curl and python3-etcd3 can connect to
 // the binary over TLS, with and without a client certificate. The server must not log errors.
 func TestTLSPrograms(t *testing.T) {
+	t.Parallel()
 	w := newTLSFixture(t)
 	pair := w.ca.Issue(servertest.Leaf{Name: "alice"})
 	clientCert, clientKey := pair.Write(t, w.dir, "alice")
@@ -297,7 +305,7 @@ print(c.get('p')[0].decode())
 			})
 			t.Run("python3-etcd3", func(t *testing.T) {
 				if _, err := os.Stat("/usr/lib/python3/dist-packages/etcd3"); err != nil {
-					t.Skip("python3-etcd3 is not installed")
+					t.Skip(needsClients)
 				}
 				u, _ := url.Parse(s.Endpoint())
 				out, err := program(t, "/usr/bin/python3", "-c", script, u.Hostname(), u.Port(), w.caFile, cert, key)
@@ -331,6 +339,7 @@ print(c.get('p')[0].decode())
 // TestAutoTLS checks the generated certificate: the server logs the file that clients have to
 // trust, a restart does not replace it, and other users cannot read the key.
 func TestAutoTLS(t *testing.T) {
+	t.Parallel()
 	s := servertest.StartTLS(t, &tls.Config{InsecureSkipVerify: true}, "--auto-tls", "--self-signed-cert-validity=3")
 	dir := filepath.Join(s.DataDir(), "fixtures", "client")
 	ca := filepath.Join(dir, "cert.pem")

@@ -11,6 +11,7 @@ import (
 // TestTLSRefusal checks that a command that cannot agree with a member about TLS fails at once and
 // names the missing setting.
 func TestTLSRefusal(t *testing.T) {
+	t.Parallel()
 	w := newTLSFixture(t)
 	mutual := w.settings("https")
 	mutual.ClientCertAuth, mutual.TrustedCAFile = true, w.caFile

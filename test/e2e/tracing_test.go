@@ -62,6 +62,7 @@ func collectSpans(t *testing.T) (s *spans, address string) {
 // with a rate of 0 only those that belong to a sampled trace. Without the flag, there are no spans.
 // An unreachable collector must not affect calls.
 func TestTracing(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name       string
 		on, away   bool
@@ -102,6 +103,7 @@ func TestTracing(t *testing.T) {
 // headers name, and that its calls have child spans. It includes a failed call, a watch whose
 // client has disconnected, and an unknown path, which must not appear in a span's name.
 func TestGatewayTracing(t *testing.T) {
+	t.Parallel()
 	s, address := collectSpans(t)
 	settings := settings()
 	settings.EnableDistributedTracing, settings.TracingAddress = true, address

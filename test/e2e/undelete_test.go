@@ -22,7 +22,8 @@ import (
 )
 
 // The printed command undoes all changes of an undelete and no others, while another client writes the same keys.
-func TestTakeBack(t *testing.T) {
+func TestTakeBackIntegration(t *testing.T) {
+	t.Parallel()
 	server := servertest.Start(t, "--max-txn-ops=3")
 	c, ctx := client(t, server.Endpoint()), within(t)
 	seed := rand.Uint64()
@@ -96,7 +97,8 @@ func TestTakeBack(t *testing.T) {
 }
 
 // Every value that a put could write comes back. One key needs no time, and what cannot be brought back is an error.
-func TestUndeleteValues(t *testing.T) {
+func TestUndeleteValuesIntegration(t *testing.T) {
+	t.Parallel()
 	server := servertest.Start(t)
 	c, ctx := client(t, server.Endpoint()), within(t)
 	do := func(op clientv3.Op) int64 {
@@ -183,7 +185,8 @@ func TestUndeleteValues(t *testing.T) {
 
 // An archive that is behind does not have the last value of a key. An archive without files is not reported as healthy.
 // A member reports on its archive without a majority.
-func TestArchiveIsBehind(t *testing.T) {
+func TestArchiveIsBehindIntegration(t *testing.T) {
+	t.Parallel()
 	place, behind := filepath.Join(t.TempDir(), "archive"), filepath.Join(t.TempDir(), "behind")
 	server := servertest.Start(t, "--archive", place)
 	c, ctx := client(t, server.Endpoint()), within(t)

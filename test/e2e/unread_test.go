@@ -24,9 +24,9 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// TestUnreadAnswers leaves lists of three times the budget unread, on every way in. The member
+// TestUnreadAnswersIntegration leaves lists of three times the budget unread, on every way in. The member
 // stays small, other clients list and watch the same keys, and the late readers get everything.
-func TestUnreadAnswers(t *testing.T) {
+func TestUnreadAnswersIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it writes 50 MB")
 	}

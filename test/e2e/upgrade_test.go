@@ -17,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"holdfast/internal/testkit/launch"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -35,30 +36,17 @@ func newUpgradable(t *testing.T) *upgradable {
 	if released := os.Getenv("HOLDFAST_RELEASED"); released != "" {
 		u.old = instead(released)
 	} else {
-		next := filepath.Join(t.TempDir(), "holdfast-next")
-		if words, err := exec.Command("go", "build", "-tags", "machine_next", "-o", next, "holdfast/cmd/holdfast").CombinedOutput(); err != nil {
-			t.Fatalf("go build -tags machine_next: %v\n%s", err, words)
+		next, err := launch.Build("holdfast-next", "-tags=machine_next")
+		if err != nil {
+			t.Fatal(err)
 		}
 		u.next = instead(next)
 	}
-	var initial []string
-	for i := range 3 {
-		m := servertest.Member{Name: fmt.Sprint("m", i), DataDir: filepath.Join(t.TempDir(), fmt.Sprint("m", i)), Through: u.old,
-			Client: "http://" + servertest.FreeAddress(t), Peer: "http://" + servertest.FreeAddress(t)}
-		initial = append(initial, m.Name+"="+m.Peer)
-		u.made = append(u.made, m)
-	}
+	u.made = servertest.Members(t, 3, "--initial-cluster-token", t.Name())
 	for i := range u.made {
-		m := &u.made[i]
-		m.Flags = []string{"--initial-advertise-peer-urls", m.Peer, "--initial-cluster", strings.Join(initial, ","), "--initial-cluster-token", t.Name()}
-		u.members = append(u.members, servertest.NewMember(t, *m))
+		u.made[i].Through = u.old
 	}
-	for _, s := range u.members {
-		s.Launch()
-	}
-	for _, s := range u.members {
-		u.ready(s)
-	}
+	u.members = servertest.StartCluster(t, u.made)
 	return u
 }
 
@@ -123,6 +111,7 @@ func (u *upgradable) versions(member int) (current, supported uint32) {
 // HOLDFAST_RELEASED names the binary of a release to upgrade from. Without it, the newer build is this one with
 // one more machine version.
 func TestRollingUpgrade(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it builds another binary and runs three members of each")
 	}

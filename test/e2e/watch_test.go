@@ -202,6 +202,7 @@ func (s *rawStream) events(id int64, n int) (all []*mvccpb.Event) {
 // A watcher with a start revision in the future is created at once. Its first response has that
 // revision.
 func TestWatchFromTheFuture(t *testing.T) {
+	t.Parallel()
 	w := startWatched(t)
 	rev := w.put("a", "1")
 	s := w.stream()
@@ -220,6 +221,7 @@ func TestWatchFromTheFuture(t *testing.T) {
 
 // An empty range is refused, but the stream stays open. A from-key range is not empty.
 func TestWatchEmptyInterval(t *testing.T) {
+	t.Parallel()
 	w := startWatched(t)
 	s := w.stream()
 	for _, end := range []string{"b", "a"} {
@@ -246,6 +248,7 @@ func TestWatchEmptyInterval(t *testing.T) {
 // A watcher with a compacted start revision gets the compact revision, also after a restart. A
 // negative start revision is refused.
 func TestWatchCompacted(t *testing.T) {
+	t.Parallel()
 	w := startWatched(t)
 	for range 10 {
 		w.put("a", "1")
@@ -287,6 +290,7 @@ func TestWatchCompacted(t *testing.T) {
 // 4 and 5: A watcher only gets events in its range. The events of a transaction arrive together,
 // live and from the history, whatever other watchers the stream has.
 func TestWatchIntervals(t *testing.T) {
+	t.Parallel()
 	w := startWatched(t)
 	live, all := w.stream(), []*pb.WatchCreateRequest{
 		{Key: []byte("b"), WatchId: 1}, {Key: []byte("b"), RangeEnd: []byte("d"), WatchId: 2}, {Key: []byte("c"), RangeEnd: []byte{0}, WatchId: 3},
@@ -347,6 +351,7 @@ func TestWatchIntervals(t *testing.T) {
 
 // Watchers that are created during writes get every event in order.
 func TestWatchDuringWrites(t *testing.T) {
+	t.Parallel()
 	w := startWatched(t)
 	const puts = 2000
 	first := w.put("k", "0")
@@ -391,6 +396,7 @@ func TestWatchDuringWrites(t *testing.T) {
 // when all watchers of the stream are up to date. Idle watchers get progress notifications at the
 // interval.
 func TestWatchProgress(t *testing.T) {
+	t.Parallel()
 	w := startWatched(t, "--watch-progress-notify-interval=100ms")
 	s := w.stream()
 	s.progress()
@@ -433,6 +439,7 @@ func TestWatchProgress(t *testing.T) {
 // While a watcher reads the history, every header has the revision of the store, and there is no
 // progress notification until the watcher is up to date.
 func TestWatchProgressWhileCatchingUp(t *testing.T) {
+	t.Parallel()
 	w := startWatched(t)
 	first := w.put("k", "0")
 	last := first
@@ -477,6 +484,7 @@ func TestWatchProgressWhileCatchingUp(t *testing.T) {
 // Changes and deletions have the previous version, creations do not. Only watchers that request
 // it get it.
 func TestWatchPrevKV(t *testing.T) {
+	t.Parallel()
 	w := startWatched(t)
 	first := w.put("other", "0") + 1
 	s := w.stream()
@@ -524,6 +532,7 @@ func TestWatchPrevKV(t *testing.T) {
 
 // Filters drop exactly the events that they name, live and from the history.
 func TestWatchFilters(t *testing.T) {
+	t.Parallel()
 	w := startWatched(t)
 	s := w.stream()
 	noPut := &pb.WatchCreateRequest{Key: []byte("k"), WatchId: 1, Filters: []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT}}
@@ -561,6 +570,7 @@ func TestWatchFilters(t *testing.T) {
 // Many revisions arrive in responses that do not exceed gRPC's default limit. A single revision
 // that exceeds the client's limit ends the stream, unless the client accepts fragments.
 func TestWatchFragments(t *testing.T) {
+	t.Parallel()
 	w := startWatched(t)
 	first := w.put("other", "0") + 1
 	for i := range 10 {
@@ -622,6 +632,7 @@ func TestWatchFragments(t *testing.T) {
 // A cancelled watcher gets one confirmation and no more events. Cancelling an unknown id has no
 // answer. A client can choose ids, but not use one twice. The gauges return to their old values.
 func TestWatchCancel(t *testing.T) {
+	t.Parallel()
 	w := startWatched(t)
 	s := w.stream()
 	s.created(&pb.WatchCreateRequest{Key: []byte("a"), WatchId: 42})
@@ -701,6 +712,7 @@ func (w *watched) gauge(name string, want float64) {
 // The end of a lease is a deletion, and an empty value is a put. Creations can be distinguished
 // from modifications.
 func TestWatchKinds(t *testing.T) {
+	t.Parallel()
 	w := startWatched(t)
 	s := w.stream()
 	s.created(&pb.WatchCreateRequest{Key: []byte("k"), PrevKv: true})
@@ -725,6 +737,7 @@ func TestWatchKinds(t *testing.T) {
 
 // A watch without permission gets the reason, and does not affect other watches of its stream.
 func TestWatchDenied(t *testing.T) {
+	t.Parallel()
 	w := startWatched(t)
 	auth := w.client.Auth
 	_, err := auth.UserAdd(w.ctx, "root", "r")
@@ -784,6 +797,7 @@ func TestWatchDenied(t *testing.T) {
 // TestWatchOverRestart checks that a client's watch continues after a restart of the member,
 // without lost or repeated events.
 func TestWatchOverRestart(t *testing.T) {
+	t.Parallel()
 	w := startWatched(t)
 	wch := w.client.Watch(clientv3.WithRequireLeader(w.ctx), "k", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 	if r := <-wch; !r.Created {

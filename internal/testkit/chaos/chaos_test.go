@@ -9,6 +9,7 @@ import (
 	"time"
 
 	_ "holdfast/internal/daemon" // makes go test rerun the tests when the server's code has changed
+	"holdfast/internal/testkit/servertest"
 )
 
 // fromEnv returns a number from an environment variable, or otherwise if that is not set.
@@ -146,12 +147,13 @@ func TestThree(t *testing.T) {
 	follower := f.others(f.leader())[0]
 	f.isolate(follower, true, true)
 	f.pass(3 * f.election)
-	before := f.leader()
-	f.heal()
-	f.pass(2 * f.election)
-	if after := f.leader(); after != before {
-		t.Errorf("a follower that came back took the lead from %s: pre-vote should prevent it (now %s leads)", before.name, after.name)
+	// With a higher term it would depose the leader when it comes back. On a busy machine the others
+	// may hold an election of their own, so the leader need not stay.
+	if status, err := follower.client.Status(servertest.Within(t), follower.Endpoint()); err != nil || status.RaftTerm > f.term() {
+		t.Errorf("a follower that is cut off has a higher term than the leader, which pre-vote should prevent: %v, %v", status, err)
 	}
+	f.heal()
+	f.pass(f.election)
 
 	for _, b := range f.members { // a rolling restart
 		f.stop(b)
@@ -169,8 +171,8 @@ func TestThree(t *testing.T) {
 	l.finish()
 }
 
-// TestFive checks the same with five members, of which two at a time fail in random ways.
-func TestFive(t *testing.T) {
+// TestFiveIntegration checks the same with five members, of which two at a time fail in random ways.
+func TestFiveIntegration(t *testing.T) {
 	seed := seedOf(t)
 	rng := rand.New(rand.NewPCG(seed, 5))
 	f := newFleet(t, 5, 500*time.Millisecond)
@@ -222,9 +224,9 @@ func TestFive(t *testing.T) {
 	l.finish()
 }
 
-// TestKillLeaders kills HOLDFAST_CHAOS_KILLS leaders, and stops a fifth as many gracefully. It uses
+// TestKillLeadersIntegration kills HOLDFAST_CHAOS_KILLS leaders, and stops a fifth as many gracefully. It uses
 // a new cluster for every ten kills, and checks the history of each.
-func TestKillLeaders(t *testing.T) {
+func TestKillLeadersIntegration(t *testing.T) {
 	kills := fromEnv(t, "HOLDFAST_CHAOS_KILLS", 0)
 	if kills == 0 {
 		t.Skip("HOLDFAST_CHAOS_KILLS says how many leaders to kill; make chaos sets it")

@@ -145,17 +145,8 @@ func (f *fleet) launch(b *box) {
 // ready waits until a launched member serves clients.
 func (f *fleet) ready(b *box) {
 	f.t.Helper()
-	for attempt := 1; ; attempt++ {
-		err := b.Ready()
-		if err == nil {
-			break
-		}
-		// An outgoing connection of another process may have taken the port.
-		if attempt == 3 || !strings.Contains(b.Output(), "address already in use") {
-			f.t.Fatalf("member %s did not come up: %v\nIt wrote:\n%s", b.name, err, b.Output())
-		}
-		_ = b.Wait(time.Second) // its output is logged if all attempts fail
-		f.launch(b)
+	if err := b.Ready(); err != nil {
+		f.t.Fatalf("member %s did not come up: %v\nIt wrote:\n%s", b.name, err, b.Output())
 	}
 	if b.client == nil {
 		b.client = f.connect(b.Endpoint())

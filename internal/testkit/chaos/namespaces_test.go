@@ -230,9 +230,9 @@ func (l *load) another(cut *box, what string) {
 	}
 }
 
-// TestNamespaces checks the same as TestThree for members with their own addresses. The kernel
+// TestNamespacesIntegration checks the same as TestThree for members with their own addresses. The kernel
 // drops the packets between them, and no proxy is involved.
-func TestNamespaces(t *testing.T) {
+func TestNamespacesIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it takes 20 seconds")
 	}

@@ -29,10 +29,10 @@ func (f *fleet) change(what string, do func(ctx context.Context, c *clientv3.Cli
 	}
 }
 
-// TestReplaceMembers checks that members can be replaced one after the other under load: a member
+// TestReplaceMembersIntegration checks that members can be replaced one after the other under load: a member
 // is killed and removed, and a learner is added, catches up and is promoted. All guarantees hold
 // meanwhile.
-func TestReplaceMembers(t *testing.T) {
+func TestReplaceMembersIntegration(t *testing.T) {
 	f := newFleet(t, 3, 500*time.Millisecond)
 	l := f.work(seedOf(t), 6, 15)
 	old := append([]*box(nil), f.members...)
@@ -66,10 +66,10 @@ func TestReplaceMembers(t *testing.T) {
 	l.finish()
 }
 
-// TestFullDisk checks that a cluster refuses growing writes while the disk of a member is full,
+// TestFullDiskIntegration checks that a cluster refuses growing writes while the disk of a member is full,
 // that it recovers by itself when there is space again, and that nothing is lost. The disk is a
 // small file system of the test.
-func TestFullDisk(t *testing.T) {
+func TestFullDiskIntegration(t *testing.T) {
 	dir := t.TempDir()
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=600m", "tmpfs", dir).CombinedOutput(); err != nil {
 		t.Skipf("a small file system cannot be mounted here (root can): %v: %s", err, out)

@@ -3,7 +3,6 @@
 package reverseproxy
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -15,8 +14,6 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -60,62 +57,22 @@ func (p *place) run(t *testing.T, program string, args ...string) {
 	t.Helper()
 	path, err := exec.LookPath(program)
 	if err != nil {
-		t.Skipf("%s is not installed: scripts/test.sh does that as root", program)
+		t.Skip("it needs proxies: apt install nginx-light haproxy caddy")
 	}
-	var said locked
 	cmd := exec.Command(path, args...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = p.dir, &said, &said
+	cmd.Dir = p.dir
 	cmd.Env = append(os.Environ(), "HOME="+p.dir, "XDG_DATA_HOME="+p.dir, "XDG_CONFIG_HOME="+p.dir)
-	servertest.Tie(cmd)
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		_ = cmd.Wait()
-	}()
-	t.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM)
-		select {
-		case <-ended:
-		case <-time.After(5 * time.Second): // it waits for open connections
-			_ = cmd.Process.Kill()
-			<-ended
+	running := servertest.StartProgram(t, cmd)
+	servertest.WaitFor(t, program+" to listen", func() bool {
+		if !running.Running() {
+			t.Fatalf("%s has ended:\n%s", program, running.Output())
 		}
-		if t.Failed() {
-			t.Logf("%s wrote:\n%s", program, said.String())
-		}
-	})
-	for {
 		conn, err := net.Dial("tcp", p.address)
 		if err == nil {
 			_ = conn.Close()
-			return
 		}
-		select {
-		case <-ended:
-			t.Fatalf("%s has ended:\n%s", program, said.String())
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
-}
-
-type locked struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *locked) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(b)
-}
-
-func (l *locked) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
+		return err == nil
+	})
 }
 
 // proxies has a function for each proxy that starts it. "none" connects the clients directly, and
