@@ -200,7 +200,7 @@ func (m *Member) checkSameRestore(ctx context.Context) error {
 	if m.bootstrapped || m.node.Applied().Position.Index > 1 {
 		return nil
 	}
-	id := m.node.DB().Identity
+	id := m.node.Identity
 	var others []config.InitialMember
 	for _, one := range m.node.Replica.Machine().Members() {
 		for _, text := range one.PeerURLs {

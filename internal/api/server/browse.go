@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
+	"holdfast/internal/state/mvcc"
 )
 
 // browseServer serves holdfast.v1.Browse, which etcd does not have. It shows the keys that a caller may read as a tree,
@@ -101,7 +102,7 @@ func (s *Server) browse(ctx context.Context, what string, at readPoint, read fun
 			return s.readFailed(err)
 		}
 	}
-	view, err := s.node.KV().View()
+	view, err := onCurrentStore(s, (*mvcc.Store).View)
 	if err != nil {
 		return s.readFailed(err)
 	}

@@ -147,7 +147,7 @@ func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, s
 			return nil, s.readFailed(err)
 		}
 	}
-	view, err := s.node.KV().View()
+	view, err := onCurrentStore(s, (*mvcc.Store).View)
 	if err != nil {
 		return nil, s.readFailed(err)
 	}

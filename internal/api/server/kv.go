@@ -12,6 +12,7 @@ import (
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
+	"holdfast/internal/storage/store"
 )
 
 // Every handler of the KV service takes the same steps: decode the request once, check that value,
@@ -122,7 +123,7 @@ func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
 			return nil, s.readFailed(err)
 		}
 	}
-	view, err := s.node.KV().View()
+	view, err := onCurrentStore(s, (*mvcc.Store).View)
 	if err != nil {
 		return nil, s.readFailed(err)
 	}
@@ -204,7 +205,7 @@ func (s *Server) rangeKeys(ctx context.Context, request []byte) (*answer, error)
 			return nil, s.readFailed(err)
 		}
 	}
-	a, err := s.readKeys(ctx, &r, request)
+	a, err := onCurrentStore(s, func(kv *mvcc.Store) (*answer, error) { return s.readKeys(ctx, kv, &r, request) })
 	if err != nil {
 		return nil, s.readFailed(err)
 	}
@@ -219,11 +220,20 @@ func (s *Server) rangeKeys(ctx context.Context, request []byte) (*answer, error)
 	return a, nil
 }
 
+// onCurrentStore calls read with the current store, and again if that was replaced before read could begin.
+func onCurrentStore[T any](s *Server, read func(*mvcc.Store) (T, error)) (T, error) {
+	for {
+		kv := s.node.KV()
+		if result, err := read(kv); !errors.Is(err, store.ErrReplaced) || kv == s.node.KV() {
+			return result, err
+		}
+	}
+}
+
 // readKeys returns the answer to r, which was decoded from request. Clients with the same large request may share its
 // result. A large read first waits for its turn (admitList); hasSlot says that it already has one of the store's slots
 // for scans. A result too large to build becomes a lazy answer.
-func (s *Server) readKeys(ctx context.Context, r *command.Range, request []byte) (_ *answer, err error) {
-	kv := s.node.KV()
+func (s *Server) readKeys(ctx context.Context, kv *mvcc.Store, r *command.Range, request []byte) (_ *answer, err error) {
 	size := kv.Estimate(r)
 	large := size > largeBytes
 	hasSlot, releaseSlot, err := s.admitList(ctx, size)

@@ -26,7 +26,7 @@ import (
 // filled returns a node with this budget and 40 keys, from k00 on, of about 3 MiB in total.
 func filled(t *testing.T, budget int64) *fakeNode {
 	f := newFakeNode(t)
-	f.machine = openMachineWith(t, mvcc.Options{AnswerBudgetBytes: budget})
+	f.machine = openMachineWith(t, mvcc.Options{Budgets: mvcc.NewBudgets(budget)})
 	f.execute()
 	for i := range 40 {
 		value := make([]byte, []int{0, 100, 20_000, 300_000}[i%4]+i)

@@ -48,7 +48,7 @@ func (s *Server) startReadDeadline(ctx context.Context, least time.Duration) (re
 		timer       *time.Timer
 		done, reset bool
 	)
-	kv, began := s.node.KV(), time.Now()
+	began := time.Now()
 	// overdue reports whether the connection must be closed.
 	overdue := func() bool {
 		mu.Lock()
@@ -56,7 +56,7 @@ func (s *Server) startReadDeadline(ctx context.Context, least time.Duration) (re
 			defer mu.Unlock()
 			return !done
 		}
-		if _, wanted := kv.AnswerBudget(); !wanted && time.Since(began) < s.o.MaxStreamAge {
+		if _, wanted := s.node.KV().AnswerBudget(); !wanted && time.Since(began) < s.o.MaxStreamAge {
 			timer.Reset(s.o.ReadTime / 10)
 			mu.Unlock()
 			return false

@@ -47,7 +47,7 @@ func (g *Guard) runScrubber(ctx context.Context) {
 			timer.Reset(scrubCheckInterval)
 			continue
 		}
-		if err := g.scrub(ctx); err != nil && !errors.Is(err, errInterrupted) && !errors.Is(err, store.ErrReplaced) {
+		if err := g.scrub(ctx); err != nil && !errors.Is(err, errInterrupted) {
 			g.node.Fail(fmt.Errorf("scrub the store: %w", err))
 			return
 		}
@@ -58,11 +58,12 @@ func (g *Guard) runScrubber(ctx context.Context) {
 // scrub makes a pass if one is due, or continues an interrupted one. A pass reads every table, then checks that the
 // records fit together. If they do not, the keys are compared with those of the other members.
 func (g *Guard) scrub(ctx context.Context) error {
-	db := g.node.DB()
-	if err := db.Enter(); err != nil {
+	h, err := g.node.Hold()
+	if err != nil {
 		return err
 	}
-	defer db.Leave()
+	defer h.Release()
+	db := h.DB
 	at, known, err := db.Scrubbed()
 	if err != nil {
 		return err
@@ -80,13 +81,12 @@ func (g *Guard) scrub(ctx context.Context) error {
 		}
 	}
 	started := g.node.Clock.Now()
-	reading := g.newReadThrottle(ctx, func() bool { return g.node.DB() != db })
-	defer reading.timer.Stop()
+	reading := &readThrottle{guard: g, ctx: ctx, store: h, since: started}
 	if err := g.scrubTables(db, &at, reading); err != nil {
 		return err
 	}
 	problems := 0
-	err = g.node.KV().CheckThrottled(reading.pause, func(problem string) {
+	err = h.KV.CheckThrottled(reading.pause, func(problem string) {
 		if problems++; problems <= maxProblems {
 			g.Logger.Error("the store is inconsistent", zap.String("problem", problem))
 		}
@@ -147,22 +147,16 @@ func (g *Guard) countDamage(err error) error {
 
 // readThrottle makes a long read pause between its pieces.
 type readThrottle struct {
-	guard    *Guard
-	ctx      context.Context // ends when the node stops or fails
-	timer    node.Timer
-	replaced func() bool
-	since    time.Duration // when the last pause ended
-	owed     time.Duration // pauses that were too short for a timer, to be made up later
-	bytes    int64
+	guard *Guard
+	ctx   context.Context // ends when the node stops or fails
+	store *node.Handle
+	since time.Duration // when the last pause ended
+	owed  time.Duration // pauses that were too short for a timer, to be made up later
+	bytes int64
 }
 
 // minPause is the shortest pause that is worth a timer.
 const minPause = 2 * time.Millisecond
-
-func (g *Guard) newReadThrottle(ctx context.Context, replaced func() bool) *readThrottle {
-	clock := g.node.Clock
-	return &readThrottle{guard: g, ctx: ctx, timer: clock.NewTimer(time.Hour), replaced: replaced, since: clock.Now()}
-}
 
 // pause is called before a piece of this many bytes is read. It sleeps as long as ScrubBytes and scrubThrottle demand,
 // and returns errInterrupted if the node stops or the store was replaced.
@@ -173,16 +167,13 @@ func (r *readThrottle) pause(bytes int) error {
 	worked := clock.Now() - r.since
 	r.owed += max(time.Duration(float64(bytes)/float64(g.ScrubBytes)*float64(time.Second)), scrubThrottle.After(worked))
 	if r.owed >= minPause {
-		r.timer.Reset(r.owed)
-		r.owed = 0
-		select {
-		case <-r.ctx.Done():
+		if node.Sleep(r.ctx, clock, r.owed) != nil {
 			return errInterrupted
-		case <-r.timer.C():
 		}
+		r.owed = 0
 	}
 	r.since = clock.Now()
-	if r.replaced() {
+	if r.store.Err() != nil {
 		return errInterrupted
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
@@ -88,7 +89,7 @@ func (c *Runner) readAhead(ctx context.Context, ids []ident.LeaseID) int {
 			began := c.clock.Now()
 			c.node.Warm(piece)
 			c.node.LogTime() // this may take long, and the cluster time must be logged every 500 ms (leadertask.K2)
-			sleep(ctx, c.clock, expireThrottle.After(c.clock.Now()-began))
+			_ = node.Sleep(ctx, c.clock, expireThrottle.After(c.clock.Now()-began))
 		}
 		if read += len(keys); read >= aheadTotalKeys {
 			return i + 1
@@ -119,6 +120,6 @@ func (c *Runner) propose(ctx context.Context, ids []ident.LeaseID) bool {
 	case took < fastBatch && len(ids) == c.batch:
 		c.batch = min(c.batch*2, maxBatch)
 	}
-	sleep(ctx, c.clock, expireThrottle.After(took))
+	_ = node.Sleep(ctx, c.clock, expireThrottle.After(took))
 	return true
 }

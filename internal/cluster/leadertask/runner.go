@@ -151,16 +151,3 @@ func (c *Runner) runDue(ctx context.Context) time.Duration {
 	}
 	return max(time.Duration(min(next-now, uint64(interval))), minInterval)
 }
-
-// sleep waits for d or until ctx ends.
-func sleep(ctx context.Context, clock node.Clock, d time.Duration) {
-	if d <= 0 {
-		return
-	}
-	timer := clock.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C():
-	}
-}

@@ -70,7 +70,7 @@ func (t *Tokens) Run(ctx context.Context) {
 				t.propose(ctx, nil)
 			}
 		case <-t.node.TokensUsed():
-			sleep(ctx, t.clock, usesBatchDelay)
+			_ = node.Sleep(ctx, t.clock, usesBatchDelay)
 			for used := t.node.TokenUses(maxUses); len(used) > 0 && t.propose(ctx, used); {
 				used = t.node.TokenUses(maxUses)
 			}
@@ -93,7 +93,7 @@ func (t *Tokens) propose(ctx context.Context, used []*auth.Token) bool {
 	}
 	if ctx.Err() == nil {
 		t.log.Warn("could not log the last uses of tokens; will retry when they are next used", zap.Int("tokens", len(used)), zap.Error(err))
-		sleep(ctx, t.clock, usesRetryInterval)
+		_ = node.Sleep(ctx, t.clock, usesRetryInterval)
 	}
 	return false
 }

@@ -51,7 +51,7 @@ func (v *Versions) New() bool { return v.target.Load() != 0 }
 // Run gives a new cluster its first version. It returns when that is done or ctx ends.
 func (v *Versions) Run(ctx context.Context) {
 	for v.Begin(ctx); v.New() && ctx.Err() == nil; v.Begin(ctx) {
-		sleep(ctx, v.c.Node.Clock, interval)
+		_ = node.Sleep(ctx, v.c.Node.Clock, interval)
 	}
 }
 

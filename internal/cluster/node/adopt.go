@@ -9,7 +9,7 @@ import (
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
-	"holdfast/internal/state/mvcc"
+	"holdfast/internal/storage/store"
 )
 
 // Adoption of a snapshot: the store that was built from it replaces the current store while the member runs. The
@@ -122,6 +122,7 @@ func (w *writer) replaceMachine(m *machine.Machine, oldName string) {
 	// The snapshot may or may not include the commands that are under way, so their outcome is unknown.
 	n.queue.failInFlight(ErrTimeoutLeaderLoss)
 	n.Replica.Adopt(m)
+	replaced := n.current.Swap(n.newHandle(m))
 	n.lookahead.reset()
 	n.SetDiscarding(false)
 	applied := m.State()
@@ -129,13 +130,12 @@ func (w *writer) replaceMachine(m *machine.Machine, oldName string) {
 	n.peers.updateTransport()
 	n.Metrics.applied(applied)
 	n.Metrics.snapshotsAdopted.Inc()
-	m.KV().Retain(mvcc.ForArchive, ident.Revision(n.archived.Load()))
-	n.sweeper.reset(m.KV().Compacted(), m.KV().DeletedRevision())
 	n.hub.Rebase(m.KV())
 	n.Observer.Adopted()
 	n.notifyAlarms()
 	n.notifyFollowing()
-	n.stores.retire(oldName, old, retireGrace)
+	replaced.cancel(store.ErrReplaced) // the maintenance moves to the new store
+	n.stores.retire(oldName, old)
 	n.stores.removeUnfinished()
 	n.Logger.Info("installed a snapshot", zap.Uint64("index", uint64(applied.Position.Index)), zap.Uint64("term", uint64(applied.Position.Term)),
 		zap.Int64("revision", int64(applied.Revision)))

@@ -56,7 +56,6 @@ func (a *applier) run() {
 		n.peers.checkChanged()
 		n.Metrics.applied(applied)
 		n.Metrics.leases(p.LeaseCounts())
-		n.sweeper.setTarget(applied.Compacted)
 		n.notifyAlarms()
 		n.notifyFollowing()
 		n.Observer.Applied(p)
@@ -65,7 +64,7 @@ func (a *applier) run() {
 		}
 		n.hub.Publish(p.Changes())
 		n.queue.deliver(p.Replies())
-		n.indexer.wakeIfNeeded(n.KV())
+		n.current.Load().wakeMaintenance()
 		if applied.Position.Term != term {
 			// A command that was proposed in an earlier term and has not arrived by now never will. Propose it again.
 			term = applied.Position.Term

@@ -22,6 +22,9 @@ func (n *Node) HasEntry(at ident.Position) (same, known bool) {
 // versions of keys that a read above it needs. 0 means that there is no archive to wait for.
 func (n *Node) KeepVersions(archived ident.Revision) {
 	n.archived.Store(int64(archived))
-	n.KV().Retain(mvcc.ForArchive, archived)
-	n.sweeper.wakeIfUnfinished()
+	h := n.current.Load()
+	h.KV.Retain(mvcc.ForArchive, archived)
+	if h.swept.Load().revision < h.KV.Compacted() {
+		signal(h.wakeSweeper)
+	}
 }

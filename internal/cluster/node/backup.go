@@ -51,7 +51,7 @@ func (n *Node) Backup(ctx context.Context, since *BackupPoint) (*Backup, error) 
 	if err != nil {
 		return nil, err
 	}
-	source, err := snapshot.Open(n.DB(), mark)
+	source, err := n.openSource(mark)
 	if err != nil {
 		return nil, err
 	}
@@ -75,12 +75,7 @@ const requestedTag = 0xbac0
 // LastBackup returns the revision at which a client last began a backup. ok is false if the store knows of none. Earlier
 // releases did not tag their marks, so an untagged one counts unless the cluster writes an archive.
 func (n *Node) LastBackup(archive bool) (revision ident.Revision, ok bool, err error) {
-	db := n.DB()
-	if err := db.Enter(); err != nil {
-		return 0, false, err
-	}
-	defer db.Leave()
-	marks, err := machine.ReadBackups(db.DB)
+	marks, err := n.BackupMarks()
 	for _, m := range slices.Backward(marks) {
 		if m.ID>>48 == requestedTag {
 			return m.Revision, true, nil
@@ -90,6 +85,24 @@ func (n *Node) LastBackup(archive bool) (revision ident.Revision, ok bool, err e
 		return 0, false, err
 	}
 	return marks[len(marks)-1].Revision, true, nil
+}
+
+// BackupMarks returns the marks that the store knows, the oldest first.
+func (n *Node) BackupMarks() (marks []machine.BackupMark, err error) {
+	err = n.WithStore(func(db *store.DB) error {
+		marks, err = machine.ReadBackups(db.DB)
+		return err
+	})
+	return marks, err
+}
+
+// openSource takes a view of the current store for a snapshot or a backup. The view holds the store until it is closed.
+func (n *Node) openSource(id uint64) (source *snapshot.Source, err error) {
+	err = n.WithStore(func(db *store.DB) error {
+		source, err = snapshot.Open(db, id)
+		return err
+	})
+	return source, err
 }
 
 func (n *Node) markBackup(ctx context.Context, requested bool) (id uint64, err error) {

@@ -1,6 +1,9 @@
 package node
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // Clock is a member's time. In the simulator each member has its own clock, which can drift, jump and stop.
 type Clock interface {
@@ -42,3 +45,18 @@ type timer struct{ *time.Timer }
 func (t timer) C() <-chan time.Time   { return t.Timer.C }
 func (t timer) Reset(d time.Duration) { t.Timer.Reset(d) }
 func (t timer) Stop()                 { t.Timer.Stop() }
+
+// Sleep waits for d by clock. It returns the error of ctx if that ends first.
+func Sleep(ctx context.Context, clock Clock, d time.Duration) error {
+	if d <= 0 {
+		return ctx.Err()
+	}
+	timer := clock.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -13,66 +13,73 @@ import (
 const flushCheckInterval = time.Second
 
 // flusher flushes the store, has the log truncated, and checks the free disk space.
-type flusher struct{ node *Node }
+type flusher struct {
+	node *Node
 
-// run flushes the store when the log above the store's durable index has become long or old. Then the
-// log can be truncated, and a restart has little to apply again. run also watches the free disk space.
+	store    *Handle         // of the last check
+	durable  ident.Index     // the applied index that the store has flushed
+	moved    time.Duration   // when durable last moved, or the store had nothing to flush
+	through  ident.Index     // the index of the last truncation that was requested
+	flushing <-chan struct{} // nil unless a flush is under way
+	kept     followerProgress
+}
+
+// run checks the log and the free disk space regularly, and after each flush.
 func (k *flusher) run() {
 	ticker := k.node.Clock.NewTicker(flushCheckInterval)
 	defer ticker.Stop()
-	durable, err := k.node.DB().Durable()
-	if err != nil {
-		k.node.Fail(fmt.Errorf("read the applied index that the store has flushed: %w", err))
-		return
-	}
-	kept := followerProgress{}
-	var through ident.Index // the index of the last truncation that was requested
-	moved := k.node.now()   // when the durable index last moved, or the store had nothing to flush
-	var flushing <-chan struct{}
-	db := k.node.DB()
-	k.node.space.check(k.node)
+	k.kept, k.moved = followerProgress{}, k.node.now()
 	for {
+		k.node.space.check(k.node)
 		select {
 		case <-k.node.stop:
 			return
 		case <-k.node.failed:
 			return
 		case <-k.node.space.wanted:
-			k.node.space.check(k.node)
 			continue
-		case <-flushing:
-			flushing = nil
+		case <-k.flushing:
+			k.flushing = nil
 		case <-ticker.C():
 		}
-		k.node.space.check(k.node)
-		if current := k.node.DB(); current != db {
-			// The store was replaced. Flushes and truncations for the old one no longer matter.
-			db, flushing, through = current, nil, 0
-		}
-		now, err := db.Durable()
-		if err != nil {
-			k.node.Fail(fmt.Errorf("read the applied index that the store has flushed: %w", err))
+		if err := k.checkLog(); err != nil {
+			k.node.Fail(err)
 			return
 		}
-		applied := k.node.applied.Load().Position.Index
-		// A store that was fetched anew can be older. The log still holds what follows it.
-		if now.Index != durable.Index {
-			durable, moved = now, k.node.now()
-		}
-		if next := k.truncateIndex(kept, k.truncatable(durable.Index)); next > through {
-			through = next
-			k.node.writer.truncate.put(truncation{through, db}) // only entries that the store has flushed (node.N3)
-		}
-		if applied == durable.Index {
-			moved = k.node.now()
-		}
-		if flushing == nil && k.flushDue(durable.Index, applied, k.node.now()-moved) {
-			if flushing, err = db.AsyncFlush(); err != nil {
-				k.node.Fail(fmt.Errorf("flush the store: %w", err))
-				return
-			}
+	}
+}
+
+// checkLog flushes the store when the log above the store's durable index has become long or old. Then the
+// log can be truncated, and a restart has little to apply again.
+func (k *flusher) checkLog() error {
+	h, err := k.node.Hold()
+	if err != nil {
+		return err
+	}
+	defer h.Release()
+	if h != k.store {
+		// Flushes and truncations for a replaced store no longer matter.
+		k.store, k.flushing, k.through = h, nil, 0
+	}
+	durable, err := h.DB.Durable()
+	if err != nil {
+		return fmt.Errorf("read the applied index that the store has flushed: %w", err)
+	}
+	applied := k.node.applied.Load().Position.Index
+	// A store that was fetched anew can be older. The log still holds what follows it.
+	if durable.Index != k.durable || durable.Index == applied {
+		k.durable, k.moved = durable.Index, k.node.now()
+	}
+	if next := k.truncateIndex(k.kept, k.truncatable(k.durable)); next > k.through {
+		k.through = next
+		k.node.writer.truncate.put(truncation{next, h}) // only entries that the store has flushed (node.N3)
+	}
+	if k.flushing == nil && k.flushDue(k.durable, applied, k.node.now()-k.moved) {
+		if k.flushing, err = h.DB.AsyncFlush(); err != nil {
+			return fmt.Errorf("flush the store: %w", err)
 		}
 	}
+	return nil
 }
 
 // truncatable returns the index up to which this member no longer needs the log: the store has flushed the entries, and

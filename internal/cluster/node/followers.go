@@ -105,7 +105,7 @@ func (k *flusher) truncateIndex(seen followerProgress, durable ident.Index) iden
 		if p.catchingUp {
 			// Sending the log costs less than another snapshot, after which the follower would lag
 			// as far again. But the kept log must not take the space that writes need.
-			most = max(most, min(int64(k.node.DB().Usage()), k.node.space.spareBytes.Load()))
+			most = max(most, min(int64(k.store.DB.Usage()), k.node.space.spareBytes.Load()))
 		}
 		switch {
 		case f.State == replica.Snapshotting:

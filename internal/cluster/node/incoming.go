@@ -239,7 +239,7 @@ func (in *incomingSnapshot) end(why error) {
 	if in.mu.builder.Abandon() {
 		in.node.stores.keepUnfinished(in.name)
 	} else {
-		in.node.stores.retire(in.name, nil, 0)
+		in.node.stores.retire(in.name, nil)
 	}
 	if in.refetch != nil {
 		in.refetch.finish(why)
@@ -248,7 +248,7 @@ func (in *incomingSnapshot) end(why error) {
 
 // drop removes a complete store that is not adopted.
 func (in *incomingSnapshot) drop() {
-	in.node.stores.retire(in.name, in.machine, 0)
+	in.node.stores.retire(in.name, in.machine)
 	if in.refetch != nil {
 		in.refetch.finish(errSnapshotReplaced)
 	}

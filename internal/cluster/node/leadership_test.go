@@ -421,7 +421,7 @@ func TestLogIsKept(t *testing.T) {
 		if size := first.Log.SizeSince(first.Log.FirstIndex()); size > 70<<10 {
 			t.Errorf("%d bytes of log are kept", size)
 		}
-		durable, err := first.DB().Durable()
+		durable, err := first.Replica.Machine().DB().Durable()
 		check(t, err)
 		if start := first.Log.FirstIndex(); start > durable.Index+1 {
 			t.Errorf("the log begins at %d, flushed is %d", start, durable.Index)

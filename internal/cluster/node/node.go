@@ -9,10 +9,9 @@
 //	applier  the machine: applies the entries that are queued, and wakes the callers
 //	flusher  the disk: flushes the store so that the log can be truncated, and checks free space
 //
-// Other goroutines run in the background. The preparer creates the next segment of the log. The sweeper deletes
-// compacted versions, and the reclaimer frees their disk space. The indexer reads all keys for the applier's index of
-// them. The goroutine "stores" sends snapshots and removes stores that were replaced. The purger runs the calls of
-// Purge. The lookahead answers committed renewals of leases while the applier is behind. The goroutine "priority"
+// Other goroutines run in the background. The preparer creates the next segment of the log. Sweeper, reclaimer and
+// indexer belong to one store (maintenance). The goroutine "stores" sends snapshots and removes stores that were
+// replaced. The lookahead answers committed renewals of leases while the applier is behind. The goroutine "priority"
 // asks a voter with a higher priority whether it can lead.
 //
 // The goroutines are connected by queues. The bounds of the proposal queue and raft's own limits
@@ -59,6 +58,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
+	"golang.org/x/sync/semaphore"
 
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/watch"
@@ -67,7 +67,6 @@ import (
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/machine"
-	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
 )
 
@@ -183,12 +182,10 @@ type Node struct {
 	flusher   flusher
 	applier   applier
 	hub       *watch.Hub
-	sweeper   sweeper
-	indexer   indexer
 	monitor   monitor
 
-	reclaimer reclaimer
-	purger    purger
+	current atomic.Pointer[Handle] // see Hold
+	purging *semaphore.Weighted    // one purge runs at a time
 
 	space      space
 	alarmCheck chan struct{} // see AlarmCheckTriggered
@@ -224,6 +221,9 @@ type Node struct {
 	followers atomic.Pointer[[]Follower] // see Followers
 	ready     chan struct{}              // see Ready
 
+	life    context.Context // ends with ErrStopped when stop is closed
+	endLife context.CancelCauseFunc
+
 	stop   chan struct{} // closed when the goroutines must end
 	failed chan struct{} // closed after failure is set
 	once   sync.Once
@@ -242,10 +242,13 @@ func New(c Config) *Node {
 		stop:       make(chan struct{}),
 		failed:     make(chan struct{}),
 		alarmCheck: make(chan struct{}, 1),
+		purging:    semaphore.NewWeighted(1),
 	}
+	n.life, n.endLife = context.WithCancelCause(context.Background())
+	n.current.Store(n.newHandle(n.Replica.Machine()))
 	n.leadQuestions = make(chan leadQuestion, 1)
 	n.space.wanted = make(chan struct{}, 1)
-	n.writer.node, n.applier.node, n.flusher.node, n.sweeper.node, n.stores.node, n.snapshots.node, n.peers.node = n, n, n, n, n, n, n
+	n.writer.node, n.applier.node, n.flusher.node, n.stores.node, n.snapshots.node, n.peers.node = n, n, n, n, n, n
 	n.lookahead.node, n.lookahead.wake = n, make(chan struct{}, 1)
 	n.reads.init(c.Boot)
 	n.leaderChanged.Store(new(make(chan struct{})))
@@ -261,10 +264,6 @@ func New(c Config) *Node {
 		n.stores.keepUnfinished(n.Stores.Dir.Unfinished())
 	}
 	n.hub = watch.New(n.KV(), c.Watch)
-	n.sweeper.init(n.KV().Compacted())
-	n.indexer.wake = make(chan struct{}, 1)
-	n.reclaimer.wake = make(chan struct{}, 1)
-	n.purger.requests = make(chan *purge)
 	applied := n.Replica.Machine().State()
 	n.applied.Store(&applied)
 	n.publishStatus(n.Replica.State())
@@ -278,13 +277,6 @@ func New(c Config) *Node {
 // now returns the node's monotonic time.
 func (n *Node) now() time.Duration { return n.Clock.Now() }
 
-// DB returns the current store. Callers must not keep the result, but call DB each time, because an
-// adopted snapshot replaces the store. The same holds for KV, Leases and Auth.
-func (n *Node) DB() *store.DB { return n.Replica.Machine().DB() }
-
-// KV returns the keys, for readers.
-func (n *Node) KV() *mvcc.Store { return n.Replica.Machine().KV() }
-
 // Watch returns the hub of the watchers.
 func (n *Node) Watch() *watch.Hub { return n.hub }
 
@@ -296,20 +288,17 @@ func (n *Node) Run(ctx context.Context) error {
 	defer end()
 	n.peers.updateTransport()
 	for name, run := range map[string]func(){
-		"loop":      n.runLoop,
-		"writer":    n.writer.run,
-		"applier":   n.applier.run,
-		"flusher":   n.flusher.run,
-		"sweeper":   func() { n.sweeper.run(running) },
-		"indexer":   func() { n.indexer.run(running, n) },
-		"reclaimer": func() { n.reclaimer.run(running, n) },
-		"purger":    func() { n.purger.run(running) },
-		"lookahead": n.lookahead.run,
-		"preparer":  n.writer.runPreparer,
-		"observer":  func() { n.Observer.Run(running) },
-		"priority":  func() { n.runLeadQuestions(running) },
-		"stores":    n.stores.run,
-		"watchers":  func() { n.runWatchers(running) },
+		"loop":        n.runLoop,
+		"writer":      n.writer.run,
+		"applier":     n.applier.run,
+		"flusher":     n.flusher.run,
+		"maintenance": n.runMaintenance,
+		"lookahead":   n.lookahead.run,
+		"preparer":    n.writer.runPreparer,
+		"observer":    func() { n.Observer.Run(running) },
+		"priority":    func() { n.runLeadQuestions(running) },
+		"stores":      n.stores.run,
+		"watchers":    func() { n.runWatchers(running) },
 	} {
 		group.Go(func() {
 			defer n.Recover(name)
@@ -324,6 +313,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.recordDataLost(n.cause)
 	}
 	close(n.stop)
+	n.endLife(ErrStopped)
 	end()
 	n.queue.close(ErrStopped)
 	n.reads.close(ErrStopped)

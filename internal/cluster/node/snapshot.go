@@ -106,7 +106,7 @@ func (s *snapshots) take(m *raftpb.Message, id uint64) (*outgoingSnapshot, error
 		s.mu.count++
 		id = s.node.Boot + s.mu.count
 	}
-	source, err := snapshot.Open(s.node.DB(), id)
+	source, err := s.node.openSource(id)
 	if err != nil {
 		return nil, err
 	}

@@ -106,7 +106,7 @@ func TestKeptLogLeavesRoom(t *testing.T) {
 				if n == nil {
 					return 0
 				}
-				return uint64(n.DB().Usage()) + uint64(n.Replica.Log().SizeSince(1))
+				return uint64(n.Replica.Machine().DB().Usage()) + uint64(n.Replica.Log().SizeSince(1))
 			}}
 		})
 		first := leader(t, all)

@@ -30,10 +30,6 @@ func (s *Stores) Locked(do func() error) error {
 	return do()
 }
 
-// retireGrace is how long a replaced store stays open at least. A caller that got it from DB or KV
-// just before the replacement can still begin to read.
-const retireGrace = 2 * time.Second
-
 // stores is the node's record of the stores beside the current one.
 type stores struct {
 	node    *Node
@@ -51,20 +47,17 @@ type stores struct {
 type retiredStore struct {
 	name    string           // of the store's directory
 	machine *machine.Machine // nil if it is not open
-	since   time.Duration
-	grace   time.Duration
 }
 
-// retire hands a store over to be closed and removed when its last reader has finished. It stays
-// open at least for grace.
-func (st *stores) retire(name string, m *machine.Machine, grace time.Duration) {
-	st.closing.put(&retiredStore{name, m, st.node.now(), grace})
+// retire hands a store over to be closed and removed when its last reader has finished.
+func (st *stores) retire(name string, m *machine.Machine) {
+	st.closing.put(&retiredStore{name, m})
 }
 
 // remove closes and removes a retired store unless it has readers. It reports whether the store is
 // closed. If its directory cannot be removed, the next start tries again.
 func (st *stores) remove(r *retiredStore) bool {
-	if st.node.now()-r.since < r.grace || !r.close() {
+	if !r.close() {
 		return false
 	}
 	st.node.Stores.mu.Lock()

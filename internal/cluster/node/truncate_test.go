@@ -10,7 +10,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/storage/store"
 )
 
 // A cut of the log for one store is not made after another store has replaced it. A store that was
@@ -23,8 +22,8 @@ func TestCutIsForOneStore(t *testing.T) {
 		}
 	}
 	first, applied := r.log.FirstIndex(), r.Status().Applied
-	cutTo := func(db *store.DB) bool {
-		r.Node.writer.truncate.put(truncation{applied, db})
+	cutTo := func(h *Handle) bool {
+		r.Node.writer.truncate.put(truncation{applied, h})
 		for range 20 {
 			if r.log.FirstIndex() > first {
 				return true
@@ -33,10 +32,10 @@ func TestCutIsForOneStore(t *testing.T) {
 		}
 		return false
 	}
-	if cutTo(new(store.DB)) {
+	if cutTo(new(Handle)) {
 		t.Errorf("the log was cut to %d because of another store", r.log.FirstIndex())
 	}
-	if !cutTo(r.DB()) {
+	if !cutTo(r.current.Load()) {
 		t.Error("the log was not cut, so the test shows nothing")
 	}
 	check(t, r.stop())

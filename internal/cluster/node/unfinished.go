@@ -37,7 +37,7 @@ func (st *stores) nextDir() (name, path string, left *snapshot.Partial, err erro
 		return "", "", nil, err
 	}
 	if left, err = snapshot.FindPartial(st.node.FS, path); err != nil {
-		st.retire(name, nil, 0)
+		st.retire(name, nil)
 		return "", "", nil, err
 	}
 	if bytes := left.Bytes(); bytes > 0 {
@@ -54,7 +54,7 @@ func (st *stores) keepUnfinished(name string) {
 	u.name, u.since = name, st.node.now()
 	u.Unlock()
 	if before != "" && before != name {
-		st.retire(before, nil, 0)
+		st.retire(before, nil)
 	}
 }
 
@@ -102,7 +102,7 @@ func (s *snapshots) askPieces(to ident.MemberID, id uint64, after []byte) ([]sna
 		if _, refused := errors.AsType[*transport.RemoteError](err); refused {
 			return nil, nil
 		}
-		_ = s.node.sleep(context.Background(), time.Second) // a member that stops tries again at once
+		_ = Sleep(s.node.life, s.node.Clock, time.Second) // a member that stops tries again at once
 	}
 	return nil, err
 }

@@ -7,7 +7,6 @@ import (
 
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/storage/store"
 )
 
 // The log is a series of segment files. A spare is a segment that is created ahead, so that no append waits for it.
@@ -40,7 +39,7 @@ type writer struct {
 // ignores it if another store is current by then, because that store may be older and need the log.
 type truncation struct {
 	through ident.Index
-	store   *store.DB
+	store   *Handle
 }
 
 func (w *writer) init() {
@@ -107,7 +106,7 @@ func (w *writer) run() {
 		}
 		truncations = w.truncate.take(truncations)
 		for _, c := range truncations {
-			if w.node.snapshots.refetching() || c.store != w.node.DB() {
+			if w.node.snapshots.refetching() || c.store != w.node.current.Load() {
 				continue // a later truncation includes this one
 			}
 			if err := log.Truncate(c.through); err != nil {

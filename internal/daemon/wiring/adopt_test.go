@@ -191,8 +191,8 @@ func (r *testMember) diverge(key string) {
 	row = append(append(row, key...), 0x10, 2, 0x18, 2, 0x20, 1, 0x2a, 5)
 	row = append(row, "wrong"...)
 	k := append(append(append([]byte{store.FamilyVersion}, key...), 0), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xfd, 9)
-	must(r.t, r.Node().DB().Set(k, row, pebble.NoSync))
-	must(r.t, r.Node().DB().Flush())
+	must(r.t, r.Node().Replica.Machine().DB().Set(k, row, pebble.NoSync))
+	must(r.t, r.Node().Replica.Machine().DB().Flush())
 }
 
 // three creates three members with the same keys.

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -22,7 +24,7 @@ import (
 // A snapshot replaces the store of a running member. Readers of the old store can finish. Watchers
 // get every event they missed exactly once, or learn that it was compacted, and never skip any.
 // Pending proposals get an answer. The old store is closed and removed when its last reader has
-// finished.
+// finished, and its memory is freed. The budgets stay the same.
 func TestLivesThroughAdoption(t *testing.T) {
 	w := &wire{ends: make(map[ident.MemberID]*wireEnd)}
 	mem := vfs.NewMem()
@@ -38,7 +40,7 @@ func TestLivesThroughAdoption(t *testing.T) {
 		return all[2].applied() == all[0].applied() && all[2].applied() == all[1].applied()
 	})
 	until(t, "the last revision to be published", func() bool { return late.KV().Revision() == all[2].applied().Revision })
-	start := late.KV().Revision()
+	start, budgets, oldKV := late.KV().Revision(), late.KV().Budgets, weak.Make(late.KV())
 	view, err := late.KV().View()
 	must(t, err)
 	stream, err := late.Watch().NewStream("a client")
@@ -50,7 +52,7 @@ func TestLivesThroughAdoption(t *testing.T) {
 	}
 
 	// The follower is disconnected while the others write, compact and cut their logs.
-	old, oldStore := late.DB(), all[2].Dir().StoreName()
+	old, oldStore := late.Replica.Machine().DB(), all[2].Dir().StoreName()
 	w.mu.Lock()
 	delete(w.ends, all[2].Node().MemberID())
 	w.mu.Unlock()
@@ -72,7 +74,7 @@ func TestLivesThroughAdoption(t *testing.T) {
 	w.mu.Lock()
 	w.ends[all[2].Node().MemberID()] = all[2].end
 	w.mu.Unlock()
-	until(t, "the snapshot to be adopted", func() bool { return late.DB() != old })
+	until(t, "the snapshot to be adopted", func() bool { return late.Replica.Machine().DB() != old })
 	until(t, "the follower to follow", func() bool { return all[2].applied() == leader.applied() })
 	select {
 	case <-lost: // any result is fine, as long as there is one
@@ -127,6 +129,13 @@ func TestLivesThroughAdoption(t *testing.T) {
 	if err := old.Enter(); err != store.ErrReplaced {
 		t.Errorf("the old store lets readers in: %v", err)
 	}
+	if late.KV().Budgets != budgets {
+		t.Error("the new store has budgets of its own")
+	}
+	until(t, "the caches of the old store to be freed", func() bool {
+		runtime.GC()
+		return oldKV.Value() == nil
+	})
 }
 
 // A joining member begins with nothing, at position (0, 0). It gets everything by a snapshot and

@@ -122,16 +122,17 @@ type Sizes struct {
 
 // Member is an open member.
 type Member struct {
-	config *config.Config
-	o      Options
-	dir    *datadir.Dir
-	db     *store.DB
-	debt   compactionDebt
-	log    *wal.Log
-	state  *machine.Machine
-	node   *node.Node
-	guard  *integrity.Guard
-	audit  *auditor.Auditor // nil before StartTasks
+	config  *config.Config
+	o       Options
+	dir     *datadir.Dir
+	db      *store.DB
+	debt    compactionDebt
+	log     *wal.Log
+	budgets *mvcc.Budgets // of all stores that the member has in its life
+	state   *machine.Machine
+	node    *node.Node
+	guard   *integrity.Guard
+	audit   *auditor.Auditor // nil before StartTasks
 
 	versions *leadertask.Versions
 	keeper   *peerlist.Keeper // nil without Options.Peers
@@ -180,6 +181,7 @@ func (m *Member) Guard() *integrity.Guard { return m.guard }
 func Open(c *config.Config, o Options) (*Member, error) {
 	o.LatestVersion = cmp.Or(o.LatestVersion, machine.Latest())
 	m := &Member{config: c, o: o, debt: compactionDebt{writers: throttle.New()}, nodeDone: make(chan struct{}), tasksDone: make(chan struct{}), published: make(chan struct{})}
+	m.budgets = mvcc.NewBudgets(c.AnswerBudgetBytes)
 	if err := m.open(); err != nil {
 		m.Close(false)
 		return nil, err
@@ -339,13 +341,17 @@ func (m *Member) open() error {
 		BeforeApply:    m.o.BeforeApply,
 		Writers:        m.debt.writers,
 	})
+	m.state, m.db = nil, nil // they belong to the node, which may replace them
 	m.times.Begin(m.node.KV().Revision(), m.node.Clock.Wall())
 	m.versions = leadertask.NewVersions(leadertask.VersionsConfig{Node: m.node, Logger: m.o.Logger.Named("leader-task"),
 		Latest: m.o.LatestVersion, NewCluster: first, Begun: dir.EndNewCluster})
 	if m.o.Peers != nil {
 		m.keeper = peerlist.NewKeeper(m.node, m.o.Peers, m.o.ListedURL, c.PeersRemoveAfter, m.o.Logger.Named("peers"))
 	}
-	m.debt.setSource(func() store.Debt { return m.node.DB().Debt() })
+	m.debt.setSource(func() (debt store.Debt) {
+		_ = m.node.WithStore(func(db *store.DB) error { debt = db.Debt(); return nil }) // a closed store has none
+		return debt
+	})
 	m.node.Register(m.o.Registerer)
 	archived := archiver.NewMetrics(m.o.Registerer)
 	if c.Archive != "" {
@@ -404,7 +410,7 @@ const rowCacheGrowth = 4
 func (m *Member) openMachine(db *store.DB, o machine.Options) (*machine.Machine, error) {
 	c := m.config
 	kv, err := mvcc.Open(db, mvcc.Options{
-		RowCacheBytes: orOff(c.CacheBytes), RowCacheGrowthBytes: min(rowCacheGrowth*c.CacheBytes, c.MemoryShare(32)), AnswerBudgetBytes: c.AnswerBudgetBytes, StepChanges: int(c.CompactionBatchLimit),
+		RowCacheBytes: orOff(c.CacheBytes), RowCacheGrowthBytes: min(rowCacheGrowth*c.CacheBytes, c.MemoryShare(32)), Budgets: m.budgets, StepChanges: int(c.CompactionBatchLimit),
 		IndexBytes: orOff(c.IndexBytes), IndexSearches: m.o.Sizes.IndexSearches, NoDictionaries: !c.Dictionaries,
 	})
 	if err != nil {
@@ -654,7 +660,8 @@ func randomNumber() uint64 {
 func (m *Member) Close(clean bool) {
 	if m.node != nil {
 		// A snapshot may have replaced the ones that were opened at the start.
-		m.state, m.db = m.node.Replica.Machine(), m.node.DB()
+		m.state, m.db = m.node.Replica.Machine(), m.node.Replica.Machine().DB()
+		m.db.AwaitReaders()
 	}
 	if m.state != nil {
 		if err := m.state.Close(); err != nil && clean {
@@ -667,7 +674,6 @@ func (m *Member) Close(clean bool) {
 		}
 	}
 	if m.db != nil {
-		m.db.AwaitReaders()
 		// A clean stop flushes the memtables, so that the next start has nothing to apply again.
 		// This only saves time, because the log holds everything.
 		if err := m.db.Close(clean); err != nil && clean {

@@ -270,7 +270,10 @@ func (r *testMember) put(key string, value []byte) {
 
 // applied returns the applied record of a member's store.
 func (r *testMember) applied() store.Applied {
-	a, err := store.ReadApplied(r.Node().DB().DB)
+	h, err := r.Node().Hold()
+	must(r.t, err)
+	defer h.Release()
+	a, err := h.DB.Applied()
 	must(r.t, err)
 	return a
 }

@@ -57,7 +57,7 @@ func TestPutAndDeleteManyKeys(t *testing.T) {
 // instead of the response.
 func TestAnswersAreBounded(t *testing.T) {
 	const budget = 1 << 20
-	r := createHarness(t, vfs.NewMem(), mvcc.Options{AnswerBudgetBytes: budget}, Options{})
+	r := createHarness(t, vfs.NewMem(), mvcc.Options{Budgets: mvcc.NewBudgets(budget)}, Options{})
 	defer r.close(false)
 	fill := func(keys int) {
 		for i := range keys {

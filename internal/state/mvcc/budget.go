@@ -18,6 +18,20 @@ const (
 	boundedTotalBytes  = 32 << 20
 )
 
+// Budgets limit the memory and the processors that large reads take. They belong to the member, so reads of a replaced
+// store and of the current one count together.
+type Budgets struct {
+	budget    *budget
+	scanSlots scanSlots
+	slotQueue chan struct{} // see AcquireScanSlot
+	hashing   chan struct{} // holds a token while an EtcdHash runs
+}
+
+// NewBudgets returns budgets with answerBytes for all large answers in flight together; 0 means the default.
+func NewBudgets(answerBytes int64) *Budgets {
+	return &Budgets{newBudget(cmp.Or(answerBytes, DefaultAnswerBudgetBytes)), newScanSlots(), make(chan struct{}, 1), make(chan struct{}, 1)}
+}
+
 // budget limits the memory of all large answers together. A reader that waits holds no part of the budget, so readers
 // cannot deadlock. Waiting readers are served in order of arrival, so that small answers cannot starve a large one. The
 // applier, the goroutine that applies committed entries, never waits.
@@ -52,7 +66,7 @@ func (b *budget) fits(n int64) error {
 
 // Reserve waits until n bytes of the budget for answers are free, and holds them until release is called. It is for
 // large responses that are built outside this package. The errors are ErrAnswerTooLarge and the error of ctx.
-func (s *Store) Reserve(ctx context.Context, n int64) (release func(), err error) {
+func (s *Budgets) Reserve(ctx context.Context, n int64) (release func(), err error) {
 	r := &reservation{budget: s.budget}
 	if err := r.wait(ctx, n); err != nil {
 		return nil, err
@@ -62,14 +76,14 @@ func (s *Store) Reserve(ctx context.Context, n int64) (release func(), err error
 
 // Charge counts n bytes of a response that exists already against the budget, even if they are not
 // free, until release is called.
-func (s *Store) Charge(n int64) (release func()) {
+func (s *Budgets) Charge(n int64) (release func()) {
 	r := &reservation{budget: s.budget}
 	r.force(min(n, s.budget.total))
 	return r.release
 }
 
 // AnswerBudget returns the size of the budget for answers, and whether a reader waits for it.
-func (s *Store) AnswerBudget() (total int64, wanted bool) {
+func (s *Budgets) AnswerBudget() (total int64, wanted bool) {
 	s.budget.mu.Lock()
 	defer s.budget.mu.Unlock()
 	return s.budget.total, len(s.budget.mu.waiters) > 0

@@ -35,7 +35,7 @@ func (w *harness) fillLarge(mebibytes int) {
 // or two of them. Afterwards nothing is reserved (mvcc.V6).
 func TestLargeAnswersShareTheBudget(t *testing.T) {
 	const budget = 12 << 20
-	w := newHarness(t, vfs.NewMem(), Options{AnswerBudgetBytes: budget})
+	w := newHarness(t, vfs.NewMem(), Options{Budgets: NewBudgets(budget)})
 	w.fillLarge(4)
 	var wg sync.WaitGroup
 	for i := range 24 {
@@ -75,7 +75,7 @@ func TestLargeAnswersShareTheBudget(t *testing.T) {
 // An answer larger than the whole budget is refused with a sentence that says what to do. Smaller
 // answers and streams succeed.
 func TestAnswerTooLarge(t *testing.T) {
-	w := newHarness(t, vfs.NewMem(), Options{AnswerBudgetBytes: 1 << 20})
+	w := newHarness(t, vfs.NewMem(), Options{Budgets: NewBudgets(1 << 20)})
 	w.fillLarge(2)
 	ctx := context.Background()
 	_, err := w.s.Range(ctx, command.Range{Interval: everything})
@@ -194,7 +194,7 @@ func waits(b *budget) int {
 // written and compacted while they are read (mvcc.V10).
 func TestRowsNeedNoBudget(t *testing.T) {
 	const budget = 16 << 20
-	w := newHarness(t, vfs.NewMem(), Options{AnswerBudgetBytes: budget})
+	w := newHarness(t, vfs.NewMem(), Options{Budgets: NewBudgets(budget)})
 	w.fillLarge(1)
 	ctx, all := t.Context(), command.Range{Interval: everything}
 	want, err := w.s.TryRange(ctx, all, false)
@@ -237,7 +237,7 @@ func TestRowsNeedNoBudget(t *testing.T) {
 // the budget.
 func TestApplierOverdrawsOnce(t *testing.T) {
 	const budget = 1 << 20
-	w := newHarness(t, vfs.NewMem(), Options{AnswerBudgetBytes: budget})
+	w := newHarness(t, vfs.NewMem(), Options{Budgets: NewBudgets(budget)})
 	defer w.s.Charge(budget)()
 	w.do(func(wr *Writer) {
 		for i, fits := range []bool{true, true, false} {

@@ -151,10 +151,6 @@ func (s *Store) CompactStep(rest func()) (done bool, err error) {
 	if s.compaction.progress.done >= target {
 		return true, nil
 	}
-	if err := s.db.Enter(); err != nil {
-		return false, err
-	}
-	defer s.db.Leave()
 	w := historyCompactor{progress: s.compaction.progress, target: target, end: historyPos{revision: max(target, 0) + 1}, from: s.historyFrom(max(target, 0))}
 	w.it, err = s.db.NewIter(&pebble.IterOptions{LowerBound: w.progress.walked.key(), UpperBound: w.end.key()})
 	if err != nil {

@@ -243,7 +243,4 @@ func TestHashOfReplacedStore(t *testing.T) {
 	if _, err := w.s.AnswerHashKV(t.Context(), 0); !errors.Is(err, store.ErrReplaced) {
 		t.Errorf("HashKV: %v", err)
 	}
-	if err := w.s.sweepOrder(nil); !errors.Is(err, store.ErrReplaced) {
-		t.Errorf("deleting the order of changes: %v", err)
-	}
 }

@@ -92,10 +92,6 @@ func (s *Store) IndexKeys(rest func() error) (keys, bytes int64, err error) {
 // indexBatch reads the next keys from lower on, and returns the key to continue at, or nil at the end. read collects
 // the entries of each shard until there are enough to enter.
 func (s *Store) indexBatch(x *keyIndex, read [][]indexEntry, lower, upper []byte) (next []byte, err error) {
-	if err := s.db.Enter(); err != nil {
-		return nil, err
-	}
-	defer s.db.Leave()
 	// The revision is not below the one at which the index was made, and the iterator is opened after it was loaded. So
 	// the read misses only changes that the applier enters into the index itself.
 	sc := scan{rev: s.Revision()}

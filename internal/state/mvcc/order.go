@@ -192,10 +192,6 @@ const sweepBatch = 1000
 // sweepOrder deletes the 'o' records whose versions are gone. Rewrite, which deletes versions
 // without looking at each of them, calls it at the end.
 func (s *Store) sweepOrder(rest func()) error {
-	if err := s.db.Enter(); err != nil {
-		return err
-	}
-	defer s.db.Leave()
 	it, err := s.db.NewIter(store.FamilyOptions(store.FamilyOrder))
 	if err != nil {
 		return store.WrapRead("read the order of changes", err)

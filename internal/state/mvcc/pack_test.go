@@ -224,7 +224,7 @@ func TestPackedRowsReadLikePlainOnes(t *testing.T) {
 	}
 	for _, o := range []Options{
 		{StepChanges: 10, IndexSearches: 20},
-		{StepChanges: 10, PendingRows: 3, EventBytes: 10_000, RowCacheBytes: -1, AnswerBudgetBytes: 64 << 20},
+		{StepChanges: 10, PendingRows: 3, EventBytes: 10_000, RowCacheBytes: -1, Budgets: NewBudgets(64 << 20)},
 	} {
 		w := newTwins(t, o)
 		for step := range 400 {

@@ -65,10 +65,6 @@ func (s *Store) prune(ctx context.Context, rest func()) (done bool, err error) {
 	if target <= 0 || s.compaction.progress.done >= target {
 		return false, nil
 	}
-	if err := s.db.Enter(); err != nil {
-		return false, err
-	}
-	defer s.db.Leave()
 	p := pruner{removal: s.db.NewRemoval(), target: target, rest: rest}
 	defer p.removal.Close()
 	at, start, end := s.finalProgress(target)

@@ -33,10 +33,6 @@ type PurgeOptions struct {
 
 // PurgeRoom returns about how much free disk space Purge and the merges after it need.
 func (s *Store) PurgeRoom() (uint64, error) {
-	if err := s.db.Enter(); err != nil {
-		return 0, err
-	}
-	defer s.db.Leave()
 	need := s.db.MergeSpace()
 	have, err := store.Dictionaries(s.db.DB)
 	if len(have) > 0 && s.options.NoDictionaries { // all rows are unpacked
@@ -52,12 +48,8 @@ func (s *Store) PurgeRoom() (uint64, error) {
 //
 // No read changes its result, and Purge may be interrupted at any point: a dictionary is deleted after the last row
 // that needs it. Purge belongs to the caller of CompactStep, which would otherwise delete rows that Purge writes again.
-// The errors are store.ErrNoRoom, store.ErrReplaced, those of ctx and PauseApplier, and failures of the store.
+// The errors are store.ErrNoRoom, those of ctx and PauseApplier, and failures of the store.
 func (s *Store) Purge(ctx context.Context, o PurgeOptions) error {
-	if err := s.db.Enter(); err != nil {
-		return err
-	}
-	defer s.db.Leave()
 	p := purger{PurgeOptions: o, s: s, old: make(map[uint64]bool)}
 	if !s.options.NoDictionaries {
 		p.maker = dictionary.NewTrainer(nil)
@@ -235,10 +227,6 @@ func (p *purger) makeRoom(ctx context.Context) error {
 // HasSuperseded reports whether the history from the compacted revision on has the row of a put that
 // was replaced in its own revision. Purge must keep such a row, because a watch may ask for it.
 func (s *Store) HasSuperseded() (bool, error) {
-	if err := s.db.Enter(); err != nil {
-		return false, err
-	}
-	defer s.db.Leave()
 	_, upper := store.FamilyBounds(store.FamilyHistory)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: historyPos{revision: max(s.DeletedRevision(), 0)}.key(), UpperBound: upper})
 	if err != nil {

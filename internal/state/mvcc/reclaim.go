@@ -67,12 +67,8 @@ func (s *Store) NeedsReclaim() bool {
 
 // Reclaim frees the disk space of deleted versions. Pebble alone would free it only after further
 // writes. Versions that an open view sees stay. If wait is not nil, Reclaim calls it while such a
-// view is open. The errors are store.ErrReplaced, those of wait and those of store.DB.Merge.
+// view is open. The errors are those of wait and those of store.DB.Merge.
 func (s *Store) Reclaim(ctx context.Context, wait func() error) error {
-	if err := s.db.Enter(); err != nil {
-		return err
-	}
-	defer s.db.Leave()
 	deleted, removed := s.DeletedRevision(), s.compaction.removed.Load()
 	now, err := s.db.FlushSeqNum()
 	if err != nil {

@@ -24,7 +24,7 @@ func newScanSlots() scanSlots { return make(scanSlots, max(1, runtime.GOMAXPROCS
 
 // AcquireScanSlot waits for a scan slot. It is for a caller whose work on a large answer goes on after the read. The
 // caller must call release once, and before any long wait. The error is that of ctx.
-func (s *Store) AcquireScanSlot(ctx context.Context) (release func(), err error) {
+func (s *Budgets) AcquireScanSlot(ctx context.Context) (release func(), err error) {
 	// Only one such caller at a time queues with the scans. Otherwise a long scan would wait for
 	// all of them after each release of its slot.
 	select {

@@ -1,12 +1,12 @@
 package mvcc
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
-
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"holdfast/internal/lib/ident"
@@ -47,7 +47,6 @@ const (
 type Options struct {
 	RowCacheBytes       int64 // usual size of the row cache; negative for no cache
 	RowCacheGrowthBytes int64 // what the row cache may take beyond it for small rows; by default nothing
-	AnswerBudgetBytes   int64 // maximum of all large answers in flight together
 	EventBytes          int   // maximum size of the events that a Writer keeps of one batch
 	PendingRows         int   // writes of one batch that a Writer keeps by key
 	SpillBytes          int   // size at which a batch is committed in the middle of a command
@@ -58,20 +57,23 @@ type Options struct {
 	IndexSearches       int64 // minimum number of table searches before an index of keys is made
 	HashRecords         int   // records that an EtcdHash holds at a time, 24 bytes each
 
+	Budgets *Budgets // shared with the other stores of the member; nil means new ones
+
 	NoDictionaries bool // new rows are never packed
 }
 
 // Store holds the versions of all keys of a member. Any goroutine may call the methods that read.
 // Begin and Publish belong to the applier. CompactStep belongs to one other goroutine.
+//
+// Range, View, Prefetch and the hashes keep the store open by themselves, and return store.ErrReplaced if it is closed.
+// The caller of a method that deletes, rewrites or indexes versions must keep it open.
 type Store struct {
+	*Budgets
 	db          *store.DB
 	options     Options
 	cache       *rowCache
-	budget      *budget
 	countCache  *countCache
 	rangeCounts *rangeCounts
-	scanSlots   scanSlots
-	slotQueue   chan struct{} // see AcquireScanSlot
 	buffers     bufferPool
 	hooks       hooks
 
@@ -92,7 +94,6 @@ type Store struct {
 	lastOrdered atomic.Int64
 	compaction  compactState
 	replaced    replacedBytes
-	hashing     chan struct{} // holds a token while an EtcdHash runs
 	// totals is far from revision, so that counting does not share a cache line with it. Every read loads revision.
 	totals Totals
 
@@ -119,39 +120,22 @@ type Counts struct {
 // Open returns the Store of db, at the revision of db's applied record. The row cache starts empty,
 // and local deleting continues where it stopped.
 func Open(db *store.DB, o Options) (*Store, error) {
-	fill := func(have *int, otherwise int) {
-		if *have == 0 {
-			*have = otherwise
-		}
-	}
-	if o.RowCacheBytes == 0 {
-		o.RowCacheBytes = DefaultRowCacheBytes
-	}
-	if o.AnswerBudgetBytes == 0 {
-		o.AnswerBudgetBytes = DefaultAnswerBudgetBytes
-	}
-	if o.SegmentKeys == 0 {
-		o.SegmentKeys = DefaultSegmentKeys
-	}
-	if o.RewriteVersions == 0 {
-		o.RewriteVersions = DefaultRewriteVersions
-	}
-	if o.IndexBytes == 0 {
-		o.IndexBytes = DefaultIndexBytes
-	}
-	if o.IndexSearches == 0 {
-		o.IndexSearches = DefaultIndexSearches
-	}
-	fill(&o.EventBytes, DefaultEventBytes)
-	fill(&o.PendingRows, DefaultPendingRows)
-	fill(&o.SpillBytes, DefaultSpillBytes)
-	fill(&o.StepChanges, DefaultStepChanges)
-	fill(&o.HashRecords, DefaultHashRecords)
+	o.RowCacheBytes = cmp.Or(o.RowCacheBytes, DefaultRowCacheBytes)
+	o.SegmentKeys = cmp.Or(o.SegmentKeys, DefaultSegmentKeys)
+	o.RewriteVersions = cmp.Or(o.RewriteVersions, DefaultRewriteVersions)
+	o.IndexBytes = cmp.Or(o.IndexBytes, DefaultIndexBytes)
+	o.IndexSearches = cmp.Or(o.IndexSearches, DefaultIndexSearches)
+	o.EventBytes = cmp.Or(o.EventBytes, DefaultEventBytes)
+	o.PendingRows = cmp.Or(o.PendingRows, DefaultPendingRows)
+	o.SpillBytes = cmp.Or(o.SpillBytes, DefaultSpillBytes)
+	o.StepChanges = cmp.Or(o.StepChanges, DefaultStepChanges)
+	o.HashRecords = cmp.Or(o.HashRecords, DefaultHashRecords)
+	o.Budgets = cmp.Or(o.Budgets, NewBudgets(0))
 	a, err := db.Applied()
 	if err != nil {
 		return nil, fmt.Errorf("open the versions of keys: %w", err)
 	}
-	s := &Store{db: db, options: o, cache: newRowCache(o.RowCacheBytes, o.RowCacheGrowthBytes), budget: newBudget(o.AnswerBudgetBytes), countCache: newCountCache(), scanSlots: newScanSlots(), slotQueue: make(chan struct{}, 1), hashing: make(chan struct{}, 1)}
+	s := &Store{Budgets: o.Budgets, db: db, options: o, cache: newRowCache(o.RowCacheBytes, o.RowCacheGrowthBytes), countCache: newCountCache()}
 	if err := s.compaction.open(db); err != nil {
 		return nil, fmt.Errorf("open the versions of keys: %w", err)
 	}

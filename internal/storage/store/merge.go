@@ -145,11 +145,10 @@ type Bytes struct {
 // Bytes returns the size of the store. It reads no file. Metrics may ask at any time, so it may be
 // called during and after Close, and returns zeros then.
 func (db *DB) Bytes() Bytes {
-	db.measuring.RLock()
-	defer db.measuring.RUnlock()
-	if db.measuring.closing {
+	if db.Enter() != nil {
 		return Bytes{}
 	}
+	defer db.Leave()
 	m := db.Metrics()
 	b := Bytes{Files: m.DiskSpaceUsage(), Memtables: m.MemTable.Size}
 	levels, _ := db.SSTables() // it fails only for tables that are not on a local disk

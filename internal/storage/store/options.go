@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"math"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -79,18 +80,10 @@ const l0StopWrites = 24
 // compactions (merges) by the free disk space. BenchmarkSettings compares block sizes and compressions. The first two
 // levels are not compressed, because their tables do not live long enough for that to pay.
 func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
-	if o.BlockCacheBytes == 0 {
-		o.BlockCacheBytes = DefaultBlockCacheBytes
-	}
-	if o.MemTableBytes == 0 {
-		o.MemTableBytes = DefaultMemTableBytes
-	}
-	if o.LevelBytes == 0 {
-		o.LevelBytes = DefaultLevelBytes
-	}
-	if o.MaxOpenFiles == 0 {
-		o.MaxOpenFiles = DefaultMaxOpenFiles
-	}
+	o.BlockCacheBytes = cmp.Or(o.BlockCacheBytes, DefaultBlockCacheBytes)
+	o.MemTableBytes = cmp.Or(o.MemTableBytes, DefaultMemTableBytes)
+	o.LevelBytes = cmp.Or(o.LevelBytes, DefaultLevelBytes)
+	o.MaxOpenFiles = cmp.Or(o.MaxOpenFiles, DefaultMaxOpenFiles)
 	a.disk.fs, a.disk.levelBytes, a.disk.postpone = fs, uint64(o.LevelBytes), o.Postpone
 	a.spans.bytes = uint64(o.LevelBytes) / 2
 	p := &pebble.Options{

@@ -69,12 +69,6 @@ type DB struct {
 	readers  readers
 	closed   sync.Once
 	closeErr error
-
-	// measuring lets Bytes run beside Close.
-	measuring struct {
-		sync.RWMutex
-		closing bool
-	}
 }
 
 // Create makes a store in dir, which must not contain one, and creates missing parent directories. The store has the
@@ -277,9 +271,7 @@ func (db *DB) Usage() uint64 { return db.Metrics().DiskSpaceUsage() }
 // A second Close returns the result of the first.
 func (db *DB) Close(flush bool) error {
 	db.closed.Do(func() {
-		db.measuring.Lock()
-		db.measuring.closing = true
-		db.measuring.Unlock()
+		db.RejectReaders()
 		if flush {
 			db.closeErr = db.Flush()
 		}

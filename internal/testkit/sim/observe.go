@@ -35,17 +35,17 @@ func (s *observedState) end(w *World, h *host) {
 // countDictionaries counts the members whose stores have packed values, and those of them that are encrypted.
 func (w *World) countDictionaries() {
 	for _, h := range w.present() {
-		db := h.life.handler().DB()
-		if db.Enter() != nil {
+		held, err := h.life.handler().Hold()
+		if err != nil {
 			continue
 		}
-		if all, err := store.Dictionaries(db.DB); err == nil && len(all) > 0 {
+		if all, err := store.Dictionaries(held.DB.DB); err == nil && len(all) > 0 {
 			w.count("members with packed values")
 			if h.life.member().Dir().Encrypted() {
 				w.count("encrypted members with packed values")
 			}
 		}
-		db.Leave()
+		held.Release()
 	}
 }
 
@@ -98,7 +98,7 @@ func (w *World) observeMember(h *host) (changed bool) {
 		}
 		s.leads, s.term = status.Leading, status.Term
 	}
-	if db := n.DB(); db != s.db {
+	if db := n.Replica.Machine().DB(); db != s.db {
 		if s.db != nil {
 			w.event(check.AdoptsSnapshot, h.id, 0, "")
 			w.record("%s has adopted a snapshot", h.name)

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/peer"
 
+	"holdfast/internal/storage/store"
 	"holdfast/internal/testkit/sim/check"
 )
 
@@ -125,12 +126,12 @@ func (h *host) compactEngine() {
 	done := make(chan struct{})
 	l.work(func(ctx context.Context) {
 		defer close(done)
-		n := l.handler()
-		db := n.DB()
-		if err := db.Flush(); err != nil {
-			return
-		}
-		_ = db.Compact(ctx, []byte{0}, []byte{0xff, 0xff}, false)
+		_ = l.handler().WithStore(func(db *store.DB) error {
+			if err := db.Flush(); err != nil {
+				return err
+			}
+			return db.Compact(ctx, []byte{0}, []byte{0xff, 0xff}, false)
+		})
 	})
 	h.w.await(done, func() { h.w.count("compactions of the engine") })
 }

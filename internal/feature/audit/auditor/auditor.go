@@ -17,6 +17,7 @@ import (
 	"holdfast/internal/state/changelog"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/storage/store"
 )
 
 // The changelog is the store's record of who asked for each change. It is kept while a member is registered as a
@@ -241,25 +242,20 @@ func (a *Auditor) pruneChangelog() error {
 }
 
 func (a *Auditor) deleteRecords(upTo ident.Index) error {
-	db := a.node.DB()
-	if err := db.Enter(); err != nil {
-		return nil // a snapshot has replaced the store
-	}
-	defer db.Leave()
-	return changelog.Delete(db, upTo)
+	return a.node.WithStore(func(db *store.DB) error { return changelog.Delete(db, upTo) })
 }
 
 // changelogSize returns the size of the changelog on disk, and the index after which it has records.
 func (a *Auditor) changelogSize() (size uint64, floor ident.Index, err error) {
-	db := a.node.DB()
-	if err := db.Enter(); err != nil {
-		return 0, 0, nil
-	}
-	defer db.Leave()
-	if floor, _, err = changelog.Floor(db.DB); err != nil {
+	h, err := a.node.Hold()
+	if err != nil {
 		return 0, 0, err
 	}
-	size, err = db.EstimateDiskUsage(changelog.AppendKey(nil, 0), changelog.AppendKey(nil, a.node.Applied().Position.Index))
+	defer h.Release()
+	if floor, _, err = changelog.Floor(h.DB.DB); err != nil {
+		return 0, 0, err
+	}
+	size, err = h.DB.EstimateDiskUsage(changelog.AppendKey(nil, 0), changelog.AppendKey(nil, a.node.Applied().Position.Index))
 	if err != nil {
 		return 0, 0, fmt.Errorf("estimate the size of the changelog: %w", err)
 	}

@@ -75,7 +75,7 @@ func TestTooManyNotes(t *testing.T) {
 			put()
 			time.Sleep(100 * time.Millisecond)
 		}
-		nodetest.Check(t, seat.DB().Flush()) // only what is on the disk counts
+		nodetest.Check(t, seat.Replica.Machine().DB().Flush()) // only what is on the disk counts
 		for began := time.Now(); time.Since(began) < 2*checkpointInterval; {
 			time.Sleep(time.Second)
 		}

@@ -211,12 +211,12 @@ func (w *writer) writePending() error {
 	if w.node.Applied().Position.Index <= w.read {
 		return nil
 	}
-	db := w.node.DB()
-	if db.Enter() != nil {
-		return nil // a snapshot has replaced the store; the next pass has the new one
+	h, err := w.node.Hold()
+	if err != nil {
+		return err
 	}
-	defer db.Leave()
-	view := db.NewSnapshot()
+	defer h.Release()
+	view := h.DB.NewSnapshot()
 	defer view.Close()
 	applied, err := store.ReadApplied(view)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"weak"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/mvcc"
@@ -20,9 +21,9 @@ type StatsCache struct {
 	keys int64 // after which a range ends; 0 stands for rangeKeys
 	mu   struct {
 		sync.Mutex
-		store    *mvcc.Store
-		revision ident.Revision // at which ranges have their stats
-		ranges   []rangeStats   // in order, without overlaps; never changed in place
+		store    weak.Pointer[mvcc.Store] // does not keep the caches of a replaced store in memory
+		revision ident.Revision           // at which ranges have their stats
+		ranges   []rangeStats             // in order, without overlaps; never changed in place
 	}
 }
 
@@ -44,7 +45,7 @@ const (
 func (s *StatsCache) at(ctx context.Context, view *mvcc.View) (cachedRanges, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.store != view.Store() || view.Revision() > s.mu.revision {
+	if s.mu.store.Value() != view.Store() || view.Revision() > s.mu.revision {
 		if err := s.advance(ctx, view); err != nil {
 			return nil, err
 		}
@@ -57,8 +58,8 @@ func (s *StatsCache) at(ctx context.Context, view *mvcc.View) (cachedRanges, err
 
 // advance drops the ranges that have changed up to the revision of view. The caller holds mu.
 func (s *StatsCache) advance(ctx context.Context, view *mvcc.View) error {
-	if s.mu.store != view.Store() {
-		s.mu.store, s.mu.ranges = view.Store(), nil
+	if s.mu.store.Value() != view.Store() {
+		s.mu.store, s.mu.ranges = weak.Make(view.Store()), nil
 	}
 	left, err := unchanged(ctx, view, s.mu.ranges, s.mu.revision)
 	if err == nil {

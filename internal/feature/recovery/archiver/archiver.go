@@ -44,6 +44,7 @@ import (
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/store"
 )
 
@@ -53,8 +54,12 @@ import (
 
 // Node is a member as an Archiver needs it. Its methods may be called at any time.
 type Node interface {
-	// DB returns the current store.
-	DB() *store.DB
+	ClusterID() ident.ClusterID
+	// Hold and WithStore keep the current store open while it is used.
+	Hold() (*node.Handle, error)
+	WithStore(func(*store.DB) error) error
+	// BackupMarks returns the marks that the store knows.
+	BackupMarks() ([]machine.BackupMark, error)
 	// ClusterTime reports whether this member leads and knows the time.
 	ClusterTime() (elapsed uint64, leading bool)
 	// Applied returns the applied record after the last entry.

@@ -75,7 +75,7 @@ func (a *Archiver) findLineExcept(ctx context.Context, beginning string) (f line
 		if readErr != nil && !errors.Is(readErr, archive.ErrEmpty) && !archive.IsLocked(readErr) {
 			return f, readErr
 		}
-		marks, err := machine.ReadBackups(a.Node.DB().DB)
+		marks, err := a.Node.BackupMarks()
 		if err != nil {
 			return f, err
 		}
@@ -160,7 +160,7 @@ func (a *Archiver) checkForeignWriter(ctx context.Context, t *lineWriter) error 
 // date.
 func (a *Archiver) hasInHistoryAfterSync(ctx context.Context, head archive.Head, end archive.Moment) (bool, error) {
 	for marked := false; ; marked = true {
-		marks, err := machine.ReadBackups(a.Node.DB().DB)
+		marks, err := a.Node.BackupMarks()
 		if err != nil {
 			return false, err
 		}
@@ -175,7 +175,7 @@ func (a *Archiver) hasInHistoryAfterSync(ctx context.Context, head archive.Head,
 
 // abandonLine stops writing to a line for good. The error is errShared unless the store fails.
 func (a *Archiver) abandonLine(t *lineWriter) error {
-	if err := AbandonLine(a.Node.DB()); err != nil {
+	if err := a.Node.WithStore(AbandonLine); err != nil {
 		return err
 	}
 	a.Logger.Error("a cluster with a different history has written into the line of this one, probably a copy of a member's disk; give it another --archive",
@@ -244,22 +244,28 @@ var abandonKey = store.LocalKey("archive-leave")
 
 // AbandonLine makes the member of a store begin a new line when it next leads, because the cluster that wrote the old one may still run.
 func AbandonLine(db *store.DB) error {
-	return updateLocal(db, func() error { return errors.Join(db.Set(abandonKey, nil, pebble.NoSync), db.Flush()) })
+	return updateLocal(func() error { return errors.Join(db.Set(abandonKey, nil, pebble.NoSync), db.Flush()) })
 }
 
 // updateLocal runs do, which writes local records, and converts a failure of the store to an error.
-func updateLocal(db *store.DB, do func() error) (err error) {
+func updateLocal(do func() error) (err error) {
 	defer store.Recover(&err)
-	if err := db.Enter(); err != nil {
-		return err
-	}
-	defer db.Leave()
 	return store.WrapRead("record the archive's position", do())
+}
+
+// updateStore is updateLocal for the member's current store.
+func (a *Archiver) updateStore(do func(*store.DB) error) error {
+	return updateLocal(func() error { return a.Node.WithStore(do) })
 }
 
 // readLocal returns a local record.
 func (a *Archiver) readLocal(key []byte) (value []byte, there bool, err error) {
-	value, closer, err := a.Node.DB().Get(key)
+	h, err := a.Node.Hold()
+	if err != nil {
+		return nil, false, err
+	}
+	defer h.Release()
+	value, closer, err := h.DB.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, false, nil
 	}
@@ -287,8 +293,7 @@ func (a *Archiver) saveFolder(folder string, version byte) error {
 	if err != nil || slices.Equal(before, b) {
 		return err
 	}
-	db := a.Node.DB()
-	return updateLocal(db, func() error {
+	return a.updateStore(func(db *store.DB) error {
 		err := db.Set(recordKey, b, pebble.NoSync)
 		if err == nil && version == encryptedRecord && len(before) > 0 && before[0] == plainRecord {
 			err = db.Flush() // a kill must not bring the plain record back

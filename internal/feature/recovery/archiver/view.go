@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/mvcc"
@@ -17,7 +18,7 @@ import (
 // view is a snapshot of the store.
 type view struct {
 	*pebble.Snapshot
-	db           *store.DB
+	store        *node.Handle
 	applied      store.Applied
 	wall         time.Time
 	completeFrom ident.Revision // the first revision at which a read finds every version
@@ -34,12 +35,12 @@ const (
 // openView takes a view and waits until a majority has the same state, so that a faulty member cannot spoil the
 // archive.
 func (a *Archiver) openView(ctx context.Context) (*view, error) {
-	db := a.Node.DB()
-	if err := db.Enter(); err != nil {
+	h, err := a.Node.Hold()
+	if err != nil {
 		return nil, err
 	}
-	v := &view{db: db, Snapshot: db.NewSnapshot(), wall: a.Clock.Wall()}
-	err := v.read()
+	v := &view{store: h, Snapshot: h.DB.NewSnapshot(), wall: a.Clock.Wall()}
+	err = v.read()
 	if err == nil {
 		err = a.waitConfirmed(ctx, v.applied.Position.Index)
 	}
@@ -60,7 +61,7 @@ func (v *view) read() (err error) {
 
 func (v *view) close() {
 	_ = v.Snapshot.Close() // it fails only if it is closed already
-	v.db.Leave()
+	v.store.Release()
 }
 
 func (v *view) point() archive.Point {

@@ -187,8 +187,7 @@ func (a *Archiver) begin(ctx context.Context) error {
 		return err
 	}
 	if leaving {
-		db := a.Node.DB()
-		if err := updateLocal(db, func() error { return errors.Join(db.Delete(abandonKey, pebble.NoSync), db.Flush()) }); err != nil {
+		if err := a.updateStore(func(db *store.DB) error { return errors.Join(db.Delete(abandonKey, pebble.NoSync), db.Flush()) }); err != nil {
 			return err
 		}
 	}
@@ -235,7 +234,7 @@ func (a *Archiver) beginLine(ctx context.Context, t *lineWriter, before *lineMat
 	}
 	defer v.close()
 	t.line, t.at = archive.Line{ObjectStore: a.ObjectStore, Folder: archive.LineFolder(t.mark), Keys: a.keys}, v.point()
-	origin := archive.Origin{Cluster: a.Node.DB().Identity.Cluster, Began: v.wall, Revision: v.applied.Revision, Follows: cmp.Or(follows, remembered, string(restored))}
+	origin := archive.Origin{Cluster: a.Node.ClusterID(), Began: v.wall, Revision: v.applied.Revision, Follows: cmp.Or(follows, remembered, string(restored))}
 	if err := a.writeAbout(ctx, a.ObjectStore, t.line.Folder); err != nil {
 		return err
 	}
@@ -263,7 +262,7 @@ func (a *Archiver) writeAbout(ctx context.Context, place objstore.Store, folder 
 	ctx, cancel := withRequestTimeout(ctx)
 	defer cancel()
 	text := fmt.Sprintf("This folder holds what the Holdfast cluster %v has stored.\nDo not change anything in it. \"holdfast restore\" makes a new cluster of it.\n",
-		a.Node.DB().Identity.Cluster)
+		a.Node.ClusterID())
 	return place.Put(ctx, folder+"/about", []byte(text))
 }
 

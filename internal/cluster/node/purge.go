@@ -29,17 +29,13 @@ type Purged struct {
 // errPurgeRefused means that the member's store is wrong or damaged, or was replaced during a purge.
 var errPurgeRefused = errors.New("the store of this member is being replaced; purge again when the member is healthy")
 
-// purger runs one purge at a time. It has a goroutine of the node, so that no purge uses the store
-// after Run has returned.
-type purger struct{ requests chan *purge }
-
 // purge is one call of Purge.
 type purge struct {
+	*Handle
 	node   *Node
-	ctx    context.Context
-	doing  string // the current step, for errors
+	ctx    context.Context // ends with that of the caller, and with that of the store
+	doing  string          // the current step, for errors
 	result Purged
-	done   chan error
 }
 
 const (
@@ -58,88 +54,57 @@ func (n *Node) Purge(ctx context.Context) (Purged, error) {
 	if err := n.ReadIndex(ctx); err != nil {
 		return Purged{}, err
 	}
-	p := &purge{node: n, ctx: ctx, done: make(chan error, 1)}
-	select {
-	case n.purger.requests <- p:
-		err := <-p.done
-		return p.result, err
-	case <-ctx.Done():
-		return Purged{}, fmt.Errorf("wait for another purge: %w", ctx.Err())
-	case <-n.stop:
-		return Purged{}, ErrStopped
+	if err := n.purging.Acquire(ctx, 1); err != nil {
+		return Purged{}, fmt.Errorf("wait for another purge: %w", err)
 	}
-}
-
-// run serves the calls of Purge one after another until running ends.
-func (u *purger) run(running context.Context) {
-	for {
-		select {
-		case <-running.Done():
-			return
-		case p := <-u.requests:
-			p.serve(running)
-		}
+	defer n.purging.Release(1)
+	h, err := n.Hold()
+	if err != nil {
+		return Purged{}, err
 	}
-}
-
-// serve runs the purge until it ends, its caller cancels or the node stops, and sends the result to p.done.
-func (p *purge) serve(running context.Context) {
-	n, err := p.node, ErrStopped
-	defer func() { p.done <- err }() // also after a panic
-	ctx, cancel := context.WithCancel(p.ctx)
+	defer h.Release()
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(running, cancel)()
-	p.ctx = ctx
-	started := n.now()
+	defer context.AfterFunc(h.ctx, cancel)()
+	p, started := purge{Handle: h, node: n, ctx: ctx}, n.now()
 	switch err = p.run(); {
 	case err == nil:
 		n.Logger.Info("purged compacted versions from the store and the log", zap.Int64("compact-revision", int64(p.result.Compacted)), zap.Duration("took", n.now()-started))
-		return
-	case running.Err() != nil || errors.Is(err, errStopping):
+		return p.result, nil
+	case n.life.Err() != nil || errors.Is(err, errStopping):
 		err = ErrStopped
-	case errors.Is(err, store.ErrReplaced):
+	case h.Err() != nil || errors.Is(err, errPurgeRefused):
 		err = errPurgeRefused
 	default:
 		err = fmt.Errorf("%s: %w", p.doing, err)
 	}
 	n.Logger.Warn("a purge was not finished", zap.Error(err))
+	return p.result, err
 }
 
 // run removes compacted values from all files of the member, step by step. p.doing names the step for errors.
 func (p *purge) run() error {
-	n := p.node
-	m := n.Replica.Machine()
-	db, kv := m.DB(), m.KV()
-	if err := db.Enter(); err != nil {
-		return err
-	}
-	defer db.Leave()
-	wait := func() error {
-		if n.DB() != db || n.Damaged() || n.Corrupt() {
-			return store.ErrReplaced
-		}
-		return n.sleep(p.ctx, purgePause)
-	}
+	n, db, kv := p.node, p.DB, p.KV
 	p.result.Before, p.result.Compacted = int64(db.Usage()), kv.Compacted()
 	for _, step := range []struct {
 		doing string
 		do    func() error
 	}{
-		{"check the member", wait},
+		{"check the member", p.wait},
 		{"wait for the compaction, which waits for the archive if there is one", func() error { return n.WaitCompacted(p.ctx, p.result.Compacted) }},
-		{"check the disk space", func() error { return p.checkSpace(db, kv) }},
-		{"replace the dictionaries", func() error { return p.purgeRecords(kv) }},
-		{"rewrite the store, after the backups, snapshots and reads that began earlier", func() error { return db.Purge(p.ctx, wait) }},
-		{"replace the log", func() error { return p.purgeLog(db, wait) }},
-		{"remove the stores of earlier snapshots", func() error { return p.purgeOtherStores(wait) }},
+		{"check the disk space", p.checkSpace},
+		{"replace the dictionaries", func() error { return p.inTurn(p.ctx, p.purgeRecords) }},
+		{"rewrite the store, after the backups, snapshots and reads that began earlier", func() error { return db.Purge(p.ctx, p.wait) }},
+		{"replace the log", p.purgeLog},
+		{"remove the stores of earlier snapshots", p.purgeOtherStores},
 	} {
 		p.doing = step.doing
 		if err := step.do(); err != nil {
 			return err
 		}
 	}
-	if n.DB() != db {
-		return store.ErrReplaced
+	if n.current.Load() != p.Handle {
+		return errPurgeRefused
 	}
 	p.doing = "record the purge"
 	marks, err := machine.ReadBackups(db.DB)
@@ -155,32 +120,33 @@ func (p *purge) run() error {
 }
 
 // checkSpace returns store.ErrNoRoom unless the disk has room for the rewritten files above --min-free-bytes.
-func (p *purge) checkSpace(db *store.DB, kv *mvcc.Store) error {
-	need, err := kv.PurgeRoom()
-	if free, keep := db.Free(), p.node.MinFreeBytes; err == nil && free < need+keep {
+func (p *purge) checkSpace() error {
+	need, err := p.KV.PurgeRoom()
+	if free, keep := p.DB.Free(), p.node.MinFreeBytes; err == nil && free < need+keep {
 		return fmt.Errorf("%w: a purge may take %d bytes, --min-free-bytes keeps %d free, and %d are free", store.ErrNoRoom, need, keep, free)
 	}
 	return err
 }
 
-// purgeRecords deletes the records that have text of compacted versions, such as compression dictionaries. The sweeper,
-// which deletes compacted versions, waits meanwhile.
-func (p *purge) purgeRecords(kv *mvcc.Store) error {
+// purgeRecords deletes the records that have text of compacted versions, such as compression dictionaries.
+func (p *purge) purgeRecords() error {
 	n := p.node
-	select {
-	case <-n.sweeper.turn:
-		defer signal(n.sweeper.turn)
-	case <-p.ctx.Done():
-		return p.ctx.Err()
-	}
 	work := n.Writers.Work(sweepThrottle)
-	return kv.Purge(p.ctx, mvcc.PurgeOptions{PauseApplier: n.applier.park, Rest: func() { work.Pause(p.ctx) }, KeepFree: n.MinFreeBytes})
+	return p.KV.Purge(p.ctx, mvcc.PurgeOptions{PauseApplier: n.applier.park, Rest: func() { work.Pause(p.ctx) }, KeepFree: n.MinFreeBytes})
+}
+
+// wait pauses before a condition is checked again. It fails if the purge must end.
+func (p *purge) wait() error {
+	if p.node.Damaged() || p.node.Corrupt() {
+		return errPurgeRefused
+	}
+	return Sleep(p.ctx, p.node.Clock, purgePause)
 }
 
 // purgeLog replaces all files of the log, because old entries hold the purged values. An entry can go only when the
-// store has flushed it and, for up to purgeFollowerTimeout, active followers have it. wait pauses between attempts.
-func (p *purge) purgeLog(db *store.DB, wait func() error) error {
-	n, log := p.node, p.node.Replica.Log()
+// store has flushed it and, for up to purgeFollowerTimeout, active followers have it.
+func (p *purge) purgeLog() error {
+	n, db, log := p.node, p.DB, p.node.Replica.Log()
 	if err := n.writer.do(log.BeginPurge); err != nil {
 		return err
 	}
@@ -197,7 +163,7 @@ func (p *purge) purgeLog(db *store.DB, wait func() error) error {
 		}
 		done := false
 		err = n.writer.do(func() (err error) {
-			if !n.snapshots.refetching() && n.DB() == db { // a fetched store may be older and need the log
+			if !n.snapshots.refetching() && n.current.Load() == p.Handle { // a fetched store may be older and need the log
 				done, err = log.ContinuePurge(through)
 			}
 			return err
@@ -211,14 +177,14 @@ func (p *purge) purgeLog(db *store.DB, wait func() error) error {
 		if through == durable.Index && n.Applied().Position.Index > durable.Index {
 			_, err = db.FlushSeqNum()
 		}
-		if err := errors.Join(err, wait()); err != nil {
+		if err := errors.Join(err, p.wait()); err != nil {
 			return err
 		}
 	}
 }
 
 // purgeOtherStores removes what an interrupted snapshot has left, and waits until replaced stores are removed.
-func (p *purge) purgeOtherStores(wait func() error) error {
+func (p *purge) purgeOtherStores() error {
 	st := p.node.Stores
 	for st != nil {
 		p.node.stores.removeUnfinished()
@@ -231,7 +197,7 @@ func (p *purge) purgeOtherStores(wait func() error) error {
 		if len(names) == 0 || err != nil {
 			return err
 		}
-		if err := wait(); err != nil {
+		if err := p.wait(); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,215 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
+	"holdfast/internal/state/mvcc"
+	"holdfast/internal/storage/store"
+)
+
+// maintenance is the background work on one store, which it holds. It runs beside the applier, and ends with the
+// context of the store. The sweeper deletes the versions that compactions have made invisible. The reclaimer frees
+// their disk space. The indexer fills the index of keys.
+type maintenance struct {
+	*Handle
+	node *Node
+}
+
+// sweepThrottle sets the pauses of background work while writers wait. Without pauses, a background
+// goroutine would take one of the two processors of a small machine.
+var sweepThrottle = throttle.Share{PauseFactor: 3, MaxPause: 50 * time.Millisecond, MinWork: 500 * time.Microsecond}
+
+// runMaintenance maintains each store for as long as it is the current one.
+func (n *Node) runMaintenance() {
+	for n.life.Err() == nil {
+		h, err := n.Hold()
+		if err != nil {
+			return
+		}
+		m := maintenance{h, n}
+		h.KV.Retain(mvcc.ForArchive, ident.Revision(n.archived.Load()))
+		var jobs sync.WaitGroup
+		jobs.Go(func() { m.repeat("sweeper", "delete compacted versions", h.wakeSweeper, m.sweep) })
+		jobs.Go(func() { m.repeat("reclaimer", "free the space of compacted versions", h.wakeReclaimer, m.reclaim) })
+		jobs.Go(func() { m.repeat("indexer", "read all keys for their index", h.wakeIndexer, m.index) })
+		<-h.ctx.Done()
+		jobs.Wait()
+		h.Release()
+	}
+}
+
+// repeat runs a job after each wake-up. A failure of the job stops the member.
+func (m maintenance) repeat(name, doing string, wake <-chan struct{}, job func() error) {
+	defer m.node.Recover(name)
+	for {
+		select {
+		case <-m.ctx.Done():
+			return
+		case <-wake:
+		}
+		if err := job(); err != nil && m.ctx.Err() == nil {
+			m.node.failUnlessStopping(fmt.Errorf("%s: %w", doing, err))
+			return
+		}
+	}
+}
+
+// wakeMaintenance wakes the jobs that have work after a batch. The applier calls it with every batch.
+func (h *Handle) wakeMaintenance() {
+	if compacted := h.KV.Compacted(); compacted > h.compacted {
+		h.compacted = compacted
+		signal(h.wakeSweeper)
+	}
+	if h.KV.NeedsIndexing() {
+		signal(h.wakeIndexer)
+	}
+}
+
+// inTurn calls do while no other sweep or purge deletes or rewrites versions.
+func (h *Handle) inTurn(ctx context.Context, do func() error) error {
+	select {
+	case h.turn <- struct{}{}:
+		defer func() { <-h.turn }()
+		return do()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// sweepProgress says how far the sweeper has come.
+type sweepProgress struct {
+	revision ident.Revision // everything up to here is deleted
+	next     chan struct{}  // closed when there is a newer sweepProgress
+}
+
+// sweep deletes everything that compactions up to now have made invisible.
+func (m maintenance) sweep() error {
+	n := m.node
+	if n.Damaged() {
+		return nil // the store that replaces this one has its own sweeper
+	}
+	if n.Sweeping != nil {
+		defer n.Sweeping()()
+	}
+	started, goal := n.now(), m.KV.Compacted()
+	if err := m.inTurn(m.ctx, m.deleteVersions); err != nil {
+		return err
+	}
+	// The rest stays until the archive, the continuous backup, has copied it.
+	swept, before := min(goal, m.KV.DeletedRevision()), m.swept.Load()
+	m.swept.Store(&sweepProgress{max(swept, before.revision), make(chan struct{})})
+	close(before.next)
+	signal(m.wakeReclaimer)
+	if goal > 0 && swept == goal {
+		n.Logger.Info("finished scheduled compaction", zap.Int64("compact-revision", int64(goal)), zap.Duration("took", n.now()-started))
+	}
+	return nil
+}
+
+// deleteVersions deletes the invisible versions, either all at once or in small steps with pauses.
+func (m maintenance) deleteVersions() error {
+	n := m.node
+	work := n.Writers.Work(sweepThrottle)
+	rest := func() { work.Pause(m.ctx) }
+	// Rewrite and Prune may do all of the work, a part or nothing. CompactStep does the rest.
+	_, err := m.KV.Rewrite(rest, n.applier.park)
+	if err == nil {
+		_, err = m.KV.Prune(m.ctx, rest)
+	}
+	if errors.Is(err, mvcc.ErrNotPruned) && m.ctx.Err() == nil {
+		n.Logger.Warn("compacted versions are deleted one by one", zap.Error(err))
+		err = nil
+	}
+	for err == nil {
+		work.Begin()
+		done := false
+		if err = m.KV.MakeRoom(m.ctx); err == nil {
+			done, err = m.KV.CompactStep(rest)
+		}
+		switch {
+		case errors.Is(err, store.ErrNoRoom):
+			err = Sleep(m.ctx, n.Clock, flushCheckInterval)
+		case err != nil:
+		case done:
+			m.KV.ReclaimIfSmall(m.ctx)
+			return nil
+		default:
+			err = Sleep(m.ctx, n.Clock, n.SweepPause)
+		}
+	}
+	return err
+}
+
+// WaitCompacted returns when this member has deleted everything that the compaction at revision made invisible.
+func (n *Node) WaitCompacted(ctx context.Context, revision ident.Revision) error {
+	for {
+		h := n.current.Load()
+		swept := h.swept.Load()
+		if revision <= swept.revision {
+			return nil
+		}
+		select {
+		case <-swept.next:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-h.ctx.Done():
+			if n.life.Err() != nil {
+				return ErrStopped
+			}
+		}
+	}
+}
+
+const (
+	// reclaimPause is how long the reclaimer watches the load, and how long it waits for old views.
+	reclaimPause = time.Second
+	// reclaimRetryInterval is how long it waits after a merge did not fit on the disk.
+	reclaimRetryInterval = 30 * time.Second
+	// heavyLoad is the number of bytes that are put in one reclaimPause under a heavy load.
+	heavyLoad = 1 << 20
+)
+
+// reclaim frees the disk space of compacted versions for as long as the store needs it. The store's own merges follow
+// the writes. They are enough under a heavy load, so reclaim waits then, unless the disk is short of space.
+func (m maintenance) reclaim() (err error) {
+	n, put := m.node, &m.KV.Totals().PutBytes
+	wait := func() error { return Sleep(m.ctx, n.Clock, reclaimPause) }
+	for err == nil && !m.DB.Manual() && !n.Damaged() && m.KV.NeedsReclaim() {
+		if n.SpareDiskBytes() >= 0 {
+			before := put.Load()
+			if err = wait(); err != nil || put.Load()-before >= heavyLoad {
+				continue
+			}
+		}
+		if err = m.KV.Reclaim(m.ctx, wait); errors.Is(err, store.ErrNoRoom) {
+			err = Sleep(m.ctx, n.Clock, reclaimRetryInterval)
+		}
+	}
+	return err
+}
+
+// index fills the index of keys, with pauses while writers wait. The applier creates that index when its searches
+// for old versions become too expensive.
+func (m maintenance) index() error {
+	if !m.KV.NeedsIndexing() {
+		return nil
+	}
+	n := m.node
+	started, work := n.now(), n.Writers.Work(sweepThrottle)
+	keys, bytes, err := m.KV.IndexKeys(func() error {
+		work.Pause(m.ctx)
+		return m.ctx.Err()
+	})
+	if err == nil && keys > 0 {
+		n.Logger.Info("built the key index", zap.Int64("keys", keys), zap.Int64("bytes", bytes), zap.Duration("took", n.now()-started))
+	}
+	return err
+}
