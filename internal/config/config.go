@@ -314,6 +314,8 @@ type Config struct {
 	MinFreeBytes int64
 	// GRPCServer is the implementation of gRPC: "fast" is Holdfast's own, and the other is "grpc-go".
 	GRPCServer string
+	// TurnClientsAway has an unhealthy member refuse the calls that need a majority.
+	TurnClientsAway bool
 
 	// ConfigFile is the configuration file that was used, or "".
 	ConfigFile string

@@ -276,6 +276,11 @@ var ownSection = []Setting{
 		field: func(c *Config) any { return &c.GRPCServer },
 	},
 	{
+		Name: "turn-clients-away", Section: Holdfast, Kind: Bool, Default: "true", Own: true,
+		Help:  "While this member's disk stalls or its links to the others are cut, refuse the calls that need a majority and end watch and keep-alive streams, so that clients use another member. With false such calls wait and time out, as in etcd.",
+		field: func(c *Config) any { return &c.TurnClientsAway },
+	},
+	{
 		Name: "dictionaries", Section: Holdfast, Kind: Bool, Default: "true", Own: true,
 		Help:  "Compress values with dictionaries of the text that three or more keys have in common. A dictionary keeps that text after the keys are deleted, until defrag --purge. With false, the member stores new values as they are, and defrag --purge removes its dictionaries.",
 		field: func(c *Config) any { return &c.Dictionaries },

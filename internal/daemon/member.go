@@ -69,6 +69,7 @@ type Environment struct {
 	Dial            func(ctx context.Context, network, address string) (net.Conn, error)
 	Resolver        discovery.Resolver
 	MachineMax      uint32 // latest version of the machine that the member claims to support
+	BeforeApply     func() // see node.Config.BeforeApply
 }
 
 // Member is a running member.
@@ -210,8 +211,9 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	}
 	options := wiring.Options{
 		FS: o.FS, Logger: m.logger, Registerer: m.registry, Sizes: o.Sizes, Keys: m.keys, LatestVersion: m.env.MachineMax,
-		Bootstrap: func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
-		Transport: m.newTransport, AwaitKey: m.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,
+		BeforeApply: m.env.BeforeApply,
+		Bootstrap:   func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
+		Transport:   m.newTransport, AwaitKey: m.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,
 	}
 	if m.list != nil {
 		options.Peers, options.ListedURL = m.list.URLs, m.listedURL
@@ -315,7 +317,12 @@ func (m *Member) serveClients() error {
 	if err != nil {
 		return err
 	}
+	health := m.node.Health
+	if !c.TurnClientsAway {
+		health = nil
+	}
 	m.server = server.New(m.serverNode(), server.Options{
+		Health:               health,
 		Integrity:            m.core.Guard(),
 		Purge:                m.core.Purge,
 		Source:               m.follower,

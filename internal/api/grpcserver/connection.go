@@ -31,6 +31,8 @@ type connection struct {
 	readerActive atomic.Bool  // the reader handles frames, and will see that pending data is written
 	congested    atomic.Bool  // the client does not read its answers, so new calls wait
 
+	unwanted atomic.Pointer[method] // see Call.TurnAwayNext
+
 	nonblocking nonblockingWriter // writes without blocking; guarded by mu.writing
 	wake        sync.Cond         // wakes the writer; its lock is mu
 	written     chan struct{}     // closed when the writer has ended
@@ -60,7 +62,7 @@ type connection struct {
 
 		idleTimer *time.Timer // drains a connection that has carried plain HTTP requests and is idle
 
-		newest     uint32 // highest stream id opened before the connection sent its final GOAWAY
+		newest     uint32 // last stream id of the final GOAWAY; before that, the highest that was opened
 		goingAway  bool   // new calls are ignored
 		ended      bool   // the connection is over; the writer writes what is pending and ends
 		goAwayPing []byte // payload of the ping that follows the first GOAWAY
@@ -97,6 +99,7 @@ func (c *connection) serve() {
 	c.mu.Lock()
 	c.sendSettings()
 	c.mu.Unlock()
+	c.delayHandshake()
 	go c.write()
 	stop := c.keepAlive()
 	err := c.read()

@@ -19,7 +19,7 @@ const goAwayPingTimeout = 5 * time.Second
 func (c *connection) drain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.goAwayPing != nil || c.mu.ended {
+	if c.mu.goAwayPing != nil || c.mu.goingAway || c.mu.ended {
 		return
 	}
 	c.mu.goAwayPing = goAwayPingData[:]
@@ -34,12 +34,16 @@ func (c *connection) drain() {
 func (c *connection) sendFinalGoAway() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.goingAway || c.mu.ended {
-		return
+	if !c.mu.goingAway && !c.mu.ended {
+		c.goAway("graceful_stop")
 	}
+}
+
+// goAway sends the final GOAWAY, which names mu.newest. The caller holds mu.
+func (c *connection) goAway(why string) {
 	c.mu.goingAway = true
 	b := c.output()
-	b.bytes = appendGoAway(b.bytes, c.mu.newest, http2.ErrCodeNo, "graceful_stop")
+	b.bytes = appendGoAway(b.bytes, c.mu.newest, http2.ErrCodeNo, why)
 	c.wake.Signal()
 	c.closeIfDrained()
 }

@@ -17,6 +17,8 @@ type readerState struct {
 
 	gotSettings bool        // the client has sent its first SETTINGS
 	newest      uint32      // the highest stream that was opened
+	dispatched  uint32      // the highest stream that was passed to a handler
+	carriedHTTP bool        // a plain HTTP request has arrived
 	latest      *Call       // the call that was opened last; saves a look-up for its data
 	credit      int         // flow-control credit of the client on the connection
 	used        int         // credit to return to the client
@@ -69,18 +71,21 @@ func (c *connection) read() error {
 // readPreface reads and checks the client's connection preface.
 func (c *connection) readPreface() error {
 	in := &c.in
-	for in.to < len(http2.ClientPreface) {
-		n, err := c.conn.Read(in.buffer[in.to:])
-		in.to += n
-		if m := min(in.to, len(http2.ClientPreface)); string(in.buffer[:m]) != http2.ClientPreface[:m] {
+	var err error
+	for {
+		m := min(in.to, len(http2.ClientPreface))
+		switch {
+		case string(in.buffer[:m]) != http2.ClientPreface[:m]:
 			return connectionErrorf(http2.ErrCodeProtocol, "this is not the preface of HTTP/2")
-		}
-		if err != nil && in.to < len(http2.ClientPreface) {
+		case m == len(http2.ClientPreface):
+			in.from = m
+			return nil
+		case err != nil:
 			return err
 		}
+		m, err = c.conn.Read(in.buffer[in.to:])
+		in.to += m
 	}
-	in.from = len(http2.ClientPreface)
-	return nil
 }
 
 // handleFrames handles all complete frames in the buffer. Their answers are written together afterwards.

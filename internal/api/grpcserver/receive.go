@@ -490,7 +490,10 @@ func (c *connection) complete(call *Call) {
 // dispatch passes a call to its stream handler, its direct handler or its ordinary handler. While the client does not
 // read its answers (congested), the call is parked instead.
 func (c *connection) dispatch(call *Call) {
-	call.in.dispatched = true
+	if c.turnAway(call) {
+		return
+	}
+	call.in.dispatched, c.in.dispatched = true, max(c.in.dispatched, call.id)
 	c.server.observers.begin(call)
 	if c.congested.Load() && c.park(call) {
 		return

@@ -15,6 +15,8 @@
 //	T4  The connection forgets a call that was answered or has ended. What its handler does
 //	    afterwards has no effect.
 //	T5  When Stop or GracefulStop has returned, no goroutine of a connection is left.
+//	T6  The last stream id of a GOAWAY is never below a stream that a handler has got, and no later
+//	    stream reaches a handler. So a client may repeat every call after it.
 //
 // Use: New, RegisterService and HandleDirect, then Serve.
 package grpcserver
@@ -68,6 +70,11 @@ type Options struct {
 	// UnknownServiceMessage is the error message for calls of unknown services. If it is empty, the
 	// message says that the service is unknown.
 	UnknownServiceMessage string
+	// TurnAway reports whether the client should take a call to another server. It runs on the reader
+	// and must not block. Some such calls reach their handler all the same: see turnaway.go. It may be nil.
+	TurnAway func(*Call) bool
+	// HandshakeDelay returns how long a gRPC client waits until it can use a new connection. It may be nil.
+	HandshakeDelay func() time.Duration
 }
 
 // KeepAlive sets how the server treats silent connections and frequent pings. It combines

@@ -87,6 +87,7 @@ func (g *Gateway) forwardStream(ctx context.Context, out runtime.Marshaler, w ht
 		for {
 			a := newAnswer(of)
 			if err := receive(a); err != nil || a.body == nil {
+				setRetryAfter(w, err)
 				return a.Message, err
 			}
 			lines.written = true

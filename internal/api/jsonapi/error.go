@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"strconv"
+	"time"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/grpc/codes"
@@ -27,7 +29,16 @@ func writeError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w h
 		return
 	}
 	s := status.Convert(err)
+	setRetryAfter(w, err)
 	writeErrorBody(w, runtime.HTTPStatusFromCode(s.Code()), s.Code(), s.Message())
+}
+
+// setRetryAfter sets the header Retry-After if err says that the request had no effect and may be repeated.
+func setRetryAfter(w http.ResponseWriter, err error) {
+	var refusal interface{ RetryAfter() time.Duration }
+	if errors.As(err, &refusal) {
+		w.Header().Set("Retry-After", strconv.Itoa(int(refusal.RetryAfter().Seconds())))
+	}
 }
 
 // writeErrorBody writes an errorBody with the HTTP status answer.

@@ -98,6 +98,9 @@ func (s *Server) browse(ctx context.Context, what string, at readPoint, read fun
 		if s.node.Status().Learner {
 			return rpctypes.ErrGRPCNotSupportedForLearner
 		}
+		if err := s.refuseRead(ctx); err != nil {
+			return err
+		}
 		if err := s.node.ReadIndex(ctx); err != nil {
 			return s.readFailed(err)
 		}

@@ -78,7 +78,7 @@ func (s *Server) wrapRaw(m *method, h rawHandler) grpc.MethodHandler {
 		if claim, err = s.receive(ctx, m, decode, &f); err != nil {
 			return nil, err
 		}
-		if err := s.admit(ctx, m, &s.unaryVersions); err != nil {
+		if err := s.admit(ctx, m, &s.unaryVersions, f.data); err != nil {
 			return nil, err
 		}
 		if interceptor == nil {
@@ -115,7 +115,7 @@ func (s *Server) wrapUnary(m *method, h grpc.MethodHandler) grpc.MethodHandler {
 			s.logSlow(ctx, m, start, nil, 0, 0)
 			claim.Close()
 		}()
-		if err := s.admit(ctx, m, &s.unaryVersions); err != nil {
+		if err := s.admit(ctx, m, &s.unaryVersions, nil); err != nil {
 			return nil, err
 		}
 		response, err = h(srv, ctx, func(v any) (err error) {
@@ -151,8 +151,11 @@ func (s *Server) wrapStream(m *method, h grpc.StreamHandler) grpc.StreamHandler 
 			}
 		}
 		permit := s.newPermit(stream.Context())
+		if m.name == "Observe" {
+			permit.endWhenUnhealthy(errStreamMoves)
+		}
 		defer permit.Close()
-		if err := s.admit(permit.ctx, m, &s.streamVersions); err != nil {
+		if err := s.admit(permit.ctx, m, &s.streamVersions, nil); err != nil {
 			return err
 		}
 		end, err := s.streams.Acquire(permit.ctx)
@@ -246,10 +249,11 @@ func (c *servedStream) RecvMsg(m any) (err error) {
 	return err
 }
 
-// admit checks every call before its request is read: whether this member serves the method at all,
-// whether the member's state is right, whether the client requires a leader while there is none,
-// and whether the caller may call the method.
-func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions) error {
+// admit checks every call before its handler runs: whether this member serves the method at all,
+// whether the member's state is right, whether the member is healthy enough, whether the client
+// requires a leader while there is none, and whether the caller may call the method. request is nil
+// if it was not read yet.
+func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions, request []byte) error {
 	state := s.node.Status()
 	if state.Learner && !m.learner {
 		return rpctypes.ErrGRPCNotSupportedForLearner
@@ -265,6 +269,9 @@ func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions)
 		return rpctypes.ErrGRPCInvalidClientAPIVersion
 	}
 	versions.add(version)
+	if err := s.refuseIfUnhealthy(ctx, m, request); err != nil {
+		return err
+	}
 	if state.Leader == 0 && wantsLeader(ctx) {
 		return rpctypes.ErrGRPCNoLeader
 	}

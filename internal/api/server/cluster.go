@@ -24,6 +24,9 @@ type clusterServer struct {
 
 // MemberList lists the members.
 func (c *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
+	if err := c.s.refuseRead(ctx); err != nil && r.Linearizable {
+		return nil, err
+	}
 	members, err := c.s.node.Members(ctx, r.Linearizable)
 	if err != nil {
 		return nil, c.s.readFailed(err)

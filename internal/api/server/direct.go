@@ -41,7 +41,7 @@ func directProposal[R proposable](k command.Kind,
 			defer p.recoverPanic()
 			p.begin()
 			ctx := call.Context()
-			if refused := s.admit(ctx, m, &s.unaryVersions); refused != nil {
+			if refused := s.admit(ctx, m, &s.unaryVersions, call.Request()); refused != nil {
 				err = refused
 			}
 			var c command.Command
@@ -185,7 +185,7 @@ func directRange(s *Server, m *method, _ rawHandler) grpcserver.DirectHandler {
 
 // authoriseRead admits and authorises a read that a direct handler answers.
 func (s *Server) authoriseRead(ctx context.Context, m *method, r *command.Range) error {
-	if err := s.admit(ctx, m, &s.unaryVersions); err != nil {
+	if err := s.admit(ctx, m, &s.unaryVersions, nil); err != nil {
 		return err
 	}
 	if err := s.checkLearnerRead(r); err != nil {

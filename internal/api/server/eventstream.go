@@ -45,7 +45,7 @@ func (s *Server) openEventStream(m *method, open func(*Server, *eventStream) (gr
 	a := &eventStream{s: s, m: m, call: call, start: time.Now(), requireLeader: wantsLeader(ctx)}
 	defer a.recoverPanic()
 	m.counts.started.Add(1)
-	err := s.admit(ctx, m, &s.streamVersions)
+	err := s.admit(ctx, m, &s.streamVersions, nil)
 	if err == nil {
 		a.releaseSlot, err = s.streams.Acquire(ctx)
 	}
@@ -109,8 +109,9 @@ func (a *eventStream) finish(err error) {
 	a.call.Finish(err)
 }
 
-// streamMonitor ends the event streams when the member stops or its state is found to be wrong. It also ends those that
-// require a leader when there has been none for a while. It has a goroutine only while there are event streams.
+// streamMonitor ends the event streams when the member stops, turns clients away, or its state is found to be wrong.
+// It also ends those that require a leader when there has been none for a while. It has a goroutine only while there
+// are event streams.
 type streamMonitor struct {
 	s     *Server
 	fewer chan struct{} // there may be no calls left
@@ -153,7 +154,12 @@ func (o *streamMonitor) run() {
 	defer ticker.Stop()
 	leader := leaderWatch{}
 	for !o.stopIfIdle() {
+		state, changed := o.s.o.Health()
+		if state.TurnsAway {
+			o.moveStreams()
+		}
 		select {
+		case <-changed:
 		case <-o.fewer:
 		case <-ticker.C:
 			if leader.lost(o.s) {
@@ -177,15 +183,19 @@ func (o *streamMonitor) stopIfIdle() bool {
 
 // end ends all calls, or only those whose clients require a leader.
 func (o *streamMonitor) end(onlyRequireLeader bool, err error) {
-	var calls []*eventStream
+	for _, a := range o.open(onlyRequireLeader) {
+		a.finish(err)
+	}
+}
+
+// open returns all calls, or only those whose clients require a leader.
+func (o *streamMonitor) open(onlyRequireLeader bool) (calls []*eventStream) {
 	o.mu.Lock()
+	defer o.mu.Unlock()
 	for a := range o.mu.calls {
 		if a.requireLeader || !onlyRequireLeader {
 			calls = append(calls, a)
 		}
 	}
-	o.mu.Unlock()
-	for _, a := range calls {
-		a.finish(err)
-	}
+	return calls
 }

@@ -143,6 +143,9 @@ func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, s
 		return nil, toStatus(err)
 	}
 	if !serializable {
+		if err := s.refuseRead(ctx); err != nil {
+			return nil, err
+		}
 		if err := s.node.ReadIndex(ctx); err != nil {
 			return nil, s.readFailed(err)
 		}

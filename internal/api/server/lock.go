@@ -115,9 +115,9 @@ const (
 )
 
 // abandon deletes the key of an attempt, unless the key has been written since, and returns the function that ends the
-// attempt. If there is no leader or the member is busy, it keeps trying in the background: while the lease is kept
-// alive, the key would block the lock for all others. The lease's next attempt waits until then, as it would otherwise
-// take the key for one that it had won with.
+// attempt. If there is no leader or the member is busy or unhealthy, it keeps trying in the background: while the lease
+// is kept alive, the key would block the lock for all others. The lease's next attempt waits until then, as it would
+// otherwise take the key for one that it had won with.
 func (o internalClient) abandon(c lockAttempt, end func()) func() {
 	gone := func() bool {
 		_, err := o.txn(&pb.TxnRequest{
@@ -127,7 +127,7 @@ func (o internalClient) abandon(c lockAttempt, end func()) func() {
 		code := status.Code(toStatus(err))
 		return code != codes.Unavailable && code != codes.ResourceExhausted
 	}
-	if gone() {
+	if !o.s.turnsAway() && gone() {
 		return end
 	}
 	o.s.attempts.hold(string(c.key))

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc/stats"
 
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/config"
@@ -39,6 +40,9 @@ type Options struct {
 	RequireVersion func(ctx context.Context, version uint32) error
 	// VersionStatus returns the machine version of the cluster and what its members support. It may be nil.
 	VersionStatus func() node.VersionStatus
+	// Health returns the member's health, and a channel that is closed when it changes. If it is nil, the
+	// member never turns clients away.
+	Health func() (health.State, <-chan struct{})
 	// Integrity reports whether the member's state is right, and repairs it.
 	Integrity Integrity
 	// Purge removes compacted values from the member's files. It also returns a sentence for each thing
@@ -113,6 +117,9 @@ func (o *Options) setDefaults() {
 	o.Times = cmp.Or(o.Times, new(revtime.Index))
 	if o.Audit == nil {
 		o.Audit = noAudit{}
+	}
+	if o.Health == nil {
+		o.Health = func() (health.State, <-chan struct{}) { return health.State{}, nil }
 	}
 	if o.Fail == nil {
 		log := o.Logger

@@ -24,13 +24,14 @@ type Permit struct {
 
 	mu struct {
 		sync.Mutex
-		used     bool           // something has been allowed
-		login    *Login         // nil unless a password identified the caller
-		admin    bool           // the root role was required
-		reads    command.Spans  // the keys that were allowed to be read
-		requests []any          // the other requests that were allowed
-		checked  *auth.Snapshot // the users and roles that still allow all of it
-		lost     error
+		used      bool           // something has been allowed
+		login     *Login         // nil unless a password identified the caller
+		admin     bool           // the root role was required
+		reads     command.Spans  // the keys that were allowed to be read
+		requests  []any          // the other requests that were allowed
+		checked   *auth.Snapshot // the users and roles that still allow all of it
+		lost      error
+		unhealthy error // see endWhenUnhealthy
 	}
 }
 
@@ -85,7 +86,18 @@ func (p *Permit) Check() error {
 			p.cancel(p.mu.lost)
 		}
 	}
+	if p.mu.lost == nil && p.mu.unhealthy != nil && p.s.turnsAway() {
+		p.mu.lost = p.mu.unhealthy
+		p.cancel(p.mu.lost)
+	}
 	return p.mu.lost
+}
+
+// endWhenUnhealthy has the permit lost with err when the member turns clients away.
+func (p *Permit) endWhenUnhealthy(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.unhealthy = err
 }
 
 // explain returns the reason for the loss of the permit instead of err, which is the result of a
@@ -187,7 +199,7 @@ func (ps *permits) add(p *Permit) {
 	defer ps.mu.Unlock()
 	if len(ps.open) == 0 {
 		ps.open, ps.stop = map[*Permit]struct{}{}, make(chan struct{})
-		go ps.run(p.s.node, ps.stop)
+		go ps.run(p.s, ps.stop)
 	}
 	ps.open[p] = struct{}{}
 }
@@ -203,8 +215,8 @@ func (ps *permits) remove(p *Permit) {
 	}
 }
 
-// run checks all open permits again whenever users or roles have changed.
-func (ps *permits) run(n Node, stop <-chan struct{}) {
+// run checks all open permits again whenever users or roles have changed, and while the member turns clients away.
+func (ps *permits) run(s *Server, stop <-chan struct{}) {
 	ticker := time.NewTicker(permitInterval)
 	defer ticker.Stop()
 	var seen *auth.Snapshot
@@ -214,8 +226,8 @@ func (ps *permits) run(n Node, stop <-chan struct{}) {
 			return
 		case <-ticker.C:
 		}
-		users := n.Auth().Snapshot()
-		if users == seen {
+		users := s.node.Auth().Snapshot()
+		if users == seen && !s.turnsAway() {
 			continue
 		}
 		seen = users
@@ -233,6 +245,7 @@ func (s *Server) whilePermitted(h rawHandler) rawHandler {
 	return func(ctx context.Context, request []byte) (*answer, error) {
 		p := s.newPermit(ctx)
 		defer p.Close()
+		p.endWhenUnhealthy(errWaitEnded)
 		a, err := h(p.ctx, request)
 		return a, p.explain(err)
 	}

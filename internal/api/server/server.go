@@ -18,6 +18,7 @@
 //     the watches of Watch.Watch go on, as in etcd. Each request of that stream and of LeaseKeepAlive
 //     is authorised by itself.
 //  7. An answer above largeBytes holds either its size of the budget or a view, and for a limited time.
+//  8. A call that may have been proposed never gets a refusal that invites a retry: see turnaway.go.
 //
 // Services are registered through grpc.ServiceRegistrar. Their handlers include their own checks, counters and
 // recovery, so that they work with any transport that uses Codec. The requests and responses of the KV service remain
