@@ -40,8 +40,9 @@ func TestGolden(t *testing.T) {
 		"WALDIR.v1":       encodeLogFolder("/fast/Rafał/holdfast-1f"),
 		"FORMAT.v3":       version3(formatMagic),
 		"STORE.v3":        version3(storeMagic),
-		"PLEDGE.v1":       encodeURLs(pledgeMagic, []string{"https://10.0.0.1:2380", "https://b:2380"}),
-		"WITNESS.v1":      encodeURLs(witnessMagic, []string{"http://10.0.0.1:2380"}),
+		"PLEDGE.v1":       encodeList(pledgeMagic, "url", []string{"https://10.0.0.1:2380", "https://b:2380"}),
+		"WITNESS.v1":      encodeList(witnessMagic, "url", []string{"http://10.0.0.1:2380"}),
+		"OWNER.v1":        encodeList(ownerMagic, "path", []string{"/var/lib/holdfast/member"}),
 		"REMOVING.v1":     seal(removingMagic, "folder 1f-2"),
 	}
 	for name, content := range files {

@@ -164,17 +164,43 @@ func TestWALDirAmongOwnFiles(t *testing.T) {
 	}
 }
 
-// A copy of both directories must not write to the log of the original.
+// A copy of a data directory never writes to the log of the original. One that was moved keeps its log.
 func TestCopiedLogIsRefused(t *testing.T) {
 	fs := vfs.NewMem()
 	if err := createWith(fs, root, Options{WALDir: "/fast"}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := vfs.Clone(fs, fs, "/fast", "/copy"); err != nil {
+	for from, to := range map[string]string{"/fast": "/fast2", root: "/copy"} {
+		if _, err := vfs.Clone(fs, fs, from, to); err != nil {
+			t.Fatal(err)
+		}
+	}
+	logOf := func(path, walDir string) string {
+		d, err := Open(fs, path, Options{WALDir: walDir})
+		if err != nil {
+			return err.Error()
+		}
+		defer d.Close()
+		return d.LogDir()
+	}
+	for _, step := range []struct{ path, walDir, want string }{
+		{root, "/fast2", "has two logs"},
+		{"/copy", "", "are copies of one data directory"},
+		{"/copy", "/fast", "are copies of one data directory"},
+		{"/copy", "/empty", "are copies of one data directory"},
+		{"/copy", "/fast2", "/fast2/holdfast-"},
+		{"/copy", "", "/fast2/holdfast-"},
+		{root, "", "/fast/holdfast-"},
+	} {
+		if got := logOf(step.path, step.walDir); !strings.Contains(got, step.want) || strings.HasPrefix(step.want, "/") && !strings.HasPrefix(got, step.want) {
+			t.Errorf("%+v: %s", step, got)
+		}
+	}
+	if err := fs.Rename(root, "/moved"); err != nil {
 		t.Fatal(err)
 	}
-	if err := createWith(fs, root, Options{WALDir: "/copy"}); !errors.Is(err, ErrUnpaired) || !strings.Contains(err.Error(), "two logs") {
-		t.Errorf("with two logs: %v", err)
+	if got := logOf("/moved", ""); !strings.HasPrefix(got, "/fast/holdfast-") {
+		t.Errorf("after a move: %s", got)
 	}
 }
 

@@ -89,12 +89,20 @@ func (d *Dir) makeLogFolder(incarnation uint64) error {
 	return d.useLogFolder(folder)
 }
 
-// useLogFolder locks the folder, because a copy of the data directory names the same one.
+// useLogFolder locks the folder and records its owner, because a copy of the data directory names the same folder.
 func (d *Dir) useLogFolder(folder string) (err error) {
-	if d.logLock, err = d.lockIn(folder); err == nil {
-		d.logFolder = folder
+	if d.logLock, err = d.lockIn(folder); err != nil {
+		return err
 	}
-	return err
+	d.logFolder = folder
+	if d.options.ReadOnly {
+		return nil
+	}
+	if err := d.checkOwnLog(); err != nil {
+		return err
+	}
+	d.claimLogFolder()
+	return nil
 }
 
 // findLogFolder finds and locks the log of a complete directory if it is outside. It uses the folder that WALDIR
@@ -115,8 +123,10 @@ func (d *Dir) findLogFolder() error {
 		case err != nil:
 			return err
 		case wanted == recorded || isSameFolder(wanted, recorded):
+		case recorded != "" && hasLog(wanted) && d.otherOwner(recorded) != "": // a copy with a copy of the log
+			folder = wanted
 		case recorded != "" && hasLog(recorded) && hasLog(wanted):
-			// One may be outdated, or in use by the directory from which this one was copied.
+			// One may be outdated.
 			return newOpenError(ErrUnpaired, "The member in %s has two logs: %s, which it has used so far, and %s in --wal-dir. "+
 				"Move away the one that it must not use.", d.root, recorded, wanted)
 		case !hasLog(d.path) && (recorded == "" || !hasLog(recorded)) && hasLog(wanted):

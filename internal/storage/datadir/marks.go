@@ -7,10 +7,13 @@ type Marks struct {
 }
 
 // Marks reads the files DISOWNED, QUARANTINE and NEW. An error means that the member must not
-// start: one of them is damaged or unreadable, or the cluster refuses the directory (ErrDisowned).
+// start: one of them is damaged or unreadable, the log is that of another directory, or the cluster refuses the directory (ErrDisowned).
 // The member's start and the checks of a stopped member all call it, so that they agree.
 func (d *Dir) Marks() (m Marks, err error) {
 	if err := d.CheckOwned(); err != nil {
+		return Marks{}, err
+	}
+	if err := d.checkOwnLog(); err != nil {
 		return Marks{}, err
 	}
 	if m.Quarantine, _, err = d.Quarantine(); err != nil {

@@ -13,7 +13,7 @@ const (
 )
 
 // Pledge returns the peer URLs that SetPledge has recorded, or nil.
-func (d *Dir) Pledge() ([]string, error) { return d.readURLs(pledgeName, pledgeMagic) }
+func (d *Dir) Pledge() ([]string, error) { return d.readList(pledgeName, pledgeMagic, "url") }
 
 // SetPledge records durably in a fresh directory that the members at these peer URLs were all empty, and will found a
 // cluster. The record outlasts an interrupted Init, and is gone when the member exists.
@@ -21,7 +21,7 @@ func (d *Dir) SetPledge(urls []string) error { return d.writeURLs(pledgeName, pl
 
 // Witnesses returns the peer URLs that SetWitnesses has recorded, or nil, and the path of their file.
 func (d *Dir) Witnesses() (urls []string, path string, err error) {
-	urls, err = d.readURLs(witnessName, witnessMagic)
+	urls, err = d.readList(witnessName, witnessMagic, "url")
 	return urls, d.join(witnessName), err
 }
 
@@ -29,20 +29,22 @@ func (d *Dir) Witnesses() (urls []string, path string, err error) {
 // know a cluster that has run. The record is gone when a member exists in the directory.
 func (d *Dir) SetWitnesses(urls []string) error { return d.writeURLs(witnessName, witnessMagic, urls) }
 
-func encodeURLs(magic string, urls []string) []byte {
-	lines := make([]string, len(urls))
-	for i, url := range urls {
-		lines[i] = "url " + strconv.QuoteToASCII(url)
+// encodeList returns a text file in which each line has the label and a quoted item.
+func encodeList(magic, label string, items []string) []byte {
+	lines := make([]string, len(items))
+	for i, item := range items {
+		lines[i] = label + " " + strconv.QuoteToASCII(item)
 	}
 	return seal(magic, lines...)
 }
 
 func (d *Dir) writeURLs(name, magic string, urls []string) error {
 	d.mustBeWritable()
-	return d.writeSealed(name, encodeURLs(magic, urls))
+	return d.writeSealed(name, encodeList(magic, "url", urls))
 }
 
-func (d *Dir) readURLs(name, magic string) (urls []string, err error) {
+// readList reads a file of encodeList. It returns nil if there is none.
+func (d *Dir) readList(name, magic, label string) (items []string, err error) {
 	content, exists, err := d.readSealed(name)
 	if err != nil || !exists {
 		return nil, err
@@ -52,14 +54,14 @@ func (d *Dir) readURLs(name, magic string) (urls []string, err error) {
 		return nil, err
 	}
 	for i, line := range lines {
-		quoted, ok := strings.CutPrefix(line, "url ")
-		url, err := strconv.Unquote(quoted)
+		quoted, ok := strings.CutPrefix(line, label+" ")
+		item, err := strconv.Unquote(quoted)
 		if !ok || err != nil {
-			return nil, &Corruption{d.join(name), lineOffset(content, i+2), "the line must be \"url\" and a quoted URL"}
+			return nil, &Corruption{d.join(name), lineOffset(content, i+2), "the line must be " + strconv.Quote(label) + " and a quoted text"}
 		}
-		urls = append(urls, url)
+		items = append(items, item)
 	}
-	return urls, nil
+	return items, nil
 }
 
 // removeFreshMarks removes PLEDGE and WITNESS from a directory in which a member exists.
