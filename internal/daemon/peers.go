@@ -25,6 +25,7 @@ import (
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 )
 
@@ -210,7 +211,7 @@ func (m *Member) servePeerHTTP(_ context.Context, path string) (status int, body
 	case "/members":
 		answer = m.listMembers()
 	case "/peers":
-		status := peerlist.StatusOf(m.node, m.transport.HasMet)
+		status := peerlist.StatusOf(m.node, func(id ident.MemberID) bool { return m.transport.Met(id) != 0 })
 		status.URL = m.listedURL
 		answer = status
 	default:
@@ -232,7 +233,7 @@ func (m *Member) listMembers() membersResponse {
 			continue
 		}
 		page.Members = append(page.Members, memberInfo{ID: one.ID.String(), Name: one.Name, PeerURLs: one.PeerURLs, ClientURLs: one.ClientURLs, IsLearner: one.Learner,
-			HasRun: m.transport.HasMet(one.ID)})
+			HasRun: m.transport.Met(one.ID) != 0})
 	}
 	return page
 }

@@ -192,6 +192,10 @@ func (t *Transport) answerHello(conn net.Conn, h hello) {
 // admit checks what a valid hello says about the peer itself, and returns the peer or the reason for refusing it. A
 // changed incarnation on either side means lost data. A reverse connection must authenticate the peer.
 func (t *Transport) admit(conn net.Conn, h hello) (*peer, status, error) {
+	if incarnationsDiffer(t.incarnations.of(h.from), h.incarnation) {
+		return nil, statusDataLost, errors.New("it has another data directory than before: it has lost its data, or it belongs to another " +
+			"founding of a cluster with the same list and token")
+	}
 	if incarnationsDiffer(h.known, t.config.Identity.Incarnation) {
 		return nil, statusDataLost, ErrDataLost
 	}

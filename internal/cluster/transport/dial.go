@@ -33,7 +33,7 @@ func (t *Transport) dial(ctx context.Context, id ident.MemberID, urls []string, 
 }
 
 // dialURLs connects to the first URL that works and sends a hello. The error lists the problem with each URL. It wraps
-// ErrRemoved, ErrDataLost, ErrPeerDataLost, ErrWrongCluster, ErrWrongMember or ErrVersion if a member has answered so.
+// ErrRemoved, ErrDataLost, ErrPeerDataLost, ErrOtherFounding, ErrWrongCluster, ErrWrongMember or ErrVersion if a member has answered so.
 func (t *Transport) dialURLs(ctx context.Context, id ident.MemberID, urls []string, request hello) (net.Conn, Hello, error) {
 	var failed error
 	for _, u := range urls {
@@ -55,11 +55,37 @@ func (t *Transport) dialURLs(ctx context.Context, id ident.MemberID, urls []stri
 // dialURL connects to a member at one URL and exchanges hellos. It fails if the member refuses, or has
 // another data directory than before.
 func (t *Transport) dialURL(ctx context.Context, id ident.MemberID, peerURL string, h hello) (net.Conn, Hello, error) {
+	// A member of 0.3.0 or earlier stops when a hello knows it by another directory, even if the sender is of another
+	// founding. So a member is told that only after it has accepted this member's directory.
+	first := h
+	first.known = 0
+	conn, w, err := t.exchangeHellos(ctx, peerURL, first)
+	if err != nil {
+		return nil, Hello{}, err
+	}
+	if err = h.rejectionError(w, peerURL); err == nil {
+		err = t.checkIncarnation(id, w.incarnation)
+	}
+	if err == nil {
+		_ = conn.SetDeadline(time.Time{})
+		return conn, w.versions, nil
+	}
+	_ = conn.Close()
+	if errors.Is(err, ErrPeerDataLost) {
+		if conn, _, err := t.exchangeHellos(ctx, peerURL, h); err == nil {
+			_ = conn.Close()
+		}
+	}
+	return nil, Hello{}, err
+}
+
+// exchangeHellos connects to a URL, sends h and reads the answer.
+func (t *Transport) exchangeHellos(ctx context.Context, peerURL string, h hello) (net.Conn, helloReply, error) {
 	attempt, cancel := context.WithTimeout(ctx, t.limits.DialTimeout)
 	defer cancel()
 	conn, err := connect(attempt, peerURL, t.config.ClientTLS, t.dialer)
 	if err != nil {
-		return nil, Hello{}, err
+		return nil, helloReply{}, err
 	}
 	t.secured(conn)
 	// The context may end during a read or write.
@@ -69,18 +95,9 @@ func (t *Transport) dialURL(ctx context.Context, id ident.MemberID, peerURL stri
 	w, err := handshake(conn, h)
 	if err != nil {
 		_ = conn.Close()
-		return nil, Hello{}, fmt.Errorf("handshake with member %v at %s: %w", id, peerURL, err)
+		return nil, w, fmt.Errorf("handshake with member %v at %s: %w", h.to, peerURL, err)
 	}
-	err = h.rejectionError(w, peerURL)
-	if err == nil {
-		err = t.checkIncarnation(id, w.incarnation)
-	}
-	if err != nil {
-		_ = conn.Close()
-		return nil, Hello{}, err
-	}
-	_ = conn.SetDeadline(time.Time{})
-	return conn, w.versions, nil
+	return conn, w, nil
 }
 
 // handshake sends a hello and reads the answer.

@@ -24,7 +24,8 @@
 //	    called afterwards.
 //	P8  A member is known by the incarnation of its data directory at the first contact. A member
 //	    that comes back with another incarnation has lost its votes and acknowledged entries.
-//	    Nothing is exchanged with it, and both sides are told why.
+//	    Nothing is exchanged with it, and both sides are told why. If each of two members knows the
+//	    other by another incarnation, they belong to two foundings, and neither is told to stop.
 //	P9  A peer is reported as gone if a connection to its URLs has ended, all its URLs refuse a new
 //	    one, and its own connections for messages have ended. The report follows the last message
 //	    of those connections, and is made once until the peer is reached again.

@@ -280,7 +280,12 @@ func decodeHelloReply(body []byte) (w helloReply, err error) {
 // rejectionError returns why a connection to url cannot be used, given the peer's answer to the
 // hello. It returns nil if it can.
 func (h hello) rejectionError(w helloReply, url string) error {
+	other := w.cluster == h.cluster && w.member == h.to && incarnationsDiffer(h.known, w.incarnation)
 	switch {
+	case other && (w.status == statusDataLost || w.status == statusRemoved):
+		return fmt.Errorf("member %v at %s: %w; %s", w.member, url, ErrOtherFounding, otherFoundingAdvice)
+	case other:
+		return fmt.Errorf("at %s is %w", url, peerDataLost(w.member))
 	case w.status == statusRemoved:
 		return fmt.Errorf("member %v at %s says: %w (member %v of cluster %v)", w.member, url, ErrRemoved, h.from, h.cluster)
 	case w.status == statusWrongCluster || w.cluster != h.cluster:
@@ -288,8 +293,6 @@ func (h hello) rejectionError(w helloReply, url string) error {
 			"and that no data directory of another cluster is in use", ErrWrongCluster, url, w.member, w.cluster, h.from, h.cluster)
 	case w.status == statusWrongMember || w.member != h.to:
 		return fmt.Errorf("%w: at %s is member %v, where member %v was expected; check the peer URLs of both", ErrWrongMember, url, w.member, h.to)
-	case incarnationsDiffer(h.known, w.incarnation):
-		return fmt.Errorf("at %s is %w", url, peerDataLost(w.member))
 	case w.status == statusDataLost:
 		return fmt.Errorf("member %v at %s says: %w", w.member, url, ErrDataLost)
 	case w.status == statusVersion || w.status == statusAccepted && (w.protocol < h.min || w.protocol > h.max):

@@ -77,10 +77,13 @@ func peerDataLost(id ident.MemberID) error {
 	return fmt.Errorf("member %v: %w: bring back the data that it had, or remove it (holdfast member remove %v) and add it again", id, ErrPeerDataLost, id)
 }
 
+// otherFoundingAdvice follows ErrOtherFounding.
+const otherFoundingAdvice = "stop the one that runs with the wrong data directory, such as a leftover below an unmounted volume or one of another environment"
+
 // checkIncarnation checks the incarnation that a peer has sent, and stores it at the first contact.
 func (t *Transport) checkIncarnation(id ident.MemberID, incarnation uint64) error {
 	return t.incarnations.check(id, incarnation, func(id ident.MemberID) bool { return t.peer(id) != nil })
 }
 
-// HasMet reports whether this member has ever been connected to another one, even before a restart.
-func (t *Transport) HasMet(id ident.MemberID) bool { return t.incarnations.of(id) != 0 }
+// Met returns the incarnation of another member at its first connection, even before a restart, or 0 if there was none.
+func (t *Transport) Met(id ident.MemberID) uint64 { return t.incarnations.of(id) }

@@ -27,7 +27,7 @@ func TestDataLost(t *testing.T) {
 	acquaint(a, b)
 	a.Send([]Message{forward(1, 2, "hello")})
 	eventually(t, "it arrives", func() bool { return len(b.all()) == 1 })
-	eventually(t, "both are active", func() bool { _, ok := b.Active(1); return ok && b.HasMet(1) && a.HasMet(2) })
+	eventually(t, "both are active", func() bool { _, ok := b.Active(1); return ok && b.Met(1) == 0xa1 && a.Met(2) == 0xb1 })
 	a.Close()
 	b.Close()
 	if diskB[1] != 0xa1 || diskA[2] != 0xb1 {
@@ -56,6 +56,25 @@ func TestDataLost(t *testing.T) {
 				t.Error(err)
 			}
 		})
+	}
+}
+
+// Members of two foundings refuse each other, and neither is told to stop (P8). That also holds for the hello of 0.3.0,
+// which names the known incarnation at once, and if the other founding has removed this id.
+func TestOtherFounding(t *testing.T) {
+	diskA, diskB := map[ident.MemberID]uint64{2: 0xb1}, map[ident.MemberID]uint64{1: 0xa2}
+	a, b := start(t, 1, living(0xa1, &diskA)), start(t, 2, living(0xb2, &diskB))
+	if conn, w, err := a.exchangeHellos(t.Context(), b.url, a.hello(2, ClassUrgent)); err != nil || w.status != statusDataLost || conn.Close() != nil {
+		t.Errorf("the hello of 0.3.0 is answered with %v, %v", w.status, err)
+	}
+	for _, removed := range [][]ident.MemberID{nil, {1}} {
+		b.SetPeers(nil, removed)
+		if _, _, err := a.dial(t.Context(), 2, []string{b.url}, ClassUrgent); !errors.Is(err, ErrOtherFounding) || errors.Is(err, ErrRemoved) {
+			t.Errorf("with the removed members %v: %v", removed, err)
+		}
+	}
+	if told := append(a.refusals(), b.refusals()...); len(told) > 0 {
+		t.Errorf("they are told %v", told)
 	}
 }
 

@@ -67,7 +67,7 @@ func (l *link) run(ctx context.Context) {
 			pause := gone.failed(l.p, err)
 			if refused := refusalOf(err); refused != nil {
 				pause = jitter(t.limits.RefusedBackoff)
-				if l.class == ClassUrgent && !errors.Is(refused, ErrPeerDataLost) {
+				if l.class == ClassUrgent && refused != ErrPeerDataLost && refused != ErrOtherFounding {
 					t.handler().Refused(l.p.id, err)
 				}
 			} else if pause == 0 {
@@ -97,7 +97,7 @@ func (l *link) run(ctx context.Context) {
 
 // refusalOf returns the kind of refusal that err wraps, or nil if the peer was merely not reached.
 func refusalOf(err error) error {
-	for _, kind := range []error{ErrRemoved, ErrDataLost, ErrPeerDataLost, ErrWrongCluster, ErrWrongMember, ErrVersion} {
+	for _, kind := range []error{ErrRemoved, ErrDataLost, ErrPeerDataLost, ErrOtherFounding, ErrWrongCluster, ErrWrongMember, ErrVersion} {
 		if errors.Is(err, kind) {
 			return kind
 		}

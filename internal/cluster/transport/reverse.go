@@ -48,7 +48,7 @@ type dialResult struct {
 // isRejection reports whether an error is a refusal by one of the two members. A reverse connection
 // would not change that.
 func isRejection(err error) bool {
-	return errors.Is(err, ErrRemoved) || errors.Is(err, ErrDataLost) || errors.Is(err, ErrPeerDataLost)
+	return errors.Is(err, ErrRemoved) || errors.Is(err, ErrDataLost) || errors.Is(err, ErrPeerDataLost) || errors.Is(err, ErrOtherFounding)
 }
 
 // connect opens a connection of a class to the peer. It dials the peer's URLs, and asks for a

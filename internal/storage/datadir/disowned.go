@@ -9,6 +9,11 @@ import (
 // disownedMagic is the first line of the file DISOWNED. Its contents are one line, "cause" and a Go string literal.
 const disownedMagic = "holdfast data directory that the cluster refuses"
 
+// DisownedAdvice says when the file DISOWNED is wrong, and how to start again.
+const DisownedAdvice = "If this directory does have the cluster's data, the other member is the stale one, as after a restore without it. Releases up to 0.3.0 " +
+	"also blamed the wrong member when they met a leftover directory or another environment. Then remove no member: stop the stale one, " +
+	"remove the file DISOWNED from this directory, and start this member again."
+
 func decodeDisowned(path string, content []byte) (cause string, err error) {
 	lines, err := unseal(disownedMagic, path, content)
 	if err != nil {
@@ -38,9 +43,7 @@ func (d *Dir) CheckOwned() error {
 	if err != nil || cause == "" {
 		return err
 	}
-	return newOpenError(ErrDisowned, "The cluster refuses the data directory %s: %s. If the other member is the stale one, because "+
-		"the cluster was restored from a backup without it, stop that one, remove the file %s, and start this member again.",
-		d.path, cause, d.join(disownedName))
+	return newOpenError(ErrDisowned, "The cluster refuses the data directory %s: %s. "+DisownedAdvice, d.path, cause)
 }
 
 // Disown records durably that the cluster refuses the directory, because the member has run before with another one.

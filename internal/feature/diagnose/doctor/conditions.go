@@ -1,6 +1,10 @@
 package doctor
 
-import "slices"
+import (
+	"slices"
+
+	"holdfast/internal/storage/datadir"
+)
 
 // conditions is the table of everything that is looked for, within each severity in the order in which it is said.
 var conditions = slices.Concat(clusterConditions, memberConditions, connectionConditions, secretConditions, keyConditions, peerListConditions, directoryConditions)
@@ -164,7 +168,7 @@ var directoryConditions = []Condition{
 	{"incarnations-damaged", Warning, "The file INCARNATIONS in {path} is damaged.",
 		"Start the member; it learns again which data directories the other members use."},
 	{"directory-disowned", Error, "The cluster refuses the data directory {path}: {cause}.",
-		"Bring back the directory with which the member ran before. If it is lost, remove the member from the cluster, add it again, and start it with an empty directory."},
+		"Bring back the directory with which the member ran before. If it is lost, remove the member from the cluster, add it again, and start it with an empty directory.\n" + datadir.DisownedAdvice},
 	{"quarantine-mark", Error, "The member was put into quarantine: {cause}.",
 		"Start it with the others and run \"holdfast member repair\" against it."},
 	{"directory-open", Warning, "The data directory {path} is open to other users: its mode is {mode}.",
