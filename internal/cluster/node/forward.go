@@ -59,7 +59,7 @@ func (l *loopState) forward() {
 		} else {
 			f.batch = l.node.queue.take(f.batch[:0], packBytes, term)
 		}
-		if len(f.batch) == 0 {
+		if f.batch = l.dropLeaderChanges(f.batch, term); len(f.batch) == 0 {
 			return
 		}
 		f.number++

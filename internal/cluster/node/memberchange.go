@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -23,22 +24,36 @@ import (
 // leader decides with member.Check when every earlier change is applied. The errors are those of
 // package member, command.ErrMemberChange and those of Propose.
 func (n *Node) ChangeMembers(ctx context.Context, change command.MemberChange) (machine.Reply, error) {
-	return n.changeMembers(ctx, change, n.StrictReconfiguration)
+	if n.StrictReconfiguration {
+		return n.changeMembers(ctx, change, command.ByStrictMember)
+	}
+	return n.changeMembers(ctx, change, command.ByLenientMember)
 }
 
-// ChangeMembersStrictly is ChangeMembers for changes that no operator has asked for. It protects the majority whatever
-// the StrictReconfiguration setting is.
-func (n *Node) ChangeMembersStrictly(ctx context.Context, change command.MemberChange) (machine.Reply, error) {
-	return n.changeMembers(ctx, change, true)
+// ChangeMembersAsLeader is ChangeMembers for a change that this leader has decided from what it sees. The change is never
+// forwarded, because the next leader may see something else: the error is then ErrNotLeader. It protects the majority
+// whatever StrictReconfiguration is, and removes no connected member. The caller limits the number of learners.
+func (n *Node) ChangeMembersAsLeader(ctx context.Context, change command.MemberChange) (machine.Reply, error) {
+	return n.changeMembers(ctx, change, command.ByLeader)
 }
 
-func (n *Node) changeMembers(ctx context.Context, change command.MemberChange, strict bool) (machine.Reply, error) {
+// errConnectedAgain refuses the leader's own removal of a member that is no longer silent.
+var errConnectedAgain = errors.New("the member to remove is connected again")
+
+// dropLeaderChanges fails the changes of ChangeMembersAsLeader in a batch that is about to be forwarded, and returns the rest.
+func (l *loopState) dropLeaderChanges(batch []*proposal, term ident.Term) []*proposal {
+	return slices.DeleteFunc(batch, func(p *proposal) bool {
+		own := p.command.Kind == command.KindMemberChange && p.command.AuthRevision == command.ByLeader
+		if own {
+			l.node.queue.fail([]uint64{p.command.Origin.Sequence}, term, ErrNotLeader)
+		}
+		return own
+	})
+}
+
+func (n *Node) changeMembers(ctx context.Context, change command.MemberChange, by uint64) (machine.Reply, error) {
 	if err := change.Check(); err != nil {
 		return machine.Reply{}, err
-	}
-	by := command.ByLenientMember
-	if strict {
-		by = command.ByStrictMember
 	}
 	c := command.Command{Kind: command.KindMemberChange, AuthRevision: by, Payload: command.AppendMemberChange(nil, &change)}
 	if c.Caller = command.CallerIn(ctx); c.Caller != nil {
@@ -67,7 +82,7 @@ func (n *Node) changeMembers(ctx context.Context, change command.MemberChange, s
 // of the member that was asked. If that member runs a version that does not send it, the leader's setting applies.
 func (n *Node) strictReconfig(c *command.Command) bool {
 	switch c.AuthRevision {
-	case command.ByStrictMember:
+	case command.ByStrictMember, command.ByLeader:
 		return true
 	case command.ByLenientMember:
 		return false
@@ -158,8 +173,15 @@ func (l *loopState) proposeMemberChange(next waitingChange) (done bool, err erro
 		l.rejectMemberChange(rejectError, command.ErrMemberChange.Error())
 		return true, nil
 	}
-	m := l.node.Replica.Machine()
-	switch err := member.Check(change, m.AllMembers(), m.ConfState(), l.activity(l.node.strictReconfig(&next.command))); {
+	m, a := l.node.Replica.Machine(), l.activity(l.node.strictReconfig(&next.command))
+	if next.command.AuthRevision == command.ByLeader {
+		a.MaxLearners = math.MaxInt
+		if slices.ContainsFunc(change.Steps, func(s command.MemberStep) bool { return s.Op == command.RemoveMember && a.Peers[s.ID].Connected }) {
+			l.rejectMemberChange(rejectError, errConnectedAgain.Error())
+			return true, nil
+		}
+	}
+	switch err := member.Check(change, m.AllMembers(), m.ConfState(), a); {
 	case errors.Is(err, member.ErrChangeInProgress):
 		return false, nil
 	case err != nil:

@@ -328,3 +328,24 @@ func TestFailedSyncOfAChange(t *testing.T) {
 		}
 	})
 }
+
+// A removal that a leader has decided by itself never reaches the next leader, and never hits a connected member.
+func TestLeadersOwnChangeIsNotForwarded(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		network, all := seats(t, 5, nil)
+		first := leader(t, all)
+		<-time.After(6 * time.Second)
+		rest := others(all, first)
+		if _, err := first.ChangeMembersAsLeader(t.Context(), remove(rest[0].ID.Member)); err == nil || !strings.Contains(err.Error(), "connected again") {
+			t.Errorf("the removal of a connected member: %v", err)
+		}
+		network.Cut(rest[0].ID.Member)
+		// rest[1] stands for a leader that was deposed after its decision.
+		if _, err := rest[1].ChangeMembersAsLeader(t.Context(), remove(rest[0].ID.Member)); !errors.Is(err, node.ErrNotLeader) {
+			t.Errorf("the removal by a member that does not lead: %v", err)
+		}
+		if n := len(first.Replica.Machine().Members()); n != 5 {
+			t.Errorf("%d members are left", n)
+		}
+	})
+}

@@ -156,7 +156,7 @@ func (k *Keeper) remove(ctx context.Context, m member.Member) {
 }
 
 func (k *Keeper) change(ctx context.Context, change command.MemberChange) error {
-	reply, err := k.node.ChangeMembersStrictly(ctx, change)
+	reply, err := k.node.ChangeMembersAsLeader(ctx, change)
 	return cmp.Or(err, reply.Err)
 }
 
@@ -203,15 +203,15 @@ func (k *Keeper) Admit(ctx context.Context, request Request) (Admission, error) 
 	id := n.NewMemberID([]string{request.URL})
 	change, err := member.Admit(r, request.URL, id)
 	switch {
+	case errors.Is(err, member.ErrTooManyLearners):
+		return Admission{}, fmt.Errorf("%w: another listed learner has to catch up first, or --max-learners has to be raised", err)
 	case err != nil:
 		return Admission{}, err
 	case pending && now-last.at < readmitAfter:
 		return Admission{}, errors.New("a member with this peer URL was admitted less than a minute ago, and has not become a voter")
 	}
 	k.admitted[request.URL] = admitted{id, request.Attempt, now} // the change may be made even if it seems to fail
-	if err := k.change(ctx, change); errors.Is(err, member.ErrTooManyLearners) {
-		return Admission{}, fmt.Errorf("%w: another learner has to catch up first, or --max-learners has to be raised", err)
-	} else if errors.Is(err, member.ErrUnhealthy) {
+	if err := k.change(ctx, change); errors.Is(err, member.ErrUnhealthy) {
 		return Admission{}, fmt.Errorf("%w: a majority has to be connected for 5 s first", err)
 	} else if err != nil {
 		return Admission{}, err

@@ -107,6 +107,8 @@ const ByMember uint64 = math.MaxUint64
 const (
 	ByStrictMember  = ByMember - 1
 	ByLenientMember = ByMember - 2
+	// ByLeader marks a change that the leader has decided by itself. It is never sent to another member.
+	ByLeader = ByMember - 3
 )
 
 // Command is one request in the Raft log.

@@ -20,7 +20,7 @@ const (
 var (
 	ErrNotListed = errors.New("the leader's list does not have this peer URL")
 	ErrURLInUse  = errors.New("a connected member has this peer URL, so two processes claim one address")
-	ErrNotSilent = errors.New("the member with this peer URL has not been silent for 5 s yet")
+	ErrNotSilent = errors.New("the member whose place this one takes has not been silent for 5 s yet")
 )
 
 // Roll is what the leader knows when it compares the members with its list of peer URLs.
@@ -38,47 +38,67 @@ func (m Member) In(list []string) bool {
 	return slices.ContainsFunc(m.PeerURLs, func(url string) bool { return slices.Contains(list, url) })
 }
 
-// Unwanted reports whether m is silent and not listed. A list that lacks the leader is probably not meant for this
-// cluster, or has other URLs for the same members. It makes no member unwanted.
+// Unwanted reports whether m is silent and not listed. A list that lacks the leader may not be meant for this cluster, or
+// may have other URLs for the same members. It counts only if it has a connected voter, and has no room for m.
 func (r Roll) Unwanted(m Member) bool {
+	connected := func(o Member) bool { return !o.Learner && !r.isSilent(o) }
+	full := count(r.Members, connected) >= len(r.List) && count(r.Members, func(o Member) bool { return connected(o) && o.In(r.List) }) > 0
+	return r.isSilent(m) && !m.In(r.List) && (r.listsLeader() || full && !m.Learner)
+}
+
+func (r Roll) isSilent(m Member) bool {
 	_, silent := r.Silent[m.ID]
-	return silent && !m.In(r.List) && slices.ContainsFunc(r.Members, func(l Member) bool { return l.ID == r.Leader && l.In(r.List) })
+	return silent
+}
+
+func (r Roll) listsLeader() bool {
+	return slices.ContainsFunc(r.Members, func(m Member) bool { return m.ID == r.Leader && m.In(r.List) })
+}
+
+func count(members []Member, match func(Member) bool) (n int) {
+	for _, m := range members {
+		if match(m) {
+			n++
+		}
+	}
+	return n
 }
 
 // Admit returns the change that makes an empty newcomer at url a learner with the new id. The change also removes the
-// silent member whose place the newcomer takes, and a silent learner if there is no room for another. It must still
-// pass the strict Check, which would accept the removal of a connected member, though.
+// silent member whose place the newcomer takes, and a silent learner if there is no room for another. Only listed learners
+// count towards MaxLearners, so that an operator's own do not stop the healing. The change must still pass the strict Check.
 func Admit(r Roll, url string, id ident.MemberID) (command.MemberChange, error) {
 	if !slices.Contains(r.List, url) {
 		return command.MemberChange{}, ErrNotListed
 	}
 	var change command.MemberChange
 	left := slices.Clone(r.Members)
-	removeOne := func(match func(Member) bool) {
-		if i := slices.IndexFunc(left, match); i >= 0 {
+	removeOne := func(match func(Member) bool) bool {
+		i := slices.IndexFunc(left, match)
+		if i >= 0 {
 			change.Steps = append(change.Steps, command.MemberStep{Op: command.RemoveMember, ID: left[i].ID})
 			left = slices.Delete(left, i, i+1)
 		}
+		return i >= 0
 	}
+	// If the voters fill the list, the newcomer is one of them under another URL, even if the list lacks the leader too.
+	full := count(r.Members, func(m Member) bool { return !m.Learner }) >= len(r.List)
+	former := func(m Member) bool { return !m.Learner && r.isSilent(m) && !m.In(r.List) && (full || r.listsLeader()) }
 	hasURL := func(m Member) bool { return slices.Contains(m.PeerURLs, url) }
-	gone := func(m Member) bool { return r.Unwanted(m) && r.Silent[m.ID] >= ReplaceAfter }
-	if i := slices.IndexFunc(left, hasURL); i < 0 {
-		removeOne(func(m Member) bool { return !m.Learner && gone(m) })
-	} else if silence, silent := r.Silent[left[i].ID]; !silent {
-		return change, ErrURLInUse
-	} else if silence < ReplaceAfter {
-		return change, ErrNotSilent
-	} else {
-		removeOne(hasURL)
-	}
-	learners := 0
-	for _, m := range left {
-		if m.Learner {
-			learners++
+	if i := slices.IndexFunc(left, hasURL); i >= 0 {
+		if former = hasURL; !r.isSilent(left[i]) {
+			return change, ErrURLInUse
 		}
 	}
-	if learners >= r.MaxLearners {
-		removeOne(func(m Member) bool { return m.Learner && (gone(m) || r.Silent[m.ID] >= YieldAfter) })
+	if !removeOne(func(m Member) bool { return former(m) && r.Silent[m.ID] >= ReplaceAfter }) && slices.ContainsFunc(left, former) {
+		return change, ErrNotSilent
+	}
+	learner := func(m Member) bool { return m.Learner && m.In(r.List) }
+	if count(left, learner) >= r.MaxLearners {
+		removeOne(func(m Member) bool { return learner(m) && r.Silent[m.ID] >= YieldAfter })
+	}
+	if count(left, learner) >= r.MaxLearners {
+		return command.MemberChange{}, ErrTooManyLearners
 	}
 	change.Steps = append(change.Steps, command.MemberStep{Op: command.AddLearner, ID: id, PeerURLs: []string{url}})
 	return change, nil

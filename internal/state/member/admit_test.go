@@ -19,7 +19,7 @@ func TestAdmitInEveryState(t *testing.T) {
 	for size, states := 1, 2; size <= 5; size, states = size+1, states*16 {
 		for state := range states {
 			r := Roll{Leader: 1, List: []string{"new"}, Silent: map[ident.MemberID]time.Duration{}, MaxLearners: 1}
-			kinds, a := "v", Activity{Leader: 1, Peers: map[ident.MemberID]Peer{1: {Connected: true, Healthy: true}}, Strict: true, MaxLearners: 1}
+			kinds, a := "v", Activity{Leader: 1, Peers: map[ident.MemberID]Peer{1: {Connected: true, Healthy: true}}, Strict: true, MaxLearners: size}
 			if state&1 == 0 {
 				r.List = append(r.List, "u1")
 			}
@@ -63,6 +63,9 @@ func judgeAdmission(r Roll, a Activity, url string) (admitted bool, problem stri
 		switch own := m.PeerURLs[0] == url; {
 		case own && silence < ReplaceAfter:
 			claimable = false
+		case !m.Learner && !m.In(r.List) && silent && silence < ReplaceAfter:
+			claimable = false // it may be the newcomer under another URL
+		case !m.In(r.List): // an operator's own learner is never in the way
 		case m.Learner && !own && silence < YieldAfter:
 			blocking++
 		case m.Learner && !own:
@@ -84,6 +87,9 @@ func judgeAdmission(r Roll, a Activity, url string) (admitted bool, problem stri
 	if !slices.Contains(r.List, url) || last.Op != command.AddLearner || last.ID != id || !slices.Equal(last.PeerURLs, []string{url}) {
 		return true, "H1: the newcomer is not a listed learner with a new id"
 	}
+	if blocking > 0 {
+		return true, "there are more listed learners than MaxLearners"
+	}
 	removed := 0
 	for _, s := range change.Steps[:len(change.Steps)-1] {
 		m := r.Members[s.ID-1]
@@ -92,7 +98,7 @@ func judgeAdmission(r Roll, a Activity, url string) (admitted bool, problem stri
 			return true, "a member is removed that has not been silent"
 		case m.PeerURLs[0] == url:
 		case m.Learner && r.Silent[m.ID] >= YieldAfter:
-		case m.In(r.List) || !r.Members[0].In(r.List):
+		case m.In(r.List) || m.Learner || !r.Members[0].In(r.List) && voters < len(r.List):
 			return true, "H3: silence alone removes a member"
 		}
 		if !m.Learner {
@@ -109,7 +115,7 @@ func judgeAdmission(r Roll, a Activity, url string) (admitted bool, problem stri
 // countOtherLearners counts the learners beside m that do not have the newcomer's URL. Only one learner yields at a time.
 func countOtherLearners(r Roll, m Member, url string) (n int) {
 	for _, o := range r.Members {
-		if o.Learner && o.ID != m.ID && o.PeerURLs[0] != url {
+		if o.Learner && o.In(r.List) && o.ID != m.ID && o.PeerURLs[0] != url {
 			n++
 		}
 	}
@@ -122,5 +128,26 @@ func TestAdmitTakesThePlaceOfAnUnlistedMember(t *testing.T) {
 	r := Roll{Leader: 1, Members: members, List: []string{"u1", "u2", "new"}, Silent: map[ident.MemberID]time.Duration{3: ReplaceAfter}, MaxLearners: 1}
 	if change, err := Admit(r, "new", 9); err != nil || len(change.Steps) != 2 || change.Steps[0].ID != 3 {
 		t.Errorf("the change is %+v, %v", change, err)
+	}
+}
+
+// After the list has got other URLs for the same machines, an emptied member does not vote beside its old id.
+func TestRespelledListKeepsTheNumberOfVoters(t *testing.T) {
+	members, _ := cluster("vvv")
+	r := Roll{Leader: 1, Members: members, List: []string{"a", "b", "c"}, Silent: map[ident.MemberID]time.Duration{3: time.Second}, MaxLearners: 1}
+	if _, err := Admit(r, "c", 9); err != ErrNotSilent {
+		t.Errorf("after a second of silence: %v", err)
+	}
+	r.Silent[3] = ReplaceAfter
+	if change, err := Admit(r, "c", 9); err != nil || len(change.Steps) != 2 || change.Steps[0].ID != 3 {
+		t.Errorf("the change is %+v, %v", change, err)
+	}
+	if r.Unwanted(members[2]) {
+		t.Error("a list that has none of the members removes one")
+	}
+	// The newcomer was admitted while its old id still seemed connected, or by an earlier release.
+	r.Members = append(r.Members, Member{ID: 9, PeerURLs: []string{"c"}})
+	if !r.Unwanted(members[2]) {
+		t.Error("the fourth voter stays")
 	}
 }
