@@ -137,3 +137,16 @@ func TestCutOverAbortsLeftAttempt(t *testing.T) {
 		t.Errorf("attempt %d is still open", open)
 	}
 }
+
+// TestFencedSourceIsNotCopied: after a cut-over, an emptied member with --follow would serve the old data.
+func TestFencedSourceIsNotCopied(t *testing.T) {
+	endpoint := servertest.StartEtcd(t).Endpoint()
+	fence := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_CORRUPT, MemberID: 7}
+	if _, err := pb.NewMaintenanceClient(servertest.Client(t, endpoint).ActiveConnection()).Alarm(servertest.Within(t), fence); err != nil {
+		t.Fatal(err)
+	}
+	r := servertest.Run(t, "", "serve", "--follow="+endpoint, "--data-dir="+t.TempDir(), "--listen-client-urls=http://127.0.0.1:0", "--listen-peer-urls=http://127.0.0.1:0")
+	if r.Code != 1 || !strings.Contains(r.Stderr, "is not copied") {
+		t.Errorf("%+v", r)
+	}
+}

@@ -275,6 +275,12 @@ func (f *Follower) Copy(ctx context.Context, progress func(bytes, of int64)) (c 
 	defer r.Close()
 	asked, cancel := context.WithTimeout(ctx, source.CallTimeout)
 	defer cancel()
+	if fences, err := r.Fences(asked); err != nil {
+		return c, err
+	} else if len(fences) > 0 {
+		return c, fmt.Errorf("%s has the alarm CORRUPT, with which a cut-over fences it, so its data may be outdated and is not copied: if another cluster has "+
+			"taken over, remove --follow, and bring this member's data back or let it join that cluster; otherwise clear the alarm there first", r.Endpoint)
+	}
 	if f.users.passwords, err = readUsersVersion(asked, r, 1); err != nil { // the epoch of a store that was made as a follower
 		return c, err
 	}
