@@ -36,6 +36,7 @@ type Bootstrap struct {
 // bootstrap creates a member in the empty data directory. It gets a random incarnation, which identifies this
 // directory, so that other members notice if it comes back with another one.
 func (m *Member) bootstrap() error {
+	m.warnOfNeighbours()
 	c := m.config
 	b := Bootstrap{Token: c.InitialClusterToken, Members: c.InitialCluster}
 	var err error

@@ -559,6 +559,7 @@ func (m *Member) StartTasks() {
 		if m.keeper != nil {
 			tasks.Go(func() { m.keepList(ctx) })
 		}
+		tasks.Go(func() { m.watchDirectory(ctx) })
 		tasks.Go(func() { m.checks(log).Run(ctx) })
 		if m.archiver != nil {
 			tasks.Go(func() {

@@ -66,6 +66,10 @@ func (d *Dir) makeDirectory() error {
 	info, err := d.fs.Stat(d.path)
 	switch {
 	case err == nil && !info.IsDir():
+		if c, _ := Survey(d.fs, d.fs.PathDir(d.path)); c.Flat {
+			return newOpenError(ErrNotDirectory, "%s is a file in the data directory %s. Start the member with --data-dir=%[2]s, or move the "+
+				"contents of that directory away and restore with --data-dir=%[1]s.", d.path, d.fs.PathDir(d.path))
+		}
 		return newOpenError(ErrNotDirectory, "%s is a file, but must be a directory: give --data-dir another path.", d.path)
 	case err == nil:
 		return nil

@@ -1,0 +1,44 @@
+package wiring
+
+import (
+	"context"
+	"time"
+
+	"go.uber.org/zap"
+
+	"holdfast/internal/storage/datadir"
+)
+
+// presentInterval is how often a running member checks that its data directory still exists.
+const presentInterval = time.Second
+
+// watchDirectory stops the member if its data directory disappears before ctx ends.
+func (m *Member) watchDirectory(ctx context.Context) {
+	ticker := m.node.Clock.NewTicker(presentInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C():
+		}
+		if err := m.dir.CheckPresent(); err != nil {
+			m.node.Fail(err)
+			return
+		}
+	}
+}
+
+// warnOfNeighbours names the directories with data near an empty one. A changed --name changes the default of --data-dir.
+func (m *Member) warnOfNeighbours() {
+	var others []string
+	for _, one := range m.config.InitialCluster {
+		if one.Name != m.config.Name {
+			others = append(others, one.Name)
+		}
+	}
+	if near := datadir.Neighbours(m.o.FS, m.config.DataDir, others); near != nil {
+		m.o.Logger.Warn("the data directory is empty, but lies in or beside a directory with data; if that is this member's, stop it and correct --data-dir or --name",
+			zap.String("data-dir", m.config.DataDir), zap.Strings("with-data", near))
+	}
+}
