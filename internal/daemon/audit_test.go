@@ -11,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"holdfast/internal/daemon"
 	"holdfast/internal/feature/audit/auditlog"
+	"holdfast/internal/testkit/membertest"
 )
 
 // audited returns the lines of the audit file as text with the user, method, keys, request and
@@ -38,11 +38,13 @@ func audited(t *testing.T, path string) (lines []string) {
 
 // TestAudit checks that the audit file has every change, login and refusal once and in order, with
 // its user, also over a restart. It must not contain values, passwords or tokens.
-func TestAudit(t *testing.T) {
+func TestAudit(t *testing.T) { membertest.Virtual(t, testAudit) }
+
+func testAudit(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.log")
 	fs := vfs.NewMem()
 	c := settings()
-	c.AuditLog = path
+	c.AuditLog, c.BcryptCost = path, 4
 	c.AuditSkipPrefix = []string{"skipped/"}
 	m := start(t, c, inMemory(fs))
 	root := testClient(t, m.ClientEndpoints()[0])
@@ -65,10 +67,10 @@ func TestAudit(t *testing.T) {
 	do(root.UserGrantRole(ctx, "root", "root"))
 	do(root.AuthEnable(ctx))
 	endpoints := []string{m.ClientEndpoints()[0]}
-	if _, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Username: "root", Password: "confidential, but wrong", DialTimeout: 10 * time.Second}); err == nil {
+	if _, err := membertest.Connect(t, clientv3.Config{Endpoints: endpoints, Username: "root", Password: "confidential, but wrong", DialTimeout: 10 * time.Second}); err == nil {
 		t.Error("a wrong password was accepted")
 	}
-	in, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Username: "root", Password: "confidential", DialTimeout: 10 * time.Second})
+	in, err := membertest.Connect(t, clientv3.Config{Endpoints: endpoints, Username: "root", Password: "confidential", DialTimeout: 10 * time.Second})
 	do(in, err)
 	defer in.Close()
 	do(in.Put(ctx, "d", "confidential"))
@@ -90,7 +92,7 @@ func TestAudit(t *testing.T) {
 	}
 	do(nil, m.Close())
 	m = start(t, c, inMemory(fs))
-	again, err := clientv3.New(clientv3.Config{Endpoints: []string{m.ClientEndpoints()[0]}, Username: "root", Password: "confidential", DialTimeout: 10 * time.Second})
+	again, err := membertest.Connect(t, clientv3.Config{Endpoints: []string{m.ClientEndpoints()[0]}, Username: "root", Password: "confidential", DialTimeout: 10 * time.Second})
 	do(again, err)
 	defer again.Close()
 	do(again.Put(ctx, "e", "confidential"))
@@ -140,32 +142,34 @@ func appears(t *testing.T, path, text string) {
 // TestAuditAwaitsAllMembers checks that the audit only starts when all members support it and an
 // operator has raised the machine version. Afterwards, the files of all
 // members must have the same lines, whichever member a client has used.
-func TestAuditAwaitsAllMembers(t *testing.T) {
-	c := newCluster(t, 3)
+func TestAuditAwaitsAllMembers(t *testing.T) { membertest.Virtual(t, testAuditAwaitsAllMembers) }
+
+func testAuditAwaitsAllMembers(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
 	dir := t.TempDir()
-	old := c.list[2]
-	for _, m := range c.list[:2] {
-		m.config.AuditLog = filepath.Join(dir, m.name)
+	old := c.Members[2]
+	for _, m := range c.Members[:2] {
+		m.Config.AuditLog = filepath.Join(dir, m.Name)
 	}
-	old.extra = func(o daemon.Options) daemon.Options { return daemon.Supporting(o, 1) }
-	c.start(c.list...)
-	for i, m := range c.list {
-		c.put(c.to(m), fmt.Sprint("early", i), "1")
+	old.Options.Env.MachineMax = 1
+	c.Start(c.Members...)
+	for i, m := range c.Members {
+		c.Put(c.Client(m), fmt.Sprint("early", i), "1")
 	}
 	if err := old.Close(); err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range c.list[:2] {
-		if content, _ := os.ReadFile(m.config.AuditLog); len(content) > 0 {
-			t.Errorf("%s has an audit file although not every member supports that:\n%s", m.name, content)
+	for _, m := range c.Members[:2] {
+		if content, _ := os.ReadFile(m.Config.AuditLog); len(content) > 0 {
+			t.Errorf("%s has an audit file although not every member supports that:\n%s", m.Name, content)
 		}
 	}
-	old.extra, old.config.AuditLog = nil, filepath.Join(dir, old.name)
-	c.start(old)
-	c.finishUpgrade(c.to(old))
+	old.Options.Env.MachineMax, old.Config.AuditLog = 0, filepath.Join(dir, old.Name)
+	c.Start(old)
+	finishUpgrade(c, c.Client(old))
 	began := func() bool {
-		c.put(c.to(old), "begun", "1")
-		content, _ := os.ReadFile(old.config.AuditLog)
+		c.Put(c.Client(old), "begun", "1")
+		content, _ := os.ReadFile(old.Config.AuditLog)
 		return strings.Contains(string(content), "begun")
 	}
 	for deadline := time.Now().Add(time.Minute); !began(); {
@@ -174,12 +178,12 @@ func TestAuditAwaitsAllMembers(t *testing.T) {
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	for i, m := range c.list {
-		c.put(c.to(m), fmt.Sprint("late", i), "1")
+	for i, m := range c.Members {
+		c.Put(c.Client(m), fmt.Sprint("late", i), "1")
 	}
-	for _, m := range c.list {
-		for i, asked := range c.list {
-			appears(t, m.config.AuditLog, fmt.Sprintf(`"via":"%s","method":"Put","keys":["late%d"]`, asked.name, i))
+	for _, m := range c.Members {
+		for i, asked := range c.Members {
+			appears(t, m.Config.AuditLog, fmt.Sprintf(`"via":"%s","method":"Put","keys":["late%d"]`, asked.Name, i))
 		}
 	}
 }
@@ -189,7 +193,7 @@ func TestAuditAwaitsAllMembers(t *testing.T) {
 // answer reads.
 func TestAuditFileIsAway(t *testing.T) {
 	for _, required := range []bool{false, true} {
-		t.Run(fmt.Sprint("required ", required), func(t *testing.T) {
+		membertest.RunVirtual(t, fmt.Sprint("required ", required), func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "mounted later")
 			c := settings()
 			c.AuditLog, c.AuditRequired = filepath.Join(dir, "audit.log"), required

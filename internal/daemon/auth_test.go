@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/daemon"
+	"holdfast/internal/testkit/membertest"
 )
 
 // authFixture is a member with the users root and alice. alice has permission for one key, and token
@@ -29,7 +30,7 @@ type authFixture struct {
 func (w *authFixture) serveUsers(c daemon.Config, o daemon.Options) {
 	w.t.Helper()
 	w.member = start(w.t, c, o)
-	conn, err := grpc.NewClient(w.member.ClientEndpoints()[0][len("http://"):], grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient("passthrough:///"+w.member.ClientEndpoints()[0][len("http://"):], grpc.WithTransportCredentials(insecure.NewCredentials()), membertest.DialOption(w.t))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -84,10 +85,10 @@ func (w *authFixture) use() error {
 // every half second, it must stay valid, also over restarts and power cuts. After three idle
 // seconds, it must be invalid.
 func TestTokenLivesAfterItsLastUse(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes twenty seconds")
-	}
-	t.Parallel()
+	membertest.Virtual(t, testTokenLivesAfterItsLastUse)
+}
+
+func testTokenLivesAfterItsLastUse(t *testing.T) {
 	const ttl, pause = 2 * time.Second, 500 * time.Millisecond
 	fs := vfs.NewCrashableMem()
 	c := settings()
@@ -97,11 +98,7 @@ func TestTokenLivesAfterItsLastUse(t *testing.T) {
 	w.makeUsers()
 	began, restarts := time.Now(), 0
 	for i := 1; time.Since(began) < 10*time.Second; i++ {
-		before := time.Now()
-		<-time.After(pause) // the test needs this time to pass
-		if time.Since(before) > ttl/2 {
-			t.Skip("this machine has stood still for longer than the test allows")
-		}
+		time.Sleep(pause)
 		if err := w.use(); err != nil {
 			t.Fatalf("use %d, %v after the start: %v", i, time.Since(began), err)
 		}
@@ -125,7 +122,7 @@ func TestTokenLivesAfterItsLastUse(t *testing.T) {
 	if restarts != 2 {
 		t.Errorf("%d restarts", restarts)
 	}
-	<-time.After(3 * time.Second)
+	time.Sleep(3 * time.Second)
 	if err := w.use(); status.Convert(err).Message() != "etcdserver: invalid auth token" {
 		t.Errorf("after three idle seconds the token answers %v", err)
 	}
@@ -137,7 +134,9 @@ func TestTokenLivesAfterItsLastUse(t *testing.T) {
 
 // TestUsersSurvivePowerCut checks that users, roles, permissions and tokens are recovered from the
 // log after a power cut.
-func TestUsersSurvivePowerCut(t *testing.T) {
+func TestUsersSurvivePowerCut(t *testing.T) { membertest.Virtual(t, testUsersSurvivePowerCut) }
+
+func testUsersSurvivePowerCut(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	c := settings()
 	c.BcryptCost = 4

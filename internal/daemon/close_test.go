@@ -23,12 +23,15 @@ import (
 
 	"holdfast/internal/daemon"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/testkit/membertest"
 )
 
 // TestCloseDoesNotWaitForEver checks a member that has failed while a goroutine is blocked in a
 // disk operation. Done must report the failure at once, and Close must return after a time limit,
 // with an error that says that files are still open.
-func TestCloseDoesNotWaitForEver(t *testing.T) {
+func TestCloseDoesNotWaitForEver(t *testing.T) { membertest.Virtual(t, testCloseDoesNotWaitForEver) }
+
+func testCloseDoesNotWaitForEver(t *testing.T) {
 	var hang, fail atomic.Bool
 	over := make(chan struct{})
 	disk := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -77,8 +80,7 @@ func TestCloseWaitsForTransfers(t *testing.T) {
 		holdfastpb.Cluster_Backup_FullMethodName: &holdfastpb.BackupRequest{},
 		holdfastpb.History_Keys_FullMethodName:   &holdfastpb.KeysRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: keys},
 	} {
-		t.Run(path.Base(method), func(t *testing.T) {
-			t.Parallel()
+		membertest.RunVirtual(t, path.Base(method), func(t *testing.T) {
 			reading, resume := make(chan struct{}), make(chan struct{})
 			block := sync.OnceFunc(func() { close(reading); <-resume })
 			o := inMemory(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"holdfast/internal/daemon"
+	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -148,15 +148,12 @@ func disk(t *testing.T, files map[string][]byte) vfs.FS {
 func afterDamage(t *testing.T, l *servertest.Ledger, files map[string][]byte) (outcome string, wrong error) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	m, err := daemon.Start(ctx, settings(), inMemory(disk(t, files)))
+	m, err := membertest.Try(t, settings(), inMemory(disk(t, files)))
 	if err != nil {
 		return "refused to start", checkNamesFile(err, files)
 	}
 	defer m.Close()
-	c, err := connect(m.ClientEndpoints()[0])
-	if err != nil {
-		return "", err
-	}
+	c := testClient(t, m.ClientEndpoints()[0])
 	defer c.Close()
 	err = l.Copy(func() {}).Verify(ctx, c)
 	if err == nil {

@@ -17,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/daemon"
+	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -102,7 +103,9 @@ func holdsWhatIsSafe(t *testing.T, c *clientv3.Client) {
 
 // TestDiskFull checks a member whose disk reports little free space. Nothing may fail, and the
 // member must accept writes again when there is more space.
-func TestDiskFull(t *testing.T) {
+func TestDiskFull(t *testing.T) { membertest.Virtual(t, testDiskFull) }
+
+func testDiskFull(t *testing.T) {
 	fs := vfs.NewMem()
 	settings := settings()
 	fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: 1 << 40})
@@ -144,7 +147,9 @@ func untilAccepted(t *testing.T, c *clientv3.Client) {
 
 // TestDiskFullForTheLog checks a member that cannot allocate the log's next segment. The current
 // segment must still have room for deletions.
-func TestDiskFullForTheLog(t *testing.T) {
+func TestDiskFullForTheLog(t *testing.T) { membertest.Virtual(t, testDiskFullForTheLog) }
+
+func testDiskFullForTheLog(t *testing.T) {
 	disk := &failing{with: syscall.ENOSPC, which: func(op errorfs.Op) bool { return inLog(op) && needsRoom(op) }}
 	m := start(t, settings(), inMemory(errorfs.Wrap(vfs.NewMem(), disk)))
 	c := testClient(t, m.ClientEndpoints()[0])
@@ -169,8 +174,7 @@ func TestDiskFullForTheLog(t *testing.T) {
 			untilRefused(t, c)
 			break
 		}
-		rest := time.NewTimer(200 * time.Millisecond) // until the log is idle
-		<-rest.C
+		time.Sleep(200 * time.Millisecond) // until the log is idle
 	}
 	holdsWhatIsSafe(t, c)
 	disk.on.Store(false)
@@ -182,7 +186,9 @@ func TestDiskFullForTheLog(t *testing.T) {
 
 // TestDiskFullForTheStore checks a store that cannot flush, without an earlier warning. The member
 // must stop with an explanation, and nothing may be lost.
-func TestDiskFullForTheStore(t *testing.T) {
+func TestDiskFullForTheStore(t *testing.T) { membertest.Virtual(t, testDiskFullForTheStore) }
+
+func testDiskFullForTheStore(t *testing.T) {
 	disk := &failing{with: syscall.ENOSPC, which: func(op errorfs.Op) bool { return !inLog(op) && needsRoom(op) }}
 	err := failUnderLoad(t, disk)
 	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "the store") {
@@ -197,7 +203,7 @@ func TestSyncFails(t *testing.T) {
 		"log":   func(op errorfs.Op) bool { return isSync(op) && inLog(op) },
 		"store": func(op errorfs.Op) bool { return isSync(op) && !inLog(op) },
 	} {
-		t.Run(name, func(t *testing.T) {
+		membertest.RunVirtual(t, name, func(t *testing.T) {
 			err := failUnderLoad(t, &failing{with: syscall.EIO, which: which})
 			if !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), name) {
 				t.Errorf("the member stopped with %q", err)
@@ -230,7 +236,7 @@ func failUnderLoad(t *testing.T, disk *failing) error {
 			t.Error("the member has not stopped")
 		}
 	}()
-	l.Run(ctx, func() (*clientv3.Client, error) { return connect(m.ClientEndpoints()[0]) },
+	l.Run(ctx, connectTo(t, m.ClientEndpoints()[0]),
 		func() bool { return !disk.on.Load() }, func(err error) { t.Error(err) })
 	<-ctx.Done()
 	afterFailure(t, m, fs, l)
@@ -263,7 +269,7 @@ func TestAnyOperationFails(t *testing.T) {
 	for round := range rounds {
 		at := int64(1 + rng.IntN(1200))
 		once := rng.IntN(2) == 0
-		oneFailure(t, seed+uint64(round), at, once)
+		membertest.Virtual(t, func(t *testing.T) { oneFailure(t, seed+uint64(round), at, once) })
 		if t.Failed() {
 			t.Fatalf("round %d: operation %d failed, only that one: %v", round, at, once)
 		}
@@ -285,7 +291,7 @@ func oneFailure(t *testing.T, seed uint64, at int64, once bool) {
 	l := servertest.NewLedger(seed, 4, 25)
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	m, err := daemon.Start(ctx, settings(), inMemory(errorfs.Wrap(fs, disk)))
+	m, err := membertest.Try(t, settings(), inMemory(errorfs.Wrap(fs, disk)))
 	if err == nil {
 		go func() {
 			defer cancel()
@@ -295,7 +301,7 @@ func oneFailure(t *testing.T, seed uint64, at int64, once bool) {
 				<-poll.C
 			}
 		}()
-		l.Run(ctx, func() (*clientv3.Client, error) { return connect(m.ClientEndpoints()[0]) },
+		l.Run(ctx, connectTo(t, m.ClientEndpoints()[0]),
 			func() bool { return disk.met.Load() == 0 }, func(err error) { t.Error(err) })
 		cancel()
 		left := fs.CrashClone(vfs.CrashCloneCfg{})

@@ -25,6 +25,7 @@ import (
 	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
+	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -120,22 +121,24 @@ func mustSucceed(t *testing.T) func(any, error) {
 // TestNothingIsReadable uses the marker as key, value, user and role, and makes each member write every kind of file.
 // Two members are encrypted. The third has the key but a plain directory, as on the way back, and is the control. Each
 // kind of member repairs its store from the other kind.
-func TestNothingIsReadable(t *testing.T) {
-	c, must, file := newCluster(t, 3), mustSucceed(t), crypttest.KeyFile(t)
-	for i, m := range c.list {
-		m.fs = &recordingFS{FS: m.fs}
-		m.config.EncryptionKey, m.config.WALDir, m.config.ScratchDir = []string{file}, "wal", "memory"
-		m.config.EncryptDataDir = i != 0
+func TestNothingIsReadable(t *testing.T) { membertest.Virtual(t, testNothingIsReadable) }
+
+func testNothingIsReadable(t *testing.T) {
+	c, must, file := membertest.NewCluster(t, 3), mustSucceed(t), crypttest.KeyFile(t)
+	for i, m := range c.Members {
+		m.FS = &recordingFS{FS: m.FS}
+		m.Config.EncryptionKey, m.Config.WALDir, m.Config.ScratchDir = []string{file}, "wal", "memory"
+		m.Config.EncryptDataDir = i != 0
 	}
-	control, encrypted := c.list[0], c.list[1]
-	c.start(c.list...)
-	all := c.to(c.list...)
+	control, encrypted := c.Members[0], c.Members[1]
+	c.Start(c.Members...)
+	all := c.Client(c.Members...)
 	value := func(i int) string { return fmt.Sprint(commonText, marker, strings.Repeat(".", 2000), i) }
 	for i := range 60 { // enough for a dictionary, flushes and reused segments
-		c.put(all, fmt.Sprint("/registry/secrets/", marker, i%40), value(i))
+		c.Put(all, fmt.Sprint("/registry/secrets/", marker, i%40), value(i))
 	}
-	c.put(all, "~"+marker, value(0)) // the last key of a table is in the manifest
-	c.eventually("use leases, users and the history", func(ctx context.Context) error {
+	c.Put(all, "~"+marker, value(0)) // the last key of a table is in the manifest
+	c.Eventually("use leases, users and the history", func(ctx context.Context) error {
 		lease, err := all.Grant(ctx, 1000)
 		if err != nil {
 			return err
@@ -151,49 +154,49 @@ func TestNothingIsReadable(t *testing.T) {
 		_, errCompact := all.Compact(ctx, r.Header.Revision)
 		return errors.Join(errUser, errRole, errGrant, errCompact)
 	})
-	for _, pair := range [][2]*testMember{{encrypted, control}, {control, encrypted}} {
+	for _, pair := range [][2]*membertest.Member{{encrypted, control}, {control, encrypted}} {
 		bad, source := pair[0], pair[1]
-		c.stop(bad)
-		dir, err := datadir.Open(bad.fs, "data", datadir.Options{Keys: datadir.KeyOptions{Ring: crypttest.Keyring(t, file)}})
+		bad.Stop()
+		dir, err := datadir.Open(bad.FS, "data", datadir.Options{Keys: datadir.KeyOptions{Ring: crypttest.Keyring(t, file)}})
 		must(dir, err)
-		db, err := store.OpenReadOnly(dir.Encrypting(bad.fs), dir.StoreDir(), store.Options{})
+		db, err := store.OpenReadOnly(dir.Encrypting(bad.FS), dir.StoreDir(), store.Options{})
 		must(db, err)
 		if dictionaries, err := store.Dictionaries(db.DB); len(dictionaries) == 0 {
-			t.Errorf("%s has no dictionary: %v", bad.name, err)
+			t.Errorf("%s has no dictionary: %v", bad.Name, err)
 		}
 		must(nil, errors.Join(db.Close(false), dir.SetQuarantine("the key "+marker+" is wrong", true), dir.Close()))
-		c.start(bad)
-		c.eventually("let "+source.name+" lead", func(ctx context.Context) (err error) {
-			if leader := c.leader(); leader != source {
-				_, err = c.to(leader).MoveLeader(ctx, daemon.ID(source.Member))
+		c.Start(bad)
+		c.Eventually("let "+source.Name+" lead", func(ctx context.Context) (err error) {
+			if leader := c.Leader(); leader != source {
+				_, err = c.Client(leader).MoveLeader(ctx, source.ID())
 			}
 			return err
 		})
-		through := c.to(bad)
-		c.eventually("repair "+bad.name, func(ctx context.Context) error {
+		through := c.Client(bad)
+		c.Eventually("repair "+bad.Name, func(ctx context.Context) error {
 			if _, err := through.Get(ctx, marker); err == nil {
 				return nil
 			}
 			return errors.Join(errors.New("it is in quarantine"), repairCall(ctx, through))
 		})
-		c.mustRead(through, "/registry/secrets/"+marker+"39", value(39))
+		c.MustRead(through, "/registry/secrets/"+marker+"39", value(39))
 	}
-	c.eventually("purge", func(ctx context.Context) error { _, err := purge(ctx, c.to(encrypted)); return err })
-	c.put(c.to(encrypted), "only in the log", marker)
-	for _, m := range c.list {
-		m.kill()
+	c.Eventually("purge", func(ctx context.Context) error { _, err := purge(ctx, c.Client(encrypted)); return err })
+	c.Put(c.Client(encrypted), "only in the log", marker)
+	for _, m := range c.Members {
+		m.Kill()
 	}
-	encrypted.config.ForceNewCluster = true
-	c.start(encrypted)
-	c.mustRead(c.to(encrypted), "only in the log", marker)
-	c.stop(encrypted)
+	encrypted.Config.ForceNewCluster = true
+	c.Start(encrypted)
+	c.MustRead(c.Client(encrypted), "only in the log", marker)
+	encrypted.Stop()
 
-	for _, m := range c.list[1:] {
-		if marked, plain := m.fs.(*recordingFS).readable(); len(marked)+len(plain) > 0 {
-			t.Errorf("%s has written the marker to %q, and has not encrypted %q", m.name, marked, plain)
+	for _, m := range c.Members[1:] {
+		if marked, plain := m.FS.(*recordingFS).readable(); len(marked)+len(plain) > 0 {
+			t.Errorf("%s has written the marker to %q, and has not encrypted %q", m.Name, marked, plain)
 		}
 	}
-	marked, plain := control.fs.(*recordingFS).readable()
+	marked, plain := control.FS.(*recordingFS).readable()
 	for _, kind := range []string{"/log/", ".sst", "MANIFEST", "/incoming/", "QUARANTINE"} {
 		if !strings.Contains(strings.Join(marked, " "), kind) || len(plain) == 0 {
 			t.Errorf("in the plain member the marker is not found in %s, only in %q", kind, marked)
@@ -203,17 +206,9 @@ func TestNothingIsReadable(t *testing.T) {
 
 // TestEncryptedPowerCut is TestPowerCut with a key.
 func TestEncryptedPowerCut(t *testing.T) {
-	plain, file := settings, crypttest.KeyFile(t)
-	defer func() { settings = plain }()
-	settings = func() daemon.Config {
-		c := plain()
-		c.EncryptionKey = []string{file}
-		return c
-	}
-	if os.Getenv("HOLDFAST_POWER_CUTS") == "" {
-		t.Setenv("HOLDFAST_POWER_CUTS", "120")
-	}
-	TestPowerCut(t)
+	c := settings()
+	c.EncryptionKey = []string{crypttest.KeyFile(t)}
+	cutPower(t, c, 60)
 }
 
 // awaitMetric waits until a member reports a line among its metrics.
@@ -237,8 +232,9 @@ func mastersOf(t *testing.T, fs vfs.FS) []crypt.MasterID {
 
 // TestKeyRotation changes the key file of a member while clients write. A broken file stops nothing. Afterwards a
 // start with the old key, or with none, names the new one and changes no byte.
-func TestKeyRotation(t *testing.T) {
-	t.Parallel()
+func TestKeyRotation(t *testing.T) { membertest.Virtual(t, testKeyRotation) }
+
+func testKeyRotation(t *testing.T) {
 	old, next, fs, c := crypt.NewMasterKey(), crypt.NewMasterKey(), vfs.NewCrashableMem(), settings()
 	file := crypttest.KeyFile(t, old)
 	c.EncryptionKey = []string{file}
@@ -261,13 +257,15 @@ func TestKeyRotation(t *testing.T) {
 		return slices.Equal(mastersOf(t, fs), []crypt.MasterID{next.ID()})
 	})
 	awaitMetric(t, m, "holdfast_data_directory_key_failing 0")
-	daemon.Kill(m)
+	m.Node().Fail(errors.New("killed by a test"))
+	<-m.Done()
+	_ = m.Close()
 
 	before := filesOf(t, fs)
 	for _, keys := range [][]string{nil, {crypttest.KeyFile(t, old)}} {
 		wrong := c
 		wrong.EncryptionKey = keys
-		_, err := daemon.Start(within(t), wrong, inMemory(fs))
+		_, err := membertest.Try(t, wrong, inMemory(fs))
 		if !crypt.IsKeyProblem(err) || !strings.Contains(err.Error(), "needs "+next.String()) || strings.Contains(err.Error(), "damage") {
 			t.Errorf("with the keys %q: %v", keys, err)
 		}
@@ -283,48 +281,49 @@ func TestKeyRotation(t *testing.T) {
 // A running member goes on without the plugin, and follows its new key.
 func TestPluginAway(t *testing.T) {
 	t.Parallel()
-	plugin, c := crypttest.StartPlugin(t), newCluster(t, 1)
-	m := c.list[0]
+	plugin, c := crypttest.StartPlugin(t), membertest.NewCluster(t, 1)
+	m := c.Members[0]
 	var first []crypt.MasterID
 	for life := range 2 {
 		plugin.Stop()
-		metrics := c.reserve()
-		c.configure(m, "--initial-cluster=m1=http://"+m.peer, "--encryption-key="+plugin.Address, "--listen-metrics-urls=http://"+metrics)
-		started := make(chan error, 1)
-		go func() { started <- c.try(m) }()
+		metrics := m.FreeAddress()
+		c.Configure(m, "--initial-cluster=m1=http://"+m.PeerAddress, "--encryption-key="+plugin.Address, "--listen-metrics-urls=http://"+metrics)
+		m.Launch()
 		waitFor(t, "the member to name the plugin", func() bool {
-			code, body := probe(t, metrics, "/readyz")
+			code, body := membertest.Get(t, "http://"+metrics+"/readyz")
 			return code == http.StatusServiceUnavailable && strings.Contains(body, plugin.Address)
 		})
 		if code, body := probe(t, metrics, "/livez"); code != http.StatusOK {
 			t.Errorf("/livez: %d %s", code, body)
 		}
 		plugin.Start()
-		mustSucceed(t)(nil, <-started)
+		mustSucceed(t)(nil, m.Await())
 		if life == 0 {
-			first = mastersOf(t, m.fs)
+			first = mastersOf(t, m.FS)
 			plugin.Stop()
-			c.put(c.to(m), "a", "1")
-			c.stop(m)
+			c.Put(c.Client(m), "a", "1")
+			m.Stop()
 		}
 	}
-	c.mustRead(c.to(m), "a", "1")
+	c.MustRead(c.Client(m), "a", "1")
 	if !testing.Short() { // the plugin's answer is used for five seconds
 		plugin.Rotate()
-		waitFor(t, "the plugin's new key", func() bool { now := mastersOf(t, m.fs); return len(now) == 1 && now[0] != first[0] })
+		waitFor(t, "the plugin's new key", func() bool { now := mastersOf(t, m.FS); return len(now) == 1 && now[0] != first[0] })
 	}
-	c.stop(m)
+	m.Stop()
 
 	ctx, cancel := context.WithCancel(t.Context())
 	plugin.Before(func(call context.Context) error { cancel(); <-call.Done(); return call.Err() })
-	m.config.ListenMetricsURLs = nil
-	if _, err := daemon.Start(ctx, m.config, inMemory(m.fs)); !errors.Is(err, context.Canceled) {
+	m.Config.ListenMetricsURLs = nil
+	if _, err := daemon.Start(ctx, m.Config, inMemory(m.FS)); !errors.Is(err, context.Canceled) {
 		t.Errorf("a start that is canceled while the plugin hangs: %v", err)
 	}
 }
 
 // TestPlainDirectoryWithKey checks that a plain directory starts with a key, stays plain, and says so.
-func TestPlainDirectoryWithKey(t *testing.T) {
+func TestPlainDirectoryWithKey(t *testing.T) { membertest.Virtual(t, testPlainDirectoryWithKey) }
+
+func testPlainDirectoryWithKey(t *testing.T) {
 	fs, c := vfs.NewMem(), settings()
 	mustSucceed(t)(nil, start(t, c, inMemory(fs)).Close())
 	c.EncryptionKey = []string{crypttest.KeyFile(t)}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -20,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/testkit/membertest"
 )
 
 // all reads a stream to its end.
@@ -52,9 +52,11 @@ func memberReport(parts []*holdfastpb.VersionsResponse) (lines []string, last *h
 
 // TestHistory checks that the history has every change that was not compacted, with its time and
 // user, also over several pages. A user must only see keys that he may read.
-func TestHistory(t *testing.T) {
+func TestHistory(t *testing.T) { membertest.Virtual(t, testHistory) }
+
+func testHistory(t *testing.T) {
 	c := settings()
-	c.AuditLog = filepath.Join(t.TempDir(), "audit.log")
+	c.AuditLog, c.BcryptCost = filepath.Join(t.TempDir(), "audit.log"), 4
 	m := start(t, c, inMemory(vfs.NewMem()))
 	root, ctx := testClient(t, m.ClientEndpoints()[0]), within(t)
 	began := time.Now()
@@ -128,7 +130,7 @@ func TestHistory(t *testing.T) {
 	}
 
 	body := `{"key":"Yg==","values":true}` // the key is "b"
-	response, err := http.Post(m.ClientEndpoints()[0]+"/v3/history/versions", "application/json", strings.NewReader(body))
+	response, err := membertest.HTTP(t, nil).Post(m.ClientEndpoints()[0]+"/v3/history/versions", "application/json", strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,7 +155,7 @@ func TestHistory(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	reader, err := clientv3.New(clientv3.Config{Endpoints: []string{m.ClientEndpoints()[0]}, Username: "reader", Password: "r", DialTimeout: 10 * time.Second})
+	reader, err := membertest.Connect(t, clientv3.Config{Endpoints: []string{m.ClientEndpoints()[0]}, Username: "reader", Password: "r", DialTimeout: 10 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -173,6 +175,10 @@ func TestHistory(t *testing.T) {
 // Each unread backup or read of past keys holds megabytes, so their number is limited. One kind does
 // not use up the places of the other.
 func TestUnreadTransfersAreLimited(t *testing.T) {
+	membertest.Virtual(t, testUnreadTransfersAreLimited)
+}
+
+func testUnreadTransfersAreLimited(t *testing.T) {
 	c := settings()
 	c.AnswerBudgetBytes = 8 << 20
 	m := start(t, c, inMemory(vfs.NewMem()))
@@ -189,8 +195,8 @@ func TestUnreadTransfersAreLimited(t *testing.T) {
 	}
 	// Each call has its own connection, because new calls of a connection wait behind its unread answers.
 	begin := func(ctx context.Context, method string, request, first any) error {
-		conn, err := grpc.NewClient(strings.TrimPrefix(m.ClientEndpoints()[0], "http://"),
-			grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithInitialWindowSize(1<<16))
+		conn, err := grpc.NewClient("passthrough:///"+strings.TrimPrefix(m.ClientEndpoints()[0], "http://"),
+			grpc.WithTransportCredentials(insecure.NewCredentials()), membertest.DialOption(t), grpc.WithInitialWindowSize(1<<16))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -14,21 +14,12 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/cli/client"
-	"holdfast/internal/daemon"
+	"holdfast/internal/testkit/membertest"
 )
 
-// initial returns --initial-cluster for these members.
-func initial(members ...*testMember) string {
-	var list []string
-	for _, m := range members {
-		list = append(list, m.name+"=http://"+m.peer)
-	}
-	return "--initial-cluster=" + strings.Join(list, ",")
-}
-
 // fill writes enough data to trim the log, so that a new member needs a snapshot.
-func (c *cluster) fill(client *clientv3.Client, n int) {
-	c.t.Helper()
+func fill(c *membertest.Cluster, client *clientv3.Client, n int) {
+	c.T.Helper()
 	value := strings.Repeat("v", 2000)
 	var group sync.WaitGroup
 	for w := range 8 {
@@ -50,53 +41,55 @@ func (c *cluster) fill(client *clientv3.Client, n int) {
 
 // TestJoin checks that an added member with an empty directory receives all data, votes, and serves
 // clients.
-func TestJoin(t *testing.T) {
-	c := newCluster(t, 3)
-	c.start(c.list...)
-	client := c.to(c.list...)
-	c.put(client, "before", "x")
-	c.fill(client, 200)
+func TestJoin(t *testing.T) { membertest.Virtual(t, testJoin) }
 
-	fourth := c.add("m4")
-	c.configure(fourth, initial(c.list...), "--initial-cluster-state=existing")
-	if err := c.try(fourth); err == nil || !strings.Contains(err.Error(), "holdfast member add m4 --peer-urls=http://"+fourth.peer) {
+func testJoin(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
+	c.Start(c.Members...)
+	client := c.Client(c.Members...)
+	c.Put(client, "before", "x")
+	fill(c, client, 200)
+
+	fourth := c.Add("m4")
+	c.Configure(fourth, membertest.InitialCluster(c.Members...), "--initial-cluster-state=existing")
+	if err := fourth.Try(); err == nil || !strings.Contains(err.Error(), "holdfast member add m4 --peer-urls=http://"+fourth.PeerAddress) {
 		t.Fatalf("a member that was not added starts: %v", err)
 	}
-	c.eventually("add a member", func(ctx context.Context) error {
-		_, err := client.MemberAdd(ctx, []string{"http://" + fourth.peer})
+	c.Eventually("add a member", func(ctx context.Context) error {
+		_, err := client.MemberAdd(ctx, []string{"http://" + fourth.PeerAddress})
 		return err
 	})
-	short := *fourth
-	c.configure(&short, initial(c.list[0], fourth), "--initial-cluster-state=existing")
-	if err := c.try(&short); err == nil || !strings.Contains(err.Error(), "lists 2 members, but the cluster has 4") {
+	c.Configure(fourth, membertest.InitialCluster(c.Members[0], fourth), "--initial-cluster-state=existing")
+	if err := fourth.Try(); err == nil || !strings.Contains(err.Error(), "lists 2 members, but the cluster has 4") {
 		t.Fatalf("a member with a list that is too short starts: %v", err)
 	}
-	c.start(fourth)
-	c.mustRead(c.to(fourth), "before", "x")
-	c.mustRead(c.to(fourth), "fill199", strings.Repeat("v", 2000))
-	c.put(c.to(fourth), "through the fourth", "y")
-	c.mustRead(client, "through the fourth", "y")
-	if got, want := c.names(c.to(fourth)), c.whole(c.list...); got != want {
+	c.Configure(fourth, membertest.InitialCluster(c.Members...), "--initial-cluster-state=existing")
+	c.Start(fourth)
+	c.MustRead(c.Client(fourth), "before", "x")
+	c.MustRead(c.Client(fourth), "fill199", strings.Repeat("v", 2000))
+	c.Put(c.Client(fourth), "through the fourth", "y")
+	c.MustRead(client, "through the fourth", "y")
+	if got, want := listedNames(c, c.Client(fourth)), whole(c.Members...); got != want {
 		t.Errorf("the members are %s, not %s", got, want)
 	}
 	// With one of four members down, the vote of the new one is needed.
-	c.list[0].kill()
-	c.put(c.to(c.list[1:]...), "three of four", "z")
-	c.start(c.list[0])
-	c.stop(fourth)
-	c.start(fourth) // with its own directory
-	c.mustRead(c.to(fourth), "three of four", "z")
+	c.Members[0].Kill()
+	c.Put(c.Client(c.Members[1:]...), "three of four", "z")
+	c.Start(c.Members[0])
+	fourth.Stop()
+	c.Start(fourth) // with its own directory
+	c.MustRead(c.Client(fourth), "three of four", "z")
 
 	// A member that has lost its data must not come back with an empty directory.
-	c.stop(fourth)
-	fourth.fs = vfs.NewMem()
-	if err := c.try(fourth); err == nil || !strings.Contains(err.Error(), "holdfast member replace") {
+	fourth.Stop()
+	fourth.FS = vfs.NewMem()
+	if err := fourth.Try(); err == nil || !strings.Contains(err.Error(), "holdfast member replace") {
 		t.Errorf("a member without its data starts: %v", err)
 	}
-	first := c.list[0]
-	c.stop(first)
-	first.fs = vfs.NewMem()
-	if err := c.try(first); err == nil || !strings.Contains(err.Error(), "holdfast member replace") {
+	first := c.Members[0]
+	first.Stop()
+	first.FS = vfs.NewMem()
+	if err := first.Try(); err == nil || !strings.Contains(err.Error(), "holdfast member replace") {
 		t.Errorf("a first member without its data starts: %v", err)
 	}
 }
@@ -104,49 +97,53 @@ func TestJoin(t *testing.T) {
 // TestWrongCluster checks that a member refuses to start at once if its list or token describes
 // another cluster than that of the running members. It must not wait until they are down, because
 // it would then start with an empty store, although it may have acknowledged writes before.
-func TestWrongCluster(t *testing.T) {
-	c := newCluster(t, 3)
-	stranger := c.list[2]
-	c.start(c.list[:2]...)
-	stranger.config.InitialClusterToken = "another"
+func TestWrongCluster(t *testing.T) { membertest.Virtual(t, testWrongCluster) }
+
+func testWrongCluster(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
+	stranger := c.Members[2]
+	c.Start(c.Members[:2]...)
+	stranger.Config.InitialClusterToken = "another"
 	began := time.Now()
-	if err := c.try(stranger); err == nil || !strings.Contains(err.Error(), "--initial-cluster-token") {
+	if err := stranger.Try(); err == nil || !strings.Contains(err.Error(), "--initial-cluster-token") {
 		t.Fatalf("a member with another token starts: %v", err)
 	}
 	if took := time.Since(began); took > 20*time.Second {
 		t.Errorf("it refuses after %v", took)
 	}
-	stranger.config.InitialClusterToken = c.token
-	c.start(stranger)
-	c.put(c.to(stranger), "a", "1")
+	stranger.Config.InitialClusterToken = c.Token
+	c.Start(stranger)
+	c.Put(c.Client(stranger), "a", "1")
 	// The identity in the directory takes precedence over the flags.
-	c.stop(stranger)
-	stranger.config.InitialClusterToken = "another"
-	c.start(stranger)
-	c.mustRead(c.to(stranger), "a", "1")
+	stranger.Stop()
+	stranger.Config.InitialClusterToken = "another"
+	c.Start(stranger)
+	c.MustRead(c.Client(stranger), "a", "1")
 }
 
 // TestListMustHaveSelf checks that a member refuses to start if its entry in the list differs from
 // its advertised URLs.
-func TestListMustHaveSelf(t *testing.T) {
-	c := newCluster(t, 3)
-	m := c.list[0]
-	m.config.Name = "nobody"
-	if err := c.try(m); err == nil || !strings.Contains(err.Error(), "must contain this member") {
+func TestListMustHaveSelf(t *testing.T) { membertest.Virtual(t, testListMustHaveSelf) }
+
+func testListMustHaveSelf(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
+	m := c.Members[0]
+	m.Config.Name = "nobody"
+	if err := m.Try(); err == nil || !strings.Contains(err.Error(), "must contain this member") {
 		t.Errorf("a member that is not listed starts: %v", err)
 	}
-	m.config.Name = m.name
-	m.config.InitialAdvertisePeerURLs = c.list[1].config.InitialAdvertisePeerURLs
-	if err := c.try(m); err == nil || !strings.Contains(err.Error(), "they must be the same") {
+	m.Config.Name = m.Name
+	m.Config.InitialAdvertisePeerURLs = c.Members[1].Config.InitialAdvertisePeerURLs
+	if err := m.Try(); err == nil || !strings.Contains(err.Error(), "they must be the same") {
 		t.Errorf("a member that advertises another's URL starts: %v", err)
 	}
 }
 
 // command runs a client command in this process.
-func (c *cluster) command(members []*testMember, args ...string) (code int, output string) {
+func command(members []*membertest.Member, args ...string) (code int, output string) {
 	var endpoints []string
 	for _, m := range members {
-		endpoints = append(endpoints, m.client)
+		endpoints = append(endpoints, m.ClientAddress)
 	}
 	var out bytes.Buffer
 	code = client.Main(client.Version{}, append([]string{"holdfastctl", "--endpoints=" + strings.Join(endpoints, ",")}, args...), strings.NewReader(""), &out, &out)
@@ -156,19 +153,20 @@ func (c *cluster) command(members []*testMember, args ...string) (code int, outp
 // TestReplace checks that one command replaces a dead member by a new one while clients write, and
 // that the command can be interrupted and repeated.
 func TestReplace(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	c := newCluster(t, 3)
-	c.start(c.list...)
-	dead := c.leader()
-	rest := c.others(dead)
-	id := fmt.Sprintf("%x", daemon.ID(dead.Member))
-	client := c.to(rest...)
-	c.put(client, "before", "x")
-	c.fill(client, 100)
-	dead.kill()
-	c.leader(rest...)
+	c := membertest.NewCluster(t, 3)
+	c.Start(c.Members...)
+	dead := c.Leader()
+	rest := c.Others(dead)
+	id := fmt.Sprintf("%x", dead.ID())
+	client := c.Client(rest...)
+	c.Put(client, "before", "x")
+	fill(c, client, 100)
+	dead.Kill()
+	c.Leader(rest...)
 
 	stop := make(chan struct{})
 	var writing sync.WaitGroup
@@ -178,52 +176,52 @@ func TestReplace(t *testing.T) {
 			case <-stop:
 				return
 			case <-time.After(5 * time.Millisecond):
-				c.put(client, "during", fmt.Sprint(i))
+				c.Put(client, "during", fmt.Sprint(i))
 			}
 		}
 	})
-	for _, old := range []string{id, dead.name} { // for a while, both are members, so they cannot have the same address
-		if code, out := c.command(rest, "member", "replace", old, "--name="+dead.name, "--peer-urls=http://"+dead.peer, "--wait=5s"); code != 1 || strings.Contains(out, "complete") {
+	for _, old := range []string{id, dead.Name} { // for a while, both are members, so they cannot have the same address
+		if code, out := command(rest, "member", "replace", old, "--name="+dead.Name, "--peer-urls=http://"+dead.PeerAddress, "--wait=5s"); code != 1 || strings.Contains(out, "complete") {
 			t.Errorf("a swap of %s by one at the same address: %d\n%s", old, code, out)
 		}
 	}
-	fresh := c.add("m4")
-	c.list = append(rest, fresh)
-	args := []string{"member", "replace", id, "--name=m4", "--peer-urls=http://" + fresh.peer}
-	if code, out := c.command(rest, append(args, "--wait=12s")...); code != 1 || !strings.Contains(out, "--initial-cluster-state=existing") || !strings.Contains(out, "run the command again") {
+	fresh := c.Add("m4")
+	c.Members = append(rest, fresh)
+	args := []string{"member", "replace", id, "--name=m4", "--peer-urls=http://" + fresh.PeerAddress}
+	if code, out := command(rest, append(args, "--wait=12s")...); code != 1 || !strings.Contains(out, "--initial-cluster-state=existing") || !strings.Contains(out, "run the command again") {
 		t.Fatalf("the command without a new member: %d\n%s", code, out)
 	}
-	_, out := c.command(rest, "member", "list")
+	_, out := command(rest, "member", "list")
 	if !strings.Contains(out, ", true") || !strings.Contains(out, id) {
 		t.Fatalf("after the first attempt the members are\n%s", out)
 	}
 	var group sync.WaitGroup
 	var code int
-	group.Go(func() { code, out = c.command(rest, append(args, "--wait=60s")...) })
-	everybody := append([]*testMember{dead}, c.list...)
-	c.configure(fresh, initial(everybody...), "--initial-cluster-state=existing")
-	c.start(fresh)
+	group.Go(func() { code, out = command(rest, append(args, "--wait=60s")...) })
+	everybody := append([]*membertest.Member{dead}, c.Members...)
+	c.Configure(fresh, membertest.InitialCluster(everybody...), "--initial-cluster-state=existing")
+	c.Start(fresh)
 	group.Wait()
 	close(stop)
 	writing.Wait()
 	if code != 0 || !strings.Contains(out, "the swap is complete") {
 		t.Fatalf("the command: %d\n%s", code, out)
 	}
-	if got, want := c.names(c.to(fresh)), c.whole(c.list...); got != want {
+	if got, want := listedNames(c, c.Client(fresh)), whole(c.Members...); got != want {
 		t.Errorf("the members are %s, not %s", got, want)
 	}
-	if code, again := c.command(rest, args...); code != 0 || !strings.Contains(again, "the swap is complete") {
+	if code, again := command(rest, args...); code != 0 || !strings.Contains(again, "the swap is complete") {
 		t.Errorf("once more: %d\n%s", code, again)
 	}
-	c.mustRead(c.to(fresh), "before", "x")
+	c.MustRead(c.Client(fresh), "before", "x")
 	// With another member down, the vote of the new one is needed.
-	rest[0].kill()
-	c.put(c.to(rest[1], fresh), "after", "x")
+	rest[0].Kill()
+	c.Put(c.Client(rest[1], fresh), "after", "x")
 
-	if code, out := c.command([]*testMember{rest[1], fresh}, "member", "replace", fresh.name, "--name=m5", "--peer-urls=http://127.0.0.1:1", "--wait=5s"); code != 1 || !strings.Contains(out, "bring one of them back first") {
+	if code, out := command([]*membertest.Member{rest[1], fresh}, "member", "replace", fresh.Name, "--name=m5", "--peer-urls=http://127.0.0.1:1", "--wait=5s"); code != 1 || !strings.Contains(out, "bring one of them back first") {
 		t.Errorf("a swap that would cost the majority: %d\n%s", code, out)
 	}
-	if code, out := c.command([]*testMember{rest[1], fresh}, "member", "replace", "nobody", "--name=m5", "--peer-urls=http://127.0.0.1:1"); code != 1 || !strings.Contains(out, "no member with the id or the name") {
+	if code, out := command([]*membertest.Member{rest[1], fresh}, "member", "replace", "nobody", "--name=m5", "--peer-urls=http://127.0.0.1:1"); code != 1 || !strings.Contains(out, "no member with the id or the name") {
 		t.Errorf("a swap of nobody: %d\n%s", code, out)
 	}
 }
@@ -243,25 +241,27 @@ func (names) LookupIPAddr(context.Context, string) ([]net.IPAddr, error) {
 }
 
 // TestDiscoveryByDNS checks that members find each other with the SRV records of a domain.
-func TestDiscoveryByDNS(t *testing.T) {
-	c := newCluster(t, 3)
+func TestDiscoveryByDNS(t *testing.T) { membertest.Virtual(t, testDiscoveryByDNS) }
+
+func testDiscoveryByDNS(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
 	var n names
-	for _, m := range c.list {
-		_, port, _ := net.SplitHostPort(m.peer)
+	for _, m := range c.Members {
+		_, port, _ := net.SplitHostPort(m.PeerAddress)
 		var number uint16
 		if _, err := fmt.Sscan(port, &number); err != nil {
 			t.Fatal(err)
 		}
 		n.srv = append(n.srv, &net.SRV{Target: "127.0.0.1.", Port: number})
 	}
-	for _, m := range c.list {
-		c.configure(m, "--discovery-srv=example.test")
-		m.extra = func(o daemon.Options) daemon.Options { return daemon.Resolving(o, n) }
+	for _, m := range c.Members {
+		c.Configure(m, "--discovery-srv=example.test")
+		m.Options.Env.Resolver = n
 	}
-	c.start(c.list...)
-	c.put(c.to(c.list[0]), "a", "1")
-	c.mustRead(c.to(c.list[2]), "a", "1")
-	if got, want := c.names(c.to(c.list[1])), c.whole(c.list...); got != want {
+	c.Start(c.Members...)
+	c.Put(c.Client(c.Members[0]), "a", "1")
+	c.MustRead(c.Client(c.Members[2]), "a", "1")
+	if got, want := listedNames(c, c.Client(c.Members[1])), whole(c.Members...); got != want {
 		t.Errorf("the members are %s, not %s", got, want)
 	}
 }
@@ -269,23 +269,24 @@ func TestDiscoveryByDNS(t *testing.T) {
 // TestDiscoveryThroughACluster checks that members find each other through another cluster, and
 // that an additional member is refused.
 func TestDiscoveryThroughACluster(t *testing.T) {
-	service := newCluster(t, 1)
-	service.start(service.list...)
-	service.put(service.to(service.list...), "/_etcd/registry/tok/_config/size", "3")
-	c := newCluster(t, 3)
-	extra := c.add("m4")
-	for _, m := range c.list {
-		c.configure(m, "--discovery-endpoints=http://"+service.list[0].client, "--discovery-token=tok")
+	t.Parallel()
+	service := membertest.NewCluster(t, 1)
+	service.Start(service.Members...)
+	service.Put(service.Client(service.Members...), "/_etcd/registry/tok/_config/size", "3")
+	c := membertest.NewCluster(t, 3)
+	extra := c.Add("m4")
+	for _, m := range c.Members {
+		c.Configure(m, "--discovery-endpoints=http://"+service.Members[0].ClientAddress, "--discovery-token=tok")
 	}
-	c.start(c.list[:3]...)
-	if err := c.try(extra); err == nil || !strings.Contains(err.Error(), "as many have registered") {
+	c.Start(c.Members[:3]...)
+	if err := extra.Try(); err == nil || !strings.Contains(err.Error(), "as many have registered") {
 		t.Errorf("a fourth member starts: %v", err)
 	}
-	c.put(c.to(c.list[0]), "a", "1")
-	c.mustRead(c.to(c.list[2]), "a", "1")
-	c.stop(c.list[1])
-	c.start(c.list[1]) // with its directory, so it does not use the token
-	if got, want := c.names(c.to(c.list[1])), c.whole(c.list[:3]...); got != want {
+	c.Put(c.Client(c.Members[0]), "a", "1")
+	c.MustRead(c.Client(c.Members[2]), "a", "1")
+	c.Members[1].Stop()
+	c.Start(c.Members[1]) // with its directory, so it does not use the token
+	if got, want := listedNames(c, c.Client(c.Members[1])), whole(c.Members[:3]...); got != want {
 		t.Errorf("the members are %s, not %s", got, want)
 	}
 }

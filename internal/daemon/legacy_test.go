@@ -17,6 +17,7 @@ import (
 
 	"holdfast/internal/config"
 	"holdfast/internal/daemon"
+	"holdfast/internal/testkit/membertest"
 )
 
 // unpackEarlier unpacks a data directory of an earlier release to path. It was created with "name:
@@ -114,7 +115,9 @@ func TestEarlierDirectoryIsUsed(t *testing.T) {
 
 // TestNewDirectoryIsAsTyped checks that new members use the directory and the token exactly as
 // configured, also if another member's directory has the earlier name.
-func TestNewDirectoryIsAsTyped(t *testing.T) {
+func TestNewDirectoryIsAsTyped(t *testing.T) { membertest.Virtual(t, testNewDirectoryIsAsTyped) }
+
+func testNewDirectoryIsAsTyped(t *testing.T) {
 	fs := vfs.NewMem()
 	identity := func(c daemon.Config) string {
 		t.Helper()
@@ -143,29 +146,32 @@ func TestNewDirectoryIsAsTyped(t *testing.T) {
 
 // TestEarlierTokenIsTaken checks that a member uses the token as interpreted by an earlier release
 // if such a release has started the others.
-func TestEarlierTokenIsTaken(t *testing.T) {
-	c := newCluster(t, 3)
-	c.token = "8"
-	for _, m := range c.list {
-		c.configure(m, initial(c.list...))
+func TestEarlierTokenIsTaken(t *testing.T) { membertest.Virtual(t, testEarlierTokenIsTaken) }
+
+func testEarlierTokenIsTaken(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
+	c.Token = "8"
+	for _, m := range c.Members {
+		c.Configure(m, membertest.InitialCluster(c.Members...))
 	}
-	last := c.list[2]
-	c.start(c.list[:2]...)
-	file := "name: m3\ndata-dir: data\ninitial-cluster-token: 010\n" + strings.Replace(strings.TrimPrefix(initial(c.list...), "--"), "=", ": ", 1) +
-		"\nlisten-client-urls: http://" + last.client + "\nlisten-peer-urls: http://" + last.peer + "\ninitial-advertise-peer-urls: http://" + last.peer +
+	last := c.Members[2]
+	c.Start(c.Members[:2]...)
+	file := "name: m3\ndata-dir: data\ninitial-cluster-token: 010\n" + strings.Replace(strings.TrimPrefix(membertest.InitialCluster(c.Members...), "--"), "=", ": ", 1) +
+		"\nlisten-client-urls: http://" + last.ClientAddress + "\nlisten-peer-urls: http://" + last.PeerAddress + "\ninitial-advertise-peer-urls: http://" + last.PeerAddress +
 		"\nheartbeat-interval: 50\nelection-timeout: 500\nblock-cache-bytes: 4MiB\n"
 	var err error
-	last.config, _, err = config.Parse("holdfast", []string{"--config-file=f.yml"}, nil, func(string) ([]byte, error) { return []byte(file), nil })
+	last.Config, _, err = config.Parse("holdfast", []string{"--config-file=f.yml"}, nil, func(string) ([]byte, error) { return []byte(file), nil })
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.start(last)
-	c.put(c.to(last), "by", "the last")
+	c.Start(last)
+	c.Put(c.Client(last), "by", "the last")
 }
 
 // TestEarlierDiscoveryTokenIsTaken checks the same for a discovery token if nothing is prepared for
 // the configured one.
 func TestEarlierDiscoveryTokenIsTaken(t *testing.T) {
+	t.Parallel()
 	registry := start(t, settings(), inMemory(vfs.NewMem())).ClientEndpoints()[0]
 	other := testClient(t, registry)
 	if _, err := other.Put(within(t), "/_etcd/registry/8/_config/size", "1"); err != nil {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
@@ -19,16 +20,23 @@ func TestMain(m *testing.M) { os.Exit(servertest.Main(m)) }
 const waitTimeout = servertest.WaitTimeout
 
 var (
-	within, waitFor     = servertest.Within, servertest.WaitFor
-	connect, testClient = servertest.Connect, servertest.Client
-	settings, start     = membertest.Settings, membertest.Start
+	within, waitFor = servertest.Within, servertest.WaitFor
+	testClient      = membertest.Client
+	settings, start = membertest.Settings, membertest.Start
 )
 
 // inMemory returns options for a member with small files in memory.
-func inMemory(fs vfs.FS) daemon.Options { return daemon.SmallFiles(daemon.Options{FS: fs}) }
+func inMemory(fs vfs.FS) daemon.Options { return daemon.Options{FS: fs, Sizes: membertest.SmallFiles} }
+
+// connectTo returns the function with which the clients of a ledger connect.
+func connectTo(t *testing.T, endpoint string) func() (*clientv3.Client, error) {
+	return func() (*clientv3.Client, error) { return testClient(t, endpoint), nil }
+}
 
 // TestLives starts an embedded member, writes to it, closes it and starts it again.
-func TestLives(t *testing.T) {
+func TestLives(t *testing.T) { membertest.Virtual(t, testLives) }
+
+func testLives(t *testing.T) {
 	fs := vfs.NewMem()
 	core, logged := observer.New(zap.InfoLevel)
 	o := inMemory(fs)

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"math/rand/v2"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -16,7 +14,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"holdfast/internal/daemon"
+	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -29,37 +28,31 @@ func mustRefuse(t *testing.T, what string, err, want error) {
 }
 
 // health requests a path from a member, and returns the status and the body.
-func (c *cluster) health(m *testMember, path string) (int, string) {
-	c.t.Helper()
-	r, err := http.Get("http://" + m.client + path)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer r.Body.Close()
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return r.StatusCode, strings.TrimSpace(string(body))
+func health(c *membertest.Cluster, m *membertest.Member, path string) (int, string) {
+	return membertest.Get(c.T, "http://"+m.ClientAddress+path)
 }
 
 // TestMembershipThroughAFollower adds a member as a learner, promotes it when it is in sync, and
 // removes it. All requests go through a follower, and all errors must be etcd's. A learner must
 // serve the same requests as etcd's.
 func TestMembershipThroughAFollower(t *testing.T) {
-	c := newCluster(t, 3)
-	c.start(c.list...)
-	follower := c.others(c.leader())[0]
-	client := c.to(follower)
-	c.put(client, "before", "x")
-	fresh := c.add("m4")
-	url := "http://" + fresh.peer
-	_, err := client.MemberAdd(within(t), []string{"http://" + c.list[0].peer})
+	membertest.Virtual(t, testMembershipThroughAFollower)
+}
+
+func testMembershipThroughAFollower(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
+	c.Start(c.Members...)
+	follower := c.Others(c.Leader())[0]
+	client := c.Client(follower)
+	c.Put(client, "before", "x")
+	fresh := c.Add("m4")
+	url := "http://" + fresh.PeerAddress
+	_, err := client.MemberAdd(within(t), []string{"http://" + c.Members[0].PeerAddress})
 	if rpctypes.ErrorDesc(err) != rpctypes.ErrorDesc(rpctypes.ErrGRPCUnhealthy) { // the error until all members have been connected for 5 s
 		mustRefuse(t, "a URL that is there", err, rpctypes.ErrGRPCPeerURLExist)
 	}
 	var added *clientv3.MemberAddResponse
-	c.eventually("add a learner", func(ctx context.Context) (err error) {
+	c.Eventually("add a learner", func(ctx context.Context) (err error) {
 		if added, err = client.MemberAddAsLearner(ctx, []string{url}); err != nil {
 			mustRefuse(t, "before the members have been there for 5 s", err, rpctypes.ErrGRPCUnhealthy)
 		}
@@ -69,51 +62,30 @@ func TestMembershipThroughAFollower(t *testing.T) {
 	if !added.Member.IsLearner || len(added.Members) != 4 || added.Member.PeerURLs[0] != url {
 		t.Errorf("added %v", added)
 	}
-	// On a busy machine, a member may lose its connection for a moment. Then no member can be added
-	// for 5 s.
-	refused := func(what string, want error, add func(context.Context) error) {
-		t.Helper()
-		c.eventually(what, func(ctx context.Context) error {
-			err := add(ctx)
-			if rpctypes.ErrorDesc(err) != rpctypes.ErrorDesc(rpctypes.ErrGRPCUnhealthy) {
-				mustRefuse(t, what, err, want)
-				return nil
-			}
-			return err
-		})
-	}
-	refused("a second learner", rpctypes.ErrGRPCTooManyLearners, func(ctx context.Context) error {
-		_, err := client.MemberAddAsLearner(ctx, []string{"http://127.0.0.1:1"})
-		return err
-	})
-	refused("a URL that is there", rpctypes.ErrGRPCPeerURLExist, func(ctx context.Context) error {
-		_, err := client.MemberAdd(ctx, []string{url})
-		return err
-	})
+	_, err = client.MemberAddAsLearner(within(t), []string{"http://127.0.0.1:1"})
+	mustRefuse(t, "a second learner", err, rpctypes.ErrGRPCTooManyLearners)
+	_, err = client.MemberAdd(within(t), []string{url})
+	mustRefuse(t, "a URL that is there", err, rpctypes.ErrGRPCPeerURLExist)
 	_, err = client.MemberPromote(within(t), id)
 	mustRefuse(t, "a learner that has not come", err, rpctypes.ErrGRPCLearnerNotReady)
-	_, err = client.MemberPromote(within(t), daemon.ID(follower.Member))
+	_, err = client.MemberPromote(within(t), follower.ID())
 	mustRefuse(t, "a voter", err, rpctypes.ErrGRPCMemberNotLearner)
 	_, err = client.MemberPromote(within(t), 7)
 	mustRefuse(t, "the promotion of a stranger", err, rpctypes.ErrGRPCMemberNotFound)
 	_, err = client.MemberRemove(within(t), 7)
 	mustRefuse(t, "the removal of a stranger", err, rpctypes.ErrGRPCMemberNotFound)
 
-	var initial []string
-	for _, m := range c.list {
-		initial = append(initial, m.name+"=http://"+m.peer)
-	}
-	c.configure(fresh, "--initial-cluster-state=existing", "--initial-cluster="+strings.Join(initial, ","))
-	c.start(fresh)
-	learner := c.to(fresh)
-	c.eventually("the learner has what was written", func(ctx context.Context) error {
+	c.Configure(fresh, "--initial-cluster-state=existing", membertest.InitialCluster(c.Members...))
+	c.Start(fresh)
+	learner := c.Client(fresh)
+	c.Eventually("the learner has what was written", func(ctx context.Context) error {
 		r, err := learner.Get(ctx, "before", clientv3.WithSerializable())
 		if err == nil && len(r.Kvs) == 0 {
 			err = errors.New("nothing is there")
 		}
 		return err
 	})
-	if s, err := learner.Status(within(t), fresh.client); err != nil || !s.IsLearner || s.Leader == 0 {
+	if s, err := learner.Status(within(t), fresh.ClientAddress); err != nil || !s.IsLearner || s.Leader == 0 {
 		t.Errorf("the learner's status is %v, %v", s, err)
 	}
 	_, err = learner.Get(within(t), "before")
@@ -124,32 +96,32 @@ func TestMembershipThroughAFollower(t *testing.T) {
 	mustRefuse(t, "the members, of a learner", err, rpctypes.ErrGRPCNotSupportedForLearner)
 	_, err = client.MoveLeader(within(t), id)
 	mustRefuse(t, "leadership, by a follower", err, rpctypes.ErrGRPCNotLeader)
-	_, err = c.to(c.leader(c.list[:3]...)).MoveLeader(within(t), id)
+	_, err = c.Client(c.Leader(c.Members[:3]...)).MoveLeader(within(t), id)
 	mustRefuse(t, "leadership, to a learner", err, rpctypes.ErrGRPCBadLeaderTransferee)
-	if code, body := c.health(fresh, "/readyz/non_learner"); code != 503 || body != "[-]non_learner failed: not supported for learner" {
+	if code, body := health(c, fresh, "/readyz/non_learner"); code != 503 || body != "[-]non_learner failed: not supported for learner" {
 		t.Errorf("the learner's readiness: %d %q", code, body)
 	}
-	if code, body := c.health(fresh, "/health?serializable=true"); code != 200 {
+	if code, body := health(c, fresh, "/health?serializable=true"); code != 200 {
 		t.Errorf("the learner's health: %d %q", code, body)
 	}
 
-	c.eventually("promote the learner", func(ctx context.Context) error {
+	c.Eventually("promote the learner", func(ctx context.Context) error {
 		_, err := client.MemberPromote(ctx, id)
 		if err != nil {
 			mustRefuse(t, "a learner that catches up", err, rpctypes.ErrGRPCLearnerNotReady)
 		}
 		return err
 	})
-	c.put(learner, "by the new member", "x")
-	if got, want := c.names(learner), c.whole(c.list...); got != want {
+	c.Put(learner, "by the new member", "x")
+	if got, want := listedNames(c, learner), whole(c.Members...); got != want {
 		t.Errorf("the new member lists %s, not %s", got, want)
 	}
-	_, err = client.MemberUpdate(within(t), id, []string{"http://" + c.list[0].peer})
+	_, err = client.MemberUpdate(within(t), id, []string{"http://" + c.Members[0].PeerAddress})
 	mustRefuse(t, "the URL of another", err, rpctypes.ErrGRPCPeerURLExist)
-	if r, err := client.MemberUpdate(within(t), id, []string{"http://" + fresh.peer, "http://127.0.0.1:1"}); err != nil || len(r.Members) != 4 {
+	if r, err := client.MemberUpdate(within(t), id, []string{"http://" + fresh.PeerAddress, "http://127.0.0.1:1"}); err != nil || len(r.Members) != 4 {
 		t.Errorf("updated: %v, %v", r, err)
 	}
-	c.eventually("remove the new member", func(ctx context.Context) error {
+	c.Eventually("remove the new member", func(ctx context.Context) error {
 		return servertest.RemoveMember(ctx, client, id)
 	})
 	select {
@@ -166,75 +138,78 @@ func TestMembershipThroughAFollower(t *testing.T) {
 }
 
 // TestMoveLeader checks that leadership can be transferred to a member, and not to an unknown one.
-func TestMoveLeader(t *testing.T) {
-	c := newCluster(t, 3)
-	c.start(c.list...)
-	old := c.leader()
-	client := c.to(old)
+func TestMoveLeader(t *testing.T) { membertest.Virtual(t, testMoveLeader) }
+
+func testMoveLeader(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
+	c.Start(c.Members...)
+	old := c.Leader()
+	client := c.Client(old)
 	_, err := client.MoveLeader(within(t), 7)
 	mustRefuse(t, "to a stranger", err, rpctypes.ErrGRPCBadLeaderTransferee)
-	to := c.others(old)[1]
-	if r, err := client.MoveLeader(within(t), daemon.ID(to.Member)); err != nil || r.Header != nil {
+	to := c.Others(old)[1]
+	if r, err := client.MoveLeader(within(t), to.ID()); err != nil || r.Header != nil {
 		t.Fatalf("%v, %v", r, err)
 	}
-	if now := c.leader(); now != to {
-		t.Errorf("%s leads, not %s", now.name, to.name)
+	if now := c.Leader(); now != to {
+		t.Errorf("%s leads, not %s", now.Name, to.Name)
 	}
-	_, err = client.MoveLeader(within(t), daemon.ID(old.Member))
+	_, err = client.MoveLeader(within(t), old.ID())
 	mustRefuse(t, "by who does not lead", err, rpctypes.ErrGRPCNotLeader)
 }
 
 // TestAlarmOfTheCluster checks that an alarm concerns the whole cluster: all members list it and
 // refuse writes, and it can be cleared through any of them.
-func TestAlarmOfTheCluster(t *testing.T) {
-	c := newCluster(t, 3)
-	c.start(c.list...)
-	id := daemon.ID(c.list[2].Member)
+func TestAlarmOfTheCluster(t *testing.T) { membertest.Virtual(t, testAlarmOfTheCluster) }
+
+func testAlarmOfTheCluster(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
+	c.Start(c.Members...)
+	id := c.Members[2].ID()
 	alarm := func(action pb.AlarmRequest_AlarmAction) {
 		t.Helper()
-		r, err := pb.NewMaintenanceClient(c.to(c.list[0]).ActiveConnection()).Alarm(within(t),
+		r, err := pb.NewMaintenanceClient(c.Client(c.Members[0]).ActiveConnection()).Alarm(within(t),
 			&pb.AlarmRequest{Action: action, MemberID: id, Alarm: pb.AlarmType_NOSPACE})
 		if err != nil || len(r.Alarms) != 1 || r.Alarms[0].MemberID != id {
 			t.Fatalf("%v, %v", r, err)
 		}
 	}
 	alarm(pb.AlarmRequest_ACTIVATE)
-	for _, m := range c.list {
-		client := c.to(m)
+	for _, m := range c.Members {
+		client := c.Client(m)
 		r, err := client.AlarmList(within(t))
 		if err != nil || len(r.Alarms) != 1 || r.Alarms[0].MemberID != id {
-			t.Errorf("%s lists %v, %v", m.name, r, err)
+			t.Errorf("%s lists %v, %v", m.Name, r, err)
 		}
 		_, err = client.Put(within(t), "k", "v")
-		mustRefuse(t, "a put through "+m.name, err, rpctypes.ErrGRPCNoSpace)
-		if s, err := client.Status(within(t), m.client); err != nil || len(s.Errors) != 1 || s.Errors[0] != fmt.Sprintf("memberID:%d alarm:NOSPACE", id) {
-			t.Errorf("the status of %s is %v, %v", m.name, s, err)
+		mustRefuse(t, "a put through "+m.Name, err, rpctypes.ErrGRPCNoSpace)
+		if s, err := client.Status(within(t), m.ClientAddress); err != nil || len(s.Errors) != 1 || s.Errors[0] != fmt.Sprintf("memberID:%d alarm:NOSPACE", id) {
+			t.Errorf("the status of %s is %v, %v", m.Name, s, err)
 		}
-		if code, body := c.health(m, "/health"); code != 503 || !strings.Contains(body, "ALARM NOSPACE") {
-			t.Errorf("the health of %s: %d %q", m.name, code, body)
+		if code, body := health(c, m, "/health"); code != 503 || !strings.Contains(body, "ALARM NOSPACE") {
+			t.Errorf("the health of %s: %d %q", m.Name, code, body)
 		}
-		if code, body := c.health(m, "/readyz"); code != 200 {
-			t.Errorf("the readiness of %s: %d %q", m.name, code, body)
+		if code, body := health(c, m, "/readyz"); code != 200 {
+			t.Errorf("the readiness of %s: %d %q", m.Name, code, body)
 		}
 	}
 	alarm(pb.AlarmRequest_DEACTIVATE)
-	for _, m := range c.list {
-		c.put(c.to(m), "k", "v")
+	for _, m := range c.Members {
+		c.Put(c.Client(m), "k", "v")
 	}
 }
 
 // TestNoMajority checks a member without a majority. Streams and calls that require a leader must
 // end with "no leader". Others must stay open or time out. The member must still answer
 // serializable reads, and report that it is unhealthy.
-func TestNoMajority(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a long test")
-	}
-	c := newCluster(t, 3)
-	c.start(c.list...)
-	last := c.leader() // a leader must notice this too
-	client := c.to(last)
-	c.put(client, "k", "v")
+func TestNoMajority(t *testing.T) { membertest.Virtual(t, testNoMajority) }
+
+func testNoMajority(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
+	c.Start(c.Members...)
+	last := c.Leader() // a leader must notice this too
+	client := c.Client(last)
+	c.Put(client, "k", "v")
 	grant, err := client.Grant(within(t), 600)
 	if err != nil {
 		t.Fatal(err)
@@ -256,8 +231,8 @@ func TestNoMajority(t *testing.T) {
 	if r := <-stays; r.Err() != nil || len(r.Events) != 1 {
 		t.Fatalf("the history is %v", r)
 	}
-	for _, m := range c.others(last) {
-		m.kill()
+	for _, m := range c.Others(last) {
+		m.Kill()
 	}
 	if _, err := alive.Recv(); rpctypes.ErrorDesc(err) != rpctypes.ErrorDesc(rpctypes.ErrGRPCNoLeader) {
 		t.Errorf("the keep-alives end with %v", err)
@@ -276,13 +251,13 @@ func TestNoMajority(t *testing.T) {
 	if r, err := client.MemberList(within(t), clientv3.WithSerializable()); err != nil || len(r.Members) != 3 {
 		t.Errorf("the members: %v, %v", r, err)
 	}
-	if s, err := client.Status(within(t), last.client); err != nil || s.Leader != 0 || len(s.Errors) != 1 || s.Errors[0] != "etcdserver: no leader" {
+	if s, err := client.Status(within(t), last.ClientAddress); err != nil || s.Leader != 0 || len(s.Errors) != 1 || s.Errors[0] != "etcdserver: no leader" {
 		t.Errorf("the status: %v, %v", s, err)
 	}
-	if code, body := c.health(last, "/health"); code != 503 || !strings.Contains(body, "RAFT NO LEADER") {
+	if code, body := health(c, last, "/health"); code != 503 || !strings.Contains(body, "RAFT NO LEADER") {
 		t.Errorf("the health: %d %q", code, body)
 	}
-	if code, body := c.health(last, "/livez"); code != 200 {
+	if code, body := health(c, last, "/livez"); code != 200 {
 		t.Errorf("whether it lives: %d %q", code, body)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
@@ -299,13 +274,15 @@ func TestNoMajority(t *testing.T) {
 
 // Every member knows a lease as soon as it has been granted through any member, for TimeToLive
 // and for keep-alives.
-func TestLeaseThroughEveryMember(t *testing.T) {
-	c := newCluster(t, 3)
-	c.start(c.list...)
+func TestLeaseThroughEveryMember(t *testing.T) { membertest.Virtual(t, testLeaseThroughEveryMember) }
+
+func testLeaseThroughEveryMember(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
+	c.Start(c.Members...)
 	var clients []*clientv3.Client
-	for _, m := range c.list {
-		clients = append(clients, c.to(m))
-		c.put(clients[len(clients)-1], "warm", m.name)
+	for _, m := range c.Members {
+		clients = append(clients, c.Client(m))
+		c.Put(clients[len(clients)-1], "warm", m.Name)
 	}
 	for i := range 30 {
 		grant, err := clients[i%3].Grant(within(t), 600)
@@ -331,29 +308,31 @@ func TestLeaseThroughEveryMember(t *testing.T) {
 
 // TestCatchUpUnderWrites checks that a new member catches up even if more data is written during
 // its snapshot than the log normally keeps.
-func TestCatchUpUnderWrites(t *testing.T) {
-	c := newCluster(t, 1)
-	first := c.list[0]
-	first.extra = func(o daemon.Options) daemon.Options { return daemon.KeepingLog(o, 1<<20) }
-	c.configure(first, initial(first), "--snapshot-rate-bytes=4MiB", "--snapshot-catchup-entries=1")
-	c.start(first)
-	client := c.to(first)
+func TestCatchUpUnderWrites(t *testing.T) { membertest.Virtual(t, testCatchUpUnderWrites) }
+
+func testCatchUpUnderWrites(t *testing.T) {
+	c := membertest.NewCluster(t, 1)
+	first := c.Members[0]
+	first.Options.Sizes = wiring.Sizes{SegmentBytes: 128 << 10, MemTableBytes: 1 << 20, FlushLogBytes: 256 << 10, KeepLogBytes: 1 << 20}
+	c.Configure(first, membertest.InitialCluster(first), "--snapshot-rate-bytes=4MiB", "--snapshot-catchup-entries=1")
+	c.Start(first)
+	client := c.Client(first)
 	value := make([]byte, 100_000)
 	random := rand.NewChaCha8([32]byte{})
 	for i := range 120 {
 		_, _ = random.Read(value) // it never fails
-		c.put(client, fmt.Sprint("key", i), string(value))
+		c.Put(client, fmt.Sprint("key", i), string(value))
 	}
-	second := c.add("m2")
-	c.configure(second, initial(c.list...), "--initial-cluster-state=existing")
-	c.eventually("add a member", func(ctx context.Context) error {
-		_, err := client.MemberAddAsLearner(ctx, []string{"http://" + second.peer})
+	second := c.Add("m2")
+	c.Configure(second, membertest.InitialCluster(c.Members...), "--initial-cluster-state=existing")
+	c.Eventually("add a member", func(ctx context.Context) error {
+		_, err := client.MemberAddAsLearner(ctx, []string{"http://" + second.PeerAddress})
 		return err
 	})
-	go func() { _ = c.try(second) }()
-	other := c.to(second)
+	second.Launch()
+	other := c.Client(second)
 	least := int64(math.MaxInt64)
-	for deadline := time.Now().Add(waitTimeout); least > 2; <-time.After(70 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); least > 2; time.Sleep(70 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("it was never less than %d writes behind", least)
 		}
@@ -362,7 +341,7 @@ func TestCatchUpUnderWrites(t *testing.T) {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		if s, err := other.Status(ctx, "http://"+second.client); err == nil {
+		if s, err := other.Status(ctx, "http://"+second.ClientAddress); err == nil {
 			least = min(least, r.Header.Revision-s.Header.Revision)
 		}
 		cancel()
@@ -370,12 +349,14 @@ func TestCatchUpUnderWrites(t *testing.T) {
 }
 
 // TestJoinWithALargeValue checks that a new member can receive every value that the members accept.
-func TestJoinWithALargeValue(t *testing.T) {
-	c := newCluster(t, 1)
-	first := c.list[0]
-	c.configure(first, initial(first), "--max-request-bytes=32MiB")
-	c.start(first)
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{"http://" + first.client}, MaxCallSendMsgSize: 64 << 20})
+func TestJoinWithALargeValue(t *testing.T) { membertest.Virtual(t, testJoinWithALargeValue) }
+
+func testJoinWithALargeValue(t *testing.T) {
+	c := membertest.NewCluster(t, 1)
+	first := c.Members[0]
+	c.Configure(first, membertest.InitialCluster(first), "--max-request-bytes=32MiB")
+	c.Start(first)
+	client, err := membertest.Connect(t, clientv3.Config{Endpoints: []string{"http://" + first.ClientAddress}, MaxCallSendMsgSize: 64 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -383,20 +364,11 @@ func TestJoinWithALargeValue(t *testing.T) {
 	if _, err := client.Put(within(t), "large", string(make([]byte, 17<<20))); err != nil {
 		t.Fatal(err)
 	}
-	second := c.add("m2")
-	c.configure(second, initial(c.list...), "--initial-cluster-state=existing", "--max-request-bytes=32MiB")
-	c.eventually("add a member", func(ctx context.Context) error {
-		_, err := client.MemberAddAsLearner(ctx, []string{"http://" + second.peer})
+	second := c.Add("m2")
+	c.Configure(second, membertest.InitialCluster(c.Members...), "--initial-cluster-state=existing", "--max-request-bytes=32MiB")
+	c.Eventually("add a member", func(ctx context.Context) error {
+		_, err := client.MemberAddAsLearner(ctx, []string{"http://" + second.PeerAddress})
 		return err
 	})
-	joined := make(chan error, 1)
-	go func() { joined <- c.try(second) }()
-	select {
-	case err := <-joined:
-		if err != nil {
-			t.Fatal(err)
-		}
-	case <-time.After(waitTimeout):
-		t.Fatal("it has not been given its data")
-	}
+	c.Start(second)
 }

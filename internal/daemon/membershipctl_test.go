@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"holdfast/internal/cli/client"
-	"holdfast/internal/daemon"
+	"holdfast/internal/testkit/membertest"
 )
 
 // ctl runs a command of the client program.
@@ -22,13 +22,14 @@ func ctl(args ...string) (stdout, stderr string, code int) {
 // TestCommandsOverThreeMembers checks the commands that ask every member. They must find all
 // members through one endpoint. It also checks move-leader.
 func TestCommandsOverThreeMembers(t *testing.T) {
-	c := newCluster(t, 3)
-	c.start(c.list...)
-	c.put(c.to(c.list[0]), "k", "v")
-	one := "--endpoints=" + c.list[0].client
+	t.Parallel()
+	c := membertest.NewCluster(t, 3)
+	c.Start(c.Members...)
+	c.Put(c.Client(c.Members[0]), "k", "v")
+	one := "--endpoints=" + c.Members[0].ClientAddress
 	var all []string
-	for _, m := range c.list {
-		all = append(all, m.client)
+	for _, m := range c.Members {
+		all = append(all, m.ClientAddress)
 	}
 	var status []struct {
 		Endpoint string
@@ -71,23 +72,23 @@ func TestCommandsOverThreeMembers(t *testing.T) {
 		t.Errorf("exit code %d: %s%s", code, out, problems)
 	}
 
-	old := c.leader()
-	to := c.others(old)[0]
-	target := fmt.Sprintf("%x", daemon.ID(to.Member))
-	out, problems, code = ctl("--endpoints="+to.client, "move-leader", target)
+	old := c.Leader()
+	to := c.Others(old)[0]
+	target := fmt.Sprintf("%x", to.ID())
+	out, problems, code = ctl("--endpoints="+to.ClientAddress, "move-leader", target)
 	if code != 128 || !strings.HasPrefix(problems, "Error: no leader endpoint given at [") {
 		t.Errorf("without the leader, exit code %d: %s%s", code, out, problems)
 	}
 	out, problems, code = ctl("--endpoints="+strings.Join(all, ","), "move-leader", target)
-	if want := fmt.Sprintf("Leadership transferred from %x to %s\n", daemon.ID(old.Member), target); code != 0 || out != want {
+	if want := fmt.Sprintf("Leadership transferred from %x to %s\n", old.ID(), target); code != 0 || out != want {
 		t.Errorf("exit code %d: %s%s", code, out, problems)
 	}
-	if now := c.leader(); now != to {
-		t.Errorf("%s leads, not %s", now.name, to.name)
+	if now := c.Leader(); now != to {
+		t.Errorf("%s leads, not %s", now.Name, to.Name)
 	}
-	c.stop(old)
-	out, problems, code = ctl("--endpoints="+to.client, "endpoint", "health", "--cluster", "--command-timeout=2s")
-	if code != 1 || strings.Count(out, " is healthy: ") != 2 || !strings.Contains(problems, old.client+" is unhealthy: failed to commit proposal: ") {
+	old.Stop()
+	out, problems, code = ctl("--endpoints="+to.ClientAddress, "endpoint", "health", "--cluster", "--command-timeout=2s")
+	if code != 1 || strings.Count(out, " is healthy: ") != 2 || !strings.Contains(problems, old.ClientAddress+" is unhealthy: failed to commit proposal: ") {
 		t.Errorf("with one gone, exit code %d: %s%s", code, out, problems)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"sigs.k8s.io/yaml"
 
-	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/membertest"
 )
 
 // monitoringExpressions returns the expressions of the alert rules and the dashboard.
@@ -61,13 +61,15 @@ func monitoringExpressions(t *testing.T) (expressions []string) {
 
 // TestMonitoring checks that a running cluster has every metric and label that the alert rules and
 // the dashboard use.
-func TestMonitoring(t *testing.T) {
-	c := newCluster(t, 3)
-	c.start(c.list...)
-	client := c.to(c.list...)
-	c.put(client, "k", "v")
+func TestMonitoring(t *testing.T) { membertest.Virtual(t, testMonitoring) }
+
+func testMonitoring(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
+	c.Start(c.Members...)
+	client := c.Client(c.Members...)
+	c.Put(client, "k", "v")
 	watching := client.Watch(within(t), "k")
-	c.put(client, "k", "w")
+	c.Put(client, "k", "w")
 	<-watching
 	lease, err := client.Grant(within(t), 100)
 	if err != nil {
@@ -81,8 +83,8 @@ func TestMonitoring(t *testing.T) {
 		t.Fatalf("only %d expressions", len(expressions))
 	}
 	metric := regexp.MustCompile(`\b((?:etcd|grpc|holdfast|process)_[a-z0-9_]+)(?:\{([^}]*)\})?`)
-	c.eventually("all metrics", func(ctx context.Context) error {
-		page := servertest.Page(t, ctx, "http://"+c.list[0].client+"/metrics")
+	c.Eventually("all metrics", func(ctx context.Context) error {
+		metrics := page(t, "http://"+c.Members[0].ClientAddress+"/metrics")
 		for _, e := range expressions {
 			for _, m := range metric.FindAllStringSubmatch(e, -1) {
 				name := m[1]
@@ -94,11 +96,11 @@ func TestMonitoring(t *testing.T) {
 				case "grpc_type", "grpc_code", "grpc_service", "grpc_method":
 					continue // labels
 				}
-				if !regexp.MustCompile(`(?m)^` + name + `[{ ]`).MatchString(page) {
+				if !regexp.MustCompile(`(?m)^` + name + `[{ ]`).MatchString(metrics) {
 					return fmt.Errorf("/metrics has no %s, which is asked for by %s", name, e)
 				}
 				for _, label := range regexp.MustCompile(`([a-z_]+)=`).FindAllStringSubmatch(m[2], -1) {
-					if label[1] != "job" && !regexp.MustCompile(`(?m)^`+name+`\{[^}]*`+label[1]+`="`).MatchString(page) {
+					if label[1] != "job" && !regexp.MustCompile(`(?m)^`+name+`\{[^}]*`+label[1]+`="`).MatchString(metrics) {
 						return fmt.Errorf("%s has no label %s, by which %s chooses", name, label[1], e)
 					}
 				}
@@ -110,15 +112,17 @@ func TestMonitoring(t *testing.T) {
 
 // TestMetricNames checks that every metric of etcd either exists with etcd's type, or is listed as
 // missing in docs/operations/monitoring.md.
-func TestMetricNames(t *testing.T) {
+func TestMetricNames(t *testing.T) { membertest.Virtual(t, testMetricNames) }
+
+func testMetricNames(t *testing.T) {
 	c := settings()
 	c.Metrics = "extensive"
 	m := start(t, c, inMemory(vfs.NewMem()))
 	if _, err := testClient(t, m.ClientEndpoints()[0]).Get(within(t), "k"); err != nil {
 		t.Fatal(err)
 	}
-	servertest.Page(t, within(t), m.ClientEndpoints()[0]+"/readyz")
-	page := servertest.Page(t, within(t), m.ClientEndpoints()[0]+"/metrics")
+	page(t, m.ClientEndpoints()[0]+"/readyz")
+	metrics := page(t, m.ClientEndpoints()[0]+"/metrics")
 	text, err := os.ReadFile("../../docs/operations/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
@@ -135,7 +139,7 @@ func TestMetricNames(t *testing.T) {
 	}
 	for line := range strings.Lines(string(text)) {
 		name, kind, _ := strings.Cut(strings.TrimSpace(line), " ")
-		found := regexp.MustCompile(`(?m)^# TYPE ` + name + ` (\S+)$`).FindStringSubmatch(page)
+		found := regexp.MustCompile(`(?m)^# TYPE ` + name + ` (\S+)$`).FindStringSubmatch(metrics)
 		there := found != nil
 		if there && found[1] != kind {
 			t.Errorf("%s is a %s, etcd's a %s", name, found[1], kind)

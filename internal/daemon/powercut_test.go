@@ -11,9 +11,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/daemon"
+	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -71,10 +71,14 @@ func (c *cuts) String() string { return "power cuts" }
 // start with the remaining data, have all acknowledged writes, and accept new ones. The load ends
 // after HOLDFAST_POWER_CUTS cuts.
 func TestPowerCut(t *testing.T) {
+	cutPower(t, settings(), 200)
+}
+
+func cutPower(t *testing.T, config daemon.Config, limit int64) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	limit := int64(servertest.FromEnv(t, "HOLDFAST_POWER_CUTS", 500))
+	limit = int64(servertest.FromEnv(t, "HOLDFAST_POWER_CUTS", uint64(limit)))
 	seed := servertest.Seed(t)
 	queue := make(chan cut) // unbuffered, so the disk waits until the cut has been checked
 	disk := vfs.NewCrashableMem()
@@ -89,7 +93,7 @@ func TestPowerCut(t *testing.T) {
 		defer close(looked)
 		for taken := range queue {
 			if !t.Failed() {
-				lookAt(t, taken)
+				lookAt(t, config, taken)
 			}
 			if count++; count >= limit || t.Failed() {
 				stopLoad()
@@ -102,7 +106,7 @@ func TestPowerCut(t *testing.T) {
 	// Run several times, so that the cuts include starts and clean stops.
 	l := c.ledger.Load()
 	for ctx.Err() == nil && !t.Failed() {
-		runUnderLoad(ctx, t, c, l, limit/3)
+		runUnderLoad(ctx, t, config, c, l, limit/3)
 	}
 	c.over.Store(true)
 	close(queue)
@@ -114,8 +118,8 @@ func TestPowerCut(t *testing.T) {
 }
 
 // runUnderLoad runs a member under load for a number of syncs, and closes it.
-func runUnderLoad(ctx context.Context, t *testing.T, c *cuts, l *servertest.Ledger, syncs int64) {
-	m := start(t, settings(), inMemory(errorfs.Wrap(c.disk, c)))
+func runUnderLoad(ctx context.Context, t *testing.T, config daemon.Config, c *cuts, l *servertest.Ledger, syncs int64) {
+	m := start(t, config, inMemory(errorfs.Wrap(c.disk, c)))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	end := c.syncs.Load() + syncs
@@ -127,7 +131,7 @@ func runUnderLoad(ctx context.Context, t *testing.T, c *cuts, l *servertest.Ledg
 			<-poll.C
 		}
 	}()
-	l.Run(ctx, func() (*clientv3.Client, error) { return connect(m.ClientEndpoints()[0]) },
+	l.Run(ctx, connectTo(t, m.ClientEndpoints()[0]),
 		func() bool { return true }, func(err error) { t.Error(err) })
 	cancel()
 	if err := m.Close(); err != nil {
@@ -136,7 +140,7 @@ func runUnderLoad(ctx context.Context, t *testing.T, c *cuts, l *servertest.Ledg
 	if t.Failed() {
 		return
 	}
-	m = start(t, settings(), inMemory(errorfs.Wrap(c.disk, c)))
+	m = start(t, config, inMemory(errorfs.Wrap(c.disk, c)))
 	if err := l.Verify(within(t), testClient(t, m.ClientEndpoints()[0])); err != nil {
 		t.Errorf("after a clean stop: %v", err)
 	}
@@ -146,20 +150,16 @@ func runUnderLoad(ctx context.Context, t *testing.T, c *cuts, l *servertest.Ledg
 }
 
 // lookAt starts a member with the data after a power cut, and checks it.
-func lookAt(t *testing.T, taken cut) {
+func lookAt(t *testing.T, config daemon.Config, taken cut) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	m, err := daemon.Start(ctx, settings(), inMemory(taken.disk))
+	m, err := membertest.Try(t, config, inMemory(taken.disk))
 	if err != nil {
 		t.Errorf("after the power cut before sync %d: %v", taken.number, err)
 		return
 	}
 	defer m.Close()
-	c, err := connect(m.ClientEndpoints()[0])
-	if err != nil {
-		t.Error(err)
-		return
-	}
+	c := testClient(t, m.ClientEndpoints()[0])
 	defer c.Close()
 	err = taken.ledger.Verify(ctx, c)
 	if err == nil {

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -158,17 +159,15 @@ func purge(ctx context.Context, c *clientv3.Client) (*holdfastpb.PurgeResponse, 
 
 // TestPurgeCluster purges three members while clients write.
 func TestPurgeCluster(t *testing.T) {
-	c := newCluster(t, 3)
-	for _, m := range c.list {
-		m.fs = vfs.NewCrashableMem()
-	}
-	c.start(c.list...)
-	leader := c.leader(c.list...)
-	c.put(c.to(leader), "first", "x")
+	t.Parallel()
+	c := membertest.NewCluster(t, 3)
+	c.Start(c.Members...)
+	leader := c.Leader(c.Members...)
+	c.Put(c.Client(leader), "first", "x")
 	seed := servertest.Seed(t)
-	s := leaveSecrets(t, c.to(leader), seed)
-	if code, out := c.command(c.list, "defrag"); code != 0 || len(s.holders(filesOf(t, leader.fs))) == 0 ||
-		len(s.holders(map[string][]byte{"": backupOf(t, c.to(leader))})) == 0 {
+	s := leaveSecrets(t, c.Client(leader), seed)
+	if code, out := command(c.Members, "defrag"); code != 0 || len(s.holders(filesOf(t, leader.FS))) == 0 ||
+		len(s.holders(map[string][]byte{"": backupOf(t, c.Client(leader))})) == 0 {
 		t.Fatalf("the test has left no secret, or a plain defrag has failed: %s", out)
 	}
 
@@ -176,10 +175,10 @@ func TestPurgeCluster(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	var load sync.WaitGroup
 	load.Go(func() {
-		ledger.Run(ctx, func() (*clientv3.Client, error) { return connect("http://" + leader.client) }, func() bool { return true }, func(err error) { t.Error(err) })
+		ledger.Run(ctx, connectTo(t, "http://"+leader.ClientAddress), func() bool { return true }, func(err error) { t.Error(err) })
 	})
-	code, first := c.command(c.others(leader)[:1], "defrag", "--purge")
-	codeAll, whole := c.command(c.list[:1], "defrag", "--purge", "--cluster")
+	code, first := command(c.Others(leader)[:1], "defrag", "--purge")
+	codeAll, whole := command(c.Members[:1], "defrag", "--purge", "--cluster")
 	stop()
 	load.Wait()
 	if code != 0 || strings.Count(first, "which this command has not purged") != 2 || !strings.Contains(first, "the backups that were made before now") {
@@ -188,20 +187,20 @@ func TestPurgeCluster(t *testing.T) {
 	if codeAll != 0 || strings.Count(whole, ": purged what was compacted") != 3 || strings.Contains(whole, "not purged") {
 		t.Errorf("a purge of all members ends with %d:\n%s", codeAll, whole)
 	}
-	for _, m := range c.list {
-		s.mustBeGone(t, c.to(m), filesOf(t, m.fs))
-		if err := ledger.Verify(within(t), c.to(m)); err != nil {
-			t.Errorf("%s: %v", m.name, err)
+	for _, m := range c.Members {
+		s.mustBeGone(t, c.Client(m), filesOf(t, m.FS))
+		if err := ledger.Verify(within(t), c.Client(m)); err != nil {
+			t.Errorf("%s: %v", m.Name, err)
 		}
 	}
 
 	// A member that is down is named. Without a majority, nothing is called purged.
-	c.stop(c.others(leader)[0])
-	if code, out := c.command(c.list, "defrag", "--purge", "--command-timeout=1s", "--dial-timeout=1s"); code == 0 || !strings.Contains(out, "was not purged") {
+	c.Others(leader)[0].Stop()
+	if code, out := command(c.Members, "defrag", "--purge", "--command-timeout=1s", "--dial-timeout=1s"); code == 0 || !strings.Contains(out, "was not purged") {
 		t.Errorf("with a member that is down, the purge ends with %d:\n%s", code, out)
 	}
-	c.stop(c.others(leader)[1])
-	if code, out := c.command([]*testMember{leader}, "defrag", "--purge", "--wait=1s"); code == 0 || strings.Contains(out, ": purged") {
+	c.Others(leader)[1].Stop()
+	if code, out := command([]*membertest.Member{leader}, "defrag", "--purge", "--wait=1s"); code == 0 || strings.Contains(out, ": purged") {
 		t.Errorf("without a majority, the purge ends with %d:\n%s", code, out)
 	}
 }
@@ -209,24 +208,25 @@ func TestPurgeCluster(t *testing.T) {
 // TestPurgeReachesEveryMember checks that --cluster fails unless it has reached every member, and that it purges
 // a learner, which refuses logins.
 func TestPurgeReachesEveryMember(t *testing.T) {
-	c := newCluster(t, 1)
-	voter := c.list[0]
-	c.start(voter)
-	learner := c.add("m2")
-	c.eventually("add a learner", func(ctx context.Context) error {
-		_, err := c.to(voter).MemberAddAsLearner(ctx, []string{"http://" + learner.peer})
+	t.Parallel()
+	c := membertest.NewCluster(t, 1)
+	voter := c.Members[0]
+	c.Start(voter)
+	learner := c.Add("m2")
+	c.Eventually("add a learner", func(ctx context.Context) error {
+		_, err := c.Client(voter).MemberAddAsLearner(ctx, []string{"http://" + learner.PeerAddress})
 		return err
 	})
 	run := func(args ...string) (int, string) {
-		return c.command([]*testMember{voter}, append(args, "--command-timeout=1m", "--dial-timeout=1m")...)
+		return command([]*membertest.Member{voter}, append(args, "--command-timeout=1m", "--dial-timeout=1m")...)
 	}
 	// join starts the learner, and waits until the voter lists it with the client URL of a member.
-	join := func(advertised *testMember) {
-		url := "http://" + advertised.client
-		c.configure(learner, "--initial-cluster-state=existing", "--initial-cluster=m1=http://"+voter.peer+",m2=http://"+learner.peer, "--advertise-client-urls="+url)
-		c.start(learner)
-		client := c.to(voter)
-		c.eventually("the learner is listed", func(ctx context.Context) error {
+	join := func(advertised *membertest.Member) {
+		url := "http://" + advertised.ClientAddress
+		c.Configure(learner, "--initial-cluster-state=existing", "--initial-cluster=m1=http://"+voter.PeerAddress+",m2=http://"+learner.PeerAddress, "--advertise-client-urls="+url)
+		c.Start(learner)
+		client := c.Client(voter)
+		c.Eventually("the learner is listed", func(ctx context.Context) error {
 			r, err := client.MemberList(ctx)
 			for i := 0; err == nil && i < len(r.Members); i++ {
 				if m := r.Members[i]; m.IsLearner && !slices.Equal(m.ClientURLs, []string{url}) {
@@ -240,7 +240,7 @@ func TestPurgeReachesEveryMember(t *testing.T) {
 	if code, out := run("defrag", "--purge", "--cluster"); code != 1 || strings.Count(out, ": purged") != 1 || !strings.Contains(out, `("m2") was not purged`) {
 		t.Errorf("with two members that advertise one URL, the purge ends with %d:\n%s", code, out)
 	}
-	c.stop(learner)
+	learner.Stop()
 	join(learner)
 	for _, args := range [][]string{{"user", "add", "root:secret"}, {"user", "grant-role", "root", "root"}, {"auth", "enable"}} {
 		if code, out := run(args...); code != 0 {
@@ -254,7 +254,9 @@ func TestPurgeReachesEveryMember(t *testing.T) {
 
 // TestPurgePowerCut cuts the power before every sync of a purge. The member then has all its data,
 // and a second purge removes the secrets.
-func TestPurgePowerCut(t *testing.T) {
+func TestPurgePowerCut(t *testing.T) { membertest.Virtual(t, testPurgePowerCut) }
+
+func testPurgePowerCut(t *testing.T) {
 	seed := servertest.Seed(t)
 	disk := vfs.NewCrashableMem()
 	var disks []*vfs.MemFS
@@ -290,7 +292,9 @@ func TestPurgePowerCut(t *testing.T) {
 
 // TestPurgeAlone checks the refusal without disk space, the report of history that is not compacted,
 // and that --dictionaries=false and a purge leave no dictionary.
-func TestPurgeAlone(t *testing.T) {
+func TestPurgeAlone(t *testing.T) { membertest.Virtual(t, testPurgeAlone) }
+
+func testPurgeAlone(t *testing.T) {
 	fs, config := vfs.NewCrashableMem(), settings()
 	fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: uint64(config.MinFreeBytes) + 1<<30})
 	m := start(t, config, inMemory(fs))

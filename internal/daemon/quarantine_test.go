@@ -16,9 +16,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"holdfast/internal/daemon"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
+	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -46,10 +46,10 @@ func divergeStore(t *testing.T, fs vfs.FS) {
 }
 
 // alarmed waits until a member lists the alarm CORRUPT for this id, or none if it is 0.
-func (c *cluster) alarmed(m *testMember, id uint64) {
-	c.t.Helper()
-	client := c.to(m)
-	c.eventually("list the alarm", func(ctx context.Context) error {
+func alarmed(c *membertest.Cluster, m *membertest.Member, id uint64) {
+	c.T.Helper()
+	client := c.Client(m)
+	c.Eventually("list the alarm", func(ctx context.Context) error {
 		r, err := client.AlarmList(ctx)
 		if err != nil {
 			return err
@@ -77,42 +77,42 @@ func repairCall(ctx context.Context, c *clientv3.Client) error {
 // the others'.
 func TestQuarantine(t *testing.T) {
 	for _, leading := range []bool{false, true} {
-		t.Run(fmt.Sprintf("leading=%v", leading), func(t *testing.T) {
-			c := newCluster(t, 3)
-			c.start(c.list...)
-			all := c.to(c.list...)
+		membertest.RunVirtual(t, fmt.Sprintf("leading=%v", leading), func(t *testing.T) {
+			c := membertest.NewCluster(t, 3)
+			c.Start(c.Members...)
+			all := c.Client(c.Members...)
 			for i := range 50 {
-				c.put(all, fmt.Sprint("key", i), strings.Repeat("v", 100))
+				c.Put(all, fmt.Sprint("key", i), strings.Repeat("v", 100))
 			}
-			bad := c.others(c.leader())[0]
-			c.stop(bad)
-			divergeStore(t, bad.fs)
-			c.start(bad)
+			bad := c.Others(c.Leader())[0]
+			bad.Stop()
+			divergeStore(t, bad.FS)
+			c.Start(bad)
 			if leading {
-				c.eventually("let it lead", func(ctx context.Context) error {
-					_, err := c.to(c.leader()).MoveLeader(ctx, daemon.ID(bad.Member))
-					if c.leader() == bad {
+				c.Eventually("let it lead", func(ctx context.Context) error {
+					_, err := c.Client(c.Leader()).MoveLeader(ctx, bad.ID())
+					if c.Leader() == bad {
 						return nil
 					}
 					return errors.Join(err, errors.New("another leads"))
 				})
 			}
-			through, id := c.to(bad), daemon.ID(bad.Member)
+			through, id := c.Client(bad), bad.ID()
 			ctx, cancel := context.WithCancel(context.Background())
 			defer cancel()
 			watch := through.Watch(clientv3.WithRequireLeader(ctx), "key", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 			<-watch
 
-			others := c.to(c.others(bad)...)
-			c.put(others, "after", "1")
-			c.eventually("refuse", func(ctx context.Context) error {
+			others := c.Client(c.Others(bad)...)
+			c.Put(others, "after", "1")
+			c.Eventually("refuse", func(ctx context.Context) error {
 				_, err := through.Get(ctx, "after", clientv3.WithSerializable())
 				if errors.Is(err, rpctypes.ErrCorrupt) {
 					return nil
 				}
 				return fmt.Errorf("it answers %v", err)
 			})
-			c.eventually("end the watch", func(ctx context.Context) error {
+			c.Eventually("end the watch", func(ctx context.Context) error {
 				select {
 				case r, open := <-watch:
 					if !open || r.Err() != nil {
@@ -126,41 +126,41 @@ func TestQuarantine(t *testing.T) {
 			if _, err := through.Put(within(t), "x", ""); !errors.Is(err, rpctypes.ErrCorrupt) {
 				t.Errorf("a write through it: %v", err)
 			}
-			for _, m := range c.list {
-				c.alarmed(m, id)
+			for _, m := range c.Members {
+				alarmed(c, m, id)
 			}
-			c.eventually("give up the lead", func(context.Context) error {
-				if c.leader() == bad {
+			c.Eventually("give up the lead", func(context.Context) error {
+				if c.Leader() == bad {
 					return errors.New("it leads")
 				}
 				return nil
 			})
-			c.mustRead(others, "after", "1")
+			c.MustRead(others, "after", "1")
 
-			c.stop(bad)
-			c.start(bad)
-			through = c.to(bad)
+			bad.Stop()
+			c.Start(bad)
+			through = c.Client(bad)
 			if _, err := through.Get(within(t), "after", clientv3.WithSerializable()); !errors.Is(err, rpctypes.ErrCorrupt) {
 				t.Errorf("after a restart: %v", err)
 			}
 			for i := range 30 {
-				c.put(others, fmt.Sprint("key", i), "new")
+				c.Put(others, fmt.Sprint("key", i), "new")
 			}
-			c.eventually("repair", func(ctx context.Context) error { return repairCall(ctx, through) })
-			c.mustRead(through, "after", "1")
-			c.put(through, "repaired", "yes")
-			c.mustRead(others, "repaired", "yes")
-			for _, m := range c.list {
-				c.alarmed(m, 0)
+			c.Eventually("repair", func(ctx context.Context) error { return repairCall(ctx, through) })
+			c.MustRead(through, "after", "1")
+			c.Put(through, "repaired", "yes")
+			c.MustRead(others, "repaired", "yes")
+			for _, m := range c.Members {
+				alarmed(c, m, 0)
 			}
 			if err := repairCall(within(t), through); err == nil || !strings.Contains(err.Error(), "nothing to repair") {
 				t.Errorf("another repair: %v", err)
 			}
 			rev := servertest.Revision(t, others)
 			var hashes []uint32
-			for _, m := range c.list {
-				c.mustRead(c.to(m), "repaired", "yes")
-				h, err := c.to(m).HashKV(within(t), "http://"+m.client, rev)
+			for _, m := range c.Members {
+				c.MustRead(c.Client(m), "repaired", "yes")
+				h, err := c.Client(m).HashKV(within(t), "http://"+m.ClientAddress, rev)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -169,19 +169,21 @@ func TestQuarantine(t *testing.T) {
 			if hashes[0] != hashes[1] || hashes[1] != hashes[2] {
 				t.Errorf("the hashes are %v", hashes)
 			}
-			c.stop(bad)
-			c.start(bad)
-			c.mustRead(c.to(bad), "repaired", "yes")
+			bad.Stop()
+			c.Start(bad)
+			c.MustRead(c.Client(bad), "repaired", "yes")
 		})
 	}
 }
 
 // TestRepairDamage checks a member that has stopped because its store is damaged. After a restart,
 // it must serve no clients and not change the store. A repair must fix it.
-func TestRepairDamage(t *testing.T) {
-	c := newCluster(t, 3)
-	c.start(c.list...)
-	all := c.to(c.list...)
+func TestRepairDamage(t *testing.T) { membertest.Virtual(t, testRepairDamage) }
+
+func testRepairDamage(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
+	c.Start(c.Members...)
+	all := c.Client(c.Members...)
 	// The values do not compress, so that they fill the table. Damage in the records that a start
 	// reads is another case: the member then refuses to start.
 	value := func(i int) string {
@@ -190,13 +192,13 @@ func TestRepairDamage(t *testing.T) {
 		return string(b)
 	}
 	for i := range 200 {
-		c.put(all, fmt.Sprint("key", i), value(i))
+		c.Put(all, fmt.Sprint("key", i), value(i))
 	}
-	bad := c.others(c.leader())[0]
-	c.mustRead(c.to(bad), "key199", value(199))
-	c.stop(bad)
-	largest := flipLargest(t, bad.fs, func(size int) int { return size / 3 * 2 }) // the versions of keys
-	dir, err := datadir.Open(bad.fs, "data", datadir.Options{})
+	bad := c.Others(c.Leader())[0]
+	c.MustRead(c.Client(bad), "key199", value(199))
+	bad.Stop()
+	largest := flipLargest(t, bad.FS, func(size int) int { return size / 3 * 2 }) // the versions of keys
+	dir, err := datadir.Open(bad.FS, "data", datadir.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,37 +207,39 @@ func TestRepairDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 20 {
-		c.put(c.to(c.others(bad)...), fmt.Sprint("key", i), "new")
+		c.Put(c.Client(c.Others(bad)...), fmt.Sprint("key", i), "new")
 	}
-	bad.config.ForceNewCluster = true
-	if err := c.try(bad); err == nil || !strings.Contains(err.Error(), "--force-new-cluster cannot use") {
+	bad.Config.ForceNewCluster = true
+	if err := bad.Try(); err == nil || !strings.Contains(err.Error(), "--force-new-cluster cannot use") {
 		t.Fatalf("a start with --force-new-cluster: %v", err)
 	}
-	bad.config.ForceNewCluster = false
-	c.start(bad)
-	through := c.to(bad)
+	bad.Config.ForceNewCluster = false
+	c.Start(bad)
+	through := c.Client(bad)
 	if _, err := through.Get(within(t), "key1", clientv3.WithSerializable()); !errors.Is(err, rpctypes.ErrCorrupt) {
 		t.Errorf("it answers %v", err)
 	}
-	c.eventually("repair", func(ctx context.Context) error { return repairCall(ctx, through) })
-	c.mustRead(through, "key1", "new")
-	c.mustRead(through, "key100", value(100))
-	c.alarmed(bad, 0)
-	c.stop(bad)
-	c.start(bad)
-	c.mustRead(c.to(bad), "key1", "new")
+	c.Eventually("repair", func(ctx context.Context) error { return repairCall(ctx, through) })
+	c.MustRead(through, "key1", "new")
+	c.MustRead(through, "key100", value(100))
+	alarmed(c, bad, 0)
+	bad.Stop()
+	c.Start(bad)
+	c.MustRead(c.Client(bad), "key1", "new")
 }
 
 // TestRepairWhatACompactionMet checks a member that has stopped because its compaction has read
 // damaged data. After a restart, it must not continue the compaction, because it would stop again
 // before a user can repair it.
-func TestRepairWhatACompactionMet(t *testing.T) {
-	c := newCluster(t, 3)
-	for _, m := range c.list {
-		m.config.CompactionBatchLimit, m.config.CompactionSleepInterval = 100, time.Hour // so that the member stops during the compaction
+func TestRepairWhatACompactionMet(t *testing.T) { membertest.Virtual(t, testRepairWhatACompactionMet) }
+
+func testRepairWhatACompactionMet(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
+	for _, m := range c.Members {
+		m.Config.CompactionBatchLimit, m.Config.CompactionSleepInterval = 100, time.Hour // so that the member stops during the compaction
 	}
-	c.start(c.list...)
-	all := c.to(c.list...)
+	c.Start(c.Members...)
+	all := c.Client(c.Members...)
 	var revision int64
 	for i := range 60 {
 		ops := make([]clientv3.Op, 100)
@@ -251,12 +255,12 @@ func TestRepairWhatACompactionMet(t *testing.T) {
 	if _, err := all.Compact(within(t), revision); err != nil {
 		t.Fatal(err)
 	}
-	bad := c.others(c.leader())[0]
-	c.mustRead(c.to(bad), "key1", "59")
-	c.stop(bad)
-	flipLargest(t, bad.fs, func(size int) int { return size / 100 }) // the oldest part of the history
+	bad := c.Others(c.Leader())[0]
+	c.MustRead(c.Client(bad), "key1", "59")
+	bad.Stop()
+	flipLargest(t, bad.FS, func(size int) int { return size / 100 }) // the oldest part of the history
 	// It may fail before the start is complete.
-	if c.try(bad) == nil {
+	if bad.Try() == nil {
 		select {
 		case <-bad.Done():
 		case <-within(t).Done():
@@ -265,14 +269,14 @@ func TestRepairWhatACompactionMet(t *testing.T) {
 		_ = bad.Close()
 	}
 	bad.Member = nil
-	c.start(bad)
-	through := c.to(bad)
-	if _, err := through.HashKV(within(t), "http://"+bad.client, 0); !errors.Is(err, rpctypes.ErrCorrupt) {
+	c.Start(bad)
+	through := c.Client(bad)
+	if _, err := through.HashKV(within(t), "http://"+bad.ClientAddress, 0); !errors.Is(err, rpctypes.ErrCorrupt) {
 		t.Errorf("its keys are hashed: %v", err)
 	}
-	c.eventually("repair", func(ctx context.Context) error { return repairCall(ctx, through) })
-	c.mustRead(through, "key1", "59")
-	c.alarmed(bad, 0)
+	c.Eventually("repair", func(ctx context.Context) error { return repairCall(ctx, through) })
+	c.MustRead(through, "key1", "59")
+	alarmed(c, bad, 0)
 }
 
 // flipLargest changes a byte of the largest table of a stopped member, and returns the name of the

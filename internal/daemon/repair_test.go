@@ -16,6 +16,7 @@ import (
 
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
+	"holdfast/internal/testkit/membertest"
 )
 
 // corruptValue changes the newest value of a key in the store of a stopped member.
@@ -47,24 +48,26 @@ func corruptValue(t *testing.T, fs vfs.FS, key string) {
 
 // TestRepairKilled kills a member at different times during a repair. After the restart, the member
 // must either refuse requests or have correct data. The next repair must succeed.
-func TestRepairKilled(t *testing.T) {
-	c := newCluster(t, 3)
-	c.start(c.list...)
-	all := c.to(c.list...)
+func TestRepairKilled(t *testing.T) { membertest.Virtual(t, testRepairKilled) }
+
+func testRepairKilled(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
+	c.Start(c.Members...)
+	all := c.Client(c.Members...)
 	right := strings.Repeat("v", 2000)
 	for i := range 100 {
-		c.put(all, fmt.Sprintf("key%02d", i), right)
+		c.Put(all, fmt.Sprintf("key%02d", i), right)
 	}
-	bad := c.others(c.leader())[0]
-	c.stop(bad)
-	corruptValue(t, bad.fs, "key50")
-	divergeStore(t, bad.fs)
-	c.start(bad)
-	others := c.to(c.others(bad)...)
-	c.put(others, "after", "1")
+	bad := c.Others(c.Leader())[0]
+	bad.Stop()
+	corruptValue(t, bad.FS, "key50")
+	divergeStore(t, bad.FS)
+	c.Start(bad)
+	others := c.Client(c.Others(bad)...)
+	c.Put(others, "after", "1")
 	// serves reports whether the member answers. An answer must be correct.
 	serves := func(through *clientv3.Client) (yes bool) {
-		c.eventually("refuse or answer", func(ctx context.Context) error {
+		c.Eventually("refuse or answer", func(ctx context.Context) error {
 			r, err := through.Get(ctx, "key50", clientv3.WithSerializable())
 			if errors.Is(err, rpctypes.ErrCorrupt) {
 				return nil
@@ -77,8 +80,8 @@ func TestRepairKilled(t *testing.T) {
 		})
 		return yes
 	}
-	through := c.to(bad)
-	c.eventually("refuse", func(ctx context.Context) error {
+	through := c.Client(bad)
+	c.Eventually("refuse", func(ctx context.Context) error {
 		if _, err := through.Get(ctx, "after", clientv3.WithSerializable()); !errors.Is(err, rpctypes.ErrCorrupt) {
 			return fmt.Errorf("it answers %v", err)
 		}
@@ -97,27 +100,27 @@ func TestRepairKilled(t *testing.T) {
 			cancel()
 			if err == nil || serves(through) {
 				t.Logf("after %d repairs that were killed, the last after %v, one was done", killed, pause)
-				c.mustRead(through, "key50", right)
-				c.mustRead(through, "after", "1")
-				c.alarmed(bad, 0)
+				c.MustRead(through, "key50", right)
+				c.MustRead(through, "after", "1")
+				alarmed(c, bad, 0)
 				return
 			}
-			<-time.After(10 * time.Millisecond)
+			time.Sleep(10 * time.Millisecond)
 			continue
 		case <-time.After(pause):
 		}
-		bad.kill()
+		bad.Kill()
 		killed++
 		cancel()
 		<-done
-		c.start(bad)
-		through = c.to(bad)
+		c.Start(bad)
+		through = c.Client(bad)
 		if serves(through) {
 			t.Logf("repair %d, which was killed after %v, had done its work", killed, pause)
-			c.alarmed(bad, 0)
-			bad.kill()
-			c.start(bad)
-			c.mustRead(c.to(bad), "key50", right)
+			alarmed(c, bad, 0)
+			bad.Kill()
+			c.Start(bad)
+			c.MustRead(c.Client(bad), "key50", right)
 			return
 		}
 	}

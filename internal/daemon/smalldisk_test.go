@@ -15,11 +15,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/daemon"
+	"holdfast/internal/testkit/membertest"
 )
 
 // TestSmallDisk checks that an empty member on a small disk accepts writes, unless --min-free-bytes
 // exceeds the free space.
-func TestSmallDisk(t *testing.T) {
+func TestSmallDisk(t *testing.T) { membertest.Virtual(t, testSmallDisk) }
+
+func testSmallDisk(t *testing.T) {
 	fs := vfs.NewMem()
 	fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: 190e6, TotalBytes: 200e6, UsedBytes: 10e6})
 	m := start(t, settings(), inMemory(fs))
@@ -49,6 +52,7 @@ func TestSmallDisk(t *testing.T) {
 // the member refuses, deletes and compacts, and writes again. The member must not fail or lose
 // data. The disk is a small file system of the test.
 func TestSmallDiskFills(t *testing.T) {
+	t.Parallel()
 	dir := smallFileSystem(t)
 	settings := settings()
 	settings.DataDir = filepath.Join(dir, "data")
@@ -122,6 +126,7 @@ func smallFileSystem(t *testing.T) string {
 // TestCompactionOnAFullDisk checks that a compaction of many small versions does not stop a member
 // whose later history takes most of the disk.
 func TestCompactionOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	settings := settings()
 	settings.DataDir = filepath.Join(smallFileSystem(t), "data")
 	m := start(t, settings, daemon.Options{})
@@ -142,7 +147,7 @@ func TestCompactionOnAFullDisk(t *testing.T) {
 	for i := range 330 {
 		_, _ = noise.Read(value)
 		// Puts are refused while the log still has what the store has flushed.
-		(&cluster{t: t}).eventually("a put", func(ctx context.Context) error {
+		(&membertest.Cluster{T: t}).Eventually("a put", func(ctx context.Context) error {
 			r, err := c.Put(ctx, fmt.Sprint("large/", i*37%50), string(value))
 			if err == nil {
 				last = r.Header.Revision
@@ -155,7 +160,7 @@ func TestCompactionOnAFullDisk(t *testing.T) {
 			t.Fatalf("the compaction to %d: %v; the member says %v", revision, err, m.Err())
 		}
 	}
-	(&cluster{t: t}).eventually("the space comes back", func(ctx context.Context) error {
+	(&membertest.Cluster{T: t}).Eventually("the space comes back", func(ctx context.Context) error {
 		s, err := c.Status(ctx, m.ClientEndpoints()[0])
 		if err == nil && s.DbSize > 7e6 {
 			err = fmt.Errorf("5 MB of live data take %d bytes", s.DbSize)
@@ -166,7 +171,9 @@ func TestCompactionOnAFullDisk(t *testing.T) {
 
 // TestSpaceComesBack checks the sizes of an idle member before and after a compaction that leaves
 // most versions.
-func TestSpaceComesBack(t *testing.T) {
+func TestSpaceComesBack(t *testing.T) { membertest.Virtual(t, testSpaceComesBack) }
+
+func testSpaceComesBack(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	m := start(t, settings(), inMemory(fs))
 	c := testClient(t, m.ClientEndpoints()[0])
@@ -186,7 +193,7 @@ func TestSpaceComesBack(t *testing.T) {
 	if _, err := c.Compact(within(t), revision); err != nil {
 		t.Fatal(err)
 	}
-	(&cluster{t: t}).eventually("the space comes back", func(ctx context.Context) error {
+	(&membertest.Cluster{T: t}).Eventually("the space comes back", func(ctx context.Context) error {
 		s, err := c.Status(ctx, m.ClientEndpoints()[0])
 		if err == nil && (s.DbSize > 2_500_000 || s.DbSizeInUse < 2_000_000) {
 			err = fmt.Errorf("%d bytes, %d of them in use", s.DbSize, s.DbSizeInUse)

@@ -6,15 +6,23 @@ import (
 	"io"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
+	"testing/synctest"
+
+	"holdfast/internal/testkit/membertest"
 )
+
+// page returns the body of the answer to a GET request, or the text of the error.
+func page(t *testing.T, url string) string {
+	_, body := membertest.Get(t, url)
+	return body
+}
 
 // probe requests a path from a port for health and metrics. The test fails if the connection is
 // refused or breaks.
 func probe(t *testing.T, address, path string) (code int, body string) {
 	t.Helper()
-	r, err := http.Get("http://" + address + path)
+	r, err := membertest.HTTP(t, nil).Get("http://" + address + path)
 	if err != nil {
 		t.Errorf("%s: %v", path, err)
 		return 0, ""
@@ -30,27 +38,20 @@ func probe(t *testing.T, address, path string) (code int, body string) {
 // TestProbesBeforeTheStart checks that a member answers its probes while it starts: it is alive but
 // not ready, and reports what it waits for. Clients must not notice when the server takes over the
 // port.
-func TestProbesBeforeTheStart(t *testing.T) {
-	c := newCluster(t, 3)
-	first := c.list[0]
-	metrics := c.reserve()
-	var initial []string
-	for _, m := range c.list {
-		initial = append(initial, m.name+"=http://"+m.peer)
-	}
-	c.configure(first, "--initial-cluster="+strings.Join(initial, ","), "--listen-metrics-urls=http://"+metrics)
-	c.start(c.list[1:]...)
-	client := c.to(c.list[1:]...)
-	c.put(client, "a", "1")
-	c.stop(c.list[1])
-	c.stop(c.list[2])
+func TestProbesBeforeTheStart(t *testing.T) { membertest.Virtual(t, testProbesBeforeTheStart) }
 
-	var started sync.WaitGroup
-	ended := make(chan struct{})
-	started.Go(func() {
-		defer close(ended)
-		c.start(first) // alone, it waits some seconds for a leader
-	})
+func testProbesBeforeTheStart(t *testing.T) {
+	c := membertest.NewCluster(t, 3)
+	first := c.Members[0]
+	metrics := first.FreeAddress()
+	c.Configure(first, membertest.InitialCluster(c.Members...), "--listen-metrics-urls=http://"+metrics)
+	c.Start(c.Members[1:]...)
+	client := c.Client(c.Members[1:]...)
+	c.Put(client, "a", "1")
+	c.Members[1].Stop()
+	c.Members[2].Stop()
+
+	first.Launch() // alone, it waits some seconds for a leader
 	said := map[string]bool{}
 	ask := func() {
 		if code, body := probe(t, metrics, "/livez"); code != http.StatusOK || !strings.HasSuffix(body, "ok\n") {
@@ -62,6 +63,7 @@ func TestProbesBeforeTheStart(t *testing.T) {
 		}
 		said[body] = true
 	}
+	synctest.Wait() // the port is open
 	ask()
 	if code, body := probe(t, metrics, "/metrics"); code != http.StatusOK || !strings.Contains(body, "go_goroutines") {
 		t.Errorf("/metrics: %d %.100q", code, body)
@@ -69,20 +71,15 @@ func TestProbesBeforeTheStart(t *testing.T) {
 	if code, body := probe(t, metrics, "/health"); code != http.StatusServiceUnavailable || !strings.Contains(body, `"health":"false"`) {
 		t.Errorf("/health: %d %q", code, body)
 	}
-	for running := true; running; {
-		select {
-		case <-ended:
-			running = false
-		default:
-			ask()
-		}
+	for first.Starting() {
+		ask()
 	}
-	started.Wait()
+	mustSucceed(t)(nil, first.Await())
 	if all := fmt.Sprint(said); !strings.Contains(all, "no leader is known") {
 		t.Errorf("it never said what it waits for: %s", all)
 	}
-	c.start(c.list[1])
-	c.eventually("be ready", func(ctx context.Context) error {
+	c.Start(c.Members[1])
+	c.Eventually("be ready", func(ctx context.Context) error {
 		if code, body := probe(t, metrics, "/readyz"); code != http.StatusOK {
 			return fmt.Errorf("%d %s", code, body)
 		}

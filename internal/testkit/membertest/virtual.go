@@ -3,17 +3,13 @@ package membertest
 import (
 	"context"
 	"crypto/tls"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"runtime/debug"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+	_ "unsafe" // for go:linkname
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -24,36 +20,19 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// networks has the *memnet.Network of each test that runs in Virtual, by its testing.TB.
-var networks sync.Map
+// neverDone is the channel that clientv3 gives the contexts of its watch streams, and never closes. It
+// is made outside of any bubble, so virtual time would stand still while a watch is open. A nil
+// channel means the same to a context.
+//
+//go:linkname neverDone go.etcd.io/etcd/client/v3.valCtxCh
+var neverDone chan struct{}
 
-// Virtual runs test in virtual time, with a network in memory. The test fails if a goroutine outlasts
-// its cleanup. It must not call Run or Parallel of its own t.
+func init() { neverDone = nil }
+
+// Virtual is memnet.Virtual: it runs test in virtual time, with a network in memory.
 func Virtual(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
-	var bubble atomic.Value // the end of the first line of its stacks, such as " synctest bubble 7]:"
-	over := make(chan struct{})
-	go watchForHang(t.Name(), &bubble, over)
-	defer func() {
-		close(over)
-		switch p := recover(); {
-		case p == nil:
-		case strings.Contains(fmt.Sprint(p), "deadlock"):
-			t.Errorf("%v\n%s", p, strings.Join(stacksOf(&bubble), ""))
-		default:
-			panic(p)
-		}
-	}()
-	synctest.Test(t, func(t *testing.T) {
-		header, _, _ := strings.Cut(string(debug.Stack()), "\n")
-		bubble.Store(header[strings.LastIndex(header, ",")+1:])
-		networks.Store(t, memnet.New())
-		t.Cleanup(func() {
-			networks.Delete(t)
-			time.Sleep(servertest.WaitTimeout) // time stops after the cleanup, and a goroutine may need a timeout to end
-		})
-		test(t)
-	})
+	memnet.Virtual(t, test)
 }
 
 // RunVirtual runs test as a subtest in Virtual.
@@ -63,21 +42,14 @@ func RunVirtual(t *testing.T, name string, test func(t *testing.T)) {
 }
 
 // Network returns the network of a test in Virtual, and nil for another test.
-func Network(t testing.TB) *memnet.Network {
-	n, _ := networks.Load(t)
-	network, _ := n.(*memnet.Network)
-	return network
-}
+func Network(t testing.TB) *memnet.Network { return memnet.Of(t) }
 
 // ClientHost returns the host of all clients of a test in Virtual.
-func ClientHost(t testing.TB) *memnet.Host { return Network(t).Host("clients") }
+func ClientHost(t testing.TB) *memnet.Host { return Network(t).Host(memnet.TestHost) }
 
 // Dialer returns the function with which the clients of a test open connections.
 func Dialer(t testing.TB) func(ctx context.Context, network, address string) (net.Conn, error) {
-	if Network(t) != nil {
-		return ClientHost(t).Dial
-	}
-	return new(net.Dialer).DialContext
+	return memnet.Dialer(t)
 }
 
 // DialOption makes a gRPC client use the network of the test.

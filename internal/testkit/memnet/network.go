@@ -1,6 +1,6 @@
 // Package memnet is a network of TCP-like connections in memory. It waits only for channels,
 // conditions and timers, so it works in the virtual time of testing/synctest. It imports nothing of
-// the product, and never opens a socket.
+// the product, so the tests of any package can use it.
 //
 // Its fault model, for the link from one host to another:
 //
@@ -10,9 +10,10 @@
 //	K3  A reset ends a connection at both ends at once, and its unread bytes are lost.
 //	K4  A connection to an address without a listener, or over a link that refuses, fails with ECONNREFUSED.
 //
-// Use: Network.Host returns a host by its name. A program gets its Listen and Dial in place of those
-// of package net. All hosts have the address 127.0.0.1 and differ by their ports, so that the same
-// settings and certificates work on the loopback interface.
+// Use: Virtual runs a test in virtual time with a network, which Of returns. Network.Host returns a
+// host by its name. A program gets its Listen and Dial in place of those of package net. All hosts
+// have the address 127.0.0.1 and differ by their ports, so that the same settings and certificates
+// work on the loopback interface.
 package memnet
 
 import (
