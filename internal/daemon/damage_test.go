@@ -17,38 +17,36 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// In small files, every byte is damaged. In larger ones, there are this many samples.
-const (
-	smallFile = 256
-	samples   = 40
-)
-
 // TestDamage flips one bit in a file of a stopped member. The member must then refuse to start and
 // name the file, stop with such an error when it reads the damaged part, or have all acknowledged
 // data. It must never return wrong data. HOLDFAST_DAMAGE multiplies the number of samples.
-func TestDamage(t *testing.T) {
+func TestDamage(t *testing.T) { flipBits(t, 3) }
+
+// flipBits damages twice this many places of each file, and every byte of a file with hardly more.
+func flipBits(t *testing.T, samples int) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long test")
 	}
 	seed := servertest.Seed(t)
-	more := int(servertest.FromEnv(t, "HOLDFAST_DAMAGE", 1))
+	samples *= int(servertest.FromEnv(t, "HOLDFAST_DAMAGE", 1))
 	rng := rand.New(rand.NewPCG(seed, 5))
 	files, l := stoppedMember(t, seed)
 	outcomes := map[string]int{}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		content := files[name]
 		var places []int
-		if len(content) <= smallFile*more {
+		if len(content) <= 7*samples {
 			for at := range content {
 				places = append(places, at)
 			}
 		} else {
-			for range samples * more {
+			for range samples {
 				places = append(places, rng.IntN(len(content)))
 			}
 			// Files are mostly unused space, so take more samples from the used part.
 			used := len(strings.TrimRight(string(content), "\x00"))
-			for range samples * more {
+			for range samples {
 				places = append(places, rng.IntN(max(used, 1)))
 			}
 		}

@@ -186,9 +186,8 @@ func testDiskFullForTheLog(t *testing.T) {
 
 // TestDiskFullForTheStore checks a store that cannot flush, without an earlier warning. The member
 // must stop with an explanation, and nothing may be lost.
-func TestDiskFullForTheStore(t *testing.T) { membertest.Virtual(t, testDiskFullForTheStore) }
-
-func testDiskFullForTheStore(t *testing.T) {
+func TestDiskFullForTheStore(t *testing.T) {
+	t.Parallel()
 	disk := &failing{with: syscall.ENOSPC, which: func(op errorfs.Op) bool { return !inLog(op) && needsRoom(op) }}
 	err := failUnderLoad(t, disk)
 	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "the store") {
@@ -203,7 +202,8 @@ func TestSyncFails(t *testing.T) {
 		"log":   func(op errorfs.Op) bool { return isSync(op) && inLog(op) },
 		"store": func(op errorfs.Op) bool { return isSync(op) && !inLog(op) },
 	} {
-		membertest.RunVirtual(t, name, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			err := failUnderLoad(t, &failing{with: syscall.EIO, which: which})
 			if !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), name) {
 				t.Errorf("the member stopped with %q", err)
@@ -213,7 +213,8 @@ func TestSyncFails(t *testing.T) {
 }
 
 // failUnderLoad makes the disk fail under load and returns why the member has stopped. It also
-// checks that all acknowledged writes are in the data that was synced successfully.
+// checks that all acknowledged writes are in the data that was synced successfully. It needs real
+// time, because a failed store may leave goroutines and locked mutexes behind.
 func failUnderLoad(t *testing.T, disk *failing) error {
 	t.Helper()
 	seed := servertest.Seed(t)
@@ -259,17 +260,20 @@ func afterFailure(t *testing.T, m *daemon.Member, fs *vfs.MemFS, l *servertest.L
 // TestAnyOperationFails makes a random disk operation fail under load, either once or permanently.
 // The member must refuse writes or stop with an explanation, Close must return, and no acknowledged
 // write may be lost.
-func TestAnyOperationFails(t *testing.T) {
+func TestAnyOperationFails(t *testing.T) { failOperations(t, 25) }
+
+func failOperations(t *testing.T, rounds uint64) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	rounds := int(servertest.FromEnv(t, "HOLDFAST_FAILURES", 150))
+	rounds = servertest.FromEnv(t, "HOLDFAST_FAILURES", rounds)
 	seed := servertest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 3))
 	for round := range rounds {
 		at := int64(1 + rng.IntN(1200))
 		once := rng.IntN(2) == 0
-		membertest.Virtual(t, func(t *testing.T) { oneFailure(t, seed+uint64(round), at, once) })
+		oneFailure(t, seed+round, at, once)
 		if t.Failed() {
 			t.Fatalf("round %d: operation %d failed, only that one: %v", round, at, once)
 		}

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -208,7 +209,7 @@ func testNothingIsReadable(t *testing.T) {
 func TestEncryptedPowerCut(t *testing.T) {
 	c := settings()
 	c.EncryptionKey = []string{crypttest.KeyFile(t)}
-	cutPower(t, c, 60)
+	cutPower(t, c, 120)
 }
 
 // awaitMetric waits until a member reports a line among its metrics.
@@ -254,6 +255,7 @@ func testKeyRotation(t *testing.T) {
 	crypttest.WriteKeys(t, file, next)
 	waitFor(t, "the new key alone", func() bool {
 		write()
+		time.Sleep(time.Second)
 		return slices.Equal(mastersOf(t, fs), []crypt.MasterID{next.ID()})
 	})
 	awaitMetric(t, m, "holdfast_data_directory_key_failing 0")

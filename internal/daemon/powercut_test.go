@@ -70,11 +70,17 @@ func (c *cuts) String() string { return "power cuts" }
 // sync of the log and the store, from the first start to a clean stop. Each time, a member must
 // start with the remaining data, have all acknowledged writes, and accept new ones. The load ends
 // after HOLDFAST_POWER_CUTS cuts.
-func TestPowerCut(t *testing.T) {
-	cutPower(t, settings(), 200)
+func TestPowerCut(t *testing.T) { cutPower(t, settings(), 160) }
+
+// TestDiskFaultsIntegration runs the tests that draw faults of the disk at random, with more samples.
+func TestDiskFaultsIntegration(t *testing.T) {
+	t.Run("power cuts", func(t *testing.T) { cutPower(t, settings(), 500) })
+	t.Run("flipped bits", func(t *testing.T) { flipBits(t, 40) })
+	t.Run("failed operations", func(t *testing.T) { failOperations(t, 150) })
 }
 
 func cutPower(t *testing.T, config daemon.Config, limit int64) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long test")
 	}
@@ -112,8 +118,8 @@ func cutPower(t *testing.T, config daemon.Config, limit int64) {
 	close(queue)
 	<-looked
 	t.Logf("%d power cuts in %d syncs, %d acknowledged writes", count, c.syncs.Load(), l.Writes())
-	if count < limit && !t.Failed() {
-		t.Errorf("only %d power cuts", count)
+	if (count < limit || l.Writes() == 0) && !t.Failed() {
+		t.Errorf("only %d power cuts and %d writes", count, l.Writes())
 	}
 }
 

@@ -48,10 +48,10 @@ func testSmallDisk(t *testing.T) {
 	}
 }
 
-// TestSmallDiskFills checks that the reserved space of a small disk is sufficient. It writes until
+// TestSmallDiskFillsIntegration checks that the reserved space of a small disk is sufficient. It writes until
 // the member refuses, deletes and compacts, and writes again. The member must not fail or lose
 // data. The disk is a small file system of the test.
-func TestSmallDiskFills(t *testing.T) {
+func TestSmallDiskFillsIntegration(t *testing.T) {
 	t.Parallel()
 	dir := smallFileSystem(t)
 	settings := settings()
@@ -123,9 +123,9 @@ func smallFileSystem(t *testing.T) string {
 	return dir
 }
 
-// TestCompactionOnAFullDisk checks that a compaction of many small versions does not stop a member
+// TestCompactionOnAFullDiskIntegration checks that a compaction of many small versions does not stop a member
 // whose later history takes most of the disk.
-func TestCompactionOnAFullDisk(t *testing.T) {
+func TestCompactionOnAFullDiskIntegration(t *testing.T) {
 	t.Parallel()
 	settings := settings()
 	settings.DataDir = filepath.Join(smallFileSystem(t), "data")
