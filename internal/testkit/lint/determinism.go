@@ -2,7 +2,6 @@ package lint
 
 import (
 	"go/ast"
-	"go/token"
 	"slices"
 )
 
@@ -12,18 +11,6 @@ var deterministic = []string{"internal/cluster/replica", "internal/cluster/integ
 
 func (f File) isDeterministic() bool {
 	return !f.isTest() && slices.ContainsFunc(deterministic, func(folder string) bool { return within(f.dir(), folder) })
-}
-
-// eachSelector calls do for every pkg.Name in f.
-func (f File) eachSelector(pkg string, do func(pos token.Pos, name string)) {
-	ast.Inspect(f.syntax, func(n ast.Node) bool {
-		if s, ok := n.(*ast.SelectorExpr); ok {
-			if x, ok := s.X.(*ast.Ident); ok && x.Name == pkg {
-				do(s.Pos(), s.Sel.Name)
-			}
-		}
-		return true
-	})
 }
 
 // goroutinesAllowed are the deterministic files that start one all the same, each with its reason.
