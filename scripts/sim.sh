@@ -13,7 +13,7 @@ trap 'rm -rf "$binary"' EXIT INT TERM
 go test -c -o "$binary/sim.test" ./internal/testkit/sim
 ran=0
 while [ "$(date +%s)" -lt "$end" ]; do
-	(cd internal/testkit/sim && "$binary/sim.test" -test.run='^TestSeeds$' -test.timeout=0 -first="$first" -seeds="$seeds" -any-counts)
+	(cd internal/testkit/sim && "$binary/sim.test" -test.run='^TestSeeds$' -test.timeout=0 -first="$first" -seeds="$seeds")
 	first=$((first + seeds))
 	ran=$((ran + seeds))
 	echo "$ran seeds, the next is $first"

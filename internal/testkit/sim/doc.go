@@ -13,10 +13,12 @@
 //	Z3  A life that has ended has no effects any more, on the disk, by messages or by answers.
 //	Z4  Each run ends with all faults healed, progress observed and every member read.
 //
-// The same seed gives the same trace, except where libraries behave differently:
+// The same seed always gives the same plan of faults. It gives the same trace only most of the time,
+// because it does not decide the following:
 //
 //   - Between two events, Go's scheduler orders the goroutines of a member. With one processor,
-//     and without garbage collection in between, the order is the same in each run.
+//     and without garbage collection in between, the order is the same in each run, unless a busy
+//     machine makes the scheduler preempt a goroutine.
 //   - select takes any of several ready channels. Most differences came from watch streams, so
 //     they check for their progress tick first.
 //   - The storage engine numbers its files in the order in which its goroutines ask.

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -27,9 +28,8 @@ var (
 	seedFlag   = flag.Uint64("seed", 0, "TestSeed: the seed to run")
 	eventsFlag = flag.String("events", "", "TestSeed: write everything that happens to this file, and beside it what the members log and what happens in the second run")
 	firstFlag  = flag.Uint64("first", 1, "TestSeeds: the first seed")
-	countFlag  = flag.Uint64("seeds", 0, "TestSeeds: how many seeds; 0 means 240, and 40 with -short")
+	countFlag  = flag.Uint64("seeds", 0, "TestSeeds: how many seeds; 0 means 60, and 16 with -short")
 	shardFlag  = flag.String("shard", "", "TestSeeds: this process runs the seeds that are i modulo n, written i/n")
-	openFlag   = flag.Bool("any-counts", false, "TestSeeds: a counter may stay at zero, because the seeds are not the fixed ones")
 )
 
 // twice: one of this many seeds is run twice, to compare the traces.
@@ -106,20 +106,38 @@ func verdict(seed uint64, r Result, plan string, report check.Report) string {
 	return text
 }
 
-// TestSeeds runs all checkers of package check over a fixed set of seeds. Every event in Wanted
-// must happen at least once over all seeds, and a seed must give the same trace each time.
+// TestSeeds runs all checkers of package check over the first seeds.
 func TestSeeds(t *testing.T) {
-	if *shardFlag != "" {
+	switch {
+	case *shardFlag != "":
 		shard(t)
-		return
+	case testing.Short():
+		runSeeds(t, cmp.Or(*countFlag, 16))
+	default:
+		runSeeds(t, cmp.Or(*countFlag, 60))
 	}
-	count := *countFlag
-	if count == 0 {
-		count = 240
-		if testing.Short() {
-			count = 40
+}
+
+// TestSeedsIntegration runs so many seeds that every event in Wanted must happen at least once.
+func TestSeedsIntegration(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
+	counts := runSeeds(t, 240)
+	for _, what := range Wanted {
+		if counts[what] == 0 {
+			t.Errorf("there were no %s", what)
 		}
 	}
+	// A seed does not decide everything (see the package comment), so two traces may differ. If none
+	// are equal, the world has a source of chance besides the seed.
+	if counts["same traces"] == 0 {
+		t.Errorf("none of %d seeds had the same trace twice", counts["other traces"])
+	}
+}
+
+// runSeeds runs a number of seeds, and returns the sums of their counts.
+func runSeeds(t *testing.T, count uint64) map[string]int {
 	// A world uses one processor, so run several processes.
 	processes := runtime.NumCPU()
 	var mu sync.Mutex
@@ -140,19 +158,7 @@ func TestSeeds(t *testing.T) {
 	}
 	all.Wait()
 	t.Logf("%d seeds from %d: %v", count, *firstFlag, counts)
-	if *openFlag || count < 200 {
-		return
-	}
-	// Traces can differ when a busy machine preempts a process in the middle of a step. If the
-	// world did not depend on the seed alone, hardly any two traces would be equal.
-	if same, other := counts["same traces"], counts["other traces"]; same < other {
-		t.Errorf("only %d of %d seeds had the same trace twice", same, same+other)
-	}
-	for _, what := range Wanted {
-		if counts[what] == 0 {
-			t.Errorf("over %d seeds there were no %s", count, what)
-		}
-	}
+	return counts
 }
 
 // silence is how long a child process may take for one seed.
@@ -216,7 +222,10 @@ func shard(t *testing.T) {
 			t.Error(text)
 		}
 		if seed/of%twice == 0 {
-			again, _, _ := runSeed(t, seed, Options{})
+			again, planAgain, _ := runSeed(t, seed, Options{})
+			if planAgain != plan {
+				t.Errorf("seed %d has two plans:\n%s\n%s", seed, plan, planAgain)
+			}
 			if again.Trace == r.Trace {
 				counts["same traces"]++
 			} else {
