@@ -1,6 +1,6 @@
 # "make help" lists the targets. docs/testing.md describes those that test.
 
-.PHONY: build serve release help test integration lint race fuzz crash sim chaos soak damage healing upgrade parity etcds etcd kube kubeadm chart patroni proxies s3 bench coverage careless memory browse console tabs
+.PHONY: build serve release help test integration lint race fuzz crash sim chaos soak damage healing upgrade faults parity etcds etcd kube kubeadm chart patroni proxies s3 bench coverage careless memory browse console tabs
 
 ##@ Build and run
 
@@ -58,6 +58,9 @@ healing: ## clusters with --peers: 200 seeds of each story in the simulator, and
 
 upgrade: ## a cluster under load from each release in RELEASED to this build, back, and forward again
 	@scripts/upgrade.sh
+
+faults: ## plants each fault of test/faults in a copy of the tree; a test of "make test" must catch it
+	@scripts/faults.sh
 
 ##@ Longer runs with other programs
 
