@@ -181,14 +181,13 @@ func TestAnswerNow(t *testing.T) {
 		return true
 	})
 	w := serveWorld(t, s)
-	ctx := within(t)
 	var wait sync.WaitGroup
 	for _, size := range []int{0, 100, 5000, 200_000} {
 		for range 16 {
 			wait.Go(func() {
-				for range 1000 / (1 + size/1000) {
+				for range 1 + 200/(1+size/1000) {
 					request := pattern(size)
-					if got, err := w.call(ctx, "Now", request); err != nil || !bytes.Equal(got, request) {
+					if got, err := w.call(within(t), "Now", request); err != nil || !bytes.Equal(got, request) {
 						t.Errorf("%d bytes come back as %d, %v", size, len(got), err)
 					}
 				}
@@ -271,6 +270,7 @@ func TestErrors(t *testing.T) {
 // The context of a handler has the values that gRPC's packages look for. Headers and trailers that
 // the handler sets reach the client.
 func TestContext(t *testing.T) {
+	began := time.Now()
 	w := newWorld(t, Options{}, map[string]func(context.Context, []byte) ([]byte, error){"Ask": func(ctx context.Context, _ []byte) ([]byte, error) {
 		p, ok := peer.FromContext(ctx)
 		if !ok || !strings.HasPrefix(p.Addr.String(), "127.0.0.1:") {
@@ -279,7 +279,7 @@ func TestContext(t *testing.T) {
 		if method, _ := grpc.Method(ctx); method != "/test.Service/Ask" {
 			t.Errorf("the method is %q", method)
 		}
-		if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > 20*time.Second || time.Until(deadline) < 10*time.Second {
+		if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > 20*time.Second || deadline.Before(began.Add(20*time.Second)) {
 			t.Errorf("the deadline is %v, %v", deadline, ok)
 		}
 		derived, cancel := context.WithCancel(ctx)

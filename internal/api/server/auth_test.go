@@ -28,6 +28,7 @@ import (
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/testkit/cputime"
 )
 
 // flush logs the recorded uses of tokens.
@@ -277,7 +278,7 @@ func TestUnknownUserTakesAsLong(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	p := newPasswords(9)
+	p := newPasswords(7)
 	hash, err := p.hash(context.Background(), "password")
 	if err != nil {
 		t.Fatal(err)
@@ -286,17 +287,15 @@ func TestUnknownUserTakesAsLong(t *testing.T) {
 	fastest := func(u *auth.User, password string) time.Duration {
 		best := time.Hour
 		for range 5 {
-			start := time.Now()
-			if err := p.verify(context.Background(), "name", u, password); !errors.Is(err, auth.ErrAuthFailed) {
+			best = min(best, cputime.Of(func() { err = p.verify(context.Background(), "name", u, password) }))
+			if !errors.Is(err, auth.ErrAuthFailed) {
 				t.Fatal(err)
 			}
-			best = min(best, time.Since(start))
 		}
 		return best
 	}
 	known := fastest(&auth.User{Hash: hash}, "wrong")
-	// Without the comparison it would take a thousandth of the time. An eighth leaves a margin for
-	// a loaded machine.
+	// Without the comparison it would take a thousandth of the time. An eighth leaves a margin.
 	for name, u := range map[string]*auth.User{"unknown": nil, "without password": {NoPassword: true}, "with an empty hash": {}} {
 		if took := fastest(u, "wrong"); took < known/8 {
 			t.Errorf("a user %s takes %v, a known one %v", name, took, known)

@@ -24,6 +24,7 @@ import (
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
 	"holdfast/internal/state/mvcc"
+	"holdfast/internal/testkit/memnet"
 )
 
 var _ Node = (*node.Node)(nil)
@@ -197,7 +198,7 @@ func serve(t testing.TB, n Node, o Options) (*Server, string) {
 	o.FastGRPC = fastGRPC
 	o.Integrity, _ = n.(Integrity)
 	s := New(n, o)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := memnet.Listen(t, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -216,6 +217,10 @@ func serve(t testing.TB, n Node, o Options) (*Server, string) {
 
 func dial(t testing.TB, address string, options ...grpc.DialOption) *grpc.ClientConn {
 	t.Helper()
+	if memnet.Of(t) != nil {
+		address = "passthrough:///" + address
+		options = append(options, grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) { return memnet.Dialer(t)(ctx, "tcp", to) }))
+	}
 	c, err := grpc.NewClient(address, append([]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, options...)...)
 	if err != nil {
 		t.Fatal(err)

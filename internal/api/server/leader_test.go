@@ -9,12 +9,15 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/testkit/memnet"
 )
 
 // A keep-alive stream that requires a leader ends when there has been none for three election
 // timeouts, and not earlier. A stream that does not require one stays open. The same holds for the
 // streams of every service.
-func TestStreamsWithoutLeader(t *testing.T) {
+func TestStreamsWithoutLeader(t *testing.T) { memnet.Virtual(t, testStreamsWithoutLeader) }
+
+func testStreamsWithoutLeader(t *testing.T) {
 	const election = 20 * time.Millisecond
 	f := newFakeNode(t).execute()
 	s, address := serve(t, f, Options{ElectionTimeout: election})

@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/testkit/memnet"
 )
 
 func lockRequest(name string, lease int64) []byte {
@@ -74,7 +75,9 @@ func waiting(t *testing.T, ctx context.Context, s *Server, n *appliedNode) <-cha
 
 // A lease that gives up waiting and then acquires the lock at another member keeps it, however late
 // the key of the first attempt is cleared away.
-func TestLockAgain(t *testing.T) {
+func TestLockAgain(t *testing.T) { memnet.Virtual(t, testLockAgain) }
+
+func testLockAgain(t *testing.T) {
 	n := newAppliedNode(t)
 	s := contenders(t, n, n.apply)
 	mustLock(t, s, 1)
@@ -109,7 +112,9 @@ func TestLockAgain(t *testing.T) {
 
 // The attempts of one lease run one after another. An attempt that gives up does not delete the key
 // of the next one, and no attempt is left in the table.
-func TestLockAttemptsFollow(t *testing.T) {
+func TestLockAttemptsFollow(t *testing.T) { memnet.Virtual(t, testLockAttemptsFollow) }
+
+func testLockAttemptsFollow(t *testing.T) {
 	n := newAppliedNode(t)
 	s := contenders(t, n, n.apply)
 	mustLock(t, s, 1)
@@ -133,7 +138,9 @@ func TestLockAttemptsFollow(t *testing.T) {
 }
 
 // If two attempts of a lease at two members both give up, no key remains.
-func TestLockLeftTwice(t *testing.T) {
+func TestLockLeftTwice(t *testing.T) { memnet.Virtual(t, testLockLeftTwice) }
+
+func testLockLeftTwice(t *testing.T) {
 	n := newAppliedNode(t)
 	s := contenders(t, n, n.apply)
 	mustLock(t, s, 1)
@@ -233,7 +240,9 @@ func givenUp(t *testing.T, s *Server, n *appliedNode, trouble func()) {
 
 // A client that gives up waiting for a lock while there is no leader does not block the lock
 // afterwards.
-func TestLockLeftWithoutLeader(t *testing.T) {
+func TestLockLeftWithoutLeader(t *testing.T) { memnet.Virtual(t, testLockLeftWithoutLeader) }
+
+func testLockLeftWithoutLeader(t *testing.T) {
 	n := &leaderless{appliedNode: newAppliedNode(t)}
 	s := contenders(t, n, n.apply)
 	givenUp(t, s, n.appliedNode, func() { n.without.Store(true) })
@@ -257,7 +266,9 @@ func (l *hiccup) Propose(_ context.Context, c command.Command) (machine.Reply, e
 }
 
 // A client that gives up waiting for a lock while the member is busy does not block the lock.
-func TestLockLeftBusy(t *testing.T) {
+func TestLockLeftBusy(t *testing.T) { memnet.Virtual(t, testLockLeftBusy) }
+
+func testLockLeftBusy(t *testing.T) {
 	n := &hiccup{appliedNode: newAppliedNode(t)}
 	s := contenders(t, n, n.apply)
 	givenUp(t, s, n.appliedNode, func() { n.err = node.ErrTooManyRequests })
@@ -267,7 +278,9 @@ func TestLockLeftBusy(t *testing.T) {
 
 // An attempt that follows one that was abandoned without a leader does not mistake the old key for
 // one that the lease has won with.
-func TestLockLeftAgain(t *testing.T) {
+func TestLockLeftAgain(t *testing.T) { memnet.Virtual(t, testLockLeftAgain) }
+
+func testLockLeftAgain(t *testing.T) {
 	n := &leaverless{leaderless: leaderless{appliedNode: newAppliedNode(t)}}
 	s := contenders(t, n, n.apply)
 	givenUp(t, s, n.appliedNode, func() { n.without.Store(true) })
@@ -297,7 +310,9 @@ func (l *leaverless) Propose(ctx context.Context, c command.Command) (machine.Re
 
 // A lock that a lease has won at another member is not lost through an attempt whose write had an
 // unknown outcome.
-func TestHeldLockStays(t *testing.T) {
+func TestHeldLockStays(t *testing.T) { memnet.Virtual(t, testHeldLockStays) }
+
+func testHeldLockStays(t *testing.T) {
 	n := newAppliedNode(t)
 	first := contenders(t, &hiccup{appliedNode: n, err: node.ErrTimeoutLeaderLoss}, n.apply)
 	if _, err := first.lock(t.Context(), lockRequest("l", 2)); err == nil {
@@ -314,7 +329,9 @@ func TestHeldLockStays(t *testing.T) {
 
 // A client that tries again while the key of its last attempt cannot be deleted gets an error, and
 // does not wait for ever.
-func TestLockBehindAHeldKey(t *testing.T) {
+func TestLockBehindAHeldKey(t *testing.T) { memnet.Virtual(t, testLockBehindAHeldKey) }
+
+func testLockBehindAHeldKey(t *testing.T) {
 	n := &leaderless{appliedNode: newAppliedNode(t)}
 	s := contenders(t, n, n.apply)
 	givenUp(t, s, n.appliedNode, func() { n.without.Store(true) })

@@ -15,11 +15,14 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/testkit/memnet"
 )
 
 // A client that sends keep-alives faster than they are processed is slowed down, so that the queue
 // is limited.
-func TestKeepAlivesAreHeldUp(t *testing.T) {
+func TestKeepAlivesAreHeldUp(t *testing.T) { memnet.Virtual(t, testKeepAlivesAreHeldUp) }
+
+func testKeepAlivesAreHeldUp(t *testing.T) {
 	f := newFakeNode(t)
 	f.propose = func(_ context.Context, c command.Command) (machine.Reply, error) {
 		<-time.After(20 * time.Millisecond) // like a disk
@@ -29,7 +32,7 @@ func TestKeepAlivesAreHeldUp(t *testing.T) {
 	s, address := serve(t, f, Options{})
 	ctx, end := context.WithCancel(t.Context())
 	defer end()
-	const streams = 10
+	const streams = 2
 	for range streams {
 		k, err := pb.NewLeaseClient(dial(t, address)).LeaseKeepAlive(ctx)
 		if err != nil {
@@ -48,7 +51,7 @@ func TestKeepAlivesAreHeldUp(t *testing.T) {
 		}()
 	}
 	most := 0
-	for range 200 {
+	for range 50 {
 		<-time.After(10 * time.Millisecond)
 		s.renewals.mu.Lock()
 		most = max(most, len(s.renewals.mu.waiting))

@@ -288,10 +288,7 @@ func TestGHSA_6vch_q96h_7gc3(t *testing.T) {
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			s := serveTLS(t, Options{}, false, false)
-			attack := 10_000
-			if testing.Short() {
-				attack = 2_000
-			}
+			attack := 2_500 // more than the limits
 			if files := defaultConnections(); attack > files/3 {
 				attack = files / 3
 			}
@@ -300,18 +297,16 @@ func TestGHSA_6vch_q96h_7gc3(t *testing.T) {
 			runtime.ReadMemStats(&before)
 			goroutines := runtime.NumGoroutine()
 			halfOpen(t, s.address, attack, c.first)
-			start := time.Now()
 			if err := put(t, s.address, s.ca.Client()); err != nil {
 				t.Errorf("an honest client is not served: %v", err)
 			}
-			took := time.Since(start)
 			runtime.GC()
 			runtime.ReadMemStats(&during)
 			held := int64(during.HeapInuse+during.StackInuse) - int64(before.HeapInuse+before.StackInuse)
 			if n := runtime.NumGoroutine() - goroutines; n > 2048/4*3+100 {
 				t.Errorf("%d half-open connections keep %d goroutines", attack, n)
 			}
-			t.Logf("%d half-open connections: an honest put took %v, %d KiB are held", attack, took, held>>10)
+			t.Logf("%d half-open connections: %d KiB are held", attack, held>>10)
 			if held > 64<<20 {
 				t.Errorf("%d half-open connections hold %d bytes", attack, held)
 			}

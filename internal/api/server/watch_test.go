@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/cluster/watch"
+	"holdfast/internal/testkit/memnet"
 )
 
 // openWatch opens a stream with one watcher.
@@ -73,7 +74,9 @@ func sameStatus(have, want error) bool {
 
 // A member that stops ends its streams at once, with an error after which clients continue at
 // another member.
-func TestWatchEndsWithTheMember(t *testing.T) {
+func TestWatchEndsWithTheMember(t *testing.T) { memnet.Virtual(t, testWatchEndsWithTheMember) }
+
+func testWatchEndsWithTheMember(t *testing.T) {
 	s, address := serve(t, newFakeNode(t), Options{})
 	stream := openWatch(t, timeout(t), dial(t, address))
 	started := time.Now()
@@ -231,9 +234,9 @@ func TestWatchFromThePast(t *testing.T) {
 	_, address := serve(t, newAppliedNode(t), Options{})
 	c := dial(t, address)
 	kv := pb.NewKVClient(c)
-	const puts = 6000
+	const puts = 600
 	for range puts {
-		if _, err := kv.Put(timeout(t), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 5000)}); err != nil {
+		if _, err := kv.Put(timeout(t), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 50_000)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -246,10 +249,7 @@ func TestWatchFromThePast(t *testing.T) {
 		t.Fatal(err)
 	}
 	for end := time.Now().Add(500 * time.Millisecond); time.Now().Before(end); { // while responses queue up
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		_, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("other")})
-		cancel()
-		if err != nil {
+		if _, err := kv.Range(timeout(t), &pb.RangeRequest{Key: []byte("other")}); err != nil {
 			t.Fatalf("a call beside a watch that is not read: %v", err)
 		}
 	}

@@ -248,10 +248,40 @@ func names(t *testing.T, b objstore.Store, folder string) (all []string) {
 	return all
 }
 
+// shortLog is a disk that keeps only the beginning of a segment of the log. Filling one with zeros
+// would take most of the time of a restore, and the test reads only the store.
+type shortLog struct{ vfs.FS }
+
+type shortSegment struct{ vfs.File }
+
+func (fs shortLog) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
+	f, err := fs.FS.OpenReadWrite(name, c, o...)
+	if err != nil || !strings.Contains(name, "/log/") {
+		return f, err
+	}
+	return shortSegment{f}, nil
+}
+
+func (f shortSegment) WriteAt(p []byte, at int64) (int, error) {
+	if at > 0 {
+		return len(p), nil
+	}
+	return f.File.WriteAt(p, at)
+}
+
+func (f shortSegment) Stat() (vfs.FileInfo, error) {
+	info, err := f.File.Stat()
+	return wholeSize{info}, err
+}
+
+type wholeSize struct{ vfs.FileInfo }
+
+func (wholeSize) Size() int64 { return math.MaxInt64 }
+
 // restore restores an entry. A wrong result fails the test.
 func (e *entry) restore(t *testing.T, b objstore.Store, what string) error {
 	t.Helper()
-	tool := &tool{objects: b, fs: vfs.NewMem()}
+	tool := &tool{objects: b, fs: shortLog{vfs.NewMem()}}
 	_, _, err := tool.execute(strings.Fields("restore place --data-dir=new " + e.flag)...)
 	if err == nil {
 		if got := restored(t, tool.fs, "new"); got.keys != e.keys || got.users != e.users && !e.keysOnly {

@@ -123,9 +123,10 @@ func TestSharedWatch(t *testing.T) {
 	// All watchers wait for the last write, whose revision is known only at the end.
 	var final int64
 	ended := make(chan struct{})
+	turns := make(chan struct{}, writes) // a watcher starts after every third write
 	for i := range watchers {
 		group.Go(func() {
-			<-time.After(time.Duration(i) * 3 * time.Millisecond) // start the watchers at different times; the exact times do not matter
+			<-turns
 			known, err := direct.Get(ctx, "/w/", clientv3.WithCountOnly())
 			if err != nil {
 				t.Error(err)
@@ -180,8 +181,11 @@ func TestSharedWatch(t *testing.T) {
 				t.Error(err)
 				break
 			}
-			<-time.After(time.Millisecond)
+			if i%3 == 0 {
+				turns <- struct{}{}
+			}
 		}
+		close(turns)
 		r, err := direct.Put(ctx, "/w/a", "before the end")
 		if err != nil {
 			t.Error(err)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -14,7 +15,9 @@ import (
 
 // A cut of the log for one store is not made after another store has replaced it. A store that was
 // fetched anew may be older and need the entries.
-func TestCutIsForOneStore(t *testing.T) {
+func TestCutIsForOneStore(t *testing.T) { synctest.Test(t, testCutIsForOneStore) }
+
+func testCutIsForOneStore(t *testing.T) {
 	r := start(t, vfs.NewMem(), nil)
 	for i := range 300 {
 		if _, err := r.Propose(t.Context(), put(fmt.Sprint("key ", i), string(make([]byte, 1000)))); err != nil {
@@ -24,13 +27,8 @@ func TestCutIsForOneStore(t *testing.T) {
 	first, applied := r.log.FirstIndex(), r.Status().Applied
 	cutTo := func(h *Handle) bool {
 		r.Node.writer.truncate.put(truncation{applied, h})
-		for range 20 {
-			if r.log.FirstIndex() > first {
-				return true
-			}
-			<-time.After(10 * time.Millisecond)
-		}
-		return false
+		time.Sleep(time.Second)
+		return r.log.FirstIndex() > first
 	}
 	if cutTo(new(Handle)) {
 		t.Errorf("the log was cut to %d because of another store", r.log.FirstIndex())

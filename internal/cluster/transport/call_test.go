@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"holdfast/internal/testkit/memnet"
 )
 
 // answering makes a member answer calls with a function.
@@ -48,7 +50,9 @@ func TestCalls(t *testing.T) {
 }
 
 // Each kind of failure has its own error, which tells whether the request may have been received.
-func TestCallFailures(t *testing.T) {
+func TestCallFailures(t *testing.T) { memnet.Virtual(t, testCallFailures) }
+
+func testCallFailures(t *testing.T) {
 	entered := make(chan context.Context, 10)
 	deadlines := make(chan time.Duration, 10)
 	var block atomic.Bool

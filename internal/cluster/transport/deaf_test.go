@@ -8,12 +8,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/testkit/memnet"
 )
 
 // newDeaf returns the URL of a member that accepts every connection, and then reads nothing.
 func newDeaf(t testing.TB, id ident.MemberID) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := memnet.Listen(t, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

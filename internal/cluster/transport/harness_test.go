@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap/zaptest"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/testkit/memnet"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -64,10 +65,10 @@ type member struct {
 
 type option func(*Config, *member)
 
-// start starts a member that listens on loopback. It stops with the test.
+// start starts a member that listens on loopback, or in the network of memnet.Virtual. It stops with the test.
 func start(t testing.TB, id ident.MemberID, options ...option) *member {
 	t.Helper()
-	l, err := net.Listen("tcp", servertest.FreeAddress(t))
+	l, err := memnet.Listen(t, servertest.FreeAddress(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,6 +82,9 @@ func start(t testing.TB, id ident.MemberID, options ...option) *member {
 	}
 	if tt, ok := t.(*testing.T); ok && testing.Verbose() {
 		c.Logger = zaptest.NewLogger(tt).Named(id.String())
+	}
+	if memnet.Of(t) != nil {
+		c.Dial = memnet.Dialer(t)
 	}
 	var secure *tls.Config
 	plain := true
@@ -248,6 +252,7 @@ func forward(from, to ident.MemberID, text string) Message {
 type proxy struct {
 	listener net.Listener
 	target   string
+	dial     func(ctx context.Context, network, address string) (net.Conn, error)
 	url      string
 	work     sync.WaitGroup
 
@@ -266,11 +271,11 @@ type proxy struct {
 
 func newProxy(t testing.TB, target net.Addr) *proxy {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := memnet.Listen(t, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &proxy{listener: l, target: target.String(), url: "http://" + l.Addr().String()}
+	p := &proxy{listener: l, target: target.String(), dial: memnet.Dialer(t), url: "http://" + l.Addr().String()}
 	p.work.Go(p.run)
 	t.Cleanup(func() {
 		_ = l.Close()
@@ -298,7 +303,7 @@ func (p *proxy) run() {
 		i := p.mu.count
 		p.mu.count++
 		p.mu.Unlock()
-		out, err := net.Dial("tcp", p.target)
+		out, err := p.dial(context.Background(), "tcp", p.target)
 		if err != nil {
 			_ = in.Close()
 			continue

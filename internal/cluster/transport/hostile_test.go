@@ -10,11 +10,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"holdfast/internal/testkit/memnet"
 )
 
 func knock(t *testing.T, m *member) net.Conn {
 	t.Helper()
-	conn, err := net.Dial("tcp", m.listener.Addr().String())
+	conn, err := memnet.Dialer(t)(t.Context(), "tcp", m.listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +34,9 @@ func ends(t *testing.T, what string, conn net.Conn) {
 }
 
 // A connection that does not identify itself in time is closed, even if it sends some bytes (P6).
-func TestSlowStrangers(t *testing.T) {
+func TestSlowStrangers(t *testing.T) { memnet.Virtual(t, testSlowStrangers) }
+
+func testSlowStrangers(t *testing.T) {
 	a := start(t, 1, limited(func(l *Limits) { l.HelloTimeout = 200 * time.Millisecond }))
 	silent, slow := knock(t, a), knock(t, a)
 	stop := make(chan struct{})

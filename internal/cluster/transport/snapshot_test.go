@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/testkit/memnet"
 )
 
 // source is a snapshot in memory.
@@ -350,12 +351,11 @@ func TestSnapshotChecksums(t *testing.T) {
 }
 
 // The sender waits for a slow sink. Errors of a sink or a source end the transfer and are reported.
-func TestSnapshotEnds(t *testing.T) {
+func TestSnapshotEnds(t *testing.T) { memnet.Virtual(t, testSnapshotEnds) }
+
+func testSnapshotEnds(t *testing.T) {
 	slow := &sink{}
-	pause := func() { // longer than the timeout for a dead receiver
-		timer := time.NewTimer(900 * time.Millisecond)
-		<-timer.C
-	}
+	pause := func() { time.Sleep(900 * time.Millisecond) } // longer than the timeout for a dead receiver
 	slow.onWrite = func(n uint64) error {
 		if n == 1 {
 			pause()
@@ -513,7 +513,9 @@ func TestSnapshotFromTheMiddle(t *testing.T) {
 }
 
 // The rate limits all snapshots together.
-func TestSnapshotRate(t *testing.T) {
+func TestSnapshotRate(t *testing.T) { memnet.Virtual(t, testSnapshotRate) }
+
+func testSnapshotRate(t *testing.T) {
 	s := &sink{}
 	a, b := start(t, 1, func(c *Config, _ *member) { c.SnapshotBytesPerSecond = 1 << 20 }), start(t, 2, into(s))
 	acquaint(a, b)

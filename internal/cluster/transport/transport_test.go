@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/testkit/memnet"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -192,7 +193,9 @@ func TestUnsentAtEveryByte(t *testing.T) {
 
 // A peer that never reads costs only the size of its queues. Send does not wait for it, and other
 // peers are not delayed (P1).
-func TestPeerThatNeverReads(t *testing.T) {
+func TestPeerThatNeverReads(t *testing.T) { memnet.Virtual(t, testPeerThatNeverReads) }
+
+func testPeerThatNeverReads(t *testing.T) {
 	const bound = 4 * mib
 	a, c := start(t, 1, limited(func(l *Limits) {
 		l.DataQueueBytes, l.UrgentQueueBytes, l.QueueMessages = bound, mib, 1000
@@ -221,7 +224,7 @@ func TestPeerThatNeverReads(t *testing.T) {
 	}
 	eventually(t, "the other gets all", func() bool { return len(c.all()) == 5000 })
 	eventually(t, "drops are reported", func() bool { return a.unreachableNow(2) > 0 })
-	if slowest > 2*time.Second {
+	if slowest > 0 {
 		t.Errorf("a Send took %v", slowest)
 	}
 	if n := valueOf(t, a.registry, "etcd_network_peer_sent_failures_total", "2"); n == 0 {
@@ -387,7 +390,9 @@ func TestMetrics(t *testing.T) {
 
 // Close ends all goroutines while one peer reads nothing and another one calls (P7). TestMain
 // checks for leaks.
-func TestCloseUnderLoad(t *testing.T) {
+func TestCloseUnderLoad(t *testing.T) { memnet.Virtual(t, testCloseUnderLoad) }
+
+func testCloseUnderLoad(t *testing.T) {
 	a, b := start(t, 1), start(t, 2)
 	deaf := newDeaf(t, 3)
 	a.SetPeers([]Peer{b.peer(), {3, []string{deaf}}}, nil)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"holdfast/internal/testkit/cputime"
 )
 
 func put(key string) Op { return Op{Put: &Put{Key: []byte(key)}} }
@@ -255,11 +257,12 @@ func TestManyNestedDeletions(t *testing.T) {
 		return t
 	}
 	txn := nested(3)
-	began := time.Now()
-	if err := txn.Check(128); err != nil {
-		t.Error(err)
-	}
-	if took := time.Since(began); took > 5*time.Second { // normally 0.1 s
+	took := cputime.Of(func() {
+		if err := txn.Check(128); err != nil {
+			t.Error(err)
+		}
+	})
+	if took > 5*time.Second { // normally 0.1 s
 		t.Errorf("%d deletions take %v", n, took)
 	}
 	txn.Success = append(txn.Success, Op{Txn: &Txn{Success: []Op{{Put: &Put{Key: fmt.Appendf(nil, "%05x", 7919)}}}}})

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/mvcc"
+	"holdfast/internal/testkit/cputime"
 )
 
 // nest returns a transaction of the given depth, in which each level has width operations. The
@@ -42,9 +43,7 @@ func TestPutAndDeleteManyKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	entry := r.pack(txn)
-	began := time.Now()
-	r.apply(entry)
-	if took := time.Since(began); took > 10*time.Second { // it takes 0.2 s; quadratic time would be a minute
+	if took := cputime.Of(func() { r.apply(entry) }); took > 10*time.Second { // it takes 0.2 s; quadratic time would be a minute
 		t.Errorf("%d keys take %v", n, took)
 	}
 	if left := r.kv.Counts().LiveKeys; left != 0 {

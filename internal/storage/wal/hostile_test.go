@@ -13,6 +13,7 @@ import (
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
+	"holdfast/internal/testkit/cputime"
 )
 
 // oneSegment returns a file with a valid header, followed by records.
@@ -102,14 +103,14 @@ func TestHostileSearch(t *testing.T) {
 		le.PutUint64(file[at+16:], headerSize)
 		le.PutUint32(file[at:], headChecksum(checksumSeed(testID.Incarnation, 1), at, file[at:]))
 	}
-	began := time.Now()
-	_, err := openBytes(t, file)
+	var err error
+	took := cputime.Of(func() { _, err = openBytes(t, file) })
 	var c *Corruption
 	if !errors.As(err, &c) {
 		t.Fatal(err)
 	}
-	if d := time.Since(began); d > 20*time.Second {
-		t.Fatalf("it took %v", d)
+	if took > 20*time.Second {
+		t.Fatalf("it took %v", took)
 	}
 }
 

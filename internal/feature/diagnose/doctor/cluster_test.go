@@ -13,6 +13,7 @@ import (
 )
 
 func TestNothingIsWrong(t *testing.T) {
+	t.Parallel()
 	m := single(t)
 	if _, err := connect(t, m.client).Put(within(t), "k", "v"); err != nil {
 		t.Fatal(err)
@@ -23,6 +24,7 @@ func TestNothingIsWrong(t *testing.T) {
 }
 
 func TestNobodyAnswers(t *testing.T) {
+	t.Parallel()
 	one, other := servertest.FreeAddress(t), servertest.FreeAddress(t)
 	found := examine(t, nil, one, other)
 	expect(t, found, "no-endpoint-answers", "None of the endpoints answers: "+one+", "+other+".")
@@ -33,6 +35,7 @@ func TestNobodyAnswers(t *testing.T) {
 }
 
 func TestTwoMembersAndThenOne(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long test")
 	}
@@ -110,6 +113,7 @@ func TestTwoMembersAndThenOne(t *testing.T) {
 }
 
 func TestLearnerThatIsReady(t *testing.T) {
+	t.Parallel()
 	a := single(t)
 	b := prepare(t, "two")
 	added, err := connect(t, a.client).MemberAddAsLearner(within(t), []string{b.peer})
@@ -136,6 +140,7 @@ func TestLearnerThatIsReady(t *testing.T) {
 }
 
 func TestTwoClusters(t *testing.T) {
+	t.Parallel()
 	a, b := single(t, "--initial-cluster-token=a"), single(t, "--initial-cluster-token=b")
 	id := func(m *member) string {
 		s, err := connect(t, m.client).Status(within(t), m.client)
@@ -149,6 +154,7 @@ func TestTwoClusters(t *testing.T) {
 }
 
 func TestAlarms(t *testing.T) {
+	t.Parallel()
 	m := single(t)
 	client := connect(t, m.client)
 	status, err := client.Status(within(t), m.client)
@@ -171,6 +177,7 @@ func TestAlarms(t *testing.T) {
 }
 
 func TestContent(t *testing.T) {
+	t.Parallel()
 	m := single(t, "--quota-backend-bytes=1000000", "--unsafe-no-fsync")
 	client := connect(t, m.client)
 	for i := range 12 {
@@ -208,6 +215,7 @@ func TestContent(t *testing.T) {
 }
 
 func TestSlowDisk(t *testing.T) {
+	t.Parallel()
 	m := single(t)
 	found := examine(t, func(l *Limits) { l.Sync, l.Observations = 1, 1 }, m.client)
 	for i, f := range found {
@@ -219,6 +227,7 @@ func TestSlowDisk(t *testing.T) {
 }
 
 func TestOpenToTheWorld(t *testing.T) {
+	t.Parallel()
 	m := single(t, "--advertise-client-urls=http://holdfast.invalid:2379")
 	found := examine(t, nil, m.client)
 	expect(t, found, "no-authentication", "Every client that reaches http://holdfast.invalid:2379 can read and write everything: authentication is disabled, and no certificate is required.")
@@ -232,6 +241,7 @@ func TestOpenToTheWorld(t *testing.T) {
 }
 
 func TestAuthentication(t *testing.T) {
+	t.Parallel()
 	m := single(t)
 	client := connect(t, m.client)
 	raw := etcdserverpb.NewAuthClient(client.ActiveConnection())
@@ -264,6 +274,7 @@ func TestAuthentication(t *testing.T) {
 
 // Without a majority nobody can log in. The doctor still reports the lost quorum to root.
 func TestAuthenticationWithoutMajority(t *testing.T) {
+	t.Parallel()
 	members := together(t, 2)
 	a, client := members[0], connect(t, members[0].client)
 	for _, do := range []func() error{
@@ -290,6 +301,7 @@ func TestAuthenticationWithoutMajority(t *testing.T) {
 }
 
 func TestPeriod(t *testing.T) {
+	t.Parallel()
 	for d, want := range map[time.Duration]string{
 		72 * time.Hour: "3 days", 90 * time.Minute: "1.5 hours", 5 * time.Minute: "5 minutes", 42 * time.Second: "42 seconds",
 		1500 * time.Millisecond: "1.5s", 12345 * time.Microsecond: "12ms", 1024 * time.Nanosecond: "1µs",

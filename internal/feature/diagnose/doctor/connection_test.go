@@ -31,6 +31,7 @@ func secure(t *testing.T, leaf servertest.Leaf, flags ...string) (m *member, spe
 }
 
 func TestCertificateThatEnds(t *testing.T) {
+	t.Parallel()
 	end := time.Now().Add(12 * time.Hour)
 	m, spec := secure(t, servertest.Leaf{Hosts: []string{"127.0.0.1"}})
 	found := examineAs(t, spec, nil)
@@ -52,6 +53,7 @@ func TestCertificateThatEnds(t *testing.T) {
 }
 
 func TestCertificateOfStrangers(t *testing.T) {
+	t.Parallel()
 	m, spec := secure(t, servertest.Leaf{Hosts: []string{"db.example", "10.1.2.3"}})
 	found := examineAs(t, spec, nil)
 	expect(t, found, "certificate-names", "The certificate of "+m.client+" is not for 127.0.0.1; it is for db.example, 10.1.2.3.")
@@ -62,11 +64,13 @@ func TestCertificateOfStrangers(t *testing.T) {
 }
 
 func TestCertificateIsAsked(t *testing.T) {
+	t.Parallel()
 	m, spec := secure(t, servertest.Leaf{Hosts: []string{"127.0.0.1"}}, "--client-cert-auth", "--trusted-ca-file=CA")
 	expect(t, examineAs(t, spec, nil), "certificate-asked", m.client+" requires a client certificate, and none was given.")
 }
 
 func TestPlainWhereTLSIsAsked(t *testing.T) {
+	t.Parallel()
 	m := single(t)
 	asked := "https" + strings.TrimPrefix(m.client, "http")
 	found := examineAs(t, clientv3.ConfigSpec{Endpoints: []string{asked}, Secure: &clientv3.SecureConfig{}}, nil)
@@ -77,6 +81,7 @@ func TestPlainWhereTLSIsAsked(t *testing.T) {
 // A member does not start with an expired certificate, but its certificate may expire while it
 // runs. So a simple TLS server presents the certificate here.
 func TestCertificateThatDoesNotCount(t *testing.T) {
+	t.Parallel()
 	authority := servertest.NewAuthority(t)
 	begins := time.Now().Add(2 * time.Hour)
 	for id, c := range map[string]struct {

@@ -127,7 +127,7 @@ func (m *member) start(t testing.TB, flags ...string) error {
 	t.Helper()
 	c, _, err := config.Parse("holdfast", append([]string{"--name=" + m.name, "--data-dir=" + m.dir,
 		"--listen-client-urls=" + m.client, "--advertise-client-urls=" + m.client, "--listen-peer-urls=" + m.peer, "--initial-advertise-peer-urls=" + m.peer,
-		"--initial-cluster=" + m.name + "=" + m.peer, "--block-cache-bytes=4MiB", "--heartbeat-interval=50", "--election-timeout=500"}, flags...), nil, nil)
+		"--initial-cluster=" + m.name + "=" + m.peer, "--block-cache-bytes=4MiB", "--heartbeat-interval=50", "--election-timeout=500", "--bcrypt-cost=4"}, flags...), nil, nil)
 	if err != nil {
 		return err
 	}

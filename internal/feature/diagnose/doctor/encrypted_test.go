@@ -9,6 +9,7 @@ import (
 
 // TestEncryptedDirectory checks that a missing or wrong key is named, and is the only finding.
 func TestEncryptedDirectory(t *testing.T) {
+	t.Parallel()
 	key, wrong := crypt.NewMasterKey(), crypt.NewMasterKey()
 	m := single(t, "--encryption-key="+crypttest.KeyFile(t, key))
 	if err := m.Close(); err != nil {

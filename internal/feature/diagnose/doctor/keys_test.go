@@ -23,6 +23,7 @@ func keyStatusOf(members []*holdfastpb.MemberKeys, lines []*holdfastpb.LineKeys)
 
 // TestKeyConditions changes one fact of a healthy cluster, and expects one finding.
 func TestKeyConditions(t *testing.T) {
+	t.Parallel()
 	type keys = holdfastpb.MemberKeys
 	type line = holdfastpb.LineKeys
 	ids := strings.Fields
@@ -56,6 +57,7 @@ func TestKeyConditions(t *testing.T) {
 
 // TestKeyAdvice checks that no advice about keys loses data, and that its commands can be typed.
 func TestKeyAdvice(t *testing.T) {
+	t.Parallel()
 	type keys = holdfastpb.MemberKeys
 	type line = holdfastpb.LineKeys
 	ids := strings.Fields

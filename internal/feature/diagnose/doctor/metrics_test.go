@@ -25,6 +25,7 @@ f 1 2 3
 `
 
 func TestParseMetrics(t *testing.T) {
+	t.Parallel()
 	all := parseMetrics(someMetrics)
 	if len(all) != 8 {
 		t.Fatalf("%d samples: %+v", len(all), all)
@@ -86,6 +87,7 @@ func FuzzParseEndpoint(f *testing.F) {
 
 // TestArchive checks that each problem of the archive and the audit file is recognized in a member's metrics.
 func TestArchive(t *testing.T) {
+	t.Parallel()
 	now := float64(time.Now().Unix())
 	for text, want := range map[string]string{
 		"holdfast_audit_failing 1": "audit-fails", "holdfast_audit_failing 0": "",
@@ -109,6 +111,7 @@ func TestArchive(t *testing.T) {
 
 // TestFollowFails checks that a cluster that cannot follow its source is reported.
 func TestFollowFails(t *testing.T) {
+	t.Parallel()
 	for text, want := range map[string]string{"holdfast_follow_failing 1\n": "follow-fails", "holdfast_follow_broken 1\n": "follow-broken", "holdfast_follow_failing 0\nholdfast_follow_broken 0\n": ""} {
 		r := &findingList{}
 		(&facts{limits: DefaultLimits()}).checkMetrics(r, &endpointState{metrics: parseMetrics(text)})
@@ -123,6 +126,7 @@ func TestFollowFails(t *testing.T) {
 
 // TestUpgradeUnfinished checks the reminder to raise the machine version.
 func TestUpgradeUnfinished(t *testing.T) {
+	t.Parallel()
 	member := func(version, supported int) *endpointState {
 		return &endpointState{metrics: parseMetrics(fmt.Sprintf("holdfast_machine_version %d\nholdfast_machine_version_supported %d\n", version, supported))}
 	}

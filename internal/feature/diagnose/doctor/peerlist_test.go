@@ -9,6 +9,7 @@ import (
 )
 
 func TestPeerLists(t *testing.T) {
+	t.Parallel()
 	f := &facts{members: []*pb.Member{{ID: 1, Name: "a", PeerURLs: []string{"u1"}}, {ID: 2, Name: "b", PeerURLs: []string{"u2"}}}}
 	check := func(a, b *holdfastpb.MemberDetails) []Finding {
 		r := &findingList{}

@@ -13,6 +13,7 @@ import (
 )
 
 func TestSecretAndClientCertificates(t *testing.T) {
+	t.Parallel()
 	dir, secrets := t.TempDir(), tlsconf.NewSecrets()
 	file := servertest.WriteFile(t, dir, "secret", secrets.Text())
 	m := prepare(t, "one")
@@ -39,6 +40,7 @@ func TestSecretAndClientCertificates(t *testing.T) {
 }
 
 func TestSecretsDiffer(t *testing.T) {
+	t.Parallel()
 	at := func(endpoint, metrics string) *endpointState {
 		return &endpointState{address: address{endpoint: endpoint}, metrics: parseMetrics(metrics), requestsCertificate: true}
 	}

@@ -125,6 +125,7 @@ func pair(t testing.TB, change func(a, b *stub)) (a, b *stub) {
 }
 
 func TestMembersThatDiffer(t *testing.T) {
+	t.Parallel()
 	for id, c := range map[string]struct {
 		change func(a, b *stub)
 		want   func(a, b *stub) string
@@ -217,6 +218,7 @@ func TestMembersThatDiffer(t *testing.T) {
 
 // An HTTP date has whole seconds, so the distance is only approximate.
 func TestClocksByTheDate(t *testing.T) {
+	t.Parallel()
 	a, b := pair(t, func(a, b *stub) { b.ahead = time.Hour + time.Minute })
 	found := examine(t, nil, a.url, b.url)
 	if len(found) != 1 || found[0].Sentence != "The clocks of "+b.url+" and this machine are 1.0 hours apart." {
@@ -226,12 +228,14 @@ func TestClocksByTheDate(t *testing.T) {
 
 // TestFailedChecks checks Y3: whichever request fails, the doctor does not say that nothing is wrong.
 func TestFailedChecks(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long test")
 	}
 	for _, method := range []string{"Maintenance/Status", "Maintenance/HashKV", "Maintenance/Alarm", "Cluster/MemberList",
 		"Auth/AuthStatus", "Auth/Authenticate", "Lease/LeaseLeases", "KV/Range"} {
 		t.Run(method, func(t *testing.T) {
+			t.Parallel()
 			a, b := pair(t, func(a, _ *stub) { a.fails, a.open = "/etcdserverpb."+method, method != "Auth/Authenticate" })
 			found := examine(t, nil, a.url, b.url)
 			if len(found) != 1 || !strings.Contains(found[0].Sentence, "too slow") {

@@ -15,6 +15,7 @@ var rewrite = flag.Bool("rewrite", false, "rewrite files that are made from the 
 
 // TestDocumentIsCurrent checks that the generated page matches the table (Y2).
 func TestDocumentIsCurrent(t *testing.T) {
+	t.Parallel()
 	const path = "../../../../docs/operations/doctor.md"
 	if *rewrite {
 		if err := os.WriteFile(path, []byte(document()), 0o644); err != nil {
@@ -28,6 +29,7 @@ func TestDocumentIsCurrent(t *testing.T) {
 }
 
 func TestTable(t *testing.T) {
+	t.Parallel()
 	name := regexp.MustCompile(`^[a-z]+(-[a-z]+)*$`)
 	seen := map[string]bool{}
 	for _, c := range conditions {
@@ -48,6 +50,7 @@ func TestTable(t *testing.T) {
 
 // TestOrder checks Y4: errors before warnings, and then the order of the table.
 func TestOrder(t *testing.T) {
+	t.Parallel()
 	r := &findingList{}
 	r.add("two-stores", "path", "p", "stores", "a and b", "current", "a")
 	r.add("many-leases", "leases", "3")
@@ -68,6 +71,7 @@ func TestOrder(t *testing.T) {
 
 // TestCommand checks the output of the binary in its formats, and its exit code.
 func TestCommand(t *testing.T) {
+	t.Parallel()
 	s := servertest.Start(t)
 	type answer struct {
 		Findings         []told
@@ -111,6 +115,7 @@ type told struct{ ID, Severity, Sentence, Advice string }
 // TestCommandsInAdvice checks that the commands in an advice can be typed: they have the flags to
 // reach the cluster, and paths are quoted.
 func TestCommandsInAdvice(t *testing.T) {
+	t.Parallel()
 	r := &findingList{connectionFlags: []string{"--endpoints=https://a:2379,https://b:2379", "--cacert=my ca.crt"}}
 	r.add("root-without-password")
 	r.add("quarantined", "endpoint", "https://b:2379")

@@ -104,6 +104,7 @@ func (c model) examine(given modelMember, quick bool) *Summary {
 
 // TestVerdictAgainstModel checks the verdict in clusters with random deaths and partitions.
 func TestVerdictAgainstModel(t *testing.T) {
+	t.Parallel()
 	seen := map[string]int{}
 	for seed := range uint64(3000) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -160,6 +161,7 @@ func TestVerdictAgainstModel(t *testing.T) {
 
 // TestVerdictOfOverview checks the advice and the facts for states of a cluster of three that need no lost member.
 func TestVerdictOfOverview(t *testing.T) {
+	t.Parallel()
 	type overview = holdfastpb.OverviewResponse
 	lose := func(o *overview, i int) { o.Members[i].Status, o.Members[i].Error = nil, "unreachable" }
 	certificate := func(peer bool, left time.Duration, renews bool) func(*overview) {
@@ -217,6 +219,7 @@ func TestVerdictOfOverview(t *testing.T) {
 
 // TestSurvivorsThatCannotBeCompared: the advice for a lost majority names the survivors that it has left out.
 func TestSurvivorsThatCannotBeCompared(t *testing.T) {
+	t.Parallel()
 	const held = "holdfast_quarantined 1\n"
 	type reports = []*holdfastpb.MemberReport
 	for name, x := range map[string]struct {
@@ -239,6 +242,7 @@ func TestSurvivorsThatCannotBeCompared(t *testing.T) {
 
 // TestQuarantineBlocksElection: two of three members run, but elect nobody if the one in quarantine has the longer log.
 func TestQuarantineBlocksElection(t *testing.T) {
+	t.Parallel()
 	for index, blocked := range map[uint64]bool{9: false, 10: false, 11: true} {
 		c := model{{id: 1, running: true, index: 10}, {id: 2, running: true, index: index}, {id: 3}}
 		o := c.overview(c[0])
@@ -257,6 +261,7 @@ func TestQuarantineBlocksElection(t *testing.T) {
 
 // TestWithoutOverview: members of earlier releases have no overview, and are asked through etcd's API.
 func TestWithoutOverview(t *testing.T) {
+	t.Parallel()
 	examine := func(auth *clientv3.AuthConfig, endpoints ...string) *Summary {
 		t.Helper()
 		s, err := Cluster(within(t), Options{Spec: clientv3.ConfigSpec{Endpoints: endpoints, Secure: &clientv3.SecureConfig{InsecureTransport: true}, Auth: auth, DialTimeout: waitTimeout}, Timeout: waitTimeout, Quick: true})

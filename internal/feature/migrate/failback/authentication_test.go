@@ -13,6 +13,7 @@ import (
 // TestAuthentication: a cluster with authentication fails back to an etcd without. The password that closes the etcd meanwhile is
 // not one that everybody knows. An etcd 3.4 keeps it if the command does not know that of the cluster.
 func TestAuthentication(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long test")
 	}
@@ -48,6 +49,7 @@ func TestAuthentication(t *testing.T) {
 
 // TestCommandGivesUp: the command ends with the cause if the etcd refuses it, and advises no flag that it has got.
 func TestCommandGivesUp(t *testing.T) {
+	t.Parallel()
 	s, e := servertest.Start(t), servertest.StartEtcd(t, "--bcrypt-cost=4")
 	for _, args := range []string{"user add root:secret", "user grant-role root root", "auth enable"} {
 		if r := servertest.Run(t, "", append(strings.Fields(args), "--endpoints="+e.Endpoint())...); r.Code != 0 {

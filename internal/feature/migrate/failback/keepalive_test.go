@@ -19,6 +19,7 @@ import (
 // TestRelayModel plays a target, this process and a client on a simulated clock. A lease that the client renews at the
 // target does not end in the cluster, and one that nobody renews does (G7).
 func TestRelayModel(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(5000) {
 		r := rand.New(rand.NewPCG(seed, 7))
 		ttl := time.Duration(2+r.IntN(1<<r.IntN(7))) * time.Second
@@ -62,6 +63,7 @@ func TestRelayModel(t *testing.T) {
 // TestKeepReadyRelaysLeases: with --keep-ready, a lease that a client renews at the etcd outlives a longer one that
 // nobody renews. "follow status" names it.
 func TestKeepReadyRelaysLeases(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it waits for a lease to end")
 	}
@@ -107,6 +109,7 @@ func TestKeepReadyRelaysLeases(t *testing.T) {
 // TestRenewsWhileComparing: a process that finds the etcd closed by an earlier one renews its leases before it compares
 // the keys, which can take longer than a TTL. It outlasts a member that does not know its token yet.
 func TestRenewsWhileComparing(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it waits for a lease to age")
 	}

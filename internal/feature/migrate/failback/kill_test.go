@@ -26,6 +26,7 @@ func TestMain(m *testing.M) { os.Exit(servertest.Main(m)) }
 // next process goes on (G5). Whenever the etcd accepts a write, the cluster follows it (G4). In the end both hold every write, and the etcd
 // has what its clients made as soon as it was open (G6).
 func TestKilled(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long test")
 	}
@@ -35,6 +36,7 @@ func TestKilled(t *testing.T) {
 
 // testKilled gives root the password, unless that is empty. Root gets another one after the cut-over.
 func testKilled(t *testing.T, password string) {
+	t.Parallel()
 	e := servertest.StartEtcd(t, "--bcrypt-cost=4")
 	run := func(endpoint, password string, args ...string) {
 		t.Helper()

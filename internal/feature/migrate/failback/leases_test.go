@@ -10,6 +10,7 @@ import (
 
 // TestReadRenews: the return renews a short lease as soon as it finds it, because the leader leaves it little time.
 func TestReadRenews(t *testing.T) {
+	t.Parallel()
 	const ttl = 30
 	c := servertest.Client(t, servertest.StartEtcd(t).Endpoint())
 	granted, err := c.Grant(servertest.Within(t), ttl)

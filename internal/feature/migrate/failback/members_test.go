@@ -15,6 +15,7 @@ import (
 // TestSeveralMembers: an etcd of three members gets the keys back although one of them is killed meanwhile and comes again. Clients
 // write all the time, and everything that was acknowledged is there in the end.
 func TestSeveralMembers(t *testing.T) {
+	t.Parallel()
 	members := servertest.StartEtcds(t, 3, "--bcrypt-cost=4")
 	var urls []string
 	for _, e := range members {

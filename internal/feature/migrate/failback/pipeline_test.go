@@ -18,6 +18,7 @@ import (
 // TestTogetherModel: requests for several revisions may arrive in any order. Each of them changes nothing unless the target is at the
 // revision before, and then it makes its revision (G1).
 func TestTogetherModel(t *testing.T) {
+	t.Parallel()
 	sent := 0
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -72,6 +73,7 @@ func TestTogetherModel(t *testing.T) {
 // TestWindowLimitsWaste: however often requests overtake each other, a revision costs the target at most two. Without
 // overtaking, the window opens fully.
 func TestWindowLimitsWaste(t *testing.T) {
+	t.Parallel()
 	for _, percent := range []int{0, 1, 10, 50, 100} {
 		r := rand.New(rand.NewPCG(1, uint64(percent)))
 		var w window

@@ -15,6 +15,7 @@ import (
 // TestRefusals: an etcd that does not hold an earlier state of the cluster is left as it is (G3), and one that somebody else writes to is
 // given up. The cluster accepts writes all the time. A process that keeps an etcd ready ends when another one has finished the failback.
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	s, e := servertest.Start(t), servertest.StartEtcd(t, "--bcrypt-cost=4")
 	cluster := servertest.Client(t, s.Endpoint())
 	put := func(c *clientv3.Client, key string) {

@@ -13,6 +13,7 @@ import (
 // TestLimit: every value that the etcd takes from root in a put is repeated there. For a larger one, the error says which limit the etcd
 // needs. The status tells when a compaction has closed the way back.
 func TestLimit(t *testing.T) {
+	t.Parallel()
 	const limit, key = 8192, "/registry/configmaps/some-namespace/some-large-object"
 	e := servertest.StartEtcd(t, "--bcrypt-cost=4", fmt.Sprint("--max-request-bytes=", limit))
 	s := servertest.Start(t, "--follow="+e.Endpoint())
@@ -58,6 +59,7 @@ func TestLimit(t *testing.T) {
 // TestFullEtcd: the return says what to do about an etcd that is full, and leaves it to the leader, which keeps its
 // leases alive. It clears the alarm itself when there is room again.
 func TestFullEtcd(t *testing.T) {
+	t.Parallel()
 	e := servertest.StartEtcd(t, "--bcrypt-cost=4", "--quota-backend-bytes=1000000")
 	source := servertest.Client(t, e.Endpoint())
 	servertest.WaitFor(t, "the etcd to be full", func() bool {
@@ -91,6 +93,7 @@ func TestFullEtcd(t *testing.T) {
 
 // TestWrittenSource: the status calls the way back closed when the source has accepted a write after the cut-over.
 func TestWrittenSource(t *testing.T) {
+	t.Parallel()
 	e := servertest.StartEtcd(t)
 	s := servertest.Start(t, "--follow="+e.Endpoint())
 	if r := servertest.Run(t, "", "follow", "cutover", "--force", "--max-hold=20s", "--endpoints="+s.Endpoint()); r.Code != 0 {
