@@ -2,21 +2,20 @@ package kube
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"go.etcd.io/etcd/client/v3/kubernetes"
 	"go.etcd.io/etcd/server/v3/embed"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // etcdCommand turns the test binary into an etcd server. Its arguments are the data directory, the
@@ -61,8 +60,7 @@ type server struct {
 	command  []string
 	endpoint string
 	log      string
-	process  *exec.Cmd
-	ended    chan struct{}
+	process  *launch.Process
 }
 
 // startServer starts Holdfast, or etcd if KUBE_PEER=etcd.
@@ -81,29 +79,29 @@ func startEtcd(t *testing.T) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return launch(t, func(data, client, peer string) []string { return []string{self, etcdCommand, data, client, peer} })
+	return startCommand(t, func(data, client, peer string) []string { return []string{self, etcdCommand, data, client, peer} })
 }
 
 // startHoldfast starts a binary of Holdfast with additional flags.
 func startHoldfast(t *testing.T, binary string, flags ...string) *server {
 	t.Helper()
-	return launch(t, func(data, client, peer string) []string {
+	return startCommand(t, func(data, client, peer string) []string {
 		return append([]string{binary, "serve", "--data-dir", data, "--log-format", "json",
 			"--listen-client-urls", client, "--advertise-client-urls", client,
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=" + peer}, flags...)
 	})
 }
 
-// launch starts a server with the command for a data directory, a client URL and a peer URL.
-func launch(t *testing.T, command func(data, client, peer string) []string) *server {
+// startCommand starts a server with the command for a data directory, a client URL and a peer URL.
+func startCommand(t *testing.T, command func(data, client, peer string) []string) *server {
 	t.Helper()
 	dir := t.TempDir()
-	client, peer := "http://"+freeAddress(t), "http://"+freeAddress(t)
+	client, peer := "http://"+must(launch.FreeAddress()), "http://"+must(launch.FreeAddress())
 	s := &server{t: t, endpoint: client, log: filepath.Join(dir, "log")}
 	s.command = command(filepath.Join(dir, "data"), client, peer)
 	s.start()
 	t.Cleanup(func() {
-		s.end(syscall.SIGKILL)
+		s.process.Close()
 		if t.Failed() {
 			log, _ := os.ReadFile(s.log)
 			t.Logf("the server's log ends with:\n%s", log[max(0, len(log)-4096):])
@@ -112,21 +110,12 @@ func launch(t *testing.T, command func(data, client, peer string) []string) *ser
 	return s
 }
 
-// holdfast returns the path of Holdfast: HOLDFAST_BINARY, or what it builds from the surrounding module.
+// holdfast returns the path of the holdfast binary.
 func holdfast(t *testing.T) string {
 	t.Helper()
-	if path := os.Getenv("HOLDFAST_BINARY"); path != "" {
-		path, err := filepath.Abs(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	path := filepath.Join(t.TempDir(), "holdfast")
-	build := exec.Command("go", "build", "-o", path, "./cmd/holdfast")
-	build.Dir = "../.."
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build holdfast: %v\n%s", err, out)
+	path, err := launch.Binary()
+	if err != nil {
+		t.Fatal(err)
 	}
 	return path
 }
@@ -134,58 +123,35 @@ func holdfast(t *testing.T) string {
 // start starts the process and waits until it answers.
 func (s *server) start() {
 	s.t.Helper()
-	log, err := os.OpenFile(s.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
+	var err error
+	if s.process, err = launch.StartLogged(exec.Command(s.command[0], s.command[1:]...), s.log); err != nil {
 		s.t.Fatal(err)
 	}
-	defer log.Close()
-	s.process = exec.Command(s.command[0], s.command[1:]...)
-	s.process.Env = slices.DeleteFunc(os.Environ(), func(v string) bool {
-		return strings.HasPrefix(v, "HOLDFAST_") || strings.HasPrefix(v, "ETCD_")
-	})
-	s.process.Stdout, s.process.Stderr = log, log
-	s.process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := s.process.Start(); err != nil {
-		s.t.Fatal(err)
-	}
-	s.ended = make(chan struct{})
-	go func(process *exec.Cmd, ended chan struct{}) {
-		process.Wait()
-		close(ended)
-	}(s.process, s.ended)
 	client, err := dial(s.endpoint)
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	defer client.Close()
-	for deadline := time.Now().Add(30 * time.Second); ; {
+	for deadline := time.Now().Add(time.Minute); ; {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		_, err := client.Kubernetes.Get(ctx, "/registry/health", kubernetes.GetOptions{})
 		cancel()
 		if err == nil {
 			return
 		}
-		select {
-		case <-s.ended:
+		if !s.process.Running() {
 			s.t.Fatalf("the server ended while starting: %v", err)
-		case <-time.After(20 * time.Millisecond):
 		}
+		time.Sleep(20 * time.Millisecond)
 		if time.Now().After(deadline) {
 			s.t.Fatalf("the server does not answer: %v", err)
 		}
 	}
 }
 
-func (s *server) end(signal syscall.Signal) {
-	if err := s.process.Process.Signal(signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		s.t.Error(err)
-	}
-	<-s.ended
-}
-
 // kill kills the server and starts it again.
 func (s *server) kill() {
 	s.t.Helper()
-	s.end(syscall.SIGKILL)
+	s.process.Kill()
 	s.start()
 }

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	diff "github.com/google/go-cmp/cmp"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // encryption makes kube-apiserver encrypt one resource.
@@ -38,7 +40,7 @@ func startKubeAPIServer(t *testing.T, endpoint string) (kubectl func(args ...str
 			t.Skipf("it needs %s, which scripts/kubernetes.sh installs, and is not short", program)
 		}
 	}
-	dir, address := t.TempDir(), freeAddress(t)
+	dir, address := t.TempDir(), must(launch.FreeAddress())
 	key := must(x509.MarshalECPrivateKey(must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))))
 	if err := errors.Join(
 		os.WriteFile(dir+"/accounts.key", pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: key}), 0o600),
@@ -48,20 +50,12 @@ func startKubeAPIServer(t *testing.T, endpoint string) (kubectl func(args ...str
 		t.Fatal(err)
 	}
 	_, port, _ := net.SplitHostPort(address)
-	log := must(os.Create(dir + "/log"))
-	defer log.Close()
 	server := exec.Command("kube-apiserver", "--etcd-servers="+endpoint, "--cert-dir=.", "--token-auth-file=tokens",
 		"--bind-address=127.0.0.1", "--secure-port="+port, "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none",
 		"--service-cluster-ip-range=10.1.0.0/16", "--disable-admission-plugins=ServiceAccount", "--encryption-provider-config=encryption",
 		"--authorization-mode=RBAC", "--service-account-issuer=test", "--service-account-key-file=accounts.key", "--service-account-signing-key-file=accounts.key")
-	server.Dir, server.Stdout, server.Stderr = dir, log, log
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = server.Process.Kill()
-		_ = server.Wait()
-	})
+	server.Dir = dir
+	t.Cleanup(must(launch.StartLogged(server, dir+"/log")).Kill)
 	kubectl = func(args ...string) ([]byte, error) {
 		c := exec.Command("kubectl", append([]string{"--kubeconfig=" + os.DevNull, "--cache-dir=" + dir + "/cache", "--server=https://" + address,
 			"--certificate-authority=" + dir + "/apiserver.crt", "--token=test"}, args...)...)

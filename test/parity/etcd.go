@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc"
 
 	"go.etcd.io/etcd/server/v3/embed"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // Etcd is an embedded etcd. Its answers are correct by definition.
@@ -28,10 +30,10 @@ type Etcd struct {
 func StartEtcd(name, dir string, settings Settings, dialOptions ...grpc.DialOption) (*Etcd, error) {
 	e := &Etcd{name: name, dir: dir, settings: settings, dialOptions: dialOptions}
 	var err error
-	if e.client, err = freeAddress(); err != nil {
+	if e.client, err = launch.FreeAddress(); err != nil {
 		return nil, err
 	}
-	if e.peer, err = freeAddress(); err != nil {
+	if e.peer, err = launch.FreeAddress(); err != nil {
 		return nil, err
 	}
 	return e, e.start()

@@ -13,6 +13,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // TestEtcds checks the way to each version of etcd and back. The tools of that version must save,
@@ -20,7 +22,7 @@ import (
 // server is killed while its latest writes are only in its log, and Holdfast imports its directory.
 // ETCDS has the versions, separated by spaces.
 func TestEtcds(t *testing.T) {
-	binary, err := Binary(t.TempDir())
+	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +66,7 @@ func restoreIn(t *testing.T, p programs, binary string, h *Holdfast) *process {
 	if theirs := p.run(t, p.tools, "snapshot", "status", file); hashAndRevision(theirs) != hashAndRevision(string(ours)) {
 		t.Errorf("its status is %s, and by holdfast %s", theirs, ours)
 	}
-	peer, err := freeAddress()
+	peer, err := launch.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +77,7 @@ func restoreIn(t *testing.T, p programs, binary string, h *Holdfast) *process {
 // importKilled imports the directory of a killed etcd, starts that again, and compares the two.
 func importKilled(t *testing.T, binary string, e *process) {
 	t.Helper()
-	peer, err := freeAddress()
+	peer, err := launch.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
 	}

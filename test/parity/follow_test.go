@@ -12,12 +12,14 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"holdfast/internal/testkit/launch"
 )
 
-// TestEtcdsFollow has Holdfast follow each version of etcd through a history with everything in it, and take over from it. Both have the same hash,
+// TestEtcdsFollowIntegration has Holdfast follow each version of etcd through a history with everything in it, and take over from it. Both have the same hash,
 // and etcd accepts nothing afterwards, unless the cut-over failed. ETCDS names the versions, with blanks between them.
-func TestEtcdsFollow(t *testing.T) {
-	binary, err := Binary(t.TempDir())
+func TestEtcdsFollowIntegration(t *testing.T) {
+	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,7 +27,7 @@ func TestEtcdsFollow(t *testing.T) {
 		t.Run(version, func(t *testing.T) {
 			var addresses [3]string
 			for i := range addresses {
-				if addresses[i], err = freeAddress(); err != nil {
+				if addresses[i], err = launch.FreeAddress(); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -77,7 +79,8 @@ func TestEtcdsFollow(t *testing.T) {
 			if _, err := maintenance.Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, Alarm: pb.AlarmType_CORRUPT, MemberID: alarms.Alarms[0].MemberID}); err != nil {
 				t.Fatal(err)
 			}
-			for deadline := time.Now().Add(time.Minute); accepts(); <-time.After(20 * time.Millisecond) {
+			for deadline := time.Now().Add(time.Minute); accepts(); {
+				time.Sleep(20 * time.Millisecond)
 				if time.Now().After(deadline) {
 					t.Fatal("etcd goes on accepting writes")
 				}
@@ -110,7 +113,7 @@ func catchUp(t *testing.T, source, follower *grpc.ClientConn) {
 		}
 		return state{r.Header.Revision, len(users.Users), len(leases.Leases)}
 	}
-	for deadline := time.Now().Add(time.Minute); ; <-time.After(50 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; {
 		want, got := ask(source), ask(follower)
 		if got == want {
 			return
@@ -118,5 +121,6 @@ func catchUp(t *testing.T, source, follower *grpc.ClientConn) {
 		if time.Now().After(deadline) {
 			t.Fatalf("the follower has %+v, the source %+v", got, want)
 		}
+		time.Sleep(50 * time.Millisecond)
 	}
 }

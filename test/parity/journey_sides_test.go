@@ -19,7 +19,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -29,6 +28,8 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // This file has the processes of a journey, and its clients.
@@ -57,46 +58,20 @@ func TestMain(m *testing.M) {
 
 // A child is a process whose output goes to a file.
 type child struct {
-	cmd   *exec.Cmd
-	log   string
-	ended chan struct{}
-	err   error // read after ended
+	*launch.Process
+	log string
 }
 
 func spawn(t *testing.T, log string, line ...string) *child {
 	t.Helper()
-	file, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	cmd := exec.Command(line[0], line[1:]...)
+	cmd.Env = append(launch.Environment(), asEtcd+"=1")
+	p, err := launch.StartLogged(cmd, log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer file.Close()
-	c := &child{cmd: exec.Command(line[0], line[1:]...), log: log, ended: make(chan struct{})}
-	c.cmd.Env = append(withoutSettings(os.Environ()), asEtcd+"=1")
-	c.cmd.Stdout, c.cmd.Stderr = file, file
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := c.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		c.err = c.cmd.Wait()
-		close(c.ended)
-	}()
-	t.Cleanup(c.kill)
-	return c
-}
-
-func (c *child) kill() {
-	_ = c.cmd.Process.Kill()
-	<-c.ended
-}
-
-func (c *child) running() bool {
-	select {
-	case <-c.ended:
-		return false
-	default:
-		return true
-	}
+	t.Cleanup(p.Close)
+	return &child{p, log}
 }
 
 func (c *child) said() string {
@@ -132,7 +107,7 @@ func (j *journey) newSide(name string) *side {
 		m := &member{dir: filepath.Join(j.dir, fmt.Sprint(name, i))}
 		for _, address := range []*string{&m.client, &m.peer} {
 			var err error
-			*address, err = freeAddress()
+			*address, err = launch.FreeAddress()
 			j.check(err)
 		}
 		s.members = append(s.members, m)
@@ -215,7 +190,7 @@ func (j *journey) newHoldfast() *side {
 // start starts the members that do not run.
 func (s *side) start() {
 	for _, m := range s.members {
-		if m.child == nil || !m.running() {
+		if m.child == nil || !m.Running() {
 			m.child = spawn(s.t, m.dir+".log", m.line...)
 		}
 	}
@@ -223,7 +198,7 @@ func (s *side) start() {
 
 func (s *side) kill() {
 	for _, m := range s.members {
-		m.kill()
+		m.Kill()
 	}
 }
 
@@ -233,8 +208,8 @@ func (s *side) await() (leader *member) {
 	s.eventually("the members of "+s.name+" have a leader", func() (problem string) {
 		leader = nil
 		for _, m := range s.members {
-			if !m.running() {
-				s.t.Fatalf("%s has ended: %v\n%s", filepath.Base(m.dir), m.err, ending(m.said()))
+			if !m.Running() {
+				s.t.Fatalf("%s has ended: %v\n%s", filepath.Base(m.dir), m.Wait(), ending(m.said()))
 			}
 			a := s.callAt(m, "root", Operation{Method: "etcdserverpb.Maintenance.Status", Request: &pb.StatusRequest{}})
 			if len(a.Messages) == 0 {

@@ -19,6 +19,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // A law is a promise that every journey checks.
@@ -55,7 +57,7 @@ type route struct {
 	restored bool   // the etcd is restored from a backup before it is lost
 }
 
-// sample are the routes of "make test".
+// sample are the routes of "make integration".
 var sample = []route{
 	{linkedVersion, withoutRoleRoot, 1, "command", true, false},
 	{debianVersion, certificates, 1, "etcd", true, true},
@@ -75,14 +77,14 @@ func allRoutes(versions []string) (all []route) {
 	return all
 }
 
-// TestEtcdsJourney follows an etcd, takes over, goes back, does both again, and then loses the etcd. Between the steps clients send random
+// TestEtcdsJourneyIntegration follows an etcd, takes over, goes back, does both again, and then loses the etcd. Between the steps clients send random
 // operations, and during the steps they write to both sides while somebody is killed. The constants of type law say what must hold.
 // If ETCDS names versions, it takes all routes for them, and otherwise a sample. PARITY_SEED repeats the operations of a journey.
-func TestEtcdsJourney(t *testing.T) {
+func TestEtcdsJourneyIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it takes a minute")
 	}
-	binary, err := Binary(t.TempDir())
+	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,8 +160,8 @@ func (j *journey) travel() {
 	j.work("work at Holdfast, which keeps the etcd ready")
 	j.compactBehind(keepReady)
 	j.goBack("the second return")
-	if j.wait(keepReady); keepReady.err != nil {
-		j.broke(toldTruly, "--keep-ready ends with %v:\n%s", keepReady.err, keepReady.said())
+	if j.wait(keepReady); keepReady.Wait() != nil {
+		j.broke(toldTruly, "--keep-ready ends with %v:\n%s", keepReady.Wait(), keepReady.said())
 	}
 	if j.restored {
 		j.restoreEtcd()
@@ -200,7 +202,7 @@ func (j *journey) eventually(what string, problem func() string) {
 		if time.Now().After(deadline) {
 			j.t.Fatalf("%s: waited in vain until %s:\n%s", j.step, what, p)
 		}
-		<-time.After(pause)
+		time.Sleep(pause)
 	}
 }
 
@@ -235,9 +237,9 @@ func (j *journey) command(args ...string) *child {
 func (j *journey) wait(c *child) string {
 	j.t.Helper()
 	select {
-	case <-c.ended:
+	case <-c.Done():
 	case <-time.After(waitTimeout):
-		j.t.Fatalf("%s: broken law %q: %q does not end:\n%.1500s", j.step, recovers, c.cmd.Args[1:3], c.said())
+		j.t.Fatalf("%s: broken law %q: %q does not end:\n%.1500s", j.step, recovers, c.Cmd.Args[1:3], c.said())
 	}
 	return c.said()
 }
@@ -259,7 +261,7 @@ func (j *journey) repeats(done func() bool, args ...string) (said string) {
 			return ""
 		}
 		c := j.command(args...)
-		if said = j.wait(c); c.err == nil {
+		if said = j.wait(c); c.Wait() == nil {
 			return said
 		}
 		if testing.Verbose() {
@@ -294,20 +296,20 @@ func (j *journey) interrupt(start func() *child, marks ...string) {
 	}
 	before := count()
 	c := start()
-	for deadline := time.Now().Add(waitTimeout); c.running() && count() == before && !strings.Contains(c.said(), mark) && time.Now().Before(deadline); {
-		<-time.After(2 * time.Millisecond)
+	for deadline := time.Now().Add(waitTimeout); c.Running() && count() == before && !strings.Contains(c.said(), mark) && time.Now().Before(deadline); {
+		time.Sleep(2 * time.Millisecond)
 	}
 	<-time.After(delay)
 	if s == nil {
-		c.kill()
+		c.Kill()
 	} else {
 		for _, m := range victims {
-			m.kill()
+			m.Kill()
 		}
 		s.start()
 	}
 	if said := j.wait(c); testing.Verbose() {
-		j.t.Logf("killed %s (%d members) %v after %q; the command: %v, %s", j.victim, len(victims), delay, mark, c.err, ending(said))
+		j.t.Logf("killed %s (%d members) %v after %q; the command: %v, %s", j.victim, len(victims), delay, mark, c.Wait(), ending(said))
 	}
 	j.etcd.await()
 }
@@ -317,12 +319,12 @@ func (j *journey) follow() {
 	j.t.Helper()
 	j.holdfast.start()
 	if s := map[string]*side{"etcd": j.etcd, "holdfast": j.holdfast, "command": j.holdfast}[j.victim]; s != nil {
-		copying := func(m *member) bool { return strings.Contains(m.said(), "copying the source") || !m.running() }
+		copying := func(m *member) bool { return strings.Contains(m.said(), "copying the source") || !m.Running() }
 		for deadline := time.Now().Add(waitTimeout); !slices.ContainsFunc(j.holdfast.members, copying) && time.Now().Before(deadline); {
-			<-time.After(2 * time.Millisecond)
+			time.Sleep(2 * time.Millisecond)
 		}
 		<-time.After(time.Duration(j.random.Int64N(int64(100 * time.Millisecond))))
-		pick(j.random, s.members...).kill()
+		pick(j.random, s.members...).Kill()
 		j.etcd.start()
 		j.etcd.await()
 	}
@@ -348,7 +350,7 @@ func (j *journey) cutOver(step string) {
 		tookOver := func() bool {
 			c := j.command("follow", "status", "--write-out=json")
 			said := j.wait(c)
-			return c.err == nil && (strings.Contains(said, `"took over"`) || strings.Contains(said, `"alone"`))
+			return c.Wait() == nil && (strings.Contains(said, `"took over"`) || strings.Contains(said, `"alone"`))
 		}
 		if said := j.repeats(tookOver, line...); said != "" && !strings.Contains(said, "follow return") {
 			j.broke(toldTruly, "the cut-over does not say how the way back stays open:\n%s", said)
@@ -395,19 +397,19 @@ func (j *journey) compactBehind(keepReady *child) {
 	ready := regexp.MustCompile(`keeps the etcd \w+ ready, at revision (\d+)`)
 	j.eventually("the status says that the etcd is ready", func() string {
 		said := j.wait(j.command("follow", "status"))
-		if m := ready.FindStringSubmatch(said); !keepReady.running() || m != nil && orPanic(strconv.ParseInt(m[1], 10, 64)) >= revision {
+		if m := ready.FindStringSubmatch(said); !keepReady.Running() || m != nil && orPanic(strconv.ParseInt(m[1], 10, 64)) >= revision {
 			return ""
 		}
 		return said + keepReady.said()
 	})
-	if !keepReady.running() {
-		j.broke(recovers, "--keep-ready has ended with %v:\n%s", keepReady.err, keepReady.said())
+	if !keepReady.Running() {
+		j.broke(recovers, "--keep-ready has ended with %v:\n%s", keepReady.Wait(), keepReady.said())
 		return
 	}
 	j.holdfast.must(compact(revision))
 	j.etcdRefuses()
 	if chance(j.random, 2) {
-		j.check(keepReady.cmd.Process.Signal(syscall.SIGINT))
+		j.check(keepReady.Signal(syscall.SIGINT))
 		j.wait(keepReady)
 	}
 }
@@ -449,7 +451,7 @@ func (j *journey) restoreEtcd() {
 		return said
 	})
 	c := j.command("follow", "cutover", "--max-hold=10s")
-	if j.wait(c); c.err == nil {
+	if j.wait(c); c.Wait() == nil {
 		j.t.Fatalf("%s: broken law %q: the cut-over takes a mix of two histories:\n%s", j.step, nothingLost, j.etcd.read().differences(j.holdfast.read()))
 	}
 	j.says("can no longer follow", "follow", "status")

@@ -20,26 +20,21 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // keeping is a process of "follow keep-etcd".
 type keeping struct {
 	binary, file, cluster, metrics string
-	cmd                            *exec.Cmd
+	running                        *launch.Process
 }
 
 func (k *keeping) start(t *testing.T) {
 	t.Helper()
-	k.cmd = exec.Command(k.binary, "follow", "keep-etcd", "--endpoints", k.cluster, "--file", k.file, "--metrics-addr", k.metrics)
-	k.cmd.Env = withoutSettings(os.Environ())
-	log, err := os.OpenFile(k.file+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	k.cmd.Stdout, k.cmd.Stderr = log, log
-	k.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := k.cmd.Start(); err != nil {
+	cmd := exec.Command(k.binary, "follow", "keep-etcd", "--endpoints", k.cluster, "--file", k.file, "--metrics-addr", k.metrics)
+	var err error
+	if k.running, err = launch.StartLogged(cmd, k.file+".log"); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -47,8 +42,7 @@ func (k *keeping) start(t *testing.T) {
 // end ends the process with a signal. After SIGTERM it must exit with 0.
 func (k *keeping) end(t *testing.T, signal syscall.Signal) {
 	t.Helper()
-	_ = k.cmd.Process.Signal(signal)
-	if err := k.cmd.Wait(); err != nil && signal == syscall.SIGTERM {
+	if err := k.running.End(signal); err != nil {
 		t.Fatalf("keep-etcd ended with %v\n%s", err, tail(k.file+".log"))
 	}
 }
@@ -57,7 +51,8 @@ func (k *keeping) end(t *testing.T, signal syscall.Signal) {
 func (k *keeping) await(t *testing.T, revision int64) {
 	t.Helper()
 	said := ""
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-time.After(20 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
+		time.Sleep(20 * time.Millisecond)
 		answer, err := http.Get("http://" + k.metrics + "/metrics")
 		if err != nil {
 			continue
@@ -78,7 +73,7 @@ func (k *keeping) await(t *testing.T, revision int64) {
 // restored starts an etcd from the file as it is now.
 func (k *keeping) restored(t *testing.T, p programs, flags ...string) *process {
 	t.Helper()
-	peer, err := freeAddress()
+	peer, err := launch.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,10 +125,10 @@ func changeSome(ctx context.Context, conn *grpc.ClientConn, r *rand.Rand) error 
 	return err
 }
 
-// TestEtcdsKeep: whenever an etcd is restored from the file that keep-etcd keeps, it has the hash that Holdfast has at that revision, and in
+// TestEtcdsKeepIntegration: whenever an etcd is restored from the file that keep-etcd keeps, it has the hash that Holdfast has at that revision, and in
 // the end the same leases, users and passwords. The command is killed, stopped, and away for longer than the history.
-func TestEtcdsKeep(t *testing.T) {
-	binary, err := Binary(t.TempDir())
+func TestEtcdsKeepIntegration(t *testing.T) {
+	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +141,7 @@ func TestEtcdsKeep(t *testing.T) {
 			}
 			defer h.Close()
 			makeHistory(t, h.conn, 12)
-			metrics, err := freeAddress()
+			metrics, err := launch.FreeAddress()
 			if err != nil {
 				t.Fatal(err)
 			}

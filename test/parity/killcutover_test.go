@@ -18,6 +18,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // counter is a client that counts its own key up by compare-and-swap. It knows what the value must be, because nobody else writes it.
@@ -39,6 +41,7 @@ func (c *counter) run(ctx context.Context, t *testing.T, members []string) {
 		defer conn.Close()
 		conns = append(conns, conn)
 	}
+	pace := time.Tick(5 * time.Millisecond)
 	for i := 0; ctx.Err() == nil; {
 		err := c.step(ctx, pb.NewKVClient(conns[i%len(conns)]))
 		if wrong, ok := err.(wrongCount); ok { //nolint:errorlint // step returns it as it is
@@ -47,7 +50,7 @@ func (c *counter) run(ctx context.Context, t *testing.T, members []string) {
 		}
 		if err != nil {
 			i++
-			<-time.After(5 * time.Millisecond)
+			<-pace
 		}
 	}
 }
@@ -119,7 +122,7 @@ func startPair(t *testing.T, binary string, p programs) *pair {
 	}
 	address := func() string {
 		t.Helper()
-		a, err := freeAddress()
+		a, err := launch.FreeAddress()
 		must(err)
 		return a
 	}
@@ -146,7 +149,8 @@ func startPair(t *testing.T, binary string, p programs) *pair {
 		h.flags = []string{"--name", fmt.Sprint("h", i), "--initial-cluster", strings.Join(initial, ","), "--follow", strings.Join(sources, ","), "--strict-reconfig-check=false"}
 		if i > 0 {
 			h.flags = append(h.flags, "--initial-cluster-state=existing")
-			for deadline := time.Now().Add(time.Minute); ; <-time.After(50 * time.Millisecond) {
+			for deadline := time.Now().Add(time.Minute); ; {
+				time.Sleep(50 * time.Millisecond)
 				_, err := pb.NewClusterClient(s.members[0].conn).MemberAdd(t.Context(), &pb.MemberAddRequest{PeerURLs: []string{"http://" + h.peer}})
 				if err == nil {
 					break
@@ -180,7 +184,8 @@ func (s *pair) counting(t *testing.T, when string) {
 	t.Helper()
 	for _, c := range s.counters {
 		want := c.value.Load() + 5
-		for deadline := time.Now().Add(time.Minute); c.value.Load() < want; <-time.After(5 * time.Millisecond) {
+		for deadline := time.Now().Add(time.Minute); c.value.Load() < want; {
+			time.Sleep(5 * time.Millisecond)
 			if time.Now().After(deadline) || t.Failed() {
 				t.Fatalf("%s: %s stays at %d\n%s", when, c.key, c.value.Load(), s.ask("follow", "status"))
 			}
@@ -195,7 +200,7 @@ func (s *pair) command(args ...string) *exec.Cmd {
 		endpoints = append(endpoints, h.client)
 	}
 	cmd := exec.Command(s.binary, append(args, "--endpoints", strings.Join(endpoints, ","))...)
-	cmd.Env = withoutSettings(os.Environ())
+	cmd.Env = launch.Environment()
 	return cmd
 }
 
@@ -272,7 +277,7 @@ func (s *pair) killDuring(t *testing.T, victim string, after time.Duration) {
 		t.Fatal(err)
 	}
 	for deadline := time.Now().Add(10 * time.Second); s.begun() == before && time.Now().Before(deadline); {
-		<-time.After(time.Millisecond)
+		time.Sleep(time.Millisecond)
 	}
 	<-time.After(after)
 	kill()
@@ -285,11 +290,11 @@ func (s *pair) killDuring(t *testing.T, victim string, after time.Duration) {
 	t.Logf("%s was killed after %v; the command: %v; %s", victim, after, err, s.ask("follow", "status"))
 }
 
-// TestEtcdsKilled kills one of the source, all of it, the leader of the follower, or the command at a random moment of a cut-over. No
+// TestEtcdsKilledIntegration kills one of the source, all of it, the leader of the follower, or the command at a random moment of a cut-over. No
 // increment of a client is lost or made twice, and the cut-over is either undone, or can be finished. ETCDS names the versions,
 // and CUTOVER_KILLS how many are killed for each.
-func TestEtcdsKilled(t *testing.T) {
-	binary, err := Binary(t.TempDir())
+func TestEtcdsKilledIntegration(t *testing.T) {
+	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}

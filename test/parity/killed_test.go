@@ -9,13 +9,15 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/metadata"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // TestImportKilled checks that an import of a killed etcd has the same data as that etcd after a
 // restart: all acknowledged writes, and none that it has refused. The test copies the directory of
 // a running etcd, which has the same content as after a kill.
 func TestImportKilled(t *testing.T) {
-	binary, err := Binary(t.TempDir())
+	binary, err := launch.Binary()
 	must := func(_ any, err error) {
 		t.Helper()
 		if err != nil {
@@ -55,7 +57,7 @@ func TestImportKilled(t *testing.T) {
 	must(nil, os.CopyFS(left, os.DirFS(e.dir)))
 	must(nil, os.WriteFile(filepath.Join(left, backend), old, 0o600))
 
-	peer, err := freeAddress()
+	peer, err := launch.FreeAddress()
 	must(nil, err)
 	data := filepath.Join(t.TempDir(), "imported")
 	t.Log(importInto(t, binary, left, data, peer))

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // TestParity checks that Holdfast gives the same answers as etcd, first for the corners and then
@@ -51,8 +53,8 @@ func TestParity(t *testing.T) {
 	}
 }
 
-// TestEtcdAgreesWithItself checks that the comparison of two etcd servers finds no differences.
-func TestEtcdAgreesWithItself(t *testing.T) {
+// TestEtcdAgreesWithItselfIntegration checks that the comparison of two etcd servers finds no differences.
+func TestEtcdAgreesWithItselfIntegration(t *testing.T) {
 	dir := t.TempDir()
 	run := &Run{Seed: 7, Operations: 800, RestartEvery: 300, Left: startEtcd(t, "left", dir, DefaultSettings), Right: startEtcd(t, "right", dir, DefaultSettings)}
 	execute(t, run)
@@ -61,9 +63,9 @@ func TestEtcdAgreesWithItself(t *testing.T) {
 	}
 }
 
-// TestRunFollowsItsSeed checks P3: the same seed leads to the same requests with other systems, and
+// TestRunFollowsItsSeedIntegration checks P3: the same seed leads to the same requests with other systems, and
 // another seed leads to others.
-func TestRunFollowsItsSeed(t *testing.T) {
+func TestRunFollowsItsSeedIntegration(t *testing.T) {
 	dir := t.TempDir()
 	requests := func(name string, seed uint64) []string {
 		run := &Run{Seed: seed, Operations: 300, RestartEvery: 200, Services: drawnOnly(),
@@ -108,8 +110,8 @@ func TestLeasesEnd(t *testing.T) {
 	execute(t, run)
 }
 
-// TestShrink checks that Shrink finds the two operations among many that cause a failure.
-func TestShrink(t *testing.T) {
+// TestShrinkIntegration checks that Shrink finds the two operations among many that cause a failure.
+func TestShrinkIntegration(t *testing.T) {
 	plant := &planter{}
 	// Alter every answer with k2 as the previous key, which only the second of two puts has.
 	plant.arm(putMethod, func(reply proto.Message) error {
@@ -150,7 +152,7 @@ func TestShrink(t *testing.T) {
 
 // shrink logs the smallest list of operations it can find for which etcd and Holdfast differ.
 func shrink(t *testing.T, operations []Operation) {
-	binary, err := Binary(t.TempDir())
+	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,7 +213,7 @@ func startEtcd(t *testing.T, name, dir string, settings Settings) *Etcd {
 
 func startHoldfast(t *testing.T, dir string, settings Settings) *Holdfast {
 	t.Helper()
-	binary, err := Binary(dir)
+	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -74,10 +74,10 @@ func TestEveryFieldCounts(t *testing.T) {
 	}
 }
 
-// TestPlantedDifferenceIsCaught alters the answers of one side. The run must fail and name the
+// TestPlantedDifferenceIsCaughtIntegration alters the answers of one side. The run must fail and name the
 // operation. The alterations are one field of each kind in the real answer, an error instead of an
 // answer, an answer instead of an error, and another code or text of an error.
-func TestPlantedDifferenceIsCaught(t *testing.T) {
+func TestPlantedDifferenceIsCaughtIntegration(t *testing.T) {
 	dir := t.TempDir()
 	plant := &planter{}
 	left := startEtcd(t, "left", dir, DefaultSettings)

@@ -11,10 +11,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// TestPlantedWatchIsCaught alters, drops or repeats responses of Watch on one side. The run must
+// TestPlantedWatchIsCaughtIntegration alters, drops or repeats responses of Watch on one side. The run must
 // fail each time. The responses are answers to create, cancel and progress requests, the end of a
 // watch with a compacted revision, and events, live and from the history.
-func TestPlantedWatchIsCaught(t *testing.T) {
+func TestPlantedWatchIsCaughtIntegration(t *testing.T) {
 	dir := t.TempDir()
 	plant := &planter{}
 	left := startEtcd(t, "left", dir, DefaultSettings)

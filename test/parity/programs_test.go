@@ -3,6 +3,7 @@ package parity
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,6 +15,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // debianVersion is the version of etcd in Debian's packages.
@@ -35,7 +38,7 @@ func programsOf(t *testing.T, version string) programs {
 		for name, path := range map[string]*string{"etcd": &p.server, "etcdctl": &p.etcdctl} {
 			var err error
 			if *path, err = exec.LookPath(name); err != nil {
-				t.Skipf("Debian's packages etcd-server and etcd-client are not installed: %v", err)
+				t.Skip("it needs etcd: apt install etcd-server etcd-client")
 			}
 		}
 		p.tools = p.etcdctl
@@ -64,7 +67,7 @@ func programsOf(t *testing.T, version string) programs {
 func (p programs) run(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command(program, args...)
-	cmd.Env = append(withoutSettings(os.Environ()), "ETCDCTL_API=3")
+	cmd.Env = append(launch.Environment(), "ETCDCTL_API=3")
 	var failures bytes.Buffer
 	cmd.Stderr = &failures
 	out, err := cmd.Output()
@@ -80,15 +83,14 @@ type process struct {
 	dir, client, peer string
 	flags             []string // more than all have
 	conn              *grpc.ClientConn
-	cmd               *exec.Cmd
-	ended             chan struct{}
+	running           *launch.Process
 }
 
 // start starts the server with the directory dir. Its settings delay writes of the backend until it
 // stops, so that after a kill, most data is only in the log.
 func (p programs) start(t *testing.T, dir, peer string) *process {
 	t.Helper()
-	client, err := freeAddress()
+	client, err := launch.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,25 +109,13 @@ func (s *process) begin(t *testing.T) {
 func (s *process) launch(t *testing.T) {
 	t.Helper()
 	client, peer := "http://"+s.client, "http://"+s.peer
-	s.cmd = exec.Command(s.server, append([]string{"--data-dir", s.dir, "--initial-cluster", "default=" + peer,
+	cmd := exec.Command(s.server, append([]string{"--data-dir", s.dir, "--initial-cluster", "default=" + peer,
 		"--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 		"--bcrypt-cost", fmt.Sprint(bcryptCost), "--backend-batch-interval", "1h", "--backend-batch-limit", "1000000"}, s.flags...)...)
-	s.cmd.Env = withoutSettings(os.Environ())
-	log, err := os.OpenFile(s.dir+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
+	var err error
+	if s.running, err = launch.StartLogged(cmd, s.dir+".log"); err != nil {
 		t.Fatal(err)
 	}
-	defer log.Close()
-	s.cmd.Stdout, s.cmd.Stderr = log, log
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := s.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	s.ended = make(chan struct{})
-	go func(cmd *exec.Cmd, ended chan struct{}) {
-		_ = cmd.Wait()
-		close(ended)
-	}(s.cmd, s.ended)
 	if s.conn, err = dial(s.client); err != nil {
 		t.Fatal(err)
 	}
@@ -136,9 +126,10 @@ func (s *process) ready(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+	ended := s.running.Done()
 	go func() { // a server that has ended will not answer
 		select {
-		case <-s.ended:
+		case <-ended:
 			cancel()
 		case <-ctx.Done():
 		}
@@ -157,12 +148,8 @@ func (s *process) ready(t *testing.T) {
 func (s *process) end(t *testing.T, signal syscall.Signal) {
 	t.Helper()
 	_ = s.conn.Close()
-	_ = s.cmd.Process.Signal(signal)
-	select {
-	case <-s.ended:
-	case <-time.After(time.Minute):
-		_ = s.cmd.Process.Kill()
-		<-s.ended
-		t.Errorf("etcd %s did not end within a minute of %v", s.version, signal)
+	// etcd ends by raising the signal again, so it has no exit code.
+	if err := s.running.End(signal); errors.Is(err, launch.ErrStillRan) {
+		t.Errorf("etcd %s: %v", s.version, err)
 	}
 }

@@ -13,12 +13,14 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"holdfast/internal/testkit/launch"
 )
 
-// TestEtcdsReturn gives the keys of Holdfast back to each version of etcd, which was restored from an earlier snapshot. Changes of all
+// TestEtcdsReturnIntegration gives the keys of Holdfast back to each version of etcd, which was restored from an earlier snapshot. Changes of all
 // kinds come in between. Afterwards both have the same hash, and the passwords are those of Holdfast. ETCDS names the versions.
-func TestEtcdsReturn(t *testing.T) {
-	binary, err := Binary(t.TempDir())
+func TestEtcdsReturnIntegration(t *testing.T) {
+	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,12 +10,14 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/testkit/launch"
 )
 
-// TestEtcdsFailInOurDirectory starts each version of etcd in both layouts of a data directory. It
+// TestEtcdsFailInOurDirectoryIntegration starts each version of etcd in both layouts of a data directory. It
 // must fail, and Holdfast must still have its data. ETCDS has the versions, separated by spaces.
-func TestEtcdsFailInOurDirectory(t *testing.T) {
-	binary, err := Binary(t.TempDir())
+func TestEtcdsFailInOurDirectoryIntegration(t *testing.T) {
+	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,12 +55,12 @@ func failsInOurDirectory(t *testing.T, p programs, binary string, nested bool) {
 	e := &process{programs: p, dir: dir, client: h.client, peer: h.peer}
 	e.launch(t)
 	select {
-	case <-e.ended:
+	case <-e.running.Done():
 	case <-time.After(time.Minute):
 	}
 	e.end(t, syscall.SIGKILL)
-	if said := tail(dir + ".log"); e.cmd.ProcessState.ExitCode() <= 0 {
-		t.Fatalf("nested %v: etcd did not fail: %v\n%s", nested, e.cmd.ProcessState, said)
+	if said := tail(dir + ".log"); e.running.Cmd.ProcessState.ExitCode() <= 0 {
+		t.Fatalf("nested %v: etcd did not fail: %v\n%s", nested, e.running.Cmd.ProcessState, said)
 	}
 
 	if err := h.start(); err != nil {

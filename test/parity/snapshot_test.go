@@ -23,6 +23,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // makeHistory creates a history with everything that a snapshot has to contain: versions,
@@ -285,7 +287,7 @@ func importInto(t *testing.T, binary, from, dir, peer string, args ...string) st
 
 func startImported(t *testing.T, binary, dir, peer string) *Holdfast {
 	t.Helper()
-	client, err := freeAddress()
+	client, err := launch.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -303,7 +305,7 @@ func startImported(t *testing.T, binary, dir, peer string) *Holdfast {
 
 // TestImport checks the import of a snapshot, and of the data directory of a stopped etcd.
 func TestImport(t *testing.T) {
-	binary, err := Binary(t.TempDir())
+	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -314,7 +316,7 @@ func TestImport(t *testing.T) {
 	defer e.Close()
 	makeHistory(t, e.Conn(), 7)
 	file := saveSnapshot(t, e.Conn())
-	peer, err := freeAddress()
+	peer, err := launch.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -393,7 +395,7 @@ func TestImport(t *testing.T) {
 // TestExport checks the way back: etcd's tool must accept and restore a snapshot of Holdfast, and
 // etcd must serve it.
 func TestExport(t *testing.T) {
-	binary, err := Binary(t.TempDir())
+	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -413,11 +415,11 @@ func TestExport(t *testing.T) {
 	if want := fmt.Sprintf("%x, %d, %d, ", status.Hash, status.Revision, status.TotalKey); err != nil || !strings.HasPrefix(string(out), want) {
 		t.Errorf("status: %v %s, want %s", err, out, want)
 	}
-	peer, err := freeAddress()
+	peer, err := launch.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
 	}
-	client, err := freeAddress()
+	client, err := launch.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,7 @@
 package launch
 
 import (
-	"fmt"
+	"errors"
 	"os"
 	"os/exec"
 	"slices"
@@ -20,6 +20,9 @@ import (
 // stopTimeout is the time limit for the end of a process after a signal. It allows for a busy
 // machine.
 const stopTimeout = time.Minute
+
+// ErrStillRan is the error of End for a process that a signal has not ended in time.
+var ErrStillRan = errors.New("it still ran a minute after the signal, and was killed")
 
 // Process is one run of a program. Any goroutine may call its methods.
 type Process struct {
@@ -99,7 +102,7 @@ func (p *Process) End(signal syscall.Signal) error {
 		return p.err
 	case <-time.After(stopTimeout):
 		p.Kill()
-		return fmt.Errorf("it still ran %v after the signal %q, and was killed", stopTimeout, signal)
+		return ErrStillRan
 	}
 }
 
