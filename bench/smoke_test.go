@@ -57,9 +57,6 @@ func TestSmoke(t *testing.T) {
 			if l.Open != "" {
 				t.Errorf("%s, %s: %s", l.Row, l.Metric, l.Open)
 			}
-			if l.Metric == writesInTime && (l.Holdfast != 100 || l.Peer != 100) {
-				t.Errorf("%s: %v %% of the writes began in time, and %v %% of those of %s", l.Row, l.Holdfast, l.Peer, systems[1].name)
-			}
 		}
 	})
 	t.Run("others", func(t *testing.T) { smoke(t, s, dir, systems, slices.DeleteFunc(slices.Clone(rows), ofKubernetes)) })

@@ -15,6 +15,8 @@ cd "$(dirname "$0")/.." || exit
 # The linters include go vet, so go test need not repeat it.
 export GOFLAGS="${GOFLAGS:-} -trimpath -vet=off"
 
+# Package launch finds this binary by itself. The modules that do not use that package are told.
+binary=${HOLDFAST_BINARY:-$PWD/bin/test/holdfast}
 marked='Integration$'
 simulator=./internal/testkit/sim
 proxies=./internal/testkit/reverseproxy
@@ -86,13 +88,13 @@ stage_migration() {
 }
 
 stage_bench() {
-	go_test bench ./...
+	HOLDFAST_BINARY=$binary go_test bench ./...
 }
 
 stage_packaging() {
 	need rpm
 	scripts/kubernetes.sh
-	HOLDFAST_BINARY=${HOLDFAST_BINARY:-$PWD/bin/test/holdfast} go_test packaging ./...
+	HOLDFAST_BINARY=$binary go_test packaging ./...
 }
 
 stage_lint() {
@@ -145,7 +147,6 @@ summarize() {
 	printf '\n== summary\n'
 	# -short skips many tests in the stage race, which other stages run.
 	awk -F '\t' '$1 == "skip" && (FILENAME !~ /race.tests$/ || $3 == "the race detector") {
-		sub(/^holdfast\//, "", $3)
 		if (!count[$4]++) { reasons[++n] = $4; first[$4] = $3 }
 	}
 	END {
@@ -160,7 +161,7 @@ summarize() {
 	awk -F '\t' '$1 == "fail" && n++ < 40 {
 		stage = FILENAME; gsub(/.*\/|\.tests$/, "", stage)
 		printf "%s  %s: %s\n", n == 1 ? "Failed:\n" : "", stage, $3
-		if ($4 != "") print "      " substr($4, 1, 300)
+		for (i = 4; i <= NF; i++) if ($i != "") print "      " substr($i, 1, 300)
 	}' "${all[@]}"
 	echo "Stages:"
 	sed 's/^/  /' "$work/stages"
@@ -182,7 +183,7 @@ echo "== building; with an empty build cache this takes some minutes"
 go build -buildvcs=false -o bin/test/summary ./internal/testkit/summary || exit
 # Package launch would build the binary with the same flags, but within the time limit of a test.
 if [ "$*" != lint ] && [ -z "${HOLDFAST_BINARY:-}" ]; then
-	go build -buildvcs=false -ldflags='-s -w' -o bin/test/holdfast ./cmd/holdfast || exit
+	go build -buildvcs=false -ldflags='-s -w' -o "$binary" ./cmd/holdfast || exit
 fi
 
 for name; do

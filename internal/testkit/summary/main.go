@@ -3,7 +3,7 @@
 //
 // It also appends a line for each test to the file that its argument names, from which
 // scripts/test.sh makes its summary. Tabs separate the columns: pass, fail or skip; the seconds; the
-// package and the test; the first message of a test that has not passed.
+// package and the test; the reason for a skip, or the first messages of a failed test.
 package main
 
 import (
@@ -15,6 +15,7 @@ import (
 	"log"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -72,11 +73,13 @@ var (
 func report(end event, events []event, out, results io.Writer) {
 	// A package may run a test more than once, so the events are assigned to runs.
 	type run struct {
-		result, first, last string
-		text                strings.Builder
+		result   string
+		messages []string // their first lines
+		text     strings.Builder
 	}
 	var text, rows strings.Builder
 	var runs []*run
+	name := strings.TrimPrefix(end.Package, "holdfast/")
 	current, own, blamed := map[string]*run{}, &run{}, false
 	for _, e := range events {
 		if e.Test != "" && (e.Action == "run" || current[e.Test] == nil) {
@@ -87,14 +90,17 @@ func report(end event, events []event, out, results io.Writer) {
 		switch {
 		case isResult(e.Action):
 			r.result, blamed = e.Action, blamed || e.Action == "fail"
-			// The reason for a skip is the last message.
-			said := map[string]string{"fail": r.first, "skip": r.last}[e.Action]
-			fmt.Fprintf(&rows, "%s\t%.0f\t%s %s\t%s\n", e.Action, e.Elapsed, end.Package, e.Test, said)
+			var said []string
+			if e.Action == "fail" {
+				said = r.messages[:min(len(r.messages), 4)]
+			} else if e.Action == "skip" {
+				said = r.messages[max(len(r.messages)-1, 0):]
+			}
+			fmt.Fprintf(&rows, "%s\t%.0f\t%s %s\t%s\n", e.Action, e.Elapsed, name, e.Test, strings.Join(said, "\t"))
 		case e.Action == "output" && !progress.MatchString(e.Output):
 			r.text.WriteString(e.Output)
 			if m := message.FindStringSubmatch(e.Output); m != nil {
-				r.last = strings.ReplaceAll(m[1]+m[2], "\t", " ")
-				r.first = cmp.Or(r.first, r.last)
+				r.messages = append(r.messages, strings.ReplaceAll(m[1]+m[2], "\t", " "))
 			}
 		}
 	}
@@ -106,19 +112,20 @@ func report(end event, events []event, out, results io.Writer) {
 			}
 		}
 	case "fail":
-		crash := own.first
+		messages := own.messages
 		for _, r := range runs {
 			// The report of a race goes to whichever test has written last.
 			if r.result == "fail" || r.result == "" || strings.Contains(r.text.String(), "WARNING: DATA RACE") {
 				text.WriteString(r.text.String())
 			}
-			if r.result == "" && strings.HasPrefix(r.last, "panic: ") {
-				crash = r.last
+			if r.result == "" {
+				messages = append(messages, r.messages...)
 			}
 		}
 		text.WriteString(own.text.String())
 		if !blamed {
-			fmt.Fprintf(&rows, "fail\t%.0f\t%s\t%s\n", end.Elapsed, end.Package, crash)
+			crashes := slices.DeleteFunc(messages, func(m string) bool { return !strings.HasPrefix(m, "panic: ") && !strings.HasPrefix(m, "fatal error: ") })
+			fmt.Fprintf(&rows, "fail\t%.0f\t%s\t%s\n", end.Elapsed, name, strings.Join(crashes, "\t"))
 		}
 	}
 	// Stages may run at the same time, so each text is a single write.
