@@ -97,7 +97,7 @@ func (s *startup) checkStuck() error {
 	now := progress{step: s.mu.step}
 	working := !s.mu.others
 	if n := s.mu.node; n != nil {
-		if err := n.Stalled(); err != nil {
+		if _, err := n.Stalled(); err != nil {
 			return err
 		}
 		status := n.Status()

@@ -1,4 +1,15 @@
-// Package health decides whether a member can serve requests that need a majority.
+// Package health decides whether a member can serve requests that need a majority (Monitor), and which member should
+// lead (Succession). Both are plain objects without goroutines or clocks: the caller passes facts and the time.
+// docs/design/0014-health.md gives the reasons.
+//
+// Invariants:
+//
+//	H1  A member turns clients away only if other members serve them, or if those that it does not hear could form a
+//	    majority. So the only voter never does.
+//	H2  A stall is a fault only if other members get the same work done much faster. Time for which the member's own
+//	    process did not run counts neither against its disk nor against its peers.
+//	H3  An election among members that hear each other is no fault.
+//	H4  Nothing here is needed for safety. A wrong decision moves clients or leadership, and raft orders the rest.
 package health
 
 // A Fault is the reason why a member cannot serve requests that need a majority. Members send the
@@ -11,7 +22,22 @@ const (
 	ApplierStalled Fault = 2 // committed entries are not applied
 	CutOff         Fault = 3 // the member has no working links to a majority of the voters
 	LeaderUnheard  Fault = 4 // another member has a leader that this member cannot hear
+	LoopStalled    Fault = 5 // raft gets no ticks and no messages
 )
+
+// Faults lists all faults but None.
+var Faults = []Fault{LogStalled, ApplierStalled, CutOff, LeaderUnheard, LoopStalled}
+
+// String returns the name of the fault in metrics and logs.
+func (f Fault) String() string {
+	if f > LoopStalled {
+		return "unknown"
+	}
+	return [...]string{"none", "log-stalled", "applier-stalled", "cut-off", "leader-unheard", "loop-stalled"}[f]
+}
+
+// OfLinks reports whether the fault is in the network, and not in the member itself.
+func (f Fault) OfLinks() bool { return f == CutOff || f == LeaderUnheard }
 
 // State is the health of a member. The zero value is a healthy member.
 type State struct {
@@ -34,11 +60,13 @@ func (s State) Reason() string {
 	case LogStalled:
 		return "its disk does not finish writes to the log"
 	case ApplierStalled:
-		return "it does not apply committed entries"
+		return "it does not apply committed entries to the store on its disk"
 	case CutOff:
 		return "it has no working links to a majority of the voters"
 	case LeaderUnheard:
-		return "it cannot hear the leader that other members follow"
+		return "it has no working link to the leader that other members follow"
+	case LoopStalled:
+		return "its Raft loop makes no progress"
 	}
 	return "it has a fault that this release does not know"
 }

@@ -12,7 +12,7 @@ import (
 // CallHash is the peer call that asks for the hash of a member's keys. The Observer answers it.
 const CallHash = "hashkv"
 
-// CallLead is the peer call by which a leader asks a voter with a higher priority whether it can lead. The answer is
+// CallLead is the peer call by which a leader asks its chosen successor whether it can lead. The answer is
 // empty, or the reason why it cannot.
 const CallLead = "lead"
 

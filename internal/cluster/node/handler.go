@@ -15,6 +15,9 @@ import (
 
 // Receive accepts messages from other members.
 func (n *Node) Receive(ms []transport.Message) {
+	if ms = n.monitor.takeReports(ms); len(ms) == 0 {
+		return
+	}
 	if dropped := n.inbox.put(ms); len(dropped) > 0 {
 		n.rejectDropped(dropped)
 	}

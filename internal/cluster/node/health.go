@@ -1,14 +1,31 @@
 package node
 
 import (
+	"fmt"
+	"slices"
+	"sync"
 	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/cluster/transport"
 )
 
-// monitor holds the member's health.
+// monitor is the state of the goroutine that gives the member's facts to package health. It is not part of the loop,
+// because a disk that stalls can stop the loop too. It reads nothing that waits for the disk.
 type monitor struct {
-	current atomic.Pointer[publishedHealth]
+	node      *Node
+	current   atomic.Pointer[publishedHealth]
+	questions chan health.Handover // from the loop to askSuccessors
+
+	mu struct {
+		sync.Mutex
+		health     *health.Monitor
+		succession *health.Succession
+	}
 }
 
 // publishedHealth is a state with the channel that is closed when another state replaces it.
@@ -17,10 +34,153 @@ type publishedHealth struct {
 	changed chan struct{}
 }
 
-func (m *monitor) init() { m.current.Store(&publishedHealth{changed: make(chan struct{})}) }
+func (m *monitor) init(n *Node) {
+	m.node, m.questions = n, make(chan health.Handover, 1)
+	m.current.Store(&publishedHealth{changed: make(chan struct{})})
+	m.mu.health = health.NewMonitor(n.Identity.Member, n.TickInterval, n.ElectionTimeout)
+	m.mu.succession = health.NewSuccession(m.mu.health, n.ElectionTimeout, n.Logger)
+}
 
 // Health returns the member's health, and a channel that is closed when it next changes. It costs one atomic load.
 func (n *Node) Health() (state health.State, changed <-chan struct{}) {
 	h := n.monitor.current.Load()
 	return h.state, h.changed
+}
+
+// run updates the health with every tick and every change of the leader, until the node stops.
+func (m *monitor) run() {
+	n := m.node
+	ticker := n.Clock.NewTicker(n.TickInterval)
+	defer ticker.Stop()
+	for {
+		changed := n.LeaderChanged()
+		m.update()
+		select {
+		case <-n.stop:
+			return
+		case <-n.failed:
+			return
+		case <-changed:
+		case <-ticker.C():
+		}
+	}
+}
+
+// update publishes the current state, and sends this member's report if one is due.
+func (m *monitor) update() {
+	n, facts := m.node, m.facts()
+	m.mu.Lock()
+	state := m.mu.health.Update(n.now(), facts)
+	report, receivers := m.mu.health.Report()
+	lost := m.mu.health.Lost()
+	m.mu.Unlock()
+	if old := m.current.Load(); old.state != state {
+		m.current.Store(&publishedHealth{state, make(chan struct{})})
+		close(old.changed)
+		if state.Fault == health.None {
+			n.Logger.Info("this member is healthy again")
+		} else {
+			n.Logger.Warn("this member is unhealthy: "+state.Reason(), zap.Stringer("fault", state.Fault), zap.Bool("turns-clients-away", state.TurnsAway),
+				zap.Bool("knows-of-majority", state.MajorityElsewhere), zap.Stringers("lost-links", lost))
+		}
+	}
+	var ms []transport.Message
+	for _, id := range receivers {
+		if hello, _ := n.Transport.Hello(id); hello.Reports {
+			ms = append(ms, transport.Message{From: n.Identity.Member, To: id, Kind: transport.KindHealth, Payload: report})
+		}
+	}
+	if len(ms) > 0 {
+		n.Transport.Send(ms)
+	}
+}
+
+func (m *monitor) facts() health.Facts {
+	n := m.node
+	s := n.Status()
+	f := health.Facts{Starting: true, Untrusted: n.Corrupt() || n.Damaged(), Term: s.Term, Leader: s.Leader, Commit: s.Index, Applied: s.Applied,
+		Written: n.writer.written.Load(), Queued: n.writer.queued.Load(), Ticked: time.Duration(n.lastTick.Load())}
+	select {
+	case <-n.ready:
+		f.Starting = false
+	default:
+	}
+	for _, member := range n.Replica.Machine().Members() {
+		if member.ID == n.Identity.Member {
+			f.Voter = !member.Learner
+			continue
+		}
+		hello, _ := n.Transport.Hello(member.ID)
+		_, connected := n.Transport.Active(member.ID)
+		f.Peers = append(f.Peers, health.Peer{ID: member.ID, Voter: !member.Learner, Reports: hello.Reports, Connected: connected})
+	}
+	return f
+}
+
+// takeReports passes the health reports among ms to the monitor, and returns the other messages.
+func (m *monitor) takeReports(ms []transport.Message) []transport.Message {
+	isReport := func(message transport.Message) bool { return message.Kind == transport.KindHealth }
+	if !slices.ContainsFunc(ms, isReport) {
+		return ms
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, message := range ms {
+		if !isReport(message) {
+			continue
+		}
+		if err := m.mu.health.Receive(message.From, message.Payload); err != nil {
+			m.node.Logger.Warn("dropped a message from another member", zap.Stringer("member", message.From), zap.Error(err))
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(ms), isReport)
+}
+
+// stalledAfter is how long the loop may miss its ticks, or a write to the log may take, before the
+// member counts as stuck. A machine that is only busy or slow takes less.
+const stalledAfter = time.Minute
+
+// Stalled returns an error if the member has been stuck for a minute. Either the disk does not respond, which a restart
+// does not cure, or else its loop does not turn.
+func (n *Node) Stalled() (disk bool, err error) {
+	n.monitor.mu.Lock()
+	log, loop := n.monitor.mu.health.Stalls()
+	n.monitor.mu.Unlock()
+	switch {
+	case log > stalledAfter:
+		return true, fmt.Errorf("the disk has not finished a write to the log for %v", log.Round(time.Second))
+	case loop > stalledAfter:
+		return false, fmt.Errorf("the member has made no progress for %v", loop.Round(time.Second))
+	}
+	return false, nil
+}
+
+var (
+	faultDesc     = prometheus.NewDesc("holdfast_health_fault", "1 for the fault that keeps this member from serving requests that need a majority.", []string{"fault"}, nil)
+	turnsAwayDesc = prometheus.NewDesc("holdfast_health_turns_clients_away", "1 while this member wants its clients to use other members.", nil, nil)
+	linkLostDesc  = prometheus.NewDesc("holdfast_peer_link_lost", "1 for a peer that this member does not hear, or that does not hear this member.", []string{"To"}, nil)
+)
+
+// Describe and Collect make the monitor a prometheus.Collector.
+func (m *monitor) Describe(out chan<- *prometheus.Desc) {
+	out <- faultDesc
+	out <- turnsAwayDesc
+	out <- linkLostDesc
+}
+
+func (m *monitor) Collect(out chan<- prometheus.Metric) {
+	gauge := func(d *prometheus.Desc, on bool, labels ...string) {
+		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, oneIf(on), labels...)
+	}
+	state, _ := m.node.Health()
+	for _, fault := range health.Faults {
+		gauge(faultDesc, fault == state.Fault, fault.String())
+	}
+	gauge(turnsAwayDesc, state.TurnsAway)
+	m.mu.Lock()
+	lost := m.mu.health.Lost()
+	m.mu.Unlock()
+	for _, p := range m.facts().Peers {
+		gauge(linkLostDesc, slices.Contains(lost, p.ID), p.ID.String())
+	}
 }

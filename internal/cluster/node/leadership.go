@@ -2,14 +2,12 @@ package node
 
 import (
 	"context"
-	"math"
 	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.uber.org/zap"
 
-	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -19,46 +17,9 @@ import (
 // transferTimeout is the longest time that a member waits for another leader when it stops or its disk has failed.
 const transferTimeout = 500 * time.Millisecond
 
-// pickTransferee returns a connected voter whose log reaches at least the index least. Of those that are fit to lead, it
-// is the one with the highest priority, and then the longest log. If none is fit, it is the one with the longest log.
-// It skips members for which exclude returns true and members with a CORRUPT alarm.
-func (l *loopState) pickTransferee(exclude func(ident.MemberID) bool, least ident.Index) (id ident.MemberID, found bool) {
-	l.progress = l.node.Replica.Followers(l.progress[:0])
-	var best ident.Index
-	var highest int
-	for _, f := range l.progress {
-		if f.Learner || f.State == replica.Snapshotting || f.Match < least || exclude != nil && exclude(f.ID) || l.node.HasCorruptAlarm(f.ID) {
-			continue
-		}
-		if _, connected := l.node.Transport.Active(f.ID); !connected && !f.Active {
-			continue
-		}
-		priority := math.MinInt
-		if l.fitToLead(f) {
-			priority = l.node.priorityOf(f.ID)
-		}
-		if !found || priority > highest || priority == highest && f.Match > best {
-			id, best, highest, found = f.ID, f.Match, priority, true
-		}
-	}
-	return id, found
-}
-
 // HasCorruptAlarm reports whether a CORRUPT alarm is raised for a member. Such a member would not accept leadership.
 func (n *Node) HasCorruptAlarm(id ident.MemberID) bool {
 	return slices.Contains(n.Replica.Machine().Alarms(), machine.Alarm{Member: id, Type: command.AlarmCorrupt})
-}
-
-// transferIfCorrupt hands leadership over if this member has a CORRUPT alarm against it or is in quarantine. It is
-// called with every tick, so it tries again until another member leads.
-func (l *loopState) transferIfCorrupt() {
-	if !l.node.trust.atLeast(Accused) || l.state.Role != raft.StateLeader || l.state.Transferee != 0 {
-		return
-	}
-	if to, found := l.pickTransferee(nil, 0); found {
-		l.node.Logger.Info("transferring leadership because this member's state is not trusted", zap.Stringer("to", to))
-		l.node.Replica.Transfer(to)
-	}
 }
 
 // TransferLeadership makes another member the leader and returns when it leads. It must be called on the leader. The
@@ -111,7 +72,7 @@ func (n *Node) transferBeforeStop() {
 	timeout := n.Clock.NewTimer(min(transferTimeout, n.ElectionTimeout))
 	defer timeout.Stop()
 	n.runOnLoop(func(l *loopState) error {
-		if to, found := l.pickTransferee(nil, 0); found {
+		if to, found := l.pickTransferee(nil); found {
 			l.node.Logger.Info("transferring leadership before this member stops", zap.Stringer("to", to))
 			l.node.Replica.Transfer(to)
 		}
@@ -136,7 +97,7 @@ func (n *Node) transferBeforeStop() {
 // appended, applied or acknowledged any more (node.N4), but messages are still sent and received.
 func (l *loopState) transferAfterFailure(ticks <-chan time.Time) {
 	l.failing = true
-	to, found := l.pickTransferee(nil, 0)
+	to, found := l.pickTransferee(nil)
 	if l.state.Role != raft.StateLeader || !found {
 		return
 	}
@@ -158,20 +119,6 @@ func (l *loopState) transferAfterFailure(ticks <-chan time.Time) {
 			l.node.Replica.Tick()
 		case <-l.node.loop.wake:
 		}
-	}
-}
-
-// transferIfDiskSlow hands leadership over when a sync of the log takes longer than half an
-// election timeout. The successor must have the whole log on its disk. That shows that this
-// member's disk is slow, and not that the load is high.
-func (l *loopState) transferIfDiskSlow() {
-	began := l.node.writer.writeStarted.Load()
-	if began == 0 || l.state.Role != raft.StateLeader || l.state.Transferee != 0 || l.node.now()-time.Duration(began) <= l.node.ElectionTimeout/2 {
-		return
-	}
-	if to, found := l.pickTransferee(nil, l.state.Last); found {
-		l.node.Logger.Warn("transferring leadership because the disk is slow", zap.Duration("sync", l.node.now()-time.Duration(began)), zap.Stringer("to", to))
-		l.node.Replica.Transfer(to)
 	}
 }
 

@@ -79,9 +79,8 @@ type loopState struct {
 	forwarded        forwardedQueue
 	memberChanges    memberChanges
 
-	votesDue   Timer // wakes the loop when the replica wants to release pre-votes
-	preference preference
-	readTerm   ident.Term // the term whose leader was asked for the read indexes under way; 0 if none can be asked
+	votesDue Timer      // wakes the loop when the replica wants to release pre-votes
+	readTerm ident.Term // the term whose leader was asked for the read indexes under way; 0 if none can be asked
 
 	progress   []replica.Follower
 	lastActive map[ident.MemberID]time.Duration // when each follower was last known to be active
@@ -111,7 +110,6 @@ func (n *Node) runLoop() {
 	defer l.gapOver.Stop()
 	l.votesDue = n.Clock.NewTimer(0)
 	defer l.votesDue.Stop()
-	l.preference = preference{setbacks: map[ident.MemberID]int{}, preferred: map[ident.MemberID]*preferredVoter{}}
 	if l.state.SoleVoter {
 		if err := n.Replica.Campaign(); err != nil {
 			n.Fail(err)
@@ -171,9 +169,7 @@ func (l *loopState) tick() {
 	}
 	l.publishFollowers()
 	l.advanceElectionTicks()
-	l.transferIfDiskSlow()
-	l.transferIfCorrupt()
-	l.transferIfOutranked()
+	l.decideLeadership()
 	if l.canReadIndex() {
 		l.node.Metrics.readsSlow.Add(float64(l.node.reads.retry(l.node.now(), l.node.Replica.ReadIndex)))
 	}
@@ -475,6 +471,7 @@ func (l *loopState) queueAppend(a *replica.Append) {
 		l.postponed = nil
 	}
 	l.appending++
+	l.node.writer.queued.Add(1)
 	l.node.writer.queue.put(a)
 }
 
@@ -501,7 +498,9 @@ func (l *loopState) updateLeadership() {
 	if old, leader := l.node.status.Load(), shownLeader(l.state); old.Leader != leader || old.Term != l.state.Term {
 		if leader != 0 && leader != old.Leader {
 			l.elected = l.node.now()
-			l.noteLeader(leader)
+		}
+		if leader != 0 {
+			l.node.monitor.noteLeader(leader, l.state.Term)
 		}
 		l.publishStatus(l.state)
 		l.node.loop.signal() // reads and commands may have waited for a leader

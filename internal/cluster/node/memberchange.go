@@ -193,7 +193,7 @@ func (l *loopState) proposeMemberChange(next waitingChange) (done bool, err erro
 		// If the change removes this leader, another member should make it, because this one would stop in the middle.
 		// If no other member takes over, the change comes back and this member makes it anyway.
 		l.memberChanges.handedOver = l.state.Term
-		if to, found := l.pickTransferee(func(id ident.MemberID) bool { return removes(change, id) }, 0); found {
+		if to, found := l.pickTransferee(func(id ident.MemberID) bool { return removes(change, id) }); found {
 			l.node.Logger.Info("transferring leadership before this member is removed", zap.Stringer("to", to))
 			l.node.Replica.Transfer(to)
 			l.rejectMemberChange(rejectRetry, "")

@@ -81,7 +81,7 @@ func (n *Node) Register(r prometheus.Registerer) {
 	gauge("etcd_server_proposals_pending", "Proposals of this member that are pending.", func() float64 { return float64(n.queue.pending()) })
 	gauge("holdfast_snapshots_sending", "Members to which a snapshot is being sent.", func() float64 { return float64(n.SnapshotsSending()) })
 	gauge("holdfast_leader_priority", "The --leader-priority of this member.", func() float64 { return float64(n.LeaderPriority) })
-	r.MustRegister(storageMetrics{n})
+	r.MustRegister(storageMetrics{n}, &n.monitor)
 	gauge("etcd_debugging_mvcc_current_revision", "The revision of the store.", func() float64 { return float64(n.applied.Load().Revision) })
 	gauge("etcd_debugging_mvcc_compact_revision", "The compacted revision.", func() float64 { return float64(n.applied.Load().Compacted) })
 	gauge("etcd_debugging_mvcc_keys_total", "The number of keys.", func() float64 { return float64(n.applied.Load().LiveKeys) })

@@ -11,8 +11,8 @@
 //
 // Other goroutines run in the background. The preparer creates the next segment of the log. Sweeper, reclaimer and
 // indexer belong to one store (maintenance). The goroutine "stores" sends snapshots and removes stores that were
-// replaced. The lookahead answers committed renewals of leases while the applier is behind. The goroutine "priority"
-// asks a voter with a higher priority whether it can lead.
+// replaced. The lookahead answers committed renewals of leases while the applier is behind. The monitor decides
+// the member's health, and the goroutine "successor" asks a voter that should lead whether it can.
 //
 // The goroutines are connected by queues. The bounds of the proposal queue and raft's own limits
 // bound these queues too. Messages of other members have bounds of their own. Ticks come first,
@@ -216,8 +216,6 @@ type Node struct {
 	leading       atomic.Pointer[leaderTerm]
 	leaderChanged atomic.Pointer[chan struct{}] // see LeaderChanged
 
-	leadQuestions chan leadQuestion // from the loop to runLeadQuestions
-
 	followers atomic.Pointer[[]Follower] // see Followers
 	ready     chan struct{}              // see Ready
 
@@ -246,7 +244,6 @@ func New(c Config) *Node {
 	}
 	n.life, n.endLife = context.WithCancelCause(context.Background())
 	n.current.Store(n.newHandle(n.Replica.Machine()))
-	n.leadQuestions = make(chan leadQuestion, 1)
 	n.space.wanted = make(chan struct{}, 1)
 	n.writer.node, n.applier.node, n.flusher.node, n.stores.node, n.snapshots.node, n.peers.node = n, n, n, n, n, n
 	n.lookahead.node, n.lookahead.wake = n, make(chan struct{}, 1)
@@ -256,7 +253,7 @@ func New(c Config) *Node {
 	n.followingChanged.Store(new(make(chan struct{})))
 	n.tokens.wake = make(chan struct{}, 1)
 	n.writer.init()
-	n.monitor.init()
+	n.monitor.init(n)
 	n.applier.init(n.Replica.Machine().Applied().Index)
 	n.stores.closing = newMailbox[*retiredStore]()
 	n.snapshots.init()
@@ -296,7 +293,8 @@ func (n *Node) Run(ctx context.Context) error {
 		"lookahead":   n.lookahead.run,
 		"preparer":    n.writer.runPreparer,
 		"observer":    func() { n.Observer.Run(running) },
-		"priority":    func() { n.runLeadQuestions(running) },
+		"monitor":     n.monitor.run,
+		"successor":   func() { n.monitor.askSuccessors(running) },
 		"stores":      n.stores.run,
 		"watchers":    func() { n.runWatchers(running) },
 	} {

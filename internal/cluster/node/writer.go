@@ -26,7 +26,7 @@ type writer struct {
 	fetched  mailbox[*incomingSnapshot] // snapshots that this member asked for, to be adopted
 	tasks    mailbox[func()]            // see do
 
-	writeStarted atomic.Int64 // when the current write began, in the node's time; 0 if there is none
+	queued, written atomic.Uint64 // appends since the start, for the monitor
 
 	resized time.Duration // when the number of segments last changed; belongs to the writer goroutine
 
@@ -170,9 +170,8 @@ func (w *writer) write(appends []*replica.Append) error {
 		for count < len(appends) && appends[count].Snapshot == nil {
 			count++
 		}
-		w.writeStarted.Store(max(1, int64(n.now())))
 		synced, err := n.Replica.WriteLog(appends[:count], n.now)
-		w.writeStarted.Store(0)
+		w.written.Add(uint64(count))
 		if err != nil {
 			return err
 		}

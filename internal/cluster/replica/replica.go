@@ -96,6 +96,7 @@ type State struct {
 	Role       raft.StateType
 	Commit     ident.Index
 	Last       ident.Index    // last index of the log, written but maybe not synced
+	Appended   ident.Index    // last entry in an Append, maybe not written yet; 0 if there was none
 	Applied    ident.Index    // as reported to raft, so it may lag behind the machine
 	Transferee ident.MemberID // the target of a leadership transfer; the leader accepts no proposals meanwhile
 	SoleVoter  bool           // this member is the only one in the configuration, learners included
@@ -218,6 +219,9 @@ func (r *Replica) queueReady(ready raft.Ready) {
 			if a.Snapshot != nil {
 				a.Sync = true
 				r.configured(a.Snapshot.GetMetadata().GetConfState())
+			}
+			if n := len(a.Entries); n > 0 {
+				r.state.Appended = position(a.Entries[n-1]).Index
 			}
 			r.dropRepeatedAcks(a)
 			r.work = append(r.work, a)

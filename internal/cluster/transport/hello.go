@@ -51,6 +51,7 @@ const (
 	helloProbeOnly
 	helloExisting // Hello.Existing; also a flag of a helloReply
 	helloPriority // a byte with Hello.Priority follows the flags; also a flag of a helloReply
+	helloReports  // Hello.Reports; also a flag of a helloReply
 )
 
 // status is the answer to a hello.
@@ -108,7 +109,7 @@ func (h hello) encode() []byte {
 
 // flags returns the flags that a hello and its answer have in common.
 func (h Hello) flags() byte {
-	return flagIf(h.Existing, helloExisting) | flagIf(h.Priority != 0, helloPriority)
+	return flagIf(h.Existing, helloExisting) | flagIf(h.Priority != 0, helloPriority) | flagIf(h.Reports, helloReports)
 }
 
 // appendFlags appends the flags of h together with others, and the fields that they announce.
@@ -123,7 +124,7 @@ func (h Hello) appendFlags(b []byte, others byte) []byte {
 // flags reads what appendFlags writes into h, and returns all flags.
 func (d *decoder) flags(h *Hello) byte {
 	flags := d.octet()
-	h.Existing = flags&helloExisting != 0
+	h.Existing, h.Reports = flags&helloExisting != 0, flags&helloReports != 0
 	if flags&helloPriority != 0 {
 		h.Priority = int8(d.octet())
 	}

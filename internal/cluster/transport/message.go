@@ -10,12 +10,14 @@ import (
 type Kind uint8
 
 // KindRaft is a Raft message, in Message.Raft. The other kinds have a payload that only the sender and the receiver
-// understand: commands for the leader, commands that a leader has refused, and digests of the state.
+// understand: commands for the leader, commands that a leader has refused, digests of the state, and health reports.
+// Only a member with Hello.Reports may be sent KindHealth, because older releases close the connection.
 const (
 	KindRaft    Kind = 1
 	KindForward Kind = 2
 	KindRefused Kind = 3
 	KindDigest  Kind = 4
+	KindHealth  Kind = 5
 )
 
 func (k Kind) String() string {
@@ -28,6 +30,8 @@ func (k Kind) String() string {
 		return "refused"
 	case KindDigest:
 		return "digest"
+	case KindHealth:
+		return "health"
 	}
 	return "unknown"
 }
@@ -76,7 +80,7 @@ func (m Message) Class() Class {
 			return ClassData
 		}
 		return ClassUrgent
-	case KindRefused:
+	case KindRefused, KindHealth:
 		return ClassUrgent
 	}
 	return ClassData
@@ -114,6 +118,8 @@ type Hello struct {
 	Existing bool
 	// Priority is the member's --leader-priority. Older releases never set it.
 	Priority int8
+	// Reports means that the member sends and accepts KindHealth. Older releases never set it.
+	Reports bool
 	// Version is the version of the member's build, for logs. At most 64 bytes are sent.
 	Version string
 }

@@ -202,7 +202,7 @@ func (md messagesDecoder) decode(body []byte) ([]Message, error) {
 			if m.Raft, err = md.raft(d, &entries); err != nil {
 				return nil, err
 			}
-		case KindForward, KindRefused, KindDigest:
+		case KindForward, KindRefused, KindDigest, KindHealth:
 			m.Payload = md.keep(d.bytes(d.uvarint()))
 		default:
 			return nil, fmt.Errorf("%w: a message of the unknown kind %d", errFrame, m.Kind)

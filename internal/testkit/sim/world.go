@@ -164,7 +164,7 @@ func (w *World) build() {
 // addHost adds a host with an empty disk.
 func (w *World) addHost() *host {
 	h := &host{w: w, number: len(w.hosts), name: fmt.Sprintf("n%d", len(w.hosts)+1)}
-	h.hello = transport.Hello{MachineMin: machine.Oldest(), MachineMax: machine.Latest(), Version: "sim"}
+	h.hello = transport.Hello{MachineMin: machine.Oldest(), MachineMax: machine.Latest(), Version: "sim", Reports: true}
 	if h.number < len(w.o.Priorities) {
 		h.hello.Priority = w.o.Priorities[h.number]
 	}

@@ -1,0 +1,138 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"holdfast/internal/lib/ident"
+)
+
+// A link works if both ends have heard each other within half the patience. It is lost after one and a quarter. A member
+// claims only links that work, and complains only about links that are lost. So when a leader vanishes, the other
+// members have stopped vouching for it before the first one misses it (H3).
+
+// silence returns for how long one end of the link with p has not heard the other.
+func (m *Monitor) silence(p *peer) time.Duration {
+	if !p.Reports {
+		return m.now - p.heardAt
+	}
+	// p cannot have heard this member while its process did not run.
+	return max(m.now-p.heardAt, min(p.report.linkTo(m.self).Silence, m.now-m.resumedAt))
+}
+
+func (m *Monitor) works(p *peer) bool { return m.silence(p) < m.patience/2 && p.downAt < m.now }
+func (m *Monitor) lost(p *peer) bool  { return m.silence(p) >= m.patience*5/4 }
+
+// reportedWithin reports whether the last report of p is younger than d.
+func (m *Monitor) reportedWithin(p *peer, d time.Duration) bool {
+	return p != nil && p.Reports && p.report.Version != 0 && m.now-p.heardAt < d
+}
+
+// Lost returns the other members with which this one has no link.
+func (m *Monitor) Lost() (ids []ident.MemberID) {
+	for _, p := range m.peers {
+		if m.lost(p) {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids
+}
+
+// Resigned reports whether the leader of a term says that it is cut off and has stepped down. That happens to a leader
+// that can send but not receive. Its followers need not wait for their election timeout.
+func (m *Monitor) Resigned(leader ident.MemberID, term ident.Term) bool {
+	p := m.peer(leader)
+	return m.reportedWithin(p, m.patience/2) && p.report.Fault == CutOff && p.report.Term == term && p.report.Leader == 0
+}
+
+// standing returns how far this member is connected, by the links that usable accepts.
+func (m *Monitor) standing(usable func(*peer) bool) standing {
+	linked := m.voters(usable)
+	if m.facts.Voter {
+		linked++
+	}
+	switch leader := m.peer(m.facts.Leader); {
+	case leader != nil && usable(leader) && !(m.reportedWithin(leader, m.patience) && leader.report.Fault == CutOff):
+		return led
+	case linked < m.quorum():
+		return isolated
+	case m.facts.Leader == m.self:
+		return led
+	}
+	return electing
+}
+
+// linkFault returns the fault of this member's links, if any.
+func (m *Monitor) linkFault() Fault {
+	s := m.standing(func(p *peer) bool { return !m.lost(p) })
+	switch {
+	case s == led || m.facts.Starting || m.now < m.graceUntil || len(m.facts.Peers) == 0:
+		return None
+	case s == isolated:
+		return CutOff
+	}
+	for _, p := range m.peers {
+		if leader := m.peer(p.report.Leader); m.reportedWithin(p, m.patience/2) && p.report.Standing == led && leader != nil && m.lost(leader) {
+			return LeaderUnheard
+		}
+	}
+	return None
+}
+
+// updatePeers adopts the peers of the facts. It keeps another one for as long as that one sends reports.
+func (m *Monitor) updatePeers(passed time.Duration) {
+	m.peers = slices.DeleteFunc(m.peers, func(p *peer) bool {
+		p.Voter = false
+		return m.lost(p) && !slices.ContainsFunc(m.facts.Peers, func(listed Peer) bool { return listed.ID == p.ID })
+	})
+	for _, listed := range m.facts.Peers {
+		m.add(listed.ID).Peer = listed
+	}
+	for _, p := range m.peers {
+		if !p.Reports && p.Connected {
+			p.report, p.heardAt = report{}, m.now
+		}
+		if m.silence(p) >= m.patience/2 || p.report.Version == 0 && (p.Reports || !p.Connected) {
+			p.downAt = m.now
+		}
+		if m.waiting() < m.patience/4 {
+			p.longStall -= time.Duration(float64(p.longStall) * float64(passed) / float64(maxAllowance*m.patience))
+		}
+	}
+}
+
+// add returns the record of a peer, which it creates if needed.
+func (m *Monitor) add(id ident.MemberID) *peer {
+	i, found := slices.BinarySearchFunc(m.peers, id, func(p *peer, id ident.MemberID) int { return cmp.Compare(p.ID, id) })
+	if !found {
+		m.peers = slices.Insert(m.peers, i, &peer{Peer: Peer{ID: id}, heardAt: m.now, downAt: m.now})
+	}
+	return m.peers[i]
+}
+
+// peer returns the record of a peer, or nil.
+func (m *Monitor) peer(id ident.MemberID) *peer {
+	if i := slices.IndexFunc(m.peers, func(p *peer) bool { return p.ID == id }); i >= 0 {
+		return m.peers[i]
+	}
+	return nil
+}
+
+// voters counts the other voters that match.
+func (m *Monitor) voters(match func(*peer) bool) (count int) {
+	for _, p := range m.peers {
+		if p.Voter && match(p) {
+			count++
+		}
+	}
+	return count
+}
+
+func (m *Monitor) quorum() int {
+	count := m.voters(func(*peer) bool { return true })
+	if m.facts.Voter {
+		count++
+	}
+	return count/2 + 1
+}

@@ -1,0 +1,253 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"holdfast/internal/lib/ident"
+)
+
+// Facts are what a member knows about itself at one moment.
+type Facts struct {
+	Voter     bool
+	Starting  bool // it does not serve clients yet
+	Untrusted bool // its state may be wrong, so it may have stopped applying on purpose
+	Peers     []Peer
+
+	Term            ident.Term
+	Leader          ident.MemberID // 0 when unknown
+	Commit, Applied ident.Index
+	Queued, Written uint64        // appends that the log's writer has got, and those that it has finished
+	Ticked          time.Duration // when the loop last ticked; 0 before the first tick
+}
+
+// Peer is another member.
+type Peer struct {
+	ID        ident.MemberID
+	Voter     bool
+	Reports   bool // its release sends reports
+	Connected bool // as the transport sees it, which takes seconds; it counts only for a peer without reports
+}
+
+// Times, in units of Monitor.patience.
+const (
+	reportsPer   = 5  // reports in one unit
+	wordLasts    = 2  // how long it counts that other members have served clients
+	pausesLast   = 5  // how long a pause of the loop counts
+	logOverdue   = 5  // a stall of the log is a fault after so long, even if no other member is better off
+	maxAllowance = 10 // the most that a stall may outlast that of a peer; also how long the peer's stall is remembered
+	relapse      = 30 // a fault that returns within this time keeps clients away for longer
+	maxHold      = 4
+)
+
+// manyPauses is the number of recent pauses with which a member keeps missing its ticks.
+const manyPauses = 3
+
+// Monitor decides the State of one member. One goroutine at a time may use it.
+type Monitor struct {
+	self ident.MemberID
+	tick time.Duration
+	// patience is how long the member waits before it suspects a fault: the election timeout, but at least a second.
+	// Healthy disks and schedulers pause for less than that, and a client needs as long to connect again.
+	patience time.Duration
+
+	// now is the time for which the process has run (H2). All other times are on this clock, except those of pauses.
+	now       time.Duration
+	updated   time.Duration // the caller's time at the last Update
+	resumedAt time.Duration // when the process last went on after a pause
+
+	facts              Facts
+	peers              []*peer // ordered by id
+	log, applier, loop stall
+	pauses             []time.Duration // the ends of the last pauses of the loop, in the caller's time
+
+	state State
+	found Fault // at the last Update, without hysteresis
+
+	wordUntil  time.Duration // other members count as serving until then
+	graceUntil time.Duration // the links count as working until then
+	holdUntil  time.Duration // clients are kept away until then
+	hold       time.Duration // how long clients are kept away after the fault has ended
+	calmAt     time.Duration // a fault before that time is a relapse
+
+	reportAt time.Duration // when the next report is due
+	reported Fault
+}
+
+// peer is what the Monitor knows about another member.
+type peer struct {
+	Peer
+	report    report        // its last one; Version is 0 if there was none
+	heardAt   time.Duration // when that arrived, or the peer became known
+	downAt    time.Duration // when the link last did not work
+	longStall time.Duration // its longest recent stall that was no fault
+}
+
+// stall measures for how long pending work has made no progress.
+type stall struct {
+	done    uint64
+	pending bool
+	lasted  time.Duration
+}
+
+func (s *stall) observe(passed time.Duration, pending bool, done uint64) {
+	lasted := time.Duration(0)
+	if pending && s.pending && done == s.done {
+		lasted = s.lasted + passed
+	}
+	*s = stall{done, pending, lasted}
+}
+
+// NewMonitor returns the Monitor of a healthy member. The caller must call Update at least once per tick.
+func NewMonitor(self ident.MemberID, tick, electionTimeout time.Duration) *Monitor {
+	return &Monitor{self: self, tick: tick, patience: max(electionTimeout, time.Second)}
+}
+
+// Receive accepts the report of another member.
+func (m *Monitor) Receive(from ident.MemberID, payload []byte) error {
+	r, err := decodeReport(payload)
+	if err != nil {
+		return err
+	}
+	p := m.add(from) // it may have been added by a change that this member has not applied yet
+	p.Reports, p.report, p.heardAt = true, r, m.now
+	p.longStall = max(p.longStall, r.Waiting)
+	if r.Fault != None {
+		p.longStall = 0
+	}
+	return nil
+}
+
+// Update takes the facts at the monotonic time now, and returns the state.
+func (m *Monitor) Update(now time.Duration, f Facts) State {
+	passed := min(now-m.updated, 2*m.tick)
+	if m.now += passed; now-m.updated > m.patience/2 {
+		m.resumedAt = m.now
+	}
+	m.updated = now
+	if f.Leader != 0 && (f.Leader != m.facts.Leader || f.Term != m.facts.Term) && m.state.Fault == CutOff && !m.state.MajorityElsewhere {
+		m.graceUntil = m.now + m.patience // the majority is back, and raft has learned that before the reports show it
+	}
+	if m.facts.Ticked != 0 && f.Ticked-m.facts.Ticked > max(3*m.tick, m.patience/4) {
+		m.pauses = append(m.pauses[max(0, len(m.pauses)-manyPauses+1):], now)
+	}
+	m.pauses = slices.DeleteFunc(m.pauses, func(at time.Duration) bool { return now-at > pausesLast*m.patience })
+	m.facts = f
+	m.log.observe(passed, f.Queued > f.Written, f.Written)
+	m.applier.observe(passed, f.Commit > f.Applied && !f.Untrusted, uint64(f.Applied))
+	m.loop.observe(passed, true, uint64(f.Ticked))
+	m.updatePeers(passed)
+
+	next := m.decide()
+	switch {
+	case m.state.MajorityElsewhere && !next.MajorityElsewhere:
+		m.calmAt = m.now + relapse*m.patience
+	case m.state.MajorityElsewhere || !next.MajorityElsewhere:
+	case m.now < m.calmAt:
+		m.hold = min(max(2*m.hold, m.patience), maxHold*m.patience)
+	case next.Fault.OfLinks():
+		m.hold = 0 // reports in both directions show that a link works again
+	default:
+		m.hold = m.patience // a single finished write does not show that of a disk
+	}
+	if m.found != None {
+		m.holdUntil = m.now + m.hold
+	}
+	m.state = next
+	return next
+}
+
+// decide returns the next state, and sets found.
+func (m *Monitor) decide() State {
+	stalled, lasted := m.stalled()
+	cut := m.linkFault()
+	fault := cmp.Or(cut, stalled, m.state.Fault)
+	if cut != None || m.state.MajorityElsewhere {
+		lasted = maxWaiting // no need to prove a stall again
+	}
+	if fault != None && m.othersServe(fault, lasted) {
+		m.wordUntil = m.now + wordLasts*m.patience
+	} else if !m.state.MajorityElsewhere {
+		m.wordUntil = 0
+	}
+	word := m.now < m.wordUntil
+
+	m.found = None
+	switch {
+	case cut != None:
+		m.found = cut
+		return State{cut, word || m.voters(func(p *peer) bool { return !m.reportedWithin(p, m.patience) }) >= m.quorum(), word}
+	case stalled != None && word:
+		m.found = stalled
+		return State{stalled, true, true}
+	case m.state.MajorityElsewhere && word && (m.now < m.holdUntil || m.lags()):
+		return m.state
+	case m.log.lasted >= logOverdue*m.patience:
+		m.found = LogStalled
+	}
+	return State{Fault: m.found}
+}
+
+// stalled returns the part that has made no progress for too long. A stalled log also stops the applier.
+func (m *Monitor) stalled() (_ Fault, lasted time.Duration) {
+	switch {
+	case m.log.lasted >= m.patience:
+		return LogStalled, m.log.lasted
+	case m.loop.lasted >= m.patience:
+		return LoopStalled, m.loop.lasted
+	case m.applier.lasted >= m.patience:
+		return ApplierStalled, m.applier.lasted
+	}
+	return None, 0
+}
+
+// waiting returns the longest of the current stalls.
+func (m *Monitor) waiting() time.Duration { return max(m.log.lasted, m.applier.lasted, m.loop.lasted) }
+
+// othersServe reports whether clients are better off at other members, given this member's fault and how long it has lasted.
+func (m *Monitor) othersServe(fault Fault, lasted time.Duration) bool {
+	better := func(p *peer) bool {
+		// A peer that has stalled too shows that the work is long, or that the load is high (H2). An idle applier
+		// shows nothing, because it may not have come to the long command yet.
+		return m.serves(p) && lasted >= p.longStall+min(3*p.longStall, maxAllowance*m.patience) &&
+			(fault != ApplierStalled || p.report.Applied > m.facts.Applied || m.applier.lasted == 0)
+	}
+	if m.voters(better) == 0 {
+		return false
+	}
+	// Without this member's log, the others need a majority of their own.
+	return fault != LogStalled && fault != LoopStalled || m.quorum() <= m.voters(func(p *peer) bool {
+		return better(p) || !p.Reports && p.Connected || m.reportedWithin(p, m.patience/2) && p.report.Fault == ApplierStalled
+	})
+}
+
+// serves reports whether a peer serves clients, or will after an election.
+func (m *Monitor) serves(p *peer) bool {
+	r := &p.report
+	return m.reportedWithin(p, m.patience/2) && r.Accepts && r.Fault == None && r.Standing >= electing && r.Waiting < m.patience
+}
+
+// lags reports whether all members that serve have applied more than this one.
+func (m *Monitor) lags() bool {
+	return m.voters(func(p *peer) bool { return m.serves(p) && p.report.Applied <= m.facts.Applied }) == 0 && m.voters(m.serves) > 0
+}
+
+// Report returns this member's report and its receivers, or nil if none is due. The caller calls it after each Update.
+func (m *Monitor) Report() (payload []byte, to []ident.MemberID) {
+	if m.now < m.reportAt && m.found == m.reported || len(m.peers) == 0 {
+		return nil, nil
+	}
+	m.reportAt, m.reported = m.now+m.patience/reportsPer-m.tick/2, m.found
+	f := &m.facts
+	r := report{summary: summary{Fault: m.found, Standing: m.standing(m.works), Accepts: !f.Starting && !f.Untrusted && !m.state.TurnsAway,
+		Pauses: uint8(len(m.pauses)), Term: f.Term, Leader: f.Leader, Applied: f.Applied, Waiting: m.waiting()}}
+	for _, p := range m.peers {
+		r.links = append(r.links, link{p.ID, m.now - p.heardAt, m.now - p.downAt})
+		to = append(to, p.ID)
+	}
+	return r.encode(), to
+}
+
+// Stalls returns for how long the log and the loop have made no progress.
+func (m *Monitor) Stalls() (log, loop time.Duration) { return m.log.lasted, m.loop.lasted }

@@ -1,0 +1,85 @@
+package health
+
+import (
+	"encoding/binary"
+	"errors"
+	"time"
+
+	"holdfast/internal/lib/ident"
+)
+
+// report is what a member tells every other member several times per election timeout. docs/formats/transport.md has
+// the format, which is the fields in this order.
+type report struct {
+	summary
+	links []link
+}
+
+type summary struct {
+	Version  uint8
+	Fault    Fault // as found now, without hysteresis
+	Standing standing
+	Accepts  bool  // it has started, its state is trusted, and it does not turn clients away
+	Pauses   uint8 // recent pauses of its loop, at most manyPauses
+	Links    uint8 // the number of links that follow
+	Term     ident.Term
+	Leader   ident.MemberID
+	Applied  ident.Index
+	Waiting  time.Duration // the longest of the current stalls of log, applier and loop
+}
+
+// standing says how far a member is connected, by links that have worked a moment ago.
+type standing uint8
+
+const (
+	isolated standing = 0
+	electing standing = 1 // it has links to a majority, but none to a leader
+	led      standing = 2 // it leads a majority, or has a link to a leader that does
+)
+
+// link is the sender's view of its link with another member.
+type link struct {
+	Peer    ident.MemberID
+	Silence time.Duration // since the sender has last heard the peer
+	Up      time.Duration // for how long both have heard each other; 0 if they do not
+}
+
+const (
+	reportVersion = 1
+	maxLinks      = 255
+	maxWaiting    = 24 * time.Hour // keeps the arithmetic with a reported time in range
+)
+
+func (r *report) encode() []byte {
+	links := r.links[:min(len(r.links), maxLinks)]
+	r.Version, r.Links = reportVersion, uint8(len(links))
+	b, _ := binary.Append(nil, binary.BigEndian, &r.summary) // fails only for types without a fixed size
+	b, _ = binary.Append(b, binary.BigEndian, links)
+	return b
+}
+
+var errReport = errors.New("the health report is too short or has an unknown version")
+
+// decodeReport ignores bytes after the links, so that later releases can add fields.
+func decodeReport(b []byte) (r report, err error) {
+	n, err := binary.Decode(b, binary.BigEndian, &r.summary)
+	if err != nil || r.Version != reportVersion {
+		return report{}, errReport
+	}
+	r.links = make([]link, r.Links)
+	if _, err := binary.Decode(b[n:], binary.BigEndian, r.links); err != nil {
+		return report{}, errReport
+	}
+	r.Waiting = min(max(r.Waiting, 0), maxWaiting)
+	return r, nil
+}
+
+// linkTo returns the sender's link with a member. It is zero if the sender does not know the member yet.
+func (r *report) linkTo(id ident.MemberID) link {
+	for _, l := range r.links {
+		if l.Peer == id {
+			return l
+		}
+	}
+	return link{}
+}

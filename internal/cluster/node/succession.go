@@ -1,0 +1,140 @@
+package node
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"holdfast/internal/cluster/health"
+	"holdfast/internal/cluster/transport"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/machine"
+)
+
+// health.Succession decides which member should lead. This file gives it the facts, and carries out its decisions.
+
+// priorityOf returns the priority of a member. Members tell it to each other when they connect; the log has none. It is
+// 0 for members of releases that have none.
+func (n *Node) priorityOf(id ident.MemberID) int {
+	if id == n.Identity.Member {
+		return n.LeaderPriority
+	}
+	h, _ := n.Transport.Hello(id)
+	return int(h.Priority)
+}
+
+// leadership returns the facts for health.Succession.
+func (l *loopState) leadership() health.Leadership {
+	n := l.node
+	f := health.Leadership{State: l.state, Priority: n.LeaderPriority, Accused: n.trust.atLeast(Accused),
+		Changing: l.memberChanges.proposed == l.state.Term || l.memberChanges.configuring != 0}
+	for _, follower := range n.Replica.Followers(nil) {
+		if follower.Learner {
+			continue
+		}
+		v := health.Voter{Follower: follower, Priority: n.priorityOf(follower.ID), Corrupt: n.HasCorruptAlarm(follower.ID),
+			Alarm: slices.ContainsFunc(n.Alarms(), func(a machine.Alarm) bool { return a.Member == follower.ID })}
+		v.Active = v.Active || slices.ContainsFunc(n.Followers(), func(seen Follower) bool { return seen.ID == v.ID && seen.Active })
+		v.Connection, v.Connected = n.Transport.Active(v.ID)
+		f.Voters = append(f.Voters, v)
+	}
+	return f
+}
+
+// decideLeadership is called with every tick. A leader hands over if another voter should lead, and a follower begins
+// an election if its leader has resigned.
+func (l *loopState) decideLeadership() {
+	n, m, facts := l.node, &l.node.monitor, l.leadership()
+	m.mu.Lock()
+	h, handOver := m.mu.succession.Decide(n.now(), facts)
+	resigned := m.mu.health.Resigned(l.state.Leader, l.state.Term)
+	m.mu.Unlock()
+	switch {
+	case handOver && h.Cause.Urgent():
+		n.Replica.Transfer(h.To)
+	case handOver:
+		m.questions <- h // has room, because no other question is under way
+	case resigned && n.Replica.Gone(l.state.Leader, n.priorityOf):
+		n.Logger.Warn("the leader hears no majority and has stepped down; electing another one now", zap.Stringer("leader", l.state.Leader))
+	}
+}
+
+// noteLeader is called when a leader becomes known, maybe this member.
+func (m *monitor) noteLeader(id ident.MemberID, term ident.Term) {
+	n := m.node
+	n.Logger.Info("the cluster has a new leader", zap.Stringer("leader", id), zap.Uint64("term", uint64(term)), zap.Bool("this-member", id == n.Identity.Member))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.succession.NoteLeader(n.now(), id, n.priorityOf)
+}
+
+// pickTransferee returns the best successor of a leader that is about to go. exclude may be nil.
+func (l *loopState) pickTransferee(exclude func(ident.MemberID) bool) (id ident.MemberID, found bool) {
+	m, facts := &l.node.monitor, l.leadership()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mu.succession.Best(facts, func(v health.Voter) bool { return exclude == nil || !exclude(v.ID) })
+}
+
+// askSuccessors asks the voters that decideLeadership has chosen whether they can lead, and passes the answers to the loop.
+func (m *monitor) askSuccessors(ctx context.Context) {
+	n := m.node
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case h := <-m.questions:
+			var request []byte
+			for _, id := range h.Reach {
+				request = binary.BigEndian.AppendUint64(request, uint64(id))
+			}
+			soon, cancel := context.WithTimeout(ctx, n.ElectionTimeout)
+			answer, err := n.Transport.Call(soon, h.To, CallLead, request)
+			cancel()
+			refusal := string(answer)
+			// Only a member of a release that does not know the call answers with an error. It cannot decline.
+			if _, older := errors.AsType[*transport.RemoteError](err); err != nil && !older {
+				refusal = "it does not answer: " + err.Error()
+			}
+			n.runOnLoop(func(l *loopState) error {
+				facts := l.leadership()
+				m.mu.Lock()
+				defer m.mu.Unlock()
+				if m.mu.succession.Answer(n.now(), facts, h, refusal) {
+					n.Replica.Transfer(h.To)
+				}
+				return nil
+			})
+		}
+	}
+}
+
+// refusalToLead answers CallLead: it returns why this member should not lead now, or "". The request has the ids of the
+// other voters that follow the leader. They must not lose their leader by the handover.
+func (n *Node) refusalToLead(ctx context.Context, request []byte) string {
+	switch {
+	case len(request)%8 != 0:
+		return "the request is malformed"
+	case n.Corrupt():
+		return "its state is not trusted"
+	case n.space.low.Load():
+		return "its disk is short of space"
+	}
+	for id := range slices.Chunk(request, 8) {
+		voter := ident.MemberID(binary.BigEndian.Uint64(id))
+		if _, connected := n.Transport.Active(voter); !connected {
+			return fmt.Sprintf("it is not connected with member %v", voter)
+		}
+	}
+	// The leader knows what this member has in its log, but not what it has applied.
+	soon, cancel := context.WithTimeout(ctx, n.ElectionTimeout/2)
+	defer cancel()
+	if n.ReadIndex(soon) != nil {
+		return "it has not applied all committed entries"
+	}
+	return ""
+}
