@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"holdfast/internal/lib/recent"
 	"holdfast/internal/state/lease"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
@@ -13,8 +14,8 @@ import (
 
 // Metrics are the node's metrics, with the names that etcd's dashboards and alerts use.
 type Metrics struct {
-	LogSync         prometheus.Histogram
-	Commit          prometheus.Histogram
+	LogSync         prometheus.Observer
+	Commit          prometheus.Observer
 	ProposalsFailed prometheus.Counter
 	hasLeader       prometheus.Gauge
 	isLeader        prometheus.Gauge
@@ -47,10 +48,10 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		return f.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
 	}
 	return &Metrics{
-		LogSync: f.NewHistogram(prometheus.HistogramOpts{
-			Name: "etcd_disk_wal_fsync_duration_seconds", Help: "The fsync latency of the log.", Buckets: buckets}),
-		Commit: f.NewHistogram(prometheus.HistogramOpts{
-			Name: "etcd_disk_backend_commit_duration_seconds", Help: "The latency of applying a batch of entries to the store.", Buckets: buckets}),
+		LogSync: recent.NewLatency(r, "holdfast_recent_log_sync", "syncs of the log", nil, f.NewHistogram(prometheus.HistogramOpts{
+			Name: "etcd_disk_wal_fsync_duration_seconds", Help: "The fsync latency of the log.", Buckets: buckets}), buckets),
+		Commit: recent.NewLatency(r, "holdfast_recent_apply", "applied batches", nil, f.NewHistogram(prometheus.HistogramOpts{
+			Name: "etcd_disk_backend_commit_duration_seconds", Help: "The latency of applying a batch of entries to the store.", Buckets: buckets}), buckets),
 		ProposalsFailed:  counter("etcd_server_proposals_failed_total", "Commands that were not applied: rejected by a full queue, or timed out."),
 		hasLeader:        gauge("etcd_server_has_leader", "Whether a leader is known: 1 or 0."),
 		isLeader:         gauge("etcd_server_is_leader", "Whether this member is the leader: 1 or 0."),

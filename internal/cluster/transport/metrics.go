@@ -5,12 +5,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/recent"
 )
 
 // metrics are etcd's metrics for peers, with the same names and labels. Ids are hexadecimal, and
 // bytes are counted before TLS.
 type metrics struct {
-	local string
+	local      string
+	registerer prometheus.Registerer
 
 	known, active                      *prometheus.GaugeVec
 	disconnected                       *prometheus.CounterVec
@@ -25,6 +27,8 @@ type metrics struct {
 	snapshotReceiveSeconds             *prometheus.HistogramVec
 }
 
+var roundTripBuckets = prometheus.ExponentialBuckets(0.0001, 2, 16)
+
 func newMetrics(local ident.MemberID, r prometheus.Registerer) *metrics {
 	f := promauto.With(r)
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
@@ -38,6 +42,7 @@ func newMetrics(local ident.MemberID, r prometheus.Registerer) *metrics {
 	}
 	return &metrics{
 		local:                  local.String(),
+		registerer:             r,
 		known:                  gauge("known_peers", "The other members that this one knows: 1 for each.", "Local", "Remote"),
 		active:                 gauge("active_peers", "1 for a peer that is connected both ways and answers, else 0.", "Local", "Remote"),
 		disconnected:           counter("disconnected_peers_total", "How often a peer stopped being active.", "Local", "Remote"),
@@ -45,7 +50,7 @@ func newMetrics(local ident.MemberID, r prometheus.Registerer) *metrics {
 		receivedBytes:          counter("peer_received_bytes_total", "The bytes received from peers.", "From"),
 		sentFailures:           counter("peer_sent_failures_total", "The messages to peers that were dropped or may not have arrived.", "To"),
 		receivedFailures:       counter("peer_received_failures_total", "The connections from peers that failed, or were closed because of invalid data.", "From"),
-		roundTrip:              histogram("peer_round_trip_time_seconds", "The round-trip time to peers, measured by probes.", prometheus.ExponentialBuckets(0.0001, 2, 16), "To"),
+		roundTrip:              histogram("peer_round_trip_time_seconds", "The round-trip time to peers, measured by probes.", roundTripBuckets, "To"),
 		snapshotsSent:          counter("snapshot_send_success", "The snapshots that were sent.", "To"),
 		snapshotsUnsent:        counter("snapshot_send_failures", "The snapshots that could not be sent.", "To"),
 		snapshotsSending:       gauge("snapshot_send_inflights_total", "The snapshots that are being sent.", "To"),
@@ -76,6 +81,7 @@ func (m *metrics) of(id ident.MemberID) peerMetrics {
 		receivedBytes: m.receivedBytes.WithLabelValues(remote),
 		sentFailures:  m.sentFailures.WithLabelValues(remote),
 		recvFailures:  m.receivedFailures.WithLabelValues(remote),
-		roundTrip:     m.roundTrip.WithLabelValues(remote),
+		roundTrip: recent.NewLatency(m.registerer, "holdfast_recent_peer_round_trip", "round trips to a peer", prometheus.Labels{"To": remote},
+			m.roundTrip.WithLabelValues(remote), roundTripBuckets),
 	}
 }
