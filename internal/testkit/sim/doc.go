@@ -12,6 +12,8 @@
 //	    has its own generator. So its numbers do not depend on the order of goroutines elsewhere.
 //	Z3  A life that has ended has no effects any more, on the disk, by messages or by answers.
 //	Z4  Each run ends with all faults healed, progress observed and every member read.
+//	Z5  While one member or link has a fault that lasts, no other member turns clients away. From 3 s
+//	    after its beginning, each write at a member that accepts clients is done within 2 s.
 //
 // The same seed always gives the same plan of faults. It gives the same trace only most of the time,
 // because it does not decide the following:

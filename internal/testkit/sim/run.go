@@ -19,6 +19,9 @@ const fifthOf = 12
 // prioritiesOf: in one of this many seeds the members have different leader priorities.
 const prioritiesOf = 5
 
+// lastingOf: one of this many seeds begins with a fault that lasts.
+const lastingOf = 16
+
 // Seed runs the world of a seed: a cluster, clients of all kinds, and the seed's faults. Then all
 // faults are healed, the cluster must make progress, and the state of every member is read. Seed
 // also returns the plan as text.
@@ -50,6 +53,11 @@ func Seed(t *testing.T, seed uint64, o Options) (Result, string) {
 		w.plan = p
 		load := newWorkload(w, 3+dice.IntN(4), time.Duration(20+dice.IntN(80))*time.Millisecond)
 		load.start(3+dice.IntN(3), 1+dice.IntN(2), 3)
+		if seed%lastingOf == 7 && len(w.hosts) >= 3 {
+			f := lastingFaults[w.rng("lasting").IntN(len(lastingFaults))]
+			text = fmt.Sprintf("  first, for %v: %s\n%s", lastingTime, f.text, text)
+			w.endure(f)
+		}
 		p.run()
 		w.Sleep(span)
 		w.finish(p, load)
