@@ -91,6 +91,18 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The state of {{ $labels.instance }} differs from that of the majority; it serves no requests. "holdfast member repair" fetches a new copy.'
+      - alert: holdfastMemberUnhealthy
+        expr: holdfast_health_fault{job=~".*(etcd|holdfast).*"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} cannot serve requests that need a majority: {{ $labels.fault }}. "holdfast status" names the disk or the link.'
+      - alert: holdfastLinkLost
+        expr: holdfast_peer_link_lost{job=~".*(etcd|holdfast).*"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has no link with member {{ $labels.To }}.'
       - alert: holdfastStoreDamaged
         expr: increase(holdfast_scrub_problems_total{job=~".*(etcd|holdfast).*"}[1h]) > 0
         labels: {severity: critical}

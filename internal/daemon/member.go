@@ -332,6 +332,7 @@ func (m *Member) serveClients() error {
 		Archive:              m.core.History(),
 		Times:                m.core.Times(),
 		Writers:              m.node.Writers,
+		Stalled:              m.node.Stalled,
 		Logger:               m.logger.Named("server"),
 		Registerer:           m.registry,
 		Gatherer:             m.registry,

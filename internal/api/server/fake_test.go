@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/integrity"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/watch"
@@ -125,6 +126,8 @@ func (f *fakeNode) ProposeAsync(caller node.Caller, c command.Command) {
 
 // Current returns false unless a test has changed that, so that every linearizable read calls
 // ReadIndex.
+func (f *fakeNode) Health() (health.State, <-chan struct{}) { return health.State{}, nil }
+
 func (f *fakeNode) Current() bool { return f.current.Load() }
 
 func (f *fakeNode) ReadIndex(context.Context) error {

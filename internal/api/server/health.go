@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/state/command"
 )
 
@@ -42,7 +44,7 @@ func newHealthChecks(s *Server) *healthChecks {
 	local := func(ctx context.Context) error { return h.read(ctx, true) }
 	whole := func(ctx context.Context) error { return h.read(ctx, false) }
 	h.checks = []*check{
-		{kind: "livez", name: "serializable_read", run: local},
+		{kind: "livez", name: "serializable_read", run: h.checkAlive},
 		{kind: "readyz", name: "data_corruption", run: h.checkCorruption},
 		{kind: "readyz", name: "serializable_read", run: local},
 		{kind: "readyz", name: "linearizable_read", run: whole},
@@ -165,12 +167,28 @@ func (h *healthChecks) reason(ctx context.Context, serializable bool, excluded [
 }
 
 // read reads a key as a client would, to show that the store answers. Unless serializable, that needs a quorum.
+// It fails as soon as the member's health shows that the read would wait.
 func (h *healthChecks) read(ctx context.Context, serializable bool) error {
 	ctx, cancel := context.WithTimeout(ctx, h.s.o.RequestTimeout)
 	defer cancel()
+	changed, err := h.checkHealth(serializable)
+	if err != nil {
+		return err
+	}
 	if !serializable {
+		go func() {
+			defer cancel()
+			for unhealthy := error(nil); unhealthy == nil; changed, unhealthy = h.checkHealth(false) {
+				select {
+				case <-changed:
+				case <-ctx.Done():
+					return
+				}
+			}
+		}()
 		if err := h.s.node.ReadIndex(ctx); err != nil {
-			return plainStatusError(h.s.readFailed(err))
+			_, unhealthy := h.checkHealth(false)
+			return cmp.Or(unhealthy, plainStatusError(h.s.readFailed(err)))
 		}
 	}
 	answer, err := h.s.node.KV().Range(ctx, command.Range{Interval: command.NewInterval([]byte("health"), nil), KeysOnly: true, Limit: 1})
@@ -179,6 +197,29 @@ func (h *healthChecks) read(ctx context.Context, serializable bool) error {
 	}
 	answer.Release()
 	return nil
+}
+
+// checkHealth returns an error if a read would wait for the links or the disk, and a channel that is closed when that changes.
+func (h *healthChecks) checkHealth(serializable bool) (changed <-chan struct{}, err error) {
+	state, changed := h.s.node.Health()
+	if state.Fault.OfLinks() && !serializable || !state.Fault.OfLinks() && state.TurnsAway {
+		err = errors.New("this member is unhealthy: " + state.Reason())
+	}
+	return changed, err
+}
+
+// checkAlive fails only for what a restart can cure: a loop that is stuck, or a store that does not answer although
+// the disk works.
+func (h *healthChecks) checkAlive(ctx context.Context) error {
+	if h.s.o.Stalled != nil {
+		if disk, err := h.s.o.Stalled(); err != nil && !disk {
+			return err
+		}
+	}
+	if state, _ := h.s.node.Health(); state.Fault != health.None && !state.Fault.OfLinks() {
+		return nil
+	}
+	return h.read(ctx, true)
 }
 
 // plainStatusError returns an error with the text of a status, without its code.

@@ -33,6 +33,8 @@ type Options struct {
 	// Fail stops the member because of err: a bug in a handler, or damage in the store. It must not
 	// wait for calls to end. If it is nil, the process exits.
 	Fail func(error)
+	// Stalled is node.Node.Stalled, for /livez. It may be nil.
+	Stalled func() (disk bool, err error)
 	// Source is the cluster that this one follows; nil if there is none.
 	Source Source
 	// RequireVersion returns an error if the cluster has an older machine version (level of replicated features) than a

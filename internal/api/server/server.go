@@ -38,11 +38,11 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/health"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	grpchealth "google.golang.org/grpc/health"
 
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/requestmem"
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/integrity"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/watch"
@@ -64,6 +64,8 @@ type Node interface {
 	MemberID() ident.MemberID
 	// Status returns the state of the member. It is called several times for each request and must be cheap.
 	Status() node.Status
+	// Health returns whether the member turns clients away, and a channel that is closed when that changes. It is cheap.
+	Health() (state health.State, changed <-chan struct{})
 	// Sizes returns the size of the store and of its parts.
 	Sizes() mvcc.Sizes
 	// Alarms lists the alarms that are raised in the cluster.
@@ -174,7 +176,7 @@ type Server struct {
 	browseSlots    *listener.Limiter // limits calls that read many keys
 	historySlots   *listener.Limiter // limits calls of History.Keys
 	backups        *listener.Limiter
-	grpcHealth     *health.Server
+	grpcHealth     *grpcHealth
 	health         *healthChecks
 	stopping       chan struct{} // closed when streams that would not end by themselves have to end
 	stopOnce       sync.Once
@@ -201,7 +203,7 @@ func New(n Node, o Options) *Server {
 		header:        newHeader(n.ClusterID(), n.MemberID()),
 		codec:         new(Codec),
 		passwords:     newPasswords(o.BcryptCost),
-		grpcHealth:    health.NewServer(),
+		grpcHealth:    &grpcHealth{Server: grpchealth.NewServer(), node: n},
 		streams:       listener.NewLimiter("streams", "close some, or put several watches on one stream", o.MaxStreams),
 		browseSlots:   listener.NewLimiter("searches and counts of keys", "wait for some to finish, or cancel them", maxBrowses),
 		webSockets:    listener.NewLimiter("WebSockets", "close some, or put several watches on one", o.MaxWebSockets),
@@ -220,7 +222,6 @@ func New(n Node, o Options) *Server {
 	s.lazyWork = o.Writers.Work(lazyThrottle)
 	s.monitor = newStreamMonitor(s)
 	s.activity.s, s.activity.began, s.activity.beganRevision = s, time.Now(), n.KV().Revision()
-	s.grpcHealth.SetServingStatus("", healthpb.HealthCheckResponse_SERVING)
 	s.health = newHealthChecks(s)
 	s.registrations = s.services()
 	s.newGRPC()

@@ -143,7 +143,7 @@ func writeMembers(out io.Writer, s *doctor.Summary) {
 		if m.DiskBytes > 0 {
 			disk = fmt.Sprintf("%s (%.0f%%)", shell.Size(int64(m.FreeBytes)), 100*m.FreeBytes/m.DiskBytes)
 		}
-		if m.Quarantined {
+		if m.Role = cmp.Or(m.Stalled, m.Role); m.Quarantined {
 			m.Role = "quarantined"
 		}
 		switch {

@@ -21,6 +21,7 @@ func checkAll(f *facts) *findingList {
 	f.checkQuorum(r)
 	members := f.responding()
 	f.compareMembers(r, members)
+	f.checkHealth(r, members)
 	f.checkAddresses(r)
 	f.checkSecrets(r, members)
 	f.checkKeys(r)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/lib/shell"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -181,7 +182,7 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 			f.addDamaged(r, "alarm-corrupt", a.MemberID, "member", fmt.Sprintf("%x", a.MemberID), "endpoint", f.endpointOf(a.MemberID))
 		}
 	}
-	if len(m.unready) > 0 && !leaderless { // a missing leader is reported above
+	if len(m.unready) > 0 && !leaderless && (m.fault() == health.None || m.fault().OfLinks()) { // the others are reported
 		r.add("not-ready", "endpoint", m.endpoint, "checks", strings.Join(m.unready, "; "))
 	}
 	// Holdfast's quota counts the live bytes. Its earlier releases report them as the size in use.
@@ -198,14 +199,14 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 // checkMetrics reports slow disks and peers, failing features, unsafe settings and backlogs from a member's metrics.
 func (f *facts) checkMetrics(r *findingList, m *endpointState) {
 	seconds := func(v float64) string { return formatDuration(time.Duration(v * float64(time.Second))) }
-	slow := func(id, histogram string, limit time.Duration) {
-		at, count := m.metrics.quantile(0.99, histogram)
+	slow := func(id, recent, histogram string, limit time.Duration) {
+		at, count := m.metrics.p99(recent, histogram)
 		if count >= float64(f.limits.Observations) && at > limit.Seconds() {
 			r.add(id, "endpoint", m.endpoint, "time", seconds(at))
 		}
 	}
-	slow("slow-sync", "etcd_disk_wal_fsync_duration_seconds", f.limits.Sync)
-	slow("slow-apply", "etcd_disk_backend_commit_duration_seconds", f.limits.Apply)
+	slow("slow-sync", "holdfast_recent_log_sync", "etcd_disk_wal_fsync_duration_seconds", f.limits.Sync)
+	slow("slow-apply", "holdfast_recent_apply", "etcd_disk_backend_commit_duration_seconds", f.limits.Apply)
 	f.checkPeers(r, m)
 	setting := func(name string) (float64, bool) { return m.metrics.get("holdfast_setting", "name", name) }
 	if off, ok := setting("unsafe-no-fsync"); ok && off == 1 {
@@ -254,7 +255,7 @@ func (f *facts) checkPeers(r *findingList, m *endpointState) {
 	const histogram = "etcd_network_peer_round_trip_time_seconds"
 	longest := 0.0
 	for _, peer := range m.metrics.values(histogram+"_bucket", "To") {
-		at, count := m.metrics.quantile(0.99, histogram, "To", peer)
+		at, count := m.metrics.p99("holdfast_recent_peer_round_trip", histogram, "To", peer)
 		if count < float64(f.limits.Observations) {
 			continue
 		}

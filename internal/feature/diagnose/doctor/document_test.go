@@ -27,8 +27,8 @@ command it works [without a quorum](status.md#without-a-quorum).
 | 1 | warnings |
 | 2 | errors |
 
-The doctor does not replace monitoring: it sees one moment, and the members' histograms
-since their start. In a running cluster it checks the size of values in the first %d MiB, in
+The doctor does not replace monitoring: it sees one moment, and the members' latencies
+in the last five minutes. In a running cluster it checks the size of values in the first %d MiB, in
 key order; in a data directory, all. It also checks etcd clusters, except for
 what only Holdfast's metrics show.
 

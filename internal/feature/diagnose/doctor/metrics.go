@@ -86,6 +86,17 @@ func (all samples) get(name string, pair ...string) (value float64, ok bool) {
 	return 0, false
 }
 
+// p99 returns the 99th percentile of a latency in the last minutes, and the number of observations. For etcd and older
+// releases it uses the histogram, which counts since the start.
+func (all samples) p99(recent, histogram string, pair ...string) (value float64, count float64) {
+	count, ok := all.get(recent+"_observations", pair...)
+	if !ok {
+		return all.quantile(0.99, histogram, pair...)
+	}
+	value, _ = all.get(recent+"_p99_seconds", pair...)
+	return value, count
+}
+
 // bucket is a bucket of a histogram: count observations were at most upTo.
 type bucket struct{ upTo, count float64 }
 

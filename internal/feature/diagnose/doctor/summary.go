@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/lib/shell"
 )
 
@@ -46,7 +47,8 @@ type Member struct {
 	FreeBytes     float64       `json:"freeBytes"` // of the disk
 	DiskBytes     float64       `json:"diskBytes"`
 	Started       float64       `json:"started"`
-	Quarantined   bool          `json:"quarantined"` // its data differs from the majority's
+	Quarantined   bool          `json:"quarantined"`       // its data differs from the majority's
+	Stalled       string        `json:"stalled,omitempty"` // log-stalled, applier-stalled or loop-stalled
 	Certificates  []Certificate `json:"certificates,omitempty"`
 }
 
@@ -209,6 +211,9 @@ func (v *Member) fill(m *endpointState, front uint64) {
 	}
 	v.FreeBytes, v.DiskBytes, v.Started = metric("holdfast_disk_free_bytes"), metric("holdfast_disk_total_bytes"), metric("process_start_time_seconds")
 	v.Quarantined, v.Certificates = m.quarantined(), m.ownCertificates()
+	if fault := m.fault(); fault != health.None && !fault.OfLinks() {
+		v.Stalled = fault.String()
+	}
 }
 
 // ownCertificates returns the certificates that the member has reported, or else the one that it has shown.

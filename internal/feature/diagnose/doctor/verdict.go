@@ -45,7 +45,7 @@ type Step struct {
 }
 
 // urgent lists the findings to act on before all others, in that order. A quorum comes first, because the other remedies need one.
-var urgent = []string{"no-endpoint-answers", "cluster-mismatch", "no-quorum", "alarm-corrupt", "quarantined", "alarm-no-space", "member-silent"}
+var urgent = []string{"no-endpoint-answers", "cluster-mismatch", "no-quorum", "alarm-corrupt", "quarantined", "alarm-no-space", "member-stalled", "member-silent", "link-cut"}
 
 // judge derives the verdict from the facts and their sorted findings.
 func (f *facts) judge(r *findingList) Verdict {
@@ -88,7 +88,7 @@ func (f *facts) judge(r *findingList) Verdict {
 		// The commands for warnings are not urgent, and some cannot be undone.
 		v.Next = shell.ToCluster(f.connectionFlags, "doctor")
 		return v
-	case v.Sentence == "" || first.ID == "no-quorum" || first.ID == "cluster-mismatch":
+	case v.Sentence == "" || first.ID == "no-quorum" || first.ID == "cluster-mismatch" || first.ID == "member-stalled" || first.ID == "link-cut":
 		v.Sentence = first.Sentence
 	case first.ID != "member-silent" || len(v.Steps) == 1:
 		v.Sentence = first.Sentence + " " + v.Sentence

@@ -1,0 +1,55 @@
+package server
+
+import (
+	"context"
+	"sync"
+
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+)
+
+// grpcHealth is gRPC's health service. It says NOT_SERVING while the member turns clients away, and after Shutdown.
+type grpcHealth struct {
+	*health.Server
+	node Node
+	mu   sync.Mutex // orders the calls of refresh
+}
+
+// refresh adopts the member's health. It returns a channel that is closed when that changes.
+func (h *grpcHealth) refresh() (changed <-chan struct{}) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	state, changed := h.node.Health()
+	status := healthpb.HealthCheckResponse_SERVING
+	if state.TurnsAway {
+		status = healthpb.HealthCheckResponse_NOT_SERVING
+	}
+	h.SetServingStatus("", status)
+	return changed
+}
+
+func (h *grpcHealth) Check(ctx context.Context, r *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
+	h.refresh()
+	return h.Server.Check(ctx, r)
+}
+
+func (h *grpcHealth) List(ctx context.Context, r *healthpb.HealthListRequest) (*healthpb.HealthListResponse, error) {
+	h.refresh()
+	return h.Server.List(ctx, r)
+}
+
+func (h *grpcHealth) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
+	ended := make(chan struct{})
+	defer close(ended)
+	go func(changed <-chan struct{}) {
+		for {
+			select {
+			case <-changed:
+				changed = h.refresh()
+			case <-ended:
+				return
+			}
+		}
+	}(h.refresh())
+	return h.Server.Watch(r, stream)
+}

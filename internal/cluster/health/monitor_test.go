@@ -1,0 +1,207 @@
+package health
+
+import (
+	"encoding/hex"
+	"reflect"
+	"testing"
+	"time"
+
+	"holdfast/internal/lib/ident"
+)
+
+const testTick = 100 * time.Millisecond
+
+// member is a Monitor in a modelled cluster, in which member 1 leads and commits an entry with each tick.
+type member struct {
+	*Monitor
+	Facts
+	logStalls, applierStalls, loopStalls, frozen, older bool
+}
+
+type cluster struct {
+	members []*member // member i has the id i+1
+	cut     map[[2]int]bool
+	now     time.Duration
+}
+
+func newCluster(n int, electionTimeout time.Duration) *cluster {
+	c := &cluster{cut: map[[2]int]bool{}}
+	for i := range n {
+		c.members = append(c.members, &member{Monitor: NewMonitor(ident.MemberID(i+1), testTick, electionTimeout), Facts: Facts{Voter: true, Term: 1, Leader: 1}})
+	}
+	return c
+}
+
+// sever cuts the links between member i and others, in both directions.
+func (c *cluster) sever(i int, others ...int) {
+	for _, j := range others {
+		c.cut[[2]int{i, j}], c.cut[[2]int{j, i}] = true, true
+	}
+}
+
+// run lets time pass, and returns how much of it had passed when each member first turned clients away.
+func (c *cluster) run(t *testing.T, d time.Duration) (turned map[int]time.Duration) {
+	turned = map[int]time.Duration{}
+	for passed := testTick; passed <= d; passed += testTick {
+		c.now += testTick
+		for i, m := range c.members {
+			if m.frozen || m.older {
+				continue
+			}
+			m.Commit++
+			m.Queued++
+			if !m.logStalls {
+				m.Written = m.Queued
+			}
+			if !m.logStalls && !m.applierStalls {
+				m.Applied = ident.Index(c.now / testTick)
+			}
+			if !m.loopStalls {
+				m.Ticked = c.now
+			}
+			m.Peers = nil
+			for j, other := range c.members {
+				if j != i {
+					m.Peers = append(m.Peers, Peer{ID: other.self, Voter: other.Voter, Reports: !other.older, Connected: !c.cut[[2]int{i, j}]})
+				}
+			}
+			if m.Update(c.now, m.Facts).TurnsAway && turned[i] == 0 {
+				turned[i] = passed
+			}
+			payload, to := m.Report()
+			for _, id := range to {
+				if !c.cut[[2]int{i, int(id) - 1}] {
+					if err := c.members[id-1].Receive(m.self, payload); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+		}
+	}
+	return turned
+}
+
+// TestStates checks the state of each member under lasting faults (H1), and that clients are turned away in time.
+func TestStates(t *testing.T) {
+	type states = map[int]State
+	away := func(f Fault) State { return State{f, true, true} }
+	for name, x := range map[string]struct {
+		members int
+		fault   func(c *cluster, m []*member)
+		want    states
+	}{
+		"a log":      {3, func(_ *cluster, m []*member) { m[1].logStalls = true }, states{1: away(LogStalled)}},
+		"an applier": {3, func(_ *cluster, m []*member) { m[0].applierStalls = true }, states{0: away(ApplierStalled)}},
+		"a loop":     {3, func(_ *cluster, m []*member) { m[2].loopStalls = true }, states{2: away(LoopStalled)}},
+		"two appliers at once": {3, func(_ *cluster, m []*member) { m[1].applierStalls, m[2].applierStalls = true, true },
+			states{1: away(ApplierStalled), 2: away(ApplierStalled)}},
+		"all appliers": {3, func(_ *cluster, m []*member) {
+			m[0].applierStalls, m[1].applierStalls, m[2].applierStalls = true, true, true
+		}, nil},
+		"an applier, on purpose":       {3, func(_ *cluster, m []*member) { m[1].applierStalls, m[1].Untrusted = true, true }, nil},
+		"the log of the only voter":    {2, func(_ *cluster, m []*member) { m[0].logStalls, m[1].Voter = true, false }, states{0: {Fault: LogStalled}}},
+		"a log that is needed":         {3, func(_ *cluster, m []*member) { m[1].logStalls, m[2].frozen = true, true }, states{1: {Fault: LogStalled}}},
+		"a log beside an older peer":   {3, func(_ *cluster, m []*member) { m[1].logStalls, m[2].older = true, true }, states{1: away(LogStalled)}},
+		"an applier among older peers": {3, func(_ *cluster, m []*member) { m[0].older, m[1].applierStalls, m[2].older = true, true, true }, nil},
+		"cut from older peers": {3, func(c *cluster, m []*member) { m[0].older, m[2].older = true, true; c.sever(1, 0, 2) },
+			states{1: {CutOff, true, false}}},
+		"a lone survivor":              {3, func(_ *cluster, m []*member) { m[1].frozen, m[2].frozen = true, true }, states{0: {CutOff, true, false}}},
+		"one of two":                   {2, func(_ *cluster, m []*member) { m[1].frozen = true }, states{0: {Fault: CutOff}}},
+		"the leader alone":             {3, func(_ *cluster, m []*member) { m[0].frozen = true }, nil},
+		"a start":                      {3, func(c *cluster, m []*member) { m[1].Starting = true; c.sever(1, 0, 2) }, nil},
+		"cannot send":                  {3, func(c *cluster, _ []*member) { c.cut[[2]int{1, 0}], c.cut[[2]int{1, 2}] = true, true }, states{1: away(CutOff)}},
+		"the leader's link":            {3, func(c *cluster, _ []*member) { c.sever(0, 1) }, states{1: away(LeaderUnheard)}},
+		"only the leader's link works": {5, func(c *cluster, _ []*member) { c.sever(1, 2, 3, 4) }, nil},
+		"a minority with the leader": {5, func(c *cluster, _ []*member) { c.sever(0, 2, 3, 4); c.sever(1, 2, 3, 4) },
+			states{0: {CutOff, true, false}, 1: {CutOff, true, false}}},
+	} {
+		for _, election := range []time.Duration{500 * time.Millisecond, time.Second, 5 * time.Second} {
+			unit := max(election, time.Second)
+			c := newCluster(x.members, election)
+			c.run(t, 2*unit)
+			x.fault(c, c.members)
+			turned := c.run(t, 7*unit)
+			for i, m := range c.members {
+				if m.state != x.want[i] || m.state.TurnsAway != (turned[i] > 0) || turned[i] > 0 && (turned[i] < unit || turned[i] > unit*3/2) {
+					t.Errorf("%s, election timeout %v: member %d has %+v since %v, want %+v", name, election, i, m.state, turned[i], x.want[i])
+				}
+			}
+		}
+	}
+}
+
+// TestOwnPause holds H2: a member that goes on after a pause blames neither its pending write nor its peers.
+func TestOwnPause(t *testing.T) {
+	c := newCluster(3, time.Second)
+	c.run(t, 2*time.Second)
+	m := c.members[1]
+	m.logStalls = true
+	c.run(t, 2*testTick)
+	m.frozen = true
+	c.run(t, time.Minute)
+	m.frozen = false
+	if turned := c.run(t, 3*testTick); len(turned) > 0 {
+		t.Errorf("after the pause: %v, %+v", turned, m.state)
+	}
+}
+
+// TestLongCommand holds H2: a member may take four times as long as its peers, and no longer.
+func TestLongCommand(t *testing.T) {
+	c := newCluster(3, time.Second)
+	c.run(t, 2*time.Second)
+	for _, m := range c.members {
+		m.applierStalls = true
+	}
+	c.run(t, 2*time.Second)
+	c.members[0].applierStalls, c.members[1].applierStalls = false, false
+	if turned := c.run(t, 10*time.Second); len(turned) != 1 || turned[2] < 4*time.Second || turned[2] > 6*time.Second {
+		t.Errorf("clients are turned away after %v", turned)
+	}
+}
+
+// TestHysteresis checks how long clients stay away after a fault has ended.
+func TestHysteresis(t *testing.T) {
+	c := newCluster(3, time.Second)
+	m := c.members[1]
+	recovery := func() (took time.Duration) {
+		for ; m.state != (State{}) && took < time.Minute; took += testTick {
+			c.run(t, testTick)
+		}
+		return took.Round(time.Second)
+	}
+	c.run(t, time.Second)
+	for _, want := range []time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 4 * time.Second} {
+		m.logStalls = true
+		c.run(t, 2*time.Second)
+		m.logStalls = false
+		if took := recovery(); took != want {
+			t.Errorf("a disk that keeps stalling: %v, want %v", took, want)
+		}
+	}
+
+	// A survivor serves as soon as it knows a leader, whatever happened before.
+	c.members[0].frozen, c.members[2].frozen = true, true
+	c.run(t, 5*time.Second)
+	m.Term++
+	if c.run(t, testTick); m.state != (State{}) {
+		t.Errorf("with a new leader: %+v", m.state)
+	}
+}
+
+func TestReportFormat(t *testing.T) {
+	const golden = "010302010001" + "0000000000000007" + "0000000000000001" + "0000000000000100" + "000000003b9aca00" +
+		"0000000000000002" + "0000000000000005" + "0000000000000006"
+	want := report{summary{Fault: CutOff, Standing: led, Accepts: true, Term: 7, Leader: 1, Applied: 256, Waiting: time.Second}, []link{{2, 5, 6}}}
+	b := want.encode()
+	if hex.EncodeToString(b) != golden {
+		t.Errorf("the format has changed: %x", b)
+	}
+	if got, err := decodeReport(append(b, "a later field"...)); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("decoded: %+v, %v", got, err)
+	}
+	for n := range b {
+		if _, err := decodeReport(b[:n]); err == nil {
+			t.Errorf("%d of %d bytes are accepted", n, len(b))
+		}
+	}
+}
