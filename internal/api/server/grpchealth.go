@@ -4,22 +4,24 @@ import (
 	"context"
 	"sync"
 
-	"google.golang.org/grpc/health"
+	grpchealth "google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"holdfast/internal/cluster/health"
 )
 
 // grpcHealth is gRPC's health service. It says NOT_SERVING while the member turns clients away, and after Shutdown.
 type grpcHealth struct {
-	*health.Server
-	node Node
-	mu   sync.Mutex // orders the calls of refresh
+	*grpchealth.Server
+	state func() (health.State, <-chan struct{}) // Options.Health
+	mu    sync.Mutex                             // orders the calls of refresh
 }
 
 // refresh adopts the member's health. It returns a channel that is closed when that changes.
 func (h *grpcHealth) refresh() (changed <-chan struct{}) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	state, changed := h.node.Health()
+	state, changed := h.state()
 	status := healthpb.HealthCheckResponse_SERVING
 	if state.TurnsAway {
 		status = healthpb.HealthCheckResponse_NOT_SERVING

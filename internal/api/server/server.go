@@ -64,7 +64,7 @@ type Node interface {
 	MemberID() ident.MemberID
 	// Status returns the state of the member. It is called several times for each request and must be cheap.
 	Status() node.Status
-	// Health returns whether the member turns clients away, and a channel that is closed when that changes. It is cheap.
+	// Health returns the member's health for /readyz and /livez. Options.Health decides whether clients are turned away.
 	Health() (state health.State, changed <-chan struct{})
 	// Sizes returns the size of the store and of its parts.
 	Sizes() mvcc.Sizes
@@ -203,7 +203,7 @@ func New(n Node, o Options) *Server {
 		header:        newHeader(n.ClusterID(), n.MemberID()),
 		codec:         new(Codec),
 		passwords:     newPasswords(o.BcryptCost),
-		grpcHealth:    &grpcHealth{Server: grpchealth.NewServer(), node: n},
+		grpcHealth:    &grpcHealth{Server: grpchealth.NewServer(), state: o.Health},
 		streams:       listener.NewLimiter("streams", "close some, or put several watches on one stream", o.MaxStreams),
 		browseSlots:   listener.NewLimiter("searches and counts of keys", "wait for some to finish, or cancel them", maxBrowses),
 		webSockets:    listener.NewLimiter("WebSockets", "close some, or put several watches on one", o.MaxWebSockets),

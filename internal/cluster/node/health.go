@@ -80,7 +80,7 @@ func (m *monitor) update() {
 		if state.Fault == health.None {
 			n.Logger.Info("this member is healthy again")
 		} else {
-			n.Logger.Warn("this member is unhealthy: "+state.Reason(), zap.Stringer("fault", state.Fault), zap.Bool("turns-clients-away", state.TurnsAway),
+			n.Logger.Warn("this member is unhealthy: "+state.Reason(), zap.Stringer("fault", state.Fault), zap.Bool("clients-should-move", state.TurnsAway),
 				zap.Bool("knows-of-majority", state.MajorityElsewhere), zap.Stringers("lost-links", lost))
 		}
 	}
