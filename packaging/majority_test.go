@@ -19,7 +19,8 @@ type namespace []runtime.Object
 // GetClientFor implements Helm's engine.ClientProvider.
 func (n namespace) GetClientFor(apiVersion, kind string) (dynamic.NamespaceableResourceInterface, bool, error) {
 	resource := schema.FromAPIVersionAndKind(apiVersion, kind).GroupVersion().WithResource(strings.ToLower(kind) + "s")
-	return fake.NewSimpleDynamicClient(runtime.NewScheme(), n...).Resource(resource), true, nil
+	lists := map[schema.GroupVersionResource]string{resource: kind + "List"}
+	return fake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), lists, n...).Resource(resource), true, nil
 }
 
 // installed returns the namespace of a cluster. A bit of ready is set for each pod that is ready.

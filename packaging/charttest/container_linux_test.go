@@ -107,6 +107,8 @@ func (p *pod) variables(c corev1.Container) (map[string]string, error) {
 			variables[v.Name] = v.Value
 		case from.FieldRef != nil && from.FieldRef.FieldPath == "metadata.name":
 			variables[v.Name] = p.Name
+		case from.FieldRef != nil && from.FieldRef.FieldPath == "metadata.namespace":
+			variables[v.Name] = p.Namespace
 		case from.ConfigMapKeyRef != nil:
 			m, err := p.node.api.ConfigMaps(p.Namespace).Get(background, from.ConfigMapKeyRef.Name, metav1.GetOptions{})
 			if err != nil {

@@ -97,7 +97,7 @@ func (n *node) writeHosts() error {
 	hosts := "127.0.0.1 localhost\n"
 	for _, p := range n.pods {
 		if p.Spec.Subdomain != "" && !p.gone {
-			hosts += fmt.Sprintf("%s %s.%s\n", p.address, p.Spec.Hostname, p.Spec.Subdomain)
+			hosts += fmt.Sprintf("%s %s.%s %[2]s.%[3]s.%[4]s.svc\n", p.address, p.Spec.Hostname, p.Spec.Subdomain, p.Namespace)
 			if p.ready && !p.deleted {
 				hosts += fmt.Sprintf("%s %s\n", p.address, p.Labels["app"])
 			}

@@ -1,5 +1,10 @@
 # docs/operations/helm.md is the manual of this chart.
 
+# The names of all objects begin with that of the release. These two make it RELEASE-nameOverride, or fullnameOverride.
+# Choose before the first installation.
+nameOverride: ""
+fullnameOverride: ""
+
 # The number of members, at most 7. Change it to grow or shrink the cluster.
 replicas: 3
 
@@ -46,7 +51,7 @@ service:
   type: ClusterIP
   annotations: {}
 
-# Lets one member at a time be evicted.
+# Lets one member at a time be evicted, and none of two.
 disruptionBudget: true
 
 # Where members run. They prefer different nodes, unless affinity has a podAntiAffinity. A

@@ -19,6 +19,9 @@
 {{- fail (printf "settings.%s cannot be set. Use the value %s." $name (get $instead $name)) }}
 {{- end }}
 {{- end }}
+{{- if and (hasKey $v "enabled") (not $v.enabled) }}
+{{- fail (printf "enabled=false only works in a dependency with \"condition: %s.enabled\" in the application's Chart.yaml." .Chart.Name) }}
+{{- end }}
 {{- if or (hasKey $v.labels "app") (hasKey $v.podLabels "app") }}
 {{- fail "The label app cannot be set, because the Services and the StatefulSet find the members by it." }}
 {{- end }}
@@ -41,6 +44,15 @@
 
 {{- /* What an installed cluster cannot change, and values that were dropped by mistake. */ -}}
 {{- define "holdfast.checkIdentity" }}
+{{- if and .Release.IsUpgrade (not .Installed.set) }}
+{{- range lookup "apps/v1" "StatefulSet" .Release.Namespace "" | dig "items" list }}
+{{- $annotations := dig "metadata" "annotations" dict . }}
+{{- $ours := and (eq (get $annotations "meta.helm.sh/release-name") $.Release.Name) (eq (dig "spec" "serviceName" "" .) (printf "%s-members" .metadata.name)) }}
+{{- if and $ours (eq (get $annotations "holdfast/chart" | default "holdfast") $.Chart.Name) }}
+{{- fail (printf "The cluster is named %s, and under the name %s it would start again without its data. Set fullnameOverride=%s." .metadata.name $.Name .metadata.name) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- range dig "containers" list .Installed.pod }}
 {{- $repository := and (not $.Values.image.repository) (not (hasPrefix "holdfast:" .image)) }}
 {{- $tag := and (not $.Values.image.tag) (not (hasSuffix ":latest" .image)) }}
@@ -55,7 +67,7 @@
 {{- $size := .spec.resources.requests.storage }}
 {{- $class := dig "storageClassName" "" .spec }}
 {{- if or (ne (include "holdfast.bytes" $size) (include "holdfast.bytes" $.Values.storage.size)) (ne $class ($.Values.storage.className | default "")) }}
-{{- fail (printf "The StatefulSet has storage.size=%s and storage.className=%q, and Kubernetes cannot change them. Run \"kubectl delete statefulset %s --cascade=orphan\", which leaves the members running, and upgrade again." $size $class $.Release.Name) }}
+{{- fail (printf "The StatefulSet has storage.size=%s and storage.className=%q, and Kubernetes cannot change them. Run \"kubectl delete statefulset %s --cascade=orphan\", which leaves the members running, and upgrade again." $size $class $.Name) }}
 {{- end }}
 {{- end }}
 {{- end -}}
@@ -64,11 +76,10 @@
 {{- define "holdfast.checkCertificates" }}
 {{- $name := include "holdfast.tlsSecret" . }}
 {{- with and .Listed (lookup "v1" "Secret" .Release.Namespace $name | dig "data" dict) }}
-{{- $der := get . "tls.crt" | b64dec | regexFind "CERTIFICATE-----[^-]+" | trimPrefix "CERTIFICATE-----" | nospace | b64dec }}
+{{- $der := get . "tls.crt" | include "holdfast.der" }}
 {{- $wildcard := printf "*.%s" (include "holdfast.members" $) }}
 {{- range $i := until (int $.Values.replicas) }}
-{{- $host := printf "%s-%d.%s" $.Release.Name $i (include "holdfast.members" $) }}
-{{- /* In a certificate, a name follows its length. */}}
+{{- $host := printf "%s-%d.%s" $.Name $i (include "holdfast.members" $) }}
 {{- if not (or (contains (printf "%c%s" (len $host) $host) $der) (contains (printf "%c%s" (len $wildcard) $wildcard) $der)) }}
 {{- fail (printf "The certificate in the Secret %s is not valid for %s, so that member could not join. Add this name or %s to it." $name $host $wildcard) }}
 {{- end }}
@@ -104,7 +115,7 @@
 {{- else if and $needed $i.ready (lt $staying $majority) }}
 {{- fail (printf "replicas=%d would lose the majority: %d of the %d members must run, and only %d of those that stay are ready. Repair the others first." $replicas $majority $i.voters $staying) }}
 {{- else if and $needed $i.ready (not .Listed) }}
-{{- fail (printf "Without TLS, the cluster does not remove members by itself. Run \"holdfast member remove\" for %s-%d first, and wait until its pod is no longer ready." .Release.Name (last $i.ready)) }}
+{{- fail (printf "Without TLS, the cluster does not remove members by itself. Run \"holdfast member remove\" for %s-%d first, and wait until its pod is no longer ready." .Name (last $i.ready)) }}
 {{- end }}
 {{- else if and $i.replicas (gt $replicas $i.replicas) }}
 {{- if .Listed }}
@@ -114,7 +125,7 @@
 {{- end }}
 {{- end }}
 {{- else if or (ne .Values.clusterState "existing") (gt $replicas (add1 $i.replicas)) }}
-{{- fail (printf "Without TLS, the cluster does not admit members by itself. Run \"holdfast member add --learner\" for %s-%d, and then upgrade with replicas=%d and clusterState=existing." .Release.Name $i.replicas (add1 $i.replicas)) }}
+{{- fail (printf "Without TLS, the cluster does not admit members by itself. Run \"holdfast member add --learner\" for %s-%d, and then upgrade with replicas=%d and clusterState=existing." .Name $i.replicas (add1 $i.replicas)) }}
 {{- end }}
 {{- end }}
 {{- end -}}
@@ -136,7 +147,7 @@ is the restart of the last pod that is ready.
 {{- $down = $waiting }}
 {{- $restarts = true }}
 {{- else }}
-{{- $waiting = append $waiting (printf "%s-%d" $.Release.Name $n) }}
+{{- $waiting = append $waiting (printf "%s-%d" $.Name $n) }}
 {{- end }}
 {{- end }}
 {{- $leaving := sub $voters $staying }}
@@ -151,8 +162,8 @@ is the restart of the last pod that is ready.
 
 {{- /* A restore begins without volumes. */ -}}
 {{- define "holdfast.checkRestore" }}
-{{- if and .Installed.claims (not (lookup "batch/v1" "Job" .Release.Namespace (printf "%s-restore" .Release.Name))) }}
-{{- fail (printf "A restore makes a new cluster, but the volume claim data-%s-%d exists. Install under another name, or uninstall and delete the members' claims first." .Release.Name (first .Installed.claims)) }}
+{{- if and .Installed.claims (not (lookup "batch/v1" "Job" .Release.Namespace (printf "%s-restore" .Name))) }}
+{{- fail (printf "A restore makes a new cluster, but the volume claim data-%s-%d exists. Install under another name, or uninstall and delete the members' claims first." .Name (first .Installed.claims)) }}
 {{- end }}
 {{- if and (not .Listed) (gt (int .Values.replicas) 1) }}
 {{- fail "Without TLS, a restore needs replicas=1. Add the other members afterwards." }}
@@ -164,10 +175,10 @@ is the restart of the last pod that is ready.
 {{- $survivor := .Values.survivor }}
 {{- $number := regexFind "[0-6]$" $survivor | atoi }}
 {{- $before := dig "metadata" "annotations" "holdfast/survivor" "" .Installed.set }}
-{{- if or (ne $survivor (printf "%s-%d" .Release.Name $number)) (not (has $number .Installed.claims)) (ge $number (int .Values.replicas)) }}
-{{- fail (printf "survivor=%s is not a member with a volume. It must be the name of a pod, such as %s-0." $survivor .Release.Name) }}
+{{- if or (ne $survivor (printf "%s-%d" .Name $number)) (not (has $number .Installed.claims)) (ge $number (int .Values.replicas)) }}
+{{- fail (printf "survivor=%s is not a member with a volume. It must be the name of a pod, such as %s-0." $survivor .Name) }}
 {{- else if and .Installed.ready (ne $before $survivor) }}
-{{- fail (printf "survivor is for a cluster that has lost its majority, but %s-%d is ready. Repair the other members by deleting their volumes and pods." .Release.Name (first .Installed.ready)) }}
+{{- fail (printf "survivor is for a cluster that has lost its majority, but %s-%d is ready. Repair the other members by deleting their volumes and pods." .Name (first .Installed.ready)) }}
 {{- else if not .Listed }}
 {{- fail "survivor needs TLS, because the other members must join by themselves. Restore a backup or a snapshot of the survivor instead." }}
 {{- end }}
@@ -175,13 +186,13 @@ is the restart of the last pod that is ready.
 
 {{- /* After a restore or a survivor, the other members start only when the first has the data. */ -}}
 {{- define "holdfast.checkRecovered" }}
-{{- with lookup "batch/v1" "Job" .Release.Namespace (printf "%s-restore" .Release.Name) }}
+{{- with lookup "batch/v1" "Job" .Release.Namespace (printf "%s-restore" .Name) }}
 {{- if and (not (dig "status" "succeeded" 0 .)) (not (dig "spec" "replicas" 0 $.Installed.set)) }}
 {{- fail (printf "The restore has not succeeded, so the members would start without data. See \"kubectl logs job/%s\"." .metadata.name) }}
 {{- end }}
 {{- else }}
 {{- if and (dig "metadata" "annotations" "holdfast/restore" "" .Installed.set) (ne .Values.clusterState "existing") }}
-{{- fail (printf "The Job %s-restore is gone, so the members might start without data. If the restore has succeeded, add --set clusterState=existing. Otherwise uninstall, delete the claim data-%[1]s-0, and restore again." .Release.Name) }}
+{{- fail (printf "The Job %s-restore is gone, so the members might start without data. If the restore has succeeded, add --set clusterState=existing. Otherwise uninstall, delete the claim data-%[1]s-0, and restore again." .Name) }}
 {{- end }}
 {{- end }}
 {{- with $survivor := dig "metadata" "annotations" "holdfast/survivor" "" .Installed.set }}
@@ -190,8 +201,8 @@ is the restart of the last pod that is ready.
 {{- fail (printf "The survivor %s is not ready. Keep all volumes until it is. See its log, and name another survivor if it has no data." $survivor) }}
 {{- end }}
 {{- range $.Installed.claims }}
-{{- if ne $survivor (printf "%s-%d" $.Release.Name .) }}
-{{- fail (printf "The volume claim data-%s-%d belongs to the cluster before %s became its survivor. Delete it, so that its member starts empty." $.Release.Name . $survivor) }}
+{{- if ne $survivor (printf "%s-%d" $.Name .) }}
+{{- fail (printf "The volume claim data-%s-%d belongs to the cluster before %s became its survivor. Delete it, so that its member starts empty." $.Name . $survivor) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -14,7 +14,8 @@ Every template begins with this one. It sets .Installed to what the namespace ha
 
 Tools that only render the chart see no namespace, so for them every installation is new.
 
-It also sets .Listed: whether the members follow a list of peers, which needs certificates.
+It also sets .Listed: whether the members follow a list of peers, which needs certificates. And it sets .Name,
+with which the names of all objects begin.
 */ -}}
 {{- define "holdfast.load" }}
 {{- if not (hasKey . "Installed") }}
@@ -26,7 +27,8 @@ It also sets .Listed: whether the members follow a list of peers, which needs ce
 {{- $_ := set .Values.encryption "scratchSize" (.Values.encryption.scratchSize | default "512Mi") }}
 {{- $_ = set . "Listed" (and .Values.tls.enabled (not (hasKey .Values.settings "initial-cluster"))) }}
 
-{{- $name := .Release.Name }}
+{{- $name := include "holdfast.name" . }}
+{{- $_ = set . "Name" $name }}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $pod := dig "spec" "template" "spec" dict $set }}
 {{- $pods := list }}

@@ -5,7 +5,7 @@
 {{- $encrypted := include "holdfast.keys" . }}
 {{- $scratch := .Values.encryption.scratchSize }}
 {{- $issues := and .Values.tls.enabled .Values.tls.clientCertificates (not .Values.tls.secret) }}
-{{- $own := dict "app" .Release.Name "app.kubernetes.io/name" "holdfast" "app.kubernetes.io/instance" .Release.Name }}
+{{- $own := dict "app" .Name "app.kubernetes.io/name" "holdfast" "app.kubernetes.io/instance" .Release.Name }}
 {{- include "holdfast.podMetadata" (list . $own) }}
 spec:
   terminationGracePeriodSeconds: 15
@@ -21,12 +21,12 @@ spec:
           podAffinityTerm:
             topologyKey: kubernetes.io/hostname
             labelSelector:
-              matchLabels: {app: {{ quote .Release.Name }}}
+              matchLabels: {app: {{ quote .Name }}}
     {{- end }}
   {{- with .Values.topologySpreadConstraints }}
   topologySpreadConstraints:
     {{- range . }}
-    - {{ merge dict . (ternary dict (dict "labelSelector" (dict "matchLabels" (dict "app" $.Release.Name))) (hasKey . "labelSelector")) | toJson }}
+    - {{ merge dict . (ternary dict (dict "labelSelector" (dict "matchLabels" (dict "app" $.Name))) (hasKey . "labelSelector")) | toJson }}
     {{- end }}
   {{- end }}
   containers:
@@ -35,6 +35,8 @@ spec:
       env:
         - name: POD
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
+        - name: POD_NAMESPACE
+          valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
         {{- if not .Listed }}
         - name: INITIAL_CLUSTER
           valueFrom: {configMapKeyRef: {name: {{ $members }}, key: initial-cluster}}
@@ -60,11 +62,11 @@ spec:
         - --data-dir=/data/member
         - --log-format=json
         - --listen-client-urls={{ $scheme }}://0.0.0.0:2379
-        - --advertise-client-urls={{ $scheme }}://$(POD).{{ $members }}:2379
+        - --advertise-client-urls={{ $scheme }}://{{ include "holdfast.clientHost" . }}:2379
         - --listen-metrics-urls=http://0.0.0.0:2381
         - --listen-peer-urls={{ $scheme }}://0.0.0.0:2380
         - --initial-advertise-peer-urls={{ $scheme }}://$(POD).{{ $members }}:2380
-        - --initial-cluster-token={{ .Release.Name }}
+        - --initial-cluster-token={{ .Name }}
         - --initial-cluster-state=$(INITIAL_CLUSTER_STATE)
         {{- if .Listed }}
         - --peers-file=/members/peers
@@ -96,7 +98,7 @@ spec:
         - {{ printf "--archive=%s" . | quote }}
         {{- end }}
         {{- if .Values.archive.claim }}
-        - --archive=/archive/{{ .Release.Name }}
+        - --archive=/archive/{{ .Name }}
         {{- end }}
         {{- if $encrypted }}
         {{- with get (get (include "holdfast.resources" . | fromJson) "limits" | default dict) "memory" }}
@@ -152,7 +154,7 @@ spec:
     {{- end }}
     {{- if $issues }}
     # Without the key of the clients' authority.
-    - {name: clients, secret: {secretName: {{ .Release.Name }}-clients-ca, items: [{key: trusted.crt, path: trusted.crt}]}}
+    - {name: clients, secret: {secretName: {{ .Name }}-clients-ca, items: [{key: trusted.crt, path: trusted.crt}]}}
     {{- end }}
     {{- with .Values.archive.claim }}
     - {name: archive, persistentVolumeClaim: {claimName: {{ quote . }}}}

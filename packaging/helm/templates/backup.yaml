@@ -1,6 +1,6 @@
 {{- include "holdfast.load" . }}
 {{- if .Values.backup.enabled }}
-{{- $name := printf "%s-backup" .Release.Name }}
+{{- $name := printf "%s-backup" .Name }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 {{ include "holdfast.metadata" (list . $name (dict "helm.sh/resource-policy" "keep")) }}
@@ -38,8 +38,8 @@ spec:
               {{- include "holdfast.container" . | nindent 14 }}
               args:
                 - backup
-                - /backup/{{ .Release.Name }}
-                - --endpoints={{ include "holdfast.scheme" . }}://{{ .Release.Name }}:2379
+                - /backup/{{ .Name }}
+                - --endpoints={{ include "holdfast.scheme" . }}://{{ .Name }}:2379
                 # A login at a busy member can take longer than the default.
                 - --dial-timeout=30s
                 - --full-every={{ .Values.backup.fullEvery }}

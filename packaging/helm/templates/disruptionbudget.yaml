@@ -2,9 +2,10 @@
 {{- if .Values.disruptionBudget }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-{{ include "holdfast.metadata" (list . .Release.Name dict) }}
+{{ include "holdfast.metadata" (list . .Name dict) }}
 spec:
-  maxUnavailable: 1
+  {{- /* Two members lose their majority with either. */}}
+  maxUnavailable: {{ ternary 0 1 (eq (int .Values.replicas) 2) }}
   selector:
-    matchLabels: {app: {{ quote .Release.Name }}}
+    matchLabels: {app: {{ quote .Name }}}
 {{- end }}

@@ -1,7 +1,7 @@
 {{- include "holdfast.load" . }}
 {{- with and .Values.restore.from .Values.restore }}
-{{- $name := printf "%s-restore" $.Release.Name }}
-{{- $claim := printf "data-%s-0" $.Release.Name }}
+{{- $name := printf "%s-restore" $.Name }}
+{{- $claim := printf "data-%s-0" $.Name }}
 {{- $peer := include "holdfast.peer" (list $ 0) }}
 {{- $unpacks := and .snapshot (include "holdfast.keys" $) }}
 # The volume of the first member. The StatefulSet takes it over by its name, so it must stay when
@@ -36,7 +36,7 @@ spec:
             - restore
             - {{ ternary (printf "/source/%s" .from) .from (not (empty .claim)) | quote }}
             - --data-dir=/data/member
-            - --name={{ $.Release.Name }}-0
+            - --name={{ $.Name }}-0
             - --initial-cluster={{ $peer }}
             - --initial-advertise-peer-urls={{ splitList "=" $peer | last }}
             {{- if $unpacks }}

@@ -1,12 +1,12 @@
 {{- include "holdfast.load" . -}}
 apiVersion: v1
 kind: Service
-{{ include "holdfast.metadata" (list . .Release.Name (.Values.service.annotations | default dict)) }}
+{{ include "holdfast.metadata" (list . .Name (.Values.service.annotations | default dict)) }}
 spec:
   {{- with .Values.service.type }}
   type: {{ . }}
   {{- end }}
-  selector: {app: {{ quote .Release.Name }}}
+  selector: {app: {{ quote .Name }}}
   ports:
     - {name: client, port: 2379}
 ---
@@ -17,7 +17,7 @@ spec:
   clusterIP: None
   # Members have to find each other before any of them is ready.
   publishNotReadyAddresses: true
-  selector: {app: {{ quote .Release.Name }}}
+  selector: {app: {{ quote .Name }}}
   ports:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}

@@ -18,11 +18,12 @@
 {{- if and $rolls (not (and $same $rolled)) }}{{ include "holdfast.checkRestarts" . }}{{ end }}
 {{- end }}
 {{- $annotations := dict "holdfast/template" $digest }}
+{{- if ne .Chart.Name "holdfast" }}{{ $_ := set $annotations "holdfast/chart" .Chart.Name }}{{ end }}
 {{- if .Values.restore.from }}{{ $_ := set $annotations "holdfast/restore" "true" }}{{ end }}
 {{- with .Values.survivor }}{{ $_ := set $annotations "holdfast/survivor" . }}{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
-{{ include "holdfast.metadata" (list . .Release.Name $annotations) }}
+{{ include "holdfast.metadata" (list . .Name $annotations) }}
 spec:
   serviceName: {{ include "holdfast.members" . }}
   {{- if .Values.restore.from }}
@@ -45,7 +46,7 @@ spec:
   updateStrategy: {type: OnDelete}
   {{- end }}
   selector:
-    matchLabels: {app: {{ quote .Release.Name }}}
+    matchLabels: {app: {{ quote .Name }}}
   template:
     {{- $template | nindent 4 }}
   volumeClaimTemplates:

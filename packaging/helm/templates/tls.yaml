@@ -9,12 +9,12 @@
 {{- $members := include "holdfast.members" . }}
 {{- $hosts := list "localhost" }}
 {{- range $suffix := list "" (printf ".%s" .Release.Namespace) (printf ".%s.svc" .Release.Namespace) (printf ".%s.svc.cluster.local" .Release.Namespace) }}
-{{- $hosts = append $hosts (printf "%s%s" $.Release.Name $suffix) }}
+{{- $hosts = append $hosts (printf "%s%s" $.Name $suffix) }}
 {{- range $i := until 7 }}
-{{- $hosts = append $hosts (printf "%s-%d.%s%s" $.Release.Name $i $members $suffix) }}
+{{- $hosts = append $hosts (printf "%s-%d.%s%s" $.Name $i $members $suffix) }}
 {{- end }}
 {{- end }}
-{{- $authority := genCA (printf "%s authority" .Release.Name) 3650 }}
+{{- $authority := genCA (printf "%s authority" .Name) 3650 }}
 {{- $certificate := genSignedCert $members (list "127.0.0.1") $hosts 3650 $authority }}
 {{- $files = dict "ca.crt" ($authority.Cert | b64enc) "tls.crt" ($certificate.Cert | b64enc) "tls.key" ($certificate.Key | b64enc) }}
 {{- end }}
@@ -30,17 +30,17 @@ data:
 # For clients: what they trust.
 apiVersion: v1
 kind: ConfigMap
-{{ include "holdfast.metadata" (list . (printf "%s-ca" .Release.Name) dict) }}
+{{ include "holdfast.metadata" (list . (printf "%s-ca" .Name) dict) }}
 data:
   ca.crt: {{ b64dec $trust | quote }}
 
 {{- if or .Values.tls.clientCertificates .Values.tls.clients }}
-{{- $name = printf "%s-clients-ca" .Release.Name }}
+{{- $name = printf "%s-clients-ca" .Name }}
 {{- $issuer := dict }}
 {{- with lookup "v1" "Secret" .Release.Namespace $name }}
 {{- $issuer = buildCustomCert (index .data "tls.crt") (index .data "tls.key") }}
 {{- else }}
-{{- $issuer = genCA (printf "%s authority for clients" .Release.Name) 3650 }}
+{{- $issuer = genCA (printf "%s authority for clients" .Name) 3650 }}
 {{- end }}
 ---
 # Clients have an authority of their own, so that no client can pass for a member. The client port
@@ -54,7 +54,7 @@ data:
   tls.key: {{ b64enc $issuer.Key }}
   trusted.crt: {{ printf "%s\n%s" (b64dec $trust | trim) $issuer.Cert | b64enc }}
 {{- range $client := .Values.tls.clients }}
-{{- $name = printf "%s-client-%s" $.Release.Name $client }}
+{{- $name = printf "%s-client-%s" $.Name $client }}
 {{- $digest := sha256sum $issuer.Cert | trunc 16 }}
 {{- $secret := lookup "v1" "Secret" $.Release.Namespace $name }}
 {{- if eq $digest (dig "metadata" "annotations" "holdfast/issuer" "" $secret) }}
