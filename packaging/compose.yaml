@@ -19,7 +19,7 @@ services:
   m1:
     <<: *member
     command: >-
-      serve --name=m1 --data-dir=/data/member
+      serve --name=m1 --data-dir=/data/member --auto-compaction-retention=1h
       --listen-client-urls=http://0.0.0.0:2379 --advertise-client-urls=http://m1:2379
       --listen-peer-urls=http://0.0.0.0:2380 --initial-advertise-peer-urls=http://m1:2380
       --initial-cluster=m1=http://m1:2380,m2=http://m2:2380,m3=http://m3:2380 --initial-cluster-token=compose
@@ -28,7 +28,7 @@ services:
   m2:
     <<: *member
     command: >-
-      serve --name=m2 --data-dir=/data/member
+      serve --name=m2 --data-dir=/data/member --auto-compaction-retention=1h
       --listen-client-urls=http://0.0.0.0:2379 --advertise-client-urls=http://m2:2379
       --listen-peer-urls=http://0.0.0.0:2380 --initial-advertise-peer-urls=http://m2:2380
       --initial-cluster=m1=http://m1:2380,m2=http://m2:2380,m3=http://m3:2380 --initial-cluster-token=compose
@@ -37,7 +37,7 @@ services:
   m3:
     <<: *member
     command: >-
-      serve --name=m3 --data-dir=/data/member
+      serve --name=m3 --data-dir=/data/member --auto-compaction-retention=1h
       --listen-client-urls=http://0.0.0.0:2379 --advertise-client-urls=http://m3:2379
       --listen-peer-urls=http://0.0.0.0:2380 --initial-advertise-peer-urls=http://m3:2380
       --initial-cluster=m1=http://m1:2380,m2=http://m2:2380,m3=http://m3:2380 --initial-cluster-token=compose

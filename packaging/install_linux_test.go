@@ -133,6 +133,9 @@ func TestInstall(t *testing.T) {
 			t.Errorf("%s has the mode %v and belongs to %d", path, info.Mode(), owner)
 		}
 	}
+	const firstSettings = "/etc/holdfast/holdfast.env"
+	says(t, "a first installation", run(t, "cat", firstSettings), "HOLDFAST_AUTO_COMPACTION_RETENTION=1h")
+	run(t, "rm", firstSettings) // as in an installation of an earlier release
 	says(t, "bash", run(t, "bash", "-c", ". /usr/share/bash-completion/completions/holdfast; complete -p holdfast"), "__start_holdfast")
 	says(t, "the manual page of serve", run(t, "gzip", "-dc", "/usr/share/man/man1/holdfast-serve.1.gz"), `\-\-initial\-cluster`)
 	if verify, err := exec.LookPath("systemd-analyze"); err == nil {
@@ -166,6 +169,9 @@ func TestInstall(t *testing.T) {
 		t.Errorf("%s is still there after purging: %v", settingsFile, err)
 	}
 	install(t, "1.1.0")
+	if _, err := os.Stat(firstSettings); !os.IsNotExist(err) {
+		t.Errorf("an upgrade, or an installation beside data, has turned compaction on: %v", err)
+	}
 	stop = readUnit(t, packagedUnit).start(t)
 	says(t, "the member that is installed anew", run(t, "holdfast", "get", endpoint, "greeting"), "hello")
 	stop()

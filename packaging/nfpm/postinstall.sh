@@ -12,6 +12,17 @@ if ! [ -e /var/lib/holdfast ] && ! [ -L /var/lib/holdfast ]; then
 	install -d -m 0700 -o holdfast -g holdfast /var/lib/holdfast
 fi
 
+# A new installation compacts its history. An upgrade, or data that is there already, must not begin to discard history.
+# The arguments of a first installation are "configure" without a version for dpkg, and 1 for rpm.
+if { [ "$*" = 1 ] || { [ "${1:-}" = configure ] && [ -z "${2:-}" ]; }; } &&
+	[ -z "$(ls -A /var/lib/holdfast/ | grep -vx lost+found)" ] && ! [ -e /etc/holdfast/holdfast.env ]; then
+	cat >/etc/holdfast/holdfast.env <<-END
+		# Written at the first installation. Settings in /etc/default/holdfast take precedence.
+		# For kube-apiserver, which compacts by itself, and while following an etcd, set this to 0.
+		HOLDFAST_AUTO_COMPACTION_RETENTION=1h
+	END
+fi
+
 running=
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload
