@@ -11,6 +11,7 @@ package holdfast
 
 import (
 	"context"
+	"io/fs"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
@@ -43,6 +44,8 @@ type Options struct {
 	// Start calls Starting every few seconds with a description of what it waits for. It makes no
 	// calls while the start is stuck. nil means no calls.
 	Starting func(awaited string)
+
+	SocketMode fs.FileMode // of Unix sockets; 0 leaves it to the umask
 }
 
 // ErrRemoved is the error of a member that was removed from the cluster.
@@ -63,7 +66,7 @@ type Member struct{ daemon *daemon.Member }
 // Start starts a member with the data directory of c. It creates a new member if the directory is
 // empty. It returns when the member serves clients. Canceling ctx later does not affect the member.
 func Start(ctx context.Context, c Config, o Options) (*Member, error) {
-	m, err := daemon.Start(ctx, c, daemon.Options{FS: o.FS, Logger: o.Logger, Starting: o.Starting})
+	m, err := daemon.Start(ctx, c, daemon.Options{FS: o.FS, Logger: o.Logger, Starting: o.Starting, SocketMode: o.SocketMode})
 	if err != nil {
 		return nil, err
 	}

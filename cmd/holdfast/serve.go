@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/signal"
 	"runtime"
@@ -56,8 +57,11 @@ func serve(program string, args []string) int {
 	runtime.UnlockOSThread() // which init has locked
 	client.IgnoreBrokenPipe()
 	console := c.Console(isatty.IsTerminal(os.Stderr.Fd()))
-	syscall.Umask(0o077) // other users must not read the member's files; even the log has names of keys
+	// Other users must not read the member's files. Only sockets and new log files are open to its group, if the umask allows it.
+	shared := syscall.Umask(0o077)&0o070 | 0o007
+	syscall.Umask(shared)
 	logger, err := newLogger(&c, console)
+	syscall.Umask(0o077)
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", program, err)
 		return exitRefused
@@ -79,12 +83,12 @@ func serve(program string, args []string) int {
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 	limitMemory(&c)
 	go tuneCollector(ctx, c.GarbageBytes)
-	return runMember(ctx, c, logger, console)
+	return runMember(ctx, c, fs.FileMode(0o777&^shared), logger, console)
 }
 
 // runMember starts a member and returns the exit code when it has ended. A signal ends ctx.
-func runMember(ctx context.Context, c config.Config, logger *zap.Logger, console bool) int {
-	m, err := holdfast.Start(ctx, c, holdfast.Options{Logger: logger, Starting: extendStart})
+func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, logger *zap.Logger, console bool) int {
+	m, err := holdfast.Start(ctx, c, holdfast.Options{Logger: logger, Starting: extendStart, SocketMode: socketMode})
 	if err != nil {
 		if ctx.Err() != nil {
 			logger.Info("stopped by a signal before it served")
@@ -116,7 +120,7 @@ func runMember(ctx context.Context, c config.Config, logger *zap.Logger, console
 			return exitFailed
 		}
 		report(logger.Warn, console, "the cluster has removed this member, but it is still listed, so it asks to join again")
-		return runMember(ctx, c, logger, console)
+		return runMember(ctx, c, socketMode, logger, console)
 	}
 	_, _ = daemon.SdNotify(false, daemon.SdNotifyStopping)
 	started := time.Now()

@@ -58,6 +58,8 @@ type Options struct {
 	// calls while the start is stuck. nil means no calls.
 	Starting func(awaited string)
 
+	SocketMode os.FileMode // of Unix sockets; 0 leaves it to the umask
+
 	Sizes wiring.Sizes // for tests
 	Env   Environment
 }
@@ -74,15 +76,16 @@ type Environment struct {
 
 // Member is a running member.
 type Member struct {
-	config   Config
-	env      Environment
-	fs       vfs.FS
-	logger   *zap.Logger
-	core     *wiring.Member // everything below the server
-	node     *node.Node     // the node of core
-	server   *server.Server
-	registry *prometheus.Registry
-	keys     *crypt.Keyring // nil without --encryption-key
+	config     Config
+	env        Environment
+	socketMode os.FileMode
+	fs         vfs.FS
+	logger     *zap.Logger
+	core       *wiring.Member // everything below the server
+	node       *node.Node     // the node of core
+	server     *server.Server
+	registry   *prometheus.Registry
+	keys       *crypt.Keyring // nil without --encryption-key
 
 	tls         *tlsconf.Builder // nil if no client port uses TLS
 	trustFile   string           // file that clients need to trust a generated certificate
@@ -168,6 +171,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	m := &Member{
 		config:      c,
 		env:         o.Env,
+		socketMode:  o.SocketMode,
 		fs:          o.FS,
 		logger:      o.Logger,
 		registry:    prometheus.NewRegistry(),

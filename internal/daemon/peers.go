@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -156,7 +157,13 @@ func (m *Member) listenAt(network, address string) (net.Listener, error) {
 	if m.env.Listen != nil {
 		return m.env.Listen(network, address)
 	}
-	return listen(network, address, m.config.SocketReusePort)
+	l, err := listen(network, address, m.config.SocketReusePort)
+	if err == nil && network == "unix" && m.socketMode != 0 && !strings.HasPrefix(address, "@") { // an abstract socket has no file
+		if err := os.Chmod(address, m.socketMode); err != nil {
+			return nil, errors.Join(err, l.Close())
+		}
+	}
+	return l, err
 }
 
 func (m *Member) dial(ctx context.Context, network, address string) (net.Conn, error) {
