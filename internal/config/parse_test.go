@@ -138,6 +138,7 @@ func TestRefusals(t *testing.T) {
 		{"holdfast", "--initial-cluster-state=old", "", ErrValue, "must be new or existing"},
 		{"holdfast", "--listen-client-urls=", "", ErrValue, "must be one or more URLs"},
 		{"holdfast", "--listen-client-urls=localhost:2379", "", ErrValue, "must begin with http://"},
+		{"holdfast", "--listen-client-urls=https://fd00::1:2379", "", ErrValue, "needs brackets"},
 		{"holdfast", "--listen-client-urls=127.0.0.1:2379", "", ErrValue, "must begin with http://"},
 		{"holdfast", "--listen-client-urls=http://127.0.0.1", "", ErrValue, "has no port"},
 		{"holdfast", "--listen-client-urls=http://127.0.0.1:", "", ErrValue, "has no port"},

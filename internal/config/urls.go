@@ -39,6 +39,9 @@ func decodeURL(text string) (_ url.URL, complaint string) {
 	if text == "" {
 		return url.URL{}, "must be one or more URLs such as http://127.0.0.1:2379, with commas between them"
 	}
+	if _, address, _ := strings.Cut(text, "://"); strings.HasPrefix(text, "http") && strings.Count(address, ":") > 1 && !strings.ContainsAny(address, "[@/") {
+		return url.URL{}, fmt.Sprintf("an IPv6 address needs brackets, as in http://[::1]:2379 (%s has none)", text)
+	}
 	u, err := url.Parse(text)
 	if err != nil || !slices.Contains([]string{"http", "https", "unix", "unixs"}, u.Scheme) {
 		return url.URL{}, fmt.Sprintf("each URL must begin with http://, https://, unix:// or unixs:// (%s does not)", text)

@@ -9,6 +9,8 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -164,6 +166,14 @@ func hostOfURL(u *url.URL) string {
 	return u.Hostname()
 }
 
+// withProxyAdvice adds to an error that members use no HTTP proxy, if the environment names one.
+func withProxyAdvice(err error) error {
+	if slices.ContainsFunc([]string{"HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"}, func(name string) bool { return os.Getenv(name) != "" }) {
+		return fmt.Errorf("%w (members connect directly, and ignore HTTP_PROXY and HTTPS_PROXY)", err)
+	}
+	return err
+}
+
 // withAdvice adds advice for the operator to an error of TLS, or of a connection that ended too early.
 func withAdvice(err error) error {
 	var unknown x509.UnknownAuthorityError
@@ -186,7 +196,7 @@ func withAdvice(err error) error {
 			"--peer-client-cert-file, against its --peer-trusted-ca-file, --peer-cert-allowed-cn, --peer-cert-allowed-hostname "+
 			"and --peer-crl-file, or compare the two --secret-file: %w", err)
 	case errors.Is(err, errNotAPeer):
-		return fmt.Errorf("%w; check that the URL is a peer URL and not a client URL, whether it asks for TLS, and whether the member there still waits to join", err)
+		return fmt.Errorf("%w; check that the URL is a peer URL and not a client URL, whether it asks for TLS, and whether the member there still waits to join; a proxy between members must pass TCP, because they do not speak HTTP", err)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return fmt.Errorf("the other side closed the connection without a response; check whether the URL should begin with https://: %w", err)
 	}

@@ -195,7 +195,7 @@ func (p *peer) logUnreachable(err error) {
 	}
 	p.mu.Unlock()
 	if isNew && p.ctx.Err() == nil {
-		p.t.log.Warn("a peer cannot be reached; trying again", zap.Stringer("peer-id", p.id), zap.Error(err))
+		p.t.log.Warn("a peer cannot be reached; trying again", zap.Stringer("peer-id", p.id), zap.Error(withProxyAdvice(err)))
 	}
 }
 
