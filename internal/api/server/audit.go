@@ -78,7 +78,8 @@ func (s *Server) callerOf(ctx context.Context, user string) *command.Caller {
 	known := &cachedCaller{from: weak.Make(from), Caller: command.Caller{User: user, Address: from.Addr.String()}}
 	if isLocal(ctx) {
 		known.Through = "gateway"
-	} else if info, ok := from.AuthInfo.(credentials.TLSInfo); ok && len(info.State.VerifiedChains) > 0 {
+	}
+	if info, ok := from.AuthInfo.(credentials.TLSInfo); ok && len(info.State.VerifiedChains) > 0 {
 		known.Certificate = s.o.Naming.Name(info.State.VerifiedChains[0][0])
 	}
 	slot.Store(known)
