@@ -28,6 +28,9 @@ type Discovery struct {
 
 // Find returns endpoints as URLs or host:port. If they come from DNS, records has their SRV records in the same order.
 func (d Discovery) Find(logger *zap.Logger) (endpoints []string, records []*net.SRV, err error) {
+	if d.CAFile != "" {
+		logger.Warn("--trusted-ca-file has no effect: discovery checks no certificates, so clients must verify the members themselves")
+	}
 	if d.Domain == "" {
 		return d.Given, nil, nil
 	}
@@ -39,8 +42,7 @@ func (d Discovery) Find(logger *zap.Logger) (endpoints []string, records []*net.
 	if d.Insecure {
 		return found.Endpoints, found.SRVs, nil
 	}
-	// Read the file here, because the library would ignore parts that cannot be read.
-	if _, err := tlsconf.New(tlsconf.Options{FS: vfs.Default, TrustedCAFile: d.CAFile}); err != nil {
+	if _, err := tlsconf.New(tlsconf.Options{FS: vfs.Default, TrustedCAFile: d.CAFile}); err != nil { // etcd refuses such a file too
 		return nil, nil, err
 	}
 	secure, err := transport.ValidateSecureEndpoints(transport.TLSInfo{ServerName: d.Domain}, found.Endpoints)
