@@ -153,6 +153,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The certificate of the client {{ $labels.client }} of {{ $labels.job }} expires within two weeks; issue a new one.'
+      - alert: holdfastMemberCertificateEnds
+        expr: holdfast_member_certificate_end_seconds{job=~".*(etcd|holdfast).*"} - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: 'The {{ $labels.use }} certificate of {{ $labels.instance }} expires within two weeks; replace its file. The member reloads it without a restart.'
       - alert: holdfastNoSpace
         expr: etcd_debugging_server_alarms{job=~".*(etcd|holdfast).*",alarm_type="NOSPACE"} == 1
         labels: {severity: critical}

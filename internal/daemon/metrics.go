@@ -34,6 +34,13 @@ func (m *Member) registerInfoMetrics(quota int64) {
 	gauge("etcd_server_quota_backend_bytes", "The quota for live data in bytes; -1 if there is no quota.", func() float64 { return float64(quota) })
 	gauge("etcd_debugging_auth_revision", "The auth revision.", func() float64 { return float64(m.node.Auth().Snapshot().Revision()) })
 	gauge("etcd_disk_defrag_inflight", "Whether a defragmentation is running: always 0, because none is needed.", func() float64 { return 0 })
+	gauge("holdfast_backup_time_seconds", "When the cluster's last backup began, in seconds since 1970; 0 unless this member has sent it since its start.", func() float64 {
+		last, _, _ := m.node.LastBackup(false) // without one, no mark matches
+		if at, ok := m.server.BackupBegun(last.Mark); ok {
+			return float64(at.Unix())
+		}
+		return 0
+	})
 	gauge("os_fd_used", "Open files of the process.", openFiles)
 	gauge("os_fd_limit", "How many files the process may have open.", fileLimit)
 	m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "holdfast_log_lines_dropped_total",

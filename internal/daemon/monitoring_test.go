@@ -91,8 +91,8 @@ func testMonitoring(t *testing.T) {
 				switch name {
 				case "etcd_debugging_server_alarms":
 					continue // it only exists while there is an alarm
-				case "holdfast_client_certificate_end_seconds":
-					continue // it needs a client with a certificate; the doctor's tests have one
+				case "holdfast_client_certificate_end_seconds", "holdfast_member_certificate_end_seconds":
+					continue // they need certificates; the doctor's tests have them
 				case "grpc_type", "grpc_code", "grpc_service", "grpc_method":
 					continue // labels
 				}

@@ -37,14 +37,16 @@ var (
 		[]string{"client"}, nil)
 	clientCertificateEnd = prometheus.NewDesc("holdfast_client_certificate_end_seconds",
 		"The earliest certificate expiry among the clients that were connected in the last day, in seconds since 1970.", []string{"client"}, nil)
+	memberCertificateEnd = prometheus.NewDesc("holdfast_member_certificate_end_seconds",
+		"The expiry of the certificate in --cert-file (client) and --peer-cert-file (peer), in seconds since 1970.", []string{"use"}, nil)
 )
 
-// certificateCollector exports the state of the secret and of the clients' certificates.
+// certificateCollector exports the state of the secret and of the certificates of the member and its clients.
 type certificateCollector struct{ m *Member }
 
 // Describe implements prometheus.Collector.
 func (certificateCollector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{secretInfo, secretReadable, oldClient, clientCertificateEnd} {
+	for _, d := range []*prometheus.Desc{secretInfo, secretReadable, oldClient, clientCertificateEnd, memberCertificateEnd} {
 		to <- d
 	}
 }
@@ -56,6 +58,12 @@ func (c certificateCollector) Collect(to chan<- prometheus.Metric) {
 		if metric, err := prometheus.NewConstMetric(d, prometheus.GaugeValue, value, labels...); err == nil { // a name may be invalid UTF-8
 			to <- metric
 		}
+	}
+	if m.tls != nil && m.config.CertFile != "" {
+		gauge(memberCertificateEnd, float64(m.tls.Certificate().NotAfter.Unix()), "client")
+	}
+	if m.peerTLS != nil && m.config.PeerCertFile != "" {
+		gauge(memberCertificateEnd, float64(m.peerTLS.Certificate().NotAfter.Unix()), "peer")
 	}
 	if m.tls != nil {
 		clients := m.tls.Clients()

@@ -419,7 +419,7 @@ func TestMoveToSecretIntegration(t *testing.T) {
 		renewed := c.load(c.connect(c.issue("app", "app")))
 		old.end()
 		c.roll(renewed, "https", withSecret)
-		mustPrint(t, servertest.Run(t, "", "get", "k", "--endpoints="+c.clients[0]), 1, "speaks TLS only", "--secret-file")
+		mustPrint(t, servertest.Run(t, "", "get", "k", "--endpoints="+c.clients[0]), 1, "uses TLS, but", "--secret-file")
 		c.moveToList(renewed)
 	})
 	t.Run("from generated certificates", func(t *testing.T) {

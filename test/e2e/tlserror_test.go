@@ -25,12 +25,12 @@ func TestTLSRefusal(t *testing.T) {
 	get := func(flags ...string) servertest.Result {
 		return run(t, append([]string{"get", "key", "--command-timeout=1m"}, flags...)...)
 	}
-	mustPrint(t, get("--endpoints="+secure), 1, secure+" speaks TLS only", "https://"+secure, "--cacert")
-	mustPrint(t, get("--endpoints=http://"+secure), 1, "speaks TLS only")
-	mustPrint(t, get("--endpoints=https://"+plain), 1, "does not speak TLS", "http://"+plain)
+	mustPrint(t, get("--endpoints="+secure), 1, secure+" uses TLS, but", "https://"+secure, "--cacert")
+	mustPrint(t, get("--endpoints=http://"+secure), 1, "uses TLS, but")
+	mustPrint(t, get("--endpoints=https://"+plain), 1, "does not use TLS", "http://"+plain)
 	mustPrint(t, get("--endpoints=https://"+secure), 1, "not trusted", "--cacert")
 	mustPrint(t, get("--endpoints=https://"+secure, "--cacert="+w.caFile), 1, "certificate", "--cert and --key")
-	mustPrint(t, get("--endpoints="+misnamed, "--cacert="+w.caFile), 1, "for other names", "other.example")
+	mustPrint(t, get("--endpoints="+misnamed, "--cacert="+w.caFile), 1, "is not for localhost", "other.example")
 	mustPrint(t, get("--endpoints=https://"+secure, "--cacert="+w.caFile, "--cert="+cert, "--key="+key), 0)
 	// One endpoint that answers is enough.
 	mustPrint(t, get("--endpoints="+secure+","+plain), 0)

@@ -150,7 +150,7 @@ func (j *journey) travel() {
 		j.newRootPassword()
 	}
 	if j.setup == certificates && j.victim != "nobody" {
-		j.says("refuses this client's certificate", "follow", "return", "--to="+j.etcd.urls(), "--to-cacert="+j.authority.file)
+		j.says("requires a client certificate", "follow", "return", "--to="+j.etcd.urls(), "--to-cacert="+j.authority.file)
 	}
 	j.goBack("the first return")
 	j.work("work on both sides again")

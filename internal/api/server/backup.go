@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -31,6 +32,7 @@ func (c *holdfastClusterServer) Backup(r *holdfastpb.BackupRequest, stream grpc.
 	if err != nil {
 		return proposalFailed(err)
 	}
+	c.s.lastBackup.Store(&begunBackup{b.Point.Mark, time.Now()})
 	return c.s.sendWithIdleTimeout("backup", b.Close, func(progress func()) error {
 		next := &holdfastpb.BackupResponse{Mark: b.Point.Mark, Since: int64(b.Since), Compacted: int64(b.Compacted), Reason: b.Reason, Bytes: b.Size()}
 		return b.Send(ctx, func(chunk []byte) error {
@@ -41,4 +43,18 @@ func (c *holdfastClusterServer) Backup(r *holdfastpb.BackupRequest, stream grpc.
 			return err
 		})
 	})
+}
+
+// begunBackup is a backup that a client has asked this member for.
+type begunBackup struct {
+	mark uint64
+	at   time.Time
+}
+
+// BackupBegun returns when the backup with a mark began. Only the member that has sent it knows that, until it stops.
+func (s *Server) BackupBegun(mark uint64) (at time.Time, ok bool) {
+	if last := s.lastBackup.Load(); last != nil && last.mark == mark {
+		return last.at, true
+	}
+	return at, false
 }

@@ -32,6 +32,7 @@ import (
 	"context"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -164,6 +165,7 @@ type Server struct {
 	activity      activityRecorder
 	peerActivity  activityCache
 	statsCache    keyspace.StatsCache
+	lastBackup    atomic.Pointer[begunBackup]
 
 	methods        []*method // every registered RPC, in the order of registration
 	unaryVersions  clientVersions

@@ -24,6 +24,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -55,6 +56,9 @@ func consoleCommand() *cobra.Command {
 		defer members.CloseIdleConnections()
 		member, err := findConsole(ctx, members, spec, timeout)
 		if err != nil {
+			if found, lasting := doctor.Connection(ctx, doctor.Options{Spec: spec, Timeout: timeout}); lasting {
+				return errors.New(found.Sentence + "\n" + found.Advice)
+			}
 			return err
 		}
 		listeners, err := listenAtLoopback(int(*port))

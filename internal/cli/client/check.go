@@ -71,14 +71,14 @@ func (c *connector) openMany(n int) (clients []*clientv3.Client, closeAll func()
 	return clients, closeAll, nil
 }
 
-// checkPrefixEmpty fails if keys have the prefix, because the check would delete them. failFastTLS is set only in the
+// checkPrefixEmpty fails if keys have the prefix, because the check would delete them. diagnoses is set only in the
 // program holdfast. Otherwise the message is etcdctl's, with quote around the command.
 func (c *checkFlags) checkPrefixEmpty(ctx context.Context, from *connector, client *clientv3.Client, quote string) error {
 	resp, err := client.Get(ctx, c.prefix, clientv3.WithPrefix(), clientv3.WithLimit(1))
 	if err != nil {
 		return withExitCode(exitFailed, err)
 	}
-	if len(resp.Kvs) > 0 && from.failFastTLS {
+	if len(resp.Kvs) > 0 && from.diagnoses {
 		return withExitCode(exitBadInput, fmt.Errorf("prefix %q has keys, which would be deleted at the end: choose another with --prefix, or delete them first: %s",
 			c.prefix, shell.ToCluster(from.flags, "del", "--prefix", c.prefix)))
 	}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"strings"
 	"time"
 
@@ -115,7 +114,7 @@ the cut-over, and waits for that.`,
 				}
 				return c, err
 			},
-			Diagnose: func(ctx context.Context) error { return o.diagnoseTLS(ctx, config.TLS) }}
+			Diagnose: func(ctx context.Context) error { return o.diagnose(ctx, &there) }}
 		if progress.screen == nil {
 			options.Progress = progressLines(options.Warn)
 		}
@@ -173,23 +172,18 @@ func certificateUser(config *tls.Config) string {
 	return c.Leaf.Subject.CommonName
 }
 
-// diagnoseTLS returns why TLS prevents a connection to every member of the etcd, or nil. Its advice names --to flags.
-func (o *failbackOptions) diagnoseTLS(ctx context.Context, config *tls.Config) error {
-	var refusal *exitError
-	for _, endpoint := range o.to {
-		if refusal = diagnoseTLS(ctx, endpoint, config); refusal == nil {
-			return nil
-		}
+// diagnose returns why the settings fit no member of the etcd, or nil. Its advice names --to flags.
+func (o *failbackOptions) diagnose(ctx context.Context, there *connector) error {
+	found, lasting := there.diagnose(ctx, o.to, there.timeout)
+	if !lasting {
+		return nil
 	}
-	advice := strings.NewReplacer(secretHint, "", "--cacert", "--to-cacert", "--cert", "--to-cert", "--key", "--to-key", "--endpoints", "--to").Replace(refusal.hint)
-	_, alert := errors.AsType[*net.OpError](refusal.err)
-	switch {
-	case alert && o.cert != "":
-		advice = "The etcd must trust the CA of " + o.cert + "."
-	case strings.HasPrefix(advice, "Pass the CA certificate") && o.cacert != "":
+	advice := strings.NewReplacer("--cert-file", "--cert-file", "--key-file", "--key-file",
+		"--cacert", "--to-cacert", "--cert", "--to-cert", "--key", "--to-key", "--endpoints", "--to").Replace(found.Advice)
+	if found.ID == "certificate-untrusted" && o.cacert != "" {
 		advice = o.cacert + " does not contain that CA."
 	}
-	return &failback.RefusedError{Cause: refusal.err, Advice: advice}
+	return &failback.RefusedError{Cause: errors.New(strings.TrimSuffix(found.Sentence, ".")), Advice: advice}
 }
 
 // printFailbackResult prints who accepts writes now. ready is --keep-ready, which replays changes but moves no writes.

@@ -30,7 +30,7 @@ func (f *program) untilSignal(cmd *cobra.Command, do func(ctx context.Context, c
 	defer client.Close()
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	return c.wrapError(do(ctx, client, p), c.spec.DialTimeout)
+	return c.wrapError(c.failFast(ctx, client, func(ctx context.Context) error { return do(ctx, client, p) }), c.spec.DialTimeout)
 }
 
 // newSession grants a lease and keeps it alive until the client is closed. So a command that runs under a lock keeps

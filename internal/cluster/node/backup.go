@@ -72,19 +72,20 @@ func (n *Node) MarkBackup(ctx context.Context) (id uint64, err error) {
 // that the archive leaves.
 const requestedTag = 0xbac0
 
-// LastBackup returns the revision at which a client last began a backup. ok is false if the store knows of none. Earlier
+// LastBackup returns the point at which a client last began a backup. ok is false if the store knows of none. Earlier
 // releases did not tag their marks, so an untagged one counts unless the cluster writes an archive.
-func (n *Node) LastBackup(archive bool) (revision ident.Revision, ok bool, err error) {
+func (n *Node) LastBackup(archive bool) (last BackupPoint, ok bool, err error) {
 	marks, err := n.BackupMarks()
 	for _, m := range slices.Backward(marks) {
 		if m.ID>>48 == requestedTag {
-			return m.Revision, true, nil
+			return BackupPoint{m.ID, m.Revision}, true, nil
 		}
 	}
 	if len(marks) == 0 || archive {
-		return 0, false, err
+		return last, false, err
 	}
-	return marks[len(marks)-1].Revision, true, nil
+	m := marks[len(marks)-1]
+	return BackupPoint{m.ID, m.Revision}, true, nil
 }
 
 // BackupMarks returns the marks that the store knows, the oldest first.

@@ -153,6 +153,20 @@ func FromSecret(chain []*x509.Certificate) bool {
 	return len(chain) == 2 && slices.Equal(chain[1].Subject.Organization, []string{organization})
 }
 
+// SecretOf returns the id of the secret that a certificate names as its issuer, or "". It verifies nothing.
+func SecretOf(c *x509.Certificate) string {
+	if !slices.Equal(c.Issuer.Organization, []string{organization}) {
+		return ""
+	}
+	_, id, _ := strings.Cut(c.Issuer.CommonName, " ")
+	return id
+}
+
+// OfPeerPort reports whether a server's certificate is one that a secret issues for a peer port. It verifies nothing.
+func OfPeerPort(c *x509.Certificate) bool {
+	return SecretOf(c) != "" && slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageClientAuth)
+}
+
 // addSecrets trusts the authorities of the secret file beside those in m, and issues the certificate unless m has one.
 func (b *Builder) addSecrets(m *material, content []byte) (err error) {
 	if m.secrets, err = parseSecrets(b.o.SecretFile, content); err != nil {

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"crypto/x509"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +8,7 @@ import (
 
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/tlsconf"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -17,16 +17,10 @@ import (
 // finding, and then pairs of a placeholder and its text.
 func (f *facts) checkConnection(r *findingList, m *endpointState) {
 	endpoint := m.endpoint
-	switch {
-	case m.tlsExpected:
-		r.add("tls-expected", "endpoint", endpoint)
-	case m.plainExpected:
-		r.add("plain-expected", "endpoint", endpoint)
-	case m.certificateMissing && m.err != nil:
-		r.add("certificate-asked", "endpoint", endpoint)
-	}
-	if len(m.certificates) > 0 {
-		f.checkCertificate(r, m, m.certificates[0])
+	m.addMismatches(r)
+	if len(m.certificates) > 0 && f.now.After(m.certificates[0].NotBefore) {
+		c := m.certificates[0]
+		f.checkExpiry(r, endpoint, "", c.NotAfter, tlsconf.SecretOf(c) != "" || slices.Contains(m.ownCertificates(), Certificate{"client", c.NotAfter.Unix(), true}))
 	}
 	if m.loginErr != nil && m.leaderless() {
 		r.addAdvised("login-failed", "Check the password. "+adviceAskAsRoot, "endpoint", endpoint, "cause", m.loginErr.Error())
@@ -57,48 +51,24 @@ func (f *facts) checkConnection(r *findingList, m *endpointState) {
 	}
 }
 
-// checkCertificate reports a certificate that is not valid now, expires soon, lacks the endpoint's name or is
-// not trusted.
-func (f *facts) checkCertificate(r *findingList, m *endpointState, c *x509.Certificate) {
-	endpoint := m.endpoint
-	if f.now.Before(c.NotBefore) {
-		r.add("certificate-not-begun", "endpoint", endpoint, "date", formatDate(c.NotBefore))
-	} else {
-		renews := slices.Contains(m.ownCertificates(), Certificate{"client", c.NotAfter.Unix(), true})
-		f.checkExpiry(r, endpoint, "", c.NotAfter, renews)
-	}
-	if m.network != "unix" && c.VerifyHostname(m.hostname()) != nil {
-		names := append([]string(nil), c.DNSNames...)
-		for _, ip := range c.IPAddresses {
-			names = append(names, ip.String())
-		}
-		if len(names) == 0 {
-			names = []string{"no name at all"}
-		}
-		r.add("certificate-names", "endpoint", endpoint, "host", m.hostname(), "names", strings.Join(names, ", "))
-	}
-	if m.trustErr != nil {
-		issuer := c.Issuer.CommonName
-		if issuer == "" {
-			issuer = c.Issuer.String()
-		}
-		r.add("certificate-untrusted", "endpoint", endpoint, "issuer", issuer)
-	}
-}
-
 func formatDate(t time.Time) string { return t.UTC().Format("2 January 2006 at 15:04 UTC") }
 
 // checkExpiry reports a certificate that has expired, or soon will unless the member renews it. An empty advice means that
 // of the table.
 func (f *facts) checkExpiry(r *findingList, endpoint, advice string, end time.Time, renews bool) {
 	if left := end.Sub(f.now); left <= 0 {
-		if renews {
-			advice = "The member renews this certificate by its own clock. Check the clocks of the member and of this machine."
-		}
-		r.addAdvised("certificate-ended", advice, "endpoint", endpoint, "date", formatDate(end))
+		r.addAdvised("certificate-ended", adviceForExpired(advice, renews), "endpoint", endpoint, "date", formatDate(end))
 	} else if left < f.limits.Certificate && !renews {
 		r.addAdvised("certificate-ending", advice, "endpoint", endpoint, "date", formatDate(end), "days", formatDuration(left))
 	}
+}
+
+// adviceForExpired returns the advice for a member's expired certificate. That is usual, unless the member renews it.
+func adviceForExpired(usual string, renews bool) string {
+	if renews {
+		return "The member renews this certificate by its own clock. Check the clocks of the member and of this machine."
+	}
+	return usual
 }
 
 // checkOwnCertificates checks the certificates that a member has reported, and that no handshake has shown.
@@ -173,7 +143,7 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 	for _, a := range m.alarms {
 		switch a.Alarm {
 		case etcdserverpb.AlarmType_NOSPACE:
-			r.add("alarm-no-space", "member", fmt.Sprintf("%x", a.MemberID))
+			f.addNoSpace(r, a.MemberID)
 		case etcdserverpb.AlarmType_CORRUPT:
 			if f.isFence(a) {
 				r.addAdvised("alarm-corrupt", adviceFenced, "member", fmt.Sprintf("%x", a.MemberID))
@@ -185,15 +155,19 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 	if len(m.unready) > 0 && !leaderless && (m.fault() == health.None || m.fault().OfLinks()) { // the others are reported
 		r.add("not-ready", "endpoint", m.endpoint, "checks", strings.Join(m.unready, "; "))
 	}
-	// Holdfast's quota counts the live bytes. Its earlier releases report them as the size in use.
-	used := m.status.DbSizeInUse
-	if live, ok := m.metrics.get("holdfast_live_bytes"); ok {
-		used = int64(live)
-	}
+	used := m.liveBytes()
 	// A negative value means that there is no quota.
 	if quota := m.status.DbSizeQuota; quota > 0 && float64(used) > f.limits.QuotaShare*float64(quota) {
 		r.add("near-quota", "endpoint", m.endpoint, "share", fmt.Sprintf("%.0f%%", 100*float64(used)/float64(quota)), "used", shell.Size(used), "quota", shell.Size(quota))
 	}
+}
+
+// liveBytes returns what the member's quota counts. etcd and Holdfast's earlier releases report it as the size in use.
+func (m *endpointState) liveBytes() int64 {
+	if live, ok := m.metrics.get("holdfast_live_bytes"); ok {
+		return int64(live)
+	}
+	return m.status.DbSizeInUse
 }
 
 // checkMetrics reports slow disks and peers, failing features, unsafe settings and backlogs from a member's metrics.
@@ -245,7 +219,14 @@ func (f *facts) checkMetrics(r *findingList, m *endpointState) {
 	current, _ := m.metrics.get("etcd_debugging_mvcc_current_revision")
 	compacted, _ := m.metrics.get("etcd_debugging_mvcc_compact_revision")
 	// A member that does not report its settings, such as etcd's, may compact automatically.
-	if policy, ok := setting("auto-compaction"); ok && policy == 0 && current-compacted > float64(f.limits.Revisions) {
+	policy, reported := setting("auto-compaction")
+	if !reported || policy != 0 {
+		return
+	}
+	history := m.status.DbSizeInUse - m.liveBytes()
+	if room := free - reserve + float64(history); free > reserve && history > m.liveBytes() && float64(history) > f.limits.HistoryShare*room {
+		r.add("history-fills-disk", "endpoint", m.endpoint, "history", shell.Size(history), "free", shell.Size(int64(free)), "revision", fmt.Sprint(m.status.Header.Revision))
+	} else if current-compacted > float64(f.limits.Revisions) {
 		r.add("no-compaction", "endpoint", m.endpoint, "revisions", fmt.Sprintf("%.0f", current-compacted))
 	}
 }

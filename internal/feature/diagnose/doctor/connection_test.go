@@ -2,13 +2,19 @@ package doctor
 
 import (
 	"crypto/tls"
+	"fmt"
 	"net"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -132,5 +138,134 @@ func shakeHands(conn net.Conn) {
 	defer conn.Close()
 	if t, ok := conn.(*tls.Conn); ok {
 		_ = t.Handshake()
+	}
+}
+
+// TestConnection checks cause and remedy for real failures of a client, and that doctor names the same cause.
+func TestConnection(t *testing.T) {
+	dir := t.TempDir()
+	write := func(name string, content []byte) string { return servertest.WriteFile(t, dir, name, content) }
+	start := func(scheme string, flags ...string) *member {
+		m := prepare(t, "one")
+		m.client, m.peer = scheme+strings.TrimPrefix(m.client, "http"), scheme+strings.TrimPrefix(m.peer, "http")
+		if err := m.start(t, flags...); err != nil {
+			t.Fatal(err)
+		}
+		return m
+	}
+	ca, stranger := servertest.NewAuthority(t), servertest.NewAuthority(t)
+	caFile := write("ca.crt", ca.PEM)
+	files := func(name string, p servertest.Pair) clientv3.SecureConfig {
+		cert, key := p.Write(t, dir, name)
+		return clientv3.SecureConfig{Cacert: caFile, Cert: cert, Key: key}
+	}
+	// The member's certificate begins long before that of its CA.
+	own := files("server", ca.Issue(servertest.Leaf{Hosts: []string{"127.0.0.1"}, From: time.Now().AddDate(-1, 0, 0)}))
+	revoked := ca.Issue(servertest.Leaf{Name: "revoked"})
+	outside := start("https", "--cert-file="+own.Cert, "--key-file="+own.Key, "--trusted-ca-file="+caFile, "--client-cert-auth",
+		"--client-crl-file="+write("crl", ca.Revoke(revoked)), "--peer-cert-file="+own.Cert, "--peer-key-file="+own.Key)
+	plain := start("http")
+
+	secrets, other := tlsconf.NewSecrets(), tlsconf.NewSecrets()
+	issue := func(name string, from *tlsconf.Secrets) clientv3.SecureConfig {
+		cert, key := from.Issue(name, true, time.Hour)
+		return clientv3.SecureConfig{Cacert: write("members.crt", secrets.Authorities()), Cert: write(name+".crt", cert), Key: write(name+".key", key)}
+	}
+	withdrawn := issue("withdrawn", secrets)
+	secrets.RevokeName("withdrawn")
+	root := clientv3.SecureConfig{Cacert: tlsconf.WithSecret("", write("secret", secrets.Text()))}
+	secret := start("https", "--secret-file="+filepath.Join(dir, "secret"))
+
+	none := clientv3.SecureConfig{InsecureTransport: true}
+	for _, c := range []struct {
+		endpoint          string
+		client            clientv3.SecureConfig
+		id, cause, remedy string
+	}{
+		{plain.client, none, "", "", ""},
+		{outside.client, files("good", ca.Issue(servertest.Leaf{Name: "good"})), "", "", ""},
+		{secret.client, root, "", "", ""},
+		{plain.peer, none, "peer-port", "for the members", "2379"},
+		{outside.peer, clientv3.SecureConfig{Cacert: caFile}, "peer-port", "for the members", "2379"},
+		{secret.peer, root, "peer-port", "for the members", "2379"},
+		{strings.TrimPrefix(plain.client, "http://"), root, "plain-expected", "does not use TLS", plain.client},
+		{strings.TrimPrefix(outside.client, "https://"), none, "tls-expected", "uses TLS", outside.client},
+		{outside.client, none, "certificate-untrusted", "authority of a test", "--cacert"},
+		{outside.client, clientv3.SecureConfig{Cacert: caFile}, "certificate-asked", "none was given", "--cert and --key"},
+		{outside.client, files("expired", ca.Issue(servertest.Leaf{Name: "expired", Expired: true})), "certificate-refused", "it expired on", "a new certificate"},
+		{outside.client, files("early", ca.Issue(servertest.Leaf{Name: "early", From: time.Now().Add(time.Hour)})), "certificate-refused", "not valid before", "clocks"},
+		{outside.client, files("revoked", revoked), "certificate-refused", "revoked", "a new certificate"},
+		{outside.client, files("stranger", stranger.Issue(servertest.Leaf{Name: "x"})), "certificate-refused", "does not trust its CA", "--trusted-ca-file"},
+		{strings.TrimPrefix(secret.client, "https://"), none, "tls-expected", "uses TLS", "--secret-file"},
+		{secret.client, none, "certificate-untrusted", "the secret", "--secret-file"},
+		{secret.client, clientv3.SecureConfig{Cacert: withdrawn.Cacert}, "certificate-asked", "none was given", "--secret-file"},
+		{secret.client, withdrawn, "certificate-refused", "it is revoked.", "certificate issue"},
+		{secret.client, issue("old", other), "certificate-refused", "which the member does not have", "has been changed"},
+		{secret.client, clientv3.SecureConfig{Cacert: tlsconf.WithSecret("", write("old", other.Text()))}, "certificate-untrusted", "the secret", "has been changed"},
+	} {
+		spec := clientv3.ConfigSpec{Endpoints: []string{c.endpoint}, Secure: &c.client}
+		found, lasting := Connection(within(t), Options{Spec: spec, Timeout: time.Minute})
+		if c.id == "" {
+			if lasting || found != nil && found.ID != "no-leader" {
+				t.Errorf("%s with %+v works, but has the finding %+v", c.endpoint, c.client, found)
+			}
+			continue
+		}
+		if !lasting || found.ID != c.id || !strings.Contains(found.Sentence, c.cause) || !strings.Contains(found.Advice, c.remedy) {
+			t.Errorf("%s with %+v: got %+v, want %s, %q and %q", c.endpoint, c.client, found, c.id, c.cause, c.remedy)
+		} else if all := examineAs(t, spec, nil); all[0] != *found {
+			t.Errorf("a client says %+v, and doctor %+v", found, all)
+		}
+	}
+
+	page := servertest.Page(t, within(t), plain.client+"/metrics")
+	if strings.Contains(page, "holdfast_member_certificate_end_seconds") {
+		t.Error("a member without certificates has a metric for their expiry")
+	}
+	config, err := tlsconf.NewClientConfig(&clientv3.ConfigSpec{Secure: &own}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := &endpointState{}
+	m.address, _ = parseEndpoint(outside.client, true)
+	m.scrape(within(t), &Options{Timeout: time.Minute}, config.TLS)
+	leaf, _ := servertest.CertificateIn(t, own.Cert)
+	for _, use := range []string{"client", "peer"} {
+		if end, _ := m.metrics.get("holdfast_member_certificate_end_seconds", "use", use); int64(end) != leaf.NotAfter.Unix() {
+			t.Errorf("the metric of the %s certificate is %v: %v", use, end, m.metricsErr)
+		}
+	}
+}
+
+// TestAdviceFitsTheCause checks the steps for expired peer certificates, a full disk and growing history.
+func TestAdviceFitsTheCause(t *testing.T) {
+	summary := func(leader uint64, metrics string, change func(*holdfastpb.OverviewResponse)) *Summary {
+		status, err := proto.Marshal(&pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: 1, Revision: 77}, Leader: leader, DbSizeInUse: 9e9, DbSizeQuota: 4e9})
+		if err != nil {
+			t.Fatal(err)
+		}
+		o := &holdfastpb.OverviewResponse{Header: &holdfastpb.ResponseHeader{MemberId: 1}, Members: []*holdfastpb.MemberReport{
+			{Member: &holdfastpb.Member{Id: 1, Name: "a"}, Status: status, Metrics: metrics + "\nholdfast_setting{name=\"auto-compaction\"} 0", Details: &holdfastpb.MemberDetails{}}}}
+		change(o)
+		return Summarize(o, nil)
+	}
+	noSpace := func(o *holdfastpb.OverviewResponse) {
+		o.Alarms = append(o.Alarms, &holdfastpb.OverviewAlarm{Member: 1, Type: int32(pb.AlarmType_NOSPACE)})
+	}
+	if v := summary(1, "holdfast_live_bytes 1e9", noSpace).Verdict; v.Next != "holdfast compaction 77" || !strings.Contains(fmt.Sprint(v.Steps), "--auto-compaction-retention") {
+		t.Errorf("for a disk full of history: %+v", v)
+	}
+	if v := summary(1, "holdfast_live_bytes 4e9", noSpace).Verdict; v.Next != "" || !strings.Contains(fmt.Sprint(v.Steps), "--quota-backend-bytes") {
+		t.Errorf("for a reached quota: %+v", v)
+	}
+	unchanged := func(*holdfastpb.OverviewResponse) {}
+	expect(t, summary(1, "holdfast_live_bytes 1e9\nholdfast_disk_free_bytes 2e10", unchanged).Findings, "history-fills-disk",
+		"History is filling the disk of member a: it takes 8.0 GB, 20 GB are free, and there is no auto-compaction.")
+	absent(t, summary(1, "holdfast_live_bytes 1e9\nholdfast_disk_free_bytes 3e10", unchanged).Findings, "history-fills-disk")
+	v := summary(0, "", func(o *holdfastpb.OverviewResponse) {
+		o.Members[0].Details.Certificates = []*holdfastpb.MemberCertificate{{Peer: true, NotAfter: 1}}
+	}).Verdict
+	if v.Health != Unavailable || !strings.Contains(v.Steps[0].Text, "--peer-cert-file") {
+		t.Errorf("without a leader and with an expired peer certificate: %+v", v)
 	}
 }

@@ -17,7 +17,7 @@
 //	    derives it (summary.go, verdict.go). They differ only in the facts that they can collect.
 //
 // The doctor works in two steps. First it collects facts from all members concurrently, including
-// those that the given ones list (observe.go, report.go, directory.go). Then it derives the findings
+// those that the given ones list (observe.go, connection.go, report.go, directory.go). Then it derives the findings
 // from the facts and the Limits alone (check.go, checkmember.go).
 //
 // Use:

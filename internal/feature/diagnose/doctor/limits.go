@@ -18,6 +18,7 @@ type Limits struct {
 	FreeBytes      int64         // free space on the disk
 	Certificate    time.Duration // remaining validity
 	Revisions      int64         // size of the history without automatic compaction
+	HistoryShare   float64       // without automatic compaction, the share of the history in the room that it can grow into
 	Leases         int
 	SlowWatchers   int
 	ValueBytes     int   // size of a single value
@@ -34,7 +35,7 @@ func DefaultLimits() Limits {
 		Sync:        100 * time.Millisecond, Apply: 250 * time.Millisecond, RoundTrip: 150 * time.Millisecond,
 		ElectionFactor: 10,
 		LeaderChanges:  5, LeaderPeriod: 20 * time.Minute,
-		QuotaShare: 0.8, FreeBytes: 1 << 30,
+		QuotaShare: 0.8, HistoryShare: 0.25, FreeBytes: 1 << 30,
 		Certificate: 30 * 24 * time.Hour,
 		Revisions:   1_000_000, Leases: 100_000, SlowWatchers: 100,
 		ValueBytes: 512 << 10, ScanBytes: 32 << 20,

@@ -42,14 +42,10 @@ type endpointState struct {
 	suspected    bool   // an overview says that it is not connected
 	stalled      bool   // it has accepted a connection, and then let the time limit pass
 
-	err                 error // why the endpoint does not answer; nil if it does
-	tlsExpected         bool
-	plainExpected       bool
+	err                 error      // why the endpoint does not answer; nil if it does
+	mismatches          []mismatch // why the client's settings do not fit it
 	certificates        []*x509.Certificate
-	trustErr            error
-	certificateRejected bool // a client would refuse the certificates
 	requestsCertificate bool // the endpoint requests client certificates
-	certificateMissing  bool // it does, and there was none
 	loginErr            error
 	denied              []string // information that this user may not read
 	failed              []failedCheck
@@ -89,10 +85,8 @@ func (o *endpointState) serverName(c *tls.Config) string {
 	return o.hostname()
 }
 
-// unreachable reports whether the endpoint does not answer, unless another condition explains it.
-func (o *endpointState) unreachable() bool {
-	return o.err != nil && !o.plainExpected && !o.certificateMissing
-}
+// unreachable reports whether the endpoint does not answer.
+func (o *endpointState) unreachable() bool { return o.err != nil }
 
 func (o *endpointState) responded() bool { return o.status != nil }
 
@@ -252,13 +246,7 @@ func (f *facts) observe(ctx context.Context, o *Options, config *clientv3.Config
 
 // observe collects the observations about one endpoint.
 func (m *endpointState) observe(ctx context.Context, o *Options, config clientv3.Config) {
-	a, err := parseEndpoint(m.endpoint, config.TLS != nil)
-	m.address = a
-	if err != nil {
-		m.err = err
-		return
-	}
-	if m.probe(ctx, o, config.TLS); m.err != nil || m.tlsExpected || m.plainExpected || m.certificateRejected {
+	if !m.probe(ctx, o, config.TLS) {
 		return
 	}
 	if m.scrape(ctx, o, config.TLS); m.stalled && errors.Is(m.metricsErr, context.DeadlineExceeded) {
@@ -351,47 +339,6 @@ func (m *endpointState) reachTimeout(o *Options) time.Duration {
 		return min(o.Timeout, 2*time.Second)
 	}
 	return o.Timeout
-}
-
-// probe checks whether the endpoint accepts connections, and whether it uses TLS.
-func (m *endpointState) probe(ctx context.Context, o *Options, c *tls.Config) {
-	ctx, cancel := context.WithTimeout(ctx, m.reachTimeout(o))
-	defer cancel()
-	conn, err := m.dial(ctx)
-	if err != nil {
-		m.err = err
-		return
-	}
-	_ = conn.Close()
-	certificates, asks, err := m.handshake(ctx, c)
-	m.stalled = err != nil && ctx.Err() != nil
-	switch {
-	case !m.secure:
-		m.tlsExpected = err == nil
-		if m.tlsExpected { // some endpoints support both on one port
-			g := m.httpClient(c)
-			defer g.close()
-			_, body, _, err := g.get(ctx, "/version")
-			m.tlsExpected = err != nil || !strings.Contains(body, "etcdserver")
-		}
-	case err != nil:
-		_, m.plainExpected = errors.AsType[tls.RecordHeaderError](err)
-		m.err = err
-	default:
-		m.certificates, m.requestsCertificate = certificates, asks
-		m.certificateMissing = asks && (c == nil || len(c.Certificates) == 0)
-		if c == nil || !c.InsecureSkipVerify {
-			m.trustErr = verifyChain(certificates, c)
-			now := time.Now()
-			m.certificateRejected = m.trustErr != nil || now.After(certificates[0].NotAfter) || now.Before(certificates[0].NotBefore) ||
-				certificates[0].VerifyHostname(m.serverName(c)) != nil
-		}
-		if m.certificateMissing && !m.certificateRejected { // only a request shows whether the endpoint requires the certificate
-			g := m.httpClient(c)
-			defer g.close()
-			_, _, _, m.err = g.get(ctx, "/version")
-		}
-	}
 }
 
 // unauthorised reports whether err is a refusal that depends on the user.

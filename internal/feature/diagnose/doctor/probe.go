@@ -3,7 +3,6 @@ package doctor
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -64,49 +63,6 @@ func (a address) isLoopback() bool {
 
 func (a address) dial(ctx context.Context) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, a.network, a.host)
-}
-
-// handshake performs a TLS handshake without verifying the certificate, and sends nothing else. asked
-// reports whether the endpoint requests a client certificate.
-func (a address) handshake(ctx context.Context, c *tls.Config) (certificates []*x509.Certificate, asked bool, err error) {
-	conn, err := a.dial(ctx)
-	if err != nil {
-		return nil, false, err
-	}
-	defer conn.Close()
-	own := &tls.Config{InsecureSkipVerify: true, ServerName: a.hostname(), NextProtos: []string{"h2", "http/1.1"}}
-	own.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		asked = true
-		if c != nil && len(c.Certificates) > 0 {
-			return &c.Certificates[0], nil
-		}
-		if c != nil && c.GetClientCertificate != nil { // otherwise the member logs a refusal
-			return c.GetClientCertificate(request)
-		}
-		return &tls.Certificate{}, nil
-	}
-	t := tls.Client(conn, own)
-	err = t.HandshakeContext(ctx)
-	if state := t.ConnectionState(); len(state.PeerCertificates) > 0 {
-		return state.PeerCertificates, asked, nil
-	}
-	if err == nil {
-		err = errors.New("it presented no certificate")
-	}
-	return nil, asked, err
-}
-
-// verifyChain returns why the certificates do not lead to a trusted authority, or nil. It ignores dates and names.
-func verifyChain(certificates []*x509.Certificate, c *tls.Config) error {
-	o := x509.VerifyOptions{Intermediates: x509.NewCertPool(), CurrentTime: certificates[0].NotBefore.Add(time.Second)}
-	if c != nil {
-		o.Roots = c.RootCAs
-	}
-	for _, other := range certificates[1:] {
-		o.Intermediates.AddCert(other)
-	}
-	_, err := certificates[0].Verify(o)
-	return err
 }
 
 // maxBodyBytes limits how much of an HTTP answer is read. /metrics may have a few MiB.

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/lib/shell"
 )
 
 // The advice for the situations of docs/operations/disaster.md. A line is a step. A test compares the steps with that page.
@@ -43,13 +45,18 @@ const (
 	adviceFenced = "This is not a member's id: a cut-over or a failback has raised the alarm to stop writes here. " +
 		"Run \"holdfast follow status\" here and at the other cluster to see which of them takes the writes."
 
-	adviceNoSpace = "See whether the disk's reserve (--min-free-bytes) or the quota (--quota-backend-bytes) is reached: \"holdfast endpoint status --cluster\".\n" +
-		"Free space on the disk, raise the quota, or delete keys and compact: \"holdfast compaction REVISION\".\n" +
-		"The alarm clears itself within a minute. Check that it has: \"holdfast alarm list\"."
+	adviceAlarmClears = " The alarm then clears itself within a minute."
+	adviceNoSpace     = "Free space on the member's disk or enlarge it, or delete keys and compact." + adviceAlarmClears
+	adviceQuota       = "The keys and values take {live}, and the quota is {quota}. Delete keys, or raise --quota-backend-bytes." + adviceAlarmClears
+	adviceHistory     = "The keys and values take {live}; the rest of the store is history. Discard it up to the current revision: " +
+		"\"holdfast compaction {revision}\"." + adviceAlarmClears + " If it stays, enlarge the disk."
+	adviceRetention = "\nTo prevent this, set --auto-compaction-retention=1h on every member."
 
 	adviceAskAsRoot = "Ask as a user with the role root: \"holdfast status --user=root\"."
 
 	advicePeerCertificate = "Replace the file of --peer-cert-file; the member reloads it without a restart."
+	advicePeersExpired    = "Members refuse each other's expired certificates. On every member, replace the file of --peer-cert-file if it has expired; " +
+		"a running member reloads it without a restart."
 )
 
 // nameOf returns the name of a member, or its id if it has never run.
@@ -184,6 +191,32 @@ func (f *facts) argumentFor(member *pb.Member) string {
 		return fmt.Sprintf("%x", member.ID)
 	}
 	return nameOf(member)
+}
+
+// addNoSpace adds the finding for the alarm NOSPACE of a member, with the way out that fits its cause.
+func (f *facts) addNoSpace(r *findingList, id uint64) {
+	advice, pairs := "", []string{"member", fmt.Sprintf("%x", id)}
+	if m := f.stateOf(id); m != nil {
+		live, quota, revision := m.liveBytes(), m.status.DbSizeQuota, m.status.Header.Revision
+		compacted, _ := m.metrics.get("etcd_debugging_mvcc_compact_revision")
+		pairs = append(pairs, "live", shell.Size(live), "quota", shell.Size(quota), "revision", fmt.Sprint(revision))
+		if quota > 0 && float64(live) > f.limits.QuotaShare*float64(quota) {
+			advice = adviceQuota
+		} else if revision > int64(compacted) {
+			advice = adviceHistory
+			if policy, _ := m.metrics.get("holdfast_setting", "name", "auto-compaction"); policy == 0 {
+				advice += adviceRetention
+			}
+		}
+	}
+	r.addAdvised("alarm-no-space", advice, pairs...)
+}
+
+// peerCertificateExpired reports whether a member has reported an expired certificate for its peers.
+func (f *facts) peerCertificateExpired() bool {
+	return slices.ContainsFunc(f.endpoints, func(m *endpointState) bool {
+		return slices.ContainsFunc(m.ownCertificates(), func(c Certificate) bool { return c.Use == "peer" && c.Expires < f.now.Unix() })
+	})
 }
 
 // addDamaged adds a finding about the member with an id, whose data is wrong. The id is 0 if the member has not told it.

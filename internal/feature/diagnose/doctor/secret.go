@@ -114,8 +114,3 @@ func Secrets(ctx context.Context, o Options) ([]MemberSecret, error) {
 	slices.SortFunc(all, func(a, b MemberSecret) int { return cmp.Compare(a.Name, b.Name) })
 	return all, nil
 }
-
-// whySilent returns why an endpoint has not answered every question.
-func (m *endpointState) whySilent() error {
-	return cmp.Or(m.trustErr, m.err, m.loginErr, m.metricsErr, errors.New(`it refuses this client; "holdfast doctor" says why`))
-}

@@ -69,6 +69,7 @@ type Alarm struct {
 type Backups struct {
 	Revision string  `json:"revision"` // of the last backup; empty if none is known
 	Time     int64   `json:"time"`     // of that revision; 0 if it is unknown
+	Ran      float64 `json:"ran"`      // when it began; 0 if the member that has sent it was restarted since
 	Archive  bool    `json:"archive"`  // whether the cluster writes an archive
 	Archived string  `json:"archived"` // the last revision in it
 	Until    float64 `json:"until"`    // the time of that revision
@@ -238,6 +239,8 @@ func (f *facts) backups() Backups {
 		b.Revision = strconv.FormatInt(revision, 10)
 	}
 	for _, m := range f.responding() {
+		ran, _ := m.metrics.get("holdfast_backup_time_seconds")
+		b.Ran = max(b.Ran, ran)
 		revision, _ := m.metrics.get("holdfast_archive_revision")
 		if until, _ := m.metrics.get("holdfast_archive_time_seconds"); until > b.Until {
 			b.Archive, b.Archived, b.Until = true, strconv.FormatInt(int64(revision), 10), until
@@ -270,6 +273,8 @@ func (f *facts) describeBackup(b Backups) string {
 		return notReported
 	case b.Revision == "":
 		return "none known"
+	case b.Ran > 0:
+		return formatAge(f.now.Sub(time.Unix(int64(b.Ran), 0))) + " ago, up to revision " + b.Revision
 	case b.Time == 0:
 		return "up to revision " + b.Revision
 	}

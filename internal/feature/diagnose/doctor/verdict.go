@@ -61,7 +61,7 @@ func (f *facts) judge(r *findingList) Verdict {
 		ids = []string{"cluster-mismatch", "no-quorum", "no-leader"}
 	}
 	if len(f.responding()) == 0 { // the operator must get in first
-		ids = slices.Concat([]string{"login-failed", "not-allowed"}, ids)
+		ids = slices.Concat([]string{"peer-port", "login-failed", "not-allowed"}, ids)
 		if r.find("quarantined") != nil {
 			ids = append([]string{"quarantined"}, ids...)
 		}
@@ -73,6 +73,9 @@ func (f *facts) judge(r *findingList) Verdict {
 		}
 	}
 	v.Finding, v.Steps = first.ID, r.steps[first]
+	if first.ID != "certificate-ended" && f.peerCertificateExpired() { // no other step helps before this one
+		v.Steps = append([]Step{{Text: advicePeersExpired}}, v.Steps...)
+	}
 	switch {
 	case leaderless:
 		v.Health = Unavailable
@@ -90,7 +93,7 @@ func (f *facts) judge(r *findingList) Verdict {
 		return v
 	case v.Sentence == "" || first.ID == "no-quorum" || first.ID == "cluster-mismatch" || first.ID == "member-stalled" || first.ID == "link-cut":
 		v.Sentence = first.Sentence
-	case first.ID != "member-silent" || len(v.Steps) == 1:
+	case first.ID != "member-silent" || len(r.steps[first]) == 1:
 		v.Sentence = first.Sentence + " " + v.Sentence
 	}
 	if other := r.find("no-leader"); leaderless && len(f.responding()) == 0 && other != nil && *other != first {

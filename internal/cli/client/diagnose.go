@@ -1,0 +1,92 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
+
+	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/lib/shell"
+)
+
+// diagnose asks the doctor why endpoints do not answer. etcd's tools only wait for their time limit, so under their names
+// there is no finding.
+func (c *connector) diagnose(ctx context.Context, endpoints []string, timeout time.Duration) (found *doctor.Finding, lasting bool) {
+	if !c.diagnoses {
+		return nil, false
+	}
+	spec := clientv3.ConfigSpec{Endpoints: endpoints, Secure: c.spec.Secure}
+	return doctor.Connection(ctx, doctor.Options{Spec: spec, Timeout: timeout, ConnectionFlags: c.flags})
+}
+
+// failFast calls do with a context that ends early if the settings fit none of the client's endpoints. The error is then
+// the reason.
+func (c *connector) failFast(ctx context.Context, client *clientv3.Client, do func(context.Context) error) error {
+	ctx, refuse := context.WithCancelCause(ctx)
+	defer refuse(nil)
+	go func() {
+		conn := client.ActiveConnection()
+		for state := conn.GetState(); state != connectivity.TransientFailure; state = conn.GetState() {
+			if !conn.WaitForStateChange(ctx, state) {
+				return
+			}
+		}
+		if found, lasting := c.diagnose(ctx, client.Endpoints(), c.timeout); lasting {
+			refuse(&exitError{code: exitFailed, err: errors.New(found.Sentence), hint: found.Advice})
+		}
+	}()
+	err := do(ctx)
+	if refusal, ok := errors.AsType[*exitError](context.Cause(ctx)); ok && err != nil {
+		return refusal
+	}
+	return err
+}
+
+// hint returns advice for err if no member answered or if there is no space. Other errors explain
+// themselves, and have no hint.
+func (c *connector) hint(err error, endpoints []string, waited time.Duration) string {
+	if errors.Is(err, rpctypes.ErrNoSpace) { // the error has etcd's text, because clients compare it
+		return fmt.Sprintf("A member has less free disk space than --min-free-bytes, or as much live data as --quota-backend-bytes allows. "+
+			"\"%s\" says which it is, and how to make room.", shell.ToCluster(c.flags, "status"))
+	}
+	if !timedOut(err) {
+		return ""
+	}
+	if hint := c.transfer.hint(waited); hint != "" && !memberLost(err) {
+		return hint
+	}
+	silence := "No answer from " + strings.Join(endpoints, ", ")
+	if found, _ := c.diagnose(context.Background(), endpoints, min(waited/2, 2*time.Second)); found != nil {
+		return silence + ". " + found.Sentence + "\n" + found.Advice
+	}
+	var cause string
+	if c.log != nil && c.log.text() != "" {
+		cause = ": " + c.log.text()
+	}
+	if memberLost(err) {
+		return silence + cause + ". The connection has failed, or the member has stopped. Check that a member serves clients there, or try others with --endpoints."
+	}
+	return fmt.Sprintf("%s within %v%s. Check that a member serves clients there, try others with --endpoints, or wait longer with --command-timeout.",
+		silence, waited, cause)
+}
+
+// timedOut reports whether err means that no member has answered in time.
+func timedOut(err error) bool {
+	code := status.Code(err)
+	return errors.Is(err, context.DeadlineExceeded) || code == codes.DeadlineExceeded || code == codes.Unavailable ||
+		errors.Is(err, rpctypes.ErrTimeout) || errors.Is(err, rpctypes.ErrNoLeader)
+}
+
+// memberLost reports whether err means that the connection has failed or the member has stopped. More time does not help then.
+func memberLost(err error) bool {
+	s := status.Convert(err)
+	return s.Code() == codes.Unavailable && (!strings.Contains(s.Message(), "etcdserver: ") || strings.HasSuffix(s.Message(), "etcdserver: server stopped"))
+}
