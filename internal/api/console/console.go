@@ -99,6 +99,8 @@ func New(c Config) *Console {
 	n.mux.HandleFunc("DELETE /console/session", n.signOut)
 	n.mux.HandleFunc("POST /console/editing", n.withSession(n.setEditing))
 	n.mux.HandleFunc("POST /console/value", n.withSession(n.showValue))
+	n.mux.HandleFunc("POST /console/yaml", n.withSession(n.checkYAML))
+	n.mux.HandleFunc("POST /console/deleted", n.withSession(n.showDeleted))
 	n.mux.HandleFunc("POST /console/object", n.withSession(n.showObject))
 	n.mux.HandleFunc("GET /console/value", n.withSession(n.downloadValue))
 	n.mux.HandleFunc("GET /console/changes", n.withSession(n.showChanges))

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net/http"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"holdfast/internal/lib/kubeobject"
 )
 
@@ -20,7 +22,7 @@ func (c *Console) showObject(w http.ResponseWriter, r *http.Request, n *session)
 		return
 	}
 	if asked.Value == nil {
-		found, refused := c.getKey(r, n, asked.Key, asked.Revision)
+		found, refused := c.getKey(r, n, &pb.RangeRequest{Key: asked.Key, Revision: asked.Revision, Serializable: asked.Revision > 0})
 		if refused != nil {
 			refused.write(w)
 			return

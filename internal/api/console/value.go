@@ -36,14 +36,14 @@ func newValue(kv *mvccpb.KeyValue, most int, revision int64) value {
 	}
 }
 
-// getKey reads a key at a revision, 0 for the latest.
-func (c *Console) getKey(r *http.Request, n *session, key []byte, revision int64) (*pb.RangeResponse, *httpError) {
+// getKey reads a key.
+func (c *Console) getKey(r *http.Request, n *session, request *pb.RangeRequest) (*pb.RangeResponse, *httpError) {
 	leave := n.acquireCallSlot(r.Context())
 	if leave == nil {
 		return nil, errBusy
 	}
 	defer leave()
-	found, err := pb.NewKVClient(c.config.Conn).Range(r.Context(), &pb.RangeRequest{Key: key, Revision: revision})
+	found, err := pb.NewKVClient(c.config.Conn).Range(r.Context(), request)
 	if err != nil {
 		return nil, httpErrorOf(err)
 	}
@@ -56,13 +56,14 @@ func (c *Console) getKey(r *http.Request, n *session, key []byte, revision int64
 // showValue answers with a version of a key and the beginning of its value.
 func (c *Console) showValue(w http.ResponseWriter, r *http.Request, n *session) {
 	var asked struct {
-		Key      []byte
-		Revision int64 `json:",string"`
+		Key          []byte
+		Revision     int64 `json:",string"`
+		Serializable bool
 	}
 	err := c.decodeBody(r, &asked)
 	var found *pb.RangeResponse
 	if err == nil {
-		found, err = c.getKey(r, n, asked.Key, asked.Revision)
+		found, err = c.getKey(r, n, &pb.RangeRequest{Key: asked.Key, Revision: asked.Revision, Serializable: asked.Serializable})
 	}
 	if err != nil {
 		err.write(w)
@@ -84,7 +85,7 @@ func (c *Console) downloadValue(w http.ResponseWriter, r *http.Request, n *sessi
 		(&httpError{http.StatusBadRequest, "The address of the download is incomplete. Open the key again."}).write(w)
 		return
 	}
-	found, refused := c.getKey(r, n, key, revision)
+	found, refused := c.getKey(r, n, &pb.RangeRequest{Key: key, Revision: revision, Serializable: revision > 0}) // this member has shown that revision
 	if refused != nil {
 		refused.write(w)
 		return

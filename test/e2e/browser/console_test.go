@@ -206,6 +206,11 @@ func TestDeleteAll(t *testing.T) {
 	if got, err := c.Get(servertest.Within(t), "", clientv3.WithPrefix()); err != nil || got.Count != 1 {
 		t.Errorf("%v, %v", got, err)
 	}
+	put(t, c, "old/2", "written since")
+	w.press("Undo")
+	w.sees("Restored 3 keys.")
+	wantValue(t, c, "old/2", "written since")
+	wantValue(t, c, "old/4", "")
 }
 
 // TestLive: changes appear as they happen. A pause loses none.

@@ -263,3 +263,25 @@ func TestTreeAndHistory(t *testing.T) {
 	w.until("(history.forward(), true)")
 	selected("/a/b/one")
 }
+
+// TestInvalidYAML: the console warns before it saves broken YAML, and not for other text.
+func TestInvalidYAML(t *testing.T) {
+	at, c := start(t)
+	put(t, c, "config", "a: 1\nb: 2\n", "note", "just\nwords")
+	w := open(t)
+	w.visit(at + "#/keys/")
+	w.press("Editing")
+	w.edits("config")
+	w.replaces("2", "[2")
+	w.press("Review the change")
+	w.sees("meant to be YAML")
+	w.press("Save invalid YAML")
+	w.saved(c, "config", "a: 1\nb: [2\n")
+	w.edits("note")
+	w.replaces("words", "a: [b")
+	w.press("Review the change")
+	w.sees("Changes to save")
+	if value[bool](w, "document.body.innerText.includes('YAML')") {
+		t.Error("plain text is taken for YAML")
+	}
+}

@@ -1,6 +1,7 @@
 package browser
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -37,4 +38,29 @@ func TestDeletedKey(t *testing.T) {
 	if r, err := c.Get(ctx, "/shop/price"); err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != large {
 		t.Errorf("the value is not back: %v", err)
 	}
+}
+
+// TestSearchForDeletedKeys: the member finds a deletion behind many newer changes, and Undo brings back a whole prefix.
+func TestSearchForDeletedKeys(t *testing.T) {
+	at, c := start(t)
+	ctx := servertest.Within(t)
+	for i := range 70 {
+		put(t, c, fmt.Sprint("/app/old/", i), strings.Repeat("v", 20_000))
+	}
+	if _, err := c.Delete(ctx, "/app/old/", clientv3.WithPrefix()); err != nil {
+		t.Fatal(err)
+	}
+	for range 150 {
+		put(t, c, "/app/old/0", "back")
+	}
+	w := open(t)
+	w.visit(at + "#/keys/")
+	w.press("Editing")
+	w.until("document.body.innerText.includes('New key')")
+	w.goTo("#/history//app/?deleted")
+	w.until("document.querySelectorAll('tr.deleted').length === 69")
+	w.press("Undo")
+	w.sees("Restored 69 keys.")
+	wantValue(t, c, "/app/old/0", "back")
+	wantValue(t, c, "/app/old/69", strings.Repeat("v", 20_000))
 }

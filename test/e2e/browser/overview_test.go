@@ -46,6 +46,11 @@ func TestOutage(t *testing.T) {
 
 	list[1].Kill()
 	marked("Unavailable")
+	w.press("Keys")
+	w.sees("These are its own keys, which may be old.")
+	w.sees("secret/")
+	w.press("Cluster")
+	w.sees("The member m2 does not answer")
 	w.press("Sign out")
 	servertest.WaitFor(t, "m1 to give up its leader", func() bool {
 		return strings.Contains(servertest.Page(t, servertest.Within(t), list[0].Endpoint()+"/metrics"), "\netcd_server_has_leader 0")
@@ -79,7 +84,7 @@ func TestErrorsAreSentences(t *testing.T) {
 	at, _ := start(t)
 	w := open(t)
 	w.visit(at)
-	const late = "The cluster did not answer in time"
+	const late = "The cluster did not answer in time. The Overview" // a read has changed nothing
 	for body, want := range map[string]string{
 		`{"error":"etcdserver: permission denied","code":7,"message":"etcdserver: permission denied"}`: "Permission denied.",
 		`{"error":{"code":14,"message":"etcdserver: request timed out"}}` + "\n":                       late,

@@ -201,6 +201,6 @@ func TestBackupBesideArchive(t *testing.T) {
 		t.Fatal(err)
 	}
 	put(t, c, "a", "2")
-	w.until(`/Up to revision\s+2\s[^]*Changes since\s+1 revision/.test(document.querySelector('[aria-label=Backups]').innerText)`)
+	w.until(`/Ran\s[^]* ago\)\s+Up to revision\s+2\s[^]*Changes since\s+1 revision/.test(document.querySelector('[aria-label=Backups]').innerText)`)
 	w.sees("Current as of")
 }

@@ -15,6 +15,19 @@ export function onEditing(near, f) {
   f()
 }
 
+// stale says that this member has no quorum. Keys are then read from its own store, and may be old.
+export let stale = false
+
+/** @param {boolean} to */
+export function setStale(to) {
+  if (stale === to) return
+  stale = to
+  document.dispatchEvent(new Event('stale'))
+}
+
+/** @param {string} path of a request */
+const mayChange = path => /^(members|repair|v3\/(kv\/(txn|deleterange)|lease\/revoke|maintenance\/alarm|auth\/\w+\/(?!get|list)))/.test(path)
+
 function changed(to) {
   session = to
   watchers.forEach(f => f(to))
@@ -32,7 +45,7 @@ async function request(method, path, body, signal) {
     lost(error)
   }
   if (response.ok) return response
-  const error = new Error(describe(await response.text().catch(() => ''), response.status))
+  const error = new Error(describe(await response.text().catch(() => ''), response.status, mayChange(path)))
   error.status = response.status
   // A session ends by itself after a while, and with it the user's right to call.
   if (response.status === 401 && !path.startsWith('session')) changed({ ...await json(request('GET', 'session')), ended: true, wasOutage: session.outage })
@@ -43,24 +56,26 @@ async function request(method, path, body, signal) {
  * describe returns a sentence for the body of a failed request. That is the JSON of a call or of a stream, a sentence, or a proxy's page.
  * @param {string} body
  * @param {number} status
+ * @param {boolean} change the request may have changed something
  */
-function describe(body, status) {
+function describe(body, status, change) {
   let message = /^\s*[[{<]/.test(body) ? '' : body
   try {
     const json = JSON.parse(body.split('\n')[0])
     message = [json.message, json.error?.message, json.error].find(m => typeof m === 'string') ?? ''
   } catch { /* it is no JSON */ }
-  return sentence(message.trim() || 'the request failed with HTTP status ' + status)
+  return sentence(message.trim() || 'the request failed with HTTP status ' + status, change)
 }
 
 /**
  * sentence makes one of an error of the API.
  * @param {string} words
+ * @param {boolean} [change] the request may have changed something
  */
-export function sentence(words) {
+export function sentence(words, change) {
   words = words.trim().replace(/^(rpc error: code = \w+ desc = )?(etcdserver: )?/, '')
   if (/^(request timed out|context deadline exceeded|no leader$)/.test(words)) {
-    return 'The cluster did not answer in time; a change may or may not have been made. The Overview page shows whether it has a quorum.'
+    return 'The cluster did not answer in time' + (change ? '; a change may or may not have been made' : '') + '. The Overview page shows whether it has a quorum.'
   }
   return words.charAt(0).toUpperCase() + words.slice(1) + (/[.!?]$/.test(words) ? '' : '.')
 }
@@ -89,7 +104,7 @@ export const call = (path, body = {}, signal) => json(request('POST', 'v3/' + pa
 
 // value returns a version of a key with the beginning of its value; revision "0" is the latest.
 export async function value(key, revision = '0', signal) {
-  const v = await json(request('POST', 'value', { key: btoa(key), revision }, signal))
+  const v = await json(request('POST', 'value', { key: btoa(key), revision, serializable: stale }, signal))
   return { ...v, key, value: atob(v.value ?? '') }
 }
 

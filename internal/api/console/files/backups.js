@@ -6,7 +6,7 @@ import { count, lasting, plural, when } from './text.js'
 
 /**
  * What the members know of backups. Times are seconds since 1970.
- * @typedef {{revision: string, time: number, archive: boolean, archived: string, until: number, failing: boolean, keep: number}} Backups
+ * @typedef {{revision: string, time: number, ran: number, archive: boolean, archived: string, until: number, failing: boolean, keep: number}} Backups
  */
 
 export function backups() {
@@ -39,7 +39,7 @@ const behind = (saved, revision) => fact('Changes since', revision > Number(save
 function lastBackup(b, revision) {
   return el('section', { class: 'card', 'aria-label': 'Backups' }, el('h2', {}, 'Last backup'),
     b.revision ? [
-      el('dl', { class: 'facts' }, fact('Up to revision', count(b.revision)), b.time ? fact('Newest change in it', moment(b.time)) : null, behind(b.revision, revision)),
+      el('dl', { class: 'facts' }, fact('Ran', b.ran ? moment(b.ran) : 'unknown since a restart'), fact('Up to revision', count(b.revision)), b.time ? fact('Newest change in it', moment(b.time)) : null, behind(b.revision, revision)),
       el('p', { class: 'dim' }, 'The cluster records when a backup starts, but cannot see its files. List the directory to check them.'),
     ] : el('p', { class: b.archive ? 'dim' : 'warning' }, 'No backup is recorded.', b.archive ? '' : ' Take one now, and schedule it.'),
     command('Take a backup', 'holdfast backup DIRECTORY'),

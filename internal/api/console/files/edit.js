@@ -34,6 +34,7 @@ export const remove = (v, done) => ask('Delete this key?', {
 })
 
 // removeAll deletes the keys with a prefix, after it has said how many there are. The transaction deletes none if one has changed since.
+// done gets the prefix and the revision of the deletion.
 export function removeAll(prefix, done) {
   dialog('Delete all keys with a prefix', close => {
     const place = el('div', {}, el('p', { class: 'dim' }, 'Counting …'))
@@ -51,7 +52,7 @@ export function removeAll(prefix, done) {
           })
           if (!answer.succeeded) return confirm(problem(new Error('Nothing was deleted, because keys with this prefix have changed. Check the new count and confirm again.')))
           close()
-          done()
+          done(prefix, answer.header.revision)
         } catch (error) {
           fill(said, problem(error))
         }
@@ -67,4 +68,44 @@ export function removeAll(prefix, done) {
     confirm().catch(error => fill(place, problem(error)))
     return place
   })
+}
+
+const undoKeys = 32 // in a transaction
+const undoBytes = 512 << 10
+
+/**
+ * undoButton returns a button that brings back the keys with a prefix as they were before a revision. It leaves a key that exists, and one
+ * that had a lease, so it can be pressed again after a failure.
+ * @param {string} prefix
+ * @param {string} revision
+ * @param {() => unknown} done
+ */
+export function undoButton(prefix, revision, done) {
+  const said = el('span', { role: 'status' })
+  const undo = button('Undo', async () => {
+    let restored = 0
+    let leased = 0
+    const summary = () => 'Restored ' + plural(restored, 'key') + '.' + (leased ? ' Not restored, because of a lease: ' + plural(leased, 'key') + '.' : '')
+    undo.disabled = true
+    try {
+      for (let from = range(prefix).key, more = true; more;) {
+        const { kvs = [], more: rest } = await api.call('kv/range', { ...range(prefix), key: from, revision: String(BigInt(revision) - 1n), limit: String(undoKeys) })
+        let bytes = 0
+        const batch = kvs.filter((kv, i) => (bytes += 2 * kv.key.length + (kv.value?.length ?? 0)) <= undoBytes || i === 0)
+        const puts = batch.filter(kv => !kv.lease).map(({ key, value }) => ({ request_txn: { compare: [unchanged(atob(key), '0')], success: [{ request_put: { key, value } }] } }))
+        const { responses = [] } = await api.call('kv/txn', { success: puts })
+        restored += responses.filter(r => r.response_txn.succeeded).length
+        leased += batch.length - puts.length
+        more = rest || batch.length < kvs.length
+        if (more) from = btoa(atob(batch.at(-1).key) + '\0')
+        fill(said, summary())
+      }
+      undo.remove()
+    } catch (error) {
+      undo.disabled = false
+      fill(said, summary(), problem(error))
+    }
+    done()
+  })
+  return [undo, ' ', said]
 }

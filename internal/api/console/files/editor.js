@@ -88,7 +88,9 @@ export function edit(key, base, { saved, cancel }) {
     queueMicrotask(() => field.focus())
   }
 
-  function review() {
+  async function review() {
+    // The member parses YAML. If it does not answer, saving will say so.
+    const { error: notYAML } = wasJSON ? {} : await api.send('yaml', { key: btoa(key), before: textOf(base) ?? '', after: value() }).catch(() => ({}))
     const said = el('div', { 'aria-live': 'assertive' })
     const save = button('Save', async () => {
       fill(said)
@@ -104,10 +106,11 @@ export function edit(key, base, { saved, cancel }) {
     const others = [button('Back to the text', () => write()), cancelButton()]
     fill(place, el('h3', {}, base ? 'Changes to save' : 'Value to save'), diff(textOf(base), value()),
       invalid() ? el('p', { class: 'problem' }, 'The value was JSON, and your text is not: ' + invalid()) : null,
+      notYAML ? el('p', { class: 'problem' }, 'The value is meant to be YAML, and your text is not: ', shown(notYAML)) : null,
       base && base.lease !== '0' ? el('p', { class: 'dim small' }, 'The key keeps its lease ' + leaseID(base.lease) + '.') : null,
       said, el('div', { class: 'tools' }, save, others))
     // A session that has replaced an expired one is read-only.
-    api.onEditing(save, () => fill(save, !api.session.editing ? 'Turn on editing and save' : invalid() ? 'Save invalid JSON' : 'Save'))
+    api.onEditing(save, () => fill(save, !api.session.editing ? 'Turn on editing and save' : invalid() ? 'Save invalid JSON' : notYAML ? 'Save invalid YAML' : 'Save'))
     save.focus()
   }
 

@@ -33,14 +33,37 @@ async function look() {
   let now
   try {
     // Only a page that shows the summary keeps the session alive.
-    now = { summary: await api.send(readers.size ? 'cluster' : 'health', {}, AbortSignal.timeout(timeout)), at: Date.now() }
+    now = { summary: withNames(await api.send(readers.size ? 'cluster' : 'health', {}, AbortSignal.timeout(timeout))), at: Date.now() }
   } catch (error) {
     now = { ...health, error }
   }
   if (mine < answered) return
   answered = mine
   health = now
+  const { verdict, members } = health.summary ?? {}
+  api.setStale(verdict?.health === 'unavailable' || members?.find(m => m.id === api.session.id)?.role === 'no leader')
   draw()
+}
+
+// These findings are about the addresses of a member, not about the member.
+const aboutAddresses = /^(advertised-|peer-localhost|no-authentication)/
+
+/**
+ * withNames calls each member by its name in the sentences of a summary. The command line names it by its endpoint or its ID.
+ * @param {Summary} summary
+ */
+function withNames(summary) {
+  const names = new Map(summary.members.filter(m => m.name && summary.members.every(o => o === m || o.name !== m.name))
+    .flatMap(m => [m.id, m.id.padStart(16, '0'), ...m.clientURLs ?? [], ...m.peerURLs ?? []].map(word => [word, m.name])))
+  /** @param {string} text */
+  const named = text => text.replace(/(?<=member) at (\S+[^\s.,:;)])|\w+:\/\/[^\s,)]*[^\s.,:;)]|\b[0-9a-f]{12,16}\b/g,
+    (word, at) => names.has(at) ? ' ' + names.get(at) : names.get(word) ?? word)
+  for (const f of summary.findings.filter(f => !aboutAddresses.test(f.id))) {
+    const sentence = named(f.sentence)
+    summary.verdict.sentence = summary.verdict.sentence.replace(f.sentence, () => sentence)
+    f.sentence = sentence
+  }
+  return summary
 }
 
 function draw() {

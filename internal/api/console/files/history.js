@@ -2,6 +2,7 @@
 import { button, dialog, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
 import { diff } from './diff.js'
+import { undoButton } from './edit.js'
 import { put } from './editor.js'
 import { kindOf, yamlDiff } from './kubernetes.js'
 import { bytesOf, count, fromAddress, name, plain, range, shown, size, toAddress, utf8, when } from './text.js'
@@ -43,6 +44,18 @@ async function ask(body) {
 const undelete = (key, deletion) => 'holdfast undelete ' + (deletion ? '--prefix ' : '') +
   (key === '' ? "''" : /^[\w/.:][\w/.:-]*$/.test(key) ? key : deletion ? 'PREFIX' : 'KEY') + (deletion ? ' --at=' + (BigInt(deletion.revision) - 1n) : '')
 
+/**
+ * askDeleted has the member search for the deletions of keys that are still gone. It answers as ask does, and with the last change that it has read.
+ * @param {object} body
+ */
+async function askDeleted(body) {
+  const answer = await api.send('deleted', body)
+  /** @param {{key?: string}} v */
+  const decoded = v => ({ ...v, key: atob(v.key ?? '') })
+  const versions = (answer.versions ?? []).map(decoded)
+  return { ...answer, versions: versions.filter(v => v.deleted), last: versions.at(-1) }
+}
+
 const keysOf = (key, which) => which === 'key' ? { key: btoa(key) } : range(key)
 
 async function list(place, key, which) {
@@ -53,17 +66,18 @@ async function list(place, key, which) {
   const gone = new Set() // keys whose latest version was seen
   let deletion // the newest one of a key that is still gone
   const read = async after => {
-    const answer = await ask({ ...keysOf(key, which), limit: pageSize, ...after })
+    const answer = await (which === 'deleted' ? askDeleted : ask)({ ...keysOf(key, which), limit: pageSize, ...after })
     for (const v of answer.versions) {
       const latest = !gone.has(v.key)
       gone.add(v.key)
       if (v.deleted && latest) deletion ??= v
       if (which !== 'deleted' || v.deleted && latest) rows.append(version(columns, v))
     }
-    const last = answer.versions.at(-1)
+    const last = answer.last ?? answer.versions.at(-1)
     fill(end,
       rows.childElementCount ? null : empty(which === 'deleted' ? answer.more ? 'No deleted keys among the latest changes.' : 'No deleted keys.' : 'No history found.'),
-      which === 'deleted' && deletion ? el('p', { class: 'dim' }, 'To restore the keys that existed before the latest deletion: ', el('code', {}, undelete(key, deletion))) : null,
+      which === 'deleted' && deletion ? el('p', { class: 'dim' }, 'To restore the keys that existed before the latest deletion: ', el('code', {}, undelete(key, deletion)),
+        api.session.editing ? [' ', undoButton(key, deletion.revision, () => {})] : null) : null,
       which === 'key' && deletion ? el('p', { class: 'dim' }, 'To restore its last value: ', el('code', {}, undelete(key))) : null,
       answer.more ? button('Show older changes', () => read({ revision: last.revision, after: btoa(last.key) })) : null,
       !answer.more && answer.missing ? el('p', { class: 'dim' }, 'The history is complete from revision ' + count(answer.first) + '. ', shown(answer.missing)) : null)

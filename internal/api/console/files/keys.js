@@ -1,11 +1,11 @@
 // The page Keys: the tree, and the key that is open beside it. The address is PREFIX?KEY?TEXT, where TEXT is searched for.
 import { button, el, fill, empty } from './dom.js'
 import * as api from './api.js'
-import { newKey, removeAll } from './edit.js'
+import { newKey, removeAll, undoButton } from './edit.js'
 import { textField } from './form.js'
 import { keyPane } from './key.js'
 import { amend, mayLeave, record, remember } from './route.js'
-import { bytesOf, fromAddress, plain, raw, toAddress, utf8 } from './text.js'
+import { bytesOf, fromAddress, name, plain, raw, toAddress, utf8 } from './text.js'
 import { Tree } from './tree.js'
 
 /** @import { TreeState } from './tree.js' */
@@ -81,8 +81,10 @@ class KeysPage {
     const actions = el('span', { class: 'actions' })
     api.onEditing(actions, () => fill(actions, api.session.editing ? [
       button('New key', () => newKey(this.root ?? '', async key => { await this.open(key); this.reload(true) })),
-      button('Delete all …', () => this.root ? removeAll(this.root, () => this.reload()) : fill(this.tree.status, 'First type the prefix of the keys to delete.')),
+      button('Delete all …', () => this.root ? removeAll(this.root, (prefix, revision) => this.deleted(prefix, revision)) : fill(this.tree.status, 'First type the prefix of the keys to delete.')),
     ] : null))
+    this.staleNote = el('p', { class: 'note', role: 'status', hidden: !api.stale }, 'This member has no quorum. These are its own keys, which may be old.')
+    this.undo = el('div', { 'aria-live': 'polite' })
     this.pane = el('section', { class: 'pane', 'aria-label': 'Key' })
     this.element = el('div', { class: 'split' },
       el('section', { 'aria-label': 'Tree' },
@@ -91,8 +93,18 @@ class KeysPage {
           el('label', { class: 'wide' }, el('span', {}, 'Name contains'), this.part),
           el('label', { class: 'short' }, el('span', {}, 'Delimiter'), delimiter),
           button('Reload', () => { this.reload() }), actions),
-        this.tree.status, this.tree.element),
+        this.staleNote, this.undo, this.tree.status, this.tree.element),
       this.pane)
+  }
+
+  /**
+   * deleted offers to undo the deletion of a prefix.
+   * @param {string} prefix
+   * @param {string} revision of the deletion
+   */
+  deleted(prefix, revision) {
+    fill(this.undo, el('p', { class: 'note' }, 'Deleted the keys with the prefix ', name(prefix), '. ', undoButton(prefix, revision, () => this.reload())))
+    this.reload()
   }
 
   address() {
@@ -150,6 +162,13 @@ class KeysPage {
       : keyPane(key, { close: () => this.open(undefined), written: () => this.reload() }))
   }
 }
+
+document.addEventListener('stale', () => {
+  if (!page?.element.isConnected) return
+  page.staleNote.hidden = !api.stale
+  page.reload()
+  if (!page.pane.querySelector('.editor')) page.display(page.key)
+})
 
 addEventListener('keydown', event => {
   if (event.key !== '/' || event.ctrlKey || event.metaKey || !page?.element.isConnected) return

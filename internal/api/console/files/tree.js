@@ -119,7 +119,7 @@ export class Tree {
     const far = el('span', {}, 'Searching …')
     fill(this.status, far, ' ', halt)
     try {
-      await api.stream('browse/search', { prefix: btoa(root), text, after: btoa(after), limit: pageSize }, part => {
+      await api.stream('browse/search', { prefix: btoa(root), text, after: btoa(after), limit: pageSize, serializable: api.stale }, part => {
         if (run !== this.run) return
         for (const n of part.keys ?? []) {
           const line = new Line(this, atob(n.name), atob(n.name), 1, n)
@@ -236,7 +236,7 @@ class Level {
     if (gap.busy) return
     const { tree } = this
     const { signal } = tree.run
-    const request = { prefix: btoa(this.prefix), delimiter: btoa(tree.state.delimiter), after: btoa(gap.after), limit: pageSize }
+    const request = { prefix: btoa(this.prefix), delimiter: btoa(tree.state.delimiter), after: btoa(gap.after), limit: pageSize, serializable: api.stale }
     /** @param {unknown} error */
     const failed = error => { if (!signal.aborted) fill(tree.status, problem(error)) }
     /** @type {{names?: Name[], more?: boolean} | undefined} */

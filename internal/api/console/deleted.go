@@ -1,0 +1,91 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"holdfast/internal/holdfastpb"
+)
+
+// searchTime is how long one request looks for deleted keys. The page then offers to go on.
+const searchTime = 5 * time.Second
+
+// showDeleted answers a request for versions with the newest deletions of keys that are still gone.
+func (c *Console) showDeleted(w http.ResponseWriter, r *http.Request, n *session) {
+	var body json.RawMessage
+	if err := c.decodeBody(r, &body); err != nil {
+		err.write(w)
+		return
+	}
+	asked := &holdfastpb.VersionsRequest{}
+	if err := protojson.Unmarshal(body, asked); err != nil || asked.Limit < 1 || asked.Limit > 1000 || asked.Values {
+		(&httpError{http.StatusBadRequest, "The request must ask for 1 to 1000 versions, without their values."}).write(w)
+		return
+	}
+	leave := n.acquireCallSlot(r.Context())
+	if leave == nil {
+		errBusy.write(w)
+		return
+	}
+	defer leave()
+	found, err := c.findDeleted(r.Context(), asked)
+	if err == nil {
+		body, err = protojson.Marshal(found)
+	}
+	if err != nil {
+		httpErrorOf(err).write(w)
+		return
+	}
+	writeJSON(w, http.StatusOK, body)
+}
+
+// findDeleted reads the history until it has asked.Limit deletions, or for searchTime. If there is more, the last version of
+// the result is the one after which the search goes on. It may be no deletion.
+func (c *Console) findDeleted(ctx context.Context, asked *holdfastpb.VersionsRequest) (*holdfastpb.VersionsResponse, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	found, wanted, end := &holdfastpb.VersionsResponse{More: true}, int(asked.Limit), time.Now().Add(searchTime)
+	seen := map[string]bool{} // deleted keys that were examined
+	for asked.Limit = 10000; found.More; {
+		if asked.Revision != 0 && time.Now().After(end) {
+			found.Versions = append(found.Versions, &holdfastpb.Version{Key: asked.After, Revision: asked.Revision})
+			break
+		}
+		stream, err := holdfastpb.NewHistoryClient(c.config.Conn).Versions(ctx, asked)
+		for err == nil {
+			var part *holdfastpb.VersionsResponse
+			if part, err = stream.Recv(); err != nil {
+				break
+			}
+			for _, v := range part.Versions {
+				if asked.Revision, asked.After = v.Revision, v.Key; !v.Deleted || seen[string(v.Key)] {
+					continue
+				}
+				seen[string(v.Key)] = true
+				now, err := pb.NewKVClient(c.config.Conn).Range(ctx, &pb.RangeRequest{Key: v.Key, CountOnly: true, Serializable: true})
+				if err != nil {
+					return nil, err
+				}
+				if now.Count == 0 {
+					found.Versions = append(found.Versions, v)
+				}
+				if len(found.Versions) == wanted {
+					found.More = true
+					return found, nil
+				}
+			}
+			found.More, found.First, found.Missing = part.More, part.First, part.Missing
+		}
+		if !errors.Is(err, io.EOF) {
+			return nil, err
+		}
+	}
+	return found, nil
+}

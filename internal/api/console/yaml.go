@@ -1,0 +1,52 @@
+package console
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"path"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// checkYAML answers with the syntax error of an edited value that is meant to be YAML, or with none.
+func (c *Console) checkYAML(w http.ResponseWriter, r *http.Request, _ *session) {
+	var asked struct {
+		Key           []byte
+		Before, After string
+	}
+	if err := c.decodeBody(r, &asked); err != nil {
+		err.write(w)
+		return
+	}
+	c.decoding.Lock()
+	structured, err := parseYAML(asked.Before)
+	wasYAML := structured && err == nil && strings.Contains(strings.TrimSpace(asked.Before), "\n")
+	_, err = parseYAML(asked.After)
+	c.decoding.Unlock()
+	answer := map[string]string{}
+	if extension := path.Ext(string(asked.Key)); err != nil && (wasYAML || extension == ".yaml" || extension == ".yml") {
+		answer["error"] = strings.TrimPrefix(err.Error(), "yaml: ")
+	}
+	writeJSON(w, http.StatusOK, answer)
+}
+
+// parseYAML parses all documents of a text. structured reports whether one is a mapping or a list: most text is a valid scalar.
+func parseYAML(text string) (structured bool, err error) {
+	if len(text) > 2*maxShownBytes { // an editor has no such value, and parsing takes many times its size
+		return false, nil
+	}
+	for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
+		var document any
+		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
+			return structured, nil
+		} else if err != nil {
+			return false, err
+		}
+		switch document.(type) {
+		case map[string]any, map[any]any, []any:
+			structured = true
+		}
+	}
+}
