@@ -76,7 +76,7 @@ func pages(t *testing.T) []string {
 // runPages are the pages whose blocks are run, from the first to the last, in one shell.
 var runPages = []string{
 	"README.md", "docs/quickstart.md", "docs/migration.md",
-	"docs/operations/secure-cluster.md", "docs/operations/own-certificates.md", "docs/operations/tls.md", "docs/operations/auth.md", "docs/operations/audit.md", "docs/operations/contents.md", "docs/operations/backup.md", "docs/operations/archive.md", "docs/operations/follow.md", "docs/operations/upgrade.md", "docs/operations/status.md", "docs/operations/disaster.md", "docs/operations/purge.md",
+	"docs/operations/secure-cluster.md", "docs/operations/own-certificates.md", "docs/operations/tls.md", "docs/operations/auth.md", "docs/operations/audit.md", "docs/operations/contents.md", "docs/files.md", "docs/operations/backup.md", "docs/operations/archive.md", "docs/operations/follow.md", "docs/operations/upgrade.md", "docs/operations/status.md", "docs/operations/disaster.md", "docs/operations/purge.md",
 }
 
 // harness comes before the commands of a page. "holdfast serve" runs in the background, and the next command waits until it

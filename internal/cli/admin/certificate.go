@@ -15,6 +15,7 @@ import (
 
 	"holdfast/internal/cli/client"
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -90,8 +91,9 @@ func issueCommand() *cobra.Command {
 		if err := writeFiles(files, *force); err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s, %s and %s. The certificate is valid until %s.\n",
-			files[0].path, files[1].path, files[2].path, time.Now().Add(life).UTC().Format(time.DateOnly))
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s, %s and %s. The certificate is valid until %s.\nTo save them as a context, with the members' addresses:\n  %s\n",
+			files[0].path, files[1].path, files[2].path, time.Now().Add(life).UTC().Format(time.DateOnly),
+			shell.Command("holdfast", "context", "save", client.ContextName(name), "--endpoints=127.0.0.1", "--cert="+files[0].path, "--key="+files[1].path, "--cacert="+files[2].path))
 		return err
 	})
 	return c

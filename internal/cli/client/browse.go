@@ -19,34 +19,29 @@ func (c *connector) browse(cmd *cobra.Command, do func(context.Context, holdfast
 	})
 }
 
-// withExtension calls do with a client, for gRPC services that only Holdfast has. There is no time limit, unless
-// --command-timeout is given.
+// withExtension is withClient for gRPC services that only Holdfast has.
 func (c *connector) withExtension(cmd *cobra.Command, do func(context.Context, *clientv3.Client) error) error {
+	return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
+		err := do(ctx, client)
+		if _, told := errors.AsType[*exitError](err); !told && status.Code(err) == codes.Unimplemented {
+			return errors.New("the server does not support this request: it is an etcd, an earlier Holdfast or a proxy; point --endpoints at the members")
+		}
+		return err
+	})
+}
+
+// withClient calls do with a client. There is no time limit, unless --command-timeout is given.
+func (c *connector) withClient(cmd *cobra.Command, do func(context.Context, *clientv3.Client) error) error {
 	client, err := c.open(c.spec.Endpoints...)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	commandCtx, stop := c.commandContext(cmd)
+	ctx, stop := c.commandContext(cmd)
 	defer stop()
-	ctx, refuse := context.WithCancelCause(commandCtx)
-	defer refuse(nil)
-	go c.cancelOnTLSError(ctx, client, refuse)
-	err = do(ctx, client)
-	if err == nil {
-		return nil
-	}
-	if refusal, ok := errors.AsType[*exitError](context.Cause(ctx)); ok {
-		return refusal
-	}
-	if _, ok := errors.AsType[*exitError](err); ok {
+	err = c.failFast(ctx, client, func(ctx context.Context) error { return do(ctx, client) })
+	if _, told := errors.AsType[*exitError](err); told || err == nil {
 		return err
 	}
-	hint := c.hint(err, c.spec.Endpoints, c.timeout)
-	if status.Code(err) == codes.Unimplemented {
-		err = errors.New("the server does not support this request: it is an etcd, an earlier Holdfast or a proxy; point --endpoints at the members")
-	} else {
-		err = plainError(ctx, err)
-	}
-	return &exitError{code: exitFailed, err: err, hint: hint}
+	return &exitError{code: exitFailed, err: plainError(ctx, err), hint: c.hint(err, c.spec.Endpoints, c.timeout)}
 }

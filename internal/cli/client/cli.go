@@ -4,8 +4,9 @@
 //
 //	C1  The standard output of etcdctl's commands, in all five formats, and their exit codes are
 //	    identical to etcdctl's. testdata/etcdctl has output recorded from etcdctl.
-//	C2  A setting is taken from its flag, else from HOLDFASTCTL_<NAME>, else from ETCDCTL_<NAME>, else it has
-//	    its default. An empty variable counts as absent.
+//	C2  A setting is taken from its flag, else from HOLDFASTCTL_<NAME>, else from ETCDCTL_<NAME>, else from the
+//	    current context, else it has its default. An empty variable counts as absent. If a flag or variable gives
+//	    endpoints, the current context is ignored whole. The flag --context replaces the variables for the connection.
 //	C3  A command with invalid arguments, or with a format that cannot show its reply, fails before
 //	    anything is sent.
 //	C4  All input and output uses the streams of the cobra command, so tests can run commands in-process.
@@ -35,17 +36,18 @@ type program struct {
 	version   Version
 	globals   *globals
 	archives  []OpenArchive                 // one, or none if the program reads no archives
-	connected map[*cobra.Command]*connector // of a command that needs one twice, so that it asks for a password once
+	connected map[*cobra.Command]*connector // so that a command that needs one twice asks for a password once
 }
 
 // Commands returns new client commands. Each has the client's flags, so that the root command can have other flags.
 func Commands(v Version, archives ...OpenArchive) []*cobra.Command {
 	f := &program{version: v, globals: &globals{}, archives: archives}
-	commands := append(f.commands(), f.lsCommand(), f.findCommand(), f.duCommand(), f.topCommand(), f.canCommand(), f.historyCommand(), f.undeleteCommand(), f.backupCommand(), f.verifyCommand(), f.followCommand(), f.auditCommand(), f.upgradeCommand(), f.manCommand())
+	commands := append(f.commands(), f.lsCommand(), f.findCommand(), f.duCommand(), f.topCommand(), f.canCommand(), f.historyCommand(), f.undeleteCommand(), f.backupCommand(), f.verifyCommand(), f.followCommand(), f.auditCommand(), f.upgradeCommand(), f.manCommand(),
+		f.editCommand(), f.exportCommand(), f.loadCommand(), f.contextCommand())
+	f.addCompletions(commands)
 	for _, c := range commands {
 		if needsCluster(c) {
-			f.globals.register(c.PersistentFlags())
-			completeWith(c, "write-out", formats...)
+			f.globals.addTo(c, c.PersistentFlags())
 		}
 		if c.Name() == "version" {
 			allowFormats(c)
@@ -76,7 +78,7 @@ func Main(v Version, args []string, stdin io.Reader, stdout, stderr io.Writer) i
 		Use:   name,
 		Short: "Reads and writes the keys of a Holdfast or etcd cluster.",
 	}
-	f.globals.register(root.PersistentFlags())
+	f.globals.registerEtcdctl(root.PersistentFlags())
 	completeWith(root, "write-out", formats...)
 	root.AddCommand(f.commands()...)
 	root.SetUsageFunc(usage)

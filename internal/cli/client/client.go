@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"net/netip"
 	"os"
 	"os/signal"
 	"strings"
@@ -13,11 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/grpclog"
-	"google.golang.org/grpc/status"
 
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/tlsconf"
@@ -25,13 +24,13 @@ import (
 
 // connector creates clients with the settings of one command.
 type connector struct {
-	spec        clientv3.ConfigSpec
-	timeout     time.Duration     // time limit of one request
-	log         *lastError        // nil if the client prints its own log
-	failFastTLS bool              // a TLS error ends a request at once; etcd's tools wait for their timeout
-	flags       []string          // the flags to reach the cluster, for commands that are printed
-	secretFile  string            // of the cluster, or empty
-	transfer    *transferProgress // progress of large answers
+	spec       clientv3.ConfigSpec
+	timeout    time.Duration     // time limit of one request
+	log        *lastError        // nil if the client prints its own log
+	diagnoses  bool              // it finds out why endpoints do not answer
+	flags      []string          // the flags to reach the cluster, for commands that are printed
+	secretFile string            // of the cluster, or empty
+	transfer   *transferProgress // progress of large answers
 }
 
 // connector reads the environment, checks the settings, and asks for a password if necessary. It
@@ -40,12 +39,12 @@ func (f *program) connector(cmd *cobra.Command) (*connector, error) {
 	if c := f.connected[cmd]; c != nil {
 		return c, nil
 	}
-	if err := applyEnvironment(cmd); err != nil {
+	g := f.globals
+	if err := g.applySettings(cmd); err != nil {
 		return nil, err
 	}
-	g := f.globals
 	stderr := cmd.ErrOrStderr()
-	c := &connector{transfer: &transferProgress{pages: cmd.Flags().Lookup("limit") != nil}, timeout: g.commandTimeout, failFastTLS: cmd.Root().Name() == "holdfast"}
+	c := &connector{transfer: &transferProgress{pages: cmd.Flags().Lookup("limit") != nil}, timeout: g.commandTimeout, diagnoses: cmd.Root().Name() == "holdfast"}
 	switch {
 	case g.debug:
 		showSettings(cmd, stderr)
@@ -61,6 +60,9 @@ func (f *program) connector(cmd *cobra.Command) (*connector, error) {
 	endpoints, err := g.discover(stderr)
 	if err != nil {
 		return nil, withExitCode(exitFailed, err)
+	}
+	if c.diagnoses {
+		g.useServiceSecret(endpoints)
 	}
 	auth, err := g.auth(cmd.InOrStdin(), stderr)
 	if err != nil {
@@ -86,6 +88,7 @@ func (f *program) connector(cmd *cobra.Command) (*connector, error) {
 		c.spec.Secure.ServerName = g.discoverySRV
 	}
 	c.flags, c.secretFile = g.connectionFlags(cmd), g.secretFile
+	f.connected = map[*cobra.Command]*connector{cmd: c}
 	return c, nil
 }
 
@@ -115,7 +118,7 @@ func (c *connector) open(endpoints ...string) (*clientv3.Client, error) {
 	client, err := clientv3.New(*cfg)
 	if err != nil {
 		hint := c.hint(err, endpoints, c.spec.DialTimeout)
-		if cfg.Username != "" && timedOut(err) { // a login has the time limit of a connection
+		if cfg.Username != "" && timedOut(err) && !strings.Contains(hint, "\n") { // there is no finding; a login has the time limit of a connection
 			hint = strings.Replace(hint, "--command-timeout", "--dial-timeout", 1) +
 				fmt.Sprintf(" The password was not refused. A login needs a quorum; \"%s\" works without one.", shell.ToCluster(c.flags, "status"))
 		}
@@ -125,7 +128,7 @@ func (c *connector) open(endpoints ...string) (*clientv3.Client, error) {
 }
 
 // request calls do with a client of all endpoints and the time limit of one request. It adds the exit code and a hint
-// to the error. With failFastTLS, a wrong TLS setting ends the request early and is returned as its cause.
+// to the error. Settings that fit no endpoint end the request early.
 func (c *connector) request(do func(ctx context.Context, client *clientv3.Client) error) error {
 	client, err := c.open(c.spec.Endpoints...)
 	if err != nil {
@@ -134,61 +137,7 @@ func (c *connector) request(do func(ctx context.Context, client *clientv3.Client
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), c.timeout)
 	defer cancel()
-	if c.failFastTLS {
-		refusable, refuse := context.WithCancelCause(ctx)
-		defer refuse(nil)
-		go c.cancelOnTLSError(refusable, client, refuse)
-		ctx = refusable
-	}
-	err = do(ctx, client)
-	if err == nil {
-		return nil
-	}
-	if refusal, ok := errors.AsType[*exitError](context.Cause(ctx)); ok {
-		return refusal
-	}
-	return c.wrapError(err, c.timeout)
-}
-
-// noSpaceHint names the settings that may have caused NOSPACE. The error itself has etcd's
-// text, because clients compare it. The placeholder is a command.
-const noSpaceHint = "A member has less free disk space than --min-free-bytes, or as much live data as --quota-backend-bytes allows. " +
-	"Free up space there: delete keys and compact, or enlarge the disk. \"%s\" says which it is."
-
-// hint returns advice for err if no member answered or if there is no space. Other errors explain
-// themselves, and have no hint.
-func (c *connector) hint(err error, endpoints []string, waited time.Duration) string {
-	if errors.Is(err, rpctypes.ErrNoSpace) {
-		return fmt.Sprintf(noSpaceHint, shell.ToCluster(c.flags, "endpoint", "status", "--cluster"))
-	}
-	if !timedOut(err) {
-		return ""
-	}
-	var cause string
-	if c.log != nil && c.log.text() != "" {
-		cause = ": " + c.log.text()
-	}
-	if memberLost(err) {
-		return fmt.Sprintf("No answer from %s%s. The connection has failed, or the member has stopped. Check that a member serves clients there, or try others with --endpoints.",
-			strings.Join(endpoints, ", "), cause)
-	}
-	if hint := c.transfer.hint(waited); hint != "" {
-		return hint
-	}
-	return fmt.Sprintf("No answer from %s within %v%s. Check that a member serves clients there, try others with --endpoints, or wait longer with --command-timeout.",
-		strings.Join(endpoints, ", "), waited, cause)
-}
-
-// timedOut reports whether err means that no member has answered in time.
-func timedOut(err error) bool {
-	code := status.Code(err)
-	return errors.Is(err, context.DeadlineExceeded) || code == codes.DeadlineExceeded || code == codes.Unavailable
-}
-
-// memberLost reports whether err means that the connection has failed or the member has stopped. More time does not help then.
-func memberLost(err error) bool {
-	s := status.Convert(err)
-	return s.Code() == codes.Unavailable && (!strings.Contains(s.Message(), "etcdserver: ") || strings.HasSuffix(s.Message(), "etcdserver: server stopped"))
+	return c.wrapError(c.failFast(ctx, client, func(ctx context.Context) error { return do(ctx, client) }), c.timeout)
 }
 
 // discover returns the endpoints: those from DNS if a domain is given, otherwise those of the flag.
@@ -211,9 +160,20 @@ func (g *globals) discover(stderr io.Writer) ([]string, error) {
 		return endpoints, nil
 	}
 	for _, endpoint := range g.endpoints {
-		endpoints = append(endpoints, strings.TrimSpace(endpoint))
+		endpoints = append(endpoints, withPort(strings.TrimSpace(endpoint)))
 	}
 	return endpoints, nil
+}
+
+// withPort adds the default port to an endpoint that has only a host.
+func withPort(endpoint string) string {
+	host := strings.TrimPrefix(strings.TrimPrefix(endpoint, "http://"), "https://")
+	scheme := strings.TrimSuffix(endpoint, host)
+	host = strings.TrimSuffix(strings.TrimPrefix(strings.TrimSuffix(host, "/"), "["), "]")
+	if _, err := netip.ParseAddr(host); err != nil && (host == "" || strings.ContainsAny(host, ":/")) {
+		return endpoint
+	}
+	return scheme + net.JoinHostPort(host, "2379")
 }
 
 // auth returns the credentials to log in, or nil for none. A token has precedence over a user.

@@ -4,16 +4,22 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/timetext"
 )
 
 func (f *program) compactionCommand() *cobra.Command {
 	var physical bool
 	cmd := &cobra.Command{
-		Use:   "compaction <revision>",
+		Use:   "compaction <revision | duration>",
 		Short: "Compact the history of keys before a revision",
+		Long: `Compact the history of keys before a revision. With a duration such as 1h, keep the history of that time. A member knows the
+times of the revisions since its start, and of those in its archive.`,
 	}
 	cmd.Flags().BoolVar(&physical, "physical", false, "wait until the old versions are removed from the disk")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
@@ -21,6 +27,12 @@ func (f *program) compactionCommand() *cobra.Command {
 			return badArguments("compaction command needs 1 argument")
 		}
 		rev, err := strconv.ParseInt(args[0], 10, 64)
+		var keepFrom time.Time
+		if err != nil && acceptsNames(cmd) {
+			if keepFrom, err = timetext.Parse(args[0], time.Now()); err != nil || keepFrom.After(time.Now()) {
+				err = fmt.Errorf("%q is neither a revision nor a duration such as 1h", args[0])
+			}
+		}
 		if err != nil {
 			return withExitCode(exitFailed, err)
 		}
@@ -30,6 +42,11 @@ func (f *program) compactionCommand() *cobra.Command {
 		}
 		if err := checkFormat(f.globals.writeOut); err != nil {
 			return err
+		}
+		if !keepFrom.IsZero() {
+			if rev, err = c.revisionAt(cmd, keepFrom); err != nil {
+				return err
+			}
 		}
 		var opts []clientv3.CompactOption
 		if physical {
@@ -44,4 +61,18 @@ func (f *program) compactionCommand() *cobra.Command {
 		})
 	})
 	return cmd
+}
+
+// revisionAt returns the revision that the cluster had at a time.
+func (c *connector) revisionAt(cmd *cobra.Command, at time.Time) (revision int64, err error) {
+	err = c.withExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
+		ctx, cancel := context.WithTimeout(ctx, c.timeout)
+		defer cancel()
+		request := &holdfastpb.KeysRequest{Key: []byte{0}, Time: at.UnixNano(), KeysOnly: true}
+		return clusterHistory{holdfastpb.NewHistoryClient(client.ActiveConnection())}.Keys(ctx, request, func(r *holdfastpb.KeysResponse) error {
+			revision = r.Revision
+			return nil
+		})
+	})
+	return revision, err
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // connectionFlagNames are the client's flags that describe how to reach a cluster. They do not include secrets. A
@@ -12,18 +13,24 @@ var connectionFlagNames = []string{"endpoints", "discovery-srv", "discovery-srv-
 
 // connectionFlags returns the given flags of cmd that describe how to reach its cluster.
 func (g *globals) connectionFlags(cmd *cobra.Command) (flags []string) {
+	if g.context != "" { // also the current one, which may be another when the printed command runs
+		flags = append(flags, "--context="+g.context)
+	}
 	for _, name := range connectionFlagNames {
-		f := cmd.Flags().Lookup(name)
-		switch {
-		case f == nil || !f.Changed:
-		case name == "endpoints":
-			flags = append(flags, "--endpoints="+strings.Join(g.endpoints, ","))
-		default:
-			flags = append(flags, "--"+name+"="+f.Value.String())
+		if f := cmd.Flags().Lookup(name); f != nil && f.Changed {
+			flags = append(flags, "--"+name+"="+flagText(f))
 		}
 	}
-	if name, _, _ := strings.Cut(g.user, ":"); name != "" && g.token == "" {
+	if name, _, _ := strings.Cut(g.user, ":"); name != "" && g.token == "" && (g.context == "" || cmd.Flags().Changed("user")) {
 		flags = append(flags, "--user="+name)
 	}
 	return flags
+}
+
+// flagText returns the value of a flag as it is typed.
+func flagText(f *pflag.Flag) string {
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		return strings.Join(list.GetSlice(), ",")
+	}
+	return f.Value.String()
 }

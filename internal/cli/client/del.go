@@ -43,6 +43,11 @@ in which it can be interrupted, unless --range is set.`,
 		if err != nil {
 			return err
 		}
+		if flags.prefix || flags.fromKey || len(args) > 1 {
+			if err := f.announceContext(cmd); err != nil {
+				return err
+			}
+		}
 		if args[0] == "" && (flags.prefix || flags.fromKey) {
 			if err := confirm(cmd, "This deletes all keys of the cluster. Continue?"); err != nil {
 				return err

@@ -102,6 +102,9 @@ func (f *program) endpointConnector(cmd *cobra.Command) (*connector, endpointPri
 	if err != nil {
 		return nil, nil, err
 	}
+	if cmd.Name() == "status" {
+		f.globals.preferTable(cmd)
+	}
 	p, err := printerOf[endpointPrinter](f.globals, cmd)
 	return c, p, err
 }

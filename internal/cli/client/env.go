@@ -14,12 +14,13 @@ import (
 var envPrefixes = []string{"HOLDFASTCTL_", "ETCDCTL_"}
 
 // envIgnored lists variables with such a prefix that belong to no flag. ETCDCTL_API selected one of
-// two programs in the past, and the watch command reads its keys from the others.
-var envIgnored = []string{"API", "WATCH_KEY", "WATCH_RANGE_END"}
+// two programs in the past, and the watch command reads its keys from the next two. etcdctl has no contexts.
+var envIgnored = []string{"API", "WATCH_KEY", "WATCH_RANGE_END", "CONTEXT"}
 
 // applyEnvironment takes each setting of cmd that is not on the command line from its environment variable. An invalid
 // value is refused. A variable that belongs to no setting causes a warning, because it is probably misspelt.
-func applyEnvironment(cmd *cobra.Command) error {
+// The variables of the settings in ignored are not read.
+func applyEnvironment(cmd *cobra.Command, ignored ...string) error {
 	known := map[string]bool{}
 	for _, prefix := range envPrefixes {
 		for _, name := range envIgnored {
@@ -34,7 +35,7 @@ func applyEnvironment(cmd *cobra.Command) error {
 		for _, prefix := range envPrefixes {
 			known[envName(prefix, f.Name)] = true
 		}
-		if f.Changed || failure != nil {
+		if f.Changed || failure != nil || slices.Contains(ignored, f.Name) {
 			return
 		}
 		for _, prefix := range envPrefixes {

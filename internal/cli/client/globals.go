@@ -11,6 +11,7 @@ import (
 // globals has the settings of all commands that talk to a cluster.
 type globals struct {
 	endpoints []string
+	context   string // after applySettings, the one that is in use
 
 	writeOut string
 	hex      bool
@@ -45,9 +46,26 @@ const settingAnnotation = "holdfast-setting"
 // clientAnnotation marks the flags of globals, which the help lists separately from the command's own.
 const clientAnnotation = "holdfast-client"
 
+// addTo defines the flags in fs, which belongs to c, with their completion.
+func (g *globals) addTo(c *cobra.Command, fs *pflag.FlagSet) {
+	g.register(fs)
+	completeWith(c, "write-out", formats...)
+	if err := c.RegisterFlagCompletionFunc("context", completeContexts); err != nil {
+		panic(err) // only for a flag that is registered twice
+	}
+}
+
+// register defines the flags of the program holdfast.
 func (g *globals) register(fs *pflag.FlagSet) {
+	g.registerEtcdctl(fs)
+	fs.StringVar(&g.context, "context", "", "`name` of saved endpoints and credentials to use instead of the current ones")
+	fs.Lookup("context").Annotations = fs.Lookup("endpoints").Annotations
+}
+
+// registerEtcdctl defines the flags that also exist under the name etcdctl.
+func (g *globals) registerEtcdctl(fs *pflag.FlagSet) {
 	own := pflag.NewFlagSet("client", pflag.ContinueOnError)
-	own.StringSliceVar(&g.endpoints, "endpoints", []string{"127.0.0.1:2379"}, "members to connect to, as `host:port` or URL, separated by commas")
+	own.StringSliceVar(&g.endpoints, "endpoints", []string{"127.0.0.1:2379"}, "members to connect to, as `host[:port]` or URL, separated by commas")
 	own.BoolVar(&g.debug, "debug", false, "log on standard error what the client does")
 
 	own.StringVarP(&g.writeOut, "write-out", "w", "simple", "output `format`: "+strings.Join(formats, ", "))

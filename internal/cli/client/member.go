@@ -39,6 +39,7 @@ whether it is a learner.`,
 		default:
 			return withExitCode(exitBadFeature, fmt.Errorf("unknown consistency flag %q", consistency))
 		}
+		f.globals.preferTable(cmd)
 		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p memberListPrinter) error {
 			resp, err := client.MemberList(ctx, options...)
 			if err != nil {

@@ -44,7 +44,6 @@ func (f *program) findMember(cmd *cobra.Command, text string) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	f.connected = map[*cobra.Command]*connector{cmd: c}
 	var members []*pb.Member
 	if err := c.request(func(ctx context.Context, client *clientv3.Client) error {
 		list, err := client.MemberList(ctx)

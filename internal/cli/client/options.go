@@ -12,7 +12,11 @@ func (f *program) optionsCommand() *cobra.Command {
 		Annotations: map[string]string{localAnnotation: "true"},
 		RunE: action(func(cmd *cobra.Command, args []string) error {
 			flags := pflag.NewFlagSet("client", pflag.ContinueOnError)
-			(&globals{}).register(flags)
+			if g := new(globals); cmd.Root().Name() == "holdfast" {
+				g.register(flags)
+			} else {
+				g.registerEtcdctl(flags)
+			}
 			s := &errWriter{w: cmd.OutOrStdout()}
 			s.printf("The following options can be passed to any command:\n\n%s", multiline(flags.FlagUsages()))
 			if cmd.Root().Name() == "holdfast" {

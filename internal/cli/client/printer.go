@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -77,13 +78,22 @@ func printerOf[P any](g *globals, cmd *cobra.Command) (P, error) {
 	return p, nil
 }
 
+// preferTable chooses the table, which has headings, for a terminal if no format is given. A variable still overrides it.
+func (g *globals) preferTable(cmd *cobra.Command) {
+	if !cmd.Flags().Changed("write-out") && screenOf(cmd, cmd.OutOrStdout()).terminal {
+		g.writeOut = formatTable
+	}
+}
+
 func simplePrinterOf(g *globals, cmd *cobra.Command) *simplePrinter {
 	return &simplePrinter{out: safeStdout(cmd), cmd: cmd, hex: g.hex}
 }
 
+const formatsHint = "The formats are "
+
 func checkFormat(name string) error {
 	if !slices.Contains(formats, name) {
-		return withExitCode(exitBadFeature, errors.New("unsupported output format"))
+		return &exitError{code: exitBadFeature, err: errors.New("unsupported output format"), hint: formatsHint + strings.Join(formats, ", ") + "."}
 	}
 	return nil
 }

@@ -14,12 +14,10 @@ type Settings struct{ program *program }
 // NewSettings adds the client's flags to cmd. --hex, --text and --wide have no effect there, and are hidden.
 func NewSettings(cmd *cobra.Command) *Settings {
 	s := &Settings{&program{globals: &globals{}}}
-	all := &cobra.Command{}
-	s.program.globals.register(all.Flags())
-	all.Flags().Lookup("hex").Hidden = true
-	all.Flags().Lookup("text").Hidden = true
-	all.Flags().Lookup("wide").Hidden = true
-	cmd.Flags().AddFlagSet(all.Flags())
+	s.program.globals.addTo(cmd, cmd.Flags())
+	for _, name := range []string{"hex", "text", "wide"} {
+		cmd.Flags().Lookup(name).Hidden = true
+	}
 	cmd.SetUsageFunc(usage)
 	cmd.SetFlagErrorFunc(badFlag)
 	return s
@@ -42,7 +40,7 @@ func (s *Settings) ConnectionFlags(cmd *cobra.Command) []string {
 }
 
 // SecretFileFlag adds --secret-file to a command that needs no cluster. The function that it returns yields the path,
-// from the flag or from the environment of the client's commands.
+// from the flag, from the environment of the client's commands, or from the settings of this machine's member.
 func SecretFileFlag(cmd *cobra.Command) func() (string, error) {
 	path := cmd.Flags().String("secret-file", "", "`file` of the cluster's secret")
 	return func() (string, error) {
@@ -50,6 +48,9 @@ func SecretFileFlag(cmd *cobra.Command) func() (string, error) {
 			if *path == "" && !cmd.Flags().Changed("secret-file") {
 				*path = os.Getenv(envName(prefix, "secret-file"))
 			}
+		}
+		if *path == "" && !cmd.Flags().Changed("secret-file") {
+			*path = serviceSecret()
 		}
 		if *path == "" {
 			return "", badArguments("%s needs --secret-file", cmd.CommandPath())

@@ -53,7 +53,7 @@ command. That command undoes only these changes, and only of keys that nobody ha
 	flags.BoolVar(&o.exact, "exact", false, "as --changed, and delete the keys that did not exist: everything is as it was")
 	flags.BoolVar(&o.withoutLease, "without-lease", false, "also restore keys whose lease has expired or was revoked; they stay until somebody deletes them")
 	flags.StringArrayVar(&o.written, "written", nil, "with --exact, only keys that were last written or deleted in these `revisions`, as in 100-200,205")
-	flags.IntVar(&o.maxTxnOps, "max-txn-ops", 128, "maximum number of keys in one transaction; the server has a limit of the same name")
+	flags.IntVar(&o.maxTxnOps, "max-txn-ops", defaultMaxTxnOps, "maximum number of keys in one transaction; the server has a limit of the same name")
 	addYesFlag(cmd)
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		u, err := o.parse(cmd, args)

@@ -17,6 +17,8 @@ import (
 )
 
 const (
+	// defaultMaxTxnOps is the default of a member's --max-txn-ops.
+	defaultMaxTxnOps = 128
 	// txnBytes is how large a transaction of several keys may become.
 	txnBytes = 512 << 10
 	// interruptGrace is how long an interrupted command waits for the answer to a write, to learn its revision.
@@ -40,6 +42,9 @@ func (w *keyWrite) op(options ...clientv3.OpOption) clientv3.Op {
 // keyWriter executes keyWrites and records their revisions.
 type keyWriter struct {
 	client    *clientv3.Client
+	timeout   time.Duration // of one write; 0 means none
+	batch     []keyWrite    // added, and not yet written
+	bytes     int           // of batch
 	revisions revisionSet
 	written   int
 	conflicts int // keys that somebody else has written
@@ -50,8 +55,6 @@ type keyWriter struct {
 // undoes this. flags are the connection flags for that command.
 func (u *undeletion) write(ctx context.Context, flags []string) error {
 	w := keyWriter{client: u.client}
-	var batch []keyWrite
-	size := 0
 	err := u.eachDiff(ctx, func(d keyDiff) error {
 		if !d.chosen {
 			return nil
@@ -63,18 +66,10 @@ func (u *undeletion) write(ctx context.Context, flags []string) error {
 				one.to.Lease = d.old.Lease
 			}
 		}
-		n := 2*len(one.key) + len(one.to.GetValue())
-		if len(batch) == u.maxTxnOps || size+n > txnBytes {
-			if err := w.commit(ctx, batch); err != nil {
-				return err
-			}
-			batch, size = batch[:0], 0
-		}
-		batch, size = append(batch, one), size+n
-		return nil
+		return w.add(ctx, one, u.maxTxnOps)
 	})
 	if err == nil {
-		err = w.commit(ctx, batch)
+		err = w.flush(ctx)
 	}
 	s := &errWriter{w: u.out}
 	if w.conflicts > 0 {
@@ -102,6 +97,23 @@ func (u *undeletion) undoCommand(flags []string, written revisionSet) string {
 		return shell.ToCluster(flags, append([]string{"undelete"}, words...)...) + " -- " + shell.Quote(u.name)
 	}
 	return shell.ToCluster(flags, append([]string{"undelete", u.name}, words...)...)
+}
+
+// add adds a write to the next transaction. It first executes one that has maxOps writes or would become too large.
+func (w *keyWriter) add(ctx context.Context, one keyWrite, maxOps int) (err error) {
+	n := 2*len(one.key) + len(one.to.GetValue())
+	if len(w.batch) == maxOps || w.bytes+n > txnBytes {
+		err = w.flush(ctx)
+	}
+	w.batch, w.bytes = append(w.batch, one), w.bytes+n
+	return err
+}
+
+// flush executes the writes that were added.
+func (w *keyWriter) flush(ctx context.Context) error {
+	batch := w.batch
+	w.batch, w.bytes = nil, 0
+	return w.commit(ctx, batch)
 }
 
 // commit executes the writes in one transaction. If a key has changed, or the server has lower limits, it
@@ -176,6 +188,10 @@ func (w *keyWriter) send(ctx context.Context, op clientv3.Op, keys int) (clientv
 	}
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
+	if w.timeout > 0 {
+		longer, cancel = context.WithTimeout(longer, w.timeout)
+		defer cancel()
+	}
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(interruptGrace, cancel) })()
 	r, err := w.client.Do(longer, op)
 	code := status.Code(err)

@@ -1,0 +1,95 @@
+package client
+
+import (
+	"context"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/lib/shell"
+)
+
+const (
+	// completionTimeout is how long a shell waits for the cluster.
+	completionTimeout = 2 * time.Second
+	// maxCompletions limits the requests for one completion of keys.
+	maxCompletions = 200
+)
+
+// addCompletions lets a shell complete the first argument of the commands that take a key or a member.
+func (f *program) addCompletions(commands []*cobra.Command) {
+	for _, c := range commands {
+		switch {
+		case slices.Contains([]string{"get", "put", "del", "watch", "edit", "export", "ls", "du", "history", "undelete"}, c.Name()):
+			c.ValidArgsFunction = f.completeFrom(keysAfter)
+		case c.Name() == "move-leader":
+			c.ValidArgsFunction = f.completeFrom(memberNames)
+		case c.Name() == "member":
+			for _, sub := range c.Commands() {
+				if sub.Name() != "add" && sub.Name() != "list" {
+					sub.ValidArgsFunction = f.completeFrom(memberNames)
+				}
+			}
+		}
+	}
+}
+
+// completeFrom returns a completion that asks the cluster. It never asks for a password, and fails without a word.
+func (f *program) completeFrom(list func(ctx context.Context, client *clientv3.Client, typed string) []string) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, typed string) (found []string, directive cobra.ShellCompDirective) {
+		cmd.SetIn(strings.NewReader(""))
+		cmd.SetErr(io.Discard)
+		if c, err := f.connector(cmd); err == nil && len(args) == 0 {
+			c.timeout, c.diagnoses = completionTimeout, false
+			_ = c.request(func(ctx context.Context, client *clientv3.Client) error {
+				found = list(ctx, client, typed)
+				return nil
+			})
+		}
+		// The scripts of the shells take a line for each word, and bash's expands it.
+		found = slices.DeleteFunc(found, func(word string) bool { return shell.Quote(word) != word })
+		if slices.ContainsFunc(found, func(word string) bool { return strings.HasSuffix(word, "/") }) {
+			directive = cobra.ShellCompDirectiveNoSpace
+		}
+		return found, directive | cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+// keysAfter returns the keys that begin with typed, each up to its next slash.
+func keysAfter(ctx context.Context, client *clientv3.Client, typed string) (found []string) {
+	for from := max(typed, "\x00"); len(found) < maxCompletions; {
+		r, err := client.Get(ctx, from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(typed)), clientv3.WithLimit(1), clientv3.WithKeysOnly(), clientv3.WithSerializable())
+		if err != nil || len(r.Kvs) == 0 {
+			break
+		}
+		key := string(r.Kvs[0].Key)
+		from = key + "\x00"
+		if i := strings.IndexByte(key[len(typed):], '/'); i >= 0 {
+			key = key[:len(typed)+i+1]
+			from = clientv3.GetPrefixRangeEnd(key)
+		}
+		found = append(found, key)
+	}
+	return found
+}
+
+func memberNames(ctx context.Context, client *clientv3.Client, _ string) (found []string) {
+	if r, err := client.MemberList(ctx, clientv3.WithSerializable()); err == nil {
+		for _, m := range r.Members {
+			found = append(found, m.Name)
+		}
+	}
+	return found
+}
+
+func completeContexts(*cobra.Command, []string, string) (found []string, _ cobra.ShellCompDirective) {
+	if all, err := readContexts(contextsPath()); err == nil {
+		found = slices.DeleteFunc(slices.Sorted(maps.Keys(all.Saved)), func(name string) bool { return !contextName.MatchString(name) })
+	}
+	return found, cobra.ShellCompDirectiveNoFileComp
+}

@@ -1,0 +1,104 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"regexp"
+
+	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+func (f *program) editCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "edit <key>",
+		Short: "Edit the value of a key in your editor",
+		Long: `Edit the value of a key with the program in VISUAL or EDITOR, or with vi. The value is saved only if nobody has changed
+the key meanwhile. The key keeps its lease. A final line break that the editor adds is left out.`,
+		RunE: action(func(cmd *cobra.Command, args []string) error {
+			if len(args) != 1 {
+				return badArguments("edit needs one key, and got %d arguments", len(args))
+			}
+			c, err := f.connector(cmd)
+			if err != nil {
+				return err
+			}
+			if f.globals.writeOut != formatSimple && cmd.Flags().Changed("write-out") {
+				return unsupportedFormat(f.globals.writeOut)
+			}
+			return c.edit(cmd, args[0])
+		}),
+	}
+}
+
+// fileExtension matches the end of a key from which an editor learns the syntax.
+var fileExtension = regexp.MustCompile(`\.[a-z]{1,8}$`)
+
+// edit edits a key in a temporary file. If the text cannot be saved, the file stays.
+func (c *connector) edit(cmd *cobra.Command, key string) error {
+	stored := &mvccpb.KeyValue{}
+	err := c.request(func(ctx context.Context, client *clientv3.Client) error {
+		r, err := client.Get(ctx, key)
+		if err == nil && len(r.Kvs) > 0 {
+			stored = r.Kvs[0]
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if !isText(string(stored.Value)) {
+		return errors.New(`the value is binary, and an editor would damage it: use "holdfast put"`)
+	}
+	file, err := os.CreateTemp("", "holdfast-edit-*"+fileExtension.FindString(path.Base(key)))
+	if err != nil {
+		return err
+	}
+	_, err = file.Write(stored.Value)
+	if err = errors.Join(err, file.Close()); err != nil {
+		return errors.Join(err, os.Remove(file.Name()))
+	}
+	value, err := runEditor(cmd, file.Name(), stored.Value)
+	said := "The value is unchanged."
+	if err == nil && !bytes.Equal(value, stored.Value) {
+		said, err = "OK", c.request(func(ctx context.Context, client *clientv3.Client) error {
+			w := keyWriter{client: client}
+			err := w.commit(ctx, []keyWrite{{key, stored.ModRevision, &mvccpb.KeyValue{Value: value, Lease: stored.Lease}}})
+			if err == nil && w.conflicts > 0 {
+				return errors.New("somebody has changed or deleted the key meanwhile, so nothing was saved")
+			}
+			return err
+		})
+	}
+	if err != nil {
+		warn(cmd, "your text is in %s.", file.Name())
+		return err
+	}
+	_, err = fmt.Fprintln(cmd.OutOrStdout(), said)
+	return errors.Join(err, os.Remove(file.Name()))
+}
+
+// runEditor lets the user edit a file that has the value before, and returns the new value.
+func runEditor(cmd *cobra.Command, file string, before []byte) ([]byte, error) {
+	editor := cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR"), "vi")
+	run := exec.Command("sh", "-c", editor+` "$1"`, "sh", file) // the variable may have arguments
+	run.Stdin, run.Stdout, run.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
+	if err := run.Run(); err != nil {
+		return nil, fmt.Errorf("the editor %q failed, so nothing was saved: %w", editor, err)
+	}
+	value, err := readText(file, maxKeyFileBytes)
+	if mark := []byte("\ufeff"); bytes.HasPrefix(before, mark) {
+		value = append(mark, value...)
+	}
+	if line, added := bytes.CutSuffix(value, []byte("\n")); added && !bytes.HasSuffix(before, []byte("\n")) {
+		value = bytes.TrimSuffix(line, []byte("\r"))
+	}
+	return value, err
+}

@@ -1,0 +1,97 @@
+package client
+
+import (
+	"bytes"
+	"encoding/binary"
+	"maps"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"unicode/utf16"
+
+	"holdfast/internal/testkit/servertest"
+)
+
+// awkwardText returns a text of pieces that YAML, JSON or editors treat specially.
+func awkwardText(r *rand.Rand) string {
+	pieces := []string{"a", "b c", " ", "\n", "\n", "\r\n", "\t", "#", ": ", "- ", "null", "~", "yes", "010", "1e3", "<<", "'", `"`, `\`, "{", "&x", "!",
+		"|", "---", "é", "😀", "\u2028", "\u0085", "\u00a0", "\ufeff", "\ufffd", "\x00", "\xff", "\x1b", "2026-01-01", strings.Repeat("long word ", 20)}
+	var b strings.Builder
+	for range r.IntN(5) {
+		b.WriteString(pieces[r.IntN(len(pieces))])
+	}
+	return b.String()
+}
+
+// TestKeyFileRoundTrip: any keys and values come back exactly, from both formats, however an editor has saved the file.
+func TestKeyFileRoundTrip(t *testing.T) {
+	r := rand.New(rand.NewPCG(servertest.Seed(t), 0))
+	editors := map[string]func(string) []byte{
+		"unchanged":       func(s string) []byte { return []byte(s) },
+		"Windows":         func(s string) []byte { return []byte("\ufeff" + strings.ReplaceAll(s, "\n", "\r\n")) },
+		"trimming blanks": func(s string) []byte { return []byte(strings.ReplaceAll(s, " \n", "\n")) },
+		"PowerShell": func(s string) []byte {
+			b, _ := binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune("\ufeff"+s)))
+			return b
+		},
+	}
+	for i := range 1500 {
+		want := keyFile{values: map[string]string{}}
+		for range r.IntN(5) {
+			want.values[awkwardText(r)] = awkwardText(r)
+		}
+		delete(want.values, "")
+		written, err := want.encode(i%3 == 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name, save := range editors {
+			text, err := readAllText(bytes.NewReader(save(string(written))), maxKeyFileBytes)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, err := parseKeyFile(text); err != nil || !maps.Equal(got.values, want.values) {
+				t.Fatalf("%s: got %q, %v; want %q from\n%s", name, got, err, want.values, written)
+			}
+		}
+	}
+}
+
+func TestKeyFileAsTyped(t *testing.T) {
+	for text, want := range map[string]string{
+		"prefix: /\nkeys:\n  /a: 010":                              "010",
+		"prefix: /\nkeys:\n  /a: yes # on":                         "yes",
+		"prefix: /\nkeys:\n  /a:":                                  "",
+		"prefix: /\nkeys:\n  /a: !!binary AAE=":                    "\x00\x01",
+		`{"prefix": "/", "keys": {"\/a": 1.50}}`:                   "1.50",
+		"{\t\"prefix\":\"\",\"keys\":{\"/a\":\"\\ud83d\\ude00\"}}": "😀",
+	} {
+		if got, err := parseKeyFile([]byte(text)); err != nil || len(got.values) != 1 || got.values["/a"] != want {
+			t.Errorf("%s: got %q, %v", text, got, err)
+		}
+	}
+	for text, want := range map[string]string{
+		"":                                            "it is empty",
+		"prefix: /":                                   "needs the fields",
+		"prefix: /\nkeys:":                            "line 2: expected names",
+		"prefix: /\nkeys: {}\n/a: b":                  "line 3: the field \"/a\" is unknown",
+		"prefix: /\nkeys:\n  /a: 1\n  /a: 2":          "line 4: the name \"/a\" is there twice",
+		"prefix: /\nkeys:\n  a: 1":                    "must begin with the prefix",
+		"prefix: /\nkeys:\n  /a: {b: c}":              "must be a text",
+		"prefix: /\nkeys:\n  /a: !secret x":           "must be a text",
+		"prefix: /\nkeys:\n  /a: {base64: '?'}":       "illegal base64",
+		"prefix: /\nkeys: {}\n---\nprefix: /":         "more than one document",
+		"{\"prefix\":\"/\",\n\"keys\":{\"/a\":null}}": "line 2: the key \"/a\"",
+		"{\"prefix\":\"/\",\n\"keys\":{":              "line 2: unexpected end",
+	} {
+		if _, err := parseKeyFile([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %s", text, err, want)
+		}
+	}
+}
+
+func FuzzKeyFile(f *testing.F) {
+	f.Add([]byte("prefix: /\nkeys:\n  /a: &x {base64: AA==}\n  /b: *x"))
+	f.Add([]byte(`{"prefix":"","keys":{"a":[1]}}`))
+	f.Fuzz(func(_ *testing.T, text []byte) { _, _ = parseKeyFile(text) })
+}
