@@ -62,7 +62,7 @@ func TestBudgetURLsAndNotes(t *testing.T) {
 	}{
 		{mustRender(t, "replicas: 2", nil)["disruptionbudget.yaml"], "maxUnavailable: 0", true},
 		{plain["disruptionbudget.yaml"], "maxUnavailable: 1", true},
-		{plain["statefulset.yaml"], "client-urls=http://$(POD).holdfast-members.$(POD_NAMESPACE).svc:2379", true},
+		{plain["statefulset.yaml"], "client-urls=http://$(POD).holdfast-members.$(MEMBER_NAMESPACE).svc:2379", true},
 		{mustRender(t, "", nil)["statefulset.yaml"], ".svc:2379", false}, // the user's certificate may lack that name
 		{mustRender(t, "image: {tag: right}", installed(t, 3, 0))["NOTES.txt"], "delete pod --selector=app=holdfast", true},
 		{mustRender(t, "image: {tag: right}", installed(t, 3, 7))["NOTES.txt"], "delete pod", false},

@@ -58,7 +58,7 @@ kind: StatefulSet
 metadata:
   name: "holdfast"
   labels: {"app":"holdfast","app.kubernetes.io/instance":"holdfast","app.kubernetes.io/name":"holdfast"}
-  annotations: {"holdfast/template":"107872cbf1972483"}
+  annotations: {"holdfast/template":"ee0f43775d176e81"}
 spec:
   serviceName: holdfast-members
   replicas: 3
@@ -105,6 +105,8 @@ spec:
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: MEMBER_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: INITIAL_CLUSTER
               valueFrom: {configMapKeyRef: {name: holdfast-members, key: initial-cluster}}
             - name: INITIAL_CLUSTER_STATE
@@ -115,7 +117,7 @@ spec:
             - --data-dir=/data/member
             - --log-format=json
             - --listen-client-urls=http://0.0.0.0:2379
-            - --advertise-client-urls=http://$(POD).holdfast-members:2379
+            - --advertise-client-urls=http://$(POD).holdfast-members.$(MEMBER_NAMESPACE).svc:2379
             - --listen-metrics-urls=http://0.0.0.0:2381
             - --listen-peer-urls=http://0.0.0.0:2380
             - --initial-advertise-peer-urls=http://$(POD).holdfast-members:2380

@@ -23,7 +23,7 @@ Earlier charts refused that value, so their releases keep their names. So does a
 {{- $wildcard := printf "*.%s.%s.svc" $members .Release.Namespace }}
 {{- $everywhere = contains (printf "%c%s" (len $wildcard) $wildcard) $der }}
 {{- end }}
-{{- printf "$(POD).%s%s" $members (ternary ".$(POD_NAMESPACE).svc" "" $everywhere) }}
+{{- printf "$(POD).%s%s" $members (ternary ".$(MEMBER_NAMESPACE).svc" "" $everywhere) }}
 {{- end -}}
 
 {{- /* The bytes of the first certificate in a Secret's tls.crt. There, a name follows its length. */ -}}

@@ -35,7 +35,7 @@ spec:
       env:
         - name: POD
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
-        - name: POD_NAMESPACE
+        - name: MEMBER_NAMESPACE
           valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
         {{- if not .Listed }}
         - name: INITIAL_CLUSTER
