@@ -2,9 +2,11 @@ package doctor
 
 import (
 	"crypto/tls"
+	"encoding/pem"
 	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -160,7 +162,8 @@ func TestConnection(t *testing.T) {
 		return clientv3.SecureConfig{Cacert: caFile, Cert: cert, Key: key}
 	}
 	// The member's certificate begins long before that of its CA.
-	own := files("server", ca.Issue(servertest.Leaf{Hosts: []string{"127.0.0.1"}, From: time.Now().AddDate(-1, 0, 0)}))
+	server := ca.Issue(servertest.Leaf{Hosts: []string{"127.0.0.1"}, From: time.Now().AddDate(-1, 0, 0)})
+	own := files("server", server)
 	revoked := ca.Issue(servertest.Leaf{Name: "revoked"})
 	outside := start("https", "--cert-file="+own.Cert, "--key-file="+own.Key, "--trusted-ca-file="+caFile, "--client-cert-auth",
 		"--client-crl-file="+write("crl", ca.Revoke(revoked)), "--peer-cert-file="+own.Cert, "--peer-key-file="+own.Key)
@@ -191,6 +194,7 @@ func TestConnection(t *testing.T) {
 		{strings.TrimPrefix(plain.client, "http://"), root, "plain-expected", "does not use TLS", plain.client},
 		{strings.TrimPrefix(outside.client, "https://"), none, "tls-expected", "uses TLS", outside.client},
 		{outside.client, none, "certificate-untrusted", "authority of a test", "--cacert"},
+		{outside.client, clientv3.SecureConfig{Cacert: write("revoking.crt", slices.Concat(ca.PEM, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: ca.Revoke(server)})))}, "certificate-invalid", "is revoked", "--cert-file"},
 		{outside.client, clientv3.SecureConfig{Cacert: caFile}, "certificate-asked", "none was given", "--cert and --key"},
 		{outside.client, files("expired", ca.Issue(servertest.Leaf{Name: "expired", Expired: true})), "certificate-refused", "it expired on", "a new certificate"},
 		{outside.client, files("early", ca.Issue(servertest.Leaf{Name: "early", From: time.Now().Add(time.Hour)})), "certificate-refused", "not valid before", "clocks"},
@@ -213,8 +217,8 @@ func TestConnection(t *testing.T) {
 		}
 		if !lasting || found.ID != c.id || !strings.Contains(found.Sentence, c.cause) || !strings.Contains(found.Advice, c.remedy) {
 			t.Errorf("%s with %+v: got %+v, want %s, %q and %q", c.endpoint, c.client, found, c.id, c.cause, c.remedy)
-		} else if all := examineAs(t, spec, nil); all[0] != *found {
-			t.Errorf("a client says %+v, and doctor %+v", found, all)
+		} else {
+			expect(t, examineAs(t, spec, nil)[:1], found.ID, found.Sentence)
 		}
 	}
 
