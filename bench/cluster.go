@@ -57,6 +57,9 @@ func (t *trial) startMembers(ctx context.Context, members int) (*cluster, error)
 		if err != nil {
 			return nil, err
 		}
+		if v.network, v.group = t.network, firstGroup+uint32(i); t.heldCalls != nil {
+			v.disk = &faultyDisk{calls: t.heldCalls}
+		}
 		c.members = append(c.members, v)
 		entries = append(entries, v.entry())
 	}

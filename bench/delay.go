@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"runtime"
 	"time"
 	"unsafe"
 
@@ -15,13 +14,15 @@ import (
 // Cloud disks and networks are slower than a local disk and the loopback interface. The delays here are added outside
 // the servers, so they are the same for both systems and need no privileges (B10).
 
-// syncNotice and syncAnswer are the kernel's seccomp_notif and seccomp_notif_resp.
+// callNotice and callAnswer are the kernel's seccomp_notif and seccomp_notif_resp.
 type (
-	syncNotice struct {
-		id uint64
-		_  [72]byte
+	callNotice struct {
+		id     uint64
+		thread uint32
+		_      [20]byte
+		args   [6]uint64
 	}
-	syncAnswer struct {
+	callAnswer struct {
 		id    uint64
 		_     int64
 		_     int32
@@ -29,40 +30,39 @@ type (
 	}
 )
 
-// withSlowSyncs calls f on a thread on which fsync and fdatasync wait for delay before they begin. Processes that f
-// starts inherit that. The thread ends when f returns. A seccomp filter passes the two calls to this process.
+// withSlowSyncs calls f on a thread on which fsync and fdatasync wait for delay before they begin.
 func withSlowSyncs(delay time.Duration, f func() error) error {
 	if delay == 0 {
 		return f()
 	}
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // never unlocked, so no other goroutine gets the filter
-		filter := []unix.SockFilter{
-			{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // the number of the call
-			{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_FSYNC, Jt: 2},
-			{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_FDATASYNC, Jt: 1},
-			{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW},
-			{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_USER_NOTIF},
+	return withHeldCalls(syncCalls, func(_ *callNotice, arrived time.Time) { sleepUntil(arrived.Add(delay)) }, f)
+}
+
+// withHeldCalls calls f on a thread on which these system calls begin only when hold has returned. Processes that f
+// starts inherit that. The thread ends when f returns. A seccomp filter passes the calls to this process.
+func withHeldCalls(calls []uint32, hold func(n *callNotice, arrived time.Time), f func() error) error {
+	return onOwnThread(func() error {
+		filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // the number of the call
+		for i, call := range calls {
+			filter = append(filter, unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: call, Jt: uint8(len(calls) - i)})
 		}
+		filter = append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW},
+			unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_USER_NOTIF})
 		if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
-			done <- err
-			return
+			return err
 		}
 		fd, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_NEW_LISTENER,
 			uintptr(unsafe.Pointer(&unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]})))
 		if errno != 0 {
-			done <- fmt.Errorf("delay syncs, which needs Linux 5.8 and seccomp: %w", errno)
-			return
+			return fmt.Errorf("delay syncs, which needs Linux 5.8 and seccomp: %w", errno)
 		}
-		go delaySyncs(fd, delay)
-		done <- f()
-	}()
-	return <-done
+		go holdCalls(fd, hold)
+		return f()
+	})
 }
 
-// delaySyncs lets each sync go on after delay, until no thread has the filter.
-func delaySyncs(fd uintptr, delay time.Duration) {
+// holdCalls lets each call go on after hold, until no thread has the filter.
+func holdCalls(fd uintptr, hold func(*callNotice, time.Time)) {
 	defer unix.Close(int(fd))
 	for {
 		ready := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
@@ -71,14 +71,14 @@ func delaySyncs(fd uintptr, delay time.Duration) {
 		} else if err != nil || ready[0].Revents&unix.POLLIN == 0 {
 			return
 		}
-		due := time.Now().Add(delay)
-		var n syncNotice
+		arrived := time.Now()
+		var n callNotice
 		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, fd, unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&n))); errno != 0 {
 			continue // the caller was interrupted, and calls again
 		}
 		go func() {
-			sleepUntil(due)
-			answer := syncAnswer{id: n.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
+			hold(&n, arrived)
+			answer := callAnswer{id: n.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
 			_, _, _ = unix.Syscall(unix.SYS_IOCTL, fd, unix.SECCOMP_IOCTL_NOTIF_SEND, uintptr(unsafe.Pointer(&answer)))
 		}()
 	}

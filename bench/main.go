@@ -31,6 +31,8 @@
 //	    clients and members have certificates, and each apiserver has a member of its own.
 //	B10 A delay of syncs or between members is added from outside, in the same way for both
 //	    systems. It costs the generator CPU time, and the servers some context switches.
+//	B11 In the rows fault-*, etcd's Go client has all endpoints and a timeout of 2 s. Seccomp holds
+//	    the system calls of a disk's fault, and a firewall in a network namespace drops packets.
 //
 // The machine should do nothing else meanwhile. See -help.
 package main
@@ -80,7 +82,7 @@ type settings struct {
 func parse(args []string) (settings, error) {
 	var s settings
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
-	flags.StringVar(&s.rows, "rows", marksGroup, "rows to run, separated by commas: \"marks\" are those of the marks, \"all\" has some more, \"members\" are those of three members, \"kube\" those of a Kubernetes control plane, which take hours without -short; "+strings.Join(rowNames(), ", "))
+	flags.StringVar(&s.rows, "rows", marksGroup, "rows to run, separated by commas: \"marks\" are those of the marks, \"all\" has some more, \"members\" are those of three members, \"fault\" those in which one of them half lives, which need root and nft, \"kube\" those of a Kubernetes control plane, which take hours without -short; "+strings.Join(rowNames(), ", "))
 	flags.BoolVar(&s.short, "short", false, "little work, in about three minutes: ratios are worth something, single figures little")
 	flags.BoolVar(&s.json, "json", false, "print JSON instead of a table")
 	flags.IntVar(&s.repeats, "repeats", 0, "how often each row runs, holdfast and etcd in turn; medians are printed (default 3, 1 with -short; \"large\" runs once)")
@@ -215,7 +217,7 @@ const marksGroup = "marks"
 func chooseRows(names string) ([]row, error) {
 	var chosen []row
 	for name := range strings.SplitSeq(names, ",") {
-		if name == "all" || name == marksGroup || name == membersGroup || name == kubeGroup {
+		if name == "all" || name == marksGroup || name == membersGroup || name == kubeGroup || name == faultGroup {
 			for _, r := range rows {
 				if name == "all" || name == marksGroup && !r.extra || strings.HasPrefix(r.name, name+"-") {
 					chosen = append(chosen, r)

@@ -26,6 +26,7 @@ type mark struct {
 	Ratio        float64 `json:"ratio,omitempty"`        // maximum
 	RatioAtLeast float64 `json:"ratioAtLeast,omitempty"` // minimum
 	Value        float64 `json:"value,omitempty"`        // maximum, in the unit of the metric
+	ValueAtLeast float64 `json:"valueAtLeast,omitempty"` // minimum
 	Rule         string  `json:"rule,omitempty"`
 }
 
@@ -166,6 +167,9 @@ func (l *line) hold(m mark, fdatasync float64) {
 	}
 	if m.Value > 0 {
 		demand(l.Holdfast <= m.Value, "<= %g %s", m.Value, l.Unit)
+	}
+	if m.ValueAtLeast > 0 {
+		demand(l.Holdfast >= m.ValueAtLeast, ">= %g %s", m.ValueAtLeast, l.Unit)
 	}
 	if m.Rule != "" {
 		most := 1.5*fdatasync + 0.1

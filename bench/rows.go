@@ -26,6 +26,9 @@ type trial struct {
 	// identity is the certificate of the servers, or nil without TLS.
 	identity *identity
 	shape    shape
+	// The members of a cluster run in network, and a fault may hold their heldCalls.
+	network   *network
+	heldCalls []uint32
 	// timelines gets the result of the row members-timeline, by system.
 	timelines map[string]timeline
 }
@@ -55,7 +58,7 @@ type row struct {
 	alone bool
 }
 
-var rows = []row{
+var rows = append([]row{
 	{name: "put-100", measure: manyPuts(100)},
 	{name: "put-1000", measure: manyPuts(1000)},
 	{name: "put-100-tls", measure: secured(manyPuts(100))},
@@ -109,7 +112,7 @@ var rows = []row{
 	{name: "kube-50k", measure: kubernetes(kube50k, shape{members: 1}), extra: true, once: true},
 	{name: "kube-100k", measure: kubernetes(kube100k, shape{members: 1}), extra: true, once: true},
 	{name: "kube-apiserver", measure: realAPIServer, extra: true, once: true},
-}
+}, faultRows()...)
 
 func rowNames() []string {
 	var names []string

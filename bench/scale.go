@@ -33,6 +33,7 @@ type scale struct {
 
 	RealPods int           `json:"realPods"`            // pods that a real kube-apiserver creates
 	Timeline time.Duration `json:"timelineNanoseconds"` // duration of the writes in the chart
+	Fault    time.Duration `json:"faultNanoseconds"`    // how long the fault of a row fault-* lasts; more than faultGrace
 
 	Careless carelessScale `json:"careless"`
 
@@ -47,7 +48,7 @@ var (
 		Operations: 100_000, Single: 5_000, Preload: 100_000, List: 10_000, Lists: 500, Keys: 1_000_000, Many: 10_000_000, Loading: 20 * time.Minute, Overwrites: 500_000, Paced: 20 * time.Second,
 		Reading: time.Minute, Settle: time.Minute,
 		Watchers: 1000, Fans: 500, Own: 10_000, Behind: 100_000, Laggards: 10, Leases: 100_000, Horizon: time.Minute,
-		Cluster: 15 * time.Minute, Compaction: 5 * time.Minute, ClusterPart: 1, RealPods: 30_000, Timeline: 30 * time.Second,
+		Cluster: 15 * time.Minute, Compaction: 5 * time.Minute, ClusterPart: 1, RealPods: 30_000, Timeline: 30 * time.Second, Fault: 15 * time.Second,
 		Pairs: 9, Kills: 100, Stops: 10,
 		Careless: carelessScale{Keys: 1_000_000, Bytes: 100_000_000, Guessers: 300, Lasting: 10 * time.Second},
 	}
@@ -55,7 +56,7 @@ var (
 		Operations: 16_000, Single: 500, Preload: 10_000, List: 10_000, Lists: 16, Keys: 50_000, Many: 100_000, Loading: time.Minute, Overwrites: 20_000, Paced: 2 * time.Second,
 		Reading: 2 * time.Second, Settle: 3 * time.Second,
 		Watchers: 1000, Fans: 50, Own: 2000, Behind: 20_000, Laggards: 5, Leases: 2000, Horizon: 4 * time.Second,
-		Cluster: time.Minute, Compaction: 20 * time.Second, FewPods: true, ClusterPart: 1, RealPods: 5_000, Timeline: 30 * time.Second,
+		Cluster: time.Minute, Compaction: 20 * time.Second, FewPods: true, ClusterPart: 1, RealPods: 5_000, Timeline: 30 * time.Second, Fault: 15 * time.Second,
 		Pairs: 9, Kills: 10, Stops: 5,
 		Careless: carelessScale{Keys: 200_000, Bytes: 20_000_000, Guessers: 300, Lasting: 3 * time.Second},
 	}

@@ -30,6 +30,9 @@ type place struct {
 	identity     *identity    // certificate for clients, or nil
 	relay        net.Listener // where other members reach peer with a delay, or nil
 	syncDelay    time.Duration
+	disk         *faultyDisk // instead of syncDelay, or nil
+	network      *network
+	group        uint32 // by which the firewall of the network knows the server
 }
 
 // A server is a running process of a system.
@@ -99,12 +102,22 @@ func (v *server) exec() error {
 	v.process.Stdout, v.process.Stderr = log, log
 	// servers must end with this process
 	v.process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if v.network != nil {
+		v.process.SysProcAttr.Credential = &syscall.Credential{Uid: uint32(os.Getuid()), Gid: v.group}
+	}
+	withDisk := func(f func() error) error { return withSlowSyncs(v.syncDelay, f) }
+	if v.disk != nil {
+		withDisk = v.disk.around
+	}
 	process, ended, started := v.process, make(chan struct{}), make(chan error, 2)
 	v.ended = ended
 	go func() {
 		defer close(ended)
 		// The thread that has started the process must last as long, because its end sends the signal.
-		started <- withSlowSyncs(v.syncDelay, func() error {
+		started <- withDisk(func() error {
+			if err := v.network.enter(); err != nil {
+				return err
+			}
 			err := process.Start()
 			if started <- err; err == nil {
 				v.exit = process.Wait()
@@ -201,6 +214,7 @@ func (v *server) dial() (*grpc.ClientConn, error) {
 	}
 	return grpc.NewClient("passthrough:///"+v.client,
 		grpc.WithTransportCredentials(how),
+		grpc.WithContextDialer(v.network.dial),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)),
 		// try a server that is starting every few milliseconds
 		grpc.WithConnectParams(grpc.ConnectParams{

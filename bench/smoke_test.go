@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 var smokeScale = scale{Operations: 2000, Single: 50, Preload: 500, List: 500, Lists: 10, Keys: 2000, Many: 3000, Loading: time.Minute,
 	Overwrites: 1000, Paced: time.Second, Reading: 100 * time.Millisecond, Settle: 200 * time.Millisecond,
 	Watchers: 150, Fans: 5, Own: 150, Behind: 450, Laggards: 2, Leases: 100, Horizon: 3 * time.Second,
-	Cluster: 2 * time.Second, Compaction: 400 * time.Millisecond, FewPods: true, ClusterPart: 50, RealPods: 40, Timeline: 1500 * time.Millisecond,
+	Cluster: 2 * time.Second, Compaction: 400 * time.Millisecond, FewPods: true, ClusterPart: 50, RealPods: 40, Timeline: 1500 * time.Millisecond, Fault: 4 * time.Second,
 	Pairs: 1, Kills: 2, Stops: 2, Careless: carelessScale{Keys: 1000, Bytes: 100_000, Guessers: 2, Lasting: 100 * time.Millisecond}}
 
 // TestSmoke checks that every row runs with both systems and returns a positive figure for each
@@ -59,7 +59,23 @@ func TestSmoke(t *testing.T) {
 			}
 		}
 	})
-	t.Run("others", func(t *testing.T) { smoke(t, s, dir, systems, slices.DeleteFunc(slices.Clone(rows), ofKubernetes)) })
+	t.Run("fault", func(t *testing.T) {
+		n, err := newNetwork()
+		if err != nil {
+			t.Skipf("it needs root, and ip and nft (apt install iproute2 nftables): %v", err)
+		}
+		_ = n.namespace.Close()
+		// One row for each way to make a fault. etcd keeps the clients of that member, so it shows the effect.
+		some, _ := chooseRows("fault-follower-log,fault-follower-cut")
+		for _, l := range smoke(t, s, dir, systems, some) {
+			if l.Metric == "served after 3 s" && l.Peer > 90 {
+				t.Errorf("%s: the fault has no effect: %s serves %v %%", l.Row, systems[1].name, l.Peer)
+			}
+		}
+	})
+	t.Run("others", func(t *testing.T) {
+		smoke(t, s, dir, systems, slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return ofKubernetes(r) || strings.HasPrefix(r.name, faultGroup+"-") }))
+	})
 }
 
 // smoke runs rows and returns the lines of their report.

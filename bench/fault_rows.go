@@ -1,0 +1,159 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// faultGroup is the name of the group of rows in which one of three members half lives, and the prefix of their names.
+const faultGroup = "fault"
+
+// A fault is something that happens to a cluster and lasts. The first member of the cluster is the leader.
+type fault struct {
+	calls   []uint32 // the system calls that it may hold
+	packets bool     // it drops packets, which needs a network of its own
+	begin   func(c *cluster) error
+}
+
+var syncCalls = []uint32{unix.SYS_FSYNC, unix.SYS_FDATASYNC}
+
+// faultRows returns a row for each fault.
+func faultRows() (list []row) {
+	add := func(name string, f fault) {
+		list = append(list, row{name: faultGroup + "-" + name, measure: f.measure, extra: true})
+	}
+	add("leader-log", diskFault(0, logFolders, time.Hour, syncCalls...))
+	add("follower-log", diskFault(1, logFolders, time.Hour, syncCalls...))
+	add("leader-store", diskFault(0, storeFolders, time.Hour, unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_PREAD64))
+	add("follower-store", diskFault(1, storeFolders, time.Hour, unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_PREAD64))
+	add("leader-cut", packetFault(func(a, b, c *server) []string { return []string{link(a, b), link(a, c), link(b, a), link(c, a)} }))
+	add("follower-cut", packetFault(func(a, b, c *server) []string { return []string{link(b, a), link(b, c), link(a, b), link(c, b)} }))
+	add("leader-no-send", packetFault(func(a, b, c *server) []string { return []string{link(a, b), link(a, c)} }))
+	add("leader-no-receive", packetFault(func(a, b, c *server) []string { return []string{link(b, a), link(c, a)} }))
+	add("one-link", packetFault(func(a, b, _ *server) []string { return []string{link(a, b), link(b, a)} }))
+	add("slow-syncs", diskFault(0, logFolders, 300*time.Millisecond, syncCalls...))
+	add("loss", packetFault(func(a, b, c *server) (lost []string) {
+		for _, packets := range []string{link(a, b), link(a, c), link(b, a), link(c, a), "tcp sport " + portOf(a.peer)} {
+			lost = append(lost, packets+" numgen random mod 100 < 15")
+		}
+		return lost
+	}))
+	add("paused", fault{begin: func(c *cluster) error { return c.members[0].process.Process.Signal(syscall.SIGSTOP) }})
+	add("vanished", packetFault(func(a, _, _ *server) []string {
+		ports := fmt.Sprintf("{ %s, %s }", portOf(a.peer), portOf(a.client))
+		return []string{fmt.Sprint("meta mark ", a.group), "tcp dport " + ports, "tcp sport " + ports}
+	}))
+	return list
+}
+
+// packetFault drops the packets that meet the conditions, which get the leader and the two followers.
+func packetFault(conditions func(leader, follower, third *server) []string) fault {
+	return fault{packets: true, begin: func(c *cluster) error {
+		return c.members[0].network.drop(conditions(c.members[0], c.members[1], c.members[2])...)
+	}}
+}
+
+// link returns the condition for the packets that a member sends on its own connections to another.
+func link(from, to *server) string {
+	return fmt.Sprintf("meta mark %d tcp dport %s", from.group, portOf(to.peer))
+}
+
+func portOf(address string) string {
+	_, port, _ := net.SplitHostPort(address) // freeAddress has made it
+	return port
+}
+
+// The beginnings of the paths of the log and of the store in a data directory, for Holdfast and for etcd. etcd maps its
+// store into memory, so only its syncs can be held.
+var (
+	logFolders   = []string{"log/", "member/wal/"}
+	storeFolders = []string{"store-", "member/snap/"}
+)
+
+// diskFault holds a member's system calls for the files in some folders, each for a time.
+func diskFault(member int, folders []string, each time.Duration, calls ...uint32) fault {
+	return fault{calls: calls, begin: func(c *cluster) error {
+		v := c.members[member]
+		dir, err := filepath.EvalSymlinks(v.dir)
+		hold := func(n *callNotice) {
+			path, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", n.thread, n.args[0]))
+			if slices.ContainsFunc(folders, func(folder string) bool { return strings.HasPrefix(path, dir+"/"+folder) }) {
+				select {
+				case <-time.After(each):
+				case <-v.ended:
+				}
+			}
+		}
+		v.disk.hold.Store(&hold)
+		return err
+	}}
+}
+
+// A faultyDisk lets a member's system calls go on at once, until hold is set.
+type faultyDisk struct {
+	calls []uint32
+	hold  atomic.Pointer[func(*callNotice)]
+}
+
+// around calls f such that the processes that it starts use the disk.
+func (d *faultyDisk) around(f func() error) error {
+	return withHeldCalls(d.calls, func(n *callNotice, _ time.Time) {
+		if hold := d.hold.Load(); hold != nil {
+			(*hold)(n)
+		}
+	}, f)
+}
+
+// measure starts a cluster, and runs an application while the fault begins and lasts.
+func (f fault) measure(ctx context.Context, t *trial) (_ []figure, err error) {
+	if t.heldCalls = f.calls; f.packets {
+		if t.network, err = newNetwork(); err != nil {
+			return nil, err
+		}
+		defer t.network.namespace.Close()
+	}
+	c, err := t.startCluster(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer c.kill()
+	if slices.Contains(f.calls, unix.SYS_PREAD64) {
+		if err := c.fillAndRestart(ctx, t.scale.Preload); err != nil {
+			return nil, err
+		}
+	}
+	if err := c.leaderFirst(ctx); err != nil {
+		return nil, err
+	}
+	figures, err := runApplication(ctx, t, c, func() error { return f.begin(c) })
+	if err != nil {
+		return nil, fmt.Errorf("%w\n%s", err, c.members[0].logTail())
+	}
+	return figures, nil
+}
+
+// fillAndRestart writes keys and restarts each member, so that the members must read those keys from their stores.
+func (c *cluster) fillAndRestart(ctx context.Context, keys int) error {
+	if _, err := fillUp(keys).run(ctx, c.members[0]); err != nil {
+		return err
+	}
+	for _, v := range c.members {
+		if err := v.stop(syscall.SIGTERM); err != nil {
+			return err
+		}
+		if _, err := v.again(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
