@@ -27,8 +27,8 @@ func mustRefuse(t *testing.T, what string, err, want error) {
 	}
 }
 
-// health requests a path from a member, and returns the status and the body.
-func health(c *membertest.Cluster, m *membertest.Member, path string) (int, string) {
+// askProbe requests a path from a member, and returns the status and the body.
+func askProbe(c *membertest.Cluster, m *membertest.Member, path string) (int, string) {
 	return membertest.Get(c.T, "http://"+m.ClientAddress+path)
 }
 
@@ -98,10 +98,10 @@ func testMembershipThroughAFollower(t *testing.T) {
 	mustRefuse(t, "leadership, by a follower", err, rpctypes.ErrGRPCNotLeader)
 	_, err = c.Client(c.Leader(c.Members[:3]...)).MoveLeader(within(t), id)
 	mustRefuse(t, "leadership, to a learner", err, rpctypes.ErrGRPCBadLeaderTransferee)
-	if code, body := health(c, fresh, "/readyz/non_learner"); code != 503 || body != "[-]non_learner failed: not supported for learner" {
+	if code, body := askProbe(c, fresh, "/readyz/non_learner"); code != 503 || body != "[-]non_learner failed: not supported for learner" {
 		t.Errorf("the learner's readiness: %d %q", code, body)
 	}
-	if code, body := health(c, fresh, "/health?serializable=true"); code != 200 {
+	if code, body := askProbe(c, fresh, "/health?serializable=true"); code != 200 {
 		t.Errorf("the learner's health: %d %q", code, body)
 	}
 
@@ -186,10 +186,10 @@ func testAlarmOfTheCluster(t *testing.T) {
 		if s, err := client.Status(within(t), m.ClientAddress); err != nil || len(s.Errors) != 1 || s.Errors[0] != fmt.Sprintf("memberID:%d alarm:NOSPACE", id) {
 			t.Errorf("the status of %s is %v, %v", m.Name, s, err)
 		}
-		if code, body := health(c, m, "/health"); code != 503 || !strings.Contains(body, "ALARM NOSPACE") {
+		if code, body := askProbe(c, m, "/health"); code != 503 || !strings.Contains(body, "ALARM NOSPACE") {
 			t.Errorf("the health of %s: %d %q", m.Name, code, body)
 		}
-		if code, body := health(c, m, "/readyz"); code != 200 {
+		if code, body := askProbe(c, m, "/readyz"); code != 200 {
 			t.Errorf("the readiness of %s: %d %q", m.Name, code, body)
 		}
 	}
@@ -254,10 +254,10 @@ func testNoMajority(t *testing.T) {
 	if s, err := client.Status(within(t), last.ClientAddress); err != nil || s.Leader != 0 || len(s.Errors) != 1 || s.Errors[0] != "etcdserver: no leader" {
 		t.Errorf("the status: %v, %v", s, err)
 	}
-	if code, body := health(c, last, "/health"); code != 503 || !strings.Contains(body, "RAFT NO LEADER") {
+	if code, body := askProbe(c, last, "/health"); code != 503 || !strings.Contains(body, "RAFT NO LEADER") {
 		t.Errorf("the health: %d %q", code, body)
 	}
-	if code, body := health(c, last, "/livez"); code != 200 {
+	if code, body := askProbe(c, last, "/livez"); code != 200 {
 		t.Errorf("whether it lives: %d %q", code, body)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
