@@ -272,7 +272,7 @@ func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions,
 	if err := s.refuseIfUnhealthy(ctx, m, request); err != nil {
 		return err
 	}
-	if state.Leader == 0 && wantsLeader(ctx) {
+	if state.Leader == 0 && wantsLeader(ctx) && !s.waitsForElection(m) {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	return s.checkPolicy(ctx, m)

@@ -155,6 +155,7 @@ type Server struct {
 	lazyAnswers lazyAnswers
 	lazyWork    *throttle.Work // shared by all lazy answers
 
+	movesClients  bool // Options.Health was given
 	passwords     *passwords
 	renewals      renewals
 	callers       callerCache
@@ -197,8 +198,10 @@ type Server struct {
 
 // New returns the server of a node. It registers its metrics with o.Registerer. It does not listen yet.
 func New(n Node, o Options) *Server {
+	movesClients := o.Health != nil
 	o.setDefaults()
 	s := &Server{
+		movesClients:  movesClients,
 		node:          n,
 		o:             o,
 		log:           o.Logger,

@@ -108,11 +108,23 @@ func (s *Server) refuseIfUnhealthy(ctx context.Context, m *method, request []byt
 		return nil
 	}
 	login := m.name == "Authenticate" || m.name == "AuthStatus"
-	if now := s.node.Status(); now.Leader == 0 && time.Since(now.Leaderless) >= leaderMissing*s.o.ElectionTimeout &&
-		(wantsLeader(ctx) || login && !state.MajorityElsewhere) {
+	if s.longLeaderless() && (wantsLeader(ctx) || login && !state.MajorityElsewhere) {
 		return nil
 	}
 	return refusal(ctx, state)
+}
+
+// longLeaderless reports whether the member has had no leader for as long as etcd keeps streams open without one.
+func (s *Server) longLeaderless() bool {
+	now := s.node.Status()
+	return now.Leader == 0 && time.Since(now.Leaderless) >= leaderMissing*s.o.ElectionTimeout
+}
+
+// waitsForElection reports whether a call is admitted although it requires a leader and there is none. The streams of
+// an unhealthy leader move while the others elect a new one, and clientv3 gives a stream up after "no leader". So a
+// new stream, and the login before it, get as much time as an open stream.
+func (s *Server) waitsForElection(m *method) bool {
+	return s.movesClients && (m.kind == "bidi_stream" || m.name == "Observe" || m.name == "Authenticate") && !s.longLeaderless()
 }
 
 // refuseRead returns the refusal of a linearizable read that the member turns away, or nil. Only handlers that never

@@ -232,3 +232,17 @@ func TestUnhealthyOverJSON(t *testing.T) {
 	state.set(health.State{})
 	check("/v3/kv/put", `{"key":"YQ=="}`, "")
 }
+
+// A healthy member takes over a stream that requires a leader during an election, but not when that has lasted too long.
+func TestStreamMovesDuringElection(t *testing.T) {
+	f := newFakeNode(t)
+	_, address := serve(t, f, Options{Health: newHealthSwitch(health.State{}).get, ElectionTimeout: time.Hour})
+	create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("a")}}}
+	for since, want := range map[time.Duration]error{2 * time.Hour: nil, 3 * time.Hour: rpctypes.ErrGRPCNoLeader} {
+		f.set(func(f *fakeNode) { f.mu.status.Leader, f.mu.status.Leaderless = 0, time.Now().Add(-since) })
+		stream := sendOne(t, clientv3.WithRequireLeader(timeout(t)), dial(t, address), pb.Watch_Watch_FullMethodName, create)
+		if err := stream.RecvMsg(new(emptypb.Empty)); !errors.Is(err, want) {
+			t.Errorf("after %v without a leader: %v", since, err)
+		}
+	}
+}
