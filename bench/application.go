@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -108,7 +109,7 @@ func runApplication(ctx context.Context, t *trial, c *cluster, begin func() erro
 			began = time.Now().Add(-beforeFault)
 		}
 		key := string(keyOf(n * t.scale.Preload / len(results)))
-		requesting.Go(func() { results[n] = sendRequest(ctx, client, key, n%3 == 0) })
+		requesting.Go(func() { results[n] = sendRequest(ctx, client, key, rand.IntN(3) == 0) })
 	}
 	if requesting.Wait(); err != nil || ctx.Err() != nil {
 		return nil, fmt.Errorf("begin the fault: %w", cmp.Or(err, ctx.Err()))

@@ -155,7 +155,7 @@ func (a *application) request(client *clientv3.Client, n int, timeout time.Durat
 	a.mu.history.Operations = append(a.mu.history.Operations, op)
 	a.mu.Unlock()
 	var err error
-	if n%3 == 0 {
+	if rand.IntN(3) == 0 { // a fixed order would send all reads to one of the three members
 		op.Range = &check.Range{Key: key}
 		var r *clientv3.GetResponse
 		if r, err = client.Get(ctx, key); err == nil {
