@@ -28,7 +28,7 @@ type leaderKey struct {
 }
 
 func (l *leaderKey) decode(b []byte) error {
-	return eachField(b, func(number protowire.Number, v uint64, b []byte) {
+	return command.EachField(b, func(number protowire.Number, v uint64, b []byte) {
 		switch number {
 		case 1:
 			l.name = b
@@ -61,7 +61,7 @@ func appendBytes(dst []byte, number protowire.Number, v []byte) []byte {
 func (s *Server) campaign(ctx context.Context, request []byte) (*answer, error) {
 	var name, value []byte
 	var lease int64
-	err := eachField(request, func(number protowire.Number, v uint64, b []byte) {
+	err := command.EachField(request, func(number protowire.Number, v uint64, b []byte) {
 		switch number {
 		case 1:
 			name = b
@@ -90,7 +90,7 @@ func (s *Server) campaign(ctx context.Context, request []byte) (*answer, error) 
 // leaderRequest decodes a request that contains a LeaderKey. value is the value to proclaim, if there is one.
 func leaderRequest(request []byte) (l *leaderKey, value []byte, err error) {
 	var inner error
-	err = eachField(request, func(number protowire.Number, _ uint64, b []byte) {
+	err = command.EachField(request, func(number protowire.Number, _ uint64, b []byte) {
 		switch number {
 		case 1:
 			if l == nil {
@@ -156,7 +156,7 @@ func (o internalClient) asLeader(l *leaderKey, op *pb.RequestOp) (*pb.TxnRespons
 
 // decodeFirstField returns the bytes in field 1: the name of a LeaderRequest, or the key of an UnlockRequest.
 func decodeFirstField(request []byte) (name []byte, err error) {
-	err = eachField(request, func(number protowire.Number, _ uint64, b []byte) {
+	err = command.EachField(request, func(number protowire.Number, _ uint64, b []byte) {
 		if number == 1 {
 			name = b
 		}

@@ -7,7 +7,6 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/cluster/node"
@@ -139,36 +138,6 @@ func (f *keyWatcher) next() ([]*mvccpb.Event, error) {
 			return nil, f.ctx.Err()
 		}
 	}
-}
-
-// eachField calls take for each field of a message that is a number or bytes. The bytes alias b.
-func eachField(b []byte, take func(number protowire.Number, v uint64, bytes []byte)) error {
-	for len(b) > 0 {
-		number, kind, n := protowire.ConsumeTag(b)
-		if n < 0 {
-			return command.ErrWire
-		}
-		b = b[n:]
-		switch kind {
-		case protowire.VarintType:
-			var v uint64
-			if v, n = protowire.ConsumeVarint(b); n >= 0 {
-				take(number, v, nil)
-			}
-		case protowire.BytesType:
-			var v []byte
-			if v, n = protowire.ConsumeBytes(b); n >= 0 {
-				take(number, 0, v)
-			}
-		default:
-			n = protowire.ConsumeFieldValue(number, kind, b)
-		}
-		if n < 0 {
-			return command.ErrWire
-		}
-		b = b[n:]
-	}
-	return nil
 }
 
 // first returns the key of the first event of a kind. It returns nil if the caller has to read the

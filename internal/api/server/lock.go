@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"holdfast/internal/state/command"
 )
 
 // The Lock service. A lock is a prefix of keys, as in the recipes of the package clientv3/concurrency, so that clients
@@ -33,7 +35,7 @@ const (
 func (s *Server) lock(ctx context.Context, request []byte) (*answer, error) {
 	var name []byte
 	var lease int64
-	err := eachField(request, func(number protowire.Number, v uint64, b []byte) {
+	err := command.EachField(request, func(number protowire.Number, v uint64, b []byte) {
 		switch number {
 		case 1:
 			name = b

@@ -5,6 +5,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"holdfast/internal/state/command"
 )
 
 // readCreate decodes a WatchRequest into r if the request creates a watcher with the usual fields,
@@ -21,48 +23,30 @@ func readCreate(b []byte, r *pb.WatchCreateRequest) bool {
 	if n2 < 0 || n+n2 != len(b) {
 		return false
 	}
-	for len(fields) > 0 {
-		number, kind, n := protowire.ConsumeTag(fields)
-		if n < 0 {
-			return false
-		}
-		fields = fields[n:]
-		var v uint64
-		switch kind {
-		case protowire.BytesType:
-			var bytes []byte
-			bytes, n = protowire.ConsumeBytes(fields)
-			switch number {
-			case 1:
-				r.Key = bytes
-			case 2:
-				r.RangeEnd = bytes
-			default:
-				return false
-			}
-		case protowire.VarintType:
-			v, n = protowire.ConsumeVarint(fields)
-			switch number {
-			case 3:
-				r.StartRevision = int64(v)
-			case 4:
-				r.ProgressNotify = v != 0
-			case 6:
-				r.PrevKv = v != 0
-			case 7:
-				r.WatchId = int64(v)
-			case 8:
-				r.Fragment = v != 0
-			default:
-				return false
-			}
+	usual := true
+	err := command.EachField(fields, func(field protowire.Number, v uint64, bytes []byte) {
+		usual = usual && (bytes != nil) == (field <= 2)
+		switch field {
+		case 1:
+			r.Key = bytes
+		case 2:
+			r.RangeEnd = bytes
+		case 3:
+			r.StartRevision = int64(v)
+		case 4:
+			r.ProgressNotify = v != 0
+		case 6:
+			r.PrevKv = v != 0
+		case 7:
+			r.WatchId = int64(v)
+		case 8:
+			r.Fragment = v != 0
 		default:
-			return false
+			usual = false
 		}
-		if n < 0 {
-			return false
-		}
-		fields = fields[n:]
+	})
+	if err != nil || !usual {
+		return false
 	}
 	// Watchers live long, so their keys must not keep a much larger request in memory.
 	if len(b) > 2*(len(r.Key)+len(r.RangeEnd))+32 {

@@ -14,6 +14,7 @@ import (
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/transport"
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -50,7 +51,7 @@ func TestHashMessageBroken(t *testing.T) {
 	refused("that is missing", nil, nil)
 	refused("in the place of the other", answer, question)
 	refused("with a byte more", append(bytes.Clone(question), 0), append(bytes.Clone(answer), 0))
-	another := func(b []byte) []byte { return sealHash(append([]byte{hashVersion + 1}, b[1:len(b)-4]...)) }
+	another := func(b []byte) []byte { return codec.Seal(append([]byte{hashVersion + 1}, b[1:len(b)-4]...)) }
 	refused("of another version", another(question), another(answer))
 	for bit := range 8 * len(question) {
 		q, a := bytes.Clone(question), bytes.Clone(answer)
@@ -75,7 +76,7 @@ func FuzzHashMessage(f *testing.F) {
 		}
 		// Random bytes rarely have a valid checksum, so add one.
 		if len(b) >= 4 {
-			sealed := sealHash(append([]byte{hashVersion}, b...))
+			sealed := codec.Seal(append([]byte{hashVersion}, b...))
 			if h, err := decodeHashResponse(sealed); err == nil && !bytes.Equal(appendHashResponse(h), sealed) {
 				t.Errorf("%x is read as %+v", sealed, h)
 			}

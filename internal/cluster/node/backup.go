@@ -215,25 +215,13 @@ func (b *Backup) sendChanges(ctx context.Context, emit func(chunk []byte) error)
 }
 
 // sendFamily adds the store's records within the bounds of o to w, except tokens.
-func sendFamily(ctx context.Context, w *snapshot.Writer, view pebble.Reader, o *pebble.IterOptions) (err error) {
-	it, err := view.NewIter(o)
-	if err != nil {
-		return store.WrapRead("read records for a backup", err)
-	}
-	defer func() { err = errors.Join(err, store.WrapRead("read records for a backup", it.Close())) }()
-	for ok := it.First(); ok; ok = it.Next() {
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return store.WrapRead("read records for a backup", err)
+func sendFamily(ctx context.Context, w *snapshot.Writer, view pebble.Reader, o *pebble.IterOptions) error {
+	return store.Walk(view, o, "read records for a backup", func(key, value []byte) error {
+		if auth.IsToken(key) {
+			return nil
 		}
-		if auth.IsToken(it.Key()) {
-			continue
-		}
-		if err := errors.Join(w.Add(it.Key(), value), ctx.Err()); err != nil {
-			return err
-		}
-	}
-	return nil
+		return errors.Join(w.Add(key, value), ctx.Err())
+	})
 }
 
 // Close releases the view. Send must not be running.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
@@ -58,13 +59,12 @@ func appendForwardHeader(dst []byte, encoder *command.Encoder, term ident.Term, 
 // decodeForward decodes a forward. The payloads of its commands alias b. A forward has at least one
 // command, and all its commands come from one run of one member.
 func decodeForward(b []byte) (forward, error) {
-	r := payloadReader{b: b}
-	r.header(forwardMagic, "forward")
-	f := forward{term: ident.Term(r.number()), number: r.number()}
-	if r.err != nil {
-		return forward{}, r.err
+	r := openPayload(b, forwardMagic)
+	f := forward{term: ident.Term(r.Uvarint()), number: r.Uvarint()}
+	if r.Failed {
+		return forward{}, fmt.Errorf("%w: a forward that is cut off, or of an unknown version", errPayload)
 	}
-	e, err := command.DecodeEntry(r.b[r.at:])
+	e, err := command.DecodeEntry(r.Rest())
 	switch {
 	case err != nil:
 		return forward{}, fmt.Errorf("%w: a forward: %w", errPayload, err)
@@ -105,8 +105,7 @@ func appendRejection(dst []byte, f *rejection) []byte {
 	dst = append(dst, refusedMagic, payloadVersion, byte(f.reason))
 	dst = binary.AppendUvarint(dst, uint64(f.term))
 	text := f.text[:min(len(f.text), maxRejectionText)]
-	dst = binary.AppendUvarint(dst, uint64(len(text)))
-	dst = append(dst, text...)
+	dst = codec.AppendSpan(dst, text)
 	dst = binary.AppendUvarint(dst, uint64(len(f.sequences)))
 	before := uint64(0)
 	for _, s := range f.sequences {
@@ -119,88 +118,26 @@ func appendRejection(dst []byte, f *rejection) []byte {
 // decodeRejection decodes a payload "refused". It accepts only known reasons, ascending sequences and no trailing
 // bytes.
 func decodeRejection(b []byte) (rejection, error) {
-	r := payloadReader{b: b}
-	r.header(refusedMagic, "refusal")
-	f := rejection{reason: rejectReason(r.byte())}
-	f.term = ident.Term(r.number())
-	length := r.number()
-	if length > maxRejectionText || length > uint64(len(b)-r.at) {
-		r.fail("a text of %d bytes", length)
-	} else {
-		f.text = string(b[r.at : r.at+int(length)])
-		r.at += int(length)
-	}
-	count := r.number()
-	if count == 0 || count > uint64(len(b)-r.at) {
-		r.fail("%d sequences", count)
-	}
-	if r.err != nil {
-		return rejection{}, r.err
-	}
-	f.sequences = make([]uint64, 0, count)
+	r := openPayload(b, refusedMagic)
+	f := rejection{reason: rejectReason(r.Byte()), term: ident.Term(r.Uvarint()), text: string(r.Span())}
 	before := uint64(0)
-	for range count {
-		step := r.number()
-		if step == 0 || before+step < before {
-			r.fail("a sequence that does not ascend")
-			break
-		}
-		before += step
-		f.sequences = append(f.sequences, before)
+	for range r.Count(1) {
+		next := before + r.Uvarint()
+		r.Failed = r.Failed || next <= before
+		f.sequences, before = append(f.sequences, next), next
 	}
 	switch {
-	case r.err != nil:
-		return rejection{}, r.err
+	case !r.Done() || len(f.sequences) == 0 || len(f.text) > maxRejectionText:
+		return rejection{}, fmt.Errorf("%w: a refusal that is malformed, or of an unknown version", errPayload)
 	case f.reason < rejectRetry || f.reason > rejectError:
 		return rejection{}, fmt.Errorf("%w: a refusal for reason %d", errPayload, f.reason)
-	case r.at != len(b):
-		return rejection{}, fmt.Errorf("%w: %d bytes after a refusal", errPayload, len(b)-r.at)
 	}
 	return f, nil
 }
 
-// payloadReader reads the fields of a payload in order. After the first invalid field, err is set and stays.
-type payloadReader struct {
-	b   []byte
-	at  int
-	err error
-}
-
-func (r *payloadReader) fail(format string, args ...any) {
-	if r.err == nil {
-		r.err = fmt.Errorf("%w: at byte %d: %s", errPayload, r.at, fmt.Sprintf(format, args...))
-	}
-}
-
-// header reads the magic byte and the version, and fails unless they are the expected ones. what names the payload.
-func (r *payloadReader) header(magic byte, what string) {
-	if got := r.byte(); got != magic {
-		r.fail("%q is no %s", got, what)
-	}
-	if version := r.byte(); version != payloadVersion {
-		r.fail("a %s of version %d, known is %d", what, version, payloadVersion)
-	}
-}
-
-func (r *payloadReader) byte() byte {
-	if r.err != nil || r.at >= len(r.b) {
-		r.fail("it ends early")
-		return 0
-	}
-	r.at++
-	return r.b[r.at-1]
-}
-
-// number reads an unsigned varint, which must have its shortest form. It returns 0 after an error.
-func (r *payloadReader) number() uint64 {
-	if r.err != nil {
-		return 0
-	}
-	v, n := binary.Uvarint(r.b[r.at:])
-	if n <= 0 || n > 1 && r.b[r.at+n-1] == 0 {
-		r.fail("a number is cut, too large or too long")
-		return 0
-	}
-	r.at += n
-	return v
+// openPayload returns a reader of the fields of a payload. It has failed unless magic byte and version are the expected ones.
+func openPayload(b []byte, magic byte) codec.Reader {
+	r := codec.NewReader(b)
+	r.Failed = r.Byte() != magic || r.Byte() != payloadVersion
+	return r
 }

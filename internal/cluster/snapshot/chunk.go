@@ -4,10 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 
 	"github.com/cespare/xxhash/v2"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -33,8 +33,6 @@ var (
 	ErrNewer = errors.New("the snapshot was made by a newer version of Holdfast; start this member with that version or a later one")
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // Header describes a snapshot. It is the contents of the first chunk.
 type Header struct {
 	ID             uint64 // id of the snapshot
@@ -47,9 +45,7 @@ type Header struct {
 }
 
 func appendHeader(dst []byte, h Header) []byte {
-	for _, v := range []uint64{h.ID, uint64(h.Cluster), uint64(h.Position.Index), uint64(h.Position.Term), uint64(h.Revision), h.Bytes} {
-		dst = binary.BigEndian.AppendUint64(dst, v)
-	}
+	dst = codec.AppendUint64s(dst, h.ID, uint64(h.Cluster), uint64(h.Position.Index), uint64(h.Position.Term), uint64(h.Revision), h.Bytes)
 	dst = binary.BigEndian.AppendUint32(dst, h.StoreFormat)
 	return binary.BigEndian.AppendUint32(dst, h.MachineVersion)
 }
@@ -58,15 +54,15 @@ func decodeHeader(b []byte) (Header, error) {
 	if len(b) != headerLen {
 		return Header{}, fmt.Errorf("%w: its header has %d bytes instead of %d", ErrChunk, len(b), headerLen)
 	}
-	u64 := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
+	r := codec.NewReader(b)
 	return Header{
-		ID:             u64(0),
-		Cluster:        ident.ClusterID(u64(1)),
-		Position:       ident.Position{Index: ident.Index(u64(2)), Term: ident.Term(u64(3))},
-		Revision:       ident.Revision(u64(4)),
-		Bytes:          u64(5),
-		StoreFormat:    binary.BigEndian.Uint32(b[48:]),
-		MachineVersion: binary.BigEndian.Uint32(b[52:]),
+		ID:             r.Uint64(),
+		Cluster:        ident.ClusterID(r.Uint64()),
+		Position:       ident.Position{Index: ident.Index(r.Uint64()), Term: ident.Term(r.Uint64())},
+		Revision:       ident.Revision(r.Uint64()),
+		Bytes:          r.Uint64(),
+		StoreFormat:    r.Uint32(),
+		MachineVersion: r.Uint32(),
 	}, nil
 }
 
@@ -89,9 +85,7 @@ func (t *totals) chain(payload []byte) {
 }
 
 func appendEnd(dst []byte, t totals) []byte {
-	dst = binary.BigEndian.AppendUint64(dst, t.records)
-	dst = binary.BigEndian.AppendUint64(dst, t.bytes)
-	return binary.BigEndian.AppendUint64(dst, t.sum)
+	return codec.AppendUint64s(dst, t.records, t.bytes, t.sum)
 }
 
 func decodeEnd(b []byte) (totals, error) {
@@ -116,7 +110,7 @@ func sealChunk(b []byte, what byte, number uint64) []byte {
 
 // checksum returns the CRC-32C of a chunk: its header up to the checksum field, and its payload.
 func checksum(b []byte) uint32 {
-	return crc32.Update(crc32.Checksum(b[:20], castagnoli), castagnoli, b[headLen:])
+	return codec.Checksum(b[:20], b[headLen:])
 }
 
 // openChunk checks the header of a chunk, and returns its kind and payload. It checks the version
@@ -158,21 +152,13 @@ func appendRecord(dst, last, key, value []byte) []byte {
 // of visit ends the loop and is returned.
 func eachRecord(payload []byte, visit func(key, value []byte) error) error {
 	var key []byte
-	for len(payload) > 0 {
-		var n [3]uint64
-		for i := range n {
-			v, size := binary.Uvarint(payload)
-			if size <= 0 {
-				return fmt.Errorf("%w: a record is cut off", ErrChunk)
-			}
-			n[i], payload = v, payload[size:]
+	for r := codec.NewReader(payload); r.Left() > 0; {
+		shared, keyLen, valueLen := r.Uvarint(), r.Uvarint(), r.Uvarint()
+		suffix, value := r.Bytes(keyLen), r.Bytes(valueLen)
+		if r.Failed || shared > uint64(len(key)) {
+			return fmt.Errorf("%w: a record is cut off", ErrChunk)
 		}
-		if n[0] > uint64(len(key)) || n[1] > uint64(len(payload)) || n[2] > uint64(len(payload))-n[1] {
-			return fmt.Errorf("%w: a record is longer than the chunk", ErrChunk)
-		}
-		key = append(key[:n[0]], payload[:n[1]]...)
-		value := payload[n[1] : n[1]+n[2]]
-		payload = payload[n[1]+n[2]:]
+		key = append(key[:shared], suffix...)
 		if err := visit(key, value); err != nil {
 			return err
 		}

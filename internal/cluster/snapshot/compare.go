@@ -7,6 +7,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/storage/store"
 )
 
@@ -136,19 +137,13 @@ func appendKnown(dst []byte, sum uint64, after, last []byte) []byte {
 
 // decodeKnown is the inverse of appendKnown. It refuses keys that cannot be those of a store.
 func decodeKnown(b []byte) (sum uint64, after, last []byte, err error) {
-	bad := fmt.Errorf("%w: the name of a piece is cut off", ErrChunk)
-	if len(b) < 8 {
-		return 0, nil, nil, bad
+	r := codec.NewReader(b)
+	if sum, after, last = r.Uint64(), r.Span(), r.Rest(); r.Failed || len(last) == 0 {
+		return 0, nil, nil, fmt.Errorf("%w: the name of a piece is cut off", ErrChunk)
 	}
-	n, size := binary.Uvarint(b[8:])
-	if size <= 0 || n >= uint64(len(b)-8-size) {
-		return 0, nil, nil, bad
+	if len(after) == 0 {
+		after = nil
 	}
-	sum, b = binary.BigEndian.Uint64(b), b[8+size:]
-	if n > 0 {
-		after = b[:n]
-	}
-	last = b[n:]
 	for _, key := range [][]byte{after, last} {
 		if key != nil && (store.ValidateKey(key) != nil || store.Split(key) == 0) {
 			return 0, nil, nil, fmt.Errorf("%w: %x cannot be a key of a store", ErrChunk, key)

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/storage/store"
 )
 
@@ -271,25 +272,18 @@ func (r *Partial) close() {
 func AppendPieces(b []byte, pieces []Piece) []byte {
 	for _, p := range pieces {
 		b = binary.BigEndian.AppendUint64(b, p.Sum)
-		b = binary.AppendUvarint(b, uint64(len(p.Last)))
-		b = append(b, p.Last...)
+		b = codec.AppendSpan(b, p.Last)
 	}
 	return b
 }
 
 // DecodePieces is the inverse of AppendPieces. The keys must ascend, beginning after the key after.
 func DecodePieces(b, after []byte) (pieces []Piece, err error) {
-	for len(b) > 0 {
-		if len(b) < 8 || len(pieces) == maxPieces {
+	for r := codec.NewReader(b); r.Left() > 0; {
+		sum, last := r.Uint64(), r.Span()
+		if r.Failed || len(last) == 0 || len(pieces) == maxPieces {
 			return nil, fmt.Errorf("%w: a list of pieces that is not understood", ErrChunk)
 		}
-		sum := binary.BigEndian.Uint64(b)
-		n, size := binary.Uvarint(b[8:])
-		if size <= 0 || n == 0 || n > uint64(len(b)-8-size) {
-			return nil, fmt.Errorf("%w: a piece is cut off", ErrChunk)
-		}
-		last := b[8+size:][:n]
-		b = b[8+size+int(n):]
 		if store.ValidateKey(last) != nil || store.Split(last) == 0 || after != nil && store.Compare(after, last) >= 0 {
 			return nil, fmt.Errorf("%w: a piece ends at %x, behind one that ends at %x", ErrChunk, last, after)
 		}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -167,13 +168,13 @@ type request struct {
 
 // decodeRequest reads what call.append writes. It limits the remaining time to a day.
 func decodeRequest(body []byte) (r request, ok bool) {
-	d := &decoder{rest: body}
-	r.number = d.fixed(8)
-	left := d.fixed(8)
+	d := new(codec.NewReader(body))
+	r.number = d.Uint64()
+	left := d.Uint64()
 	r.left = time.Duration(min(left, uint64(24*time.Hour/time.Microsecond))) * time.Microsecond
-	r.method = string(d.bytes(uint64(d.octet())))
-	r.body = d.rest
-	return r, !d.bad && len(r.method) <= maxMethodBytes
+	r.method = string(d.Bytes(uint64(d.Byte())))
+	r.body = d.Rest()
+	return r, !d.Failed && len(r.method) <= maxMethodBytes
 }
 
 // appendAnswer appends the frame that answers call number. how is one of the statuses of an answer.
@@ -194,9 +195,9 @@ func (l *callLink) answer(frameKind byte, body []byte) error {
 	if frameKind != frameAnswer {
 		return fmt.Errorf("%w: a frame of the kind %#x came back", errFrame, frameKind)
 	}
-	d := &decoder{rest: body}
-	number, how := d.fixed(8), d.octet()
-	if d.bad || how > answerLarge {
+	d := new(codec.NewReader(body))
+	number, how := d.Uint64(), d.Byte()
+	if d.Failed || how > answerLarge {
 		return fmt.Errorf("%w: an answer that is not understood", errFrame)
 	}
 	l.calls.Lock()
@@ -207,9 +208,9 @@ func (l *callLink) answer(frameKind byte, body []byte) error {
 	}
 	switch how {
 	case answerOK:
-		l.finish(c, d.rest, nil)
+		l.finish(c, d.Rest(), nil)
 	case answerError:
-		l.finish(c, nil, &RemoteError{string(d.rest)})
+		l.finish(c, nil, &RemoteError{string(d.Rest())})
 	case answerBusy:
 		l.finish(c, nil, fmt.Errorf("call member %v: %w", l.p.id, ErrBusy))
 	case answerLarge:

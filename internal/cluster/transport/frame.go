@@ -9,6 +9,8 @@ import (
 	"io"
 	"net"
 	"time"
+
+	"holdfast/internal/lib/codec"
 )
 
 // The kinds of frames. The side that opened a connection sends messages, probes, requests and offers.
@@ -44,8 +46,6 @@ const (
 	reusedBytes = 2 * mib
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // appendFrame begins a frame at the end of b. The caller appends the body and then calls endFrame.
 func appendFrame(b []byte, frameKind byte) (out []byte, start int) {
 	return append(b, 0, 0, 0, 0, 0, 0, 0, 0, frameKind), len(b)
@@ -55,7 +55,7 @@ func appendFrame(b []byte, frameKind byte) (out []byte, start int) {
 func endFrame(b []byte, start int) {
 	f := b[start:]
 	binary.BigEndian.PutUint32(f, uint32(len(f)-8))
-	sum := crc32.Update(crc32.Checksum(f[:4], castagnoli), castagnoli, f[8:])
+	sum := codec.Checksum(f[:4], f[8:])
 	binary.BigEndian.PutUint32(f[4:], sum)
 }
 
@@ -105,8 +105,8 @@ func (r *frameReader) next(share bool) (frameKind byte, body []byte, err error) 
 		}
 		return 0, nil, err
 	}
-	sum := crc32.Update(crc32.Checksum(header[:4], castagnoli), castagnoli, header[8:])
-	if sum = crc32.Update(sum, castagnoli, body); sum != binary.BigEndian.Uint32(header[4:]) {
+	sum := codec.Checksum(header[:4], header[8:])
+	if sum = crc32.Update(sum, codec.Castagnoli, body); sum != binary.BigEndian.Uint32(header[4:]) {
 		return 0, nil, fmt.Errorf("%w: a frame of %d bytes (kind %#x) arrived corrupted: %w", errFrame, length, header[8], ErrCorrupt)
 	}
 	if r.received != nil {

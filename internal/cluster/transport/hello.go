@@ -4,9 +4,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -121,12 +121,12 @@ func (h Hello) appendFlags(b []byte, others byte) []byte {
 	return b
 }
 
-// flags reads what appendFlags writes into h, and returns all flags.
-func (d *decoder) flags(h *Hello) byte {
-	flags := d.octet()
+// readFlags reads what appendFlags writes into h, and returns all flags.
+func (h *Hello) readFlags(d *codec.Reader) byte {
+	flags := d.Byte()
 	h.Existing, h.Reports = flags&helloExisting != 0, flags&helloReports != 0
 	if flags&helloPriority != 0 {
-		h.Priority = int8(d.octet())
+		h.Priority = int8(d.Byte())
 	}
 	return flags
 }
@@ -169,7 +169,7 @@ func (h Hello) append(b []byte) []byte {
 func seal(b []byte) []byte {
 	copy(b, preface)
 	binary.BigEndian.PutUint16(b[len(preface):], uint16(len(b)-helloHeaderBytes))
-	sum := crc32.Update(crc32.Checksum(b[:len(preface)+2], castagnoli), castagnoli, b[helloHeaderBytes:])
+	sum := codec.Checksum(b[:len(preface)+2], b[helloHeaderBytes:])
 	binary.BigEndian.PutUint32(b[len(preface)+2:], sum)
 	return b
 }
@@ -200,7 +200,7 @@ func readSealed(r io.Reader) ([]byte, error) {
 	if _, err := io.ReadFull(r, body); err != nil {
 		return nil, unexpected(err)
 	}
-	sum := crc32.Update(crc32.Checksum(head[:len(preface)+2], castagnoli), castagnoli, body)
+	sum := codec.Checksum(head[:len(preface)+2], body)
 	if sum != binary.BigEndian.Uint32(head[len(preface)+2:]) {
 		return nil, fmt.Errorf("%w: the hello arrived corrupted: %w", errFrame, ErrCorrupt)
 	}
@@ -215,43 +215,34 @@ func unexpected(err error) error {
 	return err
 }
 
-// fixed reads a big-endian number of n bytes.
-func (d *decoder) fixed(n int) uint64 {
-	var v uint64
-	for _, c := range d.bytes(uint64(n)) {
-		v = v<<8 | uint64(c)
-	}
-	return v
-}
-
-func (d *decoder) versions() (h Hello) {
-	h.MachineMin, h.MachineMax = uint32(d.fixed(4)), uint32(d.fixed(4))
-	h.Version = string(d.bytes(uint64(d.octet())))
+func readVersions(d *codec.Reader) (h Hello) {
+	h.MachineMin, h.MachineMax = d.Uint32(), d.Uint32()
+	h.Version = string(d.Bytes(uint64(d.Byte())))
 	return h
 }
 
 // decodeHello decodes the body of a hello. It ignores additional fields of later versions.
 func decodeHello(body []byte) (h hello, err error) {
-	d := &decoder{rest: body}
-	h.min, h.max = uint16(d.fixed(2)), uint16(d.fixed(2))
-	h.class = Class(d.octet())
-	h.cluster = ident.ClusterID(d.fixed(8))
-	h.from, h.to = ident.MemberID(d.fixed(8)), ident.MemberID(d.fixed(8))
-	h.versions = d.versions()
-	for n := d.octet(); n > 0 && !d.bad; n-- {
-		length := d.fixed(2)
+	d := new(codec.NewReader(body))
+	h.min, h.max = d.Uint16(), d.Uint16()
+	h.class = Class(d.Byte())
+	h.cluster = ident.ClusterID(d.Uint64())
+	h.from, h.to = ident.MemberID(d.Uint64()), ident.MemberID(d.Uint64())
+	h.versions = readVersions(d)
+	for n := d.Byte(); n > 0 && !d.Failed; n-- {
+		length := uint64(d.Uint16())
 		if length > maxURLBytes || len(h.urls) == maxURLs {
-			d.bad = true
+			d.Failed = true
 			break
 		}
-		h.urls = append(h.urls, string(d.bytes(length)))
+		h.urls = append(h.urls, string(d.Bytes(length)))
 	}
-	if !d.bad && len(d.rest) >= 8+8+1 {
-		h.incarnation, h.known = d.fixed(8), d.fixed(8)
-		flags := d.flags(&h.versions)
+	if !d.Failed && d.Left() >= 8+8+1 {
+		h.incarnation, h.known = d.Uint64(), d.Uint64()
+		flags := h.versions.readFlags(d)
 		h.canReverse, h.reverse, h.probeOnly = flags&helloCanReverse != 0, flags&helloReverse != 0, flags&helloProbeOnly != 0
 	}
-	if d.bad || len(h.versions.Version) > maxVersionBytes || h.from == 0 {
+	if d.Failed || len(h.versions.Version) > maxVersionBytes || h.from == 0 {
 		return hello{}, fmt.Errorf("%w: a hello that is not understood", errFrame)
 	}
 	return h, nil
@@ -259,20 +250,20 @@ func decodeHello(body []byte) (h hello, err error) {
 
 // decodeHelloReply decodes the body of a helloReply. It ignores additional fields of later versions.
 func decodeHelloReply(body []byte) (w helloReply, err error) {
-	d := &decoder{rest: body}
-	w.status = status(d.octet())
-	w.protocol = uint16(d.fixed(2))
-	w.min, w.max = uint16(d.fixed(2)), uint16(d.fixed(2))
-	w.cluster = ident.ClusterID(d.fixed(8))
-	w.member = ident.MemberID(d.fixed(8))
-	w.versions = d.versions()
-	if !d.bad && len(d.rest) >= 8 {
-		w.incarnation = d.fixed(8)
-		if len(d.rest) > 0 {
-			d.flags(&w.versions)
+	d := new(codec.NewReader(body))
+	w.status = status(d.Byte())
+	w.protocol = d.Uint16()
+	w.min, w.max = d.Uint16(), d.Uint16()
+	w.cluster = ident.ClusterID(d.Uint64())
+	w.member = ident.MemberID(d.Uint64())
+	w.versions = readVersions(d)
+	if !d.Failed && d.Left() >= 8 {
+		w.incarnation = d.Uint64()
+		if d.Left() > 0 {
+			w.versions.readFlags(d)
 		}
 	}
-	if d.bad || len(w.versions.Version) > maxVersionBytes {
+	if d.Failed || len(w.versions.Version) > maxVersionBytes {
 		return helloReply{}, fmt.Errorf("%w: an answer to a hello that is not understood", errFrame)
 	}
 	return w, nil

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"holdfast/internal/lib/codec"
 )
 
 // A probe checks that a connection is alive and measures its round trip. It has a number. Its answer has the same
@@ -22,16 +24,16 @@ func probeAnswer(number uint64, wall time.Time) []byte {
 }
 
 func decodeProbe(body []byte) (number uint64, ok bool) {
-	d := &decoder{rest: body}
-	number = d.fixed(8)
-	return number, !d.bad && len(d.rest) == 0
+	d := new(codec.NewReader(body))
+	number = d.Uint64()
+	return number, d.Done()
 }
 
 func decodeProbeAnswer(body []byte) (number uint64, wall time.Time, ok bool) {
-	d := &decoder{rest: body}
-	number = d.fixed(8)
-	wall = time.Unix(0, int64(d.fixed(8)))
-	return number, wall, !d.bad && len(d.rest) == 0
+	d := new(codec.NewReader(body))
+	number = d.Uint64()
+	wall = time.Unix(0, int64(d.Uint64()))
+	return number, wall, d.Done()
 }
 
 func (l *link) fields(err error) []zap.Field {

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 )
@@ -64,8 +65,7 @@ func isPeerMessage(t raftpb.MessageType) bool {
 func appendMessage(b []byte, m *Message, self ident.MemberID) []byte {
 	b = append(b, byte(m.Kind))
 	if m.Kind != KindRaft {
-		b = binary.AppendUvarint(b, uint64(len(m.Payload)))
-		return append(b, m.Payload...)
+		return codec.AppendSpan(b, m.Payload)
 	}
 	return appendRaft(b, m.Raft, self)
 }
@@ -105,8 +105,7 @@ func appendRaft(b []byte, m *raftpb.Message, self ident.MemberID) []byte {
 		}
 	}
 	if fields&hasContext != 0 {
-		b = binary.AppendUvarint(b, uint64(len(m.Context)))
-		b = append(b, m.Context...)
+		b = codec.AppendSpan(b, m.Context)
 	}
 	if fields&hasEntries != 0 {
 		b = binary.AppendUvarint(b, uint64(len(m.Entries)))
@@ -135,47 +134,9 @@ func appendEntry(b []byte, e *raftpb.Entry) []byte {
 	}
 	if e.Data != nil {
 		flags |= entryHasData
-		b = binary.AppendUvarint(b, uint64(len(e.Data)))
-		b = append(b, e.Data...)
+		b = codec.AppendSpan(b, e.Data)
 	}
 	b[at] = flags
-	return b
-}
-
-// decoder decodes a body. After the first error, bad is true and all further values are zero.
-type decoder struct {
-	rest []byte
-	bad  bool
-}
-
-func (d *decoder) octet() byte {
-	if len(d.rest) == 0 {
-		d.bad = true
-		return 0
-	}
-	c := d.rest[0]
-	d.rest = d.rest[1:]
-	return c
-}
-
-func (d *decoder) uvarint() uint64 {
-	v, n := binary.Uvarint(d.rest)
-	if n <= 0 {
-		d.bad, d.rest = true, nil
-		return 0
-	}
-	d.rest = d.rest[n:]
-	return v
-}
-
-// bytes returns the next n bytes without copying them. The slice has no spare capacity.
-func (d *decoder) bytes(n uint64) []byte {
-	if n > uint64(len(d.rest)) {
-		d.bad, d.rest = true, nil
-		return nil
-	}
-	b := d.rest[:n:n]
-	d.rest = d.rest[n:]
 	return b
 }
 
@@ -188,14 +149,14 @@ type messagesDecoder struct {
 
 // decode returns the messages of a body, or an error that wraps errFrame.
 func (md messagesDecoder) decode(body []byte) ([]Message, error) {
-	d := &decoder{rest: body}
+	d := new(codec.NewReader(body))
 	var ms []Message
 	entries := 0
-	for len(d.rest) > 0 {
+	for d.Left() > 0 {
 		if len(ms) == maxFrameMessages {
 			return nil, fmt.Errorf("%w: more than %d messages in a frame", errFrame, maxFrameMessages)
 		}
-		m := Message{From: md.from, To: md.to, Kind: Kind(d.octet())}
+		m := Message{From: md.from, To: md.to, Kind: Kind(d.Byte())}
 		var err error
 		switch m.Kind {
 		case KindRaft:
@@ -203,11 +164,11 @@ func (md messagesDecoder) decode(body []byte) ([]Message, error) {
 				return nil, err
 			}
 		case KindForward, KindRefused, KindDigest, KindHealth:
-			m.Payload = md.keep(d.bytes(d.uvarint()))
+			m.Payload = md.keep(d.Span())
 		default:
 			return nil, fmt.Errorf("%w: a message of the unknown kind %d", errFrame, m.Kind)
 		}
-		if d.bad {
+		if d.Failed {
 			return nil, fmt.Errorf("%w: message %d of a frame of %d bytes ends too early", errFrame, len(ms), len(body))
 		}
 		ms = append(ms, m)
@@ -238,22 +199,22 @@ type raftEntry struct {
 }
 
 // raft reads what appendRaft writes. entries counts the Raft entries of the whole frame.
-func (md messagesDecoder) raft(d *decoder, entries *int) (*raftpb.Message, error) {
+func (md messagesDecoder) raft(d *codec.Reader, entries *int) (*raftpb.Message, error) {
 	r := &raftMessage{to: uint64(md.to), from: uint64(md.from)}
 	m := &r.m
-	r.t = raftpb.MessageType(d.octet())
-	if !isPeerMessage(r.t) && !d.bad {
+	r.t = raftpb.MessageType(d.Byte())
+	if !isPeerMessage(r.t) && !d.Failed {
 		return nil, fmt.Errorf("%w: a raft message of the type %v", errFrame, r.t)
 	}
 	m.Type, m.To, m.From = &r.t, &r.to, &r.from
-	fields := d.uvarint()
+	fields := d.Uvarint()
 	if fields&^knownFields != 0 || fields&isReject != 0 && fields&hasReject == 0 {
 		return nil, fmt.Errorf("%w: a raft message with the fields %#x", errFrame, fields)
 	}
 	if fields&hasFrom != 0 {
 		// A follower forwards MsgTransferLeader, in which From is the member that is to lead. In
 		// all other messages From must be the sender (P5).
-		if r.from = d.uvarint(); r.t != raftpb.MsgTransferLeader {
+		if r.from = d.Uvarint(); r.t != raftpb.MsgTransferLeader {
 			return nil, fmt.Errorf("%w: a raft message (%v) in the name of member %x", errFrame, r.t, r.from)
 		}
 	}
@@ -264,7 +225,7 @@ func (md messagesDecoder) raft(d *decoder, entries *int) (*raftpb.Message, error
 	}{{hasTerm, &r.term, &m.Term}, {hasLogTerm, &r.logTerm, &m.LogTerm}, {hasIndex, &r.index, &m.Index},
 		{hasCommit, &r.commit, &m.Commit}, {hasVote, &r.vote, &m.Vote}, {hasRejectHint, &r.hinted, &m.RejectHint}} {
 		if fields&f.bit != 0 {
-			*f.value = d.uvarint()
+			*f.value = d.Uvarint()
 			*f.field = f.value
 		}
 	}
@@ -273,7 +234,7 @@ func (md messagesDecoder) raft(d *decoder, entries *int) (*raftpb.Message, error
 		m.Reject = &r.reject
 	}
 	if fields&hasContext != 0 {
-		m.Context = md.keep(d.bytes(d.uvarint()))
+		m.Context = md.keep(d.Span())
 	}
 	if fields&hasEntries != 0 {
 		var err error
@@ -288,15 +249,15 @@ func (md messagesDecoder) raft(d *decoder, entries *int) (*raftpb.Message, error
 const entriesBlock = 256
 
 // entries reads the entries of one message. It allocates them in blocks, so that a wrong count costs little memory.
-func (md messagesDecoder) entries(d *decoder, entries *int) ([]*raftpb.Entry, error) {
-	count := d.uvarint()
-	if count > uint64(maxFrameEntries-*entries) || count > uint64(len(d.rest)) {
+func (md messagesDecoder) entries(d *codec.Reader, entries *int) ([]*raftpb.Entry, error) {
+	count := d.Uvarint()
+	if count > uint64(maxFrameEntries-*entries) || count > uint64(d.Left()) {
 		return nil, fmt.Errorf("%w: %d entries, which is more than fit", errFrame, count)
 	}
 	*entries += int(count)
 	list := make([]*raftpb.Entry, 0, min(count, entriesBlock))
 	var block []raftEntry
-	for left := int(count); left > 0 && !d.bad; left-- {
+	for left := int(count); left > 0 && !d.Failed; left-- {
 		if len(block) == 0 {
 			block = make([]raftEntry, min(left, entriesBlock))
 		}
@@ -311,8 +272,8 @@ func (md messagesDecoder) entries(d *decoder, entries *int) ([]*raftpb.Entry, er
 }
 
 // entry reads what appendEntry writes into r. It refuses unknown flags and types.
-func (md messagesDecoder) entry(d *decoder, r *raftEntry) error {
-	flags := d.octet()
+func (md messagesDecoder) entry(d *codec.Reader, r *raftEntry) error {
+	flags := d.Byte()
 	if flags&^knownEntryFlags != 0 || flags&entryHasType == 0 && flags&entryType != 0 || flags&entryType == entryType {
 		return fmt.Errorf("%w: an entry with the flags %#x", errFrame, flags)
 	}
@@ -322,15 +283,15 @@ func (md messagesDecoder) entry(d *decoder, r *raftEntry) error {
 		e.Type = &r.t
 	}
 	if flags&entryHasTerm != 0 {
-		r.term = d.uvarint()
+		r.term = d.Uvarint()
 		e.Term = &r.term
 	}
 	if flags&entryHasIndex != 0 {
-		r.index = d.uvarint()
+		r.index = d.Uvarint()
 		e.Index = &r.index
 	}
 	if flags&entryHasData != 0 {
-		e.Data = md.keep(d.bytes(d.uvarint()))
+		e.Data = md.keep(d.Span())
 	}
 	return nil
 }

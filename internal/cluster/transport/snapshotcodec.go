@@ -7,6 +7,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/lib/codec"
 )
 
 // offer announces a snapshot.
@@ -36,10 +38,10 @@ const maxOfferBytes = 64 * kib
 
 // decodeOffer reads an offer. Its message must be a MsgSnap with only metadata, because the data travels in chunks.
 func decodeOffer(body []byte) (o offer, err error) {
-	d := &decoder{rest: body}
-	o.id, o.size = d.fixed(8), d.fixed(8)
+	d := new(codec.NewReader(body))
+	o.id, o.size = d.Uint64(), d.Uint64()
 	o.message = &raftpb.Message{}
-	if d.bad || proto.Unmarshal(d.rest, o.message) != nil || o.message.GetType() != raftpb.MsgSnap ||
+	if d.Failed || proto.Unmarshal(d.Rest(), o.message) != nil || o.message.GetType() != raftpb.MsgSnap ||
 		o.message.GetSnapshot().GetMetadata() == nil || len(o.message.GetSnapshot().GetData()) > 0 ||
 		len(o.message.GetEntries()) > 0 || len(o.message.GetResponses()) > 0 {
 		return offer{}, fmt.Errorf("%w: an offer of a snapshot that is not understood", errFrame)
@@ -86,7 +88,7 @@ func decodeChunk(body []byte) (n uint64, sum uint32, chunk []byte, err error) {
 		return 0, 0, nil, fmt.Errorf("%w: a chunk of %d bytes", errFrame, len(body))
 	}
 	n, sum, chunk = binary.BigEndian.Uint64(body), binary.BigEndian.Uint32(body[8:]), body[chunkHeaderBytes:]
-	if crc32.Checksum(chunk, castagnoli) != sum {
+	if codec.Checksum(chunk) != sum {
 		return 0, 0, nil, fmt.Errorf("%w: chunk %d of a snapshot: %w", errFrame, n, ErrCorrupt)
 	}
 	return n, sum, chunk, nil
@@ -103,7 +105,7 @@ func (t *transferSum) add(sum uint32, length int) {
 	var b [8]byte
 	binary.BigEndian.PutUint32(b[:], sum)
 	binary.BigEndian.PutUint32(b[4:], uint32(length))
-	t.sum = crc32.Update(t.sum, castagnoli, b[:])
+	t.sum = crc32.Update(t.sum, codec.Castagnoli, b[:])
 	t.chunks++
 	t.bytes += uint64(length)
 }

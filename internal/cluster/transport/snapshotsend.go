@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"net"
 	"sync"
@@ -12,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -301,7 +301,7 @@ func (s *snapshotSender) chunk(n uint64) ([]byte, error) {
 	if len(chunk) > MaxChunkBytes {
 		return nil, fmt.Errorf("a chunk of %d bytes is %w", len(chunk), ErrTooLarge)
 	}
-	c := sentChunk{crc32.Checksum(chunk, castagnoli), uint32(len(chunk))}
+	c := sentChunk{codec.Checksum(chunk), uint32(len(chunk))}
 	switch {
 	case n == uint64(len(s.chunks)):
 		s.chunks = append(s.chunks, c)

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"hash/crc32"
 	"io"
 	"net"
 	"testing"
@@ -11,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -67,7 +67,7 @@ func TestSnapshotComesBackTwice(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sums := []uint32{crc32.Checksum(src.chunks[0], castagnoli), crc32.Checksum(src.chunks[1], castagnoli)}
+		sums := []uint32{codec.Checksum(src.chunks[0]), codec.Checksum(src.chunks[1])}
 		first := call()
 		go func() { _, _ = first.Write(appendChunk(announced, 0, sums[0], src.chunks[0])) }()
 		go func() { <-s.began; _ = first.Close() }()

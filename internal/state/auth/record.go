@@ -3,9 +3,9 @@ package auth
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"slices"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
 )
@@ -16,8 +16,6 @@ const (
 	flagEnabled    = 1
 	flagNoPassword = 1
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var stateKey = store.AppendKey(nil, store.FamilyAuth, "e")
 
@@ -34,7 +32,7 @@ func encodeState(enabled bool, revision uint64) []byte {
 	if enabled {
 		b[1] = flagEnabled
 	}
-	return seal(binary.BigEndian.AppendUint64(b, revision))
+	return codec.Seal(binary.BigEndian.AppendUint64(b, revision))
 }
 
 func decodeState(b []byte) (enabled bool, revision uint64, err error) {
@@ -42,7 +40,7 @@ func decodeState(b []byte) (enabled bool, revision uint64, err error) {
 	if err != nil {
 		return false, 0, err
 	}
-	revision = readUint64(r)
+	revision = r.Uint64()
 	return flags == flagEnabled, revision, checkEnd(r)
 }
 
@@ -53,12 +51,12 @@ func encodeUser(u *User) []byte {
 		b[1] = flagNoPassword
 	}
 	b = binary.BigEndian.AppendUint64(b, u.Since)
-	b = appendString(b, u.Hash)
+	b = codec.AppendSpan(b, u.Hash)
 	b = binary.AppendUvarint(b, uint64(len(u.Roles)))
 	for _, role := range u.Roles {
-		b = appendString(b, role)
+		b = codec.AppendSpan(b, role)
 	}
-	return seal(b)
+	return codec.Seal(b)
 }
 
 func decodeUser(name string, b []byte) (*User, error) {
@@ -66,7 +64,7 @@ func decodeUser(name string, b []byte) (*User, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := &User{Name: name, NoPassword: flags == flagNoPassword, Since: readUint64(r), Hash: slices.Clone(r.Span())}
+	u := &User{Name: name, NoPassword: flags == flagNoPassword, Since: r.Uint64(), Hash: slices.Clone(r.Span())}
 	for range r.Count(1) {
 		u.Roles = append(u.Roles, string(r.Span()))
 	}
@@ -87,10 +85,10 @@ func encodeRole(r *Role) []byte {
 	for i := range r.Permissions {
 		key, end := r.Permissions[i].Interval.Wire()
 		b = binary.BigEndian.AppendUint32(b, uint32(r.Permissions[i].Type))
-		b = appendString(b, key)
-		b = appendString(b, end)
+		b = codec.AppendSpan(b, key)
+		b = codec.AppendSpan(b, end)
 	}
-	return seal(b)
+	return codec.Seal(b)
 }
 
 func decodeRole(name string, b []byte) (*Role, error) {
@@ -100,7 +98,7 @@ func decodeRole(name string, b []byte) (*Role, error) {
 	}
 	role := &Role{Name: name}
 	for range r.Count(6) {
-		p := command.Permission{Type: command.PermissionType(binary.BigEndian.Uint32(r.Fixed(4)))}
+		p := command.Permission{Type: command.PermissionType(r.Uint32())}
 		key, end := slices.Clone(r.Span()), slices.Clone(r.Span())
 		p.Interval = command.NewInterval(key, end)
 		role.Permissions = append(role.Permissions, p)
@@ -110,9 +108,8 @@ func decodeRole(name string, b []byte) (*Role, error) {
 
 // encodeToken returns the value of the record of a token. The id is in the record's key.
 func encodeToken(user string, ttl, end uint64) []byte {
-	b := appendString([]byte{recordVersion, 0}, user)
-	b = binary.BigEndian.AppendUint64(b, ttl)
-	return seal(binary.BigEndian.AppendUint64(b, end))
+	b := codec.AppendSpan([]byte{recordVersion, 0}, user)
+	return codec.Seal(codec.AppendUint64s(b, ttl, end))
 }
 
 func decodeToken(b []byte) (user string, ttl, end uint64, err error) {
@@ -120,37 +117,29 @@ func decodeToken(b []byte) (user string, ttl, end uint64, err error) {
 	if err != nil {
 		return "", 0, 0, err
 	}
-	user, ttl, end = string(r.Span()), readUint64(r), readUint64(r)
+	user, ttl, end = string(r.Span()), r.Uint64(), r.Uint64()
 	return user, ttl, end, checkEnd(r)
 }
 
-func appendString[S string | []byte](b []byte, s S) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
-}
-
-func seal(b []byte) []byte { return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)) }
-
 // unseal checks a record, and returns its flags and a reader for the rest. Flags that are not in allowed are an error.
-func unseal(b []byte, allowed byte) (r *command.Reader, flags byte, err error) {
-	end := len(b) - 4
-	if end < 2 || crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]) {
+func unseal(b []byte, allowed byte) (r *codec.Reader, flags byte, err error) {
+	body, _ := codec.Unseal(b)
+	if len(body) < 2 {
 		return nil, 0, fmt.Errorf("%w: its checksum does not match", ErrRecord)
 	}
 	if b[0] != recordVersion || b[1]&^allowed != 0 {
 		return nil, 0, fmt.Errorf("%w: it has version %d and flags %x, this build knows version %d", ErrRecord, b[0], b[1], recordVersion)
 	}
-	return new(command.NewReader(b[2:end])), b[1], nil
+	return new(codec.NewReader(body[2:])), b[1], nil
 }
 
 // checkEnd returns ErrRecord unless r has read exactly the bytes of its record.
-func checkEnd(r *command.Reader) error {
+func checkEnd(r *codec.Reader) error {
 	if !r.Done() {
 		return fmt.Errorf("%w: its parts do not fit", ErrRecord)
 	}
 	return nil
 }
-
-func readUint64(r *command.Reader) uint64 { return binary.BigEndian.Uint64(r.Fixed(8)) }
 
 // sortedInsert returns a copy of list with name at its place.
 func sortedInsert(list []string, name string) []string {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/state/command"
 )
 
@@ -103,7 +104,7 @@ func FuzzRecord(f *testing.F) {
 		f.Add(value[:len(value)-4])
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		b := seal(slices.Clone(body))
+		b := codec.Seal(slices.Clone(body))
 		if enabled, revision, err := decodeState(b); err == nil && !bytes.Equal(encodeState(enabled, revision), b) {
 			t.Errorf("state %x", b)
 		}

@@ -1,7 +1,6 @@
 package auth
 
 import (
-	"errors"
 	"fmt"
 	"sync/atomic"
 
@@ -30,21 +29,16 @@ type Store struct {
 }
 
 // Open reads all records from the store. The error is ErrRecord or a failure of the store.
-func Open(r pebble.Reader) (_ *Store, err error) {
-	it, err := r.NewIter(store.FamilyOptions(store.FamilyAuth))
-	if err != nil {
-		return nil, store.WrapRead("read the users and roles", err)
-	}
-	defer func() { err = errors.Join(err, store.WrapRead("read the users and roles", it.Close())) }()
+func Open(r pebble.Reader) (*Store, error) {
 	s, snapshot := &Store{}, newSnapshot()
-	for valid := it.First(); valid; valid = it.Next() {
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return nil, store.WrapRead("read the users and roles", err)
+	err := store.Walk(r, store.FamilyOptions(store.FamilyAuth), "read the users and roles", func(key, value []byte) error {
+		if err := s.load(snapshot, key, value); err != nil {
+			return fmt.Errorf("%w: its key is %x", err, key)
 		}
-		if err := s.load(snapshot, it.Key(), value); err != nil {
-			return nil, fmt.Errorf("%w: its key is %x", err, it.Key())
-		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	for _, u := range snapshot.users {
 		snapshot.resolve(u)

@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
@@ -19,10 +19,9 @@ import (
 var ErrCorrupt = errors.New("a changelog record cannot be read")
 
 const (
-	version  = 1
-	sealLen  = 8 + 4
-	keyLen   = 1 + 8 + 1
-	floorLen = 1 + 8 + 4
+	version = 1
+	sealLen = 8 + 4
+	keyLen  = 1 + 8 + 1
 )
 
 // The parts that a command may have.
@@ -35,10 +34,7 @@ const (
 	allParts = hasRevision | hasRequest | hasLeases | hasRecords
 )
 
-var (
-	castagnoli = crc32.MakeTable(crc32.Castagnoli)
-	floorKey   = store.AppendKey(nil, store.FamilyChangelog, "")
-)
+var floorKey = store.AppendKey(nil, store.FamilyChangelog, "")
 
 // AppendKey appends the key of the record of an entry.
 func AppendKey(dst []byte, index ident.Index) []byte {
@@ -89,7 +85,7 @@ func appendCommand(dst []byte, n *Record, c *Command, next int) []byte {
 		dst = binary.AppendUvarint(dst, uint64(n.Revision-c.Revision))
 	}
 	if parts&hasRequest != 0 {
-		dst = appendBytes(dst, c.Request)
+		dst = codec.AppendSpan(dst, c.Request)
 	}
 	if parts&hasLeases != 0 {
 		dst = binary.AppendUvarint(dst, uint64(len(c.Leases)))
@@ -106,24 +102,25 @@ func appendCommand(dst []byte, n *Record, c *Command, next int) []byte {
 	if parts&hasRecords != 0 {
 		dst = binary.AppendUvarint(dst, uint64(len(c.Records)))
 		for _, r := range c.Records {
-			dst = appendBytes(appendBytes(dst, r.Key), r.Value)
+			dst = codec.AppendSpan(codec.AppendSpan(dst, r.Key), r.Value)
 		}
 	}
 	return dst
 }
 
-func appendBytes(dst, b []byte) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
-}
-
 // Seal appends the digest and the checksum to a body. The result is the value to store under key.
 func Seal(body, key []byte, digest uint64) []byte {
 	body = binary.BigEndian.AppendUint64(body, digest)
-	return binary.BigEndian.AppendUint32(body, checksum(key, body))
+	return binary.BigEndian.AppendUint32(body, codec.Checksum(key, body))
 }
 
-func checksum(key, value []byte) uint32 {
-	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
+// openKeyed is codec.Open for the records whose checksum also covers their key.
+func openKeyed(key, value []byte) codec.Reader {
+	end := len(value) - 4
+	if end < 1 || value[0] != version || codec.Checksum(key, value[:end]) != binary.BigEndian.Uint32(value[end:]) {
+		return codec.Reader{Failed: true}
+	}
+	return codec.NewReader(value[1:end])
 }
 
 // Decode decodes a stored changelog record. The result aliases value.
@@ -133,7 +130,7 @@ func Decode(key, value []byte) (Record, error) {
 		return Record{}, fmt.Errorf("%w: its key is %x", ErrCorrupt, key)
 	}
 	index := ident.Index(binary.BigEndian.Uint64(key[1:]))
-	if end < 0 || checksum(key, value[:end+8]) != binary.BigEndian.Uint32(value[end+8:]) {
+	if end < 0 || codec.Checksum(key, value[:end+8]) != binary.BigEndian.Uint32(value[end+8:]) {
 		return Record{}, fmt.Errorf("%w: the checksum of the record of entry %d does not match", ErrCorrupt, index)
 	}
 	n, err := DecodeBody(value[:end:end])
@@ -146,7 +143,7 @@ func Decode(key, value []byte) (Record, error) {
 
 // DecodeBody reads what AppendBody writes, and nothing else. Index and digest are not in it. The record aliases b.
 func DecodeBody(b []byte) (n Record, err error) {
-	r := command.NewReader(b)
+	r := codec.NewReader(b)
 	if v := r.Byte(); v != version {
 		return Record{}, fmt.Errorf("%w: it has version %d, this build reads %d", ErrCorrupt, v, version)
 	}
@@ -155,7 +152,7 @@ func DecodeBody(b []byte) (n Record, err error) {
 	n.Elapsed = r.Uvarint()
 	n.Wall = r.Varint()
 	for range r.Count(8 + 4) {
-		n.Callers = append(n.Callers, Caller{ident.MemberID(r.Fixed64()), r.Caller()})
+		n.Callers = append(n.Callers, Caller{ident.MemberID(r.Fixed64()), command.ReadCaller(&r)})
 	}
 	next := uint64(0)
 	for range r.Count(4) {
@@ -173,7 +170,7 @@ func DecodeBody(b []byte) (n Record, err error) {
 const maxCommands = 1 << 31
 
 // decodeCommand reads one command of n, whose index in the Raft entry is at least next. It returns that index plus one.
-func decodeCommand(r *command.Reader, n *Record, c *Command, next uint64) uint64 {
+func decodeCommand(r *codec.Reader, n *Record, c *Command, next uint64) uint64 {
 	c.Kind = command.Kind(r.Byte())
 	parts := r.Byte()
 	number := r.Uvarint()
@@ -212,7 +209,7 @@ func decodeCommand(r *command.Reader, n *Record, c *Command, next uint64) uint64
 }
 
 // revisionBefore returns the revision of n minus back. A command that changed keys never has revision 0.
-func revisionBefore(r *command.Reader, n *Record, back uint64) ident.Revision {
+func revisionBefore(r *codec.Reader, n *Record, back uint64) ident.Revision {
 	if back >= uint64(n.Revision) {
 		r.Failed = true
 		return 0

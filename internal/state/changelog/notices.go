@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/state/command"
 )
 
@@ -34,7 +35,7 @@ func AppendNotices(dst []byte, n *Notices) []byte {
 		one := &n.List[i]
 		dst = command.AppendCaller(binary.AppendVarint(dst, one.Wall), &one.Caller)
 		for _, s := range [...]string{one.Method, one.Request, one.Result} {
-			dst = append(binary.AppendUvarint(dst, uint64(len(s))), s...)
+			dst = codec.AppendSpan(dst, s)
 		}
 	}
 	return dst
@@ -42,13 +43,13 @@ func AppendNotices(dst []byte, n *Notices) []byte {
 
 // DecodeNotices reads what AppendNotices writes.
 func DecodeNotices(b []byte) (n Notices, err error) {
-	r := command.NewReader(b)
+	r := codec.NewReader(b)
 	if v := r.Byte(); v != version {
 		return Notices{}, fmt.Errorf("%w: notices have version %d, this build reads %d", ErrCorrupt, v, version)
 	}
 	n.Dropped = r.Uvarint()
 	for range r.Count(8) {
-		n.List = append(n.List, Notice{Wall: r.Varint(), Caller: r.Caller(),
+		n.List = append(n.List, Notice{Wall: r.Varint(), Caller: command.ReadCaller(&r),
 			Method: string(r.Span()), Request: string(r.Span()), Result: string(r.Span())})
 	}
 	if r.Failed || r.Left() != 0 {

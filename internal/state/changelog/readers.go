@@ -1,13 +1,14 @@
 package changelog
 
 import (
+	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
@@ -24,10 +25,7 @@ type Readers struct {
 	List  []command.ChangelogReader // ordered by member and purpose; none has Unregister set
 }
 
-var (
-	readersKey = store.AppendKey(nil, store.FamilyMeta, "notes")
-	readerLen  = 8 + 1 + 8 + 1
-)
+var readersKey = store.AppendKey(nil, store.FamilyMeta, "notes")
 
 // With returns the readers after r has registered, unregistered, or reported the length of its
 // audit file. at is the index of the entry that says so. The receiver does not change.
@@ -36,13 +34,7 @@ func (s Readers) With(r command.ChangelogReader, at ident.Index) Readers {
 		s.Since = at
 	}
 	i, found := slices.BinarySearchFunc(s.List, r, func(a, b command.ChangelogReader) int {
-		switch {
-		case a.Member < b.Member || a.Member == b.Member && a.Purpose < b.Purpose:
-			return -1
-		case a.Member == b.Member && a.Purpose == b.Purpose:
-			return 0
-		}
-		return 1
+		return cmp.Or(cmp.Compare(a.Member, b.Member), cmp.Compare(a.Purpose, b.Purpose))
 	})
 	s.List = slices.Clone(s.List)
 	r.Chain = slices.Clone(r.Chain)
@@ -82,7 +74,7 @@ func (s Readers) Write(set func(key, value []byte)) {
 		b = binary.BigEndian.AppendUint64(b, r.Lines)
 		b = append(append(b, byte(len(r.Chain))), r.Chain...)
 	}
-	set(readersKey, binary.BigEndian.AppendUint32(b, checksum(readersKey, b)))
+	set(readersKey, binary.BigEndian.AppendUint32(b, codec.Checksum(readersKey, b)))
 }
 
 // ReadersKey returns the key of the record. The slice is shared and must not be changed.
@@ -90,29 +82,19 @@ func ReadersKey() []byte { return readersKey }
 
 // LoadReaders reads the readers from a view of a store. The errors are ErrCorrupt and failures of the store.
 func LoadReaders(view pebble.Reader) (Readers, error) {
-	value, closer, err := view.Get(readersKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return Readers{}, nil
+	value, found, err := store.Get(view, readersKey, "read the members that read the changelog")
+	if !found {
+		return Readers{}, err
 	}
-	if err != nil {
-		return Readers{}, store.WrapRead("read the members that read the changelog", err)
+	r := openKeyed(readersKey, value)
+	s := Readers{Since: ident.Index(r.Uint64())}
+	for r.Left() > 0 && !r.Failed {
+		one := command.ChangelogReader{Member: ident.MemberID(r.Uint64()), Purpose: command.ChangelogPurpose(r.Byte())}
+		one.Lines, one.Chain = r.Uint64(), r.Bytes(uint64(r.Byte()))
+		s.List = append(s.List, one)
 	}
-	defer closer.Close()
-	end := len(value) - 4
-	if end < 1+8 || value[0] != version || checksum(readersKey, value[:end]) != binary.BigEndian.Uint32(value[end:]) {
+	if r.Failed {
 		return Readers{}, fmt.Errorf("%w: the record of its readers has %d bytes", ErrCorrupt, len(value))
-	}
-	s := Readers{Since: ident.Index(binary.BigEndian.Uint64(value[1:]))}
-	for b := value[1+8 : end]; len(b) > 0; {
-		if len(b) < readerLen || len(b) < readerLen+int(b[readerLen-1]) {
-			return Readers{}, fmt.Errorf("%w: the record of its readers is cut", ErrCorrupt)
-		}
-		next := readerLen + int(b[readerLen-1])
-		s.List = append(s.List, command.ChangelogReader{
-			Member: ident.MemberID(binary.BigEndian.Uint64(b)), Purpose: command.ChangelogPurpose(b[8]),
-			Lines: binary.BigEndian.Uint64(b[9:]), Chain: slices.Clone(b[readerLen:next]),
-		})
-		b = b[next:]
 	}
 	return s, nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 )
@@ -25,18 +26,15 @@ func Floor(view pebble.Reader) (floor ident.Index, ok bool, err error) {
 	if err != nil || len(readers.List) == 0 {
 		return 0, false, err
 	}
-	value, closer, err := view.Get(floorKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return readers.Since, true, nil
+	value, found, err := store.Get(view, floorKey, "read the floor of the changelog")
+	if !found {
+		return readers.Since, err == nil, err
 	}
-	if err != nil {
-		return 0, false, store.WrapRead("read the floor of the changelog", err)
-	}
-	defer closer.Close()
-	if len(value) != floorLen || value[0] != version || checksum(floorKey, value[:floorLen-4]) != binary.BigEndian.Uint32(value[floorLen-4:]) {
+	r := openKeyed(floorKey, value)
+	if floor = ident.Index(r.Uint64()); !r.Done() {
 		return 0, false, fmt.Errorf("%w: the floor is %x", ErrCorrupt, value)
 	}
-	return max(readers.Since, ident.Index(binary.BigEndian.Uint64(value[1:]))), true, nil
+	return max(readers.Since, floor), true, nil
 }
 
 // Delete deletes the records up to floor from a member's store, if there are any, and stores the floor in the same
@@ -55,7 +53,7 @@ func Delete(db *store.DB, floor ident.Index) error {
 	b := db.NewBatch()
 	defer b.Close()
 	value := binary.BigEndian.AppendUint64([]byte{version}, uint64(floor))
-	value = binary.BigEndian.AppendUint32(value, checksum(floorKey, value))
+	value = binary.BigEndian.AppendUint32(value, codec.Checksum(floorKey, value))
 	err = errors.Join(b.DeleteRange(first, end, nil), b.Set(floorKey, value, nil))
 	if err == nil {
 		err = b.Commit(pebble.NoSync)
@@ -65,7 +63,7 @@ func Delete(db *store.DB, floor ident.Index) error {
 
 // Read calls visit for the records of all entries after the entry last, in order. A record is valid only during the
 // call. The errors are ErrGone, ErrCorrupt, those of visit, and failures of the store.
-func Read(view pebble.Reader, last ident.Index, visit func(*Record) error) (err error) {
+func Read(view pebble.Reader, last ident.Index, visit func(*Record) error) error {
 	floor, ok, err := Floor(view)
 	switch {
 	case err != nil:
@@ -76,23 +74,12 @@ func Read(view pebble.Reader, last ident.Index, visit func(*Record) error) (err 
 		return fmt.Errorf("%w: they begin after entry %d, but the request is for those after entry %d", ErrGone, floor, last)
 	}
 	_, upper := store.FamilyBounds(store.FamilyChangelog)
-	it, err := view.NewIter(&pebble.IterOptions{LowerBound: AppendKey(nil, last+1), UpperBound: upper})
-	if err != nil {
-		return store.WrapRead("read the changelog", err)
-	}
-	defer func() { err = errors.Join(err, store.WrapRead("read the changelog", it.Close())) }()
-	for valid := it.First(); valid; valid = it.Next() {
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return store.WrapRead("read the changelog", err)
-		}
-		n, err := Decode(it.Key(), value)
+	bounds := &pebble.IterOptions{LowerBound: AppendKey(nil, last+1), UpperBound: upper}
+	return store.Walk(view, bounds, "read the changelog", func(key, value []byte) error {
+		n, err := Decode(key, value)
 		if err != nil {
 			return err
 		}
-		if err := visit(&n); err != nil {
-			return err
-		}
-	}
-	return store.WrapRead("read the changelog", it.Error())
+		return visit(&n)
+	})
 }

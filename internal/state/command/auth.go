@@ -130,70 +130,57 @@ func DecodeAuthChange(b []byte) (c AuthChange, known bool, err error) {
 	if !ok {
 		return AuthChange{}, false, nil
 	}
+	var d decoder
 	var key, end []byte
-	known, err = byteFields(b[1:], func(number uint64, v []byte) bool {
-		switch number {
-		case f.user:
-			c.User = string(v)
-		case f.role:
-			c.Role = string(v)
-		case f.hash:
-			c.Hash = v
-		case f.key:
-			key = v
-		case f.end:
-			end = v
-		case f.options:
-			known, err := numbers(v, func(number, v uint64) bool {
-				c.NoPassword = v != 0
-				return number == 1
-			})
-			return known && err == nil
-		case f.permission:
-			var ok bool
-			c.Permission, ok = decodePermission(v)
-			return ok
-		default:
-			return false
+	for b = b[1:]; d.next(&b); {
+		if !d.require(d.tag&7 == wireBytes) {
+			continue
 		}
-		return true
-	})
+		switch d.tag >> 3 {
+		case f.user:
+			c.User = string(d.bytes)
+		case f.role:
+			c.Role = string(d.bytes)
+		case f.hash:
+			c.Hash = d.bytes
+		case f.key:
+			key = d.bytes
+		case f.end:
+			end = d.bytes
+		case f.options:
+			for options := d.bytes; d.next(&options); {
+				c.NoPassword = d.expect(1<<3|wireVarint) && d.number != 0
+			}
+		case f.permission:
+			c.Permission = d.permission(d.bytes)
+		default:
+			d.lossy = true
+		}
+	}
 	if f.key != 0 {
 		c.Permission = &Permission{Interval: NewInterval(key, end)}
 	}
-	return c, known, err
+	return decoded(&d, c)
 }
 
-// decodePermission reads an authpb.Permission, and reports whether it is well formed and has only known fields.
-func decodePermission(b []byte) (*Permission, bool) {
+// permission decodes an authpb.Permission.
+func (d *decoder) permission(b []byte) *Permission {
 	p := &Permission{}
-	var d decoder
 	var key, end []byte
-	for len(b) > 0 {
-		tag, n := field(b)
-		if n == 0 {
-			return nil, false
-		}
-		b = b[n:]
-		var v uint64
-		switch tag {
+	for d.next(&b) {
+		switch d.tag {
 		case 1<<3 | wireVarint:
-			v, n = varint(b)
-			p.Type = PermissionType(v)
+			p.Type = PermissionType(d.number)
 		case 2<<3 | wireBytes:
-			key, n = span(b)
+			key = d.bytes
 		case 3<<3 | wireBytes:
-			end, n = span(b)
+			end = d.bytes
 		default:
-			n = d.skip(tag, b)
+			d.lossy = true
 		}
-		if n == 0 {
-			return nil, false
-		}
-		b = b[n:]
 	}
 	p.Interval = NewInterval(key, end)
-	return p, !d.lossy
+	return p
 }
 
 // AppendTokenGrant appends g: user 1, token 2, TTL 3.
@@ -206,33 +193,19 @@ func AppendTokenGrant(dst []byte, g *TokenGrant) []byte {
 // DecodeTokenGrant reads what AppendTokenGrant writes.
 func DecodeTokenGrant(b []byte) (g TokenGrant, known bool, err error) {
 	var d decoder
-	for len(b) > 0 {
-		tag, n := field(b)
-		if n == 0 {
-			return TokenGrant{}, false, ErrWire
-		}
-		b = b[n:]
-		var v []byte
-		switch tag {
+	for d.next(&b) {
+		switch d.tag {
 		case 1<<3 | wireBytes:
-			v, n = span(b)
-			g.User = string(v)
+			g.User = string(d.bytes)
 		case 2<<3 | wireBytes:
-			v, n = span(b)
-			if copy(g.Token[:], v) != len(g.Token) || len(v) != len(g.Token) {
-				d.lossy = true
-			}
+			g.Token = d.token()
 		case 3<<3 | wireVarint:
-			g.TTL, n = varint(b)
+			g.TTL = d.number
 		default:
-			n = d.skip(tag, b)
+			d.lossy = true
 		}
-		if n == 0 {
-			return TokenGrant{}, false, ErrWire
-		}
-		b = b[n:]
 	}
-	return g, !d.lossy, nil
+	return decoded(&d, g)
 }
 
 // AppendTokenTouch appends t: for each use a field 1, a message of token 1 and time 2.
@@ -248,35 +221,32 @@ func AppendTokenTouch(dst []byte, t *TokenTouch) []byte {
 
 // DecodeTokenTouch reads what AppendTokenTouch writes. The result does not alias b.
 func DecodeTokenTouch(b []byte) (t TokenTouch, known bool, err error) {
-	known, err = byteFields(b, func(number uint64, v []byte) bool {
-		if number != 1 {
-			return false
+	var d decoder
+	for d.next(&b) {
+		if d.expect(1<<3 | wireBytes) {
+			t.Uses = append(t.Uses, d.tokenUse(d.bytes))
 		}
-		var u TokenUse
-		ok := true
-		for len(v) > 0 {
-			tag, n := field(v)
-			if n == 0 {
-				return false
-			}
-			v = v[n:]
-			switch tag {
-			case 1<<3 | wireBytes:
-				var id []byte
-				id, n = span(v)
-				ok = ok && copy(u.Token[:], id) == len(u.Token) && len(id) == len(u.Token)
-			case 2<<3 | wireVarint:
-				u.Used, n = varint(v)
-			default:
-				return false
-			}
-			if n == 0 {
-				return false
-			}
-			v = v[n:]
+	}
+	return decoded(&d, t)
+}
+
+func (d *decoder) tokenUse(b []byte) (u TokenUse) {
+	for d.next(&b) {
+		switch d.tag {
+		case 1<<3 | wireBytes:
+			u.Token = d.token()
+		case 2<<3 | wireVarint:
+			u.Used = d.number
+		default:
+			d.lossy = true
 		}
-		t.Uses = append(t.Uses, u)
-		return ok
-	})
-	return t, known, err
+	}
+	return u
+}
+
+// token returns the current field, which must have the length of a TokenID.
+func (d *decoder) token() (id TokenID) {
+	d.require(len(d.bytes) == len(id))
+	copy(id[:], d.bytes)
+	return id
 }

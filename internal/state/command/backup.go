@@ -10,9 +10,11 @@ func AppendBackupMark(dst []byte, m *BackupMark) []byte { return appendNumber(ds
 // DecodeBackupMark reads what AppendBackupMark writes.
 // known is false if b holds a field or value that this build does not know.
 func DecodeBackupMark(b []byte) (m BackupMark, known bool, err error) {
-	known, err = numbers(b, func(number, v uint64) bool {
-		m.ID = v
-		return number == 1
-	})
-	return m, known, err
+	var d decoder
+	for d.next(&b) {
+		if d.expect(1<<3 | wireVarint) {
+			m.ID = d.number
+		}
+	}
+	return decoded(&d, m)
 }

@@ -2,7 +2,8 @@ package command
 
 import (
 	"context"
-	"encoding/binary"
+
+	"holdfast/internal/lib/codec"
 )
 
 // Caller says where a request came from. It is only for the audit and the history, and never
@@ -32,13 +33,13 @@ func CallerIn(ctx context.Context) *Caller {
 // AppendCaller appends c: each string as its length (uvarint) and its bytes.
 func AppendCaller(dst []byte, c *Caller) []byte {
 	for _, s := range [...]string{c.User, c.Certificate, c.Address, c.Through} {
-		dst = append(binary.AppendUvarint(dst, uint64(len(s))), s...)
+		dst = codec.AppendSpan(dst, s)
 	}
 	return dst
 }
 
-// Caller reads what AppendCaller writes.
-func (r *Reader) Caller() Caller {
+// ReadCaller reads what AppendCaller writes.
+func ReadCaller(r *codec.Reader) Caller {
 	return Caller{User: string(r.Span()), Certificate: string(r.Span()), Address: string(r.Span()), Through: string(r.Span())}
 }
 
@@ -91,10 +92,10 @@ func (r *recentCallers) append(dst []byte, c *Command) []byte {
 }
 
 // read reads what append writes.
-func (r *recentCallers) read(from *Reader) *Caller {
+func (r *recentCallers) read(from *codec.Reader) *Caller {
 	n := from.Byte()
 	if n == 0 {
-		c := from.Caller()
+		c := ReadCaller(from)
 		r.add(&c)
 		return &c
 	}

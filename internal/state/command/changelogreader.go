@@ -1,6 +1,10 @@
 package command
 
-import "holdfast/internal/lib/ident"
+import (
+	"math"
+
+	"holdfast/internal/lib/ident"
+)
 
 // ChangelogReader registers or unregisters a member as a reader of the changelog, which records for each Raft entry
 // what it changed and at whose request. All members write changelog records while there is a reader.
@@ -32,26 +36,26 @@ func AppendChangelogReader(dst []byte, r *ChangelogReader) []byte {
 // DecodeChangelogReader reads what AppendChangelogReader writes. Chain aliases b.
 // known is false if b holds a field or value that this build does not know.
 func DecodeChangelogReader(b []byte) (r ChangelogReader, known bool, err error) {
-	known, err = fields(b, func(number, v uint64) bool {
-		switch number {
-		case 1:
-			r.Member = ident.MemberID(v)
-		case 2:
-			r.Purpose = ChangelogPurpose(v)
-			return v <= 0xff
-		case 3:
-			r.Unregister = v != 0
-		case 4:
-			r.Lines = v
+	var d decoder
+	for d.next(&b) {
+		switch d.tag {
+		case 1<<3 | wireVarint:
+			r.Member = ident.MemberID(d.number)
+		case 2<<3 | wireVarint:
+			r.Purpose = ChangelogPurpose(d.number)
+			d.require(d.number <= math.MaxUint8)
+		case 3<<3 | wireVarint:
+			r.Unregister = d.number != 0
+		case 4<<3 | wireVarint:
+			r.Lines = d.number
+		case 5<<3 | wireBytes:
+			r.Chain = d.bytes
+			d.require(len(r.Chain) <= MaxChainBytes)
 		default:
-			return false
+			d.lossy = true
 		}
-		return true
-	}, func(number uint64, v []byte) bool {
-		r.Chain = v
-		return number == 5 && len(v) <= MaxChainBytes
-	})
-	return r, known, err
+	}
+	return decoded(&d, r)
 }
 
 // MaxChainBytes is the maximum length of Chain.

@@ -40,54 +40,36 @@ const (
 	lastKind = KindSourceMetadata
 )
 
+var kindNames = [...]string{
+	KindPut:             "put",
+	KindDelete:          "delete",
+	KindTxn:             "txn",
+	KindCompact:         "compact",
+	KindLeaseGrant:      "lease grant",
+	KindLeaseRevoke:     "lease revoke",
+	KindLeaseRenew:      "lease renew",
+	KindLeaseExpire:     "lease expire",
+	KindAuth:            "auth",
+	KindAuthenticate:    "authenticate",
+	KindTokenTouch:      "token touch",
+	KindMemberPublish:   "member publish",
+	KindMemberUpdate:    "member update",
+	KindAlarm:           "alarm",
+	KindVersionRaise:    "version raise",
+	KindMemberChange:    "member change",
+	KindBackupMark:      "backup mark",
+	KindChangelogReader: "note reader",
+	KindNotices:         "notices",
+	KindReplay:          "replay",
+	KindFollow:          "follow",
+	KindSourceMetadata:  "beside",
+}
+
 func (k Kind) String() string {
-	switch k {
-	case KindPut:
-		return "put"
-	case KindDelete:
-		return "delete"
-	case KindTxn:
-		return "txn"
-	case KindCompact:
-		return "compact"
-	case KindLeaseGrant:
-		return "lease grant"
-	case KindLeaseRevoke:
-		return "lease revoke"
-	case KindLeaseRenew:
-		return "lease renew"
-	case KindLeaseExpire:
-		return "lease expire"
-	case KindAuth:
-		return "auth"
-	case KindAuthenticate:
-		return "authenticate"
-	case KindTokenTouch:
-		return "token touch"
-	case KindMemberPublish:
-		return "member publish"
-	case KindMemberUpdate:
-		return "member update"
-	case KindAlarm:
-		return "alarm"
-	case KindVersionRaise:
-		return "version raise"
-	case KindMemberChange:
-		return "member change"
-	case KindBackupMark:
-		return "backup mark"
-	case KindChangelogReader:
-		return "note reader"
-	case KindNotices:
-		return "notices"
-	case KindReplay:
-		return "replay"
-	case KindFollow:
-		return "follow"
-	case KindSourceMetadata:
-		return "beside"
+	if k < KindPut || k > lastKind {
+		return "unknown"
 	}
-	return "unknown"
+	return kindNames[k]
 }
 
 // Origin identifies the proposer of a command, which gets the reply: the member, the process of

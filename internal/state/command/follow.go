@@ -1,6 +1,10 @@
 package command
 
-import "holdfast/internal/lib/ident"
+import (
+	"math"
+
+	"holdfast/internal/lib/ident"
+)
 
 // In a migration a cluster follows (copies) another store, its source, and then takes over the writes in a cut-over. A
 // fence makes a store refuse writes, so that both never accept them. To fail back is to follow the former source again.
@@ -122,35 +126,35 @@ func AppendFollow(dst []byte, f *Follow) []byte {
 // DecodeFollow reads what AppendFollow writes. Reason aliases b.
 // known is false if b holds a field or value that this build does not know.
 func DecodeFollow(b []byte) (f Follow, known bool, err error) {
-	known, err = fields(b, func(number, v uint64) bool {
-		switch number {
-		case 1:
-			f.Op = FollowOp(v)
-			return v >= uint64(FollowBegin) && v <= uint64(LowerFence)
-		case 2:
-			f.Epoch = v
-		case 3:
-			f.Source = ident.ClusterID(v)
-		case 4:
-			f.Revision = ident.Revision(v)
-		case 5:
-			f.Attempt = v
-		case 6:
-			f.Raise = ident.Revision(v)
-		case 7:
-			f.Fence = v
-		case 9:
-			f.Hash = uint32(v)
-			return v <= 1<<32-1
-		case 10:
-			f.Time = int64(v)
+	var d decoder
+	for d.next(&b) {
+		switch d.tag {
+		case 1<<3 | wireVarint:
+			f.Op = FollowOp(d.number)
+			d.require(d.number >= uint64(FollowBegin) && d.number <= uint64(LowerFence))
+		case 2<<3 | wireVarint:
+			f.Epoch = d.number
+		case 3<<3 | wireVarint:
+			f.Source = ident.ClusterID(d.number)
+		case 4<<3 | wireVarint:
+			f.Revision = ident.Revision(d.number)
+		case 5<<3 | wireVarint:
+			f.Attempt = d.number
+		case 6<<3 | wireVarint:
+			f.Raise = ident.Revision(d.number)
+		case 7<<3 | wireVarint:
+			f.Fence = d.number
+		case 8<<3 | wireBytes:
+			f.Reason = d.bytes
+		case 9<<3 | wireVarint:
+			f.Hash = uint32(d.number)
+			d.require(d.number <= math.MaxUint32)
+		case 10<<3 | wireVarint:
+			f.Time = int64(d.number)
 		default:
-			return false
+			d.lossy = true
 		}
-		return true
-	}, func(number uint64, v []byte) bool {
-		f.Reason = v
-		return number == 8
-	})
-	return f, known && f.Op != 0, err
+	}
+	d.require(f.Op != 0)
+	return decoded(&d, f)
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -49,12 +50,10 @@ func (e *Encoder) AppendCommand(dst []byte, c *Command) []byte {
 	if e.Callers {
 		dst = e.recent.append(dst, c)
 	} else {
-		dst = binary.AppendUvarint(dst, uint64(len(c.User)))
-		dst = append(dst, c.User...)
+		dst = codec.AppendSpan(dst, c.User)
 	}
 	dst = binary.AppendUvarint(dst, c.AuthRevision)
-	dst = binary.AppendUvarint(dst, uint64(len(c.Payload)))
-	return append(dst, c.Payload...)
+	return codec.AppendSpan(dst, c.Payload)
 }
 
 // CommandBytes returns an upper bound for the bytes that AppendCommand adds for c. The proposer
@@ -92,7 +91,7 @@ func DecodeEntry(b []byte) (Entry, error) {
 // bytes. The error wraps ErrEntry and says what was found where. Decode does not look into payloads.
 func (e *Entry) Decode(b []byte) error {
 	e.Elapsed, e.Wall, e.Callers, e.Commands = 0, 0, false, e.Commands[:0]
-	r := NewReader(b)
+	r := codec.NewReader(b)
 	switch version := r.Byte(); {
 	case version == EntryCallerVersion:
 		e.Callers = true
@@ -102,7 +101,7 @@ func (e *Entry) Decode(b []byte) error {
 	e.Elapsed = r.Uvarint()
 	e.Wall = r.Varint()
 	n := r.Uvarint()
-	if r.Failed || n > uint64(len(b)-r.at)/minCommandBytes {
+	if r.Failed || n > uint64(r.Left())/minCommandBytes {
 		return fmt.Errorf("%w: broken header", ErrEntry)
 	}
 	if uint64(cap(e.Commands)) < n {
@@ -111,7 +110,7 @@ func (e *Entry) Decode(b []byte) error {
 	var user string
 	var recent recentCallers
 	for i := range n {
-		start := r.at
+		start := len(b) - r.Left()
 		e.Commands = append(e.Commands, Command{})
 		c := &e.Commands[i]
 		c.Kind = Kind(r.Byte())
@@ -139,8 +138,8 @@ func (e *Entry) Decode(b []byte) error {
 			return fmt.Errorf("%w: command %d at byte %d has a payload of encoding %d", ErrEntry, i, start, encoding)
 		}
 	}
-	if r.at != len(b) {
-		return fmt.Errorf("%w: %d bytes after the last command", ErrEntry, len(b)-r.at)
+	if r.Left() != 0 {
+		return fmt.Errorf("%w: %d bytes after the last command", ErrEntry, r.Left())
 	}
 	return nil
 }

@@ -62,28 +62,28 @@ func appendLeases(dst []byte, ids []ident.LeaseID) []byte {
 
 // DecodeLeaseGrant reads an etcdserverpb.LeaseGrantRequest.
 func DecodeLeaseGrant(b []byte) (g LeaseGrant, known bool, err error) {
-	known, err = numbers(b, func(number, v uint64) bool {
-		switch number {
-		case 1:
-			g.TTL = int64(v)
-		case 2:
-			g.ID = ident.LeaseID(v)
+	var d decoder
+	g = d.leaseGrant(b)
+	return decoded(&d, g)
+}
+
+func (d *decoder) leaseGrant(b []byte) (g LeaseGrant) {
+	for d.next(&b) {
+		switch d.tag {
+		case 1<<3 | wireVarint:
+			g.TTL = int64(d.number)
+		case 2<<3 | wireVarint:
+			g.ID = ident.LeaseID(d.number)
 		default:
-			return false
+			d.lossy = true
 		}
-		return true
-	})
-	return g, known, err
+	}
+	return g
 }
 
 // DecodeLeaseRevoke reads an etcdserverpb.LeaseRevokeRequest.
 func DecodeLeaseRevoke(b []byte) (r LeaseRevoke, known bool, err error) {
-	known, err = numbers(b, func(number, v uint64) bool {
-		if number == 1 {
-			r.ID = ident.LeaseID(v)
-		}
-		return number == 1
-	})
+	r.ID, known, err = DecodeLeaseKeepAlive(b) // the same fields
 	return r, known, err
 }
 
@@ -101,43 +101,46 @@ func DecodeLeaseExpire(b []byte) (e LeaseExpire, known bool, err error) {
 
 // DecodeLeaseKeepAlive reads an etcdserverpb.LeaseKeepAliveRequest. The id is 0 if the field is missing.
 func DecodeLeaseKeepAlive(b []byte) (id ident.LeaseID, known bool, err error) {
-	known, err = numbers(b, func(number, v uint64) bool {
-		if number == 1 {
-			id = ident.LeaseID(v)
+	var d decoder
+	for d.next(&b) {
+		if d.expect(1<<3 | wireVarint) {
+			id = ident.LeaseID(d.number)
 		}
-		return number == 1
-	})
-	return id, known, err
+	}
+	return decoded(&d, id)
 }
 
 // DecodeLeaseTimeToLive reads an etcdserverpb.LeaseTimeToLiveRequest.
 func DecodeLeaseTimeToLive(b []byte) (r LeaseTimeToLive, known bool, err error) {
-	known, err = numbers(b, func(number, v uint64) bool {
-		switch number {
-		case 1:
-			r.ID = ident.LeaseID(v)
-		case 2:
-			r.Keys = v != 0
+	var d decoder
+	for d.next(&b) {
+		switch d.tag {
+		case 1<<3 | wireVarint:
+			r.ID = ident.LeaseID(d.number)
+		case 2<<3 | wireVarint:
+			r.Keys = d.number != 0
 		default:
-			return false
+			d.lossy = true
 		}
-		return true
-	})
-	return r, known, err
+	}
+	return decoded(&d, r)
 }
 
 // DecodeLeaseLeases reads an etcdserverpb.LeaseLeasesRequest, which has no field.
 func DecodeLeaseLeases(b []byte) (r LeaseLeases, known bool, err error) {
-	known, err = numbers(b, func(uint64, uint64) bool { return false })
-	return r, known, err
+	var d decoder
+	for d.next(&b) {
+		d.lossy = true
+	}
+	return decoded(&d, r)
 }
 
 func decodeLeases(b []byte) (ids []ident.LeaseID, known bool, err error) {
-	known, err = numbers(b, func(number, v uint64) bool {
-		if number == 1 {
-			ids = append(ids, ident.LeaseID(v))
+	var d decoder
+	for d.next(&b) {
+		if d.expect(1<<3 | wireVarint) {
+			ids = append(ids, ident.LeaseID(d.number))
 		}
-		return number == 1
-	})
-	return ids, known, err
+	}
+	return decoded(&d, ids)
 }

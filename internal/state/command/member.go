@@ -2,6 +2,7 @@ package command
 
 import (
 	"errors"
+	"math"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -139,94 +140,94 @@ func AppendMemberChange(dst []byte, c *MemberChange) []byte {
 
 // DecodeMemberPublish reads what AppendMemberPublish writes. The strings are copies.
 func DecodeMemberPublish(b []byte) (p MemberPublish, known bool, err error) {
-	known, err = fields(b, func(number, v uint64) bool {
-		p.ID = ident.MemberID(v)
-		return number == 1
-	}, func(number uint64, v []byte) bool {
-		switch number {
-		case 2:
-			p.Name = string(v)
-		case 3:
-			p.ClientURLs = append(p.ClientURLs, string(v))
+	var d decoder
+	for d.next(&b) {
+		switch d.tag {
+		case 1<<3 | wireVarint:
+			p.ID = ident.MemberID(d.number)
+		case 2<<3 | wireBytes:
+			p.Name = string(d.bytes)
+		case 3<<3 | wireBytes:
+			p.ClientURLs = append(p.ClientURLs, string(d.bytes))
 		default:
-			return false
+			d.lossy = true
 		}
-		return true
-	})
-	return p, known, err
+	}
+	return decoded(&d, p)
 }
 
 // DecodeMemberUpdate reads what AppendMemberUpdate writes. The strings are copies.
 func DecodeMemberUpdate(b []byte) (u MemberUpdate, known bool, err error) {
-	known, err = fields(b, func(number, v uint64) bool {
-		u.ID = ident.MemberID(v)
-		return number == 1
-	}, func(number uint64, v []byte) bool {
-		u.PeerURLs = append(u.PeerURLs, string(v))
-		return number == 2
-	})
-	return u, known, err
+	var d decoder
+	for d.next(&b) {
+		switch d.tag {
+		case 1<<3 | wireVarint:
+			u.ID = ident.MemberID(d.number)
+		case 2<<3 | wireBytes:
+			u.PeerURLs = append(u.PeerURLs, string(d.bytes))
+		default:
+			d.lossy = true
+		}
+	}
+	return decoded(&d, u)
 }
 
 // DecodeAlarm reads an etcdserverpb.AlarmRequest.
 func DecodeAlarm(b []byte) (a Alarm, known bool, err error) {
-	known, err = numbers(b, func(number, v uint64) bool {
-		switch number {
-		case 1:
-			a.Action = AlarmAction(v)
-		case 2:
-			a.Member = ident.MemberID(v)
-		case 3:
-			a.Type = AlarmType(v)
+	var d decoder
+	for d.next(&b) {
+		switch d.tag {
+		case 1<<3 | wireVarint:
+			a.Action = AlarmAction(d.number)
+		case 2<<3 | wireVarint:
+			a.Member = ident.MemberID(d.number)
+		case 3<<3 | wireVarint:
+			a.Type = AlarmType(d.number)
 		default:
-			return false
+			d.lossy = true
 		}
-		return true
-	})
-	return a, known, err
+	}
+	return decoded(&d, a)
 }
 
 // DecodeVersionRaise reads what AppendVersionRaise writes.
 func DecodeVersionRaise(b []byte) (r VersionRaise, known bool, err error) {
-	known, err = numbers(b, func(number, v uint64) bool {
-		r.Version = uint32(v)
-		return number == 1 && v == uint64(r.Version)
-	})
-	return r, known, err
+	var d decoder
+	for d.next(&b) {
+		if d.expect(1<<3 | wireVarint) {
+			r.Version = uint32(d.number)
+			d.require(d.number <= math.MaxUint32)
+		}
+	}
+	return decoded(&d, r)
 }
 
 // DecodeMemberChange reads what AppendMemberChange writes. The strings are copies.
 func DecodeMemberChange(b []byte) (c MemberChange, known bool, err error) {
-	var broken error
-	known, err = byteFields(b, func(number uint64, v []byte) bool {
-		if number != 1 {
-			return false
+	var d decoder
+	for d.next(&b) {
+		if d.expect(1<<3 | wireBytes) {
+			c.Steps = append(c.Steps, d.memberStep(d.bytes))
 		}
-		var s MemberStep
-		known, err := fields(v, func(number, v uint64) bool {
-			switch number {
-			case 1:
-				s.Op = MemberOp(v)
-				return v == uint64(s.Op)
-			case 2:
-				s.ID = ident.MemberID(v)
-				return true
-			}
-			return false
-		}, func(number uint64, v []byte) bool {
-			s.PeerURLs = append(s.PeerURLs, string(v))
-			return number == 3
-		})
-		c.Steps = append(c.Steps, s)
-		if err != nil {
-			broken = err
-		}
-		return known
-	})
-	if err == nil {
-		err = broken
 	}
-	return c, known, err
+	return decoded(&d, c)
+}
+
+func (d *decoder) memberStep(b []byte) (s MemberStep) {
+	for d.next(&b) {
+		switch d.tag {
+		case 1<<3 | wireVarint:
+			s.Op = MemberOp(d.number)
+			d.require(d.number <= math.MaxUint8)
+		case 2<<3 | wireVarint:
+			s.ID = ident.MemberID(d.number)
+		case 3<<3 | wireBytes:
+			s.PeerURLs = append(s.PeerURLs, string(d.bytes))
+		default:
+			d.lossy = true
+		}
+	}
+	return s
 }
 
 // appendStrings appends a field for each string. It includes empty strings, to keep the positions of the others.

@@ -165,67 +165,46 @@ func appendChange(dst []byte, c *Change) []byte {
 
 // DecodeReplay reads what AppendReplay writes. The result aliases b.
 func DecodeReplay(b []byte) (r Replay, known bool, err error) {
-	var broken error
-	whole := true
-	known, err = fields(b, func(number, v uint64) bool {
-		switch number {
-		case 1:
-			r.Epoch = v
-		case 2:
-			r.Revision = ident.Revision(v)
+	var d decoder
+	for d.next(&b) {
+		switch d.tag {
+		case 1<<3 | wireVarint:
+			r.Epoch = d.number
+		case 2<<3 | wireVarint:
+			r.Revision = ident.Revision(d.number)
+		case 3<<3 | wireBytes:
+			r.Changes = append(r.Changes, d.change(d.bytes))
 		default:
-			return false
+			d.lossy = true
 		}
-		return true
-	}, func(number uint64, v []byte) bool {
-		if number != 3 {
-			return false
-		}
-		c, known, err := decodeChange(v)
-		whole = whole && known
-		if err != nil {
-			broken = err
-		}
-		r.Changes = append(r.Changes, c)
-		return true
-	})
-	if err == nil {
-		err = broken
 	}
-	return r, known && whole && err == nil, err
+	return decoded(&d, r)
 }
 
-func decodeChange(b []byte) (c Change, known bool, err error) {
-	known, err = fields(b, func(number, v uint64) bool {
-		switch number {
-		case 3:
-			c.Lease = ident.LeaseID(v)
-		case 4:
-			c.Create = ident.Revision(v)
-		case 5:
-			c.Version = int64(v)
-		case 6:
-			c.Kept = v != 0
-		case 8:
-			c.Count = int64(v)
-		case 9:
-			c.Sum = v
+func (d *decoder) change(b []byte) (c Change) {
+	for d.next(&b) {
+		switch d.tag {
+		case 1<<3 | wireBytes:
+			c.Key = d.bytes
+		case 2<<3 | wireBytes:
+			c.Value = d.bytes
+		case 3<<3 | wireVarint:
+			c.Lease = ident.LeaseID(d.number)
+		case 4<<3 | wireVarint:
+			c.Create = ident.Revision(d.number)
+		case 5<<3 | wireVarint:
+			c.Version = int64(d.number)
+		case 6<<3 | wireVarint:
+			c.Kept = d.number != 0
+		case 7<<3 | wireBytes:
+			c.Last = d.bytes
+		case 8<<3 | wireVarint:
+			c.Count = int64(d.number)
+		case 9<<3 | wireVarint:
+			c.Sum = d.number
 		default:
-			return false
+			d.lossy = true
 		}
-		return true
-	}, func(number uint64, v []byte) bool {
-		switch number {
-		case 1:
-			c.Key = v
-		case 2:
-			c.Value = v
-		case 7:
-			c.Last = v
-		default:
-			return false
-		}
-		return true
-	})
-	return c, known, err
+	}
+	return c
 }

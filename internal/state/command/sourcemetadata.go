@@ -44,50 +44,37 @@ func AppendSourceMetadata(dst []byte, b *SourceMetadata) []byte {
 // DecodeSourceMetadata reads what AppendSourceMetadata writes. The records alias b.
 // known is false if b holds a field or value that this build does not know.
 func DecodeSourceMetadata(b []byte) (x SourceMetadata, known bool, err error) {
-	var broken error
-	whole := true
-	known, err = fields(b, func(number, v uint64) bool {
-		switch number {
-		case 1:
-			x.Epoch = v
-		case 3:
-			x.Ended = append(x.Ended, ident.LeaseID(v))
-			return v != 0
-		case 5:
-			x.Compacted = ident.Revision(v)
+	var d decoder
+	for d.next(&b) {
+		switch d.tag {
+		case 1<<3 | wireVarint:
+			x.Epoch = d.number
+		case 2<<3 | wireBytes:
+			x.Leases = append(x.Leases, d.leaseGrant(d.bytes))
+		case 3<<3 | wireVarint:
+			x.Ended = append(x.Ended, ident.LeaseID(d.number))
+			d.require(d.number != 0)
+		case 4<<3 | wireBytes:
+			x.Users = append(x.Users, d.record(d.bytes))
+		case 5<<3 | wireVarint:
+			x.Compacted = ident.Revision(d.number)
 		default:
-			return false
+			d.lossy = true
 		}
-		return true
-	}, func(number uint64, v []byte) bool {
-		var known bool
-		var err error
-		switch number {
-		case 2:
-			var lease LeaseGrant
-			lease, known, err = DecodeLeaseGrant(v)
-			x.Leases = append(x.Leases, lease)
-		case 4:
-			var record Record
-			known, err = byteFields(v, func(number uint64, v []byte) bool {
-				switch number {
-				case 1:
-					record.Key = v
-				case 2:
-					record.Value = v
-				}
-				return number == 1 || number == 2
-			})
-			x.Users = append(x.Users, record)
-		}
-		whole = whole && known
-		if err != nil {
-			broken = err
-		}
-		return number == 2 || number == 4
-	})
-	if err == nil {
-		err = broken
 	}
-	return x, known && whole && err == nil, err
+	return decoded(&d, x)
+}
+
+func (d *decoder) record(b []byte) (r Record) {
+	for d.next(&b) {
+		switch d.tag {
+		case 1<<3 | wireBytes:
+			r.Key = d.bytes
+		case 2<<3 | wireBytes:
+			r.Value = d.bytes
+		default:
+			d.lossy = true
+		}
+	}
+	return r
 }

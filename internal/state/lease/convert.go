@@ -1,8 +1,6 @@
 package lease
 
 import (
-	"errors"
-
 	"github.com/cockroachdb/pebble/v2"
 
 	"holdfast/internal/lib/ident"
@@ -19,28 +17,16 @@ func RecordOptions() *pebble.IterOptions {
 // EachRecord calls visit for each lease in a view of a store, in the order of their ids as unsigned numbers. It ignores
 // the records with which one command has renewed many leases, so a deadline may be too early. Callers that export
 // leases set new deadlines anyway. The errors are ErrRecord, those of visit, and failures of the store.
-func EachRecord(r pebble.Reader, visit func(Lease) error) (err error) {
+func EachRecord(r pebble.Reader, visit func(Lease) error) error {
 	o := RecordOptions()
 	o.UpperBound = []byte{store.FamilyLease, partRenewal, 0}
-	it, err := r.NewIter(o)
-	if err != nil {
-		return store.WrapRead("read the leases", err)
-	}
-	defer func() { err = errors.Join(err, store.WrapRead("read the leases", it.Close())) }()
-	for ok := it.First(); ok; ok = it.Next() {
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return store.WrapRead("read the leases", err)
-		}
-		l, err := decodeLease(it.Key(), value)
+	return store.Walk(r, o, "read the leases", func(key, value []byte) error {
+		l, err := decodeLease(key, value)
 		if err != nil {
 			return err
 		}
-		if err := visit(l); err != nil {
-			return err
-		}
-	}
-	return nil
+		return visit(l)
+	})
 }
 
 // Write sets the record of a lease in a new store.

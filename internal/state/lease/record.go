@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 )
@@ -19,8 +19,6 @@ const (
 	partKey     = 'k'
 	headLen     = 2 + 8 // family, part, and id or number of a renewal
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // ErrRecord means that a stored record of a lease is damaged, or has a version that this program does not know.
 var ErrRecord = errors.New("the record of a lease cannot be read")
@@ -59,24 +57,19 @@ func splitAttachment(k []byte) (id ident.LeaseID, key []byte, ok bool) {
 func Encode(l Lease) []byte { return appendRecord(make([]byte, 0, recordLen), l) }
 
 func appendRecord(dst []byte, l Lease) []byte {
-	start := len(dst)
-	dst = append(dst, recordVersion)
-	dst = binary.BigEndian.AppendUint64(dst, uint64(l.TTL))
-	dst = binary.BigEndian.AppendUint64(dst, l.Deadline)
-	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
+	return codec.SealFrom(codec.AppendUint64s(append(dst, recordVersion), uint64(l.TTL), l.Deadline), len(dst))
 }
 
 // Decode decodes the value of the record of the lease with this id. The error is ErrRecord.
 func Decode(id ident.LeaseID, b []byte) (Lease, error) {
+	r := codec.Open(b, recordVersion)
+	l := Lease{ID: id, TTL: int64(r.Uint64()), Deadline: r.Uint64()}
 	switch {
-	case len(b) > 0 && b[0] > recordVersion:
+	case r.Newer:
 		return Lease{}, fmt.Errorf("%w: lease %v has version %d, this build knows %d", ErrRecord, id, b[0], recordVersion)
-	case len(b) != recordLen || b[0] != recordVersion ||
-		crc32.Checksum(b[:recordLen-4], castagnoli) != binary.BigEndian.Uint32(b[recordLen-4:]):
+	case !r.Done():
 		return Lease{}, fmt.Errorf("%w: the checksum of lease %v does not match", ErrRecord, id)
-	}
-	l := Lease{ID: id, TTL: int64(binary.BigEndian.Uint64(b[1:])), Deadline: binary.BigEndian.Uint64(b[9:])}
-	if l.TTL <= 0 || l.TTL > MaxTTL {
+	case l.TTL <= 0 || l.TTL > MaxTTL:
 		return Lease{}, fmt.Errorf("%w: lease %v has a TTL of %d s", ErrRecord, id, l.TTL)
 	}
 	return l, nil

@@ -3,9 +3,9 @@ package lease
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"strings"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/storage/store"
@@ -49,7 +49,7 @@ func appendRenewal(dst []byte, now uint64, ids []ident.LeaseID) []byte {
 	for _, id := range ids {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(id))
 	}
-	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
+	return codec.SealFrom(dst, start)
 }
 
 // renewal is the value of a valid record of a renewal.
@@ -57,13 +57,12 @@ type renewal []byte
 
 // decodeRenewal checks the key, version, length and checksum of a record. The result aliases b.
 func decodeRenewal(key, b []byte) (renewal, error) {
-	switch {
+	switch r := codec.Open(b, recordVersion); {
 	case len(key) != headLen+1:
 		return nil, fmt.Errorf("%w: the key of a renewal is %q", ErrRecord, key)
-	case len(b) > 0 && b[0] > recordVersion:
+	case r.Newer:
 		return nil, fmt.Errorf("%w: a renewal has version %d, this build knows %d", ErrRecord, b[0], recordVersion)
-	case len(b) < renewalHead+8+renewalTail || (len(b)-renewalHead-renewalTail)%8 != 0 || b[0] != recordVersion ||
-		crc32.Checksum(b[:len(b)-renewalTail], castagnoli) != binary.BigEndian.Uint32(b[len(b)-renewalTail:]):
+	case r.Left() < 8+8 || r.Left()%8 != 0:
 		return nil, fmt.Errorf("%w: the checksum of renewal %d does not match", ErrRecord, binary.BigEndian.Uint64(key[2:]))
 	}
 	return b, nil

@@ -3,7 +3,6 @@ package lease
 import (
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -252,12 +251,6 @@ func (t *Table) Attached(id ident.LeaseID, key []byte) (bool, error) {
 		return false, err
 	}
 	defer t.db.Leave()
-	_, closer, err := t.db.Get(appendAttachment(nil, id, key))
-	if errors.Is(err, pebble.ErrNotFound) {
-		return false, nil
-	}
-	if err != nil {
-		return false, store.WrapRead("read the attachment of a key", err)
-	}
-	return true, closer.Close()
+	_, found, err := store.Get(t.db.DB, appendAttachment(nil, id, key), "read the attachment of a key")
+	return found, err
 }

@@ -5,11 +5,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
@@ -47,7 +47,7 @@ func alarmKey(a Alarm) []byte {
 
 // encodeAlarm returns the value of an alarm's record. The key alone names the alarm.
 func encodeAlarm(key []byte) []byte {
-	sum := crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, []byte{alarmVersion})
+	sum := codec.Checksum(key, []byte{alarmVersion})
 	return binary.BigEndian.AppendUint32([]byte{alarmVersion}, sum)
 }
 
@@ -64,23 +64,12 @@ func decodeAlarm(key, value []byte) (Alarm, error) {
 
 // loadAlarms reads the alarms, ordered by member and type.
 func loadAlarms(r pebble.Reader) (alarms []Alarm, err error) {
-	it, err := r.NewIter(store.FamilyOptions(store.FamilyAlarm))
-	if err != nil {
-		return nil, store.WrapRead("read the alarms", err)
-	}
-	defer func() { err = errors.Join(err, store.WrapRead("read the alarms", it.Close())) }()
-	for valid := it.First(); valid; valid = it.Next() {
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return nil, store.WrapRead("read the alarms", err)
-		}
-		a, err := decodeAlarm(it.Key(), value)
-		if err != nil {
-			return nil, err
-		}
+	err = store.Walk(r, store.FamilyOptions(store.FamilyAlarm), "read the alarms", func(key, value []byte) error {
+		a, err := decodeAlarm(key, value)
 		alarms = append(alarms, a)
-	}
-	return alarms, store.WrapRead("read the alarms", it.Error())
+		return err
+	})
+	return alarms, err
 }
 
 // Alarms returns the raised alarms, ordered by member and type. Any goroutine may call it. The

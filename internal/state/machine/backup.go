@@ -1,13 +1,12 @@
 package machine
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
@@ -39,20 +38,18 @@ var ErrBackups = errors.New("the record of the backups cannot be read")
 func encodeBackups(marks []BackupMark) []byte {
 	b := append(make([]byte, 0, 1+len(marks)*backupLen+4), backupsVersion)
 	for _, m := range marks {
-		b = binary.BigEndian.AppendUint64(b, m.ID)
-		b = binary.BigEndian.AppendUint64(b, uint64(m.Revision))
+		b = codec.AppendUint64s(b, m.ID, uint64(m.Revision))
 	}
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	return codec.Seal(b)
 }
 
-func decodeBackups(b []byte) ([]BackupMark, error) {
-	sum := len(b) - 4
-	if sum < 1 || b[0] != backupsVersion || (sum-1)%backupLen != 0 || crc32.Checksum(b[:sum], castagnoli) != binary.BigEndian.Uint32(b[sum:]) {
-		return nil, fmt.Errorf("%w: it has %d bytes", ErrBackups, len(b))
+func decodeBackups(b []byte) (marks []BackupMark, err error) {
+	r := codec.Open(b, backupsVersion)
+	for r.Left() >= backupLen {
+		marks = append(marks, BackupMark{r.Uint64(), ident.Revision(r.Uint64())})
 	}
-	var marks []BackupMark
-	for at := 1; at < sum; at += backupLen {
-		marks = append(marks, BackupMark{binary.BigEndian.Uint64(b[at:]), ident.Revision(binary.BigEndian.Uint64(b[at+8:]))})
+	if !r.Done() {
+		return nil, fmt.Errorf("%w: it has %d bytes", ErrBackups, len(b))
 	}
 	return marks, nil
 }
@@ -60,14 +57,10 @@ func decodeBackups(b []byte) ([]BackupMark, error) {
 // ReadBackups reads the marks from a view of a store, oldest first. The errors are ErrBackups and
 // failures of the store.
 func ReadBackups(r pebble.Reader) ([]BackupMark, error) {
-	value, closer, err := r.Get(backupsKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil
+	value, found, err := store.Get(r, backupsKey, "read the record of the backups")
+	if !found {
+		return nil, err
 	}
-	if err != nil {
-		return nil, store.WrapRead("read the record of the backups", err)
-	}
-	defer closer.Close()
 	return decodeBackups(value)
 }
 

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 )
@@ -23,13 +23,9 @@ type cursor struct {
 const (
 	cursorVersion          = 1
 	cursorChangelogVersion = 2
-	cursorLen              = 1 + 8 + 8 + 4 + 8 + 4 // without a changelog record
 )
 
-var (
-	cursorKey  = store.AppendKey(nil, store.FamilyMeta, "cursor")
-	castagnoli = crc32.MakeTable(crc32.Castagnoli)
-)
+var cursorKey = store.AppendKey(nil, store.FamilyMeta, "cursor")
 
 // encode returns the stored form: version, index, term, command, digest, changelog record if any, CRC-32C.
 func (c cursor) encode() []byte {
@@ -37,31 +33,21 @@ func (c cursor) encode() []byte {
 	if c.hasChangelog {
 		version = cursorChangelogVersion
 	}
-	b := append(make([]byte, 0, cursorLen+len(c.changelogBody)), version)
-	b = binary.BigEndian.AppendUint64(b, uint64(c.entry.Index))
-	b = binary.BigEndian.AppendUint64(b, uint64(c.entry.Term))
-	b = binary.BigEndian.AppendUint32(b, c.command)
-	b = binary.BigEndian.AppendUint64(b, c.digest)
-	b = append(b, c.changelogBody...)
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	b := codec.AppendUint64s([]byte{version}, uint64(c.entry.Index), uint64(c.entry.Term))
+	b = codec.AppendUint64s(binary.BigEndian.AppendUint32(b, c.command), c.digest)
+	return codec.Seal(append(b, c.changelogBody...))
 }
 
 // decodeCursor reads what encode writes. The error is ErrCursor.
-func decodeCursor(b []byte) (cursor, error) {
-	end := len(b) - 4
-	noted := len(b) > 0 && b[0] == cursorChangelogVersion
-	if len(b) < cursorLen || !noted && (len(b) != cursorLen || b[0] != cursorVersion) ||
-		crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]) {
+func decodeCursor(b []byte) (c cursor, err error) {
+	r := codec.Open(b, cursorVersion)
+	if c.hasChangelog = r.Newer; c.hasChangelog {
+		r = codec.Open(b, cursorChangelogVersion)
+	}
+	c.entry = ident.Position{Index: ident.Index(r.Uint64()), Term: ident.Term(r.Uint64())}
+	c.command, c.digest, c.changelogBody = r.Uint32(), r.Uint64(), bytes.Clone(r.Rest())
+	if r.Failed || !c.hasChangelog && len(c.changelogBody) > 0 {
 		return cursor{}, fmt.Errorf("%w: %x", ErrCursor, b)
 	}
-	return cursor{
-		hasChangelog:  noted,
-		changelogBody: bytes.Clone(b[cursorLen-4 : end]),
-		entry: ident.Position{
-			Index: ident.Index(binary.BigEndian.Uint64(b[1:])),
-			Term:  ident.Term(binary.BigEndian.Uint64(b[9:])),
-		},
-		command: binary.BigEndian.Uint32(b[17:]),
-		digest:  binary.BigEndian.Uint64(b[21:]),
-	}, nil
+	return c, nil
 }

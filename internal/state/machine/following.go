@@ -4,11 +4,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
@@ -144,22 +144,18 @@ func (f *Following) encode() []byte {
 		b = binary.AppendUvarint(b, n)
 	}
 	b = binary.AppendVarint(b, f.Proof.Time)
-	b = append(binary.AppendUvarint(b, uint64(len(f.Reason))), f.Reason...)
-	b = append(binary.AppendUvarint(b, uint64(len(f.Key))), f.Key...)
+	b = codec.AppendSpan(b, f.Reason)
+	b = codec.AppendSpan(b, f.Key)
 	b = binary.AppendUvarint(b, uint64(len(f.Fences)))
 	for _, fence := range f.Fences {
 		b = binary.LittleEndian.AppendUint64(b, fence)
 	}
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	return codec.Seal(b)
 }
 
 func decodeFollowing(b []byte) (*Following, error) {
 	broken := fmt.Errorf("%w: it is %x", ErrFollowingRecord, b)
-	end := len(b) - 4
-	if end < 2 || b[0] != followingVersion || crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]) {
-		return nil, broken
-	}
-	r := command.NewReader(b[1:end])
+	r := codec.Open(b, followingVersion)
 	f := &Following{State: FollowState(r.Byte()), Epoch: r.Uvarint(), Source: ident.ClusterID(r.Fixed64()), Random: r.Fixed64()}
 	f.Open, f.Opened, f.Last = r.Uvarint(), r.Uvarint(), r.Uvarint()
 	f.Final, f.Raised = ident.Revision(r.Uvarint()), ident.Revision(r.Uvarint())
@@ -183,13 +179,9 @@ func decodeFollowing(b []byte) (*Following, error) {
 // ReadFollowing reads the migration state from a view of a store. The errors are ErrFollowingRecord
 // and failures of the store.
 func ReadFollowing(r pebble.Reader) (*Following, error) {
-	value, closer, err := r.Get(followingKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return new(Following), nil
+	value, found, err := store.Get(r, followingKey, "read the record about the store that is followed")
+	if !found {
+		return new(Following), err
 	}
-	if err != nil {
-		return nil, store.WrapRead("read the record about the store that is followed", err)
-	}
-	defer closer.Close()
 	return decodeFollowing(value)
 }

@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -140,15 +139,11 @@ func Open(db *store.DB, kv *mvcc.Store, o Options) (*Machine, error) {
 // openCursor undoes a command that a crash interrupted after a part of its changes was committed. The cursor, if there
 // is one, names that command. Replay continues there, so each command takes effect exactly once (I2).
 func (m *Machine) openCursor(undoing func() error) error {
-	value, closer, err := m.db.Get(cursorKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil
-	}
-	if err != nil {
-		return store.WrapRead("read the cursor", err)
+	value, found, err := store.Get(m.db.DB, cursorKey, "read the cursor")
+	if !found {
+		return err
 	}
 	c, err := decodeCursor(value)
-	closer.Close()
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 )
@@ -82,7 +83,7 @@ func TestBrokenRecords(t *testing.T) {
 		}
 		// Invalid contents with a correct checksum are refused as well.
 		for _, body := range [][]byte{{2, 0}, {1, 0x80}, append(append([]byte(nil), b[:len(b)-4]...), 0), {1, 0, 0xff, 0xff, 0xff, 0xff, 0x0f}} {
-			if err := read(seal(append([]byte(nil), body...))); !errors.Is(err, ErrRecord) {
+			if err := read(codec.Seal(append([]byte(nil), body...))); !errors.Is(err, ErrRecord) {
 				t.Errorf("%s of %x: %v", name, body, err)
 			}
 		}
@@ -172,7 +173,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add(Encode(Member{ID: 7, Name: "n", PeerURLs: []string{"u", "v"}, ClientURLs: []string{""}}))
 	f.Add(EncodeConfState(&raftpb.ConfState{Voters: []uint64{7}, AutoLeave: new(true)}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		for _, b := range [][]byte{b, seal(append([]byte(nil), b...))} {
+		for _, b := range [][]byte{b, codec.Seal(append([]byte(nil), b...))} {
 			if m, err := Decode(7, b); err == nil && string(Encode(m)) != string(b) {
 				t.Errorf("%x is written anew as %x", b, Encode(m))
 			}

@@ -4,12 +4,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
 )
 
@@ -20,8 +19,6 @@ const (
 	flagRemoved   = 2
 	flagAutoLeave = 1
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var confStateKey = store.AppendKey(nil, store.FamilyMember, "c")
 
@@ -42,10 +39,10 @@ func Encode(m Member) []byte {
 		flags |= flagRemoved
 	}
 	b := []byte{recordVersion, flags}
-	b = appendString(b, m.Name)
+	b = codec.AppendSpan(b, m.Name)
 	b = appendStrings(b, m.PeerURLs)
 	b = appendStrings(b, m.ClientURLs)
-	return seal(b)
+	return codec.Seal(b)
 }
 
 // Decode decodes the value of the record of the member with this id. The error is ErrRecord.
@@ -72,12 +69,9 @@ func EncodeConfState(cs *raftpb.ConfState) []byte {
 	}
 	b := []byte{recordVersion, flags}
 	for _, ids := range [][]uint64{cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing(), cs.GetLearnersNext()} {
-		b = binary.AppendUvarint(b, uint64(len(ids)))
-		for _, id := range ids {
-			b = binary.BigEndian.AppendUint64(b, id)
-		}
+		b = codec.AppendUint64s(binary.AppendUvarint(b, uint64(len(ids))), ids...)
 	}
-	return seal(b)
+	return codec.Seal(b)
 }
 
 // DecodeConfState decodes the value of the record of Raft's configuration. The error is ErrRecord.
@@ -96,43 +90,36 @@ func DecodeConfState(b []byte) (*raftpb.ConfState, error) {
 	return cs, nil
 }
 
-func appendString(b []byte, s string) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
-}
-
 func appendStrings(b []byte, list []string) []byte {
 	b = binary.AppendUvarint(b, uint64(len(list)))
 	for _, s := range list {
-		b = appendString(b, s)
+		b = codec.AppendSpan(b, s)
 	}
 	return b
 }
 
-// seal appends the CRC-32C of a record.
-func seal(b []byte) []byte { return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)) }
-
 // unseal checks the checksum and version of a record, and returns its flags and a reader for the rest.
-func unseal(b []byte) (r *command.Reader, flags byte, err error) {
-	end := len(b) - 4
-	if end < 2 || crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]) {
+func unseal(b []byte) (r *codec.Reader, flags byte, err error) {
+	body, _ := codec.Unseal(b)
+	if len(body) < 2 {
 		return nil, 0, fmt.Errorf("%w: its checksum does not match", ErrRecord)
 	}
 	if b[0] != recordVersion {
 		return nil, 0, fmt.Errorf("%w: it has version %d, this build knows %d", ErrRecord, b[0], recordVersion)
 	}
-	return new(command.NewReader(b[2:end])), b[1], nil
+	return new(codec.NewReader(body[2:])), b[1], nil
 }
 
-func readStrings(r *command.Reader) (list []string) {
+func readStrings(r *codec.Reader) (list []string) {
 	for range r.Count(1) {
 		list = append(list, string(r.Span()))
 	}
 	return list
 }
 
-func readIDs(r *command.Reader) (list []uint64) {
+func readIDs(r *codec.Reader) (list []uint64) {
 	for range r.Count(8) {
-		list = append(list, binary.BigEndian.Uint64(r.Fixed(8)))
+		list = append(list, r.Uint64())
 	}
 	return list
 }

@@ -3,7 +3,6 @@ package member
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -24,34 +23,21 @@ func WriteConfState(set func(key, value []byte), cs *raftpb.ConfState) {
 // Load reads Raft's configuration and the members, ordered by id and with the removed ones. If
 // there is no configuration, or an unknown record in the family, the error is ErrRecord.
 func Load(r pebble.Reader) (members []Member, cs *raftpb.ConfState, err error) {
-	it, err := r.NewIter(store.FamilyOptions(store.FamilyMember))
-	if err != nil {
-		return nil, nil, store.WrapRead("read the members", err)
-	}
-	defer func() { err = errors.Join(err, store.WrapRead("read the members", it.Close())) }()
-	for valid := it.First(); valid; valid = it.Next() {
-		key := it.Key()
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return nil, nil, store.WrapRead("read the members", err)
-		}
+	err = store.Walk(r, store.FamilyOptions(store.FamilyMember), "read the members", func(key, value []byte) (err error) {
 		switch {
 		case len(key) == 11 && key[1] == 'm':
-			m, err := Decode(ident.MemberID(binary.BigEndian.Uint64(key[2:])), value)
-			if err != nil {
-				return nil, nil, err
-			}
+			var m Member
+			m, err = Decode(ident.MemberID(binary.BigEndian.Uint64(key[2:])), value)
 			members = append(members, m)
 		case bytes.Equal(key, confStateKey):
-			if cs, err = DecodeConfState(value); err != nil {
-				return nil, nil, err
-			}
+			cs, err = DecodeConfState(value)
 		default:
-			return nil, nil, fmt.Errorf("%w: its key is %x", ErrRecord, key)
+			err = fmt.Errorf("%w: its key is %x", ErrRecord, key)
 		}
+		return err
+	})
+	if err == nil && cs == nil {
+		err = fmt.Errorf("%w: the store holds no configuration", ErrRecord)
 	}
-	if cs == nil {
-		return nil, nil, fmt.Errorf("%w: the store holds no configuration", ErrRecord)
-	}
-	return members, cs, nil
+	return members, cs, err
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
@@ -67,8 +68,7 @@ const tailLen = 2 + 1 + binary.MaxVarintLen64
 // appendKv appends one row, or the front of one, as a kvs field.
 func appendKv(dst, row []byte) []byte {
 	dst = append(dst, tagKvs)
-	dst = binary.AppendUvarint(dst, uint64(len(row)))
-	return append(dst, row...)
+	return codec.AppendSpan(dst, row)
 }
 
 // appendTail appends the fields that follow the rows.

@@ -53,11 +53,6 @@ func ChangedSince(ctx context.Context, r pebble.Reader, since, to ident.Revision
 	if err != nil {
 		return err
 	}
-	changes, err := r.NewIter(&pebble.IterOptions{LowerBound: historyPos{revision: since + 1}.key(), UpperBound: historyPos{revision: to + 1}.key()})
-	if err != nil {
-		return store.WrapRead("open an iterator over the history", err)
-	}
-	defer changes.Close()
 	versions, err := newVersionIter(r)
 	if err != nil {
 		return err
@@ -80,17 +75,13 @@ func ChangedSince(ctx context.Context, r pebble.Reader, since, to ident.Revision
 		keys, size = keys[:0], 0
 		return errors.Join(err, ctx.Err())
 	}
-	for ok := changes.First(); ok; ok = changes.Next() {
-		rev, sub, sound := splitHistoryKey(changes.Key())
-		record, err := changes.ValueAndErr()
-		if err != nil {
-			return store.WrapRead("read the history", err)
-		}
+	err = store.Walk(r, historyBetween(since+1, to), "read the history", func(key, record []byte) error {
+		rev, sub, sound := splitHistoryKey(key)
 		c, known := decodeChange(record)
 		if !sound || !known {
-			return corrupt("a record of the history at %x is damaged", changes.Key())
+			return corrupt("a record of the history at %x is damaged", key)
 		}
-		if err := visit(changes.Key(), record); err != nil {
+		if err := visit(key, record); err != nil {
 			return err
 		}
 		if !c.superseded {
@@ -102,13 +93,12 @@ func ChangedSince(ctx context.Context, r pebble.Reader, since, to ident.Revision
 			size += len(c.key)
 		}
 		if len(keys) >= changedSinceBatch || size >= changedSinceBatchBytes {
-			if err := look(); err != nil {
-				return err
-			}
+			return look()
 		}
-	}
-	if err := changes.Error(); err != nil {
-		return store.WrapRead("read the history", err)
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	return look()
 }

@@ -2,12 +2,11 @@ package mvcc
 
 import (
 	"encoding/binary"
-	"errors"
-	"hash/crc32"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 )
@@ -47,10 +46,7 @@ const (
 	progressLen     = 1 + 2*(8+4) + 8 + 8 + 4
 )
 
-var (
-	progressKey = store.AppendKey(nil, store.FamilyMeta, "mvcc/deleting")
-	castagnoli  = crc32.MakeTable(crc32.Castagnoli)
-)
+var progressKey = store.AppendKey(nil, store.FamilyMeta, "mvcc/deleting")
 
 func appendProgress(dst []byte, p compactProgress) []byte {
 	start := len(dst)
@@ -59,35 +55,23 @@ func appendProgress(dst []byte, p compactProgress) []byte {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(at.revision))
 		dst = binary.BigEndian.AppendUint32(dst, at.sub)
 	}
-	dst = binary.BigEndian.AppendUint64(dst, uint64(p.done))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(p.removed))
-	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
+	dst = codec.AppendUint64s(dst, uint64(p.done), uint64(p.removed))
+	return codec.SealFrom(dst, start)
 }
 
 func decodeProgress(b []byte) (compactProgress, error) {
-	if len(b) > 0 && b[0] > progressVersion {
-		return compactProgress{}, store.ErrNewer
-	}
-	if len(b) != progressLen || b[0] != progressVersion ||
-		crc32.Checksum(b[:progressLen-4], castagnoli) != binary.BigEndian.Uint32(b[progressLen-4:]) {
-		return compactProgress{}, corrupt("the cursor of the compaction is damaged")
-	}
-	at := func(i int) historyPos {
-		return historyPos{ident.Revision(binary.BigEndian.Uint64(b[i:])), binary.BigEndian.Uint32(b[i+8:])}
-	}
-	return compactProgress{at(1), at(13), ident.Revision(binary.BigEndian.Uint64(b[25:])), int64(binary.BigEndian.Uint64(b[33:]))}, nil
+	r := codec.Open(b, progressVersion)
+	at := func() historyPos { return historyPos{ident.Revision(r.Uint64()), r.Uint32()} }
+	p := compactProgress{at(), at(), ident.Revision(r.Uint64()), int64(r.Uint64())}
+	return p, store.CheckRecord(&r, "the cursor of the compaction is damaged")
 }
 
 // readProgress reads the cursor. A store in which nothing was ever deleted has none.
 func readProgress(r pebble.Reader) (compactProgress, error) {
-	value, closer, err := r.Get(progressKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return compactProgress{done: NeverCompacted}, nil
+	value, found, err := store.Get(r, progressKey, "read the cursor of the compaction")
+	if !found {
+		return compactProgress{done: NeverCompacted}, err
 	}
-	if err != nil {
-		return compactProgress{}, store.WrapRead("read the cursor of the compaction", err)
-	}
-	defer closer.Close()
 	return decodeProgress(value)
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"sync"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
@@ -37,8 +38,7 @@ func (m *countCache) key(iv command.Interval, rev ident.Revision) string {
 	b := make([]byte, 0, 64+len(iv.Start)+len(iv.End))
 	b = append(b, byte(iv.Shape))
 	b = binary.BigEndian.AppendUint64(b, uint64(rev))
-	b = binary.AppendUvarint(b, uint64(len(iv.Start)))
-	b = append(b, iv.Start...)
+	b = codec.AppendSpan(b, iv.Start)
 	return string(append(b, iv.End...))
 }
 

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -119,7 +120,7 @@ type hashedRecord struct {
 
 // run returns the hash. It collects, sorts and adds one part of the revisions after another, to bound memory.
 func (h *etcdHash) run() (uint32, error) {
-	hash := crc32.Checksum([]byte("key"), castagnoli)
+	hash := codec.Checksum([]byte("key"))
 	for h.to = 0; h.to <= h.rev; {
 		h.from, h.to, h.records = h.to, h.rev+1, h.records[:0]
 		if err := h.collect(); err != nil {
@@ -258,7 +259,7 @@ func (h *etcdHash) add(hash uint32) uint32 {
 		if r.deleted {
 			length++
 		}
-		hash = crc32.Update(hash, castagnoli, key[:length])
+		hash = crc32.Update(hash, codec.Castagnoli, key[:length])
 		hash = combine.append(hash, r.sum, r.length)
 	}
 	return hash
@@ -267,7 +268,7 @@ func (h *etcdHash) add(hash uint32) uint32 {
 // hashValue records the length and checksum of a value that is given in parts.
 func (r *hashedRecord) hashValue(parts [3][]byte) {
 	for _, part := range parts {
-		r.sum = crc32.Update(r.sum, castagnoli, part)
+		r.sum = crc32.Update(r.sum, codec.Castagnoli, part)
 		r.length += uint32(len(part))
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
@@ -59,7 +60,7 @@ func (e etcdRecords) hash(rev, compacted ident.Revision) uint32 {
 			live[r.name] = i
 		}
 	}
-	hash := crc32.New(castagnoli)
+	hash := crc32.New(codec.Castagnoli)
 	hash.Write([]byte("key"))
 	for i, r := range e {
 		if r.rev <= rev && (r.rev > compacted || live[r.name] == i && !r.gone) {
@@ -227,9 +228,9 @@ func TestCombiner(t *testing.T) {
 	sum := uint32(0)
 	for i, to := range cuts[1:] {
 		piece := data[cuts[i]:to]
-		sum = c.append(sum, crc32.Checksum(piece, castagnoli), uint32(len(piece)))
+		sum = c.append(sum, codec.Checksum(piece), uint32(len(piece)))
 	}
-	if want := crc32.Checksum(data, castagnoli); sum != want {
+	if want := codec.Checksum(data); sum != want {
 		t.Errorf("%08x, want %08x", sum, want)
 	}
 }

@@ -5,8 +5,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 
-	"github.com/cockroachdb/pebble/v2"
-
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 )
@@ -60,12 +59,12 @@ func hashRecord(hash uint32, what byte, rev ident.Revision, record []byte) uint3
 	head[0] = what
 	binary.BigEndian.PutUint64(head[1:], uint64(rev))
 	binary.BigEndian.PutUint32(head[9:], uint32(len(record)))
-	return crc32.Update(crc32.Update(hash, castagnoli, head[:]), castagnoli, record)
+	return crc32.Update(crc32.Update(hash, codec.Castagnoli, head[:]), codec.Castagnoli, record)
 }
 
 // emptyHash is the hash of a store without versions. It is not 0, because JSON omits a field that
 // is 0, and scripts would miss it.
-var emptyHash = crc32.Checksum([]byte("versions"), castagnoli)
+var emptyHash = codec.Checksum([]byte("versions"))
 
 // hashVersions hashes the content of the view up to rev: the row of each put, and the key of each delete.
 func (v *View) hashVersions(ctx context.Context, rev ident.Revision) (hash uint32, err error) {
@@ -123,30 +122,15 @@ func (v *View) versions(ctx context.Context, visit func(key []byte, mod ident.Re
 
 // history calls visit for the changes of the view in order, beginning at revision from.
 func (v *View) history(ctx context.Context, from ident.Revision, visit func(rev ident.Revision, sub uint32, record []byte) error) error {
-	it, err := v.snapshot.NewIter(&pebble.IterOptions{
-		LowerBound: historyPos{revision: max(from, 0)}.key(),
-		UpperBound: historyPos{revision: v.revision + 1}.key(),
-	})
-	if err != nil {
-		return store.WrapRead("open an iterator over the history", err)
-	}
-	defer it.Close()
 	steps := 0
-	for ok := it.First(); ok; ok = it.Next() {
+	return store.Walk(v.snapshot, historyBetween(max(from, 0), v.revision), "read the history", func(key, record []byte) error {
 		if steps++; steps%1024 == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}
-		rev, sub, sound := splitHistoryKey(it.Key())
+		rev, sub, sound := splitHistoryKey(key)
 		if !sound {
-			return corrupt("a key of the history has no revision: %x", it.Key())
+			return corrupt("a key of the history has no revision: %x", key)
 		}
-		record, err := it.ValueAndErr()
-		if err != nil {
-			return store.WrapRead("read a change of the history", err)
-		}
-		if err := visit(rev, sub, record); err != nil {
-			return err
-		}
-	}
-	return store.WrapRead("read the history", it.Error())
+		return visit(rev, sub, record)
+	})
 }

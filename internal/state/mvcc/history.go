@@ -82,3 +82,8 @@ func decodeChange(b []byte) (c change, ok bool) {
 	}
 	return c, true
 }
+
+// historyBetween returns the bounds of the history records of the revisions from first to last.
+func historyBetween(first, last ident.Revision) *pebble.IterOptions {
+	return &pebble.IterOptions{LowerBound: historyPos{revision: first}.key(), UpperBound: historyPos{revision: last + 1}.key()}
+}

@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"hash/crc32"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 )
@@ -55,32 +55,19 @@ func (u unorderedRevisions) has(rev ident.Revision) bool { return rev > u.after 
 // store without this record has always been written without 'o' records.
 var unorderedKey = store.AppendKey(nil, store.FamilyMeta, "mvcc/unordered")
 
-const unorderedLen = 1 + 8 + 8 + 4
-
 func (u unorderedRevisions) encode() []byte {
-	b := append(make([]byte, 0, unorderedLen), 1)
-	b = binary.BigEndian.AppendUint64(b, uint64(u.after))
-	b = binary.BigEndian.AppendUint64(b, uint64(u.until))
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	return codec.Seal(codec.AppendUint64s([]byte{1}, uint64(u.after), uint64(u.until)))
 }
 
 // readUnordered reads the range from a store. Without a record, it covers all revisions.
-func readUnordered(r pebble.Reader) (unorderedRevisions, error) {
-	b, closer, err := r.Get(unorderedKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return unorderedRevisions{until: latest}, nil
+func readUnordered(from pebble.Reader) (unorderedRevisions, error) {
+	b, found, err := store.Get(from, unorderedKey, "read which revisions have no order")
+	if !found {
+		return unorderedRevisions{until: latest}, err
 	}
-	if err != nil {
-		return unorderedRevisions{}, store.WrapRead("read which revisions have no order", err)
-	}
-	defer closer.Close()
-	if len(b) > 0 && b[0] > 1 {
-		return unorderedRevisions{}, store.ErrNewer
-	}
-	if len(b) != unorderedLen || crc32.Checksum(b[:unorderedLen-4], castagnoli) != binary.BigEndian.Uint32(b[unorderedLen-4:]) {
-		return unorderedRevisions{}, corrupt("the record of revisions without order is damaged")
-	}
-	return unorderedRevisions{ident.Revision(binary.BigEndian.Uint64(b[1:])), ident.Revision(binary.BigEndian.Uint64(b[9:]))}, nil
+	r := codec.Open(b, 1)
+	u := unorderedRevisions{ident.Revision(r.Uint64()), ident.Revision(r.Uint64())}
+	return u, store.CheckRecord(&r, "the record of revisions without order is damaged")
 }
 
 // KeepOrder makes w and all later Writers write 'o' records, from the next revision on. Further

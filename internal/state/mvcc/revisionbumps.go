@@ -2,11 +2,10 @@ package mvcc
 
 import (
 	"encoding/binary"
-	"errors"
-	"hash/crc32"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 )
@@ -28,30 +27,19 @@ func encodeBumps(bumps []revisionBump) []byte {
 		b = binary.BigEndian.AppendUint64(b, uint64(m.revision))
 		b = binary.BigEndian.AppendUint32(b, m.sub)
 	}
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	return codec.Seal(b)
 }
 
-func readBumps(r pebble.Reader) ([]revisionBump, error) {
-	b, closer, err := r.Get(bumpsKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil
+func readBumps(from pebble.Reader) (bumps []revisionBump, err error) {
+	b, found, err := store.Get(from, bumpsKey, "read the marks of raised revisions")
+	if !found {
+		return nil, err
 	}
-	if err != nil {
-		return nil, store.WrapRead("read the marks of raised revisions", err)
+	r := codec.Open(b, 1)
+	for r.Left() >= 8+4 {
+		bumps = append(bumps, revisionBump{ident.Revision(r.Uint64()), r.Uint32()})
 	}
-	defer closer.Close()
-	if len(b) > 0 && b[0] > 1 {
-		return nil, store.ErrNewer
-	}
-	end := len(b) - 4
-	if end < 1 || (end-1)%12 != 0 || crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]) {
-		return nil, corrupt("the marks of raised revisions are damaged")
-	}
-	var marks []revisionBump
-	for at := 1; at < end; at += 12 {
-		marks = append(marks, revisionBump{ident.Revision(binary.BigEndian.Uint64(b[at:])), binary.BigEndian.Uint32(b[at+8:])})
-	}
-	return marks, nil
+	return bumps, store.CheckRecord(&r, "the marks of raised revisions are damaged")
 }
 
 // lastBump returns the newest bump up to rev, the only one that etcd keeps below a compaction.

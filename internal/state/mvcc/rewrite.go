@@ -150,7 +150,7 @@ func (r *rewriter) copy(v *View, target ident.Revision) (fits bool, err error) {
 // copyNewWrites adds the versions written after one revision and up to another. fits is false if they are more than
 // most. It finds them through the history. Without them, the batch's range deletion would lose these writes.
 func (r *rewriter) copyNewWrites(s *Store, after, to ident.Revision, most int64) (fits bool, err error) {
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: historyPos{revision: after + 1}.key(), UpperBound: historyPos{revision: to + 1}.key()})
+	it, err := s.db.NewIter(historyBetween(after+1, to))
 	if err != nil {
 		return false, err
 	}

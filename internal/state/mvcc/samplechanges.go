@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 )
@@ -25,7 +23,7 @@ func (v *View) SampleChanges(ctx context.Context, since ident.Revision, most int
 		return 0, 0, err
 	}
 	from = min(max(since, at.dropped.revision), v.revision)
-	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: historyPos{revision: from + 1}.key(), UpperBound: historyPos{revision: v.revision + 1}.key()})
+	it, err := v.snapshot.NewIter(historyBetween(from+1, v.revision))
 	if err != nil {
 		return 0, 0, store.WrapRead("open an iterator over the history", err)
 	}

@@ -27,12 +27,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/invariant"
 )
@@ -49,8 +49,6 @@ const (
 	checksumAt = 60
 	headerSize = 64
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // ErrOverwrite is the error of every call that could change a byte that was written (C1).
 var ErrOverwrite = errors.New("an encrypted file cannot be overwritten")
@@ -85,7 +83,7 @@ func (fs *fileSystem) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 	id := fs.key.ID()
 	copy(header[keyAt:], id[:])
 	rand.Read(header[saltAt:saltEnd]) // never fails
-	binary.LittleEndian.PutUint32(header[checksumAt:], crc32.Checksum(header[:checksumAt], castagnoli))
+	binary.LittleEndian.PutUint32(header[checksumAt:], codec.Checksum(header[:checksumAt]))
 	block := fs.cipherOf(header)
 	return &file{File: f, block: block, header: header, writer: streamAt(block, 0)}, nil
 }
@@ -113,7 +111,7 @@ func (fs *fileSystem) readHeader(f vfs.File) (cipher.Block, error) {
 		return nil, err
 	case n == 0:
 		return nil, nil
-	case n < headerSize || string(header[:versionAt]) != magic || le.Uint32(header[checksumAt:]) != crc32.Checksum(header[:checksumAt], castagnoli):
+	case n < headerSize || string(header[:versionAt]) != magic || le.Uint32(header[checksumAt:]) != codec.Checksum(header[:checksumAt]):
 		return nil, ErrDamaged
 	case le.Uint32(header[versionAt:]) != version:
 		return nil, fmt.Errorf("its encryption has version %d, and this program reads %d: a newer Holdfast wrote it", le.Uint32(header[versionAt:]), version)

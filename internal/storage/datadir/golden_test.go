@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -27,7 +27,7 @@ func golden(t *testing.T, name string) string {
 // are known.
 func version3(magic string) []byte {
 	text := magic + "\nformat 3\nshape unknown\n"
-	return fmt.Appendf([]byte(text), "checksum %08x\n", crc32.Checksum([]byte(text), castagnoli))
+	return fmt.Appendf([]byte(text), "checksum %08x\n", codec.Checksum([]byte(text)))
 }
 
 // The files of format 1 in testdata can be opened in all later versions, and are still written in
@@ -168,7 +168,7 @@ func FuzzStoreAndMarker(f *testing.F) {
 func reseal(content []byte) []byte {
 	at := bytes.LastIndexByte(bytes.TrimSuffix(content, []byte("\n")), '\n') + 1
 	body := bytes.Clone(content[:at])
-	return fmt.Appendf(body, "checksum %08x\n", crc32.Checksum(body, castagnoli))
+	return fmt.Appendf(body, "checksum %08x\n", codec.Checksum(body))
 }
 
 func mustBeKnown(t *testing.T, err error) {

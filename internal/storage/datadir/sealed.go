@@ -3,7 +3,6 @@ package datadir
 import (
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"strconv"
 	"strings"
@@ -11,13 +10,12 @@ import (
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/directory"
 )
 
 // maxSealedBytes is the largest size of a text file other than KEYS.
 const maxSealedBytes = 64 << 10
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // seal returns a text file with these lines, a header and a checksum. They must not contain line breaks.
 func seal(magic string, lines ...string) []byte { return sealAs(plainFormat, magic, lines...) }
@@ -29,7 +27,7 @@ func sealAs(version int, magic string, lines ...string) []byte {
 	for _, line := range lines {
 		b.WriteString(line + "\n")
 	}
-	fmt.Fprintf(&b, "checksum %08x\n", crc32.Checksum([]byte(b.String()), castagnoli))
+	fmt.Fprintf(&b, "checksum %08x\n", codec.Checksum([]byte(b.String())))
 	return []byte(b.String())
 }
 
@@ -38,7 +36,7 @@ func sealAs(version int, magic string, lines ...string) []byte {
 func unseal(magic, path string, content []byte) ([]string, error) {
 	text := string(content)
 	at := strings.LastIndex(strings.TrimSuffix(text, "\n"), "\n") + 1
-	if want := fmt.Sprintf("checksum %08x\n", crc32.Checksum(content[:at], castagnoli)); text[at:] != want {
+	if want := fmt.Sprintf("checksum %08x\n", codec.Checksum(content[:at])); text[at:] != want {
 		return nil, &Corruption{path, int64(at), fmt.Sprintf("the checksum line should be %q", strings.TrimSuffix(want, "\n"))}
 	}
 	lines := strings.Split(text[:at], "\n") // the last element is empty, because text[:at] ends in a line break

@@ -2,12 +2,10 @@ package store
 
 import (
 	"bytes"
-	"encoding/binary"
-	"errors"
-	"hash/crc32"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -15,10 +13,7 @@ import (
 // is known to continue the store. The record, numbers big endian:
 //
 //	01 | index u64 | term u64 | crc32c u32     the position of the snapshot
-const (
-	adoptedVersion = 1
-	adoptedLen     = 1 + 2*8 + 4
-)
+const adoptedVersion = 1
 
 // localPrefix is the prefix of the names in FamilyMeta that belong to one member alone.
 const localPrefix = "local/"
@@ -34,36 +29,24 @@ func IsLocal(key []byte) bool {
 }
 
 func encodeAdopted(p ident.Position) []byte {
-	b := append(make([]byte, 0, adoptedLen), adoptedVersion)
-	b = binary.BigEndian.AppendUint64(b, uint64(p.Index))
-	b = binary.BigEndian.AppendUint64(b, uint64(p.Term))
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	return codec.Seal(codec.AppendUint64s([]byte{adoptedVersion}, uint64(p.Index), uint64(p.Term)))
 }
 
 func decodeAdopted(b []byte) (ident.Position, error) {
-	if len(b) > 0 && b[0] > adoptedVersion {
-		return ident.Position{}, ErrNewer
-	}
-	if len(b) != adoptedLen || b[0] != adoptedVersion ||
-		crc32.Checksum(b[:adoptedLen-4], castagnoli) != binary.BigEndian.Uint32(b[adoptedLen-4:]) {
-		return ident.Position{}, corrupted("the mark of an installed snapshot is damaged")
-	}
-	return ident.Position{Index: ident.Index(binary.BigEndian.Uint64(b[1:])), Term: ident.Term(binary.BigEndian.Uint64(b[9:]))}, nil
+	r := codec.Open(b, adoptedVersion)
+	p := ident.Position{Index: ident.Index(r.Uint64()), Term: ident.Term(r.Uint64())}
+	return p, CheckRecord(&r, "the mark of an installed snapshot is damaged")
 }
 
 // Adopted reports whether the store was received as a snapshot and nothing applied later is durable. It is then unknown
 // whether the log beside it was made to continue the store. The caller that opens the log at a start must pass this on
 // to the log, and call ForgetAdoption when the log is open.
 func (db *DB) Adopted() (bool, error) {
-	value, closer, err := db.Get(adoptedKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return false, nil
-	}
-	if err != nil {
-		return false, WrapRead("read the mark of an installed snapshot", err)
+	value, found, err := Get(db.DB, adoptedKey, "read the mark of an installed snapshot")
+	if !found {
+		return false, err
 	}
 	mark, err := decodeAdopted(value)
-	closer.Close()
 	if err != nil {
 		return false, err
 	}
@@ -75,14 +58,9 @@ func (db *DB) Adopted() (bool, error) {
 // Otherwise a store that loses the last record of its manifest could show the mark again, after the log was truncated
 // because of that record, and the log would be started anew.
 func (db *DB) ForgetAdoption() error {
-	_, closer, err := db.Get(adoptedKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil
+	if _, found, err := Get(db.DB, adoptedKey, "read the mark of an installed snapshot"); !found {
+		return err
 	}
-	if err != nil {
-		return WrapRead("read the mark of an installed snapshot", err)
-	}
-	closer.Close()
 	if err := db.Delete(adoptedKey, pebble.NoSync); err != nil {
 		return WrapRead("remove the mark of an installed snapshot", err)
 	}

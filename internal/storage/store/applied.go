@@ -3,10 +3,10 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -31,26 +31,17 @@ const appliedVersion = 1
 // AppliedLen is the length of an encoded applied record, in bytes.
 const AppliedLen = 1 + 6*8 + 4 + 3*8 + 4
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // EncodeApplied returns the record of a: a version byte, the fields in big endian, and a CRC-32C.
 func EncodeApplied(a Applied) []byte { return AppendApplied(make([]byte, 0, AppliedLen), a) }
 
 // AppendApplied appends the encoding of a to dst.
 func AppendApplied(dst []byte, a Applied) []byte {
 	start := len(dst)
-	dst = append(dst, appliedVersion)
-	dst = binary.BigEndian.AppendUint64(dst, uint64(a.Position.Index))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(a.Position.Term))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(a.Revision))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(a.Compacted))
-	dst = binary.BigEndian.AppendUint64(dst, a.Digest)
-	dst = binary.BigEndian.AppendUint64(dst, a.Elapsed)
+	dst = codec.AppendUint64s(append(dst, appliedVersion), uint64(a.Position.Index), uint64(a.Position.Term))
+	dst = codec.AppendUint64s(dst, uint64(a.Revision), uint64(a.Compacted), a.Digest, a.Elapsed)
 	dst = binary.BigEndian.AppendUint32(dst, a.MachineVersion)
-	dst = binary.BigEndian.AppendUint64(dst, uint64(a.LiveKeys))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(a.LiveBytes))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(a.Versions))
-	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
+	dst = codec.AppendUint64s(dst, uint64(a.LiveKeys), uint64(a.LiveBytes), uint64(a.Versions))
+	return codec.SealFrom(dst, start)
 }
 
 // DecodeApplied decodes an applied record. The error is ErrNewer for a version that this build does
@@ -62,21 +53,20 @@ func DecodeApplied(b []byte) (Applied, error) {
 	if len(b) != AppliedLen || b[0] != appliedVersion {
 		return Applied{}, corrupted("the applied record has %d bytes instead of %d, or no version", len(b), AppliedLen)
 	}
-	body := b[:AppliedLen-4]
-	if crc32.Checksum(body, castagnoli) != binary.BigEndian.Uint32(b[AppliedLen-4:]) {
+	r := codec.Open(b, appliedVersion)
+	if r.Failed {
 		return Applied{}, corrupted("the checksum of the applied record does not match")
 	}
-	u64 := func(i int) uint64 { return binary.BigEndian.Uint64(body[i:]) }
 	return Applied{
-		Position:       ident.Position{Index: ident.Index(u64(1)), Term: ident.Term(u64(9))},
-		Revision:       ident.Revision(u64(17)),
-		Compacted:      ident.Revision(u64(25)),
-		Digest:         u64(33),
-		Elapsed:        u64(41),
-		MachineVersion: binary.BigEndian.Uint32(body[49:]),
-		LiveKeys:       int64(u64(53)),
-		LiveBytes:      int64(u64(61)),
-		Versions:       int64(u64(69)),
+		Position:       ident.Position{Index: ident.Index(r.Uint64()), Term: ident.Term(r.Uint64())},
+		Revision:       ident.Revision(r.Uint64()),
+		Compacted:      ident.Revision(r.Uint64()),
+		Digest:         r.Uint64(),
+		Elapsed:        r.Uint64(),
+		MachineVersion: r.Uint32(),
+		LiveKeys:       int64(r.Uint64()),
+		LiveBytes:      int64(r.Uint64()),
+		Versions:       int64(r.Uint64()),
 	}, nil
 }
 

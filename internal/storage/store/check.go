@@ -85,19 +85,5 @@ func (db *DB) Visit(lower, upper []byte, f func(key, value []byte) error) error 
 		return err
 	}
 	defer db.Leave()
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-	if err != nil {
-		return WrapRead("open an iterator of the store", err)
-	}
-	defer it.Close()
-	for it.First(); it.Valid(); it.Next() {
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return WrapRead("read a value of the store", err)
-		}
-		if err := f(it.Key(), value); err != nil {
-			return err
-		}
-	}
-	return WrapRead("walk over the store", it.Error())
+	return Walk(db.DB, &pebble.IterOptions{LowerBound: lower, UpperBound: upper}, "walk over the store", f)
 }

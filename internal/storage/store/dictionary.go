@@ -26,28 +26,21 @@ func DictionaryKey(id uint64) []byte {
 func Dictionaries(r pebble.Reader) (all []*dictionary.Dict, err error) {
 	upper := bytes.Clone(dictionaryKeys)
 	upper[len(upper)-1]++
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: append(bytes.Clone(dictionaryKeys), 0), UpperBound: append(upper, 0)})
-	if err != nil {
-		return nil, WrapRead("read the dictionaries", err)
-	}
-	defer it.Close()
-	for ok := it.First(); ok; ok = it.Next() {
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return nil, WrapRead("read a dictionary", err)
-		}
-		id := it.Key()[len(dictionaryKeys):]
+	bounds := &pebble.IterOptions{LowerBound: append(bytes.Clone(dictionaryKeys), 0), UpperBound: append(upper, 0)}
+	err = Walk(r, bounds, "read the dictionaries", func(key, value []byte) error {
+		id := key[len(dictionaryKeys):]
 		if len(id) != 8+1 {
-			return nil, &Corruption{Offset: -1, Err: errors.New("the key of a dictionary has no id")}
+			return corrupted("the key of a dictionary has no id")
 		}
 		d, err := dictionary.Add(binary.BigEndian.Uint64(id), value)
 		if errors.Is(err, dictionary.ErrNewer) {
-			return nil, errors.Join(ErrNewer, err)
+			return errors.Join(ErrNewer, err)
 		}
 		if err != nil {
-			return nil, &Corruption{Offset: -1, Err: err}
+			return &Corruption{Offset: -1, Err: err}
 		}
 		all = append(all, d)
-	}
-	return all, WrapRead("read the dictionaries", it.Error())
+		return nil
+	})
+	return all, err
 }

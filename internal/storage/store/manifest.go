@@ -4,10 +4,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/lib/codec"
 )
 
 // The manifest is a log of records that say which tables make up the store. It consists of blocks.
@@ -103,6 +104,6 @@ func manifestChunk(b []byte) (part byte, size int) {
 
 // manifestSum returns the checksum of a chunk's part and payload.
 func manifestSum(b []byte) uint32 {
-	sum := crc32.Checksum(b, castagnoli)
+	sum := codec.Checksum(b)
 	return (sum>>15 | sum<<17) + 0xa282ead8
 }

@@ -43,6 +43,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -190,16 +191,11 @@ func checkPresent(fs vfs.FS, dir string) error {
 
 // verify reads the two records that every finished store has.
 func (db *DB) verify() error {
-	value, closer, err := db.Get(identityKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return ErrUnfinished
+	value, found, err := Get(db.DB, identityKey, "read the identity record")
+	if !found {
+		return cmp.Or(err, ErrUnfinished)
 	}
-	if err != nil {
-		return WrapRead("read the identity record", err)
-	}
-	db.Identity, err = decodeIdentity(value)
-	closer.Close()
-	if err != nil {
+	if db.Identity, err = decodeIdentity(value); err != nil {
 		return err
 	}
 	if _, err := db.Applied(); err != nil {

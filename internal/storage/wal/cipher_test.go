@@ -16,6 +16,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -129,7 +130,7 @@ func TestChangedEntry(t *testing.T) {
 		f, _ := decodeFrame(file[headerSize:], l.tail.seed, headerSize, l.tail.size)
 		body := file[headerSize+recordHead : headerSize+recordSize(f.length)]
 		body[at] ^= 1
-		f.body = crc32.Checksum(body, castagnoli)
+		f.body = crc32.Checksum(body, codec.Castagnoli)
 		f.encode(file[headerSize:], l.tail.seed, headerSize)
 		if _, err := open(t, fs, ident.Position{}, smallLog).Entries(1, 2, 1000); !errors.As(err, new(*Corruption)) {
 			t.Errorf("after a change of byte %d of the payload: %v", at, err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -21,8 +22,6 @@ const (
 	flagState    = 4 // the hard state is set
 	knownFlags   = flagBegins | flagRecycled | flagState
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // hardState is Raft's hard state.
 type hardState struct {
@@ -70,7 +69,7 @@ func (h *header) encode() []byte {
 	} {
 		le.PutUint64(b[16+8*i:], v)
 	}
-	le.PutUint32(b[headerSize-4:], crc32.Checksum(b[:headerSize-4], castagnoli))
+	le.PutUint32(b[headerSize-4:], crc32.Checksum(b[:headerSize-4], codec.Castagnoli))
 	return b
 }
 
@@ -83,7 +82,7 @@ func decodeHeader(b []byte) (header, error) {
 	if string(b[:8]) != magic {
 		return header{}, fmt.Errorf("the header does not begin with the mark of a Holdfast log")
 	}
-	if crc32.Checksum(b[:headerSize-4], castagnoli) != le.Uint32(b[headerSize-4:]) {
+	if crc32.Checksum(b[:headerSize-4], codec.Castagnoli) != le.Uint32(b[headerSize-4:]) {
 		return header{}, fmt.Errorf("the checksum of the header does not match")
 	}
 	if v := le.Uint32(b[8:]); v > encryptedVersion {

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/testkit/cputime"
@@ -28,7 +29,7 @@ func sign(file []byte, offset int64) {
 	le := binary.LittleEndian
 	b := file[offset:]
 	if n := int64(le.Uint32(b[8:])); recordHead+n+int64(padding(int(n))) <= int64(len(b)) {
-		le.PutUint32(b[4:], crc32.Checksum(b[recordHead:recordSize(int(n))], castagnoli))
+		le.PutUint32(b[4:], crc32.Checksum(b[recordHead:recordSize(int(n))], codec.Castagnoli))
 	}
 	le.PutUint32(b, headChecksum(checksumSeed(testID.Incarnation, 1), offset, b))
 }
@@ -119,7 +120,7 @@ func TestHostileSearch(t *testing.T) {
 func TestNewerFormat(t *testing.T) {
 	file := oneSegment(8192, nil)
 	binary.LittleEndian.PutUint32(file[8:], encryptedVersion+1)
-	binary.LittleEndian.PutUint32(file[headerSize-4:], crc32.Checksum(file[:headerSize-4], castagnoli))
+	binary.LittleEndian.PutUint32(file[headerSize-4:], crc32.Checksum(file[:headerSize-4], codec.Castagnoli))
 	if _, err := openBytes(t, file); !errors.Is(err, ErrNewerFormat) {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 )
@@ -224,7 +225,7 @@ func (l *Log) write(entries []*pb.Entry, st hardState) (offsets []int64, err err
 // record encodes a record for the offset l.end into chunk, and advances l.end. Its payload is head followed by data.
 func (l *Log) record(kind byte, head, data []byte) error {
 	pad := noPadding[:padding(len(head)+len(data))]
-	sum := crc32.Update(crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, data), castagnoli, pad)
+	sum := crc32.Update(crc32.Update(crc32.Checksum(head, codec.Castagnoli), codec.Castagnoli, data), codec.Castagnoli, pad)
 	f := frame{body: sum, length: len(head) + len(data), kind: kind, synced: l.synced}
 	var b [recordHead]byte
 	f.encode(b[:], l.tail.seed, l.end)

@@ -7,6 +7,8 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"holdfast/internal/lib/codec"
 )
 
 const (
@@ -51,7 +53,7 @@ func checksumSeed(incarnation, sequence uint64) uint32 {
 	var b [16]byte
 	binary.LittleEndian.PutUint64(b[:], incarnation)
 	binary.LittleEndian.PutUint64(b[8:], sequence)
-	return crc32.Checksum(b[:], castagnoli)
+	return crc32.Checksum(b[:], codec.Castagnoli)
 }
 
 // headChecksum returns the checksum of a head. It covers the offset too, so that a misplaced record is not valid.
@@ -59,7 +61,7 @@ func headChecksum(seed uint32, offset int64, head []byte) uint32 {
 	var b [8 + recordHead - 4]byte
 	binary.LittleEndian.PutUint64(b[:], uint64(offset))
 	copy(b[8:], head[4:recordHead])
-	return crc32.Update(seed, castagnoli, b[:])
+	return crc32.Update(seed, codec.Castagnoli, b[:])
 }
 
 // encode writes the head of a record at offset to b, which has recordHead bytes.

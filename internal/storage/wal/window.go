@@ -7,6 +7,8 @@ import (
 	"io"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/lib/codec"
 )
 
 const (
@@ -58,7 +60,7 @@ func (w *window) sum(off, n int64) (uint32, error) {
 		if err != nil {
 			return 0, err
 		}
-		crc = crc32.Update(crc, castagnoli, b)
+		crc = crc32.Update(crc, codec.Castagnoli, b)
 		off, n = off+part, n-part
 	}
 	return crc, nil

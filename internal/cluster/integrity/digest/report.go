@@ -4,24 +4,18 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
 // MaxMarks is the largest number of marks in a report.
 const MaxMarks = 16
 
-const (
-	reportVersion  = 1
-	reportOverhead = 1 + 8 + 1 + 4
-	markBytes      = 16
-)
+const reportVersion = 1
 
 // ErrReport: the bytes are not a valid report.
 var ErrReport = errors.New("not a report of digests")
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Report is a member's message about its digests. The package comment describes the encoding.
 type Report struct {
@@ -37,28 +31,20 @@ func AppendReport(dst []byte, r Report) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(r.Asks))
 	dst = append(dst, byte(len(marks)))
 	for _, m := range marks {
-		dst = binary.BigEndian.AppendUint64(dst, uint64(m.Index))
-		dst = binary.BigEndian.AppendUint64(dst, m.Digest)
+		dst = codec.AppendUint64s(dst, uint64(m.Index), m.Digest)
 	}
-	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
+	return codec.SealFrom(dst, start)
 }
 
 // DecodeReport decodes what AppendReport writes and accepts nothing else. The error is ErrReport.
 func DecodeReport(b []byte) (Report, error) {
-	if len(b) < reportOverhead || b[0] != reportVersion {
-		return Report{}, fmt.Errorf("%w: %d bytes, or a version that is not known", ErrReport, len(b))
+	in := codec.Open(b, reportVersion)
+	r := Report{Asks: ident.Index(in.Uint64())}
+	for range in.Byte() {
+		r.Marks = append(r.Marks, Mark{ident.Index(in.Uint64()), in.Uint64()})
 	}
-	n := int(b[9])
-	if n > MaxMarks || len(b) != reportOverhead+n*markBytes {
-		return Report{}, fmt.Errorf("%w: %d bytes for %d marks", ErrReport, len(b), n)
-	}
-	if crc32.Checksum(b[:len(b)-4], castagnoli) != binary.BigEndian.Uint32(b[len(b)-4:]) {
-		return Report{}, fmt.Errorf("%w: its checksum does not match", ErrReport)
-	}
-	r := Report{Asks: ident.Index(binary.BigEndian.Uint64(b[1:]))}
-	for i := range n {
-		at := b[10+i*markBytes:]
-		r.Marks = append(r.Marks, Mark{ident.Index(binary.BigEndian.Uint64(at)), binary.BigEndian.Uint64(at[8:])})
+	if !in.Done() || len(r.Marks) > MaxMarks {
+		return Report{}, fmt.Errorf("%w: its %d bytes are damaged, or of a version that is not known", ErrReport, len(b))
 	}
 	return r, nil
 }

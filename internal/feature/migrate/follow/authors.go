@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -108,8 +109,8 @@ func (f *Follower) author(ctx context.Context, q *holdfastpb.FollowAuthorRequest
 		return done, nil
 	}
 	defer a.unrecorded.end(q.Ticket)
-	in := command.NewReader(q.Caller)
-	by := in.Caller()
+	in := codec.NewReader(q.Caller)
+	by := command.ReadCaller(&in)
 	if in.Failed {
 		return nil, errors.New("the author of a write cannot be read")
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/state/command"
 )
 
@@ -156,8 +157,8 @@ func (r *Reader) author(number uint64) (*Author, bool) {
 	case number > n+1:
 		return nil, false
 	}
-	in := command.NewReader(r.rest)
-	a := &Author{Caller: in.Caller(), Cause: string(in.Span())}
+	in := codec.NewReader(r.rest)
+	a := &Author{Caller: command.ReadCaller(&in), Cause: string(in.Span())}
 	r.rest = r.rest[len(r.rest)-in.Left():]
 	r.authors = append(r.authors, a)
 	return a, !in.Failed

@@ -265,15 +265,7 @@ func (a *Archiver) readLocal(key []byte) (value []byte, there bool, err error) {
 		return nil, false, err
 	}
 	defer h.Release()
-	value, closer, err := h.DB.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, false, nil
-	}
-	if err != nil {
-		return nil, false, store.WrapRead("read the archive's position", err)
-	}
-	defer closer.Close()
-	return slices.Clone(value), true, nil
+	return store.Get(h.DB.DB, key, "read the archive's position")
 }
 
 // saveLine records the line in this member's store.
