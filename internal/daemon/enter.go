@@ -15,12 +15,10 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
-	"golang.org/x/net/netutil"
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/peerlist"
@@ -35,8 +33,6 @@ import (
 const (
 	// statusTimeout is how long a newcomer waits for the status of a member, and admitTimeout for the leader's decision.
 	statusTimeout, admitTimeout = 3 * time.Second, 8 * time.Second
-	// earlyConnections limits the connections that each peer port serves at a time before the member exists.
-	earlyConnections = 256
 )
 
 // ErrStillListed accompanies ErrRemoved if the member is still in its list of peers. Its next start joins anew.
@@ -128,9 +124,8 @@ func (m *Member) checkOnlyCopy(ctx context.Context) error {
 // serveEarly answers GET /peers at the peer ports until end, with the status that was last passed to announce.
 // Without it, founders would wait for each other forever.
 func (m *Member) serveEarly() (announce func(peerlist.Status), end func()) {
-	var served sync.WaitGroup
 	var status atomic.Pointer[peerlist.Status]
-	early := &http.Server{ReadTimeout: statusTimeout, WriteTimeout: statusTimeout, MaxHeaderBytes: 16 << 10, ErrorLog: log.New(io.Discard, "", 0),
+	early := listener.NewEarly(&http.Server{ReadTimeout: statusTimeout, WriteTimeout: statusTimeout, MaxHeaderBytes: 16 << 10, ErrorLog: log.New(io.Discard, "", 0),
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if s := status.Load(); s != nil && r.URL.Path == "/peers" {
 				w.Header().Set("Content-Type", "application/json")
@@ -138,19 +133,14 @@ func (m *Member) serveEarly() (announce func(peerlist.Status), end func()) {
 				return
 			}
 			http.Error(w, "this member is not part of a cluster yet", http.StatusServiceUnavailable)
-		})}
-	early.SetKeepAlivesEnabled(false)
+		})})
 	for _, p := range m.peerPorts {
-		first, later := listener.Handover(p.listener)
-		p.listener, first = later, netutil.LimitListener(first, earlyConnections)
-		if p.secure {
-			first = listener.EitherTLS(first, m.peerServerTLS(), p.plain)
-		}
-		served.Go(func() { _ = early.Serve(first) })
+		p.listener = early.Serve(p.listener, m.peerPortTLS(p), p.plain)
 	}
 	return func(s peerlist.Status) { status.Store(&s) }, func() {
-		_ = early.Close() // with its connections; the ports stay open
-		served.Wait()
+		ended, cancel := context.WithCancel(context.Background())
+		cancel()
+		early.End(ended) // closes its connections; the ports stay open
 	}
 }
 

@@ -23,9 +23,12 @@ import (
 // port is an address that the member serves clients or other members at.
 type port struct {
 	listener      net.Listener
-	kind          server.Kind // only for client ports
+	kind          server.Kind // or peerKind
 	secure, plain bool        // whether clients can use TLS, and whether they can connect without it
 }
+
+// peerKind is the kind of a port for other members.
+const peerKind server.Kind = -1
 
 // chosenPorts maps hosts to the ports that the system has chosen, because the settings have port 0.
 type chosenPorts map[string]string
@@ -77,35 +80,39 @@ func (m *Member) openPorts() error {
 		kind = server.OnlyGRPC
 	}
 	err := errors.Join(
-		m.openPortsOf(m.config.ListenClientURLs, kind, "--listen-client-urls", m.chosenPorts),
-		m.openPortsOf(m.config.ListenClientHTTPURLs, server.OnlyHTTP, "--listen-client-http-urls", chosenPorts{}),
-		m.openPortsOf(m.config.ListenConsoleURLs, server.OnlyConsole, "--listen-console-urls", chosenPorts{}),
+		m.openPortsOf(&m.ports, m.config.ListenClientURLs, kind, "--listen-client-urls", m.chosenPorts),
+		m.openPortsOf(&m.ports, m.config.ListenClientHTTPURLs, server.OnlyHTTP, "--listen-client-http-urls", chosenPorts{}),
+		m.openPortsOf(&m.ports, m.config.ListenConsoleURLs, server.OnlyConsole, "--listen-console-urls", chosenPorts{}),
 	)
 	if m.probes != nil {
 		m.ports = append(m.ports, m.probes...)
 		return err
 	}
-	return errors.Join(err, m.openPortsOf(m.config.ListenMetricsURLs, server.OnlyProbes, "--listen-metrics-urls", chosenPorts{}))
+	return errors.Join(err, m.openPortsOf(&m.ports, m.config.ListenMetricsURLs, server.OnlyProbes, "--listen-metrics-urls", chosenPorts{}))
 }
 
-// openPortsOf listens at urls. URLs with the same address share one port, which serves TLS and plain connections.
-func (m *Member) openPortsOf(urls []url.URL, kind server.Kind, setting string, ports chosenPorts) error {
-	byAddress := map[string]*port{}
+// openPortsOf listens at urls, and appends the ports to opened. URLs with the same address share one port, which serves
+// TLS and plain connections.
+func (m *Member) openPortsOf(opened *[]*port, urls []url.URL, kind server.Kind, setting string, ports chosenPorts) error {
+	byAddress, whom := map[string]*port{}, "clients"
+	if kind == peerKind {
+		whom = "other members"
+	}
 	for _, u := range urls {
 		network, address := addressOf(u)
 		p := byAddress[network+address]
 		if p == nil {
 			l, err := m.listenAt(network, address)
-			if err != nil && u == m.optionalURL {
+			if err != nil && kind != peerKind && u == m.optionalURL {
 				m.logger.Warn("clients on this machine have to use the listed address, because the loopback address cannot be used", zap.Error(err))
 				continue
 			}
 			if err != nil {
-				return fmt.Errorf("listen for clients at %s: %w; another process may be using the address, choose another with %s", u.String(), err, setting)
+				return fmt.Errorf("listen for %s at %s: %w; another process may be using the address, choose another with %s", whom, u.String(), err, setting)
 			}
 			p = &port{listener: l, kind: kind}
 			byAddress[network+address] = p
-			m.ports = append(m.ports, p)
+			*opened = append(*opened, p)
 			ports.record(u, l)
 		}
 		p.secure = p.secure || config.IsSecure(u)

@@ -38,22 +38,8 @@ func (m *Member) openPeerPorts() error {
 		return nil
 	}
 	ports := chosenPorts{}
-	byAddress := map[string]*port{}
-	for _, u := range m.config.ListenPeerURLs {
-		network, address := addressOf(u)
-		p := byAddress[network+address]
-		if p == nil {
-			l, err := m.listenAt(network, address)
-			if err != nil {
-				return fmt.Errorf("listen for other members at %s: %w; another process may be using the address, choose another with --listen-peer-urls", u.String(), err)
-			}
-			p = &port{listener: l}
-			byAddress[network+address] = p
-			m.peerPorts = append(m.peerPorts, p)
-		}
-		p.secure = p.secure || config.IsSecure(u)
-		p.plain = p.plain || !config.IsSecure(u)
-		ports.record(u, p.listener)
+	if err := m.openPortsOf(&m.peerPorts, m.config.ListenPeerURLs, peerKind, "--listen-peer-urls", ports); err != nil {
+		return err
 	}
 	m.peersOpened = time.Now()
 	m.config.InitialAdvertisePeerURLs = ports.substitute(m.config.InitialAdvertisePeerURLs)
@@ -102,13 +88,18 @@ func (m *Member) newTransport(id wiring.Identity) (node.Transport, error) {
 	return m.transport, nil
 }
 
+// peerPortTLS returns the TLS settings of a peer port, or nil if it has no TLS.
+func (m *Member) peerPortTLS(p *port) *tls.Config {
+	if !p.secure {
+		return nil
+	}
+	return m.peerServerTLS()
+}
+
 // servePeers accepts connections of other members until the transport is closed.
 func (m *Member) servePeers() {
 	for _, p := range m.peerPorts {
-		var secure *tls.Config
-		if p.secure {
-			secure = m.peerServerTLS()
-		}
+		secure := m.peerPortTLS(p)
 		m.peersServed.Go(func() {
 			if err := m.transport.Serve(p.listener, secure, p.plain); err != nil {
 				m.node.Fail(fmt.Errorf("serve the other members at %s: %w", p.listener.Addr(), err))

@@ -122,11 +122,8 @@ func (m *Member) openProbes() {
 	if m.probes != nil || len(c.ListenMetricsURLs) == 0 || m.tls == nil && slices.ContainsFunc(c.ListenMetricsURLs, config.IsSecure) {
 		return
 	}
-	opened := m.ports
-	m.ports = nil
-	err := m.openPortsOf(c.ListenMetricsURLs, server.OnlyProbes, "--listen-metrics-urls", chosenPorts{})
-	opened, m.ports = m.ports, opened
-	if err != nil {
+	var opened []*port
+	if err := m.openPortsOf(&opened, c.ListenMetricsURLs, server.OnlyProbes, "--listen-metrics-urls", chosenPorts{}); err != nil {
 		for _, p := range opened {
 			_ = p.listener.Close()
 		}

@@ -1,28 +1,19 @@
 package server
 
 import (
-	"context"
-	"crypto/tls"
 	"io"
-	"net"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
-	"golang.org/x/net/netutil"
 
 	"holdfast/internal/lib/listener"
 )
 
-const (
-	// startupConnections limits the connections that a StartupServer serves at a time for each listener.
-	startupConnections = 64
-	startupTimeout     = 10 * time.Second
-)
+const startupTimeout = 10 * time.Second
 
 // StartupOptions are the settings of a StartupServer. The functions may be called from any goroutine.
 type StartupOptions struct {
@@ -35,11 +26,8 @@ type StartupOptions struct {
 // StartupServer answers health and metrics requests while the member starts. It reports the member as alive, unless the
 // start is stuck, and as not ready, with what the start waits for. A Server then takes over the same listeners.
 type StartupServer struct {
-	o       StartupOptions
-	web     *http.Server
-	serving sync.WaitGroup
-	ports   []net.Listener
-	open    sync.WaitGroup // open connections
+	*listener.Early
+	o StartupOptions
 }
 
 // NewStartupServer returns a StartupServer that does not listen yet.
@@ -60,16 +48,7 @@ func NewStartupServer(o StartupOptions) *StartupServer {
 	if err != nil {
 		errorLog = zap.NewStdLog(o.Logger)
 	}
-	e.web = &http.Server{Handler: mux, ReadHeaderTimeout: startupTimeout, WriteTimeout: startupTimeout, MaxHeaderBytes: maxHTTPHeaderBytes, ErrorLog: errorLog}
-	e.web.ConnState = func(_ net.Conn, state http.ConnState) {
-		switch state {
-		case http.StateNew:
-			e.open.Add(1)
-		case http.StateClosed:
-			e.open.Done()
-		}
-	}
-	e.web.SetKeepAlivesEnabled(false) // the next request should reach the Server
+	e.Early = listener.NewEarly(&http.Server{Handler: mux, ReadHeaderTimeout: startupTimeout, WriteTimeout: startupTimeout, MaxHeaderBytes: maxHTTPHeaderBytes, ErrorLog: errorLog})
 	return e
 }
 
@@ -95,29 +74,4 @@ func (e *StartupServer) serveHealth(w http.ResponseWriter, _ *http.Request) {
 		Health string `json:"health"`
 		Reason string `json:"reason"`
 	}{"false", "STARTING: " + e.o.Awaited()})
-}
-
-// Serve answers on l until End. It returns the listener that the Server uses afterwards, and which the caller must
-// always close. Clients speak TLS with the settings of secure. If plain is true, they may also connect without TLS.
-func (e *StartupServer) Serve(l net.Listener, secure *tls.Config, plain bool) net.Listener {
-	mine, later := listener.Handover(l)
-	mine = netutil.LimitListener(mine, startupConnections)
-	if secure != nil {
-		mine = listener.EitherTLS(mine, secure, plain)
-	}
-	e.ports = append(e.ports, mine)
-	e.serving.Go(func() { _ = e.web.Serve(mine) })
-	return later
-}
-
-// End accepts no more connections, and answers requests on the open ones until ctx ends. It does
-// not use http.Server.Shutdown, which would close a connection whose request has not arrived yet.
-func (e *StartupServer) End(ctx context.Context) {
-	for _, l := range e.ports {
-		_ = l.Close()
-	}
-	e.serving.Wait()
-	cut := context.AfterFunc(ctx, func() { _ = e.web.Close() })
-	defer cut()
-	e.open.Wait()
 }

@@ -92,9 +92,10 @@ func TestEarly(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	e.End(ctx)
-	go func() {
-		_ = second.Serve(listener.EitherTLS(later, &tls.Config{Certificates: []tls.Certificate{cert}}, true))
-	}()
+	port := listener.New(later, listener.Options{Log: zap.NewNop(), TLS: &tls.Config{Certificates: []tls.Certificate{cert}}, Plain: true})
+	defer port.Close()
+	go func() { _ = port.Run() }()
+	go func() { _ = second.Serve(port.HTTP1()) }()
 	for range 2 {
 		if !<-done {
 			t.Error("the second server never answered")

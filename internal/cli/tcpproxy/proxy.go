@@ -18,7 +18,6 @@ package tcpproxy
 
 import (
 	"context"
-	"errors"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -26,6 +25,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"holdfast/internal/lib/listener"
 )
 
 // Target is an endpoint for connections.
@@ -72,30 +73,16 @@ func (p *Proxy) Serve(ctx context.Context, l net.Listener) error {
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 	group.Go(func() { p.reactivate(ctx) })
 	for {
-		conn, err := l.Accept()
+		conn, err := listener.Accept(l, ctx.Done())
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case isTemporary(err):
-			select {
-			case <-time.After(10 * time.Millisecond):
-			case <-ctx.Done():
-			}
 		case err != nil:
 			return err
 		default:
 			group.Go(func() { p.forward(ctx, conn) })
 		}
 	}
-}
-
-// isTemporary distinguishes errors such as a lack of file descriptors from the end of the listener.
-func isTemporary(err error) bool {
-	if err == nil || errors.Is(err, net.ErrClosed) {
-		return false
-	}
-	failure, ok := errors.AsType[net.Error](err)
-	return ok && !failure.Timeout()
 }
 
 // forward copies both directions between a client and an endpoint, until both have ended, one fails, or ctx ends.

@@ -8,98 +8,22 @@ import (
 	"net"
 	"time"
 
-	"go.uber.org/zap"
-
-	"holdfast/internal/lib/tlsjoin"
+	"holdfast/internal/lib/listener"
 )
 
 // A peer first sends a hello with its cluster, id, protocol versions and incarnation, the random number of its data
 // directory. A reverse connection is one that it opens for this member's use, because its own URLs do not answer.
 
-// handshakeRecord is the first byte of every TLS handshake (RFC 8446, section 5.1).
-const handshakeRecord = 0x16
-
-// accept accepts connections until l fails. It returns when all goroutines that serve them have ended.
-func (t *Transport) accept(l net.Listener, secure *tls.Config, plain bool) error {
-	for {
-		conn, err := l.Accept()
-		if err == nil {
-			s := t.pending.add(conn)
-			if s != nil {
-				t.work.Go(func() { t.receive(s, secure, plain) })
-			}
-			continue
-		}
-		if t.ctx.Err() != nil {
-			return nil
-		}
-		var temporary interface{ Temporary() bool }
-		if !errors.As(err, &temporary) || !temporary.Temporary() {
-			return err
-		}
-		// The process may be out of file descriptors, for example. Some will be free again.
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-t.ctx.Done():
-			return nil
-		}
+// newPort returns the port that sorts the connections of l. Those of peers go to answerHello.
+func (t *Transport) newPort(l net.Listener, secure *tls.Config, plain bool) *listener.Port {
+	identify := func(conn net.Conn, greeting io.Reader) (serve func(), err error) {
+		h, err := readHello(greeting)
+		return func() { t.work.Go(func() { t.answerHello(conn, h) }) }, err
 	}
-}
-
-// receive identifies the other side of a connection and serves it. The first byte tells a peer from an HTTP client.
-func (t *Transport) receive(s *pendingConn, secure *tls.Config, plain bool) {
-	from := s.conn.RemoteAddr()
-	_ = s.conn.SetDeadline(time.Now().Add(t.limits.HelloTimeout))
-	conn, first, err := t.unwrap(s.conn, secure, plain)
-	if err == nil && first != preface[0] {
-		if !t.pending.remove(s) {
-			_ = conn.Close()
-			return
-		}
-		_ = conn.SetDeadline(time.Time{})
-		t.http.take(conn, first)
-		return
-	}
-	var h hello
-	if err == nil {
-		h, err = readHello(&prefixedConn{conn, []byte{first}})
-	}
-	if !t.pending.remove(s) {
-		err = errors.New("it did not identify itself while other connections were waiting")
-	}
-	if err != nil {
-		_ = s.conn.Close()
-		t.reject(from, err)
-		return
-	}
-	t.answerHello(conn, h)
-}
-
-// unwrap does the TLS handshake if the connection needs one, and reads the first byte after it.
-func (t *Transport) unwrap(raw net.Conn, secure *tls.Config, plain bool) (conn net.Conn, first byte, err error) {
-	var b [1]byte
-	if _, err := io.ReadFull(raw, b[:]); err != nil {
-		return nil, 0, err
-	}
-	if b[0] != handshakeRecord {
-		if secure != nil && !plain {
-			return nil, 0, errors.New("it connects without TLS, which this peer port requires; its peer URL for this member should begin with https://")
-		}
-		return raw, b[0], nil
-	}
-	if secure == nil {
-		return nil, 0, errors.New("it connects with TLS, which this peer port does not use; its peer URL for this member should begin with http://")
-	}
-	server := tls.Server(&tlsjoin.Conn{Conn: &prefixedConn{raw, b[:]}}, secure)
-	if err := server.HandshakeContext(t.ctx); err != nil {
-		return nil, 0, fmt.Errorf("TLS: %w", err)
-	}
-	t.secured(server)
-	var inner [1]byte
-	if _, err := io.ReadFull(server, inner[:]); err != nil {
-		return nil, 0, err
-	}
-	return server, inner[0], nil
+	return listener.New(l, listener.Options{
+		TLS: secure, Plain: plain, Secured: t.config.Secured, MaxHandshakes: t.limits.MaxUnidentifiedConns,
+		Peers: &listener.Peers{Context: t.ctx, First: preface[0], Timeout: t.limits.HelloTimeout, Identify: identify, Rejected: t.reject},
+	})
 }
 
 // secured passes a connection to Config.Secured if it has TLS.
@@ -107,21 +31,6 @@ func (t *Transport) secured(conn net.Conn) {
 	if secure, ok := conn.(*tls.Conn); ok && t.config.Secured != nil {
 		t.config.Secured(secure)
 	}
-}
-
-// prefixedConn is a connection whose first bytes were read already.
-type prefixedConn struct {
-	net.Conn
-	first []byte
-}
-
-func (s *prefixedConn) Read(b []byte) (int, error) {
-	if len(s.first) > 0 {
-		n := copy(b, s.first)
-		s.first = s.first[n:]
-		return n, nil
-	}
-	return s.Conn.Read(b)
 }
 
 func readHello(r io.Reader) (hello, error) {
@@ -238,34 +147,10 @@ func (s status) String() string {
 	return "unknown"
 }
 
-// rejections limits how many rejected connections are logged.
-type rejections struct {
-	since   time.Time
-	logged  int
-	skipped int
-}
-
-// loggedRejections is the number of rejected connections that are logged in a minute.
-const loggedRejections = 10
-
-// reject logs why a connection was rejected, at most loggedRejections times a minute.
+// reject logs why a connection was rejected, at most ten times a minute.
 func (t *Transport) reject(from net.Addr, err error) {
 	if t.ctx.Err() != nil || errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 		return // port checks and health checks connect and send nothing
 	}
-	t.mu.Lock()
-	r := &t.mu.rejected
-	if now := time.Now(); now.Sub(r.since) > time.Minute {
-		*r = rejections{since: now, skipped: r.skipped}
-	}
-	if r.logged >= loggedRejections {
-		r.skipped++
-		t.mu.Unlock()
-		return
-	}
-	r.logged++
-	skipped := r.skipped
-	r.skipped = 0
-	t.mu.Unlock()
-	t.log.Warn("rejected connection on peer endpoint", zap.Stringer("remote-addr", from), zap.Error(err), zap.Int("not-logged-before", skipped))
+	t.rejections.Warn(t.log, "rejected connection on peer endpoint", from, err)
 }

@@ -93,7 +93,7 @@ func TestHostileConnections(t *testing.T) {
 		"a broken hello":    seal(make([]byte, helloHeaderBytes+3)),
 		"nobody's hello":    hello{min: 1, max: 1, class: ClassData, cluster: testCluster, to: 1}.encode(),
 		"an unknown class":  hello{min: 1, max: 1, class: 9, cluster: testCluster, from: 9, to: 1}.encode(),
-		"TLS":               {handshakeRecord, 3, 1, 0, 5, 1, 2, 3, 4, 5},
+		"TLS":               {0x16, 3, 1, 0, 5, 1, 2, 3, 4, 5},
 		"a large frame":     append(greeting.encode(), 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, frameMessages),
 		"an unknown frame":  append(greeting.encode(), frame(0x77)...),
 		"a changed frame":   append(greeting.encode(), 0, 0, 0, 1, 1, 2, 3, 4, frameMessages),
@@ -195,11 +195,7 @@ func TestPages(t *testing.T) {
 		}
 	}
 	open := func(n int) func() bool {
-		return func() bool {
-			a.http.mu.Lock()
-			defer a.http.mu.Unlock()
-			return len(a.http.mu.open) <= n
-		}
+		return func() bool { return a.http.open.Load() <= int64(n) }
 	}
 	eventually(t, "those connections are closed", open(0))
 	first, second := knock(t, a), knock(t, a)

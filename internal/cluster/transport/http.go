@@ -2,40 +2,30 @@ package transport
 
 import (
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"io"
 	"log"
-	"maps"
 	"net"
 	"net/http"
-	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
+
+	"holdfast/internal/lib/listener"
 )
 
 // httpServer is the HTTP server of the peer port.
 type httpServer struct {
 	t      *Transport
 	server *http.Server
-	conns  chan net.Conn
-	done   chan struct{}
-	once   sync.Once
-
-	mu struct {
-		sync.Mutex
-		closed bool
-		open   map[*httpConn]struct{}
-	}
+	open   atomic.Int64 // connections
 }
 
 // httpTimeout limits each of these: reading a request, writing its answer, and waiting for the next request.
 const httpTimeout = 10 * time.Second
 
 func newHTTPServer(t *Transport) *httpServer {
-	p := &httpServer{t: t, conns: make(chan net.Conn), done: make(chan struct{})}
-	p.mu.open = map[*httpConn]struct{}{}
+	p := &httpServer{t: t}
 	p.server = &http.Server{
 		Handler:           http.HandlerFunc(p.answer),
 		ReadHeaderTimeout: t.limits.HelloTimeout,
@@ -45,86 +35,26 @@ func newHTTPServer(t *Transport) *httpServer {
 		MaxHeaderBytes:    16 * kib,
 		BaseContext:       func(net.Listener) context.Context { return t.ctx },
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
+		ConnState:         p.count,
 		ErrorLog:          log.New(io.Discard, "", 0),
 	}
 	return p
 }
 
-// serve runs the server until close.
-func (p *httpServer) serve() { _ = p.server.Serve(p) }
-
-func (p *httpServer) close() {
-	p.mu.Lock()
-	p.mu.closed = true
-	open := slices.Collect(maps.Keys(p.mu.open))
-	p.mu.Unlock()
-	p.once.Do(func() {
-		close(p.done)
-		_ = p.server.Close()
-	})
-	for _, c := range open {
-		_ = c.Close() // the server may not have accepted all of them yet
-	}
-}
-
-// take passes a connection whose first byte was read to the server. If there are too many, it closes the connection.
-func (p *httpServer) take(conn net.Conn, first byte) {
-	c := &httpConn{Conn: &prefixedConn{conn, []byte{first}}, server: p}
-	if secure, ok := conn.(*tls.Conn); ok && len(secure.ConnectionState().VerifiedChains) > 0 {
-		c.verified = secure.ConnectionState().PeerCertificates[0]
-	}
-	p.mu.Lock()
-	full := len(p.mu.open) >= p.t.limits.HTTPConnections
-	if full || p.mu.closed {
-		p.mu.Unlock()
+// count counts the open connections, and closes a new one if there are too many.
+func (p *httpServer) count(conn net.Conn, state http.ConnState) {
+	switch {
+	case state == http.StateClosed:
+		p.open.Add(-1)
+	case state != http.StateNew:
+	case p.open.Add(1) > int64(p.t.limits.HTTPConnections) || p.t.ctx.Err() != nil: // Close may have missed conn
 		_ = conn.Close()
-		if full {
-			p.t.reject(conn.RemoteAddr(), errors.New("too many HTTP connections are open"))
-		}
-		return
-	}
-	p.mu.open[c] = struct{}{}
-	p.mu.Unlock()
-	select {
-	case p.conns <- c:
-	case <-p.done:
-		_ = c.Close()
+		p.t.reject(conn.RemoteAddr(), errors.New("too many HTTP connections are open"))
 	}
 }
 
-// httpConn is a connection that is removed from httpServer.mu.open when it is closed.
-type httpConn struct {
-	net.Conn
-	server   *httpServer
-	verified *x509.Certificate // of the client; nil without TLS, or if it was not verified
-}
-
-// connKey is the key of a request's httpConn in its context.
+// connKey is the key of a request's *listener.Conn in its context.
 type connKey struct{}
-
-// Close closes the connection. It may be called several times.
-func (c *httpConn) Close() error {
-	c.server.mu.Lock()
-	delete(c.server.mu.open, c)
-	c.server.mu.Unlock()
-	return c.Conn.Close()
-}
-
-// Accept returns the next connection. httpServer is the listener of its own http.Server.
-func (p *httpServer) Accept() (net.Conn, error) {
-	select {
-	case conn := <-p.conns:
-		return conn, nil
-	case <-p.done:
-		return nil, net.ErrClosed
-	}
-}
-
-// Close does nothing. It is for net.Listener; close ends the server.
-func (p *httpServer) Close() error { return nil }
-
-// Addr returns an empty address, because there may be several listeners.
-func (p *httpServer) Addr() net.Addr { return &net.TCPAddr{} }
 
 // pagePaths are the paths that are served.
 var pagePaths = map[string]bool{"/version": true, "/health": true, "/members": true, "/peers": true}
@@ -174,7 +104,11 @@ func (p *httpServer) answerJoin(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the request is incomplete, or larger than 16 KiB", http.StatusBadRequest)
 		return
 	}
-	code, body := p.t.config.Join(r.Context(), r.Context().Value(connKey{}).(*httpConn).verified, request)
+	var verified *x509.Certificate
+	if state, _ := r.Context().Value(connKey{}).(*listener.Conn).TLS(); len(state.VerifiedChains) > 0 {
+		verified = state.PeerCertificates[0]
+	}
+	code, body := p.t.config.Join(r.Context(), verified, request)
 	if code != http.StatusOK {
 		http.Error(w, string(body), code)
 		return

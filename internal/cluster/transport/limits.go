@@ -1,6 +1,9 @@
 package transport
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Limits bound the resources that peers and unidentified connections can use. A zero value means the default.
 type Limits struct {
@@ -56,33 +59,27 @@ const (
 )
 
 func (l Limits) withDefaults() Limits {
-	defaultInt(&l.MaxMessageBytes, 576*mib)
-	defaultInt(&l.MaxCallBytes, 64*mib)
-	defaultInt(&l.UrgentQueueBytes, 8*mib)
-	defaultInt(&l.DataQueueBytes, 128*mib)
-	defaultInt(&l.QueueMessages, 16384)
-	defaultInt(&l.Calls, 256)
-	defaultInt(&l.MaxUnidentifiedConns, 128)
-	defaultInt(&l.MaxUnlistedPeers, 8)
-	defaultInt(&l.HTTPConnections, 64)
-	defaultInt(&l.SnapshotAttempts, 8)
-	defaultInt(&l.HelloTimeout, 5*time.Second)
-	defaultInt(&l.DialTimeout, 3*time.Second)
-	defaultInt(&l.MinBackoff, 50*time.Millisecond)
-	defaultInt(&l.MaxBackoff, time.Second)
-	defaultInt(&l.RefusedBackoff, 3*time.Second)
-	defaultInt(&l.ReverseDialAfter, time.Second)
-	defaultInt(&l.DirectRetryInterval, 5*time.Second)
-	defaultInt(&l.ProbeInterval, time.Second)
-	defaultInt(&l.DeadAfter, 5*time.Second)
-	defaultInt(&l.WriteTimeout, l.DeadAfter)
-	defaultInt(&l.DrainTimeout, 2*time.Second)
-	defaultInt(&l.SnapshotResumeTimeout, time.Minute)
+	l.MaxMessageBytes = cmp.Or(l.MaxMessageBytes, 576*mib)
+	l.MaxCallBytes = cmp.Or(l.MaxCallBytes, 64*mib)
+	l.UrgentQueueBytes = cmp.Or(l.UrgentQueueBytes, 8*mib)
+	l.DataQueueBytes = cmp.Or(l.DataQueueBytes, 128*mib)
+	l.QueueMessages = cmp.Or(l.QueueMessages, 16384)
+	l.Calls = cmp.Or(l.Calls, 256)
+	l.MaxUnidentifiedConns = cmp.Or(l.MaxUnidentifiedConns, 128)
+	l.MaxUnlistedPeers = cmp.Or(l.MaxUnlistedPeers, 8)
+	l.HTTPConnections = cmp.Or(l.HTTPConnections, 64)
+	l.SnapshotAttempts = cmp.Or(l.SnapshotAttempts, 8)
+	l.HelloTimeout = cmp.Or(l.HelloTimeout, 5*time.Second)
+	l.DialTimeout = cmp.Or(l.DialTimeout, 3*time.Second)
+	l.MinBackoff = cmp.Or(l.MinBackoff, 50*time.Millisecond)
+	l.MaxBackoff = cmp.Or(l.MaxBackoff, time.Second)
+	l.RefusedBackoff = cmp.Or(l.RefusedBackoff, 3*time.Second)
+	l.ReverseDialAfter = cmp.Or(l.ReverseDialAfter, time.Second)
+	l.DirectRetryInterval = cmp.Or(l.DirectRetryInterval, 5*time.Second)
+	l.ProbeInterval = cmp.Or(l.ProbeInterval, time.Second)
+	l.DeadAfter = cmp.Or(l.DeadAfter, 5*time.Second)
+	l.WriteTimeout = cmp.Or(l.WriteTimeout, l.DeadAfter)
+	l.DrainTimeout = cmp.Or(l.DrainTimeout, 2*time.Second)
+	l.SnapshotResumeTimeout = cmp.Or(l.SnapshotResumeTimeout, time.Minute)
 	return l
-}
-
-func defaultInt[T int | time.Duration](v *T, otherwise T) {
-	if *v <= 0 {
-		*v = otherwise
-	}
 }

@@ -15,21 +15,22 @@ import (
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
+	"holdfast/internal/lib/listener"
 )
 
 // Transport connects a member to the others. Any goroutine may call its methods.
 type Transport struct {
-	config   Config
-	limits   Limits
-	self     ident.MemberID
-	log      *zap.Logger
-	metrics  *metrics
-	notifier *notifier
-	rate     *tokenBucket
-	pending  *pendingConns
-	http     *httpServer
-	dialer   func(ctx context.Context, network, address string) (net.Conn, error)
-	wall     func() time.Time
+	config     Config
+	limits     Limits
+	self       ident.MemberID
+	log        *zap.Logger
+	metrics    *metrics
+	notifier   *notifier
+	rate       *tokenBucket
+	rejections listener.RejectionLog
+	http       *httpServer
+	dialer     func(ctx context.Context, network, address string) (net.Conn, error)
+	wall       func() time.Time
 
 	incarnations incarnations
 
@@ -51,11 +52,9 @@ type Transport struct {
 		closed    bool
 		urls      []string // own peer URLs
 		removed   map[ident.MemberID]bool
-		listeners []net.Listener
 		inbound   map[inboundKey]*inbound
 		transfers map[ident.MemberID]*transfer
 		finished  map[ident.MemberID]uint64 // last snapshot received from each member
-		rejected  rejections
 	}
 }
 
@@ -80,7 +79,7 @@ func New(c Config) *Transport {
 	}
 	t.incarnations.persist, t.incarnations.mu.known = c.KeepIncarnations, c.Incarnations
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	t.pending = &pendingConns{limit: t.limits.MaxUnidentifiedConns}
+	t.rejections.Period = time.Minute
 	t.http = newHTTPServer(t)
 	t.peers.Store(&map[ident.MemberID]*peer{})
 	t.mu.urls = c.URLs
@@ -109,7 +108,6 @@ func (t *Transport) start() {
 	invariant.Check(t.h.Load() != nil, "the peer transport is used before its handler is set")
 	t.mu.started = true
 	t.work.Go(func() { t.notifier.run(t.ctx, t.handler) })
-	t.work.Go(t.http.serve)
 }
 
 // SetPeers sets the members to connect to, and the removed members to refuse. Both lists are
@@ -317,16 +315,12 @@ func (t *Transport) Close() {
 	t.mu.Lock()
 	t.mu.closed = true
 	t.cancel()
-	for _, l := range t.mu.listeners {
-		_ = l.Close()
-	}
 	open := slices.Collect(maps.Values(t.mu.inbound))
 	t.mu.Unlock()
 	for _, in := range open {
 		_ = in.conn.Close()
 	}
-	t.pending.close()
-	t.http.close()
+	_ = t.http.server.Close()
 	t.work.Wait()
 	t.abortTransfers(ErrClosed)
 }
@@ -342,10 +336,11 @@ func (t *Transport) Serve(l net.Listener, secure *tls.Config, plain bool) error 
 		return nil
 	}
 	t.start()
-	t.mu.listeners = append(t.mu.listeners, l)
 	t.work.Add(1)
 	t.mu.Unlock()
 	defer t.work.Done()
-	defer l.Close()
-	return t.accept(l, secure, plain)
+	port := t.newPort(l, secure, plain)
+	defer context.AfterFunc(t.ctx, port.Close)()
+	t.work.Go(func() { _ = t.http.server.Serve(port.HTTP1()) })
+	return port.Run()
 }

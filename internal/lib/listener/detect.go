@@ -3,6 +3,7 @@ package listener
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 )
@@ -14,8 +15,12 @@ const (
 	handshakeRecord = 0x16
 )
 
-// errEvicted is the reason logged for a connection that was evicted in favour of others.
-var errEvicted = errors.New("the client did not finish its handshake while others waited")
+// The reasons that are logged for connections.
+var (
+	errEvicted   = errors.New("the client did not finish its handshake while others waited")
+	errPeerPlain = errors.New("it connects without TLS, which this peer port requires; its peer URL for this member should begin with https://")
+	errPeerTLS   = errors.New("it connects with TLS, which this peer port does not use; its peer URL for this member should begin with http://")
+)
 
 // dispatch detects the protocol of conn and hands conn to its branch, the listener of that protocol. g is conn's entry
 // among the connections of unknown protocol, which may be evicted for others. withinLimit is false if the client's
@@ -24,13 +29,21 @@ func (p *Port) dispatch(conn *Conn, g *pendingConn, withinLimit bool) {
 	defer p.work.Done()
 	_ = conn.SetDeadline(time.Now().Add(p.detectTimeout))
 	to, err := p.detect(conn, g)
-	evicted := p.pending.remove(g, err == nil)
+	var servePeer func()
+	if err == nil && to == nil {
+		servePeer, err = p.peers.Identify(conn.Bare(), conn)
+	}
+	if evicted := p.pending.remove(g, err == nil); evicted {
+		err = errEvicted
+	}
 	if err != nil {
-		if evicted {
-			err = errEvicted
-		}
 		p.logRejected(conn, err)
 		_ = conn.Close()
+		return
+	}
+	if servePeer != nil {
+		p.release(addressOf(conn.raw.RemoteAddr())) // the port no longer counts it
+		servePeer()
 		return
 	}
 	if !withinLimit {
@@ -47,34 +60,43 @@ func (p *Port) dispatch(conn *Conn, g *pendingConn, withinLimit bool) {
 	}
 }
 
-// detect reads from conn until its protocol is known, and performs the TLS handshake if there is one.
+// detect reads from conn until its protocol is known, and performs the TLS handshake if there is one. The branch
+// is nil for a member on a peer port.
 func (p *Port) detect(conn *Conn, g *pendingConn) (*branch, error) {
-	if p.tlsConfig == nil {
-		return p.detectPlain(conn)
-	}
 	var first [1]byte
 	if _, err := io.ReadFull(conn.raw.Conn.Conn, first[:]); err != nil {
 		return nil, err
 	}
 	conn.raw.peeked = first[:]
-	if first[0] != handshakeRecord && p.plain {
+	switch handshake := first[0] == handshakeRecord; {
+	case p.peers != nil && handshake && p.tlsConfig == nil:
+		return nil, errPeerTLS
+	case p.tlsConfig == nil || !handshake && p.plain:
 		return p.detectPlain(conn)
+	case p.peers != nil && !handshake:
+		return nil, errPeerPlain
 	}
 	secure := tls.Server(conn.raw, p.tlsConfig)
 	p.pending.acquireWorker(g)
 	conn.raw.handshaking = g
-	err := secure.Handshake()
+	err := secure.HandshakeContext(p.handshakes)
 	conn.raw.handshaking = nil
 	p.pending.releaseWorker(g)
 	if err != nil {
 		if notTLS, ok := errors.AsType[tls.RecordHeaderError](err); ok && notTLS.Conn != nil {
 			writeTLSRequired(notTLS.Conn)
 		}
+		if p.peers != nil {
+			err = fmt.Errorf("TLS: %w", err)
+		}
 		return nil, err
 	}
 	conn.Conn = secure
 	if p.onHandshake != nil {
 		p.onHandshake(secure)
+	}
+	if p.peers != nil {
+		return p.detectPlain(conn)
 	}
 	switch secure.ConnectionState().NegotiatedProtocol {
 	case "h2":
@@ -91,6 +113,9 @@ func (p *Port) detect(conn *Conn, g *pendingConn) (*branch, error) {
 // detectPlain detects the protocol from the first bytes of conn.
 func (p *Port) detectPlain(conn *Conn) (*branch, error) {
 	first := make([]byte, len(clientPreface))
+	if p.peers != nil {
+		first = first[:1]
+	}
 	n := 0
 	var err error
 	// The first byte that differs decides, so that a request line shorter than the preface is not waited for.
@@ -103,6 +128,9 @@ func (p *Port) detectPlain(conn *Conn) (*branch, error) {
 		return nil, err
 	}
 	conn.peeked = first[:n]
+	if p.peers != nil && first[0] == p.peers.First {
+		return nil, nil
+	}
 	if string(first[:n]) == clientPreface {
 		return p.http2, nil
 	}

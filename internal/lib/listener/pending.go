@@ -2,8 +2,10 @@ package listener
 
 import (
 	"container/list"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 )
@@ -17,8 +19,11 @@ import (
 //	    for the member is never evicted. So honest clients that arrive all at once only queue.
 //	L3  Clients can cause the work of a handshake cheaply. So at most as many handshakes are computed at
 //	    a time as there are processors. The others queue, and calls in progress keep their processor time.
+//	L4  With evictAtOnce, a full list does not wait as in L2. It evicts the connection that has waited longest among
+//	    those of the address with the most connections.
 type pendingConns struct {
 	maxConns, maxPerAddress int
+	evictAtOnce             bool
 	workers                 chan struct{} // a token for each handshake that is being computed
 
 	removed chan struct{} // signals that a connection was removed; capacity 1
@@ -96,6 +101,9 @@ func (l *pendingConns) tryAdd(g *pendingConn) (in, open bool) {
 	if g.from.IsValid() && l.mu.byAddress[g.from] >= l.maxPerAddress && !l.evict(now, g.from) {
 		return false, true
 	}
+	if l.evictAtOnce && l.mu.count >= l.maxConns {
+		l.evict(now, l.busiest())
+	}
 	if l.mu.count >= l.maxConns && !l.evict(now, netip.Addr{}) {
 		return false, true
 	}
@@ -106,12 +114,17 @@ func (l *pendingConns) tryAdd(g *pendingConn) (in, open bool) {
 	return true, true
 }
 
+// busiest returns the address with the most connections.
+func (l *pendingConns) busiest() netip.Addr {
+	return slices.MaxFunc(slices.Collect(maps.Keys(l.mu.byAddress)), func(a, b netip.Addr) int { return l.mu.byAddress[a] - l.mu.byAddress[b] })
+}
+
 // evict evicts the connection whose client has kept the member waiting longest. If of is valid,
 // only connections from that address count. It reports whether a connection was evicted.
 func (l *pendingConns) evict(now time.Time, of netip.Addr) bool {
 	for e := l.mu.waiting.Front(); e != nil; e = e.Next() {
 		g := e.Value.(*pendingConn)
-		if of.IsValid() && g.from != of || now.Sub(g.since) < l.evictTimeout(g) {
+		if of.IsValid() && g.from != of || !l.evictAtOnce && now.Sub(g.since) < l.evictTimeout(g) {
 			continue
 		}
 		l.removeLocked(g)

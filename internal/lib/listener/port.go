@@ -1,5 +1,5 @@
-// Package listener handles a client's connection before it is gRPC or HTTP/1: it detects TLS and the
-// protocol, limits connections in total and for each address, and refuses those beyond the limits.
+// Package listener handles a connection to a client port or a peer port before its protocol is known: it detects TLS
+// and the protocol, limits connections in total and for each address, and refuses those beyond the limits.
 // One listener serves clients with and without TLS, and both HTTP/1 and HTTP/2. gRPC is told apart
 // from other HTTP/2 requests later, request by request, in package grpcserver.
 //
@@ -9,7 +9,7 @@
 //	pending    It waits until the client has sent enough to detect the protocol (P2, P3).
 //	TLS        If the first byte starts a TLS handshake, the port performs that handshake.
 //	protocol   ALPN selects it. Without ALPN, a client that starts with "PRI " speaks HTTP/2, and all
-//	           others speak HTTP/1.
+//	           others speak HTTP/1. On a peer port the first byte tells a member from an HTTP/1 client.
 //	branch     The listener for that protocol returns it as a Conn, which replays the bytes read so far.
 //
 // Invariants:
@@ -28,11 +28,12 @@
 // Use: call New with a listener, serve the listeners HTTP1 and HTTP2, and call Run, which works
 // until Close. FromContext finds the connection of a call. ReleaseOnClose releases a resource of a
 // response when the connection ends. Limiter limits what else clients hold open, such as streams.
-// Handover and EitherTLS let another server use the same listener while the member starts.
+// Early serves HTTP/1 on the same listener while the member starts.
 package listener
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -64,7 +65,22 @@ type Options struct {
 	// MaxConnections. The port closes conn afterwards.
 	RefuseHTTP2 func(conn io.ReadWriter, words string)
 
+	Peers *Peers // nil for a client port
+
 	Kind int // returned by Conn.Kind; the port does not use it
+}
+
+// Peers are the settings of a peer port. Its connections are those of members, and HTTP/1. Members must be able to
+// connect during a flood of other connections, so such a port never waits for room among its pending ones (L4).
+type Peers struct {
+	Context context.Context // ends the TLS handshakes, which may wait for DNS
+	First   byte            // of a member's connection, above TLS
+	Timeout time.Duration   // in place of HandshakeTimeout
+	// Identify reads the greeting of a member while conn is still pending. serve takes conn over and must not block.
+	// conn is the accepted connection, or a *tls.Conn over it.
+	Identify func(conn net.Conn, greeting io.Reader) (serve func(), err error)
+	// Rejected gets the reason for each connection that is closed before it is served.
+	Rejected func(from net.Addr, err error)
 }
 
 // Port sorts the connections of one listener by protocol.
@@ -79,12 +95,14 @@ type Port struct {
 	mixed       *branch // HTTP/2 clients that also offered HTTP/1; equals http2 unless Options.Mixed is set
 	refuseHTTP2 func(conn io.ReadWriter, words string)
 	kind        int
+	peers       *Peers // nil for a client port
 
 	detectTimeout time.Duration
+	handshakes    context.Context
 	pending       *pendingConns
 	slots         chan struct{} // a token for each open connection
 	maxPerAddress int           // how many slots one address may have
-	rejections    rejectionLog
+	rejections    RejectionLog
 
 	done chan struct{} // closed when the port stops
 	stop sync.Once
@@ -110,7 +128,10 @@ func New(base net.Listener, o Options) *Port {
 		log:           o.Log,
 		refuseHTTP2:   o.RefuseHTTP2,
 		kind:          o.Kind,
+		peers:         o.Peers,
+		rejections:    RejectionLog{Period: time.Second},
 		detectTimeout: HandshakeTimeout,
+		handshakes:    context.Background(),
 		pending:       newPendingConns(o.MaxHandshakes, max(1, o.MaxHandshakes/4*3), runtime.GOMAXPROCS(0)),
 		slots:         make(chan struct{}, o.MaxConnections),
 		maxPerAddress: max(1, o.MaxConnections/4*3),
@@ -119,6 +140,10 @@ func New(base net.Listener, o Options) *Port {
 	p.mu.open = map[netip.Addr]int{}
 	p.http1, p.http2 = p.newBranch(), p.newBranch()
 	p.mixed = p.http2
+	if o.Peers != nil {
+		p.pending = newPendingConns(o.MaxHandshakes, o.MaxHandshakes, o.MaxHandshakes)
+		p.pending.evictAtOnce, p.detectTimeout, p.handshakes = true, o.Peers.Timeout, o.Peers.Context
+	}
 	if o.Mixed {
 		p.tlsConfig, p.mixed = recordALPN(o.TLS), p.newBranch()
 	}
@@ -135,7 +160,8 @@ func (p *Port) HTTP2() net.Listener { return p.http2 }
 // It equals HTTP2 unless Options.Mixed is set.
 func (p *Port) Mixed() net.Listener { return p.mixed }
 
-// Run accepts connections until the listener fails or Close is called. It returns nil after Close.
+// Run accepts connections until the listener fails or Close is called. It returns nil after Close. If the listener
+// was closed instead, the connections that it has accepted still reach their branches.
 func (p *Port) Run() error {
 	defer p.work.Wait()
 	defer p.Close()
@@ -145,7 +171,7 @@ func (p *Port) Run() error {
 		case <-p.done:
 			return nil
 		}
-		accepted, err := p.base.Accept()
+		accepted, err := Accept(p.base, p.done)
 		if err != nil {
 			<-p.slots
 			select {
@@ -153,13 +179,8 @@ func (p *Port) Run() error {
 				return nil
 			default:
 			}
-			if isTemporary(err) {
-				select {
-				case <-time.After(10 * time.Millisecond):
-					continue
-				case <-p.done:
-					return nil
-				}
+			if errors.Is(err, net.ErrClosed) {
+				p.work.Wait()
 			}
 			return err
 		}
@@ -204,8 +225,19 @@ func (p *Port) Close() {
 	})
 }
 
-// isTemporary reports whether Accept may succeed again soon, for example when file descriptors have run out.
-func isTemporary(err error) bool {
-	var t interface{ Temporary() bool }
-	return errors.As(err, &t) && t.Temporary()
+// Accept returns the next connection of l. Until done is closed, it tries again after an error that may pass soon, for
+// example when file descriptors have run out.
+func Accept(l net.Listener, done <-chan struct{}) (net.Conn, error) {
+	for {
+		conn, err := l.Accept()
+		var t interface{ Temporary() bool }
+		if !errors.As(err, &t) || !t.Temporary() {
+			return conn, err
+		}
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-done:
+			return nil, err
+		}
+	}
 }

@@ -11,48 +11,46 @@ import (
 	"go.uber.org/zap"
 )
 
-// rejectionLog limits the log lines about rejected connections: a hostile client can cause thousands in a second.
-type rejectionLog struct {
+// RejectionLog limits the log lines about rejected connections: a hostile client can cause thousands in a second.
+type RejectionLog struct {
+	Period time.Duration // in which there may be rejectionLines
+
 	mu         sync.Mutex
-	second     int64 // the Unix time that lines counts for
+	since      time.Time // the start of the period that lines counts for
 	lines      int
 	suppressed int64 // rejections without a log line since the last line
 }
 
-const rejectionLinesPerSecond = 10
+const rejectionLines = 10
 
-// allow reports whether a line may be written now, and how many rejections had no line since the last one.
-func (r *rejectionLog) allow(now time.Time) (silent int64, ok bool) {
+// Warn logs why a connection was rejected, unless the period has had its lines. The next line counts those left out.
+func (r *RejectionLog) Warn(log *zap.Logger, message string, from net.Addr, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if second := now.Unix(); second != r.second {
-		r.second, r.lines = second, 0
+	if now := time.Now(); now.Sub(r.since) >= r.Period {
+		r.since, r.lines = now, 0
 	}
-	if r.lines >= rejectionLinesPerSecond {
+	if r.lines++; r.lines > rejectionLines {
 		r.suppressed++
-		return 0, false
+		return
 	}
-	r.lines++
-	silent, r.suppressed = r.suppressed, 0
-	return silent, true
+	log.Warn(message, zap.Stringer("remote-addr", from), zap.Error(err), zap.Int64("not-logged-before", r.suppressed))
+	r.suppressed = 0
 }
+
+const clientRejected = "rejected connection on client endpoint"
 
 // logRejected logs why a connection was closed before it was handed to a server. The line is at debug level if the port
 // has no TLS, or if the connection ended before the client sent anything, which is usually a health probe.
 func (p *Port) logRejected(conn *Conn, err error) {
-	if p.tlsConfig == nil || errors.Is(err, net.ErrClosed) || (errors.Is(err, io.EOF) && len(conn.raw.peeked) == 0) {
-		p.log.Debug("a connection closed before it sent a request", zap.Stringer("remote-addr", conn.raw.RemoteAddr()), zap.Error(err))
-		return
+	switch from := conn.raw.RemoteAddr(); {
+	case p.peers != nil:
+		p.peers.Rejected(from, err)
+	case p.tlsConfig == nil || errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF) && len(conn.raw.peeked) == 0:
+		p.log.Debug("a connection closed before it sent a request", zap.Stringer("remote-addr", from), zap.Error(err))
+	default:
+		p.rejections.Warn(p.log, clientRejected, from, err)
 	}
-	silent, ok := p.rejections.allow(time.Now())
-	if !ok {
-		return
-	}
-	fields := []zap.Field{zap.Stringer("remote-addr", conn.raw.RemoteAddr()), zap.Error(err)}
-	if silent > 0 {
-		fields = append(fields, zap.Int64("not-logged-before", silent))
-	}
-	p.log.Warn("rejected connection on client endpoint", fields...)
 }
 
 // writeTLSRequired tells a client without TLS that this port speaks TLS. The answer is HTTP/1, since
@@ -67,10 +65,7 @@ func writeTLSRequired(conn net.Conn) {
 func (p *Port) refuse(conn *Conn, to *branch) {
 	defer conn.Close()
 	message := fmt.Sprintf("too many connections from this address: one address may have %d of the %d that this member serves; close some, or share one", p.maxPerAddress, cap(p.slots))
-	if silent, ok := p.rejections.allow(time.Now()); ok {
-		p.log.Warn("rejected connection on client endpoint", zap.Stringer("remote-addr", conn.raw.RemoteAddr()),
-			zap.String("error", message), zap.Int64("not-logged-before", silent))
-	}
+	p.rejections.Warn(p.log, clientRejected, conn.raw.RemoteAddr(), errors.New(message))
 	_ = conn.SetDeadline(time.Now().Add(time.Second))
 	if to == p.http1 {
 		_, _ = fmt.Fprintf(conn, "HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s\n", len(message)+1, message)
