@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -22,9 +23,7 @@ func normalize(values map[string]rawValue) (warnings []Warning) {
 		if text == g.text {
 			continue
 		}
-		if g.legacy == "" {
-			g.legacy = g.text
-		}
+		g.legacy = cmp.Or(g.legacy, g.text)
 		g.text = text
 		values[name] = g
 		place := "--" + name

@@ -1,30 +1,36 @@
 package config
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"math/big"
 	"strings"
 
-	"sigs.k8s.io/yaml"
+	"go.yaml.in/yaml/v3"
 )
 
 // readPlain returns the value of an unquoted text in YAML 1.1, which is how etcd reads its file: 010 is the number 8,
 // 1.10 is 1.1, and no is false. Numbers and bools are read in this way. Texts are used as typed, and the other reading
 // is kept as rawValue.legacy, because earlier releases may have stored data under it.
 func readPlain(text string) any {
-	asJSON, err := yaml.YAMLToJSON([]byte("value: " + text))
-	if err != nil {
-		return text // for example .inf, which JSON does not support
-	}
-	decoder := json.NewDecoder(bytes.NewReader(asJSON))
-	decoder.UseNumber()
-	var read map[string]any
-	if err := decoder.Decode(&read); err != nil {
+	node := yaml.Node{Kind: yaml.ScalarNode, Value: text}
+	var read any
+	if node.Decode(&read) != nil {
 		return text
 	}
-	return read["value"]
+	switch read.(type) {
+	case nil, bool:
+		return read
+	case int, int64, uint64, float64:
+		if number, err := json.Marshal(read); err == nil { // JSON has no .inf and no .nan
+			return json.Number(number)
+		}
+	case string:
+		if flag := false; node.Decode(&flag) == nil { // the library knows yes, no, on and off only for a bool
+			return flag
+		}
+	}
+	return text
 }
 
 // asFlag returns a value of the YAML file as the text of a flag for s. v.text is the scalar as typed, and v.read the

@@ -20,6 +20,7 @@ import (
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/member"
 	"holdfast/internal/storage/datadir"
 )
@@ -257,9 +258,7 @@ func (m *Member) join(ctx context.Context, list []config.InitialMember) (ident.C
 		if _, ok := errors.AsType[*transientError](err); !ok {
 			return cluster, id, err
 		}
-		select {
-		case <-time.After(peerQueryTimeout / 2):
-		case <-limited.Done():
+		if !throttle.Sleep(limited, peerQueryTimeout/2) {
 			return 0, 0, err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/storage/datadir"
 )
 
@@ -30,9 +31,7 @@ func (m *Member) awaitPlugin(ctx context.Context) func(try func(context.Context)
 				m.logger.Warn("waiting for the KMS plugin", zap.Error(err))
 			}
 			m.startup.setStep("waiting for the KMS plugin to answer: "+err.Error(), true)
-			select {
-			case <-time.After(keyInterval):
-			case <-ctx.Done():
+			if !throttle.Sleep(ctx, keyInterval) {
 				return fmt.Errorf("start: %w: %w", err, ctx.Err())
 			}
 		}

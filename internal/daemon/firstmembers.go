@@ -11,6 +11,7 @@ import (
 
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
 )
@@ -36,9 +37,7 @@ func (m *Member) bootstrapFollower(ctx context.Context, b *wiring.Bootstrap, cop
 		if slices.ContainsFunc(answers, func(a peerResponse) bool { return a.err == nil && len(a.members.Members) > 0 }) {
 			break
 		}
-		select {
-		case <-time.After(peerQueryTimeout / 4):
-		case <-ctx.Done():
+		if !throttle.Sleep(ctx, peerQueryTimeout/4) {
 			return fmt.Errorf("start: %s: %w", waiting, context.Cause(ctx))
 		}
 	}

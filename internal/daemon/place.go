@@ -14,6 +14,7 @@ import (
 
 	"holdfast/internal/cluster/peerlist"
 	"holdfast/internal/config"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -42,9 +43,7 @@ func (m *Member) findPlace(ctx context.Context) (err error) {
 			m.waitingFor(err.Error())
 			m.openProbes()
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !throttle.Sleep(ctx, pause) {
 			return fmt.Errorf("start: %w: %w", err, context.Cause(ctx))
 		}
 	}

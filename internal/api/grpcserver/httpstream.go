@@ -1,6 +1,7 @@
 package grpcserver
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -103,9 +104,7 @@ func (s *Server) serveHTTP(_ any, stream grpc.ServerStream) error {
 
 // request returns the request for the handler, or an error message for the client.
 func (p *httpStream) request() (*http.Request, string) {
-	if p.authority == "" {
-		p.authority = p.host
-	}
+	p.authority = cmp.Or(p.authority, p.host)
 	if p.host != "" && p.host != p.authority {
 		return nil, "the request names two hosts, in :authority and in Host"
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 
 	"holdfast/internal/holdfastpb"
@@ -19,9 +20,7 @@ func (b *browseServer) Can(ctx context.Context, r *holdfastpb.CanRequest) (*hold
 	}
 	name := r.User
 	users, err := (&authServer{s: b.s}).usersIfAllowed(ctx, func(_ *auth.Snapshot, caller string) bool {
-		if name == "" {
-			name = caller
-		}
+		name = cmp.Or(name, caller)
 		return name == caller
 	})
 	if err != nil {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,9 +46,7 @@ func (m *maintenanceServer) Status(context.Context, *pb.StatusRequest) (*pb.Stat
 		DbSizeQuota:      m.s.o.QuotaBytes,
 		DowngradeInfo:    m.downgradeInfo(),
 	}
-	if response.DbSizeQuota == 0 {
-		response.DbSizeQuota = defaultQuotaBytes
-	}
+	response.DbSizeQuota = cmp.Or(response.DbSizeQuota, defaultQuotaBytes)
 	if state.Leader == 0 {
 		response.Errors = append(response.Errors, rpctypes.ErrorDesc(rpctypes.ErrGRPCNoLeader))
 	}

@@ -7,6 +7,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -114,9 +115,7 @@ func (t *tool) outputFormat(cmd *cobra.Command) (string, error) {
 	if f := cmd.Flag("write-out"); f != nil {
 		form = f.Value.String()
 	}
-	if form == "" {
-		form = "simple"
-	}
+	form = cmp.Or(form, "simple")
 	if !slices.Contains(outputFormats, form) {
 		return "", client.BadArguments("--write-out is %q, but must be one of %s", form, strings.Join(outputFormats, ", "))
 	}

@@ -16,6 +16,7 @@ import (
 
 	"holdfast/internal/cli/client"
 	"holdfast/internal/feature/migrate/etcdcopy"
+	"holdfast/internal/lib/throttle"
 )
 
 func keepEtcdCommand() *cobra.Command {
@@ -111,9 +112,6 @@ func reportCopy(ctx context.Context, k *etcdcopy.Copier, progress *client.Progre
 			logged = time.Now()
 			logger.Info("keeping the file current", zap.String("status", last))
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
+		throttle.Sleep(ctx, time.Second)
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.etcd.io/etcd/client/v3/naming/endpoints"
 	"go.uber.org/zap"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // clusterServer lists the proxies as the members, so that clients that sync their endpoints stay
@@ -54,10 +56,7 @@ func (c *clusterServer) retryLoop(ctx context.Context, what string, do func(cont
 		if err := do(ctx); err != nil && ctx.Err() == nil {
 			c.p.o.Logger.Warn("failed to "+what+"; trying again", zap.String("prefix", c.p.o.ResolverPrefix), zap.Error(err))
 		}
-		select {
-		case <-time.After(registerRetryInterval):
-		case <-ctx.Done():
-		}
+		throttle.Sleep(ctx, registerRetryInterval)
 	}
 }
 

@@ -40,6 +40,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // Options are the options of a Proxy.
@@ -90,9 +92,7 @@ func New(ctx context.Context, client *clientv3.Client, o Options) (*Proxy, error
 				break
 			}
 			o.Logger.Warn("ordering recovery failed, retrying in 1s", zap.Error(err))
-			select {
-			case <-time.After(orderingRetryInterval):
-			case <-ctx.Done():
+			if !throttle.Sleep(ctx, orderingRetryInterval) {
 				return nil, ctx.Err()
 			}
 		}

@@ -1,6 +1,7 @@
 package grpcproxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -20,9 +21,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/test/bufconn"
-
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/test/bufconn"
 
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/lib/logqueue"
@@ -250,9 +250,7 @@ func (s *settings) serverTLS(logger *zap.Logger, renew func(tlsconf.SelfSigned))
 				logger.Warn("the certificate of this proxy lacks the IP addresses of this machine: clients that connect by one of them will refuse it", zap.Error(err))
 			}
 		}
-		if host == "" {
-			host = "localhost"
-		}
+		host = cmp.Or(host, "localhost")
 		made := tlsconf.SelfSigned{FS: vfs.Default, Dir: filepath.Join(s.dataDir, "fixtures", "proxy"), Chmod: os.Chmod,
 			Hosts: []string{host}, Extra: []string{"localhost", "127.0.0.1"}, Reachable: own, Valid: time.Duration(s.autoYears) * tlsconf.Year}
 		if cert, key, _, err = made.Make(); err != nil {

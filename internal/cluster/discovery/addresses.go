@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // retryInterval is the time before a failed lookup is repeated. The name servers of container
@@ -68,7 +70,7 @@ func resolveWithRetry(ctx context.Context, r Resolver, host string) []net.IP {
 		if err == nil && len(ips) > 0 {
 			return ips
 		}
-		if wait(ctx, retryInterval) != nil {
+		if !throttle.Sleep(ctx, retryInterval) {
 			return nil
 		}
 	}
@@ -89,18 +91,6 @@ func resolve(ctx context.Context, r Resolver, host string) ([]net.IP, error) {
 		ips[i] = a.IP
 	}
 	return ips, err
-}
-
-// wait waits for d, or returns the error of ctx if that ends earlier.
-func wait(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 func join(urls []url.URL) string {

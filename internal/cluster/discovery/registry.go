@@ -18,6 +18,7 @@ import (
 
 	"holdfast/internal/config"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -252,8 +253,8 @@ func (v *registration) retry(ctx context.Context, what string, request func(ctx 
 			return fmt.Errorf("%s at --discovery-endpoints: %w", what, err)
 		}
 		v.Logger.Warn("could not "+what+"; will retry", zap.Strings("discovery-endpoints", v.Endpoints), zap.Error(err), zap.Duration("after", pause))
-		if err := wait(ctx, pause); err != nil {
-			return fmt.Errorf("%s: %w", what, err)
+		if !throttle.Sleep(ctx, pause) {
+			return fmt.Errorf("%s: %w", what, ctx.Err())
 		}
 		pause = min(2*pause, 256*v.Retry)
 	}
@@ -272,7 +273,8 @@ func (v *registration) await(ctx context.Context, revision int64) error {
 	select {
 	case response, ok := <-changes:
 		if !ok || response.Err() != nil {
-			return wait(ctx, v.Retry) // the watch has failed; the next read returns the error
+			throttle.Sleep(ctx, v.Retry) // the watch has failed; the next read returns the error
+			return ctx.Err()
 		}
 		return nil
 	case <-timer.C:

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // tokenBucket is a token bucket that limits the bytes sent per second. A request may be larger than the
@@ -32,10 +34,7 @@ func (b *tokenBucket) take(ctx context.Context, n int) error {
 			break
 		}
 		b.mu.Unlock()
-		select {
-		case <-time.After(time.Duration(-tokens/b.rate*float64(time.Second)) + time.Millisecond):
-		case <-ctx.Done():
-		}
+		throttle.Sleep(ctx, time.Duration(-tokens/b.rate*float64(time.Second))+time.Millisecond)
 	}
 	return ctx.Err()
 }

@@ -55,9 +55,7 @@ func (s *Store) EtcdHash(ctx context.Context, rev, compacted ident.Revision) (Ha
 			return Hashed{}, err
 		}
 	}
-	if compacted == 0 {
-		compacted = v.compacted
-	}
+	compacted = cmp.Or(compacted, v.compacted)
 	if compacted < v.compacted {
 		return Hashed{}, ErrCompacted
 	}

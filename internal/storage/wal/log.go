@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"fmt"
 	"hash/crc32"
 	"sync"
@@ -39,13 +40,9 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	if o.SegmentBytes == 0 {
-		o.SegmentBytes = defaultSegmentBytes
-	}
+	o.SegmentBytes = cmp.Or(o.SegmentBytes, defaultSegmentBytes)
 	o.SegmentBytes = (max(o.SegmentBytes, minSegmentBytes) + recordAlign - 1) &^ (recordAlign - 1)
-	if o.CacheBytes == 0 {
-		o.CacheBytes = defaultCacheBytes
-	}
+	o.CacheBytes = cmp.Or(o.CacheBytes, defaultCacheBytes)
 	if o.Logf == nil {
 		o.Logf = func(string, ...any) {}
 	}

@@ -321,14 +321,7 @@ func (a *Auditor) Lines(ctx context.Context, follow bool, send func(text []byte)
 		if !follow {
 			return errEnd
 		}
-		timer := a.clock.NewTimer(writeInterval)
-		defer timer.Stop()
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-timer.C():
-			return nil
-		}
+		return node.Sleep(ctx, a.clock, writeInterval)
 	}, func(text []byte) error {
 		if chunk = append(chunk, text...); len(chunk) < 64<<10 {
 			return nil

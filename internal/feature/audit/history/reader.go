@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,9 +54,7 @@ func (p *Reader) Versions(ctx context.Context, r *holdfastpb.VersionsRequest, se
 		interval: command.NewInterval(r.Key, r.RangeEnd), after: position{ident.Revision(r.Revision), r.After},
 		since: ident.Revision(r.Since), until: math.MaxInt64, limit: int(r.Limit), values: r.Values,
 	}
-	if q.limit == 0 {
-		q.limit = defaultVersionLimit
-	}
+	q.limit = cmp.Or(q.limit, defaultVersionLimit)
 	if r.SinceTime > 0 {
 		// If nobody knows the revision of that time, only what is known to be older is left out.
 		before, _, err := p.revisionAt(ctx, time.Unix(0, r.SinceTime-1))

@@ -22,6 +22,7 @@ import (
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 )
 
@@ -102,10 +103,8 @@ func (k *Copier) Run(ctx context.Context) (err error) {
 		if time.Since(began) > time.Minute {
 			pause = leastPause
 		}
-		select {
-		case <-ctx.Done():
+		if !throttle.Sleep(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 		pause = min(2*pause, mostPause)
 		// After a failed write, only the disk says what is in the file.
@@ -276,7 +275,7 @@ func (k *Copier) write(ctx context.Context, changes *source.Stream, l *sharedCon
 		}
 		k.recordWrite()
 		if rest := batchInterval - time.Since(began); rest > 0 {
-			sleep(ctx, rest)
+			throttle.Sleep(ctx, rest)
 		}
 	}
 }
@@ -314,13 +313,4 @@ func (k *Copier) missingLeases(ctx context.Context, l *sharedConn, events []*mvc
 		}
 	}
 	return granted, nil
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
 }

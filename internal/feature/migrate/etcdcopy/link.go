@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/feature/migrate/source"
+	"holdfast/internal/lib/throttle"
 )
 
 // sharedConn is a connection to one member of the cluster, which is replaced when a call fails. All callers share it.
@@ -58,7 +59,7 @@ func (l *sharedConn) connect(ctx context.Context) (*source.Remote, error) {
 // callWithRetry asks until a member answers or ctx ends.
 func (l *sharedConn) callWithRetry(ctx context.Context, question func(*source.Remote) error) error {
 	for l.call(ctx, question) != nil {
-		if sleep(ctx, leastPause); ctx.Err() != nil {
+		if throttle.Sleep(ctx, leastPause); ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/feature/migrate/etcdfile"
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 )
 
@@ -43,7 +44,7 @@ func (k *Copier) syncUntilError(ctx context.Context, changes *source.Stream) err
 				if err := duty(ctx, l); err != nil {
 					cancel(err)
 				}
-				sleep(ctx, pause)
+				throttle.Sleep(ctx, pause)
 			}
 		})
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/throttle"
 )
 
 // The target is the etcd that the cluster's keys move back to. It is closed to all users but root until finish opens
@@ -36,7 +37,7 @@ func (r *run) handOver(ctx context.Context) (result Result, err error) {
 	}
 	if wait := time.Until(r.target.lastLostAnswer.Add(lostRequestTimeout)); wait > 0 {
 		r.Progress("waiting %v, because a request without an answer may still arrive at the etcd", wait.Round(time.Second))
-		sleep(ctx, wait)
+		throttle.Sleep(ctx, wait)
 	}
 	if err := r.catchUp(ctx); err != nil {
 		return result, err
@@ -103,7 +104,7 @@ func (r *run) lastChanges(ctx context.Context, final int64, deadline time.Time) 
 func (r *run) handedOver(ctx context.Context, hold uint64) (handed, known bool) {
 	ctx, cancel := context.WithTimeout(ctx, lostRequestTimeout)
 	defer cancel()
-	for ; ctx.Err() == nil; sleep(ctx, pollInterval) {
+	for ; ctx.Err() == nil; throttle.Sleep(ctx, pollInterval) {
 		released := do(ctx, r.follow.Release, &holdfastpb.FollowReleaseRequest{Hold: hold}) == nil
 		if s, err := r.state(ctx); err == nil && (released || r.followsTarget(s)) {
 			return r.followsTarget(s), true
@@ -126,7 +127,7 @@ func (r *run) resume(ctx context.Context) error {
 // and users of the cluster. finish gives up only if ctx ends or the target refuses the login.
 func (r *run) finish(ctx context.Context, last *holdfastpb.FollowBesideResponse) error {
 	r.Progress("opening the etcd to clients")
-	for open := false; ; sleep(ctx, pollInterval) {
+	for open := false; ; throttle.Sleep(ctx, pollInterval) {
 		var err error
 		if !open {
 			// From here on, the clients keep the leases alive, and each may have just done so.

@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/throttle"
 )
 
 // This process renews all leases of the target, the etcd that the cluster's keys move back to. It would otherwise make
@@ -86,7 +87,7 @@ func (l *leases) keepAlive(ctx context.Context) {
 	var failing time.Time
 	var stream renewals
 	defer stream.close()
-	for ; ctx.Err() == nil; sleep(ctx, renewTick) {
+	for ; ctx.Err() == nil; throttle.Sleep(ctx, renewTick) {
 		due, shortest := l.due()
 		unchecked := l.checkForClients(ctx, l.renewer.Load(), due, shortest/8)
 		due = slices.DeleteFunc(due, func(t *targetLease) bool { return time.Now().Before(t.notBefore) }) // no other goroutine sets it
@@ -101,7 +102,7 @@ func (l *leases) keepAlive(ctx context.Context) {
 		case ctx.Err() == nil && time.Since(failing) > warnAfter:
 			l.warn("the leases of the etcd could not be kept alive; will retry: %v", withoutGRPCPrefix(err))
 		}
-		sleep(ctx, keepPause)
+		throttle.Sleep(ctx, keepPause)
 	}
 }
 
@@ -182,7 +183,7 @@ func (l *leases) setRelay(some []*targetLease) {
 func (l *leases) relay(ctx context.Context) {
 	var stream renewals
 	defer stream.close()
-	for ; ctx.Err() == nil; sleep(ctx, keepPause) {
+	for ; ctx.Err() == nil; throttle.Sleep(ctx, keepPause) {
 		var pending []*targetLease
 		l.mu.Lock()
 		for _, t := range l.byID {
@@ -217,7 +218,7 @@ func (l *leases) renewAll(ctx context.Context) error {
 func withStream(ctx context.Context, use func(*renewals) error) error {
 	var s renewals
 	defer s.close()
-	for began := time.Now(); ; sleep(ctx, retryPause) {
+	for began := time.Now(); ; throttle.Sleep(ctx, retryPause) {
 		if err := use(&s); !staleToken(err) || time.Since(began) > staleTokenTimeout {
 			return err
 		}

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -215,7 +216,7 @@ func (l *life) call(ctx context.Context, method string, request, reply any, conn
 		return errKilled
 	}
 	if !now {
-		defer sleep(ctx, slowAnswer)
+		defer throttle.Sleep(ctx, slowAnswer)
 		return invoke(ctx, method, request, reply, conn, o...)
 	}
 	if l.answer {

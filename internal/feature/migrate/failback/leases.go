@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/throttle"
 )
 
 // The target is the etcd that the cluster's keys move back to. It must make no revision of its own. A fence is a
@@ -182,7 +183,7 @@ func (l *leases) copy(ctx context.Context, id, ttl int64) error {
 			// Another process has granted it, or it has run out behind the fence and would take new keys with it.
 			if granted, err = l.grantedTTL(ctx, id); err == nil && granted <= 0 {
 				if err = l.drop(ctx, id); err == nil {
-					sleep(ctx, keepPause)
+					throttle.Sleep(ctx, keepPause)
 					continue
 				}
 			}

@@ -8,6 +8,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // The target is the etcd that the cluster's keys move back to (a return). LockPassword is the password that this
@@ -41,7 +43,7 @@ func (r *run) passwords() (all []string) {
 
 // connect logs in at the target as root, and waits until it answers.
 func (r *run) connect(ctx context.Context) error {
-	for ; ; sleep(ctx, 10*retryPause) {
+	for ; ; throttle.Sleep(ctx, 10*retryPause) {
 		var err error
 		for _, password := range r.passwords() {
 			if err = r.logIn(ctx, password); !loginRefused(err) {

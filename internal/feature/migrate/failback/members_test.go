@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -40,7 +41,7 @@ func TestSeveralMembers(t *testing.T) {
 			if _, err := cluster.Put(ctx, fmt.Sprint("key", written.Load()), ""); err == nil {
 				written.Add(1)
 			}
-			sleep(ctx, pause)
+			throttle.Sleep(ctx, pause)
 		}
 	})
 	some := func(when string) {

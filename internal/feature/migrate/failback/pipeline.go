@@ -8,6 +8,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // The target is the etcd at which the cluster's revisions are replayed. A revision waits for the one before it. If an
@@ -154,7 +156,7 @@ func (t *target) txns(ctx context.Context, requests []*pb.TxnRequest) (answers [
 	var all sync.WaitGroup
 	for i, request := range requests {
 		all.Go(func() { answers[i], failures[i] = kv.Txn(ctx, request) })
-		sleep(ctx, sendApart)
+		throttle.Sleep(ctx, sendApart)
 	}
 	all.Wait()
 	return answers, failures

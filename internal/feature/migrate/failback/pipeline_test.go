@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -132,6 +133,6 @@ func BenchmarkReturn(b *testing.B) {
 // distant lets an answer take as long as from an etcd with members at several places.
 func distant(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, o ...grpc.CallOption) error {
 	err := invoke(ctx, method, request, reply, conn, o...)
-	sleep(ctx, 4*time.Millisecond)
+	throttle.Sleep(ctx, 4*time.Millisecond)
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/throttle"
 )
 
 // The target is the etcd that the cluster's keys could move back to (a failback). In the cut-over the cluster took over
@@ -23,7 +24,7 @@ const (
 
 // awaitCutOver waits until the cluster, which follows the target, has taken over from it.
 func (r *run) awaitCutOver(ctx context.Context) (*holdfastpb.FollowStateResponse, error) {
-	for ; ctx.Err() == nil; sleep(ctx, metadataInterval/4) {
+	for ; ctx.Err() == nil; throttle.Sleep(ctx, metadataInterval/4) {
 		r.Progress("waiting for the cut-over; until then nothing is changed at the etcd")
 		s, err := r.state(ctx)
 		switch {
@@ -34,7 +35,7 @@ func (r *run) awaitCutOver(ctx context.Context) (*holdfastpb.FollowStateResponse
 		case s.State == "broken":
 			return nil, errors.New("this cluster can no longer follow the etcd, so it will not take over from it: " + s.Reason)
 		case s.State != following:
-			sleep(ctx, settlePause)
+			throttle.Sleep(ctx, settlePause)
 			return s, r.connect(ctx) // the authentication of the target may have changed meanwhile
 		}
 	}
@@ -46,7 +47,7 @@ func (r *run) awaitCutOver(ctx context.Context) (*holdfastpb.FollowStateResponse
 func (r *run) keepReady(ctx context.Context) (Result, error) {
 	var k readiness
 	var failing time.Time
-	for ; ctx.Err() == nil; sleep(ctx, pollInterval) {
+	for ; ctx.Err() == nil; throttle.Sleep(ctx, pollInterval) {
 		switch err := r.refresh(ctx, &k); {
 		case err == nil || ctx.Err() != nil:
 			failing = time.Time{}

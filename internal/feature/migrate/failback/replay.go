@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // The target is the etcd at which the cluster's revisions are replayed, one request each. A guard is a condition that
@@ -48,7 +50,7 @@ func (p remoteState) Lease(key []byte) (id int64, keys [][]byte, err error) {
 
 // replay makes a revision at the target, which is at the one before. It retries until an error is permanent.
 func (r *run) replay(ctx context.Context, next Revision) error {
-	for began := time.Now(); ; sleep(ctx, retryPause) {
+	for began := time.Now(); ; throttle.Sleep(ctx, retryPause) {
 		err := r.leases.grant(ctx, next)
 		if err == nil {
 			err = r.replayOnce(ctx, next)
@@ -179,7 +181,7 @@ const lockLease = 0x686f6c6466617374
 // Only the process that has granted lockLease sends such a request. If the answer is lost, or the process
 // ends, the lease stays for as long as the request may still arrive, so no revision is made twice.
 func (t *target) sendAtMostOnce(ctx context.Context, revision int64, send func() error) error {
-	for turn := false; ; sleep(ctx, pollInterval) {
+	for turn := false; ; throttle.Sleep(ctx, pollInterval) {
 		err := do(ctx, pb.NewLeaseClient(t.ActiveConnection()).LeaseGrant, &pb.LeaseGrantRequest{ID: lockLease, TTL: int64(lostRequestTimeout / time.Second)})
 		if turn = err == nil; !turn && !errors.Is(err, rpctypes.ErrLeaseExist) {
 			return err

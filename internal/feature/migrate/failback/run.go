@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/throttle"
 )
 
 // A failback replays the cluster's revisions at an etcd, the target, and then hands the writes over to it. Until then
@@ -209,7 +210,7 @@ const (
 // check asks the leader whether the cluster could hand over to the target, and follow it afterwards. It waits
 // for the end of a hold, which a process that was killed may have left.
 func (r *run) check(ctx context.Context) error {
-	for began := time.Now(); ; sleep(ctx, metadataInterval/4) {
+	for began := time.Now(); ; throttle.Sleep(ctx, metadataInterval/4) {
 		// The leader asks the members of the target one after the other, which can take longer than one answer.
 		asked, cancel := context.WithTimeout(ctx, 3*callTimeout)
 		check, err := r.follow.Hold(asked, &holdfastpb.FollowHoldRequest{Target: r.target.cluster, OnlyCheck: true})
@@ -369,7 +370,7 @@ func (r *run) watchEnded(ctx context.Context, err error) error {
 	if err != nil && !errors.Is(err, rpctypes.ErrNoLeader) && !staleToken(err) {
 		return r.historyGone(err, r.at.Load())
 	}
-	sleep(ctx, pollInterval)
+	throttle.Sleep(ctx, pollInterval)
 	if staleToken(err) {
 		return r.checkNotHandedOver(ctx) // the client logs in again for such a call, but not for a watch
 	}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/throttle"
 )
 
 // The target is the etcd at which the cluster's revisions are replayed. r.at is the revision that it has reached.
@@ -117,7 +118,7 @@ func (r *run) verifyHash(ctx context.Context) error {
 		at := r.at.Load()
 		there, err := pb.NewMaintenanceClient(r.target.ActiveConnection()).HashKV(ctx, &pb.HashKVRequest{Revision: at})
 		if err = rpctypes.Error(err); errors.Is(err, rpctypes.ErrFutureRev) { // this member is behind the others
-			sleep(ctx, retryPause)
+			throttle.Sleep(ctx, retryPause)
 			continue
 		}
 		if errors.Is(err, rpctypes.ErrCompacted) || err == nil && there.CompactRevision >= at {
@@ -129,7 +130,7 @@ func (r *run) verifyHash(ctx context.Context) error {
 		here, err := holdfastpb.NewClusterClient(r.Cluster.ActiveConnection()).Hash(ctx, &holdfastpb.HashRequest{Revision: at, Compacted: there.CompactRevision})
 		switch {
 		case status.Code(err) == codes.OutOfRange, err == nil && here.Compacted > there.CompactRevision: // it was compacted meanwhile
-			sleep(ctx, retryPause)
+			throttle.Sleep(ctx, retryPause)
 		case err != nil:
 			return fmt.Errorf("hash the keys of this cluster: %w", err)
 		case here.Unordered:

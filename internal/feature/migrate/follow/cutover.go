@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -75,7 +76,7 @@ func (f *Follower) obstacles(ctx context.Context) (found []string, err error) {
 	}
 	s := f.Status()
 	for began := time.Now(); (s.Asked.IsZero() || s.Lag > maxLag) && s.Error == "" && time.Since(began) < source.CallTimeout && ctx.Err() == nil; s = f.Status() {
-		sleep(ctx, retryPause) // this member may have just begun to lead, or be behind for a moment
+		throttle.Sleep(ctx, retryPause) // this member may have just begun to lead, or be behind for a moment
 	}
 	switch {
 	case s.Error != "":
@@ -158,7 +159,7 @@ func (f *Follower) cutOver(ctx context.Context, q *holdfastpb.FollowCutOverReque
 		if tries == verifyTries {
 			return nil, fmt.Errorf("%w: the connection to the source was lost each time the keys were compared", ErrObstacles)
 		}
-		sleep(ctx, time.Duration(tries)*source.MaxBackoff/2)
+		throttle.Sleep(ctx, time.Duration(tries)*source.MaxBackoff/2)
 		a, err := f.verify(ctx, nil)
 		switch {
 		case err != nil:
@@ -235,7 +236,7 @@ func (f *Follower) takeOver(ctx context.Context, hold time.Duration, watch int64
 		if _, leading := f.Node.ClusterTime(); !leading || errors.Is(abort, node.ErrStopped) {
 			return nil, fmt.Errorf("another member is now the leader, and will finish or abort the attempt: %w", err)
 		}
-		sleep(context.WithoutCancel(ctx), retryPause)
+		throttle.Sleep(context.WithoutCancel(ctx), retryPause)
 	}
 	held := time.Since(began)
 	f.Logger.Info("this cluster has taken over from the source", zap.Int64("final-revision", int64(final)), zap.Duration("held", held))
@@ -367,7 +368,7 @@ func (f *Follower) retryLowerAbortedFences(ctx context.Context, now *machine.Fol
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		sleep(ctx, retryPause)
+		throttle.Sleep(ctx, retryPause)
 	}
 }
 

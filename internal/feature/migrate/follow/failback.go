@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -138,7 +139,7 @@ func (f *Follower) release(ctx context.Context, q *holdfastpb.FollowReleaseReque
 // endHolds lets writes go on when the time of a hold is over, or when nobody works on it because another
 // member led then. It returns when ctx ends.
 func (f *Follower) endHolds(ctx context.Context) {
-	for ; ctx.Err() == nil; sleep(ctx, pollInterval/4) {
+	for ; ctx.Err() == nil; throttle.Sleep(ctx, pollInterval/4) {
 		now := f.Node.Following()
 		if _, leading := f.Node.ClusterTime(); !leading || len(now.Fences) == 0 || !f.holdMu.TryLock() {
 			continue

@@ -16,6 +16,7 @@ import (
 
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/lease"
@@ -143,7 +144,7 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 			case following.State == machine.Broken:
 				f.watchBroken(ctx, following)
 			}
-			sleep(ctx, pollInterval)
+			throttle.Sleep(ctx, pollInterval)
 			continue
 		}
 		began := time.Now()
@@ -165,7 +166,7 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 		if time.Since(began) > source.MaxBackoff {
 			pause = source.MinBackoff
 		}
-		sleep(ctx, pause)
+		throttle.Sleep(ctx, pause)
 		pause = min(2*pause, source.MaxBackoff)
 	}
 	return nil

@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -108,7 +109,7 @@ func (f *Front) forwardOrPropose(ctx context.Context, c command.Command) (machin
 		case now.Last == 0:
 			return machine.Reply{}, err // somebody else has stopped the writes
 		}
-		if sleep(ctx, pause); ctx.Err() != nil { // until the fence is lowered
+		if throttle.Sleep(ctx, pause); ctx.Err() != nil { // until the fence is lowered
 			return machine.Reply{}, err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/feature/migrate/source"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/machine"
 )
 
@@ -66,7 +67,7 @@ func (f *Follower) whileLeading(ctx context.Context, now *machine.Following, wor
 
 // eachInterval calls look until ctx ends. Failures are expected: the members of the source are stopped sooner or later.
 func (f *Follower) eachInterval(ctx context.Context, now *machine.Following, look func(context.Context, *source.Remote) error) {
-	for ; ctx.Err() == nil; sleep(ctx, guardInterval) {
+	for ; ctx.Err() == nil; throttle.Sleep(ctx, guardInterval) {
 		asked, cancel := context.WithTimeout(ctx, source.CallTimeout)
 		_ = f.link.call(asked, now.Source, func(r *source.Remote) error { return look(asked, r) })
 		cancel()

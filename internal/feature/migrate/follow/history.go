@@ -15,6 +15,7 @@ import (
 
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
@@ -63,7 +64,7 @@ func keyValueOf(row mvcc.Row) *mvccpb.KeyValue {
 
 // verifyAfterReconnect compares all keys after each new watch, until ctx ends or they differ.
 func (f *Follower) verifyAfterReconnect(ctx context.Context, changes *source.Stream, now *machine.Following) error {
-	for ; ctx.Err() == nil; sleep(ctx, pollInterval) {
+	for ; ctx.Err() == nil; throttle.Sleep(ctx, pollInterval) {
 		if changes.IsVerified() {
 			continue
 		}
@@ -81,7 +82,7 @@ func (f *Follower) verifyAfterReconnect(ctx context.Context, changes *source.Str
 		switch {
 		case err != nil && ctx.Err() == nil:
 			f.Logger.Warn("could not compare the keys with the source after a new connection; will retry", zap.Error(err))
-			sleep(ctx, source.MaxBackoff)
+			throttle.Sleep(ctx, source.MaxBackoff)
 		case difference != "":
 			return source.Broken("%s: the source was restored from a backup, or its data is damaged", difference)
 		case err == nil:
@@ -135,7 +136,7 @@ func (f *Follower) compareKeys(ctx context.Context, r *source.Remote, rev ident.
 			return fmt.Sprintf("the key %.200q differs at revision %d", key, at), nil
 		}
 		if from = next; rest && next != nil {
-			sleep(ctx, time.Since(began))
+			throttle.Sleep(ctx, time.Since(began))
 		}
 	}
 	return "", nil

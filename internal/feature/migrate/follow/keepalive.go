@@ -8,6 +8,7 @@ import (
 
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -20,7 +21,7 @@ const keepInterval = 500 * time.Millisecond
 
 // keepLeases keeps all leases of the source alive until ctx ends: one that runs out behind a fence cannot be saved.
 func (f *Follower) keepLeases(ctx context.Context, r *source.Remote) {
-	for sleep(ctx, keepInterval); ctx.Err() == nil; sleep(ctx, keepInterval) {
+	for throttle.Sleep(ctx, keepInterval); ctx.Err() == nil; throttle.Sleep(ctx, keepInterval) {
 		if _, err := r.KeepAlive(ctx, f.leaseIDs()); err != nil && ctx.Err() == nil {
 			f.Logger.Warn("could not keep the leases of the source alive; will retry", zap.Error(err))
 		}

@@ -15,6 +15,7 @@ import (
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -106,13 +107,13 @@ type leaseRelay struct {
 // relayLeases watches the leases of the source until ctx ends.
 func (f *Follower) relayLeases(ctx context.Context, now *machine.Following) {
 	s := &leaseRelay{Follower: f, leases: map[ident.LeaseID]*sourceLease{}}
-	for ; ctx.Err() == nil; sleep(ctx, leaseTick) {
+	for ; ctx.Err() == nil; throttle.Sleep(ctx, leaseTick) {
 		asked, cancel := context.WithTimeout(ctx, source.CallTimeout)
 		err := f.link.call(asked, now.Source, func(r *source.Remote) error { return s.tick(asked, r) })
 		cancel()
 		s.publish()
 		if err != nil { // the members of the source are stopped sooner or later
-			sleep(ctx, leaseTick)
+			throttle.Sleep(ctx, leaseTick)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -191,7 +192,7 @@ func (f *Follower) awaitRevision(ctx context.Context, rev ident.Revision, most t
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
 	for pause := 50 * time.Microsecond; f.Node.Applied().Revision < rev; pause = min(2*pause, time.Millisecond) {
-		if sleep(ctx, pause); ctx.Err() != nil {
+		if throttle.Sleep(ctx, pause); ctx.Err() != nil {
 			return false
 		}
 	}

@@ -3,7 +3,6 @@ package follow
 import (
 	"context"
 	"sync"
-	"time"
 )
 
 // callGroup lets callers with the same key share one call. The zero value is ready for use.
@@ -73,12 +72,3 @@ func (t contextMutex) lock(ctx context.Context) error {
 }
 
 func (t contextMutex) unlock() { <-t }
-
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
-}

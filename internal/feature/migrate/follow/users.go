@@ -12,6 +12,7 @@ import (
 	"holdfast/internal/feature/migrate/etcdfile"
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -39,7 +40,7 @@ func (f *Follower) pollUsers(ctx context.Context, copyChanges func() error) erro
 		} else if err != nil && ctx.Err() == nil {
 			f.Logger.Warn("could not compare users and roles with the source; will retry", zap.Error(err), zap.Duration("after", usersInterval))
 		}
-		if sleep(ctx, usersInterval); ctx.Err() != nil {
+		if throttle.Sleep(ctx, usersInterval); ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}

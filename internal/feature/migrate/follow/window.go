@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/internal/feature/migrate/source"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -132,7 +133,7 @@ func (w *window) await(ctx context.Context, done func() bool) error {
 			if slices.ContainsFunc(final, func(refusal error) bool { return errors.Is(failed, refusal) }) {
 				return failed
 			}
-			sleep(ctx, retryPause)
+			throttle.Sleep(ctx, retryPause)
 			for _, s := range again {
 				w.send(s.replay)
 			}

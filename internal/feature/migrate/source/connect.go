@@ -8,6 +8,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // This file chooses a member of the source, and leaves one that has stopped answering without closing its connections.
@@ -126,7 +128,7 @@ func (r *Remote) CloseIfFrozen(elected func()) {
 		return
 	}
 	go func() {
-		for sleep(r.open, probeInterval); r.open.Err() == nil; sleep(r.open, probeInterval) {
+		for throttle.Sleep(r.open, probeInterval); r.open.Err() == nil; throttle.Sleep(r.open, probeInterval) {
 			probe, answered := context.WithCancel(r.open)
 			silent := time.AfterFunc(probeTimeout, func() { r.closeIfOtherAnswers(probe) })
 			s, err := pb.NewMaintenanceClient(r.Conn).Status(probe, &pb.StatusRequest{})
@@ -143,7 +145,7 @@ func (r *Remote) CloseIfFrozen(elected func()) {
 // closeIfOtherAnswers closes the connection if another member answers before ctx ends.
 func (r *Remote) closeIfOtherAnswers(ctx context.Context) {
 	s := r.source
-	for ; ctx.Err() == nil; sleep(ctx, probeInterval) {
+	for ; ctx.Err() == nil; throttle.Sleep(ctx, probeInterval) {
 		other, err := s.connectAny(ctx, slices.DeleteFunc(s.order(), func(at int) bool { return at == r.endpointIndex }), false)
 		if err != nil {
 			continue

@@ -8,6 +8,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // A fence at an etcd is the alarm CORRUPT for a member that does not exist. Every write that comes after it
@@ -39,7 +41,7 @@ func (r *Remote) RaiseFence(ctx context.Context, id uint64) error {
 		if err == nil {
 			return nil
 		}
-		if sleep(ctx, fenceRetryPause); ctx.Err() != nil {
+		if throttle.Sleep(ctx, fenceRetryPause); ctx.Err() != nil {
 			return fmt.Errorf("stop the writes of the source: %w", err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 )
 
 // BrokenError says why the store can no longer become equal to the source. A new copy is needed.
@@ -160,7 +161,7 @@ func (f *Stream) run(ctx context.Context, r *Remote, w *Watch, stop context.Canc
 				logged = true
 				f.log.Warn("the connection to the source is lost; will retry", zap.Error(err))
 			}
-			sleep(ctx, pause)
+			throttle.Sleep(ctx, pause)
 			pause = min(2*pause, MaxBackoff)
 			if r, w, stop, err = f.open(ctx, ctx); err == nil {
 				f.log.Info("connected to the source again", zap.String("endpoint", r.Endpoint))
@@ -261,15 +262,6 @@ func (f *Stream) VerifiedWatch() int64 {
 		return watch
 	}
 	return 0
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
 }
 
 // Waiting returns how many revisions the spool has.
