@@ -28,7 +28,6 @@ type peer struct {
 		sync.Mutex
 		urls     []string
 		unlisted bool // connected, but not named by SetPeers
-		draining bool // dropped by SetPeers; only its queues are still sent
 
 		hello       Hello
 		hasHello    bool
@@ -201,9 +200,6 @@ func (p *peer) logUnreachable(err error) {
 
 // drainAndClose waits DrainTimeout for the queued messages. Then it ends the peer's links and calls ended.
 func (p *peer) drainAndClose(ended func()) {
-	p.mu.Lock()
-	p.mu.draining = true
-	p.mu.Unlock()
 	p.t.work.Go(func() {
 		deadline := time.NewTimer(p.t.limits.DrainTimeout)
 		defer deadline.Stop()

@@ -382,3 +382,13 @@ func (w *harness) ask(r *rand.Rand, m *model, n int) {
 		}
 	}
 }
+
+// RangeStream is View.RangeStream at the published revision.
+func (s *Store) RangeStream(ctx context.Context, r command.Range, chunkBytes int, send func(Answer) error) error {
+	v, err := s.View()
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	return v.RangeStream(ctx, r, chunkBytes, send)
+}

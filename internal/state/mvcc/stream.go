@@ -44,16 +44,6 @@ func (p *chunkSizer) sent(size int) {
 //
 // If r sorts by anything but the key, the keys come in the same order as from Range. The answer is
 // then read completely before the first chunk is sent, and may not be larger than Range allows.
-func (s *Store) RangeStream(ctx context.Context, r command.Range, chunkBytes int, send func(Answer) error) error {
-	v, err := s.View()
-	if err != nil {
-		return err
-	}
-	defer v.Close()
-	return v.RangeStream(ctx, r, chunkBytes, send)
-}
-
-// RangeStream is Store.RangeStream on a view.
 func (v *View) RangeStream(ctx context.Context, r command.Range, chunkBytes int, send func(Answer) error) error {
 	if v.closed.Load() {
 		return ErrClosed

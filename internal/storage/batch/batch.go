@@ -21,7 +21,6 @@
 package batch
 
 import (
-	"bytes"
 	"errors"
 	"io"
 
@@ -44,20 +43,12 @@ type Batch struct {
 	pending *pebble.Batch
 	grouped *pebble.Batch // scratch space of byFamily
 	overlay overlay
-	ranges  []keyRange // deleted ranges; nothing in them was written before; usually none or one
-	changes uint64     // number of changes, so that an iterator notices when it must seek again
-	epoch   uint64     // number of commits and resets, which invalidate all iterators
-	open    []*Iter    // iterators that are not closed
+	changes uint64  // number of changes, so that an iterator notices when it must seek again
+	epoch   uint64  // number of commits and resets, which invalidate all iterators
+	open    []*Iter // iterators that are not closed
 	idle    []*pebble.Iterator
 	readers []io.Closer // hold the values that Get has returned from the store
 	spare   []*Iter
-}
-
-// keyRange is a deleted range of keys, lower inclusive, upper exclusive.
-type keyRange struct{ lower, upper []byte }
-
-func (r keyRange) contains(key []byte) bool {
-	return store.Compare(r.lower, key) <= 0 && store.Compare(key, r.upper) < 0
 }
 
 // New returns an empty batch over db.
@@ -97,29 +88,12 @@ func (b *Batch) Delete(key []byte) {
 	b.overlay.add(key[0], record{keyAt: uint32(end - len(key)), keyLen: uint32(len(key)), valueLen: tombstone})
 }
 
-// DeleteRange removes every record of the store in [start, end). The batch must not have written a key in that range
-// before, which is checked; it may write there afterwards. It suits ranges that cover whole tables, such as the history
-// below a compaction. Reads get slower with each range that a batch holds.
-func (b *Batch) DeleteRange(start, end []byte) {
-	b.change()
-	checkKey(start)
-	checkKey(end)
-	invariant.Check(store.Compare(start, end) < 0, "the range %x..%x to delete is empty or backwards", start, end)
-	written := b.overlay.seek(b.data(), start, end)
-	invariant.Check(written < 0, "the range %x..%x to delete holds a key that the same batch has written", start, end)
-	store.Must("add a range deletion to the batch", b.pending.DeleteRange(start, end, nil))
-	b.ranges = append(b.ranges, keyRange{bytes.Clone(start), bytes.Clone(end)})
-}
-
 // Get returns the value of key and whether there is one. The value is read-only, and valid until the next call that
 // changes b, or until Release. Until then, each value from the store keeps a block in memory.
 func (b *Batch) Get(key []byte) (value []byte, ok bool) {
 	data := b.data()
 	if r, found := b.overlay.get(data, key); found {
 		return r.value(data), r.valueLen != tombstone
-	}
-	if b.deleted(key) {
-		return nil, false
 	}
 	value, closer, err := b.db.Get(key)
 	if err != nil {
@@ -167,7 +141,7 @@ func (b *Batch) Commit() error {
 // a record at the place of the record before it. That makes records of the history cheap, because they all go to the
 // end of their family.
 func (b *Batch) byFamily() *pebble.Batch {
-	if len(b.ranges) > 0 || b.pending.Len() > groupedBytes {
+	if b.pending.Len() > groupedBytes {
 		return b.pending
 	}
 	data := b.data()
@@ -233,8 +207,6 @@ func (b *Batch) clear() {
 	b.epoch++
 	b.pending.Reset()
 	b.overlay.clear()
-	clear(b.ranges)
-	b.ranges = b.ranges[:0]
 }
 
 // endReads releases everything that reads of the store hold.
@@ -245,16 +217,6 @@ func (b *Batch) endReads() {
 		b.idle[i] = nil
 	}
 	b.idle = b.idle[:0]
-}
-
-// deleted reports whether the batch deletes a range that contains key.
-func (b *Batch) deleted(key []byte) bool {
-	for _, r := range b.ranges {
-		if r.contains(key) {
-			return true
-		}
-	}
-	return false
 }
 
 // data returns the bytes that contain the records. They may move when the batch changes.

@@ -78,12 +78,6 @@ func (m *model) delete(key []byte) {
 	}
 }
 
-func (m *model) deleteRange(lower, upper []byte) {
-	*m = slices.DeleteFunc(*m, func(e entry) bool {
-		return store.Compare(lower, e.key) <= 0 && store.Compare(e.key, upper) < 0
-	})
-}
-
 // Random operations on a batch over a real store give the same results as on a sorted list, with
 // iterators that stay open while the batch changes (batch.B1, batch.B2).
 func TestModel(t *testing.T) {
@@ -110,7 +104,7 @@ func runModel(t *testing.T, seed uint64, steps int) {
 	check := func(what string, ok bool) {
 		t.Helper()
 		expected := at >= 0 && at < len(now) && within(now[at].key)
-		if ok != expected || it.Valid() != expected {
+		if ok != expected || it.valid != expected {
 			t.Fatalf("%s says %v, expected %v", what, ok, expected)
 		}
 		if ok && (!bytes.Equal(it.Key(), now[at].key) || !bytes.Equal(it.Value(), now[at].value)) {
@@ -125,7 +119,7 @@ func runModel(t *testing.T, seed uint64, steps int) {
 	}
 	for step := range steps {
 		var current []byte
-		if it != nil && it.Valid() {
+		if it != nil && it.valid {
 			current = bytes.Clone(it.Key())
 		}
 		switch op := r.IntN(20 + iterate*6); {
@@ -151,16 +145,6 @@ func runModel(t *testing.T, seed uint64, steps int) {
 			if ok != expected || ok && !bytes.Equal(value, now[i].value) {
 				t.Fatalf("step %d: Get(%x) = %q, %v; expected %v", step, key, value, ok, expected)
 			}
-		case op == 15 && r.IntN(4) == 0:
-			x, y := randomKey(r), randomKey(r)
-			if store.Compare(x, y) > 0 {
-				x, y = y, x
-			}
-			if store.Compare(x, y) == 0 || !untouched(b, x, y) {
-				continue
-			}
-			b.DeleteRange(x, y)
-			now.deleteRange(x, y)
 		case op == 16:
 			closeIter()
 			switch r.IntN(3) {
@@ -200,7 +184,7 @@ func runModel(t *testing.T, seed uint64, steps int) {
 			continue
 		case it == nil:
 			continue
-		case !it.Valid() || r.IntN(5) == 0:
+		case !it.valid || r.IntN(5) == 0:
 			key := randomKey(r)
 			i, _ := now.find(key)
 			first, last := 0, len(now)
@@ -240,7 +224,7 @@ func runModel(t *testing.T, seed uint64, steps int) {
 				check("NextPrefix", it.NextPrefix())
 			case 3:
 				at = i - 1
-				check("Prev", it.Prev())
+				check("SeekLT of the current key", it.SeekLT(bytes.Clone(it.Key())))
 			}
 			continue
 		}
@@ -253,9 +237,6 @@ func runModel(t *testing.T, seed uint64, steps int) {
 		t.Fatalf("the store holds %d records, expected %d, or others", len(got), len(now))
 	}
 }
-
-// untouched reports whether the batch has written nothing in the range.
-func untouched(b *Batch, lower, upper []byte) bool { return b.overlay.seek(b.data(), lower, upper) < 0 }
 
 func equalModels(a, b model) bool {
 	return slices.EqualFunc(a, b, func(x, y entry) bool { return bytes.Equal(x.key, y.key) && bytes.Equal(x.value, y.value) })
@@ -302,7 +283,7 @@ func TestMetamorphic(t *testing.T) {
 			for ok := it.First(); ok; ok = it.Next() {
 				up = append(up, entry{bytes.Clone(it.Key()), bytes.Clone(it.Value())})
 			}
-			for ok := it.Last(); ok; ok = it.Prev() {
+			for ok := it.Last(); ok; ok = it.SeekLT(bytes.Clone(it.Key())) {
 				down = append(down, entry{bytes.Clone(it.Key()), bytes.Clone(it.Value())})
 			}
 			it.Close()
@@ -339,9 +320,6 @@ func TestMisuse(t *testing.T) {
 	defer b.Close()
 	key := store.AppendKey(nil, store.FamilyLease, "a")
 	b.Set(key, nil)
-	lower, upper := store.FamilyBounds(store.FamilyLease)
-	violates(t, "a range deletion over a written key", func() { b.DeleteRange(lower, upper) })
-	violates(t, "a backward range deletion", func() { b.DeleteRange(upper, lower) })
 	violates(t, "a key without an end", func() { b.Set([]byte("la"), nil) })
 	violates(t, "an empty key", func() { b.Delete(nil) })
 	it := b.Iter(nil, nil)
@@ -382,7 +360,7 @@ func TestBoundsOfAnyBytes(t *testing.T) {
 				p.Next()
 			}
 			p.Last()
-			for ok := it.Last(); ok || p.Valid(); ok = it.Prev() {
+			for ok := it.Last(); ok || p.Valid(); ok = it.SeekLT(bytes.Clone(it.Key())) {
 				if ok != p.Valid() || !bytes.Equal(it.Key(), p.Key()) {
 					t.Fatalf("bounds %x %x: a walk down differs", lower, upper)
 				}

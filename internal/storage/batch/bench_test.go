@@ -118,7 +118,7 @@ func BenchmarkTxns(b *testing.B) {
 				batch.Set(v, value)
 				batch.Set(h, history)
 				for range 10 {
-					if it.Valid() {
+					if it.valid {
 						it.NextPrefix()
 					}
 				}

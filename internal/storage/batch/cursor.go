@@ -41,18 +41,6 @@ func (c *cursor) seekLT(o *overlay, key, lower, upper []byte) {
 	c.descend(o, lower)
 }
 
-// seekLE moves the cursor to the last record at or before key, which lies within the bounds.
-func (c *cursor) seekLE(o *overlay, key, lower, upper []byte) {
-	if f := o.family(c.data, key[0]); f != nil {
-		if i, found := f.find(c.data, key); found {
-			c.f, c.at = f, i
-			c.load()
-			return
-		}
-	}
-	c.seekLT(o, key, lower, upper)
-}
-
 // next moves to the next record below upper.
 func (c *cursor) next(o *overlay, upper []byte) {
 	c.at++

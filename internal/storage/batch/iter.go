@@ -22,7 +22,7 @@ type Iter struct {
 	changes, epoch uint64 // those of the batch when overlayCursor was last moved by a seek
 
 	overlayCursor cursor // position in the overlay
-	reverse       bool   // the last step went backwards
+	reverse       bool   // the last seek went backwards
 
 	valid bool
 	// fromStore and fromOverlay say where the current key exists. If both are true, the record of the overlay counts.
@@ -82,9 +82,6 @@ func (it *Iter) Close() {
 	b.spare = append(b.spare, it)
 }
 
-// Valid reports whether the iterator is at a record.
-func (it *Iter) Valid() bool { return it.valid }
-
 // Key returns the key of the current record. It is read-only and valid until the next step.
 func (it *Iter) Key() []byte {
 	if it.fromOverlay {
@@ -137,7 +134,7 @@ func (it *Iter) SeekLT(key []byte) bool {
 
 // Next moves to the next record and reports whether there is one. The iterator must be valid.
 func (it *Iter) Next() bool {
-	it.setDirection(false)
+	it.prepareStep()
 	if it.fromStore {
 		it.store.Next()
 	}
@@ -150,7 +147,7 @@ func (it *Iter) Next() bool {
 // NextPrefix moves to the next record with another prefix (the key without its version suffix) and reports whether
 // there is one. The iterator must be valid.
 func (it *Iter) NextPrefix() bool {
-	it.setDirection(false)
+	it.prepareStep()
 	key := it.Key()
 	prefix := key[:store.Split(key)]
 	for it.overlayCursor.f != nil && bytes.Equal(prefix, it.overlayCursor.key[:store.Split(it.overlayCursor.key)]) {
@@ -169,18 +166,6 @@ func (it *Iter) NextPrefix() bool {
 	return it.findLiveForward()
 }
 
-// Prev moves to the previous record and reports whether there is one. The iterator must be valid.
-func (it *Iter) Prev() bool {
-	it.setDirection(true)
-	if it.fromStore {
-		it.store.Prev()
-	}
-	if it.fromOverlay {
-		it.overlayCursor.prev(&it.b.overlay, it.lower)
-	}
-	return it.findLiveBackward()
-}
-
 // check panics if the batch has been committed or reset since the iterator was made.
 func (it *Iter) check() {
 	if it.b == nil || it.epoch != it.b.epoch {
@@ -194,35 +179,21 @@ func (it *Iter) begin(back bool) {
 	it.changes, it.overlayCursor.data, it.reverse = it.b.changes, it.b.data(), back
 }
 
-// setDirection prepares a step. Afterwards each of the two cursors is at the current key or, if it does not
-// have that key, at the next one in the direction of the step. That is necessary if the batch has
-// changed or the last step went in the other direction.
-func (it *Iter) setDirection(back bool) {
+// prepareStep prepares a step forward. Afterwards each of the two cursors is at the current key or, if it does not
+// have that key, at the next one. That is necessary if the batch has changed or the last seek went backwards.
+func (it *Iter) prepareStep() {
 	it.check()
 	invariant.Check(it.valid, "a step of an iterator of a batch that stands on no record")
-	if it.reverse == back && it.changes == it.b.changes {
+	if !it.reverse && it.changes == it.b.changes {
 		return
 	}
 	it.savedKey = append(it.savedKey[:0], it.Key()...)
-	turned := it.reverse != back
-	it.begin(back)
-	if back {
-		it.overlayCursor.seekLE(&it.b.overlay, it.savedKey, it.lower, it.upper)
-	} else {
-		it.overlayCursor.seekGE(&it.b.overlay, it.savedKey, it.lower, it.upper)
+	if it.reverse {
+		it.fromStore = it.store.SeekGE(it.savedKey) && store.Compare(it.store.Key(), it.savedKey) == 0
 	}
+	it.begin(false)
+	it.overlayCursor.seekGE(&it.b.overlay, it.savedKey, it.lower, it.upper)
 	it.fromOverlay = it.overlayCursor.f != nil && store.Compare(it.overlayCursor.key, it.savedKey) == 0
-	if !turned {
-		return
-	}
-	// The direction has changed, so the store's cursor must seek as well: to the current key if the
-	// store has it, otherwise to the next one in the new direction.
-	if !back {
-		it.store.SeekGE(it.savedKey)
-	} else if it.store.SeekGE(it.savedKey); !it.store.Valid() || store.Compare(it.store.Key(), it.savedKey) != 0 {
-		it.store.SeekLT(it.savedKey)
-	}
-	it.fromStore = it.store.Valid() && store.Compare(it.store.Key(), it.savedKey) == 0
 }
 
 // findLiveForward moves forward from both cursors to the first record that is not deleted.
@@ -259,12 +230,7 @@ func (it *Iter) findLive(sign int, stepStore func() bool, stepOverlay func(*over
 		default:
 			order = sign * store.Compare(it.store.Key(), it.overlayCursor.key)
 		}
-		if order < 0 {
-			if len(it.b.ranges) > 0 && it.b.deleted(it.store.Key()) {
-				stepStore()
-				continue
-			}
-		} else if it.overlayCursor.rec.valueLen == tombstone {
+		if order >= 0 && it.overlayCursor.rec.valueLen == tombstone {
 			if order == 0 {
 				stepStore()
 			}

@@ -189,21 +189,3 @@ func (o *overlay) previous(data []byte, from, to int) *family {
 	}
 	return o.family(data, byte(best))
 }
-
-// seek returns the index, within its family, of the first record in [lower, upper), or -1 if there is none.
-func (o *overlay) seek(data, lower, upper []byte) int {
-	for c := int(lower[0]); ; {
-		f := o.next(data, c, int(upper[0]))
-		if f == nil {
-			return -1
-		}
-		i, _ := f.find(data, lower)
-		if i < len(f.sorted) {
-			if store.Compare(f.sorted[i].key(data), upper) < 0 {
-				return i
-			}
-			return -1
-		}
-		c = int(f.first) + 1
-	}
-}
