@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/storage/datadir"
 )
@@ -75,18 +76,10 @@ func (m *Member) useScratch(dir *datadir.Dir) error {
 // master keys that are listed.
 func (m *Member) watchKeys() {
 	dir := m.core.Dir()
-	gauge := func(name, help string, on bool) prometheus.Gauge {
-		g := prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
-		m.registry.MustRegister(g)
-		if on {
-			g.Set(1)
-		}
-		return g
-	}
 	plain := m.keys != nil && m.config.EncryptDataDir && !dir.Encrypted()
-	gauge("holdfast_data_directory_encrypted", "Whether the data directory is encrypted: 1 or 0.", dir.Encrypted())
-	gauge("holdfast_data_directory_awaits_encryption", "1 if the data directory is unencrypted and a new one would be encrypted, else 0.", plain)
-	failing := gauge("holdfast_data_directory_key_failing", "1 while a key file or a KMS plugin fails, or KEYS cannot be written, else 0.", false)
+	metric.Gauge(m.registry, "holdfast_data_directory_encrypted", "Whether the data directory is encrypted: 1 or 0.").Set(metric.Bool(dir.Encrypted()))
+	metric.Gauge(m.registry, "holdfast_data_directory_awaits_encryption", "1 if the data directory is unencrypted and a new one would be encrypted, else 0.").Set(metric.Bool(plain))
+	failing := metric.Gauge(m.registry, "holdfast_data_directory_key_failing", "1 while a key file or a KMS plugin fails, or KEYS cannot be written, else 0.")
 	if plain {
 		m.logger.Warn("the data directory is not encrypted, because it was made without --encryption-key; " +
 			"to encrypt its data, replace this member by one on a fresh volume")

@@ -34,6 +34,7 @@ import (
 	"holdfast/internal/feature/migrate/follow"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/memlimit"
+	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/storage/datadir"
 )
@@ -232,7 +233,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	m.watchKeys()
 	m.node = m.core.Node()
 	m.startup.setNode(m.node)
-	m.registry.MustRegister(memberCollector{m})
+	metric.Collect(m.registry, m.reportMetrics)
 	m.logIgnoredBootstrapFlags()
 	if err := m.makeCertificate(o.FS); err != nil {
 		return nil, err
@@ -385,8 +386,8 @@ func (m *Member) serveClients() error {
 		_, err := m.core.Guard().Repair(ctx)
 		return nil, err
 	})
-	m.registerInfoMetrics(reported)
-	m.registry.MustRegister(certificateCollector{m})
+	metric.Collect(m.registry, func(r metric.Report) { m.reportFacts(r, reported) })
+	metric.Collect(m.registry, m.reportCertificates)
 	if err := m.addHTTPHandlers(); err != nil {
 		return err
 	}

@@ -3,8 +3,7 @@ package daemon
 import (
 	"strconv"
 
-	"github.com/prometheus/client_golang/prometheus"
-
+	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -29,59 +28,32 @@ func (m *Member) secretExposed() bool {
 	return err == nil && info.Mode().Perm()&0o004 != 0
 }
 
-var (
-	secretInfo = prometheus.NewDesc("holdfast_secret_info", "Which secret file is in use, and whether clients need a certificate; always 1.",
-		[]string{"step", "signs", "trusts", "revocations", "certificates_required"}, nil)
-	secretReadable = prometheus.NewDesc("holdfast_secret_readable_by_all", "Whether every user of the machine may read the secret file: 1 or 0.", nil, nil)
-	oldClient      = prometheus.NewDesc("holdfast_secret_old_client", "During a change of the secret, 1 for each client whose certificate is from the old one; at most 100.",
-		[]string{"client"}, nil)
-	clientCertificateEnd = prometheus.NewDesc("holdfast_client_certificate_end_seconds",
-		"The earliest certificate expiry among the clients that were connected in the last day, in seconds since 1970.", []string{"client"}, nil)
-	memberCertificateEnd = prometheus.NewDesc("holdfast_member_certificate_end_seconds",
-		"The expiry of the certificate in --cert-file (client) and --peer-cert-file (peer), in seconds since 1970.", []string{"use"}, nil)
-)
-
-// certificateCollector exports the state of the secret and of the certificates of the member and its clients.
-type certificateCollector struct{ m *Member }
-
-// Describe implements prometheus.Collector.
-func (certificateCollector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{secretInfo, secretReadable, oldClient, clientCertificateEnd, memberCertificateEnd} {
-		to <- d
-	}
-}
-
-// Collect implements prometheus.Collector.
-func (c certificateCollector) Collect(to chan<- prometheus.Metric) {
-	m := c.m
-	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
-		if metric, err := prometheus.NewConstMetric(d, prometheus.GaugeValue, value, labels...); err == nil { // a name may be invalid UTF-8
-			to <- metric
+// reportCertificates reports the state of the secret and of the certificates of the member and its clients.
+func (m *Member) reportCertificates(r metric.Report) {
+	expiry := func(use string, of *tlsconf.Builder, file string) {
+		if of != nil && file != "" {
+			r.Gauge("holdfast_member_certificate_end_seconds", "The expiry of the certificate in --cert-file (client) and --peer-cert-file (peer), in seconds since 1970.",
+				float64(of.Certificate().NotAfter.Unix()), "use", use)
 		}
 	}
-	if m.tls != nil && m.config.CertFile != "" {
-		gauge(memberCertificateEnd, float64(m.tls.Certificate().NotAfter.Unix()), "client")
-	}
-	if m.peerTLS != nil && m.config.PeerCertFile != "" {
-		gauge(memberCertificateEnd, float64(m.peerTLS.Certificate().NotAfter.Unix()), "peer")
-	}
+	expiry("client", m.tls, m.config.CertFile)
+	expiry("peer", m.peerTLS, m.config.PeerCertFile)
 	if m.tls != nil {
 		clients := m.tls.Clients()
 		if !clients.FirstEnd.IsZero() {
-			gauge(clientCertificateEnd, float64(clients.FirstEnd.Unix()), clients.FirstName)
+			r.Gauge("holdfast_client_certificate_end_seconds", "The earliest certificate expiry among the clients that were connected in the last day, in seconds since 1970.",
+				float64(clients.FirstEnd.Unix()), "client", clients.FirstName)
 		}
 		for _, name := range clients.Old[:min(len(clients.Old), 100)] {
-			gauge(oldClient, 1, name)
+			r.Gauge("holdfast_secret_old_client", "During a change of the secret, 1 for each client whose certificate is from the old one; at most 100.",
+				1, "client", name)
 		}
 	}
 	if m.config.SecretFile == "" {
 		return
 	}
 	s := m.peerTLS.Secrets()
-	gauge(secretInfo, 1, s.Step, s.Signs, s.Trusts, s.Revocations, strconv.FormatBool(m.config.ClientCertificates()))
-	readable := 0.0
-	if m.secretExposed() {
-		readable = 1
-	}
-	gauge(secretReadable, readable)
+	r.Gauge("holdfast_secret_info", "Which secret file is in use, and whether clients need a certificate; always 1.",
+		1, "step", s.Step, "signs", s.Signs, "trusts", s.Trusts, "revocations", s.Revocations, "certificates_required", strconv.FormatBool(m.config.ClientCertificates()))
+	r.Gauge("holdfast_secret_readable_by_all", "Whether every user of the machine may read the secret file: 1 or 0.", metric.Bool(m.secretExposed()))
 }

@@ -11,12 +11,12 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/lib/metric"
 	"holdfast/internal/state/command"
 )
 
@@ -243,22 +243,16 @@ func (h *healthChecks) checkVoter(context.Context) error {
 // alarmType returns the protobuf value of an alarm type; the numbers are the same.
 func alarmType(t command.AlarmType) etcdserverpb.AlarmType { return etcdserverpb.AlarmType(t) }
 
-func (h *healthChecks) collect(out chan<- prometheus.Metric) {
-	metric := func(d *prometheus.Desc, t prometheus.ValueType, v float64, labels ...string) {
-		out <- prometheus.MustNewConstMetric(d, t, v, labels...)
-	}
-	metric(healthSuccessDesc, prometheus.CounterValue, float64(h.succeeded.Load()))
-	metric(healthFailuresDesc, prometheus.CounterValue, float64(h.failed.Load()))
+func (h *healthChecks) report(r metric.Report) {
+	r.Counter("etcd_server_health_success", "The total number of successful health checks.", float64(h.succeeded.Load()))
+	r.Counter("etcd_server_health_failures", "The total number of failed health checks.", float64(h.failed.Load()))
 	for _, c := range h.checks {
-		succeeded, failed := c.succeeded.Load(), c.failed.Load()
-		metric(healthChecksDesc, prometheus.CounterValue, float64(succeeded), c.kind, c.name, "success")
-		metric(healthChecksDesc, prometheus.CounterValue, float64(failed), c.kind, c.name, "error")
-		if succeeded+failed > 0 {
-			value := 0.0
-			if c.healthy.Load() {
-				value = 1
-			}
-			metric(healthCheckDesc, prometheus.GaugeValue, value, c.kind, c.name)
+		counts := map[string]uint64{"success": c.succeeded.Load(), "error": c.failed.Load()}
+		for status, n := range counts {
+			r.Counter("etcd_server_healthchecks_total", "The total number of each kind of healthcheck.", float64(n), "type", c.kind, "name", c.name, "status", status)
+		}
+		if counts["success"]+counts["error"] > 0 {
+			r.Gauge("etcd_server_healthcheck", "The result of each kind of healthcheck.", metric.Bool(c.healthy.Load()), "type", c.kind, "name", c.name)
 		}
 	}
 }

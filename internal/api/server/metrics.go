@@ -7,6 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"holdfast/internal/lib/metric"
 )
 
 // counters are the counters of one method. They are looked up once, when the method is registered.
@@ -82,20 +84,6 @@ var (
 		"Total number of RPC stream messages received on the server.", methodLabels, nil)
 	sentDesc = prometheus.NewDesc("grpc_server_msg_sent_total",
 		"Total number of gRPC stream messages sent by the server.", methodLabels, nil)
-	receivedBytesDesc = prometheus.NewDesc("etcd_network_client_grpc_received_bytes_total",
-		"The total number of bytes received from grpc clients.", nil, nil)
-	sentBytesDesc = prometheus.NewDesc("etcd_network_client_grpc_sent_bytes_total",
-		"The total number of bytes sent to grpc clients.", nil, nil)
-	clientRequestsDesc = prometheus.NewDesc("etcd_server_client_requests_total",
-		"The total number of client requests per client version.", []string{"type", "client_api_version"}, nil)
-	healthSuccessDesc = prometheus.NewDesc("etcd_server_health_success",
-		"The total number of successful health checks.", nil, nil)
-	healthFailuresDesc = prometheus.NewDesc("etcd_server_health_failures",
-		"The total number of failed health checks.", nil, nil)
-	healthChecksDesc = prometheus.NewDesc("etcd_server_healthchecks_total",
-		"The total number of each kind of healthcheck.", []string{"type", "name", "status"}, nil)
-	healthCheckDesc = prometheus.NewDesc("etcd_server_healthcheck",
-		"The result of each kind of healthcheck.", []string{"type", "name"}, nil)
 )
 
 // handlingTimes returns the histogram of the durations of calls by method. Its name and buckets are
@@ -112,21 +100,12 @@ func (s *Server) handlingTimes() prometheus.Collector {
 	return times
 }
 
-// collector exports the counters of a server to Prometheus.
-type collector struct{ s *Server }
-
-func (c collector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{startedDesc, handledDesc, receivedDesc, sentDesc, receivedBytesDesc,
-		sentBytesDesc, clientRequestsDesc, healthSuccessDesc, healthFailuresDesc, healthChecksDesc, healthCheckDesc} {
-		out <- d
-	}
-}
-
-func (c collector) Collect(out chan<- prometheus.Metric) {
+// reportMetrics reports the counters of the server.
+func (s *Server) reportMetrics(r metric.Report) {
 	counter := func(d *prometheus.Desc, n uint64, labels ...string) {
-		out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), labels...)
+		r <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), labels...)
 	}
-	for _, m := range c.s.methods {
+	for _, m := range s.methods {
 		counter(startedDesc, m.counts.started.Load(), m.kind, m.service, m.name)
 		counter(receivedDesc, m.counts.received.Load(), m.kind, m.service, m.name)
 		counter(sentDesc, m.counts.sent.Load(), m.kind, m.service, m.name)
@@ -134,14 +113,15 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 			counter(handledDesc, m.counts.handled[code].Load(), m.kind, m.service, m.name, codes.Code(code).String())
 		}
 	}
-	counter(receivedBytesDesc, c.s.codec.received.Load())
-	counter(sentBytesDesc, c.s.codec.sent.Load())
-	for kind, versions := range map[string]*clientVersions{"unary": &c.s.unaryVersions, "stream": &c.s.streamVersions} {
+	r.Counter("etcd_network_client_grpc_received_bytes_total", "The total number of bytes received from grpc clients.", float64(s.codec.received.Load()))
+	r.Counter("etcd_network_client_grpc_sent_bytes_total", "The total number of bytes sent to grpc clients.", float64(s.codec.sent.Load()))
+	for kind, versions := range map[string]*clientVersions{"unary": &s.unaryVersions, "stream": &s.streamVersions} {
 		versions.mu.RLock()
 		for version, count := range versions.mu.counts {
-			counter(clientRequestsDesc, count.Load(), kind, version)
+			r.Counter("etcd_server_client_requests_total", "The total number of client requests per client version.",
+				float64(count.Load()), "type", kind, "client_api_version", version)
 		}
 		versions.mu.RUnlock()
 	}
-	c.s.health.collect(out)
+	s.health.report(r)
 }

@@ -50,6 +50,7 @@ import (
 	"holdfast/internal/feature/diagnose/keyspace"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
+	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
@@ -242,7 +243,7 @@ func New(n Node, o Options) *Server {
 		o.Registerer.MustRegister(s.handlingTimes())
 	}
 	if o.Registerer != nil {
-		o.Registerer.MustRegister(collector{s})
+		metric.Collect(o.Registerer, s.reportMetrics)
 	}
 	return s
 }

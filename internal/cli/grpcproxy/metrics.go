@@ -3,6 +3,8 @@ package grpcproxy
 import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"holdfast/internal/lib/metric"
 )
 
 // metrics are the metrics of a proxy, with etcd's names.
@@ -13,22 +15,14 @@ type metrics struct {
 }
 
 func newMetrics() *metrics {
-	m := &metrics{
-		registry: prometheus.NewRegistry(),
-		sharing: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "etcd_grpc_proxy_watchers_coalescing_total", Help: "Watchers that currently share a watch on the cluster.",
-		}),
-		shared: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "etcd_grpc_proxy_events_coalescing_total", Help: "Events delivered through a shared watch.",
-		}),
+	r := prometheus.NewRegistry()
+	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	for _, name := range []string{"etcd_grpc_proxy_cache_keys_total", "etcd_grpc_proxy_cache_hits_total", "etcd_grpc_proxy_cache_misses_total"} {
+		metric.Gauge(r, name, "Always 0: the proxy does not cache responses.")
 	}
-	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), m.sharing, m.shared)
-	for name, help := range map[string]string{
-		"etcd_grpc_proxy_cache_keys_total":   "Always 0: the proxy does not cache responses.",
-		"etcd_grpc_proxy_cache_hits_total":   "Always 0: the proxy does not cache responses.",
-		"etcd_grpc_proxy_cache_misses_total": "Always 0: the proxy does not cache responses.",
-	} {
-		m.registry.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help}))
+	return &metrics{
+		registry: r,
+		sharing:  metric.Gauge(r, "etcd_grpc_proxy_watchers_coalescing_total", "Watchers that currently share a watch on the cluster."),
+		shared:   metric.Counter(r, "etcd_grpc_proxy_events_coalescing_total", "Events delivered through a shared watch."),
 	}
-	return m
 }

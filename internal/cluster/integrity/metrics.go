@@ -1,6 +1,10 @@
 package integrity
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"holdfast/internal/lib/metric"
+)
 
 // Metrics are the metrics of a Guard.
 type Metrics struct {
@@ -13,18 +17,11 @@ type Metrics struct {
 
 // NewMetrics creates the metrics and registers them with r.
 func NewMetrics(r prometheus.Registerer) *Metrics {
-	m := &Metrics{
-		differing: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "holdfast_differing_members_total", Help: "How often a member, this one included, was found to differ from the majority."}),
-		quarantined: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "holdfast_quarantined", Help: "Whether this member refuses reads and writes because of its state: 1 or 0."}),
-		scrubPasses: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "holdfast_scrub_passes_total", Help: "Completed scrubs, each of which reads and checks the whole store."}),
-		scrubBytes: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "holdfast_scrub_bytes_total", Help: "Bytes that scrubs have read."}),
-		scrubProblems: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "holdfast_scrub_problems_total", Help: "Damaged or inconsistent data that scrubs have found."}),
+	return &Metrics{
+		differing:     metric.Counter(r, "holdfast_differing_members_total", "How often a member, this one included, was found to differ from the majority."),
+		quarantined:   metric.Gauge(r, "holdfast_quarantined", "Whether this member refuses reads and writes because of its state: 1 or 0."),
+		scrubPasses:   metric.Counter(r, "holdfast_scrub_passes_total", "Completed scrubs, each of which reads and checks the whole store."),
+		scrubBytes:    metric.Counter(r, "holdfast_scrub_bytes_total", "Bytes that scrubs have read."),
+		scrubProblems: metric.Counter(r, "holdfast_scrub_problems_total", "Damaged or inconsistent data that scrubs have found."),
 	}
-	r.MustRegister(m.differing, m.quarantined, m.scrubPasses, m.scrubBytes, m.scrubProblems)
-	return m
 }

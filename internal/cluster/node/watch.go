@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/prometheus/client_golang/prometheus"
+	"holdfast/internal/lib/metric"
 )
 
 // runWatchers serves the watchers that lag. The applier serves the others.
@@ -13,18 +13,13 @@ func (n *Node) runWatchers(ctx context.Context) {
 	}
 }
 
-// registerWatch registers the hub's metrics under etcd's names.
-func (n *Node) registerWatch(r prometheus.Registerer) {
-	gauge := func(name, help string, value func() int64) {
-		r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "etcd_debugging_mvcc_" + name, Help: help},
-			func() float64 { return float64(value()) }))
-	}
-	gauge("watch_stream_total", "Total number of watch streams.", func() int64 { return n.hub.Counts().Streams })
-	gauge("watcher_total", "Total number of watchers.", func() int64 { return n.hub.Counts().Watchers })
-	gauge("slow_watcher_total", "Total number of unsynced slow watchers.", func() int64 { return n.hub.Counts().Lagging })
-	gauge("pending_events_total", "Total number of pending events to be sent.", func() int64 { return n.hub.Counts().Pending })
-	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "etcd_debugging_mvcc_events_total",
-		Help: "Total number of events sent by this member."}, func() float64 { return float64(n.hub.Counts().Sent) }))
-	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "holdfast_watch_history_reads_total",
-		Help: "Changes read from the store for watchers that were far behind."}, func() float64 { return float64(n.hub.Counts().Read) }))
+// reportWatchers reports the hub's metrics under etcd's names.
+func (n *Node) reportWatchers(r metric.Report) {
+	c := n.hub.Counts()
+	r.Gauge("etcd_debugging_mvcc_watch_stream_total", "Total number of watch streams.", float64(c.Streams))
+	r.Gauge("etcd_debugging_mvcc_watcher_total", "Total number of watchers.", float64(c.Watchers))
+	r.Gauge("etcd_debugging_mvcc_slow_watcher_total", "Total number of unsynced slow watchers.", float64(c.Lagging))
+	r.Gauge("etcd_debugging_mvcc_pending_events_total", "Total number of pending events to be sent.", float64(c.Pending))
+	r.Counter("etcd_debugging_mvcc_events_total", "Total number of events sent by this member.", float64(c.Sent))
+	r.Counter("holdfast_watch_history_reads_total", "Changes read from the store for watchers that were far behind.", float64(c.Read))
 }

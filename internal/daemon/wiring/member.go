@@ -44,6 +44,7 @@ import (
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
@@ -531,13 +532,9 @@ func (m *Member) StartTasks() {
 	m.stopTasks = cancel
 	log := m.o.Logger.Named("leader-task")
 	m.audit = auditor.New(m.auditConfig())
-	m.o.Registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "holdfast_audit_failing", Help: "Whether this member cannot write its audit file: 1 or 0."}, func() float64 {
-		if m.audit.Failing() {
-			return 1
-		}
-		return 0
-	}))
+	metric.Collect(m.o.Registerer, func(r metric.Report) {
+		r.Gauge("holdfast_audit_failing", "Whether this member cannot write its audit file: 1 or 0.", metric.Bool(m.audit.Failing()))
+	})
 	go func() {
 		defer close(m.tasksDone)
 		var tasks sync.WaitGroup

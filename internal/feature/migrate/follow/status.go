@@ -8,6 +8,7 @@ import (
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/metric"
 )
 
 // Status is how far a leader is in following the source. The zero value is that of other members.
@@ -105,18 +106,13 @@ type Metrics struct {
 
 // NewMetrics creates the metrics and registers them with r.
 func NewMetrics(r prometheus.Registerer) *Metrics {
-	gauge := func(name, help string) prometheus.Gauge {
-		return prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
+	return &Metrics{
+		behind:  metric.Gauge(r, "holdfast_follow_behind_revisions", "How many revisions the source has that this cluster lacks; reported by the leader."),
+		lag:     metric.Gauge(r, "holdfast_follow_lag_seconds", "How long the source has had a revision that this cluster lacks; reported by the leader."),
+		spooled: metric.Gauge(r, "holdfast_follow_spool_bytes", "Bytes of the source's changes that are spooled on this member's disk."),
+		failing: metric.Gauge(r, "holdfast_follow_failing", "Whether this member is the leader and cannot follow the source at the moment: 1 or 0."),
+		broken:  metric.Gauge(r, "holdfast_follow_broken", "Whether this cluster can no longer catch up with the source, so that a new copy is needed: 1 or 0."),
 	}
-	m := &Metrics{
-		behind:  gauge("holdfast_follow_behind_revisions", "How many revisions the source has that this cluster lacks; reported by the leader."),
-		lag:     gauge("holdfast_follow_lag_seconds", "How long the source has had a revision that this cluster lacks; reported by the leader."),
-		spooled: gauge("holdfast_follow_spool_bytes", "Bytes of the source's changes that are spooled on this member's disk."),
-		failing: gauge("holdfast_follow_failing", "Whether this member is the leader and cannot follow the source at the moment: 1 or 0."),
-		broken:  gauge("holdfast_follow_broken", "Whether this cluster can no longer catch up with the source, so that a new copy is needed: 1 or 0."),
-	}
-	r.MustRegister(m.behind, m.lag, m.spooled, m.failing, m.broken)
-	return m
 }
 
 // reset sets the metrics of a member that follows nobody at the moment.
