@@ -226,3 +226,14 @@ func orList(words []string) string {
 	}
 	return strings.Join(words[:len(words)-1], ", ") + " or " + words[len(words)-1]
 }
+
+// WithDefaults returns a copy of c in which each number that is 0, although its range begins above 0, has its default.
+// A program that fills a Config itself may have left such a field out.
+func (c Config) WithDefaults() Config {
+	for _, s := range table {
+		if s.Min > 0 && s.format(&c) == s.formatNumber(0) {
+			s.decode(&c, s.DefaultFor(c.Program))
+		}
+	}
+	return c
+}

@@ -77,8 +77,10 @@ func (m *Member) useScratch(dir *datadir.Dir) error {
 func (m *Member) watchKeys() {
 	dir := m.core.Dir()
 	plain := m.keys != nil && m.config.EncryptDataDir && !dir.Encrypted()
-	metric.Gauge(m.registry, "holdfast_data_directory_encrypted", "Whether the data directory is encrypted: 1 or 0.").Set(metric.Bool(dir.Encrypted()))
-	metric.Gauge(m.registry, "holdfast_data_directory_awaits_encryption", "1 if the data directory is unencrypted and a new one would be encrypted, else 0.").Set(metric.Bool(plain))
+	metric.Gauge(m.registry, "holdfast_data_directory_encrypted", "Whether the data directory is encrypted: 1 or 0.").
+		Set(metric.Bool(dir.Encrypted()))
+	metric.Gauge(m.registry, "holdfast_data_directory_awaits_encryption", "1 if the data directory is unencrypted and a new one would be encrypted, else 0.").
+		Set(metric.Bool(plain))
 	failing := metric.Gauge(m.registry, "holdfast_data_directory_key_failing", "1 while a key file or a KMS plugin fails, or KEYS cannot be written, else 0.")
 	if plain {
 		m.logger.Warn("the data directory is not encrypted, because it was made without --encryption-key; " +

@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net"
 	"net/url"
 	"os"
@@ -300,15 +299,6 @@ func minLeaseTTL(c *Config) int64 {
 	return int64((3*ticks/2*c.HeartbeatInterval + time.Second - 1) / time.Second)
 }
 
-// keepAliveInterval returns how long a client can be idle before the server sends a ping. Without
-// an interval or a timeout there are no pings, which the server expects as the longest duration.
-func keepAliveInterval(c *Config) time.Duration {
-	if c.GRPCKeepAliveInterval == 0 || c.GRPCKeepAliveTimeout == 0 {
-		return math.MaxInt64
-	}
-	return c.GRPCKeepAliveInterval
-}
-
 func (m *Member) serveClients() error {
 	c := &m.config
 	reported, limited := c.Quota()
@@ -327,45 +317,27 @@ func (m *Member) serveClients() error {
 		health = nil
 	}
 	m.server = server.New(m.serverNode(), server.Options{
-		Health:               health,
-		Integrity:            m.core.Guard(),
-		Purge:                m.core.Purge,
-		Source:               m.follower,
-		RequireVersion:       m.core.RequireVersion,
-		VersionStatus:        m.core.Versions().Status,
-		Audit:                m.core.Audit(),
-		Archive:              m.core.History(),
-		Times:                m.core.Times(),
-		Writers:              m.node.Writers,
-		Stalled:              m.node.Stalled,
-		Logger:               m.logger.Named("server"),
-		Registerer:           m.registry,
-		Gatherer:             m.registry,
-		HandlingTimes:        c.Metrics == "extensive",
-		FastGRPC:             c.GRPCServer == "fast",
-		Stats:                m.tracing.handler(),
-		MaxRequestBytes:      int(c.MaxRequestBytes),
-		MaxPendingBytes:      c.MaxPendingBytes,
-		MaxTxnOps:            int(c.MaxTxnOps),
-		Tokens:               tokens,
-		BcryptCost:           int(c.BcryptCost),
-		Naming:               m.naming(),
-		Secured:              m.tls.Track,
-		MaxStreamAge:         c.ViewMaxAge,
-		MinLeaseTTL:          minLeaseTTL(c),
-		MaxConcurrentStreams: c.MaxConcurrentStreams,
-		MaxConnections:       int(c.MaxConnections),
-		MaxHandshakes:        int(c.MaxHandshakes),
-		MaxStreams:           int(c.MaxStreams),
-		MaxWebSockets:        int(c.MaxWebSockets),
-		KeepAliveMinTime:     max(c.GRPCKeepAliveMinTime, 1), // because 0 means the default there
-		KeepAliveInterval:    keepAliveInterval(c),
-		KeepAliveTimeout:     c.GRPCKeepAliveTimeout,
-		QuotaBytes:           reported,
-		SlowRequest:          c.WarningUnaryRequestDuration,
-
-		WatchProgressInterval: c.WatchProgressNotifyInterval,
-		ElectionTimeout:       c.ElectionTimeout,
+		Settings:       m.config,
+		Health:         health,
+		Integrity:      m.core.Guard(),
+		Purge:          m.core.Purge,
+		Source:         m.follower,
+		RequireVersion: m.core.RequireVersion,
+		VersionStatus:  m.core.Versions().Status,
+		Audit:          m.core.Audit(),
+		Archive:        m.core.History(),
+		Times:          m.core.Times(),
+		Writers:        m.node.Writers,
+		Stalled:        m.node.Stalled,
+		Logger:         m.logger.Named("server"),
+		Registerer:     m.registry,
+		Gatherer:       m.registry,
+		Stats:          m.tracing.handler(),
+		Tokens:         tokens,
+		Naming:         m.naming(),
+		Secured:        m.tls.Track,
+		MinLeaseTTL:    minLeaseTTL(c),
+		QuotaBytes:     reported,
 
 		Snapshot:     m.snapshots(),
 		CallPeer:     m.callPeer,
@@ -374,8 +346,6 @@ func (m *Member) serveClients() error {
 		RepairMember: m.repair,
 		Listed:       m.listedMembers,
 
-		Hosts:    c.HostWhitelist,
-		Profiles: c.EnablePprof,
 		WrapHTTP: jsonapi.NewOrigins(c.CORS, m.ownHosts()).Wrap,
 
 		Fail: m.node.Fail,

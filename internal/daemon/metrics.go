@@ -12,8 +12,8 @@ import (
 	"holdfast/internal/lib/metric"
 )
 
-// reportFacts reports facts about the member, such as its id, versions
-// and limits. quota is the value that Status reports.
+// reportFacts reports facts about the member, such as its id, versions and limits.
+// quota is the value that Status reports.
 func (m *Member) reportFacts(r metric.Report, quota int64) {
 	id := m.core.Dir().Identity()
 	r.Gauge("etcd_server_version", "Which version of etcd's API is served; 1 for the label server_version.", 1, "server_version", server.EtcdVersion)

@@ -31,6 +31,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/config"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/auth"
@@ -408,7 +409,7 @@ func TestAdvisoryCVE_2021_28235_SecretsInTracesAndLogs(t *testing.T) {
 	var lines lockedBuffer
 	core := zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()), &lines, zap.DebugLevel)
 	registry := prometheus.NewRegistry()
-	w := newWorld(t, Options{Logger: zap.New(core), SlowRequest: 1, Registerer: registry, Gatherer: registry})
+	w := newWorld(t, Options{Logger: zap.New(core), Registerer: registry, Gatherer: registry, Settings: config.Config{WarningUnaryRequestDuration: 1}})
 	secrets := []string{"S3cret-of-carol", "0ther-of-carol", "wr0ng-of-carol"}
 	var texts []string
 	note := func(_ any, err error) {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"testing"
@@ -116,9 +117,7 @@ type world struct {
 func newWorld(t testing.TB, o Options, permissions ...*authpb.Permission) *world {
 	t.Helper()
 	w := &world{t: t, node: newAppliedNode(t), of: map[string]string{}}
-	if o.BcryptCost == 0 {
-		o.BcryptCost = 4
-	}
+	o.Settings.BcryptCost = cmp.Or(o.Settings.BcryptCost, 4)
 	_, address := serve(t, w.node, o)
 	w.conn = dial(t, address)
 	w.auth, w.kv = pb.NewAuthClient(w.conn), pb.NewKVClient(w.conn)

@@ -41,7 +41,7 @@ type method struct {
 	counts       counters
 	activityKind activity.Kind       // the kind of its requests
 	durations    *activity.Durations // counts how long its calls take; nil if that is not recorded
-	times        prometheus.Observer // durations of its calls; nil unless Options.HandlingTimes is set
+	times        prometheus.Observer // durations of its calls; nil without --metrics=extensive
 }
 
 // endCall counts and times a call that has ended with err, and audits it if it was refused. request is the encoded

@@ -150,7 +150,7 @@ func (o *streamMonitor) remove(a *eventStream) {
 
 // run checks for a leader once in each election timeout, and ends calls as streamMonitor describes.
 func (o *streamMonitor) run() {
-	ticker := time.NewTicker(o.s.o.ElectionTimeout)
+	ticker := time.NewTicker(o.s.o.Settings.ElectionTimeout)
 	defer ticker.Stop()
 	leader := leaderWatch{}
 	for !o.stopIfIdle() {

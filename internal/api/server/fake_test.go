@@ -198,7 +198,7 @@ func serve(t testing.TB, n Node, o Options) (*Server, string) {
 	if o.Fail == nil {
 		o.Fail = func(err error) { t.Errorf("the member was stopped: %v", err) }
 	}
-	o.FastGRPC = fastGRPC
+	o.Settings.GRPCServer = grpcServerName()
 	o.Integrity, _ = n.(Integrity)
 	s := New(n, o)
 	l, err := memnet.Listen(t, "127.0.0.1:0")

@@ -35,13 +35,13 @@ const (
 )
 
 // newGRPC creates the gRPC servers, and the server for HTTP/2 on ports without gRPC. mixedGRPC serves gRPC and plain
-// HTTP on one connection. Unless FastGRPC is set, grpc-go serves the clients that speak only gRPC.
+// HTTP on one connection. With --grpc-server=grpc-go, grpc-go serves the clients that speak only gRPC.
 func (s *Server) newGRPC() {
 	s.httpOnlyH2 = s.newGRPCServer(onlyHTTP)
 	s.mixedGRPC = s.newGRPCServer("")
 	s.Register(s.mixedGRPC)
 	s.grpc = s.mixedGRPC
-	if !s.o.FastGRPC {
+	if s.o.Settings.GRPCServer != "fast" {
 		s.grpc = s.newGRPCGo()
 		s.Register(s.grpc)
 	}
@@ -56,13 +56,13 @@ func (s *Server) newGRPCServer(elsewhere string) *grpcserver.Server {
 	}
 	return grpcserver.New(grpcserver.Options{
 		Codec:              s.codec,
-		MaxReceiveBytes:    s.o.MaxRequestBytes + grpcOverheadBytes,
-		MaxStreams:         min(s.o.MaxConcurrentStreams, maxStreamsPerConn),
+		MaxReceiveBytes:    int(s.o.Settings.MaxRequestBytes) + grpcOverheadBytes,
+		MaxStreams:         min(s.o.Settings.MaxConcurrentStreams, maxStreamsPerConn),
 		MaxHeaderListBytes: maxHeaderListBytes,
 		KeepAlive: grpcserver.KeepAlive{
-			MinTime:  s.o.KeepAliveMinTime,
-			Interval: s.o.KeepAliveInterval,
-			Timeout:  s.o.KeepAliveTimeout,
+			MinTime:  s.o.Settings.GRPCKeepAliveMinTime,
+			Interval: s.o.Settings.GRPCKeepAliveInterval,
+			Timeout:  s.o.Settings.GRPCKeepAliveTimeout,
 		},
 		AuthInfo: func(conn net.Conn) credentials.AuthInfo {
 			_, info, _ := handshakenCredentials{}.ServerHandshake(conn)
@@ -81,18 +81,18 @@ func (s *Server) newGRPCServer(elsewhere string) *grpcserver.Server {
 func (s *Server) newGRPCGo() *grpc.Server {
 	options := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(s.codec),
-		grpc.MaxRecvMsgSize(s.o.MaxRequestBytes + grpcOverheadBytes),
+		grpc.MaxRecvMsgSize(int(s.o.Settings.MaxRequestBytes) + grpcOverheadBytes),
 		grpc.MaxSendMsgSize(math.MaxInt32),
-		grpc.MaxConcurrentStreams(min(s.o.MaxConcurrentStreams, maxStreamsPerConn)),
+		grpc.MaxConcurrentStreams(min(s.o.Settings.MaxConcurrentStreams, maxStreamsPerConn)),
 		grpc.MaxHeaderListSize(maxHeaderListBytes),
 		grpc.ConnectionTimeout(listener.HandshakeTimeout),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
-			MinTime:             s.o.KeepAliveMinTime,
+			MinTime:             s.o.Settings.GRPCKeepAliveMinTime,
 			PermitWithoutStream: false,
 		}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
-			Time:    s.o.KeepAliveInterval,
-			Timeout: s.o.KeepAliveTimeout,
+			Time:    s.o.Settings.GRPCKeepAliveInterval,
+			Timeout: s.o.Settings.GRPCKeepAliveTimeout,
 		}),
 		grpc.WriteBufferSize(transportBuffer),
 		grpc.ReadBufferSize(transportBuffer),

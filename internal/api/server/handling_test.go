@@ -5,14 +5,16 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"holdfast/internal/config"
 )
 
-// With HandlingTimes set, there is a histogram for every method, and it counts calls. Otherwise
+// With --metrics=extensive, there is a histogram for every method, and it counts calls. Otherwise
 // there is none.
 func TestHandlingTimes(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		registry := prometheus.NewRegistry()
-		s := New(newFakeNode(t), Options{Registerer: registry, HandlingTimes: on})
+		s := New(newFakeNode(t), Options{Registerer: registry, Settings: config.Config{Metrics: map[bool]string{true: "extensive"}[on]}})
 		for _, m := range s.methods {
 			s.endCall(t.Context(), m, time.Now(), nil, nil, nil)
 		}

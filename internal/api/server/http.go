@@ -59,7 +59,7 @@ func (s *Server) newMux() *http.ServeMux {
 	mux.HandleFunc("/version", getOnly(s.serveVersion))
 	s.installProbes(mux)
 	mux.Handle("/debug/vars", expvar.Handler())
-	if s.o.Profiles {
+	if s.o.Settings.EnablePprof {
 		mux.HandleFunc("/debug/pprof/", pprof.Index)
 		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
 		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
@@ -80,7 +80,7 @@ func (s *Server) installProbes(mux *http.ServeMux) {
 // checkHost refuses requests without TLS whose host is not on the list, if there is a list. This
 // protects against DNS rebinding, where a web page makes its own host name resolve to this member.
 func (s *Server) checkHost(h http.Handler) http.Handler {
-	if len(s.o.Hosts) == 0 || slices.Contains(s.o.Hosts, "*") {
+	if len(s.o.Settings.HostWhitelist) == 0 || slices.Contains(s.o.Settings.HostWhitelist, "*") {
 		return h
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -88,7 +88,7 @@ func (s *Server) checkHost(h http.Handler) http.Handler {
 		if name, _, err := net.SplitHostPort(host); err == nil {
 			host = name
 		}
-		if r.TLS == nil && !slices.Contains(s.o.Hosts, host) {
+		if r.TLS == nil && !slices.Contains(s.o.Settings.HostWhitelist, host) {
 			http.Error(w, fmt.Sprintf("this member does not serve the host %q: add it to --host-whitelist, or use TLS", host), http.StatusMisdirectedRequest)
 			return
 		}

@@ -90,14 +90,14 @@ func (s *Server) txn(ctx context.Context, request []byte) (*answer, error) {
 // decodeTxn decodes and checks a transaction. payload is what goes into the log: the request, encoded again
 // if it has unknown fields.
 func (s *Server) decodeTxn(request []byte) (t command.Txn, payload []byte, err error) {
-	t, known, err := command.DecodeTxnWithin(request, s.o.MaxTxnOps)
+	t, known, err := command.DecodeTxnWithin(request, int(s.o.Settings.MaxTxnOps))
 	switch {
 	case errors.Is(err, command.ErrTooManyOps):
 		return t, nil, toStatus(err)
 	case err != nil:
 		return t, nil, malformed(err)
 	}
-	if err := t.Check(s.o.MaxTxnOps); err != nil {
+	if err := t.Check(int(s.o.Settings.MaxTxnOps)); err != nil {
 		return t, nil, toStatus(err)
 	}
 	if growth := t.Growth(); growth > 0 {

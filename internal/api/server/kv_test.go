@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -20,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/config"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -172,7 +172,7 @@ func TestReadsDoNotPropose(t *testing.T) {
 // any chunk.
 func TestRangeStream(t *testing.T) {
 	f := newFakeNode(t).execute()
-	_, address := serve(t, f, Options{MaxRequestBytes: 64 << 10})
+	_, address := serve(t, f, Options{Settings: config.Config{MaxRequestBytes: 64 << 10}})
 	kv := pb.NewKVClient(dial(t, address))
 	for i := range 100 {
 		if _, err := kv.Put(timeout(t), &pb.PutRequest{Key: fmt.Appendf(nil, "key%03d", i), Value: make([]byte, 1000)}); err != nil {
@@ -245,7 +245,7 @@ func TestRangeStream(t *testing.T) {
 // Otherwise the store would not close.
 func TestStalledStream(t *testing.T) {
 	f := newFakeNode(t).execute()
-	server, address := serve(t, f, Options{MaxStreamAge: 100 * time.Millisecond})
+	server, address := serve(t, f, Options{Settings: config.Config{ViewMaxAge: 100 * time.Millisecond}})
 	kv := pb.NewKVClient(dial(t, address))
 	for i := range 20 {
 		if _, err := kv.Put(timeout(t), &pb.PutRequest{Key: fmt.Appendf(nil, "key%03d", i), Value: make([]byte, 100<<10)}); err != nil {

@@ -144,7 +144,7 @@ func (s *Server) prepareAnswer(ctx context.Context, a *answer) (*answer, error) 
 		_ = a.lazy.Close()
 		return nil, rpctypes.ErrGRPCStopped
 	}
-	least := s.o.MaxStreamAge
+	least := s.o.Settings.ViewMaxAge
 	if a.lazy.reserved > 0 {
 		least = s.readTime(a.lazy.size)
 	}

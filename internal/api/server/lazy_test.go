@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/config"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -241,7 +242,7 @@ func TestListEndsMidway(t *testing.T) {
 	needsFast(t)
 	t.Run("not read in time", func(t *testing.T) {
 		f := filled(t, 1<<20)
-		_, address := serve(t, f, Options{MaxStreamAge: 300 * time.Millisecond})
+		_, address := serve(t, f, Options{Settings: config.Config{ViewMaxAge: 300 * time.Millisecond}})
 		s := unread(t, t.Context(), address, pb.KV_Range_FullMethodName, allKeys(pb.RangeRequest_KEY))
 		awaitReleased(t, f)
 		if err := s.RecvMsg(&pb.RangeResponse{}); status.Code(err) != codes.ResourceExhausted {

@@ -32,7 +32,7 @@ func (s *Server) watchLeader(ctx context.Context) *leaderWatch {
 	if !wantsLeader(ctx) {
 		return &leaderWatch{}
 	}
-	t := time.NewTicker(s.o.ElectionTimeout)
+	t := time.NewTicker(s.o.Settings.ElectionTimeout)
 	return &leaderWatch{tick: t.C, ticker: t}
 }
 

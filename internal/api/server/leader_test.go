@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/metadata"
 
+	"holdfast/internal/config"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/testkit/memnet"
 )
@@ -20,7 +21,7 @@ func TestStreamsWithoutLeader(t *testing.T) { memnet.Virtual(t, testStreamsWitho
 func testStreamsWithoutLeader(t *testing.T) {
 	const election = 20 * time.Millisecond
 	f := newFakeNode(t).execute()
-	s, address := serve(t, f, Options{ElectionTimeout: election})
+	s, address := serve(t, f, Options{Settings: config.Config{ElectionTimeout: election}})
 	c := dial(t, address)
 	led := metadata.AppendToOutgoingContext(timeout(t), rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
 	wants, err := pb.NewLeaseClient(c).LeaseKeepAlive(led)

@@ -13,7 +13,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(overBoth{m}) }
 
 type overBoth struct{ m *testing.M }
 
-// fastGRPC is Options.FastGRPC of the servers in tests.
+// fastGRPC says whether the servers in tests use package grpcserver for all gRPC.
 var fastGRPC bool
 
 func (o overBoth) Run() int {
@@ -25,4 +25,12 @@ func (o overBoth) Run() int {
 		}
 	}
 	return code
+}
+
+// grpcServerName returns the setting that fastGRPC stands for.
+func grpcServerName() string {
+	if fastGRPC {
+		return "fast"
+	}
+	return "grpc-go"
 }

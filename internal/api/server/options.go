@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"math"
 	"net/http"
 	"syscall"
 	"time"
@@ -23,9 +24,11 @@ import (
 	"holdfast/internal/lib/tlsconf"
 )
 
-// Options are the settings of a Server. A zero value means the default, which is that of package
-// config for a setting of users.
+// Options are the settings of a Server, and the parts of the member that it uses. A zero value means the default.
 type Options struct {
+	// Settings are those of the user: limits, timeouts and what is served. See config.Config.WithDefaults for zeros.
+	Settings config.Config
+
 	Logger *zap.Logger // nil logs nothing
 	// The server registers its metrics with Registerer. /metrics shows those of Gatherer. Either may be nil.
 	Registerer prometheus.Registerer
@@ -66,48 +69,21 @@ type Options struct {
 	Archive *history.Archive // history that the store has compacted; nil without an archive
 	Times   *revtime.Index   // when revisions were made; nil means unknown
 
-	// HandlingTimes adds a histogram of the durations of calls by method to the metrics.
-	HandlingTimes bool
-
-	MaxRequestBytes      int    // of a command
-	MaxPendingBytes      int64  // the memory of all requests that arrive or are served
-	MaxTxnOps            int    // of each list of a transaction
-	MinLeaseTTL          int64  // in seconds; shorter TTLs are raised to it; default 2, as in etcd
-	MaxConcurrentStreams uint32 // of one connection
-	MaxConnections       int    // of one listener; default see defaultConnections
-	MaxHandshakes        int    // of one listener: connections whose protocol is unknown
-	MaxStreams           int    // of all connections
-	MaxWebSockets        int    // see TakeWebSocket
-
-	KeepAliveMinTime  time.Duration // a client that pings more often is disconnected
-	KeepAliveInterval time.Duration // idle time after which a client is pinged
-	KeepAliveTimeout  time.Duration // for the answer to a ping; then the client is disconnected
-
+	MinLeaseTTL    int64         // in seconds; shorter TTLs are raised to it; default 2, as in etcd
 	RequestTimeout time.Duration // of a health check's read; default 7 s
-	SlowRequest    time.Duration // unary requests that take longer are logged
-	// WatchProgressInterval is the interval of progress notifications for watchers that ask for them, at least 100 ms.
-	// ElectionTimeout is the unit in which streams that require a leader wait for one.
-	WatchProgressInterval time.Duration
-	ElectionTimeout       time.Duration
+	ReadTime       time.Duration // for a client to read a large answer while others wait for the budget; see readRate
+	QuotaBytes     int64         // the quota that Status reports; default 2 GiB, as in etcd
 
-	MaxStreamAge time.Duration // a RangeStream or large answer that the client has not read by then ends
-	ReadTime     time.Duration // the same, while others wait for the budget; see readRate
-	QuotaBytes   int64         // the quota that Status reports; default 2 GiB, as in etcd
-
-	Tokens     Tokens         // which tokens callers get; default simple tokens
-	BcryptCost int            // of password hashes
-	Naming     tlsconf.Naming // how a client's verified certificate identifies its user
+	Tokens Tokens         // which tokens callers get; default simple tokens
+	Naming tlsconf.Naming // how a client's verified certificate identifies its user
 
 	Secured func(*tls.Conn) // called after the TLS handshake of each client; may be nil
 
-	FastGRPC bool          // serve all gRPC with package grpcserver instead of grpc-go
-	Stats    stats.Handler // gets the events of every call, for tracing; may be nil
+	Stats stats.Handler // gets the events of every call, for tracing; may be nil
 
 	// Snapshot creates a snapshot of the store in etcd's format. It is nil if snapshots are not available.
 	Snapshot func(context.Context) (SnapshotFile, error)
 
-	Hosts    []string                        // allowed in HTTP requests without TLS; empty or "*" allows all
-	Profiles bool                            // serve Go's profiles under /debug/pprof/
 	WrapHTTP func(http.Handler) http.Handler // wraps all paths except on ports for probes; may be nil
 }
 
@@ -127,28 +103,20 @@ func (o *Options) setDefaults() {
 		log := o.Logger
 		o.Fail = func(err error) { log.Fatal("fatal error; the member cannot continue", zap.Error(err)) }
 	}
-	settings := config.Default("holdfast")
-	o.MaxRequestBytes = cmp.Or(o.MaxRequestBytes, int(settings.MaxRequestBytes))
-	o.MaxPendingBytes = cmp.Or(o.MaxPendingBytes, settings.MaxPendingBytes)
-	o.MaxTxnOps = cmp.Or(o.MaxTxnOps, int(settings.MaxTxnOps))
 	o.MinLeaseTTL = cmp.Or(o.MinLeaseTTL, 2)
-	o.MaxConcurrentStreams = cmp.Or(o.MaxConcurrentStreams, settings.MaxConcurrentStreams)
-	o.MaxConnections = cmp.Or(o.MaxConnections, defaultConnections())
-	o.MaxHandshakes = cmp.Or(o.MaxHandshakes, int(settings.MaxHandshakes))
-	o.MaxStreams = cmp.Or(o.MaxStreams, int(settings.MaxStreams))
-	o.MaxWebSockets = cmp.Or(o.MaxWebSockets, int(settings.MaxWebSockets))
-	o.KeepAliveMinTime = cmp.Or(o.KeepAliveMinTime, settings.GRPCKeepAliveMinTime)
-	o.KeepAliveInterval = cmp.Or(o.KeepAliveInterval, settings.GRPCKeepAliveInterval)
-	o.KeepAliveTimeout = cmp.Or(o.KeepAliveTimeout, settings.GRPCKeepAliveTimeout)
-	o.BcryptCost = cmp.Or(o.BcryptCost, int(settings.BcryptCost))
 	o.Tokens = cmp.Or(o.Tokens, Tokens{simple: true, ttl: defaultTokenTTL})
 	o.RequestTimeout = cmp.Or(o.RequestTimeout, 7*time.Second)
-	o.WatchProgressInterval = cmp.Or(o.WatchProgressInterval, settings.WatchProgressNotifyInterval)
-	o.WatchProgressInterval = max(o.WatchProgressInterval, 100*time.Millisecond)
-	o.ElectionTimeout = cmp.Or(o.ElectionTimeout, settings.ElectionTimeout)
-	o.MaxStreamAge = cmp.Or(o.MaxStreamAge, settings.ViewMaxAge)
 	o.ReadTime = cmp.Or(o.ReadTime, defaultReadTime)
-	o.SlowRequest = cmp.Or(o.SlowRequest, settings.WarningUnaryRequestDuration)
+	// The help of these settings says what 0 means.
+	c, defaults := o.Settings.WithDefaults(), config.Default("holdfast")
+	c.MaxConnections = cmp.Or(c.MaxConnections, uint64(defaultConnections()))
+	c.WatchProgressNotifyInterval = max(cmp.Or(c.WatchProgressNotifyInterval, defaults.WatchProgressNotifyInterval), 100*time.Millisecond)
+	c.WarningUnaryRequestDuration = cmp.Or(c.WarningUnaryRequestDuration, defaults.WarningUnaryRequestDuration)
+	c.GRPCKeepAliveMinTime = max(c.GRPCKeepAliveMinTime, 1) // 0 is a default for the gRPC servers
+	if c.GRPCKeepAliveInterval == 0 || c.GRPCKeepAliveTimeout == 0 {
+		c.GRPCKeepAliveInterval = math.MaxInt64 // no pings
+	}
+	o.Settings = c
 }
 
 // defaultConnections returns the limit of open files minus reservedFiles, but at least half of that

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/config"
 	"holdfast/internal/lib/ident"
 )
 
@@ -46,7 +47,7 @@ func TestCheckWithoutQuorum(t *testing.T) {
 	} {
 		x.node.Node = users
 		x.node.leader.Store(x.leader)
-		s := New(x.node, Options{BcryptCost: 4})
+		s := New(x.node, Options{Settings: config.Config{BcryptCost: 4}})
 		synctest.Test(t, func(t *testing.T) {
 			if err := s.checkWithoutQuorum(t.Context(), "root", "root"); !errors.Is(err, x.want) {
 				t.Errorf("%s: %v, want %v", name, err, x.want)
@@ -59,7 +60,7 @@ func TestCheckWithoutQuorum(t *testing.T) {
 // has returned is refused.
 func TestCheckWithoutQuorumWaitsItsTurn(t *testing.T) {
 	n := &cutOffNode{Node: newWorld(t, Options{}).node}
-	s := New(n, Options{BcryptCost: 4})
+	s := New(n, Options{Settings: config.Config{BcryptCost: 4}})
 	synctest.Test(t, func(t *testing.T) {
 		s.passwords.queue.free = 0 // logins have all processors
 		flood, end := context.WithCancel(t.Context())

@@ -42,15 +42,15 @@ const (
 // otherwise the error of Accept. ServeKind may run for several listeners at the same time.
 func (s *Server) ServeKind(l net.Listener, secure *tls.Config, plain bool, kind Kind) error {
 	s.activity.start()
-	separateMixed := !s.o.FastGRPC && secure != nil
+	separateMixed := s.o.Settings.GRPCServer != "fast" && secure != nil
 	p := listener.New(l, listener.Options{
 		Log:            s.log,
 		TLS:            secure,
 		Plain:          plain,
 		Secured:        s.o.Secured,
 		Mixed:          separateMixed,
-		MaxConnections: s.o.MaxConnections,
-		MaxHandshakes:  s.o.MaxHandshakes,
+		MaxConnections: int(s.o.Settings.MaxConnections),
+		MaxHandshakes:  int(s.o.Settings.MaxHandshakes),
 		RefuseHTTP2:    grpcserver.Refuse,
 		Kind:           int(kind),
 	})

@@ -11,12 +11,14 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/config"
 )
 
 // An HTTP/2 connection can carry as many requests at a time as there may be connections. The next
 // request is refused.
 func TestRequestsAreBounded(t *testing.T) {
-	s := serveTLS(t, Options{MaxConnections: 8}, false, false)
+	s := serveTLS(t, Options{Settings: config.Config{MaxConnections: 8}}, false, false)
 	began, end := make(chan struct{}), make(chan struct{})
 	s.server.Handle("/waits", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		began <- struct{}{}

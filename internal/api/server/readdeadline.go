@@ -38,7 +38,7 @@ func (s *Server) readTime(size int) time.Duration {
 }
 
 // startReadDeadline ends the call of ctx unless read is called in time. The call has at least the time
-// least. As long as nobody waits for the budget, it has up to MaxStreamAge.
+// least. As long as nobody waits for the budget, it has up to --view-max-age.
 //
 // A reset of the stream is tried first. The connection is closed if that is not possible, as with
 // grpc-go and HTTP/1, or if the answer is stuck in a write to the socket.
@@ -56,7 +56,7 @@ func (s *Server) startReadDeadline(ctx context.Context, least time.Duration) (re
 			defer mu.Unlock()
 			return !done
 		}
-		if _, wanted := s.node.KV().AnswerBudget(); !wanted && time.Since(began) < s.o.MaxStreamAge {
+		if _, wanted := s.node.KV().AnswerBudget(); !wanted && time.Since(began) < s.o.Settings.ViewMaxAge {
 			timer.Reset(s.o.ReadTime / 10)
 			mu.Unlock()
 			return false

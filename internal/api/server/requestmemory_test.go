@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/config"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -28,7 +29,7 @@ func awaitNoRequests(t *testing.T, s *Server) {
 
 // Every RPC counts its request against the budget, and gives the memory back.
 func TestEveryRequestCounts(t *testing.T) {
-	s, address := serve(t, newAppliedNode(t), Options{BcryptCost: 4})
+	s, address := serve(t, newAppliedNode(t), Options{Settings: config.Config{BcryptCost: 4}})
 	conn := dial(t, address)
 	padding := protowire.AppendBytes(protowire.AppendTag(nil, 1000, protowire.BytesType), make([]byte, 200<<10))
 	call := func(via grpc.ClientConnInterface, m *method, options ...grpc.CallOption) error {
@@ -47,7 +48,7 @@ func TestEveryRequestCounts(t *testing.T) {
 		return stream.RecvMsg(&pb.StatusRequest{})
 	}
 	others := s.requestMemory.Claim(netip.Addr{})
-	others.Add(s.o.MaxPendingBytes)
+	others.Add(s.o.Settings.MaxPendingBytes)
 	for _, m := range s.methods {
 		if m.request == nil && !strings.HasPrefix(m.service, "v3") {
 			t.Errorf("the type of the requests of %s is unknown", m.full)
@@ -78,7 +79,7 @@ func TestEveryRequestCounts(t *testing.T) {
 
 // A request counts by its decoded size.
 func TestRequestThatGrows(t *testing.T) {
-	s, address := serve(t, newAppliedNode(t), Options{MaxPendingBytes: 16 << 20})
+	s, address := serve(t, newAppliedNode(t), Options{Settings: config.Config{MaxPendingBytes: 16 << 20}})
 	request := &pb.StatusRequest{}
 	request.ProtoReflect().SetUnknown(bytes.Repeat([]byte{1<<3 | 2, 0}, 500_000)) // empty compares, URLs or steps
 	for _, name := range []string{pb.KV_Txn_FullMethodName, pb.Cluster_MemberAdd_FullMethodName, "/holdfast.v1.Cluster/Change"} {

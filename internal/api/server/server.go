@@ -208,19 +208,19 @@ func New(n Node, o Options) *Server {
 		log:           o.Logger,
 		header:        newHeader(n.ClusterID(), n.MemberID()),
 		codec:         new(Codec),
-		passwords:     newPasswords(o.BcryptCost),
+		passwords:     newPasswords(int(o.Settings.BcryptCost)),
 		grpcHealth:    &grpcHealth{Server: grpchealth.NewServer(), state: o.Health},
-		streams:       listener.NewLimiter("streams", "close some, or put several watches on one stream", o.MaxStreams),
+		streams:       listener.NewLimiter("streams", "close some, or put several watches on one stream", int(o.Settings.MaxStreams)),
 		browseSlots:   listener.NewLimiter("searches and counts of keys", "wait for some to finish, or cancel them", maxBrowses),
-		webSockets:    listener.NewLimiter("WebSockets", "close some, or put several watches on one", o.MaxWebSockets),
+		webSockets:    listener.NewLimiter("WebSockets", "close some, or put several watches on one", int(o.Settings.MaxWebSockets)),
 		lists:         semaphore.NewWeighted(listWindow),
 		stopping:      make(chan struct{}),
 		direct:        map[string]grpcserver.DirectHandler{},
 		streamOpeners: map[string]grpcserver.StreamOpener{},
 	}
-	s.httpSlots = listener.NewLimiter("HTTP requests", "close some, or request them one at a time", o.MaxConnections)
+	s.httpSlots = listener.NewLimiter("HTTP requests", "close some, or request them one at a time", int(o.Settings.MaxConnections))
 	s.front, _ = n.(Front)
-	s.requestMemory = requestmem.NewBudget(max(o.MaxPendingBytes, minRequests*int64(o.MaxRequestBytes+grpcOverheadBytes)))
+	s.requestMemory = requestmem.NewBudget(max(o.Settings.MaxPendingBytes, minRequests*int64(o.Settings.MaxRequestBytes+grpcOverheadBytes)))
 	s.renewals.s = s
 	s.lazyAnswers.limiter = newBudgetLimiter(n.KV(), "large answers", lazyBytes, minLazyAnswers)
 	s.historySlots = newBudgetLimiter(n.KV(), "reads of past keys", transferBytes, minTransfers)
@@ -239,7 +239,7 @@ func New(n Node, o Options) *Server {
 	s.consoleMux = http.NewServeMux()
 	s.console = s.newHTTP(s.recoverHTTP(s.consoleMux))
 	s.grpcOnlyHTTP = s.newHTTP(rejectAll(onlyGRPC))
-	if o.Registerer != nil && o.HandlingTimes {
+	if o.Registerer != nil && o.Settings.Metrics == "extensive" {
 		o.Registerer.MustRegister(s.handlingTimes())
 	}
 	if o.Registerer != nil {

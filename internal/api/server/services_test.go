@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/config"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -275,7 +276,7 @@ func TestTooLarge(t *testing.T) {
 		}
 		return machine.Reply{}, nil
 	}
-	_, address := serve(t, f, Options{MaxRequestBytes: 1000})
+	_, address := serve(t, f, Options{Settings: config.Config{MaxRequestBytes: 1000}})
 	kv := pb.NewKVClient(dial(t, address))
 	_, err := kv.Put(timeout(t), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 2000)})
 	if status.Code(err) != codes.InvalidArgument || status.Convert(err).Message() != "etcdserver: request is too large" {

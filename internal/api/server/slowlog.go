@@ -12,14 +12,14 @@ import (
 )
 
 // logSlow records the duration of a call. It writes the log line "request stats" for a call that
-// took longer than Options.SlowRequest, and for every call at debug level. The line contains keys
-// and sizes, but never values. request is nil for services other than KV and Lease, whose calls are
+// took longer than --warning-unary-request-duration, and for every call at debug level. The line contains
+// keys and sizes, but never values. request is nil for services other than KV and Lease, whose calls are
 // logged without details. bytes and count describe the answer, and are 0 if there is none.
 func (s *Server) logSlow(ctx context.Context, m *method, start time.Time, request []byte, bytes int, count int64) {
 	took := time.Since(start)
 	s.activity.record(ctx, m, start, took, request)
 	level := zap.WarnLevel
-	if took <= s.o.SlowRequest {
+	if took <= s.o.Settings.WarningUnaryRequestDuration {
 		level = zap.DebugLevel
 	}
 	entry := s.log.Check(level, "request stats")

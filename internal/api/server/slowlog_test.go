@@ -9,6 +9,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/config"
 )
 
 // A slow request is logged as "request stats" at level warn, with its key and without its value. A
@@ -17,14 +19,14 @@ func TestSlowRequest(t *testing.T) {
 	core, logs := observer.New(zap.WarnLevel)
 	f := newFakeNode(t)
 	put := &pb.PutRequest{Key: []byte("the key"), Value: []byte("a secret")}
-	_, fast := serve(t, f, Options{Logger: zap.New(core), SlowRequest: time.Hour})
+	_, fast := serve(t, f, Options{Logger: zap.New(core), Settings: config.Config{WarningUnaryRequestDuration: time.Hour}})
 	if _, err := pb.NewKVClient(dial(t, fast)).Put(timeout(t), put); err != nil {
 		t.Fatal(err)
 	}
 	if n := logs.Len(); n != 0 {
 		t.Errorf("a fast request left %d lines: %v", n, logs.All())
 	}
-	_, slow := serve(t, f, Options{Logger: zap.New(core), SlowRequest: time.Nanosecond})
+	_, slow := serve(t, f, Options{Logger: zap.New(core), Settings: config.Config{WarningUnaryRequestDuration: time.Nanosecond}})
 	if _, err := pb.NewKVClient(dial(t, slow)).Put(timeout(t), put); err != nil {
 		t.Fatal(err)
 	}

@@ -44,14 +44,14 @@ func (s *Server) rangeStream(stream grpc.ServerStream) error {
 		read := func() {}
 		defer func() { read() }()
 		first := true
-		return view.RangeStream(ctx, r, s.o.MaxRequestBytes, func(chunk mvcc.Answer) error {
+		return view.RangeStream(ctx, r, int(s.o.Settings.MaxRequestBytes), func(chunk mvcc.Answer) error {
 			if first && r.Target != command.TargetKey { // the whole answer is built, and holds the budget
 				first, read = false, s.startReadDeadline(ctx, s.o.ReadTime)
 			}
 			return s.sendChunk(stream, chunk)
 		})
 	})
-	limit := time.NewTimer(s.o.MaxStreamAge)
+	limit := time.NewTimer(s.o.Settings.ViewMaxAge)
 	defer limit.Stop()
 	select {
 	case o := <-sent:
@@ -59,7 +59,7 @@ func (s *Server) rangeStream(stream grpc.ServerStream) error {
 	case <-s.node.CorruptNotify():
 		return rpctypes.ErrGRPCCorrupt
 	case <-limit.C:
-		return status.Errorf(codes.DeadlineExceeded, "the stream was not read to its end within %v: read faster, or ask for less at a time", s.o.MaxStreamAge)
+		return status.Errorf(codes.DeadlineExceeded, "the stream was not read to its end within %v: read faster, or ask for less at a time", s.o.Settings.ViewMaxAge)
 	}
 }
 
@@ -128,27 +128,27 @@ func newBudgetLimiter(kv *mvcc.Store, what string, bytes, least int64) *listener
 }
 
 // sendWithIdleTimeout is sendAsync for a transfer that may take long in total. It returns the
-// handler's result. It gives up when the client has read nothing for MaxStreamAge. send must call
+// handler's result. It gives up when the client has read nothing for --view-max-age. send must call
 // progress each time that the client has read something.
 func (s *Server) sendWithIdleTimeout(what string, release func() error, send func(progress func()) error) error {
 	moved := make(chan struct{}, 1)
 	sent := sendAsync(release, func() error {
 		return send(func() { signal(moved) })
 	})
-	limit := time.NewTimer(s.o.MaxStreamAge)
+	limit := time.NewTimer(s.o.Settings.ViewMaxAge)
 	defer limit.Stop()
 	for {
 		select {
 		case o := <-sent:
 			return s.sendResult(o)
 		case <-moved:
-			limit.Reset(s.o.MaxStreamAge)
+			limit.Reset(s.o.Settings.ViewMaxAge)
 		case <-s.stopping:
 			return status.Error(codes.Unavailable, "etcdserver: server stopped")
 		case <-s.node.CorruptNotify():
 			return rpctypes.ErrGRPCCorrupt
 		case <-limit.C:
-			return status.Errorf(codes.DeadlineExceeded, "the client has read nothing of the %s for %v", what, s.o.MaxStreamAge)
+			return status.Errorf(codes.DeadlineExceeded, "the client has read nothing of the %s for %v", what, s.o.Settings.ViewMaxAge)
 		}
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
+
+	"holdfast/internal/config"
 )
 
 // openStream opens a stream that stays open until ctx ends, and returns the error of its first
@@ -26,7 +28,7 @@ func openStream(ctx context.Context, conn *grpc.ClientConn) error {
 // A client that opens too many streams gets a clear error, while its unary calls still work. The
 // places are free again when its streams end.
 func TestStreamsWithoutEnd(t *testing.T) {
-	_, address := serve(t, newFakeNode(t), Options{MaxStreams: 100})
+	_, address := serve(t, newFakeNode(t), Options{Settings: config.Config{MaxStreams: 100}})
 	conn := dial(t, address)
 	ctx, cancel := context.WithCancel(timeout(t))
 	for i := range 200 {

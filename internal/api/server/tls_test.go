@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/stats"
 
+	"holdfast/internal/config"
 	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/testkit/servertest"
 )
@@ -75,7 +76,7 @@ func newSecured(t testing.TB, ca *servertest.Authority, o Options, mutual bool) 
 	core, logged := observer.New(zap.DebugLevel)
 	o.Logger = zap.New(core)
 	o.Fail = func(err error) { t.Errorf("the member was stopped: %v", err) }
-	o.FastGRPC = fastGRPC
+	o.Settings.GRPCServer = grpcServerName()
 	return secured{server: New(newFakeNode(t), o), ca: ca, logged: logged}, b.ServerConfig(Protocols()...)
 }
 
@@ -329,7 +330,7 @@ func waitUntil(t testing.TB, what string, done func() bool) {
 // An address with too many connections gets an error in its own protocol, and does not take the
 // connections of other addresses (listener.P4).
 func TestConnectionsWithoutEnd(t *testing.T) {
-	s := serveTLS(t, Options{MaxConnections: 8}, true, false)
+	s := serveTLS(t, Options{Settings: config.Config{MaxConnections: 8}}, true, false)
 	var conns []net.Conn
 	open := func() net.Conn {
 		c, err := net.Dial("tcp", s.address)

@@ -60,7 +60,7 @@ func (s *Server) needsMajority(path string, request []byte) bool {
 			r, _, err := command.DecodeRange(request)
 			return len(request) > 0 && err == nil && !r.Serializable
 		case "Txn":
-			t, _, err := command.DecodeTxnWithin(request, s.o.MaxTxnOps)
+			t, _, err := command.DecodeTxnWithin(request, int(s.o.Settings.MaxTxnOps))
 			return err == nil && !t.Serializable()
 		}
 		return true
@@ -117,7 +117,7 @@ func (s *Server) refuseIfUnhealthy(ctx context.Context, m *method, request []byt
 // longLeaderless reports whether the member has had no leader for as long as etcd keeps streams open without one.
 func (s *Server) longLeaderless() bool {
 	now := s.node.Status()
-	return now.Leader == 0 && time.Since(now.Leaderless) >= leaderMissing*s.o.ElectionTimeout
+	return now.Leader == 0 && time.Since(now.Leaderless) >= leaderMissing*s.o.Settings.ElectionTimeout
 }
 
 // waitsForElection reports whether a call is admitted although it requires a leader and there is none. The streams of

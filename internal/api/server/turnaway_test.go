@@ -22,6 +22,7 @@ import (
 
 	"holdfast/internal/api/jsonapi"
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/config"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -190,7 +191,7 @@ func TestUnhealthyEndsStreamsAndWaits(t *testing.T) {
 // After three election timeouts without a leader, a call that requires one gets etcd's error, and a login waits as in etcd.
 func TestUnhealthyWithoutLeader(t *testing.T) {
 	f := newFakeNode(t)
-	_, address := serve(t, f, Options{Health: newHealthSwitch(alone).get, ElectionTimeout: time.Hour})
+	_, address := serve(t, f, Options{Health: newHealthSwitch(alone).get, Settings: config.Config{ElectionTimeout: time.Hour}})
 	conn := dial(t, address)
 	for since, want := range map[time.Duration][2]error{2 * time.Hour: {errTryAnother, errTryAnother}, 3 * time.Hour: {rpctypes.ErrGRPCNoLeader, rpctypes.ErrGRPCAuthNotEnabled}} {
 		f.set(func(f *fakeNode) { f.mu.status.Leader, f.mu.status.Leaderless = 0, time.Now().Add(-since) })

@@ -20,7 +20,7 @@ import (
 // progressInterval returns the interval of progress notifications for a connection. It differs between connections, so
 // that they are not all notified at the same moment, even if they were opened together.
 func (s *Server) progressInterval(connection string) time.Duration {
-	return s.o.WatchProgressInterval + jitter(connection, s.o.WatchProgressInterval/10)
+	return s.o.Settings.WatchProgressNotifyInterval + jitter(connection, s.o.Settings.WatchProgressNotifyInterval/10)
 }
 
 // jitter returns a duration below d that is always the same for a connection, and differs between

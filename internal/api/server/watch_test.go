@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/cluster/watch"
+	"holdfast/internal/config"
 	"holdfast/internal/testkit/memnet"
 )
 
@@ -43,7 +44,7 @@ func openWatch(t testing.TB, ctx context.Context, c *grpc.ClientConn) pb.Watch_W
 // require one stays open.
 func TestWatchWithoutLeader(t *testing.T) {
 	f := newFakeNode(t)
-	_, address := serve(t, f, Options{ElectionTimeout: 10 * time.Millisecond})
+	_, address := serve(t, f, Options{Settings: config.Config{ElectionTimeout: 10 * time.Millisecond}})
 	c := dial(t, address)
 	wants := openWatch(t, metadata.AppendToOutgoingContext(timeout(t), rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader), c)
 	stays := openWatch(t, timeout(t), c)
@@ -150,7 +151,7 @@ func TestWatchLeavesNoGoroutine(t *testing.T) {
 // A client that has closed its side of the stream still receives events.
 func TestWatchHalfClosed(t *testing.T) {
 	f := newFakeNode(t)
-	_, address := serve(t, f, Options{WatchProgressInterval: 100 * time.Millisecond})
+	_, address := serve(t, f, Options{Settings: config.Config{WatchProgressNotifyInterval: 100 * time.Millisecond}})
 	s, err := pb.NewWatchClient(dial(t, address)).Watch(timeout(t))
 	if err != nil {
 		t.Fatal(err)
@@ -168,7 +169,7 @@ func TestWatchHalfClosed(t *testing.T) {
 
 // The server sends valid WatchResponses, with any fields and any division of the events.
 func TestWatchSend(t *testing.T) {
-	s := New(newFakeNode(t), Options{MaxRequestBytes: 1 << 10})
+	s := New(newFakeNode(t), Options{Settings: config.Config{MaxRequestBytes: 1 << 10}})
 	event := func(n int) []byte {
 		e := &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("k"), Value: make([]byte, n)}}
 		b, err := proto.Marshal(&pb.WatchResponse{Events: []*mvccpb.Event{e}})

@@ -29,7 +29,7 @@ type watchSender struct {
 
 // send sends r. If r is too large and the client accepts fragments, it sends several.
 func (w *watchSender) send(r *watch.Response) {
-	limit := w.s.o.MaxRequestBytes + grpcOverheadBytes
+	limit := int(w.s.o.Settings.MaxRequestBytes) + grpcOverheadBytes
 	if !r.Fragment || len(r.Events) < 2 || w.headSize(r, false)+r.Bytes < limit {
 		w.sendOne(r, r.Events, r.Bytes, false)
 		return

@@ -304,15 +304,13 @@ func (l *life) run(c *config.Config) {
 		return
 	}
 	s := server.New(m.Node(), server.Options{
-		Integrity:       m.Guard(),
-		Writers:         m.Node().Writers,
-		Logger:          logger.Named("server"),
-		Fail:            m.Node().Fail,
-		MinLeaseTTL:     1,
-		BcryptCost:      4,
-		ElectionTimeout: c.ElectionTimeout,
+		Integrity:   m.Guard(),
+		Writers:     m.Node().Writers,
+		Logger:      logger.Named("server"),
+		Fail:        m.Node().Fail,
+		MinLeaseTTL: 1,
 		// With half a second, a short run has many progress notifications.
-		WatchProgressInterval: 500 * time.Millisecond,
+		Settings: config.Config{BcryptCost: 4, ElectionTimeout: c.ElectionTimeout, WatchProgressNotifyInterval: 500 * time.Millisecond},
 	})
 	l.mu.Lock()
 	l.mu.conn = s.Local()
