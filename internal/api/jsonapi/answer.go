@@ -2,44 +2,13 @@ package jsonapi
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net/http"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
-
-// The library is grpc-gateway, whose generated handlers serve most paths.
-
-// largeAnswers are the methods of etcd's services whose answers grow with the store. The library's
-// handlers would hold such an answer several times: encoded, decoded, and as JSON.
-var largeAnswers = []struct {
-	path, method      string
-	request, response proto.Message
-}{
-	{"/v3/kv/range", pb.KV_Range_FullMethodName, &pb.RangeRequest{}, &pb.RangeResponse{}},
-	{"/v3/kv/txn", pb.KV_Txn_FullMethodName, &pb.TxnRequest{}, &pb.TxnResponse{}},
-	{"/v3/kv/deleterange", pb.KV_DeleteRange_FullMethodName, &pb.DeleteRangeRequest{}, &pb.DeleteRangeResponse{}},
-	{"/v3/lease/timetolive", pb.Lease_LeaseTimeToLive_FullMethodName, &pb.LeaseTimeToLiveRequest{}, &pb.LeaseTimeToLiveResponse{}},
-	{"/v3/kv/lease/timetolive", pb.Lease_LeaseTimeToLive_FullMethodName, &pb.LeaseTimeToLiveRequest{}, &pb.LeaseTimeToLiveResponse{}},
-	{"/v3/lease/leases", pb.Lease_LeaseLeases_FullMethodName, &pb.LeaseLeasesRequest{}, &pb.LeaseLeasesResponse{}},
-	{"/v3/kv/lease/leases", pb.Lease_LeaseLeases_FullMethodName, &pb.LeaseLeasesRequest{}, &pb.LeaseLeasesResponse{}},
-}
-
-// registerLargeAnswers registers the handlers of largeAnswers in the mux. The mux prefers them to
-// the library's, which were registered earlier.
-func (g *Gateway) registerLargeAnswers() error {
-	var err error
-	for _, m := range largeAnswers {
-		h := g.routeHandler(route{path: m.path, method: m.method}, m.request.ProtoReflect().Descriptor(), m.response.ProtoReflect().Descriptor())
-		err = errors.Join(err, g.mux.HandlePath(http.MethodPost, m.path, h))
-	}
-	return err
-}
 
 // answer receives a response from Config.Conn. A small one is decoded into Message. A large one
 // stays encoded, if the connection supports that.

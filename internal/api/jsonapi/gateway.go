@@ -85,10 +85,7 @@ func New(c Config) (*Gateway, error) {
 		gw.RegisterClusterHandlerClient(ctx, g.mux, pb.NewClusterClient(c.Conn)),
 		gw.RegisterMaintenanceHandlerClient(ctx, g.mux, pb.NewMaintenanceClient(c.Conn)),
 		gw.RegisterAuthHandlerClient(ctx, g.mux, pb.NewAuthClient(c.Conn)),
-		g.registerLockRoutes(),
-		g.registerHoldfastServices(),
-		g.registerLargeAnswers(),
-		g.registerDuplexes(),
+		g.registerRoutes(),
 	)
 	if err != nil {
 		return nil, err
