@@ -7,11 +7,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/transport"
+	"holdfast/internal/lib/metric"
 )
 
 // monitor is the state of the goroutine that gives the member's facts to package health. It is not part of the loop,
@@ -155,32 +155,19 @@ func (n *Node) Stalled() (disk bool, err error) {
 	return false, nil
 }
 
-var (
-	faultDesc     = prometheus.NewDesc("holdfast_health_fault", "1 for the fault that keeps this member from serving requests that need a majority.", []string{"fault"}, nil)
-	turnsAwayDesc = prometheus.NewDesc("holdfast_health_turns_clients_away", "1 while this member wants its clients to use other members.", nil, nil)
-	linkLostDesc  = prometheus.NewDesc("holdfast_peer_link_lost", "1 for a peer that this member does not hear, or that does not hear this member.", []string{"To"}, nil)
-)
-
-// Describe and Collect make the monitor a prometheus.Collector.
-func (m *monitor) Describe(out chan<- *prometheus.Desc) {
-	out <- faultDesc
-	out <- turnsAwayDesc
-	out <- linkLostDesc
-}
-
-func (m *monitor) Collect(out chan<- prometheus.Metric) {
-	gauge := func(d *prometheus.Desc, on bool, labels ...string) {
-		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, oneIf(on), labels...)
-	}
+// reportMetrics reports the health of the member and of its links.
+func (m *monitor) reportMetrics(r metric.Report) {
 	state, _ := m.node.Health()
 	for _, fault := range health.Faults {
-		gauge(faultDesc, fault == state.Fault, fault.String())
+		r.Gauge("holdfast_health_fault", "1 for the fault that keeps this member from serving requests that need a majority.",
+			metric.Bool(fault == state.Fault), "fault", fault.String())
 	}
-	gauge(turnsAwayDesc, state.TurnsAway)
+	r.Gauge("holdfast_health_turns_clients_away", "1 while this member wants its clients to use other members.", metric.Bool(state.TurnsAway))
 	m.mu.Lock()
 	lost := m.mu.health.Lost()
 	m.mu.Unlock()
 	for _, p := range m.facts().Peers {
-		gauge(linkLostDesc, slices.Contains(lost, p.ID), p.ID.String())
+		r.Gauge("holdfast_peer_link_lost", "1 for a peer that this member does not hear, or that does not hear this member.",
+			metric.Bool(slices.Contains(lost, p.ID)), "To", p.ID.String())
 	}
 }

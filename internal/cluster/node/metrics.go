@@ -66,10 +66,7 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 }
 
 // Register registers the metrics that are read from the node when they are collected.
-func (n *Node) Register(r prometheus.Registerer) {
-	r.MustRegister(&n.monitor)
-	metric.Collect(r, n.report)
-}
+func (n *Node) Register(r prometheus.Registerer) { metric.Collect(r, n.report) }
 
 func (n *Node) report(r metric.Report) {
 	n.reportWatchers(r)
@@ -77,6 +74,7 @@ func (n *Node) report(r metric.Report) {
 	r.Gauge("holdfast_snapshots_sending", "Members to which a snapshot is being sent.", float64(n.SnapshotsSending()))
 	r.Gauge("holdfast_leader_priority", "The --leader-priority of this member.", float64(n.LeaderPriority))
 	n.reportStorage(r)
+	n.monitor.reportMetrics(r)
 	r.Gauge("etcd_debugging_mvcc_current_revision", "The revision of the store.", float64(n.applied.Load().Revision))
 	r.Gauge("etcd_debugging_mvcc_compact_revision", "The compacted revision.", float64(n.applied.Load().Compacted))
 	r.Gauge("etcd_debugging_mvcc_keys_total", "The number of keys.", float64(n.applied.Load().LiveKeys))
