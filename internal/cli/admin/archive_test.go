@@ -378,21 +378,28 @@ func lost(b objstore.Store, ring *crypt.Keyring, all []probe) error {
 
 // Whatever happens to one file or to one request, restore, get and history give what the ledger has, or they fail. verify fails
 // exactly when a file is damaged or a state is lost. With ARCHIVE_SEEDS there are so many archives, and each state is asked for after each damage.
-func TestArchiveDamage(t *testing.T) { testArchiveDamage(t, nil) }
+func TestArchiveDamage(t *testing.T) { testArchiveDamage(t, nil, 6) }
+
+// TestArchiveDamage tries a sample. This test tries every damage of every file, and every request.
+func TestEveryArchiveDamageIntegration(t *testing.T) { testArchiveDamage(t, nil, 1) }
 
 // The same holds for an encrypted archive. The commands take the key from the environment.
 func TestEncryptedArchiveDamage(t *testing.T) {
 	path := crypttest.KeyFile(t)
 	t.Setenv("HOLDFAST_ENCRYPTION_KEY", path)
 	t.Setenv("HOLDFAST_ENCRYPT_DATA_DIR", "false")
-	testArchiveDamage(t, crypttest.Keyring(t, path))
+	testArchiveDamage(t, crypttest.Keyring(t, path), 5)
 }
 
-func testArchiveDamage(t *testing.T, ring *crypt.Keyring) {
+// testArchiveDamage tries one of oneIn damages and requests.
+func testArchiveDamage(t *testing.T, ring *crypt.Keyring, oneIn int) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
 	seeds := servertest.FromEnv(t, "ARCHIVE_SEEDS", 0)
+	if seeds > 0 {
+		oneIn = 1
+	}
 	for seed := range max(seeds, 1) {
 		var s *ledger
 		synctest.Test(t, func(t *testing.T) {
@@ -403,10 +410,8 @@ func testArchiveDamage(t *testing.T, ring *crypt.Keyring) {
 		s.t = t
 		s.leaveEarlierProgress()
 		s.checkWhole()
-		if !testing.Short() {
-			s.checkDamages(seeds > 0)
-			s.checkRequests(ring == nil || seeds > 0)
-		}
+		s.checkDamages(oneIn, seeds > 0)
+		s.checkRequests(oneIn)
 	}
 }
 
@@ -446,7 +451,7 @@ func (s *ledger) checkWhole() {
 	}
 }
 
-func (s *ledger) checkDamages(thorough bool) {
+func (s *ledger) checkDamages(oneIn int, thorough bool) {
 	t, b, ctx := s.t, s.place.Store, context.Background()
 	questions := probes(t, b, s.ring)
 	for _, name := range names(t, b, "") {
@@ -456,7 +461,7 @@ func (s *ledger) checkDamages(thorough bool) {
 			if len(whole) == 0 {
 				break
 			}
-			if s.ring != nil && !thorough && s.random.IntN(2) == 0 {
+			if s.random.IntN(oneIn) > 0 {
 				continue
 			}
 			at := s.random.IntN(len(whole))
@@ -490,8 +495,8 @@ func (s *ledger) checkDamages(thorough bool) {
 	}
 }
 
-// checkRequests fails one request of each command: each in turn if thorough, and otherwise some.
-func (s *ledger) checkRequests(thorough bool) {
+// checkRequests fails one request of each command: about one of oneIn, in turn.
+func (s *ledger) checkRequests(oneIn int) {
 	t, n := s.t, len(s.entries)
 	last, byTime := s.entries[n-1], s.entries[n-2]
 	for name, run := range map[string]func(b objstore.Store, what string) error{
@@ -503,9 +508,7 @@ func (s *ledger) checkRequests(thorough bool) {
 		"verify":       func(b objstore.Store, _ string) error { return verify(b) },
 	} {
 		for at := int64(1); ; at++ {
-			if !thorough {
-				at += s.random.Int64N(6)
-			}
+			at += s.random.Int64N(int64(2*oneIn - 1))
 			b := &failing{Store: s.place.Store, failAt: at}
 			err := run(b, fmt.Sprintf("request %d fails", at))
 			if b.requests.Load() < at {

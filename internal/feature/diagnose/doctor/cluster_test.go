@@ -35,7 +35,6 @@ func TestNobodyAnswers(t *testing.T) {
 }
 
 func TestTwoMembersAndThenOne(t *testing.T) {
-	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long test")
 	}
@@ -177,7 +176,6 @@ func TestAlarms(t *testing.T) {
 }
 
 func TestContent(t *testing.T) {
-	t.Parallel()
 	m := single(t, "--quota-backend-bytes=1000000", "--unsafe-no-fsync")
 	client := connect(t, m.client)
 	for i := range 12 {
@@ -227,7 +225,6 @@ func TestSlowDisk(t *testing.T) {
 }
 
 func TestOpenToTheWorld(t *testing.T) {
-	t.Parallel()
 	m := single(t, "--advertise-client-urls=http://holdfast.invalid:2379")
 	found := examine(t, nil, m.client)
 	expect(t, found, "no-authentication", "Every client that reaches http://holdfast.invalid:2379 can read and write everything: authentication is disabled, and no certificate is required.")

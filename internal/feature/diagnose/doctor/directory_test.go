@@ -105,7 +105,6 @@ func only(t testing.TB, found []Finding, id, sentence string) {
 }
 
 func TestDirectories(t *testing.T) {
-	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long test")
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -237,7 +238,13 @@ func TestFailedChecks(t *testing.T) {
 		t.Run(method, func(t *testing.T) {
 			t.Parallel()
 			a, b := pair(t, func(a, _ *stub) { a.fails, a.open = "/etcdserverpb."+method, method != "Auth/Authenticate" })
-			found := examine(t, nil, a.url, b.url)
+			// clientv3 repeats the call a hundred times, and the time limit must not end it before.
+			spec := clientv3.ConfigSpec{Endpoints: []string{a.url, b.url}, Secure: &clientv3.SecureConfig{InsecureTransport: true}}
+			summary, err := Cluster(t.Context(), Options{Spec: spec, Timeout: waitTimeout, Limits: DefaultLimits()})
+			if err != nil {
+				t.Fatal(err)
+			}
+			found := summary.Findings
 			if len(found) != 1 || !strings.Contains(found[0].Sentence, "too slow") {
 				t.Errorf("found %+v", found)
 			}
