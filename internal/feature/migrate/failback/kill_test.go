@@ -23,10 +23,10 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(servertest.Main(m)) }
 
-// TestKilled: the process of a failback is killed at one request after the other, before the request or before its answer. The
+// TestKilledIntegration: the process of a failback is killed at one request after the other, before the request or before its answer. The
 // next process goes on (G5). Whenever the etcd accepts a write, the cluster follows it (G4). In the end both hold every write, and the etcd
 // has what its clients made as soon as it was open (G6).
-func TestKilled(t *testing.T) {
+func TestKilledIntegration(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long test")

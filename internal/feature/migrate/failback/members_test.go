@@ -13,9 +13,9 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// TestSeveralMembers: an etcd of three members gets the keys back although one of them is killed meanwhile and comes again. Clients
+// TestSeveralMembersIntegration: an etcd of three members gets the keys back although one of them is killed meanwhile and comes again. Clients
 // write all the time, and everything that was acknowledged is there in the end.
-func TestSeveralMembers(t *testing.T) {
+func TestSeveralMembersIntegration(t *testing.T) {
 	t.Parallel()
 	members := servertest.StartEtcds(t, 3, "--bcrypt-cost=4")
 	var urls []string

@@ -16,7 +16,6 @@ import (
 // TestPlanModel: whatever a transaction or the end of a lease has changed at one etcd, the planned request changes at another one, in the
 // same order. An etcd accepts the request, and a second arrival changes nothing (G2).
 func TestPlanModel(t *testing.T) {
-	t.Parallel()
 	for seed := range uint64(60) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		source, target := newModel(), newModel()
@@ -80,7 +79,6 @@ func sameChanges(t *testing.T, want, got []*mvccpb.Event) {
 
 // TestPlanLarge: revisions with thousands of changes fit into a transaction of an etcd with its default limits.
 func TestPlanLarge(t *testing.T) {
-	t.Parallel()
 	source, target := newModel(), newModel()
 	step := func(made []*mvccpb.Event) Step {
 		t.Helper()
