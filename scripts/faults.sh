@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Shows that tests of "make test" catch planted faults. It applies each patch in test/faults, or those
-# that the arguments name, to a copy of the tree, and runs the tests of the package that the patch names.
+# that the arguments name, to a copy of the tree, and runs the tests that the patch names.
 # A fault is caught if a test fails with the patch, and the same test passes without it.
 #
-# A patch begins with a sentence about the fault and a line "Package:". It has no lines of context
-# (git diff -U0), so it applies as long as the changed line exists.
+# A patch begins with a sentence about the fault and the lines "Package:" and "Tests:", a pattern for
+# "go test -run". It has no lines of context (git diff -U0), so it applies as long as the changed line exists.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD
@@ -26,7 +26,7 @@ try() {
 		echo "STALE: the patch does not apply"
 		return 1
 	fi
-	go test -count=1 -failfast -timeout=10m -skip 'Integration$' "$package" >"$work/output" 2>&1 || true
+	go test -count=1 -failfast -timeout=10m -run "$(sed -n 's/^Tests: //p' "$patch")" -skip 'Integration$' "$package" >"$work/output" 2>&1 || true
 	git apply --unidiff-zero --reverse "$patch"
 	test=$(sed -n 's/^--- FAIL: \([A-Za-z0-9_]*\).*/\1/p' "$work/output" | sed -n 1p)
 	if [ -z "$test" ]; then

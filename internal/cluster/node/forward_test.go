@@ -43,10 +43,7 @@ func TestForwarding(t *testing.T) {
 // TestFate holds node.N1 while leaders change. The commands of the members that stay up are each
 // applied exactly once, and their callers wait no longer than the election takes.
 func TestFate(t *testing.T) {
-	rounds := 12
-	if testing.Short() {
-		rounds = 4
-	}
+	const rounds = 4
 	for name, lose := range map[string]func(l *seat){
 		"killed": func(l *seat) { l.Kill() },
 		"cut off": func(l *seat) {

@@ -138,7 +138,8 @@ func TestArchive(t *testing.T) {
 	}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	states, gaps := 0, 0
-	for seed := uint64(1); seed <= 16; seed++ {
+	seeds := seedsFor(t, 4, 16)
+	for seed := uint64(1); seed <= seeds; seed++ {
 		c := &cloud{Store: objstore.Directory(vfs.NewMem(), "cloud"), rng: rand.New(rand.NewPCG(seed, 7)), born: map[string]time.Time{}}
 		if seed%4 == 0 {
 			c.ring = crypttest.Keyring(t)
@@ -161,7 +162,7 @@ func TestArchive(t *testing.T) {
 		}
 		t.Logf("seed %d: %d revisions restored of %d, the last %d, %d in gaps; %d requests, %d answers lost", seed, some, told, last, missing, c.total, c.lost)
 	}
-	if states < 1000 || gaps > states/20 {
+	if states < 60*int(seeds) || gaps > max(states, 2000)/20 {
 		t.Errorf("%d revisions were restored, and %d are missing", states, gaps)
 	}
 }

@@ -219,10 +219,7 @@ func contents(t *testing.T, kv *mvcc.Store, at ident.Revision) string {
 // and the line between both fails. Whenever it takes over, it has every write that the source has
 // acknowledged, and the source acknowledges none after that.
 func TestFollow(t *testing.T) {
-	seeds := uint64(2)
-	if testing.Short() {
-		seeds = 1
-	}
+	seeds := seedsFor(t, 1, 2)
 	for seed := uint64(1); seed <= seeds; seed++ {
 		if *seedFlag != 0 {
 			seed, seeds = *seedFlag, *seedFlag

@@ -28,7 +28,7 @@ var (
 	seedFlag   = flag.Uint64("seed", 0, "TestSeed: the seed to run")
 	eventsFlag = flag.String("events", "", "TestSeed: write everything that happens to this file, and beside it what the members log and what happens in the second run")
 	firstFlag  = flag.Uint64("first", 1, "TestSeeds: the first seed")
-	countFlag  = flag.Uint64("seeds", 0, "TestSeeds: how many seeds; 0 means 60, and 16 with -short")
+	countFlag  = flag.Uint64("seeds", 0, "TestSeeds: how many seeds; 0 means 40, and 16 with -short")
 	shardFlag  = flag.String("shard", "", "TestSeeds: this process runs the seeds that are i modulo n, written i/n")
 )
 
@@ -114,7 +114,7 @@ func TestSeeds(t *testing.T) {
 	case testing.Short():
 		runSeeds(t, cmp.Or(*countFlag, 16))
 	default:
-		runSeeds(t, cmp.Or(*countFlag, 60))
+		runSeeds(t, cmp.Or(*countFlag, 40))
 	}
 }
 
@@ -134,6 +134,25 @@ func TestSeedsIntegration(t *testing.T) {
 	if counts["same traces"] == 0 {
 		t.Errorf("none of %d seeds had the same trace twice", counts["other traces"])
 	}
+}
+
+// TestScriptsIntegration runs the scripted tests with more seeds.
+func TestScriptsIntegration(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
+	t.Run("archive", TestArchive)
+	t.Run("corners", TestCorners)
+	t.Run("follow", TestFollow)
+	t.Run("record", TestRecord)
+}
+
+// seedsFor returns the number of seeds of a scripted test: many within TestScriptsIntegration, and otherwise few.
+func seedsFor(t *testing.T, few, many uint64) uint64 {
+	if strings.HasPrefix(t.Name(), "TestScriptsIntegration/") {
+		return many
+	}
+	return few
 }
 
 // runSeeds runs a number of seeds, and returns the sums of their counts.

@@ -40,9 +40,6 @@ type corner struct {
 // logFlag makes the members of a story log.
 var logFlag = flag.Bool("log", false, "let the members of a story log to standard error")
 
-// seedsOfCorner is the number of seeds for each story.
-const seedsOfCorner = 2
-
 // shortLog truncates logs so early that a member needs a snapshot after a short absence.
 var shortLog = wiring.Sizes{SegmentBytes: 16 << 10, MemTableBytes: 1 << 20, FlushLogBytes: 24 << 10, FlushLogEntries: 100, KeepLogBytes: 32 << 10, IndexSearches: 1}
 
@@ -50,7 +47,7 @@ var shortLog = wiring.Sizes{SegmentBytes: 16 << 10, MemTableBytes: 1 << 20, Flus
 func tell(t *testing.T, corners []corner) {
 	for _, c := range corners {
 		t.Run(strings.ReplaceAll(c.title, " ", "-"), func(t *testing.T) {
-			for seed := uint64(1); seed <= seedsOfCorner; seed++ {
+			for seed := uint64(1); seed <= seedsFor(t, 1, 2); seed++ {
 				if *seedFlag != 0 {
 					seed = *seedFlag
 				}
