@@ -52,7 +52,7 @@ damage: ## every kind of damage to ARCHIVE_SEEDS (10) archives, against every st
 	ARCHIVE_SEEDS=$${ARCHIVE_SEEDS:-10} go test -count=1 -v -timeout 2h -run TestArchiveDamage ./internal/cli/admin
 
 healing: ## clusters with --peers: 200 seeds of each story in the simulator, and real processes that are killed at each step
-	go test -count=1 -timeout 1h -run TestListed ./internal/testkit/sim -args -listed-seeds=200
+	go test -count=1 -timeout 1h -run 'TestListed|TestMistakes' ./internal/testkit/sim -args -listed-seeds=200 -mistake-seeds=200
 	HEALING=full go test -count=1 -v -timeout 1h -run 'TestThreeCommands|TestAllStartOrders' ./test/e2e
 	HOLDFAST_SECRET_CHANGES=100 go test -count=1 -run TestDroppedSecretLosesNoRequest ./test/e2e
 

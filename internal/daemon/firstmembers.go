@@ -9,11 +9,15 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/discovery"
+	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
+	"holdfast/internal/storage/datadir"
 )
 
 // The first members of a new cluster need identical stores, but two copies of a live source differ. So with --follow,
@@ -21,7 +25,7 @@ import (
 // get a snapshot from it, and are promoted when they are in sync. The ids are the same as in any new cluster.
 
 // bootstrapFollower completes the initial state of a member of a new cluster that follows a source.
-func (m *Member) bootstrapFollower(ctx context.Context, b *wiring.Bootstrap, copier config.InitialMember) error {
+func (m *Member) bootstrapFollower(ctx context.Context, dir *datadir.Dir, b *wiring.Bootstrap, copier config.InitialMember) (err error) {
 	m.firstToken = b.Token
 	if copier.Name == m.config.Name {
 		return m.copySource(ctx, b)
@@ -29,22 +33,26 @@ func (m *Member) bootstrapFollower(ctx context.Context, b *wiring.Bootstrap, cop
 	waiting := fmt.Sprintf("waiting for the member %s to copy the source of --follow", copier.Name)
 	m.startup.setStep(waiting, true)
 	m.logger.Info(waiting, zap.Strings("peer-urls", config.URLStrings(copier.PeerURLs)))
+	s, d := m.starter(dir, b.Members), survey.Directory{Path: dir.Path()}
+	s.Peers = config.URLStrings(discovery.Peers(b.Members, m.config.Name)) // with a list too, only the founders count
+	if s.Cluster, s.Member, err = identityOf(b.Token, b.Members, m.config.Name); err != nil {
+		return err
+	}
 	for {
-		answers := m.queryPeers(ctx, b.Members, peerQueryTimeout)
-		if err := m.checkNotBootstrapped(answers, b.Token, b.Members); err != nil {
+		answers := survey.Ask(ctx, s.Network, d, s.Settings)
+		if _, err := s.Judge(d, answers); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(answers, func(a peerResponse) bool { return a.err == nil && len(a.members.Members) > 0 }) {
+		if slices.ContainsFunc(answers, func(a survey.Answer) bool { return a.Err == nil && len(a.Members) > 0 }) {
 			break
 		}
 		if !throttle.Sleep(ctx, peerQueryTimeout/4) {
 			return fmt.Errorf("start: %s: %w", waiting, context.Cause(ctx))
 		}
 	}
-	var err error
-	b.Join.Cluster, b.Join.Member, err = identityOf(b.Token, b.Members, m.config.Name)
+	b.Join.Cluster, b.Join.Member = ident.ClusterID(s.Cluster), ident.MemberID(s.Member)
 	b.Members, m.awaitsPromotion = nil, true
-	return err
+	return nil
 }
 
 // promoteFirstMembers promotes the initial learners of a cluster that was made with --follow, until ctx ends.

@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/discovery"
+	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
 	"holdfast/internal/storage/datadir"
 )
@@ -58,7 +59,7 @@ func (m *Member) discover(ctx context.Context, self config.InitialMember) (token
 
 // chooseClusterToken returns the token of a new cluster. Earlier releases may interpret the same settings as another
 // token. If another member already belongs to the cluster of that token, this member must use it too.
-func (m *Member) chooseClusterToken(answers []peerResponse, token string, list []config.InitialMember) string {
+func (m *Member) chooseClusterToken(answers []survey.Answer, token string, list []config.InitialMember) string {
 	before := m.config.EarlierToken()
 	if before == "" || token != m.config.InitialClusterToken {
 		return token
@@ -68,9 +69,9 @@ func (m *Member) chooseClusterToken(answers []peerResponse, token string, list [
 		return token
 	}
 	for _, a := range answers {
-		if a.err == nil && a.members.Cluster == cluster.String() {
+		if a.Err == nil && a.Cluster == cluster {
 			m.logger.Warn("the other members belong to a cluster that an earlier release created from these settings; that release interpreted initial-cluster-token "+
-				"differently, and this member uses the same interpretation", zap.String("token", before), zap.String("at", a.url.String()))
+				"differently, and this member uses the same interpretation", zap.String("token", before), zap.String("at", a.From))
 			return before
 		}
 	}

@@ -27,6 +27,7 @@ import (
 	"holdfast/internal/cluster/discovery"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/peerlist"
+	"holdfast/internal/cluster/survey"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
@@ -95,6 +96,7 @@ type Member struct {
 	chosenPorts chosenPorts // for clients
 
 	bootstrapped bool                 // this start has created the member in an empty directory
+	lingers      bool                 // survey.Verdict.Linger
 	transport    *transport.Transport // to the other members
 	peerPorts    []*port
 	peersOpened  time.Time        // when peerPorts were opened
@@ -217,11 +219,11 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 		FS: o.FS, Logger: m.logger, Registerer: m.registry, Sizes: o.Sizes, Keys: m.keys, LatestVersion: m.env.MachineMax,
 		BeforeApply: m.env.BeforeApply,
 		Bootstrap:   func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
+		Resume:      func(dir *datadir.Dir, d survey.Directory) (wiring.Bootstrap, error) { return m.enter(ctx, dir, d) },
 		Transport:   m.newTransport, AwaitKey: m.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,
 	}
 	if m.list != nil {
 		options.Peers, options.ListedURL = m.list.URLs, m.listedURL
-		options.Rejoin = func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.rejoin(ctx, dir) }
 	}
 	if m.core, err = wiring.Open(&m.config, options); err != nil {
 		return nil, m.addRevisions(ctx, err)
@@ -244,12 +246,6 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	if err := m.core.Start(ctx, m.fail); err != nil {
 		return nil, err
 	}
-	if err := m.checkSameRestore(ctx); err != nil {
-		return nil, err
-	}
-	if err := m.checkOnlyCopy(ctx); err != nil {
-		return nil, err
-	}
 	if err := m.choosePorts(); err != nil {
 		return nil, err
 	}
@@ -263,7 +259,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	}
 	m.awaitVote(ctx)
 	m.awaitPromotion(ctx)
-	if err := m.awaitFormerPeers(ctx); err != nil {
+	if err := m.linger(ctx); err != nil {
 		return nil, err
 	}
 	if err := m.serveClients(); err != nil {

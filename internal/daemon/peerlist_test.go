@@ -446,6 +446,6 @@ func testSecondRestoredMemberIsRefused(t *testing.T) {
 	c.setList(a, b)
 	c.Start(a)
 	c.voters(a)
-	c.refused(b, "https://"+a.PeerAddress+" is also member")
+	c.refused(b, "https://"+a.PeerAddress+" (cluster ")
 	c.voters(a)
 }

@@ -1,17 +1,14 @@
 package daemon
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"os"
 	"slices"
 	"strconv"
@@ -22,11 +19,10 @@ import (
 
 	"holdfast/internal/api/server"
 	"holdfast/internal/cluster/node"
-	"holdfast/internal/cluster/peerlist"
+	"holdfast/internal/cluster/survey"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
-	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 )
 
@@ -182,22 +178,6 @@ func (m *Member) ownAddress(network string) net.Addr {
 	return nil
 }
 
-// membersResponse is the answer to GET /members on the peer port. A member that starts uses it to identify the cluster.
-type membersResponse struct {
-	Cluster string       `json:"cluster"` // in hexadecimal, like all ids here
-	Members []memberInfo `json:"members"`
-	Removed []string     `json:"removed,omitempty"`
-}
-
-type memberInfo struct {
-	ID         string   `json:"id"`
-	Name       string   `json:"name"`
-	PeerURLs   []string `json:"peerURLs"`
-	ClientURLs []string `json:"clientURLs"`
-	IsLearner  bool     `json:"isLearner,omitempty"`
-	HasRun     bool     `json:"hasRun,omitempty"` // the answering member has been connected to it
-}
-
 // servePeerHTTP answers an HTTP request on the peer port.
 func (m *Member) servePeerHTTP(_ context.Context, path string) (status int, body []byte) {
 	var answer any
@@ -207,11 +187,12 @@ func (m *Member) servePeerHTTP(_ context.Context, path string) (status int, body
 	case "/health":
 		answer = map[string]string{"health": strconv.FormatBool(m.node.Status().Leader != 0)}
 	case "/members":
-		answer = m.listMembers()
+		s := survey.StatusOf(m.node, m.transport.Met)
+		answer = survey.MembersPage{Cluster: s.Cluster, Members: s.Members, Removed: s.Removed}
 	case "/peers":
-		status := peerlist.StatusOf(m.node, func(id ident.MemberID) bool { return m.transport.Met(id) != 0 })
-		status.URL = m.listedURL
-		answer = status
+		s := survey.StatusOf(m.node, m.transport.Met)
+		s.URL = m.listedURL
+		answer = s
 	default:
 		return 0, nil
 	}
@@ -220,83 +201,4 @@ func (m *Member) servePeerHTTP(_ context.Context, path string) (status int, body
 		return http.StatusInternalServerError, nil
 	}
 	return http.StatusOK, append(body, '\n')
-}
-
-// listMembers answers GET /members. A starting member learns from it whether it was removed or has run before.
-func (m *Member) listMembers() membersResponse {
-	page := membersResponse{Cluster: m.node.ClusterID().String(), Members: []memberInfo{}}
-	for _, one := range m.node.Replica.Machine().AllMembers() {
-		if one.Removed {
-			page.Removed = append(page.Removed, one.ID.String())
-			continue
-		}
-		page.Members = append(page.Members, memberInfo{ID: one.ID.String(), Name: one.Name, PeerURLs: one.PeerURLs, ClientURLs: one.ClientURLs, IsLearner: one.Learner,
-			HasRun: m.transport.Met(one.ID) != 0})
-	}
-	return page
-}
-
-// maxResponseBytes limits how much of another member's answer is read.
-const maxResponseBytes = 4 << 20
-
-// errEtcdPeer means that a peer URL of the initial cluster belongs to an etcd.
-var errEtcdPeer = errors.New(`members of etcd and Holdfast cannot be mixed in one cluster. Start a new cluster with --follow=<client URLs of the etcd>, ` +
-	`which copies it and can take over without a pause, or make one from its snapshot with "holdfast import". ` +
-	`If this member was added to the etcd cluster, remove it there ("etcdctl member remove")`)
-
-// fetchMembers requests the members of the cluster from a peer URL.
-func (m *Member) fetchMembers(ctx context.Context, u url.URL, timeout time.Duration) (page membersResponse, err error) {
-	response, body, err := m.requestPeer(ctx, u, "/members", nil, timeout)
-	if err != nil {
-		return page, err
-	}
-	if response.StatusCode != http.StatusOK {
-		return page, fmt.Errorf("ask %s who the members are: it answers %s; is it the peer URL of a Holdfast member?", u.String(), response.Status)
-	}
-	if bytes.HasPrefix(body, []byte("[")) && response.Header.Get("X-Etcd-Cluster-ID") != "" { // etcd sends a bare list
-		return page, fmt.Errorf("%s is a member of an etcd cluster: %w", u.String(), errEtcdPeer)
-	}
-	if err := json.Unmarshal(body, &page); err != nil {
-		return page, fmt.Errorf("ask %s who the members are: %w; is it the peer URL of a Holdfast member?", u.String(), err)
-	}
-	return page, nil
-}
-
-// requestPeer sends an HTTP request to a peer URL, and returns the response and its body. With content it is a POST.
-func (m *Member) requestPeer(ctx context.Context, u url.URL, path string, content []byte, timeout time.Duration) (*http.Response, []byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	network, address := addressOf(u)
-	request := url.URL{Scheme: "http", Host: u.Host, Path: path}
-	httpTransport := &http.Transport{
-		DisableKeepAlives: true,
-		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return m.dial(ctx, network, address) },
-	}
-	if config.IsSecure(u) {
-		request.Scheme = "https"
-		tls := m.peerClientTLS()
-		if tls == nil {
-			return nil, nil, fmt.Errorf("%s speaks TLS, and there is no certificate for it: set --peer-cert-file and --peer-key-file, or --peer-auto-tls", u.String())
-		}
-		httpTransport.TLSClientConfig = tls(u.Hostname())
-	}
-	if network == "unix" {
-		request.Host = "localhost"
-	}
-	method := http.MethodGet
-	if content != nil {
-		method = http.MethodPost
-	}
-	r, err := http.NewRequestWithContext(ctx, method, request.String(), bytes.NewReader(content))
-	if err != nil {
-		return nil, nil, err
-	}
-	client := &http.Client{Transport: httpTransport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	response, err := client.Do(r)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(http.MaxBytesReader(nil, response.Body, maxResponseBytes))
-	return response, body, err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/servertest"
 )
 
 // Whatever happens to one backup, a restore gives what the ledger has or fails, and verify fails. The exception is the removal of the
@@ -96,7 +97,7 @@ func TestRestoreWithWALDir(t *testing.T) {
 		check(t, err)
 	}
 	_, stderr, err := (&tool{}).execute("restore", backups, "--data-dir="+data, "--wal-dir="+logs,
-		"--initial-cluster=default=http://localhost:2380,other=http://localhost:2381")
+		"--initial-cluster=default=http://localhost:2380,other=http://"+servertest.FreeAddress(t))
 	check(t, err)
 	if found, _ := filepath.Glob(filepath.Join(logs, "*", "log", "*.log")); len(found) == 0 || !strings.Contains(stderr, "--wal-dir="+logs) {
 		t.Errorf("the log's files in --wal-dir are %q, and the output is:\n%s", found, stderr)

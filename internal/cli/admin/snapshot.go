@@ -214,5 +214,6 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*client.Progress)
 		printf("%d entries at the end of etcd's log were left out: it does not say whether the other members have them. If they do, clients may "+
 			"have been told that they were written: start that etcd with its cluster once more, stop it (not with kill -9), and import it again.", r.Dropped)
 	}
+	warnOfRunningClusters(cmd, o, r)
 	return printStartCommand(cmd, o)
 }

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/survey"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/member"
@@ -45,7 +46,7 @@ type Keeper struct {
 
 type admitted struct {
 	id      ident.MemberID
-	attempt ID
+	attempt survey.ID
 	at      time.Duration
 }
 
@@ -53,22 +54,6 @@ type admitted struct {
 // silent for removeAfter.
 func NewKeeper(n *node.Node, list List, self string, removeAfter time.Duration, log *zap.Logger) *Keeper {
 	return &Keeper{node: n, list: list, self: self, removeAfter: removeAfter, log: log, changing: make(chan struct{}, 1), admitted: map[string]admitted{}}
-}
-
-// StatusOf returns the Status of a running member. met reports whether it has ever been connected to another one.
-func StatusOf(n *node.Node, met func(ident.MemberID) bool) Status {
-	s := Status{Cluster: ID(n.ClusterID()), Member: ID(n.MemberID())}
-	if status := n.Status(); status.Leading {
-		s.Leads = uint64(status.Term)
-	}
-	for _, m := range n.Replica.Machine().AllMembers() {
-		if m.Removed {
-			s.Removed = append(s.Removed, ID(m.ID))
-		} else if m.Name != "" || met(m.ID) {
-			s.Ran = append(s.Ran, ID(m.ID))
-		}
-	}
-	return s
 }
 
 // Lists reports whether the list has a member.
@@ -176,12 +161,12 @@ func (k *Keeper) takeListedURL(ctx context.Context, r member.Roll) error {
 }
 
 // Admit makes a newcomer a learner, or returns why not. The caller has checked that the request comes from its URL.
-func (k *Keeper) Admit(ctx context.Context, request Request) (Admission, error) {
+func (k *Keeper) Admit(ctx context.Context, request survey.Request) (survey.Admission, error) {
 	select {
 	case k.changing <- struct{}{}:
 		defer func() { <-k.changing }()
 	case <-ctx.Done():
-		return Admission{}, ctx.Err()
+		return survey.Admission{}, ctx.Err()
 	}
 	n := k.node
 	r, _, err := k.roll()
@@ -189,32 +174,32 @@ func (k *Keeper) Admit(ctx context.Context, request Request) (Admission, error) 
 		err = k.takeListedURL(ctx, r) // the newcomer must be able to reach this member
 	}
 	if err != nil {
-		return Admission{}, err
+		return survey.Admission{}, err
 	}
 	if version := n.Applied().MachineVersion; version < request.MachineMin || version > request.MachineMax {
-		return Admission{}, fmt.Errorf("the cluster has machine version %d, but the joining member supports %d to %d: start it with the release of the other members",
+		return survey.Admission{}, fmt.Errorf("the cluster has machine version %d, but the joining member supports %d to %d: start it with the release of the other members",
 			version, request.MachineMin, request.MachineMax)
 	}
 	last, now := k.admitted[request.URL], n.Clock.Now()
 	pending := slices.ContainsFunc(r.Members, func(m member.Member) bool { return m.ID == last.id && m.Learner })
 	if pending && last.attempt == request.Attempt {
-		return Admission{ID(n.ClusterID()), ID(last.id)}, nil
+		return survey.Admission{Cluster: survey.ID(n.ClusterID()), Member: survey.ID(last.id)}, nil
 	}
 	id := n.NewMemberID([]string{request.URL})
 	change, err := member.Admit(r, request.URL, id)
 	switch {
 	case errors.Is(err, member.ErrTooManyLearners):
-		return Admission{}, fmt.Errorf("%w: another listed learner has to catch up first, or --max-learners has to be raised", err)
+		return survey.Admission{}, fmt.Errorf("%w: another listed learner has to catch up first, or --max-learners has to be raised", err)
 	case err != nil:
-		return Admission{}, err
+		return survey.Admission{}, err
 	case pending && now-last.at < readmitAfter:
-		return Admission{}, errors.New("a member with this peer URL was admitted less than a minute ago, and has not become a voter")
+		return survey.Admission{}, errors.New("a member with this peer URL was admitted less than a minute ago, and has not become a voter")
 	}
 	k.admitted[request.URL] = admitted{id, request.Attempt, now} // the change may be made even if it seems to fail
 	if err := k.change(ctx, change); errors.Is(err, member.ErrUnhealthy) {
-		return Admission{}, fmt.Errorf("%w: a majority has to be connected for 5 s first", err)
+		return survey.Admission{}, fmt.Errorf("%w: a majority has to be connected for 5 s first", err)
 	} else if err != nil {
-		return Admission{}, err
+		return survey.Admission{}, err
 	}
 	var replaced []ident.MemberID
 	for _, s := range change.Steps[:len(change.Steps)-1] {
@@ -222,5 +207,5 @@ func (k *Keeper) Admit(ctx context.Context, request Request) (Admission, error) 
 	}
 	k.log.Info("admitted a listed member as a learner", zap.Stringer("member", id), zap.String("name", request.Name), zap.String("peer-url", request.URL),
 		zap.Stringers("removed", replaced))
-	return Admission{ID(n.ClusterID()), ID(id)}, nil
+	return survey.Admission{Cluster: survey.ID(n.ClusterID()), Member: survey.ID(id)}, nil
 }

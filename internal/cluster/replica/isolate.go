@@ -69,6 +69,20 @@ func Isolate(id ident.MemberID, log *wal.Log, m *machine.Machine) (left []ident.
 	return left, nil
 }
 
+// RaiseTerm raises the term in the log's hard state to at least term. Call it before Open. The terms of the entries and of
+// the store stay as they are, so members with the same data still agree about it.
+func RaiseTerm(log *wal.Log, m *machine.Machine, term uint64) error {
+	hard := initialHardState(log.HardState(), m.Applied())
+	if term <= hard.GetTerm() {
+		return nil
+	}
+	hard.Term, hard.Vote = &term, new(uint64)
+	if err := log.Append(nil, hard); err != nil {
+		return err
+	}
+	return log.Sync()
+}
+
 // Alone reports whether the configuration at the end of the log has no member but id.
 func Alone(id ident.MemberID, log *wal.Log, m *machine.Machine) (bool, error) {
 	_, steps, err := isolationChanges(uint64(id), log, m)

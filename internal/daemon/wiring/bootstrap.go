@@ -26,6 +26,8 @@ type Bootstrap struct {
 	// Fill, if not nil, makes the first store of the new cluster in the directory storeDir of fs, and returns
 	// the position at which the log begins. Otherwise the store has no keys.
 	Fill func(id ident.Identity, members []member.Member, fs vfs.FS, storeDir string) (ident.Position, error)
+	// Term is the term of the cluster if some of its members run already, or 0.
+	Term uint64
 	// Join has the ids of the cluster and of the member, if that joins an existing cluster. Members is empty then.
 	Join struct {
 		Cluster ident.ClusterID
@@ -35,18 +37,16 @@ type Bootstrap struct {
 
 // bootstrap creates a member in the empty data directory. It gets a random incarnation, which identifies this
 // directory, so that other members notice if it comes back with another one.
-func (m *Member) bootstrap() error {
+func (m *Member) bootstrap() (b Bootstrap, err error) {
 	m.warnOfNeighbours()
 	c := m.config
-	b := Bootstrap{Token: c.InitialClusterToken, Members: c.InitialCluster}
-	var err error
 	if m.o.Bootstrap != nil {
 		b, err = m.o.Bootstrap(m.dir)
 	} else {
-		err = c.CheckBootstrap()
+		b, err = Bootstrap{Token: c.InitialClusterToken, Members: c.InitialCluster}, c.CheckBootstrap()
 	}
 	if err != nil {
-		return err
+		return b, err
 	}
 	if b.Join.Member != 0 {
 		err = m.join(b)
@@ -54,9 +54,9 @@ func (m *Member) bootstrap() error {
 		err = m.initNewCluster(b)
 	}
 	if err != nil {
-		return fmt.Errorf("make a new member in %s: %w", c.DataDir, err)
+		return b, fmt.Errorf("make a new member in %s: %w", c.DataDir, err)
 	}
-	return nil
+	return b, nil
 }
 
 // initNewCluster creates a member of a new cluster. The store holds the first members and raft's configuration at
@@ -144,10 +144,6 @@ func (m *Member) forceNewCluster() error {
 		return m.dir.SetForced(false)
 	case !m.config.ForceNewCluster:
 		return nil
-	case m.storeDamaged:
-		// It could not apply the removal of the others. With those entries in its log, it would also deny its vote to members that return.
-		return errors.New("--force-new-cluster cannot use this member, because its store is damaged; nothing was changed: leave the flag out, and use " +
-			"another survivor; if there is none, restore the archive or the last backup (holdfast restore)")
 	case forced:
 		// Read the log too, because the store may be behind it: the removal of the old members and
 		// the joining of new ones may be in the log alone.

@@ -36,6 +36,7 @@ import (
 	"holdfast/internal/cluster/peerlist"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/revtime"
+	"holdfast/internal/cluster/survey"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/audit/auditlog"
@@ -75,9 +76,9 @@ type Options struct {
 	// Bootstrap is called if the directory is empty, and decides how the member begins. If nil, the
 	// member belongs to the new cluster that the configuration lists.
 	Bootstrap func(*datadir.Dir) (Bootstrap, error)
-	// Rejoin, if not nil, is called if the directory has a member. If it returns the ids of a new member, the files of the
-	// old one are set aside.
-	Rejoin func(*datadir.Dir) (Bootstrap, error)
+	// Resume, if not nil, is called if the directory has a member, and decides whether it may run. If it returns the ids of
+	// a new member, the files of the old one are set aside.
+	Resume func(*datadir.Dir, survey.Directory) (Bootstrap, error)
 	// Peers, if not nil, is the list that decides who is a member, and ListedURL is this member's item.
 	Peers     peerlist.List
 	ListedURL string
@@ -143,7 +144,8 @@ type Member struct {
 
 	postponed atomic.Int64 // when a postponed merge was last logged, in Unix seconds
 
-	storeDamaged bool // the store is damaged: Pebble does not compact it until a repair replaces it
+	marks        datadir.Marks // at the start
+	storeDamaged bool          // the store is damaged: Pebble does not compact it until a repair replaces it
 
 	archiver *archiver.Archiver // nil without --archive
 	recent   archiver.RecentChanges
@@ -193,66 +195,15 @@ func Open(c *config.Config, o Options) (*Member, error) {
 // open opens the data directory, store, log, state machine and replica, in this order, and creates the node on them.
 func (m *Member) open() error {
 	c, fs := m.config, m.o.FS
-	warn := func(format string, args ...any) { m.o.Logger.Warn(fmt.Sprintf(format, args...)) }
 	err := m.openDir()
 	if err != nil {
 		return err
 	}
 	m.fitDisk()
-	if m.dir.Fresh() {
-		err = m.bootstrap()
-	} else if m.o.Rejoin != nil {
-		err = m.rejoin()
-	}
-	if err != nil {
+	if err := m.openMember(); err != nil {
 		return err
 	}
-	dir := m.dir
-	marks, err := dir.Marks()
-	if err != nil {
-		return err
-	}
-	if err := dir.RemoveStaleStores(); err != nil { // left by snapshots: incomplete or replaced stores
-		return err
-	}
-	mark, first := marks.Quarantine, marks.NewCluster
-	m.storeDamaged = mark.Damaged
-	id := dir.Identity()
-	if m.db, err = m.openStore(dir.StoreDir()); err != nil {
-		return withAdvice(err)
-	}
-	applied, err := m.db.Applied()
-	if err != nil {
-		return withAdvice(err)
-	}
-	if err := machine.CheckVersion(applied.MachineVersion); err != nil {
-		return err // before the log is opened, which may write to it
-	}
-	adopted, err := m.db.Adopted()
-	if err != nil {
-		return withAdvice(err)
-	}
-	m.log, err = wal.Open(fs, dir.LogDir(), id, wal.Witness{Applied: applied.Position, Adopted: adopted}, wal.Options{
-		SegmentBytes: m.o.Sizes.SegmentBytes,
-		NoSync:       c.UnsafeNoFsync,
-		Logf:         warn,
-		Cipher:       dir.LogCipher(),
-	})
-	if err != nil {
-		return withAdvice(err)
-	}
-	if err := m.db.ForgetAdoption(); err != nil {
-		return withAdvice(err)
-	}
-	if m.state, err = m.openMachine(m.db, machine.Options{Undoing: m.undoing()}); err != nil {
-		return err
-	}
-	if err := m.forceNewCluster(); err != nil {
-		return err
-	}
-	if err := m.checkOwnDirectory(); err != nil {
-		return err
-	}
+	dir, id, mark, first := m.dir, m.dir.Identity(), m.marks.Quarantine, m.marks.NewCluster
 	if warning := peerURLWarning(id.Member, m.state.AllMembers(), config.URLStrings(c.InitialAdvertisePeerURLs)); warning != "" && c.PeerURLsGiven() {
 		m.o.Logger.Warn(warning)
 	}
@@ -365,6 +316,50 @@ func (m *Member) open() error {
 	early := m.mu.storeErr
 	m.mu.Unlock()
 	return early
+}
+
+// openData opens the store, the log and the machine.
+func (m *Member) openData() (err error) {
+	c, fs, dir := m.config, m.o.FS, m.dir
+	warn := func(format string, args ...any) { m.o.Logger.Warn(fmt.Sprintf(format, args...)) }
+	if m.marks, err = dir.Marks(); err != nil {
+		return err
+	}
+	if err := dir.RemoveStaleStores(); err != nil { // left by snapshots: incomplete or replaced stores
+		return err
+	}
+	m.storeDamaged = m.marks.Quarantine.Damaged
+	id := dir.Identity()
+	if m.db, err = m.openStore(dir.StoreDir()); err != nil {
+		return withAdvice(err)
+	}
+	applied, err := m.db.Applied()
+	if err != nil {
+		return withAdvice(err)
+	}
+	if err := machine.CheckVersion(applied.MachineVersion); err != nil {
+		return err // before the log is opened, which may write to it
+	}
+	adopted, err := m.db.Adopted()
+	if err != nil {
+		return withAdvice(err)
+	}
+	m.log, err = wal.Open(fs, dir.LogDir(), id, wal.Witness{Applied: applied.Position, Adopted: adopted}, wal.Options{
+		SegmentBytes: m.o.Sizes.SegmentBytes,
+		NoSync:       c.UnsafeNoFsync,
+		Logf:         warn,
+		Cipher:       dir.LogCipher(),
+	})
+	if err != nil {
+		return withAdvice(err)
+	}
+	if err := m.db.ForgetAdoption(); err != nil {
+		return withAdvice(err)
+	}
+	if m.state, err = m.openMachine(m.db, machine.Options{Undoing: m.undoing()}); err != nil {
+		return err
+	}
+	return nil
 }
 
 // openDir opens and locks the data directory.
@@ -656,6 +651,16 @@ func randomNumber() uint64 {
 // ended. It waits for those that still read the store. clean means that the member has not failed. Then the store is
 // flushed, and errors are logged.
 func (m *Member) Close(clean bool) {
+	m.closeData(clean)
+	if m.dir != nil {
+		if err := m.dir.Close(); err != nil {
+			m.o.Logger.Warn("releasing the data directory failed", zap.Error(err))
+		}
+	}
+}
+
+// closeData closes what openData has opened.
+func (m *Member) closeData(clean bool) {
 	if m.node != nil {
 		// A snapshot may have replaced the ones that were opened at the start.
 		m.state, m.db = m.node.Replica.Machine(), m.node.Replica.Machine().DB()
@@ -676,11 +681,6 @@ func (m *Member) Close(clean bool) {
 		// This only saves time, because the log holds everything.
 		if err := m.db.Close(clean); err != nil && clean {
 			m.o.Logger.Warn("closing the store failed; the next start replays the missing changes from the log", zap.Error(err))
-		}
-	}
-	if m.dir != nil {
-		if err := m.dir.Close(); err != nil {
-			m.o.Logger.Warn("releasing the data directory failed", zap.Error(err))
 		}
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/peerlist"
+	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
@@ -24,8 +24,8 @@ import (
 const promoteListedInterval = 250 * time.Millisecond
 
 // BootstrapOf returns how the member with this name and peer URL begins after e.
-func BootstrapOf(e peerlist.Entry, token, name, self string) (b Bootstrap, err error) {
-	b.Token = token
+func BootstrapOf(e survey.Entry, token, name, self string) (b Bootstrap, err error) {
+	b.Token, b.Term = token, e.Term
 	b.Join.Cluster, b.Join.Member = ident.ClusterID(e.Admitted.Cluster), ident.MemberID(e.Admitted.Member)
 	for _, text := range e.Founders {
 		u, err := url.Parse(text)
@@ -100,29 +100,4 @@ func (m *Member) keepList(ctx context.Context) {
 	}()
 	m.keeper.Run(ctx)
 	<-promoted
-}
-
-// rejoin replaces the member in the directory if the cluster has removed it and admits it anew.
-func (m *Member) rejoin() error {
-	b, err := m.o.Rejoin(m.dir)
-	if err != nil || b.Join.Member == 0 {
-		return err
-	}
-	kept, err := m.dir.SetAside()
-	if err != nil {
-		return err
-	}
-	m.o.Logger.Warn("the cluster had removed this member and has admitted it again; delete its old files when you know that the cluster has everything",
-		zap.String("old-files", kept))
-	err, m.dir = m.dir.Close(), nil
-	if err == nil {
-		err = m.openDir()
-	}
-	if err != nil {
-		return err
-	}
-	if err := m.join(b); err != nil {
-		return fmt.Errorf("make a new member in %s: %w", m.config.DataDir, err)
-	}
-	return nil
 }

@@ -14,6 +14,8 @@
 //	QUARANTINE     only while the current store is known to be wrong, with the reason (see Quarantine)
 //	INCARNATIONS   known incarnations of the other members
 //	DISOWNED       only if the cluster refuses the directory, with the reason
+//	REFUSED        only after a start was refused beside another cluster or a majority: why, and at which peer URLs
+//	SERVED         only if the member has begun to serve alone with data that it had before: at which peer URLs
 //	NEW            only until a new cluster has its machine version
 //	WALDIR         only if the log is outside the data directory: where it is
 //	PLEDGE         only before the member exists: the peer URLs of the cluster that it has agreed to found
@@ -118,14 +120,20 @@ const (
 	walDirName       = "WALDIR"
 	keysName         = "KEYS"
 	pledgeName       = "PLEDGE"
-	witnessName      = "WITNESS"
+	servedName       = "SERVED"
 	removingName     = "REMOVING"
 	removedName      = "removed"
 )
 
+// The files that an operator removes to lift a refusal.
+const (
+	WitnessName = "WITNESS"
+	RefusalName = "REFUSED"
+)
+
 // sealedNames are the text files of the directory. Each is written through a temporary file.
 var sealedNames = []string{formatName, keysName, storeName, markerName, restoringName, forcedName, quarantineName, incarnationsName, disownedName, newClusterName, walDirName,
-	pledgeName, witnessName, removingName, memberName}
+	pledgeName, WitnessName, RefusalName, servedName, removingName, memberName}
 
 // Options are the settings for opening a directory.
 type Options struct {

@@ -40,9 +40,11 @@ func TestGolden(t *testing.T) {
 		"WALDIR.v1":       encodeLogFolder("/fast/Rafał/holdfast-1f"),
 		"FORMAT.v3":       version3(formatMagic),
 		"STORE.v3":        version3(storeMagic),
-		"PLEDGE.v1":       encodeList(pledgeMagic, "url", []string{"https://10.0.0.1:2380", "https://b:2380"}),
-		"WITNESS.v1":      encodeList(witnessMagic, "url", []string{"http://10.0.0.1:2380"}),
-		"OWNER.v1":        encodeList(ownerMagic, "path", []string{"/var/lib/holdfast/member"}),
+		"PLEDGE.v1":       encodeList(pledgeMagic, []string{"https://10.0.0.1:2380", "https://b:2380"}, "url"),
+		"WITNESS.v1":      encodeList(witnessMagic, []string{"http://10.0.0.1:2380"}, "url"),
+		"OWNER.v1":        encodeList(ownerMagic, []string{"/var/lib/holdfast/member"}, "path"),
+		"REFUSED.v1":      encodeList(refusalMagic, []string{"a majority answers", "https://b:2380"}, "cause", "url"),
+		"SERVED.v1":       encodeList(servedMagic, []string{"https://b:2380"}, "url"),
 		"REMOVING.v1":     seal(removingMagic, "folder 1f-2"),
 	}
 	for name, content := range files {

@@ -29,7 +29,7 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 		return fmt.Errorf("make the data directory %s: %w", d.path, err)
 	}
 	// If somebody has removed only the data, these files are not about the new member.
-	for _, left := range []string{disownedName, incarnationsName, newClusterName, walDirName} {
+	for _, left := range []string{disownedName, RefusalName, servedName, incarnationsName, newClusterName, walDirName} {
 		if _, exists, err := d.readSealed(left); err != nil {
 			return err
 		} else if exists {

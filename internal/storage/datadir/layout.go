@@ -124,6 +124,7 @@ func (d *Dir) chooseLayout() error {
 		return &Mixed{Root: d.root, Nested: !c.Flat}
 	case c.Etcd:
 		return newOpenError(ErrEtcd, "%s is the data directory of an etcd member. Holdfast does not open it and has changed nothing in it. "+
+			"If its cluster has other members that run, start etcd here again, and move the whole cluster with --follow: the two cannot be mixed. Otherwise "+
 			"\"%s\" makes a member of it, with all revisions; give --data-dir that directory, or another path. "+
 			"With --import-etcd, the only member of a cluster converts its directory at the start.",
 			d.root, shell.Command("holdfast", "import", d.root, "--data-dir="+d.root+".holdfast"))

@@ -49,7 +49,7 @@ func (d *Dir) claimLogFolder() {
 	if owner, _ := folder.readList(ownerName, ownerMagic, "path"); slices.Equal(owner, own) {
 		return
 	}
-	if err := folder.writeSealed(ownerName, encodeList(ownerMagic, "path", own)); err != nil {
+	if err := folder.writeSealed(ownerName, encodeList(ownerMagic, own, "path")); err != nil {
 		d.warn("A copy of this data directory would write into its log: %v.", err)
 	}
 }

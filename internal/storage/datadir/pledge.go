@@ -19,32 +19,29 @@ func (d *Dir) Pledge() ([]string, error) { return d.readList(pledgeName, pledgeM
 // cluster. The record outlasts an interrupted Init, and is gone when the member exists.
 func (d *Dir) SetPledge(urls []string) error { return d.writeURLs(pledgeName, pledgeMagic, urls) }
 
-// Witnesses returns the peer URLs that SetWitnesses has recorded, or nil, and the path of their file.
-func (d *Dir) Witnesses() (urls []string, path string, err error) {
-	urls, err = d.readList(witnessName, witnessMagic, "url")
-	return urls, d.join(witnessName), err
-}
+// Witnesses returns the peer URLs that SetWitnesses has recorded, or nil.
+func (d *Dir) Witnesses() ([]string, error) { return d.readList(WitnessName, witnessMagic, "url") }
 
 // SetWitnesses records durably in a fresh directory that the members at these peer URLs have refused it, because they
 // know a cluster that has run. The record is gone when a member exists in the directory.
-func (d *Dir) SetWitnesses(urls []string) error { return d.writeURLs(witnessName, witnessMagic, urls) }
+func (d *Dir) SetWitnesses(urls []string) error { return d.writeURLs(WitnessName, witnessMagic, urls) }
 
-// encodeList returns a text file in which each line has the label and a quoted item.
-func encodeList(magic, label string, items []string) []byte {
+// encodeList returns a text file in which each line has a label and a quoted item. The last label is repeated.
+func encodeList(magic string, items []string, labels ...string) []byte {
 	lines := make([]string, len(items))
 	for i, item := range items {
-		lines[i] = label + " " + strconv.QuoteToASCII(item)
+		lines[i] = labels[min(i, len(labels)-1)] + " " + strconv.QuoteToASCII(item)
 	}
 	return seal(magic, lines...)
 }
 
 func (d *Dir) writeURLs(name, magic string, urls []string) error {
 	d.mustBeWritable()
-	return d.writeSealed(name, encodeList(magic, "url", urls))
+	return d.writeSealed(name, encodeList(magic, urls, "url"))
 }
 
 // readList reads a file of encodeList. It returns nil if there is none.
-func (d *Dir) readList(name, magic, label string) (items []string, err error) {
+func (d *Dir) readList(name, magic string, labels ...string) (items []string, err error) {
 	content, exists, err := d.readSealed(name)
 	if err != nil || !exists {
 		return nil, err
@@ -54,6 +51,7 @@ func (d *Dir) readList(name, magic, label string) (items []string, err error) {
 		return nil, err
 	}
 	for i, line := range lines {
+		label := labels[min(i, len(labels)-1)]
 		quoted, ok := strings.CutPrefix(line, label+" ")
 		item, err := strconv.Unquote(quoted)
 		if !ok || err != nil {
@@ -67,7 +65,7 @@ func (d *Dir) readList(name, magic, label string) (items []string, err error) {
 // removeFreshMarks removes PLEDGE and WITNESS from a directory in which a member exists.
 func (d *Dir) removeFreshMarks() error {
 	names, err := listIfExists(d.fs, d.path)
-	for _, name := range []string{pledgeName, witnessName} {
+	for _, name := range []string{pledgeName, WitnessName} {
 		if err == nil && slices.Contains(names, name) {
 			err = d.removeMark(name)
 		}

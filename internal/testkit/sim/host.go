@@ -17,7 +17,7 @@ import (
 
 	"holdfast/internal/api/server"
 	"holdfast/internal/cluster/node"
-	"holdfast/internal/cluster/peerlist"
+	"holdfast/internal/cluster/survey"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
@@ -83,8 +83,9 @@ type life struct {
 	cancel context.CancelFunc
 	group  sync.WaitGroup
 
-	early   atomic.Pointer[peerlist.Status] // with a list: its answer while it has no member
-	waiting atomic.Pointer[string]          // and what it waits for
+	contacts atomic.Pointer[contacts]      // with Options.Mistakes, once the member is open
+	early    atomic.Pointer[survey.Status] // with a list: its answer while it has no member
+	waiting  atomic.Pointer[string]        // and what it waits for
 
 	mu struct {
 		sync.Mutex
@@ -268,14 +269,14 @@ func (l *life) run(c *config.Config) {
 		Registerer:        prometheus.NewRegistry(),
 		Sizes:             w.sizes(),
 		Bootstrap:         l.host.bootstrapConfig,
-		Transport:         func(id wiring.Identity) (node.Transport, error) { return l.port, l.identify(id.Identity) },
+		Transport:         func(id wiring.Identity) (node.Transport, error) { return l.port, l.identify(id) },
 		Clock:             lifeClock{l.host.clock, l},
 		ManualCompactions: true,
 		BeforeApply:       l.beforeApply,
 		ObjectStore:       w.bucket(l.host.name),
 	}
 	if w.o.Listed {
-		l.followList(&o)
+		l.followList(c, &o)
 	}
 	m, err := wiring.Open(c, o)
 	if err != nil {

@@ -114,7 +114,9 @@ func (n *network) carry(l *link, f *frame) {
 }
 
 // usable reports whether frames can be sent.
-func (l *link) usable() bool { return !l.broken && l.to.life.listens() && l.from.life.listens() }
+func (l *link) usable() bool {
+	return !l.broken && l.to.life.listens() && l.from.life.listens() && l.from.life.accepts(l.to.life) && l.to.life.accepts(l.from.life)
+}
 
 // port is the transport of one life.
 type port struct {

@@ -152,6 +152,7 @@ func (w *World) stoppedByItself(h *host, l *life, err error) {
 	w.record("%s has stopped: %v", h.name, err)
 	switch {
 	case w.o.Listed && errors.Is(err, node.ErrRemoved): // the script starts it again
+	case h.listing.mistake != noMistake: // the script judges it
 	case h.removed:
 		h.gone = true
 	case !h.damaged:

@@ -4,22 +4,25 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
-	"holdfast/internal/cluster/peerlist"
+	"holdfast/internal/cluster/survey"
+	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/datadir"
 )
 
-// In a world with Options.Listed, the members run as with --peers-file. They get their ids from package peerlist.
+// In a world with Options.Listed, the members run as with --peers-file. They get their ids from package survey.
 
 // listing is what a host needs in such a world. Its lock guards it.
 type listing struct {
 	sync.Mutex
 	list        []string                  // the contents of the host's file
+	mistake     mistake                   // with which the next life starts
 	late        bool                      // once the host has pledged, its questions get no answers
 	incarnation uint64                    // of the host's data directory
 	met         map[ident.MemberID]uint64 // the incarnations of the members that this directory has heard from
@@ -39,7 +42,7 @@ func setList(hosts, members []*host) {
 	}
 }
 
-func (h *host) peerURL() string { return "http://" + h.name + ":2380" }
+func (h *host) peerURL() string { return "http://" + h.name + h.w.domain + ":2380" }
 
 func (h *host) readList() ([]string, error) {
 	h.listing.Lock()
@@ -59,6 +62,9 @@ func (h *host) wipe() {
 
 // meet records that a message of from has arrived, as the transport does in the file INCARNATIONS.
 func (h *host) meet(from *host) {
+	if h.w.o.Mistakes {
+		return
+	}
 	from.listing.Lock()
 	incarnation := from.listing.incarnation
 	from.listing.Unlock()
@@ -79,7 +85,7 @@ func (h *host) metAs(id ident.MemberID) uint64 {
 var errIDTakenOver = errors.New("H1: an empty directory has taken over the id of a member that has run")
 
 // identify records with which directory a life runs. It fails if another host remembers the id with another directory.
-func (l *life) identify(id ident.Identity) error {
+func (l *life) identify(id wiring.Identity) error {
 	h, w := l.host, l.host.w
 	if !w.o.Listed || l.over() {
 		return nil
@@ -90,6 +96,9 @@ func (l *life) identify(id ident.Identity) error {
 	w.hostsMu.Lock()
 	defer w.hostsMu.Unlock()
 	h.id = id.Member
+	if w.o.Mistakes {
+		return l.beginContacts(id)
+	}
 	if slices.ContainsFunc(w.hosts, func(o *host) bool { known := o.metAs(id.Member); return known != 0 && known != id.Incarnation }) {
 		return errIDTakenOver
 	}
@@ -97,40 +106,49 @@ func (l *life) identify(id ident.Identity) error {
 }
 
 // followList makes a life find its cluster by the list, as package daemon does.
-func (l *life) followList(o *wiring.Options) {
+func (l *life) followList(c *config.Config, o *wiring.Options) {
 	h := l.host
-	newcomer := func(dir *datadir.Dir) *peerlist.Newcomer {
-		return &peerlist.Newcomer{
-			Request: peerlist.Request{Name: h.name, URL: h.peerURL(), MachineMin: machine.Oldest(), MachineMax: machine.Latest(), Attempt: peerlist.ID(l.number)},
-			Token:   clusterToken, List: h.readList, Dir: dir, Network: peerPages{l}, Clock: o.Clock,
-			Obstacle: func(context.Context) error { return nil },
-			Announce: func(s peerlist.Status) { l.early.Store(&s) },
-			Waiting:  func(why string) { l.waiting.Store(&why) },
-		}
+	if l.followMistake(c, o) {
+		return
 	}
 	o.Peers, o.ListedURL = h.readList, h.peerURL()
-	o.Bootstrap = func(dir *datadir.Dir) (wiring.Bootstrap, error) {
+	o.Resume = func(dir *datadir.Dir, d survey.Directory) (wiring.Bootstrap, error) {
 		defer l.early.Store(nil)
-		entry, err := newcomer(dir).Enter(l.ctx)
+		s := &survey.Starter{
+			Settings: wiring.SettingsOf(c, nil, o.ListedURL),
+			Request:  survey.Request{Name: h.name, URL: o.ListedURL, MachineMin: machine.Oldest(), MachineMax: machine.Latest(), Attempt: survey.ID(l.number)},
+			List:     h.readList, Dir: dir, Network: peerPages{l, d.Cluster}, Clock: o.Clock,
+			Obstacle: func(context.Context) error { return nil },
+			Announce: func(s survey.Status) error { l.early.Store(&s); return nil },
+			Waiting:  func(why string) { l.waiting.Store(&why) },
+			Warn:     func(string) { h.w.count("warnings of another cluster") },
+		}
+		entry, err := s.Run(l.ctx, d)
 		if err != nil {
 			return wiring.Bootstrap{}, err
 		}
-		if entry.Founders == nil {
+		if entry.Action == survey.Join {
 			h.w.count("admissions")
+			if d.Cluster != 0 {
+				h.w.count("removed members that ask again")
+			}
 		}
-		return wiring.BootstrapOf(entry, clusterToken, h.name, h.peerURL())
+		return wiring.BootstrapOf(entry, clusterToken, h.name, o.ListedURL)
 	}
-	o.Rejoin = func(dir *datadir.Dir) (wiring.Bootstrap, error) {
-		if !newcomer(dir).WasRemoved(l.ctx, dir.Identity()) {
-			return wiring.Bootstrap{}, nil
+	o.Bootstrap = func(dir *datadir.Dir) (wiring.Bootstrap, error) {
+		d, err := survey.Read(dir, nil, false)
+		if err != nil {
+			return wiring.Bootstrap{}, err
 		}
-		h.w.count("removed members that ask again")
-		return o.Bootstrap(dir)
+		return o.Resume(dir, d)
 	}
 }
 
 // peerPages are the pages of the other hosts' peer ports, as one life reaches them.
-type peerPages struct{ l *life }
+type peerPages struct {
+	l       *life
+	cluster survey.ID // of the life's directory
+}
 
 var errSilent = errors.New("no answer")
 
@@ -160,44 +178,49 @@ func (p peerPages) travel(from, to *host, lossPercent int) *life {
 	}
 }
 
-func (p peerPages) hostAt(url string) *host {
-	w := p.l.host.w
+// hostAt returns the host at a peer URL, however that is spelled, or nil.
+func (w *World) hostAt(url string) *host {
 	w.hostsMu.Lock()
 	defer w.hostsMu.Unlock()
-	return w.hosts[slices.IndexFunc(w.hosts, func(h *host) bool { return h.peerURL() == url })]
+	for _, h := range w.hosts {
+		if strings.HasPrefix(url, "http://"+h.name+":") || strings.HasPrefix(url, "http://"+h.name+".") {
+			return h
+		}
+	}
+	return nil
 }
 
-// Status implements peerlist.Network.
-func (p peerPages) Status(_ context.Context, url string) (s peerlist.Status, err error) {
-	to, own := p.hostAt(url), p.l.early.Load()
+// Status implements survey.Network.
+func (p peerPages) Status(_ context.Context, url string) (s survey.Status, err error) {
+	to, own := p.l.host.w.hostAt(url), p.l.early.Load()
 	p.l.host.listing.Lock()
 	late := p.l.host.listing.late
 	p.l.host.listing.Unlock()
-	if late && own != nil && own.Pledged != 0 {
+	if to == nil || late && own != nil && own.Pledged != 0 {
 		return s, errSilent
 	}
 	switch at := p.travel(p.l.host, to, 0); {
 	case at.listens():
-		s = peerlist.StatusOf(at.handler(), func(id ident.MemberID) bool { return to.metAs(id) != 0 })
+		s = survey.StatusOf(at.handler(), to.metAs)
 	case !at.over() && at.early.Load() != nil:
 		s = *at.early.Load()
 	default:
 		return s, errSilent
 	}
-	if p.travel(to, p.l.host, 0) == nil {
-		return peerlist.Status{}, errSilent
+	if p.travel(to, p.l.host, 0) == nil || p.l.host.w.o.OldRules && p.cluster != 0 && s.Cluster != p.cluster {
+		return survey.Status{}, errSilent
 	}
 	return s, nil
 }
 
-// Join implements peerlist.Network. Some answers are lost.
-func (p peerPages) Join(_ context.Context, url string, r peerlist.Request) (peerlist.Admission, error) {
-	to := p.hostAt(url)
+// Join implements survey.Network. Some answers are lost.
+func (p peerPages) Join(_ context.Context, url string, r survey.Request) (survey.Admission, error) {
+	to := p.l.host.w.hostAt(url)
 	at := p.travel(p.l.host, to, 0)
 	if !at.serves() {
-		return peerlist.Admission{}, errSilent
+		return survey.Admission{}, errSilent
 	}
-	var a peerlist.Admission
+	var a survey.Admission
 	var err error
 	decided := make(chan struct{})
 	at.work(func(ctx context.Context) {
@@ -207,12 +230,12 @@ func (p peerPages) Join(_ context.Context, url string, r peerlist.Request) (peer
 	select {
 	case <-decided:
 	case <-at.ended:
-		return peerlist.Admission{}, errSilent
+		return survey.Admission{}, errSilent
 	case <-p.l.ended:
-		return peerlist.Admission{}, errSilent
+		return survey.Admission{}, errSilent
 	}
 	if p.travel(to, p.l.host, 25) == nil {
-		return peerlist.Admission{}, errSilent
+		return survey.Admission{}, errSilent
 	}
 	return a, err
 }

@@ -35,6 +35,9 @@ type Options struct {
 	Priorities []int8
 	// Listed makes the members follow a list of peers. A script then gives the hosts their lists, and starts them.
 	Listed bool
+	// Mistakes, with Listed, lets hosts run with directories of other clusters. OldRules gives them the rules of 0.3.0 for
+	// that, so that a test can show what the checker finds.
+	Mistakes, OldRules bool
 	// Tune changes the settings of every member. It may be nil.
 	Tune func(*config.Config)
 	// Keys returns the master keys of a host's member, or nil for a plain member. Keys may be nil.
@@ -67,6 +70,7 @@ type World struct {
 	entries entries
 	rights  credentials
 	cluster ident.ClusterID
+	domain  string // follows the names of hosts in the list of peers; changed only while no life is opening
 
 	history check.History
 	ops     []*check.Operation

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/internal/cluster/survey"
 	"holdfast/internal/lib/shell"
 )
 
@@ -98,7 +99,7 @@ func (f *facts) checkQuorum(r *findingList) {
 		}
 	}
 	voters, missing := f.votes()
-	if answering, quorum := voters-len(missing), voters/2+1; answering < quorum && !f.hasQuorum() && voters > 0 {
+	if answering, quorum := voters-len(missing), voters/2+1; !survey.IsMajority(answering, voters) && !f.hasQuorum() && voters > 0 {
 		f.addNoQuorum(r, "no-quorum", "answering", fmt.Sprint(answering), "voters", fmt.Sprint(voters), "quorum", fmt.Sprint(quorum))
 	}
 }

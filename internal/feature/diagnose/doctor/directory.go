@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/cluster/replica"
+	"holdfast/internal/cluster/survey"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/auth"
@@ -74,6 +75,9 @@ func (d *directoryCheck) run() {
 		d.checkMetadata()
 	}
 	dir, err := datadir.Open(d.FS, d.path, datadir.Options{ReadOnly: true, Keys: datadir.KeyOptions{Ring: d.Keys, Optional: true}})
+	if errors.Is(err, datadir.ErrMissing) || errors.Is(err, datadir.ErrNotDirectory) || err == nil && dir.Fresh() {
+		d.addNeighbours()
+	}
 	if err != nil {
 		d.addError(err)
 		return
@@ -86,6 +90,7 @@ func (d *directoryCheck) run() {
 	for _, path := range kept {
 		d.add("removed-files", "path", path)
 	}
+	d.checkStart(dir)
 	if dir.Fresh() {
 		d.add("no-member-yet", "path", d.path)
 		return
@@ -120,6 +125,26 @@ func (d *directoryCheck) run() {
 		return
 	}
 	d.checkStore(dir, r, logIntact)
+}
+
+// checkStart reports a recorded refusal: it repeats the refused start, with all other members silent.
+func (d *directoryCheck) checkStart(dir *datadir.Dir) {
+	facts, err := survey.Read(dir, nil, false)
+	if err != nil {
+		d.addError(err)
+		return
+	}
+	s := survey.Settings{URLs: facts.Refusal.URLs, Peers: facts.Witnesses, Force: facts.Refusal.URLs != nil}
+	if v := survey.Decide(facts, s, nil); v.Action == survey.Refuse {
+		d.add("start-refused", "path", d.path, "cause", v.Why)
+	}
+}
+
+// addNeighbours names the directories with data near a path that has none.
+func (d *directoryCheck) addNeighbours() {
+	if near := datadir.Neighbours(d.FS, d.path, nil); near != nil {
+		d.add("data-nearby", "path", d.path, "paths", enumerate(near))
+	}
 }
 
 // checkMetadata reports a directory that others may access, a nearly full disk, and files of another owner.

@@ -240,6 +240,19 @@ func TestDirectories(t *testing.T) {
 		}
 		only(t, diagnose(t, dir), "directory-disowned", "The cluster refuses the data directory "+dir+": member b has met another directory.")
 	})
+	t.Run("refused", func(t *testing.T) {
+		dir := copied(t, whole)
+		d, err := datadir.Open(vfs.Default, dir, datadir.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(d.SetRefusal(datadir.Refusal{Cause: "a majority answers", URLs: []string{"http://a:2380"}}), d.Close()); err != nil {
+			t.Fatal(err)
+		}
+		only(t, diagnose(t, dir), "start-refused", "A start with "+dir+" is refused: at an earlier start, a majority answers. Only if this directory is to replace "+
+			"that cluster: stop all its members for good, remove the file "+dir+"/REFUSED, and start this member again.")
+		expect(t, diagnose(t, dir+"/member"), "data-nearby", dir+"/member has no data, but lies in or beside "+dir+".")
+	})
 	t.Run("permissions", func(t *testing.T) {
 		dir := copied(t, whole)
 		if err := os.Chmod(dir, 0o755); err != nil {

@@ -86,8 +86,9 @@ type Options struct {
 type Result struct {
 	etcdfile.Summary
 	Identity ident.Identity
-	Replayed int // commands from etcd's log that its backend did not contain
-	Dropped  int // entries at the end of etcd's log that may or may not be committed
+	Replayed int  // commands from etcd's log that its backend did not contain
+	Dropped  int  // entries at the end of etcd's log that may or may not be committed
+	HasPeers bool // the source is the data directory of an etcd member whose cluster has others
 
 	failed  chan error // the first failure of the store
 	storeFS vfs.FS     // for the files of the store
@@ -327,7 +328,7 @@ func (r *Result) importEtcd(ctx context.Context, o Options, f *etcdfile.File, is
 		if o.mustBeAlone && !log.Alone {
 			return at, ErrNotAlone
 		}
-		r.Dropped = log.Uncommitted
+		r.Dropped, r.HasPeers = log.Uncommitted, !log.Alone
 		if err := r.replay(db, id, log.Commands); err != nil {
 			return at, err
 		}

@@ -1,0 +1,225 @@
+package survey
+
+import (
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+
+	"holdfast/internal/state/member"
+	"holdfast/internal/storage/datadir"
+)
+
+// Action is what a member does next.
+type Action int
+
+const (
+	Wait   Action = iota // ask again
+	Serve                // run the member that the directory holds
+	Found                // create a member of a new cluster
+	Pledge               // record the list, as the first round of a founding
+	Join                 // get an id from a running cluster
+	Refuse               // end the start
+)
+
+// Verdict is the result of Decide.
+type Verdict struct {
+	Action Action
+	Why    string // for the operator: why it waits or refuses, or a warning
+	Leader string // for Join with a list: whom to ask for admission
+	Term   uint64 // for Serve and Found: the term of the cluster if it runs already, or 0
+
+	Record    string   // for Refuse: the cause to record (V3)
+	Witnesses []string // for Refuse: the members to record, because they know an earlier directory
+	Begins    bool     // for Serve: it serves alone at its peer URL for the first time
+	// Linger asks for a pause before the first client. Members that no setting names may know this id with another
+	// directory. They connect soon, and what they say stops this member.
+	Linger bool
+}
+
+func say(action Action, format string, args ...any) Verdict {
+	return Verdict{Action: action, Why: fmt.Sprintf(format, args...)}
+}
+
+// Decide returns what a member does with its directory, its settings and the answers of a survey. It is a pure function.
+func Decide(d Directory, s Settings, answers []Answer) (v Verdict) {
+	holders := filter(answers, func(a Answer) bool { return a.Err == nil && a.Cluster != 0 && !s.isOwn(a) })
+	own := filter(holders, func(a Answer) bool { return !a.Etcd && together(d.Identity, a.Identity) })
+	removed := d.Removed || slices.ContainsFunc(own, func(a Answer) bool { return slices.Contains(a.Removed, d.Member) })
+	switch {
+	case d.Cluster != 0:
+		if v = resume(d, s, answers, holders); v.Action == Serve && removed && s.Listed && !s.Force {
+			v = enter(d, s, answers, holders)
+		}
+	case s.Listed:
+		v, own = enter(d, s, answers, holders), holders
+	default:
+		v, own = bootstrap(d, s, answers, holders), holders
+	}
+	for _, a := range own {
+		v.Term = max(v.Term, a.Term, a.Leads)
+	}
+	v.Linger = (v.Begins && d.ServedAt == nil || v.Action == Found && len(s.Peers) == 0) && slices.ContainsFunc(s.URLs, isRemote)
+	return v
+}
+
+// resume is the rule for a directory that holds a member.
+func resume(d Directory, s Settings, answers, holders []Answer) Verdict {
+	stored, served := d.storedURLs(), overlap(d.ServedAt, s.URLs)
+	begins := (d.alone() || s.Force) && !served
+	cluster := filter(holders, func(a Answer) bool { return a.Cluster == d.Cluster })
+	others := filter(holders, func(a Answer) bool {
+		// A member that is alone has no peers, unless its store is behind its log. Only a drill may run beside its original.
+		return !together(d.Identity, a.Identity) || !s.Force && a.Member == d.Member || d.alone() && d.Met[a.Member] == 0
+	})
+	rivals := from(others, s.Peers)
+	twins := filter(others, func(a Answer) bool { return a.Cluster != d.Cluster && a.member(d.Member) != nil })
+	// A copy is a drill if it is not at a member's URL, or if the original answers at the one in its flags.
+	inPlace := slices.ContainsFunc(answers, s.isOwn) || s.Listed && len(from(cluster, s.Peers)) > 0 ||
+		slices.ContainsFunc(d.Members, func(m member.Member) bool { return m.In(s.URLs) }) && len(from(cluster, s.URLs)) == 0
+	cloned := s.Listed && overlap(stored, s.Peers) || slices.ContainsFunc(cluster, func(a Answer) bool { return a.Member == d.Member })
+	switch {
+	case overlap(d.Refusal.URLs, s.URLs) && (s.Force || begins):
+		return d.refuse("at an earlier start, " + d.Refusal.Cause)
+	case s.Force && !d.Forced && inPlace && hasMajority(cluster):
+		return d.record("--force-new-cluster was refused, because a majority of the cluster answers without this member (%s), and its writes would be lost: "+
+			"leave the flag out", describe(cluster))
+	case begins && len(rivals) > 0:
+		return d.record("this directory was refused, because it would begin a cluster of its own at %s while another one answers (%s), and clients would "+
+			"write to both: %s", s.URLs[0], describe(rivals), s.adviceBeside(rivals[0]))
+	case cloned && !s.Force && !served && len(stored) > 0 && !overlap(stored, s.URLs):
+		return say(Refuse, "%s has the data of the member at %s, but this one is listed as %s: if it is a copy, such as a cloned disk, start with an "+
+			"empty directory; if disks, addresses or names were swapped, swap them back", d.Path, stored[0], s.URLs[0])
+	case d.ServedAt == nil && len(twins) > 0 && len(cluster) == 0 && !s.Force:
+		return say(Refuse, "the member at %s was restored to a different state than this one (cluster %v), or is still part of the old cluster: restore "+
+			"all members with the commands that \"holdfast restore\" has printed for the first", describe(twins), d.Cluster)
+	}
+	v := Verdict{Action: Serve, Begins: begins}
+	if len(others) > 0 {
+		v.Why = fmt.Sprintf("another cluster, or another founding of this one, answers at %s: clients that know both may write to both; stop the members "+
+			"that run with the wrong data directory", describe(others))
+	}
+	return v
+}
+
+// bootstrap is the rule for an empty directory with etcd's flags. These promise that a majority can found a cluster
+// without the others, so silence counts only after a member has refused this directory.
+func bootstrap(d Directory, s Settings, answers, holders []Answer) Verdict {
+	for _, a := range holders {
+		var v Verdict
+		switch me := a.member(s.Member); {
+		case a.Etcd:
+			return say(Refuse, "%s is a member of an etcd cluster: %s. If this member was added to the etcd cluster, remove it there (\"etcdctl member remove\")", a.From, adviceEtcd)
+		case a.Cluster != s.Cluster && !s.Existing:
+			return say(Refuse, "the member at %s belongs to the cluster %v, but --initial-cluster and --initial-cluster-token of this member make "+
+				"the cluster %v: they must be the same on all members of a new cluster; to join an existing cluster, add this member "+
+				"(holdfast member add) and start it with --initial-cluster-state=existing", a.From, a.Cluster, s.Cluster)
+		case slices.Contains(a.Removed, s.Member):
+			v = say(Refuse, "the member at %s says that this member (%v) was removed from the cluster: add it again (holdfast member add), "+
+				"and start it with --initial-cluster-state=existing", a.From, s.Member)
+		case me.hasRun():
+			v = say(Refuse, "the member at %s says that this member (%v) has run before, but its data is not in %s: bring the data back or correct --data-dir; "+
+				"if it is lost, replace the member (holdfast member replace %[2]v), because a member that has lost acknowledged writes must not rejoin", a.From, s.Member, d.Path)
+		default:
+			continue
+		}
+		for _, a := range holders {
+			v.Witnesses = append(v.Witnesses, a.From)
+		}
+		return v
+	}
+	switch {
+	case s.Existing:
+		return join(answers, holders)
+	case overlap(d.Witnesses, s.Peers) && len(from(holders, d.Witnesses)) == 0:
+		return say(Refuse, "at an earlier start, the member at %s said that this member has run before with other data, and now it does not answer. A new cluster would "+
+			"serve an empty store, so none is created. If all members were emptied on purpose, start that member first, or remove %s/%s", d.Witnesses[0], d.Path, datadir.WitnessName)
+	}
+	return Verdict{Action: Found}
+}
+
+const adviceEtcd = `members of etcd and Holdfast cannot be mixed in one cluster. Start a new cluster with --follow=<client URLs of the etcd>, ` +
+	`which copies it and can take over without a pause, or stop all its members and make one from its data with "holdfast import"`
+
+// adviceBeside says what to do with a directory that would serve beside the cluster that has given an answer.
+func (s *Settings) adviceBeside(a Answer) string {
+	switch {
+	case a.Etcd:
+		return "start etcd here again; " + adviceEtcd
+	case s.Listed:
+		return "move the directory away and start with an empty one, which joins that cluster by itself"
+	}
+	return "move the directory away, and let this member join that cluster (holdfast member replace, or member add)"
+}
+
+// record returns a refusal that lasts (V3).
+func (d *Directory) record(format string, args ...any) Verdict {
+	cause := fmt.Sprintf(format, args...)
+	v := d.refuse(cause)
+	v.Record = cause
+	return v
+}
+
+func (d *Directory) refuse(cause string) Verdict {
+	return say(Refuse, "%s. Only if this directory is to replace that cluster: stop all its members for good, remove the file %s/%s, and start this member again",
+		cause, d.Path, datadir.RefusalName)
+}
+
+// alone reports whether the directory's member is the only one of its cluster.
+func (d *Directory) alone() bool { return len(d.Members) == 1 && ID(d.Members[0].ID) == d.Member }
+
+// isOwn reports whether an answer comes from this process, as through another name of its address.
+func (s *Settings) isOwn(a Answer) bool { return a.Attempt != 0 && a.Attempt == s.Attempt }
+
+// together reports whether two members are of one cluster and one founding, as far as they can tell (V4).
+func together(a, b Identity) bool {
+	differ := func(one, other ID) bool { return one != 0 && other != 0 && one != other }
+	return a.Cluster == b.Cluster && !differ(a.Met[b.Member], b.Incarnation) && !differ(b.Met[a.Member], a.Incarnation) &&
+		(a.Member != b.Member || !differ(a.Incarnation, b.Incarnation))
+}
+
+// hasMajority reports whether the answers come from a majority of the voters that one of them knows.
+func hasMajority(answers []Answer) bool {
+	return slices.ContainsFunc(answers, func(a Answer) bool {
+		voters := filter(a.Members, func(m Member) bool { return !m.IsLearner })
+		return IsMajority(len(filter(voters, func(m Member) bool {
+			return slices.ContainsFunc(answers, func(b Answer) bool { return b.Member == m.ID && together(a.Identity, b.Identity) })
+		})), len(voters))
+	})
+}
+
+// IsMajority reports whether so many of the voters keep a cluster from being replaced by force (V2).
+func IsMajority(answering, voters int) bool { return answering > voters/2 }
+
+// member returns the member with an id as the answering one knows it, or nil.
+func (s *Status) member(id ID) *Member {
+	if i := slices.IndexFunc(s.Members, func(m Member) bool { return m.ID == id }); i >= 0 {
+		return &s.Members[i]
+	}
+	return nil
+}
+
+func (m *Member) hasRun() bool { return m != nil && (m.HasRun || len(m.ClientURLs) > 0) }
+
+// isRemote reports whether other machines can reach a peer URL.
+func isRemote(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	ip := net.ParseIP(u.Hostname())
+	return u.Hostname() != "" && u.Hostname() != "localhost" && (ip == nil || !ip.IsLoopback() && !ip.IsUnspecified())
+}
+
+// from returns the answers that come from one of urls.
+func from(answers []Answer, urls []string) []Answer {
+	return filter(answers, func(a Answer) bool { return slices.Contains(urls, a.From) })
+}
+
+func overlap(a, b []string) bool {
+	return slices.ContainsFunc(a, func(one string) bool { return slices.Contains(b, one) })
+}
+
+func filter[T any](all []T, keep func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(one T) bool { return !keep(one) })
+}

@@ -1,0 +1,126 @@
+package survey
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"holdfast/internal/state/member"
+)
+
+// enter is the rule for a listed member without a place in a cluster: its directory is empty, or it was removed (H1, H2).
+func enter(d Directory, s Settings, answers, holders []Answer) Verdict {
+	planned, _ := genesis(s.Token, s.list(), s.URLs[0])
+	pledged, id := genesis(s.Token, d.Pledge, s.URLs[0])
+	// An empty member that answers with another URL is an item of the list under a second name.
+	silent := filter(answers, func(a Answer) bool { return a.Err != nil || a.Cluster == 0 && a.URL != a.From })
+	differing := filter(answers, func(a Answer) bool { return a.Planned != planned })
+	unpledged := filter(answers, func(a Answer) bool { return a.Pledged != planned })
+	const noCluster = "all listed members are empty, but no new cluster is created: "
+	switch {
+	case len(holders) > 0 && !slices.ContainsFunc(holders, func(a Answer) bool {
+		return a.Cluster != pledged || a.member(id).hasRun() || slices.Contains(a.Removed, id)
+	}):
+		return Verdict{Action: Found} // another founder has seen all pledges
+	case len(holders) > 0:
+		return findLeader(s, holders, silent)
+	case len(silent) > 0:
+		return say(Wait, "a new cluster needs an answer from every listed member; no answer from: %s", describe(silent))
+	case d.Cluster != 0:
+		return say(Wait, noCluster+"%s has the data of a removed member; start it with --force-new-cluster, or move the data away", d.Path)
+	case len(differing) > 0:
+		return say(Wait, "a new cluster needs the same list and --initial-cluster-token on every member; they differ at %s", describe(differing))
+	case pledged != planned && len(d.SetAside) > 0:
+		return say(Wait, noCluster+"%s has the data of an earlier member; start from it with --force-new-cluster, or move it away", d.SetAside[0])
+	case pledged != planned && s.Existing:
+		return say(Wait, noCluster+"--initial-cluster-state is existing")
+	case pledged != planned:
+		return Verdict{Action: Pledge}
+	case len(unpledged) > 0:
+		return say(Wait, "not ready to create the cluster yet: %s; if that lasts, see the log there", describe(unpledged))
+	}
+	return Verdict{Action: Found}
+}
+
+// findLeader is the rule for a newcomer that has found members with data. If these belong to several clusters, it joins
+// only one that has a majority of the list. Otherwise it might choose an empty one that was made by mistake.
+func findLeader(s Settings, holders, silent []Answer) Verdict {
+	var leader Answer
+	several := false
+	for _, a := range holders {
+		with := filter(holders, func(b Answer) bool { return together(a.Identity, b.Identity) })
+		several = several || len(with) < len(holders)
+		if a.Leads > leader.Leads && (len(with) == len(holders) || IsMajority(len(from(with, s.Peers)), len(s.Peers)+1)) {
+			leader = a
+		}
+	}
+	why := "there is data at " + describe(holders) + ", but no listed member is a leader that could admit this one: "
+	switch {
+	case leader.Leads != 0:
+		return Verdict{Action: Join, Leader: leader.From}
+	case several:
+		return say(Wait, "the listed members have the data of different clusters: %s; stop those that do not belong, and move their data away", describe(holders))
+	case holders[0].Etcd:
+		return say(Wait, "%s is a member of an etcd cluster: %s", holders[0].From, adviceEtcd)
+	case hasMajority(holders):
+		why += "a majority answers, so wait for its election; if that lasts, see their logs, and upgrade them if they run a release without --peers"
+	default:
+		why += "a majority must be running with its data; only if it is lost for good, a survivor has to start with --force-new-cluster"
+	}
+	if len(silent) > 0 {
+		why += "; no answer from: " + describe(silent)
+	}
+	return Verdict{Why: why}
+}
+
+// join is the rule for an empty member with --initial-cluster-state=existing, whose id an operator has added.
+func join(answers, holders []Answer) Verdict {
+	switch {
+	case len(answers) == 0:
+		return say(Refuse, "--initial-cluster-state is existing, but --initial-cluster lists this member alone: list the members of the cluster to join, including this one")
+	case !slices.ContainsFunc(holders, func(a Answer) bool { return a.Members != nil }):
+		return say(Wait, "--initial-cluster-state is existing, but no other member of --initial-cluster answers: %s; list running members, "+
+			"or use --initial-cluster-state=new to create a cluster", describe(answers))
+	}
+	return Verdict{Action: Join}
+}
+
+// list returns the whole list of a listed member, sorted.
+func (s *Settings) list() []string {
+	return slices.Sorted(slices.Values(slices.Concat(s.URLs, s.Peers)))
+}
+
+// genesis returns the ids of the cluster that a token and a list define, and of its member at self. Both are 0 if self
+// is not in the list.
+func genesis(token string, list []string, self string) (cluster, id ID) {
+	members := make([]member.Member, len(list))
+	for i := range list {
+		members[i].PeerURLs = list[i : i+1]
+	}
+	made, members, _ := member.Genesis(token, members) // after an error there are no members
+	for _, m := range members {
+		if m.PeerURLs[0] == self {
+			return ID(made), ID(m.ID)
+		}
+	}
+	return 0, 0
+}
+
+// describe names the peer URLs of answers, with what matters about each.
+func describe(answers []Answer) string {
+	var parts []string
+	for _, a := range answers {
+		switch {
+		case a.Err != nil:
+			a.From += fmt.Sprintf(" (%v)", a.Err)
+		case a.Etcd:
+			a.From += " (an etcd)"
+		case a.Cluster != 0:
+			a.From += fmt.Sprintf(" (cluster %v)", a.Cluster)
+		case a.URL != a.From:
+			a.From += fmt.Sprintf(" (the member that answers there is listed as %q)", a.URL)
+		}
+		parts = append(parts, a.From)
+	}
+	return strings.Join(parts, ", ")
+}

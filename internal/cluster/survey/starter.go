@@ -1,0 +1,136 @@
+package survey
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"holdfast/internal/cluster/node"
+	"holdfast/internal/storage/datadir"
+)
+
+// The pause between two surveys grows from firstPause to longestPause.
+const firstPause, longestPause = 50 * time.Millisecond, time.Second
+
+// Starter makes the surveys of one start, and carries out what their verdicts ask of the directory and the network.
+type Starter struct {
+	Settings
+	Dir     *datadir.Dir
+	Network Network
+	Clock   node.Clock
+
+	// List returns the list of --peers, which replaces Peers and Listed. With an error it returns the last good one. It
+	// is nil with etcd's flags.
+	List func() ([]string, error)
+	// Request is what the member sends to be admitted.
+	Request Request
+	// Obstacle returns why a list may found no cluster although all members are empty, or nil.
+	Obstacle func(ctx context.Context) error
+	// Announce gets the Status with which the peer ports must answer from then on.
+	Announce func(Status) error
+	// Waiting is told after each round what the member waits for, and Warn gets the warning of a verdict.
+	Waiting, Warn func(why string)
+}
+
+// Entry is the end of a start that was not refused.
+type Entry struct {
+	Verdict
+	Founders []string  // for Found: the peer URLs of the new cluster
+	Admitted Admission // for Join
+}
+
+// Run repeats the survey until the member may serve, may found a cluster with its list, or is admitted.
+func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
+	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+		if e.Verdict, err = s.round(ctx, d); err != nil {
+			return e, err
+		}
+		switch e.Action {
+		case Serve, Found:
+			e.Founders = d.Pledge
+			return e, nil
+		case Pledge:
+			if err := s.Obstacle(ctx); err != nil {
+				e.Why = "all listed members are empty, but no new cluster is created: " + err.Error()
+				break
+			}
+			if err := s.Dir.SetPledge(s.list()); err != nil {
+				return e, err
+			}
+			d.Pledge, pause = s.list(), firstPause/2
+			continue
+		case Join:
+			if e.Admitted, err = s.Network.Join(ctx, e.Leader, s.Request); err == nil {
+				return e, nil
+			}
+			e.Why = fmt.Sprintf("the leader at %s has not admitted this member yet: %v", e.Leader, err)
+		}
+		d.Removed = d.Cluster != 0
+		s.Waiting(e.Why)
+		timer := s.Clock.NewTimer(pause)
+		select {
+		case <-timer.C():
+		case <-ctx.Done():
+			timer.Stop()
+			return e, fmt.Errorf("start: %s: %w", e.Why, context.Cause(ctx))
+		}
+	}
+}
+
+// round makes one survey. A member answers before it asks whenever others may decide by its answer, so that of two that
+// start together at least one sees the other.
+func (s *Starter) round(ctx context.Context, d Directory) (Verdict, error) {
+	status, newcomer := Status{Attempt: s.Attempt}, d.Cluster == 0 || d.Removed
+	status.Cluster = d.Cluster
+	if s.List != nil {
+		status.URL = s.URLs[0]
+		list, err := s.List()
+		s.Peers = filter(list, func(url string) bool { return url != status.URL })
+		if s.Listed = slices.Contains(list, status.URL); err == nil && !s.Listed {
+			err = fmt.Errorf("the list no longer has this member's peer URL %s", status.URL)
+		}
+		if err != nil && newcomer { // the others must not found with a list that may be outdated
+			return Verdict{Why: err.Error()}, s.Announce(status)
+		}
+		if d.Cluster == 0 {
+			status.Planned, _ = genesis(s.Token, list, status.URL)
+			status.Pledged, _ = genesis(s.Token, d.Pledge, status.URL)
+		}
+	}
+	if newcomer || s.Force && !d.alone() || d.alone() && len(s.Peers) > 0 && !overlap(d.ServedAt, s.URLs) {
+		if err := s.Announce(status); err != nil {
+			return Verdict{}, err
+		}
+	}
+	answers := Ask(ctx, s.Network, d, s.Settings)
+	if ctx.Err() != nil && !newcomer { // a survey that was cut short has seen nothing
+		return Verdict{}, fmt.Errorf("start: %w", context.Cause(ctx))
+	}
+	return s.Judge(d, answers)
+}
+
+// Judge calls Decide and records the verdict in the directory. A refusal is returned as an error.
+func (s *Starter) Judge(d Directory, answers []Answer) (v Verdict, err error) {
+	switch v = Decide(d, s.Settings, answers); {
+	case v.Record != "":
+		err = s.Dir.SetRefusal(datadir.Refusal{Cause: v.Record, URLs: s.URLs})
+	case v.Witnesses != nil && !s.Existing && !s.Dir.Nested(): // etcd's launchers take a directory with a file for a member that has joined
+		err = s.Dir.SetWitnesses(v.Witnesses)
+	case v.Action == Serve && overlap(d.Refusal.URLs, s.URLs): // the operator has taken --force-new-cluster out
+		err = s.Dir.EndRefusal()
+	}
+	if v.Action == Refuse {
+		return v, errors.Join(errors.New(v.Why), err)
+	}
+	if v.Action == Serve && v.Why != "" {
+		s.Warn(v.Why)
+	}
+	if v.Begins {
+		if err := s.Dir.SetServedAt(s.URLs); err != nil { // a full disk must not stop the start
+			s.Warn(err.Error())
+		}
+	}
+	return v, err
+}

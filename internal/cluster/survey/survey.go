@@ -1,0 +1,240 @@
+// Package survey decides at a start who a member is and whether it may serve. The member asks every peer URL that it
+// knows, and Decide turns its directory, its settings and the answers into a verdict.
+//
+// Invariants:
+//
+//	V1  A directory that has not served at its peer URL does not begin to serve alone while a peer URL of the settings
+//	    answers with the data of another cluster. One that has served there only warns.
+//	V2  --force-new-cluster does not replace a cluster of which a majority answers, and no sentence advises it then.
+//	V3  The refusals of V1 and V2 are recorded. Only the operator lifts them.
+//	V4  A member of another founding, with the same ids but other directories, never decides about this one.
+//	H1  An empty directory never takes over the id of a member that has run.
+//	H2  A list founds a cluster only after every listed member has answered that it is empty and has the same list.
+//
+// Founding by a list has two rounds. A member that finds all others empty pledges: it records the list in its directory.
+// When all have pledged, they create their members. So a pledge proves that a directory is older than the cluster and has
+// never held a member. That tells a slow founder, which may take its id, from an emptied one, which must be admitted.
+//
+// Use: a member calls Read and then Starter.Run. Commands call Ask and Decide. docs/formats/cluster.md describes the pages.
+package survey
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/member"
+	"holdfast/internal/storage/datadir"
+)
+
+// ID is the id of a cluster, a member or a directory in a message, where it is hexadecimal text.
+type ID uint64
+
+func (i ID) String() string { return strconv.FormatUint(uint64(i), 16) }
+
+// MarshalText implements encoding.TextMarshaler.
+func (i ID) MarshalText() ([]byte, error) { return []byte(i.String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (i *ID) UnmarshalText(text []byte) error {
+	n, err := strconv.ParseUint(string(text), 16, 64)
+	*i = ID(n)
+	return err
+}
+
+// Identity says which member a directory holds, and which directories of other members it has met.
+type Identity struct {
+	Cluster ID `json:"cluster,omitempty"` // 0 for an empty member
+	Member  ID `json:"member,omitempty"`  // in a Status, 0 unless the member runs
+	// Releases up to 0.3.0 do not tell the incarnations.
+	Incarnation ID        `json:"incarnation,omitempty"`
+	Met         map[ID]ID `json:"met,omitempty"`
+}
+
+// Status is what a member tells about itself at GET /peers.
+type Status struct {
+	Identity
+	// Term is its Raft term, and Leads is the same if it leads.
+	Term  uint64 `json:"term,omitempty"`
+	Leads uint64 `json:"leads,omitempty"`
+	// Ran has the members that it knows to have run, and Removed those that it knows to be removed. Only 0.3.0 reads Ran.
+	Ran     []ID `json:"ran,omitempty"`
+	Removed []ID `json:"removed,omitempty"`
+
+	// URL is the member's place in its list.
+	URL string `json:"url,omitempty"`
+	// Planned is the cluster that an empty member's list and token define. Pledged is the one that its pledge defines, or 0.
+	Planned ID `json:"planned,omitempty"`
+	Pledged ID `json:"pledged,omitempty"`
+	// Attempt is the Settings.Attempt of a member that is starting. By it a member recognises its own answer.
+	Attempt ID `json:"attempt,omitempty"`
+
+	Members []Member `json:"-"` // from GET /members, which all releases have
+	Etcd    bool     `json:"-"`
+}
+
+// Member is an item of GET /members.
+type Member struct {
+	ID         ID       `json:"id"`
+	Name       string   `json:"name"`
+	PeerURLs   []string `json:"peerURLs"`
+	ClientURLs []string `json:"clientURLs"`
+	IsLearner  bool     `json:"isLearner,omitempty"`
+	HasRun     bool     `json:"hasRun,omitempty"` // the answering member has been connected to it
+}
+
+// MembersPage is the answer to GET /members.
+type MembersPage struct {
+	Cluster ID       `json:"cluster"`
+	Members []Member `json:"members"`
+	Removed []ID     `json:"removed,omitempty"`
+}
+
+// StatusOf returns the Status of a running member. met returns the incarnation that it knows of another one, or 0.
+func StatusOf(n *node.Node, met func(ident.MemberID) uint64) Status {
+	id, state := n.Identity, n.Status()
+	s := Status{Identity: Identity{ID(id.Cluster), ID(id.Member), ID(id.Incarnation), map[ID]ID{}}, Term: uint64(state.Term), Members: []Member{}}
+	if state.Leading {
+		s.Leads = s.Term
+	}
+	for _, m := range n.Replica.Machine().AllMembers() {
+		known := met(m.ID)
+		if known != 0 {
+			s.Met[ID(m.ID)] = ID(known)
+		}
+		if m.Removed {
+			s.Removed = append(s.Removed, ID(m.ID))
+			continue
+		}
+		if m.Name != "" || known != 0 {
+			s.Ran = append(s.Ran, ID(m.ID))
+		}
+		s.Members = append(s.Members, Member{ID(m.ID), m.Name, m.PeerURLs, m.ClientURLs, m.Learner, known != 0})
+	}
+	return s
+}
+
+// Directory is what a data directory says about its member.
+type Directory struct {
+	Identity
+	Path     string
+	Members  []member.Member // as stored, without the removed ones
+	ServedAt []string        // the peer URLs at which it has served
+	Forced   bool            // --force-new-cluster was applied at the last start
+	Removed  bool            // an earlier round of this start has learned that the member was removed
+
+	Refusal   datadir.Refusal
+	Pledge    []string
+	Witnesses []string // the peer URLs of members that have refused this empty directory
+	SetAside  []string // folders with the data of earlier members
+}
+
+// Read returns what dir says. members are those of its store, and hasRun tells whether it has ever been started.
+func Read(dir *datadir.Dir, members []member.Member, hasRun bool) (d Directory, err error) {
+	d.Path, d.Members = dir.Path(), members
+	var errs [3]error
+	if dir.Fresh() {
+		d.Pledge, errs[0] = dir.Pledge()
+		d.Witnesses, errs[1] = dir.Witnesses()
+		d.SetAside, errs[2] = dir.SetAsideCopies()
+		return d, errors.Join(errs[:]...)
+	}
+	id := dir.Identity()
+	d.Identity = Identity{ID(id.Cluster), ID(id.Member), ID(id.Incarnation), map[ID]ID{}}
+	met, _ := dir.Incarnations() // a damaged file is rebuilt
+	for id, incarnation := range met {
+		d.Met[ID(id)] = ID(incarnation)
+	}
+	if d.ServedAt, _ = dir.ServedAt(); d.ServedAt == nil && hasRun { // so is this one
+		d.ServedAt = d.storedURLs()
+	}
+	d.Forced, errs[0] = dir.Forced()
+	d.Refusal, errs[1] = dir.Refusal()
+	return d, errors.Join(errs[:]...)
+}
+
+// storedURLs returns the peer URLs that the directory has for its own member.
+func (d *Directory) storedURLs() []string {
+	if i := slices.IndexFunc(d.Members, func(m member.Member) bool { return ID(m.ID) == d.Member }); i >= 0 {
+		return d.Members[i].PeerURLs
+	}
+	return nil
+}
+
+// Settings are what the operator has told a member.
+type Settings struct {
+	URLs     []string // its own peer URLs; with a list, only the listed one
+	Peers    []string // the other peer URLs in the list or in --initial-cluster
+	Listed   bool     // it has --peers or --peers-file, and is in that list
+	Token    string
+	Existing bool // --initial-cluster-state=existing
+	Force    bool // --force-new-cluster
+	// Cluster and Member are the ids that etcd's flags give an empty member. They are 0 while that is not known.
+	Cluster, Member ID
+	// Attempt is a random number for one start.
+	Attempt ID
+}
+
+// Answer is the status at a peer URL, or why there is none.
+type Answer struct {
+	Status
+	From string
+	Err  error
+}
+
+// The time limits for one answer. The longer one is for starts that can do harm, or that cannot go on without answers.
+const shortTimeout, longTimeout = time.Second, 3 * time.Second
+
+// maxFollowed limits how many peer URLs a survey takes from answers.
+const maxFollowed = 64
+
+// Ask asks all peer URLs of the settings and the directory at once. A newcomer and a member with --force-new-cluster then
+// ask the members that the answers name, because their own lists may be outdated.
+func Ask(ctx context.Context, network Network, d Directory, s Settings) (answers []Answer) {
+	newcomer := s.Listed && (d.Cluster == 0 || d.Removed)
+	timeout := shortTimeout
+	if newcomer || d.Cluster == 0 && s.Existing || s.Force || d.alone() {
+		timeout = longTimeout
+	}
+	asked := slices.Clone(s.URLs)
+	round := func(urls []string) {
+		first := len(answers)
+		for _, url := range urls {
+			if !slices.Contains(asked, url) {
+				asked, answers = append(asked, url), append(answers, Answer{From: url})
+			}
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		var group sync.WaitGroup
+		for i := first; i < len(answers); i++ {
+			group.Go(func() { answers[i].Status, answers[i].Err = network.Status(ctx, answers[i].From) })
+		}
+		group.Wait()
+	}
+	urls := slices.Clone(s.Peers)
+	for _, m := range d.Members {
+		if ID(m.ID) != d.Member || s.Force && len(d.Members) > 1 { // who answers there tells the original from a copy
+			urls = append(urls, m.PeerURLs...)
+		}
+	}
+	if s.Force && len(d.Members) > 1 {
+		asked = nil
+	}
+	round(urls)
+	urls = nil
+	for _, a := range answers {
+		for _, m := range a.Members {
+			if newcomer || s.Force && a.Cluster == d.Cluster {
+				urls = append(urls, m.PeerURLs...)
+			}
+		}
+	}
+	round(urls[:min(len(urls), maxFollowed)])
+	return answers
+}

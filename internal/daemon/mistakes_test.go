@@ -1,0 +1,178 @@
+package daemon_test
+
+import (
+	"context"
+	"io"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/internal/config"
+	"holdfast/internal/feature/recovery/restore"
+	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/servertest"
+)
+
+// TestMistakes makes an operator's mistakes with a running cluster of three that has a list.
+func TestMistakes(t *testing.T) {
+	for name, test := range map[string]func(c *listedCluster, a, b, third *membertest.Member){
+		"restore beside the majority":  restoreBesideMajority,
+		"force beside the majority":    forceBesideMajority,
+		"leftover of another founding": leftoverOfAnotherFounding,
+		"leader not in the own list":   leaderNotInOwnList,
+		"learner of the operator":      learnerOfTheOperator,
+		"directory deleted":            directoryDeleted,
+		"directory rolled back":        directoryRolledBack,
+	} {
+		membertest.RunVirtual(t, name, func(t *testing.T) {
+			c := newListed(t, 3, 3)
+			c.Start(c.Members...)
+			c.greet(c.Members[0])
+			c.voters(c.Members...)
+			test(c, c.Members[0], c.Members[1], c.Members[2])
+		})
+	}
+}
+
+func (c *listedCluster) must(err error) {
+	c.T.Helper()
+	if err != nil {
+		c.T.Fatal(err)
+	}
+}
+
+// stopsWith waits until a member that is starting or running ends with an error that contains why.
+func (c *listedCluster) stopsWith(m *membertest.Member, why string) {
+	c.T.Helper()
+	err := m.Await()
+	if err == nil {
+		servertest.WaitFor(c.T, m.Name+" to stop", func() bool { return m.Err() != nil })
+		err = m.Err()
+	}
+	if !strings.Contains(err.Error(), why) {
+		c.T.Errorf("%s ends with %v; want %q", m.Name, err, why)
+	}
+}
+
+// The restored member is refused, also when the others are down. Once the operator has lifted that, it starts among empty
+// members. No client sees the term fall, although two restores of one snapshot have the same ids.
+func restoreBesideMajority(c *listedCluster, a, b, third *membertest.Member) {
+	stream, err := c.Client(b).Snapshot(c.T.Context())
+	c.must(err)
+	content, err := io.ReadAll(stream)
+	c.must(err)
+	o := restore.Options{From: servertest.WriteFile(c.T, c.dir, "snapshot", content), DataDir: a.Config.DataDir, Name: "default",
+		Members: []config.InitialMember{{Name: "default", PeerURLs: []url.URL{{Scheme: "http", Host: "localhost:2380"}}}}}
+	for range 2 {
+		term := c.Leader().Node().Status().Term
+		c.wipe(a)
+		_, err = restore.Run(c.T.Context(), o)
+		c.must(err)
+		c.refused(a, "would begin a cluster of its own")
+		c.greet(b)
+		c.wipe(b, third)
+		c.refused(a, "remove the file "+filepath.Join(o.DataDir, "REFUSED"))
+		c.must(os.Remove(filepath.Join(o.DataDir, "REFUSED")))
+		time.Sleep(time.Second)
+		c.Start(b, third, a)
+		c.voters(c.Members...)
+		if now := c.Leader().Node().Status().Term; now <= term {
+			c.T.Errorf("the term has gone from %d to %d", term, now)
+		}
+	}
+}
+
+func forceBesideMajority(c *listedCluster, a, b, third *membertest.Member) {
+	a.Config.ForceNewCluster = true
+	c.refused(a, "a majority of the cluster answers")
+	c.end(b, third)
+	c.refused(a, "at an earlier start")
+	a.Config.ForceNewCluster = false
+	c.Start(c.Members...)
+	c.voters(c.Members...)
+	c.end(c.Members...) // the start without the flag has lifted the refusal
+	a.Config.ForceNewCluster = true
+	c.Start(a)
+	c.voters(a)
+}
+
+func leftoverOfAnotherFounding(c *listedCluster, a, b, third *membertest.Member) {
+	c.end(c.Members...)
+	volume, leftover := third.Config.DataDir, filepath.Join(c.dir, "leftover")
+	c.must(os.Rename(volume, leftover))
+	c.wipe(a, b)
+	c.Start(c.Members...)
+	c.greet(a)
+	c.voters(c.Members...)
+	third.Config.DataDir = leftover
+	c.end(third)
+	c.Start(third)
+	time.Sleep(10 * time.Second)
+	c.Put(c.Client(a, b), "beside", "the leftover")
+	for _, m := range c.Members {
+		said := false
+		for _, line := range m.Logs.All() {
+			text, _ := line.ContextMap()["error"].(string)
+			said = said || strings.Contains(text, "founding")
+		}
+		if m.Err() != nil || !said {
+			c.T.Errorf("%s has the error %v; it names the other founding: %v", m.Name, m.Err(), said)
+		}
+	}
+	third.Config.DataDir = volume
+	c.end(third)
+	c.Start(third)
+	c.voters(c.Members...)
+}
+
+func leaderNotInOwnList(c *listedCluster, a, b, third *membertest.Member) {
+	if leader := c.Leader(); leader != third {
+		_, err := c.Client(leader).MoveLeader(c.T.Context(), third.ID())
+		c.must(err)
+	}
+	c.wipe(a)
+	a.Config.PeersFile, a.Config.Peers = "", []string{"m1=" + a.PeerAddress, "m2=" + b.PeerAddress}
+	c.Start(a)
+	c.voters(c.Members...)
+}
+
+func learnerOfTheOperator(c *listedCluster, a, b, _ *membertest.Member) {
+	client := c.Client(b)
+	c.Eventually("add a learner", func(ctx context.Context) error {
+		_, err := client.MemberAddAsLearner(ctx, []string{"https://" + b.FreeAddress()})
+		return err
+	})
+	c.wipe(a)
+	c.Start(a)
+	c.MustRead(c.Client(a), "greeting", "hello")
+	if r, err := client.MemberList(c.T.Context()); err != nil || len(r.Members) != 4 || a.Node().Status().Learner {
+		c.T.Errorf("the members are %v, %v", r, err)
+	}
+}
+
+func directoryDeleted(c *listedCluster, a, _, _ *membertest.Member) {
+	c.must(os.RemoveAll(a.Config.DataDir))
+	c.stopsWith(a, "deleted, moved or unmounted")
+	c.end(a)
+	a.Config.DataDir += "-renamed"
+	c.Start(a)
+	if a.Logs.FilterMessageSnippet("beside a directory with data").Len() != 1 {
+		c.T.Error("the empty member does not name the directories beside it")
+	}
+}
+
+func directoryRolledBack(c *listedCluster, _, _, _ *membertest.Member) {
+	m := c.Others(c.Leader())[0]
+	old := filepath.Join(c.dir, "old")
+	c.end(m)
+	c.must(os.CopyFS(old, os.DirFS(m.Config.DataDir)))
+	c.Start(m)
+	c.greet(m)
+	c.end(m)
+	m.Config.DataDir = old
+	m.Launch()
+	c.stopsWith(m, "its disk was rolled back")
+}

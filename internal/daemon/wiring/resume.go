@@ -1,0 +1,181 @@
+package wiring
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/replica"
+	"holdfast/internal/cluster/survey"
+	"holdfast/internal/config"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/command"
+	"holdfast/internal/state/member"
+)
+
+// openMember opens the store, the log and the machine of the member that the survey allows. That is a new one if the
+// directory is empty, or if the cluster has removed the old one and admits it anew.
+func (m *Member) openMember() error {
+	var b Bootstrap
+	var err error
+	fresh := m.dir.Fresh()
+	if fresh {
+		if b, err = m.bootstrap(); err != nil {
+			return err
+		}
+	}
+	err = m.openData()
+	if err == nil && m.config.ForceNewCluster && m.storeDamaged {
+		// It could not apply the removal of the others. With those entries in its log, it would also deny its vote to members that return.
+		return errors.New("--force-new-cluster cannot use this member, because its store is damaged; nothing was changed: leave the flag out, and use " +
+			"another survivor; if there is none, restore the archive or the last backup (holdfast restore)")
+	}
+	// A removed member joins anew even if its old files cannot be opened.
+	if !fresh && m.o.Resume != nil && (err == nil || m.o.Peers != nil && !m.config.ForceNewCluster) {
+		var refusal error
+		if b, refusal = m.resume(); refusal == nil && b.Join.Member != 0 {
+			return m.rejoin(b)
+		}
+		err = cmp.Or(err, refusal)
+	}
+	if err != nil {
+		return err
+	}
+	if err := m.raiseTerm(b.Term); err != nil {
+		return withAdvice(err)
+	}
+	return m.forceNewCluster()
+}
+
+// resume passes what the directory says to Options.Resume. The machine is nil if it could not be opened.
+func (m *Member) resume() (b Bootstrap, err error) {
+	var members []member.Member
+	if m.state != nil {
+		members = slices.Clone(m.state.Members())
+		if m.config.ForceNewCluster || m.o.Peers != nil && !m.stored().In([]string{m.o.ListedURL}) {
+			if members, err = m.withLoggedURLs(members); err != nil {
+				return b, err
+			}
+		}
+	}
+	d, err := survey.Read(m.dir, members, m.state != nil && m.hasRun())
+	if err != nil {
+		return b, err
+	}
+	return m.o.Resume(m.dir, d)
+}
+
+// stored returns the store's record of this member. It is empty until a member that joins has got the cluster's data.
+func (m *Member) stored() member.Member {
+	members := m.state.Members()
+	if i := slices.IndexFunc(members, func(one member.Member) bool { return one.ID == m.dir.Identity().Member }); i >= 0 {
+		return members[i]
+	}
+	return member.Member{}
+}
+
+// hasRun reports whether the member has ever had a leader. It has then published its name, which may be in the log alone.
+func (m *Member) hasRun() bool {
+	return m.stored().Name != "" || m.log.LastIndex() > m.state.Applied().Index
+}
+
+// withLoggedURLs adds the members and peer URLs that are in the log but not in the store yet, as after a crash.
+func (m *Member) withLoggedURLs(members []member.Member) ([]member.Member, error) {
+	const batchBytes = 4 << 20
+	set := func(id ident.MemberID, urls []string) {
+		if len(urls) > 0 {
+			members = append(slices.DeleteFunc(members, func(one member.Member) bool { return one.ID == id }), member.Member{ID: id, PeerURLs: urls})
+		}
+	}
+	for next, last := m.state.Applied().Index+1, m.log.LastIndex(); next <= last; {
+		entries, err := m.log.Entries(next, last+1, batchBytes)
+		if err != nil {
+			return nil, fmt.Errorf("read entry %d from the log: %w", next, err)
+		}
+		next += ident.Index(len(entries))
+		for _, e := range entries {
+			data := e.GetData()
+			if change := new(raftpb.ConfChangeV2); e.GetType() == raftpb.EntryConfChangeV2 && proto.Unmarshal(data, change) == nil {
+				data = change.GetContext()
+			}
+			entry, _ := command.DecodeEntry(data) // the applier reports what cannot be decoded
+			for _, c := range entry.Commands {
+				switch c.Kind {
+				case command.KindMemberUpdate:
+					update, _, _ := command.DecodeMemberUpdate(c.Payload)
+					set(update.ID, update.PeerURLs)
+				case command.KindMemberChange:
+					change, _, _ := command.DecodeMemberChange(c.Payload)
+					for _, step := range change.Steps {
+						set(step.ID, step.PeerURLs)
+					}
+				}
+			}
+		}
+	}
+	return members, nil
+}
+
+// rejoin sets the files of a removed member aside, and opens the new member that the cluster has admitted.
+func (m *Member) rejoin(b Bootstrap) error {
+	m.closeData(false)
+	m.state, m.log, m.db = nil, nil, nil
+	m.mu.Lock()
+	m.mu.storeErr = nil
+	m.mu.Unlock()
+	kept, err := m.dir.SetAside()
+	if err != nil {
+		return err
+	}
+	m.o.Logger.Warn("the cluster had removed this member and has admitted it again; delete its old files when you know that the cluster has everything",
+		zap.String("old-files", kept))
+	err, m.dir = m.dir.Close(), nil
+	if err == nil {
+		err = m.openDir()
+	}
+	if err != nil {
+		return err
+	}
+	if err := m.join(b); err != nil {
+		return fmt.Errorf("make a new member in %s: %w", m.config.DataDir, err)
+	}
+	return m.openData()
+}
+
+// raiseTerm lets a founded, restored or forced cluster begin above the terms of earlier clusters with the same id. Clients
+// such as Patroni take a member with a lower term for stale. The term is the time in milliseconds, which grows faster than
+// elections raise it. A member with a higher term deposes the leader, so the time is cut to whole seconds, and a late
+// member takes the term of its running cluster.
+func (m *Member) raiseTerm(running uint64) error {
+	term := uint64(max(0, cmp.Or(m.o.Clock, node.SystemClock()).Wall().Unix())) * 1000
+	switch {
+	case m.config.ForceNewCluster && len(m.state.Members()) > 1:
+		return replica.RaiseTerm(m.log, m.state, max(term, running))
+	case m.stored().ID != 0 && !m.hasRun():
+		return replica.RaiseTerm(m.log, m.state, cmp.Or(running, term))
+	}
+	return nil
+}
+
+// SettingsOf returns what the survey needs of c. list has the members of a new cluster, and listed is the member's own
+// item of --peers, or "".
+func SettingsOf(c *config.Config, list []config.InitialMember, listed string) survey.Settings {
+	s := survey.Settings{URLs: []string{listed}, Token: c.InitialClusterToken, Existing: c.InitialClusterState == "existing", Force: c.ForceNewCluster,
+		Attempt: survey.ID(randomNumber())}
+	if listed != "" {
+		return s
+	}
+	s.URLs = config.URLStrings(c.InitialAdvertisePeerURLs)
+	for _, one := range list {
+		if one.Name != c.Name && len(list) > 1 {
+			s.Peers = append(s.Peers, config.URLStrings(one.PeerURLs)...)
+		}
+	}
+	return s
+}
