@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -110,4 +111,14 @@ func TestHTTPPanicStopsTheMember(t *testing.T) {
 	}()
 	s.recoverHTTP(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("planted") })).
 		ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil))
+}
+
+// /livez fails for a stuck loop, which a restart cures, and not for a stuck disk.
+func TestLivezOfStuckMember(t *testing.T) {
+	for disk, want := range map[bool]int{true: 200, false: 503} {
+		s := New(newFakeNode(t), Options{Stalled: func() (bool, error) { return disk, errors.New("stuck") }})
+		if code, body := get(t, s, "/livez"); code != want {
+			t.Errorf("disk %v: %d %s", disk, code, body)
+		}
+	}
 }

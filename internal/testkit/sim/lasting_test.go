@@ -8,8 +8,8 @@ import (
 	"holdfast/internal/cluster/health"
 )
 
-// TestLastingFaults holds Z5 for each fault. A preferred member must not draw leadership back into its fault.
-func TestLastingFaults(t *testing.T) {
+// TestLastingFaultsIntegration holds Z5 for each fault. A preferred member must not draw leadership back into its fault.
+func TestLastingFaultsIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}

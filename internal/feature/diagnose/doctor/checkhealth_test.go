@@ -1,0 +1,31 @@
+package doctor
+
+import "testing"
+
+// TestHealthOfMembers checks what the doctor makes of the members' own view of their disks, links and latencies.
+func TestHealthOfMembers(t *testing.T) {
+	summary := func(metrics ...string) *Summary {
+		c := model{{id: 1, running: true}, {id: 2, running: true}, {id: 3, running: true}}
+		o := c.overview(c[0])
+		for i, text := range metrics {
+			o.Members[i].Metrics = text
+		}
+		return Summarize(o, nil)
+	}
+	const stalled = "The member m2 cannot serve: its disk does not finish writes to the log."
+	s := summary("", `holdfast_health_fault{fault="log-stalled"} 1`)
+	expect(t, s.Findings, "member-stalled", stalled)
+	if s.Verdict.Health != Degraded || s.Verdict.Sentence != stalled || s.Members[1].Stalled != "log-stalled" {
+		t.Errorf("a stalled log: %+v, %+v", s.Verdict, s.Members[1])
+	}
+
+	const lost2, lost3 = `holdfast_peer_link_lost{To="2"} 1`, `holdfast_peer_link_lost{To="3"} 1`
+	expect(t, summary("", lost3, lost2).Findings, "link-cut", "The link between m2 and m3 does not work.")
+	absent(t, summary("", lost3).Findings, "link-cut") // m3 has just started
+
+	const slowOnce = "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.512\"} 5000\nholdfast_recent_log_sync_observations 200\n"
+	absent(t, summary(slowOnce+"holdfast_recent_log_sync_p99_seconds 0.002").Findings, "slow-sync")
+	if s := summary(slowOnce + "holdfast_recent_log_sync_p99_seconds 0.256"); s.Verdict.Finding != "slow-sync" {
+		t.Errorf("a disk that is slow now: %+v", s.Verdict)
+	}
+}
