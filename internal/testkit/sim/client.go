@@ -122,7 +122,7 @@ func (w *World) disconnect(l *life) {
 
 // definiteErrors are the errors that guarantee that a command was not applied and never will be.
 var definiteErrors = func() []string {
-	var texts []string
+	texts := []string{"try another member", "there is no connection available"} // of an unhealthy member
 	for _, err := range []error{
 		rpctypes.ErrGRPCNoSpace, rpctypes.ErrGRPCRequestTooManyRequests, rpctypes.ErrGRPCRequestTooLarge, rpctypes.ErrGRPCLeaderChanged,
 		rpctypes.ErrGRPCNoLeader, rpctypes.ErrGRPCNotLeader, rpctypes.ErrGRPCKeyNotFound, rpctypes.ErrGRPCLeaseNotFound,

@@ -108,6 +108,11 @@ func TestFailover(t *testing.T) {
 				s.Sleep(lasts)
 				s.restoreLinks()
 				s.Sleep(time.Second)
+				if lasts > time.Second { // the leader has handed over to the member that reaches both
+					if term++; s.leader() != other {
+						s.wrong("the third member does not lead: %s", s.describeHosts())
+					}
+				}
 				s.mustBeAt(term)
 			}
 		}},

@@ -304,7 +304,12 @@ func (l *life) run(c *config.Config) {
 	if m.AwaitFirstContact(l.ctx) != nil {
 		return
 	}
+	state := m.Node().Health
+	if !w.o.TurnAway {
+		state = nil
+	}
 	s := server.New(m.Node(), server.Options{
+		Health:      state,
 		Integrity:   m.Guard(),
 		Writers:     m.Node().Writers,
 		Logger:      logger.Named("server"),

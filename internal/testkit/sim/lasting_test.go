@@ -15,7 +15,7 @@ func TestLastingFaultsIntegration(t *testing.T) {
 	}
 	var corners []corner
 	for i, f := range lastingFaults {
-		c := corner{title: f.text, members: 3 + 2*(i%3/2), tell: func(s *story) {
+		c := corner{title: f.text, members: 3 + 2*(i%3/2), options: Options{TurnAway: true}, tell: func(s *story) {
 			s.load.start(2, 0, 1)
 			s.endure(f)
 		}}

@@ -34,6 +34,8 @@ func Seed(t *testing.T, seed uint64, o Options) (Result, string) {
 	if o.Priorities == nil && seed%prioritiesOf == 3 {
 		o.Priorities = []int8{1, 0, -1, 2}
 	}
+	lasting := seed%lastingOf == 7
+	o.TurnAway = o.TurnAway || lasting
 	r := Run(t, seed, o, func(w *World) {
 		dice := w.rng("shape")
 		w.startAll()
@@ -53,7 +55,7 @@ func Seed(t *testing.T, seed uint64, o Options) (Result, string) {
 		w.plan = p
 		load := newWorkload(w, 3+dice.IntN(4), time.Duration(20+dice.IntN(80))*time.Millisecond)
 		load.start(3+dice.IntN(3), 1+dice.IntN(2), 3)
-		if seed%lastingOf == 7 && len(w.hosts) >= 3 {
+		if lasting && len(w.hosts) >= 3 {
 			f := lastingFaults[w.rng("lasting").IntN(len(lastingFaults))]
 			text = fmt.Sprintf("  first, for %v: %s\n%s", lastingTime, f.text, text)
 			w.endure(f)

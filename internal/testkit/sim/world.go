@@ -33,6 +33,8 @@ type Options struct {
 
 	// Priorities are the leader priorities of the first hosts. Those of the others are 0.
 	Priorities []int8
+	// TurnAway makes unhealthy members refuse clients. Without it requests wait there, which tests more of the node.
+	TurnAway bool
 	// Listed makes the members follow a list of peers. A script then gives the hosts their lists, and starts them.
 	Listed bool
 	// Mistakes, with Listed, lets hosts run with directories of other clusters. OldRules gives them the rules of 0.3.0 for
