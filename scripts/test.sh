@@ -24,9 +24,9 @@ browser=./test/e2e/browser
 
 stage_unit() {
 	need etcd-server etcd-client python3-etcd3
-	# The longest packages are named first, so that they start first.
+	# Most parallel tests only wait. The longest packages are named first, so that they start first.
 	# shellcheck disable=SC2046 # one argument for each package
-	go_test . -skip "$marked" ./test/e2e ./internal/daemon $(packages_except "$simulator" "$proxies" "$browser")
+	go_test . -parallel 8 -skip "$marked" ./test/e2e ./internal/daemon $(packages_except "$simulator" "$proxies" "$browser")
 }
 
 # The simulator uses every core, so no test in real time runs beside it.

@@ -166,7 +166,8 @@ func TestDocsRunIntegration(t *testing.T) {
 			defer cancel()
 			shell := exec.CommandContext(ctx, "bash", "-c", script)
 			shell.Dir = dir
-			shell.Env = []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "HOME=" + dir, "HOLDFASTCTL_ENDPOINTS=" + client}
+			shell.Env = []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "HOME=" + dir, "HOLDFASTCTL_ENDPOINTS=" + client,
+				"HOLDFAST_BCRYPT_COST=4"} // on a busy machine, a login at the default cost outlasts --dial-timeout
 			shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 			shell.Cancel = func() error { return syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) } // with what it has started
 			shell.WaitDelay = 10 * time.Second

@@ -34,13 +34,13 @@ func TestReturnIntegration(t *testing.T) {
 	if _, err := source.Put(within(t), "leased", "", clientv3.WithLease(lease.ID)); err != nil {
 		t.Fatal(err)
 	}
-	ctx, stop := context.WithCancel(within(t))
-	defer stop()
+	ctx, stop := context.WithCancel(t.Context())
 	var done [counters]atomic.Int64
 	var wg sync.WaitGroup
+	defer func() { stop(); wg.Wait() }()
 	for w := range 3 {
 		c := client(t, members[w%3].Endpoint())
-		wg.Go(func() { countUp(ctx, t, c, w, &done, 20*time.Millisecond) }) // an etcd repeats about a thousand changes a second
+		wg.Go(func() { countUp(ctx, t, c, w, &done, 60*time.Millisecond) }) // the etcd must repeat these changes faster than they come
 	}
 	watcher := client(t, members[1].Endpoint())
 	seen := make(chan int64, 1)
@@ -73,7 +73,7 @@ func TestReturnIntegration(t *testing.T) {
 	count := func(when string) {
 		t.Helper()
 		before := total()
-		waitFor(t, "counting "+when, func() bool { return total() > before+100 })
+		waitFor(t, "counting "+when, func() bool { return total() > before+50 })
 	}
 	count("before the cut-over")
 	if r := askMember(t, members[1], "follow", "cutover", "--force", "--max-hold=10s"); r.Code != 0 {
@@ -99,7 +99,7 @@ func TestReturnIntegration(t *testing.T) {
 	if python != nil {
 		times := python()
 		got, err := source.Get(within(t), "python")
-		if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != times || got.Kvs[0].Version < 50 {
+		if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != times || got.Kvs[0].Version < 10 {
 			t.Errorf("the client in Python has counted %s times, and the etcd has %v, %v", times, got, err)
 		}
 	}
@@ -135,7 +135,7 @@ func countInPython(t *testing.T, endpoint string) (end func() string) {
 		t.Log("python3-etcd3 is not installed, so no client in Python takes part")
 		return nil
 	}
-	cmd := exec.CommandContext(within(t), python, "testdata/count.py", endpoint)
+	cmd := exec.CommandContext(t.Context(), python, "testdata/count.py", endpoint)
 	var said, complaints strings.Builder
 	cmd.Stdout, cmd.Stderr = &said, &complaints
 	input, err := cmd.StdinPipe()

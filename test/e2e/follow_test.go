@@ -104,10 +104,10 @@ func TestCutOverIntegration(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	ctx, stop := context.WithCancel(within(t))
-	defer stop()
+	ctx, stop := context.WithCancel(t.Context())
 	var done [counters]atomic.Int64
 	var wg sync.WaitGroup
+	defer func() { stop(); wg.Wait() }()
 	for w := range 6 {
 		c := client(t, members[w%3].Endpoint())
 		wg.Go(func() { countUp(ctx, t, c, w, &done, time.Millisecond) })

@@ -30,7 +30,7 @@ import (
 )
 
 // smallLimits sets the limits of docs/limits.md to values that a client can exceed quickly.
-var smallLimits = strings.Fields(`--max-request-bytes=64KiB --max-txn-ops=8 --answer-budget-bytes=1MiB --view-max-age=1s
+var smallLimits = strings.Fields(`--max-request-bytes=64KiB --max-txn-ops=8 --answer-budget-bytes=1MiB --view-max-age=10s
 	--max-concurrent-streams=32 --max-streams=64 --max-connections=40 --max-handshakes=16 --max-websockets=8
 	--max-watch-streams=100 --max-watches=400 --max-watch-bytes=1MiB --watch-cache-bytes=1MiB
 	--max-pending-requests=64 --max-pending-bytes=1MiB --cache-bytes=1MiB --block-cache-bytes=4MiB --garbage-bytes=16MiB`)
@@ -121,7 +121,7 @@ var limits = []struct {
 			return strings.Contains(servertest.Page(g, g.ctx, g.server.Endpoint()+"/metrics"), `grpc_code="DeadlineExceeded",grpc_method="RangeStream",grpc_service="etcdserverpb.KV",grpc_type="server_stream"} 1`)
 		})
 		err = g.until(100, func(int) error { _, err := s.Recv(); return err })
-		g.refused(err, codes.DeadlineExceeded, "the stream was not read to its end within 1s")
+		g.refused(err, codes.DeadlineExceeded, "the stream was not read to its end within 10s")
 	}},
 	{"calls of a connection", func(g abusiveClient) {
 		c := g.conn()

@@ -60,6 +60,7 @@ func TestPrintedCommandsIntegration(t *testing.T) {
 		"--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer, "--initial-cluster=default="+peer)
 
 	// the command that the member prints when it starts
+	waitFor(t, "the line that it is ready", func() bool { return strings.Contains(first.Output(), readyLine) })
 	var greeting string
 	for line := range strings.Lines(first.Output()) {
 		var entry struct{ About []string }

@@ -119,6 +119,7 @@ func TestSignals(t *testing.T) {
 func TestLogLines(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "--warning-unary-request-duration=1ns")
+	waitFor(t, "the line that it is ready", func() bool { return strings.Contains(s.Output(), readyLine) })
 	c := client(t, s.Endpoint())
 	put, err := c.Put(within(t), "a", "1")
 	if err != nil {
@@ -172,32 +173,15 @@ func TestConsole(t *testing.T) {
 // output.
 func serveUntilReady(t *testing.T, cmd *exec.Cmd, address string) string {
 	t.Helper()
-	var stderr bytes.Buffer
-	cmd.Stderr, cmd.Stdout = &stderr, &stderr
-	if err := cmd.Start(); err != nil {
+	p := servertest.StartProgram(t, cmd)
+	waitFor(t, "the line that it is ready", func() bool { return strings.Contains(p.Output(), "Serving clients at") || !p.Running() })
+	if _, err := client(t, address).Get(within(t), "x", clientv3.WithSerializable()); err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
-	c := client(t, address)
-	waitFor(t, "an answer at "+address, func() bool {
-		select {
-		case err := <-ended:
-			t.Fatalf("it ended with %v:\n%s", err, &stderr)
-		default:
-		}
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		_, err := c.Get(ctx, "x", clientv3.WithSerializable())
-		return err == nil
-	})
-	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
+	if err := p.End(syscall.SIGTERM); err != nil {
+		t.Fatalf("it ended with %v:\n%s", err, p.Output())
 	}
-	if err := <-ended; err != nil {
-		t.Fatalf("it ended with %v:\n%s", err, &stderr)
-	}
-	return stderr.String()
+	return p.Output()
 }
 
 // TestEnvironment checks that the server reads HOLDFAST_ and ETCD_ variables, and needs neither

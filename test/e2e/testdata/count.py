@@ -17,5 +17,5 @@ while not ended.is_set():
     compare = c.transactions.value('python') == value if value else c.transactions.version('python') == 0
     swapped, _ = c.transaction(compare=[compare], success=[c.transactions.put('python', str(now + 1))], failure=[])
     done += swapped
-    time.sleep(0.02)
+    time.sleep(0.06)
 print(done)
