@@ -20,13 +20,16 @@ func (m *Member) importEtcd(ctx context.Context) error {
 	if !c.ImportEtcd {
 		return nil
 	}
-	kept, err := restore.Convert(ctx, restore.Options{
+	kept, r, err := restore.Convert(ctx, restore.Options{
 		DataDir: c.DataDir, LogDir: c.WALDir, WALDir: c.WALDir, Name: c.Name, Token: c.InitialClusterToken,
 		DirKeys: datadir.KeyOptions{Ring: m.keys, Plain: !c.EncryptDataDir, Retry: m.awaitPlugin(ctx)},
 		Members: []config.InitialMember{{Name: c.Name, PeerURLs: c.InitialAdvertisePeerURLs}},
 	})
 	if err != nil {
 		return fmt.Errorf("--import-etcd: %w", err)
+	}
+	if len(r.V2Keys) > 0 {
+		m.logger.Warn("etcd's keys of the API v2 were left out, because Holdfast has only the API v3; they are in the copy of etcd's files", zap.Int("keys", len(r.V2Keys)), zap.String("example", r.V2Keys[0]))
 	}
 	if kept != "" {
 		m.logger.Info("converted etcd's data directory; remove the copy of etcd's files when you no longer need it", zap.String("copy", kept))

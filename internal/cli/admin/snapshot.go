@@ -12,13 +12,16 @@ import (
 	"holdfast/internal/feature/migrate/etcdfile"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/restore"
+	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
+	"holdfast/internal/storage/datadir"
 )
 
 func (t *tool) snapshotCommand() *cobra.Command {
 	c := &cobra.Command{Use: "snapshot <subcommand>", Short: "Save, inspect and restore snapshots"}
-	c.AddCommand(t.snapshotStatusCommand(), t.snapshotRestoreCommand())
+	c.AddCommand(t.snapshotStatusCommand(), t.snapshotRestoreCommand(), snapshotExportCommand())
 	return c
 }
 
@@ -60,6 +63,41 @@ func (t *tool) snapshotStatusCommand() *cobra.Command {
 			})
 		}),
 	}
+}
+
+func snapshotExportCommand() *cobra.Command {
+	var keys crypt.Flags
+	c := &cobra.Command{
+		Use:   "export <data directory> <filename>",
+		Short: "Write the data of a stopped member as a snapshot in etcd's format",
+		Long: "Writes all that a stopped member has, its log included, as a snapshot that etcd's tools restore. The directory is not changed.\n\n" +
+			"The snapshot is not encrypted. Its folder needs room for a copy of the directory and three times the snapshot meanwhile.",
+		RunE: client.PathAction(func(cmd *cobra.Command, args []string) error {
+			if len(args) != 2 {
+				return client.BadArguments("snapshot export needs the data directory of a stopped member and a file, and got %d arguments", len(args))
+			}
+			var s etcdfile.Stopped
+			progress := client.StartProgress(cmd, "reading %s", args[0])
+			err := withDirectory(args[0], &keys, false, func(d *datadir.Dir) (err error) {
+				s, err = etcdfile.ExportStopped(cmd.Context(), d, args[1])
+				return err
+			})
+			if progress.End(); err != nil {
+				return err
+			}
+			if s.Members > 1 {
+				fmt.Fprintf(cmd.ErrOrStderr(), "This is one of %d members, and its log ends with entry %d of term %d. The others may have later writes: of a majority of "+
+					"the members, use the one with the highest term, and then the highest entry.\n", s.Members, s.Last.Index, s.Last.Term)
+			}
+			if s.Following.Refuses() == machine.ErrFollowing {
+				fmt.Fprintf(cmd.ErrOrStderr(), "The member followed %s, which may have later writes.\n", shell.Text(s.Following.DescribeSource()))
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Snapshot saved at %s. It is at revision %d with %d keys.\n", args[1], s.Revision, s.Keys)
+			return err
+		}),
+	}
+	keys.AddTo(c.Flags())
+	return c
 }
 
 // safeBump is the default by which a restore raises the revision. It is far more than a cluster
@@ -213,6 +251,10 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*client.Progress)
 	if r.Dropped > 0 {
 		printf("%d entries at the end of etcd's log were left out: it does not say whether the other members have them. If they do, clients may "+
 			"have been told that they were written: start that etcd with its cluster once more, stop it (not with kill -9), and import it again.", r.Dropped)
+	}
+	if len(r.V2Keys) > 0 {
+		printf("Warning: etcd also has %d keys of the API v2, such as %.200q. They were left out, because Holdfast has only the API v3. "+
+			"If clients need them, write them with the API v3 and import again.", len(r.V2Keys), r.V2Keys[0])
 	}
 	warnOfRunningClusters(cmd, o, r)
 	return printStartCommand(cmd, o)

@@ -91,22 +91,38 @@ var errLease = errors.New("a lease cannot be read")
 // decodeLease decodes a leasepb.Lease. It skips unknown fields.
 func decodeLease(b []byte) (l etcdLease, err error) {
 	fields := []*int64{&l.ID, &l.TTL, &l.Remaining}
-	for len(b) > 0 {
-		number, kind, n := protowire.ConsumeTag(b)
-		if n < 0 {
-			return l, errLease
+	whole := eachField(b, func(number protowire.Number, v uint64, _ []byte) {
+		if int(number) <= len(fields) {
+			*fields[number-1] = int64(v)
 		}
-		b = b[n:]
-		if kind == protowire.VarintType && number >= 1 && int(number) <= len(fields) {
-			v, m := protowire.ConsumeVarint(b)
-			*fields[number-1], n = int64(v), m
-		} else {
-			n = protowire.ConsumeFieldValue(number, kind, b)
-		}
-		if n < 0 {
-			return l, errLease
-		}
-		b = b[n:]
+	})
+	if !whole {
+		return l, errLease
 	}
 	return l, nil
+}
+
+// eachField passes the fields of a message of etcd's server module to visit, each with its number or its bytes. It
+// reports whether the message is whole.
+func eachField(b []byte, visit func(field protowire.Number, v uint64, data []byte)) bool {
+	for len(b) > 0 {
+		field, wire, tag := protowire.ConsumeTag(b)
+		if tag < 0 {
+			return false
+		}
+		n := protowire.ConsumeFieldValue(field, wire, b[tag:])
+		if n < 0 {
+			return false
+		}
+		switch wire {
+		case protowire.VarintType:
+			v, _ := protowire.ConsumeVarint(b[tag:])
+			visit(field, v, nil)
+		case protowire.BytesType:
+			data, _ := protowire.ConsumeBytes(b[tag:])
+			visit(field, 0, data)
+		}
+		b = b[tag+n:]
+	}
+	return true
 }

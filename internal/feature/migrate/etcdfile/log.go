@@ -33,6 +33,8 @@ type Log struct {
 	Uncommitted int
 	// Alone reports that the member is the only one of its cluster.
 	Alone bool
+	// V2Keys are the keys of the API v2, in order.
+	V2Keys []string
 }
 
 // The types of records in etcd's log.
@@ -41,6 +43,7 @@ const (
 	recordEntry    = 2
 	recordState    = 3
 	recordCRC      = 4
+	recordSnapshot = 5
 )
 
 // maxRecord bounds a record. It is far above etcd's limit for a request.
@@ -56,14 +59,17 @@ func SnapDir(dataDir string) string { return filepath.Join(dataDir, "member", "s
 // of etcd leaves no such entries. A killed etcd leaves those that its backend had not written yet.
 //
 // The entries of a sole voter are committed as soon as they are written, although etcd logs the new
-// commit index only with the next entry. The Raft snapshots in snapDir say which members vote.
+// commit index only with the next entry. The Raft snapshots, in snapDir or in the log, say which members vote.
 func ReadLog(dir, snapDir string, backend Summary) (_ Log, err error) {
-	r := logReader{after: backend.Index, members: backend.Members, full: maps.Clone(backend.Full), hashCost: backend.HashCost}
-	if r.voters, err = votersOf(snapDir); err != nil {
+	r := logReader{after: backend.Index, members: backend.Members, full: maps.Clone(backend.Full), hashCost: backend.HashCost, voters: voters{}, v2: v2Keys{}}
+	if err := r.readSnapshots(snapDir); err != nil {
 		return Log{}, err
 	}
 	if err := r.readAll(dir); err != nil {
 		return Log{}, err
+	}
+	if r.votersIndex == 0 && !r.complete { // nothing else names the first members; a learner counts as a voter
+		maps.Copy(r.voters, r.members)
 	}
 	return r.log()
 }
@@ -104,6 +110,11 @@ type logReader struct {
 	full    map[uint64]bool
 
 	hashCost int
+
+	votersIndex uint64 // of the Raft snapshot with the voters, or 0
+	complete    bool   // the log begins with entry 1
+	v2          v2Keys // nil if they are not wanted
+	v2Index     uint64 // of the Raft snapshot with the keys of the API v2
 }
 
 // read reads one file. Only the last file may end in the middle of a record. Such a record was
@@ -146,26 +157,18 @@ var errRecord = errors.New("a record is damaged")
 func (r *logReader) record(b []byte) error {
 	var kind, crc uint64
 	var data []byte
-	for len(b) > 0 {
-		number, wire, n := protowire.ConsumeTag(b)
-		if n < 0 {
-			return errRecord
+	whole := eachField(b, func(field protowire.Number, v uint64, bytes []byte) {
+		switch field {
+		case 1:
+			kind = v
+		case 2:
+			crc = v
+		case 3:
+			data = bytes
 		}
-		b = b[n:]
-		switch {
-		case number == 1 && wire == protowire.VarintType:
-			kind, n = protowire.ConsumeVarint(b)
-		case number == 2 && wire == protowire.VarintType:
-			crc, n = protowire.ConsumeVarint(b)
-		case number == 3 && wire == protowire.BytesType:
-			data, n = protowire.ConsumeBytes(b)
-		default:
-			n = protowire.ConsumeFieldValue(number, wire, b)
-		}
-		if n < 0 {
-			return errRecord
-		}
-		b = b[n:]
+	})
+	if !whole {
+		return errRecord
 	}
 	if kind == recordCRC {
 		if r.crc != 0 && r.crc != uint32(crc) {
@@ -189,6 +192,8 @@ func (r *logReader) record(b []byte) error {
 			return errRecord
 		}
 		return r.entry(&e)
+	case recordSnapshot:
+		return r.snapshotRecord(data)
 	case recordState:
 		var s raftpb.HardState
 		if err := proto.Unmarshal(data, &s); err != nil {
@@ -206,6 +211,10 @@ func checksum(crc uint32, data []byte) uint32 {
 
 // entry adds an entry. It replaces all entries from its index on.
 func (r *logReader) entry(e *raftpb.Entry) error {
+	r.complete = r.complete || e.GetIndex() == 1
+	if r.v2 != nil && e.GetType() == raftpb.EntryNormal && e.GetIndex() > r.v2Index {
+		r.v2.apply(e.GetData())
+	}
 	if e.GetIndex() <= r.after {
 		r.entries, r.first = nil, 0 // the later entries were of a deposed leader
 		r.earlier = slices.DeleteFunc(r.earlier, func(old *raftpb.Entry) bool { return old.GetIndex() >= e.GetIndex() })
@@ -235,6 +244,9 @@ func (r *logReader) log() (Log, error) {
 		return l, fmt.Errorf("%w: entries up to %d were written, but it ends with entry %d: the end of the log is missing or damaged", ErrLog, r.commit, last)
 	}
 	l.Alone = r.alone()
+	for _, path := range slices.Sorted(maps.Keys(r.v2)) {
+		l.V2Keys = append(l.V2Keys, path[len(v2Clients)-1:])
+	}
 	if err := r.commitAlone(); err != nil {
 		return l, fmt.Errorf("%w: %w", ErrLog, err)
 	}

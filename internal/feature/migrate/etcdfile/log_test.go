@@ -117,6 +117,49 @@ func put(key string) *pb.InternalRaftRequest {
 	return &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(key)}}
 }
 
+// TestVotersWithoutSnapshotFiles: the log or else the backend says who votes. A sole voter keeps its last writes.
+func TestVotersWithoutSnapshotFiles(t *testing.T) {
+	for _, c := range []struct {
+		file, record []uint64
+		members      map[uint64]bool
+		alone        bool
+	}{
+		{record: []uint64{1}, alone: true},
+		{record: []uint64{1}, file: []uint64{1, 2, 3}, alone: true}, // the file is left from an earlier version
+		{record: []uint64{1, 2, 3}, file: []uint64{1}},
+		{members: map[uint64]bool{1: true}, alone: true},
+		{members: map[uint64]bool{1: true, 2: true}},
+	} {
+		var w logWriter
+		w.record(recordCRC, nil)
+		state, err := proto.Marshal(&raftpb.ConfState{Voters: c.record})
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.record(recordSnapshot, protowire.AppendBytes([]byte{1 << 3, 4, 3<<3 | 2}, state))
+		w.commit(t, 2, 4)
+		w.entry(t, 5, 2, put("last"))
+		if l, err := w.readAs(t, Summary{Index: 4, Members: c.members}, c.file); err != nil || (len(l.Commands) == 1) != c.alone {
+			t.Errorf("%+v: %+v, %v", c, l, err)
+		}
+	}
+}
+
+// TestV2Keys: the keys of clients are found in a Raft snapshot and in both forms of a request, and etcd's own are not.
+func TestV2Keys(t *testing.T) {
+	keys := readV2Keys([]byte(`{"Root":{"Path":"/","Children":{"0":{"Path":"/0","Children":{"version":{"Path":"/0/version","Children":null}}},
+		"1":{"Path":"/1","Children":{"a":{"Path":"/1/a","Children":null},"d":{"Path":"/1/d","Children":{"b":{"Path":"/1/d/b","Children":null}}}}}}}}`))
+	request := func(method, path string) []byte {
+		return protowire.AppendString(append(protowire.AppendString([]byte{1 << 3, 7, 2<<3 | 2}, method), 3<<3|2), path)
+	}
+	keys.apply(request("DELETE", "/1/d"))
+	keys.apply(request("PUT", "/0/members/1/attributes"))
+	keys.apply(protowire.AppendBytes([]byte{2<<3 | 2}, request("PUT", "/1/c")))
+	if len(keys) != 2 || !keys["/1/a"] || !keys["/1/c"] {
+		t.Errorf("it finds %v", keys)
+	}
+}
+
 // TestReadLog: committed entries after the backend are returned once, in order. Entries of a
 // deposed leader, and entries that were not acknowledged, are not.
 func TestReadLog(t *testing.T) {

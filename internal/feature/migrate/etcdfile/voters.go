@@ -16,8 +16,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// voters are the ids of the members whose votes commit an entry. They come from the Raft snapshots
-// and the log. The backend alone is not enough, because a restored one may still list the members
+// voters are the ids of the members whose votes commit an entry. They come from the newest Raft snapshot,
+// in a file or in the log, and from the entries.
+// The backend alone is not enough, because a restored one may still list the members
 // of the cluster that the snapshot was taken from.
 type voters map[uint64]bool
 
@@ -49,55 +50,69 @@ func (v voters) apply(e *raftpb.Entry) error {
 // keep removes the voters that are not in members. etcd refuses some membership changes only after they are in its log,
 // for example a member with the URL of another one. If members contains no voter, keep changes nothing.
 func (v voters) keep(members map[uint64]bool) {
-	if !slices.ContainsFunc(v.ids(), func(id uint64) bool { return members[id] }) {
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(v)), func(id uint64) bool { return members[id] }) {
 		return
 	}
-	for _, id := range v.ids() {
-		if !members[id] {
-			delete(v, id)
-		}
-	}
-}
-
-func (v voters) ids() []uint64 {
-	ids := make([]uint64, 0, len(v))
-	for id := range v {
-		ids = append(ids, id)
-	}
-	return ids
+	maps.DeleteFunc(v, func(id uint64, _ bool) bool { return !members[id] })
 }
 
 // maxRaftSnapshot bounds the file of a Raft snapshot, which contains the data of the API v2.
 const maxRaftSnapshot = 1 << 30
 
-// votersOf returns the voters of the newest readable Raft snapshot in dir, which is the one that
-// etcd uses. A young cluster has none, because its log begins with the first member.
-func votersOf(dir string) (voters, error) {
+// readSnapshots reads the newest readable Raft snapshot in dir, which is the one that etcd uses. A young cluster has
+// none, because its log begins with the first member. From 3.8 on, etcd writes no such files.
+func (r *logReader) readSnapshots(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w: %w", ErrLog, err)
+		return fmt.Errorf("%w: %w", ErrLog, err)
 	}
-	v := voters{}
-	var newest uint64
 	for _, e := range entries {
 		if !strings.HasSuffix(e.Name(), ".snap") {
 			continue
 		}
 		s, err := readRaftSnapshot(filepath.Join(dir, e.Name()))
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if s.GetMetadata().GetIndex() <= newest {
-			continue
-		}
-		newest = s.GetMetadata().GetIndex()
-		clear(v)
-		state := s.GetMetadata().GetConfState()
-		for _, id := range slices.Concat(state.GetVoters(), state.GetVotersOutgoing()) {
-			v[id] = true
+		if index := s.GetMetadata().GetIndex(); index > r.v2Index {
+			r.v2, r.v2Index = readV2Keys(s.GetData()), index
+			r.setVoters(index, s.GetMetadata().GetConfState())
 		}
 	}
-	return v, nil
+	return nil
+}
+
+// snapshotRecord takes the voters from a walpb.Snapshot, which has them from etcd 3.5 on.
+func (r *logReader) snapshotRecord(b []byte) error {
+	var index uint64
+	var state []byte
+	whole := eachField(b, func(field protowire.Number, v uint64, data []byte) {
+		switch field {
+		case 1:
+			index = v
+		case 3:
+			state = data
+		}
+	})
+	var s raftpb.ConfState
+	if !whole || proto.Unmarshal(state, &s) != nil {
+		return errRecord
+	}
+	if len(s.GetVoters()) > 0 {
+		r.setVoters(index, &s)
+	}
+	return nil
+}
+
+// setVoters takes the voters of a Raft snapshot, unless those of a later one are known.
+func (r *logReader) setVoters(index uint64, state *raftpb.ConfState) {
+	if index <= r.votersIndex {
+		return
+	}
+	r.voters, r.votersIndex = voters{}, index
+	for _, id := range slices.Concat(state.GetVoters(), state.GetVotersOutgoing()) {
+		r.voters[id] = true
+	}
 }
 
 // readRaftSnapshot reads one file. It returns nil for a damaged one, which etcd ignores too.
@@ -113,27 +128,16 @@ func readRaftSnapshot(path string) (*raftpb.Snapshot, error) {
 	}
 	var crc uint64
 	var data []byte
-	for len(b) > 0 {
-		number, wire, n := protowire.ConsumeTag(b)
-		if n < 0 {
-			return nil, nil
+	whole := eachField(b, func(field protowire.Number, v uint64, bytes []byte) {
+		switch field {
+		case 1:
+			crc = v
+		case 2:
+			data = bytes
 		}
-		b = b[n:]
-		switch {
-		case number == 1 && wire == protowire.VarintType:
-			crc, n = protowire.ConsumeVarint(b)
-		case number == 2 && wire == protowire.BytesType:
-			data, n = protowire.ConsumeBytes(b)
-		default:
-			n = protowire.ConsumeFieldValue(number, wire, b)
-		}
-		if n < 0 {
-			return nil, nil
-		}
-		b = b[n:]
-	}
+	})
 	s := new(raftpb.Snapshot)
-	if checksum(0, data) != uint32(crc) || proto.Unmarshal(data, s) != nil {
+	if !whole || checksum(0, data) != uint32(crc) || proto.Unmarshal(data, s) != nil {
 		return nil, nil
 	}
 	return s, nil

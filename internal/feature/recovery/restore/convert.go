@@ -24,7 +24,7 @@ var ErrNotAlone = errors.New("this etcd member is not the only one of its cluste
 // Convert replaces etcd's data in o.DataDir by a member with the same revisions. It returns the directory that keeps
 // etcd's files, or "" if there was nothing to convert. The member keeps the peer URLs that etcd has recorded, because
 // launchers pass them only at the first start. Without such a record it gets those of o.Members.
-func Convert(ctx context.Context, o Options) (kept string, err error) {
+func Convert(ctx context.Context, o Options) (kept string, r Result, err error) {
 	root := o.DataDir
 	var held *etcdfile.File // its lock keeps an etcd from starting until the exchange is done
 	defer func() {
@@ -32,7 +32,7 @@ func Convert(ctx context.Context, o Options) (kept string, err error) {
 			err = errors.Join(err, held.Close())
 		}
 	}()
-	return datadir.ReplaceEtcd(vfs.Default, root, datadir.Replacement{
+	kept, err = datadir.ReplaceEtcd(vfs.Default, root, datadir.Replacement{
 		Now: time.Now(),
 		Build: func(path string) (err error) {
 			backend, _ := etcdfile.Backend(root)
@@ -55,7 +55,7 @@ func Convert(ctx context.Context, o Options) (kept string, err error) {
 			}
 			o.From, o.DataDir, o.Nested, o.mustBeAlone = root, path, true, true
 			o.WALDir = datadir.UsableWALDir(root, o.WALDir)
-			_, err = Run(ctx, o)
+			r, err = Run(ctx, o)
 			return err
 		},
 		Exchange: func(a, b string) error {
@@ -65,4 +65,5 @@ func Convert(ctx context.Context, o Options) (kept string, err error) {
 			return nil
 		},
 	})
+	return kept, r, err
 }

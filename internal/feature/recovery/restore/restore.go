@@ -86,9 +86,10 @@ type Options struct {
 type Result struct {
 	etcdfile.Summary
 	Identity ident.Identity
-	Replayed int  // commands from etcd's log that its backend did not contain
-	Dropped  int  // entries at the end of etcd's log that may or may not be committed
-	HasPeers bool // the source is the data directory of an etcd member whose cluster has others
+	Replayed int      // commands from etcd's log that its backend did not contain
+	Dropped  int      // entries at the end of etcd's log that may or may not be committed
+	HasPeers bool     // the source is the data directory of an etcd member whose cluster has others
+	V2Keys   []string // that etcd has and the member has not
 
 	failed  chan error // the first failure of the store
 	storeFS vfs.FS     // for the files of the store
@@ -328,7 +329,7 @@ func (r *Result) importEtcd(ctx context.Context, o Options, f *etcdfile.File, is
 		if o.mustBeAlone && !log.Alone {
 			return at, ErrNotAlone
 		}
-		r.Dropped, r.HasPeers = log.Uncommitted, !log.Alone
+		r.Dropped, r.HasPeers, r.V2Keys = log.Uncommitted, !log.Alone, log.V2Keys
 		if err := r.replay(db, id, log.Commands); err != nil {
 			return at, err
 		}

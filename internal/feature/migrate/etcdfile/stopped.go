@@ -1,0 +1,137 @@
+package etcdfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/machine"
+	"holdfast/internal/state/mvcc"
+	"holdfast/internal/storage/datadir"
+	"holdfast/internal/storage/store"
+	"holdfast/internal/storage/wal"
+)
+
+// Stopped describes the member whose state ExportStopped has written.
+type Stopped struct {
+	Revision  ident.Revision
+	Keys      int64
+	Last      ident.Position // of its log
+	Members   int            // of its cluster
+	Following *machine.Following
+}
+
+// ExportStopped writes the state of a stopped member of Holdfast as a snapshot at path. It does not change the member's
+// directory. Only the log is synced, so a copy of the store first gets the rest of the log. That includes entries that
+// the member does not know as committed, because clients may have been told of their success.
+func ExportStopped(ctx context.Context, d *datadir.Dir, path string) (Stopped, error) {
+	if _, quarantined, err := d.Quarantine(); err != nil {
+		return Stopped{}, err
+	} else if quarantined {
+		return Stopped{}, errors.New("the store of this member is in quarantine, because it is damaged or differs from those of the others: use another member")
+	}
+	scratch, err := os.MkdirTemp(filepath.Dir(path), filepath.Base(path)+".*.part")
+	if err != nil {
+		return Stopped{}, err
+	}
+	defer func() { _ = os.RemoveAll(scratch) }()
+	// After a failure of the disk, the store blocks its writer for ever. So that is another goroutine.
+	var s Stopped
+	ended := make(chan error, 2)
+	go func() { ended <- s.export(ctx, d, scratch, func(err error) { ended <- err }) }()
+	if err := <-ended; err != nil {
+		return Stopped{}, err
+	}
+	if err := os.Rename(filepath.Join(scratch, "snapshot"), path); err != nil {
+		return Stopped{}, err
+	}
+	return s, directory.SyncDir(vfs.Default, filepath.Dir(path))
+}
+
+// export makes the file "snapshot" in scratch.
+func (s *Stopped) export(ctx context.Context, d *datadir.Dir, scratch string, fail func(error)) (err error) {
+	storeDir, logDir := filepath.Join(scratch, "store"), filepath.Join(scratch, "log")
+	if err := errors.Join(os.CopyFS(storeDir, os.DirFS(d.StoreDir())), os.CopyFS(logDir, os.DirFS(d.LogDir()))); err != nil {
+		return fmt.Errorf("copy the store and the log: %w", err)
+	}
+	db, err := store.Open(d.Encrypting(vfs.Default), storeDir, d.Identity(), store.Options{OnFailure: fail})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, db.Close(false)) }()
+	kv, err := mvcc.Open(db, mvcc.Options{})
+	if err != nil {
+		return err
+	}
+	m, err := machine.Open(db, kv, machine.Options{})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, m.Close()) }()
+	if s.Members = len(m.Members()); s.Members == 0 {
+		return errors.New("this member has not received the data of its cluster yet: use another member")
+	}
+	adopted, err := db.Adopted()
+	if err != nil {
+		return err
+	}
+	log, err := wal.Open(vfs.Default, logDir, d.Identity(), wal.Witness{Applied: m.Applied(), Adopted: adopted}, wal.Options{Cipher: d.LogCipher()})
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(applyRest(ctx, m, log, d.Identity().Member), log.Close()); err != nil {
+		return err
+	}
+	s.Revision, s.Keys, s.Last, s.Following = m.State().Revision, m.State().LiveKeys, m.Applied(), m.Following()
+	view, err := kv.View()
+	if err != nil {
+		return err
+	}
+	snapshot, err := Export(ctx, ExportConfig{View: view, Dir: filepath.Join(scratch, "export")})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, snapshot.Close()) }()
+	file, err := os.OpenFile(filepath.Join(scratch, "snapshot"), os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(file, snapshot)
+	return errors.Join(err, file.Sync(), file.Close())
+}
+
+// applyRest applies the entries of the log that the machine lacks. Changes of members count as empty entries, because
+// a snapshot has no members.
+func applyRest(ctx context.Context, m *machine.Machine, log *wal.Log, self ident.MemberID) error {
+	if err := log.Continues(m.Applied()); err != nil {
+		return err
+	}
+	for m.Applied().Index < log.LastIndex() && ctx.Err() == nil {
+		entries, err := log.Entries(m.Applied().Index+1, log.LastIndex()+1, batchBytes)
+		if err != nil {
+			return err
+		}
+		p := m.Begin(machine.Local{Member: self})
+		for _, e := range entries {
+			entry := machine.Entry{Position: ident.Position{Index: ident.Index(e.GetIndex()), Term: ident.Term(e.GetTerm())}}
+			if e.GetType() == raftpb.EntryNormal {
+				entry.Data = e.GetData()
+			}
+			if err := p.Apply(entry); err != nil {
+				return err
+			}
+		}
+		if err := p.Commit(); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
