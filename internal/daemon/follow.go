@@ -31,9 +31,10 @@ func (m *Member) openFollower() (err error) {
 			Insecure: c.FollowInsecure,
 			User:     c.FollowUser, PasswordFile: c.FollowPasswordFile,
 		},
-		FS:      m.fs,
-		Logger:  m.logger.Named("follow"),
-		Metrics: follow.NewMetrics(m.registry),
+		MaxRequestBytes: int(c.MaxRequestBytes),
+		FS:              m.fs,
+		Logger:          m.logger.Named("follow"),
+		Metrics:         follow.NewMetrics(m.registry),
 	})
 	if err != nil {
 		return fmt.Errorf("--follow: %w", err)
@@ -72,7 +73,7 @@ func (m *Member) startFollowing() {
 	switch {
 	case len(m.config.Follow) == 0 && following.State == machine.Follows:
 		m.logger.Warn("this cluster follows another one, but this member has no --follow, so following stops while it is the leader: set it as on the other members",
-			zap.Stringer("source", following.Source))
+			zap.Stringer("source", following.Source), zap.String("endpoints", following.Endpoints))
 	case len(m.config.Follow) > 0 && following.State == machine.Alone && !m.bootstrapped:
 		m.logger.Warn("--follow has no effect: the data directory belongs to a cluster that does not follow a source")
 	}

@@ -72,7 +72,7 @@ type FollowStateResponse struct {
 	Waiting        int64                  `protobuf:"varint,8,opt,name=waiting,proto3" json:"waiting,omitempty"`                                     // revisions that have arrived and are not applied yet
 	Asked          int64                  `protobuf:"varint,9,opt,name=asked,proto3" json:"asked,omitempty"`                                         // when the source last answered, in Unix nanoseconds
 	Error          string                 `protobuf:"bytes,10,opt,name=error,proto3" json:"error,omitempty"`                                         // why the source does not answer
-	Reason         string                 `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`                                       // why the state is broken
+	Reason         string                 `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`                                       // why the state is broken, or where the source is if the leader has no --follow
 	Proof          *FollowProof           `protobuf:"bytes,12,opt,name=proof,proto3" json:"proof,omitempty"`                                         // the last successful comparison
 	Attempt        uint64                 `protobuf:"varint,13,opt,name=attempt,proto3" json:"attempt,omitempty"`                                    // the id of the cut-over in progress, if any
 	FinalRevision  int64                  `protobuf:"varint,14,opt,name=final_revision,json=finalRevision,proto3" json:"final_revision,omitempty"`   // of the source, after a cut-over
@@ -83,6 +83,7 @@ type FollowStateResponse struct {
 	StragglerCount int64              `protobuf:"varint,18,opt,name=straggler_count,json=stragglerCount,proto3" json:"straggler_count,omitempty"`
 	UsersChanged   bool               `protobuf:"varint,19,opt,name=users_changed,json=usersChanged,proto3" json:"users_changed,omitempty"` // at the source
 	SourceWasLost  bool               `protobuf:"varint,20,opt,name=source_was_lost,json=sourceWasLost,proto3" json:"source_was_lost,omitempty"`
+	Reopened       bool               `protobuf:"varint,21,opt,name=reopened,proto3" json:"reopened,omitempty"`             // "follow reopen" has opened the etcd, so this cluster refuses writes
 	WayBack        *FollowWayBack     `protobuf:"bytes,30,opt,name=way_back,json=wayBack,proto3" json:"way_back,omitempty"` // not set if the leader knows no etcd for a failback
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -254,6 +255,13 @@ func (x *FollowStateResponse) GetUsersChanged() bool {
 func (x *FollowStateResponse) GetSourceWasLost() bool {
 	if x != nil {
 		return x.SourceWasLost
+	}
+	return false
+}
+
+func (x *FollowStateResponse) GetReopened() bool {
+	if x != nil {
+		return x.Reopened
 	}
 	return false
 }
@@ -1135,7 +1143,8 @@ type FollowHandOverRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Hold          uint64                 `protobuf:"varint,1,opt,name=hold,proto3" json:"hold,omitempty"`
 	Target        uint64                 `protobuf:"varint,2,opt,name=target,proto3" json:"target,omitempty"`
-	Revision      int64                  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"` // at which both are
+	Revision      int64                  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`  // at which both are
+	Endpoints     []string               `protobuf:"bytes,4,rep,name=endpoints,proto3" json:"endpoints,omitempty"` // of the etcd, which members name to clients that they refuse
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1189,6 +1198,13 @@ func (x *FollowHandOverRequest) GetRevision() int64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *FollowHandOverRequest) GetEndpoints() []string {
+	if x != nil {
+		return x.Endpoints
+	}
+	return nil
 }
 
 type FollowHandOverResponse struct {
@@ -1327,8 +1343,8 @@ func (x *FollowReleaseResponse) GetHeader() *ResponseHeader {
 type FollowBesideRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Target         uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
-	TargetRevision int64                  `protobuf:"varint,2,opt,name=target_revision,json=targetRevision,proto3" json:"target_revision,omitempty"`
-	Stragglers     []*FollowStraggler     `protobuf:"bytes,3,rep,name=stragglers,proto3" json:"stragglers,omitempty"` // the leader keeps the first 100
+	TargetRevision int64                  `protobuf:"varint,2,opt,name=target_revision,json=targetRevision,proto3" json:"target_revision,omitempty"` // -r means that the etcd has a revision r that is not the one of this cluster
+	Stragglers     []*FollowStraggler     `protobuf:"bytes,3,rep,name=stragglers,proto3" json:"stragglers,omitempty"`                                // the leader keeps the first 100
 	StragglerCount int64                  `protobuf:"varint,4,opt,name=straggler_count,json=stragglerCount,proto3" json:"straggler_count,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1931,7 +1947,7 @@ var File_internal_holdfastpb_follow_proto protoreflect.FileDescriptor
 const file_internal_holdfastpb_follow_proto_rawDesc = "" +
 	"\n" +
 	" internal/holdfastpb/follow.proto\x12\vholdfast.v1\x1a!internal/holdfastpb/cluster.proto\"\x14\n" +
-	"\x12FollowStateRequest\"\xe4\x05\n" +
+	"\x12FollowStateRequest\"\x80\x06\n" +
 	"\x13FollowStateResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x16\n" +
@@ -1956,7 +1972,8 @@ const file_internal_holdfastpb_follow_proto_rawDesc = "" +
 	"stragglers\x12'\n" +
 	"\x0fstraggler_count\x18\x12 \x01(\x03R\x0estragglerCount\x12#\n" +
 	"\rusers_changed\x18\x13 \x01(\bR\fusersChanged\x12&\n" +
-	"\x0fsource_was_lost\x18\x14 \x01(\bR\rsourceWasLost\x125\n" +
+	"\x0fsource_was_lost\x18\x14 \x01(\bR\rsourceWasLost\x12\x1a\n" +
+	"\breopened\x18\x15 \x01(\bR\breopened\x125\n" +
 	"\bway_back\x18\x1e \x01(\v2\x1a.holdfast.v1.FollowWayBackR\awayBack\"\xbd\x01\n" +
 	"\rFollowWayBack\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\x04R\x06target\x12\x1a\n" +
@@ -2016,11 +2033,12 @@ const file_internal_holdfastpb_follow_proto_rawDesc = "" +
 	"\x12FollowHoldResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x12\x12\n" +
 	"\x04hold\x18\x02 \x01(\x04R\x04hold\x12\x16\n" +
-	"\x06fronts\x18\x03 \x01(\bR\x06fronts\"_\n" +
+	"\x06fronts\x18\x03 \x01(\bR\x06fronts\"}\n" +
 	"\x15FollowHandOverRequest\x12\x12\n" +
 	"\x04hold\x18\x01 \x01(\x04R\x04hold\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\x04R\x06target\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x03R\brevision\"M\n" +
+	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x1c\n" +
+	"\tendpoints\x18\x04 \x03(\tR\tendpoints\"M\n" +
 	"\x16FollowHandOverResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\"*\n" +
 	"\x14FollowReleaseRequest\x12\x12\n" +

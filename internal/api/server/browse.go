@@ -101,7 +101,7 @@ func (s *Server) browse(ctx context.Context, what string, at readPoint, read fun
 		if err := s.refuseRead(ctx); err != nil {
 			return err
 		}
-		if err := s.node.ReadIndex(ctx); err != nil {
+		if err := s.readIndex(ctx); err != nil {
 			return s.readFailed(err)
 		}
 	}

@@ -161,7 +161,7 @@ func directRange(s *Server, m *method, _ rawHandler) grpcserver.DirectHandler {
 	return func(call *grpcserver.Call) bool {
 		start := time.Now()
 		r, _, err := command.DecodeRange(call.Request())
-		if err != nil || !r.Serializable && !s.node.Current() || r.Check() != nil {
+		if err != nil || !r.Serializable && (!s.node.Current() || s.moved() != nil) || r.Check() != nil {
 			return false
 		}
 		read, ok := s.node.KV().CachedRange(&r)

@@ -109,7 +109,7 @@ func (a *eventStream) finish(err error) {
 	a.call.Finish(err)
 }
 
-// streamMonitor ends the event streams when the member stops, turns clients away, or its state is found to be wrong.
+// streamMonitor ends the event streams when the member stops, turns clients away, or its state is wrong or out of date.
 // It also ends those that require a leader when there has been none for a while. It has a goroutine only while there
 // are event streams.
 type streamMonitor struct {
@@ -162,7 +162,9 @@ func (o *streamMonitor) run() {
 		case <-changed:
 		case <-o.fewer:
 		case <-ticker.C:
-			if leader.lost(o.s) {
+			if err := o.s.moved(); err != nil {
+				o.end(false, err)
+			} else if leader.lost(o.s) {
 				o.end(true, rpctypes.ErrGRPCNoLeader)
 			}
 		case <-o.s.stopping:

@@ -123,7 +123,7 @@ func (s *Server) readLease(ctx context.Context, id ident.LeaseID) (left, ttl int
 	if s.front != nil {
 		left, ttl, asked, err = s.front.SourceLease(ctx, id)
 	} else {
-		err = s.node.ReadIndex(ctx)
+		err = s.readIndex(ctx)
 	}
 	if asked || err != nil {
 		return left, ttl, err
@@ -146,7 +146,7 @@ func (s *Server) readLeases(ctx context.Context) (ids []ident.LeaseID, err error
 	if s.front != nil {
 		ids, asked, err = s.front.SourceLeases(ctx)
 	} else {
-		err = s.node.ReadIndex(ctx)
+		err = s.readIndex(ctx)
 	}
 	if asked || err != nil {
 		return ids, err

@@ -186,7 +186,7 @@ func (h *healthChecks) read(ctx context.Context, serializable bool) error {
 				}
 			}
 		}()
-		if err := h.s.node.ReadIndex(ctx); err != nil {
+		if err := h.s.readIndex(ctx); err != nil {
 			_, unhealthy := h.checkHealth(false)
 			return cmp.Or(unhealthy, plainStatusError(h.s.readFailed(err)))
 		}

@@ -146,7 +146,7 @@ func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, s
 		if err := s.refuseRead(ctx); err != nil {
 			return nil, err
 		}
-		if err := s.node.ReadIndex(ctx); err != nil {
+		if err := s.readIndex(ctx); err != nil {
 			return nil, s.readFailed(err)
 		}
 	}

@@ -119,7 +119,7 @@ func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
 		return nil, toStatus(err)
 	}
 	if !t.Serializable() {
-		if err := s.node.ReadIndex(ctx); err != nil {
+		if err := s.readIndex(ctx); err != nil {
 			return nil, s.readFailed(err)
 		}
 	}
@@ -201,7 +201,7 @@ func (s *Server) rangeKeys(ctx context.Context, request []byte) (*answer, error)
 		return nil, toStatus(err)
 	}
 	if !r.Serializable {
-		if err := s.node.ReadIndex(ctx); err != nil {
+		if err := s.readIndexFor(ctx, &r); err != nil {
 			return nil, s.readFailed(err)
 		}
 	}

@@ -27,6 +27,9 @@ type watchCall struct {
 
 // openWatch returns the stream handler of a call of Watch.Watch, and starts the timer of its progress notifications.
 func (s *Server) openWatch(a *eventStream) (grpcserver.StreamHandler, error) {
+	if err := s.moved(); err != nil {
+		return nil, err
+	}
 	client := remoteAddress(a.call.Context())
 	stream, err := s.node.Watch().NewStream(client)
 	if err != nil {

@@ -55,7 +55,7 @@ type Follow struct {
 	// Fence is the id of a fence for RaiseFence and LowerFence. For FollowBegin it is a random
 	// number from which the ids of all fences of this migration are made; see FenceOf.
 	Fence  uint64
-	Reason []byte // FollowBroken
+	Reason []byte // FollowBroken; for FollowBegin the endpoints of the source, which are only shown
 	Hash   uint32 // FollowProved
 	Time   int64  // FollowProved, in Unix nanoseconds of the proposer; for display only
 }
@@ -82,6 +82,9 @@ func HoldOf(random uint64) uint64 { return random>>1&^(1<<32-1) | holdSuffix }
 
 // IsHold reports whether a fence is a hold.
 func IsHold(fence uint64) bool { return fence>>63 == 0 && fence&(1<<32-1) == holdSuffix }
+
+// ReopenedFence is the fence that a cluster gets when the etcd that it had closed was opened without it. It spells "reopened".
+const ReopenedFence = 0x72656f70656e6564
 
 // Check returns ErrFollowOp if f is invalid in every state.
 func (f *Follow) Check() error {

@@ -83,6 +83,10 @@ func (p *Pending) follow(c *command.Follow) error {
 			p.digest.renewed(l)
 		}
 	}
+	if c.Op == command.FollowBegin && len(c.Reason) > 0 {
+		next.Endpoints = string(c.Reason)
+		p.machine.batch.Set(endpointsKey, next.endpointsRecord(next.Endpoints))
+	}
 	p.setFollowing(*next)
 	return nil
 }

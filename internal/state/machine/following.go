@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -61,6 +62,10 @@ type Following struct {
 	Key    string // the key at which a replayed revision did not match, if that is the reason
 
 	Fences []uint64 // the fences that are raised here, in order
+
+	// Endpoints are those of the source after a failback, if this member has applied that entry itself. They are no
+	// part of the replicated state, because release 0.3.0 does not keep them.
+	Endpoints string
 }
 
 // Proof says that both stores were equal at a revision.
@@ -88,6 +93,17 @@ func (f *Following) Opening() bool {
 // Held reports whether writes are refused only briefly, because this cluster is about to fail back; see command.HoldOf.
 func (f *Following) Held() bool {
 	return len(f.Fences) > 0 && !slices.ContainsFunc(f.Fences, func(fence uint64) bool { return !command.IsHold(fence) })
+}
+
+// Reopened reports whether the etcd that this cluster had closed has taken its place.
+func (f *Following) Reopened() bool { return slices.Contains(f.Fences, command.ReopenedFence) }
+
+// DescribeSource names the source for a message.
+func (f *Following) DescribeSource() string {
+	if f.Endpoints == "" {
+		return fmt.Sprintf("the cluster %v", f.Source)
+	}
+	return fmt.Sprintf("the etcd at %s (cluster %v)", f.Endpoints, f.Source)
 }
 
 // Refuses returns why commands that change keys, leases or users are refused, or nil. While it is
@@ -130,6 +146,14 @@ const maxFences = 64
 const followingVersion = 1
 
 var followingKey = store.AppendKey(nil, store.FamilyMeta, "follow")
+
+// endpointsKey has Following.Endpoints, after the prefix of endpointsRecord.
+var endpointsKey = store.LocalKey("source")
+
+// endpointsRecord returns a version, the epoch (8 LE) and some endpoints.
+func (f *Following) endpointsRecord(endpoints string) []byte {
+	return append(binary.LittleEndian.AppendUint64([]byte{1}, f.Epoch), endpoints...)
+}
 
 // ErrFollowingRecord means that the record of the migration state is damaged, or of a version that
 // this program does not know.
@@ -183,5 +207,13 @@ func ReadFollowing(r pebble.Reader) (*Following, error) {
 	if !found {
 		return new(Following), err
 	}
-	return decodeFollowing(value)
+	f, err := decodeFollowing(value)
+	if err != nil {
+		return nil, err
+	}
+	value, _, err = store.Get(r, endpointsKey, "read the endpoints of the store that is followed")
+	if endpoints, current := bytes.CutPrefix(value, f.endpointsRecord("")); current {
+		f.Endpoints = string(endpoints)
+	}
+	return f, err
 }

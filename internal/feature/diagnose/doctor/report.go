@@ -102,7 +102,12 @@ func (m *endpointState) hasQuorum() bool {
 		learner, _ := m.metrics.get("etcd_server_is_learner")
 		return led == 1 && learner == 0
 	}
-	return m.status.Leader != 0 && !slices.ContainsFunc(m.unready, func(check string) bool { return strings.HasPrefix(check, "linearizable_read") })
+	return m.outdated() || m.status.Leader != 0 && !slices.ContainsFunc(m.unready, func(check string) bool { return strings.HasPrefix(check, "linearizable_read") })
+}
+
+// outdated reports whether the member reaches a quorum, but refuses reads because another cluster has the keys now.
+func (m *endpointState) outdated() bool {
+	return slices.ContainsFunc(m.unready, func(check string) bool { return strings.Contains(check, "the keys of this member are out of date") })
 }
 
 // overviews returns those of all endpoints.

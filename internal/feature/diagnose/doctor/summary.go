@@ -83,6 +83,8 @@ type Following struct {
 	Behind     int64   `json:"behind"` // revisions
 	LagSeconds float64 `json:"lagSeconds"`
 	Failing    bool    `json:"failing"`
+
+	outdated bool // a member does not get the changes of the source
 }
 
 // Fact is a line of the status screen and of the console's overview.
@@ -260,6 +262,7 @@ func (f *facts) following() Following {
 		lag, _ := m.metrics.get("holdfast_follow_lag_seconds")
 		failing, _ := m.metrics.get("holdfast_follow_failing")
 		v.Behind, v.LagSeconds, v.Failing = max(v.Behind, int64(behind)), max(v.LagSeconds, lag), v.Failing || failing == 1
+		v.outdated = v.outdated || m.outdated()
 	}
 	return v
 }
@@ -311,6 +314,8 @@ func describeFollowing(v Following) string {
 		return "no, this cluster has taken over from its source"
 	case v.State == "broken":
 		return "broken: a new copy is needed"
+	case v.outdated:
+		return "yes, but members without --follow are out of date"
 	case v.Failing:
 		return "yes, but the source does not answer"
 	}

@@ -8,7 +8,9 @@ import (
 	"sync"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/migrate/source"
@@ -17,6 +19,7 @@ import (
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/state/mvcc"
 )
 
 // # The cut-over
@@ -74,6 +77,11 @@ func (f *Follower) obstacles(ctx context.Context) (found []string, err error) {
 	if f.source == nil {
 		return nil, ErrNoSource
 	}
+	if count, key, size, err := f.largeValues(ctx); err != nil {
+		return nil, fmt.Errorf("look for large values: %w", err)
+	} else if count > 0 {
+		add("Clients could not write %d of the keys again, such as %.200q, because they are too large: restart the members with the --max-request-bytes of the source, at least %d.", count, key, size)
+	}
 	s := f.Status()
 	for began := time.Now(); (s.Asked.IsZero() || s.Lag > maxLag) && s.Error == "" && time.Since(began) < source.CallTimeout && ctx.Err() == nil; s = f.Status() {
 		throttle.Sleep(ctx, retryPause) // this member may have just begun to lead, or be behind for a moment
@@ -107,6 +115,24 @@ func (f *Follower) obstacles(ctx context.Context) (found []string, err error) {
 		}
 	}
 	return found, nil
+}
+
+// largeValues counts the keys that do not fit into a request to this member, and returns the largest with its size.
+func (f *Follower) largeValues(ctx context.Context) (count int, key []byte, size int, err error) {
+	view, err := f.Node.KV().View()
+	if err != nil {
+		return 0, nil, 0, err
+	}
+	defer view.Close()
+	err = view.EachKey(ctx, command.NewInterval(source.AllKeys, source.AllKeys), 0, func(row mvcc.Row) error {
+		if n := proto.Size(&pb.PutRequest{Key: row.Key(), Value: row.Value(), Lease: int64(row.Lease)}); f.MaxRequestBytes > 0 && n > f.MaxRequestBytes {
+			if count++; n > size {
+				key, size = row.Key(), n
+			}
+		}
+		return nil
+	})
+	return count, key, size, err
 }
 
 // ownFence reports whether a fence belongs to a cut-over attempt since this cluster last began to follow.

@@ -44,6 +44,7 @@ const (
 var (
 	errOpening  = errors.New("this cluster has handed over to the etcd, but the etcd accepts no writes yet: run \"holdfast follow return\" again")
 	errHeld     = errors.New("another \"holdfast follow return\" is about to finish, or another cluster takes over from this one")
+	errReopened = errors.New("an etcd has taken the place of this cluster, by \"holdfast follow reopen\"")
 	errHoldOver = errors.New("this cluster has resumed writes: the hold has expired, or the leader has changed")
 )
 
@@ -55,6 +56,8 @@ func (f *Follower) hold(ctx context.Context, q *holdfastpb.FollowHoldRequest) (*
 		return nil, errors.New("the request names no target")
 	case now.State == machine.Follows || now.State == machine.Broken:
 		return nil, machine.ErrFollowing
+	case now.Reopened():
+		return nil, errReopened
 	case len(now.Fences) > 0:
 		return nil, errHeld
 	case q.OnlyCheck:
@@ -108,6 +111,9 @@ func (f *Follower) handOver(ctx context.Context, q *holdfastpb.FollowHandOverReq
 		return nil, errHoldOver
 	}
 	begin := command.Follow{Op: command.FollowBegin, Source: ident.ClusterID(q.Target), Revision: ident.Revision(q.Revision), Fence: q.Hold}
+	if endpoints := strings.Join(q.Endpoints, ","); len(endpoints) <= command.MaxReasonBytes {
+		begin.Reason = []byte(endpoints)
+	}
 	if err := f.Node.Follow(ctx, &begin); err != nil {
 		return nil, fmt.Errorf("hand over to the etcd: %w", err)
 	}

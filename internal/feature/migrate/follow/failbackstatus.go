@@ -73,6 +73,10 @@ func (f *Follower) failbackStatus(now *machine.Following) *holdfastpb.FollowWayB
 	defer f.failback.mu.Unlock()
 	w := &holdfastpb.FollowWayBack{Compacted: int64(f.Node.Applied().Compacted)}
 	switch {
+	case now.Reopened():
+		return nil
+	case f.failback.target != 0 && f.failback.revision < 0:
+		w.Target, w.Revision = f.failback.target, -f.failback.revision-1
 	case now.State == machine.TookOver && (f.failback.target == 0 || f.failback.target == uint64(now.Source)):
 		w.Target, w.Revision, w.Flags = uint64(now.Source), int64(now.Final), f.returnFlags()
 		w.Open = now.Raised == 0 && w.Compacted <= w.Revision && !written

@@ -60,12 +60,13 @@ type Node interface {
 
 // Config is what New needs.
 type Config struct {
-	Source  source.Options
-	FS      vfs.FS
-	Dir     string // for the files of a copy, and of changes that wait
-	MinFree uint64 // disk space that must stay free
-	Logger  *zap.Logger
-	Metrics *Metrics
+	Source          source.Options
+	MaxRequestBytes int // of this member
+	FS              vfs.FS
+	Dir             string // for the files of a copy, and of changes that wait
+	MinFree         uint64 // disk space that must stay free
+	Logger          *zap.Logger
+	Metrics         *Metrics
 }
 
 // Follower follows the source while its member leads. Call Copy in a new cluster, then Run once, and at the end Close.
@@ -139,7 +140,7 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 			f.releaseLeaderState(following.State, leading)
 			switch {
 			case !leading || f.source == nil:
-			case following.State == machine.TookOver:
+			case following.State == machine.TookOver && !following.Reopened():
 				f.guardSource(ctx, following)
 			case following.State == machine.Broken:
 				f.watchBroken(ctx, following)

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
 
@@ -57,7 +58,9 @@ func (f *Follower) whileLeading(ctx context.Context, now *machine.Following, wor
 	beside.Go(func() { work(ctx) })
 	for _, leading := f.Node.ClusterTime(); leading && ctx.Err() == nil; _, leading = f.Node.ClusterTime() {
 		soon, stop := context.WithTimeout(ctx, pollInterval)
-		_, err := f.Node.AwaitFollowing(soon, func(after *machine.Following) bool { return after.State != now.State || after.Epoch != now.Epoch })
+		_, err := f.Node.AwaitFollowing(soon, func(after *machine.Following) bool {
+			return after.State != now.State || after.Epoch != now.Epoch || after.Reopened()
+		})
 		stop()
 		if !errors.Is(err, context.DeadlineExceeded) {
 			return
@@ -110,7 +113,8 @@ func (g *sourceGuard) check(ctx context.Context, r *source.Remote) error {
 }
 
 // keepFence raises the fence unless the source refuses writes because of it. An etcd up to 3.5 lists the alarm
-// but accepts writes after the alarm NOSPACE was raised or cleared. Only a new alarm stops it again.
+// but accepts writes after the alarm NOSPACE was raised or cleared. Only a new alarm stops it again. If the source
+// was reopened, this cluster gets a fence instead.
 func (g *sourceGuard) keepFence(ctx context.Context, r *source.Remote) error {
 	fences, err := r.Fences(ctx)
 	if err != nil {
@@ -124,6 +128,12 @@ func (g *sourceGuard) keepFence(ctx context.Context, r *source.Remote) error {
 		if err := r.LowerFence(ctx, fence); err != nil {
 			return err
 		}
+	}
+	if reopened, err := r.Reopened(ctx, g.Node.Auth().Snapshot().Roles()); err != nil {
+		return err
+	} else if reopened {
+		g.Logger.Error("the source was opened with \"follow reopen\" and has taken the place of this cluster, which refuses writes from now on", zap.String("source", r.Endpoint))
+		return g.Node.Follow(ctx, &command.Follow{Op: command.RaiseFence, Fence: command.ReopenedFence})
 	}
 	g.Logger.Error("the source accepted writes although this cluster has taken over; its writes are blocked again", zap.String("source", r.Endpoint))
 	return r.RaiseFence(ctx, fence)

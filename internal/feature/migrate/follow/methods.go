@@ -85,7 +85,7 @@ func (f *Follower) state(context.Context, *holdfastpb.FollowStateRequest) (*hold
 	now, s := f.Node.Following(), f.Status()
 	a := &holdfastpb.FollowStateResponse{
 		Header: f.header(), State: now.State.String(), Source: uint64(now.Source), Reason: now.Reason, Attempt: now.Open, FinalRevision: int64(now.Final),
-		Latest: int64(s.Latest), Behind: s.Behind, LagNanoseconds: int64(s.Lag), Waiting: s.Spooled, Error: s.Error, Opening: now.Opening(),
+		Latest: int64(s.Latest), Behind: s.Behind, LagNanoseconds: int64(s.Lag), Waiting: s.Spooled, Error: s.Error, Opening: now.Opening(), Reopened: now.Reopened(),
 	}
 	a.WayBack = f.failbackStatus(now)
 	if !s.Asked.IsZero() {
@@ -104,7 +104,7 @@ func (f *Follower) state(context.Context, *holdfastpb.FollowStateRequest) (*hold
 		a.Endpoints = append(a.Endpoints, u.String())
 	}
 	if f.source == nil && now.State == machine.Follows {
-		a.Error = ErrNoSource.Error()
+		a.Error, a.Reason = ErrNoSource.Error(), now.DescribeSource()
 	}
 	return a, nil
 }

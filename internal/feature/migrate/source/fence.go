@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -74,6 +76,17 @@ func (r *Remote) RefusesWrites(ctx context.Context) error {
 		return ErrAcceptsWrites
 	}
 	return err
+}
+
+// ReopenedRole begins the name of the role with which "follow reopen" marks an etcd.
+const ReopenedRole = "holdfast-reopened-"
+
+// Reopened reports whether the source has such a mark that is not among the roles which were copied from it.
+func (r *Remote) Reopened(ctx context.Context, copied []string) (bool, error) {
+	list, err := pb.NewAuthClient(r.Conn).RoleList(ctx, &pb.AuthRoleListRequest{})
+	return slices.ContainsFunc(list.GetRoles(), func(name string) bool {
+		return strings.HasPrefix(name, ReopenedRole) && !slices.Contains(copied, name)
+	}), err
 }
 
 // MayFence returns an error unless the user may do at the source what a cut-over needs.

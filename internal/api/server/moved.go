@@ -1,0 +1,46 @@
+package server
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"holdfast/internal/state/command"
+	"holdfast/internal/state/machine"
+)
+
+// moved returns an error that says where the data is, if another cluster accepts the writes and this member does not
+// get them. Then the member refuses linearizable reads and watches, and is not ready. It is cheap otherwise.
+func (s *Server) moved() error {
+	var where, advice string
+	switch now := s.node.Following(); {
+	case now.Reopened():
+		where, advice = "the etcd that was opened with \"holdfast follow reopen\"", "\"holdfast follow status\" says more"
+	case now.State == machine.Follows && len(s.o.Settings.Follow) == 0:
+		where, advice = now.DescribeSource(), "or start this member with --follow=<its URLs>"
+	case now.State == machine.Broken && s.front == nil:
+		where, advice = now.DescribeSource(), "this cluster can no longer follow it"
+	default:
+		return nil
+	}
+	return status.Error(codes.FailedPrecondition, fmt.Sprintf("the keys of this member are out of date: use %s; %s", where, advice))
+}
+
+// readIndex waits until a linearizable read of keys or leases is safe.
+func (s *Server) readIndex(ctx context.Context) error {
+	if err := s.node.ReadIndex(ctx); err != nil {
+		return err
+	}
+	return s.moved()
+}
+
+// readIndexFor is readIndex, except for the read with which "follow return --keep-ready" asks for the revision. That
+// of release 0.3.0 would never learn of the failback otherwise, and would keep all leases of the etcd alive.
+func (s *Server) readIndexFor(ctx context.Context, r *command.Range) error {
+	if key, end := r.Interval.Wire(); r.CountOnly && string(key) == "\x00" && len(end) == 0 {
+		return s.node.ReadIndex(ctx)
+	}
+	return s.readIndex(ctx)
+}
