@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"sync"
+	"time"
 
 	grpchealth "google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
@@ -10,10 +11,12 @@ import (
 	"holdfast/internal/cluster/health"
 )
 
-// grpcHealth is gRPC's health service. It says NOT_SERVING while the member turns clients away, and after Shutdown.
+// grpcHealth is gRPC's health service. It says NOT_SERVING while the member turns clients away or is out of
+// date, and after Shutdown.
 type grpcHealth struct {
 	*grpchealth.Server
 	state func() (health.State, <-chan struct{}) // Options.Health
+	moved func() error                           // Server.moved
 	mu    sync.Mutex                             // orders the calls of refresh
 }
 
@@ -23,7 +26,7 @@ func (h *grpcHealth) refresh() (changed <-chan struct{}) {
 	defer h.mu.Unlock()
 	state, changed := h.state()
 	status := healthpb.HealthCheckResponse_SERVING
-	if state.TurnsAway {
+	if state.TurnsAway || h.moved() != nil {
 		status = healthpb.HealthCheckResponse_NOT_SERVING
 	}
 	h.SetServingStatus("", status)
@@ -47,6 +50,8 @@ func (h *grpcHealth) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Healt
 		for {
 			select {
 			case <-changed:
+				changed = h.refresh()
+			case <-time.After(time.Second): // for moved
 				changed = h.refresh()
 			case <-ended:
 				return

@@ -220,6 +220,7 @@ func New(n Node, o Options) *Server {
 	}
 	s.httpSlots = listener.NewLimiter("HTTP requests", "close some, or request them one at a time", int(o.Settings.MaxConnections))
 	s.front, _ = n.(Front)
+	s.grpcHealth.moved = s.moved
 	s.requestMemory = requestmem.NewBudget(max(o.Settings.MaxPendingBytes, minRequests*int64(o.Settings.MaxRequestBytes+grpcOverheadBytes)))
 	s.renewals.s = s
 	s.lazyAnswers.limiter = newBudgetLimiter(n.KV(), "large answers", lazyBytes, minLazyAnswers)

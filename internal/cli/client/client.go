@@ -204,7 +204,7 @@ func showSettings(cmd *cobra.Command, stderr io.Writer) {
 		}
 		value := f.Value.String()
 		switch f.Name {
-		case "password", "auth-jwt-token":
+		case "password", "auth-jwt-token", "to-password", "against-password":
 			if value != "" {
 				value = "(hidden)"
 			}

@@ -15,7 +15,8 @@ var envPrefixes = []string{"HOLDFASTCTL_", "ETCDCTL_"}
 
 // envIgnored lists variables with such a prefix that belong to no flag. ETCDCTL_API selected one of
 // two programs in the past, and the watch command reads its keys from the next two. etcdctl has no contexts.
-var envIgnored = []string{"API", "WATCH_KEY", "WATCH_RANGE_END", "CONTEXT"}
+// Only a few commands have the last two.
+var envIgnored = []string{"API", "WATCH_KEY", "WATCH_RANGE_END", "CONTEXT", "TO_PASSWORD", "AGAINST_PASSWORD"}
 
 // applyEnvironment takes each setting of cmd that is not on the command line from its environment variable. An invalid
 // value is refused. A variable that belongs to no setting causes a warning, because it is probably misspelt.

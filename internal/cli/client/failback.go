@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/feature/migrate/failback"
@@ -23,7 +24,7 @@ import (
 type failbackOptions struct {
 	to                []string
 	cert, key, cacert string
-	user, password    string
+	login             otherLogin
 	hold              time.Duration
 	ready             bool
 }
@@ -44,17 +45,12 @@ If the writes would have to wait longer than --max-hold, this cluster keeps acce
 command at any moment and run it again to resume. Do not leave it stopped for longer than the shortest lease TTL.
 
 The etcd can only get changes that this cluster has not compacted. --keep-ready replays them as they happen. It can be started before
-the cut-over, and waits for that.`,
-		Example: `  follow return --to=https://10.0.0.1:2379 --to-cacert=ca.pem --to-user=root:secret
+the cut-over, and waits for that. If this cluster is lost, "follow reopen" opens the etcd.`,
+		Example: `  follow return --to=https://10.0.0.1:2379 --to-cacert=ca.pem --to-password-file=root.txt
   follow return --to=10.0.0.1:2379 --keep-ready`,
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVar(&o.to, "to", nil, "members of the etcd, as `host:port` or URL, separated by commas")
-	flags.StringVar(&o.cert, "to-cert", "", "`file` of the client's certificate for the etcd (PEM)")
-	flags.StringVar(&o.key, "to-key", "", "`file` of the client's private key for the etcd (PEM)")
-	flags.StringVar(&o.cacert, "to-cacert", "", "`file` of the trusted CA certificates for the etcd (PEM)")
-	flags.StringVar(&o.user, "to-user", "", "the user root at the etcd, as `name[:password]`; without a password it is asked for")
-	flags.StringVar(&o.password, "to-password", "", "password of that user; then --to-user holds only the name")
+	o.addTargetFlags(flags)
 	flags.DurationVar(&o.hold, "max-hold", time.Second, "longest time for which neither cluster accepts writes")
 	flags.BoolVar(&o.ready, "keep-ready", false, "replay all changes until Ctrl-C, and keep accepting writes here; waits for the cut-over")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
@@ -70,10 +66,11 @@ the cut-over, and waits for that.`,
 		if err != nil {
 			return err
 		}
-		login := globals{user: o.user, password: o.password}
-		named, err := login.auth(cmd.InOrStdin(), cmd.ErrOrStderr())
+		progress := NewProgress(cmd.ErrOrStderr())
+		defer progress.End()
+		options, err := o.targetOptions(cmd, here, progress)
 		if err != nil {
-			return withExitCode(exitFailed, err)
+			return err
 		}
 		client, err := here.open(here.spec.Endpoints...)
 		if err != nil {
@@ -82,48 +79,7 @@ the cut-over, and waits for that.`,
 		defer client.Close()
 		ctx, stop := here.commandContext(cmd)
 		defer stop()
-		there := *here
-		there.spec.Endpoints, there.spec.Auth = o.to, nil
-		there.spec.Secure = &clientv3.SecureConfig{Cert: o.cert, Key: o.key, Cacert: o.cacert, InsecureTransport: true}
-		if there.log != nil {
-			there.log = &lastError{}
-		}
-		config, err := tlsconf.NewClientConfig(&there.spec, nil)
-		if err != nil {
-			return withExitCode(exitBadArguments, err)
-		}
-		progress := NewProgress(cmd.ErrOrStderr())
-		defer progress.End()
-		stderr := progress.Writer(cmd.ErrOrStderr())
-		options := failback.Options{Cluster: client, MaxHold: o.hold, KeepReady: o.ready, Progress: progress.Set,
-			CertificateUser: certificateUser(config.TLS),
-			Warn: func(format string, args ...any) {
-				fmt.Fprintf(stderr, "%s\n", shell.Text(fmt.Sprintf(format, args...)))
-			},
-			Open: func(user, password string) (*clientv3.Client, error) {
-				login := there
-				if user != "" {
-					login.spec.Auth = &clientv3.AuthConfig{Username: user, Password: password}
-				}
-				c, err := login.open(o.to...)
-				if f, ok := errors.AsType[*exitError](err); ok {
-					err = f.err
-				}
-				if errors.Is(err, context.DeadlineExceeded) && there.log != nil && there.log.text() != "" {
-					err = errors.New(there.log.text()) // the library only logs why
-				}
-				return c, err
-			},
-			Diagnose: func(ctx context.Context) error { return o.diagnose(ctx, &there) }}
-		if progress.screen == nil {
-			options.Progress = progressLines(options.Warn)
-		}
-		if a := here.spec.Auth; a != nil && a.Username == "root" {
-			options.ClusterPassword = a.Password
-		}
-		if named != nil {
-			options.User, options.Password = named.Username, named.Password
-		}
+		options.Cluster, options.MaxHold, options.KeepReady = client, o.hold, o.ready
 		result, err := failback.Run(ctx, options)
 		progress.End()
 		if _, silent := errors.AsType[*failback.ClusterError](err); silent {
@@ -139,6 +95,63 @@ the cut-over, and waits for that.`,
 		return nil
 	})
 	return cmd
+}
+
+// addTargetFlags adds the flags that say where the etcd is and how to log in there.
+func (o *failbackOptions) addTargetFlags(flags *pflag.FlagSet) {
+	flags.StringSliceVar(&o.to, "to", nil, "members of the etcd, as `host:port` or URL, separated by commas")
+	flags.StringVar(&o.cert, "to-cert", "", "`file` of the client's certificate for the etcd (PEM)")
+	flags.StringVar(&o.key, "to-key", "", "`file` of the client's private key for the etcd (PEM)")
+	flags.StringVar(&o.cacert, "to-cacert", "", "`file` of the trusted CA certificates for the etcd (PEM)")
+	o.login.register(flags, "to", "the user root at the etcd")
+}
+
+// targetOptions returns the options that concern the etcd and the output.
+func (o *failbackOptions) targetOptions(cmd *cobra.Command, here *connector, progress *Progress) (failback.Options, error) {
+	named, err := o.login.auth(cmd)
+	if err != nil {
+		return failback.Options{}, err
+	}
+	there := *here
+	there.spec.Endpoints, there.spec.Auth = o.to, nil
+	there.spec.Secure = &clientv3.SecureConfig{Cert: o.cert, Key: o.key, Cacert: o.cacert, InsecureTransport: true}
+	if there.log != nil {
+		there.log = &lastError{}
+	}
+	config, err := tlsconf.NewClientConfig(&there.spec, nil)
+	if err != nil {
+		return failback.Options{}, withExitCode(exitBadArguments, err)
+	}
+	stderr := progress.Writer(cmd.ErrOrStderr())
+	options := failback.Options{Progress: progress.Set, CertificateUser: certificateUser(config.TLS),
+		Warn: func(format string, args ...any) {
+			fmt.Fprintf(stderr, "%s\n", shell.Text(fmt.Sprintf(format, args...)))
+		},
+		Open: func(user, password string) (*clientv3.Client, error) {
+			login := there
+			if user != "" {
+				login.spec.Auth = &clientv3.AuthConfig{Username: user, Password: password}
+			}
+			c, err := login.open(o.to...)
+			if f, ok := errors.AsType[*exitError](err); ok {
+				err = f.err
+			}
+			if errors.Is(err, context.DeadlineExceeded) && there.log != nil && there.log.text() != "" {
+				err = errors.New(there.log.text()) // the library only logs why
+			}
+			return c, err
+		},
+		Diagnose: func(ctx context.Context) error { return o.diagnose(ctx, &there) }}
+	if progress.screen == nil {
+		options.Progress = progressLines(options.Warn)
+	}
+	if a := here.spec.Auth; a != nil && a.Username == "root" {
+		options.ClusterPassword = a.Password
+	}
+	if named != nil {
+		options.User, options.Password = named.Username, named.Password
+	}
+	return options, nil
 }
 
 // progressInterval is how often the progress of one step is written if there is no terminal.
@@ -192,6 +205,9 @@ func printFailbackResult(w io.Writer, ready bool, r *failback.Result) {
 	case r.Before: // an earlier run has finished the failback
 		fmt.Fprintf(w, "The etcd accepts writes already. This cluster was at revision %d.\n", r.Revision)
 		return
+	case r.StoodBy:
+		fmt.Fprintln(w, "Another \"follow return\" works on the etcd.")
+		return
 	case ready && r.Revision == 0:
 		fmt.Fprintln(w, "This cluster has not taken over yet. Nothing was changed at the etcd.")
 		return
@@ -206,6 +222,6 @@ func printFailbackResult(w io.Writer, ready bool, r *failback.Result) {
 	if r.Fronts {
 		fmt.Fprintln(w, "This cluster follows it, and passes requests on.")
 	} else {
-		fmt.Fprintln(w, "This cluster refuses writes, because its members were started without --follow: point clients at the etcd.")
+		fmt.Fprintln(w, "This cluster refuses writes, because its members were started without --follow. It also refuses watches and linearizable reads: point clients at the etcd.")
 	}
 }

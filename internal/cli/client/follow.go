@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/shell"
 )
 
 // followCommand returns the commands for a cluster that replicates another one, its source. In a cut-over, it stops the
@@ -111,6 +112,7 @@ cluster has taken over.`,
 				return r, err
 			}),
 		f.returnCommand(),
+		f.reopenCommand(),
 		f.followAction("end", "Forget the source", "Forget the source after a cut-over. Do this when its members are stopped for good.",
 			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
 				r, err := c.End(ctx, &holdfastpb.FollowEndRequest{})
@@ -219,6 +221,15 @@ func printSourceActivity(w io.Writer, r *holdfastpb.FollowStateResponse) {
 // printFollowState prints "follow status". r.Latest is the source's revision at r.Asked, the time of its last answer.
 func printFollowState(w io.Writer, r *holdfastpb.FollowStateResponse, now time.Time) {
 	since := func(nanos int64) time.Duration { return now.Sub(time.Unix(0, nanos)).Round(time.Second) }
+	switch {
+	case r.Reopened:
+		fmt.Fprintf(w, "An etcd has taken the place of this cluster, by \"follow reopen\". This cluster refuses writes, at revision %d. "+
+			"\"holdfast verify --against\" and \"get --consistency=s\" show what it has.\n", r.Header.Revision)
+		return
+	case r.State == "following" && r.Reason != "" && !r.Opening:
+		fmt.Fprintf(w, "This cluster follows the cluster %x, but its leader has no --follow, so its keys stay at revision %d. Use %s.\n", r.Source, r.Header.Revision, shell.Text(r.Reason))
+		return
+	}
 	switch r.State {
 	case "alone":
 		fmt.Fprintln(w, "This cluster follows no other one.")

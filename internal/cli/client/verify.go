@@ -17,7 +17,7 @@ import (
 type verifyOptions struct {
 	against           []string
 	cert, key, cacert string
-	user, password    string
+	login             otherLogin
 	rev               int64
 	limit             int
 }
@@ -45,8 +45,7 @@ It exits with 0 if both hold the same, and with 1 if not.`,
 	flags.StringVar(&o.cert, "against-cert", "", "`file` of the client's certificate for the other cluster (PEM)")
 	flags.StringVar(&o.key, "against-key", "", "`file` of the client's private key for the other cluster (PEM)")
 	flags.StringVar(&o.cacert, "against-cacert", "", "`file` of the trusted CA certificates for the other cluster (PEM)")
-	flags.StringVar(&o.user, "against-user", "", "user at the other cluster, as `name[:password]`; without a password it is asked for")
-	flags.StringVar(&o.password, "against-password", "", "password of that user; then --against-user holds only the name")
+	o.login.register(flags, "against", "user at the other cluster")
 	flags.Int64Var(&o.rev, "rev", 0, "the revision to compare (0 means the latest that both have)")
 	flags.IntVar(&o.limit, "limit", 100, "how many differences to print")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
@@ -65,9 +64,8 @@ It exits with 0 if both hold the same, and with 1 if not.`,
 		there := *here
 		there.spec.Endpoints = o.against
 		there.spec.Secure = &clientv3.SecureConfig{Cert: o.cert, Key: o.key, Cacert: o.cacert, InsecureTransport: true}
-		login := globals{user: o.user, password: o.password}
-		if there.spec.Auth, err = login.auth(cmd.InOrStdin(), cmd.ErrOrStderr()); err != nil {
-			return withExitCode(exitFailed, err)
+		if there.spec.Auth, err = o.login.auth(cmd); err != nil {
+			return err
 		}
 		v := verification{limit: o.limit, progress: NewProgress(cmd.ErrOrStderr())}
 		defer v.progress.End()
@@ -114,12 +112,23 @@ type comparedCluster struct {
 	client    *clientv3.Client
 	connector *connector
 	keys      int64
+	outdated  bool // it has failed back to an etcd, and serves only serializable reads
 }
 
 // wrapError adds the name of the side to an error, and a hint if no member answered.
 func (s *comparedCluster) wrapError(what string, err error) error {
 	err = fmt.Errorf("%s: %s: %w", s.name, what, err)
 	return &exitError{code: exitFailed, err: err, hint: s.connector.hint(err, s.connector.spec.Endpoints, s.connector.timeout)}
+}
+
+// count counts the keys at a revision, or at the latest one.
+func (s *comparedCluster) count(ctx context.Context, rev int64) (*clientv3.GetResponse, error) {
+	options := []clientv3.OpOption{clientv3.WithFromKey(), clientv3.WithCountOnly(), clientv3.WithRev(rev)}
+	answer, err := s.client.Get(ctx, "\x00", options...)
+	if s.outdated = status.Code(err) == codes.FailedPrecondition; s.outdated {
+		return s.client.Get(ctx, "\x00", append(options, clientv3.WithSerializable())...)
+	}
+	return answer, err
 }
 
 // run compares both clusters at rev, or with 0 at the latest revision that both have: by hash, key by key
@@ -129,7 +138,7 @@ func (v *verification) run(ctx context.Context, rev int64) error {
 	for i := range v.sides {
 		s := &v.sides[i]
 		asked, cancel := context.WithTimeout(ctx, s.connector.timeout)
-		answer, err := s.client.Get(asked, "\x00", clientv3.WithFromKey(), clientv3.WithCountOnly())
+		answer, err := s.count(asked, 0)
 		cancel()
 		if err != nil {
 			return s.wrapError("read the latest revision", err)
@@ -145,7 +154,7 @@ func (v *verification) run(ctx context.Context, rev int64) error {
 	}
 	for i := range v.sides {
 		s := &v.sides[i]
-		answer, err := s.client.Get(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithCountOnly(), clientv3.WithRev(r.Revision))
+		answer, err := s.count(ctx, r.Revision)
 		if err != nil {
 			return s.wrapError(fmt.Sprintf("read at revision %d", r.Revision), err)
 		}

@@ -160,6 +160,11 @@ func (v *verification) compareLists(ctx context.Context) error {
 				allowed = false
 				break
 			}
+			if err != nil && s.outdated {
+				v.report.NotCompared = append(v.report.NotCompared, fmt.Sprintf("%ss: %s is out of date", list.kind, s.name))
+				allowed = false
+				break
+			}
 			if err != nil {
 				return s.wrapError("list the "+list.kind+"s", err)
 			}

@@ -43,14 +43,15 @@ type account struct {
 	made       bool // by this process, so that the rest is known
 }
 
-// readAccess reads the users and roles of the target. Nobody may read the hashes of passwords.
+// readAccess reads the users and roles of the target, without the users of replayers. Nobody
+// may read the hashes of passwords.
 func (t *target) readAccess(ctx context.Context) (*access, error) {
 	a := &access{users: map[string]*account{}, roles: map[string][]*authpb.Permission{}}
 	users, err := call(ctx, t.auth.UserList, &pb.AuthUserListRequest{})
 	if err != nil {
 		return nil, fmt.Errorf("list the users of the etcd: %w", err)
 	}
-	for _, name := range users.Users {
+	for _, name := range slices.DeleteFunc(users.Users, replayerName.MatchString) {
 		u, err := call(ctx, t.auth.UserGet, &pb.AuthUserGetRequest{Name: name})
 		if err != nil {
 			return nil, fmt.Errorf("read the user %q of the etcd: %w", name, err)
@@ -105,25 +106,59 @@ func (r *run) closeTarget(ctx context.Context) error {
 	case own != nil && !own.noPassword && !t.takesHashes():
 		return errors.New("an etcd 3.4 cannot import the password of the user root: name it with --to-user=root:PASSWORD")
 	}
-	if err := r.syncAccess(ctx, here); err != nil {
+	if err := errors.Join(r.takesUsers(here), r.readEndpoints(ctx)); err != nil {
 		return err
 	}
 	r.warnOfPasswords(here)
-	if t.enabled {
-		return nil
+	if !t.enabled {
+		if err := r.enableAuthentication(ctx, here); err != nil {
+			return err
+		}
+	}
+	if !r.trails {
+		if err := r.claim(ctx); err != nil {
+			return err
+		}
+		if r.reached != r.at.Load() { // an earlier replayer has gone on; verifyHash covers its revisions
+			r.at.Store(r.reached)
+			r.watch()
+		}
+	}
+	// Another process may have begun to open the target just before the claim. Then this one undoes its changes.
+	if err = r.check(ctx); errors.Is(err, errHandedOver) {
+		r.use(r.admin)
+		r.targetAccess = nil
+		return errors.Join(err, r.deleteReplayers(ctx), r.openTarget(ctx, here))
+	}
+	if err == nil {
+		err = r.checkNotReopened(ctx)
+	}
+	if err == nil {
+		r.targetAccess, err = r.target.readAccess(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return r.syncAccess(ctx, here)
+}
+
+// enableAuthentication gives root a known password at the target, and enables authentication there.
+func (r *run) enableAuthentication(ctx context.Context, here *access) error {
+	if err := r.writeRecord(ctx, here); err != nil {
+		return err
 	}
 	// A root that exists may have any password or none, and then nobody could log in.
 	password := LockPassword
 	if r.User != "" {
 		password = r.Password
 	}
-	err = r.makeUser(ctx, root, password)
+	err := r.makeUser(ctx, root, password)
 	if err == nil {
 		err = r.setRoles(ctx, root, closedRoles(here, root))
 	}
 	if err == nil {
 		_ = r.leases.renewAll(ctx) // renewals pause until the next login; keepAlive reports failures
-		err = do(ctx, t.auth.AuthEnable, &pb.AuthEnableRequest{})
+		err = do(ctx, r.target.auth.AuthEnable, &pb.AuthEnableRequest{})
 	}
 	if err != nil {
 		return fmt.Errorf("lock other clients out of the etcd: %w", err)
@@ -145,6 +180,9 @@ func closedRoles(here *access, name string) []string {
 // takesUsers returns an error if the target cannot get all users of the cluster.
 func (r *run) takesUsers(here *access) error {
 	for _, name := range slices.Sorted(maps.Keys(here.users)) {
+		if replayerName.MatchString(name) {
+			return fmt.Errorf("this cluster has the user %q, and a return needs names of that form at the etcd: delete that user", name)
+		}
 		if name != root && r.targetAccess.users[name] == nil && len(here.users[name].hash) > 0 && !r.target.takesHashes() {
 			return fmt.Errorf("an etcd 3.4 cannot import the password of the new user %q: add that user at the etcd, with its password, or start the etcd from a new snapshot of this cluster", name)
 		}
@@ -171,7 +209,7 @@ func (r *run) warnOfPasswords(here *access) {
 // syncAccess gives the closed target the roles, users and passwords of the cluster. It leaves the roles of
 // users and the password of root to openTarget.
 func (r *run) syncAccess(ctx context.Context, here *access) error {
-	if err := r.takesUsers(here); err != nil {
+	if err := r.writeRecord(ctx, here); err != nil {
 		return err
 	}
 	for name := range r.targetAccess.users {
@@ -186,7 +224,7 @@ func (r *run) syncAccess(ctx context.Context, here *access) error {
 		}
 	}
 	for name, have := range r.targetAccess.roles {
-		if want, wanted := here.roles[name]; name != root && (!wanted || !samePermissions(want, have)) {
+		if want, wanted := here.roles[name]; name != root && name != recordRole && (!wanted || !samePermissions(want, have)) {
 			if err := r.deleteRole(ctx, name); err != nil {
 				return fmt.Errorf("delete the role %q at the etcd: %w", name, err)
 			}
@@ -200,15 +238,12 @@ func (r *run) syncAccess(ctx context.Context, here *access) error {
 		}
 	}
 	for name, want := range here.users {
-		if name == root {
-			continue // it is this process, until the end
+		if name == root || replayerName.MatchString(name) {
+			continue // root opens the target in the end
 		}
 		if err := r.syncUser(ctx, name, want); err != nil {
 			return fmt.Errorf("give the etcd the user %q: %w", name, err)
 		}
-	}
-	if !r.target.enabled {
-		return nil
 	}
 	if err := r.setRoles(ctx, root, closedRoles(here, root)); err != nil {
 		return fmt.Errorf("give root its roles at the etcd: %w", err)
@@ -373,20 +408,32 @@ func (r *run) openTarget(ctx context.Context, here *access) (err error) {
 		}
 	}
 	own := here.users[root]
+	if !here.enabled {
+		if err := r.restoreRoot(ctx, own); err != nil {
+			return err
+		}
+	}
+	if err := r.deleteRole(ctx, recordRole); err != nil || !here.enabled {
+		return err
+	}
+	return r.givePassword(ctx, root, own) // last, because it ends the login of this process
+}
+
+// restoreRoot makes root at a target without authentication what it is in the cluster, where it may not exist.
+func (r *run) restoreRoot(ctx context.Context, own *account) error {
 	if own == nil {
 		return r.deleteUser(ctx, root)
 	}
-	if !here.enabled {
-		if len(own.hash) == 0 {
-			if err := r.syncUser(ctx, root, own); err != nil {
-				return err
-			}
-		}
-		if r.targetAccess.users[root] != nil {
-			if err := r.setRoles(ctx, root, own.roles); err != nil {
-				return err
-			}
+	if len(own.hash) == 0 {
+		if err := r.syncUser(ctx, root, own); err != nil {
+			return err
 		}
 	}
-	return r.givePassword(ctx, root, own) // last, because it ends the login of this process
+	if r.targetAccess.users[root] == nil {
+		return nil
+	}
+	if err := r.setRoles(ctx, root, own.roles); err != nil {
+		return err
+	}
+	return r.givePassword(ctx, root, own)
 }

@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/throttle"
 )
@@ -29,15 +32,15 @@ func (r *run) handOver(ctx context.Context) (result Result, err error) {
 	if err := r.verifyHash(ctx); err != nil {
 		return result, err
 	}
-	if _, err := r.syncLeasesAndUsers(ctx); err != nil {
+	b, err := r.syncLeasesAndUsers(ctx)
+	if err != nil {
 		return result, err
 	}
 	if err := r.check(ctx); err != nil {
 		return result, err
 	}
-	if wait := time.Until(r.target.lastLostAnswer.Add(lostRequestTimeout)); wait > 0 {
-		r.Progress("waiting %v, because a request without an answer may still arrive at the etcd", wait.Round(time.Second))
-		throttle.Sleep(ctx, wait)
+	if !b.AuthEnabled {
+		r.outlastReplayers(ctx)
 	}
 	if err := r.catchUp(ctx); err != nil {
 		return result, err
@@ -52,7 +55,7 @@ func (r *run) handOver(ctx context.Context) (result Result, err error) {
 	last, err := r.lastChanges(ctx, final, began.Add(r.MaxHold))
 	if err != nil { // without an answer, the leader releases the writes when the time is over
 		_ = do(context.WithoutCancel(ctx), r.follow.Release, &holdfastpb.FollowReleaseRequest{Hold: hold.Hold})
-	} else if err = do(ctx, r.follow.HandOver, &holdfastpb.FollowHandOverRequest{Hold: hold.Hold, Target: r.target.cluster, Revision: final}); err != nil {
+	} else if err = r.askToHandOver(ctx, hold.Hold, final); err != nil {
 		switch handed, known := r.handedOver(ctx, hold.Hold); {
 		case !known:
 			return result, fmt.Errorf("it is unknown whether this cluster has handed over to the etcd: run this command again at once: %w", withoutGRPCPrefix(err))
@@ -64,14 +67,30 @@ func (r *run) handOver(ctx context.Context) (result Result, err error) {
 		return result, fmt.Errorf("this cluster accepts writes again after %v: %w", time.Since(began).Round(time.Millisecond), withoutGRPCPrefix(err))
 	}
 	r.handed = true
+	r.stopBeating()
+	r.use(r.admin)
 	err = r.finish(ctx, last)
 	return Result{Revision: final, Held: time.Since(began), Fronts: r.fronts}, err
+}
+
+// askToHandOver has the cluster follow the target, and tells it where that is.
+func (r *run) askToHandOver(ctx context.Context, hold uint64, final int64) error {
+	q := &holdfastpb.FollowHandOverRequest{Hold: hold, Target: r.target.cluster, Revision: final, Endpoints: r.target.Endpoints()}
+	err := do(ctx, r.follow.HandOver, q)
+	if status.Code(err) == codes.InvalidArgument { // release 0.3.0 refuses the endpoints
+		q.Endpoints = nil
+		return do(ctx, r.follow.HandOver, q)
+	}
+	return err
 }
 
 // syncLeasesAndUsers gives the closed target the leases, users and roles of the cluster, and returns them.
 func (r *run) syncLeasesAndUsers(ctx context.Context) (*holdfastpb.FollowBesideResponse, error) {
 	b, err := r.leases.sync(ctx)
 	if err != nil {
+		return nil, err
+	}
+	if err := r.takesUsers(accessOf(b)); err != nil {
 		return nil, err
 	}
 	return b, r.syncAccess(ctx, accessOf(b))
@@ -85,16 +104,14 @@ func (r *run) lastChanges(ctx context.Context, final int64, deadline time.Time) 
 	if err = r.advance(held, final); err == nil {
 		last, err = r.syncLeasesAndUsers(held)
 	}
-	if err == nil {
-		err = errors.Join(r.target.lowerFences(held), r.target.releaseLock(held))
+	if err == nil { // a process that takes over after this waits for the end of the hold
+		err = errors.Join(r.target.lowerFences(held), r.target.confirm(held))
 	}
 	switch {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case !time.Now().Before(deadline):
 		return nil, fmt.Errorf("the etcd did not get the last changes within %v; it is at revision %d of %d: try again when there are fewer writes, or with a longer hold", r.MaxHold, r.at.Load(), final)
-	case err == nil && time.Since(r.target.lastLostAnswer) < lostRequestTimeout:
-		return nil, errors.New("the etcd has not answered in time: try again")
 	}
 	return last, err
 }
@@ -102,7 +119,7 @@ func (r *run) lastChanges(ctx context.Context, final int64, deadline time.Time) 
 // handedOver finds out what has become of a HandOver that has failed. It may still be on its way, but it
 // cannot succeed once the hold is released.
 func (r *run) handedOver(ctx context.Context, hold uint64) (handed, known bool) {
-	ctx, cancel := context.WithTimeout(ctx, lostRequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for ; ctx.Err() == nil; throttle.Sleep(ctx, pollInterval) {
 		released := do(ctx, r.follow.Release, &holdfastpb.FollowReleaseRequest{Hold: hold}) == nil
@@ -132,6 +149,9 @@ func (r *run) finish(ctx context.Context, last *holdfastpb.FollowBesideResponse)
 		if !open {
 			// From here on, the clients keep the leases alive, and each may have just done so.
 			if err = r.leases.renewAll(ctx); err == nil {
+				err = r.deleteReplayers(ctx)
+			}
+			if err == nil {
 				err = r.openTarget(ctx, accessOf(last))
 			}
 			open = err == nil

@@ -35,7 +35,7 @@ type leases struct {
 	wanted map[int64]int64
 }
 
-func (l *leases) client() pb.LeaseClient { return pb.NewLeaseClient(l.target.ActiveConnection()) }
+func (l *leases) client() pb.LeaseClient { return pb.NewLeaseClient(l.target) }
 
 // read lists the leases of the target. expired names one with keys that has run out behind a fence: its keys
 // are deleted as soon as the fence goes.
@@ -45,9 +45,6 @@ func (l *leases) read(ctx context.Context) (expired int64, err error) {
 		return 0, fmt.Errorf("list the leases of the etcd: %w", err)
 	}
 	for _, s := range list.Leases {
-		if s.ID == lockLease {
-			continue
-		}
 		ttl, err := l.grantedTTL(ctx, s.ID)
 		if err != nil {
 			return 0, fmt.Errorf("keep the lease %x of the etcd alive: %w", uint64(s.ID), err)
@@ -213,9 +210,13 @@ func (l *leases) drop(ctx context.Context, id int64) error {
 // sync grants leases that are new at the cluster, and revokes those that are gone there. Before that it
 // replays all revisions that may name a lease which is gone. It returns the leases and users of the cluster.
 func (l *leases) sync(ctx context.Context) (*holdfastpb.FollowBesideResponse, error) {
-	// Another process may grant and revoke leases too. The target is asked first, so that a lease which only
-	// the target has is really gone. Its list is that of one member, which must not be behind.
-	if _, err := latestRevision(ctx, l.target.Client); err != nil {
+	if err := l.settle(ctx); err != nil {
+		return nil, err
+	}
+	// The target is asked first, so that a lease which only the target has is really gone. Its list is that of one
+	// member, which must not be behind.
+	at, err := latestRevision(ctx, l.target.Client)
+	if err != nil {
 		return nil, fmt.Errorf("ask the etcd for its revision: %w", err)
 	}
 	list, err := call(ctx, l.client().LeaseLeases, &pb.LeaseLeasesRequest{})
@@ -226,7 +227,6 @@ func (l *leases) sync(ctx context.Context) (*holdfastpb.FollowBesideResponse, er
 	for _, s := range list.Leases {
 		there[s.ID] = true
 	}
-	delete(there, lockLease)
 	l.mu.Lock()
 	maps.DeleteFunc(l.byID, func(id int64, _ *targetLease) bool { return !there[id] })
 	l.mu.Unlock()
@@ -239,6 +239,9 @@ func (l *leases) sync(ctx context.Context) (*holdfastpb.FollowBesideResponse, er
 	}
 	if err != nil {
 		return nil, err
+	}
+	if at > max(l.at.Load(), l.reached) && !l.trails {
+		return nil, &ForeignError{at}
 	}
 	for _, s := range b.Leases {
 		delete(there, s.Id)

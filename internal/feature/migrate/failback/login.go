@@ -43,41 +43,58 @@ func (r *run) passwords() (all []string) {
 
 // connect logs in at the target as root, and waits until it answers.
 func (r *run) connect(ctx context.Context) error {
+	switch {
+	case r.User != "" && r.User != root:
+		return fmt.Errorf("the user %q cannot lock other clients out of the etcd: only its user root can", r.User)
+	case r.User != "" && r.Password == "":
+		return errors.New("the password of root at the etcd must not be empty")
+	}
+	t, err := r.awaitLogin(ctx, root, r.passwords()...)
+	if loginRefused(err) {
+		return r.loginError(err)
+	}
+	if err == nil {
+		r.close()
+		r.admin, r.target = t, t
+		r.leases.renewer.Store(t)
+	}
+	return err
+}
+
+// awaitLogin logs in with the first of some passwords that the target accepts, and waits until the target answers.
+func (r *run) awaitLogin(ctx context.Context, user string, passwords ...string) (t *target, err error) {
 	for ; ; throttle.Sleep(ctx, 10*retryPause) {
-		var err error
-		for _, password := range r.passwords() {
-			if err = r.logIn(ctx, password); !loginRefused(err) {
+		for _, password := range passwords {
+			if t, err = r.logIn(ctx, user, password); !loginRefused(err) {
 				break
 			}
 		}
 		switch {
-		case err == nil:
-			return nil
-		case loginRefused(err):
-			return r.loginError(err)
+		case err == nil || loginRefused(err):
+			return t, err
 		case ctx.Err() != nil:
-			return fmt.Errorf("the etcd does not answer: %w", err)
+			return nil, fmt.Errorf("the etcd does not answer: %w", err)
 		}
 		if r.Diagnose != nil {
 			if refused := r.Diagnose(ctx); refused != nil {
-				return refused
+				return nil, refused
 			}
 		}
 		r.warn("waiting until the etcd answers: %v", withoutGRPCPrefix(err))
 	}
 }
 
-// logIn connects as root with password, or by certificate if that is "". On success the connection replaces r.target.
-func (r *run) logIn(ctx context.Context, password string) error {
-	user := root
+// logIn connects as a user with a password, or by certificate if that is "".
+func (r *run) logIn(ctx context.Context, user, password string) (*target, error) {
 	if password == "" {
 		user = ""
 	}
 	c, err := r.Open(user, password)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	t := &target{Client: c, auth: pb.NewAuthClient(c.ActiveConnection()), password: password}
+	t := &target{Client: c, user: user, password: password}
+	t.kv, t.auth = pb.NewKVClient(t), pb.NewAuthClient(t)
 	if err = t.handshake(ctx); err == nil {
 		err = t.mayManage(ctx)
 	}
@@ -86,15 +103,18 @@ func (r *run) logIn(ctx context.Context, password string) error {
 	}
 	if err != nil {
 		c.Close()
-		return err
+		return nil, err
 	}
+	return t, nil
+}
+
+// use makes t the connection for all requests, and closes that of an earlier user of this replayer.
+func (r *run) use(t *target) {
 	r.leases.renewer.Store(t)
-	if r.target != nil {
-		t.lastLostAnswer = r.target.lastLostAnswer
+	if r.target != r.admin {
 		r.target.Close()
 	}
 	r.target = t
-	return nil
 }
 
 // noPassword is in etcd's answer to a password for a user that cannot have one. The API has no error for it.

@@ -30,7 +30,7 @@ func TestSeveralMembersIntegration(t *testing.T) {
 	if r := servertest.Run(t, "", "follow", "cutover", "--force", "--max-hold=20s", "--endpoints="+s.Endpoint()); r.Code != 0 {
 		t.Fatalf("follow cutover: %+v", r)
 	}
-	ctx, stop := context.WithCancel(servertest.Within(t))
+	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	cluster := servertest.Client(t, s.Endpoint())
 	var written atomic.Int64

@@ -97,7 +97,7 @@ func (r *run) replayBatch(ctx context.Context, some []Revision) (made int, err e
 		return 0, err
 	}
 	r.order.advance(some[0])
-	if time.Since(began) < slowAnswer {
+	if time.Since(began) < slowAnswer || some[0].Number < r.reached {
 		return 1, nil
 	}
 	second, some := some[0].Number+1, some[1:]
@@ -108,7 +108,7 @@ func (r *run) replayBatch(ctx context.Context, some []Revision) (made int, err e
 			break
 		}
 	}
-	made = r.target.sendPipelined(ctx, second, requests)
+	made = r.sendPipelined(ctx, second, requests)
 	r.window.adjust(len(requests), made)
 	for _, done := range some[:made] {
 		r.order.advance(done)
@@ -132,14 +132,12 @@ func (w *window) adjust(sent, made int) {
 
 // sendPipelined sends the requests for the revisions from first on, and returns how many of these the target has
 // made for certain. replay finds out what has become of the next one.
-func (t *target) sendPipelined(ctx context.Context, first int64, requests []*pb.TxnRequest) (made int) {
-	answers, failures := t.txns(ctx, requests)
+func (r *run) sendPipelined(ctx context.Context, first int64, requests []*pb.TxnRequest) (made int) {
+	answers, failures := r.target.txns(ctx, requests)
 	for i, a := range answers {
 		switch {
 		case failures[i] != nil:
-			if !refused(rpctypes.Error(failures[i])) {
-				t.lastLostAnswer = time.Now()
-			}
+			r.unanswered = r.unanswered || !refused(rpctypes.Error(failures[i]))
 		case made == i && a.Succeeded && a.Header.Revision == first+int64(made):
 			made++
 		}
@@ -151,11 +149,10 @@ func (t *target) sendPipelined(ctx context.Context, first int64, requests []*pb.
 func (t *target) txns(ctx context.Context, requests []*pb.TxnRequest) (answers []*pb.TxnResponse, failures []error) {
 	ctx, stop := context.WithTimeout(ctx, callTimeout)
 	defer stop()
-	kv := pb.NewKVClient(t.ActiveConnection())
 	answers, failures = make([]*pb.TxnResponse, len(requests)), make([]error, len(requests))
 	var all sync.WaitGroup
 	for i, request := range requests {
-		all.Go(func() { answers[i], failures[i] = kv.Txn(ctx, request) })
+		all.Go(func() { answers[i], failures[i] = t.kv.Txn(ctx, request) })
 		throttle.Sleep(ctx, sendApart)
 	}
 	all.Wait()

@@ -182,9 +182,9 @@ func (p *planner) delete(key, end []byte) {
 	p.ops = append(p.ops, &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key, RangeEnd: end}}})
 }
 
-// guard returns a condition that holds before the revision and not after it, so that a request that arrives twice
-// changes nothing the second time. If it can, it chooses a key that existed before: then the condition never holds
-// again.
+// guard returns a condition that holds before the revision and not right after it. It keeps a revision away from a
+// target that somebody else has changed. If it can, it chooses a key that existed before: then the condition never
+// holds again.
 func (p *planner) guard() []*pb.Compare {
 	var created []*pb.Compare
 	for i, c := range p.revision.Changes {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"holdfast/internal/holdfastpb"
@@ -62,7 +63,7 @@ func (r *run) keepReady(ctx context.Context) (Result, error) {
 			r.warn("the etcd is not up to date; will retry: %v", err)
 		}
 	}
-	if _, count := r.leases.stragglers(); count > 0 {
+	if _, count := r.leases.stragglers(); count > 0 && !errors.Is(context.Cause(ctx), errSuperseded) {
 		r.warn("clients still renew %d of the leases at the etcd. These leases will now expire in this cluster, so others can take the locks of those clients: stop the etcd, or run this command again at once", count)
 	}
 	return Result{Revision: r.at.Load()}, nil
@@ -74,8 +75,8 @@ type readiness struct {
 	beside, compacted time.Time
 }
 
-// refresh replays the revisions that the target lacks. At intervals it also copies leases, checks that the target can
-// take the users, and compacts it. It compares the hash of all keys once.
+// refresh replays the revisions that the target lacks. At intervals it also copies leases, users and roles,
+// and compacts the target. It compares the hash of all keys once.
 func (r *run) refresh(ctx context.Context, k *readiness) error {
 	to, err := latestRevision(ctx, r.Cluster)
 	if err != nil {
@@ -95,19 +96,35 @@ func (r *run) refresh(ctx context.Context, k *readiness) error {
 		k.proved = true
 	}
 	k.beside = time.Now()
-	if r.takesUsers(accessOf(b)) != nil { // the operator may have added the user since
-		if r.targetAccess, err = r.target.readAccess(ctx); err != nil {
-			r.targetAccess = &access{}
-			return err
-		}
-		if err := r.takesUsers(accessOf(b)); err != nil {
-			r.warn("a return would be refused: %v", err)
-		}
+	if err := r.refreshUsers(ctx, accessOf(b)); err != nil {
+		return err
 	}
 	r.Progress("the etcd is ready, at revision %d", r.at.Load())
 	if time.Since(k.compacted) < compactInterval {
 		return nil
 	}
 	k.compacted = time.Now()
-	return r.compact(ctx, r.compacted(ctx))
+	return errors.Join(r.readEndpoints(ctx), r.compact(ctx, r.compacted(ctx)))
+}
+
+// refreshUsers copies the users and roles that the target can take, and warns of the others.
+func (r *run) refreshUsers(ctx context.Context, here *access) error {
+	if r.targetAccess == nil || r.takesUsers(here) != nil { // the operator may have added the user since
+		have, err := r.target.readAccess(ctx)
+		if err != nil {
+			return err
+		}
+		if r.targetAccess != nil {
+			maps.Copy(have.users, r.targetAccess.users) // more is known of those that this process has made
+		}
+		r.targetAccess = have
+		if err := r.takesUsers(here); err != nil {
+			r.warn("a return would be refused: %v", err)
+		}
+	}
+	err := r.syncAccess(ctx, here)
+	if err != nil {
+		r.targetAccess, r.unanswered = nil, true // nobody knows what the target has done
+	}
+	return err
 }

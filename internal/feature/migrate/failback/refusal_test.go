@@ -31,6 +31,7 @@ func TestRefusals(t *testing.T) {
 	if _, foreign := errors.AsType[*ForeignError](ready.end(t)); !foreign {
 		t.Errorf("after a foreign write it ends with %v", ready.err)
 	}
+	says(t, "is closed: its history differs", "follow status", "--endpoints="+s.Endpoint())
 
 	e.Replace()
 	put(servertest.Client(t, e.Endpoint()), "other")

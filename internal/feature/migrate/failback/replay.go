@@ -19,8 +19,8 @@ import (
 	"holdfast/internal/lib/throttle"
 )
 
-// The target is the etcd at which the cluster's revisions are replayed, one request each. A guard is a condition that
-// makes a repeated request do nothing. A fence is a CORRUPT alarm that stops the target's writes.
+// The target is the etcd at which the cluster's revisions are replayed, one request each. A fence is a CORRUPT alarm
+// that stops the target's writes.
 
 // remoteState implements TargetState.
 type remoteState struct {
@@ -51,10 +51,7 @@ func (p remoteState) Lease(key []byte) (id int64, keys [][]byte, err error) {
 // replay makes a revision at the target, which is at the one before. It retries until an error is permanent.
 func (r *run) replay(ctx context.Context, next Revision) error {
 	for began := time.Now(); ; throttle.Sleep(ctx, retryPause) {
-		err := r.leases.grant(ctx, next)
-		if err == nil {
-			err = r.replayOnce(ctx, next)
-		}
+		err := r.replayOnce(ctx, next)
 		switch {
 		case err == nil || isPermanent(err):
 			return err
@@ -77,59 +74,55 @@ func (r *run) replay(ctx context.Context, next Revision) error {
 
 // replayOnce sends the request for a revision, and finds out whether the target has it then.
 func (r *run) replayOnce(ctx context.Context, next Revision) error {
+	if err := r.settle(ctx); err != nil {
+		return err
+	}
 	t := r.target
+	if next.Number <= r.reached {
+		return t.checkRevision(ctx, next)
+	}
+	if err := r.leases.grant(ctx, next); err != nil {
+		return err
+	}
 	planning, cancel := context.WithTimeout(ctx, planTimeout)
 	defer cancel()
 	step, err := Plan(next, remoteState{planning, t}, maxTxnOps)
 	if err != nil {
 		return err
 	}
-	kv := pb.NewKVClient(t.ActiveConnection())
-	switch {
-	case step.Revoke != 0:
+	var a answer
+	if step.Revoke != 0 {
 		// Only the keys may have been deleted. If the cluster has the lease, the target gets it again.
 		r.leases.forget(step.Revoke)
-		err = t.sendAtMostOnce(ctx, next.Number, func() error {
-			return do(ctx, pb.NewLeaseClient(t.ActiveConnection()).LeaseRevoke, &pb.LeaseRevokeRequest{ID: step.Revoke})
-		})
-	case len(step.Txn.Compare) == 0:
-		err = t.sendWithoutGuard(ctx, next, step.Txn)
-	default:
-		var a *pb.TxnResponse
-		a, err = call(ctx, kv.Txn, step.Txn)
-		if err == nil && a.Succeeded && a.Header.Revision == next.Number {
-			return nil
-		}
-		if tooLarge(err) {
-			err = t.sendWithoutGuard(ctx, next, step.Txn)
-		} else if err != nil && !refused(err) {
-			t.lastLostAnswer = time.Now()
-		}
+		a, err = call(ctx, r.leases.client().LeaseRevoke, &pb.LeaseRevokeRequest{ID: step.Revoke})
+	} else if a, err = call(ctx, t.kv.Txn, step.Txn); tooLarge(err) {
+		a, err = t.sendSmallest(ctx, next, step.Txn)
 	}
 	if err != nil {
-		if err = fmt.Errorf("replay revision %d at the etcd: %w", next.Number, err); refused(err) {
-			return err
-		}
+		r.unanswered = !refused(err)
+		return fmt.Errorf("replay revision %d at the etcd: %w", next.Number, err)
 	}
-	at, lookErr := latestRevision(ctx, t.Client)
-	switch {
-	case lookErr != nil:
-		return fmt.Errorf("ask the etcd for its revision: %w", lookErr)
-	case at < next.Number-1:
-		return &ForeignError{at}
-	case at < next.Number && err == nil:
-		return &ForeignError{at} // the condition of the request did not hold
+	switch at := a.GetHeader().GetRevision(); {
 	case at < next.Number:
-		return err
+		return &ForeignError{at} // the condition of the request did not hold
+	case at == next.Number && succeeded(a):
+		return nil
 	}
 	return t.checkRevision(ctx, next)
 }
 
-// sendWithoutGuard sends the operations of a transaction in the smallest request that makes them: without
+func succeeded(answer any) bool {
+	txn, isTxn := answer.(*pb.TxnResponse)
+	return !isTxn || txn.Succeeded
+}
+
+// answer is the response to a request that makes a revision.
+type answer interface{ GetHeader() *pb.ResponseHeader }
+
+// sendSmallest sends the operations of a transaction in the smallest request that makes them: without
 // conditions, without values that the target has already, and as a plain put if that is all. So a change fits
 // that came close to the limit when a client made it.
-func (t *target) sendWithoutGuard(ctx context.Context, next Revision, txn *pb.TxnRequest) error {
-	kv := pb.NewKVClient(t.ActiveConnection())
+func (t *target) sendSmallest(ctx context.Context, next Revision, txn *pb.TxnRequest) (a answer, err error) {
 	txn.Compare = nil
 	changes := map[string]int{}
 	for _, c := range next.Changes {
@@ -139,9 +132,9 @@ func (t *target) sendWithoutGuard(ctx context.Context, next Revision, txn *pb.Tx
 		if changes[string(put.Key)] > 1 {
 			continue // the same transaction deletes the key
 		}
-		a, err := call(ctx, kv.Range, &pb.RangeRequest{Key: put.Key})
+		a, err := call(ctx, t.kv.Range, &pb.RangeRequest{Key: put.Key})
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if len(a.Kvs) == 1 && len(put.Value) > 0 && bytes.Equal(a.Kvs[0].Value, put.Value) {
 			put.Value, put.IgnoreValue = nil, true
@@ -150,17 +143,16 @@ func (t *target) sendWithoutGuard(ctx context.Context, next Revision, txn *pb.Tx
 			put.Lease, put.IgnoreLease = 0, true
 		}
 	}
-	err := t.sendAtMostOnce(ctx, next.Number, func() error {
-		if put := txn.Success[0].GetRequestPut(); put != nil && len(txn.Success) == 1 {
-			return do(ctx, kv.Put, put)
-		}
-		return do(ctx, kv.Txn, txn)
-	})
+	if put := txn.Success[0].GetRequestPut(); put != nil && len(txn.Success) == 1 {
+		a, err = call(ctx, t.kv.Put, put)
+	} else {
+		a, err = call(ctx, t.kv.Txn, txn)
+	}
 	if tooLarge(err) {
 		const header = 1024 // more than etcd adds to a request
-		return fmt.Errorf("%w: restart the members of the etcd with --max-request-bytes=%d or more, and run this command again", rpctypes.ErrRequestTooLarge, proto.Size(txn)+header)
+		return nil, fmt.Errorf("%w: restart the members of the etcd with --max-request-bytes=%d or more, and run this command again", rpctypes.ErrRequestTooLarge, proto.Size(txn)+header)
 	}
-	return err
+	return a, err
 }
 
 // putsOf returns the puts of a planned transaction, at all levels.
@@ -174,43 +166,10 @@ func putsOf(txn *pb.TxnRequest) (puts []*pb.PutRequest) {
 	return puts
 }
 
-// lockLease is the id of a lease without keys, which is a lock at the target that makes no revision.
-const lockLease = 0x686f6c6466617374
-
-// sendAtMostOnce calls send, whose request makes a revision and has no condition, unless the target has that revision.
-// Only the process that has granted lockLease sends such a request. If the answer is lost, or the process
-// ends, the lease stays for as long as the request may still arrive, so no revision is made twice.
-func (t *target) sendAtMostOnce(ctx context.Context, revision int64, send func() error) error {
-	for turn := false; ; throttle.Sleep(ctx, pollInterval) {
-		err := do(ctx, pb.NewLeaseClient(t.ActiveConnection()).LeaseGrant, &pb.LeaseGrantRequest{ID: lockLease, TTL: int64(lostRequestTimeout / time.Second)})
-		if turn = err == nil; !turn && !errors.Is(err, rpctypes.ErrLeaseExist) {
-			return err
-		}
-		at, err := latestRevision(ctx, t.Client)
-		if err == nil && at == revision-1 {
-			if !turn {
-				continue
-			}
-			if err = send(); err != nil && !refused(err) {
-				t.lastLostAnswer = time.Now()
-				return err
-			}
-		}
-		if turn {
-			_ = t.releaseLock(ctx) // otherwise the lease runs out
-		}
-		return err
-	}
-}
-
-func (t *target) releaseLock(ctx context.Context) error {
-	return do(ctx, pb.NewLeaseClient(t.ActiveConnection()).LeaseRevoke, &pb.LeaseRevokeRequest{ID: lockLease}, rpctypes.ErrLeaseNotFound)
-}
-
 // checkRevision returns a ForeignError unless the target has made the changes of a revision in it.
 func (t *target) checkRevision(ctx context.Context, r Revision) error {
 	c := r.Changes[len(r.Changes)-1] // no other one has changed this key afterwards
-	a, err := call(ctx, pb.NewKVClient(t.ActiveConnection()).Range, &pb.RangeRequest{Key: c.Kv.Key, Revision: r.Number})
+	a, err := call(ctx, t.kv.Range, &pb.RangeRequest{Key: c.Kv.Key, Revision: r.Number})
 	if err != nil {
 		return err
 	}
@@ -233,10 +192,15 @@ func refused(err error) bool {
 	return isPermanent(err) || isAny(err, rpctypes.ErrCorrupt, rpctypes.ErrLeaseNotFound, rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthOldRevision, rpctypes.ErrTooManyRequests)
 }
 
-// isPermanent reports whether another attempt cannot help.
-func isPermanent(err error) bool {
+// diverged reports whether err shows that the target's history is not that of the cluster.
+func diverged(err error) bool {
 	_, foreign := errors.AsType[*ForeignError](err)
 	_, differs := errors.AsType[*DiffersError](err)
-	return foreign || differs || tooLarge(err) || loginRefused(err) ||
-		isAny(err, ErrTooManyChanges, errHash, errHistoryGone, errHandedOver, rpctypes.ErrTooManyOps, rpctypes.ErrNoSpace, rpctypes.ErrDuplicateKey)
+	return foreign || differs || isAny(err, errHash, errAhead)
+}
+
+// isPermanent reports whether another attempt cannot help.
+func isPermanent(err error) bool {
+	return diverged(err) || tooLarge(err) || loginRefused(err) ||
+		isAny(err, ErrTooManyChanges, errHistoryGone, errHandedOver, errSuperseded, rpctypes.ErrTooManyOps, rpctypes.ErrNoSpace, rpctypes.ErrDuplicateKey)
 }

@@ -43,19 +43,24 @@ type Options struct {
 
 // Result says how a failback has ended.
 type Result struct {
-	Revision int64         `json:"revision"`        // the last one of the cluster
-	Held     time.Duration `json:"heldNanoseconds"` // for which nobody accepted writes; 0 if an earlier process had begun
-	Fronts   bool          `json:"fronts"`          // members pass writes on to the target
-	Before   bool          `json:"before"`          // the target had the keys already
+	Revision int64         `json:"revision"`          // the last one of the cluster
+	Held     time.Duration `json:"heldNanoseconds"`   // for which nobody accepted writes; 0 if an earlier process had begun
+	Fronts   bool          `json:"fronts"`            // members pass writes on to the target
+	Before   bool          `json:"before"`            // the target had the keys already
+	StoodBy  bool          `json:"stoodBy,omitempty"` // another process was the replayer when this one ended
 }
 
 // run is the state of one failback in this process.
 type run struct {
 	Options
 	follow       holdfastpb.FollowClient // of the cluster
-	target       *target
+	cluster      uint64                  // its id
+	endpoints    []string                // of its members
+	admin        *target                 // as root
+	target       *target                 // admin, or as the user of this replayer
 	leases       *leases
 	stopKeeping  context.CancelFunc // ends the renewals of leases
+	stopBeating  context.CancelFunc // ends the heartbeat
 	watchCtx     context.Context    // of the watch, which outlives the step that opens it
 	changes      clientv3.WatchChan // nil if the watch must be opened
 	unwatch      context.CancelFunc
@@ -63,54 +68,74 @@ type run struct {
 	at           atomic.Int64 // the revision of the target
 	order        order        // as of that revision
 	window       window
-	reported     time.Time // when the cluster was last told the revision of the target
-	targetAccess *access   // as this process has made it; nil if it is not known
+	reached      int64           // the revision of the target at the last claim, which may be above at
+	unanswered   bool            // a request may still arrive at the target
+	deleted      time.Time       // when this process last deleted the user of a replayer
+	trails       bool            // a process of release 0.3.0 replays the revisions
+	copiedMarks  map[string]bool // marks of the target that the cluster has too
+	targetAccess *access         // as this process has made it; nil if it is not known
 	fronts       bool
 	handed       bool // the cluster has handed over to the target
 	follows      bool // the cluster followed an etcd when this process began, perhaps after a return
-	noReports    bool // the cluster runs a release that refuses reports about the target
 
-	warned atomic.Pointer[string] // the last warning
+	noReports atomic.Bool            // the cluster runs a release that refuses reports about the target
+	warned    atomic.Pointer[string] // the last warning
+}
+
+func newRun(o Options) *run {
+	r := &run{Options: o, copiedMarks: map[string]bool{}, stopBeating: func() {}}
+	r.leases = &leases{run: r, byID: map[int64]*targetLease{}, wanted: map[int64]int64{}}
+	return r
+}
+
+func (r *run) close() {
+	if r.admin != nil {
+		r.use(r.admin)
+		r.admin.Close()
+	}
 }
 
 // Run does the failback. After an error the cluster accepts writes as before, unless the error is an
-// UnfinishedError or says that nobody knows.
+// UnfinishedError or ErrReopened, or says that nobody knows.
 func Run(ctx context.Context, o Options) (Result, error) {
 	for {
-		result, err := runOnce(ctx, o)
+		r := newRun(o)
+		r.follow = holdfastpb.NewFollowClient(o.Cluster.ActiveConnection())
+		result, err := r.attempt(ctx)
+		superseded := errors.Is(err, errSuperseded)
+		if superseded {
+			err = r.standBy(ctx)
+		}
+		r.close()
 		switch {
+		case superseded && err == nil:
+		case superseded && o.KeepReady && err == ctx.Err():
+			return Result{Revision: r.at.Load(), StoodBy: true}, nil
 		case err != nil && strings.Contains(err.Error(), rpctypes.ErrNoSpace.Error()):
 			return result, fmt.Errorf("%w. The etcd is full: restart its members with a larger --quota-backend-bytes, or defragment them. Then run this command again, which clears the alarm", err)
 		case !errors.Is(err, errHandedOver):
+			r.reportDivergence(ctx, err)
 			return result, err
 		case o.KeepReady:
-			return result, nil
+			s, _ := r.state(ctx) // without an answer, the last revision that this process knows will do
+			return Result{Revision: max(r.at.Load(), s.GetHeader().GetRevision()), Before: true}, nil
 		}
 		// The other process may have ended before it has opened the target.
 	}
 }
 
-// runOnce makes one attempt at the failback, or finishes one that another process has begun. It returns errHandedOver
-// if another process hands over meanwhile.
-func runOnce(ctx context.Context, o Options) (result Result, err error) {
-	switch {
-	case o.User != "" && o.User != root:
-		return Result{}, fmt.Errorf("the user %q cannot lock other clients out of the etcd: only its user root can", o.User)
-	case o.User != "" && o.Password == "":
-		return Result{}, errors.New("the password of root at the etcd must not be empty")
-	}
+// attempt makes one attempt at the failback, or finishes one that another process has begun. It returns errHandedOver
+// if another process hands over meanwhile, and errSuperseded if another one is the replayer.
+func (r *run) attempt(outer context.Context) (result Result, err error) {
 	var beside sync.WaitGroup
-	ctx, cancel := context.WithCancel(ctx)
-	r := &run{Options: o, follow: holdfastpb.NewFollowClient(o.Cluster.ActiveConnection()), watchCtx: ctx}
-	r.leases = &leases{run: r, byID: map[int64]*targetLease{}, wanted: map[int64]int64{}}
+	ctx, cancel := context.WithCancelCause(outer)
+	r.watchCtx = ctx
 	defer func() {
-		cancel()
+		cancel(nil)
 		beside.Wait()
-		if r.target != nil {
-			r.target.Close()
-		}
-		if errors.Is(err, errHandedOver) {
-			result = Result{Revision: r.at.Load(), Before: true}
+		// Whatever has failed, the cause may be that another process has taken over.
+		if errors.Is(context.Cause(ctx), errSuperseded) || err != nil && r.target != nil && errors.Is(r.target.confirm(outer), errSuperseded) {
+			err = errSuperseded
 		}
 	}()
 	state, err := r.state(ctx)
@@ -144,6 +169,9 @@ func runOnce(ctx context.Context, o Options) (result Result, err error) {
 			return Result{}, err
 		}
 	}
+	if err := r.checkNotReopened(ctx); err != nil {
+		return Result{}, err
+	}
 	// An earlier process may have closed the target and lowered its fence. Then its leases must not run out while
 	// this one waits for a hold and compares the keys. prepare reads them again, and reports what is wrong.
 	if r.target.enabled && state.State == "alone" {
@@ -152,6 +180,17 @@ func runOnce(ctx context.Context, o Options) (result Result, err error) {
 	if err := r.compare(ctx); err != nil {
 		return Result{}, err
 	}
+	if state, err = r.lookForOthers(ctx); err != nil {
+		return Result{}, err
+	}
+	beating, stop := context.WithCancel(ctx)
+	defer stop()
+	r.stopBeating = stop
+	beside.Go(func() {
+		if err := r.heartbeat(beating); err != nil {
+			cancel(err)
+		}
+	})
 	if err := r.prepare(ctx, state); err != nil {
 		return Result{}, err
 	}
@@ -162,6 +201,16 @@ func runOnce(ctx context.Context, o Options) (result Result, err error) {
 		return Result{}, err
 	}
 	return r.handOver(ctx)
+}
+
+// reportDivergence tells the cluster that the way back is closed, if err shows that and "follow status" names the target.
+func (r *run) reportDivergence(ctx context.Context, err error) {
+	if !diverged(err) {
+		return
+	}
+	if s, _ := r.state(ctx); s.GetWayBack().GetTarget() == r.target.cluster {
+		_ = do(ctx, r.follow.Beside, &holdfastpb.FollowBesideRequest{Target: r.target.cluster, TargetRevision: -r.at.Load() - 1}) // err says it too
+	}
 }
 
 // warn shows a warning, unless it is the last one again. Any goroutine may call it.
@@ -250,14 +299,15 @@ func (r *run) compare(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("ask this cluster for its revision: %w", err)
 	}
-	if at > own {
-		return fmt.Errorf("the etcd is at revision %d, and this cluster only at %d: it holds something else, or somebody has written there. Nothing was changed there. Start it from a new snapshot of this cluster", at, own)
+	if r.at.Store(min(at, own)); at > own {
+		return fmt.Errorf("the etcd is at revision %d, and this cluster only at %d: %w", at, own, errAhead)
 	}
-	r.at.Store(at)
 	r.watch()
 	r.Progress("comparing the keys at revision %d", at)
 	return r.sameKeys(ctx, at)
 }
+
+var errAhead = errors.New("it holds something else, or somebody has written there. Nothing was changed there. Start it from a new snapshot of this cluster")
 
 // watch opens the watch for the revisions that the target lacks.
 func (r *run) watch() {
@@ -265,6 +315,7 @@ func (r *run) watch() {
 		r.unwatch()
 	}
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(r.watchCtx))
+	r.waiting = nil
 	r.changes, r.unwatch = r.Cluster.Watch(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithRev(r.at.Load()+1), clientv3.WithFragment()), cancel
 }
 
@@ -307,6 +358,9 @@ const following = "following" // the state of a cluster that follows the target,
 
 // advance replays revisions until the target has the given one.
 func (r *run) advance(ctx context.Context, to int64) error {
+	if r.trails {
+		return r.trail(ctx, to)
+	}
 	for r.at.Load() < to {
 		if len(r.waiting) == 0 {
 			if err := r.receive(ctx, to); err != nil {
@@ -326,9 +380,6 @@ func (r *run) advance(ctx context.Context, to int64) error {
 		r.waiting = r.waiting[made:]
 		if behind := to - r.at.Load(); behind > 0 {
 			r.Progress(behindFormat, behind)
-			if time.Since(r.reported) > metadataInterval {
-				_, _ = r.leasesAndUsers(ctx) // only for "follow status"
-			}
 		}
 	}
 	return nil
@@ -427,15 +478,14 @@ func (r *run) catchUp(ctx context.Context) error {
 // leasesAndUsers reads the leases, users and roles of the cluster. For "follow status", it reports how far the
 // target is and which leases clients renew there.
 func (r *run) leasesAndUsers(ctx context.Context) (*holdfastpb.FollowBesideResponse, error) {
-	r.reported = time.Now()
 	q := &holdfastpb.FollowBesideRequest{}
-	if !r.noReports && !r.handed {
-		q.Target, q.TargetRevision = r.target.cluster, r.at.Load()
+	if !r.noReports.Load() {
+		q.Target, q.TargetRevision = r.leases.renewer.Load().cluster, r.at.Load()
 		q.Stragglers, q.StragglerCount = r.leases.stragglers()
 	}
 	b, err := call(ctx, r.follow.Beside, q)
 	if status.Code(err) == codes.InvalidArgument && q.Target != 0 {
-		r.noReports = true
+		r.noReports.Store(true)
 		return r.leasesAndUsers(ctx)
 	}
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -22,20 +23,18 @@ const (
 	planTimeout = time.Minute      // for all questions about one revision
 	warnAfter   = 2 * time.Second  // for which a step may fail before the user is told
 	retryPause  = 50 * time.Millisecond
-	// lostRequestTimeout is how long a request whose answer was lost may still arrive. An etcd gives up after seven
-	// seconds with its default settings.
-	lostRequestTimeout = 12 * time.Second
 )
 
-// target is the etcd that gets the keys.
+// target is a connection to the etcd that gets the keys.
 type target struct {
 	*clientv3.Client
+	kv             pb.KVClient // like auth, it sends its requests through Invoke
 	auth           pb.AuthClient
-	password       string // of root; "" if the certificate names the user
+	user, password string // both "" if the certificate names the user
 	cluster        uint64
-	version        string    // such as 3.5.21
-	enabled        bool      // authentication, when the connection was made
-	lastLostAnswer time.Time // when the answer to a change was last lost
+	version        string                    // such as 3.5.21
+	enabled        bool                      // authentication, when the connection was made
+	confirmed      atomic.Pointer[time.Time] // when the etcd last had the user of a replayer
 }
 
 // ForeignError means that the target has made a revision by itself, or that somebody else has.

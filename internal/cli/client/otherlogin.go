@@ -1,0 +1,71 @@
+package client
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// maxPasswordBytes limits a file with a password.
+const maxPasswordBytes = 4096
+
+// otherLogin has the flags for the user of a second cluster, such as --to-user.
+type otherLogin struct {
+	prefix               string
+	user, password, file string
+}
+
+// register adds the flags with a prefix. whose describes the user.
+func (l *otherLogin) register(flags *pflag.FlagSet, prefix, whose string) {
+	l.prefix = prefix
+	flags.StringVar(&l.user, prefix+"-user", "", whose+", as `name[:password]`; without a password it is asked for")
+	flags.StringVar(&l.password, prefix+"-password", "", "password of that user; then --"+prefix+"-user holds only the name (variable "+envName(envPrefixes[0], prefix+"-password")+")")
+	flags.StringVar(&l.file, prefix+"-password-file", "", "`file` with the password of that user")
+	flags.Lookup(prefix + "-password").Annotations = map[string][]string{settingAnnotation: {"true"}}
+}
+
+// auth returns the credentials, or nil for none. A password alone is that of root. The variable counts only if no flag
+// has a password.
+func (l *otherLogin) auth(cmd *cobra.Command) (*clientv3.AuthConfig, error) {
+	g := globals{user: l.user, password: l.password}
+	if g.password == os.Getenv(envName(envPrefixes[0], l.prefix+"-password")) && (l.file != "" || strings.Contains(l.user, ":")) {
+		g.password = ""
+	}
+	if l.file != "" {
+		if g.password != "" {
+			return nil, badArguments("give either --%s-password or --%[1]s-password-file", l.prefix)
+		}
+		var err error
+		if g.password, err = readPasswordFile(l.file); err != nil {
+			return nil, badArguments("--%s-password-file: %w", l.prefix, err)
+		}
+	}
+	if g.user == "" && g.password != "" {
+		g.user = "root"
+	}
+	auth, err := g.auth(cmd.InOrStdin(), cmd.ErrOrStderr())
+	if err != nil {
+		return nil, withExitCode(exitFailed, err)
+	}
+	return auth, nil
+}
+
+// readPasswordFile returns the text of a file without its line end.
+func readPasswordFile(path string) (string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, maxPasswordBytes+1))
+	password := strings.TrimRight(string(b), "\r\n")
+	if err == nil && (password == "" || len(b) > maxPasswordBytes) {
+		err = fmt.Errorf("%s must hold a password of 1 to %d bytes", path, maxPasswordBytes)
+	}
+	return password, err
+}

@@ -1,0 +1,104 @@
+package failback
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+
+	"holdfast/internal/testkit/servertest"
+)
+
+// TestRecordFormat: the record of version 1 is read and written as released, and a later version is refused.
+func TestRecordFormat(t *testing.T) {
+	golden, err := os.ReadFile("testdata/record-v1.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := newestRecord([]*authpb.Permission{{Key: golden}, {Key: []byte(`{"version":1,"serial":1}`)}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if again, _ := json.Marshal(c); !bytes.Equal(again, bytes.TrimSpace(golden)) || string(c.access().users[root].hash) != "hash" {
+		t.Errorf("it is read as %s", again)
+	}
+	if _, err := newestRecord([]*authpb.Permission{{Key: []byte(`{"version":2}`)}}); err == nil {
+		t.Error("version 2 is accepted")
+	}
+}
+
+// TestReopenAfterCutOver: an etcd that only has the fence of a cut-over is opened too. The leader that comes back does
+// not fence it again, but refuses writes itself.
+func TestReopenAfterCutOver(t *testing.T) {
+	t.Parallel()
+	e := servertest.StartEtcd(t)
+	s := servertest.Start(t, "--follow="+e.Endpoint())
+	here, there, to := "--endpoints="+s.Endpoint(), "--endpoints="+e.Endpoint(), "--to="+e.Endpoint()
+	says(t, "is open already", "follow reopen --force", to, here)
+	says(t, "", "follow cutover --force --max-hold=20s", here)
+	says(t, "a member answers", "follow reopen --force", to, here)
+	s.Kill()
+	says(t, "name them with --endpoints", "follow reopen --force", to)
+	says(t, "add --force", "follow reopen", to, here)
+	says(t, "corrupt cluster", "put a 1", there)
+	says(t, "It is at revision 1.", "follow reopen --force", to, here)
+	s.Restart()
+	servertest.WaitFor(t, "the cluster to see the mark", func() bool {
+		return strings.Contains(servertest.Run(t, "", "follow", "status", here).Stdout, "An etcd has taken the place")
+	})
+	says(t, "corrupt cluster", "put a 2", here)
+	says(t, "out of date", "get a", here)
+	says(t, "", "put a 3", there)
+}
+
+// TestReopenWithoutRecord: an etcd that release 0.3.0 has closed is opened as far as that is possible.
+func TestReopenWithoutRecord(t *testing.T) {
+	t.Parallel()
+	e := servertest.StartEtcd(t, "--bcrypt-cost=4")
+	there, gone := "--endpoints="+e.Endpoint(), "--endpoints="+servertest.FreeAddress(t)
+	for _, args := range []string{"user add ann:hers", "user add root:" + LockPassword, "user grant-role root root", "auth enable"} {
+		says(t, "", args, there)
+	}
+	file := filepath.Join(t.TempDir(), "password")
+	if err := os.WriteFile(file, []byte(LockPassword+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	says(t, `"user grant-role": ["ann"]`, "follow reopen --force", "--to="+e.Endpoint(), "--to-password-file="+file, gone)
+	says(t, "", "put a 1", there)
+}
+
+// TestReturnedCluster: without --follow, a cluster that has returned says where the data is, also after a restart.
+func TestReturnedCluster(t *testing.T) {
+	t.Parallel()
+	s, e := servertest.Start(t), servertest.StartEtcd(t, "--bcrypt-cost=4")
+	here, where := "--endpoints="+s.Endpoint(), "the etcd at "+e.Endpoint()
+	says(t, "", "put a 1", here)
+	watch := servertest.Client(t, s.Endpoint()).Watch(servertest.Within(t), "a")
+	says(t, "", "follow return --max-hold=20s --to="+e.Endpoint(), here)
+	last := <-watch
+	if err := last.Err(); err == nil || !strings.Contains(err.Error(), where) {
+		t.Errorf("the watch ends with %v", err)
+	}
+	says(t, "Both clusters hold the same", "verify --against="+e.Endpoint(), here)
+	for range 2 {
+		for _, args := range []string{"get a", "get a --prefix", "lease list", "watch a", "endpoint health", "follow status"} {
+			says(t, where, args, here)
+		}
+		says(t, "a\n1\n", "get a --consistency=s", here)
+		s.Restart()
+	}
+}
+
+// TestLargeValueStopsCutOver: "follow check" names a value that no client could write here.
+func TestLargeValueStopsCutOver(t *testing.T) {
+	t.Parallel()
+	e := servertest.StartEtcd(t)
+	says(t, "", "put large "+strings.Repeat("x", 9000), "--endpoints="+e.Endpoint())
+	here := "--endpoints=" + servertest.Start(t, "--follow="+e.Endpoint(), "--max-request-bytes=9000").Endpoint()
+	says(t, `such as "large", because they are too large`, "follow check", here)
+	says(t, "at least 9010", "follow cutover", here)
+}
