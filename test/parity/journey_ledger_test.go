@@ -5,7 +5,9 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -22,6 +24,9 @@ type ledger map[string]string
 func keyEntry(key, value []byte, created, changed, version, lease int64) (name, content string) {
 	return fmt.Sprintf("key %q", key), fmt.Sprintf("value %.4x, created %d, changed %d, version %d, lease %d", sha256.Sum256(value), created, changed, version, lease)
 }
+
+// deleted begins the description of a key that must not exist.
+const deleted = "deleted"
 
 func leaseEntry(id, ttl int64) (name, content string) {
 	return fmt.Sprint("lease ", id), fmt.Sprint(ttl, " s")
@@ -88,7 +93,11 @@ func (s *side) revision() int64 {
 func (l ledger) differences(have ledger) string {
 	var all []string
 	for name, want := range l {
-		if got, exists := have[name]; !exists {
+		if got, exists := have[name]; strings.HasPrefix(want, deleted) {
+			if exists {
+				all = append(all, fmt.Sprintf("%.60s has %s, but was %s", name, got, want))
+			}
+		} else if !exists {
 			all = append(all, fmt.Sprintf("%.60s is missing (%s)", name, want))
 		} else if got != want {
 			all = append(all, fmt.Sprintf("%.60s has %s, want %s", name, got, want))
@@ -113,7 +122,7 @@ const (
 )
 
 // writers write new keys to both sides during a step. Those of the etcd are clients that nobody has led to
-// Holdfast.
+// Holdfast. Those of Holdfast also create and delete keys.
 type writers struct {
 	mu        sync.Mutex
 	written   ledger
@@ -138,9 +147,42 @@ func (j *journey) startWriters(sides ...*side) *writers {
 			}
 		})
 	}
+	if slices.Contains(sides, j.holdfast) {
+		all.Go(func() {
+			for began := time.Now(); ctx.Err() == nil; {
+				w.lock(j.holdfast, j.writes.Add(1), 20*time.Millisecond+time.Since(began)/50)
+			}
+		})
+	}
 	w.stop = func() { cancel(); all.Wait() }
 	j.t.Cleanup(w.stop)
 	return w
+}
+
+// lock creates a key and deletes it, as clients with locks do. It pauses after each.
+func (w *writers) lock(s *side, n int64, pause time.Duration) {
+	key := fmt.Sprint(writersPrefix, "lock/", n)
+	created := s.call(steady, put(key, ""))
+	if <-time.After(pause); len(created.Messages) == 0 {
+		return
+	}
+	if a := s.call(steady, Operation{Method: deleteMethod, Request: &pb.DeleteRangeRequest{Key: []byte(key)}}); len(a.Messages) > 0 {
+		w.mu.Lock()
+		w.written.set(fmt.Sprintf("key %q", key), fmt.Sprint(deleted, ", changed ", a.Messages[0].(*pb.DeleteRangeResponse).Header.Revision))
+		w.mu.Unlock()
+	}
+	<-time.After(pause)
+}
+
+// until returns the keys that were written or deleted up to a revision.
+func (w *writers) until(revision int64) ledger {
+	kept, changed := ledger{}, regexp.MustCompile(`changed (\d+)`)
+	for name, content := range w.written {
+		if m := changed.FindStringSubmatch(content); m != nil && orPanic(strconv.ParseInt(m[1], 10, 64)) <= revision {
+			kept[name] = content
+		}
+	}
+	return kept
 }
 
 // write makes one key, and sometimes a lease for it.

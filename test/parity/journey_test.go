@@ -55,13 +55,14 @@ type route struct {
 	victim   string // is killed during each step: nobody, command, holdfast or etcd
 	large    bool   // values at the limit are written
 	restored bool   // the etcd is restored from a backup before it is lost
+	beside   string // what "follow return --keep-ready" does during a return: runs, paused or ended
 }
 
 // sample are the routes of "make integration".
 var sample = []route{
-	{linkedVersion, withoutRoleRoot, 1, "command", true, false},
-	{debianVersion, certificates, 1, "etcd", true, true},
-	{linkedVersion, noAuthentication, 3, "holdfast", false, false},
+	{linkedVersion, withoutRoleRoot, 1, "command", true, false, "runs"},
+	{debianVersion, certificates, 1, "etcd", true, true, "paused"},
+	{linkedVersion, noAuthentication, 3, "holdfast", false, false, "paused"},
 }
 
 func allRoutes(versions []string) (all []route) {
@@ -69,7 +70,7 @@ func allRoutes(versions []string) (all []route) {
 		for i, setup := range []setup{noAuthentication, withRoleRoot, withoutRoleRoot, certificates} {
 			for _, size := range []int{1, 3} {
 				for k, victim := range []string{"nobody", "command", "holdfast", "etcd"} {
-					all = append(all, route{version, setup, size, victim, k > 0, (i+k)%2 == 0})
+					all = append(all, route{version, setup, size, victim, k > 0, (i+k)%2 == 0, []string{"runs", "paused", "ended"}[(i+k+size)%3]})
 				}
 			}
 		}
@@ -77,7 +78,8 @@ func allRoutes(versions []string) (all []route) {
 	return all
 }
 
-// TestEtcdsJourneyIntegration follows an etcd, takes over, goes back, does both again, and then loses the etcd. Between the steps clients send random
+// TestEtcdsJourneyIntegration follows an etcd, takes over, goes back, loses Holdfast, does both again, and then loses the etcd.
+// Between the steps clients send random
 // operations, and during the steps they write to both sides while somebody is killed. The constants of type law say what must hold.
 // If ETCDS names versions, it takes all routes for them, and otherwise a sample. PARITY_SEED repeats the operations of a journey.
 func TestEtcdsJourneyIntegration(t *testing.T) {
@@ -152,17 +154,17 @@ func (j *journey) travel() {
 	if j.setup == certificates && j.victim != "nobody" {
 		j.says("requires a client certificate", "follow", "return", "--to="+j.etcd.urls(), "--to-cacert="+j.authority.file)
 	}
-	j.goBack("the first return")
+	j.goBack("the first return", func() {})
 	j.work("work on both sides again")
+	if j.victim != "nobody" {
+		j.loseHoldfast()
+	}
 
 	keepReady := j.command(j.returnLine("--keep-ready")...)
 	j.cutOver("the second cut-over")
 	j.work("work at Holdfast, which keeps the etcd ready")
 	j.compactBehind(keepReady)
-	j.goBack("the second return")
-	if j.wait(keepReady); keepReady.Wait() != nil {
-		j.broke(toldTruly, "--keep-ready ends with %v:\n%s", keepReady.Wait(), keepReady.said())
-	}
+	j.goBackBeside(keepReady)
 	if j.restored {
 		j.restoreEtcd()
 	}
@@ -371,10 +373,43 @@ func (j *journey) returnLine(more ...string) []string {
 	return slices.Concat([]string{"follow", "return", "--max-hold=10s", "--to=" + j.etcd.urls()}, j.login("to-", j.etcdPassword), more)
 }
 
-func (j *journey) goBack(step string) {
+// goBackBeside goes back while the process that has kept the etcd ready runs, is paused or has ended. One that was
+// paused wakes when the etcd is open.
+func (j *journey) goBackBeside(keepReady *child) {
+	j.t.Helper()
+	signal := func(s syscall.Signal) { _ = keepReady.Signal(s) } // it may have ended, which is reported below
+	j.goBack("the second return", func() {
+		from := j.holdfast.revision()
+		j.eventually("clients write", func() string {
+			if j.holdfast.revision() < from+20 {
+				return "they do not"
+			}
+			return ""
+		})
+		switch j.beside {
+		case "paused":
+			signal(syscall.SIGSTOP)
+		case "ended":
+			signal(syscall.SIGINT)
+			j.wait(keepReady)
+		}
+	})
+	before := j.etcd.revision()
+	signal(syscall.SIGCONT)
+	if j.wait(keepReady); keepReady.Wait() != nil {
+		j.broke(toldTruly, "--keep-ready ends with %v:\n%s", keepReady.Wait(), keepReady.said())
+	}
+	if j.holds(j.etcd); j.beside == "paused" && j.etcd.revision() != before {
+		j.broke(oneWriter, "--keep-ready has written to the open etcd:\n%s", keepReady.said())
+	}
+}
+
+// goBack runs "follow return" until it succeeds. It calls first when clients have begun to write.
+func (j *journey) goBack(step string, first func()) {
 	j.t.Helper()
 	j.lastChange()
 	j.during(step, j.etcd, func() {
+		first()
 		j.interrupt(func() *child { return j.command(j.returnLine()...) },
 			"locking other clients out", "revisions behind", "handing the writes over", "opening the etcd", "opening the etcd")
 		finished := func() bool {
@@ -390,8 +425,15 @@ func (j *journey) goBack(step string) {
 }
 
 // compactBehind compacts all history that "follow return --keep-ready" has repeated. That command has run
-// since before the cut-over. It may go on during the return.
+// since before the cut-over.
 func (j *journey) compactBehind(keepReady *child) {
+	j.t.Helper()
+	j.holdfast.must(compact(j.awaitReady(keepReady)))
+	j.etcdRefuses()
+}
+
+// awaitReady waits until "follow return --keep-ready" has repeated the present revision, and returns that.
+func (j *journey) awaitReady(keepReady *child) int64 {
 	j.t.Helper()
 	revision := j.holdfast.revision()
 	ready := regexp.MustCompile(`keeps the etcd \w+ ready, at revision (\d+)`)
@@ -403,15 +445,9 @@ func (j *journey) compactBehind(keepReady *child) {
 		return said + keepReady.said()
 	})
 	if !keepReady.Running() {
-		j.broke(recovers, "--keep-ready has ended with %v:\n%s", keepReady.Wait(), keepReady.said())
-		return
+		j.t.Fatalf("%s: broken law %q: --keep-ready has ended with %v:\n%s", j.step, recovers, keepReady.Wait(), keepReady.said())
 	}
-	j.holdfast.must(compact(revision))
-	j.etcdRefuses()
-	if chance(j.random, 2) {
-		j.check(keepReady.Signal(syscall.SIGINT))
-		j.wait(keepReady)
-	}
+	return revision
 }
 
 // restoreEtcd puts an earlier state of the etcd back while Holdfast is away, and writes there until it has
@@ -486,11 +522,9 @@ func (j *journey) loseEtcd() {
 	}
 	// All up to the revision that the command names must be there. If more is lost than it knows of, it must say that it cannot know.
 	final, have := orPanic(strconv.ParseInt(m[1], 10, 64)), j.holdfast.read()
-	kept, changed := maps.Clone(j.ledger), regexp.MustCompile(`changed (\d+)`)
-	for name, content := range w.written {
-		if m := changed.FindStringSubmatch(content); m != nil && !j.restored && orPanic(strconv.ParseInt(m[1], 10, 64)) <= final {
-			kept[name] = content
-		}
+	kept := maps.Clone(j.ledger)
+	if !j.restored {
+		maps.Copy(kept, w.until(final))
 	}
 	// The command says that the last changes of leases may be missing. A lease whose TTL was not copied yet has one hour.
 	for name, content := range have {
