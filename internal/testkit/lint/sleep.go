@@ -20,6 +20,7 @@ var sleepers = map[string]string{
 
 	"internal/testkit/chaos/fleet_test.go": anyMoment,
 	"test/parity/journey_test.go":          anyMoment,
+	"test/parity/journey_ledger_test.go":   anyMoment,
 	"test/parity/killcutover_test.go":      anyMoment,
 }
 
