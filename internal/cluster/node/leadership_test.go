@@ -158,7 +158,7 @@ func TestSickDisk(t *testing.T) {
 	}
 }
 
-// TestFullQueue keeps the queue full for a minute. There must be no election, duties must be done
+// TestFullQueue keeps the queue full for seconds. There must be no election, duties must be done
 // at once, and the clients of every member must get a share.
 func TestFullQueue(t *testing.T) {
 	bubble(t, func(t *testing.T) {
@@ -198,7 +198,7 @@ func TestFullQueue(t *testing.T) {
 				}()
 			}
 		}
-		for range fullSeconds() {
+		for range 8 { // seconds; longer than the timeout of a request
 			before := [3]int64{shares[0].Load(), shares[1].Load(), shares[2].Load()}
 			began := time.Now()
 			c := command.Command{Kind: command.KindLeaseExpire, Payload: command.AppendLeaseExpire(nil, &command.LeaseExpire{IDs: []ident.LeaseID{77}})}
@@ -427,12 +427,4 @@ func TestLogIsKept(t *testing.T) {
 			t.Errorf("the log begins at %d, flushed is %d", start, durable.Index)
 		}
 	})
-}
-
-// fullSeconds returns how long the queue is kept full.
-func fullSeconds() int {
-	if testing.Short() {
-		return 5
-	}
-	return 60
 }

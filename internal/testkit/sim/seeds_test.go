@@ -143,7 +143,10 @@ func TestScriptsIntegration(t *testing.T) {
 	}
 	t.Run("archive", TestArchive)
 	t.Run("corners", TestCorners)
+	t.Run("failover", TestFailover)
 	t.Run("follow", TestFollow)
+	t.Run("lasting faults", TestLastingFaults)
+	t.Run("priority", TestLeaderPriority)
 	t.Run("record", TestRecord)
 }
 
