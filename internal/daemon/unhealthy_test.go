@@ -37,7 +37,15 @@ func startFaultyCluster(t *testing.T, flags ...string) *faultyCluster {
 			}
 		}
 	}
-	c.Start(c.Members...)
+	for _, m := range c.Members {
+		m.Launch()
+		time.Sleep(31 * time.Millisecond) // members that tick at the same moments split every tenth vote
+	}
+	for _, m := range c.Members {
+		if err := m.Await(); err != nil {
+			t.Fatal(err)
+		}
+	}
 	t.Cleanup(c.heal)
 	c.leader = c.Leader()
 	c.follower = c.Others(c.leader)[0]
