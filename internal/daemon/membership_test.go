@@ -202,10 +202,17 @@ func testAlarmOfTheCluster(t *testing.T) {
 // TestNoMajority checks a member without a majority. Streams and calls that require a leader must
 // end with "no leader". Others must stay open or time out. The member must still answer
 // serializable reads, and report that it is unhealthy.
-func TestNoMajority(t *testing.T) { membertest.Virtual(t, testNoMajority) }
+func TestNoMajority(t *testing.T) {
+	membertest.RunVirtual(t, "default", func(t *testing.T) {
+		testNoMajority(t, "etcdserver: this member is unhealthy", "there is no connection available")
+	})
+	membertest.RunVirtual(t, "as etcd", func(t *testing.T) {
+		testNoMajority(t, "etcdserver: no leader", "etcdserver: request timed out", "--turn-clients-away=false")
+	})
+}
 
-func testNoMajority(t *testing.T) {
-	c := membertest.NewCluster(t, 3)
+func testNoMajority(t *testing.T, streamEnds, writeFails string, flags ...string) {
+	c := membertest.NewCluster(t, 3, flags...)
 	c.Start(c.Members...)
 	last := c.Leader() // a leader must notice this too
 	client := c.Client(last)
@@ -234,7 +241,7 @@ func testNoMajority(t *testing.T) {
 	for _, m := range c.Others(last) {
 		m.Kill()
 	}
-	if _, err := alive.Recv(); rpctypes.ErrorDesc(err) != rpctypes.ErrorDesc(rpctypes.ErrGRPCNoLeader) {
+	if _, err := alive.Recv(); !strings.HasPrefix(rpctypes.ErrorDesc(err), streamEnds) {
 		t.Errorf("the keep-alives end with %v", err)
 	}
 	for r := range watches {
@@ -262,7 +269,7 @@ func testNoMajority(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	if _, err := client.Put(ctx, "k", "w"); err == nil || !strings.HasPrefix(rpctypes.ErrorDesc(err), "etcdserver: request timed out") {
+	if _, err := client.Put(ctx, "k", "w"); err == nil || !strings.HasPrefix(rpctypes.ErrorDesc(err), writeFails) {
 		t.Errorf("a write: %v", err)
 	}
 	select {
