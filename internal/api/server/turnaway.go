@@ -25,8 +25,8 @@ import (
 // Both invite the client to repeat a write. So both are decided before the call can propose anything (invariant 8).
 
 var (
-	// errTryAnother has the only kind of text after which clientv3 repeats a write. It compares the whole text.
-	errTryAnother = status.Error(codes.Unavailable, "there is no connection available")
+	// errTryAnother has clientv3 repeat the call at another member, even if it is a write.
+	errTryAnother = status.Error(codes.Unavailable, health.RefusalText)
 	// errStreamMoves ends a stream. clientv3 opens it again, which it does not after etcd's "no leader".
 	errStreamMoves = status.Error(codes.Unavailable, "etcdserver: this member is unhealthy; open the stream at another member")
 	// errWaitEnded ends a Lock or Campaign. It has written its key, so no client may repeat it by itself.

@@ -144,6 +144,16 @@ func TestClientMovesToHealthyMember(t *testing.T) {
 	}
 }
 
+// Commands and migrations can tell each kind of refusal from a member that is down.
+func TestRefusalsAreRecognized(t *testing.T) {
+	for _, elsewhere := range []bool{false, true} {
+		_, address := serve(t, newFakeNode(t), Options{Health: newHealthSwitch(health.State{Fault: health.CutOff, TurnsAway: true, MajorityElsewhere: elsewhere}).get})
+		if _, err := pb.NewKVClient(dial(t, address)).Put(timeout(t), &pb.PutRequest{Key: []byte("a")}); !health.IsRefusal(err.Error()) {
+			t.Errorf("with word of a majority (%v), a put fails with %v", elsewhere, err)
+		}
+	}
+}
+
 // Streams end with a plain Unavailable. A waiting Lock or Campaign fails with an error that no client repeats, and its
 // key is deleted when that is possible.
 func TestUnhealthyEndsStreamsAndWaits(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/shell"
 )
@@ -59,6 +60,10 @@ func (c *connector) hint(err error, endpoints []string, waited time.Duration) st
 	}
 	if !timedOut(err) {
 		return ""
+	}
+	if health.IsRefusal(err.Error()) || c.log != nil && health.IsRefusal(c.log.text()) {
+		return fmt.Sprintf("The member has turned the request away: it has no majority, its disk stalls, or it is stopping. "+
+			"\"%s\" says which it is. Try other members with --endpoints.", shell.ToCluster(c.flags, "status"))
 	}
 	if hint := c.transfer.hint(waited); hint != "" && !memberLost(err) {
 		return hint

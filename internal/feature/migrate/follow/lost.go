@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/command"
@@ -58,8 +59,8 @@ func (f *Follower) tookOver(now *machine.Following) *holdfastpb.FollowCutOverRes
 	return &holdfastpb.FollowCutOverResponse{Header: f.header(), FinalRevision: int64(now.Final), Latest: int64(now.Final), SourceWasLost: now.Raised > 0, Broken: now.Reason}
 }
 
-// mustBeLost returns an error if a member of the source answers. One that has no leader or refuses this member's
-// login counts, unless force is set.
+// mustBeLost returns an error if a member of the source answers. One that has no leader, is unhealthy or refuses this
+// member's login counts, unless force is set.
 func (f *Follower) mustBeLost(ctx context.Context, force bool) error {
 	if f.source == nil {
 		return nil
@@ -77,6 +78,10 @@ func (f *Follower) mustBeLost(ctx context.Context, force bool) error {
 		if !force && hasNoLeader(err) {
 			return fmt.Errorf("the source may not be lost: %s runs without a leader, and accepts writes again when it regains quorum; "+
 				"stop it, or add --force", f.source.Options().Endpoints[at].String())
+		}
+		if !force && err != nil && health.IsRefusal(err.Error()) {
+			return fmt.Errorf("the source may not be lost: %s runs, but is unhealthy and turns clients away; stop it, or add --force",
+				f.source.Options().Endpoints[at].String())
 		}
 		if !force && refusesLogin(err) {
 			return fmt.Errorf("the source may not be lost: %s answers, and refuses this member (%v); correct --follow-user and its password, "+
