@@ -86,12 +86,16 @@ func (m *Member) watchKeys() {
 		m.logger.Warn("the data directory is not encrypted, because it was made without --encryption-key; " +
 			"to encrypt its data, replace this member by one on a fresh volume")
 	}
-	if !dir.Encrypted() {
+	if m.keys == nil {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	m.stopRenewing = append(m.stopRenewing, cancel)
-	m.renewing.Go(func() { m.rewrap(ctx, dir, failing) })
+	if dir.Encrypted() {
+		m.renewing.Go(func() { m.rewrap(ctx, dir, failing) })
+	} else {
+		m.renewing.Go(func() { _, _ = m.keys.Keys(ctx) }) // so that keyReport has an answer of a slow plugin
+	}
 }
 
 // rewrap follows the rotations of the master keys until ctx ends. A failure is logged once, and stops nothing.

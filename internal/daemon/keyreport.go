@@ -11,7 +11,8 @@ import (
 	"holdfast/internal/lib/crypt"
 )
 
-// pluginReportTimeout is how long a report waits for a KMS plugin. It leaves most of reportTimeout.
+// pluginReportTimeout is how long a report waits for a KMS plugin, before it takes the plugin's last answer. It leaves
+// most of reportTimeout.
 const pluginReportTimeout = time.Second
 
 // keyReport returns which master keys the member has, and what they encrypt.

@@ -10,12 +10,15 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 	"unicode/utf16"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -283,4 +286,42 @@ func TestPlugin(t *testing.T) {
 	check(crypttest.Keyring(t, plugin.Address, file).Unwrap(ctx, both))(t)
 	plugin.Start()
 	check(fresh().Unwrap(ctx, both))(t)
+}
+
+// A KMS that refuses Decrypt while its plugin is healthy has the right key all the same (K1).
+func TestThrottledPlugin(t *testing.T) {
+	plugin := crypttest.StartPlugin(t)
+	ring := crypttest.Keyring(t, plugin.Address)
+	wrappings := check(ring.Wrap(t.Context(), crypt.NewDataKey()))(t)
+	refuse := func(times int64, message string) {
+		var calls atomic.Int64
+		plugin.Before(func(ctx context.Context) error {
+			if method, _ := grpc.Method(ctx); strings.HasSuffix(method, "/Decrypt") && calls.Add(1) <= times {
+				return errors.New(message)
+			}
+			return nil
+		})
+	}
+	refuse(1, "failed to decrypt")
+	if _, err := ring.Unwrap(t.Context(), wrappings); !errors.Is(err, crypt.ErrUnavailable) {
+		t.Errorf("with the current key: %v", err)
+	}
+	plugin.Rotate()
+	refuse(2, "ThrottlingException: Rate exceeded")
+	check(ring.Unwrap(t.Context(), wrappings))(t)
+}
+
+// A caller that cannot wait for a slow plugin gets its last answer, and the call goes on.
+func TestSlowPlugin(t *testing.T) {
+	plugin, answer := crypttest.StartPlugin(t), make(chan struct{})
+	ring := crypttest.Keyring(t, plugin.Address)
+	impatient, cancel := context.WithCancel(t.Context())
+	plugin.Before(func(context.Context) error { cancel(); <-answer; return nil })
+	if _, err := ring.Keys(impatient); !errors.Is(err, crypt.ErrUnavailable) {
+		t.Errorf("before the first answer: %v", err)
+	}
+	close(answer)
+	for _, err := ring.Keys(impatient); err != nil; _, err = ring.Keys(impatient) {
+		runtime.Gosched()
+	}
 }

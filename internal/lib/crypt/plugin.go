@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
 
+	"golang.org/x/sync/singleflight"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
@@ -21,6 +23,8 @@ import (
 const (
 	// pluginTimeout bounds one call to a plugin.
 	pluginTimeout = 10 * time.Second
+	// firstPause is the wait after a throttled call. It doubles each time, until pluginTimeout is over.
+	firstPause = 100 * time.Millisecond
 	// statusAge is how long the answer about a plugin's current key is used. Many plugins ask their KMS for each one.
 	statusAge = 5 * time.Second
 	// maxPluginAnswer bounds an answer. The API allows 1 KiB each for the text and the key id, and 32 KiB of annotations.
@@ -33,8 +37,11 @@ type plugin struct {
 	conn    *grpc.ClientConn
 	client  kms.KeyManagementServiceClient
 
+	asking singleflight.Group // has the call of Status that is under way
+
 	mu      sync.Mutex
 	keyID   string // the plugin's id of its current key
+	failure error  // of the last call of Status
 	checked time.Time
 }
 
@@ -63,21 +70,25 @@ func newPlugin(address string) (*plugin, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make a client for the KMS plugin at %s: %w", address, err)
 	}
-	return &plugin{address: address, conn: conn, client: kms.NewKeyManagementServiceClient(conn)}, nil
+	p := &plugin{address: address, conn: conn, client: kms.NewKeyManagementServiceClient(conn)}
+	p.failure = p.unavailable("it has not answered yet")
+	return p, nil
 }
 
-// current returns the id of the key that the plugin encrypts with. The answer may be statusAge old.
+// current returns the id of the key that the plugin encrypts with. The answer may be statusAge old. If ctx ends before a
+// slow plugin has answered, its last answer counts, and the call goes on for the next caller.
 func (p *plugin) current(ctx context.Context) (MasterID, error) {
 	p.mu.Lock()
-	keyID, checked := p.keyID, p.checked
-	p.mu.Unlock()
-	if keyID == "" || time.Since(checked) > statusAge {
-		var err error
-		if keyID, err = p.status(ctx); err != nil {
-			return "", err
+	defer p.mu.Unlock()
+	if p.failure != nil || time.Since(p.checked) > statusAge {
+		p.mu.Unlock()
+		select {
+		case <-p.asking.DoChan("", func() (any, error) { return p.status(context.WithoutCancel(ctx)) }):
+		case <-ctx.Done():
 		}
+		p.mu.Lock()
 	}
-	return idOf(pluginPrefix, []byte(keyID)), nil
+	return idOf(pluginPrefix, []byte(p.keyID)), p.failure
 }
 
 // status asks the plugin for its health and the id of its key. Every error is ErrUnavailable.
@@ -101,7 +112,7 @@ func (p *plugin) status(ctx context.Context) (keyID string, err error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.keyID, p.checked = keyID, time.Now()
+	p.keyID, p.failure, p.checked = keyID, err, time.Now()
 	return keyID, err
 }
 
@@ -136,24 +147,40 @@ func (p *plugin) wrap(ctx context.Context, key *DataKey, id MasterID) (Wrapping,
 	return w, nil
 }
 
-// unwrap decrypts w. An error is ErrUnavailable unless the plugin is healthy and refuses.
+// throttled matches how the services of Amazon, Google and Microsoft, and Vault, say that they get too many requests.
+var throttled = regexp.MustCompile(`(?i)throttl|rate exceeded|rate.?limit|too many requests|quota|\b429\b`)
+
+// unwrap decrypts w. An error is ErrUnavailable unless the plugin is healthy, has another key, and refuses. It tries again
+// for some seconds while the KMS throttles.
 func (p *plugin) unwrap(ctx context.Context, w Wrapping) (*DataKey, error) {
-	call, cancel := context.WithTimeout(ctx, pluginTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pluginTimeout)
 	defer cancel()
-	answer, err := p.client.Decrypt(call, &kms.DecryptRequest{Ciphertext: w.Sealed, Uid: rand.Text(), KeyId: w.PluginKey, Annotations: w.Annotations})
-	message := status.Convert(err).Message()
-	switch status.Code(err) {
-	case codes.OK:
-		if key := w.check(answer.Plaintext); key != nil {
-			return key, nil
+	for pause := firstPause; ; pause *= 2 {
+		answer, err := p.client.Decrypt(ctx, &kms.DecryptRequest{Ciphertext: w.Sealed, Uid: rand.Text(), KeyId: w.PluginKey, Annotations: w.Annotations})
+		code, message := status.Code(err), status.Convert(err).Message()
+		switch {
+		case code == codes.OK:
+			if key := w.check(answer.Plaintext); key != nil {
+				return key, nil
+			}
+			return nil, fmt.Errorf("the plugin at %s returns a different key than the one that it was given", p.address)
+		case code == codes.ResourceExhausted, throttled.MatchString(message):
+			select {
+			case <-time.After(pause):
+				continue
+			case <-ctx.Done():
+				return nil, p.unavailable("%.300q", message)
+			}
+		case code == codes.Unavailable, code == codes.DeadlineExceeded, code == codes.Canceled, code == codes.Aborted:
+			return nil, p.unavailable("%.300q", message)
 		}
-		return nil, fmt.Errorf("the plugin at %s returns a different key than the one that it was given", p.address)
-	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.ResourceExhausted, codes.Aborted:
-		return nil, p.unavailable("%.300q", message)
+		// Most plugins use one code both for an unknown key and for a KMS that is down.
+		switch keyID, err := p.status(ctx); {
+		case err != nil:
+			return nil, err
+		case keyID == w.PluginKey:
+			return nil, p.unavailable("it has the right key, but does not decrypt: %.300q", message)
+		}
+		return nil, fmt.Errorf("the plugin at %s answers %.300q", p.address, message)
 	}
-	// Most plugins use one code both for an unknown key and for a KMS that is down.
-	if _, err := p.status(ctx); err != nil {
-		return nil, err
-	}
-	return nil, fmt.Errorf("the plugin at %s answers %.300q", p.address, message)
 }
