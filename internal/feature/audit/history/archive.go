@@ -34,12 +34,11 @@ type Source interface {
 	Report() archive.Report
 }
 
-// The limits of what is read out of an archive: requests that are answered at a time, files that each of them
-// opens at a time, and how long it may take.
+// The limits of what is read out of an archive: requests that are answered at a time, and files that each of them
+// opens at a time.
 const (
 	maxArchiveReads = 2
 	maxOpenFiles    = 8
-	archiveTimeout  = 5 * time.Minute
 )
 
 // NewArchive returns an Archive.
@@ -60,7 +59,7 @@ func (a *Archive) Describe(ctx context.Context, contents bool) (*holdfastpb.Arch
 	if !contents || r.Line == "" {
 		return m, nil
 	}
-	ctx, line, leave, err := a.acquire(ctx)
+	line, leave, err := a.acquire(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -100,21 +99,20 @@ func (a *Archive) Describe(ctx context.Context, contents bool) (*holdfastpb.Arch
 // errNoLine means that the archive has nothing of this cluster yet.
 var errNoLine = errors.New("the archive was not found yet")
 
-// acquire waits for one of the maxArchiveReads slots, and limits ctx to archiveTimeout. The caller frees the slot with leave.
-func (a *Archive) acquire(ctx context.Context) (_ context.Context, line *archive.Line, leave func(), err error) {
+// acquire waits for one of the maxArchiveReads slots. The caller frees the slot with leave.
+func (a *Archive) acquire(ctx context.Context) (line *archive.Line, leave func(), err error) {
 	if line = a.source.Line(); line == nil {
 		if failure := a.source.Report().Failure; failure != "" { // a missing key, for example
-			return nil, nil, nil, fmt.Errorf("%w: %s", errNoLine, failure)
+			return nil, nil, fmt.Errorf("%w: %s", errNoLine, failure)
 		}
-		return nil, nil, nil, errNoLine
+		return nil, nil, errNoLine
 	}
 	select {
 	case a.slots <- struct{}{}:
 	case <-ctx.Done():
-		return nil, nil, nil, ctx.Err()
+		return nil, nil, ctx.Err()
 	}
-	limited, cancel := context.WithTimeout(ctx, archiveTimeout)
-	return limited, line, func() { cancel(); <-a.slots }, nil
+	return line, func() { <-a.slots }, nil
 }
 
 // findInArchive adds older versions from the archive, newest first. If the archive cannot be read, the result says so and has what the
@@ -137,7 +135,7 @@ func (p *Reader) findInArchive(ctx context.Context, a *result, q query) error {
 // searchArchive adds the archived versions that q asks for to a. It fails if the archive has lost files, or
 // has files of two histories, among the revisions that the answer covers.
 func (p *Reader) searchArchive(ctx context.Context, a *result, q *query) error {
-	ctx, line, leave, err := p.Archive.acquire(ctx)
+	line, leave, err := p.Archive.acquire(ctx)
 	if err != nil {
 		return err
 	}
@@ -291,7 +289,7 @@ func (p *filePage) read(ctx context.Context, line *archive.Line, f archive.File)
 
 // keysInArchive calls visit for the rows that keys had at a revision.
 func (p *Reader) keysInArchive(ctx context.Context, q query, revision ident.Revision, visit func(mvcc.Row) error) error {
-	ctx, line, leave, err := p.Archive.acquire(ctx)
+	line, leave, err := p.Archive.acquire(ctx)
 	if err != nil {
 		return err
 	}
@@ -340,7 +338,7 @@ func (p *Reader) keysInArchive(ctx context.Context, q query, revision ident.Revi
 
 // archivedRevisionAt returns the revision of a time and when it was archived. The zero time stands for the last state.
 func (p *Reader) archivedRevisionAt(ctx context.Context, by time.Time) (ident.Revision, time.Time, error) {
-	ctx, line, leave, err := p.Archive.acquire(ctx)
+	line, leave, err := p.Archive.acquire(ctx)
 	if err != nil {
 		return 0, time.Time{}, err
 	}

@@ -99,8 +99,9 @@ type Config struct {
 	Metrics    *Metrics
 	Clock      node.Clock // nil means the system's clock
 
-	Interval time.Duration // between two parts; 0 means a second
-	FanIn    int           // how many files are merged into one; 0 means archive.FanIn
+	Interval  time.Duration // between two parts; 0 means a second
+	FanIn     int           // how many files are merged into one; 0 means archive.FanIn
+	PartBytes int           // of the rows in a part; 0 means maxPart
 }
 
 // The schedule.
@@ -111,7 +112,6 @@ const (
 	minRetained       = 3 * spoolInterval // what they always keep while it is unreachable
 	warnAfter         = time.Minute       // after which a failure is logged
 	shutdownTimeout   = 2 * time.Second   // for the last part of a member that stops
-	requestTimeout    = 30 * time.Second  // for one request to the object store; a large file is several requests
 )
 
 // Archiver writes the archive of one member's cluster. Call Run once.
@@ -163,7 +163,7 @@ func New(c Config) *Archiver {
 	if c.Clock == nil {
 		c.Clock = node.SystemClock()
 	}
-	c.Interval, c.FanIn = cmp.Or(c.Interval, time.Second), cmp.Or(c.FanIn, archive.FanIn)
+	c.Interval, c.FanIn, c.PartBytes = cmp.Or(c.Interval, time.Second), cmp.Or(c.FanIn, archive.FanIn), cmp.Or(c.PartBytes, maxPart)
 	c.Node.KeepVersions(1)
 	a := &Archiver{Config: c, keys: archive.NewKeys(c.Keyring), wakeMaintenance: make(chan struct{}, 1), archivedViews: make(chan *view), advancedAt: c.Clock.Now()}
 	if c.Spool != nil {
@@ -340,9 +340,4 @@ func (a *Archiver) writerID() string { return fmt.Sprintf("%016x", a.BootID) }
 // uniqueSuffix returns the end of a file's name that no other file has.
 func (a *Archiver) uniqueSuffix() string {
 	return fmt.Sprintf("%s%x", a.writerID(), a.fileCounter.Add(1))
-}
-
-// withRequestTimeout limits ctx to the time for one request to the object store.
-func withRequestTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, requestTimeout)
 }

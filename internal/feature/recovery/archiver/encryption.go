@@ -46,8 +46,6 @@ func (a *Archiver) checkStillPlain(ctx context.Context, t *lineWriter, v *view) 
 	if t.line.Encrypted() || term == t.term && !a.sawEncrypted.Load() {
 		return nil
 	}
-	ctx, cancel := withRequestTimeout(ctx)
-	defer cancel()
 	lines, err := archive.Lines(ctx, a.ObjectStore, nil)
 	if err != nil {
 		return err
@@ -95,8 +93,6 @@ var errNoEncryptedLine = errors.New("the archive has no encrypted line of this c
 // drainTarget returns the line that gets the files that the spool has in a folder. If this member has a key and the folder is not that of an
 // encrypted line, it is the encrypted line that continues the store's past.
 func (a *Archiver) drainTarget(ctx context.Context, folder string) (*archive.Line, error) {
-	ctx, cancel := withRequestTimeout(ctx)
-	defer cancel()
 	lines, err := archive.Lines(ctx, a.ObjectStore, a.keys)
 	if err != nil {
 		return nil, err
@@ -161,8 +157,6 @@ func (a *Archiver) runRewrapping(ctx context.Context) {
 
 // rewrap brings the key objects of a line up to date, and those of the earlier lines that the keys open.
 func (a *Archiver) rewrap(ctx context.Context, line *archive.Line) error {
-	ctx, cancel := context.WithTimeout(ctx, maxMaintenanceInterval)
-	defer cancel()
 	one := func(l *archive.Line) error {
 		changed, err := l.Rewrap(ctx, l == line)
 		if changed && err == nil {
@@ -197,8 +191,6 @@ type Encryption struct {
 // Encryption reads which lines are encrypted, and whether this member can open its cluster's line. Any goroutine may call it. An error
 // means that the archive cannot be read.
 func (a *Archiver) Encryption(ctx context.Context) (e Encryption, err error) {
-	ctx, cancel := withRequestTimeout(ctx)
-	defer cancel()
 	if e.Lines, err = archive.ListEncryption(ctx, a.ObjectStore); err != nil {
 		return e, err
 	}

@@ -124,8 +124,6 @@ var errShared = errors.New("a copy of this cluster has written into its line, so
 // checkForeignWriter checks whether a cluster with another history has continued the line since this member's last part, and leaves the line if so. A copy
 // of a member's disk does that if it starts while this cluster is idle, because to the copy that looks like a restart.
 func (a *Archiver) checkForeignWriter(ctx context.Context, t *lineWriter) error {
-	ctx, cancel := withRequestTimeout(ctx)
-	defer cancel()
 	parts, err := t.line.FilesAfter(ctx, archive.Part, t.checkedFile)
 	if err != nil {
 		return err
@@ -187,8 +185,6 @@ func (a *Archiver) abandonLine(t *lineWriter) error {
 
 // pollProgress reads how far the leader has written the archive, so that this follower can compact.
 func (a *Archiver) pollProgress(ctx context.Context) error {
-	ctx, cancel := withRequestTimeout(ctx)
-	defer cancel()
 	s := &a.follower
 	if s.line == nil || a.Clock.Now()-a.advancedAt > warnAfter {
 		// The leader may have begun another line meanwhile.

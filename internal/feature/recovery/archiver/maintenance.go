@@ -106,8 +106,6 @@ func (a *Archiver) runMaintenance(ctx context.Context) {
 
 // checkShared reports another cluster that writes into the same place.
 func (a *Archiver) checkShared(ctx context.Context, line *archive.Line) {
-	ctx, cancel := withRequestTimeout(ctx)
-	defer cancel()
 	t := &a.maintenance
 	lines, err := archive.Lines(ctx, a.ObjectStore, a.keys)
 	if !line.Encrypted() && slices.ContainsFunc(lines, isEncrypted) {
@@ -132,18 +130,16 @@ func (a *Archiver) checkShared(ctx context.Context, line *archive.Line) {
 
 // maintain merges files, writes a base, prunes old files and runs a trial, each if it is due. A failed step does not stop the others.
 func (a *Archiver) maintain(ctx context.Context, line *archive.Line) error {
-	requestCtx, cancel := withRequestTimeout(ctx)
-	defer cancel()
-	records, err := line.ListProgress(requestCtx)
+	records, err := line.ListProgress(ctx)
 	if err != nil {
 		return err
 	}
-	files, err := line.Files(requestCtx)
+	files, err := line.Files(ctx)
 	if err != nil {
 		return err
 	}
 	if len(files) == 0 {
-		if err := a.checkMounted(requestCtx); err != nil {
+		if err := a.checkMounted(ctx); err != nil {
 			return err
 		}
 	}

@@ -154,9 +154,7 @@ func (a *Archiver) uploadSpooled(ctx context.Context, spooled, target *archive.L
 	if err != nil {
 		return err
 	}
-	requestCtx, cancel := withRequestTimeout(ctx)
-	defer cancel()
-	if err := target.Objects().Put(requestCtx, target.Path(f), content); err != nil {
+	if err := target.Objects().Put(ctx, target.Path(f), content); err != nil {
 		return err
 	}
 	a.Metrics.bytes.Add(float64(f.Size))
@@ -189,8 +187,6 @@ func (a *Archiver) beginOffline(ctx context.Context) error {
 // verifyLine checks whether the line that beginOffline has continued still belongs to this store. If not, the next write looks for the
 // line again.
 func (a *Archiver) verifyLine(ctx context.Context) error {
-	ctx, cancel := withRequestTimeout(ctx)
-	defer cancel()
 	f, err := a.findLine(ctx)
 	if err != nil {
 		return err

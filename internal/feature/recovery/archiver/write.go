@@ -108,8 +108,6 @@ func (a *Archiver) writeProgress(ctx context.Context, t *lineWriter, v *view, la
 	if !due || t.at.Index == 0 || a.spoolPending() {
 		return nil
 	}
-	ctx, cancel := withRequestTimeout(ctx)
-	defer cancel()
 	p := archive.Progress{End: t.at, Wall: v.wall, Writer: a.writerID()}
 	if err := t.line.WriteProgress(ctx, p, a.maintenance.updateExpected(nil, archive.Point{})); err != nil {
 		return err
@@ -143,11 +141,9 @@ func (a *Archiver) begin(ctx context.Context) error {
 	if err := a.proposeMark(ctx); err != nil {
 		return err
 	}
-	requestCtx, cancel := withRequestTimeout(ctx)
-	defer cancel()
-	f, err := a.findLine(requestCtx)
+	f, err := a.findLine(ctx)
 	if err == nil && f.line.ObjectStore == nil {
-		err = a.checkMounted(requestCtx)
+		err = a.checkMounted(ctx)
 	}
 	if err != nil && a.shouldSpool() {
 		if failed := a.beginOffline(ctx); failed != nil || a.lineWriter != nil {
@@ -163,7 +159,7 @@ func (a *Archiver) begin(ctx context.Context) error {
 	}
 	t := &lineWriter{line: f.line, mark: a.mark, at: f.end.Point}
 	if own := f.line.Folder == archive.LineFolder(a.mark); !f.continues || leaving && !own {
-		if err := a.checkCanEncrypt(requestCtx, &f); err != nil {
+		if err := a.checkCanEncrypt(ctx, &f); err != nil {
 			return err
 		}
 		if own || f.line.ObjectStore != nil && !leaving && a.attemptedMark != a.mark {
@@ -173,7 +169,7 @@ func (a *Archiver) begin(ctx context.Context) error {
 			if err := a.proposeMark(ctx); err != nil {
 				return err
 			}
-			if again, err := a.findLine(requestCtx); err != nil || again.continues {
+			if again, err := a.findLine(ctx); err != nil || again.continues {
 				return cmp.Or(err, errors.New("another member has written the archive meanwhile"))
 			}
 			t.mark = a.mark
@@ -197,8 +193,6 @@ func (a *Archiver) begin(ctx context.Context) error {
 
 // takeOver makes this member the writer of a line, and adopts the spans that the last writer recorded as restorable.
 func (a *Archiver) takeOver(ctx context.Context, t *lineWriter) error {
-	ctx, cancel := withRequestTimeout(ctx)
-	defer cancel()
 	_, expected, err := t.line.ExpectedSpans(ctx)
 	if err := errors.Join(ignoreUnusable(err), a.saveLine(t.line)); err != nil {
 		return err
@@ -238,14 +232,12 @@ func (a *Archiver) beginLine(ctx context.Context, t *lineWriter, before *lineMat
 	if err := a.writeAbout(ctx, a.ObjectStore, t.line.Folder); err != nil {
 		return err
 	}
-	requestCtx, cancel := withRequestTimeout(ctx)
-	defer cancel()
 	if a.keys != nil {
-		if err := t.line.Encrypt(requestCtx); err != nil {
+		if err := t.line.Encrypt(ctx); err != nil {
 			return err
 		}
 	}
-	if err := t.line.WriteOrigin(requestCtx, origin); err != nil {
+	if err := t.line.WriteOrigin(ctx, origin); err != nil {
 		return err
 	}
 	a.Logger.Info("starting a new line of the archive", zap.String("archive", a.Location), zap.String("line", t.line.Folder), zap.String("follows", origin.Follows),
@@ -259,8 +251,6 @@ func (a *Archiver) beginLine(ctx context.Context, t *lineWriter, before *lineMat
 
 // writeAbout writes the file "about" into the folder of a line. That creates the folder if it is missing.
 func (a *Archiver) writeAbout(ctx context.Context, place objstore.Store, folder string) error {
-	ctx, cancel := withRequestTimeout(ctx)
-	defer cancel()
 	text := fmt.Sprintf("This folder holds what the Holdfast cluster %v has stored.\nDo not change anything in it. \"holdfast restore\" makes a new cluster of it.\n",
 		a.Node.ClusterID())
 	return place.Put(ctx, folder+"/about", []byte(text))
@@ -268,9 +258,7 @@ func (a *Archiver) writeAbout(ctx context.Context, place objstore.Store, folder 
 
 // probe finds out whether the archive can be written although there is nothing new.
 func (a *Archiver) probe(ctx context.Context, t *lineWriter) error {
-	requestCtx, cancel := withRequestTimeout(ctx)
-	defer cancel()
-	if err := a.checkMounted(requestCtx); err != nil {
+	if err := a.checkMounted(ctx); err != nil {
 		return err
 	}
 	return a.writeAbout(ctx, a.ObjectStore, t.line.Folder)
@@ -343,7 +331,7 @@ func (a *Archiver) collectRows(ctx context.Context, v *view, after, until ident.
 	if events, ok := a.Recent.take(after, until); ok {
 		return rowsFromEvents(events), until, nil
 	}
-	return rowsFromStore(ctx, v, after, until)
+	return rowsFromStore(ctx, v, after, until, a.PartBytes)
 }
 
 // rowsFromEvents converts events to rows. Of several changes of a key in one revision, the last one counts.
@@ -379,13 +367,13 @@ func rowsFromEvents(events []mvcc.Event) []archive.Row {
 
 // rowsFromStore reads the versions of keys that were made after one revision and up to another, or up to an
 // earlier one if they are too many.
-func rowsFromStore(ctx context.Context, v *view, after, until ident.Revision) (rows []archive.Row, to ident.Revision, err error) {
+func rowsFromStore(ctx context.Context, v *view, after, until ident.Revision, maxBytes int) (rows []archive.Row, to ident.Revision, err error) {
 	for to = until; ; to = after + (to-after)/2 {
 		rows = rows[:0]
 		size := 0
 		err = mvcc.NewVersions(ctx, v, after, to, func(prefix []byte, rev ident.Revision, row []byte) error {
 			const overhead = 100 // of a row in memory
-			if size += len(prefix) + len(row) + overhead; size > maxPart {
+			if size += len(prefix) + len(row) + overhead; size > maxBytes {
 				return errLarge
 			}
 			b := append(append(make([]byte, 0, len(prefix)+len(row)), prefix...), row...)
@@ -423,8 +411,6 @@ func (a *Archiver) writePart(ctx context.Context, t *lineWriter, v *view, until 
 	if _, err := w.Close(); err != nil {
 		return err
 	}
-	ctx, cancel := withRequestTimeout(ctx)
-	defer cancel()
 	f := archive.File{Level: archive.Part, After: t.at, Until: until, Unique: a.uniqueSuffix()}
 	if err := a.put(ctx, t, t.line.Path(&f), b.Bytes()); err != nil || t.spooling {
 		return err

@@ -31,9 +31,9 @@ func (d *dirStore) join(name string) string {
 	return d.fs.PathJoin(append([]string{d.path}, strings.Split(name, "/")...)...)
 }
 
-// withContext returns what do returns, or the error of ctx if it ends first. A network file system may hang for hours, and a system
-// call cannot be canceled: do is then left running.
-func withContext[T any](ctx context.Context, do func() (T, error)) (T, error) {
+// withContext returns what do returns, or an error if ctx ends first or do stalls. A network file system may hang for hours, and a
+// system call cannot be canceled: do is then left running.
+func withContext[T any](ctx context.Context, do func(watchdog) (T, error)) (T, error) {
 	type result struct {
 		value T
 		err   error
@@ -42,28 +42,30 @@ func withContext[T any](ctx context.Context, do func() (T, error)) (T, error) {
 	if err := ctx.Err(); err != nil {
 		return none, err
 	}
+	ctx, dog := watch(ctx)
+	defer dog.stop()
 	done := make(chan result, 1)
 	go func() {
-		value, err := do()
+		value, err := do(dog)
 		done <- result{value, err}
 	}()
 	select {
 	case r := <-done:
 		return r.value, r.err
 	case <-ctx.Done():
-		return none, ctx.Err()
+		return none, context.Cause(ctx)
 	}
 }
 
 // readWithContext is withContext for Read and List, whose failures become ErrUnreadable.
-func readWithContext[T any](ctx context.Context, do func() (T, error)) (T, error) {
+func readWithContext[T any](ctx context.Context, do func(watchdog) (T, error)) (T, error) {
 	value, err := withContext(ctx, do)
 	return value, unreadable(err)
 }
 
 // runWithContext is withContext for a function without a result.
-func runWithContext(ctx context.Context, do func() error) error {
-	_, err := withContext(ctx, func() (struct{}, error) { return struct{}{}, do() })
+func runWithContext(ctx context.Context, do func(watchdog) error) error {
+	_, err := withContext(ctx, func(dog watchdog) (struct{}, error) { return struct{}{}, do(dog) })
 	return err
 }
 
@@ -81,7 +83,7 @@ func (d *dirStore) Put(ctx context.Context, name string, content []byte) error {
 
 func (d *dirStore) Create(ctx context.Context, name string) (Upload, error) {
 	path := d.join(name)
-	file, err := withContext(ctx, func() (vfs.File, error) {
+	file, err := withContext(ctx, func(watchdog) (vfs.File, error) {
 		if err := d.checkMounted(name); err != nil {
 			return nil, err
 		}
@@ -114,18 +116,35 @@ type fileUpload struct {
 	directory *dirStore
 	path      string
 	file      vfs.File // nil when it is closed
+	unsynced  int      // bytes
 	complete  bool
 }
 
-func (u *fileUpload) Write(b []byte) (n int, err error) {
-	b = slices.Clone(b) // a vfs.File may change its argument, and the write may outlast this call
-	return withContext(u.ctx, func() (int, error) { return u.file.Write(b) })
+// Write syncs the file after each maxBuffered bytes, because the progress of one long sync cannot be seen.
+func (u *fileUpload) Write(b []byte) (int, error) {
+	for piece := range slices.Chunk(b, maxBuffered) {
+		piece = slices.Clone(piece) // a vfs.File may change its argument, and the write may outlast this call
+		file, unsynced := u.file, u.unsynced+len(piece)
+		err := runWithContext(u.ctx, func(dog watchdog) error {
+			dog.progress(unsynced)
+			if _, err := file.Write(piece); err != nil || unsynced < maxBuffered {
+				return err
+			}
+			return file.Sync()
+		})
+		if err != nil {
+			return 0, err
+		}
+		u.unsynced = unsynced % maxBuffered
+	}
+	return len(b), nil
 }
 
 // Complete syncs the temporary file and gives it its final name.
 func (u *fileUpload) Complete() error {
-	fs, file := u.directory.fs, u.file
-	err := runWithContext(u.ctx, func() error {
+	fs, file, unsynced := u.directory.fs, u.file, u.unsynced
+	err := runWithContext(u.ctx, func(dog watchdog) error {
+		dog.progress(unsynced)
 		if err := errors.Join(file.Sync(), file.Close()); err != nil {
 			return err
 		}
@@ -144,7 +163,7 @@ func (u *fileUpload) Abort() {
 	}
 	u.complete = true
 	file := u.file
-	_ = runWithContext(u.ctx, func() error { // a temporary file that stays is no object, and Clean removes it
+	_ = runWithContext(u.ctx, func(watchdog) error { // a temporary file that stays is no object, and Clean removes it
 		if file != nil {
 			_ = file.Close()
 		}
@@ -153,7 +172,8 @@ func (u *fileUpload) Abort() {
 }
 
 func (d *dirStore) Read(ctx context.Context, name string, offset int64, length int) ([]byte, error) {
-	return readWithContext(ctx, func() ([]byte, error) {
+	return readWithContext(ctx, func(dog watchdog) ([]byte, error) {
+		dog.progress(length)
 		f, err := d.fs.Open(d.join(name))
 		if oserror.IsNotExist(err) {
 			return nil, fmt.Errorf("%s: %w", name, ErrNotFound)
@@ -171,7 +191,7 @@ func (d *dirStore) Read(ctx context.Context, name string, offset int64, length i
 }
 
 func (d *dirStore) List(ctx context.Context, folder, after string) ([]Entry, error) {
-	return readWithContext(ctx, func() ([]Entry, error) {
+	return readWithContext(ctx, func(dog watchdog) ([]Entry, error) {
 		path := d.join(folder)
 		names, err := d.fs.List(path)
 		if oserror.IsNotExist(err) {
@@ -186,6 +206,7 @@ func (d *dirStore) List(ctx context.Context, folder, after string) ([]Entry, err
 			if name <= after || strings.HasSuffix(name, tempSuffix) {
 				continue
 			}
+			dog.progress(0)
 			info, err := d.fs.Stat(d.fs.PathJoin(path, name))
 			if oserror.IsNotExist(err) {
 				continue // it was removed meanwhile
@@ -200,7 +221,7 @@ func (d *dirStore) List(ctx context.Context, folder, after string) ([]Entry, err
 }
 
 func (d *dirStore) Remove(ctx context.Context, name string) error {
-	return runWithContext(ctx, func() error {
+	return runWithContext(ctx, func(watchdog) error {
 		path := d.join(name)
 		err := d.fs.Remove(path)
 		if oserror.IsNotExist(err) {
@@ -214,7 +235,7 @@ func (d *dirStore) Remove(ctx context.Context, name string) error {
 }
 
 func (d *dirStore) Clean(ctx context.Context, folder string, before time.Time) error {
-	return runWithContext(ctx, func() error {
+	return runWithContext(ctx, func(watchdog) error {
 		path := d.join(folder)
 		names, err := d.fs.List(path)
 		if oserror.IsNotExist(err) {

@@ -11,6 +11,7 @@
 //	U4  No name is the folder of another.
 //	U5  A directory makes the first folder of a name only for an object that lies directly in it. So nothing more
 //	    is written to a directory whose file system is no longer mounted.
+//	U6  A request fails if it makes no progress, and never because it is slow. Callers need no timeout.
 //
 // Names are relative, with slashes between the folders. Use: Open, then Put, Read, List and Remove.
 package objstore

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -18,11 +19,12 @@ const (
 	firstPause  = 100 * time.Millisecond
 )
 
-// retry calls do until it succeeds, or fails in a way that another attempt would not change.
+// retry calls do until it succeeds, fails in a way that another attempt would not change, or stalls twice in a row.
 func (b *s3Store) retry(ctx context.Context, do func() error) error {
 	var last error
 	for attempt, pause := 1, b.pause; ; attempt, pause = attempt+1, 2*pause {
 		err := do()
+		b.dropExpiredToken(err)
 		switch {
 		case err == nil:
 			return nil
@@ -30,7 +32,7 @@ func (b *s3Store) retry(ctx context.Context, do func() error) error {
 			return err
 		case ctx.Err() != nil:
 			return fmt.Errorf("%w (then: %w)", last, ctx.Err())
-		case !transient(err):
+		case !transient(err), errors.Is(err, errStalled) && errors.Is(last, errStalled):
 			return err
 		case attempt == maxAttempts:
 			return fmt.Errorf("%w (tried %d times)", err, maxAttempts)
@@ -44,6 +46,13 @@ func (b *s3Store) retry(ctx context.Context, do func() error) error {
 	}
 }
 
+// dropExpiredToken makes the next request fetch new credentials, if the store says that these have expired.
+func (b *s3Store) dropExpiredToken(err error) {
+	if strings.HasPrefix(errorCode(err), "ExpiredToken") {
+		b.signing.Expire()
+	}
+}
+
 // transient reports whether a request may succeed if it is sent again.
 func transient(err error) bool {
 	if _, wrong := errors.AsType[*tls.CertificateVerificationError](err); wrong {
@@ -54,7 +63,8 @@ func transient(err error) bool {
 		return true // the connection failed, or the answer was not whole
 	}
 	switch answer.Code {
-	case "InternalError", "RequestTimeout", "SlowDown", "BadDigest": // these also come with status 200 or 400
+	case "InternalError", "RequestTimeout", "SlowDown", "BadDigest", "Throttling", "ThrottlingException", "RequestThrottled",
+		"RequestLimitExceeded", "ExpiredToken", "ExpiredTokenException": // these also come with status 200, 400 or 403
 		return true
 	}
 	status := answer.StatusCode

@@ -27,11 +27,12 @@ import (
 type s3Store struct {
 	client      *minio.Core
 	credentials *credentialChain
-	name        string             // of the store's bucket
-	prefix      string             // of all objects, with a slash at the end; or empty
-	sse         encrypt.ServerSide // nil for the bucket's default
-	part        int                // s3Part, but for tests
-	pause       time.Duration      // firstPause, but for tests
+	signing     *credentials.Credentials // the last result of credentials
+	name        string                   // of the store's bucket
+	prefix      string                   // of all objects, with a slash at the end; or empty
+	sse         encrypt.ServerSide       // nil for the bucket's default
+	part        int                      // s3Part, but for tests
+	pause       time.Duration            // firstPause, but for tests
 }
 
 // s3Scheme is the scheme in the location of a bucket: s3://bucket/prefix?endpoint=URL&region=NAME.
@@ -72,6 +73,7 @@ func openS3(u *url.URL) (Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	transport.ResponseHeaderTimeout = 0 // it would count while the request is still in buffers; see watchdog
 	b := &s3Store{name: u.Host, credentials: newCredentialChain(transport), part: s3Part, pause: firstPause}
 	if prefix := strings.Trim(u.Path, "/"); prefix != "" {
 		b.prefix = prefix + "/"
@@ -79,8 +81,9 @@ func openS3(u *url.URL) (Store, error) {
 	if b.sse, err = encryption(settings); err != nil {
 		return nil, err
 	}
+	b.signing = credentials.New(b.credentials)
 	b.client, err = minio.NewCore(at.Host, &minio.Options{
-		Creds:      credentials.New(b.credentials),
+		Creds:      b.signing,
 		Secure:     at.Scheme == "https",
 		Region:     region,
 		Transport:  checkedTransport{transport},
@@ -137,6 +140,7 @@ func (b *s3Store) Put(ctx context.Context, name string, content []byte) error {
 	m, s := checksums(content)
 	o := minio.PutObjectOptions{ServerSideEncryption: b.sse, DisableContentSha256: true}
 	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(content), int64(len(content)), m, s, o)
+	b.dropExpiredToken(err)
 	return b.wrapError(name, "s3:PutObject", err)
 }
 

@@ -45,6 +45,8 @@ type recorded = func() *httptest.ResponseRecorder
 var faults = map[string]func(w http.ResponseWriter, serve recorded){
 	"503":            func(w http.ResponseWriter, _ recorded) { refuse(w, 503, "SlowDown") },
 	"429":            func(w http.ResponseWriter, _ recorded) { refuse(w, 429, "TooManyRequests") },
+	"throttling":     func(w http.ResponseWriter, _ recorded) { refuse(w, 400, "ThrottlingException") },
+	"an old token":   func(w http.ResponseWriter, _ recorded) { refuse(w, 400, "ExpiredToken") },
 	"a proxy's 404":  func(w http.ResponseWriter, _ recorded) { http.Error(w, "no backend", 404) },
 	"a lost request": func(http.ResponseWriter, recorded) { panic(http.ErrAbortHandler) },
 	"a lost answer":  func(_ http.ResponseWriter, serve recorded) { serve(); panic(http.ErrAbortHandler) },

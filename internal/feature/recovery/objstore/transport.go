@@ -2,23 +2,19 @@ package objstore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 )
 
-const (
-	// bodyTimeout is how long the body of an answer may pause. The transport limits the time until it begins.
-	bodyTimeout = time.Minute
-	// maxResponseBytes is the size of the largest answer. Reads ask for less, and a page of a list has 1,000 names.
-	maxResponseBytes = 64 << 20
-)
+// maxResponseBytes is the size of the largest answer. Reads ask for less, and a page of a list has 1,000 names.
+const maxResponseBytes = 64 << 20
 
 // checkedTransport is a transport that refuses answers which the library would misunderstand. It would take
 // any 404 of a proxy for a missing object, and any web page for an empty list.
@@ -26,27 +22,35 @@ type checkedTransport struct{ http.RoundTripper }
 
 // RoundTrip reads the whole body before it returns, so that it can check the answer.
 func (c checkedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	ctx, cancel := context.WithCancel(r.Context())
-	defer cancel()
-	answer, err := c.RoundTripper.RoundTrip(r.WithContext(ctx))
+	ctx, dog := watch(r.Context())
+	defer dog.stop()
+	r = r.WithContext(ctx)
+	buffered := int(r.ContentLength)
+	if r.Method == http.MethodPost {
+		buffered = maxBuffered // a store may need minutes to join the parts of an upload
+	}
+	if r.ContentLength > 0 {
+		r.Body = watchedBody{r.Body, dog, buffered}
+	}
+	answer, err := c.RoundTripper.RoundTrip(r)
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(context.Cause(ctx), err)
 	}
 	defer answer.Body.Close()
-	silence := time.AfterFunc(bodyTimeout, cancel)
-	defer silence.Stop()
 	var first, last int64
 	_, err = fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-%d", &first, &last)
-	ranged, limit := err == nil, int64(maxResponseBytes)
+	ranged, limit := err == nil, int64(maxResponseBytes+1)
 	if ranged && answer.StatusCode < http.StatusMultipleChoices {
 		limit = last - first + 1
 	}
-	body, err := io.ReadAll(io.TeeReader(io.LimitReader(answer.Body, limit), timerResetter{silence}))
+	body, err := io.ReadAll(io.LimitReader(watchedBody{answer.Body, dog, buffered}, limit))
 	if err != nil {
 		// The library replaces an error that says EOF with one of its own.
-		return nil, fmt.Errorf("the response was cut off after %d bytes", len(body))
+		return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("the response was cut off after %d bytes", len(body)))
 	}
 	switch status := answer.StatusCode; {
+	case !ranged && len(body) > maxResponseBytes:
+		err = fmt.Errorf("the response has more than %d MiB", maxResponseBytes>>20)
 	case status == http.StatusNotFound && !bytes.Contains(body, []byte("<Code>")):
 		err = errors.New("the response is 404, but not from an S3-compatible store")
 	case status == http.StatusOK && r.URL.Query().Has("list-type") && !bytes.Contains(body, []byte("ListBucketResult")):
@@ -66,12 +70,16 @@ func (c checkedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &whole, nil
 }
 
-// timerResetter starts a timer again at each write. Amazon S3 may need minutes to join parts, and sends blanks meanwhile.
-type timerResetter struct{ timer *time.Timer }
+// watchedBody reports each read of the body of a request or an answer as progress.
+type watchedBody struct {
+	io.ReadCloser
+	dog      watchdog
+	buffered int
+}
 
-func (p timerResetter) Write(b []byte) (int, error) {
-	p.timer.Reset(bodyTimeout)
-	return len(b), nil
+func (b watchedBody) Read(p []byte) (int, error) {
+	b.dog.progress(b.buffered)
+	return b.ReadCloser.Read(p)
 }
 
 // checkRange refuses an answer of size bytes that is not the range asked for, and does not end with the object either.
