@@ -358,6 +358,11 @@ func (c *Config) Console(stderrIsTerminal bool) bool {
 // Source returns where the value of a setting comes from, or FromDefault for an unknown name.
 func (c *Config) Source(name string) Source { return c.sources[name] }
 
+// EmptyKeyFlag reports whether --encryption-key is on the command line without a value. An empty variable counts as absent.
+func (c *Config) EmptyKeyFlag() bool {
+	return len(c.EncryptionKey) == 0 && c.Source("encryption-key") == FromFlag
+}
+
 // Source is where a value comes from. A higher source has precedence.
 type Source int
 

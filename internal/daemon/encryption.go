@@ -86,6 +86,9 @@ func (m *Member) watchKeys() {
 		m.logger.Warn("the data directory is not encrypted, because it was made without --encryption-key; " +
 			"to encrypt its data, replace this member by one on a fresh volume")
 	}
+	if m.config.EmptyKeyFlag() {
+		m.logger.Warn("--encryption-key is empty, so neither the data directory nor the archive is encrypted; give it a key, or leave the flag out")
+	}
 	if m.keys == nil {
 		return
 	}

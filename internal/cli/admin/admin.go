@@ -29,9 +29,10 @@ import (
 
 // tool builds the commands, for the program holdfast or for etcdutl.
 type tool struct {
-	// In tests these stand for every archive, and for the disk of a restored member. Otherwise they are nil.
-	objects objstore.Store
-	fs      vfs.FS
+	// In tests these stand for every archive, and for the disk of archives and of a restored member. Otherwise they are nil.
+	objects      objstore.Store
+	fs           vfs.FS
+	segmentBytes int64 // of a restored member's log, in tests
 
 	etcdutl bool
 	format  string

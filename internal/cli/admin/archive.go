@@ -1,9 +1,11 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -95,12 +97,25 @@ func checkReadable(place string, s *archive.Summary, keys client.Keys) error {
 	return nil
 }
 
+// locate returns the line and the plan for a state of the archive at place, and warns if the state is in doubt. Every command
+// that reads an archive as of a time uses it.
+func locate(ctx context.Context, place string, lines []archive.Summary, own string, want archive.Query, keys client.Keys, warnings io.Writer) (archive.Summary, archive.Plan, error) {
+	s, plan, err := archive.Locate(ctx, lines, own, want)
+	if err != nil {
+		return s, plan, explainChoice(objstore.Join(place, s.Line.Folder), err)
+	}
+	if err = checkReadable(place, &s, keys); err == nil && plan.Doubt != nil {
+		fmt.Fprintf(warnings, "Warning: %v.\n", plan.Doubt)
+	}
+	return s, plan, err
+}
+
 // openObjectStore opens the directory or bucket at place, unless a test has set another store.
 func (t *tool) openObjectStore(place string) (objstore.Store, error) {
 	if t.objects != nil {
 		return t.objects, nil
 	}
-	return objstore.Open(vfs.Default, place)
+	return objstore.Open(cmp.Or(t.fs, vfs.Default), place)
 }
 
 // showArchive lists the archive in dir. With verify it reads all files. It fails if a part cannot be used.
@@ -256,9 +271,13 @@ func explainChoice(place string, err error) error {
 	if !ok {
 		return fmt.Errorf("%s: %w", place, err)
 	}
-	var list strings.Builder
-	for _, s := range choice.Lines {
-		fmt.Fprintf(&list, "\n  %s (%v)", objstore.Join(place, s.Line.Folder), s)
+	return client.BadArguments("%s holds several clusters, or several histories of one; specify the folder of the one that you want:%s", place, listFolders(place, choice.Lines))
+}
+
+// listFolders describes lines, each after a line break.
+func listFolders(place string, lines []archive.Summary) (list string) {
+	for _, s := range lines {
+		list += fmt.Sprintf("\n  %s (%v)", objstore.Join(place, s.Line.Folder), s)
 	}
-	return client.BadArguments("%s holds several clusters, or several histories of one; specify the folder of the one that you want:%s", place, list.String())
+	return list
 }

@@ -39,8 +39,8 @@ func (t *tool) execute(args ...string) (out, notes string, err error) {
 	return stdout.String(), stderr.String(), err
 }
 
-// holdings are the keys of a store as "get" prints them, and its users.
-type holdings struct{ keys, users string }
+// holdings are the keys of a store as "get" prints them, its users, and its leases with their TTLs.
+type holdings struct{ keys, users, leases string }
 
 // restored returns what a restored member holds. A key whose lease is missing fails the test.
 func restored(t *testing.T, fs vfs.FS, path string) (h holdings) {
@@ -54,7 +54,11 @@ func restored(t *testing.T, fs vfs.FS, path string) (h holdings) {
 	applied, err := db.Applied()
 	check(t, err)
 	leases := map[ident.LeaseID]bool{0: true}
-	check(t, lease.EachRecord(db.DB, func(l lease.Lease) error { leases[l.ID] = true; return nil }))
+	check(t, lease.EachRecord(db.DB, func(l lease.Lease) error {
+		leases[l.ID] = true
+		h.leases += fmt.Sprintf("%d:%d ", l.ID, l.TTL)
+		return nil
+	}))
 	check(t, mvcc.LatestVersions(context.Background(), db.DB, applied.Revision, func(_ []byte, _ ident.Revision, record []byte) error {
 		row, err := mvcc.DecodeRow(record)
 		if err == nil && !leases[row.Lease] {

@@ -70,6 +70,9 @@ func (k *newDirKeys) open(o *restore.Options) error {
 	if err := k.check(); err != nil {
 		return err
 	}
+	if k.Empty() && k.encrypt {
+		return client.BadArguments("%v", crypt.ErrEmptyFlag)
+	}
 	ring, err := k.Open()
 	o.DirKeys, o.ScratchDir = datadir.KeyOptions{Ring: ring, Plain: !k.encrypt}, k.scratch
 	return err

@@ -150,3 +150,14 @@ func TestEncryptedArchiveCommands(t *testing.T) {
 		t.Errorf("the marker is in the archive (%v) or in the restored directory", hasMarker(t, dir))
 	}
 }
+
+// An empty --encryption-key makes no plain backup and no plain directory, even if the variable names a key.
+func TestEmptyKeyFlag(t *testing.T) {
+	t.Setenv("HOLDFAST_ENCRYPTION_KEY", crypttest.KeyFile(t))
+	dir := filepath.Join(t.TempDir(), "new")
+	for _, args := range [][]string{{"backup", dir}, {"restore", "x", "--data-dir=" + dir}, {"snapshot", "restore", "x", "--data-dir=" + dir}} {
+		if _, _, err := (&tool{}).execute(append(args, "--encryption-key=")...); err == nil || !strings.Contains(err.Error(), "--encryption-key is empty") {
+			t.Errorf("%s: %v", args[0], err)
+		}
+	}
+}

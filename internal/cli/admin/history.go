@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"holdfast/internal/cli/client"
 	"holdfast/internal/feature/audit/history"
 	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 )
@@ -33,7 +35,7 @@ func (t *tool) openHistory(ctx context.Context, place string, keys client.Keys, 
 	if len(lines) == 0 {
 		return nil, fmt.Errorf("there is no archive in %s", place)
 	}
-	p := &archiveHistory{location: place, keys: keys, lines: lines, ownFolder: cluster.Line, lineOfRevision: map[int64]archive.Summary{}}
+	p := &archiveHistory{location: place, keys: keys, lines: lines, ownFolder: cluster.Line, warnings: cluster.Warnings, lineOfRevision: map[int64]archive.Summary{}}
 	if cluster.Cluster == 0 || slices.ContainsFunc(lines, func(s archive.Summary) bool { return cluster.Line != "" && s.Line.Folder == cluster.Line }) {
 		return p, nil
 	}
@@ -59,15 +61,16 @@ type archiveHistory struct {
 	keys           client.Keys
 	lines          []archive.Summary
 	ownFolder      string
+	warnings       io.Writer
 	lineOfRevision map[int64]archive.Summary // the line in which a time has led to a revision; other lines may have that revision too
 }
 
-// choose returns the line that has the wanted state. A revision that Keys has answered keeps its line.
-func (p *archiveHistory) choose(want archive.Query) (archive.Summary, error) {
-	if s, ok := p.lineOfRevision[int64(want.Revision)]; ok {
+// choose returns the line that has a revision, or the last state for 0. A revision that Keys has answered keeps its line.
+func (p *archiveHistory) choose(revision int64) (archive.Summary, error) {
+	if s, ok := p.lineOfRevision[revision]; ok {
 		return s, nil
 	}
-	s, err := archive.Choose(p.lines, p.ownFolder, want)
+	s, err := archive.Choose(p.lines, p.ownFolder, archive.Query{Revision: ident.Revision(revision)})
 	if err != nil {
 		return s, explainChoice(p.location, err)
 	}
@@ -80,74 +83,97 @@ func (p *archiveHistory) reader(s archive.Summary) *history.Reader {
 
 // Keys answers from the line that has the wanted state. It remembers that line for later requests by revision.
 func (p *archiveHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, visit func(*holdfastpb.KeysResponse) error) error {
-	want := archive.Query{Revision: ident.Revision(r.Revision)}
-	if r.Time != 0 && r.Time != client.LastState {
-		want.Time = time.Unix(0, r.Time)
-	}
-	s, err := p.choose(want)
-	if err != nil {
-		return err
-	}
-	var last int64 // the time of the last state, if that is wanted
-	if r.Time == client.LastState {
-		way, err := s.Line.Find(ctx, want)
+	var found int64 // the time of the state, if a time is asked for
+	if r.Time != 0 {
+		want := archive.Query{KeysOnly: true}
+		if r.Time != client.LastState {
+			want.Time = time.Unix(0, r.Time)
+		}
+		s, plan, err := locate(ctx, p.location, p.lines, p.ownFolder, want, p.keys, p.warnings)
 		if err != nil {
 			return err
 		}
 		r = proto.CloneOf(r)
-		r.Revision, r.Time, last = int64(way.Target.Revision), 0, way.Moment.Wall.UnixNano()
+		r.Revision, r.Time, found = int64(plan.Target.Revision), 0, plan.Time.UnixNano()
+		p.lineOfRevision[r.Revision] = s
+	}
+	s, err := p.choose(r.Revision)
+	if err != nil {
+		return err
 	}
 	return p.reader(s).Keys(ctx, r, func(part *holdfastpb.KeysResponse) error {
 		if part.Revision > 0 {
-			p.lineOfRevision[part.Revision], part.Time = s, cmp.Or(part.Time, last)
+			part.Time = found
 		}
 		return visit(part)
 	})
 }
 
 // Versions lists changes from the newest line, newest first. If r.Since or r.SinceTime is before the beginning of that
-// line, it goes on in the earlier lines until r.Limit is reached.
+// line, it goes on in the earlier lines until r.Limit is reached. It leaves out the changes that a restore has discarded.
 func (p *archiveHistory) Versions(ctx context.Context, r *holdfastpb.VersionsRequest, visit func(*holdfastpb.VersionsResponse) error) error {
-	s, err := p.choose(archive.Query{})
+	s, err := p.choose(0)
 	if err != nil {
 		return err
 	}
-	for r = proto.CloneOf(r); ; {
-		earlier, found := p.predecessor(s)
-		if !found || r.Limit == 0 || (r.Since == 0 || r.Since > int64(s.Revision)) && (r.SinceTime == 0 || r.SinceTime >= s.Began.UnixNano()) {
-			return p.reader(s).Versions(ctx, r, visit)
+	r, missing := proto.CloneOf(r), "" // why the lines so far lack changes
+	for {
+		earlier, shared, err := p.predecessor(ctx, s, r)
+		if err != nil {
+			return err
 		}
-		own, ends := proto.CloneOf(r), false
-		own.Since, own.SinceTime = max(r.Since, int64(s.Revision)+1), 0
-		err := p.reader(s).Versions(ctx, own, func(part *holdfastpb.VersionsResponse) error {
+		own, more := proto.CloneOf(r), false
+		if shared > 0 {
+			own.Since, own.SinceTime = max(r.Since, int64(shared)+1), 0
+		}
+		err = p.reader(s).Versions(ctx, own, func(part *holdfastpb.VersionsResponse) error {
+			switch {
+			case part.Missing == "":
+			case shared > 0 && part.First == int64(s.Revision)+1 && (s.Revision-shared)%archive.DefaultRevisionBump == 0:
+				// The line begins where the earlier one was left.
+			case shared == 0 && earlier != nil:
+				missing = "the archive does not show to which revision the cluster was restored; --from=" + objstore.Join(p.location, earlier.Line.Folder) + " has the history before"
+			default:
+				missing = cmp.Or(missing, part.Missing)
+			}
 			r.Limit -= int64(len(part.Versions))
-			part.More = part.More || r.Limit == 0
-			ends = part.More || part.Missing != ""
+			part.More, part.Missing = part.More || shared > 0 && r.Limit == 0, missing
+			more = part.More
 			return visit(part)
 		})
-		if err != nil || ends {
+		if err != nil || more || shared == 0 {
 			return err
 		}
-		if r.Revision == 0 || r.Revision > int64(s.Revision) {
-			r.Revision, r.After = int64(s.Revision)+1, nil
+		if r.Revision == 0 || r.Revision > int64(shared) {
+			r.Revision, r.After = int64(shared)+1, nil
 		}
-		if err := checkReadable(p.location, &earlier, p.keys); err != nil {
+		if err := checkReadable(p.location, earlier, p.keys); err != nil {
 			return err
 		}
-		s = earlier
+		s = *earlier
 	}
 }
 
-// predecessor returns the line before s: the one that s names in Follows, or else the last related one that begins at a
-// lower revision.
-func (p *archiveHistory) predecessor(s archive.Summary) (earlier archive.Summary, found bool) {
+// predecessor returns the line before s, if r reaches back so far: the one that s names in Follows, or else the last related
+// one that begins at a lower revision. Its revisions up to shared are the past of s. shared is 0 if that is unknown.
+func (p *archiveHistory) predecessor(ctx context.Context, s archive.Summary, r *holdfastpb.VersionsRequest) (earlier *archive.Summary, shared ident.Revision, err error) {
+	if r.Limit == 0 || (r.Since == 0 || r.Since > int64(s.Revision)) && (r.SinceTime == 0 || r.SinceTime >= s.Began.UnixNano()) {
+		return nil, 0, nil
+	}
 	i := slices.IndexFunc(p.lines, func(other archive.Summary) bool { return other.Line.Folder == s.Line.Folder })
 	for _, other := range archive.Related(p.lines[:i+1], i) {
 		if other.Line.Folder != s.Line.Folder && (other.Line.Folder == s.Follows || s.Follows == "" && other.Revision < s.Revision) {
-			earlier, found = other, true
+			earlier = &other
 		}
 	}
-	return earlier, found
+	switch {
+	case earlier == nil:
+		return nil, 0, nil
+	case earlier.Cluster == s.Cluster:
+		return earlier, min(s.Revision, earlier.Last), nil
+	}
+	shared, err = s.Line.RestoredRevision(ctx)
+	return earlier, shared, err
 }
 
 // lineSource is a history.Source with one line of an archive, without a running member.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,6 +15,7 @@ import (
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/timetext"
 )
 
 // keyCommand returns the commands for the keys of encryption at rest.
@@ -22,7 +24,7 @@ func (t *tool) keyCommand() *cobra.Command {
 		Use:   "key",
 		Short: "Create and rotate the keys for encryption at rest, and show what they encrypt",
 	}
-	c.AddCommand(keyNewCommand(), keyRotateCommand(), t.keyStatusCommand())
+	c.AddCommand(keyNewCommand(), keyRotateCommand(), t.keyRetireCommand(), t.keyStatusCommand())
 	return c
 }
 
@@ -119,4 +121,45 @@ func rotateKeyFile(path string) (crypt.FileKey, error) {
 		content, err = charset.Decode(content)
 		return append(keyEntry(key), content...), err
 	})
+}
+
+func (t *tool) keyRetireCommand() *cobra.Command {
+	var flags crypt.Flags
+	c := &cobra.Command{
+		Use:   "retire <archive>/<line> --encryption-key=FILE",
+		Short: "Take old master keys off a line of an archive that no cluster writes any more",
+		Long: "Remove all master keys but those in --encryption-key from one line (folder) of an archive. No data is rewritten.\n\n" +
+			"A cluster does that for the line that it writes. To other lines it only adds its keys, because another cluster may still need theirs.",
+		RunE: onePath("key retire needs one argument, the folder of a line", func(cmd *cobra.Command, place string) error {
+			ring, err := flags.Open()
+			if err != nil {
+				return err
+			}
+			defer ring.Close()
+			lines, err := t.listLines(cmd.Context(), place, client.Keys{Ring: ring})
+			switch {
+			case err != nil:
+				return err
+			case len(lines) == 0:
+				return fmt.Errorf("there is no archive in %s", place)
+			case lines[0].Line.Folder != "":
+				return client.BadArguments("%s is a whole archive; name the folder of one line:%s", place, listFolders(place, lines))
+			case !lines[0].Line.Encrypted():
+				return fmt.Errorf("%s is not encrypted", place)
+			case lines[0].Alive(time.Now()):
+				return fmt.Errorf("a cluster has written %s at %s, and may need its keys; if that cluster has stopped, try again in two minutes", place, timetext.Format(lines[0].End))
+			}
+			if _, err := lines[0].Line.Rewrap(cmd.Context(), true); err != nil {
+				return fmt.Errorf("%s: %w", place, err)
+			}
+			e, err := lines[0].Line.Encryption(cmd.Context())
+			if err == nil {
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Only these keys open %s now: %s.\n", place, strings.Join(e.Report().Keys, ", "))
+			}
+			return err
+		}),
+	}
+	flags.AddTo(c.Flags())
+	flags.AddRecoveryTo(c.Flags())
+	return c
 }

@@ -80,7 +80,7 @@ func (t *tool) restoreCommand() *cobra.Command {
 				return err
 			}
 			defer o.DirKeys.Ring.Close()
-			o.FS, o.WALDir = t.fs, walDir
+			o.FS, o.WALDir, o.SegmentBytes = t.fs, walDir, t.segmentBytes
 			keys := client.Keys{Ring: o.DirKeys.Ring, AllowUnencrypted: allowUnencrypted}
 			if info, err := os.Stat(o.From); err == nil && !info.IsDir() {
 				return restoreBackups(cmd, o, keys, want) // it says what to do with a file
@@ -89,7 +89,7 @@ func (t *tool) restoreCommand() *cobra.Command {
 			case err != nil:
 				return err
 			case len(lines) > 0:
-				return restoreArchive(cmd, o, keys, lines, want)
+				return t.restoreArchive(cmd, o, keys, lines, want)
 			case objstore.IsRemote(o.From):
 				return fmt.Errorf("%s holds no archive", o.From)
 			}
@@ -100,6 +100,8 @@ func (t *tool) restoreCommand() *cobra.Command {
 	token := c.Flags().Lookup("initial-cluster-token")
 	token.DefValue, token.Usage = "", "token that distinguishes the new cluster from all others; the same for all its members (default derived from the source)"
 	g.addBumpFlags(c, safeBump)
+	bump := c.Flags().Lookup("bump-revision")
+	bump.DefValue, bump.Usage = "0", bump.Usage+" (default: as many billions as lead above every revision in the source)"
 	state.addTo(c.Flags())
 	client.AddAllowUnencrypted(c.Flags(), &allowUnencrypted)
 	c.Flags().StringVar(&walDir, "wal-dir", "", "the `directory` for the new member's log (default: the data directory)")
@@ -112,6 +114,18 @@ func (t *tool) restoreCommand() *cobra.Command {
 func setDefaultToken(cmd *cobra.Command, o *restore.Options, source string) {
 	if !cmd.Flags().Changed("initial-cluster-token") {
 		o.Token = "restored-" + source
+	}
+}
+
+// raiseAbove sets the bump so that the new cluster begins above highest, the last revision that the source knows. Clients may
+// have seen that one. A --bump-revision that is given stays, with a warning if it is too small.
+func raiseAbove(cmd *cobra.Command, o *restore.Options, restored, highest ident.Revision) {
+	switch enough := archive.BumpAbove(restored, highest); {
+	case !cmd.Flags().Changed("bump-revision"):
+		o.BumpRevision = enough
+	case o.BumpRevision < int64(highest-restored):
+		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: %s has revisions up to %d, above those of the new cluster. A client that has seen them misses changes "+
+			"without an error; --bump-revision=%d avoids that.\n", o.From, highest, enough)
 	}
 }
 
@@ -141,6 +155,8 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, keys client.Keys, wan
 	last := &chain[len(chain)-1]
 	setDefaultToken(cmd, &o, last.Cluster.String())
 	fmt.Fprintf(cmd.ErrOrStderr(), "Restoring revision %d from the backup of %s.\n", cmp.Or(want.Revision, last.Revision), timetext.Format(last.Time))
+	highest := slices.MaxFunc(slices.Concat(chains...), func(a, b backup.File) int { return cmp.Compare(a.Revision, b.Revision) }).Revision
+	raiseAbove(cmd, &o, cmp.Or(want.Revision, last.Revision), highest)
 	err = runRestore(cmd, o, func(progress *client.Progress) (restore.Result, error) {
 		return restore.Backup(cmd.Context(), o, chain, want.Revision, func(bytes, of int64) {
 			progress.Set("%s of %s read", shell.Size(bytes), shell.Size(of))
@@ -157,36 +173,29 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, keys client.Keys, wan
 
 // restoreArchive makes a data directory from one of an archive's lines, the folders that each hold a cluster's history.
 // If a file turns out to be unusable, it tries to reach the same state without that file.
-func restoreArchive(cmd *cobra.Command, o restore.Options, keys client.Keys, lines []archive.Summary, want archive.Query) error {
+func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys client.Keys, lines []archive.Summary, want archive.Query) error {
 	ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
-	chosen, err := archive.Choose(lines, "", want)
-	if err != nil {
-		return explainChoice(o.From, err)
-	}
-	place := o.From
-	if o.Line = chosen.Line.Folder; o.Line == "" {
-		o.Line = objstore.Base(place)
-	} else {
-		place = objstore.Join(place, o.Line)
-	}
-	setDefaultToken(cmd, &o, o.Line)
-	plan, err := chosen.Line.Find(ctx, want)
-	if err != nil {
-		if _, later := errors.AsType[*archive.AfterError](err); later {
-			return fmt.Errorf("%s: %w; --to-revision restores a state by its revision", place, err)
-		}
-		return fmt.Errorf("%s: %w", place, err)
-	}
-	if err := checkReadable(o.From, &chosen, keys); err != nil {
+	chosen, plan, err := locate(ctx, o.From, lines, "", want, keys, stderr)
+	if _, later := errors.AsType[*archive.AfterError](err); later {
+		return fmt.Errorf("%w; --to-revision restores a state by its revision", err)
+	} else if err != nil {
 		return err
 	}
-	fmt.Fprintf(stderr, "Restoring revision %d of %s.\n", plan.Target.Revision, timetext.Format(plan.Moment.Wall))
-	if plan.Last && !want.Time.IsZero() {
-		fmt.Fprintln(stderr, "That is the last state in the archive.")
-	}
+	place := objstore.Join(o.From, chosen.Line.Folder)
+	o.Line = objstore.Base(place)
+	setDefaultToken(cmd, &o, o.Line)
+	fmt.Fprintf(stderr, "Restoring revision %d of %s.\n", plan.Target.Revision, timetext.Format(plan.Time))
 	if len(lines) > 1 {
 		fmt.Fprintf(stderr, "It is from %s (%v); the archive has other histories, too.\n", place, chosen)
 	}
+	if chosen.Line.Folder == "" && archive.IsLine(o.Line) { // the other lines are beside the named folder
+		beside, err := t.listLines(ctx, objstore.Parent(place), keys)
+		if err != nil {
+			fmt.Fprintf(stderr, "Warning: the other lines of the archive may have higher revisions, but cannot be read: %v.\n", err)
+		}
+		lines = append(lines, beside...)
+	}
+	raiseAbove(cmd, &o, plan.Target.Revision, slices.MaxFunc(lines, func(a, b archive.Summary) int { return cmp.Compare(a.Last, b.Last) }).Last)
 	same := archive.Query{Revision: plan.Target.Revision, Index: plan.Target.Index}
 	for {
 		for _, why := range plan.Avoided {
@@ -225,9 +234,8 @@ func printPeerCommands(cmd *cobra.Command, o restore.Options, place string, stat
 		if o.WALDir != "" {
 			words = append(words, "--wal-dir="+o.WALDir)
 		}
-		if o.BumpRevision != safeBump {
-			words = append(words, fmt.Sprint("--bump-revision=", o.BumpRevision), fmt.Sprint("--mark-compacted=", o.MarkCompacted))
-		}
+		// The default bump would be another one after the new cluster has begun to write the archive.
+		words = append(words, fmt.Sprint("--bump-revision=", o.BumpRevision), fmt.Sprint("--mark-compacted=", o.MarkCompacted))
 		if _, err := fmt.Fprintf(cmd.ErrOrStderr(), "Restore the same state for %s with: %s\n", m.Name, shell.Command(words...)); err != nil {
 			return err
 		}

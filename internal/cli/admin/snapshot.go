@@ -226,6 +226,9 @@ func restoreSnapshot(cmd *cobra.Command, o restore.Options) error {
 	})
 }
 
+// maxOrphans is how many leases without a recorded TTL a restore names.
+const maxOrphans = 10
+
 // runRestore calls do, and prints what the new data directory contains.
 func runRestore(cmd *cobra.Command, o restore.Options, do func(*client.Progress) (restore.Result, error)) error {
 	stderr := cmd.ErrOrStderr()
@@ -244,6 +247,18 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*client.Progress)
 	if o.BumpRevision > 0 {
 		printf("The revision was raised by %d and all earlier ones were marked as compacted, so that no client mistakes restored data for what it "+
 			"saw before; --bump-revision=0 --mark-compacted=false keeps the revisions.", o.BumpRevision)
+	}
+	if o.BumpRevision > 0 && o.Line == "" && !cmd.Flags().Changed("bump-revision") {
+		printf("%s cannot show which revisions clients have seen since. If an earlier restore of it has served clients, they know revisions above %d: "+
+			"then restore again with --bump-revision=%d, or a billion more for each further restore.", o.From, r.Revision, o.BumpRevision+safeBump)
+	}
+	for i, orphan := range r.Orphans {
+		if i == maxOrphans {
+			printf("Warning: the same holds for %d more leases.", len(r.Orphans)-i)
+			break
+		}
+		printf("Warning: the TTL of lease %x, which the key %q has, was not recorded. The lease ends %d seconds after the start, and its keys with it, "+
+			"unless you renew it or put them again.", uint64(orphan.ID), orphan.Key, restore.OrphanTTL)
 	}
 	if r.Replayed > 0 {
 		printf("%d commands came from etcd's log: it had not been stopped cleanly.", r.Replayed)

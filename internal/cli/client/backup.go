@@ -122,6 +122,9 @@ func (c *connector) backup(ctx context.Context, cmd *cobra.Command, path string,
 	if keys.Ring != nil && keys.AllowUnencrypted {
 		return badArguments("--allow-unencrypted is for a backup without a key, but --encryption-key or HOLDFAST_ENCRYPTION_KEY names one")
 	}
+	if o.keys.Empty() && !keys.AllowUnencrypted {
+		return badArguments("%v", crypt.ErrEmptyFlag)
+	}
 	dir, err := backup.Open(vfs.Default, path)
 	if err != nil {
 		return err

@@ -32,11 +32,11 @@ type HistoryReader interface {
 // OpenArchive opens the archive in a directory or object store. This package does not read archives itself.
 type OpenArchive func(ctx context.Context, place string, keys Keys, asker TargetCluster) (HistoryReader, error)
 
-// TargetCluster is the cluster for which an archive is read. Its zero value means none.
+// TargetCluster is the cluster for which an archive is read. Cluster is 0 if there is none.
 type TargetCluster struct {
 	Cluster  uint64
 	Line     string    // the cluster's directory in its own archive, if it has one
-	Warnings io.Writer // for a warning that the archive is another cluster's
+	Warnings io.Writer // for warnings: the archive is another cluster's, or a state is in doubt
 }
 
 // LastState is the time that selects the newest state of an archive.
@@ -87,7 +87,7 @@ func (f *program) withHistory(cmd *cobra.Command, source *sourceFlags, do func(c
 		return withExitCode(exitFailed, err)
 	}
 	defer keys.Ring.Close()
-	past, err := f.openArchive(ctx, source.from, keys, TargetCluster{})
+	past, err := f.openArchive(ctx, source.from, keys, TargetCluster{Warnings: cmd.ErrOrStderr()})
 	if err == nil {
 		err = do(ctx, past)
 	}

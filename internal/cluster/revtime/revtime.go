@@ -19,7 +19,7 @@ type Index struct {
 	mu     sync.Mutex
 	before ident.Revision // nothing is known about this revision and earlier ones
 	list   []second       // in order
-	begun  time.Time      // when Begin was called; the store then had the revision in before
+	begun  time.Time      // the store had the revision in before from then on; zero if that is unknown
 }
 
 // Begin records the revision with which the member starts. Call it before the node runs.
@@ -32,14 +32,14 @@ func (t *Index) OnApplied(p *machine.Pending) {
 	}
 }
 
-// second is the last revision of one second. Old entries cover longer periods; see maxSeconds.
+// second is the last revision of one second.
 type second struct {
 	revision ident.Revision
 	wall     int64 // of its entry, in Unix nanoseconds
 }
 
-// maxSeconds is how many seconds with changes are remembered. With more, every second one of the older half is dropped.
-const maxSeconds = 32 << 10
+// maxSeconds is how many seconds with changes are remembered. With more, the oldest quarter is forgotten.
+const maxSeconds = 128 << 10
 
 // put records that the store went from one revision to another with an entry of this time.
 func (t *Index) put(from, to ident.Revision, wall int64) {
@@ -62,11 +62,8 @@ func (t *Index) put(from, to ident.Revision, wall int64) {
 		return
 	}
 	if n == maxSeconds {
-		kept := t.list[:0]
-		for i := 1; i < n/2; i += 2 {
-			kept = append(kept, t.list[i])
-		}
-		t.list = append(kept, t.list[n/2:]...)
+		last := t.list[n/4-1]
+		t.before, t.begun, t.list = last.revision, time.Unix(0, last.wall), slices.Delete(t.list, 0, n/4)
 	}
 	t.list = append(t.list, second{to, wall})
 }

@@ -43,8 +43,10 @@ func TestTimes(t *testing.T) {
 	if when, ok := x.MadeAt(last); !ok || when.UnixNano() != at(10_000+1000*(2*maxSeconds-1)) {
 		t.Errorf("the last revision was made at %v, %v", when, ok)
 	}
-	if when, ok := x.MadeAt(16); !ok || when.UnixNano() < at(10_000) {
-		t.Errorf("an old revision was made at %v, %v", when, ok)
+	for i := range int64(2 * maxSeconds) { // an old time has its own revision, or none
+		if revision, _, ok := x.RevisionAt(time.Unix(0, at(10_500+1000*i))); ok && int64(revision) != 16+i || !ok && i > maxSeconds*5/4 {
+			t.Fatalf("second %d has revision %d, %v", i, revision, ok)
+		}
 	}
 	x.put(500, 501, at(0)) // a snapshot has replaced the store
 	if _, ok := x.MadeAt(last); ok {

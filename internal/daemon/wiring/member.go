@@ -367,7 +367,7 @@ func (m *Member) openDir() error {
 	c, fs := m.config, m.o.FS
 	dir, err := datadir.Open(fs, c.DataDir, datadir.Options{
 		StrictPermissions: c.StrictPermissions, Modes: Modes(fs), Nested: c.AsEtcd(), WALDir: c.WALDir,
-		Keys: datadir.KeyOptions{Ring: m.o.Keys, Plain: !c.EncryptDataDir, Retry: m.o.AwaitKey}, ScratchDir: c.ScratchDir,
+		Keys: datadir.KeyOptions{Ring: m.o.Keys, Plain: !c.EncryptDataDir, EmptyFlag: c.EmptyKeyFlag(), Retry: m.o.AwaitKey}, ScratchDir: c.ScratchDir,
 	})
 	if err != nil {
 		return err

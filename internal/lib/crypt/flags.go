@@ -1,6 +1,7 @@
 package crypt
 
 import (
+	"errors"
 	"os"
 	"strings"
 )
@@ -28,6 +29,12 @@ func (f *Flags) AddRecoveryTo(set FlagSet) {
 	set.StringSliceVar(&f.RecoveryKeys, "recovery-key", listIn("HOLDFAST_RECOVERY_KEY"),
 		"files with public recovery keys, whose private halves also open what this command encrypts")
 }
+
+// ErrEmptyFlag refuses to write plain data after an empty --encryption-key, as an unset variable leaves it in a script.
+var ErrEmptyFlag = errors.New("--encryption-key is empty, so the data would not be encrypted; give it a key, or leave the flag out")
+
+// Empty reports whether --encryption-key was given without a value. An empty variable counts as absent.
+func (f *Flags) Empty() bool { return f.Keys != nil && len(f.Keys) == 0 }
 
 // Open returns the keyring of the flags, or nil if they are empty. The caller closes it.
 func (f *Flags) Open() (*Keyring, error) { return Open(f.Keys, f.RecoveryKeys) }

@@ -27,6 +27,8 @@ type KeyOptions struct {
 	Ring *crypt.Keyring
 	// Plain leaves a new directory unencrypted although there is a Ring.
 	Plain bool
+	// EmptyFlag says that --encryption-key was given without a value. A new directory is then refused, unless Plain is set.
+	EmptyFlag bool
 	// Optional, with Options.ReadOnly, opens an encrypted directory even if Ring does not. See Dir.KeyError.
 	Optional bool
 	// Retry calls try, and may repeat that while the error is crypt.ErrUnavailable. If it is nil, there is one call.
@@ -116,6 +118,9 @@ func (d *Dir) unwrapKey() error {
 // not join a cluster before its plugin has answered.
 func (d *Dir) makeKey() error {
 	o := d.options.Keys
+	if o.EmptyFlag && !o.Plain {
+		return fmt.Errorf("make the data directory %s: %w", d.root, crypt.ErrEmptyFlag)
+	}
 	if !o.Encrypts() || d.options.ReadOnly {
 		return nil
 	}

@@ -340,3 +340,16 @@ func TestPlainLogInWALDir(t *testing.T) {
 		t.Errorf("the plain copies are %q, want %q: %v", e.PlainCopies, want, err)
 	}
 }
+
+// An empty --encryption-key makes no plain directory, unless a plain one is wanted.
+func TestEmptyKeyFlag(t *testing.T) {
+	for _, plain := range []bool{false, true} {
+		d, err := Open(vfs.NewMem(), "d", Options{Keys: KeyOptions{EmptyFlag: true, Plain: plain}})
+		if err == nil {
+			err = d.Close()
+		}
+		if plain && err != nil || !plain && !errors.Is(err, crypt.ErrEmptyFlag) {
+			t.Errorf("with Plain %v: %v", plain, err)
+		}
+	}
+}

@@ -14,6 +14,8 @@ var sleepers = map[string]string{
 
 	"internal/cli/admin/archive_test.go":                   onlyInBubbles,
 	"internal/daemon/mistakes_test.go":                     onlyInBubbles,
+	"internal/cli/admin/ledger_test.go":                    onlyInBubbles,
+	"internal/feature/recovery/objstore/stall_test.go":     onlyInBubbles,
 	"internal/daemon/wiring/throttle_test.go":              onlyInBubbles,
 	"internal/feature/migrate/follow/window_test.go":       onlyInBubbles,
 	"internal/feature/recovery/archive/encryption_test.go": onlyInBubbles,

@@ -336,7 +336,8 @@ func (p *Reader) keysInArchive(ctx context.Context, q query, revision ident.Revi
 	})
 }
 
-// archivedRevisionAt returns the revision of a time and when it was archived. The zero time stands for the last state.
+// archivedRevisionAt returns the revision of a time, and when the cluster had it. An answer has no room for a doubt, so that
+// is an error, unless the store shows that nothing has changed since.
 func (p *Reader) archivedRevisionAt(ctx context.Context, by time.Time) (ident.Revision, time.Time, error) {
 	line, leave, err := p.Archive.acquire(ctx)
 	if err != nil {
@@ -344,7 +345,10 @@ func (p *Reader) archivedRevisionAt(ctx context.Context, by time.Time) (ident.Re
 	}
 	defer leave()
 	plan, err := line.Find(ctx, archive.Query{Time: by, KeysOnly: true})
-	return plan.Target.Revision, plan.Moment.Wall, err
+	if plan.Doubt != nil && (p.View == nil || p.View.Revision() != plan.Target.Revision) {
+		err = fmt.Errorf("%w: %w", archive.ErrOutOfRange, plan.Doubt)
+	}
+	return plan.Target.Revision, plan.Time, err
 }
 
 // notInArchive reports whether an error means that the archive does not cover the request, as opposed to a failed read.

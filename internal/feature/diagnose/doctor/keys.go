@@ -36,6 +36,8 @@ var keyConditions = []Condition{
 	{"plain-archive-line", Warning, "The archive has unencrypted data in {line}.",
 		"When \"holdfast archive verify PLACE --encryption-key=FILE --allow-unencrypted\" accepts the encrypted line, and you no longer need the older history, " +
 			"delete that folder. In a bucket with versioning, delete its old versions too."},
+	{"archive-old-key", Warning, "The archive's line {line}, which this cluster does not write, also opens with {keys}, which no member has.",
+		"If no other cluster writes that line, run \"holdfast key retire PLACE/LINE --encryption-key=FILE\" with the members' key file, or delete the folder."},
 	{"no-recovery-key", Warning, "Member {name} has no recovery key. If all master keys are lost, so is the data.",
 		"Make one with \"holdfast key new --recovery FILE\", and restart each member with --recovery-key=FILE.pub."},
 	{"key-on-data-volume", Warning, "Member {name} has its key file {path} on the volume of its data, so a stolen disk reveals both.",
@@ -161,7 +163,16 @@ func (f *facts) checkKeys(r *findingList) {
 	}
 	// A plain line may go only when an encrypted one has taken its place.
 	replaced := slices.ContainsFunc(f.archiveLines, func(l *holdfastpb.LineKeys) bool { return l.Current && l.Encrypted && len(l.Keys) > 0 })
+	var listed []string
+	known := replaced // the current line and the keys of all members
+	for _, m := range members {
+		listed, known = slices.Concat(listed, m.keys.GetCurrent(), m.keys.GetOlder()), known && hasKey(m) && m.keys.Error == ""
+	}
 	for _, l := range f.archiveLines {
+		old := slices.DeleteFunc(slices.Clone(l.Keys), func(id string) bool { return isRecovery(id) || slices.Contains(listed, id) })
+		if known && !l.Current && len(old) > 0 && opens(listed, l.Keys) {
+			r.add("archive-old-key", "line", l.Folder, "keys", strings.Join(old, ", "))
+		}
 		if !l.Encrypted && replaced {
 			r.add("plain-archive-line", "line", l.Folder)
 		}

@@ -231,8 +231,8 @@ func TestStates(t *testing.T) {
 		for i, m := range p.moments {
 			keys, others, way, err := p.state(Query{Time: m.Wall.Add(time.Duration(p.rng.IntN(1000)) * time.Millisecond)})
 			check(t, err)
-			if !way.Moment.Wall.Equal(m.Wall) || !maps.Equal(keys, p.keys[m.Point.Revision]) || !maps.Equal(others, p.others[m.Point.Index]) {
-				t.Fatalf("seed %d, moment %d at %v: got %v and %v of %v, want %v and %v", seed, i, m.Point, keys, others, way.Moment, p.keys[m.Point.Revision], p.others[m.Point.Index])
+			if !way.Time.Equal(m.Wall) || !maps.Equal(keys, p.keys[m.Point.Revision]) || !maps.Equal(others, p.others[m.Point.Index]) {
+				t.Fatalf("seed %d, moment %d at %v: got %v and %v of %v, want %v and %v", seed, i, m.Point, keys, others, way.Time, p.keys[m.Point.Revision], p.others[m.Point.Index])
 			}
 		}
 		for rev, want := range p.keys {
@@ -244,8 +244,8 @@ func TestStates(t *testing.T) {
 		}
 		p.checkVersions()
 		_, _, way, err := p.state(Query{})
-		if check(t, err); way.Moment.Point != p.point {
-			t.Fatalf("seed %d: the last state is that at %v, but should be that at %v", seed, way.Moment.Point, p.point)
+		if check(t, err); way.Target != (Target{Revision: p.point.Revision, Index: p.point.Index}) {
+			t.Fatalf("seed %d: the last state is that at %v, but should be that at %v", seed, way.Target, p.point)
 		}
 	}
 }
@@ -312,5 +312,26 @@ func TestGaps(t *testing.T) {
 		if _, _, _, err := p.state(c.want); !errors.Is(err, c.err) {
 			t.Errorf("%s: %v, want %v", c.what, err, c.err)
 		}
+	}
+}
+
+// A locked line matters only where it may have the wanted state.
+func TestChooseBesideLockedLine(t *testing.T) {
+	at := func(hour time.Duration) time.Time { return start.Add(hour * time.Hour) }
+	all := []Summary{
+		{Line: Line{Folder: "first"}, Origin: Origin{Began: at(0), Revision: 1}, End: at(1), Last: 9},
+		{Line: Line{Folder: "abandoned"}, Origin: Origin{Revision: DefaultRevisionBump + 9}, End: at(3), Last: DefaultRevisionBump + 20, Locked: ErrNoKey},
+		{Line: Line{Folder: "last"}, Origin: Origin{Began: at(4), Revision: 2*DefaultRevisionBump + 4, Follows: "first"}, End: at(6), Last: 2*DefaultRevisionBump + 8},
+	}
+	for _, c := range []struct {
+		want   Query
+		folder string // empty if the key is needed
+	}{{Query{}, "last"}, {Query{Time: at(5)}, "last"}, {Query{Revision: 5}, "first"}, {Query{Time: at(2)}, ""}, {Query{Revision: DefaultRevisionBump + 10}, ""}} {
+		if s, err := Choose(all, "", c.want); s.Line.Folder != c.folder || IsLocked(err) != (c.folder == "") {
+			t.Errorf("%+v is in %q, %v", c.want, s.Line.Folder, err)
+		}
+	}
+	if _, err := Choose(all[:2], "", Query{}); !IsLocked(err) {
+		t.Errorf("if the locked line is the last: %v", err)
 	}
 }

@@ -2,7 +2,9 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -12,129 +14,174 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// A moment is a revision and log index with a known time; Since is set if its users and roles may be of another time.
-
-// This file decides whether the archive shows which state the cluster had at a time. Moments alone do not say it.
-// A long time without one may mean that nothing has changed, or that nobody has recorded when it did.
+// This file decides which state the cluster had at a time, and how sure that is (C6). Moments alone do not say it. A long
+// time without one may mean that nothing has changed, or that nobody has recorded when it did. The versions of keys have
+// their own times. Leases, users and roles are known only at moments.
 
 // precision is how much older than the wanted time a moment may be to count as the state of that time.
 const precision = 1500 * time.Millisecond
 
-// resolveBetween sets s.plan to the state at the wanted time, which lies between the best moment so far and the next
-// one, m. It fails if the archive does not show on which side of that time the changes between them were made.
-func (s *search) resolveBetween(ctx context.Context, m Moment) error {
-	before := s.plan.Moment
-	if s.want.Time.Sub(before.Wall) <= precision {
-		return s.checkUsers(ctx)
+// Locate returns the line among all that has a state, and the plan to restore that. own is as for Choose. The Summary is
+// set whenever a line was chosen.
+func Locate(ctx context.Context, all []Summary, own string, want Query) (Summary, Plan, error) {
+	s, err := Choose(all, own, want)
+	if err != nil {
+		return s, Plan{}, err
 	}
-	// One leader writes a moment each second in which something changes, and says so where it could not.
-	watched := m.Term == before.Term && m.Since == 0 && s.last.Point == before.Point
-	revision, known, err := s.revisionAt(ctx, m)
+	plan, err := s.Line.Find(ctx, want)
+	if end, ok := errors.AsType[*AfterError](plan.Doubt); ok {
+		for _, next := range all {
+			if next.Cluster == s.Cluster && next.Began.After(want.Time) && next.Revision > end.Known.Point.Revision {
+				first := Moment{Wall: next.Began, Point: Point{Revision: next.Revision}}
+				return s, Plan{}, gapError(end.Known, first, "the cluster went on before its next line began")
+			}
+		}
+	}
+	return s, plan, err
+}
+
+// observed reports whether the archive shows, to about a second, when everything changed between s.exact and a later moment.
+// A leader records a moment each second in which something changes, and sets Since where it could not.
+func (s *search) observed(m Moment) bool {
+	return m.Wall.Sub(s.exact.Wall) <= precision || m.Term == s.exact.Term && m.Since == 0 && s.last.Point == s.exact.Point
+}
+
+// resolveTime sets s.plan to the state at the wanted time, which lies between s.exact and a later moment, m. It fails if
+// the archive does not show on which side of that time keys, users or roles were changed.
+func (s *search) resolveTime(ctx context.Context, m Moment) error {
+	before := s.exact.Point.Revision
+	if s.want.Time.Sub(s.exact.Wall) <= precision {
+		return nil
+	}
+	revision, made, following := before, int64(0), m.Point.Revision+1 // following is the first that was made later
+	err := s.eachRevision(ctx, m.Point.Revision, func(r ident.Revision, unixTime int64) {
+		if unixTime >= s.want.Time.Unix() {
+			following = min(following, r)
+		} else if r > revision {
+			revision, made = r, unixTime
+		}
+	})
 	switch {
 	case err != nil:
 		return err
-	case !known && (!watched || m.From > before.Point.Revision+1):
-		return s.gapError(m, "it is not known when the keys were changed")
+	case revision == m.Point.Revision && !m.exact():
+		last := Moment{Wall: time.Unix(made, 0), Point: m.Point}
+		return &AfterError{last, fmt.Errorf("%w: the changes after %s are not in it", ErrGap, last.describe())}
+	case following == revision+1 && (revision == before || revision >= s.from):
+	case s.observed(m) && s.from <= before:
+		return nil
+	default:
+		return gapError(s.exact, m, "it is not known when the keys were changed")
 	}
-	if err := s.checkUsers(ctx); err != nil {
-		return err
+	if s.observed(m) && revision == before {
+		return nil
 	}
 	later := s.planTo(m, revision)
-	if !s.want.KeysOnly && (!watched || revision > before.Point.Revision) {
-		same, err := later.sameUsers(ctx, before.Point.Index, m.Point.Index)
+	if revision > before {
+		s.plan, s.plan.Time = later, time.Unix(made, 0).UTC()
+	}
+	users, leases, err := s.changedRecords(ctx, &later)
+	if users {
+		return gapError(s.exact, m, "it is not known when users or roles were changed")
+	}
+	if leases {
+		s.plan.Doubt = s.unknownTime(m, "leases were granted or ended", "so they may be those of either time")
+	}
+	return err
+}
+
+// resolveRevision sets s.plan to a revision. m is the first moment that includes it.
+func (s *search) resolveRevision(ctx context.Context, m Moment, revision ident.Revision) error {
+	if s.plan = s.planTo(m, revision); s.plan.Target.Since == 0 || s.observed(m) {
+		return nil
+	}
+	s.plan.Time = s.exact.Wall
+	err := s.eachRevision(ctx, revision, func(r ident.Revision, unixTime int64) {
+		if made := time.Unix(unixTime, 0).UTC(); made.After(s.plan.Time) {
+			s.plan.Time = made
+		}
+	})
+	if err != nil {
+		return err
+	}
+	users, leases, err := s.changedRecords(ctx, &s.plan)
+	if users || leases {
+		s.plan.Doubt = s.unknownTime(m, "leases, users or roles were changed", "so you get the later users and roles, and the leases of both times")
+	}
+	return err
+}
+
+func (s *search) unknownTime(m Moment, what, result string) error {
+	return fmt.Errorf("the archive does not show when %s between %s and %s, %s", what, timetext.Format(s.exact.Wall), timetext.Format(m.Wall), result)
+}
+
+// eachRevision visits the revisions after s.exact and up to last whose times are in the opened files, in no order.
+func (s *search) eachRevision(ctx context.Context, last ident.Revision, visit func(r ident.Revision, unixTime int64)) error {
+	after := s.exact.Point.Revision
+	for _, f := range s.opened {
+		if min(f.Until.Revision, last) <= after {
+			continue
+		}
+		r, err := s.line.Open(ctx, &f)
 		if err != nil {
 			return err
 		}
-		if !same {
-			return s.gapError(m, "it is not known when users or roles were changed")
+		for r.Next() {
+			row := r.Row()
+			if at := ident.Revision(row.At); row.Key[0] == store.FamilyVersion && row.UnixTime != 0 && after < at && at <= last {
+				visit(at, row.UnixTime)
+			}
 		}
-	}
-	if revision > before.Point.Revision {
-		s.plan = later
-		s.plan.Moment.Wall = s.want.Time
+		if r.Err() != nil {
+			return r.Err()
+		}
 	}
 	return nil
 }
 
-// revisionAt returns the last revision that was made by the wanted time, from the times of the rows in the last file.
-func (s *search) revisionAt(ctx context.Context, m Moment) (revision ident.Revision, known bool, err error) {
-	before := s.plan.Moment.Point.Revision
-	if m.Point.Revision == before {
-		return before, true, nil
+// changedRecords reports whether users or roles, and whether leases, differ between s.exact and the index of a later plan.
+func (s *search) changedRecords(ctx context.Context, later *Plan) (users, leases bool, err error) {
+	if s.want.KeysOnly {
+		return false, false, nil
 	}
-	r, err := s.line.Open(ctx, &s.opened[len(s.opened)-1])
-	if err != nil {
-		return 0, false, err
-	}
-	revision, following := before, m.Point.Revision+1 // the first that was made later
-	for r.Next() {
-		switch row := r.Row(); {
-		case row.Key[0] != store.FamilyVersion || row.UnixTime == 0 || ident.Revision(row.At) <= before || ident.Revision(row.At) > m.Point.Revision:
-		case row.UnixTime < s.want.Time.Unix():
-			revision = max(revision, ident.Revision(row.At))
-		default:
-			following = min(following, ident.Revision(row.At))
-		}
-	}
-	if following != revision+1 || revision > before && revision < m.From {
-		return before, false, r.Err()
-	}
-	return revision, true, r.Err()
-}
-
-// checkUsers refuses the best moment so far if it has the users and roles of a later one, and they differ from those before.
-func (s *search) checkUsers(ctx context.Context) error {
-	t := s.plan.Target
-	if s.want.KeysOnly || s.want.Time.IsZero() || t.Since == 0 {
-		return nil
-	}
-	same, err := s.plan.sameUsers(ctx, t.Since, t.Index)
-	if err != nil || same {
-		return err
-	}
-	return &AfterError{s.plan.Moment, fmt.Errorf("%w: it is not known when users or roles were changed; the nearest state is %s, with those of a later time",
-		ErrGap, s.plan.Moment.describe())}
-}
-
-// sameUsers reports whether users and roles are the same at two indexes.
-func (w *Plan) sameUsers(ctx context.Context, one, other ident.Index) (bool, error) {
-	var sums [2]uint64
-	for i, index := range []ident.Index{one, other} {
-		readers := make([]*Reader, len(w.Files))
-		for j := range w.Files {
-			var err error
-			if readers[j], _, err = w.Line.Section(ctx, &w.Files[j], KeyRange{First: []byte{store.FamilyAuth}, End: []byte{store.FamilyAuth + 1}}); err != nil {
-				return false, err
+	sums := map[byte]uint64{} // for each family, the later sum minus the earlier one
+	for _, index := range []ident.Index{s.exact.Point.Index, later.Target.Index} {
+		sums[store.FamilyAuth], sums[store.FamilyLease] = -sums[store.FamilyAuth], -sums[store.FamilyLease]
+		readers := make([]*Reader, len(later.Files))
+		for i := range later.Files {
+			if readers[i], _, err = s.line.Section(ctx, &later.Files[i], KeyRange{First: []byte{store.FamilyAuth}, End: []byte{store.FamilyLease + 1}}); err != nil {
+				return false, false, err
 			}
 		}
 		err := VisitState(NewMerge(readers), Target{Index: index}, func(r *Row) error {
-			sums[i] += r.hash()
+			sums[r.Key[0]] += r.hash()
 			return nil
 		})
 		if err != nil {
-			return false, err
+			return false, false, err
 		}
 	}
-	return sums[0] == sums[1], nil
+	return sums[store.FamilyAuth] != 0, sums[store.FamilyLease] != 0, nil
 }
 
 // hash is a hash of the key and the record. Sums of it compare sets of rows.
 func (r *Row) hash() uint64 { return xxhash.Sum64(r.Key) * (xxhash.Sum64(r.Record) | 1) }
 
-// checkAtEnd refuses a time after the last one at which the archive's writer is known to have run, by its last moment
-// or its progress record. Later changes could be missing.
-func (s *search) checkAtEnd(ctx context.Context) error {
-	p, known, slack := s.progress, s.last.Wall, ProgressDelay
+// checkAtEnd handles a time after the last moment. Changes may be missing after the last time at which the writer is known
+// to have run. That is a doubt until its next progress record was due, because an idle cluster writes nothing else.
+func (s *search) checkAtEnd() error {
+	p, known, due := s.progress, s.last.Wall, ProgressDelay
 	switch {
-	case s.want.Time.IsZero():
-		return nil
 	case p.End == s.last.Point:
-		known, slack = p.Wall, ProgressInterval
+		known, due = p.Wall, ProgressInterval
 	case p.Writer != s.opened[len(s.opened)-1].writer():
-		return s.checkUsers(ctx) // a release that writes no progress records
+		due = math.MaxInt64 // a release that writes no progress records
 	}
-	if s.want.Time.Sub(known) > slack+progressSlack {
+	switch late := s.want.Time.Sub(known); {
+	case late-progressSlack > due:
 		return &AfterError{s.last, fmt.Errorf("%w: it has no data after %s; the nearest state is its last, %s", ErrOutOfRange, timetext.Format(known), s.last.describe())}
+	case late > precision:
+		s.plan.Doubt = &AfterError{s.last, fmt.Errorf("this history has no data after %s, so later changes may be missing", timetext.Format(known))}
 	}
-	return s.checkUsers(ctx)
+	return nil
 }

@@ -42,8 +42,16 @@ func Summarize(ctx context.Context, b objstore.Store, keys *Keys) (all []Summary
 			all = append(all, s)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b Summary) int { return a.Began.Compare(b.Began) })
+	slices.SortStableFunc(all, func(a, b Summary) int { return a.earliest().Compare(b.earliest()) })
 	return all, nil
+}
+
+// earliest returns the first time at which the line is known to have existed.
+func (s *Summary) earliest() time.Time {
+	if s.Began.IsZero() && s.Locked != nil {
+		return s.End
+	}
+	return s.Began
 }
 
 // summary reads when and how the line began, and how far it reaches.
@@ -69,12 +77,12 @@ func (l *Line) summary(ctx context.Context) (Summary, error) {
 		if s.Locked = l.Unlock(ctx); !IsLocked(s.Locked) { // its message is shorter
 			s.Locked = err
 		}
-		err = nil
 		if s.Cluster == 0 {
-			s.Origin, err = l.guessOrigin(ctx, nil)
+			s.Origin, err = l.guessOrigin(ctx, files)
+			s.guessed = true
 		}
 	}
-	if err != nil && !errors.Is(err, ErrEmpty) {
+	if err != nil && !errors.Is(err, ErrEmpty) && !IsLocked(err) {
 		return s, err
 	}
 	s.End = slices.MaxFunc([]time.Time{s.Began, end.Wall, progress.Wall}, time.Time.Compare)
@@ -100,13 +108,21 @@ func (s Summary) String() string {
 // DefaultRevisionBump is the usual distance between the revisions of a cluster and of one that was restored from it.
 const DefaultRevisionBump = 1_000_000_000
 
+// BumpAbove returns the multiple of DefaultRevisionBump that raises a restored revision far above the highest known one. It
+// stays the same while that one advances a little, so members that are restored one after the other agree.
+func BumpAbove(restored, highest ident.Revision) int64 {
+	return (int64(max(highest-restored, 0)+DefaultRevisionBump/2)/DefaultRevisionBump + 1) * DefaultRevisionBump
+}
+
 // descendsFrom reports whether a line has begun with the data of an earlier one, or of the line that this one came
 // from. Without a recorded predecessor it judges by the revision bump of a restore, or by the cluster id.
 func (s *Summary) descendsFrom(earlier *Summary) bool {
 	if s.Follows != "" {
 		return s.Follows == earlier.Line.Folder || s.Follows == earlier.Follows
 	}
-	return s.Revision >= earlier.Revision+DefaultRevisionBump && s.Revision <= earlier.Last+DefaultRevisionBump+DefaultRevisionBump/1000 || s.guessed && s.Cluster != 0 && s.Cluster == earlier.Cluster
+	distance := s.Revision - earlier.Revision
+	bumped := distance >= DefaultRevisionBump && distance%DefaultRevisionBump <= earlier.Last-earlier.Revision+DefaultRevisionBump/1000
+	return bumped || s.guessed && s.Cluster != 0 && s.Cluster == earlier.Cluster
 }
 
 // Related returns all lines that have a common ancestor with all[one], in order and including that one.
@@ -139,7 +155,7 @@ func (e *ChoiceError) Error() string {
 
 // Choose returns the line that has a state, if that is beyond doubt. It is so if all lines are related, and only one of them
 // was written at that time, or has that revision. own, if not empty, is the folder of the line that the asking cluster writes; only
-// this one and its predecessors count then. A locked line may be the right one, so it is an error.
+// this one and its predecessors count then. A locked line is an error if it may be the right one.
 func Choose(all []Summary, own string, want Query) (Summary, error) {
 	if len(all) == 0 {
 		return Summary{}, ErrEmpty
@@ -150,39 +166,43 @@ func Choose(all []Summary, own string, want Query) (Summary, error) {
 		}
 		all = Related(all[:i+1], i)
 	}
-	for _, s := range all {
+	left := candidates(all, want)
+	for _, s := range left {
 		if s.Locked != nil && len(all) > 1 {
 			return Summary{}, fmt.Errorf("%w; to read another line without that key, name its folder", s.Locked)
 		} else if s.Locked != nil {
 			return Summary{}, s.Locked
 		}
 	}
-	if len(all) == 1 {
-		return all[0], nil
-	}
-	if len(Related(all, 0)) < len(all) || all[0].Began.IsZero() {
+	switch {
+	case len(all) > 1 && (len(Related(all, 0)) < len(all) || all[0].earliest().IsZero()):
 		return Summary{}, &ChoiceError{all}
+	case len(left) > 1:
+		return Summary{}, &ChoiceError{left}
 	}
+	return left[0], nil
+}
+
+// candidates returns the lines that may have a state. If there is none it returns the nearest, so that Find says where that
+// begins or ends.
+func candidates(all []Summary, want Query) []Summary {
 	begun := slices.DeleteFunc(slices.Clone(all), func(s Summary) bool {
 		return want.Revision > 0 && want.Revision < s.Revision || !want.Time.IsZero() && want.Time.Before(s.Began)
 	})
-	if len(begun) == 0 {
-		return all[0], nil // Find says where it begins
-	}
 	left := slices.DeleteFunc(slices.Clone(begun), func(s Summary) bool {
 		if want.Revision > 0 {
 			return s.Last < want.Revision
 		}
 		replaced := slices.ContainsFunc(begun, func(later Summary) bool { return later.Began.After(s.End) })
-		return replaced || !want.Time.IsZero() && want.Time.Sub(s.End) > ProgressInterval+progressSlack
+		return !s.End.IsZero() && (replaced || !want.Time.IsZero() && want.Time.Sub(s.End) > ProgressInterval+progressSlack)
 	})
-	switch len(left) {
-	case 0:
-		return begun[len(begun)-1], nil // Find says where it ends
-	case 1:
-		return left[0], nil
+	switch {
+	case len(begun) == 0:
+		return all[:1]
+	case len(left) == 0:
+		return begun[len(begun)-1:]
 	}
-	return Summary{}, &ChoiceError{left}
+	return left
 }
 
 // CheckAlone returns an error if a cluster other than that of the line own writes to the same location.

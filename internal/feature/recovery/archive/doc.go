@@ -16,10 +16,12 @@
 //	    written.
 //	C4  A file that was changed or cut short is recognised before any of its rows is used for a result.
 //	C5  An unusable file or a failed request never leads to another state or another line.
-//	C6  The state at a time is given only if the archive shows that the cluster had it then.
+//	C6  The state at a time is given only if the archive shows that the cluster had it then, or with a doubt that says
+//	    what it does not show.
 //	C7  A line is encrypted from its beginning or never. Without a key, an encrypted line shows only names, sizes and "about". A key
 //	    that is missing, wrong or out of reach never makes a file unusable.
 //	C8  A data key is stored before its first use, and always has a key object from then on.
+//	C9  Nobody can know whether a line is still in use. So only its writer, or an operator who names it, takes a key off it.
 //
 // # A file
 //
@@ -60,6 +62,6 @@
 //	for … { err = w.Add(row) }                       for r.Next() { … r.Row() … }
 //	size, err := w.Close()                           err = r.Err()
 //
-// Merge reads several files as one, VisitState picks the rows of a moment out of it, Choose picks a line, and Find the
+// Merge reads several files as one, VisitState picks the rows of a moment out of it, and Locate picks the line and the
 // files that lead there. Verify says what is wrong with a line. Section reads the rows of a few keys. The package starts no goroutine and reads no clock.
 package archive

@@ -417,3 +417,33 @@ func TestKeyObjectsAreRepaired(t *testing.T) {
 		t.Fatalf("after the repair, verify finds %v: %v", problems, err)
 	}
 }
+
+// Another cluster only adds its keys to a line (C9). If it has replaced them, as release 0.3.0 does, the writer puts its own back. A
+// writer with a wrong key file changes nothing.
+func TestKeysOfAnotherCluster(t *testing.T) {
+	r, ctx := newRotated(t), t.Context()
+	writer, _ := r.begin()
+	path := crypttest.KeyFile(t, r.next, r.old)
+	other := firstLine(t, r.bucket, crypttest.Keyring(t, path))
+	for _, keys := range [][]crypt.FileKey{{r.next, r.old}, {r.next}} {
+		crypttest.WriteKeys(t, path, keys...)
+		_, err := other.Rewrap(ctx, false)
+		check(t, errors.Join(err, r.read(r.oldRing), r.read(r.nextRing)))
+	}
+	for _, ref := range other.encrypted.dataKeys() {
+		objects, err := other.encrypted.read(ctx, ref.id)
+		check(t, err)
+		onlyNext := slices.DeleteFunc(wrappingsOf(objects), func(w crypt.Wrapping) bool { return w.Master != r.next.ID() })
+		check(t, other.encrypted.writeKeyObjects(ctx, ref, objects, onlyNext))
+		for _, o := range objects {
+			check(t, r.bucket.Remove(ctx, o.path))
+		}
+	}
+	crypttest.WriteKeys(t, r.path, crypt.NewMasterKey())
+	if changed, err := writer.Rewrap(ctx, true); changed || !IsLocked(err) || !IsLocked(r.read(r.oldRing)) {
+		t.Fatalf("with a wrong file: changed %v, %v", changed, err)
+	}
+	crypttest.WriteKeys(t, r.path, r.old)
+	_, err := writer.Rewrap(ctx, true)
+	check(t, errors.Join(err, r.read(r.oldRing), r.read(r.inSafe)))
+}

@@ -21,7 +21,7 @@ type Query struct {
 	Index    ident.Index    // with Revision: exactly the Target that has this index; 0 for any
 	Time     time.Time
 
-	KeysOnly bool   // the users and roles of Time need not be known
+	KeysOnly bool   // leases, users and roles need not be known
 	Skip     []File // are known to be unusable
 }
 
@@ -30,10 +30,10 @@ type Plan struct {
 	Line    Line
 	Files   []File
 	Target  Target
-	Moment  Moment  // the moment at or after the target
-	Machine uint32  // the version of the machine at the end of the last file
-	Last    bool    // the line has no later state
-	Avoided []error // why files were left out; other files have the same changes
+	Time    time.Time // at which the archive shows that the cluster had the target
+	Machine uint32    // the version of the machine at the end of the last file
+	Doubt   error     // in what the target may differ from the wanted state; nil if it is that state
+	Avoided []error   // why files were left out; other files have the same changes
 }
 
 // Errors of Find.
@@ -59,8 +59,8 @@ func (m *Moment) describe() string {
 	return fmt.Sprintf("revision %d at %s", m.Point.Revision, timetext.Format(m.Wall))
 }
 
-// Find returns the plan to restore a state. It avoids unusable files if others give the same state, and never returns another state
-// because of one.
+// Find returns the plan to restore a state of this line. It avoids unusable files if others give the same state, and never returns
+// another state because of one. The caller must report the plan's Doubt, or refuse the plan.
 func (l *Line) Find(ctx context.Context, want Query) (Plan, error) {
 	progress, err := l.LastProgress(ctx) // first, so that the list of files has all that it names
 	if err != nil {
@@ -101,11 +101,13 @@ type search struct {
 	progress Progress
 	want     Query
 
-	plan       Plan        // to the best state so far
-	opened     []File      // the files that were looked at, the base first
-	head       Head        // of the last of them
-	last       Moment      // the last moment that was looked at
-	exactIndex ident.Index // of the last moment whose leases, users and roles are its own
+	plan       Plan           // to the best state so far
+	opened     []File         // the files that were looked at, the base first
+	head       Head           // of the last of them
+	last       Moment         // the last moment that was looked at
+	exact      Moment         // the last one that can be restored with its own leases, users and roles
+	exactIndex ident.Index    // of the last one with its own leases, users and roles, even if it cannot be restored
+	from       ident.Revision // no later revision was compacted before it was archived
 }
 
 // run finds the base, and then visits the moments of the files after it until it reaches the wanted state or
@@ -124,7 +126,13 @@ func (s *search) run(ctx context.Context) error {
 			return err
 		}
 		s.opened, s.head = append(s.opened, f), r.Head
+		// The leases, users and roles of a file are differences from its beginning. That may be a state that no opened file has,
+		// if the files of two writers overlap.
+		detached := s.exactIndex < f.After.Index && f.After.Index < s.last.Point.Index
 		for i, m := range r.Moments {
+			if detached && m.Point.Index < s.last.Point.Index {
+				m.Point.Index, m.Since = s.last.Point.Index, s.exactIndex
+			}
 			if !s.last.Point.Before(m.Point) {
 				continue
 			}
@@ -159,7 +167,7 @@ func (s *search) findBase(ctx context.Context) error {
 			first = m.describe()
 			continue
 		}
-		s.opened, s.head, s.last, s.exactIndex = []File{f}, r.Head, m, m.Point.Index
+		s.opened, s.head, s.last, s.exact, s.exactIndex = []File{f}, r.Head, m, m, m.Point.Index
 		s.plan = s.planTo(m, m.Point.Revision)
 		return nil
 	}
@@ -177,7 +185,7 @@ func (s *search) planTo(m Moment, revision ident.Revision) Plan {
 	if revision < m.Point.Revision || !m.exact() {
 		t.Since = s.exactIndex
 	}
-	return Plan{Line: *s.line, Files: slices.Clip(s.opened), Target: t, Moment: m, Machine: s.head.MachineVersion}
+	return Plan{Line: *s.line, Files: slices.Clip(s.opened), Target: t, Time: m.Wall, Machine: s.head.MachineVersion}
 }
 
 // step advances s.plan to the next moment, or to the wanted state before it. done says that later moments cannot hold
@@ -186,6 +194,9 @@ func (s *search) step(ctx context.Context, m Moment) (done bool, err error) {
 	if err := checkTermOrder(s.last, m); err != nil {
 		return true, err
 	}
+	if m.From > s.last.Point.Revision+1 {
+		s.from = m.From
+	}
 	switch want := s.want; {
 	case s.reached(m) && want.Index > 0 && m.Point.Index != want.Index:
 		return true, fmt.Errorf("%w: it has revision %d with the index %d, not %d", ErrOutOfRange, want.Revision, m.Point.Index, want.Index)
@@ -193,12 +204,12 @@ func (s *search) step(ctx context.Context, m Moment) (done bool, err error) {
 		return true, fmt.Errorf("%w: revision %d was compacted before it was archived; the nearest are the revisions %d and %d",
 			ErrGap, want.Revision, s.last.Point.Revision, m.From)
 	case s.reached(m):
-		s.plan = s.planTo(m, want.Revision)
-		return true, nil
+		return true, s.resolveRevision(ctx, m, want.Revision)
+	case !m.exact(): // it only ends a file, and has the time of the next exact moment
 	case !want.Time.IsZero() && m.Wall.After(want.Time):
-		return true, s.resolveBetween(ctx, m)
+		return true, s.resolveTime(ctx, m)
 	case m.From <= m.Point.Revision:
-		s.plan = s.planTo(m, m.Point.Revision)
+		s.plan, s.exact = s.planTo(m, m.Point.Revision), m
 	}
 	if s.last = m; m.exact() {
 		s.exactIndex = m.Point.Index
@@ -210,15 +221,21 @@ func (s *search) step(ctx context.Context, m Moment) (done bool, err error) {
 func (s *search) resolveEnd(ctx context.Context) error {
 	last, want := s.last, s.want
 	behind := slices.DeleteFunc(sortedByEnd(s.all), func(f File) bool { return !last.Point.Before(f.Until) })
-	if len(behind) == 0 && !last.Point.Before(s.progress.End) {
-		s.plan.Last = true
-		if want.Revision > 0 {
-			return fmt.Errorf("%w: its last revision is %d", ErrOutOfRange, last.Point.Revision)
-		}
-		return s.checkAtEnd(ctx)
-	}
-	if !want.Time.IsZero() && want.Time.Sub(last.Wall) < time.Second { // before the next moment was due
-		return s.checkUsers(ctx)
+	ends := len(behind) == 0 && !last.Point.Before(s.progress.End)
+	switch {
+	case ends && want.Revision > 0:
+		return fmt.Errorf("%w: its last revision is %d", ErrOutOfRange, last.Point.Revision)
+	case want.Time.IsZero() && ends && last.From <= last.Point.Revision:
+		return s.resolveRevision(ctx, last, last.Point.Revision)
+	case want.Time.IsZero() && ends:
+		return nil
+	case want.Time.IsZero():
+	case !last.exact():
+		return s.resolveTime(ctx, last)
+	case ends:
+		return s.checkAtEnd()
+	case want.Time.Sub(last.Wall) < time.Second: // before the next moment was due
+		return nil
 	}
 	for _, f := range slices.Backward(Bases(s.files)) {
 		if !last.Point.Before(f.Until) {
@@ -231,7 +248,7 @@ func (s *search) resolveEnd(ctx context.Context) error {
 		if want.KeysOnly && f.Until.Revision == last.Point.Revision {
 			return nil
 		}
-		return s.gapError(r.Moments[0], "changes are missing")
+		return gapError(s.exact, r.Moments[0], "changes are missing")
 	}
 	end := s.progress.End.Revision
 	if n := len(behind); n > 0 {
@@ -240,9 +257,9 @@ func (s *search) resolveEnd(ctx context.Context) error {
 	return &AfterError{last, fmt.Errorf("%w: it once reached revision %d, but the nearest state that can be restored is %s", ErrGap, end, last.describe())}
 }
 
-// gapError returns the error for a state that lies between the best one so far and a later one.
-func (s *search) gapError(later Moment, why string) error {
-	return &AfterError{s.plan.Moment, fmt.Errorf("%w: %s; the nearest states are %s and %s", ErrGap, why, s.plan.Moment.describe(), later.describe())}
+// gapError returns the error for a state that lies between two moments.
+func gapError(before, later Moment, why string) error {
+	return &AfterError{before, fmt.Errorf("%w: %s; the nearest states are %s and %s", ErrGap, why, before.describe(), later.describe())}
 }
 
 // Merge opens the files of the plan.

@@ -15,6 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
@@ -201,5 +204,18 @@ func TestForeignNames(t *testing.T) {
 	}
 	if files, err := lines[0].Files(ctx); err != nil || len(files) > 0 {
 		t.Errorf("files %v, %v", files, err)
+	}
+}
+
+// The object "restored" of version 1 is read, and written with the same bytes.
+func TestRestoredRevisionFormat(t *testing.T) {
+	golden, err := os.ReadFile("testdata/v1/restored")
+	check(t, err)
+	l := Line{ObjectStore: objstore.Directory(vfs.NewMem(), "line")}
+	check(t, l.WriteRestoredRevision(t.Context(), 1000000026))
+	written, err := l.ObjectStore.Read(t.Context(), restoredName, 0, 100)
+	check(t, err)
+	if revision, err := l.RestoredRevision(t.Context()); !bytes.Equal(written, golden) || revision != 1000000026 || err != nil {
+		t.Errorf("%x is written, and read as %d, %v", written, revision, err)
 	}
 }

@@ -80,7 +80,7 @@ type Moment struct {
 	From ident.Revision
 	// Since is 0 if leases, users and roles are recorded as of exactly this point. Otherwise Point
 	// has the index of a later one, and Since that of the last one before. If Since is the index of
-	// Point, they are those of this point, but the writer has not seen when users or roles became so.
+	// Point, they are those of this point, but the writer has not seen when they became so.
 	Since ident.Index
 }
 

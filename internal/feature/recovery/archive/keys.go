@@ -36,7 +36,13 @@ type Keys struct {
 	ring *crypt.Keyring
 
 	mu        sync.Mutex
-	unwrapped map[keyRef]*crypt.DataKey
+	unwrapped map[keyRef]heldKey
+}
+
+// heldKey is a data key in memory, with the wrappings that this process has last opened or written.
+type heldKey struct {
+	key       *crypt.DataKey
+	wrappings []crypt.Wrapping
 }
 
 // NewKeys returns the Keys for a keyring, or nil if that is nil.
@@ -44,7 +50,7 @@ func NewKeys(ring *crypt.Keyring) *Keys {
 	if ring == nil {
 		return nil
 	}
-	return &Keys{ring: ring, unwrapped: map[keyRef]*crypt.DataKey{}}
+	return &Keys{ring: ring, unwrapped: map[keyRef]heldKey{}}
 }
 
 // Keyring returns the master keys.
@@ -56,8 +62,8 @@ func (k *Keys) Keyring() *crypt.Keyring {
 }
 
 // find returns the unwrapped data keys that match.
-func (k *Keys) find(match func(keyRef) bool) map[keyRef]*crypt.DataKey {
-	found := map[keyRef]*crypt.DataKey{}
+func (k *Keys) find(match func(keyRef) bool) map[keyRef]heldKey {
+	found := map[keyRef]heldKey{}
 	if k == nil {
 		return found
 	}
@@ -71,10 +77,10 @@ func (k *Keys) find(match func(keyRef) bool) map[keyRef]*crypt.DataKey {
 	return found
 }
 
-func (k *Keys) keep(ref keyRef, key *crypt.DataKey) {
+func (k *Keys) keep(ref keyRef, key *crypt.DataKey, wrappings []crypt.Wrapping) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.unwrapped[ref] = key
+	k.unwrapped[ref] = heldKey{key, wrappings}
 }
 
 // keyRef names a data key of a line.
@@ -271,8 +277,8 @@ func wrappingsOf(objects []keyObject) (all []crypt.Wrapping) {
 // dataKey returns the data key with an id. The error is ErrDamaged only if no master key could open it.
 func (s *encryptedStore) dataKey(ctx context.Context, id crypt.KeyID) (*crypt.DataKey, error) {
 	keys := s.plain.Keys
-	for _, key := range keys.find(func(ref keyRef) bool { return ref.line == s.lineName && ref.id == id }) {
-		return key, nil
+	for _, held := range keys.find(func(ref keyRef) bool { return ref.line == s.lineName && ref.id == id }) {
+		return held.key, nil
 	}
 	objects, err := s.read(ctx, id)
 	if err != nil {
@@ -281,7 +287,7 @@ func (s *encryptedStore) dataKey(ctx context.Context, id crypt.KeyID) (*crypt.Da
 	key, err := keys.Keyring().Unwrap(ctx, wrappingsOf(objects))
 	switch {
 	case err == nil:
-		keys.keep(objects[0].keyRef, key)
+		keys.keep(objects[0].keyRef, key, wrappingsOf(objects))
 	case !errors.Is(err, crypt.ErrDamaged):
 	case slices.ContainsFunc(objects, func(o keyObject) bool { return errors.Is(o.problem, ErrNewer) }):
 		err = fmt.Errorf("%w: the objects of its data key %v have a newer format", ErrNewer, id)

@@ -33,7 +33,7 @@ func Lines(ctx context.Context, b objstore.Store, keys *Keys) ([]Line, error) {
 			lines = []Line{{ObjectStore: b, Keys: keys}}
 			break
 		}
-		if e.Folder && isLine(e.Name) {
+		if e.Folder && IsLine(e.Name) {
 			lines = append(lines, Line{ObjectStore: b, Folder: e.Name, Keys: keys})
 		}
 	}

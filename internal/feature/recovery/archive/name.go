@@ -59,8 +59,8 @@ func parseHex(fields []string) []uint64 {
 // LineFolder returns the folder of a line that began with this backup mark.
 func LineFolder(mark uint64) string { return fmt.Sprintf("%016x", mark) }
 
-// isLine reports whether a folder may hold a line.
-func isLine(name string) bool { return lineName.MatchString(strings.TrimSuffix(name, "/")) }
+// IsLine reports whether a folder may hold a line.
+func IsLine(name string) bool { return lineName.MatchString(strings.TrimSuffix(name, "/")) }
 
 // writer returns the id of the process that wrote the file.
 func (f *File) writer() string { return f.Unique[:min(len(f.Unique), 16)] }

@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -25,7 +26,7 @@ func (s *encryptedStore) addKey(ctx context.Context) (*crypt.DataKey, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make a data key for the archive: %w", err)
 	}
-	s.plain.Keys.keep(ref, key)
+	s.plain.Keys.keep(ref, key, wrappings)
 	return key, nil
 }
 
@@ -57,9 +58,9 @@ func (s *encryptedStore) writeKeyObjects(ctx context.Context, ref keyRef, old []
 // Rewrap wraps the line's data keys with the master keys that are listed now, and replaces damaged and missing key objects. No
 // other file changes. It reports whether it has written anything.
 //
-// written says that the line still gets files. It then gets a new data key if a master key that opened the last one is no longer
-// listed, because whoever has that master key may also have a copy of the old object.
-func (l *Line) Rewrap(ctx context.Context, written bool) (changed bool, err error) {
+// Only the owner of a line removes the wrappings of keys that are not listed (C9). The line then gets a new data key, because
+// whoever has such a master key may also have a copy of the old object.
+func (l *Line) Rewrap(ctx context.Context, owner bool) (changed bool, err error) {
 	s, ring := l.encrypted, l.Keys.Keyring()
 	if s == nil {
 		return false, nil
@@ -81,11 +82,11 @@ func (l *Line) Rewrap(ctx context.Context, written bool) (changed bool, err erro
 		if err != nil {
 			return changed, err
 		}
-		if len(objects) == 0 && !written {
+		if len(objects) == 0 && !owner {
 			continue // somebody is deleting the line
 		}
 		stored := wrappingsOf(objects)
-		want, _, err := ring.Rewrap(ctx, key, stored)
+		want, err := s.wantedWrappings(ctx, ref, key, stored, owner)
 		if err != nil {
 			return changed, err
 		}
@@ -106,7 +107,7 @@ func (l *Line) Rewrap(ctx context.Context, written bool) (changed bool, err erro
 			replaced = append(replaced, objects[:old]...)
 		}
 	}
-	if retire && written {
+	if retire {
 		if _, err := s.addKey(ctx); err != nil {
 			return changed, err
 		}
@@ -120,18 +121,22 @@ func (l *Line) Rewrap(ctx context.Context, written bool) (changed bool, err erro
 	return changed, nil
 }
 
-// Predecessors returns the lines among all from which this one descends, as far as their origins can be read.
-func (l *Line) Predecessors(ctx context.Context, all []Line) (found []Line, err error) {
-	for line := l; len(found) < len(all); {
-		origin, err := line.readOrigin(ctx)
-		if _, unusable := Unusable(err); err != nil && !unusable && !IsLocked(err) {
-			return nil, err
-		}
-		i := slices.IndexFunc(all, func(other Line) bool { return origin.Follows != "" && other.Folder == origin.Follows })
-		if i < 0 {
-			break
-		}
-		line, found = &all[i], append(found, all[i])
+// wantedWrappings returns the wrappings that a data key should have instead of the stored ones.
+func (s *encryptedStore) wantedWrappings(ctx context.Context, ref keyRef, key *crypt.DataKey, stored []crypt.Wrapping, owner bool) ([]crypt.Wrapping, error) {
+	keys := s.plain.Keys
+	want, _, err := keys.Keyring().Rewrap(ctx, key, stored)
+	if _, locked := errors.AsType[*crypt.KeyError](err); locked && owner {
+		// If the listed keys open the wrappings in memory, they are the right ones, and somebody else has replaced the objects.
+		want, _, err = keys.Keyring().Rewrap(ctx, key, slices.Concat(stored, keys.find(func(r keyRef) bool { return r == ref })[ref].wrappings))
 	}
-	return found, nil
+	if err != nil {
+		return nil, err
+	}
+	for _, w := range stored {
+		if !owner && !slices.Contains(crypt.Masters(want), w.Master) {
+			want = append(want, w)
+		}
+	}
+	keys.keep(ref, key, want)
+	return want, nil
 }

@@ -124,6 +124,9 @@ func (l *Line) Verify(ctx context.Context, read func(File)) (found Findings, err
 		return found, err
 	}
 	if read != nil {
+		if _, err := l.RestoredRevision(ctx); record(err) != nil {
+			return found, err
+		}
 		if err := l.checkEarlierProgress(ctx, record); err != nil {
 			return found, err
 		}

@@ -155,25 +155,24 @@ func (a *Archiver) runRewrapping(ctx context.Context) {
 	}
 }
 
-// rewrap brings the key objects of a line up to date, and those of the earlier lines that the keys open.
-func (a *Archiver) rewrap(ctx context.Context, line *archive.Line) error {
+// rewrap brings the key objects of a line up to date. To all other lines that its keys open it only adds keys.
+func (a *Archiver) rewrap(ctx context.Context, own *archive.Line) error {
 	one := func(l *archive.Line) error {
-		changed, err := l.Rewrap(ctx, l == line)
+		changed, err := l.Rewrap(ctx, l == own)
 		if changed && err == nil {
 			a.Logger.Info("wrapped the data keys of the archive with the listed master keys", zap.String("line", l.Folder))
 		}
 		return err
 	}
-	if err := one(line); err != nil {
+	if err := one(own); err != nil {
 		return err
 	}
 	lines, err := archive.Lines(ctx, a.ObjectStore, a.keys)
-	if err != nil {
-		return err
-	}
-	earlier, err := line.Predecessors(ctx, lines)
-	for i := range earlier {
-		failed := one(&earlier[i])
+	for _, other := range lines {
+		if other.Folder == own.Folder {
+			continue
+		}
+		failed := one(&other)
 		if _, locked := errors.AsType[*crypt.KeyError](failed); !locked {
 			err = errors.Join(err, failed)
 		}

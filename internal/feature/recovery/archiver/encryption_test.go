@@ -300,7 +300,7 @@ func TestKillWhileEncryptionBegins(t *testing.T) {
 	}
 }
 
-// The leader follows a rotation within seconds, also in the line before its own. The earliest state is then restored with only the new key,
+// The leader follows a rotation within seconds, and adds the new key to the line before its own (C9). The earliest state is then restored with only the new key,
 // and with only the recovery key. A line that was left behind with a forgotten key does not stop the leader.
 func TestLeaderRotates(t *testing.T) {
 	old, next := crypt.NewMasterKey(), crypt.NewMasterKey()
@@ -332,7 +332,10 @@ func TestLeaderRotates(t *testing.T) {
 			}
 			slices.Sort(want)
 			lines, err := archive.ListEncryption(context.Background(), v.bucket)
-			if err != nil || len(lines) != 2 || !slices.Equal(lines[0].Masters, want) || !slices.Equal(lines[1].Masters, want) {
+			wrong := func(l archive.Encryption) bool {
+				return l.Folder == first && len(l.Masters) != 3 || l.Folder != first && !slices.Equal(l.Masters, want)
+			}
+			if err != nil || len(lines) != 2 || slices.ContainsFunc(lines, wrong) {
 				t.Fatalf("with the keys %v, the lines have %+v: %v", want, lines, err)
 			}
 		}
@@ -348,9 +351,9 @@ func TestLeaderRotates(t *testing.T) {
 		forgotten := &lines[slices.IndexFunc(lines, func(l archive.Line) bool { return l.Folder == first })]
 		check(t, forgotten.Unlock(context.Background()))
 		crypttest.WriteKeys(t, path, old, next)
-		_, err = forgotten.Rewrap(context.Background(), false)
+		_, err = forgotten.Rewrap(context.Background(), true)
 		crypttest.WriteKeys(t, path, old)
-		_, again := forgotten.Rewrap(context.Background(), false)
+		_, again := forgotten.Rewrap(context.Background(), true)
 		check(t, errors.Join(err, again))
 		v.restart(onlyNext)
 		v.write("last")

@@ -41,7 +41,7 @@ type lineMatch struct {
 // findLine looks for the line of this store. Marks order the lines: a store knows the mark with which its line began, or that of a
 // later file. Unusable files do not stop it. What they held is written again, or a base follows.
 //
-// It fails if a line that the keys do not open may be the line of this store. Without keys it fails for any encrypted line (T8).
+// It fails if a line that the keys do not open may be the line of this store, or if they open none of the encrypted lines (T8).
 func (a *Archiver) findLine(ctx context.Context) (lineMatch, error) {
 	f, err := a.findLineExcept(ctx, archive.LineFolder(a.mark))
 	if archive.IsLocked(err) {
@@ -57,7 +57,8 @@ func (a *Archiver) findLineExcept(ctx context.Context, beginning string) (f line
 		return f, err
 	}
 	best, lockedRank := -1, -1
-	var locked error
+	var locked, foreign error // about a line that may be of this cluster, and about one of another
+	opened := false
 	for _, line := range lines {
 		files, err := line.Files(ctx)
 		if err != nil {
@@ -80,9 +81,16 @@ func (a *Archiver) findLineExcept(ctx context.Context, beginning string) (f line
 			return f, err
 		}
 		rank := max(markAt(marks, head.Mark), slices.IndexFunc(marks, func(m machine.BackupMark) bool { return archive.LineFolder(m.ID) == line.Folder }))
+		opened = opened || line.Encrypted() && !archive.IsLocked(readErr)
 		switch {
 		case archive.IsLocked(readErr):
-			if rank >= lockedRank {
+			cluster, err := line.Cluster(ctx)
+			if err != nil {
+				return f, err
+			}
+			if cluster != 0 && cluster != a.Node.ClusterID() && rank < 0 {
+				foreign = readErr
+			} else if rank >= lockedRank {
 				locked, lockedRank = readErr, rank
 			}
 		case rank > best || rank == best && rank >= 0 && f.end.Point.Before(end.Point):
@@ -93,6 +101,9 @@ func (a *Archiver) findLineExcept(ctx context.Context, beginning string) (f line
 	}
 	if locked != nil && (lockedRank >= best || !f.line.Encrypted()) {
 		return lineMatch{}, locked
+	}
+	if foreign != nil && !opened {
+		return lineMatch{}, foreign
 	}
 	return f, nil
 }

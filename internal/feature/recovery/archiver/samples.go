@@ -6,11 +6,10 @@ import (
 
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/storage/store"
 )
 
 // A view is a snapshot of the store, and a part is a file of changes. A moment is a revision and log index with its
-// time. Its From is the first restorable revision since the moment before. Since flags users and roles of unsure time.
+// time. Its From is the first restorable revision since the moment before. Since flags changes of unknown time.
 
 // samples are the moments that are not written yet. There is one for each view in which something has changed, so the times of
 // changes to leases, users and roles outlast an outage. Of a file whose writing has failed it is not known whether it is there. The
@@ -39,10 +38,10 @@ func (v *view) moment() archive.Moment {
 	return archive.Moment{Wall: v.wall, Point: v.point(), Term: v.applied.Position.Term}
 }
 
-// add adds a sample for a view. at is the end of what was written. If the previous view is older than maxGap, the time of a change to
-// users or roles between the two is unknown.
+// add adds a sample for a view. at is the end of what was written. If the previous view is older than maxGap, or there is none, the time of
+// the changes between the two is unknown.
 func (s *samples) add(v *view, at archive.Point, now, maxGap time.Duration) error {
-	unwatched := s.lastViewAt != 0 && now-s.lastViewAt > maxGap
+	unwatched := s.lastViewAt == 0 || now-s.lastViewAt > maxGap
 	if len(s.list) >= maxSamples || len(s.list) > 1 && s.bytes > maxSampleBytes {
 		*s, unwatched = samples{exact: s.exact}, true
 	}
@@ -59,7 +58,7 @@ func (s *samples) add(v *view, at archive.Point, now, maxGap time.Duration) erro
 	if !at.Before(m.Point) || at.Revision == m.Point.Revision && len(rows) == 0 {
 		return nil
 	}
-	if unwatched && slices.ContainsFunc(rows, func(r archive.Row) bool { return r.Key[0] == store.FamilyAuth }) {
+	if unwatched {
 		m.Since = m.Point.Index
 	}
 	s.list = append(s.list, sample{m, rows})

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -210,15 +211,7 @@ const smallBase = 16 << 20
 
 // beginLine begins a new line at the present state. before is the line that the store was part of, if one is known.
 func (a *Archiver) beginLine(ctx context.Context, t *lineWriter, before *lineMatch) error {
-	remembered, err := a.savedLine()
-	if err != nil {
-		return err
-	}
-	follows := before.line.Folder
-	if before.empty && remembered != "" { // its beginning has failed, so readers may not know it
-		follows = remembered
-	}
-	restored, _, err := a.readLocal(archive.RestoredKey)
+	follows, restored, err := a.predecessor(before)
 	if err != nil {
 		return err
 	}
@@ -228,12 +221,17 @@ func (a *Archiver) beginLine(ctx context.Context, t *lineWriter, before *lineMat
 	}
 	defer v.close()
 	t.line, t.at = archive.Line{ObjectStore: a.ObjectStore, Folder: archive.LineFolder(t.mark), Keys: a.keys}, v.point()
-	origin := archive.Origin{Cluster: a.Node.ClusterID(), Began: v.wall, Revision: v.applied.Revision, Follows: cmp.Or(follows, remembered, string(restored))}
+	origin := archive.Origin{Cluster: a.Node.ClusterID(), Began: v.wall, Revision: v.applied.Revision, Follows: follows}
 	if err := a.writeAbout(ctx, a.ObjectStore, t.line.Folder); err != nil {
 		return err
 	}
 	if a.keys != nil {
 		if err := t.line.Encrypt(ctx); err != nil {
+			return err
+		}
+	}
+	if restored > 0 {
+		if err := t.line.WriteRestoredRevision(ctx, restored); err != nil {
 			return err
 		}
 	}
@@ -247,6 +245,21 @@ func (a *Archiver) beginLine(ctx context.Context, t *lineWriter, before *lineMat
 	}
 	_, err = a.writeBase(ctx, &t.line, v)
 	return err
+}
+
+// predecessor returns the folder of the line that a new one follows, or "". If the store was restored from that line, it also
+// returns to which revision.
+func (a *Archiver) predecessor(found *lineMatch) (folder string, restored ident.Revision, err error) {
+	saved, savedErr := a.savedLine()
+	source, _, sourceErr := a.readLocal(archive.RestoredKey)
+	number, _, numberErr := a.readLocal(archive.RestoredRevisionKey)
+	if folder = cmp.Or(found.line.Folder, saved, string(source)); found.empty { // its beginning has failed, so readers may not know it
+		folder = cmp.Or(saved, string(source), folder)
+	}
+	if revision, err := strconv.ParseInt(string(number), 10, 64); err == nil && folder == string(source) {
+		restored = ident.Revision(revision)
+	}
+	return folder, restored, errors.Join(savedErr, sourceErr, numberErr)
 }
 
 // writeAbout writes the file "about" into the folder of a line. That creates the folder if it is missing.

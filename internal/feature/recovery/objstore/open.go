@@ -34,6 +34,9 @@ func IsRemote(location string) bool { return strings.Contains(location, "://") }
 
 // Join returns the location of a folder within a location.
 func Join(location, folder string) string {
+	if folder == "" {
+		return location
+	}
 	if !IsRemote(location) {
 		return filepath.Join(location, folder)
 	}
@@ -53,4 +56,13 @@ func Base(location string) string {
 		location = path
 	}
 	return filepath.Base(location)
+}
+
+// Parent returns the location that has the last folder of a location.
+func Parent(location string) string {
+	if !IsRemote(location) {
+		return filepath.Join(location, "..")
+	}
+	path, query, _ := strings.Cut(location, "?")
+	return strings.TrimSuffix(strings.TrimSuffix(strings.TrimRight(path, "/"), Base(location))+"?"+query, "?")
 }

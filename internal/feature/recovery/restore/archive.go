@@ -50,7 +50,9 @@ func Archive(ctx context.Context, o Options, plan archive.Plan, progress func(re
 		if err := errors.Join(b.db.ForgetAdoption(), machine.Inherit(b.db, members)); err != nil {
 			return at, err
 		}
-		if err := b.db.Set(archive.RestoredKey, []byte(o.Line), pebble.NoSync); err != nil {
+		err = errors.Join(b.db.Set(archive.RestoredKey, []byte(o.Line), pebble.NoSync),
+			b.db.Set(archive.RestoredRevisionKey, fmt.Appendf(nil, "%d", plan.Target.Revision), pebble.NoSync))
+		if err != nil {
 			return at, store.WrapRead("record the line of the archive", err)
 		}
 		return b.finalize(r, 0)

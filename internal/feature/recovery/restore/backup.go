@@ -230,8 +230,8 @@ func (b *backupReader) finalize(r *Result, revision ident.Revision) (at ident.Po
 	return applied.Position, b.db.Flush()
 }
 
-// orphanTTL is the TTL, in seconds, of a lease that ended after the revision to which the keys are reverted.
-const orphanTTL = 60
+// OrphanTTL is the TTL, in seconds, of a lease that restored keys have, and that the source has not recorded.
+const OrphanTTL = 60
 
 // findDanglingLeases records which missing leases the keys name before they are reverted. Data from etcd may have such
 // keys, and they stay. Every other lease that is missing afterwards has ended since that revision.
@@ -280,8 +280,8 @@ func (b *backupReader) rebuildLeases(r *Result) (mvcc.Counts, error) {
 			// The keys should end with their lease, but no client would keep it alive or revoke it.
 			// An example is a lock without an owner. So restore the lease for a short time.
 			known[row.Lease] = true
-			lease.Write(set, lease.Lease{ID: row.Lease, TTL: orphanTTL, Deadline: orphanTTL * 1e9})
-			r.Leases++
+			lease.Write(set, lease.Lease{ID: row.Lease, TTL: OrphanTTL, Deadline: OrphanTTL * 1e9})
+			r.Leases, r.Orphans = r.Leases+1, append(r.Orphans, Orphan{row.Lease, string(row.Key())})
 		}
 		if known[row.Lease] {
 			lease.WriteAttachment(set, row.Lease, row.Key())

@@ -73,6 +73,8 @@ type Options struct {
 
 	FS vfs.FS // file system of DataDir and of backups; nil means the disk
 
+	SegmentBytes int64 // of the log; 0 means the default
+
 	state string // identifies what is restored; empty for etcd's data
 
 	// newest lets the cluster begin with the newest machine version, because etcd's files have none.
@@ -90,9 +92,16 @@ type Result struct {
 	Dropped  int      // entries at the end of etcd's log that may or may not be committed
 	HasPeers bool     // the source is the data directory of an etcd member whose cluster has others
 	V2Keys   []string // that etcd has and the member has not
+	Orphans  []Orphan
 
 	failed  chan error // the first failure of the store
 	storeFS vfs.FS     // for the files of the store
+}
+
+// Orphan is a lease that was restored with OrphanTTL, because its own TTL is unknown.
+type Orphan struct {
+	ID  ident.LeaseID
+	Key string // the first of its keys
 }
 
 // Reasons to refuse a data directory.
@@ -291,7 +300,7 @@ func (r *Result) createDataDir(o Options, fill func(id ident.Identity, members [
 		if err != nil {
 			return err
 		}
-		return wal.Create(o.FS, logDir, id, at, wal.Options{Cipher: dir.LogCipher()})
+		return wal.Create(o.FS, logDir, id, at, wal.Options{Cipher: dir.LogCipher(), SegmentBytes: o.SegmentBytes})
 	})
 	if err != nil {
 		return fmt.Errorf("make a member of %s: %w", o.From, err)
