@@ -30,9 +30,8 @@ import (
 // tool builds the commands, for the program holdfast or for etcdutl.
 type tool struct {
 	// In tests these stand for every archive, and for the disk of archives and of a restored member. Otherwise they are nil.
-	objects      objstore.Store
-	fs           vfs.FS
-	segmentBytes int64 // of a restored member's log, in tests
+	objects objstore.Store
+	fs      vfs.FS
 
 	etcdutl bool
 	format  string

@@ -31,6 +31,7 @@ func (t *tool) execute(args ...string) (out, notes string, err error) {
 	root := &cobra.Command{Use: "holdfast", SilenceUsage: true, SilenceErrors: true}
 	client.AddTo(root, client.Version{}, t.openHistory)
 	t.addTo(root)
+	root.AddCommand(t.keyCommand())
 	var stdout, stderr bytes.Buffer
 	root.SetArgs(args)
 	root.SetOut(&stdout)

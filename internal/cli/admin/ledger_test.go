@@ -44,7 +44,7 @@ func TestArchiveLedger(t *testing.T) {
 	for seed := range servertest.FromEnv(t, "ARCHIVE_SEEDS", 2) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			fs := vfs.NewMem()
-			s := &site{random: rand.New(rand.NewPCG(seed, 47)), tool: &tool{fs: fs, segmentBytes: 1 << 20}, link: &link{failing: failing{Store: objstore.Directory(fs, "place")}}}
+			s := &site{random: rand.New(rand.NewPCG(seed, 47)), tool: &tool{fs: shortLog{fs}}, link: &link{failing: failing{Store: objstore.Directory(fs, "place")}}}
 			s.keyDir = t.TempDir() // that of the bubble is removed with it
 			synctest.Test(t, s.run)
 			s.t = t
@@ -226,7 +226,10 @@ func (s *site) change(c *cluster) {
 		do(command.KindPut, command.AppendPut(nil, &command.Put{Key: []byte(key), Value: []byte(value), Lease: id}))
 		set(key, value)
 	}
-	id, user := ident.LeaseID(1+s.random.IntN(2)), fmt.Sprint("u", s.random.IntN(2))
+	id, user := ident.LeaseID(leader.KV().Revision()), fmt.Sprint("u", s.random.IntN(2)) // as in etcd, no id is used twice
+	if held := slices.Sorted(maps.Keys(c.leases)); len(held) > s.random.IntN(2) {
+		id = held[0]
+	}
 	switch dice := s.random.IntN(40); {
 	case dice == 0 && c.users[user]:
 		do(command.KindAuth, command.AppendAuthChange(nil, &command.AuthChange{Op: command.UserDelete, User: user}))

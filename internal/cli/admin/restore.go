@@ -80,7 +80,7 @@ func (t *tool) restoreCommand() *cobra.Command {
 				return err
 			}
 			defer o.DirKeys.Ring.Close()
-			o.FS, o.WALDir, o.SegmentBytes = t.fs, walDir, t.segmentBytes
+			o.FS, o.WALDir = t.fs, walDir
 			keys := client.Keys{Ring: o.DirKeys.Ring, AllowUnencrypted: allowUnencrypted}
 			if info, err := os.Stat(o.From); err == nil && !info.IsDir() {
 				return restoreBackups(cmd, o, keys, want) // it says what to do with a file

@@ -126,11 +126,9 @@ func (s *search) run(ctx context.Context) error {
 			return err
 		}
 		s.opened, s.head = append(s.opened, f), r.Head
-		// The leases, users and roles of a file are differences from its beginning. That may be a state that no opened file has,
-		// if the files of two writers overlap.
-		detached := s.exactIndex < f.After.Index && f.After.Index < s.last.Point.Index
 		for i, m := range r.Moments {
-			if detached && m.Point.Index < s.last.Point.Index {
+			// Where two writers overlap, the index may fall. Such a moment has differences from a state that may have been skipped.
+			if m.Point.Index < s.last.Point.Index {
 				m.Point.Index, m.Since = s.last.Point.Index, s.exactIndex
 			}
 			if !s.last.Point.Before(m.Point) {

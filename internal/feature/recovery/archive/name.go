@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -69,14 +70,14 @@ func sortedByEnd(files []File) []File {
 	return slices.SortedStableFunc(slices.Values(files), func(a, b File) int { return a.Until.Compare(b.Until) })
 }
 
-// nextFile returns a file that continues a point, from the highest level that has one. Within a level it prefers the shortest: a long
-// file that overlaps shorter ones was written later, by a member that did not know the times within it.
+// nextFile returns a file that continues a point, from the highest level that has one. Within a level it prefers the lowest
+// index: the other files were written later, by a member that did not know the times within them.
 func nextFile(files []File, from Point) (best File, found bool) {
 	for _, f := range files {
 		if f.Level == Base || from.Before(f.After) || !from.Before(f.Until) {
 			continue
 		}
-		if !found || f.Level > best.Level || f.Level == best.Level && f.Until.Before(best.Until) {
+		if !found || f.Level > best.Level || f.Level == best.Level && cmp.Or(cmp.Compare(f.Until.Index, best.Until.Index), f.Until.Compare(best.Until)) < 0 {
 			best, found = f, true
 		}
 	}

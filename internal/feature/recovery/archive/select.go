@@ -28,6 +28,9 @@ func ChainToEnd(files []File, from Point) (chain []File, complete bool) {
 // follow each other. fanIn is FanIn, except in tests.
 func Mergeable(files []File, level Level, fanIn int) []File {
 	var done Point // up to here the files of the level are merged
+	if bases := Bases(files); len(bases) > 0 {
+		done = bases[len(bases)-1].Until // a file that begins earlier would replace those that know the times
+	}
 	var single []File
 	for _, f := range files {
 		switch {

@@ -73,8 +73,6 @@ type Options struct {
 
 	FS vfs.FS // file system of DataDir and of backups; nil means the disk
 
-	SegmentBytes int64 // of the log; 0 means the default
-
 	state string // identifies what is restored; empty for etcd's data
 
 	// newest lets the cluster begin with the newest machine version, because etcd's files have none.
@@ -300,7 +298,7 @@ func (r *Result) createDataDir(o Options, fill func(id ident.Identity, members [
 		if err != nil {
 			return err
 		}
-		return wal.Create(o.FS, logDir, id, at, wal.Options{Cipher: dir.LogCipher(), SegmentBytes: o.SegmentBytes})
+		return wal.Create(o.FS, logDir, id, at, wal.Options{Cipher: dir.LogCipher()})
 	})
 	if err != nil {
 		return fmt.Errorf("make a member of %s: %w", o.From, err)
