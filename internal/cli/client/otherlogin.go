@@ -2,17 +2,15 @@ package client
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
-)
 
-// maxPasswordBytes limits a file with a password.
-const maxPasswordBytes = 4096
+	"holdfast/internal/lib/charset"
+)
 
 // otherLogin has the flags for the user of a second cluster, such as --to-user.
 type otherLogin struct {
@@ -62,10 +60,9 @@ func readPasswordFile(path string) (string, error) {
 		return "", err
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxPasswordBytes+1))
-	password := strings.TrimRight(string(b), "\r\n")
-	if err == nil && (password == "" || len(b) > maxPasswordBytes) {
-		err = fmt.Errorf("%s must hold a password of 1 to %d bytes", path, maxPasswordBytes)
+	password, err := charset.ReadPassword(f)
+	if err == nil && password == "" {
+		err = fmt.Errorf("%s is empty", path)
 	}
 	return password, err
 }

@@ -16,6 +16,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -37,6 +38,21 @@ func Decode(content []byte) ([]byte, error) {
 		return bytes.TrimPrefix(content, []byte(bomUTF8)), nil
 	}
 	return io.ReadAll(NewReader(bytes.NewReader(content)))
+}
+
+// maxPasswordBytes limits a file with a password.
+const maxPasswordBytes = 4096
+
+// ReadPassword returns the text of a password file without its line end.
+func ReadPassword(r io.Reader) (string, error) {
+	text, err := io.ReadAll(io.LimitReader(NewReader(r), maxPasswordBytes+1))
+	if err != nil {
+		return "", err
+	}
+	if len(text) > maxPasswordBytes {
+		return "", fmt.Errorf("the file is too long for a password: the limit is %d bytes", maxPasswordBytes)
+	}
+	return string(bytes.TrimRight(text, "\r\n")), nil
 }
 
 // NewReader returns a reader of the text in r, as UTF-8 without a byte-order mark.

@@ -65,3 +65,16 @@ func TestTyping(t *testing.T) {
 		}
 	}
 }
+
+func TestReadPassword(t *testing.T) {
+	for _, file := range []string{"p w", "p w\n", "p w\r\n", bomUTF8 + "p w\r\n", bomLittleEndian + "p\x00 \x00w\x00\r\x00\n\x00"} {
+		if got, err := ReadPassword(strings.NewReader(file)); got != "p w" || err != nil {
+			t.Errorf("%q: got %q, %v", file, got, err)
+		}
+	}
+	for _, file := range []string{strings.Repeat("p", maxPasswordBytes+1), bomLittleEndian + "p"} {
+		if got, err := ReadPassword(strings.NewReader(file)); err == nil {
+			t.Errorf("%.10q: got %.10q and no error", file, got)
+		}
+	}
+}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
+	"holdfast/internal/lib/charset"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -48,7 +48,6 @@ const CallTimeout = 5 * time.Second
 
 const (
 	maxMessageBytes = 1 << 30 // of one message from the source
-	maxPassword     = 4096    // bytes of the file
 )
 
 // Source is the cluster that is followed. Its methods may be called from any goroutine.
@@ -102,18 +101,11 @@ func (s *Source) Password() (string, error) {
 		return "", fmt.Errorf("read --follow-password-file: %w", err)
 	}
 	defer f.Close()
-	b := make([]byte, maxPassword+1)
-	n := 0
-	for n < len(b) {
-		m, err := f.Read(b[n:])
-		if n += m; err != nil || m == 0 {
-			break
-		}
+	password, err := charset.ReadPassword(f)
+	if err != nil {
+		return "", fmt.Errorf("read --follow-password-file %s: %w", s.o.PasswordFile, err)
 	}
-	if n > maxPassword {
-		return "", fmt.Errorf("--follow-password-file %s is too long for a password", s.o.PasswordFile)
-	}
-	return strings.TrimRight(string(b[:n]), "\r\n"), nil
+	return password, nil
 }
 
 // ConnectTo connects to Endpoints[place], logs in, and learns which member and cluster answer there.
