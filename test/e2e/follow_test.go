@@ -110,7 +110,7 @@ func TestCutOverIntegration(t *testing.T) {
 	defer func() { stop(); wg.Wait() }()
 	for w := range 6 {
 		c := client(t, members[w%3].Endpoint())
-		wg.Go(func() { countUp(ctx, t, c, w, &done, time.Millisecond) })
+		wg.Go(func() { countUp(ctx, t, c, w, &done, 0) })
 	}
 	watcher := client(t, members[1].Endpoint())
 	seen := make(chan int64, 1)
@@ -208,13 +208,12 @@ func TestCutOverIntegration(t *testing.T) {
 // counters is how many keys are counted up.
 const counters = 10
 
-// countUp increments counters by compare-and-swap until ctx ends, and notes each increment that was acknowledged. It tries one in each pause.
-func countUp(ctx context.Context, t *testing.T, c *clientv3.Client, w int, done *[counters]atomic.Int64, pause time.Duration) {
+// countUp increments counters by compare-and-swap until ctx ends, and notes each increment that was acknowledged.
+// After each it rests so many times as long as that took, so the load is lighter on a slower machine.
+func countUp(ctx context.Context, t *testing.T, c *clientv3.Client, w int, done *[counters]atomic.Int64, rest int) {
 	var revision int64
-	pace := time.Tick(pause)
-	for n := w; ctx.Err() == nil; n++ {
-		<-pace
-		i := n % counters
+	for i := w; ctx.Err() == nil; i = (i + 1) % counters {
+		began := time.Now()
 		key := fmt.Sprint("counter", i)
 		got, err := c.Get(ctx, key)
 		if ctx.Err() != nil {
@@ -242,6 +241,7 @@ func countUp(ctx context.Context, t *testing.T, c *clientv3.Client, w int, done 
 			}
 			revision = seen
 		}
+		time.Sleep(time.Duration(rest) * time.Since(began))
 	}
 }
 

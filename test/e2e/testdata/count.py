@@ -12,10 +12,11 @@ ended = threading.Event()
 threading.Thread(target=lambda: (sys.stdin.read(), ended.set()), daemon=True).start()
 done = 0
 while not ended.is_set():
+    began = time.monotonic()
     value, _ = c.get('python')
     now = int(value or 0)
     compare = c.transactions.value('python') == value if value else c.transactions.version('python') == 0
     swapped, _ = c.transaction(compare=[compare], success=[c.transactions.put('python', str(now + 1))], failure=[])
     done += swapped
-    time.sleep(0.06)
+    ended.wait(10 * (time.monotonic() - began))  # the load is lighter on a slower machine
 print(done)
