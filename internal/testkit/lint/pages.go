@@ -93,6 +93,7 @@ const maxWords = 1500
 
 // references lists the pages that may be longer, with the reason.
 var references = map[string]string{
+	"CHANGELOG.md":              "it lists the changes of every release",
 	"docs/compat.md":            "it lists every difference from etcd",
 	"docs/configuration.md":     "it lists every setting",
 	"docs/operations/doctor.md": "it lists every finding",
