@@ -8,6 +8,7 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -101,7 +102,7 @@ func (l *Live) Hash(ctx context.Context, compactedAt func(latest ident.Revision)
 	if err != nil {
 		return 0, fmt.Errorf("hash %s: %w", l.path, err)
 	}
-	table := crc32.MakeTable(crc32.Castagnoli)
+	table := codec.Castagnoli
 	hash = crc32.Checksum(bucketKey, table)
 	above := appendRevision(nil, compacted+1, 0, false)
 	i := 0

@@ -10,12 +10,12 @@ import (
 	"slices"
 	"strings"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/state/command"
 )
 
@@ -206,7 +206,7 @@ func (r *logReader) record(b []byte) error {
 
 // checksum continues a CRC-32C, which etcd uses for its files.
 func checksum(crc uint32, data []byte) uint32 {
-	return crc32.Update(crc, crc32.MakeTable(crc32.Castagnoli), data)
+	return crc32.Update(crc, codec.Castagnoli, data)
 }
 
 // entry adds an entry. It replaces all entries from its index on.

@@ -21,6 +21,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/datadir"
 )
@@ -204,7 +205,7 @@ func (f *File) Status(ctx context.Context) (s Status, err error) {
 	err = f.recoverDamage(func() error {
 		return f.db.View(func(tx *bolt.Tx) error {
 			// bbolt's own check is not used, because it reads in a goroutine whose faults cannot be recovered.
-			r := statusReader{ctx: ctx, hash: crc32.New(crc32.MakeTable(crc32.Castagnoli)), live: map[[16]byte]struct{}{}}
+			r := statusReader{ctx: ctx, hash: crc32.New(codec.Castagnoli), live: map[[16]byte]struct{}{}}
 			if err := tx.ForEach(r.bucket); err != nil {
 				return err
 			}

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"sync"
 
@@ -13,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -60,8 +60,6 @@ const (
 	spoolFiles  = 64 << 20
 	spoolHead   = 8
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // NewSpool returns an empty Spool. Close removes its files.
 func NewSpool(o SpoolOptions) *Spool {
@@ -206,7 +204,7 @@ func (f *spoolFile) write(b Batch) error {
 		return fmt.Errorf("keep the changes of the source: %w", err)
 	}
 	binary.BigEndian.PutUint32(record, uint32(len(record)-spoolHead))
-	binary.BigEndian.PutUint32(record[4:], crc32.Checksum(record[spoolHead:], castagnoli))
+	binary.BigEndian.PutUint32(record[4:], codec.Checksum(record[spoolHead:]))
 	if _, err := f.file.WriteAt(record, f.size); err != nil {
 		return fmt.Errorf("keep the changes of the source in %s: %w", f.path, err)
 	}
@@ -231,7 +229,7 @@ func (f *spoolFile) read() (Batch, error) {
 	if _, err := f.file.ReadAt(record, f.at+spoolHead); err != nil && err != io.EOF {
 		return damaged(err)
 	}
-	if crc32.Checksum(record, castagnoli) != binary.BigEndian.Uint32(head[4:]) {
+	if codec.Checksum(record) != binary.BigEndian.Uint32(head[4:]) {
 		return damaged(errors.New("the checksum of a record is wrong"))
 	}
 	var r pb.WatchResponse

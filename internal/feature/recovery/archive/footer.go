@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 
 	"github.com/cespare/xxhash/v2"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -32,7 +32,7 @@ func (t *footer) encode() []byte {
 	for _, v := range []uint64{t.rows, t.index, t.filter, t.length, uint64(t.completeFrom)} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	return codec.Seal(b)
 }
 
 // decodeFooter decodes the footer at the end of b. ok is false if the file is damaged or has another version.
@@ -41,7 +41,7 @@ func decodeFooter(b []byte) (t footer, ok bool) {
 		return t, false
 	}
 	b = b[len(b)-footerLen:]
-	if crc32.Checksum(b[:footerLen-4], castagnoli) != binary.BigEndian.Uint32(b[footerLen-4:]) {
+	if codec.Checksum(b[:footerLen-4]) != binary.BigEndian.Uint32(b[footerLen-4:]) {
 		return t, false
 	}
 	u64 := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
@@ -103,7 +103,7 @@ func (w *indexWriter) encode() []byte {
 	b := binary.AppendUvarint(make([]byte, 4), w.first)
 	b = append(b, w.entries...)
 	binary.BigEndian.PutUint32(b, uint32(len(b)-4))
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	return codec.Seal(b)
 }
 
 // errIndex means that an index or a filter is not what was written.
@@ -112,7 +112,7 @@ var errIndex = fmt.Errorf("%w: its index does not match its checksum", ErrDamage
 // findBlocks looks up in an encoded index where the rows between two keys are. Without an end there is no
 // upper bound. length is 0 if there are none.
 func findBlocks(b, first, end []byte) (at uint64, length int64, err error) {
-	if len(b) < 9 || uint64(binary.BigEndian.Uint32(b)) != uint64(len(b)-8) || crc32.Checksum(b[:len(b)-4], castagnoli) != binary.BigEndian.Uint32(b[len(b)-4:]) {
+	if len(b) < 9 || uint64(binary.BigEndian.Uint32(b)) != uint64(len(b)-8) || codec.Checksum(b[:len(b)-4]) != binary.BigEndian.Uint32(b[len(b)-4:]) {
 		return 0, 0, errIndex
 	}
 	b = b[4 : len(b)-4]
@@ -191,7 +191,7 @@ func (w *filterWriter) encode() []byte {
 	}
 	for i := range lines {
 		line := b[4+i*filterBlockLen:][:filterBlockLen]
-		binary.BigEndian.PutUint32(line[filterBlockLen-4:], crc32.Checksum(line[:filterBlockLen-4], castagnoli))
+		binary.BigEndian.PutUint32(line[filterBlockLen-4:], codec.Checksum(line[:filterBlockLen-4]))
 	}
 	return b
 }
@@ -205,7 +205,7 @@ func probe(hash uint64, i int) uint64 {
 
 // mayContain reports whether a file may have the key with this hash. line is the key's block of the Bloom filter.
 func mayContain(line []byte, hash uint64) (bool, error) {
-	if len(line) != filterBlockLen || crc32.Checksum(line[:filterBlockLen-4], castagnoli) != binary.BigEndian.Uint32(line[filterBlockLen-4:]) {
+	if len(line) != filterBlockLen || codec.Checksum(line[:filterBlockLen-4]) != binary.BigEndian.Uint32(line[filterBlockLen-4:]) {
 		return false, errIndex
 	}
 	for i := range probes {

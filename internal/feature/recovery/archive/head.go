@@ -6,10 +6,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"time"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -29,8 +29,6 @@ const (
 	headLen    = len(magic) + 4 + 1 + 4 + 3*8 + 4 + 4
 	maxMoments = 64 << 20 // bytes of the moments of one file
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Point is a position in the history of a cluster. Both numbers only grow, so points are ordered. Files of changes lie
 // between two points; a base has the whole state at one.
@@ -97,7 +95,7 @@ func appendHead(dst []byte, h *Head, moments int) []byte {
 		dst = binary.BigEndian.AppendUint64(dst, v)
 	}
 	dst = binary.BigEndian.AppendUint32(dst, uint32(moments))
-	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
+	return codec.SealFrom(dst, start)
 }
 
 // decodeHead reads the beginning of a file. It looks at the version before the rest, since a later
@@ -116,7 +114,7 @@ func decodeHead(b []byte) (h Head, moments int, err error) {
 	if format > version {
 		return h, 0, fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, format, encryptedVersion)
 	}
-	if len(b) < headLen || crc32.Checksum(b[:headLen-4], castagnoli) != binary.BigEndian.Uint32(b[headLen-4:]) {
+	if len(b) < headLen || codec.Checksum(b[:headLen-4]) != binary.BigEndian.Uint32(b[headLen-4:]) {
 		return h, 0, fmt.Errorf("%w: the checksum of its header does not match", ErrDamaged)
 	}
 	b = b[len(magic)+4:]
@@ -146,7 +144,7 @@ func checksumMatchesKnownVersion(b []byte) bool {
 	head := bytes.Clone(b[:headLen-4])
 	for known := uint32(1); known <= version; known++ {
 		binary.BigEndian.PutUint32(head[len(magic):], known)
-		if crc32.Checksum(head, castagnoli) == binary.BigEndian.Uint32(b[headLen-4:]) {
+		if codec.Checksum(head) == binary.BigEndian.Uint32(b[headLen-4:]) {
 			return true
 		}
 	}
@@ -168,14 +166,14 @@ func appendMoments(dst []byte, moments []Moment) []byte {
 		dst = binary.AppendUvarint(dst, uint64(m.Since))
 		last, wall = m, m.Wall.UnixNano()
 	}
-	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
+	return codec.SealFrom(dst, start)
 }
 
 // decodeMoments reads what appendMoments writes, and checks that the moments are in order.
 func decodeMoments(b []byte) ([]Moment, error) {
 	damaged := fmt.Errorf("%w: its list of timestamps is damaged", ErrDamaged)
 	end := len(b) - 4
-	if end < 1 || crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]) {
+	if end < 1 || codec.Checksum(b[:end]) != binary.BigEndian.Uint32(b[end:]) {
 		return nil, damaged
 	}
 	r := bytes.NewReader(b[:end])

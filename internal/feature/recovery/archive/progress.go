@@ -4,11 +4,11 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"regexp"
 	"slices"
 	"time"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -136,7 +136,7 @@ func Union(spans []Span, from Point) (joined []Span) {
 // encodeRecord returns the content of a small object: magic | version u32 | body | crc32c of all this u32.
 func encodeRecord(magic string, version uint32, body []byte) []byte {
 	b := append(binary.BigEndian.AppendUint32([]byte(magic), version), body...)
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	return codec.Seal(b)
 }
 
 // readRecord reads an object that encodeRecord has made, and returns its body of at most limit bytes.
@@ -145,7 +145,7 @@ func (l *Line) readRecord(ctx context.Context, path, magic string, version uint3
 	b, err := l.Objects().Read(ctx, path, 0, head+limit+4)
 	switch end := len(b) - 4; {
 	case err != nil:
-	case end < head || string(b[:len(magic)]) != magic || crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]):
+	case end < head || string(b[:len(magic)]) != magic || codec.Checksum(b[:end]) != binary.BigEndian.Uint32(b[end:]):
 		err = ErrDamaged
 	case binary.BigEndian.Uint32(b[len(magic):]) != version:
 		err = ErrNewer

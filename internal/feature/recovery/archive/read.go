@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 
 	"github.com/klauspost/compress/s2"
@@ -191,7 +190,7 @@ func (r *Reader) readBlock() bool {
 		return false
 	}
 	end := len(b) - 4
-	if sum := crc32.Update(crc32.Checksum(head[:4], castagnoli), castagnoli, b[:end]); sum != binary.BigEndian.Uint32(b[end:]) {
+	if sum := codec.Checksum(head[:4], b[:end]); sum != binary.BigEndian.Uint32(b[end:]) {
 		r.err = fmt.Errorf("%w: the checksum of a block does not match", ErrDamaged)
 		return false
 	}
@@ -235,7 +234,7 @@ func (r *Reader) readEnd() {
 		r.err = eofAsDamage(err)
 		return
 	}
-	if crc32.Checksum(b[:20], castagnoli) != binary.BigEndian.Uint32(b[20:]) || binary.BigEndian.Uint64(b[4:]) != r.rows || binary.BigEndian.Uint64(b[12:]) != r.in.n {
+	if codec.Checksum(b[:20]) != binary.BigEndian.Uint32(b[20:]) || binary.BigEndian.Uint64(b[4:]) != r.rows || binary.BigEndian.Uint64(b[12:]) != r.in.n {
 		r.err = fmt.Errorf("%w: its footer does not match its contents", ErrDamaged)
 		return
 	}

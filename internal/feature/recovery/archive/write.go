@@ -5,13 +5,13 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"slices"
 
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/state/command"
@@ -185,7 +185,7 @@ func (w *Writer) flush() {
 		b[4] = methodPlain
 	}
 	binary.BigEndian.PutUint32(b, uint32(len(b)-5))
-	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	b = codec.Seal(b)
 	w.index.end(w.size, len(b))
 	w.write(b)
 	w.compressed, w.buffer = b, w.buffer[:0]

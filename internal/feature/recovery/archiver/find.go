@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
 	"strings"
 
@@ -14,6 +13,7 @@ import (
 
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/store"
@@ -240,8 +240,7 @@ const (
 )
 
 var (
-	recordKey  = store.LocalKey("archive")
-	castagnoli = crc32.MakeTable(crc32.Castagnoli)
+	recordKey = store.LocalKey("archive")
 )
 
 var errMissing = errors.New("the archive is missing")
@@ -287,7 +286,7 @@ func (a *Archiver) saveLine(line archive.Line) error {
 func (a *Archiver) saveFolder(folder string, version byte) error {
 	b := append([]byte{version, byte(len(folder))}, folder...)
 	b = append(b, a.Location...)
-	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	b = codec.Seal(b)
 	before, _, err := a.readLocal(recordKey)
 	if err != nil || slices.Equal(before, b) {
 		return err
@@ -308,7 +307,7 @@ func (a *Archiver) savedLine() (folder string, err error) {
 		return "", err
 	}
 	end := len(value) - 4
-	if end < 2 || value[0] != plainRecord && value[0] != encryptedRecord || crc32.Checksum(value[:end], castagnoli) != binary.BigEndian.Uint32(value[end:]) || 2+int(value[1]) > end {
+	if end < 2 || value[0] != plainRecord && value[0] != encryptedRecord || codec.Checksum(value[:end]) != binary.BigEndian.Uint32(value[end:]) || 2+int(value[1]) > end {
 		return "", nil
 	}
 	folder, place := string(value[2:2+value[1]]), string(value[2+value[1]:end])

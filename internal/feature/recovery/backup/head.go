@@ -5,9 +5,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"time"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -32,8 +32,6 @@ const (
 	headLen          = len(magic) + 4 + 7*8 + sha256.Size + 4
 	footerLen        = 4 + 8 + sha256.Size
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Sum is the SHA-256 of a file, without the bytes of the sum itself.
 type Sum [sha256.Size]byte
@@ -65,7 +63,7 @@ func (h *Head) encode() []byte {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
 	b = append(b, h.Previous[:]...)
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	return codec.Seal(b)
 }
 
 // decodeHead decodes the header of a file. It checks the version first, because the rest may differ in a later version.
@@ -77,7 +75,7 @@ func decodeHead(b []byte) (Head, error) {
 	if v > encryptedVersion {
 		return Head{}, fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, v, encryptedVersion)
 	}
-	if len(b) < headLen || crc32.Checksum(b[:headLen-4], castagnoli) != binary.BigEndian.Uint32(b[headLen-4:]) {
+	if len(b) < headLen || codec.Checksum(b[:headLen-4]) != binary.BigEndian.Uint32(b[headLen-4:]) {
 		return Head{}, fmt.Errorf("%w: the checksum of its header does not match", ErrDamaged)
 	}
 	u64 := func(i int) uint64 { return binary.BigEndian.Uint64(b[len(magic)+4+8*i:]) }
