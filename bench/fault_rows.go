@@ -63,9 +63,10 @@ func packetFault(conditions func(leader, follower, third *server) []string) faul
 	}}
 }
 
-// link returns the condition for the packets that a member sends on its own connections to another.
+// link returns the condition for the packets that a member sends on its own connections to another. The packets of a
+// socket that its process has closed have no mark, but they still carry what was not acknowledged.
 func link(from, to *server) string {
-	return fmt.Sprintf("meta mark %d tcp dport %s", from.group, portOf(to.peer))
+	return fmt.Sprintf("meta mark { 0, %d } tcp dport %s", from.group, portOf(to.peer))
 }
 
 func portOf(address string) string {
