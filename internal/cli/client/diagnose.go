@@ -61,16 +61,16 @@ func (c *connector) hint(err error, endpoints []string, waited time.Duration) st
 	if !timedOut(err) {
 		return ""
 	}
-	if health.IsRefusal(err.Error()) || c.log != nil && health.IsRefusal(c.log.text()) {
-		return fmt.Sprintf("The member has turned the request away: it has no majority, its disk stalls, or it is stopping. "+
-			"\"%s\" says which it is. Try other members with --endpoints.", shell.ToCluster(c.flags, "status"))
-	}
 	if hint := c.transfer.hint(waited); hint != "" && !memberLost(err) {
 		return hint
 	}
 	silence := "No answer from " + strings.Join(endpoints, ", ")
 	if found, _ := c.diagnose(context.Background(), endpoints, min(waited/2, 2*time.Second)); found != nil {
 		return silence + ". " + found.Sentence + "\n" + found.Advice
+	}
+	if health.IsRefusal(err.Error()) || c.log != nil && health.IsRefusal(c.log.text()) {
+		return fmt.Sprintf("The member has turned the request away: it has no majority, its disk stalls, or it is stopping. "+
+			"\"%s\" says which it is. Try other members with --endpoints.", shell.ToCluster(c.flags, "status"))
 	}
 	var cause string
 	if c.log != nil && c.log.text() != "" {
