@@ -59,7 +59,7 @@ func TestHealthIsShown(t *testing.T) {
 				}
 				others := c.Others(hit)
 				defer keepWriting(c, others[0])()
-				<-time.After(3 * time.Second)
+				time.Sleep(3 * time.Second)
 				serving, err := healthpb.NewHealthClient(c.Client(hit).ActiveConnection()).Watch(t.Context(), &healthpb.HealthCheckRequest{})
 				if err != nil {
 					t.Fatal(err)
@@ -70,7 +70,7 @@ func TestHealthIsShown(t *testing.T) {
 
 				began := time.Now()
 				x.fault(c, hit)
-				<-time.After(300 * time.Millisecond)
+				time.Sleep(300 * time.Millisecond)
 				state := health.State{Fault: x.finds}
 				if status, body := membertest.Get(t, "http://"+hit.ClientAddress+"/readyz"); status != http.StatusServiceUnavailable || !strings.Contains(body, state.Reason()) {
 					t.Errorf("/readyz: %d %s", status, body)
@@ -82,7 +82,7 @@ func TestHealthIsShown(t *testing.T) {
 					t.Errorf("the fault shows after %v", took)
 				}
 
-				<-time.After(2 * time.Minute)
+				time.Sleep(2 * time.Minute)
 				if status, body := membertest.Get(t, "http://"+hit.ClientAddress+"/livez"); status != http.StatusOK {
 					t.Errorf("/livez: %d %s", status, body)
 				}
@@ -101,7 +101,7 @@ func TestHealthIsShown(t *testing.T) {
 
 				c.Net.HealAll()
 				hit.ResumeDisk()
-				<-time.After(10 * time.Second)
+				time.Sleep(10 * time.Second)
 				if v := verdictAt(c, leader); v.Health == doctor.Degraded {
 					t.Errorf("after the fault status says %+v", v)
 				}
@@ -124,12 +124,12 @@ func TestCutLinkMovesLeadership(t *testing.T) {
 		leader := c.Leader()
 		follower, third := c.Others(leader)[0], c.Others(leader)[1]
 		defer keepWriting(c, third)()
-		<-time.After(3 * time.Second)
+		time.Sleep(3 * time.Second)
 		term := leader.Node().Status().Term
 		c.Net.Cut(leader.Host, follower.Host)
 		c.Net.Cut(follower.Host, leader.Host)
 		for _, wait := range []time.Duration{2 * time.Second, time.Minute} {
-			<-time.After(wait)
+			time.Sleep(wait)
 			for _, m := range c.Members {
 				state, _ := m.Node().Health()
 				if s := m.Node().Status(); uint64(s.Leader) != third.ID() || s.Term != term+1 || state != (health.State{}) {
@@ -150,7 +150,7 @@ func keepWriting(c *membertest.Cluster, m *membertest.Member) (stop func()) {
 	client := c.Client(m)
 	var writer sync.WaitGroup
 	writer.Go(func() {
-		for ; ctx.Err() == nil; <-time.After(200 * time.Millisecond) {
+		for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
 			_, _ = client.Put(ctx, "load", "x") // the tests judge the members, not this client
 		}
 	})

@@ -33,7 +33,7 @@ func startFaultyCluster(t *testing.T, flags ...string) *faultyCluster {
 	for _, m := range c.Members {
 		m.Options.Env.BeforeApply = func() {
 			for c.stalledApplier.Load() == m {
-				<-time.After(100 * time.Millisecond)
+				time.Sleep(100 * time.Millisecond)
 			}
 		}
 	}
@@ -133,10 +133,10 @@ func runApplication(t *testing.T, c *faultyCluster, fault func(*faultyCluster), 
 			timeout = 10 * time.Second
 		}
 		requests.Go(func() { a.request(client, n, timeout) })
-		<-time.After(25 * time.Millisecond)
+		time.Sleep(25 * time.Millisecond)
 	}
 	requests.Wait()
-	<-time.After(3 * time.Second)
+	time.Sleep(3 * time.Second)
 	stop()
 	streams.Wait()
 	return a
@@ -203,7 +203,7 @@ func (a *application) recordEnd(ctx context.Context, what string) {
 // keepLease keeps a lease alive. Different delays spread the renewals over their interval.
 func (a *application) keepLease(ctx context.Context, client *clientv3.Client, delay time.Duration) {
 	defer a.recordEnd(ctx, "a lease")
-	<-time.After(delay)
+	time.Sleep(delay)
 	if lease, err := client.Grant(ctx, 5); err == nil {
 		answers, _ := client.KeepAlive(ctx, lease.ID)
 		for range answers {

@@ -26,16 +26,16 @@ func TestArrivalTimeout(t *testing.T) {
 		_, _ = io.WriteString(ours, http2.ClientPreface)
 		_, _ = frames.WriteTo(ours)
 		_ = http2.NewFramer(ours, nil).WriteData(1, false, append(appendPrefix(nil, 0, 20_000), make([]byte, 10_000)...))
-		<-time.After(requestmem.ArrivalTimeout - time.Second)
+		time.Sleep(requestmem.ArrivalTimeout - time.Second)
 		if n := c.buffered.Load(); n != 10_000 {
 			t.Errorf("%d bytes count before the timeout", n)
 		}
-		<-time.After(2 * time.Second)
+		time.Sleep(2 * time.Second)
 		if n := c.buffered.Load(); n != 0 || c.call(1) != nil {
 			t.Errorf("%d bytes count after the timeout, or the call is open", n)
 		}
 		_ = ours.Close()
-		<-time.After(time.Minute)
+		time.Sleep(time.Minute)
 		s.Stop()
 	})
 }

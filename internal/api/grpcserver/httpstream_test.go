@@ -412,19 +412,19 @@ func TestRestingConnection(t *testing.T) {
 			if _, err := say.WriteTo(ours); err != nil {
 				t.Fatal(err)
 			}
-			<-time.After(10 * idleTimeout)
+			time.Sleep(10 * idleTimeout)
 			synctest.Wait()
 			if left.Load() {
 				t.Error("it leaves under way")
 			}
 			close(ask)
-			<-time.After(idleTimeout + time.Second)
+			time.Sleep(idleTimeout + time.Second)
 			synctest.Wait()
 			if left.Load() != page {
 				t.Errorf("with a page %v: it leaves %v", page, left.Load())
 			}
 			_ = ours.Close()
-			<-time.After(time.Minute)
+			time.Sleep(time.Minute)
 			s.Stop()
 		})
 	}

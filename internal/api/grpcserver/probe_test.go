@@ -93,7 +93,7 @@ func TestProbes(t *testing.T) {
 		expect("b", "headers")
 		ping('c')
 		expect()
-		<-time.After(maxPingAckDelay)
+		time.Sleep(maxPingAckDelay)
 		synctest.Wait()
 		expect("c")
 		ask()

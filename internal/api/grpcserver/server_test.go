@@ -423,7 +423,7 @@ func TestGivenUpTogether(t *testing.T) {
 		if ctx.Err() != nil {
 			t.Fatal("the answers do not gather")
 		}
-		<-time.After(time.Millisecond)
+		time.Sleep(time.Millisecond)
 	}
 	giveUp()
 	if got, err := w.call(within(t), "Echo", []byte("and now?")); err != nil || string(got) != "and now?" {

@@ -221,14 +221,14 @@ func TestGracefulStopWaitsForReaders(t *testing.T) {
 	<-began
 	c := w.connection()
 	go w.server.GracefulStop()
-	for leaving := false; !leaving; <-time.After(time.Millisecond) {
+	for leaving := false; !leaving; time.Sleep(time.Millisecond) {
 		c.mu.Lock()
 		leaving = c.mu.goingAway // the client has answered the ping after the first GOAWAY
 		c.mu.Unlock()
 	}
 	slow.pause.Lock()
 	close(end)
-	<-time.After(2*closeTimeout + closeTimeout/2) // the test is about a pause of this length
+	time.Sleep(2*closeTimeout + closeTimeout/2) // the test is about a pause of this length
 	slow.pause.Unlock()
 	if err := <-done; err != nil {
 		t.Error(err)

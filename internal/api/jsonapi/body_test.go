@@ -28,7 +28,7 @@ func TestArrivalTimeout(t *testing.T) {
 		half := `"` + strings.Repeat("x", 10_000)
 		go func() {
 			_, _ = io.WriteString(w, half+"\"\n")
-			<-time.After(time.Hour)
+			time.Sleep(time.Hour)
 			_, _ = io.WriteString(w, half)
 		}()
 		d, began := NewDecoder(r, 1<<20, claim, json.Unmarshal), time.Now()
@@ -61,7 +61,7 @@ func TestBodyWithoutEnd(t *testing.T) {
 		defer w.Close()
 		go g.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/v3/kv/put", r))
 		_, _ = io.WriteString(w, `{"key":"`+strings.Repeat("x", 10_000)+`"}`)
-		<-time.After(requestmem.ArrivalTimeout + time.Second)
+		time.Sleep(requestmem.ArrivalTimeout + time.Second)
 		if used := budget.Used(); used != 0 {
 			t.Errorf("the request still holds %d bytes", used)
 		}

@@ -68,7 +68,7 @@ func waiting(t *testing.T, ctx context.Context, s *Server, n *appliedNode) <-cha
 	before, done := n.KV().Revision(), make(chan error, 1)
 	go func() { _, err := s.lock(ctx, lockRequest("l", 2)); done <- err }()
 	for n.KV().Revision() == before {
-		<-time.After(time.Millisecond)
+		time.Sleep(time.Millisecond)
 	}
 	return done
 }

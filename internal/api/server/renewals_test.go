@@ -25,7 +25,7 @@ func TestKeepAlivesAreHeldUp(t *testing.T) { memnet.Virtual(t, testKeepAlivesAre
 func testKeepAlivesAreHeldUp(t *testing.T) {
 	f := newFakeNode(t)
 	f.propose = func(_ context.Context, c command.Command) (machine.Reply, error) {
-		<-time.After(20 * time.Millisecond) // like a disk
+		time.Sleep(20 * time.Millisecond) // like a disk
 		r, _, _ := command.DecodeLeaseRenew(c.Payload)
 		return machine.Reply{Revision: 2, Body: bytes.Repeat([]byte{9}, len(r.IDs))}, nil
 	}
@@ -52,7 +52,7 @@ func testKeepAlivesAreHeldUp(t *testing.T) {
 	}
 	most := 0
 	for range 50 {
-		<-time.After(10 * time.Millisecond)
+		time.Sleep(10 * time.Millisecond)
 		s.renewals.mu.Lock()
 		most = max(most, len(s.renewals.mu.waiting))
 		s.renewals.mu.Unlock()

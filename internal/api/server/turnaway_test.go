@@ -175,7 +175,7 @@ func TestUnhealthyEndsStreamsAndWaits(t *testing.T) {
 	}
 	awaitRevisions := func(before, more int64) {
 		for int64(n.KV().Revision()) < before+more && ctx.Err() == nil {
-			<-time.After(time.Millisecond)
+			time.Sleep(time.Millisecond)
 		}
 	}
 	before := int64(n.KV().Revision())

@@ -79,14 +79,14 @@ func TestProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := NewProgress(terminal)
 		p.Set("quick")
-		<-time.After(progressDelay / 2)
+		time.Sleep(progressDelay / 2)
 		p.End()
 		p.Set("reading a path that is long")
-		<-time.After(2 * progressDelay)
+		time.Sleep(2 * progressDelay)
 		if _, err := p.Writer(terminal).Write([]byte("found\n")); err != nil {
 			t.Error(err)
 		}
-		<-time.After(2 * progressRefresh)
+		time.Sleep(2 * progressRefresh)
 		p.End()
 	})
 	if _, err := terminal.WriteString("end"); err != nil {

@@ -207,7 +207,7 @@ func TestSharedWatch(t *testing.T) {
 			t.Error("nothing was shared")
 		}
 	}
-	for deadline := time.Now().Add(10 * time.Second); ; <-time.After(10 * time.Millisecond) {
+	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {
 		p.watch.mu.Lock()
 		left := len(p.watch.shared)
 		p.watch.mu.Unlock()

@@ -107,7 +107,7 @@ func TestOneDiffers(t *testing.T) {
 			until(t, "the other one leads", func() bool { return left.Status().Leading })
 			write(t, left, "e", "5")
 			until(t, "it goes on applying", func() bool { return bad.Status().Applied == left.Status().Applied })
-			<-time.After(5 * time.Second)
+			time.Sleep(5 * time.Second)
 			if bad.Status().Leading || !left.Status().Leading {
 				t.Error("leadership has moved")
 			}
@@ -167,16 +167,16 @@ func TestNoFalseAlarm(t *testing.T) {
 			s := leader(t, all)
 			for range 20 {
 				write(t, s, "k", "v")
-				<-time.After(20 * time.Millisecond)
+				time.Sleep(20 * time.Millisecond)
 			}
 			switch victim := all[round%5]; round % 3 {
 			case 0:
 				victim.Kill()
-				<-time.After(300 * time.Millisecond)
+				time.Sleep(300 * time.Millisecond)
 				victim.Start()
 			case 1:
 				net.Cut(victim.ID.Member)
-				<-time.After(700 * time.Millisecond)
+				time.Sleep(700 * time.Millisecond)
 				net.Heal()
 			}
 			for _, s := range all {
@@ -267,7 +267,7 @@ func TestQuarantinedSendsNoState(t *testing.T) {
 		for i := range 400 {
 			write(t, first, fmt.Sprint("c", i), strings.Repeat("x", 100))
 		}
-		<-time.After(10 * time.Second)
+		time.Sleep(10 * time.Second)
 		check(t, first.Stop()) // not started again
 		good.Start()
 		select {

@@ -28,14 +28,14 @@ func TestKnownToDifferAfterRestart(t *testing.T) {
 		check(t, away.Stop())
 		until(t, "good leads", func() bool { _, leads := good.ClusterTime(); return leads })
 		write(t, good, "c", "3")
-		<-time.After(5 * time.Second)
+		time.Sleep(5 * time.Second)
 		if good.Corrupt() {
 			t.Fatal("before the restart:", guard(good).Quarantine())
 		}
 		check(t, good.Stop())
 		good.Start()
 		until(t, "good leads", func() bool { return good.Status().Leading })
-		<-time.After(5 * time.Second)
+		time.Sleep(5 * time.Second)
 		if good.Corrupt() {
 			t.Error("after a restart the only sound member refuses:", guard(good).Quarantine())
 		}
@@ -71,7 +71,7 @@ func TestLaterAlarmStands(t *testing.T) {
 		if _, err := s.Propose(t.Context(), corruptAlarm(command.AlarmRaise, s.Identity.Member)); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(5 * time.Second)
+		time.Sleep(5 * time.Second)
 		if c, due := guard(s).AlarmDue(); due || !s.Corrupt() {
 			t.Errorf("the accused clears the alarm against itself: %v, refuses %v", c, s.Corrupt())
 		}
@@ -90,7 +90,7 @@ func TestLastOneDoubtsNobody(t *testing.T) {
 		gone := others(all, first)[0]
 		_, err := first.ChangeMembers(t.Context(), remove(gone.ID.Member))
 		check(t, err)
-		<-time.After(time.Minute)
+		time.Sleep(time.Minute)
 		if first.Corrupt() {
 			t.Error("the only member refuses:", guard(first).Quarantine())
 		}
@@ -112,7 +112,7 @@ func TestLastSoundMemberStays(t *testing.T) {
 		spoil(bad, 7)
 		write(t, leader(t, all), "b", "2")
 		until(t, "quarantine", bad.Corrupt)
-		<-time.After(10 * time.Second)
+		time.Sleep(10 * time.Second)
 		for _, s := range all[1:] {
 			_, err := leader(t, all).ChangeMembers(t.Context(), remove(s.ID.Member))
 			t.Logf("remove a sound one: %v", err)
@@ -122,7 +122,7 @@ func TestLastSoundMemberStays(t *testing.T) {
 			<-s.Ended
 			s.Ended <- nil
 			check(t, s.Stop())
-			<-time.After(10 * time.Second)
+			time.Sleep(10 * time.Second)
 		}
 		_, err := guard(bad).Repair(t.Context())
 		t.Errorf("only a member in quarantine is left, which refuses everything: %v; %v", guard(bad).Quarantine(), err)

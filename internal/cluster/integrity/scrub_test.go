@@ -47,7 +47,7 @@ func TestScrub(t *testing.T) {
 		// Compact now: the pass would skip tables that Pebble creates during it.
 		lower, upper := store.FamilyBounds(store.FamilyVersion)
 		check(t, s.Store.Compact(t.Context(), lower, upper, false))
-		<-time.After(9 * time.Minute)
+		time.Sleep(9 * time.Minute)
 		if n, _ := passes(s); n != 0 {
 			t.Errorf("%v passes before the first is due", n)
 		}
@@ -103,7 +103,7 @@ func TestScrubFindsDamage(t *testing.T) {
 			})
 			s := leader(t, all)
 			fill(t, s, 300)
-			<-time.After(time.Second) // Pebble has finished its compactions
+			time.Sleep(time.Second) // Pebble has finished its compactions
 			tables, err := s.Store.Tables()
 			check(t, err)
 			largest := slices.MaxFunc(tables, func(a, b store.TableFile) int { return cmp.Compare(a.Bytes, b.Bytes) })
@@ -161,7 +161,7 @@ func TestScrubFindsWrongRecords(t *testing.T) {
 		check(t, db.Set(store.AppliedKey(), store.EncodeApplied(a), pebble.NoSync))
 		check(t, db.Close(true))
 		s.Start()
-		<-time.After(15 * time.Minute)
+		time.Sleep(15 * time.Minute)
 		if n, problems := passes(s); n == 0 || problems == 0 || s.Corrupt() || s.Status().Failed != nil {
 			t.Errorf("%v passes find %v problems, %v, %v", n, problems, guard(s).Quarantine(), s.Status().Failed)
 		}

@@ -62,7 +62,7 @@ func TestAlarms(t *testing.T) {
 			defer close(ended)
 			NewAlarms(a, nil, nil, a).Run(ctx)
 		}()
-		<-time.After(10*interval + interval/2)
+		time.Sleep(10*interval + interval/2)
 		if n := len(a.proposals()); n != 0 {
 			t.Errorf("nothing is wrong, and %d proposals", n)
 		}
@@ -74,7 +74,7 @@ func TestAlarms(t *testing.T) {
 			t.Errorf("noticed at %v, proposed at %v", began, p)
 		}
 		a.become(true, nil)
-		<-time.After(10 * interval)
+		time.Sleep(10 * interval)
 		if n := len(a.proposals()); n != 2 {
 			t.Errorf("%d proposals, of which one has failed", n)
 		}

@@ -68,7 +68,7 @@ func (c *comparer) set(change func()) {
 
 // after waits for d and returns the revisions that were compared in that time.
 func (c *comparer) after(d time.Duration) []ident.Revision {
-	<-time.After(d)
+	time.Sleep(d)
 	synctest.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,7 +87,7 @@ func running(t *testing.T, c *comparer, always, compactions time.Duration, test 
 			defer close(done)
 			NewChecks(ChecksConfig{Node: c, Comparer: c, Always: always, Compactions: compactions}).Run(ctx)
 		}()
-		<-time.After(time.Second / 10) // so that ticks come before the end of each wait in the test
+		time.Sleep(time.Second / 10) // so that ticks come before the end of each wait in the test
 		test()
 		cancel()
 		<-done

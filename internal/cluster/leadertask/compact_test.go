@@ -83,7 +83,7 @@ func runFor(t *testing.T, period time.Duration, revisions int64, d time.Duration
 	if meanwhile != nil {
 		meanwhile(h)
 	}
-	<-time.After(d - time.Since(h.began))
+	time.Sleep(d - time.Since(h.began))
 	synctest.Wait()
 	cancel()
 	<-done
@@ -165,7 +165,7 @@ func TestCompactorLeads(t *testing.T) {
 		}
 		h := runFor(t, 10*time.Minute, 0, 27*time.Minute+time.Second, func(h *history) {
 			h.let(func() { h.leading = false })
-			<-time.After(24*time.Minute + time.Second)
+			time.Sleep(24*time.Minute + time.Second)
 			h.let(func() {
 				if h.tried != 0 {
 					t.Errorf("a member that does not lead has compacted %d times", h.tried)
@@ -178,14 +178,14 @@ func TestCompactorLeads(t *testing.T) {
 		}
 		h = runFor(t, 10*time.Minute, 0, 13*time.Minute+time.Second, func(h *history) {
 			h.let(func() { h.fail = errors.New("no leader") })
-			<-time.After(11*time.Minute + time.Second)
+			time.Sleep(11*time.Minute + time.Second)
 			h.let(func() { h.fail = nil })
 		})
 		if want := []time.Duration{12 * time.Minute}; !slices.Equal(h.at, want) || h.tried != 3 {
 			t.Errorf("compactions at %v, %d tried", h.at, h.tried)
 		}
 		h = runFor(t, 10*time.Minute, 0, 20*time.Minute-time.Second, func(h *history) {
-			<-time.After(9 * time.Minute)
+			time.Sleep(9 * time.Minute)
 			h.let(func() { h.compacted = 100_000 })
 		})
 		if h.tried != 0 {
@@ -199,7 +199,7 @@ func TestNoCompactionWhileFollowing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := runFor(t, 10*time.Minute, 0, 30*time.Minute-time.Second, func(h *history) {
 			h.let(func() { h.follows.State = machine.Follows })
-			<-time.After(21*time.Minute + time.Second)
+			time.Sleep(21*time.Minute + time.Second)
 			h.let(func() { h.follows.State = machine.TookOver })
 		})
 		if want := []time.Duration{22 * time.Minute}; !slices.Equal(h.at, want) {

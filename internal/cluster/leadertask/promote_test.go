@@ -68,7 +68,7 @@ func TestPromoter(t *testing.T) {
 			ready: []ident.MemberID{2, 3}}
 		ctx, cancel := context.WithCancel(t.Context())
 		go NewPromoter(l, nil).Run(ctx)
-		<-time.After(5 * promoteInterval)
+		time.Sleep(5 * promoteInterval)
 		synctest.Wait()
 		l.let(func() {
 			if l.tried != 0 {
@@ -76,7 +76,7 @@ func TestPromoter(t *testing.T) {
 			}
 			l.leading = true
 		})
-		<-time.After(5 * promoteInterval)
+		time.Sleep(5 * promoteInterval)
 		synctest.Wait()
 		l.let(func() {
 			if !slices.Equal(l.promoted, []ident.MemberID{2}) {
@@ -84,7 +84,7 @@ func TestPromoter(t *testing.T) {
 			}
 			l.ready = append(l.ready, 4)
 		})
-		<-time.After(2 * promoteInterval)
+		time.Sleep(2 * promoteInterval)
 		synctest.Wait()
 		l.let(func() {
 			if !slices.Equal(l.promoted, []ident.MemberID{2, 4}) {

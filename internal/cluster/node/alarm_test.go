@@ -86,20 +86,20 @@ func TestQuotaAlarm(t *testing.T) {
 		r.propose(forget("large"))
 		r.propose(put("some", strings.Repeat("x", 900)))
 		expect("hardly under the quota", command.AlarmGet, true, own)
-		<-time.After(2 * leadertask.NoSpaceClearDelay)
+		time.Sleep(2 * leadertask.NoSpaceClearDelay)
 		expect("hardly under the quota for long", command.AlarmGet, true, own)
 		r.propose(forget("some"))
 		expect("well under the quota", command.AlarmGet, true, own)
-		<-time.After(leadertask.NoSpaceClearDelay - 10*time.Second)
+		time.Sleep(leadertask.NoSpaceClearDelay - 10*time.Second)
 		expect("for nearly a minute", command.AlarmGet, true, own)
-		<-time.After(10 * time.Second)
+		time.Sleep(10 * time.Second)
 		expect("for a minute", command.AlarmClear, false)
 		expect("and then", command.AlarmGet, false)
 
 		other := machine.Alarm{Member: own.Member + 1, Type: command.AlarmNoSpace}
 		r.propose(change(command.AlarmRaise, other))
 		expect("another member has no room", command.AlarmGet, true, other)
-		<-time.After(2 * leadertask.NoSpaceClearDelay)
+		time.Sleep(2 * leadertask.NoSpaceClearDelay)
 		expect("it is not ours to clear", command.AlarmGet, true, other)
 	})
 }
@@ -151,7 +151,7 @@ func TestQuotaCountsTheRequest(t *testing.T) {
 			t.Errorf("while the alarm stands the duty is %d, %v", got, err)
 		}
 		r.duty() // starts the minute well below the quota
-		<-time.After(leadertask.NoSpaceClearDelay)
+		time.Sleep(leadertask.NoSpaceClearDelay)
 		if got, err := r.duty(), r.CheckSpace(1); got != command.AlarmClear || err != nil {
 			t.Errorf("after a minute the duty is %d, %v", got, err)
 		}

@@ -71,7 +71,7 @@ func TestFate(t *testing.T) {
 					for i, s := range followers {
 						l.Run(t, fmt.Sprintf("%d/%d", round, i), func() *node.Node { return s.Node }, 8)
 					}
-					<-time.After(3 * testTick)
+					time.Sleep(3 * testTick)
 					lose(first)
 					after := l.Acknowledged.Load()
 					leader(t, all)
@@ -142,7 +142,7 @@ func TestNoStaleReads(t *testing.T) {
 					t.Errorf("a leader alone answers: %v", err)
 				}
 			})
-			<-time.After(testTick)
+			time.Sleep(testTick)
 		}
 		rest := others(all, old)
 		until(t, "another leader", func() bool { return rest[0].Status().Leading || rest[1].Status().Leading })
@@ -150,7 +150,7 @@ func TestNoStaleReads(t *testing.T) {
 		group.Wait()
 		late := make(chan error, 1)
 		go func() { late <- old.ReadIndex(context.Background()) }()
-		<-time.After(time.Second)
+		time.Sleep(time.Second)
 		net.Heal()
 		check(t, <-late)
 		if have := old.KV().Revision(); have < reply.Revision {
@@ -238,7 +238,7 @@ func TestForwardOfAnotherTerm(t *testing.T) {
 		check(t, s.TransferLeadership(t.Context(), first.ID.Member))
 		leader(t, all)
 		first.Receive(kept)
-		<-time.After(10 * testTick)
+		time.Sleep(10 * testTick)
 		level(t, all)
 		once(t, all)
 		if s.Applied().LiveKeys != 1 {
@@ -283,7 +283,7 @@ func TestLateSecondForward(t *testing.T) {
 		net.Mu.Unlock()
 		until(t, "it leads no more", func() bool { return !first.Status().Leading })
 		first.Receive(kept)
-		<-time.After(5 * testTick)
+		time.Sleep(5 * testTick)
 		net.Mu.Lock()
 		net.Mu.Lose = nil
 		net.Mu.Unlock()

@@ -66,9 +66,9 @@ func TestStopHandsOver(t *testing.T) {
 			for i, s := range others(all, first) {
 				l.Run(t, fmt.Sprintf("%d/%d", round, i), func() *node.Node { return s.Node }, 4)
 			}
-			<-time.After(5 * testTick)
+			time.Sleep(5 * testTick)
 			check(t, first.Stop())
-			<-time.After(10 * testTick)
+			time.Sleep(10 * testTick)
 			close(l.Stop)
 			l.Group.Wait()
 			if took := time.Duration(l.Longest.Load()); took > 4*testTick {
@@ -128,7 +128,7 @@ func TestSickDisk(t *testing.T) {
 				for i, s := range others(all, first) {
 					l.Run(t, fmt.Sprint(i), func() *node.Node { return s.Node }, 4)
 				}
-				<-time.After(5 * testTick)
+				time.Sleep(5 * testTick)
 				heal := sync.OnceFunc(spoil(disks[first.ID.Member]))
 				t.Cleanup(heal) // must run before the members are stopped
 				rest := others(all, first)
@@ -187,7 +187,7 @@ func TestFullQueue(t *testing.T) {
 							shares[i].Add(1)
 						case errors.Is(err, node.ErrTooManyRequests):
 							refused.Add(1)
-							<-time.After(testTick)
+							time.Sleep(testTick)
 						case errors.Is(err, node.ErrStopped):
 							return
 						default:
@@ -208,7 +208,7 @@ func TestFullQueue(t *testing.T) {
 			if took := time.Since(began); took > 500*time.Millisecond {
 				t.Errorf("a duty took %v", took)
 			}
-			<-time.After(time.Second)
+			time.Sleep(time.Second)
 			for i := range before {
 				if shares[i].Load() == before[i] {
 					t.Errorf("member %d got nothing for a second", i)
@@ -263,7 +263,7 @@ func TestDutiesHaveRoom(t *testing.T) {
 						t.Errorf("a duty while the queue is full: %v", err)
 					}
 				})
-				<-time.After(testTick)
+				time.Sleep(testTick)
 				net.Mu.Lock()
 				net.Mu.Lose = nil
 				net.Mu.Unlock()
@@ -300,10 +300,10 @@ func TestLeaseTime(t *testing.T) {
 			}
 			walls[first.ID.Member].Store(int64(round-10) * int64(10*365*24*time.Hour))
 			for range 10 {
-				<-time.After(250 * time.Millisecond)
+				time.Sleep(250 * time.Millisecond)
 				first.LogTime()
 			}
-			<-time.After(testTick)
+			time.Sleep(testTick)
 			last, _ = first.ClusterTime()
 			if round%2 == 0 {
 				first.Kill()
@@ -349,7 +349,7 @@ func TestReady(t *testing.T) {
 		})
 		net.Mu.Unlock()
 		s.Start()
-		<-time.After(time.Minute)
+		time.Sleep(time.Minute)
 		select {
 		case <-s.Ready():
 			t.Errorf("ready at revision %d, %d is acknowledged", s.KV().Revision(), reply.Revision)
@@ -387,7 +387,7 @@ func TestLogIsKept(t *testing.T) {
 		for i := range 300 {
 			write(t, first, fmt.Sprint("a", i), strings.Repeat("x", 100))
 		}
-		<-time.After(5 * time.Second)
+		time.Sleep(5 * time.Second)
 		start := first.Log.FirstIndex()
 		if last := first.Log.LastIndex(); start == 2 || last-start+1 < 100 || last-start > 200 {
 			t.Errorf("the log holds %d to %d, the newest 100 are to stay", start, last)
@@ -402,7 +402,7 @@ func TestLogIsKept(t *testing.T) {
 		for i := range 200 {
 			write(t, first, fmt.Sprint("b", i), strings.Repeat("x", 100))
 		}
-		<-time.After(5 * time.Second)
+		time.Sleep(5 * time.Second)
 		if start := first.Log.FirstIndex(); start > at+1 {
 			t.Errorf("the log begins at %d, the slow one has %d", start, at)
 		}
@@ -410,14 +410,14 @@ func TestLogIsKept(t *testing.T) {
 			t.Errorf("%d bytes of log: the test is too small", size)
 		}
 		// The log is no longer kept for it after too long a time or too many bytes.
-		<-time.After(40 * time.Second)
+		time.Sleep(40 * time.Second)
 		if start := first.Log.FirstIndex(); start <= at+1 {
 			t.Errorf("the log is kept for one that has not come on for 40 s: from %d, it has %d", start, at)
 		}
 		for i := range 1000 {
 			write(t, first, fmt.Sprint("c", i), strings.Repeat("x", 1000))
 		}
-		<-time.After(5 * time.Second)
+		time.Sleep(5 * time.Second)
 		if size := first.Log.SizeSince(first.Log.FirstIndex()); size > 70<<10 {
 			t.Errorf("%d bytes of log are kept", size)
 		}

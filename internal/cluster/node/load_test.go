@@ -33,9 +33,9 @@ func TestSteadyLoadSharesEntries(t *testing.T) {
 					}
 				})
 			}
-			<-time.After(every / 2)
+			time.Sleep(every / 2)
 			release()
-			<-time.After(every / 2)
+			time.Sleep(every / 2)
 		}
 		writers.Wait()
 		if got, most := int(s.Log.LastIndex()-half), int(rounds/2*every/interval)+2; got > most {
@@ -58,7 +58,7 @@ func TestQuietLogDropsSpares(t *testing.T) {
 			write(t, s, "k", strings.Repeat("x", 600<<10))
 		}
 		nodetest.WaitFor(t, "the log is cut", func() bool { return spares() > 4 })
-		<-time.After(time.Minute)
+		time.Sleep(time.Minute)
 		if n := spares(); n != 4 {
 			t.Errorf("%d spares are left", n)
 		}

@@ -26,7 +26,7 @@ func TestChangeMembers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		_, all := seats(t, 5, func(c *node.Config) { c.StrictReconfiguration = true })
 		first := leader(t, all)
-		<-time.After(6 * time.Second) // the change needs members that have been connected for some time
+		time.Sleep(6 * time.Second) // the change needs members that have been connected for some time
 		rest := others(all, first)
 		for _, s := range []*seat{first, rest[0]} {
 			for want, c := range map[error]command.MemberChange{
@@ -54,7 +54,7 @@ func TestChangeMembers(t *testing.T) {
 		// The leader removes itself. It hands over first, so writes continue.
 		l := load{Stop: make(chan struct{})}
 		l.Run(t, "load", func() *node.Node { return rest[0].Node }, 4)
-		<-time.After(5 * testTick)
+		time.Sleep(5 * testTick)
 		if _, err := first.ChangeMembers(t.Context(), remove(first.ID.Member)); err != nil {
 			t.Errorf("the leader removes itself: %v", err)
 		}
@@ -63,7 +63,7 @@ func TestChangeMembers(t *testing.T) {
 		}
 		first.Ended <- nil
 		check(t, first.Stop())
-		<-time.After(10 * testTick)
+		time.Sleep(10 * testTick)
 		close(l.Stop)
 		l.Group.Wait()
 		if took := time.Duration(l.Longest.Load()); took > 6*testTick {
@@ -254,7 +254,7 @@ func TestStrictOfTheAsked(t *testing.T) {
 					t.Fatalf("member %v leads", first.ID.Member)
 				}
 				all[2].Kill()
-				<-time.After(10 * testTick)
+				time.Sleep(10 * testTick)
 				// With a fourth member, two connected members are no longer a majority.
 				change := command.MemberChange{Steps: []command.MemberStep{{Op: command.AddVoter, ID: 101, PeerURLs: []string{"http://127.0.0.1:1"}}}}
 				var err error
@@ -285,7 +285,7 @@ func TestSurvivorOfARemovalLeads(t *testing.T) {
 			_, all := seatsOn(t, 2, nil, func(s *seat) vfs.FS {
 				return errorfs.Wrap(s.Disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 					if op.Kind == errorfs.OpFileSyncData && strings.HasPrefix(op.Path, "log/") {
-						<-time.After(testTick / 2)
+						time.Sleep(testTick / 2)
 					}
 					return nil
 				}))
@@ -314,7 +314,7 @@ func TestFailedSyncOfAChange(t *testing.T) {
 		_, all := seatsOn(t, 2, nil, func(s *seat) vfs.FS {
 			return errorfs.Wrap(s.Disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 				if op.Kind == errorfs.OpFileSyncData && strings.HasPrefix(op.Path, "log/") && failing.Load() == s && syncs.Add(1) > 1 {
-					<-time.After(testTick / 2) // the change is applied meanwhile
+					time.Sleep(testTick / 2) // the change is applied meanwhile
 					return syscall.EIO
 				}
 				return nil
@@ -334,7 +334,7 @@ func TestLeadersOwnChangeIsNotForwarded(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		network, all := seats(t, 5, nil)
 		first := leader(t, all)
-		<-time.After(6 * time.Second)
+		time.Sleep(6 * time.Second)
 		rest := others(all, first)
 		if _, err := first.ChangeMembersAsLeader(t.Context(), remove(rest[0].ID.Member)); err == nil || !strings.Contains(err.Error(), "connected again") {
 			t.Errorf("the removal of a connected member: %v", err)

@@ -93,7 +93,7 @@ func TestForwardBelowTheWindow(t *testing.T) {
 		net.Mu.Unlock()
 		done := make(chan error, 1)
 		go func() { _, err := s.Propose(context.Background(), put("old", "x")); done <- err }()
-		<-time.After(testTick)
+		time.Sleep(testTick)
 		for n := range 70 {
 			write(t, s, fmt.Sprint(n), "x")
 		}

@@ -43,7 +43,7 @@ func TestNoRoomAndGone(t *testing.T) {
 		full.SpareFailed(errors.New("the disk is full"))
 		until(t, "the alarm stands", func() bool { return first.CheckSpace(1) != nil })
 		full.Kill()
-		<-time.After(10 * time.Minute)
+		time.Sleep(10 * time.Minute)
 		if err := first.CheckSpace(1); err != nil {
 			t.Errorf("two of three have room, the third is gone for ten minutes: %v, %v", err, first.Alarms())
 		}
@@ -51,7 +51,7 @@ func TestNoRoomAndGone(t *testing.T) {
 		full.SpareFailed(errors.New("the disk is full"))
 		until(t, "the alarm stands again", func() bool { return first.CheckSpace(1) != nil })
 		full.SpareReady()
-		<-time.After(2 * leadertask.NoSpaceClearDelay)
+		time.Sleep(2 * leadertask.NoSpaceClearDelay)
 		until(t, "and goes", func() bool { return first.CheckSpace(1) == nil })
 	})
 }
@@ -67,7 +67,7 @@ func TestAlarmOfTheRemoved(t *testing.T) {
 		a := command.Alarm{Action: command.AlarmRaise, Member: gone.ID.Member, Type: command.AlarmNoSpace}
 		_, err = first.Propose(t.Context(), command.Command{Kind: command.KindAlarm, AuthRevision: command.ByMember, Payload: command.AppendAlarm(nil, &a)})
 		check(t, err)
-		<-time.After(5 * time.Minute)
+		time.Sleep(5 * time.Minute)
 		if slices.Contains(first.Replica.Machine().Alarms(), machine.Alarm{Member: gone.ID.Member, Type: command.AlarmNoSpace}) {
 			t.Error("writes are refused for want of room on a member that is gone:", first.CheckSpace(1))
 		}
@@ -116,7 +116,7 @@ func TestKeptLogLeavesRoom(t *testing.T) {
 		put := func(i int) {
 			if first.CheckSpace(1) != nil {
 				refused.Add(1)
-				<-time.After(100 * time.Millisecond)
+				time.Sleep(100 * time.Millisecond)
 				return
 			}
 			value := make([]byte, 100<<10)
@@ -124,7 +124,7 @@ func TestKeptLogLeavesRoom(t *testing.T) {
 				value[i] = byte(noise.Uint32())
 			}
 			write(t, first, fmt.Sprint(i), string(value))
-			<-time.After(50 * time.Millisecond)
+			time.Sleep(50 * time.Millisecond)
 		}
 		for i := range 110 { // 11 of 24 MiB
 			put(i)
@@ -189,7 +189,7 @@ func TestNoRoomWithoutLeader(t *testing.T) {
 		other.Kill()
 		all[2].Kill()
 		free.Store(999)
-		<-time.After(30 * time.Second)
+		time.Sleep(30 * time.Second)
 		if err := full.CheckSpace(1); !errors.Is(err, node.ErrNoSpace) || len(full.Alarms()) != 0 {
 			t.Errorf("alone and without room: %v, alarms %v", err, full.Alarms())
 		}

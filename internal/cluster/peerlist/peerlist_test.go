@@ -46,7 +46,7 @@ func TestSourceFollowsItsFile(t *testing.T) {
 			if got != hosts || (err == nil) != (problem == "") || err != nil && !strings.Contains(err.Error(), problem) {
 				t.Errorf("the list is %q (%v), not %q (%s)", got, err, hosts, problem)
 			}
-			<-time.After(SettleTime)
+			time.Sleep(SettleTime)
 		}
 		expect("", "a second time")
 		expect("a b", "")

@@ -58,13 +58,13 @@ func TestBriefResets(t *testing.T) {
 		go func() { _ = b.Serve(l, nil, true) }()
 		p := open(1).peer(2)
 		for range 20 {
-			<-time.After(3 * time.Second)
+			time.Sleep(3 * time.Second)
 			resets.Store(true)
 			p.closeConns()
-			<-time.After(100 * time.Millisecond)
+			time.Sleep(100 * time.Millisecond)
 			wasDown := p.urgent.down.Load()
 			resets.Store(false)
-			<-time.After(151 * time.Millisecond)
+			time.Sleep(151 * time.Millisecond)
 			if !wasDown || p.urgent.down.Load() {
 				t.Fatalf("the link is down during the resets: %v; and 150 ms after them: %v", wasDown, p.urgent.down.Load())
 			}

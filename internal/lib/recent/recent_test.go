@@ -31,7 +31,7 @@ func TestLatencyIsRecent(t *testing.T) {
 			{4 * time.Minute, 0, 0, 1, 100},
 			{time.Minute, 10, 0.0005, 0.001, 10},
 		} {
-			<-time.After(step.after)
+			time.Sleep(step.after)
 			for range step.times {
 				l.Observe(step.seconds)
 			}

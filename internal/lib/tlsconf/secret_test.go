@@ -180,7 +180,7 @@ func TestSecretAndClocks(t *testing.T) {
 	synctest.Test(t, func(*testing.T) {
 		valid("after the clock was set back")
 		for _, pause := range []time.Duration{Year / 4, Year / 4, Year / 4, 5 * Year} {
-			<-time.After(pause)
+			time.Sleep(pause)
 			valid(fmt.Sprint("after ", pause))
 		}
 	})

@@ -117,20 +117,20 @@ func TestRenew(t *testing.T) {
 			})
 		}()
 		const day = 24 * time.Hour
-		<-time.After(240 * day)
+		time.Sleep(240 * day)
 		if renewed != 0 || accepts(old) != nil {
 			t.Errorf("renewed %d times with a third of the time left", renewed)
 		}
-		<-time.After(5 * day)
+		time.Sleep(5 * day)
 		if renewed != 1 || accepts(old) != nil || accepts(trust()) != nil || b.Certificate().SerialNumber.Cmp(first.SerialNumber) == 0 {
 			t.Errorf("renewed %d times; the old file: %v; the new: %v", renewed, accepts(old), accepts(trust()))
 		}
 		fresh := trust()
-		<-time.After(125 * day)
+		time.Sleep(125 * day)
 		if accepts(old) == nil || accepts(fresh) != nil {
 			t.Errorf("after the end of the old one: the old file: %v; the new: %v", accepts(old), accepts(fresh))
 		}
-		<-time.After(365 * day)
+		time.Sleep(365 * day)
 		if renewed != 3 && renewed != 2 || accepts(trust()) != nil {
 			t.Errorf("renewed %d times in two years: %v", renewed, accepts(trust()))
 		}

@@ -52,7 +52,7 @@ func TestSizes(t *testing.T) {
 		}
 		// Pebble removes a replaced table when its own background work has released it.
 		for end := time.Now().Add(20 * time.Second); w.db.Usage() > 700_000 && time.Now().Before(end); {
-			<-time.After(time.Millisecond)
+			time.Sleep(time.Millisecond)
 		}
 		if files := w.db.Usage(); files > 700_000 || w.s.NeedsReclaim() {
 			t.Errorf("after Reclaim the files have %d bytes, wasteful: %v", files, w.s.NeedsReclaim())

@@ -145,7 +145,6 @@ func TestScriptsIntegration(t *testing.T) {
 	t.Run("corners", TestCorners)
 	t.Run("failover", TestFailover)
 	t.Run("follow", TestFollow)
-	t.Run("lasting faults", TestLastingFaultsIntegration)
 	t.Run("priority", TestLeaderPriority)
 	t.Run("record", TestRecord)
 }

@@ -26,7 +26,7 @@ func TestReads(t *testing.T) {
 			for i := range reads {
 				r.Observe(point(fmt.Sprint(i % 10)))
 			}
-			<-time.After(time.Second) // of the bubble
+			time.Sleep(time.Second) // of the bubble
 			r.Tick()
 		}
 		for range 10 {

@@ -58,7 +58,7 @@ func (l *lossy) Replay(r *command.Replay, decided func(machine.Reply, error)) {
 	}
 	delay := time.Duration(l.random.IntN(1000)) * time.Microsecond
 	go func() {
-		<-time.After(delay)
+		time.Sleep(delay)
 		decided(machine.Reply{Err: refused}, lost)
 	}()
 }
@@ -77,7 +77,7 @@ func TestWindow(t *testing.T) {
 		if err := w.drain(t.Context()); err != nil || l.applied != last {
 			t.Errorf("the store is at revision %d of %d: %v", l.applied, last, err)
 		}
-		<-time.After(time.Second) // for the last answers
+		time.Sleep(time.Second) // for the last answers
 	})
 }
 
@@ -101,7 +101,7 @@ func TestWindowEnds(t *testing.T) {
 		if err := errors.Join(w.propose(t.Context(), one, 1), w.drain(ctx)); !errors.Is(err, context.Canceled) {
 			t.Errorf("it ends with %v", err)
 		}
-		<-time.After(time.Second) // for the last answers
+		time.Sleep(time.Second) // for the last answers
 	})
 }
 
@@ -119,11 +119,11 @@ func TestWindowRepeatsTheLast(t *testing.T) {
 			_, err := w.take(t.Context(), source.NewSpool(source.SpoolOptions{}))
 			taken <- err
 		}()
-		<-time.After(time.Second)
+		time.Sleep(time.Second)
 		l.mu.Lock()
 		l.refuse = nil
 		l.mu.Unlock()
-		<-time.After(time.Second)
+		time.Sleep(time.Second)
 		if applied := l.Applied().Revision; applied != 2 {
 			t.Errorf("the store is at revision %d", applied)
 		}
@@ -136,6 +136,6 @@ func TestWindowRepeatsTheLast(t *testing.T) {
 		if err := <-taken; !errors.Is(err, machine.ErrEpoch) {
 			t.Errorf("the wait ends with %v", err)
 		}
-		<-time.After(time.Second) // for the last answers
+		time.Sleep(time.Second) // for the last answers
 	})
 }

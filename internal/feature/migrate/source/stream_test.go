@@ -15,7 +15,7 @@ func TestStalled(t *testing.T) {
 		f.stallTimeout.Store(int64(stallTimeout))
 		f.received.Store(7)
 		var moves []time.Duration
-		for began := time.Now(); time.Since(began) < time.Minute; <-time.After(time.Second) {
+		for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(time.Second) {
 			f.ReopenIfStalled(7) // has arrived
 			if len(f.reopen) > 0 {
 				t.Fatal("it moves although it has everything")

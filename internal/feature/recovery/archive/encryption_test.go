@@ -348,7 +348,7 @@ type slow struct {
 	random *rand.Rand
 }
 
-func (s slow) wait() { <-time.After(time.Duration(s.random.ExpFloat64() * float64(time.Second))) }
+func (s slow) wait() { time.Sleep(time.Duration(s.random.ExpFloat64() * float64(time.Second))) }
 
 func (s slow) Put(ctx context.Context, name string, content []byte) error {
 	s.wait()
