@@ -162,7 +162,8 @@ func TestArchive(t *testing.T) {
 		}
 		t.Logf("seed %d: %d revisions restored of %d, the last %d, %d in gaps; %d requests, %d answers lost", seed, some, told, last, missing, c.total, c.lost)
 	}
-	if states < 60*int(seeds) || gaps > max(states, 2000)/20 {
+	// One seed may have a long gap, so only many seeds show that gaps are rare.
+	if states < 60*int(seeds) || seeds >= 16 && gaps > states/20 {
 		t.Errorf("%d revisions were restored, and %d are missing", states, gaps)
 	}
 }
