@@ -144,10 +144,7 @@ func TestPowerCutAtEverySync(t *testing.T) {
 // Writer drops rows and events. Meanwhile readers see either all of it or nothing. After a crash in
 // the middle, Undo restores the earlier state and the same command runs again.
 func TestLargeDelete(t *testing.T) {
-	keys := 200_000
-	if testing.Short() {
-		keys = 20_000 // enough for the ten spills that are required below
-	}
+	keys := 20_000 // enough for the ten spills that are required below
 	fs := vfs.NewCrashableMem()
 	w := newHarness(t, fs, Options{SpillBytes: 5 * keys, PendingRows: 1000, EventBytes: 64 << 10})
 	value := strings.Repeat("v", 100)

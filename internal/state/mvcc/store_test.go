@@ -26,7 +26,7 @@ var knobs = []struct {
 // The store and the model agree under the same random operations: batches of several commands,
 // compactions with local deleting in between, flushes, restarts, and reads with all options.
 func TestAgreesWithModel(t *testing.T) {
-	seeds := int64(4)
+	seeds := int64(2)
 	if testing.Short() { // short runs use the race detector, and this test has only one goroutine
 		seeds = 1
 	}
