@@ -1,16 +1,20 @@
 package admin
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/charset"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/directory"
@@ -149,6 +153,9 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 			case lines[0].Alive(time.Now()):
 				return fmt.Errorf("a cluster has written %s at %s, and may need its keys; if that cluster has stopped, try again in two minutes", place, timetext.Format(lines[0].End))
 			}
+			if err := t.checkMembersKeys(cmd.Context(), place, client.Keys{Ring: ring}); err != nil {
+				return err
+			}
 			if _, err := lines[0].Line.Rewrap(cmd.Context(), true); err != nil {
 				return fmt.Errorf("%s: %w", place, err)
 			}
@@ -162,4 +169,17 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 	flags.AddTo(c.Flags())
 	flags.AddRecoveryTo(c.Flags())
 	return c
+}
+
+// checkMembersKeys returns an error if keys do not open the line that was written last, among those beside the one at place.
+// Then they are not the keys of the members, but perhaps the ones that are to be removed.
+func (t *tool) checkMembersKeys(ctx context.Context, place string, keys client.Keys) error {
+	lines, err := t.listLines(ctx, objstore.Parent(place), keys)
+	if err != nil || len(lines) == 0 {
+		return err
+	}
+	if last := slices.MaxFunc(lines, func(a, b archive.Summary) int { return a.End.Compare(b.End) }); last.Locked != nil {
+		return fmt.Errorf("nothing was changed: give the keys that are to stay, which are those of the members. They must open the line that was written last, %s: %w", last.Line.Folder, last.Locked)
+	}
+	return nil
 }

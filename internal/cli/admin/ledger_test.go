@@ -46,6 +46,9 @@ func TestArchiveLedger(t *testing.T) {
 			fs := vfs.NewMem()
 			s := &site{random: rand.New(rand.NewPCG(seed, 47)), tool: &tool{fs: shortLog{fs}}, link: &link{failing: failing{Store: objstore.Directory(fs, "place")}}}
 			s.keyDir = t.TempDir() // that of the bubble is removed with it
+			for _, name := range []string{"default", "b", "c"} {
+				s.peers = append(s.peers, name+"=http://"+servertest.FreeAddress(t))
+			}
 			synctest.Test(t, s.run)
 			s.t = t
 			s.checkTimes()
@@ -108,11 +111,13 @@ type site struct {
 	random *rand.Rand
 	tool   *tool
 	link   *link
+	peers  []string // of restored clusters. A restore connects to them, and a bubble cannot resolve names.
 
 	live    *cluster
 	facts   []fact
 	highest ident.Revision // that a client has seen
 	key     crypt.FileKey
+	oldKeys []crypt.FileKey
 	keyDir  string
 	keyFile string // empty while the archive is plain
 	dirs    int    // that were restored
@@ -318,7 +323,12 @@ func (s *site) encrypt() {
 	}
 }
 
-func (s *site) rotate() { s.key = s.rotateKey(s.live) }
+func (s *site) rotate() {
+	if s.keyFile != "" {
+		s.oldKeys = append(s.oldKeys, s.key)
+	}
+	s.key = s.rotateKey(s.live)
+}
 
 // rotateKey adds a master key, then removes the old one, and returns the new one.
 func (s *site) rotateKey(c *cluster) crypt.FileKey {
@@ -361,8 +371,9 @@ var peerCommand = regexp.MustCompile(`with: holdfast (restore .*)`)
 func (s *site) restoreCluster(size int, keyFile string) *cluster {
 	calm := slices.DeleteFunc(slices.Clone(s.facts), func(f fact) bool { return f.during != "" })
 	f, dirs := calm[s.random.IntN(len(calm))], []string{s.newDir()}
-	peers := []string{"default=http://localhost:2380", "b=http://localhost:2381", "c=http://localhost:2382"}[:size]
-	_, notes, err := s.executeAt(f, "restore", "PLACE", dirs[0], "--initial-cluster="+strings.Join(peers, ","))
+	peers := s.peers[:size]
+	_, notes, err := s.executeAt(f, "restore", "PLACE", dirs[0], "--initial-cluster="+strings.Join(peers, ","),
+		"--initial-advertise-peer-urls="+strings.TrimPrefix(peers[0], "default="))
 	check(s.t, err)
 	for _, words := range peerCommand.FindAllStringSubmatch(notes, -1) {
 		dirs = append(dirs, s.newDir())
@@ -499,6 +510,11 @@ func (s *site) checkRetire() {
 		s.t.Errorf("key retire for the whole archive: %v", err)
 	}
 	for _, l := range lines {
+		for _, old := range s.oldKeys { // the likely mistake: the key that is to be removed
+			if out, _, err := s.tool.execute("key", "retire", "place/"+l.Folder, "--encryption-key="+crypttest.KeyFile(s.t, old)); err == nil {
+				s.t.Errorf("key retire with an old key: %s", out)
+			}
+		}
 		out, _, err := s.tool.execute("key", "retire", "place/"+l.Folder, key)
 		if (err == nil) != l.Encrypted || l.Encrypted && !strings.HasSuffix(out, fmt.Sprintf("now: %s.\n", s.key.ID())) {
 			s.t.Errorf("key retire for %+v: %s, %v", l, out, err)
