@@ -17,6 +17,9 @@ func (c *holdfastClusterServer) Backup(r *holdfastpb.BackupRequest, stream grpc.
 	if err := rejectUnknownFields("the request for a backup", r); err != nil {
 		return err
 	}
+	if err := c.s.moved(); err != nil {
+		return err
+	}
 	releaseSlot, err := c.s.backups.Acquire(stream.Context())
 	if err != nil {
 		return err

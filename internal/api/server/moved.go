@@ -12,7 +12,7 @@ import (
 )
 
 // moved returns an error that says where the data is, if another cluster accepts the writes and this member does not
-// get them. Then the member refuses linearizable reads and watches, and is not ready. It is cheap otherwise.
+// get them. Then the member refuses linearizable reads, watches and backups, and is not ready. It is cheap otherwise.
 func (s *Server) moved() error {
 	var where, advice string
 	switch now := s.node.Following(); {
