@@ -88,6 +88,9 @@ the cut-over, and waits for that. If this cluster is lost, "follow reopen" opens
 		if err != nil {
 			return withExitCode(exitFailed, err)
 		}
+		if o.ready && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			options.Warn("Warning: --command-timeout has ended this command. Without that flag, it runs until Ctrl-C.")
+		}
 		if f.globals.writeOut == "json" {
 			return json.NewEncoder(cmd.OutOrStdout()).Encode(result)
 		}

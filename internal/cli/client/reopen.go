@@ -56,9 +56,6 @@ Use "follow return" then. Make sure that the members stay stopped.`,
 			if cmd.Flags().Changed("endpoints") || f.globals.discoverySRV != "" || f.globals.context != "" {
 				endpoints = slices.Concat(here.spec.Endpoints, endpoints)
 			}
-			if len(endpoints) == 0 {
-				return errors.New("the etcd does not know the members of the lost cluster: name them with --endpoints, so that this command can check that none answers")
-			}
 			endpoints = slices.DeleteFunc(endpoints, func(e string) bool { return slices.Contains(o.to, e) }) // the etcd may have that address now
 			if err := here.mustBeSilent(ctx, endpoints); err != nil || force {
 				return err
@@ -85,7 +82,10 @@ Use "follow return" then. Make sure that the members stay stopped.`,
 // silenceTimeout is how long a member has to answer before it counts as lost.
 const silenceTimeout = 5 * time.Second
 
-// mustBeSilent returns an error if anything but an etcd answers at one of the endpoints.
+// errEtcdAnswers means that an endpoint is that of an etcd, so it says nothing about the lost cluster.
+var errEtcdAnswers = errors.New("an etcd answers")
+
+// mustBeSilent returns an error if anything but an etcd answers at one of the endpoints, or if none of them is silent.
 func (c *connector) mustBeSilent(ctx context.Context, endpoints []string) error {
 	answers := make([]error, len(endpoints))
 	var all sync.WaitGroup
@@ -93,6 +93,10 @@ func (c *connector) mustBeSilent(ctx context.Context, endpoints []string) error 
 		all.Go(func() { answers[i] = c.probe(ctx, endpoint) })
 	}
 	all.Wait()
+	if answers = slices.DeleteFunc(answers, func(err error) bool { return err == errEtcdAnswers }); len(answers) == 0 {
+		return errors.New("nothing was changed, because the members of the lost cluster are not known: name them with --endpoints, " +
+			"by addresses that the etcd does not have, so that this command can check that none answers")
+	}
 	if i := slices.IndexFunc(answers, func(err error) bool { return err != nil }); i >= 0 {
 		return fmt.Errorf("nothing was changed, because Holdfast may still accept writes: %w. Go back with \"follow return\", or stop all members first", answers[i])
 	}
@@ -119,7 +123,7 @@ func (c *connector) probe(ctx context.Context, endpoint string) error {
 		return nil
 	}
 	if _, err := holdfastpb.NewFollowClient(conn).State(ctx, &holdfastpb.FollowStateRequest{}); status.Code(err) == codes.Unimplemented {
-		return nil
+		return errEtcdAnswers
 	}
 	return fmt.Errorf("a member answers at %s", endpoint)
 }

@@ -41,6 +41,9 @@ func TestReopenAfterCutOver(t *testing.T) {
 	says(t, "is open already", "follow reopen --force", to, here)
 	says(t, "", "follow cutover --force --max-hold=20s", here)
 	says(t, "a member answers", "follow reopen --force", to, here)
+	for _, etcd := range []string{there, "--endpoints=" + strings.TrimPrefix(e.Endpoint(), "http://")} {
+		says(t, "name them with --endpoints", "follow reopen --force", to, etcd)
+	}
 	s.Kill()
 	says(t, "name them with --endpoints", "follow reopen --force", to)
 	says(t, "add --force", "follow reopen", to, here)
@@ -85,7 +88,7 @@ func TestReturnedCluster(t *testing.T) {
 	}
 	says(t, "Both clusters hold the same", "verify --against="+e.Endpoint(), here)
 	for range 2 {
-		for _, args := range []string{"get a", "get a --prefix", "lease list", "watch a", "endpoint health", "follow status"} {
+		for _, args := range []string{"get a", "get a --prefix", "lease list", "watch a", "endpoint health", "follow status", "backup " + t.TempDir()} {
 			says(t, where, args, here)
 		}
 		says(t, "a\n1\n", "get a --consistency=s", here)
@@ -101,4 +104,15 @@ func TestLargeValueStopsCutOver(t *testing.T) {
 	here := "--endpoints=" + servertest.Start(t, "--follow="+e.Endpoint(), "--max-request-bytes=9000").Endpoint()
 	says(t, `such as "large", because they are too large`, "follow check", here)
 	says(t, "at least 9010", "follow cutover", here)
+}
+
+// TestKeepReadyTimesOut: a process that --command-timeout ends says so.
+func TestKeepReadyTimesOut(t *testing.T) {
+	t.Parallel()
+	e := servertest.StartEtcd(t)
+	here := "--endpoints=" + servertest.Start(t, "--follow="+e.Endpoint()).Endpoint()
+	servertest.WaitFor(t, "a run that ends while it waits for the cut-over", func() bool {
+		r := servertest.Run(t, "", "follow", "return", "--keep-ready", "--command-timeout=1s", "--to="+e.Endpoint(), here)
+		return strings.Contains(r.Stderr, "--command-timeout has ended")
+	})
 }
