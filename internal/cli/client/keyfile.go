@@ -129,7 +129,9 @@ func parseKeyFile(text []byte) (*keyFile, error) {
 	if fields["prefix"] == nil || fields["prefix"].Kind != yaml.ScalarNode || fields["keys"] == nil {
 		return nil, errors.New(`it needs the fields "prefix" and "keys", as "holdfast export" writes them`)
 	}
-	f.prefix = fields["prefix"].Value
+	if f.prefix = fields["prefix"].Value; fields["prefix"].Tag == "!!null" { // --delete would take it for all keys
+		return nil, errors.New(`the prefix is missing; write "" for all keys`)
+	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		switch name {
 		case "prefix", "revision":
@@ -159,12 +161,12 @@ func (f *keyFile) add(mapping *yaml.Node, encoded bool) error {
 		}
 		value := n.Value
 		switch {
-		case n.Kind == yaml.MappingNode && len(n.Content) == 2 && n.Content[0].Value == "base64" && n.Content[1].Kind == yaml.ScalarNode:
+		case n.Kind == yaml.MappingNode && len(n.Content) == 2 && n.Content[0].Value == "base64" && n.Content[1].Kind == yaml.ScalarNode && n.Content[1].Tag != "!!null":
 			value, badValue = decodeBase64(n.Content[1].Value)
 		case n.Tag == "!!binary":
 			value, badValue = decodeBase64(value)
-		case n.Kind != yaml.ScalarNode || n.Style&yaml.TaggedStyle != 0 || n.Tag == "!!null" && value != "":
-			badValue = errors.New("a value must be a text or {base64: TEXT}; put it in quotes")
+		case n.Kind != yaml.ScalarNode || n.Style&yaml.TaggedStyle != 0 || n.Tag == "!!null": // such as #00ff00, which is a comment
+			badValue = errors.New("a value must be a text or {base64: TEXT}; put it in quotes, also if it is empty or begins with #")
 		}
 		if _, twice := f.values[key]; twice {
 			badKey = errors.New("it is there twice")

@@ -61,7 +61,7 @@ func TestKeyFileAsTyped(t *testing.T) {
 	for text, want := range map[string]string{
 		"prefix: /\nkeys:\n  /a: 010":                              "010",
 		"prefix: /\nkeys:\n  /a: yes # on":                         "yes",
-		"prefix: /\nkeys:\n  /a:":                                  "",
+		"prefix: /\nkeys:\n  /a: ''":                               "",
 		"prefix: /\nkeys:\n  /a: !!binary AAE=":                    "\x00\x01",
 		`{"prefix": "/", "keys": {"\/a": 1.50}}`:                   "1.50",
 		"{\t\"prefix\":\"\",\"keys\":{\"/a\":\"\\ud83d\\ude00\"}}": "😀",
@@ -73,6 +73,10 @@ func TestKeyFileAsTyped(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                            "it is empty",
 		"prefix: /":                                   "needs the fields",
+		"prefix: /\nkeys:\n  /a: {base64: }":          "must be a text",
+		"prefix:\nkeys: {}":                           "the prefix is missing",
+		"prefix: /\nkeys:\n  /a: #00ff00":             "line 3: the key \"/a\": a value must be a text",
+		"prefix: /\nkeys:\n  /a: &x":                  "must be a text",
 		"prefix: /\nkeys:":                            "line 2: expected names",
 		"prefix: /\nkeys: {}\n/a: b":                  "line 3: the field \"/a\" is unknown",
 		"prefix: /\nkeys:\n  /a: 1\n  /a: 2":          "line 4: the name \"/a\" is there twice",
