@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/holdfastpb"
@@ -43,22 +45,26 @@ times of the revisions since its start, and of those in its archive.`,
 		if err := checkFormat(f.globals.writeOut); err != nil {
 			return err
 		}
-		if !keepFrom.IsZero() {
-			if rev, err = c.revisionAt(cmd, keepFrom); err != nil {
-				return err
-			}
-		}
 		var opts []clientv3.CompactOption
 		if physical {
 			opts = append(opts, clientv3.WithCompactPhysical())
 		}
-		return c.request(func(ctx context.Context, client *clientv3.Client) error {
-			if _, err := client.Compact(ctx, rev, opts...); err != nil {
+		if !keepFrom.IsZero() {
+			rev, err = c.revisionAt(cmd, keepFrom)
+		}
+		if err == nil {
+			err = c.request(func(ctx context.Context, client *clientv3.Client) error {
+				_, err := client.Compact(ctx, rev, opts...)
 				return err
-			}
-			_, err := fmt.Fprintln(cmd.OutOrStdout(), "compacted revision", rev)
-			return err
-		})
+			})
+		}
+		switch {
+		case err == nil:
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), "compacted revision", rev)
+		case !keepFrom.IsZero() && strings.HasSuffix(err.Error(), rpctypes.ErrCompacted.Error()): // revisionAt keeps only the text
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), "nothing to compact: there is no older history")
+		}
+		return err
 	})
 	return cmd
 }

@@ -136,6 +136,9 @@ func (g *globals) applySettings(cmd *cobra.Command) error {
 		// Another user has another password, and given endpoints replace those from DNS.
 		overridden := flags.Changed(name) || (name == "password" || name == "auth-jwt-token") && flags.Changed("user") ||
 			name == "discovery-srv" && flags.Changed("endpoints")
+		if name == "user" && flags.Changed("password") && saved["password"] == "" { // or the saved password would be sent as a part of the name
+			value, _, _ = strings.Cut(value, ":")
+		}
 		if !overridden && flags.Lookup(name).Value.Set(value) != nil {
 			return badArguments("the context %q has %q for --%s, which is not valid", g.context, value, name)
 		}

@@ -63,6 +63,9 @@ func (f *program) defragCommand() *cobra.Command {
 				return err
 			default:
 				fmt.Fprintf(cmd.ErrOrStderr(), "Failed to defragment etcd member[%s]. took %s. (%v)\n", endpoint, took, err)
+				if cause := c.cause(c.timeout, endpoint); cause != "" {
+					warn(cmd, "%s", cause)
+				}
 				failures++
 			}
 		}

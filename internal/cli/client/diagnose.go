@@ -28,6 +28,14 @@ func (c *connector) diagnose(ctx context.Context, endpoints []string, timeout ti
 	return doctor.Connection(ctx, doctor.Options{Spec: spec, Timeout: timeout, ConnectionFlags: c.flags})
 }
 
+// cause returns the doctor's reason and advice for endpoints that have failed, or "" if there is none.
+func (c *connector) cause(waited time.Duration, endpoints ...string) string {
+	if found, _ := c.diagnose(context.Background(), endpoints, min(waited/2, 2*time.Second)); found != nil {
+		return found.Sentence + "\n" + found.Advice
+	}
+	return ""
+}
+
 // failFast calls do with a context that ends early if the settings fit none of the client's endpoints. The error is then
 // the reason.
 func (c *connector) failFast(ctx context.Context, client *clientv3.Client, do func(context.Context) error) error {
@@ -52,8 +60,11 @@ func (c *connector) failFast(ctx context.Context, client *clientv3.Client, do fu
 }
 
 // hint returns advice for err if no member answered or if there is no space. Other errors explain
-// themselves, and have no hint.
+// themselves, and have no hint unless they bring one.
 func (c *connector) hint(err error, endpoints []string, waited time.Duration) string {
+	if told, ok := errors.AsType[*exitError](err); ok && told.hint != "" {
+		return told.hint
+	}
 	if errors.Is(err, rpctypes.ErrNoSpace) { // the error has etcd's text, because clients compare it
 		return fmt.Sprintf("A member has less free disk space than --min-free-bytes, or as much live data as --quota-backend-bytes allows. "+
 			"\"%s\" says which it is, and how to make room.", shell.ToCluster(c.flags, "status"))
@@ -65,14 +76,14 @@ func (c *connector) hint(err error, endpoints []string, waited time.Duration) st
 		return hint
 	}
 	silence := "No answer from " + strings.Join(endpoints, ", ")
-	if found, _ := c.diagnose(context.Background(), endpoints, min(waited/2, 2*time.Second)); found != nil {
-		return silence + ". " + found.Sentence + "\n" + found.Advice
+	cause := c.cause(waited, endpoints...)
+	if cause != "" {
+		return silence + ". " + cause
 	}
 	if health.IsRefusal(err.Error()) || c.log != nil && health.IsRefusal(c.log.text()) {
 		return fmt.Sprintf("The member has turned the request away: it has no majority, its disk stalls, or it is stopping. "+
 			"\"%s\" says which it is. Try other members with --endpoints.", shell.ToCluster(c.flags, "status"))
 	}
-	var cause string
 	if c.log != nil && c.log.text() != "" {
 		cause = ": " + c.log.text()
 	}

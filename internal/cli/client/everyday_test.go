@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -87,6 +88,26 @@ func TestContexts(t *testing.T) {
 	holdfast("", "get", "who", "--endpoints="+b).is(t, 0)
 }
 
+// TestContextWithAnotherPassword: the saved password is never sent as a part of the user's name.
+func TestContextWithAnotherPassword(t *testing.T) {
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	holdfast("", "context", "save", "a", "--endpoints=127.0.0.1:1", "--user=bob:old").is(t, 0)
+	g, cmd := &globals{}, &cobra.Command{}
+	g.register(cmd.Flags())
+	if err := errors.Join(cmd.ParseFlags([]string{"--context=a", "--password=new"}), g.applySettings(cmd)); err != nil || g.user != "bob" || g.password != "new" {
+		t.Errorf("got the user %q with %q, %v", g.user, g.password, err)
+	}
+}
+
+// TestCommandsExplainWrongSettings: also the commands that wait without a time limit name the cause.
+func TestCommandsExplainWrongSettings(t *testing.T) {
+	endpoint := "--endpoints=https://" + strings.TrimPrefix(servertest.Start(t).Endpoint(), "http://")
+	const cause = "does not use TLS"
+	holdfast("", "watch", "k", endpoint).is(t, 1, cause)
+	holdfast("", "snapshot", "save", filepath.Join(t.TempDir(), "s"), endpoint).is(t, 5, cause, "Write http://")
+	holdfast("", "lease", "keep-alive", "1", endpoint, "--dial-timeout=1m", "--command-timeout=1m").is(t, 1, cause)
+}
+
 func TestWithPort(t *testing.T) {
 	for endpoint, want := range map[string]string{
 		"10.0.0.1": "10.0.0.1:2379", "db": "db:2379", "https://db/": "https://db:2379", "::1": "[::1]:2379", "http://[::1]": "http://[::1]:2379",
@@ -159,6 +180,7 @@ func TestExportAndLoad(t *testing.T) {
 	holdfast("", "__complete", "get", "/").is(t, 0, "/app/\n/app0\n/b/\n:")
 	holdfast("", "__complete", "member", "remove", "").is(t, 0, "\n:4")
 	holdfast("", "compaction", "0s").is(t, 0, fmt.Sprint("compacted revision ", servertest.Revision(t, c)))
+	holdfast("", "compaction", "0s").is(t, 0, "nothing to compact")
 	holdfast("", "compaction", "1000h").is(t, 1, "ask for a revision")
 }
 

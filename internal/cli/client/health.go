@@ -44,7 +44,7 @@ func (f *program) endpointHealthCommand(cluster *bool) *cobra.Command {
 			}
 			for _, h := range all {
 				if h.Error != "" {
-					return withExitCode(exitFailed, errors.New("unhealthy cluster"))
+					return &exitError{code: exitFailed, err: errors.New("unhealthy cluster"), hint: c.cause(c.timeout, h.Endpoint)}
 				}
 			}
 			return nil

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 
@@ -131,7 +132,14 @@ func (f *program) leaseKeepAliveCommand() *cobra.Command {
 				return p.KeepAlive(resp)
 			}
 			// The time limit of a request does not apply, because this lasts as long as the lease.
-			answers, err := client.KeepAlive(client.Ctx(), id)
+			alive, end := context.WithCancel(client.Ctx())
+			defer end()
+			context.AfterFunc(ctx, func() {
+				if errors.Is(ctx.Err(), context.Canceled) { // the settings fit no endpoint
+					end()
+				}
+			})
+			answers, err := client.KeepAlive(alive, id)
 			if err != nil {
 				return withExitCode(exitNoConnection, err)
 			}
@@ -139,6 +147,9 @@ func (f *program) leaseKeepAliveCommand() *cobra.Command {
 				if err := p.KeepAlive(resp); err != nil {
 					return err
 				}
+			}
+			if err := alive.Err(); err != nil { // nothing is known of the lease
+				return err
 			}
 			return p.Ended(id)
 		})

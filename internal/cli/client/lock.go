@@ -27,7 +27,8 @@ older than its own have gone. With a command the lock is held while the command 
 and the revision in ETCD_LOCK_REV, and its exit code is that of lock. Put -- before a command that has flags.
 
 If the lease cannot be renewed in time, the lock is lost and another holder may start. lock says so at once, and fails
-when the command has ended. Under the name etcdctl it only warns.`,
+when the command has ended. Under the name etcdctl it only warns. A script must pass the signal of --stop-when-lost on to
+the programs that it has started.`,
 		Example: `  lock door
   lock door -- sh -c 'echo $ETCD_LOCK_KEY'`,
 	}

@@ -97,7 +97,10 @@ func (c *connector) saveSnapshot(ctx context.Context, stderr io.Writer, path str
 	}()
 	progress := NewProgress(stderr)
 	defer progress.End()
-	version, err = receiveSnapshot(ctx, client, file, progress)
+	err = c.failFast(ctx, client, func(ctx context.Context) (err error) {
+		version, err = receiveSnapshot(ctx, client, file, progress)
+		return err
+	})
 	if err != nil {
 		return "", err
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,10 +86,9 @@ beginning with the word watch; a line with the word progress requests a progress
 			return w.runInteractive()
 		}
 		printIfInteractive(cmd, "Waiting for changes. Ctrl-C ends the watch.")
-		if err := w.printResponses(w.start(what), what.command); err != nil {
-			return err
-		}
-		return withExitCode(exitInterrupted, errors.New("watch is canceled by the server"))
+		return c.failFast(context.Background(), w.client, func(ctx context.Context) error {
+			return cmp.Or(w.printResponses(w.start(ctx, what), what.command), withExitCode(exitInterrupted, errors.New("watch is canceled by the server")))
+		})
 	})
 	return cmd
 }
@@ -165,8 +165,8 @@ func (w *watcher) parseSpec(flags *watchFlags, args []string, dash int) (*watchS
 }
 
 // start opens a watch that ends if its member has no leader.
-func (w *watcher) start(what *watchSpec) clientv3.WatchChan {
-	return w.client.Watch(clientv3.WithRequireLeader(context.Background()), what.key, what.options...)
+func (w *watcher) start(ctx context.Context, what *watchSpec) clientv3.WatchChan {
+	return w.client.Watch(clientv3.WithRequireLeader(ctx), what.key, what.options...)
 }
 
 // printResponses prints the responses until the watch ends, and runs the command for each event.
@@ -283,7 +283,7 @@ func (w *watcher) runLine(line string, broken chan<- error) error {
 	if err != nil {
 		return withExitCode(exitBadArguments, err)
 	}
-	answers := w.start(what)
+	answers := w.start(context.Background(), what)
 	go func() {
 		if err := w.printResponses(answers, what.command); err != nil {
 			select {
