@@ -50,6 +50,26 @@ func TestNames(t *testing.T) {
 	}
 }
 
+// TestNameOfAnAlias: an alias may have capitals and underscores, and the name of a Service may not.
+func TestNameOfAnAlias(t *testing.T) {
+	dependency, err := loader.LoadDir("helm")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dependency.Metadata.Name = "myStore_2" // as Helm applies an alias
+	application := &chartv2.Chart{Metadata: &chartv2.Metadata{APIVersion: "v2", Name: "shop", Version: "1.0.0"}}
+	application.AddDependency(dependency)
+	release := common.ReleaseOptions{Name: "shop", Namespace: "default", IsInstall: true}
+	values, err := util.ToRenderValues(application, map[string]any{"myStore_2": own(t, "enabled: true")}, release, common.DefaultCapabilities)
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, err := engine.RenderWithClientProvider(application, values, namespace(nil))
+	if got := files["shop/charts/myStore_2/templates/services.yaml"]; err != nil || !strings.Contains(got, `"shop-mystore-2"`) {
+		t.Errorf("%v, in:\n%s", err, got)
+	}
+}
+
 // TestBudgetURLsAndNotes checks the disruption budget, the advertised client URLs, and the notes of an upgrade without a majority.
 func TestBudgetURLsAndNotes(t *testing.T) {
 	plain, err := render(parse(t, "tls: {enabled: false}"), nil)

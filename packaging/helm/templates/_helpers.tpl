@@ -9,7 +9,7 @@ Earlier charts refused that value, so their releases keep their names. So does a
 {{- else if .Values.nameOverride }}
 {{- $name = printf "%s-%s" $name .Values.nameOverride }}
 {{- else if and (hasKey .Values "enabled") (contains "/charts/" .Template.BasePath) (not (lookup "v1" "Service" .Release.Namespace (printf "%s-members" $name))) }}
-{{- $name = printf "%s-%s" $name .Chart.Name }}
+{{- $name = printf "%s-%s" $name (lower .Chart.Name | replace "_" "-") }}
 {{- end }}
 {{- $name }}
 {{- end -}}
