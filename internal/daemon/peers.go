@@ -190,8 +190,9 @@ func (m *Member) servePeerHTTP(_ context.Context, path string) (status int, body
 		s := survey.StatusOf(m.node, m.transport.Met)
 		answer = survey.MembersPage{Cluster: s.Cluster, Members: s.Members, Removed: s.Removed}
 	case "/peers":
+		forces := m.config.ForceNewCluster && !m.node.Status().HadLeader
 		s := survey.StatusOf(m.node, m.transport.Met)
-		s.URL = m.listedURL
+		s.URL, s.Forces = m.listedURL, forces
 		answer = s
 	default:
 		return 0, nil

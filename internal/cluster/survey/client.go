@@ -121,6 +121,10 @@ func (c Client) request(ctx context.Context, peerURL, path string, content []byt
 		return nil, err
 	}
 	response, err := transport.RoundTrip(r)
+	if err != nil && content == nil && ctx.Err() == nil {
+		// A member closes its connections when it ends its own survey. That is no silence: it answers the next one.
+		response, err = transport.RoundTrip(r)
+	}
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
 		return nil, fmt.Errorf("%w; all members need the same secret or CA", err)
 	} else if err != nil {

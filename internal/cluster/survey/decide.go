@@ -70,8 +70,10 @@ func resume(d Directory, s Settings, answers, holders []Answer) Verdict {
 	cluster := filter(holders, func(a Answer) bool { return a.Cluster == d.Cluster })
 	others := filter(holders, func(a Answer) bool {
 		// A member that is alone has no peers, unless its store is behind its log. Only a drill may run beside its original.
-		return !together(d.Identity, a.Identity) || !s.Force && a.Member == d.Member || d.alone() && d.Met[a.Member] == 0
+		return !together(d.Identity, a.Identity) || !s.Force && a.Member == d.Member || d.alone() && d.Met[a.Member] == 0 ||
+			d.Forced && slices.Contains(a.Removed, d.Member) // each was forced without the other
 	})
+	forcing := filter(cluster, func(a Answer) bool { return a.Forces })
 	rivals := from(others, s.Peers)
 	twins := filter(others, func(a Answer) bool { return a.Cluster != d.Cluster && a.member(d.Member) != nil })
 	// A copy is a drill if it is not at a member's URL, or if the original answers at the one in its flags.
@@ -84,6 +86,9 @@ func resume(d Directory, s Settings, answers, holders []Answer) Verdict {
 	case s.Force && !d.Forced && inPlace && hasMajority(cluster):
 		return d.record("--force-new-cluster was refused, because a majority of the cluster answers without this member (%s), and its writes would be lost: "+
 			"leave the flag out", describe(cluster))
+	case s.Force && !d.Forced && inPlace && len(forcing) > 0:
+		return d.record("--force-new-cluster was refused, because another member was starting with it too (%s), and each would become a cluster of its own: "+
+			"leave the flag out on all but the survivor with the highest raft index", describe(forcing))
 	case begins && len(rivals) > 0:
 		return d.record("this directory was refused, because it would begin a cluster of its own at %s while another one answers (%s), and clients would "+
 			"write to both: %s", s.URLs[0], describe(rivals), s.adviceBeside(rivals[0]))
@@ -146,6 +151,8 @@ func (s *Settings) adviceBeside(a Answer) string {
 	switch {
 	case a.Etcd:
 		return "start etcd here again; " + adviceEtcd
+	case a.Attempt != 0: // if both moved their directories away, the list would found an empty cluster
+		return "that member was starting too, and may be refused as well: keep the directory of exactly one member, and move the others away"
 	case s.Listed:
 		return "move the directory away and start with an empty one, which joins that cluster by itself"
 	}

@@ -256,3 +256,24 @@ func TestForceInPlace(t *testing.T) {
 		t.Errorf("without an advertised URL: %+v", v)
 	}
 }
+
+// Members that start at the same time know each other only by the answers that they give while they start.
+func TestStartingTogether(t *testing.T) {
+	s := Settings{URLs: urls[:1], Peers: urls[1:], Listed: true, Attempt: 5}
+	starting := Answer{From: "b", Status: Status{Identity: Identity{Cluster: 0x51}, Attempt: 6}}
+	if v := Decide(single("localhost"), s, []Answer{starting}); v.Record == "" || !strings.Contains(v.Why, "exactly one member") {
+		t.Errorf("two restored members: %+v", v)
+	}
+	s.Force, starting.Cluster = true, ours
+	for _, b := range []Answer{starting, running(false, nil)[0]} {
+		for _, b.Forces = range []bool{false, true} {
+			if v := Decide(stored(1, "a"), s, []Answer{b}); (v.Record != "") != b.Forces {
+				t.Errorf("forced beside %+v: %+v", b, v)
+			}
+		}
+	}
+	forced := with(stored(1, "a"), func(d *Directory) { d.Forced, d.Members = true, d.Members[:1] })
+	if v := Decide(forced, s, running(true, func(a *Answer) { a.Removed = []ID{idOf("a")} })); v.Action != Serve || v.Why == "" {
+		t.Errorf("two members that were forced apart: %+v", v)
+	}
+}

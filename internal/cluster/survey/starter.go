@@ -82,7 +82,7 @@ func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
 // round makes one survey. A member answers before it asks whenever others may decide by its answer, so that of two that
 // start together at least one sees the other.
 func (s *Starter) round(ctx context.Context, d Directory) (Verdict, error) {
-	status, newcomer := Status{Attempt: s.Attempt}, d.Cluster == 0 || d.Removed
+	status, newcomer := Status{Attempt: s.Attempt, Forces: s.Force}, d.Cluster == 0 || d.Removed
 	status.Cluster = d.Cluster
 	if s.List != nil {
 		status.URL = s.URLs[0]

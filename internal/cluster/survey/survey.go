@@ -6,6 +6,7 @@
 //	V1  A directory that has not served at its peer URL does not begin to serve alone while a peer URL of the settings
 //	    answers with the data of another cluster. One that has served there only warns.
 //	V2  --force-new-cluster does not replace a cluster of which a majority answers, and no sentence advises it then.
+//	    Of members that start with it at the same time, at most one is forced.
 //	V3  The refusals of V1 and V2 are recorded. Only the operator lifts them.
 //	V4  A member of another founding, with the same ids but other directories, never decides about this one.
 //	H1  An empty directory never takes over the id of a member that has run.
@@ -73,6 +74,8 @@ type Status struct {
 	Pledged ID `json:"pledged,omitempty"`
 	// Attempt is the Settings.Attempt of a member that is starting. By it a member recognises its own answer.
 	Attempt ID `json:"attempt,omitempty"`
+	// Forces is set while a member starts with --force-new-cluster. Until it has had a leader, it may still name its old peers.
+	Forces bool `json:"forces,omitempty"`
 
 	Members []Member `json:"-"` // from GET /members, which all releases have
 	Etcd    bool     `json:"-"`
