@@ -38,6 +38,8 @@ func (m *Member) reportMetrics(r metric.Report) {
 		if peer.ID != m.node.MemberID() {
 			r.Gauge("holdfast_peer_detour", "1 for a peer that does not answer at its peer URLs and is reached over connections that it opens, else 0.",
 				metric.Bool(m.transport.UsesReverseConns(peer.ID)), "To", peer.ID.String())
+			r.Gauge("holdfast_peer_foreign", "1 for a peer at whose URLs a member of another cluster or founding answers, else 0.",
+				metric.Bool(m.transport.IsForeign(peer.ID)), "To", peer.ID.String())
 		}
 		if offset, _, ok := m.transport.ClockOffset(peer.ID); ok {
 			r.Gauge("holdfast_peer_clock_offset_seconds", "How far the wall clock of a peer is ahead of this member's.",

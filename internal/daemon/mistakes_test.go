@@ -21,6 +21,7 @@ func TestMistakes(t *testing.T) {
 	for name, test := range map[string]func(c *listedCluster, a, b, third *membertest.Member){
 		"restore beside the majority":  restoreBesideMajority,
 		"force beside the majority":    forceBesideMajority,
+		"force on all at once":         forceOnAll,
 		"leftover of another founding": leftoverOfAnotherFounding,
 		"leader not in the own list":   leaderNotInOwnList,
 		"learner of the operator":      learnerOfTheOperator,
@@ -79,6 +80,9 @@ func restoreBesideMajority(c *listedCluster, a, b, third *membertest.Member) {
 		time.Sleep(time.Second)
 		c.Start(b, third, a)
 		c.voters(c.Members...)
+		if a.Logs.FilterMessageSnippet("holdfast member update").Len() > 0 {
+			c.T.Error("the restored member advises to update its peer URL")
+		}
 		if now := c.Leader().Node().Status().Term; now <= term {
 			c.T.Errorf("the term has gone from %d to %d", term, now)
 		}
@@ -97,6 +101,19 @@ func forceBesideMajority(c *listedCluster, a, b, third *membertest.Member) {
 	a.Config.ForceNewCluster = true
 	c.Start(a)
 	c.voters(a)
+}
+
+// The flag is in the configuration that all members share.
+func forceOnAll(c *listedCluster, a, b, third *membertest.Member) {
+	c.end(c.Members...)
+	for _, m := range []*membertest.Member{a, b} { // both surveys last until they time out
+		c.Net.Cut(m.Host, third.Host)
+		m.Config.ForceNewCluster = true
+		m.Launch()
+	}
+	if one, other := a.Await(), b.Await(); one == nil && other == nil {
+		c.T.Error("each is a cluster of its own")
+	}
 }
 
 func leftoverOfAnotherFounding(c *listedCluster, a, b, third *membertest.Member) {
@@ -120,6 +137,11 @@ func leftoverOfAnotherFounding(c *listedCluster, a, b, third *membertest.Member)
 		}
 		if m.Err() != nil || !said {
 			c.T.Errorf("%s has the error %v; it names the other founding: %v", m.Name, m.Err(), said)
+		}
+	}
+	for _, m := range []*membertest.Member{a, third} {
+		if v := verdictAt(c.Cluster, m); v.Finding != "foreign-peer" {
+			c.T.Errorf("status at %s says %+v", m.Name, v)
 		}
 	}
 	third.Config.DataDir = volume

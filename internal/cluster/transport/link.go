@@ -58,6 +58,7 @@ func (l *link) run(ctx context.Context) {
 	var gone goneWatch
 	for ctx.Err() == nil {
 		conn, h, err := t.dial(ctx, l.p.id, l.p.urls(), l.class)
+		l.p.foreign.Store(errors.Is(err, ErrOtherFounding) || errors.Is(err, ErrWrongCluster))
 		if err != nil {
 			l.down.Store(true)
 			l.outbox.failed()

@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -23,6 +24,7 @@ type peer struct {
 	urgent, data *messageLink
 	calls        *callLink
 	reverse      reverseConns
+	foreign      atomic.Bool // the last attempt to connect has reached another cluster or founding
 
 	mu struct {
 		sync.Mutex
@@ -178,6 +180,12 @@ func (p *peer) activeSince() (time.Time, bool) {
 		return time.Time{}, false
 	}
 	return p.mu.since, true
+}
+
+// IsForeign reports whether a member of another cluster, or of another founding, answers at the URLs of a peer.
+func (t *Transport) IsForeign(id ident.MemberID) bool {
+	p := t.peer(id)
+	return p != nil && p.foreign.Load()
 }
 
 // logRepeatInterval is the time after which an unchanged error is logged again.

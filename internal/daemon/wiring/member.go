@@ -204,7 +204,8 @@ func (m *Member) open() error {
 		return err
 	}
 	dir, id, mark, first := m.dir, m.dir.Identity(), m.marks.Quarantine, m.marks.NewCluster
-	if warning := peerURLWarning(id.Member, m.state.AllMembers(), config.URLStrings(c.InitialAdvertisePeerURLs)); warning != "" && c.PeerURLsGiven() {
+	moves := m.o.Peers != nil && len(m.state.Members()) == 1 // a single member takes its listed URL by itself
+	if warning := peerURLWarning(id.Member, m.state.AllMembers(), config.URLStrings(c.InitialAdvertisePeerURLs)); warning != "" && c.PeerURLsGiven() && !moves {
 		m.o.Logger.Warn(warning)
 	}
 	election := max(2, int(c.ElectionTimeout/c.HeartbeatInterval))

@@ -110,6 +110,9 @@ func (f *facts) compareMembers(r *findingList, members []*endpointState) {
 		r.add("cluster-mismatch", "clusters", text)
 		return // members of different clusters cannot be compared further
 	}
+	if f.checkForeignPeers(r, members) {
+		return
+	}
 	if terms, text := groupBy(members, func(m *endpointState) string { return fmt.Sprint(m.status.RaftTerm) }); len(terms) > 1 {
 		r.add("terms-differ", "terms", text)
 	}

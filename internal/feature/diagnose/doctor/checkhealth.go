@@ -23,6 +23,34 @@ func (m *endpointState) hasLost(other *endpointState) bool {
 	return lost == 1
 }
 
+// findsForeign reports whether the member reaches another cluster or founding at the peer URLs of the one with an id.
+func (m *endpointState) findsForeign(id uint64) bool {
+	foreign, _ := m.metrics.get("holdfast_peer_foreign", "To", fmt.Sprintf("%x", id))
+	return foreign == 1
+}
+
+// checkForeignPeers reports the member that finds the most foreign peers, and returns whether there is one. Two foundings
+// have the same ids, so nothing else tells their members apart.
+func (f *facts) checkForeignPeers(r *findingList, members []*endpointState) bool {
+	var name string
+	var most []string
+	for _, m := range members {
+		var foreign []string
+		for _, other := range f.members {
+			if m.findsForeign(other.ID) {
+				foreign = append(foreign, nameOf(other))
+			}
+		}
+		if len(foreign) > len(most) {
+			name, most = f.nameAt(m), foreign
+		}
+	}
+	if slices.Sort(most); most != nil {
+		r.add("foreign-peer", "name", name, "others", enumerate(most))
+	}
+	return most != nil
+}
+
 // checkHealth reports members that have stalled, and cut links between members that run. A link counts only if both
 // ends say so, because one end alone may not have noticed yet that the other has started.
 func (f *facts) checkHealth(r *findingList, members []*endpointState) {
@@ -32,7 +60,7 @@ func (f *facts) checkHealth(r *findingList, members []*endpointState) {
 		}
 		var cut []string
 		for _, other := range members[i+1:] {
-			if m.hasLost(other) && other.hasLost(m) {
+			if m.hasLost(other) && other.hasLost(m) && !m.findsForeign(other.id) && !other.findsForeign(m.id) {
 				cut = append(cut, f.nameAt(other))
 			}
 		}

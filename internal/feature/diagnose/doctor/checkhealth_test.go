@@ -23,6 +23,14 @@ func TestHealthOfMembers(t *testing.T) {
 	expect(t, summary("", lost3, lost2).Findings, "link-cut", "The link between m2 and m3 does not work.")
 	absent(t, summary("", lost3).Findings, "link-cut") // m3 has just started
 
+	const foreign = "\nholdfast_peer_foreign{To=\"1\"} 1\nholdfast_peer_foreign{To=\"2\"} 1"
+	s = summary("", lost3, lost2+foreign)
+	expect(t, s.Findings, "foreign-peer", "The data of m3 belongs to another cluster, or another founding, than that of m1 and m2.")
+	absent(t, s.Findings, "link-cut")
+	if s.Verdict.Finding != "foreign-peer" {
+		t.Errorf("two foundings: %+v", s.Verdict)
+	}
+
 	const slowOnce = "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.512\"} 5000\nholdfast_recent_log_sync_observations 200\n"
 	absent(t, summary(slowOnce+"holdfast_recent_log_sync_p99_seconds 0.002").Findings, "slow-sync")
 	if s := summary(slowOnce + "holdfast_recent_log_sync_p99_seconds 0.256"); s.Verdict.Finding != "slow-sync" {

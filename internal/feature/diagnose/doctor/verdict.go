@@ -45,7 +45,7 @@ type Step struct {
 }
 
 // urgent lists the findings to act on before all others, in that order. A quorum comes first, because the other remedies need one.
-var urgent = []string{"no-endpoint-answers", "cluster-mismatch", "no-quorum", "alarm-corrupt", "quarantined", "alarm-no-space", "member-stalled", "member-silent", "link-cut"}
+var urgent = []string{"no-endpoint-answers", "cluster-mismatch", "foreign-peer", "no-quorum", "alarm-corrupt", "quarantined", "alarm-no-space", "member-stalled", "member-silent", "link-cut"}
 
 // judge derives the verdict from the facts and their sorted findings.
 func (f *facts) judge(r *findingList) Verdict {
@@ -58,7 +58,7 @@ func (f *facts) judge(r *findingList) Verdict {
 	first, ids := r.findings[0], urgent
 	leaderless := !f.hasQuorum() && (r.find("no-quorum") != nil || r.find("no-leader") != nil)
 	if leaderless {
-		ids = []string{"cluster-mismatch", "no-quorum", "no-leader"}
+		ids = []string{"cluster-mismatch", "foreign-peer", "no-quorum", "no-leader"}
 	}
 	if len(f.responding()) == 0 { // the operator must get in first
 		ids = slices.Concat([]string{"peer-port", "login-failed", "not-allowed"}, ids)
@@ -91,7 +91,7 @@ func (f *facts) judge(r *findingList) Verdict {
 		// The commands for warnings are not urgent, and some cannot be undone.
 		v.Next = shell.ToCluster(f.connectionFlags, "doctor")
 		return v
-	case v.Sentence == "" || first.ID == "no-quorum" || first.ID == "cluster-mismatch" || first.ID == "member-stalled" || first.ID == "link-cut":
+	case v.Sentence == "" || slices.Contains([]string{"no-quorum", "cluster-mismatch", "foreign-peer", "member-stalled", "link-cut"}, first.ID):
 		v.Sentence = first.Sentence
 	case first.ID != "member-silent" || len(r.steps[first]) == 1:
 		v.Sentence = first.Sentence + " " + v.Sentence
