@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/state/mvcc"
 )
 
 // The Lease service. Its requests take the same steps as those of the KV service: they are decoded
@@ -131,11 +132,17 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 	return a, nil
 }
 
+// eachLeaseKey is lease.Table.Keys on the current store.
+func (s *Server) eachLeaseKey(id ident.LeaseID, visit func(key []byte) bool) error {
+	_, err := onCurrentStore(s, func(*mvcc.Store) (struct{}, error) { return struct{}{}, s.node.Leases().Keys(id, visit) })
+	return err
+}
+
 // appendLeaseKeys appends the keys of a lease to its status. If there are many, it first waits
 // until the budget for answers has room for them, and holds that room until release is called.
 func (s *Server) appendLeaseKeys(ctx context.Context, body []byte, id ident.LeaseID, who caller) (_ []byte, release func(), err error) {
 	size := len(body)
-	if err := s.node.Leases().Keys(id, func(key []byte) bool {
+	if err := s.eachLeaseKey(id, func(key []byte) bool {
 		size += protowire.SizeTag(fieldKeys) + protowire.SizeBytes(len(key))
 		return ctx.Err() == nil
 	}); err != nil {
@@ -150,7 +157,7 @@ func (s *Server) appendLeaseKeys(ctx context.Context, body []byte, id ident.Leas
 	body = append(make([]byte, 0, size), body...)
 	// A key may have been attached since the request was authorised. It is shown only if the caller may read it.
 	var denied error
-	err = s.node.Leases().Keys(id, func(key []byte) bool {
+	err = s.eachLeaseKey(id, func(key []byte) bool {
 		one := auth.Read{Interval: command.Interval{Shape: command.Point, Start: key}}
 		if denied = who.users.Allow(who.id, &one, nil); denied != nil {
 			return false

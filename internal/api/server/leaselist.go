@@ -115,7 +115,7 @@ func (q *leaseSearch) describe(l lease.Lease) (*holdfastpb.LeaseSummary, error) 
 		one.Seconds = min(int64((deadline-min(now, deadline))/lease.NanosPerSecond), l.TTL)
 	}
 	var matching, others [][]byte
-	err := q.s.node.Leases().Keys(l.ID, func(key []byte) bool {
+	err := q.s.eachLeaseKey(l.ID, func(key []byte) bool {
 		if q.Readable.Contain(string(key)) {
 			one.AllKeys++
 			switch {

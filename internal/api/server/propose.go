@@ -87,7 +87,7 @@ func authorisedCommand[R proposable](ctx context.Context, s *Server, k command.K
 
 // leaseKeys yields the keys that are attached to a lease, so that the caller's rights to them can be checked.
 func (s *Server) leaseKeys(id ident.LeaseID, yield func(key []byte) bool) {
-	if err := s.node.Leases().Keys(id, yield); err != nil {
+	if err := s.eachLeaseKey(id, yield); err != nil {
 		_ = s.readFailed(err) // stops the member if the store is damaged
 		yield(nil)            // nobody may access this key, so the request is denied
 	}
