@@ -41,7 +41,7 @@ func startWatched(t *testing.T, flags ...string) *watched {
 	t.Helper()
 	s := servertest.Start(t, flags...)
 	w := &watched{T: t, Server: s}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute) // some tests wait for thousands of syncs
 	t.Cleanup(cancel)
 	w.ctx = ctx
 	w.dial()
