@@ -65,6 +65,7 @@ func TestContexts(t *testing.T) {
 	holdfast("", "context", "use", "a").is(t, 0)
 	holdfast("", "get", "who").is(t, 0, "this is a")
 	holdfast("", "del", "--prefix", "x").is(t, 0, "Using the context a, with "+a)
+	holdfast("\ndel --prefix x\n\n\n", "txn").is(t, 0, "Using the context a")
 	holdfast("", "__complete", "get", "--context", "").is(t, 0, "a\nb\nlocked\n")
 	holdfast("", "get", "who", "--context=").is(t, 128, "no context")
 
@@ -228,4 +229,16 @@ func TestLostLock(t *testing.T) {
 	job("holdfast", revoke+"; exit 7").is(t, 7, "the lock is lost")
 	job("holdfast", revoke+"; exec sleep 3600", "--stop-when-lost").is(t, 1, "lost while the command ran")
 	job("etcdctl", revoke).is(t, 0, "the lock is lost")
+
+	var stderr bytes.Buffer
+	holder := exec.CommandContext(servertest.Within(t), servertest.Binary(t), "lock", "gate")
+	holder.Stderr = &stderr
+	out, err := holder.StdoutPipe()
+	if err != nil || holder.Start() != nil {
+		t.Fatalf("start the holder: %v", err)
+	}
+	_, _ = out.Read(make([]byte, 1)) // it prints the key when it has the lock
+	holdfast("", "del", "--prefix", "gate/").is(t, 0, "1")
+	_ = holder.Wait() // the exit code is checked
+	outcome{stderr: stderr.String(), code: holder.ProcessState.ExitCode()}.is(t, 1, "its key was deleted")
 }

@@ -131,7 +131,7 @@ command fails. It can be run again.`,
 					return err
 				}
 			}
-			return plan.write(ctx, cmd, keyWriter{client: client, timeout: c.timeout})
+			return plan.write(ctx, cmd, c, keyWriter{client: client, timeout: c.timeout})
 		})
 	})
 	return cmd
@@ -222,7 +222,7 @@ func (p *loadPlan) describeKept() string {
 	return fmt.Sprintf(" %d keys that are not in the file stay.", p.kept)
 }
 
-func (p *loadPlan) write(ctx context.Context, cmd *cobra.Command, w keyWriter) (err error) {
+func (p *loadPlan) write(ctx context.Context, cmd *cobra.Command, c *connector, w keyWriter) (err error) {
 	for _, one := range p.writes {
 		if err = w.add(ctx, one, defaultMaxTxnOps); err != nil {
 			break
@@ -244,5 +244,6 @@ func (p *loadPlan) write(ctx context.Context, cmd *cobra.Command, w keyWriter) (
 	} else {
 		err = fmt.Errorf("somebody else changed %d keys meanwhile, which stay as they are", w.conflicts)
 	}
-	return &exitError{code: exitFailed, err: plainError(ctx, err), hint: hint + ". With --dry-run the command shows the rest, and it can be run again."}
+	hint += ". With --dry-run the command shows the rest, and it can be run again.\n" + c.hint(err, c.spec.Endpoints, c.timeout)
+	return &exitError{code: exitFailed, err: plainError(ctx, err), hint: strings.TrimSpace(hint)}
 }

@@ -71,11 +71,15 @@ func holdLock(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, 
 	if err := p.Get(have); err != nil {
 		return err
 	}
+	lost := session.Done() // etcdctl notices only the end of the lease
+	if cmd.Root().Name() == "holdfast" {
+		lost = whenLost(session, mutex)
+	}
 	select {
 	case <-ctx.Done():
 		return release(client, mutex.Unlock)
-	case <-session.Done():
-		return errors.New("session expired")
+	case <-lost:
+		return &exitError{code: exitFailed, err: errors.New("session expired"), hint: "The lock is lost: its lease has ended, or its key was deleted."}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -64,6 +65,11 @@ needs quotes: 'as it is', or "with \n and other escapes".`,
 		t, err := readTransaction(cmd.InOrStdin(), prompts, cmd.ErrOrStderr())
 		if err != nil {
 			return err
+		}
+		if slices.ContainsFunc(slices.Concat(t.success, t.failure), func(op clientv3.Op) bool { return op.IsDelete() && len(op.RangeBytes()) > 0 }) {
+			if err := f.announceContext(cmd); err != nil {
+				return err
+			}
 		}
 		if t.warned {
 			time.Sleep(rangeDelay)
