@@ -51,7 +51,7 @@ func TestKeyFileRoundTrip(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, err := parseKeyFile(text); err != nil || !maps.Equal(got.values, want.values) {
-				t.Fatalf("%s: got %q, %v; want %q from\n%s", name, got, err, want.values, written)
+				t.Fatalf("%s: got %+v, %v; want %q from\n%s", name, got, err, want.values, written)
 			}
 		}
 	}
@@ -67,7 +67,7 @@ func TestKeyFileAsTyped(t *testing.T) {
 		"{\t\"prefix\":\"\",\"keys\":{\"/a\":\"\\ud83d\\ude00\"}}": "😀",
 	} {
 		if got, err := parseKeyFile([]byte(text)); err != nil || len(got.values) != 1 || got.values["/a"] != want {
-			t.Errorf("%s: got %q, %v", text, got, err)
+			t.Errorf("%s: got %+v, %v", text, got, err)
 		}
 	}
 	for text, want := range map[string]string{

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
@@ -24,10 +23,11 @@ func testCutIsForOneStore(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	synctest.Wait()
 	first, applied := r.log.FirstIndex(), r.Status().Applied
 	cutTo := func(h *Handle) bool {
 		r.Node.writer.truncate.put(truncation{applied, h})
-		time.Sleep(time.Second)
+		synctest.Wait() // no time passes, so the flusher requests no cut of its own
 		return r.log.FirstIndex() > first
 	}
 	if cutTo(new(Handle)) {
