@@ -3,6 +3,7 @@ package daemon_test
 import (
 	"context"
 	"errors"
+	"io"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -63,6 +64,25 @@ func (c *cuts) MaybeError(op errorfs.Op) error {
 	taken.ledger = c.ledger.Load().Copy(func() { taken.disk = c.disk.CrashClone(config) })
 	c.taken(taken)
 	return nil
+}
+
+// stop closes a member, and passes the cuts of that time on afterwards. Close has a time limit, so the disk must not wait
+// for their checks.
+func (c *cuts) stop(t *testing.T, m io.Closer) {
+	var held []cut
+	c.mu.Lock()
+	pass := c.taken
+	c.taken = func(taken cut) { held = append(held, taken) }
+	c.mu.Unlock()
+	if err := m.Close(); err != nil {
+		t.Error(err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.taken = pass
+	for _, taken := range held {
+		pass(taken)
+	}
 }
 
 func (c *cuts) String() string { return "power cuts" }
@@ -144,9 +164,7 @@ func runUnderLoad(ctx context.Context, t *testing.T, config daemon.Config, c *cu
 		}
 	})
 	cancel()
-	if err := m.Close(); err != nil {
-		t.Error(err)
-	}
+	c.stop(t, m)
 	if t.Failed() {
 		return
 	}
@@ -154,9 +172,7 @@ func runUnderLoad(ctx context.Context, t *testing.T, config daemon.Config, c *cu
 	if err := l.Verify(within(t), testClient(t, m.ClientEndpoints()[0])); err != nil {
 		t.Errorf("after a clean stop: %v", err)
 	}
-	if err := m.Close(); err != nil {
-		t.Error(err)
-	}
+	c.stop(t, m)
 }
 
 // lookAt starts a member with the data after a power cut, and checks it.
