@@ -91,6 +91,7 @@ func TestEncryptedMemberAndEtcdsFilesIntegration(t *testing.T) {
 	}
 	mustHaveMarker(t, s.Endpoint())
 	commandSays(t, true, "", "snapshot", "save", snapshot, "--endpoints="+s.Endpoint())
+	commandSays(t, true, "", "follow", "cutover", "--endpoints="+s.Endpoint()) // so that it needs no --follow for a backup
 	if _, err := os.Stat(filepath.Join(s.DataDir(), "scratch")); err == nil {
 		t.Error("the data directory has had temporary files")
 	}
