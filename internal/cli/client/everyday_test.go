@@ -80,7 +80,7 @@ func TestContexts(t *testing.T) {
 	holdfast("", "get", "who").is(t, 0, "this is b")
 	t.Setenv("ETCDCTL_ENDPOINTS", "")
 	holdfast("", "get", "who").is(t, 0, "this is a")
-	client("", "get", "who", "--debug", "--command-timeout=1ns").is(t, 1, "ENDPOINTS=[127.0.0.1:2379]")
+	client("", "get", "who", "--command-timeout=1ns").is(t, 1, "No answer from 127.0.0.1:2379 ")
 
 	holdfast("", "context", "delete", "a").is(t, 0)
 	holdfast("", "get", "who").is(t, 128, `no context "a"`)
