@@ -42,7 +42,12 @@ func newAppliedNode(t testing.TB) *appliedNode {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); _ = n.hub.Run(ctx) }()
-	t.Cleanup(func() { cancel(); <-done })
+	t.Cleanup(func() {
+		n.log.Lock() // a command whose result the test has seen may still be in apply
+		defer n.log.Unlock()
+		cancel()
+		<-done
+	})
 	return n
 }
 
