@@ -10,7 +10,7 @@ import (
 // No acknowledged write is lost, and changes that would lose the majority are refused.
 func TestLifeOfACluster(t *testing.T) {
 	s := newSite(t)
-	s.says(s.follow("Install"), "https://holdfast-2.holdfast-members:2379")
+	s.says(s.follow("Install"), "https://holdfast-2.holdfast-members."+s.namespace+".svc:2379")
 	s.healthy(3)
 	if !s.has("--auto-compaction-retention=1h") {
 		t.Error("a new installation does not compact")
