@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/lib/throttle"
 )
@@ -93,6 +94,15 @@ func (r *run) logIn(ctx context.Context, user, password string) (*target, error)
 	if err != nil {
 		return nil, err
 	}
+	if user != "" {
+		anonymous, err := r.Open("", "")
+		if err != nil {
+			c.Close()
+			return nil, err
+		}
+		c.Auth = loginWithoutToken{c.Auth, anonymous}
+		context.AfterFunc(c.Ctx(), func() { anonymous.Close() })
+	}
 	t := &target{Client: c, user: user, password: password}
 	t.kv, t.auth = pb.NewKVClient(t), pb.NewAuthClient(t)
 	if err = t.handshake(ctx); err == nil {
@@ -106,6 +116,17 @@ func (r *run) logIn(ctx context.Context, user, password string) (*target, error)
 		return nil, err
 	}
 	return t, nil
+}
+
+// loginWithoutToken sends the logins of a client through another one, which has no token. A client sends its token with
+// every request. An etcd 3.4 refuses even a login if it does not know that token, as after its restart.
+type loginWithoutToken struct {
+	clientv3.Auth
+	anonymous clientv3.Auth
+}
+
+func (l loginWithoutToken) Authenticate(ctx context.Context, name, password string) (*clientv3.AuthenticateResponse, error) {
+	return l.anonymous.Authenticate(ctx, name, password)
 }
 
 // use makes t the connection for all requests, and closes that of an earlier user of this replayer.

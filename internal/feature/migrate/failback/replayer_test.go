@@ -62,6 +62,28 @@ func TestLateRequest(t *testing.T) {
 	}
 }
 
+// TestForgottenToken: a connection goes on working when the etcd no longer knows its token, as after a restart.
+func TestForgottenToken(t *testing.T) {
+	t.Parallel()
+	e := servertest.StartEtcd(t, "--bcrypt-cost=4")
+	for _, args := range []string{"user add root:pw", "user grant-role root root", "auth enable"} {
+		says(t, "", args, "--endpoints="+e.Endpoint())
+	}
+	r := &run{Options: Options{Open: func(user, password string) (*clientv3.Client, error) { return dial(e.Endpoint(), user, password) }}}
+	at, err := r.logIn(servertest.Within(t), root, "pw")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer at.Close()
+	// This drops the tokens of the user.
+	if err := do(servertest.Within(t), at.auth.UserChangePassword, &pb.AuthUserChangePasswordRequest{Name: root, Password: "pw"}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := latestRevision(servertest.Within(t), at.Client); err != nil {
+		t.Error(err)
+	}
+}
+
 func createAndDelete(t *testing.T, s *servertest.Server) {
 	t.Helper()
 	for _, args := range []string{"put lock 1", "del lock"} {
