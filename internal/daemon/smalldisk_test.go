@@ -50,9 +50,8 @@ func testSmallDisk(t *testing.T) {
 
 // TestSmallDiskFillsIntegration checks that the reserved space of a small disk is sufficient. It writes until
 // the member refuses, deletes and compacts, and writes again. The member must not fail or lose
-// data. The disk is a small file system of the test.
+// data. The disk is a small file system of the test. It runs alone, because one request deletes 46 MB.
 func TestSmallDiskFillsIntegration(t *testing.T) {
-	t.Parallel()
 	dir := smallFileSystem(t)
 	settings := settings()
 	settings.DataDir = filepath.Join(dir, "data")
