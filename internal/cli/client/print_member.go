@@ -49,7 +49,13 @@ func memberRows(r *clientv3.MemberListResponse) (header []string, rows [][]strin
 	return header, rows
 }
 
-func (p *tablePrinter) MemberList(r *clientv3.MemberListResponse) error { return p.draw(memberRows(r)) }
+func (p *tablePrinter) MemberList(r *clientv3.MemberListResponse) error {
+	header, rows := memberRows(r)
+	if p.screen.terminal && !p.wide {
+		header[len(header)-1] = "Learner" // so that the table fits into 80 columns
+	}
+	return p.draw(header, rows)
+}
 
 func (p *simplePrinter) MemberList(r *clientv3.MemberListResponse) error {
 	return p.rows(memberRows(r))

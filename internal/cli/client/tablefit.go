@@ -12,6 +12,7 @@ import (
 const (
 	columnFrame    = 3  // terminal columns that a table column needs in addition to its text
 	minColumnWidth = 8  // minimal width of a column
+	idWidth        = 16 // an id stays on one line, so that it can be copied
 	maxCellLines   = 12 // a cell with more lines is truncated
 )
 
@@ -41,7 +42,9 @@ func wrapCells(rows [][]string, width int) {
 	}
 	natural, least := make([]int, len(rows[0])), make([]int, len(rows[0]))
 	for i, title := range rows[0] {
-		least[i] = max(minColumnWidth, twwidth.Width(title))
+		if least[i] = max(minColumnWidth, twwidth.Width(title)); title == "ID" {
+			least[i] = idWidth
+		}
 	}
 	for _, row := range rows {
 		for i, cell := range row {

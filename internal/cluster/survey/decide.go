@@ -124,7 +124,8 @@ func bootstrap(d Directory, s Settings, answers, holders []Answer) Verdict {
 				"and start it with --initial-cluster-state=existing", a.From, s.Member)
 		case me.hasRun():
 			v = say(Refuse, "the member at %s says that this member (%v) has run before, but its data is not in %s: bring the data back or correct --data-dir; "+
-				"if it is lost, replace the member (holdfast member replace %[2]v), because a member that has lost acknowledged writes must not rejoin", a.From, s.Member, d.Path)
+				"if it is lost, remove the member (holdfast member remove %[2]v) and add it again, or give a new machine its place (holdfast member replace --help), "+
+				"because a member that has lost acknowledged writes must not rejoin", a.From, s.Member, d.Path)
 		default:
 			continue
 		}

@@ -180,6 +180,7 @@ func (m *endpointState) checkServer(certificates []*x509.Certificate, c *tls.Con
 	leaf, secret := certificates[0], tlsconf.SecretOf(certificates[0])
 	// Trust is checked now, as a client does, unless the certificate itself is not valid now.
 	o := x509.VerifyOptions{Roots: c.RootCAs, Intermediates: x509.NewCertPool(), CurrentTime: time.Now()}
+	now := o.CurrentTime
 	switch {
 	case o.CurrentTime.Before(leaf.NotBefore):
 		m.mismatch("certificate-not-begun", "", "date", formatDate(leaf.NotBefore))
@@ -203,7 +204,7 @@ func (m *endpointState) checkServer(certificates []*x509.Certificate, c *tls.Con
 		m.mismatch("certificate-untrusted", adviceOtherSecret, "issuer", "the secret "+secret)
 	case unknown:
 		m.mismatch("certificate-untrusted", "", "issuer", issuerOf(leaf))
-	case err != nil:
+	case err != nil && o.CurrentTime.Equal(now): // at another time its issuer may not be valid, which says nothing
 		m.mismatch("certificate-invalid", "", "cause", err.Error())
 	}
 	if host := m.serverName(c); leaf.VerifyHostname(host) != nil {
