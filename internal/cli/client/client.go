@@ -16,6 +16,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/grpclog"
 
 	"holdfast/internal/lib/shell"
@@ -103,6 +105,11 @@ func (c *connector) commandContext(cmd *cobra.Command) (context.Context, context
 	return ctx, func() { cancel(); stop() }
 }
 
+// reconnectSoon lets a command that runs for long notice within a second that a member is back. gRPC would wait for up
+// to two minutes.
+var reconnectSoon = grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 20 * time.Second,
+	Backoff: backoff.Config{BaseDelay: time.Second, Multiplier: 1, Jitter: 0.2, MaxDelay: time.Second}})
+
 // open returns a client of the given endpoints. It waits for a member only to log in.
 func (c *connector) open(endpoints ...string) (*clientv3.Client, error) {
 	spec := c.spec
@@ -114,7 +121,7 @@ func (c *connector) open(endpoints ...string) (*clientv3.Client, error) {
 	if c.log != nil {
 		cfg.Logger = c.log.logger()
 	}
-	cfg.DialOptions = append(cfg.DialOptions, c.transfer.dialOptions(cfg, endpoints)...)
+	cfg.DialOptions = append(cfg.DialOptions, append(c.transfer.dialOptions(cfg, endpoints), reconnectSoon)...)
 	client, err := clientv3.New(*cfg)
 	if err != nil {
 		hint := c.hint(err, endpoints, c.spec.DialTimeout)
