@@ -125,7 +125,8 @@ func (c *connector) open(endpoints ...string) (*clientv3.Client, error) {
 	client, err := clientv3.New(*cfg)
 	if err != nil {
 		hint := c.hint(err, endpoints, c.spec.DialTimeout)
-		if cfg.Username != "" && timedOut(err) && !strings.Contains(hint, "\n") { // there is no finding; a login has the time limit of a connection
+		otherCause := strings.Contains(hint, "\n") && !strings.Contains(hint, "no leader") // a finding has two lines
+		if cfg.Username != "" && timedOut(err) && !otherCause {                            // a login has the time limit of a connection
 			hint = strings.Replace(hint, "--command-timeout", "--dial-timeout", 1) +
 				fmt.Sprintf(" The password was not refused. A login needs a quorum; \"%s\" works without one.", shell.ToCluster(c.flags, "status"))
 		}
