@@ -1,4 +1,4 @@
-# "make help" lists the targets. docs/testing.md describes those that test.
+# "make help" lists the targets. docs/dev/testing.md describes those that test.
 
 .PHONY: build serve release help test integration lint race fuzz crash sim chaos soak damage healing upgrade faults parity etcds etcd kube kubeadm chart patroni proxies s3 bench coverage careless memory browse console tabs
 

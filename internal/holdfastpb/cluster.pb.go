@@ -679,7 +679,7 @@ func (x *BackupRequest) GetRevision() int64 {
 // BackupResponse is one chunk. The first one has the other fields too.
 type BackupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Chunk         []byte                 `protobuf:"bytes,1,opt,name=chunk,proto3" json:"chunk,omitempty"`          // as docs/formats/snapshot.md describes it
+	Chunk         []byte                 `protobuf:"bytes,1,opt,name=chunk,proto3" json:"chunk,omitempty"`          // as docs/dev/formats/snapshot.md describes it
 	Mark          uint64                 `protobuf:"varint,2,opt,name=mark,proto3" json:"mark,omitempty"`           // names this backup
 	Since         int64                  `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`         // the revision after which the changes begin; 0 for a full backup
 	Compacted     int64                  `protobuf:"varint,4,opt,name=compacted,proto3" json:"compacted,omitempty"` // the compacted revision

@@ -8,7 +8,7 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// report is what a member tells every other member several times per election timeout. docs/formats/transport.md has
+// report is what a member tells every other member several times per election timeout. docs/dev/formats/transport.md has
 // the format, which is the fields in this order.
 type report struct {
 	summary

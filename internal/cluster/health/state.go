@@ -1,6 +1,6 @@
 // Package health decides whether a member can serve requests that need a majority (Monitor), and which member should
 // lead (Succession). Both are plain objects without goroutines or clocks: the caller passes facts and the time.
-// docs/design/0014-health.md gives the reasons.
+// docs/dev/design/0014-health.md gives the reasons.
 //
 // Invariants:
 //

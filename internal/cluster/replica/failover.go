@@ -13,7 +13,7 @@ import (
 
 // A follower that learns that its leader's process has ended does not wait for the election timeout. It forgets the
 // leader, so that it may vote, and asks for pre-votes. It may be wrong: then the others still hear the leader and
-// ignore it. docs/design/0013-failover.md gives the reasons.
+// ignore it. docs/dev/design/0013-failover.md gives the reasons.
 //
 // All followers do this at about the same time, and would split the votes. But their requests tell how long their logs
 // are, so each can rank itself among the others. It delays the pre-votes that it receives by a time that grows with its

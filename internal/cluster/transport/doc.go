@@ -45,7 +45,7 @@
 // member's connections too. They are called reverse connections (see reverse.go).
 //
 // A connection begins with a preface, which differs from TLS and HTTP/1.1, and a hello in each
-// direction. Then frames follow, as docs/formats/transport.md describes:
+// direction. Then frames follow, as docs/dev/formats/transport.md describes:
 //
 //	+----------+----------+------+----------+
 //	| length 4 | crc32c 4 | kind | body ... |    length counts kind and body; the checksum covers length, kind and body

@@ -20,7 +20,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Secrets is the content of a secret file, which docs/formats/secret.md describes. It has one secret, or two while the
+// Secrets is the content of a secret file, which docs/dev/formats/secret.md describes. It has one secret, or two while the
 // secret is changed, and says which client certificates are revoked.
 type Secrets struct {
 	list    []secret          // the first signs the members' certificates; all are trusted

@@ -104,7 +104,7 @@ var shortPages = Rule{
 	Reason: "A page has one topic, so that its reader finds the answer without reading a book.",
 	Check: func(t Tree) (found []Finding) {
 		for _, f := range t.files {
-			if !strings.HasSuffix(f.Path, ".md") || strings.HasPrefix(f.Path, "docs/formats/") { // the formats are references too
+			if !strings.HasSuffix(f.Path, ".md") || strings.HasPrefix(f.Path, "docs/dev/formats/") { // the formats are references too
 				continue
 			}
 			words := len(strings.Fields(f.Content))

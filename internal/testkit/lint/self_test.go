@@ -46,7 +46,7 @@ func TestRulesCatch(t *testing.T) {
 
 		{"short-pages", "docs/x.md", strings.Repeat("word ", 1501), "the page has 1501 words"},
 		{"short-pages", "docs/x.md", strings.Repeat("word ", 1500), ""},
-		{"short-pages", "docs/formats/x.md", strings.Repeat("word ", 1501), ""},
+		{"short-pages", "docs/dev/formats/x.md", strings.Repeat("word ", 1501), ""},
 		{"short-pages", "docs/compat.md", "word", "no longer needed"},
 
 		{"no-sleep-in-tests", "x_test.go", code(`import "time"`, "", "func f() { time.Sleep(1) }"), "it sleeps"},

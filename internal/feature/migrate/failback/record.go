@@ -13,7 +13,7 @@ import (
 )
 
 // recordRole is a role at the closed target that no user has. The key of its permission is a record, because a role
-// is the only place in an etcd that takes text and makes no revision. docs/formats/closed-etcd.md has the format.
+// is the only place in an etcd that takes text and makes no revision. docs/dev/formats/closed-etcd.md has the format.
 const (
 	recordRole    = "holdfast-closed"
 	recordVersion = 1
