@@ -58,7 +58,7 @@ func (m *Member) archiveKeys(ctx context.Context) (*holdfastpb.ArchiveKeysRespon
 		return nil, err
 	}
 	r := &holdfastpb.ArchiveKeysResponse{}
-	for _, l := range e.Lines {
+	for _, l := range e.Timelines {
 		line := l.Report()
 		line.Current = l.Folder == e.Current
 		r.Lines = append(r.Lines, line)

@@ -22,20 +22,20 @@ import (
 	"holdfast/internal/lib/timetext"
 )
 
-// archiveLine is a row of the listing. An archive holds the changes that members write with --archive. A line is a
-// folder in it with the history of one cluster. A stretch is a part of a line without a gap, so each of its revisions
-// can be restored. There is a row for each stretch, and one for a line that has none.
-type archiveLine struct {
-	Line          string    `json:"line"`
+// archiveRow is a row of the listing. An archive holds the changes that members write with --archive. A timeline is a
+// folder in it with the history of one cluster. A recovery window is a part of a timeline without a gap, so each of its revisions
+// can be restored. There is a row for each recovery window, and one for a timeline that has none.
+type archiveRow struct {
+	Timeline      string    `json:"line"`
 	Cluster       string    `json:"cluster,omitempty"`
 	FirstRevision int64     `json:"firstRevision"`
 	FirstTime     time.Time `json:"firstTime"`
 	LastRevision  int64     `json:"lastRevision"`
 	LastTime      time.Time `json:"lastTime"`
 	Size          int64     `json:"size"`
-	Problem       string    `json:"problem,omitempty"` // of the whole line; the last stretch has it
+	Problem       string    `json:"problem,omitempty"` // of the whole timeline; the last recovery window has it
 	Beyond        int64     `json:"beyond,omitempty"`  // what follows up to this revision cannot be restored
-	// Encrypted lines have these. Each of Keys opens the whole line.
+	// Encrypted timelines have these. Each of Keys opens the whole timeline.
 	Encrypted bool             `json:"encrypted,omitempty"`
 	Keys      []crypt.MasterID `json:"keys,omitempty"`
 
@@ -77,8 +77,8 @@ restored, its size, and the result of its last trial restore. With a directory o
 	return c
 }
 
-// listLines returns the lines of the archive at a location.
-func (t *tool) listLines(ctx context.Context, place string, keys client.Keys) ([]archive.Summary, error) {
+// listTimelines returns the timelines of the archive at a location.
+func (t *tool) listTimelines(ctx context.Context, place string, keys client.Keys) ([]archive.Summary, error) {
 	b, err := t.openObjectStore(place)
 	if err != nil {
 		return nil, err
@@ -86,26 +86,26 @@ func (t *tool) listLines(ctx context.Context, place string, keys client.Keys) ([
 	return archive.Summarize(ctx, b, archive.NewKeys(keys.Ring))
 }
 
-// checkReadable returns an error if keys do not open a line, or if they refuse it because it is plain.
+// checkReadable returns an error if keys do not open a timeline, or if they refuse it because it is plain.
 func checkReadable(place string, s *archive.Summary, keys client.Keys) error {
 	switch {
 	case s.Locked != nil:
 		return fmt.Errorf("%s: %w", place, s.Locked)
-	case keys.RefusesPlain() && !s.Line.Encrypted():
-		return fmt.Errorf("%s: %w", objstore.Join(place, s.Line.Folder), backup.ErrUnencrypted)
+	case keys.RefusesPlain() && !s.Timeline.Encrypted():
+		return fmt.Errorf("%s: %w", objstore.Join(place, s.Timeline.Folder), backup.ErrUnencrypted)
 	}
 	return nil
 }
 
-// locate returns the line and the plan for a state of the archive at place, and warns if the state is in doubt. Every command
+// locate returns the timeline and the plan for a state of the archive at place, and warns if the state is in doubt. Every command
 // that reads an archive as of a time uses it.
-func locate(ctx context.Context, place string, lines []archive.Summary, own string, want archive.Query, keys client.Keys, warnings io.Writer) (archive.Summary, archive.Plan, error) {
-	s, plan, err := archive.Locate(ctx, lines, own, want)
+func locate(ctx context.Context, place string, timelines []archive.Summary, own string, want archive.RecoveryTarget, keys client.Keys, warnings io.Writer) (archive.Summary, archive.Plan, error) {
+	s, plan, err := archive.Locate(ctx, timelines, own, want)
 	if err != nil {
-		return s, plan, explainChoice(objstore.Join(place, s.Line.Folder), err)
+		return s, plan, explainChoice(objstore.Join(place, s.Timeline.Folder), err)
 	}
-	if err = checkReadable(place, &s, keys); err == nil && plan.Doubt != nil {
-		fmt.Fprintf(warnings, "Warning: %v.\n", plan.Doubt)
+	if err = checkReadable(place, &s, keys); err == nil && plan.Warning != nil {
+		fmt.Fprintf(warnings, "Warning: %v.\n", plan.Warning)
 	}
 	return s, plan, err
 }
@@ -118,7 +118,7 @@ func (t *tool) openObjectStore(place string) (objstore.Store, error) {
 	return objstore.Open(cmp.Or(t.fs, vfs.Default), place)
 }
 
-// showArchive lists the archive in dir. With verify it reads all files. It fails if a part cannot be used.
+// showArchive lists the archive in dir. With verify it reads all files. It fails if a segment cannot be used.
 func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *client.KeyFlags, verify bool) error {
 	form, err := t.outputFormat(cmd)
 	if err != nil {
@@ -129,19 +129,19 @@ func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *client.KeyFlag
 		return err
 	}
 	defer keys.Ring.Close()
-	lines, err := t.listLines(cmd.Context(), dir, keys)
+	timelines, err := t.listTimelines(cmd.Context(), dir, keys)
 	if err != nil {
 		return err
 	}
-	found := []archiveLine{}
+	found := []archiveRow{}
 	var bad []string
-	for i := range lines {
-		some, err := describeLine(cmd, &lines[i], verify)
+	for i := range timelines {
+		some, err := describeTimeline(cmd, &timelines[i], verify)
 		if err != nil {
 			return err
 		}
 		last := &some[len(some)-1]
-		if err := checkReadable(dir, &lines[i], keys); err != nil && verify && last.Problem == "" {
+		if err := checkReadable(dir, &timelines[i], keys); err != nil && verify && last.Problem == "" {
 			last.state, last.Problem = "not encrypted", err.Error()
 		}
 		if last.Problem != "" && !slices.Contains(bad, last.state) {
@@ -156,7 +156,7 @@ func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *client.KeyFlag
 	case form == "fields":
 		for _, l := range found {
 			if _, err = fmt.Fprintf(out, "\"Line\" : %q\n\"FirstRevision\" : %d\n\"FirstTime\" : %q\n\"LastRevision\" : %d\n\"LastTime\" : %q\n\"Size\" : %d\n\"Problem\" : %q\n\n",
-				l.Line, l.FirstRevision, l.FirstTime.Format(time.RFC3339Nano), l.LastRevision, l.LastTime.Format(time.RFC3339Nano), l.Size, l.Problem); err != nil {
+				l.Timeline, l.FirstRevision, l.FirstTime.Format(time.RFC3339Nano), l.LastRevision, l.LastTime.Format(time.RFC3339Nano), l.Size, l.Problem); err != nil {
 				break
 			}
 		}
@@ -165,7 +165,7 @@ func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *client.KeyFlag
 	default:
 		var rows [][]string
 		for _, l := range found {
-			row := []string{l.Line, "", "", "none", shell.Size(l.Size), l.state}
+			row := []string{l.Timeline, "", "", "none", shell.Size(l.Size), l.state}
 			if l.Encrypted {
 				row[5] += ", encrypted"
 			}
@@ -183,7 +183,7 @@ func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *client.KeyFlag
 				fmt.Fprintln(cmd.ErrOrStderr(), l.Problem)
 			}
 		}
-		if _, choice := archive.Choose(lines, "", archive.Query{}); choice != nil && !archive.IsLocked(choice) {
+		if _, choice := archive.Choose(timelines, "", archive.RecoveryTarget{}); choice != nil && !archive.IsLocked(choice) {
 			fmt.Fprintln(cmd.ErrOrStderr(), explainChoice(dir, choice))
 		}
 	}
@@ -197,8 +197,8 @@ func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *client.KeyFlag
 	return err
 }
 
-// describeLine returns at least one row for a line. The last has the line's problems. With verify it reads all files.
-func describeLine(cmd *cobra.Command, s *archive.Summary, verify bool) (found []archiveLine, err error) {
+// describeTimeline returns at least one row for a timeline. The last has the timeline's problems. With verify it reads all files.
+func describeTimeline(cmd *cobra.Command, s *archive.Summary, verify bool) (found []archiveRow, err error) {
 	progress := client.NewProgress(cmd.ErrOrStderr())
 	defer progress.End()
 	var read func(archive.File)
@@ -208,30 +208,30 @@ func describeLine(cmd *cobra.Command, s *archive.Summary, verify bool) (found []
 			progress.Set("%s of files read", shell.Size(size))
 		}
 	}
-	encryption, err := s.Line.Encryption(cmd.Context())
+	encryption, err := s.Timeline.Encryption(cmd.Context())
 	if err != nil {
 		return nil, err
 	}
-	line := archiveLine{Line: s.Line.Folder, Encrypted: encryption.Encrypted, Keys: encryption.Masters, state: "ok"}
+	line := archiveRow{Timeline: s.Timeline.Folder, Encrypted: encryption.Encrypted, Keys: encryption.Masters, state: "ok"}
 	if s.Cluster != 0 {
 		line.Cluster = s.Cluster.String()
 	}
 	var findings archive.Findings
 	if err = s.Locked; err == nil {
-		findings, err = s.Line.Verify(cmd.Context(), read)
+		findings, err = s.Timeline.Verify(cmd.Context(), read)
 	}
 	if archive.IsLocked(err) {
 		line.state, line.Problem = "no key", err.Error()
-		return []archiveLine{line}, nil
+		return []archiveRow{line}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	for _, stretch := range findings.Stretches {
+	for _, window := range findings.Windows {
 		l := line
-		l.FirstRevision, l.FirstTime = int64(stretch.First.Point.Revision), stretch.First.Wall
-		l.LastRevision, l.LastTime = int64(stretch.Last.Point.Revision), stretch.Last.Wall
-		for _, f := range stretch.Files {
+		l.FirstRevision, l.FirstTime = int64(window.First.Position.Revision), window.First.Time
+		l.LastRevision, l.LastTime = int64(window.Last.Position.Revision), window.Last.Time
+		for _, f := range window.Files {
 			l.Size += f.Size
 		}
 		found = append(found, l)
@@ -246,8 +246,8 @@ func describeLine(cmd *cobra.Command, s *archive.Summary, verify bool) (found []
 	}
 	var problems []string
 	for _, p := range findings.Problems {
-		if _, named := errors.AsType[*archive.FileError](p); !named && s.Line.Folder != "" {
-			p = fmt.Errorf("%s: %w", s.Line.Folder, p)
+		if _, named := errors.AsType[*archive.FileError](p); !named && s.Timeline.Folder != "" {
+			p = fmt.Errorf("%s: %w", s.Timeline.Folder, p)
 		}
 		problems = append(problems, p.Error())
 	}
@@ -265,19 +265,19 @@ func describeLine(cmd *cobra.Command, s *archive.Summary, verify bool) (found []
 	return found, nil
 }
 
-// explainChoice lists the lines among which the user has to choose, if that is what an error is about.
+// explainChoice lists the timelines among which the user has to choose, if that is what an error is about.
 func explainChoice(place string, err error) error {
 	choice, ok := errors.AsType[*archive.ChoiceError](err)
 	if !ok {
 		return fmt.Errorf("%s: %w", place, err)
 	}
-	return client.BadArguments("%s holds several clusters, or several histories of one; specify the folder of the one that you want:%s", place, listFolders(place, choice.Lines))
+	return client.BadArguments("%s holds several clusters, or several histories of one; specify the folder of the one that you want:%s", place, listFolders(place, choice.Timelines))
 }
 
-// listFolders describes lines, each after a line break.
-func listFolders(place string, lines []archive.Summary) (list string) {
-	for _, s := range lines {
-		list += fmt.Sprintf("\n  %s (%v)", objstore.Join(place, s.Line.Folder), s)
+// listFolders describes timelines, each after a timeline break.
+func listFolders(place string, timelines []archive.Summary) (list string) {
+	for _, s := range timelines {
+		list += fmt.Sprintf("\n  %s (%v)", objstore.Join(place, s.Timeline.Folder), s)
 	}
 	return list
 }

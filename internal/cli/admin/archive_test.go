@@ -104,7 +104,7 @@ func newLedger(t *testing.T, seed uint64) *ledger {
 	return &ledger{t: t, random: rand.New(rand.NewPCG(seed, 33)), place: &failing{Store: objstore.Directory(vfs.NewMem(), "place")}}
 }
 
-// bootstrap begins a new cluster. follows is the line from which it counts as restored.
+// bootstrap begins a new cluster. follows is the timeline from which it counts as restored.
 func (s *ledger) bootstrap(follows string) {
 	if s.seat != nil {
 		s.above = s.seat.KV().Revision()
@@ -161,7 +161,7 @@ func (s *ledger) changed(key, value string) {
 	}
 	revision := s.seat.KV().Revision()
 	s.changes = append(s.changes, fmt.Sprint(revision, " ", key, "=", value))
-	if s.above > 0 && revision > s.above { // the other revisions are in both lines
+	if s.above > 0 && revision > s.above { // the other revisions are in both timelines
 		s.entries = append(s.entries, entry{holdings: s.now(), flag: fmt.Sprint("--to-revision=", revision), keysOnly: true})
 	}
 }
@@ -190,16 +190,16 @@ func (s *ledger) step(rest time.Duration) {
 	time.Sleep(rest / 2)
 }
 
-// report makes an archive with two lines. The second has two bases, merged files, and an outage with a kill and a restart.
+// report makes an archive with two timelines. The second has two base backups, merged files, and an outage with a kill and a restart.
 func (s *ledger) report() {
 	s.bootstrap("")
 	s.step(8 * time.Second)
 	s.step(8 * time.Second)
 	s.shutDown()
-	lines, err := archive.Lines(context.Background(), s.place, nil)
+	timelines, err := archive.Timelines(context.Background(), s.place, nil)
 	check(s.t, err)
 	time.Sleep(time.Hour)
-	s.bootstrap(lines[0].Folder)
+	s.bootstrap(timelines[0].Folder)
 	for range 3 {
 		s.step(8 * time.Second)
 	}
@@ -320,36 +320,36 @@ func (s *ledger) history(b objstore.Store, what string) error {
 	return err
 }
 
-// probe is a question to one line, and the answer of the whole archive.
+// probe is a question to one timeline, and the answer of the whole archive.
 type probe struct {
 	folder string
-	want   archive.Query
-	target archive.Target
+	want   archive.RecoveryTarget
+	target archive.ResolvedTarget
 }
 
-// probes asks for each revision, each moment, and the time just before it.
+// probes asks for each revision, each restore point, and the time just before it.
 func probes(t *testing.T, b objstore.Store, ring *crypt.Keyring) (all []probe) {
 	ctx := context.Background()
-	lines, err := archive.Lines(ctx, b, archive.NewKeys(ring))
+	timelines, err := archive.Timelines(ctx, b, archive.NewKeys(ring))
 	check(t, err)
-	for _, line := range lines {
-		files, err := line.Files(ctx)
+	for _, timeline := range timelines {
+		files, err := timeline.Files(ctx)
 		check(t, err)
 		wanted := map[question]bool{}
 		for _, f := range files {
-			r, err := line.Open(ctx, &f)
+			r, err := timeline.Open(ctx, &f)
 			check(t, err)
-			for _, m := range r.Moments {
-				wanted[question{0, m.Wall}], wanted[question{0, m.Wall.Add(-time.Millisecond)}] = true, true
-				for revision := max(m.From, 1); revision <= m.Point.Revision; revision++ {
+			for _, point := range r.RestorePoints {
+				wanted[question{0, point.Time}], wanted[question{0, point.Time.Add(-time.Millisecond)}] = true, true
+				for revision := max(point.FirstRestorable, 1); revision <= point.Position.Revision; revision++ {
 					wanted[question{revision, time.Time{}}] = true
 				}
 			}
 		}
 		for w := range wanted {
-			want := archive.Query{Revision: w.revision, Time: w.time}
-			if way, err := line.Find(ctx, want); err == nil {
-				all = append(all, probe{line.Folder, want, way.Target})
+			want := archive.RecoveryTarget{Revision: w.revision, Time: w.time}
+			if way, err := timeline.Find(ctx, want); err == nil {
+				all = append(all, probe{timeline.Folder, want, way.Target})
 			}
 		}
 	}
@@ -363,13 +363,13 @@ type question struct {
 
 // lost returns a question that the archive can no longer answer.
 func lost(b objstore.Store, ring *crypt.Keyring, all []probe) error {
-	lines, err := archive.Lines(context.Background(), b, archive.NewKeys(ring))
+	timelines, err := archive.Timelines(context.Background(), b, archive.NewKeys(ring))
 	if err != nil {
 		return err
 	}
 	for _, p := range all {
-		line := lines[slices.IndexFunc(lines, func(l archive.Line) bool { return l.Folder == p.folder })]
-		if way, err := line.Find(context.Background(), p.want); err != nil || way.Target.Revision != p.target.Revision {
+		timeline := timelines[slices.IndexFunc(timelines, func(l archive.Timeline) bool { return l.Folder == p.folder })]
+		if way, err := timeline.Find(context.Background(), p.want); err != nil || way.Target.Revision != p.target.Revision {
 			return fmt.Errorf("%v is lost: %v, %w", p.want, way.Target, err)
 		}
 	}
@@ -380,7 +380,7 @@ func lost(b objstore.Store, ring *crypt.Keyring, all []probe) error {
 // exactly when a file is damaged or a state is lost. With ARCHIVE_SEEDS there are so many archives, and each state is asked for after each damage.
 func TestArchiveDamage(t *testing.T) { testArchiveDamage(t, nil, 6) }
 
-// TestArchiveDamage tries a sample. This test tries every damage of every file, and every request.
+// TestArchiveDamage tries a pending restore point. This test tries every damage of every file, and every request.
 func TestEveryArchiveDamageIntegration(t *testing.T) { testArchiveDamage(t, nil, 1) }
 
 // The same holds for an encrypted archive. The commands take the key from the environment.
@@ -415,15 +415,15 @@ func testArchiveDamage(t *testing.T, ring *crypt.Keyring, oneIn int) {
 	}
 }
 
-// leaveEarlierProgress gives each line the progress record of an earlier writer. Whether maintenance has left one depends on timing.
+// leaveEarlierProgress gives each timeline the progress record of an earlier writer. Whether maintenance has left one depends on timing.
 func (s *ledger) leaveEarlierProgress() {
-	lines, err := archive.Lines(context.Background(), s.place.Store, archive.NewKeys(s.ring))
+	timelines, err := archive.Timelines(context.Background(), s.place.Store, archive.NewKeys(s.ring))
 	check(s.t, err)
-	for _, line := range lines {
-		last, spans, err := line.ExpectedSpans(context.Background())
+	for _, timeline := range timelines {
+		last, spans, err := timeline.ExpectedRanges(context.Background())
 		check(s.t, err)
-		last.Wall = last.Wall.Add(-time.Millisecond)
-		check(s.t, line.WriteProgress(context.Background(), last, spans))
+		last.Time = last.Time.Add(-time.Millisecond)
+		check(s.t, timeline.WriteProgress(context.Background(), last, spans))
 	}
 }
 
@@ -543,10 +543,10 @@ func TestTwoClusters(t *testing.T) {
 			}
 		}
 	}
-	lines, err := archive.Summarize(context.Background(), b, nil)
+	timelines, err := archive.Summarize(context.Background(), b, nil)
 	check(t, err)
 	for i, s := range []*ledger{one, other} {
-		past, err := (&tool{objects: b}).openHistory(context.Background(), "place", client.Keys{}, client.TargetCluster{Cluster: uint64(lines[i].Cluster), Line: lines[i].Line.Folder})
+		past, err := (&tool{objects: b}).openHistory(context.Background(), "place", client.Keys{}, client.TargetCluster{Cluster: uint64(timelines[i].Cluster), Line: timelines[i].Timeline.Folder})
 		check(t, err)
 		got := ""
 		check(t, past.Keys(context.Background(), &holdfastpb.KeysRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: 2}, func(r *holdfastpb.KeysResponse) error {
@@ -594,7 +594,7 @@ func TestArchiveRefusals(t *testing.T) {
 	}
 }
 
-// With --since, history goes on in the line from which the cluster was restored.
+// With --since, history goes on in the timeline from which the cluster was restored.
 func TestHistoryAcrossLines(t *testing.T) {
 	var s *ledger
 	var want []string
@@ -605,9 +605,9 @@ func TestHistoryAcrossLines(t *testing.T) {
 		began = time.Now()
 		s.step(8 * time.Second)
 		s.step(8 * time.Second)
-		// The same store begins another line, as after --force-new-cluster.
+		// The same store begins another timeline, as after --force-new-cluster.
 		s.stop()
-		check(t, archiver.AbandonLine(s.seat.Store))
+		check(t, archiver.AbandonTimeline(s.seat.Store))
 		time.Sleep(time.Minute)
 		s.archive()
 		s.step(8 * time.Second)
@@ -622,7 +622,7 @@ func TestHistoryAcrossLines(t *testing.T) {
 	}
 }
 
-// With a key, the commands refuse a plain line unless it is allowed: anybody who can write to the bucket could have made it.
+// With a key, the commands refuse a plain timeline unless it is allowed: anybody who can write to the bucket could have made it.
 func TestPlainLineWithKey(t *testing.T) {
 	var s *ledger
 	synctest.Test(t, func(t *testing.T) {

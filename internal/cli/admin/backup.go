@@ -184,7 +184,7 @@ func (t *tool) showBackups(cmd *cobra.Command, dir string, chains []backup.Chain
 				problems = append(problems, f.Name+": "+strings.TrimPrefix(b.Problem, "read "+f.Name+": "))
 			}
 			files = append(files, b)
-			rows = append(rows, []string{f.Name, timetext.Format(f.Time), revisionRange(&f.Head), shell.Size(f.Size), state})
+			rows = append(rows, []string{f.Name, timetext.Format(f.Time), revisionRange(&f.Header), shell.Size(f.Size), state})
 		}
 	}
 	switch {
@@ -220,7 +220,7 @@ func (t *tool) showBackups(cmd *cobra.Command, dir string, chains []backup.Chain
 }
 
 // revisionRange describes the revisions in a backup.
-func revisionRange(h *backup.Head) string {
+func revisionRange(h *backup.Header) string {
 	switch h.Revision {
 	case h.Since:
 		return fmt.Sprintf("still %d", h.Revision)

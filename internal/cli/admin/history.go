@@ -18,32 +18,32 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// OpenArchive returns the earlier versions of keys in the archive at place. An archive consists of lines, and place may
-// also name one. A line is a folder with the unbroken history of one cluster. Lines are related if they have a common
-// ancestor. Each request goes to the line that a restore would use. If a cluster is given, only its own lines count.
+// OpenArchive returns the earlier versions of keys in the archive at place. An archive consists of timelines, and place may
+// also name one. A timeline is a folder with the unbroken history of one cluster. Timelines are related if they have a common
+// ancestor. Each request goes to the timeline that a restore would use. If a cluster is given, only its own timelines count.
 func OpenArchive(ctx context.Context, place string, keys client.Keys, cluster client.TargetCluster) (client.HistoryReader, error) {
 	return (&tool{}).openHistory(ctx, place, keys, cluster)
 }
 
-// openHistory opens the archive at place. If the cluster has written into it, only its own lines and those
+// openHistory opens the archive at place. If the cluster has written into it, only its own timelines and those
 // related to them are used.
 func (t *tool) openHistory(ctx context.Context, place string, keys client.Keys, cluster client.TargetCluster) (client.HistoryReader, error) {
-	lines, err := t.listLines(ctx, place, keys)
+	timelines, err := t.listTimelines(ctx, place, keys)
 	if err != nil {
 		return nil, err
 	}
-	if len(lines) == 0 {
+	if len(timelines) == 0 {
 		return nil, fmt.Errorf("there is no archive in %s", place)
 	}
-	p := &archiveHistory{location: place, keys: keys, lines: lines, ownFolder: cluster.Line, warnings: cluster.Warnings, lineOfRevision: map[int64]archive.Summary{}}
-	if cluster.Cluster == 0 || slices.ContainsFunc(lines, func(s archive.Summary) bool { return cluster.Line != "" && s.Line.Folder == cluster.Line }) {
+	p := &archiveHistory{location: place, keys: keys, timelines: timelines, ownFolder: cluster.Line, warnings: cluster.Warnings, timelineOfRevision: map[int64]archive.Summary{}}
+	if cluster.Cluster == 0 || slices.ContainsFunc(timelines, func(s archive.Summary) bool { return cluster.Line != "" && s.Timeline.Folder == cluster.Line }) {
 		return p, nil
 	}
 	own := map[string]bool{}
-	for i, s := range lines {
+	for i, s := range timelines {
 		if uint64(s.Cluster) == cluster.Cluster {
-			for _, related := range archive.Related(lines, i) {
-				own[related.Line.Folder] = true
+			for _, related := range archive.Related(timelines, i) {
+				own[related.Timeline.Folder] = true
 			}
 		}
 	}
@@ -51,26 +51,26 @@ func (t *tool) openHistory(ctx context.Context, place string, keys client.Keys, 
 		_, err := fmt.Fprintf(cluster.Warnings, "Warning: this cluster (%v) has not written the archive in %s.\n", ident.ClusterID(cluster.Cluster), place)
 		return p, err
 	}
-	p.lines = slices.DeleteFunc(lines, func(s archive.Summary) bool { return !own[s.Line.Folder] && s.Locked == nil })
+	p.timelines = slices.DeleteFunc(timelines, func(s archive.Summary) bool { return !own[s.Timeline.Folder] && s.Locked == nil })
 	return p, nil
 }
 
-// archiveHistory is the history in the lines of an archive, without a running member.
+// archiveHistory is the history in the timelines of an archive, without a running member.
 type archiveHistory struct {
-	location       string
-	keys           client.Keys
-	lines          []archive.Summary
-	ownFolder      string
-	warnings       io.Writer
-	lineOfRevision map[int64]archive.Summary // the line in which a time has led to a revision; other lines may have that revision too
+	location           string
+	keys               client.Keys
+	timelines          []archive.Summary
+	ownFolder          string
+	warnings           io.Writer
+	timelineOfRevision map[int64]archive.Summary // the timeline in which a time has led to a revision; other timelines may have that revision too
 }
 
-// choose returns the line that has a revision, or the last state for 0. A revision that Keys has answered keeps its line.
+// choose returns the timeline that has a revision, or the last state for 0. A revision that Keys has answered keeps its timeline.
 func (p *archiveHistory) choose(revision int64) (archive.Summary, error) {
-	if s, ok := p.lineOfRevision[revision]; ok {
+	if s, ok := p.timelineOfRevision[revision]; ok {
 		return s, nil
 	}
-	s, err := archive.Choose(p.lines, p.ownFolder, archive.Query{Revision: ident.Revision(revision)})
+	s, err := archive.Choose(p.timelines, p.ownFolder, archive.RecoveryTarget{Revision: ident.Revision(revision)})
 	if err != nil {
 		return s, explainChoice(p.location, err)
 	}
@@ -78,24 +78,24 @@ func (p *archiveHistory) choose(revision int64) (archive.Summary, error) {
 }
 
 func (p *archiveHistory) reader(s archive.Summary) *history.Reader {
-	return &history.Reader{Archive: history.NewArchive(lineSource{s.Line, p.location})}
+	return &history.Reader{Archive: history.NewArchive(timelineSource{s.Timeline, p.location})}
 }
 
-// Keys answers from the line that has the wanted state. It remembers that line for later requests by revision.
+// Keys answers from the timeline that has the wanted state. It remembers that timeline for later requests by revision.
 func (p *archiveHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, visit func(*holdfastpb.KeysResponse) error) error {
 	var found int64 // the time of the state, if a time is asked for
 	if r.Time != 0 {
-		want := archive.Query{KeysOnly: true}
+		want := archive.RecoveryTarget{KeysOnly: true}
 		if r.Time != client.LastState {
 			want.Time = time.Unix(0, r.Time)
 		}
-		s, plan, err := locate(ctx, p.location, p.lines, p.ownFolder, want, p.keys, p.warnings)
+		s, plan, err := locate(ctx, p.location, p.timelines, p.ownFolder, want, p.keys, p.warnings)
 		if err != nil {
 			return err
 		}
 		r = proto.CloneOf(r)
 		r.Revision, r.Time, found = int64(plan.Target.Revision), 0, plan.Time.UnixNano()
-		p.lineOfRevision[r.Revision] = s
+		p.timelineOfRevision[r.Revision] = s
 	}
 	s, err := p.choose(r.Revision)
 	if err != nil {
@@ -109,16 +109,16 @@ func (p *archiveHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, vi
 	})
 }
 
-// Versions lists changes from the newest line, newest first. If r.Since or r.SinceTime is before the beginning of that
-// line, it goes on in the earlier lines until r.Limit is reached. It leaves out the changes that a restore has discarded.
+// Versions lists changes from the newest timeline, newest first. If r.Since or r.SinceTime is before the beginning of that
+// timeline, it goes on in the earlier timelines until r.Limit is reached. It leaves out the changes that a restore has discarded.
 func (p *archiveHistory) Versions(ctx context.Context, r *holdfastpb.VersionsRequest, visit func(*holdfastpb.VersionsResponse) error) error {
 	s, err := p.choose(0)
 	if err != nil {
 		return err
 	}
-	r, missing := proto.CloneOf(r), "" // why the lines so far lack changes
+	r, missing := proto.CloneOf(r), "" // why the timelines so far lack changes
 	for {
-		earlier, shared, err := p.predecessor(ctx, s, r)
+		earlier, shared, err := p.parentTimeline(ctx, s, r)
 		if err != nil {
 			return err
 		}
@@ -130,9 +130,9 @@ func (p *archiveHistory) Versions(ctx context.Context, r *holdfastpb.VersionsReq
 			switch {
 			case part.Missing == "":
 			case shared > 0 && part.First == int64(s.Revision)+1 && (s.Revision-shared)%archive.DefaultRevisionBump == 0:
-				// The line begins where the earlier one was left.
+				// The timeline begins where the earlier one was left.
 			case shared == 0 && earlier != nil:
-				missing = "the archive does not show to which revision the cluster was restored; --from=" + objstore.Join(p.location, earlier.Line.Folder) + " has the history before"
+				missing = "the archive does not show to which revision the cluster was restored; --from=" + objstore.Join(p.location, earlier.Timeline.Folder) + " has the history before"
 			default:
 				missing = cmp.Or(missing, part.Missing)
 			}
@@ -154,15 +154,15 @@ func (p *archiveHistory) Versions(ctx context.Context, r *holdfastpb.VersionsReq
 	}
 }
 
-// predecessor returns the line before s, if r reaches back so far: the one that s names in Follows, or else the last related
+// predecessor returns the timeline before s, if r reaches back so far: the one that s names in Parent, or else the last related
 // one that begins at a lower revision. Its revisions up to shared are the past of s. shared is 0 if that is unknown.
-func (p *archiveHistory) predecessor(ctx context.Context, s archive.Summary, r *holdfastpb.VersionsRequest) (earlier *archive.Summary, shared ident.Revision, err error) {
+func (p *archiveHistory) parentTimeline(ctx context.Context, s archive.Summary, r *holdfastpb.VersionsRequest) (earlier *archive.Summary, shared ident.Revision, err error) {
 	if r.Limit == 0 || (r.Since == 0 || r.Since > int64(s.Revision)) && (r.SinceTime == 0 || r.SinceTime >= s.Began.UnixNano()) {
 		return nil, 0, nil
 	}
-	i := slices.IndexFunc(p.lines, func(other archive.Summary) bool { return other.Line.Folder == s.Line.Folder })
-	for _, other := range archive.Related(p.lines[:i+1], i) {
-		if other.Line.Folder != s.Line.Folder && (other.Line.Folder == s.Follows || s.Follows == "" && other.Revision < s.Revision) {
+	i := slices.IndexFunc(p.timelines, func(other archive.Summary) bool { return other.Timeline.Folder == s.Timeline.Folder })
+	for _, other := range archive.Related(p.timelines[:i+1], i) {
+		if other.Timeline.Folder != s.Timeline.Folder && (other.Timeline.Folder == s.Parent || s.Parent == "" && other.Revision < s.Revision) {
 			earlier = &other
 		}
 	}
@@ -172,17 +172,17 @@ func (p *archiveHistory) predecessor(ctx context.Context, s archive.Summary, r *
 	case earlier.Cluster == s.Cluster:
 		return earlier, min(s.Revision, earlier.Last), nil
 	}
-	shared, err = s.Line.RestoredRevision(ctx)
+	shared, err = s.Timeline.RestoredRevision(ctx)
 	return earlier, shared, err
 }
 
-// lineSource is a history.Source with one line of an archive, without a running member.
-type lineSource struct {
-	line     archive.Line
+// timelineSource is a history.Source with one timeline of an archive, without a running member.
+type timelineSource struct {
+	timeline archive.Timeline
 	location string
 }
 
-func (o lineSource) Line() *archive.Line { return &o.line }
-func (o lineSource) Report() archive.Report {
-	return archive.Report{Location: o.location, Line: o.line.Folder}
+func (o timelineSource) Timeline() *archive.Timeline { return &o.timeline }
+func (o timelineSource) Report() archive.Report {
+	return archive.Report{Location: o.location, Timeline: o.timeline.Folder}
 }

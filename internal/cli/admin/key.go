@@ -140,26 +140,26 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 				return err
 			}
 			defer ring.Close()
-			lines, err := t.listLines(cmd.Context(), place, client.Keys{Ring: ring})
+			timelines, err := t.listTimelines(cmd.Context(), place, client.Keys{Ring: ring})
 			switch {
 			case err != nil:
 				return err
-			case len(lines) == 0:
+			case len(timelines) == 0:
 				return fmt.Errorf("there is no archive in %s", place)
-			case lines[0].Line.Folder != "":
-				return client.BadArguments("%s is a whole archive; name the folder of one line:%s", place, listFolders(place, lines))
-			case !lines[0].Line.Encrypted():
+			case timelines[0].Timeline.Folder != "":
+				return client.BadArguments("%s is a whole archive; name the folder of one line:%s", place, listFolders(place, timelines))
+			case !timelines[0].Timeline.Encrypted():
 				return fmt.Errorf("%s is not encrypted", place)
-			case lines[0].Alive(time.Now()):
-				return fmt.Errorf("a cluster has written %s at %s, and may need its keys; if that cluster has stopped, try again in two minutes", place, timetext.Format(lines[0].End))
+			case timelines[0].Alive(time.Now()):
+				return fmt.Errorf("a cluster has written %s at %s, and may need its keys; if that cluster has stopped, try again in two minutes", place, timetext.Format(timelines[0].End))
 			}
 			if err := t.checkMembersKeys(cmd.Context(), place, client.Keys{Ring: ring}); err != nil {
 				return err
 			}
-			if _, err := lines[0].Line.Rewrap(cmd.Context(), true); err != nil {
+			if _, err := timelines[0].Timeline.Rewrap(cmd.Context(), true); err != nil {
 				return fmt.Errorf("%s: %w", place, err)
 			}
-			e, err := lines[0].Line.Encryption(cmd.Context())
+			e, err := timelines[0].Timeline.Encryption(cmd.Context())
 			if err == nil {
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Only these keys open %s now: %s.\n", place, strings.Join(e.Report().Keys, ", "))
 			}
@@ -174,12 +174,12 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 // checkMembersKeys returns an error if keys do not open the line that was written last, among those beside the one at place.
 // Then they are not the keys of the members, but perhaps the ones that are to be removed.
 func (t *tool) checkMembersKeys(ctx context.Context, place string, keys client.Keys) error {
-	lines, err := t.listLines(ctx, objstore.Parent(place), keys)
-	if err != nil || len(lines) == 0 {
+	timelines, err := t.listTimelines(ctx, objstore.Parent(place), keys)
+	if err != nil || len(timelines) == 0 {
 		return err
 	}
-	if last := slices.MaxFunc(lines, func(a, b archive.Summary) int { return a.End.Compare(b.End) }); last.Locked != nil {
-		return fmt.Errorf("nothing was changed: give the keys that are to stay, which are those of the members. They must open the line that was written last, %s: %w", last.Line.Folder, last.Locked)
+	if last := slices.MaxFunc(timelines, func(a, b archive.Summary) int { return a.End.Compare(b.End) }); last.Locked != nil {
+		return fmt.Errorf("nothing was changed: give the keys that are to stay, which are those of the members. They must open the line that was written last, %s: %w", last.Timeline.Folder, last.Locked)
 	}
 	return nil
 }

@@ -112,8 +112,8 @@ func (t *tool) archiveParts(ctx context.Context, place string) (parts []doctor.K
 	if err != nil {
 		return nil, err
 	}
-	lines, err := archive.ListEncryption(ctx, store)
-	for _, l := range lines {
+	timelines, err := archive.ListEncryption(ctx, store)
+	for _, l := range timelines {
 		parts = append(parts, doctor.LinePart(l.Report()))
 	}
 	return parts, err

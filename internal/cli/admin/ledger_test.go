@@ -101,7 +101,7 @@ type fact struct {
 	state
 	at       time.Time
 	revision ident.Revision
-	folder   string // of the cluster's line
+	folder   string // of the cluster's timeline
 	during   string // the trouble at that time; empty if there was none
 }
 
@@ -131,7 +131,7 @@ type cluster struct {
 	stops     map[*nodetest.Member]func()
 	spools    map[*nodetest.Member]objstore.Store
 	keyFile   string
-	folder    string // of its line
+	folder    string // of its timeline
 }
 
 func (s *site) run(t *testing.T) {
@@ -172,7 +172,7 @@ func (s *site) startArchiver(c *cluster, m *nodetest.Member) {
 	<-m.Ready()
 	config := archiver.Config{Node: m.Node, Recent: new(archiver.RecentChanges), Times: m.Times, Integrity: severalMembers{}, ObjectStore: s.link, Location: "place",
 		Retention: 720 * time.Hour, BootID: s.random.Uint64(), Versions: func() node.VersionStatus { return node.VersionStatus{} },
-		Spool: c.spools[m], SpoolBytes: 1 << 20, Logger: zap.NewNop(), Metrics: archiver.NewMetrics(prometheus.NewRegistry()), FanIn: 8, PartBytes: 800}
+		Spool: c.spools[m], SpoolBytes: 1 << 20, Logger: zap.NewNop(), Metrics: archiver.NewMetrics(prometheus.NewRegistry()), FanIn: 8, SegmentBytes: 800}
 	if c.keyFile != "" {
 		config.Keyring = crypttest.Keyring(s.t, c.keyFile)
 	}
@@ -202,7 +202,7 @@ func (s *site) catchUp(c *cluster) {
 		leader := c.leader()
 		r := c.archivers[leader].Report()
 		if r.Writing && r.Revision == leader.KV().Revision() && r.Time.After(began) {
-			c.folder = r.Line
+			c.folder = r.Timeline
 			break
 		}
 		if time.Since(began) > time.Hour {
@@ -298,7 +298,7 @@ func (s *site) outage() {
 	s.link.away.Store(false)
 }
 
-// slowLink makes the upload of a part take about a minute.
+// slowLink makes the upload of a segment take about a minute.
 func (s *site) slowLink() {
 	s.link.slow.Store(true)
 	s.steps(4, "a slow link")
@@ -307,7 +307,7 @@ func (s *site) slowLink() {
 	time.Sleep(time.Second) // until the last slow upload has ended
 }
 
-// encrypt gives the members a key. Clients write between the end of the plain line and the beginning of the encrypted one.
+// encrypt gives the members a key. Clients write between the end of the plain timeline and the beginning of the encrypted one.
 func (s *site) encrypt() {
 	c := s.live
 	for _, m := range c.members {
@@ -350,7 +350,7 @@ func (s *site) restore() {
 	s.live = s.restoreCluster(3, s.keyFile)
 }
 
-// drill restores a copy that writes into the same place and rotates its own key. Its line stays behind.
+// drill restores a copy that writes into the same place and rotates its own key. Its timeline stays behind.
 func (s *site) drill() {
 	keyFile := ""
 	if s.keyFile != "" {
@@ -417,7 +417,7 @@ func (s *site) execute(args ...string) (out, notes string, err error) {
 }
 
 // executeAt runs a command for the time of a fact. Its second word has the archive as PLACE. If the command asks for it, that
-// becomes the folder of the fact's line.
+// becomes the folder of the fact's timeline.
 func (s *site) executeAt(f fact, args ...string) (out, notes string, err error) {
 	for _, place := range []string{"place", "place/" + f.folder} {
 		words := append(slices.Clone(args), "--at="+f.at.Format(time.RFC3339Nano))
@@ -467,7 +467,7 @@ func (s *site) checkTimes() {
 	}
 }
 
-// checkHistory deletes the line of the drill, as the manual says. Then history has the past of the last cluster, and nothing else.
+// checkHistory deletes the timeline of the drill, as the manual says. Then history has the past of the last cluster, and nothing else.
 func (s *site) checkHistory() {
 	entries, err := s.link.List(context.Background(), "", "")
 	check(s.t, err)
@@ -501,15 +501,15 @@ func (s *site) checkHistory() {
 	}
 }
 
-// checkRetire takes the old keys off each earlier line. The present key still restores it.
+// checkRetire takes the old keys off each earlier timeline. The present key still restores it.
 func (s *site) checkRetire() {
-	lines, err := archive.ListEncryption(context.Background(), s.link)
+	timelines, err := archive.ListEncryption(context.Background(), s.link)
 	check(s.t, err)
 	key := "--encryption-key=" + s.keyFile
 	if _, _, err := s.tool.execute("key", "retire", "place", key); err == nil || !strings.Contains(err.Error(), "place/"+s.live.folder) {
 		s.t.Errorf("key retire for the whole archive: %v", err)
 	}
-	for _, l := range lines {
+	for _, l := range timelines {
 		for _, old := range s.oldKeys { // the likely mistake: the key that is to be removed
 			if out, _, err := s.tool.execute("key", "retire", "place/"+l.Folder, "--encryption-key="+crypttest.KeyFile(s.t, old)); err == nil {
 				s.t.Errorf("key retire with an old key: %s", out)

@@ -38,7 +38,7 @@ func (s *stateFlags) addTo(f *pflag.FlagSet) {
 
 // wanted returns the state that the flags select. An unusable value, as from an unset variable of a script, is an error
 // and never means the last state.
-func (s *stateFlags) wanted(f *pflag.FlagSet) (want archive.Query, err error) {
+func (s *stateFlags) wanted(f *pflag.FlagSet) (want archive.RecoveryTarget, err error) {
 	switch {
 	case f.Changed("to-revision") && s.revision < 1:
 		return want, client.BadArguments("--to-revision is %d, but must be above 0; leave it out to restore the last state", s.revision)
@@ -85,11 +85,11 @@ func (t *tool) restoreCommand() *cobra.Command {
 			if info, err := os.Stat(o.From); err == nil && !info.IsDir() {
 				return restoreBackups(cmd, o, keys, want) // it says what to do with a file
 			}
-			switch lines, err := t.listLines(cmd.Context(), o.From, keys); {
+			switch timelines, err := t.listTimelines(cmd.Context(), o.From, keys); {
 			case err != nil:
 				return err
-			case len(lines) > 0:
-				return t.restoreArchive(cmd, o, keys, lines, want)
+			case len(timelines) > 0:
+				return t.restoreArchive(cmd, o, keys, timelines, want)
 			case objstore.IsRemote(o.From):
 				return fmt.Errorf("%s holds no archive", o.From)
 			}
@@ -130,7 +130,7 @@ func raiseAbove(cmd *cobra.Command, o *restore.Options, restored, highest ident.
 }
 
 // restoreBackups makes a data directory from the chain (a full backup and its increments) that has the wanted state.
-func restoreBackups(cmd *cobra.Command, o restore.Options, keys client.Keys, want archive.Query) error {
+func restoreBackups(cmd *cobra.Command, o restore.Options, keys client.Keys, want archive.RecoveryTarget) error {
 	chains, err := listBackups(o.From)
 	if err != nil {
 		return err
@@ -173,30 +173,30 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, keys client.Keys, wan
 
 // restoreArchive makes a data directory from one of an archive's lines, the folders that each hold a cluster's history.
 // If a file turns out to be unusable, it tries to reach the same state without that file.
-func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys client.Keys, lines []archive.Summary, want archive.Query) error {
+func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys client.Keys, timelines []archive.Summary, want archive.RecoveryTarget) error {
 	ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
-	chosen, plan, err := locate(ctx, o.From, lines, "", want, keys, stderr)
-	if _, later := errors.AsType[*archive.AfterError](err); later {
+	chosen, plan, err := locate(ctx, o.From, timelines, "", want, keys, stderr)
+	if _, later := errors.AsType[*archive.BeyondError](err); later {
 		return fmt.Errorf("%w; --to-revision restores a state by its revision", err)
 	} else if err != nil {
 		return err
 	}
-	place := objstore.Join(o.From, chosen.Line.Folder)
-	o.Line = objstore.Base(place)
-	setDefaultToken(cmd, &o, o.Line)
+	place := objstore.Join(o.From, chosen.Timeline.Folder)
+	o.Timeline = objstore.Base(place)
+	setDefaultToken(cmd, &o, o.Timeline)
 	fmt.Fprintf(stderr, "Restoring revision %d of %s.\n", plan.Target.Revision, timetext.Format(plan.Time))
-	if len(lines) > 1 {
+	if len(timelines) > 1 {
 		fmt.Fprintf(stderr, "It is from %s (%v); the archive has other histories, too.\n", place, chosen)
 	}
-	if chosen.Line.Folder == "" && archive.IsLine(o.Line) { // the other lines are beside the named folder
-		beside, err := t.listLines(ctx, objstore.Parent(place), keys)
+	if chosen.Timeline.Folder == "" && archive.IsTimeline(o.Timeline) { // the other lines are beside the named folder
+		beside, err := t.listTimelines(ctx, objstore.Parent(place), keys)
 		if err != nil {
 			fmt.Fprintf(stderr, "Warning: the other lines of the archive may have higher revisions, but cannot be read: %v.\n", err)
 		}
-		lines = append(lines, beside...)
+		timelines = append(timelines, beside...)
 	}
-	raiseAbove(cmd, &o, plan.Target.Revision, slices.MaxFunc(lines, func(a, b archive.Summary) int { return cmp.Compare(a.Last, b.Last) }).Last)
-	same := archive.Query{Revision: plan.Target.Revision, Index: plan.Target.Index}
+	raiseAbove(cmd, &o, plan.Target.Revision, slices.MaxFunc(timelines, func(a, b archive.Summary) int { return cmp.Compare(a.Last, b.Last) }).Last)
+	same := archive.RecoveryTarget{Revision: plan.Target.Revision, Index: plan.Target.Index}
 	for {
 		for _, why := range plan.Avoided {
 			fmt.Fprintf(stderr, "Warning: %v. Other files have the same changes.\n", why)
@@ -208,12 +208,12 @@ func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys client
 			return printPeerCommands(cmd, o, place, fmt.Sprint("--to-revision=", same.Revision), fmt.Sprint("--to-index=", same.Index))
 		}
 		// Damage behind the head of a file shows only now. Other files may lead to the same state.
-		f, unusable := archive.Unusable(failed)
+		f, unusable := archive.UnusableFile(failed)
 		if !unusable {
 			return failed
 		}
 		same.Skip = append(same.Skip, f)
-		if plan, err = chosen.Line.Find(ctx, same); err != nil {
+		if plan, err = chosen.Timeline.Find(ctx, same); err != nil {
 			return fmt.Errorf("%w; without this file, %w", failed, err)
 		}
 		plan.Avoided = []error{failed}

@@ -248,7 +248,7 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*client.Progress)
 		printf("The revision was raised by %d and all earlier ones were marked as compacted, so that no client mistakes restored data for what it "+
 			"saw before; --bump-revision=0 --mark-compacted=false keeps the revisions.", o.BumpRevision)
 	}
-	if o.BumpRevision > 0 && o.Line == "" && !cmd.Flags().Changed("bump-revision") {
+	if o.BumpRevision > 0 && o.Timeline == "" && !cmd.Flags().Changed("bump-revision") {
 		printf("%s cannot show which revisions clients have seen since. If an earlier restore of it has served clients, they know revisions above %d: "+
 			"then restore again with --bump-revision=%d, or a billion more for each further restore.", o.From, r.Revision, o.BumpRevision+safeBump)
 	}

@@ -16,8 +16,8 @@ import (
 )
 
 // archiveState describes the archive, to which the leader writes all changes (--archive). Place is its location, and
-// Line the cluster's folder in it. Contents has the ranges of revisions that can be restored. A base is a file with the
-// whole state. Trial is the last comparison of the archive with the store.
+// Timeline the cluster's folder in it. Contents has the ranges of revisions that can be restored. A base backup is a file with the
+// whole state. RestoreTest is the last comparison of the archive with the store.
 type archiveState struct {
 	Place    string           `json:"place"`
 	Line     string           `json:"line,omitempty"`
@@ -153,7 +153,7 @@ func (a *archiveState) checkLocations(places []memberArchive) {
 	}
 }
 
-// addContents takes the restorable ranges, their size and the last trial from the answer of the member that writes.
+// addContents takes the restorable ranges, their size and the last restore test from the answer of the member that writes.
 func (a *archiveState) addContents(r *holdfastpb.ArchiveResponse) {
 	for _, s := range r.Stretches {
 		a.Contents = append(a.Contents, archiveRange{s.FirstRevision, timeText(s.FirstTime), s.LastRevision, timeText(s.LastTime)})

@@ -255,7 +255,7 @@ func (r *backupReceiver) abandon() error {
 func (r *backupReceiver) receive(ctx context.Context, client *clientv3.Client, since *backup.File) error {
 	request := &holdfastpb.BackupRequest{}
 	if since != nil {
-		request.Mark, request.Revision = since.Mark, int64(since.Revision)
+		request.Mark, request.Revision = since.BackupID, int64(since.Revision)
 	}
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -302,7 +302,7 @@ func plainError(ctx context.Context, err error) error {
 func (r *backupReceiver) writeChunk(m *holdfastpb.BackupResponse) (err error) {
 	if r.writer == nil {
 		r.expected, r.reason = m.Bytes, m.Reason
-		r.writer, err = r.dir.Create(backup.Head{Mark: m.Mark, Since: ident.Revision(m.Since), Compacted: ident.Revision(m.Compacted), Time: time.Now()})
+		r.writer, err = r.dir.Create(backup.Header{BackupID: m.Mark, Since: ident.Revision(m.Since), Compacted: ident.Revision(m.Compacted), Time: time.Now()})
 		if err != nil {
 			return err
 		}

@@ -33,12 +33,12 @@ func save(t *testing.T, r *rig, fs vfs.FS, whole bool) (f backup.File, reason st
 	defer dir.Close()
 	var since *BackupPoint
 	if last, ok := dir.Last(); ok && !whole {
-		since = &BackupPoint{last.Mark, last.Revision}
+		since = &BackupPoint{last.BackupID, last.Revision}
 	}
 	b, err := r.Backup(context.Background(), since)
 	check(t, err)
 	defer b.Close()
-	w, err := dir.Create(backup.Head{Mark: b.Point.Mark, Since: b.Since, Compacted: b.Compacted, Time: time.Unix(int64(b.Point.Revision), 0)})
+	w, err := dir.Create(backup.Header{BackupID: b.Point.Mark, Since: b.Since, Compacted: b.Compacted, Time: time.Unix(int64(b.Point.Revision), 0)})
 	check(t, err)
 	check(t, b.Send(context.Background(), w.Write))
 	f, err = w.Finish()
@@ -336,10 +336,10 @@ func TestBackupOfOtherPast(t *testing.T) {
 		since BackupPoint
 		want  string
 	}{
-		{BackupPoint{last.Mark, last.Revision}, ""},
-		{BackupPoint{last.Mark + 99, last.Revision}, backupOfOther},
-		{BackupPoint{last.Mark, 1000}, backupOfOther},
-		{BackupPoint{last.Mark, -1}, backupOfOther},
+		{BackupPoint{last.BackupID, last.Revision}, ""},
+		{BackupPoint{last.BackupID + 99, last.Revision}, backupOfOther},
+		{BackupPoint{last.BackupID, 1000}, backupOfOther},
+		{BackupPoint{last.BackupID, -1}, backupOfOther},
 	} {
 		b, err := r.Backup(context.Background(), &c.since)
 		check(t, err)

@@ -159,7 +159,7 @@ func (m *Member) forceNewCluster() error {
 	}
 	// The cluster that this member was part of may still run, as in a drill with a copy of its disk. So this one must
 	// not continue that cluster's line, its sequence of files in the archive.
-	if err := archiver.AbandonLine(m.db); err != nil {
+	if err := archiver.AbandonTimeline(m.db); err != nil {
 		return fmt.Errorf("--force-new-cluster: %w", err)
 	}
 	left, err := replica.Isolate(m.dir.Identity().Member, m.log, m.state)

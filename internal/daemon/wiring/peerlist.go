@@ -52,15 +52,15 @@ func CheckNoArchive(ctx context.Context, c *config.Config, fs vfs.FS) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
 	defer cancel()
-	var lines []archive.Line
+	var timelines []archive.Timeline
 	place, err := objstore.Open(fs, c.Archive)
 	if err == nil {
-		lines, err = archive.Lines(ctx, place, nil)
+		timelines, err = archive.Timelines(ctx, place, nil)
 	}
 	switch {
 	case err != nil:
 		return fmt.Errorf("--archive cannot be read, and may hold the data of an earlier cluster: %w", err)
-	case len(lines) > 0:
+	case len(timelines) > 0:
 		restore := []string{"holdfast", "restore", c.Archive, "--data-dir=" + c.DataDir}
 		if len(c.EncryptionKey) > 0 {
 			restore = append(restore, "--encryption-key="+strings.Join(c.EncryptionKey, ","))

@@ -120,9 +120,9 @@ func (c *cloud) archived(last ident.Revision) bool {
 	c.mu.Lock()
 	c.well = true
 	c.mu.Unlock()
-	lines, err := archive.Lines(context.Background(), c.Store, archive.NewKeys(c.ring))
-	for i := range lines {
-		if way, findErr := lines[i].Find(context.Background(), archive.Query{}); findErr == nil && way.Target.Revision >= last {
+	timelines, err := archive.Timelines(context.Background(), c.Store, archive.NewKeys(c.ring))
+	for i := range timelines {
+		if way, findErr := timelines[i].Find(context.Background(), archive.RecoveryTarget{}); findErr == nil && way.Target.Revision >= last {
 			return err == nil
 		}
 	}
@@ -171,27 +171,27 @@ func TestArchive(t *testing.T) {
 // restoreAll reads every revision from the archive and adds the reads to the history.
 func restoreAll(t *testing.T, h *check.History, b objstore.Store, ring *crypt.Keyring) (states, gaps int, last ident.Revision) {
 	ctx := context.Background()
-	lines, err := archive.Lines(ctx, b, archive.NewKeys(ring))
+	timelines, err := archive.Timelines(ctx, b, archive.NewKeys(ring))
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("%d lines", len(lines))
-	for _, line := range lines {
-		files, err := line.Files(ctx)
+	t.Logf("%d lines", len(timelines))
+	for _, timeline := range timelines {
+		files, err := timeline.Files(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		var first, end ident.Revision // of this line; that of an early leader may have only a base
+		var first, end ident.Revision // of this timeline; that of an early leader may have only a base backup
 		for _, f := range files {
-			if end = max(end, f.Until.Revision); f.Level == archive.Base && (first == 0 || f.Until.Revision < first) {
-				first = f.Until.Revision
+			if end = max(end, f.End.Revision); f.Level == archive.BaseBackup && (first == 0 || f.End.Revision < first) {
+				first = f.End.Revision
 			}
 		}
 		if last = max(last, end); first == 0 {
-			continue // the member has lost the leadership before it wrote a base
+			continue // the member has lost the leadership before it wrote a base backup
 		}
 		for revision := first; revision <= end; revision++ {
-			way, err := line.Find(ctx, archive.Query{Revision: revision})
+			way, err := timeline.Find(ctx, archive.RecoveryTarget{Revision: revision})
 			if errors.Is(err, archive.ErrGap) {
 				gaps++
 				continue
@@ -226,7 +226,7 @@ func restoreAll(t *testing.T, h *check.History, b objstore.Store, ring *crypt.Ke
 		}
 	}
 	if states == 0 {
-		t.Error(fmt.Sprint("nothing was archived: ", strings.Count(fmt.Sprint(lines), "{")))
+		t.Error(fmt.Sprint("nothing was archived: ", strings.Count(fmt.Sprint(timelines), "{")))
 	}
 	return states, gaps, last
 }

@@ -18,18 +18,18 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// Archive reads history that the store has compacted from the cluster's line: the archive's folder for one unbroken
-// history. A base is a file with the whole state, and a piece is a file with the revisions to read from it. A stretch
-// is a range that can be restored, and a trial is a test restore. Any goroutine may use an Archive.
+// Archive reads history that the store has compacted from the cluster's timeline: the archive's folder for one unbroken
+// history. A base backup is a file with the whole state, and a piece is a file with the revisions to read from it. A recovery window
+// is a range that can be restored, and a restore test is a test restore. Any goroutine may use an Archive.
 type Archive struct {
 	source Source
 	slots  chan struct{}
 }
 
-// Source provides the cluster's line of the archive.
+// Source provides the cluster's timeline of the archive.
 type Source interface {
-	// Line returns nil while no line is known.
-	Line() *archive.Line
+	// Timeline returns nil while no timeline is known.
+	Timeline() *archive.Timeline
 	// Report returns what is known of the archive without reading it.
 	Report() archive.Report
 }
@@ -49,46 +49,46 @@ func NewArchive(s Source) *Archive {
 // Describe returns what is known of the archive, and with contents what is in it.
 func (a *Archive) Describe(ctx context.Context, contents bool) (*holdfastpb.ArchiveResponse, error) {
 	r := a.source.Report()
-	m := &holdfastpb.ArchiveResponse{Place: r.Location, Line: r.Line, Writing: r.Writing, Revision: int64(r.Revision), Failure: r.Failure}
+	m := &holdfastpb.ArchiveResponse{Place: r.Location, Line: r.Timeline, Writing: r.Writing, Revision: int64(r.Revision), Failure: r.Failure}
 	if !r.Time.IsZero() {
 		m.Time = r.Time.UnixNano()
 	}
 	if !r.FailingSince.IsZero() {
 		m.FailingSince = r.FailingSince.UnixNano()
 	}
-	if !contents || r.Line == "" {
+	if !contents || r.Timeline == "" {
 		return m, nil
 	}
-	line, leave, err := a.acquire(ctx)
+	timeline, release, err := a.acquire(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
-	found, err := line.Verify(ctx, nil)
+	defer release()
+	found, err := timeline.Verify(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
-	all, err := archive.Summarize(ctx, line.ObjectStore, line.Keys)
+	all, err := archive.Summarize(ctx, timeline.ObjectStore, timeline.Keys)
 	if err != nil {
 		return nil, err
 	}
-	if err := archive.CheckAlone(all, line.Folder, time.Now()); err != nil && m.Failure == "" {
+	if err := archive.CheckAlone(all, timeline.Folder, time.Now()); err != nil && m.Failure == "" {
 		m.Failure = err.Error()
 	}
-	if len(found.Stretches) == 0 && m.Failure == "" {
+	if len(found.Windows) == 0 && m.Failure == "" {
 		m.Failure = "nothing can be restored until a new base is written: there is no usable base"
 	}
-	for _, s := range found.Stretches {
+	for _, s := range found.Windows {
 		size := int64(0)
 		for _, f := range s.Files {
 			size += f.Size
 		}
-		m.Stretches = append(m.Stretches, &holdfastpb.Stretch{FirstRevision: int64(s.First.Point.Revision), FirstTime: s.First.Wall.UnixNano(),
-			LastRevision: int64(s.Last.Point.Revision), LastTime: s.Last.Wall.UnixNano(), Bytes: size})
+		m.Stretches = append(m.Stretches, &holdfastpb.Stretch{FirstRevision: int64(s.First.Position.Revision), FirstTime: s.First.Time.UnixNano(),
+			LastRevision: int64(s.Last.Position.Revision), LastTime: s.Last.Time.UnixNano(), Bytes: size})
 	}
-	t, tried, err := line.LastTrial(ctx)
-	if _, unusable := archive.Unusable(err); unusable {
-		err = nil // the leader runs a new trial
+	t, tried, err := timeline.LastRestoreTest(ctx)
+	if _, unusable := archive.UnusableFile(err); unusable {
+		err = nil // the leader runs a new restore test
 	}
 	if tried {
 		m.Trial = &holdfastpb.ArchiveTrial{Time: t.Time.UnixNano(), Revision: int64(t.Revision), Nanoseconds: int64(t.Took), Failure: t.Failure}
@@ -96,23 +96,23 @@ func (a *Archive) Describe(ctx context.Context, contents bool) (*holdfastpb.Arch
 	return m, err
 }
 
-// errNoLine means that the archive has nothing of this cluster yet.
-var errNoLine = errors.New("the archive was not found yet")
+// errNoTimeline means that the archive has nothing of this cluster yet.
+var errNoTimeline = errors.New("the archive was not found yet")
 
 // acquire waits for one of the maxArchiveReads slots. The caller frees the slot with leave.
-func (a *Archive) acquire(ctx context.Context) (line *archive.Line, leave func(), err error) {
-	if line = a.source.Line(); line == nil {
+func (a *Archive) acquire(ctx context.Context) (timeline *archive.Timeline, release func(), err error) {
+	if timeline = a.source.Timeline(); timeline == nil {
 		if failure := a.source.Report().Failure; failure != "" { // a missing key, for example
-			return nil, nil, fmt.Errorf("%w: %s", errNoLine, failure)
+			return nil, nil, fmt.Errorf("%w: %s", errNoTimeline, failure)
 		}
-		return nil, nil, errNoLine
+		return nil, nil, errNoTimeline
 	}
 	select {
 	case a.slots <- struct{}{}:
 	case <-ctx.Done():
 		return nil, nil, ctx.Err()
 	}
-	return line, func() { <-a.slots }, nil
+	return timeline, func() { <-a.slots }, nil
 }
 
 // findInArchive adds older versions from the archive, newest first. If the archive cannot be read, the result says so and has what the
@@ -135,20 +135,20 @@ func (p *Reader) findInArchive(ctx context.Context, a *result, q query) error {
 // searchArchive adds the archived versions that q asks for to a. It fails if the archive has lost files, or
 // has files of two histories, among the revisions that the answer covers.
 func (p *Reader) searchArchive(ctx context.Context, a *result, q *query) error {
-	line, leave, err := p.Archive.acquire(ctx)
+	timeline, release, err := p.Archive.acquire(ctx)
 	if err != nil {
 		return err
 	}
-	defer leave()
-	progress, expected, err := line.ExpectedSpans(ctx)
-	if _, unusable := archive.Unusable(err); err != nil && !unusable {
+	defer release()
+	progress, expected, err := timeline.ExpectedRanges(ctx)
+	if _, unusable := archive.UnusableFile(err); err != nil && !unusable {
 		return err
 	}
-	files, err := line.Files(ctx)
+	files, err := timeline.Files(ctx)
 	if err != nil {
 		return err
 	}
-	if err := p.searchFiles(ctx, a, q, line, files); err != nil {
+	if err := p.searchFiles(ctx, a, q, timeline, files); err != nil {
 		return err
 	}
 	// The answer covers these revisions.
@@ -164,19 +164,19 @@ func (p *Reader) searchArchive(ctx context.Context, a *result, q *query) error {
 			return loss
 		}
 	}
-	return line.CheckUnmixed(ctx, files, archive.Point{Revision: first}, archive.Point{Revision: min(last, math.MaxInt64-1), Index: math.MaxUint64})
+	return timeline.CheckOneHistory(ctx, files, archive.Position{Revision: first}, archive.Position{Revision: min(last, math.MaxInt64-1), Index: math.MaxUint64})
 }
 
 // searchFiles adds versions from the files of the archive to a, newest first, until q.limit is reached. It
 // records in a.first from which revision on the answer has no gap, and in a.missing why it has one before.
-func (p *Reader) searchFiles(ctx context.Context, a *result, q *query, line *archive.Line, files []archive.File) error {
-	pieces := archive.Pieces(files)
-	if len(pieces) == 0 {
+func (p *Reader) searchFiles(ctx context.Context, a *result, q *query, timeline *archive.Timeline, files []archive.File) error {
+	sources := archive.RevisionSources(files)
+	if len(sources) == 0 {
 		return archive.ErrEmpty
 	}
 	complete := true // everything after what was read is complete
 	a.missing = ""
-	if end := pieces[len(pieces)-1].Until; p.View != nil && end < q.until {
+	if end := sources[len(sources)-1].Until; p.View != nil && end < q.until {
 		complete, a.missing = false, fmt.Sprintf("changes from revision %d to %d were compacted, and are not in the archive", end+1, q.until)
 		newest := *q
 		newest.since = max(q.since, end+1)
@@ -187,32 +187,32 @@ func (p *Reader) searchFiles(ctx context.Context, a *result, q *query, line *arc
 		q.limit -= len(a.versions) - before
 		q.until = end
 	}
-	slices.Reverse(pieces)
-	pieces = slices.DeleteFunc(pieces, func(piece archive.Piece) bool {
-		return piece.After >= q.until || piece.Until < q.since || q.after.revision != 0 && piece.After >= q.after.revision
+	slices.Reverse(sources)
+	sources = slices.DeleteFunc(sources, func(source archive.FileRevisions) bool {
+		return source.After >= q.until || source.Until < q.since || q.after.revision != 0 && source.After >= q.after.revision
 	})
-	for len(pieces) > 0 && q.limit > 0 {
-		n := min(maxOpenFiles, len(pieces))
-		pages, err := searchPieces(ctx, line, pieces[:n], *q)
+	for len(sources) > 0 && q.limit > 0 {
+		n := min(maxOpenFiles, len(sources))
+		pages, err := searchSources(ctx, timeline, sources[:n], *q)
 		if err != nil {
 			return err
 		}
 		for i, found := range pages {
-			piece := &pieces[i]
+			source := &sources[i]
 			switch {
 			case !complete: // a newer gap has fixed a.first already
-			case a.first != math.MaxInt64 && piece.Until+1 < a.first:
+			case a.first != math.MaxInt64 && source.Until+1 < a.first:
 				complete, a.missing = false, fmt.Sprintf("the archive does not have all changes before revision %d", a.first)
-			case piece.BaseOnly && piece.Until <= mvcc.FirstRevision: // nothing was there before
+			case source.BaseOnly && source.Until <= mvcc.FirstRevision: // nothing was there before
 				a.first = mvcc.FirstRevision
-			case piece.BaseOnly:
-				complete, a.first = false, min(a.first, piece.Until+1)
+			case source.BaseOnly:
+				complete, a.first = false, min(a.first, source.Until+1)
 				a.missing = fmt.Sprintf("the archive does not have all changes before revision %d", a.first)
-			case found.completeFrom > piece.After+1:
+			case found.completeFrom > source.After+1:
 				complete, a.first = false, min(a.first, found.completeFrom)
 				a.missing = fmt.Sprintf("changes before revision %d were compacted before they were archived", a.first)
 			default:
-				a.first = min(a.first, piece.After+1)
+				a.first = min(a.first, source.After+1)
 			}
 			versions := found.sorted()
 			n := min(len(versions), q.limit)
@@ -222,7 +222,7 @@ func (p *Reader) searchFiles(ctx context.Context, a *result, q *query, line *arc
 				return nil
 			}
 		}
-		pieces = pieces[n:]
+		sources = sources[n:]
 	}
 	return nil
 }
@@ -232,16 +232,16 @@ type filePage struct {
 	completeFrom ident.Revision
 }
 
-// searchPieces reads several files at the same time.
-func searchPieces(ctx context.Context, line *archive.Line, pieces []archive.Piece, q query) ([]filePage, error) {
-	pages, failures := make([]filePage, len(pieces)), make([]error, len(pieces))
+// searchSources reads several files at the same time.
+func searchSources(ctx context.Context, timeline *archive.Timeline, sources []archive.FileRevisions, q query) ([]filePage, error) {
+	pages, failures := make([]filePage, len(sources)), make([]error, len(sources))
 	var reading sync.WaitGroup
-	for i, piece := range pieces {
+	for i, source := range sources {
 		reading.Go(func() {
 			own := q
-			own.since, own.until = max(q.since, piece.After+1), min(q.until, piece.Until)
+			own.since, own.until = max(q.since, source.After+1), min(q.until, source.Until)
 			pages[i].query = own
-			failures[i] = pages[i].read(ctx, line, piece.File)
+			failures[i] = pages[i].read(ctx, timeline, source.File)
 		})
 	}
 	reading.Wait()
@@ -255,8 +255,8 @@ func keysOf(q *query) archive.KeyRange {
 }
 
 // read adds the versions in one file that the query wants.
-func (p *filePage) read(ctx context.Context, line *archive.Line, f archive.File) error {
-	r, whole, err := line.Section(ctx, &f, keysOf(&p.query))
+func (p *filePage) read(ctx context.Context, timeline *archive.Timeline, f archive.File) error {
+	r, whole, err := timeline.OpenKeyRange(ctx, &f, keysOf(&p.query))
 	if err != nil {
 		return err
 	}
@@ -289,20 +289,20 @@ func (p *filePage) read(ctx context.Context, line *archive.Line, f archive.File)
 
 // keysInArchive calls visit for the rows that keys had at a revision.
 func (p *Reader) keysInArchive(ctx context.Context, q query, revision ident.Revision, visit func(mvcc.Row) error) error {
-	line, leave, err := p.Archive.acquire(ctx)
+	timeline, release, err := p.Archive.acquire(ctx)
 	if err != nil {
 		return err
 	}
-	defer leave()
-	files, err := line.Files(ctx)
+	defer release()
+	files, err := timeline.Files(ctx)
 	if err != nil {
 		return err
 	}
-	chain, err := archive.FilesTo(files, archive.Point{Revision: revision})
+	chain, err := archive.FilesTo(files, archive.Position{Revision: revision})
 	if err != nil {
 		return err
 	}
-	if err := line.CheckUnmixed(ctx, files, chain[0].Until, archive.Point{Revision: revision, Index: chain[len(chain)-1].Until.Index}); err != nil {
+	if err := timeline.CheckOneHistory(ctx, files, chain[0].End, archive.Position{Revision: revision, Index: chain[len(chain)-1].End.Index}); err != nil {
 		return err
 	}
 	readers, failures := make([]*archive.Reader, len(chain)), make([]error, len(chain))
@@ -314,7 +314,7 @@ func (p *Reader) keysInArchive(ctx context.Context, q query, revision ident.Revi
 		opening.Go(func() {
 			defer func() { <-slots }()
 			var completeFrom ident.Revision
-			readers[i], completeFrom, failures[i] = line.Section(ctx, &chain[i], keys)
+			readers[i], completeFrom, failures[i] = timeline.OpenKeyRange(ctx, &chain[i], keys)
 			if failures[i] == nil && i == len(chain)-1 && revision < completeFrom {
 				failures[i] = fmt.Errorf("%w: revision %d was compacted before it was archived; the next complete revision is %d", archive.ErrGap, revision, completeFrom)
 			}
@@ -324,7 +324,7 @@ func (p *Reader) keysInArchive(ctx context.Context, q query, revision ident.Revi
 	if err := cmp.Or(failures...); err != nil {
 		return err
 	}
-	return archive.VisitState(archive.NewMerge(readers), archive.Target{Revision: revision}, func(r *archive.Row) error {
+	return archive.VisitState(archive.NewMerge(readers), archive.ResolvedTarget{Revision: revision}, func(r *archive.Row) error {
 		if r.Key[0] != store.FamilyVersion {
 			return nil
 		}
@@ -336,24 +336,24 @@ func (p *Reader) keysInArchive(ctx context.Context, q query, revision ident.Revi
 	})
 }
 
-// archivedRevisionAt returns the revision of a time, and when the cluster had it. An answer has no room for a doubt, so that
+// archivedRevisionAt returns the revision of a time, and when the cluster had it. An answer has no room for a warning, so that
 // is an error, unless the store shows that nothing has changed since.
 func (p *Reader) archivedRevisionAt(ctx context.Context, by time.Time) (ident.Revision, time.Time, error) {
-	line, leave, err := p.Archive.acquire(ctx)
+	timeline, release, err := p.Archive.acquire(ctx)
 	if err != nil {
 		return 0, time.Time{}, err
 	}
-	defer leave()
-	plan, err := line.Find(ctx, archive.Query{Time: by, KeysOnly: true})
-	if plan.Doubt != nil && (p.View == nil || p.View.Revision() != plan.Target.Revision) {
-		err = fmt.Errorf("%w: %w", archive.ErrOutOfRange, plan.Doubt)
+	defer release()
+	plan, err := timeline.Find(ctx, archive.RecoveryTarget{Time: by, KeysOnly: true})
+	if plan.Warning != nil && (p.View == nil || p.View.Revision() != plan.Target.Revision) {
+		err = fmt.Errorf("%w: %w", archive.ErrOutOfRange, plan.Warning)
 	}
 	return plan.Target.Revision, plan.Time, err
 }
 
 // notInArchive reports whether an error means that the archive does not cover the request, as opposed to a failed read.
 func notInArchive(err error) bool {
-	for _, e := range []error{archive.ErrEmpty, archive.ErrOutOfRange, archive.ErrGap, errNoLine} {
+	for _, e := range []error{archive.ErrEmpty, archive.ErrOutOfRange, archive.ErrGap, errNoTimeline} {
 		if errors.Is(err, e) {
 			return true
 		}

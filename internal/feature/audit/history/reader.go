@@ -58,10 +58,10 @@ func (p *Reader) Versions(ctx context.Context, r *holdfastpb.VersionsRequest, se
 	if r.SinceTime > 0 {
 		// If nobody knows the revision of that time, only what is known to be older is left out.
 		before, _, err := p.revisionAt(ctx, time.Unix(0, r.SinceTime-1))
-		if after, ok := errors.AsType[*archive.AfterError](err); ok {
-			before, err = after.Known.Point.Revision, nil
+		if after, ok := errors.AsType[*archive.BeyondError](err); ok {
+			before, err = after.Known.Position.Revision, nil
 		}
-		if _, unusable := archive.Unusable(err); err != nil && (unusable || !errors.Is(err, ErrUnknown)) {
+		if _, unusable := archive.UnusableFile(err); err != nil && (unusable || !errors.Is(err, ErrUnknown)) {
 			return err
 		}
 		q.since = max(q.since, before+1)

@@ -14,25 +14,25 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// This file decides which state the cluster had at a time, and how sure that is (C6). Moments alone do not say it. A long
+// This file decides which state the cluster had at a time, and how sure that is (C6). Restore points alone do not say it. A long
 // time without one may mean that nothing has changed, or that nobody has recorded when it did. The versions of keys have
-// their own times. Leases, users and roles are known only at moments.
+// their own times. Leases, users and roles are known only at restore points.
 
-// precision is how much older than the wanted time a moment may be to count as the state of that time.
+// precision is how much older than the wanted time a restore point may be to count as the state of that time.
 const precision = 1500 * time.Millisecond
 
-// Locate returns the line among all that has a state, and the plan to restore that. own is as for Choose. The Summary is
-// set whenever a line was chosen.
-func Locate(ctx context.Context, all []Summary, own string, want Query) (Summary, Plan, error) {
+// Locate returns the timeline among all that has a state, and the plan to restore that. own is as for Choose. The Summary is
+// set whenever a timeline was chosen.
+func Locate(ctx context.Context, all []Summary, own string, want RecoveryTarget) (Summary, Plan, error) {
 	s, err := Choose(all, own, want)
 	if err != nil {
 		return s, Plan{}, err
 	}
-	plan, err := s.Line.Find(ctx, want)
-	if end, ok := errors.AsType[*AfterError](plan.Doubt); ok {
+	plan, err := s.Timeline.Find(ctx, want)
+	if end, ok := errors.AsType[*BeyondError](plan.Warning); ok {
 		for _, next := range all {
-			if next.Cluster == s.Cluster && next.Began.After(want.Time) && next.Revision > end.Known.Point.Revision {
-				first := Moment{Wall: next.Began, Point: Point{Revision: next.Revision}}
+			if next.Cluster == s.Cluster && next.Began.After(want.Time) && next.Revision > end.Known.Position.Revision {
+				first := RestorePoint{Time: next.Began, Position: Position{Revision: next.Revision}}
 				return s, Plan{}, gapError(end.Known, first, "the cluster went on before its next line began")
 			}
 		}
@@ -40,21 +40,21 @@ func Locate(ctx context.Context, all []Summary, own string, want Query) (Summary
 	return s, plan, err
 }
 
-// observed reports whether the archive shows, to about a second, when everything changed between s.exact and a later moment.
-// A leader records a moment each second in which something changes, and sets Since where it could not.
-func (s *search) observed(m Moment) bool {
-	return m.Wall.Sub(s.exact.Wall) <= precision || m.Term == s.exact.Term && m.Since == 0 && s.last.Point == s.exact.Point
+// observed reports whether the archive shows, to about a second, when everything changed between s.exact and a later restore point.
+// A leader records a restore point each second in which something changes, and sets Since where it could not.
+func (s *search) observed(point RestorePoint) bool {
+	return point.Time.Sub(s.exact.Time) <= precision || point.Term == s.exact.Term && point.UncertainSince == 0 && s.last.Position == s.exact.Position
 }
 
-// resolveTime sets s.plan to the state at the wanted time, which lies between s.exact and a later moment, m. It fails if
+// resolveTime sets s.plan to the state at the wanted time, which lies between s.exact and a later restore point, m. It fails if
 // the archive does not show on which side of that time keys, users or roles were changed.
-func (s *search) resolveTime(ctx context.Context, m Moment) error {
-	before := s.exact.Point.Revision
-	if s.want.Time.Sub(s.exact.Wall) <= precision {
+func (s *search) resolveTime(ctx context.Context, point RestorePoint) error {
+	before := s.exact.Position.Revision
+	if s.want.Time.Sub(s.exact.Time) <= precision {
 		return nil
 	}
-	revision, made, following := before, int64(0), m.Point.Revision+1 // following is the first that was made later
-	err := s.eachRevision(ctx, m.Point.Revision, func(r ident.Revision, unixTime int64) {
+	revision, made, following := before, int64(0), point.Position.Revision+1 // following is the first that was made later
+	err := s.eachRevision(ctx, point.Position.Revision, func(r ident.Revision, unixTime int64) {
 		if unixTime >= s.want.Time.Unix() {
 			following = min(following, r)
 		} else if r > revision {
@@ -64,38 +64,38 @@ func (s *search) resolveTime(ctx context.Context, m Moment) error {
 	switch {
 	case err != nil:
 		return err
-	case revision == m.Point.Revision && !m.exact():
-		last := Moment{Wall: time.Unix(made, 0), Point: m.Point}
-		return &AfterError{last, fmt.Errorf("%w: the changes after %s are not in it", ErrGap, last.describe())}
+	case revision == point.Position.Revision && !point.exact():
+		last := RestorePoint{Time: time.Unix(made, 0), Position: point.Position}
+		return &BeyondError{last, fmt.Errorf("%w: the changes after %s are not in it", ErrGap, last.describe())}
 	case following == revision+1 && (revision == before || revision >= s.from):
-	case s.observed(m) && s.from <= before:
+	case s.observed(point) && s.from <= before:
 		return nil
 	default:
-		return gapError(s.exact, m, "it is not known when the keys were changed")
+		return gapError(s.exact, point, "it is not known when the keys were changed")
 	}
-	if s.observed(m) && revision == before {
+	if s.observed(point) && revision == before {
 		return nil
 	}
-	later := s.planTo(m, revision)
+	later := s.planTo(point, revision)
 	if revision > before {
 		s.plan, s.plan.Time = later, time.Unix(made, 0).UTC()
 	}
 	users, leases, err := s.changedRecords(ctx, &later)
 	if users {
-		return gapError(s.exact, m, "it is not known when users or roles were changed")
+		return gapError(s.exact, point, "it is not known when users or roles were changed")
 	}
 	if leases {
-		s.plan.Doubt = s.unknownTime(m, "leases were granted or ended", "so they may be those of either time")
+		s.plan.Warning = s.unknownTime(point, "leases were granted or ended", "so they may be those of either time")
 	}
 	return err
 }
 
-// resolveRevision sets s.plan to a revision. m is the first moment that includes it.
-func (s *search) resolveRevision(ctx context.Context, m Moment, revision ident.Revision) error {
-	if s.plan = s.planTo(m, revision); s.plan.Target.Since == 0 || s.observed(m) {
+// resolveRevision sets s.plan to a revision. m is the first restore point that includes it.
+func (s *search) resolveRevision(ctx context.Context, point RestorePoint, revision ident.Revision) error {
+	if s.plan = s.planTo(point, revision); s.plan.Target.LeasesSince == 0 || s.observed(point) {
 		return nil
 	}
-	s.plan.Time = s.exact.Wall
+	s.plan.Time = s.exact.Time
 	err := s.eachRevision(ctx, revision, func(r ident.Revision, unixTime int64) {
 		if made := time.Unix(unixTime, 0).UTC(); made.After(s.plan.Time) {
 			s.plan.Time = made
@@ -106,23 +106,23 @@ func (s *search) resolveRevision(ctx context.Context, m Moment, revision ident.R
 	}
 	users, leases, err := s.changedRecords(ctx, &s.plan)
 	if users || leases {
-		s.plan.Doubt = s.unknownTime(m, "leases, users or roles were changed", "so you get the later users and roles, and the leases of both times")
+		s.plan.Warning = s.unknownTime(point, "leases, users or roles were changed", "so you get the later users and roles, and the leases of both times")
 	}
 	return err
 }
 
-func (s *search) unknownTime(m Moment, what, result string) error {
-	return fmt.Errorf("the archive does not show when %s between %s and %s, %s", what, timetext.Format(s.exact.Wall), timetext.Format(m.Wall), result)
+func (s *search) unknownTime(point RestorePoint, what, result string) error {
+	return fmt.Errorf("the archive does not show when %s between %s and %s, %s", what, timetext.Format(s.exact.Time), timetext.Format(point.Time), result)
 }
 
 // eachRevision visits the revisions after s.exact and up to last whose times are in the opened files, in no order.
 func (s *search) eachRevision(ctx context.Context, last ident.Revision, visit func(r ident.Revision, unixTime int64)) error {
-	after := s.exact.Point.Revision
+	after := s.exact.Position.Revision
 	for _, f := range s.opened {
-		if min(f.Until.Revision, last) <= after {
+		if min(f.End.Revision, last) <= after {
 			continue
 		}
-		r, err := s.line.Open(ctx, &f)
+		r, err := s.timeline.Open(ctx, &f)
 		if err != nil {
 			return err
 		}
@@ -145,15 +145,15 @@ func (s *search) changedRecords(ctx context.Context, later *Plan) (users, leases
 		return false, false, nil
 	}
 	sums := map[byte]uint64{} // for each family, the later sum minus the earlier one
-	for _, index := range []ident.Index{s.exact.Point.Index, later.Target.Index} {
+	for _, index := range []ident.Index{s.exact.Position.Index, later.Target.Index} {
 		sums[store.FamilyAuth], sums[store.FamilyLease] = -sums[store.FamilyAuth], -sums[store.FamilyLease]
 		readers := make([]*Reader, len(later.Files))
 		for i := range later.Files {
-			if readers[i], _, err = s.line.Section(ctx, &later.Files[i], KeyRange{First: []byte{store.FamilyAuth}, End: []byte{store.FamilyLease + 1}}); err != nil {
+			if readers[i], _, err = s.timeline.OpenKeyRange(ctx, &later.Files[i], KeyRange{First: []byte{store.FamilyAuth}, End: []byte{store.FamilyLease + 1}}); err != nil {
 				return false, false, err
 			}
 		}
-		err := VisitState(NewMerge(readers), Target{Index: index}, func(r *Row) error {
+		err := VisitState(NewMerge(readers), ResolvedTarget{Index: index}, func(r *Row) error {
 			sums[r.Key[0]] += r.hash()
 			return nil
 		})
@@ -167,21 +167,21 @@ func (s *search) changedRecords(ctx context.Context, later *Plan) (users, leases
 // hash is a hash of the key and the record. Sums of it compare sets of rows.
 func (r *Row) hash() uint64 { return xxhash.Sum64(r.Key) * (xxhash.Sum64(r.Record) | 1) }
 
-// checkAtEnd handles a time after the last moment. Changes may be missing after the last time at which the writer is known
-// to have run. That is a doubt until its next progress record was due, because an idle cluster writes nothing else.
+// checkAtEnd handles a time after the last restore point. Changes may be missing after the last time at which the writer is known
+// to have run. That is a warning until its next progress record was due, because an idle cluster writes nothing else.
 func (s *search) checkAtEnd() error {
-	p, known, due := s.progress, s.last.Wall, ProgressDelay
+	p, known, due := s.progress, s.last.Time, ProgressDelay
 	switch {
-	case p.End == s.last.Point:
-		known, due = p.Wall, ProgressInterval
+	case p.End == s.last.Position:
+		known, due = p.Time, ProgressInterval
 	case p.Writer != s.opened[len(s.opened)-1].writer():
 		due = math.MaxInt64 // a release that writes no progress records
 	}
 	switch late := s.want.Time.Sub(known); {
 	case late-progressSlack > due:
-		return &AfterError{s.last, fmt.Errorf("%w: it has no data after %s; the nearest state is its last, %s", ErrOutOfRange, timetext.Format(known), s.last.describe())}
+		return &BeyondError{s.last, fmt.Errorf("%w: it has no data after %s; the nearest state is its last, %s", ErrOutOfRange, timetext.Format(known), s.last.describe())}
 	case late > precision:
-		s.plan.Doubt = &AfterError{s.last, fmt.Errorf("this history has no data after %s, so later changes may be missing", timetext.Format(known))}
+		s.plan.Warning = &BeyondError{s.last, fmt.Errorf("this history has no data after %s, so later changes may be missing", timetext.Format(known))}
 	}
 	return nil
 }

@@ -12,29 +12,29 @@ import (
 	"holdfast/internal/lib/timetext"
 )
 
-// This file decides which of the lines at a location is meant. It looks at who wrote them and when, never at whether they can
-// be restored, so that damage never selects another line. A line is the folder with one cluster's unbroken history.
+// This file decides which of the timelines at a location is meant. It looks at who wrote them and when, never at whether they can
+// be restored, so that damage never selects another timeline. A timeline is the folder with one cluster's unbroken history.
 
-// Summary is what is known of a line without reading its rows.
+// Summary is what is known of a timeline without reading its rows.
 type Summary struct {
-	Line Line
+	Timeline Timeline
 	Origin
 	End  time.Time // when its writer was last known to work; zero if nothing says it
 	Last ident.Revision
-	// Locked says why the keys do not open the line, or is nil. Only what names and "about" tell is known of a locked line.
+	// Locked says why the keys do not open the timeline, or is nil. Only what names and "about" tell is known of a locked timeline.
 	Locked error
 
-	guessed bool // the line has no record of its origin
+	guessed bool // the timeline has no record of its origin
 }
 
-// Summarize returns the lines in an object store, in the order in which they began. It leaves out folders that never had a file.
-func Summarize(ctx context.Context, b objstore.Store, keys *Keys) (all []Summary, err error) {
-	lines, err := Lines(ctx, b, keys)
+// Summarize returns the timelines in an object store, in the order in which they began. It leaves out folders that never had a file.
+func Summarize(ctx context.Context, objects objstore.Store, keys *Keys) (all []Summary, err error) {
+	timelines, err := Timelines(ctx, objects, keys)
 	if err != nil {
 		return nil, err
 	}
-	for _, l := range lines {
-		s, err := l.summary(ctx)
+	for _, tl := range timelines {
+		s, err := tl.summary(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -46,7 +46,7 @@ func Summarize(ctx context.Context, b objstore.Store, keys *Keys) (all []Summary
 	return all, nil
 }
 
-// earliest returns the first time at which the line is known to have existed.
+// earliest returns the first time at which the timeline is known to have existed.
 func (s *Summary) earliest() time.Time {
 	if s.Began.IsZero() && s.Locked != nil {
 		return s.End
@@ -54,49 +54,49 @@ func (s *Summary) earliest() time.Time {
 	return s.Began
 }
 
-// summary reads when and how the line began, and how far it reaches.
-func (l *Line) summary(ctx context.Context) (Summary, error) {
-	s := Summary{Line: *l}
-	progress, err := l.LastProgress(ctx)
+// summary reads when and how the timeline began, and how far it reaches.
+func (tl *Timeline) summary(ctx context.Context) (Summary, error) {
+	s := Summary{Timeline: *tl}
+	progress, err := tl.LastProgress(ctx)
 	if err != nil {
 		return s, err
 	}
-	files, err := l.Files(ctx)
+	files, err := tl.Files(ctx)
 	if err != nil {
 		return s, err
 	}
-	s.Origin, err = l.readOrigin(ctx)
-	if _, s.guessed = Unusable(err); s.guessed {
-		s.Origin, err = l.guessOrigin(ctx, files)
+	s.Origin, err = tl.readOrigin(ctx)
+	if _, s.guessed = UnusableFile(err); s.guessed {
+		s.Origin, err = tl.guessOrigin(ctx, files)
 	}
-	var end Moment
+	var end RestorePoint
 	if err == nil {
-		_, end, err = l.Newest(ctx, files)
+		_, end, err = tl.Newest(ctx, files)
 	}
 	if IsLocked(err) {
-		if s.Locked = l.Unlock(ctx); !IsLocked(s.Locked) { // its message is shorter
+		if s.Locked = tl.Unlock(ctx); !IsLocked(s.Locked) { // its message is shorter
 			s.Locked = err
 		}
 		if s.Cluster == 0 {
-			s.Origin, err = l.guessOrigin(ctx, files)
+			s.Origin, err = tl.guessOrigin(ctx, files)
 			s.guessed = true
 		}
 	}
 	if err != nil && !errors.Is(err, ErrEmpty) && !IsLocked(err) {
 		return s, err
 	}
-	s.End = slices.MaxFunc([]time.Time{s.Began, end.Wall, progress.Wall}, time.Time.Compare)
+	s.End = slices.MaxFunc([]time.Time{s.Began, end.Time, progress.Time}, time.Time.Compare)
 	s.Last = max(s.Revision, progress.End.Revision)
 	for _, f := range files {
-		s.Last = max(s.Last, f.Until.Revision)
+		s.Last = max(s.Last, f.End.Revision)
 	}
 	return s, nil
 }
 
-// Alive reports whether the writer of the line may still work.
+// Alive reports whether the writer of the timeline may still work.
 func (s Summary) Alive(now time.Time) bool { return now.Sub(s.End) <= 2*ProgressInterval }
 
-// String describes the line for somebody who has to choose.
+// String describes the timeline for somebody who has to choose.
 func (s Summary) String() string {
 	text := fmt.Sprintf("cluster %v, revisions %d to %d", s.Cluster, s.Revision, s.Last)
 	if s.Began.IsZero() {
@@ -114,18 +114,18 @@ func BumpAbove(restored, highest ident.Revision) int64 {
 	return (int64(max(highest-restored, 0)+DefaultRevisionBump/2)/DefaultRevisionBump + 1) * DefaultRevisionBump
 }
 
-// descendsFrom reports whether a line has begun with the data of an earlier one, or of the line that this one came
+// descendsFrom reports whether a timeline has begun with the data of an earlier one, or of the timeline that this one came
 // from. Without a recorded predecessor it judges by the revision bump of a restore, or by the cluster id.
 func (s *Summary) descendsFrom(earlier *Summary) bool {
-	if s.Follows != "" {
-		return s.Follows == earlier.Line.Folder || s.Follows == earlier.Follows
+	if s.Parent != "" {
+		return s.Parent == earlier.Timeline.Folder || s.Parent == earlier.Parent
 	}
 	distance := s.Revision - earlier.Revision
 	bumped := distance >= DefaultRevisionBump && distance%DefaultRevisionBump <= earlier.Last-earlier.Revision+DefaultRevisionBump/1000
 	return bumped || s.guessed && s.Cluster != 0 && s.Cluster == earlier.Cluster
 }
 
-// Related returns all lines that have a common ancestor with all[one], in order and including that one.
+// Related returns all timelines that have a common ancestor with all[one], in order and including that one.
 func Related(all []Summary, one int) (related []Summary) {
 	in := map[int]bool{one: true}
 	for grown := true; grown; {
@@ -146,21 +146,21 @@ func Related(all []Summary, one int) (related []Summary) {
 	return related
 }
 
-// ChoiceError means that several lines could be meant.
-type ChoiceError struct{ Lines []Summary }
+// ChoiceError means that several timelines could be meant.
+type ChoiceError struct{ Timelines []Summary }
 
 func (e *ChoiceError) Error() string {
-	return fmt.Sprintf("the archive has %d lines that match", len(e.Lines))
+	return fmt.Sprintf("the archive has %d lines that match", len(e.Timelines))
 }
 
-// Choose returns the line that has a state, if that is beyond doubt. It is so if all lines are related, and only one of them
-// was written at that time, or has that revision. own, if not empty, is the folder of the line that the asking cluster writes; only
-// this one and its predecessors count then. A locked line is an error if it may be the right one.
-func Choose(all []Summary, own string, want Query) (Summary, error) {
+// Choose returns the timeline that has a state, if that is beyond doubt. It is so if all timelines are related, and only one of them
+// was written at that time, or has that revision. own, if not empty, is the folder of the timeline that the asking cluster writes; only
+// this one and its predecessors count then. A locked timeline is an error if it may be the right one.
+func Choose(all []Summary, own string, want RecoveryTarget) (Summary, error) {
 	if len(all) == 0 {
 		return Summary{}, ErrEmpty
 	}
-	if i := slices.IndexFunc(all, func(s Summary) bool { return own != "" && s.Line.Folder == own }); i >= 0 {
+	if i := slices.IndexFunc(all, func(s Summary) bool { return own != "" && s.Timeline.Folder == own }); i >= 0 {
 		if mine := all[i]; want.Revision >= mine.Revision || want.Revision == 0 && (want.Time.IsZero() || !want.Time.Before(mine.Began)) {
 			return mine, nil
 		}
@@ -183,9 +183,9 @@ func Choose(all []Summary, own string, want Query) (Summary, error) {
 	return left[0], nil
 }
 
-// candidates returns the lines that may have a state. If there is none it returns the nearest, so that Find says where that
+// candidates returns the timelines that may have a state. If there is none it returns the nearest, so that Find says where that
 // begins or ends.
-func candidates(all []Summary, want Query) []Summary {
+func candidates(all []Summary, want RecoveryTarget) []Summary {
 	begun := slices.DeleteFunc(slices.Clone(all), func(s Summary) bool {
 		return want.Revision > 0 && want.Revision < s.Revision || !want.Time.IsZero() && want.Time.Before(s.Began)
 	})
@@ -205,18 +205,18 @@ func candidates(all []Summary, want Query) []Summary {
 	return left
 }
 
-// CheckAlone returns an error if a cluster other than that of the line own writes to the same location.
+// CheckAlone returns an error if a cluster other than that of the timeline own writes to the same location.
 func CheckAlone(all []Summary, own string, now time.Time) error {
-	i := slices.IndexFunc(all, func(s Summary) bool { return s.Line.Folder == own })
+	i := slices.IndexFunc(all, func(s Summary) bool { return s.Timeline.Folder == own })
 	if i < 0 {
 		return nil
 	}
 	related := Related(all, i)
 	for _, s := range all {
-		predecessor := s.End.Before(all[i].Began) && slices.ContainsFunc(related, func(r Summary) bool { return r.Line.Folder == s.Line.Folder })
-		if s.Line.Folder != own && !predecessor && s.Alive(now) {
+		predecessor := s.End.Before(all[i].Began) && slices.ContainsFunc(related, func(r Summary) bool { return r.Timeline.Folder == s.Timeline.Folder })
+		if s.Timeline.Folder != own && !predecessor && s.Alive(now) {
 			return fmt.Errorf("another cluster writes to the same location, in the folder %s (%v); give each cluster its own --archive. This cluster's folder is %s",
-				s.Line.Folder, s, own)
+				s.Timeline.Folder, s, own)
 		}
 	}
 	return nil

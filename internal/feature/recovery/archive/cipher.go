@@ -13,34 +13,34 @@ import (
 	"holdfast/internal/lib/crypt"
 )
 
-// An object of an encrypted line is a series of chunks:
+// An object of an encrypted timeline is a series of chunks:
 //
 //	"HFARCHIV" | version u32: 3 | id of the data key (8) | nonce (12) | AES-256-GCM text | tag (16)
 //
 // Each chunk but the last has chunkBytes of text. The last has less, possibly none, so a cut always shows. The cipher's key is
-// derived from the data key, the line's name and the object's name within the line. The first 20 bytes and the number of the
+// derived from the data key, the timeline's name and the object's name within the timeline. The first 20 bytes and the number of the
 // chunk are authenticated. An object has no header of its own, so a read of a range is one request.
 const (
 	encryptedVersion = 3
 	chunkBytes       = 16 << 10
-	chunkHeadLen     = len(magic) + 4 + len(crypt.KeyID{})
-	chunkOverhead    = chunkHeadLen + crypt.Overhead
+	chunkHeaderLen   = len(magic) + 4 + len(crypt.KeyID{})
+	chunkOverhead    = chunkHeaderLen + crypt.Overhead
 	storedChunkBytes = chunkBytes + chunkOverhead
 	objectPurpose    = "archive object"
 )
 
-// encryptedStore encrypts and decrypts the objects of one line. Names include the line's folder.
+// encryptedStore encrypts and decrypts the objects of one timeline. Names include the timeline's folder.
 type encryptedStore struct {
 	objstore.Store
-	plain    Line   // the same line without encryption, for its key objects
-	lineName string // the folder in which the line was begun
+	plain       Timeline // the same timeline without encryption, for its key objects
+	firstFolder string   // the folder in which the timeline was begun
 
 	mu      sync.Mutex
 	objects []keyObject // as last listed, in order
 }
 
 func (s *encryptedStore) cipherFor(key *crypt.DataKey, name string) cipher.AEAD {
-	return key.AEAD(objectPurpose, []byte(s.lineName+"/"+strings.TrimPrefix(name, s.plain.join(""))))
+	return key.AEAD(objectPurpose, []byte(s.firstFolder+"/"+strings.TrimPrefix(name, s.plain.join(""))))
 }
 
 func chunkContext(head []byte, number int64) []byte {
@@ -72,7 +72,7 @@ func (s *encryptedStore) Read(ctx context.Context, name string, offset int64, le
 	for number := first; number <= last; number++ {
 		chunk := stored[:min(len(stored), storedChunkBytes)]
 		stored = stored[len(chunk):]
-		id, err := decodeChunkHead(chunk)
+		id, err := decodeChunkHeader(chunk)
 		if err != nil {
 			return nil, err
 		}
@@ -83,7 +83,7 @@ func (s *encryptedStore) Read(ctx context.Context, name string, offset int64, le
 			}
 			aead, keyID = s.cipherFor(key, name), id
 		}
-		if text, err = aead.Open(text, nil, chunk[chunkHeadLen:], chunkContext(chunk[:chunkHeadLen], number)); err != nil {
+		if text, err = aead.Open(text, nil, chunk[chunkHeaderLen:], chunkContext(chunk[:chunkHeaderLen], number)); err != nil {
 			return nil, fmt.Errorf("%w: chunk %d fails authentication", ErrDamaged, number)
 		}
 		if len(chunk) < storedChunkBytes {
@@ -94,8 +94,8 @@ func (s *encryptedStore) Read(ctx context.Context, name string, offset int64, le
 	return text[:min(length, len(text))], nil
 }
 
-// decodeChunkHead returns the id of a chunk's data key.
-func decodeChunkHead(chunk []byte) (id crypt.KeyID, err error) {
+// decodeChunkHeader returns the id of a chunk's data key.
+func decodeChunkHeader(chunk []byte) (id crypt.KeyID, err error) {
 	if len(chunk) < chunkOverhead {
 		return id, fmt.Errorf("%w: its end is missing", ErrDamaged)
 	}

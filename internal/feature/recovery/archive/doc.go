@@ -1,35 +1,35 @@
 // Package archive holds the files of a continuous archive: what has changed in the store of a
 // cluster, in sorted files from which the state at any revision can be read back.
 //
-// An archive consists of lines. A line is the unbroken history of one cluster. It has a folder with files at four
-// levels: bases hold the whole state at one point, and the files of the other levels hold what has changed between two
-// points. A file of a higher level replaces many files of the level below.
+// An archive consists of timelines. A timeline is the unbroken history of one cluster. It has a folder with files at four
+// levels: base backups hold the whole state at one position, and the files of the other levels hold what has changed between two
+// positions. A file of a higher level replaces many files of the level below.
 //
 // Invariants:
 //
-//	C1  The state at a moment is, for each key, the newest row that is not after the moment. That holds
+//	C1  The state at a restore point is, for each key, the newest row that is not after the restore point. That holds
 //	    for keys, leases, users and roles alike.
-//	C2  All files of a line record the same history. Files may overlap, and a row may be in several of them.
-//	    Any set of files that covers the changes from a base to a moment gives the same state there.
-//	C3  A file with changes holds a row for everything that differs between its two points. It names the
+//	C2  All files of a timeline record the same history. Files may overlap, and a row may be in several of them.
+//	    Any set of files that covers the changes from a base backup to a restore point gives the same state there.
+//	C3  A file with changes holds a row for everything that differs between its two positions. It names the
 //	    revisions within that can be restored: a compaction may have deleted the others before they were
 //	    written.
 //	C4  A file that was changed or cut short is recognised before any of its rows is used for a result.
-//	C5  An unusable file or a failed request never leads to another state or another line.
-//	C6  The state at a time is given only if the archive shows that the cluster had it then, or with a doubt that says
+//	C5  An unusable file or a failed request never leads to another state or another timeline.
+//	C6  The state at a time is given only if the archive shows that the cluster had it then, or with a warning that says
 //	    what it does not show.
-//	C7  A line is encrypted from its beginning or never. Without a key, an encrypted line shows only names, sizes and "about". A key
+//	C7  A timeline is encrypted from its beginning or never. Without a key, an encrypted timeline shows only names, sizes and "about". A key
 //	    that is missing, wrong or out of reach never makes a file unusable.
 //	C8  A data key is stored before its first use, and always has a key object from then on.
-//	C9  Nobody can know whether a line is still in use. So only its writer, or an operator who names it, takes a key off it.
+//	C9  Nobody can know whether a timeline is still in use. So only its writer, or an operator who names it, takes a key off it.
 //
 // # A file
 //
 // All numbers are big endian.
 //
-//	head     "HFARCHIV" | version u32 | level u8 | machine version u32 | mark u64 | after: revision u64, index u64 |
-//	         length of the moments u32 | crc32c of all this u32
-//	moments  count, then for each: wall, index, term, revision, from, since | crc32c u32
+//	header     "HFARCHIV" | version u32 | level u8 | machine version u32 | backup ID u64 | after: revision u64, index u64 |
+//	         length of the restore points u32 | crc32c of all this u32
+//	restore points  count, then for each: wall, index, term, revision, from, since | crc32c u32
 //	blocks   length of the compressed rows u32, from 1 | method u8 | compressed rows | crc32c of all this u32
 //	index    0 u32 | length of what follows u32 | where the first block is | for each block: its length, and the
 //	         least key that it can have | crc32c of all but the 0 u32
@@ -40,8 +40,8 @@
 // short reads that a file lacks a key. Version 1 has neither index nor filter; it ends with 0 u32 | rows u64 | length
 // of the file u64 | crc32c of these three u32.
 //
-// Magic and version stay where they are in every version to come. Numbers within moments, and within
-// rows, are varints; those of a moment but the last are differences from the moment before. The methods are 0 as
+// Magic and version stay where they are in every version to come. Numbers within restore points, and within
+// rows, are varints; those of a restore point but the last are differences from the restore point before. The methods are 0 as
 // it is, 1 Zstandard, 2 S2. A row is
 //
 //	bytes shared with the key before | length of the rest | rest | at | when | by | 0, or 1 + length of the record | record
@@ -54,14 +54,14 @@
 // that there is none from here on. A row whose key is a family alone says that the file lists all
 // records of that family at this index, and that all others are gone.
 //
-// cipher.go describes the objects of an encrypted line, and keys.go its data keys.
+// cipher.go describes the objects of an encrypted timeline, and keys.go its data keys.
 //
 // # Use
 //
-//	w := archive.NewWriter(out, head, moments)       r, err := archive.NewReader(in)
+//	w := archive.NewWriter(out, header, restore points)       r, err := archive.NewReader(in)
 //	for … { err = w.Add(row) }                       for r.Next() { … r.Row() … }
 //	size, err := w.Close()                           err = r.Err()
 //
-// Merge reads several files as one, VisitState picks the rows of a moment out of it, and Locate picks the line and the
-// files that lead there. Verify says what is wrong with a line. Section reads the rows of a few keys. The package starts no goroutine and reads no clock.
+// Merge reads several files as one, VisitState picks the rows of a restore point out of it, and Locate picks the timeline and the
+// files that lead there. Verify says what is wrong with a timeline. OpenKeyRange reads the rows of a few keys. The package starts no goroutine and reads no clock.
 package archive

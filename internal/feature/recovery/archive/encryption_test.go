@@ -22,30 +22,30 @@ import (
 	"holdfast/internal/lib/crypt/crypttest"
 )
 
-// encryptedLine begins an encrypted line in b.
-func encryptedLine(t *testing.T, b objstore.Store, mark uint64, ring *crypt.Keyring) *Line {
+// encryptedLine begins an encrypted timeline in b.
+func encryptedLine(t *testing.T, objects objstore.Store, backupID uint64, ring *crypt.Keyring) *Timeline {
 	t.Helper()
-	l := &Line{ObjectStore: b, Folder: LineFolder(mark), Keys: NewKeys(ring)}
-	check(t, b.Put(t.Context(), l.Folder+"/about", nil))
-	check(t, l.Encrypt(t.Context()))
-	return l
+	tl := &Timeline{ObjectStore: objects, Folder: TimelineFolder(backupID), Keys: NewKeys(ring)}
+	check(t, objects.Put(t.Context(), tl.Folder+"/about", nil))
+	check(t, tl.Encrypt(t.Context()))
+	return tl
 }
 
-// firstLine opens the first line in b as a new process does.
-func firstLine(t *testing.T, b objstore.Store, ring *crypt.Keyring) *Line {
+// firstLine opens the first timeline in b as a new process does.
+func firstLine(t *testing.T, objects objstore.Store, ring *crypt.Keyring) *Timeline {
 	t.Helper()
-	lines, err := Lines(t.Context(), b, NewKeys(ring))
+	timelines, err := Timelines(t.Context(), objects, NewKeys(ring))
 	check(t, err)
-	return &lines[0]
+	return &timelines[0]
 }
 
 func ringOf(t *testing.T, keys ...crypt.FileKey) *crypt.Keyring {
 	return crypttest.Keyring(t, crypttest.KeyFile(t, keys...))
 }
 
-func readAll(b objstore.Store, name string) ([]byte, error) {
+func readAll(objects objstore.Store, name string) ([]byte, error) {
 	var all bytes.Buffer
-	_, err := all.ReadFrom(objstore.NewReader(context.Background(), b, name))
+	_, err := all.ReadFrom(objstore.NewReader(context.Background(), objects, name))
 	return all.Bytes(), err
 }
 
@@ -64,8 +64,8 @@ func TestEncryptedObjects(t *testing.T) {
 	name, nonces := writer.join("parts/x"), map[string]bool{}
 	for _, size := range []int{0, 1, 100, chunkBytes - 1, chunkBytes, chunkBytes + 1, 3 * chunkBytes, 20*chunkBytes + 77} {
 		want := randomBytes(1, size)
-		for _, pieces := range []bool{false, true} {
-			if !pieces {
+		for _, sources := range []bool{false, true} {
+			if !sources {
 				check(t, writer.Objects().Put(ctx, name, want))
 			} else {
 				u, err := writer.Objects().Create(ctx, name)
@@ -82,7 +82,7 @@ func TestEncryptedObjects(t *testing.T) {
 				t.Fatalf("%d bytes are stored as they are", size)
 			}
 			for chunk := range slices.Chunk(stored, storedChunkBytes) {
-				nonce := string(chunk[chunkHeadLen:][:12])
+				nonce := string(chunk[chunkHeaderLen:][:12])
 				if nonces[nonce] {
 					t.Fatalf("the nonce %x is used twice", nonce)
 				}
@@ -106,23 +106,23 @@ func TestEncryptedObjects(t *testing.T) {
 // Chunks that are changed, cut, reordered or taken from elsewhere are refused. Those of a repeated Put fit together.
 func TestTamperedChunks(t *testing.T) {
 	ctx, b, ring := t.Context(), objstore.Directory(vfs.NewMem(), "bucket"), ringOf(t)
-	line, otherLine := encryptedLine(t, b, 1, ring), encryptedLine(t, b, 2, ring)
-	want, name := randomBytes(2, 3*chunkBytes), line.join("parts/x")
-	chunksOf := func(l *Line, name string) [][]byte {
-		check(t, l.Objects().Put(ctx, l.join(name), want))
-		stored, err := readAll(b, l.join(name))
+	timeline, otherLine := encryptedLine(t, b, 1, ring), encryptedLine(t, b, 2, ring)
+	want, name := randomBytes(2, 3*chunkBytes), timeline.join("parts/x")
+	chunksOf := func(tl *Timeline, name string) [][]byte {
+		check(t, tl.Objects().Put(ctx, tl.join(name), want))
+		stored, err := readAll(b, tl.join(name))
 		check(t, err)
 		return slices.Collect(slices.Chunk(stored, storedChunkBytes))
 	}
-	c, again, otherName, foreign := chunksOf(line, "parts/x"), chunksOf(line, "parts/x"), chunksOf(line, "parts/y"), chunksOf(otherLine, "parts/x")
-	// The other line's key objects come along, under their own names and under this line's.
+	c, again, otherName, foreign := chunksOf(timeline, "parts/x"), chunksOf(timeline, "parts/x"), chunksOf(timeline, "parts/y"), chunksOf(otherLine, "parts/x")
+	// The other timeline's key objects come along, under their own names and under this timeline's.
 	objects, err := otherLine.listKeyObjects(ctx)
 	check(t, err)
 	for _, o := range objects {
 		content, err := readAll(b, o.path)
 		check(t, err)
-		check(t, b.Put(ctx, strings.Replace(o.path, otherLine.Folder, line.Folder, 1), content))
-		check(t, b.Put(ctx, strings.ReplaceAll(o.path, otherLine.Folder, line.Folder), content))
+		check(t, b.Put(ctx, strings.Replace(o.path, otherLine.Folder, timeline.Folder, 1), content))
+		check(t, b.Put(ctx, strings.ReplaceAll(o.path, otherLine.Folder, timeline.Folder), content))
 	}
 	reader := firstLine(t, b, ring)
 	read := func(chunks ...[]byte) ([]byte, error) {
@@ -135,7 +135,7 @@ func TestTamperedChunks(t *testing.T) {
 	cases := map[string][][]byte{
 		"empty": nil, "without its last chunk": c[:3], "without two chunks": c[:2], "without its first chunk": c[1:], "without a middle chunk": {c[0], c[2], c[3]},
 		"with an early last chunk": {c[0], c[3]}, "reordered": {c[1], c[0], c[2], c[3]}, "with a chunk twice": {c[0], c[0], c[2], c[3]}, "with a byte more": append(c[:4:4], []byte{0}),
-		"of another name": otherName, "with a chunk of another name": {c[0], otherName[1], c[2], c[3]}, "of another line": foreign, "plain": {sample(t, Part)},
+		"of another name": otherName, "with a chunk of another name": {c[0], otherName[1], c[2], c[3]}, "of another line": foreign, "plain": {sample(t, Segment)},
 	}
 	whole := slices.Concat(c...)
 	for at := range whole {
@@ -152,10 +152,10 @@ func TestTamperedChunks(t *testing.T) {
 	}
 }
 
-// An encrypted line is read for ever, with its master key and with its recovery key, also from another folder.
+// An encrypted timeline is read for ever, with its master key and with its recovery key, also from another folder.
 func TestGoldenEncrypted(t *testing.T) {
 	ctx, dir := t.Context(), filepath.Join("testdata", "v3")
-	f := File{Level: Hour, After: Point{4, 5}, Until: Point{7, 9}, Unique: "1"}
+	f := File{Level: HourlySegment, Start: Position{4, 5}, End: Position{7, 9}, Unique: "1"}
 	if *rewrite {
 		private, public := crypt.NewRecoveryKey()
 		check(t, errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755)))
@@ -163,17 +163,17 @@ func TestGoldenEncrypted(t *testing.T) {
 		crypttest.WriteKeys(t, filepath.Join(dir, "recovery.txt"), private)
 		ring, err := crypt.Open([]string{filepath.Join(dir, "master.txt")}, []string{crypttest.KeyFile(t, public)})
 		check(t, err)
-		l := encryptedLine(t, objstore.Directory(vfs.Default, dir), 1, ring)
-		check(t, l.WriteOrigin(ctx, Origin{Cluster: 7, Began: start, Revision: 4}))
-		check(t, l.Objects().Put(ctx, l.Path(&f), sample(t, Hour)))
+		tl := encryptedLine(t, objstore.Directory(vfs.Default, dir), 1, ring)
+		check(t, tl.WriteOrigin(ctx, Origin{Cluster: 7, Began: start, Revision: 4}))
+		check(t, tl.Objects().Put(ctx, tl.Path(&f), sample(t, HourlySegment)))
 	}
 	want, err := os.ReadFile(filepath.Join("testdata", "v2", "hour.txt"))
 	check(t, err)
-	for key, place := range map[string]string{"master.txt": dir, "recovery.txt": filepath.Join(dir, LineFolder(1))} {
-		l := firstLine(t, objstore.Directory(vfs.Default, place), crypttest.Keyring(t, filepath.Join(dir, key)))
-		content, err := readAll(l.Objects(), l.Path(&f))
+	for key, place := range map[string]string{"master.txt": dir, "recovery.txt": filepath.Join(dir, TimelineFolder(1))} {
+		tl := firstLine(t, objstore.Directory(vfs.Default, place), crypttest.Keyring(t, filepath.Join(dir, key)))
+		content, err := readAll(tl.Objects(), tl.Path(&f))
 		check(t, err)
-		origin, err := l.readOrigin(ctx)
+		origin, err := tl.readOrigin(ctx)
 		if got, describeErr := describe(content); err != nil || describeErr != nil || got != string(want) || origin.Cluster != 7 {
 			t.Errorf("with %s: %+v, %v, %v\n%s", key, origin, err, describeErr, got)
 		}
@@ -183,43 +183,43 @@ func TestGoldenEncrypted(t *testing.T) {
 // A key that is missing, wrong or out of reach is named, and makes no file unusable (C7). Lost key objects are damage.
 func TestLockedLine(t *testing.T) {
 	ctx, b, plugin := t.Context(), objstore.Directory(vfs.NewMem(), "bucket"), crypttest.StartPlugin(t)
-	p := &past{t: t, line: *encryptedLine(t, b, 1, crypttest.Keyring(t, plugin.Address))}
-	f := p.write(File{Level: Base, Until: Point{1, 1}}, []Moment{{Wall: start, Point: Point{1, 1}, From: 1}}, nil)
+	p := &past{t: t, timeline: *encryptedLine(t, b, 1, crypttest.Keyring(t, plugin.Address))}
+	f := p.write(File{Level: BaseBackup, End: Position{1, 1}}, []RestorePoint{{Time: start, Position: Position{1, 1}, FirstRestorable: 1}}, nil)
 	listed, err := ListEncryption(ctx, b)
 	if err != nil || len(listed) != 1 || !listed[0].Encrypted || len(listed[0].Masters) != 1 {
 		t.Fatalf("listed as %+v: %v", listed, err)
 	}
 	plugin.Stop()
-	check(t, p.line.CheckFile(ctx, &f)) // the writer needs the plugin no more
+	check(t, p.timeline.CheckFile(ctx, &f)) // the writer needs the plugin no more
 	for what, ring := range map[string]*crypt.Keyring{"no key": nil, "a wrong key": ringOf(t), "a plugin that is away": crypttest.Keyring(t, plugin.Address)} {
-		l := firstLine(t, b, ring)
-		_, findErr := l.Find(ctx, Query{})
-		_, verifyErr := l.Verify(ctx, func(File) {})
-		_, _, sectionErr := l.Section(ctx, &f, KeyRange{First: []byte("v"), Single: true})
-		_, rewrapErr := l.Rewrap(ctx, true)
-		all, err := Summarize(ctx, b, l.Keys)
+		tl := firstLine(t, b, ring)
+		_, findErr := tl.Find(ctx, RecoveryTarget{})
+		_, verifyErr := tl.Verify(ctx, func(File) {})
+		_, _, sectionErr := tl.OpenKeyRange(ctx, &f, KeyRange{First: []byte("v"), Single: true})
+		_, rewrapErr := tl.Rewrap(ctx, true)
+		all, err := Summarize(ctx, b, tl.Keys)
 		check(t, err)
-		_, chooseErr := Choose(all, "", Query{})
-		for i, err := range []error{findErr, verifyErr, sectionErr, rewrapErr, chooseErr, l.Unlock(ctx), l.Objects().Put(ctx, l.join("parts/x"), nil)} {
-			if _, unusable := Unusable(err); unusable || !IsLocked(err) || !strings.Contains(err.Error(), string(listed[0].Masters[0])) || strings.Contains(err.Error(), "damage") {
+		_, chooseErr := Choose(all, "", RecoveryTarget{})
+		for i, err := range []error{findErr, verifyErr, sectionErr, rewrapErr, chooseErr, tl.Unlock(ctx), tl.Objects().Put(ctx, tl.join("parts/x"), nil)} {
+			if _, unusable := UnusableFile(err); unusable || !IsLocked(err) || !strings.Contains(err.Error(), string(listed[0].Masters[0])) || strings.Contains(err.Error(), "damage") {
 				t.Errorf("%s, call %d: %v", what, i, err)
 			}
 		}
 	}
-	objects, err := p.line.listKeyObjects(ctx)
+	objects, err := p.timeline.listKeyObjects(ctx)
 	check(t, err)
 	for _, lose := range []func(string) error{func(path string) error { return b.Put(ctx, path, []byte("x")) }, func(path string) error { return b.Remove(ctx, path) }} {
 		for _, o := range objects {
 			check(t, lose(o.path))
 		}
-		if _, unusable := Unusable(firstLine(t, b, ringOf(t)).CheckFile(ctx, &f)); !unusable {
+		if _, unusable := UnusableFile(firstLine(t, b, ringOf(t)).CheckFile(ctx, &f)); !unusable {
 			t.Error("a file whose data key is lost is usable")
 		}
-		l := firstLine(t, b, nil)
-		if err := errors.Join(l.Unlock(ctx), l.CheckFile(ctx, &f)); !IsLocked(err) {
+		tl := firstLine(t, b, nil)
+		if err := errors.Join(tl.Unlock(ctx), tl.CheckFile(ctx, &f)); !IsLocked(err) {
 			t.Errorf("without a key, a line whose data key is lost does not count as encrypted: %v", err)
 		}
-		if e, err := l.Encryption(ctx); err != nil || !e.Encrypted || e.Damage == nil || len(e.Masters) > 0 {
+		if e, err := tl.Encryption(ctx); err != nil || !e.Encrypted || e.Damage == nil || len(e.Masters) > 0 {
 			t.Errorf("a line whose data key is lost is listed as %+v: %v", e, err)
 		}
 	}
@@ -252,7 +252,7 @@ func (m *mortal) Remove(ctx context.Context, name string) error {
 	return m.write(func() error { return m.Store.Remove(ctx, name) })
 }
 
-// rotated is a line with a file under each of two data keys, and the keys of a third rotation.
+// rotated is a timeline with a file under each of two data keys, and the keys of a third rotation.
 type rotated struct {
 	t                         *testing.T
 	bucket                    objstore.Store
@@ -272,67 +272,67 @@ func newRotated(t *testing.T) *rotated {
 	return r
 }
 
-// begin returns the writer of a new line that only the old key and the recovery key open.
-func (r *rotated) begin() (*Line, *mortal) {
+// begin returns the writer of a new timeline that only the old key and the recovery key open.
+func (r *rotated) begin() (*Timeline, *mortal) {
 	t := r.t
 	r.bucket = objstore.Directory(vfs.NewMem(), "bucket")
 	crypttest.WriteKeys(t, r.path, r.old, crypt.NewMasterKey())
 	m := &mortal{Store: r.bucket, writesLeft: 1000}
-	l := encryptedLine(t, m, 1, r.ring)
-	check(t, l.Objects().Put(t.Context(), l.join("parts/0"), []byte("0")))
+	tl := encryptedLine(t, m, 1, r.ring)
+	check(t, tl.Objects().Put(t.Context(), tl.join("parts/0"), []byte("0")))
 	crypttest.WriteKeys(t, r.path, r.old)
-	_, err := l.Rewrap(t.Context(), true)
-	check(t, errors.Join(err, l.Objects().Put(t.Context(), l.join("parts/1"), []byte("1"))))
-	return l, m
+	_, err := tl.Rewrap(t.Context(), true)
+	check(t, errors.Join(err, tl.Objects().Put(t.Context(), tl.join("parts/1"), []byte("1"))))
+	return tl, m
 }
 
 // read reads both files with a keyring.
 func (r *rotated) read(ring *crypt.Keyring) error {
-	l := firstLine(r.t, r.bucket, ring)
+	tl := firstLine(r.t, r.bucket, ring)
 	for _, want := range []string{"0", "1"} {
-		if got, err := readAll(l.Objects(), l.join("parts/"+want)); err != nil || string(got) != want {
+		if got, err := readAll(tl.Objects(), tl.join("parts/"+want)); err != nil || string(got) != want {
 			return fmt.Errorf("file %s is read as %q: %w", want, got, err)
 		}
 	}
-	return l.Unlock(r.t.Context())
+	return tl.Unlock(r.t.Context())
 }
 
-// checkDone checks that only the next key and the recovery key open the line, and that new files have a data key that the old one never opened.
+// checkDone checks that only the next key and the recovery key open the timeline, and that new files have a data key that the old one never opened.
 func (r *rotated) checkDone(what string) {
 	t := r.t
 	t.Helper()
-	l := firstLine(t, r.bucket, r.ring)
-	e, err := l.Encryption(t.Context())
+	tl := firstLine(t, r.bucket, r.ring)
+	e, err := tl.Encryption(t.Context())
 	if err := errors.Join(err, e.Damage, r.read(r.nextRing), r.read(r.inSafe)); err != nil || !slices.Equal(e.Masters, []crypt.MasterID{r.next.ID(), r.private.ID()}) || e.Partial != nil {
 		t.Fatalf("%s: the line has %+v: %v", what, e, err)
 	}
-	if keys := l.encrypted.dataKeys(); l.encrypted.newestKey().number != 3 || len(l.encrypted.objects) != keyCopies*len(keys) {
-		t.Fatalf("%s: there are the data keys %v in %d objects", what, keys, len(l.encrypted.objects))
+	if keys := tl.encrypted.dataKeys(); tl.encrypted.newestKey().number != 3 || len(tl.encrypted.objects) != keyCopies*len(keys) {
+		t.Fatalf("%s: there are the data keys %v in %d objects", what, keys, len(tl.encrypted.objects))
 	}
-	if changed, err := l.Rewrap(t.Context(), true); changed || err != nil {
+	if changed, err := tl.Rewrap(t.Context(), true); changed || err != nil {
 		t.Fatalf("%s: one more run changes something: %v", what, err)
 	}
 }
 
-// The leader is killed at each write of a rotation. One master key still opens the whole line, so does the recovery key, and the next
+// The leader is killed at each write of a rotation. One master key still opens the whole timeline, so does the recovery key, and the next
 // leader finishes the rotation (C8).
 func TestRotationWithKills(t *testing.T) {
 	r := newRotated(t)
 	for kill, killed := 0, true; killed; kill++ {
 		what := fmt.Sprintf("killed at write %d (it counts: %v)", kill/2, kill%2 == 1)
-		l, m := r.begin()
+		tl, m := r.begin()
 		m.writesLeft, m.lastCounts, killed = kill/2, kill%2 == 1, false
 		for _, keys := range [][]crypt.FileKey{{r.next, r.old}, {r.next}} {
 			crypttest.WriteKeys(t, r.path, keys...)
-			if _, err := l.Rewrap(t.Context(), true); errors.Is(err, errKilled) {
+			if _, err := tl.Rewrap(t.Context(), true); errors.Is(err, errKilled) {
 				killed = true
 				if oldErr, nextErr, safeErr := r.read(r.oldRing), r.read(r.nextRing), r.read(r.inSafe); oldErr != nil && nextErr != nil || safeErr != nil {
 					t.Fatalf("%s: the old key gives %v, the next %v, the recovery key %v", what, oldErr, nextErr, safeErr)
 				}
-				if l = firstLine(t, r.bucket, r.ring); r.read(r.ring) != nil {
+				if tl = firstLine(t, r.bucket, r.ring); r.read(r.ring) != nil {
 					t.Fatalf("%s: the listed keys give %v", what, r.read(r.ring))
 				}
-				_, err = l.Rewrap(t.Context(), true)
+				_, err = tl.Rewrap(t.Context(), true)
 				check(t, err)
 			} else {
 				check(t, err)
@@ -375,16 +375,16 @@ func TestTwoLeadersRewrap(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var group sync.WaitGroup
 			for i, ring := range rings {
-				l := firstLine(t, slow{r.bucket, rand.New(rand.NewPCG(seed, uint64(i)))}, ring)
+				tl := firstLine(t, slow{r.bucket, rand.New(rand.NewPCG(seed, uint64(i)))}, ring)
 				group.Go(func() {
 					for range 2 {
-						_, _ = l.Rewrap(t.Context(), true) // the other may remove what this one reads back
+						_, _ = tl.Rewrap(t.Context(), true) // the other may remove what this one reads back
 					}
 				})
 			}
 			for i := range uint64(20) {
-				l := firstLine(t, slow{r.bucket, rand.New(rand.NewPCG(seed, 2+i))}, r.oldRing)
-				if _, err := readAll(l.Objects(), l.join("parts/0")); err != nil {
+				tl := firstLine(t, slow{r.bucket, rand.New(rand.NewPCG(seed, 2+i))}, r.oldRing)
+				if _, err := readAll(tl.Objects(), tl.join("parts/0")); err != nil {
 					t.Errorf("seed %d: a reader gets %v", seed, err)
 				}
 			}
@@ -399,8 +399,8 @@ func TestTwoLeadersRewrap(t *testing.T) {
 // The writer replaces key objects that are damaged or gone. Verify reports a damaged one.
 func TestKeyObjectsAreRepaired(t *testing.T) {
 	r, ctx := newRotated(t), t.Context()
-	l, _ := r.begin()
-	objects, err := l.listKeyObjects(ctx)
+	tl, _ := r.begin()
+	objects, err := tl.listKeyObjects(ctx)
 	check(t, err)
 	check(t, r.bucket.Put(ctx, objects[0].path, []byte("x")))
 	problems, err := firstLine(t, r.bucket, r.oldRing).verifyKeyObjects(ctx)
@@ -410,7 +410,7 @@ func TestKeyObjectsAreRepaired(t *testing.T) {
 	for _, o := range objects[keyCopies:] {
 		check(t, r.bucket.Remove(ctx, o.path))
 	}
-	_, err = l.Rewrap(ctx, true)
+	_, err = tl.Rewrap(ctx, true)
 	check(t, err)
 	problems, err = firstLine(t, r.bucket, r.oldRing).verifyKeyObjects(ctx)
 	if err := errors.Join(err, r.read(r.oldRing), r.read(r.inSafe)); err != nil || len(problems) != 0 {
@@ -418,7 +418,7 @@ func TestKeyObjectsAreRepaired(t *testing.T) {
 	}
 }
 
-// Another cluster only adds its keys to a line (C9). If it has replaced them, as release 0.3.0 does, the writer puts its own back. A
+// Another cluster only adds its keys to a timeline (C9). If it has replaced them, as release 0.3.0 does, the writer puts its own back. A
 // writer with a wrong key file changes nothing.
 func TestKeysOfAnotherCluster(t *testing.T) {
 	r, ctx := newRotated(t), t.Context()

@@ -27,42 +27,42 @@ type footer struct {
 
 const footerLen = 5*8 + 4
 
-func (t *footer) encode() []byte {
+func (foot *footer) encode() []byte {
 	b := make([]byte, 0, footerLen)
-	for _, v := range []uint64{t.rows, t.index, t.filter, t.length, uint64(t.completeFrom)} {
+	for _, v := range []uint64{foot.rows, foot.index, foot.filter, foot.length, uint64(foot.completeFrom)} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
 	return codec.Seal(b)
 }
 
 // decodeFooter decodes the footer at the end of b. ok is false if the file is damaged or has another version.
-func decodeFooter(b []byte) (t footer, ok bool) {
+func decodeFooter(b []byte) (foot footer, ok bool) {
 	if len(b) < footerLen {
-		return t, false
+		return foot, false
 	}
 	b = b[len(b)-footerLen:]
 	if codec.Checksum(b[:footerLen-4]) != binary.BigEndian.Uint32(b[footerLen-4:]) {
-		return t, false
+		return foot, false
 	}
 	u64 := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
-	t = footer{u64(0), u64(1), u64(2), u64(3), ident.Revision(u64(4))}
-	return t, t.index < t.filter && t.filter+4+footerLen <= t.length && t.length < 1<<62
+	foot = footer{u64(0), u64(1), u64(2), u64(3), ident.Revision(u64(4))}
+	return foot, foot.index < foot.filter && foot.filter+4+footerLen <= foot.length && foot.length < 1<<62
 }
 
 // completeFrom returns the first revision from which on a file has every version of a key, or 0 if it lacks none. A
-// base has only the latest state. A moment's From skips revisions that were compacted before they were archived.
-func completeFrom(h *Head, moments []Moment) (whole ident.Revision) {
-	if h.Level == Base {
-		return moments[len(moments)-1].Point.Revision
+// base backup has only the latest state. A restore point's From skips revisions that were compacted before they were archived.
+func completeFrom(h *Header, points []RestorePoint) (firstComplete ident.Revision) {
+	if h.Level == BaseBackup {
+		return points[len(points)-1].Position.Revision
 	}
-	last := h.After.Revision
-	for _, m := range moments {
-		if m.From > last+1 {
-			whole = m.From
+	last := h.Start.Revision
+	for _, point := range points {
+		if point.FirstRestorable > last+1 {
+			firstComplete = point.FirstRestorable
 		}
-		last = m.Point.Revision
+		last = point.Position.Revision
 	}
-	return whole
+	return firstComplete
 }
 
 // indexWriter makes the index: where each block is, and from which key on.
@@ -179,37 +179,37 @@ func (w *filterWriter) encode() []byte {
 	if w == nil || w.full {
 		return make([]byte, 4)
 	}
-	lines := uint64(len(w.hashes)*bitsPerKey/filterBlockBits + 1)
-	b := make([]byte, 4+lines*filterBlockLen)
-	binary.BigEndian.PutUint32(b, uint32(lines))
+	blocks := uint64(len(w.hashes)*bitsPerKey/filterBlockBits + 1)
+	b := make([]byte, 4+blocks*filterBlockLen)
+	binary.BigEndian.PutUint32(b, uint32(blocks))
 	for _, h := range w.hashes {
-		line := b[4+filterBlockOf(h, lines)*filterBlockLen:]
+		block := b[4+filterBlockOf(h, blocks)*filterBlockLen:]
 		for i := range probes {
 			bit := probe(h, i)
-			line[bit/8] |= 1 << (bit % 8)
+			block[bit/8] |= 1 << (bit % 8)
 		}
 	}
-	for i := range lines {
-		line := b[4+i*filterBlockLen:][:filterBlockLen]
-		binary.BigEndian.PutUint32(line[filterBlockLen-4:], codec.Checksum(line[:filterBlockLen-4]))
+	for i := range blocks {
+		block := b[4+i*filterBlockLen:][:filterBlockLen]
+		binary.BigEndian.PutUint32(block[filterBlockLen-4:], codec.Checksum(block[:filterBlockLen-4]))
 	}
 	return b
 }
 
 // filterBlockOf returns the filter block of a key with this hash, and probe one of its bits there.
-func filterBlockOf(hash, lines uint64) uint64 { return (hash >> 32) * lines >> 32 }
+func filterBlockOf(hash, blocks uint64) uint64 { return (hash >> 32) * blocks >> 32 }
 
 func probe(hash uint64, i int) uint64 {
 	return (hash * 0x9e3779b97f4a7c15 >> (10*i + 4) & 1023) * filterBlockBits >> 10
 }
 
-// mayContain reports whether a file may have the key with this hash. line is the key's block of the Bloom filter.
-func mayContain(line []byte, hash uint64) (bool, error) {
-	if len(line) != filterBlockLen || codec.Checksum(line[:filterBlockLen-4]) != binary.BigEndian.Uint32(line[filterBlockLen-4:]) {
+// mayContain reports whether a file may have the key with this hash. timeline is the key's block of the Bloom filter.
+func mayContain(block []byte, hash uint64) (bool, error) {
+	if len(block) != filterBlockLen || codec.Checksum(block[:filterBlockLen-4]) != binary.BigEndian.Uint32(block[filterBlockLen-4:]) {
 		return false, errIndex
 	}
 	for i := range probes {
-		if bit := probe(hash, i); line[bit/8]&(1<<(bit%8)) == 0 {
+		if bit := probe(hash, i); block[bit/8]&(1<<(bit%8)) == 0 {
 			return false, nil
 		}
 	}

@@ -26,7 +26,7 @@ var rewrite = flag.Bool("rewrite", false, "write the golden files anew")
 
 var ops = Author{Caller: command.Caller{User: "ops", Certificate: "ops.example", Address: "10.0.0.7:51234", Through: "gateway"}}
 
-// sample is a file with every kind of row, in one of the forms in which files are packed.
+// pending restore point is a file with every kind of row, in one of the forms in which files are packed.
 func sample(t testing.TB, level Level) []byte {
 	t.Helper()
 	random := rand.New(rand.NewPCG(1, 2))
@@ -35,10 +35,10 @@ func sample(t testing.TB, level Level) []byte {
 		noise[i] = byte(random.Uint32())
 	}
 	var b bytes.Buffer
-	h := Head{Level: level, MachineVersion: 1, Mark: 0xfeed, After: Point{4, 5}}
-	w := NewWriter(&b, h, []Moment{
-		{Wall: start, Point: Point{6, 9}, Term: 2, From: 5, Since: 5},
-		{Wall: start.Add(time.Second), Point: Point{7, 9}, Term: 2, From: 7},
+	h := Header{Level: level, MachineVersion: 1, BackupID: 0xfeed, Start: Position{4, 5}}
+	w := NewWriter(&b, h, []RestorePoint{
+		{Time: start, Position: Position{6, 9}, Term: 2, FirstRestorable: 5, UncertainSince: 5},
+		{Time: start.Add(time.Second), Position: Position{7, 9}, Term: 2, FirstRestorable: 7},
 	})
 	for _, r := range []Row{
 		{Key: []byte("a"), At: 9, Deleted: true},
@@ -64,10 +64,10 @@ func describe(content []byte) (string, error) {
 		return "", err
 	}
 	var b strings.Builder
-	h := r.Head
-	fmt.Fprintf(&b, "{Level:%d MachineVersion:%d Mark:%d After:%+v}\n", h.Level, h.MachineVersion, h.Mark, h.After)
-	for _, m := range r.Moments {
-		fmt.Fprintf(&b, "%+v\n", m)
+	h := r.Header
+	fmt.Fprintf(&b, "{Level:%d MachineVersion:%d Mark:%d After:%+v}\n", h.Level, h.MachineVersion, h.BackupID, h.Start)
+	for _, point := range r.RestorePoints {
+		fmt.Fprintf(&b, "%+v\n", point)
 	}
 	for r.Next() {
 		row := r.Row()
@@ -85,9 +85,9 @@ func TestGolden(t *testing.T) {
 	for _, name := range []string{"v1/part", "v1/hour", "v2/part", "v2/hour"} {
 		path := filepath.Join("testdata", filepath.FromSlash(name))
 		if *rewrite && strings.HasPrefix(name, fmt.Sprintf("v%d/", version)) {
-			level := Part
+			level := Segment
 			if strings.HasSuffix(name, "hour") {
-				level = Hour
+				level = HourlySegment
 			}
 			content := sample(t, level)
 			text, err := describe(content)
@@ -105,7 +105,7 @@ func TestGolden(t *testing.T) {
 
 // Every changed byte and every missing end is found (C4).
 func TestDamage(t *testing.T) {
-	for _, level := range []Level{Part, Hour} {
+	for _, level := range []Level{Segment, HourlySegment} {
 		whole := sample(t, level)
 		want, err := describe(whole)
 		check(t, err)
@@ -130,7 +130,7 @@ func TestDamage(t *testing.T) {
 
 // Whatever is in a file, reading it ends with its rows or with an error.
 func FuzzReader(f *testing.F) {
-	for _, level := range []Level{Part, Hour, Base} {
+	for _, level := range []Level{Segment, HourlySegment, BaseBackup} {
 		f.Add(sample(f, level))
 	}
 	f.Fuzz(func(t *testing.T, content []byte) {
@@ -154,33 +154,33 @@ func FuzzReader(f *testing.F) {
 func TestSelect(t *testing.T) {
 	var files []File
 	add := func(level Level, after, until ident.Revision) {
-		files = append(files, File{Level: level, After: Point{after, 1}, Until: Point{until, 1}, Size: 10})
+		files = append(files, File{Level: level, Start: Position{after, 1}, End: Position{until, 1}, Size: 10})
 	}
 	for i := ident.Revision(1); i < 12; i++ {
 		if i != 6 {
-			add(Part, i, i+1)
+			add(Segment, i, i+1)
 		}
 	}
 	span := func(group []File) string {
 		if len(group) == 0 {
 			return "none"
 		}
-		return fmt.Sprintf("%d to %d", group[0].After.Revision, group[len(group)-1].Until.Revision)
+		return fmt.Sprintf("%d to %d", group[0].Start.Revision, group[len(group)-1].End.Revision)
 	}
 	for _, want := range []string{"1 to 4", "7 to 10", "none"} {
-		group := Mergeable(files, Part, 3)
+		group := Mergeable(files, Segment, 3)
 		if got := span(group); got != want {
 			t.Fatalf("merged are %s, want %s", got, want)
 		}
 		if len(group) > 0 {
-			add(Merged, group[0].After.Revision, group[2].Until.Revision)
+			add(MergedSegment, group[0].Start.Revision, group[2].End.Revision)
 		}
 	}
 	if gone := Replaced(files, 4); span(gone) != "1 to 4" {
 		t.Errorf("replaced are %v", gone)
 	}
-	_, across := ChainToEnd(files, Point{1, 1})
-	if _, behind := ChainToEnd(files, Point{7, 1}); across || !behind {
+	_, across := ChainToEnd(files, Position{1, 1})
+	if _, behind := ChainToEnd(files, Position{7, 1}); across || !behind {
 		t.Error("a gap is not seen, or seen where none is")
 	}
 	if !slices.ContainsFunc(files, func(f File) bool {
@@ -191,18 +191,18 @@ func TestSelect(t *testing.T) {
 	}
 }
 
-// A folder of somebody else's is no line, and files with other names are no files.
+// A folder of somebody else's is no timeline, and files with other names are no files.
 func TestForeignNames(t *testing.T) {
 	p := newPast(t, 1)
 	ctx := context.Background()
-	for _, name := range []string{"readme", "000001-full.backup", "notes/a", p.line.Folder + "/parts/readme"} {
-		check(t, p.line.ObjectStore.Put(ctx, name, []byte("x")))
+	for _, name := range []string{"readme", "000001-full.backup", "notes/a", p.timeline.Folder + "/parts/readme"} {
+		check(t, p.timeline.ObjectStore.Put(ctx, name, []byte("x")))
 	}
-	lines, err := Lines(ctx, p.line.ObjectStore, nil)
-	if err != nil || len(lines) != 1 || lines[0].Folder != p.line.Folder {
-		t.Fatalf("lines %v, %v", lines, err)
+	timelines, err := Timelines(ctx, p.timeline.ObjectStore, nil)
+	if err != nil || len(timelines) != 1 || timelines[0].Folder != p.timeline.Folder {
+		t.Fatalf("lines %v, %v", timelines, err)
 	}
-	if files, err := lines[0].Files(ctx); err != nil || len(files) > 0 {
+	if files, err := timelines[0].Files(ctx); err != nil || len(files) > 0 {
 		t.Errorf("files %v, %v", files, err)
 	}
 }
@@ -211,11 +211,11 @@ func TestForeignNames(t *testing.T) {
 func TestRestoredRevisionFormat(t *testing.T) {
 	golden, err := os.ReadFile("testdata/v1/restored")
 	check(t, err)
-	l := Line{ObjectStore: objstore.Directory(vfs.NewMem(), "line")}
-	check(t, l.WriteRestoredRevision(t.Context(), 1000000026))
-	written, err := l.ObjectStore.Read(t.Context(), restoredName, 0, 100)
+	tl := Timeline{ObjectStore: objstore.Directory(vfs.NewMem(), "line")}
+	check(t, tl.WriteRestoredRevision(t.Context(), 1000000026))
+	written, err := tl.ObjectStore.Read(t.Context(), restoredName, 0, 100)
 	check(t, err)
-	if revision, err := l.RestoredRevision(t.Context()); !bytes.Equal(written, golden) || revision != 1000000026 || err != nil {
+	if revision, err := tl.RestoredRevision(t.Context()); !bytes.Equal(written, golden) || revision != 1000000026 || err != nil {
 		t.Errorf("%x is written, and read as %d, %v", written, revision, err)
 	}
 }

@@ -24,26 +24,26 @@ var (
 )
 
 const (
-	magic      = "HFARCHIV"
-	version    = 2 // of the files that are written; those of version 1 are read too. See also encryptedVersion.
-	headLen    = len(magic) + 4 + 1 + 4 + 3*8 + 4 + 4
-	maxMoments = 64 << 20 // bytes of the moments of one file
+	magic                = "HFARCHIV"
+	version              = 2 // of the files that are written; those of version 1 are read too. See also encryptedVersion.
+	headerLen            = len(magic) + 4 + 1 + 4 + 3*8 + 4 + 4
+	maxRestorePointBytes = 64 << 20 // bytes of the restore points of one file
 )
 
-// Point is a position in the history of a cluster. Both numbers only grow, so points are ordered. Files of changes lie
-// between two points; a base has the whole state at one.
-type Point struct {
+// Position is a position in the history of a cluster. Both numbers only grow, so positions are ordered. Files of changes lie
+// between two positions; a base backup has the whole state at one.
+type Position struct {
 	Revision ident.Revision
 	Index    ident.Index // of the last log entry whose effects are included
 }
 
 // Before reports whether p is earlier than q.
-func (p Point) Before(q Point) bool {
+func (p Position) Before(q Position) bool {
 	return p.Revision < q.Revision || p.Revision == q.Revision && p.Index < q.Index
 }
 
-// Compare orders points.
-func (p Point) Compare(q Point) int {
+// Compare orders positions.
+func (p Position) Compare(q Position) int {
 	return cmp.Or(cmp.Compare(p.Revision, q.Revision), cmp.Compare(p.Index, q.Index))
 }
 
@@ -52,55 +52,57 @@ type Level uint8
 
 // The levels. Every FanIn files of one of the first two are merged into one of the next.
 const (
-	Part   Level = iota // what has changed within a second or so
-	Merged              // about a minute
-	Hour                // about an hour
-	Base                // the whole state at one point
+	Segment       Level = iota // what has changed within a second or so
+	MergedSegment              // about a minute
+	HourlySegment              // about an hour
+	BaseBackup                 // the whole state at one position
 )
 
-// Head is the header of a file.
-type Head struct {
+// Header is the header of a file.
+type Header struct {
 	Level          Level
-	MachineVersion uint32 // the feature level that the cluster had enabled at the end of the file
-	Mark           uint64 // a backup mark that the cluster's log got before the end of the file
-	After          Point  // the changes after this point are in the file; the zero Point in a base
+	MachineVersion uint32   // the feature level that the cluster had enabled at the end of the file
+	BackupID       uint64   // a backup ID that the cluster's log got before the end of the file
+	Start          Position // the changes after this position are in the file; the zero Position in a base backup
 
 	format uint32 // the version of the format that the file was read in
 }
 
-// Moment is a point whose time is known. Leases, users and roles are recorded as of moments.
-type Moment struct {
-	Wall  time.Time // by the clock of the member that wrote the file
-	Point Point
-	Term  ident.Term // of the log entry
-	// From is the first revision after the moment before that can be restored. It is that
-	// moment's revision plus one, unless a compaction has deleted something meanwhile.
-	From ident.Revision
-	// Since is 0 if leases, users and roles are recorded as of exactly this point. Otherwise Point
+// RestorePoint is a position whose time is known. Leases, users and roles are recorded as of restore points.
+type RestorePoint struct {
+	Time     time.Time // by the clock of the member that wrote the file
+	Position Position
+	Term     ident.Term // of the log entry
+	// From is the first revision after the restore point before that can be restored. It is that
+	// restore point's revision plus one, unless a compaction has deleted something meanwhile.
+	FirstRestorable ident.Revision
+	// Since is 0 if leases, users and roles are recorded as of exactly this position. Otherwise Position
 	// has the index of a later one, and Since that of the last one before. If Since is the index of
-	// Point, they are those of this point, but the writer has not seen when they became so.
-	Since ident.Index
+	// Position, they are those of this position, but the writer has not seen when they became so.
+	UncertainSince ident.Index
 }
 
-// exact reports whether leases, users and roles are recorded as of this very point.
-func (m *Moment) exact() bool { return m.Since == 0 || m.Since == m.Point.Index }
+// exact reports whether leases, users and roles are recorded as of this very position.
+func (point *RestorePoint) exact() bool {
+	return point.UncertainSince == 0 || point.UncertainSince == point.Position.Index
+}
 
-func appendHead(dst []byte, h *Head, moments int) []byte {
+func appendHeader(dst []byte, h *Header, points int) []byte {
 	start := len(dst)
 	dst = append(dst, magic...)
 	dst = binary.BigEndian.AppendUint32(dst, version)
 	dst = append(dst, byte(h.Level))
 	dst = binary.BigEndian.AppendUint32(dst, h.MachineVersion)
-	for _, v := range []uint64{h.Mark, uint64(h.After.Revision), uint64(h.After.Index)} {
+	for _, v := range []uint64{h.BackupID, uint64(h.Start.Revision), uint64(h.Start.Index)} {
 		dst = binary.BigEndian.AppendUint64(dst, v)
 	}
-	dst = binary.BigEndian.AppendUint32(dst, uint32(moments))
+	dst = binary.BigEndian.AppendUint32(dst, uint32(points))
 	return codec.SealFrom(dst, start)
 }
 
-// decodeHead reads the beginning of a file. It looks at the version before the rest, since a later
+// decodeHeader reads the beginning of a file. It looks at the version before the rest, since a later
 // version may differ there.
-func decodeHead(b []byte) (h Head, moments int, err error) {
+func decodeHeader(b []byte) (h Header, points int, err error) {
 	if len(b) < len(magic)+4 || string(b[:len(magic)]) != magic {
 		return h, 0, ErrNotArchive
 	}
@@ -114,63 +116,63 @@ func decodeHead(b []byte) (h Head, moments int, err error) {
 	if format > version {
 		return h, 0, fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, format, encryptedVersion)
 	}
-	if len(b) < headLen || codec.Checksum(b[:headLen-4]) != binary.BigEndian.Uint32(b[headLen-4:]) {
+	if len(b) < headerLen || codec.Checksum(b[:headerLen-4]) != binary.BigEndian.Uint32(b[headerLen-4:]) {
 		return h, 0, fmt.Errorf("%w: the checksum of its header does not match", ErrDamaged)
 	}
 	b = b[len(magic)+4:]
 	u64 := func(i int) uint64 { return binary.BigEndian.Uint64(b[5+8*i:]) }
-	h = Head{
+	h = Header{
 		format:         format,
 		Level:          Level(b[0]),
 		MachineVersion: binary.BigEndian.Uint32(b[1:]),
-		Mark:           u64(0),
-		After:          Point{ident.Revision(u64(1)), ident.Index(u64(2))},
+		BackupID:       u64(0),
+		Start:          Position{ident.Revision(u64(1)), ident.Index(u64(2))},
 	}
-	moments = int(binary.BigEndian.Uint32(b[5+3*8:]))
-	if h.Level > Base || moments > maxMoments {
+	points = int(binary.BigEndian.Uint32(b[5+3*8:]))
+	if h.Level > BaseBackup || points > maxRestorePointBytes {
 		return h, 0, fmt.Errorf("%w: its header is inconsistent", ErrDamaged)
 	}
-	return h, moments, nil
+	return h, points, nil
 }
 
 // plausibleVersion is the highest version that is taken for a newer format without a look at the checksum.
 const plausibleVersion = 100
 
-// checksumMatchesKnownVersion reports whether a head has the checksum that it would have with a known version.
+// checksumMatchesKnownVersion reports whether a header has the checksum that it would have with a known version.
 func checksumMatchesKnownVersion(b []byte) bool {
-	if len(b) < headLen {
+	if len(b) < headerLen {
 		return false
 	}
-	head := bytes.Clone(b[:headLen-4])
+	head := bytes.Clone(b[:headerLen-4])
 	for known := uint32(1); known <= version; known++ {
 		binary.BigEndian.PutUint32(head[len(magic):], known)
-		if codec.Checksum(head) == binary.BigEndian.Uint32(b[headLen-4:]) {
+		if codec.Checksum(head) == binary.BigEndian.Uint32(b[headerLen-4:]) {
 			return true
 		}
 	}
 	return false
 }
 
-// appendMoments appends the count, the moments as differences from the previous one, and a CRC-32C.
-func appendMoments(dst []byte, moments []Moment) []byte {
+// appendRestorePoints appends the count, the restore points as differences from the previous one, and a CRC-32C.
+func appendRestorePoints(dst []byte, points []RestorePoint) []byte {
 	start := len(dst)
-	dst = binary.AppendUvarint(dst, uint64(len(moments)))
-	var last Moment
+	dst = binary.AppendUvarint(dst, uint64(len(points)))
+	var last RestorePoint
 	wall := int64(0)
-	for _, m := range moments {
-		dst = binary.AppendVarint(dst, m.Wall.UnixNano()-wall)
-		dst = binary.AppendVarint(dst, int64(m.Point.Index-last.Point.Index))
-		dst = binary.AppendVarint(dst, int64(m.Term-last.Term))
-		dst = binary.AppendVarint(dst, int64(m.Point.Revision-last.Point.Revision))
-		dst = binary.AppendVarint(dst, int64(m.From-last.Point.Revision))
-		dst = binary.AppendUvarint(dst, uint64(m.Since))
-		last, wall = m, m.Wall.UnixNano()
+	for _, point := range points {
+		dst = binary.AppendVarint(dst, point.Time.UnixNano()-wall)
+		dst = binary.AppendVarint(dst, int64(point.Position.Index-last.Position.Index))
+		dst = binary.AppendVarint(dst, int64(point.Term-last.Term))
+		dst = binary.AppendVarint(dst, int64(point.Position.Revision-last.Position.Revision))
+		dst = binary.AppendVarint(dst, int64(point.FirstRestorable-last.Position.Revision))
+		dst = binary.AppendUvarint(dst, uint64(point.UncertainSince))
+		last, wall = point, point.Time.UnixNano()
 	}
 	return codec.SealFrom(dst, start)
 }
 
-// decodeMoments reads what appendMoments writes, and checks that the moments are in order.
-func decodeMoments(b []byte) ([]Moment, error) {
+// decodeRestorePoints reads what appendRestorePoints writes, and checks that the restore points are in order.
+func decodeRestorePoints(b []byte) ([]RestorePoint, error) {
 	damaged := fmt.Errorf("%w: its list of timestamps is damaged", ErrDamaged)
 	end := len(b) - 4
 	if end < 1 || codec.Checksum(b[:end]) != binary.BigEndian.Uint32(b[end:]) {
@@ -181,8 +183,8 @@ func decodeMoments(b []byte) ([]Moment, error) {
 	if err != nil || count == 0 || count > uint64(r.Len())/6 {
 		return nil, damaged
 	}
-	moments := make([]Moment, 0, count)
-	var last Moment
+	points := make([]RestorePoint, 0, count)
+	var last RestorePoint
 	wall := int64(0)
 	for range count {
 		var d [5]int64
@@ -196,41 +198,41 @@ func decodeMoments(b []byte) ([]Moment, error) {
 			return nil, damaged
 		}
 		wall += d[0]
-		m := Moment{
-			Wall:  time.Unix(0, wall).UTC(),
-			Point: Point{last.Point.Revision + ident.Revision(d[3]), last.Point.Index + ident.Index(d[1])},
-			Term:  last.Term + ident.Term(d[2]),
-			From:  last.Point.Revision + ident.Revision(d[4]),
-			Since: ident.Index(since),
+		point := RestorePoint{
+			Time:            time.Unix(0, wall).UTC(),
+			Position:        Position{last.Position.Revision + ident.Revision(d[3]), last.Position.Index + ident.Index(d[1])},
+			Term:            last.Term + ident.Term(d[2]),
+			FirstRestorable: last.Position.Revision + ident.Revision(d[4]),
+			UncertainSince:  ident.Index(since),
 		}
-		if len(moments) > 0 && !last.Point.Before(m.Point) || m.Point.Revision < 0 {
+		if len(points) > 0 && !last.Position.Before(point.Position) || point.Position.Revision < 0 {
 			return nil, damaged
 		}
-		moments = append(moments, m)
-		last = m
+		points = append(points, point)
+		last = point
 	}
 	if r.Len() > 0 {
 		return nil, damaged
 	}
-	return moments, nil
+	return points, nil
 }
 
-// ReadHead reads the head and the moments at the beginning of a file.
-func ReadHead(in io.Reader) (Head, []Moment, error) {
-	b := make([]byte, headLen)
+// readHeader reads the header and the restore points at the beginning of a file.
+func readHeader(in io.Reader) (Header, []RestorePoint, error) {
+	b := make([]byte, headerLen)
 	n, err := io.ReadFull(in, b)
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-		return Head{}, nil, err
+		return Header{}, nil, err
 	}
-	h, length, err := decodeHead(b[:n])
+	h, length, err := decodeHeader(b[:n])
 	if err != nil {
 		return h, nil, err
 	}
 	if b, err = readN(in, length); err != nil {
 		return h, nil, err
 	}
-	moments, err := decodeMoments(b)
-	return h, moments, err
+	points, err := decodeRestorePoints(b)
+	return h, points, err
 }
 
 // readN reads n bytes. It takes memory only for what is there, whatever a damaged length says.

@@ -14,7 +14,7 @@ import (
 	"holdfast/internal/lib/crypt"
 )
 
-// A line is encrypted if its folder "keys" has a key object. A key object holds the wrappings of one data key. Data keys
+// A timeline is encrypted if its folder "keys" has a key object. A key object holds the wrappings of one data key. Data keys
 // are numbered, and new files get the last. Each has two objects, because the loss of the only one would cost all its files.
 
 const (
@@ -24,13 +24,13 @@ const (
 	keyCopies  = 2
 )
 
-// keyName matches the name of a key object: the line, the number and id of the data key, a generation, and a unique suffix.
+// keyName matches the name of a key object: the timeline, the number and id of the data key, a generation, and a unique suffix.
 var keyName = regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{8})-[0-9a-f]{8}$`)
 
-// errKeyObjectsLost is the error for an encrypted file in a line that looks plain.
+// errKeyObjectsLost is the error for an encrypted file in a timeline that looks plain.
 var errKeyObjectsLost = errors.New(`the folder "keys" of its line is missing or empty`)
 
-// Keys opens encrypted lines. It keeps the data keys that it has unwrapped, so that a running member does not depend on a KMS
+// Keys opens encrypted timelines. It keeps the data keys that it has unwrapped, so that a running member does not depend on a KMS
 // plugin. A nil Keys opens none. Any goroutine may use it.
 type Keys struct {
 	ring *crypt.Keyring
@@ -83,11 +83,11 @@ func (k *Keys) keep(ref keyRef, key *crypt.DataKey, wrappings []crypt.Wrapping) 
 	k.unwrapped[ref] = heldKey{key, wrappings}
 }
 
-// keyRef names a data key of a line.
+// keyRef names a data key of a timeline.
 type keyRef struct {
-	line   string
-	number uint64
-	id     crypt.KeyID
+	timeline string
+	number   uint64
+	id       crypt.KeyID
 }
 
 // keyObject is a key object as its name describes it.
@@ -99,19 +99,19 @@ type keyObject struct {
 
 	// read sets one of these.
 	wrappings []crypt.Wrapping
-	problem   error // a FileError that is Unusable
+	problem   error // a FileError that is UnusableFile
 }
 
-// listKeyObjects returns the key objects in the folder of a line, in order.
-func (l *Line) listKeyObjects(ctx context.Context) (objects []keyObject, err error) {
-	entries, err := l.ObjectStore.List(ctx, l.join(keysFolder), "")
+// listKeyObjects returns the key objects in the folder of a timeline, in order.
+func (tl *Timeline) listKeyObjects(ctx context.Context) (objects []keyObject, err error) {
+	entries, err := tl.ObjectStore.List(ctx, tl.join(keysFolder), "")
 	if err != nil {
 		return nil, fmt.Errorf("list the archive: %w", err)
 	}
 	for _, e := range entries {
 		if m := keyName.FindStringSubmatch(e.Name); m != nil {
 			n := parseHex([]string{m[2], m[4]})
-			o := keyObject{keyRef: keyRef{line: m[1], number: n[0]}, generation: n[1], path: l.join(keysFolder + "/" + e.Name), size: e.Size}
+			o := keyObject{keyRef: keyRef{timeline: m[1], number: n[0]}, generation: n[1], path: tl.join(keysFolder + "/" + e.Name), size: e.Size}
 			_ = o.id.UnmarshalText([]byte(m[3])) // the pattern has matched
 			objects = append(objects, o)
 		}
@@ -119,52 +119,52 @@ func (l *Line) listKeyObjects(ctx context.Context) (objects []keyObject, err err
 	return objects, nil
 }
 
-// detectEncryption makes the line an encrypted one if it has key objects.
-func (l *Line) detectEncryption(ctx context.Context) error {
-	objects, err := l.listKeyObjects(ctx)
+// detectEncryption makes the timeline an encrypted one if it has key objects.
+func (tl *Timeline) detectEncryption(ctx context.Context) error {
+	objects, err := tl.listKeyObjects(ctx)
 	if len(objects) == 0 {
 		return err
 	}
-	name := l.Folder
-	if !slices.ContainsFunc(objects, func(o keyObject) bool { return o.line == name }) {
-		name = objects[0].line // the folder was renamed, or is the root of the store
+	name := tl.Folder
+	if !slices.ContainsFunc(objects, func(o keyObject) bool { return o.timeline == name }) {
+		name = objects[0].timeline // the folder was renamed, or is the root of the store
 	}
-	l.encrypted = &encryptedStore{Store: l.ObjectStore, plain: *l, lineName: name}
-	l.encrypted.setObjects(objects)
+	tl.encrypted = &encryptedStore{Store: tl.ObjectStore, plain: *tl, firstFolder: name}
+	tl.encrypted.setObjects(objects)
 	return nil
 }
 
-// Encrypt makes a new line an encrypted one. The line must have Keys, and its folder must exist and have no plain file but "about".
-func (l *Line) Encrypt(ctx context.Context) error {
-	s := &encryptedStore{Store: l.ObjectStore, plain: *l, lineName: l.Folder}
+// Encrypt makes a new timeline an encrypted one. The timeline must have Keys, and its folder must exist and have no plain file but "about".
+func (tl *Timeline) Encrypt(ctx context.Context) error {
+	s := &encryptedStore{Store: tl.ObjectStore, plain: *tl, firstFolder: tl.Folder}
 	_, err := s.refresh(ctx) // an earlier attempt may have left a key
 	if err == nil {
 		_, err = s.writingKey(ctx)
 	}
-	l.encrypted = s
+	tl.encrypted = s
 	return err
 }
 
-// Encrypted reports whether the line is encrypted.
-func (l *Line) Encrypted() bool { return l.encrypted != nil }
+// Encrypted reports whether the timeline is encrypted.
+func (tl *Timeline) Encrypted() bool { return tl.encrypted != nil }
 
-// Unlock returns an error if the line is encrypted and its keys do not open the data key for new files. With keys, a damaged data key is no
+// Unlock returns an error if the timeline is encrypted and its keys do not open the data key for new files. With keys, a damaged data key is no
 // error, because a writer makes a new one.
-func (l *Line) Unlock(ctx context.Context) error {
-	if !l.Encrypted() {
+func (tl *Timeline) Unlock(ctx context.Context) error {
+	if !tl.Encrypted() {
 		return nil
 	}
-	_, err := l.encrypted.dataKey(ctx, l.encrypted.newestKey().id)
-	if isDamage(err) && l.Keys == nil {
+	_, err := tl.encrypted.dataKey(ctx, tl.encrypted.newestKey().id)
+	if isDamage(err) && tl.Keys == nil {
 		err = ErrNoKey
 	}
 	if err == nil || isDamage(err) {
 		return nil
 	}
-	return l.named(err)
+	return tl.named(err)
 }
 
-// ErrNoKey means that a line is encrypted and no key was given. If the line tells which key it needs, the error is a crypt.KeyError instead.
+// ErrNoKey means that a timeline is encrypted and no key was given. If the timeline tells which key it needs, the error is a crypt.KeyError instead.
 var ErrNoKey = errors.New("it is encrypted, and there is no --encryption-key")
 
 // IsLocked reports whether an error is about the keys that were given, and says nothing about the files.
@@ -174,19 +174,19 @@ func IsLocked(err error) bool {
 
 func isDamage(err error) bool { return errors.Is(err, ErrDamaged) || errors.Is(err, ErrNewer) }
 
-// named adds the line's folder to an error.
-func (l *Line) named(err error) error {
-	if l.Folder == "" {
+// named adds the timeline's folder to an error.
+func (tl *Timeline) named(err error) error {
+	if tl.Folder == "" {
 		return err
 	}
-	return fmt.Errorf("the line %s: %w", l.Folder, err)
+	return fmt.Errorf("the line %s: %w", tl.Folder, err)
 }
 
-// setObjects keeps the key objects of this line. Those that were copied from another line open nothing here.
+// setObjects keeps the key objects of this timeline. Those that were copied from another timeline open nothing here.
 func (s *encryptedStore) setObjects(objects []keyObject) []keyObject {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.objects = slices.DeleteFunc(objects, func(o keyObject) bool { return o.line != s.lineName })
+	s.objects = slices.DeleteFunc(objects, func(o keyObject) bool { return o.timeline != s.firstFolder })
 	return s.objects
 }
 
@@ -199,9 +199,9 @@ func (s *encryptedStore) refresh(ctx context.Context) ([]keyObject, error) {
 	return s.setObjects(objects), nil
 }
 
-// dataKeys returns the line's data keys in order: those that were listed, and those that this process has unwrapped or made.
+// dataKeys returns the timeline's data keys in order: those that were listed, and those that this process has unwrapped or made.
 func (s *encryptedStore) dataKeys() []keyRef {
-	refs := slices.Collect(maps.Keys(s.plain.Keys.find(func(ref keyRef) bool { return ref.line == s.lineName })))
+	refs := slices.Collect(maps.Keys(s.plain.Keys.find(func(ref keyRef) bool { return ref.timeline == s.firstFolder })))
 	s.mu.Lock()
 	for _, o := range s.objects {
 		refs = append(refs, o.keyRef)
@@ -237,7 +237,7 @@ func (s *encryptedStore) read(ctx context.Context, id crypt.KeyID) (objects []ke
 				continue
 			}
 			o.wrappings, o.problem = s.readWrappings(ctx, &o)
-			switch _, unusable := Unusable(o.problem); {
+			switch _, unusable := UnusableFile(o.problem); {
 			case errors.Is(o.problem, objstore.ErrNotFound):
 				replaced = true
 			case o.problem != nil && !unusable:
@@ -277,7 +277,7 @@ func wrappingsOf(objects []keyObject) (all []crypt.Wrapping) {
 // dataKey returns the data key with an id. The error is ErrDamaged only if no master key could open it.
 func (s *encryptedStore) dataKey(ctx context.Context, id crypt.KeyID) (*crypt.DataKey, error) {
 	keys := s.plain.Keys
-	for _, held := range keys.find(func(ref keyRef) bool { return ref.line == s.lineName && ref.id == id }) {
+	for _, held := range keys.find(func(ref keyRef) bool { return ref.timeline == s.firstFolder && ref.id == id }) {
 		return held.key, nil
 	}
 	objects, err := s.read(ctx, id)
@@ -297,7 +297,7 @@ func (s *encryptedStore) dataKey(ctx context.Context, id crypt.KeyID) (*crypt.Da
 	return key, err
 }
 
-// writingKey returns the data key for new files. It makes one if the line has none, or if the last one is lost.
+// writingKey returns the data key for new files. It makes one if the timeline has none, or if the last one is lost.
 func (s *encryptedStore) writingKey(ctx context.Context) (*crypt.DataKey, error) {
 	key, err := s.dataKey(ctx, s.newestKey().id)
 	if isDamage(err) {

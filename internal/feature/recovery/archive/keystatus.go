@@ -10,11 +10,11 @@ import (
 	"holdfast/internal/lib/crypt"
 )
 
-// Encryption says whether a line is encrypted, and which master keys and recovery keys open it.
+// Encryption says whether a timeline is encrypted, and which master keys and recovery keys open it.
 type Encryption struct {
-	Folder    string // of the line; empty if the store begins there
+	Folder    string // of the timeline; empty if the store begins there
 	Encrypted bool
-	Masters   []crypt.MasterID // each of these opens the whole line
+	Masters   []crypt.MasterID // each of these opens the whole timeline
 	Partial   []crypt.MasterID // each of these opens only some files, as during a rotation
 	Damage    error            // of its key objects; nil if there is none
 }
@@ -31,14 +31,14 @@ func (e Encryption) Report() *holdfastpb.LineKeys {
 	return r
 }
 
-// ListEncryption returns the encryption of each line in an object store, ordered by name. It needs no key.
-func ListEncryption(ctx context.Context, b objstore.Store) (all []Encryption, err error) {
-	lines, err := Lines(ctx, b, nil)
+// ListEncryption returns the encryption of each timeline in an object store, ordered by name. It needs no key.
+func ListEncryption(ctx context.Context, objects objstore.Store) (all []Encryption, err error) {
+	timelines, err := Timelines(ctx, objects, nil)
 	if err != nil {
 		return nil, err
 	}
-	for _, l := range lines {
-		e, err := l.Encryption(ctx)
+	for _, tl := range timelines {
+		e, err := tl.Encryption(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -47,16 +47,16 @@ func ListEncryption(ctx context.Context, b objstore.Store) (all []Encryption, er
 	return all, nil
 }
 
-// Encryption reads the key objects of the line. It needs no key.
-func (l *Line) Encryption(ctx context.Context) (e Encryption, err error) {
-	e = Encryption{Folder: l.Folder, Encrypted: l.Encrypted()}
+// Encryption reads the key objects of the timeline. It needs no key.
+func (tl *Timeline) Encryption(ctx context.Context) (e Encryption, err error) {
+	e = Encryption{Folder: tl.Folder, Encrypted: tl.Encrypted()}
 	if !e.Encrypted {
-		if e.Encrypted, err = l.hasLostKeyObjects(ctx); e.Encrypted {
+		if e.Encrypted, err = tl.hasLostKeyObjects(ctx); e.Encrypted {
 			e.Damage = errKeyObjectsLost
 		}
 		return e, err
 	}
-	keys, err := l.readKeyObjects(ctx)
+	keys, err := tl.readKeyObjects(ctx)
 	var wrappings []crypt.Wrapping
 	for _, objects := range keys {
 		wrappings = append(wrappings, wrappingsOf(objects)...)
@@ -74,26 +74,26 @@ func (l *Line) Encryption(ctx context.Context) (e Encryption, err error) {
 	return e, err
 }
 
-// hasLostKeyObjects reports whether a line without key objects has an encrypted base.
-func (l *Line) hasLostKeyObjects(ctx context.Context) (bool, error) {
-	bases, err := l.FilesAfter(ctx, Base, File{})
+// hasLostKeyObjects reports whether a timeline without key objects has an encrypted base backup.
+func (tl *Timeline) hasLostKeyObjects(ctx context.Context) (bool, error) {
+	bases, err := tl.FilesAfter(ctx, BaseBackup, File{})
 	if len(bases) == 0 {
 		return false, err
 	}
-	_, err = l.Open(ctx, &bases[len(bases)-1])
-	if _, unusable := Unusable(err); unusable || errors.Is(err, errKeyObjectsLost) {
+	_, err = tl.Open(ctx, &bases[len(bases)-1])
+	if _, unusable := UnusableFile(err); unusable || errors.Is(err, errKeyObjectsLost) {
 		return errors.Is(err, errKeyObjectsLost), nil // other faults of a file are for Verify
 	}
 	return false, err
 }
 
 // readKeyObjects returns the objects of each data key.
-func (l *Line) readKeyObjects(ctx context.Context) (keys [][]keyObject, err error) {
-	if !l.Encrypted() {
+func (tl *Timeline) readKeyObjects(ctx context.Context) (keys [][]keyObject, err error) {
+	if !tl.Encrypted() {
 		return nil, nil
 	}
-	for _, ref := range l.encrypted.dataKeys() {
-		objects, err := l.encrypted.read(ctx, ref.id)
+	for _, ref := range tl.encrypted.dataKeys() {
+		objects, err := tl.encrypted.read(ctx, ref.id)
 		if err != nil {
 			return nil, err
 		}
@@ -102,22 +102,22 @@ func (l *Line) readKeyObjects(ctx context.Context) (keys [][]keyObject, err erro
 	return keys, nil
 }
 
-// verifyKeyObjects returns a FileError for each damaged key object. The error says that a data key does not open with the line's keys, or that
+// verifyKeyObjects returns a FileError for each damaged key object. The error says that a data key does not open with the timeline's keys, or that
 // the object store has failed.
-func (l *Line) verifyKeyObjects(ctx context.Context) (problems []error, err error) {
-	keys, err := l.readKeyObjects(ctx)
+func (tl *Timeline) verifyKeyObjects(ctx context.Context) (problems []error, err error) {
+	keys, err := tl.readKeyObjects(ctx)
 	for _, objects := range keys {
 		for _, o := range objects {
 			if o.problem != nil {
 				problems = append(problems, o.problem)
 				continue
 			}
-			_, err := l.Keys.Keyring().Unwrap(ctx, o.wrappings)
+			_, err := tl.Keys.Keyring().Unwrap(ctx, o.wrappings)
 			if errors.Is(err, crypt.ErrDamaged) {
 				problems = append(problems, &FileError{Path: o.path, Err: ErrDamaged})
 			} else if err != nil {
-				if _, err := l.encrypted.dataKey(ctx, o.id); err != nil && !isDamage(err) { // another object may have a wrapping for these keys
-					return nil, l.named(err)
+				if _, err := tl.encrypted.dataKey(ctx, o.id); err != nil && !isDamage(err) { // another object may have a wrapping for these keys
+					return nil, tl.named(err)
 				}
 			}
 		}

@@ -82,18 +82,18 @@ func (m *Merge) Row() *Row { return &m.row }
 // Next has returned counts only if there is no error in the end.
 func (m *Merge) Err() error { return m.err }
 
-// Target is a state that can be read from a Plan's files. A moment is a point with recorded leases, users and roles.
-type Target struct {
+// Target is a state that can be read from a Plan's files. A restore point is a position with recorded leases, users and roles.
+type ResolvedTarget struct {
 	Revision ident.Revision // of the keys
-	Index    ident.Index    // of the moment whose leases, users and roles are taken
-	// Since is the index of the moment before, if Revision lies between the two, and otherwise 0.
+	Index    ident.Index    // of the restore point whose leases, users and roles are taken
+	// Since is the index of the restore point before, if Revision lies between the two, and otherwise 0.
 	// Leases that have ended since are taken, too: their keys may still be there.
-	Since ident.Index
+	LeasesSince ident.Index
 }
 
 // VisitState calls visit for each record of a target, in the order of keys. At is the revision of a
 // version of a user's key. The key is valid during the call.
-func VisitState(m *Merge, t Target, visit func(r *Row) error) error {
+func VisitState(m *Merge, t ResolvedTarget, visit func(r *Row) error) error {
 	s := stateReader{target: t, visit: visit}
 	for m.Next() {
 		if err := s.add(m.Row()); err != nil {
@@ -108,7 +108,7 @@ func VisitState(m *Merge, t Target, visit func(r *Row) error) error {
 
 // stateReader selects the row that each key has in the target.
 type stateReader struct {
-	target Target
+	target ResolvedTarget
 	visit  func(r *Row) error
 
 	family   byte
@@ -149,7 +149,7 @@ func (s *stateReader) add(r *Row) error {
 		return nil
 	}
 	s.now.take(r, uint64(s.target.Index))
-	s.before.take(r, uint64(s.target.Since))
+	s.before.take(r, uint64(s.target.LeasesSince))
 	return nil
 }
 
@@ -176,21 +176,21 @@ func (s *stateReader) endKey() error {
 
 // Join merges consecutive files into one of a higher level. Each file begins before or where the previous one ends. The readers must
 // be unread.
-func Join(out io.Writer, level Level, readers []*Reader) (size int64, err error) {
-	last := readers[len(readers)-1].Head
-	head := Head{Level: level, MachineVersion: last.MachineVersion, Mark: last.Mark, After: readers[0].Head.After}
-	var moments []Moment
-	at := head.After
+func MergeFiles(out io.Writer, level Level, readers []*Reader) (size int64, err error) {
+	last := readers[len(readers)-1].Header
+	header := Header{Level: level, MachineVersion: last.MachineVersion, BackupID: last.BackupID, Start: readers[0].Header.Start}
+	var points []RestorePoint
+	at := header.Start
 	for _, r := range readers {
-		invariant.Check(!at.Before(r.Head.After), "a file that begins after %v is joined to one that ends at %v", r.Head.After, at)
-		for _, m := range r.Moments {
-			if at.Before(m.Point) {
-				moments = append(moments, m)
-				at = m.Point
+		invariant.Check(!at.Before(r.Header.Start), "a file that begins after %v is joined to one that ends at %v", r.Header.Start, at)
+		for _, point := range r.RestorePoints {
+			if at.Before(point.Position) {
+				points = append(points, point)
+				at = point.Position
 			}
 		}
 	}
-	w := NewWriter(out, head, moments)
+	w := NewWriter(out, header, points)
 	m := NewMerge(readers)
 	for m.Next() {
 		if err := w.Add(m.Row()); err != nil {

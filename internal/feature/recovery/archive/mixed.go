@@ -11,21 +11,21 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// ErrMixed means that the files of a line (the folder of one cluster) record different histories.
+// ErrMixed means that the files of a timeline (the folder of one cluster) record different histories.
 var ErrMixed = errors.New("two clusters with different histories have written into this line")
 
-// CheckUnmixed returns ErrMixed if files of different writers disagree about the changes between two points. It reads only
+// CheckOneHistory returns ErrMixed if files of different writers disagree about the changes between two positions. It reads only
 // files that overlap, which are few. It ignores unusable ones.
-func (l *Line) CheckUnmixed(ctx context.Context, files []File, after, until Point) error {
+func (tl *Timeline) CheckOneHistory(ctx context.Context, files []File, after, until Position) error {
 	type revisionHash struct {
 		sum  uint64
 		file File
 	}
 	revisions := map[ident.Revision]revisionHash{}
-	var moments []Moment
+	var points []RestorePoint
 	for _, f := range overlapping(files, after, until) {
-		sums, some, err := l.revisionSums(ctx, &f)
-		if _, unusable := Unusable(err); unusable {
+		sums, some, err := tl.revisionSums(ctx, &f)
+		if _, unusable := UnusableFile(err); unusable {
 			continue
 		}
 		if err != nil {
@@ -43,27 +43,27 @@ func (l *Line) CheckUnmixed(ctx context.Context, files []File, after, until Poin
 			return fmt.Errorf("%w: the files whose names end with -%s… and -%s… have different changes at revision %d; move those of one writer away",
 				ErrMixed, other.writer(), f.writer(), first)
 		}
-		moments = append(moments, some...)
+		points = append(points, some...)
 	}
 	// In one log the terms do not fall.
-	slices.SortFunc(moments, func(a, b Moment) int {
-		return cmp.Or(cmp.Compare(a.Point.Index, b.Point.Index), cmp.Compare(b.Term, a.Term))
+	slices.SortFunc(points, func(a, b RestorePoint) int {
+		return cmp.Or(cmp.Compare(a.Position.Index, b.Position.Index), cmp.Compare(b.Term, a.Term))
 	})
-	for i := 1; i < len(moments); i++ {
-		if a, b := moments[i-1], moments[i]; b.Term < a.Term && a.Point.Index <= until.Index {
+	for i := 1; i < len(points); i++ {
+		if a, b := points[i-1], points[i]; b.Term < a.Term && a.Position.Index <= until.Index {
 			return fmt.Errorf("%w: %s and %s are not of the same log", ErrMixed, a.describe(), b.describe())
 		}
 	}
 	return nil
 }
 
-// overlapping returns the files between two points that overlap a file of the same level by another writer.
-func overlapping(files []File, after, until Point) (found []File) {
-	files = slices.DeleteFunc(withoutBases(files), func(f File) bool { return !after.Before(f.Until) || !f.After.Before(until) })
-	slices.SortFunc(files, func(a, b File) int { return cmp.Or(cmp.Compare(a.Level, b.Level), a.After.Compare(b.After)) })
+// overlapping returns the files between two positions that overlap a file of the same level by another writer.
+func overlapping(files []File, after, until Position) (found []File) {
+	files = slices.DeleteFunc(segmentsOf(files), func(f File) bool { return !after.Before(f.End) || !f.Start.Before(until) })
+	slices.SortFunc(files, func(a, b File) int { return cmp.Or(cmp.Compare(a.Level, b.Level), a.Start.Compare(b.Start)) })
 	overlaps := make([]bool, len(files))
 	for i, f := range files {
-		for j := i + 1; j < len(files) && files[j].Level == f.Level && files[j].After.Before(f.Until); j++ {
+		for j := i + 1; j < len(files) && files[j].Level == f.Level && files[j].Start.Before(f.End); j++ {
 			if files[j].writer() != f.writer() {
 				overlaps[i], overlaps[j] = true, true
 			}
@@ -75,24 +75,24 @@ func overlapping(files []File, after, until Point) (found []File) {
 	return found
 }
 
-// revisionSums returns a file's moments (points with term and time), and a hash of each revision that it has whole.
-func (l *Line) revisionSums(ctx context.Context, f *File) (map[ident.Revision]uint64, []Moment, error) {
-	r, err := l.Open(ctx, f)
+// revisionSums returns a file's restore points (positions with term and time), and a hash of each revision that it has whole.
+func (tl *Timeline) revisionSums(ctx context.Context, f *File) (map[ident.Revision]uint64, []RestorePoint, error) {
+	r, err := tl.Open(ctx, f)
 	if err != nil {
 		return nil, nil, err
 	}
 	sums := map[ident.Revision]uint64{}
-	whole := completeFrom(&r.Head, r.Moments)
+	firstComplete := completeFrom(&r.Header, r.RestorePoints)
 	for r.Next() {
-		if row := r.Row(); row.Key[0] == store.FamilyVersion && ident.Revision(row.At) > whole {
+		if row := r.Row(); row.Key[0] == store.FamilyVersion && ident.Revision(row.At) > firstComplete {
 			sums[ident.Revision(row.At)] += row.hash()
 		}
 	}
-	return sums, r.Moments, r.Err()
+	return sums, r.RestorePoints, r.Err()
 }
 
-// checkTermOrder returns ErrMixed if a later moment cannot be of the same log as an earlier one.
-func checkTermOrder(earlier, later Moment) error {
+// checkTermOrder returns ErrMixed if a later restore point cannot be of the same log as an earlier one.
+func checkTermOrder(earlier, later RestorePoint) error {
 	if later.Term < earlier.Term && earlier.exact() {
 		return fmt.Errorf("%w: %s does not follow from %s", ErrMixed, later.describe(), earlier.describe())
 	}

@@ -11,30 +11,30 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// File is a file of a line (the folder of one cluster's history), as its name describes it. It has the changes between
-// two points, each a revision with a log index. A base has the whole state at Until.
+// File is a file of a timeline (the folder of one cluster's history), as its name describes it. It has the changes between
+// two positions, each a revision with a log index. A base backup has the whole state at Until.
 type File struct {
 	Level  Level
-	After  Point // the zero Point for a base
-	Until  Point
+	Start  Position // the zero Position for a base backup
+	End    Position
 	Unique string // differs between files that would otherwise have the same name
 	Size   int64
 }
 
-var folders = [...]string{Part: "parts", Merged: "merged", Hour: "hours", Base: "bases"}
+var folders = [...]string{Segment: "parts", MergedSegment: "merged", HourlySegment: "hours", BaseBackup: "bases"}
 
-// Folder returns the folder of a level in the folder of a line.
+// Folder returns the folder of a level in the folder of a timeline.
 func (l Level) Folder() string { return folders[l] }
 
-// Name returns the name of a file in the folder of its line. Names of a level are ordered by After and then by Until.
+// Name returns the name of a file in the folder of its timeline. Names of a level are ordered by After and then by Until.
 func (f *File) Name() string {
-	return fmt.Sprintf("%s/%016x-%016x-%016x-%016x-%s", f.Level.Folder(), uint64(f.After.Revision), uint64(f.After.Index),
-		uint64(f.Until.Revision), uint64(f.Until.Index), f.Unique)
+	return fmt.Sprintf("%s/%016x-%016x-%016x-%016x-%s", f.Level.Folder(), uint64(f.Start.Revision), uint64(f.Start.Index),
+		uint64(f.End.Revision), uint64(f.End.Index), f.Unique)
 }
 
 var (
-	fileName = regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-z]+)$`)
-	lineName = regexp.MustCompile(`^[0-9a-f]{16}$`)
+	fileName     = regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-z]+)$`)
+	timelineName = regexp.MustCompile(`^[0-9a-f]{16}$`)
 )
 
 // parseFile reads a name in the folder of a level. Names that somebody else has given are no files.
@@ -44,8 +44,8 @@ func parseFile(level Level, name string, size int64) (f File, ok bool) {
 		return f, false
 	}
 	n := parseHex(m[1:5])
-	f = File{level, Point{ident.Revision(n[0]), ident.Index(n[1])}, Point{ident.Revision(n[2]), ident.Index(n[3])}, m[5], size}
-	return f, f.After.Before(f.Until) && (level == Base) == (f.After == Point{})
+	f = File{level, Position{ident.Revision(n[0]), ident.Index(n[1])}, Position{ident.Revision(n[2]), ident.Index(n[3])}, m[5], size}
+	return f, f.Start.Before(f.End) && (level == BaseBackup) == (f.Start == Position{})
 }
 
 // parseHex parses numbers of at most 16 hexadecimal digits, which a pattern has matched.
@@ -57,40 +57,40 @@ func parseHex(fields []string) []uint64 {
 	return n
 }
 
-// LineFolder returns the folder of a line that began with this backup mark.
-func LineFolder(mark uint64) string { return fmt.Sprintf("%016x", mark) }
+// TimelineFolder returns the folder of a timeline that began with this backup ID.
+func TimelineFolder(backupID uint64) string { return fmt.Sprintf("%016x", backupID) }
 
-// IsLine reports whether a folder may hold a line.
-func IsLine(name string) bool { return lineName.MatchString(strings.TrimSuffix(name, "/")) }
+// IsTimeline reports whether a folder may hold a timeline.
+func IsTimeline(name string) bool { return timelineName.MatchString(strings.TrimSuffix(name, "/")) }
 
 // writer returns the id of the process that wrote the file.
 func (f *File) writer() string { return f.Unique[:min(len(f.Unique), 16)] }
 
 func sortedByEnd(files []File) []File {
-	return slices.SortedStableFunc(slices.Values(files), func(a, b File) int { return a.Until.Compare(b.Until) })
+	return slices.SortedStableFunc(slices.Values(files), func(a, b File) int { return a.End.Compare(b.End) })
 }
 
-// nextFile returns a file that continues a point, from the highest level that has one. Within a level it prefers the lowest
+// nextFile returns a file that continues a position, from the highest level that has one. Within a level it prefers the lowest
 // index: the other files were written later, by a member that did not know the times within them.
-func nextFile(files []File, from Point) (best File, found bool) {
+func nextFile(files []File, from Position) (best File, found bool) {
 	for _, f := range files {
-		if f.Level == Base || from.Before(f.After) || !from.Before(f.Until) {
+		if f.Level == BaseBackup || from.Before(f.Start) || !from.Before(f.End) {
 			continue
 		}
-		if !found || f.Level > best.Level || f.Level == best.Level && cmp.Or(cmp.Compare(f.Until.Index, best.Until.Index), f.Until.Compare(best.Until)) < 0 {
+		if !found || f.Level > best.Level || f.Level == best.Level && cmp.Or(cmp.Compare(f.End.Index, best.End.Index), f.End.Compare(best.End)) < 0 {
 			best, found = f, true
 		}
 	}
 	return best, found
 }
 
-// chainFrom returns the consecutive files that continue a point, and the point at which they end.
-func chainFrom(files []File, from Point) (chain []File, end Point) {
+// chainFrom returns the consecutive files that continue a position, and the position at which they end.
+func chainFrom(files []File, from Position) (chain []File, end Position) {
 	for {
 		f, found := nextFile(files, from)
 		if !found {
 			return chain, from
 		}
-		chain, from = append(chain, f), f.Until
+		chain, from = append(chain, f), f.End
 	}
 }

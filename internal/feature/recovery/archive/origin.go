@@ -13,15 +13,15 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// Origin says how a line, the folder with one cluster's unbroken history, has begun.
+// Origin says how a timeline, the folder with one cluster's unbroken history, has begun.
 type Origin struct {
 	Cluster  ident.ClusterID // 0 if it is not known
 	Began    time.Time
 	Revision ident.Revision // the first
-	Follows  string         // the folder of the line whose data the cluster had; empty if none is known
+	Parent   string         // the folder of the timeline whose data the cluster had; empty if none is known
 }
 
-// A store that was restored from an archive has these local records. They hold the folder of the line, and the revision
+// A store that was restored from an archive has these local records. They hold the folder of the timeline, and the revision
 // in it as a decimal number.
 var (
 	RestoredKey         = store.LocalKey("archive-restored")
@@ -40,35 +40,35 @@ const (
 	restoredVersion = 1
 )
 
-// WriteOrigin writes the origin of a new line.
-func (l *Line) WriteOrigin(ctx context.Context, o Origin) error {
+// WriteOrigin writes the origin of a new timeline.
+func (tl *Timeline) WriteOrigin(ctx context.Context, o Origin) error {
 	var b []byte
 	for _, n := range []uint64{uint64(o.Cluster), uint64(o.Began.UnixNano()), uint64(o.Revision)} {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
-	if IsLine(o.Follows) {
-		b = append(b, o.Follows...)
+	if IsTimeline(o.Parent) {
+		b = append(b, o.Parent...)
 	}
-	return l.Objects().Put(ctx, l.join(originName), encodeRecord(originMagic, originVersion, b))
+	return tl.Objects().Put(ctx, tl.join(originName), encodeRecord(originMagic, originVersion, b))
 }
 
-func (l *Line) readOrigin(ctx context.Context) (Origin, error) {
-	b, err := l.readRecord(ctx, l.join(originName), originMagic, originVersion, originLen+16)
+func (tl *Timeline) readOrigin(ctx context.Context) (Origin, error) {
+	b, err := tl.readRecord(ctx, tl.join(originName), originMagic, originVersion, originLen+16)
 	if err != nil || len(b) < originLen {
 		return Origin{}, err
 	}
 	n := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
-	return Origin{Cluster: ident.ClusterID(n(0)), Began: time.Unix(0, int64(n(1))).UTC(), Revision: ident.Revision(n(2)), Follows: string(b[originLen:])}, nil
+	return Origin{Cluster: ident.ClusterID(n(0)), Began: time.Unix(0, int64(n(1))).UTC(), Revision: ident.Revision(n(2)), Parent: string(b[originLen:])}, nil
 }
 
-// WriteRestoredRevision records to which revision of the line that it follows a new line's cluster was restored.
-func (l *Line) WriteRestoredRevision(ctx context.Context, revision ident.Revision) error {
-	return l.Objects().Put(ctx, l.join(restoredName), encodeRecord(restoredMagic, restoredVersion, binary.BigEndian.AppendUint64(nil, uint64(revision))))
+// WriteRestoredRevision records to which revision of the timeline that it follows a new timeline's cluster was restored.
+func (tl *Timeline) WriteRestoredRevision(ctx context.Context, revision ident.Revision) error {
+	return tl.Objects().Put(ctx, tl.join(restoredName), encodeRecord(restoredMagic, restoredVersion, binary.BigEndian.AppendUint64(nil, uint64(revision))))
 }
 
 // RestoredRevision returns what WriteRestoredRevision has recorded, or 0.
-func (l *Line) RestoredRevision(ctx context.Context) (ident.Revision, error) {
-	b, err := l.readRecord(ctx, l.join(restoredName), restoredMagic, restoredVersion, 8)
+func (tl *Timeline) RestoredRevision(ctx context.Context) (ident.Revision, error) {
+	b, err := tl.readRecord(ctx, tl.join(restoredName), restoredMagic, restoredVersion, 8)
 	if errors.Is(err, objstore.ErrNotFound) {
 		return 0, nil
 	}
@@ -80,15 +80,15 @@ func (l *Line) RestoredRevision(ctx context.Context) (ident.Revision, error) {
 
 var aboutCluster = regexp.MustCompile(`Holdfast cluster ([0-9a-f]{1,16}) has`)
 
-// Cluster returns the cluster that the line's description names, or 0. It needs no key.
-func (l *Line) Cluster(ctx context.Context) (ident.ClusterID, error) {
-	o, err := l.guessOrigin(ctx, nil)
+// Cluster returns the cluster that the timeline's description names, or 0. It needs no key.
+func (tl *Timeline) Cluster(ctx context.Context) (ident.ClusterID, error) {
+	o, err := tl.guessOrigin(ctx, nil)
 	return o.Cluster, err
 }
 
-// guessOrigin finds out what the files of a line say about its origin. The first releases have written no record of it.
-func (l *Line) guessOrigin(ctx context.Context, files []File) (o Origin, err error) {
-	text, err := l.ObjectStore.Read(ctx, l.join("about"), 0, 1<<10)
+// guessOrigin finds out what the files of a timeline say about its origin. The first releases have written no record of it.
+func (tl *Timeline) guessOrigin(ctx context.Context, files []File) (o Origin, err error) {
+	text, err := tl.ObjectStore.Read(ctx, tl.join("about"), 0, 1<<10)
 	if err != nil && !errors.Is(err, objstore.ErrNotFound) {
 		return o, err
 	}
@@ -98,14 +98,14 @@ func (l *Line) guessOrigin(ctx context.Context, files []File) (o Origin, err err
 	}
 	for i, f := range sortedByEnd(files) {
 		if i == 0 {
-			o.Revision = f.Until.Revision
+			o.Revision = f.End.Revision
 		}
-		r, err := l.Open(ctx, &f)
+		r, err := tl.Open(ctx, &f)
 		if err == nil {
-			o.Began = r.Moments[0].Wall
+			o.Began = r.RestorePoints[0].Time
 			break
 		}
-		if _, unusable := Unusable(err); !unusable {
+		if _, unusable := UnusableFile(err); !unusable {
 			return o, err
 		}
 	}

@@ -15,14 +15,14 @@ import (
 
 // Reader reads one file from its beginning to its end, or the rows of some keys.
 type Reader struct {
-	Head    Head
-	Moments []Moment
+	Header        Header
+	RestorePoints []RestorePoint
 
-	in      countingReader
-	keys    *KeyRange // nil for all
-	section bool      // in has nothing but the blocks that may hold them
-	authors []*Author // of the block
-	when    int64     // of the row before
+	in         countingReader
+	keys       *KeyRange // nil for all
+	blocksOnly bool      // in has nothing but the blocks that may hold them
+	authors    []*Author // of the block
+	when       int64     // of the row before
 
 	zstd *zstd.Decoder
 	rest []byte // of the current block
@@ -50,7 +50,7 @@ func (c *countingReader) Read(b []byte) (int, error) {
 func NewReader(in io.Reader) (*Reader, error) {
 	r := &Reader{in: countingReader{in: in}}
 	var err error
-	r.Head, r.Moments, err = ReadHead(&r.in)
+	r.Header, r.RestorePoints, err = readHeader(&r.in)
 	return r, err
 }
 
@@ -129,7 +129,7 @@ func (r *Reader) decode(before []byte) bool {
 		return false
 	}
 	r.row = Row{Key: append(append(r.key[:0], before[:shared]...), rest...), At: number()}
-	if r.Head.format > 1 {
+	if r.Header.format > 1 {
 		r.when += unzigzag(number())
 		r.row.UnixTime = r.when
 		if who := number(); who > 0 && ok {
@@ -168,7 +168,7 @@ func (r *Reader) readBlock() bool {
 	var head [5]byte
 	r.authors, r.when = r.authors[:0], 0
 	if _, err := io.ReadFull(&r.in, head[:4]); err != nil {
-		if r.section && errors.Is(err, io.EOF) {
+		if r.blocksOnly && errors.Is(err, io.EOF) {
 			r.done = true
 			return false
 		}
@@ -223,7 +223,7 @@ func (r *Reader) decompress(method byte, b []byte) (_ []byte, err error) {
 
 // readEnd checks everything after the blocks. Version 1 ends with the row count, the file length and a CRC-32C.
 func (r *Reader) readEnd() {
-	if r.Head.format > 1 {
+	if r.Header.format > 1 {
 		if r.err = r.checkFooter(); r.err == nil {
 			r.done = true
 		}
@@ -277,8 +277,8 @@ func (r *Reader) checkFooter() error {
 		return err
 	}
 	want.length = r.in.n
-	t, ok := decodeFooter(b)
-	if want.completeFrom = t.completeFrom; !ok || t != want {
+	foot, ok := decodeFooter(b)
+	if want.completeFrom = foot.completeFrom; !ok || foot != want {
 		return fmt.Errorf("%w: its footer does not match its contents", ErrDamaged)
 	}
 	return r.checkEOF()

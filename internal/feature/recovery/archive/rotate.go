@@ -15,10 +15,10 @@ import (
 // object is removed only for one with a later name that was read back. So writers that are killed, or that run at the same time, never
 // remove the last one (C8).
 
-// addKey makes the line's next data key.
+// addKey makes the timeline's next data key.
 func (s *encryptedStore) addKey(ctx context.Context) (*crypt.DataKey, error) {
 	key := crypt.NewDataKey()
-	ref := keyRef{s.lineName, s.newestKey().number + 1, key.ID()}
+	ref := keyRef{s.firstFolder, s.newestKey().number + 1, key.ID()}
 	wrappings, err := s.plain.Keys.Keyring().WrapShared(ctx, key)
 	if err == nil {
 		err = s.writeKeyObjects(ctx, ref, nil, wrappings)
@@ -43,7 +43,7 @@ func (s *encryptedStore) writeKeyObjects(ctx context.Context, ref keyRef, old []
 	for range keyCopies {
 		var unique [4]byte
 		rand.Read(unique[:]) // never fails
-		name := fmt.Sprintf("%s/%s-%08x-%v-%08x-%x", keysFolder, ref.line, ref.number, ref.id, generation, unique)
+		name := fmt.Sprintf("%s/%s-%08x-%v-%08x-%x", keysFolder, ref.timeline, ref.number, ref.id, generation, unique)
 		o := keyObject{keyRef: ref, path: s.plain.join(name), size: int64(len(content))}
 		if err := s.Store.Put(ctx, o.path, content); err != nil {
 			return err
@@ -55,13 +55,13 @@ func (s *encryptedStore) writeKeyObjects(ctx context.Context, ref keyRef, old []
 	return nil
 }
 
-// Rewrap wraps the line's data keys with the master keys that are listed now, and replaces damaged and missing key objects. No
+// Rewrap wraps the timeline's data keys with the master keys that are listed now, and replaces damaged and missing key objects. No
 // other file changes. It reports whether it has written anything.
 //
-// Only the owner of a line removes the wrappings of keys that are not listed (C9). The line then gets a new data key, because
+// Only the owner of a timeline removes the wrappings of keys that are not listed (C9). The timeline then gets a new data key, because
 // whoever has such a master key may also have a copy of the old object.
-func (l *Line) Rewrap(ctx context.Context, owner bool) (changed bool, err error) {
-	s, ring := l.encrypted, l.Keys.Keyring()
+func (tl *Timeline) Rewrap(ctx context.Context, owner bool) (changed bool, err error) {
+	s, ring := tl.encrypted, tl.Keys.Keyring()
 	if s == nil {
 		return false, nil
 	}
@@ -83,7 +83,7 @@ func (l *Line) Rewrap(ctx context.Context, owner bool) (changed bool, err error)
 			return changed, err
 		}
 		if len(objects) == 0 && !owner {
-			continue // somebody is deleting the line
+			continue // somebody is deleting the timeline
 		}
 		stored := wrappingsOf(objects)
 		want, err := s.wantedWrappings(ctx, ref, key, stored, owner)

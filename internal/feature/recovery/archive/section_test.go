@@ -14,19 +14,19 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// versions reads every version of some keys out of the pieces of the line.
+// versions reads every version of some keys out of the pieces of the timeline.
 func (p *past) versions(keys KeyRange) map[string]string {
 	ctx := context.Background()
-	files, err := p.line.Files(ctx)
+	files, err := p.timeline.Files(ctx)
 	check(p.t, err)
 	found := map[string]string{}
 	end := ident.Revision(0)
-	for _, piece := range Pieces(files) {
+	for _, piece := range RevisionSources(files) {
 		if piece.After != end {
 			p.t.Fatalf("a piece begins after %d, the one before has ended at %d", piece.After, end)
 		}
 		end = piece.Until
-		r, _, err := p.line.Section(ctx, &piece.File, keys)
+		r, _, err := p.timeline.OpenKeyRange(ctx, &piece.File, keys)
 		check(p.t, err)
 		for r.Next() {
 			if row := r.Row(); ident.Revision(row.At) > piece.After && ident.Revision(row.At) <= piece.Until {
@@ -41,7 +41,7 @@ func (p *past) versions(keys KeyRange) map[string]string {
 	return found
 }
 
-// checkVersions compares all versions that the line has with those that the cluster had.
+// checkVersions compares all versions that the timeline has with those that the cluster had.
 func (p *past) checkVersions() {
 	want := map[string]string{}
 	for rev := ident.Revision(2); rev <= p.point.Revision; rev++ {
@@ -74,7 +74,7 @@ func (c *counting) Read(ctx context.Context, name string, offset int64, length i
 }
 
 // The rows of some keys are found in a file with many blocks, also where the versions of one key fill several of them. For a key
-// that is not there hardly anything is read, also in an encrypted line.
+// that is not there hardly anything is read, also in an encrypted timeline.
 func TestSection(t *testing.T) {
 	random := rand.New(rand.NewPCG(5, 6))
 	var rows []Row
@@ -92,22 +92,22 @@ func TestSection(t *testing.T) {
 		}
 	}
 	ctx := context.Background()
-	for _, level := range []Level{Part, Merged, Base, Hour} {
+	for _, level := range []Level{Segment, MergedSegment, BaseBackup, HourlySegment} {
 		count := &counting{Store: objstore.Directory(vfs.NewMem(), "bucket")}
-		p := &past{t: t, line: Line{ObjectStore: count, Folder: LineFolder(1)}}
-		check(t, count.Put(ctx, p.line.Folder+"/about", nil))
+		p := &past{t: t, timeline: Timeline{ObjectStore: count, Folder: TimelineFolder(1)}}
+		check(t, count.Put(ctx, p.timeline.Folder+"/about", nil))
 		mostBytes := footerReadBytes * 3 / 2
-		if level == Hour {
-			p.line, mostBytes = *encryptedLine(t, count, 1, ringOf(t)), mostBytes+storedChunkBytes
+		if level == HourlySegment {
+			p.timeline, mostBytes = *encryptedLine(t, count, 1, ringOf(t)), mostBytes+storedChunkBytes
 		}
-		f := File{Level: level, Until: Point{5000, 9}}
-		if level != Base {
-			f.After = Point{1, 1}
+		f := File{Level: level, End: Position{5000, 9}}
+		if level != BaseBackup {
+			f.Start = Position{1, 1}
 		}
-		f = p.write(f, []Moment{{Wall: start, Point: f.Until, From: f.After.Revision + 1}}, rows)
+		f = p.write(f, []RestorePoint{{Time: start, Position: f.End, FirstRestorable: f.Start.Revision + 1}}, rows)
 		look := func(keys KeyRange) {
 			t.Helper()
-			r, _, err := p.line.Section(ctx, &f, keys)
+			r, _, err := p.timeline.OpenKeyRange(ctx, &f, keys)
 			check(t, err)
 			for i := range rows {
 				if !keys.contains(rows[i].Key) {
@@ -129,7 +129,7 @@ func TestSection(t *testing.T) {
 		look(KeyRange{First: fmt.Appendf(nil, "vkey/%05d\x00", 2*407), Single: true})
 		look(KeyRange{First: []byte("v"), End: []byte("w")})
 		look(KeyRange{First: []byte("w"), End: []byte("x")})
-		if level == Base {
+		if level == BaseBackup {
 			continue
 		}
 		count.requests, count.bytes = 0, 0

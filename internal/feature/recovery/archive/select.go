@@ -2,8 +2,8 @@ package archive
 
 import "slices"
 
-// This file decides from names alone which files to merge or remove. A base has the whole state. Other files have the
-// changes between two points (revision and log index), and are merged level by level: Part, Merged, Hour.
+// This file decides from names alone which files to merge or remove. A base backup has the whole state. Other files have the
+// changes between two positions (revision and log index), and are merged level by level: Part, Merged, Hour.
 
 // FanIn is how many files of a level are merged into one of the next.
 const FanIn = 64
@@ -11,33 +11,33 @@ const FanIn = 64
 // maxMerge bounds the bytes of the files that are merged. Fewer are merged if they are large.
 const maxMerge = 4 << 30
 
-// Bases returns the bases among files, newest first.
-func Bases(files []File) []File {
-	bases := slices.DeleteFunc(sortedByEnd(files), func(f File) bool { return f.Level != Base })
+// BaseBackups returns the base backups among files, newest first.
+func BaseBackups(files []File) []File {
+	bases := slices.DeleteFunc(sortedByEnd(files), func(f File) bool { return f.Level != BaseBackup })
 	slices.Reverse(bases)
 	return bases
 }
 
-// ChainToEnd returns the consecutive files that continue a point. complete reports that no other file ends later.
-func ChainToEnd(files []File, from Point) (chain []File, complete bool) {
+// ChainToEnd returns the consecutive files that continue a position. complete reports that no other file ends later.
+func ChainToEnd(files []File, from Position) (chain []File, complete bool) {
 	chain, end := chainFrom(files, from)
-	return chain, !slices.ContainsFunc(files, func(f File) bool { return end.Before(f.Until) })
+	return chain, !slices.ContainsFunc(files, func(f File) bool { return end.Before(f.End) })
 }
 
 // Mergeable returns the files of a level that should be merged now, in the order in which they
 // follow each other. fanIn is FanIn, except in tests.
 func Mergeable(files []File, level Level, fanIn int) []File {
-	var done Point // up to here the files of the level are merged
-	if bases := Bases(files); len(bases) > 0 {
-		done = bases[len(bases)-1].Until // a file that begins earlier would replace those that know the times
+	var done Position // up to here the files of the level are merged
+	if bases := BaseBackups(files); len(bases) > 0 {
+		done = bases[len(bases)-1].End // a file that begins earlier would replace those that know the times
 	}
 	var single []File
 	for _, f := range files {
 		switch {
 		case f.Level == level:
 			single = append(single, f)
-		case f.Level != Base && f.Level > level && done.Before(f.Until):
-			done = f.Until
+		case f.Level != BaseBackup && f.Level > level && done.Before(f.End):
+			done = f.End
 		}
 	}
 	for {
@@ -49,7 +49,7 @@ func Mergeable(files []File, level Level, fanIn int) []File {
 			if !found {
 				break
 			}
-			group, size, at = append(group, f), size+f.Size, f.Until
+			group, size, at = append(group, f), size+f.Size, f.End
 		}
 		if len(group) == fanIn || len(group) > 1 && size >= maxMerge {
 			return group
@@ -63,11 +63,11 @@ func Mergeable(files []File, level Level, fanIn int) []File {
 	}
 }
 
-// firstStartAfter returns the earliest start of a file after a point.
-func firstStartAfter(files []File, at Point) (begin Point, found bool) {
+// firstStartAfter returns the earliest start of a file after a position.
+func firstStartAfter(files []File, at Position) (begin Position, found bool) {
 	for _, f := range files {
-		if at.Before(f.After) && (!found || f.After.Before(begin)) {
-			begin, found = f.After, true
+		if at.Before(f.Start) && (!found || f.Start.Before(begin)) {
+			begin, found = f.Start, true
 		}
 	}
 	return begin, found
@@ -76,8 +76,8 @@ func firstStartAfter(files []File, at Point) (begin Point, found bool) {
 // Replaced returns the files that a file of a higher level holds as well. What the newest files of that level have
 // replaced stays for a quarter of an hour or longer, for restores that began before the merge.
 func Replaced(files []File, fanIn int) (gone []File) {
-	spared := [...]int{Merged: fanIn / 4, Hour: 2}
-	for level := Merged; level <= Hour; level++ {
+	spared := [...]int{MergedSegment: fanIn / 4, HourlySegment: 2}
+	for level := MergedSegment; level <= HourlySegment; level++ {
 		var larger []File
 		for _, f := range files {
 			if f.Level == level {
@@ -85,13 +85,13 @@ func Replaced(files []File, fanIn int) (gone []File) {
 			}
 		}
 		slices.SortFunc(larger, func(a, b File) int {
-			if b.Until.Before(a.Until) {
+			if b.End.Before(a.End) {
 				return -1
 			}
 			return 1
 		})
 		for _, f := range files {
-			if f.Level == level-1 && slices.ContainsFunc(larger[min(spared[level], len(larger)):], func(l File) bool { return !f.After.Before(l.After) && !l.Until.Before(f.Until) }) {
+			if f.Level == level-1 && slices.ContainsFunc(larger[min(spared[level], len(larger)):], func(l File) bool { return !f.Start.Before(l.Start) && !l.End.Before(f.End) }) {
 				gone = append(gone, f)
 			}
 		}

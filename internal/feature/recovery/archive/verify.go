@@ -11,35 +11,35 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// Stretch is a part of a line (the folder of one cluster's history) without a gap: a base, which has the whole state,
+// RecoveryWindow is a part of a timeline (the folder of one cluster's history) without a gap: a base backup, which has the whole state,
 // and the files of changes that continue it. Every revision from First to Last can be restored.
-type Stretch struct {
-	First, Last Moment
-	Files       []File // that lead from the one to the other, the base first
+type RecoveryWindow struct {
+	First, Last RestorePoint
+	Files       []File // that lead from the one to the other, the base backup first
 }
 
-// stretchFiles returns the files of each stretch, oldest first.
-func stretchFiles(files []File) (all [][]File) {
-	var end Point
-	for _, base := range slices.Backward(Bases(files)) {
-		if end.Before(base.Until) {
+// windowFiles returns the files of each recovery window, oldest first.
+func windowFiles(files []File) (all [][]File) {
+	var end Position
+	for _, base := range slices.Backward(BaseBackups(files)) {
+		if end.Before(base.End) {
 			var chain []File
-			chain, end = chainFrom(files, base.Until)
+			chain, end = chainFrom(files, base.End)
 			all = append(all, append([]File{base}, chain...))
 		}
 	}
 	return all
 }
 
-// Spans returns what files can restore, to judge by their names.
-func Spans(files []File) (spans []Span) {
-	for _, s := range stretchFiles(files) {
-		spans = append(spans, Span{s[0].Until, s[len(s)-1].Until})
+// RestorableRanges returns what files can restore, to judge by their names.
+func RestorableRanges(files []File) (ranges []Range) {
+	for _, s := range windowFiles(files) {
+		ranges = append(ranges, Range{s[0].End, s[len(s)-1].End})
 	}
-	return spans
+	return ranges
 }
 
-// ErrLost means that files are missing or unusable which the line once had.
+// ErrLost means that files are missing or unusable which the timeline once had.
 var ErrLost = errors.New("files are missing or cannot be used")
 
 // LostRange is a range of revisions that cannot be restored, although their writer has left no gap there.
@@ -55,17 +55,17 @@ func (l LostRange) Error() string {
 func (LostRange) Unwrap() error { return ErrLost }
 
 // LostRanges returns the revisions that the usable files cannot restore, although all files or the last progress record
-// show that the line had them. expected are the restorable spans that the writer has listed in that record, p.
-func LostRanges(all, usable []File, p Progress, expected []Span) (losses []LostRange) {
-	have, had := Spans(usable), append(Spans(all), expected...)
+// show that the timeline had them. expected are the restorable ranges that the writer has listed in that record, p.
+func LostRanges(all, usable []File, p Progress, expected []Range) (losses []LostRange) {
+	have, had := RestorableRanges(usable), append(RestorableRanges(all), expected...)
 	end := p.End
 	for _, f := range all {
-		if end.Before(f.Until) {
-			end = f.Until
+		if end.Before(f.End) {
+			end = f.End
 		}
 	}
-	if end != (Point{}) {
-		had = append(had, Span{end, end})
+	if end != (Position{}) {
+		had = append(had, Range{end, end})
 	}
 	// A writer that leaves a gap begins its next file at the index 0. Any other gap has come later.
 	for i, s := range have {
@@ -73,12 +73,12 @@ func LostRanges(all, usable []File, p Progress, expected []Span) (losses []LostR
 		if i+1 < len(have) {
 			until = have[i+1].First
 		}
-		begin, found := firstStartAfter(withoutBases(all), s.Last)
+		begin, found := firstStartAfter(segmentsOf(all), s.Last)
 		if found && begin.Index > 0 && !until.Before(begin) && s.Last.Revision < until.Revision || !found && i+1 == len(have) {
-			had = append(had, Span{s.Last, until})
+			had = append(had, Range{s.Last, until})
 		}
 	}
-	for _, s := range Union(had, Point{}) {
+	for _, s := range Union(had, Position{}) {
 		first, at, open := s.First.Revision, s.First, true // open: at itself may be missing
 		for _, h := range have {
 			if h.Last.Before(at) || s.Last.Before(h.First) {
@@ -99,17 +99,17 @@ func LostRanges(all, usable []File, p Progress, expected []Span) (losses []LostR
 
 // Findings are the result of Verify.
 type Findings struct {
-	Stretches []Stretch // oldest first
-	Problems  []error   // each is ErrDamaged, ErrNewer, ErrLost or ErrMixed
-	Last      ident.Revision
+	Windows  []RecoveryWindow // oldest first
+	Problems []error          // each is ErrDamaged, ErrNewer, ErrLost or ErrMixed
+	Last     ident.Revision
 }
 
-// Verify finds what can be restored from a line, and what is wrong with it. It reads a few headers. If read is not nil, it reads all
+// Verify finds what can be restored from a timeline, and what is wrong with it. It reads a few headers. If read is not nil, it reads all
 // files completely, and calls read after each. An error means that the object store has failed, or that a key is missing.
-func (l *Line) Verify(ctx context.Context, read func(File)) (found Findings, err error) {
+func (tl *Timeline) Verify(ctx context.Context, read func(File)) (found Findings, err error) {
 	var gone, unusable []File
 	record := func(err error) error {
-		f, ok := Unusable(err)
+		f, ok := UnusableFile(err)
 		switch {
 		case !ok && !errors.Is(err, ErrMixed):
 			return err
@@ -120,22 +120,22 @@ func (l *Line) Verify(ctx context.Context, read func(File)) (found Findings, err
 		}
 		return nil
 	}
-	if _, err := l.readOrigin(ctx); record(err) != nil {
+	if _, err := tl.readOrigin(ctx); record(err) != nil {
 		return found, err
 	}
 	if read != nil {
-		if _, err := l.RestoredRevision(ctx); record(err) != nil {
+		if _, err := tl.RestoredRevision(ctx); record(err) != nil {
 			return found, err
 		}
-		if err := l.checkEarlierProgress(ctx, record); err != nil {
+		if err := tl.checkEarlierProgress(ctx, record); err != nil {
 			return found, err
 		}
 	}
-	if l.Encrypted() && read != nil {
-		if _, _, err := l.LastTrial(ctx); record(err) != nil {
+	if tl.Encrypted() && read != nil {
+		if _, _, err := tl.LastRestoreTest(ctx); record(err) != nil {
 			return found, err
 		}
-		problems, err := l.verifyKeyObjects(ctx)
+		problems, err := tl.verifyKeyObjects(ctx)
 		if found.Problems = append(found.Problems, problems...); err != nil {
 			return found, err
 		}
@@ -143,15 +143,15 @@ func (l *Line) Verify(ctx context.Context, read func(File)) (found Findings, err
 	checked := map[File]bool{}
 	var files []File
 	var progress Progress
-	var expected []Span
-	// The writer merges and removes files meanwhile. So the line is listed again until all its files were read.
+	var expected []Range
+	// The writer merges and removes files meanwhile. So the timeline is listed again until all its files were read.
 	for again := true; again; {
 		before := len(gone)
 		var damage error
-		if progress, expected, damage = l.ExpectedSpans(ctx); damage != nil && progress == (Progress{}) {
+		if progress, expected, damage = tl.ExpectedRanges(ctx); damage != nil && progress == (Progress{}) {
 			return found, damage
 		}
-		if files, err = l.Files(ctx); err != nil {
+		if files, err = tl.Files(ctx); err != nil {
 			return found, err
 		}
 		files = Without(files, gone...)
@@ -159,7 +159,7 @@ func (l *Line) Verify(ctx context.Context, read func(File)) (found Findings, err
 			if read == nil || checked[f] {
 				continue
 			}
-			if err := record(l.CheckFile(ctx, &f)); err != nil {
+			if err := record(tl.CheckFile(ctx, &f)); err != nil {
 				return found, err
 			}
 			checked[f] = true
@@ -170,7 +170,7 @@ func (l *Line) Verify(ctx context.Context, read func(File)) (found Findings, err
 		}
 	}
 	for {
-		found.Stretches, err = l.stretches(ctx, Without(files, slices.Concat(gone, unusable)...))
+		found.Windows, err = tl.windows(ctx, Without(files, slices.Concat(gone, unusable)...))
 		if err == nil {
 			break
 		}
@@ -180,7 +180,7 @@ func (l *Line) Verify(ctx context.Context, read func(File)) (found Findings, err
 	}
 	usable := Without(files, slices.Concat(gone, unusable)...)
 	if read != nil {
-		if err := l.CheckUnmixed(ctx, usable, Point{}, Point{math.MaxInt64 - 1, math.MaxUint64}); record(err) != nil {
+		if err := tl.CheckOneHistory(ctx, usable, Position{}, Position{math.MaxInt64 - 1, math.MaxUint64}); record(err) != nil {
 			return found, err
 		}
 	}
@@ -188,23 +188,23 @@ func (l *Line) Verify(ctx context.Context, read func(File)) (found Findings, err
 		found.Problems = append(found.Problems, loss)
 	}
 	for _, f := range files {
-		found.Last = max(found.Last, f.Until.Revision)
+		found.Last = max(found.Last, f.End.Revision)
 	}
 	return found, nil
 }
 
-// stretches returns the restorable stretches of files, with the first and the last moment of each.
-func (l *Line) stretches(ctx context.Context, files []File) (stretches []Stretch, err error) {
-	for _, s := range stretchFiles(files) {
-		first, err := l.Open(ctx, &s[0])
+// recovery windows returns the restorable recovery windows of files, with the first and the last restore point of each.
+func (tl *Timeline) windows(ctx context.Context, files []File) (windows []RecoveryWindow, err error) {
+	for _, s := range windowFiles(files) {
+		first, err := tl.Open(ctx, &s[0])
 		if err != nil {
 			return nil, err
 		}
-		last, err := l.Open(ctx, &s[len(s)-1])
+		last, err := tl.Open(ctx, &s[len(s)-1])
 		if err != nil {
 			return nil, err
 		}
-		stretches = append(stretches, Stretch{first.Moments[0], last.Moments[len(last.Moments)-1], s})
+		windows = append(windows, RecoveryWindow{first.RestorePoints[0], last.RestorePoints[len(last.RestorePoints)-1], s})
 	}
-	return stretches, nil
+	return windows, nil
 }

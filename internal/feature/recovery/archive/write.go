@@ -60,10 +60,10 @@ const (
 	methodS2    = 2
 )
 
-// Rows of changes gather until they have this many bytes. Parts are small and soon replaced, so
+// Rows of changes gather until they have this many bytes. Segments are small and soon replaced, so
 // they are compressed by the faster method, and in smaller blocks.
 const (
-	partBlock  = 64 << 10
+	smallBlock = 64 << 10
 	largeBlock = 256 << 10
 	maxBlock   = 1 << 30 // uncompressed; one row can be as large as the largest request
 	maxS2      = 1 << 20 // larger blocks are compressed by Zstandard, whose reader needs no trust in lengths
@@ -72,7 +72,7 @@ const (
 // Writer writes one file.
 type Writer struct {
 	out        io.Writer
-	zstd       *zstd.Encoder // nil in a part
+	zstd       *zstd.Encoder // nil in a segment
 	block      int
 	buffer     []byte
 	compressed []byte
@@ -86,21 +86,21 @@ type Writer struct {
 
 	authors      map[Author]uint64 // of the block, with their numbers from 1
 	index        indexWriter
-	filter       *filterWriter  // nil in a base
+	filter       *filterWriter  // nil in a base backup
 	completeFrom ident.Revision // see footer
 }
 
-// NewWriter begins a file. Its moments, the revisions whose times are known, are in order, and there is at least one.
-func NewWriter(out io.Writer, h Head, moments []Moment) *Writer {
-	w := &Writer{out: out, block: partBlock, authors: map[Author]uint64{}, completeFrom: completeFrom(&h, moments)}
-	if h.Level != Part {
+// NewWriter begins a file. Its restore points, the revisions whose times are known, are in order, and there is at least one.
+func NewWriter(out io.Writer, h Header, points []RestorePoint) *Writer {
+	w := &Writer{out: out, block: smallBlock, authors: map[Author]uint64{}, completeFrom: completeFrom(&h, points)}
+	if h.Level != Segment {
 		w.block = largeBlock
 	}
-	if h.Level != Base {
+	if h.Level != BaseBackup {
 		w.filter = &filterWriter{}
 	}
-	list := appendMoments(nil, moments)
-	w.write(append(appendHead(nil, &h, len(list)), list...))
+	list := appendRestorePoints(nil, points)
+	w.write(append(appendHeader(nil, &h, len(list)), list...))
 	return w
 }
 
@@ -168,7 +168,7 @@ func (w *Writer) flush() {
 		return
 	}
 	b := append(w.compressed[:0], 0, 0, 0, 0, methodS2)
-	if w.block == partBlock && len(w.buffer) <= maxS2 {
+	if w.block == smallBlock && len(w.buffer) <= maxS2 {
 		w.s2Buffer = s2.Encode(w.s2Buffer[:cap(w.s2Buffer)], w.buffer)
 		b = append(b, w.s2Buffer...)
 	} else {
@@ -195,12 +195,12 @@ func (w *Writer) flush() {
 func (w *Writer) Close() (size int64, err error) {
 	w.flush()
 	w.write(make([]byte, 4))
-	t := footer{rows: w.rows, index: w.size, completeFrom: w.completeFrom}
+	foot := footer{rows: w.rows, index: w.size, completeFrom: w.completeFrom}
 	w.write(w.index.encode())
-	t.filter = w.size
+	foot.filter = w.size
 	w.write(w.filter.encode())
-	t.length = w.size + footerLen
-	w.write(t.encode())
+	foot.length = w.size + footerLen
+	w.write(foot.encode())
 	if w.failed != nil {
 		return 0, fmt.Errorf("write a file of the archive: %w", w.failed)
 	}

@@ -1,26 +1,26 @@
 // Package archiver writes the continuous archive of a cluster while it runs. Every member has an
 // Archiver, and that of the leader writes.
 //
-// Each second it takes a view of the store, waits until a majority of the members has confirmed that state, and writes
-// what has changed since its last file. In the background it merges files, writes bases and removes what is too old.
+// Each second it takes a snapshot of the store, waits until a majority of the members has confirmed that state, and writes
+// what has changed since its last file. In the background it merges files, writes base backups and removes what is too old.
 // The Archivers of the other members poll how far the archive has come.
 //
 // Invariants:
 //
 //	T1  Only what was committed and confirmed is written. So the archive is never ahead of the cluster, and
 //	    a member whose state is wrong cannot spoil it.
-//	T2  A file is only ever added to a line whose past is this store's own. Otherwise a new line begins. A writer
-//	    leaves its line when it finds a file of another past there.
+//	T2  A file is only ever added to a timeline whose past is this store's own. Otherwise a new timeline begins. A writer
+//	    leaves its timeline when it finds a file of another past there.
 //	T3  Two members that write at the same time do no harm: their files hold the same, under different names.
 //	T4  No write of a client waits for the archive.
 //	T5  Compactions keep what neither the archive nor the spool has yet, for ten minutes at most. So a failure
 //	    leaves no gap, as long as the spool has room.
 //	T6  A file is removed only when another one that was read back replaces it, or when it is too old.
 //	T7  While this member knows that the last state could not be restored, it reports a failure.
-//	T8  A member with a key writes no plain file. A member without one writes nothing to an archive that has an encrypted line.
+//	T8  A member with a key writes no plain file. A member without one writes nothing to an archive that has an encrypted timeline.
 //
-// The only state outside the object store are local records of the store: the line that was last seen, which distinguishes an
-// unreachable archive from one that never existed, and the order to begin a new line.
+// The only state outside the object store are local records of the store: the timeline that was last seen, which distinguishes an
+// unreachable archive from one that never existed, and the order to begin a new timeline.
 //
 // Use: New, then Run until the node stops.
 package archiver
@@ -48,8 +48,8 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// A line is the archive's folder for one unbroken history. A base is a file with the whole state, and a part has the
-// changes of about a second. A trial is a test restore. A mark is an id in the Raft log that ties files to a
+// A timeline is the archive's folder for one unbroken history. A base backup is a file with the whole state, and a segment has the
+// changes of about a second. A restore test is a test restore. A backup ID is an id in the Raft log that ties files to a
 // history. The spool holds files on the local disk during an outage.
 
 // Node is a member as an Archiver needs it. Its methods may be called at any time.
@@ -58,13 +58,13 @@ type Node interface {
 	// Hold and WithStore keep the current store open while it is used.
 	Hold() (*node.Handle, error)
 	WithStore(func(*store.DB) error) error
-	// BackupMarks returns the marks that the store knows.
+	// BackupMarks returns the backup IDs that the store knows.
 	BackupMarks() ([]machine.BackupMark, error)
 	// ClusterTime reports whether this member leads and knows the time.
 	ClusterTime() (elapsed uint64, leading bool)
 	// Applied returns the applied record after the last entry.
 	Applied() store.Applied
-	// MarkBackup puts a backup mark into the log and returns when the store knows it.
+	// MarkBackup puts a backup ID into the log and returns when the store knows it.
 	MarkBackup(ctx context.Context) (id uint64, err error)
 	// HasEntry reports whether the log has an entry of a term, if it holds its index.
 	HasEntry(at ident.Position) (same, known bool)
@@ -99,19 +99,19 @@ type Config struct {
 	Metrics    *Metrics
 	Clock      node.Clock // nil means the system's clock
 
-	Interval  time.Duration // between two parts; 0 means a second
-	FanIn     int           // how many files are merged into one; 0 means archive.FanIn
-	PartBytes int           // of the rows in a part; 0 means maxPart
+	Interval     time.Duration // between two segments; 0 means a second
+	FanIn        int           // how many files are merged into one; 0 means archive.FanIn
+	SegmentBytes int           // of the rows in a segment; 0 means maxSegmentBytes
 }
 
 // The schedule.
 const (
-	idleInterval      = time.Minute // without changes, a file this often shows that the archive works
-	baseInterval      = 24 * time.Hour
-	maxCompactionHold = 10 * time.Minute  // how long compactions wait for the archive
-	minRetained       = 3 * spoolInterval // what they always keep while it is unreachable
-	warnAfter         = time.Minute       // after which a failure is logged
-	shutdownTimeout   = 2 * time.Second   // for the last part of a member that stops
+	idleInterval       = time.Minute // without changes, a file this often shows that the archive works
+	baseBackupInterval = 24 * time.Hour
+	maxCompactionHold  = 10 * time.Minute  // how long compactions wait for the archive
+	minRetained        = 3 * spoolInterval // what they always keep while it is unreachable
+	warnAfter          = time.Minute       // after which a failure is logged
+	shutdownTimeout    = 2 * time.Second   // for the last part of a member that stops
 )
 
 // Archiver writes the archive of one member's cluster. Call Run once.
@@ -120,17 +120,17 @@ type Archiver struct {
 	keys        *archive.Keys // of Keyring
 	fileCounter atomic.Uint64 // names that were given
 
-	// writing is the line that this member writes, nil while it does not lead.
-	writing         atomic.Pointer[archive.Line]
-	knownLine       atomic.Pointer[archive.Line] // see Line
-	wakeMaintenance chan struct{}                // wakes runMaintenance, because a base is due
-	parts           atomic.Int64                 // that were written
-	skippedTo       atomic.Int64                 // the revision at which the writer's last gap ends
+	// writing is the timeline that this member writes, nil while it does not lead.
+	writing         atomic.Pointer[archive.Timeline]
+	knownTimeline   atomic.Pointer[archive.Timeline] // see Timeline
+	wakeMaintenance chan struct{}                    // wakes runMaintenance, because a base backup is due
+	segments        atomic.Int64                     // that were written
+	skippedTo       atomic.Int64                     // the revision at which the writer's last gap ends
 
-	sawEncrypted atomic.Bool // maintenance has seen an encrypted line; see checkStillPlain
+	sawEncrypted atomic.Bool // maintenance has seen an encrypted timeline; see checkStillPlain
 
-	archivedViews chan *view  // to a trial or a base that waits for one
-	viewWanted    atomic.Bool // one of them waits
+	archivedSnapshots chan *snapshot // to a restore test or a base backup that waits for one
+	snapshotWanted    atomic.Bool    // one of them waits
 
 	spooled atomic.Int64 // files put into the spool that no finished drain has covered
 	drainMu sync.Mutex   // held while they are moved
@@ -139,13 +139,13 @@ type Archiver struct {
 	maintenance maintenanceState
 
 	// The rest belongs to the goroutine that writes.
-	mark            uint64 // that this member has put into the log since it leads, 0 if it has not yet
-	attemptedMark   uint64 // the mark with which it has last tried to begin a line
-	lineWriter      *lineWriter
-	follower        followerState
-	advancedAt      time.Duration    // when the archive last advanced
-	revisionSamples []revisionSample // of the last minutes, oldest first; see expireCompactionHold
-	outage          outage
+	backupID          uint64 // that this member has put into the log since it leads, 0 if it has not yet
+	attemptedBackupID uint64 // the backup ID with which it has last tried to begin a timeline
+	timelineWriter    *timelineWriter
+	follower          followerState
+	advancedAt        time.Duration // when the archive last advanced
+	recentRevisions   []revisionAt  // of the last minutes, oldest first; see expireCompactionHold
+	outage            outage
 
 	spooledAt        time.Duration // when a file was last put into the spool
 	spoolErrorLogged bool          // that this has failed
@@ -163,18 +163,18 @@ func New(c Config) *Archiver {
 	if c.Clock == nil {
 		c.Clock = node.SystemClock()
 	}
-	c.Interval, c.FanIn, c.PartBytes = cmp.Or(c.Interval, time.Second), cmp.Or(c.FanIn, archive.FanIn), cmp.Or(c.PartBytes, maxPart)
+	c.Interval, c.FanIn, c.SegmentBytes = cmp.Or(c.Interval, time.Second), cmp.Or(c.FanIn, archive.FanIn), cmp.Or(c.SegmentBytes, maxSegmentBytes)
 	c.Node.KeepVersions(1)
-	a := &Archiver{Config: c, keys: archive.NewKeys(c.Keyring), wakeMaintenance: make(chan struct{}, 1), archivedViews: make(chan *view), advancedAt: c.Clock.Now()}
+	a := &Archiver{Config: c, keys: archive.NewKeys(c.Keyring), wakeMaintenance: make(chan struct{}, 1), archivedSnapshots: make(chan *snapshot), advancedAt: c.Clock.Now()}
 	if c.Spool != nil {
 		a.spooled.Store(1) // this member may have stopped while the archive was unreachable
 	}
 	return a
 }
 
-// Line returns the line that continues the past of this member's store, or nil while none is known. Any goroutine may call
+// Timeline returns the timeline that continues the past of this member's store, or nil while none is known. Any goroutine may call
 // it.
-func (a *Archiver) Line() *archive.Line { return a.knownLine.Load() }
+func (a *Archiver) Timeline() *archive.Timeline { return a.knownTimeline.Load() }
 
 // Run writes the archive until ctx ends. If it panics, Run returns that as an error, and the member must stop.
 func (a *Archiver) Run(ctx context.Context) error {
@@ -217,7 +217,7 @@ func (a *Archiver) runWriter(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
-			a.writeFinalPart()
+			a.writeFinalSegment()
 			return
 		case <-timer.C():
 		}
@@ -228,12 +228,12 @@ func (a *Archiver) runWriter(ctx context.Context) {
 			err = a.write(ctx, false)
 		} else {
 			a.stopWriting()
-			a.mark, a.lineWriter, pause = 0, nil, 5*a.Interval
+			a.backupID, a.timelineWriter, pause = 0, nil, 5*a.Interval
 			a.Recent.stop()
 			err = a.pollProgress(ctx)
 		}
 		if ctx.Err() != nil {
-			a.writeFinalPart()
+			a.writeFinalSegment()
 			return
 		}
 		a.reportOutage(err, leading)
@@ -242,10 +242,10 @@ func (a *Archiver) runWriter(ctx context.Context) {
 	}
 }
 
-// writeFinalPart writes what has changed since the last part, because the only member is stopping (Confirmed is then
+// writeFinalSegment writes what has changed since the last segment, because the only member is stopping (Confirmed is then
 // the maximum). In a larger cluster the next leader does it.
-func (a *Archiver) writeFinalPart() {
-	if a.lineWriter == nil || a.Integrity.Confirmed() != math.MaxUint64 {
+func (a *Archiver) writeFinalSegment() {
+	if a.timelineWriter == nil || a.Integrity.Confirmed() != math.MaxUint64 {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -297,14 +297,14 @@ func (a *Archiver) reportOutage(err error, leading bool) {
 }
 
 // setArchived records the last state that is in the archive.
-func (a *Archiver) setArchived(m archive.Moment) {
-	a.allowCompaction(m.Point.Revision)
-	a.Metrics.revision.Set(float64(m.Point.Revision))
+func (a *Archiver) setArchived(point archive.RestorePoint) {
+	a.allowCompaction(point.Position.Revision)
+	a.Metrics.revision.Set(float64(point.Position.Revision))
 	a.health.Lock()
 	defer a.health.Unlock()
-	if a.health.revision = m.Point.Revision; !m.Wall.IsZero() {
-		a.health.time = m.Wall
-		a.Metrics.time.Set(float64(m.Wall.UnixMilli()) / 1000)
+	if a.health.revision = point.Position.Revision; !point.Time.IsZero() {
+		a.health.time = point.Time
+		a.Metrics.time.Set(float64(point.Time.UnixMilli()) / 1000)
 	}
 }
 
@@ -318,18 +318,18 @@ func (a *Archiver) allowCompaction(revision ident.Revision) {
 // than minRetained, so that the next leader can begin where the spool of this one ends.
 func (a *Archiver) expireCompactionHold() {
 	now := a.Clock.Now()
-	if n := len(a.revisionSamples); n == 0 || now-a.revisionSamples[n-1].at >= spoolInterval {
-		a.revisionSamples = append(a.revisionSamples, revisionSample{now, a.Node.Applied().Revision})
+	if n := len(a.recentRevisions); n == 0 || now-a.recentRevisions[n-1].at >= spoolInterval {
+		a.recentRevisions = append(a.recentRevisions, revisionAt{now, a.Node.Applied().Revision})
 	}
-	for len(a.revisionSamples) > 1 && now-a.revisionSamples[1].at >= minRetained {
-		a.revisionSamples = a.revisionSamples[1:]
+	for len(a.recentRevisions) > 1 && now-a.recentRevisions[1].at >= minRetained {
+		a.recentRevisions = a.recentRevisions[1:]
 	}
 	if now-a.advancedAt > maxCompactionHold {
-		a.Node.KeepVersions(max(a.revisionSamples[0].revision, 1))
+		a.Node.KeepVersions(max(a.recentRevisions[0].revision, 1))
 	}
 }
 
-type revisionSample struct {
+type revisionAt struct {
 	at       time.Duration
 	revision ident.Revision
 }

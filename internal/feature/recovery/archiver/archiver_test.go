@@ -97,20 +97,20 @@ func (r *fixture) compact(to ident.Revision) {
 	check(r.t, r.seat.WaitCompacted(context.Background(), to))
 }
 
-func (r *fixture) lines() []archive.Line {
-	lines, err := archive.Lines(context.Background(), objstore.Directory(r.disk, "a"), r.archiver.keys)
+func (r *fixture) lines() []archive.Timeline {
+	timelines, err := archive.Timelines(context.Background(), objstore.Directory(r.disk, "a"), r.archiver.keys)
 	check(r.t, err)
-	return lines
+	return timelines
 }
 
-// archived waits until the last line leads to the present revision, and returns the way there.
+// archived waits until the last timeline leads to the present revision, and returns the way there.
 func (r *fixture) archived() archive.Plan {
 	r.t.Helper()
 	began := time.Now()
 	for {
-		lines := r.lines()
-		for i := range lines {
-			if way, err := lines[i].Find(context.Background(), archive.Query{}); err == nil && way.Target.Revision == r.seat.KV().Revision() {
+		timelines := r.lines()
+		for i := range timelines {
+			if way, err := timelines[i].Find(context.Background(), archive.RecoveryTarget{}); err == nil && way.Target.Revision == r.seat.KV().Revision() {
 				return way
 			}
 		}
@@ -203,21 +203,21 @@ func TestRestore(t *testing.T) {
 			r.archived()
 		}
 		r.stop()
-		lines := r.lines()
-		if len(lines) != 1 {
-			t.Fatalf("there are %d lines", len(lines))
+		timelines := r.lines()
+		if len(timelines) != 1 {
+			t.Fatalf("there are %d lines", len(timelines))
 		}
-		files, err := lines[0].Files(context.Background())
+		files, err := timelines[0].Files(context.Background())
 		check(t, err)
 		levels := map[archive.Level]int{}
 		for _, f := range files {
 			levels[f.Level]++
 		}
-		if levels[archive.Merged] == 0 || levels[archive.Hour] == 0 || levels[archive.Part] > 30 {
+		if levels[archive.MergedSegment] == 0 || levels[archive.HourlySegment] == 0 || levels[archive.Segment] > 30 {
 			t.Errorf("files of each level: %v", levels)
 		}
 		for at, held := range want {
-			way, err := lines[0].Find(context.Background(), archive.Query{Revision: at})
+			way, err := timelines[0].Find(context.Background(), archive.RecoveryTarget{Revision: at})
 			check(t, err)
 			if got := r.bring(way, fmt.Sprint("d", at)); got != held {
 				t.Errorf("revision %d was\n%s, restored is\n%s", at, held, got)
@@ -265,8 +265,8 @@ func TestAway(t *testing.T) {
 		r = begin(t, r.seat, empty)
 		r.put("b", 0)
 		for began := time.Now(); time.Since(began) < time.Minute; {
-			if lines := r.lines(); len(lines) > 0 {
-				t.Fatalf("a new archive has begun in an empty directory: %v", lines)
+			if timelines := r.lines(); len(timelines) > 0 {
+				t.Fatalf("a new archive has begun in an empty directory: %v", timelines)
 			}
 			time.Sleep(time.Second)
 		}
@@ -275,7 +275,7 @@ func TestAway(t *testing.T) {
 		r.stop()
 		r = begin(t, r.seat, disk) // the old one is still good
 		r.put("c", 0)
-		if way := r.archived(); way.Line.Folder != folder {
+		if way := r.archived(); way.Timeline.Folder != folder {
 			t.Errorf("the line %s does not go on", folder)
 		}
 		r.stop()
@@ -354,46 +354,46 @@ func TestCompactionWaits(t *testing.T) {
 	})
 }
 
-// What is older than the time to keep goes, up to the last base before it. A clock that jumps ahead
+// What is older than the time to keep goes, up to the last base backup before it. A clock that jumps ahead
 // removes nothing.
 func TestRetention(t *testing.T) {
 	disk := vfs.NewMem()
 	ctx := context.Background()
-	line := archive.Line{ObjectStore: objstore.Directory(disk, "a"), Folder: archive.LineFolder(1)}
-	a := &Archiver{Config: Config{ObjectStore: line.ObjectStore, Retention: 3 * baseInterval, FanIn: 4, Clock: node.SystemClock()}}
-	check(t, line.ObjectStore.Put(ctx, line.Folder+"/about", nil))
+	timeline := archive.Timeline{ObjectStore: objstore.Directory(disk, "a"), Folder: archive.TimelineFolder(1)}
+	a := &Archiver{Config: Config{ObjectStore: timeline.ObjectStore, Retention: 3 * baseBackupInterval, FanIn: 4, Clock: node.SystemClock()}}
+	check(t, timeline.ObjectStore.Put(ctx, timeline.Folder+"/about", nil))
 	now := time.Now()
 	write := func(f archive.File, wall time.Time) {
 		var b bytes.Buffer
-		w := archive.NewWriter(&b, archive.Head{Level: f.Level, After: f.After}, []archive.Moment{{Wall: wall, Point: f.Until}})
+		w := archive.NewWriter(&b, archive.Header{Level: f.Level, Start: f.Start}, []archive.RestorePoint{{Time: wall, Position: f.End}})
 		_, err := w.Close()
 		check(t, err)
-		check(t, line.ObjectStore.Put(ctx, line.Path(&f), b.Bytes()))
+		check(t, timeline.ObjectStore.Put(ctx, timeline.Path(&f), b.Bytes()))
 	}
-	at := func(day int) archive.Point { return archive.Point{Revision: ident.Revision(day + 1), Index: 1} }
+	at := func(day int) archive.Position { return archive.Position{Revision: ident.Revision(day + 1), Index: 1} }
 	remains := func() string {
-		files, err := line.Files(ctx)
+		files, err := timeline.Files(ctx)
 		check(t, err)
-		check(t, a.prune(ctx, &line, files))
-		files, err = line.Files(ctx)
+		check(t, a.prune(ctx, &timeline, files))
+		files, err = timeline.Files(ctx)
 		check(t, err)
 		var left []string
 		for _, f := range files {
-			left = append(left, fmt.Sprintf("%d:%d", f.Level, f.Until.Revision-1))
+			left = append(left, fmt.Sprintf("%d:%d", f.Level, f.End.Revision-1))
 		}
 		return strings.Join(left, " ")
 	}
 	const days = 7
 	for day := range days {
-		wall := now.Add(time.Duration(day-days) * baseInterval)
-		write(archive.File{Level: archive.Base, Until: at(day), Unique: "1"}, wall)
-		write(archive.File{Level: archive.Hour, After: at(day), Until: at(day + 1), Unique: "1"}, wall.Add(time.Hour))
+		wall := now.Add(time.Duration(day-days) * baseBackupInterval)
+		write(archive.File{Level: archive.BaseBackup, End: at(day), Unique: "1"}, wall)
+		write(archive.File{Level: archive.HourlySegment, Start: at(day), End: at(day + 1), Unique: "1"}, wall.Add(time.Hour))
 	}
 	if got, want := remains(), "2:4 2:5 2:6 2:7 3:3 3:4 3:5 3:6"; got != want {
 		t.Errorf("left are %s, want %s", got, want)
 	}
-	a.Retention = 2 * baseInterval
-	write(archive.File{Level: archive.Base, Until: at(days), Unique: "1"}, now.Add(1000*baseInterval))
+	a.Retention = 2 * baseBackupInterval
+	write(archive.File{Level: archive.BaseBackup, End: at(days), Unique: "1"}, now.Add(1000*baseBackupInterval))
 	a.Clock = ahead{a.Clock}
 	if got, want := remains(), "2:6 2:7 3:5 3:6 3:7"; got != want {
 		t.Errorf("after a jump of the clock left are %s, want %s", got, want)
@@ -403,7 +403,7 @@ func TestRetention(t *testing.T) {
 // ahead is a clock that is years ahead.
 type ahead struct{ node.Clock }
 
-func (a ahead) Wall() time.Time { return a.Clock.Wall().Add(1000 * baseInterval) }
+func (a ahead) Wall() time.Time { return a.Clock.Wall().Add(1000 * baseBackupInterval) }
 
 // closed is a disk that takes nothing.
 type closed struct{ vfs.FS }

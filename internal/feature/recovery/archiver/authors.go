@@ -12,7 +12,7 @@ import (
 )
 
 // addAuthors sets the time of each version of a key, and its caller if the changelog (the record of requests) has it.
-func (a *Archiver) addAuthors(v *view, rows []archive.Row) (err error) {
+func (a *Archiver) addAuthors(snap *snapshot, rows []archive.Row) (err error) {
 	var versions []*archive.Row
 	for i := range rows {
 		if rows[i].Key[0] == store.FamilyVersion {
@@ -22,7 +22,7 @@ func (a *Archiver) addAuthors(v *view, rows []archive.Row) (err error) {
 	if len(versions) == 0 {
 		return nil
 	}
-	finder, err := changelog.OpenFinder(v.Snapshot)
+	finder, err := changelog.OpenFinder(snap.Snapshot)
 	if err != nil {
 		return err
 	}

@@ -70,7 +70,7 @@ func (c *comparison) result(at ident.Revision) error {
 	if c.first == "" {
 		return nil
 	}
-	return fmt.Errorf("%w at revision %d: there are %d differences in keys, %d in leases, and %d in users and roles; the first is that %s", errTrial, at, c.keys, c.leases, c.others, c.first)
+	return fmt.Errorf("%w at revision %d: there are %d differences in keys, %d in leases, and %d in users and roles; the first is that %s", errArchiveDiffers, at, c.keys, c.leases, c.others, c.first)
 }
 
 // maxDescription is how many bytes of the description of a record are shown: keys may be long.

@@ -25,9 +25,9 @@ func copyOf(t *testing.T, s *nodetest.Member) *nodetest.Member {
 	return c
 }
 
-// keysIn returns the keys of the last state of a line.
-func keysIn(line *archive.Line) (keys string, err error) {
-	way, err := line.Find(context.Background(), archive.Query{})
+// keysIn returns the keys of the last state of a timeline.
+func keysIn(timeline *archive.Timeline) (keys string, err error) {
+	way, err := timeline.Find(context.Background(), archive.RecoveryTarget{})
 	if err != nil {
 		return "", err
 	}
@@ -44,7 +44,7 @@ func keysIn(line *archive.Line) (keys string, err error) {
 	return keys, err
 }
 
-// A copy of an idle member writes into the same place, with or without --force-new-cluster. Each gets a line with its own keys, and both say
+// A copy of an idle member writes into the same place, with or without --force-new-cluster. Each gets a timeline with its own keys, and both say
 // that the place is shared until one stops.
 func TestCopy(t *testing.T) {
 	for _, forced := range []bool{true, false} {
@@ -56,11 +56,11 @@ func TestCopy(t *testing.T) {
 				defer r.stop()
 				<-r.seat.Ready()
 				r.put("both", 0)
-				first := r.archived().Line.Folder
+				first := r.archived().Timeline.Folder
 				pass(5 * time.Second)
 				seat := copyOf(t, r.seat)
 				if forced {
-					check(t, AbandonLine(seat.Store))
+					check(t, AbandonTimeline(seat.Store))
 				}
 				drill := begin(t, seat, disk)
 				drill.put("drill", 0)
@@ -71,14 +71,14 @@ func TestCopy(t *testing.T) {
 				}
 				pass(archive.ProgressInterval + 20*time.Second)
 				for one, want := range map[*fixture]string{r: "both prod1 prod2 prod3 ", drill: "both drill "} {
-					if got, err := keysIn(one.archiver.Line()); got != want {
+					if got, err := keysIn(one.archiver.Timeline()); got != want {
 						t.Errorf("a line has %q, %v; want %q", got, err, want)
 					}
 					if said := one.archiver.Report().Failure; !one.failing() || !strings.Contains(said, "another cluster writes to the same location") {
 						t.Errorf("the report says %q", said)
 					}
 				}
-				if forced && r.archiver.Line().Folder != first {
+				if forced && r.archiver.Timeline().Folder != first {
 					t.Error("production has lost its line")
 				}
 				drill.stop()
@@ -100,7 +100,7 @@ func (b blind) List(ctx context.Context, folder, after string) ([]objstore.Entry
 	return b.Store.List(ctx, folder, after)
 }
 
-// A line into which two pasts were written is found, whichever of them is longer.
+// A timeline into which two pasts were written is found, whichever of them is longer.
 func TestMixedLine(t *testing.T) {
 	for _, puts := range [][2]int{{1, 1}, {1, 2}, {2, 1}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -110,7 +110,7 @@ func TestMixedLine(t *testing.T) {
 			r := begin(t, seats[0], disk, hide)
 			<-r.seat.Ready()
 			r.put("both", 0)
-			line := r.archived().Line
+			timeline := r.archived().Timeline
 			drill := begin(t, copyOf(t, r.seat), disk, hide)
 			for i, one := range []*fixture{drill, r} {
 				for n := range puts[i] {
@@ -119,21 +119,21 @@ func TestMixedLine(t *testing.T) {
 				}
 				one.stop()
 			}
-			found, err := line.Verify(context.Background(), func(archive.File) {})
+			found, err := timeline.Verify(context.Background(), func(archive.File) {})
 			if check(t, err); !errors.Is(errors.Join(found.Problems...), archive.ErrMixed) {
 				t.Errorf("%v: the problems are %v", puts, found.Problems)
 			}
-			if keys, err := keysIn(&line); !errors.Is(err, archive.ErrMixed) {
+			if keys, err := keysIn(&timeline); !errors.Is(err, archive.ErrMixed) {
 				t.Errorf("%v: the last state is %q, %v", puts, keys, err)
 			}
-			if _, err := line.Find(context.Background(), archive.Query{Revision: 2}); err != nil {
+			if _, err := timeline.Find(context.Background(), archive.RecoveryTarget{Revision: 2}); err != nil {
 				t.Errorf("%v: the common past: %v", puts, err)
 			}
 		})
 	}
 }
 
-// A member that cannot write the first base of its new line tries that line again, and begins no others.
+// A member that cannot write the first base backup of its new timeline tries that timeline again, and begins no others.
 func TestFirstBaseFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, nil)
@@ -162,7 +162,7 @@ func TestFirstBaseFails(t *testing.T) {
 		if n := len(back.lines()); n != 2 || back.failing() {
 			t.Errorf("there are %d lines, and the report says %q", n, back.archiver.Report().Failure)
 		}
-		if got, err := keysIn(back.archiver.Line()); got != "both new " {
+		if got, err := keysIn(back.archiver.Timeline()); got != "both new " {
 			t.Errorf("the new line has %q, %v", got, err)
 		}
 	})

@@ -14,14 +14,14 @@ import (
 	"holdfast/internal/lib/crypt"
 )
 
-// This file keeps plain files out of an encrypted archive (T8), and has the leader follow a rotation of the master key. A line is the archive's
+// This file keeps plain files out of an encrypted archive (T8), and has the leader follow a rotation of the master key. A timeline is the archive's
 // folder for one unbroken history. The spool holds files on the local disk during an outage.
 
-func isEncrypted(l archive.Line) bool { return l.Encrypted() }
+func isEncrypted(l archive.Timeline) bool { return l.Encrypted() }
 
-// refuseLocked returns the error of a member whose keys do not open a line, and records that the archive is encrypted.
+// refuseLocked returns the error of a member whose keys do not open a timeline, and records that the archive is encrypted.
 func (a *Archiver) refuseLocked(locked error) error {
-	folder, err := a.savedLine()
+	folder, err := a.savedFolder()
 	if err == nil && folder != "" {
 		err = a.saveFolder(folder, encryptedRecord)
 	}
@@ -31,30 +31,30 @@ func (a *Archiver) refuseLocked(locked error) error {
 	return errors.Join(fmt.Errorf("%w; this member writes nothing to the archive until it has the key or another --archive", locked), err)
 }
 
-// checkPlain returns the error of a member without a key if any of lines is encrypted.
-func (a *Archiver) checkPlain(ctx context.Context, lines []archive.Line) error {
-	if i := slices.IndexFunc(lines, isEncrypted); i >= 0 {
-		return a.refuseLocked(lines[i].Unlock(ctx))
+// checkPlain returns the error of a member without a key if any of timelines is encrypted.
+func (a *Archiver) checkPlain(ctx context.Context, timelines []archive.Timeline) error {
+	if i := slices.IndexFunc(timelines, isEncrypted); i >= 0 {
+		return a.refuseLocked(timelines[i].Unlock(ctx))
 	}
 	return nil
 }
 
-// checkStillPlain stops the writer of a plain line if another member has begun an encrypted one. That member may have led so briefly that
+// checkStillPlain stops the writer of a plain timeline if another member has begun an encrypted one. That member may have led so briefly that
 // this one has noticed only a new term.
-func (a *Archiver) checkStillPlain(ctx context.Context, t *lineWriter, v *view) error {
-	term := v.applied.Position.Term
-	if t.line.Encrypted() || term == t.term && !a.sawEncrypted.Load() {
+func (a *Archiver) checkStillPlain(ctx context.Context, w *timelineWriter, snap *snapshot) error {
+	term := snap.applied.Position.Term
+	if w.timeline.Encrypted() || term == w.term && !a.sawEncrypted.Load() {
 		return nil
 	}
-	lines, err := archive.Lines(ctx, a.ObjectStore, nil)
+	timelines, err := archive.Timelines(ctx, a.ObjectStore, nil)
 	if err != nil {
 		return err
 	}
-	t.term = term
+	w.term = term
 	a.sawEncrypted.Store(false)
-	if err = a.checkPlain(ctx, lines); err != nil {
+	if err = a.checkPlain(ctx, timelines); err != nil {
 		a.stopWriting()
-		a.lineWriter = nil
+		a.timelineWriter = nil
 	}
 	return err
 }
@@ -62,18 +62,18 @@ func (a *Archiver) checkStillPlain(ctx context.Context, t *lineWriter, v *view) 
 // plainOnlyReleases are the beginnings of the versions of releases that know no encryption.
 var plainOnlyReleases = []string{"0.1.", "0.2."}
 
-// checkCanEncrypt returns an error if this member has a key but cannot begin an encrypted line after the line before.
+// checkCanEncrypt returns an error if this member has a key but cannot begin an encrypted timeline after the timeline before.
 //
-// An older release cannot read an encrypted line and takes that for an outage. As leader it would then add plain files to the line that
-// it last saw, through its spool. So a plain line ends only when no member runs such a release.
-func (a *Archiver) checkCanEncrypt(ctx context.Context, before *lineMatch) error {
+// An older release cannot read an encrypted timeline and takes that for an outage. As leader it would then add plain files to the timeline that
+// it last saw, through its spool. So a plain timeline ends only when no member runs such a release.
+func (a *Archiver) checkCanEncrypt(ctx context.Context, before *timelineMatch) error {
 	if a.keys == nil {
 		return nil
 	}
 	if _, err := a.Keyring.Keys(ctx); errors.Is(err, crypt.ErrUnavailable) {
 		return fmt.Errorf("an encrypted line cannot begin: %w", err)
 	}
-	if before.line.ObjectStore == nil || before.line.Encrypted() {
+	if before.timeline.ObjectStore == nil || before.timeline.Encrypted() {
 		return nil
 	}
 	for _, m := range a.Versions().Members {
@@ -88,39 +88,39 @@ func (a *Archiver) checkCanEncrypt(ctx context.Context, before *lineMatch) error
 	return nil
 }
 
-var errNoEncryptedLine = errors.New("the archive has no encrypted line of this cluster yet")
+var errNoEncryptedTimeline = errors.New("the archive has no encrypted line of this cluster yet")
 
-// drainTarget returns the line that gets the files that the spool has in a folder. If this member has a key and the folder is not that of an
-// encrypted line, it is the encrypted line that continues the store's past.
-func (a *Archiver) drainTarget(ctx context.Context, folder string) (*archive.Line, error) {
-	lines, err := archive.Lines(ctx, a.ObjectStore, a.keys)
+// drainTarget returns the timeline that gets the files that the spool has in a folder. If this member has a key and the folder is not that of an
+// encrypted timeline, it is the encrypted timeline that continues the store's past.
+func (a *Archiver) drainTarget(ctx context.Context, folder string) (*archive.Timeline, error) {
+	timelines, err := archive.Timelines(ctx, a.ObjectStore, a.keys)
 	if err != nil {
 		return nil, err
 	}
 	if a.keys == nil {
-		return &archive.Line{ObjectStore: a.ObjectStore, Folder: folder}, a.checkPlain(ctx, lines)
+		return &archive.Timeline{ObjectStore: a.ObjectStore, Folder: folder}, a.checkPlain(ctx, timelines)
 	}
 	folders := []string{folder}
-	if known := a.Line(); known != nil {
+	if known := a.Timeline(); known != nil {
 		folders = append(folders, known.Folder)
 	}
 	for _, folder := range folders {
-		if i := slices.IndexFunc(lines, func(l archive.Line) bool { return l.Folder == folder && l.Encrypted() }); i >= 0 {
-			return &lines[i], nil
+		if i := slices.IndexFunc(timelines, func(l archive.Timeline) bool { return l.Folder == folder && l.Encrypted() }); i >= 0 {
+			return &timelines[i], nil
 		}
 	}
 	if err := a.checkMounted(ctx); err != nil {
 		return nil, err
 	}
-	return nil, errNoEncryptedLine
+	return nil, errNoEncryptedTimeline
 }
 
-// runRewrapping keeps the key objects up to date while this member writes a line. It looks at them when the listed master keys change, and
+// runRewrapping keeps the key objects up to date while this member writes a timeline. It looks at them when the listed master keys change, and
 // otherwise as often as maintenance does. It does not wait for maintenance, which may take hours.
 func (a *Archiver) runRewrapping(ctx context.Context) {
 	ticker := a.Clock.NewTicker(2 * a.Interval)
 	defer ticker.Stop()
-	var lastLine *archive.Line
+	var lastTimeline *archive.Timeline
 	var lastListed string
 	var due time.Duration
 	for {
@@ -129,8 +129,8 @@ func (a *Archiver) runRewrapping(ctx context.Context) {
 			return
 		case <-ticker.C():
 		}
-		line := a.writing.Load()
-		if line == nil {
+		timeline := a.writing.Load()
+		if timeline == nil {
 			continue
 		}
 		keys, err := a.Keyring.Keys(ctx)
@@ -141,23 +141,23 @@ func (a *Archiver) runRewrapping(ctx context.Context) {
 		for _, k := range keys {
 			listed += fmt.Sprint(k.ID, k.Current)
 		}
-		if line == lastLine && listed == lastListed && a.Clock.Now() < due {
+		if timeline == lastTimeline && listed == lastListed && a.Clock.Now() < due {
 			continue
 		}
-		lastLine, lastListed, due = line, listed, a.Clock.Now()+maxMaintenanceInterval
-		if err = a.rewrap(ctx, line); err != nil {
+		lastTimeline, lastListed, due = timeline, listed, a.Clock.Now()+maxMaintenanceInterval
+		if err = a.rewrap(ctx, timeline); err != nil {
 			due = a.Clock.Now() + 10*a.Interval
 			err = fmt.Errorf("its key objects cannot be brought up to date, so keep the old master keys: %w", err)
 		}
-		if ctx.Err() == nil && a.writing.Load() == line {
+		if ctx.Err() == nil && a.writing.Load() == timeline {
 			a.setProblem(problemKeys, err)
 		}
 	}
 }
 
-// rewrap brings the key objects of a line up to date. To all other lines that its keys open it only adds keys.
-func (a *Archiver) rewrap(ctx context.Context, own *archive.Line) error {
-	one := func(l *archive.Line) error {
+// rewrap brings the key objects of a timeline up to date. To all other timelines that its keys open it only adds keys.
+func (a *Archiver) rewrap(ctx context.Context, own *archive.Timeline) error {
+	one := func(l *archive.Timeline) error {
 		changed, err := l.Rewrap(ctx, l == own)
 		if changed && err == nil {
 			a.Logger.Info("wrapped the data keys of the archive with the listed master keys", zap.String("line", l.Folder))
@@ -167,8 +167,8 @@ func (a *Archiver) rewrap(ctx context.Context, own *archive.Line) error {
 	if err := one(own); err != nil {
 		return err
 	}
-	lines, err := archive.Lines(ctx, a.ObjectStore, a.keys)
-	for _, other := range lines {
+	timelines, err := archive.Timelines(ctx, a.ObjectStore, a.keys)
+	for _, other := range timelines {
 		if other.Folder == own.Folder {
 			continue
 		}
@@ -182,19 +182,19 @@ func (a *Archiver) rewrap(ctx context.Context, own *archive.Line) error {
 
 // Encryption is what a member knows of the encryption of its archive.
 type Encryption struct {
-	Lines   []archive.Encryption // all in the archive
-	Current string               // the folder of this cluster's line; empty if none is known, or with Locked
-	Locked  error                // why this member's keys do not let it write to the archive; nil if they do
+	Timelines []archive.Encryption // all in the archive
+	Current   string               // the folder of this cluster's timeline; empty if none is known, or with Locked
+	Locked    error                // why this member's keys do not let it write to the archive; nil if they do
 }
 
-// Encryption reads which lines are encrypted, and whether this member can open its cluster's line. Any goroutine may call it. An error
+// Encryption reads which timelines are encrypted, and whether this member can open its cluster's timeline. Any goroutine may call it. An error
 // means that the archive cannot be read.
 func (a *Archiver) Encryption(ctx context.Context) (e Encryption, err error) {
-	if e.Lines, err = archive.ListEncryption(ctx, a.ObjectStore); err != nil {
+	if e.Timelines, err = archive.ListEncryption(ctx, a.ObjectStore); err != nil {
 		return e, err
 	}
-	f, err := a.findLineExcept(ctx, "")
-	if e.Current = f.line.Folder; archive.IsLocked(err) {
+	match, err := a.findTimelineExcept(ctx, "")
+	if e.Current = match.timeline.Folder; archive.IsLocked(err) {
 		e.Locked, err = err, nil
 	}
 	return e, err

@@ -124,14 +124,14 @@ func (v *vault) write(key string) {
 	v.states[at] = holdings(v.t, m.KV(), m.Leases(), m.Auth())
 }
 
-// checkStates restores all noted states from a line that ring opens.
+// checkStates restores all noted states from a timeline that ring opens.
 func (v *vault) checkStates(folder string, ring *crypt.Keyring) {
 	v.t.Helper()
-	lines, err := archive.Lines(context.Background(), v.bucket, archive.NewKeys(ring))
+	timelines, err := archive.Timelines(context.Background(), v.bucket, archive.NewKeys(ring))
 	check(v.t, err)
-	line := lines[slices.IndexFunc(lines, func(l archive.Line) bool { return l.Folder == folder })]
+	timeline := timelines[slices.IndexFunc(timelines, func(l archive.Timeline) bool { return l.Folder == folder })]
 	for _, at := range slices.Sorted(maps.Keys(v.states)) {
-		way, err := line.Find(context.Background(), archive.Query{Revision: at})
+		way, err := timeline.Find(context.Background(), archive.RecoveryTarget{Revision: at})
 		check(v.t, err)
 		if got := v.bring(way, "restored"); got != v.states[at] {
 			v.t.Errorf("revision %d was\n%s, restored is\n%s", at, v.states[at], got)
@@ -155,7 +155,7 @@ func TestEncryptionOnAndOff(t *testing.T) {
 		v := newVault(t)
 		v.restart(nil)
 		v.put("public-name", 0)
-		plain := v.archived().Line.Folder
+		plain := v.archived().Timeline.Folder
 		for said, peer := range map[string]node.MemberVersion{"runs release 0.1.0": {Release: "0.1.0", Latest: 5}, "is not connected": {}} {
 			v.stop()
 			before, usual := v.bucket.count(), v.peer
@@ -172,10 +172,10 @@ func TestEncryptionOnAndOff(t *testing.T) {
 		v.restart(ring)
 		v.archived()
 		v.write("secret-first")
-		encrypted := v.archived().Line
+		encrypted := v.archived().Timeline
 		all, err := archive.Summarize(context.Background(), v.bucket, encrypted.Keys)
 		check(t, err)
-		if last, err := archive.Choose(all, "", archive.Query{}); err != nil || len(all) != 2 || !last.Line.Encrypted() || last.Follows != plain {
+		if last, err := archive.Choose(all, "", archive.RecoveryTarget{}); err != nil || len(all) != 2 || !last.Timeline.Encrypted() || last.Parent != plain {
 			t.Fatalf("of the lines %v a restore takes %v: %v", all, last, err)
 		}
 		for what, other := range map[string]*crypt.Keyring{"missing": nil, "wrong": wrong} {
@@ -186,7 +186,7 @@ func TestEncryptionOnAndOff(t *testing.T) {
 			pass(time.Minute)
 			v.expectFailure("the encryption key is " + what + ": the data needs " + string(key.ID()))
 			e, err := v.archiver.Encryption(context.Background())
-			if err != nil || !crypt.IsKeyProblem(e.Locked) || len(e.Lines) != 2 || v.bucket.count() != before {
+			if err != nil || !crypt.IsKeyProblem(e.Locked) || len(e.Timelines) != 2 || v.bucket.count() != before {
 				t.Fatalf("a member whose key is %s has made %d changes, and says %+v: %v", what, v.bucket.count()-before, e, err)
 			}
 		}
@@ -196,7 +196,7 @@ func TestEncryptionOnAndOff(t *testing.T) {
 		pass(time.Minute)
 		v.expectFailure("")
 		v.checkStates(encrypted.Folder, ring)
-		if e, err := v.archiver.Encryption(context.Background()); err != nil || e.Locked != nil || e.Current != encrypted.Folder || len(e.Lines) != 2 {
+		if e, err := v.archiver.Encryption(context.Background()); err != nil || e.Locked != nil || e.Current != encrypted.Folder || len(e.Timelines) != 2 {
 			t.Errorf("the member says %+v: %v", e, err)
 		}
 		if record, _, err := v.archiver.readLocal(recordKey); err != nil || record[0] != encryptedRecord {
@@ -212,13 +212,13 @@ func TestEncryptionOnAndOff(t *testing.T) {
 		v.restart(nil, func(c *Config) { c.Location = "elsewhere" })
 		v.archived()
 		v.write("public-again")
-		v.checkStates(v.archived().Line.Folder, nil)
+		v.checkStates(v.archived().Timeline.Folder, nil)
 		v.stop()
 	})
 }
 
-// What a member without a key has spooled for a plain line never reaches that line once an encrypted one exists. With the key it goes
-// to the encrypted line.
+// What a member without a key has spooled for a plain timeline never reaches that timeline once an encrypted one exists. With the key it goes
+// to the encrypted timeline.
 func TestPlainSpoolAfterSwitch(t *testing.T) {
 	ring := crypttest.Keyring(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -237,9 +237,9 @@ func TestPlainSpoolAfterSwitch(t *testing.T) {
 		v.restart(ring)
 		pass(time.Minute)
 		v.expectFailure("")
-		files, err := v.archiver.Line().Files(context.Background())
+		files, err := v.archiver.Timeline().Files(context.Background())
 		check(t, err)
-		spooled := slices.ContainsFunc(files, func(f archive.File) bool { return f.Level != archive.Base && f.After.Revision == 1 })
+		spooled := slices.ContainsFunc(files, func(f archive.File) bool { return f.Level != archive.BaseBackup && f.Start.Revision == 1 })
 		if left, err := v.archiver.spoolBytes(context.Background()); err != nil || left > 0 || !spooled || v.bucket.has("secret") {
 			t.Errorf("%d bytes are left in the spool (%v), the line has them: %v, the bucket has seen the secret: %v", left, err, spooled, v.bucket.has("secret"))
 		}
@@ -247,14 +247,14 @@ func TestPlainSpoolAfterSwitch(t *testing.T) {
 	})
 }
 
-// The writer of a plain line stops when another member has begun an encrypted one, although it has never noticed that it did not lead.
+// The writer of a plain timeline stops when another member has begun an encrypted one, although it has never noticed that it did not lead.
 func TestPlainWriterStops(t *testing.T) {
 	ring := crypttest.Keyring(t)
 	synctest.Test(t, func(t *testing.T) {
 		v := newVault(t)
 		v.restart(nil)
 		v.archived()
-		other := archive.Line{ObjectStore: v.bucket, Folder: archive.LineFolder(1), Keys: archive.NewKeys(ring)}
+		other := archive.Timeline{ObjectStore: v.bucket, Folder: archive.TimelineFolder(1), Keys: archive.NewKeys(ring)}
 		check(t, errors.Join(v.bucket.Put(context.Background(), other.Folder+"/about", nil), other.Encrypt(context.Background())))
 		pass(archive.ProgressInterval + 15*time.Second)
 		v.put("secret", 0)
@@ -266,10 +266,10 @@ func TestPlainWriterStops(t *testing.T) {
 	})
 }
 
-// The member is killed at each write with which an encrypted line begins. After its restart, a restore finds the last state.
+// The member is killed at each write with which an encrypted timeline begins. After its restart, a restore finds the last state.
 func TestKillWhileEncryptionBegins(t *testing.T) {
 	ring := crypttest.Keyring(t)
-	const writes = 8 // about, two key objects, origin, the base in pieces, and progress
+	const writes = 8 // about, two key objects, origin, the base backup in pieces, and progress
 	for kill := 1; kill <= writes; kill++ {
 		synctest.Test(t, func(t *testing.T) {
 			v := newVault(t)
@@ -290,18 +290,18 @@ func TestKillWhileEncryptionBegins(t *testing.T) {
 			v.archived()
 			all, err := archive.Summarize(context.Background(), v.bucket, archive.NewKeys(ring))
 			check(t, err)
-			last, err := archive.Choose(all, "", archive.Query{})
-			if err != nil || !last.Line.Encrypted() || v.bucket.has("secret") {
+			last, err := archive.Choose(all, "", archive.RecoveryTarget{})
+			if err != nil || !last.Timeline.Encrypted() || v.bucket.has("secret") {
 				t.Fatalf("killed at write %d: of the lines %v a restore takes %v: %v", kill, all, last, err)
 			}
-			v.checkStates(last.Line.Folder, ring)
+			v.checkStates(last.Timeline.Folder, ring)
 			v.stop()
 		})
 	}
 }
 
-// The leader follows a rotation within seconds, and adds the new key to the line before its own (C9). The earliest state is then restored with only the new key,
-// and with only the recovery key. A line that was left behind with a forgotten key does not stop the leader.
+// The leader follows a rotation within seconds, and adds the new key to the timeline before its own (C9). The earliest state is then restored with only the new key,
+// and with only the recovery key. A timeline that was left behind with a forgotten key does not stop the leader.
 func TestLeaderRotates(t *testing.T) {
 	old, next := crypt.NewMasterKey(), crypt.NewMasterKey()
 	private, public := crypt.NewRecoveryKey()
@@ -314,10 +314,10 @@ func TestLeaderRotates(t *testing.T) {
 		v.restart(ring)
 		v.archived()
 		v.write("early")
-		first := v.archived().Line.Folder
+		first := v.archived().Timeline.Folder
 		v.stop()
 		pass(time.Second)
-		check(t, AbandonLine(v.seat.Store))
+		check(t, AbandonTimeline(v.seat.Store))
 		v.restart(ring)
 		pass(5 * time.Second)
 		for _, keys := range [][]crypt.FileKey{{next, old}, {next}} {
@@ -331,24 +331,24 @@ func TestLeaderRotates(t *testing.T) {
 				want = append(want, k.ID())
 			}
 			slices.Sort(want)
-			lines, err := archive.ListEncryption(context.Background(), v.bucket)
+			timelines, err := archive.ListEncryption(context.Background(), v.bucket)
 			wrong := func(l archive.Encryption) bool {
 				return l.Folder == first && len(l.Masters) != 3 || l.Folder != first && !slices.Equal(l.Masters, want)
 			}
-			if err != nil || len(lines) != 2 || slices.ContainsFunc(lines, wrong) {
-				t.Fatalf("with the keys %v, the lines have %+v: %v", want, lines, err)
+			if err != nil || len(timelines) != 2 || slices.ContainsFunc(timelines, wrong) {
+				t.Fatalf("with the keys %v, the lines have %+v: %v", want, timelines, err)
 			}
 		}
 		v.checkStates(first, onlyNext)
 		v.checkStates(first, inSafe)
 		clear(v.states)
 		v.write("late")
-		second := v.archiver.Line().Folder
+		second := v.archiver.Timeline().Folder
 		v.stop()
 
-		lines, err := archive.Lines(context.Background(), v.bucket, archive.NewKeys(ring))
+		timelines, err := archive.Timelines(context.Background(), v.bucket, archive.NewKeys(ring))
 		check(t, err)
-		forgotten := &lines[slices.IndexFunc(lines, func(l archive.Line) bool { return l.Folder == first })]
+		forgotten := &timelines[slices.IndexFunc(timelines, func(l archive.Timeline) bool { return l.Folder == first })]
 		check(t, forgotten.Unlock(context.Background()))
 		crypttest.WriteKeys(t, path, old, next)
 		_, err = forgotten.Rewrap(context.Background(), true)
@@ -365,8 +365,8 @@ func TestLeaderRotates(t *testing.T) {
 	})
 }
 
-// A follower with a key hides its line from older releases at once, although it has seen no encrypted line yet. After a downgrade it would
-// otherwise spool plain files for that line.
+// A follower with a key hides its timeline from older releases at once, although it has seen no encrypted timeline yet. After a downgrade it would
+// otherwise spool plain files for that timeline.
 func TestFollowerHidesPlainLine(t *testing.T) {
 	ring := crypttest.Keyring(t)
 	synctest.Test(t, func(t *testing.T) {

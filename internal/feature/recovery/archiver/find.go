@@ -19,161 +19,161 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// A line is the archive's folder for one unbroken history. A part is a file of changes, and a base one with the whole
-// state. A mark is an id in the Raft log; each file names one. A local record is in this member's store only.
+// A timeline is the archive's folder for one unbroken history. A segment is a file of changes, and a base backup one with the whole
+// state. A backup ID is an id in the Raft log; each file names one. A local record is in this member's store only.
 
 // followerState is what a follower knows of the archive that the leader writes.
 type followerState struct {
-	line *archive.Line // nil if none was found
-	last archive.File  // the part that leads furthest, or the zero File
-	end  archive.Point
+	timeline *archive.Timeline // nil if none was found
+	last     archive.File      // the segment that leads furthest, or the zero File
+	end      archive.Position
 }
 
-// lineMatch is the line that this store has most recently been part of.
-type lineMatch struct {
-	line      archive.Line // has no ObjectStore if there is none
-	end       archive.Moment
+// timelineMatch is the timeline that this store has most recently been part of.
+type timelineMatch struct {
+	timeline  archive.Timeline // has no ObjectStore if there is none
+	end       archive.RestorePoint
 	mine      bool // a writer of this cluster has written its end
-	continues bool // the store has the end of the line in its past, and this member may add to the line
-	empty     bool // the line has no file
+	continues bool // the store has the end of the timeline in its past, and this member may add to the timeline
+	empty     bool // the timeline has no file
 }
 
-// findLine looks for the line of this store. Marks order the lines: a store knows the mark with which its line began, or that of a
-// later file. Unusable files do not stop it. What they held is written again, or a base follows.
+// findTimeline looks for the timeline of this store. Backup IDs order the timelines: a store knows the backup ID with which its timeline began, or that of a
+// later file. UnusableFile files do not stop it. What they held is written again, or a base backup follows.
 //
-// It fails if a line that the keys do not open may be the line of this store, or if they open none of the encrypted lines (T8).
-func (a *Archiver) findLine(ctx context.Context) (lineMatch, error) {
-	f, err := a.findLineExcept(ctx, archive.LineFolder(a.mark))
+// It fails if a timeline that the keys do not open may be the timeline of this store, or if they open none of the encrypted timelines (T8).
+func (a *Archiver) findTimeline(ctx context.Context) (timelineMatch, error) {
+	match, err := a.findTimelineExcept(ctx, archive.TimelineFolder(a.backupID))
 	if archive.IsLocked(err) {
 		err = a.refuseLocked(err)
 	}
-	return f, err
+	return match, err
 }
 
-// findLineExcept is findLine for any goroutine. It ignores the folder beginning while that has no files.
-func (a *Archiver) findLineExcept(ctx context.Context, beginning string) (f lineMatch, err error) {
-	lines, err := archive.Lines(ctx, a.ObjectStore, a.keys)
+// findTimelineExcept is findTimeline for any goroutine. It ignores the folder beginning while that has no files.
+func (a *Archiver) findTimelineExcept(ctx context.Context, beginning string) (match timelineMatch, err error) {
+	timelines, err := archive.Timelines(ctx, a.ObjectStore, a.keys)
 	if err != nil {
-		return f, err
+		return match, err
 	}
 	best, lockedRank := -1, -1
-	var locked, foreign error // about a line that may be of this cluster, and about one of another
+	var locked, foreign error // about a timeline that may be of this cluster, and about one of another
 	opened := false
-	for _, line := range lines {
-		files, err := line.Files(ctx)
+	for _, timeline := range timelines {
+		files, err := timeline.Files(ctx)
 		if err != nil {
-			return f, err
+			return match, err
 		}
-		if len(files) == 0 && line.Folder == beginning {
+		if len(files) == 0 && timeline.Folder == beginning {
 			continue // this member is about to begin it
 		}
-		var head archive.Head
-		var end archive.Moment
-		readErr := line.Unlock(ctx)
+		var header archive.Header
+		var end archive.RestorePoint
+		readErr := timeline.Unlock(ctx)
 		if readErr == nil {
-			head, end, readErr = line.Newest(ctx, files)
+			header, end, readErr = timeline.Newest(ctx, files)
 		}
 		if readErr != nil && !errors.Is(readErr, archive.ErrEmpty) && !archive.IsLocked(readErr) {
-			return f, readErr
+			return match, readErr
 		}
-		marks, err := a.Node.BackupMarks()
+		backups, err := a.Node.BackupMarks()
 		if err != nil {
-			return f, err
+			return match, err
 		}
-		rank := max(markAt(marks, head.Mark), slices.IndexFunc(marks, func(m machine.BackupMark) bool { return archive.LineFolder(m.ID) == line.Folder }))
-		opened = opened || line.Encrypted() && !archive.IsLocked(readErr)
+		rank := max(indexOfBackup(backups, header.BackupID), slices.IndexFunc(backups, func(m machine.BackupMark) bool { return archive.TimelineFolder(m.ID) == timeline.Folder }))
+		opened = opened || timeline.Encrypted() && !archive.IsLocked(readErr)
 		switch {
 		case archive.IsLocked(readErr):
-			cluster, err := line.Cluster(ctx)
+			cluster, err := timeline.Cluster(ctx)
 			if err != nil {
-				return f, err
+				return match, err
 			}
 			if cluster != 0 && cluster != a.Node.ClusterID() && rank < 0 {
 				foreign = readErr
 			} else if rank >= lockedRank {
 				locked, lockedRank = readErr, rank
 			}
-		case rank > best || rank == best && rank >= 0 && f.end.Point.Before(end.Point):
-			ahead := slices.ContainsFunc(files, func(file archive.File) bool { return a.isBehind(file.Until) })
-			writable := line.Encrypted() || a.keys == nil
-			best, f = rank, lineMatch{line, end, markAt(marks, head.Mark) >= 0, writable && !ahead && a.hasInHistory(marks, head, end), len(files) == 0}
+		case rank > best || rank == best && rank >= 0 && match.end.Position.Before(end.Position):
+			ahead := slices.ContainsFunc(files, func(file archive.File) bool { return a.isBehind(file.End) })
+			writable := timeline.Encrypted() || a.keys == nil
+			best, match = rank, timelineMatch{timeline, end, indexOfBackup(backups, header.BackupID) >= 0, writable && !ahead && a.hasInHistory(backups, header, end), len(files) == 0}
 		}
 	}
-	if locked != nil && (lockedRank >= best || !f.line.Encrypted()) {
-		return lineMatch{}, locked
+	if locked != nil && (lockedRank >= best || !match.timeline.Encrypted()) {
+		return timelineMatch{}, locked
 	}
 	if foreign != nil && !opened {
-		return lineMatch{}, foreign
+		return timelineMatch{}, foreign
 	}
-	return f, nil
+	return match, nil
 }
 
-// markAt returns where a mark is among marks, or -1.
-func markAt(marks []machine.BackupMark, id uint64) int {
-	return slices.IndexFunc(marks, func(m machine.BackupMark) bool { return m.ID == id && id != 0 })
+// indexOfBackup returns where a backup ID is among backup IDs, or -1.
+func indexOfBackup(backups []machine.BackupMark, id uint64) int {
+	return slices.IndexFunc(backups, func(m machine.BackupMark) bool { return m.ID == id && id != 0 })
 }
 
-// isBehind reports whether the store has not reached a point.
-func (a *Archiver) isBehind(p archive.Point) bool {
+// isBehind reports whether the store has not reached a position.
+func (a *Archiver) isBehind(p archive.Position) bool {
 	applied := a.Node.Applied()
 	return applied.Revision < p.Revision || applied.Position.Index < p.Index
 }
 
 // hasInHistory reports whether the end of a file is a past state of this store. It is not if the members' disks were rolled back
 // since, or if a copy of them has written the file.
-func (a *Archiver) hasInHistory(marks []machine.BackupMark, head archive.Head, end archive.Moment) bool {
-	if markAt(marks, head.Mark) < 0 || a.isBehind(end.Point) {
+func (a *Archiver) hasInHistory(backups []machine.BackupMark, header archive.Header, end archive.RestorePoint) bool {
+	if indexOfBackup(backups, header.BackupID) < 0 || a.isBehind(end.Position) {
 		return false
 	}
-	same, known := a.Node.HasEntry(ident.Position{Index: end.Point.Index, Term: end.Term})
+	same, known := a.Node.HasEntry(ident.Position{Index: end.Position.Index, Term: end.Term})
 	return same || !known
 }
 
-// errShared means that a cluster with another past writes into the line.
+// errShared means that a cluster with another past writes into the timeline.
 var errShared = errors.New("a copy of this cluster has written into its line, so a new line begins")
 
-// checkForeignWriter checks whether a cluster with another history has continued the line since this member's last part, and leaves the line if so. A copy
+// checkForeignWriter checks whether a cluster with another history has continued the timeline since this member's last segment, and leaves the timeline if so. A copy
 // of a member's disk does that if it starts while this cluster is idle, because to the copy that looks like a restart.
-func (a *Archiver) checkForeignWriter(ctx context.Context, t *lineWriter) error {
-	parts, err := t.line.FilesAfter(ctx, archive.Part, t.checkedFile)
+func (a *Archiver) checkForeignWriter(ctx context.Context, w *timelineWriter) error {
+	segments, err := w.timeline.FilesAfter(ctx, archive.Segment, w.checkedFile)
 	if err != nil {
 		return err
 	}
-	for _, f := range parts {
-		if strings.HasPrefix(f.Unique, a.writerID()) || !t.first.Before(f.Until) {
+	for _, f := range segments {
+		if strings.HasPrefix(f.Unique, a.writerID()) || !w.start.Before(f.End) {
 			continue
 		}
-		head, end, err := t.line.Newest(ctx, []archive.File{f})
+		header, end, err := w.timeline.Newest(ctx, []archive.File{f})
 		if errors.Is(err, archive.ErrEmpty) {
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		own, err := a.hasInHistoryAfterSync(ctx, head, end)
+		own, err := a.hasInHistoryAfterSync(ctx, header, end)
 		if err != nil {
 			return err
 		}
 		if !own {
-			return a.abandonLine(t)
+			return a.abandonTimeline(w)
 		}
 	}
-	if n := len(parts); n > 0 {
-		t.checkedFile = archive.File{After: parts[n-1].After, Until: parts[n-1].After}
+	if n := len(segments); n > 0 {
+		w.checkedFile = archive.File{Start: segments[n-1].Start, End: segments[n-1].Start}
 	}
-	t.checkedAt = a.Clock.Now()
+	w.checkedAt = a.Clock.Now()
 	return nil
 }
 
-// hasInHistoryAfterSync is hasInHistory for a member that may have lost the leadership unknowingly. Proposing a mark brings it up to
+// hasInHistoryAfterSync is hasInHistory for a member that may have lost the leadership unknowingly. Proposing a backup ID brings it up to
 // date.
-func (a *Archiver) hasInHistoryAfterSync(ctx context.Context, head archive.Head, end archive.Moment) (bool, error) {
+func (a *Archiver) hasInHistoryAfterSync(ctx context.Context, header archive.Header, end archive.RestorePoint) (bool, error) {
 	for marked := false; ; marked = true {
-		marks, err := a.Node.BackupMarks()
+		backups, err := a.Node.BackupMarks()
 		if err != nil {
 			return false, err
 		}
-		if own := a.hasInHistory(marks, head, end); own || marked {
+		if own := a.hasInHistory(backups, header, end); own || marked {
 			return own, nil
 		}
 		if _, err := a.Node.MarkBackup(ctx); err != nil {
@@ -182,57 +182,57 @@ func (a *Archiver) hasInHistoryAfterSync(ctx context.Context, head archive.Head,
 	}
 }
 
-// abandonLine stops writing to a line for good. The error is errShared unless the store fails.
-func (a *Archiver) abandonLine(t *lineWriter) error {
-	if err := a.Node.WithStore(AbandonLine); err != nil {
+// abandonTimeline stops writing to a timeline for good. The error is errShared unless the store fails.
+func (a *Archiver) abandonTimeline(w *timelineWriter) error {
+	if err := a.Node.WithStore(AbandonTimeline); err != nil {
 		return err
 	}
 	a.Logger.Error("a cluster with a different history has written into the line of this one, probably a copy of a member's disk; give it another --archive",
-		zap.String("archive", a.Location), zap.String("line", t.line.Folder))
+		zap.String("archive", a.Location), zap.String("line", w.timeline.Folder))
 	a.stopWriting()
-	a.mark, a.lineWriter = 0, nil
+	a.backupID, a.timelineWriter = 0, nil
 	return errShared
 }
 
 // pollProgress reads how far the leader has written the archive, so that this follower can compact.
 func (a *Archiver) pollProgress(ctx context.Context) error {
 	s := &a.follower
-	if s.line == nil || a.Clock.Now()-a.advancedAt > warnAfter {
-		// The leader may have begun another line meanwhile.
-		f, err := a.findLine(ctx)
-		if err != nil || !f.mine {
+	if s.timeline == nil || a.Clock.Now()-a.advancedAt > warnAfter {
+		// The leader may have begun another timeline meanwhile.
+		match, err := a.findTimeline(ctx)
+		if err != nil || !match.mine {
 			return err
 		}
-		*s = followerState{line: &f.line, end: f.end.Point}
-		a.setArchived(f.end)
-		return a.saveLine(f.line)
+		*s = followerState{timeline: &match.timeline, end: match.end.Position}
+		a.setArchived(match.end)
+		return a.saveTimeline(match.timeline)
 	}
-	parts, err := s.line.FilesAfter(ctx, archive.Part, s.last)
+	segments, err := s.timeline.FilesAfter(ctx, archive.Segment, s.last)
 	if err != nil {
 		return err
 	}
-	if len(parts) > 0 {
-		s.last = parts[len(parts)-1]
+	if len(segments) > 0 {
+		s.last = segments[len(segments)-1]
 	}
-	if s.end.Before(s.last.Until) {
-		r, err := s.line.Open(ctx, &s.last)
+	if s.end.Before(s.last.End) {
+		r, err := s.timeline.Open(ctx, &s.last)
 		if err != nil {
-			s.line = nil
+			s.timeline = nil
 			return ignoreUnusable(err) // the leader handles unusable files
 		}
-		s.end = s.last.Until
-		a.setArchived(r.Moments[len(r.Moments)-1])
+		s.end = s.last.End
+		a.setArchived(r.RestorePoints[len(r.RestorePoints)-1])
 	} else if a.Node.Applied().Revision <= s.end.Revision {
 		a.advancedAt = a.Clock.Now() // there is nothing to wait for
 	}
 	return nil
 }
 
-// The local record with the line that was last seen:
+// The local record with the timeline that was last seen:
 //
 //	m "local/archive" 00  ->  version (1 byte) | length of the folder (1 byte) | folder | place | crc32c (4, big endian)
 //
-// The version is 2 if this member has a key, or has seen an encrypted line. Older releases ignore such a record, so they have no line to which they
+// The version is 2 if this member has a key, or has seen an encrypted timeline. Older releases ignore such a record, so they have no timeline to which they
 // could add plain files from their spool.
 const (
 	plainRecord     = 1
@@ -245,11 +245,11 @@ var (
 
 var errMissing = errors.New("the archive is missing")
 
-// abandonKey is that of a local record without a value. While it is there, the member continues no line.
+// abandonKey is that of a local record without a value. While it is there, the member continues no timeline.
 var abandonKey = store.LocalKey("archive-leave")
 
-// AbandonLine makes the member of a store begin a new line when it next leads, because the cluster that wrote the old one may still run.
-func AbandonLine(db *store.DB) error {
+// AbandonTimeline makes the member of a store begin a new timeline when it next leads, because the cluster that wrote the old one may still run.
+func AbandonTimeline(db *store.DB) error {
 	return updateLocal(func() error { return errors.Join(db.Set(abandonKey, nil, pebble.NoSync), db.Flush()) })
 }
 
@@ -274,13 +274,13 @@ func (a *Archiver) readLocal(key []byte) (value []byte, there bool, err error) {
 	return store.Get(h.DB.DB, key, "read the archive's position")
 }
 
-// saveLine records the line in this member's store.
-func (a *Archiver) saveLine(line archive.Line) error {
-	a.knownLine.Store(&line)
+// saveTimeline records the timeline in this member's store.
+func (a *Archiver) saveTimeline(timeline archive.Timeline) error {
+	a.knownTimeline.Store(&timeline)
 	if a.keys != nil {
-		return a.saveFolder(line.Folder, encryptedRecord)
+		return a.saveFolder(timeline.Folder, encryptedRecord)
 	}
-	return a.saveFolder(line.Folder, plainRecord)
+	return a.saveFolder(timeline.Folder, plainRecord)
 }
 
 func (a *Archiver) saveFolder(folder string, version byte) error {
@@ -300,8 +300,8 @@ func (a *Archiver) saveFolder(folder string, version byte) error {
 	})
 }
 
-// savedLine returns the folder that saveLine has recorded for this location, or "". A damaged record counts as none.
-func (a *Archiver) savedLine() (folder string, err error) {
+// savedFolder returns the folder that saveTimeline has recorded for this location, or "". A damaged record counts as none.
+func (a *Archiver) savedFolder() (folder string, err error) {
 	value, _, err := a.readLocal(recordKey)
 	if err != nil {
 		return "", err
@@ -317,10 +317,10 @@ func (a *Archiver) savedLine() (folder string, err error) {
 	return folder, nil
 }
 
-// checkMounted refuses to begin a new line where this member has seen one that is gone: a directory that
+// checkMounted refuses to begin a new timeline where this member has seen one that is gone: a directory that
 // is not mounted looks like an empty one.
 func (a *Archiver) checkMounted(ctx context.Context) error {
-	folder, err := a.savedLine()
+	folder, err := a.savedFolder()
 	if err != nil || folder == "" {
 		return err
 	}

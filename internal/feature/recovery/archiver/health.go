@@ -16,7 +16,7 @@ const (
 	problemWrite       problemKind = iota // the archive cannot be written; on a follower, it cannot be read
 	problemRestore                        // the last state cannot be restored
 	problemDrain                          // the spool cannot be moved
-	problemMaintenance                    // merges, bases, removals or trials fail
+	problemMaintenance                    // merges, base backups, removals or restore tests fail
 	problemShared                         // another cluster writes into the same place
 	problemKeys                           // the key objects cannot be brought up to date
 	problemKinds
@@ -37,11 +37,11 @@ type problem struct {
 }
 
 // setProblem sets the current problem of a kind; nil clears it.
-func (a *Archiver) setProblem(t problemKind, err error) {
+func (a *Archiver) setProblem(kind problemKind, err error) {
 	h := &a.health
 	h.Lock()
 	defer h.Unlock()
-	p := &h.problems[t]
+	p := &h.problems[kind]
 	switch {
 	case err == nil:
 		*p = problem{}
@@ -50,7 +50,7 @@ func (a *Archiver) setProblem(t problemKind, err error) {
 	default:
 		p.text = err.Error()
 	}
-	if h.problems[problemWrite].text == "" && t == problemWrite {
+	if h.problems[problemWrite].text == "" && kind == problemWrite {
 		h.spool = ""
 	}
 	failing := 0.0
@@ -60,17 +60,17 @@ func (a *Archiver) setProblem(t problemKind, err error) {
 	a.Metrics.failing.Set(failing)
 }
 
-func (a *Archiver) hasProblem(t problemKind) bool {
+func (a *Archiver) hasProblem(kind problemKind) bool {
 	a.health.Lock()
 	defer a.health.Unlock()
-	return a.health.problems[t].text != ""
+	return a.health.problems[kind].text != ""
 }
 
-// stopWriting forgets the problems that only the writer of a line can solve. The next writer finds them again.
+// stopWriting forgets the problems that only the writer of a timeline can solve. The next writer finds them again.
 func (a *Archiver) stopWriting() {
 	a.writing.Store(nil)
-	for _, t := range []problemKind{problemRestore, problemMaintenance, problemShared, problemKeys} {
-		a.setProblem(t, nil)
+	for _, kind := range []problemKind{problemRestore, problemMaintenance, problemShared, problemKeys} {
+		a.setProblem(kind, nil)
 	}
 }
 
@@ -103,8 +103,8 @@ func (a *Archiver) Report() archive.Report {
 		}
 	}
 	r.Failure = strings.Join(texts, "; ")
-	if line := a.Line(); line != nil {
-		r.Line = line.Folder
+	if timeline := a.Timeline(); timeline != nil {
+		r.Timeline = timeline.Folder
 	}
 	return r
 }

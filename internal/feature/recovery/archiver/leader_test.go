@@ -98,11 +98,11 @@ func changeLeader(t *testing.T, killed bool, at int, ring *crypt.Keyring) {
 	rigs[leader].put("last", 0)
 	way := rigs[leader].archived()
 	pass(2 * time.Minute) // the first leader moves its files, too
-	if lines := rigs[leader].lines(); len(lines) != 1 {
-		t.Fatalf("there are %d lines", len(lines))
+	if timelines := rigs[leader].lines(); len(timelines) != 1 {
+		t.Fatalf("there are %d lines", len(timelines))
 	}
 	for revision, want := range states {
-		way, err := way.Line.Find(context.Background(), archive.Query{Revision: revision})
+		way, err := way.Timeline.Find(context.Background(), archive.RecoveryTarget{Revision: revision})
 		if err != nil {
 			t.Errorf("revision %d: %v", revision, err)
 			continue

@@ -21,7 +21,7 @@ import (
 // slowTicks makes hours pass cheaply.
 func slowTicks(c *node.Config) { c.TickInterval, c.ElectionTimeout = time.Second, 10*time.Second }
 
-// noBases is an object store that can refuse bases.
+// noBases is an object store that can refuse base backups.
 type noBases struct {
 	objstore.Store
 	refuse atomic.Bool
@@ -41,15 +41,15 @@ func (r *fixture) failing() bool {
 	return m.GetGauge().GetValue() == 1
 }
 
-func (r *fixture) files(line archive.Line) []archive.File {
-	files, err := line.Files(context.Background())
+func (r *fixture) files(timeline archive.Timeline) []archive.File {
+	files, err := timeline.Files(context.Background())
 	check(r.t, err)
 	return files
 }
 
-// restorable reads the present state out of a line completely.
-func (r *fixture) restorable(line archive.Line) error {
-	way, err := line.Find(context.Background(), archive.Query{})
+// restorable reads the present state out of a timeline completely.
+func (r *fixture) restorable(timeline archive.Timeline) error {
+	way, err := timeline.Find(context.Background(), archive.RecoveryTarget{})
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (r *fixture) restorable(line archive.Line) error {
 	return archive.VisitState(m, way.Target, func(*archive.Row) error { return nil })
 }
 
-// A file that the last state needs is lost. The member reports a failure for as long as it cannot write a base, and then none.
+// A file that the last state needs is lost. The member reports a failure for as long as it cannot write a base backup, and then none.
 func TestHeals(t *testing.T) {
 	empty := func([]byte) []byte { return []byte{} }
 	for name, c := range map[string]struct {
@@ -71,13 +71,13 @@ func TestHeals(t *testing.T) {
 		damage  func([]byte) []byte // returns nil to remove the file
 		restart bool
 	}{
-		"changed part":       {archive.Part, func(b []byte) []byte { b[len(b)-60] ^= 1; return b }, false},
-		"removed part":       {archive.Part, func([]byte) []byte { return nil }, false},
-		"empty part":         {archive.Part, empty, false},
-		"newer part":         {archive.Part, func(b []byte) []byte { b[11]++; return b }, false},
-		"removed base":       {archive.Base, func([]byte) []byte { return nil }, false},
-		"empty base":         {archive.Base, empty, true},
-		"empty newest, idle": {archive.Part, empty, true},
+		"changed part":       {archive.Segment, func(b []byte) []byte { b[len(b)-60] ^= 1; return b }, false},
+		"removed part":       {archive.Segment, func([]byte) []byte { return nil }, false},
+		"empty part":         {archive.Segment, empty, false},
+		"newer part":         {archive.Segment, func(b []byte) []byte { b[11]++; return b }, false},
+		"removed base":       {archive.BaseBackup, func([]byte) []byte { return nil }, false},
+		"empty base":         {archive.BaseBackup, empty, true},
+		"empty newest, idle": {archive.Segment, empty, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -89,20 +89,20 @@ func TestHeals(t *testing.T) {
 				<-r.seat.Ready()
 				r.archived()
 				r.put("a", 0)
-				line := r.archived().Line
+				timeline := r.archived().Timeline
 				if c.restart {
 					r.stop()
 				}
 				var victim archive.File
-				for _, f := range r.files(line) {
+				for _, f := range r.files(timeline) {
 					if f.Level == c.level {
 						victim = f
 					}
 				}
-				content, err := place.Read(ctx, line.Path(&victim), 0, 1<<20)
-				check(t, errors.Join(err, place.Remove(ctx, line.Path(&victim))))
+				content, err := place.Read(ctx, timeline.Path(&victim), 0, 1<<20)
+				check(t, errors.Join(err, place.Remove(ctx, timeline.Path(&victim))))
 				if content = c.damage(content); content != nil {
-					check(t, place.Put(ctx, line.Path(&victim), content))
+					check(t, place.Put(ctx, timeline.Path(&victim), content))
 				}
 				place.refuse.Store(true)
 				if c.restart {
@@ -113,12 +113,12 @@ func TestHeals(t *testing.T) {
 					pass(2 * time.Second)
 				}
 				pass(maxMaintenanceInterval + time.Minute)
-				if err := r.restorable(line); (err != nil) != r.failing() || r.failing() && !strings.Contains(r.archiver.Report().Failure, "cannot be restored") {
+				if err := r.restorable(timeline); (err != nil) != r.failing() || r.failing() && !strings.Contains(r.archiver.Report().Failure, "cannot be restored") {
 					t.Errorf("a restore says %v, but the metric is %v and the report %q", err, r.failing(), r.archiver.Report().Failure)
 				}
 				place.refuse.Store(false)
 				pass(time.Minute)
-				if err := r.restorable(line); err != nil || r.failing() {
+				if err := r.restorable(timeline); err != nil || r.failing() {
 					t.Errorf("in the end a restore says %v, the metric is %v and the report %q", err, r.failing(), r.archiver.Report().Failure)
 				}
 			})
@@ -126,14 +126,14 @@ func TestHeals(t *testing.T) {
 	}
 }
 
-// An empty file in a line of long ago stops nothing.
+// An empty file in a timeline of long ago stops nothing.
 func TestDeadLineIsDamaged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, nil)
 		disk, ctx := vfs.NewMem(), context.Background()
-		dead := archive.Line{ObjectStore: objstore.Directory(disk, "a"), Folder: archive.LineFolder(1)}
+		dead := archive.Timeline{ObjectStore: objstore.Directory(disk, "a"), Folder: archive.TimelineFolder(1)}
 		check(t, dead.ObjectStore.Put(ctx, dead.Folder+"/about", nil))
-		check(t, dead.ObjectStore.Put(ctx, dead.Path(&archive.File{Level: archive.Base, Until: archive.Point{Revision: 9, Index: 9}, Unique: "1"}), nil))
+		check(t, dead.ObjectStore.Put(ctx, dead.Path(&archive.File{Level: archive.BaseBackup, End: archive.Position{Revision: 9, Index: 9}, Unique: "1"}), nil))
 		r := begin(t, seats[0], disk)
 		defer r.stop()
 		<-r.seat.Ready()
@@ -142,7 +142,7 @@ func TestDeadLineIsDamaged(t *testing.T) {
 	})
 }
 
-// An idle member writes one base a day.
+// An idle member writes one base backup a day.
 func TestIdleBases(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
@@ -153,11 +153,11 @@ func TestIdleBases(t *testing.T) {
 		r := begin(t, seats[0], vfs.NewMem(), func(c *Config) { c.Clock = clock })
 		defer r.stop()
 		<-r.seat.Ready()
-		line := r.archived().Line
+		timeline := r.archived().Timeline
 		for day := 2; day <= 3; day++ {
-			clock.ahead.Add(int64(baseInterval + time.Hour))
+			clock.ahead.Add(int64(baseBackupInterval + time.Hour))
 			pass(3*maxMaintenanceInterval + time.Minute)
-			bases, err := line.FilesAfter(context.Background(), archive.Base, archive.File{})
+			bases, err := timeline.FilesAfter(context.Background(), archive.BaseBackup, archive.File{})
 			if check(t, err); len(bases) != day {
 				t.Errorf("on day %d there are %d bases", day, len(bases))
 			}
@@ -173,8 +173,8 @@ type jumping struct {
 
 func (j *jumping) Wall() time.Time { return j.Clock.Wall().Add(time.Duration(j.ahead.Load())) }
 
-// After a gap, maintenance may look at the archive before the writer's next part is there. The files that it sees are
-// complete then, but the last state still needs a base.
+// After a gap, maintenance may look at the archive before the writer's next segment is there. The files that it sees are
+// complete then, but the last state still needs a base backup.
 func TestBaseFollowsGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, nil)
@@ -192,7 +192,7 @@ func TestBaseFollowsGap(t *testing.T) {
 		<-r.seat.Ready()
 		r.put("first", 0)
 		r.archived()
-		pass(time.Minute) // until the daily trial is done, which would also find the gap
+		pass(time.Minute) // until the daily restore test is done, which would also find the gap
 		store.away.Store(true)
 		for range 5 {
 			r.put("lost", 0)

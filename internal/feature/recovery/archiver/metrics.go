@@ -8,14 +8,14 @@ import (
 
 // Metrics are the metrics of the archive.
 type Metrics struct {
-	revision    prometheus.Gauge
-	time        prometheus.Gauge
-	failing     prometheus.Gauge
-	bytes       prometheus.Counter
-	gaps        prometheus.Counter
-	spool       prometheus.Gauge
-	trial       prometheus.Gauge
-	trialFailed prometheus.Gauge
+	revision          prometheus.Gauge
+	time              prometheus.Gauge
+	failing           prometheus.Gauge
+	bytes             prometheus.Counter
+	gaps              prometheus.Counter
+	spool             prometheus.Gauge
+	restoreTestTime   prometheus.Gauge
+	restoreTestFailed prometheus.Gauge
 }
 
 // NewMetrics creates the metrics and registers them with r.
@@ -33,20 +33,20 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 			Name: "holdfast_archive_gaps_total", Help: "How often changes were left out of the archive, because they were compacted before this member could write them, or were too large."}),
 		spool: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "holdfast_archive_spool_bytes", Help: "Bytes on this member's disk that wait for the archive."}),
-		trial: prometheus.NewGauge(prometheus.GaugeOpts{
+		restoreTestTime: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "holdfast_archive_trial_time_seconds", Help: "When the archive was last compared with the store, in seconds since 1970, as far as this member knows."}),
-		trialFailed: prometheus.NewGauge(prometheus.GaugeOpts{
+		restoreTestFailed: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "holdfast_archive_trial_failed", Help: "Whether the last trial restore of the archive that this member knows of has failed: 1 or 0."}),
 	}
-	r.MustRegister(m.revision, m.time, m.failing, m.bytes, m.gaps, m.spool, m.trial, m.trialFailed)
+	r.MustRegister(m.revision, m.time, m.failing, m.bytes, m.gaps, m.spool, m.restoreTestTime, m.restoreTestFailed)
 	return m
 }
 
-// setTrial sets the metrics of the last test restore.
-func (m *Metrics) setTrial(t archive.Trial) {
-	m.trial.Set(float64(t.Time.UnixMilli()) / 1000)
-	m.trialFailed.Set(0)
+// setRestoreTest sets the metrics of the last test restore.
+func (m *Metrics) setRestoreTest(t archive.RestoreTest) {
+	m.restoreTestTime.Set(float64(t.Time.UnixMilli()) / 1000)
+	m.restoreTestFailed.Set(0)
 	if t.Failure != "" {
-		m.trialFailed.Set(1)
+		m.restoreTestFailed.Set(1)
 	}
 }

@@ -26,53 +26,53 @@ type RecentChanges struct {
 const maxRecentBytes = 32 << 20
 
 // OnApplied buffers the changes of a batch. It belongs into node.Config.OnApplied.
-func (f *RecentChanges) OnApplied(p *machine.Pending) { f.put(p.Changes()) }
+func (r *RecentChanges) OnApplied(p *machine.Pending) { r.put(p.Changes()) }
 
 // put appends the changes of a batch. It empties the buffer at a gap, at a batch that does not list all its
 // events, and above maxRecentBytes.
-func (f *RecentChanges) put(c mvcc.Changes) {
-	if !f.on.Load() {
+func (r *RecentChanges) put(c mvcc.Changes) {
+	if !r.on.Load() {
 		return
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	m := &f.mu
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	m := &r.mu
 	if c.Last == m.last || len(c.Events) == 0 && c.Unlisted == 0 {
 		return
 	}
 	if len(c.Events) > 0 && c.Events[0].Revision != m.last+1 {
-		f.drop(c.Events[0].Revision)
+		r.drop(c.Events[0].Revision)
 	}
-	f.add(c.Events)
+	r.add(c.Events)
 	m.last = c.Last
 	if m.bytes > maxRecentBytes || c.Unlisted != 0 {
-		f.drop(c.Last + 1)
+		r.drop(c.Last + 1)
 	}
 }
 
-func (f *RecentChanges) add(events []mvcc.Event) {
+func (r *RecentChanges) add(events []mvcc.Event) {
 	const overhead = 200 // of an event
 	for i := range events {
-		f.mu.bytes += len(events[i].Row.Encoded) + overhead
+		r.mu.bytes += len(events[i].Row.Encoded) + overhead
 	}
-	f.mu.events = append(f.mu.events, events...)
+	r.mu.events = append(r.mu.events, events...)
 }
 
 // drop empties the buffer. first is the next revision that it can hold.
-func (f *RecentChanges) drop(first ident.Revision) {
-	f.mu.events, f.mu.first, f.mu.bytes = nil, first, 0
+func (r *RecentChanges) drop(first ident.Revision) {
+	r.mu.events, r.mu.first, r.mu.bytes = nil, first, 0
 }
 
 // take removes and returns the changes after one revision and up to another, in order. ok is false if
 // the buffer lacks some; the caller then reads them from the store. The first call starts the
 // buffering. The caller must not change the result.
-func (f *RecentChanges) take(after, until ident.Revision) (events []mvcc.Event, ok bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if !f.on.Swap(true) {
+func (r *RecentChanges) take(after, until ident.Revision) (events []mvcc.Event, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.on.Swap(true) {
 		return nil, false
 	}
-	m := &f.mu
+	m := &r.mu
 	if m.last < until || m.first > after+1 {
 		return nil, false
 	}
@@ -83,16 +83,16 @@ func (f *RecentChanges) take(after, until ident.Revision) (events []mvcc.Event, 
 		}
 	}
 	rest := m.events[end:]
-	f.drop(until + 1)
-	f.add(rest)
+	r.drop(until + 1)
+	r.add(rest)
 	return events, true
 }
 
 // stop empties the buffer and ends the buffering until the next call of take.
-func (f *RecentChanges) stop() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.on.Store(false)
-	f.drop(0)
-	f.mu.last = 0
+func (r *RecentChanges) stop() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.on.Store(false)
+	r.drop(0)
+	r.mu.last = 0
 }

@@ -11,7 +11,7 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// recordTracker remembers the leases, users and roles of the last view, to find what has changed in the
+// recordTracker remembers the leases, users and roles of the last snapshot, to find what has changed in the
 // next one. They have no history in the store.
 type recordTracker struct {
 	last  map[string]recordState // nil if the archive's are not known
@@ -20,11 +20,11 @@ type recordTracker struct {
 
 type recordState struct {
 	sum   uint64
-	round uint64 // of the last view that had the record
+	round uint64 // of the last snapshot that had the record
 }
 
-// diff returns a row for each record that has changed since the last view. The first call returns all records, and rows
-// that mark the list as complete. Such a row has the family's byte alone as its key.
+// diff returns a row for each record that has changed since the last snapshot. The first call returns all records, and rows
+// that backup ID the list as complete. Such a row has the family's byte alone as its key.
 func (r *recordTracker) diff(v pebble.Reader, at ident.Index) ([]archive.Row, error) {
 	var rows []archive.Row
 	if r.last == nil {
@@ -58,7 +58,7 @@ func (r *recordTracker) diff(v pebble.Reader, at ident.Index) ([]archive.Row, er
 	return rows, nil
 }
 
-// eachRecord visits the leases, users and roles in a view. Leases have no deadline there, because a
+// eachRecord visits the leases, users and roles in a snapshot. Leases have no deadline there, because a
 // restore gives them a new one. Tokens are left out.
 func eachRecord(v pebble.Reader, visit func(key, value []byte)) error {
 	first, end := store.FamilyBounds(store.FamilyAuth)

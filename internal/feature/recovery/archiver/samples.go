@@ -8,60 +8,60 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// A view is a snapshot of the store, and a part is a file of changes. A moment is a revision and log index with its
-// time. Its From is the first restorable revision since the moment before. Since flags changes of unknown time.
+// A snapshot is a snapshot of the store, and a segment is a file of changes. A restore point is a revision and log index with its
+// time. Its From is the first restorable revision since the restore point before. Since flags changes of unknown time.
 
-// samples are the moments that are not written yet. There is one for each view in which something has changed, so the times of
+// pending restore points are the restore points that are not written yet. There is one for each snapshot in which something has changed, so the times of
 // changes to leases, users and roles outlast an outage. Of a file whose writing has failed it is not known whether it is there. The
 // next file has all its rows again.
-type samples struct {
-	list       []sample
-	bytes      int
-	records    recordTracker
-	lastViewAt time.Duration // when the last view was added; 0 before the first
-	exact      ident.Index   // of the last written moment with its own leases, users and roles
+type pendingPoints struct {
+	list           []pendingPoint
+	bytes          int
+	records        recordTracker
+	lastSnapshotAt time.Duration // when the last snapshot was added; 0 before the first
+	exact          ident.Index   // of the last written restore point with its own leases, users and roles
 }
 
-type sample struct {
-	moment archive.Moment
-	rows   []archive.Row // how leases, users and roles differ from the sample before
+type pendingPoint struct {
+	point archive.RestorePoint
+	rows  []archive.Row // how leases, users and roles differ from the pending restore point before
 }
 
-// The limits of the samples, which an outage reaches only without a spool. Beyond them all are dropped. The times of keys are
+// The limits of the pending restore points, which an outage reaches only without a spool. Beyond them all are dropped. The times of keys are
 // still known then, from their rows.
 const (
-	maxSamples     = 1 << 16
-	maxSampleBytes = 32 << 20
+	maxPendingPoints = 1 << 16
+	maxPendingBytes  = 32 << 20
 )
 
-func (v *view) moment() archive.Moment {
-	return archive.Moment{Wall: v.wall, Point: v.point(), Term: v.applied.Position.Term}
+func (snap *snapshot) restorePoint() archive.RestorePoint {
+	return archive.RestorePoint{Time: snap.takenAt, Position: snap.position(), Term: snap.applied.Position.Term}
 }
 
-// add adds a sample for a view. at is the end of what was written. If the previous view is older than maxGap, or there is none, the time of
+// add adds a pending restore point for a snapshot. at is the end of what was written. If the previous snapshot is older than maxGap, or there is none, the time of
 // the changes between the two is unknown.
-func (s *samples) add(v *view, at archive.Point, now, maxGap time.Duration) error {
-	unwatched := s.lastViewAt == 0 || now-s.lastViewAt > maxGap
-	if len(s.list) >= maxSamples || len(s.list) > 1 && s.bytes > maxSampleBytes {
-		*s, unwatched = samples{exact: s.exact}, true
+func (s *pendingPoints) add(snap *snapshot, at archive.Position, now, maxGap time.Duration) error {
+	unwatched := s.lastSnapshotAt == 0 || now-s.lastSnapshotAt > maxGap
+	if len(s.list) >= maxPendingPoints || len(s.list) > 1 && s.bytes > maxPendingBytes {
+		*s, unwatched = pendingPoints{exact: s.exact}, true
 	}
-	rows, err := s.records.diff(v, v.applied.Position.Index)
+	rows, err := s.records.diff(snap, snap.applied.Position.Index)
 	if err != nil {
 		s.records = recordTracker{}
 		return err
 	}
-	s.lastViewAt = now
+	s.lastSnapshotAt = now
 	if n := len(s.list); n > 0 {
-		at = s.list[n-1].moment.Point
+		at = s.list[n-1].point.Position
 	}
-	m := v.moment()
-	if !at.Before(m.Point) || at.Revision == m.Point.Revision && len(rows) == 0 {
+	point := snap.restorePoint()
+	if !at.Before(point.Position) || at.Revision == point.Position.Revision && len(rows) == 0 {
 		return nil
 	}
 	if unwatched {
-		m.Since = m.Point.Index
+		point.UncertainSince = point.Position.Index
 	}
-	s.list = append(s.list, sample{m, rows})
+	s.list = append(s.list, pendingPoint{point, rows})
 	s.bytes += sizeOf(rows)
 	return nil
 }
@@ -74,41 +74,41 @@ func sizeOf(rows []archive.Row) (size int) {
 	return size
 }
 
-// upTo returns the moments of a part that begins after a point and ends with a revision, and its rows of leases, users and roles.
-func (s *samples) upTo(v *view, after archive.Point, to ident.Revision) (moments []archive.Moment, rows []archive.Row) {
+// upTo returns the restore points of a segment that begins after a position and ends with a revision, and its rows of leases, users and roles.
+func (s *pendingPoints) upTo(snap *snapshot, after archive.Position, to ident.Revision) (points []archive.RestorePoint, rows []archive.Row) {
 	last, exact := after, max(s.exact, 1)
-	add := func(m archive.Moment) {
-		if m.From = max(last.Revision+1, v.completeFrom); m.Point.Revision == last.Revision {
-			m.From = last.Revision // nothing but leases, users and roles has changed
+	add := func(point archive.RestorePoint) {
+		if point.FirstRestorable = max(last.Revision+1, snap.completeFrom); point.Position.Revision == last.Revision {
+			point.FirstRestorable = last.Revision // nothing but leases, users and roles has changed
 		}
-		last, moments = m.Point, append(moments, m)
+		last, points = point.Position, append(points, point)
 	}
 	for _, next := range s.list {
-		m := next.moment
-		if m.Point.Revision > to {
-			if last.Revision < to { // the changes up to this sample fill several parts
-				m.Point.Revision, m.Since = to, exact
-				add(m)
+		point := next.point
+		if point.Position.Revision > to {
+			if last.Revision < to { // the changes up to this pending restore point fill several segments
+				point.Position.Revision, point.UncertainSince = to, exact
+				add(point)
 				rows = append(rows, next.rows...)
 			}
-			return moments, rows
+			return points, rows
 		}
-		add(m)
-		rows, exact = append(rows, next.rows...), m.Point.Index
+		add(point)
+		rows, exact = append(rows, next.rows...), point.Position.Index
 	}
-	if last.Before(v.point()) {
-		add(v.moment())
+	if last.Before(snap.position()) {
+		add(snap.restorePoint())
 	}
-	return moments, rows
+	return points, rows
 }
 
-// written drops the samples that a part has completely.
-func (s *samples) written(end archive.Moment) {
-	s.list = slices.DeleteFunc(s.list, func(one sample) bool {
-		gone := !end.Point.Before(one.moment.Point)
+// written drops the pending restore points that a segment has completely.
+func (s *pendingPoints) written(end archive.RestorePoint) {
+	s.list = slices.DeleteFunc(s.list, func(one pendingPoint) bool {
+		gone := !end.Position.Before(one.point.Position)
 		if gone {
 			s.bytes -= sizeOf(one.rows)
-			s.exact = one.moment.Point.Index
+			s.exact = one.point.Position.Index
 		}
 		return gone
 	})

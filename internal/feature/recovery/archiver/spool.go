@@ -15,7 +15,7 @@ import (
 // While the archive is unreachable, its files go to a spool on the disk of the member that writes them. So compactions need
 // not wait, and nothing is missing later. The spool has the files under the names that they get in the archive.
 // It is encrypted if the data directory is. The files get the archive's encryption when they are moved.
-// A line is the archive's folder for one unbroken history, and a view is a snapshot of the store.
+// A timeline is the archive's folder for one unbroken history, and a snapshot is a snapshot of the store.
 
 const (
 	spoolAfter    = 2 * time.Minute // for so long the archive must be unreachable; shorter than maxCompactionHold
@@ -32,11 +32,11 @@ func (a *Archiver) shouldSpool() bool {
 // spoolPending reports whether files may be in the spool.
 func (a *Archiver) spoolPending() bool { return a.spooled.Load() > 0 }
 
-// spoolView writes what has changed up to a view into the spool.
-func (a *Archiver) spoolView(ctx context.Context, t *lineWriter, v *view) error {
-	t.spooling = true
-	defer func() { t.spooling = false }()
-	if err := a.writeView(ctx, t, v); err != nil {
+// spoolChanges writes what has changed up to a snapshot into the spool.
+func (a *Archiver) spoolChanges(ctx context.Context, w *timelineWriter, snap *snapshot) error {
+	w.spooling = true
+	defer func() { w.spooling = false }()
+	if err := a.writeChanges(ctx, w, snap); err != nil {
 		if !a.spoolErrorLogged {
 			a.Logger.Warn("the archive is unavailable, and changes cannot be kept in the spool", zap.Error(err))
 		}
@@ -49,10 +49,10 @@ func (a *Archiver) spoolView(ctx context.Context, t *lineWriter, v *view) error 
 	return nil
 }
 
-// put writes a file of a line to the archive, or to the spool.
-func (a *Archiver) put(ctx context.Context, t *lineWriter, name string, content []byte) error {
-	if !t.spooling {
-		return t.line.Objects().Put(ctx, name, content)
+// put writes a file of a timeline to the archive, or to the spool.
+func (a *Archiver) put(ctx context.Context, w *timelineWriter, name string, content []byte) error {
+	if !w.spooling {
+		return w.timeline.Objects().Put(ctx, name, content)
 	}
 	used, err := a.spoolBytes(ctx)
 	if err != nil {
@@ -64,7 +64,7 @@ func (a *Archiver) put(ctx context.Context, t *lineWriter, name string, content 
 	if int64(len(content)) > a.Node.SpareDiskBytes() { // never may the archive be the reason why writes are refused
 		return fmt.Errorf("%w: free disk space is close to --min-free-bytes", errSpoolFull)
 	}
-	if err := a.writeAbout(ctx, a.Spool, t.line.Folder); err != nil {
+	if err := a.writeAbout(ctx, a.Spool, w.timeline.Folder); err != nil {
 		return err
 	}
 	if err := a.Spool.Put(ctx, name, content); err != nil {
@@ -75,22 +75,22 @@ func (a *Archiver) put(ctx context.Context, t *lineWriter, name string, content 
 	return nil
 }
 
-// advance records that everything up to a moment is in the archive or in the spool.
-func (a *Archiver) advance(t *lineWriter, m archive.Moment) {
-	if t.spooling || a.spoolPending() {
-		a.allowCompaction(m.Point.Revision)
+// advance records that everything up to a restore point is in the archive or in the spool.
+func (a *Archiver) advance(w *timelineWriter, point archive.RestorePoint) {
+	if w.spooling || a.spoolPending() {
+		a.allowCompaction(point.Position.Revision)
 		return
 	}
-	a.setArchived(m)
+	a.setArchived(point)
 }
 
 func (a *Archiver) spoolBytes(ctx context.Context) (size int64, err error) {
-	lines, err := archive.Lines(ctx, a.Spool, nil)
+	timelines, err := archive.Timelines(ctx, a.Spool, nil)
 	if err != nil {
 		return 0, err
 	}
-	for _, line := range lines {
-		files, err := line.Files(ctx)
+	for _, timeline := range timelines {
+		files, err := timeline.Files(ctx)
 		if err != nil {
 			return 0, err
 		}
@@ -120,21 +120,21 @@ func (a *Archiver) drainSpool(ctx context.Context) error {
 
 // uploadSpool moves the files that are in the spool now, oldest first.
 func (a *Archiver) uploadSpool(ctx context.Context) error {
-	lines, err := archive.Lines(ctx, a.Spool, nil)
+	timelines, err := archive.Timelines(ctx, a.Spool, nil)
 	if err != nil {
 		return err
 	}
-	for _, line := range lines {
-		files, err := line.Files(ctx)
+	for _, timeline := range timelines {
+		files, err := timeline.Files(ctx)
 		if err != nil {
 			return err
 		}
 		if len(files) == 0 {
 			continue
 		}
-		target, err := a.drainTarget(ctx, line.Folder)
+		target, err := a.drainTarget(ctx, timeline.Folder)
 		for i := 0; i < len(files) && err == nil; i++ {
-			err = a.uploadSpooled(ctx, &line, target, &files[i])
+			err = a.uploadSpooled(ctx, &timeline, target, &files[i])
 		}
 		if err != nil {
 			return fmt.Errorf("upload the spool to the archive: %w", err)
@@ -145,7 +145,7 @@ func (a *Archiver) uploadSpool(ctx context.Context) error {
 }
 
 // uploadSpooled moves one file from the spool to the archive.
-func (a *Archiver) uploadSpooled(ctx context.Context, spooled, target *archive.Line, f *archive.File) error {
+func (a *Archiver) uploadSpooled(ctx context.Context, spooled, target *archive.Timeline, f *archive.File) error {
 	content, err := a.Spool.Read(ctx, spooled.Path(f), 0, int(f.Size))
 	if errors.Is(err, cryptfs.ErrDamaged) { // it would keep all later files from the archive
 		a.Logger.Warn("a damaged file of the spool is dropped, so the archive lacks its changes", zap.Error(err))
@@ -161,47 +161,47 @@ func (a *Archiver) uploadSpooled(ctx context.Context, spooled, target *archive.L
 	return a.Spool.Remove(ctx, spooled.Path(f))
 }
 
-// beginOffline continues the saved line in the spool, although the archive cannot be read. It writes all history that the store still
+// beginOffline continues the saved timeline in the spool, although the archive cannot be read. It writes all history that the store still
 // has: files may overlap.
 func (a *Archiver) beginOffline(ctx context.Context) error {
-	folder, err := a.savedLine()
+	folder, err := a.savedFolder()
 	if err != nil || folder == "" {
 		return err
 	}
-	if _, leaving, err := a.readLocal(abandonKey); err != nil || leaving {
+	if _, abandoned, err := a.readLocal(abandonKey); err != nil || abandoned {
 		return err
 	}
-	if err := a.proposeMark(ctx); err != nil {
+	if err := a.proposeBackupID(ctx); err != nil {
 		return err
 	}
-	v, err := a.openView(ctx)
+	snap, err := a.openSnapshot(ctx)
 	if err != nil {
 		return err
 	}
-	defer v.close()
-	a.lineWriter = &lineWriter{line: archive.Line{ObjectStore: a.ObjectStore, Folder: folder}, mark: a.mark, at: archive.Point{Revision: max(v.completeFrom, 1)}, unverified: true}
-	a.Logger.Info("the archive is unavailable; changes are kept in the spool", zap.String("line", folder), zap.Int64("after-revision", int64(a.lineWriter.at.Revision)))
+	defer snap.close()
+	a.timelineWriter = &timelineWriter{timeline: archive.Timeline{ObjectStore: a.ObjectStore, Folder: folder}, backupID: a.backupID, end: archive.Position{Revision: max(snap.completeFrom, 1)}, unverified: true}
+	a.Logger.Info("the archive is unavailable; changes are kept in the spool", zap.String("line", folder), zap.Int64("after-revision", int64(a.timelineWriter.end.Revision)))
 	return nil
 }
 
-// verifyLine checks whether the line that beginOffline has continued still belongs to this store. If not, the next write looks for the
-// line again.
-func (a *Archiver) verifyLine(ctx context.Context) error {
-	f, err := a.findLine(ctx)
+// verifyTimeline checks whether the timeline that beginOffline has continued still belongs to this store. If not, the next write looks for the
+// timeline again.
+func (a *Archiver) verifyTimeline(ctx context.Context) error {
+	match, err := a.findTimeline(ctx)
 	if err != nil {
 		return err
 	}
-	if t := a.lineWriter; !f.continues || f.line.Folder != t.line.Folder {
+	if w := a.timelineWriter; !match.continues || match.timeline.Folder != w.timeline.Folder {
 		if err := a.checkMounted(ctx); err != nil {
 			return err
 		}
-		a.lineWriter = nil
-		return fmt.Errorf("%w: the line %s is not that of this store", errMissing, t.line.Folder)
+		a.timelineWriter = nil
+		return fmt.Errorf("%w: the line %s is not that of this store", errMissing, w.timeline.Folder)
 	}
-	a.lineWriter.line = f.line // only now is it known whether the line is encrypted
-	if err := a.takeOver(ctx, a.lineWriter); err != nil {
+	a.timelineWriter.timeline = match.timeline // only now is it known whether the timeline is encrypted
+	if err := a.takeOver(ctx, a.timelineWriter); err != nil {
 		return err
 	}
-	a.lineWriter.unverified = false
+	a.timelineWriter.unverified = false
 	return nil
 }

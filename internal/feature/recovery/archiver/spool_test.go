@@ -112,12 +112,12 @@ func TestSpool(t *testing.T) {
 		r.archived()
 		pass(time.Minute)
 		r.stop()
-		lines := r.lines()
-		if len(lines) != 1 {
-			t.Fatalf("there are %d lines", len(lines))
+		timelines := r.lines()
+		if len(timelines) != 1 {
+			t.Fatalf("there are %d lines", len(timelines))
 		}
 		for at, held := range want {
-			way, err := lines[0].Find(context.Background(), archive.Query{Revision: at})
+			way, err := timelines[0].Find(context.Background(), archive.RecoveryTarget{Revision: at})
 			if err != nil {
 				t.Errorf("revision %d: %v", at, err)
 				continue
@@ -126,10 +126,10 @@ func TestSpool(t *testing.T) {
 				t.Errorf("revision %d was\n%s, restored is\n%s", at, held, got)
 			}
 		}
-		waiting, err := archive.Lines(context.Background(), objstore.Directory(own, "spool"), nil)
+		waiting, err := archive.Timelines(context.Background(), objstore.Directory(own, "spool"), nil)
 		check(t, err)
-		for _, line := range waiting {
-			if files, err := line.Files(context.Background()); err != nil || len(files) > 0 {
+		for _, timeline := range waiting {
+			if files, err := timeline.Files(context.Background()); err != nil || len(files) > 0 {
 				t.Errorf("in the spool are still %v, %v", files, err)
 			}
 		}
@@ -156,7 +156,7 @@ type cramped struct{ Node }
 func (cramped) SpareDiskBytes() int64 { return 100 }
 
 // A spool takes no more than it may, and leaves the disk its reserve. Then the report says so, writes go on, and the archive has a
-// gap, which a base ends when it is back.
+// gap, which a base backup ends when it is back.
 func TestSpoolIsFull(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
@@ -188,10 +188,10 @@ func TestSpoolIsFull(t *testing.T) {
 				if got := r.archiver.Report().Failure; !strings.Contains(got, "access denied; changes are not kept for it either") || !strings.Contains(got, c.said) {
 					t.Errorf("the report says %q", got)
 				}
-				lines, err := archive.Lines(context.Background(), objstore.Directory(own, "spool"), nil)
+				timelines, err := archive.Timelines(context.Background(), objstore.Directory(own, "spool"), nil)
 				check(t, err)
-				for _, line := range lines {
-					list, err := line.Files(context.Background())
+				for _, timeline := range timelines {
+					list, err := timeline.Files(context.Background())
 					check(t, err)
 					for _, f := range list {
 						if f.Size > 1000 {
@@ -234,17 +234,17 @@ func TestFileAddedDuringDrain(t *testing.T) {
 		synctest.Wait() // until the member has measured its free space
 		store, spool := objstore.Directory(vfs.NewMem(), "a"), objstore.Directory(vfs.NewMem(), "spool")
 		a := New(Config{Node: seats[0].Node, Spool: spool, SpoolBytes: 1 << 20, Logger: zap.NewNop(), Metrics: NewMetrics(prometheus.NewRegistry())})
-		w := &lineWriter{line: archive.Line{ObjectStore: store, Folder: archive.LineFolder(1)}, at: archive.Point{Revision: 1, Index: 1}, spooling: true}
+		w := &timelineWriter{timeline: archive.Timeline{ObjectStore: store, Folder: archive.TimelineFolder(1)}, end: archive.Position{Revision: 1, Index: 1}, spooling: true}
 		add := func() {
-			f := archive.File{Level: archive.Part, After: w.at, Until: archive.Point{Revision: w.at.Revision + 1, Index: w.at.Index + 1}, Unique: a.uniqueSuffix()}
-			check(t, a.put(t.Context(), w, w.line.Path(&f), []byte("rows")))
-			w.at = f.Until
+			f := archive.File{Level: archive.Segment, Start: w.end, End: archive.Position{Revision: w.end.Revision + 1, Index: w.end.Index + 1}, Unique: a.uniqueSuffix()}
+			check(t, a.put(t.Context(), w, w.timeline.Path(&f), []byte("rows")))
+			w.end = f.End
 		}
-		check(t, a.writeAbout(t.Context(), store, w.line.Folder))
+		check(t, a.writeAbout(t.Context(), store, w.timeline.Folder))
 		add()
 		a.ObjectStore = observed{store, sync.OnceFunc(add)}
 		check(t, a.drainSpool(t.Context()))
-		if files, err := w.line.Files(t.Context()); err != nil || len(files) != 2 {
+		if files, err := w.timeline.Files(t.Context()); err != nil || len(files) != 2 {
 			t.Errorf("the archive has %v, %v; want two files", files, err)
 		}
 	})

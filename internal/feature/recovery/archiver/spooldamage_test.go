@@ -30,7 +30,7 @@ func TestDamagedSpool(t *testing.T) {
 			r.put(fmt.Sprint("k", minute), 0)
 			pass(time.Minute)
 		}
-		waiting, err := archive.Lines(t.Context(), spool, nil)
+		waiting, err := archive.Timelines(t.Context(), spool, nil)
 		check(t, err)
 		files, err := waiting[0].Files(t.Context())
 		check(t, err)
@@ -44,7 +44,7 @@ func TestDamagedSpool(t *testing.T) {
 		if files, err = waiting[0].Files(t.Context()); err != nil || len(files) > 0 {
 			t.Errorf("in the spool are still %v, %v", files, err)
 		}
-		if _, err := r.lines()[0].Find(t.Context(), archive.Query{Revision: r.seat.KV().Revision()}); err != nil {
+		if _, err := r.lines()[0].Find(t.Context(), archive.RecoveryTarget{Revision: r.seat.KV().Revision()}); err != nil {
 			t.Errorf("the last revision: %v", err)
 		}
 	})

@@ -15,18 +15,18 @@ import (
 	"holdfast/internal/state/command"
 )
 
-// alter passes the newest part of a line with a record of a family through change, and puts the result in its place.
+// alter passes the newest part of a timeline with a record of a family through change, and puts the result in its place.
 func (r *fixture) alter(family byte, change func(*archive.Row)) {
 	t, ctx := r.t, context.Background()
 	t.Helper()
-	line := r.lines()[0]
-	parts, err := line.FilesAfter(ctx, archive.Part, archive.File{})
+	timeline := r.lines()[0]
+	segments, err := timeline.FilesAfter(ctx, archive.Segment, archive.File{})
 	check(t, err)
-	for i := len(parts) - 1; i >= 0; i-- {
-		in, err := line.Open(ctx, &parts[i])
+	for i := len(segments) - 1; i >= 0; i-- {
+		in, err := timeline.Open(ctx, &segments[i])
 		check(t, err)
 		var changed bytes.Buffer
-		w := archive.NewWriter(&changed, in.Head, in.Moments)
+		w := archive.NewWriter(&changed, in.Header, in.RestorePoints)
 		found := false
 		for in.Next() {
 			row := *in.Row()
@@ -40,15 +40,15 @@ func (r *fixture) alter(family byte, change func(*archive.Row)) {
 		_, err = w.Close()
 		check(t, err)
 		if found {
-			check(t, line.ObjectStore.Put(ctx, line.Path(&parts[i]), changed.Bytes()))
+			check(t, timeline.ObjectStore.Put(ctx, timeline.Path(&segments[i]), changed.Bytes()))
 			return
 		}
 	}
 	t.Fatalf("no part has a record of %c", family)
 }
 
-// An archive whose keys, leases, users or roles are not those of the store fails its trial, which says what differs. Then a new base
-// is written, with which the next trial succeeds.
+// An archive whose keys, leases, users or roles are not those of the store fails its restore test, which says what differs. Then a new base backup
+// is written, with which the next restore test succeeds.
 func TestTrial(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
@@ -58,19 +58,19 @@ func TestTrial(t *testing.T) {
 		disk, ctx := vfs.NewMem(), context.Background()
 		r := begin(t, seats[0], disk)
 		<-r.seat.Ready()
-		tried := func() archive.Trial {
+		tried := func() archive.RestoreTest {
 			t.Helper()
 			for began := time.Now(); time.Since(began) < time.Hour; {
-				if lines := r.lines(); len(lines) == 1 {
-					if last, ok, err := lines[0].LastTrial(ctx); ok && err == nil {
-						check(t, disk.RemoveAll(disk.PathJoin("a", lines[0].Folder, "trials")))
+				if timelines := r.lines(); len(timelines) == 1 {
+					if last, ok, err := timelines[0].LastRestoreTest(ctx); ok && err == nil {
+						check(t, disk.RemoveAll(disk.PathJoin("a", timelines[0].Folder, "trials")))
 						return last
 					}
 				}
 				time.Sleep(time.Second)
 			}
 			t.Fatal("there was no trial within an hour")
-			return archive.Trial{}
+			return archive.RestoreTest{}
 		}
 		if last := tried(); last.Failure != "" {
 			t.Errorf("the first trial: %+v", last)
@@ -97,7 +97,7 @@ func TestTrial(t *testing.T) {
 			}, []string{"0 differences in keys, 0 in leases, and 1 in users and roles", `the store has role "ops"`}},
 		} {
 			one.make()
-			pass(5 * time.Second) // some parts are written
+			pass(5 * time.Second) // some segments are written
 			r.alter(one.family, one.alter)
 			last := tried()
 			for _, words := range one.said {

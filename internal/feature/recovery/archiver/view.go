@@ -15,12 +15,12 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// view is a snapshot of the store.
-type view struct {
+// snapshot is a snapshot of the store.
+type snapshot struct {
 	*pebble.Snapshot
 	store        *node.Handle
 	applied      store.Applied
-	wall         time.Time
+	takenAt      time.Time
 	completeFrom ident.Revision // the first revision at which a read finds every version
 }
 
@@ -32,40 +32,40 @@ const (
 	confirmPollInterval = 20 * time.Millisecond
 )
 
-// openView takes a view and waits until a majority has the same state, so that a faulty member cannot spoil the
+// openSnapshot takes a snapshot and waits until a majority has the same state, so that a faulty member cannot spoil the
 // archive.
-func (a *Archiver) openView(ctx context.Context) (*view, error) {
+func (a *Archiver) openSnapshot(ctx context.Context) (*snapshot, error) {
 	h, err := a.Node.Hold()
 	if err != nil {
 		return nil, err
 	}
-	v := &view{store: h, Snapshot: h.DB.NewSnapshot(), wall: a.Clock.Wall()}
-	err = v.read()
+	snap := &snapshot{store: h, Snapshot: h.DB.NewSnapshot(), takenAt: a.Clock.Wall()}
+	err = snap.read()
 	if err == nil {
-		err = a.waitConfirmed(ctx, v.applied.Position.Index)
+		err = a.waitConfirmed(ctx, snap.applied.Position.Index)
 	}
 	if err != nil {
-		v.close()
+		snap.close()
 		return nil, err
 	}
-	return v, nil
+	return snap, nil
 }
 
-func (v *view) read() (err error) {
-	if v.applied, err = store.ReadApplied(v.Snapshot); err != nil {
+func (snap *snapshot) read() (err error) {
+	if snap.applied, err = store.ReadApplied(snap.Snapshot); err != nil {
 		return err
 	}
-	v.completeFrom, err = mvcc.CompleteFrom(v.Snapshot)
+	snap.completeFrom, err = mvcc.CompleteFrom(snap.Snapshot)
 	return err
 }
 
-func (v *view) close() {
-	_ = v.Snapshot.Close() // it fails only if it is closed already
-	v.store.Release()
+func (snap *snapshot) close() {
+	_ = snap.Snapshot.Close() // it fails only if it is closed already
+	snap.store.Release()
 }
 
-func (v *view) point() archive.Point {
-	return archive.Point{Revision: v.applied.Revision, Index: v.applied.Position.Index}
+func (snap *snapshot) position() archive.Position {
+	return archive.Position{Revision: snap.applied.Revision, Index: snap.applied.Position.Index}
 }
 
 // waitConfirmed waits until a majority has confirmed this member's state at an index or a later one.

@@ -51,7 +51,7 @@ func chunksOf(t testing.TB, revision ident.Revision) (chunks [][]byte) {
 // write adds a file in the way of a normal run.
 func write(t testing.TB, d *Dir, since, revision ident.Revision) File {
 	t.Helper()
-	w, err := d.Create(Head{Mark: uint64(revision) + 100, Since: since, Compacted: revision - 5, Time: minute(int(revision))})
+	w, err := d.Create(Header{BackupID: uint64(revision) + 100, Since: since, Compacted: revision - 5, Time: minute(int(revision))})
 	check(t, err)
 	for _, chunk := range chunksOf(t, revision) {
 		check(t, w.Write(chunk))
@@ -101,8 +101,8 @@ func TestGolden(t *testing.T) {
 		t.Fatalf("read as %s", got)
 	}
 	f := chains[0][1]
-	if f.Cluster != 7 || f.Mark != 120 || f.Compacted != 15 || !f.Time.Equal(minute(20)) || f.Previous != chains[0][0].Sum || f.Number != 2 {
-		t.Errorf("the second says %+v", f.Head)
+	if f.Cluster != 7 || f.BackupID != 120 || f.Compacted != 15 || !f.Time.Equal(minute(20)) || f.Previous != chains[0][0].Sum || f.Number != 2 {
+		t.Errorf("the second says %+v", f.Header)
 	}
 	for i := range chains[0] {
 		records, size := 0, 0
@@ -163,7 +163,7 @@ func TestDamage(t *testing.T) {
 		replace(broken)
 		found(fmt.Sprintf("a bit flipped in byte %d of %d", i, len(whole)))
 	}
-	for _, n := range []int{0, 1, 11, headLen - 1, headLen, headLen + footerLen, len(whole) / 2, len(whole) - 33, len(whole) - 1} {
+	for _, n := range []int{0, 1, 11, headerLen - 1, headerLen, headerLen + footerLen, len(whole) / 2, len(whole) - 33, len(whole) - 1} {
 		replace(whole[:n])
 		found(fmt.Sprintf("cut at %d", n))
 	}
@@ -179,12 +179,12 @@ func TestDamage(t *testing.T) {
 
 // A file of a newer version, and a file that is not a backup, are distinguished from a damaged one.
 func TestForeignFiles(t *testing.T) {
-	newer := (&Head{Number: 1}).encode()
+	newer := (&Header{Number: 1}).encode()
 	newer[len(magic)+3] = encryptedVersion + 1
-	if _, err := decodeHead(newer); !errors.Is(err, ErrNewer) {
+	if _, err := decodeHeader(newer); !errors.Is(err, ErrNewer) {
 		t.Errorf("a newer one: %v", err)
 	}
-	if _, err := decodeHead([]byte("something else that is long enough")); !errors.Is(err, ErrNotBackup) {
+	if _, err := decodeHeader([]byte("something else that is long enough")); !errors.Is(err, ErrNotBackup) {
 		t.Errorf("another: %v", err)
 	}
 }
@@ -211,7 +211,7 @@ func TestRuns(t *testing.T) {
 	if _, err := Open(fs, "b"); !errors.Is(err, ErrInUse) {
 		t.Errorf("a second run: %v", err)
 	}
-	w, err := d.Create(Head{})
+	w, err := d.Create(Header{})
 	check(t, err)
 	chunks := chunksOf(t, 10)
 	check(t, errors.Join(w.Write(chunks[0]), w.Write(chunks[1])))
@@ -227,10 +227,10 @@ func TestRuns(t *testing.T) {
 	if names, _ := fs.List("b"); len(names) != 2 {
 		t.Errorf("the directory holds %v", names)
 	}
-	if _, err := d.Create(Head{Since: 9}); err == nil {
+	if _, err := d.Create(Header{Since: 9}); err == nil {
 		t.Error("changes after another revision were taken")
 	}
-	w, err = d.Create(Head{Since: 10})
+	w, err = d.Create(Header{Since: 10})
 	check(t, err)
 	check(t, errors.Join(w.Write(chunks[0]), w.Abort()))
 	if names, _ := fs.List("b"); len(names) != 2 {
@@ -262,7 +262,7 @@ func TestFullDisk(t *testing.T) {
 				return err
 			}
 			defer func() { err = errors.Join(err, d.Close()) }()
-			w, err := d.Create(Head{Since: 10, Time: minute(20)})
+			w, err := d.Create(Header{Since: 10, Time: minute(20)})
 			if err != nil {
 				return err
 			}
@@ -384,16 +384,16 @@ func FuzzRead(f *testing.F) {
 	whole, err := io.ReadAll(file)
 	check(f, err)
 	f.Add(whole)
-	f.Add(whole[:headLen])
+	f.Add(whole[:headerLen])
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) < headLen+footerLen {
+		if len(b) < headerLen+footerLen {
 			return
 		}
-		head, err := decodeHead(b)
+		header, err := decodeHeader(b)
 		if err != nil {
 			return
 		}
-		one := File{Name: "x", Head: head, Size: int64(len(b))}
+		one := File{Name: "x", Header: header, Size: int64(len(b))}
 		var r snapshot.Reader
 		_ = one.read(bytes.NewReader(b), func(chunk []byte) error { return r.Read(chunk, nil) })
 	})

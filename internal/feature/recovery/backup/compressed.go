@@ -49,13 +49,13 @@ func (f *File) scanCompressed(r io.Reader) error {
 		f.Size += int64(n)
 		return eofAsDamage(err)
 	}
-	head := make([]byte, headLen)
+	head := make([]byte, headerLen)
 	n, err := io.ReadFull(r, head)
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 		return decompressError(err)
 	}
 	f.Size = int64(n)
-	if f.Head, err = decodeHead(head[:n]); err != nil {
+	if f.Header, err = decodeHeader(head[:n]); err != nil {
 		return err
 	}
 	if f.Encrypted {

@@ -115,7 +115,7 @@ func TestPackedRefused(t *testing.T) {
 	}
 	// A header, followed by blocks of a zstd frame that each expand to 128 KiB of ones. 40 KB
 	// expand to 1.2 GiB.
-	head := (&Head{Number: 1}).encode()
+	head := (&Header{Number: 1}).encode()
 	bomb := []byte{0x28, 0xb5, 0x2f, 0xfd, 0, 7 << 3}
 	bomb = append(append(bomb, byte(len(head)<<3), byte(len(head)>>5), 0), head...)
 	for range 10_000 {

@@ -26,7 +26,7 @@ const (
 // namePattern matches the names of the files: number, kind, and the endings that compression programs have added.
 var namePattern = regexp.MustCompile(`^([0-9]{6,})-(full|changes)\.backup((?:\.(?:` + decompress.Extensions + `))*)$`)
 
-func fileName(h *Head) string {
+func fileName(h *Header) string {
 	what := "changes"
 	if h.IsFull() {
 		what = "full"
@@ -83,8 +83,8 @@ func List(fs vfs.FS, path string) ([]Chain, error) {
 		var f File
 		for i, c := range found[:n] {
 			copied := statFile(fs, path, c.name+c.endings)
-			if copied.Problem == nil && (copied.Number != c.number || fileName(&copied.Head) != c.name) {
-				copied.Problem = fmt.Errorf("%w: it was called %s", ErrUnlinked, fileName(&copied.Head))
+			if copied.Problem == nil && (copied.Number != c.number || fileName(&copied.Header) != c.name) {
+				copied.Problem = fmt.Errorf("%w: it was called %s", ErrUnlinked, fileName(&copied.Header))
 			}
 			if i == 0 || copied.Problem == nil {
 				f = copied

@@ -13,15 +13,17 @@ import (
 )
 
 // An encrypted file has a data key of its own. Its first block holds the wrappings of that key. Each other block holds the
-// method and the bytes that a plain file would have there, encrypted. The cipher's key is derived from the data key and the head,
-// so a changed head fails every block. A block's number, and whether it is the last, are authenticated too.
+// method and the bytes that a plain file would have there, encrypted. The cipher's key is derived from the data key and the header,
+// so a changed header fails every block. A block's number, and whether it is the last, are authenticated too.
 
 const blockPurpose = "backup block"
 
 // ErrUnencrypted means that a backup, or a line of an archive, is plain although a key was given. Whoever can write to the directory could have made it.
 var ErrUnencrypted = errors.New("it is not encrypted, so nothing shows that it is genuine; if it is from before the key was in use, add --allow-unencrypted")
 
-func blockCipher(key *crypt.DataKey, h *Head) cipher.AEAD { return key.AEAD(blockPurpose, h.encode()) }
+func blockCipher(key *crypt.DataKey, h *Header) cipher.AEAD {
+	return key.AEAD(blockPurpose, h.encode())
+}
 
 func blockContext(number uint64, method byte) []byte {
 	return append(binary.BigEndian.AppendUint64(nil, number), method)
@@ -101,7 +103,7 @@ func (d *Dir) UseKeys(ctx context.Context, ring *crypt.Keyring) (err error) {
 // SameKeys reports whether the next file gets the same master keys as f. Only then may it continue f, so one key restores a whole chain.
 func (d *Dir) SameKeys(f *File) bool { return slices.Equal(crypt.Masters(d.wrappings), f.Masters()) }
 
-// CheckKeys returns an error if the last file whose head is intact needs a key that UseKeys has not given.
+// CheckKeys returns an error if the last file whose header is intact needs a key that UseKeys has not given.
 func (d *Dir) CheckKeys(ctx context.Context) error {
 	for _, f := range slices.Backward(slices.Concat(d.chains...)) {
 		if f.Number == 0 || f.Encrypted && f.wrappings == nil && d.ring != nil {

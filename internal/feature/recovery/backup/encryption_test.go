@@ -59,12 +59,12 @@ func TestGoldenEncrypted(t *testing.T) {
 	}
 }
 
-// blocksOf writes an encrypted full backup of several blocks into a new directory, and returns its head and blocks.
+// blocksOf writes an encrypted full backup of several blocks into a new directory, and returns its header and blocks.
 func blocksOf(t *testing.T, ring *crypt.Keyring) (head []byte, blocks [][]byte) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
 	check(t, d.UseKeys(t.Context(), ring))
-	w, err := d.Create(Head{Time: minute(1)})
+	w, err := d.Create(Header{Time: minute(1)})
 	check(t, err)
 	chunks, err := snapshot.NewWriter(snapshot.Header{ID: 5, Cluster: 7, Revision: 9, StoreFormat: 1, MachineVersion: 1}, w.Write)
 	check(t, err)
@@ -78,14 +78,14 @@ func blocksOf(t *testing.T, ring *crypt.Keyring) (head []byte, blocks [][]byte) 
 	check(t, err)
 	content, err := io.ReadAll(file)
 	check(t, errors.Join(err, file.Close()))
-	for rest := content[headLen : len(content)-footerLen]; len(rest) > 0; {
+	for rest := content[headerLen : len(content)-footerLen]; len(rest) > 0; {
 		n := 4 + binary.BigEndian.Uint32(rest)
 		blocks, rest = append(blocks, rest[:n]), rest[n:]
 	}
 	if len(blocks) < 4 || len(content) > 10_000 {
 		t.Fatalf("2 MiB of zeros take %d blocks with %d bytes", len(blocks), len(content))
 	}
-	return content[:headLen], blocks
+	return content[:headerLen], blocks
 }
 
 // Blocks that are changed, left out, reordered or taken from another file are refused, although the length and the SHA-256 of the file
@@ -130,7 +130,7 @@ func TestTamperedBlocks(t *testing.T) {
 	}
 	whole := slices.Concat(b...)
 	check(t, errors.Join(read(false, head, whole), read(true, head, whole)))
-	h, err := decodeHead(head)
+	h, err := decodeHeader(head)
 	check(t, err)
 	h.Time = minute(2)
 	last := len(b) - 1
@@ -175,7 +175,7 @@ func TestLockedChains(t *testing.T) {
 		}
 	}
 	check(t, d.UseKeys(ctx, usual))
-	if _, err := d.Create(Head{Since: 10}); err == nil {
+	if _, err := d.Create(Header{Since: 10}); err == nil {
 		t.Error("a chain is continued with other keys")
 	}
 	removed, locked, err := d.Prune(ctx, 1)

@@ -29,7 +29,7 @@ const (
 	magic            = "HFBACKUP"
 	version          = 1 // of plain files, which older releases therefore read
 	encryptedVersion = 2
-	headLen          = len(magic) + 4 + 7*8 + sha256.Size + 4
+	headerLen        = len(magic) + 4 + 7*8 + sha256.Size + 4
 	footerLen        = 4 + 8 + sha256.Size
 )
 
@@ -37,10 +37,10 @@ const (
 type Sum [sha256.Size]byte
 
 // Head is the header of a file.
-type Head struct {
+type Header struct {
 	Number    uint64 // place in the directory, from 1
 	Cluster   ident.ClusterID
-	Mark      uint64         // id by which the cluster recognizes the backup
+	BackupID  uint64         // id by which the cluster recognizes the backup
 	Since     ident.Revision // the file has the changes after this revision; 0 for a full backup
 	Revision  ident.Revision // the last revision in the file
 	Compacted ident.Revision // the compacted revision at that time; -1 if there was no compaction
@@ -50,16 +50,16 @@ type Head struct {
 }
 
 // IsFull reports whether this is a full backup.
-func (h *Head) IsFull() bool { return h.Since == 0 }
+func (h *Header) IsFull() bool { return h.Since == 0 }
 
-func (h *Head) encode() []byte {
-	b := append(make([]byte, 0, headLen), magic...)
+func (h *Header) encode() []byte {
+	b := append(make([]byte, 0, headerLen), magic...)
 	if h.Encrypted {
 		b = binary.BigEndian.AppendUint32(b, encryptedVersion)
 	} else {
 		b = binary.BigEndian.AppendUint32(b, version)
 	}
-	for _, v := range []uint64{h.Number, uint64(h.Cluster), h.Mark, uint64(h.Since), uint64(h.Revision), uint64(h.Compacted), uint64(h.Time.UnixNano())} {
+	for _, v := range []uint64{h.Number, uint64(h.Cluster), h.BackupID, uint64(h.Since), uint64(h.Revision), uint64(h.Compacted), uint64(h.Time.UnixNano())} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
 	b = append(b, h.Previous[:]...)
@@ -67,28 +67,28 @@ func (h *Head) encode() []byte {
 }
 
 // decodeHead decodes the header of a file. It checks the version first, because the rest may differ in a later version.
-func decodeHead(b []byte) (Head, error) {
+func decodeHeader(b []byte) (Header, error) {
 	if len(b) < len(magic)+4 || string(b[:len(magic)]) != magic {
-		return Head{}, ErrNotBackup
+		return Header{}, ErrNotBackup
 	}
 	v := binary.BigEndian.Uint32(b[len(magic):])
 	if v > encryptedVersion {
-		return Head{}, fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, v, encryptedVersion)
+		return Header{}, fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, v, encryptedVersion)
 	}
-	if len(b) < headLen || codec.Checksum(b[:headLen-4]) != binary.BigEndian.Uint32(b[headLen-4:]) {
-		return Head{}, fmt.Errorf("%w: the checksum of its header does not match", ErrDamaged)
+	if len(b) < headerLen || codec.Checksum(b[:headerLen-4]) != binary.BigEndian.Uint32(b[headerLen-4:]) {
+		return Header{}, fmt.Errorf("%w: the checksum of its header does not match", ErrDamaged)
 	}
 	u64 := func(i int) uint64 { return binary.BigEndian.Uint64(b[len(magic)+4+8*i:]) }
-	h := Head{
+	h := Header{
 		Number:    u64(0),
 		Cluster:   ident.ClusterID(u64(1)),
-		Mark:      u64(2),
+		BackupID:  u64(2),
 		Since:     ident.Revision(u64(3)),
 		Revision:  ident.Revision(u64(4)),
 		Compacted: ident.Revision(u64(5)),
 		Time:      time.Unix(0, int64(u64(6))).UTC(),
 		Encrypted: v == encryptedVersion,
 	}
-	copy(h.Previous[:], b[headLen-4-sha256.Size:])
+	copy(h.Previous[:], b[headerLen-4-sha256.Size:])
 	return h, nil
 }

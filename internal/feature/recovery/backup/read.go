@@ -22,7 +22,7 @@ const maxChunk = 1 << 30
 // File is a backup in a directory.
 type File struct {
 	Name string
-	Head
+	Header
 	Size    int64 // before compression by a user
 	Sum     Sum
 	Problem error // why the file is unusable, as far as its header and its end show; nil if it is usable
@@ -35,12 +35,12 @@ type File struct {
 
 func statFile(fs vfs.FS, dir, name string) File {
 	f := File{Name: name}
-	f.Problem = f.readHeadAndFooter(fs, dir)
+	f.Problem = f.readHeaderAndFooter(fs, dir)
 	return f
 }
 
 // readHeadAndFooter sets Size, Head and Sum without reading the blocks, unless the file is compressed.
-func (f *File) readHeadAndFooter(fs vfs.FS, dir string) error {
+func (f *File) readHeaderAndFooter(fs vfs.FS, dir string) error {
 	file, err := fs.Open(fs.PathJoin(dir, f.Name))
 	if err != nil {
 		return err
@@ -59,20 +59,20 @@ func (f *File) readHeadAndFooter(fs vfs.FS, dir string) error {
 	if r.Compressed() {
 		return f.scanCompressed(r)
 	}
-	head := make([]byte, min(f.Size, int64(headLen)))
+	head := make([]byte, min(f.Size, int64(headerLen)))
 	if _, err := file.ReadAt(head, 0); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	if f.Head, err = decodeHead(head); err != nil {
+	if f.Header, err = decodeHeader(head); err != nil {
 		return err
 	}
 	if f.Encrypted {
-		if _, err := f.readKeyBlock(io.NewSectionReader(file, int64(headLen), f.Size-int64(headLen))); err != nil {
+		if _, err := f.readKeyBlock(io.NewSectionReader(file, int64(headerLen), f.Size-int64(headerLen))); err != nil {
 			return err
 		}
 	}
 	end := make([]byte, footerLen)
-	if f.Size < int64(headLen+footerLen) {
+	if f.Size < int64(headerLen+footerLen) {
 		return fmt.Errorf("%w: it has %d bytes", ErrDamaged, f.Size)
 	}
 	if _, err := file.ReadAt(end, f.Size-int64(footerLen)); err != nil && !errors.Is(err, io.EOF) {
@@ -139,16 +139,16 @@ func (f *File) read(file io.Reader, visit func(chunk []byte) error) error {
 		left -= n
 		return buffer[:n], nil
 	}
-	head, err := next(int64(headLen))
+	head, err := next(int64(headerLen))
 	if err != nil {
 		return err
 	}
-	if !bytes.Equal(head, f.Head.encode()) {
+	if !bytes.Equal(head, f.Header.encode()) {
 		return fmt.Errorf("%w: it was just replaced", ErrDamaged)
 	}
 	var aead cipher.AEAD
 	if f.Encrypted {
-		aead = blockCipher(f.key, &f.Head)
+		aead = blockCipher(f.key, &f.Header)
 	}
 	var newer error
 	ended := !f.Encrypted // the last block of an encrypted file is marked

@@ -31,7 +31,7 @@ const (
 // Writer writes one file. It checks each chunk, and the file counts only when it is complete.
 type Writer struct {
 	dir    *Dir
-	head   Head
+	header Header
 	path   string // of the temporary file
 	file   vfs.File
 	sum    hash.Hash
@@ -47,7 +47,7 @@ type Writer struct {
 
 // Create begins the next file. The Writer takes Cluster and Revision of the header from the first
 // chunk. Create sets Number, Encrypted and Previous: an incremental backup continues the last file.
-func (d *Dir) Create(h Head) (*Writer, error) {
+func (d *Dir) Create(h Header) (*Writer, error) {
 	last, continues := d.Last()
 	h.Number, h.Previous, h.Encrypted = d.nextNumber(), Sum{}, d.ring != nil
 	if !h.IsFull() {
@@ -60,7 +60,7 @@ func (d *Dir) Create(h Head) (*Writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Writer{dir: d, head: h, path: d.fs.PathJoin(d.path, fileName(&h)+tempSuffix), sum: sha256.New(), zstd: encoder}
+	w := &Writer{dir: d, header: h, path: d.fs.PathJoin(d.path, fileName(&h)+tempSuffix), sum: sha256.New(), zstd: encoder}
 	if w.file, err = directory.CreatePrivate(d.fs, w.path); err != nil {
 		return nil, fmt.Errorf("begin a backup: %w", err)
 	}
@@ -74,10 +74,10 @@ func (w *Writer) Write(chunk []byte) error {
 		return err
 	}
 	if w.size == 0 {
-		w.head.Cluster, w.head.Revision = w.reader.Header().Cluster, w.reader.Header().Revision
-		head := w.head.encode()
-		if w.head.Encrypted {
-			head, w.aead = append(head, keyBlock(w.dir.wrappings)...), blockCipher(w.dir.key, &w.head)
+		w.header.Cluster, w.header.Revision = w.reader.Header().Cluster, w.reader.Header().Revision
+		head := w.header.encode()
+		if w.header.Encrypted {
+			head, w.aead = append(head, keyBlock(w.dir.wrappings)...), blockCipher(w.dir.key, &w.header)
 		}
 		if err := w.put(head); err != nil {
 			return err
@@ -121,7 +121,7 @@ func (w *Writer) Finish() (File, error) {
 	if err := w.put(end); err != nil {
 		return File{}, err
 	}
-	f := File{Name: fileName(&w.head), Head: w.head, Size: w.size + sha256.Size, Sum: Sum(w.sum.Sum(nil)), wrappings: w.dir.wrappings, key: w.dir.key}
+	f := File{Name: fileName(&w.header), Header: w.header, Size: w.size + sha256.Size, Sum: Sum(w.sum.Sum(nil)), wrappings: w.dir.wrappings, key: w.dir.key}
 	if _, err := w.file.Write(f.Sum[:]); err != nil {
 		return File{}, fmt.Errorf("write %s: %w", w.path, err)
 	}

@@ -27,8 +27,8 @@ func Archive(ctx context.Context, o Options, plan archive.Plan, progress func(re
 	if o.FS == nil {
 		o.FS = vfs.Default
 	}
-	o.Line = cmp.Or(plan.Line.Folder, o.Line)
-	o.state = fmt.Sprint(o.Line, plan.Target)
+	o.Timeline = cmp.Or(plan.Timeline.Folder, o.Timeline)
+	o.state = fmt.Sprint(o.Timeline, plan.Target)
 	return run(o, func(r *Result, id ident.Identity, members []member.Member, storeDir string) (at ident.Position, err error) {
 		t := tableBuilder{ctx: ctx, fs: r.storeFS, dir: o.FS.PathJoin(storeDir, "incoming"), progress: progress}
 		if err := t.fill(plan); err != nil {
@@ -40,7 +40,7 @@ func Archive(ctx context.Context, o Options, plan archive.Plan, progress func(re
 		if err := o.FS.RemoveAll(t.dir); err != nil {
 			return at, err
 		}
-		b := &backupReader{ctx: ctx, o: o, storeDir: storeDir, baseRevision: plan.Files[0].Until.Revision}
+		b := &storeBuilder{ctx: ctx, o: o, storeDir: storeDir, baseRevision: plan.Files[0].End.Revision}
 		if b.db, err = r.openStore(storeDir, id); err != nil {
 			return at, err
 		}
@@ -50,7 +50,7 @@ func Archive(ctx context.Context, o Options, plan archive.Plan, progress func(re
 		if err := errors.Join(b.db.ForgetAdoption(), machine.Inherit(b.db, members)); err != nil {
 			return at, err
 		}
-		err = errors.Join(b.db.Set(archive.RestoredKey, []byte(o.Line), pebble.NoSync),
+		err = errors.Join(b.db.Set(archive.RestoredKey, []byte(o.Timeline), pebble.NoSync),
 			b.db.Set(archive.RestoredRevisionKey, fmt.Appendf(nil, "%d", plan.Target.Revision), pebble.NoSync))
 		if err != nil {
 			return at, store.WrapRead("record the line of the archive", err)
@@ -82,7 +82,7 @@ func (t *tableBuilder) fill(plan archive.Plan) error {
 	if err != nil {
 		return err
 	}
-	applied := store.Applied{Position: ident.Position{Index: 1, Term: 1}, Revision: plan.Target.Revision, Compacted: plan.Target.Revision, MachineVersion: plan.Machine}
+	applied := store.Applied{Position: ident.Position{Index: 1, Term: 1}, Revision: plan.Target.Revision, Compacted: plan.Target.Revision, MachineVersion: plan.MachineVersion}
 	if applied.Compacted <= mvcc.FirstRevision {
 		applied.Compacted = mvcc.NeverCompacted
 	}

@@ -34,7 +34,7 @@ func Backup(ctx context.Context, o Options, chain backup.Chain, revision ident.R
 	last := &chain[len(chain)-1]
 	o.state = fmt.Sprint(last.Sum, cmp.Or(revision, last.Revision))
 	return run(o, func(r *Result, id ident.Identity, members []member.Member, storeDir string) (ident.Position, error) {
-		b := &backupReader{ctx: ctx, o: o, storeDir: storeDir, progress: progress}
+		b := &storeBuilder{ctx: ctx, o: o, storeDir: storeDir, progress: progress}
 		for i := range chain {
 			b.total += chain[i].Size
 		}
@@ -42,7 +42,7 @@ func Backup(ctx context.Context, o Options, chain backup.Chain, revision ident.R
 	})
 }
 
-type backupReader struct {
+type storeBuilder struct {
 	ctx            context.Context
 	o              Options
 	storeDir       string
@@ -56,7 +56,7 @@ type backupReader struct {
 
 // run builds the store from the full backup, applies the incremental ones, and gives it the new cluster's
 // members. It returns the position at which the log begins.
-func (b *backupReader) run(r *Result, chain backup.Chain, revision ident.Revision, id ident.Identity, members []member.Member) (at ident.Position, err error) {
+func (b *storeBuilder) run(r *Result, chain backup.Chain, revision ident.Revision, id ident.Identity, members []member.Member) (at ident.Position, err error) {
 	if err := b.readFull(&chain[0], id, r.storeFS); err != nil {
 		return at, err
 	}
@@ -105,7 +105,7 @@ func checkVersion(version uint32) error {
 }
 
 // readFull creates the store from a full backup.
-func (b *backupReader) readFull(f *backup.File, id ident.Identity, storeFS vfs.FS) error {
+func (b *storeBuilder) readFull(f *backup.File, id ident.Identity, storeFS vfs.FS) error {
 	var builder *snapshot.Builder
 	err := f.Read(b.o.FS, b.o.From, func(chunk []byte) error {
 		if builder == nil {
@@ -134,7 +134,7 @@ func (b *backupReader) readFull(f *backup.File, id ident.Identity, storeFS vfs.F
 }
 
 // reportProgress reports progress. It estimates the size that a chunk has in the compressed file.
-func (b *backupReader) reportProgress(chunk []byte, f *backup.File) {
+func (b *storeBuilder) reportProgress(chunk []byte, f *backup.File) {
 	if b.progress != nil {
 		b.done += int64(len(chunk)) / 4
 		b.progress(min(b.done, b.total), b.total)
@@ -143,7 +143,7 @@ func (b *backupReader) reportProgress(chunk []byte, f *backup.File) {
 
 // applyIncremental applies an incremental backup. The file has all users, roles and leases, so the
 // existing ones are deleted first.
-func (b *backupReader) applyIncremental(f *backup.File) error {
+func (b *storeBuilder) applyIncremental(f *backup.File) error {
 	lower, upper := store.FamilyBounds(store.FamilyAuth)
 	leases := lease.RecordOptions()
 	if err := errors.Join(b.batch.DeleteRange(lower, upper, nil), b.batch.DeleteRange(leases.LowerBound, leases.UpperBound, nil)); err != nil {
@@ -161,7 +161,7 @@ func (b *backupReader) applyIncremental(f *backup.File) error {
 	return errors.Join(err, b.commit())
 }
 
-func (b *backupReader) set(key, value []byte) error {
+func (b *storeBuilder) set(key, value []byte) error {
 	if err := b.batch.Set(key, value, nil); err != nil || b.batch.Len() < batchBytes {
 		return err
 	}
@@ -171,7 +171,7 @@ func (b *backupReader) set(key, value []byte) error {
 	return errors.Join(b.commit(), b.ctx.Err())
 }
 
-func (b *backupReader) commit() error {
+func (b *storeBuilder) commit() error {
 	if err := b.batch.Commit(pebble.NoSync); err != nil {
 		return store.WrapRead("write the records of a backup", err)
 	}
@@ -181,7 +181,7 @@ func (b *backupReader) commit() error {
 
 // finalize makes the records consistent with each other and with the options. It deletes the versions that a compaction
 // has hidden, as the original store did. It gives each lease its full TTL again, and attaches the keys that name it.
-func (b *backupReader) finalize(r *Result, revision ident.Revision) (at ident.Position, err error) {
+func (b *storeBuilder) finalize(r *Result, revision ident.Revision) (at ident.Position, err error) {
 	applied, err := b.db.Applied()
 	if err != nil {
 		return at, err
@@ -235,7 +235,7 @@ const OrphanTTL = 60
 
 // findDanglingLeases records which missing leases the keys name before they are reverted. Data from etcd may have such
 // keys, and they stay. Every other lease that is missing afterwards has ended since that revision.
-func (b *backupReader) findDanglingLeases() error {
+func (b *storeBuilder) findDanglingLeases() error {
 	known := map[ident.LeaseID]bool{}
 	if err := lease.EachRecord(b.db.DB, func(l lease.Lease) error { known[l.ID] = true; return nil }); err != nil {
 		return err
@@ -251,7 +251,7 @@ func (b *backupReader) findDanglingLeases() error {
 }
 
 // rebuildLeases gives all leases their full TTL again, and writes their attachments.
-func (b *backupReader) rebuildLeases(r *Result) (mvcc.Counts, error) {
+func (b *storeBuilder) rebuildLeases(r *Result) (mvcc.Counts, error) {
 	var failed error
 	set := func(key, value []byte) {
 		if failed == nil {

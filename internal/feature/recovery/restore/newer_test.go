@@ -27,7 +27,7 @@ func TestNewerBackup(t *testing.T) {
 	fs := vfs.NewMem()
 	dir, err := backup.Open(fs, "b")
 	must(err)
-	file, err := dir.Create(backup.Head{Mark: 1, Time: time.Now()})
+	file, err := dir.Create(backup.Header{BackupID: 1, Time: time.Now()})
 	must(err)
 	w, err := snapshot.NewWriter(snapshot.Header{ID: 5, Cluster: 7, Revision: 3, StoreFormat: store.FormatVersion, MachineVersion: machine.Latest() + 1}, file.Write)
 	must(err)

@@ -69,7 +69,7 @@ type Options struct {
 	// Finish, if not nil, adds to a store that is filled otherwise.
 	Finish func(db *store.DB) error
 	// Line is the folder of the archive's line, if From is that folder itself.
-	Line string
+	Timeline string
 
 	FS vfs.FS // file system of DataDir and of backups; nil means the disk
 
