@@ -58,7 +58,7 @@ func (m *Member) bootstrapFollower(ctx context.Context, dir *datadir.Dir, b *wir
 // promoteFirstMembers promotes the initial learners of a cluster that was made with --follow, until ctx ends.
 func (m *Member) promoteFirstMembers(ctx context.Context) {
 	token := cmp.Or(m.firstToken, m.config.InitialClusterToken)
-	m.core.Promote(ctx, 200*time.Millisecond, func(learner member.Member) bool {
+	m.core.Tasks().Promote(ctx, 200*time.Millisecond, func(learner member.Member) bool {
 		_, first, err := member.Genesis(token, []member.Member{{PeerURLs: learner.PeerURLs}})
 		return err == nil && first[0].ID == learner.ID // a member that was added has another id
 	})

@@ -241,7 +241,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	}
 	m.openProbes()
 	// The transport must receive messages before the node runs, and the node must run before clients can connect.
-	m.transport.SetHandler(m.node)
+	m.transport.SetHandler(&m.node.Peers)
 	m.servePeers()
 	if err := m.core.Start(ctx, m.fail); err != nil {
 		return nil, err
@@ -346,9 +346,9 @@ func (m *Member) serveClients() error {
 
 		Fail: m.node.Fail,
 	})
-	m.node.HandleCall(node.CallReport, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.report(ctx) })
-	m.node.HandleCall(node.CallBusy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.server.ActivityReport(ctx) })
-	m.node.HandleCall(node.CallRepair, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+	m.node.Peers.HandleCall(node.CallReport, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.report(ctx) })
+	m.node.Peers.HandleCall(node.CallBusy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.server.ActivityReport(ctx) })
+	m.node.Peers.HandleCall(node.CallRepair, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 		_, err := m.core.Guard().Repair(ctx)
 		return nil, err
 	})

@@ -66,7 +66,7 @@ func (m *Member) collectOverview(ctx context.Context) (*holdfastpb.OverviewRespo
 	for _, a := range m.node.Alarms() {
 		o.Alarms = append(o.Alarms, &holdfastpb.OverviewAlarm{Member: uint64(a.Member), Type: int32(a.Type)})
 	}
-	if last, ok, err := m.node.LastBackup(o.Archive); ok && err == nil {
+	if last, ok, err := m.node.Snapshots.LastBackup(o.Archive); ok && err == nil {
 		o.BackupRevision, o.BackupTime = int64(last.Revision), m.madeAt(last.Revision)
 	}
 	return o, nil
@@ -95,7 +95,7 @@ func (m *Member) summary(ctx context.Context) (any, error) {
 
 // report returns this member's own report, as a server.Report in JSON.
 func (m *Member) report(ctx context.Context) ([]byte, error) {
-	state, last := m.node.Status(), m.node.LastEntry()
+	state, last := m.node.Status(), m.node.Replica.Log().Last()
 	d := &holdfastpb.MemberDetails{LastIndex: uint64(last.Index), LastTerm: uint64(last.Term), HadLeader: state.HadLeader, Keys: m.keyReport(ctx)}
 	if state.Leader == 0 {
 		d.LeaderlessNanoseconds = int64(time.Since(state.Leaderless))

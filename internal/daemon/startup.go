@@ -70,7 +70,7 @@ func (s *startup) describe() string {
 		return doing
 	}
 	status := n.Status()
-	if a, ok := n.SnapshotProgress(); ok {
+	if a, ok := n.Snapshots.Progress(); ok {
 		of := ""
 		if a.Of > 0 {
 			of = " of about " + mebibytes(a.Of)
@@ -101,7 +101,7 @@ func (s *startup) checkStuck() error {
 			return err
 		}
 		status := n.Status()
-		a, arriving := n.SnapshotProgress()
+		a, arriving := n.Snapshots.Progress()
 		now.applied, now.snapshotBytes = status.Applied, a.Bytes
 		working = status.Applied < status.Index && !arriving && status.Applied > 0
 	}

@@ -110,7 +110,7 @@ func (s *ledger) bootstrap(follows string) {
 		s.above = s.seat.KV().Revision()
 	}
 	_, seats := nodetest.StartCluster(s.t, 1, func(c *node.Config) {
-		c.Boot, c.TickInterval, c.ElectionTimeout = s.random.Uint64(), time.Second/10, time.Second
+		c.Boot, c.Settings.HeartbeatInterval, c.Settings.ElectionTimeout = s.random.Uint64(), time.Second/10, time.Second
 	})
 	s.seat, s.spool = seats[0], &failing{Store: objstore.Directory(vfs.NewMem(), "spool")}
 	s.keys, s.users, s.changes = map[string]string{}, nil, nil

@@ -150,7 +150,7 @@ func (s *site) run(t *testing.T) {
 }
 
 func (s *site) tune(c *node.Config) {
-	c.Boot, c.TickInterval, c.ElectionTimeout = s.random.Uint64(), time.Second/2, 5*time.Second
+	c.Boot, c.Settings.HeartbeatInterval, c.Settings.ElectionTimeout = s.random.Uint64(), time.Second/2, 5*time.Second
 }
 
 func (s *site) startCluster(members []*nodetest.Member, at state, keyFile string) *cluster {

@@ -176,7 +176,7 @@ func (g *Guard) runReports(ctx context.Context) {
 			asked = now
 		}
 		if len(events) > 0 {
-			table.Forget(n.IsRemoved)
+			table.Forget(n.Peers.IsRemoved)
 		}
 		if n.Corrupt() && g.isSoleVoter() {
 			table.Adopted() // there is no other voter left to differ from

@@ -249,7 +249,7 @@ func TestQuarantinedSendsNoState(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		sent := make(chan [2]ident.MemberID, 100)
 		_, all, _ := guarded(t, 3, func(c settings) {
-			c.FlushLogEntries, c.CatchUpEntries, c.KeepLogBytes, c.KeepLogTime = 20, 10, 4<<10, time.Second
+			c.FlushLogEntries, c.Settings.CatchUpEntries, c.KeepLogBytes, c.KeepLogTime = 20, 10, 4<<10, time.Second
 			c.Transport = &sentBy{c.Transport.(*end), sent}
 		})
 		first := leader(t, all)

@@ -142,7 +142,7 @@ func (a *asking) Call(ctx context.Context, to ident.MemberID, method string, req
 	if other == nil || cut {
 		return nil, transport.ErrUnreachable
 	}
-	return other.Node.Call(ctx, a.ID, method, request)
+	return other.Node.Peers.Call(ctx, a.ID, method, request)
 }
 
 func ask(c settings) { c.Transport = &asking{c.Transport.(*end)} }
@@ -344,14 +344,14 @@ func TestAnswerHash(t *testing.T) {
 		s := all[0]
 		leader(t, all)
 		rev := write(t, s, "a", "1").Revision
-		b, err := s.Call(t.Context(), 99, node.CallHash, appendHashRequest(rev))
+		b, err := s.Peers.Call(t.Context(), 99, node.CallHash, appendHashRequest(rev))
 		check(t, err)
 		if h, err := decodeHashResponse(b); err != nil || h.revision != rev || h.hash == 0 {
 			t.Errorf("the answer is %+v, %v", h, err)
 		}
 		began := time.Now()
 		for _, question := range [][]byte{appendHashRequest(rev + 1), nil, binary.BigEndian.AppendUint64(nil, 1)} {
-			if _, err := s.Call(t.Context(), 99, node.CallHash, question); err == nil {
+			if _, err := s.Peers.Call(t.Context(), 99, node.CallHash, question); err == nil {
 				t.Errorf("%x is answered", question)
 			}
 		}

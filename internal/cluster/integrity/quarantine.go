@@ -31,7 +31,7 @@ func (g *Guard) beginQuarantine() {
 	q := &g.quarantine
 	if g.QuarantineFile.Cause != "" {
 		q.mu.cause = g.QuarantineFile.Cause
-		g.node.SetDiscarding(g.QuarantineFile.Damaged)
+		g.node.Trust.SetDiscarding(g.QuarantineFile.Damaged)
 		g.Logger.Error("this member is in quarantine: it refuses reads and writes until \""+g.RepairCommand+"\" has replaced its state",
 			zap.String("cause", g.QuarantineFile.Cause))
 	}
@@ -55,7 +55,7 @@ func (g *Guard) updateTrust() {
 		standing = node.Doubted
 	}
 	q.mu.Unlock()
-	g.node.SetTrust(standing) // without q.mu: it answers callers, which may call Quarantine
+	g.node.Trust.Set(standing) // without q.mu: it answers callers, which may call Quarantine
 	refusing := 0.0
 	if standing != node.Trusted {
 		refusing = 1
@@ -104,7 +104,7 @@ func (g *Guard) enterQuarantine(cause string) {
 		return
 	}
 	g.updateTrust() // refuse at once; the record on disk follows
-	g.node.TriggerAlarmCheck()
+	g.node.AlarmCheck.Trigger()
 	g.Logger.Error("this member's state is wrong: it refuses reads and writes until \""+g.RepairCommand+"\" has replaced its state",
 		zap.String("cause", cause))
 	if err := g.persistQuarantine(cause, false); err != nil {

@@ -106,7 +106,7 @@ func TestLastOneDoubtsNobody(t *testing.T) {
 // for their repair.
 func TestLastSoundMemberStays(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		_, all, _ := guarded(t, 3, func(c settings) { c.StrictReconfiguration = true })
+		_, all, _ := guarded(t, 3, func(c settings) { c.Settings.StrictReconfigCheck = true })
 		write(t, leader(t, all), "a", "1")
 		bad := all[0]
 		spoil(bad, 7)

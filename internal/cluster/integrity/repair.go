@@ -46,7 +46,7 @@ func (g *Guard) Repair(ctx context.Context) (Repaired, error) {
 	}
 	defer g.repairing.Store(false)
 	g.Logger.Info("fetching a new copy of this member's state", zap.String("cause", g.Quarantine()))
-	if err := g.node.Refetch(ctx); err != nil {
+	if err := g.node.Snapshots.Refetch(ctx); err != nil {
 		return Repaired{}, fmt.Errorf("fetch a new copy of the state: %w", err)
 	}
 	r := Repaired{}
@@ -120,7 +120,7 @@ func (g *Guard) leaveQuarantine(ctx context.Context) error {
 	q.mu.Lock()
 	q.mu.cause, q.mu.cleared = "", q.mu.alarmed // without an alarm now, a later one must not be cleared
 	q.mu.Unlock()
-	g.node.TriggerAlarmCheck()
+	g.node.AlarmCheck.Trigger()
 	v := g.verdict()
 	if v.Standing == digest.Differs { // it differs again since waitConfirmed, and applyVerdict acts only once
 		g.enterQuarantine(differsCause(v))

@@ -15,6 +15,7 @@ import (
 
 // alarming is a member that can have an alarm to raise.
 type alarming struct {
+	Node    // nil: the task needs no other methods
 	noticed chan struct{}
 
 	mu       sync.Mutex
@@ -60,7 +61,7 @@ func TestAlarms(t *testing.T) {
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
-			NewAlarms(a, nil, nil, a).Run(ctx)
+			tasksOf(a).KeepAlarms(ctx, a.AlarmCheckTriggered(), a)
 		}()
 		time.Sleep(10*interval + interval/2)
 		if n := len(a.proposals()); n != 0 {

@@ -16,6 +16,7 @@ import (
 
 // comparer is a member whose comparisons are set by the test.
 type comparer struct {
+	Node      // nil: the task needs no other methods
 	mu        sync.Mutex
 	leading   bool
 	compacted ident.Revision
@@ -85,7 +86,14 @@ func running(t *testing.T, c *comparer, always, compactions time.Duration, test 
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			NewChecks(ChecksConfig{Node: c, Comparer: c, Always: always, Compactions: compactions}).Run(ctx)
+			var both sync.WaitGroup
+			if always > 0 {
+				both.Go(func() { tasksOf(c).CompareKeys(ctx, c, always) })
+			}
+			if compactions > 0 {
+				both.Go(func() { tasksOf(c).CompareCompactions(ctx, c, compactions) })
+			}
+			both.Wait()
 		}()
 		time.Sleep(time.Second / 10) // so that ticks come before the end of each wait in the test
 		test()

@@ -17,6 +17,7 @@ import (
 
 // history is a member whose revision grows by one each second.
 type history struct {
+	Node      // nil: the task needs no other methods
 	t         *testing.T
 	began     time.Time
 	mu        sync.Mutex // guards the fields below
@@ -78,7 +79,7 @@ func runFor(t *testing.T, period time.Duration, revisions int64, d time.Duration
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		NewCompactor(CompactorConfig{Node: h, Period: period, Revisions: revisions}).Run(ctx)
+		tasksOf(h).Compact(ctx, period, revisions)
 	}()
 	if meanwhile != nil {
 		meanwhile(h)

@@ -32,13 +32,13 @@ var expireThrottle = throttle.Share{PauseFactor: 1, MaxPause: 20 * time.Millisec
 
 // expire ends all leases whose deadline and grace period have passed. It returns false if a
 // proposal failed. If this member still leads at a later turn, it tries again.
-func (c *Runner) expire(ctx context.Context, now uint64) bool {
-	leases := c.node.Leases()
+func (c *expiry) expire(ctx context.Context, now uint64) bool {
+	leases := c.Node.Leases()
 	for ctx.Err() == nil {
 		ids, more := leases.Due(now-min(now, lease.Grace), c.batch)
 		for len(ids) > 0 {
 			next := c.readAhead(ctx, ids)
-			if !c.propose(ctx, ids[:next]) {
+			if !c.revoke(ctx, ids[:next]) {
 				return false
 			}
 			ids = ids[next:]
@@ -68,14 +68,14 @@ const (
 // commands would wait for tens of milliseconds.
 //
 // It returns how many of the leases, at least one, should end together. The others are left for the next call.
-func (c *Runner) readAhead(ctx context.Context, ids []ident.LeaseID) int {
+func (c *expiry) readAhead(ctx context.Context, ids []ident.LeaseID) int {
 	if len(ids) > aheadLeases {
 		return len(ids)
 	}
 	read := 0
 	for i, id := range ids {
 		var keys [][]byte
-		err := c.node.Leases().Keys(id, func(key []byte) bool {
+		err := c.Node.Leases().Keys(id, func(key []byte) bool {
 			keys = append(keys, bytes.Clone(key))
 			return len(keys) < aheadMaxKeys
 		})
@@ -86,10 +86,10 @@ func (c *Runner) readAhead(ctx context.Context, ids []ident.LeaseID) int {
 			if ctx.Err() != nil {
 				return len(ids)
 			}
-			began := c.clock.Now()
-			c.node.Warm(piece)
-			c.node.LogTime() // this may take long, and the cluster time must be logged every 500 ms (leadertask.K2)
-			_ = node.Sleep(ctx, c.clock, expireThrottle.After(c.clock.Now()-began))
+			began := c.Clock.Now()
+			c.Node.Warm(piece)
+			c.Node.LogTime() // this may take long, and the cluster time must be logged every 500 ms (leadertask.K2)
+			_ = node.Sleep(ctx, c.Clock, expireThrottle.After(c.Clock.Now()-began))
 		}
 		if read += len(keys); read >= aheadTotalKeys {
 			return i + 1
@@ -98,28 +98,24 @@ func (c *Runner) readAhead(ctx context.Context, ids []ident.LeaseID) int {
 	return len(ids)
 }
 
-// propose proposes the expiry of a batch of leases, and reports whether that succeeded. It adapts the size of
+// revoke proposes the expiry of a batch of leases, and reports whether that succeeded. It adapts the size of
 // the next batch to the time that applying took, and pauses, so that a put waits for one batch at most (leadertask.K3).
-func (c *Runner) propose(ctx context.Context, ids []ident.LeaseID) bool {
-	before := c.node.ApplyTime()
+func (c *expiry) revoke(ctx context.Context, ids []ident.LeaseID) bool {
+	before := c.Node.ApplyTime()
 	payload := command.AppendLeaseExpire(nil, &command.LeaseExpire{IDs: ids})
-	reply, err := c.node.Propose(ctx, command.Command{Kind: command.KindLeaseExpire, Payload: payload})
-	if err == nil {
-		err = reply.Err
-	}
-	if err != nil {
+	if err := c.propose(ctx, command.Command{Kind: command.KindLeaseExpire, Payload: payload}); err != nil {
 		if ctx.Err() == nil {
-			c.log.Warn("could not revoke expired leases; will retry", zap.Int("leases", len(ids)), zap.Error(err))
+			c.Logger.Warn("could not revoke expired leases; will retry", zap.Int("leases", len(ids)), zap.Error(err))
 		}
 		return false
 	}
-	took := c.node.ApplyTime() - before
+	took := c.Node.ApplyTime() - before
 	switch {
 	case took > slowBatch:
 		c.batch = max(c.batch/2, minBatch)
 	case took < fastBatch && len(ids) == c.batch:
 		c.batch = min(c.batch*2, maxBatch)
 	}
-	_ = node.Sleep(ctx, c.clock, expireThrottle.After(took))
+	_ = node.Sleep(ctx, c.Clock, expireThrottle.After(took))
 	return true
 }

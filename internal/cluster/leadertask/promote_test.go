@@ -16,6 +16,7 @@ import (
 
 // learners is a cluster with a leader and learners. Those in ready can be promoted.
 type learners struct {
+	Node                // nil: the task needs no other methods
 	mu       sync.Mutex // guards the fields below
 	leading  bool
 	members  []member.Member
@@ -67,8 +68,8 @@ func TestPromoter(t *testing.T) {
 		l := &learners{members: []member.Member{{ID: 1, Name: "a"}, {ID: 2, Name: "b", Learner: true}, {ID: 3, Learner: true}, {ID: 4, Name: "d", Learner: true}},
 			ready: []ident.MemberID{2, 3}}
 		ctx, cancel := context.WithCancel(t.Context())
-		go NewPromoter(l, nil).Run(ctx)
-		time.Sleep(5 * promoteInterval)
+		go tasksOf(l).Promote(ctx, PromoteInterval, nil)
+		time.Sleep(5 * PromoteInterval)
 		synctest.Wait()
 		l.let(func() {
 			if l.tried != 0 {
@@ -76,7 +77,7 @@ func TestPromoter(t *testing.T) {
 			}
 			l.leading = true
 		})
-		time.Sleep(5 * promoteInterval)
+		time.Sleep(5 * PromoteInterval)
 		synctest.Wait()
 		l.let(func() {
 			if !slices.Equal(l.promoted, []ident.MemberID{2}) {
@@ -84,7 +85,7 @@ func TestPromoter(t *testing.T) {
 			}
 			l.ready = append(l.ready, 4)
 		})
-		time.Sleep(2 * promoteInterval)
+		time.Sleep(2 * PromoteInterval)
 		synctest.Wait()
 		l.let(func() {
 			if !slices.Equal(l.promoted, []ident.MemberID{2, 4}) {

@@ -14,11 +14,10 @@
 //	    very many keys takes longer, because all of them go in one revision. All members read them ahead.
 //	K4  All members compare their digests within a second after the last entry, even if no other entry follows.
 //
-// Use: call Run until the node stops. It starts no goroutine.
+// Use: each task is a method of Tasks that runs until its context ends. Call it once, on a goroutine of its own.
 package leadertask
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"runtime/debug"
@@ -27,12 +26,15 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/lease"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/state/member"
+	"holdfast/internal/storage/store"
 )
 
-// Node is a member as Runner needs it. Its methods may be called at any time.
+// Node is a member as the tasks need it. Its methods may be called at any time.
 type Node interface {
 	// ClusterTime returns the cluster time in nanoseconds. leading reports that this member leads and knows the time.
 	ClusterTime() (elapsed uint64, leading bool)
@@ -48,20 +50,43 @@ type Node interface {
 	Warm(keys [][]byte)
 	// Propose puts a command into the log and returns the machine's reply.
 	Propose(ctx context.Context, c command.Command) (machine.Reply, error)
+	// Applied returns the store's applied record.
+	Applied() store.Applied
+	// Auth returns the users and tokens.
+	Auth() *auth.Store
+	// Members lists the members. The tasks do not need a linearizable list.
+	Members(ctx context.Context, linearizable bool) ([]member.Member, error)
+	// ChangeMembers changes the membership. The leader refuses to promote a learner that is not in sync.
+	ChangeMembers(ctx context.Context, change command.MemberChange) (machine.Reply, error)
 }
 
-// Integrity is the guard of the member's state, as Runner needs it.
+// Integrity is the guard of the member's state, as the tasks need it.
 type Integrity interface {
 	// MarkDue reports whether the leader should log the time so that the members compare their digests there.
 	MarkDue() bool
 }
 
-// Config is what New needs.
-type Config struct {
-	Node      Node
-	Integrity Integrity
-	Logger    *zap.Logger // nil logs nothing
-	Clock     node.Clock  // nil means the system's clock
+// Tasks is what all tasks work with.
+type Tasks struct {
+	Node   Node
+	Logger *zap.Logger
+	Clock  node.Clock
+}
+
+// leads reports whether this member may do the leader's tasks (leadertask.K1).
+func (t Tasks) leads() bool {
+	_, leading := t.Node.ClusterTime()
+	return leading
+}
+
+// propose proposes a command and waits until it is applied. The error is that of Propose or of the machine.
+func (t Tasks) propose(ctx context.Context, c command.Command) error {
+	reply, err := t.Node.Propose(ctx, c)
+	if err != nil {
+		return err
+	}
+	defer reply.Release()
+	return reply.Err
 }
 
 // interval is the longest time between two turns. It is half of what leadertask.K2 promises.
@@ -70,38 +95,23 @@ const interval = 250 * time.Millisecond
 // minInterval is the shortest time between two turns, so that leases that expire one after another share a batch.
 const minInterval = 5 * time.Millisecond
 
-// Runner does the tasks of a leader. Call Run once.
-type Runner struct {
-	node  Node
+// expiry is the state of ExpireLeases.
+type expiry struct {
+	Tasks
 	state Integrity
-	log   *zap.Logger
-	clock node.Clock
 	batch int // size of the next batch of expired leases
 }
 
-// New returns a Runner.
-func New(c Config) *Runner {
-	c.Logger = cmp.Or(c.Logger, zap.NewNop())
-	return &Runner{node: c.Node, state: c.Integrity, log: c.Logger, clock: clockOr(c.Clock), batch: firstBatch}
-}
-
-// clockOr returns c, or the system's clock if c is nil.
-func clockOr(c node.Clock) node.Clock {
-	if c == nil {
-		return node.SystemClock()
-	}
-	return c
-}
-
-// Run does the tasks until ctx ends. If a task panics, Run returns that as an error, and the member must stop.
-func (c *Runner) Run(ctx context.Context) (err error) {
+// ExpireLeases ends expired leases and logs the cluster time. It returns a panic as an error, and the member must stop then.
+func (t Tasks) ExpireLeases(ctx context.Context, state Integrity) (err error) {
+	c := &expiry{t, state, firstBatch}
 	defer func() {
 		if p := recover(); p != nil {
-			c.log.Error("stopping: a leader task panicked", zap.Any("panic", p), zap.ByteString("stack", debug.Stack()))
+			c.Logger.Error("stopping: a leader task panicked", zap.Any("panic", p), zap.ByteString("stack", debug.Stack()))
 			err = fmt.Errorf("a leader task panicked: %v", p)
 		}
 	}()
-	timer := c.clock.NewTimer(0)
+	timer := c.Clock.NewTimer(0)
 	defer timer.Stop()
 	for {
 		select {
@@ -116,36 +126,35 @@ func (c *Runner) Run(ctx context.Context) (err error) {
 // runDue does the tasks that are due and returns when to call it again. A leader ends expired leases, and logs the
 // cluster time while there are leases or digests to compare. Another member only loads the keys of leases that end soon
 // into its cache.
-func (c *Runner) runDue(ctx context.Context) time.Duration {
-	now, leading := c.node.ClusterTime()
+func (c *expiry) runDue(ctx context.Context) time.Duration {
+	now, leading := c.Node.ClusterTime()
 	if !leading {
-		if c.node.Following().Refuses() != nil {
+		if c.Node.Following().Refuses() != nil {
 			return interval
 		}
-		soon := c.node.Leases().DueBy(now+aheadTime, aheadLeases+1)
-		for len(soon) > 0 && !leading { // the tasks of a leader do not wait for this
+		soon := c.Node.Leases().DueBy(now+aheadTime, aheadLeases+1)
+		for len(soon) > 0 && !c.leads() { // the tasks of a leader do not wait for this
 			soon = soon[c.readAhead(ctx, soon):]
-			_, leading = c.node.ClusterTime()
 		}
 		return interval
 	}
 	if c.state.MarkDue() {
-		c.node.LogTime()
+		c.Node.LogTime()
 	}
-	if c.node.Following().Refuses() != nil {
+	if c.Node.Following().Refuses() != nil {
 		return interval // leases do not expire here during a migration
 	}
 	if !c.expire(ctx, now) {
 		return interval
 	}
-	leases := c.node.Leases()
+	leases := c.Node.Leases()
 	next, any := leases.Next()
 	if !any {
 		return interval
 	}
-	c.node.LogTime()
+	c.Node.LogTime()
 	next += lease.Grace
-	now, _ = c.node.ClusterTime()
+	now, _ = c.Node.ClusterTime()
 	if next <= now {
 		return minInterval
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
@@ -23,6 +24,7 @@ const second = lease.NanosPerSecond
 
 // fake is a member whose clock only the test advances and whose machine ends leases.
 type fake struct {
+	Node    // nil: the task needs no other methods
 	t       *testing.T
 	table   *lease.Table
 	batch   *batch.Batch
@@ -126,7 +128,7 @@ func (f *fake) grant(n int, ttl int64) {
 // The leader logs the time when the members should compare (leadertask.K4). Other members do not.
 func TestMark(t *testing.T) {
 	f := newFake(t)
-	c := New(Config{Node: f, Integrity: f})
+	c := expiryOf(f, node.SystemClock())
 	f.mark, f.leading = true, false
 	c.runDue(t.Context())
 	if f.times != 0 {
@@ -146,7 +148,7 @@ func TestMark(t *testing.T) {
 // moment.
 func TestTurn(t *testing.T) {
 	f := newFake(t)
-	c := New(Config{Node: f, Integrity: f})
+	c := expiryOf(f, node.SystemClock())
 	if wait := c.runDue(t.Context()); wait != interval || f.times != 0 {
 		t.Errorf("without leases: wait %v, %d times", wait, f.times)
 	}
@@ -173,7 +175,7 @@ func TestNotLeading(t *testing.T) {
 	f := newFake(t)
 	f.grant(5, 1)
 	f.now, f.leading = 100*second, false
-	if wait := New(Config{Node: f, Integrity: f}).runDue(t.Context()); wait != interval || f.times != 0 || len(f.batches) != 0 {
+	if wait := expiryOf(f, node.SystemClock()).runDue(t.Context()); wait != interval || f.times != 0 || len(f.batches) != 0 {
 		t.Errorf("wait %v, %d times, %d proposals", wait, f.times, len(f.batches))
 	}
 }
@@ -200,7 +202,7 @@ func TestBatches(t *testing.T) {
 		f.grant(leases, 1)
 		f.now = 2 * second
 		clock := &quick{Clock: node.SystemClock()}
-		New(Config{Node: f, Integrity: f, Clock: clock}).runDue(t.Context())
+		expiryOf(f, clock).runDue(t.Context())
 		if clock.rested < f.applied*9/10 || clock.rested > f.applied {
 			t.Errorf("%v a lease: the applier was at work for %v, and the duty has rested %v", cost, f.applied, clock.rested)
 		}
@@ -242,7 +244,7 @@ func TestReadAhead(t *testing.T) {
 	end := func() {
 		f.now += 2 * second
 		f.warmed, f.pieces = nil, nil
-		New(Config{Node: f, Integrity: f, Clock: &quick{Clock: node.SystemClock()}}).runDue(t.Context())
+		expiryOf(f, &quick{Clock: node.SystemClock()}).runDue(t.Context())
 	}
 	attach(1, aheadMinKeys-1)
 	many := attach(2, 1000)
@@ -280,7 +282,7 @@ func TestFollowerReadsAhead(t *testing.T) {
 			w.Attach(1, []byte{'k', byte(i)})
 		}
 	})
-	c := New(Config{Node: f, Integrity: f, Clock: &quick{Clock: node.SystemClock()}})
+	c := expiryOf(f, &quick{Clock: node.SystemClock()})
 	f.now = 9 * second
 	if c.runDue(t.Context()); len(f.warmed) != 0 {
 		t.Errorf("a second before the end of the lease %d keys are read", len(f.warmed))
@@ -295,7 +297,7 @@ func TestFollowerReadsAhead(t *testing.T) {
 func TestFailure(t *testing.T) {
 	f := newFake(t)
 	f.grant(3, 1)
-	c := New(Config{Node: f, Integrity: f})
+	c := expiryOf(f, node.SystemClock())
 	f.now, f.fail = 5*second, errors.New("no leader")
 	if wait := c.runDue(t.Context()); wait != interval {
 		t.Errorf("wait %v", wait)
@@ -313,7 +315,7 @@ func TestRunEnds(t *testing.T) {
 	f := newFake(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	go func() { done <- New(Config{Node: f, Integrity: f}).Run(ctx) }()
+	go func() { done <- tasksOf(f).ExpireLeases(ctx, f) }()
 	cancel()
 	if err := <-done; err != nil {
 		t.Error(err)
@@ -326,7 +328,7 @@ func TestNoExpiryWhileFollowing(t *testing.T) {
 	f := newFake(t)
 	f.change(func(w *lease.Writer) { w.Grant(1, 1, 0) })
 	f.now = 5 * second
-	c := New(Config{Node: f, Integrity: f})
+	c := expiryOf(f, node.SystemClock())
 	for _, f.follows = range []machine.Following{{State: machine.Follows}, {State: machine.Broken}, {Fences: []uint64{1}}} {
 		if next := c.runDue(t.Context()); next != interval || len(f.ended) != 0 {
 			t.Errorf("%+v: the leases %v have ended, the next turn is in %v", f.follows, f.ended, next)
@@ -336,4 +338,11 @@ func TestNoExpiryWhileFollowing(t *testing.T) {
 	if c.runDue(t.Context()); len(f.ended) != 1 {
 		t.Errorf("after the cut-over the leases %v have ended", f.ended)
 	}
+}
+
+// tasksOf returns the tasks of a member, with the system's clock and no log.
+func tasksOf(n Node) Tasks { return Tasks{n, zap.NewNop(), node.SystemClock()} }
+
+func expiryOf(f *fake, clock node.Clock) *expiry {
+	return &expiry{Tasks{f, zap.NewNop(), clock}, f, firstBatch}
 }

@@ -40,9 +40,9 @@ func (r *SpaceAlarm) AlarmDue() (command.Command, bool) {
 	n := r.Node
 	own := machine.Alarm{Member: n.Identity.Member, Type: command.AlarmNoSpace}
 	raised := slices.Contains(n.Alarms(), own)
-	disk, quota := n.OutOfSpace()
-	switch belowQuota := n.QuotaBytes == 0 || n.Applied().LiveBytes <= n.QuotaBytes/8*7; {
-	case (disk || quota) && n.Trust() >= node.Wrong:
+	disk, quota := n.Space.Lacks()
+	switch belowQuota := n.Space.Quota == 0 || n.Applied().LiveBytes <= n.Space.Quota/8*7; {
+	case (disk || quota) && n.Trust.Level() >= node.Wrong:
 		// The log of this member grows until it is repaired. The others have space, so that is no
 		// reason for them to refuse writes.
 		return alarm(command.AlarmClear, own), raised
@@ -50,7 +50,7 @@ func (r *SpaceAlarm) AlarmDue() (command.Command, bool) {
 		r.belowQuota = false
 		if raised {
 			r.disk = r.disk && !quota
-			n.ResetQuotaExceeded()
+			n.Space.ResetQuotaExceeded()
 			return command.Command{}, false
 		}
 		r.disk = !quota
@@ -86,7 +86,7 @@ func (r *SpaceAlarm) orphanDue() (command.Command, bool) {
 	members := n.Replica.Machine().Members()
 	for _, raised := range n.Alarms() {
 		known := raised.Member != n.Identity.Member && slices.ContainsFunc(members, func(m member.Member) bool { return m.ID == raised.Member })
-		if n.IsRemoved(raised.Member) || known && raised.Type == command.AlarmNoSpace && r.isDisconnected(raised.Member) {
+		if n.Peers.IsRemoved(raised.Member) || known && raised.Type == command.AlarmNoSpace && r.isDisconnected(raised.Member) {
 			return alarm(command.AlarmClear, raised), true
 		}
 	}

@@ -103,10 +103,8 @@ func (v *Versions) begin(ctx context.Context, target uint32) error {
 func (v *Versions) existing(status node.VersionStatus) bool {
 	n, count := v.c.Node, 0
 	for _, m := range status.Members {
-		if m.ID != n.Identity.Member && n.Transport != nil {
-			if hello, _ := n.Transport.Hello(m.ID); hello.Existing {
-				count++
-			}
+		if hello, _ := n.Transport.Hello(m.ID); m.ID != n.Identity.Member && hello.Existing {
+			count++
 		}
 	}
 	return count > len(status.Members)/2
@@ -155,12 +153,10 @@ func (v *Versions) Status() node.VersionStatus {
 		one := node.MemberVersion{ID: m.ID, Name: m.Name}
 		if m.ID == n.Identity.Member {
 			one.Latest = v.c.Latest
-		} else if n.Transport != nil {
+		} else if _, connected := n.Transport.Active(m.ID); connected {
 			// An absent member may start again with an older build, so its last hello does not count.
-			if _, connected := n.Transport.Active(m.ID); connected {
-				hello, _ := n.Transport.Hello(m.ID)
-				one.Latest, one.Release = hello.MachineMax, hello.Version
-			}
+			hello, _ := n.Transport.Hello(m.ID)
+			one.Latest, one.Release = hello.MachineMax, hello.Version
 		}
 		status.Members = append(status.Members, one)
 	}

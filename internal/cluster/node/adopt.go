@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/invariant"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/store"
 )
@@ -35,21 +36,12 @@ type pauseRequest struct {
 // errStopping means that the node stops, so the current operation was given up.
 var errStopping = errors.New("the member is stopping")
 
-// failUnlessStopping stops the member because of err, unless err is errStopping.
-func (n *Node) failUnlessStopping(err error) {
-	if !errors.Is(err, errStopping) {
-		n.Fail(err)
-	}
-}
-
 // park pauses the applier after it has finished its queue. The caller must call resume.
 func (a *applier) park() (resume func(), err error) {
 	p := pauseRequest{make(chan struct{}), make(chan struct{})}
 	select {
 	case a.pause <- p:
 	case <-a.node.stop:
-		return nil, errStopping
-	case <-a.node.failed:
 		return nil, errStopping
 	}
 	select {
@@ -60,58 +52,60 @@ func (a *applier) park() (resume func(), err error) {
 	}
 }
 
-// waitForResume pauses the applier for park. It returns false if the applier must end: the node stops, and the caller
-// of park may still be at work and relies on being the only one that writes to the store.
-func (a *applier) waitForResume(p pauseRequest) (resumed bool) {
-	close(p.parked)
-	select {
-	case <-p.resume:
-		return true
-	case <-a.node.stop:
-	case <-a.node.failed:
-	}
-	return false
-}
-
 // adopt replaces the store by that of the snapshot that raft has accepted.
 func (w *writer) adopt(meta *raftpb.SnapshotMetadata) error {
-	n := w.node
-	at := ident.Position{Index: ident.Index(meta.GetIndex()), Term: ident.Term(meta.GetTerm())}
-	in, err := n.snapshots.claim(at)
+	in, err := w.node.Snapshots.claim(positionOf(meta))
 	if err != nil {
 		return err
 	}
-	n.Metrics.snapshotApplying.Inc()
-	defer n.Metrics.snapshotApplying.Dec()
+	return w.install(in, false)
+}
+
+// positionOf returns the position of a snapshot.
+func positionOf(meta *raftpb.SnapshotMetadata) ident.Position {
+	return ident.Position{Index: ident.Index(meta.GetIndex()), Term: ident.Term(meta.GetTerm())}
+}
+
+// install does the steps of an adoption. With keepLog, the log continues the snapshot: the entries that the applier
+// has had are applied to the new store first, and step 3 is left out.
+func (w *writer) install(in *incomingSnapshot, keepLog bool) error {
+	n := w.node
+	n.metrics.snapshotApplying.Inc()
+	defer n.metrics.snapshotApplying.Dec()
 	resume, err := n.applier.park()
 	if err != nil {
 		return errors.Join(err, closeStore(in.machine))
 	}
 	defer resume()
 	old := n.Stores.Dir.StoreName()
-	if err := n.stores.adopt(in.name); err != nil {
+	if err := w.switchStore(in, keepLog); err != nil {
 		return errors.Join(err, closeStore(in.machine))
 	}
-	if err := n.Replica.Log().Reset(at); err != nil {
-		return errors.Join(fmt.Errorf("start the log after a snapshot: %w", err), closeStore(in.machine))
-	}
-	if err := in.machine.DB().ForgetAdoption(); err != nil {
-		return errors.Join(err, closeStore(in.machine))
-	}
+	invariant.Check(in.machine.Applied().Index >= in.at.Index, "a store has gone back to entry %d", in.machine.Applied().Index)
 	w.replaceMachine(in.machine, old)
-	if in.refetch != nil {
-		in.refetch.finish(nil)
-	}
+	in.refetch.finish(nil)
 	return nil
 }
 
-// adopt makes the store in the named directory the current one on disk.
-func (st *stores) adopt(name string) error {
-	s := st.node.Stores
-	if err := s.Locked(func() error { return s.Dir.SwitchStore(name) }); err != nil {
+// switchStore makes the store of a snapshot the current one on disk. The applier must be parked.
+func (w *writer) switchStore(in *incomingSnapshot, keepLog bool) error {
+	n := w.node
+	if keepLog {
+		// Entries that the applier was given are committed and in the log, so they can be replayed.
+		// Later entries will reach the applier. It skips those that the new store already has.
+		if err := n.Replica.Replay(in.machine, n.applier.lastIndex); err != nil {
+			return fmt.Errorf("apply the log to the state of the leader: %w", err)
+		}
+	}
+	if err := n.Stores.Locked(func() error { return n.Stores.Dir.SwitchStore(in.name) }); err != nil {
 		return fmt.Errorf("install the store of a snapshot: %w", err)
 	}
-	return nil
+	if !keepLog {
+		if err := n.Replica.Log().Reset(in.at); err != nil {
+			return fmt.Errorf("start the log after a snapshot: %w", err)
+		}
+	}
+	return in.machine.DB().ForgetAdoption()
 }
 
 // replaceMachine makes m the current machine for all readers. The applier must be parked. oldName
@@ -122,18 +116,17 @@ func (w *writer) replaceMachine(m *machine.Machine, oldName string) {
 	// The snapshot may or may not include the commands that are under way, so their outcome is unknown.
 	n.queue.failInFlight(ErrTimeoutLeaderLoss)
 	n.Replica.Adopt(m)
-	replaced := n.current.Swap(n.newHandle(m))
+	replaced := n.current.Swap(newHandle(n.life, m))
 	n.lookahead.reset()
-	n.SetDiscarding(false)
+	n.Trust.SetDiscarding(false)
 	applied := m.State()
 	n.applied.Store(&applied)
-	n.peers.updateTransport()
-	n.Metrics.applied(applied)
-	n.Metrics.snapshotsAdopted.Inc()
+	n.Peers.updateTransport()
+	n.metrics.applied(applied)
+	n.metrics.snapshotsAdopted.Inc()
 	n.hub.Rebase(m.KV())
 	n.Observer.Adopted()
-	n.notifyAlarms()
-	n.notifyFollowing()
+	n.applier.notifyChanges()
 	replaced.cancel(store.ErrReplaced) // the maintenance moves to the new store
 	n.stores.retire(oldName, old)
 	n.stores.removeUnfinished()

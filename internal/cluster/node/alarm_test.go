@@ -22,7 +22,7 @@ type lodger struct {
 }
 
 func lodge(t *testing.T, quota int64) *lodger {
-	_, all := seats(t, 1, func(c *node.Config) { c.QuotaBytes = quota })
+	_, all := seats(t, 1, func(c *node.Config) { c.Settings.QuotaBackendBytes = quota })
 	s := leader(t, all)
 	return &lodger{s, t, leadertask.SpaceAlarm{Node: s.Node}}
 }
@@ -113,7 +113,7 @@ func TestDiskAlarm(t *testing.T) {
 			t.Errorf("without room the duty is %d, alarms %v", got, r.Alarms())
 		}
 		r.SpareReady()
-		until(t, "the member knows that there is room", func() bool { disk, _ := r.OutOfSpace(); return !disk })
+		until(t, "the member knows that there is room", func() bool { disk, _ := r.Space.Lacks(); return !disk })
 		if err := r.CheckSpace(1); !errors.Is(err, node.ErrNoSpace) {
 			t.Errorf("while the alarm is raised: %v", err)
 		}
@@ -133,14 +133,14 @@ func TestQuotaCountsTheRequest(t *testing.T) {
 			t.Errorf("what fits: %v", err)
 		}
 		select {
-		case <-r.AlarmCheckTriggered():
+		case <-r.AlarmCheck:
 			t.Error("there is room, and something was noticed")
 		default:
 		}
 		if err := r.CheckSpace(6000); !errors.Is(err, node.ErrNoSpace) {
 			t.Errorf("what does not fit: %v", err)
 		}
-		<-r.AlarmCheckTriggered()
+		<-r.AlarmCheck
 		if err := r.CheckSpace(1); !errors.Is(err, node.ErrNoSpace) || len(r.Alarms()) != 0 {
 			t.Errorf("a small one before the alarm is in the log: %v, %v", err, r.Alarms())
 		}
@@ -166,7 +166,7 @@ func TestQuarantineClearsNoSpace(t *testing.T) {
 		if got := r.duty(); got != command.AlarmRaise {
 			t.Fatal(got)
 		}
-		r.SetTrust(node.Wrong)
+		r.Trust.Set(node.Wrong)
 		for range 3 {
 			r.duty()
 		}

@@ -20,17 +20,15 @@ type applier struct {
 	pause      chan pauseRequest // requests to pause, from those who must write to the store alone
 	lastIndex  ident.Index       // last entry that was passed to the applier; read by the caller of park
 	discarding atomic.Bool       // the store is damaged, so entries are dropped instead of applied
-}
 
-func (a *applier) init(applied ident.Index) {
-	a.queue = newMailbox[replica.Work]()
-	a.pause = make(chan pauseRequest)
-	a.lastIndex = applied
+	// The state at the last notifyChanges. The writer owns it while the applier is parked.
+	alarms    []machine.Alarm
+	following *machine.Following
 }
 
 // run applies committed entries until the node stops. After each batch, deliver tells the features, the
 // watchers and then the waiting callers.
-func (a *applier) run() {
+func (a *applier) run() error {
 	n := a.node
 	var work []replica.Work
 	var marked time.Duration
@@ -47,17 +45,16 @@ func (a *applier) run() {
 		if applied.Revision != n.applied.Load().Revision || len(p.Replies()) > 0 {
 			n.Writers.Served()
 		}
-		if n.SlowApply > 0 && took > n.SlowApply {
-			n.Metrics.slowApplies.Inc()
-			n.Logger.Warn("apply request took too long", zap.Duration("took", took), zap.Duration("expected-duration", n.SlowApply),
+		if n.Settings.WarningApplyDuration > 0 && took > n.Settings.WarningApplyDuration {
+			n.metrics.slowApplies.Inc()
+			n.Logger.Warn("apply request took too long", zap.Duration("took", took), zap.Duration("expected-duration", n.Settings.WarningApplyDuration),
 				zap.Uint64("up-to-index", uint64(applied.Position.Index)), zap.Int64("revision", int64(applied.Revision)))
 		}
 		n.applied.Store(&applied)
-		n.peers.checkChanged()
-		n.Metrics.applied(applied)
-		n.Metrics.leases(p.LeaseCounts())
-		n.notifyAlarms()
-		n.notifyFollowing()
+		n.Peers.checkChanged()
+		n.metrics.applied(applied)
+		n.metrics.leases(p.LeaseCounts())
+		a.notifyChanges()
 		n.Observer.Applied(p)
 		for _, onApplied := range n.OnApplied {
 			onApplied(p)
@@ -88,30 +85,46 @@ func (a *applier) run() {
 				err := n.Replica.ApplyWork(work, machine.Local{Boot: n.Boot, PrevKV: n.hub.WantsPrevKV()}, deliver)
 				n.Writers.End()
 				if err != nil {
-					n.Fail(err)
-					return
+					return err
 				}
 			}
 			a.lastIndex = replica.Last(work)
 			mark()
-			n.Metrics.Commit.Observe((marked - started).Seconds())
+			n.metrics.commit.Observe((marked - started).Seconds())
 			n.loop.put(work...)
 			continue
 		}
 		if parked != nil {
-			if !a.waitForResume(*parked) {
-				return
+			close(parked.parked)
+			if !await(n, parked.resume) {
+				return nil // the caller of park may still be at work, and relies on being the only one that writes to the store
 			}
 			parked = nil
 		}
 		select {
 		case <-n.stop:
-			return
-		case <-n.failed:
-			return
+			return nil
 		case <-a.queue.wake:
 		case p := <-a.pause:
 			parked = &p // parked when the work that was passed before is done
 		}
 	}
 }
+
+// notifyChanges tells the Observer if the set of alarms has changed, and wakes AwaitAlarm and AwaitFollowing.
+func (a *applier) notifyChanges() {
+	n := a.node
+	if alarms := n.Replica.Machine().Alarms(); !sameSlice(alarms, a.alarms) {
+		a.alarms = alarms
+		n.Observer.Alarms(alarms)
+		n.stateChanged.notify()
+	}
+	if following := n.Following(); following != a.following {
+		a.following = following
+		n.stateChanged.notify()
+	}
+}
+
+// sameSlice compares by address and not by content, which is cheap enough for every batch. The machine makes a new
+// slice for each change of the alarms or the members.
+func sameSlice[T any](a, b []T) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }

@@ -9,7 +9,7 @@ import (
 
 // SpareDiskBytes returns how many bytes of the member's disk may be used for optional data. Twice
 // the space that Config.MinFreeBytes keeps free stays for the store.
-func (n *Node) SpareDiskBytes() int64 { return n.space.spareBytes.Load() }
+func (n *Node) SpareDiskBytes() int64 { return n.Space.spareBytes.Load() }
 
 // HasEntry reports whether this member's log has an entry of that term at that index. known is false if
 // the log does not hold the index.

@@ -1,8 +1,6 @@
 package node
 
 import (
-	"sync"
-
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 )
@@ -12,42 +10,17 @@ import (
 // Auth returns the users, roles and tokens, for readers.
 func (n *Node) Auth() *auth.Store { return n.Replica.Machine().Auth() }
 
-// tokenUses collects the tokens whose last use should be logged. Each token is in the list at most
-// once; see auth.Token.Use.
-type tokenUses struct {
-	mu struct {
-		sync.Mutex
-		used []*auth.Token
-	}
-	wake chan struct{}
-}
-
 // TokenUsed records that the last use of a token should be logged. The caller has got true from auth.Token.Use.
-func (n *Node) TokenUsed(token *auth.Token) {
-	n.tokens.mu.Lock()
-	n.tokens.mu.used = append(n.tokens.mu.used, token)
-	n.tokens.mu.Unlock()
-	signal(n.tokens.wake)
-}
+func (n *Node) TokenUsed(token *auth.Token) { n.TokenUses.used.put(token) }
 
-// TokensUsed returns a channel that receives when TokenUses has tokens to return.
-func (n *Node) TokensUsed() <-chan struct{} { return n.tokens.wake }
+// TokenUses collects the tokens whose last use should be logged. Each token is in it at most once; see auth.Token.Use.
+type TokenUses struct{ used mailbox[*auth.Token] }
 
-// TokenUses removes and returns up to most tokens whose last use should be logged. A caller that
-// fails to log a use calls auth.Token.LogFailed.
-func (n *Node) TokenUses(most int) []*auth.Token {
-	n.tokens.mu.Lock()
-	defer n.tokens.mu.Unlock()
-	all := n.tokens.mu.used
-	if len(all) <= most {
-		n.tokens.mu.used = nil
-		return all
-	}
-	taken := append([]*auth.Token(nil), all[:most]...)
-	n.tokens.mu.used = append(all[:0], all[most:]...)
-	clear(all[len(n.tokens.mu.used):])
-	return taken
-}
+// Added returns a channel that receives when Take has tokens to return.
+func (u *TokenUses) Added() <-chan struct{} { return u.used.wake }
+
+// Take removes and returns the tokens. A caller that fails to log a use calls auth.Token.LogFailed.
+func (u *TokenUses) Take() []*auth.Token { return u.used.take(nil) }
 
 // TokenTouch returns the command that logs the last use of tokens.
 func TokenTouch(used []*auth.Token) command.Command {

@@ -47,11 +47,11 @@ const (
 // earlier backup and its history reaches back far enough. Before it opens the view, Backup puts a mark into the log,
 // which needs a majority like every write. The errors are those of Propose and failures of the store.
 func (n *Node) Backup(ctx context.Context, since *BackupPoint) (*Backup, error) {
-	mark, err := n.markBackup(ctx, true)
+	mark, err := n.Snapshots.markBackup(ctx, true)
 	if err != nil {
 		return nil, err
 	}
-	source, err := n.openSource(mark)
+	source, err := n.Snapshots.openSource(mark)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func (n *Node) Backup(ctx context.Context, since *BackupPoint) (*Backup, error) 
 // MarkBackup puts a new backup mark into the log, and returns when this member's store knows it. A store that has the
 // mark continues the history of that backup, so a later backup of it can be incremental.
 func (n *Node) MarkBackup(ctx context.Context) (id uint64, err error) {
-	return n.markBackup(ctx, false)
+	return n.Snapshots.markBackup(ctx, false)
 }
 
 // requestedTag is the top 16 bits of the marks of backups that a client has requested. They are thus told from the marks
@@ -74,8 +74,8 @@ const requestedTag = 0xbac0
 
 // LastBackup returns the point at which a client last began a backup. ok is false if the store knows of none. Earlier
 // releases did not tag their marks, so an untagged one counts unless the cluster writes an archive.
-func (n *Node) LastBackup(archive bool) (last BackupPoint, ok bool, err error) {
-	marks, err := n.BackupMarks()
+func (s *Snapshots) LastBackup(archive bool) (last BackupPoint, ok bool, err error) {
+	marks, err := s.node.BackupMarks()
 	for _, m := range slices.Backward(marks) {
 		if m.ID>>48 == requestedTag {
 			return BackupPoint{m.ID, m.Revision}, true, nil
@@ -98,26 +98,23 @@ func (n *Node) BackupMarks() (marks []machine.BackupMark, err error) {
 }
 
 // openSource takes a view of the current store for a snapshot or a backup. The view holds the store until it is closed.
-func (n *Node) openSource(id uint64) (source *snapshot.Source, err error) {
-	err = n.WithStore(func(db *store.DB) error {
+func (s *Snapshots) openSource(id uint64) (source *snapshot.Source, err error) {
+	err = s.node.WithStore(func(db *store.DB) error {
 		source, err = snapshot.Open(db, id)
 		return err
 	})
 	return source, err
 }
 
-func (n *Node) markBackup(ctx context.Context, requested bool) (id uint64, err error) {
-	s := &n.snapshots
-	s.mu.Lock()
-	s.mu.count++
-	mark := command.BackupMark{ID: n.Boot + s.mu.count}
-	s.mu.Unlock()
+// markBackup puts a new mark into the log. requested means that a client has asked for the backup.
+func (s *Snapshots) markBackup(ctx context.Context, requested bool) (id uint64, err error) {
+	mark := command.BackupMark{ID: s.newID()}
 	if requested {
 		mark.ID = requestedTag<<48 | mark.ID&(1<<48-1)
 	} else if mark.ID>>48 == requestedTag {
 		mark.ID ^= 1 << 48
 	}
-	_, err = n.Propose(ctx, command.Command{Kind: command.KindBackupMark, AuthRevision: command.ByMember, Payload: command.AppendBackupMark(nil, &mark)})
+	_, err = s.node.Propose(ctx, command.Command{Kind: command.KindBackupMark, AuthRevision: command.ByMember, Payload: command.AppendBackupMark(nil, &mark)})
 	return mark.ID, err
 }
 

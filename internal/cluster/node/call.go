@@ -28,25 +28,25 @@ const (
 type CallHandler func(ctx context.Context, argument string, request []byte) ([]byte, error)
 
 // HandleCall sets the handler of a peer call. Until then the member refuses that call.
-func (n *Node) HandleCall(name string, h CallHandler) { n.callHandlers.Store(name, h) }
+func (p *Peers) HandleCall(name string, h CallHandler) { p.callHandlers.Store(name, h) }
 
 // ErrStarting is the answer to a peer call whose handler is not registered yet.
 var ErrStarting = errors.New("this member is still starting")
 
 // Call answers a peer call of another member.
-func (n *Node) Call(ctx context.Context, from ident.MemberID, method string, request []byte) ([]byte, error) {
+func (p *Peers) Call(ctx context.Context, from ident.MemberID, method string, request []byte) ([]byte, error) {
 	name, argument, _ := strings.Cut(method, " ")
 	switch name {
 	case CallSnapshot:
-		return n.snapshots.answerFetch(from, request)
+		return p.node.Snapshots.answerFetch(from, request)
 	case CallPieces:
-		return n.snapshots.answerPieces(from, request)
+		return p.node.Snapshots.answerPieces(from, request)
 	case CallLead:
-		return []byte(n.refusalToLead(ctx, request)), nil
+		return []byte(p.refusalToLead(ctx, request)), nil
 	case CallHash:
-		return n.Observer.Hash(ctx, request)
+		return p.node.Observer.Hash(ctx, request)
 	case CallReport, CallBusy, CallRepair, CallFollow:
-		if h, ok := n.callHandlers.Load(name); ok {
+		if h, ok := p.callHandlers.Load(name); ok {
 			return h.(CallHandler)(ctx, argument, request)
 		}
 		return nil, ErrStarting

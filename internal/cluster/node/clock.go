@@ -60,3 +60,17 @@ func Sleep(ctx context.Context, clock Clock, d time.Duration) error {
 		return ctx.Err()
 	}
 }
+
+// Every calls do at each interval d of clock, until ctx ends.
+func Every(ctx context.Context, clock Clock, d time.Duration, do func()) {
+	ticker := clock.NewTicker(d)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C():
+			do()
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -11,16 +11,17 @@ import (
 
 // failDataLost stops the member because another member knows it with a different data directory. This
 // directory was created later, and lacks the votes and the acknowledged entries of the other one.
-func (n *Node) failDataLost(why error) {
-	id := n.Identity.Member
-	n.Fail(fmt.Errorf("%w, but the data is not in %s: bring it back or correct --data-dir; if it is lost, remove the member at another "+
+func (p *Peers) failDataLost(why error) {
+	id := p.node.Identity.Member
+	p.node.Fail(fmt.Errorf("%w, but the data is not in %s: bring it back or correct --data-dir; if it is lost, remove the member at another "+
 		"one's endpoint (holdfast member remove %v) and add it again (holdfast member add), because a member that has lost writes it "+
-		"acknowledged must not rejoin", why, n.Config.Dir, id))
+		"acknowledged must not rejoin", why, p.node.Settings.DataDir, id))
 }
 
 // recordDataLost records in the data directory that the member was stopped by failDataLost, so that
 // the next start refuses at once.
-func (n *Node) recordDataLost(failure error) {
+func (p *Peers) recordDataLost(failure error) {
+	n := p.node
 	if n.Stores == nil || !errors.Is(failure, transport.ErrDataLost) {
 		return
 	}

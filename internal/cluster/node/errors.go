@@ -7,7 +7,7 @@ import "errors"
 var (
 	// ErrTooManyRequests: a queue between the client and the log is full. Nothing was appended.
 	ErrTooManyRequests = errors.New("too many requests")
-	// ErrRequestTooLarge: the command is larger than Config.MaxRequestBytes. Nothing was appended.
+	// ErrRequestTooLarge: the command is larger than --max-request-bytes. Nothing was appended.
 	ErrRequestTooLarge = errors.New("request is too large")
 	// ErrNoSpace: the disk or the quota has no space for commands that grow the store. Nothing was appended.
 	ErrNoSpace = errors.New("database space exceeded")

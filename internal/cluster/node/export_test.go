@@ -8,9 +8,9 @@ const (
 )
 
 func (n *Node) Park() (resume func(), err error) { return n.applier.park() }
-func (n *Node) Refetching() bool                 { return n.snapshots.refetching() }
-func (n *Node) SpareFailed(err error)            { n.space.spareFailed(err) }
-func (n *Node) SpareReady()                      { n.space.spareReady() }
+func (n *Node) Refetching() bool                 { return n.Snapshots.refetching() }
+func (n *Node) SpareFailed(err error)            { n.Space.setSpareError(err) }
+func (n *Node) SpareReady()                      { n.Space.setSpareError(nil) }
 
 // HoldLoop stops the loop in its next turn, until release is called.
 func (n *Node) HoldLoop() (release func()) {

@@ -12,13 +12,13 @@ const kindGone transport.Kind = 255
 
 // Gone reports that the process of another member seems to have ended. If that is the leader, the replica begins an
 // election. The report queues behind the messages of that process, because each of them would make it the leader again.
-func (n *Node) Gone(id ident.MemberID) {
-	n.Receive([]transport.Message{{From: id, To: n.Identity.Member, Kind: kindGone}})
+func (p *Peers) Gone(id ident.MemberID) {
+	p.Receive([]transport.Message{{From: id, To: p.node.Identity.Member, Kind: kindGone}})
 }
 
 // handleGone passes the report of Gone to the replica.
 func (l *loopState) handleGone(id ident.MemberID) {
-	if l.node.Replica.Gone(id, l.node.priorityOf) {
+	if l.node.Replica.Gone(id, l.node.Peers.priorityOf) {
 		l.node.Logger.Warn("the leader has closed its connections and refuses new ones; electing another one at once", zap.Stringer("leader", id))
 	}
 }
@@ -26,7 +26,7 @@ func (l *loopState) handleGone(id ident.MemberID) {
 // releaseVotes lets the replica go on with such an election, and wakes the loop when it can go on again.
 func (l *loopState) releaseVotes() {
 	now := l.node.now()
-	if again := l.node.Replica.ReleaseVotes(now, l.node.TickInterval); again != 0 {
+	if again := l.node.Replica.ReleaseVotes(now, l.node.Settings.HeartbeatInterval); again != 0 {
 		l.votesDue.Reset(again - now)
 	}
 }

@@ -25,26 +25,23 @@ type flusher struct {
 }
 
 // run checks the log and the free disk space regularly, and after each flush.
-func (k *flusher) run() {
+func (k *flusher) run() error {
 	ticker := k.node.Clock.NewTicker(flushCheckInterval)
 	defer ticker.Stop()
 	k.kept, k.moved = followerProgress{}, k.node.now()
 	for {
-		k.node.space.check(k.node)
+		k.node.Space.check()
 		select {
 		case <-k.node.stop:
-			return
-		case <-k.node.failed:
-			return
-		case <-k.node.space.wanted:
+			return nil
+		case <-k.node.Space.wanted:
 			continue
 		case <-k.flushing:
 			k.flushing = nil
 		case <-ticker.C():
 		}
 		if err := k.checkLog(); err != nil {
-			k.node.Fail(err)
-			return
+			return err
 		}
 	}
 }
@@ -72,7 +69,7 @@ func (k *flusher) checkLog() error {
 	}
 	if next := k.truncateIndex(k.kept, k.truncatable(k.durable)); next > k.through {
 		k.through = next
-		k.node.writer.truncate.put(truncation{next, h}) // only entries that the store has flushed (node.N3)
+		k.node.writer.truncate(next, h)
 	}
 	if k.flushing == nil && k.flushDue(k.durable, applied, k.node.now()-k.moved) {
 		if k.flushing, err = h.DB.AsyncFlush(); err != nil {
@@ -99,17 +96,17 @@ func (k *flusher) flushDue(durable, applied ident.Index, age time.Duration) bool
 }
 
 // logSpaceChange writes a log line when disk space has become short or is sufficient again.
-func (k *flusher) logSpaceChange(short bool, free, want uint64, cause error) {
+func (k *flusher) logSpaceChange(short bool, free, want uint64, cause *error) {
 	if !short {
 		k.node.Logger.Info("there is enough disk space again; writes that grow the store are accepted")
 		return
 	}
 	if cause == nil {
 		k.node.Logger.Warn("free disk space is below --min-free-bytes; writes that grow the store are refused, but reads, deletes and "+
-			"compactions continue: free up space, or enlarge the disk", zap.String("directory", k.node.Dir), zap.Uint64("free-bytes", free), zap.Uint64("wanted-bytes", want))
+			"compactions continue: free up space, or enlarge the disk", zap.String("directory", k.node.Settings.DataDir), zap.Uint64("free-bytes", free), zap.Uint64("wanted-bytes", want))
 		return
 	}
 	// free is about the disk of the data directory, and the log may be on another. cause names the log's directory.
 	k.node.Logger.Warn("the disk has no room for the next segment of the log; writes that grow the store are refused, but reads, deletes and compactions continue",
-		zap.Error(cause))
+		zap.Error(*cause))
 }

@@ -43,7 +43,7 @@ func (l *loopState) publishFollowers() {
 		// Once per election timeout, raft forgets which followers have responded, and learns it again with
 		// the next heartbeat. Bridge that gap.
 		at, seen := l.lastActive[f.ID]
-		f.Active = seen && l.node.now()-at <= l.node.ElectionTimeout
+		f.Active = seen && l.node.now()-at <= l.node.Settings.ElectionTimeout
 	}
 	l.node.followers.Store(&list)
 }
@@ -88,24 +88,24 @@ func (k followerProgress) update(f Follower, near bool, now time.Duration) progr
 // space, nothing is kept for other members.
 func (k *flusher) truncateIndex(seen followerProgress, durable ident.Index) ident.Index {
 	log := k.node.Replica.Log()
-	if k.node.status.Load().SoleVoter || k.node.space.low.Load() {
+	if k.node.status.Load().SoleVoter || k.node.Space.low.Load() {
 		return durable
 	}
 	through, last, most := durable, log.LastIndex(), k.node.KeepLogBytes
-	if uint64(last) < k.node.CatchUpEntries {
+	if uint64(last) < k.node.Settings.CatchUpEntries {
 		through = 0
 	} else {
-		through = min(through, last-ident.Index(k.node.CatchUpEntries))
+		through = min(through, last-ident.Index(k.node.Settings.CatchUpEntries))
 	}
 	for _, f := range k.node.Followers() {
-		p := seen.update(f, uint64(f.Match)+k.node.CatchUpEntries >= uint64(last), k.node.now())
+		p := seen.update(f, uint64(f.Match)+k.node.Settings.CatchUpEntries >= uint64(last), k.node.now())
 		if k.node.now()-p.since > k.node.KeepLogTime {
 			continue
 		}
 		if p.catchingUp {
 			// Sending the log costs less than another snapshot, after which the follower would lag
 			// as far again. But the kept log must not take the space that writes need.
-			most = max(most, min(int64(k.store.DB.Usage()), k.node.space.spareBytes.Load()))
+			most = max(most, min(int64(k.store.DB.Usage()), k.node.Space.spareBytes.Load()))
 		}
 		switch {
 		case f.State == replica.Snapshotting:

@@ -26,20 +26,17 @@ const (
 type forwarding struct {
 	number    uint64         // number of the last forward
 	to        ident.MemberID // the leader that it went to
-	sent      time.Duration
-	batch     []*proposal
 	resending resending
 
-	// After a refusal, nothing is sent to the same leader in the same term until resumeAt. That
-	// leader is about to hand over, or no longer leads.
+	// After a refusal, nothing is sent to the same leader in the same term until resumeAt, a tick later.
+	// That leader is about to hand over, or no longer leads.
 	refusedBy   ident.MemberID
 	refusedTerm ident.Term
 	resumeAt    time.Duration
 }
 
-// forward sends the waiting commands to the leader. While others are under way, new commands gather
-// until they are half as many. That delays nothing for long, because the answers to the others wake the
-// loop. Priority commands never wait: the others may be undecided for as long as the applier is busy.
+// forward sends the waiting commands to the leader when the pacer allows it. Priority commands never wait: the
+// others may be undecided for as long as the applier is busy.
 func (l *loopState) forward() {
 	f := &l.forwarding
 	leader, term := l.state.Leader, l.state.Term
@@ -54,21 +51,21 @@ func (l *loopState) forward() {
 		if waiting == 0 {
 			return
 		}
-		if bound >= maxForwarded || bytes >= maxForwardedBytes || waiting*2 < bound && l.node.now()-f.sent < packWait {
-			f.batch = l.node.queue.takePriority(f.batch[:0], packBytes, term)
+		if l.pacer.mayForward(l.node.now(), waiting, bound, bytes) {
+			l.batch = l.node.queue.take(l.batch[:0], packBytes, term)
 		} else {
-			f.batch = l.node.queue.take(f.batch[:0], packBytes, term)
+			l.batch = l.node.queue.takePriority(l.batch[:0], packBytes, term)
 		}
-		if f.batch = l.dropLeaderChanges(f.batch, term); len(f.batch) == 0 {
+		if l.batch = l.dropLeaderChanges(l.batch, term); len(l.batch) == 0 {
 			return
 		}
 		f.number++
-		f.to, f.sent = leader, l.node.now()
-		for _, p := range f.batch {
+		f.to, l.pacer.lastForward = leader, l.node.now()
+		for _, p := range l.batch {
 			p.forward = f.number
 		}
-		l.sendForward(f.number, len(f.batch), func(i int) *command.Command { return &f.batch[i].command })
-		clear(f.batch)
+		l.sendForward(f.number, len(l.batch), func(i int) *command.Command { return &l.batch[i].command })
+		clear(l.batch)
 	}
 }
 
@@ -78,7 +75,7 @@ func (l *loopState) sendForward(number uint64, count int, commandAt func(int) *c
 	for i := range count {
 		size += command.CommandBytes(commandAt(i))
 	}
-	encoder := l.node.encoder()
+	encoder := l.encoder()
 	payload := appendForwardHeader(make([]byte, 0, size), &encoder, l.state.Term, number, count)
 	for i := range count {
 		payload = encoder.AppendCommand(payload, commandAt(i))
@@ -96,14 +93,14 @@ type receivedForward struct {
 }
 
 // parseForward decodes a forward. It returns false if the forward is invalid.
-func (n *Node) parseForward(m transport.Message) (a receivedForward, ok bool) {
+func (p *Peers) parseForward(m transport.Message) (a receivedForward, ok bool) {
 	f, err := decodeForward(m.Payload)
 	if err != nil {
-		n.Logger.Warn("dropped commands forwarded by another member", zap.Stringer("member", m.From), zap.Error(err))
+		p.node.Logger.Warn("dropped commands forwarded by another member", zap.Stringer("member", m.From), zap.Error(err))
 		return receivedForward{}, false
 	}
 	if name := f.commands[0].Origin.Member; name != m.From {
-		n.Logger.Warn("dropped commands that one member sent in the name of another", zap.Stringer("member", m.From),
+		p.node.Logger.Warn("dropped commands that one member sent in the name of another", zap.Stringer("member", m.From),
 			zap.Stringer("name", name))
 		return receivedForward{}, false
 	}
@@ -142,9 +139,9 @@ func (l *loopState) admitForwards() {
 		for i := range a.commands {
 			c := &a.commands[i]
 			switch {
-			case len(c.Payload) > l.node.MaxRequestBytes && !isPriority(c):
+			case len(c.Payload) > int(l.node.Settings.MaxRequestBytes) && !isPriority(c):
 				l.rejectForward(a.from, rejectError, a.term, ErrRequestTooLarge.Error(), []uint64{c.Origin.Sequence})
-			case l.node.space.rejects(l.node, c):
+			case l.node.Space.rejects(c):
 				l.rejectForward(a.from, rejectError, a.term, ErrNoSpace.Error(), []uint64{c.Origin.Sequence})
 			case c.Kind == command.KindMemberChange:
 				l.memberChanges.add(a.term, *c)
@@ -184,28 +181,23 @@ func (l *loopState) handleRejection(from ident.MemberID, f *rejection) {
 	switch f.reason {
 	case rejectRetry:
 		l.node.queue.requeue(f.sequences, f.term)
-		l.pauseForwarding(from, f.term)
+		l.forwarding.refusedBy, l.forwarding.refusedTerm, l.forwarding.resumeAt = from, f.term, l.node.now()+l.node.Settings.HeartbeatInterval
 	case rejectBusy:
-		l.node.Metrics.ProposalsFailed.Add(float64(l.node.queue.fail(f.sequences, f.term, ErrTooManyRequests)))
+		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.fail(f.sequences, f.term, ErrTooManyRequests)))
 	case rejectError:
-		l.node.Metrics.ProposalsFailed.Add(float64(l.node.queue.fail(f.sequences, f.term, errorFromText(f.text))))
+		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.fail(f.sequences, f.term, errorFromText(f.text))))
 	}
 }
 
-// pauseForwarding stops forwards to that leader for a tick, unless a new term begins earlier.
-func (l *loopState) pauseForwarding(leader ident.MemberID, term ident.Term) {
-	l.forwarding.refusedBy, l.forwarding.refusedTerm, l.forwarding.resumeAt = leader, term, l.node.now()+l.node.TickInterval
-}
-
 // rejectDropped refuses commands for which the inbox had no space. It keeps only their sequences.
-func (n *Node) rejectDropped(ms []transport.Message) {
+func (p *Peers) rejectDropped(ms []transport.Message) {
 	for _, m := range ms {
 		if m.Kind != transport.KindForward {
 			continue
 		}
-		if a, ok := n.parseForward(m); ok {
+		if a, ok := p.parseForward(m); ok {
 			a.full, a.sequences, a.commands = true, a.forward.sequences(), nil
-			n.runOnLoop(func(l *loopState) error {
+			p.node.runOnLoop(func(l *loopState) error {
 				l.receivedForwards = append(l.receivedForwards, a)
 				return nil
 			})

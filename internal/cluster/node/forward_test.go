@@ -237,7 +237,7 @@ func TestForwardOfAnotherTerm(t *testing.T) {
 		net.Mu.Unlock()
 		check(t, s.TransferLeadership(t.Context(), first.ID.Member))
 		leader(t, all)
-		first.Receive(kept)
+		first.Peers.Receive(kept)
 		time.Sleep(10 * testTick)
 		level(t, all)
 		once(t, all)
@@ -282,7 +282,7 @@ func TestLateSecondForward(t *testing.T) {
 		silent = true
 		net.Mu.Unlock()
 		until(t, "it leads no more", func() bool { return !first.Status().Leading })
-		first.Receive(kept)
+		first.Peers.Receive(kept)
 		time.Sleep(5 * testTick)
 		net.Mu.Lock()
 		net.Mu.Lose = nil

@@ -125,9 +125,7 @@ func (g *forwardedQueue) take(batch []command.Command, share int) []command.Comm
 			bytes += n
 			batch = append(batch, l.commands[i])
 		}
-		rest := copy(l.commands, l.commands[i:])
-		clear(l.commands[rest:])
-		l.commands = l.commands[:rest]
+		l.commands = slices.Delete(l.commands, 0, i)
 		l.bytes -= bytes
 		g.count -= i
 		g.bytes -= bytes

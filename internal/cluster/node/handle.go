@@ -29,10 +29,10 @@ type Handle struct {
 }
 
 // newHandle returns the handle of the store of m.
-func (n *Node) newHandle(m *machine.Machine) *Handle {
+func newHandle(life context.Context, m *machine.Machine) *Handle {
 	token := func() chan struct{} { return make(chan struct{}, 1) }
 	h := &Handle{DB: m.DB(), KV: m.KV(), wakeSweeper: token(), wakeReclaimer: token(), wakeIndexer: token(), turn: token()}
-	h.ctx, h.cancel = context.WithCancelCause(n.life)
+	h.ctx, h.cancel = context.WithCancelCause(life)
 	h.compacted = h.KV.Compacted()
 	h.swept.Store(&sweepProgress{next: make(chan struct{})})
 	signal(h.wakeSweeper) // an earlier compaction may be unfinished

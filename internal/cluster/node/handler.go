@@ -11,22 +11,22 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// The Node is the Handler of its transport. These methods never block: they pass everything to the loop.
+// These methods of transport.Handler never block: they pass everything to the loop.
 
 // Receive accepts messages from other members.
-func (n *Node) Receive(ms []transport.Message) {
-	if ms = n.monitor.takeReports(ms); len(ms) == 0 {
+func (p *Peers) Receive(ms []transport.Message) {
+	if ms = p.node.monitor.takeReports(ms); len(ms) == 0 {
 		return
 	}
-	if dropped := n.inbox.put(ms); len(dropped) > 0 {
-		n.rejectDropped(dropped)
+	if dropped := p.node.inbox.put(ms); len(dropped) > 0 {
+		p.rejectDropped(dropped)
 	}
-	n.loop.signal()
+	p.node.loop.signal()
 }
 
 // Unreachable reports that messages to a member may have been lost.
-func (n *Node) Unreachable(id ident.MemberID) {
-	n.runOnLoop(func(l *loopState) error {
+func (p *Peers) Unreachable(id ident.MemberID) {
+	p.node.runOnLoop(func(l *loopState) error {
 		l.node.Replica.Unreachable(id)
 		l.forwarding.lostTo(id)
 		return nil
@@ -34,11 +34,11 @@ func (n *Node) Unreachable(id ident.MemberID) {
 }
 
 // SnapshotSent reports the result of sending a snapshot.
-func (n *Node) SnapshotSent(id ident.MemberID, err error) {
+func (p *Peers) SnapshotSent(id ident.MemberID, err error) {
 	if err != nil {
-		n.Logger.Warn("a snapshot did not reach a member; will send it again", zap.Stringer("member", id), zap.Error(err))
+		p.node.Logger.Warn("a snapshot did not reach a member; will send it again", zap.Stringer("member", id), zap.Error(err))
 	}
-	n.runOnLoop(func(l *loopState) error {
+	p.node.runOnLoop(func(l *loopState) error {
 		l.node.Replica.SnapshotSent(id, err == nil)
 		return nil
 	})
@@ -46,23 +46,23 @@ func (n *Node) SnapshotSent(id ident.MemberID, err error) {
 
 // Refused reports that another member refuses to talk to this one. If the reason is that this
 // member was removed or has lost its data, the member stops.
-func (n *Node) Refused(id ident.MemberID, why error) {
+func (p *Peers) Refused(id ident.MemberID, why error) {
 	if errors.Is(why, transport.ErrRemoved) {
-		n.peers.stopRemoved(fmt.Errorf("%w, says member %v", ErrRemoved, id))
+		p.stopRemoved(fmt.Errorf("%w, says member %v", ErrRemoved, id))
 		return
 	}
 	if errors.Is(why, transport.ErrDataLost) {
-		n.failDataLost(why)
+		p.failDataLost(why)
 		return
 	}
-	n.Logger.Warn("another member rejects this member's connections", zap.Stringer("member", id), zap.Error(why))
+	p.node.Logger.Warn("another member rejects this member's connections", zap.Stringer("member", id), zap.Error(why))
 }
 
 // receive handles one message of another member: a raft message, commands forwarded to this leader, a leader's refusal
 // of such commands, digests of the sender's state to compare, or the mark of Gone. It drops misaddressed messages and
 // those of removed members.
 func (l *loopState) receive(m transport.Message) error {
-	if m.To != l.node.Identity.Member || l.node.IsRemoved(m.From) {
+	if m.To != l.node.Identity.Member || l.node.Peers.IsRemoved(m.From) {
 		return nil
 	}
 	switch m.Kind {
@@ -74,7 +74,7 @@ func (l *loopState) receive(m transport.Message) error {
 		}
 		return l.node.Replica.Receive(m.Raft)
 	case transport.KindForward:
-		if a, ok := l.node.parseForward(m); ok {
+		if a, ok := l.node.Peers.parseForward(m); ok {
 			l.receivedForwards = append(l.receivedForwards, a)
 		}
 	case transport.KindRefused:
@@ -96,7 +96,7 @@ func (l *loopState) receive(m transport.Message) error {
 func (l *loopState) queueMessages(ms []*raftpb.Message) {
 	for _, m := range ms {
 		if m.GetType() == raftpb.MsgSnap {
-			l.node.snapshots.wanted.put(m)
+			l.node.Snapshots.wanted.put(m)
 			continue
 		}
 		l.outgoing = append(l.outgoing, transport.Message{

@@ -37,8 +37,8 @@ type publishedHealth struct {
 func (m *monitor) init(n *Node) {
 	m.node, m.questions = n, make(chan health.Handover, 1)
 	m.current.Store(&publishedHealth{changed: make(chan struct{})})
-	m.mu.health = health.NewMonitor(n.Identity.Member, n.TickInterval, n.ElectionTimeout)
-	m.mu.succession = health.NewSuccession(m.mu.health, n.ElectionTimeout, n.Logger)
+	m.mu.health = health.NewMonitor(n.Identity.Member, n.Settings.HeartbeatInterval, n.Settings.ElectionTimeout)
+	m.mu.succession = health.NewSuccession(m.mu.health, n.Settings.ElectionTimeout, n.Logger)
 }
 
 // Health returns the member's health, and a channel that is closed when it next changes. It costs one atomic load.
@@ -50,15 +50,13 @@ func (n *Node) Health() (state health.State, changed <-chan struct{}) {
 // run updates the health with every tick and every change of the leader, until the node stops.
 func (m *monitor) run() {
 	n := m.node
-	ticker := n.Clock.NewTicker(n.TickInterval)
+	ticker := n.Clock.NewTicker(n.Settings.HeartbeatInterval)
 	defer ticker.Stop()
 	for {
-		changed := n.LeaderChanged()
+		changed := n.leaderChanged.next()
 		m.update()
 		select {
 		case <-n.stop:
-			return
-		case <-n.failed:
 			return
 		case <-changed:
 		case <-ticker.C():
@@ -98,13 +96,8 @@ func (m *monitor) update() {
 func (m *monitor) facts() health.Facts {
 	n := m.node
 	s := n.Status()
-	f := health.Facts{Starting: true, Untrusted: n.Corrupt() || n.Damaged(), Term: s.Term, Leader: s.Leader, Commit: s.Index, Applied: s.Applied,
+	f := health.Facts{Starting: !closed(n.ready), Untrusted: n.Corrupt() || n.Damaged(), Term: s.Term, Leader: s.Leader, Commit: s.Index, Applied: s.Applied,
 		Written: n.writer.written.Load(), Queued: n.writer.queued.Load(), Ticked: time.Duration(n.lastTick.Load())}
-	select {
-	case <-n.ready:
-		f.Starting = false
-	default:
-	}
 	for _, member := range n.Replica.Machine().Members() {
 		if member.ID == n.Identity.Member {
 			f.Voter = !member.Learner

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"slices"
 	"sync"
 
 	"holdfast/internal/cluster/transport"
@@ -17,17 +18,13 @@ const (
 // ticks and urgent messages.
 const takeBytes = 4 << 20
 
-// messageCost is roughly the memory of a message without its bytes.
-const messageCost = 128
-
 // inbox passes messages from the transport to the loop. Urgent messages never wait for data.
 type inbox struct {
 	mu struct {
 		sync.Mutex
 		urgent []transport.Message
 		data   []transport.Message
-		sizes  []int // of data
-		bytes  int   // the sum of sizes
+		bytes  int // the sum of the sizes of data
 	}
 }
 
@@ -44,14 +41,13 @@ func (b *inbox) put(ms []transport.Message) (dropped []transport.Message) {
 			b.mu.urgent = append(b.mu.urgent, m)
 			continue
 		}
-		n := sizeOf(m)
+		n := m.Size()
 		// One message alone may be larger than the bound.
 		if len(b.mu.data) >= maxInboxMessages || b.mu.bytes > 0 && b.mu.bytes+n > maxInboxBytes {
 			dropped = append(dropped, m)
 			continue
 		}
 		b.mu.data = append(b.mu.data, m)
-		b.mu.sizes = append(b.mu.sizes, n)
 		b.mu.bytes += n
 	}
 	return dropped
@@ -62,31 +58,15 @@ func (b *inbox) put(ms []transport.Message) (dropped []transport.Message) {
 func (b *inbox) take(urgent, data []transport.Message) (_, _ []transport.Message, more bool) {
 	clear(urgent)
 	clear(data)
-	data = data[:0]
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	taken := b.mu.urgent
-	b.mu.urgent = urgent[:0]
+	urgent, b.mu.urgent = b.mu.urgent, urgent[:0]
 	bytes, i := 0, 0
-	for ; i < len(b.mu.data) && (i == 0 || bytes+b.mu.sizes[i] <= takeBytes); i++ {
-		bytes += b.mu.sizes[i]
-		data = append(data, b.mu.data[i])
+	for ; i < len(b.mu.data) && (i == 0 || bytes+b.mu.data[i].Size() <= takeBytes); i++ {
+		bytes += b.mu.data[i].Size()
 	}
-	rest := copy(b.mu.data, b.mu.data[i:])
-	clear(b.mu.data[rest:])
-	b.mu.data = b.mu.data[:rest]
-	b.mu.sizes = b.mu.sizes[:copy(b.mu.sizes, b.mu.sizes[i:])]
+	data = append(data[:0], b.mu.data[:i]...)
+	b.mu.data = slices.Delete(b.mu.data, 0, i)
 	b.mu.bytes -= bytes
-	return taken, data, rest > 0
-}
-
-// sizeOf returns roughly the memory that a message takes.
-func sizeOf(m transport.Message) int {
-	n := messageCost + len(m.Payload)
-	if m.Raft != nil {
-		for _, e := range m.Raft.GetEntries() {
-			n += messageCost + len(e.GetData())
-		}
-	}
-	return n
+	return urgent, data, len(b.mu.data) > 0
 }

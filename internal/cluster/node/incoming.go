@@ -53,7 +53,8 @@ type incomingSnapshot struct {
 
 // Snapshot accepts a snapshot that another member offers. Only one arrives at a time. A snapshot of
 // a later term replaces one of an earlier term.
-func (n *Node) Snapshot(from ident.MemberID, m *raftpb.Message, id uint64) (_ transport.Sink, err error) {
+func (p *Peers) Snapshot(from ident.MemberID, m *raftpb.Message, id uint64) (_ transport.Sink, err error) {
+	n := p.node
 	meta := m.GetSnapshot().GetMetadata()
 	if m.GetType() != raftpb.MsgSnap || meta == nil || ident.MemberID(m.GetFrom()) != from || ident.MemberID(m.GetTo()) != n.Identity.Member {
 		return nil, errors.New("the message does not offer a snapshot to this member")
@@ -61,12 +62,11 @@ func (n *Node) Snapshot(from ident.MemberID, m *raftpb.Message, id uint64) (_ tr
 	if n.Stores == nil {
 		return nil, errNoStores
 	}
-	if n.IsRemoved(from) {
+	if n.Peers.IsRemoved(from) {
 		return nil, ErrRemoved
 	}
-	in := &incomingSnapshot{node: n, from: from, id: id, message: m,
-		at: ident.Position{Index: ident.Index(meta.GetIndex()), Term: ident.Term(meta.GetTerm())}}
-	s := &n.snapshots
+	in := &incomingSnapshot{node: n, from: from, id: id, message: m, at: positionOf(meta)}
+	s := &n.Snapshots
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r := s.mu.refetch; r != nil && r.id == id && r.from == from {
@@ -151,7 +151,7 @@ func (in *incomingSnapshot) Write(number uint64, chunk []byte) error {
 	if in.cancelled.Load() {
 		return errSnapshotReplaced
 	}
-	in.node.Metrics.snapshotBytes.Add(float64(len(chunk)))
+	in.node.metrics.snapshotBytes.Add(float64(len(chunk)))
 	err := in.mu.builder.Write(number, chunk)
 	in.expected.Store(in.mu.builder.Header().Bytes)
 	in.arrived.Store(in.mu.builder.Bytes())
@@ -169,7 +169,7 @@ func (in *incomingSnapshot) Finish() error {
 		return err
 	}
 	n := in.node
-	s := &n.snapshots
+	s := &n.Snapshots
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -214,7 +214,7 @@ func (in *incomingSnapshot) finish() error {
 
 // Abort gives up a snapshot, so that another one can arrive. What is usable stays for that one.
 func (in *incomingSnapshot) Abort(why error) {
-	s := &in.node.snapshots
+	s := &in.node.Snapshots
 	s.mu.Lock()
 	current := s.mu.arriving == in
 	if current {
@@ -241,24 +241,20 @@ func (in *incomingSnapshot) end(why error) {
 	} else {
 		in.node.stores.retire(in.name, nil)
 	}
-	if in.refetch != nil {
-		in.refetch.finish(why)
-	}
+	in.refetch.finish(why)
 }
 
 // drop removes a complete store that is not adopted.
 func (in *incomingSnapshot) drop() {
 	in.node.stores.retire(in.name, in.machine)
-	if in.refetch != nil {
-		in.refetch.finish(errSnapshotReplaced)
-	}
+	in.refetch.finish(errSnapshotReplaced)
 }
 
 // offerToRaft offers a complete snapshot to raft. raft does not accept it if it has come further in the meantime or
 // follows another leader. The store is then removed. But a snapshot that this member asked for is adopted anyway.
 func (in *incomingSnapshot) offerToRaft(l *loopState) error {
 	n := in.node
-	s := &n.snapshots
+	s := &n.Snapshots
 	l.adopting = ident.Position{} // an earlier snapshot may have had the same position
 	m := in.message
 	if now := l.node.Replica.State(); ident.Term(m.GetTerm()) < now.Term && now.Leader != l.node.Identity.Member && in.refetch == nil {
@@ -289,6 +285,6 @@ func (in *incomingSnapshot) offerToRaft(l *loopState) error {
 		in.drop()
 		return nil
 	}
-	n.writer.fetched.put(in)
+	n.writer.tasks.put(func() error { return n.writer.adoptFetched(in) })
 	return nil
 }

@@ -35,62 +35,33 @@ func (n *Node) TransferLeadership(ctx context.Context, to ident.MemberID) error 
 	if to == n.Identity.Member {
 		return nil
 	}
-	timeout := n.Clock.NewTimer(n.requestTimeout())
-	defer timeout.Stop()
-	n.runOnLoop(func(l *loopState) error {
-		l.node.Replica.Transfer(to)
+	n.runOnLoop(func(*loopState) error {
+		n.Replica.Transfer(to)
 		return nil
 	})
-	for {
-		changed := n.LeaderChanged()
-		if n.Status().Leader == to {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return ErrTimeoutLeaderTransfer
-		case <-timeout.C():
-			return ErrTimeoutLeaderTransfer
-		case <-n.stop:
-			return ErrStopped
-		case <-n.failed:
-			return ErrStopped
-		}
+	err := waitUntil(ctx, n, &n.leaderChanged, n.requestTimeout(), func() bool { return n.Status().Leader == to })
+	if err != nil && err != ErrStopped {
+		return ErrTimeoutLeaderTransfer
 	}
+	return err
 }
 
-// LeaderChanged returns a channel that is closed when the term or the leader known to this member
-// next changes. To miss no change, call it before Status.
-func (n *Node) LeaderChanged() <-chan struct{} { return *n.leaderChanged.Load() }
-
 // transferBeforeStop lets another member lead before this one stops, so that clients do not wait for an election.
-func (n *Node) transferBeforeStop() {
+func transferBeforeStop(n *Node) {
 	if s := n.Status(); !s.Leading || s.SoleVoter {
 		return
 	}
-	timeout := n.Clock.NewTimer(min(transferTimeout, n.ElectionTimeout))
-	defer timeout.Stop()
 	n.runOnLoop(func(l *loopState) error {
 		if to, found := l.pickTransferee(nil); found {
-			l.node.Logger.Info("transferring leadership before this member stops", zap.Stringer("to", to))
-			l.node.Replica.Transfer(to)
+			n.Logger.Info("transferring leadership before this member stops", zap.Stringer("to", to))
+			n.Replica.Transfer(to)
 		}
 		return nil
 	})
-	for {
-		changed := n.LeaderChanged()
-		if s := n.Status(); !s.Leading && s.Leader != 0 {
-			return
-		}
-		select {
-		case <-changed:
-		case <-timeout.C():
-			return
-		case <-n.failed:
-			return
-		}
-	}
+	_ = waitUntil(context.Background(), n, &n.leaderChanged, min(transferTimeout, n.Settings.ElectionTimeout), func() bool {
+		s := n.Status()
+		return !s.Leading && s.Leader != 0
+	})
 }
 
 // transferAfterFailure lets another member lead after this one's disk has failed. Nothing is
@@ -103,7 +74,7 @@ func (l *loopState) transferAfterFailure(ticks <-chan time.Time) {
 	}
 	l.node.Logger.Info("transferring leadership because this member has failed", zap.Stringer("to", to))
 	l.node.Replica.Transfer(to)
-	until := l.node.now() + min(transferTimeout, l.node.ElectionTimeout)
+	until := l.node.now() + min(transferTimeout, l.node.Settings.ElectionTimeout)
 	for l.state.Role == raft.StateLeader && l.node.now() < until {
 		l.urgent, l.data, _ = l.node.inbox.take(l.urgent, l.data)
 		for _, m := range append(l.urgent, l.data...) {
@@ -129,17 +100,15 @@ func (l *loopState) advanceElectionTicks() {
 		l.ticksAdvanced = true
 		return
 	}
-	connected, voters := 0, l.node.Replica.Machine().ConfState().GetVoters()
-	for _, id := range voters {
-		if _, ok := l.node.Transport.Active(ident.MemberID(id)); ok || ident.MemberID(id) == l.node.Identity.Member {
-			connected++
-		}
+	connected := func(id ident.MemberID) bool {
+		_, ok := l.node.Transport.Active(id)
+		return ok
 	}
-	if connected <= len(voters)/2 {
+	if !l.hasQuorum(connected) {
 		return
 	}
 	l.ticksAdvanced = true
-	for range max(0, int(l.node.ElectionTimeout/l.node.TickInterval)-2) {
+	for range max(0, int(l.node.Settings.ElectionTimeout/l.node.Settings.HeartbeatInterval)-2) {
 		l.node.Replica.Tick()
 	}
 }

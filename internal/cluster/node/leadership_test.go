@@ -162,7 +162,7 @@ func TestSickDisk(t *testing.T) {
 // at once, and the clients of every member must get a share.
 func TestFullQueue(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		net, all := seats(t, 3, func(c *node.Config) { c.MaxPending = 24 })
+		net, all := seats(t, 3, func(c *node.Config) { c.Settings.MaxPendingRequests = 24 })
 		first := leader(t, all)
 		term := first.Status().Term
 		// On a slow network commands stay undecided, so the queue fills.
@@ -229,8 +229,8 @@ func TestFullQueue(t *testing.T) {
 // can be committed. A duty must still be accepted, and is done when the network works again.
 func TestDutiesHaveRoom(t *testing.T) {
 	for name, bound := range map[string]func(*node.Config){
-		"count": func(c *node.Config) { c.MaxPending = 8 },
-		"bytes": func(c *node.Config) { c.MaxPendingBytes = 16 << 10 },
+		"count": func(c *node.Config) { c.Settings.MaxPendingRequests = 8 },
+		"bytes": func(c *node.Config) { c.Settings.MaxPendingBytes = 16 << 10 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -380,7 +380,7 @@ func TestReady(t *testing.T) {
 func TestLogIsKept(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		net, all := seats(t, 3, func(c *node.Config) {
-			c.FlushLogEntries, c.CatchUpEntries, c.KeepLogBytes, c.KeepLogTime = 20, 100, 64<<10, 30*time.Second
+			c.FlushLogEntries, c.Settings.CatchUpEntries, c.KeepLogBytes, c.KeepLogTime = 20, 100, 64<<10, 30*time.Second
 		})
 		first := leader(t, all)
 		slow := others(all, first)[0]

@@ -13,9 +13,6 @@ import (
 // Cluster time is the clock of lease deadlines. Each entry carries it, and a new leader continues it from the last
 // applied entry, so all members agree on it. The leader's tasks (package leadertask) use these methods.
 
-// timeInterval is the age of the newest entry at which an entry is made that carries only the time.
-const timeInterval = 250 * time.Millisecond
-
 // Leases returns the table of leases, for readers.
 func (n *Node) Leases() *lease.Table { return n.Replica.Machine().Leases() }
 
@@ -23,8 +20,8 @@ func (n *Node) Leases() *lease.Table { return n.Replica.Machine().Leases() }
 // Then the result is the time that a new entry would carry. Otherwise it is the time of the last applied entry.
 func (n *Node) ClusterTime() (elapsed uint64, leading bool) {
 	applied := n.applied.Load().Elapsed
-	if l := n.leading.Load(); l != nil && l.ready && !n.trust.atLeast(Accused) {
-		return max(applied, n.elapsed()), true
+	if l := n.leading.Load(); l != nil && l.ready && !n.Trust.atLeast(Accused) {
+		return max(applied, l.elapsed(n.now())), true
 	}
 	return applied, false
 }
@@ -40,17 +37,17 @@ func (n *Node) LogTime() {
 
 // logTime makes the entry that LogTime asks for, if it is due.
 func (l *loopState) logTime() error {
-	if !l.node.queue.timeWanted.Swap(false) || l.state.Role != raft.StateLeader || l.node.now()-l.lastPacked < timeInterval {
+	if !l.node.queue.timeWanted.Swap(false) || l.state.Role != raft.StateLeader || !l.pacer.mayLogTime(l.node.now()) {
 		return nil
 	}
 	if _, leading := l.node.ClusterTime(); !leading {
 		return nil
 	}
-	err := l.node.Replica.Propose(command.AppendEntry(nil, &command.Entry{Elapsed: l.node.elapsed(), Wall: l.node.Clock.Wall().UnixNano()}))
+	err := l.node.Replica.Propose(command.AppendEntry(nil, &command.Entry{Elapsed: l.elapsed(), Wall: l.node.Clock.Wall().UnixNano()}))
 	if err != nil && !errors.Is(err, raft.ErrProposalDropped) {
 		return err
 	}
-	l.lastPacked = l.node.now()
+	l.pacer.lastEntry = l.node.now()
 	return l.dispatch()
 }
 

@@ -16,7 +16,7 @@ import (
 func TestSteadyLoadSharesEntries(t *testing.T) {
 	const interval, every, together, rounds = 4 * time.Millisecond, time.Millisecond, 4, 3001
 	bubble(t, func(t *testing.T) {
-		_, all := seats(t, 1, func(c *node.Config) { c.CommitInterval = interval })
+		_, all := seats(t, 1, func(c *node.Config) { c.Settings.GroupCommitInterval = interval })
 		s := leader(t, all)
 		var writers sync.WaitGroup
 		half := s.Log.LastIndex()

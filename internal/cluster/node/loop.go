@@ -28,21 +28,6 @@ import (
 	"holdfast/internal/state/command"
 )
 
-// packBytes is about how many bytes of commands go into one entry; a larger command gets its own entry. When that many
-// bytes wait, an entry is made even if the log is still busy with the previous one.
-const packBytes = 1 << 20
-
-// packWait is how long commands wait for a busy log. After that they are packed anyway, so that the
-// followers receive them even if this member's disk stalls.
-const packWait = 20 * time.Millisecond
-
-// fewCommands is the most undecided commands with which a new commit index may be postponed. With more, writing it
-// costs less than it saves: meanwhile commands gather for the next entry. While entries are spaced they gather anyway.
-const fewCommands = 2
-
-// maxAppending is how many appends the writer may have before packing waits for one to finish.
-const maxAppending = 16
-
 // leaderTerm is a leader's state for one term. Its tasks begin when it has applied the first entry
 // of its own term, because only then does it know the cluster time.
 type leaderTerm struct {
@@ -57,21 +42,18 @@ type leaderTerm struct {
 type loopState struct {
 	node           *Node
 	state          replica.State
-	appending      int               // appends that the writer has not finished
 	postponed      *replica.Append   // a new commit index that waits for the next append or tick
-	lastPacked     time.Duration     // when an entry was last made
-	batch          []*proposal       // the proposals of the entry being packed
+	batch          []*proposal       // the proposals of the entry being packed, or of the forward
 	entry          []byte            // reused memory for that entry
 	forwardedBatch []command.Command // commands of other members in the same entry
-	sequences      []uint64          // of the proposals in batch
 	finished       []replica.Work
 	tasks          []func(*loopState) error
 	urgent         []transport.Message
 	data           []transport.Message
 	outgoing       []transport.Message // messages for the transport; see sendMessages
 
-	spacing spacing
-	gapOver Timer         // wakes the loop when spacing allows the next entry
+	pacer   pacer
+	gapOver Timer         // wakes the loop when the pacer allows the next entry
 	gapEnds time.Duration // the time for which gapOver is set; 0 if it is not
 
 	forwarding       forwarding
@@ -82,7 +64,6 @@ type loopState struct {
 	votesDue Timer      // wakes the loop when the replica wants to release pre-votes
 	readTerm ident.Term // the term whose leader was asked for the read indexes under way; 0 if none can be asked
 
-	progress   []replica.Follower
 	lastActive map[ident.MemberID]time.Duration // when each follower was last known to be active
 	readiness  readiness
 
@@ -101,25 +82,23 @@ type loopState struct {
 }
 
 // runLoop is the goroutine that owns the replica.
-func (n *Node) runLoop() {
-	l := &loopState{node: n, state: n.Replica.State(), started: n.now(), ticksAdvanced: !n.InitialElectionTickAdvance}
+func runLoop(n *Node) error {
+	l := &loopState{node: n, state: n.Replica.State(), started: n.now(), ticksAdvanced: !n.Settings.InitialElectionTickAdvance}
 	l.readiness.floor, l.readiness.leaderlessSince, l.startTerm = l.state.Commit, l.started, l.state.Term
-	ticker := n.Clock.NewTicker(n.TickInterval)
+	ticker := n.Clock.NewTicker(n.Settings.HeartbeatInterval)
 	defer ticker.Stop()
-	l.spacing.interval, l.gapOver = n.CommitInterval, n.Clock.NewTimer(0)
+	l.pacer.spacing.interval, l.gapOver = n.Settings.GroupCommitInterval, n.Clock.NewTimer(0)
 	defer l.gapOver.Stop()
 	l.votesDue = n.Clock.NewTimer(0)
 	defer l.votesDue.Stop()
 	if l.state.SoleVoter {
 		if err := n.Replica.Campaign(); err != nil {
-			n.Fail(err)
-			return
+			return err
 		}
 	}
 	for {
 		if err := l.step(); err != nil {
-			n.Fail(err)
-			return
+			return err
 		}
 		select {
 		case <-ticker.C(): // ticks come first, however much else waits
@@ -128,15 +107,14 @@ func (n *Node) runLoop() {
 		default:
 		}
 		if l.stopAt > 0 && l.node.now() >= l.stopAt {
-			n.Fail(l.stopCause)
-			return
+			return l.stopCause
 		}
 		select {
 		case <-n.stop:
-			return
-		case <-n.failed:
-			l.transferAfterFailure(ticker.C())
-			return
+			if closed(n.failed) {
+				l.transferAfterFailure(ticker.C())
+			}
+			return nil
 		case <-ticker.C():
 			l.tick()
 		case <-n.loop.wake:
@@ -151,8 +129,8 @@ func (n *Node) runLoop() {
 // waited for a leader, hands leadership over if needed, repeats lost read index requests, and times proposals out.
 func (l *loopState) tick() {
 	now := l.node.now()
-	if l.state.Role == raft.StateLeader && l.ticked > 0 && now-l.ticked > 2*l.node.TickInterval {
-		l.node.Metrics.heartbeatsLost.Inc()
+	if l.state.Role == raft.StateLeader && l.ticked > 0 && now-l.ticked > 2*l.node.Settings.HeartbeatInterval {
+		l.node.metrics.heartbeatsLost.Inc()
 	}
 	l.ticked = now
 	l.node.lastTick.Store(int64(now))
@@ -160,7 +138,7 @@ func (l *loopState) tick() {
 		l.queueAppend(&replica.Append{})
 	}
 	l.node.Replica.Tick()
-	l.node.Leases().SetTime(l.node.elapsed())
+	l.node.Leases().SetTime(l.elapsed())
 	if len(l.earlySnapshots) > 0 && l.state.Leader != 0 {
 		for _, in := range l.earlySnapshots {
 			l.node.runOnLoop(in.offerToRaft)
@@ -171,10 +149,10 @@ func (l *loopState) tick() {
 	l.advanceElectionTicks()
 	l.decideLeadership()
 	if l.canReadIndex() {
-		l.node.Metrics.readsSlow.Add(float64(l.node.reads.retry(l.node.now(), l.node.Replica.ReadIndex)))
+		l.node.metrics.readsSlow.Add(float64(l.node.reads.retry(l.node.now(), readRetry, l.node.Replica.ReadIndex)))
 	}
 	if expired := l.node.queue.expire(l.node.now(), l.timeoutError); expired > 0 {
-		l.node.Metrics.ProposalsFailed.Add(float64(expired))
+		l.node.metrics.proposalsFailed.Add(float64(expired))
 	}
 }
 
@@ -200,7 +178,7 @@ func (l *loopState) step() error {
 	for _, w := range l.finished {
 		switch w := w.(type) {
 		case *replica.Append:
-			l.appending--
+			l.pacer.appending--
 			l.publishCommitIndex(w)
 		case *replica.Configure:
 			l.memberChanges.configuring--
@@ -259,7 +237,7 @@ func (l *loopState) requestReadIndex() {
 	}
 	if l.readTerm != l.state.Term {
 		l.readTerm = l.state.Term
-		l.node.reads.requestAgain(l.node.now(), l.node.Replica.ReadIndex)
+		l.node.reads.retry(l.node.now(), 0, l.node.Replica.ReadIndex)
 	}
 	l.node.reads.request(l.node.now(), l.node.Replica.ReadIndex)
 }
@@ -290,18 +268,18 @@ func (l *loopState) propose() error {
 	return l.pack()
 }
 
-// pack puts the waiting commands into entries, up to about packBytes each. If little waits, it
-// leaves them to gather while the log is busy, and for the gap that spacing asks for.
+// pack puts the waiting commands into entries, up to about packBytes each, for as long as the pacer allows it.
 func (l *loopState) pack() error {
 	for {
 		count, bytes := l.node.queue.waiting()
 		if count+l.forwarded.count == 0 {
 			return l.logTime()
 		}
-		if l.appending > 0 && (l.appending >= maxAppending || bytes+l.forwarded.bytes < packBytes) && l.node.now()-l.lastPacked < packWait {
-			return nil
-		}
-		if bytes+l.forwarded.bytes < packBytes && l.inGap() {
+		if ok, wakeAt := l.pacer.mayPack(l.node.now(), bytes+l.forwarded.bytes); !ok {
+			if wakeAt != 0 && wakeAt != l.gapEnds {
+				l.gapEnds = wakeAt
+				l.gapOver.Reset(wakeAt - l.node.now())
+			}
 			return nil
 		}
 		lanes := l.forwarded.busyLanes()
@@ -316,8 +294,7 @@ func (l *loopState) pack() error {
 			continue
 		}
 		err := l.node.Replica.Propose(l.encode(l.batch, l.forwardedBatch))
-		l.lastPacked = l.node.now()
-		l.spacing.packed(l.lastPacked, len(l.batch)+len(l.forwardedBatch))
+		l.pacer.packed(l.node.now(), len(l.batch)+len(l.forwardedBatch))
 		if errors.Is(err, raft.ErrProposalDropped) {
 			if err := l.dispatch(); err != nil {
 				return err
@@ -336,34 +313,20 @@ func (l *loopState) pack() error {
 	}
 }
 
-// inGap reports whether the next entry must wait, so that more writes share its sync (see
-// --group-commit-interval). The loop then wakes when the wait ends.
-func (l *loopState) inGap() bool {
-	ends := l.lastPacked + l.spacing.gap()
-	left := ends - l.node.now()
-	if left > 0 && ends != l.gapEnds {
-		l.gapEnds = ends
-		l.gapOver.Reset(left)
-	}
-	return left > 0
-}
-
 // handleDropped handles a batch that raft did not append. Either too much of the log is uncommitted, or
 // this member has stopped leading or is about to.
 func (l *loopState) handleDropped(term ident.Term) {
-	l.sequences = l.sequences[:0]
+	dropped := slices.Clone(l.forwardedBatch)
 	for _, p := range l.batch {
-		l.sequences = append(l.sequences, p.command.Origin.Sequence)
+		dropped = append(dropped, p.command)
 	}
-	why := l.dropReason()
-	l.handleRejection(l.node.Identity.Member, &rejection{reason: why, term: term, sequences: l.sequences})
-	for len(l.forwardedBatch) > 0 {
-		n := 1
-		for n < len(l.forwardedBatch) && l.forwardedBatch[n].Origin.Member == l.forwardedBatch[0].Origin.Member {
+	for len(dropped) > 0 {
+		from, n := dropped[0].Origin.Member, 1
+		for n < len(dropped) && dropped[n].Origin.Member == from {
 			n++
 		}
-		l.rejectForward(l.forwardedBatch[0].Origin.Member, why, term, "", sequencesOf(l.forwardedBatch[:n]))
-		l.forwardedBatch = l.forwardedBatch[n:]
+		l.rejectForward(from, l.dropReason(), term, "", sequencesOf(dropped[:n]))
+		dropped = dropped[n:]
 	}
 	clear(l.batch)
 	l.sendMessages()
@@ -387,8 +350,8 @@ func (l *loopState) encode(batch []*proposal, forwarded []command.Command) []byt
 		size += command.CommandBytes(&forwarded[i])
 	}
 	l.entry = slices.Grow(l.entry[:0], size)
-	encoder := l.node.encoder()
-	data := encoder.AppendHeader(l.entry, l.node.elapsed(), l.node.Clock.Wall().UnixNano(), len(batch)+len(forwarded))
+	encoder := l.encoder()
+	data := encoder.AppendHeader(l.entry, l.elapsed(), l.node.Clock.Wall().UnixNano(), len(batch)+len(forwarded))
 	// The commands of other members come first, so that their renewals precede this leader's expiries.
 	for i := range forwarded {
 		data = encoder.AppendCommand(data, &forwarded[i])
@@ -404,19 +367,24 @@ func (l *loopState) encode(batch []*proposal, forwarded []command.Command) []byt
 
 // encoder returns an encoder for the entries that this member makes now. They name the callers of their commands while
 // the changelog, the record of who changed what, is enabled.
-func (n *Node) encoder() command.Encoder { return command.Encoder{Callers: n.ChangelogEnabled()} }
+func (l *loopState) encoder() command.Encoder {
+	return command.Encoder{Callers: l.node.ChangelogEnabled()}
+}
 
 // ChangelogEnabled reports whether all members write a changelog record for each change.
 func (n *Node) ChangelogEnabled() bool { return n.Replica.Machine().ChangelogEnabled() }
 
-// elapsed returns the cluster time for an entry that is made now. Until this leader's tasks have
-// begun it is 0, which the machine replaces by the time that it has.
-func (n *Node) elapsed() uint64 {
-	if l := n.leading.Load(); l != nil && l.ready {
-		return l.base + uint64(n.now()-l.since)
+// elapsed returns the cluster time for an entry that is made at the node's time now. Until a leader's tasks have
+// begun it is 0, which the machine replaces by the time that it has. t is nil on other members.
+func (t *leaderTerm) elapsed(now time.Duration) uint64 {
+	if t == nil || !t.ready {
+		return 0
 	}
-	return 0
+	return t.base + uint64(now-t.since)
 }
+
+// elapsed returns the cluster time for an entry that is made now.
+func (l *loopState) elapsed() uint64 { return l.node.leading.Load().elapsed(l.node.now()) }
 
 // dispatch hands out all work that the replica has ready: appends to the writer, committed entries to the applier,
 // messages to the transport, read indexes to the reads. A sole voter saves a write by postponing an append that has
@@ -432,13 +400,13 @@ func (l *loopState) dispatch() error {
 		}
 		switch w := w.(type) {
 		case *replica.Append:
-			if w.Postponable() && l.state.SoleVoter && (l.spacing.gap() > 0 || l.node.queue.pending() <= fewCommands) {
+			if w.Postponable() && l.state.SoleVoter && l.pacer.mayPostponeCommit(l.node.queue.pending()) {
 				l.postponed = w
 				l.publishCommitIndex(w) // a sole voter commits only what its log has
 				continue
 			}
 			if at := w.Snapshot.GetMetadata(); at != nil {
-				l.adopting = ident.Position{Index: ident.Index(at.GetIndex()), Term: ident.Term(at.GetTerm())}
+				l.adopting = positionOf(at)
 			}
 			l.queueAppend(w)
 		case *replica.Apply:
@@ -470,7 +438,7 @@ func (l *loopState) queueAppend(a *replica.Append) {
 		a.Join(l.postponed)
 		l.postponed = nil
 	}
-	l.appending++
+	l.pacer.appending++
 	l.node.writer.queued.Add(1)
 	l.node.writer.queue.put(a)
 }
@@ -504,7 +472,7 @@ func (l *loopState) updateLeadership() {
 		}
 		l.publishStatus(l.state)
 		l.node.loop.signal() // reads and commands may have waited for a leader
-		broadcast(&l.node.leaderChanged)
+		l.node.leaderChanged.notify()
 		return
 	}
 	l.publishStatus(l.state)
@@ -515,5 +483,5 @@ func (l *loopState) updateLeadership() {
 // acknowledged a write that still waits for the applier here, and a read that asks no other member would miss it.
 func (l *loopState) publishStatus(r replica.State) {
 	r.SoleVoter = r.SoleVoter && l.memberChanges.configuring == 0 && r.Applied >= l.memberChanges.commitAtChange
-	l.node.publishStatus(r)
+	publishStatus(l.node, r)
 }

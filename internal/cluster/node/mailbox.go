@@ -1,9 +1,6 @@
 package node
 
-import (
-	"sync"
-	"sync/atomic"
-)
+import "sync"
 
 // mailbox passes values from any goroutine to one receiver, which takes all of them at once. So values that arrive
 // while the receiver is busy form a batch. A mailbox has no bound of its own: the senders limit what they put.
@@ -46,6 +43,3 @@ func signal(c chan struct{}) {
 	default:
 	}
 }
-
-// broadcast wakes all goroutines that wait for the channel in c, and replaces the channel.
-func broadcast(c *atomic.Pointer[chan struct{}]) { close(*c.Swap(new(make(chan struct{})))) }

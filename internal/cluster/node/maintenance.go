@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,8 +28,11 @@ type maintenance struct {
 // goroutine would take one of the two processors of a small machine.
 var sweepThrottle = throttle.Share{PauseFactor: 3, MaxPause: 50 * time.Millisecond, MinWork: 500 * time.Microsecond}
 
+// defaultSweepPause is the pause between two steps of a sweep if --compaction-sleep-interval is 0.
+const defaultSweepPause = 10 * time.Millisecond
+
 // runMaintenance maintains each store for as long as it is the current one.
-func (n *Node) runMaintenance() {
+func runMaintenance(n *Node) {
 	for n.life.Err() == nil {
 		h, err := n.Hold()
 		if err != nil {
@@ -56,7 +60,7 @@ func (m maintenance) repeat(name, doing string, wake <-chan struct{}, job func()
 		case <-wake:
 		}
 		if err := job(); err != nil && m.ctx.Err() == nil {
-			m.node.failUnlessStopping(fmt.Errorf("%s: %w", doing, err))
+			m.node.Fail(fmt.Errorf("%s: %w", doing, err))
 			return
 		}
 	}
@@ -142,7 +146,7 @@ func (m maintenance) deleteVersions() error {
 			m.KV.ReclaimIfSmall(m.ctx)
 			return nil
 		default:
-			err = Sleep(m.ctx, n.Clock, n.SweepPause)
+			err = Sleep(m.ctx, n.Clock, cmp.Or(n.Settings.CompactionSleepInterval, defaultSweepPause))
 		}
 	}
 	return err

@@ -20,11 +20,11 @@ import (
 // ChangeMembers changes the membership of the cluster: all steps of the change, or none. The body
 // of the machine's reply lists the members after the change.
 //
-// It may be called on any member, and the StrictReconfiguration setting of that member applies. The
+// It may be called on any member, and the --strict-reconfig-check of that member applies. The
 // leader decides with member.Check when every earlier change is applied. The errors are those of
 // package member, command.ErrMemberChange and those of Propose.
 func (n *Node) ChangeMembers(ctx context.Context, change command.MemberChange) (machine.Reply, error) {
-	if n.StrictReconfiguration {
+	if n.Settings.StrictReconfigCheck {
 		return n.changeMembers(ctx, change, command.ByStrictMember)
 	}
 	return n.changeMembers(ctx, change, command.ByLenientMember)
@@ -32,7 +32,7 @@ func (n *Node) ChangeMembers(ctx context.Context, change command.MemberChange) (
 
 // ChangeMembersAsLeader is ChangeMembers for a change that this leader has decided from what it sees. The change is never
 // forwarded, because the next leader may see something else: the error is then ErrNotLeader. It protects the majority
-// whatever StrictReconfiguration is, and removes no connected member. The caller limits the number of learners.
+// whatever --strict-reconfig-check is, and removes no connected member. The caller limits the number of learners.
 func (n *Node) ChangeMembersAsLeader(ctx context.Context, change command.MemberChange) (machine.Reply, error) {
 	return n.changeMembers(ctx, change, command.ByLeader)
 }
@@ -65,7 +65,10 @@ func (n *Node) changeMembers(ctx context.Context, change command.MemberChange, b
 	}
 	// Wait for the sync of the change's commit index; see dispatch.
 	synced := make(chan struct{})
-	n.writer.tasks.put(func() { close(synced) })
+	n.writer.tasks.put(func() error {
+		close(synced)
+		return nil
+	})
 	select {
 	case <-ctx.Done():
 		return machine.Reply{}, ctx.Err()
@@ -80,14 +83,14 @@ func (n *Node) changeMembers(ctx context.Context, change command.MemberChange, b
 
 // strictReconfig reports whether a membership change must leave a connected majority. The command carries the setting
 // of the member that was asked. If that member runs a version that does not send it, the leader's setting applies.
-func (n *Node) strictReconfig(c *command.Command) bool {
+func (l *loopState) strictReconfig(c *command.Command) bool {
 	switch c.AuthRevision {
 	case command.ByStrictMember, command.ByLeader:
 		return true
 	case command.ByLenientMember:
 		return false
 	}
-	return n.StrictReconfiguration
+	return l.node.Settings.StrictReconfigCheck
 }
 
 // memberChanges holds the membership changes that wait on the leader. The leader proposes one at a
@@ -116,16 +119,14 @@ func (c *memberChanges) add(term ident.Term, cmd command.Command) {
 
 // extractMemberChanges moves membership changes out of a batch. Such a change always has an entry of its own.
 func (l *loopState) extractMemberChanges(batch []*proposal, term ident.Term) []*proposal {
-	rest := batch[:0]
-	for _, p := range batch {
-		if p.command.Kind == command.KindMemberChange {
+	return slices.DeleteFunc(batch, func(p *proposal) bool {
+		change := p.command.Kind == command.KindMemberChange
+		if change {
 			l.memberChanges.add(term, p.command)
 			l.node.loop.signal()
-			continue
 		}
-		rest = append(rest, p)
-	}
-	return rest
+		return change
+	})
 }
 
 // proposeMemberChanges proposes the waiting membership changes as far as that is possible now.
@@ -173,7 +174,7 @@ func (l *loopState) proposeMemberChange(next waitingChange) (done bool, err erro
 		l.rejectMemberChange(rejectError, command.ErrMemberChange.Error())
 		return true, nil
 	}
-	m, a := l.node.Replica.Machine(), l.activity(l.node.strictReconfig(&next.command))
+	m, a := l.node.Replica.Machine(), l.activity(l.strictReconfig(&next.command))
 	if next.command.AuthRevision == command.ByLeader {
 		a.MaxLearners = math.MaxInt
 		if slices.ContainsFunc(change.Steps, func(s command.MemberStep) bool { return s.Op == command.RemoveMember && a.Peers[s.ID].Connected }) {
@@ -201,9 +202,7 @@ func (l *loopState) proposeMemberChange(next waitingChange) (done bool, err erro
 		}
 	}
 	next.command.AuthRevision = command.ByMember // as in every entry; strictness concerns only the leader
-	encoder := l.node.encoder()
-	entry := encoder.AppendHeader(nil, l.node.elapsed(), l.node.Clock.Wall().UnixNano(), 1)
-	entry = encoder.AppendCommand(entry, &next.command)
+	entry := l.encode(nil, []command.Command{next.command})
 	switch err := l.node.Replica.ProposeChange(member.Proposal(change, entry)); {
 	case errors.Is(err, raft.ErrProposalDropped):
 		// If this member still leads, an immediate retry would be dropped again.
@@ -225,10 +224,9 @@ func removes(change command.MemberChange, id ident.MemberID) bool {
 // member.Check can refuse an unsafe change. With strict, a change must leave a connected majority.
 func (l *loopState) activity(strict bool) member.Activity {
 	a := member.Activity{Leader: l.node.Identity.Member, Peers: make(map[ident.MemberID]member.Peer),
-		Strict: strict, MaxLearners: l.node.MaxLearners}
-	a.Peers[a.Leader] = member.Peer{Connected: true, Healthy: true, Match: l.state.Last, Quarantined: l.node.trust.atLeast(Accused)}
-	l.progress = l.node.Replica.Followers(l.progress[:0])
-	for _, f := range l.progress {
+		Strict: strict, MaxLearners: int(l.node.Settings.MaxLearners)}
+	a.Peers[a.Leader] = member.Peer{Connected: true, Healthy: true, Match: l.state.Last, Quarantined: l.node.Trust.atLeast(Accused)}
+	for _, f := range l.node.Replica.Followers(nil) {
 		since, ok := l.node.Transport.Active(f.ID)
 		a.Peers[f.ID] = member.Peer{Connected: ok, Match: f.Match, Quarantined: l.node.HasCorruptAlarm(f.ID),
 			Healthy: ok && l.node.Clock.Wall().Sub(since) >= time.Duration(member.HealthInterval)}

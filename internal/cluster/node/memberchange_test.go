@@ -24,7 +24,7 @@ import (
 // stop with ErrRemoved, and the refusals of the leader reach every caller.
 func TestChangeMembers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		_, all := seats(t, 5, func(c *node.Config) { c.StrictReconfiguration = true })
+		_, all := seats(t, 5, func(c *node.Config) { c.Settings.StrictReconfigCheck = true })
 		first := leader(t, all)
 		time.Sleep(6 * time.Second) // the change needs members that have been connected for some time
 		rest := others(all, first)
@@ -207,7 +207,7 @@ func (c held) Canceled() bool                      { return false }
 // the change. The removed member may have acknowledged them too.
 func TestReadsBehindTheChange(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		_, all := seats(t, 2, func(c *node.Config) { c.MaxRequestBytes = 64 << 20 })
+		_, all := seats(t, 2, func(c *node.Config) { c.Settings.MaxRequestBytes = 64 << 20 })
 		first := leader(t, all)
 		s := others(all, first)[0]
 		resume, err := first.Park() // the leader's applier falls behind
@@ -241,14 +241,14 @@ func TestReadsBehindTheChange(t *testing.T) {
 	})
 }
 
-// TestStrictOfTheAsked checks which StrictReconfiguration setting applies: that of the member that
+// TestStrictOfTheAsked checks which --strict-reconfig-check applies: that of the member that
 // was asked, whichever member leads. A member of an older version does not send its setting. Then
 // the leader's applies.
 func TestStrictOfTheAsked(t *testing.T) {
 	for leads := range 2 {
 		for _, asked := range []string{"strict", "lenient", "old"} {
 			bubble(t, func(t *testing.T) {
-				_, all := seats(t, 3, func(c *node.Config) { c.StrictReconfiguration = c.Identity.Incarnation == 1 })
+				_, all := seats(t, 3, func(c *node.Config) { c.Settings.StrictReconfigCheck = c.Identity.Incarnation == 1 })
 				check(t, leader(t, all).TransferLeadership(t.Context(), all[leads].ID.Member))
 				if first := leader(t, all); first != all[leads] {
 					t.Fatalf("member %v leads", first.ID.Member)

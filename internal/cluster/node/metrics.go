@@ -4,17 +4,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"holdfast/internal/cluster/watch"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/recent"
 	"holdfast/internal/state/lease"
 	"holdfast/internal/storage/store"
 )
 
-// Metrics are the node's metrics, with the names that etcd's dashboards and alerts use.
-type Metrics struct {
-	LogSync         prometheus.Observer
-	Commit          prometheus.Observer
-	ProposalsFailed prometheus.Counter
+// metrics are the node's metrics, with the names that etcd's dashboards and alerts use.
+type metrics struct {
+	logSync         prometheus.Observer
+	commit          prometheus.Observer
+	proposalsFailed prometheus.Counter
 	hasLeader       prometheus.Gauge
 	isLeader        prometheus.Gauge
 	leaderChanges   prometheus.Counter
@@ -34,17 +35,17 @@ type Metrics struct {
 	granted, renewed, revoked, expired prometheus.Counter
 }
 
-// NewMetrics creates the metrics and registers them with r.
-func NewMetrics(r prometheus.Registerer) *Metrics {
+// newMetrics creates the metrics and registers them with r.
+func newMetrics(r prometheus.Registerer) *metrics {
 	// etcd's buckets, from 1 ms doubling up to 8 s, and a few below for fast disks.
 	buckets := append([]float64{0.0001, 0.00025, 0.0005}, prometheus.ExponentialBuckets(0.001, 2, 14)...)
 	f := promauto.With(r)
-	return &Metrics{
-		LogSync: recent.NewLatency(r, "holdfast_recent_log_sync", "syncs of the log", nil, f.NewHistogram(prometheus.HistogramOpts{
+	return &metrics{
+		logSync: recent.NewLatency(r, "holdfast_recent_log_sync", "syncs of the log", nil, f.NewHistogram(prometheus.HistogramOpts{
 			Name: "etcd_disk_wal_fsync_duration_seconds", Help: "The fsync latency of the log.", Buckets: buckets}), buckets),
-		Commit: recent.NewLatency(r, "holdfast_recent_apply", "applied batches", nil, f.NewHistogram(prometheus.HistogramOpts{
+		commit: recent.NewLatency(r, "holdfast_recent_apply", "applied batches", nil, f.NewHistogram(prometheus.HistogramOpts{
 			Name: "etcd_disk_backend_commit_duration_seconds", Help: "The latency of applying a batch of entries to the store.", Buckets: buckets}), buckets),
-		ProposalsFailed:  metric.Counter(r, "etcd_server_proposals_failed_total", "Commands that were not applied: rejected by a full queue, or timed out."),
+		proposalsFailed:  metric.Counter(r, "etcd_server_proposals_failed_total", "Commands that were not applied: rejected by a full queue, or timed out."),
 		hasLeader:        metric.Gauge(r, "etcd_server_has_leader", "Whether a leader is known: 1 or 0."),
 		isLeader:         metric.Gauge(r, "etcd_server_is_leader", "Whether this member is the leader: 1 or 0."),
 		leaderChanges:    metric.Counter(r, "etcd_server_leader_changes_seen_total", "Leader changes that this member has seen."),
@@ -65,15 +66,13 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	}
 }
 
-// Register registers the metrics that are read from the node when they are collected.
-func (n *Node) Register(r prometheus.Registerer) { metric.Collect(r, n.report) }
-
-func (n *Node) report(r metric.Report) {
-	n.reportWatchers(r)
+// report reports the metrics that are read from the node when they are collected.
+func report(n *Node, r metric.Report) {
+	reportWatchers(n.hub.Counts(), r)
 	r.Gauge("etcd_server_proposals_pending", "Proposals of this member that are pending.", float64(n.queue.pending()))
-	r.Gauge("holdfast_snapshots_sending", "Members to which a snapshot is being sent.", float64(n.SnapshotsSending()))
-	r.Gauge("holdfast_leader_priority", "The --leader-priority of this member.", float64(n.LeaderPriority))
-	n.reportStorage(r)
+	r.Gauge("holdfast_snapshots_sending", "Members to which a snapshot is being sent.", float64(n.Snapshots.Sending()))
+	r.Gauge("holdfast_leader_priority", "The --leader-priority of this member.", float64(n.Settings.LeaderPriority))
+	reportStorage(n, r)
 	n.monitor.reportMetrics(r)
 	r.Gauge("etcd_debugging_mvcc_current_revision", "The revision of the store.", float64(n.applied.Load().Revision))
 	r.Gauge("etcd_debugging_mvcc_compact_revision", "The compacted revision.", float64(n.applied.Load().Compacted))
@@ -88,10 +87,10 @@ func (n *Node) report(r metric.Report) {
 	r.Counter("etcd_mvcc_txn_total", "Transactions that this member has applied or answered"+since, float64(totals.Txns.Load()))
 }
 
-func (m *Metrics) applied(a store.Applied) { m.appliedIndex.Set(float64(a.Position.Index)) }
+func (m *metrics) applied(a store.Applied) { m.appliedIndex.Set(float64(a.Position.Index)) }
 
 // status updates the gauges of raft's state from s, and counts a new leader. old is nil the first time.
-func (m *Metrics) status(old, s *Status) {
+func (m *metrics) status(old, s *Status) {
 	m.committed.Set(float64(s.Index))
 	m.hasLeader.Set(metric.Bool(s.Leader != 0))
 	m.isLeader.Set(metric.Bool(s.Leading))
@@ -102,7 +101,7 @@ func (m *Metrics) status(old, s *Status) {
 }
 
 // leases adds the counts of a batch. Most batches do not concern leases.
-func (m *Metrics) leases(c lease.Counts) {
+func (m *metrics) leases(c lease.Counts) {
 	if c == (lease.Counts{}) {
 		return
 	}
@@ -110,4 +109,14 @@ func (m *Metrics) leases(c lease.Counts) {
 	m.renewed.Add(float64(c.Renewed))
 	m.revoked.Add(float64(c.Revoked))
 	m.expired.Add(float64(c.Expired))
+}
+
+// reportWatchers reports the hub's metrics under etcd's names.
+func reportWatchers(c watch.Counts, r metric.Report) {
+	r.Gauge("etcd_debugging_mvcc_watch_stream_total", "Total number of watch streams.", float64(c.Streams))
+	r.Gauge("etcd_debugging_mvcc_watcher_total", "Total number of watchers.", float64(c.Watchers))
+	r.Gauge("etcd_debugging_mvcc_slow_watcher_total", "Total number of unsynced slow watchers.", float64(c.Lagging))
+	r.Gauge("etcd_debugging_mvcc_pending_events_total", "Total number of pending events to be sent.", float64(c.Pending))
+	r.Counter("etcd_debugging_mvcc_events_total", "Total number of events sent by this member.", float64(c.Sent))
+	r.Counter("holdfast_watch_history_reads_total", "Changes read from the store for watchers that were far behind.", float64(c.Read))
 }

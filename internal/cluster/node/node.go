@@ -57,6 +57,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	"golang.org/x/sync/semaphore"
 
@@ -65,42 +66,29 @@ import (
 	"holdfast/internal/config"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
+	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/state/auth"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/store"
 )
 
 // Config is what New needs. The replica, its log, its machine and the machine's store must be open. After Run has
 // returned, the caller closes those that the replica has then: an adopted snapshot may have replaced machine and store.
-// A zero value means the default, which is that of package config for a setting of users.
 type Config struct {
-	Identity ident.Identity
-	Boot     uint64 // identifies this run of the member; never reused
-	Replica  *replica.Replica
-	Logger   *zap.Logger
-	Metrics  *Metrics
+	// Settings are those of the user: timing, limits and the quota. See config.Config.WithDefaults for zeros.
+	Settings config.Config
+
+	Identity   ident.Identity
+	Boot       uint64 // identifies this run of the member; never reused
+	Replica    *replica.Replica
+	Logger     *zap.Logger
+	Registerer prometheus.Registerer // for the metrics
 
 	Transport Transport // to the other members; nil for a cluster of one that never had another member
 	Clock     Clock     // nil means the system's clock
 
-	TickInterval    time.Duration // one raft tick
-	ElectionTimeout time.Duration
-
-	// InitialElectionTickAdvance lets a starting member campaign as soon as it is connected to a majority.
-	InitialElectionTickAdvance bool
-	StrictReconfiguration      bool // a membership change must leave a connected majority
-	MaxLearners                int  // the most learners allowed
-	LeaderPriority             int  // a leader hands over to a voter with a higher one; the Transport tells it to the others
-
-	MaxRequestBytes int // a larger command is refused
-	MaxPending      int // the most undecided commands of this member
-	MaxPendingBytes int // the most bytes of them
-
-	CommitInterval time.Duration // between two entries under a steady load, see spacing; 0 means none
-
-	FS           vfs.FS // for the stores that snapshots fill; with Dir, to ask for the free space
-	Dir          string
-	QuotaBytes   int64  // of live keys and values; a command that would reach it is refused; 0 means no quota
+	FS           vfs.FS // for the stores that snapshots fill, and to ask for the free space of Settings.DataDir
 	MinFreeBytes uint64 // with less free space, commands that grow the store are refused; 0 means no check
 
 	// The store is flushed when the log above its durable index has more bytes or entries than these, or is older.
@@ -109,25 +97,19 @@ type Config struct {
 	FlushInterval   time.Duration // 0 means 5 minutes
 
 	// In a cluster of several, the log is kept for members that lag or come back, even if this member no longer needs
-	// it. What is kept: the newest entries; what a responding follower still lacks; and what a follower will lack when
-	// the snapshot that is being sent to it has arrived. The following bounds apply.
-	CatchUpEntries uint64        // the number of newest entries
-	KeepLogBytes   int64         // 0 means 256 MiB
-	KeepLogTime    time.Duration // since the follower last made progress; 0 means 30 minutes
+	// it. What is kept: the newest Settings.CatchUpEntries; what a responding follower still lacks; and what a follower
+	// will lack when the snapshot that is being sent to it has arrived. The following bounds apply.
+	KeepLogBytes int64         // 0 means 256 MiB
+	KeepLogTime  time.Duration // since the follower last made progress; 0 means 30 minutes
 
-	SweepPause time.Duration // between two steps of deleting compacted versions; 0 means 10 ms
 	// Sweeping is called when the deletion of compacted versions begins. The function that it
 	// returns is called when the deletion ends. May be nil.
-	Sweeping  func() func()
-	SlowApply time.Duration // a batch that takes longer to apply is logged; 0 means never
+	Sweeping func() func()
 
 	Writers *throttle.Writers // learns when callers wait for the log or the applier; nil means a new one
-	Watch   watch.Options     // for the hub of watchers
 
-	Stores         *Stores       // where snapshots from other members become stores; nil refuses them
-	MaxSnapshots   int           // the most snapshots being sent at a time
-	SnapshotMaxAge time.Duration // how long the view of a snapshot being sent may live; 0 means for ever
-	SnapshotTables uint64        // approximate size of a table of an arriving snapshot; 0 means 64 MiB
+	Stores         *Stores // where snapshots from other members become stores; nil refuses them
+	SnapshotTables uint64  // approximate size of a table of an arriving snapshot; 0 means 64 MiB
 
 	BeforeApply func() // called by the applier before each run of entries; tests use it to delay them; may be nil
 
@@ -140,25 +122,18 @@ type Config struct {
 
 // setDefaults replaces zero values by the defaults that Config documents.
 func (c *Config) setDefaults() {
-	settings := config.Default("holdfast")
-	c.MaxPending = cmp.Or(c.MaxPending, int(settings.MaxPendingRequests))
-	c.MaxPendingBytes = cmp.Or(c.MaxPendingBytes, int(settings.MaxPendingBytes))
-	c.CatchUpEntries = cmp.Or(c.CatchUpEntries, settings.CatchUpEntries)
-	c.MaxLearners = cmp.Or(c.MaxLearners, int(settings.MaxLearners))
-	c.MaxSnapshots = cmp.Or(c.MaxSnapshots, int(settings.MaxSnapshotsSending))
+	c.Settings = c.Settings.WithDefaults()
 	c.FlushLogBytes = cmp.Or(c.FlushLogBytes, 64<<20)
 	c.FlushLogEntries = cmp.Or(c.FlushLogEntries, 100_000)
 	c.FlushInterval = cmp.Or(c.FlushInterval, 5*time.Minute)
 	c.KeepLogBytes = cmp.Or(c.KeepLogBytes, 256<<20)
 	c.KeepLogTime = cmp.Or(c.KeepLogTime, 30*time.Minute)
-	c.SweepPause = cmp.Or(c.SweepPause, 10*time.Millisecond)
 	if c.Transport == nil {
 		c.Transport = nopTransport{}
 	}
 	if c.Writers == nil {
 		c.Writers = throttle.New()
 	}
-	c.Watch.Writers = c.Writers
 	if c.Clock == nil {
 		c.Clock = SystemClock()
 	}
@@ -167,107 +142,98 @@ func (c *Config) setDefaults() {
 	}
 }
 
-// Node runs one member. All exported methods may be called from any goroutine.
+// Node runs one member. All exported methods, also those of its parts, may be called from any goroutine.
 type Node struct {
 	Config
 
+	Peers      Peers
+	Snapshots  Snapshots
+	Space      Space
+	Trust      TrustState
+	Purger     Purger
+	TokenUses  TokenUses
+	AlarmCheck AlarmCheck
+
 	queue     *proposalQueue
 	reads     readQueue
-	tokens    tokenUses
 	inbox     inbox                           // messages from other members
 	loopTasks mailbox[func(*loopState) error] // other tasks for the loop; see Node.runOnLoop
 	loop      mailbox[replica.Work]           // finished work for the replica; its wake channel wakes the loop
-	peers     peers
 	writer    writer
 	flusher   flusher
 	applier   applier
-	hub       *watch.Hub
-	monitor   monitor
-
-	current atomic.Pointer[Handle] // see Hold
-	purging *semaphore.Weighted    // one purge runs at a time
-
-	space      space
-	alarmCheck chan struct{} // see AlarmCheckTriggered
-
 	lookahead lookahead
-
-	// alarms are those at the last comparison. They belong to the applier, and to the writer while
-	// the applier is parked.
-	alarms        []machine.Alarm
-	alarmsChanged atomic.Pointer[chan struct{}] // closed when the set of alarms changes
-
-	following        *machine.Following            // at the last comparison; same owner as alarms
-	followingChanged atomic.Pointer[chan struct{}] // closed when it changes
-
-	trust trustState
-
 	stores    stores
-	snapshots snapshots
+	monitor   monitor
+	hub       *watch.Hub
+	metrics   *metrics
 
-	archived atomic.Int64 // see KeepVersions
+	current  atomic.Pointer[Handle] // see Hold
+	archived atomic.Int64           // see KeepVersions
 
-	callHandlers sync.Map // CallHandler by name; see HandleCall
-	status       atomic.Pointer[Status]
-	applied      atomic.Pointer[store.Applied]
-	lastTick     atomic.Int64 // when the loop last ticked, in the node's time; 0 before the first tick
+	status   atomic.Pointer[Status]
+	applied  atomic.Pointer[store.Applied]
+	lastTick atomic.Int64 // when the loop last ticked, in the node's time; 0 before the first tick
 	// raftApplied is the index up to which raft knows that entries are applied. raft may still read the log above it.
 	raftApplied   atomic.Uint64
 	leading       atomic.Pointer[leaderTerm]
-	leaderChanged atomic.Pointer[chan struct{}] // see LeaderChanged
+	followers     atomic.Pointer[[]Follower] // see Followers
+	leaderChanged broadcast                  // the term or the leader that this member knows
+	stateChanged  broadcast                  // the alarms or the migration state
+	ready         chan struct{}              // see Ready
 
-	followers atomic.Pointer[[]Follower] // see Followers
-	ready     chan struct{}              // see Ready
-
-	life    context.Context // ends with ErrStopped when stop is closed
+	life    context.Context // ends with ErrStopped when the node stops or has failed; its goroutines must end then
 	endLife context.CancelCauseFunc
-
-	stop   chan struct{} // closed when the goroutines must end
-	failed chan struct{} // closed after failure is set
-	once   sync.Once
-	cause  error
+	stop    <-chan struct{} // of life
+	failed  chan struct{}   // closed after cause is set
+	once    sync.Once
+	cause   error
 }
 
 // New creates a node. Run starts it.
 func New(c Config) *Node {
 	c.setDefaults()
+	s, m := &c.Settings, c.Replica.Machine()
 	n := &Node{
 		Config:     c,
-		queue:      newProposalQueue(c.MaxPending, c.MaxPendingBytes),
+		TokenUses:  TokenUses{newMailbox[*auth.Token]()},
+		AlarmCheck: make(AlarmCheck, 1),
+		queue:      newProposalQueue(int(s.MaxPendingRequests), int(s.MaxPendingBytes)),
 		loop:       newMailbox[replica.Work](),
 		loopTasks:  newMailbox[func(*loopState) error](),
+		metrics:    newMetrics(c.Registerer),
 		ready:      make(chan struct{}),
-		stop:       make(chan struct{}),
 		failed:     make(chan struct{}),
-		alarmCheck: make(chan struct{}, 1),
-		purging:    semaphore.NewWeighted(1),
 	}
 	n.life, n.endLife = context.WithCancelCause(context.Background())
-	n.current.Store(n.newHandle(n.Replica.Machine()))
-	n.space.wanted = make(chan struct{}, 1)
-	n.writer.node, n.applier.node, n.flusher.node, n.stores.node, n.snapshots.node, n.peers.node = n, n, n, n, n, n
-	n.lookahead.node, n.lookahead.wake = n, make(chan struct{}, 1)
+	n.stop = n.life.Done()
+	n.current.Store(newHandle(n.life, m))
+	quota, _ := s.Quota()
+	n.Space = Space{node: n, Quota: quota, wanted: make(chan struct{}, 1)}
+	n.Purger = Purger{n, semaphore.NewWeighted(1)}
+	n.writer = writer{node: n, queue: newMailbox[*replica.Append](), tasks: newMailbox[func() error](), prepare: make(chan struct{}, 1)}
+	n.applier = applier{node: n, queue: newMailbox[replica.Work](), pause: make(chan pauseRequest), lastIndex: m.Applied().Index, alarms: m.Alarms()}
+	n.lookahead = lookahead{node: n, wake: make(chan struct{}, 1)}
+	n.stores = stores{node: n, closing: newMailbox[*retiredStore]()}
+	n.flusher.node, n.Peers.node, n.Trust.node = n, n, n
 	n.reads.init(c.Boot)
-	n.leaderChanged.Store(new(make(chan struct{})))
-	n.alarmsChanged.Store(new(make(chan struct{})))
-	n.followingChanged.Store(new(make(chan struct{})))
-	n.tokens.wake = make(chan struct{}, 1)
-	n.writer.init()
+	n.leaderChanged.init()
+	n.stateChanged.init()
 	n.monitor.init(n)
-	n.applier.init(n.Replica.Machine().Applied().Index)
-	n.stores.closing = newMailbox[*retiredStore]()
-	n.snapshots.init()
+	n.Snapshots.init(n)
 	if n.Stores != nil && n.Stores.Dir != nil {
 		n.stores.keepUnfinished(n.Stores.Dir.Unfinished())
 	}
-	n.hub = watch.New(n.KV(), c.Watch)
-	applied := n.Replica.Machine().State()
-	n.applied.Store(&applied)
-	n.publishStatus(n.Replica.State())
+	n.hub = watch.New(n.KV(), watch.Options{
+		RingBytes: s.WatchCacheBytes, RingMaxBytes: min(watch.DefaultRingGrowth*s.WatchCacheBytes, s.MemoryShare(16)),
+		Streams: int(s.MaxWatchStreams), Watchers: int(s.MaxWatches), WatcherBytes: s.MaxWatchBytes, Writers: c.Writers,
+	})
+	n.applied.Store(new(m.State()))
+	publishStatus(n, n.Replica.State())
 	n.queue.corrupt = n.Corrupt
-	n.trust.mu.corrupt = make(chan struct{})
-	n.alarms = n.Replica.Machine().Alarms()
+	n.Trust.mu.corrupt = make(chan struct{})
 	n.Observer.Begin(n)
+	metric.Collect(c.Registerer, func(r metric.Report) { report(n, r) })
 	return n
 }
 
@@ -283,58 +249,48 @@ func (n *Node) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	running, end := context.WithCancel(ctx)
 	defer end()
-	n.peers.updateTransport()
+	n.Peers.updateTransport()
+	start := func(name string, run func() error) {
+		group.Go(func() {
+			defer n.Recover(name)
+			if err := run(); err != nil {
+				n.Fail(err)
+			}
+		})
+	}
+	start("loop", func() error { return runLoop(n) })
+	start("writer", n.writer.run)
+	start("applier", n.applier.run)
+	start("flusher", n.flusher.run)
+	start("watchers", func() error { return n.hub.Run(running) }) // those that lag; the applier serves the others
 	for name, run := range map[string]func(){
-		"loop":        n.runLoop,
-		"writer":      n.writer.run,
-		"applier":     n.applier.run,
-		"flusher":     n.flusher.run,
-		"maintenance": n.runMaintenance,
+		"maintenance": func() { runMaintenance(n) },
 		"lookahead":   n.lookahead.run,
 		"preparer":    n.writer.runPreparer,
 		"observer":    func() { n.Observer.Run(running) },
 		"monitor":     n.monitor.run,
 		"successor":   func() { n.monitor.askSuccessors(running) },
 		"stores":      n.stores.run,
-		"watchers":    func() { n.runWatchers(running) },
 	} {
-		group.Go(func() {
-			defer n.Recover(name)
+		start(name, func() error {
 			run()
+			return nil
 		})
 	}
 	select {
 	case <-ctx.Done():
-		n.transferBeforeStop()
+		transferBeforeStop(n)
 	case <-n.failed:
 		n.Observer.Failed(n.cause)
-		n.recordDataLost(n.cause)
+		n.Peers.recordDataLost(n.cause)
 	}
-	close(n.stop)
 	n.endLife(ErrStopped)
 	end()
 	n.queue.close(ErrStopped)
 	n.reads.close(ErrStopped)
 	group.Wait()
 	n.stores.closeRetired()
-	select {
-	case <-n.failed:
-		return n.cause
-	default:
-		return nil
-	}
-}
-
-// await waits until c delivers. It returns false if the node stops or fails first.
-func await[T any](n *Node, c <-chan T) bool {
-	select {
-	case <-n.stop:
-		return false
-	case <-n.failed:
-		return false
-	case <-c:
-		return true
-	}
+	return n.Status().Failed
 }
 
 // Recover turns a panic of a goroutine into a failure of the node. A stopped member is better than a wrong one, and the
@@ -358,10 +314,14 @@ func (n *Node) Recover(name string) {
 
 // Fail stops the node because of err. Only the first call has an effect. Nothing is acknowledged after it.
 func (n *Node) Fail(err error) {
+	if errors.Is(err, errStopping) {
+		return
+	}
 	n.once.Do(func() {
 		n.cause = n.Observer.Advise(err)
 		n.queue.close(ErrStopped)
 		close(n.failed)
+		n.endLife(ErrStopped)
 	})
 }
 

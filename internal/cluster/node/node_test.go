@@ -20,6 +20,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/replica"
+	"holdfast/internal/config"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -76,8 +77,8 @@ func start(t *testing.T, fs vfs.FS, change func(*Config)) *rig {
 		Logger: quiet{new(raft.DefaultLogger)}})
 	must(err)
 	c := Config{
-		Identity: id, Boot: 9, Replica: rep, Logger: zap.NewNop(), Metrics: NewMetrics(prometheus.NewRegistry()),
-		TickInterval: 10 * time.Millisecond, ElectionTimeout: 100 * time.Millisecond, MaxRequestBytes: 10_000, FS: fs, Dir: "store",
+		Identity: id, Boot: 9, Replica: rep, Logger: zap.NewNop(), Registerer: prometheus.NewRegistry(), FS: fs,
+		Settings: config.Config{HeartbeatInterval: 10 * time.Millisecond, ElectionTimeout: 100 * time.Millisecond, MaxRequestBytes: 10_000, DataDir: "store"},
 	}
 	if change != nil {
 		change(&c)
@@ -156,7 +157,7 @@ func TestProposeThenRead(t *testing.T) {
 // has left does not keep its place in the queue.
 func TestRefusals(t *testing.T) {
 	leaks(t)
-	r := start(t, vfs.NewMem(), func(c *Config) { c.QuotaBytes = 1000 })
+	r := start(t, vfs.NewMem(), func(c *Config) { c.Settings.QuotaBackendBytes = 1000 })
 	if _, err := r.Propose(context.Background(), put("large", strings.Repeat("x", 20_000))); !errors.Is(err, ErrRequestTooLarge) {
 		t.Errorf("a large command: %v", err)
 	}
@@ -249,7 +250,7 @@ func stalled() (fs vfs.FS, stall, release func()) {
 func TestStalledDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs, stall, release := stalled()
-		r := start(t, fs, func(c *Config) { c.MaxPending = 3 })
+		r := start(t, fs, func(c *Config) { c.Settings.MaxPendingRequests = 3 })
 		stall()
 		began := time.Now()
 		results := make(chan error, 3)
@@ -314,7 +315,7 @@ func until(t testing.TB, what string, met func() bool) {
 // TestCommitIndexIsNotWrittenAlone checks that the commit index of a sole voter goes to the log with
 // the next entry, or with the next tick.
 func TestCommitIndexIsNotWrittenAlone(t *testing.T) {
-	r := start(t, vfs.NewMem(), func(c *Config) { c.TickInterval = time.Hour })
+	r := start(t, vfs.NewMem(), func(c *Config) { c.Settings.HeartbeatInterval = time.Hour })
 	defer r.stop()
 	for range 3 {
 		_, err := r.Propose(context.Background(), put("key", "value"))

@@ -25,7 +25,7 @@ func TestPark(t *testing.T) {
 			<-goOn
 		}
 	}}
-	r := start(t, vfs.NewMem(), func(c *Config) { c.Logger, c.SlowApply = zap.New(core), time.Nanosecond })
+	r := start(t, vfs.NewMem(), func(c *Config) { c.Logger, c.Settings.WarningApplyDuration = zap.New(core), time.Nanosecond })
 	first.Store(true) // skip the entries of the start
 	answered := make(chan error, 1)
 	go func() {

@@ -12,72 +12,55 @@ import (
 	"holdfast/internal/state/member"
 )
 
-// peers holds the members that this one talks to, as of the last applied membership change.
-type peers struct {
-	node    *Node
-	removed atomic.Pointer[map[ident.MemberID]bool]
-	current struct {
-		sync.Mutex
-		members []member.Member // the members as last passed to the transport
-	}
+// Peers is the node's side of the connections with other members. It is the Handler of the transport.
+type Peers struct {
+	node         *Node
+	members      atomic.Pointer[[]member.Member] // as last passed to the transport, with the removed ones
+	callHandlers sync.Map                        // CallHandler by name; see HandleCall
 }
 
 // updateTransport passes the current members to the transport, and the removed ones, whose connections it must refuse.
-func (p *peers) updateTransport() {
-	n := p.node
-	p.current.Lock()
-	defer p.current.Unlock()
-	members := n.Replica.Machine().AllMembers()
-	p.current.members = members
+// The applier calls it, or another goroutine while the applier does not run.
+func (p *Peers) updateTransport() {
+	members := p.node.Replica.Machine().AllMembers()
+	p.members.Store(&members)
 	var list []transport.Peer
-	var gone []ident.MemberID
-	removed := make(map[ident.MemberID]bool)
+	var removed []ident.MemberID
 	for _, m := range members {
-		switch {
-		case m.Removed:
-			gone = append(gone, m.ID)
-			removed[m.ID] = true
-		default:
+		if m.Removed {
+			removed = append(removed, m.ID)
+		} else {
 			list = append(list, transport.Peer{ID: m.ID, URLs: slices.Clone(m.PeerURLs)})
 		}
 	}
-	p.removed.Store(&removed)
-	n.Transport.SetPeers(list, gone)
+	p.node.Transport.SetPeers(list, removed)
 }
 
-// checkChanged calls updateTransport if the members have changed. It is called with every batch, so
-// it compares the slices by address. It runs before the callers of the batch are answered. So when
-// a caller learns that a member was added, this member already talks to the new one.
-func (p *peers) checkChanged() {
-	n := p.node
-	members := n.Replica.Machine().AllMembers()
-	p.current.Lock()
-	previous := p.current.members
-	p.current.Unlock()
-	if len(members) == len(previous) && (len(previous) == 0 || &members[0] == &previous[0]) {
+// checkChanged calls updateTransport if the members have changed. It runs before the callers of a batch are answered.
+// So when a caller learns that a member was added, this member already talks to the new one.
+func (p *Peers) checkChanged() {
+	if sameSlice(p.node.Replica.Machine().AllMembers(), *p.members.Load()) {
 		return
 	}
 	p.updateTransport()
-	for _, m := range members {
-		if m.ID == n.Identity.Member && m.Removed {
-			p.stopRemoved(ErrRemoved)
-		}
+	if p.IsRemoved(p.node.Identity.Member) {
+		p.stopRemoved(ErrRemoved)
 	}
 }
 
-// IsRemoved reports whether this member knows that another one was removed.
-func (n *Node) IsRemoved(id ident.MemberID) bool {
-	removed := n.peers.removed.Load()
-	return removed != nil && (*removed)[id]
+// IsRemoved reports whether this member knows that a member was removed.
+func (p *Peers) IsRemoved(id ident.MemberID) bool {
+	members := p.members.Load()
+	return members != nil && slices.ContainsFunc(*members, func(m member.Member) bool { return m.ID == id && m.Removed })
 }
 
 // stopRemoved stops the member because the cluster has removed it. It runs on for an election timeout,
 // because the other members may need what it still has to send.
-func (p *peers) stopRemoved(why error) {
+func (p *Peers) stopRemoved(why error) {
 	p.node.runOnLoop(func(l *loopState) error {
 		if l.stopAt == 0 {
 			l.node.Logger.Info("the cluster has removed this member; stopping", zap.Error(why))
-			l.stopAt, l.stopCause = l.node.now()+l.node.ElectionTimeout, why
+			l.stopAt, l.stopCause = l.node.now()+l.node.Settings.ElectionTimeout, why
 		}
 		return nil
 	})

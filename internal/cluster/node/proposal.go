@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -190,10 +191,7 @@ func (q *proposalQueue) takeFrom(batch []*proposal, maxBytes int, term ident.Ter
 			bytes += n
 			batch = append(batch, p)
 		}
-		rest := copy(*list, (*list)[i:])
-		clear((*list)[rest:])
-		*list = (*list)[:rest]
-		if rest > 0 {
+		if *list = slices.Delete(*list, 0, i); len(*list) > 0 {
 			break
 		}
 	}
@@ -364,36 +362,29 @@ func (q *proposalQueue) failClients(err error) {
 
 // failIf answers the undecided proposals that match with err.
 func (q *proposalQueue) failIf(err error, matches func(*proposal) bool) {
-	var list []*proposal
-	q.mu.Lock()
-	for sequence, p := range q.mu.pending {
-		if matches(p) {
-			p.detached = true // the loop may be sending it, so it must not be reused
-			list = append(list, q.remove(sequence))
-		}
-	}
-	q.mu.Unlock()
-	q.failAll(list, err)
+	q.failAll(q.detach(matches), err)
 }
 
-// expire answers every proposal whose deadline has passed with the error that late returns. It also
-// drops the waiting proposals whose callers have left.
-func (q *proposalQueue) expire(now time.Duration, late func(started time.Duration) error) (expired int) {
-	var list []*proposal
+// detach removes and returns the undecided proposals that match. They are never reused, because the loop may be
+// sending them. It also drops the waiting proposals whose callers have left: without a leader, take is not called, and
+// their payloads would stay in memory.
+func (q *proposalQueue) detach(matches func(*proposal) bool) (list []*proposal) {
 	q.mu.Lock()
+	defer q.mu.Unlock()
 	for sequence, p := range q.mu.pending {
-		if now >= p.deadline {
+		if matches(p) {
 			p.detached = true
 			list = append(list, q.remove(sequence))
 		}
 	}
-	// Without a leader, take is not called, and proposals whose callers have left would keep their payloads in memory.
-	for _, l := range []*[]*proposal{&q.mu.priority, &q.mu.waiting} {
-		if len(*l) > 0 {
-			*l = slices.DeleteFunc(*l, func(p *proposal) bool { return p.detached })
-		}
-	}
-	q.mu.Unlock()
+	detached := func(p *proposal) bool { return p.detached }
+	q.mu.priority, q.mu.waiting = slices.DeleteFunc(q.mu.priority, detached), slices.DeleteFunc(q.mu.waiting, detached)
+	return list
+}
+
+// expire answers every proposal whose deadline has passed with the error that late returns.
+func (q *proposalQueue) expire(now time.Duration, late func(started time.Duration) error) (expired int) {
+	list := q.detach(func(p *proposal) bool { return now >= p.deadline })
 	for _, p := range list {
 		p.err = late(p.started)
 		q.notify(p, false)
@@ -404,18 +395,9 @@ func (q *proposalQueue) expire(now time.Duration, late func(started time.Duratio
 // close answers all proposals with err, and all later ones too.
 func (q *proposalQueue) close(err error) {
 	q.mu.Lock()
-	if q.mu.closed == nil {
-		q.mu.closed = err
-	}
-	all := make([]*proposal, 0, len(q.mu.pending))
-	for sequence, p := range q.mu.pending {
-		p.detached = true // the loop may be packing it, so it must not be reused
-		all = append(all, p)
-		q.remove(sequence)
-	}
-	q.mu.priority, q.mu.waiting = nil, nil
+	q.mu.closed = cmp.Or(q.mu.closed, err)
 	q.mu.Unlock()
-	q.failAll(all, err)
+	q.failIf(err, func(*proposal) bool { return true })
 }
 
 // wait blocks until p is decided or ctx ends. If ctx ends first, the command may still be applied,

@@ -11,42 +11,33 @@ import (
 
 // requestTimeout returns how long a command may take: five seconds for the queue and the disk, as
 // in etcd, and two elections.
-func (n *Node) requestTimeout() time.Duration { return 5*time.Second + 2*n.ElectionTimeout }
+func (n *Node) requestTimeout() time.Duration { return 5*time.Second + 2*n.Settings.ElectionTimeout }
 
 // timeoutError returns the error for a command whose deadline has passed. Like etcd's, it names the most likely cause.
 func (l *loopState) timeoutError(started time.Duration) error {
-	if l.elected > 0 && started > l.elected-2*l.node.ElectionTimeout && started < l.elected {
+	if l.elected > 0 && started > l.elected-2*l.node.Settings.ElectionTimeout && started < l.elected {
 		return ErrTimeoutLeaderLoss
 	}
-	switch l.state.Leader {
-	case 0:
-	case l.node.Identity.Member:
-		if !l.quorumConnectedSince(started) {
-			return ErrTimeoutConnLost
-		}
-	default:
-		if !l.connectedWith(l.state.Leader, started) {
-			return ErrTimeoutConnLost
-		}
+	stayedConnected := func(id ident.MemberID) bool {
+		began, ok := l.node.Transport.Active(id)
+		return ok && l.node.Clock.Wall().Sub(began) >= l.node.now()-started
+	}
+	leader, self := l.state.Leader, l.node.Identity.Member
+	if leader == self && !l.hasQuorum(stayedConnected) || leader != self && leader != 0 && !stayedConnected(leader) {
+		return ErrTimeoutConnLost
 	}
 	return ErrTimeout
 }
 
-// connectedWith reports whether a member has been connected since the given moment of the node's time.
-func (l *loopState) connectedWith(id ident.MemberID, since time.Duration) bool {
-	began, ok := l.node.Transport.Active(id)
-	return ok && l.node.Clock.Wall().Sub(began) >= l.node.now()-since
-}
-
-// quorumConnectedSince reports whether a majority has been connected since the given moment of the node's time.
-func (l *loopState) quorumConnectedSince(since time.Duration) bool {
-	connected, voters := 0, l.node.Replica.Machine().ConfState().GetVoters()
+// hasQuorum reports whether a majority of the voters are this member or connected.
+func (l *loopState) hasQuorum(connected func(ident.MemberID) bool) bool {
+	count, voters := 0, l.node.Replica.Machine().ConfState().GetVoters()
 	for _, id := range voters {
-		if ident.MemberID(id) == l.node.Identity.Member || l.connectedWith(ident.MemberID(id), since) {
-			connected++
+		if ident.MemberID(id) == l.node.Identity.Member || connected(ident.MemberID(id)) {
+			count++
 		}
 	}
-	return connected > len(voters)/2
+	return count > len(voters)/2
 }
 
 // Propose puts a command into the log and returns the machine's reply. It sets the command's origin. The payload must
@@ -83,7 +74,7 @@ func (n *Node) enqueue(c command.Command, caller Caller) (*proposal, error) {
 	if n.Corrupt() && !isInternal(&c) {
 		return nil, ErrCorrupt
 	}
-	if len(c.Payload) > n.MaxRequestBytes && !isPriority(&c) { // the limit is for commands of clients
+	if len(c.Payload) > int(n.Settings.MaxRequestBytes) && !isPriority(&c) { // the limit is for commands of clients
 		return nil, ErrRequestTooLarge
 	}
 	c.Origin = command.Origin{Member: n.Identity.Member, Boot: n.Boot}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/semaphore"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
@@ -46,18 +47,25 @@ const (
 	purgeFollowerTimeout = 10 * time.Second
 )
 
+// Purger runs the purges of a member, one at a time.
+type Purger struct {
+	node    *Node
+	running *semaphore.Weighted
+}
+
 // Purge removes the values of compacted versions from all files of this member's store and log.
 // The member serves meanwhile. A purge that is interrupted loses nothing, and must be repeated. The
 // errors are store.ErrNoRoom, errPurgeRefused, those of ReadIndex and ctx, and failures of the disk.
-func (n *Node) Purge(ctx context.Context) (Purged, error) {
+func (r Purger) Purge(ctx context.Context) (Purged, error) {
+	n := r.node
 	// A member that lags would otherwise purge before it has applied the compaction.
 	if err := n.ReadIndex(ctx); err != nil {
 		return Purged{}, err
 	}
-	if err := n.purging.Acquire(ctx, 1); err != nil {
+	if err := r.running.Acquire(ctx, 1); err != nil {
 		return Purged{}, fmt.Errorf("wait for another purge: %w", err)
 	}
-	defer n.purging.Release(1)
+	defer r.running.Release(1)
 	h, err := n.Hold()
 	if err != nil {
 		return Purged{}, err
@@ -163,7 +171,7 @@ func (p *purge) purgeLog() error {
 		}
 		done := false
 		err = n.writer.do(func() (err error) {
-			if !n.snapshots.refetching() && n.current.Load() == p.Handle { // a fetched store may be older and need the log
+			if !n.Snapshots.refetching() && n.current.Load() == p.Handle { // a fetched store may be older and need the log
 				done, err = log.ContinuePurge(through)
 			}
 			return err
@@ -171,7 +179,7 @@ func (p *purge) purgeLog() error {
 		if done || err != nil {
 			return err
 		}
-		if n.space.low.Load() {
+		if n.Space.low.Load() {
 			return fmt.Errorf("%w for a new segment", store.ErrNoRoom)
 		}
 		if through == durable.Index && n.Applied().Position.Index > durable.Index {

@@ -325,11 +325,11 @@ func TestReadsAskAgain(t *testing.T) {
 	r := newReads()
 	a, _, _ := r.join()
 	r.request(0, r.index)
-	r.retry(readRetry-1, r.index)
+	r.retry(readRetry-1, readRetry, r.index)
 	if len(r.asked) != 1 {
 		t.Fatalf("asked again too early: %v", r.asked)
 	}
-	r.retry(readRetry, r.index)
+	r.retry(readRetry, readRetry, r.index)
 	if len(r.asked) != 2 || r.asked[0] == r.asked[1] {
 		t.Fatalf("asked for %v", r.asked)
 	}

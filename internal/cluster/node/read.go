@@ -1,7 +1,9 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,35 +21,31 @@ type readBatch struct {
 	done    chan struct{} // closed when index is applied, or err is set
 	err     error
 	indexed atomic.Bool // the index is known, but may not be applied yet
+
+	// Guarded by the lock of the queue.
+	context uint64 // of the last attempt to get the index
+	index   ident.Index
 }
 
 // readQueue batches linearizable reads. One read index serves all reads that began before it was asked for.
 type readQueue struct {
 	mu struct {
 		sync.Mutex
-		closed  error
-		context uint64                  // context of the last attempt
-		next    *readBatch              // the batch for the next attempt; nil if no read waits for one
-		asked   map[uint64][]*readBatch // batches that wait for an index, by the context of the attempt
-		asking  time.Duration           // when the last attempt was made
-		indexed []indexedRead           // batches that wait until their index is applied
+		closed   error
+		next     *readBatch    // the batch for the next attempt; nil if no read waits for one
+		asked    []*readBatch  // batches that wait for their index, or until it is applied
+		attempts int           // attempts that have no answer
+		context  uint64        // context of the last attempt
+		asking   time.Duration // when the last attempt was made
 	}
 }
 
 // maxAttempts is the most attempts that may be under way. Reads that begin in the meantime share the next one.
 const maxAttempts = 2
 
-type indexedRead struct {
-	index   ident.Index
-	batches []*readBatch
-}
-
 // init starts with a context that no earlier run of the member has used. An answer to an attempt of an earlier run may
 // still arrive, and its index would be too old for the reads of this run (see etcd#20418).
-func (q *readQueue) init(boot uint64) {
-	q.mu.asked = make(map[uint64][]*readBatch)
-	q.mu.context = boot
-}
+func (q *readQueue) init(boot uint64) { q.mu.context = boot }
 
 // join returns the batch that the next attempt serves. first reports that the batch is new, so the
 // caller must wake the loop.
@@ -68,63 +66,54 @@ func (q *readQueue) join() (batch *readBatch, first bool, err error) {
 func (q *readQueue) request(now time.Duration, readIndex func(uint64)) {
 	q.mu.Lock()
 	batch := q.mu.next
-	if batch == nil || len(q.mu.asked) >= maxAttempts {
+	if batch == nil || q.mu.attempts >= maxAttempts {
 		q.mu.Unlock()
 		return
 	}
-	q.mu.next = nil
-	q.mu.context++
-	context := q.mu.context
-	q.mu.asked[context] = []*readBatch{batch}
-	q.mu.asking = now
+	context := q.beginAttempt(now)
+	batch.context, q.mu.next, q.mu.asked = context, nil, append(q.mu.asked, batch)
 	q.mu.Unlock()
 	readIndex(context)
 }
 
-// retry makes a new attempt if the last one is older than readRetry. It returns how many had no answer.
-func (q *readQueue) retry(now time.Duration, readIndex func(uint64)) (lost int) {
-	q.mu.Lock()
-	early := now-q.mu.asking < readRetry
-	q.mu.Unlock()
-	if early {
-		return 0
-	}
-	return q.requestAgain(now, readIndex)
+// beginAttempt counts a new attempt and returns its context. The caller holds the lock.
+func (q *readQueue) beginAttempt(now time.Duration) (context uint64) {
+	q.mu.attempts++
+	q.mu.context++
+	q.mu.asking = now
+	return q.mu.context
 }
 
-// requestAgain makes one new attempt for all batches that wait for an index. It returns the number of
-// attempts that had no answer.
-func (q *readQueue) requestAgain(now time.Duration, readIndex func(uint64)) (lost int) {
+// retry makes one new attempt for all batches that wait for an index, if the last attempt is at least after old.
+// It returns the number of attempts that had no answer.
+func (q *readQueue) retry(now, after time.Duration, readIndex func(uint64)) (lost int) {
 	q.mu.Lock()
-	if len(q.mu.asked) == 0 {
+	if q.mu.attempts == 0 || now-q.mu.asking < after {
 		q.mu.Unlock()
 		return 0
 	}
-	q.mu.asking = now
-	var batches []*readBatch
+	lost, q.mu.attempts = q.mu.attempts, 0
+	context := q.beginAttempt(now)
 	for _, b := range q.mu.asked {
-		batches = append(batches, b...)
-		lost++
+		b.context = context
 	}
-	clear(q.mu.asked)
-	q.mu.context++
-	context := q.mu.context
-	q.mu.asked[context] = batches
 	q.mu.Unlock()
 	readIndex(context)
 	return lost
 }
 
-// setIndex records the response to an attempt. An answer to an attempt that was given up is ignored.
+// setIndex records the response to an attempt. An answer to an attempt that was given up or answered is ignored.
 func (q *readQueue) setIndex(r replica.Read) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if batches := q.mu.asked[r.Context]; batches != nil {
-		delete(q.mu.asked, r.Context)
-		q.mu.indexed = append(q.mu.indexed, indexedRead{r.Index, batches})
-		for _, b := range batches {
-			b.indexed.Store(true)
+	awaited := false
+	for _, b := range q.mu.asked {
+		if b.context == r.Context && !b.indexed.Swap(true) {
+			b.index, awaited = r.Index, true
 		}
+	}
+	if awaited {
+		q.mu.attempts--
 	}
 }
 
@@ -132,45 +121,26 @@ func (q *readQueue) setIndex(r replica.Read) {
 func (q *readQueue) release(applied ident.Index) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	rest := q.mu.indexed[:0]
-	for _, r := range q.mu.indexed {
-		if r.index <= applied {
-			for _, b := range r.batches {
-				close(b.done)
-			}
-		} else {
-			rest = append(rest, r)
+	q.mu.asked = slices.DeleteFunc(q.mu.asked, func(b *readBatch) bool {
+		done := b.indexed.Load() && b.index <= applied
+		if done {
+			close(b.done)
 		}
-	}
-	clear(q.mu.indexed[len(rest):])
-	q.mu.indexed = rest
+		return done
+	})
 }
 
 // close answers all reads with err, and all later ones too.
 func (q *readQueue) close(err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.mu.closed != nil {
-		return
-	}
-	q.mu.closed = err
-	release := func(b *readBatch) { b.err = err; close(b.done) }
-	if q.mu.next != nil {
-		release(q.mu.next)
-		q.mu.next = nil
-	}
-	for context, batches := range q.mu.asked {
-		delete(q.mu.asked, context)
-		for _, b := range batches {
-			release(b)
+	for _, b := range append(q.mu.asked, q.mu.next) {
+		if b != nil {
+			b.err = err
+			close(b.done)
 		}
 	}
-	for _, r := range q.mu.indexed {
-		for _, b := range r.batches {
-			release(b)
-		}
-	}
-	q.mu.indexed = nil
+	q.mu.closed, q.mu.next, q.mu.asked, q.mu.attempts = cmp.Or(q.mu.closed, err), nil, nil, 0
 }
 
 // ReadIndex returns when the published state holds every write that was acknowledged before the
@@ -200,7 +170,7 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 		if batch.indexed.Load() {
 			return ErrTimeoutAppliedIndex
 		}
-		n.Metrics.readsFailed.Inc()
+		n.metrics.readsFailed.Inc()
 		return ErrTimeout
 	}
 }

@@ -22,10 +22,8 @@ const (
 // a large store most of that time would be spent on looking up one key after another.
 func (a *applier) readAhead(work []replica.Work) {
 	n := a.node
-	select {
-	case <-n.ready:
+	if closed(n.ready) {
 		return
-	default:
 	}
 	keys := writtenKeys(work)
 	var readers sync.WaitGroup

@@ -12,7 +12,6 @@ const leaderlessReadyTimeout = 5 * time.Second
 // readiness decides when Ready is closed, so that no client sees an older revision than before the
 // start (I6). It belongs to the loop.
 type readiness struct {
-	done            bool
 	floor           ident.Index   // what the log knew as committed at the start
 	target          ident.Index   // ready when this index is applied; 0 while it is not known
 	leaderlessSince time.Duration // start, or when a leader was last known
@@ -24,13 +23,12 @@ type readiness struct {
 // applied that the log knew as committed at the start. A new member that has applied nothing yet is not ready.
 func (l *loopState) checkReady(applied ident.Index) {
 	r := &l.readiness
-	if r.done {
+	if closed(l.node.ready) {
 		return
 	}
-	if l.node.trust.atLeast(Wrong) {
+	if l.node.Trust.atLeast(Wrong) {
 		// A member whose state is wrong refuses reads until it is repaired. It must run to be
 		// repaired, so a start must not wait for it.
-		r.done = true
 		close(l.node.ready)
 		return
 	}
@@ -43,22 +41,17 @@ func (l *loopState) checkReady(applied ident.Index) {
 			r.batch, _, _ = l.node.reads.join()
 			l.node.loop.signal()
 		}
-		if r.batch != nil {
-			select {
-			case <-r.batch.done:
-				if r.batch.err == nil {
-					r.target = max(1, r.floor) // the index of the read is applied
-				}
-				r.batch = nil
-			default:
+		if r.batch != nil && closed(r.batch.done) {
+			if r.batch.err == nil {
+				r.target = max(1, r.floor) // the index of the read is applied
 			}
+			r.batch = nil
 		}
 	}
 	if r.target == 0 && l.state.Leader == 0 && l.node.now()-r.leaderlessSince >= leaderlessReadyTimeout && applied > 0 {
 		r.target = max(1, r.floor)
 	}
 	if r.target > 0 && applied >= r.target {
-		r.done = true
 		close(l.node.ready)
 	}
 }

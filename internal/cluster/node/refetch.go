@@ -13,7 +13,6 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/lib/invariant"
 )
 
 // Refetch: a member whose state is not trusted gets the leader's state, although its log lacks
@@ -42,14 +41,19 @@ type refetch struct {
 // leader may have stopped in the meantime.
 const snapshotOfferTimeout = 30 * time.Second
 
-// finish passes the outcome to the waiting Refetch. Only the first call counts.
-func (r *refetch) finish(err error) { r.once.Do(func() { r.done <- err }) }
+// finish passes the outcome to the waiting Refetch. Only the first call counts. r is nil for a snapshot that raft has asked for.
+func (r *refetch) finish(err error) {
+	if r != nil {
+		r.once.Do(func() { r.done <- err })
+	}
+}
 
 // Refetch replaces this member's state by the leader's and returns when that is adopted. In the
 // meantime the member continues to store the log, to vote, and to apply entries unless SetDiscarding
 // forbids it. The log is not truncated. The errors are ErrNoLeader, ErrTooManyRequests if another
 // Refetch is running, ErrRefetch with the reason, ErrStopped, and that of ctx.
-func (n *Node) Refetch(ctx context.Context) error {
+func (s *Snapshots) Refetch(ctx context.Context) error {
+	n := s.node
 	status := n.Status()
 	switch {
 	case n.Stores == nil:
@@ -59,14 +63,12 @@ func (n *Node) Refetch(ctx context.Context) error {
 	case status.Leader == n.Identity.Member:
 		return fmt.Errorf("%w: this member is the leader; transfer leadership to another member first", ErrRefetch)
 	}
-	s := &n.snapshots
 	s.mu.Lock()
 	if s.mu.refetch != nil {
 		s.mu.Unlock()
 		return fmt.Errorf("%w: the state is being fetched already", ErrTooManyRequests)
 	}
-	s.mu.count++
-	r := &refetch{id: n.Boot + s.mu.count, from: status.Leader, done: make(chan error, 1)}
+	r := &refetch{id: s.newID(), from: status.Leader, done: make(chan error, 1)}
 	s.mu.refetch = r
 	s.mu.Unlock()
 	defer func() {
@@ -95,22 +97,20 @@ func (n *Node) Refetch(ctx context.Context) error {
 			return ctx.Err()
 		case <-n.stop:
 			return ErrStopped
-		case <-n.failed:
-			return ErrStopped
 		}
 	}
 }
 
 // refetching reports whether a requested snapshot is on its way. The log must not be truncated
 // then, because it has to continue that snapshot.
-func (s *snapshots) refetching() bool {
+func (s *Snapshots) refetching() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.refetch != nil
 }
 
 // answerFetch answers CallSnapshot on the leader: it starts sending a snapshot to the member that asks.
-func (s *snapshots) answerFetch(from ident.MemberID, request []byte) ([]byte, error) {
+func (s *Snapshots) answerFetch(from ident.MemberID, request []byte) ([]byte, error) {
 	if len(request) != 9 || request[0] != callSnapshotVersion {
 		return nil, errors.New("this version does not understand the snapshot request")
 	}
@@ -123,48 +123,19 @@ func (s *snapshots) answerFetch(from ident.MemberID, request []byte) ([]byte, er
 	return nil, s.start(m, id)
 }
 
-// SetDiscarding decides whether committed entries are discarded instead of applied. This is for a member whose state is
-// not trusted, until Refetch has replaced the state. The replacement also ends the discarding.
-func (n *Node) SetDiscarding(discard bool) { n.applier.discarding.Store(discard) }
-
 // adoptFetched adopts the store of a snapshot that this member asked for and raft did not need.
 // The writer calls it, so the log does not change in the meantime.
 func (w *writer) adoptFetched(in *incomingSnapshot) error {
 	n := w.node
-	if _, err := n.snapshots.claim(in.at); err != nil {
+	if _, err := n.Snapshots.claim(in.at); err != nil {
 		return err
 	}
-	refuse := func(err error) error {
-		n.Logger.Warn("the state of the leader cannot be installed", zap.Error(err))
-		in.refetch.finish(err)
-		in.drop()
-		return nil
+	if term, err := n.Replica.Log().Term(in.at.Index); err == nil && term == in.at.Term {
+		return w.install(in, true)
 	}
-	log := n.Replica.Log()
-	if term, err := log.Term(in.at.Index); err != nil || term != in.at.Term {
-		return refuse(fmt.Errorf("the log does not continue the snapshot at entry %d of term %d; try again", in.at.Index, in.at.Term))
-	}
-	n.Metrics.snapshotApplying.Inc()
-	defer n.Metrics.snapshotApplying.Dec()
-	resume, err := n.applier.park()
-	if err != nil {
-		return errors.Join(err, closeStore(in.machine))
-	}
-	defer resume()
-	// Entries that the applier was given are committed and in the log, so they can be replayed.
-	// Later entries will reach the applier. It skips those that the new store already has.
-	if err := n.Replica.Replay(in.machine, n.applier.lastIndex); err != nil {
-		return errors.Join(fmt.Errorf("apply the log to the state of the leader: %w", err), closeStore(in.machine))
-	}
-	old := n.Stores.Dir.StoreName()
-	if err := n.stores.adopt(in.name); err != nil {
-		return errors.Join(err, closeStore(in.machine))
-	}
-	if err := in.machine.DB().ForgetAdoption(); err != nil {
-		return errors.Join(err, closeStore(in.machine))
-	}
-	invariant.Check(in.machine.Applied().Index >= in.at.Index, "a store has gone back to entry %d", in.machine.Applied().Index)
-	w.replaceMachine(in.machine, old)
-	in.refetch.finish(nil)
+	err := fmt.Errorf("the log does not continue the snapshot at entry %d of term %d; try again", in.at.Index, in.at.Term)
+	n.Logger.Warn("the state of the leader cannot be installed", zap.Error(err))
+	in.refetch.finish(err)
+	in.drop()
 	return nil
 }

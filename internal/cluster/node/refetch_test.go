@@ -28,7 +28,7 @@ func TestRefetchNeverOffered(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
 		defer cancel()
 		started := time.Now()
-		err := asking.Refetch(ctx)
+		err := asking.Snapshots.Refetch(ctx)
 		if took := time.Since(started); !errors.Is(err, node.ErrRefetch) || took < node.SnapshotOfferTimeout || took > 2*node.SnapshotOfferTimeout {
 			t.Errorf("after %v: %v", took, err)
 		}
@@ -47,7 +47,7 @@ type outdated struct {
 func (o outdated) Call(_ context.Context, to ident.MemberID, _ string, request []byte) ([]byte, error) {
 	n := *o.asking
 	go func() {
-		_, _ = n.Snapshot(to, &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(to)), To: new(uint64(n.Identity.Member)), Term: new(uint64(0)),
+		_, _ = n.Peers.Snapshot(to, &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(to)), To: new(uint64(n.Identity.Member)), Term: new(uint64(0)),
 			Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(1)), Term: new(uint64(1))}}}, binary.BigEndian.Uint64(request[1:]))
 	}()
 	return nil, nil
@@ -64,7 +64,7 @@ func TestRefetchOfferRefused(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
 		defer cancel()
 		started := time.Now()
-		if err := a.Refetch(ctx); !errors.Is(err, node.ErrRefetch) || time.Since(started) > time.Second {
+		if err := a.Snapshots.Refetch(ctx); !errors.Is(err, node.ErrRefetch) || time.Since(started) > time.Second {
 			t.Errorf("after %v: %v", time.Since(started), err)
 		}
 	})

@@ -50,7 +50,7 @@ func (l *loopState) resend() bool {
 			n++
 		}
 		l.sendForward(number, n, func(i int) *command.Command { return &list[i].command })
-		r.copied, r.next, list = max(r.copied, number), l.node.now()+l.node.TickInterval, list[n:]
+		r.copied, r.next, list = max(r.copied, number), l.node.now()+l.node.Settings.HeartbeatInterval, list[n:]
 	}
 	return true
 }
@@ -72,8 +72,8 @@ func (q *proposalQueue) forwardedIn(term ident.Term) (list []forwardedCommand) {
 }
 
 // Unsent handles messages that the transport certainly never sent. The commands of a forward without a copy wait again.
-func (n *Node) Unsent(ms []transport.Message) {
-	n.runOnLoop(func(l *loopState) error {
+func (p *Peers) Unsent(ms []transport.Message) {
+	p.node.runOnLoop(func(l *loopState) error {
 		for _, m := range ms {
 			f, err := decodeForward(m.Payload)
 			switch {

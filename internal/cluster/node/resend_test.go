@@ -34,7 +34,7 @@ func TestForwardIsSentAgain(t *testing.T) {
 			group.Go(func() {
 				for n := range 25 {
 					write(t, s, fmt.Sprintf("%d/%d", c, n), "x")
-					s.Unreachable(first.ID.Member)
+					s.Peers.Unreachable(first.ID.Member)
 				}
 			})
 		}
@@ -64,9 +64,9 @@ func TestUnsentCopy(t *testing.T) {
 		done := make(chan struct{})
 		go func() { defer close(done); write(t, s, "a", "x") }()
 		until(t, "the leader has applied it", func() bool { return first.Applied().LiveKeys == 1 })
-		s.Unreachable(first.ID.Member)
+		s.Peers.Unreachable(first.ID.Member)
 		until(t, "a copy", func() bool { net.Mu.Lock(); defer net.Mu.Unlock(); return len(sent) == 2 })
-		s.Unsent(sent[1:])
+		s.Peers.Unsent(sent[1:])
 		until(t, "another forward", func() bool { net.Mu.Lock(); defer net.Mu.Unlock(); return len(sent) == 3 })
 		setLose(net, nil)
 		<-done
@@ -97,7 +97,7 @@ func TestForwardBelowTheWindow(t *testing.T) {
 		for n := range 70 {
 			write(t, s, fmt.Sprint(n), "x")
 		}
-		s.Unreachable(first.ID.Member)
+		s.Peers.Unreachable(first.ID.Member)
 		if err := <-done; !errors.Is(err, node.ErrTimeout) || s.Applied().LiveKeys != 70 {
 			t.Errorf("%v, with %d keys", err, s.Applied().LiveKeys)
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -18,14 +19,14 @@ import (
 // The sending side of snapshots. When raft reports that a member needs a snapshot, the node opens a
 // view of the store and sends that.
 
-// snapshots holds the snapshots that are being sent or received.
-type snapshots struct {
+// Snapshots holds the snapshots that are being sent or received.
+type Snapshots struct {
 	node   *Node
 	wanted mailbox[*raftpb.Message] // raft's requests to send a snapshot
+	count  atomic.Uint64            // snapshots and backups so far
 
 	mu struct {
 		sync.Mutex
-		count    uint64                               // snapshots and backups so far; makes their ids unique
 		sending  map[ident.MemberID]*outgoingSnapshot // at most one for each member
 		arriving *incomingSnapshot                    // the one that is being received
 		complete map[ident.Position]*incomingSnapshot // received; wait for raft or to be adopted by the writer
@@ -34,11 +35,14 @@ type snapshots struct {
 	}
 }
 
-func (s *snapshots) init() {
-	s.wanted = newMailbox[*raftpb.Message]()
+func (s *Snapshots) init(n *Node) {
+	s.node, s.wanted = n, newMailbox[*raftpb.Message]()
 	s.mu.sending = make(map[ident.MemberID]*outgoingSnapshot)
 	s.mu.complete = make(map[ident.Position]*incomingSnapshot)
 }
+
+// newID returns an id for a snapshot or a backup that no other run of this member has used.
+func (s *Snapshots) newID() uint64 { return s.node.Boot + s.count.Add(1) }
 
 // outgoingSnapshot is a snapshot that is being sent. It is a transport.Source.
 type outgoingSnapshot struct {
@@ -54,7 +58,7 @@ func (o *outgoingSnapshot) Message() *raftpb.Message { return o.message }
 
 // Close releases the view, and lets another snapshot be sent to that member.
 func (o *outgoingSnapshot) Close() error {
-	s := &o.node.snapshots
+	s := &o.node.Snapshots
 	to := ident.MemberID(o.message.GetTo())
 	s.mu.Lock()
 	if s.mu.sending[to] == o {
@@ -65,7 +69,7 @@ func (o *outgoingSnapshot) Close() error {
 }
 
 // send sends a snapshot that raft has asked for. If that is not possible now, raft is told so and asks again later.
-func (s *snapshots) send(m *raftpb.Message) {
+func (s *Snapshots) send(m *raftpb.Message) {
 	to := ident.MemberID(m.GetTo())
 	if err := s.start(m, 0); err != nil {
 		s.node.Logger.Debug("cannot send a snapshot now", zap.Stringer("member", to), zap.Error(err))
@@ -78,7 +82,7 @@ func (s *snapshots) send(m *raftpb.Message) {
 
 // start opens a view of the store and passes it to the transport, as the snapshot that m announces.
 // If id is 0, this member chooses one.
-func (s *snapshots) start(m *raftpb.Message, id uint64) error {
+func (s *Snapshots) start(m *raftpb.Message, id uint64) error {
 	o, err := s.take(m, id)
 	if err == nil {
 		s.node.Transport.SendSnapshot(o)
@@ -88,25 +92,24 @@ func (s *snapshots) start(m *raftpb.Message, id uint64) error {
 
 // take opens a view of the store as a snapshot for the receiver of m, and registers it as being sent. An id
 // of 0 means a new one.
-func (s *snapshots) take(m *raftpb.Message, id uint64) (*outgoingSnapshot, error) {
+func (s *Snapshots) take(m *raftpb.Message, id uint64) (*outgoingSnapshot, error) {
 	to := ident.MemberID(m.GetTo())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case s.mu.closed:
 		return nil, ErrStopped
-	case s.node.trust.atLeast(Wrong):
+	case s.node.Trust.atLeast(Wrong):
 		return nil, fmt.Errorf("the state of this member is not sent to others: %w", ErrCorrupt)
 	case s.mu.sending[to] != nil:
 		return nil, fmt.Errorf("%w: one is already being sent to that member", ErrTooManyRequests)
-	case len(s.mu.sending) >= s.node.MaxSnapshots:
+	case len(s.mu.sending) >= int(s.node.Settings.MaxSnapshotsSending):
 		return nil, fmt.Errorf("%w: the limit of concurrent snapshots is reached", ErrTooManyRequests)
 	}
 	if id == 0 {
-		s.mu.count++
-		id = s.node.Boot + s.mu.count
+		id = s.newID()
 	}
-	source, err := s.node.openSource(id)
+	source, err := s.openSource(id)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +137,7 @@ func inConfState(cs *raftpb.ConfState, id ident.MemberID) bool {
 }
 
 // claim removes and returns a complete snapshot that is about to be adopted. It returns errStopping after close.
-func (s *snapshots) claim(at ident.Position) (*incomingSnapshot, error) {
+func (s *Snapshots) claim(at ident.Position) (*incomingSnapshot, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	in := s.mu.complete[at]
@@ -147,27 +150,28 @@ func (s *snapshots) claim(at ident.Position) (*incomingSnapshot, error) {
 }
 
 // expire closes views that have lived too long. The transport then finds them closed, and raft starts again.
-func (s *snapshots) expire(n *Node) {
+func (s *Snapshots) expire() {
+	n := s.node
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for to, o := range s.mu.sending {
-		if n.SnapshotMaxAge > 0 && n.now()-o.since > n.SnapshotMaxAge {
+		if n.now()-o.since > n.Settings.SnapshotMaxAge {
 			n.Logger.Warn("a snapshot took longer to send than a view of the store may stay open; starting over",
-				zap.Stringer("member", to), zap.Duration("limit", n.SnapshotMaxAge))
+				zap.Stringer("member", to), zap.Duration("limit", n.Settings.SnapshotMaxAge))
 			_ = o.Source.Close()
 		}
 	}
 }
 
-// SnapshotsSending returns the number of members to which snapshots are being sent.
-func (n *Node) SnapshotsSending() int {
-	n.snapshots.mu.Lock()
-	defer n.snapshots.mu.Unlock()
-	return len(n.snapshots.mu.sending)
+// Sending returns the number of members to which snapshots are being sent.
+func (s *Snapshots) Sending() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.mu.sending)
 }
 
 // close ends all transfers and refuses new ones.
-func (s *snapshots) close() {
+func (s *Snapshots) close() {
 	s.mu.Lock()
 	in := s.mu.arriving
 	s.mu.closed, s.mu.arriving = true, nil

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"go.uber.org/zap"
@@ -13,57 +12,51 @@ import (
 	"holdfast/internal/state/machine"
 )
 
-// space guards the free disk space and the quota. Commands that grow the store are refused before
+// Space guards the free disk space and the quota. Commands that grow the store are refused before
 // the disk is full. The reserve (Config.MinFreeBytes) is for the log, a flush and a compaction, and
 // deletes, compactions and reads may use it.
 //
 // A member without space refuses such commands at once and raises NOSPACE. When the entry of the
 // alarm is applied, the alarm is listed and every member refuses.
-type space struct {
+type Space struct {
+	node  *Node
+	Quota int64 // of live keys and values; a command that would reach it is refused; 0 means no quota
+
 	low atomic.Bool // the disk is short of space
 	// exceeded is set when the quota has refused a command, until the cluster has recorded the alarm.
 	exceeded   atomic.Bool
-	free       atomic.Uint64 // free bytes at the last check
-	spareBytes atomic.Int64  // free bytes above twice the limit at the last check; very large without a limit
-	wanted     chan struct{} // holds a token when the flusher must check at once
-	logged     bool          // the value of low that was last logged; belongs to the flusher
-	mu         struct {
-		sync.Mutex
-		spare error // why the next log segment could not be created; nil if it exists
-	}
+	free       atomic.Uint64         // free bytes at the last check
+	spareBytes atomic.Int64          // free bytes above twice the limit at the last check; very large without a limit
+	wanted     chan struct{}         // holds a token when the flusher must check at once
+	logged     bool                  // the value of low that was last logged; belongs to the flusher
+	spareError atomic.Pointer[error] // why the next log segment could not be created; nil if it exists
 }
 
 // requestCheck makes the flusher check the disk at once. At full speed, much is written between two regular checks.
-func (s *space) requestCheck() { signal(s.wanted) }
+func (s *Space) requestCheck() { signal(s.wanted) }
 
-// spareFailed records that there was no space for the next log segment. From now on commands that
-// grow the store are refused. Waiting for the flusher's next check would be too late: at full speed
-// the current segment is full much sooner.
-func (s *space) spareFailed(err error) {
-	s.mu.Lock()
-	s.mu.spare = err
-	s.mu.Unlock()
+// setSpareError records whether the next log segment could be created. After an error, commands that grow the store
+// are refused at once: at full speed the current segment is full long before the flusher's next check. After nil,
+// that check decides whether there is space.
+func (s *Space) setSpareError(err error) {
+	if err == nil {
+		s.spareError.Store(nil)
+		return
+	}
+	s.spareError.Store(new(err))
 	s.low.Store(true)
-}
-
-// spareReady records that the next log segment exists. The flusher's next check decides whether there is space.
-func (s *space) spareReady() {
-	s.mu.Lock()
-	s.mu.spare = nil
-	s.mu.Unlock()
+	s.node.AlarmCheck.Trigger()
 }
 
 // check checks the free disk space. If the file system cannot tell it, there is enough as long as
 // the next log segment can be created.
-func (s *space) check(n *Node) {
-	s.mu.Lock()
-	cause := s.mu.spare
-	s.mu.Unlock()
+func (s *Space) check() {
+	n, cause := s.node, s.spareError.Load()
 	short := cause != nil
 	s.spareBytes.Store(math.MaxInt64)
 	var free uint64
 	if n.MinFreeBytes > 0 {
-		if usage, err := n.FS.GetDiskUsage(n.Dir); err == nil {
+		if usage, err := n.FS.GetDiskUsage(n.Settings.DataDir); err == nil {
 			free = usage.AvailBytes
 			s.free.Store(free)
 			// Once short, the disk needs an eighth more than the limit, so that the state does not flap.
@@ -76,7 +69,7 @@ func (s *space) check(n *Node) {
 		}
 	}
 	if s.low.Swap(short) != short || s.logged != short {
-		n.TriggerAlarmCheck()
+		n.AlarmCheck.Trigger()
 	}
 	if s.logged != short {
 		s.logged = short
@@ -93,18 +86,18 @@ func (s *space) check(n *Node) {
 // a command that the quota refuses raises the alarm, and then even small commands are refused.
 func (n *Node) CheckSpace(bytes int64) error {
 	switch {
-	case n.hasAlarm(command.AlarmNoSpace):
+	case n.Space.alarmed():
 		return ErrNoSpace
-	case n.space.full(n):
-	case n.space.exceeds(n, bytes):
-		if !n.space.exceeded.Swap(true) {
+	case n.Space.full():
+	case n.Space.exceeds(bytes):
+		if !n.Space.exceeded.Swap(true) {
 			n.Logger.Warn("a request does not fit into the quota (--quota-backend-bytes); writes that grow the store are refused from now on",
-				zap.Int64("quota-bytes", n.QuotaBytes), zap.Int64("live-bytes", n.applied.Load().LiveBytes), zap.Int64("request-bytes", bytes))
+				zap.Int64("quota-bytes", n.Space.Quota), zap.Int64("live-bytes", n.applied.Load().LiveBytes), zap.Int64("request-bytes", bytes))
 		}
 	default:
 		return nil
 	}
-	n.TriggerAlarmCheck()
+	n.AlarmCheck.Trigger()
 	return ErrNoSpace
 }
 
@@ -112,42 +105,47 @@ func (n *Node) CheckSpace(bytes int64) error {
 // is space and this member's own alarm is not raised. The text is separate from ErrNoSpace, which
 // has etcd's words because clients compare them.
 func (n *Node) NoSpaceReason() string {
-	switch free := n.space.free.Load(); {
-	case n.space.low.Load() && free < n.MinFreeBytes+n.MinFreeBytes/8:
+	switch free := n.Space.free.Load(); {
+	case n.Space.low.Load() && free < n.MinFreeBytes+n.MinFreeBytes/8:
 		return fmt.Sprintf("no room: %d bytes are free on the disk of the data directory, and --min-free-bytes keeps %d free", free, n.MinFreeBytes)
-	case n.space.low.Load():
+	case n.Space.low.Load():
 		return "no room: the next segment of the log cannot be made on the disk of the data directory, or of --wal-dir"
-	case n.space.full(n), n.QuotaBytes > 0 && slices.Contains(n.Replica.Machine().Alarms(), machine.Alarm{Member: n.Identity.Member, Type: command.AlarmNoSpace}):
+	case n.Space.full(), n.Space.Quota > 0 && slices.Contains(n.Replica.Machine().Alarms(), machine.Alarm{Member: n.Identity.Member, Type: command.AlarmNoSpace}):
 		return fmt.Sprintf("no room: the live data has %d bytes, and --quota-backend-bytes allows %d, including this request",
-			n.applied.Load().LiveBytes, n.QuotaBytes)
+			n.applied.Load().LiveBytes, n.Space.Quota)
 	}
 	return ""
 }
 
 // full reports whether this member has no space even for the smallest command that grows the store.
-func (s *space) full(n *Node) bool {
-	disk, quota := n.OutOfSpace()
+func (s *Space) full() bool {
+	disk, quota := s.Lacks()
 	return disk || quota
 }
 
-// OutOfSpace reports why this member refuses even the smallest command that grows the store: the disk
+// Lacks reports why this member refuses even the smallest command that grows the store: the disk
 // is short of space, or the live data has reached the quota. Once the quota has refused a command,
 // it counts as reached until ResetQuotaExceeded.
-func (n *Node) OutOfSpace() (disk, quota bool) {
-	return n.space.low.Load(), n.space.exceeded.Load() || n.space.exceeds(n, 0)
+func (s *Space) Lacks() (disk, quota bool) {
+	return s.low.Load(), s.exceeded.Load() || s.exceeds(0)
 }
 
 // ResetQuotaExceeded is called when this member's NOSPACE alarm is recorded. From then on the alarm
 // makes the member refuse.
-func (n *Node) ResetQuotaExceeded() { n.space.exceeded.Store(false) }
+func (s *Space) ResetQuotaExceeded() { s.exceeded.Store(false) }
 
 // exceeds reports whether the live data and this many more bytes reach the quota.
-func (s *space) exceeds(n *Node, bytes int64) bool {
-	return n.QuotaBytes > 0 && n.applied.Load().LiveBytes+bytes >= n.QuotaBytes
+func (s *Space) exceeds(bytes int64) bool {
+	return s.Quota > 0 && s.node.applied.Load().LiveBytes+bytes >= s.Quota
 }
 
 // rejects reports whether a leader refuses a forwarded command because there is no space. The
 // member that sent it did not know that yet.
-func (s *space) rejects(n *Node, c *command.Command) bool {
-	return (n.hasAlarm(command.AlarmNoSpace) || n.space.full(n) && !n.trust.atLeast(Wrong)) && c.Grows()
+func (s *Space) rejects(c *command.Command) bool {
+	return (s.alarmed() || s.full() && !s.node.Trust.atLeast(Wrong)) && c.Grows()
+}
+
+// alarmed reports whether a NOSPACE alarm is raised for any member.
+func (s *Space) alarmed() bool {
+	return slices.ContainsFunc(s.node.Replica.Machine().Alarms(), func(a machine.Alarm) bool { return a.Type == command.AlarmNoSpace })
 }

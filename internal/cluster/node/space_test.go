@@ -59,7 +59,7 @@ func TestNoRoomAndGone(t *testing.T) {
 // The alarm of a removed member is cleared.
 func TestAlarmOfTheRemoved(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		all := attended(t, 3, func(c *node.Config) { c.StrictReconfiguration = false })
+		all := attended(t, 3, func(c *node.Config) { c.Settings.StrictReconfigCheck = false })
 		first := leader(t, all)
 		gone := others(all, first)[0]
 		_, err := first.ChangeMembers(t.Context(), command.MemberChange{Steps: []command.MemberStep{{Op: command.RemoveMember, ID: gone.ID.Member}}})
@@ -98,7 +98,7 @@ func TestKeptLogLeavesRoom(t *testing.T) {
 		var all []*seat
 		var refused atomic.Int64
 		_, all = seatsOn(t, 3, func(c *node.Config) {
-			c.CatchUpEntries, c.KeepLogBytes, c.MinFreeBytes = 10, 64<<10, 2<<20
+			c.Settings.CatchUpEntries, c.KeepLogBytes, c.MinFreeBytes = 10, 64<<10, 2<<20
 			c.Transport = stalledSender{c.Transport.(*end)}
 		}, func(s *seat) vfs.FS {
 			return finite{s.Disk, func() uint64 {

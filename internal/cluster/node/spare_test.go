@@ -40,13 +40,11 @@ func TestSpareLeftByACut(t *testing.T) {
 		names, err := fs.List("log")
 		return err == nil && slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, ".spare") })
 	})
-	r.space.spareFailed(errors.New("no room"))
-	if !r.space.full(r.Node) {
+	r.Space.setSpareError(errors.New("no room"))
+	if !r.Space.full() {
 		t.Fatal("a failure was told, and there is room")
 	}
 	wait("there is a spare, and still no room", func() bool {
-		r.space.mu.Lock()
-		defer r.space.mu.Unlock()
-		return r.space.mu.spare == nil
+		return r.Space.spareError.Load() == nil
 	})
 }

@@ -35,10 +35,8 @@ func (n *Node) Status() Status {
 	s := *n.status.Load()
 	s.Applied = n.applied.Load().Position.Index
 	s.Index = max(s.Index, s.Applied)
-	select {
-	case <-n.failed:
+	if closed(n.failed) {
 		s.Failed = n.cause
-	default:
 	}
 	return s
 }
@@ -48,7 +46,7 @@ func (n *Node) Status() Status {
 func shownLeader(r replica.State) ident.MemberID { return cmp.Or(r.Leader, r.Suspected) }
 
 // publishStatus makes the loop's view of raft available to Status.
-func (n *Node) publishStatus(r replica.State) {
+func publishStatus(n *Node, r replica.State) {
 	old := n.status.Load()
 	s := Status{
 		Leader:    shownLeader(r),
@@ -68,11 +66,8 @@ func (n *Node) publishStatus(r replica.State) {
 		return
 	}
 	n.status.Store(&s)
-	n.Metrics.status(old, &s)
+	n.metrics.status(old, &s)
 }
-
-// LastEntry returns the position of the last entry in the log, which may not be committed.
-func (n *Node) LastEntry() ident.Position { return n.Replica.Log().Last() }
 
 // ClusterID returns the id of the cluster.
 func (n *Node) ClusterID() ident.ClusterID { return n.Identity.Cluster }

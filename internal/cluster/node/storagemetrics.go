@@ -6,7 +6,7 @@ import (
 )
 
 // reportStorage reports the sizes of the store, read at one moment so that they are consistent, and the alarms.
-func (n *Node) reportStorage(r metric.Report) {
+func reportStorage(n *Node, r metric.Report) {
 	sizes := n.Sizes()
 	r.Gauge("etcd_mvcc_db_total_size_in_bytes", "Bytes of the store on disk; never less than the bytes in use.",
 		float64(sizes.Disk))

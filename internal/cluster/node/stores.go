@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -90,35 +91,24 @@ func closeStore(m *machine.Machine) error {
 func (st *stores) run() {
 	ticker := st.node.Clock.NewTicker(flushCheckInterval)
 	defer ticker.Stop()
-	var added, old []*retiredStore
+	var old []*retiredStore
 	defer func() {
 		st.closing.put(old...) // closeRetired closes them
-		st.node.snapshots.close()
+		st.node.Snapshots.close()
 	}()
 	for {
-		added = st.closing.take(added)
-		old = append(old, added...)
-		rest := old[:0]
-		for _, r := range old {
-			if !st.remove(r) {
-				rest = append(rest, r)
-			}
-		}
-		clear(old[len(rest):])
-		old = rest
-		st.node.snapshots.expire(st.node)
+		old = slices.DeleteFunc(append(old, st.closing.take(nil)...), st.remove)
+		st.node.Snapshots.expire()
 		st.expireUnfinished()
-		for _, m := range st.node.snapshots.wanted.take(nil) {
-			st.node.snapshots.send(m)
+		for _, m := range st.node.Snapshots.wanted.take(nil) {
+			st.node.Snapshots.send(m)
 		}
 		select {
 		case <-st.node.stop:
 			return
-		case <-st.node.failed:
-			return
 		case <-ticker.C():
 		case <-st.closing.wake:
-		case <-st.node.snapshots.wanted.wake:
+		case <-st.node.Snapshots.wanted.wake:
 		}
 	}
 }

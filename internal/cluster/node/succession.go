@@ -19,24 +19,24 @@ import (
 
 // priorityOf returns the priority of a member. Members tell it to each other when they connect; the log has none. It is
 // 0 for members of releases that have none.
-func (n *Node) priorityOf(id ident.MemberID) int {
-	if id == n.Identity.Member {
-		return n.LeaderPriority
+func (p *Peers) priorityOf(id ident.MemberID) int {
+	if id == p.node.Identity.Member {
+		return int(p.node.Settings.LeaderPriority)
 	}
-	h, _ := n.Transport.Hello(id)
+	h, _ := p.node.Transport.Hello(id)
 	return int(h.Priority)
 }
 
 // leadership returns the facts for health.Succession.
 func (l *loopState) leadership() health.Leadership {
 	n := l.node
-	f := health.Leadership{State: l.state, Priority: n.LeaderPriority, Accused: n.trust.atLeast(Accused),
+	f := health.Leadership{State: l.state, Priority: int(n.Settings.LeaderPriority), Accused: n.Trust.atLeast(Accused),
 		Changing: l.memberChanges.proposed == l.state.Term || l.memberChanges.configuring != 0}
 	for _, follower := range n.Replica.Followers(nil) {
 		if follower.Learner {
 			continue
 		}
-		v := health.Voter{Follower: follower, Priority: n.priorityOf(follower.ID), Corrupt: n.HasCorruptAlarm(follower.ID),
+		v := health.Voter{Follower: follower, Priority: n.Peers.priorityOf(follower.ID), Corrupt: n.HasCorruptAlarm(follower.ID),
 			Alarm: slices.ContainsFunc(n.Alarms(), func(a machine.Alarm) bool { return a.Member == follower.ID })}
 		v.Active = v.Active || slices.ContainsFunc(n.Followers(), func(seen Follower) bool { return seen.ID == v.ID && seen.Active })
 		v.Connection, v.Connected = n.Transport.Active(v.ID)
@@ -58,7 +58,7 @@ func (l *loopState) decideLeadership() {
 		n.Replica.Transfer(h.To)
 	case handOver:
 		m.questions <- h // has room, because no other question is under way
-	case resigned && n.Replica.Gone(l.state.Leader, n.priorityOf):
+	case resigned && n.Replica.Gone(l.state.Leader, n.Peers.priorityOf):
 		n.Logger.Warn("the leader hears no majority and has stepped down; electing another one now", zap.Stringer("leader", l.state.Leader))
 	}
 }
@@ -69,7 +69,7 @@ func (m *monitor) noteLeader(id ident.MemberID, term ident.Term) {
 	n.Logger.Info("the cluster has a new leader", zap.Stringer("leader", id), zap.Uint64("term", uint64(term)), zap.Bool("this-member", id == n.Identity.Member))
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.mu.succession.NoteLeader(n.now(), id, n.priorityOf)
+	m.mu.succession.NoteLeader(n.now(), id, n.Peers.priorityOf)
 }
 
 // pickTransferee returns the best successor of a leader that is about to go. exclude may be nil.
@@ -92,7 +92,7 @@ func (m *monitor) askSuccessors(ctx context.Context) {
 			for _, id := range h.Reach {
 				request = binary.BigEndian.AppendUint64(request, uint64(id))
 			}
-			soon, cancel := context.WithTimeout(ctx, n.ElectionTimeout)
+			soon, cancel := context.WithTimeout(ctx, n.Settings.ElectionTimeout)
 			answer, err := n.Transport.Call(soon, h.To, CallLead, request)
 			cancel()
 			refusal := string(answer)
@@ -115,13 +115,14 @@ func (m *monitor) askSuccessors(ctx context.Context) {
 
 // refusalToLead answers CallLead: it returns why this member should not lead now, or "". The request has the ids of the
 // other voters that follow the leader. They must not lose their leader by the handover.
-func (n *Node) refusalToLead(ctx context.Context, request []byte) string {
+func (p *Peers) refusalToLead(ctx context.Context, request []byte) string {
+	n := p.node
 	switch {
 	case len(request)%8 != 0:
 		return "the request is malformed"
 	case n.Corrupt():
 		return "its state is not trusted"
-	case n.space.low.Load():
+	case n.Space.low.Load():
 		return "its disk is short of space"
 	}
 	for id := range slices.Chunk(request, 8) {
@@ -131,7 +132,7 @@ func (n *Node) refusalToLead(ctx context.Context, request []byte) string {
 		}
 	}
 	// The leader knows what this member has in its log, but not what it has applied.
-	soon, cancel := context.WithTimeout(ctx, n.ElectionTimeout/2)
+	soon, cancel := context.WithTimeout(ctx, n.Settings.ElectionTimeout/2)
 	defer cancel()
 	if n.ReadIndex(soon) != nil {
 		return "it has not applied all committed entries"

@@ -9,7 +9,7 @@ import (
 )
 
 // Transport connects the node to the other members. The methods are documented at
-// transport.Transport, which implements it. The Node is the transport's Handler.
+// transport.Transport, which implements it. Node.Peers is the transport's Handler.
 type Transport interface {
 	SetPeers(peers []transport.Peer, removed []ident.MemberID)
 	Send(ms []transport.Message)

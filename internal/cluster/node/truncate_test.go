@@ -26,7 +26,7 @@ func testCutIsForOneStore(t *testing.T) {
 	synctest.Wait()
 	first, applied := r.log.FirstIndex(), r.Status().Applied
 	cutTo := func(h *Handle) bool {
-		r.Node.writer.truncate.put(truncation{applied, h})
+		r.Node.writer.truncate(applied, h)
 		synctest.Wait() // no time passes, so the flusher requests no cut of its own
 		return r.log.FirstIndex() > first
 	}

@@ -21,8 +21,9 @@ const (
 	Wrong                // it also sends no snapshots to other members
 )
 
-// trustState holds the member's trust level.
-type trustState struct {
+// TrustState holds the member's trust level.
+type TrustState struct {
+	node  *Node
 	level atomic.Int32
 	mu    struct {
 		sync.Mutex
@@ -31,12 +32,12 @@ type trustState struct {
 }
 
 // atLeast reports whether the member's trust level is s or worse.
-func (g *trustState) atLeast(s Trust) bool { return Trust(g.level.Load()) >= s }
+func (g *TrustState) atLeast(s Trust) bool { return g.Level() >= s }
 
-// SetTrust sets the member's trust level. When the member stops being Trusted, all undecided commands of clients are
+// Set sets the member's trust level. When the member stops being Trusted, all undecided commands of clients are
 // answered with ErrCorrupt, because their replies would come from a state that may be wrong.
-func (n *Node) SetTrust(s Trust) {
-	g := &n.trust
+func (g *TrustState) Set(s Trust) {
+	n := g.node
 	g.mu.Lock()
 	was := Trust(g.level.Swap(int32(s)))
 	switch {
@@ -51,24 +52,28 @@ func (n *Node) SetTrust(s Trust) {
 	}
 	if (s >= Accused) != (was >= Accused) {
 		n.runOnLoop(func(l *loopState) error {
-			l.node.Replica.Abstain(n.trust.atLeast(Accused))
+			l.node.Replica.Abstain(n.Trust.atLeast(Accused))
 			return nil
 		})
 	}
 }
 
-// Trust returns the member's trust level.
-func (n *Node) Trust() Trust { return Trust(n.trust.level.Load()) }
+// Level returns the member's trust level.
+func (g *TrustState) Level() Trust { return Trust(g.level.Load()) }
+
+// SetDiscarding decides whether committed entries are discarded instead of applied. This is for a member whose state is
+// not trusted, until Refetch has replaced the state. The replacement also ends the discarding.
+func (g *TrustState) SetDiscarding(discard bool) { g.node.applier.discarding.Store(discard) }
 
 // Corrupt reports whether the member refuses reads and writes because its state is not trusted.
-func (n *Node) Corrupt() bool { return n.trust.atLeast(Doubted) }
+func (n *Node) Corrupt() bool { return n.Trust.atLeast(Doubted) }
 
 // CorruptNotify returns a channel that is closed while the member refuses reads and writes because its
 // state is not trusted.
 func (n *Node) CorruptNotify() <-chan struct{} {
-	n.trust.mu.Lock()
-	defer n.trust.mu.Unlock()
-	return n.trust.mu.corrupt
+	n.Trust.mu.Lock()
+	defer n.Trust.mu.Unlock()
+	return n.Trust.mu.corrupt
 }
 
 // Damaged reports whether the store is damaged and must not be read. A read that meets the damage

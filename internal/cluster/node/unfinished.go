@@ -65,7 +65,7 @@ func (st *stores) removeUnfinished() { st.keepUnfinished("") }
 func (st *stores) expireUnfinished() {
 	u := &st.unfinished
 	u.Lock()
-	due := u.name != "" && (st.node.now()-u.since > unfinishedTTL || st.node.space.low.Load())
+	due := u.name != "" && (st.node.now()-u.since > unfinishedTTL || st.node.Space.low.Load())
 	u.Unlock()
 	if due {
 		st.removeUnfinished()
@@ -88,7 +88,7 @@ const (
 
 // askPieces asks the receiver of a snapshot for the pieces that it has after a key. If the receiver
 // refuses the call, for example because its version does not know it, it has none.
-func (s *snapshots) askPieces(to ident.MemberID, id uint64, after []byte) ([]snapshot.Piece, error) {
+func (s *Snapshots) askPieces(to ident.MemberID, id uint64, after []byte) ([]snapshot.Piece, error) {
 	request := append(binary.BigEndian.AppendUint64([]byte{callPiecesVersion}, id), after...)
 	var err error
 	for range piecesAttempts {
@@ -108,7 +108,7 @@ func (s *snapshots) askPieces(to ident.MemberID, id uint64, after []byte) ([]sna
 }
 
 // answerPieces answers CallPieces on the receiver.
-func (s *snapshots) answerPieces(from ident.MemberID, request []byte) ([]byte, error) {
+func (s *Snapshots) answerPieces(from ident.MemberID, request []byte) ([]byte, error) {
 	if len(request) < 9 || request[0] != callPiecesVersion {
 		return nil, errors.New("this version does not understand the request for the pieces of a snapshot")
 	}
@@ -139,11 +139,11 @@ type SnapshotProgress struct {
 	Of    uint64 // approximate size of the sender's store on disk; 0 while it is unknown
 }
 
-// SnapshotProgress returns the progress of the snapshot that is being received, if there is one.
-func (n *Node) SnapshotProgress() (SnapshotProgress, bool) {
-	n.snapshots.mu.Lock()
-	defer n.snapshots.mu.Unlock()
-	in := n.snapshots.mu.arriving
+// Progress returns the progress of the snapshot that is being received, if there is one.
+func (s *Snapshots) Progress() (SnapshotProgress, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	in := s.mu.arriving
 	if in == nil {
 		return SnapshotProgress{}, false
 	}

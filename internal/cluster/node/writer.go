@@ -18,13 +18,10 @@ const idleInterval = time.Second
 
 // writer is the state of the goroutine that owns the log.
 type writer struct {
-	node     *Node
-	queue    mailbox[*replica.Append]
-	truncate mailbox[truncation]
-	prepare  chan struct{}              // holds a token while a spare segment is wanted
-	spares   mailbox[string]            // the preparer's answers: the name of the new file, or "" after an error
-	fetched  mailbox[*incomingSnapshot] // snapshots that this member asked for, to be adopted
-	tasks    mailbox[func()]            // see do
+	node    *Node
+	queue   mailbox[*replica.Append]
+	prepare chan struct{}         // holds a token while a spare segment is wanted
+	tasks   mailbox[func() error] // run after the appends that were queued before them; an error stops the member
 
 	queued, written atomic.Uint64 // appends since the start, for the monitor
 
@@ -35,26 +32,14 @@ type writer struct {
 	preparing bool
 }
 
-// truncation asks the writer to truncate the log: everything up to through is applied and flushed in store. The writer
-// ignores it if another store is current by then, because that store may be older and need the log.
-type truncation struct {
-	through ident.Index
-	store   *Handle
-}
-
-func (w *writer) init() {
-	w.queue = newMailbox[*replica.Append]()
-	w.truncate = newMailbox[truncation]()
-	w.prepare = make(chan struct{}, 1)
-	w.spares = newMailbox[string]()
-	w.fetched = newMailbox[*incomingSnapshot]()
-	w.tasks = newMailbox[func()]()
-}
-
 // do runs a task on the writer's goroutine, after the appends that are queued now, and returns its error.
 func (w *writer) do(task func() error) error {
 	done := make(chan error, 1)
-	w.tasks.put(func() { done <- task() })
+	w.tasks.put(func() error {
+		done <- task()
+		w.wantSpare()
+		return nil
+	})
 	select {
 	case err := <-done:
 		return err
@@ -63,83 +48,55 @@ func (w *writer) do(task func() error) error {
 	}
 }
 
-// run is the goroutine that owns the log. It writes all queued appends first, and then handles spare
-// segments, truncations and fetched stores.
-func (w *writer) run() {
+// truncate has the log truncated up to an index that the store h has flushed (node.N3). Nothing happens if another
+// store is current by then or on its way, because that store may be older and need the log.
+func (w *writer) truncate(through ident.Index, h *Handle) {
+	w.tasks.put(func() error {
+		if w.node.Snapshots.refetching() || h != w.node.current.Load() {
+			return nil // a later truncation includes this one
+		}
+		return w.node.Replica.Log().Truncate(through)
+	})
+}
+
+// run is the goroutine that owns the log. It writes all queued appends first, and then runs the tasks.
+func (w *writer) run() error {
 	log := w.node.Replica.Log()
 	ticker := w.node.Clock.NewTicker(idleInterval)
 	defer ticker.Stop()
 	var appends []*replica.Append
-	var truncations []truncation
-	var spares []string
 	busy := true
 	size := log.Bytes()
 	for {
-		tasks := w.tasks.take(nil) // before the appends; see do
+		tasks := w.tasks.take(nil) // before the appends, so that no task overtakes one
 		appends = w.queue.take(appends)
 		if len(appends) > 0 {
 			busy = true
-			w.node.Writers.Begin()
-			err := w.write(appends)
-			w.node.Writers.End()
-			if err != nil {
-				w.node.failUnlessStopping(err)
-				return
+			if err := w.write(appends); err != nil {
+				return err
 			}
 			log.Evict(w.node.flusher.evictable())
 			if now := log.Bytes(); now != size { // a new segment has begun
 				size, w.resized = now, w.node.now()
-				w.node.space.requestCheck()
+				w.node.Space.requestCheck()
 			}
 			w.wantSpare()
 		}
-		spares = w.spares.take(spares)
-		for _, made := range spares {
-			w.preparing = false
-			if made == "" {
-				continue
-			}
-			if err := log.AddSpare(made); err != nil {
-				w.node.Fail(err)
-				return
-			}
-		}
-		truncations = w.truncate.take(truncations)
-		for _, c := range truncations {
-			if w.node.snapshots.refetching() || c.store != w.node.current.Load() {
-				continue // a later truncation includes this one
-			}
-			if err := log.Truncate(c.through); err != nil {
-				w.node.Fail(err)
-				return
+		for _, task := range tasks {
+			if err := task(); err != nil {
+				return err
 			}
 		}
 		if err := w.dropSpares(); err != nil {
-			w.node.Fail(err)
-			return
-		}
-		for _, task := range tasks {
-			task()
-			w.wantSpare()
-		}
-		for _, in := range w.fetched.take(nil) {
-			if err := w.adoptFetched(in); err != nil {
-				w.node.failUnlessStopping(err)
-				return
-			}
+			return err
 		}
 		if len(appends) > 0 {
 			continue // more may have arrived in the meantime
 		}
 		select {
 		case <-w.node.stop:
-			return
-		case <-w.node.failed:
-			return
+			return nil
 		case <-w.queue.wake:
-		case <-w.truncate.wake:
-		case <-w.spares.wake:
-		case <-w.fetched.wake:
 		case <-w.tasks.wake:
 		case <-ticker.C():
 			if busy {
@@ -148,8 +105,7 @@ func (w *writer) run() {
 			}
 			// The sync makes the mark survive a power cut.
 			if err := errors.Join(log.Mark(), log.Sync()); err != nil {
-				w.node.Fail(err)
-				return
+				return err
 			}
 			w.wantSpare()
 		}
@@ -160,6 +116,8 @@ func (w *writer) run() {
 // finished appends to the loop.
 func (w *writer) write(appends []*replica.Append) error {
 	n := w.node
+	n.Writers.Begin()
+	defer n.Writers.End()
 	for len(appends) > 0 {
 		if s := appends[0].Snapshot; s != nil {
 			if err := w.adopt(s.GetMetadata()); err != nil {
@@ -176,7 +134,7 @@ func (w *writer) write(appends []*replica.Append) error {
 			return err
 		}
 		if synced > 0 {
-			n.Metrics.LogSync.Observe(synced.Seconds())
+			n.metrics.logSync.Observe(synced.Seconds())
 		}
 		finished := make([]replica.Work, 0, count)
 		for _, a := range appends[:count] {
@@ -194,7 +152,7 @@ const spareTime = 10 * time.Second
 // dropSpares removes the spare segments that only a busy log needs. If disk space is scarce, it removes
 // all of them, and otherwise one for each spareTime without a new segment.
 func (w *writer) dropSpares() error {
-	space := &w.node.space
+	space := &w.node.Space
 	for space.low.Load() || space.spareBytes.Load() < 0 || w.node.now()-w.resized >= spareTime {
 		w.resized = w.node.now()
 		if dropped, err := w.node.Replica.Log().DropSpare(); !dropped {
@@ -208,7 +166,7 @@ func (w *writer) dropSpares() error {
 // the preparer's last attempt failed, because a truncation leaves old segments for reuse.
 func (w *writer) wantSpare() {
 	if !w.node.Replica.Log().WantsSpare() {
-		w.node.space.spareReady()
+		w.node.Space.setSpareError(nil)
 		return
 	}
 	if !w.preparing {
@@ -221,14 +179,15 @@ func (w *writer) wantSpare() {
 func (w *writer) runPreparer() {
 	for await(w.node, w.prepare) {
 		made, err := w.node.Replica.Log().MakeSpare()
-		if err != nil {
-			// This is not a failure yet. The current segment still has space, and the check of the free
-			// space refuses commands that grow the store before it is full. The writer asks again.
-			w.node.space.spareFailed(err)
-			w.node.TriggerAlarmCheck()
-		} else {
-			w.node.space.spareReady()
-		}
-		w.spares.put(made) // "" after an error
+		// An error is not a failure yet. The current segment still has space, and the check of the free
+		// space refuses commands that grow the store before it is full. The writer asks again.
+		w.node.Space.setSpareError(err)
+		w.tasks.put(func() error {
+			w.preparing = false
+			if made == "" {
+				return nil
+			}
+			return w.node.Replica.Log().AddSpare(made)
+		})
 	}
 }

@@ -68,7 +68,7 @@ var errNotLeading = errors.New("it is no longer the leader")
 // in which this member leads counts as silence, because otherwise it may be the one that is cut off.
 func (k *Keeper) roll() (r member.Roll, due []member.Member, err error) {
 	n := k.node
-	r = member.Roll{Leader: n.MemberID(), Members: n.Replica.Machine().Members(), MaxLearners: n.MaxLearners, Silent: map[ident.MemberID]time.Duration{}}
+	r = member.Roll{Leader: n.MemberID(), Members: n.Replica.Machine().Members(), MaxLearners: int(n.Settings.MaxLearners), Silent: map[ident.MemberID]time.Duration{}}
 	r.List, err = k.list()
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -100,14 +100,7 @@ func (k *Keeper) roll() (r member.Roll, due []member.Member, err error) {
 
 // Run removes unlisted members, and corrects the peer URL of a cluster of one, until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
-	ticker := k.node.Clock.NewTicker(interval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C():
-		}
+	node.Every(ctx, k.node.Clock, interval, func() {
 		r, due, err := k.roll()
 		switch {
 		case err != nil:
@@ -118,7 +111,7 @@ func (k *Keeper) Run(ctx context.Context) {
 				k.log.Warn("could not change this member's peer URL to the listed one; will retry", zap.Error(err))
 			}
 		}
-	}
+	})
 }
 
 // remove removes an unwanted member, unless an admission is under way. That may remove the same member.

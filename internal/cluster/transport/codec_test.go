@@ -324,8 +324,8 @@ func FuzzMessages(f *testing.F) {
 			if diff := same(ms[i], again[i]); diff != "" {
 				t.Fatal(diff)
 			}
-			if ms[i].size() < len(appendMessage(nil, &ms[i], 1)) {
-				t.Fatalf("a message of %d bytes counts as %d", len(appendMessage(nil, &ms[i], 1)), ms[i].size())
+			if ms[i].Size() < len(appendMessage(nil, &ms[i], 1)) {
+				t.Fatalf("a message of %d bytes counts as %d", len(appendMessage(nil, &ms[i], 1)), ms[i].Size())
 			}
 		}
 	})

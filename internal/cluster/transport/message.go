@@ -86,8 +86,8 @@ func (m Message) Class() Class {
 	return ClassData
 }
 
-// size returns the approximate size of m in memory and on the wire.
-func (m *Message) size() int {
+// Size returns the approximate size of m in memory and on the wire.
+func (m *Message) Size() int {
 	n := messageOverhead + len(m.Payload)
 	if m.Raft != nil {
 		n += len(m.Raft.GetContext())

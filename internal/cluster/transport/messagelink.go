@@ -30,7 +30,7 @@ func newMessageLink(p *peer, class Class, maxBytes int) *messageLink {
 
 // push adds a message to the queue, or drops it. The caller holds the lock of the queue.
 func (l *messageLink) push(m *Message) {
-	size := m.size()
+	size := m.Size()
 	// While the peer is unreachable, only forwards are queued. They are reported when the next
 	// attempt to connect has failed.
 	if l.down.Load() && m.Kind != KindForward || !l.queued.admits(size, l.maxBytes, l.p.t.limits.QueueMessages) {

@@ -239,9 +239,9 @@ func (t *Transport) Send(ms []Message) {
 			continue
 		}
 		l := p.link(m.Class())
-		if len(m.Raft.GetEntries()) > maxFrameEntries || m.size() > t.limits.MaxMessageBytes {
+		if len(m.Raft.GetEntries()) > maxFrameEntries || m.Size() > t.limits.MaxMessageBytes {
 			t.log.Error("dropped a message that exceeds the size limit for peer messages",
-				zap.Stringer("peer-id", m.To), zap.Stringer("kind", m.Kind), zap.Int("bytes", m.size()))
+				zap.Stringer("peer-id", m.To), zap.Stringer("kind", m.Kind), zap.Int("bytes", m.Size()))
 			l.drop(*m)
 			continue
 		}

@@ -174,7 +174,7 @@ func TestUnsentAtEveryByte(t *testing.T) {
 	for n := range frameBytes + 1 {
 		q := newMessageLink(l.p, ClassData, mib)
 		for i := range ms {
-			q.queued.push(&ms[i], ms[i].size())
+			q.queued.push(&ms[i], ms[i].Size())
 		}
 		if b := q.fill(nil); len(b) != frameBytes {
 			t.Fatalf("%d bytes, want %d", len(b), frameBytes)
@@ -271,7 +271,7 @@ func TestOneWrite(t *testing.T) {
 	push := func(count, size int) {
 		for i := range count {
 			m := appendOf(1, 2, uint64(i+1), make([]byte, size))
-			l.queued.push(&m, m.size())
+			l.queued.push(&m, m.Size())
 		}
 		l.queued.closeSend()
 	}

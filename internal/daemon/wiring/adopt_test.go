@@ -240,7 +240,7 @@ func TestRefetch(t *testing.T) {
 		follower(t, all)
 		leader := leading(t, all[0], all[1])
 		all[2].diverge(fmt.Sprint("zz", round))
-		all[2].Node().SetDiscarding(round%2 == 1)
+		all[2].Node().Trust.SetDiscarding(round%2 == 1)
 		until(t, "the same position", func() bool { return round%2 == 1 || all[2].applied().Position == leader.applied().Position })
 		if err := all[2].holds(leader); err == nil {
 			t.Fatal("the spoiled member holds the same as the leader")
@@ -272,7 +272,7 @@ func TestRefetch(t *testing.T) {
 			}
 		}()
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-		err := all[2].Node().Refetch(ctx)
+		err := all[2].Node().Snapshots.Refetch(ctx)
 		cancel()
 		close(stop)
 		<-written
@@ -303,7 +303,7 @@ func TestRefetchWhereItWasAdopted(t *testing.T) {
 	adopted := r.Dir().StoreName()
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	must(t, r.Node().Refetch(ctx))
+	must(t, r.Node().Snapshots.Refetch(ctx))
 	if now := r.Dir().StoreName(); adopted == "store-1" || now == adopted {
 		t.Errorf("the stores were %s and then %s", adopted, now)
 	}
@@ -325,7 +325,7 @@ func TestCrashDuringRefetch(t *testing.T) {
 	all[2].diverge("zz")
 	old := all[2].applied()
 	c.armed.Store(true)
-	must(t, all[2].Node().Refetch(context.Background()))
+	must(t, all[2].Node().Snapshots.Refetch(context.Background()))
 	until(t, "the state of the leader", func() bool { return all[2].applied() == all[0].applied() })
 	c.end()
 	all[2].halt()

@@ -37,7 +37,6 @@ import (
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/cluster/survey"
-	"holdfast/internal/cluster/watch"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/audit/auditlog"
 	"holdfast/internal/feature/audit/auditor"
@@ -119,7 +118,6 @@ type Sizes struct {
 	SnapshotTables  uint64        // size of the tables of an arriving snapshot
 	ArchiveInterval time.Duration // between two files of the archive
 	ArchiveFanIn    int           // how many of them are merged into one
-	MaxPending      int           // the most undecided commands of this member; 0 means the configured number
 }
 
 // Member is an open member.
@@ -154,7 +152,7 @@ type Member struct {
 	stopNode  context.CancelFunc
 	nodeDone  chan struct{} // closed when the node's Run has returned
 	stopTasks context.CancelFunc
-	tasksDone chan struct{} // closed when all background tasks have ended
+	tasks     sync.WaitGroup
 	published chan struct{} // see Published
 
 	mu struct {
@@ -183,7 +181,7 @@ func (m *Member) Guard() *integrity.Guard { return m.guard }
 // member first. c must not change after the call.
 func Open(c *config.Config, o Options) (*Member, error) {
 	o.LatestVersion = cmp.Or(o.LatestVersion, machine.Latest())
-	m := &Member{config: c, o: o, debt: compactionDebt{writers: throttle.New()}, nodeDone: make(chan struct{}), tasksDone: make(chan struct{}), published: make(chan struct{})}
+	m := &Member{config: c, o: o, debt: compactionDebt{writers: throttle.New()}, nodeDone: make(chan struct{}), published: make(chan struct{})}
 	m.budgets = mvcc.NewBudgets(c.AnswerBudgetBytes)
 	if err := m.open(); err != nil {
 		m.Close(false)
@@ -249,54 +247,31 @@ func (m *Member) open() error {
 		ScrubInterval: c.ScrubInterval,
 		ScrubBytes:    c.ScrubBytes,
 	})
-	quota, _ := c.Quota()
 	m.node = node.New(node.Config{
-		Identity:     id,
-		Boot:         randomNumber(),
-		Replica:      r,
-		Logger:       m.o.Logger.Named("node"),
-		Metrics:      node.NewMetrics(m.o.Registerer),
-		Transport:    others,
-		Clock:        m.o.Clock,
-		TickInterval: c.HeartbeatInterval,
-
-		InitialElectionTickAdvance: c.InitialElectionTickAdvance,
-		StrictReconfiguration:      c.StrictReconfigCheck,
-		MaxLearners:                orOff(int(c.MaxLearners)),
-
-		LeaderPriority:  int(c.LeaderPriority),
-		ElectionTimeout: c.ElectionTimeout,
-		MaxRequestBytes: int(c.MaxRequestBytes),
-		QuotaBytes:      quota,
+		Settings:        *c,
+		Identity:        id,
+		Boot:            randomNumber(),
+		Replica:         r,
+		Logger:          m.o.Logger.Named("node"),
+		Registerer:      m.o.Registerer,
+		Transport:       others,
+		Clock:           m.o.Clock,
 		FS:              dir.Encrypting(fs),
-		Dir:             c.DataDir,
 		MinFreeBytes:    m.minFree,
 		FlushLogBytes:   m.o.Sizes.FlushLogBytes,
 		FlushLogEntries: m.o.Sizes.FlushLogEntries,
 		KeepLogBytes:    m.o.Sizes.KeepLogBytes,
-		MaxPending:      cmp.Or(m.o.Sizes.MaxPending, int(c.MaxPendingRequests)),
-		MaxPendingBytes: int(c.MaxPendingBytes),
-		CatchUpEntries:  max(1, c.CatchUpEntries), // the node takes 0 for the default
-		CommitInterval:  c.GroupCommitInterval,
-		SweepPause:      c.CompactionSleepInterval,
+		SnapshotTables:  m.o.Sizes.SnapshotTables,
 		Sweeping:        addThread,
-		SlowApply:       c.WarningApplyDuration,
-		Watch: watch.Options{
-			RingBytes: c.WatchCacheBytes, RingMaxBytes: min(watch.DefaultRingGrowth*c.WatchCacheBytes, c.MemoryShare(16)),
-			Streams: int(c.MaxWatchStreams), Watchers: int(c.MaxWatches), WatcherBytes: c.MaxWatchBytes,
-		},
-		Stores:         stores,
-		MaxSnapshots:   int(c.MaxSnapshotsSending),
-		SnapshotMaxAge: c.SnapshotMaxAge,
-		SnapshotTables: m.o.Sizes.SnapshotTables,
-		Observer:       m.guard,
-		OnApplied:      []func(*machine.Pending){m.times.OnApplied, m.recent.OnApplied},
-		BeforeApply:    m.o.BeforeApply,
-		Writers:        m.debt.writers,
+		Stores:          stores,
+		Observer:        m.guard,
+		OnApplied:       []func(*machine.Pending){m.times.OnApplied, m.recent.OnApplied},
+		BeforeApply:     m.o.BeforeApply,
+		Writers:         m.debt.writers,
 	})
 	m.state, m.db = nil, nil // they belong to the node, which may replace them
 	m.times.Begin(m.node.KV().Revision(), m.node.Clock.Wall())
-	m.versions = leadertask.NewVersions(leadertask.VersionsConfig{Node: m.node, Logger: m.o.Logger.Named("leader-task"),
+	m.versions = leadertask.NewVersions(leadertask.VersionsConfig{Node: m.node, Logger: m.Tasks().Logger,
 		Latest: m.o.LatestVersion, NewCluster: first, Begun: dir.EndNewCluster})
 	if m.o.Peers != nil {
 		m.keeper = peerlist.NewKeeper(m.node, m.o.Peers, m.o.ListedURL, c.PeersRemoveAfter, m.o.Logger.Named("peers"))
@@ -305,7 +280,6 @@ func (m *Member) open() error {
 		_ = m.node.WithStore(func(db *store.DB) error { debt = db.Debt(); return nil }) // a closed store has none
 		return debt
 	})
-	m.node.Register(m.o.Registerer)
 	archived := archiver.NewMetrics(m.o.Registerer)
 	if c.Archive != "" {
 		if m.archiver, err = m.newArchiver(archived); err != nil {
@@ -491,21 +465,6 @@ func (m *Member) initialCheck(ctx context.Context) error {
 	return nil
 }
 
-// checks returns the comparisons of the members' keys, as configured.
-func (m *Member) checks(log *zap.Logger) *leadertask.Checks {
-	c := leadertask.ChecksConfig{Node: m.node, Comparer: m.guard, Logger: log, Clock: m.o.Clock, Always: m.config.CorruptCheckTime}
-	if m.config.Enabled(config.CompactHashCheck) {
-		c.Compactions = m.config.CompactHashCheckTime
-	}
-	return leadertask.NewChecks(c)
-}
-
-// compactor returns the automatic compaction, as configured.
-func (m *Member) compactor(log *zap.Logger) *leadertask.Compactor {
-	period, revisions := m.config.Compaction()
-	return leadertask.NewCompactor(leadertask.CompactorConfig{Node: m.node, Logger: log, Clock: m.o.Clock, Period: period, Revisions: revisions})
-}
-
 func (m *Member) auditConfig() auditor.Config {
 	c, how := m.config, m.config.AuditRotation()
 	return auditor.Config{Node: m.node, Versions: m.versions, Logger: m.o.Logger.Named("audit"), Clock: m.o.Clock, File: c.AuditLog, Required: c.AuditRequired,
@@ -526,47 +485,51 @@ func (m *Member) Versions() *leadertask.Versions { return m.versions }
 func (m *Member) StartTasks() {
 	ctx, cancel := context.WithCancel(context.Background())
 	m.stopTasks = cancel
-	log := m.o.Logger.Named("leader-task")
+	c, n, t := m.config, m.node, m.Tasks()
 	m.audit = auditor.New(m.auditConfig())
 	metric.Collect(m.o.Registerer, func(r metric.Report) {
 		r.Gauge("holdfast_audit_failing", "Whether this member cannot write its audit file: 1 or 0.", metric.Bool(m.audit.Failing()))
 	})
-	go func() {
-		defer close(m.tasksDone)
-		var tasks sync.WaitGroup
-		tasks.Go(func() { leadertask.NewTokens(m.node, log, m.o.Clock).Run(ctx) })
-		tasks.Go(func() {
-			leadertask.NewAlarms(m.node, log, m.o.Clock, m.guard, &leadertask.SpaceAlarm{Node: m.node}).Run(ctx)
-		})
-		tasks.Go(func() {
-			// Both must finish before clients are served, and serving waits for publish.
-			m.versions.Begin(ctx)
-			m.audit.Register(ctx)
-			tasks.Go(func() { m.versions.Run(ctx) })
-			tasks.Go(func() { m.audit.Run(ctx) })
-			m.publish(ctx)
-		})
-		if m.config.AutoPromoteLearners {
-			tasks.Go(func() { leadertask.NewPromoter(m.node, log).Run(ctx) })
+	failIf := func(err error) {
+		if err != nil {
+			n.Fail(err)
 		}
-		if m.keeper != nil {
-			tasks.Go(func() { m.keepList(ctx) })
-		}
-		tasks.Go(func() { m.watchDirectory(ctx) })
-		tasks.Go(func() { m.checks(log).Run(ctx) })
-		if m.archiver != nil {
-			tasks.Go(func() {
-				if err := m.archiver.Run(ctx); err != nil {
-					m.node.Fail(err)
-				}
-			})
-		}
-		tasks.Go(func() { m.compactor(log).Run(ctx) })
-		defer tasks.Wait()
-		if err := leadertask.New(leadertask.Config{Node: m.node, Integrity: m.guard, Logger: log, Clock: m.o.Clock}).Run(ctx); err != nil {
-			m.node.Fail(err)
-		}
-	}()
+	}
+	period, revisions := c.Compaction()
+	m.tasks.Go(func() { failIf(t.ExpireLeases(ctx, m.guard)) })
+	m.tasks.Go(func() { t.KeepTokens(ctx, &n.TokenUses) })
+	m.tasks.Go(func() { t.KeepAlarms(ctx, n.AlarmCheck, m.guard, &leadertask.SpaceAlarm{Node: n}) })
+	m.tasks.Go(func() { t.Compact(ctx, period, revisions) })
+	m.tasks.Go(func() { node.Every(ctx, n.Clock, presentInterval, func() { failIf(m.dir.CheckPresent()) }) })
+	m.tasks.Go(func() {
+		// Both must finish before clients are served, and serving waits for publish.
+		m.versions.Begin(ctx)
+		m.audit.Register(ctx)
+		m.tasks.Go(func() { m.versions.Run(ctx) })
+		m.tasks.Go(func() { m.audit.Run(ctx) })
+		m.publish(ctx)
+	})
+	if c.AutoPromoteLearners {
+		m.tasks.Go(func() { t.Promote(ctx, leadertask.PromoteInterval, nil) })
+	}
+	if m.keeper != nil {
+		m.tasks.Go(func() { m.keeper.Run(ctx) })
+		m.tasks.Go(func() { t.Promote(ctx, promoteListedInterval, m.keeper.Lists) })
+	}
+	if c.CorruptCheckTime > 0 {
+		m.tasks.Go(func() { t.CompareKeys(ctx, m.guard, c.CorruptCheckTime) })
+	}
+	if c.CompactHashCheckTime > 0 && c.Enabled(config.CompactHashCheck) {
+		m.tasks.Go(func() { t.CompareCompactions(ctx, m.guard, c.CompactHashCheckTime) })
+	}
+	if m.archiver != nil {
+		m.tasks.Go(func() { failIf(m.archiver.Run(ctx)) })
+	}
+}
+
+// Tasks returns what the leader's tasks work with.
+func (m *Member) Tasks() leadertask.Tasks {
+	return leadertask.Tasks{Node: m.node, Logger: m.o.Logger.Named("leader-task"), Clock: m.node.Clock}
 }
 
 // Stop ends what StartTasks and Start have begun, in that order, and waits for their goroutines. After
@@ -574,7 +537,7 @@ func (m *Member) StartTasks() {
 func (m *Member) Stop() {
 	if m.stopTasks != nil {
 		m.stopTasks()
-		<-m.tasksDone
+		m.tasks.Wait()
 	}
 	if m.stopNode != nil {
 		m.stopNode()

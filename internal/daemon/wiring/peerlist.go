@@ -90,14 +90,3 @@ func (m *Member) AwaitFirstContact(ctx context.Context) error {
 		return fmt.Errorf("start: this member has not caught up with the cluster yet: %w", context.Cause(ctx))
 	}
 }
-
-// keepList makes the membership follow the list while this member leads, until ctx ends.
-func (m *Member) keepList(ctx context.Context) {
-	promoted := make(chan struct{})
-	go func() {
-		defer close(promoted)
-		m.Promote(ctx, promoteListedInterval, m.keeper.Lists)
-	}()
-	m.keeper.Run(ctx)
-	<-promoted
-}

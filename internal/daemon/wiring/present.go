@@ -1,7 +1,6 @@
 package wiring
 
 import (
-	"context"
 	"time"
 
 	"go.uber.org/zap"
@@ -11,23 +10,6 @@ import (
 
 // presentInterval is how often a running member checks that its data directory still exists.
 const presentInterval = time.Second
-
-// watchDirectory stops the member if its data directory disappears before ctx ends.
-func (m *Member) watchDirectory(ctx context.Context) {
-	ticker := m.node.Clock.NewTicker(presentInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C():
-		}
-		if err := m.dir.CheckPresent(); err != nil {
-			m.node.Fail(err)
-			return
-		}
-	}
-}
 
 // warnOfNeighbours names the directories with data near an empty one. A changed --name changes the default of --data-dir.
 func (m *Member) warnOfNeighbours() {

@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/node"
 	"holdfast/internal/config"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -38,12 +39,7 @@ func (m *Member) publish(ctx context.Context) {
 			lastError = err.Error()
 			m.o.Logger.Warn("could not publish the name and the client URLs of this member; will retry", zap.Error(err))
 		}
-		timer := m.node.Clock.NewTimer(publishRetryInterval)
-		select {
-		case <-timer.C():
-		case <-ctx.Done():
-		}
-		timer.Stop()
+		_ = node.Sleep(ctx, m.node.Clock, publishRetryInterval) // the next attempt fails if ctx has ended
 	}
 }
 

@@ -80,7 +80,7 @@ func (e *wireEnd) run(n *node.Node) {
 	for {
 		select {
 		case ms := <-e.box:
-			n.Receive(ms)
+			n.Peers.Receive(ms)
 		case <-e.gone:
 			return
 		}
@@ -120,7 +120,7 @@ func (e *wireEnd) SendSnapshot(src transport.Source) {
 		err := e.pump(src, e.w.end(to))
 		_ = src.Close()
 		if own := e.w.end(e.id); own != nil {
-			own.SnapshotSent(to, err)
+			own.Peers.SnapshotSent(to, err)
 		}
 	}()
 }
@@ -129,7 +129,7 @@ func (e *wireEnd) pump(src transport.Source, to *node.Node) error {
 	if to == nil {
 		return transport.ErrUnreachable
 	}
-	sink, err := to.Snapshot(e.id, src.Message(), src.ID())
+	sink, err := to.Peers.Snapshot(e.id, src.Message(), src.ID())
 	if err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func (e *wireEnd) Call(ctx context.Context, to ident.MemberID, method string, re
 	if n == nil {
 		return nil, transport.ErrUnreachable
 	}
-	return n.Call(ctx, e.id, method, request)
+	return n.Peers.Call(ctx, e.id, method, request)
 }
 
 func (e *wireEnd) Active(id ident.MemberID) (time.Time, bool)        { return time.Time{}, e.w.end(id) != nil }

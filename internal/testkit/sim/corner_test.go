@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
@@ -25,7 +26,8 @@ func TestCorners(t *testing.T) {
 	}
 	tell(t, []corner{
 		{title: "the queue is full for a minute and nobody is elected and leases end in time", options: Options{Sizes: wiring.Sizes{
-			SegmentBytes: 1 << 20, MemTableBytes: 1 << 20, FlushLogBytes: 1 << 20, FlushLogEntries: 100_000, MaxPending: 8}}, tell: fullQueue},
+			SegmentBytes: 1 << 20, MemTableBytes: 1 << 20, FlushLogBytes: 1 << 20, FlushLogEntries: 100_000},
+			Tune: func(c *config.Config) { c.MaxPendingRequests = 8 }}, tell: fullQueue},
 		{title: "wall clocks jump by years and leases end when they must", tell: func(s *story) {
 			s.load.start(2, 4, 1)
 			for i, years := range []int{30, -25, 7, -40} {

@@ -42,7 +42,7 @@ func (n *network) tellGone(h, other *host, refused func(there, back *link) bool)
 		gone := l.listens() && refused(n.link(h, other), n.link(other, h))
 		n.mu.Unlock()
 		if gone {
-			l.handler().Gone(other.id)
+			l.full().Gone(other.id)
 		}
 	})
 }

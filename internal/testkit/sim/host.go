@@ -125,7 +125,7 @@ func (l *life) member() *wiring.Member {
 func (l *life) handler() *node.Node { return l.member().Node() }
 
 // full returns the member as the complete handler that a transport needs.
-func (l *life) full() transport.Handler { return any(l.handler()).(transport.Handler) }
+func (l *life) full() transport.Handler { return &l.handler().Peers }
 
 func (l *life) conn() grpc.ClientConnInterface {
 	l.mu.Lock()

@@ -38,7 +38,7 @@ func (p *port) SendSnapshot(src transport.Source) {
 	p.n.mu.Unlock()
 	if busy {
 		_ = src.Close()
-		p.later("snapshot refused", func() { p.life.handler().SnapshotSent(id, transport.ErrBusy) })
+		p.later("snapshot refused", func() { p.life.full().SnapshotSent(id, transport.ErrBusy) })
 		return
 	}
 	p.life.work(func(ctx context.Context) {
@@ -50,7 +50,7 @@ func (p *port) SendSnapshot(src transport.Source) {
 		if err == nil {
 			p.n.w.count("sent snapshots")
 		}
-		p.later(fmt.Sprint("snapshot sent: ", err == nil), func() { p.life.handler().SnapshotSent(id, err) })
+		p.later(fmt.Sprint("snapshot sent: ", err == nil), func() { p.life.full().SnapshotSent(id, err) })
 	})
 }
 

@@ -234,13 +234,13 @@ func (p *port) put(l *link, class transport.Class, ms []transport.Message) {
 			return
 		}
 		to.host.meet(p.life.host)
-		to.handler().Receive(copied)
+		to.full().Receive(copied)
 	}})
 }
 
 // refuse tells the sender, after a short time, that a member refuses to talk to it.
 func (p *port) refuse(by ident.MemberID, why error) {
-	p.later("refused", func() { p.life.handler().Refused(by, why) })
+	p.later("refused", func() { p.life.full().Refused(by, why) })
 }
 
 // later calls do after a short time, in the sender's life.
@@ -258,7 +258,7 @@ func (p *port) unsent(class transport.Class, to ident.MemberID, ms []transport.M
 		}
 	}
 	if len(forwards) > 0 {
-		p.later("unsent", func() { p.life.handler().Unsent(forwards) })
+		p.later("unsent", func() { p.life.full().Unsent(forwards) })
 	}
 }
 
@@ -268,7 +268,7 @@ func (p *port) unreachable(l *link, id ident.MemberID) {
 		return
 	}
 	l.told = p.n.w.now()
-	p.later("unreachable", func() { p.life.handler().Unreachable(id) })
+	p.later("unreachable", func() { p.life.full().Unreachable(id) })
 }
 
 // Active reports whether a peer is connected in both directions, and since when.
@@ -329,7 +329,7 @@ func (n *network) breakLink(l *link) {
 	l.calls = nil
 	if from := l.from.life; from.listens() {
 		id := l.to.id
-		from.port.later("unreachable", func() { from.handler().Unreachable(id) })
+		from.port.later("unreachable", func() { from.full().Unreachable(id) })
 	}
 }
 

@@ -22,6 +22,7 @@ import (
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/cluster/transport"
+	"holdfast/internal/config"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -94,7 +95,7 @@ func (e *Endpoint) Run() {
 					return
 				}
 			}
-			e.Node.Receive(p.Ms)
+			e.Node.Peers.Receive(p.Ms)
 		case <-e.Gone:
 			return
 		}
@@ -149,10 +150,10 @@ func (e *Endpoint) Send(ms []transport.Message) {
 	}
 	n.Mu.Unlock()
 	for to := range lost {
-		e.Node.Unreachable(to)
+		e.Node.Peers.Unreachable(to)
 	}
 	if len(unsent) > 0 {
-		e.Node.Unsent(unsent)
+		e.Node.Peers.Unsent(unsent)
 	}
 }
 
@@ -160,7 +161,7 @@ func (e *Endpoint) Send(ms []transport.Message) {
 func (e *Endpoint) SendSnapshot(src transport.Source) {
 	to := ident.MemberID(src.Message().GetTo())
 	_ = src.Close()
-	e.Node.SnapshotSent(to, transport.ErrUnreachable)
+	e.Node.Peers.SnapshotSent(to, transport.ErrUnreachable)
 }
 
 // Call fails. Peer calls are not simulated.
@@ -291,8 +292,9 @@ func (s *Member) Start() {
 	s.Boot++
 	s.End = s.Net.Join(s.ID.Member)
 	c := node.Config{
-		Identity: s.ID, Boot: uint64(s.ID.Member) + s.Boot<<32, Replica: rep, Logger: zap.NewNop(), Metrics: node.NewMetrics(prometheus.NewRegistry()),
-		Transport: s.End, TickInterval: TestTick, ElectionTimeout: 10 * TestTick, MaxRequestBytes: 4 << 20, FS: fs, Dir: "store",
+		Identity: s.ID, Boot: uint64(s.ID.Member) + s.Boot<<32, Replica: rep, Logger: zap.NewNop(), Registerer: prometheus.NewRegistry(),
+		Transport: s.End, FS: fs,
+		Settings: config.Config{HeartbeatInterval: TestTick, ElectionTimeout: 10 * TestTick, MaxRequestBytes: 4 << 20, CatchUpEntries: 5000, MaxLearners: 1, DataDir: "store"},
 	}
 	s.Times = new(revtime.Index)
 	c.OnApplied = append(c.OnApplied, s.Times.OnApplied, func(p *machine.Pending) {

@@ -162,7 +162,7 @@ type pending struct{ count, bytes atomic.Int64 }
 // add counts a command of this size, or refuses it if that would exceed the node's limits.
 func (p *pending) add(n *node.Node, bytes int) error {
 	count, size := p.count.Add(1), p.bytes.Add(int64(bytes))
-	if count > int64(n.MaxPending) || size > int64(n.MaxPendingBytes) {
+	if count > int64(n.Settings.MaxPendingRequests) || size > n.Settings.MaxPendingBytes {
 		p.remove(bytes)
 		return node.ErrTooManyRequests
 	}

@@ -12,7 +12,7 @@ import (
 // Attach sets the member on which f runs, and serves the calls of other members. Call it before Run.
 func (f *Follower) Attach(n *node.Node) {
 	f.Node = proposer{n}
-	n.HandleCall(node.CallFollow, func(ctx context.Context, method string, request []byte) ([]byte, error) {
+	n.Peers.HandleCall(node.CallFollow, func(ctx context.Context, method string, request []byte) ([]byte, error) {
 		if _, leading := n.ClusterTime(); !leading {
 			return nil, errors.New("the member that was asked is not the leader: try again")
 		}
@@ -27,7 +27,7 @@ type proposer struct{ *node.Node }
 func (n proposer) AskLeader(ctx context.Context, method string, request []byte) ([]byte, error) {
 	method = node.CallFollow + " " + method
 	if _, leading := n.ClusterTime(); leading {
-		return n.Call(ctx, n.MemberID(), method, request)
+		return n.Peers.Call(ctx, n.MemberID(), method, request)
 	}
 	leader := n.Status().Leader
 	if leader == 0 || leader == n.MemberID() {

@@ -81,7 +81,7 @@ func canceled(t *testing.T) context.Context {
 // that nothing is proposed that the machine does not know.
 func TestReplayNeedsSpace(t *testing.T) {
 	nodetest.Bubble(t, func(t *testing.T) {
-		_, all := nodetest.StartCluster(t, 1, func(c *node.Config) { c.QuotaBytes = 1000 })
+		_, all := nodetest.StartCluster(t, 1, func(c *node.Config) { c.Settings.QuotaBackendBytes = 1000 })
 		r := nodetest.Leader(t, all)
 		outcome := func(c command.Change) error {
 			decided := make(chan error, 1)

@@ -19,7 +19,9 @@ import (
 )
 
 // slowTicks makes hours pass cheaply.
-func slowTicks(c *node.Config) { c.TickInterval, c.ElectionTimeout = time.Second, 10*time.Second }
+func slowTicks(c *node.Config) {
+	c.Settings.HeartbeatInterval, c.Settings.ElectionTimeout = time.Second, 10*time.Second
+}
 
 // noBases is an object store that can refuse base backups.
 type noBases struct {

@@ -1,0 +1,66 @@
+package node
+
+import "time"
+
+// pacer decides when the loop proposes: when a leader packs the waiting commands into an entry, when a follower
+// forwards them, and when a new commit index is written. It has no clock and no lock. The loop records in it what has
+// happened, and asks it with the time and the size of the queue. The benchmark's rows of puts depend on every rule.
+type pacer struct {
+	spacing     spacing
+	appending   int           // appends that the writer has not finished
+	lastEntry   time.Duration // when an entry was last made
+	lastForward time.Duration // when commands were last forwarded
+}
+
+// packBytes is about how many bytes of commands go into one entry; a larger command gets its own entry. When that many
+// bytes wait, an entry is made even if the log is still busy with the previous one.
+const packBytes = 1 << 20
+
+// packWait is how long commands wait for a busy log. After that they are packed anyway, so that the
+// followers receive them even if this member's disk stalls.
+const packWait = 20 * time.Millisecond
+
+// fewCommands is the most undecided commands with which a new commit index may be postponed. With more, writing it
+// costs less than it saves: meanwhile commands gather for the next entry. While entries are spaced they gather anyway.
+const fewCommands = 2
+
+// maxAppending is how many appends the writer may have before packing waits for one to finish.
+const maxAppending = 16
+
+// timeInterval is the age of the newest entry at which an entry is made that carries only the time.
+const timeInterval = 250 * time.Millisecond
+
+// mayPack reports whether a leader makes an entry now, while commands of this many bytes are undecided. If little
+// waits, it gathers while the log is busy, and for the gap that spacing asks for, so that more writes share a sync.
+// In that gap the loop must ask again at wakeAt. Otherwise wakeAt is 0, and a finished append or a tick wakes the loop.
+func (p *pacer) mayPack(now time.Duration, bytes int) (ok bool, wakeAt time.Duration) {
+	little := bytes < packBytes
+	if p.appending > 0 && (little || p.appending >= maxAppending) && now-p.lastEntry < packWait {
+		return false, 0
+	}
+	if gapEnds := p.lastEntry + p.spacing.gap(); little && now < gapEnds {
+		return false, gapEnds
+	}
+	return true, 0
+}
+
+// packed records an entry with commands.
+func (p *pacer) packed(now time.Duration, commands int) {
+	p.lastEntry = now
+	p.spacing.packed(now, commands)
+}
+
+// mayLogTime reports whether a leader makes an entry that carries only the time, if it is asked to.
+func (p *pacer) mayLogTime(now time.Duration) bool { return now-p.lastEntry >= timeInterval }
+
+// mayForward reports whether a follower forwards its waiting commands now, while others are in flight. New commands
+// gather until they are half as many. That delays nothing for long, because the answers to the others wake the loop.
+func (p *pacer) mayForward(now time.Duration, waiting, inFlight, inFlightBytes int) bool {
+	gathers := waiting*2 < inFlight && now-p.lastForward < packWait
+	return !gathers && inFlight < maxForwarded && inFlightBytes < maxForwardedBytes
+}
+
+// mayPostponeCommit reports whether a sole voter saves a write: a new commit index waits for the next append or tick.
+func (p *pacer) mayPostponeCommit(undecided int) bool {
+	return p.spacing.gap() > 0 || undecided <= fewCommands
+}

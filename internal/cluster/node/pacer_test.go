@@ -1,0 +1,68 @@
+package node
+
+import (
+	"testing"
+	"time"
+)
+
+// lastTime is when the pacers of these tests last made an entry or a forward.
+const lastTime = time.Second
+
+func pacerIn(phase spacingPhase, appending int) *pacer {
+	return &pacer{spacing: spacing{interval: 2 * time.Millisecond, phase: phase}, appending: appending, lastEntry: lastTime, lastForward: lastTime}
+}
+
+// Each rule for packing holds on both sides of its limit.
+func TestWhenToPack(t *testing.T) {
+	const gap, little = 2 * time.Millisecond, packBytes - 1
+	for _, c := range []struct {
+		name      string
+		phase     spacingPhase
+		appending int
+		since     time.Duration
+		bytes     int
+		want      bool
+		wakeAt    time.Duration
+	}{
+		{"the log is idle", unspaced, 0, 0, 1, true, 0},
+		{"the log is busy", unspaced, 1, packWait - 1, little, false, 0},
+		{"the log stalls", unspaced, 1, packWait, little, true, 0},
+		{"a full entry for a busy log", unspaced, maxAppending - 1, 0, packBytes, true, 0},
+		{"a full entry for a full writer", unspaced, maxAppending, packWait - 1, packBytes, false, 0},
+		{"a full writer stalls", unspaced, maxAppending, packWait, packBytes, true, 0},
+		{"in the gap", spaced, 0, gap - 1, little, false, lastTime + gap},
+		{"in the gap of a trial", trying, 0, 0, 1, false, lastTime + gap},
+		{"in the gap with a busy log", spaced, 1, 0, 1, false, 0},
+		{"after the gap", spaced, 0, gap, 1, true, 0},
+		{"a full entry in the gap", spaced, 0, 0, packBytes, true, 0},
+	} {
+		if ok, wakeAt := pacerIn(c.phase, c.appending).mayPack(lastTime+c.since, c.bytes); ok != c.want || wakeAt != c.wakeAt {
+			t.Errorf("%s: %v, again at %v; want %v, %v", c.name, ok, wakeAt, c.want, c.wakeAt)
+		}
+	}
+}
+
+// The other decisions hold on both sides of their limits.
+func TestWhenToForwardAndLog(t *testing.T) {
+	p, packed := pacerIn(unspaced, 0), pacerIn(unspaced, 0)
+	packed.packed(2*lastTime, 1)
+	for name, c := range map[string]struct{ got, want bool }{
+		"forward with none in flight":       {p.mayForward(lastTime, 1, 0, 0), true},
+		"forward half as many":              {p.mayForward(lastTime, 5, 10, 0), true},
+		"forward fewer":                     {p.mayForward(lastTime+packWait-1, 5, 11, 0), false},
+		"forward fewer after the wait":      {p.mayForward(lastTime+packWait, 5, 11, 0), true},
+		"forward below the limits":          {p.mayForward(2*lastTime, 1, maxForwarded-1, maxForwardedBytes-1), true},
+		"forward at the limit of commands":  {p.mayForward(2*lastTime, 1, maxForwarded, 0), false},
+		"forward at the limit of bytes":     {p.mayForward(2*lastTime, 1, 1, maxForwardedBytes), false},
+		"postpone with few commands":        {p.mayPostponeCommit(fewCommands), true},
+		"postpone with more":                {p.mayPostponeCommit(fewCommands + 1), false},
+		"postpone with more while spaced":   {pacerIn(spaced, 0).mayPostponeCommit(1000), true},
+		"log the time early":                {p.mayLogTime(lastTime + timeInterval - 1), false},
+		"log the time when it is due":       {p.mayLogTime(lastTime + timeInterval), true},
+		"log the time right after an entry": {packed.mayLogTime(2 * lastTime), false},
+	} {
+		if c.got != c.want {
+			t.Errorf("%s: %v", name, c.got)
+		}
+	}
+}
