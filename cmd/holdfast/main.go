@@ -59,6 +59,22 @@ func run(args []string) int {
 	case strings.HasPrefix(rest[0], "-"):
 		return serve("holdfast", rest)
 	}
+	root := rootCommand()
+	root.SetArgs(rest)
+	root.SetContext(context.Background())
+	err := root.Execute()
+	if err != nil && strings.HasPrefix(err.Error(), "unknown command") {
+		message, _, _ := strings.Cut(err.Error(), "\n") // the following lines are cobra's suggestions
+		if near := root.SuggestionsFor(rest[0]); len(near) > 0 {
+			message += ", did you mean " + strings.Join(near, " or ") + "?"
+		}
+		fmt.Fprintf(os.Stderr, "holdfast: %s (\"holdfast --help\" lists the commands)\n", message)
+	}
+	return client.ExitCode(err)
+}
+
+// rootCommand returns all commands of the program holdfast.
+func rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "holdfast",
 		Short: "A distributed, reliable key-value store with the etcd v3 API: server, client and admin tool.",
@@ -73,15 +89,5 @@ func run(args []string) int {
 	client.AddTo(root, version, admin.OpenArchive)
 	admin.AddTo(root)
 	client.RejectUnknownCommands(root)
-	root.SetArgs(rest)
-	root.SetContext(context.Background())
-	err := root.Execute()
-	if err != nil && strings.HasPrefix(err.Error(), "unknown command") {
-		message, _, _ := strings.Cut(err.Error(), "\n") // the following lines are cobra's suggestions
-		if near := root.SuggestionsFor(rest[0]); len(near) > 0 {
-			message += ", did you mean " + strings.Join(near, " or ") + "?"
-		}
-		fmt.Fprintf(os.Stderr, "holdfast: %s (\"holdfast --help\" lists the commands)\n", message)
-	}
-	return client.ExitCode(err)
+	return root
 }

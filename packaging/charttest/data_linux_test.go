@@ -193,7 +193,7 @@ func TestEncryption(t *testing.T) {
 func TestKMSPlugin(t *testing.T) {
 	long(t)
 	s := newSite(t)
-	s.sh("sed -n '/^encryption:/,/^```/p' " + repository + "/docs/operations/helm-data.md | sed '$d' > kms.yaml")
+	s.sh("sed -n '/^encryption:/,/^```/p' " + repository + "/docs/operations/helm.md | sed '$d' > kms.yaml")
 	s.sh(install + "--values=kms.yaml")
 	s.healthy(3)
 	s.ledger.pause(true)

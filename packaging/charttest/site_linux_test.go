@@ -124,17 +124,14 @@ func (s *site) refused(command, reason string) {
 // manual returns the commands under a heading of the chart's manual.
 func (s *site) manual(heading string) (commands []string) {
 	s.t.Helper()
-	pages, _ := filepath.Glob(repository + "/docs/operations/helm*.md")
-	for _, page := range pages {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			s.t.Fatal(err)
-		}
-		_, section, _ := strings.Cut(string(text), "# "+heading+"\n")
-		section, _, _ = strings.Cut(section, "\n##")
-		for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)\n```").FindAllStringSubmatch(section, -1) {
-			commands = append(commands, strings.Split(strings.ReplaceAll(block[1], "\\\n", ""), "\n")...)
-		}
+	text, err := os.ReadFile(repository + "/docs/operations/helm.md")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(text), "# "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n##")
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)\n```").FindAllStringSubmatch(section, -1) {
+		commands = append(commands, strings.Split(strings.ReplaceAll(block[1], "\\\n", ""), "\n")...)
 	}
 	if len(commands) == 0 {
 		s.t.Fatalf("the manual has no commands under %q", heading)

@@ -1,4 +1,5 @@
-# Runs docs/operations/kubeadm.md: three etcds and two kube-apiservers move to Holdfast while a client writes.
+# Runs "Move a running kubeadm control plane" of docs/operations/kubernetes.md:
+# three etcds and two kube-apiservers move to Holdfast while a client writes.
 # shellcheck shell=bash disable=SC2154
 ctl() {
 	local pki=node-1/etc/kubernetes/pki/etcd
@@ -7,8 +8,8 @@ ctl() {
 
 for i in 1 2 3; do
 	initialize $i "{local: {extraArgs: [{name: initial-cluster, value: '$members'}]}}"
-	awk '/^```/ { if (inside) exit; inside = /yaml/; next } inside' "$repository/docs/operations/kubeadm.md" |
-		sed "/--initial-cluster=/!{s/10\.0\.0\.1:24/10.0.0.$i:24/g; s/node-1/node-$i/}" >"node-$i/etc/kubernetes/manifests/holdfast.yaml"
+	sed "/--initial-cluster=/!{s/10\.0\.0\.1:24/10.0.0.$i:24/g; s/node-1/node-$i/}" "$repository/examples/kubeadm/holdfast.yaml" \
+		>"node-$i/etc/kubernetes/manifests/holdfast.yaml"
 	start $i etcd
 done
 for i in 1 2; do

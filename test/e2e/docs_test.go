@@ -10,7 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -23,15 +22,24 @@ type block struct {
 	page   string
 	line   int
 	text   string
-	parsed bool // its commands need other machines or programs, so they are checked, but not run
+	parsed bool     // its commands need other programs or a person, so they are checked, but not run
+	on     []string // the addresses of the machines that run it, one after the other
 }
 
 // These comments of a page steer the tests; the rendered page does not show them. onlyParsed before a block means that its
-// commands are checked, but not run. Commands after testBegins run between the blocks, such as a Ctrl-C.
+// commands are checked, but not run. Commands after testBegins run between the blocks, such as a Ctrl-C. afterBegins names
+// a page whose commands run first.
 const (
-	onlyParsed = "<!-- only parsed -->"
-	testBegins = "<!-- test: "
+	onlyParsed  = "<!-- only parsed -->"
+	testBegins  = "<!-- test: "
+	afterBegins = "<!-- after: "
 )
+
+// machines maps the first line of a block to the machines that run it. Hidden commands run where the block before them ran.
+var machines = map[string][]string{
+	"# on 10.0.0.1":     {"10.0.0.1"},
+	"# on each machine": {"10.0.0.1", "10.0.0.2", "10.0.0.3"},
+}
 
 // blocksOf are the blocks of a page, those of its comments among them.
 func blocksOf(t *testing.T, page string) (blocks []block) {
@@ -41,11 +49,19 @@ func blocksOf(t *testing.T, page string) (blocks []block) {
 		t.Fatal(err)
 	}
 	var open *block
+	var on []string
 	parsed := false
 	for i, line := range strings.Split(string(text), "\n") {
-		hidden, isTest := strings.CutPrefix(line, testBegins)
+		hidden, isTest := strings.CutPrefix(strings.TrimSuffix(line, " -->"), testBegins)
+		earlier, isAfter := strings.CutPrefix(strings.TrimSuffix(line, " -->"), afterBegins)
 		switch {
 		case open != nil && line == "```":
+			first, _, _ := strings.Cut(open.text, "\n")
+			first, _, _ = strings.Cut(first, ",")
+			if !open.parsed {
+				on = machines[first]
+			}
+			open.on = on
 			blocks, open = append(blocks, *open), nil
 		case open != nil:
 			open.text += line + "\n"
@@ -54,7 +70,9 @@ func blocksOf(t *testing.T, page string) (blocks []block) {
 		case line == onlyParsed:
 			parsed = true
 		case isTest:
-			blocks = append(blocks, block{page: page, line: i + 1, text: strings.TrimSuffix(hidden, " -->") + "\n"})
+			blocks = append(blocks, block{page: page, line: i + 1, text: hidden + "\n", on: on})
+		case isAfter:
+			blocks = append(blocks, blocksOf(t, filepath.Join(filepath.Dir(page), earlier))...)
 		}
 	}
 	if open != nil {
@@ -63,128 +81,96 @@ func blocksOf(t *testing.T, page string) (blocks []block) {
 	return blocks
 }
 
-// pages are all pages for operators and users, from the root of the repository.
+// pages are the pages for operators and users that are written by hand, from the root of the repository.
 func pages(t *testing.T) []string {
 	t.Helper()
-	all, err := fs.Glob(os.DirFS(repository), "docs/operations/*.md")
-	if err != nil {
-		t.Fatal(err)
+	all := []string{"README.md"}
+	for _, pattern := range []string{"docs/*.md", "docs/operations/*.md"} {
+		found, err := fs.Glob(os.DirFS(repository), pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, found...)
 	}
-	return append(all, "README.md", "docs/README.md", "docs/quickstart.md", "docs/migration.md", "docs/faq.md", "docs/limits.md")
+	return slices.DeleteFunc(all, func(page string) bool { return page == "docs/commands.md" || page == "docs/configuration.md" })
 }
 
-// runPages are the pages whose blocks are run, from the first to the last, in one shell.
-var runPages = []string{
-	"README.md", "docs/quickstart.md", "docs/migration.md",
-	"docs/operations/secure-cluster.md", "docs/operations/own-certificates.md", "docs/operations/tls.md", "docs/operations/auth.md", "docs/operations/audit.md", "docs/operations/contents.md", "docs/files.md", "docs/operations/backup.md", "docs/operations/archive.md", "docs/operations/follow.md", "docs/operations/upgrade.md", "docs/operations/status.md", "docs/operations/disaster.md", "docs/operations/purge.md",
-}
+// namespaces are the arguments of unshare for a shell with a network and mounts of its own, whose processes all end with it.
+var namespaces = []string{"--map-root-user", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"}
 
-// harness comes before the commands of a page. "holdfast serve" runs in the background, and the next command waits until it
-// serves clients. ctrl_c ends the server that was started last, and the end of the shell ends all servers.
-const harness = `set -eu
-pids=
-holdfast() {
-	case "${1:-}" in
-	serve)
-		command holdfast "$@" >>server.log 2>&1 &
-		pids="$! $pids"
-		i=0
-		until grep -q 'ready to serve' server.log && settled "$@"; do
-			kill -0 ${pids%% *} || { cat server.log >&2; exit 1; }
-			i=$((i+1)); [ $i -lt 600 ] || { echo "it does not come up" >&2; cat server.log >&2; exit 1; }
-			sleep 0.1
-		done ;;
-	*) command holdfast "$@" ;;
-	esac
-}
-# settled: every port that the command names for clients takes connections.
-settled() {
-	for word in "$@"; do
-		case "$word" in
-		--listen-client-urls=*)
-			for one in $(echo "${word#*=}" | tr ',' ' '); do
-				code=0; curl -sk -o curl.out "${one}/version" || code=$?
-				# 55, 56 and 58: the server wants a certificate, and is there.
-				case $code in 0|35|55|56|58) ;; *) return 1 ;; esac
-			done ;;
-		esac
-	done
-}
-# etcd runs in the background, too.
-etcd() {
-	command etcd "$@" >>etcd.log 2>&1 &
-	pids="$! $pids"
-	until settled "$@"; do sleep 0.1; done
-}
-ctrl_c() {
-	last=${pids%% *}; pids=${pids#* }
-	kill -INT $last; wait $last || true
-	: >server.log
-}
-trap 'for p in $pids; do kill -KILL $p || true; done' EXIT
-`
-
-// TestDocsRunIntegration runs the commands of the pages as a reader types them, with other ports, in an empty directory.
+// TestDocsRunIntegration runs the commands of each page as a reader types them. testdata/docs/harness.sh provides the machines.
 func TestDocsRunIntegration(t *testing.T) {
 	t.Parallel()
-	for _, page := range runPages {
+	if out, err := exec.Command("unshare", append(namespaces, "ip", "link", "add", "name", "lan", "type", "bridge")...).CombinedOutput(); err != nil {
+		t.Skipf("it needs user namespaces and ip: apt install iproute2 (%v: %s)", err, out)
+	}
+	for _, page := range pages(t) {
+		blocks := slices.DeleteFunc(blocksOf(t, page), func(b block) bool { return b.parsed })
+		if len(blocks) == 0 {
+			continue
+		}
 		t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) {
 			t.Parallel()
-			if _, err := exec.LookPath("etcd"); err != nil && strings.HasSuffix(page, "/follow.md") {
+			if _, err := exec.LookPath("etcd"); err != nil && page == "docs/migration.md" {
 				t.Skip("it needs etcd: apt install etcd-server")
 			}
-			ports := make(map[string]string)
-			replace := func(text string) string {
-				return regexp.MustCompile(`127\.0\.0\.1:\d+`).ReplaceAllStringFunc(text, func(address string) string {
-					if ports[address] == "" {
-						ports[address] = servertest.FreeAddress(t)
-					}
-					return ports[address]
-				})
-			}
-			client := replace("127.0.0.1:2379") // what commands mean that name no endpoint
-			script, n := harness, 0
-			for _, b := range blocksOf(t, page) {
-				if b.parsed {
-					continue
-				}
-				n++
-				script += fmt.Sprintf("echo '== %s:%d' >&2\n%s", b.page, b.line, strings.ReplaceAll(replace(b.text), "./bin/holdfast", "holdfast"))
-			}
-			if n == 0 {
-				t.Fatal("nothing of it is run")
-			}
-			dir := t.TempDir()
-			bin := filepath.Join(dir, "bin")
-			if err := os.Mkdir(bin, 0o700); err != nil {
-				t.Fatal(err)
-			}
-			if err := os.Symlink(servertest.Binary(t), filepath.Join(bin, "holdfast")); err != nil {
-				t.Fatal(err)
-			}
-			ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
-			defer cancel()
-			shell := exec.CommandContext(ctx, "bash", "-c", script)
-			shell.Dir = dir
-			shell.Env = []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "HOME=" + dir, "HOLDFASTCTL_ENDPOINTS=" + client,
-				"HOLDFAST_BCRYPT_COST=4"} // on a busy machine, a login at the default cost outlasts --dial-timeout
-			shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-			shell.Cancel = func() error { return syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) } // with what it has started
-			shell.WaitDelay = 10 * time.Second
-			words, err := shell.CombinedOutput()
-			if err != nil {
-				t.Errorf("%v\n%s", err, words)
-			}
-			// "# says: TEXT" after a command is a part of what it prints.
-			for _, b := range blocksOf(t, page) {
+			output := runBlocks(t, blocks)
+			// "# says: TEXT" after a command is a part of what its block prints.
+			for _, b := range blocks {
+				_, printed, _ := strings.Cut(output, b.heading())
+				printed, _, _ = strings.Cut(printed, "\n== ")
 				for _, m := range regexp.MustCompile(`(?m)# says: (.*)$`).FindAllStringSubmatch(b.text, -1) {
-					if !b.parsed && !strings.Contains(string(words), replace(m[1])) {
-						t.Errorf("it did not say %q:\n%s", m[1], words)
+					if !strings.Contains(printed, m[1]) {
+						t.Errorf("%s:%d did not say %q:\n%s", b.page, b.line, m[1], printed)
 					}
 				}
 			}
 		})
 	}
+}
+
+// heading precedes the output of a block.
+func (b block) heading() string { return fmt.Sprintf("\n== %s:%d ==", b.page, b.line) }
+
+// runBlocks runs blocks in one shell, in an empty directory, and returns what they print.
+func runBlocks(t *testing.T, blocks []block) string {
+	script := ". $REPOSITORY/test/e2e/testdata/docs/harness.sh\nip link set lo up\n"
+	for _, b := range blocks {
+		script += "echo '" + b.heading() + "'\n"
+		if b.on == nil {
+			script += strings.ReplaceAll(b.text, "./bin/holdfast", "holdfast")
+		}
+		for _, address := range b.on {
+			script += fmt.Sprintf("on %s '%s'\n", address, strings.ReplaceAll(b.text, "'", `'\''`))
+		}
+	}
+	dir := t.TempDir()
+	bin := filepath.Join(dir, "bin")
+	if err := os.Mkdir(bin, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Symlink(servertest.Binary(t), filepath.Join(bin, "holdfast")); err != nil {
+		t.Fatal(err)
+	}
+	root, err := filepath.Abs(repository)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	shell := exec.CommandContext(ctx, "unshare", append(namespaces, "bash", "-c", script)...)
+	shell.Dir = dir
+	shell.Env = []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "HOME=" + dir, "TOP=" + dir, "REPOSITORY=" + root,
+		"HOLDFAST_BCRYPT_COST=4", "HOLDFASTCTL_DIAL_TIMEOUT=1m", "HOLDFASTCTL_COMMAND_TIMEOUT=1m"} // for a busy machine
+	shell.WaitDelay = 10 * time.Second
+	output, err := shell.CombinedOutput()
+	if err != nil {
+		logs := exec.Command("sh", "-c", "tail -n 8 *.log */home/*.log | cut -c 1-400")
+		logs.Dir = dir
+		ends, _ := logs.Output()
+		t.Fatalf("%v\n%s\n%s", err, output, ends)
+	}
+	return string(output)
 }
 
 // commandLines returns the commands of a block that call holdfast, as words, without placeholders.

@@ -224,7 +224,7 @@ func (o *outage) run(command string) servertest.Result {
 	return servertest.Run(o.t, o.password+"\n", append(strings.Fields(command)[1:], "--dial-timeout=10s")...)
 }
 
-// disasterRow is a row of the table in disaster.md, with the section that it links to.
+// disasterRow is a row of the table in troubleshooting.md, with the section that it links to.
 type disasterRow struct {
 	health  doctor.Health
 	finding string
@@ -233,7 +233,7 @@ type disasterRow struct {
 }
 
 func disasterRows(t *testing.T) map[string]disasterRow {
-	page, err := os.ReadFile(filepath.Join(repository, "docs/operations/disaster.md"))
+	page, err := os.ReadFile(filepath.Join(repository, "docs/operations/troubleshooting.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -275,7 +275,7 @@ func (r disasterRow) compare(t *testing.T, v doctor.Verdict) {
 	}
 }
 
-// TestDisasterPageIntegration brings a cluster with passwords into each situation of docs/operations/disaster.md. Status, doctor and the
+// TestDisasterPageIntegration brings a cluster with passwords into each situation of docs/operations/troubleshooting.md. Status, doctor and the
 // console must agree with each other and with the page, and following their advice must help.
 func TestDisasterPageIntegration(t *testing.T) {
 	if testing.Short() {

@@ -185,13 +185,14 @@ func TestReleaseVersion(t *testing.T) {
 		t.Errorf("the tag of the image is %q, %v; want %s", out, err, tag)
 	}
 	for file, want := range map[string]string{
-		"scripts/release.sh":             "-X holdfast/internal/api/server.Version=",
-		"internal/api/server/version.go": "\nvar Version = \"" + server.Version + "\"\n", // as the script reads it
-		"packaging/helm/Chart.yaml":      "\nappVersion: " + server.Version + "\n",
-		"CHANGELOG.md":                   "\n## " + server.Version + "\n",
-		"docs/operations/kubeadm.md":     "holdfast:" + server.Version + "\n",
-		"docs/operations/kubernetes.md":  "imageTag: " + tag + "\n",
-		"docs/operations/launchers.md":   "etcd:" + tag + "\n",
+		"scripts/release.sh":              "-X holdfast/internal/api/server.Version=",
+		"internal/api/server/version.go":  "\nvar Version = \"" + server.Version + "\"\n", // as the script reads it
+		"packaging/helm/Chart.yaml":       "\nappVersion: " + server.Version + "\n",
+		"CHANGELOG.md":                    "\n## " + server.Version + "\n",
+		"examples/kubeadm/holdfast.yaml":  "holdfast:" + server.Version + "\n",
+		"docs/operations/kubernetes.md":   "imageTag: " + tag + "\n",
+		"./docs/operations/kubernetes.md": "etcd:" + tag + "\n",
+		"README.md":                       "release is " + server.Version + ".",
 	} {
 		if text, err := os.ReadFile(filepath.Join(repository, file)); err != nil || !strings.Contains(string(text), want) {
 			t.Errorf("%s lacks %q: %v", file, want, err)

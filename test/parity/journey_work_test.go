@@ -81,7 +81,7 @@ func (j *journey) work(step string) {
 // changeUsers draws changes of users and roles for the side that decides. It leaves root alone.
 func (j *journey) changeUsers() {
 	j.t.Helper()
-	// An etcd 3.4 cannot take over passwords; docs/operations/return.md says so.
+	// An etcd 3.4 cannot take over passwords; docs/migration.md says so.
 	passwordsMove := j.version != "3.4" || j.decider == j.etcd
 	for done := 0; done < 25; {
 		o := drawAuth(j.random, j.state)
@@ -191,7 +191,7 @@ func (j *journey) onBothSides(user string, o Operation) Answer {
 	if j.decider != j.etcd || j.holdfast == nil {
 		return j.decider.call(user, o)
 	}
-	// A member checks a keep-alive against the keys that it has applied, as docs/operations/following.md says.
+	// A member checks a keep-alive against the keys that it has applied, as docs/migration.md says.
 	if o.Method == keepAliveMethod {
 		for range j.size {
 			j.holdfast.revision()

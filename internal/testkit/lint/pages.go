@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -88,32 +89,39 @@ var noDeadLinks = Rule{
 	},
 }
 
-// maxWords is the maximal length of a page.
-const maxWords = 1500
+// The size of the manual for users and operators, and of any other page.
+const (
+	maxManualWords = 28000
+	maxManualPages = 24
+	maxPageWords   = 1500
+)
 
-// references lists the pages that may be longer, with the reason.
-var references = map[string]string{
-	"CHANGELOG.md":              "it lists the changes of every release",
-	"docs/compat.md":            "it lists every difference from etcd",
-	"docs/configuration.md":     "it lists every setting",
-	"docs/operations/doctor.md": "it lists every finding",
+// isReference reports whether a page is generated or a list, and so may have any length.
+func isReference(page string) bool {
+	return strings.HasPrefix(page, "docs/dev/formats/") ||
+		slices.Contains([]string{"CHANGELOG.md", "docs/commands.md", "docs/configuration.md", "docs/dev/findings.md"}, page)
 }
 
 var shortPages = Rule{
 	Name:   "short-pages",
-	Reason: "A page has one topic, so that its reader finds the answer without reading a book.",
+	Reason: "An operator reads the whole manual in two hours, and every other page has one topic.",
 	Check: func(t Tree) (found []Finding) {
+		var manualWords, manualPages int
 		for _, f := range t.files {
-			if !strings.HasSuffix(f.Path, ".md") || strings.HasPrefix(f.Path, "docs/dev/formats/") { // the formats are references too
+			if !strings.HasSuffix(f.Path, ".md") || isReference(f.Path) {
 				continue
 			}
 			words := len(strings.Fields(f.Content))
-			switch long, listed := words > maxWords, references[f.Path] != ""; {
-			case long && !listed:
-				found = append(found, Finding{f.Path, 0, fmt.Sprintf("the page has %d words; at most %d are allowed", words, maxWords)})
-			case listed && !long:
-				found = append(found, Finding{f.Path, 0, "the exception for this page is no longer needed"})
+			if f.Path == "README.md" || strings.HasPrefix(f.Path, "docs/") && !strings.HasPrefix(f.Path, "docs/dev/") {
+				manualWords += words
+				manualPages++
+			} else if words > maxPageWords {
+				found = append(found, Finding{f.Path, 0, fmt.Sprintf("the page has %d words; at most %d are allowed", words, maxPageWords)})
 			}
+		}
+		if manualWords > maxManualWords || manualPages > maxManualPages {
+			found = append(found, Finding{"docs/README.md", 0, fmt.Sprintf("the manual has %d words in %d pages; at most %d in %d are allowed",
+				manualWords, manualPages, maxManualWords, maxManualPages)})
 		}
 		return found
 	},

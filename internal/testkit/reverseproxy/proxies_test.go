@@ -33,18 +33,16 @@ type place struct {
 	trust   *tls.Config
 }
 
-// settings returns the code block for a language from the documentation, with the addresses
-// replaced.
-func (p *place) settings(t *testing.T, language, listens, instead string) string {
+// settings returns a file of examples/proxy, with the addresses replaced.
+func (p *place) settings(t *testing.T, file, listens, instead string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/operations/proxy.md")
+	text, err := os.ReadFile("../../../examples/proxy/" + file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, block, found := strings.Cut(string(page), "\n```"+language+"\n")
-	block, _, ends := strings.Cut(block, "\n```\n")
-	if !found || !ends || !strings.Contains(block, listens) {
-		t.Fatalf("the page has no settings for %s that contain %q", language, listens)
+	block := string(text)
+	if !strings.Contains(block, listens) {
+		t.Fatalf("%s does not contain %q", file, listens)
 	}
 	for i := range 3 {
 		block = strings.ReplaceAll(block, fmt.Sprintf("m%d.example:2379", i+1), p.member)
@@ -99,7 +97,7 @@ var proxies = map[string]func(*testing.T, *place){
 		})
 	},
 	"nginx": func(t *testing.T, p *place) {
-		site := p.settings(t, "nginx", "listen 443 ssl http2;", "listen "+p.address+" ssl http2;")
+		site := p.settings(t, "nginx.conf", "listen 443 ssl http2;", "listen "+p.address+" ssl http2;")
 		var temporary strings.Builder
 		for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 			fmt.Fprintf(&temporary, "%s_temp_path %s/%s;\n", kind, p.dir, kind)
@@ -109,11 +107,11 @@ var proxies = map[string]func(*testing.T, *place){
 		p.run(t, "nginx", "-p", p.dir, "-c", config, "-e", "stderr")
 	},
 	"haproxy": func(t *testing.T, p *place) {
-		config := servertest.WriteFile(t, p.dir, "haproxy.cfg", []byte(p.settings(t, "haproxy", "bind :443", "bind "+p.address)))
+		config := servertest.WriteFile(t, p.dir, "haproxy.cfg", []byte(p.settings(t, "haproxy.cfg", "bind :443", "bind "+p.address)))
 		p.run(t, "haproxy", "-db", "-f", config)
 	},
 	"caddy": func(t *testing.T, p *place) {
-		site := p.settings(t, "caddyfile", name+" {", "https://"+name+":"+p.address[strings.LastIndex(p.address, ":")+1:]+" {\n\tbind 127.0.0.1")
+		site := p.settings(t, "Caddyfile", name+" {", "https://"+name+":"+p.address[strings.LastIndex(p.address, ":")+1:]+" {\n\tbind 127.0.0.1")
 		config := servertest.WriteFile(t, p.dir, "Caddyfile", []byte("{\n\tadmin off\n\tauto_https disable_redirects\n\tservers {\n\t\tprotocols h1 h2\n\t}\n}\n"+site))
 		p.run(t, "caddy", "run", "--adapter", "caddyfile", "--config", config)
 	},

@@ -17,8 +17,8 @@ know. It uses the API, /metrics and /readyz, and checks the certificates. The se
 the data directory of a stopped member. It reads every block of the log and of the store.
 
 The doctor changes nothing. It prints each problem and what to do about it, the most severe first. For a
-cluster with an error it begins with the verdict of [holdfast status](status.md), and like that
-command it works [without a quorum](status.md#without-a-quorum).
+cluster with an error it begins with the verdict of [holdfast status](../operations/troubleshooting.md), and like that
+command it works without a quorum.
 ` + "`--write-out=table`" + ` prints the same as a table, and ` + "`--write-out=json`" + ` for programs.
 
 | exit code | |
@@ -35,7 +35,7 @@ what only Holdfast's metrics show.
 Below, errors are bold and the others are warnings. Braces mark details.
 `
 
-// document returns docs/operations/doctor.md. It omits the advice, because the doctor prints that
+// document returns docs/dev/findings.md. It omits the advice, because the doctor prints that
 // with each problem.
 func document() string {
 	var b strings.Builder

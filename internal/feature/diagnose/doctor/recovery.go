@@ -11,7 +11,7 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
-// The advice for the situations of docs/operations/disaster.md. A line is a step. A test compares the steps with that page.
+// The advice for the situations of docs/operations/troubleshooting.md. A line is a step. A test compares the steps with that page.
 const (
 	adviceNobodyAnswers = "Check that --endpoints lists all members, and that no firewall blocks them. " +
 		"Start stopped members with their data directories, then check again: \"holdfast status\".\n" +

@@ -54,7 +54,7 @@ const testPart = 64 << 10
 
 // newTestStore starts a store. It sets the environment so that no credentials are looked for anywhere else.
 func newTestStore(t *testing.T) *testStore {
-	page, err := os.ReadFile("../../../../docs/operations/buckets.md")
+	page, err := os.ReadFile("../../../../examples/bucket/policy.json")
 	check(t, err)
 	s := &testStore{keyID: "test", objects: map[string][]byte{}, uploads: map[string]*testUpload{}}
 	for _, m := range regexp.MustCompile(`"(s3:\w+)"`).FindAllSubmatch(page, -1) {
