@@ -70,7 +70,7 @@ func blocksOf(t *testing.T, page string) (blocks []block) {
 		case line == onlyParsed:
 			parsed = true
 		case isTest:
-			blocks = append(blocks, block{page: page, line: i + 1, text: hidden + "\n", on: on})
+			blocks = append(blocks, block{page: page, line: i + 1, text: strings.ReplaceAll(hidden, "; ", "\n") + "\n", on: on})
 		case isAfter:
 			blocks = append(blocks, blocksOf(t, filepath.Join(filepath.Dir(page), earlier))...)
 		}
@@ -216,9 +216,8 @@ func helpOf(t *testing.T, words ...string) string {
 	return helps[name]
 }
 
-// checkLine checks one command line of a page: its commands, flags and settings exist. environ holds the settings that
-// the page has put into environment variables before.
-func checkLine(t *testing.T, where string, words, environ []string) {
+// checkLine checks one command line of a page: its commands, flags and settings exist.
+func checkLine(t *testing.T, where string, words []string) {
 	t.Helper()
 	if len(words) == 0 || words[0] == "serve" || strings.HasPrefix(words[0], "--") && words[0] != "--help" {
 		var flags []string
@@ -233,7 +232,7 @@ func checkLine(t *testing.T, where string, words, environ []string) {
 				t.Errorf("%s: serve has no %s", where, name)
 			}
 		}
-		if _, _, err := config.Parse("holdfast", flags, environ, os.ReadFile); err != nil && whole {
+		if _, _, err := config.Parse("holdfast", flags, nil, os.ReadFile); err != nil && whole {
 			t.Errorf("%s: %v", where, err)
 		}
 		return
@@ -273,11 +272,9 @@ func TestDocsCommandsIntegration(t *testing.T) {
 	t.Parallel()
 	n := 0
 	for _, page := range pages(t) {
-		var environ []string
 		for _, b := range blocksOf(t, page) {
-			environ = append(environ, regexp.MustCompile(`(?m)^HOLDFAST_[A-Z_]+=.*$`).FindAllString(b.text, -1)...)
 			for _, words := range commandLines(b) {
-				checkLine(t, fmt.Sprintf("%s:%d", b.page, b.line), words, environ)
+				checkLine(t, fmt.Sprintf("%s:%d", b.page, b.line), words)
 				n++
 			}
 		}
