@@ -5,9 +5,13 @@ import (
 	"errors"
 	"fmt"
 
+	bolt "go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/mvcc"
 )
 
 // The buckets, in the order in which etcd creates them.
@@ -57,18 +61,86 @@ func appendRevision(dst []byte, rev ident.Revision, sub uint64, deleted bool) []
 	return dst
 }
 
-var errRevision = errors.New("it is not a revision")
-
 // splitRevision decodes the key of a change.
 func splitRevision(b []byte) (rev ident.Revision, sub uint64, deleted bool, err error) {
-	if len(b) != revisionLen && (len(b) != deletedLen || b[revisionLen] != deletedMark) || b[8] != revisionDash {
-		return 0, 0, false, fmt.Errorf("the key %x: %w", b, errRevision)
+	if len(b) != revisionLen && (len(b) != deletedLen || b[revisionLen] != deletedMark) || b[8] != revisionDash || int8(b[0]) < 0 {
+		return 0, 0, false, fmt.Errorf("%w: the key %x: it is not a revision", ErrNotSnapshot, b)
 	}
-	rev = ident.Revision(binary.BigEndian.Uint64(b))
-	if rev < 0 {
-		return 0, 0, false, fmt.Errorf("the key %x: %w", b, errRevision)
+	return ident.Revision(binary.BigEndian.Uint64(b)), binary.BigEndian.Uint64(b[9:]), len(b) == deletedLen, nil
+}
+
+// decodeChange decodes a record of the bucket "key". The change has no Key if etcdutl has only raised the revision.
+func decodeChange(k, v []byte) (c mvcc.Change, kv *mvccpb.KeyValue, err error) {
+	rev, sub, deleted, err := splitRevision(k)
+	if err != nil {
+		return c, nil, err
 	}
-	return rev, binary.BigEndian.Uint64(b[9:]), len(b) == deletedLen, nil
+	kv = new(mvccpb.KeyValue)
+	if err := proto.Unmarshal(v, kv); err != nil {
+		return c, nil, fmt.Errorf("%w: revision %d.%d: %w", ErrNotSnapshot, rev, sub, err)
+	}
+	return mvcc.Change{Revision: rev, Sub: uint32(sub), Key: kv.Key, Deleted: deleted}, kv, nil
+}
+
+// rowOf returns a KeyValue as a row of the store.
+func rowOf(kv *mvccpb.KeyValue, mod ident.Revision) mvcc.Row {
+	return mvcc.NewRow(kv.Key, kv.Value, ident.Revision(kv.CreateRevision), mod, kv.Version, ident.LeaseID(kv.Lease))
+}
+
+// encodeDelete returns the KeyValue that etcd stores for a deleted key. It has only the key.
+func encodeDelete(key []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), key)
+}
+
+func encodeNumber(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
+
+// get returns a value, or nil. A missing bucket counts as empty, because etcd makes some buckets when it needs them.
+func get(tx *bolt.Tx, bucket, key []byte) []byte {
+	if b := tx.Bucket(bucket); b != nil {
+		return b.Get(key)
+	}
+	return nil
+}
+
+// getNumber returns a value of 8 bytes as a number, or else 0.
+func getNumber(tx *bolt.Tx, bucket, key []byte) uint64 {
+	if b := get(tx, bucket, key); len(b) == 8 {
+		return binary.BigEndian.Uint64(b)
+	}
+	return 0
+}
+
+// each calls visit for the records of a bucket. A missing bucket counts as empty.
+func each(tx *bolt.Tx, bucket []byte, visit func(k, v []byte) error) error {
+	if b := tx.Bucket(bucket); b != nil {
+		return b.ForEach(visit)
+	}
+	return nil
+}
+
+// authStatus returns whether authentication is enabled, and the number of the last change of users.
+func authStatus(tx *bolt.Tx) (enabled bool, revision uint64) {
+	return string(get(tx, bucketAuth, keyAuthEnabled)) == "\x01", getNumber(tx, bucketAuth, keyAuthRevision)
+}
+
+// compactedRevision returns the revision under keyScheduledCompact or keyFinishedCompact, or mvcc.NeverCompacted.
+func compactedRevision(tx *bolt.Tx, key []byte) (ident.Revision, error) {
+	b := get(tx, bucketMeta, key)
+	if b == nil {
+		return mvcc.NeverCompacted, nil
+	}
+	rev, _, _, err := splitRevision(b)
+	return rev, err
+}
+
+// createBuckets adds the buckets that the file lacks.
+func createBuckets(tx *bolt.Tx) error {
+	for _, name := range buckets {
+		if _, err := tx.CreateBucketIfNotExists(name); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // etcdLease is leasepb.Lease, which belongs to etcd's server module.
@@ -90,16 +162,28 @@ var errLease = errors.New("a lease cannot be read")
 
 // decodeLease decodes a leasepb.Lease. It skips unknown fields.
 func decodeLease(b []byte) (l etcdLease, err error) {
-	fields := []*int64{&l.ID, &l.TTL, &l.Remaining}
-	whole := eachField(b, func(number protowire.Number, v uint64, _ []byte) {
-		if int(number) <= len(fields) {
-			*fields[number-1] = int64(v)
-		}
-	})
-	if !whole {
+	if !scanFields(b, &l.ID, &l.TTL, &l.Remaining) {
 		return l, errLease
 	}
 	return l, nil
+}
+
+// scanFields stores the fields 1, 2 and so on of a message in targets. Each target is a *uint64, an *int64 or a
+// *[]byte, or nil for a field that is skipped. It reports whether the message is whole.
+func scanFields(b []byte, targets ...any) bool {
+	return eachField(b, func(field protowire.Number, v uint64, data []byte) {
+		if int(field) > len(targets) {
+			return
+		}
+		switch target := targets[field-1].(type) {
+		case *uint64:
+			*target = v
+		case *int64:
+			*target = int64(v)
+		case *[]byte:
+			*target = data
+		}
+	})
 }
 
 // eachField passes the fields of a message of etcd's server module to visit, each with its number or its bytes. It

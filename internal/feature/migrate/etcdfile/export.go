@@ -2,6 +2,7 @@ package etcdfile
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -14,7 +15,6 @@ import (
 	bolt "go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/lib/ident"
@@ -36,16 +36,6 @@ type ExportConfig struct {
 	Room func(bytes int64) error
 }
 
-// spaceCheck is ExportConfig.Room.
-type spaceCheck func(bytes int64) error
-
-func (r spaceCheck) check(bytes int) error {
-	if r == nil {
-		return nil
-	}
-	return r(int64(bytes))
-}
-
 // StorageVersion is the format version in a snapshot. It is the oldest version that has a name in
 // etcd. etcd 3.6 and later accept it and convert the file when they start; 3.4 and 3.5 ignore it.
 // Every etcd refuses a version newer than its own.
@@ -57,39 +47,26 @@ const batchBytes = 8 << 20
 // Export makes a snapshot in etcd's format of the state that a view shows. It reads the view once in order and closes
 // it. After that it does not use the store. When ctx ends, Export stops and deletes its files.
 func Export(ctx context.Context, c ExportConfig) (_ *Snapshot, err error) {
-	if err := os.RemoveAll(c.Dir); err != nil {
-		return nil, errors.Join(fmt.Errorf("empty the directory for the snapshot: %w", err), c.View.Close())
-	}
-	parts := filepath.Join(c.Dir, "parts")
-	if err := os.MkdirAll(parts, 0o700); err != nil {
-		return nil, errors.Join(fmt.Errorf("make a directory for the snapshot: %w", err), c.View.Close())
-	}
 	defer func() {
 		if err != nil {
 			_ = os.RemoveAll(c.Dir)
+			err = fmt.Errorf("make a snapshot: %w", err)
 		}
 	}()
-	e := &exporter{ExportConfig: c, ctx: ctx, rows: newSorter(parts)}
-	e.rows.room = c.Room
-	if e.changes, err = newChangeWriter(filepath.Join(parts, "changes")); err != nil {
-		return nil, errors.Join(fmt.Errorf("make a snapshot: %w", err), c.View.Close())
+	if c.Room == nil {
+		c.Room = func(int64) error { return nil }
 	}
-	defer func() { _ = e.changes.close() }()
-	e.changes.room = c.Room
-	err = e.collect()
-	if closeErr := c.View.Close(); err == nil {
-		err = closeErr
+	parts, path := filepath.Join(c.Dir, "parts"), filepath.Join(c.Dir, "db")
+	e := &exporter{ExportConfig: c, ctx: ctx}
+	if err := cmp.Or(e.collect(parts), c.View.Close()); err != nil {
+		return nil, err
 	}
-	if err != nil {
-		return nil, fmt.Errorf("make a snapshot: %w", err)
-	}
-	path := filepath.Join(c.Dir, "db")
 	size, err := e.write(path)
-	if err == nil {
-		err = os.RemoveAll(parts) // the snapshot may be needed for a long time
-	}
 	if err != nil {
-		return nil, fmt.Errorf("make a snapshot: %w", err)
+		return nil, err
+	}
+	if err := os.RemoveAll(parts); err != nil { // the snapshot may be needed for a long time
+		return nil, err
 	}
 	return openSnapshot(c.Dir, path, size)
 }
@@ -101,7 +78,7 @@ type exporter struct {
 
 	rows    *sorter  // the rows in the view, by revision, number of the change and key
 	marks   [][]byte // the keys of the empty records that raised the revision
-	changes *changeWriter
+	changes *sorter  // the history, by the keys that its changes have in the file
 
 	revision, compacted ident.Revision
 	index, term         uint64
@@ -112,14 +89,17 @@ type exporter struct {
 
 // The first byte of a change.
 const (
-	changeIsDelete = 1 // followed by the key
-	changeIsPut    = 2 // of the row at that revision; followed by the key
-	changeHasRow   = 3 // followed by the row
+	changeIsValue = 1 // followed by the value for the file
+	changeIsPut   = 2 // of the row at that revision; followed by the key
 )
 
 // collect reads all that the snapshot needs from the view, so that the view can be closed early. The store orders rows
-// (versions of keys) by key and etcd by revision, so they go to a sorter. The history of changes goes to a file.
-func (e *exporter) collect() error {
+// (versions of keys) by key and etcd by revision, so they go to a sorter, with files in dir. So does the history.
+func (e *exporter) collect(dir string) error {
+	if err := errors.Join(os.RemoveAll(e.Dir), os.MkdirAll(dir, 0o700)); err != nil {
+		return err
+	}
+	e.rows, e.changes = newSorter(filepath.Join(dir, "rows"), e.Room), newSorter(filepath.Join(dir, "changes"), e.Room)
 	e.revision, e.compacted = e.View.Revision(), e.View.Compacted()
 	applied, err := e.View.Applied()
 	if err != nil {
@@ -153,6 +133,9 @@ func (e *exporter) collect() error {
 	if err != nil {
 		return err
 	}
+	if err := e.rows.flush(); err != nil {
+		return err
+	}
 	err = e.View.EachRevisionBump(func(rev ident.Revision, sub uint32) error {
 		e.marks = append(e.marks, appendRevision(nil, rev, uint64(sub), false))
 		return nil
@@ -163,12 +146,13 @@ func (e *exporter) collect() error {
 	return e.View.EachChange(e.ctx, func(c mvcc.Change) error {
 		switch {
 		case c.Deleted:
-			return e.changes.put(c.Revision, uint64(c.Sub), []byte{changeIsDelete}, c.Key)
+			etcd = append(append(etcd[:0], changeIsValue), encodeDelete(c.Key)...)
 		case c.Row.Exists():
-			etcd = c.Row.AppendEtcd(etcd[:0])
-			return e.changes.put(c.Revision, uint64(c.Sub), []byte{changeHasRow}, etcd)
+			etcd = c.Row.AppendEtcd(append(etcd[:0], changeIsValue))
+		default:
+			etcd = append(append(etcd[:0], changeIsPut), c.Key...)
 		}
-		return e.changes.put(c.Revision, uint64(c.Sub), []byte{changeIsPut}, c.Key)
+		return e.changes.put(appendRevision(nil, c.Revision, uint64(c.Sub), c.Deleted), etcd)
 	})
 }
 
@@ -185,54 +169,50 @@ func (e *exporter) write(path string) (size int64, err error) {
 		return 0, fmt.Errorf("make %s: %w", path, err)
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	w := &fileWriter{db: db, room: e.Room}
-	if err := w.begin(); err != nil {
+	w := &fileWriter{ctx: e.ctx, db: db, room: e.Room}
+	if w.tx, err = db.Begin(true); err != nil {
 		return 0, err
 	}
-	defer w.end()
-	for _, name := range buckets {
-		if _, err := w.tx.CreateBucketIfNotExists(name); err != nil {
-			return 0, err
+	defer func() {
+		if w.tx != nil {
+			_ = w.tx.Rollback()
 		}
+	}()
+	if err := createBuckets(w.tx); err != nil {
+		return 0, err
 	}
-	if err := errors.Join(e.writeKeys(w), e.writeRest(w)); err != nil {
+	if err := e.writeKeys(w); err != nil {
+		return 0, err
+	}
+	if err := e.writeRest(w); err != nil {
 		return 0, err
 	}
 	if err := w.commit(); err != nil {
 		return 0, err
 	}
-	err = db.View(func(tx *bolt.Tx) error { size = tx.Size(); return nil })
-	return size, err
+	return w.tx.Size(), nil
 }
 
 // fileWriter writes a bbolt file in transactions of limited size.
 type fileWriter struct {
+	ctx   context.Context
 	db    *bolt.DB
 	tx    *bolt.Tx
 	bytes int
-	room  spaceCheck
+	room  func(bytes int64) error
 }
 
-func (w *fileWriter) begin() (err error) {
-	w.tx, err = w.db.Begin(true)
-	w.bytes = 0
-	return err
-}
-
-// commit commits the transaction if the disk has room for it.
-func (w *fileWriter) commit() error {
-	if err := w.room.check(2 * w.bytes); err != nil { // pages may be half empty
+// commit commits the transaction if the disk has room for it, and begins the next one.
+func (w *fileWriter) commit() (err error) {
+	if err := cmp.Or(w.ctx.Err(), w.room(2*int64(w.bytes))); err != nil { // pages may be half empty
 		return err
 	}
-	tx := w.tx
-	w.tx = nil
-	return tx.Commit()
-}
-
-func (w *fileWriter) end() {
-	if w.tx != nil {
-		_ = w.tx.Rollback()
+	if err := w.tx.Commit(); err != nil {
+		return err
 	}
+	w.bytes = 0
+	w.tx, err = w.db.Begin(true)
+	return err
 }
 
 // put appends a record to a bucket. Keys must come in order.
@@ -246,10 +226,7 @@ func (w *fileWriter) put(bucket, key, value []byte) error {
 	if w.bytes += len(key) + len(value); w.bytes < batchBytes {
 		return nil
 	}
-	if err := w.commit(); err != nil {
-		return err
-	}
-	return w.begin()
+	return w.commit()
 }
 
 // writeKeys writes the changes in the order of revisions. Below the compacted revision, the history
@@ -263,11 +240,7 @@ func (e *exporter) writeKeys(w *fileWriter) error {
 	defer func() { _ = it.Close() }()
 	var last ident.Revision
 	var sub uint64
-	steps := 0
 	for ok := it.First(); ok; ok = it.Next() {
-		if steps++; steps%1024 == 0 && e.ctx.Err() != nil {
-			return e.ctx.Err()
-		}
 		rev := ident.Revision(binary.BigEndian.Uint64(it.Key()))
 		if rev >= e.compacted { // without compactions, e.compacted is below every revision
 			break
@@ -293,36 +266,40 @@ func (e *exporter) writeKeys(w *fileWriter) error {
 			return err
 		}
 	}
-	return e.changes.each(func(rev ident.Revision, sub uint64, change []byte) error {
-		if steps++; steps%1024 == 0 && e.ctx.Err() != nil {
-			return e.ctx.Err()
-		}
-		return e.writeChange(w, it, rev, sub, change)
-	})
+	return e.writeHistory(w, it)
 }
 
-// writeChange writes one change to the bucket "key". A put that was collected without its row gets it from rows.
-func (e *exporter) writeChange(w *fileWriter, rows *pebble.Iterator, rev ident.Revision, sub uint64, change []byte) error {
-	rest := change[1:]
-	switch change[0] {
-	case changeIsDelete:
-		kv := protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), rest)
-		return w.put(bucketKey, appendRevision(nil, rev, sub, true), kv)
-	case changeHasRow:
-		return w.put(bucketKey, appendRevision(nil, rev, sub, false), rest)
-	}
-	key := rowKey(rev, 0, rest)
-	if !rows.SeekGE(key) || string(rows.Key()) != string(key) {
-		if err := rows.Error(); err != nil {
-			return err
-		}
-		return fmt.Errorf("the history refers to a missing version of %q at revision %d", rest, rev)
-	}
-	row, err := rows.ValueAndErr()
+// writeHistory writes the changes from the compacted revision on.
+func (e *exporter) writeHistory(w *fileWriter, rows *pebble.Iterator) error {
+	it, err := e.changes.sorted()
 	if err != nil {
 		return err
 	}
-	return w.put(bucketKey, appendRevision(nil, rev, sub, false), row)
+	defer func() { _ = it.Close() }()
+	for ok := it.First(); ok; ok = it.Next() {
+		change, err := it.ValueAndErr()
+		if err != nil {
+			return err
+		}
+		value := change[1:]
+		if change[0] == changeIsPut {
+			if value, err = findRow(rows, ident.Revision(binary.BigEndian.Uint64(it.Key())), value); err != nil {
+				return err
+			}
+		}
+		if err := w.put(bucketKey, it.Key(), value); err != nil {
+			return err
+		}
+	}
+	return it.Error()
+}
+
+// findRow returns the row of a put that was collected without it.
+func findRow(rows *pebble.Iterator, rev ident.Revision, key []byte) ([]byte, error) {
+	if at := rowKey(rev, 0, key); rows.SeekGE(at) && bytes.Equal(rows.Key(), at) {
+		return rows.ValueAndErr()
+	}
+	return nil, cmp.Or(rows.Error(), fmt.Errorf("the history refers to a missing version of %q at revision %d", key, rev))
 }
 
 // writeRest writes everything but the keys. The buckets of the members and of the cluster's version stay empty, because
@@ -330,11 +307,19 @@ func (e *exporter) writeChange(w *fileWriter, rows *pebble.Iterator, rev ident.R
 // 3.6 would then take them for its own. An etcd does not start with a cluster version that is newer than itself.
 func (e *exporter) writeRest(w *fileWriter) error {
 	var failed error
-	put := func(bucket, key, value []byte) { failed = errors.Join(failed, w.put(bucket, key, value)) }
-	number := func(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
+	put := func(bucket, key, value []byte) {
+		if failed == nil { // otherwise there may be no transaction
+			failed = w.put(bucket, key, value)
+		}
+	}
+	marshal := func(m proto.Message) []byte {
+		b, err := proto.Marshal(m)
+		failed = errors.Join(failed, err)
+		return b
+	}
 
-	put(bucketMeta, keyConsistentIndex, number(e.index))
-	put(bucketMeta, keyTerm, number(e.term))
+	put(bucketMeta, keyConsistentIndex, encodeNumber(e.index))
+	put(bucketMeta, keyTerm, encodeNumber(e.term))
 	put(bucketMeta, keyConfState, e.confState)
 	put(bucketMeta, keyStorageVersion, []byte(StorageVersion))
 	if e.compacted != mvcc.NeverCompacted {
@@ -343,21 +328,18 @@ func (e *exporter) writeRest(w *fileWriter) error {
 		put(bucketMeta, keyFinishedCompact, at)
 	}
 	for _, l := range e.leases {
-		put(bucketLease, number(uint64(l.ID)), etcdLease{ID: int64(l.ID), TTL: l.TTL}.encode())
+		put(bucketLease, encodeNumber(uint64(l.ID)), etcdLease{ID: int64(l.ID), TTL: l.TTL}.encode())
 	}
 	enabled := []byte{0}
 	if e.users.Enabled() {
 		enabled[0] = 1
 	}
 	put(bucketAuth, keyAuthEnabled, enabled)
-	put(bucketAuth, keyAuthRevision, number(e.users.Revision()))
+	put(bucketAuth, keyAuthRevision, encodeNumber(e.users.Revision()))
 	for _, name := range e.users.Users() {
 		u := e.users.User(name)
-		b, err := proto.Marshal(&authpb.User{
-			Name: []byte(name), Password: u.Hash, Roles: u.Roles, Options: &authpb.UserAddOptions{NoPassword: u.NoPassword},
-		})
-		failed = errors.Join(failed, err)
-		put(bucketAuthUsers, []byte(name), b)
+		options := &authpb.UserAddOptions{NoPassword: u.NoPassword}
+		put(bucketAuthUsers, []byte(name), marshal(&authpb.User{Name: []byte(name), Password: u.Hash, Roles: u.Roles, Options: options}))
 	}
 	for _, name := range e.users.Roles() {
 		role := &authpb.Role{Name: []byte(name)}
@@ -365,14 +347,10 @@ func (e *exporter) writeRest(w *fileWriter) error {
 			key, end := p.Interval.Wire()
 			role.KeyPermission = append(role.KeyPermission, &authpb.Permission{PermType: authpb.Permission_Type(p.Type), Key: key, RangeEnd: end})
 		}
-		b, err := proto.Marshal(role)
-		failed = errors.Join(failed, err)
-		put(bucketAuthRoles, []byte(name), b)
+		put(bucketAuthRoles, []byte(name), marshal(role))
 	}
 	for _, a := range e.Alarms {
-		b, err := proto.Marshal(a)
-		failed = errors.Join(failed, err)
-		put(bucketAlarm, b, nil)
+		put(bucketAlarm, marshal(a), nil)
 	}
 	return failed
 }

@@ -1,8 +1,8 @@
 package etcdfile
 
 import (
+	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"strconv"
@@ -11,7 +11,6 @@ import (
 	bolt "go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/protobuf/proto"
 
@@ -53,16 +52,10 @@ type Summary struct {
 
 // Import copies the data of the file into a store that only has the first records of a new cluster.
 // If it fails, the store must not be used.
-func (f *File) Import(ctx context.Context, db *store.DB, o ImportOptions) (s Summary, err error) {
-	err = f.recoverDamage(func() error {
-		return f.db.View(func(tx *bolt.Tx) error {
-			i := &importer{ctx: ctx, tx: tx, db: db, o: o}
-			err := i.run()
-			s = i.summary
-			return err
-		})
-	})
-	return s, err
+func (f *File) Import(ctx context.Context, db *store.DB, o ImportOptions) (Summary, error) {
+	i := &importer{ctx: ctx, db: db, o: o}
+	err := f.view(i.run)
+	return i.summary, err
 }
 
 type importer struct {
@@ -78,13 +71,13 @@ type importer struct {
 }
 
 // run copies leases, users and keys into the store, updates its applied record, and flushes it.
-func (i *importer) run() error {
-	i.batch = i.db.NewBatch()
+func (i *importer) run(tx *bolt.Tx) error {
+	i.tx, i.batch = tx, i.db.NewBatch()
 	defer func() { _ = i.batch.Close() }()
 	if err := i.readLeases(); err != nil {
 		return err
 	}
-	if err := i.readAuth(i.set); err != nil {
+	if err := readAuth(tx, i.set, &i.summary); err != nil {
 		return err
 	}
 	counts, err := i.readKeys()
@@ -130,11 +123,7 @@ func (i *importer) readKeys() (mvcc.Counts, error) {
 	defer func() { _ = keys.Close() }()
 	s := &i.summary
 	s.Revision = mvcc.FirstRevision
-	type mark struct {
-		rev ident.Revision
-		sub uint32
-	}
-	var marks []mark
+	var bumps []mvcc.Change
 	file := reading{db: i.tx.DB(), size: i.tx.Size()}
 	err := writeConcurrently(keys.Add, func(add func(mvcc.Change) error) error {
 		return i.tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
@@ -147,22 +136,17 @@ func (i *importer) readKeys() (mvcc.Counts, error) {
 					i.o.Progress(s.Changes)
 				}
 			}
-			rev, sub, deleted, err := splitRevision(k)
+			c, kv, err := decodeChange(k, v)
 			if err != nil {
-				return fmt.Errorf("%w: %w", ErrNotSnapshot, err)
+				return err
 			}
-			var kv mvccpb.KeyValue
-			if err := proto.Unmarshal(v, &kv); err != nil {
-				return fmt.Errorf("%w: revision %d.%d: %w", ErrNotSnapshot, rev, sub, err)
-			}
-			s.Revision = max(s.Revision, rev)
-			if len(kv.Key) == 0 && rev > 0 {
-				marks = append(marks, mark{rev, uint32(sub)}) // a revision that etcdutl has raised
+			s.Revision = max(s.Revision, c.Revision)
+			if len(c.Key) == 0 && c.Revision > 0 {
+				bumps = append(bumps, c) // a revision that etcdutl has raised
 				return nil
 			}
-			c := mvcc.Change{Revision: rev, Sub: uint32(sub), Key: kv.Key, Deleted: deleted}
-			if !deleted {
-				c.Row = mvcc.NewRow(kv.Key, kv.Value, ident.Revision(kv.CreateRevision), rev, kv.Version, ident.LeaseID(kv.Lease))
+			if !c.Deleted {
+				c.Row = rowOf(kv, c.Revision)
 			}
 			return add(c)
 		})
@@ -170,8 +154,8 @@ func (i *importer) readKeys() (mvcc.Counts, error) {
 	if err != nil {
 		return mvcc.Counts{}, err
 	}
-	for _, m := range marks {
-		keys.AddRevisionBump(m.rev, m.sub)
+	for _, c := range bumps {
+		keys.AddRevisionBump(c.Revision, c.Sub)
 	}
 	return keys.Finish(i.ctx, func(row mvcc.Row) error {
 		// A key may have a lease that does not exist. etcd accepts this too.
@@ -186,31 +170,14 @@ func (i *importer) readKeys() (mvcc.Counts, error) {
 // raises the revision as the options ask.
 func (i *importer) setRevisions() error {
 	s := &i.summary
-	meta := i.tx.Bucket(bucketMeta)
-	s.Compacted = mvcc.NeverCompacted
-	for _, name := range [][]byte{keyScheduledCompact, keyFinishedCompact} {
-		if b := meta.Get(name); b != nil {
-			rev, _, _, err := splitRevision(b)
-			if err != nil {
-				return fmt.Errorf("%w: %s: %w", ErrNotSnapshot, name, err)
-			}
-			s.Compacted = max(s.Compacted, rev)
-		}
+	scheduled, err1 := compactedRevision(i.tx, keyScheduledCompact)
+	finished, err2 := compactedRevision(i.tx, keyFinishedCompact)
+	if err := cmp.Or(err1, err2, i.readMembers(), i.readAlarms()); err != nil {
+		return err
 	}
+	s.Compacted = max(scheduled, finished)
 	s.Revision = max(s.Revision, s.Compacted)
-	if b := meta.Get(keyConsistentIndex); len(b) == 8 {
-		s.Index = binary.BigEndian.Uint64(b)
-	}
-	if b := meta.Get(keyTerm); len(b) == 8 {
-		s.Term = binary.BigEndian.Uint64(b)
-	}
-	var err error
-	if s.Members, err = i.members(); err != nil {
-		return err
-	}
-	if s.Full, err = i.membersWithNoSpace(); err != nil {
-		return err
-	}
+	s.Index, s.Term = getNumber(i.tx, bucketMeta, keyConsistentIndex), getNumber(i.tx, bucketMeta, keyTerm)
 	if err := i.o.CheckBump(s.Revision); err != nil {
 		return err
 	}
@@ -221,33 +188,31 @@ func (i *importer) setRevisions() error {
 	return nil
 }
 
-func (i *importer) members() (map[uint64]bool, error) {
-	members := map[uint64]bool{}
-	err := i.each(bucketMembers, func(k, _ []byte) error {
+func (i *importer) readMembers() error {
+	i.summary.Members = map[uint64]bool{}
+	return each(i.tx, bucketMembers, func(k, _ []byte) error {
 		id, err := strconv.ParseUint(string(k), 16, 64)
 		if err != nil {
 			return fmt.Errorf("%w: the member %q cannot be read", ErrNotSnapshot, k)
 		}
-		members[id] = true
+		i.summary.Members[id] = true
 		return nil
 	})
-	return members, err
 }
 
-// membersWithNoSpace returns the members with the alarm NOSPACE.
-func (i *importer) membersWithNoSpace() (map[uint64]bool, error) {
-	members := map[uint64]bool{}
-	err := i.each(bucketAlarm, func(k, _ []byte) error {
+// readAlarms finds the members with the alarm NOSPACE.
+func (i *importer) readAlarms() error {
+	i.summary.Full = map[uint64]bool{}
+	return each(i.tx, bucketAlarm, func(k, _ []byte) error {
 		var a pb.AlarmMember
 		if err := proto.Unmarshal(k, &a); err != nil {
 			return fmt.Errorf("%w: an alarm: %w", ErrNotSnapshot, err)
 		}
 		if a.Alarm == pb.AlarmType_NOSPACE {
-			members[a.MemberID] = true
+			i.summary.Full[a.MemberID] = true
 		}
 		return nil
 	})
-	return members, err
 }
 
 // maxRevision is the maximum revision after an import. It leaves enough room for later writes.
@@ -264,11 +229,7 @@ func (o *ImportOptions) CheckBump(from ident.Revision) error {
 // readLeases reads the leases. Each has its whole TTL again, as after a change of the leader in etcd.
 func (i *importer) readLeases() error {
 	i.leases = map[ident.LeaseID]bool{}
-	b := i.tx.Bucket(bucketLease)
-	if b == nil {
-		return nil
-	}
-	return b.ForEach(func(_, v []byte) error {
+	return each(i.tx, bucketLease, func(_, v []byte) error {
 		l, err := decodeLease(v)
 		if err != nil || l.ID == 0 || l.TTL <= 0 || l.TTL > lease.MaxTTL {
 			return fmt.Errorf("%w: lease %x has a TTL of %d s: %w", ErrNotSnapshot, uint64(l.ID), l.TTL, errors.Join(err, errLease))
@@ -280,35 +241,36 @@ func (i *importer) readLeases() error {
 	})
 }
 
-// Users passes the records of the users and roles in the file to set, like auth.Write.
-func (f *File) Users(set func(key, value []byte)) error {
-	return f.recoverDamage(func() error {
-		return f.db.View(func(tx *bolt.Tx) error {
-			i := importer{tx: tx}
-			return i.readAuth(set)
-		})
-	})
+// Users returns the users and roles in the file.
+func (f *File) Users() (*auth.Snapshot, error) {
+	var records []command.Record
+	add := func(key, value []byte) { records = append(records, command.Record{Key: key, Value: value}) }
+	if err := f.view(func(tx *bolt.Tx) error { return readAuth(tx, add, new(Summary)) }); err != nil {
+		return nil, err
+	}
+	return auth.ReadUsers(records)
 }
 
-// readAuth converts etcd's users, roles and auth revision into records of the store, and passes them to set.
-func (i *importer) readAuth(set func(key, value []byte)) error {
+// readAuth converts etcd's users, roles and auth revision into records of the store, and passes them to set. It counts
+// them in s.
+func readAuth(tx *bolt.Tx, set func(key, value []byte), s *Summary) error {
 	var users []auth.User
 	var roles []auth.Role
-	err := i.each(bucketAuthUsers, func(k, v []byte) error {
+	err := each(tx, bucketAuthUsers, func(k, v []byte) error {
 		var u authpb.User
 		if err := proto.Unmarshal(v, &u); err != nil {
 			return fmt.Errorf("%w: the user %q: %w", ErrNotSnapshot, k, err)
 		}
 		users = append(users, auth.User{Name: string(k), Hash: u.Password, NoPassword: u.Options.GetNoPassword(), Roles: u.Roles})
 		if cost, err := bcrypt.Cost(u.Password); err == nil {
-			i.summary.HashCost = max(i.summary.HashCost, cost)
+			s.HashCost = max(s.HashCost, cost)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	err = i.each(bucketAuthRoles, func(k, v []byte) error {
+	err = each(tx, bucketAuthRoles, func(k, v []byte) error {
 		var r authpb.Role
 		if err := proto.Unmarshal(v, &r); err != nil {
 			return fmt.Errorf("%w: the role %q: %w", ErrNotSnapshot, k, err)
@@ -325,24 +287,8 @@ func (i *importer) readAuth(set func(key, value []byte)) error {
 	if err != nil {
 		return err
 	}
-	enabled, revision := false, uint64(0)
-	if b := i.tx.Bucket(bucketAuth); b != nil {
-		e := b.Get(keyAuthEnabled)
-		enabled = len(e) == 1 && e[0] == 1
-		if r := b.Get(keyAuthRevision); len(r) == 8 {
-			revision = binary.BigEndian.Uint64(r)
-		}
-	}
-	i.summary.Users, i.summary.Roles = len(users), len(roles)
+	s.Users, s.Roles = len(users), len(roles)
+	enabled, revision := authStatus(tx)
 	auth.Write(set, enabled, revision, users, roles)
-	return i.failed
-}
-
-// each calls visit for the records of a bucket. A missing bucket counts as empty.
-func (i *importer) each(name []byte, visit func(k, v []byte) error) error {
-	b := i.tx.Bucket(name)
-	if b == nil {
-		return nil
-	}
-	return b.ForEach(visit)
+	return nil
 }

@@ -2,19 +2,15 @@ package etcdfile
 
 import (
 	"bytes"
-	"crypto/sha256"
-	"encoding/binary"
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"sync"
 
 	bolt "go.etcd.io/bbolt"
-	bolterrors "go.etcd.io/bbolt/errors"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -64,28 +60,24 @@ func OpenLive(path string) (_ *Live, err error) {
 		return nil, err
 	}
 	l := &Live{path: path}
-	l.db, err = bolt.Open(path, 0o600, &bolt.Options{
-		Timeout: lockTimeout, InitialMmapSize: 2 * maxLiveBytes, NoFreelistSync: true, FreelistType: bolt.FreelistMapType,
+	l.db, err = openBolt(path, &bolt.Options{
+		InitialMmapSize: 2 * maxLiveBytes, NoFreelistSync: true, FreelistType: bolt.FreelistMapType,
 		OpenFile: func(name string, flag int, mode os.FileMode) (*os.File, error) {
 			l.file, err = os.OpenFile(name, flag, mode)
 			return l.file, err
 		},
 	})
-	if errors.Is(err, bolterrors.ErrTimeout) {
-		err = ErrInUse
-	}
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
-	defer func() {
-		if err != nil {
-			_ = l.db.Close()
-		}
-	}()
-	if err := l.dropChecksum(); err != nil {
+	if err = l.dropChecksum(); err == nil {
+		err = l.db.Update(l.read)
+	}
+	if err != nil {
+		_ = l.db.Close()
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
-	return l, l.db.Update(l.read)
+	return l, nil
 }
 
 // dropChecksum removes the checksum behind the file, which the next change makes wrong.
@@ -99,34 +91,22 @@ func (l *Live) dropChecksum() error {
 
 // read loads the latest and the compacted revision and the leases. It first adds missing buckets and clears all alarms.
 func (l *Live) read(tx *bolt.Tx) error {
-	for _, name := range buckets { // etcd makes some of them when it needs them
-		if _, err := tx.CreateBucketIfNotExists(name); err != nil {
-			return err
-		}
+	if err := createBuckets(tx); err != nil {
+		return err
 	}
 	// An alarm tells of the disk of a member, and an etcd would refuse writes because of it.
-	alarms := tx.Bucket(bucketAlarm).Cursor()
-	for k, _ := alarms.First(); k != nil; k, _ = alarms.First() {
-		if err := alarms.Delete(); err != nil {
-			return err
-		}
+	if _, err := emptyBucket(tx, bucketAlarm); err != nil {
+		return err
 	}
-	if last, _ := tx.Bucket(bucketKey).Cursor().Last(); last != nil {
-		rev, _, _, err := splitRevision(last)
-		if err != nil {
-			return fmt.Errorf("%w: %w", ErrNotSnapshot, err)
-		}
-		l.revision = rev
+	compacted, err := compactedRevision(tx, keyFinishedCompact)
+	if last, _ := tx.Bucket(bucketKey).Cursor().Last(); last != nil && err == nil {
+		l.revision, _, _, err = splitRevision(last)
 	}
-	if b := tx.Bucket(bucketMeta).Get(keyFinishedCompact); b != nil {
-		rev, _, _, err := splitRevision(b)
-		if err != nil {
-			return fmt.Errorf("%w: %w", ErrNotSnapshot, err)
-		}
-		l.compacted = rev
+	if err != nil {
+		return err
 	}
 	// Everything after the last change may be compacted, and its records are gone then.
-	l.revision = max(l.revision, l.compacted, 1)
+	l.revision, l.compacted = max(l.revision, compacted, 1), max(compacted, 0)
 	l.leases = map[ident.LeaseID]int64{}
 	return tx.Bucket(bucketLease).ForEach(func(_, v []byte) error {
 		one, err := decodeLease(v)
@@ -135,8 +115,16 @@ func (l *Live) read(tx *bolt.Tx) error {
 	})
 }
 
-// update makes a change in one transaction. When it is durable, it calls then, if not nil, to change the fields.
-func (l *Live) update(do func(tx *bolt.Tx) error, then func()) error {
+// emptyBucket replaces a bucket by an empty one.
+func emptyBucket(tx *bolt.Tx, name []byte) (*bolt.Bucket, error) {
+	if err := tx.DeleteBucket(name); err != nil {
+		return nil, err
+	}
+	return tx.CreateBucket(name)
+}
+
+// update makes a change in one transaction. do changes the fields of l in Tx.OnCommit, when the change is durable.
+func (l *Live) update(do func(tx *bolt.Tx) error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	err := l.pin()
@@ -150,9 +138,6 @@ func (l *Live) update(do func(tx *bolt.Tx) error, then func()) error {
 	}
 	if err != nil {
 		return fmt.Errorf("write %s: %w", l.path, err)
-	}
-	if then != nil {
-		then()
 	}
 	return nil
 }
@@ -182,12 +167,9 @@ func (l *Live) HasLease(id ident.LeaseID) bool {
 // Append adds whole revisions, whose events come in the order in which the changes were made. Revisions
 // that the file already has are left out. granted are leases that the revisions need and the file lacks.
 func (l *Live) Append(events []*mvccpb.Event, granted []command.LeaseGrant) error {
-	var last ident.Revision
 	return l.update(func(tx *bolt.Tx) error {
-		last = l.revision
-		if err := putLeases(tx, granted); err != nil {
-			return err
-		}
+		last := l.revision
+		tx.OnCommit(func() { l.revision = last })
 		b := tx.Bucket(bucketKey)
 		b.FillPercent = 0.9 // keys come in order
 		sub := uint64(0)
@@ -203,86 +185,40 @@ func (l *Live) Append(events []*mvccpb.Event, granted []command.LeaseGrant) erro
 				return fmt.Errorf("%w: %d comes after %d", ErrGap, rev, last)
 			}
 			deleted := e.Type == mvccpb.Event_DELETE
-			if err := b.Put(appendRevision(nil, last, sub, deleted), encodeChange(e.Kv, deleted)); err != nil {
+			value := encodeDelete(e.Kv.Key)
+			if !deleted {
+				value = rowOf(e.Kv, last).AppendEtcd(nil) // HashKV depends on every byte
+			}
+			if err := b.Put(appendRevision(nil, last, sub, deleted), value); err != nil {
 				return err
 			}
 		}
-		return nil
-	}, func() {
-		l.revision = last
-		l.rememberLeases(granted)
+		return l.changeLeases(tx, granted, nil)
 	})
-}
-
-func (l *Live) rememberLeases(granted []command.LeaseGrant) {
-	for _, g := range granted {
-		l.leases[g.ID] = g.TTL
-	}
-}
-
-// encodeChange returns a KeyValue as etcd stores it: the fields in the order of their numbers, and only
-// the key of a deleted one. HashKV depends on every byte.
-func encodeChange(kv *mvccpb.KeyValue, deleted bool) []byte {
-	b := make([]byte, 0, len(kv.Key)+len(kv.Value)+5*(1+binary.MaxVarintLen64))
-	add := func(number protowire.Number, v []byte) {
-		if len(v) > 0 {
-			b = protowire.AppendBytes(protowire.AppendTag(b, number, protowire.BytesType), v)
-		}
-	}
-	add(1, kv.Key)
-	if deleted {
-		return b
-	}
-	for i, v := range []int64{kv.CreateRevision, kv.ModRevision, kv.Version} {
-		if v != 0 {
-			b = protowire.AppendVarint(protowire.AppendTag(b, protowire.Number(i+2), protowire.VarintType), uint64(v))
-		}
-	}
-	add(5, kv.Value)
-	if kv.Lease != 0 {
-		b = protowire.AppendVarint(protowire.AppendTag(b, 6, protowire.VarintType), uint64(kv.Lease))
-	}
-	return b
-}
-
-func putLeases(tx *bolt.Tx, granted []command.LeaseGrant) error {
-	for _, g := range granted {
-		id := binary.BigEndian.AppendUint64(nil, uint64(g.ID))
-		if err := tx.Bucket(bucketLease).Put(id, etcdLease{ID: int64(g.ID), TTL: g.TTL}.encode()); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // ChangeLeases adds leases, and removes those that have ended.
 func (l *Live) ChangeLeases(granted []command.LeaseGrant, ended []ident.LeaseID) error {
-	if len(granted)+len(ended) == 0 {
-		return nil
+	return l.update(func(tx *bolt.Tx) error { return l.changeLeases(tx, granted, ended) })
+}
+
+func (l *Live) changeLeases(tx *bolt.Tx, granted []command.LeaseGrant, ended []ident.LeaseID) (err error) {
+	b := tx.Bucket(bucketLease)
+	for _, id := range ended {
+		err = cmp.Or(err, b.Delete(encodeNumber(uint64(id))))
+		tx.OnCommit(func() { delete(l.leases, id) })
 	}
-	return l.update(func(tx *bolt.Tx) error {
-		for _, id := range ended {
-			if err := tx.Bucket(bucketLease).Delete(binary.BigEndian.AppendUint64(nil, uint64(id))); err != nil {
-				return err
-			}
-		}
-		return putLeases(tx, granted)
-	}, func() {
-		for _, id := range ended {
-			delete(l.leases, id)
-		}
-		l.rememberLeases(granted)
-	})
+	for _, g := range granted {
+		err = cmp.Or(err, b.Put(encodeNumber(uint64(g.ID)), etcdLease{ID: int64(g.ID), TTL: g.TTL}.encode()))
+		tx.OnCommit(func() { l.leases[g.ID] = g.TTL })
+	}
+	return err
 }
 
 // AuthRevision returns whether the file has authentication enabled, and the number of its last change of users.
 func (l *Live) AuthRevision() (enabled bool, revision uint64, err error) {
 	err = l.db.View(func(tx *bolt.Tx) error {
-		b := tx.Bucket(bucketAuth)
-		if r := b.Get(keyAuthRevision); len(r) == 8 {
-			revision = binary.BigEndian.Uint64(r)
-		}
-		enabled = bytes.Equal(b.Get(keyAuthEnabled), []byte{1})
+		enabled, revision = authStatus(tx)
 		return nil
 	})
 	return enabled, revision, err
@@ -290,25 +226,18 @@ func (l *Live) AuthRevision() (enabled bool, revision uint64, err error) {
 
 // ReplaceUsers replaces the users and roles by those of a snapshot.
 func (l *Live) ReplaceUsers(from *File) error {
-	return from.recoverDamage(func() error {
-		return from.db.View(func(there *bolt.Tx) error {
-			return l.update(func(tx *bolt.Tx) error {
-				for _, name := range [][]byte{bucketAuth, bucketAuthUsers, bucketAuthRoles} {
-					if err := tx.DeleteBucket(name); err != nil {
-						return err
-					}
-					b, err := tx.CreateBucket(name)
-					if err != nil {
-						return err
-					}
-					if old := there.Bucket(name); old != nil {
-						if err := old.ForEach(func(k, v []byte) error { return b.Put(k, bytes.Clone(v)) }); err != nil {
-							return err
-						}
-					}
+	return from.view(func(there *bolt.Tx) error {
+		return l.update(func(tx *bolt.Tx) error {
+			for _, name := range [][]byte{bucketAuth, bucketAuthUsers, bucketAuthRoles} {
+				b, err := emptyBucket(tx, name)
+				if err != nil {
+					return err
 				}
-				return nil
-			}, nil)
+				if err := each(there, name, func(k, v []byte) error { return b.Put(k, bytes.Clone(v)) }); err != nil {
+					return err
+				}
+			}
+			return nil
 		})
 	})
 }
@@ -331,11 +260,11 @@ func (l *Live) addChecksum() error {
 	if err != nil {
 		return err
 	}
-	sum := sha256.New()
-	if _, err := io.Copy(sum, io.NewSectionReader(l.file, 0, info.Size())); err != nil {
+	sum, err := sumOf(l.file, info.Size())
+	if err != nil {
 		return err
 	}
-	if _, err = l.file.WriteAt(sum.Sum(nil), info.Size()); err != nil {
+	if _, err = l.file.WriteAt(sum, info.Size()); err != nil {
 		return errors.Join(err, l.file.Truncate(info.Size())) // the disk may be full
 	}
 	return l.file.Sync()

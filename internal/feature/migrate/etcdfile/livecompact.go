@@ -2,13 +2,12 @@ package etcdfile
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
-	"hash/crc32"
 
 	bolt "go.etcd.io/bbolt"
 
-	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
@@ -32,13 +31,16 @@ func (l *Live) Compact(ctx context.Context, to ident.Revision) error {
 		return fmt.Errorf("compact %s at revision %d: it is at revision %d", l.path, to, latest)
 	}
 	mark := appendRevision(nil, to, 0, false)
-	if err := l.update(func(tx *bolt.Tx) error { return tx.Bucket(bucketMeta).Put(keyScheduledCompact, mark) }, nil); err != nil {
+	if err := l.update(func(tx *bolt.Tx) error { return tx.Bucket(bucketMeta).Put(keyScheduledCompact, mark) }); err != nil {
 		return err
 	}
 	if err := l.deleteHidden(ctx, since, to); err != nil {
 		return err
 	}
-	return l.update(func(tx *bolt.Tx) error { return tx.Bucket(bucketMeta).Put(keyFinishedCompact, mark) }, func() { l.compacted = to })
+	return l.update(func(tx *bolt.Tx) error {
+		tx.OnCommit(func() { l.compacted = to })
+		return tx.Bucket(bucketMeta).Put(keyFinishedCompact, mark)
+	})
 }
 
 // deleteHidden deletes the records below the revision to that a compaction hides: deletions, and versions
@@ -49,37 +51,30 @@ func (l *Live) deleteHidden(ctx context.Context, since, to ident.Revision) error
 		if err != nil {
 			return fmt.Errorf("compact %s: %w", l.path, err)
 		}
-		var hidden [][]byte
-		flush := func() error {
-			err := l.update(func(tx *bolt.Tx) error {
-				b := tx.Bucket(bucketKey)
-				for _, k := range hidden {
-					if err := b.Delete(k); err != nil {
-						return err
-					}
-				}
-				return nil
-			}, nil)
-			hidden = hidden[:0]
-			return err
-		}
 		end := appendRevision(nil, to, 0, false)
 		c := before.Bucket(bucketKey).Cursor()
-		i := 0
-		for k, _ := c.First(); k != nil && string(k) < string(end); k, _ = c.Next() {
-			if found.has(i) || len(k) == deletedLen {
-				hidden = append(hidden, bytes.Clone(k))
-			}
-			if i++; i%1024 == 0 && ctx.Err() != nil {
-				return ctx.Err()
-			}
-			if len(hidden) == deletesAtATime {
-				if err := flush(); err != nil {
-					return err
+		k, _ := c.First()
+		for i := 0; k != nil && string(k) < string(end); {
+			var hidden [][]byte
+			for ; k != nil && string(k) < string(end) && len(hidden) < deletesAtATime; k, _ = c.Next() {
+				if found.has(i) || len(k) == deletedLen {
+					hidden = append(hidden, bytes.Clone(k))
+				}
+				if i++; i%1024 == 0 && ctx.Err() != nil {
+					return ctx.Err()
 				}
 			}
+			err := l.update(func(tx *bolt.Tx) (err error) {
+				for _, key := range hidden {
+					err = cmp.Or(err, tx.Bucket(bucketKey).Delete(key))
+				}
+				return err
+			})
+			if err != nil {
+				return err
+			}
 		}
-		return flush()
+		return nil
 	})
 }
 
@@ -102,13 +97,12 @@ func (l *Live) Hash(ctx context.Context, compactedAt func(latest ident.Revision)
 	if err != nil {
 		return 0, fmt.Errorf("hash %s: %w", l.path, err)
 	}
-	table := codec.Castagnoli
-	hash = crc32.Checksum(bucketKey, table)
+	hash = checksum(0, bucketKey)
 	above := appendRevision(nil, compacted+1, 0, false)
 	i := 0
 	return hash, tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
 		if string(k) >= string(above) || !found.has(i) && len(k) != deletedLen {
-			hash = crc32.Update(crc32.Update(hash, table, k), table, v)
+			hash = checksum(checksum(hash, k), v)
 		}
 		if i++; i%1024 == 0 {
 			return ctx.Err()

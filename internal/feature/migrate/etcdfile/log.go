@@ -1,6 +1,7 @@
 package etcdfile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -75,17 +76,10 @@ func ReadLog(dir, snapDir string, backend Summary) (_ Log, err error) {
 }
 
 func (r *logReader) readAll(dir string) error {
-	names, err := os.ReadDir(dir)
+	files, err := filesIn(dir, ".wal") // their names begin with the sequence in hexadecimal, with a fixed width
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrLog, err)
+		return err
 	}
-	var files []string
-	for _, n := range names {
-		if strings.HasSuffix(n.Name(), ".wal") {
-			files = append(files, filepath.Join(dir, n.Name()))
-		}
-	}
-	slices.Sort(files) // file names begin with the sequence in hexadecimal, with a fixed width
 	if len(files) == 0 {
 		return fmt.Errorf("%w: %s has no log files", ErrLog, dir)
 	}
@@ -95,6 +89,20 @@ func (r *logReader) readAll(dir string) error {
 		}
 	}
 	return nil
+}
+
+// filesIn returns the sorted paths of the files in dir whose names have a suffix.
+func filesIn(dir, suffix string) (paths []string, _ error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrLog, err)
+	}
+	for _, e := range entries {
+		if strings.HasSuffix(e.Name(), suffix) {
+			paths = append(paths, filepath.Join(dir, e.Name()))
+		}
+	}
+	return paths, nil
 }
 
 type logReader struct {
@@ -157,35 +165,20 @@ var errRecord = errors.New("a record is damaged")
 func (r *logReader) record(b []byte) error {
 	var kind, crc uint64
 	var data []byte
-	whole := eachField(b, func(field protowire.Number, v uint64, bytes []byte) {
-		switch field {
-		case 1:
-			kind = v
-		case 2:
-			crc = v
-		case 3:
-			data = bytes
-		}
-	})
-	if !whole {
+	if !scanFields(b, &kind, &crc, &data) {
 		return errRecord
 	}
-	if kind == recordCRC {
-		if r.crc != 0 && r.crc != uint32(crc) {
-			return errRecord
-		}
-		r.crc = uint32(crc)
-		return nil
+	if kind == recordCRC { // it begins a file, and repeats the CRC of the one before
+		r.crc = cmp.Or(r.crc, uint32(crc))
+	} else {
+		r.crc = checksum(r.crc, data)
 	}
-	r.crc = checksum(r.crc, data)
 	if r.crc != uint32(crc) {
 		return errRecord
 	}
 	switch kind {
 	case recordMetadata:
-		if number, wire, n := protowire.ConsumeTag(data); n > 0 && number == 1 && wire == protowire.VarintType {
-			r.self, _ = protowire.ConsumeVarint(data[n:])
-		}
+		scanFields(data, &r.self) // the CRC has shown that it is whole
 	case recordEntry:
 		var e raftpb.Entry
 		if err := proto.Unmarshal(data, &e); err != nil {
@@ -243,6 +236,10 @@ func (r *logReader) log() (Log, error) {
 	if last := r.after + uint64(len(r.entries)); r.commit > last {
 		return l, fmt.Errorf("%w: entries up to %d were written, but it ends with entry %d: the end of the log is missing or damaged", ErrLog, r.commit, last)
 	}
+	if err := r.voters.applyAll(r.earlier); err != nil {
+		return l, fmt.Errorf("%w: %w", ErrLog, err)
+	}
+	r.voters.keep(r.members)
 	l.Alone = r.alone()
 	for _, path := range slices.Sorted(maps.Keys(r.v2)) {
 		l.V2Keys = append(l.V2Keys, path[len(v2Clients)-1:])
@@ -272,12 +269,6 @@ func (r *logReader) log() (Log, error) {
 // commitAlone advances commit over the entries that a sole voter has written, because they are
 // committed at once. It stops where a membership change adds other voters.
 func (r *logReader) commitAlone() error {
-	for _, e := range r.earlier {
-		if err := r.voters.apply(e); err != nil {
-			return err
-		}
-	}
-	r.voters.keep(r.members)
 	for _, e := range r.entries {
 		if e.GetIndex() > r.commit {
 			if len(r.voters) != 1 && e.GetIndex() != 1 { // the very first entry adds the first voter
@@ -360,74 +351,56 @@ const fieldV2 = 2
 // commandOf converts a request in etcd's log to a command. It returns none for reads and for
 // requests that concern only etcd's cluster.
 func (r *logReader) commandOf(request []byte) (c command.Command, is bool, err error) {
-	for len(request) > 0 {
-		number, wire, n := protowire.ConsumeTag(request)
-		if n < 0 {
-			return c, false, errRecord
-		}
-		request = request[n:]
-		if wire != protowire.BytesType {
-			if n = protowire.ConsumeFieldValue(number, wire, request); n < 0 {
-				return c, false, errRecord
-			}
-			request = request[n:]
-			continue
-		}
-		message, n := protowire.ConsumeBytes(request)
-		if n < 0 {
-			return c, false, errRecord
-		}
-		request = request[n:]
-		if number == fieldV2 {
-			return command.Command{}, false, nil
-		}
-		if number == fieldHeader {
-			var h pb.RequestHeader
-			if err := proto.Unmarshal(message, &h); err != nil {
-				return c, false, errRecord
-			}
-			c.User, c.AuthRevision = h.Username, h.AuthRevision
-			continue
-		}
-		if kind, ok := kinds[number]; ok {
-			c.Kind, c.Payload, is = kind, message, true
-			continue
-		}
-		op, ok := authOps[number]
+	isV2 := false
+	whole := eachField(request, func(field protowire.Number, _ uint64, message []byte) {
 		switch {
-		case number == fieldAlarm:
-			if err := r.alarm(message); err != nil {
-				return c, false, err
-			}
-		case ok:
-			c.Kind, c.Payload, is = command.KindAuth, append([]byte{byte(op)}, message...), true
-		case number == fieldUserAdd:
-			var add pb.AuthUserAddRequest
-			if err := proto.Unmarshal(message, &add); err != nil {
-				return c, false, errRecord
-			}
-			change := command.AuthChange{Op: command.UserAdd, User: add.Name, NoPassword: add.Options.GetNoPassword()}
-			if !change.NoPassword {
-				if change.Hash, err = r.hashOf(add.Password, add.HashedPassword); err != nil {
-					return c, false, err
-				}
-			}
-			c.Kind, c.Payload, is = command.KindAuth, command.AppendAuthChange(nil, &change), true
-		case number == fieldChangePassword:
-			var set pb.AuthUserChangePasswordRequest
-			if err := proto.Unmarshal(message, &set); err != nil {
-				return c, false, errRecord
-			}
-			hash, err := r.hashOf(set.Password, set.HashedPassword)
-			if err != nil {
-				return c, false, err
-			}
-			change := command.AuthChange{Op: command.UserChangePassword, User: set.Name, Hash: hash}
-			c.Kind, c.Payload, is = command.KindAuth, command.AppendAuthChange(nil, &change), true
+		case message == nil || isV2 || err != nil:
+		case field == fieldV2:
+			isV2 = true
+		default:
+			err = r.addField(&c, field, message)
 		}
-	}
-	if c.Kind == command.KindCompact || c.Kind == command.KindLeaseGrant {
+	})
+	switch {
+	case err != nil || isV2:
+		return command.Command{}, false, err
+	case !whole:
+		return command.Command{}, false, errRecord
+	case c.Kind == command.KindCompact || c.Kind == command.KindLeaseGrant:
 		c.AuthRevision = command.ByMember
 	}
-	return c, is, nil
+	return c, c.Payload != nil, nil
+}
+
+// addField adds to c what one field of an InternalRaftRequest says.
+func (r *logReader) addField(c *command.Command, field protowire.Number, message []byte) error {
+	if kind, ok := kinds[field]; ok {
+		c.Kind, c.Payload = kind, message
+	}
+	if op, ok := authOps[field]; ok {
+		c.Kind, c.Payload = command.KindAuth, append([]byte{byte(op)}, message...)
+	}
+	switch field {
+	case fieldHeader:
+		var h pb.RequestHeader
+		if proto.Unmarshal(message, &h) != nil {
+			return errRecord
+		}
+		c.User, c.AuthRevision = h.Username, h.AuthRevision
+	case fieldAlarm:
+		return r.alarm(message)
+	case fieldUserAdd:
+		var add pb.AuthUserAddRequest
+		if proto.Unmarshal(message, &add) != nil {
+			return errRecord
+		}
+		return r.setPassword(c, command.AuthChange{Op: command.UserAdd, User: add.Name, NoPassword: add.Options.GetNoPassword()}, add.Password, add.HashedPassword)
+	case fieldChangePassword:
+		var set pb.AuthUserChangePasswordRequest
+		if proto.Unmarshal(message, &set) != nil {
+			return errRecord
+		}
+		return r.setPassword(c, command.AuthChange{Op: command.UserChangePassword, User: set.Name}, set.Password, set.HashedPassword)
+	}
+	return nil
 }

@@ -7,8 +7,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash"
-	"hash/crc32"
 	"io"
 	"os"
 	"path/filepath"
@@ -18,10 +16,7 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/proto"
 
-	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/datadir"
 )
@@ -65,57 +60,68 @@ const lockTimeout = time.Second
 // Open opens a snapshot or a backend file, which may be compressed with gzip or zstd, and checks
 // it. The errors are ErrNotSnapshot, ErrBackup, ErrChecksum, ErrNoChecksum, ErrInUse, those of
 // package decompress, and those of the operating system.
-func Open(name string, o OpenOptions) (_ *File, err error) {
+func Open(name string, o OpenOptions) (*File, error) {
+	var file *os.File
 	path, remove, err := decompressToFile(name, o)
+	if err == nil {
+		defer remove()
+		file, err = os.Open(path)
+	}
+	if err == nil {
+		defer func() { _ = file.Close() }()
+		err = checkMagic(file)
+	}
+	if err == nil && !o.SkipChecksum {
+		err = checkSum(file)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read the snapshot %s: %w", name, err)
-	}
-	defer remove()
-	if err := checkMagic(path); err != nil {
-		return nil, fmt.Errorf("read the snapshot %s: %w", name, err)
-	}
-	if !o.SkipChecksum {
-		if err := checkSum(path); err != nil {
-			return nil, fmt.Errorf("read the snapshot %s: %w", name, err)
-		}
 	}
 	f := &File{path: name}
-	err = f.recoverDamage(func() error {
-		f.db, err = bolt.Open(path, 0o400, &bolt.Options{ReadOnly: true, Timeout: lockTimeout})
-		if errors.Is(err, bolterrors.ErrTimeout) {
-			return ErrInUse
-		}
-		if err != nil {
-			return err
-		}
-		file, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = file.Close() }()
-		return f.db.View(func(tx *bolt.Tx) error {
-			if err := checkPages(file, f.db, tx); err != nil {
-				return err
-			}
-			for _, name := range [][]byte{bucketKey, bucketMeta} {
-				if tx.Bucket(name) == nil {
-					return fmt.Errorf("%w: it has no bucket %q", ErrNotSnapshot, name)
-				}
-			}
-			return nil
-		})
+	err = f.recoverDamage(func() (err error) {
+		f.db, err = openBolt(path, &bolt.Options{ReadOnly: true})
+		return err
 	})
 	if err != nil {
-		if f.db != nil {
-			_ = f.db.Close()
-		}
+		return nil, err
+	}
+	if err := f.view(func(tx *bolt.Tx) error { return checkBuckets(file, tx) }); err != nil {
+		_ = f.Close()
 		return nil, err
 	}
 	return f, nil
 }
 
+// openBolt opens a bbolt file. The error is ErrInUse if another process has locked it.
+func openBolt(path string, o *bolt.Options) (*bolt.DB, error) {
+	o.Timeout = lockTimeout
+	db, err := bolt.Open(path, 0o600, o)
+	if errors.Is(err, bolterrors.ErrTimeout) {
+		err = ErrInUse
+	}
+	return db, err
+}
+
+// checkBuckets checks the pages of a file, and that it has the buckets that every etcd makes.
+func checkBuckets(file io.ReaderAt, tx *bolt.Tx) error {
+	if err := checkPages(file, tx); err != nil {
+		return err
+	}
+	for _, name := range [][]byte{bucketKey, bucketMeta} {
+		if tx.Bucket(name) == nil {
+			return fmt.Errorf("%w: it has no bucket %q", ErrNotSnapshot, name)
+		}
+	}
+	return nil
+}
+
 // Close closes the file.
 func (f *File) Close() error { return f.db.Close() }
+
+// view calls read in a transaction, under recoverDamage.
+func (f *File) view(read func(*bolt.Tx) error) error {
+	return f.recoverDamage(func() error { return f.db.View(read) })
+}
 
 // recoverDamage calls read, and turns the panics and memory faults of bbolt on a damaged file into ErrNotSnapshot.
 func (f *File) recoverDamage(read func() error) (err error) {
@@ -139,14 +145,9 @@ const boltMagic = 0xED0CDAED
 const backupMagic = "HFBACKUP"
 
 // checkMagic refuses files that bbolt need not look at.
-func checkMagic(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = f.Close() }()
+func checkMagic(f *os.File) error {
 	var head [20]byte
-	_, err = io.ReadFull(f, head[:])
+	_, err := f.ReadAt(head[:], 0)
 	if bytes.HasPrefix(head[:], []byte(backupMagic)) {
 		return ErrBackup
 	}
@@ -160,12 +161,7 @@ func checkMagic(path string) error {
 }
 
 // checkSum compares the file with the SHA-256 at its end. The length of a bbolt file is a multiple of 512.
-func checkSum(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = f.Close() }()
+func checkSum(f *os.File) error {
 	info, err := f.Stat()
 	if err != nil {
 		return err
@@ -177,18 +173,22 @@ func checkSum(path string) error {
 	if length <= 0 || length%512 != 0 {
 		return ErrChecksum
 	}
-	sum := sha256.New()
-	if _, err := io.CopyN(sum, f, length); err != nil {
-		return err
-	}
-	want, err := io.ReadAll(f)
+	sum, err := sumOf(f, length)
 	if err != nil {
 		return err
 	}
-	if !bytes.Equal(sum.Sum(nil), want) {
-		return ErrChecksum
+	want := make([]byte, sha256.Size)
+	if _, err := f.ReadAt(want, length); err != nil || bytes.Equal(sum, want) {
+		return err
 	}
-	return nil
+	return ErrChecksum
+}
+
+// sumOf returns the SHA-256 of the first bytes of a file.
+func sumOf(f *os.File, length int64) ([]byte, error) {
+	sum := sha256.New()
+	_, err := io.Copy(sum, io.NewSectionReader(f, 0, length))
+	return sum.Sum(nil), err
 }
 
 // Status is the description of a snapshot that etcdutl prints.
@@ -201,67 +201,40 @@ type Status struct {
 }
 
 // Status reads the whole file and checks that its keys are in order.
+// bbolt's own check is not used, because it reads in a goroutine whose faults cannot be recovered.
 func (f *File) Status(ctx context.Context) (s Status, err error) {
-	err = f.recoverDamage(func() error {
-		return f.db.View(func(tx *bolt.Tx) error {
-			// bbolt's own check is not used, because it reads in a goroutine whose faults cannot be recovered.
-			r := statusReader{ctx: ctx, hash: crc32.New(codec.Castagnoli), live: map[[16]byte]struct{}{}}
-			if err := tx.ForEach(r.bucket); err != nil {
-				return err
+	live := map[[16]byte]struct{}{} // hashes of the keys that are not deleted so far
+	steps := 0
+	readBucket := func(name []byte, b *bolt.Bucket) error {
+		s.Hash = checksum(s.Hash, name)
+		var last []byte
+		return b.ForEach(func(k, v []byte) error {
+			if last != nil && bytes.Compare(last, k) >= 0 {
+				return fmt.Errorf("%w: the key %x of %s comes after %x", ErrNotSnapshot, k, name, last)
 			}
-			s = Status{r.hash.Sum32(), r.revision, len(r.live), tx.Size(), string(tx.Bucket(bucketMeta).Get(keyStorageVersion))}
-			return nil
+			if steps++; steps%1024 == 0 && ctx.Err() != nil {
+				return ctx.Err()
+			}
+			last, s.Hash = k, checksum(checksum(s.Hash, k), v)
+			if !bytes.Equal(name, bucketKey) {
+				return nil
+			}
+			c, _, err := decodeChange(k, v)
+			s.Revision = c.Revision
+			if sum := sha256.Sum256(c.Key); c.Deleted {
+				delete(live, [16]byte(sum[:]))
+			} else {
+				live[[16]byte(sum[:])] = struct{}{}
+			}
+			return err
 		})
+	}
+	err = f.view(func(tx *bolt.Tx) error {
+		s.TotalSize, s.Version = tx.Size(), string(get(tx, bucketMeta, keyStorageVersion))
+		return tx.ForEach(readBucket)
 	})
+	s.TotalKey = len(live)
 	return s, err
-}
-
-// statusReader receives the records of a file in order.
-type statusReader struct {
-	ctx      context.Context
-	hash     hash.Hash32
-	revision ident.Revision
-	live     map[[16]byte]struct{} // hashes of the keys that are not deleted so far
-	steps    int
-}
-
-// bucket adds a bucket to the hash and checks the order of its keys. From the bucket "key" it also takes the
-// latest revision and the keys that are not deleted.
-func (r *statusReader) bucket(name []byte, b *bolt.Bucket) error {
-	_, _ = r.hash.Write(name)
-	isKeys := bytes.Equal(name, bucketKey)
-	var last []byte
-	return b.ForEach(func(k, v []byte) error {
-		if last != nil && bytes.Compare(last, k) >= 0 {
-			return fmt.Errorf("%w: the key %x of %s comes after %x", ErrNotSnapshot, k, name, last)
-		}
-		last = k
-		if r.steps++; r.steps%1024 == 0 && r.ctx.Err() != nil {
-			return r.ctx.Err()
-		}
-		_, _ = r.hash.Write(k)
-		_, _ = r.hash.Write(v)
-		if !isKeys {
-			return nil
-		}
-		rev, _, deleted, err := splitRevision(k)
-		if err != nil {
-			return fmt.Errorf("%w: %w", ErrNotSnapshot, err)
-		}
-		var kv mvccpb.KeyValue
-		if err := proto.Unmarshal(v, &kv); err != nil {
-			return fmt.Errorf("%w: revision %d: %w", ErrNotSnapshot, rev, err)
-		}
-		r.revision = rev
-		sum := sha256.Sum256(kv.Key)
-		id := [16]byte(sum[:])
-		if deleted {
-			delete(r.live, id)
-		} else {
-			r.live[id] = struct{}{}
-		}
-		return nil
-	})
 }
 
 // Backend returns the path of the backend file in an etcd data directory, and whether that file exists.

@@ -35,48 +35,31 @@ type pages struct {
 	file io.ReaderAt
 	size int64
 	seen []bool // by page number; the two meta pages are not in the tree
-	next []uint64
 	page []byte
 }
 
 // checkPages walks over the pages before bbolt does. If a page pointed to one above it, bbolt would
 // loop for ever and fill the memory.
-func checkPages(file io.ReaderAt, db *bolt.DB, tx *bolt.Tx) error {
-	size := int64(db.Info().PageSize)
+func checkPages(file io.ReaderAt, tx *bolt.Tx) error {
+	size := int64(tx.DB().Info().PageSize)
 	p := pages{file: file, size: size, seen: make([]bool, tx.Size()/size)}
-	top := uint64(tx.Cursor().Bucket().Root())
-	if err := p.add(top); err != nil {
-		return err
+	buckets, err := p.walk([]uint64{uint64(tx.Cursor().Bucket().Root())}, true)
+	if err == nil {
+		_, err = p.walk(buckets, false)
 	}
-	buckets, err := p.walk(true)
-	if err != nil {
-		return err
-	}
-	for _, b := range buckets {
-		if err := p.add(b); err != nil {
-			return err
-		}
-	}
-	_, err = p.walk(false)
 	return err
 }
 
-// add queues a page for walk. Each page may be queued once.
-func (p *pages) add(number uint64) error {
-	if number < 2 || number >= uint64(len(p.seen)) || p.seen[number] {
-		return fmt.Errorf("%w: page %d is not where it should be, or in two places", ErrNotSnapshot, number)
-	}
-	p.seen[number] = true
-	p.next = append(p.next, number)
-	return nil
-}
-
-// walk visits the queued pages and all pages below them. It returns the root pages of the buckets
+// walk visits some pages and all pages below them. No page may come twice. It returns the root pages of the buckets
 // in the leaves. Only the root bucket (top) may contain buckets.
-func (p *pages) walk(top bool) (buckets []uint64, err error) {
-	for len(p.next) > 0 {
-		number := p.next[len(p.next)-1]
-		p.next = p.next[:len(p.next)-1]
+func (p *pages) walk(next []uint64, top bool) (buckets []uint64, err error) {
+	for len(next) > 0 {
+		number := next[len(next)-1]
+		next = next[:len(next)-1]
+		if number < 2 || number >= uint64(len(p.seen)) || p.seen[number] || len(next) > len(p.seen) {
+			return nil, fmt.Errorf("%w: page %d is not where it should be, or in two places", ErrNotSnapshot, number)
+		}
+		p.seen[number] = true
 		kind, elements, err := p.read(number)
 		if err != nil {
 			return nil, fmt.Errorf("%w: page %d: %w", ErrNotSnapshot, number, err)
@@ -85,9 +68,7 @@ func (p *pages) walk(top bool) (buckets []uint64, err error) {
 			e := p.page[at:]
 			switch {
 			case kind == pageBranch:
-				if err := p.add(binary.NativeEndian.Uint64(e[8:])); err != nil {
-					return nil, err
-				}
+				next = append(next, binary.NativeEndian.Uint64(e[8:]))
 			case binary.NativeEndian.Uint32(e)&1 == 0:
 			case !top:
 				return nil, fmt.Errorf("%w: page %d: there is a bucket in a bucket", ErrNotSnapshot, number)

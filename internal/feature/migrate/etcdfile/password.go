@@ -1,9 +1,12 @@
 package etcdfile
 
 import (
+	"cmp"
 	"encoding/base64"
 
 	"golang.org/x/crypto/bcrypt"
+
+	"holdfast/internal/state/command"
 )
 
 const (
@@ -25,9 +28,15 @@ func (r *logReader) hashOf(password, hashed string) ([]byte, error) {
 		return hash, nil
 	}
 	// The data does not contain etcd's setting of the cost, but existing hashes show it.
-	cost := r.hashCost
-	if cost == 0 {
-		cost = bcrypt.DefaultCost
-	}
+	cost := cmp.Or(r.hashCost, bcrypt.DefaultCost)
 	return bcrypt.GenerateFromPassword([]byte(password[:min(len(password), passwordBytes)]), min(cost, maxHashCost))
+}
+
+// setPassword makes c the change of a user, with a password or its hash.
+func (r *logReader) setPassword(c *command.Command, change command.AuthChange, password, hashed string) (err error) {
+	if !change.NoPassword {
+		change.Hash, err = r.hashOf(password, hashed)
+	}
+	c.Kind, c.Payload = command.KindAuth, command.AppendAuthChange(nil, &change)
+	return err
 }

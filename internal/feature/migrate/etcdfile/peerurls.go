@@ -27,15 +27,11 @@ func (f *File) PeerURLs(logDir string) (urls []url.URL, err error) {
 			record = c.GetContext()
 		}
 	}
-	err = f.recoverDamage(func() error {
-		return f.db.View(func(tx *bolt.Tx) error {
-			if b := tx.Bucket(bucketMembers); b != nil {
-				if stored := b.Get(strconv.AppendUint(nil, r.self, 16)); stored != nil {
-					record = bytes.Clone(stored)
-				}
-			}
-			return nil
-		})
+	err = f.view(func(tx *bolt.Tx) error {
+		if stored := get(tx, bucketMembers, strconv.AppendUint(nil, r.self, 16)); stored != nil {
+			record = bytes.Clone(stored)
+		}
+		return nil
 	})
 	if err != nil || len(record) == 0 {
 		return nil, err

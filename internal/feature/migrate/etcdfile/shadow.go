@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	bolt "go.etcd.io/bbolt"
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"holdfast/internal/lib/ident"
 )
@@ -50,9 +49,9 @@ func findShadowed(ctx context.Context, tx *bolt.Tx, since, at ident.Revision, at
 			if i%1024 == 0 && ctx.Err() != nil {
 				return nil, ctx.Err()
 			}
-			key, err := keyOf(v)
-			if err != nil {
-				return nil, fmt.Errorf("the record %x: %w", k, err)
+			var key []byte // the record of a revision that was only raised is empty, and counts as one of the empty key
+			if !scanFields(v, &key) || key == nil && len(v) > 0 {
+				return nil, fmt.Errorf("the record %x: %w: it has no key", k, ErrNotSnapshot)
 			}
 			sum := sha256.Sum256(key)
 			if id := [16]byte(sum[:]); binary.BigEndian.Uint64(sum[16:])%parts == part {
@@ -66,21 +65,4 @@ func findShadowed(ctx context.Context, tx *bolt.Tx, since, at ident.Revision, at
 		}
 	}
 	return found, nil
-}
-
-// keyOf returns the key in a KeyValue, which is its first field. The record of a revision that was only
-// raised is empty, and counts as one of the empty key.
-func keyOf(kv []byte) ([]byte, error) {
-	if len(kv) == 0 {
-		return nil, nil
-	}
-	number, _, n := protowire.ConsumeTag(kv)
-	if n < 0 || number != 1 {
-		return nil, fmt.Errorf("%w: it has no key", ErrNotSnapshot)
-	}
-	key, m := protowire.ConsumeBytes(kv[n:])
-	if m < 0 {
-		return nil, fmt.Errorf("%w: it has no key", ErrNotSnapshot)
-	}
-	return key, nil
 }

@@ -22,7 +22,7 @@ type Snapshot struct {
 func openSnapshot(dir, path string, size int64) (*Snapshot, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("read the snapshot: %w", err), os.RemoveAll(dir))
+		return nil, err
 	}
 	return &Snapshot{dir: dir, file: f, left: size, size: size, sum: sha256.New()}, nil
 }

@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"maps"
 	"strings"
-
-	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // v2Keys are the paths of the keys that clients have written with the API v2, which etcd had up to 3.5. They are in the
@@ -46,14 +44,7 @@ func (k v2Keys) add(n *v2Node) {
 // or is itself in fieldV2. apply ignores conditions and TTLs, so it may keep a key that etcd has not.
 func (k v2Keys) apply(request []byte) {
 	var method, path []byte
-	whole := eachField(request, func(number protowire.Number, _ uint64, data []byte) {
-		switch number {
-		case fieldV2:
-			method = data
-		case fieldV2 + 1:
-			path = data
-		}
-	})
+	whole := scanFields(request, nil, &method, &path)
 	switch key := string(path); {
 	case !whole || method == nil:
 	case path == nil:

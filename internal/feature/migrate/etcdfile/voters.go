@@ -1,18 +1,16 @@
 package etcdfile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -47,6 +45,13 @@ func (v voters) apply(e *raftpb.Entry) error {
 	return nil
 }
 
+func (v voters) applyAll(entries []*raftpb.Entry) (err error) {
+	for _, e := range entries {
+		err = cmp.Or(err, v.apply(e))
+	}
+	return err
+}
+
 // keep removes the voters that are not in members. etcd refuses some membership changes only after they are in its log,
 // for example a member with the URL of another one. If members contains no voter, keep changes nothing.
 func (v voters) keep(members map[uint64]bool) {
@@ -62,15 +67,12 @@ const maxRaftSnapshot = 1 << 30
 // readSnapshots reads the newest readable Raft snapshot in dir, which is the one that etcd uses. A young cluster has
 // none, because its log begins with the first member. From 3.8 on, etcd writes no such files.
 func (r *logReader) readSnapshots(dir string) error {
-	entries, err := os.ReadDir(dir)
+	files, err := filesIn(dir, ".snap")
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: %w", ErrLog, err)
+		return err
 	}
-	for _, e := range entries {
-		if !strings.HasSuffix(e.Name(), ".snap") {
-			continue
-		}
-		s, err := readRaftSnapshot(filepath.Join(dir, e.Name()))
+	for _, file := range files {
+		s, err := readRaftSnapshot(file)
 		if err != nil {
 			return err
 		}
@@ -86,16 +88,8 @@ func (r *logReader) readSnapshots(dir string) error {
 func (r *logReader) snapshotRecord(b []byte) error {
 	var index uint64
 	var state []byte
-	whole := eachField(b, func(field protowire.Number, v uint64, data []byte) {
-		switch field {
-		case 1:
-			index = v
-		case 3:
-			state = data
-		}
-	})
 	var s raftpb.ConfState
-	if !whole || proto.Unmarshal(state, &s) != nil {
+	if !scanFields(b, &index, nil, &state) || proto.Unmarshal(state, &s) != nil {
 		return errRecord
 	}
 	if len(s.GetVoters()) > 0 {
@@ -128,16 +122,8 @@ func readRaftSnapshot(path string) (*raftpb.Snapshot, error) {
 	}
 	var crc uint64
 	var data []byte
-	whole := eachField(b, func(field protowire.Number, v uint64, bytes []byte) {
-		switch field {
-		case 1:
-			crc = v
-		case 2:
-			data = bytes
-		}
-	})
 	s := new(raftpb.Snapshot)
-	if !whole || checksum(0, data) != uint32(crc) || proto.Unmarshal(data, s) != nil {
+	if !scanFields(b, &crc, &data) || checksum(0, data) != uint32(crc) || proto.Unmarshal(data, s) != nil {
 		return nil, nil
 	}
 	return s, nil
@@ -147,10 +133,5 @@ func readRaftSnapshot(path string) (*raftpb.Snapshot, error) {
 // not be committed, and whether the backend lists no learner beside it.
 func (r *logReader) alone() bool {
 	v := maps.Clone(r.voters)
-	fails := func(e *raftpb.Entry) bool { return v.apply(e) != nil }
-	if slices.ContainsFunc(r.earlier, fails) {
-		return false
-	}
-	v.keep(r.members)
-	return !slices.ContainsFunc(r.entries, fails) && len(v) == 1 && v[r.self] && (len(r.members) == 1 || !r.members[r.self])
+	return v.applyAll(r.entries) == nil && len(v) == 1 && v[r.self] && (len(r.members) == 1 || !r.members[r.self])
 }

@@ -167,10 +167,6 @@ func (f *Follower) readPasswords(ctx context.Context, now *machine.Following) (_
 	if err != nil {
 		return nil, err
 	}
-	var records []command.Record
-	err = file.Users(func(key, value []byte) { records = append(records, command.Record{Key: key, Value: value}) })
-	if err = errors.Join(err, file.Close()); err != nil {
-		return nil, err
-	}
-	return auth.ReadUsers(records)
+	users, err := file.Users()
+	return users, errors.Join(err, file.Close())
 }
