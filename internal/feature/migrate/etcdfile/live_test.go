@@ -166,7 +166,7 @@ func TestCompactionCutOff(t *testing.T) {
 				must(t, err)
 				if rev < to && deleted < 60 && (found.has(i) || gone) {
 					deleted++
-					must(t, w.update(func(tx *bolt.Tx) error { return tx.Bucket(bucketKey).Delete(bytes.Clone(k)) }, nil))
+					must(t, w.update(func(tx *bolt.Tx) error { return tx.Bucket(bucketKey).Delete(bytes.Clone(k)) }))
 				}
 				i++
 				return nil
@@ -257,7 +257,7 @@ func TestLiveWithoutAlarms(t *testing.T) {
 	w := newWriter(t, 8)
 	must(t, w.update(func(tx *bolt.Tx) error {
 		return errors.Join(tx.Bucket(bucketAlarm).Put([]byte("one"), nil), tx.Bucket(bucketAlarm).Put([]byte("two"), nil))
-	}, nil))
+	}))
 	must(t, w.Close())
 	var err error
 	w.Live, err = OpenLive(w.path)

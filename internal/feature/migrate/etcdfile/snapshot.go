@@ -1,6 +1,7 @@
 package etcdfile
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -11,12 +12,12 @@ import (
 
 // Snapshot reads a snapshot that Export has made: first the file, then its SHA-256. It can be read once.
 type Snapshot struct {
-	dir  string
-	file *os.File
-	left int64 // bytes of the file that were not read yet
-	size int64
-	sum  hash.Hash
-	tail []byte // the unread part of the checksum, after the file was read
+	dir     string
+	file    *os.File
+	size    int64
+	content io.LimitedReader // the part of the file that was not read yet
+	sum     hash.Hash
+	tail    bytes.Buffer // the unread part of the checksum, after the file was read
 }
 
 func openSnapshot(dir, path string, size int64) (*Snapshot, error) {
@@ -24,39 +25,33 @@ func openSnapshot(dir, path string, size int64) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Snapshot{dir: dir, file: f, left: size, size: size, sum: sha256.New()}, nil
+	return &Snapshot{dir: dir, file: f, size: size, content: io.LimitedReader{R: f, N: size}, sum: sha256.New()}, nil
 }
 
 // Size returns the size of the file without its checksum.
 func (s *Snapshot) Size() int64 { return s.size }
 
 // Remaining returns how many bytes of the file were not read yet.
-func (s *Snapshot) Remaining() int64 { return s.left }
+func (s *Snapshot) Remaining() int64 { return s.content.N }
 
 // StorageVersion returns the version of the file's format.
 func (s *Snapshot) StorageVersion() string { return StorageVersion }
 
 // Read reads the file and then its checksum. A single call never returns parts of both.
 func (s *Snapshot) Read(p []byte) (int, error) {
-	if s.left > 0 {
-		n, err := s.file.Read(p[:min(int64(len(p)), s.left)])
-		s.sum.Write(p[:n])
-		s.left -= int64(n)
-		if s.left == 0 {
-			s.tail = s.sum.Sum(nil)
-		} else if err == io.EOF {
-			err = io.ErrUnexpectedEOF
-		}
-		if err != nil && err != io.EOF {
-			return n, fmt.Errorf("read the snapshot: %w", err)
-		}
-		return n, nil
+	if s.content.N == 0 {
+		return s.tail.Read(p)
 	}
-	if len(s.tail) == 0 {
-		return 0, io.EOF
+	n, err := s.content.Read(p)
+	if s.sum.Write(p[:n]); s.content.N == 0 {
+		s.tail.Write(s.sum.Sum(nil))
 	}
-	n := copy(p, s.tail)
-	s.tail = s.tail[n:]
+	if err == io.EOF {
+		err = io.ErrUnexpectedEOF
+	}
+	if err != nil {
+		return n, fmt.Errorf("read the snapshot: %w", err)
+	}
 	return n, nil
 }
 
