@@ -1,12 +1,16 @@
 package machine
 
 import (
+	"bytes"
 	"encoding/hex"
 	"errors"
 	"os"
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // The record about following another store must not change: the golden file decodes to the value,
@@ -37,6 +41,36 @@ func TestFollowingGolden(t *testing.T) {
 		}
 		if _, err := decodeFollowing(record[:i]); !errors.Is(err, ErrFollowingRecord) {
 			t.Errorf("%d bytes: %v", i, err)
+		}
+	}
+}
+
+// The record with the endpoints of the source must not change either. It counts only in the epoch that it names.
+func TestEndpointsGolden(t *testing.T) {
+	const endpoints = "https://10.0.0.1:2379,https://10.0.0.2:2379"
+	text, err := os.ReadFile("testdata/source-v1.hex")
+	if err != nil {
+		t.Fatal(err)
+	}
+	record, err := hex.DecodeString(strings.TrimSpace(string(text)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := (&Following{Epoch: 300}).endpointsRecord(endpoints); !bytes.Equal(got, record) {
+		t.Errorf("the record is written as\n%x", got)
+	}
+	db, err := pebble.Open("", &pebble.Options{FS: vfs.NewMem()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	for epoch, want := range map[uint64]string{300: endpoints, 301: ""} {
+		following := Following{State: Follows, Epoch: epoch, Source: 7, Random: 1}
+		if err := errors.Join(db.Set(followingKey, following.encode(), nil), db.Set([]byte("mlocal/source"), record, nil)); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := ReadFollowing(db); err != nil || got.Endpoints != want {
+			t.Errorf("in epoch %d the record is read as %+v, %v", epoch, got, err)
 		}
 	}
 }
