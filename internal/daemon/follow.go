@@ -34,7 +34,7 @@ func (m *Member) openFollower() (err error) {
 		MaxRequestBytes: int(c.MaxRequestBytes),
 		FS:              m.fs,
 		Logger:          m.logger.Named("follow"),
-		Metrics:         follow.NewMetrics(m.registry),
+		Metrics:         m.registry,
 	})
 	if err != nil {
 		return fmt.Errorf("--follow: %w", err)

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/feature/migrate/failback"
+	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/tlsconf"
 )
@@ -126,7 +126,7 @@ func (o *failbackOptions) targetOptions(cmd *cobra.Command, here *connector, pro
 		return failback.Options{}, withExitCode(exitBadArguments, err)
 	}
 	stderr := progress.Writer(cmd.ErrOrStderr())
-	options := failback.Options{Progress: progress.Set, CertificateUser: certificateUser(config.TLS),
+	options := failback.Options{Progress: progress.Set, CertificateUser: source.CertificateUser(config.TLS),
 		Warn: func(format string, args ...any) {
 			fmt.Fprintf(stderr, "%s\n", shell.Text(fmt.Sprintf(format, args...)))
 		},
@@ -176,18 +176,6 @@ func progressLines(write func(format string, args ...any)) func(format string, a
 	}
 }
 
-// certificateUser returns the common name of a client's certificate, or "" if it has none.
-func certificateUser(config *tls.Config) string {
-	if config == nil || config.GetClientCertificate == nil {
-		return ""
-	}
-	c, err := config.GetClientCertificate(&tls.CertificateRequestInfo{})
-	if err != nil || c == nil || c.Leaf == nil {
-		return ""
-	}
-	return c.Leaf.Subject.CommonName
-}
-
 // diagnose returns why the settings fit no member of the etcd, or nil. Its advice names --to flags.
 func (o *failbackOptions) diagnose(ctx context.Context, there *connector) error {
 	found, lasting := there.diagnose(ctx, o.to, there.timeout)
@@ -199,7 +187,7 @@ func (o *failbackOptions) diagnose(ctx context.Context, there *connector) error 
 	if found.ID == "certificate-untrusted" && o.cacert != "" {
 		advice = o.cacert + " does not contain that CA."
 	}
-	return &failback.RefusedError{Cause: errors.New(strings.TrimSuffix(found.Sentence, ".")), Advice: advice}
+	return fmt.Errorf("%s. %s", strings.TrimSuffix(found.Sentence, "."), advice)
 }
 
 // printFailbackResult prints who accepts writes now. ready is --keep-ready, which replays changes but moves no writes.

@@ -237,8 +237,8 @@ func followSeed(t *testing.T, seed uint64) {
 		log = zap.Must(zap.NewDevelopment())
 	}
 	o := Options{Logger: log, Attend: func(ctx context.Context, m *wiring.Member) {
-		f, err := follow.New(follow.Config{FS: vfs.NewMem(), Dir: "/follow", Logger: log, Metrics: follow.NewMetrics(prometheus.NewRegistry()), Source: sourceclient.Options{
-			Endpoints: []url.URL{{Scheme: "http", Host: "127.0.0.1:1"}}, Dial: func(url.URL) grpc.ClientConnInterface { return line{from} }}})
+		f, err := follow.New(follow.Config{FS: vfs.NewMem(), Dir: "/follow", Logger: log, Metrics: prometheus.NewRegistry(), Source: sourceclient.Options{
+			Endpoints: []url.URL{{Scheme: "http", Host: "127.0.0.1:1"}}, Dial: func(url.URL) (grpc.ClientConnInterface, error) { return line{from}, nil }}})
 		if err != nil {
 			t.Error(err)
 			return

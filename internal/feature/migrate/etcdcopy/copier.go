@@ -1,6 +1,7 @@
 package etcdcopy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,7 +14,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -23,7 +23,6 @@ import (
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
-	"holdfast/internal/state/command"
 )
 
 // Config is what Open needs.
@@ -54,9 +53,7 @@ const scratchSuffix = ".incoming"
 
 // Open makes the caller the only one that writes the file. It contacts nobody.
 func Open(c Config) (*Copier, error) {
-	if c.Logger == nil {
-		c.Logger = zap.NewNop()
-	}
+	c.Logger = cmp.Or(c.Logger, zap.NewNop())
 	k := &Copier{Config: c, scratch: c.File + scratchSuffix}
 	if err := os.Mkdir(k.scratch, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, fmt.Errorf("create the spool directory for the file: %w", err)
@@ -155,80 +152,65 @@ func (k *Copier) keep(ctx context.Context) error {
 		k.Logger.Warn("the endpoints now belong to a different cluster", zap.Stringer("before", k.cluster), zap.Stringer("now", r.Cluster))
 	}
 	k.cluster = r.Cluster
-	var changes *source.Stream
+	// For a new copy the watch is opened first, so no compaction comes between the two.
+	var latest ident.Revision
 	if k.file != nil {
-		latest, _ := k.file.Revision()
-		changes, err = k.stream(ctx, latest+1)
-	} else {
-		changes, err = k.copy(ctx, r)
+		latest, _ = k.file.Revision()
+	} else if latest, err = r.Revision(ctx); err != nil {
+		return err
 	}
+	spool := source.SpoolOptions{FS: vfs.Default, Dir: filepath.Join(k.scratch, "changes"), MinFree: minFree}
+	changes, err := source.OpenStream(ctx, k.Source, k.cluster, latest+1, nil, spool)
 	if err != nil {
 		return err
 	}
 	defer changes.Close()
+	if k.file == nil {
+		k.Logger.Info("copying the cluster", zap.String("from", r.Endpoint), zap.Int64("revision", int64(latest)))
+		if err := k.copy(ctx, r); err != nil {
+			return err
+		}
+	}
 	k.begun = true
 	return k.syncUntilError(ctx, changes)
-}
-
-// stream opens a watch, which keeps in files what the file does not have yet.
-func (k *Copier) stream(ctx context.Context, next ident.Revision) (*source.Stream, error) {
-	return source.OpenStream(ctx, k.Source, k.cluster, next, nil, source.NewSpool(source.SpoolOptions{FS: vfs.Default, Dir: filepath.Join(k.scratch, "changes"), MinFree: minFree}), k.Logger)
 }
 
 // minFree is the disk space that waiting changes leave free.
 const minFree = 64 << 20
 
-// copy begins the file with a snapshot. The watch is opened first, so no compaction comes between the two.
-func (k *Copier) copy(ctx context.Context, r *source.Remote) (_ *source.Stream, err error) {
-	latest, err := r.Revision(ctx)
-	if err != nil {
-		return nil, err
-	}
-	changes, err := k.stream(ctx, latest+1)
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		if err != nil {
-			changes.Close()
+// copy begins the file with a snapshot.
+func (k *Copier) copy(ctx context.Context, r *source.Remote) error {
+	err := k.withSnapshot(ctx, r, "snapshot", func(_ *etcdfile.File, path string) error {
+		if err := secure(path); err != nil {
+			return err
 		}
-	}()
-	k.Logger.Info("copying the cluster", zap.String("from", r.Endpoint), zap.Int64("revision", int64(latest)))
-	part, err := k.snapshot(ctx, r, "snapshot")
+		return errors.Join(os.Rename(path, k.File), directory.SyncDir(vfs.Default, filepath.Dir(k.File)))
+	})
+	if _, missing := os.Stat(k.File); errors.Is(err, syscall.ENOSPC) && missing == nil {
+		err = fmt.Errorf("%w; the old file stays until the new one is complete: make room for both, or remove %s", err, k.File)
+	}
 	if err != nil {
-		if _, missing := os.Stat(k.File); errors.Is(err, syscall.ENOSPC) && missing == nil {
-			err = fmt.Errorf("%w; the old file stays until the new one is complete: make room for both, or remove %s", err, k.File)
-		}
-		return nil, err
+		return err
 	}
-	if err := errors.Join(os.Rename(part, k.File), directory.SyncDir(vfs.Default, filepath.Dir(k.File))); err != nil {
-		return nil, err
-	}
-	k.stale = false
-	if k.file, err = etcdfile.OpenLive(k.File); err != nil {
-		return nil, err
-	}
-	k.proved = time.Time{}
-	return changes, nil
+	k.stale, k.proved = false, time.Time{}
+	k.file, err = etcdfile.OpenLive(k.File)
+	return err
 }
 
-// snapshot saves a snapshot of the cluster in the directory scratch, checks it, and returns its path.
-func (k *Copier) snapshot(ctx context.Context, r *source.Remote, name string) (path string, err error) {
-	path = filepath.Join(k.scratch, name)
-	defer func() {
-		if err != nil {
-			_ = os.Remove(path)
-		}
-	}()
+// withSnapshot saves a snapshot of the cluster in the directory scratch, checks it, and calls use with it. Then it
+// removes the snapshot, unless use has moved it.
+func (k *Copier) withSnapshot(ctx context.Context, r *source.Remote, name string, use func(f *etcdfile.File, path string) error) error {
+	path := filepath.Join(k.scratch, name)
+	defer func() { _ = os.Remove(path) }()
 	if err := r.Snapshot(ctx, vfs.Default, path, func(bytes, of int64) { k.updateStatus(func(s *Status) { s.Copied, s.ToCopy = bytes, of }) }); err != nil {
-		return "", err
+		return err
 	}
 	k.updateStatus(func(s *Status) { s.Copied, s.ToCopy = 0, 0 })
 	f, err := etcdfile.Open(path, etcdfile.OpenOptions{})
 	if err != nil {
-		return "", err
+		return err
 	}
-	return path, errors.Join(f.Close(), secure(path))
+	return errors.Join(use(f, path), f.Close())
 }
 
 // secure makes a file durable, and readable for its owner only: it has the hashes of passwords.
@@ -238,79 +220,4 @@ func secure(path string) error {
 		return err
 	}
 	return errors.Join(f.Chmod(0o600), f.Sync(), f.Close())
-}
-
-// Revisions are written in batches of this size, or as many as arrive in this time.
-const (
-	batchBytes    = 8 << 20
-	batchInterval = 50 * time.Millisecond
-)
-
-// write adds the revisions of a stream to the file.
-func (k *Copier) write(ctx context.Context, changes *source.Stream, l *sharedConn) error {
-	for {
-		began := time.Now()
-		var events []*mvccpb.Event
-		for size := 0; len(events) == 0 || changes.Waiting() > 0 && size < batchBytes; {
-			b, err := changes.Spool.Take(ctx)
-			if err != nil {
-				return err
-			}
-			if b.Keys >= 0 {
-				return fmt.Errorf("%w: the source may have left out a delete, as old versions of etcd do", errDiffers)
-			}
-			for _, r := range b.Revisions {
-				events = append(events, r.Events...)
-				for _, e := range r.Events {
-					size += len(e.Kv.Key) + len(e.Kv.Value)
-				}
-			}
-		}
-		granted, err := k.missingLeases(ctx, l, events)
-		if err != nil {
-			return err
-		}
-		if err := k.file.Append(events, granted); err != nil {
-			return err
-		}
-		k.recordWrite()
-		if rest := batchInterval - time.Since(began); rest > 0 {
-			throttle.Sleep(ctx, rest)
-		}
-	}
-}
-
-// endedTTL is the TTL, in seconds, of a lease that ends while its keys are on their way into the file. The
-// revision that deletes them is on its way as well.
-const endedTTL = 1
-
-// missingLeases returns the leases that the events name and the file lacks.
-func (k *Copier) missingLeases(ctx context.Context, l *sharedConn, events []*mvccpb.Event) (granted []command.LeaseGrant, err error) {
-	asked := map[ident.LeaseID]bool{0: true}
-	var missing []ident.LeaseID
-	for _, e := range events {
-		if id := ident.LeaseID(e.Kv.Lease); !asked[id] {
-			asked[id] = true
-			if !k.file.HasLease(id) {
-				missing = append(missing, id)
-			}
-		}
-	}
-	if len(missing) == 0 {
-		return nil, nil
-	}
-	// The revisions wait until a member answers.
-	if err := l.callWithRetry(ctx, func(r *source.Remote) (err error) { granted, err = r.Granted(ctx, missing); return err }); err != nil {
-		return nil, err
-	}
-	there := map[ident.LeaseID]bool{}
-	for _, g := range granted {
-		there[g.ID] = true
-	}
-	for _, id := range missing {
-		if !there[id] {
-			granted = append(granted, command.LeaseGrant{ID: id, TTL: endedTTL})
-		}
-	}
-	return granted, nil
 }

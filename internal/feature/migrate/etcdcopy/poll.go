@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -19,187 +20,195 @@ import (
 
 // The file is an etcd data file that a Copier keeps equal to a cluster. A watch delivers the keys; the rest is polled.
 
-// The intervals at which the cluster is asked for what a watch does not deliver.
 const (
-	metadataInterval = time.Second
-	usersInterval    = 3 * time.Second
-	proofInterval    = 24 * time.Hour
-	callTimeout      = 10 * time.Second // for a small question
+	usersInterval = 3 * time.Second
+	proofInterval = 24 * time.Hour
+	callTimeout   = 10 * time.Second // for a small question
 )
 
-// syncUntilError keeps the file equal to the cluster until something fails.
+// session keeps the file equal to the cluster from one stream. It is the file as a source.Sink.
+type session struct {
+	*Copier
+	*etcdfile.Live
+	changes *source.Stream
+	link    *source.Link
+	end     context.CancelCauseFunc
+	warned  atomic.Pointer[string] // the last failure that was logged
+}
+
+// syncUntilError keeps the file equal to the cluster until the stream or the file fails. Calls that the cluster does
+// not answer are retried.
 func (k *Copier) syncUntilError(ctx context.Context, changes *source.Stream) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	l := &sharedConn{source: k.Source, log: k.Logger}
-	defer l.close()
-	var duties sync.WaitGroup
-	defer duties.Wait()
-	defer cancel(nil)
-	duties.Go(func() { cancel(k.write(ctx, changes, l)) })
-	// An error of one task ends all. Calls that the cluster does not answer are retried.
-	every := func(pause time.Duration, duty func(context.Context, *sharedConn) error) {
-		duties.Go(func() {
-			for ctx.Err() == nil {
-				if err := duty(ctx, l); err != nil {
-					cancel(err)
+	s := &session{Copier: k, Live: k.file, changes: changes, link: source.NewLink(k.Source, true)}
+	defer s.link.Close()
+	ctx, s.end = context.WithCancelCause(ctx)
+	var tasks sync.WaitGroup
+	every := func(pause time.Duration, question source.Question, showsFailure bool) {
+		tasks.Go(func() {
+			for ; ctx.Err() == nil; throttle.Sleep(ctx, pause) {
+				if err := s.call(ctx, question); err != nil && showsFailure {
+					k.updateStatus(func(status *Status) { status.Error = err.Error() })
 				}
-				throttle.Sleep(ctx, pause)
 			}
 		})
 	}
-	every(metadataInterval, func(ctx context.Context, l *sharedConn) error { return k.measureLag(ctx, l, changes) })
-	var beside leases
-	every(metadataInterval, func(ctx context.Context, l *sharedConn) error { return beside.sync(ctx, k, l) })
-	every(metadataInterval, k.compact)
-	every(usersInterval, k.syncUsers)
-	every(metadataInterval, k.verifyHash)
-	<-ctx.Done()
+	poller := &source.Poller{Sink: s}
+	syncLeases := func(ctx context.Context, r *source.Remote) error {
+		return poller.SyncLeases(ctx, r, source.RechecksPerPoll)
+	}
+	every(source.PollInterval, s.measureLag, true)
+	every(source.PollInterval, syncLeases, false)
+	every(source.PollInterval, poller.SyncCompaction, false)
+	every(source.PollInterval, s.verifyHash, false)
+	every(usersInterval, s.syncUsers, false)
+	s.end(s.write(ctx))
+	tasks.Wait()
 	return context.Cause(ctx)
 }
 
-// measureLag records how far the file is behind the cluster, and moves a stalled watch to another member.
-func (k *Copier) measureLag(ctx context.Context, l *sharedConn, changes *source.Stream) error {
-	var latest ident.Revision
-	asked, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	if err := l.call(asked, func(r *source.Remote) (err error) { latest, err = r.Revision(asked); return err }); err != nil {
-		k.updateStatus(func(s *Status) { s.Error = err.Error() })
-		return nil
+// call asks a member. It logs a failure, unless that is the last one again.
+func (s *session) call(ctx context.Context, question source.Question) error {
+	err := s.link.Try(ctx, s.cluster, question)
+	if err != nil && ctx.Err() == nil {
+		if last := s.warned.Swap(new(err.Error())); last == nil || *last != err.Error() {
+			s.Logger.Warn("could not query the cluster; will retry", zap.Error(err))
+		}
 	}
-	changes.ReopenIfStalled(latest)
-	k.recordLatest(latest)
-	return nil
+	return err
 }
 
-// leases are the leases of the file that the cluster no longer has.
-type leases struct {
-	gone map[ident.LeaseID]ident.Revision // with the revision at which they were missing first
+// fatal ends the session if err, an error of the file, is not nil. It returns err.
+func (s *session) fatal(err error) error {
+	if err != nil {
+		s.end(err)
+	}
+	return err
 }
 
-// sync adds the leases that are new at the cluster, and removes those that have ended.
-func (s *leases) sync(ctx context.Context, k *Copier, l *sharedConn) error {
-	had := k.file.Leases()
-	var granted []command.LeaseGrant
-	var latest ident.Revision
-	err := l.call(ctx, func(r *source.Remote) error {
-		there, err := r.Leases(ctx)
+// Change implements source.Sink.
+func (s *session) Change(ctx context.Context, change command.SourceMetadata) error {
+	if change.Compacted > 0 {
+		return s.fatal(s.Compact(ctx, change.Compacted))
+	}
+	return s.fatal(s.ChangeLeases(change.Leases, change.Ended))
+}
+
+// Revisions are written in batches of this size, or as many as arrive in this time.
+const (
+	batchBytes    = 8 << 20
+	batchInterval = 50 * time.Millisecond
+)
+
+// write adds the revisions of the stream to the file.
+func (s *session) write(ctx context.Context) error {
+	for {
+		began := time.Now()
+		b, err := s.changes.Spool.Take(ctx, batchBytes)
 		if err != nil {
 			return err
 		}
-		if latest, err = r.Revision(ctx); err != nil {
+		if b.Keys >= 0 {
+			return fmt.Errorf("%w: the source may have left out a delete, as old versions of etcd do", errDiffers)
+		}
+		events := b.Events()
+		granted, err := s.leaseGrants(ctx, slices.DeleteFunc(source.LeasesOf(events), s.HasLease))
+		if err != nil {
 			return err
 		}
-		var unknown []ident.LeaseID
-		for _, id := range there {
-			if _, ok := had[id]; !ok {
-				unknown = append(unknown, id)
-			}
-			delete(had, id)
+		if err := s.Append(events, granted); err != nil {
+			return err
 		}
-		granted, err = r.Granted(ctx, unknown)
-		return err
-	})
-	if err != nil {
-		return nil
-	}
-	// A lease ends with the revision that deletes its keys, which may still be on its way.
-	at, _ := k.file.Revision()
-	gone := map[ident.LeaseID]ident.Revision{}
-	var ended []ident.LeaseID
-	for id := range had {
-		since, known := s.gone[id]
-		if !known {
-			since = latest
-		}
-		if at >= since {
-			ended = append(ended, id)
-		} else {
-			gone[id] = since
+		at, _ := s.Revision()
+		s.updateStatus(func(status *Status) { status.Revision = at })
+		if !throttle.Sleep(ctx, batchInterval-time.Since(began)) {
+			return ctx.Err()
 		}
 	}
-	s.gone = gone
-	return k.file.ChangeLeases(granted, ended)
 }
 
-// compact compacts the file as far as the cluster is.
-func (k *Copier) compact(ctx context.Context, l *sharedConn) error {
-	latest, known := k.file.Revision()
-	var compacted ident.Revision
-	if l.call(ctx, func(r *source.Remote) (err error) { compacted, err = r.Compacted(ctx, known); return err }) != nil {
-		return nil
+// endedTTL is the TTL, in seconds, of a lease that ends while its keys are on their way into the file. The
+// revision that deletes them is on its way as well.
+const endedTTL = 1
+
+// leaseGrants returns some leases with their TTLs. It waits until a member answers.
+func (s *session) leaseGrants(ctx context.Context, ids []ident.LeaseID) (granted []command.LeaseGrant, _ error) {
+	var live []command.LeaseGrant
+	ask := func(ctx context.Context, r *source.Remote) (err error) {
+		live, err = r.Granted(ctx, ids)
+		return err
 	}
-	if compacted = min(compacted, latest); compacted <= max(known, 1) {
-		return nil
+	for len(ids) > 0 && s.call(ctx, ask) != nil {
+		if !throttle.Sleep(ctx, leastPause) {
+			return nil, ctx.Err()
+		}
 	}
-	return k.file.Compact(ctx, compacted)
+	for _, id := range ids {
+		granted = append(granted, command.LeaseGrant{ID: id, TTL: endedTTL})
+	}
+	return append(granted, live...), nil // the later grant of a lease counts
+}
+
+// measureLag records how far the file is behind the cluster, and moves a stalled watch to another member.
+func (s *session) measureLag(ctx context.Context, r *source.Remote) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	latest, err := r.Revision(ctx)
+	if err == nil {
+		s.changes.ReopenIfStalled(latest)
+		s.recordLatest(latest)
+	}
+	return err
 }
 
 // syncUsers takes over the users and roles if they have changed. The API does not tell the hashes of
 // passwords, so a snapshot is read for them.
-func (k *Copier) syncUsers(ctx context.Context, l *sharedConn) error {
-	enabled, revision, err := k.file.AuthRevision()
+func (s *session) syncUsers(ctx context.Context, r *source.Remote) error {
+	enabled, revision, err := s.AuthRevision()
 	if err != nil {
-		return err
+		return s.fatal(err)
 	}
-	same := true
 	asked, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err = l.call(asked, func(r *source.Remote) error {
-		nowEnabled, now, err := r.AuthStatus(asked)
-		same = nowEnabled == enabled && now == revision
+	if nowEnabled, now, err := r.AuthStatus(asked); err != nil || nowEnabled == enabled && now == revision {
 		return err
+	}
+	return s.withSnapshot(ctx, r, "users", func(f *etcdfile.File, _ string) error {
+		s.Logger.Info("copying the users and roles")
+		return s.fatal(s.ReplaceUsers(f))
 	})
-	if err != nil || same {
-		return nil
-	}
-	var path string
-	if l.call(ctx, func(r *source.Remote) (err error) { path, err = k.snapshot(ctx, r, "users"); return err }) != nil {
-		return nil
-	}
-	defer func() { _ = os.Remove(path) }() // Open has deleted it otherwise
-	f, err := etcdfile.Open(path, etcdfile.OpenOptions{SkipChecksum: true})
-	if err != nil {
-		return err
-	}
-	k.Logger.Info("copying the users and roles")
-	return errors.Join(k.file.ReplaceUsers(f), f.Close())
 }
 
-// errNoHash means that the cluster has no hash for a revision: it is compacted there, or nobody answers.
-var errNoHash = errors.New("no hash at the moment")
-
 // verifyHash compares the hash of all keys in the file with that of the cluster, if that is due.
-func (k *Copier) verifyHash(ctx context.Context, l *sharedConn) error {
-	if time.Since(k.proved) < proofInterval {
+func (s *session) verifyHash(ctx context.Context, r *source.Remote) error {
+	if time.Since(s.proved) < proofInterval {
 		return nil
 	}
 	var at ident.Revision
 	var want *source.Hash
-	hash, err := k.file.Hash(ctx, func(latest ident.Revision) (ident.Revision, error) {
+	var unanswered error
+	hash, err := s.Hash(ctx, func(latest ident.Revision) (ident.Revision, error) {
 		at = latest
-		err := l.call(ctx, func(r *source.Remote) (err error) {
-			if _, err = r.Revision(ctx); err == nil { // the member has the revision when this returns
-				want, err = r.Hash(ctx, latest)
-			}
-			return err
-		})
-		if err != nil || want == nil {
+		if _, unanswered = r.Revision(ctx); unanswered == nil { // the member has the revision when this returns
+			want, unanswered = r.Hash(ctx, latest)
+		}
+		if want == nil {
 			return 0, errNoHash
 		}
 		return want.Compacted, nil
 	})
-	if errors.Is(err, errNoHash) {
-		return nil
+	switch {
+	case errors.Is(err, errNoHash):
+		return unanswered
+	case err != nil:
+		return s.fatal(err)
+	case hash != want.Sum && !want.Unordered:
+		return s.fatal(fmt.Errorf("%w at revision %d: its hash is %08x, and that of the cluster %08x", errDiffers, at, hash, want.Sum))
 	}
-	if err != nil {
-		return err
-	}
-	if hash != want.Sum && !want.Unordered {
-		return fmt.Errorf("%w at revision %d: its hash is %08x, and that of the cluster %08x", errDiffers, at, hash, want.Sum)
-	}
-	k.proved = time.Now()
-	k.Logger.Info("the file is equal to the cluster", zap.Int64("revision", int64(at)), zap.String("hash", fmt.Sprintf("%08x", hash)))
-	k.updateStatus(func(s *Status) { s.Proved, s.ProvedAt = at, k.proved })
+	s.proved = time.Now()
+	s.Logger.Info("the file is equal to the cluster", zap.Int64("revision", int64(at)), zap.String("hash", fmt.Sprintf("%08x", hash)))
+	s.updateStatus(func(status *Status) { status.Proved, status.ProvedAt = at, s.proved })
 	return nil
 }
+
+// errNoHash means that the cluster has no hash for a revision: it is compacted there, or nobody answers.
+var errNoHash = errors.New("no hash at the moment")

@@ -1,7 +1,6 @@
 package etcdcopy
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net/url"
@@ -33,19 +32,19 @@ func NewSource(spec clientv3.ConfigSpec, logger *zap.Logger) (*source.Source, er
 		o.Endpoints = append(o.Endpoints, *u)
 		given[u.String()] = endpoint
 	}
-	o.Dial = func(u url.URL) grpc.ClientConnInterface {
+	o.Dial = func(u url.URL) (grpc.ClientConnInterface, error) {
 		one := spec
 		one.Endpoints = []string{given[u.String()]}
 		config, err := tlsconf.NewClientConfig(&one, zap.NewNop())
 		if err != nil {
-			return noConnection{err}
+			return nil, err
 		}
 		config.Logger = zap.NewNop()
 		client, err := clientv3.New(*config)
 		if err != nil {
-			return noConnection{err}
+			return nil, err
 		}
-		return connection{client.ActiveConnection(), client}
+		return connection{client.ActiveConnection(), client}, nil
 	}
 	return source.New(o)
 }
@@ -54,15 +53,4 @@ func NewSource(spec clientv3.ConfigSpec, logger *zap.Logger) (*source.Source, er
 type connection struct {
 	grpc.ClientConnInterface
 	io.Closer
-}
-
-// noConnection says why there is none.
-type noConnection struct{ err error }
-
-func (n noConnection) Invoke(context.Context, string, any, any, ...grpc.CallOption) error {
-	return n.err
-}
-
-func (n noConnection) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
-	return nil, n.err
 }

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/metric"
 )
 
 // Status is how far the file is.
@@ -55,12 +55,6 @@ func (k *Copier) recordLatest(latest ident.Revision) {
 	})
 }
 
-// recordWrite records what the file has now.
-func (k *Copier) recordWrite() {
-	at, _ := k.file.Revision()
-	k.updateStatus(func(s *Status) { s.Revision = at })
-}
-
 // String describes the status in a line.
 func (s Status) String() string {
 	switch {
@@ -79,18 +73,12 @@ func (s Status) String() string {
 	return text
 }
 
-func (k *Copier) register(r prometheus.Registerer) {
-	for name, one := range map[string]struct {
-		help  string
-		value func(Status) float64
-	}{
-		"holdfast_keep_revision":         {"The latest revision in the file.", func(s Status) float64 { return float64(s.Revision) }},
-		"holdfast_keep_behind_revisions": {"How many revisions the cluster has that the file lacks.", func(s Status) float64 { return float64(max(s.Latest-s.Revision, 0)) }},
-		"holdfast_keep_lag_seconds":      {"How long the file has lagged behind the cluster.", func(s Status) float64 { return s.Lag.Seconds() }},
-		"holdfast_keep_proved_seconds":   {"When the file was last compared with the cluster and was equal, in seconds since 1970.", func(s Status) float64 { return float64(max(s.ProvedAt.Unix(), 0)) }},
-	} {
-		r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: one.help}, func() float64 { return one.value(k.Status()) }))
-	}
+func (k *Copier) reportMetrics(r metric.Report) {
+	s := k.Status()
+	r.Gauge("holdfast_keep_revision", "The latest revision in the file.", float64(s.Revision))
+	r.Gauge("holdfast_keep_behind_revisions", "How many revisions the cluster has that the file lacks.", float64(max(s.Latest-s.Revision, 0)))
+	r.Gauge("holdfast_keep_lag_seconds", "How long the file has lagged behind the cluster.", s.Lag.Seconds())
+	r.Gauge("holdfast_keep_proved_seconds", "When the file was last compared with the cluster and was equal, in seconds since 1970.", float64(max(s.ProvedAt.Unix(), 0)))
 }
 
 // unhealthy is how far behind the file may be for /health.
@@ -99,7 +87,7 @@ const unhealthy = 10 * time.Second
 // Handler returns the handler of /metrics and /health.
 func (k *Copier) Handler() http.Handler {
 	registry := prometheus.NewRegistry()
-	k.register(registry)
+	metric.Collect(registry, k.reportMetrics)
 	mux := http.NewServeMux()
 	mux.Handle("/metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	mux.HandleFunc("/health", func(w http.ResponseWriter, _ *http.Request) {

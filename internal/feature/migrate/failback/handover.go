@@ -17,14 +17,10 @@ import (
 // it. A hold makes the cluster's writes wait for a limited time. A fence is a CORRUPT alarm that stops the target's
 // writes.
 
-// UnfinishedError means that the cluster has handed over, and that the target may accept no writes yet.
-type UnfinishedError struct{ Cause error }
-
-func (e *UnfinishedError) Error() string {
-	return fmt.Sprintf("this cluster has handed over to the etcd, but the return is not finished: run this command again at once: %v", e.Cause)
+// unfinished returns the error for a cluster that has handed over, while the target may accept no writes yet.
+func unfinished(cause error) error {
+	return fmt.Errorf("this cluster has handed over to the etcd, but the return is not finished: run this command again at once: %w", cause)
 }
-
-func (e *UnfinishedError) Unwrap() error { return e.Cause }
 
 // handOver holds the cluster's writes, replays the last changes, and makes the target the side that accepts writes.
 func (r *run) handOver(ctx context.Context) (result Result, err error) {
@@ -134,7 +130,7 @@ func (r *run) handedOver(ctx context.Context, hold uint64) (handed, known bool) 
 func (r *run) resume(ctx context.Context) error {
 	last, err := r.leasesAndUsers(ctx)
 	if err != nil {
-		return &UnfinishedError{err}
+		return unfinished(err)
 	}
 	r.leases.assume(last)
 	return r.finish(ctx, last)
@@ -166,7 +162,7 @@ func (r *run) finish(ctx context.Context, last *holdfastpb.FollowBesideResponse)
 			err = fmt.Errorf("open the etcd to clients: %w", withoutGRPCPrefix(err))
 		}
 		if ctx.Err() != nil {
-			return &UnfinishedError{err}
+			return unfinished(err)
 		}
 		if s, err := r.state(ctx); err == nil && !s.Opening { // an answer was lost, or another process was faster
 			return nil
@@ -175,7 +171,7 @@ func (r *run) finish(ctx context.Context, last *holdfastpb.FollowBesideResponse)
 		if !open {
 			r.targetAccess = nil // nobody knows what the target has done
 			if err := r.connect(ctx); err != nil {
-				return &UnfinishedError{err}
+				return unfinished(err)
 			}
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/throttle"
 )
@@ -92,7 +93,7 @@ func (l *leases) keepAlive(ctx context.Context) {
 		unchecked := l.checkForClients(ctx, l.renewer.Load(), due, shortest/8)
 		due = slices.DeleteFunc(due, func(t *targetLease) bool { return time.Now().Before(t.notBefore) }) // no other goroutine sets it
 		// A renewal fails once when this process changes the authentication of the target.
-		switch err := l.renewOn(ctx, &stream, due); {
+		switch _, err := l.renewOn(ctx, &stream, due); {
 		case err == nil:
 			failing = time.Time{}
 			l.setRelay(unchecked)
@@ -210,44 +211,34 @@ func (l *leases) renewAll(ctx context.Context) error {
 	l.mu.Lock()
 	all := slices.Collect(maps.Values(l.byID))
 	l.mu.Unlock()
-	return withStream(ctx, func(s *renewals) error { return l.renewOn(ctx, s, all) })
+	_, err := l.renew(ctx, all...)
+	return err
 }
 
-// withStream calls use with a stream of its own, and again if the target refuses the token. A member that is behind
+// renew is renewOn with a stream of its own. It tries again if the target refuses the token. A member that is behind
 // does not know a new token yet, and the client repeats only unary calls.
-func withStream(ctx context.Context, use func(*renewals) error) error {
+func (l *leases) renew(ctx context.Context, some ...*targetLease) ([]int64, error) {
 	var s renewals
 	defer s.close()
 	for began := time.Now(); ; throttle.Sleep(ctx, retryPause) {
-		if err := use(&s); !staleToken(err) || time.Since(began) > staleTokenTimeout {
-			return err
+		if ttls, err := l.renewOn(ctx, &s, some); !staleToken(err) || time.Since(began) > staleTokenTimeout {
+			return ttls, err
 		}
 	}
 }
 
-// renewOn renews leases at the target, and records when.
-func (l *leases) renewOn(ctx context.Context, s *renewals, some []*targetLease) error {
-	if len(some) == 0 {
-		return nil
-	}
-	if _, err := s.renew(ctx, l.renewer.Load().Client, idsOf(some)); err != nil {
-		return err
+// renewOn renews leases at the target, and records when. It returns their TTLs: 0 for one that has ended.
+func (l *leases) renewOn(ctx context.Context, s *renewals, some []*targetLease) ([]int64, error) {
+	ttls, err := s.renew(ctx, l.renewer.Load().Client, idsOf(some))
+	if err != nil {
+		return nil, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, t := range some {
 		t.renewed = time.Now()
 	}
-	return nil
-}
-
-// renew renews leases once. It returns the TTL of the last one, or 0 if that has ended.
-func (l *leases) renew(ctx context.Context, ids []int64) (ttl int64, err error) {
-	err = withStream(ctx, func(s *renewals) (err error) {
-		ttl, err = s.renew(ctx, l.renewer.Load().Client, ids)
-		return err
-	})
-	return ttl, err
+	return ttls, nil
 }
 
 // renewals is a stream that stays open until it fails. The client logs in for each new stream, and on a busy
@@ -264,10 +255,10 @@ func (s *renewals) close() {
 	*s = renewals{}
 }
 
-// renew renews leases and returns the TTL of the last one. A closed stream is opened at t and lasts until ctx ends.
-func (s *renewals) renew(ctx context.Context, t *clientv3.Client, ids []int64) (ttl int64, err error) {
+// renew renews leases and returns their TTLs. A closed stream is opened at t and lasts until ctx ends.
+func (s *renewals) renew(ctx context.Context, t *clientv3.Client, ids []int64) (ttls []int64, err error) {
 	if len(ids) == 0 {
-		return 0, nil
+		return nil, nil
 	}
 	defer func() {
 		if err != nil {
@@ -281,25 +272,8 @@ func (s *renewals) renew(ctx context.Context, t *clientv3.Client, ids []int64) (
 	defer context.AfterFunc(t.Ctx(), s.cancel)() // a client that is closed repeats its login for seconds
 	if s.stream == nil {
 		if s.stream, err = pb.NewLeaseClient(t.ActiveConnection()).LeaseKeepAlive(ctx); err != nil {
-			return 0, err
+			return nil, err
 		}
 	}
-	stream, sent := s.stream, make(chan struct{})
-	go func() {
-		defer close(sent)
-		for _, id := range ids {
-			if stream.Send(&pb.LeaseKeepAliveRequest{ID: id}) != nil {
-				return // Recv says why
-			}
-		}
-	}()
-	for range ids {
-		a, err := stream.Recv()
-		if err != nil {
-			return 0, err
-		}
-		ttl = a.TTL
-	}
-	<-sent
-	return ttl, nil
+	return source.Renew(s.stream, ids)
 }

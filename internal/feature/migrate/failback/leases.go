@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/throttle"
 )
@@ -81,11 +82,14 @@ func (l *leases) grantedTTL(ctx context.Context, id int64) (int64, error) {
 		}
 		// A TTL of 0 is up to a second before or after the end. After it, a fenced etcd does not answer a renewal.
 		asked, cancel := context.WithTimeout(ctx, time.Second)
-		ttl, err := l.renew(asked, []int64{id})
-		unanswered := err != nil && asked.Err() != nil
+		ttls, err := l.renew(asked, &targetLease{id: id})
+		unanswered := asked.Err() != nil
 		cancel()
+		if err == nil {
+			return ttls[0], nil
+		}
 		if !unanswered || ctx.Err() != nil || time.Since(began) > callTimeout {
-			return ttl, err
+			return 0, err
 		}
 	}
 }
@@ -137,17 +141,13 @@ func (l *leases) wantedTTL(ctx context.Context, id int64) (int64, error) {
 
 // grant makes sure that the target has the leases that the changes of its next revision name.
 func (l *leases) grant(ctx context.Context, r Revision) error {
-	done := map[int64]bool{0: true}
-	for _, c := range r.Changes {
-		if id := c.Kv.Lease; !done[id] {
-			done[id] = true
-			ttl, err := l.wantedTTL(ctx, id)
-			if err == nil {
-				err = l.copy(ctx, id, ttl)
-			}
-			if err != nil {
-				return err
-			}
+	for _, id := range source.LeasesOf(r.Changes) {
+		ttl, err := l.wantedTTL(ctx, int64(id))
+		if err == nil {
+			err = l.copy(ctx, int64(id), ttl)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil

@@ -8,23 +8,13 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/throttle"
 )
 
 // The target is the etcd that the cluster's keys move back to (a return). LockPassword is the password that this
 // process gives root there to keep other clients out, if the cluster has no authentication.
-
-// RefusedError means that the target refuses the credentials. Another attempt cannot help.
-type RefusedError struct {
-	Cause  error
-	Advice string
-}
-
-func (e *RefusedError) Error() string { return fmt.Sprintf("%v. %s", e.Cause, e.Advice) }
-
-func (e *RefusedError) Unwrap() error { return e.Cause }
 
 // passwords returns the passwords of root to try at the target, in order. "" stands for the certificate.
 func (r *run) passwords() (all []string) {
@@ -52,7 +42,7 @@ func (r *run) connect(ctx context.Context) error {
 	}
 	t, err := r.awaitLogin(ctx, root, r.passwords()...)
 	if loginRefused(err) {
-		return r.loginError(err)
+		return fmt.Errorf("the etcd refuses the login as root: %w. %s", withoutGRPCPrefix(err), r.loginAdvice())
 	}
 	if err == nil {
 		r.close()
@@ -95,12 +85,14 @@ func (r *run) logIn(ctx context.Context, user, password string) (*target, error)
 		return nil, err
 	}
 	if user != "" {
+		// A client sends its token with every request. An etcd 3.4 refuses even a login if it does not know that token, as
+		// after its restart. So c logs in through a client that has none. Nothing else uses c.Auth.
 		anonymous, err := r.Open("", "")
 		if err != nil {
 			c.Close()
 			return nil, err
 		}
-		c.Auth = loginWithoutToken{c.Auth, anonymous}
+		c.Auth = anonymous.Auth
 		context.AfterFunc(c.Ctx(), func() { anonymous.Close() })
 	}
 	t := &target{Client: c, user: user, password: password}
@@ -118,17 +110,6 @@ func (r *run) logIn(ctx context.Context, user, password string) (*target, error)
 	return t, nil
 }
 
-// loginWithoutToken sends the logins of a client through another one, which has no token. A client sends its token with
-// every request. An etcd 3.4 refuses even a login if it does not know that token, as after its restart.
-type loginWithoutToken struct {
-	clientv3.Auth
-	anonymous clientv3.Auth
-}
-
-func (l loginWithoutToken) Authenticate(ctx context.Context, name, password string) (*clientv3.AuthenticateResponse, error) {
-	return l.anonymous.Authenticate(ctx, name, password)
-}
-
 // use makes t the connection for all requests, and closes that of an earlier user of this replayer.
 func (r *run) use(t *target) {
 	r.leases.renewer.Store(t)
@@ -143,25 +124,23 @@ const noPassword = "no password user"
 
 // loginRefused reports whether the target does not take this process for root.
 func loginRefused(err error) bool {
-	return isAny(err, rpctypes.ErrAuthFailed, rpctypes.ErrPermissionDenied, rpctypes.ErrUserEmpty, rpctypes.ErrUserNotFound) ||
+	return source.Is(err, rpctypes.ErrAuthFailed, rpctypes.ErrPermissionDenied, rpctypes.ErrUserEmpty, rpctypes.ErrUserNotFound) ||
 		err != nil && strings.Contains(err.Error(), noPassword)
 }
 
-func (r *run) loginError(err error) error {
-	e := &RefusedError{Cause: fmt.Errorf("the etcd refuses the login as root: %w", withoutGRPCPrefix(err))}
+// loginAdvice says what to do if the target refuses the login as root.
+func (r *run) loginAdvice() string {
 	switch {
 	case r.User != "" && r.handed:
-		e.Advice = "The password of --to-user is not the right one. The last step of a return gives root the password that it has in this cluster: try that"
+		return "The password of --to-user is not the right one. The last step of a return gives root the password that it has in this cluster: try that"
 	case r.User != "":
-		e.Advice = "The password of --to-user must be the one that root has at the etcd"
+		return "The password of --to-user must be the one that root has at the etcd"
 	case r.CertificateUser == root:
-		e.Advice = "It accepts the name in a certificate only if it runs with --client-cert-auth. Or give the password, with --to-user=root"
+		return "It accepts the name in a certificate only if it runs with --client-cert-auth. Or give the password, with --to-user=root"
 	case r.CertificateUser != "":
-		e.Advice = fmt.Sprintf("The certificate belongs to %q. Use one for root, or give the password, with --to-user=root", r.CertificateUser)
-	default:
-		e.Advice = "It has authentication enabled: give the password, with --to-user=root"
+		return fmt.Sprintf("The certificate belongs to %q. Use one for root, or give the password, with --to-user=root", r.CertificateUser)
 	}
-	return e
+	return "It has authentication enabled: give the password, with --to-user=root"
 }
 
 // mayManage records whether the target has authentication enabled, and fails if this user may not manage users there.

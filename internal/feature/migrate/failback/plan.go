@@ -3,6 +3,7 @@ package failback
 import (
 	"bytes"
 	"errors"
+	"maps"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -67,10 +68,7 @@ func Plan(r Revision, past TargetState, maxOps int) (Step, error) {
 			p.deletes[string(c.Kv.Key)] = i
 		}
 	}
-	for key := range p.puts {
-		p.sorted = append(p.sorted, key)
-	}
-	slices.Sort(p.sorted)
+	p.sorted = slices.Sorted(maps.Keys(p.puts))
 	if lease, err := p.leaseThatEnded(); err != nil || lease != 0 {
 		return Step{Revoke: lease}, err
 	}
@@ -96,10 +94,8 @@ func (p *planner) leaseThatEnded() (int64, error) {
 		return 0, err
 	}
 	slices.SortFunc(keys, bytes.Compare) // the order in which an etcd deletes them
-	for i, c := range changes {
-		if !bytes.Equal(c.Kv.Key, keys[i]) {
-			return 0, nil
-		}
+	if !slices.EqualFunc(changes, keys, func(c *mvccpb.Event, key []byte) bool { return bytes.Equal(c.Kv.Key, key) }) {
+		return 0, nil
 	}
 	return lease, nil
 }

@@ -104,7 +104,7 @@ func (r *run) refresh(ctx context.Context, k *readiness) error {
 		return nil
 	}
 	k.compacted = time.Now()
-	return errors.Join(r.readEndpoints(ctx), r.compact(ctx, r.compacted(ctx)))
+	return errors.Join(r.readEndpoints(ctx), r.compact(ctx))
 }
 
 // refreshUsers copies the users and roles that the target can take, and warns of the others.

@@ -9,13 +9,13 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/throttle"
 )
 
@@ -170,14 +170,8 @@ func putsOf(txn *pb.TxnRequest) (puts []*pb.PutRequest) {
 func (t *target) checkRevision(ctx context.Context, r Revision) error {
 	c := r.Changes[len(r.Changes)-1] // no other one has changed this key afterwards
 	a, err := call(ctx, t.kv.Range, &pb.RangeRequest{Key: c.Kv.Key, Revision: r.Number})
-	if err != nil {
+	if err != nil || source.IsResultOf(c, a.Kvs) {
 		return err
-	}
-	switch {
-	case c.Type == mvccpb.Event_DELETE && len(a.Kvs) == 0:
-		return nil
-	case c.Type == mvccpb.Event_PUT && len(a.Kvs) == 1 && a.Kvs[0].ModRevision == r.Number && a.Kvs[0].Version == c.Kv.Version && bytes.Equal(a.Kvs[0].Value, c.Kv.Value):
-		return nil
 	}
 	return &ForeignError{r.Number}
 }
@@ -189,18 +183,18 @@ func tooLarge(err error) bool {
 
 // refused reports whether the target has certainly not done what it was asked for.
 func refused(err error) bool {
-	return isPermanent(err) || isAny(err, rpctypes.ErrCorrupt, rpctypes.ErrLeaseNotFound, rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthOldRevision, rpctypes.ErrTooManyRequests)
+	return isPermanent(err) || source.Is(err, rpctypes.ErrCorrupt, rpctypes.ErrLeaseNotFound, rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthOldRevision, rpctypes.ErrTooManyRequests)
 }
 
 // diverged reports whether err shows that the target's history is not that of the cluster.
 func diverged(err error) bool {
 	_, foreign := errors.AsType[*ForeignError](err)
 	_, differs := errors.AsType[*DiffersError](err)
-	return foreign || differs || isAny(err, errHash, errAhead)
+	return foreign || differs || source.Is(err, errHash, errAhead)
 }
 
 // isPermanent reports whether another attempt cannot help.
 func isPermanent(err error) bool {
 	return diverged(err) || tooLarge(err) || loginRefused(err) ||
-		isAny(err, ErrTooManyChanges, errHistoryGone, errHandedOver, errSuperseded, rpctypes.ErrTooManyOps, rpctypes.ErrNoSpace, rpctypes.ErrDuplicateKey)
+		source.Is(err, ErrTooManyChanges, errHistoryGone, errHandedOver, errSuperseded, rpctypes.ErrTooManyOps, rpctypes.ErrNoSpace, rpctypes.ErrDuplicateKey)
 }

@@ -95,8 +95,8 @@ func (r *run) close() {
 	}
 }
 
-// Run does the failback. After an error the cluster accepts writes as before, unless the error is an
-// UnfinishedError or ErrReopened, or says that nobody knows.
+// Run does the failback. After an error the cluster accepts writes as before, unless the error is ErrReopened,
+// or says that the cluster has handed over or that nobody knows.
 func Run(ctx context.Context, o Options) (Result, error) {
 	for {
 		r := newRun(o)
@@ -145,7 +145,7 @@ func (r *run) attempt(outer context.Context) (result Result, err error) {
 	r.handed, r.follows = state.Opening, state.State == following
 	if err := r.connect(ctx); err != nil {
 		if state.Opening {
-			err = &UnfinishedError{err}
+			err = unfinished(err)
 		}
 		return Result{}, err
 	}
@@ -356,8 +356,13 @@ var errHandedOver = errors.New("another process has handed over to the etcd mean
 
 const following = "following" // the state of a cluster that follows the target, or another one
 
-// advance replays revisions until the target has the given one.
-func (r *run) advance(ctx context.Context, to int64) error {
+// advance replays revisions until the target has the given one. If ctx ends, the error says what is missing.
+func (r *run) advance(ctx context.Context, to int64) (err error) {
+	defer func() {
+		if err != nil && err == ctx.Err() {
+			err = fmt.Errorf("wait until the etcd has revision %d; it is at revision %d: %w", to, r.at.Load(), err)
+		}
+	}()
 	if r.trails {
 		return r.trail(ctx, to)
 	}

@@ -14,6 +14,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+
+	"holdfast/internal/feature/migrate/source"
 )
 
 // A return moves the cluster's keys back to an etcd. A fence is the alarm CORRUPT for a member that does not exist.
@@ -152,12 +154,8 @@ func call[Q, A any](ctx context.Context, method func(context.Context, Q, ...grpc
 
 // do is call for a request whose answer is not needed. The errors in fine count as success.
 func do[Q, A any](ctx context.Context, method func(context.Context, Q, ...grpc.CallOption) (A, error), request Q, fine ...error) error {
-	if _, err := call(ctx, method, request); !isAny(err, fine...) {
+	if _, err := call(ctx, method, request); !source.Is(err, fine...) {
 		return err
 	}
 	return nil
-}
-
-func isAny(err error, kinds ...error) bool {
-	return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
 }

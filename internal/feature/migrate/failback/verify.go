@@ -1,18 +1,17 @@
 package failback
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/throttle"
 )
@@ -34,62 +33,24 @@ func (e *DiffersError) Error() string {
 
 // sameKeys compares all keys of both sides at a revision. It only reads, so it is safe on an unknown target.
 func (r *run) sameKeys(ctx context.Context, revision int64) error {
-	here, there := pages{c: r.Cluster, revision: revision}, pages{c: r.target.Client, revision: revision}
-	for {
-		a, err := here.next(ctx)
+	page := []clientv3.OpOption{clientv3.WithFromKey(), clientv3.WithRev(revision), clientv3.WithLimit(pageKeys)}
+	for from := "\x00"; ; {
+		here, err := r.Cluster.Get(ctx, from, page...)
 		if err != nil {
 			return r.historyGone(err, revision)
 		}
-		b, err := there.next(ctx)
+		there, err := r.target.Get(ctx, from, page...)
 		if err != nil {
 			return fmt.Errorf("read the keys of the etcd: %w", err)
 		}
-		switch {
-		case a == nil && b == nil:
+		if key := source.FirstDifference(here.Kvs, there.Kvs); key != nil {
+			return &DiffersError{revision, key}
+		}
+		if len(here.Kvs) == 0 || !here.More && !there.More {
 			return nil
-		case a == nil:
-			return &DiffersError{revision, b.Key}
-		case b == nil || !same(a, b):
-			return &DiffersError{revision, a.Key}
 		}
+		from = string(here.Kvs[len(here.Kvs)-1].Key) + "\x00"
 	}
-}
-
-// pages reads all keys in order.
-type pages struct {
-	c        *clientv3.Client
-	revision int64
-	page     []*mvccpb.KeyValue
-	from     []byte // the next page; nil at the beginning
-	done     bool
-}
-
-// next returns the next key, or nil after the last one.
-func (p *pages) next(ctx context.Context) (*mvccpb.KeyValue, error) {
-	if len(p.page) == 0 && !p.done {
-		from := string(p.from)
-		if p.from == nil {
-			from = "\x00"
-		}
-		a, err := p.c.Get(ctx, from, clientv3.WithFromKey(), clientv3.WithRev(p.revision), clientv3.WithLimit(pageKeys))
-		if err != nil {
-			return nil, err
-		}
-		p.page, p.done = a.Kvs, !a.More
-		if a.More {
-			p.from = append(bytes.Clone(a.Kvs[len(a.Kvs)-1].Key), 0)
-		}
-	}
-	if len(p.page) == 0 {
-		return nil, nil
-	}
-	kv := p.page[0]
-	p.page = p.page[1:]
-	return kv, nil
-}
-
-func same(a, b *mvccpb.KeyValue) bool {
-	return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Value, b.Value) && a.CreateRevision == b.CreateRevision && a.ModRevision == b.ModRevision && a.Version == b.Version && a.Lease == b.Lease
 }
 
 var errHistoryGone = errors.New("this cluster has compacted its history beyond that")
@@ -112,7 +73,7 @@ const proofTries = 10
 func (r *run) verifyHash(ctx context.Context) error {
 	for range proofTries {
 		// An etcd can only hash what it would have after its own compaction, so it must not be behind.
-		if err := r.compact(ctx, r.compacted(ctx)); err != nil {
+		if err := r.compact(ctx); err != nil {
 			return err
 		}
 		at := r.at.Load()
@@ -156,23 +117,18 @@ func (r *run) checkBothEmpty(ctx context.Context, revision int64) error {
 	return nil
 }
 
-// compact compacts the target as far as the cluster.
-func (r *run) compact(ctx context.Context, revision int64) error {
-	if revision = min(revision, r.at.Load()); revision <= 1 {
+// compact compacts the target as far as the cluster. It does nothing if the cluster does not tell how far that is.
+func (r *run) compact(ctx context.Context) error {
+	asked, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if _, err := r.Cluster.Get(asked, "\x00", clientv3.WithRev(1), clientv3.WithCountOnly()); !errors.Is(err, rpctypes.ErrCompacted) {
 		return nil
 	}
-	if _, err := r.target.Compact(ctx, revision); err != nil && !errors.Is(err, rpctypes.ErrCompacted) {
-		return fmt.Errorf("compact the history of the etcd: %w", err)
+	refusal := <-r.Cluster.Watch(asked, "\x00", clientv3.WithRev(1)) // it names the compacted revision
+	if revision := min(refusal.CompactRevision, r.at.Load()); revision > 1 {
+		if _, err := r.target.Compact(ctx, revision); err != nil && !errors.Is(err, rpctypes.ErrCompacted) {
+			return fmt.Errorf("compact the history of the etcd: %w", err)
+		}
 	}
 	return nil
-}
-
-// compacted returns the revision up to which the cluster has compacted its history, or 0.
-func (r *run) compacted(ctx context.Context) int64 {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	if _, err := r.Cluster.Get(ctx, "\x00", clientv3.WithRev(1), clientv3.WithCountOnly()); !errors.Is(err, rpctypes.ErrCompacted) {
-		return 0
-	}
-	return (<-r.Cluster.Watch(ctx, "\x00", clientv3.WithRev(1))).CompactRevision // it is refused, and the refusal says why
 }

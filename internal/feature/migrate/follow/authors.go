@@ -9,6 +9,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/holdfastpb"
@@ -132,10 +133,10 @@ func (f *Follower) author(ctx context.Context, q *holdfastpb.FollowAuthorRequest
 }
 
 // announce tells the leader that a command will be passed on. The function that it returns must be called with
-// the response of the source, or with nil. Neither can fail the command.
-func (f *Front) announce(ctx context.Context, c *command.Command) (report func(response []byte)) {
+// the result at the source. Neither can fail the command.
+func (f *Front) announce(ctx context.Context, c *command.Command) (report func(machine.Reply, error)) {
 	if c.Caller == nil {
-		return func([]byte) {}
+		return func(machine.Reply, error) {}
 	}
 	tell := func(q *holdfastpb.FollowAuthorRequest) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), authorTimeout)
@@ -145,13 +146,15 @@ func (f *Front) announce(ctx context.Context, c *command.Command) (report func(r
 	hadKeys := false
 	if c.Kind == command.KindLeaseRevoke && f.awaitSourceRevision(ctx) == nil {
 		revoke, _, _ := command.DecodeLeaseRevoke(c.Payload)
-		_ = f.Node.Leases().Keys(revoke.ID, func([]byte) bool { hadKeys = true; return false })
+		if err := f.Node.Leases().Keys(revoke.ID, func([]byte) bool { hadKeys = true; return false }); err != nil {
+			f.f.Logger.Warn("could not read the keys of a lease; their deletion may be recorded without an author", zap.Stringer("lease", revoke.ID), zap.Error(err))
+		}
 	}
 	ticket := Random()
 	tell(&holdfastpb.FollowAuthorRequest{Ticket: ticket})
-	return func(response []byte) {
+	return func(reply machine.Reply, err error) {
 		q := &holdfastpb.FollowAuthorRequest{Ticket: ticket, Done: true, Epoch: f.Node.Following().Epoch, Caller: command.AppendCaller(nil, c.Caller)}
-		if reply, err := splitHeader(response); response != nil && err == nil {
+		if err == nil {
 			q.Latest = int64(reply.Revision)
 			if describeWrite(q, c, reply) || hadKeys {
 				q.Revision = q.Latest

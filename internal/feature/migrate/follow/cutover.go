@@ -41,6 +41,8 @@ import (
 const (
 	defaultHold = time.Second
 	maxLag      = 500 * time.Millisecond // for a cut-over to begin, because writes wait for about as long
+
+	rechecksBehindFence = 256 // of known leases; the renewal before the fence has told the TTLs of all
 )
 
 // ErrObstacles means that a cut-over was not begun.
@@ -62,20 +64,18 @@ func (f *Follower) check(ctx context.Context, _ *holdfastpb.FollowCheckRequest) 
 func (f *Follower) obstacles(ctx context.Context) (found []string, err error) {
 	add := func(format string, args ...any) { found = append(found, fmt.Sprintf(format, args...)) }
 	now := f.Node.Following()
-	if now.State == machine.Broken {
+	switch {
+	case now.State == machine.Broken:
 		add("The cluster can no longer follow the source: %s.", now.Reason)
-		return found, nil
-	}
-	if now.State != machine.Follows {
+	case now.State != machine.Follows:
 		add("The cluster does not follow a source; its state is %q.", now.State)
-		return found, nil
-	}
-	if now.Opening() {
+	case now.Opening():
 		add("%v.", errOpening)
-		return found, nil
-	}
-	if f.source == nil {
+	case f.source == nil:
 		return nil, ErrNoSource
+	}
+	if len(found) > 0 {
+		return found, nil
 	}
 	if count, key, size, err := f.largeValues(ctx); err != nil {
 		return nil, fmt.Errorf("look for large values: %w", err)
@@ -94,7 +94,7 @@ func (f *Follower) obstacles(ctx context.Context) (found []string, err error) {
 	case s.Lag > maxLag:
 		add("The cluster is %d revisions (%v) behind the source.", s.Behind, s.Lag.Round(time.Millisecond))
 	}
-	r, err := f.connect(ctx, now, false)
+	r, err := f.source.ConnectToCluster(ctx, now.Source, false)
 	if err != nil {
 		if err.Error() != s.Error {
 			add("%v.", err)
@@ -177,11 +177,11 @@ func (f *Follower) cutOver(ctx context.Context, q *holdfastpb.FollowCutOverReque
 		hold = defaultHold
 	}
 	if q.Force {
-		return f.takeOver(ctx, hold, 0)
+		return f.takeOver(ctx, hold, nil)
 	}
 	var proof *holdfastpb.FollowProof
 	watch := f.verifiedWatch()
-	for tries := 0; watch == 0; watch, tries = f.verifiedWatch(), tries+1 {
+	for tries := 0; watch == nil; watch, tries = f.verifiedWatch(), tries+1 {
 		if tries == verifyTries {
 			return nil, fmt.Errorf("%w: the connection to the source was lost each time the keys were compared", ErrObstacles)
 		}
@@ -205,12 +205,12 @@ func (f *Follower) cutOver(ctx context.Context, q *holdfastpb.FollowCutOverReque
 // verifyTries is how often a cut-over compares the keys while the watch is opened anew in between.
 const verifyTries = 4
 
-// takeOver makes one attempt, which stops the source's writes for at most hold. watch is the number of the watch during
-// which the keys were found equal, or 0 for no such check. The attempt fails if that watch ends, because the source may
+// takeOver makes one attempt, which stops the source's writes for at most hold. watch is the watch during
+// which the keys were found equal, or nil for no such check. The attempt fails if that watch ends, because the source may
 // have been restored from a backup before the next one.
-func (f *Follower) takeOver(ctx context.Context, hold time.Duration, watch int64) (_ *holdfastpb.FollowCutOverResponse, err error) {
+func (f *Follower) takeOver(ctx context.Context, hold time.Duration, watch *source.Watch) (_ *holdfastpb.FollowCutOverResponse, err error) {
 	now := f.Node.Following()
-	r, err := f.connect(ctx, now, false)
+	r, err := f.source.ConnectToCluster(ctx, now.Source, false)
 	if err != nil {
 		return nil, err
 	}
@@ -241,7 +241,7 @@ func (f *Follower) takeOver(ctx context.Context, hold time.Duration, watch int64
 	if err != nil && time.Since(began) >= hold {
 		err = fmt.Errorf("%w; try again, or allow more time with --max-hold", err)
 	}
-	if err == nil && watch != 0 && f.verifiedWatch() != watch {
+	if err == nil && watch != nil && f.verifiedWatch() != watch {
 		err = errors.New("the connection to the source was lost after the keys were compared: try again")
 	}
 	if err == nil {
@@ -299,8 +299,7 @@ func (f *Follower) finalRevision(ctx context.Context, r *source.Remote, now *mac
 	if !f.awaitRevision(ctx, final, time.Until(deadline)) {
 		return 0, fmt.Errorf("this cluster was at revision %d in the end, and the source at %d", f.Node.Applied().Revision, final)
 	}
-	a := &poller{Follower: f, following: now, remote: r}
-	if err := a.syncLeases(ctx, rechecksBehindFence); err != nil {
+	if err := f.newPoller(now).SyncLeases(ctx, r, rechecksBehindFence); err != nil {
 		return 0, fmt.Errorf("take over the leases: %w", err)
 	}
 	if err := f.syncUsers(ctx, now); err != nil {
@@ -330,15 +329,7 @@ func (f *Follower) unfence(ctx context.Context, _ *holdfastpb.FollowUnfenceReque
 	if now.State != machine.Follows && now.State != machine.Broken {
 		return nil, fmt.Errorf("this cluster accepts writes itself, so the source must not: its state is %q", now.State)
 	}
-	if err := f.abortOpen(ctx, now); err != nil {
-		return nil, err
-	}
-	r, err := f.source.Connect(ctx, false)
-	if err != nil {
-		return nil, err
-	}
-	defer r.Close()
-	lowered, err := f.lowerAbortedFences(ctx, r)
+	lowered, err := f.abortAndUnfence(ctx, now)
 	if err != nil {
 		return nil, err
 	}
@@ -347,26 +338,28 @@ func (f *Follower) unfence(ctx context.Context, _ *holdfastpb.FollowUnfenceReque
 
 // endAttempt ends an attempt that an earlier leader, or this member before a restart, has not finished.
 func (f *Follower) endAttempt(ctx context.Context, now *machine.Following) error {
-	if !f.cutOverMu.TryLock() {
+	if now.Last == 0 || !f.cutOverMu.TryLock() {
 		return nil
 	}
 	defer f.cutOverMu.Unlock()
-	if now.Last == 0 {
-		return nil
-	}
-	if err := f.abortOpen(ctx, now); err != nil {
-		return err
-	}
-	r, err := f.source.Connect(ctx, false)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	lowered, err := f.lowerAbortedFences(ctx, r)
+	lowered, err := f.abortAndUnfence(ctx, now)
 	if len(lowered) > 0 {
 		f.Logger.Warn("the source accepts writes again: earlier cut-over attempts had blocked them", zap.Int("fences", len(lowered)))
 	}
 	return err
+}
+
+// abortAndUnfence is abortOpen and then lowerAbortedFences.
+func (f *Follower) abortAndUnfence(ctx context.Context, now *machine.Following) (lowered []uint64, _ error) {
+	if err := f.abortOpen(ctx, now); err != nil {
+		return nil, err
+	}
+	r, err := f.source.Connect(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	return f.lowerAbortedFences(ctx, r)
 }
 
 // abortOpen aborts an attempt that nobody works on.
@@ -387,14 +380,13 @@ func (f *Follower) retryLowerAbortedFences(ctx context.Context, now *machine.Fol
 	ctx, cancel := context.WithTimeout(ctx, source.CallTimeout)
 	defer cancel()
 	for {
-		err := f.link.call(ctx, now.Source, func(r *source.Remote) error {
+		err := f.link.Call(ctx, now.Source, source.CallTimeout, func(ctx context.Context, r *source.Remote) error {
 			_, err := f.lowerAbortedFences(ctx, r)
 			return err
 		})
-		if err == nil || ctx.Err() != nil {
+		if err == nil || !throttle.Sleep(ctx, retryPause) {
 			return err
 		}
-		throttle.Sleep(ctx, retryPause)
 	}
 }
 

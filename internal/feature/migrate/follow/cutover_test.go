@@ -17,6 +17,18 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
+// rawCodec passes on messages that are encoded already.
+type rawCodec struct{}
+
+func (rawCodec) Marshal(v any) ([]byte, error) { return *v.(*[]byte), nil }
+
+func (rawCodec) Unmarshal(data []byte, v any) error {
+	*v.(*[]byte) = append([]byte(nil), data...)
+	return nil
+}
+
+func (rawCodec) Name() string { return "proto" }
+
 // proxiedSource starts an etcd with one key behind a proxy, and returns the proxy's URL. The proxy passes each
 // response through edit, and drops it if the result is nil.
 func proxiedSource(t *testing.T, edit func(method string, response []byte) []byte) string {

@@ -81,7 +81,7 @@ func (f *Follower) canForwardTo(ctx context.Context, target ident.ClusterID) (bo
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*source.CallTimeout)
 	defer cancel()
-	o := f.source.Options()
+	o := f.Source
 	o.OnlyID = true // "follow return" may have closed the etcd to this member already
 	withoutLogin, err := source.New(o)
 	if err != nil {
@@ -95,11 +95,7 @@ func (f *Follower) canForwardTo(ctx context.Context, target ident.ClusterID) (bo
 		}
 		err = fmt.Errorf("%s belongs to the cluster %v", r.Endpoint, r.Cluster)
 	}
-	var named []string
-	for _, u := range f.Source.Endpoints {
-		named = append(named, u.String())
-	}
-	return false, fmt.Errorf("the members of this cluster were started with --follow=%s, and do not reach the etcd %v there (%w): start them with its URLs, or without --follow", strings.Join(named, ","), target, err)
+	return false, fmt.Errorf("the members of this cluster were started with --follow=%s, and do not reach the etcd %v there (%w): start them with its URLs, or without --follow", strings.Join(o.URLs(), ","), target, err)
 }
 
 // handOver serves the RPC HandOver, step 2 above. It requires that the hold still stands, because later writes would be
@@ -117,7 +113,7 @@ func (f *Follower) handOver(ctx context.Context, q *holdfastpb.FollowHandOverReq
 	if err := f.Node.Follow(ctx, &begin); err != nil {
 		return nil, fmt.Errorf("hand over to the etcd: %w", err)
 	}
-	f.failback.forget()
+	f.failback.Store(nil)
 	f.Logger.Info("this cluster has handed over to the etcd, and now follows it", zap.Stringer("cluster", begin.Source), zap.Int64("revision", q.Revision))
 	return &holdfastpb.FollowHandOverResponse{Header: f.header()}, nil
 }
@@ -164,7 +160,10 @@ func (f *Follower) endHolds(ctx context.Context) {
 
 // leasesAndUsers serves the RPC Beside. It returns what a watch does not deliver: leases, users and roles.
 func (f *Follower) leasesAndUsers(_ context.Context, q *holdfastpb.FollowBesideRequest) (*holdfastpb.FollowBesideResponse, error) {
-	f.failback.report(q, f.Node.Following())
+	if q.Target != 0 && f.Node.Following().State != machine.Follows {
+		q.Stragglers = slices.Clone(q.Stragglers[:min(len(q.Stragglers), maxStragglers)])
+		f.failback.Store(&failbackReport{q, time.Now()})
+	}
 	a := &holdfastpb.FollowBesideResponse{}
 	for _, l := range f.Node.Leases().All() {
 		a.Leases = append(a.Leases, &holdfastpb.FollowLease{Id: int64(l.ID), Ttl: l.TTL})

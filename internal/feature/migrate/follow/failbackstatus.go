@@ -1,10 +1,10 @@
 package follow
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
@@ -20,68 +20,30 @@ import (
 // failbackReport is what "follow return" has last reported to this member about its etcd. It is not in the log,
 // so a new leader knows it only while the command runs.
 type failbackReport struct {
-	mu       sync.Mutex
-	target   uint64 // 0 if there is no report
-	revision int64
-	at       time.Time
-
-	stragglers     []*holdfastpb.FollowStraggler // some leases that clients renew at the target
-	stragglerCount int64
-}
-
-func (k *failbackReport) report(q *holdfastpb.FollowBesideRequest, now *machine.Following) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if q.Target != 0 && now.State != machine.Follows {
-		k.target, k.revision, k.at = q.Target, q.TargetRevision, time.Now()
-		k.stragglers, k.stragglerCount = slices.Clone(q.Stragglers[:min(len(q.Stragglers), maxStragglers)]), q.StragglerCount
-	}
-}
-
-// reported reports whether a return to the target has made a report within the given time.
-func (k *failbackReport) reported(target uint64, within time.Duration) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.target == target && time.Since(k.at) < within
+	*holdfastpb.FollowBesideRequest
+	at time.Time
 }
 
 // reportLifetime is how long the leases in a report count as kept alive. The command reports once a second.
 const reportLifetime = 10 * time.Second
-
-// currentStragglers returns the leases that a running return keeps alive for clients of its target, and their number.
-func (k *failbackReport) currentStragglers() ([]*holdfastpb.FollowStraggler, int64) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.target == 0 || time.Since(k.at) > reportLifetime {
-		return nil, 0
-	}
-	return k.stragglers, k.stragglerCount
-}
-
-func (k *failbackReport) forget() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.target = 0
-}
 
 // failbackStatus returns the etcd that a failback could use, or nil: the former source, or else the target of the last
 // report. The way back is open while this cluster has all history after that etcd's revision. The former source also
 // must not have been replaced as lost (now.Raised) or written to since the cut-over.
 func (f *Follower) failbackStatus(now *machine.Following) *holdfastpb.FollowWayBack {
 	written := f.Status().Latest > now.Final // at the source, after the cut-over
-	f.failback.mu.Lock()
-	defer f.failback.mu.Unlock()
+	report := f.failback.Load()
 	w := &holdfastpb.FollowWayBack{Compacted: int64(f.Node.Applied().Compacted)}
 	switch {
 	case now.Reopened():
 		return nil
-	case f.failback.target != 0 && f.failback.revision < 0:
-		w.Target, w.Revision = f.failback.target, -f.failback.revision-1
-	case now.State == machine.TookOver && (f.failback.target == 0 || f.failback.target == uint64(now.Source)):
+	case report != nil && report.TargetRevision < 0:
+		w.Target, w.Revision = report.Target, -report.TargetRevision-1
+	case now.State == machine.TookOver && (report == nil || report.Target == uint64(now.Source)):
 		w.Target, w.Revision, w.Flags = uint64(now.Source), int64(now.Final), f.returnFlags()
 		w.Open = now.Raised == 0 && w.Compacted <= w.Revision && !written
-	case f.failback.target != 0 && (now.State == machine.Alone || now.State == machine.TookOver):
-		w.Target, w.Revision, w.KeptNanosecondsAgo = f.failback.target, f.failback.revision, int64(max(time.Since(f.failback.at), 1))
+	case report != nil && (now.State == machine.Alone || now.State == machine.TookOver):
+		w.Target, w.Revision, w.KeptNanosecondsAgo = report.Target, report.TargetRevision, int64(max(time.Since(report.at), 1))
 		w.Open = w.Compacted <= w.Revision
 	default:
 		return nil
@@ -95,11 +57,7 @@ func (f *Follower) returnFlags() []string {
 	if len(o.Endpoints) == 0 {
 		return nil
 	}
-	var urls []string
-	for _, u := range o.Endpoints {
-		urls = append(urls, u.String())
-	}
-	flags := []string{"--to=" + strings.Join(urls, ",")}
+	flags := []string{"--to=" + strings.Join(o.URLs(), ",")}
 	for _, file := range [][2]string{{"--to-cacert=", o.CAFile}, {"--to-cert=", o.CertFile}, {"--to-key=", o.KeyFile}} {
 		if file[1] != "" {
 			flags = append(flags, file[0]+file[1])
@@ -119,10 +77,7 @@ func (f *Follower) mayFollowAfterReturn() error {
 		return nil
 	}
 	const problem = "the members could not follow the etcd after the return, because it gets the users of this cluster"
-	name := f.Source.User
-	if name == "" {
-		name = f.source.CertificateUser()
-	}
+	name := cmp.Or(f.Source.User, f.source.CertificateUser())
 	if name == "" {
 		return fmt.Errorf("%s, with authentication: restart them with --follow-user and --follow-password-file, or without --follow", problem)
 	}

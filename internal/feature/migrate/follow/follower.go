@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -12,51 +13,24 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/prometheus/client_golang/prometheus"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/throttle"
-	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
-	"holdfast/internal/state/lease"
 	"holdfast/internal/state/machine"
-	"holdfast/internal/state/mvcc"
-	"holdfast/internal/storage/store"
 )
 
 // The source is the cluster that this one copies, until it takes over the writes (the cut-over). machine.Following is
 // the replicated state of that. Its epoch changes when the cluster follows anew. Broken means that it can no longer
 // become equal to the source. Opening means that it has handed back to an etcd that accepts no writes yet. A fence
 // stops the source's writes during a cut-over; a hold stops this cluster's writes while it hands back.
-
-// Node is a member as a Follower needs it. Its methods may be called at any time.
-type Node interface {
-	// ClusterTime returns the cluster time, and reports whether this member leads and its duties have begun.
-	ClusterTime() (elapsed uint64, leading bool)
-	// Applied returns the applied record after the last entry.
-	Applied() store.Applied
-	ClusterID() ident.ClusterID
-	MemberID() ident.MemberID
-	// Following returns the migration state (source, fences, cut-over).
-	Following() *machine.Following
-	// AwaitFollowing returns it as soon as it meets a condition, or an error when ctx ends.
-	AwaitFollowing(ctx context.Context, met func(*machine.Following) bool) (*machine.Following, error)
-	// Leases, Auth and KV return the leases, users and keys.
-	Leases() *lease.Table
-	Auth() *auth.Store
-	KV() *mvcc.Store
-	// AskLeader passes a question to the leader, whose Follower answers it.
-	AskLeader(ctx context.Context, method string, request []byte) ([]byte, error)
-	// Replay proposes a revision of the source without waiting. Revisions keep their order.
-	Replay(r *command.Replay, decided func(machine.Reply, error))
-	// Propose proposes a command.
-	Propose(ctx context.Context, c command.Command) (machine.Reply, error)
-	// ProposeMetadata proposes leases, users or a compaction of the source.
-	ProposeMetadata(ctx context.Context, b *command.SourceMetadata) error
-	// Follow proposes a change of the migration state.
-	Follow(ctx context.Context, c *command.Follow) error
-}
 
 // Config is what New needs.
 type Config struct {
@@ -66,23 +40,23 @@ type Config struct {
 	Dir             string // for the files of a copy, and of changes that wait
 	MinFree         uint64 // disk space that must stay free
 	Logger          *zap.Logger
-	Metrics         *Metrics
+	Metrics         prometheus.Registerer
 }
 
 // Follower follows the source while its member leads. Call Copy in a new cluster, then Run once, and at the end Close.
 type Follower struct {
 	Config
-	Node   Node           // see Attach
+	Node   proposer       // see Attach
 	source *source.Source // nil if none is configured
 
-	cutOverMu sync.Mutex // held during a cut-over
-	holdMu    sync.Mutex // held while a hold begins or ends
-	held      heldWrites // guarded by holdMu
-	failback  failbackReport
+	cutOverMu sync.Mutex                     // held during a cut-over
+	holdMu    sync.Mutex                     // held while a hold begins or ends
+	held      heldWrites                     // guarded by holdMu
+	failback  atomic.Pointer[failbackReport] // nil if there is none
 
-	copied  *source.Stream                // the watch that was opened before the copy; nil once it is used
-	changes atomic.Pointer[source.Stream] // from which this member follows; nil while it does not
-	link    sharedConn
+	stream  *source.Stream                // opened by Copy or by lead, and closed by lead
+	changes atomic.Pointer[source.Stream] // the same for other goroutines, while this member follows
+	link    *source.Link
 	users   copiedUsers
 	authors authors
 
@@ -91,30 +65,18 @@ type Follower struct {
 }
 
 // New returns a Follower. Without endpoints it only answers questions. The error says which file or setting cannot be used.
-func New(c Config) (*Follower, error) {
-	if c.Logger == nil {
-		c.Logger = zap.NewNop()
-	}
-	if len(c.Source.Endpoints) == 0 {
-		return &Follower{Config: c}, nil
-	}
+func New(c Config) (_ *Follower, err error) {
+	c.Logger = cmp.Or(c.Logger, zap.NewNop())
 	c.Source.FS, c.Source.Logger = c.FS, c.Logger
-	s, err := source.New(c.Source)
-	if err != nil {
-		return nil, err
+	f := &Follower{Config: c, users: copiedUsers{copyingRights: semaphore.NewWeighted(1), copyingPasswords: semaphore.NewWeighted(1)}}
+	if len(c.Source.Endpoints) > 0 {
+		if f.source, err = source.New(c.Source); err != nil {
+			return nil, err
+		}
 	}
-	return &Follower{Config: c, source: s, link: sharedConn{source: s}, users: copiedUsers{copyingRights: make(contextMutex, 1), copyingPasswords: make(contextMutex, 1)}}, nil
-}
-
-// connect makes a connection of its own to the source, and checks the cluster id. With idle it prefers a member that
-// does not lead, for expensive calls.
-func (f *Follower) connect(ctx context.Context, now *machine.Following, idle bool) (*source.Remote, error) {
-	r, err := f.source.Connect(ctx, idle)
-	if err == nil && r.Cluster != now.Source {
-		r.Close()
-		return nil, fmt.Errorf("%s belongs to the cluster %v, and not to %v", r.Endpoint, r.Cluster, now.Source)
-	}
-	return r, err
+	f.link = source.NewLink(f.source, false)
+	metric.Collect(c.Metrics, f.reportMetrics)
+	return f, nil
 }
 
 // pollInterval is how often a Follower that has nothing to do looks whether that has changed.
@@ -175,49 +137,47 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 
 // lead follows the source while this member leads, until the cluster takes over or follows anew.
 func (f *Follower) lead(ctx context.Context, following *machine.Following) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	changes := f.copied
-	f.copied = nil
-	if next := f.Node.Applied().Revision + 1; changes == nil || changes.Cluster != following.Source {
-		if changes != nil {
-			changes.Close()
-		}
+	if f.stream == nil || f.stream.Cluster != following.Source {
+		f.closeStream()
+		next := f.Node.Applied().Revision + 1
 		last, err := f.ownChanges(ctx)
 		if err != nil {
 			return fmt.Errorf("read the last changes: %w", err)
 		}
-		if changes, err = source.OpenStream(ctx, f.source, following.Source, next, last, f.newSpool(), f.Logger); err != nil {
+		if err := f.openStream(ctx, following.Source, next, last); err != nil {
 			return err
 		}
 	}
-	defer changes.Close()
+	defer f.closeStream()
+	changes := f.stream
 	f.changes.Store(changes)
 	defer f.changes.Store(nil)
 	f.Logger.Info("following the source", zap.Stringer("cluster", following.Source), zap.Int64("revision", int64(f.Node.Applied().Revision)))
-	var beside sync.WaitGroup
-	defer beside.Wait()
-	defer cancel()
-	failed := make(chan error, 6)
 	if err := f.endAttempt(ctx, following); err != nil {
 		return err
 	}
-	beside.Go(func() { failed <- f.poll(ctx, changes, following) })
-	beside.Go(func() { failed <- f.pollUsers(ctx, func() error { return f.syncPermissions(ctx, following, nil) }) })
-	beside.Go(func() { failed <- f.pollUsers(ctx, func() error { return f.syncPasswords(ctx, following, false) }) })
-	beside.Go(func() { failed <- f.verifyAfterReconnect(ctx, changes, following) })
-	beside.Go(func() { failed <- f.replay(ctx, changes, following.Epoch) })
-	beside.Go(func() { failed <- f.awaitEnd(ctx, following.Epoch) })
-	return <-failed
+	tasks, ctx := errgroup.WithContext(ctx)
+	tasks.Go(func() error { return f.poll(ctx, changes, following) })
+	tasks.Go(func() error { return f.pollUsers(ctx, func() error { return f.syncPermissions(ctx, following, nil) }) })
+	tasks.Go(func() error { return f.pollUsers(ctx, func() error { return f.syncPasswords(ctx, following, false) }) })
+	tasks.Go(func() error { return f.verifyAfterReconnect(ctx, changes, following) })
+	tasks.Go(func() error { return f.replay(ctx, changes, following.Epoch) })
+	tasks.Go(func() error { return f.awaitEnd(ctx, following) })
+	return tasks.Wait()
 }
 
-// awaitEnd returns when the cluster has stopped following, or follows anew with another epoch.
-func (f *Follower) awaitEnd(ctx context.Context, epoch uint64) error {
-	_, err := f.Node.AwaitFollowing(ctx, func(now *machine.Following) bool { return now.State != machine.Follows || now.Epoch != epoch })
-	if err != nil {
-		return err
+// awaitEnd returns an error when ctx ends, another member leads, or the state of the migration is no longer that of now.
+func (f *Follower) awaitEnd(ctx context.Context, now *machine.Following) error {
+	for _, leading := f.Node.ClusterTime(); leading; _, leading = f.Node.ClusterTime() {
+		soon, stop := context.WithTimeout(ctx, pollInterval)
+		_, err := f.Node.AwaitFollowing(soon, func(after *machine.Following) bool {
+			return after.State != now.State || after.Epoch != now.Epoch || after.Reopened() != now.Reopened()
+		})
+		if stop(); !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+			return cmp.Or(err, machine.ErrEpoch)
+		}
 	}
-	return machine.ErrEpoch
+	return errNotLeading
 }
 
 // markBroken records in the cluster that it can no longer become equal to the source.
@@ -231,34 +191,35 @@ func (f *Follower) markBroken(ctx context.Context, following *machine.Following,
 
 // releaseLeaderState drops what only a following leader needs. In the state Broken it keeps the source's revision.
 func (f *Follower) releaseLeaderState(state machine.FollowState, leading bool) {
-	if f.copied != nil && state != machine.Follows {
-		f.copied.Close()
-		f.copied = nil
-	}
 	if state != machine.Follows {
-		f.link.retire(f.link.current(), requestTimeout)
+		f.closeStream()
+		f.link.Retire(f.link.Current())
 	}
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	was := f.status
-	if f.status = (Status{}); leading && state == machine.Broken {
+	if f.status = (Status{broken: state == machine.Broken}); leading && state == machine.Broken {
 		f.status.Latest, f.status.Asked = was.Latest, was.Asked
 	}
-	f.mu.Unlock()
-	f.Metrics.reset(state == machine.Broken)
 }
 
 // Close closes the connections to the source.
 func (f *Follower) Close() {
-	f.link.close()
-	if f.copied != nil {
-		f.copied.Close()
-		f.copied = nil
-	}
+	f.link.Close()
+	f.closeStream()
 }
 
-// newSpool returns a queue for changes that are not applied yet. It overflows into files in f.Dir.
-func (f *Follower) newSpool() *source.Spool {
-	return source.NewSpool(source.SpoolOptions{FS: f.FS, Dir: f.Dir, MinFree: f.MinFree})
+// openStream sets f.stream. Changes that are not applied yet overflow into files in f.Dir.
+func (f *Follower) openStream(ctx context.Context, cluster ident.ClusterID, next ident.Revision, last []*mvccpb.Event) (err error) {
+	f.stream, err = source.OpenStream(ctx, f.source, cluster, next, last, source.SpoolOptions{FS: f.FS, Dir: f.Dir, MinFree: f.MinFree})
+	return err
+}
+
+func (f *Follower) closeStream() {
+	if f.stream != nil {
+		f.stream.Close()
+		f.stream = nil
+	}
 }
 
 // Copied is a snapshot of the source. The watch that Copy has opened delivers the changes after it.
@@ -290,13 +251,14 @@ func (f *Follower) Copy(ctx context.Context, progress func(bytes, of int64)) (c 
 	if err != nil {
 		return c, err
 	}
-	if f.copied, err = source.OpenStream(ctx, f.source, r.Cluster, latest+1, nil, f.newSpool(), f.Logger); err != nil {
+	if err := f.openStream(ctx, r.Cluster, latest+1, nil); err != nil {
 		return c, err
 	}
 	// The copy is made while this watch is open.
 	f.users.passwords.watches++
-	watch, _ := f.copied.OpenWatch()
-	f.copied.MarkVerified(watch)
+	if watch := f.stream.Watch(); watch != nil {
+		watch.Verified.Store(true)
+	}
 	if err := f.FS.MkdirAll(f.Dir, 0o700); err != nil {
 		return c, fmt.Errorf("make a directory for the copy: %w", err)
 	}

@@ -4,17 +4,14 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/migrate/source"
@@ -53,7 +50,7 @@ func (f *Front) refusedByFailback(ctx context.Context, c *command.Command, reply
 	if err != nil || !errors.Is(reply.Err, machine.ErrFollowing) || !isClientWrite(c) {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, source.RequestTimeout)
 	defer cancel()
 	now, err := f.Node.AwaitFollowing(ctx, func(now *machine.Following) bool {
 		return now.State == machine.Follows || now.State == machine.Broken
@@ -77,7 +74,7 @@ func (f *Front) Propose(ctx context.Context, c command.Command) (machine.Reply, 
 
 // forwardOrPropose has the source execute a command, or this cluster if that takes over meanwhile.
 func (f *Front) forwardOrPropose(ctx context.Context, c command.Command) (machine.Reply, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, source.RequestTimeout)
 	defer cancel()
 	if err := f.awaitSourceOpen(ctx); err != nil {
 		return machine.Reply{}, err
@@ -188,7 +185,7 @@ func (f *Front) forward(ctx context.Context, c *command.Command) (machine.Reply,
 			return machine.Reply{}, err
 		}
 	}
-	r, err := f.f.link.get(ctx, f.Node.Following().Source)
+	r, err := f.f.link.Get(ctx, f.Node.Following().Source)
 	if err != nil {
 		return machine.Reply{}, errSourceUnavailable
 	}
@@ -196,26 +193,21 @@ func (f *Front) forward(ctx context.Context, c *command.Command) (machine.Reply,
 	if c.AuthRevision == 0 { // authentication is not enabled here
 		as = source.Anonymous(ctx)
 	}
-	var response []byte
 	report := f.announce(ctx, c)
-	err = r.Conn.Invoke(as, forwarded[c.Kind], &c.Payload, &response, grpc.ForceCodec(rawCodec{}))
-	report(response)
+	reply, err := invoke(as, r, c)
+	report(reply, err)
 	if source.IsAnonymous(as) && source.NeedsUser(err) && f.copyUsers(ctx, false) == nil && f.Node.Auth().Snapshot().Enabled() {
 		return machine.Reply{Err: machine.ErrAuthChanged}, nil // the client may have a certificate
 	}
 	if code := status.Code(err); code == codes.Unavailable || code == codes.Canceled && ctx.Err() == nil {
-		f.f.link.retire(r, requestTimeout)
-		if errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) {
+		f.f.link.Retire(r)
+		if source.Is(err, rpctypes.ErrNoLeader) {
 			return machine.Reply{}, err
 		}
 		return machine.Reply{}, node.ErrTimeoutConnLost // nobody knows whether the source has executed it
 	}
 	if err != nil {
 		return machine.Reply{}, err
-	}
-	reply, err := splitHeader(response)
-	if err != nil {
-		return reply, err
 	}
 	f.f.awaitRevision(ctx, reply.Revision, ownWriteTimeout)
 	return reply, nil
@@ -255,45 +247,12 @@ func (f *Front) renew(ctx context.Context, c *command.Command) (reply machine.Re
 	return reply, nil
 }
 
-// rawCodec passes on messages that are encoded already.
-type rawCodec struct{}
-
-func (rawCodec) Marshal(v any) ([]byte, error) { return *v.(*[]byte), nil }
-
-func (rawCodec) Unmarshal(data []byte, v any) error {
-	*v.(*[]byte) = append([]byte(nil), data...)
-	return nil
-}
-
-func (rawCodec) Name() string { return "proto" }
-
-// splitHeader makes a reply of an encoded response, whose first field is the header.
-func splitHeader(response []byte) (reply machine.Reply, err error) {
-	broken := errors.New("the response of the source cannot be read")
-	for len(response) > 0 {
-		number, wire, n := protowire.ConsumeTag(response)
-		if n < 0 {
-			return reply, broken
-		}
-		m := protowire.ConsumeFieldValue(number, wire, response[n:])
-		if m < 0 {
-			return reply, broken
-		}
-		if number == 1 && wire == protowire.BytesType {
-			header, _ := protowire.ConsumeBytes(response[n:])
-			if reply.Revision, err = revisionOf(header); err != nil {
-				return reply, fmt.Errorf("%w: %w", broken, err)
-			}
-		} else {
-			reply.Body = append(reply.Body, response[:n+m]...)
-		}
-		response = response[n+m:]
-	}
-	return reply, nil
-}
-
-func revisionOf(header []byte) (ident.Revision, error) {
-	var h pb.ResponseHeader
-	err := proto.Unmarshal(header, &h)
-	return ident.Revision(h.Revision), err
+// invoke sends a command to the source without decoding its payload or the body of the response. Both travel as the
+// unknown fields of a message.
+func invoke(ctx context.Context, r *source.Remote, c *command.Command) (machine.Reply, error) {
+	var request emptypb.Empty
+	var response pb.CompactionResponse // has only the header, which is the first field of every response
+	request.ProtoReflect().SetUnknown(c.Payload)
+	err := r.Conn.Invoke(ctx, forwarded[c.Kind], &request, &response)
+	return machine.Reply{Revision: ident.Revision(response.Header.GetRevision()), Body: response.ProtoReflect().GetUnknown()}, err
 }

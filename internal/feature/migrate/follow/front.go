@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -30,7 +29,7 @@ type Front struct {
 	f       *Follower
 	pending pending
 
-	revisions, users callGroup
+	revisions, users source.CallGroup
 	usersAt          atomic.Pointer[usersVersion] // of the source, when this member last had the same users
 	silent           atomic.Pointer[time.Time]    // when a login last found the source silent
 }
@@ -44,9 +43,6 @@ var errSourceUnavailable = status.Error(codes.Unavailable, "etcdserver: this clu
 // errClosed is what clients get when a failback was interrupted after this cluster had handed over.
 var errClosed = status.Error(codes.Unavailable, "etcdserver: this cluster has given its keys back to an etcd that accepts no writes yet: run \"holdfast follow return\" again")
 
-// requestTimeout is how long a command or read may take, if its caller does not say.
-const requestTimeout = 7 * time.Second
-
 // errBroken is the answer to linearizable reads when this cluster can no longer get what the source has.
 var errBroken = status.Error(codes.Unavailable, "etcdserver: this cluster cannot follow its source any more, so its keys may be old: ask the source")
 
@@ -58,7 +54,7 @@ func (f *Front) awaitSourceOpen(ctx context.Context) error {
 	if !f.Node.Following().Opening() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, source.RequestTimeout)
 	defer cancel()
 	if _, err := f.Node.AwaitFollowing(ctx, func(now *machine.Following) bool { return !now.Opening() }); err != nil {
 		return errClosed
@@ -67,10 +63,8 @@ func (f *Front) awaitSourceOpen(ctx context.Context) error {
 }
 
 // callSource makes a call to the source that is safe to retry. The error is errSourceUnavailable.
-func (f *Front) callSource(ctx context.Context, question func(context.Context, *source.Remote) error) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	if f.f.link.call(ctx, f.Node.Following().Source, func(r *source.Remote) error { return question(ctx, r) }) != nil {
+func (f *Front) callSource(ctx context.Context, question source.Question) error {
+	if f.f.link.Call(ctx, f.Node.Following().Source, source.RequestTimeout, question) != nil {
 		return errSourceUnavailable
 	}
 	return nil
@@ -112,7 +106,7 @@ func (f *Front) SourceLease(ctx context.Context, id ident.LeaseID) (left, ttl in
 		if _, err := r.Revision(ctx); err != nil { // the member must not be behind
 			return err
 		}
-		l, err := pb.NewLeaseClient(r.Conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(id)})
+		l, err := r.TimeToLive(ctx, id)
 		left, ttl = l.GetTTL(), l.GetGrantedTTL()
 		return err
 	})
@@ -130,7 +124,7 @@ func (f *Front) SourceLeases(ctx context.Context) (ids []ident.LeaseID, asked bo
 
 // read asks the source for what a watch does not deliver, and then does a ReadIndex. It reports whether the answer of
 // the source counts, which it does not after a cut-over.
-func (f *Front) read(ctx context.Context, question func(context.Context, *source.Remote) error) (asked bool, err error) {
+func (f *Front) read(ctx context.Context, question source.Question) (asked bool, err error) {
 	if asked = f.Fronts(); asked {
 		if err := f.awaitSourceOpen(ctx); err != nil {
 			return false, err
@@ -147,7 +141,7 @@ func (f *Front) read(ctx context.Context, question func(context.Context, *source
 
 // awaitSourceRevision returns when this member has all that the source had acknowledged before the call.
 func (f *Front) awaitSourceRevision(ctx context.Context) error {
-	return f.revisions.do(ctx, "", func(ctx context.Context) error { return f.catchUp(ctx, math.MaxInt64) })
+	return f.revisions.Do(ctx, "", func(ctx context.Context) error { return f.catchUp(ctx, math.MaxInt64) })
 }
 
 // catchUp waits until this member has what the source has now, or what it had at revision most. If the source
@@ -171,7 +165,7 @@ func (f *Front) catchUp(ctx context.Context, most ident.Revision) error {
 	if err != nil {
 		return err
 	}
-	if !f.f.awaitRevision(ctx, min(latest, most), requestTimeout) {
+	if !f.f.awaitRevision(ctx, min(latest, most), source.RequestTimeout) {
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return ctx.Err()
 		}

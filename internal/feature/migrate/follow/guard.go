@@ -26,55 +26,38 @@ const guardInterval = time.Second
 // another member leads, or the source is forgotten. Somebody may lower the fence, or a source that was
 // lost may come back without one. The fence is then raised, and writes that were made there are reported.
 func (f *Follower) guardSource(ctx context.Context, now *machine.Following) {
-	f.whileLeading(ctx, now, func(ctx context.Context) {
-		var beside sync.WaitGroup
-		defer beside.Wait()
-		beside.Go(func() { f.relayLeases(ctx, now) })
-		g := &sourceGuard{Follower: f, now: now}
-		f.eachInterval(ctx, now, g.check)
-	})
+	g := &sourceGuard{Follower: f, now: now}
+	f.watchSource(ctx, now, g.check, f.relayLeases)
 }
 
 // watchBroken keeps track of the revision of a source that cannot be followed, until ctx ends, another member
 // leads, or the cluster takes over. It tells how much is lost if the cluster does.
 func (f *Follower) watchBroken(ctx context.Context, now *machine.Following) {
-	f.whileLeading(ctx, now, func(ctx context.Context) {
-		f.eachInterval(ctx, now, func(ctx context.Context, r *source.Remote) error {
-			latest, err := r.Revision(ctx)
-			if err == nil {
-				f.recordSourceRevision(latest)
-			}
-			return err
-		})
-	})
-}
-
-// whileLeading calls work with a context that ends when another member leads, or the state is no longer that of now.
-func (f *Follower) whileLeading(ctx context.Context, now *machine.Following, work func(context.Context)) {
-	ctx, cancel := context.WithCancel(ctx)
-	var beside sync.WaitGroup
-	defer beside.Wait()
-	defer cancel()
-	beside.Go(func() { work(ctx) })
-	for _, leading := f.Node.ClusterTime(); leading && ctx.Err() == nil; _, leading = f.Node.ClusterTime() {
-		soon, stop := context.WithTimeout(ctx, pollInterval)
-		_, err := f.Node.AwaitFollowing(soon, func(after *machine.Following) bool {
-			return after.State != now.State || after.Epoch != now.Epoch || after.Reopened()
-		})
-		stop()
-		if !errors.Is(err, context.DeadlineExceeded) {
-			return
+	f.watchSource(ctx, now, func(ctx context.Context, r *source.Remote) error {
+		latest, err := r.Revision(ctx)
+		if err == nil {
+			f.recordSourceRevision(latest)
 		}
-	}
+		return err
+	}, nil)
 }
 
-// eachInterval calls look until ctx ends. Failures are expected: the members of the source are stopped sooner or later.
-func (f *Follower) eachInterval(ctx context.Context, now *machine.Following, look func(context.Context, *source.Remote) error) {
-	for ; ctx.Err() == nil; throttle.Sleep(ctx, guardInterval) {
-		asked, cancel := context.WithTimeout(ctx, source.CallTimeout)
-		_ = f.link.call(asked, now.Source, func(r *source.Remote) error { return look(asked, r) })
-		cancel()
+// watchSource calls look at intervals, and runs beside if that is not nil, until awaitEnd returns. Failures are
+// expected: the members of the source are stopped sooner or later.
+func (f *Follower) watchSource(ctx context.Context, now *machine.Following, look source.Question, beside func(context.Context, *machine.Following)) {
+	ctx, cancel := context.WithCancel(ctx)
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	defer cancel()
+	if beside != nil {
+		tasks.Go(func() { beside(ctx, now) })
 	}
+	tasks.Go(func() {
+		for ; ctx.Err() == nil; throttle.Sleep(ctx, guardInterval) {
+			_ = f.link.Call(ctx, now.Source, source.CallTimeout, look)
+		}
+	})
+	_ = f.awaitEnd(ctx, now) // Run looks at the state again
 }
 
 // sourceGuard is a source from which this cluster has taken over.

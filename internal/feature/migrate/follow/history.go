@@ -11,7 +11,6 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.uber.org/zap"
-	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/ident"
@@ -65,15 +64,13 @@ func keyValueOf(row mvcc.Row) *mvccpb.KeyValue {
 // verifyAfterReconnect compares all keys after each new watch, until ctx ends or they differ.
 func (f *Follower) verifyAfterReconnect(ctx context.Context, changes *source.Stream, now *machine.Following) error {
 	for ; ctx.Err() == nil; throttle.Sleep(ctx, pollInterval) {
-		if changes.IsVerified() {
-			continue
-		}
-		watch, err := f.awaitWatch(ctx, changes)
-		if err != nil {
+		// The store must have all that earlier watches have brought.
+		watch := changes.Watch()
+		if watch == nil || watch.Verified.Load() || !f.awaitRevision(ctx, watch.After, source.CallTimeout) {
 			continue
 		}
 		var difference string
-		r, err := f.connect(ctx, now, true)
+		r, err := f.source.ConnectToCluster(ctx, now.Source, true)
 		if err == nil {
 			r.CloseIfFrozen(nil)
 			difference, err = f.compareKeys(ctx, r, 0, true)
@@ -86,19 +83,10 @@ func (f *Follower) verifyAfterReconnect(ctx context.Context, changes *source.Str
 		case difference != "":
 			return source.Broken("%s: the source was restored from a backup, or its data is damaged", difference)
 		case err == nil:
-			changes.MarkVerified(watch)
+			watch.Verified.Store(true)
 		}
 	}
 	return ctx.Err()
-}
-
-// awaitWatch returns the number of the open watch, when the store has all that earlier watches have brought.
-func (f *Follower) awaitWatch(ctx context.Context, changes *source.Stream) (int64, error) {
-	watch, after := changes.OpenWatch()
-	if watch == 0 || !f.awaitRevision(ctx, after, source.CallTimeout) {
-		return 0, errors.New("this cluster does not receive the changes of the source at the moment")
-	}
-	return watch, nil
 }
 
 // Limits of a page of keys that are compared.
@@ -126,13 +114,13 @@ func (f *Follower) compareKeys(ctx context.Context, r *source.Remote, rev ident.
 		asked, cancel := context.WithTimeout(ctx, 4*source.CallTimeout)
 		there, err := pb.NewKVClient(r.Conn).Range(asked, q)
 		cancel()
-		if rev == 0 && errors.Is(rpctypes.Error(err), rpctypes.ErrCompacted) && f.awaitRevision(ctx, at+1, source.CallTimeout) {
+		if rev == 0 && source.Is(err, rpctypes.ErrCompacted) && f.awaitRevision(ctx, at+1, source.CallTimeout) {
 			continue
 		}
 		if err != nil {
 			return "", fmt.Errorf("read the keys of the source at revision %d: %w", at, err)
 		}
-		if key := firstDifference(here, there.Kvs); key != nil {
+		if key := source.FirstDifference(here, there.Kvs); key != nil {
 			return fmt.Sprintf("the key %.200q differs at revision %d", key, at), nil
 		}
 		if from = next; rest && next != nil {
@@ -166,19 +154,4 @@ func (f *Follower) page(ctx context.Context, from []byte, rev ident.Revision) (k
 		err = nil
 	}
 	return kvs, next, at, err
-}
-
-// firstDifference returns the first key in which two sorted lists differ, or nil.
-func firstDifference(a, b []*mvccpb.KeyValue) []byte {
-	for i := range max(len(a), len(b)) {
-		switch {
-		case i == len(a):
-			return b[i].Key
-		case i == len(b):
-			return a[i].Key
-		case !proto.Equal(a[i], b[i]):
-			return []byte(min(string(a[i].Key), string(b[i].Key)))
-		}
-	}
-	return nil
 }

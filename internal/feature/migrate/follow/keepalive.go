@@ -2,6 +2,8 @@ package follow
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -44,9 +46,6 @@ func (f *Follower) renewLeases(ctx context.Context, r *source.Remote, now *machi
 	return f.Node.ProposeMetadata(ctx, &change)
 }
 
-func (f *Follower) leaseIDs() (ids []ident.LeaseID) {
-	for _, l := range f.Node.Leases().All() {
-		ids = append(ids, l.ID)
-	}
-	return ids
+func (f *Follower) leaseIDs() []ident.LeaseID {
+	return slices.Sorted(maps.Keys(sink{Follower: f}.Leases()))
 }

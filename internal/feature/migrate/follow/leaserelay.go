@@ -3,11 +3,9 @@ package follow
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -108,9 +106,7 @@ type leaseRelay struct {
 func (f *Follower) relayLeases(ctx context.Context, now *machine.Following) {
 	s := &leaseRelay{Follower: f, leases: map[ident.LeaseID]*sourceLease{}}
 	for ; ctx.Err() == nil; throttle.Sleep(ctx, leaseTick) {
-		asked, cancel := context.WithTimeout(ctx, source.CallTimeout)
-		err := f.link.call(asked, now.Source, func(r *source.Remote) error { return s.tick(asked, r) })
-		cancel()
+		err := f.link.Call(ctx, now.Source, source.CallTimeout, s.tick)
 		s.publish()
 		if err != nil { // the members of the source are stopped sooner or later
 			throttle.Sleep(ctx, leaseTick)
@@ -198,14 +194,14 @@ func (s *leaseRelay) due() (short []*sourceLease) {
 // to be renewed here.
 func (s *leaseRelay) checkLease(ctx context.Context, r *source.Remote, l *sourceLease) (here bool, _ error) {
 	asked := time.Now()
-	a, err := pb.NewLeaseClient(r.Conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(l.id)})
+	a, err := r.TimeToLive(ctx, l.id)
 	if err != nil {
-		return false, fmt.Errorf("ask for the TTL of lease %x: %w", uint64(l.id), err)
+		return false, err
 	}
 	before := l.renewed
 	seconds := func(n int64) time.Duration { return time.Duration(min(n, command.MaxLeaseTTL)) * time.Second }
 	here, there := l.observe(leaseSample{asked, time.Now(), seconds(a.TTL), seconds(a.GrantedTTL), a.Header.GetRaftTerm()}, s.slack)
-	if s.failback.reported(uint64(r.Cluster), returnBegins) {
+	if k := s.failback.Load(); k != nil && k.Target == uint64(r.Cluster) && time.Since(k.at) < returnBegins {
 		l.renewed = before // a failback renews all leases, so no client is named
 	}
 	if before.IsZero() && !l.renewed.IsZero() {

@@ -68,43 +68,24 @@ func (f *Follower) mustBeLost(ctx context.Context, force bool) error {
 	ctx, cancel := context.WithTimeout(ctx, source.CallTimeout)
 	defer cancel()
 	cluster := f.Node.Following().Source
-	return source.ForEachConcurrently(context.WithoutCancel(ctx), len(f.source.Options().Endpoints), func(_ context.Context, at int) error {
+	return source.ForEachConcurrently(context.WithoutCancel(ctx), len(f.Source.Endpoints), func(_ context.Context, at int) error {
 		r, err := f.source.ConnectTo(ctx, at)
-		if err == nil {
+		endpoint := f.Source.Endpoints[at].String()
+		switch {
+		case err == nil:
 			if r.Close(); r.Cluster == cluster {
-				return fmt.Errorf("the source is not lost: %s answers; take over without --source-is-lost, or stop the source first", r.Endpoint)
+				return fmt.Errorf("the source is not lost: %s answers; take over without --source-is-lost, or stop the source first", endpoint)
 			}
-		}
-		if !force && hasNoLeader(err) {
+		case force:
+		case source.Is(err, rpctypes.ErrNoLeader):
 			return fmt.Errorf("the source may not be lost: %s runs without a leader, and accepts writes again when it regains quorum; "+
-				"stop it, or add --force", f.source.Options().Endpoints[at].String())
-		}
-		if !force && err != nil && health.IsRefusal(err.Error()) {
-			return fmt.Errorf("the source may not be lost: %s runs, but is unhealthy and turns clients away; stop it, or add --force",
-				f.source.Options().Endpoints[at].String())
-		}
-		if !force && refusesLogin(err) {
+				"stop it, or add --force", endpoint)
+		case health.IsRefusal(err.Error()):
+			return fmt.Errorf("the source may not be lost: %s runs, but is unhealthy and turns clients away; stop it, or add --force", endpoint)
+		case status.Code(err) == codes.PermissionDenied || source.NeedsLogin(err) || source.Is(err, rpctypes.ErrAuthFailed):
 			return fmt.Errorf("the source may not be lost: %s answers, and refuses this member (%v); correct --follow-user and its password, "+
-				"stop the source, or add --force", f.source.Options().Endpoints[at].String(), err)
+				"stop the source, or add --force", endpoint, err)
 		}
 		return nil
 	})
-}
-
-func hasNoLeader(err error) bool {
-	for ; err != nil; err = errors.Unwrap(err) {
-		if errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) {
-			return true
-		}
-	}
-	return false
-}
-
-func refusesLogin(err error) bool {
-	for ; err != nil; err = errors.Unwrap(err) {
-		if status.Code(err) == codes.PermissionDenied || source.NeedsLogin(err) || errors.Is(rpctypes.Error(err), rpctypes.ErrAuthFailed) {
-			return true
-		}
-	}
-	return false
 }

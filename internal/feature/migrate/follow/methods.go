@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -62,8 +63,11 @@ func (f *Follower) Ask(ctx context.Context, method string, request, response pro
 	return proto.Unmarshal(b, response)
 }
 
-// Answer runs a method on the leader, for a call of Ask on any member.
-func (f *Follower) Answer(ctx context.Context, method string, request []byte) ([]byte, error) {
+// answer runs a method on the leader, for a call of Ask on any member.
+func (f *Follower) answer(ctx context.Context, method string, request []byte) ([]byte, error) {
+	if _, leading := f.Node.ClusterTime(); !leading {
+		return nil, errors.New("the member that was asked is not the leader: try again")
+	}
 	do := methods[method]
 	if do == nil {
 		return nil, fmt.Errorf("%s %q about the source; it runs another version of Holdfast", unknownMethodPrefix, method)
@@ -87,21 +91,18 @@ func (f *Follower) state(context.Context, *holdfastpb.FollowStateRequest) (*hold
 		Header: f.header(), State: now.State.String(), Source: uint64(now.Source), Reason: now.Reason, Attempt: now.Open, FinalRevision: int64(now.Final),
 		Latest: int64(s.Latest), Behind: s.Behind, LagNanoseconds: int64(s.Lag), Waiting: s.Spooled, Error: s.Error, Opening: now.Opening(), Reopened: now.Reopened(),
 	}
-	a.WayBack = f.failbackStatus(now)
+	a.WayBack, a.Endpoints = f.failbackStatus(now), f.Source.URLs()
 	if !s.Asked.IsZero() {
 		a.Asked = s.Asked.UnixNano()
 	}
 	a.Stragglers, a.StragglerCount, a.UsersChanged, a.SourceWasLost = s.Stragglers, int64(s.StragglerCount), s.UsersChanged, now.Raised > 0
-	if a.StragglerCount == 0 {
-		a.Stragglers, a.StragglerCount = f.failback.currentStragglers()
+	if report := f.failback.Load(); a.StragglerCount == 0 && report != nil && time.Since(report.at) <= reportLifetime {
+		a.Stragglers, a.StragglerCount = report.Stragglers, report.StragglerCount
 	}
 	if withdrawn(now.Proof) {
 		a.DifferedAt = int64(now.Proof.Revision)
 	} else if now.Proof.Revision > 0 {
 		a.Proof = &holdfastpb.FollowProof{Revision: int64(now.Proof.Revision), Hash: now.Proof.Hash, Time: now.Proof.Time}
-	}
-	for _, u := range f.Source.Endpoints {
-		a.Endpoints = append(a.Endpoints, u.String())
 	}
 	if f.source == nil && now.State == machine.Follows {
 		a.Error, a.Reason = ErrNoSource.Error(), now.DescribeSource()

@@ -36,14 +36,14 @@ func (f *Front) AwaitUsers(ctx context.Context, name string) error {
 	if err := f.awaitSourceOpen(ctx); err != nil {
 		return err
 	}
-	r, err := f.f.link.get(ctx, f.Node.Following().Source)
+	r, err := f.f.link.Get(ctx, f.Node.Following().Source)
 	if err != nil {
 		err = errSourceUnavailable
 	} else {
 		if !omitsAuthRevision(r.Version) {
 			name = "" // one question serves all users
 		}
-		err = f.users.do(ctx, name, func(ctx context.Context) error { return f.awaitUsers(ctx, name) })
+		err = f.users.Do(ctx, name, func(ctx context.Context) error { return f.awaitUsers(ctx, name) })
 	}
 	if !f.Fronts() {
 		return nil
@@ -169,7 +169,7 @@ func (f *Front) sourceAnswers(ctx context.Context) bool {
 // TryUsers is AwaitUsers for a login. It ignores failures, so that logins work while the source is down.
 func (f *Front) TryUsers(ctx context.Context, name string) {
 	if f.sourceAnswers(ctx) {
-		ctx, cancel := context.WithTimeout(ctx, requestTimeout/2)
+		ctx, cancel := context.WithTimeout(ctx, source.RequestTimeout/2)
 		defer cancel()
 		_ = f.AwaitUsers(ctx, name) // the copy decides then
 	}
@@ -181,13 +181,13 @@ func (f *Front) SourceLogin(ctx context.Context, name, password string, accepted
 	if !f.sourceAnswers(ctx) {
 		return false, false
 	}
-	soon, cancel := context.WithTimeout(ctx, requestTimeout/2)
+	soon, cancel := context.WithTimeout(ctx, source.RequestTimeout/2)
 	defer cancel()
-	r, err := f.f.link.get(soon, f.Node.Following().Source)
+	r, err := f.f.link.Get(soon, f.Node.Following().Source)
 	if err == nil {
 		_, err = pb.NewAuthClient(r.Conn).Authenticate(soon, &pb.AuthenticateRequest{Name: name, Password: password})
 	}
-	if accepted = err == nil; !accepted && !errors.Is(rpctypes.Error(err), rpctypes.ErrAuthFailed) {
+	if accepted = err == nil; !accepted && !source.Is(err, rpctypes.ErrAuthFailed) {
 		return false, false
 	}
 	if accepted != acceptedHere {

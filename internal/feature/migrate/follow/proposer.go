@@ -12,15 +12,10 @@ import (
 // Attach sets the member on which f runs, and serves the calls of other members. Call it before Run.
 func (f *Follower) Attach(n *node.Node) {
 	f.Node = proposer{n}
-	n.Peers.HandleCall(node.CallFollow, func(ctx context.Context, method string, request []byte) ([]byte, error) {
-		if _, leading := n.ClusterTime(); !leading {
-			return nil, errors.New("the member that was asked is not the leader: try again")
-		}
-		return f.Answer(ctx, method, request)
-	})
+	n.Peers.HandleCall(node.CallFollow, f.answer)
 }
 
-// proposer implements Node. It adds the commands and peer calls of a migration to a node.
+// proposer adds the commands and peer calls of a migration to a node.
 type proposer struct{ *node.Node }
 
 // AskLeader calls a method of the leader's Follower, which may be this member's.

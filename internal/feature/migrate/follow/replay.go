@@ -84,16 +84,9 @@ func (f *Follower) count(ctx context.Context, i command.Interval) (int64, error)
 // they are there, because a key must not come before its lease.
 func (f *Follower) grantNew(ctx context.Context, epoch uint64, b *source.Batch) error {
 	var missing []command.LeaseGrant
-	seen := map[int64]bool{0: true}
-	for _, r := range b.Revisions {
-		for _, e := range r.Events {
-			if seen[e.Kv.Lease] {
-				continue
-			}
-			seen[e.Kv.Lease] = true
-			if _, known := f.Node.Leases().Get(ident.LeaseID(e.Kv.Lease)); !known {
-				missing = append(missing, command.LeaseGrant{ID: ident.LeaseID(e.Kv.Lease), TTL: unknownTTL})
-			}
+	for _, id := range source.LeasesOf(b.Events()) {
+		if _, known := f.Node.Leases().Get(id); !known {
+			missing = append(missing, command.LeaseGrant{ID: id, TTL: unknownTTL})
 		}
 	}
 	if len(missing) == 0 {
@@ -114,17 +107,13 @@ func (f *Follower) countKeys(ctx context.Context, w *window, b *source.Batch) er
 	if last <= applied.Revision {
 		return nil
 	}
-	for _, r := range b.Revisions {
-		if r.Number <= applied.Revision {
-			continue
-		}
-		for _, e := range r.Events {
-			switch {
-			case e.Type == mvccpb.Event_DELETE:
-				keys--
-			case e.Kv.Version == 1:
-				keys++
-			}
+	for _, e := range b.Events() {
+		switch {
+		case ident.Revision(e.Kv.ModRevision) <= applied.Revision:
+		case e.Type == mvccpb.Event_DELETE:
+			keys--
+		case e.Kv.Version == 1:
+			keys++
 		}
 	}
 	if keys != b.Keys {

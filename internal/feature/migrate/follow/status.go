@@ -1,9 +1,8 @@
 package follow
 
 import (
+	"slices"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/holdfastpb"
@@ -26,6 +25,8 @@ type Status struct {
 	StragglerCount int
 	UsersChanged   bool // at the source
 
+	spooledBytes int64 // of the revisions that wait in files
+	broken       bool
 	// ahead are the source's revisions that this cluster lacks, with the times at which they were first seen.
 	ahead []revisionSample
 }
@@ -43,20 +44,12 @@ func (f *Follower) Status() Status {
 	if s.Leading {
 		own := f.Node.Applied().Revision
 		s.Behind = max(int64(s.Latest-own), 0)
-		s.Lag = s.lag(own, time.Now())
+		if i := slices.IndexFunc(s.ahead, func(a revisionSample) bool { return a.revision > own }); i >= 0 {
+			s.Lag = time.Since(s.ahead[i].at)
+		}
 	}
 	s.ahead = nil
 	return s
-}
-
-// lag returns for how long the source has had a revision above own.
-func (s *Status) lag(own ident.Revision, now time.Time) time.Duration {
-	for _, a := range s.ahead {
-		if a.revision > own {
-			return now.Sub(a.at)
-		}
-	}
-	return 0
 }
 
 // recordLag records the latest revision of the source, and how far this cluster is behind it.
@@ -72,11 +65,8 @@ func (f *Follower) recordLag(latest ident.Revision, changes *source.Stream) {
 	if latest > own && (len(s.ahead) == 0 || latest > s.ahead[len(s.ahead)-1].revision) {
 		s.ahead = append(s.ahead, revisionSample{latest, now})
 	}
-	s.Leading, s.Latest, s.Spooled, s.Asked, s.Error = true, latest, spooled, now, ""
-	f.Metrics.behind.Set(float64(max(latest-own, 0)))
-	f.Metrics.lag.Set(s.lag(own, now).Seconds())
-	f.Metrics.spooled.Set(float64(bytes))
-	f.Metrics.failing.Set(0)
+	s.Leading, s.Latest, s.Asked, s.Error = true, latest, now, ""
+	s.Spooled, s.spooledBytes = spooled, bytes
 }
 
 // recordSourceRevision records the latest revision of a source that is not followed any more.
@@ -91,36 +81,13 @@ func (f *Follower) recordSourceError(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.status.Leading, f.status.Error = true, err.Error()
-	f.Metrics.failing.Set(1)
-	f.Metrics.lag.Set(f.status.lag(f.Node.Applied().Revision, time.Now()).Seconds())
 }
 
-// Metrics are the metrics about the source.
-type Metrics struct {
-	behind  prometheus.Gauge
-	lag     prometheus.Gauge
-	spooled prometheus.Gauge
-	failing prometheus.Gauge
-	broken  prometheus.Gauge
-}
-
-// NewMetrics creates the metrics and registers them with r.
-func NewMetrics(r prometheus.Registerer) *Metrics {
-	return &Metrics{
-		behind:  metric.Gauge(r, "holdfast_follow_behind_revisions", "How many revisions the source has that this cluster lacks; reported by the leader."),
-		lag:     metric.Gauge(r, "holdfast_follow_lag_seconds", "How long the source has had a revision that this cluster lacks; reported by the leader."),
-		spooled: metric.Gauge(r, "holdfast_follow_spool_bytes", "Bytes of the source's changes that are spooled on this member's disk."),
-		failing: metric.Gauge(r, "holdfast_follow_failing", "Whether this member is the leader and cannot follow the source at the moment: 1 or 0."),
-		broken:  metric.Gauge(r, "holdfast_follow_broken", "Whether this cluster can no longer catch up with the source, so that a new copy is needed: 1 or 0."),
-	}
-}
-
-// reset sets the metrics of a member that follows nobody at the moment.
-func (m *Metrics) reset(broken bool) {
-	for _, g := range []prometheus.Gauge{m.behind, m.lag, m.spooled, m.failing, m.broken} {
-		g.Set(0)
-	}
-	if broken {
-		m.broken.Set(1)
-	}
+func (f *Follower) reportMetrics(r metric.Report) {
+	s := f.Status()
+	r.Gauge("holdfast_follow_behind_revisions", "How many revisions the source has that this cluster lacks; reported by the leader.", float64(s.Behind))
+	r.Gauge("holdfast_follow_lag_seconds", "How long the source has had a revision that this cluster lacks; reported by the leader.", s.Lag.Seconds())
+	r.Gauge("holdfast_follow_spool_bytes", "Bytes of the source's changes that are spooled on this member's disk.", float64(s.spooledBytes))
+	r.Gauge("holdfast_follow_failing", "Whether this member is the leader and cannot follow the source at the moment: 1 or 0.", metric.Bool(s.Error != ""))
+	r.Gauge("holdfast_follow_broken", "Whether this cluster can no longer catch up with the source, so that a new copy is needed: 1 or 0.", metric.Bool(s.broken))
 }

@@ -49,9 +49,9 @@ func readUsersVersion(ctx context.Context, r *source.Remote, epoch uint64) (v us
 		return v, nil
 	}
 	if err == nil { // a proxy may have lent the call a user, so the source has to say it
-		_, err = pb.NewAuthClient(r.Conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: r.Source().Options().User})
-		v.enabled = errors.Is(rpctypes.Error(err), rpctypes.ErrAuthFailed)
-		if v.enabled || errors.Is(rpctypes.Error(err), rpctypes.ErrAuthNotEnabled) {
+		_, err = pb.NewAuthClient(r.Conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: r.Source().User()})
+		v.enabled = source.Is(err, rpctypes.ErrAuthFailed)
+		if v.enabled || source.Is(err, rpctypes.ErrAuthNotEnabled) {
 			return v, nil
 		}
 		err = cmp.Or(err, errUsersChanged)
@@ -103,7 +103,7 @@ func readUserLists(ctx context.Context, r *source.Remote, v usersVersion) (*user
 func readUser(ctx context.Context, r *source.Remote, name string) (auth.User, error) {
 	u, err := pb.NewAuthClient(r.Conn).UserGet(ctx, &pb.AuthUserGetRequest{Name: name})
 	switch {
-	case errors.Is(rpctypes.Error(err), rpctypes.ErrUserNotFound):
+	case source.Is(err, rpctypes.ErrUserNotFound):
 		return auth.User{}, errUsersChanged
 	case err != nil:
 		return auth.User{}, fmt.Errorf("read the user %q: %w", name, err)
@@ -120,7 +120,7 @@ func readRole(ctx context.Context, r *source.Remote, name string) (auth.Role, er
 	}
 	a, err := pb.NewAuthClient(r.Conn).RoleGet(ctx, &pb.AuthRoleGetRequest{Role: name})
 	switch {
-	case errors.Is(rpctypes.Error(err), rpctypes.ErrRoleNotFound):
+	case source.Is(err, rpctypes.ErrRoleNotFound):
 		return role, errUsersChanged
 	case err != nil:
 		return role, fmt.Errorf("read the role %q: %w", name, err)

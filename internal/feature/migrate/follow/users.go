@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/semaphore"
 
 	"holdfast/internal/feature/migrate/etcdfile"
 	"holdfast/internal/feature/migrate/source"
@@ -24,9 +25,9 @@ import (
 
 // copiedUsers says which version of the source's users this member has copied as the leader.
 type copiedUsers struct {
-	copyingRights, copyingPasswords contextMutex
-	rights, passwords               usersVersion // guarded by copyingRights and copyingPasswords
-	missing                         uint64       // guarded by copyingPasswords: the own auth revision of the last snapshot
+	copyingRights, copyingPasswords *semaphore.Weighted // locks for which one waits only until a context ends
+	rights, passwords               usersVersion        // guarded by copyingRights and copyingPasswords
+	missing                         uint64              // guarded by copyingPasswords: the own auth revision of the last snapshot
 }
 
 // usersInterval is how often the source is asked whether users or roles have changed.
@@ -71,14 +72,12 @@ func (f *Follower) syncUsers(ctx context.Context, now *machine.Following) error 
 // syncPermissions copies users and roles if they have changed at the source. The users get the passwords of
 // passwords, or keep theirs if that is nil.
 func (f *Follower) syncPermissions(ctx context.Context, now *machine.Following, passwords *auth.Snapshot) error {
-	if err := f.users.copyingRights.lock(ctx); err != nil {
+	if err := f.users.copyingRights.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer f.users.copyingRights.unlock()
-	ctx, cancel := context.WithTimeout(ctx, 4*source.CallTimeout)
-	defer cancel()
+	defer f.users.copyingRights.Release(1)
 	var lists *userLists
-	err := f.link.call(ctx, now.Source, func(r *source.Remote) error {
+	err := f.link.Call(ctx, now.Source, 4*source.CallTimeout, func(ctx context.Context, r *source.Remote) error {
 		for {
 			v, err := readUsersVersion(ctx, r, now.Epoch)
 			if lists = nil; err != nil || v.numbered() && v == f.users.rights && passwords == nil {
@@ -107,19 +106,17 @@ func (f *Follower) syncPermissions(ctx context.Context, now *machine.Following, 
 // syncPasswords copies the hashes of passwords if they may have changed. An etcd 3.4 does not tell that. Its
 // passwords are copied if a user here has none yet, or if surely is set.
 func (f *Follower) syncPasswords(ctx context.Context, now *machine.Following, surely bool) error {
-	if err := f.users.copyingPasswords.lock(ctx); err != nil {
+	if err := f.users.copyingPasswords.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer f.users.copyingPasswords.unlock()
+	defer f.users.copyingPasswords.Release(1)
 	here := f.Node.Auth().Snapshot()
 	if len(here.Users()) == 0 {
 		return nil
 	}
 	var v usersVersion
-	asked, cancel := context.WithTimeout(ctx, source.CallTimeout)
-	defer cancel()
-	err := f.link.call(asked, now.Source, func(r *source.Remote) (err error) {
-		v, err = readUsersVersion(asked, r, now.Epoch)
+	err := f.link.Call(ctx, now.Source, source.CallTimeout, func(ctx context.Context, r *source.Remote) (err error) {
+		v, err = readUsersVersion(ctx, r, now.Epoch)
 		return err
 	})
 	missing := here.Revision() != f.users.missing && slices.ContainsFunc(here.Users(), func(name string) bool {
@@ -141,7 +138,7 @@ func (f *Follower) syncPasswords(ctx context.Context, now *machine.Following, su
 
 // readPasswords returns the users in a new snapshot of the source.
 func (f *Follower) readPasswords(ctx context.Context, now *machine.Following) (_ *auth.Snapshot, err error) {
-	r, err := f.connect(ctx, now, true)
+	r, err := f.source.ConnectToCluster(ctx, now.Source, true)
 	if err != nil {
 		return nil, err
 	}

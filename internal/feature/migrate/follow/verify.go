@@ -27,13 +27,20 @@ const proofAge = time.Hour
 // withdrawn reports whether the last comparison has found a difference. Such a proof has no time.
 func withdrawn(p machine.Proof) bool { return p.Revision > 0 && p.Time == 0 }
 
-// verifiedWatch returns the number of the watch if the keys are known to be equal since it was opened, or else 0.
-func (f *Follower) verifiedWatch() int64 {
-	changes := f.changes.Load()
-	if changes == nil || time.Since(time.Unix(0, f.Node.Following().Proof.Time)) > proofAge {
-		return 0
+// verifiedWatch returns the open watch if the keys are known to be equal since it was opened, or else nil.
+func (f *Follower) verifiedWatch() *source.Watch {
+	if w := f.openWatch(); w != nil && w.Verified.Load() && time.Since(time.Unix(0, f.Node.Following().Proof.Time)) <= proofAge {
+		return w
 	}
-	return changes.VerifiedWatch()
+	return nil
+}
+
+// openWatch returns the watch from which this member follows, or nil.
+func (f *Follower) openWatch() *source.Watch {
+	if changes := f.changes.Load(); changes != nil {
+		return changes.Watch()
+	}
+	return nil
 }
 
 // verify serves the RPC Verify: it compares the keys with the source's, and records the result in the log.
@@ -47,10 +54,9 @@ func (f *Follower) verify(ctx context.Context, _ *holdfastpb.FollowVerifyRequest
 	case f.source == nil:
 		return nil, ErrNoSource
 	}
-	changes, watch := f.changes.Load(), int64(0)
-	if changes != nil {
-		watch, _ = f.awaitWatch(ctx, changes) // without a watch, a cut-over compares again
-	}
+	// The store must have all that earlier watches have brought. Otherwise a cut-over compares again.
+	watch := f.openWatch()
+	counts := watch != nil && f.awaitRevision(ctx, watch.After, source.CallTimeout)
 	a, err := f.compare(ctx, now)
 	if err != nil {
 		return nil, err
@@ -71,8 +77,8 @@ func (f *Follower) verify(ctx context.Context, _ *holdfastpb.FollowVerifyRequest
 	if err != nil {
 		return nil, err
 	}
-	if a.Equal && watch != 0 {
-		changes.MarkVerified(watch)
+	if a.Equal && counts {
+		watch.Verified.Store(true)
 	}
 	a.Header = f.header()
 	return a, nil
@@ -89,7 +95,7 @@ func differs(a *holdfastpb.FollowVerifyResponse) string {
 // compare compares all keys at the last revision that both clusters have. An etcd lets its writers wait while
 // it hashes, so a member that does not lead is asked.
 func (f *Follower) compare(ctx context.Context, now *machine.Following) (*holdfastpb.FollowVerifyResponse, error) {
-	r, err := f.connect(ctx, now, true)
+	r, err := f.source.ConnectToCluster(ctx, now.Source, true)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +108,7 @@ func (f *Follower) compare(ctx context.Context, now *machine.Following) (*holdfa
 		return nil, err
 	}
 	there, err := pb.NewMaintenanceClient(r.Conn).HashKV(ctx, &pb.HashKVRequest{Revision: int64(rev)})
-	if err != nil && !errors.Is(rpctypes.Error(err), rpctypes.ErrCompacted) {
+	if err != nil && !source.Is(err, rpctypes.ErrCompacted) {
 		return nil, fmt.Errorf("ask for the hash of all keys: %w", err)
 	}
 	a := &holdfastpb.FollowVerifyResponse{Proof: &holdfastpb.FollowProof{Revision: int64(rev), Time: time.Now().UnixNano()}}

@@ -19,7 +19,6 @@ import (
 
 // lossy is a node that applies revisions in order and loses some commands, or their answers.
 type lossy struct {
-	Node
 	mu      sync.Mutex
 	random  *rand.Rand
 	applied ident.Revision

@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 )
 
@@ -26,6 +27,27 @@ const (
 // endpoint after the one that the last call returned.
 func (s *Source) Connect(ctx context.Context, idle bool) (*Remote, error) {
 	return s.connectAny(ctx, s.order(), idle)
+}
+
+// ConnectToCluster is Connect, but refuses a member of another cluster.
+func (s *Source) ConnectToCluster(ctx context.Context, cluster ident.ClusterID, idle bool) (*Remote, error) {
+	r, err := s.Connect(ctx, idle)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.belongsTo(cluster); err != nil {
+		r.Close()
+		return nil, err
+	}
+	return r, nil
+}
+
+// belongsTo returns a BrokenError if this is a member of another cluster.
+func (r *Remote) belongsTo(cluster ident.ClusterID) error {
+	if r.Cluster != cluster {
+		return Broken("%s belongs to the cluster %v, and not to %v, which this one follows", r.Endpoint, r.Cluster, cluster)
+	}
+	return nil
 }
 
 // order returns the indexes of the endpoints in the order to try: from s.next on, with recently silent ones last.

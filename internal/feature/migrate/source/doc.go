@@ -12,6 +12,7 @@
 //
 // # Use
 //
-// New, then Source.Connect for one of its members. Remote.Watch returns whole revisions, which a
-// DeleteChecker checks and a Spool keeps until they are applied.
+// New, then Source.Connect for one of its members, or NewLink for whichever answers. A copy of the source is a Sink.
+// A Stream brings it whole revisions, which a DeleteChecker checks and a Spool keeps until they are applied. A Poller
+// brings it leases and compactions.
 package source

@@ -72,7 +72,7 @@ func (r *Remote) RefusesWrites(ctx context.Context) error {
 	switch {
 	case IsFenced(err):
 		return nil
-	case err == nil, errors.Is(rpctypes.Error(err), rpctypes.ErrLeaseNotFound):
+	case err == nil, Is(err, rpctypes.ErrLeaseNotFound):
 		return ErrAcceptsWrites
 	}
 	return err
@@ -92,13 +92,11 @@ func (r *Remote) Reopened(ctx context.Context, copied []string) (bool, error) {
 // MayFence returns an error unless the user may do at the source what a cut-over needs.
 func (r *Remote) MayFence(ctx context.Context) error {
 	_, err := pb.NewAuthClient(r.Conn).UserList(ctx, &pb.AuthUserListRequest{})
-	if errors.Is(rpctypes.Error(err), rpctypes.ErrPermissionDenied) {
+	if Is(err, rpctypes.ErrPermissionDenied) {
 		return errors.New("the user of --follow-user needs the role root at the source")
 	}
 	return err
 }
 
 // IsFenced reports whether the source has refused a write because of a fence.
-func IsFenced(err error) bool {
-	return err != nil && errors.Is(rpctypes.Error(err), rpctypes.ErrCorrupt)
-}
+func IsFenced(err error) bool { return Is(err, rpctypes.ErrCorrupt) }

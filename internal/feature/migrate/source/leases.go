@@ -3,8 +3,11 @@ package source
 import (
 	"context"
 	"fmt"
+	"slices"
+	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -30,27 +33,24 @@ func (r *Remote) Leases(ctx context.Context) ([]ident.LeaseID, error) {
 
 // Granted returns the leases with the TTLs that they were granted with. Those that have ended meanwhile are left out.
 func (r *Remote) Granted(ctx context.Context, ids []ident.LeaseID) ([]command.LeaseGrant, error) {
-	ttls := make([]int64, len(ids))
+	granted := make([]command.LeaseGrant, len(ids))
 	err := ForEachConcurrently(ctx, len(ids), func(ctx context.Context, i int) error {
-		l, err := pb.NewLeaseClient(r.Conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(ids[i])})
-		if err != nil {
-			return fmt.Errorf("ask for the TTL of lease %x: %w", uint64(ids[i]), err)
+		l, err := r.TimeToLive(ctx, ids[i])
+		if err == nil && l.TTL >= 0 {
+			granted[i] = command.LeaseGrant{ID: ids[i], TTL: min(l.GrantedTTL, lease.MaxTTL)}
 		}
-		if l.TTL >= 0 {
-			ttls[i] = min(l.GrantedTTL, lease.MaxTTL)
-		}
-		return nil
+		return err
 	})
+	return slices.DeleteFunc(granted, func(g command.LeaseGrant) bool { return g.TTL <= 0 }), err
+}
+
+// TimeToLive returns the remaining and the granted TTL of a lease.
+func (r *Remote) TimeToLive(ctx context.Context, id ident.LeaseID) (*pb.LeaseTimeToLiveResponse, error) {
+	l, err := pb.NewLeaseClient(r.Conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(id)})
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("ask for the TTL of lease %x: %w", uint64(id), err)
 	}
-	var granted []command.LeaseGrant
-	for i, ttl := range ttls {
-		if ttl > 0 {
-			granted = append(granted, command.LeaseGrant{ID: ids[i], TTL: ttl})
-		}
-	}
-	return granted, nil
+	return l, nil
 }
 
 // KeepAlive renews leases once, and returns their TTLs: 0 for one that does not exist.
@@ -64,13 +64,19 @@ func (r *Remote) KeepAlive(ctx context.Context, ids []ident.LeaseID) (ttls []int
 	if err != nil {
 		return nil, err
 	}
-	go func() {
+	return Renew(stream, ids)
+}
+
+// Renew is KeepAlive on a stream that is open. After an error the caller must end the stream.
+func Renew[ID ~int64](stream pb.Lease_LeaseKeepAliveClient, ids []ID) (ttls []int64, err error) {
+	var sending sync.WaitGroup
+	sending.Go(func() {
 		for _, id := range ids {
 			if stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(id)}) != nil {
 				return // Recv says why
 			}
 		}
-	}()
+	})
 	for range ids {
 		a, err := stream.Recv()
 		if err != nil {
@@ -78,5 +84,18 @@ func (r *Remote) KeepAlive(ctx context.Context, ids []ident.LeaseID) (ttls []int
 		}
 		ttls = append(ttls, a.TTL)
 	}
+	sending.Wait()
 	return ttls, nil
+}
+
+// LeasesOf returns the leases that some changes attach keys to, each once.
+func LeasesOf(changes []*mvccpb.Event) (ids []ident.LeaseID) {
+	seen := map[int64]bool{0: true}
+	for _, e := range changes {
+		if !seen[e.Kv.Lease] {
+			seen[e.Kv.Lease] = true
+			ids = append(ids, ident.LeaseID(e.Kv.Lease))
+		}
+	}
+	return ids
 }

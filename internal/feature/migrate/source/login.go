@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -22,7 +23,7 @@ func (r *Remote) logIn(ctx context.Context) error {
 	}
 	a, err := pb.NewAuthClient(r.Conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: r.source.o.User, Password: password})
 	switch {
-	case errors.Is(rpctypes.Error(err), rpctypes.ErrAuthNotEnabled):
+	case Is(err, rpctypes.ErrAuthNotEnabled):
 		r.token.Store(nil)
 		return nil
 	case err != nil:
@@ -42,15 +43,19 @@ func Anonymous(ctx context.Context) context.Context {
 // IsAnonymous reports whether ctx comes from Anonymous.
 func IsAnonymous(ctx context.Context) bool { return ctx.Value(anonymousKey{}) != nil }
 
-// NeedsUser reports whether the source has refused an anonymous call.
-func NeedsUser(err error) bool {
+// Is reports whether err, or an error that it wraps, is one of some kinds. It knows the errors of etcd's API also in
+// the form in which gRPC returns them.
+func Is(err error, kinds ...error) bool {
 	for ; err != nil; err = errors.Unwrap(err) {
-		if errors.Is(rpctypes.Error(err), rpctypes.ErrUserEmpty) {
+		if slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(rpctypes.Error(err), kind) }) {
 			return true
 		}
 	}
 	return false
 }
+
+// NeedsUser reports whether the source has refused an anonymous call.
+func NeedsUser(err error) bool { return Is(err, rpctypes.ErrUserEmpty) }
 
 // requireLeader has a member without a leader refuse a call at once.
 func requireLeader(ctx context.Context) context.Context {
@@ -92,9 +97,5 @@ func (r *Remote) authStreamInterceptor(ctx context.Context, d *grpc.StreamDesc, 
 
 // NeedsLogin reports whether the source has refused a call for a missing or outdated token.
 func NeedsLogin(err error) bool {
-	if err == nil {
-		return false
-	}
-	err = rpctypes.Error(err)
-	return errors.Is(err, rpctypes.ErrInvalidAuthToken) || errors.Is(err, rpctypes.ErrAuthOldRevision) || errors.Is(err, rpctypes.ErrUserEmpty)
+	return Is(err, rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthOldRevision, rpctypes.ErrUserEmpty)
 }

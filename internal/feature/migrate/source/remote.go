@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/holdfastpb"
-
 	"holdfast/internal/lib/ident"
 )
 
@@ -80,7 +79,7 @@ func (r *Remote) Revision(ctx context.Context) (ident.Revision, error) {
 // Readable reports whether this member can still read a revision, that is, has not compacted beyond it.
 func (r *Remote) Readable(ctx context.Context, rev ident.Revision) (bool, error) {
 	_, err := pb.NewKVClient(r.Conn).Range(ctx, &pb.RangeRequest{Key: AllKeys, Revision: int64(rev), CountOnly: true, Serializable: true})
-	if errors.Is(rpctypes.Error(err), rpctypes.ErrCompacted) {
+	if Is(err, rpctypes.ErrCompacted) {
 		return false, nil
 	}
 	if err != nil {
@@ -125,13 +124,7 @@ func (r *Remote) Compacted(ctx context.Context, known ident.Revision) (ident.Rev
 // identify learns the id of the cluster without a login. From 3.6 on, an etcd with authentication refuses
 // Status to such a client. But every answer to a watch has the id in its header, also a refusal.
 func (r *Remote) identify(ctx context.Context) error {
-	stream, err := pb.NewWatchClient(r.Conn).Watch(ctx)
-	if err != nil {
-		return err
-	}
-	// Recv says why a request could not be sent.
-	_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: AllKeys}}})
-	a, err := stream.Recv()
+	_, a, err := r.createWatch(ctx, &pb.WatchCreateRequest{Key: AllKeys})
 	if err != nil {
 		return fmt.Errorf("ask for the id of the cluster: %w", err)
 	}
@@ -141,9 +134,6 @@ func (r *Remote) identify(ctx context.Context) error {
 
 // Source returns the cluster that this is a member of.
 func (r *Remote) Source() *Source { return r.source }
-
-// Closed reports whether the connection was closed, by Close or because the member is frozen.
-func (r *Remote) Closed() bool { return r.open.Err() != nil }
 
 // AuthStatus returns whether the source has authentication enabled, and the number of the last change of
 // its users and roles. etcd 3.4 lacks this call.
@@ -174,7 +164,7 @@ func (r *Remote) Hash(ctx context.Context, rev ident.Revision) (*Hash, error) {
 			hash = &Hash{Sum: e.Hash, Compacted: ident.Revision(e.CompactRevision)}
 		}
 	}
-	if errors.Is(rpctypes.Error(err), rpctypes.ErrCompacted) {
+	if Is(err, rpctypes.ErrCompacted) {
 		return nil, nil
 	}
 	if err != nil {

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -39,16 +40,22 @@ type Options struct {
 	FS     vfs.FS
 	Logger *zap.Logger
 
-	// Dial connects to an endpoint within the process, for a simulation; nil means over the network.
-	Dial func(url.URL) grpc.ClientConnInterface
+	// Dial connects to an endpoint and logs in there. If it is nil, the options above say how.
+	Dial func(url.URL) (grpc.ClientConnInterface, error)
+}
+
+// URLs returns the endpoints as text.
+func (o Options) URLs() (urls []string) {
+	for _, u := range o.Endpoints {
+		urls = append(urls, u.String())
+	}
+	return urls
 }
 
 // CallTimeout limits a small call to the source.
 const CallTimeout = 5 * time.Second
 
-const (
-	maxMessageBytes = 1 << 30 // of one message from the source
-)
+const maxMessageBytes = 1 << 30 // of one message from the source
 
 // Source is the cluster that is followed. Its methods may be called from any goroutine.
 type Source struct {
@@ -67,9 +74,7 @@ var ErrInsecure = errors.New("the connection would not be encrypted")
 
 // New reads the files, and connects to nobody yet.
 func New(o Options) (*Source, error) {
-	if o.Logger == nil {
-		o.Logger = zap.NewNop()
-	}
+	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	for _, u := range o.Endpoints {
 		if u.Scheme != "https" && !o.Insecure && !isLocal(u.Hostname()) {
 			return nil, fmt.Errorf("%w: %s is on another machine and has no TLS; use https://, or allow it with --follow-insecure", ErrInsecure, u.String())
@@ -109,31 +114,13 @@ func (s *Source) Password() (string, error) {
 }
 
 // ConnectTo connects to Endpoints[place], logs in, and learns which member and cluster answer there.
-func (s *Source) ConnectTo(ctx context.Context, place int) (*Remote, error) {
+func (s *Source) ConnectTo(ctx context.Context, place int) (_ *Remote, err error) {
 	u := s.o.Endpoints[place]
 	r := &Remote{Endpoint: u.String(), source: s, endpointIndex: place}
-	r.open, r.closed = context.WithCancel(context.Background())
-	if s.o.Dial != nil {
-		r.Conn = s.o.Dial(u)
-		return r, r.handshake(ctx)
-	}
-	var secret credentials.TransportCredentials = insecure.NewCredentials()
-	if u.Scheme == "https" {
-		secret = freshTLS{s.tls, u.Hostname()}
-	}
-	pause := backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.5, MaxDelay: time.Second}
-	conn, err := grpc.NewClient("passthrough:///"+u.Host,
-		grpc.WithTransportCredentials(secret),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: pause, MinConnectTimeout: CallTimeout}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: CallTimeout}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes), grpc.MaxCallSendMsgSize(maxMessageBytes)),
-		grpc.WithUnaryInterceptor(r.authUnaryInterceptor),
-		grpc.WithStreamInterceptor(r.authStreamInterceptor),
-		grpc.WithDisableServiceConfig())
-	if err != nil {
+	if r.Conn, err = r.dial(u); err != nil {
 		return nil, err
 	}
-	r.Conn = conn
+	r.open, r.closed = context.WithCancel(context.Background())
 	if err := r.handshake(ctx); err != nil {
 		r.Close()
 		return nil, err
@@ -141,40 +128,53 @@ func (s *Source) ConnectTo(ctx context.Context, place int) (*Remote, error) {
 	return r, nil
 }
 
-// freshTLS are credentials that read the files again for each connection.
-type freshTLS struct {
-	files *tlsconf.Builder
-	host  string
+func (r *Remote) dial(u url.URL) (grpc.ClientConnInterface, error) {
+	s := r.source
+	if s.o.Dial != nil {
+		return s.o.Dial(u)
+	}
+	var secret credentials.TransportCredentials = insecure.NewCredentials()
+	if u.Scheme == "https" {
+		secret = freshTLS{credentials.NewTLS(nil), s.tls, u.Hostname()}
+	}
+	pause := backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.5, MaxDelay: time.Second}
+	return grpc.NewClient("passthrough:///"+u.Host,
+		grpc.WithTransportCredentials(secret),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: pause, MinConnectTimeout: CallTimeout}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: CallTimeout}),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes), grpc.MaxCallSendMsgSize(maxMessageBytes)),
+		grpc.WithUnaryInterceptor(r.authUnaryInterceptor),
+		grpc.WithStreamInterceptor(r.authStreamInterceptor),
+		grpc.WithDisableServiceConfig())
 }
 
-func (f freshTLS) now() credentials.TransportCredentials {
-	return credentials.NewTLS(f.files.ClientConfig(f.host))
+// freshTLS are credentials that read the files again for each connection.
+type freshTLS struct {
+	credentials.TransportCredentials // for the methods that need no files
+	files                            *tlsconf.Builder
+	host                             string
 }
 
 func (f freshTLS) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return f.now().ClientHandshake(ctx, authority, conn)
+	return credentials.NewTLS(f.files.ClientConfig(f.host)).ClientHandshake(ctx, authority, conn)
 }
 
-func (f freshTLS) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return f.now().ServerHandshake(conn)
-}
-
-func (f freshTLS) Info() credentials.ProtocolInfo          { return f.now().Info() }
 func (f freshTLS) Clone() credentials.TransportCredentials { return f }
-func (f freshTLS) OverrideServerName(string) error         { return nil }
 
 // CertificateUser returns the common name of --follow-cert, or "".
-func (s *Source) CertificateUser() string {
-	get := s.tls.ClientConfig("").GetClientCertificate
-	if get == nil {
+func (s *Source) CertificateUser() string { return CertificateUser(s.tls.ClientConfig("")) }
+
+// CertificateUser returns the common name of a client's certificate, or "" if it has none.
+func CertificateUser(config *tls.Config) string {
+	if config == nil || config.GetClientCertificate == nil {
 		return ""
 	}
-	c, err := get(&tls.CertificateRequestInfo{})
+	c, err := config.GetClientCertificate(&tls.CertificateRequestInfo{})
 	if err != nil || c == nil || c.Leaf == nil {
 		return ""
 	}
 	return c.Leaf.Subject.CommonName
 }
 
-// Options returns the options that the Source was made with.
-func (s *Source) Options() Options { return s.o }
+// User returns the user of --follow-user, or "".
+func (s *Source) User() string { return s.o.User }

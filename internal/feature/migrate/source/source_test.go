@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/credentials"
 
 	"holdfast/internal/feature/migrate/etcdfile"
 	"holdfast/internal/lib/ident"
@@ -326,7 +327,7 @@ func TestRenewedCertificate(t *testing.T) {
 	config := authority.Client(authority.Issue(servertest.Leaf{Name: "server", Hosts: []string{"127.0.0.1"}}))
 	config.ClientAuth = tls.RequireAnyClientCert
 	config.NextProtos = []string{"h2"}
-	var credentials freshTLS
+	var fresh freshTLS
 	for i, name := range []string{"first", "second"} {
 		cert, key := authority.Issue(servertest.Leaf{Name: name}).Write(t, dir, "client")
 		if i == 0 {
@@ -334,11 +335,11 @@ func TestRenewedCertificate(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			credentials = freshTLS{s.tls, "127.0.0.1"}
+			fresh = freshTLS{credentials.NewTLS(nil), s.tls, "127.0.0.1"}
 		}
 		here, there := net.Pipe()
 		server := tls.Server(there, config)
-		go func() { _, _, _ = credentials.ClientHandshake(t.Context(), "127.0.0.1", here) }()
+		go func() { _, _, _ = fresh.ClientHandshake(t.Context(), "127.0.0.1", here) }()
 		if err := server.HandshakeContext(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/lib/codec"
@@ -18,7 +20,7 @@ import (
 
 // SpoolOptions say how a Spool uses memory and disk. Zero values mean the defaults.
 type SpoolOptions struct {
-	FS          vfs.FS
+	FS          vfs.FS // nil for a Spool without files
 	Dir         string // for the files; it is made when one is needed
 	MemoryBytes int64  // that are kept in memory before files are used; 0 means 64 MiB
 	FileBytes   int64  // of one file; 0 means 64 MiB
@@ -63,15 +65,11 @@ const (
 
 // NewSpool returns an empty Spool. Close removes its files.
 func NewSpool(o SpoolOptions) *Spool {
-	if o.MemoryBytes == 0 {
-		o.MemoryBytes = spoolMemory
-	}
-	if o.FileBytes == 0 {
-		o.FileBytes = spoolFiles
-	}
+	o.MemoryBytes, o.FileBytes = cmp.Or(o.MemoryBytes, spoolMemory), cmp.Or(o.FileBytes, spoolFiles)
 	return &Spool{o: o, room: make(chan struct{}, 1), some: make(chan struct{}, 1)}
 }
 
+// notify wakes the receiver of c, unless a wake-up is pending.
 func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -96,6 +94,14 @@ func (b *Batch) Size() (n int64) {
 		n += b.Revisions[i].Size()
 	}
 	return n
+}
+
+// Events returns the changes of all revisions of a batch.
+func (b *Batch) Events() (events []*mvccpb.Event) {
+	for _, r := range b.Revisions {
+		events = append(events, r.Events...)
+	}
+	return events
 }
 
 // recordBytes is the size above which a batch is kept in parts.
@@ -151,42 +157,41 @@ func (s *Spool) put(b Batch, size int64) (done bool, err error) {
 		return true, nil
 	}
 	if len(s.files) == 0 || s.files[len(s.files)-1].size >= s.o.FileBytes {
-		usage, err := s.o.FS.GetDiskUsage(s.existing())
-		if err == nil && usage.AvailBytes < s.o.MinFree+uint64(s.o.FileBytes+size) {
-			if len(s.files) == 0 && len(s.memory) == 0 {
-				return false, errors.New("the disk has no room for the changes of the source")
-			}
+		if !s.hasRoom(s.o.FileBytes + size) {
 			return false, nil
 		}
 		if err := s.create(); err != nil {
-			return false, err
+			return false, fmt.Errorf("keep the changes of the source: %w", err)
 		}
 	}
-	if err := s.files[len(s.files)-1].write(b); err != nil {
-		s.err = err
-		return false, err
+	if s.err = s.files[len(s.files)-1].write(b); s.err != nil {
+		return false, s.err
 	}
 	s.count += int64(len(b.Revisions))
 	return true, nil
 }
 
-// existing returns the directory, or the one above it if it is not made yet.
-func (s *Spool) existing() string {
-	if _, err := s.o.FS.Stat(s.o.Dir); err != nil {
-		return s.o.FS.PathDir(s.o.Dir)
+// hasRoom reports whether the disk may have room for a file of some size.
+func (s *Spool) hasRoom(bytes int64) bool {
+	if s.o.FS == nil {
+		return false
 	}
-	return s.o.Dir
+	usage, err := s.o.FS.GetDiskUsage(s.o.Dir)
+	if err != nil { // the directory is not made yet
+		usage, err = s.o.FS.GetDiskUsage(s.o.FS.PathDir(s.o.Dir))
+	}
+	return err != nil || usage.AvailBytes >= s.o.MinFree+uint64(bytes)
 }
 
 func (s *Spool) create() error {
 	if err := s.o.FS.MkdirAll(s.o.Dir, 0o700); err != nil {
-		return fmt.Errorf("keep the changes of the source: %w", err)
+		return err
 	}
 	s.made++
 	path := s.o.FS.PathJoin(s.o.Dir, fmt.Sprintf("changes-%d", s.made))
 	f, err := s.o.FS.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
-		return fmt.Errorf("keep the changes of the source: %w", err)
+		return err
 	}
 	s.files = append(s.files, &spoolFile{path: path, file: f})
 	return nil
@@ -194,10 +199,7 @@ func (s *Spool) create() error {
 
 // write appends a batch as one record.
 func (f *spoolFile) write(b Batch) error {
-	r := &pb.WatchResponse{}
-	for _, rev := range b.Revisions {
-		r.Events = append(r.Events, rev.Events...)
-	}
+	r := &pb.WatchResponse{Events: b.Events()}
 	record := binary.BigEndian.AppendUint64(make([]byte, spoolHead), uint64(b.Keys))
 	record, err := proto.MarshalOptions{}.MarshalAppend(record, r)
 	if err != nil {
@@ -245,22 +247,29 @@ func (f *spoolFile) read() (Batch, error) {
 	return Batch{revisions, int64(binary.BigEndian.Uint64(record))}, nil
 }
 
-// Take waits for the oldest batch and removes it.
-func (s *Spool) Take(ctx context.Context) (Batch, error) {
-	for {
+// Take waits for the oldest batch and removes it. While that has less than maxBytes and no count of keys, Take joins
+// it with the next ones that are there.
+func (s *Spool) Take(ctx context.Context, maxBytes int64) (joined Batch, _ error) {
+	for size := int64(0); ; {
 		b, ok, err := s.TryTake()
-		if ok || err != nil {
-			return b, err
+		if ok {
+			joined, size = Batch{append(joined.Revisions, b.Revisions...), b.Keys}, size+b.Size()
 		}
-		select {
-		case <-ctx.Done():
-			return Batch{}, ctx.Err()
-		case <-s.some:
+		waiting, _ := s.Held()
+		if err != nil || ok && (waiting == 0 || size >= maxBytes || b.Keys >= 0) {
+			return joined, err
+		}
+		if !ok {
+			select {
+			case <-ctx.Done():
+				return Batch{}, ctx.Err()
+			case <-s.some:
+			}
 		}
 	}
 }
 
-// TryTake is Take without waiting. It reports whether there was a batch.
+// TryTake removes the oldest batch, and reports whether there was one.
 func (s *Spool) TryTake() (b Batch, ok bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -299,9 +308,7 @@ func (s *Spool) remove(f *spoolFile) error {
 // Fail makes Put, and Take when it has returned all batches, return err.
 func (s *Spool) Fail(err error) {
 	s.mu.Lock()
-	if s.err == nil {
-		s.err = err
-	}
+	s.err = cmp.Or(s.err, err)
 	s.mu.Unlock()
 	notify(s.some)
 	notify(s.room)

@@ -35,7 +35,7 @@ func TestSpool(t *testing.T) {
 	take := func(batches int) {
 		t.Helper()
 		for range batches {
-			b, err := s.Take(t.Context())
+			b, err := s.Take(t.Context(), 0)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -98,7 +98,7 @@ func TestFullSpool(t *testing.T) {
 		}
 		disk.free.Store(1 << 20)
 		for n := 2; n <= 100; n++ {
-			b, err := s.Take(t.Context())
+			b, err := s.Take(t.Context(), 0)
 			if err != nil || b.Revisions[0].Number != ident.Revision(n) {
 				t.Fatalf("%+v, %v came where revision %d was due", b, err, n)
 			}
@@ -114,10 +114,10 @@ func TestFailedSpool(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Fail(context.DeadlineExceeded)
-	if b, err := s.Take(t.Context()); err != nil || b.Revisions[0].Number != 2 {
+	if b, err := s.Take(t.Context(), 0); err != nil || b.Revisions[0].Number != 2 {
 		t.Errorf("%+v, %v", b, err)
 	}
-	if _, err := s.Take(t.Context()); err != context.DeadlineExceeded {
+	if _, err := s.Take(t.Context(), 0); err != context.DeadlineExceeded {
 		t.Errorf("it says %v", err)
 	}
 }

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,21 +11,20 @@ import (
 // send arrives at last.
 func TestStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &Stream{reopen: make(chan struct{}, 1)}
-		f.arrived.Store(time.Now().UnixNano())
-		f.stallTimeout.Store(int64(stallTimeout))
-		f.received.Store(7)
+		f, member := new(Stream), new(Remote)
+		member.open, member.closed = context.WithCancel(t.Context())
+		f.watch.Store(&Watch{remote: member})
+		f.recordArrival(7)
 		var moves []time.Duration
 		for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(time.Second) {
 			f.ReopenIfStalled(7) // has arrived
-			if len(f.reopen) > 0 {
+			if member.open.Err() != nil {
 				t.Fatal("it moves although it has everything")
 			}
 			f.ReopenIfStalled(8)
-			select {
-			case <-f.reopen:
+			if member.open.Err() != nil {
 				moves = append(moves, time.Since(began))
-			default:
+				member.open, member.closed = context.WithCancel(t.Context())
 			}
 		}
 		if len(moves) != 3 || moves[0] != 6*time.Second || moves[2]-moves[1] < 20*time.Second {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -31,6 +32,13 @@ var ErrGap = errors.New("the source has left out a revision")
 
 // Watch is a watch of all keys of the source.
 type Watch struct {
+	// After is the last revision that came before this watch.
+	After ident.Revision
+	// Verified says that all keys were equal to the source's after this watch was opened. Each watch needs that
+	// anew, because the source may have been restored from a backup in between.
+	Verified atomic.Bool
+
+	remote    *Remote
 	stream    pb.Watch_WatchClient
 	whole     assembler
 	onMessage func() // is called for each message; may be nil
@@ -38,23 +46,26 @@ type Watch struct {
 
 // Watch opens a watch from a revision on. It ends with ctx.
 func (r *Remote) Watch(ctx context.Context, from ident.Revision) (*Watch, error) {
-	stream, err := pb.NewWatchClient(r.Conn).Watch(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("open a watch: %w", err)
-	}
-	create := &pb.WatchCreateRequest{Key: AllKeys, RangeEnd: AllKeys, StartRevision: int64(from), Fragment: true}
-	if err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}); err != nil {
-		return nil, fmt.Errorf("open a watch: %w", err)
-	}
-	w := &Watch{stream: stream, whole: assembler{next: from}}
-	first, err := stream.Recv()
+	stream, first, err := r.createWatch(ctx, &pb.WatchCreateRequest{Key: AllKeys, RangeEnd: AllKeys, StartRevision: int64(from), Fragment: true})
 	if err != nil {
 		return nil, fmt.Errorf("open a watch: %w", err)
 	}
 	if first.Canceled {
 		return nil, fmt.Errorf("open a watch: the source refuses it: %s", first.CancelReason)
 	}
-	return w, nil
+	return &Watch{After: from - 1, remote: r, stream: stream, whole: assembler{next: from}}, nil
+}
+
+// createWatch opens a stream with one watch, and returns it with the first response.
+func (r *Remote) createWatch(ctx context.Context, create *pb.WatchCreateRequest) (pb.Watch_WatchClient, *pb.WatchResponse, error) {
+	stream, err := pb.NewWatchClient(r.Conn).Watch(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	// Recv says why a request could not be sent.
+	_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+	first, err := stream.Recv()
+	return stream, first, err
 }
 
 // Next waits for changes, and returns one or more whole revisions.
