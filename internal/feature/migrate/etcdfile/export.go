@@ -80,11 +80,11 @@ type exporter struct {
 	marks   [][]byte // the keys of the empty records that raised the revision
 	changes *sorter  // the history, by the keys that its changes have in the file
 
-	revision, compacted ident.Revision
-	index, term         uint64
-	confState           []byte
-	leases              []lease.Lease
-	users               *auth.Snapshot
+	compacted   ident.Revision
+	index, term uint64
+	confState   []byte
+	leases      []lease.Lease
+	users       *auth.Snapshot
 }
 
 // The first byte of a change.
@@ -100,7 +100,7 @@ func (e *exporter) collect(dir string) error {
 		return err
 	}
 	e.rows, e.changes = newSorter(filepath.Join(dir, "rows"), e.Room), newSorter(filepath.Join(dir, "changes"), e.Room)
-	e.revision, e.compacted = e.View.Revision(), e.View.Compacted()
+	e.compacted = e.View.Compacted()
 	applied, err := e.View.Applied()
 	if err != nil {
 		return err

@@ -66,7 +66,7 @@ func TestKeepReadyRelaysLeases(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it waits for a lease to end")
 	}
-	e := servertest.StartEtcd(t)
+	e := servertest.StartEtcd(t, "--bcrypt-cost=4")
 	source := servertest.Client(t, e.Endpoint())
 	s := servertest.Start(t, "--follow="+e.Endpoint())
 	cluster := servertest.Client(t, s.Endpoint())

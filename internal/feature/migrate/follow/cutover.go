@@ -172,28 +172,13 @@ func (f *Follower) cutOver(ctx context.Context, q *holdfastpb.FollowCutOverReque
 	if len(obstacles) > 0 && !q.Force {
 		return nil, fmt.Errorf("%w: %s", ErrObstacles, obstacles[0])
 	}
-	hold := time.Duration(q.MaxHoldNanoseconds)
-	if hold <= 0 {
-		hold = defaultHold
-	}
+	hold := cmp.Or(max(time.Duration(q.MaxHoldNanoseconds), 0), defaultHold)
 	if q.Force {
 		return f.takeOver(ctx, hold, nil)
 	}
-	var proof *holdfastpb.FollowProof
-	watch := f.verifiedWatch()
-	for tries := 0; watch == nil; watch, tries = f.verifiedWatch(), tries+1 {
-		if tries == verifyTries {
-			return nil, fmt.Errorf("%w: the connection to the source was lost each time the keys were compared", ErrObstacles)
-		}
-		throttle.Sleep(ctx, time.Duration(tries)*source.MaxBackoff/2)
-		a, err := f.verify(ctx, nil)
-		switch {
-		case err != nil:
-			return nil, fmt.Errorf("%w: compare the keys: %w", ErrObstacles, err)
-		case !a.Equal:
-			return nil, fmt.Errorf("%w: %s; \"holdfast verify --against\" shows the differences", ErrObstacles, differs(a))
-		}
-		proof = a.Proof
+	watch, proof, err := f.ensureVerified(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrObstacles, err)
 	}
 	a, err := f.takeOver(ctx, hold, watch)
 	if err == nil {
@@ -204,6 +189,28 @@ func (f *Follower) cutOver(ctx context.Context, q *holdfastpb.FollowCutOverReque
 
 // verifyTries is how often a cut-over compares the keys while the watch is opened anew in between.
 const verifyTries = 4
+
+// ensureVerified returns a watch during which all keys were equal to the source's. It compares them unless that is
+// known, and then also returns the proof.
+func (f *Follower) ensureVerified(ctx context.Context) (watch *source.Watch, proof *holdfastpb.FollowProof, _ error) {
+	for tries := 0; ; tries++ {
+		if watch = f.verifiedWatch(); watch != nil {
+			return watch, proof, nil
+		}
+		if tries == verifyTries {
+			return nil, nil, errors.New("the connection to the source was lost each time the keys were compared")
+		}
+		throttle.Sleep(ctx, time.Duration(tries)*source.MaxBackoff/2)
+		a, err := f.verify(ctx, nil)
+		switch {
+		case err != nil:
+			return nil, nil, fmt.Errorf("compare the keys: %w", err)
+		case !a.Equal:
+			return nil, nil, fmt.Errorf("%s; \"holdfast verify --against\" shows the differences", differs(a))
+		}
+		proof = a.Proof
+	}
+}
 
 // takeOver makes one attempt, which stops the source's writes for at most hold. watch is the watch during
 // which the keys were found equal, or nil for no such check. The attempt fails if that watch ends, because the source may

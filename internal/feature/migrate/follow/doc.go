@@ -12,5 +12,5 @@
 //	W6  After each new watch, the source is shown to have the history that was received before.
 //	W7  While the leader reaches a fenced source, a lease that a client renews there does not end here.
 //
-// Package source has the client of the source.
+// Package source has the client of the source, and what every copy of it needs: a Stream, a Poller and a Link.
 package follow

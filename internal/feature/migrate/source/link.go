@@ -90,14 +90,14 @@ func (l *Link) retire(r *Remote, grace time.Duration) {
 // A Question is a call to a member of the source.
 type Question func(context.Context, *Remote) error
 
-// Try makes a call once. After a failure, the next call goes to another member.
+// Try makes a call once. A failure closes the connection, and the next call goes to another member.
 func (l *Link) Try(ctx context.Context, cluster ident.ClusterID, ask Question) error {
 	r, err := l.Get(ctx, cluster)
 	if err != nil {
 		return err
 	}
 	if err = ask(ctx, r); err != nil {
-		l.Retire(r)
+		l.retire(r, 0)
 	}
 	return err
 }

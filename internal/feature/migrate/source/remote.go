@@ -21,7 +21,6 @@ import (
 type Remote struct {
 	Endpoint string
 	Cluster  ident.ClusterID
-	Member   ident.MemberID
 	Leads    bool   // when the connection was made
 	Version  string // of etcd; Holdfast names the one whose API it has
 
@@ -42,7 +41,7 @@ func (r *Remote) Close() {
 	}
 }
 
-// handshake logs in and records the member's ids, version and term. It refuses a member without a leader.
+// handshake logs in and records the cluster's id, and the member's version and term. It refuses a member without a leader.
 func (r *Remote) handshake(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -59,7 +58,7 @@ func (r *Remote) handshake(ctx context.Context) error {
 	if s.Leader == 0 {
 		return rpctypes.ErrNoLeader
 	}
-	r.Cluster, r.Member = ident.ClusterID(s.Header.ClusterId), ident.MemberID(s.Header.MemberId)
+	r.Cluster = ident.ClusterID(s.Header.ClusterId)
 	r.Leads, r.Version, r.term = s.Leader == s.Header.MemberId, s.Version, s.RaftTerm
 	return nil
 }
