@@ -66,7 +66,7 @@ func TestEndpointsGolden(t *testing.T) {
 	defer db.Close()
 	for epoch, want := range map[uint64]string{300: endpoints, 301: ""} {
 		following := Following{State: Follows, Epoch: epoch, Source: 7, Random: 1}
-		if err := errors.Join(db.Set(followingKey, following.encode(), nil), db.Set([]byte("mlocal/source"), record, nil)); err != nil {
+		if err := errors.Join(db.Set(followingKey, following.encode(), nil), db.Set([]byte("mlocal/source\x00"), record, nil)); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := ReadFollowing(db); err != nil || got.Endpoints != want {
