@@ -39,7 +39,6 @@ func startFaultyCluster(t *testing.T, flags ...string) *faultyCluster {
 	}
 	for _, m := range c.Members {
 		m.Launch()
-		time.Sleep(31 * time.Millisecond) // members that tick at the same moments split every tenth vote
 	}
 	for _, m := range c.Members {
 		if err := m.Await(); err != nil {

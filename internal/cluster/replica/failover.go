@@ -17,13 +17,14 @@ import (
 //
 // All followers do this at about the same time, and would split the votes. But their requests tell how long their logs
 // are, so each can rank itself among the others. It delays the pre-votes that it receives by a time that grows with its
-// rank. So the first in rank asks for real votes first, and the next one does if that fails.
+// rank. So the first in rank asks for real votes first, and the next one does if that fails. Followers whose
+// election timeouts end at the same moment rank themselves in the same way.
 //
 // raft sees only ForgetLeader, Campaign and messages that come late. So nothing here can make an election unsafe (R5).
 
 // failover is the state of an election that began because the leader is gone.
 type failover struct {
-	leader     ident.MemberID
+	leader     ident.MemberID // 0 after an election timeout, because the status then shows no leader
 	leaderTerm uint64
 	ticksLeft  int // until raft's own timer is left alone with the election
 	priority   func(ident.MemberID) int
@@ -85,6 +86,16 @@ func (r *Replica) Gone(id ident.MemberID, priority func(ident.MemberID) int) boo
 	}
 	r.beginAttempt(s.GetTerm())
 	return true
+}
+
+// timedOut turns the election that raft's timer has just begun into a failover. Otherwise a split vote would cost
+// another election timeout. before is the status from before that tick.
+func (r *Replica) timedOut(before raft.BasicStatus) {
+	if slices.Contains(r.voters, before.Lead) {
+		r.gone[before.Lead] = true
+	}
+	r.failover = &failover{leaderTerm: before.GetTerm(), ticksLeft: r.abstention.election, priority: func(ident.MemberID) int { return 0 }}
+	r.beginAttempt(before.GetTerm())
 }
 
 // beginAttempt begins an attempt of the failover in the current term.

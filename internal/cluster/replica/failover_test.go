@@ -115,6 +115,49 @@ func TestFailoverAfterSplitVote(t *testing.T) {
 	}
 }
 
+// Followers that tick at the same moments often reach their election timeouts together. One election is still enough.
+func TestTimeoutsInStep(t *testing.T) {
+	const tick = 100 * time.Millisecond
+	peers := cluster(t, 3)
+	must(t, peers[0].Campaign())
+	swap(peers)
+	now := time.Duration(0)
+	for round := range 100 {
+		old := peers[slices.IndexFunc(peers, (*peer).leads)]
+		rest := slices.DeleteFunc(slices.Clone(peers), func(p *peer) bool { return p == old })
+		term := old.State().Term
+		for step := 0; !slices.ContainsFunc(rest, (*peer).leads); step++ {
+			if step > 1000 {
+				t.Fatalf("round %d: no leader", round)
+			}
+			now += tick / 10
+			for _, p := range rest {
+				if step%10 == 0 {
+					p.Tick()
+				}
+				p.ReleaseVotes(now, tick)
+				p.settle()
+			}
+			for i, p := range rest { // the messages of the two cross each other
+				for _, m := range p.sent {
+					if other := rest[1-i]; m.GetTo() == uint64(other.id.Member) {
+						must(t, other.Receive(m))
+					}
+				}
+				p.sent = nil
+			}
+		}
+		leader := rest[slices.IndexFunc(rest, (*peer).leads)]
+		if elections := leader.State().Term - term; elections != 1 {
+			t.Fatalf("round %d: %d elections", round, elections)
+		}
+		for range 2 {
+			leader.Tick()
+			swap(peers)
+		}
+	}
+}
+
 // An abstaining member votes at once when its leader is gone, but does not stand.
 func TestFailoverWithAbstention(t *testing.T) {
 	for quiet := 1; quiet <= 2; quiet++ {

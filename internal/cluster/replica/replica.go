@@ -74,7 +74,7 @@ type Replica struct {
 	abstention  abstention
 	preVote     bool
 	voters      []uint64        // of the configuration; of both halves of a joint one
-	gone        map[uint64]bool // voters that were reported to Gone and have sent nothing since
+	gone        map[uint64]bool // voters that were reported to Gone or have timed out as leader, and have sent nothing since
 	failover    *failover       // nil unless an election is under way because the leader is gone
 	durable     hardState       // the hard state of the latest Append returned by Next
 	acked       ack             // the latest acknowledgement in such an Append
@@ -150,10 +150,14 @@ func (r *Replica) TermAt(i ident.Index) (ident.Term, error) { return r.log.Term(
 
 // Tick advances raft's clock by one tick.
 func (r *Replica) Tick() {
+	before := r.raw.BasicStatus()
 	if !r.abstainTick() {
 		r.raw.Tick()
 	}
 	r.failoverTick()
+	if before.Lead != raft.None && r.raw.BasicStatus().RaftState == raft.StatePreCandidate {
+		r.timedOut(before)
+	}
 }
 
 // Campaign starts an election now. The only voter of a cluster uses it to avoid the election timeout.
