@@ -77,7 +77,7 @@ type result struct {
 }
 
 // runApplication sends requests at a constant rate, and calls begin after beforeFault. The fault lasts for t.scale.Fault.
-func runApplication(ctx context.Context, t *trial, c *cluster, begin func() error) ([]figure, error) {
+func runApplication(ctx context.Context, t *trial, c *cluster, fault string, begin func() error) ([]figure, error) {
 	streams, stop := context.WithCancel(ctx)
 	var streaming, requesting sync.WaitGroup
 	defer streaming.Wait()
@@ -102,6 +102,7 @@ func runApplication(ctx context.Context, t *trial, c *cluster, begin func() erro
 
 	requests := schedule{applicationRate}
 	results := make([]result, requests.before(beforeFault+t.scale.Fault))
+	latencies := make([]time.Duration, len(results))
 	first, began := requests.before(beforeFault), time.Now()
 	for n := 0; n < len(results) && err == nil && ctx.Err() == nil; n++ {
 		if sleepUntil(began.Add(requests.due(n))); n == first {
@@ -109,7 +110,11 @@ func runApplication(ctx context.Context, t *trial, c *cluster, begin func() erro
 			began = time.Now().Add(-beforeFault)
 		}
 		key := string(keyOf(n * t.scale.Preload / len(results)))
-		requesting.Go(func() { results[n] = sendRequest(ctx, client, key, rand.IntN(3) == 0) })
+		requesting.Go(func() {
+			sent := time.Now()
+			results[n] = sendRequest(ctx, client, key, rand.IntN(3) == 0)
+			latencies[n] = time.Since(sent)
+		})
 	}
 	if requesting.Wait(); err != nil || ctx.Err() != nil {
 		return nil, fmt.Errorf("begin the fault: %w", cmp.Or(err, ctx.Err()))
@@ -117,6 +122,8 @@ func runApplication(ctx context.Context, t *trial, c *cluster, begin func() erro
 	time.Sleep(faultGrace) // for the last events, and for clients to give up their leases
 	stop()
 	streaming.Wait()
+	t.record(timeline{noun: "request", load: fmt.Sprintf("%d requests a second that fail after %v", applicationRate, applicationTimeout),
+		length: beforeFault + t.scale.Fault, events: []event{{beforeFault, fault}}}, latencies)
 	return applicationFigures(results[first:], results[requests.before(beforeFault+faultGrace):], sessions), nil
 }
 

@@ -20,6 +20,7 @@ const faultGroup = "fault"
 
 // A fault is something that happens to a cluster and lasts. The first member of the cluster is the leader.
 type fault struct {
+	label   string   // in the chart
 	calls   []uint32 // the system calls that it may hold
 	packets bool     // it drops packets, which needs a network of its own
 	begin   func(c *cluster) error
@@ -29,27 +30,28 @@ var syncCalls = []uint32{unix.SYS_FSYNC, unix.SYS_FDATASYNC}
 
 // faultRows returns a row for each fault.
 func faultRows() (list []row) {
-	add := func(name string, f fault) {
+	add := func(name, label string, f fault) {
+		f.label = label
 		list = append(list, row{name: faultGroup + "-" + name, measure: f.measure, extra: true})
 	}
-	add("leader-log", diskFault(0, logFolders, time.Hour, syncCalls...))
-	add("follower-log", diskFault(1, logFolders, time.Hour, syncCalls...))
-	add("leader-store", diskFault(0, storeFolders, time.Hour, unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_PREAD64))
-	add("follower-store", diskFault(1, storeFolders, time.Hour, unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_PREAD64))
-	add("leader-cut", packetFault(func(a, b, c *server) []string { return []string{link(a, b), link(a, c), link(b, a), link(c, a)} }))
-	add("follower-cut", packetFault(func(a, b, c *server) []string { return []string{link(b, a), link(b, c), link(a, b), link(c, b)} }))
-	add("leader-no-send", packetFault(func(a, b, c *server) []string { return []string{link(a, b), link(a, c)} }))
-	add("leader-no-receive", packetFault(func(a, b, c *server) []string { return []string{link(b, a), link(c, a)} }))
-	add("one-link", packetFault(func(a, b, _ *server) []string { return []string{link(a, b), link(b, a)} }))
-	add("slow-syncs", diskFault(0, logFolders, 300*time.Millisecond, syncCalls...))
-	add("loss", packetFault(func(a, b, c *server) (lost []string) {
+	add("leader-log", "the leader's log stalls", diskFault(0, logFolders, time.Hour, syncCalls...))
+	add("follower-log", "a follower's log stalls", diskFault(1, logFolders, time.Hour, syncCalls...))
+	add("leader-store", "the leader's store stalls", diskFault(0, storeFolders, time.Hour, unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_PREAD64))
+	add("follower-store", "a follower's store stalls", diskFault(1, storeFolders, time.Hour, unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_PREAD64))
+	add("leader-cut", "the leader is cut off", packetFault(func(a, b, c *server) []string { return []string{link(a, b), link(a, c), link(b, a), link(c, a)} }))
+	add("follower-cut", "a follower is cut off", packetFault(func(a, b, c *server) []string { return []string{link(b, a), link(b, c), link(a, b), link(c, b)} }))
+	add("leader-no-send", "the leader cannot send", packetFault(func(a, b, c *server) []string { return []string{link(a, b), link(a, c)} }))
+	add("leader-no-receive", "the leader cannot receive", packetFault(func(a, b, c *server) []string { return []string{link(b, a), link(c, a)} }))
+	add("one-link", "one link is cut", packetFault(func(a, b, _ *server) []string { return []string{link(a, b), link(b, a)} }))
+	add("slow-syncs", "syncs take 300 ms", diskFault(0, logFolders, 300*time.Millisecond, syncCalls...))
+	add("loss", "15 % of packets are lost", packetFault(func(a, b, c *server) (lost []string) {
 		for _, packets := range []string{link(a, b), link(a, c), link(b, a), link(c, a), "tcp sport " + portOf(a.peer)} {
 			lost = append(lost, packets+" numgen random mod 100 < 15")
 		}
 		return lost
 	}))
-	add("paused", fault{begin: func(c *cluster) error { return c.members[0].process.Process.Signal(syscall.SIGSTOP) }})
-	add("vanished", packetFault(func(a, _, _ *server) []string {
+	add("paused", "the leader is paused", fault{begin: func(c *cluster) error { return c.members[0].process.Process.Signal(syscall.SIGSTOP) }})
+	add("vanished", "the leader vanishes", packetFault(func(a, _, _ *server) []string {
 		ports := fmt.Sprintf("{ %s, %s }", portOf(a.peer), portOf(a.client))
 		return []string{fmt.Sprint("meta mark ", a.group), "tcp dport " + ports, "tcp sport " + ports}
 	}))
@@ -136,7 +138,7 @@ func (f fault) measure(ctx context.Context, t *trial) (_ []figure, err error) {
 	if err := c.leaderFirst(ctx); err != nil {
 		return nil, err
 	}
-	figures, err := runApplication(ctx, t, c, func() error { return f.begin(c) })
+	figures, err := runApplication(ctx, t, c, f.label, func() error { return f.begin(c) })
 	if err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, c.members[0].logTail())
 	}

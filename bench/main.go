@@ -98,7 +98,7 @@ func parse(args []string) (settings, error) {
 	flags.BoolVar(&s.shape.encrypted, "encrypted-values", false, "in the rows kube-*, write values that do not compress, like those that an apiserver has encrypted")
 	flags.DurationVar(&s.shape.syncDelay, "sync-delay", 0, "add this to every sync in the rows members-* and kube-*; a cloud disk takes 1ms")
 	flags.DurationVar(&s.shape.roundTrip, "round-trip", 0, "add this to every round trip between members; within a cloud's region it takes 500us")
-	flags.StringVar(&s.chart, "chart", "", "write the chart of the row members-timeline to this SVG file")
+	flags.StringVar(&s.chart, "chart", "", "write a chart of the rows members-timeline and fault-* to this SVG file")
 	if err := flags.Parse(args); err != nil {
 		return s, err
 	}
@@ -184,7 +184,7 @@ func run(args []string) error {
 
 // rowsOfFlags has the patterns of the rows that use a flag. Other flags apply to all rows.
 var rowsOfFlags = map[string][]string{
-	"chart":            {"members-timeline"},
+	"chart":            {"members-timeline", "fault-*"},
 	"encrypted-values": {"kube-start", "kube-[0-9]*"},
 	"keys":             {"archive-restore", "compaction", "count", "encrypted-read", "follow", "growth", "large", "members-catch-up", "memory", "pages", "restart"},
 	"lasting":          {"kube-[0-9]*"},
@@ -262,7 +262,7 @@ func measure(ctx context.Context, s settings, dir string, systems []system, chos
 					continue
 				}
 				fmt.Fprintf(os.Stderr, "%s, %s, %d of %d\n", row.name, system.name, repeat+1, repeats)
-				figures, err := row.measure(ctx, &trial{row: row.name, scale: s.scale, dir: dir, profile: s.profile, system: system, shape: s.shape, timelines: r.timelines})
+				figures, err := row.measure(ctx, &trial{row: row.name, scale: s.scale, dir: dir, profile: s.profile, system: system, shape: s.shape, timelines: &r.timelines})
 				if err != nil {
 					return r, fmt.Errorf("%s on %s: %w", row.name, system.name, err)
 				}

@@ -67,7 +67,7 @@ type report struct {
 	Peer    string   `json:"peer"` // the system that Holdfast is compared with
 
 	order     []line
-	timelines map[string]timeline  // by system
+	timelines []timeline
 	values    map[string][]float64 // by row, metric and system
 	open      map[string]string    // reasons why figures cannot be compared with their marks, with the same keys
 }
@@ -77,7 +77,7 @@ func newReport(s settings, dir string, systems []system) *report {
 	return &report{
 		Machine: fmt.Sprintf("%d processors, Linux %s, %s, data in %s", runtime.NumCPU(), strings.TrimSpace(string(host)), runtime.Version(), dir),
 		Command: append([]string{"bench"}, os.Args[1:]...), Scale: s.scale, Repeats: s.repeats,
-		Peer: systems[1].name, timelines: map[string]timeline{}, values: map[string][]float64{}, open: map[string]string{},
+		Peer: systems[1].name, values: map[string][]float64{}, open: map[string]string{},
 	}
 }
 

@@ -29,8 +29,7 @@ type trial struct {
 	// The members of a cluster run in network, and a fault may hold their heldCalls.
 	network   *network
 	heldCalls []uint32
-	// timelines gets the result of the row members-timeline, by system.
-	timelines map[string]timeline
+	timelines *[]timeline // gets what the chart draws
 }
 
 // A shape has the flags that change the clusters and values of rows. Zero values leave a row as it is.

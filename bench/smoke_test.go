@@ -114,7 +114,7 @@ func smoke(t *testing.T, s settings, dir string, systems []system, some []row) [
 	if len(report.timelines) > 0 {
 		path := filepath.Join(dir, "chart.svg")
 		err := writeChart(path, systems, report.timelines)
-		if chart, _ := os.ReadFile(path); err != nil || bytes.Count(chart, []byte("<polyline")) != 2 || bytes.Contains(chart, []byte("NaN")) {
+		if chart, _ := os.ReadFile(path); err != nil || bytes.Count(chart, []byte("<polyline")) != len(report.timelines) || bytes.Contains(chart, []byte("NaN")) {
 			t.Errorf("the chart: %v\n%s", err, chart)
 		}
 	}

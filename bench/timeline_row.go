@@ -13,22 +13,14 @@ import (
 const (
 	// timelineRate is the number of writes a second.
 	timelineRate = 1000
-	// timelineSteps is the number of points of a timeline.
-	timelineSteps = 150
 	// A write without an answer is sent again after patience, as a client with a short timeout does. Otherwise one that
 	// etcd has lost with its leader would wait for seven seconds. The wait doubles each time, because the copies
 	// would overload etcd for good.
 	patience = 250 * time.Millisecond
 )
 
-// A timeline has the latencies of writes over time. After a third of it the history is compacted, and after two thirds
-// the leader is killed.
-type timeline struct {
-	length  time.Duration
-	longest [timelineSteps]time.Duration // of the writes that were due in each step
-}
-
 // latencyOverTime writes at a constant rate through the followers of three members, through a compaction and a failover.
+// The history is compacted after a third of the time, and the leader is killed after two thirds.
 func latencyOverTime(ctx context.Context, t *trial) ([]figure, error) {
 	c, err := t.productionCluster(ctx, clusterSize)
 	if err != nil {
@@ -61,9 +53,8 @@ func latencyOverTime(ctx context.Context, t *trial) ([]figure, error) {
 		}
 	}
 
-	line := timeline{length: t.scale.Timeline}
 	writes := schedule{timelineRate}
-	count := writes.before(line.length)
+	count := writes.before(t.scale.Timeline)
 	latencies := make([]time.Duration, count)
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -92,11 +83,8 @@ func latencyOverTime(ctx context.Context, t *trial) ([]figure, error) {
 	if running.Wait(); ctx.Err() != nil {
 		return nil, fmt.Errorf("%w\n%s", context.Cause(ctx), c.members[1].logTail())
 	}
-	for n, latency := range latencies {
-		step := &line.longest[n*timelineSteps/count]
-		*step = max(*step, latency)
-	}
-	t.timelines[t.system.name] = line
+	t.record(timeline{noun: "write", load: fmt.Sprintf("%d writes a second", timelineRate), length: t.scale.Timeline,
+		events: []event{{t.scale.Timeline / 3, "compaction"}, {2 * t.scale.Timeline / 3, "leader killed"}}}, latencies)
 	var figures []figure
 	// The writes of the last moments before the kill are still under way when it comes.
 	bounds := []int{0, count / 3, 2*count/3 - count/timelineSteps, count}
