@@ -19,9 +19,7 @@ type Version struct {
 	seed      uint64         // seed of the digest's hash
 }
 
-// Versions lists all versions that this program supports, oldest first and without gaps. The build
-// tag machine_next adds one that differs from the last in its digest only. Tests use it to upgrade
-// a cluster from a build without the tag to a build with it.
+// Versions lists all versions that this program supports, oldest first and without gaps.
 var Versions = append([]Version{
 	{
 		Number: 1,
@@ -56,7 +54,19 @@ var Versions = append([]Version{
 		Order:     true,
 		Packs:     true,
 	},
-}, next...)
+}, next()...)
+
+// withNext is set by the linker for the test of upgrades, which needs a build with one more version.
+var withNext string
+
+// next returns that version. It differs from the last in its digest only, so that the test notices members that do not
+// switch at the same entry.
+func next() []Version {
+	if withNext == "" {
+		return nil
+	}
+	return []Version{{Number: 6, Kinds: followKinds, Digest: "xxhash64 chain 1 with notes, following and seed 6", Changelog: true, Order: true, Packs: true, seed: 6}}
+}
 
 // firstKinds are the commands of version 1.
 var firstKinds = []command.Kind{
