@@ -27,27 +27,41 @@ var networks sync.Map
 // its cleanup. It must not call Run or Parallel of its own t.
 func Virtual(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
-	var bubble atomic.Value // the end of the first line of its stacks, such as " synctest bubble 7]:"
-	over := make(chan struct{})
-	go watchForHang(t.Name(), &bubble, over)
 	defer func() {
-		close(over)
 		switch p := recover(); {
 		case p == nil:
 		case strings.Contains(fmt.Sprint(p), "deadlock"):
-			t.Errorf("%v\n%s", p, strings.Join(stacksOf(&bubble), ""))
+			t.Error(p)
 		default:
 			panic(p)
 		}
 	}()
-	synctest.Test(t, func(t *testing.T) {
-		header, _, _ := strings.Cut(string(debug.Stack()), "\n")
-		bubble.Store(header[strings.LastIndex(header, ",")+1:])
+	Bubble(t, func(t *testing.T) {
 		networks.Store(t, New())
 		t.Cleanup(func() {
 			networks.Delete(t)
 			time.Sleep(time.Minute) // time stops after the cleanup, and a goroutine may need a timeout to end
 		})
+		test(t)
+	})
+}
+
+// Bubble is synctest.Test, but it names the goroutines that are at fault: a panic for a deadlock has their stacks, and
+// the process ends with them if virtual time stands still.
+func Bubble(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	var bubble atomic.Value // the end of the first line of its stacks, such as " synctest bubble 7]:"
+	over := make(chan struct{})
+	go watchForHang(t.Name(), &bubble, over)
+	defer func() {
+		close(over)
+		if p := recover(); p != nil {
+			panic(fmt.Sprintf("%v\n%s", p, strings.Join(stacksOf(&bubble), "")))
+		}
+	}()
+	synctest.Test(t, func(t *testing.T) {
+		header, _, _ := strings.Cut(string(debug.Stack()), "\n")
+		bubble.Store(header[strings.LastIndex(header, ",")+1:])
 		test(t)
 	})
 }

@@ -22,6 +22,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
+	"holdfast/internal/testkit/memnet"
 	"holdfast/internal/testkit/sim/check"
 )
 
@@ -120,7 +121,7 @@ func Run(t *testing.T, seed uint64, o Options, script func(w *World)) (r Result)
 			panic(p)
 		}
 	}()
-	synctest.Test(t, func(t *testing.T) {
+	memnet.Bubble(t, func(t *testing.T) {
 		w := &World{t: t, o: o}
 		w.init(seed)
 		w.history.Seed = seed
