@@ -21,14 +21,25 @@ type Stores struct {
 	// Open opens the store in a directory and its machine. The directory must not be in use.
 	Open func(path string) (*machine.Machine, error)
 
-	mu sync.Mutex // guards Dir
+	// busy guards Dir. Its holder waits for the disk, and a goroutine that waited for a mutex meanwhile would stop the
+	// simulator's time.
+	busy chan struct{}
+}
+
+// NewStores returns the Stores of a data directory.
+func NewStores(dir *datadir.Dir, open func(path string) (*machine.Machine, error)) *Stores {
+	return &Stores{Dir: dir, Open: open, busy: make(chan struct{}, 1)}
 }
 
 // Locked calls do while no other goroutine uses Dir.
 func (s *Stores) Locked(do func() error) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	defer s.lock()()
 	return do()
+}
+
+func (s *Stores) lock() (unlock func()) {
+	s.busy <- struct{}{}
+	return func() { <-s.busy }
 }
 
 // stores is the node's record of the stores beside the current one.
@@ -61,8 +72,7 @@ func (st *stores) remove(r *retiredStore) bool {
 	if !r.close() {
 		return false
 	}
-	st.node.Stores.mu.Lock()
-	defer st.node.Stores.mu.Unlock()
+	defer st.node.Stores.lock()()
 	if err := st.node.Stores.Dir.RemoveStore(r.name); err != nil {
 		st.node.Logger.Warn("an old store could not be removed; the next start tries again", zap.String("store", r.name), zap.Error(err))
 	}

@@ -29,8 +29,7 @@ func (st *stores) nextDir() (name, path string, left *snapshot.Partial, err erro
 	u.Lock()
 	name, u.name = u.name, ""
 	u.Unlock()
-	st.node.Stores.mu.Lock()
-	defer st.node.Stores.mu.Unlock()
+	defer st.node.Stores.lock()()
 	if name != "" {
 		path = st.node.Stores.Dir.PathOf(name)
 	} else if name, path, err = st.node.Stores.Dir.NextStoreDir(); err != nil {

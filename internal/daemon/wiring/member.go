@@ -231,7 +231,7 @@ func (m *Member) open() error {
 			return err
 		}
 	}
-	stores := &node.Stores{Dir: dir, Open: m.openStoreAndMachine}
+	stores := node.NewStores(dir, m.openStoreAndMachine)
 	m.guard = integrity.New(integrity.Config{
 		Logger:        m.o.Logger.Named("integrity"),
 		Metrics:       integrity.NewMetrics(m.o.Registerer),
