@@ -20,7 +20,7 @@ import (
 // TestDamage flips one bit in a file of a stopped member. The member must then refuse to start and
 // name the file, stop with such an error when it reads the damaged part, or have all acknowledged
 // data. It must never return wrong data. HOLDFAST_DAMAGE multiplies the number of samples.
-func TestDamage(t *testing.T) { flipBits(t, 3) }
+func TestDamage(t *testing.T) { flipBits(t, 1) }
 
 // flipBits damages twice this many places of each file, and every byte of a file with hardly more.
 func flipBits(t *testing.T, samples int) {

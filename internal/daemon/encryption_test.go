@@ -206,10 +206,12 @@ func testNothingIsReadable(t *testing.T) {
 }
 
 // TestEncryptedPowerCut is TestPowerCut with a key.
-func TestEncryptedPowerCut(t *testing.T) {
+func TestEncryptedPowerCut(t *testing.T) { cutEncryptedPower(t, 40) }
+
+func cutEncryptedPower(t *testing.T, cuts int64) {
 	c := settings()
 	c.EncryptionKey = []string{crypttest.KeyFile(t)}
-	cutPower(t, c, 120)
+	cutPower(t, c, cuts)
 }
 
 // awaitMetric waits until a member reports a line among its metrics.

@@ -82,7 +82,10 @@ func TestHealthIsShown(t *testing.T) {
 					t.Errorf("the fault shows after %v", took)
 				}
 
-				time.Sleep(2 * time.Minute)
+				time.Sleep(5 * time.Second)
+				if name == "the leader's disk" || name == "the leader is cut off" {
+					time.Sleep(time.Minute) // after which a member may count as stuck
+				}
 				if status, body := membertest.Get(t, "http://"+hit.ClientAddress+"/livez"); status != http.StatusOK {
 					t.Errorf("/livez: %d %s", status, body)
 				}

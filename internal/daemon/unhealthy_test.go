@@ -277,7 +277,7 @@ func TestOneUnhealthyMember(t *testing.T) {
 }
 
 // The same holds under grpc-go, which cannot send GOAWAY, and for clients that log in before each stream.
-func TestOneUnhealthyMemberInOtherSettings(t *testing.T) {
+func TestOneUnhealthyMemberInOtherSettingsIntegration(t *testing.T) {
 	for _, name := range []string{"a follower's log stalls", "a follower is cut off"} {
 		membertest.RunVirtual(t, "grpc-go/"+name, func(t *testing.T) {
 			runApplication(t, startFaultyCluster(t, "--grpc-server=grpc-go"), lastingFaults[name], clientv3.Config{}).checkUnnoticed(t)

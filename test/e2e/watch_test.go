@@ -438,7 +438,7 @@ func TestWatchProgress(t *testing.T) {
 
 // While a watcher reads the history, every header has the revision of the store, and there is no
 // progress notification until the watcher is up to date.
-func TestWatchProgressWhileCatchingUp(t *testing.T) {
+func TestWatchProgressWhileCatchingUpIntegration(t *testing.T) {
 	t.Parallel()
 	w := startWatched(t)
 	first := w.put("k", "0")

@@ -29,6 +29,6 @@ func TestEncrypted(t *testing.T) {
 	t.Run("members", TestMemberCommandsBeforeACrash)
 	if os.Getenv("HOLDFAST_ALL_ENCRYPTED") != "" {
 		t.Run("spills", TestSpillCrash)
-		t.Run("leases", TestLeaseSpillCrash)
+		t.Run("leases", TestLeaseSpillCrashIntegration)
 	}
 }

@@ -416,7 +416,7 @@ func bigLeaseEntries(r *harness) (entries [][]byte) {
 // A power cut during the end of a lease that does not fit into one batch leaves the lease either
 // ended or untouched. After an interrupted deletion is undone, every key is attached to the lease
 // that it had before (I2, lease.L1).
-func TestLeaseSpillCrash(t *testing.T) {
+func TestLeaseSpillCrashIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}

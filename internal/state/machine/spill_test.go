@@ -63,15 +63,15 @@ func bigEntries(r *harness, noted bool) (entries [][]byte) {
 // A power cut during a command that is too large for one batch leaves the command either complete
 // or undone, and it takes effect exactly once (I2). The test cuts the power after every
 // spill, with the spilled data on disk or not.
-func TestSpillCrash(t *testing.T) {
+func TestSpillCrash(t *testing.T) { testSpillCrash(t, true) }
+
+// The same holds when the machine makes no changelog records.
+func TestSpillCrashIntegration(t *testing.T) { testSpillCrash(t, false) }
+
+func testSpillCrash(t *testing.T, noted bool) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	t.Run("without notes", func(t *testing.T) { testSpillCrash(t, false) })
-	t.Run("with notes", func(t *testing.T) { testSpillCrash(t, true) })
-}
-
-func testSpillCrash(t *testing.T, noted bool) {
 	// The expected states come from a machine that never spills.
 	plain := createHarness(t, vfs.NewMem(), mvcc.Options{}, Options{})
 	entries := bigEntries(plain, noted)

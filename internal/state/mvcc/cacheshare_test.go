@@ -64,7 +64,7 @@ func (c *rowCache) size() (n int) {
 
 // The cache keeps small rows that are written in turn beside a stream of large ones. For that it
 // grows if it must, and only as far as it may.
-func TestSmallRowsKeepTheirPlace(t *testing.T) {
+func TestSmallRowsKeepTheirPlaceIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}

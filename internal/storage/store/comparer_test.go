@@ -26,7 +26,7 @@ func versionKey(user string, revision uint64) []byte {
 }
 
 // Comparer passes Pebble's own checks of a comparer.
-func TestComparer(t *testing.T) {
+func TestComparerIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}

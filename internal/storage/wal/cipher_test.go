@@ -11,6 +11,7 @@ import (
 	"hash/crc32"
 	"math/rand/v2"
 	"os"
+	"strings"
 	"path/filepath"
 	"testing"
 
@@ -34,12 +35,30 @@ func useCipher(t *testing.T) {
 	t.Cleanup(func() { smallLog.Cipher = nil })
 }
 
-// seedCount returns how many of n seeds a test runs. With a cipher they are fewer, unless HOLDFAST_ALL_ENCRYPTED is set.
-func seedCount(n uint64) uint64 {
-	if smallLog.Cipher != nil && os.Getenv("HOLDFAST_ALL_ENCRYPTED") == "" {
+// seedCount returns how many of n seeds a test runs: all within TestAllSeedsIntegration, and otherwise a sixth. With a
+// cipher they are fewer, unless HOLDFAST_ALL_ENCRYPTED is set.
+func seedCount(t *testing.T, n uint64) uint64 {
+	switch {
+	case os.Getenv("HOLDFAST_ALL_ENCRYPTED") != "":
+		return n
+	case smallLog.Cipher != nil:
 		return max(1, n/8)
+	case strings.HasPrefix(t.Name(), "TestAllSeedsIntegration/"):
+		return n
 	}
-	return n
+	return max(1, n/6)
+}
+
+// TestAllSeedsIntegration runs the tests of crashes and damage with all seeds and bytes.
+func TestAllSeedsIntegration(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
+	t.Run("model", TestModel)
+	t.Run("power cuts", TestPowerCuts)
+	t.Run("strict disk", TestStrictDisk)
+	t.Run("flipped bytes", TestEveryFlippedByte)
+	t.Run("failing operations", TestEveryFailingOperation)
 }
 
 // TestEncrypted runs the tests of crashes and damage with an encrypted log. Cut and Inspect get no key in them.

@@ -18,7 +18,7 @@ func TestPowerCuts(t *testing.T) {
 	if testing.Short() {
 		seeds = 1
 	}
-	for seed := range seedCount(seeds) {
+	for seed := range seedCount(t, seeds) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			fs := newHookFS()
 			a := newAuthor(seed)

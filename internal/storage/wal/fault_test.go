@@ -20,7 +20,7 @@ func TestEveryFailingOperation(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	for seed := range uint64(4) {
+	for seed := range seedCount(t, 4) {
 		total := 0
 		for n := 0; n == 0 || n < total; n++ {
 			// Only one operation fails, like a transient error, so the log must remember the

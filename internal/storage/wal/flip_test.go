@@ -57,7 +57,7 @@ func TestEveryFlippedByte(t *testing.T) {
 			}
 			name := segmentName(s.sequence)
 			for at := int64(0); at < s.size; at++ {
-				if (testing.Short() || seedCount(3) < 3) && at%13 != 0 {
+				if seedCount(t, 3) < 3 && at%13 != 0 {
 					continue
 				}
 				flip := byte(1) << (at % 8)

@@ -17,7 +17,7 @@ import (
 // TestModel compares the log with a slice during random work, with restarts under other options,
 // kills, and reads from the cache, from the files, and from both.
 func TestModel(t *testing.T) {
-	for seed := range seedCount(20) {
+	for seed := range seedCount(t, 20) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			fs := vfs.NewMem()
 			a := newAuthor(seed)

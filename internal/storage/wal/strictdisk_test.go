@@ -260,7 +260,7 @@ func TestStrictDisk(t *testing.T) {
 	if testing.Short() {
 		seeds = 20
 	}
-	for seed := range seedCount(seeds) {
+	for seed := range seedCount(t, seeds) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 11))
 			disk := newStrictDisk(rng)

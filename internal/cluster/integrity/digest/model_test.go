@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -269,18 +270,24 @@ func (w *world) describe(a *actor) string {
 }
 
 // schedules returns how many random histories each test runs.
-func schedules() uint64 {
-	if testing.Short() {
-		return 150
+func schedules(t *testing.T) uint64 {
+	if strings.HasPrefix(t.Name(), "TestMoreSchedulesIntegration/") && !testing.Short() {
+		return 1200
 	}
-	return 1200
+	return 100
+}
+
+// TestMoreSchedulesIntegration runs the tests below with more seeds.
+func TestMoreSchedulesIntegration(t *testing.T) {
+	t.Run("majority", TestRightMajority)
+	t.Run("no majority", TestNoMajority)
 }
 
 // While the majority is right, no member with a right state is found to differ, by itself or by
 // others, whatever the network does. At the end every member that has parted knows it, and all
 // others agree and know which members have parted (digest.D2).
 func TestRightMajority(t *testing.T) {
-	for seed := range schedules() {
+	for seed := range schedules(t) {
 		w := newWorld(t, seed)
 		w.part(true)
 		lastMark := w.last - w.last%every
@@ -321,7 +328,7 @@ func TestRightMajority(t *testing.T) {
 
 // If no majority agrees, every member is doubtful and none is found to differ (digest.D4).
 func TestNoMajority(t *testing.T) {
-	for seed := range schedules() {
+	for seed := range schedules(t) {
 		w := newWorld(t, seed)
 		w.changes = w.changes[:1]
 		n := len(w.changes[0].voters.Incoming)
