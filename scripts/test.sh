@@ -26,7 +26,7 @@ stage_unit() {
 	need etcd-server etcd-client python3-etcd3
 	# Most parallel tests only wait. The longest packages are named first, so that they start first.
 	# shellcheck disable=SC2046 # one argument for each package
-	go_test . -parallel 8 -skip "$marked" ./test/e2e ./internal/daemon $(packages_except "$simulator" "$proxies" "$browser")
+	go_test . -parallel 8 -skip "$marked" ./test/e2e ./internal/daemon ./internal/storage/wal $(packages_except "$simulator" "$proxies" "$browser")
 }
 
 # The simulator uses every core, so no test in real time runs beside it.
@@ -122,8 +122,20 @@ go_test() {
 	[ -z "${TEST_COVERAGE:-}" ] || [ "$module" != . ] || cover=(-coverpkg=./... -args "-test.gocoverdir=$TEST_COVERAGE")
 	# -count=1 disables go's cache of test results, because go does not know that many tests depend on
 	# the holdfast binary. Many tests wait for members, so one more package runs than there are cores.
-	go test -C "$module" -json -count=1 -timeout=30m -p $(($(getconf _NPROCESSORS_ONLN) + 1)) "$@" ${cover[@]+"${cover[@]}"} |
+	# GOGC makes the compiler and the linker faster. The tests do not get it.
+	GOGC=400 go test -C "$module" -exec 'env -u GOGC' -json -count=1 -timeout=30m -p $(($(getconf _NPROCESSORS_ONLN) + 1)) "$@" ${cover[@]+"${cover[@]}"} |
 		bin/test/summary "$results"
+}
+
+# build_for sets up the build of a stage, and builds the binary. Package launch would do so with the same flags, but within
+# the time limit of a test. "make test" builds without cgo, as releases are built. That needs no C compiler and links
+# faster. "make integration" tests the build with cgo, which "make build" makes where there is a C compiler.
+build_for() {
+	case $1 in
+	lint) return ;;
+	unit | simulator | parity) export CGO_ENABLED=0 ;;
+	esac
+	[ -n "${HOLDFAST_BINARY:-}" ] || GOGC=400 go build -buildvcs=false -ldflags='-s -w' -o "$binary" ./cmd/holdfast
 }
 
 # stage runs a stage, and records its result and its time.
@@ -134,6 +146,7 @@ stage() {
 	# In a condition, set -e would have no effect.
 	(
 		set -e
+		build_for "$1"
 		"stage_$1"
 	)
 	# shellcheck disable=SC2181
@@ -179,12 +192,8 @@ work=$(mktemp -d) || exit
 trap 'rm -rf "$work"' EXIT
 trap 'exit 130' INT TERM
 
-echo "== building; with an empty build cache this takes some minutes"
+echo "With an empty build cache, the first result takes some minutes."
 go build -buildvcs=false -o bin/test/summary ./internal/testkit/summary || exit
-# Package launch would build the binary with the same flags, but within the time limit of a test.
-if [ "$*" != lint ] && [ -z "${HOLDFAST_BINARY:-}" ]; then
-	go build -buildvcs=false -ldflags='-s -w' -o "$binary" ./cmd/holdfast || exit
-fi
 
 for name; do
 	case $name in
