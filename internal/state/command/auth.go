@@ -69,184 +69,107 @@ type TokenUse struct {
 // purpose Uses may be empty.
 type TokenTouch struct{ Uses []TokenUse }
 
-// fieldsOf has the protobuf field numbers of an AuthChange for each operation; 0 means that the message has no such
-// field. The messages are etcd's requests, with the bytes of the hash in place of hashedPassword.
-var fieldsOf = map[AuthOp]struct{ user, role, options, hash, permission, key, end uint64 }{
-	AuthEnable:           {},
-	AuthDisable:          {},
-	UserAdd:              {user: 1, options: 3, hash: 4},
-	UserDelete:           {user: 1},
-	UserChangePassword:   {user: 1, hash: 3},
-	UserGrantRole:        {user: 1, role: 2},
-	UserRevokeRole:       {user: 1, role: 2},
-	RoleAdd:              {role: 1},
-	RoleDelete:           {role: 1},
-	RoleGrantPermission:  {role: 1, permission: 2},
-	RoleRevokePermission: {role: 1, key: 2, end: 3},
-}
-
-// AppendAuthChange appends c: the operation as one byte, then the request of that operation.
-func AppendAuthChange(dst []byte, c *AuthChange) []byte {
-	f := fieldsOf[c.Op]
-	dst = append(dst, byte(c.Op))
-	if f.user != 0 {
-		dst = appendBytes(dst, protowire.Number(f.user), []byte(c.User))
-	}
-	if f.role != 0 {
-		dst = appendBytes(dst, protowire.Number(f.role), []byte(c.Role))
-	}
-	if f.options != 0 && c.NoPassword {
-		dst = appendMessage(dst, protowire.Number(f.options), func(dst []byte) []byte { return appendBool(dst, 1, true) })
-	}
-	if f.hash != 0 {
-		dst = appendBytes(dst, protowire.Number(f.hash), c.Hash)
-	}
-	if p := c.Permission; p != nil {
-		key, end := p.Interval.Wire()
-		switch {
-		case f.permission != 0:
-			dst = appendMessage(dst, protowire.Number(f.permission), func(dst []byte) []byte {
-				dst = appendNumber(dst, 1, int64(p.Type))
-				dst = appendBytes(dst, 2, key)
-				return appendBytes(dst, 3, end)
-			})
-		case f.key != 0:
-			dst = appendBytes(dst, protowire.Number(f.key), key)
-			dst = appendBytes(dst, protowire.Number(f.end), end)
+// fields lists the fields of etcd's request for the operation, with the bytes of the hash in place of hashedPassword.
+func (a *AuthChange) fields(c *coder) {
+	switch a.Op {
+	case UserAdd:
+		text(c, 1, &a.User)
+		nested(c, 3, a.NoPassword, func(c *coder) { boolean(c, 1, &a.NoPassword) })
+		text(c, 4, &a.Hash)
+	case UserDelete:
+		text(c, 1, &a.User)
+	case UserChangePassword:
+		text(c, 1, &a.User)
+		text(c, 3, &a.Hash)
+	case UserGrantRole, UserRevokeRole:
+		text(c, 1, &a.User)
+		text(c, 2, &a.Role)
+	case RoleAdd, RoleDelete:
+		text(c, 1, &a.Role)
+	case RoleGrantPermission:
+		text(c, 1, &a.Role)
+		if c.tag == 2<<3|wireBytes {
+			a.Permission = new(Permission) // an empty message is a permission too
+		}
+		nested(c, 2, a.Permission != nil, a.Permission.fields)
+	case RoleRevokePermission:
+		text(c, 1, &a.Role)
+		if a.Permission != nil {
+			a.Permission.keys(c)
 		}
 	}
-	return dst
 }
 
-// In the decoders of this file, known is false if b holds a field or value that this build does not know.
+func (p *Permission) fields(c *coder) {
+	number(c, 1, &p.Type)
+	p.keys(c)
+}
+
+// keys lists the fields key and range_end.
+func (p *Permission) keys(c *coder) {
+	key, end := p.Interval.Wire()
+	text(c, 2, &key)
+	text(c, 3, &end)
+	if c.decoding {
+		p.Interval = NewInterval(key, end)
+	}
+}
+
+// AppendAuthChange appends a: the operation as one byte, then the request of that operation.
+func AppendAuthChange(dst []byte, a *AuthChange) []byte {
+	return encode(append(dst, byte(a.Op)), a.fields)
+}
 
 // DecodeAuthChange reads what AppendAuthChange writes. The hash and the keys alias b.
-func DecodeAuthChange(b []byte) (c AuthChange, known bool, err error) {
+func DecodeAuthChange(b []byte) (a AuthChange, known bool, err error) {
 	if len(b) == 0 {
 		return AuthChange{}, false, ErrWire
 	}
-	c.Op = AuthOp(b[0])
-	f, ok := fieldsOf[c.Op]
-	if !ok {
+	switch a.Op = AuthOp(b[0]); {
+	case a.Op < AuthEnable || a.Op > RoleRevokePermission:
 		return AuthChange{}, false, nil
+	case a.Op == RoleRevokePermission:
+		a.Permission = new(Permission)
 	}
-	var d decoder
-	var key, end []byte
-	for b = b[1:]; d.next(&b); {
-		if !d.require(d.tag&7 == wireBytes) {
-			continue
-		}
-		switch d.tag >> 3 {
-		case f.user:
-			c.User = string(d.bytes)
-		case f.role:
-			c.Role = string(d.bytes)
-		case f.hash:
-			c.Hash = d.bytes
-		case f.key:
-			key = d.bytes
-		case f.end:
-			end = d.bytes
-		case f.options:
-			for options := d.bytes; d.next(&options); {
-				c.NoPassword = d.expect(1<<3|wireVarint) && d.number != 0
-			}
-		case f.permission:
-			c.Permission = d.permission(d.bytes)
-		default:
-			d.lossy = true
-		}
-	}
-	if f.key != 0 {
-		c.Permission = &Permission{Interval: NewInterval(key, end)}
-	}
-	return decoded(&d, c)
+	c := coder{decoding: true}
+	c.read(b[1:], a.fields)
+	return decoded(&c.decoder, a)
 }
 
-// permission decodes an authpb.Permission.
-func (d *decoder) permission(b []byte) *Permission {
-	p := &Permission{}
-	var key, end []byte
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireVarint:
-			p.Type = PermissionType(d.number)
-		case 2<<3 | wireBytes:
-			key = d.bytes
-		case 3<<3 | wireBytes:
-			end = d.bytes
-		default:
-			d.lossy = true
-		}
-	}
-	p.Interval = NewInterval(key, end)
-	return p
+func (g *TokenGrant) fields(c *coder) {
+	text(c, 1, &g.User)
+	token(c, 2, &g.Token)
+	number(c, 3, &g.TTL)
 }
 
-// AppendTokenGrant appends g: user 1, token 2, TTL 3.
-func AppendTokenGrant(dst []byte, g *TokenGrant) []byte {
-	dst = appendBytes(dst, 1, []byte(g.User))
-	dst = appendBytes(dst, 2, g.Token[:])
-	return appendNumber(dst, 3, int64(g.TTL))
-}
+// AppendTokenGrant appends the fields of g.
+func AppendTokenGrant(dst []byte, g *TokenGrant) []byte { return encode(dst, g.fields) }
 
 // DecodeTokenGrant reads what AppendTokenGrant writes.
-func DecodeTokenGrant(b []byte) (g TokenGrant, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireBytes:
-			g.User = string(d.bytes)
-		case 2<<3 | wireBytes:
-			g.Token = d.token()
-		case 3<<3 | wireVarint:
-			g.TTL = d.number
-		default:
-			d.lossy = true
-		}
-	}
-	return decoded(&d, g)
+func DecodeTokenGrant(b []byte) (_ TokenGrant, known bool, err error) {
+	return decode(b, (*TokenGrant).fields)
 }
 
-// AppendTokenTouch appends t: for each use a field 1, a message of token 1 and time 2.
-func AppendTokenTouch(dst []byte, t *TokenTouch) []byte {
-	for i := range t.Uses {
-		u := &t.Uses[i]
-		dst = appendMessage(dst, 1, func(dst []byte) []byte {
-			return appendNumber(appendBytes(dst, 1, u.Token[:]), 2, int64(u.Used))
-		})
-	}
-	return dst
+func (u *TokenUse) fields(c *coder) {
+	token(c, 1, &u.Token)
+	number(c, 2, &u.Used)
 }
 
-// DecodeTokenTouch reads what AppendTokenTouch writes. The result does not alias b.
-func DecodeTokenTouch(b []byte) (t TokenTouch, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		if d.expect(1<<3 | wireBytes) {
-			t.Uses = append(t.Uses, d.tokenUse(d.bytes))
-		}
-	}
-	return decoded(&d, t)
+func (t *TokenTouch) fields(c *coder) { repeated(c, 1, &t.Uses, (*TokenUse).fields) }
+
+// AppendTokenTouch appends the fields of t.
+func AppendTokenTouch(dst []byte, t *TokenTouch) []byte { return encode(dst, t.fields) }
+
+// DecodeTokenTouch reads what AppendTokenTouch writes.
+func DecodeTokenTouch(b []byte) (_ TokenTouch, known bool, err error) {
+	return decode(b, (*TokenTouch).fields)
 }
 
-func (d *decoder) tokenUse(b []byte) (u TokenUse) {
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireBytes:
-			u.Token = d.token()
-		case 2<<3 | wireVarint:
-			u.Used = d.number
-		default:
-			d.lossy = true
-		}
+// token is a field with exactly the bytes of a TokenID.
+func token(c *coder, field protowire.Number, id *TokenID) {
+	b := id[:]
+	if text(c, field, &b); c.decoding {
+		c.require(len(b) == len(id))
+		copy(id[:], b)
 	}
-	return u
-}
-
-// token returns the current field, which must have the length of a TokenID.
-func (d *decoder) token() (id TokenID) {
-	d.require(len(d.bytes) == len(id))
-	copy(id[:], d.bytes)
-	return id
 }

@@ -4,17 +4,12 @@ package command
 // ID for each. A store that knows the ID has applied everything that the backup contains.
 type BackupMark struct{ ID uint64 }
 
-// AppendBackupMark appends m: id 1.
-func AppendBackupMark(dst []byte, m *BackupMark) []byte { return appendNumber(dst, 1, int64(m.ID)) }
+func (m *BackupMark) fields(c *coder) { number(c, 1, &m.ID) }
+
+// AppendBackupMark appends the fields of m.
+func AppendBackupMark(dst []byte, m *BackupMark) []byte { return encode(dst, m.fields) }
 
 // DecodeBackupMark reads what AppendBackupMark writes.
-// known is false if b holds a field or value that this build does not know.
-func DecodeBackupMark(b []byte) (m BackupMark, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		if d.expect(1<<3 | wireVarint) {
-			m.ID = d.number
-		}
-	}
-	return decoded(&d, m)
+func DecodeBackupMark(b []byte) (_ BackupMark, known bool, err error) {
+	return decode(b, (*BackupMark).fields)
 }

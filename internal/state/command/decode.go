@@ -47,20 +47,14 @@ func DecodeTxnWithin(b []byte, maxOps int) (t Txn, known bool, err error) {
 	return decoded(&d, t)
 }
 
+func (r *Compaction) fields(c *coder) {
+	number(c, 1, &r.Revision)
+	boolean(c, 2, &r.Physical)
+}
+
 // DecodeCompaction reads an etcdserverpb.CompactionRequest.
-func DecodeCompaction(b []byte) (c Compaction, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireVarint:
-			c.Revision = ident.Revision(d.number)
-		case 2<<3 | wireVarint:
-			c.Physical = d.number != 0
-		default:
-			d.lossy = true
-		}
-	}
-	return decoded(&d, c)
+func DecodeCompaction(b []byte) (_ Compaction, known bool, err error) {
+	return decode(b, (*Compaction).fields)
 }
 
 // put decodes an etcdserverpb.PutRequest into p.

@@ -39,7 +39,7 @@
 // The payload is the etcd request of the same name, with these exceptions. Kinds 7 and 8 are messages with field 1, a
 // varint, once for each lease; 7 is thus a LeaseKeepAliveRequest for several leases. Kind 9 is one byte for the
 // operation (AuthOp) and then the request of that operation, with the password replaced by the bytes of its hash. Kinds
-// 10, 11, 12, 15 to 18 and 20 to 22 are messages with the fields that their Append functions name. Kind 19 is of
+// 10, 11, 12, 15 to 18 and 20 to 22 are messages with the fields that their methods fields list. Kind 19 is of
 // package changelog. Kinds 10 and 11 hold the SHA-256 of a token, never the token. An entry without commands only
 // carries time.
 //

@@ -46,10 +46,7 @@ func AppendDeleteRange(dst []byte, r *DeleteRange) []byte {
 }
 
 // AppendCompaction appends c as an etcdserverpb.CompactionRequest.
-func AppendCompaction(dst []byte, c *Compaction) []byte {
-	dst = appendNumber(dst, 1, int64(c.Revision))
-	return appendBool(dst, 2, c.Physical)
-}
+func AppendCompaction(dst []byte, c *Compaction) []byte { return encode(dst, c.fields) }
 
 // AppendTxn appends t as an etcdserverpb.TxnRequest.
 func AppendTxn(dst []byte, t *Txn) []byte {

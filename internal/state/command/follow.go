@@ -1,10 +1,6 @@
 package command
 
-import (
-	"math"
-
-	"holdfast/internal/lib/ident"
-)
+import "holdfast/internal/lib/ident"
 
 // In a migration a cluster follows (copies) another store, its source, and then takes over the writes in a cut-over. A
 // fence makes a store refuse writes, so that both never accept them. To fail back is to follow the former source again.
@@ -111,53 +107,24 @@ func (f *Follow) Check() error {
 	return nil
 }
 
-// AppendFollow appends f: operation 1, epoch 2, source 3, revision 4, attempt 5, raise 6, fence 7,
-// reason 8, hash 9, time 10.
-func AppendFollow(dst []byte, f *Follow) []byte {
-	dst = appendNumber(dst, 1, int64(f.Op))
-	dst = appendNumber(dst, 2, int64(f.Epoch))
-	dst = appendNumber(dst, 3, int64(f.Source))
-	dst = appendNumber(dst, 4, int64(f.Revision))
-	dst = appendNumber(dst, 5, int64(f.Attempt))
-	dst = appendNumber(dst, 6, int64(f.Raise))
-	dst = appendNumber(dst, 7, int64(f.Fence))
-	dst = appendBytes(dst, 8, f.Reason)
-	dst = appendNumber(dst, 9, int64(f.Hash))
-	return appendNumber(dst, 10, f.Time)
+func (f *Follow) fields(c *coder) {
+	number(c, 1, &f.Op)
+	number(c, 2, &f.Epoch)
+	number(c, 3, &f.Source)
+	number(c, 4, &f.Revision)
+	number(c, 5, &f.Attempt)
+	number(c, 6, &f.Raise)
+	number(c, 7, &f.Fence)
+	text(c, 8, &f.Reason)
+	number(c, 9, &f.Hash)
+	number(c, 10, &f.Time)
 }
 
+// AppendFollow appends the fields of f.
+func AppendFollow(dst []byte, f *Follow) []byte { return encode(dst, f.fields) }
+
 // DecodeFollow reads what AppendFollow writes. Reason aliases b.
-// known is false if b holds a field or value that this build does not know.
 func DecodeFollow(b []byte) (f Follow, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireVarint:
-			f.Op = FollowOp(d.number)
-			d.require(d.number >= uint64(FollowBegin) && d.number <= uint64(LowerFence))
-		case 2<<3 | wireVarint:
-			f.Epoch = d.number
-		case 3<<3 | wireVarint:
-			f.Source = ident.ClusterID(d.number)
-		case 4<<3 | wireVarint:
-			f.Revision = ident.Revision(d.number)
-		case 5<<3 | wireVarint:
-			f.Attempt = d.number
-		case 6<<3 | wireVarint:
-			f.Raise = ident.Revision(d.number)
-		case 7<<3 | wireVarint:
-			f.Fence = d.number
-		case 8<<3 | wireBytes:
-			f.Reason = d.bytes
-		case 9<<3 | wireVarint:
-			f.Hash = uint32(d.number)
-			d.require(d.number <= math.MaxUint32)
-		case 10<<3 | wireVarint:
-			f.Time = int64(d.number)
-		default:
-			d.lossy = true
-		}
-	}
-	d.require(f.Op != 0)
-	return decoded(&d, f)
+	f, known, err = decode(b, (*Follow).fields)
+	return f, known && f.Op >= FollowBegin && f.Op <= LowerFence, err
 }

@@ -1,10 +1,6 @@
 package command
 
-import (
-	"google.golang.org/protobuf/encoding/protowire"
-
-	"holdfast/internal/lib/ident"
-)
+import "holdfast/internal/lib/ident"
 
 // MaxLeaseTTL is the longest TTL of a lease, in seconds, as in etcd.
 const MaxLeaseTTL = 9_000_000_000
@@ -34,113 +30,73 @@ type LeaseTimeToLive struct {
 // LeaseLeases asks for all leases. It is never proposed.
 type LeaseLeases struct{}
 
+func (g *LeaseGrant) fields(c *coder) {
+	number(c, 1, &g.TTL)
+	number(c, 2, &g.ID)
+}
+
 // AppendLeaseGrant appends g as an etcdserverpb.LeaseGrantRequest.
-func AppendLeaseGrant(dst []byte, g *LeaseGrant) []byte {
-	dst = appendNumber(dst, 1, g.TTL)
-	return appendNumber(dst, 2, int64(g.ID))
-}
-
-// AppendLeaseRevoke appends r as an etcdserverpb.LeaseRevokeRequest.
-func AppendLeaseRevoke(dst []byte, r *LeaseRevoke) []byte { return appendNumber(dst, 1, int64(r.ID)) }
-
-// AppendLeaseRenew appends r: field 1 for each lease, so that one lease makes an etcdserverpb.LeaseKeepAliveRequest.
-func AppendLeaseRenew(dst []byte, r *LeaseRenew) []byte { return appendLeases(dst, r.IDs) }
-
-// AppendLeaseExpire appends e: field 1 for each lease.
-func AppendLeaseExpire(dst []byte, e *LeaseExpire) []byte { return appendLeases(dst, e.IDs) }
-
-func appendLeases(dst []byte, ids []ident.LeaseID) []byte {
-	for _, id := range ids {
-		// Write a zero as well, because the reply has one answer for each position.
-		dst = protowire.AppendTag(dst, 1, protowire.VarintType)
-		dst = protowire.AppendVarint(dst, uint64(id))
-	}
-	return dst
-}
-
-// In the decoders of this file, known is false if b holds a field or value that this build does not know.
+func AppendLeaseGrant(dst []byte, g *LeaseGrant) []byte { return encode(dst, g.fields) }
 
 // DecodeLeaseGrant reads an etcdserverpb.LeaseGrantRequest.
-func DecodeLeaseGrant(b []byte) (g LeaseGrant, known bool, err error) {
-	var d decoder
-	g = d.leaseGrant(b)
-	return decoded(&d, g)
+func DecodeLeaseGrant(b []byte) (_ LeaseGrant, known bool, err error) {
+	return decode(b, (*LeaseGrant).fields)
 }
 
-func (d *decoder) leaseGrant(b []byte) (g LeaseGrant) {
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireVarint:
-			g.TTL = int64(d.number)
-		case 2<<3 | wireVarint:
-			g.ID = ident.LeaseID(d.number)
-		default:
-			d.lossy = true
-		}
-	}
-	return g
-}
+func (r *LeaseRevoke) fields(c *coder) { number(c, 1, &r.ID) }
+
+// AppendLeaseRevoke appends r as an etcdserverpb.LeaseRevokeRequest.
+func AppendLeaseRevoke(dst []byte, r *LeaseRevoke) []byte { return encode(dst, r.fields) }
 
 // DecodeLeaseRevoke reads an etcdserverpb.LeaseRevokeRequest.
-func DecodeLeaseRevoke(b []byte) (r LeaseRevoke, known bool, err error) {
-	r.ID, known, err = DecodeLeaseKeepAlive(b) // the same fields
-	return r, known, err
+func DecodeLeaseRevoke(b []byte) (_ LeaseRevoke, known bool, err error) {
+	return decode(b, (*LeaseRevoke).fields)
 }
 
-// DecodeLeaseRenew reads what AppendLeaseRenew writes. The result does not alias b.
-func DecodeLeaseRenew(b []byte) (r LeaseRenew, known bool, err error) {
-	r.IDs, known, err = decodeLeases(b)
-	return r, known, err
+// A LeaseRenew of one lease is an etcdserverpb.LeaseKeepAliveRequest.
+func (r *LeaseRenew) fields(c *coder) { numbers(c, 1, &r.IDs) }
+
+// AppendLeaseRenew appends the fields of r.
+func AppendLeaseRenew(dst []byte, r *LeaseRenew) []byte { return encode(dst, r.fields) }
+
+// DecodeLeaseRenew reads what AppendLeaseRenew writes.
+func DecodeLeaseRenew(b []byte) (_ LeaseRenew, known bool, err error) {
+	return decode(b, (*LeaseRenew).fields)
 }
 
-// DecodeLeaseExpire reads what AppendLeaseExpire writes. The result does not alias b.
-func DecodeLeaseExpire(b []byte) (e LeaseExpire, known bool, err error) {
-	e.IDs, known, err = decodeLeases(b)
-	return e, known, err
+func (e *LeaseExpire) fields(c *coder) { numbers(c, 1, &e.IDs) }
+
+// AppendLeaseExpire appends the fields of e.
+func AppendLeaseExpire(dst []byte, e *LeaseExpire) []byte { return encode(dst, e.fields) }
+
+// DecodeLeaseExpire reads what AppendLeaseExpire writes.
+func DecodeLeaseExpire(b []byte) (_ LeaseExpire, known bool, err error) {
+	return decode(b, (*LeaseExpire).fields)
 }
 
-// DecodeLeaseKeepAlive reads an etcdserverpb.LeaseKeepAliveRequest. The id is 0 if the field is missing.
+// DecodeLeaseKeepAlive reads an etcdserverpb.LeaseKeepAliveRequest. The id is 0 if the field is missing. These
+// requests are frequent, so it does not allocate.
 func DecodeLeaseKeepAlive(b []byte) (id ident.LeaseID, known bool, err error) {
 	var d decoder
 	for d.next(&b) {
-		if d.expect(1<<3 | wireVarint) {
+		if d.require(d.tag == 1<<3|wireVarint) {
 			id = ident.LeaseID(d.number)
 		}
 	}
 	return decoded(&d, id)
 }
 
+func (r *LeaseTimeToLive) fields(c *coder) {
+	number(c, 1, &r.ID)
+	boolean(c, 2, &r.Keys)
+}
+
 // DecodeLeaseTimeToLive reads an etcdserverpb.LeaseTimeToLiveRequest.
-func DecodeLeaseTimeToLive(b []byte) (r LeaseTimeToLive, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireVarint:
-			r.ID = ident.LeaseID(d.number)
-		case 2<<3 | wireVarint:
-			r.Keys = d.number != 0
-		default:
-			d.lossy = true
-		}
-	}
-	return decoded(&d, r)
+func DecodeLeaseTimeToLive(b []byte) (_ LeaseTimeToLive, known bool, err error) {
+	return decode(b, (*LeaseTimeToLive).fields)
 }
 
 // DecodeLeaseLeases reads an etcdserverpb.LeaseLeasesRequest, which has no field.
-func DecodeLeaseLeases(b []byte) (r LeaseLeases, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		d.lossy = true
-	}
-	return decoded(&d, r)
-}
-
-func decodeLeases(b []byte) (ids []ident.LeaseID, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		if d.expect(1<<3 | wireVarint) {
-			ids = append(ids, ident.LeaseID(d.number))
-		}
-	}
-	return decoded(&d, ids)
+func DecodeLeaseLeases(b []byte) (_ LeaseLeases, known bool, err error) {
+	return decode(b, func(*LeaseLeases, *coder) {})
 }

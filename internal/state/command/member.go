@@ -2,9 +2,7 @@ package command
 
 import (
 	"errors"
-	"math"
-
-	"google.golang.org/protobuf/encoding/protowire"
+	"slices"
 
 	"holdfast/internal/lib/ident"
 )
@@ -48,18 +46,14 @@ var ErrMemberChange = errors.New("a change of the membership has no step, an unk
 
 // Check returns ErrMemberChange if there is no step, a step has an unknown operation or no id, or
 // two steps have the same member.
-func (c *MemberChange) Check() error {
-	if len(c.Steps) == 0 {
+func (m *MemberChange) Check() error {
+	if len(m.Steps) == 0 {
 		return ErrMemberChange
 	}
-	for i, s := range c.Steps {
-		if s.Op < AddVoter || s.Op > RemoveMember || s.ID == 0 {
+	for i, s := range m.Steps {
+		twice := slices.ContainsFunc(m.Steps[:i], func(before MemberStep) bool { return before.ID == s.ID })
+		if s.Op < AddVoter || s.Op > RemoveMember || s.ID == 0 || twice {
 			return ErrMemberChange
-		}
-		for _, before := range c.Steps[:i] {
-			if before.ID == s.ID {
-				return ErrMemberChange
-			}
 		}
 	}
 	return nil
@@ -98,143 +92,69 @@ type Alarm struct {
 // A version that is not higher than the current one changes nothing.
 type VersionRaise struct{ Version uint32 }
 
-// AppendMemberPublish appends p: id 1, name 2, and field 3 for each client URL.
-func AppendMemberPublish(dst []byte, p *MemberPublish) []byte {
-	dst = appendNumber(dst, 1, int64(p.ID))
-	dst = appendBytes(dst, 2, []byte(p.Name))
-	return appendStrings(dst, 3, p.ClientURLs)
+func (p *MemberPublish) fields(c *coder) {
+	number(c, 1, &p.ID)
+	text(c, 2, &p.Name)
+	texts(c, 3, &p.ClientURLs)
+}
+
+// AppendMemberPublish appends the fields of p.
+func AppendMemberPublish(dst []byte, p *MemberPublish) []byte { return encode(dst, p.fields) }
+
+// DecodeMemberPublish reads what AppendMemberPublish writes.
+func DecodeMemberPublish(b []byte) (_ MemberPublish, known bool, err error) {
+	return decode(b, (*MemberPublish).fields)
+}
+
+func (u *MemberUpdate) fields(c *coder) {
+	number(c, 1, &u.ID)
+	texts(c, 2, &u.PeerURLs)
 }
 
 // AppendMemberUpdate appends u as an etcdserverpb.MemberUpdateRequest.
-func AppendMemberUpdate(dst []byte, u *MemberUpdate) []byte {
-	return appendStrings(appendNumber(dst, 1, int64(u.ID)), 2, u.PeerURLs)
+func AppendMemberUpdate(dst []byte, u *MemberUpdate) []byte { return encode(dst, u.fields) }
+
+// DecodeMemberUpdate reads an etcdserverpb.MemberUpdateRequest.
+func DecodeMemberUpdate(b []byte) (_ MemberUpdate, known bool, err error) {
+	return decode(b, (*MemberUpdate).fields)
+}
+
+func (a *Alarm) fields(c *coder) {
+	number(c, 1, &a.Action)
+	number(c, 2, &a.Member)
+	number(c, 3, &a.Type)
 }
 
 // AppendAlarm appends a as an etcdserverpb.AlarmRequest.
-func AppendAlarm(dst []byte, a *Alarm) []byte {
-	dst = appendNumber(dst, 1, int64(a.Action))
-	dst = appendNumber(dst, 2, int64(a.Member))
-	return appendNumber(dst, 3, int64(a.Type))
-}
-
-// AppendVersionRaise appends r: version 1.
-func AppendVersionRaise(dst []byte, r *VersionRaise) []byte {
-	return appendNumber(dst, 1, int64(r.Version))
-}
-
-// AppendMemberChange appends c: field 1 for each step, which is a message of operation 1, id 2, and
-// field 3 for each peer URL.
-func AppendMemberChange(dst []byte, c *MemberChange) []byte {
-	for i := range c.Steps {
-		s := &c.Steps[i]
-		dst = appendMessage(dst, 1, func(dst []byte) []byte {
-			dst = appendNumber(dst, 1, int64(s.Op))
-			dst = appendNumber(dst, 2, int64(s.ID))
-			return appendStrings(dst, 3, s.PeerURLs)
-		})
-	}
-	return dst
-}
-
-// In the decoders of this file, known is false if b holds a field or value that this build does not know.
-
-// DecodeMemberPublish reads what AppendMemberPublish writes. The strings are copies.
-func DecodeMemberPublish(b []byte) (p MemberPublish, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireVarint:
-			p.ID = ident.MemberID(d.number)
-		case 2<<3 | wireBytes:
-			p.Name = string(d.bytes)
-		case 3<<3 | wireBytes:
-			p.ClientURLs = append(p.ClientURLs, string(d.bytes))
-		default:
-			d.lossy = true
-		}
-	}
-	return decoded(&d, p)
-}
-
-// DecodeMemberUpdate reads what AppendMemberUpdate writes. The strings are copies.
-func DecodeMemberUpdate(b []byte) (u MemberUpdate, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireVarint:
-			u.ID = ident.MemberID(d.number)
-		case 2<<3 | wireBytes:
-			u.PeerURLs = append(u.PeerURLs, string(d.bytes))
-		default:
-			d.lossy = true
-		}
-	}
-	return decoded(&d, u)
-}
+func AppendAlarm(dst []byte, a *Alarm) []byte { return encode(dst, a.fields) }
 
 // DecodeAlarm reads an etcdserverpb.AlarmRequest.
-func DecodeAlarm(b []byte) (a Alarm, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireVarint:
-			a.Action = AlarmAction(d.number)
-		case 2<<3 | wireVarint:
-			a.Member = ident.MemberID(d.number)
-		case 3<<3 | wireVarint:
-			a.Type = AlarmType(d.number)
-		default:
-			d.lossy = true
-		}
-	}
-	return decoded(&d, a)
+func DecodeAlarm(b []byte) (_ Alarm, known bool, err error) {
+	return decode(b, (*Alarm).fields)
 }
+
+func (r *VersionRaise) fields(c *coder) { number(c, 1, &r.Version) }
+
+// AppendVersionRaise appends the fields of r.
+func AppendVersionRaise(dst []byte, r *VersionRaise) []byte { return encode(dst, r.fields) }
 
 // DecodeVersionRaise reads what AppendVersionRaise writes.
-func DecodeVersionRaise(b []byte) (r VersionRaise, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		if d.expect(1<<3 | wireVarint) {
-			r.Version = uint32(d.number)
-			d.require(d.number <= math.MaxUint32)
-		}
-	}
-	return decoded(&d, r)
+func DecodeVersionRaise(b []byte) (_ VersionRaise, known bool, err error) {
+	return decode(b, (*VersionRaise).fields)
 }
 
-// DecodeMemberChange reads what AppendMemberChange writes. The strings are copies.
-func DecodeMemberChange(b []byte) (c MemberChange, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		if d.expect(1<<3 | wireBytes) {
-			c.Steps = append(c.Steps, d.memberStep(d.bytes))
-		}
-	}
-	return decoded(&d, c)
+func (s *MemberStep) fields(c *coder) {
+	number(c, 1, &s.Op)
+	number(c, 2, &s.ID)
+	texts(c, 3, &s.PeerURLs)
 }
 
-func (d *decoder) memberStep(b []byte) (s MemberStep) {
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireVarint:
-			s.Op = MemberOp(d.number)
-			d.require(d.number <= math.MaxUint8)
-		case 2<<3 | wireVarint:
-			s.ID = ident.MemberID(d.number)
-		case 3<<3 | wireBytes:
-			s.PeerURLs = append(s.PeerURLs, string(d.bytes))
-		default:
-			d.lossy = true
-		}
-	}
-	return s
-}
+func (m *MemberChange) fields(c *coder) { repeated(c, 1, &m.Steps, (*MemberStep).fields) }
 
-// appendStrings appends a field for each string. It includes empty strings, to keep the positions of the others.
-func appendStrings(dst []byte, number protowire.Number, list []string) []byte {
-	for _, s := range list {
-		dst = protowire.AppendTag(dst, number, protowire.BytesType)
-		dst = protowire.AppendString(dst, s)
-	}
-	return dst
+// AppendMemberChange appends the fields of m.
+func AppendMemberChange(dst []byte, m *MemberChange) []byte { return encode(dst, m.fields) }
+
+// DecodeMemberChange reads what AppendMemberChange writes.
+func DecodeMemberChange(b []byte) (_ MemberChange, known bool, err error) {
+	return decode(b, (*MemberChange).fields)
 }

@@ -138,73 +138,28 @@ func (c *Change) valid(revision ident.Revision) bool {
 	return !put && !run && c.Sum == 0
 }
 
-// AppendReplay appends r: epoch 1, revision 2, and for each change a message 3. A change has key 1,
-// value 2, lease 3, create revision 4, version 5, kept 6, last key 7, count 8, sum 9.
-func AppendReplay(dst []byte, r *Replay) []byte {
-	dst = appendNumber(dst, 1, int64(r.Epoch))
-	dst = appendNumber(dst, 2, int64(r.Revision))
-	for i := range r.Changes {
-		dst = appendMessage(dst, 3, func(dst []byte) []byte { return appendChange(dst, &r.Changes[i]) })
-	}
-	return dst
+func (c *Change) fields(to *coder) {
+	text(to, 1, &c.Key)
+	text(to, 2, &c.Value)
+	number(to, 3, &c.Lease)
+	number(to, 4, &c.Create)
+	number(to, 5, &c.Version)
+	boolean(to, 6, &c.Kept)
+	text(to, 7, &c.Last)
+	number(to, 8, &c.Count)
+	number(to, 9, &c.Sum)
 }
 
-func appendChange(dst []byte, c *Change) []byte {
-	dst = appendBytes(dst, 1, c.Key)
-	dst = appendBytes(dst, 2, c.Value)
-	dst = appendNumber(dst, 3, int64(c.Lease))
-	dst = appendNumber(dst, 4, int64(c.Create))
-	dst = appendNumber(dst, 5, c.Version)
-	dst = appendBool(dst, 6, c.Kept)
-	dst = appendBytes(dst, 7, c.Last)
-	dst = appendNumber(dst, 8, c.Count)
-	return appendNumber(dst, 9, int64(c.Sum))
+func (r *Replay) fields(c *coder) {
+	number(c, 1, &r.Epoch)
+	number(c, 2, &r.Revision)
+	repeated(c, 3, &r.Changes, (*Change).fields)
 }
 
-// In the decoders of this file, known is false if b holds a field or value that this build does not know.
+// AppendReplay appends the fields of r.
+func AppendReplay(dst []byte, r *Replay) []byte { return encode(dst, r.fields) }
 
 // DecodeReplay reads what AppendReplay writes. The result aliases b.
-func DecodeReplay(b []byte) (r Replay, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireVarint:
-			r.Epoch = d.number
-		case 2<<3 | wireVarint:
-			r.Revision = ident.Revision(d.number)
-		case 3<<3 | wireBytes:
-			r.Changes = append(r.Changes, d.change(d.bytes))
-		default:
-			d.lossy = true
-		}
-	}
-	return decoded(&d, r)
-}
-
-func (d *decoder) change(b []byte) (c Change) {
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireBytes:
-			c.Key = d.bytes
-		case 2<<3 | wireBytes:
-			c.Value = d.bytes
-		case 3<<3 | wireVarint:
-			c.Lease = ident.LeaseID(d.number)
-		case 4<<3 | wireVarint:
-			c.Create = ident.Revision(d.number)
-		case 5<<3 | wireVarint:
-			c.Version = int64(d.number)
-		case 6<<3 | wireVarint:
-			c.Kept = d.number != 0
-		case 7<<3 | wireBytes:
-			c.Last = d.bytes
-		case 8<<3 | wireVarint:
-			c.Count = int64(d.number)
-		case 9<<3 | wireVarint:
-			c.Sum = d.number
-		default:
-			d.lossy = true
-		}
-	}
-	return c
+func DecodeReplay(b []byte) (_ Replay, known bool, err error) {
+	return decode(b, (*Replay).fields)
 }

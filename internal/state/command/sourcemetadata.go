@@ -1,6 +1,10 @@
 package command
 
-import "holdfast/internal/lib/ident"
+import (
+	"slices"
+
+	"holdfast/internal/lib/ident"
+)
 
 // SourceMetadata copies, during a migration from another store (the source), the state that watch events do not carry:
 // leases, users and roles, and the compacted revision. A part that is not set changes nothing.
@@ -23,58 +27,28 @@ type SourceMetadata struct {
 // Record is a record of the store.
 type Record struct{ Key, Value []byte }
 
-// AppendSourceMetadata appends b: epoch 1, for each lease a message 2 with TTL 1 and id 2, ended
-// lease 3, for each record a message 4 with key 1 and value 2, compacted revision 5.
-func AppendSourceMetadata(dst []byte, b *SourceMetadata) []byte {
-	dst = appendNumber(dst, 1, int64(b.Epoch))
-	for i := range b.Leases {
-		dst = appendMessage(dst, 2, func(dst []byte) []byte { return AppendLeaseGrant(dst, &b.Leases[i]) })
-	}
-	for _, id := range b.Ended {
-		dst = appendNumber(dst, 3, int64(id))
-	}
-	for i := range b.Users {
-		dst = appendMessage(dst, 4, func(dst []byte) []byte {
-			return appendBytes(appendBytes(dst, 1, b.Users[i].Key), 2, b.Users[i].Value)
-		})
-	}
-	return appendNumber(dst, 5, int64(b.Compacted))
+func (r *Record) fields(c *coder) {
+	text(c, 1, &r.Key)
+	text(c, 2, &r.Value)
+}
+
+func (m *SourceMetadata) fields(c *coder) {
+	number(c, 1, &m.Epoch)
+	repeated(c, 2, &m.Leases, (*LeaseGrant).fields)
+	numbers(c, 3, &m.Ended)
+	repeated(c, 4, &m.Users, (*Record).fields)
+	number(c, 5, &m.Compacted)
+}
+
+// AppendSourceMetadata appends the fields of m. It leaves out an ended lease with the id 0, which no lease has.
+func AppendSourceMetadata(dst []byte, m *SourceMetadata) []byte {
+	valid := *m
+	valid.Ended = slices.DeleteFunc(slices.Clone(m.Ended), func(id ident.LeaseID) bool { return id == 0 })
+	return encode(dst, valid.fields)
 }
 
 // DecodeSourceMetadata reads what AppendSourceMetadata writes. The records alias b.
-// known is false if b holds a field or value that this build does not know.
-func DecodeSourceMetadata(b []byte) (x SourceMetadata, known bool, err error) {
-	var d decoder
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireVarint:
-			x.Epoch = d.number
-		case 2<<3 | wireBytes:
-			x.Leases = append(x.Leases, d.leaseGrant(d.bytes))
-		case 3<<3 | wireVarint:
-			x.Ended = append(x.Ended, ident.LeaseID(d.number))
-			d.require(d.number != 0)
-		case 4<<3 | wireBytes:
-			x.Users = append(x.Users, d.record(d.bytes))
-		case 5<<3 | wireVarint:
-			x.Compacted = ident.Revision(d.number)
-		default:
-			d.lossy = true
-		}
-	}
-	return decoded(&d, x)
-}
-
-func (d *decoder) record(b []byte) (r Record) {
-	for d.next(&b) {
-		switch d.tag {
-		case 1<<3 | wireBytes:
-			r.Key = d.bytes
-		case 2<<3 | wireBytes:
-			r.Value = d.bytes
-		default:
-			d.lossy = true
-		}
-	}
-	return r
+func DecodeSourceMetadata(b []byte) (m SourceMetadata, known bool, err error) {
+	m, known, err = decode(b, (*SourceMetadata).fields)
+	return m, known && !slices.Contains(m.Ended, 0), err
 }

@@ -48,9 +48,6 @@ func (d *decoder) next(message *[]byte) bool {
 	return true
 }
 
-// expect reports whether the field has this tag, and sets lossy if not. It is for messages with one field.
-func (d *decoder) expect(tag uint64) bool { return d.require(d.tag == tag) }
-
 // require sets lossy unless known is true, and returns known.
 func (d *decoder) require(known bool) bool {
 	d.lossy = d.lossy || !known
