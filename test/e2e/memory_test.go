@@ -142,6 +142,16 @@ var answerLoads = []memoryLoad{
 			}
 		}
 	}},
+	{"900 lists of 1 MB", func(g abusiveClient) { g.lists(900, &pb.RangeRequest{Limit: 2}) }},
+	{"900 lists of one value of 1 MB", func(g abusiveClient) {
+		// A reader holds the block of the store that it has reached, and a block is at least as large as a value.
+		put := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1_000_000)}
+		_, _ = rand.NewChaCha8([32]byte{}).Read(put.Value)
+		if _, err := pb.NewKVClient(g.conn()).Put(g.ctx, put); err != nil {
+			g.Fatal(err)
+		}
+		g.lists(900, &pb.RangeRequest{Limit: 1})
+	}},
 	{"400 large puts at once", func(g abusiveClient) {
 		put := &pb.PutRequest{Key: []byte("put"), Value: make([]byte, 1_500_000)}
 		_, _ = rand.NewChaCha8([32]byte{}).Read(put.Value)

@@ -86,13 +86,11 @@ func (s *Server) callerOf(ctx context.Context, user string) *command.Caller {
 	return &known.Caller
 }
 
-// withCaller returns a context that carries the caller of a change of the membership.
-func (s *Server) withCaller(ctx context.Context) context.Context {
-	if !s.o.Audit.ChangelogEnabled() {
-		return ctx
+// auditLogin records a login that needs no entry of the log.
+func (s *Server) auditLogin(ctx context.Context, method, user string) {
+	if caller := s.callerOf(ctx, user); caller != nil {
+		s.o.Audit.Notice(changelog.Notice{Caller: *caller, Method: method, Request: fmt.Sprintf("user:%q", user)})
 	}
-	who, _ := s.identify(ctx) // the caller was authorised before
-	return command.WithCaller(ctx, s.callerOf(ctx, who.id.Name))
 }
 
 // isRejection reports whether a code means that a request was refused because of what it asks, and
@@ -192,9 +190,6 @@ func (s *Server) checkAuditable(k command.Kind) error {
 // Audit serves Cluster.Audit: it sends the marks, with which a client can verify audit files, and then this member's
 // file.
 func (c *holdfastClusterServer) Audit(r *holdfastpb.AuditRequest, stream grpc.ServerStreamingServer[holdfastpb.AuditResponse]) error {
-	if err := rejectUnknownFields("the request for the audit file", r); err != nil {
-		return err
-	}
 	first := &holdfastpb.AuditResponse{Member: uint64(c.s.node.MemberID())}
 	for _, m := range c.s.o.Audit.Marks() {
 		first.Marks = append(first.Marks, &holdfastpb.AuditMark{Member: uint64(m.Member), Line: m.Lines, Chain: m.Chain})

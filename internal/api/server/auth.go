@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
-	"fmt"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -13,7 +12,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/state/auth"
-	"holdfast/internal/state/changelog"
 	"holdfast/internal/state/command"
 )
 
@@ -108,9 +106,7 @@ func (a *authServer) issueToken(ctx context.Context, name string, users *auth.Sn
 		if u == nil || u.Since > users.Revision() {
 			return "", auth.ErrOldRevision
 		}
-		if caller := a.s.callerOf(ctx, name); caller != nil {
-			a.s.o.Audit.Notice(changelog.Notice{Caller: *caller, Method: "Authenticate", Request: fmt.Sprintf("user:%q", name)})
-		}
+		a.s.auditLogin(ctx, "Authenticate", name)
 		return token, nil
 	case !tokens.simple:
 		return "", toStatus(auth.ErrAuthFailed)
@@ -124,15 +120,10 @@ func (a *authServer) issueToken(ctx context.Context, name string, users *auth.Sn
 		AuthRevision: users.Revision(),
 		Payload:      command.AppendTokenGrant(nil, &grant),
 	})
-	switch {
-	case err != nil:
-		return "", proposalFailed(err)
-	case errors.Is(reply.Err, auth.ErrOldRevision):
+	if errors.Is(reply.Err, auth.ErrOldRevision) {
 		return "", auth.ErrOldRevision
-	case reply.Err != nil:
-		return "", toStatus(reply.Err)
 	}
-	return token, nil
+	return token, outcome(reply, err)
 }
 
 // hash returns the hash that a request carries, or the hash of its password. Without either it

@@ -14,9 +14,6 @@ import (
 // Backup serves Cluster.Backup. It streams the whole store, or the changes since the earlier backup that r.Mark and
 // r.Revision identify. Only the first message describes the backup. The view stays open while the client keeps reading.
 func (c *holdfastClusterServer) Backup(r *holdfastpb.BackupRequest, stream grpc.ServerStreamingServer[holdfastpb.BackupResponse]) error {
-	if err := rejectUnknownFields("the request for a backup", r); err != nil {
-		return err
-	}
 	if err := c.s.moved(); err != nil {
 		return err
 	}

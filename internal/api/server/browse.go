@@ -14,7 +14,6 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
-	"holdfast/internal/state/mvcc"
 )
 
 // browseServer serves holdfast.v1.Browse, which etcd does not have. It shows the keys that a caller may read as a tree,
@@ -101,13 +100,10 @@ func (s *Server) browse(ctx context.Context, what string, at readPoint, read fun
 		if err := s.refuseRead(ctx); err != nil {
 			return err
 		}
-		if err := s.readIndex(ctx); err != nil {
-			return s.readFailed(err)
-		}
 	}
-	view, err := onCurrentStore(s, (*mvcc.Store).View)
+	view, err := s.openView(ctx, at.serializable)
 	if err != nil {
-		return s.readFailed(err)
+		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -129,9 +125,6 @@ func (b *browseServer) read(ctx context.Context, what string, at readPoint, read
 // Level serves Browse.Level: it sends a page of the names directly below a prefix. With r.Figures it then counts the
 // keys below them, and sends the names whose figures have changed.
 func (b *browseServer) Level(r *holdfastpb.LevelRequest, stream grpc.ServerStreamingServer[holdfastpb.LevelResponse]) error {
-	if err := rejectUnknownFields("the request for a level of the key tree", r); err != nil {
-		return err
-	}
 	limit, err := limitOrDefault(r.Limit, defaultNames)
 	if err != nil {
 		return err

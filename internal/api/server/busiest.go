@@ -18,9 +18,6 @@ const defaultBusiest = 20
 // Busiest serves Browse.Busiest: the keys and prefixes most often written and read in the last minutes, and each
 // member's load. Writes come from the store's history, reads from all members. Only root sees the slowest calls.
 func (b *browseServer) Busiest(ctx context.Context, r *holdfastpb.BusiestRequest) (*holdfastpb.BusiestResponse, error) {
-	if err := rejectUnknownFields("the request for the busiest keys", r); err != nil {
-		return nil, err
-	}
 	limit, err := limitOrDefault(r.Limit, defaultBusiest)
 	if err != nil {
 		return nil, err
@@ -61,10 +58,7 @@ func (b *browseServer) Busiest(ctx context.Context, r *holdfastpb.BusiestRequest
 		response.Header = q.header()
 		return q.reauthorise()
 	})
-	if err != nil {
-		return nil, err
-	}
-	return response, nil
+	return response, err
 }
 
 // busyOf converts counts over a period of seconds to rates.
@@ -101,9 +95,6 @@ func slowestOf(all []memberActivity, limit int) []*holdfastpb.SlowCall {
 // Figures serves Browse.Figures: this member's request rates, latencies and resource use in the last hour, after
 // r.After.
 func (b *browseServer) Figures(_ context.Context, r *holdfastpb.FiguresRequest) (*holdfastpb.FiguresResponse, error) {
-	if err := rejectUnknownFields("the request for statistics", r); err != nil {
-		return nil, err
-	}
 	response := &holdfastpb.FiguresResponse{Header: b.s.holdfastHeader(b.s.node.KV().Revision()), Seconds: activity.Interval.Seconds()}
 	for _, p := range b.s.activity.hour.Since(time.UnixMilli(r.After)) {
 		response.Points = append(response.Points, pointOf(&p))

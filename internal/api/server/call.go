@@ -34,6 +34,7 @@ type method struct {
 	name         string
 	kind         string                         // unary, client_stream, server_stream or bidi_stream
 	request      protoreflect.MessageDescriptor // see requestType
+	strict       string                         // if set, a request with unknown fields is refused, and this names it
 	policy       policy
 	learner      bool // a learner serves it, perhaps in part
 	audited      bool // all refusals are audited, not only those for lack of rights
@@ -58,9 +59,9 @@ func (s *Server) endCall(ctx context.Context, m *method, start time.Time, err er
 type rawHandler func(ctx context.Context, request []byte) (*answer, error)
 
 // wrapRaw returns the gRPC handler that runs h after admit. It counts and logs the call, and stops the member on a
-// panic.
+// panic. The gRPC servers have no interceptors.
 func (s *Server) wrapRaw(m *method, h rawHandler) grpc.MethodHandler {
-	return func(_ any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (_ any, err error) {
+	return func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (_ any, err error) {
 		start := time.Now()
 		m.counts.started.Add(1)
 		var f frame
@@ -81,14 +82,7 @@ func (s *Server) wrapRaw(m *method, h rawHandler) grpc.MethodHandler {
 		if err := s.admit(ctx, m, &s.unaryVersions, f.data); err != nil {
 			return nil, err
 		}
-		if interceptor == nil {
-			a, err = h(ctx, f.data)
-		} else {
-			var response any
-			info := &grpc.UnaryServerInfo{Server: s, FullMethod: m.full}
-			response, err = interceptor(ctx, &f, info, func(ctx context.Context, _ any) (any, error) { return h(ctx, f.data) })
-			a, _ = response.(*answer)
-		}
+		a, err = h(ctx, f.data)
 		if err == nil {
 			a, err = s.prepareAnswer(ctx, a)
 		}
@@ -172,8 +166,11 @@ func (s *Server) wrapStream(m *method, h grpc.StreamHandler) grpc.StreamHandler 
 // a client that does not read. onReturn is called when the handler has returned.
 func (s *Server) supervise(m *method, h grpc.StreamHandler, srv any, stream *servedStream, onReturn func()) error {
 	ctx := stream.Context()
-	leader := s.watchLeader(ctx)
-	defer leader.stop()
+	var leader leaderWatch
+	var tick <-chan time.Time
+	if wantsLeader(ctx) {
+		tick = time.Tick(s.o.Settings.ElectionTimeout)
+	}
 	ended := make(chan error, 1)
 	go func() {
 		var err error
@@ -196,7 +193,7 @@ func (s *Server) supervise(m *method, h grpc.StreamHandler, srv any, stream *ser
 				return err
 			}
 			done = nil // the call has ended, so nothing blocks the handler
-		case <-leader.tick:
+		case <-tick:
 			if leader.lost(s) {
 				return rpctypes.ErrGRPCNoLeader
 			}

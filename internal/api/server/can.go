@@ -12,9 +12,6 @@ import (
 // Can serves Browse.Can: it reports whether a user, by default the caller, may read or write an interval of keys, and
 // through which roles. Only root may ask about others. Open means that authentication is disabled.
 func (b *browseServer) Can(ctx context.Context, r *holdfastpb.CanRequest) (*holdfastpb.CanResponse, error) {
-	if err := rejectUnknownFields("the question", r); err != nil {
-		return nil, err
-	}
 	if len(r.Key) == 0 {
 		return nil, toStatus(command.ErrEmptyKey)
 	}

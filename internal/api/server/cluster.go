@@ -101,14 +101,22 @@ func (c *clusterServer) change(ctx context.Context, step command.MemberStep) ([]
 	if step.ID == 0 {
 		return nil, rpctypes.ErrGRPCMemberNotFound // no member has the ID 0
 	}
-	reply, err := c.s.node.ChangeMembers(c.s.withCaller(ctx), command.MemberChange{Steps: []command.MemberStep{step}})
+	body, err := c.s.changeMembers(ctx, command.MemberChange{Steps: []command.MemberStep{step}})
 	if err != nil {
-		return nil, proposalFailed(err)
+		return nil, err
 	}
-	if reply.Err != nil {
-		return nil, toStatus(reply.Err)
+	return membersOf(body)
+}
+
+// changeMembers changes the membership, and returns the members as the fields of a MemberListResponse. The error is a
+// gRPC status.
+func (s *Server) changeMembers(ctx context.Context, change command.MemberChange) ([]byte, error) {
+	if s.o.Audit.ChangelogEnabled() {
+		who, _ := s.identify(ctx) // the caller was authorised before
+		ctx = command.WithCaller(ctx, s.callerOf(ctx, who.id.Name))
 	}
-	return membersOf(reply.Body)
+	reply, err := s.node.ChangeMembers(ctx, change)
+	return reply.Body, outcome(reply, err)
 }
 
 // membersOf decodes the members from the state machine's reply to a change.

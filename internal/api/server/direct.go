@@ -191,8 +191,7 @@ func (s *Server) authoriseRead(ctx context.Context, m *method, r *command.Range)
 	if err := s.checkLearnerRead(r); err != nil {
 		return err
 	}
-	_, err := authorise(ctx, s, r)
-	if err != nil {
+	if _, err := authorise(ctx, s, r); err != nil {
 		return toStatus(err)
 	}
 	return nil

@@ -27,19 +27,22 @@ type leaderKey struct {
 	rev, lease int64
 }
 
-func (l *leaderKey) decode(b []byte) error {
-	return command.EachField(b, func(number protowire.Number, v uint64, b []byte) {
-		switch number {
-		case 1:
-			l.name = b
-		case 2:
-			l.key = b
-		case 3:
-			l.rev = int64(v)
-		case 4:
-			l.lease = int64(v)
+// fields are the first fields of a message of the Lock and Election services, by number.
+type fields [5]struct {
+	number int64
+	bytes  []byte
+}
+
+// decodeFields decodes such a message. The error is a gRPC status.
+func decodeFields(message []byte) (f fields, err error) {
+	if err := command.EachField(message, func(field protowire.Number, number uint64, bytes []byte) {
+		if int(field) < len(f) {
+			f[field].number, f[field].bytes = int64(number), bytes
 		}
-	})
+	}); err != nil {
+		return f, malformed(err)
+	}
+	return f, nil
 }
 
 // append appends the encoded fields of l to dst.
@@ -59,21 +62,11 @@ func appendBytes(dst []byte, number protowire.Number, v []byte) []byte {
 
 // campaign serves Election.Campaign. It returns when the caller is the leader.
 func (s *Server) campaign(ctx context.Context, request []byte) (*answer, error) {
-	var name, value []byte
-	var lease int64
-	err := command.EachField(request, func(number protowire.Number, v uint64, b []byte) {
-		switch number {
-		case 1:
-			name = b
-		case 2:
-			lease = int64(v)
-		case 3:
-			value = b
-		}
-	})
+	f, err := decodeFields(request)
 	if err != nil {
-		return nil, malformed(err)
+		return nil, err
 	}
+	name, lease, value := f[1].bytes, f[2].number, f[3].bytes
 	o := internalClient{s, ctx}
 	if lease, err = o.ensureLease(lease); err != nil {
 		return nil, o.clientError(err)
@@ -89,30 +82,15 @@ func (s *Server) campaign(ctx context.Context, request []byte) (*answer, error) 
 
 // leaderRequest decodes a request that contains a LeaderKey. value is the value to proclaim, if there is one.
 func leaderRequest(request []byte) (l *leaderKey, value []byte, err error) {
-	var inner error
-	err = command.EachField(request, func(number protowire.Number, _ uint64, b []byte) {
-		switch number {
-		case 1:
-			if l == nil {
-				l = &leaderKey{}
-			}
-			if e := l.decode(b); e != nil {
-				inner = e
-			}
-		case 2:
-			value = b
-		}
-	})
-	if err == nil {
-		err = inner
-	}
+	f, err := decodeFields(request)
 	if err != nil {
-		return nil, nil, malformed(err)
+		return nil, nil, err
 	}
-	if l == nil {
+	if f[1].bytes == nil {
 		return nil, nil, plainError(errMissingLeader)
 	}
-	return l, value, nil
+	key, err := decodeFields(f[1].bytes)
+	return &leaderKey{name: key[1].bytes, key: key[2].bytes, rev: key[3].number, lease: key[4].number}, f[2].bytes, err
 }
 
 // proclaim serves Election.Proclaim: it changes the leader's value without a new election.
@@ -155,16 +133,9 @@ func (o internalClient) asLeader(l *leaderKey, op *pb.RequestOp) (*pb.TxnRespons
 }
 
 // decodeFirstField returns the bytes in field 1: the name of a LeaderRequest, or the key of an UnlockRequest.
-func decodeFirstField(request []byte) (name []byte, err error) {
-	err = command.EachField(request, func(number protowire.Number, _ uint64, b []byte) {
-		if number == 1 {
-			name = b
-		}
-	})
-	if err != nil {
-		return nil, malformed(err)
-	}
-	return name, nil
+func decodeFirstField(request []byte) ([]byte, error) {
+	f, err := decodeFields(request)
+	return f[1].bytes, err
 }
 
 // leader serves Election.Leader.

@@ -129,6 +129,17 @@ func proposalFailed(err error) error {
 	return toStatus(err)
 }
 
+// outcome returns the gRPC status of a proposal that has failed or was refused, and otherwise nil.
+func outcome(reply machine.Reply, err error) error {
+	switch {
+	case err != nil:
+		return proposalFailed(err)
+	case reply.Err != nil:
+		return toStatus(reply.Err)
+	}
+	return nil
+}
+
 // readFailed is toStatus for a read. A read that finds damage in the store stops the member: damaged data must not be
 // served, and the extent of the damage is unknown.
 func (s *Server) readFailed(err error) error {

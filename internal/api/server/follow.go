@@ -28,9 +28,6 @@ type followServer struct {
 // FailedPrecondition.
 func askLeader[A proto.Message](ctx context.Context, s *Server, method string, request proto.Message, answer A) (A, error) {
 	var none A
-	if err := rejectUnknownFields("the request", request); err != nil {
-		return none, err
-	}
 	if s.o.Source == nil {
 		return none, status.Error(codes.FailedPrecondition, "this member follows no other cluster")
 	}

@@ -132,12 +132,17 @@ func (s *Server) readLease(ctx context.Context, id ident.LeaseID) (left, ttl int
 	if !exists {
 		return 0, 0, nil
 	}
+	return s.secondsLeft(l), l.TTL, nil
+}
+
+// secondsLeft returns the time until a lease ends. While the cluster follows, only the source knows that.
+func (s *Server) secondsLeft(l lease.Lease) int64 {
 	if s.node.Following().State == machine.Follows {
-		return l.TTL, l.TTL, nil // only the source knows how much time is left
+		return l.TTL
 	}
 	now, _ := s.node.ClusterTime()
 	deadline := s.node.LeaseDeadline(l)
-	return min(int64((deadline-min(now, deadline))/lease.NanosPerSecond), l.TTL), l.TTL, nil
+	return min(int64((deadline-min(now, deadline))/lease.NanosPerSecond), l.TTL)
 }
 
 // readLeases is a linearizable read of the list of all leases.

@@ -10,9 +10,6 @@ import (
 // Hash serves Cluster.Hash: the hash of the keys at r.Revision as an etcd compacted at r.Compacted would compute it, so
 // that the two can be compared.
 func (c *holdfastClusterServer) Hash(ctx context.Context, r *holdfastpb.HashRequest) (*holdfastpb.HashResponse, error) {
-	if err := rejectUnknownFields("the request", r); err != nil {
-		return nil, err
-	}
 	h, err := c.s.node.KV().EtcdHash(ctx, max(ident.Revision(r.Revision), 0), ident.Revision(r.Compacted))
 	if err != nil {
 		return nil, c.s.readFailed(err)

@@ -20,14 +20,7 @@ type header struct {
 const headerBytes = 2 + 4*(1+binary.MaxVarintLen64)
 
 func newHeader(cluster ident.ClusterID, member ident.MemberID) header {
-	var ids []byte
-	if cluster != 0 {
-		ids = binary.AppendUvarint(append(ids, 1<<3), uint64(cluster))
-	}
-	if member != 0 {
-		ids = binary.AppendUvarint(append(ids, 2<<3), uint64(member))
-	}
-	return header{cluster: cluster, member: member, ids: ids}
+	return header{cluster: cluster, member: member, ids: appendInt(appendInt(nil, 1, int64(cluster)), 2, int64(member))}
 }
 
 // append appends the header as field 1 of a response.

@@ -23,9 +23,6 @@ type historyServer struct {
 
 // Versions serves History.Versions: it streams a page of the past versions of a key or an interval.
 func (h *historyServer) Versions(r *holdfastpb.VersionsRequest, stream grpc.ServerStreamingServer[holdfastpb.VersionsResponse]) error {
-	if err := rejectUnknownFields("the request for versions", r); err != nil {
-		return err
-	}
 	return h.s.serveHistory(stream.Context(), command.NewInterval(r.Key, r.RangeEnd), func(past *history.Reader, header *holdfastpb.ResponseHeader, progress func()) error {
 		// The page is collected before its first part is sent, so it counts as a large answer.
 		kv := past.View.Store()
@@ -55,9 +52,6 @@ func (h *historyServer) Versions(r *holdfastpb.VersionsRequest, stream grpc.Serv
 
 // Keys serves History.Keys: it streams the keys of an interval as they were in the past. Few such calls run at a time.
 func (h *historyServer) Keys(r *holdfastpb.KeysRequest, stream grpc.ServerStreamingServer[holdfastpb.KeysResponse]) error {
-	if err := rejectUnknownFields("the request for keys", r); err != nil {
-		return err
-	}
 	releaseSlot, err := h.s.historySlots.Acquire(stream.Context())
 	if err != nil {
 		return err
@@ -94,9 +88,6 @@ func (s *Server) serveHistory(ctx context.Context, iv command.Interval, respond 
 
 // Archive serves History.Archive: it describes the archive. Without one the response has only a header.
 func (h *historyServer) Archive(ctx context.Context, r *holdfastpb.ArchiveRequest) (*holdfastpb.ArchiveResponse, error) {
-	if err := rejectUnknownFields("the request", r); err != nil {
-		return nil, err
-	}
 	m := &holdfastpb.ArchiveResponse{}
 	if h.s.o.Archive != nil {
 		var err error

@@ -33,9 +33,6 @@ const maxSteps = 64
 
 // Change serves Cluster.Change: it changes the membership in several steps at once, and returns the members after it.
 func (c *holdfastClusterServer) Change(ctx context.Context, r *holdfastpb.ChangeRequest) (*holdfastpb.ChangeResponse, error) {
-	if err := rejectUnknownFields("the membership change", r); err != nil {
-		return nil, err
-	}
 	if len(r.Steps) > maxSteps {
 		return nil, status.Errorf(codes.InvalidArgument, "the membership change has %d steps, and the limit is %d", len(r.Steps), maxSteps)
 	}
@@ -60,16 +57,13 @@ func (c *holdfastClusterServer) Change(ctx context.Context, r *holdfastpb.Change
 	if err := change.Check(); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	reply, err := c.s.node.ChangeMembers(c.s.withCaller(ctx), change)
+	body, err := c.s.changeMembers(ctx, change)
 	if err != nil {
-		return nil, proposalFailed(err)
-	}
-	if reply.Err != nil {
-		return nil, toStatus(reply.Err)
+		return nil, err
 	}
 	// The machine has encoded the members as a MemberListResponse, whose fields are the same.
 	response := &holdfastpb.ChangeResponse{}
-	if err := proto.Unmarshal(reply.Body, response); err != nil {
+	if err := proto.Unmarshal(body, response); err != nil {
 		return nil, err
 	}
 	response.Header = c.s.holdfastHeader(0)

@@ -142,10 +142,24 @@ func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, s
 	if err != nil {
 		return nil, toStatus(err)
 	}
+	if err := s.refuseRead(ctx); err != nil && !serializable {
+		return nil, err
+	}
+	view, err := s.openView(ctx, serializable)
+	if err != nil {
+		return nil, err
+	}
+	if err := reauthorise(ctx, s, who, request); err != nil {
+		_ = view.Close()
+		return nil, toStatus(err)
+	}
+	return view, nil
+}
+
+// openView opens a view of the current store. Unless serializable is set, it has every write that was acknowledged
+// before the call. The error is a gRPC status.
+func (s *Server) openView(ctx context.Context, serializable bool) (*mvcc.View, error) {
 	if !serializable {
-		if err := s.refuseRead(ctx); err != nil {
-			return nil, err
-		}
 		if err := s.readIndex(ctx); err != nil {
 			return nil, s.readFailed(err)
 		}
@@ -153,10 +167,6 @@ func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, s
 	view, err := onCurrentStore(s, (*mvcc.Store).View)
 	if err != nil {
 		return nil, s.readFailed(err)
-	}
-	if err := reauthorise(ctx, s, who, request); err != nil {
-		_ = view.Close()
-		return nil, toStatus(err)
 	}
 	return view, nil
 }

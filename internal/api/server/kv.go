@@ -118,14 +118,9 @@ func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	if !t.Serializable() {
-		if err := s.readIndex(ctx); err != nil {
-			return nil, s.readFailed(err)
-		}
-	}
-	view, err := onCurrentStore(s, (*mvcc.Store).View)
+	view, err := s.openView(ctx, t.Serializable())
 	if err != nil {
-		return nil, s.readFailed(err)
+		return nil, err
 	}
 	s.node.KV().Totals().Txns.Add(1)
 	var reply machine.Reply
@@ -231,29 +226,27 @@ func onCurrentStore[T any](s *Server, read func(*mvcc.Store) (T, error)) (T, err
 }
 
 // readKeys returns the answer to r, which was decoded from request. Clients with the same large request may share its
-// result. A large read first waits for its turn (admitList); hasSlot says that it already has one of the store's slots
-// for scans. A result too large to build becomes a lazy answer.
+// result. A large read first waits for its turn at the listGate. A result too large to build becomes a lazy answer.
 func (s *Server) readKeys(ctx context.Context, kv *mvcc.Store, r *command.Range, request []byte) (_ *answer, err error) {
 	size := kv.Estimate(r)
-	large := size > largeBytes
-	hasSlot, releaseSlot, err := s.admitList(ctx, size)
+	leave, err := s.lists.enter(ctx, size)
 	if err != nil {
 		return nil, err
 	}
 	var read mvcc.Answer
 	var release, recycle func()
-	if large && r.Revision == 0 {
+	if size > largeBytes && r.Revision == 0 {
 		var shared *sharedRead
-		shared, err = s.shared.get(ctx, kv, kv.Revision(), request, func() (mvcc.Answer, error) { return kv.TryRange(ctx, *r, hasSlot) })
+		shared, err = s.shared.get(ctx, kv, kv.Revision(), request, func() (mvcc.Answer, error) { return kv.TryRange(ctx, *r) })
 		if err == nil {
 			read, release, recycle = shared.answer, shared.release, shared.recycle
 		}
 	} else {
-		read, err = kv.TryRange(ctx, *r, hasSlot)
+		read, err = kv.TryRange(ctx, *r)
 		release, recycle = read.Release, read.Recycle
 	}
 	if err != nil {
-		releaseSlot()
+		leave()
 		if errors.Is(err, mvcc.ErrLarge) {
 			return s.measureKeys(ctx, kv, r)
 		}
@@ -263,13 +256,13 @@ func (s *Server) readKeys(ctx context.Context, kv *mvcc.Store, r *command.Range,
 	a.count = read.Count
 	if cap(a.body) <= largeBytes {
 		release()
-		releaseSlot()
+		leave()
 		return a, nil
 	}
 	a.recycle = recycle
 	a.release = s.trackUntilRead(ctx, len(a.body), func() {
 		release()
-		releaseSlot()
+		leave()
 	})
 	return a, nil
 }

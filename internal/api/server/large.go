@@ -2,77 +2,72 @@ package server
 
 import (
 	"context"
+	"runtime"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"holdfast/internal/lib/throttle"
 )
 
-// A list is a Range with a large answer. Scan slots limit how many of them the store reads at a time.
+// largeBytes is the size up to which an answer needs no budget. A larger answer to a Range is called a list.
+const largeBytes = 256 << 10
+
+// listGate limits the lists that are being built or sent to about listWindow bytes together. With more, the first
+// write after a pause waits behind all of them. While writers wait, only half as many lists as there are processors
+// pass at a time, and each is followed by a pause of its own length. So half the time is left to writes, however many
+// clients list everything. The row put-beside-lists needs both.
+type listGate struct {
+	writers *throttle.Writers
+	first   *semaphore.Weighted // held by the list that is next
+	window  *semaphore.Weighted
+}
 
 const (
-	largeBytes  = 256 << 10 // answers up to this size need no scan slot and no budget
-	maxSlotHold = 25 * time.Millisecond
+	listWindow = 12 << 20
+
+	// A list counts for at most this long, so that slow clients do not block others.
+	maxListHold           = 200 * time.Millisecond
+	maxListHoldForWriters = 25 * time.Millisecond
 )
 
-// largeThrottle sets how long a scan slot stays unused after a large list.
-var largeThrottle = throttle.Share{PauseFactor: 1, MaxPause: 20 * time.Millisecond}
+// listThrottle sets the pause after a list while writers wait.
+var listThrottle = throttle.Share{PauseFactor: 1, MaxPause: 20 * time.Millisecond}
 
-// acquireScanSlot waits for one of the store's scan slots, for a large list while writers wait. The list keeps the slot
-// until it is sent, and the slot then stays unused for the same time. So half the time is left to writes, however many
-// clients list everything. A slow client loses the slot after maxSlotHold.
-//
-// take is mvcc.Store.AcquireScanSlot. end is called when the answer is sent. Further calls have no
-// effect. The error is that of ctx.
-func acquireScanSlot(ctx context.Context, take func(context.Context) (leave func(), err error), writers *throttle.Writers) (end func(), err error) {
-	leave, err := take(ctx)
-	if err != nil {
+func newListGate(writers *throttle.Writers) listGate {
+	return listGate{writers, semaphore.NewWeighted(1), semaphore.NewWeighted(listWindow)}
+}
+
+// enter waits until an answer of about this size may be built. The caller calls leave when it is sent; further calls
+// have no effect. The error is that of ctx.
+func (g *listGate) enter(ctx context.Context, size int64) (leave func(), err error) {
+	if size <= largeBytes || size > listWindow && !g.writers.Waiting() { // such a list takes the window of its own stream
+		return func() {}, nil
+	}
+	// The share is decided at the front of the queue, since writers may have come meanwhile.
+	if err := g.first.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	began, limit := time.Now(), time.AfterFunc(maxSlotHold, leave)
+	defer g.first.Release(1)
+	share, hold, pauses := size, maxListHold, g.writers.Waiting()
+	if slot := int64(listWindow / max(1, runtime.GOMAXPROCS(0)/2)); size > listWindow || pauses && size < slot {
+		share = slot
+	}
+	if pauses {
+		hold = maxListHoldForWriters
+	}
+	if err := g.window.Acquire(ctx, share); err != nil {
+		return nil, err
+	}
+	release := func() { g.window.Release(share) }
+	began, limit := time.Now(), time.AfterFunc(hold, release)
 	return func() {
 		switch {
 		case !limit.Stop():
-		case writers.Waiting():
-			time.AfterFunc(largeThrottle.After(time.Since(began)), leave)
+		case pauses && g.writers.Waiting():
+			time.AfterFunc(listThrottle.After(time.Since(began)), release)
 		default:
-			leave()
+			release()
 		}
 	}, nil
-}
-
-// The lists that are being built or sent have about listWindow bytes together. With more, the first write after a pause
-// waits behind all of them. A list counts for at most maxListHold, so that slow clients do not block others.
-const (
-	listWindow  = 12 << 20
-	maxListHold = 200 * time.Millisecond
-)
-
-// admitList waits until a list of about this size fits into listWindow, and for a scan slot if writers wait. A larger
-// list is not counted: it takes the window of its own stream. end is as in acquireScanSlot.
-func (s *Server) admitList(ctx context.Context, size int64) (hasSlot bool, end func(), err error) {
-	end = func() {}
-	if size <= largeBytes {
-		return false, end, nil
-	}
-	leave := end
-	if size <= listWindow {
-		if err := s.lists.Acquire(ctx, size); err != nil {
-			return false, nil, err
-		}
-		limit := time.AfterFunc(maxListHold, func() { s.lists.Release(size) })
-		leave = func() {
-			if limit.Stop() {
-				s.lists.Release(size)
-			}
-		}
-	}
-	if !s.o.Writers.Waiting() {
-		return false, leave, nil
-	}
-	releaseSlot, err := acquireScanSlot(ctx, s.node.KV().AcquireScanSlot, s.o.Writers)
-	if err != nil {
-		leave()
-		return false, nil, err
-	}
-	return true, func() { releaseSlot(); leave() }, nil
 }

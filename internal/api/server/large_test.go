@@ -1,7 +1,8 @@
 package server
 
 import (
-	"context"
+	"runtime"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,33 +10,60 @@ import (
 	"holdfast/internal/lib/throttle"
 )
 
-// A list keeps its slot until it is sent, and while writers wait for as long again. A slow client
-// loses the slot. It is left exactly once.
+// A list keeps its share of the window until it is sent. While writers wait, it keeps it for as long again. A slow
+// client loses it. It is given back exactly once.
 func TestTurnsOfLists(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		writing    bool
+		size       int64
 		sent, want time.Duration
 	}{
-		{"no more writes", false, 5 * time.Millisecond, 5 * time.Millisecond},
-		{"writes", true, 5 * time.Millisecond, 10 * time.Millisecond},
-		{"slow client", true, time.Minute, maxSlotHold},
+		{"no writes", false, 1 << 20, 5 * time.Millisecond, 5 * time.Millisecond},
+		{"no writes, slow client", false, 1 << 20, time.Minute, maxListHold},
+		{"no writes, above the window", false, 2 * listWindow, time.Minute, 0},
+		{"writes", true, 1 << 20, 5 * time.Millisecond, 10 * time.Millisecond},
+		{"writes, above the window", true, 2 * listWindow, 5 * time.Millisecond, 10 * time.Millisecond},
+		{"writes, slow client", true, 1 << 20, time.Minute, maxListHoldForWriters},
+		{"writes, small answer", true, largeBytes, time.Minute, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			writers, began, left := throttle.New(), time.Now(), make(chan time.Duration, 3)
+			gate, began := newListGate(throttle.New()), time.Now()
 			if c.writing {
-				writers.Begin()
+				gate.writers.Begin()
 			}
-			end, _ := acquireScanSlot(t.Context(), func(context.Context) (func(), error) {
-				return func() { left <- time.Since(began) }, nil
-			}, writers)
-			time.Sleep(c.sent)
-			end()
-			end()
-			time.Sleep(time.Minute)
-			if times, after := len(left), <-left; times != 1 || after != c.want {
-				t.Errorf("%s: the slot was left %d times, first after %v, want %v", c.name, times, after, c.want)
+			leave, _ := gate.enter(t.Context(), c.size)
+			time.AfterFunc(c.sent, func() { leave(); leave() })
+			if err := gate.window.Acquire(t.Context(), listWindow); err != nil || time.Since(began) != c.want {
+				t.Errorf("%s: the window was free after %v (%v), want %v", c.name, time.Since(began), err, c.want)
+			}
+			time.Sleep(2 * time.Minute)
+			if gate.window.TryAcquire(1) {
+				t.Errorf("%s: the share was given back twice", c.name)
 			}
 		})
 	}
+}
+
+// Lists that have queued before the first write give way to writers too.
+func TestQueuedListsNoticeWriters(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	synctest.Test(t, func(t *testing.T) {
+		gate := newListGate(throttle.New())
+		leave, _ := gate.enter(t.Context(), listWindow)
+		var passed atomic.Int32
+		for range 8 {
+			go func() {
+				if _, err := gate.enter(t.Context(), 1<<20); err == nil {
+					passed.Add(1)
+				}
+			}()
+		}
+		synctest.Wait()
+		gate.writers.Begin()
+		leave()
+		if synctest.Wait(); passed.Load() != 1 {
+			t.Errorf("%d lists have passed at once", passed.Load())
+		}
+	})
 }

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/metadata"
@@ -18,25 +17,13 @@ func wantsLeader(ctx context.Context) bool {
 }
 
 // leaderWatch detects the loss of the leader, for streams whose clients require one.
-type leaderWatch struct {
-	tick    <-chan time.Time
-	ticker  *time.Ticker
-	missing int
-}
+type leaderWatch struct{ missing int }
 
 // leaderMissing is the number of election timeouts without a leader after which a stream ends, as in etcd.
 const leaderMissing = 3
 
-// watchLeader returns a watch that ticks once in each election timeout, or never if the client requires no leader.
-func (s *Server) watchLeader(ctx context.Context) *leaderWatch {
-	if !wantsLeader(ctx) {
-		return &leaderWatch{}
-	}
-	t := time.NewTicker(s.o.Settings.ElectionTimeout)
-	return &leaderWatch{tick: t.C, ticker: t}
-}
-
-// lost reports whether the leader has been missing for leaderMissing ticks. It is called at each tick.
+// lost reports whether the leader has been missing for leaderMissing calls. It is called once in each election
+// timeout.
 func (l *leaderWatch) lost(s *Server) bool {
 	if s.node.Status().Leader != 0 {
 		l.missing = 0
@@ -44,10 +31,4 @@ func (l *leaderWatch) lost(s *Server) bool {
 	}
 	l.missing++
 	return l.missing >= leaderMissing
-}
-
-func (l *leaderWatch) stop() {
-	if l.ticker != nil {
-		l.ticker.Stop()
-	}
 }

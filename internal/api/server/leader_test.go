@@ -66,8 +66,7 @@ func testStreamsWithoutLeader(t *testing.T) {
 		t.Errorf("a new stream ends with %v", err)
 	}
 	// The streams stay open if there is a leader again in time.
-	l := s.watchLeader(metadata.NewIncomingContext(t.Context(), metadata.Pairs(rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)))
-	defer l.stop()
+	var l leaderWatch
 	for i, leader := range []ident.MemberID{0, 0, fakeMember, 0, 0, fakeMember, 0, 0} {
 		f.set(func(f *fakeNode) { f.mu.status.Leader = leader })
 		if l.lost(s) {

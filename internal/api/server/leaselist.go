@@ -15,7 +15,6 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/lease"
-	"holdfast/internal/state/machine"
 )
 
 // Limits for Browse.Leases.
@@ -28,9 +27,6 @@ const (
 
 // Leases serves Browse.Leases: it lists a page of the leases that the caller may see and that match r.Text.
 func (b *browseServer) Leases(ctx context.Context, r *holdfastpb.LeasesRequest) (*holdfastpb.LeasesResponse, error) {
-	if err := rejectUnknownFields("the request for leases", r); err != nil {
-		return nil, err
-	}
 	limit, err := limitOrDefault(r.Limit, defaultLeases)
 	switch _, known := holdfastpb.LeasesRequest_Order_name[int32(r.Order)]; {
 	case err != nil:
@@ -67,10 +63,7 @@ func (b *browseServer) Leases(ctx context.Context, r *holdfastpb.LeasesRequest) 
 		response.Header = q.header()
 		return q.reauthorise()
 	})
-	if err != nil {
-		return nil, err
-	}
-	return response, nil
+	return response, err
 }
 
 // leaseSearch is one call of Browse.Leases.
@@ -108,12 +101,7 @@ func (q *leaseSearch) find() ([]lease.Lease, error) {
 
 // describe returns a lease with some of its keys. Those that match the text come first.
 func (q *leaseSearch) describe(l lease.Lease) (*holdfastpb.LeaseSummary, error) {
-	one := &holdfastpb.LeaseSummary{Id: int64(l.ID), Ttl: l.TTL, Seconds: l.TTL}
-	if q.s.node.Following().State != machine.Follows { // otherwise only the source knows how much time is left
-		now, _ := q.s.node.ClusterTime()
-		deadline := q.s.node.LeaseDeadline(l)
-		one.Seconds = min(int64((deadline-min(now, deadline))/lease.NanosPerSecond), l.TTL)
-	}
+	one := &holdfastpb.LeaseSummary{Id: int64(l.ID), Ttl: l.TTL, Seconds: q.s.secondsLeft(l)}
 	var matching, others [][]byte
 	err := q.s.eachLeaseKey(l.ID, func(key []byte) bool {
 		if q.Readable.Contain(string(key)) {

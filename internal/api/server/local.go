@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"strings"
 	"sync"
@@ -132,12 +131,8 @@ func (l *localConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, name s
 
 // encode encodes a message as a client's codec does. The server's own codec, which counts, decodes it.
 func (l *localConn) encode(v any) (mem.BufferSlice, error) {
-	m := messageOf(v)
-	if m == nil {
-		return nil, fmt.Errorf("cannot encode a %T, which is not a protobuf message", v)
-	}
 	var clientSide Codec
-	return clientSide.Marshal(m)
+	return clientSide.Marshal(v)
 }
 
 // decode passes a response to v, and takes over its buffers.

@@ -12,8 +12,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
-
-	"holdfast/internal/state/command"
 )
 
 // The Lock service. A lock is a prefix of keys, as in the recipes of the package clientv3/concurrency, so that clients
@@ -33,19 +31,11 @@ const (
 // disappears while it waits, because the lease has ended, it gets an error at once. IgnoreValue keeps the value of a
 // key that the lease already has.
 func (s *Server) lock(ctx context.Context, request []byte) (*answer, error) {
-	var name []byte
-	var lease int64
-	err := command.EachField(request, func(number protowire.Number, v uint64, b []byte) {
-		switch number {
-		case 1:
-			name = b
-		case 2:
-			lease = int64(v)
-		}
-	})
+	f, err := decodeFields(request)
 	if err != nil {
-		return nil, malformed(err)
+		return nil, err
 	}
+	name, lease := f[1].bytes, f[2].number
 	o := internalClient{s, ctx}
 	if lease, err = o.ensureLease(lease); err != nil {
 		return nil, o.clientError(err)
@@ -55,7 +45,7 @@ func (s *Server) lock(ctx context.Context, request []byte) (*answer, error) {
 	if err != nil {
 		return nil, o.clientError(err)
 	}
-	return s.newAnswer(c.won, protowire.AppendBytes(protowire.AppendTag(nil, fieldLockKey, protowire.BytesType), c.key)), nil
+	return s.newAnswer(c.won, appendBytes(nil, fieldLockKey, c.key)), nil
 }
 
 // lockAttempt is the result of an attempt to own the oldest key of a prefix.

@@ -15,7 +15,6 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/auth"
-	"holdfast/internal/state/changelog"
 )
 
 // A login needs a quorum, because the password may have changed. But operators need the overview most when there is
@@ -40,9 +39,6 @@ type overviewServer struct {
 
 // Get serves Overview.Get.
 func (o *overviewServer) Get(ctx context.Context, r *holdfastpb.OverviewRequest) (*holdfastpb.OverviewResponse, error) {
-	if err := rejectUnknownFields("the request for the overview", r); err != nil {
-		return nil, err
-	}
 	if r.OnlyListed && o.s.o.Listed != nil {
 		return &holdfastpb.OverviewResponse{Listed: o.s.o.Listed()}, nil
 	}
@@ -58,9 +54,6 @@ func (o *overviewServer) Get(ctx context.Context, r *holdfastpb.OverviewRequest)
 
 // ArchiveKeys serves Overview.ArchiveKeys.
 func (o *overviewServer) ArchiveKeys(ctx context.Context, r *holdfastpb.ArchiveKeysRequest) (*holdfastpb.ArchiveKeysResponse, error) {
-	if err := rejectUnknownFields("the request for the keys of the archive", r); err != nil {
-		return nil, err
-	}
 	if o.s.o.ArchiveKeys == nil {
 		return nil, unimplemented("holdfast.v1.Overview", "ArchiveKeys")
 	}
@@ -75,9 +68,6 @@ func (o *overviewServer) ArchiveKeys(ctx context.Context, r *holdfastpb.ArchiveK
 func (o *overviewServer) GetWithoutQuorum(ctx context.Context, r *holdfastpb.OverviewPasswordRequest) (*holdfastpb.OverviewResponse, error) {
 	password := r.Password
 	r.Password = ""
-	if err := rejectUnknownFields("the request for the overview", r); err != nil {
-		return nil, err
-	}
 	if err := o.s.checkWithoutQuorum(ctx, r.User, password); err != nil {
 		return nil, err
 	}
@@ -123,9 +113,7 @@ func (s *Server) checkWithoutQuorum(ctx context.Context, name, password string) 
 	if state := s.node.Status(); s.node.Auth().Snapshot() != users || state.Leader != 0 && !state.Learner {
 		return errLoginPossible // the quorum has returned while the password waited for its turn
 	}
-	if caller := s.callerOf(ctx, name); caller != nil {
-		s.o.Audit.Notice(changelog.Notice{Caller: *caller, Method: "GetWithoutQuorum", Request: fmt.Sprintf("user:%q", name)})
-	}
+	s.auditLogin(ctx, "GetWithoutQuorum", name)
 	return nil
 }
 

@@ -45,16 +45,12 @@ func proposeReply[R proposable](ctx context.Context, s *Server, k command.Kind, 
 		}
 		reply, err := s.node.Propose(ctx, c)
 		switch {
-		case err != nil:
-			return machine.Reply{}, proposalFailed(err)
 		case errors.Is(reply.Err, machine.ErrAuthChanged):
 			refused = auth.ErrOldRevision // before it had any effect, so it can be proposed again
 		case errors.Is(reply.Err, machine.ErrFenced) && awaitHold(ctx, s.node):
 			refused = reply.Err // also without effect, and the writes are allowed again
-		case reply.Err != nil:
-			return machine.Reply{}, toStatus(reply.Err)
 		default:
-			return reply, nil
+			return reply, outcome(reply, err)
 		}
 	}
 	return machine.Reply{}, toStatus(refused)

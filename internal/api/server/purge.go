@@ -14,9 +14,6 @@ import (
 // Purge serves Cluster.Purge: it removes compacted values from this member's files. The response names what may still
 // hold such values (Holders), and lists the members, since each has its own files.
 func (c *holdfastClusterServer) Purge(ctx context.Context, r *holdfastpb.PurgeRequest) (*holdfastpb.PurgeResponse, error) {
-	if err := rejectUnknownFields("the request", r); err != nil {
-		return nil, err
-	}
 	if c.s.o.Purge == nil {
 		return nil, status.Error(codes.Unimplemented, "this server has no files to purge")
 	}

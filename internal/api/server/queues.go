@@ -28,9 +28,6 @@ const (
 // recipes of the package clientv3/concurrency write, and the services Lock and Election: <name>/<lease in hexadecimal>,
 // with that lease.
 func (b *browseServer) Queues(ctx context.Context, r *holdfastpb.QueuesRequest) (*holdfastpb.QueuesResponse, error) {
-	if err := rejectUnknownFields("the request for locks and elections", r); err != nil {
-		return nil, err
-	}
 	limit, err := limitOrDefault(r.Limit, defaultQueues)
 	if err != nil {
 		return nil, err
@@ -66,10 +63,7 @@ func (b *browseServer) Queues(ctx context.Context, r *holdfastpb.QueuesRequest) 
 		response.Header = q.header()
 		return q.reauthorise()
 	})
-	if err != nil {
-		return nil, err
-	}
-	return response, nil
+	return response, err
 }
 
 // queuePage keeps the first names out of many that come in any order, each with its leases.

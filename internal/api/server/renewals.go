@@ -140,12 +140,7 @@ func (c *renewCommand) Canceled() bool { return false }
 
 // OnResult queues the result. Another goroutine passes it to the streams, which may be thousands.
 func (c *renewCommand) OnResult(reply machine.Reply, err error, _ bool) {
-	c.reply = reply
-	if err != nil {
-		c.err = proposalFailed(err)
-	} else if reply.Err != nil {
-		c.err = toStatus(reply.Err)
-	}
+	c.reply, c.err = reply, outcome(reply, err)
 	r := c.r
 	r.mu.Lock()
 	defer r.mu.Unlock()

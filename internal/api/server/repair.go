@@ -18,9 +18,6 @@ import (
 // returns when the member's state has been fetched from the others. If the call is cut off, the repair ends too, and
 // may be started again.
 func (c *holdfastClusterServer) Repair(ctx context.Context, r *holdfastpb.RepairRequest) (*holdfastpb.RepairResponse, error) {
-	if err := rejectUnknownFields("the request", r); err != nil {
-		return nil, err
-	}
 	if r.Member != 0 && ident.MemberID(r.Member) != c.s.node.MemberID() {
 		return c.repairOther(ctx, r.Member)
 	}

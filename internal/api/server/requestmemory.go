@@ -61,7 +61,7 @@ func (s *Server) reserve(ctx context.Context, m *method, request []byte) (*reque
 }
 
 // receive reads a request of m with read, reserves its memory, and decodes it into v, which is a
-// *frame or a protobuf message. The results are those of reserve.
+// *frame or a protobuf message. The caller closes the claim, also after an error.
 func (s *Server) receive(ctx context.Context, m *method, read func(any) error, v any) (*requestmem.Claim, error) {
 	f, raw := v.(*frame)
 	if !raw {
@@ -83,5 +83,8 @@ func (s *Server) receive(ctx context.Context, m *method, read func(any) error, v
 		}
 	}
 	m.counts.received.Add(1)
+	if m.strict != "" {
+		return claim, rejectUnknownFields(m.strict, messageOf(v))
+	}
 	return claim, nil
 }

@@ -1,7 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -20,6 +22,7 @@ type rpcRow struct {
 	state   bool   // it reads or writes the member's state for clients, so a member in quarantine refuses it
 	audited bool   // it changes something or is a login, so a refusal is audited
 	waits   bool   // it is unary and waits for other clients, so it needs a Permit like a stream
+	about   string // what an error calls the request of a holdfast.v1 method; by default "the request"
 
 	// At most one of these is set, and serves the calls. If none is, the generated handler of the service does.
 	unary  func(*Server, context.Context, []byte) (*answer, error) // reads the bytes of the request
@@ -96,30 +99,30 @@ func rpcs() []rpcRow {
 		{name: "/v3electionpb.Election/Observe", caller: byRequest, state: true, stream: (*Server).observe},
 		{name: "/v3electionpb.Election/Resign", caller: byRequest, audited: true, state: true, unary: (*Server).resign},
 
-		{name: "/holdfast.v1.Cluster/Change", caller: admin, audited: true},
+		{name: "/holdfast.v1.Cluster/Change", caller: admin, audited: true, about: "the membership change"},
 		{name: "/holdfast.v1.Cluster/Repair", caller: admin, learner: true},
 		{name: "/holdfast.v1.Cluster/Purge", caller: admin, learner: true, state: true},
-		{name: "/holdfast.v1.Cluster/Backup", caller: admin, state: true},
-		{name: "/holdfast.v1.Cluster/Audit", caller: admin, learner: true},
+		{name: "/holdfast.v1.Cluster/Backup", caller: admin, state: true, about: "the request for a backup"},
+		{name: "/holdfast.v1.Cluster/Audit", caller: admin, learner: true, about: "the request for the audit file"},
 		{name: "/holdfast.v1.Cluster/Hash", caller: admin, state: true},
 		{name: "/holdfast.v1.Cluster/MachineVersion", caller: anyUser, learner: true},
 		{name: "/holdfast.v1.Cluster/RaiseMachineVersion", caller: admin, audited: true},
 
-		{name: "/holdfast.v1.Overview/Get", caller: anyUser, learner: true},
-		{name: "/holdfast.v1.Overview/ArchiveKeys", caller: admin, learner: true},
-		{name: "/holdfast.v1.Overview/GetWithoutQuorum", caller: public, learner: true}, // it checks a password itself
+		{name: "/holdfast.v1.Overview/Get", caller: anyUser, learner: true, about: "the request for the overview"},
+		{name: "/holdfast.v1.Overview/ArchiveKeys", caller: admin, learner: true, about: "the request for the keys of the archive"},
+		{name: "/holdfast.v1.Overview/GetWithoutQuorum", caller: public, learner: true, about: "the request for the overview"}, // it checks a password itself
 
-		{name: "/holdfast.v1.Browse/Level", caller: anyUser, learner: true, state: true},
-		{name: "/holdfast.v1.Browse/Search", caller: anyUser, learner: true, state: true},
-		{name: "/holdfast.v1.Browse/Largest", caller: anyUser, learner: true, state: true},
-		{name: "/holdfast.v1.Browse/Busiest", caller: anyUser, learner: true, state: true},
-		{name: "/holdfast.v1.Browse/Queues", caller: anyUser, state: true},
-		{name: "/holdfast.v1.Browse/Leases", caller: anyUser, state: true},
-		{name: "/holdfast.v1.Browse/Figures", caller: anyUser, learner: true},
-		{name: "/holdfast.v1.Browse/Can", caller: byRequest, state: true},
+		{name: "/holdfast.v1.Browse/Level", caller: anyUser, learner: true, state: true, about: "the request for a level of the key tree"},
+		{name: "/holdfast.v1.Browse/Search", caller: anyUser, learner: true, state: true, about: "the search"},
+		{name: "/holdfast.v1.Browse/Largest", caller: anyUser, learner: true, state: true, about: "the request for the largest keys"},
+		{name: "/holdfast.v1.Browse/Busiest", caller: anyUser, learner: true, state: true, about: "the request for the busiest keys"},
+		{name: "/holdfast.v1.Browse/Queues", caller: anyUser, state: true, about: "the request for locks and elections"},
+		{name: "/holdfast.v1.Browse/Leases", caller: anyUser, state: true, about: "the request for leases"},
+		{name: "/holdfast.v1.Browse/Figures", caller: anyUser, learner: true, about: "the request for statistics"},
+		{name: "/holdfast.v1.Browse/Can", caller: byRequest, state: true, about: "the question"},
 
-		{name: "/holdfast.v1.History/Versions", caller: byRequest, state: true},
-		{name: "/holdfast.v1.History/Keys", caller: byRequest, state: true},
+		{name: "/holdfast.v1.History/Versions", caller: byRequest, state: true, about: "the request for versions"},
+		{name: "/holdfast.v1.History/Keys", caller: byRequest, state: true, about: "the request for keys"},
 		{name: "/holdfast.v1.Follow/State", caller: anyUser, learner: true},
 		{name: "/holdfast.v1.Follow/Verify", caller: admin},
 		{name: "/holdfast.v1.Follow/Check", caller: admin},
@@ -225,6 +228,9 @@ func (s *Server) services() []registration {
 func (s *Server) newMethod(service, name, kind string, row rpcRow) *method {
 	m := &method{full: "/" + service + "/" + name, service: service, name: name, kind: kind, request: requestType(service, name),
 		policy: row.caller, learner: row.learner, usesState: row.state, audited: row.audited}
+	if strings.HasPrefix(service, "holdfast.") {
+		m.strict = cmp.Or(row.about, "the request")
+	}
 	s.activity.classify(m)
 	s.methods = append(s.methods, m)
 	return m

@@ -29,9 +29,6 @@ func limitOrDefault(asked int64, otherwise int) (int, error) {
 // Search serves Browse.Search: it streams the keys under a prefix that match r.Text, and how many were searched so far.
 // Before each message it checks that the caller's rights have not changed.
 func (b *browseServer) Search(r *holdfastpb.SearchRequest, stream grpc.ServerStreamingServer[holdfastpb.SearchResponse]) error {
-	if err := rejectUnknownFields("the search", r); err != nil {
-		return err
-	}
 	limit, err := limitOrDefault(r.Limit, defaultFound)
 	if err != nil {
 		return err
@@ -50,9 +47,6 @@ func (b *browseServer) Search(r *holdfastpb.SearchRequest, stream grpc.ServerStr
 
 // Largest serves Browse.Largest: it streams the largest prefixes and values under a prefix, as far as it has counted.
 func (b *browseServer) Largest(r *holdfastpb.LargestRequest, stream grpc.ServerStreamingServer[holdfastpb.LargestResponse]) error {
-	if err := rejectUnknownFields("the request for the largest keys", r); err != nil {
-		return err
-	}
 	limit, err := limitOrDefault(r.Limit, defaultLargest)
 	if err != nil {
 		return err

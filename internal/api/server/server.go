@@ -37,7 +37,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	grpchealth "google.golang.org/grpc/health"
 
@@ -152,7 +151,7 @@ type Server struct {
 	header      header
 	codec       *Codec
 	shared      sharedReads
-	lists       *semaphore.Weighted // see listWindow
+	lists       listGate
 	lazyAnswers lazyAnswers
 	lazyWork    *throttle.Work // shared by all lazy answers
 
@@ -213,7 +212,7 @@ func New(n Node, o Options) *Server {
 		streams:       listener.NewLimiter("streams", "close some, or put several watches on one stream", int(o.Settings.MaxStreams)),
 		browseSlots:   listener.NewLimiter("searches and counts of keys", "wait for some to finish, or cancel them", maxBrowses),
 		webSockets:    listener.NewLimiter("WebSockets", "close some, or put several watches on one", int(o.Settings.MaxWebSockets)),
-		lists:         semaphore.NewWeighted(listWindow),
+		lists:         newListGate(o.Writers),
 		stopping:      make(chan struct{}),
 		direct:        map[string]grpcserver.DirectHandler{},
 		streamOpeners: map[string]grpcserver.StreamOpener{},

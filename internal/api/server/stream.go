@@ -40,7 +40,8 @@ func (s *Server) rangeStream(stream grpc.ServerStream) error {
 	}
 	s.activity.reads.Observe(r.Interval)
 	// A client that does not read must not keep old versions from being deleted for ever.
-	sent := sendAsync(view.Close, func() error {
+	late := status.Errorf(codes.DeadlineExceeded, "the stream was not read to its end within %v: read faster, or ask for less at a time", s.o.Settings.ViewMaxAge)
+	return s.sendWithTimeout(late, nil, view.Close, func(func()) error {
 		read := func() {}
 		defer func() { read() }()
 		first := true
@@ -51,16 +52,6 @@ func (s *Server) rangeStream(stream grpc.ServerStream) error {
 			return s.sendChunk(stream, chunk)
 		})
 	})
-	limit := time.NewTimer(s.o.Settings.ViewMaxAge)
-	defer limit.Stop()
-	select {
-	case o := <-sent:
-		return s.sendResult(o)
-	case <-s.node.CorruptNotify():
-		return rpctypes.ErrGRPCCorrupt
-	case <-limit.C:
-		return status.Errorf(codes.DeadlineExceeded, "the stream was not read to its end within %v: read faster, or ask for less at a time", s.o.Settings.ViewMaxAge)
-	}
 }
 
 // sendChunk sends a chunk of a RangeStream. The transport queues chunks for a client that does not read. So a chunk
@@ -90,29 +81,6 @@ func (s *Server) sendChunk(stream grpc.ServerStream, chunk mvcc.Answer) (err err
 	return err
 }
 
-// sendOutcome is the result of a goroutine started by sendAsync.
-type sendOutcome struct {
-	err      error
-	panicked any
-}
-
-// sendAsync runs send on a new goroutine, and then releases what send has read from. When the
-// handler returns, the stream ends, and with it a send that is blocked by the client.
-func sendAsync(release, send func() error) <-chan sendOutcome {
-	ended := make(chan sendOutcome, 1)
-	go func() {
-		var o sendOutcome
-		defer func() {
-			if o.panicked = recover(); o.panicked == nil {
-				_ = release()
-			}
-			ended <- o
-		}()
-		o.err = send()
-	}()
-	return ended
-}
-
 // A backup or a read of past keys holds a chunk and its encoding, up to transferBytes, for as long as its client does
 // not read. A server sends as many of each kind as would fit into the budget, and at least minTransfers.
 const (
@@ -127,41 +95,45 @@ func newBudgetLimiter(kv *mvcc.Store, what string, bytes, least int64) *listener
 	return listener.NewLimiter(what, "read or cancel some, or raise answer-budget-bytes", int(max(total/bytes, least)))
 }
 
-// sendWithIdleTimeout is sendAsync for a transfer that may take long in total. It returns the
-// handler's result. It gives up when the client has read nothing for --view-max-age. send must call
-// progress each time that the client has read something.
+// sendWithIdleTimeout is sendWithTimeout for a transfer that may take long in total, and that ends when the server
+// stops. what names the response.
 func (s *Server) sendWithIdleTimeout(what string, release func() error, send func(progress func()) error) error {
-	moved := make(chan struct{}, 1)
-	sent := sendAsync(release, func() error {
-		return send(func() { signal(moved) })
-	})
-	limit := time.NewTimer(s.o.Settings.ViewMaxAge)
-	defer limit.Stop()
-	for {
-		select {
-		case o := <-sent:
-			return s.sendResult(o)
-		case <-moved:
-			limit.Reset(s.o.Settings.ViewMaxAge)
-		case <-s.stopping:
-			return status.Error(codes.Unavailable, "etcdserver: server stopped")
-		case <-s.node.CorruptNotify():
-			return rpctypes.ErrGRPCCorrupt
-		case <-limit.C:
-			return status.Errorf(codes.DeadlineExceeded, "the client has read nothing of the %s for %v", what, s.o.Settings.ViewMaxAge)
-		}
-	}
+	late := status.Errorf(codes.DeadlineExceeded, "the client has read nothing of the %s for %v", what, s.o.Settings.ViewMaxAge)
+	return s.sendWithTimeout(late, s.stopping, release, send)
 }
 
-// sendResult returns the handler's result. It repeats a panic on the handler's goroutine, where it stops the member.
-func (s *Server) sendResult(o sendOutcome) error {
-	if o.panicked != nil {
-		panic(o.panicked)
+// sendWithTimeout runs send on a new goroutine, then releases what send has read from, and returns the result for the
+// handler. It gives up with the error late when send has not called progress for --view-max-age. When the handler
+// returns, the stream ends, and with it a send that is blocked by the client.
+func (s *Server) sendWithTimeout(late error, stopping <-chan struct{}, release func() error, send func(progress func()) error) error {
+	limit := time.NewTimer(s.o.Settings.ViewMaxAge)
+	defer limit.Stop()
+	sent, panicked := make(chan error, 1), make(chan any, 1)
+	go func() {
+		defer func() {
+			if p := recover(); p != nil {
+				panicked <- p
+			}
+		}()
+		err := send(func() { limit.Reset(s.o.Settings.ViewMaxAge) })
+		_ = release()
+		sent <- err
+	}()
+	select {
+	case err := <-sent:
+		if err != nil {
+			return s.readFailed(err)
+		}
+		return nil
+	case p := <-panicked:
+		panic(p) // on the handler's goroutine it stops the member
+	case <-stopping:
+		return status.Error(codes.Unavailable, "etcdserver: server stopped")
+	case <-s.node.CorruptNotify():
+		return rpctypes.ErrGRPCCorrupt
+	case <-limit.C:
+		return late
 	}
-	if o.err != nil {
-		return s.readFailed(o.err)
-	}
-	return nil
 }
 
 // chunkAnswer returns a RangeStreamResponse. Its only field, range_response 1, is the

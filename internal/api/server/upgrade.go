@@ -19,9 +19,6 @@ var errNoVersions = status.Error(codes.Unimplemented, "this server does not repo
 
 // MachineVersion serves Cluster.MachineVersion from this member's state, so it needs no majority.
 func (c *holdfastClusterServer) MachineVersion(_ context.Context, r *holdfastpb.MachineVersionRequest) (*holdfastpb.MachineVersionResponse, error) {
-	if err := rejectUnknownFields("the request", r); err != nil {
-		return nil, err
-	}
 	if c.s.o.VersionStatus == nil {
 		return nil, errNoVersions
 	}
@@ -38,9 +35,6 @@ func (c *holdfastClusterServer) MachineVersion(_ context.Context, r *holdfastpb.
 
 // RaiseMachineVersion raises the machine version to r.Version, or for 0 to the newest that any member supports.
 func (c *holdfastClusterServer) RaiseMachineVersion(ctx context.Context, r *holdfastpb.RaiseMachineVersionRequest) (*holdfastpb.RaiseMachineVersionResponse, error) {
-	if err := rejectUnknownFields("the request", r); err != nil {
-		return nil, err
-	}
 	if c.s.o.VersionStatus == nil {
 		return nil, errNoVersions
 	}

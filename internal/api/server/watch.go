@@ -3,10 +3,9 @@ package server
 import (
 	"context"
 	"errors"
-	"hash/fnv"
-	"io"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/peer"
@@ -27,9 +26,7 @@ func (s *Server) progressInterval(connection string) time.Duration {
 // connections. It is not random: the order in which goroutines draw random numbers would differ
 // between runs, and a simulation must be repeatable.
 func jitter(connection string, d time.Duration) time.Duration {
-	h := fnv.New64a()
-	_, _ = io.WriteString(h, connection) // never fails; see its documentation
-	return time.Duration(h.Sum64() % uint64(max(d, 1)))
+	return time.Duration(xxhash.Sum64String(connection) % uint64(max(d, 1)))
 }
 
 // remoteAddress returns a name for the connection of a call.

@@ -12,12 +12,12 @@ const sharedEvent = 1 << 10
 
 // The fields of a WatchResponse after its header.
 const (
-	tagWatchID         = 2 << 3
-	tagCreated         = 3 << 3
-	tagCanceled        = 4 << 3
-	tagCompactRevision = 5 << 3
-	tagCancelReason    = 6<<3 | 2
-	tagFragment        = 7 << 3
+	fieldWatchID         = 2
+	tagCreated           = 3 << 3
+	tagCanceled          = 4 << 3
+	fieldCompactRevision = 5
+	fieldCancelReason    = 6
+	tagFragment          = 7 << 3
 )
 
 // watchSender sends the responses of one stream.
@@ -54,22 +54,15 @@ func (w *watchSender) headSize(r *watch.Response, fragment bool) int {
 // head appends the response without its events.
 func (w *watchSender) head(b []byte, r *watch.Response, fragment bool) []byte {
 	b = w.s.header.append(b, int64(r.Revision), uint64(w.s.node.Status().Term))
-	if r.WatchID != 0 {
-		b = binary.AppendUvarint(append(b, tagWatchID), uint64(r.WatchID))
-	}
+	b = appendInt(b, fieldWatchID, r.WatchID)
 	if r.Created {
 		b = append(b, tagCreated, 1)
 	}
 	if r.Canceled {
 		b = append(b, tagCanceled, 1)
 	}
-	if r.CompactRevision != 0 {
-		b = binary.AppendUvarint(append(b, tagCompactRevision), uint64(r.CompactRevision))
-	}
-	if r.Reason != "" {
-		b = binary.AppendUvarint(append(b, tagCancelReason), uint64(len(r.Reason)))
-		b = append(b, r.Reason...)
-	}
+	b = appendInt(b, fieldCompactRevision, int64(r.CompactRevision))
+	b = appendBytes(b, fieldCancelReason, []byte(r.Reason))
 	if fragment {
 		b = append(b, tagFragment, 1)
 	}

@@ -1,20 +1,21 @@
 package mvcc
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"math"
 
-	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
 
-// A row is one version of a key, stored as a protobuf KeyValue; a packed row has a compressed value. A large answer
-// reserves its memory from a budget that all readers share. If the query gets no memory (ErrLarge), it measures the
-// answer. It then waits for that size, or returns Rows, which are read only while they are sent. countCache and
-// rangeCounts remember how many keys intervals have, so that a count needs no scan.
+// A row is one version of a key, stored as a protobuf KeyValue; a packed row has a compressed value. A query first
+// tries to build its answer in one pass. If the budget that all readers share has no room for that (ErrLarge), the
+// answer is measured. One in key order is then streamed as Rows; any other waits for its size and is built. countCache
+// and rangeCounts remember how many keys intervals have, so that a count needs no scan.
 
 // Answer is a RangeResponse without its header. Its receiver calls Release when the bytes have been sent.
 type Answer struct {
@@ -25,8 +26,7 @@ type Answer struct {
 	Kvs      int            // keys in Body or Rows
 	More     bool           // keys were left out because of the limit
 
-	held    *reservation
-	buffers *bufferPool
+	memory *allocator // nil for a small answer to a read of one key
 }
 
 // Len returns the length of Rows and Body together.
@@ -34,8 +34,8 @@ func (a Answer) Len() int { return a.Rows.Len() + len(a.Body) }
 
 // Release returns the reserved bytes of a to the budget. It may be called more than once, and on the zero Answer.
 func (a Answer) Release() {
-	if a.held != nil {
-		a.held.release()
+	if a.memory != nil {
+		a.memory.release()
 	}
 }
 
@@ -43,15 +43,8 @@ func (a Answer) Release() {
 // more; otherwise it calls only Release. Recycle may be called more than once.
 func (a Answer) Recycle() {
 	a.Release()
-	if a.held == nil || a.buffers == nil {
-		return
-	}
-	a.held.mu.Lock()
-	reused := a.held.mu.reused
-	a.held.mu.reused = true
-	a.held.mu.Unlock()
-	if !reused {
-		a.buffers.put(a.Body)
+	if a.memory != nil && !a.memory.recycled.Swap(true) {
+		a.memory.buffers.put(a.Body)
 	}
 }
 
@@ -65,12 +58,6 @@ const (
 // tailLen is the maximum length of the fields more and count.
 const tailLen = 2 + 1 + binary.MaxVarintLen64
 
-// appendKv appends one row, or the front of one, as a kvs field.
-func appendKv(dst, row []byte) []byte {
-	dst = append(dst, tagKvs)
-	return codec.AppendSpan(dst, row)
-}
-
 // appendTail appends the fields that follow the rows.
 func appendTail(dst []byte, more bool, count int64) []byte {
 	if more {
@@ -81,35 +68,45 @@ func appendTail(dst []byte, more bool, count int64) []byte {
 
 // readOptions says how a query gets the memory for its answer.
 type readOptions struct {
-	budget  *budget
-	mode    allocMode
-	view    *View // from which Rows are read; nil if the answer must not have any
-	hasSlot bool  // the caller holds a slot of the semaphore that limits large reads
+	budget *budget
+	// room is the part of the budget that all reservations together must stay within, for an answer above
+	// unreservedBytes to be built in one pass.
+	room int64
+	// await reserves the size of an answer that has found no room. If it is nil, such an answer is ErrLarge.
+	await func(r *reservation, ctx context.Context, n int64) error
+
+	rowsOf   *View         // if set, the answer is only measured, and has Rows of this view
+	throttle *scanThrottle // nil for a new one
+	chunk    *chunk        // set if the answer is one chunk of a stream
+}
+
+// waiting returns the options of a reader that builds every answer, and waits for b if it must.
+func (b *budget) waiting() readOptions {
+	return readOptions{budget: b, room: b.total, await: (*reservation).wait}
+}
+
+// streaming returns the options of a reader that streams an answer in key order unless b has much room.
+func (b *budget) streaming() readOptions {
+	return readOptions{budget: b, room: min(listBytes, b.total/4)}
 }
 
 // query is the state of one Range while it is executed.
 type query struct {
-	r       command.Range
-	limit   int64 // at least 1
-	form    rowForm
-	filters bool
-	scan    *scan
-	alloc   allocator
+	readOptions
+	ctx      context.Context
+	r        command.Range
+	limit    int64 // at least 1
+	form     rowForm
+	filters  bool
+	scan     *scan
+	backward bool // the scan goes from the last key to the first
+	alloc    *allocator
+
 	// countCache and rangeCounts are nil in a Writer, which reads revisions that are not published.
 	// rangeCounts is also nil for an interval of at most one key.
 	countCache  *countCache
 	rangeCounts *rangeCounts
-	ctx         context.Context
-	view        *View // see readOptions
-	throttle    scanThrottle
 	segments    segmentBuilder
-
-	// If isChunk is set, the query reads one chunk of a stream. It ends before the first row beyond
-	// limit or maxBytes, has no tail, and remembers its last key.
-	isChunk  bool
-	guess    int // the expected length of the chunk; 0 if there is no estimate
-	maxBytes int
-	lastKey  []byte
 
 	kvs   int
 	size  int // of the fields that appendRow has appended or measured
@@ -117,9 +114,13 @@ type query struct {
 	more  bool
 }
 
-// newQuery returns the query for r at the revision of s.
-func newQuery(ctx context.Context, r command.Range, s *scan, b *budget) *query {
-	q := &query{r: r, limit: r.Limit, scan: s, ctx: ctx, alloc: allocator{budget: b}}
+// newQuery returns the query for r at the revision of sc.
+func (s *Store) newQuery(ctx context.Context, r command.Range, sc *scan, how readOptions) *query {
+	q := &query{readOptions: how, ctx: ctx, r: r, limit: r.Limit, filters: r.Filtered(), scan: sc}
+	q.alloc = &allocator{reservation: reservation{budget: how.budget}, room: how.room, buffers: &s.buffers}
+	if q.throttle == nil {
+		q.throttle = &scanThrottle{slots: s.scanSlots}
+	}
 	if q.limit <= 0 {
 		q.limit = math.MaxInt64
 	}
@@ -128,52 +129,46 @@ func newQuery(ctx context.Context, r command.Range, s *scan, b *budget) *query {
 	} else if r.KeysOnly {
 		q.form = formKeysOnly
 	}
-	q.filters = r.MinMod != 0 || r.MaxMod != 0 || r.MinCreate != 0 || r.MaxCreate != 0
+	q.backward = r.Order == command.OrderDescend && !q.needsSort()
 	return q
 }
 
-// run executes q. It first tries to build the answer in one pass. head is the revision for the response header.
+// run executes q. head is the revision for the response header.
 func (q *query) run(head ident.Revision) (Answer, error) {
 	defer q.throttle.release()
-	var body []byte
-	var rows *Rows
-	err := ErrLarge
-	if q.alloc.mode != streamed {
-		body, err = q.build(sizes{})
+	body, err := q.build(sizes{})
+	if errors.Is(err, ErrLarge) && q.await != nil {
+		body, err = q.buildMeasured()
 	}
-	switch mode := q.alloc.mode; {
-	case !errors.Is(err, ErrLarge):
-	case mode == noWait: // the caller holds a part of the budget and must not wait
-		err = errBusy
-	case mode == bounded || mode == unreserved || mode == streamed: // the caller can send Rows
-		q.alloc.release()
-		if body = nil; q.view != nil {
-			rows, err = q.measureRows()
-		}
-	default:
-		// The query reserves its whole size at once and holds nothing while it waits, so that no
-		// two queries can wait for each other (mvcc.V6).
-		q.alloc.release()
-		var need sizes
-		if need, err = q.measure(); err == nil {
-			q.throttle.release()
-			if err = q.alloc.await(q.ctx, need.total()); err == nil {
-				body, err = q.build(need)
-				q.alloc.shrink(need.total() - cap(body))
-			}
-		}
-	}
-	if err == nil {
-		err = q.scan.err()
-	}
-	if err != nil {
+	if err = cmp.Or(err, q.scan.err()); err != nil {
 		q.alloc.release()
 		return Answer{}, err
 	}
-	if !q.isChunk {
+	q.alloc.keep(int64(cap(body)))
+	if q.chunk == nil {
 		body = appendTail(body, q.more, q.count)
 	}
-	return Answer{Rows: rows, Body: body, Revision: head, Count: q.count, Kvs: q.kvs, More: q.more, held: q.alloc.held, buffers: q.alloc.buffers}, nil
+	a := Answer{Body: body, Revision: head, Count: q.count, Kvs: q.kvs, More: q.more, memory: q.alloc}
+	if q.rowsOf != nil {
+		a.Rows = &Rows{ctx: q.ctx, view: q.rowsOf, r: q.r, rev: q.scan.rev, size: q.size, left: q.size}
+	}
+	return a, nil
+}
+
+// buildMeasured builds an answer that has found no room. It reserves the whole size at once and holds nothing while it
+// waits, so that no two queries can wait for each other (mvcc.V6).
+func (q *query) buildMeasured() ([]byte, error) {
+	q.alloc.release()
+	need, err := q.measure()
+	q.throttle.release()
+	if err == nil && need.total() > unreservedBytes {
+		err = q.await(&q.alloc.reservation, q.ctx, int64(need.total()))
+	}
+	if err != nil {
+		return nil, err
+	}
+	q.alloc.measured = true
+	return q.build(need)
 }
 
 // needsSort reports whether all rows must be collected before the first can be written.
@@ -198,100 +193,94 @@ func (q *query) build(need sizes) ([]byte, error) {
 	switch {
 	case q.r.CountOnly:
 		return dst, q.countKeys()
-	case q.needsSort():
+	case q.needsSort() && q.rowsOf == nil: // Rows are as long in both directions
 		return q.sorted(dst, need)
-	case q.r.Order == command.OrderDescend:
-		return q.backward(dst)
 	default:
-		return q.forward(dst)
+		return q.inScanOrder(dst)
 	}
 }
 
-// forward appends rows in key order up to the limit, then counts the remaining keys. It stores the counts that it
-// finds, for later pages and reads.
-func (q *query) forward(dst []byte) ([]byte, error) {
-	total, known := int64(0), false
-	if q.limit < math.MaxInt64 {
-		total, known = q.countCache.get(q.r.Interval, q.scan.rev)
-	}
-	atLast := int64(0) // value of q.count when the last row was appended
-	var lastKey []byte
-	whole := q.limit == math.MaxInt64 && q.rangeCounts != nil
+// inScanOrder appends the rows up to the limit, then counts the remaining keys. It stores the counts that it finds, for
+// later pages and reads.
+func (q *query) inScanOrder(dst []byte) (_ []byte, err error) {
+	whole := q.limit == math.MaxInt64 && q.rangeCounts != nil && !q.filters && !q.backward
 	if whole {
 		q.segments.begin(q.r.Interval.Start, q.rangeCounts.segmentKeys())
 	}
-	ok := q.scan.first()
-	for ; ok && !q.more; ok = q.scan.next() {
-		if err := q.step(); err != nil {
-			return dst, err
+	var lastKey []byte // of the page
+	var upToLast int64 // number of keys up to it
+	for ok := q.first(); ok; ok = q.next() {
+		if q.more = int64(q.kvs) == q.limit || q.chunk != nil && q.kvs > 0 && q.size >= q.chunk.maxBytes; q.more {
+			return dst, q.countBeyondLimit(lastKey, upToLast)
 		}
-		if q.filters {
-			if match, err := q.matches(); err != nil {
-				return dst, err
-			} else if !match {
-				q.count++
-				continue
-			}
-		}
-		if int64(q.kvs) == q.limit || q.isChunk && q.kvs > 0 && q.size >= q.maxBytes {
-			q.more = true
-			break
-		}
-		q.count++
-		if whole {
-			q.segments.add(UserKey(q.scan.prefix))
-		}
-		var err error
 		if dst, err = q.appendRow(dst); err != nil {
 			return dst, err
 		}
-		if int64(q.kvs) == q.limit {
-			atLast = q.count
-			lastKey = append(lastKey[:0], UserKey(q.scan.prefix)...)
+		switch key := UserKey(q.scan.prefix); {
+		case whole:
+			q.segments.add(key)
+		case q.chunk != nil:
+			q.chunk.lastKey = append(q.chunk.lastKey[:0], key...)
+		case int64(q.kvs) == q.limit:
+			lastKey, upToLast = bytes.Clone(key), q.count
 		}
 	}
-	if !ok || q.isChunk {
-		if whole && !q.filters && q.scan.err() == nil {
-			q.rangeCounts.insert(q.segments, q.r.Interval.End, q.scan.rev)
-		}
-		return dst, nil
-	}
-	if known {
-		q.count = total
-	} else if err := q.countKeys(); err != nil {
-		return dst, err
-	}
-	if q.scan.err() == nil {
-		q.countCache.put(q.r.Interval, lastKey, q.scan.rev, q.count, q.count-atLast)
+	if whole && q.scan.err() == nil {
+		q.rangeCounts.insert(q.segments, q.r.Interval.End, q.scan.rev)
 	}
 	return dst, nil
 }
 
-// backward appends rows in descending key order up to the limit, then counts the remaining keys.
-func (q *query) backward(dst []byte) ([]byte, error) {
-	for ok := q.scan.last(); ok; ok = q.scan.prev() {
-		if err := q.step(); err != nil {
-			return dst, err
-		}
-		if q.filters {
-			if match, err := q.matches(); err != nil {
-				return dst, err
-			} else if !match {
-				q.count++
-				continue
-			}
-		}
-		if int64(q.kvs) == q.limit {
-			q.more = true
-			return dst, q.countKeys()
-		}
+// countBeyondLimit sets q.count for a page that ends with lastKey, which is key number upToLast of the interval.
+func (q *query) countBeyondLimit(lastKey []byte, upToLast int64) error {
+	if q.chunk != nil {
+		return nil
+	}
+	if total, known := q.countCache.get(q.r.Interval, q.scan.rev); known {
+		q.count = total
+	} else if err := q.countKeys(); err != nil {
+		return err
+	}
+	if !q.backward && q.scan.err() == nil {
+		q.countCache.put(q.r.Interval, lastKey, q.scan.rev, q.count, q.count-upToLast)
+	}
+	return nil
+}
+
+// first moves the scan to the first key that passes the filters, and next to the one after it. They add every key
+// that they come to to q.count. If they return false, q.scan.err says whether the scan has failed.
+func (q *query) first() bool {
+	if q.backward {
+		return q.skipFiltered(q.scan.last())
+	}
+	return q.skipFiltered(q.scan.first())
+}
+
+func (q *query) next() bool { return q.skipFiltered(q.move()) }
+
+func (q *query) move() bool {
+	if q.backward {
+		return q.scan.prev()
+	}
+	return q.scan.next()
+}
+
+func (q *query) skipFiltered(ok bool) bool {
+	for ; ok; ok = q.move() {
 		q.count++
-		var err error
-		if dst, err = q.appendRow(dst); err != nil {
-			return dst, err
+		if err := q.step(); err != nil {
+			return q.scan.fail(err)
+		}
+		if !q.filters {
+			return true
+		}
+		if match, err := q.matches(); err != nil {
+			return q.scan.fail(err)
+		} else if match {
+			return true
 		}
 	}
-	return dst, nil
+	return false
 }
 
 // step is called once per key. It lets other goroutines run now and then, and returns the error of ctx.
@@ -307,10 +296,7 @@ func (q *query) matches() (bool, error) {
 		return true, nil
 	}
 	row, err := q.scan.row()
-	if err != nil {
-		return false, err
-	}
-	return (r.MinCreate == 0 || row.Create >= r.MinCreate) && (r.MaxCreate == 0 || row.Create <= r.MaxCreate), nil
+	return (r.MinCreate == 0 || row.Create >= r.MinCreate) && (r.MaxCreate == 0 || row.Create <= r.MaxCreate), err
 }
 
 // appendRow appends the current row of the scan to dst, or only measures it.
@@ -319,33 +305,32 @@ func (q *query) appendRow(dst []byte) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	n := unpackedLen(b)
-	builds := q.alloc.mode != streamed
-	if need := len(dst) + n + 6 + tailLen; builds && need > cap(dst) {
-		var ok bool
-		if dst, ok = q.alloc.grow(dst, need-len(dst), q.estimateSize(len(dst))); !ok {
-			return dst, ErrLarge
+	return q.appendKv(dst, b)
+}
+
+// appendKv appends a stored row, or the front of one, as a kvs field, or only measures it.
+func (q *query) appendKv(dst, row []byte) (_ []byte, err error) {
+	n := unpackedLen(row)
+	if room := n + 6 + tailLen; q.rowsOf == nil && len(dst)+room > cap(dst) {
+		if dst, err = q.alloc.grow(dst, room, q.estimateSize(len(dst))); err != nil {
+			return dst, err
 		}
 	}
 	q.kvs++
 	q.size += fieldHeaderLen(n) + n
-	if q.isChunk {
-		q.lastKey = append(q.lastKey[:0], UserKey(q.scan.prefix)...)
-	}
-	if !builds {
+	if q.rowsOf != nil {
 		return dst, q.throttle.stepBytes(q.ctx, n)
 	}
-	dst = binary.AppendUvarint(append(dst, tagKvs), uint64(n))
-	return appendUnpacked(dst, b)
+	return appendUnpacked(binary.AppendUvarint(append(dst, tagKvs), uint64(n)), row)
 }
 
 // estimateSize estimates the final length of the body, of which size bytes are written. It returns 0 if
 // there is no estimate.
 func (q *query) estimateSize(size int) int {
-	if q.isChunk {
-		return q.guess
+	if q.chunk != nil {
+		return q.chunk.guess
 	}
-	if q.rangeCounts == nil || q.filters || q.isChunk || q.kvs < 8 {
+	if q.rangeCounts == nil || q.filters || q.kvs < 8 {
 		return 0
 	}
 	keys, gaps, ok := q.rangeCounts.count(q.r.Interval.Start, q.r.Interval.End, q.scan.rev)
@@ -361,11 +346,6 @@ func (q *query) projectedRow() ([]byte, error) {
 	if err != nil || q.form == formWhole {
 		return b, err
 	}
-	return q.project(b)
-}
-
-// project returns the part of a stored row before the value that the request asks for.
-func (q *query) project(b []byte) ([]byte, error) {
 	if isPacked(b) {
 		b, _ = splitPacked(b) // the head is a whole row without a value
 	}

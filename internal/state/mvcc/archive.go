@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"bytes"
 	"context"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -27,13 +26,12 @@ func NewVersions(ctx context.Context, r pebble.Reader, since, to ident.Revision,
 	var prefix []byte
 	return ChangedSince(ctx, r, since, to, func(key, value []byte) error {
 		if key[0] == store.FamilyHistory {
-			rev, _, _ := splitHistoryKey(key) // ChangedSince has checked both
-			c, _ := decodeChange(value)
+			c, _ := readChange(key, value) // ChangedSince has checked it
 			if !c.deleted || c.superseded {
 				return nil
 			}
 			prefix = appendPrefix(prefix[:0], c.key)
-			return visit(prefix, rev, nil)
+			return visit(prefix, c.at.revision, nil)
 		}
 		if key[0] != store.FamilyVersion || len(value) == tombstoneLen {
 			return nil // the archive keeps no order of changes, and the deletes were visited with the history
@@ -47,36 +45,7 @@ func NewVersions(ctx context.Context, r pebble.Reader, since, to ident.Revision,
 // a view of a store in which that revision can be read. prefix and row are valid until visit returns.
 // The errors are those of visit and ctx, and failures of the store.
 func LatestVersions(ctx context.Context, r pebble.Reader, at ident.Revision, visit func(prefix []byte, rev ident.Revision, row []byte) error) error {
-	it, err := newVersionIter(r)
-	if err != nil {
-		return err
-	}
-	defer it.Close()
-	var done []byte // the prefix of the last key that was visited
-	for ok, n := it.First(), 1; ok; ok, n = it.Next(), n+1 {
-		if n%1024 == 0 && ctx.Err() != nil {
-			return ctx.Err()
-		}
-		prefix, rev, sound := splitVersionKey(it.Key())
-		if !sound {
-			return corrupt("a key of the versions has no revision: %x", it.Key())
-		}
-		if rev > at || bytes.Equal(done, prefix) {
-			continue
-		}
-		done = append(done[:0], prefix...)
-		row, err := it.ValueAndErr()
-		if err != nil {
-			return store.WrapRead("read the versions of keys", err)
-		}
-		if len(row) == tombstoneLen {
-			continue
-		}
-		if err := visit(prefix, rev, row); err != nil {
-			return err
-		}
-	}
-	return store.WrapRead("read the versions of keys", it.Error())
+	return walkValues(ctx, r, at, at, visit)
 }
 
 // CompleteFrom returns the lowest revision at which r, a view of a store, still has every version that a read needs. It

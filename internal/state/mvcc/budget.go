@@ -4,32 +4,30 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"runtime"
+	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // unreservedBytes is the size up to which an answer needs no reservation.
 const unreservedBytes = 256 << 10
 
-// An answer in key order can be sent as Rows: it is measured, and read in a second pass while it is sent. It is built
-// whole if it has at most boundedAnswerBytes, and if all reservations then stay within boundedTotalBytes and a quarter
-// of the budget.
-const (
-	boundedAnswerBytes = 16 << 20
-	boundedTotalBytes  = 32 << 20
-)
+// An answer in key order can be sent as Rows: it is measured, and read in a second pass while it is sent. Building it
+// whole takes less CPU, so that is done while all reservations stay within listBytes and a quarter of the budget.
+const listBytes = 32 << 20
 
 // Budgets limit the memory and the processors that large reads take. They belong to the member, so reads of a replaced
 // store and of the current one count together.
 type Budgets struct {
 	budget    *budget
-	scanSlots scanSlots
-	slotQueue chan struct{} // see AcquireScanSlot
+	scanSlots *scanSlots
 	hashing   chan struct{} // holds a token while an EtcdHash runs
 }
 
 // NewBudgets returns budgets with answerBytes for all large answers in flight together; 0 means the default.
 func NewBudgets(answerBytes int64) *Budgets {
-	return &Budgets{newBudget(cmp.Or(answerBytes, DefaultAnswerBudgetBytes)), newScanSlots(), make(chan struct{}, 1), make(chan struct{}, 1)}
+	return &Budgets{newBudget(cmp.Or(answerBytes, DefaultAnswerBudgetBytes)), newScanSlots(max(1, runtime.GOMAXPROCS(0)/2)), make(chan struct{}, 1)}
 }
 
 // budget limits the memory of all large answers together. A reader that waits holds no part of the budget, so readers
@@ -100,40 +98,30 @@ func (b *budget) checkOverdraft(n int64) error {
 	return fmt.Errorf("%w: answers that clients have not read yet take all that answer-budget-bytes allows", ErrAnswerTooLarge)
 }
 
-// reservation is the part of the budget that one answer holds.
+// reservation is the part of the budget that one answer holds. Any goroutine may call release. The other methods are
+// for the goroutine that builds the answer.
 type reservation struct {
 	budget *budget
-	mu     struct {
-		sync.Mutex
-		held   int64
-		reused bool // the buffer of the answer has been recycled
-	}
+	held   atomic.Int64
 }
 
-// try reserves n more bytes if that is possible without waiting.
-func (r *reservation) try(n int64) bool { return r.tryWithin(n, r.budget.total) }
-
-// tryWithin is try for a reader that stays within the first room bytes of the budget.
-func (r *reservation) tryWithin(n, room int64) bool {
+// try reserves n more bytes if nobody waits, and all reservations then stay within room bytes.
+func (r *reservation) try(n, room int64) bool {
 	b := r.budget
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	ok := len(b.mu.waiters) == 0 && b.total-b.mu.free+n <= room
 	if ok {
 		b.mu.free -= n
-	}
-	b.mu.Unlock()
-	if ok {
-		r.add(n)
+		r.held.Add(n)
 	}
 	return ok
 }
 
 // force reserves n more bytes even if they are not free.
 func (r *reservation) force(n int64) {
-	r.budget.mu.Lock()
-	r.budget.mu.free -= n
-	r.budget.mu.Unlock()
-	r.add(n)
+	r.budget.adjust(-n)
+	r.held.Add(n)
 }
 
 // wait reserves n bytes, waiting in line for them. The reservation must be empty.
@@ -142,9 +130,6 @@ func (r *reservation) wait(ctx context.Context, n int64) error {
 	if err := b.fits(n); err != nil {
 		return err
 	}
-	if r.try(n) {
-		return nil
-	}
 	w := &waiter{need: n, granted: make(chan struct{})}
 	b.mu.Lock()
 	b.mu.waiters = append(b.mu.waiters, w)
@@ -152,22 +137,16 @@ func (r *reservation) wait(ctx context.Context, n int64) error {
 	b.mu.Unlock()
 	select {
 	case <-w.granted:
-		r.add(n)
+		r.held.Add(n)
 		return nil
 	case <-ctx.Done():
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	select {
-	case <-w.granted:
-		b.mu.free += n
-	default:
-		for i, other := range b.mu.waiters {
-			if other == w {
-				b.mu.waiters = append(b.mu.waiters[:i], b.mu.waiters[i+1:]...)
-				break
-			}
-		}
+	if i := slices.Index(b.mu.waiters, w); i >= 0 {
+		b.mu.waiters = slices.Delete(b.mu.waiters, i, i+1)
+	} else {
+		b.mu.free += n // they were granted meanwhile
 	}
 	b.grantWaiters()
 	return ctx.Err()
@@ -184,127 +163,55 @@ func (b *budget) grantWaiters() {
 	}
 }
 
-func (r *reservation) add(n int64) {
-	r.mu.Lock()
-	r.mu.held += n
-	r.mu.Unlock()
-}
-
-// releasePart returns n of the held bytes to the budget.
-func (r *reservation) releasePart(n int64) {
-	r.mu.Lock()
-	n = min(n, r.mu.held)
-	r.mu.held -= n
-	r.mu.Unlock()
-	r.refund(n)
+// keep returns to the budget what r holds beyond n bytes.
+func (r *reservation) keep(n int64) {
+	if more := r.held.Load() - n; more > 0 {
+		r.held.Add(-more)
+		r.budget.adjust(more)
+	}
 }
 
 // release returns all held bytes to the budget. It may be called more than once.
-func (r *reservation) release() {
-	r.mu.Lock()
-	n := r.mu.held
-	r.mu.held = 0
-	r.mu.Unlock()
-	r.refund(n)
-}
+func (r *reservation) release() { r.budget.adjust(r.held.Swap(0)) }
 
-// refund gives n bytes back to the budget and wakes the readers that now fit.
-func (r *reservation) refund(n int64) {
+// adjust adds n to the free bytes, and wakes the readers that now fit.
+func (b *budget) adjust(n int64) {
 	if n == 0 {
 		return
 	}
-	r.budget.mu.Lock()
-	r.budget.mu.free += n
-	r.budget.grantWaiters()
-	r.budget.mu.Unlock()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.free += n
+	b.grantWaiters()
 }
 
-// allocator tracks the memory of one answer while it is built. A large answer reserves memory as it
-// grows, as long as none of it has to be waited for. When it would have to wait, it returns
-// everything and is measured, which reads no values. It then waits once, for its exact size.
+// allocator holds the memory of one answer. A buffer above unreservedBytes is reserved when it is made, if there is
+// room for it without waiting.
 type allocator struct {
-	budget  *budget
-	buffers *bufferPool  // source of large buffers, nil in a Writer
-	held    *reservation // nil until the answer is large
-	mode    allocMode
-	before  int // in mode forced: bytes of the large responses of the batch so far
+	reservation
+	room     int64       // see readOptions
+	measured bool        // all buffers have been reserved in advance
+	buffers  *bufferPool // source of large buffers
+	recycled atomic.Bool // the body has gone back to buffers
 }
 
-type allocMode uint8
-
-const (
-	eager      allocMode = iota // reserves while no waiting is needed
-	measured                    // all bytes have been reserved
-	forced                      // for the applier: measures a large answer, and exceeds the budget rather than wait
-	noWait                      // like eager, but fails with errBusy rather than wait
-	bounded                     // reserves only within boundedAnswerBytes and boundedTotalBytes; a larger answer has Rows
-	unreserved                  // reserves nothing; an answer above unreservedBytes has Rows
-	streamed                    // the answer has Rows
-)
-
-// reserve reserves n bytes for a buffer. It returns false if the answer would have to wait, or has to
-// be measured first.
-func (a *allocator) reserve(n int) bool {
-	if n <= unreservedBytes || a.mode == measured {
+// replace reserves a buffer of n bytes that takes the place of one of old bytes. It reports whether there was room.
+func (a *allocator) replace(old, n int) bool {
+	if n <= unreservedBytes || a.measured {
 		return true
 	}
-	if a.held == nil {
-		a.held = &reservation{budget: a.budget}
+	ok := a.try(int64(n), a.room)
+	if ok && old > unreservedBytes {
+		a.keep(a.held.Load() - int64(old))
 	}
-	switch a.mode {
-	case bounded:
-		return n <= boundedAnswerBytes && a.held.tryWithin(int64(n), min(boundedTotalBytes, a.budget.total/4))
-	case unreserved, forced:
-		return false
-	}
-	return a.held.try(int64(n))
+	return ok
 }
 
-// unreserve undoes a call of reserve.
-func (a *allocator) unreserve(n int) {
-	if n > unreservedBytes && a.mode != measured {
-		a.held.releasePart(int64(n))
-	}
-}
-
-// await reserves the n bytes of a measured answer, waiting if necessary. The allocator must hold no reservation.
-func (a *allocator) await(ctx context.Context, n int) error {
-	a.held = &reservation{budget: a.budget}
-	switch {
-	case n <= unreservedBytes:
-	case a.mode == forced:
-		// The applier copies the answer into its response, so it needs room for both.
-		if err := cmp.Or(a.budget.fits(int64(n)), a.budget.checkOverdraft(int64(a.before+2*n))); err != nil {
-			return err
-		}
-		a.held.force(int64(n))
-	default:
-		if err := a.held.wait(ctx, int64(n)); err != nil {
-			return err
-		}
-	}
-	a.mode = measured
-	return nil
-}
-
-// shrink returns n unused bytes of the reservation made by await, once the answer is built.
-func (a *allocator) shrink(n int) {
-	if n > 0 {
-		a.held.releasePart(int64(n))
-	}
-}
-
-func (a *allocator) release() {
-	if a.held != nil {
-		a.held.release()
-	}
-}
-
-// grow returns b with capacity for n more bytes, or false if the reservation would have to wait.
-// expected is an estimate of the final length of b, 0 if there is none.
-func (a *allocator) grow(b []byte, n, expected int) ([]byte, bool) {
+// grow returns b with capacity for n more bytes, or ErrLarge if there is no room for that. expected is an estimate of
+// the final length of b, 0 if there is none.
+func (a *allocator) grow(b []byte, n, expected int) ([]byte, error) {
 	if len(b)+n <= cap(b) {
-		return b, true
+		return b, nil
 	}
 	size := expected
 	if cap(b) > 0 {
@@ -317,27 +224,9 @@ func (a *allocator) grow(b []byte, n, expected int) ([]byte, bool) {
 			size = min(size, unreservedBytes)
 		}
 	}
-	_, size, _ = sizeClass(size)
-	if !a.reserve(size) {
-		return b, false
+	if _, size, _ = sizeClass(size); !a.replace(cap(b), size) {
+		return b, ErrLarge
 	}
-	grown := append(a.buffer(size), b...)
-	a.drop(b)
-	return grown, true
-}
-
-// drop returns a buffer to the pool and its reservation to the budget.
-func (a *allocator) drop(b []byte) {
-	a.unreserve(cap(b))
-	if a.buffers != nil {
-		a.buffers.put(b)
-	}
-}
-
-// buffer returns an empty buffer with capacity n. The caller has reserved the bytes.
-func (a *allocator) buffer(n int) []byte {
-	if a.buffers == nil {
-		return make([]byte, 0, n)
-	}
-	return a.buffers.get(n)
+	defer a.buffers.put(b)
+	return append(a.buffers.get(size), b...), nil
 }

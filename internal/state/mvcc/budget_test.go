@@ -99,7 +99,7 @@ func TestAnswerTooLarge(t *testing.T) {
 	}
 	// The applier never waits.
 	other := &reservation{budget: w.s.budget}
-	if !other.try(400 << 10) {
+	if !other.try(400<<10, other.budget.total) {
 		t.Fatal("no room")
 	}
 	w.do(func(wr *Writer) {
@@ -156,7 +156,7 @@ func TestBuffersAreUsedAgain(t *testing.T) {
 func TestWaiterGivesUp(t *testing.T) {
 	b := newBudget(10)
 	first, second, third := &reservation{budget: b}, &reservation{budget: b}, &reservation{budget: b}
-	if !first.try(8) {
+	if !first.try(8, first.budget.total) {
 		t.Fatal("an empty budget has no room")
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -197,12 +197,12 @@ func TestRowsNeedNoBudget(t *testing.T) {
 	w := newHarness(t, vfs.NewMem(), Options{Budgets: NewBudgets(budget)})
 	w.fillLarge(1)
 	ctx, all := t.Context(), command.Range{Interval: everything}
-	want, err := w.s.TryRange(ctx, all, false)
+	want, err := w.s.TryRange(ctx, all)
 	if err != nil || want.Rows != nil {
 		t.Fatalf("with a free budget: %v", err)
 	}
 	defer w.s.Charge(budget)()
-	if _, err := w.s.TryRange(ctx, all, false); !errors.Is(err, ErrLarge) {
+	if _, err := w.s.TryRange(ctx, all); !errors.Is(err, ErrLarge) {
 		t.Fatalf("without budget: %v", err)
 	}
 	var streamed []byte

@@ -120,12 +120,11 @@ func (c *rowCache) shard(hash uint64) (*shard, int) {
 	return &c.shards[hash%cacheShards], int(hash / cacheShards % cacheBuckets)
 }
 
-// get looks up key for a read at rev. If the cache knows the key, b is a fresh slice with the encoded row, or nil if
-// the key is absent. For a point read, b has before free bytes in front of the row and two after it, so that
-// pointAnswer can make it a RangeResponse without a copy.
-func (c *rowCache) get(key []byte, rev ident.Revision, point bool) (b []byte, before int, known bool) {
+// get looks up key for a read at rev. If the cache knows the key, b is what unpack has made of the stored row, or nil
+// if the key is absent. unpack must return a new slice.
+func (c *rowCache) get(key []byte, rev ident.Revision, unpack func(stored []byte) ([]byte, error)) (b []byte, known bool) {
 	if c == nil {
-		return nil, 0, false
+		return nil, false
 	}
 	hash := hashKey(key)
 	s, _ := c.shard(hash)
@@ -133,20 +132,15 @@ func (c *rowCache) get(key []byte, rev ident.Revision, point bool) (b []byte, be
 	defer s.mu.Unlock()
 	r, ok := s.find(hash, key)
 	if !ok || r.since() > rev {
-		return nil, 0, false
+		return nil, false
 	}
 	r[0] |= flagUsed
 	if r[0]&flagAbsent != 0 {
-		return nil, 0, true
+		return nil, true
 	}
-	var err error
-	if point {
-		b, before, err = pointBytes(r.body())
-	} else {
-		b, err = appendUnpacked(make([]byte, 0, unpackedLen(r.body())), r.body())
-	}
+	b, err := unpack(r.body())
 	invariant.Check(err == nil, "a row of the cache cannot be unpacked: %v", err)
-	return b, before, true
+	return b, true
 }
 
 // contains reports whether the cache knows the latest version of key.
@@ -169,7 +163,7 @@ func (c *rowCache) latest(key []byte, rev ident.Revision, live int64) (b []byte,
 		return nil, false
 	}
 	lost, whole := c.evictions.Load(), c.rows.Load() == live
-	b, _, known = c.get(key, rev, false)
+	b, known = c.get(key, rev, unpackedCopy)
 	// Readers add rows concurrently. That may have evicted the row of key after the number of rows
 	// was loaded, so an unchanged count of evictions is required as well.
 	return b, known || whole && c.evictions.Load() == lost

@@ -197,11 +197,11 @@ func TestCacheIsBoundedAndTrue(t *testing.T) {
 			c.update(hashKey([]byte(key)), key, row, rev, r.Intn(2) == 0)
 			continue
 		}
-		b, before, known := c.get([]byte(key), rev, false)
+		b, known := c.get([]byte(key), rev, unpackedCopy)
 		want, exists := truth[key]
 		if known {
 			hits++
-			if (b == nil) != !exists && len(want) > 0 || string(b) != want || before != 0 {
+			if (b == nil) != !exists && len(want) > 0 || string(b) != want {
 				t.Fatalf("revision %d: the cache has %d bytes of %s, want %d", rev, len(b), key, len(want))
 			}
 		} else if exists {
@@ -227,11 +227,11 @@ func TestCacheIsBoundedAndTrue(t *testing.T) {
 	if n := c.rows.Load(); n != 0 {
 		t.Errorf("the cleared cache counts %d rows", n)
 	}
-	if _, _, known := c.get([]byte("key-1"), 60_000, false); known {
+	if _, known := c.get([]byte("key-1"), 60_000, unpackedCopy); known {
 		t.Error("the cleared cache knows something")
 	}
 	c.fill([]byte("key-1"), []byte("x"), 59_000, 59_999)
-	if _, _, known := c.get([]byte("key-1"), 60_000, false); known {
+	if _, known := c.get([]byte("key-1"), 60_000, unpackedCopy); known {
 		t.Error("a reader from before the clearing has filled the cache")
 	}
 }
@@ -245,7 +245,7 @@ func TestWholeCacheKnowsNewKeys(t *testing.T) {
 		if _, ok := wr.Get([]byte(key)); ok {
 			t.Fatalf("%s is there", key)
 		}
-		return wr.pointIter != nil || wr.tableIter != nil
+		return wr.pointIter != nil
 	}
 	w.put("a", "1")
 	w.put("b", "1")
@@ -265,5 +265,31 @@ func TestWholeCacheKnowsNewKeys(t *testing.T) {
 	w.do(func(wr *Writer) { wr.DeleteRange(command.NewInterval([]byte("a"), nil), DeleteOptions{}) })
 	if searches("a") {
 		t.Error("a deleted key was looked for")
+	}
+}
+
+// Without a row cache every put searches for the version that it replaces. It finds the right version despite
+// flushes, compactions and restarts; play compares it with the model.
+func TestOldVersionsAreFoundWhereverTheyAre(t *testing.T) {
+	for seed := range int64(2) {
+		r := rand.New(rand.NewSource(seed))
+		w, m := newHarness(t, vfs.NewMem(), Options{RowCacheBytes: -1, StepChanges: 3}), newModel()
+		for range 200 {
+			w.play(r, m)
+			switch r.Intn(30) {
+			case 0, 1, 2:
+				if err := w.db.Flush(); err != nil {
+					t.Fatal(err)
+				}
+			case 3, 4, 5, 6:
+				if _, err := w.s.CompactStep(nil); err != nil {
+					t.Fatal(err)
+				}
+			case 7:
+				w.close(true)
+				w.open()
+			}
+		}
+		w.check()
 	}
 }

@@ -4,7 +4,7 @@ import "holdfast/internal/lib/ident"
 
 // cacheGrowth decides by how much the cache exceeds its usual size for small rows that are written
 // again and again. An example is the leases of 100,000 nodes that are renewed every ten seconds:
-// searching the store for each of them costs more than all the rest of a renewal.
+// searching the store for each of them takes 25 µs, more than all the rest of a renewal.
 //
 // The cache is too small if the applier often has to search for rows that were written since the cache grew last.
 // Growing only helps if the largest cache would have had most of them. Their age shows that. Random writes to ten

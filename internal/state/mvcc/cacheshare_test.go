@@ -19,7 +19,7 @@ func controlPlaneRows(c *rowCache, leases, seconds int) map[string]float64 {
 	write := func(what string, n int, row []byte, again bool) {
 		key := fmt.Sprintf("/registry/%s/%d", what, n)
 		if again {
-			b, _, _ := c.get([]byte(key), rev, false)
+			b, _ := c.get([]byte(key), rev, unpackedCopy)
 			wanted[what]++
 			if b != nil {
 				found[what]++
@@ -100,7 +100,7 @@ func TestCacheDoesNotGrowInVain(t *testing.T) {
 		n := r.IntN(len(written))
 		key := fmt.Sprint("key-", n)
 		if written[n] != 0 {
-			b, _, _ := c.get([]byte(key), rev-1, false)
+			b, _ := c.get([]byte(key), rev-1, unpackedCopy)
 			c.observeLookup(Row{Encoded: row, Mod: written[n], Version: 2}, rev-1, b == nil, int64(len(written)))
 		}
 		written[n] = rev

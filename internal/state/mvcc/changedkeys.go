@@ -34,18 +34,13 @@ func (c *ChangedKeys) At(revision ident.Revision, visit func(key []byte, deleted
 	}
 	c.at, c.done = 0, revision
 	for ; ok; ok = c.it.Next() {
-		rev, _, sound := splitHistoryKey(c.it.Key())
-		if sound && rev != revision {
-			c.at = rev
-			break
-		}
-		record, err := c.it.ValueAndErr()
+		change, err := changeAt(c.it)
 		if err != nil {
-			return store.WrapRead("read the history", err)
+			return err
 		}
-		change, known := decodeChange(record)
-		if !sound || !known {
-			return corrupt("a record of the history at %x is damaged", c.it.Key())
+		if change.at.revision != revision {
+			c.at = change.at.revision
+			break
 		}
 		visit(change.key, change.deleted)
 	}

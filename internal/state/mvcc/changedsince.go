@@ -53,7 +53,7 @@ func ChangedSince(ctx context.Context, r pebble.Reader, since, to ident.Revision
 	if err != nil {
 		return err
 	}
-	versions, err := newVersionIter(r)
+	versions, err := openVersions(r, allKeys)
 	if err != nil {
 		return err
 	}
@@ -76,18 +76,17 @@ func ChangedSince(ctx context.Context, r pebble.Reader, since, to ident.Revision
 		return errors.Join(err, ctx.Err())
 	}
 	err = store.Walk(r, historyBetween(since+1, to), "read the history", func(key, record []byte) error {
-		rev, sub, sound := splitHistoryKey(key)
-		c, known := decodeChange(record)
-		if !sound || !known {
-			return corrupt("a record of the history at %x is damaged", key)
+		c, err := readChange(key, record)
+		if err != nil {
+			return err
 		}
 		if err := visit(key, record); err != nil {
 			return err
 		}
 		if !c.superseded {
-			created := createdVersion{key: appendVersionKey(nil, c.key, rev)}
-			if !c.deleted && !order.has(rev) {
-				created.sub = sub
+			created := createdVersion{key: appendVersionKey(nil, c.key, c.at.revision)}
+			if !c.deleted && !order.has(c.at.revision) {
+				created.sub = c.at.sub
 			}
 			keys = append(keys, created)
 			size += len(c.key)
@@ -111,9 +110,10 @@ type createdVersion struct {
 
 // eachVersionOf calls visit for these versions, which it sorts, and for their 'o' records. A
 // version may be missing only if local deleting has passed it.
-func eachVersionOf(it *versionIter, keys []createdVersion, at compactProgress, visit func(key, value []byte) error) error {
+func eachVersionOf(it *pebble.Iterator, keys []createdVersion, at compactProgress, visit func(key, value []byte) error) error {
 	slices.SortFunc(keys, func(a, b createdVersion) int { return store.Compare(a.key, b.key) })
-	c := forwardSeeker{it: it.Iterator}
+	c := forwardSeeker{it: it}
+	var buffer []byte
 	for _, created := range keys {
 		key := created.key
 		if !c.seek(key) {
@@ -126,9 +126,9 @@ func eachVersionOf(it *versionIter, keys []createdVersion, at compactProgress, v
 			}
 			continue
 		}
-		value, err := it.ValueAndErr()
+		value, err := plainValue(storeCursor{it}, &buffer)
 		if err != nil {
-			return store.WrapRead("read the value of a key", err)
+			return err
 		}
 		if err := visit(key, value); err != nil {
 			return err

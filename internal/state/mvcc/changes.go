@@ -82,50 +82,27 @@ type rowRead struct {
 
 // walk scans the history records and lists which versions must be read.
 func (h *historyRead) walk(q *HistoryQuery) (to ident.Revision, err error) {
-	v := h.view
-	it, err := v.snapshot.NewIter(&pebble.IterOptions{
-		LowerBound: appendHistoryKey(nil, max(q.From, 0), 0),
-		UpperBound: appendHistoryKey(nil, v.revision+1, 0),
-	})
-	if err != nil {
-		return 0, store.WrapRead("open an iterator over the history", err)
-	}
-	defer it.Close()
-	to = v.revision
-	last := ident.Revision(-1)
-	for n, ok := 0, it.First(); ok; ok, n = it.Next(), n+1 {
-		rev, sub, sound := splitHistoryKey(it.Key())
-		if n >= q.MaxChanges && rev != last && last >= 0 {
+	to = h.view.revision
+	changes, last := 0, ident.Revision(-1)
+	err = walkChanges(h.ctx, h.view.snapshot, q.From, to, func(c change) error {
+		if changes >= q.MaxChanges && c.at.revision != last && last >= 0 {
 			to = last
-			break
+			return errEnough
 		}
-		if n%1024 == 1023 {
-			if err := h.ctx.Err(); err != nil {
-				return 0, err
-			}
+		changes, last = changes+1, c.at.revision
+		if w := q.Want(last, c.deleted, c.key); w != NotWanted {
+			return h.addEvent(c, w == WantPrevKV)
 		}
-		last = rev
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return 0, store.WrapRead("read the history", err)
-		}
-		c, known := decodeChange(value)
-		if !sound || !known {
-			return 0, corrupt("a record of the history at %x is damaged", it.Key())
-		}
-		if w := q.Want(rev, c.deleted, c.key); w != NotWanted {
-			if err := h.addEvent(c, rev, sub, w == WantPrevKV); err != nil {
-				return 0, err
-			}
-		}
-	}
-	return to, store.WrapRead("walk the history", it.Error())
+		return nil
+	})
+	return to, err
 }
 
 // addEvent adds the event of a change. Rows that the history record does not contain are listed in reads. before asks
 // for the previous version too.
-func (h *historyRead) addEvent(c change, rev ident.Revision, sub uint32, before bool) error {
-	e := Event{Revision: rev, Sub: sub, Deleted: c.deleted, Previous: c.previous}
+func (h *historyRead) addEvent(c change, before bool) (err error) {
+	rev := c.at.revision
+	e := Event{Revision: rev, Sub: c.at.sub, Deleted: c.deleted, Previous: c.previous}
 	key := h.clone(c.key)
 	switch {
 	case c.deleted:
@@ -133,11 +110,10 @@ func (h *historyRead) addEvent(c change, rev ident.Revision, sub uint32, before 
 		buffer, e.Row = appendRow(h.arena.take(rowSize(key, nil)), key, nil, 0, rev, 0, 0)
 		h.arena.keep(len(buffer))
 	case c.superseded:
-		row, err := DecodeRow(h.clone(c.row))
-		if err != nil || row.Mod != rev || !bytes.Equal(row.Key(), key) {
-			return corrupt("the history's row of %q at revision %d is not that of its key", key, rev)
+		c.row = h.clone(c.row)
+		if e.Row, err = c.supersededRow(); err != nil {
+			return err
 		}
-		e.Row = row
 	default:
 		h.reads = append(h.reads, rowRead{key: key, rev: rev, event: len(h.events)})
 	}
@@ -162,10 +138,9 @@ func (h *historyRead) fetch(to ident.Revision) (ident.Revision, error) {
 	if len(h.reads) == 0 {
 		return to, nil
 	}
-	lower, upper := store.FamilyBounds(store.FamilyVersion)
-	it, err := h.view.snapshot.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	it, err := h.view.open(allKeys)
 	if err != nil {
-		return 0, store.WrapRead("open an iterator over versions of keys", err)
+		return 0, err
 	}
 	defer it.Close()
 	slices.SortFunc(h.reads, func(a, b rowRead) int {
@@ -200,10 +175,8 @@ func (h *historyRead) read(it *pebble.Iterator, maxBytes, events int) (full bool
 		if r.event >= events || maxBytes < 0 && !r.unread {
 			continue
 		}
-		if i%1024 == 1023 {
-			if err := h.ctx.Err(); err != nil {
-				return false, err
-			}
+		if i%1024 == 1023 && h.ctx.Err() != nil {
+			return false, h.ctx.Err()
 		}
 		if same.Mod == r.rev && same.Exists() && bytes.Equal(same.Key(), r.key) {
 			r.length = len(same.Encoded)
@@ -232,9 +205,9 @@ func (h *historyRead) read(it *pebble.Iterator, maxBytes, events int) (full bool
 			return false, err
 		}
 		h.arena.keep(len(plain))
-		row, err := DecodeRow(plain)
-		if err != nil || row.Mod != r.rev || !bytes.Equal(row.Key(), r.key) {
-			return false, corrupt("the row of %q at revision %d is not that of its key", r.key, r.rev)
+		row, err := decodeVersion(plain, r.key, r.rev)
+		if err != nil {
+			return false, err
 		}
 		h.fill(r, row)
 		same = row

@@ -133,7 +133,8 @@ func (c *checker) versions() error {
 		return store.WrapRead("open an iterator over the history", err)
 	}
 	defer changes.Close()
-	it, err := newVersionIter(c.view.snapshot)
+	var buffer []byte
+	it, err := c.view.open(allKeys)
 	if err != nil {
 		return err
 	}
@@ -148,9 +149,9 @@ func (c *checker) versions() error {
 			c.report("a key of the versions has no revision: %x", it.Key())
 			continue
 		}
-		value, err := it.ValueAndErr()
+		value, err := plainValue(storeCursor{it}, &buffer)
 		if err != nil {
-			return store.WrapRead("read the value of a key", err)
+			return err
 		}
 		if !bytes.Equal(UserKey(prefix), c.key) || c.key == nil {
 			c.key, c.started, c.newer = bytes.Clone(UserKey(prefix)), false, Row{}
@@ -186,8 +187,8 @@ func (c *checker) version(changes *pebble.Iterator, mod ident.Revision, value []
 		c.newer = Row{}
 		return nil
 	}
-	row, err := DecodeRow(value)
-	if err != nil || row.Mod != mod || !bytes.Equal(row.Key(), c.key) {
+	row, err := decodeVersion(value, c.key, mod)
+	if err != nil {
 		c.report("the row of %q at revision %d is not that of its key", c.key, mod)
 		return nil
 	}
@@ -217,7 +218,8 @@ func hasChange(changes *pebble.Iterator, rev ident.Revision) (bool, error) {
 // history checks that the history has no gap, and that every change above the compacted revision has its version.
 func (c *checker) history() error {
 	last := historyPos{}
-	return c.view.history(context.Background(), 0, func(rev ident.Revision, sub uint32, record []byte) error {
+	return walkHistory(context.Background(), c.view.snapshot, 0, c.view.revision, func(at historyPos, record []byte) error {
+		rev, sub := at.revision, at.sub
 		if err := c.throttle(len(record)); err != nil {
 			return err
 		}
@@ -231,7 +233,7 @@ func (c *checker) history() error {
 		if sub != expected && rev > c.progress.dropped.revision {
 			c.report("the changes of revision %d have a gap before number %d", rev, sub)
 		}
-		last = historyPos{rev, sub}
+		last = at
 		ch, sound := decodeChange(record)
 		if !sound {
 			c.report("change %d of revision %d is damaged", sub, rev)

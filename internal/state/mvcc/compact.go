@@ -88,23 +88,18 @@ type compactState struct {
 	removed         atomic.Int64
 }
 
-func (d *compactState) open(db *store.DB) (err error) {
-	d.progress, err = readProgress(db.DB)
-	d.removedAtMerge.Store(d.progress.removed)
-	d.publish()
+func (d *compactState) open(db *store.DB) error {
+	p, err := readProgress(db.DB)
+	d.removedAtMerge.Store(p.removed)
+	d.setProgress(p)
 	return err
 }
 
-// setProgress sets the cursor after it has been committed.
+// setProgress sets the cursor after it has been committed, and copies it to the atomic fields for other goroutines.
 func (d *compactState) setProgress(p compactProgress) {
 	d.progress = p
-	d.publish()
-}
-
-// publish copies the cursor to the atomic fields, for other goroutines.
-func (d *compactState) publish() {
-	d.done.Store(int64(d.progress.done))
-	d.removed.Store(d.progress.removed)
+	d.done.Store(int64(p.done))
+	d.removed.Store(p.removed)
 }
 
 // DeletedRevision returns the compacted revision up to which local deleting is finished. The space of
@@ -198,18 +193,13 @@ type historyCompactor struct {
 // at most the given number of changes.
 func (w *historyCompactor) remove(b *pebble.Batch, changes int) error {
 	for ; w.more; w.more = w.it.Next() {
-		rev, sub, sound := splitHistoryKey(w.it.Key())
-		if changes--; changes < 0 {
-			w.progress.walked = historyPos{rev, sub}
-			return nil
-		}
-		value, err := w.it.ValueAndErr()
+		c, err := changeAt(w.it)
 		if err != nil {
 			return err
 		}
-		c, known := decodeChange(value)
-		if !sound || !known {
-			return corrupt("a record of the history at %x is damaged", w.it.Key())
+		if changes--; changes < 0 {
+			w.progress.walked = c.at
+			return nil
 		}
 		// A superseded change names the same previous version as the last change of its key in the revision.
 		if c.superseded {
@@ -221,7 +211,7 @@ func (w *historyCompactor) remove(b *pebble.Batch, changes int) error {
 			}
 		}
 		if c.deleted {
-			if err := w.removeVersion(b, c.key, rev); err != nil {
+			if err := w.removeVersion(b, c.key, c.at.revision); err != nil {
 				return err
 			}
 		}

@@ -75,9 +75,9 @@ func TestCompactedRevisionKeepsItsHistory(t *testing.T) {
 		}
 		defer v.Close()
 		first := ident.Revision(0)
-		if err := v.history(context.Background(), 0, func(rev ident.Revision, _ uint32, _ []byte) error {
+		if err := walkHistory(context.Background(), v.snapshot, 0, v.revision, func(at historyPos, _ []byte) error {
 			if first == 0 {
-				first = rev
+				first = at.revision
 			}
 			return nil
 		}); err != nil {

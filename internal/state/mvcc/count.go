@@ -63,7 +63,7 @@ func (q *query) countGap(g gap) (keys int64, err error) {
 func (q *query) countByScan(from, to []byte, most int64) (keys int64, whole bool, err error) {
 	lower, upper := bounds(command.Interval{Shape: command.Span, Start: from, End: to})
 	if to == nil {
-		_, upper = bounds(command.Interval{Shape: command.From})
+		_, upper = bounds(allKeys)
 	}
 	q.scan.it.(storeCursor).SetBounds(lower, upper)
 	q.segments.begin(from, q.rangeCounts.segmentKeys())

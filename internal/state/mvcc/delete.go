@@ -34,9 +34,6 @@ func (w *Writer) DeleteRange(iv command.Interval, o DeleteOptions) (deleted int6
 			w.store.totals.Deletes.Add(1)
 		}
 	}()
-	if iv.Empty() {
-		return 0
-	}
 	if iv.Shape == command.Point {
 		row, ok := w.Get(iv.Start)
 		if !ok {
@@ -137,5 +134,5 @@ func (w *Writer) SpillIfFull(full func(next []byte), next []byte) {
 	}
 	full(next)
 	invariant.Check(w.batch.Size() <= w.store.options.SpillBytes, "a full batch was not spilled")
-	w.closeIterators()
+	w.closeIterator()
 }

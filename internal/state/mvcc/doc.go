@@ -84,7 +84,6 @@
 //
 //	rowCache        latest rows, for reads and the applier    get-serializable, objects
 //	cacheGrowth     more cache for often rewritten rows       kube-50k
-//	memtableFilter  a lookup skips the memtables              BenchmarkPutGrowing
 //	Prefetch        parallel reads before an expiry or replay kube-50k (p99 of writes)
 //	rangeCounts     the count of a range without a scan       count
 //	countCache      the count of each later page of a list    pages

@@ -39,12 +39,10 @@ type Hashed struct {
 // itself, and the checksums are sorted and put together afterwards.
 func (s *Store) EtcdHash(ctx context.Context, rev, compacted ident.Revision) (Hashed, error) {
 	// Each hash may need much memory, so they run one after another.
-	select {
-	case s.hashing <- struct{}{}:
-		defer func() { <-s.hashing }()
-	case <-ctx.Done():
-		return Hashed{}, ctx.Err()
+	if err := occupy(ctx, s.hashing); err != nil {
+		return Hashed{}, err
 	}
+	defer func() { <-s.hashing }()
 	v, err := s.View()
 	if err != nil {
 		return Hashed{}, err
@@ -142,64 +140,48 @@ func (h *etcdHash) collect() error {
 			h.appendRecord(hashedRecord{revision: m.revision, sub: m.sub})
 		}
 	}
-	var version, last []byte
-	err = h.view.versions(h.ctx, func(key []byte, mod ident.Revision, row []byte) error {
-		live := mod <= h.rev && !bytes.Equal(key, last) // the newest version up to the revision
-		if live {
-			last = append(last[:0], key...)
-		}
-		deleted := len(row) == tombstoneLen
-		if mod < h.from || mod >= h.to || mod <= h.compacted && (!live || deleted) {
+	var last []byte
+	err = walkValues(h.ctx, h.view.snapshot, h.rev, h.view.compacted, func(prefix []byte, mod ident.Revision, value []byte) error {
+		key, deleted := UserKey(prefix), len(value) == tombstoneLen
+		live := !bytes.Equal(key, last) // the newest version up to the revision
+		last = append(last[:0], key...)
+		switch {
+		case mod < h.from || mod >= h.to || mod <= h.compacted && (!live || deleted):
+			return nil
+		case deleted:
+			h.appendChange(historyPos{mod, binary.BigEndian.Uint32(value)}, key, Row{})
 			return nil
 		}
-		r := hashedRecord{revision: mod, deleted: deleted}
-		if deleted {
-			r.sub = binary.BigEndian.Uint32(row)
-			r.hashValue(etcdTombstone(key))
-			h.appendRecord(r)
-			return nil
-		}
-		decoded, err := DecodeRow(row)
-		if err != nil {
-			return corrupt("the version of %q at revision %d cannot be read: %v", key, mod, err)
-		}
-		version = appendVersionKey(version[:0], key, mod)
-		if r.sub, err = order.sub(version); err != nil {
-			return err
-		}
-		r.hashValue(decoded.etcdParts())
-		h.appendRecord(r)
-		return nil
+		row, sub, err := order.decode(key, mod, value)
+		h.appendChange(historyPos{mod, sub}, key, row)
+		return err
 	})
-	if err != nil || h.compacted >= h.rev {
+	if err != nil || h.compacted >= h.to-1 {
 		return err
 	}
 	// A key that changed several times in a revision has one version, but etcd has a record for each change.
-	return h.view.history(h.ctx, max(h.compacted+1, h.from), func(rev ident.Revision, sub uint32, record []byte) error {
-		if rev >= h.to || rev > h.rev || h.order.has(rev) {
+	return walkChanges(h.ctx, h.view.snapshot, max(h.compacted+1, h.from), h.to-1, func(c change) error {
+		if !c.superseded || h.order.has(c.at.revision) {
 			return nil
 		}
-		c, sound := decodeChange(record)
-		if !sound {
-			return corrupt("change %d of revision %d cannot be read", sub, rev)
-		}
-		if !c.superseded {
-			return nil
-		}
-		r := hashedRecord{revision: rev, sub: sub, deleted: c.deleted}
-		if c.deleted {
-			r.hashValue(etcdTombstone(c.key))
-			h.appendRecord(r)
-			return nil
-		}
-		row, err := DecodeRow(c.row)
-		if err != nil {
-			return corrupt("change %d of revision %d has a row that cannot be read: %v", sub, rev, err)
-		}
-		r.hashValue(row.etcdParts())
-		h.appendRecord(r)
-		return nil
+		row, err := c.supersededRow()
+		h.appendChange(c.at, c.key, row)
+		return err
 	})
+}
+
+// appendChange adds the record of a put to the part, or for the zero Row that of a delete.
+func (h *etcdHash) appendChange(at historyPos, key []byte, row Row) {
+	r := hashedRecord{revision: at.revision, sub: at.sub, deleted: !row.Exists()}
+	parts := row.etcdParts()
+	if r.deleted { // etcd keeps a KeyValue with only the key
+		parts = [3][]byte{codec.AppendSpan([]byte{tagKey}, key)}
+	}
+	for _, part := range parts {
+		r.sum = crc32.Update(r.sum, codec.Castagnoli, part)
+		r.length += uint32(len(part))
+	}
+	h.appendRecord(r)
 }
 
 // appendRecord adds a record to the part. If there are too many, the later half of the revisions is left to
@@ -263,14 +245,6 @@ func (h *etcdHash) add(hash uint32) uint32 {
 	return hash
 }
 
-// hashValue records the length and checksum of a value that is given in parts.
-func (r *hashedRecord) hashValue(parts [3][]byte) {
-	for _, part := range parts {
-		r.sum = crc32.Update(r.sum, codec.Castagnoli, part)
-		r.length += uint32(len(part))
-	}
-}
-
 // etcdParts returns the parts of r that make up its KeyValue as etcd encodes it: with the value before the lease.
 func (r Row) etcdParts() [3][]byte {
 	return [3][]byte{r.Encoded[:r.plainLen], r.Encoded[r.headLen:], r.Encoded[r.plainLen:r.headLen]}
@@ -282,12 +256,4 @@ func (r Row) AppendEtcd(dst []byte) []byte {
 		dst = append(dst, part...)
 	}
 	return dst
-}
-
-// etcdTombstone returns the value that etcd keeps of a delete: a KeyValue with only the key.
-func etcdTombstone(key []byte) [3][]byte {
-	var head [1 + binary.MaxVarintLen64]byte
-	head[0] = tagKey
-	n := 1 + binary.PutUvarint(head[1:], uint64(len(key)))
-	return [3][]byte{head[:n], key}
 }

@@ -24,17 +24,11 @@ func (v *View) EachVersion(ctx context.Context, visit func(row Row, sub uint32) 
 		return err
 	}
 	defer order.close()
-	var version []byte
-	return v.versions(ctx, func(key []byte, mod ident.Revision, value []byte) error {
+	return walkValues(ctx, v.snapshot, v.revision, v.compacted, func(prefix []byte, mod ident.Revision, value []byte) error {
 		if len(value) == tombstoneLen {
 			return nil
 		}
-		row, err := DecodeRow(value)
-		if err != nil {
-			return corrupt("a version of a key cannot be read: %v", err)
-		}
-		version = appendVersionKey(version[:0], key, mod)
-		sub, err := order.sub(version)
+		row, sub, err := order.decode(UserKey(prefix), mod, value)
 		if err != nil {
 			return err
 		}
@@ -58,19 +52,11 @@ func (v *View) EachRevisionBump(visit func(rev ident.Revision, sub uint32) error
 // key changed again in the same revision; otherwise EachVersion has it. The change is valid until visit returns. The
 // error is the error of ctx or of visit, or a failure of the store.
 func (v *View) EachChange(ctx context.Context, visit func(c Change) error) error {
-	return v.history(ctx, v.compacted, func(rev ident.Revision, sub uint32, record []byte) error {
-		c, sound := decodeChange(record)
-		if !sound {
-			return corrupt("change %d of revision %d cannot be read", sub, rev)
+	return walkChanges(ctx, v.snapshot, v.compacted, v.revision, func(c change) error {
+		row, err := c.supersededRow()
+		if err != nil {
+			return err
 		}
-		out := Change{Revision: rev, Sub: sub, Key: c.key, Deleted: c.deleted}
-		if len(c.row) > 0 {
-			row, err := DecodeRow(c.row)
-			if err != nil {
-				return corrupt("change %d of revision %d has a row that cannot be read: %v", sub, rev, err)
-			}
-			out.Row = row
-		}
-		return visit(out)
+		return visit(Change{Revision: c.at.revision, Sub: c.at.sub, Key: c.key, Deleted: c.deleted, Row: row})
 	})
 }

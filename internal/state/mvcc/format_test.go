@@ -84,17 +84,17 @@ func TestGoldenPackedRow(t *testing.T) {
 		for range 30 {
 			w.change()
 		}
-		it, err := newVersionIter(w.worlds[1].db.DB)
+		it, err := openVersions(w.worlds[1].db.DB, allKeys)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer it.Close()
 		for ok := it.First(); ok; ok = it.Next() {
-			stored, err := it.Iterator.ValueAndErr()
+			stored, err := it.ValueAndErr()
 			if err != nil || !isPacked(stored) {
 				continue
 			}
-			plain, err := it.ValueAndErr()
+			plain, err := unpackedCopy(stored)
 			if err != nil {
 				t.Fatal(err)
 			}

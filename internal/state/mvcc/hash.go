@@ -7,7 +7,6 @@ import (
 
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/storage/store"
 )
 
 // HashKV returns a hash of the store's content at revision rev, 0 for the latest. The content is
@@ -45,8 +44,8 @@ func (s *Store) Hash(ctx context.Context) (uint32, error) {
 	if err != nil {
 		return 0, err
 	}
-	err = v.history(ctx, v.compacted, func(rev ident.Revision, sub uint32, record []byte) error {
-		hash = hashRecord(hash, byte(sub), rev, record)
+	err = walkHistory(ctx, v.snapshot, v.compacted, v.revision, func(at historyPos, record []byte) error {
+		hash = hashRecord(hash, byte(at.sub), at.revision, record)
 		return nil
 	})
 	return hash, err
@@ -69,68 +68,13 @@ var emptyHash = codec.Checksum([]byte("versions"))
 // hashVersions hashes the content of the view up to rev: the row of each put, and the key of each delete.
 func (v *View) hashVersions(ctx context.Context, rev ident.Revision) (hash uint32, err error) {
 	hash = emptyHash
-	err = v.versions(ctx, func(key []byte, mod ident.Revision, row []byte) error {
-		if mod > rev {
-			return nil
-		}
+	err = walkValues(ctx, v.snapshot, rev, v.compacted, func(prefix []byte, mod ident.Revision, row []byte) error {
 		if len(row) == tombstoneLen {
-			hash = hashRecord(hash, 'd', mod, key)
+			hash = hashRecord(hash, 'd', mod, UserKey(prefix))
 		} else {
 			hash = hashRecord(hash, 'p', mod, row)
 		}
 		return nil
 	})
 	return hash, err
-}
-
-// versions calls visit for the content of the view: for each key the versions above the compacted revision, newest
-// first, and then the version that a read at the compacted revision finds. key and row are valid until visit returns.
-func (v *View) versions(ctx context.Context, visit func(key []byte, mod ident.Revision, row []byte) error) error {
-	it, err := newVersionIter(v.snapshot)
-	if err != nil {
-		return err
-	}
-	defer it.Close()
-	steps := 0
-	for ok := it.First(); ok; {
-		if steps++; steps%1024 == 0 && ctx.Err() != nil {
-			return ctx.Err()
-		}
-		prefix, mod, sound := splitVersionKey(it.Key())
-		if !sound {
-			return corrupt("a key of the versions has no revision: %x", it.Key())
-		}
-		if mod <= v.revision {
-			row, err := it.ValueAndErr()
-			if err != nil {
-				return store.WrapRead("read the value of a key", err)
-			}
-			if mod > v.compacted || len(row) != tombstoneLen {
-				if err := visit(UserKey(prefix), mod, row); err != nil {
-					return err
-				}
-			}
-		}
-		if mod <= v.compacted {
-			ok = it.NextPrefix()
-		} else {
-			ok = it.Next()
-		}
-	}
-	return store.WrapRead("read versions of keys", it.Error())
-}
-
-// history calls visit for the changes of the view in order, beginning at revision from.
-func (v *View) history(ctx context.Context, from ident.Revision, visit func(rev ident.Revision, sub uint32, record []byte) error) error {
-	steps := 0
-	return store.Walk(v.snapshot, historyBetween(max(from, 0), v.revision), "read the history", func(key, record []byte) error {
-		if steps++; steps%1024 == 0 && ctx.Err() != nil {
-			return ctx.Err()
-		}
-		rev, sub, sound := splitHistoryKey(key)
-		if !sound {
-			return corrupt("a key of the history has no revision: %x", key)
-		}
-		return visit(rev, sub, record)
-	})
 }

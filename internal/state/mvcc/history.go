@@ -1,15 +1,20 @@
 package mvcc
 
 import (
+	"bytes"
+	"context"
 	"encoding/binary"
+	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/storage/store"
 )
 
 // change is a decoded history record. The history has one for each put or delete, in the order of revisions.
 type change struct {
+	at         historyPos // from the key of the record
 	deleted    bool
 	superseded bool // the key changes again in the same revision
 	// previous is the mod revision of the version that was live before this revision, 0 if there was none
@@ -44,18 +49,24 @@ func appendChange(dst []byte, c change) []byte {
 	return append(dst, c.row...)
 }
 
-// changeAt decodes the history record at the position of it, without copying.
-func changeAt(it *pebble.Iterator) (rev ident.Revision, c change, err error) {
-	rev, _, sound := splitHistoryKey(it.Key())
-	value, err := it.ValueAndErr()
-	if err != nil {
-		return 0, change{}, err
-	}
-	c, known := decodeChange(value)
+// readChange decodes the history record with this key, without copying.
+func readChange(key, record []byte) (change, error) {
+	rev, sub, sound := splitHistoryKey(key)
+	c, known := decodeChange(record)
 	if !sound || !known {
-		return 0, change{}, corrupt("a record of the history at %x is damaged", it.Key())
+		return change{}, corrupt("a record of the history at %x is damaged", key)
 	}
-	return rev, c, nil
+	c.at = historyPos{rev, sub}
+	return c, nil
+}
+
+// changeAt is readChange for the position of it.
+func changeAt(it *pebble.Iterator) (change, error) {
+	record, err := it.ValueAndErr()
+	if err != nil {
+		return change{}, store.WrapRead("read the history", err)
+	}
+	return readChange(it.Key(), record)
 }
 
 // decodeChange decodes a history record without copying.
@@ -85,5 +96,51 @@ func decodeChange(b []byte) (c change, ok bool) {
 
 // historyBetween returns the bounds of the history records of the revisions from first to last.
 func historyBetween(first, last ident.Revision) *pebble.IterOptions {
-	return &pebble.IterOptions{LowerBound: historyPos{revision: first}.key(), UpperBound: historyPos{revision: last + 1}.key()}
+	return &pebble.IterOptions{LowerBound: historyPos{revision: max(first, 0)}.key(), UpperBound: historyPos{revision: last + 1}.key()}
+}
+
+// walkHistory calls visit for the history records of the revisions from first to last, in order.
+func walkHistory(ctx context.Context, r pebble.Reader, first, last ident.Revision, visit func(at historyPos, record []byte) error) error {
+	steps := 0
+	return store.Walk(r, historyBetween(first, last), "read the history", func(key, record []byte) error {
+		if steps++; steps%1024 == 0 && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		rev, sub, sound := splitHistoryKey(key)
+		if !sound {
+			return corrupt("a key of the history has no revision: %x", key)
+		}
+		return visit(historyPos{rev, sub}, record)
+	})
+}
+
+// errEnough ends a walk early.
+var errEnough = errors.New("the walk has found enough")
+
+// walkChanges is walkHistory with decoded records, which are valid until visit returns. visit may return errEnough.
+func walkChanges(ctx context.Context, r pebble.Reader, first, last ident.Revision, visit func(change) error) error {
+	err := walkHistory(ctx, r, first, last, func(at historyPos, record []byte) error {
+		c, known := decodeChange(record)
+		if !known {
+			return corrupt("change %d of revision %d cannot be read", at.sub, at.revision)
+		}
+		c.at = at
+		return visit(c)
+	})
+	if errors.Is(err, errEnough) {
+		return nil
+	}
+	return err
+}
+
+// supersededRow returns the row that the record of a superseded put holds, and the zero Row for other changes.
+func (c *change) supersededRow() (Row, error) {
+	if len(c.row) == 0 {
+		return Row{}, nil
+	}
+	row, err := DecodeRow(c.row)
+	if err != nil || row.Mod != c.at.revision || !bytes.Equal(row.Key(), c.key) {
+		return Row{}, corrupt("the history's row of %q at revision %d is not that of its key", c.key, c.at.revision)
+	}
+	return row, nil
 }

@@ -158,10 +158,9 @@ func (i *Importer) previousRevision(c Change, once bool) (ident.Revision, error)
 	key, value, known := i.unflushed.newest(i.key)
 	if !known {
 		if i.points == nil {
-			lower, upper := store.FamilyBounds(store.FamilyVersion)
 			var err error
-			if i.points, err = i.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, UseL6Filters: true}); err != nil {
-				return 0, store.WrapRead("look a version up", err)
+			if i.points, err = openForLookups(i.db, store.FamilyVersion); err != nil {
+				return 0, err
 			}
 		}
 		if !i.points.SeekPrefixGE(i.key) {
@@ -265,44 +264,25 @@ func Recount(ctx context.Context, db *store.DB, attached func(row Row) error) (C
 
 // count reads all versions to count them, the live keys and their bytes. It calls attached for each live key
 // with a lease.
-func count(ctx context.Context, db *store.DB, attached func(row Row) error) (Counts, error) {
-	it, err := newVersionIter(db.DB)
-	if err != nil {
-		return Counts{}, err
-	}
-	defer it.Close()
-	var counts Counts
-	var key []byte
-	for ok := it.First(); ok; ok = it.Next() {
-		if counts.Versions++; counts.Versions%1024 == 0 && ctx.Err() != nil {
-			return Counts{}, ctx.Err()
+func count(ctx context.Context, db *store.DB, attached func(row Row) error) (counts Counts, err error) {
+	var last, buffer []byte
+	err = walkVersions(ctx, db.DB, allKeys, latest, NeverCompacted, func(prefix []byte, mod ident.Revision, at storeCursor) error {
+		counts.Versions++
+		older := bytes.Equal(last, prefix)
+		if last = append(last[:0], prefix...); older || at.ValueLen() == tombstoneLen {
+			return nil
 		}
-		prefix, _, sound := splitVersionKey(it.Key())
-		if !sound {
-			return Counts{}, corrupt("a key of the versions has no revision: %x", it.Key())
-		}
-		if bytes.Equal(key, prefix) {
-			continue // an older version
-		}
-		key = append(key[:0], prefix...)
-		value, err := it.ValueAndErr()
+		value, err := plainValue(at, &buffer)
 		if err != nil {
-			return Counts{}, store.WrapRead("count the versions", err)
+			return err
 		}
-		if len(value) == tombstoneLen {
-			continue
-		}
-		row, err := DecodeRow(value)
-		if err != nil {
-			return Counts{}, corrupt("the version of %q cannot be read: %v", UserKey(prefix), err)
-		}
+		row, err := decodeVersion(value, UserKey(prefix), mod)
 		counts.LiveKeys++
 		counts.LiveBytes += row.size()
 		if row.Lease != 0 {
-			if err := attached(row); err != nil {
-				return Counts{}, err
-			}
+			return attached(row)
 		}
-	}
-	return counts, store.WrapRead("count the versions", it.Error())
+		return err
+	})
+	return counts, err
 }

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"encoding/binary"
 
 	"holdfast/internal/lib/ident"
@@ -68,11 +69,13 @@ func splitHistoryKey(k []byte) (rev ident.Revision, sub uint32, ok bool) {
 // bounds returns the bounds of the 'v' keys of iv, in new slices.
 func bounds(iv command.Interval) (lower, upper []byte) {
 	lower = appendPrefix(make([]byte, 0, len(iv.Start)+2), iv.Start)
-	switch iv.Shape {
-	case command.Point:
+	switch {
+	case iv.Empty():
+		upper = bytes.Clone(lower)
+	case iv.Shape == command.Point:
 		// No key sorts between the last version of a key and the first version of that key with a zero byte appended.
 		upper = append(appendPrefix(make([]byte, 0, len(iv.Start)+3), iv.Start), 0)
-	case command.Span:
+	case iv.Shape == command.Span:
 		upper = appendPrefix(make([]byte, 0, len(iv.End)+2), iv.End)
 	default:
 		upper = []byte{store.FamilyVersion + 1, 0}

@@ -1,10 +1,6 @@
 package mvcc
 
-import (
-	"math"
-
-	"holdfast/internal/state/command"
-)
+import "math"
 
 // sizes are the buffers of an answer: its body and, for a sorted answer, a copy of the rows and a list of items.
 type sizes struct {
@@ -19,26 +15,12 @@ func (s sizes) total() int { return s.body + s.scratch + s.rows*itemBytes }
 // all its memory at once. A row takes up to 6 more bytes for its protobuf tag and length.
 func (q *query) measure() (sizes, error) {
 	need := sizes{body: tailLen}
-	sorts, first, move := q.needsSort(), q.scan.first, q.scan.next
-	if !sorts && q.r.Order == command.OrderDescend {
-		first, move = q.scan.last, q.scan.prev
-	}
-	stop := q.collectLimit()
-	if !sorts {
-		stop = q.limit
+	sorts, stop := q.needsSort(), q.limit
+	if sorts {
+		stop = q.collectLimit()
 	}
 	rows, largest := int64(0), 0
-	for ok := first(); ok && rows < stop; ok = move() {
-		if err := q.step(); err != nil {
-			return need, err
-		}
-		if q.filters {
-			if match, err := q.matches(); err != nil {
-				return need, err
-			} else if !match {
-				continue
-			}
-		}
+	for ok := q.first(); ok && rows < stop; ok = q.next() {
 		stored, err := q.scan.encoded()
 		if err != nil {
 			return need, err

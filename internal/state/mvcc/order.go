@@ -111,12 +111,18 @@ func newOrderWalk(r pebble.Reader) (*orderWalk, error) {
 	return &orderWalk{it: it, found: it.First()}, nil
 }
 
-// sub returns the number of the change that put the version with this 'v' key.
-func (o *orderWalk) sub(version []byte) (uint32, error) {
-	if !o.found {
-		return 0, store.WrapRead("read the order of changes", o.it.Error())
+// decode returns the row of the version of key at revision mod, and the number of the change that put it.
+func (o *orderWalk) decode(key []byte, mod ident.Revision, value []byte) (Row, uint32, error) {
+	row, err := decodeVersion(value, key, mod)
+	if err != nil {
+		return Row{}, 0, err
 	}
-	o.key = toggleOrderKey(append(o.key[:0], version...))
+	sub, err := o.sub(key, mod)
+	return row, sub, err
+}
+
+func (o *orderWalk) sub(key []byte, mod ident.Revision) (uint32, error) {
+	o.key = appendOrderKey(o.key[:0], key, mod)
 	const steps = 4 // up to this many steps are cheaper than a seek
 	for i := 0; o.found && store.Compare(o.it.Key(), o.key) < 0; i++ {
 		if i < steps {
@@ -149,11 +155,9 @@ type orderSearch struct {
 }
 
 func (s *Store) newOrderSearch() (*orderSearch, error) {
-	o := store.FamilyOptions(store.FamilyOrder)
-	o.UseL6Filters = true
-	it, err := s.db.NewIter(o)
+	it, err := openForLookups(s.db, store.FamilyOrder)
 	if err != nil {
-		return nil, store.WrapRead("open an iterator over the order of changes", err)
+		return nil, err
 	}
 	return &orderSearch{it: it, last: ident.Revision(s.lastOrdered.Load())}, nil
 }

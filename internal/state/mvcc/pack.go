@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/storage/dictionary"
 	"holdfast/internal/storage/store"
 )
@@ -77,6 +75,11 @@ func appendUnpacked(dst, b []byte) ([]byte, error) {
 	return dst, nil
 }
 
+// unpackedCopy returns a stored row in plain form, in a new slice.
+func unpackedCopy(b []byte) ([]byte, error) {
+	return appendUnpacked(make([]byte, 0, unpackedLen(b)), b)
+}
+
 // unpacked returns a stored row, or a tombstone, in plain form: b itself, or a copy in buffer, which
 // grows if necessary.
 func unpacked(b []byte, buffer *[]byte) (row []byte, err error) {
@@ -118,30 +121,6 @@ func (w *Writer) packed(key, value []byte, row Row) []byte {
 	b := appendPacked(w.arena.take(n), row, d, packed)
 	w.arena.keep(len(b))
 	return b
-}
-
-// versionIter iterates over versions of keys whose rows it returns in plain form.
-type versionIter struct {
-	*pebble.Iterator
-	buffer []byte
-}
-
-// newVersionIter returns an iterator over all versions in r.
-func newVersionIter(r pebble.Reader) (*versionIter, error) {
-	it, err := r.NewIter(store.FamilyOptions(store.FamilyVersion))
-	if err != nil {
-		return nil, store.WrapRead("open an iterator over versions of keys", err)
-	}
-	return &versionIter{Iterator: it}, nil
-}
-
-// ValueAndErr returns the row or tombstone, which is valid until the iterator moves.
-func (it *versionIter) ValueAndErr() ([]byte, error) {
-	b, err := it.Iterator.ValueAndErr()
-	if err != nil {
-		return nil, err
-	}
-	return unpacked(b, &it.buffer)
 }
 
 // DescribeRow prints a version as store.DescribeRaw does, with its row in plain form.

@@ -3,8 +3,6 @@ package mvcc
 import (
 	"errors"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
 )
@@ -18,10 +16,9 @@ func (s *Store) Prefetch(keys [][]byte) error {
 	}
 	defer s.db.Leave()
 	rev := s.Revision()
-	lower, upper := store.FamilyBounds(store.FamilyVersion)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, UseL6Filters: true})
+	it, err := openForLookups(s.db, store.FamilyVersion)
 	if err != nil {
-		return store.WrapRead("open an iterator over versions of keys", err)
+		return err
 	}
 	sc := &scan{it: storeCursor{it}, rev: rev}
 	for _, key := range keys {
@@ -33,5 +30,5 @@ func (s *Store) Prefetch(keys [][]byte) error {
 			break
 		}
 	}
-	return errors.Join(err, store.WrapRead("close an iterator over versions of keys", it.Close()))
+	return errors.Join(err, closeVersions(it))
 }

@@ -152,19 +152,13 @@ func (p *purger) repack(b *pebble.Batch, key, stored []byte) error {
 // stripValue removes the value from a history record below the compacted revision. Backups and the audit
 // still need its key.
 func (p *purger) stripValue(b *pebble.Batch, key, record []byte) error {
-	c, known := decodeChange(record)
-	if !known {
-		return corrupt("a record of the history at %x is damaged", key)
-	}
-	if len(c.row) == 0 {
-		return nil
-	}
-	row, err := DecodeRow(c.row)
+	c, err := readChange(key, record)
 	if err != nil {
-		return corrupt("the history at %x: %v", key, err)
+		return err
 	}
-	if len(row.Value()) == 0 {
-		return nil
+	row, err := c.supersededRow()
+	if err != nil || len(row.Value()) == 0 {
+		return err
 	}
 	c.row = row.project(formNoValue)
 	return b.Set(key, appendChange(nil, c), nil)
@@ -226,17 +220,12 @@ func (p *purger) makeRoom(ctx context.Context) error {
 
 // HasSuperseded reports whether the history from the compacted revision on has the row of a put that
 // was replaced in its own revision. Purge must keep such a row, because a watch may ask for it.
-func (s *Store) HasSuperseded() (bool, error) {
-	_, upper := store.FamilyBounds(store.FamilyHistory)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: historyPos{revision: max(s.DeletedRevision(), 0)}.key(), UpperBound: upper})
-	if err != nil {
-		return false, store.WrapRead("read the history", err)
-	}
-	defer it.Close()
-	for ok := it.First(); ok; ok = it.Next() {
-		if _, c, err := changeAt(it); err != nil || len(c.row) > 0 {
-			return err == nil, store.WrapRead("read the history", err)
+func (s *Store) HasSuperseded() (found bool, err error) {
+	err = walkChanges(context.Background(), s.db.DB, s.DeletedRevision(), latest-1, func(c change) error {
+		if found = len(c.row) > 0; found {
+			return errEnough
 		}
-	}
-	return false, store.WrapRead("read the history", it.Error())
+		return nil
+	})
+	return found, err
 }

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 
@@ -116,6 +117,15 @@ func DecodeRow(b []byte) (Row, error) {
 	r.valueAt = uint32(at)
 	if !ok || hasValue != (n > 0) || n != uint64(len(b)-at) || r.Create <= 0 || r.Mod < r.Create || r.Version <= 0 {
 		return Row{}, errRow
+	}
+	return r, nil
+}
+
+// decodeVersion decodes the plain row that is stored as the version of key at revision mod.
+func decodeVersion(b, key []byte, mod ident.Revision) (Row, error) {
+	r, err := DecodeRow(b)
+	if err != nil || r.Mod != mod || !bytes.Equal(r.Key(), key) {
+		return Row{}, corrupt("the row of %q at revision %d is not that of its key", key, mod)
 	}
 	return r, nil
 }

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -8,7 +9,6 @@ import (
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
-	"holdfast/internal/storage/store"
 )
 
 // A large answer is not built in memory. It is measured first, and its rows (encoded KeyValues) are read while they are
@@ -44,32 +44,36 @@ var ErrLarge = errors.New("the answer is too large to be built now")
 
 // TryRange is Range for a caller that can also send Rows. An answer in key order never waits for the budget: it is
 // built if it is small, or if it is of modest size and most of the budget is free. Otherwise the error is ErrLarge.
-// hasSlot says that the caller holds a slot from AcquireScanSlot.
-func (s *Store) TryRange(ctx context.Context, r command.Range, hasSlot bool) (Answer, error) {
-	how := readOptions{budget: s.budget, hasSlot: hasSlot}
+func (s *Store) TryRange(ctx context.Context, r command.Range) (Answer, error) {
 	if inKeyOrder(&r) {
-		how.mode = bounded
+		return s.answer(ctx, r, s.budget.streaming())
 	}
-	return s.answer(ctx, r, how)
+	return s.Range(ctx, r)
 }
 
 // Measure returns an answer with Rows for a range for which TryRange has returned ErrLarge. It needs
 // no budget. The Rows end with the error of ctx. The errors are those of Range.
 func (v *View) Measure(ctx context.Context, r command.Range) (Answer, error) {
-	return v.answer(ctx, r, readOptions{budget: v.store.budget, mode: streamed, view: v})
+	return v.measure(ctx, r, nil)
 }
 
-// measureRows runs the query without keeping any row. It finds the length of the rows, and kvs, count and more.
-func (q *query) measureRows() (*Rows, error) {
-	q.kvs, q.count, q.more, q.size = 0, 0, false, 0
-	q.alloc.mode = streamed
-	var err error
-	if q.r.Order == command.OrderDescend && q.r.Limit > 0 {
-		_, err = q.backward(nil)
-	} else {
-		_, err = q.forward(nil) // without a limit, both directions have the same rows
+// measure is Measure, also for a chunk of a stream. It waits for its slot before it reads anything. Otherwise each
+// waiting read would hold a block of the store in memory, which is as large as the value in it.
+func (v *View) measure(ctx context.Context, r command.Range, c *chunk) (Answer, error) {
+	throttle := &scanThrottle{slots: v.store.scanSlots}
+	if err := throttle.acquire(ctx); err != nil {
+		return Answer{}, err
 	}
-	return &Rows{ctx: q.ctx, view: q.view, r: q.r, rev: q.scan.rev, size: q.size, left: q.size}, err
+	defer throttle.release()
+	return v.answer(ctx, r, readOptions{rowsOf: v, throttle: throttle, chunk: c})
+}
+
+// buildOrMeasure answers a range in key order. The answer has Rows if there is no room to build it.
+func (v *View) buildOrMeasure(ctx context.Context, r command.Range, how readOptions) (Answer, error) {
+	if a, err := v.answer(ctx, r, how); !errors.Is(err, ErrLarge) {
+		return a, err
+	}
+	return v.measure(ctx, r, how.chunk)
 }
 
 // Read fills p with the next bytes. A row may be cut anywhere. The errors are io.EOF, ErrClosed,
@@ -78,46 +82,25 @@ func (x *Rows) Read(p []byte) (n int, err error) {
 	switch {
 	case x.left == 0:
 		return 0, io.EOF
-	case x.view.closed.Load():
-		return 0, ErrClosed
 	case x.ctx.Err() != nil || len(p) == 0:
 		return 0, x.ctx.Err()
 	}
-	it, err := x.view.store.open(x.view.snapshot, &x.r)
+	it, err := x.view.open(x.r.Interval)
 	if err != nil {
 		return 0, err
 	}
-	q := newQuery(x.ctx, x.r, &scan{it: storeCursor{it}, rev: x.rev}, nil)
 	// One call is short unless filters skip many keys. So it does not queue for a slot at first.
-	q.throttle = scanThrottle{slots: x.view.store.scanSlots, free: slotSteps}
-	defer q.throttle.release()
+	throttle := &scanThrottle{slots: x.view.store.scanSlots, free: slotSteps}
+	defer throttle.release()
+	q := x.view.store.newQuery(x.ctx, x.r, &scan{it: storeCursor{it}, rev: x.rev}, readOptions{throttle: throttle})
+	q.backward = x.r.Order == command.OrderDescend
 	n, err = x.fill(q, p[:min(len(p), x.left)])
-	if closing := it.Close(); err == nil {
-		err = store.WrapRead("close an iterator over versions of keys", closing)
-	}
-	if err != nil {
-		return 0, err
-	}
-	return n, nil
+	return n, cmp.Or(err, closeVersions(it))
 }
 
 // fill fills all of p from the scan of q, and moves the interval to where the next call begins.
 func (x *Rows) fill(q *query, p []byte) (n int, err error) {
-	first, move := q.scan.first, q.scan.next
-	if x.r.Order == command.OrderDescend {
-		first, move = q.scan.last, q.scan.prev
-	}
-	for ok := first(); ok; ok = move() {
-		if err := q.step(); err != nil {
-			return 0, err
-		}
-		if q.filters {
-			if match, err := q.matches(); err != nil {
-				return 0, err
-			} else if !match {
-				continue
-			}
-		}
+	for ok := q.first(); ok; ok = q.next() {
 		row, err := q.projectedRow()
 		if err == nil {
 			row, err = unpacked(row, &q.scan.plain)
@@ -142,10 +125,7 @@ func (x *Rows) fill(q *query, p []byte) (n int, err error) {
 			return n, nil
 		}
 	}
-	if err := q.scan.err(); err != nil {
-		return 0, err
-	}
-	return 0, corrupt("the rows of an answer are %d bytes shorter than they were measured", x.left)
+	return 0, cmp.Or(q.scan.err(), corrupt("the rows of an answer are %d bytes shorter than they were measured", x.left))
 }
 
 // resumeAt makes key the first one of the next scan.

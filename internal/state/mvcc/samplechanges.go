@@ -35,14 +35,14 @@ func (v *View) SampleChanges(ctx context.Context, since ident.Revision, most int
 		next := ident.Revision(first + int64(uint64(first)*0x9e3779b97f4a7c15>>33)%every)
 		ok := it.SeekGE(historyPos{revision: max(next, done+1)}.key())
 		for keys := 0; ok && keys < sampleKeys; keys++ {
-			rev, change, err := changeAt(it)
+			change, err := changeAt(it)
 			if err != nil {
-				return 0, 0, store.WrapRead("read the history", err)
+				return 0, 0, err
 			}
-			if keys > 0 && rev != done {
+			if keys > 0 && change.at.revision != done {
 				break
 			}
-			done = rev
+			done = change.at.revision
 			visit(change.key)
 			ok = it.Next()
 		}
@@ -59,11 +59,7 @@ func (v *View) EachChanged(ctx context.Context, since ident.Revision, visit func
 	if err := HasHistory(v.snapshot, since); err != nil {
 		return err
 	}
-	return v.history(ctx, since+1, func(rev ident.Revision, sub uint32, record []byte) error {
-		c, sound := decodeChange(record)
-		if !sound {
-			return corrupt("change %d of revision %d cannot be read", sub, rev)
-		}
+	return walkChanges(ctx, v.snapshot, since+1, v.revision, func(c change) error {
 		visit(c.key)
 		return nil
 	})

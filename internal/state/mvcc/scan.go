@@ -148,16 +148,9 @@ func (s *scan) encoded() ([]byte, error) {
 
 // row decodes the current row. It is valid until the scan moves.
 func (s *scan) row() (Row, error) {
-	b, err := s.encoded()
+	b, err := plainValue(s.it, &s.plain)
 	if err != nil {
 		return Row{}, err
 	}
-	if b, err = unpacked(b, &s.plain); err != nil {
-		return Row{}, err
-	}
-	r, err := DecodeRow(b)
-	if err != nil || r.Mod != s.mod || !bytes.Equal(r.Key(), UserKey(s.prefix)) {
-		return Row{}, corrupt("the row of %q at revision %d is not that of its key", UserKey(s.prefix), s.mod)
-	}
-	return r, nil
+	return decodeVersion(b, UserKey(s.prefix), s.mod)
 }

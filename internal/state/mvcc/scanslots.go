@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"cmp"
 	"context"
 	"runtime"
 )
@@ -11,7 +12,12 @@ import (
 // A read takes a slot once it has turned out to be large. After every slotSteps keys it gives up the slot and queues
 // again, so that the largest reads do not block the others for long. In between it yields every yieldSteps keys. A read
 // never waits for the budget of answers while it holds a slot.
-type scanSlots chan struct{}
+type scanSlots struct {
+	taken chan struct{}
+	// entry lets one new read at a time queue for a slot. So the reads that have begun, each of which holds a
+	// block of the store in memory, are few, and they do not wait for all new ones after each release.
+	entry chan struct{}
+}
 
 const (
 	yieldSteps = 256
@@ -19,34 +25,27 @@ const (
 	slotSteps  = 1 << 14 // most lists take a slot only once
 )
 
-// newScanSlots returns slots for half the processors.
-func newScanSlots() scanSlots { return make(scanSlots, max(1, runtime.GOMAXPROCS(0)/2)) }
+func newScanSlots(n int) *scanSlots {
+	return &scanSlots{taken: make(chan struct{}, n), entry: make(chan struct{}, 1)}
+}
 
-// AcquireScanSlot waits for a scan slot. It is for a caller whose work on a large answer goes on after the read. The
-// caller must call release once, and before any long wait. The error is that of ctx.
-func (s *Budgets) AcquireScanSlot(ctx context.Context) (release func(), err error) {
-	// Only one such caller at a time queues with the scans. Otherwise a long scan would wait for
-	// all of them after each release of its slot.
+// occupy waits for a place in a semaphore. The error is that of ctx.
+func occupy(ctx context.Context, semaphore chan<- struct{}) error {
 	select {
-	case s.slotQueue <- struct{}{}:
-		defer func() { <-s.slotQueue }()
+	case semaphore <- struct{}{}:
+		return nil
 	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	select {
-	case s.scanSlots <- struct{}{}:
-		return func() { <-s.scanSlots }, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
+		return ctx.Err()
 	}
 }
 
 // scanThrottle is the state of one read in scanSlots. The zero value is for the applier, which neither
 // waits nor yields.
 type scanThrottle struct {
-	slots     scanSlots
+	slots     *scanSlots
 	steps     int
-	free      int // steps that need no slot, if more than freeSteps
+	free      int  // steps that need no slot, if more than freeSteps
+	entered   bool // it has had a slot
 	holdsSlot bool
 }
 
@@ -77,19 +76,26 @@ func (v *scanThrottle) pause(ctx context.Context) error {
 		runtime.Gosched()
 		return ctx.Err()
 	}
-	select {
-	case v.slots <- struct{}{}:
-		v.holdsSlot = true
-		return ctx.Err()
-	case <-ctx.Done():
-		return ctx.Err()
+	return cmp.Or(v.acquire(ctx), ctx.Err())
+}
+
+// acquire waits for a slot. The error is that of ctx.
+func (v *scanThrottle) acquire(ctx context.Context) error {
+	if !v.entered {
+		if err := occupy(ctx, v.slots.entry); err != nil {
+			return err
+		}
+		defer func() { <-v.slots.entry }()
 	}
+	err := occupy(ctx, v.slots.taken)
+	v.entered, v.holdsSlot = true, err == nil
+	return err
 }
 
 // release releases the slot, if the read holds one.
 func (v *scanThrottle) release() {
 	if v.holdsSlot {
 		v.holdsSlot = false
-		<-v.slots
+		<-v.slots.taken
 	}
 }

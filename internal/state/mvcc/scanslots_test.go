@@ -12,7 +12,7 @@ import (
 func TestScanSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
-		gate := make(scanSlots, 1)
+		gate := newScanSlots(1)
 		steps := func(ctx context.Context, v *scanThrottle, n int) error {
 			for range n {
 				if err := v.step(ctx); err != nil {
@@ -22,8 +22,8 @@ func TestScanSlots(t *testing.T) {
 			return nil
 		}
 		long, small := scanThrottle{slots: gate}, scanThrottle{slots: gate}
-		if err := steps(ctx, &long, freeSteps); err != nil || len(gate) != 1 {
-			t.Fatal(err, len(gate))
+		if err := steps(ctx, &long, freeSteps); err != nil || len(gate.taken) != 1 {
+			t.Fatal(err, len(gate.taken))
 		}
 		if err := steps(ctx, &small, freeSteps-1); err != nil {
 			t.Fatal(err)
@@ -53,7 +53,7 @@ func TestScanSlots(t *testing.T) {
 		}
 		long.release()
 		long.release()
-		if len(gate) != 0 {
+		if len(gate.taken) != 0 {
 			t.Error("a place is taken for ever")
 		}
 	})

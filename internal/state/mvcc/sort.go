@@ -2,9 +2,9 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"math"
 	"slices"
-	"sort"
 
 	"holdfast/internal/state/command"
 )
@@ -39,29 +39,15 @@ func (q *query) collectLimit() int64 {
 func (q *query) sorted(dst []byte, need sizes) ([]byte, error) {
 	items := make([]sortItem, 0, need.rows)
 	scratch := make([]byte, 0, need.scratch)
-	reserved := 0
 	stop := q.collectLimit()
-	ok := q.scan.first()
-	for ; ok && int64(len(items)) < stop; ok = q.scan.next() {
-		if err := q.step(); err != nil {
-			return dst, err
-		}
-		q.count++
-		if q.filters {
-			if match, err := q.matches(); err != nil {
-				return dst, err
-			} else if !match {
-				continue
-			}
-		}
+	ok := q.first()
+	for ; ok && int64(len(items)) < stop; ok = q.next() {
 		if len(items) == cap(items) {
 			size := max(64, 2*cap(items))
-			if !q.alloc.reserve(size * itemBytes) {
+			if !q.alloc.replace(cap(items)*itemBytes, size*itemBytes) {
 				return dst, ErrLarge
 			}
 			items = append(make([]sortItem, 0, size), items...)
-			q.alloc.unreserve(reserved)
-			reserved = size * itemBytes
 		}
 		var err error
 		if items, scratch, err = q.collect(items, scratch); err != nil {
@@ -81,9 +67,8 @@ func (q *query) sorted(dst []byte, need sizes) ([]byte, error) {
 			return dst, err
 		}
 	}
-	q.alloc.drop(scratch)
-	q.alloc.unreserve(reserved)
-	if ok && !q.isChunk {
+	q.alloc.buffers.put(scratch)
+	if ok {
 		return dst, q.countKeys()
 	}
 	return dst, nil
@@ -114,24 +99,29 @@ func (q *query) collect(items []sortItem, scratch []byte) ([]sortItem, []byte, e
 		}
 	}
 	it.length = uint32(len(part))
-	scratch, ok := q.alloc.grow(scratch, len(part), 0)
-	if !ok {
-		return items, scratch, ErrLarge
+	scratch, err := q.alloc.grow(scratch, len(part), 0)
+	if err != nil {
+		return items, scratch, err
 	}
 	return append(items, it), append(scratch, part...), nil
 }
 
 // order sorts items as requested.
 func (q *query) order(items []sortItem, scratch []byte) {
-	by := &byTarget{items: items, scratch: scratch, value: q.r.Target == command.TargetValue}
+	compare := func(a, b sortItem) int { return cmp.Compare(a.number, b.number) }
+	if q.r.Target == command.TargetValue {
+		value := func(it sortItem) []byte { return scratch[it.at+int(it.valueAt) : it.at+int(it.length)] }
+		compare = func(a, b sortItem) int { return bytes.Compare(value(a), value(b)) }
+	}
+	// slices.SortFunc has the algorithm of sort.Sort, which etcd uses.
 	switch {
 	case q.r.Target == command.TargetKey:
 		// Only a descending answer without a limit gets here. Keys are never equal, so reversing sorts them.
 		slices.Reverse(items)
 	case q.r.Order == command.OrderDescend:
-		sort.Sort(sort.Reverse(by))
+		slices.SortFunc(items, func(a, b sortItem) int { return compare(b, a) })
 	default:
-		sort.Sort(by)
+		slices.SortFunc(items, compare)
 	}
 }
 
@@ -140,46 +130,16 @@ func (q *query) emit(dst []byte, it sortItem, scratch []byte) ([]byte, error) {
 	part := scratch[it.at : it.at+int(it.length)]
 	if q.sortsKeysOnly() {
 		if !q.scan.find(part) {
-			if err := q.scan.err(); err != nil {
-				return dst, err
-			}
-			return dst, corrupt("the key %q was there and is gone during a read", UserKey(part))
+			return dst, cmp.Or(q.scan.err(), corrupt("the key %q was there and is gone during a read", UserKey(part)))
 		}
 		return q.appendRow(dst)
 	}
-	if q.form == formNoValue || q.isChunk {
+	if q.form == formNoValue {
 		row, err := DecodeRow(part)
 		if err != nil {
 			return dst, corrupt("a row of the store: %w", err)
 		}
 		part = row.project(q.form)
-		q.lastKey = append(q.lastKey[:0], row.Key()...)
 	}
-	dst, ok := q.alloc.grow(dst, len(part)+6+tailLen, 0)
-	if !ok {
-		return dst, ErrLarge
-	}
-	q.kvs++
-	return appendKv(dst, part), nil
-}
-
-type byTarget struct {
-	items   []sortItem
-	scratch []byte
-	value   bool
-}
-
-func (b *byTarget) Len() int      { return len(b.items) }
-func (b *byTarget) Swap(i, j int) { b.items[i], b.items[j] = b.items[j], b.items[i] }
-func (b *byTarget) Less(i, j int) bool {
-	x, y := &b.items[i], &b.items[j]
-	if b.value {
-		return bytes.Compare(b.at(x), b.at(y)) < 0
-	}
-	return x.number < y.number
-}
-
-// at returns the value of an item's row.
-func (b *byTarget) at(it *sortItem) []byte {
-	return b.scratch[it.at+int(it.valueAt) : it.at+int(it.length)]
+	return q.appendKv(dst, part)
 }

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"sync/atomic"
 
@@ -80,8 +81,7 @@ type Store struct {
 	revision  atomic.Int64 // published (mvcc.V2)
 	compacted atomic.Int64 // published after the revision
 	counts    [3]atomic.Int64
-	writer    *Writer        // the open Writer, nil if there is none
-	unflushed memtableFilter // used by the applier alone
+	writer    *Writer // the open Writer, nil if there is none
 	// searches counts the searches that an index would save or shorten, since the store was opened or last had one:
 	// those for replaced versions and, after WantPrevKV, all. Only the applier uses it.
 	searches int64
@@ -142,7 +142,6 @@ func Open(db *store.DB, o Options) (*Store, error) {
 	if s.unordered, err = readUnordered(db.DB); err != nil {
 		return nil, fmt.Errorf("open the versions of keys: %w", err)
 	}
-	s.unflushed.opened = a.Revision
 	s.lastOrdered.Store(int64(a.Revision))
 	s.revision.Store(int64(a.Revision))
 	s.compacted.Store(int64(a.Compacted))
@@ -186,7 +185,7 @@ func resolveRevision(r ident.Revision, current, compacted ident.Revision) (ident
 // Everything else is read through a new iterator, without a snapshot. The errors are ErrCompacted,
 // ErrFutureRevision, ErrAnswerTooLarge, the error of ctx, or a failure of the store.
 func (s *Store) Range(ctx context.Context, r command.Range) (Answer, error) {
-	return s.answer(ctx, r, readOptions{budget: s.budget})
+	return s.answer(ctx, r, s.budget.waiting())
 }
 
 // answer serves a range request from the row cache or from Pebble. If a compaction overtakes a read of the
@@ -210,7 +209,7 @@ func (s *Store) answer(ctx context.Context, r command.Range, how readOptions) (A
 		if err := s.db.Enter(); err != nil {
 			return Answer{}, err
 		}
-		it, err := s.open(s.db.DB, &r)
+		it, err := openVersions(s.db.DB, r.Interval)
 		if err != nil {
 			s.db.Leave()
 			return Answer{}, err
@@ -244,69 +243,53 @@ func (s *Store) CachedRange(r *command.Range) (Answer, bool) {
 	return a, known
 }
 
-// open returns an iterator over the versions of the keys in r's interval.
-func (s *Store) open(from pebble.Reader, r *command.Range) (*pebble.Iterator, error) {
-	lower, upper := bounds(r.Interval)
-	if r.Interval.Empty() {
-		upper = lower
-	}
-	it, err := from.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-	return it, store.WrapRead("open an iterator over versions of keys", err)
-}
-
 // read answers r at revision rev from the iterator it, and closes it. head is the revision for the response header. A
 // single small row takes a fast path; everything else runs as a query.
 func (s *Store) read(ctx context.Context, r command.Range, it *pebble.Iterator, rev, head ident.Revision, how readOptions) (a Answer, err error) {
 	sc := &scan{it: storeCursor{it}, rev: rev}
 	large := true
-	if pointRead(&r) && how.mode != streamed {
+	if how.pointRead(&r) {
 		a, large, err = s.readPoint(&r, sc, rev, head)
 	}
 	if large && err == nil {
-		q := newQuery(ctx, r, sc, how.budget)
-		q.alloc.buffers, q.alloc.mode, q.view = &s.buffers, how.mode, how.view
-		if how.hasSlot {
-			q.throttle.free = slotSteps
-		}
-		q.countCache, q.throttle.slots = s.countCache, s.scanSlots
+		q := s.newQuery(ctx, r, sc, how)
+		q.countCache = s.countCache
 		if r.Interval.Shape != command.Point && !r.Interval.Empty() {
 			q.rangeCounts = s.rangeCounts
 		}
 		a, err = q.run(head)
 	}
-	if closing := it.Close(); err == nil && closing != nil {
+	if closing := closeVersions(it); err == nil && closing != nil {
 		a.Release()
-		return Answer{}, store.WrapRead("close an iterator over versions of keys", closing)
+		return Answer{}, closing
 	}
 	return a, err
 }
 
 // pointRead reports whether r asks for one key and uses none of the rarer options.
 func pointRead(r *command.Range) bool {
-	return r.Interval.Shape == command.Point && !r.CountOnly && !r.KeysOnly &&
-		r.MinMod == 0 && r.MaxMod == 0 && r.MinCreate == 0 && r.MaxCreate == 0
+	return r.Interval.Shape == command.Point && !r.CountOnly && !r.KeysOnly && !r.Filtered()
 }
 
-// pointAnswer turns b into the body of a response with one row. The caller has placed the row after the first before
-// bytes and left two bytes after it. The tag and the length of the row go in front, the count goes behind.
-func pointAnswer(b []byte, before int, head ident.Revision) Answer {
-	row := len(b) - before - 2
-	b[0] = tagKvs
-	for i, n := 1, row; i < before; i++ {
-		b[i] = byte(n) | 0x80
-		n >>= 7
-	}
-	b[before-1] &= 0x7f
-	b[len(b)-2], b[len(b)-1] = tagCount, 1
-	return Answer{Body: b, Revision: head, Count: 1, Kvs: 1}
+// pointRead reports whether r is a point read whose answer has the usual form.
+func (o *readOptions) pointRead(r *command.Range) bool {
+	return o.rowsOf == nil && o.chunk == nil && pointRead(r)
 }
 
-// pointBytes returns a stored row in plain form, with the space that pointAnswer needs.
-func pointBytes(stored []byte) (b []byte, before int, err error) {
+// pointBody returns the body of a response with one stored row.
+func pointBody(stored []byte) ([]byte, error) {
 	n := unpackedLen(stored)
-	before = fieldHeaderLen(n)
-	b, err = appendUnpacked(make([]byte, before, before+n+2), stored)
-	return b[:before+n+2], before, err
+	b := append(make([]byte, 0, fieldHeaderLen(n)+n+2), tagKvs)
+	b, err := appendUnpacked(binary.AppendUvarint(b, uint64(n)), stored)
+	return append(b, tagCount, 1), err
+}
+
+// pointAnswer returns the answer with a body from pointBody, or for a nil body the answer for an absent key.
+func pointAnswer(body []byte, head ident.Revision) Answer {
+	if body == nil {
+		return Answer{Revision: head}
+	}
+	return Answer{Body: body, Revision: head, Count: 1, Kvs: 1}
 }
 
 // fieldHeaderLen returns how many bytes a field's tag and length take, for a row or value of this size.
@@ -314,14 +297,8 @@ func fieldHeaderLen(row int) int { return 1 + protowire.SizeVarint(uint64(row)) 
 
 // cachedAnswer answers a point read from the row cache.
 func (s *Store) cachedAnswer(r *command.Range, rev, head ident.Revision) (Answer, bool) {
-	b, before, known := s.cache.get(r.Interval.Start, rev, true)
-	switch {
-	case !known:
-		return Answer{}, false
-	case b == nil:
-		return Answer{Revision: head}, true
-	}
-	return pointAnswer(b, before, head), true
+	body, known := s.cache.get(r.Interval.Start, rev, pointBody)
+	return pointAnswer(body, head), known
 }
 
 // readPoint answers a point read from an iterator and adds the result to the cache. If large is
@@ -361,6 +338,6 @@ func (s *Store) readPoint(r *command.Range, sc *scan, rev, head ident.Revision) 
 	if !found {
 		return Answer{Revision: head}, false, nil
 	}
-	b, before, err := pointBytes(row)
-	return pointAnswer(b, before, head), false, err
+	body, err := pointBody(row)
+	return pointAnswer(body, head), false, err
 }

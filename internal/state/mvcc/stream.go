@@ -4,7 +4,6 @@ import (
 	"context"
 	"math"
 
-	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
 
@@ -45,16 +44,9 @@ func (p *chunkSizer) sent(size int) {
 // If r sorts by anything but the key, the keys come in the same order as from Range. The answer is
 // then read completely before the first chunk is sent, and may not be larger than Range allows.
 func (v *View) RangeStream(ctx context.Context, r command.Range, chunkBytes int, send func(Answer) error) error {
-	if v.closed.Load() {
-		return ErrClosed
-	}
 	v.store.totals.Ranges.Add(1)
-	rev, err := resolveRevision(r.Revision, v.revision, v.compacted)
-	if err != nil {
-		return err
-	}
 	if r.CountOnly {
-		a, err := v.answer(ctx, r, readOptions{budget: v.store.budget})
+		a, err := v.answer(ctx, r, v.store.budget.waiting())
 		if err != nil {
 			return err
 		}
@@ -72,33 +64,33 @@ func (v *View) RangeStream(ctx context.Context, r command.Range, chunkBytes int,
 	for {
 		r.Limit = min(pace.keys, left)
 		guess := int(min(r.Limit, int64(2*chunkBytes))) * keyBytes
-		c, err := v.chunk(ctx, r, rev, min(guess+guess/16, 2*chunkBytes), 2*chunkBytes)
+		how := v.store.budget.streaming()
+		how.chunk = &chunk{guess: min(guess+guess/16, 2*chunkBytes), maxBytes: 2 * chunkBytes}
+		a, err := v.buildOrMeasure(ctx, r, how)
 		if err != nil {
 			return err
 		}
-		left -= int64(c.answer.Kvs)
-		sent += int64(c.answer.Kvs)
-		rest := command.Interval{Shape: r.Interval.Shape, Start: append(c.lastKey, 0), End: r.Interval.End}
-		if !c.answer.More || left == 0 {
-			return v.finish(ctx, c.answer, rest, rev, sent, send)
+		left -= int64(a.Kvs)
+		sent += int64(a.Kvs)
+		r.Interval.Start = append(how.chunk.lastKey, 0)
+		if !a.More || left == 0 {
+			return v.finish(ctx, a, command.Range{Interval: r.Interval, Revision: r.Revision, CountOnly: true}, sent, send)
 		}
-		size := c.answer.Len()
-		keyBytes = size / max(1, c.answer.Kvs)
-		c.answer.More, c.answer.Count = false, 0
-		if err := send(c.answer); err != nil {
+		keyBytes = a.Len() / max(1, a.Kvs)
+		a.More, a.Count, a.Revision = false, 0, 0
+		if err := send(a); err != nil {
 			return err
 		}
-		pace.sent(size)
-		r.Interval = rest
+		pace.sent(a.Len())
 	}
 }
 
-// finish sends the last chunk. Its count includes the keys that the limit left out. rest is the interval after the
+// finish sends the last chunk. Its count includes the keys that the limit left out. rest counts the keys after the
 // chunk, and sent the number of keys in all chunks.
-func (v *View) finish(ctx context.Context, a Answer, rest command.Interval, rev ident.Revision, sent int64, send func(Answer) error) error {
-	a.Count, a.Revision = sent, v.revision
+func (v *View) finish(ctx context.Context, a Answer, rest command.Range, sent int64, send func(Answer) error) error {
+	a.Count = sent
 	if a.More {
-		counted, err := v.answer(ctx, command.Range{Interval: rest, Revision: rev, CountOnly: true}, readOptions{budget: v.store.budget})
+		counted, err := v.answer(ctx, rest, v.store.budget.waiting())
 		if err != nil {
 			a.Release()
 			return err
@@ -109,21 +101,10 @@ func (v *View) finish(ctx context.Context, a Answer, rest command.Interval, rev 
 	return send(a)
 }
 
+// chunk makes a query read one chunk of a stream. The answer ends before the first row beyond the limit or maxBytes. It
+// has no tail, and the keys after it are not counted.
 type chunk struct {
-	answer  Answer // without tail and revision
-	lastKey []byte
-}
-
-// chunk reads one chunk, without counting the keys beyond its limit. guess is its expected length.
-func (v *View) chunk(ctx context.Context, r command.Range, rev ident.Revision, guess, maxBytes int) (chunk, error) {
-	it, err := v.store.open(v.snapshot, &r)
-	if err != nil {
-		return chunk{}, err
-	}
-	defer it.Close()
-	q := newQuery(ctx, r, &scan{it: storeCursor{it}, rev: rev}, v.store.budget)
-	q.isChunk, q.guess, q.maxBytes, q.alloc.buffers = true, guess, maxBytes, &v.store.buffers
-	q.throttle.slots, q.alloc.mode, q.view = v.store.scanSlots, bounded, v
-	a, err := q.run(0)
-	return chunk{a, q.lastKey}, err
+	guess    int // the expected length; 0 if there is no estimate
+	maxBytes int
+	lastKey  []byte // set by the query
 }

@@ -13,7 +13,7 @@ import (
 // The last chunk holds the memory reservation of the whole answer. A transport sends the chunks in order, so the bytes
 // of the others have been sent when the last chunk is released.
 func (v *View) streamSorted(ctx context.Context, r command.Range, chunkBytes int, send func(Answer) error) error {
-	last, err := v.answer(ctx, r, readOptions{budget: v.store.budget})
+	last, err := v.answer(ctx, r, v.store.budget.waiting())
 	if err != nil {
 		return err
 	}

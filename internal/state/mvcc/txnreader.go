@@ -10,31 +10,28 @@ import (
 // The budget limits the memory of all large answers together. An answer with Rows needs none of it, because its rows
 // are read only while they are sent.
 
-// errBusy means that a reader would have to wait for the budget while it holds a part of it. It never leaves ReadMany.
-var errBusy = errors.New("the budget for answers is in use")
-
 // ReadMany calls read with a Reader, for a caller that joins several answers into one response, as
 // a transaction does. Once the response is large, answers in key order have Rows. The bytes that
 // read copies from other answers, and announces with Fits, stay reserved until release is called.
 //
 // A reader must not wait while it holds a reservation, or two readers could deadlock (mvcc.V6). So if the budget runs
-// short midway, ReadMany returns what it holds, waits for the whole budget, and calls read again.
+// short midway (ErrLarge), ReadMany returns what it holds, waits for the whole budget, and calls read again.
 func (v *View) ReadMany(ctx context.Context, read func(Reader) error) (release func(), err error) {
 	shared := v.store.budget
-	r := &txnReader{viewReader: viewReader{v, ctx}, budget: shared, held: reservation{budget: shared}}
-	if err = read(r); errors.Is(err, errBusy) {
-		r.held.release()
-		if err = r.held.wait(ctx, shared.total); err == nil {
+	r := &txnReader{viewReader: viewReader{v, ctx}, budget: shared, response: reservation{budget: shared}}
+	if err = read(r); errors.Is(err, ErrLarge) {
+		r.response.release()
+		if err = r.response.wait(ctx, shared.total); err == nil {
 			r.budget, r.size = newBudget(shared.total), 0
 			err = read(r)
-			r.held.releasePart(shared.total - int64(r.size))
+			r.response.keep(int64(r.size))
 		}
 	}
 	if err != nil {
-		r.held.release()
+		r.response.release()
 		return nil, err
 	}
-	return r.held.release, nil
+	return r.response.release, nil
 }
 
 // TxnUnreservedBytes is the size up to which a joined response needs no reservation. Answers in key
@@ -44,36 +41,34 @@ const TxnUnreservedBytes = 3 * unreservedBytes
 type txnReader struct {
 	viewReader
 	budget   *budget // for each answer: that of the store, or a private one while all of that is held
-	held     reservation
+	response reservation
 	size     int // of the response so far, without Rows
-	reserved int
 }
 
 // Range reads one answer of the transaction. One in key order gets Rows once it or the response is large. Any other
-// fails with errBusy rather than wait while the response holds a part of the budget.
+// fails with ErrLarge rather than wait while the response holds a part of the budget.
 func (r *txnReader) Range(q command.Range) (Answer, error) {
 	r.view.store.totals.Ranges.Add(1)
-	how := readOptions{budget: r.budget, view: r.view}
+	how := r.budget.waiting()
 	switch {
 	case inKeyOrder(&q) && r.size > unreservedBytes:
-		how.mode = streamed
+		how = readOptions{rowsOf: r.view}
 	case inKeyOrder(&q):
-		how.mode = unreserved
-	case r.budget == r.held.budget && r.reserved > 0:
-		how.mode = noWait
+		return r.view.buildOrMeasure(r.ctx, q, readOptions{budget: r.budget})
+	case r.budget == r.response.budget && r.response.held.Load() > 0:
+		how.await = nil
 	}
 	return r.view.answer(r.ctx, q, how)
 }
 
-// Fits reserves memory for a response that has grown to n bytes. The errors are ErrAnswerTooLarge and errBusy.
+// Fits reserves memory for a response that has grown to n bytes. The errors are ErrAnswerTooLarge and ErrLarge.
 func (r *txnReader) Fits(n int) error {
 	r.size = n
-	if err := r.budget.fits(int64(n)); err != nil || n <= TxnUnreservedBytes || r.budget != r.held.budget {
+	if err := r.budget.fits(int64(n)); err != nil || n <= TxnUnreservedBytes || r.budget != r.response.budget {
 		return err
 	}
-	if !r.held.try(int64(n - r.reserved)) {
-		return errBusy
+	if !r.response.try(int64(n)-r.response.held.Load(), r.budget.total) {
+		return ErrLarge
 	}
-	r.reserved = n
 	return nil
 }

@@ -48,16 +48,16 @@ func undoBatch(db *store.DB, to ident.Revision, undone func(b *pebble.Batch, key
 	var key []byte
 	ok := it.First()
 	for ; ok && n < undoChanges; ok, n = it.Next(), n+1 {
-		rev, c, err := changeAt(it)
+		c, err := changeAt(it)
 		if err != nil {
 			return false, err
 		}
 		if undone != nil {
-			if err := reportUndone(db, b, c, rev, undone); err != nil {
+			if err := reportUndone(db, b, c, undone); err != nil {
 				return false, err
 			}
 		}
-		key = appendVersionKey(key[:0], c.key, rev)
+		key = appendVersionKey(key[:0], c.key, c.at.revision)
 		if err := errors.Join(b.Delete(key, nil), b.Delete(toggleOrderKey(key), nil)); err != nil {
 			return false, err
 		}
@@ -75,14 +75,14 @@ func undoBatch(db *store.DB, to ident.Revision, undone func(b *pebble.Batch, key
 }
 
 // reportUndone reads the two rows of a change that is reverted and calls undone.
-func reportUndone(db *store.DB, b *pebble.Batch, c change, rev ident.Revision, undone func(*pebble.Batch, []byte, Row, Row) error) error {
+func reportUndone(db *store.DB, b *pebble.Batch, c change, undone func(*pebble.Batch, []byte, Row, Row) error) error {
 	var rows [2]Row
-	for i, at := range [2]ident.Revision{rev, c.previous} {
+	for i, at := range [2]ident.Revision{c.at.revision, c.previous} {
 		if at == 0 {
 			continue
 		}
 		value, closer, err := db.Get(appendVersionKey(nil, c.key, at))
-		if errors.Is(err, pebble.ErrNotFound) && at == rev {
+		if errors.Is(err, pebble.ErrNotFound) && at == c.at.revision {
 			continue // an earlier attempt has deleted it
 		}
 		if err != nil {
@@ -92,8 +92,7 @@ func reportUndone(db *store.DB, b *pebble.Batch, c change, rev ident.Revision, u
 		if len(value) == tombstoneLen {
 			continue
 		}
-		var buffer []byte
-		if value, err = unpacked(value, &buffer); err == nil {
+		if value, err = unpackedCopy(value); err == nil {
 			rows[i], err = DecodeRow(value)
 		}
 		if err != nil {

@@ -1,14 +1,94 @@
 package mvcc
 
 import (
-	"bytes"
 	"context"
 	"errors"
+	"io"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
 )
+
+// allKeys is the interval of all keys.
+var allKeys = command.Interval{Shape: command.From}
+
+// openVersions returns an iterator over the versions of the keys in iv.
+func openVersions(r pebble.Reader, iv command.Interval) (*pebble.Iterator, error) {
+	lower, upper := bounds(iv)
+	it, err := r.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	return it, store.WrapRead("open an iterator over versions of keys", err)
+}
+
+// openForLookups returns an iterator over a family for SeekPrefixGE. It uses the Bloom filters of all tables.
+func openForLookups(db *store.DB, family byte) (*pebble.Iterator, error) {
+	o := store.FamilyOptions(family)
+	o.UseL6Filters = true
+	it, err := db.NewIter(o)
+	return it, store.WrapRead("open an iterator for single keys", err)
+}
+
+func closeVersions(it io.Closer) error {
+	return store.WrapRead("close an iterator over versions of keys", it.Close())
+}
+
+// plainValue returns the row or tombstone at the position of it, in plain form. It is valid until the iterator moves
+// or buffer is used again.
+func plainValue(it cursor, buffer *[]byte) ([]byte, error) {
+	b, err := it.ValueAndErr()
+	if err != nil {
+		return nil, store.WrapRead("read the value of a key", err)
+	}
+	return unpacked(b, buffer)
+}
+
+// walkVersions calls visit for the versions of the keys in iv, as they would be in a store with this revision and this
+// compacted revision: for each key those above compacted, newest first, and then the one that a read at compacted
+// finds. The cursor stands on the version.
+func walkVersions(ctx context.Context, r pebble.Reader, iv command.Interval, revision, compacted ident.Revision,
+	visit func(prefix []byte, mod ident.Revision, at storeCursor) error) error {
+	it, err := openVersions(r, iv)
+	if err != nil {
+		return err
+	}
+	defer it.Close()
+	at := storeCursor{it}
+	for ok, n := it.First(), 1; ok; n++ {
+		if n%1024 == 0 && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		prefix, mod, sound := splitVersionKey(it.Key())
+		if !sound {
+			return corrupt("a key of the versions has no revision: %x", it.Key())
+		}
+		if mod <= revision && (mod > compacted || at.ValueLen() != tombstoneLen) {
+			if err := visit(prefix, mod, at); err != nil {
+				return err
+			}
+		}
+		if mod <= compacted {
+			ok = it.NextPrefix()
+		} else {
+			ok = it.Next()
+		}
+	}
+	return store.WrapRead("read versions of keys", it.Error())
+}
+
+// walkValues is walkVersions over all keys, for a caller that needs the rows and tombstones. They are in plain form,
+// and valid until visit returns.
+func walkValues(ctx context.Context, r pebble.Reader, revision, compacted ident.Revision, visit func(prefix []byte, mod ident.Revision, value []byte) error) error {
+	var buffer []byte
+	return walkVersions(ctx, r, allKeys, revision, compacted, func(prefix []byte, mod ident.Revision, at storeCursor) error {
+		value, err := plainValue(at, &buffer)
+		if err != nil {
+			return err
+		}
+		return visit(prefix, mod, value)
+	})
+}
 
 // EachVersionOf calls visit for the versions of the keys in iv, by key and from new to old. These are all changes after
 // the compacted revision, and what a key has held at that revision. key is valid until visit returns. The errors are
@@ -17,54 +97,17 @@ func (v *View) EachVersionOf(ctx context.Context, iv command.Interval, visit fun
 	if v.closed.Load() {
 		return ErrClosed
 	}
-	it, err := v.store.open(v.snapshot, &command.Range{Interval: iv})
-	if err != nil {
-		return err
-	}
-	defer it.Close()
-	var done []byte // the prefix of the key whose older versions are skipped
-	for ok, n := it.First(), 1; ok; ok, n = it.Next(), n+1 {
-		if n%1024 == 0 && ctx.Err() != nil {
-			return ctx.Err()
-		}
-		prefix, rev, sound := splitVersionKey(it.Key())
-		if !sound {
-			return corrupt("a key of the versions has no revision: %x", it.Key())
-		}
-		if rev > v.revision || bytes.Equal(done, prefix) {
-			continue
-		}
-		value := it.LazyValue()
-		deleted := value.Len() == tombstoneLen
-		if rev <= v.compacted {
-			done = append(done[:0], prefix...)
-			if deleted {
-				continue
-			}
-		}
-		if err := visit(UserKey(prefix), rev, deleted); err != nil {
-			return err
-		}
-	}
-	return store.WrapRead("read versions of keys", it.Error())
+	return walkVersions(ctx, v.snapshot, iv, v.revision, v.compacted, func(prefix []byte, mod ident.Revision, at storeCursor) error {
+		return visit(UserKey(prefix), mod, at.ValueLen() == tombstoneLen)
+	})
 }
 
 // Version returns the version of key that was put at revision rev, or the zero Row if there is none.
 func (v *View) Version(key []byte, rev ident.Revision) (Row, error) {
-	if v.closed.Load() {
-		return Row{}, ErrClosed
-	}
-	it, err := v.store.open(v.snapshot, &command.Range{Interval: command.Interval{Shape: command.Point, Start: key}})
-	if err != nil {
+	row, err := v.rowAt(key, rev)
+	if row.Mod != rev {
 		return Row{}, err
 	}
-	defer it.Close()
-	s := &scan{it: storeCursor{it}, rev: rev}
-	if !s.find(appendPrefix(nil, key)) || s.mod != rev {
-		return Row{}, s.err()
-	}
-	row, err := s.row()
-	row.Encoded = bytes.Clone(row.Encoded)
 	return row, err
 }
 
@@ -75,20 +118,12 @@ func PrefixBounds(iv command.Interval) (first, end []byte) { return bounds(iv) }
 // EachKey calls visit for the row that each key in iv had at revision rev, in order. The row is a copy. The errors are
 // those of visit and ctx, ErrCompacted, ErrFutureRevision, ErrClosed, and failures of the store.
 func (v *View) EachKey(ctx context.Context, iv command.Interval, rev ident.Revision, visit func(Row) error) error {
-	if v.closed.Load() {
-		return ErrClosed
-	}
 	rev, err := resolveRevision(rev, v.revision, v.compacted)
 	if err != nil {
 		return err
 	}
-	it, err := v.store.open(v.snapshot, &command.Range{Interval: iv})
-	if err != nil {
-		return err
-	}
-	defer it.Close()
 	var failed error
-	err = visitRows(ctx, &scan{it: storeCursor{it}, rev: rev}, func(row Row) bool {
+	err = v.each(ctx, iv, rev, func(row Row) bool {
 		failed = visit(row)
 		return failed == nil
 	})

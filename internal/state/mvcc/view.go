@@ -96,7 +96,7 @@ func (v *View) Snapshot() *pebble.Snapshot { return v.snapshot }
 // Range reads from v. The errors are those of Store.Range, and ErrClosed.
 func (v *View) Range(ctx context.Context, r command.Range) (Answer, error) {
 	v.store.totals.Ranges.Add(1)
-	return v.answer(ctx, r, readOptions{budget: v.store.budget})
+	return v.answer(ctx, r, v.store.budget.waiting())
 }
 
 // answer serves r from the cache of latest rows or from the snapshot. how says how the answer gets its memory.
@@ -110,12 +110,12 @@ func (v *View) answer(ctx context.Context, r command.Range, how readOptions) (An
 	}
 	s := v.store
 	// The revision of v is published, so the cache may be used (mvcc.V3).
-	if pointRead(&r) && how.mode != streamed {
+	if how.pointRead(&r) {
 		if a, ok := s.cachedAnswer(&r, rev, v.revision); ok {
 			return a, nil
 		}
 	}
-	it, err := s.open(v.snapshot, &r)
+	it, err := v.open(r.Interval)
 	if err != nil {
 		return Answer{}, err
 	}
@@ -127,7 +127,7 @@ func (v *View) get(key []byte) (Row, bool, error) {
 	if v.closed.Load() {
 		return Row{}, false, ErrClosed
 	}
-	if b, _, known := v.store.cache.get(key, v.revision, false); known {
+	if b, known := v.store.cache.get(key, v.revision, unpackedCopy); known {
 		if b == nil {
 			return Row{}, false, nil
 		}
@@ -137,38 +137,46 @@ func (v *View) get(key []byte) (Row, bool, error) {
 		}
 		return row, true, nil
 	}
-	var found Row
-	err := v.each(context.Background(), command.Interval{Shape: command.Point, Start: key}, func(r Row) bool {
-		found = r
-		return false
-	})
+	found, err := v.rowAt(key, v.revision)
 	if err == nil {
 		v.store.cache.fill(key, found.Encoded, found.Mod, v.revision)
 	}
 	return found, found.Exists(), err
 }
 
-// each calls visit for the keys of iv in v. The rows are copies.
-func (v *View) each(ctx context.Context, iv command.Interval, visit func(Row) bool) error {
+// open returns an iterator over the versions of the keys in iv.
+func (v *View) open(iv command.Interval) (*pebble.Iterator, error) {
 	if v.closed.Load() {
-		return ErrClosed
+		return nil, ErrClosed
 	}
-	it, err := v.store.open(v.snapshot, &command.Range{Interval: iv})
+	return openVersions(v.snapshot, iv)
+}
+
+// rowAt returns a copy of the row that key had at rev, or the zero Row.
+func (v *View) rowAt(key []byte, rev ident.Revision) (found Row, err error) {
+	err = v.each(context.Background(), command.NewInterval(key, nil), rev, func(r Row) bool {
+		found = r
+		return false
+	})
+	return found, err
+}
+
+// each calls visit for the rows that the keys of iv had at rev, until it returns false. The rows are copies.
+func (v *View) each(ctx context.Context, iv command.Interval, rev ident.Revision, visit func(Row) bool) error {
+	it, err := v.open(iv)
 	if err != nil {
 		return err
 	}
 	defer it.Close()
-	return visitRows(ctx, &scan{it: storeCursor{it}, rev: v.revision}, visit)
+	return visitRows(ctx, &scan{it: storeCursor{it}, rev: rev}, visit)
 }
 
 // visitRows calls visit with a copy of each row of a scan, until visit returns false.
 func visitRows(ctx context.Context, s *scan, visit func(Row) bool) error {
 	steps := 0
 	for ok := s.first(); ok; ok = s.next() {
-		if steps++; steps%1024 == 0 {
-			if err := ctx.Err(); err != nil {
-				return err
-			}
+		if steps++; steps%1024 == 0 && ctx.Err() != nil {
+			return ctx.Err()
 		}
 		row, err := s.row()
 		if err != nil {
@@ -201,7 +209,7 @@ func (r viewReader) Get(key []byte) (Row, bool) {
 }
 
 func (r viewReader) Each(iv command.Interval, visit func(Row) bool) {
-	store.Must("read an interval of keys", r.view.each(r.ctx, iv, visit))
+	store.Must("read an interval of keys", r.view.each(r.ctx, iv, r.view.revision, visit))
 }
 
 func (r viewReader) Range(q command.Range) (Answer, error) { return r.view.Range(r.ctx, q) }

@@ -3,8 +3,6 @@ package mvcc
 import (
 	"context"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
@@ -14,13 +12,13 @@ import (
 // return few, so the rows are not copied. A long walk holds a scan slot, a place in the semaphore that limits large
 // reads. One goroutine uses a Walk.
 type Walk struct {
-	ctx          context.Context
-	view         *View
-	lower, upper []byte
-	scan         scan
-	throttle     scanThrottle
-	row          Row
-	failure      error
+	ctx      context.Context
+	view     *View
+	interval command.Interval
+	scan     scan
+	throttle scanThrottle
+	row      Row
+	failure  error
 }
 
 // renewSteps is after how many keys a walk opens a new iterator, so that it does not keep files and
@@ -30,28 +28,20 @@ const renewSteps = 1 << 18
 // Walk returns a walk over the keys of iv at revision rev, or at that of v if rev is 0. It is
 // positioned before the first key. The caller closes it before v. The errors are those of Range.
 func (v *View) Walk(ctx context.Context, iv command.Interval, rev ident.Revision) (*Walk, error) {
-	if v.closed.Load() {
-		return nil, ErrClosed
-	}
 	rev, err := resolveRevision(rev, v.revision, v.compacted)
 	if err != nil {
 		return nil, err
 	}
-	w := &Walk{ctx: ctx, view: v, scan: scan{rev: rev}, throttle: scanThrottle{slots: v.store.scanSlots}}
-	w.lower, w.upper = bounds(iv)
-	if iv.Empty() {
-		w.upper = w.lower
-	}
+	w := &Walk{ctx: ctx, view: v, interval: iv, scan: scan{rev: rev}, throttle: scanThrottle{slots: v.store.scanSlots}}
 	return w, w.open()
 }
 
 func (w *Walk) open() error {
-	it, err := w.view.snapshot.NewIter(&pebble.IterOptions{LowerBound: w.lower, UpperBound: w.upper})
-	if err != nil {
-		return store.WrapRead("open an iterator over versions of keys", err)
+	it, err := w.view.open(w.interval)
+	if err == nil {
+		w.scan.it = storeCursor{it}
 	}
-	w.scan.it = storeCursor{it}
-	return nil
+	return err
 }
 
 // Revision returns the revision at which w reads.
@@ -68,10 +58,7 @@ func (w *Walk) Seek(from []byte) bool {
 
 // Next moves to the next key, and reports whether there is one. Seek or Next must have found the current one.
 func (w *Walk) Next() bool {
-	if !w.step() {
-		return false
-	}
-	return w.read(w.scan.next())
+	return w.step() && w.read(w.scan.next())
 }
 
 // step counts a key and renews the iterator when it is time to. The new iterator keeps the position.
@@ -83,7 +70,7 @@ func (w *Walk) step() bool {
 		return w.failure == nil
 	}
 	at := appendVersionKey(nil, w.row.Key(), w.scan.mod)
-	w.failure = store.WrapRead("close an iterator over versions of keys", w.scan.it.Close())
+	w.failure = closeVersions(w.scan.it)
 	w.scan.it = nil
 	if w.failure == nil {
 		w.failure = w.open()
@@ -121,7 +108,7 @@ func (w *Walk) Close() error {
 	if w.scan.it == nil {
 		return nil
 	}
-	return store.WrapRead("close an iterator over versions of keys", w.scan.it.Close())
+	return closeVersions(w.scan.it)
 }
 
 // EstimateKeys returns the approximate number of keys in iv, without reading them. It is exact for all keys together,

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -75,8 +76,6 @@ type Writer struct {
 	last Row
 	// pointIter reads single keys from the store. It is nil until it is needed, and after a spill.
 	pointIter *pebble.Iterator
-	// tableIter does the same for keys that are not in a memtable.
-	tableIter *pebble.Iterator
 	key       []byte
 	record    []byte
 	history   []byte
@@ -112,7 +111,7 @@ func (s *Store) Begin(b *batch.Batch, effect Effect) *Writer {
 
 // Discard ends a Writer whose batch will not be committed.
 func (w *Writer) Discard() {
-	w.closeIterators()
+	w.closeIterator()
 	if w.newDictionary {
 		w.store.maker = nil // it has a dictionary that is not stored
 	}
@@ -147,11 +146,10 @@ func (s *Store) recycleBuffers(w *Writer) {
 // no older row. The compacted revision comes last (mvcc.V2).
 func (s *Store) Publish(w *Writer) {
 	invariant.Check(s.writer == w && !w.open, "a writer is published that is not the open one, or in the middle of a command")
-	w.closeIterators()
+	w.closeIterator()
 	index := s.index.Load()
 	if w.overflowed {
 		s.cache.clear(w.revision)
-		s.unflushed.unknown = w.revision
 	} else {
 		for key, p := range w.rows {
 			latest := p.row
@@ -161,9 +159,7 @@ func (s *Store) Publish(w *Writer) {
 			if index != nil {
 				index.update(p.row.Key(), latest)
 			}
-			hash := xxhash.Sum64String(key)
-			s.cache.update(hash, key, p.stored, p.row.Mod, latest.Version > 1)
-			s.unflushed.add(hash, w.revision)
+			s.cache.update(xxhash.Sum64String(key), key, p.stored, p.row.Mod, latest.Version > 1)
 		}
 	}
 	if s.hooks.cached != nil {
@@ -501,7 +497,12 @@ func (w *Writer) unpackCopy(value []byte) []byte {
 
 // readLatest reads a key from the store. This Writer must not have written the key.
 func (w *Writer) readLatest(key []byte) []byte {
-	it := w.iteratorFor(key)
+	if w.pointIter == nil {
+		var err error
+		w.pointIter, err = openForLookups(w.store.db, store.FamilyVersion)
+		store.Must("read a key", err)
+	}
+	it := w.pointIter
 	w.key = appendVersionKey(w.key[:0], key, latest)
 	if !it.SeekPrefixGE(w.key) {
 		store.Must("read a key", it.Error())
@@ -514,39 +515,6 @@ func (w *Writer) readLatest(key []byte) []byte {
 		return nil
 	}
 	return w.unpackCopy(value)
-}
-
-// iteratorFor returns an iterator that finds every version of key in the store: the cheaper one
-// over the tables if no memtable can have the key.
-func (w *Writer) iteratorFor(key []byte) *pebble.Iterator {
-	r := &w.store.unflushed // Bloom filters of the keys written since the last flush
-	if n := w.store.db.Flushes(); n != r.flushes {
-		w.openTables()
-		a, err := store.AppliedIn(w.tableIter)
-		store.Must("read how far the tables are", err)
-		r.dropFlushed(a.Revision, n)
-	}
-	if !r.mayContain(hashKey(key)) {
-		w.openTables()
-		return w.tableIter
-	}
-	if w.pointIter == nil {
-		var err error
-		lower, upper := store.FamilyBounds(store.FamilyVersion)
-		w.pointIter, err = w.store.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, UseL6Filters: true})
-		store.Must("open an iterator over versions of keys", err)
-	}
-	return w.pointIter
-}
-
-// openTables opens the iterator over the tables, if it is not open. It has no bounds, because it
-// must also find the applied record.
-func (w *Writer) openTables() {
-	if w.tableIter == nil {
-		var err error
-		w.tableIter, err = w.store.db.NewIter(&pebble.IterOptions{OnlyReadGuaranteedDurable: true, UseL6Filters: true})
-		store.Must("open an iterator over tables", err)
-	}
 }
 
 // find reads a key from the batch and the store below it.
@@ -598,25 +566,32 @@ func (w *Writer) Range(r command.Range) (Answer, error) {
 		if !ok {
 			return Answer{Revision: head}, nil
 		}
-		before := fieldHeaderLen(len(row.Encoded))
-		b := make([]byte, before+len(row.Encoded)+2)
-		copy(b[before:], row.Encoded)
-		return pointAnswer(b, before, head), nil
+		body, err := pointBody(row.Encoded)
+		return pointAnswer(body, head), err
 	}
-	lower, upper := bounds(r.Interval)
 	if r.Interval.Empty() {
 		return Answer{Revision: head}, nil
 	}
+	lower, upper := bounds(r.Interval)
 	s := w.scan(lower, upper, rev)
 	defer s.it.Close()
-	q := newQuery(context.Background(), r, s, w.store.budget)
-	q.alloc.mode, q.alloc.before = forced, w.earlierResponseBytes+w.responseBytes
-	a, err := q.run(head)
+	how := readOptions{budget: w.store.budget, await: w.overdraw, throttle: new(scanThrottle)}
+	a, err := w.store.newQuery(context.Background(), r, s, how).run(head)
 	if errors.Is(err, ErrAnswerTooLarge) {
 		return Answer{}, err
 	}
 	store.Must("read an interval of keys", err)
 	return a, nil
+}
+
+// overdraw reserves the n bytes of an answer without waiting. The applier copies the answer into its response, so it
+// needs room for both.
+func (w *Writer) overdraw(r *reservation, _ context.Context, n int64) error {
+	err := cmp.Or(r.budget.fits(n), r.budget.checkOverdraft(int64(w.earlierResponseBytes+w.responseBytes)+2*n))
+	if err == nil {
+		r.force(n)
+	}
+	return err
 }
 
 // Fits returns ErrAnswerTooLarge if an answer of n bytes exceeds the budget for all answers
@@ -635,13 +610,9 @@ func (w *Writer) Fits(n int) error {
 	return err
 }
 
-func (w *Writer) closeIterators() {
+func (w *Writer) closeIterator() {
 	if w.pointIter != nil {
 		w.pointIter.Close()
 		w.pointIter = nil
-	}
-	if w.tableIter != nil {
-		w.tableIter.Close()
-		w.tableIter = nil
 	}
 }

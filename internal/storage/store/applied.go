@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 
@@ -92,21 +93,13 @@ func (db *DB) Durable() (ident.Position, error) {
 		return ident.Position{}, WrapRead("read the durable applied record", err)
 	}
 	defer it.Close()
-	a, err := AppliedIn(it)
-	return a.Position, err
-}
-
-// AppliedIn returns the applied record that it sees, and moves it there. The iterator must have no bounds.
-func AppliedIn(it *pebble.Iterator) (Applied, error) {
 	if !it.SeekGE(appliedKey) || Compare(it.Key(), appliedKey) != 0 {
-		if err := it.Error(); err != nil {
-			return Applied{}, WrapRead("read the durable applied record", err)
-		}
-		return Applied{}, corrupted("no flushed table holds an applied record")
+		return ident.Position{}, cmp.Or(WrapRead("read the durable applied record", it.Error()), corrupted("no flushed table holds an applied record"))
 	}
 	value, err := it.ValueAndErr()
 	if err != nil {
-		return Applied{}, WrapRead("read the durable applied record", err)
+		return ident.Position{}, WrapRead("read the durable applied record", err)
 	}
-	return DecodeApplied(value)
+	a, err := DecodeApplied(value)
+	return a.Position, err
 }

@@ -231,8 +231,7 @@ func (db *DB) AsyncFlush() (<-chan struct{}, error) {
 	return done, WrapRead("start a flush of the store", err)
 }
 
-// Flushes returns the number of flushes that have ended. When it changes, an iterator over durable
-// data sees more than before.
+// Flushes returns the number of flushes that have ended.
 func (db *DB) Flushes() uint64 { return db.monitor.flushes.Load() }
 
 // Debt is Pebble's backlog of flushes, compactions and file removals.
