@@ -119,27 +119,19 @@ func saturatingAdd(a, b uint64) uint64 {
 
 // nextExpired returns the token whose record has been due to be deleted for the longest time, or nil if there is none.
 func (t *tokens) nextExpired(now uint64) *Token {
+	defer t.nextDue()
 	for len(t.ends) > 0 && t.ends[0].at <= now {
-		first := t.ends[0]
+		first := heap.Pop(&t.ends).(expiry)
 		token := t.find(first.id)
-		at := uint64(0)
-		if token != nil {
-			at = deleteAt(token.end.Load(), token.TTL)
+		if token == nil {
+			continue
 		}
-		switch {
-		case token == nil:
-			heap.Pop(&t.ends)
-		case at > first.at:
-			// The token was used since. Check it again at its new time.
-			t.ends[0].at = at
-			heap.Fix(&t.ends, 0)
-		default:
-			heap.Pop(&t.ends)
-			t.nextDue()
+		at := deleteAt(token.end.Load(), token.TTL)
+		if at <= first.at {
 			return token
 		}
+		heap.Push(&t.ends, expiry{at, first.id}) // the token was used since, so check it again at its new time
 	}
-	t.nextDue()
 	return nil
 }
 

@@ -76,69 +76,42 @@ func loadAlarms(r pebble.Reader) (alarms []Alarm, err error) {
 // caller must not change the result.
 func (m *Machine) Alarms() []Alarm { return *m.alarms.Load() }
 
-// currentAlarms returns the alarms, including the changes of this uncommitted batch.
-func (p *Pending) currentAlarms() []Alarm {
-	if p.alarms != nil {
-		return *p.alarms
-	}
-	return *p.machine.alarms.Load()
-}
-
 // alarmCommand raises or clears one alarm. The body of the reply has the field alarms of an
 // AlarmResponse. It holds the alarm if it is raised now, by this command or an earlier one, or if
 // this command cleared it. A request for an unknown alarm does nothing.
-func (p *Pending) alarmCommand(c command.Alarm) {
+func (p *Pending) alarmCommand(c command.Alarm) error {
 	a := Alarm{c.Member, c.Type}
-	if !a.known() {
-		return
-	}
-	have := p.currentAlarms()
-	i, found := slices.BinarySearchFunc(have, a, compareAlarms)
-	switch c.Action {
-	case command.AlarmRaise:
-		if !found {
-			key := alarmKey(a)
-			p.machine.batch.Set(key, encodeAlarm(key))
-			p.digest.numbers('Q', uint64(a.Member), uint64(a.Type))
-			list := slices.Insert(slices.Clone(have), i, a)
-			p.alarms = &list
-		}
-	case command.AlarmClear:
-		if !found {
-			return
-		}
-		p.clearAlarm(i)
-	default:
-		return
+	switch i, found := slices.BinarySearchFunc(*p.alarms, a, compareAlarms); {
+	case !a.known():
+		return nil
+	case c.Action == command.AlarmRaise && !found:
+		key := alarmKey(a)
+		p.machine.batch.Set(key, encodeAlarm(key))
+		p.digest.numbers('Q', uint64(a.Member), uint64(a.Type))
+		p.alarms = new(slices.Insert(slices.Clone(*p.alarms), i, a))
+	case c.Action == command.AlarmClear && found:
+		p.clearAlarms(func(have Alarm) bool { return have == a })
+	case c.Action != command.AlarmRaise:
+		return nil
 	}
 	if r := &p.executor; r.wantResponse {
 		one := appendVarint([]byte{tagAlarmMember}, uint64(a.Member))
 		one = appendVarint(append(one, tagAlarmType), uint64(a.Type))
 		r.body = appendMessage(r.body, tagAlarms, one)
 	}
+	return nil
 }
 
-// clearAlarmsOf clears the alarms of a member that is being removed. Only that member could have
-// reported that the cause is gone.
-func (p *Pending) clearAlarmsOf(id ident.MemberID) {
-	for {
-		i := slices.IndexFunc(p.currentAlarms(), func(a Alarm) bool { return a.Member == id })
-		if i < 0 {
-			return
+// clearAlarms deletes the alarms that match, and adds that to the running digest, the hash by which members compare
+// their states. It copies the list, because readers share it.
+func (p *Pending) clearAlarms(match func(Alarm) bool) {
+	for _, a := range *p.alarms {
+		if match(a) {
+			p.machine.batch.Delete(alarmKey(a))
+			p.digest.numbers('q', uint64(a.Member), uint64(a.Type))
 		}
-		p.clearAlarm(i)
 	}
-}
-
-// clearAlarm deletes alarm number i and adds that to the running digest, the hash by which members compare their
-// states. It copies the list, because readers share it.
-func (p *Pending) clearAlarm(i int) {
-	have := p.currentAlarms()
-	a := have[i]
-	p.machine.batch.Delete(alarmKey(a))
-	p.digest.numbers('q', uint64(a.Member), uint64(a.Type))
-	list := slices.Delete(slices.Clone(have), i, i+1)
-	p.alarms = &list
+	p.alarms = new(slices.DeleteFunc(slices.Clone(*p.alarms), match))
 }
 
 func compareAlarms(a, b Alarm) int {

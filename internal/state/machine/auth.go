@@ -16,14 +16,14 @@ func (m *Machine) Auth() *auth.Store { return m.auth }
 // SetAuth writes a record of a user, role or token. With DeleteAuth it implements auth.Writer.
 func (p *Pending) SetAuth(key, value []byte) {
 	p.machine.batch.Set(key, value)
-	p.digest.authSet(key, value)
+	p.digest.records('A', key, value)
 	p.logAuthRecord(key, value)
 }
 
 // DeleteAuth deletes a record of a user, role or token.
 func (p *Pending) DeleteAuth(key []byte) {
 	p.machine.batch.Delete(key)
-	p.digest.authDeleted(key)
+	p.digest.records('a', key)
 	p.logAuthRecord(key, nil)
 }
 
@@ -65,15 +65,6 @@ func (p *Pending) permitted(c *command.Command, request any) error {
 
 // permittedLeases decides whether the user may attach keys to the leases that a request names, or revoke them.
 func (p *Pending) permittedLeases(users *auth.Snapshot, name string, request any) (err error) {
-	switch r := request.(type) {
-	case *command.Put:
-		if r.Lease == 0 {
-			return nil
-		}
-	case *command.LeaseRevoke, *command.Txn:
-	default:
-		return nil
-	}
 	auth.Leases(request, func(id ident.LeaseID) {
 		if err != nil {
 			return
@@ -100,36 +91,8 @@ func (p *Pending) permittedLeases(users *auth.Snapshot, name string, request any
 	return err
 }
 
-// authCommand executes a command about users, roles or tokens. It calls BeginCommand of the key writer and leaves
-// EndCommand to the caller. It changes no key, so the revision stays the same. refused is the answer to the client; err
-// stops the member.
-func (p *Pending) authCommand(c *command.Command) (refused, err error) {
-	users := p.machine.auth
-	switch c.Kind {
-	case command.KindAuth:
-		change, whole, err := command.DecodeAuthChange(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return nil, err
-		}
-		p.writer.BeginCommand()
-		if refused := p.permitted(c, &change); refused != nil {
-			return refused, nil
-		}
-		return users.Change(&change), nil
-	case command.KindAuthenticate: // a login, which creates a token
-		grant, whole, err := command.DecodeTokenGrant(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return nil, err
-		}
-		p.writer.BeginCommand()
-		return users.Grant(&grant, c.AuthRevision, p.elapsed), nil
-	case command.KindTokenTouch: // uses of tokens, which extend their lives
-		touch, whole, err := command.DecodeTokenTouch(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return nil, err
-		}
-		p.writer.BeginCommand()
-		users.Touch(&touch, p.elapsed)
-	}
-	return nil, nil
+// touchTokens records uses of tokens, which extend their lives.
+func (p *Pending) touchTokens(t command.TokenTouch) error {
+	p.machine.auth.Touch(&t, p.elapsed)
+	return nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/command"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
 )
@@ -66,15 +67,16 @@ func ReadBackups(r pebble.Reader) ([]BackupMark, error) {
 
 // markBackup adds a mark, and drops the oldest if there are more than maxBackups. A client that
 // continues from a dropped mark gets a full backup.
-func (p *Pending) markBackup(id uint64) {
+func (p *Pending) markBackup(mark command.BackupMark) error {
 	marks := p.machine.backups
 	if p.backups != nil {
 		marks = *p.backups
 	}
-	marks = append(marks[max(0, len(marks)+1-maxBackups):len(marks):len(marks)], BackupMark{id, p.writer.Revision()})
+	marks = append(marks[max(0, len(marks)+1-maxBackups):len(marks):len(marks)], BackupMark{mark.ID, p.writer.Revision()})
 	p.machine.batch.Set(backupsKey, encodeBackups(marks))
-	p.digest.numbers('B', id)
+	p.digest.numbers('B', mark.ID)
 	p.backups = &marks
+	return nil
 }
 
 // setBackups stores the marks in the machine. It also tells mvcc which history the next backups

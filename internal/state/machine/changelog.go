@@ -176,7 +176,8 @@ func (p *Pending) writeChangelog(after *store.Applied) {
 	n.record.Elapsed, n.record.Wall = after.Elapsed, p.entry.Wall
 	n.key = changelog.AppendKey(n.key[:0], after.Position.Index)
 	n.value = changelog.AppendBody(n.value[:0], &n.record)
-	p.digest.changelogRecord(n.value)
+	p.digest.records('j', n.value)
+	p.digest.end()
 	n.value = changelog.Seal(n.value, n.key, p.digest.value)
 	p.machine.batch.Set(n.key, n.value)
 	clear(n.record.Commands) // they refer to the entry
@@ -189,14 +190,6 @@ func (m *Machine) ChangelogReaders() *changelog.Readers { return m.readers.Load(
 // ChangelogEnabled reports whether changelog records are made of the entries that follow. Any goroutine may call it.
 func (m *Machine) ChangelogEnabled() bool { return len(m.readers.Load().List) > 0 }
 
-// changelogReaders returns the readers, including the changes of this uncommitted batch.
-func (p *Pending) changelogReaders() *changelog.Readers {
-	if p.readers != nil {
-		return p.readers
-	}
-	return p.machine.readers.Load()
-}
-
 // setChangelogReaders changes the readers. It takes effect for the entries after the current one.
 func (p *Pending) setChangelogReaders(now changelog.Readers) {
 	now.Write(p.machine.batch.Set)
@@ -208,12 +201,12 @@ var errUnknownMember = errors.New("a member that reads notes is not in the clust
 
 // changelogReaderCommand registers, updates or unregisters a reader. Only a current member may read.
 func (p *Pending) changelogReaderCommand(r command.ChangelogReader) error {
-	members := p.allMembers()
+	members := *p.members
 	i, found := slices.BinarySearchFunc(members, r.Member, byMemberID)
 	if !found || members[i].Removed {
 		return errUnknownMember
 	}
 	p.digest.changelogReader(&r)
-	p.setChangelogReaders(p.changelogReaders().With(r, p.current.entry.Index))
+	p.setChangelogReaders(p.readers.With(r, p.current.entry.Index))
 	return nil
 }

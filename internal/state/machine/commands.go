@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 
@@ -11,7 +12,7 @@ import (
 )
 
 // Each command decodes its payload, checks everything, and only then writes. So a refused command changes nothing. A
-// command that may delete very many keys first saves the counters in p.start: it may spill (commit the batch midway),
+// command first saves the counters in p.start: one that deletes very many keys may spill (commit the batch midway),
 // and a crash then rolls back to them. The digest is the running hash by which members compare their states.
 
 // execute runs one command. A refusal goes into the reply; the error is a failure that stops the member.
@@ -20,112 +21,15 @@ func (p *Pending) execute(c *command.Command) error {
 	wanted := c.Origin.Member == p.local.Member && c.Origin.Boot == p.local.Boot // this process proposed it
 	r.wantResponse, r.responseErr, r.size, r.body = wanted, nil, 0, nil
 	w := p.writer
-	refused := p.following.refuses(c.Kind) // a migration from or to another store may forbid writes
-	if refused != nil {
+	if refused := p.following.refuses(c.Kind); refused != nil { // a migration from or to another store may forbid writes
 		if wanted {
 			p.replies = append(p.replies, Reply{Origin: c.Origin, Revision: w.Revision(), Err: refused})
 		}
 		return nil
 	}
-	switch c.Kind {
-	case command.KindPut:
-		put, whole, err := command.DecodePut(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return err
-		}
-		w.BeginCommand()
-		if refused = p.permitted(c, &put); refused == nil {
-			refused = r.putCommand(&put)
-		}
-	case command.KindDelete:
-		del, whole, err := command.DecodeDeleteRange(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return err
-		}
-		w.Fill(&p.start)
-		w.BeginCommand()
-		if refused = p.permitted(c, &del); refused == nil {
-			refused = r.deleteCommand(&del)
-		}
-	case command.KindTxn:
-		txn, whole, err := command.DecodeTxn(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return err
-		}
-		w.Fill(&p.start)
-		w.BeginCommand()
-		if refused = p.permitted(c, &txn); refused == nil {
-			refused = r.txnCommand(&txn)
-		}
-	case command.KindCompact:
-		compaction, whole, err := command.DecodeCompaction(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return err
-		}
-		w.BeginCommand()
-		if refused = p.permitted(c, &compaction); refused == nil {
-			refused = w.Compact(compaction.Revision)
-		}
-		if refused == nil {
-			p.digest.compacted(compaction.Revision)
-		}
-	case command.KindLeaseGrant, command.KindLeaseRevoke, command.KindLeaseRenew, command.KindLeaseExpire:
-		var err error
-		if refused, err = p.leaseCommand(c); err != nil {
-			return err
-		}
-	case command.KindAuth, command.KindAuthenticate, command.KindTokenTouch:
-		var err error
-		if refused, err = p.authCommand(c); err != nil {
-			return err
-		}
-	case command.KindMemberPublish, command.KindMemberUpdate:
-		var err error
-		if refused, err = p.memberCommand(c); err != nil {
-			return err
-		}
-	case command.KindAlarm:
-		alarm, whole, err := command.DecodeAlarm(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return err
-		}
-		w.BeginCommand()
-		if refused = p.permitted(c, &alarm); refused == nil {
-			p.alarmCommand(alarm)
-		}
-	case command.KindVersionRaise: // switches the cluster to newer rules for applying entries
-		raise, whole, err := command.DecodeVersionRaise(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return err
-		}
-		w.BeginCommand()
-		if err := p.raiseVersion(raise.Version); err != nil {
-			return err
-		}
-	case command.KindBackupMark: // the next backup may hold only the changes from here on
-		mark, whole, err := command.DecodeBackupMark(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return err
-		}
-		w.BeginCommand()
-		p.markBackup(mark.ID)
-	case command.KindChangelogReader: // a member starts or stops reading the record of who changed what
-		reader, whole, err := command.DecodeChangelogReader(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return err
-		}
-		w.BeginCommand()
-		refused = p.changelogReaderCommand(reader)
-	case command.KindReplay, command.KindFollow, command.KindSourceMetadata: // migration from another store
-		var err error
-		if refused, err = p.followCommand(c); err != nil {
-			return err
-		}
-	case command.KindNotices: // they change nothing; the changelog record of this entry holds them
-		w.BeginCommand()
-	default:
-		// A membership change does not travel in an entry of commands; see Configure.
-		return fmt.Errorf("%w: kind %d", ErrUnknownEntry, c.Kind)
+	refused, err := p.dispatch(c)
+	if err != nil {
+		return err
 	}
 	changed := w.EndCommand()
 	if refused != nil && changed {
@@ -146,6 +50,89 @@ func (p *Pending) execute(c *command.Command) error {
 		p.replies = append(p.replies, reply)
 	}
 	return nil
+}
+
+// dispatch executes a command by its kind. It calls BeginCommand of the key writer and leaves EndCommand to the caller.
+// refused is the answer to the client; err stops the member.
+func (p *Pending) dispatch(c *command.Command) (refused, err error) {
+	switch c.Kind {
+	case command.KindPut:
+		return runIfPermitted(p, c, command.DecodePut, p.executor.putCommand)
+	case command.KindDelete:
+		return runIfPermitted(p, c, command.DecodeDeleteRange, p.executor.deleteCommand)
+	case command.KindTxn:
+		return runIfPermitted(p, c, command.DecodeTxn, p.executor.txnCommand)
+	case command.KindCompact:
+		return runIfPermitted(p, c, command.DecodeCompaction, p.compact)
+	case command.KindLeaseGrant:
+		return runIfPermitted(p, c, command.DecodeLeaseGrant, p.grantLease)
+	case command.KindLeaseRevoke:
+		return runIfPermitted(p, c, command.DecodeLeaseRevoke, p.revokeLease)
+	case command.KindLeaseRenew:
+		return run(p, c, command.DecodeLeaseRenew, p.renewLeases)
+	case command.KindLeaseExpire:
+		return run(p, c, command.DecodeLeaseExpire, p.expireLeases)
+	case command.KindAuth:
+		return runIfPermitted(p, c, command.DecodeAuthChange, func(a command.AuthChange) error { return p.machine.auth.Change(&a) })
+	case command.KindAuthenticate: // a login, which creates a token
+		return run(p, c, command.DecodeTokenGrant, func(g command.TokenGrant) error { return p.machine.auth.Grant(&g, c.AuthRevision, p.elapsed) })
+	case command.KindTokenTouch:
+		return run(p, c, command.DecodeTokenTouch, p.touchTokens)
+	case command.KindMemberPublish:
+		return run(p, c, command.DecodeMemberPublish, p.publishMember)
+	case command.KindMemberUpdate:
+		return runIfPermitted(p, c, command.DecodeMemberUpdate, p.updateMember)
+	case command.KindAlarm:
+		return runIfPermitted(p, c, command.DecodeAlarm, p.alarmCommand)
+	case command.KindVersionRaise: // switches the cluster to newer rules for applying entries; it is never refused
+		unsupported, err := run(p, c, command.DecodeVersionRaise, p.raiseVersion)
+		return nil, cmp.Or(err, unsupported)
+	case command.KindBackupMark: // the next backup may hold only the changes from here on
+		return run(p, c, command.DecodeBackupMark, p.markBackup)
+	case command.KindChangelogReader: // a member starts or stops reading the record of who changed what
+		return run(p, c, command.DecodeChangelogReader, p.changelogReaderCommand)
+	case command.KindReplay: // this and the next two are for a migration from another store
+		return run(p, c, command.DecodeReplay, p.replay)
+	case command.KindFollow:
+		return runIfPermitted(p, c, command.DecodeFollow, p.follow)
+	case command.KindSourceMetadata:
+		return run(p, c, command.DecodeSourceMetadata, p.applySourceMetadata)
+	case command.KindNotices: // they change nothing; the changelog record of this entry holds them
+		p.writer.BeginCommand()
+		return nil, nil
+	}
+	// A membership change does not travel in an entry of commands; see Configure.
+	return nil, fmt.Errorf("%w: kind %d", ErrUnknownEntry, c.Kind)
+}
+
+// run decodes the payload of c, begins the command, and executes it with do, which returns its refusal.
+func run[R any](p *Pending, c *command.Command, decode func([]byte) (R, bool, error), do func(R) error) (refused, err error) {
+	request, whole, err := decode(c.Payload)
+	if err := requireKnown(whole, err); err != nil {
+		return nil, err
+	}
+	p.writer.Fill(&p.start)
+	p.writer.BeginCommand()
+	return do(request), nil
+}
+
+// runIfPermitted is run for a command of a client, who may have lost the permission since it was proposed.
+func runIfPermitted[R any](p *Pending, c *command.Command, decode func([]byte) (R, bool, error), do func(R) error) (refused, err error) {
+	return run(p, c, decode, func(request R) error {
+		if refused := p.permitted(c, &request); refused != nil {
+			return refused
+		}
+		return do(request)
+	})
+}
+
+// compact raises the compacted revision.
+func (p *Pending) compact(c command.Compaction) error {
+	err := p.writer.Compact(c.Revision)
+	if err == nil {
+		p.digest.compacted(c.Revision)
+	}
+	return err
 }
 
 // requireKnown returns an error if a payload is damaged or has fields that this version does not know (whole is false).
@@ -185,14 +172,14 @@ type executor struct {
 // machine must not depend on them. A command that fails here was proposed by a faulty member. It is
 // refused like any other, on every member alike.
 
-func (r *executor) putCommand(put *command.Put) error {
+func (r *executor) putCommand(put command.Put) error {
 	if err := put.Check(); err != nil {
 		return err
 	}
-	if err := r.checkPut(put); err != nil {
+	if err := r.checkPut(&put); err != nil {
 		return err
 	}
-	prev := r.put(put)
+	prev := r.put(&put)
 	if r.wantResponse && put.PrevKV && prev.Exists() {
 		r.body = appendMessage(nil, fieldPrevKV, prev.Encoded)
 	}
@@ -236,11 +223,11 @@ func (r *executor) put(put *command.Put) (prev mvcc.Row) {
 }
 
 // deleteCommand checks and executes a DeleteRange outside a transaction.
-func (r *executor) deleteCommand(del *command.DeleteRange) error {
+func (r *executor) deleteCommand(del command.DeleteRange) error {
 	if err := del.Check(); err != nil {
 		return err
 	}
-	body := r.delete(nil, del)
+	body := r.delete(nil, &del)
 	if r.wantResponse {
 		r.body = body
 	}

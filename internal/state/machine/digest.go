@@ -5,6 +5,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/lease"
@@ -79,11 +80,7 @@ func (d *digest) end() {
 }
 
 func (d *digest) entry(index ident.Index, elapsed uint64) {
-	b := append(d.scratch[:0], 'E')
-	b = binary.BigEndian.AppendUint64(b, uint64(index))
-	b = binary.BigEndian.AppendUint64(b, elapsed)
-	d.scratch = b
-	d.write(b)
+	d.numbers('E', uint64(index), elapsed)
 	d.end()
 }
 
@@ -96,62 +93,44 @@ func (d *digest) counters(a *store.Applied) {
 
 // effect adds one changed key. mvcc.Writer calls it for each change.
 func (d *digest) effect(deleted bool, row mvcc.Row) {
-	b := d.scratch[:0]
 	if deleted {
-		b = append(b, 'D')
-		b = binary.BigEndian.AppendUint64(b, uint64(row.Mod))
-		b = appendSized(b, row.Key())
-		d.scratch = b
-		d.write(b)
+		d.numbers('D', uint64(row.Mod))
+		d.sized(row.Key())
 		return
 	}
-	b = append(b, 'P')
-	b = binary.BigEndian.AppendUint64(b, uint64(row.Create))
-	b = binary.BigEndian.AppendUint64(b, uint64(row.Mod))
-	b = binary.BigEndian.AppendUint64(b, uint64(row.Version))
-	b = binary.BigEndian.AppendUint64(b, uint64(row.Lease))
-	b = appendSized(b, row.Key())
-	value := row.Value()
-	b = binary.BigEndian.AppendUint64(b, uint64(len(value)))
-	d.scratch = b
-	d.write(b)
-	d.step.Write(value)
+	d.numbers('P', uint64(row.Create), uint64(row.Mod), uint64(row.Version), uint64(row.Lease))
+	d.sized(row.Key(), row.Value())
 }
 
-func (d *digest) compacted(revision ident.Revision) {
-	d.scratch = binary.BigEndian.AppendUint64(append(d.scratch[:0], 'C'), uint64(revision))
-	d.write(d.scratch)
-}
+func (d *digest) compacted(revision ident.Revision) { d.numbers('C', uint64(revision)) }
 
-func (d *digest) granted(l lease.Lease) { d.numbers('G', uint64(l.ID), uint64(l.TTL), l.Deadline) }
-func (d *digest) renewed(l lease.Lease) { d.numbers('R', uint64(l.ID), l.Deadline) }
-func (d *digest) leaseEnded(id ident.LeaseID) {
-	d.numbers('X', uint64(id))
-}
+func (d *digest) granted(l lease.Lease)       { d.numbers('G', uint64(l.ID), uint64(l.TTL), l.Deadline) }
+func (d *digest) renewed(l lease.Lease)       { d.numbers('R', uint64(l.ID), l.Deadline) }
+func (d *digest) leaseEnded(id ident.LeaseID) { d.numbers('X', uint64(id)) }
 
 // numbers adds an effect that consists of a letter from the table above and numbers.
 func (d *digest) numbers(what byte, numbers ...uint64) {
-	b := append(d.scratch[:0], what)
-	for _, n := range numbers {
-		b = binary.BigEndian.AppendUint64(b, n)
+	d.scratch = codec.AppendUint64s(append(d.scratch[:0], what), numbers...)
+	d.write(d.scratch)
+}
+
+// sized adds keys, values or records to the effect that numbers has begun.
+func (d *digest) sized(parts ...[]byte) {
+	for _, part := range parts {
+		d.step.Write(binary.BigEndian.AppendUint64(d.scratch[:0], uint64(len(part))))
+		d.step.Write(part)
 	}
-	d.scratch = b
-	d.write(b)
 }
 
 func (d *digest) member(id ident.MemberID, record []byte) {
-	d.scratch = appendSized(binary.BigEndian.AppendUint64(append(d.scratch[:0], 'M'), uint64(id)), record)
-	d.write(d.scratch)
+	d.numbers('M', uint64(id))
+	d.sized(record)
 }
 
-func (d *digest) authSet(key, value []byte) {
-	d.scratch = appendSized(appendSized(append(d.scratch[:0], 'A'), key), value)
-	d.write(d.scratch)
-}
-
-func (d *digest) authDeleted(key []byte) {
-	d.scratch = appendSized(append(d.scratch[:0], 'a'), key)
-	d.write(d.scratch)
+// records adds an effect that consists of a letter and keys, values or records.
+func (d *digest) records(what byte, parts ...[]byte) {
+	d.numbers(what)
+	d.sized(parts...)
 }
 
 func (d *digest) changelogReader(r *command.ChangelogReader) {
@@ -160,24 +139,5 @@ func (d *digest) changelogReader(r *command.ChangelogReader) {
 		gone = 1
 	}
 	d.numbers('J', uint64(r.Member), uint64(r.Purpose), gone, r.Lines)
-	d.scratch = appendSized(d.scratch[:0], r.Chain)
-	d.write(d.scratch)
-}
-
-// following adds a change of the migration state, which says whether this cluster copies another store.
-func (d *digest) following(record []byte) {
-	d.scratch = appendSized(append(d.scratch[:0], 'F'), record)
-	d.write(d.scratch)
-}
-
-// changelogRecord adds the changelog record of an entry (who changed what), as a step of its own.
-func (d *digest) changelogRecord(body []byte) {
-	d.scratch = binary.BigEndian.AppendUint64(append(d.scratch[:0], 'j'), uint64(len(body)))
-	d.write(d.scratch)
-	d.write(body)
-	d.end()
-}
-
-func appendSized(b, v []byte) []byte {
-	return append(binary.BigEndian.AppendUint64(b, uint64(len(v))), v...)
+	d.sized(r.Chain)
 }

@@ -26,50 +26,19 @@ func (p *Pending) setFollowing(to Following) {
 	p.following = &to
 	if to.State == Alone && len(to.Fences) == 0 {
 		p.machine.batch.Delete(followingKey)
-		p.digest.following(nil)
+		p.digest.records('F', nil)
 		return
 	}
 	record := to.encode()
 	p.machine.batch.Set(followingKey, record)
-	p.digest.following(record)
-}
-
-// followCommand executes a command about following another store. It calls BeginCommand of the key writer and leaves
-// EndCommand to the caller. refused is the answer to the proposer; err stops the member.
-func (p *Pending) followCommand(c *command.Command) (refused, err error) {
-	switch c.Kind {
-	case command.KindReplay:
-		replay, whole, err := command.DecodeReplay(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return nil, err
-		}
-		p.writer.Fill(&p.start)
-		p.writer.BeginCommand()
-		return p.replay(&replay), nil
-	case command.KindSourceMetadata:
-		beside, whole, err := command.DecodeSourceMetadata(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return nil, err
-		}
-		p.writer.BeginCommand()
-		return p.applySourceMetadata(&beside), nil
-	}
-	follow, whole, err := command.DecodeFollow(c.Payload)
-	if err := requireKnown(whole, err); err != nil {
-		return nil, err
-	}
-	p.writer.BeginCommand()
-	if refused := p.permitted(c, &follow); refused != nil {
-		return refused, nil
-	}
-	return p.follow(&follow), nil
+	p.digest.records('F', record)
 }
 
 // follow executes a step of a migration. At the cut-over every lease gets its whole TTL, because its renewals went to
 // the source. If the source is lost, the revision also jumps by c.Raise, beyond those that clients saw there.
-func (p *Pending) follow(c *command.Follow) error {
+func (p *Pending) follow(c command.Follow) error {
 	now := p.following
-	next, err := now.apply(c, followContext{p.current.entry.Index, p.writer.Revision(), p.elapsed})
+	next, err := now.apply(&c, followContext{p.current.entry.Index, p.writer.Revision(), p.elapsed})
 	if err != nil || next == nil {
 		return err
 	}
@@ -218,7 +187,7 @@ func (f *Following) withBroken(reason string, key []byte) Following {
 
 // applySourceMetadata copies what the source's watch events do not carry: users, leases and the compacted revision. An
 // ended lease stays while it has keys, because the revision that deletes them is still to come.
-func (p *Pending) applySourceMetadata(b *command.SourceMetadata) error {
+func (p *Pending) applySourceMetadata(b command.SourceMetadata) error {
 	if f := p.following; f.State != Follows || f.Epoch != b.Epoch {
 		return ErrEpoch
 	}
@@ -247,10 +216,7 @@ func (p *Pending) applySourceMetadata(b *command.SourceMetadata) error {
 		}
 	}
 	if b.Compacted > max(p.writer.Compacted(), 0) {
-		if err := p.writer.Compact(b.Compacted); err != nil {
-			return err
-		}
-		p.digest.compacted(b.Compacted)
+		return p.compact(command.Compaction{Revision: b.Compacted})
 	}
 	return nil
 }

@@ -41,53 +41,6 @@ func restoreAttachment(b *pebble.Batch, key []byte, gone, back mvcc.Row) error {
 		func(key []byte) error { return b.Delete(key, nil) })
 }
 
-// leaseCommand executes a command about leases. It calls BeginCommand of the key writer and leaves EndCommand to the
-// caller. refused is the answer to the client; err stops the member.
-func (p *Pending) leaseCommand(c *command.Command) (refused, err error) {
-	w := p.writer
-	switch c.Kind {
-	case command.KindLeaseGrant:
-		grant, whole, err := command.DecodeLeaseGrant(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return nil, err
-		}
-		w.BeginCommand()
-		if refused := p.permitted(c, &grant); refused != nil {
-			return refused, nil
-		}
-		return p.grantLease(grant), nil
-	case command.KindLeaseRevoke:
-		revoke, whole, err := command.DecodeLeaseRevoke(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return nil, err
-		}
-		w.Fill(&p.start)
-		w.BeginCommand()
-		if refused := p.permitted(c, &revoke); refused != nil {
-			return refused, nil
-		}
-		if _, exists := p.leases.Get(revoke.ID); !exists {
-			return ErrLeaseNotFound, nil
-		}
-		p.endLease(revoke.ID, false)
-	case command.KindLeaseRenew:
-		renew, whole, err := command.DecodeLeaseRenew(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return nil, err
-		}
-		w.BeginCommand()
-		p.renewLeases(renew.IDs)
-	case command.KindLeaseExpire:
-		expire, whole, err := command.DecodeLeaseExpire(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return nil, err
-		}
-		p.expireLeases(expire.IDs)
-		w.BeginCommand()
-	}
-	return nil, nil
-}
-
 // grantLease creates a lease. The body of the reply has the fields ID and TTL of a LeaseGrantResponse.
 func (p *Pending) grantLease(g command.LeaseGrant) error {
 	switch _, exists := p.leases.Get(g.ID); {
@@ -108,10 +61,19 @@ func (p *Pending) grantLease(g command.LeaseGrant) error {
 	return nil
 }
 
+// revokeLease ends a lease at a client's request.
+func (p *Pending) revokeLease(r command.LeaseRevoke) error {
+	if !p.executor.leaseExists(r.ID) {
+		return ErrLeaseNotFound
+	}
+	p.endLease(r.ID, false)
+	return nil
+}
+
 // renewLeases gives each lease its full TTL again. The body of the reply holds one varint for each
 // lease: the TTL in seconds, or 0 if the lease does not exist.
-func (p *Pending) renewLeases(ids []ident.LeaseID) {
-	for _, l := range p.leases.Renew(ids, p.elapsed) {
+func (p *Pending) renewLeases(renew command.LeaseRenew) error {
+	for _, l := range p.leases.Renew(renew.IDs, p.elapsed) {
 		if l.TTL != 0 {
 			p.digest.renewed(l)
 		}
@@ -119,12 +81,14 @@ func (p *Pending) renewLeases(ids []ident.LeaseID) {
 			r.body = appendVarint(r.body, uint64(l.TTL))
 		}
 	}
+	return nil
 }
 
 // expireLeases ends the leases that are due. Each lease has its own revision and its own step of
 // the digest, so an interruption never leaves a lease half ended.
-func (p *Pending) expireLeases(ids []ident.LeaseID) {
-	for _, id := range ids {
+func (p *Pending) expireLeases(expire command.LeaseExpire) error {
+	p.writer.EndCommand() // each lease is a command of its own
+	for _, id := range expire.IDs {
 		l, exists := p.leases.Get(id)
 		if !exists || l.Deadline > p.elapsed {
 			continue
@@ -138,6 +102,8 @@ func (p *Pending) expireLeases(ids []ident.LeaseID) {
 		p.ended++
 	}
 	p.current.digest = p.digest.value
+	p.writer.BeginCommand()
+	return nil
 }
 
 // endLeaseKeys is how many keys endLease reads before it deletes them. It cannot delete while it

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -84,56 +85,51 @@ func Open(db *store.DB, kv *mvcc.Store, o Options) (*Machine, error) {
 	if err := CheckVersion(state.MachineVersion); err != nil {
 		return nil, err
 	}
-	members, confState, err := member.Load(db.DB)
-	if err != nil {
-		return nil, fmt.Errorf("open the machine: %w", err)
-	}
-	if !awaitsSnapshot(&state, members, confState) {
-		if err := CheckMembers(members, confState); err != nil {
-			return nil, fmt.Errorf("open the machine: %w", err)
-		}
-	}
 	m := &Machine{db: db, kv: kv, state: state}
-	m.members.Store(&members)
-	m.confState.Store(confState)
-	alarms, err := loadAlarms(db.DB)
-	if err != nil {
+	if err := m.load(o.Undoing); err != nil {
 		return nil, fmt.Errorf("open the machine: %w", err)
-	}
-	m.alarms.Store(&alarms)
-	backups, err := ReadBackups(db.DB)
-	if err != nil {
-		return nil, fmt.Errorf("open the machine: %w", err)
-	}
-	m.setBackups(backups)
-	readers, err := changelog.LoadReaders(db.DB)
-	if err != nil {
-		return nil, fmt.Errorf("open the machine: %w", err)
-	}
-	m.readers.Store(&readers)
-	following, err := ReadFollowing(db.DB)
-	if err != nil {
-		return nil, fmt.Errorf("open the machine: %w", err)
-	}
-	m.following.Store(following)
-	if err := m.openCursor(o.Undoing); err != nil {
-		return nil, fmt.Errorf("open the machine: %w", err)
-	}
-	if m.leases, err = lease.Open(db); err != nil {
-		return nil, fmt.Errorf("open the machine: %w", err)
-	}
-	if m.auth, err = auth.Open(db.DB); err != nil {
-		return nil, fmt.Errorf("open the machine: %w", err)
-	}
-	if kv.Revision() != state.Revision || kv.Compacted() != state.Compacted {
-		return nil, fmt.Errorf("open the machine: the keys stand at revision %d, compacted %d, the applied record at %d and %d",
-			kv.Revision(), kv.Compacted(), state.Revision, state.Compacted)
 	}
 	m.batch = batch.New(db)
 	m.pending.machine = m
 	m.pending.spilled = o.Spilled
 	m.pending.digest.value = state.Digest
 	return m, nil
+}
+
+// load reads the parts of the state. The leases come after openCursor, which may change their attachments.
+func (m *Machine) load(undoing func() error) error {
+	members, confState, membersErr := member.Load(m.db.DB)
+	if membersErr == nil && !awaitsSnapshot(&m.state, members, confState) {
+		membersErr = CheckMembers(members, confState)
+	}
+	alarms, alarmsErr := loadAlarms(m.db.DB)
+	backups, backupsErr := ReadBackups(m.db.DB)
+	readers, readersErr := changelog.LoadReaders(m.db.DB)
+	following, followingErr := ReadFollowing(m.db.DB)
+	err := cmp.Or(membersErr, alarmsErr, backupsErr, readersErr, followingErr)
+	if err != nil {
+		return err
+	}
+	m.members.Store(&members)
+	m.confState.Store(confState)
+	m.alarms.Store(&alarms)
+	m.setBackups(backups)
+	m.readers.Store(&readers)
+	m.following.Store(following)
+	if err := m.openCursor(undoing); err != nil {
+		return err
+	}
+	if m.leases, err = lease.Open(m.db); err != nil {
+		return err
+	}
+	if m.auth, err = auth.Open(m.db.DB); err != nil {
+		return err
+	}
+	if m.kv.Revision() != m.state.Revision || m.kv.Compacted() != m.state.Compacted {
+		return fmt.Errorf("the keys stand at revision %d, compacted %d, the applied record at %d and %d",
+			m.kv.Revision(), m.kv.Compacted(), m.state.Revision, m.state.Compacted)
+	}
+	return nil
 }
 
 // openCursor undoes a command that a crash interrupted after a part of its changes was committed. The cursor, if there

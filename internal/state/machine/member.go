@@ -36,19 +36,15 @@ func (p *Pending) configure(at ident.Position, cs *raftpb.ConfState, context []b
 	var change command.MemberChange
 	var origin *command.Origin
 	if len(context) > 0 {
-		if err := p.entry.Decode(context); err != nil {
-			return fmt.Errorf("%w: the change of the configuration: %w", ErrUnknownEntry, err)
-		}
-		version := findVersion(after.MachineVersion)
-		if p.entry.Callers && !version.Changelog {
-			return fmt.Errorf("%w: it names callers, which machine version %d does not know", ErrUnknownEntry, after.MachineVersion)
+		version, err := p.decodeEntry(context)
+		if err != nil {
+			return err
 		}
 		if len(p.entry.Commands) != 1 || p.entry.Commands[0].Kind != command.KindMemberChange || !version.executes(command.KindMemberChange) {
 			return fmt.Errorf("%w: the change of the configuration does not carry one change of the membership", ErrUnknownEntry)
 		}
 		c := &p.entry.Commands[0]
 		var whole bool
-		var err error
 		change, whole, err = command.DecodeMemberChange(c.Payload)
 		if err := requireKnown(whole && change.Check() == nil, err); err != nil {
 			return err
@@ -57,11 +53,10 @@ func (p *Pending) configure(at ident.Position, cs *raftpb.ConfState, context []b
 		after.Elapsed = max(after.Elapsed, p.entry.Elapsed)
 	}
 	p.digest.seed = findVersion(after.MachineVersion).seed
-	p.changelog.begin(len(p.changelogReaders().List) > 0)
+	p.changelog.begin(len(p.readers.List) > 0)
 	p.digest.entry(at.Index, after.Elapsed)
-	members := p.allMembers()
-	changed := member.Reconcile(members, change, cs)
-	members = slices.Clone(members)
+	changed := member.Reconcile(*p.members, change, cs)
+	members := slices.Clone(*p.members)
 	p.confState = cs
 	p.digest.member(0, member.EncodeConfState(cs))
 	member.WriteConfState(p.machine.batch.Set, cs)
@@ -69,91 +64,59 @@ func (p *Pending) configure(at ident.Position, cs *raftpb.ConfState, context []b
 		members = p.setMember(members, m)
 		if m.Removed {
 			if p.changelog.enabled {
-				p.setChangelogReaders(p.changelogReaders().Without(m.ID))
+				p.setChangelogReaders(p.readers.Without(m.ID))
 			}
-			p.clearAlarmsOf(m.ID)
+			p.clearAlarms(func(a Alarm) bool { return a.Member == m.ID }) // only that member could report that the cause is gone
 		}
 	}
 	if err := CheckMembers(members, cs); err != nil {
 		return err
 	}
-	p.members = members
+	p.members = &members
 	if p.changelog.enabled && origin != nil {
 		p.current = cursor{entry: at}
 		p.logCommand(&p.entry.Commands[0], false, true)
 	}
 	p.digest.end()
-	p.writer.Fill(&after)
-	p.digest.counters(&after)
-	p.writeChangelog(&after)
-	after.Digest = p.digest.value
-	p.checkpoint(&after)
-	checkStep(&p.applied, &after, 0, 0)
-	p.applied = after
+	p.endEntry(after, true, 0)
 	if origin != nil && origin.Member == p.local.Member && origin.Boot == p.local.Boot {
-		p.replies = append(p.replies, Reply{Origin: *origin, Revision: after.Revision, Body: appendMembers(nil, members, cs)})
+		p.replies = append(p.replies, Reply{Origin: *origin, Revision: p.applied.Revision, Body: appendMembers(nil, members, cs)})
 	}
 	return nil
 }
 
-// memberCommand executes a command that changes member records but not Raft's configuration. It calls BeginCommand of
-// the key writer and leaves EndCommand to the caller. refused is the answer to the client; err stops the member.
-func (p *Pending) memberCommand(c *command.Command) (refused, err error) {
-	p.writer.BeginCommand()
-	var id ident.MemberID
-	var set func(*member.Member)
-	switch c.Kind {
-	case command.KindMemberPublish:
-		publish, whole, err := command.DecodeMemberPublish(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return nil, err
-		}
-		id = publish.ID
-		set = func(m *member.Member) { m.Name, m.ClientURLs = publish.Name, publish.ClientURLs }
-	case command.KindMemberUpdate:
-		update, whole, err := command.DecodeMemberUpdate(c.Payload)
-		if err := requireKnown(whole, err); err != nil {
-			return nil, err
-		}
-		if refused := p.permitted(c, &update); refused != nil {
-			return refused, nil
-		}
-		if refused := member.CheckUpdate(update, p.allMembers()); refused != nil {
-			return refused, nil
-		}
-		id = update.ID
-		set = func(m *member.Member) { m.PeerURLs = update.PeerURLs }
+// publishMember sets the name and the client URLs of a member.
+func (p *Pending) publishMember(c command.MemberPublish) error {
+	return p.changeMember(c.ID, func(m *member.Member) { m.Name, m.ClientURLs = c.Name, c.ClientURLs })
+}
+
+// updateMember sets the peer URLs of a member.
+func (p *Pending) updateMember(c command.MemberUpdate) error {
+	if refused := member.CheckUpdate(c, *p.members); refused != nil {
+		return refused
 	}
-	members := slices.Clone(p.allMembers())
+	return p.changeMember(c.ID, func(m *member.Member) { m.PeerURLs = c.PeerURLs })
+}
+
+// changeMember changes the record of a member, but not Raft's configuration. The body of the reply has the field
+// members of a MemberListResponse.
+func (p *Pending) changeMember(id ident.MemberID, set func(*member.Member)) error {
+	members := *p.members
 	i, found := slices.BinarySearchFunc(members, id, byMemberID)
 	switch {
 	case !found:
-		return member.ErrIDNotFound, nil
+		return member.ErrIDNotFound
 	case members[i].Removed:
-		return member.ErrIDRemoved, nil
+		return member.ErrIDRemoved
 	}
 	now := members[i]
 	if set(&now); !now.Equal(members[i]) {
-		p.members = p.setMember(members, now)
-		members = p.members
+		p.members = new(p.setMember(slices.Clone(members), now))
 	}
 	if r := &p.executor; r.wantResponse {
-		cs := p.confState
-		if cs == nil {
-			cs = p.machine.confState.Load()
-		}
-		r.body = appendMembers(r.body, members, cs)
+		r.body = appendMembers(r.body, *p.members, p.confState)
 	}
-	return nil, nil
-}
-
-// allMembers returns all members, removed ones included, as of the current entry. The caller must not
-// change the result.
-func (p *Pending) allMembers() []member.Member {
-	if p.members != nil {
-		return p.members
-	}
-	return *p.machine.members.Load()
+	return nil
 }
 
 // setMember writes a record to the batch and returns members with that record in it. It may change members in place.
@@ -181,22 +144,19 @@ func withoutRemoved(all []member.Member) []member.Member {
 // appendMembers appends a field members of a MemberListResponse for each member that is neither
 // removed nor about to leave.
 func appendMembers(dst []byte, members []member.Member, cs *raftpb.ConfState) []byte {
-	text := func(b []byte, tag byte, s string) []byte {
-		return append(appendVarint(append(b, tag), uint64(len(s))), s...)
-	}
 	for _, m := range members {
 		if m.Removed || member.Leaving(m.ID, cs) {
 			continue
 		}
 		b := appendVarint([]byte{tagMemberID}, uint64(m.ID))
 		if m.Name != "" {
-			b = text(b, tagMemberName, m.Name)
+			b = appendMessage(b, tagMemberName, []byte(m.Name))
 		}
 		for _, url := range m.PeerURLs {
-			b = text(b, tagMemberPeerURL, url)
+			b = appendMessage(b, tagMemberPeerURL, []byte(url))
 		}
 		for _, url := range m.ClientURLs {
-			b = text(b, tagMemberClientURL, url)
+			b = appendMessage(b, tagMemberClientURL, []byte(url))
 		}
 		if m.Learner {
 			b = append(b, tagMemberLearner, 1)

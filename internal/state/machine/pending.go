@@ -78,13 +78,15 @@ type Pending struct {
 	ended   int            // leases ended by the current entry, each of which may have used a revision
 	raised  ident.Revision // by how much the current entry has raised the revision without a change
 
-	members     []member.Member    // nil if unchanged
-	confState   *raftpb.ConfState  // nil if unchanged
-	alarms      *[]Alarm           // nil if unchanged
-	backups     *[]BackupMark      // nil if unchanged
-	version     uint32             // the machine version after the current entry
-	readers     *changelog.Readers // nil if unchanged
-	following   *Following         // as of the last command; never nil
+	// These are as of the last command. A change replaces them, and Commit publishes them.
+	members   *[]member.Member
+	confState *raftpb.ConfState
+	alarms    *[]Alarm
+	readers   *changelog.Readers
+	following *Following
+
+	backups     *[]BackupMark // nil if unchanged
+	version     uint32        // the machine version after the current entry
 	checkpoints []Checkpoint
 
 	changelog        changelogBuilder
@@ -108,8 +110,8 @@ func (m *Machine) Begin(local Local) *Pending {
 	p.begun, p.local = true, local
 	p.applied = m.state
 	p.digest.value, p.digest.open = m.state.Digest, false
-	p.members, p.confState, p.alarms, p.backups, p.readers = nil, nil, nil, nil, nil
-	p.following = m.following.Load()
+	p.members, p.confState, p.alarms = m.members.Load(), m.confState.Load(), m.alarms.Load()
+	p.readers, p.following, p.backups = m.readers.Load(), m.following.Load(), nil
 	p.checkpoints, p.revisionTimes = p.checkpoints[:0], p.revisionTimes[:0]
 	clear(p.replies)
 	p.replies = p.replies[:0]
@@ -152,67 +154,81 @@ func (p *Pending) guard(at ident.Position, apply func() error) (err error) {
 func (p *Pending) apply(e Entry) error {
 	after := p.applied
 	after.Position = e.Position
-	commands := 0
-	p.ended, p.raised = 0, 0
-	if len(e.Data) > 0 {
-		if err := p.entry.Decode(e.Data); err != nil {
-			return fmt.Errorf("%w: %w", ErrUnknownEntry, err)
+	if len(e.Data) == 0 {
+		if p.machine.cursor != nil {
+			return fmt.Errorf("%w: entry %d is empty", ErrCursor, e.Position.Index)
 		}
-		commands = len(p.entry.Commands)
-		after.Elapsed = max(after.Elapsed, p.entry.Elapsed)
-		version := findVersion(after.MachineVersion)
-		if p.entry.Callers && !version.Changelog {
-			return fmt.Errorf("%w: it names callers, which machine version %d does not know", ErrUnknownEntry, after.MachineVersion)
+		p.endEntry(after, false, 0)
+		return nil
+	}
+	version, err := p.decodeEntry(e.Data)
+	if err != nil {
+		return err
+	}
+	after.Elapsed = max(after.Elapsed, p.entry.Elapsed)
+	p.elapsed, p.version, p.digest.seed = after.Elapsed, after.MachineVersion, version.seed
+	first, err := p.resume(e.Position, after.Elapsed)
+	if err != nil {
+		return err
+	}
+	if version.Order { // store the order of changes within a revision
+		p.writer.KeepOrder()
+	}
+	if version.Packs { // values may be compressed
+		p.writer.Pack()
+	}
+	if err := p.replayVersionRaises(first); err != nil {
+		return err
+	}
+	for i := first; i < len(p.entry.Commands); i++ {
+		c := &p.entry.Commands[i]
+		if !version.executes(c.Kind) {
+			return fmt.Errorf("%w: command %d is of kind %d, unknown to machine version %d", ErrUnknownEntry, i, c.Kind, after.MachineVersion)
 		}
-		p.digest.seed = version.seed
-		first, err := p.resume(e.Position, after.Elapsed)
-		if err != nil {
-			return err
+		p.current = cursor{entry: e.Position, command: uint32(i), digest: p.digest.value}
+		if err := p.execute(c); err != nil {
+			return fmt.Errorf("command %d: %w", i, err)
 		}
-		p.elapsed = after.Elapsed
-		p.version = after.MachineVersion
-		if version.Order { // store the order of changes within a revision
-			p.writer.KeepOrder()
-		}
-		if version.Packs { // values may be compressed
-			p.writer.Pack()
-		}
-		if err := p.replayVersionRaises(first); err != nil {
-			return err
-		}
-		for i := first; i < commands; i++ {
-			c := &p.entry.Commands[i]
-			if !version.executes(c.Kind) {
-				return fmt.Errorf("%w: command %d is of kind %d, unknown to machine version %d", ErrUnknownEntry, i, c.Kind, after.MachineVersion)
-			}
-			p.current = cursor{entry: e.Position, command: uint32(i), digest: p.digest.value}
-			if err := p.execute(c); err != nil {
-				return fmt.Errorf("command %d: %w", i, err)
-			}
-		}
-		after.MachineVersion = p.version
-		p.writer.Fill(&after)
+	}
+	after.MachineVersion = p.version
+	p.endEntry(after, true, len(p.entry.Commands))
+	return nil
+}
+
+// decodeEntry decodes data into p.entry, and returns the machine version that executes it.
+func (p *Pending) decodeEntry(data []byte) (*Version, error) {
+	if err := p.entry.Decode(data); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnknownEntry, err)
+	}
+	version := findVersion(p.applied.MachineVersion)
+	if p.entry.Callers && !version.Changelog {
+		return nil, fmt.Errorf("%w: it names callers, which machine version %d does not know", ErrUnknownEntry, version.Number)
+	}
+	return version, nil
+}
+
+// endEntry completes the applied record after an entry with this number of commands, and checks the step to it. digested
+// is false for an empty entry, which does not change the digest.
+func (p *Pending) endEntry(after store.Applied, digested bool, commands int) {
+	p.writer.Fill(&after)
+	if digested {
 		p.digest.counters(&after)
 		p.writeChangelog(&after)
-	} else if c := p.machine.cursor; c != nil {
-		return fmt.Errorf("%w: entry %d is empty", ErrCursor, e.Position.Index)
 	}
-	p.writer.Fill(&after)
 	after.Digest = p.digest.value
 	p.checkpoint(&after)
 	checkStep(&p.applied, &after, commands+p.ended, p.raised)
 	if after.Revision != p.applied.Revision {
 		p.revisionTimes = append(p.revisionTimes, RevisionTime{p.applied.Revision, after.Revision, p.entry.Wall})
 	}
-	p.applied = after
-	return nil
+	p.applied, p.ended, p.raised = after, 0, 0
 }
 
 // resume returns the number of the first command to execute. It is 0 unless a crash has interrupted the entry.
 func (p *Pending) resume(at ident.Position, elapsed uint64) (first int, err error) {
 	c := p.machine.cursor
 	if c == nil {
-		p.changelog.begin(len(p.changelogReaders().List) > 0)
+		p.changelog.begin(len(p.readers.List) > 0)
 		p.digest.entry(at.Index, elapsed)
 		return 0, nil
 	}
@@ -311,21 +327,13 @@ func (p *Pending) Commit() (err error) {
 	m.kv.Publish(p.writer)
 	m.leases.Publish(p.leases)
 	m.state = p.applied
-	if members := p.members; members != nil {
-		m.members.Store(&members) // not &p.members, because the next Begin resets that field
-	}
-	if p.confState != nil {
-		m.confState.Store(p.confState)
-	}
-	if p.alarms != nil {
-		m.alarms.Store(p.alarms)
-	}
 	if p.backups != nil {
 		m.setBackups(*p.backups)
 	}
-	if p.readers != nil {
-		m.readers.Store(p.readers)
-	}
+	m.members.Store(p.members)
+	m.confState.Store(p.confState)
+	m.alarms.Store(p.alarms)
+	m.readers.Store(p.readers)
 	m.following.Store(p.following)
 	p.begun = false
 	return nil

@@ -18,7 +18,7 @@ import (
 // replay executes one revision of the source. ErrEpoch refuses one that is not of the running migration. A revision
 // that does not match marks the migration as broken. That is a write, so it is reported in responseErr and not as a
 // refusal.
-func (p *Pending) replay(r *command.Replay) error {
+func (p *Pending) replay(r command.Replay) error {
 	f := p.following
 	switch {
 	case f.State != Follows || f.Epoch != r.Epoch:

@@ -17,25 +17,17 @@ import (
 
 // txnCommand checks and plans a whole transaction before it changes anything, then executes it and encodes
 // the response.
-func (r *executor) txnCommand(t *command.Txn) error {
+func (r *executor) txnCommand(t command.Txn) (err error) {
 	if err := t.Check(noLimit); err != nil {
 		return err
 	}
 	r.writer.Totals().Txns.Add(1)
-	if err := r.plan(t); err != nil {
-		return err
-	}
-	r.taken = 0
-	body, err := r.appendTxn(nil, t)
+	r.body, err = r.runTxn(&t)
 	// Release the memory reserved for the answer here. The caller of a command may have given up waiting and would
 	// never do it.
 	r.held.Release()
 	r.held = mvcc.Answer{}
-	if err != nil {
-		return err
-	}
-	r.body = body
-	return nil
+	return err
 }
 
 // ReadTxn answers a read-only transaction (see command.Txn.ReadOnly) from a view or any other
@@ -51,22 +43,22 @@ func ReadTxn(reader mvcc.Reader, t *command.Txn) (reply Reply) {
 			r.held.Release()
 		}
 	}()
-	if err := r.plan(t); err != nil {
-		return Reply{Err: err}
-	}
-	r.taken = 0
-	body, err := r.appendTxn(nil, t)
+	body, err := r.runTxn(t)
 	if err != nil {
 		return Reply{Err: err}
 	}
 	return Reply{Revision: reader.Revision(), Body: body, Gaps: r.gaps, held: r.held}
 }
 
-// plan runs the first two passes.
-func (r *executor) plan(t *command.Txn) error {
+// runTxn runs the three passes, and returns the response without its header.
+func (r *executor) runTxn(t *command.Txn) ([]byte, error) {
 	r.path, r.taken, r.deleting = r.path[:0], 0, nil
 	r.evalCompares(t)
-	return r.check(t)
+	if err := r.check(t); err != nil {
+		return nil, err
+	}
+	r.taken = 0
+	return r.appendTxn(nil, t)
 }
 
 // evalCompares evaluates the compares of t and of the nested transactions in the branch taken, outermost first.

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"fmt"
+	"slices"
 
 	"holdfast/internal/state/command"
 )
@@ -117,7 +118,8 @@ func findVersion(number uint32) *Version {
 // raiseVersion sets the version for the entries after the current one. A whole entry is thus executed in one version,
 // even if a crash interrupts it. A version that is not higher than the current one changes nothing. A version that this
 // program does not support stops the member (I5).
-func (p *Pending) raiseVersion(number uint32) error {
+func (p *Pending) raiseVersion(raise command.VersionRaise) error {
+	number := raise.Version
 	if number <= p.version {
 		return nil
 	}
@@ -150,11 +152,4 @@ func (p *Pending) replayVersionRaises(first int) error {
 }
 
 // executes reports whether v supports commands of this kind.
-func (v *Version) executes(k command.Kind) bool {
-	for _, have := range v.Kinds {
-		if have == k {
-			return true
-		}
-	}
-	return false
-}
+func (v *Version) executes(k command.Kind) bool { return slices.Contains(v.Kinds, k) }
