@@ -141,11 +141,7 @@ func (c *connection) end(err error) {
 	parked := c.mu.parked
 	c.mu.creditQueue, c.mu.parked = nil, nil
 	for _, call := range c.mu.calls {
-		c.release(&call.in)
-		if !call.in.dispatched {
-			call.handling = false
-		}
-		c.abort(call, cancelled)
+		c.cancel(call)
 	}
 	for _, call := range parked {
 		c.buffered.Add(-int64(len(call.request)))
@@ -200,14 +196,7 @@ func (c *connection) wakeCall(call *Call) {
 	}
 }
 
-// abort ends a call that gets no answer. state, such as cancelled, decides the error of its context. The caller holds
-// mu.
-func (c *connection) abort(call *Call, state uint32) {
-	call.lifetime.end(state)
-	c.closeCall(call)
-}
-
-// closeCall forgets a call, and frees its queued data and its flow-control credit. The caller holds mu.
+// closeCall cancels and forgets a call, and frees its queued data and its flow-control credit. The caller holds mu.
 func (c *connection) closeCall(call *Call) {
 	if call.closed {
 		return
@@ -218,9 +207,7 @@ func (c *connection) closeCall(call *Call) {
 	c.releaseCredit(call)
 	c.buffered.Add(-call.in.held.Swap(0))
 	for _, p := range call.out.parts {
-		if p.owner != nil {
-			p.owner.Free()
-		} else {
+		if p.free(); p.owner == nil {
 			c.mu.copied -= len(p.data)
 		}
 	}

@@ -2,6 +2,7 @@ package grpcserver
 
 import (
 	"errors"
+	"slices"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
@@ -66,7 +67,7 @@ func (d *fieldDecoder) decode(b []byte) error {
 // Plain HTTP requests (httpStream) and large blocks are not cached.
 func (d *fieldDecoder) requestHeaders(s *Server) *requestHeaders {
 	for i, h := range d.cache {
-		if sameFields(h.fields, d.fields) {
+		if slices.Equal(h.fields, d.fields) { // fast for entries of the dynamic table, whose strings share memory
 			if i > 0 {
 				d.cache[i], d.cache[i-1] = d.cache[i-1], h
 			}
@@ -89,18 +90,4 @@ func (d *fieldDecoder) requestHeaders(s *Server) *requestHeaders {
 		d.cache[len(d.cache)-1] = h
 	}
 	return h
-}
-
-// sameFields compares two lists of fields. It is fast for fields that refer to the same entries of
-// the dynamic table, because their strings share memory.
-func sameFields(a, b []hpack.HeaderField) bool {
-	if len(a) != len(b) {
-		return false
-	}
-	for i := range a {
-		if a[i].Value != b[i].Value || a[i].Name != b[i].Name {
-			return false
-		}
-	}
-	return true
 }

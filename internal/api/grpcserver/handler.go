@@ -224,10 +224,7 @@ func (c *Call) next() (message, error) {
 		s.inbox = s.inbox[:0]
 	}
 	conn.buffered.Add(-int64(len(next.data)))
-	if s.taken += next.credit; s.taken > callWindow/2 && s.end == nil {
-		conn.grant(c, s.taken)
-		s.taken = 0
-	}
+	conn.take(c, next.credit)
 	if c.creditWanted > 0 && len(s.inbox) == 0 {
 		conn.queueForCredit(c)
 	}

@@ -3,6 +3,7 @@ package grpcserver
 import (
 	"encoding/base64"
 	"fmt"
+	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -75,6 +76,9 @@ type headerParser struct {
 // pseudoHeaders are the pseudo headers of a request (RFC 9113, section 8.3.1).
 var pseudoHeaders = [4]string{":method", ":scheme", ":path", ":authority"}
 
+// hopByHop are the headers that belong to an HTTP/1 connection and are forbidden in HTTP/2 (RFC 9113, section 8.2.2).
+var hopByHop = []string{"connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"}
+
 // field takes one decoded header of a request. A violation of HTTP/2's rules goes to p.problem; other headers
 // become the call's options and metadata.
 func (p *headerParser) field(f hpack.HeaderField) {
@@ -95,9 +99,11 @@ func (p *headerParser) field(f hpack.HeaderField) {
 		p.problem = "the header " + strconv.Quote(f.Name) + " has invalid characters"
 		return
 	}
-	switch f.Name {
-	case "connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade":
+	if slices.Contains(hopByHop, f.Name) {
 		p.problem = "the header " + f.Name + " belongs to HTTP/1"
+		return
+	}
+	switch f.Name {
 	case "te":
 		if f.Value != "trailers" {
 			p.problem = "te is not trailers"
@@ -180,12 +186,7 @@ func (p *headerParser) validateGRPC() {
 
 // validName reports whether name is a valid header name in HTTP/2, which has no capital letters (section 8.2.1).
 func validName(name string) bool {
-	for i := range len(name) {
-		if c := name[i]; 'A' <= c && c <= 'Z' || !httpguts.IsTokenRune(rune(c)) {
-			return false
-		}
-	}
-	return name != ""
+	return httpguts.ValidHeaderFieldName(name) && name == strings.ToLower(name)
 }
 
 const contentType = "application/grpc"
@@ -219,33 +220,17 @@ func parseTimeout(s string) (time.Duration, error) {
 	if len(s) < 2 || len(s) > 9 {
 		return 0, fmt.Errorf("malformed grpc-timeout: %q must be 1 to 8 digits and a unit", s)
 	}
-	var unit time.Duration
-	switch s[len(s)-1] {
-	case 'H':
-		unit = time.Hour
-	case 'M':
-		unit = time.Minute
-	case 'S':
-		unit = time.Second
-	case 'm':
-		unit = time.Millisecond
-	case 'u':
-		unit = time.Microsecond
-	case 'n':
-		unit = time.Nanosecond
-	default:
+	i := strings.IndexByte("HMSmun", s[len(s)-1])
+	if i < 0 {
 		return 0, fmt.Errorf("malformed grpc-timeout: %q has an unknown unit", s)
 	}
-	var n time.Duration
-	for i := range len(s) - 1 {
-		if s[i] < '0' || s[i] > '9' {
-			return 0, fmt.Errorf("malformed grpc-timeout: %q is not a number", s)
-		}
-		n = n*10 + time.Duration(s[i]-'0')
+	unit := [...]time.Duration{time.Hour, time.Minute, time.Second, time.Millisecond, time.Microsecond, time.Nanosecond}[i]
+	n, err := strconv.ParseUint(s[:len(s)-1], 10, 32)
+	switch {
+	case err != nil:
+		return 0, fmt.Errorf("malformed grpc-timeout: %q is not a number", s)
+	case time.Duration(n) > math.MaxInt64/unit:
+		return math.MaxInt64, nil
 	}
-	const most = time.Duration(1<<63 - 1)
-	if n > most/unit {
-		return most, nil
-	}
-	return n * unit, nil
+	return time.Duration(n) * unit, nil
 }

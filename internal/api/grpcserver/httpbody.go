@@ -64,10 +64,7 @@ func (b *httpBody) Read(to []byte) (int, error) {
 		s.inbox = nil
 	}
 	c.buffered.Add(-int64(n))
-	if s.taken += n; s.taken > callWindow/2 && s.end == nil {
-		c.grant(call, s.taken)
-		s.taken = 0
-	}
+	c.take(call, n)
 	return n, nil
 }
 

@@ -249,17 +249,7 @@ func (w *httpWriter) sendHeaders(beginning []byte, end bool) {
 func (c *connection) appendHTTPHeaders(call *Call, status int, header http.Header, end bool) {
 	b := c.output()
 	from := len(b.bytes)
-	flags := http2.FlagHeadersEndHeaders
-	if end {
-		flags |= http2.FlagHeadersEndStream
-	}
-	b.bytes = appendFrameHeader(b.bytes, 0, http2.FrameHeaders, flags, call.id)
-	b.bytes = c.mu.headers.begin(b.bytes)
-	if status == http.StatusOK {
-		b.bytes = append(b.bytes, status200)
-	} else {
-		b.bytes = appendString(appendInteger(b.bytes, 0, 4, nameOfStatus), strconv.Itoa(status))
-	}
+	b.bytes = appendHTTPStatus(c.mu.headers.begin(b.bytes, call.id, end), status)
 	b.bytes = sealHeaders(appendHeader(b.bytes, header), from)
 }
 
@@ -271,15 +261,14 @@ func (c *connection) endHTTP(call *Call, trailers http.Header) {
 		return
 	}
 	from := len(b.bytes)
-	b.bytes = appendFrameHeader(b.bytes, 0, http2.FrameHeaders, http2.FlagHeadersEndHeaders|http2.FlagHeadersEndStream, call.id)
-	b.bytes = sealHeaders(appendHeader(c.mu.headers.begin(b.bytes), trailers), from)
+	b.bytes = sealHeaders(appendHeader(c.mu.headers.begin(b.bytes, call.id, true), trailers), from)
 }
 
 // appendHeader appends the fields that are valid in HTTP/2, in the order of their names. A proxy that forwards to an
 // HTTP/1 client could take the contents of an invalid field for further headers.
 func appendHeader(b []byte, header http.Header) []byte {
 	for _, name := range slices.Sorted(maps.Keys(header)) {
-		if !httpguts.ValidHeaderFieldName(name) || isHopByHop(name) { // http.TrailerPrefix has a colon
+		if !httpguts.ValidHeaderFieldName(name) || slices.Contains(hopByHop, strings.ToLower(name)) { // http.TrailerPrefix has a colon
 			continue
 		}
 		for _, value := range header[name] {
@@ -289,16 +278,6 @@ func appendHeader(b []byte, header http.Header) []byte {
 		}
 	}
 	return b
-}
-
-// isHopByHop reports whether a header belongs to an HTTP/1 connection and is forbidden in HTTP/2 (RFC
-// 9113, section 8.2.2).
-func isHopByHop(name string) bool {
-	switch name {
-	case "Connection", "Proxy-Connection", "Keep-Alive", "Transfer-Encoding", "Upgrade":
-		return true
-	}
-	return false
 }
 
 // queueBody appends data to the pending batch if the flow-control windows allow all of it. Otherwise

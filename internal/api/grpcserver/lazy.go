@@ -65,7 +65,7 @@ func (c *connection) resetCall(call *Call, code http2.ErrCode) {
 	}
 	b := c.output()
 	b.bytes = appendReset(b.bytes, call.id, code)
-	c.abort(call, cancelled)
+	c.closeCall(call)
 	c.signal()
 }
 

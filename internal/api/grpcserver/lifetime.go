@@ -30,12 +30,12 @@ const (
 	deadlineExceeded
 )
 
-// end ends the lifetime. It reports false if the lifetime had ended before.
-func (l *lifetime) end(state uint32) bool {
+// end ends the lifetime, unless it has ended before.
+func (l *lifetime) end(state uint32) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.state.CompareAndSwap(alive, state) {
-		return false
+		return
 	}
 	if l.done != nil {
 		close(l.done)
@@ -47,7 +47,6 @@ func (l *lifetime) end(state uint32) bool {
 	if l.timer != nil && state != deadlineExceeded { // after the deadline, the timer must still wake waiting goroutines
 		l.timer.Stop()
 	}
-	return true
 }
 
 // ended reports whether the lifetime has ended or its deadline has passed.

@@ -228,11 +228,16 @@ func (c *connection) drop(call *Call) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.cancel(call)
+}
+
+// cancel ends a call and drops its unfinished request. Only the reader calls it, and holds mu.
+func (c *connection) cancel(call *Call) {
 	c.release(&call.in)
 	if !call.in.dispatched {
 		call.handling = false
 	}
-	c.abort(call, cancelled)
+	c.closeCall(call)
 }
 
 // reset sends RST_STREAM and ends the call (RFC 9113, section 5.4.2).

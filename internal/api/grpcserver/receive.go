@@ -203,10 +203,7 @@ func (c *connection) handleData(f *frame) error {
 		return connectionErrorf(http2.ErrCodeFlowControl, "more data than the window of the connection allows")
 	}
 	if in.used += len(f.payload); in.used > connectionWindow/4 {
-		c.mu.Lock()
-		b := c.output()
-		b.bytes = appendWindowUpdate(b.bytes, 0, uint32(in.used))
-		c.mu.Unlock()
+		c.returnCredit(0, in.used)
 		in.credit, in.used = in.credit+in.used, 0
 	}
 	call := in.latest
@@ -225,10 +222,7 @@ func (c *connection) handleData(f *frame) error {
 		return nil
 	}
 	if padding := len(f.payload) - len(data); padding > 0 {
-		c.mu.Lock()
-		b := c.output()
-		b.bytes = appendWindowUpdate(b.bytes, f.stream, uint32(padding))
-		c.mu.Unlock()
+		c.returnCredit(f.stream, padding)
 		call.in.credit, call.in.used = call.in.credit+padding, call.in.used-padding
 	}
 	end := f.flags.Has(http2.FlagDataEndStream)
@@ -260,6 +254,14 @@ func (c *connection) handleData(f *frame) error {
 	}
 	c.requestCredit(call)
 	return nil
+}
+
+// returnCredit sends a WINDOW_UPDATE frame for a stream, or for the connection if stream is 0.
+func (c *connection) returnCredit(stream uint32, n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b := c.output()
+	b.bytes = appendWindowUpdate(b.bytes, stream, uint32(n))
 }
 
 // checkLength counts the data of a call. It reports whether the length agrees with the content-length, if there is one.
@@ -577,4 +579,14 @@ func (c *connection) grant(call *Call, n int) {
 	b := c.output()
 	b.bytes = appendWindowUpdate(b.bytes, call.id, uint32(n))
 	c.signal()
+}
+
+// take counts n bytes that the handler of a stream has taken, and grants them again once they are half a window. The
+// caller holds mu.
+func (c *connection) take(call *Call, n int) {
+	s := call.stream
+	if s.taken += n; s.taken > callWindow/2 && s.end == nil && !call.closed {
+		c.grant(call, s.taken)
+		s.taken = 0
+	}
 }

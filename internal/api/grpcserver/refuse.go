@@ -3,7 +3,6 @@ package grpcserver
 import (
 	"io"
 	"net/http"
-	"strconv"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
@@ -60,18 +59,14 @@ func firstRequest(conn io.Reader) (stream uint32, call bool) {
 // HPACK.
 func appendRefusal(b []byte, stream uint32, call bool, message string) []byte {
 	from := len(b)
-	flags := http2.FlagHeadersEndHeaders
-	if call {
-		flags |= http2.FlagHeadersEndStream
-	}
-	b = appendFrameHeader(b, 0, http2.FrameHeaders, flags, stream)
 	e := headerEncoder{noIndexing: true}
+	b = e.begin(b, stream, call)
 	if call {
 		b = append(b, status200)
 		b = e.appendContentType(b, contentType)
 		return sealHeaders(e.appendStatus(b, status.New(codes.ResourceExhausted, message)), from)
 	}
-	b = appendString(appendInteger(b, 0, 4, nameOfStatus), strconv.Itoa(http.StatusServiceUnavailable))
+	b = appendHTTPStatus(b, http.StatusServiceUnavailable)
 	b = sealHeaders(e.appendContentType(b, "text/plain; charset=utf-8"), from)
 	b = appendFrameHeader(b, len(message)+1, http2.FrameData, http2.FlagDataEndStream, stream)
 	return append(append(b, message...), '\n')

@@ -1,9 +1,12 @@
 package grpcserver
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/binary"
+	"fmt"
 	"math"
+	"net/http"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -56,8 +59,14 @@ func (e *headerEncoder) limit(size uint32) {
 	e.noIndexing = e.noIndexing || size < uint32(indexedFieldsBytes)
 }
 
-// begin begins a block of headers. It announces a new size of the table if there is one.
-func (e *headerEncoder) begin(b []byte) []byte {
+// begin begins a HEADERS frame, which sealHeaders completes. end ends the stream. The block announces a new size of the
+// table if there is one.
+func (e *headerEncoder) begin(b []byte, stream uint32, end bool) []byte {
+	flags := http2.FlagHeadersEndHeaders
+	if end {
+		flags |= http2.FlagHeadersEndStream
+	}
+	b = appendFrameHeader(b, 0, http2.FrameHeaders, flags, stream)
 	e.sentSincePing = true
 	if e.resize {
 		e.resize = false
@@ -87,6 +96,14 @@ func appendString(b []byte, s string) []byte {
 // appendField appends a field without adding it to the table.
 func appendField(b []byte, name, value string) []byte {
 	return appendString(appendString(append(b, 0), name), value)
+}
+
+// appendHTTPStatus appends the field :status.
+func appendHTTPStatus(b []byte, status int) []byte {
+	if status == http.StatusOK {
+		return append(b, status200)
+	}
+	return appendString(appendInteger(b, 0, 4, nameOfStatus), strconv.Itoa(status))
 }
 
 // appendContentType appends the content type. The first one enters the dynamic table, and is later sent as its index.
@@ -121,8 +138,7 @@ func (c *connection) appendHeaders(b *batch, call *Call) {
 	}
 	call.out.began = true
 	e, from := &c.mu.headers, len(b.bytes)
-	b.bytes = appendFrameHeader(b.bytes, 0, http2.FrameHeaders, http2.FlagHeadersEndHeaders, call.id)
-	b.bytes = append(e.begin(b.bytes), status200)
+	b.bytes = append(e.begin(b.bytes, call.id, false), status200)
 	b.bytes = e.appendContentType(b.bytes, call.headers.content)
 	if call.headers.compressor != nil {
 		b.bytes = appendField(b.bytes, "grpc-encoding", call.headers.encoding)
@@ -145,14 +161,9 @@ func (c *connection) appendTrailers(b *batch, call *Call, last *status.Status) {
 		c.appendHeaders(b, call)
 	}
 	e, from := &c.mu.headers, len(b.bytes)
-	b.bytes = appendFrameHeader(b.bytes, 0, http2.FrameHeaders, http2.FlagHeadersEndHeaders|http2.FlagHeadersEndStream, call.id)
-	b.bytes = e.begin(b.bytes)
+	b.bytes = e.begin(b.bytes, call.id, true)
 	if !call.out.began {
-		if h := call.headers.httpStatus; h == 0 {
-			b.bytes = append(b.bytes, status200)
-		} else {
-			b.bytes = appendString(appendInteger(b.bytes, 0, 4, nameOfStatus), strconv.Itoa(h))
-		}
+		b.bytes = appendHTTPStatus(b.bytes, cmp.Or(call.headers.httpStatus, http.StatusOK))
 		b.bytes = e.appendContentType(b.bytes, call.headers.content)
 	}
 	if last.Code() == codes.OK {
@@ -224,23 +235,14 @@ func (e *headerEncoder) appendStatus(b []byte, s *status.Status) []byte {
 // percent-encoded. Invalid UTF-8 is replaced by the replacement character. The result has at most
 // most bytes and ends with a whole character.
 func escaped(s string, most int) string {
-	isPlain := func(c byte) bool { return ' ' <= c && c <= '~' && c != '%' }
-	i := 0
-	for i < min(len(s), most) && isPlain(s[i]) {
-		i++
-	}
-	if i == len(s) || i == most {
-		return s[:i]
-	}
-	const digits = "0123456789ABCDEF"
-	b := []byte(s[:i])
-	for _, r := range strings.ToValidUTF8(s[i:], string(utf8.RuneError)) {
+	var b []byte
+	for _, r := range strings.ToValidUTF8(s, string(utf8.RuneError)) {
 		whole := len(b)
-		for _, c := range []byte(string(r)) {
-			if isPlain(c) {
-				b = append(b, c)
-			} else {
-				b = append(b, '%', digits[c>>4], digits[c&15])
+		if ' ' <= r && r <= '~' && r != '%' {
+			b = append(b, byte(r))
+		} else {
+			for _, c := range []byte(string(r)) {
+				b = fmt.Appendf(b, "%%%02X", c)
 			}
 		}
 		if len(b) > most {

@@ -20,7 +20,7 @@ func TestEncoder(t *testing.T) {
 				e.limit(size)
 				decoder.SetAllowedMaxDynamicTableSize(size)
 			}
-			b := e.begin(nil)
+			b := e.begin(nil, 1, false)[frameHeaderBytes:]
 			b = e.appendContentType(append(b, status200), contentType)
 			b = e.appendContentType(b, contentType+"+proto")
 			b = e.appendOK(b)

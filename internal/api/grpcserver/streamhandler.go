@@ -66,10 +66,7 @@ func (c *connection) receive(call *Call, a StreamHandler, m message) {
 func (c *Call) GrantCredit() {
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
-	if s := c.stream; !c.closed && s.end == nil && s.taken > callWindow/2 {
-		c.conn.grant(c, s.taken)
-		s.taken = 0
-	}
+	c.conn.take(c, 0)
 }
 
 // Ready asks for a call of Flush.

@@ -20,18 +20,10 @@ func (w *workers) run(c *Call) {
 
 // work serves c and then further calls, until enough workers are idle or the server stops.
 func (w *workers) work(c *Call) {
-	for {
+	for open := true; open; w.waiting.Add(-1) {
 		c.serve()
-		c = nil
-		if w.waiting.Add(1) > maxIdleWorkers {
-			w.waiting.Add(-1)
-			return
+		if open = w.waiting.Add(1) <= maxIdleWorkers; open {
+			c, open = <-w.idle
 		}
-		next, ok := <-w.idle
-		w.waiting.Add(-1)
-		if !ok {
-			return
-		}
-		c = next
 	}
 }

@@ -353,9 +353,7 @@ func (h *Hub) skip(first, last ident.Revision) {
 // unlink removes watchers that have just become lagging from the index of live watchers.
 func (h *Hub) unlink(watchers []*Watcher) {
 	for _, w := range watchers {
-		if w.live.group != nil {
-			h.mu.live.remove(w, liveSlot)
-		}
+		h.mu.live.remove(w, liveSlot)
 	}
 }
 
@@ -372,9 +370,7 @@ func (h *Hub) markLagging(watchers []*Watcher) {
 		lags := w.state == lagging
 		w.stream.mu.Unlock()
 		if lags {
-			if w.live.group != nil {
-				h.mu.live.remove(w, liveSlot)
-			}
+			h.mu.live.remove(w, liveSlot)
 			h.mu.newLagging = append(h.mu.newLagging, w)
 		}
 	}

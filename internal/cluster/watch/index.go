@@ -57,11 +57,14 @@ func (x *index) add(w *Watcher, s *slot) {
 	s.group.watchers = append(s.group.watchers, w)
 }
 
-// remove deletes w. slotOf returns the slot of a watcher that belongs to x.
+// remove deletes w, if it is there. slotOf returns the slot of a watcher that belongs to x.
 func (x *index) remove(w *Watcher, slotOf func(*Watcher) *slot) {
-	x.size--
 	s := slotOf(w)
 	g := s.group
+	if g == nil {
+		return
+	}
+	x.size--
 	last := len(g.watchers) - 1
 	if s.at != last {
 		moved := g.watchers[last]

@@ -92,9 +92,7 @@ func (h *Hub) removeWatcher(w *Watcher) {
 	if w.state == gone {
 		return
 	}
-	if w.live.group != nil {
-		h.mu.live.remove(w, liveSlot)
-	}
+	h.mu.live.remove(w, liveSlot)
 	s.setState(w, gone)
 	w.epoch++
 	delete(s.mu.watchers, w.id)

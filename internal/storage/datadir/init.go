@@ -29,14 +29,8 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 		return fmt.Errorf("make the data directory %s: %w", d.path, err)
 	}
 	// If somebody has removed only the data, these files are not about the new member.
-	for _, left := range []string{disownedName, RefusalName, servedName, incarnationsName, newClusterName, walDirName} {
-		if _, exists, err := d.readSealed(left); err != nil {
-			return err
-		} else if exists {
-			if err := d.removeMark(left); err != nil {
-				return err
-			}
-		}
+	if err := d.removeMarks(disownedName, RefusalName, servedName, incarnationsName, newClusterName, walDirName); err != nil {
+		return err
 	}
 	if err := d.removeOldKey(); err != nil {
 		return err
@@ -78,15 +72,7 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 	if err := d.writeGuard(); err != nil {
 		return err
 	}
-	if err := d.removeMark(markerName); err != nil {
-		return err
-	}
-	if d.options.Restoring {
-		if err := d.removeMark(restoringName); err != nil {
-			return err
-		}
-	}
-	if err := d.removeFreshMarks(); err != nil {
+	if err := d.removeMarks(freshMarks...); err != nil {
 		return err
 	}
 	d.fresh, d.identity, d.name, d.store = false, id, name, first
@@ -129,20 +115,33 @@ func (d *Dir) removeMark(name string) error {
 	return d.sync()
 }
 
+// freshMarks are the files that a complete directory no longer has.
+var freshMarks = []string{markerName, restoringName, pledgeName, WitnessName}
+
+// removeMarks is removeMark for those of these files that exist, in this order.
+func (d *Dir) removeMarks(marks ...string) error {
+	names, err := listIfExists(d.fs, d.path)
+	for _, name := range marks {
+		if err == nil && slices.Contains(names, name) {
+			err = d.removeMark(name)
+		}
+	}
+	return err
+}
+
 // NextStoreDir creates an empty directory for a store that will replace the current one, and returns its name and path.
 // SwitchStore makes it current. If the program ends before that, RemoveStaleStores removes it.
 func (d *Dir) NextStoreDir() (name, path string, err error) {
 	d.mustBeInitialized()
 	d.mustBeWritable()
-	names, err := d.fs.List(d.path)
+	names, err := d.StoreNames()
 	if err != nil {
-		return "", "", fmt.Errorf("list the data directory %s: %w", d.path, err)
+		return "", "", err
 	}
 	highest := uint64(0)
 	for _, other := range names {
-		if n, ok := storeNumber(other); ok {
-			highest = max(highest, n)
-		}
+		n, _ := storeNumber(other)
+		highest = max(highest, n)
 	}
 	name = nameOfStore(highest + 1)
 	if err := d.fs.MkdirAll(d.join(name), 0o700); err != nil {

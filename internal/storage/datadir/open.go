@@ -185,17 +185,10 @@ func (d *Dir) loadInitialized(names []string) error {
 		return newOpenError(ErrUnpaired, "%s holds no directory %s, which its file STORE names as the current store. Bring the "+
 			"directory back, or restore the member from a backup.", d.path, d.store)
 	}
-	for _, left := range []string{markerName, restoringName} {
-		if slices.Contains(names, left) && !d.options.ReadOnly {
-			if err := d.removeMark(left); err != nil {
-				return err
-			}
-		}
-	}
 	if d.options.ReadOnly {
 		return nil
 	}
-	return d.removeFreshMarks()
+	return d.removeMarks(freshMarks...)
 }
 
 func isStoreName(name string) bool {
@@ -211,15 +204,10 @@ func isTemporary(name string) bool {
 // removeTemporary removes what a crash has left among names: the scratch folder, and text files that were not renamed.
 func (d *Dir) removeTemporary(names []string) error {
 	for _, name := range names {
-		if name == scratchName && !d.options.ReadOnly {
-			if err := d.fs.RemoveAll(d.join(name)); err != nil {
-				return fmt.Errorf("remove %s: %w", d.join(name), err)
-			}
-		}
-		if !isTemporary(name) || d.options.ReadOnly {
+		if d.options.ReadOnly || name != scratchName && !isTemporary(name) {
 			continue
 		}
-		if err := d.fs.Remove(d.join(name)); err != nil {
+		if err := d.fs.RemoveAll(d.join(name)); err != nil {
 			return fmt.Errorf("remove %s: %w", d.join(name), err)
 		}
 	}

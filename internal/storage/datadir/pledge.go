@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -60,15 +59,4 @@ func (d *Dir) readList(name, magic string, labels ...string) (items []string, er
 		items = append(items, item)
 	}
 	return items, nil
-}
-
-// removeFreshMarks removes PLEDGE and WITNESS from a directory in which a member exists.
-func (d *Dir) removeFreshMarks() error {
-	names, err := listIfExists(d.fs, d.path)
-	for _, name := range []string{pledgeName, WitnessName} {
-		if err == nil && slices.Contains(names, name) {
-			err = d.removeMark(name)
-		}
-	}
-	return err
 }

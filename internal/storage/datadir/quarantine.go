@@ -115,11 +115,7 @@ func (d *Dir) decryptCause(stored string) (string, error) {
 // EndQuarantine removes the mark durably if there is one.
 func (d *Dir) EndQuarantine() error {
 	d.mustBeWritable()
-	_, exists, err := d.readSealed(quarantineName)
-	if err != nil || !exists {
-		return err
-	}
-	return d.removeMark(quarantineName)
+	return d.removeMarks(quarantineName)
 }
 
 // Forced reports whether --force-new-cluster has made the member a cluster of its own, and it has not started
