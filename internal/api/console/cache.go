@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"maps"
 	"net/http"
 	"sync"
 	"time"
@@ -41,27 +42,22 @@ const (
 )
 
 // cached serves equal requests of a session with one response.
-func (c *Console) cached(serve func(http.ResponseWriter, *http.Request, *session)) func(http.ResponseWriter, *http.Request, *session) {
-	return func(w http.ResponseWriter, r *http.Request, n *session) {
+func (c *Console) cached(serve endpoint) endpoint {
+	return func(w http.ResponseWriter, r *http.Request, n *session) (any, error) {
 		name, _ := c.user(r, n) // the connections of a session may have different certificates
-		c.cache.serve(w, r, n, [2]any{name, c.config.Server.Users()}, func(w http.ResponseWriter, r *http.Request) { serve(w, r, n) })
+		return nil, c.cache.serve(w, r, n, [2]any{name, c.config.Server.Users()}, serve)
 	}
 }
 
 // serve serves a request with the answer to an equal one of the same session, or with that of ask.
-func (a *responseCache) serve(w http.ResponseWriter, r *http.Request, n *session, users any, ask func(http.ResponseWriter, *http.Request)) {
+func (a *responseCache) serve(w http.ResponseWriter, r *http.Request, n *session, users any, ask endpoint) error {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxCachedRequestBytes+1))
 	if err != nil || len(body) > maxCachedRequestBytes {
-		(&httpError{http.StatusBadRequest, "The request is too long."}).write(w)
-		return
+		return &httpError{http.StatusBadRequest, "The request is too long."}
 	}
 	q := cacheKey{n, users, r.URL.Path, string(body)}
 	a.Lock()
-	for old, k := range a.entries {
-		if time.Since(k.at) > cacheTTL {
-			delete(a.entries, old)
-		}
-	}
+	maps.DeleteFunc(a.entries, func(_ cacheKey, k *cachedResponse) bool { return time.Since(k.at) > cacheTTL })
 	k := a.entries[q]
 	first := k == nil
 	if first {
@@ -81,19 +77,18 @@ func (a *responseCache) serve(w http.ResponseWriter, r *http.Request, n *session
 			defer cancel()
 			asked := r.Clone(ctx)
 			asked.Body = io.NopCloser(bytes.NewReader(body))
-			ask(k, asked)
+			ask.respond(k, asked, n)
 		}()
 	}
 	select {
 	case <-k.done:
 	case <-r.Context().Done():
-		return
+		return nil
 	}
-	for name, values := range k.header {
-		w.Header()[name] = values
-	}
+	maps.Copy(w.Header(), k.header)
 	w.WriteHeader(k.status)
 	_, _ = w.Write(k.body.Bytes())
+	return nil
 }
 
 // clear empties the cache after a change.

@@ -34,7 +34,7 @@ const alarmPath = "maintenance/alarm"
 
 // proxyAPICall passes a listed call on to the JSON gateway, as the session's user. A session that has not switched on
 // editing may only read, so its alarm requests are replaced by one that lists the alarms.
-func (c *Console) proxyAPICall(w http.ResponseWriter, r *http.Request, n *session) {
+func (c *Console) proxyAPICall(w http.ResponseWriter, r *http.Request, n *session) (any, error) {
 	path := strings.TrimPrefix(r.URL.Path, "/console/v3/")
 	asked := r.Clone(r.Context())
 	switch {
@@ -42,16 +42,13 @@ func (c *Console) proxyAPICall(w http.ResponseWriter, r *http.Request, n *sessio
 	case path == alarmPath && !n.editing():
 		asked.Body, asked.ContentLength = io.NopCloser(strings.NewReader(`{"action":"GET"}`)), -1
 	case writePaths[path] && !n.editing():
-		errReadOnly.write(w)
-		return
+		return nil, errReadOnly
 	case !writePaths[path]:
-		(&httpError{http.StatusNotFound, "The console does not make this call."}).write(w)
-		return
+		return nil, &httpError{http.StatusNotFound, "The console does not make this call."}
 	}
 	leave := n.acquireCallSlot(r.Context())
 	if leave == nil {
-		errBusy.write(w)
-		return
+		return nil, errBusy
 	}
 	defer leave()
 	asked.URL.Path, asked.URL.RawPath, asked.URL.RawQuery = "/v3/"+path, "", ""
@@ -60,6 +57,7 @@ func (c *Console) proxyAPICall(w http.ResponseWriter, r *http.Request, n *sessio
 	if path == alarmPath {
 		c.cache.clear()
 	}
+	return nil, nil
 }
 
 // errReadOnly is the answer to a change in a session that only reads.

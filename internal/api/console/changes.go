@@ -43,24 +43,22 @@ type eventBatch struct {
 
 // showChanges sends the changes of keys with a prefix over a WebSocket, because browsers open few
 // other connections at a time.
-func (c *Console) showChanges(w http.ResponseWriter, r *http.Request, n *session) {
+func (c *Console) showChanges(w http.ResponseWriter, r *http.Request, n *session) (any, error) {
 	asked := r.URL.Query()
 	prefix, err := base64.RawURLEncoding.DecodeString(asked.Get("prefix"))
 	after, notNumber := strconv.ParseInt(asked.Get("after"), 10, 64)
 	if err != nil || notNumber != nil {
-		(&httpError{http.StatusBadRequest, "The address of the watch is incomplete. Open the page again."}).write(w)
-		return
+		return nil, &httpError{http.StatusBadRequest, "The address of the watch is incomplete. Open the page again."}
 	}
 	select {
 	case n.watches <- struct{}{}:
 		defer func() { <-n.watches }()
 	default:
-		(&httpError{http.StatusTooManyRequests, "Your session has too many Live pages open. Close some."}).write(w)
-		return
+		return nil, &httpError{http.StatusTooManyRequests, "Your session has too many Live pages open. Close some."}
 	}
 	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{CompressionMode: websocket.CompressionDisabled})
 	if err != nil {
-		return // Accept has answered
+		return nil, nil // Accept has answered
 	}
 	defer func() { _ = conn.CloseNow() }()
 	// The connection outlives the session for a moment, so that the page learns why its watch has ended.
@@ -76,7 +74,7 @@ func (c *Console) showChanges(w http.ResponseWriter, r *http.Request, n *session
 	case code == codes.PermissionDenied:
 		reason = mayNotRead
 	case err != nil:
-		return // the page connects again, and asks for what it has not seen
+		return nil, nil // the page connects again, and asks for what it has not seen
 	}
 	if reason != "" {
 		last, cancel := context.WithTimeout(open, time.Second)
@@ -84,6 +82,7 @@ func (c *Console) showChanges(w http.ResponseWriter, r *http.Request, n *session
 		_ = send(last, conn, encode(eventBatch{Revision: "0", Error: reason}))
 	}
 	_ = conn.Close(websocket.StatusNormalClosure, "")
+	return nil, nil
 }
 
 // errBehind means that a browser reads too slowly.

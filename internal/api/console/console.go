@@ -94,24 +94,24 @@ func New(c Config) *Console {
 	for path, f := range assets() {
 		n.mux.Handle("GET "+path, f)
 	}
-	n.mux.HandleFunc("GET /console/session", n.showSession)
-	n.mux.HandleFunc("POST /console/session", n.signIn)
-	n.mux.HandleFunc("DELETE /console/session", n.signOut)
-	n.mux.HandleFunc("POST /console/editing", n.withSession(n.setEditing))
-	n.mux.HandleFunc("POST /console/value", n.withSession(n.showValue))
-	n.mux.HandleFunc("POST /console/yaml", n.withSession(n.checkYAML))
-	n.mux.HandleFunc("POST /console/deleted", n.withSession(n.showDeleted))
-	n.mux.HandleFunc("POST /console/object", n.withSession(n.showObject))
-	n.mux.HandleFunc("GET /console/value", n.withSession(n.downloadValue))
-	n.mux.HandleFunc("GET /console/changes", n.withSession(n.showChanges))
-	n.mux.HandleFunc("POST "+clusterPath, n.withSession(n.cached(n.showCluster)))
-	n.mux.HandleFunc("POST "+healthPath, n.withSession(n.cached(n.showCluster)))
-	n.mux.HandleFunc("POST /console/members", n.withSession(n.changeMembers))
-	n.mux.HandleFunc("POST /console/launch", n.withSession(n.showLaunch))
-	n.mux.HandleFunc("POST /console/repair", n.withSession(n.repair))
-	n.mux.HandleFunc("POST /console/passwordless", n.withSession(n.showPasswordless))
-	n.mux.HandleFunc("POST /console/v3/browse/busiest", n.withSession(n.cached(n.proxyAPICall)))
-	n.mux.HandleFunc("POST /console/v3/", n.withSession(n.proxyAPICall))
+	n.mux.Handle("GET /console/session", endpoint(n.showSession))
+	n.mux.Handle("POST /console/session", endpoint(n.signIn))
+	n.mux.Handle("DELETE /console/session", endpoint(n.signOut))
+	n.mux.Handle("POST /console/editing", n.withSession(n.setEditing))
+	n.mux.Handle("POST /console/value", n.withSession(n.showValue))
+	n.mux.Handle("POST /console/yaml", n.withSession(n.checkYAML))
+	n.mux.Handle("POST /console/deleted", n.withSession(n.showDeleted))
+	n.mux.Handle("POST /console/object", n.withSession(n.showObject))
+	n.mux.Handle("GET /console/value", n.withSession(n.downloadValue))
+	n.mux.Handle("GET /console/changes", n.withSession(n.showChanges))
+	n.mux.Handle("POST "+clusterPath, n.withSession(n.cached(n.showCluster)))
+	n.mux.Handle("POST "+healthPath, n.withSession(n.cached(n.showCluster)))
+	n.mux.Handle("POST /console/members", n.withSession(n.changeMembers))
+	n.mux.Handle("POST /console/launch", n.withSession(n.showLaunch))
+	n.mux.Handle("POST /console/repair", n.withSession(n.repair))
+	n.mux.Handle("POST /console/passwordless", n.withSession(n.showPasswordless))
+	n.mux.Handle("POST /console/v3/browse/busiest", n.withSession(n.cached(n.proxyAPICall)))
+	n.mux.Handle("POST /console/v3/", n.withSession(n.proxyAPICall))
 	return n
 }
 
@@ -148,11 +148,22 @@ type httpError struct {
 	message string
 }
 
-// write answers with the message in the form that the gateway's errors have.
-func (e *httpError) write(w http.ResponseWriter) {
-	writeJSON(w, e.status, struct {
-		Message string `json:"message"`
-	}{e.message})
+func (e *httpError) Error() string { return e.message }
+
+// endpoint serves one path. It returns what is sent as JSON, or an error. If both are nil, it has answered by itself.
+type endpoint func(w http.ResponseWriter, r *http.Request, n *session) (answer any, err error)
+
+// ServeHTTP serves an endpoint that needs no session.
+func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) { e.respond(w, r, nil) }
+
+// respond calls e and writes its result. Errors have the form that those of the gateway have.
+func (e endpoint) respond(w http.ResponseWriter, r *http.Request, n *session) {
+	if answer, err := e(w, r, n); err != nil {
+		failed := httpErrorOf(err)
+		writeJSON(w, failed.status, map[string]string{"message": failed.message})
+	} else if answer != nil {
+		writeJSON(w, http.StatusOK, answer)
+	}
 }
 
 // writeJSON writes v as JSON.
@@ -171,7 +182,7 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 const maxBodyBytes = 1 << 20
 
 // decodeBody decodes the body of a request. It counts against the memory for requests until the request ends.
-func (c *Console) decodeBody(r *http.Request, into any) *httpError {
+func (c *Console) decodeBody(r *http.Request, into any) error {
 	claim := c.config.Server.Claim(c.config.Gateway.WithPeer(r).Context())
 	context.AfterFunc(r.Context(), claim.Close)
 	switch err := jsonapi.NewDecoder(r.Body, maxBodyBytes, claim, json.Unmarshal).Decode(into); {

@@ -18,32 +18,25 @@ import (
 const searchTime = 5 * time.Second
 
 // showDeleted answers a request for versions with the newest deletions of keys that are still gone.
-func (c *Console) showDeleted(w http.ResponseWriter, r *http.Request, n *session) {
+func (c *Console) showDeleted(_ http.ResponseWriter, r *http.Request, n *session) (any, error) {
 	var body json.RawMessage
 	if err := c.decodeBody(r, &body); err != nil {
-		err.write(w)
-		return
+		return nil, err
 	}
 	asked := &holdfastpb.VersionsRequest{}
 	if err := protojson.Unmarshal(body, asked); err != nil || asked.Limit < 1 || asked.Limit > 1000 || asked.Values {
-		(&httpError{http.StatusBadRequest, "The request must ask for 1 to 1000 versions, without their values."}).write(w)
-		return
+		return nil, &httpError{http.StatusBadRequest, "The request must ask for 1 to 1000 versions, without their values."}
 	}
 	leave := n.acquireCallSlot(r.Context())
 	if leave == nil {
-		errBusy.write(w)
-		return
+		return nil, errBusy
 	}
 	defer leave()
 	found, err := c.findDeleted(r.Context(), asked)
 	if err == nil {
 		body, err = protojson.Marshal(found)
 	}
-	if err != nil {
-		httpErrorOf(err).write(w)
-		return
-	}
-	writeJSON(w, http.StatusOK, body)
+	return body, err
 }
 
 // findDeleted reads the history until it has asked.Limit deletions, or for searchTime. If there is more, the last version of

@@ -11,28 +11,25 @@ import (
 
 // showObject answers with a Kubernetes object as YAML. The request has a key and a revision, or else the value
 // itself, which History may have read from the archive.
-func (c *Console) showObject(w http.ResponseWriter, r *http.Request, n *session) {
+func (c *Console) showObject(_ http.ResponseWriter, r *http.Request, n *session) (any, error) {
 	var asked struct {
 		Key, Value       []byte
 		Revision         int64 `json:",string"`
 		Secrets, Managed bool
 	}
-	if refused := c.decodeBody(r, &asked); refused != nil {
-		refused.write(w)
-		return
+	if err := c.decodeBody(r, &asked); err != nil {
+		return nil, err
 	}
 	if asked.Value == nil {
-		found, refused := c.getKey(r, n, &pb.RangeRequest{Key: asked.Key, Revision: asked.Revision, Serializable: asked.Revision > 0})
-		if refused != nil {
-			refused.write(w)
-			return
+		found, err := c.getKey(r, n, &pb.RangeRequest{Key: asked.Key, Revision: asked.Revision, Serializable: asked.Revision > 0})
+		if err != nil {
+			return nil, err
 		}
 		asked.Value = found.Kvs[0].Value
 	}
 	leave := n.acquireCallSlot(r.Context())
 	if leave == nil {
-		errBusy.write(w)
-		return
+		return nil, errBusy
 	}
 	defer leave()
 	c.decoding.Lock()
@@ -40,10 +37,10 @@ func (c *Console) showObject(w http.ResponseWriter, r *http.Request, n *session)
 	c.decoding.Unlock()
 	switch {
 	case errors.Is(err, kubeobject.ErrNoObject):
-		(&httpError{http.StatusUnprocessableEntity, "This value is not a Kubernetes object."}).write(w)
+		return nil, &httpError{http.StatusUnprocessableEntity, "This value is not a Kubernetes object."}
 	case err != nil:
-		(&httpError{http.StatusUnprocessableEntity, "This value cannot be shown as YAML: " + err.Error() + "."}).write(w)
+		return nil, &httpError{http.StatusUnprocessableEntity, "This value cannot be shown as YAML: " + err.Error() + "."}
 	default:
-		writeJSON(w, http.StatusOK, map[string]any{"yaml": object.YAML, "secret": object.Secret, "managed": object.Managed})
+		return map[string]any{"yaml": object.YAML, "secret": object.Secret, "managed": object.Managed}, nil
 	}
 }

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"errors"
 	"net/http"
 	"strconv"
 
@@ -12,30 +13,27 @@ import (
 )
 
 // showCluster answers with the state of the members. Every user may ask for that, as over the API.
-func (c *Console) showCluster(w http.ResponseWriter, r *http.Request, n *session) {
+func (c *Console) showCluster(_ http.ResponseWriter, r *http.Request, n *session) (any, error) {
 	leave := n.acquireCallSlot(r.Context())
 	if leave == nil {
-		errBusy.write(w)
-		return
+		return nil, errBusy
 	}
 	defer leave()
-	state, err := c.config.Cluster(r.Context())
-	if err != nil {
-		httpErrorOf(err).write(w)
-		return
-	}
-	writeJSON(w, http.StatusOK, state)
+	return c.config.Cluster(r.Context())
 }
 
 // httpErrorOf returns the HTTP error for an error of a call.
 func httpErrorOf(err error) *httpError {
+	if own := (*httpError)(nil); errors.As(err, &own) {
+		return own
+	}
 	s := status.Convert(err)
 	return &httpError{runtime.HTTPStatusFromCode(s.Code()), s.Message()}
 }
 
 // changeMembers changes the membership in several steps at once. The server allows that to root
 // only, and refuses what would cost the majority.
-func (c *Console) changeMembers(w http.ResponseWriter, r *http.Request, n *session) {
+func (c *Console) changeMembers(_ http.ResponseWriter, r *http.Request, n *session) (any, error) {
 	var asked struct {
 		Steps []struct {
 			Operation string
@@ -44,20 +42,17 @@ func (c *Console) changeMembers(w http.ResponseWriter, r *http.Request, n *sessi
 		}
 	}
 	if err := c.decodeBody(r, &asked); err != nil {
-		err.write(w)
-		return
+		return nil, err
 	}
 	if !n.editing() {
-		errReadOnly.write(w)
-		return
+		return nil, errReadOnly
 	}
 	change := &holdfastpb.ChangeRequest{}
 	for _, s := range asked.Steps {
 		id, err := strconv.ParseUint("0"+s.ID, 16, 64)
 		operation, known := holdfastpb.Operation_value[s.Operation]
 		if err != nil || !known {
-			(&httpError{http.StatusBadRequest, "The membership change has an unknown operation or an invalid member ID."}).write(w)
-			return
+			return nil, &httpError{http.StatusBadRequest, "The membership change has an unknown operation or an invalid member ID."}
 		}
 		change.Steps = append(change.Steps, &holdfastpb.Step{Operation: holdfastpb.Operation(operation), Id: id, PeerUrls: s.PeerURLs})
 	}
@@ -65,62 +60,49 @@ func (c *Console) changeMembers(w http.ResponseWriter, r *http.Request, n *sessi
 	c.cache.clear()
 	switch status.Convert(err).Message() {
 	case "":
-		writeJSON(w, http.StatusOK, struct{}{})
+		return struct{}{}, nil
 	case rpctypes.ErrorDesc(rpctypes.ErrGRPCUnhealthy):
-		(&httpError{http.StatusServiceUnavailable, "Too few members have been connected long enough for a safe change. Try again in a few seconds."}).write(w)
+		return nil, &httpError{http.StatusServiceUnavailable, "Too few members have been connected long enough for a safe change. Try again in a few seconds."}
 	case rpctypes.ErrorDesc(rpctypes.ErrGRPCLearnerNotReady):
-		(&httpError{http.StatusServiceUnavailable, "The new member has not caught up yet. Try again when it has no lag."}).write(w)
+		return nil, &httpError{http.StatusServiceUnavailable, "The new member has not caught up yet. Try again when it has no lag."}
 	default:
-		httpErrorOf(err).write(w)
+		return nil, err
 	}
 }
 
 // showLaunch answers with the command that starts a new member, and whether it needs certificate files.
-func (c *Console) showLaunch(w http.ResponseWriter, r *http.Request, _ *session) {
+func (c *Console) showLaunch(_ http.ResponseWriter, r *http.Request, _ *session) (any, error) {
 	var asked struct {
 		Name     string
 		PeerURLs []string
 	}
 	if err := c.decodeBody(r, &asked); err != nil {
-		err.write(w)
-		return
+		return nil, err
 	}
 	command, files, err := c.config.Launch(r.Context(), asked.Name, asked.PeerURLs)
-	if err != nil {
-		httpErrorOf(err).write(w)
-		return
-	}
-	writeJSON(w, http.StatusOK, struct {
-		Command string `json:"command"`
-		Files   bool   `json:"files"`
-	}{command, files})
+	return map[string]any{"command": command, "files": files}, err
 }
 
 // repair makes a member in quarantine, whose state is wrong, fetch it from the others. Only root may ask for it.
-func (c *Console) repair(w http.ResponseWriter, r *http.Request, n *session) {
+func (c *Console) repair(_ http.ResponseWriter, r *http.Request, n *session) (any, error) {
 	var asked struct{ ID string }
 	if err := c.decodeBody(r, &asked); err != nil {
-		err.write(w)
-		return
+		return nil, err
 	}
 	id, err := strconv.ParseUint(asked.ID, 16, 64)
 	if err != nil {
-		(&httpError{http.StatusBadRequest, "The member ID is invalid."}).write(w)
-		return
+		return nil, &httpError{http.StatusBadRequest, "The member ID is invalid."}
 	}
 	if !n.editing() {
-		errReadOnly.write(w)
-		return
+		return nil, errReadOnly
 	}
 	if err := c.config.Server.AllowAdmin(r.Context()); err != nil {
-		httpErrorOf(err).write(w)
-		return
+		return nil, err
 	}
 	err = c.config.Repair(r.Context(), id)
 	c.cache.clear()
 	if err != nil {
-		(&httpError{http.StatusConflict, err.Error()}).write(w)
-		return
+		return nil, &httpError{http.StatusConflict, err.Error()}
 	}
-	writeJSON(w, http.StatusOK, struct{}{})
+	return struct{}{}, nil
 }

@@ -240,34 +240,32 @@ func (c *Console) sessionInfo(r *http.Request, n *session) sessionInfo {
 }
 
 // showSession responds with the sessionInfo. A browser that needs no password gets its session here.
-func (c *Console) showSession(w http.ResponseWriter, r *http.Request) {
+func (c *Console) showSession(w http.ResponseWriter, r *http.Request, _ *session) (any, error) {
 	_, n := c.sessionOf(r)
 	if _, ok := c.user(r, n); ok && n == nil {
 		var handle string
 		handle, n = c.sessions.create(nil, time.Now())
 		c.setCookie(w, r, handle)
 	}
-	writeJSON(w, http.StatusOK, c.sessionInfo(r, n))
+	return c.sessionInfo(r, n), nil
 }
 
 // signIn begins a session with a password.
-func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
+func (c *Console) signIn(w http.ResponseWriter, r *http.Request, _ *session) (any, error) {
 	var asked struct{ User, Password string }
 	if err := c.decodeBody(r, &asked); err != nil {
-		err.write(w)
-		return
+		return nil, err
 	}
 	n, err := c.checkPassword(c.config.Gateway.WithPeer(r).Context(), asked.User, asked.Password)
 	if err != nil {
-		signInFailed(err).write(w)
-		return
+		return nil, signInFailed(err)
 	}
 	if old, _ := c.sessionOf(r); old != "" {
 		c.sessions.end(old)
 	}
 	handle, _ := c.sessions.add(n, time.Now())
 	c.setCookie(w, r, handle)
-	writeJSON(w, http.StatusOK, c.sessionInfo(r, n))
+	return c.sessionInfo(r, n), nil
 }
 
 // checkPassword returns a session that has only its user. Without a quorum, that is a session for the outage.
@@ -301,44 +299,40 @@ func signInFailed(err error) *httpError {
 }
 
 // signOut ends a session.
-func (c *Console) signOut(w http.ResponseWriter, r *http.Request) {
+func (c *Console) signOut(w http.ResponseWriter, r *http.Request, _ *session) (any, error) {
 	if handle, _ := c.sessionOf(r); handle != "" {
 		c.sessions.end(handle)
 	}
 	c.setCookie(w, r, "")
-	writeJSON(w, http.StatusOK, struct{}{})
+	return struct{}{}, nil
 }
 
 // setEditing allows a session to change data, or forbids it again.
-func (c *Console) setEditing(w http.ResponseWriter, r *http.Request, n *session) {
+func (c *Console) setEditing(_ http.ResponseWriter, r *http.Request, n *session) (any, error) {
 	var asked struct{ On bool }
 	if err := c.decodeBody(r, &asked); err != nil {
-		err.write(w)
-		return
+		return nil, err
 	}
 	if asked.On && !c.mayEdit(r) {
-		(&httpError{http.StatusForbidden, "This console is read-only, because the cluster has neither users nor client certificates. " +
-			"Start the member with --console=write to change data here."}).write(w)
-		return
+		return nil, &httpError{http.StatusForbidden, "This console is read-only, because the cluster has neither users nor client certificates. " +
+			"Start the member with --console=write to change data here."}
 	}
 	n.mu.Lock()
 	n.mu.editing = asked.On
 	n.mu.Unlock()
-	writeJSON(w, http.StatusOK, c.sessionInfo(r, n))
+	return c.sessionInfo(r, n), nil
 }
 
 // withSession serves a request of a session whose user is known. Its context makes calls as that user,
 // and ends with the session.
-func (c *Console) withSession(serve func(http.ResponseWriter, *http.Request, *session)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
+func (c *Console) withSession(serve endpoint) endpoint {
+	return func(w http.ResponseWriter, r *http.Request, _ *session) (any, error) {
 		_, n := c.sessionOf(r)
 		if _, ok := c.user(r, n); !ok || n == nil {
-			errSignIn.write(w)
-			return
+			return nil, errSignIn
 		}
 		if n.outage != nil && r.URL.Path != healthPath && r.URL.Path != clusterPath {
-			errOutage.write(w)
-			return
+			return nil, errOutage
 		}
 		ctx, cancel := context.WithCancel(c.config.Gateway.WithPeer(r).Context())
 		defer cancel()
@@ -346,6 +340,6 @@ func (c *Console) withSession(serve func(http.ResponseWriter, *http.Request, *se
 		if n.login != nil {
 			ctx = n.login.Context(ctx)
 		}
-		serve(w, r.WithContext(ctx), n)
+		return serve(w, r.WithContext(ctx), n)
 	}
 }

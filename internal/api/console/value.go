@@ -37,7 +37,7 @@ func newValue(kv *mvccpb.KeyValue, most int, revision int64) value {
 }
 
 // getKey reads a key.
-func (c *Console) getKey(r *http.Request, n *session, request *pb.RangeRequest) (*pb.RangeResponse, *httpError) {
+func (c *Console) getKey(r *http.Request, n *session, request *pb.RangeRequest) (*pb.RangeResponse, error) {
 	leave := n.acquireCallSlot(r.Context())
 	if leave == nil {
 		return nil, errBusy
@@ -45,7 +45,7 @@ func (c *Console) getKey(r *http.Request, n *session, request *pb.RangeRequest) 
 	defer leave()
 	found, err := pb.NewKVClient(c.config.Conn).Range(r.Context(), request)
 	if err != nil {
-		return nil, httpErrorOf(err)
+		return nil, err
 	}
 	if len(found.Kvs) == 0 {
 		return nil, &httpError{http.StatusNotFound, "There is no such key."}
@@ -54,7 +54,7 @@ func (c *Console) getKey(r *http.Request, n *session, request *pb.RangeRequest) 
 }
 
 // showValue answers with a version of a key and the beginning of its value.
-func (c *Console) showValue(w http.ResponseWriter, r *http.Request, n *session) {
+func (c *Console) showValue(_ http.ResponseWriter, r *http.Request, n *session) (any, error) {
 	var asked struct {
 		Key          []byte
 		Revision     int64 `json:",string"`
@@ -66,35 +66,33 @@ func (c *Console) showValue(w http.ResponseWriter, r *http.Request, n *session) 
 		found, err = c.getKey(r, n, &pb.RangeRequest{Key: asked.Key, Revision: asked.Revision, Serializable: asked.Serializable})
 	}
 	if err != nil {
-		err.write(w)
-		return
+		return nil, err
 	}
 	shown := newValue(found.Kvs[0], maxShownBytes, found.Header.Revision)
 	if at, ok := c.config.Server.MadeAt(found.Kvs[0].ModRevision); ok {
 		shown.Time = at.UnixMilli()
 	}
-	writeJSON(w, http.StatusOK, shown)
+	return shown, nil
 }
 
 // downloadValue answers with a whole value, as a file that no browser displays.
-func (c *Console) downloadValue(w http.ResponseWriter, r *http.Request, n *session) {
+func (c *Console) downloadValue(w http.ResponseWriter, r *http.Request, n *session) (any, error) {
 	asked := r.URL.Query()
 	key, err := base64.RawURLEncoding.DecodeString(asked.Get("key"))
 	revision, notNumber := strconv.ParseInt(asked.Get("revision"), 10, 64)
 	if err != nil || notNumber != nil {
-		(&httpError{http.StatusBadRequest, "The address of the download is incomplete. Open the key again."}).write(w)
-		return
+		return nil, &httpError{http.StatusBadRequest, "The address of the download is incomplete. Open the key again."}
 	}
-	found, refused := c.getKey(r, n, &pb.RangeRequest{Key: key, Revision: revision, Serializable: revision > 0}) // this member has shown that revision
-	if refused != nil {
-		refused.write(w)
-		return
+	found, err := c.getKey(r, n, &pb.RangeRequest{Key: key, Revision: revision, Serializable: revision > 0}) // this member has shown that revision
+	if err != nil {
+		return nil, err
 	}
 	h := w.Header()
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("Content-Disposition", `attachment; filename="`+fileName(key)+`"`)
 	h.Set("Content-Length", strconv.Itoa(len(found.Kvs[0].Value)))
 	_, _ = w.Write(found.Kvs[0].Value)
+	return nil, nil
 }
 
 // fileName returns the last part of a key as far as every system has it in names of files.

@@ -11,14 +11,13 @@ import (
 )
 
 // checkYAML answers with the syntax error of an edited value that is meant to be YAML, or with none.
-func (c *Console) checkYAML(w http.ResponseWriter, r *http.Request, _ *session) {
+func (c *Console) checkYAML(_ http.ResponseWriter, r *http.Request, _ *session) (any, error) {
 	var asked struct {
 		Key           []byte
 		Before, After string
 	}
 	if err := c.decodeBody(r, &asked); err != nil {
-		err.write(w)
-		return
+		return nil, err
 	}
 	c.decoding.Lock()
 	structured, err := parseYAML(asked.Before)
@@ -29,7 +28,7 @@ func (c *Console) checkYAML(w http.ResponseWriter, r *http.Request, _ *session) 
 	if extension := path.Ext(string(asked.Key)); err != nil && (wasYAML || extension == ".yaml" || extension == ".yml") {
 		answer["error"] = strings.TrimPrefix(err.Error(), "yaml: ")
 	}
-	writeJSON(w, http.StatusOK, answer)
+	return answer, nil
 }
 
 // parseYAML parses all documents of a text. structured reports whether one is a mapping or a list: most text is a valid scalar.
