@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -12,19 +13,14 @@ func (f *program) alarmCommand() *cobra.Command {
 		Use:   "alarm <subcommand>",
 		Short: "List the alarms of the cluster, or clear them",
 	}
-	cmd.AddCommand(f.alarmDisarmCommand(), f.alarmListCommand())
-	return cmd
-}
-
-func (f *program) alarmListCommand() *cobra.Command {
-	return requestCommand(f, "list", "List all alarms", 0, "alarm list command accepts no arguments",
-		func(ctx context.Context, client *clientv3.Client, p alarmPrinter, _ []string) error {
-			resp, err := client.AlarmList(ctx)
-			if err != nil {
-				return err
-			}
-			return p.Alarm(resp)
-		})
+	cmd.AddCommand(f.alarmDisarmCommand())
+	return f.withRPCs(cmd, []rpc{
+		{"list", "List all alarms", 0, "alarm list command accepts no arguments", usualFormats,
+			func(ctx context.Context, client *clientv3.Client, _ []string) (reply, error) {
+				resp, err := client.AlarmList(ctx)
+				return alarmReply((*pb.AlarmResponse)(resp)), err
+			}},
+	})
 }
 
 func (f *program) alarmDisarmCommand() *cobra.Command {
@@ -39,12 +35,9 @@ An alarm whose cause is still there comes back. NOSPACE clears itself when there
 		if len(args) != 0 {
 			return badArguments("alarm disarm command accepts no arguments")
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p alarmPrinter) error {
+		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.AlarmDisarm(ctx, &clientv3.AlarmMember{})
-			if err != nil {
-				return err
-			}
-			return p.Alarm(resp)
+			return alarmReply((*pb.AlarmResponse)(resp)), err
 		})
 	})
 	return cmd

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -19,19 +20,14 @@ func (f *program) authCommand() *cobra.Command {
 As long as authentication is not enabled, everybody may do everything. To enable it there must be a user root who
 has the role root; "auth enable" creates that role and grants it to that user if necessary.`,
 	}
-	cmd.AddCommand(f.authStatusCommand(), f.authEnableCommand(), f.authDisableCommand())
-	return cmd
-}
-
-func (f *program) authStatusCommand() *cobra.Command {
-	return requestCommand(f, "status", "Show whether authentication is enabled", 0, "auth status command does not accept any arguments",
-		func(ctx context.Context, client *clientv3.Client, p authInfoPrinter, _ []string) error {
-			resp, err := client.AuthStatus(ctx)
-			if err != nil {
-				return err
-			}
-			return p.AuthStatus(resp)
-		})
+	cmd.AddCommand(f.authEnableCommand(), f.authDisableCommand())
+	return f.withRPCs(cmd, []rpc{
+		{"status", "Show whether authentication is enabled", 0, "auth status command does not accept any arguments", withProtobuf,
+			func(ctx context.Context, client *clientv3.Client, _ []string) (reply, error) {
+				resp, err := client.AuthStatus(ctx)
+				return authStatusReply((*pb.AuthStatusResponse)(resp)), err
+			}},
+	})
 }
 
 func (f *program) authEnableCommand() *cobra.Command {

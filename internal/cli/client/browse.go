@@ -12,10 +12,14 @@ import (
 	"holdfast/internal/holdfastpb"
 )
 
-// browse runs do on a client of holdfast.v1.Browse, the gRPC service behind ls, find, du, top and can.
-func (c *connector) browse(cmd *cobra.Command, do func(context.Context, holdfastpb.BrowseClient) error) error {
+// browse runs do with a client of holdfast.v1.Browse, the gRPC service behind ls, find, du, top and can.
+func (f *program) browse(cmd *cobra.Command, do func(context.Context, holdfastpb.BrowseClient, *printer) error) error {
+	c, p, err := f.connect(cmd, basicFormats)
+	if err != nil {
+		return err
+	}
 	return c.withExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
-		return do(ctx, holdfastpb.NewBrowseClient(client.ActiveConnection()))
+		return do(ctx, holdfastpb.NewBrowseClient(client.ActiveConnection()), p)
 	})
 }
 

@@ -11,11 +11,6 @@ import (
 	"holdfast/internal/holdfastpb"
 )
 
-// canPrinter answers whether a user may do something.
-type canPrinter interface {
-	Can(permissionResult) error
-}
-
 // permissionResult says whether a user may access a range of keys, and by which roles. Together: only all Roles
 // together allow it. Partly: only some of the keys are allowed. Open: authentication is disabled.
 type permissionResult struct {
@@ -65,22 +60,15 @@ Users may ask about themselves. The role root may ask about everybody.`,
 			return err
 		}
 		op := clientv3.OpGet(key, opts...)
-		c, err := f.connector(cmd)
-		if err != nil {
-			return err
-		}
-		p, err := printerOf[canPrinter](f.globals, cmd)
-		if err != nil {
-			return err
-		}
-		return c.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient) error {
-			ctx, cancel := context.WithTimeout(ctx, c.timeout)
+		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *printer) error {
+			ctx, cancel := context.WithTimeout(ctx, f.globals.commandTimeout)
 			defer cancel()
 			r, err := client.Can(ctx, &holdfastpb.CanRequest{User: args[0], Key: op.KeyBytes(), RangeEnd: op.RangeBytes(), Write: args[1] == "write"})
 			if err != nil {
 				return err
 			}
-			if err := p.Can(permissionResult{r.Allowed, r.Roles, r.Together, r.Partly, r.Open}); err != nil {
+			result := permissionResult{r.Allowed, r.Roles, r.Together, r.Partly, r.Open}
+			if err := p.print(sentenceReply(result, "%s", result.sentence())); err != nil {
 				return err
 			}
 			if !r.Allowed {

@@ -15,8 +15,7 @@
 // whole program under the name etcdctl, where those flags belong to the root and may precede the command.
 // A command that fails has already printed the error; ExitCode returns the exit code.
 //
-// Each command has a file, and each format a printer (print_*.go). Each group of replies has an
-// interface, such as kvPrinter. A printer implements only the interfaces that its format supports.
+// Each command has a file. A reply (reply_*.go) has a response and the functions that print it in each format.
 package client
 
 import (

@@ -46,7 +46,7 @@ func (f *program) connector(cmd *cobra.Command) (*connector, error) {
 		return nil, err
 	}
 	stderr := cmd.ErrOrStderr()
-	c := &connector{transfer: &transferProgress{pages: cmd.Flags().Lookup("limit") != nil}, timeout: g.commandTimeout, diagnoses: cmd.Root().Name() == "holdfast"}
+	c := &connector{transfer: &transferProgress{pages: cmd.Flags().Lookup("limit") != nil}, timeout: g.commandTimeout, diagnoses: isHoldfast(cmd)}
 	switch {
 	case g.debug:
 		showSettings(cmd, stderr)
@@ -225,29 +225,62 @@ func showSettings(cmd *cobra.Command, stderr io.Writer) {
 	})
 }
 
-// runRequest calls do with a client, the printer P of the chosen format, and a context that has the
-// time limit of one request.
-func runRequest[P any](f *program, cmd *cobra.Command, do func(context.Context, *clientv3.Client, P) error) error {
+// connect returns the connector and the printer of cmd, whose replies have the supported formats.
+func (f *program) connect(cmd *cobra.Command, supported formatSet) (*connector, *printer, error) {
 	c, err := f.connector(cmd)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
-	p, err := printerOf[P](f.globals, cmd)
+	p, err := f.globals.printer(cmd, supported)
+	return c, p, err
+}
+
+// call sends one request of cmd with send, and prints the reply.
+func (f *program) call(cmd *cobra.Command, supported formatSet, send func(context.Context, *clientv3.Client) (reply, error)) error {
+	c, p, err := f.connect(cmd, supported)
 	if err != nil {
 		return err
 	}
-	return c.request(func(ctx context.Context, client *clientv3.Client) error { return do(ctx, client, p) })
+	return c.call(p, send)
 }
 
-// requestCommand returns a command that takes n arguments and passes them to do through runRequest.
-// usage is the error text for another number of arguments.
-func requestCommand[P any](f *program, use, short string, n int, usage string, do func(context.Context, *clientv3.Client, P, []string) error) *cobra.Command {
-	return &cobra.Command{Use: use, Short: short, RunE: action(func(cmd *cobra.Command, args []string) error {
-		if len(args) != n {
-			return badArguments("%s", usage)
-		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p P) error { return do(ctx, client, p, args) })
-	})}
+func (c *connector) call(p *printer, send func(context.Context, *clientv3.Client) (reply, error)) error {
+	r, err := fetch(c, send)
+	if err != nil {
+		return err
+	}
+	return p.print(r)
+}
+
+// fetch is like connector.request, for a request with a result.
+func fetch[T any](c *connector, send func(context.Context, *clientv3.Client) (T, error)) (result T, err error) {
+	err = c.request(func(ctx context.Context, client *clientv3.Client) (err error) {
+		result, err = send(ctx, client)
+		return err
+	})
+	return result, err
+}
+
+// rpc describes a command that has no flags and sends one request.
+type rpc struct {
+	use, short string
+	args       int
+	usage      string // the error for another number of arguments
+	formats    formatSet
+	send       func(ctx context.Context, client *clientv3.Client, args []string) (reply, error)
+}
+
+// withRPCs adds a subcommand for each row to parent, and returns parent.
+func (f *program) withRPCs(parent *cobra.Command, rows []rpc) *cobra.Command {
+	for _, r := range rows {
+		parent.AddCommand(&cobra.Command{Use: r.use, Short: r.short, RunE: action(func(cmd *cobra.Command, args []string) error {
+			if len(args) != r.args {
+				return badArguments("%s", r.usage)
+			}
+			return f.call(cmd, r.formats, func(ctx context.Context, client *clientv3.Client) (reply, error) { return r.send(ctx, client, args) })
+		})})
+	}
+	return parent
 }
 
 // at returns a copy of c for one endpoint.

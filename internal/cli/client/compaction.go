@@ -30,7 +30,7 @@ times of the revisions since its start, and of those in its archive.`,
 		}
 		rev, err := strconv.ParseInt(args[0], 10, 64)
 		var keepFrom time.Time
-		if err != nil && acceptsNames(cmd) {
+		if err != nil && isHoldfast(cmd) {
 			if keepFrom, err = timetext.Parse(args[0], time.Now()); err != nil || keepFrom.After(time.Now()) {
 				err = fmt.Errorf("%q is neither a revision nor a duration such as 1h", args[0])
 			}

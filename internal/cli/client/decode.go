@@ -10,7 +10,7 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
-// addDecodeFlags defines the flags that show Kubernetes objects as YAML. printerOf reads them.
+// addDecodeFlags defines the flags that show Kubernetes objects as YAML. The printer reads them.
 func addDecodeFlags(cmd *cobra.Command) {
 	cmd.Flags().Bool("decode", false, "show the values that kube-apiserver has stored as YAML")
 	cmd.Flags().Bool("show-managed-fields", false, "with --decode, also show metadata.managedFields")
@@ -33,7 +33,7 @@ func decodeOptions(g *globals, cmd *cobra.Command) (*kubeobject.Options, error) 
 }
 
 // value returns the value of a key as --hex or --decode ask for it.
-func (p *simplePrinter) value(key, value []byte) []byte {
+func (p *printer) value(key, value []byte) []byte {
 	if p.decode == nil {
 		return p.encoded(value)
 	}

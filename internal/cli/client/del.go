@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -56,12 +57,9 @@ in which it can be interrupted, unless --range is set.`,
 		if flags.warn(args, cmd.ErrOrStderr()) {
 			time.Sleep(rangeDelay)
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p kvPrinter) error {
+		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.Delete(ctx, key, opts...)
-			if err != nil {
-				return err
-			}
-			return p.Del(resp)
+			return delReply((*pb.DeleteRangeResponse)(resp)), err
 		})
 	})
 	return cmd

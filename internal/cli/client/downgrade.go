@@ -8,11 +8,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// downgradePrinter prints the result of a step of a downgrade: validate, enable or cancel.
-type downgradePrinter interface {
-	Downgrade(step string, r *clientv3.DowngradeResponse) error
-}
-
 func (f *program) downgradeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "downgrade <subcommand>",
@@ -47,25 +42,10 @@ func (f *program) downgradeStep(step, use, short string, do clientv3.DowngradeAc
 				}
 				target = args[0]
 			}
-			return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p downgradePrinter) error {
+			return f.call(cmd, withProtobuf, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 				resp, err := client.Downgrade(ctx, do, target)
-				if err != nil {
-					return err
-				}
-				return p.Downgrade(step, resp)
+				return sentenceReply((*pb.DowngradeResponse)(resp), "Downgrade %s success, cluster version %s", step, (*pb.DowngradeResponse)(resp).GetVersion()), err
 			})
 		}),
 	}
-}
-
-func (p *simplePrinter) Downgrade(step string, r *clientv3.DowngradeResponse) error {
-	return p.line("Downgrade %s success, cluster version %s", step, (*pb.DowngradeResponse)(r).GetVersion())
-}
-
-func (p *jsonPrinter) Downgrade(_ string, r *clientv3.DowngradeResponse) error {
-	return p.print((*pb.DowngradeResponse)(r))
-}
-
-func (p *protobufPrinter) Downgrade(_ string, r *clientv3.DowngradeResponse) error {
-	return p.print((*pb.DowngradeResponse)(r))
 }

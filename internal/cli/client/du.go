@@ -8,11 +8,6 @@ import (
 	"holdfast/internal/holdfastpb"
 )
 
-// largestPrinter shows the largest prefixes and the largest keys.
-type largestPrinter interface {
-	Largest(prefixes, keys []listEntry) error
-}
-
 func (f *program) duCommand() *cobra.Command {
 	var delimiter, consistency string
 	var limit int64
@@ -46,17 +41,9 @@ count. All keys are read, which takes a few seconds for ten million.`,
 		if len(args) == 1 {
 			r.Prefix = []byte(args[0])
 		}
-		c, err := f.connector(cmd)
-		if err != nil {
-			return err
-		}
-		p, err := printerOf[largestPrinter](f.globals, cmd)
-		if err != nil {
-			return err
-		}
-		progress := StartProgress(cmd, "reading keys")
-		defer progress.End()
-		return c.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient) error {
+		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *printer) error {
+			progress := StartProgress(cmd, "reading keys")
+			defer progress.End()
 			stream, err := client.Largest(ctx, r)
 			var last *holdfastpb.LargestResponse
 			err = receiveAll(stream, err, func(next *holdfastpb.LargestResponse) error {
@@ -72,7 +59,7 @@ count. All keys are read, which takes a few seconds for ten million.`,
 				return err
 			}
 			progress.End()
-			return p.Largest(listEntries(last.GetPrefixes()), listEntries(last.GetValues()))
+			return p.print(largestReply(listEntries(last.GetPrefixes()), listEntries(last.GetValues())))
 		})
 	})
 	return cmd
@@ -84,4 +71,23 @@ func listEntries(names []*holdfastpb.Name) []listEntry {
 		list[i] = listEntry{Key: n.Name, Below: n.Below, Keys: n.Keys, Bytes: n.Bytes, Changed: n.Changed}
 	}
 	return list
+}
+
+// largestReply shows the largest prefixes, and then the largest keys.
+func largestReply(prefixes, keys []listEntry) reply {
+	return reply{
+		data: struct {
+			Prefixes []listEntry `json:"prefixes"`
+			Largest  []listEntry `json:"largest_keys"`
+		}{prefixes, keys},
+		simple: func(p *printer) {
+			p.list("LARGEST PREFIXES", prefixes, false)
+			p.endList("prefix", false)
+			if p.format == formatSimple && len(prefixes) > 0 && len(keys) > 0 {
+				p.line("")
+			}
+			p.list("LARGEST KEYS", keys, false)
+			p.endList("key", false)
+		},
+	}
 }

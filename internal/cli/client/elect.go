@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
@@ -31,7 +32,7 @@ With a proposal the command waits until it is elected, shows its key and proposa
 		case len(args) == 2 && listen:
 			return badArguments("proposal given but -l is set")
 		}
-		return f.untilSignal(cmd, func(ctx context.Context, client *clientv3.Client, p kvPrinter) error {
+		return f.untilSignal(cmd, func(ctx context.Context, client *clientv3.Client, p *printer) error {
 			session, err := newSession(ctx, client, 0)
 			if err != nil {
 				return err
@@ -47,9 +48,9 @@ With a proposal the command waits until it is elected, shows its key and proposa
 }
 
 // observeElection prints each leader and its proposals until ctx ends.
-func observeElection(ctx context.Context, election *concurrency.Election, p kvPrinter) error {
+func observeElection(ctx context.Context, election *concurrency.Election, p *printer) error {
 	for leader := range election.Observe(ctx) {
-		if err := p.Get(leader); err != nil {
+		if err := p.print(getReply((*pb.RangeResponse)(leader))); err != nil {
 			return err
 		}
 	}
@@ -60,7 +61,7 @@ func observeElection(ctx context.Context, election *concurrency.Election, p kvPr
 }
 
 // campaign campaigns with a proposal, and then leads until ctx ends.
-func campaign(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, session *concurrency.Session, election *concurrency.Election, proposal string, p kvPrinter) error {
+func campaign(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, session *concurrency.Session, election *concurrency.Election, proposal string, p *printer) error {
 	err := whileWaiting(ctx, cmd, client, func(ctx context.Context) error { return election.Campaign(ctx, proposal) })
 	if err != nil {
 		return err
@@ -69,7 +70,7 @@ func campaign(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, 
 	if err != nil {
 		return err
 	}
-	if err := p.Get(have); err != nil {
+	if err := p.print(getReply((*pb.RangeResponse)(have))); err != nil {
 		return err
 	}
 	select {

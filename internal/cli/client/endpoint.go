@@ -1,24 +1,14 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
-
-// endpointStatus is the status of one endpoint.
-type endpointStatus struct {
-	Endpoint string                   `json:"Endpoint"`
-	Status   *clientv3.StatusResponse `json:"Status"`
-}
-
-// endpointHash is the hash of an endpoint's keys with their history.
-type endpointHash struct {
-	Endpoint string                   `json:"Endpoint"`
-	HashKV   *clientv3.HashKVResponse `json:"HashKV"`
-}
 
 func (f *program) endpointCommand() *cobra.Command {
 	var cluster bool
@@ -51,14 +41,14 @@ term, Raft index, applied Raft index, errors, version to downgrade to, whether a
 			err = c.eachEndpoint(cmd, *cluster, "status", func(ctx context.Context, client *clientv3.Client, endpoint string) error {
 				resp, err := client.Status(ctx, endpoint)
 				if err == nil {
-					all = append(all, endpointStatus{endpoint, resp})
+					all = append(all, endpointStatus{endpoint, (*pb.StatusResponse)(resp)})
 					if note == "" {
 						note = machineVersionNotice(ctx, cmd, client)
 					}
 				}
 				return err
 			})
-			if shown := p.EndpointStatus(all); shown != nil {
+			if shown := p.print(statusReply(all)); shown != nil {
 				return shown
 			}
 			if note != "" {
@@ -85,19 +75,16 @@ func (f *program) endpointHashCommand(cluster *bool) *cobra.Command {
 		err = c.eachEndpoint(cmd, *cluster, "hash", func(ctx context.Context, client *clientv3.Client, endpoint string) error {
 			resp, err := client.HashKV(ctx, endpoint, rev)
 			if err == nil {
-				all = append(all, endpointHash{endpoint, resp})
+				all = append(all, endpointHash{endpoint, (*pb.HashKVResponse)(resp)})
 			}
 			return err
 		})
-		if shown := p.EndpointHashKV(all); shown != nil {
-			return shown
-		}
-		return err
+		return cmp.Or(p.print(hashReply(all)), err)
 	})
 	return cmd
 }
 
-func (f *program) endpointConnector(cmd *cobra.Command) (*connector, endpointPrinter, error) {
+func (f *program) endpointConnector(cmd *cobra.Command) (*connector, *printer, error) {
 	c, err := f.connector(cmd)
 	if err != nil {
 		return nil, nil, err
@@ -105,7 +92,7 @@ func (f *program) endpointConnector(cmd *cobra.Command) (*connector, endpointPri
 	if cmd.Name() == "status" {
 		f.globals.preferTable(cmd)
 	}
-	p, err := printerOf[endpointPrinter](f.globals, cmd)
+	p, err := f.globals.printer(cmd, endpointFormats)
 	return c, p, err
 }
 

@@ -6,24 +6,6 @@ import (
 
 // Functions for the commands of other packages.
 
-// Table prints a table on the standard output of cmd, as etcdctl does. On a terminal it fits the width.
-func Table(cmd *cobra.Command, header []string, rows [][]string) error {
-	return tableOf(cmd).draw(header, rows)
-}
-
-// TextTable is like Table, for cells that have text instead of numbers.
-func TextTable(cmd *cobra.Command, header []string, rows [][]string) error {
-	p := tableOf(cmd)
-	p.left = true
-	return p.draw(header, rows)
-}
-
-func tableOf(cmd *cobra.Command) *tablePrinter {
-	out := cmd.OutOrStdout()
-	wide := cmd.Flag("wide")
-	return &tablePrinter{out: out, screen: screenOf(cmd, out), wide: wide != nil && wide.Value.String() == "true"}
-}
-
 // Action returns the RunE of a command that calls do. It prints an error once, without the usage text.
 func Action(do func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return action(do)

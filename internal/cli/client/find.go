@@ -1,8 +1,8 @@
 package client
 
 import (
+	"cmp"
 	"context"
-	"errors"
 
 	"github.com/spf13/cobra"
 
@@ -48,21 +48,16 @@ The member scans all of these keys, which takes a few seconds for ten million. C
 		if len(args) == 2 {
 			r.Prefix = []byte(args[1])
 		}
-		c, err := f.connector(cmd)
-		if err != nil {
-			return err
-		}
-		p, err := printerOf[lsPrinter](f.globals, cmd)
-		if err != nil {
-			return err
-		}
-		names := !long && f.globals.writeOut == formatSimple
-		progress := StartProgress(cmd, "searching keys")
-		defer progress.End()
-		return c.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient) error {
-			err := searchKeys(ctx, client, r, limit, progress, func(keys []listEntry) error { return p.List(keys, names) })
+		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *printer) error {
+			names := !long && p.format == formatSimple
+			progress := StartProgress(cmd, "searching keys")
+			err := searchKeys(ctx, client, r, limit, progress, func(keys []listEntry) error {
+				p.list("NAME", keys, names)
+				return p.err
+			})
 			progress.End()
-			return errors.Join(err, p.ListEnd(names)) // what was found before Ctrl-C is shown
+			p.endList("key", names) // what was found before Ctrl-C is shown
+			return cmp.Or(err, p.err)
 		})
 	})
 	return cmd

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -73,11 +74,7 @@ func (f *program) getCommand() *cobra.Command {
 		if past.at != "" || past.from != "" {
 			return f.getHistorical(cmd, args, flags, past)
 		}
-		c, err := f.connector(cmd)
-		if err != nil {
-			return err
-		}
-		p, err := printerOf[kvPrinter](f.globals, cmd)
+		c, p, err := f.connect(cmd, usualFormats)
 		if err != nil {
 			return err
 		}
@@ -87,36 +84,26 @@ func (f *program) getCommand() *cobra.Command {
 		if err := flags.onlyValues(p); err != nil {
 			return err
 		}
-		return c.request(func(ctx context.Context, client *clientv3.Client) error {
-			var resp *clientv3.GetResponse
-			if flags.stream {
-				resp, err = getStream(ctx, client, key, opts)
-			} else {
-				resp, err = client.Get(ctx, key, opts...)
-			}
-			if err != nil {
-				return err
-			}
-			return p.Get(resp)
+		return c.call(p, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+			resp, err := flags.get(ctx, client, key, opts)
+			return getReply((*pb.RangeResponse)(resp)), err
 		})
 	})
 	return cmd
 }
 
 // onlyValues lets a printer leave out the keys if --print-value-only is set.
-func (g *getFlags) onlyValues(p kvPrinter) error {
-	if !g.printValueOnly {
-		return nil
-	}
-	simple, ok := p.(*simplePrinter)
-	if !ok {
+func (g *getFlags) onlyValues(p *printer) error {
+	if p.valueOnly = g.printValueOnly; p.valueOnly && p.format != formatSimple {
 		return badArguments("print-value-only is only for `--write-out=simple`")
 	}
-	simple.valueOnly = true
 	return nil
 }
 
-func getStream(ctx context.Context, client *clientv3.Client, key string, opts []clientv3.OpOption) (*clientv3.GetResponse, error) {
+func (g *getFlags) get(ctx context.Context, client *clientv3.Client, key string, opts []clientv3.OpOption) (*clientv3.GetResponse, error) {
+	if !g.stream {
+		return client.Get(ctx, key, opts...)
+	}
 	stream, err := client.GetStream(ctx, key, opts...)
 	if err != nil {
 		return nil, err

@@ -12,14 +12,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// endpointHealth reports whether a member answers a linearizable read and has no alarms.
-type endpointHealth struct {
-	Endpoint string `json:"endpoint"`
-	Health   bool   `json:"health"`
-	Took     string `json:"took"` // duration of the read in Go's format; empty if the client could not be created
-	Error    string `json:"error,omitempty"`
-}
-
 func (f *program) endpointHealthCommand(cluster *bool) *cobra.Command {
 	return &cobra.Command{
 		Use:   "health",
@@ -39,7 +31,7 @@ func (f *program) endpointHealthCommand(cluster *bool) *cobra.Command {
 				asked.Go(func() { all[i] = c.health(endpoint) })
 			}
 			asked.Wait()
-			if err := p.EndpointHealth(all); err != nil {
+			if err := p.print(healthReply(all)); err != nil {
 				return err
 			}
 			for _, h := range all {

@@ -45,7 +45,7 @@ func usage(cmd *cobra.Command) error {
 	}
 	switch {
 	case !client.HasAvailableFlags():
-	case cmd.Root().Name() == "holdfast":
+	case isHoldfast(cmd):
 		b.WriteString("\n\"holdfast options\" lists the flags of every client command, such as --endpoints, --user and --write-out.\n")
 	default:
 		fmt.Fprintf(&b, "\nFlags of every client command (also as HOLDFASTCTL_<NAME> or ETCDCTL_<NAME> in the environment):\n%s", client.FlagUsages())

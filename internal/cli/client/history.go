@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"strconv"
 	"strings"
 	"time"
 
@@ -32,12 +31,6 @@ type keyVersion struct {
 	Address     string `json:"address,omitempty"`
 	Through     string `json:"through,omitempty"`
 	Cause       string `json:"cause,omitempty"`
-}
-
-// historyPrinter prints versions of keys as they arrive, with their values if values is set. VersionsEnd comes last.
-type historyPrinter interface {
-	Versions(versions []keyVersion, values bool) error
-	VersionsEnd(values bool) error
 }
 
 // versionsPage is how many versions are asked for at a time.
@@ -89,17 +82,22 @@ compaction. If changes are missing, the command says so.`,
 				return err
 			}
 		}
-		p, err := printerOf[historyPrinter](f.globals, cmd)
+		p, err := f.globals.printer(cmd, basicFormats)
 		if err != nil {
 			return err
 		}
 		if limit == 0 {
 			limit = math.MaxInt64
 		}
+		header := []string{"time", "revision", "change", "by", "key"}
+		if values {
+			header = append(header, "value")
+		}
 		return f.withHistory(cmd, &source, func(ctx context.Context, past HistoryReader) error {
-			last, err := eachVersion(ctx, past, r, limit, func(versions []keyVersion) error { return p.Versions(versions, values) })
+			last, err := eachVersion(ctx, past, r, limit, func(versions []keyVersion) error { return p.versions(versions, values) })
 			if err == nil {
-				err = p.VersionsEnd(values)
+				p.endTable(header...)
+				err = p.err
 			}
 			switch stderr := cmd.ErrOrStderr(); {
 			case err != nil:
@@ -170,53 +168,28 @@ func (v *keyVersion) author() string {
 	return cmp.Or(v.Cause, text, "-")
 }
 
-func (p *simplePrinter) Versions(versions []keyVersion, values bool) error {
-	s := &errWriter{w: p.out}
-	for i := range versions {
-		v := &versions[i]
-		s.printf("%-20s %10d  %-6s  %s  %s\n", v.displayTime(), v.Revision, v.Change, v.author(), p.encoded(v.Key))
-		if !values || v.Change != "put" {
-			continue
-		}
-		value := p.value(v.Key, v.Value)
-		if s.terminal() { // indented, so that no line of a value looks like a change
-			value = bytes.ReplaceAll(append([]byte("  "), value...), []byte("\n"), []byte("\n  "))
-		}
-		s.printf("%s\n", multiline(value))
-	}
-	return s.err
-}
-
-func (p *simplePrinter) VersionsEnd(bool) error { return nil }
-
-func (p *jsonPrinter) Versions(versions []keyVersion, _ bool) error {
+// versions prints versions of keys as they arrive, with their values if values is set.
+func (p *printer) versions(versions []keyVersion, values bool) error {
 	for _, v := range versions {
-		if err := p.print(v); err != nil {
-			return err
+		cells := []any{v.displayTime(), v.Revision, v.Change, v.author()}
+		switch {
+		case p.format == formatJSON:
+			p.json(v)
+		case p.format == formatTable && values:
+			p.addRow(append(cells, p.cell(v.Key), p.cell(v.Value))...)
+		case p.format == formatTable:
+			p.addRow(append(cells, p.cell(v.Key))...)
+		default:
+			p.line("%-20s %10d  %-6s  %s  %s", append(cells, p.encoded(v.Key))...)
+			if !values || v.Change != "put" {
+				continue
+			}
+			value := p.value(v.Key, v.Value)
+			if p.terminal() { // indented, so that no line of a value looks like a change
+				value = bytes.ReplaceAll(append([]byte("  "), value...), []byte("\n"), []byte("\n  "))
+			}
+			p.line("%s", multiline(value))
 		}
 	}
-	return nil
-}
-
-func (p *jsonPrinter) VersionsEnd(bool) error { return nil }
-
-// Versions collects the rows, because the columns of a table fit its widest cells.
-func (p *dataTablePrinter) Versions(versions []keyVersion, values bool) error {
-	for i := range versions {
-		v := &versions[i]
-		row := []string{v.displayTime(), strconv.FormatInt(v.Revision, 10), v.Change, v.author(), p.cell(v.Key)}
-		if values {
-			row = append(row, p.cell(v.Value))
-		}
-		p.rows = append(p.rows, row)
-	}
-	return nil
-}
-
-func (p *dataTablePrinter) VersionsEnd(values bool) error {
-	header := []string{"time", "revision", "change", "by", "key", "value"}
-	if !values {
-		header = header[:5]
-	}
-	return p.draw(header, p.rows)
+	return p.err
 }

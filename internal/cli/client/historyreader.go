@@ -214,7 +214,7 @@ func (f *program) getHistorical(cmd *cobra.Command, args []string, g *getFlags, 
 		r.Time = LastState
 	}
 	r.Limit, r.KeysOnly = g.limit, g.keysOnly
-	p, err := printerOf[kvPrinter](f.globals, cmd)
+	p, err := f.globals.printer(cmd, usualFormats)
 	if err != nil {
 		return err
 	}
@@ -240,6 +240,6 @@ func (f *program) getHistorical(cmd *cobra.Command, args []string, g *getFlags, 
 		}
 		answer.Count = int64(len(answer.Kvs))
 		fmt.Fprintf(cmd.ErrOrStderr(), "As of %s.\n", state)
-		return p.Get((*clientv3.GetResponse)(answer))
+		return p.print(getReply(answer))
 	})
 }

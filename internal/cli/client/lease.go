@@ -47,12 +47,12 @@ func (f *program) leaseGrantCommand() *cobra.Command {
 		if err != nil {
 			return badArguments("bad TTL (%w)", err)
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p leasePrinter) error {
+		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.Grant(ctx, ttl)
 			if err != nil {
-				return fmt.Errorf("failed to grant lease (%w)", err)
+				return reply{}, fmt.Errorf("failed to grant lease (%w)", err)
 			}
-			return p.Grant(resp)
+			return grantReply(resp), nil
 		})
 	})
 	return cmd
@@ -65,12 +65,12 @@ func (f *program) leaseRevokeCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p leasePrinter) error {
+		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.Revoke(ctx, id)
 			if err != nil {
-				return fmt.Errorf("failed to revoke lease (%w)", err)
+				return reply{}, fmt.Errorf("failed to revoke lease (%w)", err)
 			}
-			return p.Ack((*pb.LeaseRevokeResponse)(resp), "lease %016x revoked", id)
+			return sentenceReply((*pb.LeaseRevokeResponse)(resp), "lease %016x revoked", id), nil
 		})
 	})
 	return cmd
@@ -89,12 +89,9 @@ func (f *program) leaseTimeToLiveCommand() *cobra.Command {
 		if keys {
 			opts = append(opts, clientv3.WithAttachedKeys())
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p leasePrinter) error {
+		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.TimeToLive(ctx, id, opts...)
-			if err != nil {
-				return withExitCode(exitNoConnection, err)
-			}
-			return p.TimeToLive(resp, keys)
+			return timeToLiveReply(resp, keys), withExitCode(exitNoConnection, err)
 		})
 	})
 	return cmd
@@ -103,12 +100,9 @@ func (f *program) leaseTimeToLiveCommand() *cobra.Command {
 func (f *program) leaseListCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the leases in the order in which they expire"}
 	cmd.RunE = action(func(cmd *cobra.Command, _ []string) error {
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p leasePrinter) error {
+		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.Leases(ctx)
-			if err != nil {
-				return withExitCode(exitNoConnection, err)
-			}
-			return p.Leases(resp)
+			return leasesReply(resp), withExitCode(exitNoConnection, err)
 		})
 	})
 	return cmd
@@ -123,14 +117,17 @@ func (f *program) leaseKeepAliveCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p leasePrinter) error {
-			if once {
+		c, p, err := f.connect(cmd, usualFormats)
+		if err != nil {
+			return err
+		}
+		if once {
+			return c.call(p, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 				resp, err := client.KeepAliveOnce(ctx, id)
-				if err != nil {
-					return withExitCode(exitNoConnection, err)
-				}
-				return p.KeepAlive(resp)
-			}
+				return keepAliveReply(resp), withExitCode(exitNoConnection, err)
+			})
+		}
+		return c.request(func(ctx context.Context, client *clientv3.Client) error {
 			// The time limit of a request does not apply, because this lasts as long as the lease.
 			alive, end := context.WithCancel(client.Ctx())
 			defer end()
@@ -144,14 +141,17 @@ func (f *program) leaseKeepAliveCommand() *cobra.Command {
 				return withExitCode(exitNoConnection, err)
 			}
 			for resp := range answers {
-				if err := p.KeepAlive(resp); err != nil {
+				if err := p.print(keepAliveReply(resp)); err != nil {
 					return err
 				}
 			}
 			if err := alive.Err(); err != nil { // nothing is known of the lease
 				return err
 			}
-			return p.Ended(id)
+			if p.format == formatSimple || p.format == formatTable {
+				p.line("lease %016x expired or revoked.", id)
+			}
+			return p.err
 		})
 	})
 	return cmd

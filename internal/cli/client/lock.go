@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
@@ -41,7 +42,7 @@ the programs that it has started.`,
 		if stop && len(args) == 1 {
 			return badArguments("--stop-when-lost needs a command to run")
 		}
-		return f.untilSignal(cmd, func(ctx context.Context, client *clientv3.Client, p kvPrinter) error {
+		return f.untilSignal(cmd, func(ctx context.Context, client *clientv3.Client, p *printer) error {
 			return holdLock(ctx, cmd, client, p, ttl, stop, args[0], args[1:])
 		})
 	})
@@ -49,7 +50,7 @@ the programs that it has started.`,
 }
 
 // holdLock acquires the lock and holds it while command runs. Without a command, it holds it until ctx ends.
-func holdLock(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, p kvPrinter, ttl int, stop bool, name string, command []string) error {
+func holdLock(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, p *printer, ttl int, stop bool, name string, command []string) error {
 	session, err := newSession(ctx, client, ttl)
 	if err != nil {
 		return err
@@ -68,11 +69,11 @@ func holdLock(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, 
 	case len(have.Kvs) == 0:
 		return errors.New("lock lost on init")
 	}
-	if err := p.Get(have); err != nil {
+	if err := p.print(getReply((*pb.RangeResponse)(have))); err != nil {
 		return err
 	}
 	lost := session.Done() // etcdctl notices only the end of the lease
-	if cmd.Root().Name() == "holdfast" {
+	if isHoldfast(cmd) {
 		lost = whenLost(session, mutex)
 	}
 	select {
@@ -117,7 +118,7 @@ func runHolding(cmd *cobra.Command, session *concurrency.Session, mutex *concurr
 	})
 	exit, exited := errors.AsType[*exec.ExitError](err)
 	switch {
-	case lost && (stop || cmd.Root().Name() == "holdfast") && (!exited || exit.ExitCode() < 0):
+	case lost && (stop || isHoldfast(cmd)) && (!exited || exit.ExitCode() < 0):
 		return errors.New("the lock was lost while the command ran")
 	case exited:
 		return withExitCode(exit.ExitCode(), err)

@@ -3,13 +3,12 @@ package client
 import (
 	"bytes"
 	"context"
-	"errors"
-	"io"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/shell"
 )
 
 type lsOptions struct {
@@ -27,12 +26,6 @@ type listEntry struct {
 	Keys    int64  `json:"keys,omitempty"`
 	Bytes   int64  `json:"bytes,omitempty"`
 	Changed int64  `json:"changed,omitempty"`
-}
-
-// lsPrinter prints keys as they arrive. If names is set, it omits counts and sizes.
-type lsPrinter interface {
-	List(keys []listEntry, names bool) error
-	ListEnd(names bool) error
 }
 
 // lsPage is how many names are asked for at a time.
@@ -73,18 +66,9 @@ Without a prefix, ls starts after the first delimiter if all keys begin with it.
 		case o.consistency != "l" && o.consistency != "s":
 			return badArguments("--consistency must be l or s")
 		}
-		c, err := f.connector(cmd)
-		if err != nil {
-			return err
-		}
-		p, err := printerOf[lsPrinter](f.globals, cmd)
-		if err != nil {
-			return err
-		}
-		l := &lister{o: o, p: p, progress: StartProgress(cmd, "counting keys")}
-		defer l.progress.End()
-		return c.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient) error {
-			l.client = client
+		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *printer) (err error) {
+			l := &lister{o: o, p: p, client: client, progress: StartProgress(cmd, "counting keys")}
+			defer l.progress.End()
 			prefix := []byte(nil)
 			if len(args) == 1 {
 				prefix = []byte(args[0])
@@ -95,7 +79,8 @@ Without a prefix, ls starts after the first delimiter if all keys begin with it.
 				return err
 			}
 			l.progress.End()
-			return p.ListEnd(o.namesOnly)
+			p.endList("key", o.namesOnly)
+			return p.err
 		})
 	})
 	return cmd
@@ -104,7 +89,7 @@ Without a prefix, ls starts after the first delimiter if all keys begin with it.
 // lister shows levels of the tree of keys.
 type lister struct {
 	o        lsOptions
-	p        lsPrinter
+	p        *printer
 	client   holdfastpb.BrowseClient
 	progress *Progress
 }
@@ -146,8 +131,8 @@ func (l *lister) printLevel(ctx context.Context, prefix []byte, depth int) error
 					n = len(keys)
 				}
 			}
-			if err := l.p.List(keys[:n], l.o.namesOnly); err != nil {
-				return err
+			if l.p.list("NAME", keys[:n], l.o.namesOnly); l.p.err != nil {
+				return l.p.err
 			}
 			if last := keys[n-1]; depth > 1 && last.Below {
 				if err := l.printLevel(ctx, last.Key, depth-1); err != nil {
@@ -174,14 +159,7 @@ func (l *lister) page(ctx context.Context, r *holdfastpb.LevelRequest) (names []
 		return nil, false, err
 	}
 	names = first.Names
-	for {
-		next, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return names, first.More, nil
-		}
-		if err != nil {
-			return nil, false, err
-		}
+	return names, first.More, receiveAll(stream, nil, func(next *holdfastpb.LevelResponse) error {
 		for _, n := range next.Names {
 			if i, found := slices.BinarySearchFunc(names, n, func(a, b *holdfastpb.Name) int { return bytes.Compare(a.Name, b.Name) }); found {
 				names[i] = n
@@ -190,5 +168,40 @@ func (l *lister) page(ctx context.Context, r *holdfastpb.LevelRequest) (names []
 		if last := next.Names[len(next.Names)-1]; !last.Exact {
 			l.progress.Set("counting keys: %d in %s%s", last.Keys, r.Prefix, last.Name)
 		}
+		return nil
+	})
+}
+
+// list prints keys and prefixes as they arrive: their number of keys and size, unless names is set, and their name.
+// Only a terminal gets the heading, once, so that scripts read only entries.
+func (p *printer) list(heading string, keys []listEntry, names bool) {
+	if p.format == formatSimple && p.terminal() && !names && len(keys) > 0 && p.heading != heading {
+		p.heading = heading
+		p.line("%10s %12s  %s", "KEYS", "SIZE", heading)
+	}
+	for _, k := range keys {
+		switch {
+		case p.format == formatJSON:
+			p.json(k)
+		case p.format == formatTable && names:
+			p.addRow(p.cell(k.Key))
+		case p.format == formatTable:
+			p.addRow(p.cell(k.Key), k.Keys, shell.Size(k.Bytes), k.Changed)
+		case names:
+			p.line("%s", p.encoded(k.Key))
+		case p.terminal():
+			p.line("%10d %12s  %s", k.Keys, shell.Size(k.Bytes), p.encoded(k.Key))
+		default:
+			p.line("%10d %12d  %s", k.Keys, k.Bytes, p.encoded(k.Key))
+		}
+	}
+}
+
+// endList draws the table of a list. title is that of its first column.
+func (p *printer) endList(title string, names bool) {
+	if names {
+		p.endTable(title)
+	} else {
+		p.endTable(title, "keys", "size", "changed")
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -40,12 +41,9 @@ whether it is a learner.`,
 			return withExitCode(exitBadFeature, fmt.Errorf("unknown consistency flag %q", consistency))
 		}
 		f.globals.preferTable(cmd)
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p memberListPrinter) error {
+		return f.call(cmd, usualFormats|withEtcdctlTable, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.MemberList(ctx, options...)
-			if err != nil {
-				return err
-			}
-			return p.MemberList(resp)
+			return membersReply((*pb.MemberListResponse)(resp)), err
 		})
 	})
 	return cmd
@@ -80,16 +78,13 @@ In the simple format this prints the settings with which the new member is to be
 		case urls == "":
 			return badArguments("member peer urls not provided")
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p memberPrinter) error {
+		return f.call(cmd, withProtobuf, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			add := client.MemberAdd
 			if learner {
 				add = client.MemberAddAsLearner
 			}
 			resp, err := add(ctx, strings.Split(urls, ","))
-			if err != nil {
-				return err
-			}
-			return p.MemberAdd(args[0], urls, resp)
+			return memberAddReply(args[0], urls, (*pb.MemberAddResponse)(resp)), err
 		})
 	})
 	return cmd
@@ -111,17 +106,16 @@ func (f *program) memberRemoveCommand() *cobra.Command {
 		if err := confirm(cmd, fmt.Sprintf("Member %x can never come back with its data. Remove it?", id)); err != nil {
 			return err
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p memberPrinter) error {
-			listed := isListed(ctx, client, id)
+		listed := false
+		err = f.call(cmd, withProtobuf, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+			listed = isListed(ctx, client, id)
 			resp, err := client.MemberRemove(ctx, id)
-			if err != nil {
-				return err
-			}
-			if listed {
-				defer fmt.Fprintf(cmd.ErrOrStderr(), stillListedNote, id)
-			}
-			return p.MemberRemove(id, resp)
+			return memberChangeReply(id, "removed from", (*pb.MemberRemoveResponse)(resp)), err
 		})
+		if err == nil && listed {
+			fmt.Fprintf(cmd.ErrOrStderr(), stillListedNote, id)
+		}
+		return err
 	})
 	return cmd
 }
@@ -142,12 +136,9 @@ func (f *program) memberUpdateCommand() *cobra.Command {
 		if urls == "" {
 			return badArguments("member peer urls not provided")
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p memberPrinter) error {
+		return f.call(cmd, withProtobuf, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.MemberUpdate(ctx, id, strings.Split(urls, ","))
-			if err != nil {
-				return err
-			}
-			return p.MemberUpdate(id, resp)
+			return memberChangeReply(id, "updated in", (*pb.MemberUpdateResponse)(resp)), err
 		})
 	})
 	return cmd
@@ -163,12 +154,9 @@ func (f *program) memberPromoteCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p memberPrinter) error {
+		return f.call(cmd, withProtobuf, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.MemberPromote(ctx, id)
-			if err != nil {
-				return err
-			}
-			return p.MemberPromote(id, resp)
+			return memberChangeReply(id, "promoted in", (*pb.MemberPromoteResponse)(resp)), err
 		})
 	})
 	return cmd

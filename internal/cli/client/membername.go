@@ -14,16 +14,12 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
-// acceptsNames reports whether cmd takes a member's name in place of its id. Under the name etcdctl it does not,
-// because scripts rely on that tool's errors.
-func acceptsNames(cmd *cobra.Command) bool { return cmd.Root().Name() == "holdfast" }
-
 // memberArgument returns the id of the member that the single argument of cmd names.
 func (f *program) memberArgument(cmd *cobra.Command, args []string) (uint64, error) {
 	if len(args) != 1 {
 		return 0, badArguments("member ID is not provided")
 	}
-	if acceptsNames(cmd) {
+	if isHoldfast(cmd) {
 		return f.findMember(cmd, args[0])
 	}
 	id, err := strconv.ParseUint(args[0], 16, 64)

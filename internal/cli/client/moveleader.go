@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -22,18 +23,14 @@ The endpoint of the leader must be among those given.`,
 			return badArguments("move-leader command needs 1 argument")
 		}
 		target, err := strconv.ParseUint(args[0], 16, 64)
-		if acceptsNames(cmd) {
+		if isHoldfast(cmd) {
 			if target, err = f.findMember(cmd, args[0]); err != nil {
 				return err
 			}
 		} else if err != nil {
 			return badArguments("%w", err)
 		}
-		c, err := f.connector(cmd)
-		if err != nil {
-			return err
-		}
-		p, err := printerOf[leaderPrinter](f.globals, cmd)
+		c, p, err := f.connect(cmd, withProtobuf)
 		if err != nil {
 			return err
 		}
@@ -49,7 +46,7 @@ The endpoint of the leader must be among those given.`,
 				if err != nil {
 					return err
 				}
-				return p.MoveLeader(status.Leader, target, resp)
+				return p.print(sentenceReply((*pb.MoveLeaderResponse)(resp), "Leadership transferred from %x to %x", status.Leader, target))
 			})
 			if err != nil || found {
 				return err

@@ -12,14 +12,14 @@ func (f *program) optionsCommand() *cobra.Command {
 		Annotations: map[string]string{localAnnotation: "true"},
 		RunE: action(func(cmd *cobra.Command, args []string) error {
 			flags := pflag.NewFlagSet("client", pflag.ContinueOnError)
-			if g := new(globals); cmd.Root().Name() == "holdfast" {
+			if g := new(globals); isHoldfast(cmd) {
 				g.register(flags)
 			} else {
 				g.registerEtcdctl(flags)
 			}
 			s := &errWriter{w: cmd.OutOrStdout()}
 			s.printf("The following options can be passed to any command:\n\n%s", multiline(flags.FlagUsages()))
-			if cmd.Root().Name() == "holdfast" {
+			if isHoldfast(cmd) {
 				s.printf("\nEach is also read from HOLDFASTCTL_<NAME> or ETCDCTL_<NAME> in the environment.\n")
 			}
 			return s.err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -48,12 +49,9 @@ it.`,
 		if err != nil {
 			return err
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p kvPrinter) error {
+		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.Put(ctx, key, value, opts...)
-			if err != nil {
-				return err
-			}
-			return p.Put(resp)
+			return putReply((*pb.PutResponse)(resp)), err
 		})
 	})
 	return cmd

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -14,53 +15,29 @@ func (f *program) roleCommand() *cobra.Command {
 		Use:   "role <subcommand>",
 		Short: "Manage roles and their permissions",
 	}
-	cmd.AddCommand(f.roleAddCommand(), f.roleDeleteCommand(), f.roleGetCommand(), f.roleListCommand(),
-		f.roleGrantCommand(), f.roleRevokeCommand())
-	return cmd
-}
-
-func (f *program) roleAddCommand() *cobra.Command {
-	return requestCommand(f, "add <role name>", "Add a role", 1, "role add command requires role name as its argument",
-		func(ctx context.Context, client *clientv3.Client, p authPrinter, args []string) error {
-			resp, err := client.RoleAdd(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return p.Ack((*pb.AuthRoleAddResponse)(resp), "Role %s created", args[0])
-		})
-}
-
-func (f *program) roleDeleteCommand() *cobra.Command {
-	return requestCommand(f, "delete <role name>", "Delete a role, and revoke it from all users", 1, "role delete command requires role name as its argument",
-		func(ctx context.Context, client *clientv3.Client, p authPrinter, args []string) error {
-			resp, err := client.RoleDelete(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return p.Ack((*pb.AuthRoleDeleteResponse)(resp), "Role %s deleted", args[0])
-		})
-}
-
-func (f *program) roleGetCommand() *cobra.Command {
-	return requestCommand(f, "get <role name>", "Show the permissions of a role", 1, "role get command requires role name as its argument",
-		func(ctx context.Context, client *clientv3.Client, p authPrinter, args []string) error {
-			resp, err := client.RoleGet(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return p.RoleGet(args[0], resp)
-		})
-}
-
-func (f *program) roleListCommand() *cobra.Command {
-	return requestCommand(f, "list", "List all roles", 0, "role list command requires no arguments",
-		func(ctx context.Context, client *clientv3.Client, p authPrinter, _ []string) error {
-			resp, err := client.RoleList(ctx)
-			if err != nil {
-				return err
-			}
-			return p.RoleList(resp)
-		})
+	cmd.AddCommand(f.roleGrantCommand(), f.roleRevokeCommand())
+	return f.withRPCs(cmd, []rpc{
+		{"add <role name>", "Add a role", 1, "role add command requires role name as its argument", usualFormats,
+			func(ctx context.Context, client *clientv3.Client, args []string) (reply, error) {
+				resp, err := client.RoleAdd(ctx, args[0])
+				return sentenceReply((*pb.AuthRoleAddResponse)(resp), "Role %s created", args[0]), err
+			}},
+		{"delete <role name>", "Delete a role, and revoke it from all users", 1, "role delete command requires role name as its argument", usualFormats,
+			func(ctx context.Context, client *clientv3.Client, args []string) (reply, error) {
+				resp, err := client.RoleDelete(ctx, args[0])
+				return sentenceReply((*pb.AuthRoleDeleteResponse)(resp), "Role %s deleted", args[0]), err
+			}},
+		{"get <role name>", "Show the permissions of a role", 1, "role get command requires role name as its argument", usualFormats,
+			func(ctx context.Context, client *clientv3.Client, args []string) (reply, error) {
+				resp, err := client.RoleGet(ctx, args[0])
+				return roleReply(args[0], (*pb.AuthRoleGetResponse)(resp)), err
+			}},
+		{"list", "List all roles", 0, "role list command requires no arguments", usualFormats,
+			func(ctx context.Context, client *clientv3.Client, _ []string) (reply, error) {
+				resp, err := client.RoleList(ctx)
+				return rolesReply((*pb.AuthRoleListResponse)(resp)), err
+			}},
+	})
 }
 
 // permissionFlags has the flags that extend a permission from one key to several.
@@ -117,12 +94,9 @@ func (f *program) roleGrantCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p authPrinter) error {
+		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.RoleGrantPermission(ctx, args[0], key, end, kind)
-			if err != nil {
-				return err
-			}
-			return p.Ack((*pb.AuthRoleGrantPermissionResponse)(resp), "Role %s updated", args[0])
+			return sentenceReply((*pb.AuthRoleGrantPermissionResponse)(resp), "Role %s updated", args[0]), err
 		})
 	})
 	return cmd
@@ -143,19 +117,16 @@ func (f *program) roleRevokeCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p authPrinter) error {
+		keys := fmt.Sprintf("range [%s, %s)", args[1], end)
+		switch end {
+		case "":
+			keys = "key " + args[1]
+		case "\x00":
+			keys = fmt.Sprintf("range [%s, <open ended>", args[1])
+		}
+		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.RoleRevokePermission(ctx, args[0], key, end)
-			if err != nil {
-				return err
-			}
-			reply := (*pb.AuthRoleRevokePermissionResponse)(resp)
-			switch end {
-			case "":
-				return p.Ack(reply, "Permission of key %s is revoked from role %s", args[1], args[0])
-			case "\x00":
-				return p.Ack(reply, "Permission of range [%s, <open ended> is revoked from role %s", args[1], args[0])
-			}
-			return p.Ack(reply, "Permission of range [%s, %s) is revoked from role %s", args[1], end, args[0])
+			return sentenceReply((*pb.AuthRoleRevokePermissionResponse)(resp), "Permission of %s is revoked from role %s", keys, args[0]), err
 		})
 	})
 	return cmd

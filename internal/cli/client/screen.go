@@ -21,7 +21,7 @@ type screen struct {
 // screenOf returns the screen for a stream of cmd. Under the names of etcd's tools it returns the
 // zero value, because their output is the same everywhere.
 func screenOf(cmd *cobra.Command, stream any) screen {
-	if cmd.Root().Name() != "holdfast" || !isTerminal(stream) {
+	if !isHoldfast(cmd) || !isTerminal(stream) {
 		return screen{}
 	}
 	return screen{
@@ -92,3 +92,7 @@ func Width(cmd *cobra.Command, stream any) int { return screenOf(cmd, stream).wi
 func WarningWord(cmd *cobra.Command, stream any, word string) string {
 	return screenOf(cmd, stream).paint(yellow, word)
 }
+
+// isHoldfast reports whether cmd runs in the program holdfast. Under the names of etcd's tools, commands keep to the
+// output and the errors of those, because scripts rely on them.
+func isHoldfast(cmd *cobra.Command) bool { return cmd.Root().Name() == "holdfast" }

@@ -14,12 +14,8 @@ import (
 
 // untilSignal calls do with a client of all endpoints. The context of do ends when the user asks the command to end.
 // There is no time limit. untilSignal adds an exit code and a hint to the error.
-func (f *program) untilSignal(cmd *cobra.Command, do func(ctx context.Context, client *clientv3.Client, p kvPrinter) error) error {
-	c, err := f.connector(cmd)
-	if err != nil {
-		return err
-	}
-	p, err := printerOf[kvPrinter](f.globals, cmd)
+func (f *program) untilSignal(cmd *cobra.Command, do func(ctx context.Context, client *clientv3.Client, p *printer) error) error {
+	c, p, err := f.connect(cmd, usualFormats)
 	if err != nil {
 		return err
 	}

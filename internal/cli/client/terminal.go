@@ -41,7 +41,7 @@ func printIfInteractive(cmd *cobra.Command, format string, args ...any) {
 
 // isInteractive reports whether a user runs the command at a terminal, and not under the name of one of etcd's tools.
 func isInteractive(cmd *cobra.Command) bool {
-	return cmd.Root().Name() == "holdfast" && isTerminal(cmd.InOrStdin()) && isTerminal(cmd.ErrOrStderr())
+	return isHoldfast(cmd) && isTerminal(cmd.InOrStdin()) && isTerminal(cmd.ErrOrStderr())
 }
 
 // isTerminal reports whether a stream is a terminal.

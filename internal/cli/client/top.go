@@ -62,8 +62,6 @@ type slowCall struct {
 	Request string    `json:"request,omitempty"`
 }
 
-type topPrinter interface{ Top(topReport) error }
-
 func (f *program) topCommand() *cobra.Command {
 	var delimiter string
 	var limit int64
@@ -97,25 +95,14 @@ At a terminal the screen is refreshed until you press q or Ctrl-C. Otherwise it 
 		if len(args) == 1 {
 			r.Prefix = []byte(args[0])
 		}
-		c, err := f.connector(cmd)
-		if err != nil {
-			return err
-		}
-		p, err := printerOf[topPrinter](f.globals, cmd)
-		if err != nil {
-			return err
-		}
-		screen := screenOf(cmd, cmd.OutOrStdout())
-		if !screen.terminal || os.Getenv("TERM") == "dumb" || f.globals.writeOut == formatJSON {
-			return c.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient) error {
+		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *printer) error {
+			if !p.terminal() || os.Getenv("TERM") == "dumb" || p.format == formatJSON {
 				b, err := fetchTopReport(ctx, client, r)
 				if err != nil {
 					return err
 				}
-				return p.Top(b)
-			})
-		}
-		return c.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient) error {
+				return p.print(reply{data: b, simple: b.print})
+			}
 			terminal := cmd.OutOrStdout().(*os.File)
 			ctx, quit := context.WithCancel(ctx)
 			defer quit()
@@ -253,15 +240,11 @@ func redraw(terminal *os.File, s screen, b topReport, first bool) error {
 	return err
 }
 
-func (p *simplePrinter) Top(b topReport) error {
-	s := &errWriter{w: p.out}
+func (b *topReport) print(p *printer) {
 	for _, line := range b.lines(maxLines, func(key []byte) string { return string(p.encoded(key)) }) {
-		s.printf("%s\n", line)
+		p.line("%s", line)
 	}
-	return s.err
 }
 
 // maxLines is the largest value of --limit.
 const maxLines = 1000
-
-func (p *jsonPrinter) Top(b topReport) error { return p.print(b) }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/lib/charset"
@@ -48,11 +49,7 @@ needs quotes: 'as it is', or "with \n and other escapes".`,
 		if len(args) != 0 {
 			return badArguments("txn command does not accept argument")
 		}
-		c, err := f.connector(cmd)
-		if err != nil {
-			return err
-		}
-		p, err := printerOf[kvPrinter](f.globals, cmd)
+		c, p, err := f.connect(cmd, usualFormats)
 		if err != nil {
 			return err
 		}
@@ -74,12 +71,9 @@ needs quotes: 'as it is', or "with \n and other escapes".`,
 		if t.warned {
 			time.Sleep(rangeDelay)
 		}
-		return c.request(func(ctx context.Context, client *clientv3.Client) error {
+		return c.call(p, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.Txn(ctx).If(t.compares...).Then(t.success...).Else(t.failure...).Commit()
-			if err != nil {
-				return err
-			}
-			return p.Txn(resp)
+			return txnReply((*pb.TxnResponse)(resp)), err
 		})
 	})
 	return cmd

@@ -17,9 +17,29 @@ func (f *program) userCommand() *cobra.Command {
 		Use:   "user <subcommand>",
 		Short: "Manage users, their passwords and their roles",
 	}
-	cmd.AddCommand(f.userAddCommand(), f.userDeleteCommand(), f.userGetCommand(), f.userListCommand(),
-		f.userPasswdCommand(), f.userGrantRoleCommand(), f.userRevokeRoleCommand())
-	return cmd
+	cmd.AddCommand(f.userAddCommand(), f.userGetCommand(), f.userPasswdCommand())
+	return f.withRPCs(cmd, []rpc{
+		{"delete <user name>", "Delete a user", 1, "user delete command requires user name as its argument", usualFormats,
+			func(ctx context.Context, client *clientv3.Client, args []string) (reply, error) {
+				resp, err := client.UserDelete(ctx, args[0])
+				return sentenceReply((*pb.AuthUserDeleteResponse)(resp), "User %s deleted", args[0]), err
+			}},
+		{"list", "List all users", 0, "user list command requires no arguments", withProtobuf,
+			func(ctx context.Context, client *clientv3.Client, _ []string) (reply, error) {
+				resp, err := client.UserList(ctx)
+				return usersReply((*pb.AuthUserListResponse)(resp)), err
+			}},
+		{"grant-role <user name> <role name>", "Grant a role to a user", 2, "user grant command requires user name and role name as its argument", usualFormats,
+			func(ctx context.Context, client *clientv3.Client, args []string) (reply, error) {
+				resp, err := client.UserGrantRole(ctx, args[0], args[1])
+				return sentenceReply((*pb.AuthUserGrantRoleResponse)(resp), "Role %s is granted to user %s", args[1], args[0]), err
+			}},
+		{"revoke-role <user name> <role name>", "Revoke a role from a user", 2, "user revoke-role requires user name and role name as its argument", usualFormats,
+			func(ctx context.Context, client *clientv3.Client, args []string) (reply, error) {
+				resp, err := client.UserRevokeRole(ctx, args[0], args[1])
+				return sentenceReply((*pb.AuthUserRevokeRoleResponse)(resp), "Role %s is revoked from user %s", args[1], args[0]), err
+			}},
+	})
 }
 
 func (f *program) userAddCommand() *cobra.Command {
@@ -61,12 +81,9 @@ The password is asked for twice, unless it follows the name after a colon, or --
 		if noPassword {
 			password = ""
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p authPrinter) error {
+		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.UserAddWithOptions(ctx, user, password, &clientv3.UserAddOptions{NoPassword: noPassword})
-			if err != nil {
-				return err
-			}
-			return p.Ack((*pb.AuthUserAddResponse)(resp), "User %s created", user)
+			return sentenceReply((*pb.AuthUserAddResponse)(resp), "User %s created", user), err
 		})
 	})
 	return cmd
@@ -98,17 +115,6 @@ func newPassword(cmd *cobra.Command, name string, interactive bool) (string, err
 	return first, nil
 }
 
-func (f *program) userDeleteCommand() *cobra.Command {
-	return requestCommand(f, "delete <user name>", "Delete a user", 1, "user delete command requires user name as its argument",
-		func(ctx context.Context, client *clientv3.Client, p authPrinter, args []string) error {
-			resp, err := client.UserDelete(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return p.Ack((*pb.AuthUserDeleteResponse)(resp), "User %s deleted", args[0])
-		})
-}
-
 func (f *program) userGetCommand() *cobra.Command {
 	var detail bool
 	cmd := &cobra.Command{Use: "get <user name> [options]", Short: "Show the roles of a user"}
@@ -120,12 +126,9 @@ func (f *program) userGetCommand() *cobra.Command {
 		if detail {
 			return f.userDetail(cmd, args[0])
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p authInfoPrinter) error {
+		return f.call(cmd, withProtobuf, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.UserGet(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return p.UserGet(args[0], resp)
+			return userReply(args[0], (*pb.AuthUserGetResponse)(resp)), err
 		})
 	})
 	return cmd
@@ -133,7 +136,11 @@ func (f *program) userGetCommand() *cobra.Command {
 
 // userDetail prints the permissions of each of the user's roles.
 func (f *program) userDetail(cmd *cobra.Command, name string) error {
-	return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p authPrinter) error {
+	c, p, err := f.connect(cmd, usualFormats)
+	if err != nil {
+		return err
+	}
+	return c.request(func(ctx context.Context, client *clientv3.Client) error {
 		resp, err := client.UserGet(ctx, name)
 		if err != nil {
 			return err
@@ -149,23 +156,12 @@ func (f *program) userDetail(cmd *cobra.Command, name string) error {
 			if err != nil {
 				return err
 			}
-			if err := p.RoleGet(role, resp); err != nil {
+			if err := p.print(roleReply(role, (*pb.AuthRoleGetResponse)(resp))); err != nil {
 				return err
 			}
 		}
 		return s.err
 	})
-}
-
-func (f *program) userListCommand() *cobra.Command {
-	return requestCommand(f, "list", "List all users", 0, "user list command requires no arguments",
-		func(ctx context.Context, client *clientv3.Client, p authInfoPrinter, _ []string) error {
-			resp, err := client.UserList(ctx)
-			if err != nil {
-				return err
-			}
-			return p.UserList(resp)
-		})
 }
 
 func (f *program) userPasswdCommand() *cobra.Command {
@@ -180,35 +176,10 @@ func (f *program) userPasswdCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return runRequest(f, cmd, func(ctx context.Context, client *clientv3.Client, p authPrinter) error {
+		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
 			resp, err := client.UserChangePassword(ctx, args[0], password)
-			if err != nil {
-				return err
-			}
-			return p.Ack((*pb.AuthUserChangePasswordResponse)(resp), "Password updated")
+			return sentenceReply((*pb.AuthUserChangePasswordResponse)(resp), "Password updated"), err
 		})
 	})
 	return cmd
-}
-
-func (f *program) userGrantRoleCommand() *cobra.Command {
-	return requestCommand(f, "grant-role <user name> <role name>", "Grant a role to a user", 2, "user grant command requires user name and role name as its argument",
-		func(ctx context.Context, client *clientv3.Client, p authPrinter, args []string) error {
-			resp, err := client.UserGrantRole(ctx, args[0], args[1])
-			if err != nil {
-				return err
-			}
-			return p.Ack((*pb.AuthUserGrantRoleResponse)(resp), "Role %s is granted to user %s", args[1], args[0])
-		})
-}
-
-func (f *program) userRevokeRoleCommand() *cobra.Command {
-	return requestCommand(f, "revoke-role <user name> <role name>", "Revoke a role from a user", 2, "user revoke-role requires user name and role name as its argument",
-		func(ctx context.Context, client *clientv3.Client, p authPrinter, args []string) error {
-			resp, err := client.UserRevokeRole(ctx, args[0], args[1])
-			if err != nil {
-				return err
-			}
-			return p.Ack((*pb.AuthUserRevokeRoleResponse)(resp), "Role %s is revoked from user %s", args[1], args[0])
-		})
 }

@@ -71,13 +71,11 @@ beginning with the word watch; a line with the word progress requests a progress
 				return withExitCode(exitBadArguments, err)
 			}
 		}
-		c, err := f.connector(cmd)
+		c, p, err := f.connect(cmd, usualFormats)
 		if err != nil {
 			return err
 		}
-		if w.printer, err = printerOf[watchPrinter](f.globals, cmd); err != nil {
-			return err
-		}
+		w.printer = p
 		if w.client, err = c.open(c.spec.Endpoints...); err != nil {
 			return err
 		}
@@ -114,7 +112,7 @@ func watchEnvironment() (key, end string, err error) {
 type watcher struct {
 	cmd            *cobra.Command
 	client         *clientv3.Client
-	printer        watchPrinter
+	printer        *printer
 	envKey, envEnd string
 
 	mu sync.Mutex // held while a response is printed, because an interactive run has several watches
@@ -191,7 +189,7 @@ func (w *watcher) handleResponse(r *clientv3.WatchResponse, command []string) er
 			return err
 		}
 	}
-	if err := w.printer.Watch(r); err != nil {
+	if err := w.printer.print(watchReply(r)); err != nil {
 		return err
 	}
 	if len(command) == 0 {

@@ -1,13 +1,68 @@
 package client
 
 import (
+	"io"
 	"slices"
 	"strings"
 
+	"github.com/olekukonko/tablewriter"
 	"github.com/olekukonko/tablewriter/pkg/twwidth"
+	"github.com/olekukonko/tablewriter/tw"
+	"github.com/spf13/cobra"
 
 	"holdfast/internal/lib/shell"
 )
+
+// table draws tables on the standard output of a command.
+type table struct {
+	out    io.Writer
+	screen screen
+	wide   bool // do not fit the table to the width of the terminal
+}
+
+func tableOf(cmd *cobra.Command) table {
+	out, wide := cmd.OutOrStdout(), cmd.Flag("wide")
+	return table{out: out, screen: screenOf(cmd, out), wide: wide != nil && wide.Value.String() == "true"}
+}
+
+// Table prints a table on the standard output of cmd, as etcdctl does. On a terminal it fits the width.
+func Table(cmd *cobra.Command, header []string, rows [][]string) error {
+	return tableOf(cmd).draw(tw.AlignRight, header, rows)
+}
+
+// TextTable is like Table, for cells that have text instead of numbers.
+func TextTable(cmd *cobra.Command, header []string, rows [][]string) error {
+	return tableOf(cmd).draw(tw.AlignLeft, header, rows)
+}
+
+// fitted reports whether the table has to fit a terminal.
+func (t table) fitted() bool { return t.screen.terminal && !t.wide }
+
+// draw prints a table. On a terminal, the table fits its width, control characters are escaped, and
+// the frame is ASCII if the locale has no Unicode.
+func (t table) draw(align tw.Align, header []string, rows [][]string) error {
+	options := []tablewriter.Option{tablewriter.WithConfig(tablewriter.NewConfigBuilder().WithRowAlignment(align).Build())}
+	if t.screen.terminal {
+		header, rows = t.screen.fitTable(header, rows, t.wide)
+		if t.screen.ascii {
+			options = append(options, tablewriter.WithSymbols(tw.NewSymbols(tw.StyleASCII)))
+		}
+	}
+	w := tablewriter.NewTable(t.out, options...)
+	w.Header(header)
+	if err := w.Bulk(rows); err != nil {
+		return err
+	}
+	return w.Render()
+}
+
+// truncate truncates a line outside of a table to the width of the terminal.
+func (t table) truncate(line string) string {
+	if t.screen.width == 0 || t.wide || twwidth.Width(line) <= t.screen.width {
+		return line
+	}
+	return twwidth.Truncate(line, t.screen.width-3) + "..."
+}
 
 const (
 	columnFrame    = 3  // terminal columns that a table column needs in addition to its text
@@ -22,7 +77,7 @@ func (s screen) fitTable(header []string, rows [][]string, wide bool) ([]string,
 	for _, row := range rows {
 		row = slices.Clone(row)
 		for i, cell := range row {
-			if cell != s.paint(green, "true") && cell != s.paint(red, "false") { // EndpointHealth has coloured these
+			if cell != s.paint(green, "true") && cell != s.paint(red, "false") { // the table of health has coloured these
 				row[i] = shell.Text(cell)
 			}
 		}
