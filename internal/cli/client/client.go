@@ -20,7 +20,6 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/grpclog"
 
-	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -123,14 +122,11 @@ func (c *connector) open(endpoints ...string) (*clientv3.Client, error) {
 	}
 	cfg.DialOptions = append(cfg.DialOptions, append(c.transfer.dialOptions(cfg, endpoints), reconnectSoon)...)
 	client, err := clientv3.New(*cfg)
+	if err != nil && cfg.Username != "" && timedOut(err) {
+		return nil, &exitError{code: exitNoConnection, err: err, hint: c.loginHint(err, endpoints, c.finding(c.spec.DialTimeout, endpoints))}
+	}
 	if err != nil {
-		hint := c.hint(err, endpoints, c.spec.DialTimeout)
-		otherCause := strings.Contains(hint, "\n") && !strings.Contains(hint, "no leader") // a finding has two lines
-		if cfg.Username != "" && timedOut(err) && !otherCause {                            // a login has the time limit of a connection
-			hint = strings.Replace(hint, "--command-timeout", "--dial-timeout", 1) +
-				fmt.Sprintf(" The password was not refused. A login needs a quorum; \"%s\" works without one.", shell.ToCluster(c.flags, "status"))
-		}
-		return nil, &exitError{code: exitNoConnection, err: err, hint: hint}
+		return nil, &exitError{code: exitNoConnection, err: err, hint: c.hint(err, endpoints, c.spec.DialTimeout)}
 	}
 	return client, nil
 }

@@ -30,10 +30,16 @@ func (c *connector) diagnose(ctx context.Context, endpoints []string, timeout ti
 
 // cause returns the doctor's reason and advice for endpoints that have failed, or "" if there is none.
 func (c *connector) cause(waited time.Duration, endpoints ...string) string {
-	if found, _ := c.diagnose(context.Background(), endpoints, min(waited/2, 2*time.Second)); found != nil {
+	if found := c.finding(waited, endpoints); found != nil {
 		return found.Sentence + "\n" + found.Advice
 	}
 	return ""
+}
+
+// finding returns what the doctor finds for endpoints that have failed, or nil.
+func (c *connector) finding(waited time.Duration, endpoints []string) *doctor.Finding {
+	found, _ := c.diagnose(context.Background(), endpoints, min(waited/2, 2*time.Second))
+	return found
 }
 
 // failFast calls do with a context that ends early if the settings fit none of the client's endpoints. The error is then
@@ -75,10 +81,24 @@ func (c *connector) hint(err error, endpoints []string, waited time.Duration) st
 	if hint := c.transfer.hint(waited); hint != "" && !memberLost(err) {
 		return hint
 	}
-	silence := "No answer from " + strings.Join(endpoints, ", ")
-	cause := c.cause(waited, endpoints...)
-	if cause != "" {
-		return silence + ". " + cause
+	return c.silenceHint(err, endpoints, waited, c.finding(waited, endpoints))
+}
+
+// loginHint returns advice for a login that had no answer within --dial-timeout. found may be nil.
+func (c *connector) loginHint(err error, endpoints []string, found *doctor.Finding) string {
+	hint := c.silenceHint(err, endpoints, c.spec.DialTimeout, found)
+	if found != nil && found.ID != "no-leader" {
+		return hint
+	}
+	return strings.Replace(hint, "--command-timeout", "--dial-timeout", 1) +
+		fmt.Sprintf(" The password was not refused. A login needs a quorum; \"%s\" works without one.", shell.ToCluster(c.flags, "status"))
+}
+
+// silenceHint returns advice for endpoints that have not answered in time. found may be nil.
+func (c *connector) silenceHint(err error, endpoints []string, waited time.Duration, found *doctor.Finding) string {
+	silence, cause := "No answer from "+strings.Join(endpoints, ", "), ""
+	if found != nil {
+		return silence + ". " + found.Sentence + "\n" + found.Advice
 	}
 	if health.IsRefusal(err.Error()) || c.log != nil && health.IsRefusal(c.log.text()) {
 		return fmt.Sprintf("The member has turned the request away: it has no majority, its disk stalls, or it is stopping. "+
