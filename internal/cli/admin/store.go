@@ -111,7 +111,7 @@ func (t *tool) migrateCommand() *cobra.Command {
 	var keys crypt.Flags
 	c := &cobra.Command{
 		Use:   "migrate --data-dir {directory} --target-version {version}",
-		Short: "Check whether a data directory needs migration for a version",
+		Short: "Do nothing: a Holdfast data directory needs no migration between etcd's versions",
 		Long: "etcd's data directories have a schema for each version, and migrate changes it. A Holdfast directory has one format, which " +
 			"every version since the first reads, so there is nothing to migrate; to go to etcd, restore a snapshot there.",
 		RunE: client.PathAction(func(cmd *cobra.Command, args []string) error {

@@ -15,7 +15,7 @@ func (f *program) defragCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "defrag",
-		Short: "Defragment etcd members; Holdfast members free space automatically",
+		Short: "With --purge, erase compacted values from disk; otherwise only etcd members need it",
 		Long: "Defragment etcd members. Holdfast members free space automatically, and answer at once.\n\n" +
 			"With --purge, a Holdfast member rewrites its store and its log, so that no file keeps a value that was deleted or replaced and\n" +
 			"then compacted. Later backups and snapshots do not have it either. The member serves meanwhile. The command checks the disk space\n" +

@@ -11,8 +11,8 @@ import (
 func (f *program) downgradeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "downgrade <subcommand>",
-		Short: "Prepare the cluster for members of an earlier version of etcd: validate, enable, cancel",
-		Long: `Prepare the cluster for members of an earlier version of etcd.
+		Short: "Record a target version for etcd's downgrade procedure; nothing is converted",
+		Long: `Record a target version for etcd's downgrade procedure.
 
 Holdfast's own files do not depend on the version, so nothing is converted: the target is remembered and reported by
 "endpoint status". To go to etcd itself, restore a snapshot there.`,

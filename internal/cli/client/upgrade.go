@@ -18,11 +18,11 @@ import (
 func (f *program) upgradeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "upgrade <subcommand>",
-		Short: "Show or raise the machine version of the cluster: status, finish",
-		Long: `Show or raise the machine version of the cluster.
+		Short: "Show or raise the cluster format version: status, finish",
+		Long: `Show or raise the cluster format version.
 
-The machine version is the set of rules by which all members apply the log. A cluster keeps it when its members are
-upgraded, so each of them can go back to the older release. "upgrade finish" raises it.`,
+The cluster format version is the set of rules by which all members apply the log; the output calls it "machine version".
+A cluster keeps it when its members are upgraded, so each of them can go back to the older release. "upgrade finish" raises it.`,
 	}
 	cmd.AddCommand(f.upgradeStatusCommand(), f.upgradeFinishCommand())
 	return cmd
@@ -31,7 +31,7 @@ upgraded, so each of them can go back to the older release. "upgrade finish" rai
 func (f *program) upgradeStatusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Print the machine version of the cluster, and the newest that each member supports",
+		Short: "Print the cluster format version, and the newest that each member supports",
 		RunE: f.upgradeAction(func(ctx context.Context, cmd *cobra.Command, client holdfastpb.ClusterClient, asJSON bool) error {
 			r, err := client.MachineVersion(ctx, &holdfastpb.MachineVersionRequest{})
 			if err != nil {
@@ -94,8 +94,8 @@ func (f *program) upgradeFinishCommand() *cobra.Command {
 	var to uint32
 	cmd := &cobra.Command{
 		Use:   "finish",
-		Short: "Raise the machine version of the cluster; older releases cannot run its members afterwards",
-		Long: `Raise the machine version of the cluster to the newest that its members support.
+		Short: "Raise the cluster format version; older releases cannot run its members afterwards",
+		Long: `Raise the cluster format version to the newest that its members support.
 
 Every member must be connected and support that version. The version cannot be lowered again: releases that do not
 support it refuse to start. Running the command again changes nothing. It needs the root role.`,
