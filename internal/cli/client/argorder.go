@@ -10,8 +10,7 @@ import (
 // CommandFirst moves the client's flags that precede the command to the position after it, because the root command has
 // other flags. etcdctl allows both positions. ok is false unless args begin with flags of the client and then a word.
 func CommandFirst(args []string) (ordered []string, ok bool) {
-	flags := pflag.NewFlagSet("client", pflag.ContinueOnError)
-	new(globals).register(flags)
+	flags := clientFlags()
 	n := 0
 	for n < len(args) && strings.HasPrefix(args[n], "-") {
 		f, whole := lookupFlag(flags, args[n])

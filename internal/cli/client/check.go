@@ -8,21 +8,37 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"os"
+	"os/signal"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
-
-	"holdfast/internal/lib/shell"
 
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/lib/shell"
 )
 
-// checkFlags has the flags of "check perf" and "check datascale", which write test keys under prefix and delete them.
-type checkFlags struct {
-	load, prefix            string
+// checker is a run of "check perf" or "check datascale", which write test keys under prefix and delete them.
+type checker struct {
+	checkLoad
+	prefix                  string
 	autoCompact, autoDefrag bool
+
+	from    *connector
+	writers []*clientv3.Client // each with its own connection
+	out     *errWriter
+	stderr  io.Writer
+}
+
+// checkLoad says how much a check writes: a number of keys, or at a rate for a duration.
+type checkLoad struct {
+	clients, keys int
+	rate          int // writes per second of all clients together
+	duration      time.Duration
 }
 
 func (f *program) checkCommand() *cobra.Command {
@@ -34,53 +50,48 @@ func (f *program) checkCommand() *cobra.Command {
 	return cmd
 }
 
-func (c *checkFlags) register(cmd *cobra.Command, prefix string) {
-	flags := cmd.Flags()
-	flags.StringVar(&c.load, "load", "s", "how much to write: s(mall), m(edium), l(arge) or xl(arge)")
+// withCheck adds the flags of a check to cmd, and lets it call run with the clients of the chosen load.
+func (f *program) withCheck(cmd *cobra.Command, prefix string, loads map[string]checkLoad, run func(*checker, context.Context) error) *cobra.Command {
+	c, flags := &checker{}, cmd.Flags()
+	load := flags.String("load", "s", "how much to write: s(mall), m(edium), l(arge) or xl(arge)")
 	flags.StringVar(&c.prefix, "prefix", prefix, "prefix of the test keys; all keys with this prefix are deleted at the end")
 	flags.BoolVar(&c.autoCompact, "auto-compact", false, "compact the history at the end")
 	flags.BoolVar(&c.autoDefrag, "auto-defrag", false, "defragment the members at the end")
 	completeWith(cmd, "load", "small", "medium", "large", "xLarge")
-}
-
-// loadOf returns the load that --load names, in its long or short form.
-func loadOf[L any](loads map[string]L, name string) (L, error) {
-	short := map[string]string{"small": "s", "medium": "m", "large": "l", "xLarge": "xl"}[name]
-	l, ok := loads[cmp.Or(short, name)]
-	if !ok {
-		return l, withExitCode(exitBadFeature, fmt.Errorf("unknown load option %v", name))
-	}
-	return l, nil
-}
-
-// openMany returns n clients, each with its own connection.
-func (c *connector) openMany(n int) (clients []*clientv3.Client, closeAll func(), err error) {
-	closeAll = func() {
-		for _, client := range clients {
-			_ = client.Close()
+	cmd.RunE = action(func(cmd *cobra.Command, _ []string) (err error) {
+		short := map[string]string{"small": "s", "medium": "m", "large": "l", "xLarge": "xl"}[*load]
+		if c.checkLoad = loads[cmp.Or(short, *load)]; c.clients == 0 {
+			return withExitCode(exitBadFeature, fmt.Errorf("unknown load option %v", *load))
 		}
-	}
-	for range n {
-		client, err := c.open(c.spec.Endpoints...)
-		if err != nil {
-			closeAll()
-			return nil, nil, err
+		if c.from, err = f.connector(cmd); err != nil {
+			return err
 		}
-		clients = append(clients, client)
-	}
-	return clients, closeAll, nil
+		for range c.clients {
+			client, err := c.from.open(c.from.spec.Endpoints...)
+			if err != nil {
+				return err
+			}
+			defer client.Close()
+			c.writers = append(c.writers, client)
+		}
+		c.out, c.stderr = &errWriter{w: cmd.OutOrStdout()}, cmd.ErrOrStderr()
+		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		return run(c, ctx)
+	})
+	return cmd
 }
 
 // checkPrefixEmpty fails if keys have the prefix, because the check would delete them. diagnoses is set only in the
 // program holdfast. Otherwise the message is etcdctl's, with quote around the command.
-func (c *checkFlags) checkPrefixEmpty(ctx context.Context, from *connector, client *clientv3.Client, quote string) error {
-	resp, err := client.Get(ctx, c.prefix, clientv3.WithPrefix(), clientv3.WithLimit(1))
+func (c *checker) checkPrefixEmpty(ctx context.Context, quote string) error {
+	resp, err := c.writers[0].Get(ctx, c.prefix, clientv3.WithPrefix(), clientv3.WithLimit(1))
 	if err != nil {
 		return withExitCode(exitFailed, err)
 	}
-	if len(resp.Kvs) > 0 && from.diagnoses {
+	if len(resp.Kvs) > 0 && c.from.diagnoses {
 		return withExitCode(exitBadInput, fmt.Errorf("prefix %q has keys, which would be deleted at the end: choose another with --prefix, or delete them first: %s",
-			c.prefix, shell.ToCluster(from.flags, "del", "--prefix", c.prefix)))
+			c.prefix, shell.ToCluster(c.from.flags, "del", "--prefix", c.prefix)))
 	}
 	if len(resp.Kvs) > 0 {
 		return withExitCode(exitBadInput, fmt.Errorf("prefix %q has keys. Delete with %setcdctl del --prefix %s%s first", c.prefix, quote, c.prefix, quote))
@@ -143,35 +154,28 @@ func (m *latencies) printFailures(s *errWriter) bool {
 	return true
 }
 
-// startWriters makes each client write the operations from puts, one after the other, until puts is
-// closed or ctx ends. wait returns when all have finished.
-func startWriters(ctx context.Context, clients []*clientv3.Client, puts <-chan clientv3.Op, m *latencies) (wait func()) {
-	var group sync.WaitGroup
-	for _, client := range clients {
-		group.Go(func() {
-			for put := range puts {
-				start := time.Now()
-				_, err := client.Do(ctx, put)
-				m.add(time.Since(start), err)
-			}
-		})
-	}
-	return group.Wait
-}
-
 // write puts values under random keys with all clients concurrently, until next returns false or ctx ends. next is
 // called before each write with its number, and may wait. progress returns the text for the progress display.
-func (c *checkFlags) write(ctx context.Context, out io.Writer, clients []*clientv3.Client, keyBytes, valueBytes int, next func(n int) bool, progress func(done int) string) *latencies {
+func (c *checker) write(ctx context.Context, keyBytes, valueBytes int, next func(n int) bool, progress func(done int) string) *latencies {
 	m := &latencies{}
-	bar := NewProgress(out)
-	puts := make(chan clientv3.Op, len(clients))
+	bar := NewProgress(c.stderr)
+	puts := make(chan clientv3.Op, c.clients)
 	// After ctx has ended, current writes may still complete, so that they are deleted with the
 	// others. A time limit ends writes to a member that never answers.
 	writing, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(cleanupTimeout, end) })()
-	wait := startWriters(writing, clients, puts, m)
-	value := zeroValue(valueBytes)
+	var writers sync.WaitGroup
+	for _, client := range c.writers {
+		writers.Go(func() {
+			for put := range puts {
+				start := time.Now()
+				_, err := client.Do(writing, put)
+				m.add(time.Since(start), err)
+			}
+		})
+	}
+	value := strings.Repeat("\x00", valueBytes)
 	for n := 0; ctx.Err() == nil && next(n); n++ {
 		select {
 		case puts <- clientv3.OpPut(randomKey(c.prefix, keyBytes), value):
@@ -180,7 +184,7 @@ func (c *checkFlags) write(ctx context.Context, out io.Writer, clients []*client
 		bar.Set("%s", progress(m.succeeded()))
 	}
 	close(puts)
-	wait()
+	writers.Wait()
 	bar.End()
 	return m
 }
@@ -194,50 +198,35 @@ func randomKey(prefix string, size int) string {
 const cleanupTimeout = 30 * time.Second
 
 // cleanUp deletes the written keys, and then compacts and defragments if the flags request it.
-func (c *checkFlags) cleanUp(from *connector, client *clientv3.Client, out io.Writer) error {
-	step := func(do func(ctx context.Context) error) error {
-		ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
-		defer cancel()
-		return do(ctx)
-	}
-	var rev int64
-	err := step(func(ctx context.Context) error {
-		resp, err := client.Delete(ctx, c.prefix, clientv3.WithPrefix())
-		if err == nil {
-			rev = resp.Header.GetRevision()
-		}
-		return err
-	})
+func (c *checker) cleanUp() error {
+	client := c.writers[0]
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
+	defer cancel()
+	deleted, err := client.Delete(ctx, c.prefix, clientv3.WithPrefix())
 	if err != nil {
 		return &exitError{code: exitFailed, err: fmt.Errorf("the keys under %s could not be deleted: %w", c.prefix, err),
-			hint: "Delete them with: " + shell.ToCluster(from.flags, "del", "--prefix", c.prefix)}
+			hint: "Delete them with: " + shell.ToCluster(c.from.flags, "del", "--prefix", c.prefix)}
 	}
-	if c.autoCompact {
-		fmt.Fprintf(out, "Compacting with revision %d\n", rev)
-		err := step(func(ctx context.Context) error {
-			_, err := client.Compact(ctx, rev, clientv3.WithCompactPhysical())
-			return err
-		})
-		if err != nil {
+	if rev := deleted.Header.GetRevision(); c.autoCompact {
+		c.out.printf("Compacting with revision %d\n", rev)
+		ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
+		defer cancel()
+		if _, err := client.Compact(ctx, rev, clientv3.WithCompactPhysical()); err != nil {
 			return withExitCode(exitFailed, err)
 		}
-		fmt.Fprintf(out, "Compacted with revision %d\n", rev)
+		c.out.printf("Compacted with revision %d\n", rev)
 	}
 	if !c.autoDefrag {
 		return nil
 	}
 	for _, endpoint := range client.Endpoints() {
-		fmt.Fprintf(out, "Defragmenting %q\n", endpoint)
-		err := step(func(ctx context.Context) error {
-			_, err := client.Defragment(ctx, endpoint)
-			return err
-		})
-		if err != nil {
+		c.out.printf("Defragmenting %q\n", endpoint)
+		ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
+		defer cancel()
+		if _, err := client.Defragment(ctx, endpoint); err != nil {
 			return withExitCode(exitFailed, err)
 		}
-		fmt.Fprintf(out, "Defragmented %q\n", endpoint)
+		c.out.printf("Defragmented %q\n", endpoint)
 	}
 	return nil
 }
-
-func zeroValue(size int) string { return strings.Repeat("\x00", size) }

@@ -7,11 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"os/signal"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,77 +16,53 @@ import (
 	"holdfast/internal/lib/tlsconf"
 )
 
-type scaleLoad struct{ keys, clients int }
-
-var scaleLoads = map[string]scaleLoad{
-	"s":  {10_000, 50},
-	"m":  {100_000, 200},
-	"l":  {1_000_000, 500},
-	"xl": {3_000_000, 1000},
+var scaleLoads = map[string]checkLoad{
+	"s":  {keys: 10_000, clients: 50},
+	"m":  {keys: 100_000, clients: 200},
+	"l":  {keys: 1_000_000, clients: 500},
+	"xl": {keys: 3_000_000, clients: 1000},
 }
 
 const scaleKeyBytes, scaleValueBytes = 512, 512
 
 func (f *program) checkDatascaleCommand() *cobra.Command {
-	flags := &checkFlags{}
-	cmd := &cobra.Command{
+	return f.withCheck(&cobra.Command{
 		Use:   "datascale",
 		Short: "Write many keys and report how much memory they take in the first endpoint",
 		Long: `Write many keys of 1 KiB and report how much memory they take in the first endpoint: small 10,000 by 50 clients, medium
 100,000 by 200, large 1,000,000 by 500, xLarge 3,000,000 by 1000. What was written is deleted at the end, and after Ctrl-C.`,
-	}
-	flags.register(cmd, "/etcdctl-check-datascale/")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
-		load, err := loadOf(scaleLoads, flags.load)
-		if err != nil {
-			return err
-		}
-		c, err := f.connector(cmd)
-		if err != nil {
-			return err
-		}
-		return flags.datascale(cmd, c, load)
-	})
-	return cmd
+	}, "/etcdctl-check-datascale/", scaleLoads, (*checker).datascale)
 }
 
-// datascale writes the keys of load, deletes them, and prints by how much they made the first endpoint's memory grow.
-func (c *checkFlags) datascale(cmd *cobra.Command, from *connector, load scaleLoad) error {
-	clients, closeAll, err := from.openMany(load.clients)
-	if err != nil {
+// datascale writes the keys of the load, deletes them, and prints by how much they made the first endpoint's memory grow.
+func (c *checker) datascale(ctx context.Context) error {
+	if err := c.checkPrefixEmpty(ctx, ""); err != nil {
 		return err
 	}
-	defer closeAll()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := c.checkPrefixEmpty(ctx, from, clients[0], ""); err != nil {
-		return err
-	}
-	s := &errWriter{w: cmd.OutOrStdout()}
-	before, err := from.residentMemory(ctx)
+	before, err := c.from.residentMemory(ctx)
 	if err != nil {
-		return memoryFailed(s, err, "before")
+		return memoryFailed(c.out, err, "before")
 	}
-	s.printf("Start data scale check for work load [%v key-value pairs, %v bytes per key-value, %v concurrent clients].\n",
-		load.keys, scaleKeyBytes+scaleValueBytes, load.clients)
-	m := c.write(ctx, cmd.ErrOrStderr(), clients, scaleKeyBytes, scaleValueBytes, func(n int) bool { return n < load.keys }, func(done int) string {
-		return fmt.Sprintf("%d of %d keys", done, load.keys)
+	c.out.printf("Start data scale check for work load [%v key-value pairs, %v bytes per key-value, %v concurrent clients].\n",
+		c.keys, scaleKeyBytes+scaleValueBytes, c.clients)
+	m := c.write(ctx, scaleKeyBytes, scaleValueBytes, func(n int) bool { return n < c.keys }, func(done int) string {
+		return fmt.Sprintf("%d of %d keys", done, c.keys)
 	})
-	after, err := from.residentMemory(context.WithoutCancel(ctx))
-	if err := errors.Join(err, c.cleanUp(from, clients[0], s.w)); err != nil {
+	after, err := c.from.residentMemory(context.WithoutCancel(ctx))
+	if err := errors.Join(err, c.cleanUp()); err != nil {
 		if _, ok := errors.AsType[*exitError](err); ok {
 			return err
 		}
-		return memoryFailed(s, err, "after")
+		return memoryFailed(c.out, err, "after")
 	}
 	if ctx.Err() != nil {
 		return withExitCode(exitInterrupted, errors.New("stopped before all keys were written; what was written is deleted"))
 	}
-	if m.printFailures(s) {
+	if m.printFailures(c.out) {
 		return Exit(exitFailed, errors.New("the check failed"))
 	}
-	s.printf("PASS: Approximate system memory used : %v MB.\n", strconv.FormatFloat((after-before)/(1<<20), 'f', 2, 64))
-	return s.err
+	c.out.printf("PASS: Approximate system memory used : %v MB.\n", strconv.FormatFloat((after-before)/(1<<20), 'f', 2, 64))
+	return c.out.err
 }
 
 func memoryFailed(s *errWriter, err error, when string) error {

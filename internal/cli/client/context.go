@@ -182,8 +182,7 @@ settings of a context. The contexts are in ~/.config/holdfast/contexts.yaml, whi
 		})}
 	}
 	save := edit("save <name>", "Save the given flags as a context, or replace one", `Saved the context NAME. Use it with --context=NAME, or always after "holdfast context use NAME".`, saveContext)
-	connection := pflag.NewFlagSet("client", pflag.ContinueOnError)
-	new(globals).register(connection)
+	connection := clientFlags()
 	for _, name := range contextFlagNames {
 		flag := connection.Lookup(name)
 		flag.Annotations = nil

@@ -71,10 +71,7 @@ func (d *delFlags) options(args []string) (string, []clientv3.OpOption, error) {
 		return "", nil, badArguments("del command needs one argument as key and an optional argument as range_end")
 	}
 	key, opts, err := keyRange(args, d.prefix, d.fromKey)
-	if d.prevKV {
-		opts = append(opts, clientv3.WithPrevKV())
-	}
-	return key, opts, err
+	return key, append(opts, OptionIf(d.prevKV, clientv3.WithPrevKV())), err
 }
 
 // rangeDelay is how long the user can interrupt the deletion of a range without --range.

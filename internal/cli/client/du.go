@@ -26,8 +26,7 @@ count. All keys are read, which takes a few seconds for ten million.`,
 	flags := cmd.Flags()
 	flags.StringVar(&delimiter, "delimiter", "/", "the delimiter that ends a prefix")
 	flags.Int64Var(&limit, "limit", 20, "how many prefixes and how many keys to show, at most 1000")
-	flags.StringVar(&consistency, "consistency", "l", "l for a linearizable read, s for a serializable one, which one member answers alone")
-	completeWith(cmd, "consistency", "l", "s")
+	addConsistencyFlag(cmd, &consistency)
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 1:

@@ -43,16 +43,15 @@ var fileExtension = regexp.MustCompile(`\.[a-z]{1,8}$`)
 
 // edit edits a key in a temporary file. If the text cannot be saved, the file stays.
 func (c *connector) edit(cmd *cobra.Command, key string) error {
-	stored := &mvccpb.KeyValue{}
-	err := c.request(func(ctx context.Context, client *clientv3.Client) error {
-		r, err := client.Get(ctx, key)
-		if err == nil && len(r.Kvs) > 0 {
-			stored = r.Kvs[0]
-		}
-		return err
+	r, err := fetch(c, func(ctx context.Context, client *clientv3.Client) (*clientv3.GetResponse, error) {
+		return client.Get(ctx, key)
 	})
 	if err != nil {
 		return err
+	}
+	stored := &mvccpb.KeyValue{}
+	if len(r.Kvs) > 0 {
+		stored = r.Kvs[0]
 	}
 	if !isText(string(stored.Value)) {
 		return errors.New(`the value is binary, and an editor would damage it: use "holdfast put"`)

@@ -32,25 +32,15 @@ In the simple format a line holds, separated by commas: endpoint, member id, ver
 store, how much of it is in use, the percentage that is not, quota, whether it is the leader, whether it is a learner, Raft
 term, Raft index, applied Raft index, errors, version to downgrade to, whether a downgrade is under way.`,
 		RunE: action(func(cmd *cobra.Command, args []string) error {
-			c, p, err := f.endpointConnector(cmd)
-			if err != nil {
-				return err
-			}
-			var all []endpointStatus
+			f.globals.preferTable(cmd)
 			var note string
-			err = c.eachEndpoint(cmd, *cluster, "status", func(ctx context.Context, client *clientv3.Client, endpoint string) error {
+			err := eachEndpoint(f, cmd, *cluster, "status", statusReply, func(ctx context.Context, client *clientv3.Client, endpoint string) (endpointStatus, error) {
 				resp, err := client.Status(ctx, endpoint)
-				if err == nil {
-					all = append(all, endpointStatus{endpoint, (*pb.StatusResponse)(resp)})
-					if note == "" {
-						note = machineVersionNotice(ctx, cmd, client)
-					}
+				if err == nil && note == "" {
+					note = machineVersionNotice(ctx, cmd, client)
 				}
-				return err
+				return endpointStatus{endpoint, (*pb.StatusResponse)(resp)}, err
 			})
-			if shown := p.print(statusReply(all)); shown != nil {
-				return shown
-			}
 			if note != "" {
 				fmt.Fprintln(cmd.ErrOrStderr(), note)
 			}
@@ -67,33 +57,12 @@ func (f *program) endpointHashCommand(cluster *bool) *cobra.Command {
 	}
 	cmd.PersistentFlags().Int64Var(&rev, "rev", 0, "hash up to this revision (0 means the latest)")
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
-		c, p, err := f.endpointConnector(cmd)
-		if err != nil {
-			return err
-		}
-		var all []endpointHash
-		err = c.eachEndpoint(cmd, *cluster, "hash", func(ctx context.Context, client *clientv3.Client, endpoint string) error {
+		return eachEndpoint(f, cmd, *cluster, "hash", hashReply, func(ctx context.Context, client *clientv3.Client, endpoint string) (endpointHash, error) {
 			resp, err := client.HashKV(ctx, endpoint, rev)
-			if err == nil {
-				all = append(all, endpointHash{endpoint, (*pb.HashKVResponse)(resp)})
-			}
-			return err
+			return endpointHash{endpoint, (*pb.HashKVResponse)(resp)}, err
 		})
-		return cmp.Or(p.print(hashReply(all)), err)
 	})
 	return cmd
-}
-
-func (f *program) endpointConnector(cmd *cobra.Command) (*connector, *printer, error) {
-	c, err := f.connector(cmd)
-	if err != nil {
-		return nil, nil, err
-	}
-	if cmd.Name() == "status" {
-		f.globals.preferTable(cmd)
-	}
-	p, err := f.globals.printer(cmd, endpointFormats)
-	return c, p, err
 }
 
 // endpoints returns the given endpoints. With cluster, it returns the client URLs of all members instead.
@@ -115,24 +84,25 @@ func (c *connector) endpoints(cluster bool, options ...clientv3.OpOption) ([]str
 	return all, err
 }
 
-// eachEndpoint calls ask for each endpoint in turn. It prints failures on standard error, continues
-// with the next endpoint, and returns the last failure.
-func (c *connector) eachEndpoint(cmd *cobra.Command, cluster bool, what string, ask func(context.Context, *clientv3.Client, string) error) error {
-	endpoints, err := c.endpoints(cluster)
+// eachEndpoint calls ask for each endpoint in turn, and prints the results. It prints failures on standard error,
+// continues with the next endpoint, and returns the last failure.
+func eachEndpoint[T any](f *program, cmd *cobra.Command, cluster bool, what string, show func([]T) reply, ask func(context.Context, *clientv3.Client, string) (T, error)) error {
+	c, p, err := f.connect(cmd, endpointFormats)
 	if err != nil {
 		return err
 	}
-	var last error
+	var all []T
+	endpoints, failure := c.endpoints(cluster)
 	for _, endpoint := range endpoints {
-		err := c.at(endpoint).request(func(ctx context.Context, client *clientv3.Client) error { return ask(ctx, client, endpoint) })
+		result, err := fetch(c.at(endpoint), func(ctx context.Context, client *clientv3.Client) (T, error) { return ask(ctx, client, endpoint) })
 		if err == nil {
+			all = append(all, result)
 			continue
 		}
-		if ExitCode(err) != exitFailed {
-			return err
+		if failure = err; ExitCode(err) != exitFailed {
+			break
 		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "Failed to get the %s of endpoint %s (%v)\n", what, endpoint, err)
-		last = err
 	}
-	return last
+	return cmp.Or(p.print(show(all)), failure)
 }

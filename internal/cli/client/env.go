@@ -1,9 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"os"
 	"slices"
-	"sort"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -21,69 +21,64 @@ var envIgnored = []string{"API", "WATCH_KEY", "WATCH_RANGE_END", "CONTEXT", "TO_
 // applyEnvironment takes each setting of cmd that is not on the command line from its environment variable. An invalid
 // value is refused. A variable that belongs to no setting causes a warning, because it is probably misspelt.
 // The variables of the settings in ignored are not read.
-func applyEnvironment(cmd *cobra.Command, ignored ...string) error {
-	known := map[string]bool{}
-	for _, prefix := range envPrefixes {
-		for _, name := range envIgnored {
-			known[prefix+name] = true
-		}
-	}
-	var failure error
+func applyEnvironment(cmd *cobra.Command, ignored ...string) (err error) {
+	known := slices.Clone(envIgnored)
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if f.Annotations[settingAnnotation] == nil {
 			return
 		}
-		for _, prefix := range envPrefixes {
-			known[envName(prefix, f.Name)] = true
-		}
-		if f.Changed || failure != nil || slices.Contains(ignored, f.Name) {
-			return
-		}
-		for _, prefix := range envPrefixes {
-			name := envName(prefix, f.Name)
-			value := os.Getenv(name)
-			if value == "" {
-				continue
-			}
-			if !slices.Contains(verbatimFlags, f.Name) {
-				if value, failure = normalizeText(cmd, name, value); failure != nil {
-					return
-				}
-				if value == "" {
-					continue
-				}
-			} else if strings.HasSuffix(value, "\r") {
-				warn(cmd, "%s ends in a carriage return, which counts as a part of it; if it comes from a file that was saved on "+
-					"Windows, save it with Unix line endings.", name)
-			}
-			if err := cmd.Flags().Set(f.Name, value); err != nil {
-				failure = badArguments("the environment variable %s=%q is not valid for the flag --%s: %w", name, value, f.Name, err)
-			}
-			return
+		known = append(known, envName("", f.Name))
+		if !f.Changed && err == nil && !slices.Contains(ignored, f.Name) {
+			err = applyVariable(cmd, f.Name)
 		}
 	})
-	if failure == nil {
+	if err == nil {
 		warnUnknown(cmd, known)
 	}
-	return failure
+	return err
+}
+
+// applyVariable sets a flag from the first of its variables that is not empty.
+func applyVariable(cmd *cobra.Command, flag string) (err error) {
+	for _, prefix := range envPrefixes {
+		name := envName(prefix, flag)
+		value := os.Getenv(name)
+		if !slices.Contains(verbatimFlags, flag) {
+			if value, err = normalizeText(cmd, name, value); err != nil {
+				return err
+			}
+		} else if strings.HasSuffix(value, "\r") {
+			warn(cmd, "%s ends in a carriage return, which counts as a part of it; if it comes from a file that was saved on "+
+				"Windows, save it with Unix line endings.", name)
+		}
+		if value == "" {
+			continue
+		}
+		if err := cmd.Flags().Set(flag, value); err != nil {
+			return badArguments("the environment variable %s=%q is not valid for the flag --%s: %w", name, value, flag, err)
+		}
+		break
+	}
+	return nil
 }
 
 func envName(prefix, flag string) string {
 	return prefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-func warnUnknown(cmd *cobra.Command, known map[string]bool) {
-	var unknown []string
-	for _, entry := range os.Environ() {
+// envSetting returns the first variable of a setting that is not empty, unchanged.
+func envSetting(flag string) string {
+	return cmp.Or(os.Getenv(envName(envPrefixes[0], flag)), os.Getenv(envName(envPrefixes[1], flag)))
+}
+
+// warnUnknown warns of the variables in which none of the known names follows the prefix.
+func warnUnknown(cmd *cobra.Command, known []string) {
+	for _, entry := range slices.Sorted(slices.Values(os.Environ())) {
 		name, _, _ := strings.Cut(entry, "=")
 		for _, prefix := range envPrefixes {
-			if strings.HasPrefix(name, prefix) && !known[name] {
-				unknown = append(unknown, name)
+			if setting, ours := strings.CutPrefix(name, prefix); ours && !slices.Contains(known, setting) {
+				warn(cmd, "the environment variable %s matches no setting and is ignored; unset it or correct its name.", name)
 			}
 		}
-	}
-	sort.Strings(unknown)
-	for _, name := range unknown {
-		warn(cmd, "the environment variable %s matches no setting and is ignored; unset it or correct its name.", name)
 	}
 }

@@ -33,8 +33,7 @@ The member scans all of these keys, which takes a few seconds for ten million. C
 	flags.BoolVar(&r.ExactCase, "exact-case", false, "find only names that have the text in the same case")
 	flags.BoolVarP(&long, "long", "l", false, "print lines as ls does: 1, the bytes of the key with its value, and the key")
 	flags.Int64Var(&limit, "limit", 0, "stop after this many keys (0 means all)")
-	flags.StringVar(&consistency, "consistency", "l", "l for a linearizable read, s for a serializable one, which one member answers alone")
-	completeWith(cmd, "consistency", "l", "s")
+	addConsistencyFlag(cmd, &consistency)
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < 1 || len(args) > 2 || args[0] == "":

@@ -31,7 +31,7 @@ type getFlags struct {
 }
 
 func (g *getFlags) register(fs *pflag.FlagSet) {
-	fs.StringVar(&g.consistency, "consistency", "l", "l for a linearizable read, s for a serializable one, which one member answers alone")
+	fs.StringVar(&g.consistency, "consistency", "l", consistencyUsage)
 	fs.StringVar(&g.order, "order", "", "ASCEND or DESCEND (default ASCEND)")
 	fs.StringVar(&g.sortBy, "sort-by", "", "what to order by: CREATE, KEY, MODIFY, VALUE or VERSION (default KEY)")
 	fs.Int64Var(&g.limit, "limit", 0, "how many keys to show at most (0 means all)")
@@ -138,12 +138,9 @@ func (g *getFlags) options(args []string) (string, []clientv3.OpOption, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	switch g.consistency {
-	case "l":
-	case "s":
-		opts = append(opts, clientv3.WithSerializable())
-	default:
-		return "", nil, withExitCode(exitBadFeature, fmt.Errorf("unknown consistency flag %q", g.consistency))
+	consistency, err := consistencyOption(g.consistency)
+	if err != nil {
+		return "", nil, err
 	}
 	order, ok := sortOrders[strings.ToUpper(g.order)]
 	if !ok {
@@ -153,40 +150,15 @@ func (g *getFlags) options(args []string) (string, []clientv3.OpOption, error) {
 	if !ok {
 		return "", nil, withExitCode(exitBadFeature, fmt.Errorf("bad sort target %v", g.sortBy))
 	}
-	opts = append(opts, clientv3.WithLimit(g.limit), clientv3.WithSort(target, order))
-	if g.rev > 0 {
-		opts = append(opts, clientv3.WithRev(g.rev))
-	}
-	if g.keysOnly {
-		opts = append(opts, clientv3.WithKeysOnly())
-	}
-	if g.countOnly {
-		opts = append(opts, clientv3.WithCountOnly())
-	}
-	filters, err := g.filters()
-	return key, append(opts, filters...), err
-}
-
-// filters returns the revision filters. A limit of 0 or less means none.
-func (g *getFlags) filters() (opts []clientv3.OpOption, err error) {
 	if g.maxCreateRev > 0 && g.minCreateRev > g.maxCreateRev {
-		return nil, withExitCode(exitBadFeature, fmt.Errorf("--min-create-rev=%v is above --max-create-rev=%v", g.minCreateRev, g.maxCreateRev))
+		return "", nil, withExitCode(exitBadFeature, fmt.Errorf("--min-create-rev=%v is above --max-create-rev=%v", g.minCreateRev, g.maxCreateRev))
 	}
 	if g.maxModRev > 0 && g.minModRev > g.maxModRev {
-		return nil, withExitCode(exitBadFeature, fmt.Errorf("--min-mod-rev=%v is above --max-mod-rev=%v", g.minModRev, g.maxModRev))
+		return "", nil, withExitCode(exitBadFeature, fmt.Errorf("--min-mod-rev=%v is above --max-mod-rev=%v", g.minModRev, g.maxModRev))
 	}
-	for _, bound := range []struct {
-		rev    int64
-		option func(int64) clientv3.OpOption
-	}{
-		{g.minCreateRev, clientv3.WithMinCreateRev},
-		{g.maxCreateRev, clientv3.WithMaxCreateRev},
-		{g.minModRev, clientv3.WithMinModRev},
-		{g.maxModRev, clientv3.WithMaxModRev},
-	} {
-		if bound.rev > 0 {
-			opts = append(opts, bound.option(bound.rev))
-		}
-	}
-	return opts, nil
+	return key, append(opts, consistency, clientv3.WithLimit(g.limit), clientv3.WithSort(target, order),
+		OptionIf(g.keysOnly, clientv3.WithKeysOnly()), OptionIf(g.countOnly, clientv3.WithCountOnly()),
+		clientv3.WithRev(max(g.rev, 0)), // a revision of 0 or less means none
+		clientv3.WithMinCreateRev(max(g.minCreateRev, 0)), clientv3.WithMaxCreateRev(max(g.maxCreateRev, 0)),
+		clientv3.WithMinModRev(max(g.minModRev, 0)), clientv3.WithMaxModRev(max(g.maxModRev, 0))), nil
 }

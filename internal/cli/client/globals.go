@@ -106,3 +106,10 @@ func completeWith(c *cobra.Command, flag string, values ...string) {
 		panic(err) // only for a flag that does not exist or is registered twice
 	}
 }
+
+// clientFlags returns a new set of the client's flags.
+func clientFlags() *pflag.FlagSet {
+	flags := pflag.NewFlagSet("client", pflag.ContinueOnError)
+	new(globals).register(flags)
+	return flags
+}

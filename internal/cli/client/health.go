@@ -17,7 +17,7 @@ func (f *program) endpointHealthCommand(cluster *bool) *cobra.Command {
 		Use:   "health",
 		Short: "Check that each endpoint answers a read and has no alarm",
 		RunE: action(func(cmd *cobra.Command, args []string) error {
-			c, p, err := f.endpointConnector(cmd)
+			c, p, err := f.connect(cmd, endpointFormats)
 			if err != nil {
 				return err
 			}

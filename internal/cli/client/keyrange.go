@@ -1,6 +1,11 @@
 package client
 
-import clientv3 "go.etcd.io/etcd/client/v3"
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
 
 // keyRange converts the arguments of get and del: a single key, a range from the first key up to the second
 // (exclusive), all keys with a prefix, or all keys from a key on. With the last two, an empty key means all keys.
@@ -26,4 +31,28 @@ func keyRange(args []string, prefix, fromKey bool) (string, []clientv3.OpOption,
 		return key, []clientv3.OpOption{clientv3.WithFromKey()}, nil
 	}
 	return key, nil, nil
+}
+
+// OptionIf returns option if on is set, and otherwise one that changes nothing.
+func OptionIf(on bool, option clientv3.OpOption) clientv3.OpOption {
+	if !on {
+		return func(*clientv3.Op) {}
+	}
+	return option
+}
+
+// addConsistencyFlag defines --consistency.
+func addConsistencyFlag(cmd *cobra.Command, value *string) {
+	cmd.Flags().StringVar(value, "consistency", "l", consistencyUsage)
+	completeWith(cmd, "consistency", "l", "s")
+}
+
+const consistencyUsage = "l for a linearizable read, s for a serializable one, which one member answers alone"
+
+// consistencyOption converts the value of --consistency, with etcdctl's error.
+func consistencyOption(value string) (clientv3.OpOption, error) {
+	if value != "l" && value != "s" {
+		return nil, withExitCode(exitBadFeature, fmt.Errorf("unknown consistency flag %q", value))
+	}
+	return OptionIf(value == "s", clientv3.WithSerializable()), nil
 }

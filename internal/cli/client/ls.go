@@ -53,8 +53,7 @@ Without a prefix, ls starts after the first delimiter if all keys begin with it.
 	flags.IntVar(&o.depth, "depth", 1, "how many levels to show")
 	flags.BoolVar(&o.namesOnly, "names-only", false, "skip counting, which is slow with many keys")
 	flags.Int64Var(&o.rev, "rev", 0, "show the keys as of this revision (0 means the latest)")
-	flags.StringVar(&o.consistency, "consistency", "l", "l for a linearizable read, s for a serializable one, which one member answers alone")
-	completeWith(cmd, "consistency", "l", "s")
+	addConsistencyFlag(cmd, &o.consistency)
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 1:

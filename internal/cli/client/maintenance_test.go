@@ -182,8 +182,8 @@ func TestMirror(t *testing.T) {
 // TestChecks runs both checks with very small loads, and verifies that no keys remain.
 func TestChecks(t *testing.T) {
 	endpoint := servertest.Start(t).Endpoint()
-	perfLoads["tiny"] = perfLoad{rate: 100, clients: 4, duration: 500 * time.Millisecond}
-	scaleLoads["tiny"] = scaleLoad{keys: 200, clients: 4}
+	perfLoads["tiny"] = checkLoad{rate: 100, clients: 4, duration: 500 * time.Millisecond}
+	scaleLoads["tiny"] = checkLoad{keys: 200, clients: 4}
 	t.Cleanup(func() {
 		delete(perfLoads, "tiny")
 		delete(scaleLoads, "tiny")

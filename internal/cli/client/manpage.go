@@ -42,8 +42,7 @@ func manPage(c *cobra.Command, v Version) []byte {
 		}
 		p.section("OPTIONS OF ALL CLIENT COMMANDS")
 		p.text("Each can also come from the environment, as HOLDFASTCTL_NAME or ETCDCTL_NAME: in upper case, with underscores for dashes.")
-		client := pflag.NewFlagSet("client", pflag.ContinueOnError)
-		(&globals{}).register(client)
+		client := clientFlags()
 		p.flags(client)
 	}
 	return p.Bytes()

@@ -29,20 +29,15 @@ func (f *program) memberListCommand() *cobra.Command {
 In the simple format a line holds, separated by commas: id, whether it has started, name, peer URLs, client URLs,
 whether it is a learner.`,
 	}
-	cmd.Flags().StringVar(&consistency, "consistency", "l", "l for a linearizable read, s for a serializable one, which one member answers alone")
-	completeWith(cmd, "consistency", "l", "s")
+	addConsistencyFlag(cmd, &consistency)
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
-		var options []clientv3.OpOption
-		switch consistency {
-		case "l":
-		case "s":
-			options = append(options, clientv3.WithSerializable())
-		default:
-			return withExitCode(exitBadFeature, fmt.Errorf("unknown consistency flag %q", consistency))
+		option, err := consistencyOption(consistency)
+		if err != nil {
+			return err
 		}
 		f.globals.preferTable(cmd)
 		return f.call(cmd, usualFormats|withEtcdctlTable, func(ctx context.Context, client *clientv3.Client) (reply, error) {
-			resp, err := client.MemberList(ctx, options...)
+			resp, err := client.MemberList(ctx, option)
 			return membersReply((*pb.MemberListResponse)(resp)), err
 		})
 	})

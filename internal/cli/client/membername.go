@@ -40,19 +40,15 @@ func (f *program) findMember(cmd *cobra.Command, text string) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	var members []*pb.Member
-	if err := c.request(func(ctx context.Context, client *clientv3.Client) error {
-		list, err := client.MemberList(ctx)
-		if err == nil {
-			members = list.Members
-		}
-		return err
-	}); err != nil {
+	list, err := fetch(c, func(ctx context.Context, client *clientv3.Client) (*clientv3.MemberListResponse, error) {
+		return client.MemberList(ctx)
+	})
+	if err != nil {
 		return 0, err
 	}
 	var named []uint64
 	var names []string
-	for _, m := range members {
+	for _, m := range list.Members {
 		if m.Name == "" { // it has never started
 			names = append(names, strconv.FormatUint(m.ID, 16))
 			continue
@@ -62,7 +58,7 @@ func (f *program) findMember(cmd *cobra.Command, text string) (uint64, error) {
 		}
 	}
 	switch {
-	case notHex == nil && (len(named) == 0 || slices.ContainsFunc(members, func(m *pb.Member) bool { return m.ID == id })):
+	case notHex == nil && (len(named) == 0 || slices.ContainsFunc(list.Members, func(m *pb.Member) bool { return m.ID == id })):
 		return id, nil // the cluster says if it has no such member
 	case len(named) == 0:
 		return 0, badArguments("no member has the name or ID %q; the members are %s", text, strings.Join(names, ", "))

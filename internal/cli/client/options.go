@@ -2,7 +2,6 @@ package client
 
 import (
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 )
 
 func (f *program) optionsCommand() *cobra.Command {
@@ -11,12 +10,8 @@ func (f *program) optionsCommand() *cobra.Command {
 		Short:       "List the flags that every client command has",
 		Annotations: map[string]string{localAnnotation: "true"},
 		RunE: action(func(cmd *cobra.Command, args []string) error {
-			flags := pflag.NewFlagSet("client", pflag.ContinueOnError)
-			if g := new(globals); isHoldfast(cmd) {
-				g.register(flags)
-			} else {
-				g.registerEtcdctl(flags)
-			}
+			flags := clientFlags()
+			flags.Lookup("context").Hidden = !isHoldfast(cmd)
 			s := &errWriter{w: cmd.OutOrStdout()}
 			s.printf("The following options can be passed to any command:\n\n%s", multiline(flags.FlagUsages()))
 			if isHoldfast(cmd) {

@@ -22,11 +22,8 @@ type pager struct {
 // peek returns the next key without consuming it, or nil at the end.
 func (p *pager) peek(ctx context.Context) (*mvccpb.KeyValue, error) {
 	if len(p.page) == 0 && !p.done {
-		options := []clientv3.OpOption{clientv3.WithRange(string(p.end)), clientv3.WithLimit(p.limit), clientv3.WithRev(p.revision)}
-		if p.serializable {
-			options = append(options, clientv3.WithSerializable())
-		}
-		r, err := p.client.Get(ctx, string(p.key), options...)
+		r, err := p.client.Get(ctx, string(p.key), clientv3.WithRange(string(p.end)), clientv3.WithLimit(p.limit), clientv3.WithRev(p.revision),
+			OptionIf(p.serializable, clientv3.WithSerializable()))
 		if err != nil {
 			return nil, err
 		}

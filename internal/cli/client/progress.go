@@ -20,10 +20,9 @@ type Progress struct {
 
 	mu      sync.Mutex
 	text    string
-	since   time.Time     // when the work began
-	visible bool          // the line is visible
-	stop    chan struct{} // ends the goroutine that writes the line; nil if there is none
-	done    chan struct{} // closed when that goroutine has ended
+	since   time.Time   // when the work began
+	visible bool        // the line is visible
+	timer   *time.Timer // writes the line next; nil without work
 }
 
 const (
@@ -57,49 +56,36 @@ func (p *Progress) Set(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.text = shell.Text(fmt.Sprintf(format, args...))
-	if p.stop == nil {
-		p.since, p.stop, p.done = time.Now(), make(chan struct{}), make(chan struct{})
-		go p.refresh(p.stop, p.done)
+	if p.timer == nil {
+		p.since, p.timer = time.Now(), time.AfterFunc(progressDelay, p.refresh)
 	}
 }
 
-// refresh updates the line periodically until ended is closed. Then it closes gone.
-func (p *Progress) refresh(ended, gone chan struct{}) {
-	defer close(gone)
-	pause := time.NewTicker(progressRefresh)
-	defer pause.Stop()
-	for {
-		select {
-		case <-ended:
-			return
-		case <-pause.C:
-		}
-		p.mu.Lock()
-		if took := time.Since(p.since); took >= progressDelay {
-			line := fmt.Sprintf("%s (%v)", p.text, took.Truncate(time.Second))
-			if width := terminalColumns(p.screen); width > 0 { // a line that wraps cannot be overwritten
-				line = twwidth.Truncate(line, width-1)
-			}
-			p.visible = true
-			fmt.Fprint(p.screen, "\r\x1b[K"+line)
-		}
-		p.mu.Unlock()
+// refresh writes the line, and sets the timer again.
+func (p *Progress) refresh() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	took := time.Since(p.since)
+	if p.timer == nil || took < progressDelay { // the work of this timer has ended just now
+		return
 	}
+	line := fmt.Sprintf("%s (%v)", p.text, took.Truncate(time.Second))
+	if width, _ := terminalSize(p.screen); width > 0 { // a line that wraps cannot be overwritten
+		line = twwidth.Truncate(line, width-1)
+	}
+	p.visible = true
+	fmt.Fprint(p.screen, "\r\x1b[K"+line)
+	p.timer.Reset(progressRefresh)
 }
 
 // End removes the line. Set begins a new one.
 func (p *Progress) End() {
 	p.mu.Lock()
-	ended, gone := p.stop, p.done
-	p.stop = nil
-	p.mu.Unlock()
-	if ended == nil {
-		return
-	}
-	close(ended)
-	<-gone
-	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.timer != nil {
+		p.timer.Stop()
+		p.timer = nil
+	}
 	p.clear()
 }
 

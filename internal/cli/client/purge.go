@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
@@ -79,16 +80,13 @@ func purgeAll(cmd *cobra.Command, c *connector, endpoints []string, cluster bool
 // or one of others if it is a learner, because a learner refuses logins. The requests have the usual
 // timeout, so a member that is down does not take all of --wait.
 func findLoginEndpoint(c *connector, endpoint string, others []string) (id uint64, login string, err error) {
-	ask := func(login string) error {
-		return c.at(login).request(func(ctx context.Context, client *clientv3.Client) error {
+	ask := func(login string) (uint64, error) {
+		return fetch(c.at(login), func(ctx context.Context, client *clientv3.Client) (uint64, error) {
 			r, err := client.Status(ctx, endpoint)
-			if err == nil {
-				id = r.Header.GetMemberId()
-			}
-			return err
+			return (*pb.StatusResponse)(r).GetHeader().GetMemberId(), err
 		})
 	}
-	if err = ask(endpoint); errors.Is(err, context.DeadlineExceeded) {
+	if id, err = ask(endpoint); errors.Is(err, context.DeadlineExceeded) {
 		return 0, "", fmt.Errorf("it does not answer: %w", err)
 	}
 	if err == nil || !strings.Contains(err.Error(), rpctypes.ErrorDesc(rpctypes.ErrGRPCNotSupportedForLearner)) {
@@ -99,7 +97,7 @@ func findLoginEndpoint(c *connector, endpoint string, others []string) (id uint6
 		if other == endpoint {
 			continue
 		}
-		if err = ask(other); err == nil {
+		if id, err = ask(other); err == nil {
 			return id, other, nil
 		}
 	}

@@ -85,17 +85,8 @@ func (p *putFlags) options(args []string, stdin io.Reader) (key, value string, o
 	if err != nil {
 		return refuse("bad lease ID (%w), expecting ID in Hex", err)
 	}
-	if id != 0 {
-		opts = append(opts, clientv3.WithLease(clientv3.LeaseID(id)))
-	}
-	if p.prevKV {
-		opts = append(opts, clientv3.WithPrevKV())
-	}
-	if p.ignoreValue {
-		opts = append(opts, clientv3.WithIgnoreValue())
-	}
-	if p.ignoreLease {
-		opts = append(opts, clientv3.WithIgnoreLease())
-	}
-	return key, value, opts, nil
+	return key, value, []clientv3.OpOption{
+		clientv3.WithLease(clientv3.LeaseID(id)), OptionIf(p.prevKV, clientv3.WithPrevKV()),
+		OptionIf(p.ignoreValue, clientv3.WithIgnoreValue()), OptionIf(p.ignoreLease, clientv3.WithIgnoreLease()),
+	}, nil
 }

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
@@ -73,28 +75,20 @@ func (f *program) memberRepairCommand() *cobra.Command {
 // repairNamed has the first endpoint that lists the members pass the repair on to the member with a name or id.
 func repairNamed(ctx context.Context, cmd *cobra.Command, connector *connector, name string) (failures error) {
 	for _, endpoint := range connector.spec.Endpoints {
-		var named []uint64
-		err := connector.at(endpoint).request(func(ctx context.Context, client *clientv3.Client) error {
-			list, err := client.MemberList(ctx, clientv3.WithSerializable())
-			if err != nil {
-				return err
-			}
-			for _, m := range list.Members {
-				if id, _ := strconv.ParseUint(name, 16, 64); m.Name == name || m.ID == id {
-					named = append(named, m.ID)
-				}
-			}
-			return nil
+		list, err := fetch(connector.at(endpoint), func(ctx context.Context, client *clientv3.Client) (*clientv3.MemberListResponse, error) {
+			return client.MemberList(ctx, clientv3.WithSerializable())
 		})
 		if err != nil {
 			failures = errors.Join(failures, fmt.Errorf("%s: %w", endpoint, err))
 			continue
 		}
+		id, _ := strconv.ParseUint(name, 16, 64)
+		named := slices.DeleteFunc(list.Members, func(m *pb.Member) bool { return m.Name != name && m.ID != id })
 		if len(named) != 1 {
 			return fmt.Errorf("%d members have the name or id %q; \"%s\" shows the ids", len(named), name, shell.ToCluster(connector.flags, "member", "list"))
 		}
 		progress := StartProgress(cmd, "the member %s is fetching its state again", name)
-		r, err := repair(ctx, connector, endpoint, named[0])
+		r, err := repair(ctx, connector, endpoint, named[0].ID)
 		progress.End()
 		switch {
 		case err != nil:

@@ -20,6 +20,7 @@ import (
 
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/throttle"
 )
 
 func (f *program) memberReplaceCommand() *cobra.Command {
@@ -89,31 +90,23 @@ func (r *replacement) run(ctx context.Context) error {
 	}
 	for known := false; ; { // known: the cluster has answered at least once
 		s, err := r.readMembership(ctx, client)
-		if err != nil && known {
-			// The cluster has answered before. The only endpoint may be that of the old member, which may be gone.
-			client.SetEndpoints(slices.Concat(r.connector.spec.Endpoints, r.clientURLs)...)
-			err = r.ignoreTransient(err)
-		} else if err == nil {
-			known = true
-			if s.new != nil {
+		done := false
+		switch {
+		case err == nil:
+			if known = true; s.new != nil {
 				r.clientURLs = s.new.ClientURLs
 			}
+			done, err = r.step(ctx, client, s)
+		case known: // the only endpoint may be that of the old member, which may be gone
+			client.SetEndpoints(slices.Concat(r.connector.spec.Endpoints, r.clientURLs)...)
+			err = r.ignoreTransient(err)
 		}
-		if err != nil {
+		switch {
+		case err != nil:
 			return r.wrapError(ctx, err)
-		}
-		done := false
-		if s.members != nil {
-			if done, err = r.step(ctx, client, s); err != nil {
-				return r.wrapError(ctx, err)
-			}
-		}
-		if done {
+		case done:
 			return nil
-		}
-		select {
-		case <-time.After(r.pollInterval):
-		case <-ctx.Done():
+		case !throttle.Sleep(ctx, r.pollInterval):
 			return r.wrapError(ctx, ctx.Err())
 		}
 	}
@@ -312,22 +305,17 @@ func (r *replacement) printOnce(format string, args ...any) {
 // ignoreTransient returns nil for errors that disappear with time: the learner has not caught up, another
 // change is in progress, or the cluster does not answer at the moment.
 func (r *replacement) ignoreTransient(err error) error {
-	switch {
-	case err == nil:
-		return nil
+	switch code := status.Code(err); {
 	case errors.Is(err, rpctypes.ErrMemberLearnerNotReady):
 		r.printOnce("The new member runs and is catching up.")
-		return nil
 	case errors.Is(err, rpctypes.ErrUnhealthy):
 		r.printOnce("The leader waits until enough members have been connected for some seconds.")
-		return nil
-	}
-	switch code := status.Code(err); {
 	case code == codes.Unavailable, code == codes.DeadlineExceeded, errors.Is(err, context.DeadlineExceeded): // the time limit of one request
 		r.printOnce("The cluster does not answer at the moment (%v); trying again.", err)
-		return nil
+	default:
+		return err
 	}
-	return err
+	return nil
 }
 
 func promoteStep(id uint64) *holdfastpb.Step {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"os"
 	"strings"
 
@@ -14,6 +15,7 @@ import (
 type screen struct {
 	terminal bool
 	width    int  // in columns; 0 if unknown
+	height   int  // in rows; 0 if unknown
 	colour   bool // colours are allowed (not with NO_COLOR or TERM=dumb)
 	ascii    bool // the locale does not support Unicode
 }
@@ -24,22 +26,14 @@ func screenOf(cmd *cobra.Command, stream any) screen {
 	if !isHoldfast(cmd) || !isTerminal(stream) {
 		return screen{}
 	}
-	return screen{
+	locale := strings.ToUpper(cmp.Or(os.Getenv("LC_ALL"), os.Getenv("LC_CTYPE"), os.Getenv("LANG")))
+	s := screen{
 		terminal: true,
-		width:    terminalColumns(stream.(*os.File)),
 		colour:   os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb",
-		ascii:    !hasUnicode(os.Getenv),
+		ascii:    !strings.Contains(locale, "UTF-8") && !strings.Contains(locale, "UTF8"),
 	}
-}
-
-// hasUnicode reports whether the locale uses UTF-8. The first variable that is set decides.
-func hasUnicode(getenv func(string) string) bool {
-	for _, name := range []string{"LC_ALL", "LC_CTYPE", "LANG"} {
-		if locale := strings.ToUpper(getenv(name)); locale != "" {
-			return strings.Contains(locale, "UTF-8") || strings.Contains(locale, "UTF8")
-		}
-	}
-	return false
+	s.width, s.height = terminalSize(stream.(*os.File))
+	return s
 }
 
 // colour is the code of a colour in terminal escape sequences.

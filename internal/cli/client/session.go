@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // untilSignal calls do with a client of all endpoints. The context of do ends when the user asks the command to end.
@@ -47,20 +49,13 @@ func newSession(ctx context.Context, client *clientv3.Client, ttl int) (*concurr
 func whileWaiting(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, wait func(context.Context) error) error {
 	word := time.AfterFunc(time.Second, func() { printIfInteractive(cmd, "Waiting: somebody else holds it. Ctrl-C gives up.") })
 	defer word.Stop()
-	done := make(chan struct{})
-	defer close(done)
-	go func() {
-		select {
-		case <-ctx.Done():
-		case <-done:
-			return
-		}
-		select {
-		case <-time.After(releaseTimeout):
+	waiting, done := context.WithCancel(context.Background())
+	defer done()
+	defer context.AfterFunc(ctx, func() {
+		if throttle.Sleep(waiting, releaseTimeout) {
 			_ = client.Close()
-		case <-done:
 		}
-	}()
+	})()
 	return wait(ctx)
 }
 

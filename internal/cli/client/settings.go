@@ -1,7 +1,7 @@
 package client
 
 import (
-	"os"
+	"cmp"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -44,13 +44,8 @@ func (s *Settings) ConnectionFlags(cmd *cobra.Command) []string {
 func SecretFileFlag(cmd *cobra.Command) func() (string, error) {
 	path := cmd.Flags().String("secret-file", "", "`file` of the cluster's secret")
 	return func() (string, error) {
-		for _, prefix := range envPrefixes {
-			if *path == "" && !cmd.Flags().Changed("secret-file") {
-				*path = os.Getenv(envName(prefix, "secret-file"))
-			}
-		}
-		if *path == "" && !cmd.Flags().Changed("secret-file") {
-			*path = serviceSecret()
+		if !cmd.Flags().Changed("secret-file") {
+			*path = cmp.Or(envSetting("secret-file"), serviceSecret())
 		}
 		if *path == "" {
 			return "", badArguments("%s needs --secret-file", cmd.CommandPath())

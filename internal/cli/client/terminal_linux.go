@@ -9,22 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// terminalColumns returns the number of columns of a terminal, or 0 if it is unknown.
-func terminalColumns(f *os.File) int {
+// terminalSize returns the size of a terminal, or zeros if it is unknown.
+func terminalSize(f *os.File) (columns, rows int) {
 	size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
 	if err != nil {
-		return 0
+		return 0, 0
 	}
-	return int(size.Col)
-}
-
-// terminalRows returns how many rows a terminal has, and 0 if that is not known.
-func terminalRows(f *os.File) int {
-	size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
-	if err != nil {
-		return 0
-	}
-	return int(size.Row)
+	return int(size.Col), int(size.Row)
 }
 
 // disableEcho turns the terminal's echo off until restore is called. It returns an error if f is not a terminal.

@@ -4,11 +4,8 @@ package client
 
 import "os"
 
-// terminalColumns is only implemented on Linux.
-func terminalColumns(*os.File) int { return 0 }
-
-// terminalRows is only implemented on Linux.
-func terminalRows(*os.File) int { return 0 }
+// terminalSize is only implemented on Linux.
+func terminalSize(*os.File) (columns, rows int) { return 0, 0 }
 
 // disableEcho is only implemented on Linux. On other systems, passwords must be in a flag or a variable.
 func disableEcho(*os.File) (restore func(), err error) {

@@ -20,6 +20,7 @@ import (
 
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/timetext"
 )
 
@@ -103,7 +104,7 @@ At a terminal the screen is refreshed until you press q or Ctrl-C. Otherwise it 
 				}
 				return p.print(reply{data: b, simple: b.print})
 			}
-			terminal := cmd.OutOrStdout().(*os.File)
+			terminal := cmd.OutOrStdout()
 			ctx, quit := context.WithCancel(ctx)
 			defer quit()
 			if keyboard, ok := cmd.InOrStdin().(*os.File); ok {
@@ -120,10 +121,8 @@ At a terminal the screen is refreshed until you press q or Ctrl-C. Otherwise it 
 				if err := redraw(terminal, screenOf(cmd, terminal), b, first); err != nil {
 					return err
 				}
-				select {
-				case <-ctx.Done():
+				if !throttle.Sleep(ctx, interval) {
 					return nil
-				case <-time.After(interval):
 				}
 			}
 		})
@@ -217,11 +216,8 @@ const maxRequestColumns = 100
 func milliseconds(seconds float64) string { return fmt.Sprintf("%.1f ms", seconds*1000) }
 
 // redraw overwrites the previous report with as much of b as fits the terminal. With first it clears the screen before.
-func redraw(terminal *os.File, s screen, b topReport, first bool) error {
-	rows := terminalRows(terminal)
-	if rows == 0 {
-		rows = 24
-	}
+func redraw(terminal io.Writer, s screen, b topReport, first bool) error {
+	rows := cmp.Or(s.height, 24)
 	lines := b.lines(max((rows-9-len(b.Members))/3, 1), func(key []byte) string { return string(key) })
 	var picture bytes.Buffer
 	if first {

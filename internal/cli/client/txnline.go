@@ -107,20 +107,14 @@ func parseRequest(line string, stderr io.Writer) (op clientv3.Op, warned bool, e
 		get.register(flags)
 		build = func(args []string) (clientv3.Op, error) {
 			key, opts, err := get.options(args)
-			if err != nil {
-				return clientv3.Op{}, err
-			}
-			return clientv3.OpGet(key, opts...), nil
+			return clientv3.OpGet(key, opts...), err
 		}
 	case strings.HasPrefix("put", name):
 		put.register(flags)
 		build = func(args []string) (clientv3.Op, error) {
 			// standard input contains the transaction, so it cannot contain a value
 			key, value, opts, err := put.options(args, strings.NewReader(""))
-			if err != nil {
-				return clientv3.Op{}, err
-			}
-			return clientv3.OpPut(key, value, opts...), nil
+			return clientv3.OpPut(key, value, opts...), err
 		}
 	case strings.HasPrefix("del", name):
 		del.register(flags)

@@ -162,19 +162,20 @@ func (v *verification) run(ctx context.Context, rev int64) error {
 	}
 	r.Keys = v.sides[0].keys
 	same, err := v.sameHash(ctx)
-	if err != nil {
-		return err
+	if err == nil && !same {
+		err = v.compareKeys(ctx)
 	}
-	if !same {
-		if err := v.compareKeys(ctx); err != nil {
-			return err
-		}
+	if err == nil {
+		err = v.compareList(ctx, "lease", leaseList)
 	}
-	if err := v.compareLists(ctx); err != nil {
-		return err
+	if err == nil {
+		err = v.compareList(ctx, "user", userList)
+	}
+	if err == nil {
+		err = v.compareList(ctx, "role", roleList)
 	}
 	r.Equal = r.Total == 0
-	return nil
+	return err
 }
 
 // sameHash reports whether both sides have the same hash of all keys. If they were compacted at different revisions, it

@@ -88,32 +88,20 @@ func (v *verification) compareKeys(ctx context.Context) error {
 			}
 		}
 		a, b := kvs[0], kvs[1]
-		if a == nil && b == nil {
+		switch {
+		case a == nil && b == nil:
 			return nil
-		}
-		order := 0
-		switch {
-		case a == nil:
-			order = 1
-		case b == nil:
-			order = -1
-		default:
-			order = bytes.Compare(a.Key, b.Key)
-		}
-		switch {
-		case order < 0:
+		case b == nil || a != nil && bytes.Compare(a.Key, b.Key) < 0:
 			v.addDifference("key", fmt.Sprintf("%q", a.Key), "only this cluster has it")
-		case order > 0:
+			pages[0].skip()
+		case a == nil || !bytes.Equal(a.Key, b.Key):
 			v.addDifference("key", fmt.Sprintf("%q", b.Key), "only the other cluster has it")
+			pages[1].skip()
 		default:
 			if what := keyDifference(a, b); what != "" {
 				v.addDifference("key", fmt.Sprintf("%q", a.Key), what)
 			}
-		}
-		if order <= 0 {
 			pages[0].skip()
-		}
-		if order >= 0 {
 			pages[1].skip()
 		}
 	}
@@ -141,56 +129,41 @@ func keyDifference(a, b *mvccpb.KeyValue) string {
 	return strings.Join(all, "; ")
 }
 
-// compareLists compares leases, users and roles. They have no revisions, so a change during the
+// compareList compares the leases, users or roles that read returns. They have no revisions, so a change during the
 // comparison may appear as a difference.
-func (v *verification) compareLists(ctx context.Context) error {
-	for _, list := range []struct {
-		kind string
-		read func(context.Context, *clientv3.Client) (map[string]string, error)
-	}{{"lease", leaseList}, {"user", userList}, {"role", roleList}} {
-		var have [2]map[string]string
-		allowed := true
-		for i := range v.sides {
-			s := &v.sides[i]
-			v.progress.Set("comparing %ss", list.kind)
-			var err error
-			have[i], err = list.read(ctx, s.client)
-			if errors.Is(err, rpctypes.ErrPermissionDenied) || errors.Is(err, rpctypes.ErrUserEmpty) {
-				v.report.NotCompared = append(v.report.NotCompared, fmt.Sprintf("%ss: %s shows them to the role root only", list.kind, s.name))
-				allowed = false
-				break
-			}
-			if err != nil && s.outdated {
-				v.report.NotCompared = append(v.report.NotCompared, fmt.Sprintf("%ss: %s is out of date", list.kind, s.name))
-				allowed = false
-				break
-			}
-			if err != nil {
-				return s.wrapError("list the "+list.kind+"s", err)
-			}
+func (v *verification) compareList(ctx context.Context, kind string, read func(context.Context, *clientv3.Client) (map[string]string, error)) (err error) {
+	v.progress.Set("comparing %ss", kind)
+	var have [2]map[string]string
+	for i, s := range v.sides {
+		switch have[i], err = read(ctx, s.client); {
+		case errors.Is(err, rpctypes.ErrPermissionDenied) || errors.Is(err, rpctypes.ErrUserEmpty):
+			v.report.NotCompared = append(v.report.NotCompared, fmt.Sprintf("%ss: %s shows them to the role root only", kind, s.name))
+			return nil
+		case err != nil && s.outdated:
+			v.report.NotCompared = append(v.report.NotCompared, fmt.Sprintf("%ss: %s is out of date", kind, s.name))
+			return nil
+		case err != nil:
+			return s.wrapError("list the "+kind+"s", err)
 		}
-		if !allowed {
-			continue
-		}
-		names := maps.Clone(have[0])
-		maps.Copy(names, have[1])
-		for _, name := range slices.Sorted(maps.Keys(names)) {
-			here, one := have[0][name]
-			there, other := have[1][name]
-			switch {
-			case !other:
-				v.addDifference(list.kind, name, "only this cluster has it")
-			case !one:
-				v.addDifference(list.kind, name, "only the other cluster has it")
-			case here != there:
-				v.addDifference(list.kind, name, fmt.Sprintf("%s here and %s there", here, there))
-			}
+	}
+	names := maps.Clone(have[0])
+	maps.Copy(names, have[1])
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		here, one := have[0][name]
+		there, other := have[1][name]
+		switch {
+		case !other:
+			v.addDifference(kind, name, "only this cluster has it")
+		case !one:
+			v.addDifference(kind, name, "only the other cluster has it")
+		case here != there:
+			v.addDifference(kind, name, fmt.Sprintf("%s here and %s there", here, there))
 		}
 	}
 	return nil
 }
 
-// leaseList, userList and roleList return a description of each item by its name, for compareLists.
+// leaseList, userList and roleList return a description of each item by its name, for compareList.
 func leaseList(ctx context.Context, c *clientv3.Client) (map[string]string, error) {
 	all, err := c.Leases(ctx)
 	if err != nil {

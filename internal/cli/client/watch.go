@@ -59,12 +59,11 @@ beginning with the word watch; a line with the word progress requests a progress
 	flags.register(cmd.Flags())
 	cmd.Flags().BoolVarP(&interactive, "interactive", "i", false, "read watches from standard input")
 	addDecodeFlags(cmd)
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
-		key, end, err := watchEnvironment()
-		if err != nil {
-			return err
+	cmd.RunE = action(func(cmd *cobra.Command, args []string) (err error) {
+		w := &watcher{cmd: cmd, envKey: envSetting("watch-key"), envEnd: envSetting("watch-range-end")}
+		if w.envKey == "" && w.envEnd != "" {
+			return badArguments("ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=%q", w.envEnd)
 		}
-		w := &watcher{cmd: cmd, envKey: key, envEnd: end}
 		var what *watchSpec
 		if !interactive {
 			if what, err = w.parseSpec(flags, args, cmd.ArgsLenAtDash()); err != nil {
@@ -89,23 +88,6 @@ beginning with the word watch; a line with the word progress requests a progress
 		})
 	})
 	return cmd
-}
-
-// watchEnvironment returns the key and the range end from the environment. They are empty if they are not set.
-func watchEnvironment() (key, end string, err error) {
-	name := func(s string) string {
-		for _, prefix := range envPrefixes {
-			if v := os.Getenv(prefix + s); v != "" {
-				return v
-			}
-		}
-		return ""
-	}
-	key, end = name("WATCH_KEY"), name("WATCH_RANGE_END")
-	if key == "" && end != "" {
-		return "", "", badArguments("ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=%q", end)
-	}
-	return key, end, nil
 }
 
 // watcher is one run of the command.
@@ -141,7 +123,8 @@ func (w *watcher) parseSpec(flags *watchFlags, args []string, dash int) (*watchS
 			args = append(args, w.envEnd)
 		}
 	}
-	what.options = []clientv3.OpOption{clientv3.WithRev(flags.rev)}
+	what.options = []clientv3.OpOption{clientv3.WithRev(flags.rev), OptionIf(flags.prefix, clientv3.WithPrefix()),
+		OptionIf(flags.prevKV, clientv3.WithPrevKV()), OptionIf(flags.progressNotify, clientv3.WithProgressNotify())}
 	switch {
 	case len(args) == 0 || len(args) > 2:
 		return nil, errWatchArgs
@@ -149,16 +132,8 @@ func (w *watcher) parseSpec(flags *watchFlags, args []string, dash int) (*watchS
 		return nil, errWatchEnds
 	case len(args) == 2:
 		what.options = append(what.options, clientv3.WithRange(args[1]))
-	case flags.prefix:
-		what.options = append(what.options, clientv3.WithPrefix())
 	}
 	what.key = args[0]
-	if flags.prevKV {
-		what.options = append(what.options, clientv3.WithPrevKV())
-	}
-	if flags.progressNotify {
-		what.options = append(what.options, clientv3.WithProgressNotify())
-	}
 	return what, nil
 }
 
@@ -214,37 +189,25 @@ func (w *watcher) handleResponse(r *clientv3.WatchResponse, command []string) er
 // runInteractive reads and executes lines until the input ends or a watch fails. The end of the input is
 // an error, as in etcdctl.
 func (w *watcher) runInteractive() error {
-	broken := make(chan error, 1)
-	lines := make(chan string)
-	ended := make(chan error, 1)
+	ctx, fail := context.WithCancelCause(context.Background())
+	defer fail(nil)
 	go func() {
 		in := bufio.NewReader(charset.NewReader(w.cmd.InOrStdin()))
-		for {
-			line, err := in.ReadString('\n')
-			if err != nil {
-				ended <- err
-				return
+		for ctx.Err() == nil {
+			if line, err := in.ReadString('\n'); err != nil {
+				fail(withExitCode(exitBadInput, fmt.Errorf("error reading watch request line: %w", err)))
+			} else if err := w.runLine(strings.TrimSuffix(line, "\n"), fail); err != nil {
+				fail(err)
 			}
-			lines <- strings.TrimSuffix(line, "\n")
 		}
 	}()
-	for {
-		select {
-		case line := <-lines:
-			if err := w.runLine(line, broken); err != nil {
-				return err
-			}
-		case err := <-broken:
-			return err
-		case err := <-ended:
-			return withExitCode(exitBadInput, fmt.Errorf("error reading watch request line: %w", err))
-		}
-	}
+	<-ctx.Done()
+	return context.Cause(ctx)
 }
 
 // runLine executes one line. An unknown command only prints a message. Invalid arguments of a watch end the program. A
-// watch runs in the background, and sends its failure to broken.
-func (w *watcher) runLine(line string, broken chan<- error) error {
+// watch runs in the background, and passes its failure to fail.
+func (w *watcher) runLine(line string, fail func(error)) error {
 	stderr := w.cmd.ErrOrStderr()
 	words, err := splitWords(line)
 	if err != nil {
@@ -284,10 +247,7 @@ func (w *watcher) runLine(line string, broken chan<- error) error {
 	answers := w.start(context.Background(), what)
 	go func() {
 		if err := w.printResponses(answers, what.command); err != nil {
-			select {
-			case broken <- err:
-			default:
-			}
+			fail(err)
 		}
 	}()
 	return nil
