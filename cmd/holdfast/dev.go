@@ -12,7 +12,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -336,23 +335,18 @@ func (d *devCluster) printReady() {
 
 // wait prints each member that ends by itself. It returns true when none is left, and false when ctx ends.
 func (d *devCluster) wait(ctx context.Context) (none bool) {
-	left := slices.Clone(d.list)
-	gone := make(chan *devMember)
-	for _, m := range left {
+	gone := make(chan *devMember, len(d.list))
+	for _, m := range d.list {
 		go func() {
 			<-m.ended
-			select {
-			case gone <- m:
-			case <-ctx.Done():
-			}
+			gone <- m
 		}()
 	}
-	for len(left) > 0 {
+	for range d.list {
 		select {
 		case <-ctx.Done():
 			return false
 		case m := <-gone:
-			left = slices.DeleteFunc(left, func(o *devMember) bool { return o == m })
 			fmt.Fprintf(d.out, "Member %s has exited (%v). To start it again:\n\n  %s\n\n", m.name, m.err, shell.Command(append([]string{"holdfast", "serve"}, m.args...)...))
 		}
 	}

@@ -20,7 +20,7 @@ import (
 )
 
 // clusterServer lists the proxies as the members, so that clients that sync their endpoints stay
-// with the proxies. It forwards membership changes.
+// with the proxies.
 type clusterServer struct {
 	pb.UnimplementedClusterServer
 	p      *Proxy
@@ -148,28 +148,4 @@ func (c *clusterServer) MemberList(context.Context, *pb.MemberListRequest) (*pb.
 		response.Members = []*pb.Member{{Name: hostName(), ClientURLs: []string{c.p.o.AdvertiseURL}}}
 	}
 	return response, nil
-}
-
-func (c *clusterServer) upstream() pb.ClusterClient {
-	return pb.NewClusterClient(c.p.client.ActiveConnection())
-}
-
-// MemberAdd is forwarded.
-func (c *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
-	return c.upstream().MemberAdd(outgoing(ctx), r)
-}
-
-// MemberRemove is forwarded.
-func (c *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
-	return c.upstream().MemberRemove(outgoing(ctx), r)
-}
-
-// MemberUpdate is forwarded.
-func (c *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
-	return c.upstream().MemberUpdate(outgoing(ctx), r)
-}
-
-// MemberPromote is forwarded.
-func (c *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
-	return c.upstream().MemberPromote(outgoing(ctx), r)
 }

@@ -41,11 +41,6 @@ func (p *Proxy) forward(_ any, in grpc.ServerStream) error {
 	if !ok {
 		return status.Error(codes.Internal, "the call has no method")
 	}
-	return p.forwardStream(method, in)
-}
-
-// forwardStream passes the messages of a call between the client and the cluster, without decoding them.
-func (p *Proxy) forwardStream(method string, in grpc.ServerStream) error {
 	out, err := p.client.ActiveConnection().NewStream(outgoing(in.Context()),
 		&grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method, grpc.ForceCodecV2(codec{}))
 	if err != nil {

@@ -10,6 +10,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/cli/client"
 )
 
 // kvServer serves KV through the client library, whose wrappers implement the namespace, leasing and ordering. So it
@@ -22,28 +24,19 @@ type kvServer struct {
 // Range reads keys.
 func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	resp, err := s.p.kv.Do(outgoing(ctx), rangeOp(r))
-	if err != nil {
-		return nil, asStatus(err)
-	}
-	return (*pb.RangeResponse)(resp.Get()), nil
+	return (*pb.RangeResponse)(resp.Get()), asStatus(err)
 }
 
 // Put writes a key.
 func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
 	resp, err := s.p.kv.Do(outgoing(ctx), putOp(r))
-	if err != nil {
-		return nil, asStatus(err)
-	}
-	return (*pb.PutResponse)(resp.Put()), nil
+	return (*pb.PutResponse)(resp.Put()), asStatus(err)
 }
 
 // DeleteRange deletes keys.
 func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
 	resp, err := s.p.kv.Do(outgoing(ctx), deleteOp(r))
-	if err != nil {
-		return nil, asStatus(err)
-	}
-	return (*pb.DeleteRangeResponse)(resp.Del()), nil
+	return (*pb.DeleteRangeResponse)(resp.Del()), asStatus(err)
 }
 
 // Txn executes a transaction.
@@ -51,10 +44,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 	op := txnOp(r)
 	compares, then, otherwise := op.Txn()
 	resp, err := s.p.kv.Txn(outgoing(ctx)).If(compares...).Then(then...).Else(otherwise...).Commit()
-	if err != nil {
-		return nil, asStatus(err)
-	}
-	return (*pb.TxnResponse)(resp), nil
+	return (*pb.TxnResponse)(resp), asStatus(err)
 }
 
 // Compact deletes old revisions.
@@ -64,10 +54,7 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.Co
 		opts = append(opts, clientv3.WithCompactPhysical())
 	}
 	resp, err := s.p.kv.Compact(outgoing(ctx), r.Revision, opts...)
-	if err != nil {
-		return nil, asStatus(err)
-	}
-	return (*pb.CompactionResponse)(resp), nil
+	return (*pb.CompactionResponse)(resp), asStatus(err)
 }
 
 // RangeStream reads keys in chunks. The client library does not support it, so this method adds and
@@ -113,51 +100,31 @@ func prefixRange(prefix, key, end []byte) (from, to []byte) {
 }
 
 func rangeOp(r *pb.RangeRequest) clientv3.Op {
-	opts := []clientv3.OpOption{
+	return clientv3.OpGet(string(r.Key), withEnd(r.RangeEnd),
 		clientv3.WithRev(r.Revision),
 		clientv3.WithLimit(r.Limit),
 		clientv3.WithSort(clientv3.SortTarget(r.SortTarget), clientv3.SortOrder(r.SortOrder)),
 		clientv3.WithMinCreateRev(r.MinCreateRevision), clientv3.WithMaxCreateRev(r.MaxCreateRevision),
 		clientv3.WithMinModRev(r.MinModRevision), clientv3.WithMaxModRev(r.MaxModRevision),
-	}
-	if len(r.RangeEnd) > 0 {
-		opts = append(opts, clientv3.WithRange(string(r.RangeEnd)))
-	}
-	if r.CountOnly {
-		opts = append(opts, clientv3.WithCountOnly())
-	}
-	if r.KeysOnly {
-		opts = append(opts, clientv3.WithKeysOnly())
-	}
-	if r.Serializable {
-		opts = append(opts, clientv3.WithSerializable())
-	}
-	return clientv3.OpGet(string(r.Key), opts...)
+		client.OptionIf(r.CountOnly, clientv3.WithCountOnly()),
+		client.OptionIf(r.KeysOnly, clientv3.WithKeysOnly()),
+		client.OptionIf(r.Serializable, clientv3.WithSerializable()))
 }
 
 func putOp(r *pb.PutRequest) clientv3.Op {
-	opts := []clientv3.OpOption{clientv3.WithLease(clientv3.LeaseID(r.Lease))}
-	if r.IgnoreValue {
-		opts = append(opts, clientv3.WithIgnoreValue())
-	}
-	if r.IgnoreLease {
-		opts = append(opts, clientv3.WithIgnoreLease())
-	}
-	if r.PrevKv {
-		opts = append(opts, clientv3.WithPrevKV())
-	}
-	return clientv3.OpPut(string(r.Key), string(r.Value), opts...)
+	return clientv3.OpPut(string(r.Key), string(r.Value), clientv3.WithLease(clientv3.LeaseID(r.Lease)),
+		client.OptionIf(r.IgnoreValue, clientv3.WithIgnoreValue()),
+		client.OptionIf(r.IgnoreLease, clientv3.WithIgnoreLease()),
+		client.OptionIf(r.PrevKv, clientv3.WithPrevKV()))
 }
 
 func deleteOp(r *pb.DeleteRangeRequest) clientv3.Op {
-	var opts []clientv3.OpOption
-	if len(r.RangeEnd) > 0 {
-		opts = append(opts, clientv3.WithRange(string(r.RangeEnd)))
-	}
-	if r.PrevKv {
-		opts = append(opts, clientv3.WithPrevKV())
-	}
-	return clientv3.OpDelete(string(r.Key), opts...)
+	return clientv3.OpDelete(string(r.Key), withEnd(r.RangeEnd), client.OptionIf(r.PrevKv, clientv3.WithPrevKV()))
+}
+
+// withEnd returns the option for the end of a range, which is empty for a single key.
+func withEnd(end []byte) clientv3.OpOption {
+	return client.OptionIf(len(end) > 0, clientv3.WithRange(string(end)))
 }
 
 func txnOp(r *pb.TxnRequest) clientv3.Op {

@@ -27,6 +27,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -69,7 +70,6 @@ type Proxy struct {
 	client   *clientv3.Client
 	kv       clientv3.KV
 	watcher  clientv3.Watcher
-	lease    clientv3.Lease
 	decodeKV bool // KV requests are decoded instead of forwarded
 	watch    *watchServer
 	cluster  *clusterServer
@@ -83,7 +83,7 @@ const orderingRetryInterval = time.Second
 // New returns a proxy that uses client. New also changes client, so that its keys are those in the namespace. The
 // caller closes client after the proxy. With Ordering, New waits until the cluster answers or ctx ends.
 func New(ctx context.Context, client *clientv3.Client, o Options) (*Proxy, error) {
-	p := &Proxy{o: o, client: client, kv: client.KV, watcher: client.Watcher, lease: client.Lease, metrics: newMetrics()}
+	p := &Proxy{o: o, client: client, kv: client.KV, watcher: client.Watcher, metrics: newMetrics()}
 	if o.Ordering {
 		p.kv = orderedKV{ordering.NewKV(p.kv, ordering.NewOrderViolationSwitchEndpointClosure(client))}
 		for {
@@ -100,9 +100,9 @@ func New(ctx context.Context, client *clientv3.Client, o Options) (*Proxy, error
 	if o.Namespace != "" {
 		p.kv = namespace.NewKV(p.kv, o.Namespace)
 		p.watcher = namespace.NewWatcher(p.watcher, o.Namespace)
-		p.lease = namespace.NewLease(p.lease, o.Namespace)
+		client.Lease = namespace.NewLease(client.Lease, o.Namespace)
 	}
-	client.KV, client.Watcher, client.Lease = p.kv, p.watcher, p.lease
+	client.KV, client.Watcher = p.kv, p.watcher
 	if o.LeasingPrefix != "" {
 		kv, end, err := leasing.NewKV(client, o.LeasingPrefix)
 		if err != nil {
@@ -151,14 +151,21 @@ func (p *Proxy) ServerOptions() []grpc.ServerOption {
 func (p *Proxy) Register(s *grpc.Server) {
 	pb.RegisterWatchServer(s, p.watch)
 	if p.o.AdvertiseURL != "" {
-		pb.RegisterClusterServer(s, p.cluster)
+		s.RegisterService(onlyMethod(pb.Cluster_ServiceDesc, "MemberList"), p.cluster)
 	}
 	if p.decodeKV {
 		pb.RegisterKVServer(s, &kvServer{p: p})
 	}
 	if p.o.Namespace != "" {
-		pb.RegisterLeaseServer(s, &leaseServer{p: p})
+		s.RegisterService(onlyMethod(pb.Lease_ServiceDesc, "LeaseTimeToLive"), &leaseServer{p: p})
 	}
+}
+
+// onlyMethod returns a service with one of its methods. The others are then forwarded.
+func onlyMethod(service grpc.ServiceDesc, name string) *grpc.ServiceDesc {
+	i := slices.IndexFunc(service.Methods, func(m grpc.MethodDesc) bool { return m.MethodName == name })
+	service.Methods, service.Streams = service.Methods[i:i+1], nil
+	return &service
 }
 
 // forwardedHeaders lists the headers of a call that members use.

@@ -46,7 +46,11 @@ func (s *settings) run(ctx context.Context) error {
 	}
 	logger := logqueue.NewProduction(level)
 	defer func() { _ = logger.Sync() }()
-	members, err := s.client(logger)
+	config, err := s.clientConfig(logger)
+	if err != nil {
+		return err
+	}
+	members, err := clientv3.New(*config)
 	if err != nil {
 		return err
 	}
@@ -76,7 +80,7 @@ func (s *settings) run(ctx context.Context) error {
 	defer func() { _ = base.Close() }()
 	p, err := New(ctx, members, Options{
 		Namespace: s.namespace, LeasingPrefix: s.leasing, Ordering: s.ordering,
-		AdvertiseURL: s.advertise, ResolverPrefix: s.resolver, ResolverTTL: s.ttl, TLS: s.memberTLS(), Logger: logger,
+		AdvertiseURL: s.advertise, ResolverPrefix: s.resolver, ResolverTTL: s.ttl, TLS: config.TLS.Clone(), Logger: logger,
 	})
 	if err != nil {
 		return err
@@ -162,8 +166,8 @@ func ignoreClosed(err error) error {
 	return err
 }
 
-// client returns a client of the members.
-func (s *settings) client(logger *zap.Logger) (*clientv3.Client, error) {
+// clientConfig returns the settings for a client of the members.
+func (s *settings) clientConfig(logger *zap.Logger) (*clientv3.Config, error) {
 	s.upstream.CAFile = s.cacert
 	endpoints, _, err := s.upstream.Find(logger)
 	if err != nil {
@@ -174,7 +178,7 @@ func (s *settings) client(logger *zap.Logger) (*clientv3.Client, error) {
 		KeepAliveTime: s.dialKeepalive.time, KeepAliveTimeout: s.dialKeepalive.timeout,
 		MaxCallSendMsgSize: s.send + grpcOverheadBytes, MaxCallRecvMsgSize: s.recv,
 		Secure: &clientv3.SecureConfig{Cert: s.cert, Key: s.key, Cacert: s.cacert, InsecureSkipVerify: s.skipVerify,
-			InsecureTransport: s.insecure()},
+			InsecureTransport: s.cert == "" && s.cacert == "" && !s.skipVerify},
 	}
 	if err := checkNoCommonName(s.cert, s.key); err != nil {
 		return nil, err
@@ -198,11 +202,8 @@ func (s *settings) client(logger *zap.Logger) (*clientv3.Client, error) {
 		func(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, o ...grpc.CallOption) (grpc.ClientStream, error) {
 			return open(metadata.AppendToOutgoingContext(ctx, tlsconf.ProxyHeader, "1"), d, cc, method, o...)
 		}))
-	return clientv3.New(*cfg)
+	return cfg, nil
 }
-
-// insecure reports whether no TLS settings for the members are given.
-func (s *settings) insecure() bool { return s.cert == "" && s.cacert == "" && !s.skipVerify }
 
 // checkNoCommonName refuses a certificate with a common name, because members would treat every client of
 // the proxy as that user.
@@ -218,18 +219,6 @@ func checkNoCommonName(cert, key string) error {
 		return fmt.Errorf("the certificate in --cert has non empty Common Name (%s): members would take every client of the proxy for that user", leaf.Subject.CommonName)
 	}
 	return nil
-}
-
-// memberTLS returns the TLS settings to fetch pages from members, or nil without TLS.
-func (s *settings) memberTLS() *tls.Config {
-	if s.insecure() {
-		return nil
-	}
-	c, err := tlsconf.NewClientConfig(&clientv3.ConfigSpec{Secure: &clientv3.SecureConfig{Cert: s.cert, Key: s.key, Cacert: s.cacert, InsecureSkipVerify: s.skipVerify}}, nil)
-	if err != nil {
-		return nil // impossible, because the client of the members was created with the same settings
-	}
-	return c.TLS
 }
 
 // serverTLS returns the TLS settings for clients, or nil without TLS. With --auto-tls and no certificate, it makes a

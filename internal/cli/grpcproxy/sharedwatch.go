@@ -3,12 +3,15 @@ package grpcproxy
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/metadata"
+
+	"holdfast/internal/cli/client"
 )
 
 // sharedWatch is one watcher of the cluster, with the clients' watchers that receive its events.
@@ -45,11 +48,6 @@ func shareKey(ctx context.Context, r *pb.WatchCreateRequest) string {
 	return fmt.Sprintf("%q %q %v %v %v %q", r.Key, r.RangeEnd, r.PrevKv, r.ProgressNotify, r.Filters, sent)
 }
 
-// openShared opens a watch for its first watcher, which gets the cluster's answer.
-func (s *watchServer) openShared(ctx context.Context, name string, r *pb.WatchCreateRequest, opener *watcher) {
-	s.prepare(ctx, name, r, opener).open(r)
-}
-
 // prepare returns a watch with opener as its first watcher. It is not open yet, but other watchers may find it and wait
 // for it. Its context has the caller's token, but does not end with the caller's.
 func (s *watchServer) prepare(ctx context.Context, name string, r *pb.WatchCreateRequest, opener *watcher) *sharedWatch {
@@ -63,25 +61,12 @@ func (s *watchServer) prepare(ctx context.Context, name string, r *pb.WatchCreat
 // open sends the watch request. It returns when the member has answered, which may take for ever,
 // so the caller must not hold a lock.
 func (w *sharedWatch) open(r *pb.WatchCreateRequest) {
-	opts := []clientv3.OpOption{clientv3.WithRev(r.StartRevision), clientv3.WithCreatedNotify(), clientv3.WithFragment()}
-	if len(r.RangeEnd) > 0 {
-		opts = append(opts, clientv3.WithRange(string(r.RangeEnd)))
-	}
-	if r.PrevKv {
-		opts = append(opts, clientv3.WithPrevKV())
-	}
-	if r.ProgressNotify {
-		opts = append(opts, clientv3.WithProgressNotify())
-	}
-	for _, f := range r.Filters {
-		switch f {
-		case pb.WatchCreateRequest_NOPUT:
-			opts = append(opts, clientv3.WithFilterPut())
-		case pb.WatchCreateRequest_NODELETE:
-			opts = append(opts, clientv3.WithFilterDelete())
-		}
-	}
-	responses := w.server.p.watcher.Watch(w.ctx, string(r.Key), opts...)
+	responses := w.server.p.watcher.Watch(w.ctx, string(r.Key), withEnd(r.RangeEnd),
+		clientv3.WithRev(r.StartRevision), clientv3.WithCreatedNotify(), clientv3.WithFragment(),
+		client.OptionIf(r.PrevKv, clientv3.WithPrevKV()),
+		client.OptionIf(r.ProgressNotify, clientv3.WithProgressNotify()),
+		client.OptionIf(slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT), clientv3.WithFilterPut()),
+		client.OptionIf(slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE), clientv3.WithFilterDelete()))
 	close(w.requested)
 	w.server.group.Go(func() { w.run(responses, r.StartRevision) })
 }
@@ -128,12 +113,7 @@ func (w *sharedWatch) run(responses clientv3.WatchChan, start int64) {
 func (w *sharedWatch) broadcast(r *clientv3.WatchResponse) {
 	last := r.Events[len(r.Events)-1].Kv.ModRevision
 	for to := range w.watchers {
-		events := make([]*clientv3.Event, 0, len(r.Events))
-		for _, e := range r.Events {
-			if e.Kv.ModRevision >= to.from {
-				events = append(events, e)
-			}
-		}
+		events := slices.DeleteFunc(slices.Clone(r.Events), func(e *clientv3.Event) bool { return e.Kv.ModRevision < to.from })
 		if len(events) > 0 {
 			to.stream.events(to, r.Header, events)
 		}

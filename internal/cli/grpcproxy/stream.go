@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/lib/throttle"
 )
 
 const (
@@ -251,8 +253,6 @@ const progressPollInterval = 100 * time.Millisecond
 // pollProgress asks the cluster for progress until it answers. The cluster may not have known a new
 // watcher at the last request, and it does not answer while a watcher still needs past events.
 func (w *watchStream) pollProgress() {
-	ticker := time.NewTicker(progressPollInterval)
-	defer ticker.Stop()
 	for {
 		w.mu.Lock()
 		asked := w.progressRequested && len(w.awaited) > 0 && !w.closed && w.ctx.Err() == nil
@@ -262,9 +262,7 @@ func (w *watchStream) pollProgress() {
 			return
 		}
 		_ = w.server.p.watcher.RequestProgress(w.ctx)
-		select {
-		case <-ticker.C:
-		case <-w.ctx.Done():
+		if !throttle.Sleep(w.ctx, progressPollInterval) {
 			return
 		}
 	}

@@ -138,7 +138,8 @@ func (w *watchStream) create(r *pb.WatchCreateRequest) {
 		// The watcher must not get writes from before its request. The client must not get a lower revision than it may
 		// already know, even if the shared watch is behind. So read the current revision. The read covers all watched
 		// keys, so the member also checks the caller's current permissions.
-		resp, err := s.direct.Get(w.ctx, s.p.o.Namespace+string(r.Key), s.countOptions(r)...)
+		key, end := prefixRange([]byte(s.p.o.Namespace), r.Key, r.RangeEnd)
+		resp, err := s.direct.Get(w.ctx, string(key), withEnd(end), clientv3.WithCountOnly())
 		if err != nil {
 			break // a watch of its own will return the reason to the client
 		}
@@ -156,15 +157,5 @@ func (w *watchStream) create(r *pb.WatchCreateRequest) {
 		}
 		break
 	}
-	s.openShared(w.ctx, "", r, to)
-}
-
-// countOptions returns the options of a read that counts the keys watched by r.
-func (s *watchServer) countOptions(r *pb.WatchCreateRequest) []clientv3.OpOption {
-	opts := []clientv3.OpOption{clientv3.WithCountOnly()}
-	if len(r.RangeEnd) > 0 {
-		_, end := prefixRange([]byte(s.p.o.Namespace), r.Key, r.RangeEnd)
-		opts = append(opts, clientv3.WithRange(string(end)))
-	}
-	return opts
+	s.prepare(w.ctx, "", r, to).open(r)
 }

@@ -92,13 +92,9 @@ func checkNoLoop(listen string, targets []Target) error {
 	if err != nil {
 		return fmt.Errorf("failed to validate listen address %s: give host:port", listen)
 	}
-	own := map[string]bool{}
-	addresses, err := net.LookupHost(cmp.Or(host, "localhost"))
+	own, err := net.LookupHost(cmp.Or(host, "localhost"))
 	if err != nil {
 		return fmt.Errorf("failed to resolve listen host %s: %w", host, err)
-	}
-	for _, a := range addresses {
-		own[a] = true
 	}
 	for _, t := range targets {
 		targetHost, targetPort, err := net.SplitHostPort(t.Address)
@@ -110,7 +106,7 @@ func checkNoLoop(listen string, targets []Target) error {
 			return fmt.Errorf("failed to resolve endpoint host %s: %w", targetHost, err)
 		}
 		for _, a := range addresses {
-			if targetPort == port && own[a] {
+			if targetPort == port && slices.Contains(own, a) {
 				return fmt.Errorf("SRV or endpoint (%s->%s:%s) should not resolve to the gateway listen addr (%s)", t.Address, a, port, listen)
 			}
 		}

@@ -21,12 +21,14 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
 	"holdfast/internal/lib/listener"
+	"holdfast/internal/lib/throttle"
 )
 
 // Target is an endpoint for connections.
@@ -163,16 +165,14 @@ func (p *Proxy) pick() *remote {
 		return best[p.next%len(best)]
 	}
 	// An endpoint without a weight gets a small share beside those with one.
-	chance := func(r *remote) int { return int(r.Weight) * 100 }
-	total := weights * 100
+	chance := func(r *remote) int { return max(int(r.Weight)*100, 1) }
+	total := 0
 	for _, r := range best {
-		if r.Weight == 0 {
-			total++
-		}
+		total += chance(r)
 	}
 	at := rand.IntN(total)
 	for _, r := range best {
-		if at -= max(chance(r), 1); at < 0 {
+		if at -= chance(r); at < 0 {
 			return r
 		}
 	}
@@ -181,21 +181,9 @@ func (p *Proxy) pick() *remote {
 
 // reactivate tries to dial the inactive endpoints at each interval until ctx ends.
 func (p *Proxy) reactivate(ctx context.Context) {
-	tick := time.NewTicker(p.retryDelay)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for throttle.Sleep(ctx, p.retryDelay) {
 		p.mu.Lock()
-		var inactive []*remote
-		for _, r := range p.remotes {
-			if r.inactive {
-				inactive = append(inactive, r)
-			}
-		}
+		inactive := slices.DeleteFunc(slices.Clone(p.remotes), func(r *remote) bool { return !r.inactive })
 		p.mu.Unlock()
 		for _, r := range inactive {
 			conn, err := dial(ctx, r.Address)
