@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -87,18 +86,13 @@ func printFindings(cmd *cobra.Command, form string, s *doctor.Summary) error {
 		if findings == nil {
 			findings = []doctor.Finding{}
 		}
-		b, err := json.Marshal(struct {
+		return writeJSON(out, struct {
 			Findings []doctor.Finding `json:"findings"`
 			Errors   int              `json:"errors"`
 			Warnings int              `json:"warnings"`
 			Version  uint32           `json:"machineVersion,omitempty"`
 			Verdict  doctor.Verdict   `json:"verdict,omitzero"`
 		}{findings, countFindings(findings, doctor.Error), countFindings(findings, doctor.Warning), version, s.Verdict})
-		if err != nil {
-			return err
-		}
-		_, err = fmt.Fprintln(out, string(b))
-		return err
 	}
 	if version > 0 {
 		client.PrintIfTerminal(cmd, "The cluster has machine version %d.", version)

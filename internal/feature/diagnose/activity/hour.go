@@ -1,6 +1,7 @@
 package activity
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -11,8 +12,7 @@ import (
 type Hour struct {
 	mu struct {
 		sync.Mutex
-		points []Point // the newest is before next
-		next   int
+		points []Point // the oldest first
 	}
 }
 
@@ -58,27 +58,12 @@ const (
 func (h *Hour) Add(p Point) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if len(h.mu.points) < hourPoints {
-		h.mu.points = append(h.mu.points, p)
-	} else {
-		h.mu.points[h.mu.next] = p
-	}
-	h.mu.next = (h.mu.next + 1) % hourPoints
+	h.mu.points = append(h.mu.points[max(len(h.mu.points)+1-hourPoints, 0):], p)
 }
 
 // Since returns the points after a moment, the oldest first.
 func (h *Hour) Since(moment time.Time) []Point {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	var points []Point
-	for i := range h.mu.points {
-		at := i
-		if len(h.mu.points) == hourPoints {
-			at = (h.mu.next + i) % hourPoints
-		}
-		if p := h.mu.points[at]; p.At.After(moment) {
-			points = append(points, p)
-		}
-	}
-	return points
+	return slices.DeleteFunc(slices.Clone(h.mu.points), func(p Point) bool { return !p.At.After(moment) })
 }

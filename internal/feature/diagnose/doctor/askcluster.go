@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -13,39 +11,29 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/tlsconf"
 )
-
-func httpStatus(code int) string { return fmt.Sprintf("%d %s", code, http.StatusText(code)) }
 
 // settleTime is how long members may take to agree about their term before the disagreement is reported.
 const settleTime = time.Second
 
 // refreshTerms asks for the terms again if they differ, because they do for a moment during an election.
 func (f *facts) refreshTerms(ctx context.Context, o *Options) {
-	if len(termsOf(f.askable())) < 2 {
-		return
-	}
-	select {
-	case <-time.After(settleTime):
-	case <-ctx.Done():
+	if terms, _ := groupBy(f.askable(), (*endpointState).term); len(terms) < 2 || !throttle.Sleep(ctx, settleTime) {
 		return
 	}
 	for _, m := range f.askable() {
-		_ = m.request(ctx, o, "its status", func(ctx context.Context) error {
-			again, err := m.client.Status(ctx, m.endpoint)
-			if err == nil {
-				m.status = again
-			}
-			return err
-		})
+		if again, err := request(ctx, o, m, "its status", m.askStatus); err == nil {
+			m.status = again
+		}
 	}
 }
 
 // collectHashes makes every member hash its keys at a revision that all of them have.
 func (f *facts) collectHashes(ctx context.Context, o *Options) {
 	members := f.askable()
-	if len(members) < 2 || len(clustersOf(members)) > 1 {
+	if clusters, _ := groupBy(members, (*endpointState).cluster); len(members) < 2 || len(clusters) > 1 {
 		return
 	}
 	for i, m := range members {
@@ -56,12 +44,8 @@ func (f *facts) collectHashes(ctx context.Context, o *Options) {
 	var group sync.WaitGroup
 	for _, m := range members {
 		group.Go(func() {
-			_ = m.request(ctx, o, "the hash of its keys", func(ctx context.Context) error {
-				answer, err := m.client.HashKV(ctx, m.endpoint, f.hashRev)
-				if err == nil {
-					m.hash = answer
-				}
-				return err
+			m.hash, _ = request(ctx, o, m, "the hash of its keys", func(ctx context.Context) (*clientv3.HashKVResponse, error) {
+				return m.client.HashKV(ctx, m.endpoint, f.hashRev)
 			})
 		})
 	}
@@ -85,18 +69,11 @@ func (f *facts) queryClusterData(ctx context.Context, o *Options) {
 	}
 	m := members[0]
 	if m.status.Leader != 0 {
-		_ = m.request(ctx, o, "the leases", func(ctx context.Context) error {
-			answer, err := m.client.Leases(ctx)
-			if err == nil {
-				f.leases = len(answer.Leases)
-			}
-			return err
-		})
+		if answer, err := request(ctx, o, m, "the leases", m.client.Leases); err == nil {
+			f.leases = len(answer.Leases)
+		}
 		if m.authEnabled != nil && *m.authEnabled {
-			_ = m.request(ctx, o, "whether root has a password", func(ctx context.Context) (err error) {
-				f.emptyRoot, err = m.rootPasswordEmpty(ctx, o)
-				return err
-			})
+			f.emptyRoot, _ = request(ctx, o, m, "whether root has a password", func(ctx context.Context) (bool, error) { return m.rootPasswordEmpty(ctx, o) })
 		}
 	}
 	f.findLarge(ctx, o, m)
@@ -135,11 +112,10 @@ const pageKeys = 64
 func (f *facts) findLarge(ctx context.Context, o *Options, m *endpointState) {
 	from, revision, read := "\x00", int64(0), int64(0)
 	for end := time.Now().Add(o.Timeout); read < o.Limits.ScanBytes && time.Now().Before(end); {
-		var page *clientv3.GetResponse
-		if m.request(ctx, o, "the keys and values", func(ctx context.Context) (err error) {
-			page, err = m.client.Get(ctx, from, clientv3.WithFromKey(), clientv3.WithLimit(pageKeys), clientv3.WithSerializable(), clientv3.WithRev(revision))
-			return err
-		}) != nil {
+		page, err := request(ctx, o, m, "the keys and values", func(ctx context.Context) (*clientv3.GetResponse, error) {
+			return m.client.Get(ctx, from, clientv3.WithFromKey(), clientv3.WithLimit(pageKeys), clientv3.WithSerializable(), clientv3.WithRev(revision))
+		})
+		if err != nil {
 			return
 		}
 		revision = cmp.Or(revision, page.Header.Revision)

@@ -55,23 +55,11 @@ func groupBy(members []*endpointState, valueOf func(*endpointState) string) (val
 	return values, strings.Join(parts, ", ")
 }
 
-func termsOf(members []*endpointState) []string {
-	values, _ := groupBy(members, func(m *endpointState) string { return fmt.Sprint(m.status.RaftTerm) })
-	return values
-}
-
-func clustersOf(members []*endpointState) []string {
-	values, _ := groupBy(members, func(m *endpointState) string { return fmt.Sprintf("%x", m.status.Header.ClusterId) })
-	return values
-}
+func (m *endpointState) term() string    { return fmt.Sprint(m.status.RaftTerm) }
+func (m *endpointState) cluster() string { return fmt.Sprintf("%x", m.status.Header.ClusterId) }
 
 // checkQuorum reports endpoints that do not answer, and a missing quorum.
 func (f *facts) checkQuorum(r *findingList) {
-	members := f.responding()
-	reached := map[uint64]bool{}
-	for _, m := range members {
-		reached[m.id] = true
-	}
 	given, silent := []string{}, 0
 	for _, m := range f.endpoints {
 		given = append(given, m.endpoint)
@@ -86,7 +74,7 @@ func (f *facts) checkQuorum(r *findingList) {
 		if !m.unreachable() {
 			continue
 		}
-		if m.advertisedBy != "" && reached[m.advertiserID] {
+		if m.advertisedBy != "" && f.stateOf(m.advertiserID) != nil {
 			r.add("advertised-unreachable", "name", m.advertisedBy, "url", m.endpoint, "cause", m.err.Error())
 			continue
 		}
@@ -106,14 +94,14 @@ func (f *facts) checkQuorum(r *findingList) {
 
 // compareMembers reports members that differ in cluster, term, version, hash, clock or progress, and even voter counts.
 func (f *facts) compareMembers(r *findingList, members []*endpointState) {
-	if ids, text := groupBy(members, func(m *endpointState) string { return fmt.Sprintf("%x", m.status.Header.ClusterId) }); len(ids) > 1 {
+	if ids, text := groupBy(members, (*endpointState).cluster); len(ids) > 1 {
 		r.add("cluster-mismatch", "clusters", text)
 		return // members of different clusters cannot be compared further
 	}
 	if f.checkForeignPeers(r, members) {
 		return
 	}
-	if terms, text := groupBy(members, func(m *endpointState) string { return fmt.Sprint(m.status.RaftTerm) }); len(terms) > 1 {
+	if terms, text := groupBy(members, (*endpointState).term); len(terms) > 1 {
 		r.add("terms-differ", "terms", text)
 	}
 	if versions, text := groupBy(members, func(m *endpointState) string { return m.status.Version }); len(versions) > 1 {
@@ -123,13 +111,7 @@ func (f *facts) compareMembers(r *findingList, members []*endpointState) {
 	if hashes, text := groupBy(hashed, func(m *endpointState) string { return fmt.Sprintf("%08x", m.hash.Hash) }); len(hashes) > 1 {
 		r.add("hash-differs", "revision", fmt.Sprint(f.hashRev), "hashes", text)
 	}
-	voters := 0
-	for _, m := range f.members {
-		if !m.IsLearner {
-			voters++
-		}
-	}
-	if voters > 0 && voters%2 == 0 {
+	if voters, _ := f.votes(); voters > 0 && voters%2 == 0 {
 		r.add("even-voters", "voters", fmt.Sprint(voters), "fewer", fmt.Sprint(voters-1))
 	}
 	checkMachineVersion(r, members)
@@ -141,8 +123,8 @@ func (f *facts) compareMembers(r *findingList, members []*endpointState) {
 // all members support. A member may lag, so the highest values count.
 func machineVersions(members []*endpointState) (version, supported uint32) {
 	for _, m := range members {
-		has, _ := m.metrics.get("holdfast_machine_version")
-		can, _ := m.metrics.get("holdfast_machine_version_supported")
+		has := m.metrics.value("holdfast_machine_version")
+		can := m.metrics.value("holdfast_machine_version_supported")
 		version, supported = max(version, uint32(has)), max(supported, uint32(can))
 	}
 	return version, supported
@@ -163,7 +145,7 @@ func (f *facts) checkClocks(r *findingList, members []*endpointState) {
 	for _, m := range members {
 		for _, peer := range m.metrics.values("holdfast_peer_clock_offset_seconds", "To") {
 			measured = true
-			offset, _ := m.metrics.get("holdfast_peer_clock_offset_seconds", "To", peer)
+			offset := m.metrics.value("holdfast_peer_clock_offset_seconds", "To", peer)
 			apart := time.Duration(math.Abs(offset) * float64(time.Second))
 			one, other := fmt.Sprintf("member %016x", m.id), "member "+peer
 			if apart > f.limits.ClockOffset && !reported[other+one] {
@@ -186,10 +168,7 @@ func (f *facts) checkClocks(r *findingList, members []*endpointState) {
 
 // checkLag reports members that are behind the others or their own log, and learners that could be promoted.
 func (f *facts) checkLag(r *findingList, members []*endpointState) {
-	front := uint64(0)
-	for _, m := range members {
-		front = max(front, m.status.RaftAppliedIndex)
-	}
+	front := highestApplied(members)
 	for _, m := range members {
 		behind := int64(front - m.status.RaftAppliedIndex)
 		switch {
@@ -206,6 +185,13 @@ func (f *facts) checkLag(r *findingList, members []*endpointState) {
 			r.add("apply-behind", "endpoint", m.endpoint, "entries", fmt.Sprint(waiting))
 		}
 	}
+}
+
+func highestApplied(members []*endpointState) (index uint64) {
+	for _, m := range members {
+		index = max(index, m.status.RaftAppliedIndex)
+	}
+	return index
 }
 
 // uptime returns how long a member has been running, or 0 if it is unknown.

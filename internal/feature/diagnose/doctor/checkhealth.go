@@ -10,7 +10,7 @@ import (
 // fault returns the fault that the member has found in itself. Older releases and etcd report none.
 func (m *endpointState) fault() health.Fault {
 	for _, fault := range health.Faults {
-		if on, _ := m.metrics.get("holdfast_health_fault", "fault", fault.String()); on == 1 {
+		if m.metrics.on("holdfast_health_fault", "fault", fault.String()) {
 			return fault
 		}
 	}
@@ -19,14 +19,12 @@ func (m *endpointState) fault() health.Fault {
 
 // hasLost reports whether the member says that it has no link with another one.
 func (m *endpointState) hasLost(other *endpointState) bool {
-	lost, _ := m.metrics.get("holdfast_peer_link_lost", "To", fmt.Sprintf("%x", other.id))
-	return lost == 1
+	return m.metrics.on("holdfast_peer_link_lost", "To", fmt.Sprintf("%x", other.id))
 }
 
 // findsForeign reports whether the member reaches another cluster or founding at the peer URLs of the one with an id.
 func (m *endpointState) findsForeign(id uint64) bool {
-	foreign, _ := m.metrics.get("holdfast_peer_foreign", "To", fmt.Sprintf("%x", id))
-	return foreign == 1
+	return m.metrics.on("holdfast_peer_foreign", "To", fmt.Sprintf("%x", id))
 }
 
 // checkForeignPeers reports the member that finds the most foreign peers, and returns whether there is one. Two foundings

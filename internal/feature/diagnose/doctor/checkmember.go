@@ -96,11 +96,7 @@ func (f *facts) checkAddresses(r *findingList) {
 		}
 		for _, u := range member.PeerURLs {
 			if a, err := parseEndpoint(u, false); err == nil && a.isLoopback() && len(f.members) > 1 {
-				name := member.Name
-				if name == "" {
-					name = fmt.Sprintf("%x", member.ID)
-				}
-				r.add("peer-localhost", "name", name, "url", u)
+				r.add("peer-localhost", "name", nameOf(member), "url", u)
 			}
 		}
 	}
@@ -117,14 +113,9 @@ func (f *facts) checkAuthRequired(r *findingList) {
 			r.add("no-authentication", "url", m.endpoint)
 			continue
 		}
-		for _, member := range f.members {
-			if member.ID != m.id {
-				continue
-			}
-			for _, u := range member.ClientURLs {
-				if a, err := parseEndpoint(u, false); err == nil && !a.isLoopback() {
-					r.add("no-authentication", "url", u)
-				}
+		for _, u := range f.member(m.id).GetClientURLs() {
+			if a, err := parseEndpoint(u, false); err == nil && !a.isLoopback() {
+				r.add("no-authentication", "url", u)
 			}
 		}
 	}
@@ -170,6 +161,15 @@ func (m *endpointState) liveBytes() int64 {
 	return m.status.DbSizeInUse
 }
 
+// failureGauges has the condition that each gauge reports when it is 1.
+var failureGauges = map[string]string{
+	"holdfast_audit_failing":        "audit-fails",
+	"holdfast_follow_broken":        "follow-broken",
+	"holdfast_follow_failing":       "follow-fails",
+	"holdfast_archive_failing":      "archive-fails",
+	"holdfast_archive_trial_failed": "archive-untrue",
+}
+
 // checkMetrics reports slow disks and peers, failing features, unsafe settings and backlogs from a member's metrics.
 func (f *facts) checkMetrics(r *findingList, m *endpointState) {
 	seconds := func(v float64) string { return formatDuration(time.Duration(v * float64(time.Second))) }
@@ -190,34 +190,30 @@ func (f *facts) checkMetrics(r *findingList, m *endpointState) {
 		f.addDamaged(r, "quarantined", m.id, "endpoint", m.endpoint)
 	}
 	f.checkArchive(r, m)
-	if failing, ok := m.metrics.get("holdfast_audit_failing"); ok && failing == 1 {
-		r.add("audit-fails", "endpoint", m.endpoint)
+	for gauge, id := range failureGauges {
+		if m.metrics.on(gauge) {
+			r.add(id, "endpoint", m.endpoint)
+		}
 	}
-	if broken, ok := m.metrics.get("holdfast_follow_broken"); ok && broken == 1 {
-		r.add("follow-broken", "endpoint", m.endpoint)
-	}
-	if failing, ok := m.metrics.get("holdfast_follow_failing"); ok && failing == 1 {
-		r.add("follow-fails", "endpoint", m.endpoint)
-	}
-	changes, _ := m.metrics.get("etcd_server_leader_changes_seen_total")
+	changes := m.metrics.value("etcd_server_leader_changes_seen_total")
 	if up := f.uptime(m); int(changes) >= f.limits.LeaderChanges && up < time.Duration(changes)*f.limits.LeaderPeriod {
 		r.add("leader-changes", "endpoint", m.endpoint, "count", fmt.Sprint(changes), "period", formatDuration(up))
 	}
 	free, ok := m.metrics.get("holdfast_disk_free_bytes")
 	reserve, _ := setting("min-free-bytes")
-	total, _ := m.metrics.get("holdfast_disk_total_bytes")
+	total := m.metrics.value("holdfast_disk_total_bytes")
 	if ok && free < max(float64(f.limits.freeBytes(uint64(total))), 2*reserve) {
 		r.add("little-disk-space", "endpoint", m.endpoint, "free", shell.Size(int64(free)), "reserve", shell.Size(int64(reserve)))
 	}
-	if pending, _ := m.metrics.get("etcd_server_proposals_pending"); int(pending) > f.limits.Pending {
+	if pending := m.metrics.value("etcd_server_proposals_pending"); int(pending) > f.limits.Pending {
 		r.add("proposals-pending", "endpoint", m.endpoint, "count", fmt.Sprint(pending))
 	}
-	if lagging, _ := m.metrics.get("etcd_debugging_mvcc_slow_watcher_total"); int(lagging) > f.limits.SlowWatchers {
-		waiting, _ := m.metrics.get("etcd_debugging_mvcc_pending_events_total")
+	if lagging := m.metrics.value("etcd_debugging_mvcc_slow_watcher_total"); int(lagging) > f.limits.SlowWatchers {
+		waiting := m.metrics.value("etcd_debugging_mvcc_pending_events_total")
 		r.add("slow-watchers", "endpoint", m.endpoint, "count", fmt.Sprint(lagging), "pending", fmt.Sprint(waiting))
 	}
-	current, _ := m.metrics.get("etcd_debugging_mvcc_current_revision")
-	compacted, _ := m.metrics.get("etcd_debugging_mvcc_compact_revision")
+	current := m.metrics.value("etcd_debugging_mvcc_current_revision")
+	compacted := m.metrics.value("etcd_debugging_mvcc_compact_revision")
 	// A member that does not report its settings, such as etcd's, may compact automatically.
 	policy, reported := setting("auto-compaction")
 	if !reported || policy != 0 {
@@ -247,7 +243,7 @@ func (f *facts) checkPeers(r *findingList, m *endpointState) {
 	}
 	const detour = "holdfast_peer_detour"
 	for _, peer := range m.metrics.values(detour, "To") {
-		if on, _ := m.metrics.get(detour, "To", peer); on == 1 {
+		if m.metrics.on(detour, "To", peer) {
 			r.add("peer-detour", "endpoint", m.endpoint, "peer", peer, "urls", f.peerURLs(peer))
 		}
 	}
@@ -269,15 +265,11 @@ func (f *facts) peerURLs(id string) string {
 // endpointOf returns the endpoint of a member. It is the one that the user has given if that has
 // answered, and otherwise the advertised one.
 func (f *facts) endpointOf(id uint64) string {
-	for _, o := range f.endpoints {
-		if o.responded() && o.id == id {
-			return o.endpoint
-		}
+	if m := f.stateOf(id); m != nil {
+		return m.endpoint
 	}
-	for _, member := range f.members {
-		if member.ID == id && len(member.ClientURLs) > 0 {
-			return member.ClientURLs[0]
-		}
+	if urls := f.member(id).GetClientURLs(); len(urls) > 0 {
+		return urls[0]
 	}
 	return f.endpoints[0].endpoint
 }
@@ -286,12 +278,8 @@ func (f *facts) endpointOf(id uint64) string {
 // Without changes, something is written every minute.
 const archiveLag = 5 * time.Minute
 
-// checkArchive reports from a member's metrics that the continuous archive fails, lags, has gaps or failed a test
-// restore.
+// checkArchive reports from a member's metrics that the continuous archive lags or has gaps.
 func (f *facts) checkArchive(r *findingList, m *endpointState) {
-	if failing, ok := m.metrics.get("holdfast_archive_failing"); ok && failing == 1 {
-		r.add("archive-fails", "endpoint", m.endpoint)
-	}
 	if last, ok := m.metrics.get("holdfast_archive_time_seconds"); ok && last > 0 {
 		if lag := time.Since(time.UnixMilli(int64(last * 1000))); lag > archiveLag {
 			r.add("archive-lags", "endpoint", m.endpoint, "period", formatDuration(lag))
@@ -299,8 +287,5 @@ func (f *facts) checkArchive(r *findingList, m *endpointState) {
 	}
 	if gaps, ok := m.metrics.get("holdfast_archive_gaps_total"); ok && gaps > 0 {
 		r.add("archive-gap", "endpoint", m.endpoint, "count", fmt.Sprint(gaps))
-	}
-	if failed, ok := m.metrics.get("holdfast_archive_trial_failed"); ok && failed == 1 {
-		r.add("archive-untrue", "endpoint", m.endpoint)
 	}
 }

@@ -258,3 +258,12 @@ func (m *endpointState) whySilent() error {
 	}
 	return cmp.Or(m.err, m.loginErr, m.metricsErr, errors.New(`it refuses this client; "holdfast doctor" says why`))
 }
+
+// silenceError returns an error with a text, and with the reason of each endpoint.
+func (f *facts) silenceError(text string) error {
+	err := errors.New(text)
+	for _, m := range f.endpoints {
+		err = errors.Join(err, fmt.Errorf("%s: %w", m.endpoint, m.whySilent()))
+	}
+	return err
+}

@@ -247,12 +247,7 @@ func (d *directoryCheck) checkLayout(dir *datadir.Dir) {
 		return
 	}
 	slices.Sort(names)
-	var stores []string
-	for _, name := range names {
-		if isStore(name) {
-			stores = append(stores, name)
-		}
-	}
+	stores := slices.DeleteFunc(names, func(name string) bool { return !isStore(name) })
 	if len(stores) > 1 {
 		d.add("two-stores", "path", d.path, "stores", strings.Join(stores, " and "), "current", d.FS.PathBase(dir.StoreDir()))
 	}

@@ -3,8 +3,6 @@ package doctor
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -58,7 +56,7 @@ type memberKeys struct {
 
 func (f *facts) memberKeys() (all []memberKeys) {
 	for _, member := range f.members {
-		one := memberKeys{name: cmp.Or(member.Name, fmt.Sprintf("%x", member.ID))}
+		one := memberKeys{name: nameOf(member)}
 		for _, m := range f.endpoints {
 			if m.id == member.ID && m.status != nil && one.keys == nil {
 				one.keys = cmp.Or(m.details.GetKeys(), &holdfastpb.MemberKeys{}) // an older release has no keys
@@ -98,10 +96,9 @@ func (f *facts) askArchiveKeys(ctx context.Context, o *Options) {
 	if asked == nil {
 		return
 	}
-	f.archiveErr = asked.request(ctx, o, "which keys open the archive", func(ctx context.Context) error {
+	f.archiveLines, f.archiveErr = request(ctx, o, asked, "which keys open the archive", func(ctx context.Context) ([]*holdfastpb.LineKeys, error) {
 		answer, err := holdfastpb.NewOverviewClient(asked.client.ActiveConnection()).ArchiveKeys(ctx, &holdfastpb.ArchiveKeysRequest{})
-		f.archiveLines = answer.GetLines()
-		return err
+		return answer.GetLines(), err
 	})
 }
 
@@ -227,11 +224,7 @@ func Keys(ctx context.Context, o Options) (*KeyStatus, error) {
 	}
 	defer f.close()
 	if len(f.overviews()) == 0 {
-		err = errors.New("no endpoint reports its keys")
-		for _, m := range f.endpoints {
-			err = errors.Join(err, fmt.Errorf("%s: %w", m.endpoint, m.whySilent()))
-		}
-		return nil, err
+		return nil, f.silenceError("no endpoint reports its keys")
 	}
 	f.askArchiveKeys(ctx, &o)
 	return f.keyStatus(), nil

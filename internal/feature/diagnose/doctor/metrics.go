@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/prometheus/common/expfmt"
+	metricmodel "github.com/prometheus/common/model"
 )
 
 // sample is one line of /metrics: a name with labels, and a value.
@@ -19,61 +22,21 @@ type samples []sample
 
 // parseMetrics parses the text format of Prometheus. It ignores comments and invalid lines.
 func parseMetrics(text string) (all samples) {
-	for line := range strings.Lines(text) {
-		line = strings.TrimSpace(line)
-		if line == "" || line[0] == '#' {
+	parser := expfmt.NewTextParser(metricmodel.UTF8Validation)
+	for line := range strings.Lines(text) { // the parser would stop at an invalid line
+		families, err := parser.TextToMetricFamilies(strings.NewReader(strings.TrimSpace(line) + "\n"))
+		if err != nil {
 			continue
 		}
-		if s, ok := parseSample(line); ok {
+		for name, family := range families {
+			s := sample{name, map[string]string{}, family.Metric[0].GetUntyped().GetValue()}
+			for _, label := range family.Metric[0].Label {
+				s.labels[label.GetName()] = label.GetValue()
+			}
 			all = append(all, s)
 		}
 	}
 	return all
-}
-
-// parseSample parses one line of Prometheus's text format.
-func parseSample(line string) (s sample, ok bool) {
-	end := strings.IndexAny(line, "{ \t")
-	if end <= 0 {
-		return sample{}, false
-	}
-	s.name, line = line[:end], line[end:]
-	if line[0] == '{' {
-		if s.labels, line, ok = parseLabels(line[1:]); !ok {
-			return sample{}, false
-		}
-	}
-	fields := strings.Fields(line) // the value, and an optional timestamp
-	if len(fields) == 0 || len(fields) > 2 {
-		return sample{}, false
-	}
-	value, err := strconv.ParseFloat(fields[0], 64)
-	s.value = value
-	return s, err == nil
-}
-
-// parseLabels parses name="value" pairs up to the closing brace, and returns the text after it.
-func parseLabels(text string) (labels map[string]string, rest string, ok bool) {
-	labels = make(map[string]string)
-	for {
-		text = strings.TrimLeft(text, ", \t")
-		if rest, ok = strings.CutPrefix(text, "}"); ok {
-			return labels, rest, true
-		}
-		name, quoted, found := strings.Cut(text, "=")
-		if !found || name == "" {
-			return nil, "", false
-		}
-		prefix, err := strconv.QuotedPrefix(quoted)
-		if err != nil {
-			return nil, "", false
-		}
-		value, err := strconv.Unquote(prefix)
-		if err != nil {
-			return nil, "", false
-		}
-		labels[name], text = value, quoted[len(prefix):]
-	}
 }
 
 // get returns the first value with this name. If a pair is given, it must be among the labels.
@@ -86,6 +49,15 @@ func (all samples) get(name string, pair ...string) (value float64, ok bool) {
 	return 0, false
 }
 
+// value is like get, but returns 0 for a missing value.
+func (all samples) value(name string, pair ...string) float64 {
+	value, _ := all.get(name, pair...)
+	return value
+}
+
+// on reports whether a gauge that is 0 or 1 is set.
+func (all samples) on(name string, pair ...string) bool { return all.value(name, pair...) == 1 }
+
 // p99 returns the 99th percentile of a latency in the last minutes, and the number of observations. For etcd and older
 // releases it uses the histogram, which counts since the start.
 func (all samples) p99(recent, histogram string, pair ...string) (value float64, count float64) {
@@ -93,8 +65,7 @@ func (all samples) p99(recent, histogram string, pair ...string) (value float64,
 	if !ok {
 		return all.quantile(0.99, histogram, pair...)
 	}
-	value, _ = all.get(recent+"_p99_seconds", pair...)
-	return value, count
+	return all.value(recent+"_p99_seconds", pair...), count
 }
 
 // bucket is a bucket of a histogram: count observations were at most upTo.

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -352,28 +353,29 @@ func unauthorised(err error) bool {
 }
 
 // request runs ask with the time limit. It records a refusal or failure under what, to be reported as not examined.
-func (m *endpointState) request(ctx context.Context, o *Options, what string, ask func(context.Context) error) error {
+func request[T any](ctx context.Context, o *Options, m *endpointState, what string, ask func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
-	err := ask(ctx)
+	answer, err := ask(ctx)
 	if err != nil && unauthorised(err) {
 		m.denied = append(m.denied, what)
 	} else if err != nil {
 		m.failed = append(m.failed, failedCheck{what, err})
 	}
-	return err
+	return answer, err
+}
+
+func (m *endpointState) askStatus(ctx context.Context) (*clientv3.StatusResponse, error) {
+	return m.client.Status(ctx, m.endpoint)
 }
 
 // queryAuthStatus asks whether authentication is enabled. timedOut reports that the time limit expired, for
 // example because the member waits for a leader.
 func (m *endpointState) queryAuthStatus(ctx context.Context, o *Options) (timedOut bool) {
-	err := m.request(ctx, o, "whether authentication is enabled", func(ctx context.Context) error {
-		answer, err := m.client.AuthStatus(ctx)
-		if err == nil {
-			m.authEnabled = &answer.Enabled
-		}
-		return err
-	})
+	answer, err := request(ctx, o, m, "whether authentication is enabled", m.client.AuthStatus)
+	if err == nil {
+		m.authEnabled = &answer.Enabled
+	}
 	code := status.Code(err)
 	timedOut = code == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)
 	if code == codes.Unavailable || timedOut && m.metricsErr != nil {
@@ -385,53 +387,36 @@ func (m *endpointState) queryAuthStatus(ctx context.Context, o *Options) (timedO
 
 // queryStatus asks the endpoint for its status, the members and the alarms.
 func (m *endpointState) queryStatus(ctx context.Context, o *Options) {
-	err := m.request(ctx, o, "its status", func(ctx context.Context) (err error) {
-		m.status, err = m.client.Status(ctx, m.endpoint)
-		return err
-	})
+	answer, err := request(ctx, o, m, "its status", m.askStatus)
 	if err != nil {
-		m.status = nil
 		if !unauthorised(err) {
 			m.err = err
 		}
 		return
 	}
-	m.id = m.status.Header.MemberId
-	_ = m.request(ctx, o, "the member list", func(ctx context.Context) error {
-		answer, err := m.client.MemberList(ctx, clientv3.WithSerializable())
-		if err == nil {
-			m.memberList = answer.Members
-		}
-		return err
+	m.status, m.id = answer, answer.Header.MemberId
+	m.memberList, _ = request(ctx, o, m, "the member list", func(ctx context.Context) ([]*etcdserverpb.Member, error) {
+		list, err := m.client.MemberList(ctx, clientv3.WithSerializable())
+		return (*etcdserverpb.MemberListResponse)(list).GetMembers(), err
 	})
 	if m.status.Leader == 0 {
 		return // the list of alarms waits for a leader
 	}
-	_ = m.request(ctx, o, "the alarms", func(ctx context.Context) error {
-		answer, err := m.client.AlarmList(ctx)
-		if err == nil {
-			m.alarms = answer.Alarms
-		}
-		return err
-	})
+	if list, err := request(ctx, o, m, "the alarms", m.client.AlarmList); err == nil {
+		m.alarms = list.Alarms
+	}
 }
 
 // scrape reads /metrics.
 func (m *endpointState) scrape(ctx context.Context, o *Options, c *tls.Config) {
-	ctx, cancel := context.WithTimeout(ctx, m.reachTimeout(o))
-	defer cancel()
-	g := m.httpClient(c)
-	defer g.close()
-	code, body, ahead, err := g.get(ctx, "/metrics")
-	switch {
+	switch code, body, ahead, err := m.get(ctx, c, m.reachTimeout(o), "/metrics"); {
 	case err != nil:
 		m.metricsErr = err
-		return
-	case code != 200:
-		m.metricsErr = errors.New("the answer is " + httpStatus(code))
-		return
+	case code != http.StatusOK:
+		m.metricsErr = fmt.Errorf("the answer is %d %s", code, http.StatusText(code))
+	default:
+		m.metrics, m.clockOffset, m.hasDate = parseMetrics(body), ahead, true
 	}
-	m.metrics, m.clockOffset, m.hasDate = parseMetrics(body), ahead, true
 }
 
 // queryReady reads /readyz of a member that serves its metrics.
@@ -439,11 +424,7 @@ func (m *endpointState) queryReady(ctx context.Context, o *Options, c *tls.Confi
 	if m.metricsErr != nil || m.leaderless() { // it would wait for a leader
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
-	defer cancel()
-	g := m.httpClient(c)
-	defer g.close()
-	code, body, _, err := g.get(ctx, "/readyz?verbose&exclude=non_learner")
+	code, body, _, err := m.get(ctx, c, o.Timeout, "/readyz?verbose&exclude=non_learner")
 	if err != nil {
 		m.failed = append(m.failed, failedCheck{"whether it is ready", err})
 	}

@@ -68,35 +68,28 @@ func (a address) dial(ctx context.Context) (net.Conn, error) {
 // maxBodyBytes limits how much of an HTTP answer is read. /metrics may have a few MiB.
 const maxBodyBytes = 64 << 20
 
-// httpClient sends HTTP requests to one endpoint.
-type httpClient struct {
-	client *http.Client
-	base   string
-}
-
-func (a address) httpClient(c *tls.Config) *httpClient {
+// get returns the answer to an HTTP request, and by how much the endpoint's clock is ahead of the local one, with a
+// resolution of one second.
+func (a address) get(ctx context.Context, c *tls.Config, timeout time.Duration, path string) (code int, body string, ahead time.Duration, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
 	transport := &http.Transport{
 		DialContext:     func(ctx context.Context, _, _ string) (net.Conn, error) { return a.dial(ctx) },
 		TLSClientConfig: c.Clone(),
 	}
-	g := &httpClient{client: &http.Client{Transport: transport}, base: "http://" + a.host}
+	defer transport.CloseIdleConnections()
+	scheme, host := "http://", a.host
 	if a.network == "unix" {
-		g.base = "http://localhost"
+		host = "localhost"
 	}
 	if a.secure {
-		g.base = "https" + strings.TrimPrefix(g.base, "http")
+		scheme = "https://"
 	}
-	return g
-}
-
-// get returns the answer, and by how much the endpoint's clock is ahead of the local one, with a
-// resolution of one second.
-func (g *httpClient) get(ctx context.Context, path string) (code int, body string, ahead time.Duration, err error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, g.base+path, nil)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+host+path, nil)
 	if err != nil {
 		return 0, "", 0, err
 	}
-	answer, err := g.client.Do(r)
+	answer, err := (&http.Client{Transport: transport}).Do(r)
 	if err != nil {
 		if u, ok := errors.AsType[*url.Error](err); ok {
 			err = u.Err
@@ -110,5 +103,3 @@ func (g *httpClient) get(ctx context.Context, path string) (code int, body strin
 	b, err := io.ReadAll(io.LimitReader(answer.Body, maxBodyBytes))
 	return answer.StatusCode, string(b), ahead, err
 }
-
-func (g *httpClient) close() { g.client.CloseIdleConnections() }

@@ -198,13 +198,12 @@ func (f *facts) addNoSpace(r *findingList, id uint64) {
 	advice, pairs := "", []string{"member", fmt.Sprintf("%x", id)}
 	if m := f.stateOf(id); m != nil {
 		live, quota, revision := m.liveBytes(), m.status.DbSizeQuota, m.status.Header.Revision
-		compacted, _ := m.metrics.get("etcd_debugging_mvcc_compact_revision")
 		pairs = append(pairs, "live", shell.Size(live), "quota", shell.Size(quota), "revision", fmt.Sprint(revision))
 		if quota > 0 && float64(live) > f.limits.QuotaShare*float64(quota) {
 			advice = adviceQuota
-		} else if revision > int64(compacted) {
+		} else if revision > int64(m.metrics.value("etcd_debugging_mvcc_compact_revision")) {
 			advice = adviceHistory
-			if policy, _ := m.metrics.get("holdfast_setting", "name", "auto-compaction"); policy == 0 {
+			if policy := m.metrics.value("holdfast_setting", "name", "auto-compaction"); policy == 0 {
 				advice += adviceRetention
 			}
 		}
@@ -239,6 +238,5 @@ func (f *facts) addDamaged(r *findingList, finding string, id uint64, pairs ...s
 }
 
 func (m *endpointState) quarantined() bool {
-	held, _ := m.metrics.get("holdfast_quarantined")
-	return held == 1
+	return m.metrics.on("holdfast_quarantined")
 }

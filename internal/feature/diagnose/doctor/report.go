@@ -98,9 +98,7 @@ func (m *endpointState) take(r *holdfastpb.MemberReport, overview *holdfastpb.Ov
 // dead leader for an election timeout, and a learner forever.
 func (m *endpointState) hasQuorum() bool {
 	if !m.responded() {
-		led, _ := m.metrics.get("etcd_server_has_leader")
-		learner, _ := m.metrics.get("etcd_server_is_learner")
-		return led == 1 && learner == 0
+		return m.metrics.on("etcd_server_has_leader") && !m.metrics.on("etcd_server_is_learner")
 	}
 	return m.outdated() || m.status.Leader != 0 && !slices.ContainsFunc(m.unready, func(check string) bool { return strings.HasPrefix(check, "linearizable_read") })
 }

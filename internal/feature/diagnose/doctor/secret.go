@@ -3,7 +3,6 @@ package doctor
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -46,13 +45,12 @@ func (f *facts) checkSecrets(r *findingList, members []*endpointState) {
 		if m.metrics != nil {
 			known = append(known, m)
 		}
-		if readable, _ := m.metrics.get("holdfast_secret_readable_by_all"); readable == 1 {
+		if m.metrics.on("holdfast_secret_readable_by_all") {
 			r.add("secret-readable", "endpoint", m.endpoint)
 		}
 		const ends = "holdfast_client_certificate_end_seconds"
 		for _, client := range m.metrics.values(ends, "client") {
-			seconds, _ := m.metrics.get(ends)
-			if end := time.Unix(int64(seconds), 0); end.Sub(f.now) < f.limits.Certificate {
+			if end := time.Unix(int64(m.metrics.value(ends)), 0); end.Sub(f.now) < f.limits.Certificate {
 				r.add("client-certificate-ending", "client", client, "date", end.UTC().Format("2 January 2006 at 15:04 UTC"))
 			}
 		}
@@ -89,15 +87,11 @@ func Secrets(ctx context.Context, o Options) ([]MemberSecret, error) {
 	}
 	defer f.close()
 	if len(f.members) == 0 {
-		err = errors.New("no endpoint lists the members")
-		for _, m := range f.endpoints {
-			err = errors.Join(err, fmt.Errorf("%s: %w", m.endpoint, m.whySilent()))
-		}
-		return nil, err
+		return nil, f.silenceError("no endpoint lists the members")
 	}
 	var all []MemberSecret
 	for _, member := range f.members {
-		one := MemberSecret{Name: cmp.Or(member.Name, fmt.Sprintf("%x", member.ID)), Problem: "it does not answer at its client URLs"}
+		one := MemberSecret{Name: nameOf(member), Problem: "it does not answer at its client URLs"}
 		for _, m := range f.endpoints {
 			if s, ok := m.secret(); ok && m.id == member.ID {
 				one.Summary, one.OldClients, one.Problem = s, m.metrics.values("holdfast_secret_old_client", "client"), ""

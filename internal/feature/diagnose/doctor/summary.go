@@ -147,10 +147,7 @@ func (f *facts) isFence(a *pb.AlarmMember) bool {
 // listMembers returns the members by name; those without one come last. If no member has told who they are, it lists the
 // endpoints that show their metrics.
 func (f *facts) listMembers() []Member {
-	front := uint64(0)
-	for _, m := range f.responding() {
-		front = max(front, m.status.RaftAppliedIndex)
-	}
+	front := highestApplied(f.responding())
 	list := []Member{}
 	for _, member := range f.members {
 		v := Member{ID: fmt.Sprintf("%x", member.ID), Name: member.Name, ClientURLs: member.ClientURLs, PeerURLs: member.PeerURLs, Learner: member.IsLearner}
@@ -183,10 +180,7 @@ func (f *facts) listMembers() []Member {
 
 // fill sets the state of a member. front is the highest applied index of all members.
 func (v *Member) fill(m *endpointState, front uint64) {
-	metric := func(name string) float64 {
-		value, _ := m.metrics.get(name)
-		return value
-	}
+	metric := m.metrics.value
 	led, leads, learner := metric("etcd_server_has_leader") == 1, metric("etcd_server_is_leader") == 1, metric("etcd_server_is_learner") == 1
 	v.Index, v.Version = fmt.Sprintf("%.0f", metric("etcd_server_proposals_committed_total")), m.release
 	if s := m.status; s != nil {
@@ -241,13 +235,12 @@ func (f *facts) backups() Backups {
 		b.Revision = strconv.FormatInt(revision, 10)
 	}
 	for _, m := range f.responding() {
-		ran, _ := m.metrics.get("holdfast_backup_time_seconds")
-		b.Ran = max(b.Ran, ran)
-		revision, _ := m.metrics.get("holdfast_archive_revision")
-		if until, _ := m.metrics.get("holdfast_archive_time_seconds"); until > b.Until {
+		b.Ran = max(b.Ran, m.metrics.value("holdfast_backup_time_seconds"))
+		revision := m.metrics.value("holdfast_archive_revision")
+		if until := m.metrics.value("holdfast_archive_time_seconds"); until > b.Until {
 			b.Archive, b.Archived, b.Until = true, strconv.FormatInt(int64(revision), 10), until
 		}
-		if failing, _ := m.metrics.get("holdfast_archive_failing"); failing == 1 {
+		if m.metrics.on("holdfast_archive_failing") {
 			b.Archive, b.Failing = true, true
 		}
 	}
@@ -258,10 +251,10 @@ func (f *facts) backups() Backups {
 func (f *facts) following() Following {
 	v := Following{State: f.overview.GetFollowState()}
 	for _, m := range f.responding() {
-		behind, _ := m.metrics.get("holdfast_follow_behind_revisions")
-		lag, _ := m.metrics.get("holdfast_follow_lag_seconds")
-		failing, _ := m.metrics.get("holdfast_follow_failing")
-		v.Behind, v.LagSeconds, v.Failing = max(v.Behind, int64(behind)), max(v.LagSeconds, lag), v.Failing || failing == 1
+		behind := m.metrics.value("holdfast_follow_behind_revisions")
+		lag := m.metrics.value("holdfast_follow_lag_seconds")
+		failing := m.metrics.on("holdfast_follow_failing")
+		v.Behind, v.LagSeconds, v.Failing = max(v.Behind, int64(behind)), max(v.LagSeconds, lag), v.Failing || failing
 		v.outdated = v.outdated || m.outdated()
 	}
 	return v

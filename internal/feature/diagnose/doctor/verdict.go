@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -100,9 +101,7 @@ func (f *facts) judge(r *findingList) Verdict {
 		v.Sentence = other.Sentence + " " + v.Sentence
 	}
 	for _, step := range v.Steps {
-		if v.Next == "" {
-			v.Next = step.Command
-		}
+		v.Next = cmp.Or(v.Next, step.Command)
 	}
 	return v
 }
