@@ -122,7 +122,7 @@ func (c *cloud) archived(last ident.Revision) bool {
 	c.mu.Unlock()
 	timelines, err := archive.Timelines(context.Background(), c.Store, archive.NewKeys(c.ring))
 	for i := range timelines {
-		if way, findErr := timelines[i].Find(context.Background(), archive.RecoveryTarget{}); findErr == nil && way.Target.Revision >= last {
+		if plan, findErr := timelines[i].Find(context.Background(), archive.RecoveryTarget{}); findErr == nil && plan.Target.Revision >= last {
 			return err == nil
 		}
 	}
@@ -191,7 +191,7 @@ func restoreAll(t *testing.T, h *check.History, b objstore.Store, ring *crypt.Ke
 			continue // the member has lost the leadership before it wrote a base backup
 		}
 		for revision := first; revision <= end; revision++ {
-			way, err := timeline.Find(ctx, archive.RecoveryTarget{Revision: revision})
+			plan, err := timeline.Find(ctx, archive.RecoveryTarget{Revision: revision})
 			if errors.Is(err, archive.ErrGap) {
 				gaps++
 				continue
@@ -200,11 +200,7 @@ func restoreAll(t *testing.T, h *check.History, b objstore.Store, ring *crypt.Ke
 				t.Fatalf("revision %d: %v", revision, err)
 			}
 			result := &check.RangeResult{Revision: revision}
-			m, err := way.Merge(ctx)
-			if err != nil {
-				t.Fatal(err)
-			}
-			err = archive.VisitState(m, way.Target, func(r *archive.Row) error {
+			err = plan.VisitState(ctx, func(r *archive.Row) error {
 				if r.Key[0] != store.FamilyVersion {
 					return nil
 				}

@@ -8,19 +8,19 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/command"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
 )
 
-// Archive reads history that the store has compacted from the cluster's timeline: the archive's folder for one unbroken
-// history. A base backup is a file with the whole state, and a piece is a file with the revisions to read from it. A recovery window
-// is a range that can be restored, and a restore test is a test restore. Any goroutine may use an Archive.
+// Archive reads the history that the store has compacted from the cluster's timeline in the archive. Any goroutine may use it.
 type Archive struct {
 	source Source
 	slots  chan struct{}
@@ -50,12 +50,7 @@ func NewArchive(s Source) *Archive {
 func (a *Archive) Describe(ctx context.Context, contents bool) (*holdfastpb.ArchiveResponse, error) {
 	r := a.source.Report()
 	m := &holdfastpb.ArchiveResponse{Place: r.Location, Line: r.Timeline, Writing: r.Writing, Revision: int64(r.Revision), Failure: r.Failure}
-	if !r.Time.IsZero() {
-		m.Time = r.Time.UnixNano()
-	}
-	if !r.FailingSince.IsZero() {
-		m.FailingSince = r.FailingSince.UnixNano()
-	}
+	m.Time, m.FailingSince = unixNano(r.Time), unixNano(r.FailingSince)
 	if !contents || r.Timeline == "" {
 		return m, nil
 	}
@@ -79,21 +74,14 @@ func (a *Archive) Describe(ctx context.Context, contents bool) (*holdfastpb.Arch
 		m.Failure = "nothing can be restored until a new base is written: there is no usable base"
 	}
 	for _, s := range found.Windows {
-		size := int64(0)
-		for _, f := range s.Files {
-			size += f.Size
-		}
 		m.Stretches = append(m.Stretches, &holdfastpb.Stretch{FirstRevision: int64(s.First.Position.Revision), FirstTime: s.First.Time.UnixNano(),
-			LastRevision: int64(s.Last.Position.Revision), LastTime: s.Last.Time.UnixNano(), Bytes: size})
+			LastRevision: int64(s.Last.Position.Revision), LastTime: s.Last.Time.UnixNano(), Bytes: archive.TotalSize(s.Files)})
 	}
 	t, tried, err := timeline.LastRestoreTest(ctx)
-	if _, unusable := archive.UnusableFile(err); unusable {
-		err = nil // the leader runs a new restore test
-	}
 	if tried {
 		m.Trial = &holdfastpb.ArchiveTrial{Time: t.Time.UnixNano(), Revision: int64(t.Revision), Nanoseconds: int64(t.Took), Failure: t.Failure}
 	}
-	return m, err
+	return m, archive.IgnoreUnusable(err) // the leader runs a new restore test
 }
 
 // errNoTimeline means that the archive has nothing of this cluster yet.
@@ -117,44 +105,44 @@ func (a *Archive) acquire(ctx context.Context) (timeline *archive.Timeline, rele
 
 // findInArchive adds older versions from the archive, newest first. If the archive cannot be read, the result says so and has what the
 // store still holds of those revisions.
-func (p *Reader) findInArchive(ctx context.Context, a *result, q query) error {
-	err := p.searchArchive(ctx, a, &q)
+func (p *Reader) findInArchive(ctx context.Context, answer *result, q query) error {
+	err := p.searchArchive(ctx, answer, &q)
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	a.missing = fmt.Sprintf("the archive cannot be read: %v", err)
+	answer.missing = fmt.Sprintf("the archive cannot be read: %v", err)
 	if p.View == nil {
 		return err
 	}
-	if n := len(a.versions); n > 0 && a.versions[n-1].revision <= p.View.Compacted() {
+	if n := len(answer.versions); n > 0 && ident.Revision(answer.versions[n-1].Revision) <= p.View.Compacted() {
 		return nil
 	}
-	return p.findInStore(ctx, a, q)
+	return p.findInStore(ctx, answer, q)
 }
 
-// searchArchive adds the archived versions that q asks for to a. It fails if the archive has lost files, or
+// searchArchive adds the archived versions that q asks for to the answer. It fails if the archive has lost files, or
 // has files of two histories, among the revisions that the answer covers.
-func (p *Reader) searchArchive(ctx context.Context, a *result, q *query) error {
+func (p *Reader) searchArchive(ctx context.Context, answer *result, q *query) error {
 	timeline, release, err := p.Archive.acquire(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
 	progress, expected, err := timeline.ExpectedRanges(ctx)
-	if _, unusable := archive.UnusableFile(err); err != nil && !unusable {
+	if archive.IgnoreUnusable(err) != nil {
 		return err
 	}
 	files, err := timeline.Files(ctx)
 	if err != nil {
 		return err
 	}
-	if err := p.searchFiles(ctx, a, q, timeline, files); err != nil {
+	if err := p.searchFiles(ctx, answer, q, timeline, files); err != nil {
 		return err
 	}
 	// The answer covers these revisions.
 	first, last := q.since, q.until
-	if n := len(a.versions); a.more && n > 0 {
-		first = a.versions[n-1].revision
+	if n := len(answer.versions); answer.more && n > 0 {
+		first = ident.Revision(answer.versions[n-1].Revision)
 	}
 	if q.after.revision != 0 {
 		last = min(last, q.after.revision)
@@ -167,64 +155,66 @@ func (p *Reader) searchArchive(ctx context.Context, a *result, q *query) error {
 	return timeline.CheckOneHistory(ctx, files, archive.Position{Revision: first}, archive.Position{Revision: min(last, math.MaxInt64-1), Index: math.MaxUint64})
 }
 
-// searchFiles adds versions from the files of the archive to a, newest first, until q.limit is reached. It
-// records in a.first from which revision on the answer has no gap, and in a.missing why it has one before.
-func (p *Reader) searchFiles(ctx context.Context, a *result, q *query, timeline *archive.Timeline, files []archive.File) error {
+// searchFiles adds versions from the files of the archive to the answer, newest first, until q.limit is reached. It
+// records in answer.first from which revision on the answer has no gap, and in answer.missing why it has one before.
+func (p *Reader) searchFiles(ctx context.Context, answer *result, q *query, timeline *archive.Timeline, files []archive.File) error {
 	sources := archive.RevisionSources(files)
 	if len(sources) == 0 {
 		return archive.ErrEmpty
 	}
-	complete := true // everything after what was read is complete
-	a.missing = ""
-	if end := sources[len(sources)-1].Until; p.View != nil && end < q.until {
-		complete, a.missing = false, fmt.Sprintf("changes from revision %d to %d were compacted, and are not in the archive", end+1, q.until)
-		newest := *q
+	answer.missing = ""
+	if end := sources[len(sources)-1].Until; p.View != nil && end < q.until { // the store may have what the archive lacks
+		answer.missing = fmt.Sprintf("changes from revision %d to %d were compacted, and are not in the archive", end+1, q.until)
+		newest, before := *q, len(answer.versions)
 		newest.since = max(q.since, end+1)
-		before := len(a.versions)
-		if err := p.findInStore(ctx, a, newest); err != nil || a.more {
+		if err := p.findInStore(ctx, answer, newest); err != nil || answer.more {
 			return err
 		}
-		q.limit -= len(a.versions) - before
-		q.until = end
+		q.limit, q.until = q.limit-(len(answer.versions)-before), end
 	}
 	slices.Reverse(sources)
 	sources = slices.DeleteFunc(sources, func(source archive.FileRevisions) bool {
 		return source.After >= q.until || source.Until < q.since || q.after.revision != 0 && source.After >= q.after.revision
 	})
-	for len(sources) > 0 && q.limit > 0 {
-		n := min(maxOpenFiles, len(sources))
-		pages, err := searchSources(ctx, timeline, sources[:n], *q)
-		if err != nil {
+	for batch := range slices.Chunk(sources, maxOpenFiles) {
+		if q.limit <= 0 {
+			break
+		}
+		pages := make([]filePage, len(batch))
+		if err := inParallel(len(batch), func(i int) error { return pages[i].read(ctx, timeline, batch[i], *q) }); err != nil {
 			return err
 		}
 		for i, found := range pages {
-			source := &sources[i]
-			switch {
-			case !complete: // a newer gap has fixed a.first already
-			case a.first != math.MaxInt64 && source.Until+1 < a.first:
-				complete, a.missing = false, fmt.Sprintf("the archive does not have all changes before revision %d", a.first)
-			case source.BaseOnly && source.Until <= mvcc.FirstRevision: // nothing was there before
-				a.first = mvcc.FirstRevision
-			case source.BaseOnly:
-				complete, a.first = false, min(a.first, source.Until+1)
-				a.missing = fmt.Sprintf("the archive does not have all changes before revision %d", a.first)
-			case found.completeFrom > source.After+1:
-				complete, a.first = false, min(a.first, found.completeFrom)
-				a.missing = fmt.Sprintf("changes before revision %d were compacted before they were archived", a.first)
-			default:
-				a.first = min(a.first, source.After+1)
-			}
-			versions := found.sorted()
-			n := min(len(versions), q.limit)
-			a.versions = append(a.versions, versions[:n]...)
-			if q.limit -= n; found.more || q.limit == 0 {
-				a.more, a.missing = true, ""
+			answer.extendComplete(batch[i], found.completeFrom)
+			versions := found.sorted()[:min(len(found.found), q.limit)]
+			answer.versions = append(answer.versions, versions...)
+			if q.limit -= len(versions); found.more || q.limit == 0 {
+				answer.more, answer.missing = true, ""
 				return nil
 			}
 		}
-		sources = sources[n:]
 	}
 	return nil
+}
+
+// extendComplete lowers answer.first by the revisions of the next older file, or records in answer.missing why it cannot. That file
+// has every version from completeFrom on.
+func (answer *result) extendComplete(source archive.FileRevisions, completeFrom ident.Revision) {
+	switch {
+	case answer.missing != "": // a newer gap has fixed answer.first already
+	case answer.first != math.MaxInt64 && source.Until+1 < answer.first:
+		answer.missing = fmt.Sprintf("the archive does not have all changes before revision %d", answer.first)
+	case source.BaseOnly && source.Until <= mvcc.FirstRevision: // nothing was there before
+		answer.first = mvcc.FirstRevision
+	case source.BaseOnly:
+		answer.first = min(answer.first, source.Until+1)
+		answer.missing = fmt.Sprintf("the archive does not have all changes before revision %d", answer.first)
+	case completeFrom > source.After+1:
+		answer.first = min(answer.first, completeFrom)
+		answer.missing = fmt.Sprintf("changes before revision %d were compacted before they were archived", answer.first)
+	default:
+		answer.first = min(answer.first, source.After+1)
+	}
 }
 
 type filePage struct {
@@ -232,55 +222,52 @@ type filePage struct {
 	completeFrom ident.Revision
 }
 
-// searchSources reads several files at the same time.
-func searchSources(ctx context.Context, timeline *archive.Timeline, sources []archive.FileRevisions, q query) ([]filePage, error) {
-	pages, failures := make([]filePage, len(sources)), make([]error, len(sources))
-	var reading sync.WaitGroup
-	for i, source := range sources {
-		reading.Go(func() {
-			own := q
-			own.since, own.until = max(q.since, source.After+1), min(q.until, source.Until)
-			pages[i].query = own
-			failures[i] = pages[i].read(ctx, timeline, source.File)
+// inParallel calls do for the numbers below n, at most maxOpenFiles at a time. It returns the error of the lowest number.
+func inParallel(n int, do func(i int) error) error {
+	failures := make([]error, n)
+	var group errgroup.Group
+	group.SetLimit(maxOpenFiles)
+	for i := range n {
+		group.Go(func() error {
+			failures[i] = do(i)
+			return nil
 		})
 	}
-	reading.Wait()
-	return pages, cmp.Or(failures...)
+	_ = group.Wait() // failures has the errors
+	return cmp.Or(failures...)
 }
 
-// keysOf returns the range of archive rows that holds the versions of the query's keys.
-func keysOf(q *query) archive.KeyRange {
-	first, end := mvcc.PrefixBounds(q.interval)
-	return archive.KeyRange{First: first, End: end, Single: q.interval.Shape == 0}
+// keysOf returns the range of archive rows that holds the versions of some keys.
+func keysOf(keys command.Interval) archive.KeyRange {
+	first, end := mvcc.PrefixBounds(keys)
+	return archive.KeyRange{First: first, End: end, Single: keys.Shape == 0}
 }
 
-// read adds the versions in one file that the query wants.
-func (p *filePage) read(ctx context.Context, timeline *archive.Timeline, f archive.File) error {
-	r, whole, err := timeline.OpenKeyRange(ctx, &f, keysOf(&p.query))
+// read adds the versions in one file that q asks for.
+func (p *filePage) read(ctx context.Context, timeline *archive.Timeline, source archive.FileRevisions, q query) error {
+	q.since, q.until = max(q.since, source.After+1), min(q.until, source.Until)
+	r, err := timeline.OpenKeyRange(ctx, &source.File, keysOf(q.interval))
 	if err != nil {
 		return err
 	}
-	p.completeFrom = whole
+	p.query, p.completeFrom = q, r.CompleteFrom
 	for r.Next() {
 		row := r.Row()
 		key, rev := mvcc.UserKey(row.Key), ident.Revision(row.At)
 		if !p.wants(key, rev) {
 			continue
 		}
-		v := version{key: bytes.Clone(key), revision: rev, deleted: row.Deleted}
-		if row.UnixTime != 0 {
-			v.at = time.Unix(row.UnixTime, 0)
-		}
+		v := &holdfastpb.Version{Key: bytes.Clone(key), Revision: int64(rev), Deleted: row.Deleted, Time: row.UnixTime * int64(time.Second)}
 		if row.Author != nil {
-			v.caller, v.cause = &row.Author.Caller, row.Author.Cause
+			setAuthor(v, &row.Author.Caller, row.Author.Cause)
 		}
 		if !row.Deleted {
 			decoded, err := mvcc.DecodeRow(row.Record)
 			if err != nil {
 				return fmt.Errorf("%w: %w", archive.ErrDamaged, err)
 			}
-			v.fill(decoded, p.query.values)
-			v.value = bytes.Clone(v.value)
+			setRow(v, decoded, q.values)
+			v.Value = bytes.Clone(v.Value)
 		}
 		p.add(v)
 	}
@@ -288,7 +275,7 @@ func (p *filePage) read(ctx context.Context, timeline *archive.Timeline, f archi
 }
 
 // keysInArchive calls visit for the rows that keys had at a revision.
-func (p *Reader) keysInArchive(ctx context.Context, q query, revision ident.Revision, visit func(mvcc.Row) error) error {
+func (p *Reader) keysInArchive(ctx context.Context, keys command.Interval, revision ident.Revision, visit func(mvcc.Row) error) error {
 	timeline, release, err := p.Archive.acquire(ctx)
 	if err != nil {
 		return err
@@ -305,26 +292,18 @@ func (p *Reader) keysInArchive(ctx context.Context, q query, revision ident.Revi
 	if err := timeline.CheckOneHistory(ctx, files, chain[0].End, archive.Position{Revision: revision, Index: chain[len(chain)-1].End.Index}); err != nil {
 		return err
 	}
-	readers, failures := make([]*archive.Reader, len(chain)), make([]error, len(chain))
-	keys := keysOf(&q)
-	var opening sync.WaitGroup
-	slots := make(chan struct{}, maxOpenFiles)
-	for i := range chain {
-		slots <- struct{}{}
-		opening.Go(func() {
-			defer func() { <-slots }()
-			var completeFrom ident.Revision
-			readers[i], completeFrom, failures[i] = timeline.OpenKeyRange(ctx, &chain[i], keys)
-			if failures[i] == nil && i == len(chain)-1 && revision < completeFrom {
-				failures[i] = fmt.Errorf("%w: revision %d was compacted before it was archived; the next complete revision is %d", archive.ErrGap, revision, completeFrom)
-			}
-		})
-	}
-	opening.Wait()
-	if err := cmp.Or(failures...); err != nil {
+	readers := make([]*archive.Reader, len(chain))
+	err = inParallel(len(chain), func(i int) (err error) {
+		readers[i], err = timeline.OpenKeyRange(ctx, &chain[i], keysOf(keys))
+		return err
+	})
+	if err != nil {
 		return err
 	}
-	return archive.VisitState(archive.NewMerge(readers), archive.ResolvedTarget{Revision: revision}, func(r *archive.Row) error {
+	if complete := readers[len(readers)-1].CompleteFrom; revision < complete {
+		return fmt.Errorf("%w: revision %d was compacted before it was archived; the next complete revision is %d", archive.ErrGap, revision, complete)
+	}
+	return archive.VisitState(readers, archive.ResolvedTarget{Revision: revision}, func(r *archive.Row) error {
 		if r.Key[0] != store.FamilyVersion {
 			return nil
 		}
@@ -353,10 +332,5 @@ func (p *Reader) archivedRevisionAt(ctx context.Context, by time.Time) (ident.Re
 
 // notInArchive reports whether an error means that the archive does not cover the request, as opposed to a failed read.
 func notInArchive(err error) bool {
-	for _, e := range []error{archive.ErrEmpty, archive.ErrOutOfRange, archive.ErrGap, errNoTimeline} {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return false
+	return errors.Is(err, archive.ErrEmpty) || errors.Is(err, archive.ErrOutOfRange) || errors.Is(err, archive.ErrGap) || errors.Is(err, errNoTimeline)
 }

@@ -61,7 +61,7 @@ func (p *Reader) Versions(ctx context.Context, r *holdfastpb.VersionsRequest, se
 		if after, ok := errors.AsType[*archive.BeyondError](err); ok {
 			before, err = after.Known.Position.Revision, nil
 		}
-		if _, unusable := archive.UnusableFile(err); err != nil && (unusable || !errors.Is(err, ErrUnknown)) {
+		if err != nil && (archive.IsUnusable(err) || !errors.Is(err, ErrUnknown)) {
 			return err
 		}
 		q.since = max(q.since, before+1)
@@ -71,19 +71,18 @@ func (p *Reader) Versions(ctx context.Context, r *holdfastpb.VersionsRequest, se
 		return err
 	}
 	part, size := &holdfastpb.VersionsResponse{}, 0
-	for i := range found.versions {
-		v := &found.versions[i]
+	for i, v := range found.versions {
 		if err := p.load(v, r.Values); err != nil {
 			return err
 		}
-		part.Versions = append(part.Versions, v.proto())
-		if size += v.bytes(); size >= partBytes {
+		part.Versions = append(part.Versions, v)
+		if size += memoryOf(v); size >= partBytes {
 			if err := send(part); err != nil {
 				return err
 			}
 			part, size = &holdfastpb.VersionsResponse{}, 0
 		}
-		*v = version{} // the part holds what is still needed
+		found.versions[i] = nil // so that its value is freed once it is sent
 	}
 	part.More, part.First, part.Missing = found.more, int64(found.first), found.missing
 	return send(part)
@@ -106,10 +105,7 @@ func (p *Reader) Keys(ctx context.Context, r *holdfastpb.KeysRequest, send func(
 	} else if p.Clock != nil {
 		at, _ = p.Clock.MadeAt(revision)
 	}
-	part, size, sent := &holdfastpb.KeysResponse{Revision: int64(revision)}, 0, int64(0)
-	if !at.IsZero() {
-		part.Time = at.UnixNano()
-	}
+	part, size, sent := &holdfastpb.KeysResponse{Revision: int64(revision), Time: unixNano(at)}, 0, int64(0)
 	err := p.eachKey(ctx, command.NewInterval(r.Key, r.RangeEnd), revision, func(row mvcc.Row) error {
 		if r.Limit > 0 && sent == r.Limit {
 			part.More = true
@@ -139,7 +135,7 @@ func (p *Reader) eachKey(ctx context.Context, iv command.Interval, revision iden
 	if p.View != nil && (p.Archive == nil || revision >= p.View.Compacted()) {
 		return p.View.EachKey(ctx, iv, revision, visit)
 	}
-	err := p.keysInArchive(ctx, query{interval: iv}, revision, visit)
+	err := p.keysInArchive(ctx, iv, revision, visit)
 	if notInArchive(err) {
 		return fmt.Errorf("%w what was there at revision %d: %w", ErrUnknown, revision, err)
 	}

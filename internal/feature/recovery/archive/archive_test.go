@@ -167,16 +167,14 @@ func (p *past) join(level Level, files []File) File {
 }
 
 // state reads a state back.
-func (p *past) state(want RecoveryTarget) (keys, others map[string]string, way Plan, err error) {
+func (p *past) state(want RecoveryTarget) (keys, others map[string]string, plan Plan, err error) {
 	ctx := context.Background()
-	if way, err = p.timeline.Find(ctx, want); err != nil {
-		return nil, nil, way, err
+	if plan, err = p.timeline.Find(ctx, want); err != nil {
+		return nil, nil, plan, err
 	}
-	m, err := way.Merge(ctx)
-	check(p.t, err)
 	keys, others = map[string]string{}, map[string]string{}
 	last := ""
-	check(p.t, VisitState(m, way.Target, func(r *Row) error {
+	check(p.t, plan.VisitState(ctx, func(r *Row) error {
 		if string(r.Key) <= last {
 			p.t.Fatalf("%q comes after %q", r.Key, last)
 		}
@@ -188,7 +186,7 @@ func (p *past) state(want RecoveryTarget) (keys, others map[string]string, way P
 		}
 		return nil
 	}))
-	return keys, others, way, nil
+	return keys, others, plan, nil
 }
 
 // Whatever files are merged with each other, and whichever overlap, every revision and every restore point
@@ -229,23 +227,23 @@ func TestStates(t *testing.T) {
 			parts = merged
 		}
 		for i, point := range p.points {
-			keys, others, way, err := p.state(RecoveryTarget{Time: point.Time.Add(time.Duration(p.rng.IntN(1000)) * time.Millisecond)})
+			keys, others, plan, err := p.state(RecoveryTarget{Time: point.Time.Add(time.Duration(p.rng.IntN(1000)) * time.Millisecond)})
 			check(t, err)
-			if !way.Time.Equal(point.Time) || !maps.Equal(keys, p.keys[point.Position.Revision]) || !maps.Equal(others, p.others[point.Position.Index]) {
-				t.Fatalf("seed %d, moment %d at %v: got %v and %v of %v, want %v and %v", seed, i, point.Position, keys, others, way.Time, p.keys[point.Position.Revision], p.others[point.Position.Index])
+			if !plan.Time.Equal(point.Time) || !maps.Equal(keys, p.keys[point.Position.Revision]) || !maps.Equal(others, p.others[point.Position.Index]) {
+				t.Fatalf("seed %d, moment %d at %v: got %v and %v of %v, want %v and %v", seed, i, point.Position, keys, others, plan.Time, p.keys[point.Position.Revision], p.others[point.Position.Index])
 			}
 		}
 		for rev, want := range p.keys {
-			keys, _, way, err := p.state(RecoveryTarget{Revision: rev})
+			keys, _, plan, err := p.state(RecoveryTarget{Revision: rev})
 			check(t, err)
-			if way.Target.Revision != rev || !maps.Equal(keys, want) {
+			if plan.Target.Revision != rev || !maps.Equal(keys, want) {
 				t.Fatalf("seed %d, revision %d: got %v, want %v", seed, rev, keys, want)
 			}
 		}
 		p.checkVersions()
-		_, _, way, err := p.state(RecoveryTarget{})
-		if check(t, err); way.Target != (ResolvedTarget{Revision: p.point.Revision, Index: p.point.Index}) {
-			t.Fatalf("seed %d: the last state is that at %v, but should be that at %v", seed, way.Target, p.point)
+		_, _, plan, err := p.state(RecoveryTarget{})
+		if check(t, err); plan.Target != (ResolvedTarget{Revision: p.point.Revision, Index: p.point.Index}) {
+			t.Fatalf("seed %d: the last state is that at %v, but should be that at %v", seed, plan.Target, p.point)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // This file decides which of the timelines at a location is meant. It looks at who wrote them and when, never at whether they can
-// be restored, so that damage never selects another timeline. A timeline is the folder with one cluster's unbroken history.
+// be restored, so that damage never selects another timeline.
 
 // Summary is what is known of a timeline without reading its rows.
 type Summary struct {
@@ -66,7 +66,7 @@ func (tl *Timeline) summary(ctx context.Context) (Summary, error) {
 		return s, err
 	}
 	s.Origin, err = tl.readOrigin(ctx)
-	if _, s.guessed = UnusableFile(err); s.guessed {
+	if s.guessed = IsUnusable(err); s.guessed {
 		s.Origin, err = tl.guessOrigin(ctx, files)
 	}
 	var end RestorePoint
@@ -86,10 +86,7 @@ func (tl *Timeline) summary(ctx context.Context) (Summary, error) {
 		return s, err
 	}
 	s.End = slices.MaxFunc([]time.Time{s.Began, end.Time, progress.Time}, time.Time.Compare)
-	s.Last = max(s.Revision, progress.End.Revision)
-	for _, f := range files {
-		s.Last = max(s.Last, f.End.Revision)
-	}
+	s.Last = max(s.Revision, progress.End.Revision, EndOf(files).Revision)
 	return s, nil
 }
 

@@ -97,13 +97,13 @@ func (s *encryptedStore) Read(ctx context.Context, name string, offset int64, le
 // decodeChunkHeader returns the id of a chunk's data key.
 func decodeChunkHeader(chunk []byte) (id crypt.KeyID, err error) {
 	if len(chunk) < chunkOverhead {
-		return id, fmt.Errorf("%w: its end is missing", ErrDamaged)
+		return id, errTruncated
 	}
 	switch format := binary.BigEndian.Uint32(chunk[len(magic):]); {
 	case string(chunk[:len(magic)]) != magic || format < encryptedVersion || format > plausibleVersion:
 		return id, fmt.Errorf("%w: its line is encrypted, but it does not have the form of an encrypted file", ErrDamaged)
 	case format > encryptedVersion:
-		return id, fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, format, encryptedVersion)
+		return id, newerFormat(format)
 	}
 	return crypt.KeyID(chunk[len(magic)+4:]), nil
 }

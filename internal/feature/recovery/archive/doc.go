@@ -1,9 +1,18 @@
 // Package archive holds the files of a continuous archive: what has changed in the store of a
 // cluster, in sorted files from which the state at any revision can be read back.
 //
-// An archive consists of timelines. A timeline is the unbroken history of one cluster. It has a folder with files at four
-// levels: base backups hold the whole state at one position, and the files of the other levels hold what has changed between two
-// positions. A file of a higher level replaces many files of the level below.
+// The terms are those of PostgreSQL and Litestream:
+//
+//	timeline         the unbroken history of one cluster, in a folder of its own; a restore begins a new one
+//	position         a revision and the index of a log entry
+//	base backup      a file with the whole state at one position
+//	segment          a file with the changes between two positions; small ones are merged into larger ones
+//	restore point    a position whose time is known, with the leases, users and roles of that time
+//	recovery target  the revision or time to restore
+//	recovery window  a base backup and the segments that continue it without a gap
+//	backup ID        a random number that a leader puts into the Raft log and into its files
+//
+// Messages, log fields and stored names call a timeline "line", a segment "part", and a restore test "trial".
 //
 // Invariants:
 //
@@ -27,9 +36,9 @@
 //
 // All numbers are big endian.
 //
-//	header     "HFARCHIV" | version u32 | level u8 | machine version u32 | backup ID u64 | after: revision u64, index u64 |
+//	header   "HFARCHIV" | version u32 | level u8 | machine version u32 | backup ID u64 | start: revision u64, index u64 |
 //	         length of the restore points u32 | crc32c of all this u32
-//	restore points  count, then for each: wall, index, term, revision, from, since | crc32c u32
+//	points   count, then for each restore point: time, index, term, revision, from, since | crc32c u32
 //	blocks   length of the compressed rows u32, from 1 | method u8 | compressed rows | crc32c of all this u32
 //	index    0 u32 | length of what follows u32 | where the first block is | for each block: its length, and the
 //	         least key that it can have | crc32c of all but the 0 u32
@@ -58,10 +67,10 @@
 //
 // # Use
 //
-//	w := archive.NewWriter(out, header, restore points)       r, err := archive.NewReader(in)
-//	for … { err = w.Add(row) }                       for r.Next() { … r.Row() … }
-//	size, err := w.Close()                           err = r.Err()
+//	size, err := archive.WriteFile(out, header, points, eachRow)
+//	summary, plan, err := archive.Locate(ctx, timelines, "", target)
+//	err = plan.VisitState(ctx, func(r *archive.Row) error { … })
 //
-// Merge reads several files as one, VisitState picks the rows of a restore point out of it, and Locate picks the timeline and the
-// files that lead there. Verify says what is wrong with a timeline. OpenKeyRange reads the rows of a few keys. The package starts no goroutine and reads no clock.
+// Verify says what is wrong with a timeline. OpenKeyRange reads the rows of a few keys. The package starts no goroutine
+// and reads no clock.
 package archive

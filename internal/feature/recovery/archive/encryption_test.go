@@ -195,7 +195,7 @@ func TestLockedLine(t *testing.T) {
 		tl := firstLine(t, b, ring)
 		_, findErr := tl.Find(ctx, RecoveryTarget{})
 		_, verifyErr := tl.Verify(ctx, func(File) {})
-		_, _, sectionErr := tl.OpenKeyRange(ctx, &f, KeyRange{First: []byte("v"), Single: true})
+		_, sectionErr := tl.OpenKeyRange(ctx, &f, KeyRange{First: []byte("v"), Single: true})
 		_, rewrapErr := tl.Rewrap(ctx, true)
 		all, err := Summarize(ctx, b, tl.Keys)
 		check(t, err)

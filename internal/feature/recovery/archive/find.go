@@ -11,11 +11,7 @@ import (
 	"holdfast/internal/lib/timetext"
 )
 
-// A timeline is the folder with one cluster's unbroken history. A base backup is a file with the whole state; the others hold
-// changes. A position is a revision with a log index. A restore point is a position with a known time: its From is the first
-// revision since the previous restore point that can be restored, and it is exact if its leases, users and roles are its own.
-
-// RecoveryTarget selects a state by revision or by time. The zero value selects the last state.
+// RecoveryTarget selects the state to restore, by revision or by time. The zero value selects the last state.
 type RecoveryTarget struct {
 	Revision ident.Revision // 0 if Time says it
 	Index    ident.Index    // with Revision: exactly the Target that has this index; 0 for any
@@ -218,8 +214,8 @@ func (s *search) step(ctx context.Context, point RestorePoint) (done bool, err e
 // resolveEnd handles the case that no file continues the last restore point: the timeline ends there, or has a gap.
 func (s *search) resolveEnd(ctx context.Context) error {
 	last, want := s.last, s.want
-	behind := slices.DeleteFunc(sortedByEnd(s.all), func(f File) bool { return !last.Position.Before(f.End) })
-	ends := len(behind) == 0 && !last.Position.Before(s.progress.End)
+	end := maxPosition(EndOf(s.all), s.progress.End)
+	ends := !last.Position.Before(end)
 	switch {
 	case ends && want.Revision > 0:
 		return fmt.Errorf("%w: its last revision is %d", ErrOutOfRange, last.Position.Revision)
@@ -248,11 +244,7 @@ func (s *search) resolveEnd(ctx context.Context) error {
 		}
 		return gapError(s.exact, r.RestorePoints[0], "changes are missing")
 	}
-	end := s.progress.End.Revision
-	if n := len(behind); n > 0 {
-		end = max(end, behind[n-1].End.Revision)
-	}
-	return &BeyondError{last, fmt.Errorf("%w: it once reached revision %d, but the nearest state that can be restored is %s", ErrGap, end, last.describe())}
+	return &BeyondError{last, fmt.Errorf("%w: it once reached revision %d, but the nearest state that can be restored is %s", ErrGap, end.Revision, last.describe())}
 }
 
 // gapError returns the error for a state that lies between two restore points.
@@ -260,19 +252,11 @@ func gapError(before, later RestorePoint, why string) error {
 	return &BeyondError{before, fmt.Errorf("%w: %s; the nearest states are %s and %s", ErrGap, why, before.describe(), later.describe())}
 }
 
-// Merge opens the files of the plan.
-func (plan *Plan) Merge(ctx context.Context) (*Merge, error) {
-	readers, err := plan.Timeline.OpenAll(ctx, plan.Files)
+// VisitState reads the files of the plan, and calls visit for each record of its target.
+func (p *Plan) VisitState(ctx context.Context, visit func(*Row) error) error {
+	readers, err := p.Timeline.OpenAll(ctx, p.Files)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return NewMerge(readers), nil
-}
-
-// Size returns the total size of the plan's files.
-func (plan *Plan) Size() (size int64) {
-	for _, f := range plan.Files {
-		size += f.Size
-	}
-	return size
+	return VisitState(readers, p.Target, visit)
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -28,29 +29,19 @@ type footer struct {
 const footerLen = 5*8 + 4
 
 func (foot *footer) encode() []byte {
-	b := make([]byte, 0, footerLen)
-	for _, v := range []uint64{foot.rows, foot.index, foot.filter, foot.length, uint64(foot.completeFrom)} {
-		b = binary.BigEndian.AppendUint64(b, v)
-	}
-	return codec.Seal(b)
+	return codec.Seal(codec.AppendUint64s(nil, foot.rows, foot.index, foot.filter, foot.length, uint64(foot.completeFrom)))
 }
 
 // decodeFooter decodes the footer at the end of b. ok is false if the file is damaged or has another version.
 func decodeFooter(b []byte) (foot footer, ok bool) {
-	if len(b) < footerLen {
-		return foot, false
-	}
-	b = b[len(b)-footerLen:]
-	if codec.Checksum(b[:footerLen-4]) != binary.BigEndian.Uint32(b[footerLen-4:]) {
-		return foot, false
-	}
-	u64 := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
-	foot = footer{u64(0), u64(1), u64(2), u64(3), ident.Revision(u64(4))}
-	return foot, foot.index < foot.filter && foot.filter+4+footerLen <= foot.length && foot.length < 1<<62
+	body, _ := codec.Unseal(b[max(len(b)-footerLen, 0):]) // without a body, the first read fails
+	in := codec.NewReader(body)
+	foot = footer{in.Uint64(), in.Uint64(), in.Uint64(), in.Uint64(), ident.Revision(in.Uint64())}
+	return foot, in.Done() && foot.index < foot.filter && foot.filter+4+footerLen <= foot.length && foot.length < 1<<62
 }
 
-// completeFrom returns the first revision from which on a file has every version of a key, or 0 if it lacks none. A
-// base backup has only the latest state. A restore point's From skips revisions that were compacted before they were archived.
+// completeFrom returns the first revision from which on a file has every version of each key, or 0 if it lacks none. A
+// base backup has only the latest versions. A segment lacks those that were compacted before they were archived.
 func completeFrom(h *Header, points []RestorePoint) (firstComplete ident.Revision) {
 	if h.Level == BaseBackup {
 		return points[len(points)-1].Position.Revision
@@ -74,27 +65,16 @@ type indexWriter struct {
 }
 
 // begin records the separator of a block: the shortest prefix of its first key that is above the last key of the previous block.
-func (w *indexWriter) begin(before, key []byte) {
-	n := 0
-	for n < len(before) && n < len(key) && before[n] == key[n] {
-		n++
-	}
-	w.next = append(w.next[:0], key[:min(n+1, len(key))]...)
+func (w *indexWriter) begin(previousKey, key []byte) {
+	w.next = append(w.next[:0], key[:min(sharedPrefixLen(previousKey, key)+1, len(key))]...)
 }
 
 // end records the offset and the length of a block.
-func (w *indexWriter) end(at uint64, length int) {
+func (w *indexWriter) end(offset uint64, length int) {
 	if len(w.entries) == 0 {
-		w.first = at
+		w.first = offset
 	}
-	shared := 0
-	for shared < len(w.last) && shared < len(w.next) && w.last[shared] == w.next[shared] {
-		shared++
-	}
-	b := binary.AppendUvarint(w.entries, uint64(length))
-	b = binary.AppendUvarint(b, uint64(shared))
-	b = binary.AppendUvarint(b, uint64(len(w.next)-shared))
-	w.entries = append(b, w.next[shared:]...)
+	w.entries = appendKey(binary.AppendUvarint(w.entries, uint64(length)), w.last, w.next)
 	w.last = append(w.last[:0], w.next...)
 }
 
@@ -109,46 +89,34 @@ func (w *indexWriter) encode() []byte {
 // errIndex means that an index or a filter is not what was written.
 var errIndex = fmt.Errorf("%w: its index does not match its checksum", ErrDamaged)
 
-// findBlocks looks up in an encoded index where the rows between two keys are. Without an end there is no
-// upper bound. length is 0 if there are none.
-func findBlocks(b, first, end []byte) (at uint64, length int64, err error) {
-	if len(b) < 9 || uint64(binary.BigEndian.Uint32(b)) != uint64(len(b)-8) || codec.Checksum(b[:len(b)-4]) != binary.BigEndian.Uint32(b[len(b)-4:]) {
+// findBlocks looks up in an encoded index which bytes of the file hold the keys in [first, end). A nil end is no
+// bound. length is 0 if no block can hold them.
+func findBlocks(index, first, end []byte) (offset uint64, length int64, err error) {
+	body, _ := codec.Unseal(index) // without a body, the first read fails
+	in := codec.NewReader(body)
+	if int(in.Uint32()) != in.Left() {
 		return 0, 0, errIndex
 	}
-	b = b[4 : len(b)-4]
-	ok := true
-	number := func() uint64 {
-		v, n := binary.Uvarint(b)
-		if n <= 0 {
-			ok, b = false, nil
-			return 0
-		}
-		b = b[n:]
-		return v
-	}
-	place := number()
-	var separator []byte
-	for len(b) > 0 && ok {
-		size, shared, rest := number(), number(), number()
-		if !ok || shared > uint64(len(separator)) || rest > uint64(len(b)) || size > 2*maxBlock {
+	var separator []byte // the least key that the block can have
+	for blockOffset := in.Uvarint(); in.Left() > 0 && !in.Failed; {
+		blockLen, shared, suffix := in.Uvarint(), in.Uvarint(), in.Span()
+		if shared > uint64(len(separator)) || blockLen > 2*maxBlock {
 			return 0, 0, errIndex
 		}
-		separator = append(separator[:shared], b[:rest]...)
-		b = b[rest:]
-		if end != nil && bytes.Compare(separator, end) >= 0 {
+		if separator = append(separator[:shared], suffix...); end != nil && bytes.Compare(separator, end) >= 0 {
 			break
 		}
 		// A block that begins below the first key may hold it, and so may the one before if it begins with it.
 		if bytes.Compare(separator, first) < 0 || length == 0 {
-			at, length = place, 0
+			offset, length = blockOffset, 0
 		}
-		length += int64(size)
-		place += size
+		length += int64(blockLen)
+		blockOffset += blockLen
 	}
-	if !ok {
+	if in.Failed {
 		return 0, 0, errIndex
 	}
-	return at, length, nil
+	return offset, length, nil
 }
 
 // The filter says which keys are certainly not in a file. It consists of blocks, each with a checksum of its own, so
@@ -189,9 +157,8 @@ func (w *filterWriter) encode() []byte {
 			block[bit/8] |= 1 << (bit % 8)
 		}
 	}
-	for i := range blocks {
-		block := b[4+i*filterBlockLen:][:filterBlockLen]
-		binary.BigEndian.PutUint32(block[filterBlockLen-4:], codec.Checksum(block[:filterBlockLen-4]))
+	for block := range slices.Chunk(b[4:], filterBlockLen) {
+		codec.Seal(block[:filterBlockLen-4]) // in place
 	}
 	return b
 }
@@ -203,9 +170,9 @@ func probe(hash uint64, i int) uint64 {
 	return (hash * 0x9e3779b97f4a7c15 >> (10*i + 4) & 1023) * filterBlockBits >> 10
 }
 
-// mayContain reports whether a file may have the key with this hash. timeline is the key's block of the Bloom filter.
+// mayContain reports whether a file may have the key with this hash. block is the key's block of the Bloom filter.
 func mayContain(block []byte, hash uint64) (bool, error) {
-	if len(block) != filterBlockLen || codec.Checksum(block[:filterBlockLen-4]) != binary.BigEndian.Uint32(block[filterBlockLen-4:]) {
+	if _, intact := codec.Unseal(block); !intact {
 		return false, errIndex
 	}
 	for i := range probes {

@@ -179,8 +179,8 @@ func TestSelect(t *testing.T) {
 	if gone := Replaced(files, 4); span(gone) != "1 to 4" {
 		t.Errorf("replaced are %v", gone)
 	}
-	_, across := ChainToEnd(files, Position{1, 1})
-	if _, behind := ChainToEnd(files, Position{7, 1}); across || !behind {
+	reachesEnd := func(from Position) bool { return EndOf(Chain(files, File{End: from})) == EndOf(files) }
+	if reachesEnd(Position{1, 1}) || !reachesEnd(Position{7, 1}) {
 		t.Error("a gap is not seen, or seen where none is")
 	}
 	if !slices.ContainsFunc(files, func(f File) bool {

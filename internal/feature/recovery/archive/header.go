@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
+	"slices"
 	"time"
 
 	"holdfast/internal/lib/codec"
@@ -30,8 +30,7 @@ const (
 	maxRestorePointBytes = 64 << 20 // bytes of the restore points of one file
 )
 
-// Position is a position in the history of a cluster. Both numbers only grow, so positions are ordered. Files of changes lie
-// between two positions; a base backup has the whole state at one.
+// Position is a place in the history of a cluster. Both numbers only grow, so positions are ordered.
 type Position struct {
 	Revision ident.Revision
 	Index    ident.Index // of the last log entry whose effects are included
@@ -40,6 +39,17 @@ type Position struct {
 // Before reports whether p is earlier than q.
 func (p Position) Before(q Position) bool {
 	return p.Revision < q.Revision || p.Revision == q.Revision && p.Index < q.Index
+}
+
+// maxPosition returns the later one of two positions.
+func maxPosition(p, q Position) Position { return slices.MaxFunc([]Position{p, q}, Position.Compare) }
+
+func appendPosition(dst []byte, p Position) []byte {
+	return codec.AppendUint64s(dst, uint64(p.Revision), uint64(p.Index))
+}
+
+func readPosition(in *codec.Reader) Position {
+	return Position{ident.Revision(in.Uint64()), ident.Index(in.Uint64())}
 }
 
 // Compare orders positions.
@@ -68,17 +78,18 @@ type Header struct {
 	format uint32 // the version of the format that the file was read in
 }
 
-// RestorePoint is a position whose time is known. Leases, users and roles are recorded as of restore points.
+// RestorePoint is a position whose time is known. The store keeps no history of leases, users and roles, so the
+// archive has them only as of restore points.
 type RestorePoint struct {
 	Time     time.Time // by the clock of the member that wrote the file
 	Position Position
 	Term     ident.Term // of the log entry
-	// From is the first revision after the restore point before that can be restored. It is that
-	// restore point's revision plus one, unless a compaction has deleted something meanwhile.
+	// FirstRestorable is the first revision after the previous restore point that can be restored. It is the next
+	// revision, unless a compaction has deleted versions before they were archived.
 	FirstRestorable ident.Revision
-	// Since is 0 if leases, users and roles are recorded as of exactly this position. Otherwise Position
-	// has the index of a later one, and Since that of the last one before. If Since is the index of
-	// Position, they are those of this position, but the writer has not seen when they became so.
+	// UncertainSince is 0 if leases, users and roles are recorded as of exactly this position. Otherwise Position
+	// has the index of a later state of them, and UncertainSince that of the last state before. If the two indexes are
+	// equal, the state is that of this position, but the writer has not seen when it came about.
 	UncertainSince ident.Index
 }
 
@@ -87,170 +98,91 @@ func (point *RestorePoint) exact() bool {
 	return point.UncertainSince == 0 || point.UncertainSince == point.Position.Index
 }
 
-func appendHeader(dst []byte, h *Header, points int) []byte {
-	start := len(dst)
-	dst = append(dst, magic...)
-	dst = binary.BigEndian.AppendUint32(dst, version)
-	dst = append(dst, byte(h.Level))
-	dst = binary.BigEndian.AppendUint32(dst, h.MachineVersion)
-	for _, v := range []uint64{h.BackupID, uint64(h.Start.Revision), uint64(h.Start.Index)} {
-		dst = binary.BigEndian.AppendUint64(dst, v)
-	}
-	dst = binary.BigEndian.AppendUint32(dst, uint32(points))
-	return codec.SealFrom(dst, start)
+// encodeHeader returns the header of a file whose restore points take pointBytes.
+func encodeHeader(h *Header, pointBytes int) []byte {
+	b := append(binary.BigEndian.AppendUint32([]byte(magic), version), byte(h.Level))
+	b = binary.BigEndian.AppendUint32(b, h.MachineVersion)
+	b = appendPosition(codec.AppendUint64s(b, h.BackupID), h.Start)
+	return codec.Seal(binary.BigEndian.AppendUint32(b, uint32(pointBytes)))
 }
 
-// decodeHeader reads the beginning of a file. It looks at the version before the rest, since a later
-// version may differ there.
-func decodeHeader(b []byte) (h Header, points int, err error) {
-	if len(b) < len(magic)+4 || string(b[:len(magic)]) != magic {
+// decodeHeader reads what encodeHeader writes. It checks the version first, because a later format may differ in the rest.
+func decodeHeader(b []byte) (h Header, pointBytes int, err error) {
+	in := codec.NewReader(b)
+	fileMagic, format := string(in.Bytes(uint64(len(magic)))), in.Uint32()
+	switch _, intact := codec.Unseal(b); {
+	case in.Failed || fileMagic != magic:
 		return h, 0, ErrNotArchive
-	}
-	format := binary.BigEndian.Uint32(b[len(magic):])
-	if format < 1 || (format == encryptedVersion || format > plausibleVersion) && checksumMatchesKnownVersion(b) {
+	case format < 1 || (format == encryptedVersion || format > plausibleVersion) && checksumMatchesKnownVersion(b):
 		return h, 0, fmt.Errorf("%w: the version in its header is wrong", ErrDamaged)
-	}
-	if format == encryptedVersion {
+	case format == encryptedVersion:
 		return h, 0, errKeyObjectsLost
-	}
-	if format > version {
-		return h, 0, fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, format, encryptedVersion)
-	}
-	if len(b) < headerLen || codec.Checksum(b[:headerLen-4]) != binary.BigEndian.Uint32(b[headerLen-4:]) {
+	case format > version:
+		return h, 0, newerFormat(format)
+	case len(b) < headerLen || !intact:
 		return h, 0, fmt.Errorf("%w: the checksum of its header does not match", ErrDamaged)
 	}
-	b = b[len(magic)+4:]
-	u64 := func(i int) uint64 { return binary.BigEndian.Uint64(b[5+8*i:]) }
-	h = Header{
-		format:         format,
-		Level:          Level(b[0]),
-		MachineVersion: binary.BigEndian.Uint32(b[1:]),
-		BackupID:       u64(0),
-		Start:          Position{ident.Revision(u64(1)), ident.Index(u64(2))},
-	}
-	points = int(binary.BigEndian.Uint32(b[5+3*8:]))
-	if h.Level > BaseBackup || points > maxRestorePointBytes {
+	h = Header{Level: Level(in.Byte()), MachineVersion: in.Uint32(), BackupID: in.Uint64(), Start: readPosition(&in), format: format}
+	if pointBytes = int(in.Uint32()); h.Level > BaseBackup || pointBytes > maxRestorePointBytes {
 		return h, 0, fmt.Errorf("%w: its header is inconsistent", ErrDamaged)
 	}
-	return h, points, nil
+	return h, pointBytes, nil
+}
+
+func newerFormat(format uint32) error {
+	return fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, format, encryptedVersion)
 }
 
 // plausibleVersion is the highest version that is taken for a newer format without a look at the checksum.
 const plausibleVersion = 100
 
 // checksumMatchesKnownVersion reports whether a header has the checksum that it would have with a known version.
-func checksumMatchesKnownVersion(b []byte) bool {
-	if len(b) < headerLen {
-		return false
-	}
-	head := bytes.Clone(b[:headerLen-4])
+func checksumMatchesKnownVersion(header []byte) bool {
+	header = bytes.Clone(header)
 	for known := uint32(1); known <= version; known++ {
-		binary.BigEndian.PutUint32(head[len(magic):], known)
-		if codec.Checksum(head) == binary.BigEndian.Uint32(b[headerLen-4:]) {
+		binary.BigEndian.PutUint32(header[len(magic):], known)
+		if _, intact := codec.Unseal(header); intact && len(header) == headerLen {
 			return true
 		}
 	}
 	return false
 }
 
-// appendRestorePoints appends the count, the restore points as differences from the previous one, and a CRC-32C.
-func appendRestorePoints(dst []byte, points []RestorePoint) []byte {
-	start := len(dst)
-	dst = binary.AppendUvarint(dst, uint64(len(points)))
-	var last RestorePoint
-	wall := int64(0)
+// encodeRestorePoints returns the count, each restore point as its differences from the previous one, and a checksum.
+func encodeRestorePoints(points []RestorePoint) []byte {
+	b := binary.AppendUvarint(nil, uint64(len(points)))
+	last := RestorePoint{Time: time.Unix(0, 0)}
 	for _, point := range points {
-		dst = binary.AppendVarint(dst, point.Time.UnixNano()-wall)
-		dst = binary.AppendVarint(dst, int64(point.Position.Index-last.Position.Index))
-		dst = binary.AppendVarint(dst, int64(point.Term-last.Term))
-		dst = binary.AppendVarint(dst, int64(point.Position.Revision-last.Position.Revision))
-		dst = binary.AppendVarint(dst, int64(point.FirstRestorable-last.Position.Revision))
-		dst = binary.AppendUvarint(dst, uint64(point.UncertainSince))
-		last, wall = point, point.Time.UnixNano()
-	}
-	return codec.SealFrom(dst, start)
-}
-
-// decodeRestorePoints reads what appendRestorePoints writes, and checks that the restore points are in order.
-func decodeRestorePoints(b []byte) ([]RestorePoint, error) {
-	damaged := fmt.Errorf("%w: its list of timestamps is damaged", ErrDamaged)
-	end := len(b) - 4
-	if end < 1 || codec.Checksum(b[:end]) != binary.BigEndian.Uint32(b[end:]) {
-		return nil, damaged
-	}
-	r := bytes.NewReader(b[:end])
-	count, err := binary.ReadUvarint(r)
-	if err != nil || count == 0 || count > uint64(r.Len())/6 {
-		return nil, damaged
-	}
-	points := make([]RestorePoint, 0, count)
-	var last RestorePoint
-	wall := int64(0)
-	for range count {
-		var d [5]int64
-		for i := range d {
-			if d[i], err = binary.ReadVarint(r); err != nil {
-				return nil, damaged
-			}
-		}
-		since, err := binary.ReadUvarint(r)
-		if err != nil {
-			return nil, damaged
-		}
-		wall += d[0]
-		point := RestorePoint{
-			Time:            time.Unix(0, wall).UTC(),
-			Position:        Position{last.Position.Revision + ident.Revision(d[3]), last.Position.Index + ident.Index(d[1])},
-			Term:            last.Term + ident.Term(d[2]),
-			FirstRestorable: last.Position.Revision + ident.Revision(d[4]),
-			UncertainSince:  ident.Index(since),
-		}
-		if len(points) > 0 && !last.Position.Before(point.Position) || point.Position.Revision < 0 {
-			return nil, damaged
-		}
-		points = append(points, point)
+		b = binary.AppendVarint(b, point.Time.UnixNano()-last.Time.UnixNano())
+		b = binary.AppendVarint(b, int64(point.Position.Index-last.Position.Index))
+		b = binary.AppendVarint(b, int64(point.Term-last.Term))
+		b = binary.AppendVarint(b, int64(point.Position.Revision-last.Position.Revision))
+		b = binary.AppendVarint(b, int64(point.FirstRestorable-last.Position.Revision))
+		b = binary.AppendUvarint(b, uint64(point.UncertainSince))
 		last = point
 	}
-	if r.Len() > 0 {
-		return nil, damaged
+	return codec.Seal(b)
+}
+
+// decodeRestorePoints reads what encodeRestorePoints writes, and checks that the restore points are in order.
+func decodeRestorePoints(b []byte) ([]RestorePoint, error) {
+	body, _ := codec.Unseal(b) // without a body, the first read fails
+	in := codec.NewReader(body)
+	points := make([]RestorePoint, in.Count(6))
+	last, ordered := RestorePoint{Time: time.Unix(0, 0)}, true
+	for i := range points {
+		point := &points[i]
+		point.Time = time.Unix(0, last.Time.UnixNano()+in.Varint()).UTC()
+		point.Position.Index = last.Position.Index + ident.Index(in.Varint())
+		point.Term = last.Term + ident.Term(in.Varint())
+		point.Position.Revision = last.Position.Revision + ident.Revision(in.Varint())
+		point.FirstRestorable = last.Position.Revision + ident.Revision(in.Varint())
+		point.UncertainSince = ident.Index(in.Uvarint())
+		ordered = ordered && point.Position.Revision >= 0 && (i == 0 || last.Position.Before(point.Position))
+		last = *point
+	}
+	if !in.Done() || len(points) == 0 || !ordered {
+		return nil, fmt.Errorf("%w: its list of timestamps is damaged", ErrDamaged)
 	}
 	return points, nil
-}
-
-// readHeader reads the header and the restore points at the beginning of a file.
-func readHeader(in io.Reader) (Header, []RestorePoint, error) {
-	b := make([]byte, headerLen)
-	n, err := io.ReadFull(in, b)
-	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-		return Header{}, nil, err
-	}
-	h, length, err := decodeHeader(b[:n])
-	if err != nil {
-		return h, nil, err
-	}
-	if b, err = readN(in, length); err != nil {
-		return h, nil, err
-	}
-	points, err := decodeRestorePoints(b)
-	return h, points, err
-}
-
-// readN reads n bytes. It takes memory only for what is there, whatever a damaged length says.
-func readN(in io.Reader, n int) ([]byte, error) {
-	if n <= 1<<20 {
-		b := make([]byte, n)
-		_, err := io.ReadFull(in, b)
-		return b, eofAsDamage(err)
-	}
-	var b bytes.Buffer
-	_, err := io.CopyN(&b, in, int64(n))
-	return b.Bytes(), eofAsDamage(err)
-}
-
-// eofAsDamage converts an early end of a file to ErrDamaged.
-func eofAsDamage(err error) error {
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: its end is missing", ErrDamaged)
-	}
-	return err
 }

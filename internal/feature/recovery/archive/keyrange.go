@@ -2,8 +2,8 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -31,77 +31,76 @@ func (k *KeyRange) contains(key []byte) bool {
 // footerReadBytes is how much of the end of a file is read first. For most files it is the index and the filter.
 const footerReadBytes = 16 << 10
 
-// OpenKeyRange returns a Reader of the rows of some keys. It reads little more than these. whole is the first
-// revision from which on the file has every version; it is 0 if it has all since its beginning.
-func (tl *Timeline) OpenKeyRange(ctx context.Context, f *File, keys KeyRange) (r *Reader, firstComplete ident.Revision, err error) {
-	r, foot, err := tl.openKeyRange(ctx, f, keys)
-	if err != nil {
-		if _, named := errors.AsType[*FileError](err); !named {
-			err = &FileError{*f, tl.Path(f), err}
-		}
-		return nil, 0, err
+// OpenKeyRange returns a Reader of the rows of some keys. It reads only the blocks that may hold them, except in a file
+// of version 1, which has no index.
+func (tl *Timeline) OpenKeyRange(ctx context.Context, f *File, keys KeyRange) (*Reader, error) {
+	tail := fileTail{ctx: ctx, objects: tl.Objects(), path: tl.Path(f), offset: uint64(max(f.Size-footerReadBytes, 0))}
+	var err error
+	if tail.content, err = tail.objects.Read(ctx, tail.path, int64(tail.offset), int(f.Size-int64(tail.offset))); err != nil {
+		return nil, &FileError{*f, tail.path, err}
 	}
-	r.file, r.name = *f, tl.Path(f)
-	return r, foot.completeFrom, nil
-}
-
-// section uses the footer, the Bloom filter and the index of a file to read only the blocks that may hold the
-// keys. A file without a footer is read whole.
-func (tl *Timeline) openKeyRange(ctx context.Context, f *File, keys KeyRange) (*Reader, footer, error) {
-	path := tl.Path(f)
-	from := max(f.Size-footerReadBytes, 0)
-	end, err := tl.Objects().Read(ctx, path, from, int(f.Size-from))
-	if err != nil {
-		return nil, footer{}, err
-	}
-	foot, ok := decodeFooter(end)
+	foot, ok := decodeFooter(tail.content)
 	if !ok || foot.length != uint64(f.Size) { // it is of version 1, or Open says what it is
 		r, err := tl.Open(ctx, f)
-		if err != nil {
-			return nil, foot, err
+		if err == nil {
+			r.keys = &keys
 		}
-		r.keys = &keys
-		return r, footer{completeFrom: completeFrom(&r.Header, r.RestorePoints)}, nil
+		return r, err
 	}
-	read := func(at, until uint64) ([]byte, error) {
-		if at >= uint64(from) {
-			return end[at-uint64(from) : until-uint64(from)], nil
-		}
-		if until-at > maxBlock {
-			return nil, errIndex
-		}
-		b, err := tl.Objects().Read(ctx, path, int64(at), int(until-at))
-		if err == nil && uint64(len(b)) != until-at {
-			err = errIndex
-		}
-		return b, err
+	offset, length, err := tail.findKeys(foot, keys)
+	if err != nil {
+		return nil, &FileError{*f, tail.path, err}
 	}
-	none := &Reader{Header: Header{format: version}, done: true}
+	blocks := objstore.NewSection(ctx, tail.objects, tail.path, int64(offset), length)
+	return &Reader{Header: Header{format: version}, CompleteFrom: foot.completeFrom, in: blocks, blocksOnly: true, keys: &keys,
+		done: length == 0, file: *f, name: tail.path}, nil
+}
+
+// fileTail is the end of a file, from offset on.
+type fileTail struct {
+	ctx     context.Context
+	objects objstore.Store
+	path    string
+	offset  uint64
+	content []byte
+}
+
+// read returns a range of the file. It asks the object store only if the range begins before the tail.
+func (t *fileTail) read(start, end uint64) ([]byte, error) {
+	if start >= t.offset {
+		return t.content[start-t.offset : end-t.offset], nil
+	}
+	if end-start > maxBlock {
+		return nil, errIndex
+	}
+	b, err := t.objects.Read(t.ctx, t.path, int64(start), int(end-start))
+	if err == nil && uint64(len(b)) != end-start {
+		err = errIndex
+	}
+	return b, err
+}
+
+// findKeys asks the Bloom filter and the index which bytes of the file may hold the keys. length is 0 if none do.
+func (t *fileTail) findKeys(foot footer, keys KeyRange) (offset uint64, length int64, err error) {
 	if blocks := (foot.length - footerLen - foot.filter - 4) / filterBlockLen; keys.Single && blocks > 0 {
 		hash := xxhash.Sum64(keys.First)
-		at := foot.filter + 4 + filterBlockOf(hash, blocks)*filterBlockLen
-		block, err := read(at, at+filterBlockLen)
+		start := foot.filter + 4 + filterBlockOf(hash, blocks)*filterBlockLen
+		block, err := t.read(start, start+filterBlockLen)
 		if err != nil {
-			return nil, foot, err
+			return 0, 0, err
 		}
-		if there, err := mayContain(block, hash); err != nil || !there {
-			return none, foot, err
+		if possible, err := mayContain(block, hash); err != nil || !possible {
+			return 0, 0, err
 		}
 	}
-	index, err := read(foot.index, foot.filter)
+	index, err := t.read(foot.index, foot.filter)
 	if err != nil {
-		return nil, foot, err
+		return 0, 0, err
 	}
-	behind := keys.End
 	if keys.Single {
-		behind = append(bytes.Clone(keys.First), 0)
+		keys.End = append(bytes.Clone(keys.First), 0)
 	}
-	at, length, err := findBlocks(index, keys.First, behind)
-	if err != nil || length == 0 {
-		return none, foot, err
-	}
-	in := objstore.NewSection(ctx, tl.Objects(), path, int64(at), length)
-	return &Reader{Header: Header{format: version}, in: countingReader{in: in}, keys: &keys, blocksOnly: true}, foot, nil
+	return findBlocks(index, keys.First, keys.End)
 }
 
 // FileRevisions is a file with the revisions for which it is read: those after After, up to Until.
@@ -114,47 +113,26 @@ type FileRevisions struct {
 	BaseOnly bool
 }
 
-// RevisionSources returns files that together have every version that a timeline has, oldest first. A timeline is the folder of one
-// cluster's history. A base backup has its whole state at one position; other files have changes.
+// RevisionSources returns files that together have every version that a timeline has, oldest first.
 func RevisionSources(files []File) (sources []FileRevisions) {
-	var at Position
-	for {
-		f, found := nextFile(files, at)
-		if found {
+	bases, segments := sortedByEnd(ofLevel(files, BaseBackup)), segmentsOf(files)
+	for at := (Position{}); ; {
+		for f := range continuing(segments, at) {
 			if at.Revision < f.End.Revision { // else nothing but leases, users and roles has changed
 				sources = append(sources, FileRevisions{File: f, After: at.Revision, Until: f.End.Revision})
 			}
 			at = f.End
-			continue
 		}
-		// Behind a gap the changes go on at begin. What a base backup knows of the time before is better than nothing.
-		begin, more := firstStartAfter(segmentsOf(files), at)
-		var base File
-		for _, f := range files {
-			if f.Level == BaseBackup && at.Before(f.End) && (!more || !f.End.Before(begin)) && (base.End == Position{} || f.End.Before(base.End)) {
-				base = f
-			}
-		}
-		switch {
-		case base.End != Position{}:
-			if !more {
-				begin = base.End
-			}
-			sources = append(sources, FileRevisions{File: base, After: at.Revision, Until: begin.Revision, BaseOnly: true})
-		case !more:
+		// The segments have a gap here, or end. The first base backup after that has at least the last version of each key.
+		gapEnd, resumes := firstStartAfter(segments, at)
+		if i := slices.IndexFunc(bases, func(f File) bool { return at.Before(f.End) && !f.End.Before(gapEnd) }); i >= 0 {
+			gapEnd = cmp.Or(gapEnd, bases[i].End)
+			sources = append(sources, FileRevisions{File: bases[i], After: at.Revision, Until: gapEnd.Revision, BaseOnly: true})
+		} else if !resumes {
 			return sources
 		}
-		at = begin
+		at = gapEnd
 	}
-}
-
-func segmentsOf(files []File) (found []File) {
-	for _, f := range files {
-		if f.Level != BaseBackup {
-			found = append(found, f)
-		}
-	}
-	return found
 }
 
 // FilesTo returns the files that lead to a position or further: a base backup with its revision or an earlier one, and the changes since. For
@@ -169,20 +147,14 @@ func FilesTo(files []File, to Position) ([]File, error) {
 		if base.End.Revision > to.Revision {
 			continue
 		}
-		chain, at := []File{base}, base.End
-		for at.Before(to) {
-			f, found := nextFile(files, at)
-			if !found {
-				break
-			}
-			chain, at = append(chain, f), f.End
+		chain := Chain(files, base)
+		if last := slices.IndexFunc(chain, func(f File) bool { return !f.End.Before(to) }); last >= 0 {
+			return chain[:last+1], nil
 		}
-		if !at.Before(to) {
-			return chain, nil
-		}
-		notFound = fmt.Errorf("%w: no files cover the changes from revision %d to revision %d", ErrGap, at.Revision, to.Revision)
-		if !slices.ContainsFunc(files, func(f File) bool { return f.End.Revision > at.Revision }) {
-			notFound = fmt.Errorf("%w: its last revision is %d", ErrOutOfRange, at.Revision)
+		reached := EndOf(chain).Revision
+		notFound = fmt.Errorf("%w: no files cover the changes from revision %d to revision %d", ErrGap, reached, to.Revision)
+		if reached == EndOf(files).Revision {
+			notFound = fmt.Errorf("%w: its last revision is %d", ErrOutOfRange, reached)
 		}
 	}
 	return nil, notFound

@@ -26,7 +26,7 @@ func (p *past) versions(keys KeyRange) map[string]string {
 			p.t.Fatalf("a piece begins after %d, the one before has ended at %d", piece.After, end)
 		}
 		end = piece.Until
-		r, _, err := p.timeline.OpenKeyRange(ctx, &piece.File, keys)
+		r, err := p.timeline.OpenKeyRange(ctx, &piece.File, keys)
 		check(p.t, err)
 		for r.Next() {
 			if row := r.Row(); ident.Revision(row.At) > piece.After && ident.Revision(row.At) <= piece.Until {
@@ -107,7 +107,7 @@ func TestSection(t *testing.T) {
 		f = p.write(f, []RestorePoint{{Time: start, Position: f.End, FirstRestorable: f.Start.Revision + 1}}, rows)
 		look := func(keys KeyRange) {
 			t.Helper()
-			r, _, err := p.timeline.OpenKeyRange(ctx, &f, keys)
+			r, err := p.timeline.OpenKeyRange(ctx, &f, keys)
 			check(t, err)
 			for i := range rows {
 				if !keys.contains(rows[i].Key) {

@@ -20,7 +20,6 @@ import (
 const (
 	keysFolder = "keys"
 	keyMagic   = "HFARCKEY"
-	keyVersion = 1
 	keyCopies  = 2
 )
 
@@ -61,19 +60,15 @@ func (k *Keys) Keyring() *crypt.Keyring {
 	return k.ring
 }
 
-// find returns the unwrapped data keys that match.
-func (k *Keys) find(match func(keyRef) bool) map[keyRef]heldKey {
-	found := map[keyRef]heldKey{}
+// held returns the unwrapped data keys of a timeline.
+func (k *Keys) held(timeline string) map[keyRef]heldKey {
 	if k == nil {
-		return found
+		return nil
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for ref, key := range k.unwrapped {
-		if match(ref) {
-			found[ref] = key
-		}
-	}
+	found := maps.Clone(k.unwrapped)
+	maps.DeleteFunc(found, func(ref keyRef, _ heldKey) bool { return ref.timeline != timeline })
 	return found
 }
 
@@ -201,7 +196,7 @@ func (s *encryptedStore) refresh(ctx context.Context) ([]keyObject, error) {
 
 // dataKeys returns the timeline's data keys in order: those that were listed, and those that this process has unwrapped or made.
 func (s *encryptedStore) dataKeys() []keyRef {
-	refs := slices.Collect(maps.Keys(s.plain.Keys.find(func(ref keyRef) bool { return ref.timeline == s.firstFolder })))
+	refs := slices.Collect(maps.Keys(s.plain.Keys.held(s.firstFolder)))
 	s.mu.Lock()
 	for _, o := range s.objects {
 		refs = append(refs, o.keyRef)
@@ -237,10 +232,10 @@ func (s *encryptedStore) read(ctx context.Context, id crypt.KeyID) (objects []ke
 				continue
 			}
 			o.wrappings, o.problem = s.readWrappings(ctx, &o)
-			switch _, unusable := UnusableFile(o.problem); {
+			switch {
 			case errors.Is(o.problem, objstore.ErrNotFound):
 				replaced = true
-			case o.problem != nil && !unusable:
+			case IgnoreUnusable(o.problem) != nil:
 				return nil, errors.Unwrap(o.problem)
 			default:
 				objects = append(objects, o)
@@ -251,11 +246,11 @@ func (s *encryptedStore) read(ctx context.Context, id crypt.KeyID) (objects []ke
 }
 
 func (s *encryptedStore) readWrappings(ctx context.Context, o *keyObject) ([]crypt.Wrapping, error) {
-	body, err := s.plain.readRecord(ctx, o.path, keyMagic, keyVersion, int(min(o.size, crypt.MaxEncodedBytes)))
+	body, err := s.plain.readRecord(ctx, o.path, keyMagic, int(min(o.size, crypt.MaxEncodedBytes)))
 	if err != nil {
 		return nil, err
 	}
-	wrappings, err := crypt.Decode(body)
+	wrappings, err := crypt.Decode(body.Rest())
 	if err != nil || wrappings[0].DataKey != o.id {
 		return nil, &FileError{Path: o.path, Err: ErrDamaged}
 	}
@@ -277,8 +272,10 @@ func wrappingsOf(objects []keyObject) (all []crypt.Wrapping) {
 // dataKey returns the data key with an id. The error is ErrDamaged only if no master key could open it.
 func (s *encryptedStore) dataKey(ctx context.Context, id crypt.KeyID) (*crypt.DataKey, error) {
 	keys := s.plain.Keys
-	for _, held := range keys.find(func(ref keyRef) bool { return ref.timeline == s.firstFolder && ref.id == id }) {
-		return held.key, nil
+	for ref, held := range keys.held(s.firstFolder) {
+		if ref.id == id {
+			return held.key, nil
+		}
 	}
 	objects, err := s.read(ctx, id)
 	if err != nil {

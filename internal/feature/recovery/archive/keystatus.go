@@ -81,10 +81,10 @@ func (tl *Timeline) hasLostKeyObjects(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	_, err = tl.Open(ctx, &bases[len(bases)-1])
-	if _, unusable := UnusableFile(err); unusable || errors.Is(err, errKeyObjectsLost) {
-		return errors.Is(err, errKeyObjectsLost), nil // other faults of a file are for Verify
+	if errors.Is(err, errKeyObjectsLost) {
+		return true, nil
 	}
-	return false, err
+	return false, IgnoreUnusable(err) // other faults of a file are for Verify
 }
 
 // readKeyObjects returns the objects of each data key.

@@ -3,7 +3,6 @@ package archive
 import (
 	"bytes"
 	"container/heap"
-	"fmt"
 	"io"
 
 	"holdfast/internal/lib/ident"
@@ -11,15 +10,7 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// Merge reads several files as one: all their rows in order, each once.
-type Merge struct {
-	files readerHeap
-	begun bool
-	row   Row
-	key   []byte // the memory of row.Key
-	err   error
-}
-
+// readerHeap orders readers by their current rows.
 type readerHeap []*Reader
 
 func (f readerHeap) Len() int { return len(f) }
@@ -36,71 +27,52 @@ func (f *readerHeap) Pop() any {
 	return last
 }
 
-// NewMerge returns a Merge of files that nobody has read from yet.
-func NewMerge(readers []*Reader) *Merge { return &Merge{files: append(readerHeap{}, readers...)} }
-
-// Next moves to the next row. It returns false at the end and after an error; see Err.
-func (m *Merge) Next() bool {
-	if !m.begun {
-		m.begun = true
-		all := m.files
-		m.files = nil
-		for _, r := range all {
-			if r.Next() {
-				m.files = append(m.files, r)
-			} else if m.err == nil {
-				m.err = r.Err()
-			}
-		}
-		heap.Init(&m.files)
-	}
-	for m.err == nil && len(m.files) > 0 {
-		r := m.files[0]
-		same := m.row.Key != nil && m.row.compare(&r.row) == 0
-		if !same {
-			m.key = append(m.key[:0], r.row.Key...)
-			m.row = r.row
-			m.row.Key = m.key
-		}
+// eachMergedRow reads several files as one, and calls visit for all their rows in order, each once. The readers must be
+// unread. The rows count only if there is no error in the end.
+func eachMergedRow(readers []*Reader, visit func(*Row) error) error {
+	var open readerHeap
+	for _, r := range readers {
 		if r.Next() {
-			heap.Fix(&m.files, 0)
-		} else {
-			m.err = r.Err()
-			heap.Pop(&m.files)
-		}
-		if !same {
-			return true
-		}
-	}
-	return false
-}
-
-// Row returns the current row. Its key is valid until the next call of Next.
-func (m *Merge) Row() *Row { return &m.row }
-
-// Err returns the first error of a file, or nil if all of them were read to their ends. A row that
-// Next has returned counts only if there is no error in the end.
-func (m *Merge) Err() error { return m.err }
-
-// Target is a state that can be read from a Plan's files. A restore point is a position with recorded leases, users and roles.
-type ResolvedTarget struct {
-	Revision ident.Revision // of the keys
-	Index    ident.Index    // of the restore point whose leases, users and roles are taken
-	// Since is the index of the restore point before, if Revision lies between the two, and otherwise 0.
-	// Leases that have ended since are taken, too: their keys may still be there.
-	LeasesSince ident.Index
-}
-
-// VisitState calls visit for each record of a target, in the order of keys. At is the revision of a
-// version of a user's key. The key is valid during the call.
-func VisitState(m *Merge, t ResolvedTarget, visit func(r *Row) error) error {
-	s := stateReader{target: t, visit: visit}
-	for m.Next() {
-		if err := s.add(m.Row()); err != nil {
+			open = append(open, r)
+		} else if err := r.Err(); err != nil {
 			return err
 		}
 	}
-	if err := m.Err(); err != nil {
+	heap.Init(&open)
+	var last Row
+	for len(open) > 0 {
+		r := open[0]
+		if last.compare(&r.row) != 0 {
+			last.Key, last.At = append(last.Key[:0], r.row.Key...), r.row.At
+			if err := visit(&r.row); err != nil {
+				return err
+			}
+		}
+		if r.Next() {
+			heap.Fix(&open, 0)
+		} else if err := r.Err(); err != nil {
+			return err
+		} else {
+			heap.Pop(&open)
+		}
+	}
+	return nil
+}
+
+// ResolvedTarget is a recovery target in the terms in which files are read.
+type ResolvedTarget struct {
+	Revision ident.Revision // of the keys
+	Index    ident.Index    // of the restore point whose leases, users and roles are taken
+	// LeasesSince is the index of the previous restore point if Revision lies between the two, and otherwise 0.
+	// Leases that have ended since then are taken too, because their keys may still be there.
+	LeasesSince ident.Index
+}
+
+// VisitState calls visit for each record that the files have at a target, in the order of keys. The key is valid
+// during the call. The readers must be unread.
+func VisitState(readers []*Reader, target ResolvedTarget, visit func(r *Row) error) error {
+	s := stateReader{target: target, visit: visit}
+	if err := eachMergedRow(readers, s.add); err != nil {
 		return err
 	}
 	return s.endKey()
@@ -111,67 +83,62 @@ type stateReader struct {
 	target ResolvedTarget
 	visit  func(r *Row) error
 
-	family   byte
-	complete [2]uint64 // the last index at which all records of the family were listed, as of Index and of Since
-	now      candidate // as of Index or Revision
-	before   candidate // as of Since
-	key      []byte
+	key     []byte
+	current candidate // as of the target's Revision or Index
+	earlier candidate // as of its LeasesSince
 }
 
-// candidate is the newest row of a key up to some revision or index.
+// candidate is the newest row of the current key up to some revision or index.
 type candidate struct {
 	row   Row
 	found bool
+	// listedAt is the last index at which a file has listed all records of the key's family. Older rows are void.
+	listedAt uint64
 }
 
-func (p *candidate) take(r *Row, until uint64) {
-	if !p.found && r.At <= until {
-		p.row, p.found = *r, true
+// exists reports whether the key has a record.
+func (c *candidate) exists() bool { return c.found && !c.row.Deleted && c.row.At >= c.listedAt }
+
+// offer takes a row if it is the first that is not after until. The rows of a key come from new to old.
+func (c *candidate) offer(r *Row, until uint64) {
+	if !c.found && r.At <= until {
+		c.row, c.found = *r, true
 	}
 }
 
 // add takes the next row. Versions of keys are selected by revision, all other records by log index.
 func (s *stateReader) add(r *Row) error {
-	if !bytes.Equal(r.Key, s.key) || s.key == nil {
+	if !bytes.Equal(r.Key, s.key) {
 		if err := s.endKey(); err != nil {
 			return err
 		}
-		if len(r.Key) == 0 {
-			return fmt.Errorf("%w: a row has no key", ErrDamaged)
-		}
-		if r.Key[0] != s.family {
-			s.family, s.complete = r.Key[0], [2]uint64{}
+		if !bytes.HasPrefix(s.key, r.Key[:1]) { // another family begins
+			s.current.listedAt, s.earlier.listedAt = 0, 0
 		}
 		s.key = append(s.key[:0], r.Key...)
+		s.current, s.earlier = candidate{listedAt: s.current.listedAt}, candidate{listedAt: s.earlier.listedAt}
 	}
-	if s.family == store.FamilyVersion {
-		s.now.take(r, uint64(s.target.Revision))
+	if r.Key[0] == store.FamilyVersion {
+		s.current.offer(r, uint64(s.target.Revision))
 		return nil
 	}
-	s.now.take(r, uint64(s.target.Index))
-	s.before.take(r, uint64(s.target.LeasesSince))
+	s.current.offer(r, uint64(s.target.Index))
+	s.earlier.offer(r, uint64(s.target.LeasesSince))
 	return nil
 }
 
-// endKey passes on the record that a key has in the target, if it has one. A key of one byte is a family (a kind of
-// records) alone. Its row says that the whole family was listed then, so older rows are void.
+// endKey visits the record that the current key has at the target, if it has one.
 func (s *stateReader) endKey() error {
-	now, before := s.now, s.before
-	s.now, s.before = candidate{}, candidate{}
-	if len(s.key) == 1 {
-		s.complete = [2]uint64{now.row.At, before.row.At}
-		return nil
+	s.current.row.Key, s.earlier.row.Key = s.key, s.key
+	switch {
+	case len(s.key) == 1: // a row with only the family's byte says that the whole family was listed
+		s.current.listedAt, s.earlier.listedAt = s.current.row.At, s.earlier.row.At
+	case s.current.exists():
+		return s.visit(&s.current.row)
+	case s.earlier.exists() && s.key[0] == store.FamilyLease:
+		return s.visit(&s.earlier.row)
 	}
-	there := func(p *candidate, complete uint64) bool { return p.found && !p.row.Deleted && p.row.At >= complete }
-	r := &now.row
-	if !there(&now, s.complete[0]) {
-		if s.family != store.FamilyLease || !there(&before, s.complete[1]) {
-			return nil
-		}
-		r = &before.row
-	}
-	r.Key = s.key
-	return s.visit(r)
+	return nil
 }
 
 // Join merges consecutive files into one of a higher level. Each file begins before or where the previous one ends. The readers must
@@ -190,15 +157,5 @@ func MergeFiles(out io.Writer, level Level, readers []*Reader) (size int64, err 
 			}
 		}
 	}
-	w := NewWriter(out, header, points)
-	m := NewMerge(readers)
-	for m.Next() {
-		if err := w.Add(m.Row()); err != nil {
-			return 0, err
-		}
-	}
-	if err := m.Err(); err != nil {
-		return 0, err
-	}
-	return w.Close()
+	return WriteFile(out, header, points, func(add func(*Row) error) error { return eachMergedRow(readers, add) })
 }

@@ -11,7 +11,7 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// ErrMixed means that the files of a timeline (the folder of one cluster) record different histories.
+// ErrMixed means that the files of a timeline record different histories.
 var ErrMixed = errors.New("two clusters with different histories have written into this line")
 
 // CheckOneHistory returns ErrMixed if files of different writers disagree about the changes between two positions. It reads only
@@ -25,13 +25,12 @@ func (tl *Timeline) CheckOneHistory(ctx context.Context, files []File, after, un
 	var points []RestorePoint
 	for _, f := range overlapping(files, after, until) {
 		sums, some, err := tl.revisionSums(ctx, &f)
-		if _, unusable := UnusableFile(err); unusable {
+		if IsUnusable(err) {
 			continue
-		}
-		if err != nil {
+		} else if err != nil {
 			return err
 		}
-		first := until.Revision + 1
+		first := until.Revision + 1 // the first revision that another file has with other changes
 		for revision, sum := range sums {
 			if other, there := revisions[revision]; !there {
 				revisions[revision] = revisionHash{sum, f}
@@ -45,7 +44,11 @@ func (tl *Timeline) CheckOneHistory(ctx context.Context, files []File, after, un
 		}
 		points = append(points, some...)
 	}
-	// In one log the terms do not fall.
+	return checkOneLog(points, until)
+}
+
+// checkOneLog returns ErrMixed if the term falls between two restore points up to a position, as it never does in one Raft log.
+func checkOneLog(points []RestorePoint, until Position) error {
 	slices.SortFunc(points, func(a, b RestorePoint) int {
 		return cmp.Or(cmp.Compare(a.Position.Index, b.Position.Index), cmp.Compare(b.Term, a.Term))
 	})
@@ -75,16 +78,15 @@ func overlapping(files []File, after, until Position) (found []File) {
 	return found
 }
 
-// revisionSums returns a file's restore points (positions with term and time), and a hash of each revision that it has whole.
+// revisionSums returns a hash of each revision that a file has completely, and the file's restore points.
 func (tl *Timeline) revisionSums(ctx context.Context, f *File) (map[ident.Revision]uint64, []RestorePoint, error) {
 	r, err := tl.Open(ctx, f)
 	if err != nil {
 		return nil, nil, err
 	}
 	sums := map[ident.Revision]uint64{}
-	firstComplete := completeFrom(&r.Header, r.RestorePoints)
 	for r.Next() {
-		if row := r.Row(); row.Key[0] == store.FamilyVersion && ident.Revision(row.At) > firstComplete {
+		if row := r.Row(); row.Key[0] == store.FamilyVersion && ident.Revision(row.At) > r.CompleteFrom {
 			sums[ident.Revision(row.At)] += row.hash()
 		}
 	}

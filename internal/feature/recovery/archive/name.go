@@ -3,6 +3,7 @@ package archive
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"regexp"
 	"slices"
 	"strconv"
@@ -11,8 +12,8 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// File is a file of a timeline (the folder of one cluster's history), as its name describes it. It has the changes between
-// two positions, each a revision with a log index. A base backup has the whole state at Until.
+// File is a file of a timeline, as its name describes it. A segment has the changes after Start and up to End. A base
+// backup has the whole state at End.
 type File struct {
 	Level  Level
 	Start  Position // the zero Position for a base backup
@@ -84,13 +85,42 @@ func nextFile(files []File, from Position) (best File, found bool) {
 	return best, found
 }
 
-// chainFrom returns the consecutive files that continue a position, and the position at which they end.
-func chainFrom(files []File, from Position) (chain []File, end Position) {
-	for {
-		f, found := nextFile(files, from)
-		if !found {
-			return chain, from
+// continuing yields the consecutive segments that continue a position, up to the first gap.
+func continuing(files []File, from Position) iter.Seq[File] {
+	return func(yield func(File) bool) {
+		for f, found := nextFile(files, from); found && yield(f); {
+			f, found = nextFile(files, f.End)
 		}
-		chain, from = append(chain, f), f.End
 	}
+}
+
+// Chain returns a base backup and the consecutive segments that continue it.
+func Chain(files []File, base File) []File {
+	return slices.AppendSeq([]File{base}, continuing(files, base.End))
+}
+
+// ofLevel returns the files of one level.
+func ofLevel(files []File, level Level) []File {
+	return slices.DeleteFunc(slices.Clone(files), func(f File) bool { return f.Level != level })
+}
+
+// segmentsOf returns the files that are no base backups.
+func segmentsOf(files []File) []File {
+	return slices.DeleteFunc(slices.Clone(files), func(f File) bool { return f.Level == BaseBackup })
+}
+
+// EndOf returns the furthest position at which one of the files ends.
+func EndOf(files []File) (end Position) {
+	for _, f := range files {
+		end = maxPosition(end, f.End)
+	}
+	return end
+}
+
+// TotalSize returns the sum of the sizes of files.
+func TotalSize(files []File) (size int64) {
+	for _, f := range files {
+		size += f.Size
+	}
+	return size
 }

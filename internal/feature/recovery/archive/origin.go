@@ -2,18 +2,18 @@ package archive
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"regexp"
 	"strconv"
 	"time"
 
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 )
 
-// Origin says how a timeline, the folder with one cluster's unbroken history, has begun.
+// Origin says how a timeline has begun.
 type Origin struct {
 	Cluster  ident.ClusterID // 0 if it is not known
 	Began    time.Time
@@ -29,53 +29,45 @@ var (
 )
 
 const (
-	originName    = "origin"
-	originMagic   = "HFORIGIN"
-	originVersion = 1
-	originLen     = 3 * 8 // without the folder
+	originName   = "origin"
+	originMagic  = "HFORIGIN"
+	maxOriginLen = 3*8 + 16
 
 	// The restored revision has an object of its own, because earlier releases take a longer origin for a damaged one.
-	restoredName    = "restored"
-	restoredMagic   = "HFRESTOR"
-	restoredVersion = 1
+	restoredName  = "restored"
+	restoredMagic = "HFRESTOR"
 )
 
 // WriteOrigin writes the origin of a new timeline.
 func (tl *Timeline) WriteOrigin(ctx context.Context, o Origin) error {
-	var b []byte
-	for _, n := range []uint64{uint64(o.Cluster), uint64(o.Began.UnixNano()), uint64(o.Revision)} {
-		b = binary.BigEndian.AppendUint64(b, n)
-	}
+	b := codec.AppendUint64s(nil, uint64(o.Cluster), uint64(o.Began.UnixNano()), uint64(o.Revision))
 	if IsTimeline(o.Parent) {
 		b = append(b, o.Parent...)
 	}
-	return tl.Objects().Put(ctx, tl.join(originName), encodeRecord(originMagic, originVersion, b))
+	return tl.Objects().Put(ctx, tl.join(originName), encodeRecord(originMagic, b))
 }
 
 func (tl *Timeline) readOrigin(ctx context.Context) (Origin, error) {
-	b, err := tl.readRecord(ctx, tl.join(originName), originMagic, originVersion, originLen+16)
-	if err != nil || len(b) < originLen {
+	in, err := tl.readRecord(ctx, tl.join(originName), originMagic, maxOriginLen)
+	o := Origin{ident.ClusterID(in.Uint64()), time.Unix(0, int64(in.Uint64())).UTC(), ident.Revision(in.Uint64()), string(in.Rest())}
+	if in.Failed {
 		return Origin{}, err
 	}
-	n := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
-	return Origin{Cluster: ident.ClusterID(n(0)), Began: time.Unix(0, int64(n(1))).UTC(), Revision: ident.Revision(n(2)), Parent: string(b[originLen:])}, nil
+	return o, nil
 }
 
-// WriteRestoredRevision records to which revision of the timeline that it follows a new timeline's cluster was restored.
+// WriteRestoredRevision records to which revision of the parent timeline the cluster was restored.
 func (tl *Timeline) WriteRestoredRevision(ctx context.Context, revision ident.Revision) error {
-	return tl.Objects().Put(ctx, tl.join(restoredName), encodeRecord(restoredMagic, restoredVersion, binary.BigEndian.AppendUint64(nil, uint64(revision))))
+	return tl.Objects().Put(ctx, tl.join(restoredName), encodeRecord(restoredMagic, codec.AppendUint64s(nil, uint64(revision))))
 }
 
 // RestoredRevision returns what WriteRestoredRevision has recorded, or 0.
 func (tl *Timeline) RestoredRevision(ctx context.Context) (ident.Revision, error) {
-	b, err := tl.readRecord(ctx, tl.join(restoredName), restoredMagic, restoredVersion, 8)
+	in, err := tl.readRecord(ctx, tl.join(restoredName), restoredMagic, 8)
 	if errors.Is(err, objstore.ErrNotFound) {
 		return 0, nil
 	}
-	if len(b) < 8 {
-		return 0, err
-	}
-	return ident.Revision(binary.BigEndian.Uint64(b)), nil
+	return ident.Revision(in.Uint64()), err
 }
 
 var aboutCluster = regexp.MustCompile(`Holdfast cluster ([0-9a-f]{1,16}) has`)
@@ -100,12 +92,10 @@ func (tl *Timeline) guessOrigin(ctx context.Context, files []File) (o Origin, er
 		if i == 0 {
 			o.Revision = f.End.Revision
 		}
-		r, err := tl.Open(ctx, &f)
-		if err == nil {
+		if r, err := tl.Open(ctx, &f); err == nil {
 			o.Began = r.RestorePoints[0].Time
 			break
-		}
-		if _, unusable := UnusableFile(err); !unusable {
+		} else if !IsUnusable(err) {
 			return o, err
 		}
 	}

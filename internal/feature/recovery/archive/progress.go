@@ -12,8 +12,8 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// Progress is a writer's record of how far a timeline (the folder of one cluster's history) has come. It shows that the last files are missing, and that an idle
-// cluster was still there. The zero Progress means that there is none.
+// Progress is a writer's record of how far a timeline has come. With it a reader notices that the last files are missing,
+// and knows that an idle cluster was still running. The zero Progress means that there is none.
 type Progress struct {
 	End    Position  // of the last file
 	Time   time.Time // when the cluster still had the state of End
@@ -32,11 +32,10 @@ const (
 type Range struct{ First, Last Position }
 
 const (
-	progressFolder  = "progress"
-	progressMagic   = "HFPROGRS"
-	progressVersion = 1
-	rangeLen        = 4 * 8
-	maxRanges       = 1024 // in one record; older ones are left out
+	progressFolder = "progress"
+	progressMagic  = "HFPROGRS"
+	rangeLen       = 4 * 8
+	maxRanges      = 1024 // in one record; older ones are left out
 )
 
 var progressName = regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-z]+)$`)
@@ -49,11 +48,9 @@ func (tl *Timeline) progressPath(p Progress) string {
 func (tl *Timeline) WriteProgress(ctx context.Context, p Progress, ranges []Range) error {
 	var b []byte
 	for _, s := range ranges[max(len(ranges)-maxRanges, 0):] {
-		for _, n := range []uint64{uint64(s.First.Revision), uint64(s.First.Index), uint64(s.Last.Revision), uint64(s.Last.Index)} {
-			b = binary.BigEndian.AppendUint64(b, n)
-		}
+		b = appendPosition(appendPosition(b, s.First), s.Last)
 	}
-	return tl.Objects().Put(ctx, tl.progressPath(p), encodeRecord(progressMagic, progressVersion, b))
+	return tl.Objects().Put(ctx, tl.progressPath(p), encodeRecord(progressMagic, b))
 }
 
 // RemoveProgress removes a record that a later one has replaced.
@@ -88,32 +85,24 @@ func (tl *Timeline) LastProgress(ctx context.Context) (Progress, error) {
 // ExpectedRanges returns the last progress record, and the ranges that it lists as restorable. If only the ranges cannot be read, the
 // record is valid despite the error.
 func (tl *Timeline) ExpectedRanges(ctx context.Context) (p Progress, ranges []Range, err error) {
-	var b []byte
 	for tried := (Progress{}); ; tried = p {
 		if p, err = tl.LastProgress(ctx); err != nil || p == (Progress{}) {
 			return p, nil, err
 		}
-		b, err = tl.readRecord(ctx, tl.progressPath(p), progressMagic, progressVersion, maxRanges*rangeLen)
-		if _, unusable := UnusableFile(err); !unusable || p == tried { // otherwise the writer may have replaced it meanwhile
-			break
+		if ranges, err = tl.readRanges(ctx, p); !IsUnusable(err) || p == tried {
+			return p, ranges, err
 		}
+		// The writer may have replaced the record since it was listed.
 	}
-	for ; len(b) >= rangeLen; b = b[rangeLen:] {
-		n := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
-		ranges = append(ranges, Range{Position{ident.Revision(n(0)), ident.Index(n(1))}, Position{ident.Revision(n(2)), ident.Index(n(3))}})
-	}
-	return p, ranges, err
 }
 
-// checkEarlierProgress reads the records before the last one, and passes each result to record. An earlier writer's record stays
-// until maintenance removes it, and takes the place of the last one if that is lost.
-func (tl *Timeline) checkEarlierProgress(ctx context.Context, record func(error) error) error {
-	all, err := tl.ListProgress(ctx)
-	for i := 0; i < len(all)-1 && err == nil; i++ {
-		_, err = tl.readRecord(ctx, tl.progressPath(all[i]), progressMagic, progressVersion, maxRanges*rangeLen)
-		err = record(err)
+// readRanges returns the ranges in a progress record.
+func (tl *Timeline) readRanges(ctx context.Context, p Progress) (ranges []Range, err error) {
+	in, err := tl.readRecord(ctx, tl.progressPath(p), progressMagic, maxRanges*rangeLen)
+	for in.Left() >= rangeLen {
+		ranges = append(ranges, Range{readPosition(&in), readPosition(&in)})
 	}
-	return err
+	return ranges, err
 }
 
 // Union returns ranges in order, with those that overlap joined, and without what lies before a position.
@@ -133,24 +122,28 @@ func Union(ranges []Range, from Position) (joined []Range) {
 	return joined
 }
 
+// recordVersion is the version of all small objects: origins, progress records and key objects.
+const recordVersion = 1
+
 // encodeRecord returns the content of a small object: magic | version u32 | body | crc32c of all this u32.
-func encodeRecord(magic string, version uint32, body []byte) []byte {
-	b := append(binary.BigEndian.AppendUint32([]byte(magic), version), body...)
-	return codec.Seal(b)
+func encodeRecord(magic string, body []byte) []byte {
+	return codec.Seal(append(binary.BigEndian.AppendUint32([]byte(magic), recordVersion), body...))
 }
 
-// readRecord reads an object that encodeRecord has made, and returns its body of at most limit bytes.
-func (tl *Timeline) readRecord(ctx context.Context, path, magic string, version uint32, limit int) ([]byte, error) {
-	head := len(magic) + 4
-	b, err := tl.Objects().Read(ctx, path, 0, head+limit+4)
-	switch end := len(b) - 4; {
+// readRecord reads an object that encodeRecord has made, and returns a Reader of its body of at most limit bytes. After
+// an error the Reader is empty.
+func (tl *Timeline) readRecord(ctx context.Context, path, magic string, limit int) (codec.Reader, error) {
+	b, err := tl.Objects().Read(ctx, path, 0, len(magic)+4+limit+4)
+	b, _ = codec.Unseal(b) // if the checksum is wrong, the first read fails
+	in := codec.NewReader(b)
+	switch found, version := string(in.Bytes(uint64(len(magic)))), in.Uint32(); {
 	case err != nil:
-	case end < head || string(b[:len(magic)]) != magic || codec.Checksum(b[:end]) != binary.BigEndian.Uint32(b[end:]):
+	case in.Failed || found != magic:
 		err = ErrDamaged
-	case binary.BigEndian.Uint32(b[len(magic):]) != version:
+	case version != recordVersion:
 		err = ErrNewer
 	default:
-		return b[head:end], nil
+		return in, nil
 	}
-	return nil, &FileError{Path: path, Err: err}
+	return codec.Reader{}, &FileError{Path: path, Err: err}
 }

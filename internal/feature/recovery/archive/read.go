@@ -1,93 +1,92 @@
 package archive
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 
 	"holdfast/internal/lib/codec"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
+)
+
+var (
+	errTruncated = fmt.Errorf("%w: its end is missing", ErrDamaged)
+	errRow       = fmt.Errorf("%w: a row is damaged", ErrDamaged)
+	errFooter    = fmt.Errorf("%w: its footer does not match its contents", ErrDamaged)
 )
 
 // Reader reads one file from its beginning to its end, or the rows of some keys.
 type Reader struct {
 	Header        Header
 	RestorePoints []RestorePoint
+	// CompleteFrom is the first revision from which on the file has every version of each key, or 0 if it lacks none.
+	CompleteFrom ident.Revision
 
-	in         countingReader
+	in         io.Reader
+	offset     uint64    // how much of in was read
 	keys       *KeyRange // nil for all
-	blocksOnly bool      // in has nothing but the blocks that may hold them
-	authors    []*Author // of the block
-	when       int64     // of the row before
+	blocksOnly bool      // in has nothing but the blocks that may hold the keys
+	zstd       *zstd.Decoder
 
-	zstd *zstd.Decoder
-	rest []byte // of the current block
-	row  Row
-	key  []byte // of the row before, whose memory the next key takes
-	rows uint64
-	done bool
-	err  error
-	file File
-	name string // of the file, for errors; may be empty
+	// The rows of a block are encoded relative to the rows before them.
+	block       codec.Reader // what is left of the current block
+	authors     []*Author
+	unixTime    int64
+	previousKey []byte
+
+	row      Row
+	spareKey []byte // the memory of the row before, which the next key takes
+	rows     uint64
+	done     bool
+	err      error
+	file     File
+	name     string // of the file, for errors; may be empty
 }
 
-type countingReader struct {
-	in io.Reader
-	n  uint64
-}
-
-func (c *countingReader) Read(b []byte) (int, error) {
-	n, err := c.in.Read(b)
-	c.n += uint64(n)
-	return n, err
-}
-
-// NewReader reads the beginning of a file.
+// NewReader reads the header and the restore points at the beginning of a file.
 func NewReader(in io.Reader) (*Reader, error) {
-	r := &Reader{in: countingReader{in: in}}
-	var err error
-	r.Header, r.RestorePoints, err = readHeader(&r.in)
-	return r, err
+	b, err := io.ReadAll(io.LimitReader(in, int64(headerLen)))
+	if err != nil {
+		return nil, err
+	}
+	header, pointBytes, err := decodeHeader(b)
+	if err != nil {
+		return nil, err
+	}
+	r := &Reader{Header: header, in: in, offset: uint64(headerLen)}
+	if b, err = r.read(pointBytes); err != nil {
+		return nil, err
+	}
+	if r.RestorePoints, err = decodeRestorePoints(b); err != nil {
+		return nil, err
+	}
+	r.CompleteFrom = completeFrom(&r.Header, r.RestorePoints)
+	return r, nil
 }
+
+// LastPoint returns the restore point at which the file ends.
+func (r *Reader) LastPoint() RestorePoint { return r.RestorePoints[len(r.RestorePoints)-1] }
 
 // Next moves to the next row. It returns false at the end and after an error; see Err.
 func (r *Reader) Next() bool {
-	for r.next() {
-		switch {
-		case r.keys == nil || r.keys.contains(r.row.Key):
-			return true
-		case !r.keys.before(r.row.Key):
-			r.done = true
-			return false
+	for !r.done && r.err == nil {
+		if r.block.Left() == 0 {
+			r.err = r.readBlock()
+		} else if r.err = r.decodeRow(); r.err == nil {
+			if r.keys == nil || r.keys.contains(r.row.Key) {
+				return true
+			}
+			r.done = !r.keys.before(r.row.Key)
 		}
 	}
 	return false
-}
-
-// next decodes the next row, whatever its key, and checks that the rows are in order.
-func (r *Reader) next() bool {
-	if r.done || r.err != nil {
-		return false
-	}
-	before := r.row
-	shared := before.Key
-	if len(r.rest) == 0 {
-		if !r.readBlock() {
-			return false
-		}
-		shared = nil // the first row of a block has its whole key
-	}
-	if !r.decode(shared) || r.rows > 0 && before.compare(&r.row) >= 0 {
-		r.err = fmt.Errorf("%w: a row is damaged", ErrDamaged)
-		return false
-	}
-	r.rows++
-	r.key = before.Key
-	return true
 }
 
 // Row returns the current row, which is valid until the next call of Next. Its record stays valid.
@@ -101,104 +100,81 @@ func (r *Reader) Err() error {
 	return &FileError{r.file, r.name, r.err}
 }
 
-// decode reads the next row of the block, and reports whether it is well formed. before is the previous key. A row is:
-// shared key length, rest of the key, At, time difference, author number, and 0 or 1 + length with the record.
-func (r *Reader) decode(before []byte) bool {
-	ok := true
-	number := func() uint64 {
-		v, n := binary.Uvarint(r.rest)
-		if n <= 0 {
-			ok = false
-			return 0
-		}
-		r.rest = r.rest[n:]
-		return v
+// decodeRow reads the next row of the block, as Writer.Add has encoded it, and checks that the rows are in order.
+func (r *Reader) decodeRow() error {
+	in, previous := &r.block, r.row
+	shared, suffix := in.Uvarint(), in.Span()
+	if shared > uint64(len(r.previousKey)) {
+		return errRow
 	}
-	take := func(n uint64) []byte {
-		if !ok || n > uint64(len(r.rest)) {
-			ok = false
-			return nil
-		}
-		b := r.rest[:n:n]
-		r.rest = r.rest[n:]
-		return b
-	}
-	shared := number()
-	rest := take(number())
-	if !ok || shared > uint64(len(before)) || shared+uint64(len(rest)) == 0 {
-		return false
-	}
-	r.row = Row{Key: append(append(r.key[:0], before[:shared]...), rest...), At: number()}
+	r.row = Row{Key: append(append(r.spareKey[:0], r.previousKey[:shared]...), suffix...), At: in.Uvarint()}
 	if r.Header.format > 1 {
-		r.when += unzigzag(number())
-		r.row.UnixTime = r.when
-		if who := number(); who > 0 && ok {
-			if r.row.Author, ok = r.author(who); !ok {
-				return false
-			}
-		}
+		r.unixTime += in.Varint()
+		r.row.UnixTime, r.row.Author = r.unixTime, r.decodeAuthor()
 	}
-	length := number()
+	length := in.Uvarint()
 	if r.row.Deleted = length == 0; !r.row.Deleted {
-		r.row.Record = take(length - 1)
+		r.row.Record = in.Bytes(length - 1)
 	}
-	return ok
+	if in.Failed || len(r.row.Key) == 0 || r.rows > 0 && previous.compare(&r.row) >= 0 {
+		return errRow
+	}
+	r.previousKey, r.spareKey = r.row.Key, previous.Key
+	r.rows++
+	return nil
 }
 
-// unzigzag undoes the encoding of a signed number as a varint.
-func unzigzag(v uint64) int64 { return int64(v>>1) ^ -int64(v&1) }
-
-// author returns the author with a number. The first row that names one has it in full.
-func (r *Reader) author(number uint64) (*Author, bool) {
-	switch n := uint64(len(r.authors)); {
-	case number <= n:
-		return r.authors[number-1], true
-	case number > n+1:
-		return nil, false
+// decodeAuthor reads the number of a row's author, which is 0 for none. The block's first row with an author has it in full.
+func (r *Reader) decodeAuthor() *Author {
+	in := &r.block
+	number := in.Uvarint()
+	if number == uint64(len(r.authors))+1 {
+		r.authors = append(r.authors, &Author{Caller: command.ReadCaller(in), Cause: string(in.Span())})
 	}
-	in := codec.NewReader(r.rest)
-	a := &Author{Caller: command.ReadCaller(&in), Cause: string(in.Span())}
-	r.rest = r.rest[len(r.rest)-in.Left():]
-	r.authors = append(r.authors, a)
-	return a, !in.Failed
+	if in.Failed = in.Failed || number > uint64(len(r.authors)); in.Failed || number == 0 {
+		return nil
+	}
+	return r.authors[number-1]
 }
 
-// readBlock reads the next block, or the end of the file.
-func (r *Reader) readBlock() bool {
-	var head [5]byte
-	r.authors, r.when = r.authors[:0], 0
-	if _, err := io.ReadFull(&r.in, head[:4]); err != nil {
-		if r.blocksOnly && errors.Is(err, io.EOF) {
-			r.done = true
-			return false
-		}
-		r.err = eofAsDamage(err)
-		return false
+// read returns the next n bytes of the file. It takes memory only for what is there, whatever a damaged length says.
+func (r *Reader) read(n int) ([]byte, error) {
+	b := bytes.NewBuffer(make([]byte, 0, min(n, 1<<20)+bytes.MinRead))
+	copied, err := io.CopyN(b, r.in, int64(n))
+	if r.offset += uint64(copied); err == io.EOF {
+		err = errTruncated
 	}
-	length := binary.BigEndian.Uint32(head[:])
-	if length == 0 {
-		r.readEnd()
-		return false
+	return b.Bytes(), err
+}
+
+// readBlock reads and decompresses the next block. After the last one it checks the end of the file, and sets done.
+func (r *Reader) readBlock() error {
+	prefix, err := r.read(4)
+	if r.done = r.blocksOnly && len(prefix) == 0 && err == errTruncated; r.done {
+		return nil
+	} else if err != nil {
+		return err
 	}
-	if length > maxBlock {
-		r.err = fmt.Errorf("%w: a block has %d bytes", ErrDamaged, length)
-		return false
+	length := binary.BigEndian.Uint32(prefix)
+	if r.done = length == 0; r.done {
+		return r.checkEnd()
+	} else if length > maxBlock {
+		return fmt.Errorf("%w: a block has %d bytes", ErrDamaged, length)
 	}
-	b, err := readN(&r.in, 1+int(length)+4)
+	b, err := r.read(1 + int(length) + 4)
 	if err != nil {
-		r.err = err
-		return false
+		return err
 	}
-	end := len(b) - 4
-	if sum := codec.Checksum(head[:4], b[:end]); sum != binary.BigEndian.Uint32(b[end:]) {
-		r.err = fmt.Errorf("%w: the checksum of a block does not match", ErrDamaged)
-		return false
+	body, sum := b[:1+length], b[1+length:]
+	if codec.Checksum(prefix, body) != binary.BigEndian.Uint32(sum) {
+		return fmt.Errorf("%w: the checksum of a block does not match", ErrDamaged)
 	}
-	if r.rest, err = r.decompress(b[0], b[1:end]); err != nil || len(r.rest) == 0 {
-		r.err = fmt.Errorf("%w: a block cannot be unpacked", ErrDamaged)
-		return false
+	rows, err := r.decompress(body[0], body[1:])
+	if err != nil || len(rows) == 0 {
+		return fmt.Errorf("%w: a block cannot be unpacked", ErrDamaged)
 	}
-	return true
+	r.block, r.authors, r.unixTime, r.previousKey = codec.NewReader(rows), r.authors[:0], 0, nil
+	return nil
 }
 
 func (r *Reader) decompress(method byte, b []byte) (_ []byte, err error) {
@@ -221,42 +197,35 @@ func (r *Reader) decompress(method byte, b []byte) (_ []byte, err error) {
 	return nil, ErrDamaged
 }
 
-// readEnd checks everything after the blocks. Version 1 ends with the row count, the file length and a CRC-32C.
-func (r *Reader) readEnd() {
-	if r.Header.format > 1 {
-		if r.err = r.checkFooter(); r.err == nil {
-			r.done = true
-		}
-		return
+// checkEnd reads and checks everything after the blocks.
+func (r *Reader) checkEnd() error {
+	check := r.checkFooter
+	if r.Header.format == 1 {
+		check = r.checkFooterV1
 	}
-	b := make([]byte, 24)
-	if _, err := io.ReadFull(&r.in, b[4:]); err != nil {
-		r.err = eofAsDamage(err)
-		return
+	if err := check(); err != nil {
+		return err
 	}
-	if codec.Checksum(b[:20]) != binary.BigEndian.Uint32(b[20:]) || binary.BigEndian.Uint64(b[4:]) != r.rows || binary.BigEndian.Uint64(b[12:]) != r.in.n {
-		r.err = fmt.Errorf("%w: its footer does not match its contents", ErrDamaged)
-		return
+	if _, err := r.read(1); err != errTruncated {
+		return cmp.Or(err, fmt.Errorf("%w: it has trailing data", ErrDamaged))
 	}
-	if r.err = r.checkEOF(); r.err == nil {
-		r.done = true
-	}
+	return nil
 }
 
-func (r *Reader) checkEOF() error {
-	n, err := r.in.Read(make([]byte, 1))
-	if n > 0 {
-		return fmt.Errorf("%w: it has trailing data", ErrDamaged)
-	}
-	if errors.Is(err, io.EOF) {
-		return nil
+// checkFooterV1 checks the footer of version 1: the row count, the file length, and a checksum that also covers the
+// zero length before them.
+func (r *Reader) checkFooterV1() error {
+	b, err := r.read(8 + 8 + 4)
+	want := codec.Seal(codec.AppendUint64s(make([]byte, 4), r.rows, r.offset))
+	if err == nil && !bytes.Equal(b, want[4:]) {
+		return errFooter
 	}
 	return err
 }
 
 // checkFooter reads and checks the index, the filter and the footer.
 func (r *Reader) checkFooter() error {
-	want := footer{rows: r.rows, index: r.in.n}
+	want := footer{rows: r.rows, index: r.offset}
 	b, err := r.readCounted(1, 4)
 	if err != nil {
 		return err
@@ -264,29 +233,28 @@ func (r *Reader) checkFooter() error {
 	if _, _, err := findBlocks(b, nil, nil); err != nil {
 		return err
 	}
-	want.filter = r.in.n
+	want.filter = r.offset
 	if b, err = r.readCounted(filterBlockLen, 0); err != nil {
 		return err
 	}
-	for b = b[4:]; len(b) > 0; b = b[filterBlockLen:] {
-		if _, err := mayContain(b[:filterBlockLen], 0); err != nil {
-			return err
+	for block := range slices.Chunk(b[4:], filterBlockLen) {
+		if _, intact := codec.Unseal(block); !intact {
+			return errIndex
 		}
 	}
-	if b, err = readN(&r.in, footerLen); err != nil {
+	if b, err = r.read(footerLen); err != nil {
 		return err
 	}
-	want.length = r.in.n
-	foot, ok := decodeFooter(b)
-	if want.completeFrom = foot.completeFrom; !ok || foot != want {
-		return fmt.Errorf("%w: its footer does not match its contents", ErrDamaged)
+	found, ok := decodeFooter(b)
+	if want.length, want.completeFrom = r.offset, found.completeFrom; !ok || found != want {
+		return errFooter
 	}
-	return r.checkEOF()
+	return nil
 }
 
-// readCounted reads a 32-bit count, that many items of size bytes, and more further bytes. It returns all of it.
-func (r *Reader) readCounted(size, more int) ([]byte, error) {
-	count, err := readN(&r.in, 4)
+// readCounted reads a 32-bit count, that many items of size bytes, and extra further bytes. It returns all of it.
+func (r *Reader) readCounted(size, extra int) ([]byte, error) {
+	count, err := r.read(4)
 	if err != nil {
 		return nil, err
 	}
@@ -294,6 +262,6 @@ func (r *Reader) readCounted(size, more int) ([]byte, error) {
 	if n > maxBlock {
 		return nil, fmt.Errorf("%w: its index has %d bytes", ErrDamaged, n)
 	}
-	rest, err := readN(&r.in, int(n)+more)
+	rest, err := r.read(int(n) + extra)
 	return append(count, rest...), err
 }

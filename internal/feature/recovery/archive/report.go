@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"time"
 
 	"holdfast/internal/lib/ident"
@@ -34,7 +35,7 @@ const restoreTestFolder = "trials"
 
 var restoreTestName = regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})$`)
 
-// WriteRestoreTest writes the result of a restore test into the timeline (the cluster's folder), and removes older ones.
+// WriteRestoreTest writes the result of a restore test into the timeline, and removes older ones.
 func (tl *Timeline) WriteRestoreTest(ctx context.Context, t RestoreTest) error {
 	old, err := tl.Objects().List(ctx, tl.join(restoreTestFolder), "")
 	if err != nil {
@@ -58,13 +59,13 @@ func (tl *Timeline) LastRestoreTest(ctx context.Context) (t RestoreTest, ok bool
 	if err != nil {
 		return t, false, err
 	}
-	for i := len(entries) - 1; i >= 0; i-- {
-		m := restoreTestName.FindStringSubmatch(entries[i].Name)
+	for _, e := range slices.Backward(entries) {
+		m := restoreTestName.FindStringSubmatch(e.Name)
 		if m == nil {
 			continue
 		}
 		n := parseHex(m[1:4])
-		path := tl.join(restoreTestFolder) + "/" + entries[i].Name
+		path := tl.join(restoreTestFolder) + "/" + e.Name
 		text, err := tl.Objects().Read(ctx, path, 0, maxFailure)
 		if err != nil {
 			return t, false, &FileError{Path: path, Err: err}

@@ -39,7 +39,7 @@ func (s *encryptedStore) writeKeyObjects(ctx context.Context, ref keyRef, old []
 	if max(ref.number, generation) > math.MaxUint32 {
 		return fmt.Errorf("%s has an object with the highest possible number, which Holdfast has not written", s.plain.join(keysFolder))
 	}
-	content := encodeRecord(keyMagic, keyVersion, crypt.Encode(wrappings))
+	content := encodeRecord(keyMagic, crypt.Encode(wrappings))
 	for range keyCopies {
 		var unique [4]byte
 		rand.Read(unique[:]) // never fails
@@ -61,7 +61,7 @@ func (s *encryptedStore) writeKeyObjects(ctx context.Context, ref keyRef, old []
 // Only the owner of a timeline removes the wrappings of keys that are not listed (C9). The timeline then gets a new data key, because
 // whoever has such a master key may also have a copy of the old object.
 func (tl *Timeline) Rewrap(ctx context.Context, owner bool) (changed bool, err error) {
-	s, ring := tl.encrypted, tl.Keys.Keyring()
+	s := tl.encrypted
 	if s == nil {
 		return false, nil
 	}
@@ -70,44 +70,17 @@ func (tl *Timeline) Rewrap(ctx context.Context, owner bool) (changed bool, err e
 	}
 	// All data keys get their new objects before any old one goes. So after a kill, the old master key opens all of them, or the new one does.
 	var replaced []keyObject
-	retire := false
+	var last rewrapping // of the data key for new files
 	for _, ref := range s.dataKeys() {
-		key, err := s.dataKey(ctx, ref.id)
-		if isDamage(err) {
-			continue // readers report the files that need it
-		} else if err != nil {
+		r, err := s.rewrapKey(ctx, ref, owner)
+		if changed = changed || r.written; err != nil {
 			return changed, err
 		}
-		objects, err := s.read(ctx, ref.id)
-		if err != nil {
-			return changed, err
-		}
-		if len(objects) == 0 && !owner {
-			continue // somebody is deleting the timeline
-		}
-		stored := wrappingsOf(objects)
-		want, err := s.wantedWrappings(ctx, ref, key, stored, owner)
-		if err != nil {
-			return changed, err
-		}
-		masters := crypt.Masters(want)
-		retire = slices.ContainsFunc(stored, func(w crypt.Wrapping) bool { return !slices.Contains(masters, w.Master) })
-		outdated := func(o keyObject) bool { return !slices.Equal(crypt.Masters(o.wrappings), masters) }
-		old := len(objects) - keyCopies
-		if old < 0 || slices.ContainsFunc(objects[old:], outdated) {
-			if err := s.writeKeyObjects(ctx, ref, objects, want); err != nil {
-				return changed, err
-			}
-			old, changed = len(objects), true
-		}
-		if old > 0 {
-			if _, err := ring.Unwrap(ctx, want); err != nil {
-				return changed, fmt.Errorf("check the wrappings of the data key %v: %w", ref.id, err)
-			}
-			replaced = append(replaced, objects[:old]...)
+		if !r.skipped {
+			replaced, last = append(replaced, r.replaced...), r
 		}
 	}
-	if retire {
+	if last.masterRemoved {
 		if _, err := s.addKey(ctx); err != nil {
 			return changed, err
 		}
@@ -121,13 +94,56 @@ func (tl *Timeline) Rewrap(ctx context.Context, owner bool) (changed bool, err e
 	return changed, nil
 }
 
+// rewrapping is what rewrapKey has done for one data key.
+type rewrapping struct {
+	skipped       bool
+	written       bool        // it has new key objects
+	masterRemoved bool        // a master key no longer opens it
+	replaced      []keyObject // these can be removed
+}
+
+// rewrapKey writes new objects for a data key, unless its newest ones are complete and have the wanted wrappings.
+func (s *encryptedStore) rewrapKey(ctx context.Context, ref keyRef, owner bool) (r rewrapping, err error) {
+	key, err := s.dataKey(ctx, ref.id)
+	if isDamage(err) {
+		return rewrapping{skipped: true}, nil // readers report the files that need it
+	} else if err != nil {
+		return r, err
+	}
+	objects, err := s.read(ctx, ref.id)
+	if err != nil || len(objects) == 0 && !owner { // without objects, somebody is deleting the timeline
+		return rewrapping{skipped: true}, err
+	}
+	stored := wrappingsOf(objects)
+	want, err := s.wantedWrappings(ctx, ref, key, stored, owner)
+	if err != nil {
+		return r, err
+	}
+	masters := crypt.Masters(want)
+	r.masterRemoved = slices.ContainsFunc(stored, func(w crypt.Wrapping) bool { return !slices.Contains(masters, w.Master) })
+	outdated := func(o keyObject) bool { return !slices.Equal(crypt.Masters(o.wrappings), masters) }
+	older := len(objects) - keyCopies
+	if older < 0 || slices.ContainsFunc(objects[older:], outdated) {
+		if err := s.writeKeyObjects(ctx, ref, objects, want); err != nil {
+			return r, err
+		}
+		older, r.written = len(objects), true
+	}
+	if r.replaced = objects[:older]; older > 0 {
+		if _, err := s.plain.Keys.Keyring().Unwrap(ctx, want); err != nil {
+			return r, fmt.Errorf("check the wrappings of the data key %v: %w", ref.id, err)
+		}
+	}
+	return r, nil
+}
+
 // wantedWrappings returns the wrappings that a data key should have instead of the stored ones.
 func (s *encryptedStore) wantedWrappings(ctx context.Context, ref keyRef, key *crypt.DataKey, stored []crypt.Wrapping, owner bool) ([]crypt.Wrapping, error) {
 	keys := s.plain.Keys
 	want, _, err := keys.Keyring().Rewrap(ctx, key, stored)
 	if _, locked := errors.AsType[*crypt.KeyError](err); locked && owner {
 		// If the listed keys open the wrappings in memory, they are the right ones, and somebody else has replaced the objects.
-		want, _, err = keys.Keyring().Rewrap(ctx, key, slices.Concat(stored, keys.find(func(r keyRef) bool { return r == ref })[ref].wrappings))
+		want, _, err = keys.Keyring().Rewrap(ctx, key, slices.Concat(stored, keys.held(ref.timeline)[ref].wrappings))
 	}
 	if err != nil {
 		return nil, err

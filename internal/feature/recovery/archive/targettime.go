@@ -149,11 +149,11 @@ func (s *search) changedRecords(ctx context.Context, later *Plan) (users, leases
 		sums[store.FamilyAuth], sums[store.FamilyLease] = -sums[store.FamilyAuth], -sums[store.FamilyLease]
 		readers := make([]*Reader, len(later.Files))
 		for i := range later.Files {
-			if readers[i], _, err = s.timeline.OpenKeyRange(ctx, &later.Files[i], KeyRange{First: []byte{store.FamilyAuth}, End: []byte{store.FamilyLease + 1}}); err != nil {
+			if readers[i], err = s.timeline.OpenKeyRange(ctx, &later.Files[i], KeyRange{First: []byte{store.FamilyAuth}, End: []byte{store.FamilyLease + 1}}); err != nil {
 				return false, false, err
 			}
 		}
-		err := VisitState(NewMerge(readers), ResolvedTarget{Index: index}, func(r *Row) error {
+		err := VisitState(readers, ResolvedTarget{Index: index}, func(r *Row) error {
 			sums[r.Key[0]] += r.hash()
 			return nil
 		})

@@ -10,8 +10,7 @@ import (
 	"holdfast/internal/feature/recovery/objstore"
 )
 
-// Timeline is the folder with the unbroken history of one cluster. Its files have levels: segments with the changes of a
-// second, two levels merged from them, and base backups with the whole state. A restore point is a revision and index with its time.
+// Timeline is the folder with the unbroken history of one cluster: its base backups and segments.
 type Timeline struct {
 	ObjectStore objstore.Store // as it is; see Objects
 	Folder      string         // "" if the bucket begins at the folder of the timeline
@@ -101,7 +100,7 @@ func (tl *Timeline) FilesAfter(ctx context.Context, level Level, last File) ([]F
 // Open returns a Reader of a file, after checking that its header fits its name. The error is a FileError.
 func (tl *Timeline) Open(ctx context.Context, f *File) (*Reader, error) {
 	r, err := NewReader(objstore.NewReader(ctx, tl.Objects(), tl.Path(f)))
-	if err == nil && (r.Header.Level != f.Level || r.Header.Start != f.Start || r.RestorePoints[len(r.RestorePoints)-1].Position != f.End) {
+	if err == nil && (r.Header.Level != f.Level || r.Header.Start != f.Start || r.LastPoint().Position != f.End) {
 		err = fmt.Errorf("%w: its header does not match its name", ErrDamaged)
 	}
 	if errors.Is(err, ErrNotArchive) { // the name says that it was one
@@ -150,6 +149,20 @@ func UnusableFile(err error) (File, bool) {
 	return e.File, true
 }
 
+// IsUnusable reports whether an error is about a file that is damaged, gone, or of a newer format.
+func IsUnusable(err error) bool {
+	_, unusable := UnusableFile(err)
+	return unusable
+}
+
+// IgnoreUnusable returns err, or nil if it is about an unusable file.
+func IgnoreUnusable(err error) error {
+	if IsUnusable(err) {
+		return nil
+	}
+	return err
+}
+
 // Without returns the files except some.
 func Without(files []File, some ...File) []File {
 	return slices.DeleteFunc(slices.Clone(files), func(f File) bool { return slices.Contains(some, f) })
@@ -174,11 +187,9 @@ func (tl *Timeline) CheckFile(ctx context.Context, f *File) error {
 // Newest returns the header and the last restore point of the usable file that leads furthest. The error is ErrEmpty if there is none.
 func (tl *Timeline) Newest(ctx context.Context, files []File) (Header, RestorePoint, error) {
 	for _, f := range slices.Backward(sortedByEnd(files)) {
-		r, err := tl.Open(ctx, &f)
-		if err == nil {
-			return r.Header, r.RestorePoints[len(r.RestorePoints)-1], nil
-		}
-		if _, unusable := UnusableFile(err); !unusable {
+		if r, err := tl.Open(ctx, &f); err == nil {
+			return r.Header, r.LastPoint(), nil
+		} else if !IsUnusable(err) {
 			return Header{}, RestorePoint{}, err
 		}
 	}

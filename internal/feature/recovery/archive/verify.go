@@ -11,8 +11,7 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// RecoveryWindow is a part of a timeline (the folder of one cluster's history) without a gap: a base backup, which has the whole state,
-// and the files of changes that continue it. Every revision from First to Last can be restored.
+// RecoveryWindow is a base backup with the segments that continue it. Every revision from First to Last can be restored.
 type RecoveryWindow struct {
 	First, Last RestorePoint
 	Files       []File // that lead from the one to the other, the base backup first
@@ -23,9 +22,8 @@ func windowFiles(files []File) (all [][]File) {
 	var end Position
 	for _, base := range slices.Backward(BaseBackups(files)) {
 		if end.Before(base.End) {
-			var chain []File
-			chain, end = chainFrom(files, base.End)
-			all = append(all, append([]File{base}, chain...))
+			chain := Chain(files, base)
+			all, end = append(all, chain), EndOf(chain)
 		}
 	}
 	return all
@@ -58,41 +56,43 @@ func (LostRange) Unwrap() error { return ErrLost }
 // show that the timeline had them. expected are the restorable ranges that the writer has listed in that record, p.
 func LostRanges(all, usable []File, p Progress, expected []Range) (losses []LostRange) {
 	have, had := RestorableRanges(usable), append(RestorableRanges(all), expected...)
-	end := p.End
-	for _, f := range all {
-		if end.Before(f.End) {
-			end = f.End
-		}
-	}
+	end := maxPosition(p.End, EndOf(all))
 	if end != (Position{}) {
 		had = append(had, Range{end, end})
 	}
 	// A writer that leaves a gap begins its next file at the index 0. Any other gap has come later.
-	for i, s := range have {
-		until := end
-		if i+1 < len(have) {
-			until = have[i+1].First
+	for i, r := range have {
+		isLast, gapEnd := i+1 == len(have), end
+		if !isLast {
+			gapEnd = have[i+1].First
 		}
-		begin, found := firstStartAfter(segmentsOf(all), s.Last)
-		if found && begin.Index > 0 && !until.Before(begin) && s.Last.Revision < until.Revision || !found && i+1 == len(have) {
-			had = append(had, Range{s.Last, until})
+		next, found := firstStartAfter(segmentsOf(all), r.Last)
+		if found && next.Index > 0 && !gapEnd.Before(next) && r.Last.Revision < gapEnd.Revision || !found && isLast {
+			had = append(had, Range{r.Last, gapEnd})
 		}
 	}
-	for _, s := range Union(had, Position{}) {
-		first, at, open := s.First.Revision, s.First, true // open: at itself may be missing
-		for _, h := range have {
-			if h.Last.Before(at) || s.Last.Before(h.First) {
-				continue
-			}
-			if at.Before(h.First) {
-				last := max(h.First.Revision-1, at.Revision)
-				losses = append(losses, LostRange{min(first, last), last})
-			}
-			first, at, open = h.Last.Revision+1, h.Last, false
+	for _, r := range Union(had, Position{}) {
+		losses = append(losses, r.without(have)...)
+	}
+	return losses
+}
+
+// without returns the revisions of r that none of the ranges in have covers. have is in order.
+func (r Range) without(have []Range) (losses []LostRange) {
+	// r is examined up to at. firstMissing is the first revision that have does not cover so far.
+	at, firstMissing, covered := r.First, r.First.Revision, false
+	for _, h := range have {
+		if h.Last.Before(at) || r.Last.Before(h.First) {
+			continue
 		}
-		if open || at.Before(s.Last) {
-			losses = append(losses, LostRange{min(first, s.Last.Revision), s.Last.Revision})
+		if at.Before(h.First) {
+			lastMissing := max(h.First.Revision-1, at.Revision)
+			losses = append(losses, LostRange{min(firstMissing, lastMissing), lastMissing})
 		}
+		at, firstMissing, covered = h.Last, h.Last.Revision+1, true
+	}
+	if !covered || at.Before(r.Last) {
+		losses = append(losses, LostRange{min(firstMissing, r.Last.Revision), r.Last.Revision})
 	}
 	return losses
 }
@@ -104,107 +104,134 @@ type Findings struct {
 	Last     ident.Revision
 }
 
-// Verify finds what can be restored from a timeline, and what is wrong with it. It reads a few headers. If read is not nil, it reads all
-// files completely, and calls read after each. An error means that the object store has failed, or that a key is missing.
-func (tl *Timeline) Verify(ctx context.Context, read func(File)) (found Findings, err error) {
-	var gone, unusable []File
-	record := func(err error) error {
-		f, ok := UnusableFile(err)
-		switch {
-		case !ok && !errors.Is(err, ErrMixed):
-			return err
-		case errors.Is(err, objstore.ErrNotFound):
-			gone = append(gone, f)
-		default:
-			found.Problems, unusable = append(found.Problems, err), append(unusable, f)
-		}
-		return nil
-	}
-	if _, err := tl.readOrigin(ctx); record(err) != nil {
-		return found, err
-	}
-	if read != nil {
-		if _, err := tl.RestoredRevision(ctx); record(err) != nil {
-			return found, err
-		}
-		if err := tl.checkEarlierProgress(ctx, record); err != nil {
-			return found, err
+// Verify finds what can be restored from a timeline, and what is wrong with it. It reads a few headers. If onRead is not nil, it reads all
+// files completely, and calls onRead after each. An error means that the object store has failed, or that a key is missing.
+func (tl *Timeline) Verify(ctx context.Context, onRead func(File)) (Findings, error) {
+	v := verifier{timeline: tl, onRead: onRead, checked: map[File]bool{}}
+	for _, step := range []func(context.Context) error{v.checkRecords, v.checkKeys, v.checkFiles, v.findWindows, v.checkHistory} {
+		if err := step(ctx); err != nil {
+			return Findings{}, err
 		}
 	}
-	if tl.Encrypted() && read != nil {
-		if _, _, err := tl.LastRestoreTest(ctx); record(err) != nil {
-			return found, err
-		}
-		problems, err := tl.verifyKeyObjects(ctx)
-		if found.Problems = append(found.Problems, problems...); err != nil {
-			return found, err
-		}
-	}
-	checked := map[File]bool{}
-	var files []File
-	var progress Progress
-	var expected []Range
-	// The writer merges and removes files meanwhile. So the timeline is listed again until all its files were read.
-	for again := true; again; {
-		before := len(gone)
-		var damage error
-		if progress, expected, damage = tl.ExpectedRanges(ctx); damage != nil && progress == (Progress{}) {
-			return found, damage
-		}
-		if files, err = tl.Files(ctx); err != nil {
-			return found, err
-		}
-		files = Without(files, gone...)
-		for _, f := range files {
-			if read == nil || checked[f] {
-				continue
-			}
-			if err := record(tl.CheckFile(ctx, &f)); err != nil {
-				return found, err
-			}
-			checked[f] = true
-			read(f)
-		}
-		if again = len(gone) > before; !again && record(damage) != nil {
-			return found, damage
-		}
-	}
-	for {
-		found.Windows, err = tl.windows(ctx, Without(files, slices.Concat(gone, unusable)...))
-		if err == nil {
-			break
-		}
-		if record(err) != nil {
-			return found, err
-		}
-	}
-	usable := Without(files, slices.Concat(gone, unusable)...)
-	if read != nil {
-		if err := tl.CheckOneHistory(ctx, usable, Position{}, Position{math.MaxInt64 - 1, math.MaxUint64}); record(err) != nil {
-			return found, err
-		}
-	}
-	for _, loss := range LostRanges(files, usable, progress, expected) {
-		found.Problems = append(found.Problems, loss)
-	}
-	for _, f := range files {
-		found.Last = max(found.Last, f.End.Revision)
-	}
-	return found, nil
+	return v.Findings, nil
 }
 
-// recovery windows returns the restorable recovery windows of files, with the first and the last restore point of each.
-func (tl *Timeline) windows(ctx context.Context, files []File) (windows []RecoveryWindow, err error) {
-	for _, s := range windowFiles(files) {
-		first, err := tl.Open(ctx, &s[0])
-		if err != nil {
-			return nil, err
-		}
-		last, err := tl.Open(ctx, &s[len(s)-1])
-		if err != nil {
-			return nil, err
-		}
-		windows = append(windows, RecoveryWindow{first.RestorePoints[0], last.RestorePoints[len(last.RestorePoints)-1], s})
+// verifier is the state of one call of Verify.
+type verifier struct {
+	Findings
+	timeline *Timeline
+	onRead   func(File) // nil if only headers are read
+
+	files    []File // as last listed
+	progress Progress
+	expected []Range
+	checked  map[File]bool
+	gone     []File // removed since they were listed
+	unusable []File
+}
+
+// note records an error that is about the files. It returns any other.
+func (v *verifier) note(err error) error {
+	switch f, unusable := UnusableFile(err); {
+	case !unusable && !errors.Is(err, ErrMixed):
+		return err
+	case errors.Is(err, objstore.ErrNotFound):
+		v.gone = append(v.gone, f)
+	default:
+		v.Problems, v.unusable = append(v.Problems, err), append(v.unusable, f)
 	}
-	return windows, nil
+	return nil
+}
+
+func (v *verifier) usable() []File { return Without(v.files, slices.Concat(v.gone, v.unusable)...) }
+
+// checkRecords reads the origin, the restored revision, and the progress records before the last one. An earlier
+// writer's record stays until maintenance removes it, and takes the place of the last one if that is lost.
+func (v *verifier) checkRecords(ctx context.Context) error {
+	_, err := v.timeline.readOrigin(ctx)
+	if err = v.note(err); err != nil || v.onRead == nil {
+		return err
+	}
+	if _, err := v.timeline.RestoredRevision(ctx); v.note(err) != nil {
+		return err
+	}
+	records, err := v.timeline.ListProgress(ctx)
+	for _, p := range records[:max(len(records)-1, 0)] {
+		if _, err := v.timeline.readRanges(ctx, p); v.note(err) != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// checkKeys reads the key objects of an encrypted timeline. It also reads the result of the last restore test, which
+// has a checksum only if it is encrypted.
+func (v *verifier) checkKeys(ctx context.Context) error {
+	if !v.timeline.Encrypted() || v.onRead == nil {
+		return nil
+	}
+	if _, _, err := v.timeline.LastRestoreTest(ctx); v.note(err) != nil {
+		return err
+	}
+	problems, err := v.timeline.verifyKeyObjects(ctx)
+	v.Problems = append(v.Problems, problems...)
+	return err
+}
+
+// checkFiles lists the files and reads them. The writer merges and removes files meanwhile, so it begins again if one is gone.
+func (v *verifier) checkFiles(ctx context.Context) (err error) {
+	var progressErr error
+	for goneBefore := -1; goneBefore < len(v.gone); {
+		goneBefore = len(v.gone)
+		if v.progress, v.expected, progressErr = v.timeline.ExpectedRanges(ctx); progressErr != nil && v.progress == (Progress{}) {
+			return progressErr
+		}
+		if v.files, err = v.timeline.Files(ctx); err != nil {
+			return err
+		}
+		v.files = Without(v.files, v.gone...)
+		for _, f := range v.files {
+			if v.onRead == nil || v.checked[f] {
+				continue
+			}
+			if err := v.note(v.timeline.CheckFile(ctx, &f)); err != nil {
+				return err
+			}
+			v.checked[f] = true
+			v.onRead(f)
+		}
+	}
+	v.Last = EndOf(v.files).Revision
+	return v.note(progressErr)
+}
+
+// checkHistory looks for files of another cluster, and for revisions that the timeline has lost.
+func (v *verifier) checkHistory(ctx context.Context) error {
+	usable := v.usable()
+	if v.onRead != nil {
+		if err := v.note(v.timeline.CheckOneHistory(ctx, usable, Position{}, Position{math.MaxInt64 - 1, math.MaxUint64})); err != nil {
+			return err
+		}
+	}
+	for _, loss := range LostRanges(v.files, usable, v.progress, v.expected) {
+		v.Problems = append(v.Problems, loss)
+	}
+	return nil
+}
+
+// findWindows finds the recovery windows, and reads their first and last restore points. It begins again without a file
+// that turns out to be unusable.
+func (v *verifier) findWindows(ctx context.Context) error {
+	v.Windows = nil
+	for _, chain := range windowFiles(v.usable()) {
+		ends, err := v.timeline.OpenAll(ctx, []File{chain[0], chain[len(chain)-1]})
+		if err != nil {
+			if v.note(err) != nil {
+				return err
+			}
+			return v.findWindows(ctx)
+		}
+		v.Windows = append(v.Windows, RecoveryWindow{ends[0].RestorePoints[0], ends[1].LastPoint(), chain})
+	}
+	return nil
 }

@@ -36,10 +36,18 @@ type Author struct {
 	Cause string // why the cluster itself has deleted the key; empty if somebody has asked for it
 }
 
-// appendAuthor appends a: each string as its length and its bytes.
-func appendAuthor(dst []byte, a *Author) []byte {
-	dst = command.AppendCaller(dst, &a.Caller)
-	return append(binary.AppendUvarint(dst, uint64(len(a.Cause))), a.Cause...)
+// sharedPrefixLen returns how many bytes a and b begin with in common.
+func sharedPrefixLen(a, b []byte) (n int) {
+	for n < len(a) && n < len(b) && a[n] == b[n] {
+		n++
+	}
+	return n
+}
+
+// appendKey appends a key as the length of the prefix that it shares with the previous one, and the rest.
+func appendKey(dst, previous, key []byte) []byte {
+	shared := sharedPrefixLen(previous, key)
+	return codec.AppendSpan(binary.AppendUvarint(dst, uint64(shared)), key[shared:])
 }
 
 // compare orders rows by key, and those of one key from new to old.
@@ -50,8 +58,19 @@ func (r *Row) compare(o *Row) int {
 	return cmp.Compare(o.At, r.At)
 }
 
-// Sort puts rows into the order in which a Writer takes them.
-func Sort(rows []Row) { slices.SortFunc(rows, func(a, b Row) int { return a.compare(&b) }) }
+// EncodeFile sorts rows, and returns a file with them.
+func EncodeFile(h Header, points []RestorePoint, rows []Row) ([]byte, error) {
+	slices.SortFunc(rows, func(a, b Row) int { return a.compare(&b) })
+	var out bytes.Buffer
+	w := NewWriter(&out, h, points)
+	for i := range rows {
+		if err := w.Add(&rows[i]); err != nil {
+			return nil, err
+		}
+	}
+	_, err := w.Close()
+	return out.Bytes(), err
+}
 
 // The methods by which the rows of a block are compressed.
 const (
@@ -79,7 +98,7 @@ type Writer struct {
 	s2Buffer   []byte // what S2 has made
 	key        []byte // of the last row
 	at         uint64
-	when       int64
+	unixTime   int64
 	rows       uint64
 	size       uint64
 	failed     error
@@ -90,7 +109,16 @@ type Writer struct {
 	completeFrom ident.Revision // see footer
 }
 
-// NewWriter begins a file. Its restore points, the revisions whose times are known, are in order, and there is at least one.
+// WriteFile writes a file with the rows that eachRow passes to add, and returns its size.
+func WriteFile(out io.Writer, h Header, points []RestorePoint, eachRow func(add func(*Row) error) error) (int64, error) {
+	w := NewWriter(out, h, points)
+	if err := eachRow(w.Add); err != nil {
+		return 0, err
+	}
+	return w.Close()
+}
+
+// NewWriter begins a file. Its restore points are in order, and there is at least one.
 func NewWriter(out io.Writer, h Header, points []RestorePoint) *Writer {
 	w := &Writer{out: out, block: smallBlock, authors: map[Author]uint64{}, completeFrom: completeFrom(&h, points)}
 	if h.Level != Segment {
@@ -99,8 +127,8 @@ func NewWriter(out io.Writer, h Header, points []RestorePoint) *Writer {
 	if h.Level != BaseBackup {
 		w.filter = &filterWriter{}
 	}
-	list := appendRestorePoints(nil, points)
-	w.write(append(appendHeader(nil, &h, len(list)), list...))
+	list := encodeRestorePoints(points)
+	w.write(append(encodeHeader(&h, len(list)), list...))
 	return w
 }
 
@@ -115,35 +143,14 @@ func (w *Writer) write(b []byte) {
 func (w *Writer) Add(r *Row) error {
 	last := Row{Key: w.key, At: w.at}
 	invariant.Check(w.rows == 0 || last.compare(r) < 0, "a row of the archive at %x, %d comes after %x, %d", r.Key, r.At, w.key, w.at)
-	shared := 0
-	if len(w.buffer) == 0 {
+	previousKey := w.key
+	if len(w.buffer) == 0 { // the first row of a block does not depend on earlier rows
 		w.index.begin(w.key, r.Key)
-		w.when = 0
+		previousKey, w.unixTime = nil, 0
 		clear(w.authors)
-	} else {
-		for shared < len(w.key) && shared < len(r.Key) && w.key[shared] == r.Key[shared] {
-			shared++
-		}
 	}
-	b := binary.AppendUvarint(w.buffer, uint64(shared))
-	b = binary.AppendUvarint(b, uint64(len(r.Key)-shared))
-	b = append(b, r.Key[shared:]...)
-	b = binary.AppendUvarint(b, r.At)
-	b = binary.AppendVarint(b, r.UnixTime-w.when)
-	w.when = r.UnixTime
-	if r.Author == nil {
-		b = append(b, 0)
-	} else {
-		number, known := w.authors[*r.Author]
-		if !known {
-			number = uint64(len(w.authors)) + 1
-			w.authors[*r.Author] = number
-		}
-		b = binary.AppendUvarint(b, number)
-		if !known {
-			b = appendAuthor(b, r.Author)
-		}
-	}
+	b := binary.AppendUvarint(appendKey(w.buffer, previousKey, r.Key), r.At)
+	b = w.appendAuthor(binary.AppendVarint(b, r.UnixTime-w.unixTime), r.Author)
 	if r.Deleted {
 		b = append(b, 0)
 	} else {
@@ -153,12 +160,24 @@ func (w *Writer) Add(r *Row) error {
 	if w.filter != nil && r.Key[0] == store.FamilyVersion && !bytes.Equal(r.Key, w.key) {
 		w.filter.add(r.Key)
 	}
-	w.key, w.at = append(w.key[:0], r.Key...), r.At
+	w.key, w.at, w.unixTime = append(w.key[:0], r.Key...), r.At, r.UnixTime
 	w.rows++
 	if len(w.buffer) >= w.block {
 		w.flush()
 	}
 	return w.failed
+}
+
+// appendAuthor appends the number that an author has in this block, or 0 for none. A new author follows in full.
+func (w *Writer) appendAuthor(dst []byte, a *Author) []byte {
+	if a == nil {
+		return append(dst, 0)
+	}
+	if number, known := w.authors[*a]; known {
+		return binary.AppendUvarint(dst, number)
+	}
+	w.authors[*a] = uint64(len(w.authors)) + 1
+	return codec.AppendSpan(command.AppendCaller(binary.AppendUvarint(dst, w.authors[*a]), &a.Caller), a.Cause)
 }
 
 // flush writes the buffered rows as one block: length, method, compressed rows, CRC-32C. Rows that do not

@@ -5,6 +5,8 @@
 // what has changed since its last file. In the background it merges files, writes base backups and removes what is too old.
 // The Archivers of the other members poll how far the archive has come.
 //
+// Package archive explains the terms. The spool is a folder on the local disk that takes the segments during an outage.
+//
 // Invariants:
 //
 //	T1  Only what was committed and confirmed is written. So the archive is never ahead of the cluster, and
@@ -28,7 +30,6 @@ package archiver
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"runtime/debug"
@@ -37,6 +38,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/revtime"
@@ -47,10 +49,6 @@ import (
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/store"
 )
-
-// A timeline is the archive's folder for one unbroken history. A base backup is a file with the whole state, and a segment has the
-// changes of about a second. A restore test is a test restore. A backup ID is an id in the Raft log that ties files to a
-// history. The spool holds files on the local disk during an outage.
 
 // Node is a member as an Archiver needs it. Its methods may be called at any time.
 type Node interface {
@@ -129,8 +127,8 @@ type Archiver struct {
 
 	sawEncrypted atomic.Bool // maintenance has seen an encrypted timeline; see checkStillPlain
 
-	archivedSnapshots chan *snapshot // to a restore test or a base backup that waits for one
-	snapshotWanted    atomic.Bool    // one of them waits
+	archivedSnapshots chan *snapshot // see awaitArchivedSnapshot
+	snapshotWanted    atomic.Bool    // a restore test or a base backup waits for one
 
 	spooled atomic.Int64 // files put into the spool that no finished drain has covered
 	drainMu sync.Mutex   // held while they are moved
@@ -178,68 +176,47 @@ func (a *Archiver) Timeline() *archive.Timeline { return a.knownTimeline.Load() 
 
 // Run writes the archive until ctx ends. If it panics, Run returns that as an error, and the member must stop.
 func (a *Archiver) Run(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var group sync.WaitGroup
-	var maintenanceErr, rewrapErr error
-	group.Go(func() {
-		defer cancel()
-		maintenanceErr = a.recoverPanic(func() { a.runMaintenance(ctx) })
-	})
-	if a.keys != nil {
-		group.Go(func() {
-			defer cancel()
-			rewrapErr = a.recoverPanic(func() { a.runRewrapping(ctx) })
-		})
+	group, ctx := errgroup.WithContext(ctx)
+	for _, task := range []func(context.Context){a.runWriter, a.runMaintenance, a.runRewrapping} {
+		group.Go(func() error { return a.recoverPanic(ctx, task) })
 	}
-	err := a.recoverPanic(func() { a.runWriter(ctx) })
-	cancel()
-	group.Wait()
-	return errors.Join(err, maintenanceErr, rewrapErr)
+	return group.Wait()
 }
 
-func (a *Archiver) recoverPanic(run func()) (err error) {
+func (a *Archiver) recoverPanic(ctx context.Context, task func(context.Context)) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			a.Logger.Error("stopping: the archiver panicked", zap.Any("panic", p), zap.ByteString("stack", debug.Stack()))
 			err = fmt.Errorf("the archiver panicked: %v", p)
 		}
 	}()
-	run()
+	task(ctx)
 	return nil
 }
 
 // runWriter writes the latest changes once in each Interval while this member leads. Otherwise it polls how
 // far the leader has written.
 func (a *Archiver) runWriter(ctx context.Context) {
-	timer := a.Clock.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			a.writeFinalSegment()
-			return
-		case <-timer.C():
-		}
-		began, pause := a.Clock.Now(), a.Interval
+	for pause := time.Duration(0); node.Sleep(ctx, a.Clock, pause) == nil; {
+		began, period := a.Clock.Now(), a.Interval
 		_, leading := a.Node.ClusterTime()
 		var err error
 		if leading {
 			err = a.write(ctx, false)
 		} else {
 			a.stopWriting()
-			a.backupID, a.timelineWriter, pause = 0, nil, 5*a.Interval
+			a.backupID, period = 0, 5*a.Interval
 			a.Recent.stop()
 			err = a.pollProgress(ctx)
 		}
 		if ctx.Err() != nil {
-			a.writeFinalSegment()
-			return
+			break
 		}
 		a.reportOutage(err, leading)
 		a.expireCompactionHold()
-		timer.Reset(max(pause-(a.Clock.Now()-began), a.Interval/10))
+		pause = max(period-(a.Clock.Now()-began), a.Interval/10)
 	}
+	a.writeFinalSegment()
 }
 
 // writeFinalSegment writes what has changed since the last segment, because the only member is stopping (Confirmed is then
@@ -250,14 +227,9 @@ func (a *Archiver) writeFinalSegment() {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	timer := a.Clock.NewTimer(shutdownTimeout)
-	defer timer.Stop()
 	go func() {
 		defer cancel()
-		select {
-		case <-ctx.Done():
-		case <-timer.C():
-		}
+		_ = node.Sleep(ctx, a.Clock, shutdownTimeout) // an error means that the write is done
 	}()
 	if err := a.write(ctx, true); err != nil {
 		a.Logger.Warn("the last changes are not in the archive yet; they will be written when there is a leader again", zap.Error(err))
@@ -274,24 +246,24 @@ func (a *Archiver) triggerMaintenance() {
 
 // reportOutage logs that the archive fails, once it has for a while, and that it works again.
 func (a *Archiver) reportOutage(err error, leading bool) {
-	f := &a.outage
+	o := &a.outage
 	now := a.Clock.Now()
 	switch {
 	case err == nil:
-		if f.logged {
-			a.Logger.Info("the archive can be reached again", zap.String("archive", a.Location), zap.Duration("after", now-f.since))
+		if o.logged {
+			a.Logger.Info("the archive can be reached again", zap.String("archive", a.Location), zap.Duration("after", now-o.since))
 		}
-		*f = outage{}
-	case !f.active:
-		*f = outage{since: now, active: true}
+		*o = outage{}
+	case !o.active:
+		*o = outage{since: now, active: true}
 		a.Logger.Debug("the archive cannot be written", zap.String("archive", a.Location), zap.Error(err))
-	case !f.logged && now-f.since >= warnAfter:
-		f.logged = true
+	case !o.logged && now-o.since >= warnAfter:
+		o.logged = true
 		what := "the archive cannot be read"
 		if leading {
 			what = "the archive cannot be written; will retry, and will then write the changes made meanwhile"
 		}
-		a.Logger.Warn(what, zap.String("archive", a.Location), zap.Duration("since", now-f.since), zap.Error(err))
+		a.Logger.Warn(what, zap.String("archive", a.Location), zap.Duration("since", now-o.since), zap.Error(err))
 	}
 	a.setProblem(problemWrite, err)
 }

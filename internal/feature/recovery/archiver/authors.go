@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -8,17 +9,10 @@ import (
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/changelog"
-	"holdfast/internal/storage/store"
 )
 
-// addAuthors sets the time of each version of a key, and its caller if the changelog (the record of requests) has it.
-func (a *Archiver) addAuthors(snap *snapshot, rows []archive.Row) (err error) {
-	var versions []*archive.Row
-	for i := range rows {
-		if rows[i].Key[0] == store.FamilyVersion {
-			versions = append(versions, &rows[i])
-		}
-	}
+// addAuthors sets the time of each version of a key, and its caller if the changelog has it. It reorders versions.
+func (a *Archiver) addAuthors(snap *snapshot, versions []archive.Row) (err error) {
 	if len(versions) == 0 {
 		return nil
 	}
@@ -27,8 +21,9 @@ func (a *Archiver) addAuthors(snap *snapshot, rows []archive.Row) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, finder.Close()) }()
-	slices.SortFunc(versions, func(a, b *archive.Row) int { return int(int64(a.At) - int64(b.At)) }) // the changelog is in this order
-	for i, r := range versions {
+	slices.SortFunc(versions, func(a, b archive.Row) int { return cmp.Compare(a.At, b.At) }) // the changelog is in this order
+	for i := range versions {
+		r := &versions[i]
 		if i > 0 && r.At == versions[i-1].At {
 			r.UnixTime, r.Author = versions[i-1].UnixTime, versions[i-1].Author
 			continue
@@ -37,13 +32,13 @@ func (a *Archiver) addAuthors(snap *snapshot, rows []archive.Row) (err error) {
 		if at, ok := a.Times.MadeAt(revision); ok {
 			r.UnixTime = at.Unix()
 		}
-		n, c, ok, err := finder.Find(revision)
+		record, change, ok, err := finder.Find(revision)
 		if err != nil {
 			return err
 		}
 		if ok {
-			r.UnixTime = n.Wall / int64(time.Second)
-			r.Author = &archive.Author{Caller: n.Callers[c.Caller].Caller, Cause: c.Cause(revision)}
+			r.UnixTime = record.Wall / int64(time.Second)
+			r.Author = &archive.Author{Caller: record.Callers[change.Caller].Caller, Cause: change.Cause(revision)}
 		}
 	}
 	return nil

@@ -2,6 +2,7 @@ package archiver
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -16,43 +17,31 @@ import (
 // comparison compares the records of a store with those in the archive. Both come in the order of their keys.
 type comparison struct {
 	next     func() (*archive.Row, bool)
-	archived *archive.Row // the next one in the archive, if there are more
-	more     bool
+	archived *archive.Row // the next record of the archive; nil after the last
 
-	keys, leases, others int    // how many differ
-	first                string // says what differs first
+	differences map[byte]int // by family
+	first       string       // says what differs first
 }
 
 // add compares the next record of the store.
-func (c *comparison) add(stored *archive.Row) {
-	for c.more && bytes.Compare(c.archived.Key, stored.Key) < 0 {
+func (c *comparison) add(stored *archive.Row) error {
+	for c.archived != nil && bytes.Compare(c.archived.Key, stored.Key) < 0 {
 		c.differs(nil, c.archived)
 	}
-	if !c.more || !bytes.Equal(c.archived.Key, stored.Key) {
+	switch {
+	case c.archived == nil || !bytes.Equal(c.archived.Key, stored.Key):
 		c.differs(stored, nil)
-		return
-	}
-	if !bytes.Equal(c.archived.Record, stored.Record) || stored.Key[0] == store.FamilyVersion && c.archived.At != stored.At {
+	case !bytes.Equal(c.archived.Record, stored.Record) || stored.Key[0] == store.FamilyVersion && c.archived.At != stored.At:
 		c.differs(stored, c.archived)
-		return
+	default:
+		c.archived, _ = c.next()
 	}
-	c.archived, c.more = c.next()
+	return nil
 }
 
 // differs counts a difference, and advances in the archive if that has the record. One of the two may be nil.
 func (c *comparison) differs(stored, archived *archive.Row) {
-	either := stored
-	if either == nil {
-		either = archived
-	}
-	switch either.Key[0] {
-	case store.FamilyVersion:
-		c.keys++
-	case store.FamilyLease:
-		c.leases++
-	default:
-		c.others++
-	}
+	c.differences[cmp.Or(stored, archived).Key[0]]++
 	if c.first == "" {
 		one, other := describe(stored), describe(archived)
 		if one == other {
@@ -61,7 +50,7 @@ func (c *comparison) differs(stored, archived *archive.Row) {
 		c.first = fmt.Sprintf("the store has %s, and the archive has %s", one, other)
 	}
 	if archived != nil {
-		c.archived, c.more = c.next()
+		c.archived, _ = c.next()
 	}
 }
 
@@ -70,7 +59,8 @@ func (c *comparison) result(at ident.Revision) error {
 	if c.first == "" {
 		return nil
 	}
-	return fmt.Errorf("%w at revision %d: there are %d differences in keys, %d in leases, and %d in users and roles; the first is that %s", errArchiveDiffers, at, c.keys, c.leases, c.others, c.first)
+	return fmt.Errorf("%w at revision %d: there are %d differences in keys, %d in leases, and %d in users and roles; the first is that %s", errArchiveDiffers, at,
+		c.differences[store.FamilyVersion], c.differences[store.FamilyLease], c.differences[store.FamilyAuth], c.first)
 }
 
 // maxDescription is how many bytes of the description of a record are shown: keys may be long.

@@ -27,15 +27,11 @@ func copyOf(t *testing.T, s *nodetest.Member) *nodetest.Member {
 
 // keysIn returns the keys of the last state of a timeline.
 func keysIn(timeline *archive.Timeline) (keys string, err error) {
-	way, err := timeline.Find(context.Background(), archive.RecoveryTarget{})
+	plan, err := timeline.Find(context.Background(), archive.RecoveryTarget{})
 	if err != nil {
 		return "", err
 	}
-	m, err := way.Merge(context.Background())
-	if err != nil {
-		return "", err
-	}
-	err = archive.VisitState(m, way.Target, func(r *archive.Row) error {
+	err = plan.VisitState(context.Background(), func(r *archive.Row) error {
 		if r.Key[0] == 'v' {
 			keys += string(r.Key[1:len(r.Key)-1]) + " "
 		}

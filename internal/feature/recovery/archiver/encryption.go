@@ -10,12 +10,12 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/crypt"
 )
 
-// This file keeps plain files out of an encrypted archive (T8), and has the leader follow a rotation of the master key. A timeline is the archive's
-// folder for one unbroken history. The spool holds files on the local disk during an outage.
+// This file keeps plain files out of an encrypted archive (T8), and has the leader follow a rotation of the master key.
 
 func isEncrypted(l archive.Timeline) bool { return l.Encrypted() }
 
@@ -54,7 +54,6 @@ func (a *Archiver) checkStillPlain(ctx context.Context, w *timelineWriter, snap 
 	a.sawEncrypted.Store(false)
 	if err = a.checkPlain(ctx, timelines); err != nil {
 		a.stopWriting()
-		a.timelineWriter = nil
 	}
 	return err
 }
@@ -73,7 +72,7 @@ func (a *Archiver) checkCanEncrypt(ctx context.Context, before *timelineMatch) e
 	if _, err := a.Keyring.Keys(ctx); errors.Is(err, crypt.ErrUnavailable) {
 		return fmt.Errorf("an encrypted line cannot begin: %w", err)
 	}
-	if before.timeline.ObjectStore == nil || before.timeline.Encrypted() {
+	if !before.found() || before.timeline.Encrypted() {
 		return nil
 	}
 	for _, m := range a.Versions().Members {
@@ -118,17 +117,10 @@ func (a *Archiver) drainTarget(ctx context.Context, folder string) (*archive.Tim
 // runRewrapping keeps the key objects up to date while this member writes a timeline. It looks at them when the listed master keys change, and
 // otherwise as often as maintenance does. It does not wait for maintenance, which may take hours.
 func (a *Archiver) runRewrapping(ctx context.Context) {
-	ticker := a.Clock.NewTicker(2 * a.Interval)
-	defer ticker.Stop()
 	var lastTimeline *archive.Timeline
 	var lastListed string
 	var due time.Duration
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C():
-		}
+	for a.keys != nil && node.Sleep(ctx, a.Clock, 2*a.Interval) == nil {
 		timeline := a.writing.Load()
 		if timeline == nil {
 			continue
@@ -157,14 +149,14 @@ func (a *Archiver) runRewrapping(ctx context.Context) {
 
 // rewrap brings the key objects of a timeline up to date. To all other timelines that its keys open it only adds keys.
 func (a *Archiver) rewrap(ctx context.Context, own *archive.Timeline) error {
-	one := func(l *archive.Timeline) error {
+	rewrapOne := func(l *archive.Timeline) error {
 		changed, err := l.Rewrap(ctx, l == own)
 		if changed && err == nil {
 			a.Logger.Info("wrapped the data keys of the archive with the listed master keys", zap.String("line", l.Folder))
 		}
 		return err
 	}
-	if err := one(own); err != nil {
+	if err := rewrapOne(own); err != nil {
 		return err
 	}
 	timelines, err := archive.Timelines(ctx, a.ObjectStore, a.keys)
@@ -172,7 +164,7 @@ func (a *Archiver) rewrap(ctx context.Context, own *archive.Timeline) error {
 		if other.Folder == own.Folder {
 			continue
 		}
-		failed := one(&other)
+		failed := rewrapOne(&other)
 		if _, locked := errors.AsType[*crypt.KeyError](failed); !locked {
 			err = errors.Join(err, failed)
 		}

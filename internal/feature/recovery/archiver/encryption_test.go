@@ -131,9 +131,9 @@ func (v *vault) checkStates(folder string, ring *crypt.Keyring) {
 	check(v.t, err)
 	timeline := timelines[slices.IndexFunc(timelines, func(l archive.Timeline) bool { return l.Folder == folder })]
 	for _, at := range slices.Sorted(maps.Keys(v.states)) {
-		way, err := timeline.Find(context.Background(), archive.RecoveryTarget{Revision: at})
+		plan, err := timeline.Find(context.Background(), archive.RecoveryTarget{Revision: at})
 		check(v.t, err)
-		if got := v.bring(way, "restored"); got != v.states[at] {
+		if got := v.bring(plan, "restored"); got != v.states[at] {
 			v.t.Errorf("revision %d was\n%s, restored is\n%s", at, v.states[at], got)
 		}
 	}
@@ -240,7 +240,12 @@ func TestPlainSpoolAfterSwitch(t *testing.T) {
 		files, err := v.archiver.Timeline().Files(context.Background())
 		check(t, err)
 		spooled := slices.ContainsFunc(files, func(f archive.File) bool { return f.Level != archive.BaseBackup && f.Start.Revision == 1 })
-		if left, err := v.archiver.spoolBytes(context.Background()); err != nil || left > 0 || !spooled || v.bucket.has("secret") {
+		var left int64
+		err = v.archiver.eachSpooled(t.Context(), func(_ *archive.Timeline, files []archive.File) error {
+			left += archive.TotalSize(files)
+			return nil
+		})
+		if err != nil || left > 0 || !spooled || v.bucket.has("secret") {
 			t.Errorf("%d bytes are left in the spool (%v), the line has them: %v, the bucket has seen the secret: %v", left, err, spooled, v.bucket.has("secret"))
 		}
 		v.stop()

@@ -2,25 +2,17 @@ package archiver
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
 	"holdfast/internal/feature/recovery/archive"
-	"holdfast/internal/feature/recovery/objstore"
-	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
-	"holdfast/internal/storage/store"
 )
-
-// A timeline is the archive's folder for one unbroken history. A segment is a file of changes, and a base backup one with the whole
-// state. A backup ID is an id in the Raft log; each file names one. A local record is in this member's store only.
 
 // followerState is what a follower knows of the archive that the leader writes.
 type followerState struct {
@@ -29,19 +21,27 @@ type followerState struct {
 	end      archive.Position
 }
 
-// timelineMatch is the timeline that this store has most recently been part of.
+// timelineMatch says how a timeline relates to this member's store.
 type timelineMatch struct {
-	timeline  archive.Timeline // has no ObjectStore if there is none
-	end       archive.RestorePoint
-	mine      bool // a writer of this cluster has written its end
-	continues bool // the store has the end of the timeline in its past, and this member may add to the timeline
-	empty     bool // the timeline has no file
+	timeline archive.Timeline
+	end      archive.RestorePoint
+	// rank is the place of the timeline's latest backup ID among those that the store knows, or -1. The higher it is, the
+	// more recently the store has been part of the timeline.
+	rank      int
+	mine      bool  // a writer of this cluster has written its end
+	continues bool  // the store has the end of the timeline in its past, and this member may add to the timeline
+	empty     bool  // the timeline has no file
+	locked    error // why the keys do not open it, or nil
+	foreign   bool  // it is locked, and of another cluster
 }
 
-// findTimeline looks for the timeline of this store. Backup IDs order the timelines: a store knows the backup ID with which its timeline began, or that of a
-// later file. UnusableFile files do not stop it. What they held is written again, or a base backup follows.
+// found reports whether there is a timeline.
+func (m *timelineMatch) found() bool { return m.timeline.ObjectStore != nil }
+
+// findTimeline returns the timeline that this store has most recently been part of. A store knows the backup ID with which its
+// timeline began, or that of a later file. Unusable files do not stop the search: what they held is written again, or a base backup follows.
 //
-// It fails if a timeline that the keys do not open may be the timeline of this store, or if they open none of the encrypted timelines (T8).
+// It fails if a timeline that the keys do not open may be that of this store, or if they open none of the encrypted timelines (T8).
 func (a *Archiver) findTimeline(ctx context.Context) (timelineMatch, error) {
 	match, err := a.findTimelineExcept(ctx, archive.TimelineFolder(a.backupID))
 	if archive.IsLocked(err) {
@@ -50,62 +50,72 @@ func (a *Archiver) findTimeline(ctx context.Context) (timelineMatch, error) {
 	return match, err
 }
 
-// findTimelineExcept is findTimeline for any goroutine. It ignores the folder beginning while that has no files.
-func (a *Archiver) findTimelineExcept(ctx context.Context, beginning string) (match timelineMatch, err error) {
+// findTimelineExcept is findTimeline for any goroutine. It ignores the folder that this member is about to begin, while that has no files.
+func (a *Archiver) findTimelineExcept(ctx context.Context, beginning string) (timelineMatch, error) {
 	timelines, err := archive.Timelines(ctx, a.ObjectStore, a.keys)
 	if err != nil {
-		return match, err
+		return timelineMatch{}, err
 	}
-	best, lockedRank := -1, -1
-	var locked, foreign error // about a timeline that may be of this cluster, and about one of another
-	opened := false
+	best, bestLocked := timelineMatch{rank: -1}, timelineMatch{rank: -1}
+	var foreignLocked error
+	opensAny := false // the keys open an encrypted timeline
 	for _, timeline := range timelines {
-		files, err := timeline.Files(ctx)
-		if err != nil {
-			return match, err
-		}
-		if len(files) == 0 && timeline.Folder == beginning {
-			continue // this member is about to begin it
-		}
-		var header archive.Header
-		var end archive.RestorePoint
-		readErr := timeline.Unlock(ctx)
-		if readErr == nil {
-			header, end, readErr = timeline.Newest(ctx, files)
-		}
-		if readErr != nil && !errors.Is(readErr, archive.ErrEmpty) && !archive.IsLocked(readErr) {
-			return match, readErr
-		}
-		backups, err := a.Node.BackupMarks()
-		if err != nil {
-			return match, err
-		}
-		rank := max(indexOfBackup(backups, header.BackupID), slices.IndexFunc(backups, func(m machine.BackupMark) bool { return archive.TimelineFolder(m.ID) == timeline.Folder }))
-		opened = opened || timeline.Encrypted() && !archive.IsLocked(readErr)
+		m, err := a.matchTimeline(ctx, timeline)
 		switch {
-		case archive.IsLocked(readErr):
-			cluster, err := timeline.Cluster(ctx)
-			if err != nil {
-				return match, err
+		case m.empty && timeline.Folder == beginning:
+		case err != nil:
+			return timelineMatch{}, err
+		case m.foreign:
+			foreignLocked = m.locked
+		case m.locked == nil:
+			opensAny = opensAny || timeline.Encrypted()
+			if m.rank > best.rank || m.rank == best.rank && m.rank >= 0 && best.end.Position.Before(m.end.Position) {
+				best = m
 			}
-			if cluster != 0 && cluster != a.Node.ClusterID() && rank < 0 {
-				foreign = readErr
-			} else if rank >= lockedRank {
-				locked, lockedRank = readErr, rank
-			}
-		case rank > best || rank == best && rank >= 0 && match.end.Position.Before(end.Position):
-			ahead := slices.ContainsFunc(files, func(file archive.File) bool { return a.isBehind(file.End) })
-			writable := timeline.Encrypted() || a.keys == nil
-			best, match = rank, timelineMatch{timeline, end, indexOfBackup(backups, header.BackupID) >= 0, writable && !ahead && a.hasInHistory(backups, header, end), len(files) == 0}
+		case m.rank >= bestLocked.rank:
+			bestLocked = m
 		}
 	}
-	if locked != nil && (lockedRank >= best || !match.timeline.Encrypted()) {
-		return timelineMatch{}, locked
+	switch {
+	case bestLocked.locked != nil && (bestLocked.rank >= best.rank || !best.timeline.Encrypted()):
+		return timelineMatch{}, bestLocked.locked
+	case foreignLocked != nil && !opensAny:
+		return timelineMatch{}, foreignLocked
 	}
-	if foreign != nil && !opened {
-		return timelineMatch{}, foreign
+	return best, nil
+}
+
+// matchTimeline reads the end of a timeline and compares it with the store.
+func (a *Archiver) matchTimeline(ctx context.Context, timeline archive.Timeline) (timelineMatch, error) {
+	files, err := timeline.Files(ctx)
+	if err != nil {
+		return timelineMatch{}, err
 	}
-	return match, nil
+	m := timelineMatch{timeline: timeline, empty: len(files) == 0}
+	var header archive.Header
+	if err = timeline.Unlock(ctx); err == nil {
+		header, m.end, err = timeline.Newest(ctx, files)
+	}
+	if archive.IsLocked(err) {
+		m.locked = err
+	} else if err != nil && !errors.Is(err, archive.ErrEmpty) {
+		return m, err
+	}
+	backups, err := a.Node.BackupMarks()
+	if err != nil {
+		return m, err
+	}
+	first := slices.IndexFunc(backups, func(b machine.BackupMark) bool { return archive.TimelineFolder(b.ID) == timeline.Folder })
+	last := indexOfBackup(backups, header.BackupID)
+	m.rank, m.mine = max(first, last), last >= 0
+	if m.locked != nil {
+		cluster, err := timeline.Cluster(ctx)
+		m.foreign = cluster != 0 && cluster != a.Node.ClusterID() && m.rank < 0
+		return m, err
+	}
+	ahead := slices.ContainsFunc(files, func(f archive.File) bool { return a.isBehind(f.End) })
+	m.continues = (timeline.Encrypted() || a.keys == nil) && !ahead && a.hasInHistory(backups, header, m.end)
+	return m, nil
 }
 
 // indexOfBackup returns where a backup ID is among backup IDs, or -1.
@@ -168,12 +178,12 @@ func (a *Archiver) checkForeignWriter(ctx context.Context, w *timelineWriter) er
 // hasInHistoryAfterSync is hasInHistory for a member that may have lost the leadership unknowingly. Proposing a backup ID brings it up to
 // date.
 func (a *Archiver) hasInHistoryAfterSync(ctx context.Context, header archive.Header, end archive.RestorePoint) (bool, error) {
-	for marked := false; ; marked = true {
+	for synced := false; ; synced = true {
 		backups, err := a.Node.BackupMarks()
 		if err != nil {
 			return false, err
 		}
-		if own := a.hasInHistory(backups, header, end); own || marked {
+		if own := a.hasInHistory(backups, header, end); own || synced {
 			return own, nil
 		}
 		if _, err := a.Node.MarkBackup(ctx); err != nil {
@@ -190,7 +200,7 @@ func (a *Archiver) abandonTimeline(w *timelineWriter) error {
 	a.Logger.Error("a cluster with a different history has written into the line of this one, probably a copy of a member's disk; give it another --archive",
 		zap.String("archive", a.Location), zap.String("line", w.timeline.Folder))
 	a.stopWriting()
-	a.backupID, a.timelineWriter = 0, nil
+	a.backupID = 0
 	return errShared
 }
 
@@ -218,118 +228,12 @@ func (a *Archiver) pollProgress(ctx context.Context) error {
 		r, err := s.timeline.Open(ctx, &s.last)
 		if err != nil {
 			s.timeline = nil
-			return ignoreUnusable(err) // the leader handles unusable files
+			return archive.IgnoreUnusable(err) // the leader handles unusable files
 		}
 		s.end = s.last.End
-		a.setArchived(r.RestorePoints[len(r.RestorePoints)-1])
+		a.setArchived(r.LastPoint())
 	} else if a.Node.Applied().Revision <= s.end.Revision {
 		a.advancedAt = a.Clock.Now() // there is nothing to wait for
 	}
 	return nil
-}
-
-// The local record with the timeline that was last seen:
-//
-//	m "local/archive" 00  ->  version (1 byte) | length of the folder (1 byte) | folder | place | crc32c (4, big endian)
-//
-// The version is 2 if this member has a key, or has seen an encrypted timeline. Older releases ignore such a record, so they have no timeline to which they
-// could add plain files from their spool.
-const (
-	plainRecord     = 1
-	encryptedRecord = 2
-)
-
-var (
-	recordKey = store.LocalKey("archive")
-)
-
-var errMissing = errors.New("the archive is missing")
-
-// abandonKey is that of a local record without a value. While it is there, the member continues no timeline.
-var abandonKey = store.LocalKey("archive-leave")
-
-// AbandonTimeline makes the member of a store begin a new timeline when it next leads, because the cluster that wrote the old one may still run.
-func AbandonTimeline(db *store.DB) error {
-	return updateLocal(func() error { return errors.Join(db.Set(abandonKey, nil, pebble.NoSync), db.Flush()) })
-}
-
-// updateLocal runs do, which writes local records, and converts a failure of the store to an error.
-func updateLocal(do func() error) (err error) {
-	defer store.Recover(&err)
-	return store.WrapRead("record the archive's position", do())
-}
-
-// updateStore is updateLocal for the member's current store.
-func (a *Archiver) updateStore(do func(*store.DB) error) error {
-	return updateLocal(func() error { return a.Node.WithStore(do) })
-}
-
-// readLocal returns a local record.
-func (a *Archiver) readLocal(key []byte) (value []byte, there bool, err error) {
-	h, err := a.Node.Hold()
-	if err != nil {
-		return nil, false, err
-	}
-	defer h.Release()
-	return store.Get(h.DB.DB, key, "read the archive's position")
-}
-
-// saveTimeline records the timeline in this member's store.
-func (a *Archiver) saveTimeline(timeline archive.Timeline) error {
-	a.knownTimeline.Store(&timeline)
-	if a.keys != nil {
-		return a.saveFolder(timeline.Folder, encryptedRecord)
-	}
-	return a.saveFolder(timeline.Folder, plainRecord)
-}
-
-func (a *Archiver) saveFolder(folder string, version byte) error {
-	b := append([]byte{version, byte(len(folder))}, folder...)
-	b = append(b, a.Location...)
-	b = codec.Seal(b)
-	before, _, err := a.readLocal(recordKey)
-	if err != nil || slices.Equal(before, b) {
-		return err
-	}
-	return a.updateStore(func(db *store.DB) error {
-		err := db.Set(recordKey, b, pebble.NoSync)
-		if err == nil && version == encryptedRecord && len(before) > 0 && before[0] == plainRecord {
-			err = db.Flush() // a kill must not bring the plain record back
-		}
-		return err
-	})
-}
-
-// savedFolder returns the folder that saveTimeline has recorded for this location, or "". A damaged record counts as none.
-func (a *Archiver) savedFolder() (folder string, err error) {
-	value, _, err := a.readLocal(recordKey)
-	if err != nil {
-		return "", err
-	}
-	end := len(value) - 4
-	if end < 2 || value[0] != plainRecord && value[0] != encryptedRecord || codec.Checksum(value[:end]) != binary.BigEndian.Uint32(value[end:]) || 2+int(value[1]) > end {
-		return "", nil
-	}
-	folder, place := string(value[2:2+value[1]]), string(value[2+value[1]:end])
-	if place != a.Location {
-		return "", nil
-	}
-	return folder, nil
-}
-
-// checkMounted refuses to begin a new timeline where this member has seen one that is gone: a directory that
-// is not mounted looks like an empty one.
-func (a *Archiver) checkMounted(ctx context.Context) error {
-	folder, err := a.savedFolder()
-	if err != nil || folder == "" {
-		return err
-	}
-	entries, err := a.ObjectStore.List(ctx, "", "")
-	if err != nil {
-		return err
-	}
-	if slices.ContainsFunc(entries, func(e objstore.Entry) bool { return e.Name == folder }) {
-		return nil
-	}
-	return fmt.Errorf("%w: %s has no folder %s, where this cluster has written before; mount it, or make an empty folder of that name to start a new archive", errMissing, a.Location, folder)
 }

@@ -7,6 +7,7 @@ import (
 
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/metric"
 )
 
 // problemKind is something that can be wrong with the archive, independently of the others.
@@ -53,11 +54,7 @@ func (a *Archiver) setProblem(kind problemKind, err error) {
 	if h.problems[problemWrite].text == "" && kind == problemWrite {
 		h.spool = ""
 	}
-	failing := 0.0
-	if h.problems != [problemKinds]problem{} {
-		failing = 1
-	}
-	a.Metrics.failing.Set(failing)
+	a.Metrics.failing.Set(metric.Bool(h.problems != [problemKinds]problem{}))
 }
 
 func (a *Archiver) hasProblem(kind problemKind) bool {
@@ -66,8 +63,10 @@ func (a *Archiver) hasProblem(kind problemKind) bool {
 	return a.health.problems[kind].text != ""
 }
 
-// stopWriting forgets the problems that only the writer of a timeline can solve. The next writer finds them again.
+// stopWriting ends this member's writing of its timeline. It forgets the problems that only the writer can solve. The
+// next writer finds them again.
 func (a *Archiver) stopWriting() {
+	a.timelineWriter = nil
 	a.writing.Store(nil)
 	for _, kind := range []problemKind{problemRestore, problemMaintenance, problemShared, problemKeys} {
 		a.setProblem(kind, nil)
@@ -88,7 +87,7 @@ func (a *Archiver) Report() archive.Report {
 	defer h.Unlock()
 	r := archive.Report{Location: a.Location, Writing: a.writing.Load() != nil, Revision: h.revision, Time: h.time}
 	var texts []string
-	for t, p := range h.problems {
+	for kind, p := range h.problems {
 		if p.text == "" {
 			continue
 		}
@@ -96,9 +95,9 @@ func (a *Archiver) Report() archive.Report {
 			r.FailingSince = p.since
 		}
 		switch {
-		case problemKind(t) == problemWrite:
+		case problemKind(kind) == problemWrite:
 			texts = append(texts, p.text+h.spool)
-		case problemKind(t) == problemRestore || h.problems[problemWrite].text == "": // otherwise it has the same cause
+		case problemKind(kind) == problemRestore || h.problems[problemWrite].text == "": // otherwise it has the same cause
 			texts = append(texts, p.text)
 		}
 	}

@@ -42,7 +42,7 @@ func TestLeaderChangesWhileAway(t *testing.T) {
 }
 
 func changeLeader(t *testing.T, killed bool, at int, ring *crypt.Keyring) {
-	_, seats := nodetest.StartCluster(t, 3, nil)
+	_, seats := nodetest.StartCluster(t, 3, slowTicks)
 	disk := vfs.NewMem()
 	store := &unreliable{Store: objstore.Directory(disk, "a")}
 	spools := map[*nodetest.Member]vfs.FS{}
@@ -96,21 +96,19 @@ func changeLeader(t *testing.T, killed bool, at int, ring *crypt.Keyring) {
 	}
 	store.away.Store(false)
 	rigs[leader].put("last", 0)
-	way := rigs[leader].archived()
+	plan := rigs[leader].archived()
 	pass(2 * time.Minute) // the first leader moves its files, too
 	if timelines := rigs[leader].lines(); len(timelines) != 1 {
 		t.Fatalf("there are %d lines", len(timelines))
 	}
 	for revision, want := range states {
-		way, err := way.Timeline.Find(context.Background(), archive.RecoveryTarget{Revision: revision})
+		plan, err := plan.Timeline.Find(context.Background(), archive.RecoveryTarget{Revision: revision})
 		if err != nil {
 			t.Errorf("revision %d: %v", revision, err)
 			continue
 		}
-		files, err := way.Merge(context.Background())
-		check(t, err)
 		got := ""
-		check(t, archive.VisitState(files, way.Target, func(r *archive.Row) error {
+		check(t, plan.VisitState(context.Background(), func(r *archive.Row) error {
 			if r.Key[0] == 'v' && r.Key[1] == 'k' {
 				got += string(r.Key[1:len(r.Key)-1]) + " "
 			}

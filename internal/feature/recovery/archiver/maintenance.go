@@ -1,9 +1,11 @@
 package archiver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 	"time"
@@ -13,10 +15,6 @@ import (
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/ident"
 )
-
-// Maintenance works on a timeline, the archive's folder for one cluster's history. A base backup is a file with the
-// whole state, and a segment has the changes of about a second. A restore test is a test restore. Progress records say
-// how far the timeline should reach, so that lost files are noticed.
 
 const maxMaintenanceInterval = 10 * time.Minute
 
@@ -39,17 +37,17 @@ func (state *maintenanceState) usable(files []archive.File) []archive.File {
 }
 
 // setExpected takes over the restorable ranges that the previous writer has recorded.
-func (state *maintenanceState) setExpected(spans []archive.Range) {
+func (state *maintenanceState) setExpected(ranges []archive.Range) {
 	state.mu.Lock()
 	defer state.mu.Unlock()
-	state.expected = spans
+	state.expected = ranges
 }
 
 // updateExpected adds restorable ranges, drops what lies before a position, and returns the result. Any goroutine may call it.
-func (state *maintenanceState) updateExpected(spans []archive.Range, from archive.Position) []archive.Range {
+func (state *maintenanceState) updateExpected(ranges []archive.Range, from archive.Position) []archive.Range {
 	state.mu.Lock()
 	defer state.mu.Unlock()
-	state.expected = archive.Union(slices.Concat(state.expected, spans), from)
+	state.expected = archive.Union(slices.Concat(state.expected, ranges), from)
 	return state.expected
 }
 
@@ -169,13 +167,6 @@ func (a *Archiver) markUnusable(err error) bool {
 	return unusable
 }
 
-func ignoreUnusable(err error) error {
-	if _, unusable := archive.UnusableFile(err); unusable {
-		return nil
-	}
-	return err
-}
-
 // ensureBaseBackup writes a base backup if the last state cannot be restored, or if the last base backup is old. end is where the timeline is known to reach.
 func (a *Archiver) ensureBaseBackup(ctx context.Context, timeline *archive.Timeline, files []archive.File, end archive.Position) ([]archive.File, error) {
 	// The files do not show a gap until the writer has added a segment after it.
@@ -188,15 +179,9 @@ func (a *Archiver) ensureBaseBackup(ctx context.Context, timeline *archive.Timel
 	for again := true; again; again = a.markUnusable(err) {
 		age, err = a.checkRestorable(ctx, timeline, files, end)
 	}
-	broken := errors.Is(err, errNeedsBaseBackup)
 	switch {
-	case broken:
-		// A writer counts the gaps that it leaves itself.
-		bases := archive.BaseBackups(files)
-		left := len(bases) == 0 || bases[0].End.Before(skipped) || slices.ContainsFunc(files, func(f archive.File) bool {
-			return f.Level != archive.BaseBackup && f.Start.Index == 0 && bases[0].End.Before(f.End)
-		})
-		if !a.hasProblem(problemRestore) && !left {
+	case errors.Is(err, errNeedsBaseBackup):
+		if !a.hasProblem(problemRestore) && !writerLeftGap(files, skipped) { // the writer counts its own gaps
 			a.Metrics.gaps.Inc()
 		}
 		a.setProblem(problemRestore, err)
@@ -215,10 +200,19 @@ func (a *Archiver) ensureBaseBackup(ctx context.Context, timeline *archive.Timel
 	return append(files, base), nil
 }
 
+// writerLeftGap reports whether the timeline lacks a base backup because it is new, or because a writer has skipped
+// changes. This member has skipped them up to skipped. A writer begins the segment after a gap at the index 0.
+func writerLeftGap(files []archive.File, skipped archive.Position) bool {
+	bases := archive.BaseBackups(files)
+	return len(bases) == 0 || bases[0].End.Before(skipped) || slices.ContainsFunc(files, func(f archive.File) bool {
+		return f.Level != archive.BaseBackup && f.Start.Index == 0 && bases[0].End.Before(f.End)
+	})
+}
+
 var errNeedsBaseBackup = errors.New("the last state cannot be restored until a new base is written")
 
-// checkRestorable returns the age of the last base backup, if usable files continue it to the end of the timeline. It reads each of their segments
-// once.
+// checkRestorable returns the age of the last base backup, if usable files continue it to the end of the timeline. It reads
+// each new segment once.
 func (a *Archiver) checkRestorable(ctx context.Context, timeline *archive.Timeline, files []archive.File, end archive.Position) (age time.Duration, err error) {
 	state := &a.maintenance
 	usable := state.usable(files)
@@ -231,9 +225,8 @@ func (a *Archiver) checkRestorable(ctx context.Context, timeline *archive.Timeli
 	case bases[0] != archive.BaseBackups(files)[0]:
 		return 0, fmt.Errorf("%w: the last base cannot be used", errNeedsBaseBackup)
 	}
-	chain, complete := archive.ChainToEnd(usable, bases[0].End)
-	reached := append(bases[:1:1], chain...)[len(chain)].End
-	if !complete || reached.Before(end) || slices.ContainsFunc(files, func(f archive.File) bool { return reached.Before(f.End) }) {
+	chain := archive.Chain(usable, bases[0])
+	if reached := archive.EndOf(chain); reached.Before(end) || reached.Before(archive.EndOf(files)) {
 		return 0, fmt.Errorf("%w: changes after revision %d are missing or damaged", errNeedsBaseBackup, reached.Revision)
 	}
 	checked := map[archive.File]bool{}
@@ -263,7 +256,7 @@ func (a *Archiver) mergeAll(ctx context.Context, timeline *archive.Timeline, fil
 			continue
 		}
 		var merged archive.File
-		err := timeline.CheckOneHistory(ctx, usable, group[0].Start, group[len(group)-1].End)
+		err := timeline.CheckOneHistory(ctx, usable, group[0].Start, archive.EndOf(group))
 		if err == nil {
 			merged, err = a.merge(ctx, timeline, level+1, group)
 		}
@@ -301,19 +294,11 @@ func (a *Archiver) merge(ctx context.Context, timeline *archive.Timeline, level 
 	if err != nil {
 		return f, err
 	}
-	f = archive.File{Level: level, Start: group[0].Start, End: group[len(group)-1].End, Unique: a.uniqueSuffix()}
-	u, err := timeline.Objects().Create(ctx, timeline.Path(&f))
+	f = archive.File{Level: level, Start: group[0].Start, End: archive.EndOf(group)}
+	f, err = a.upload(ctx, timeline, f, func(out io.Writer) (int64, error) { return archive.MergeFiles(out, level, readers) })
 	if err != nil {
 		return f, err
 	}
-	defer u.Abort()
-	if f.Size, err = archive.MergeFiles(u, level, readers); err != nil {
-		return f, err
-	}
-	if err := u.Complete(); err != nil {
-		return f, err
-	}
-	a.Metrics.bytes.Add(float64(f.Size))
 	if err := timeline.CheckFile(ctx, &f); err != nil {
 		return f, errors.Join(err, a.ObjectStore.Remove(ctx, timeline.Path(&f)))
 	}
@@ -322,35 +307,38 @@ func (a *Archiver) merge(ctx context.Context, timeline *archive.Timeline, level 
 
 // prune removes the files that merged ones replace, and those before the oldest base backup that the retention time needs.
 func (a *Archiver) prune(ctx context.Context, timeline *archive.Timeline, files []archive.File) error {
-	gone := archive.Replaced(a.maintenance.usable(files), a.FanIn)
-	first, err := a.oldestRetainedBaseBackup(ctx, timeline, files)
+	replaced := archive.Replaced(a.maintenance.usable(files), a.FanIn)
+	oldest, err := a.oldestRetainedBaseBackup(ctx, timeline, files)
 	if err != nil {
 		return err
 	}
-	var old []archive.File
-	for _, f := range files {
-		if f.End.Before(first.End) || f.End == first.End && f.Level != archive.BaseBackup {
-			old = append(old, f)
-		}
-	}
-	if len(old) > 0 {
-		// Readers must not take these files for lost. So the progress record forgets them first, and base backups go before their changes.
-		p, err := timeline.LastProgress(ctx)
-		if spans := a.maintenance.updateExpected(nil, first.End); err == nil && p != (archive.Progress{}) {
-			p.Time = p.Time.Add(1)
-			err = timeline.WriteProgress(ctx, p, spans)
-		}
-		if err != nil {
+	expired := slices.DeleteFunc(slices.Clone(files), func(f archive.File) bool {
+		return oldest.End.Before(f.End) || f.End == oldest.End && f.Level == archive.BaseBackup
+	})
+	// Readers must not take these files for lost. So the progress record forgets them first, and base backups go before their segments.
+	if len(expired) > 0 {
+		if err := a.expectFrom(ctx, timeline, oldest.End); err != nil {
 			return err
 		}
-		slices.SortStableFunc(old, func(a, b archive.File) int { return int(b.Level) - int(a.Level) })
 	}
-	for _, f := range append(old, gone...) {
+	slices.SortStableFunc(expired, func(a, b archive.File) int { return cmp.Compare(b.Level, a.Level) })
+	for _, f := range append(expired, replaced...) {
 		if err := a.ObjectStore.Remove(ctx, timeline.Path(&f)); err != nil {
 			return fmt.Errorf("remove an old file: %w", err)
 		}
 	}
 	return nil
+}
+
+// expectFrom replaces the last progress record by one that expects nothing before a position.
+func (a *Archiver) expectFrom(ctx context.Context, timeline *archive.Timeline, first archive.Position) error {
+	p, err := timeline.LastProgress(ctx)
+	ranges := a.maintenance.updateExpected(nil, first)
+	if err != nil || p == (archive.Progress{}) {
+		return err
+	}
+	p.Time = p.Time.Add(1) // so its name comes last
+	return timeline.WriteProgress(ctx, p, ranges)
 }
 
 // oldestRetainedBaseBackup returns the newest base backup that is older than the time to keep, or the zero File. No state within that time needs what lies

@@ -51,18 +51,14 @@ func (r *fixture) files(timeline archive.Timeline) []archive.File {
 
 // restorable reads the present state out of a timeline completely.
 func (r *fixture) restorable(timeline archive.Timeline) error {
-	way, err := timeline.Find(context.Background(), archive.RecoveryTarget{})
+	plan, err := timeline.Find(context.Background(), archive.RecoveryTarget{})
 	if err != nil {
 		return err
 	}
-	if way.Target.Revision != r.seat.KV().Revision() {
+	if plan.Target.Revision != r.seat.KV().Revision() {
 		return errors.New("the archive is behind")
 	}
-	m, err := way.Merge(context.Background())
-	if err != nil {
-		return err
-	}
-	return archive.VisitState(m, way.Target, func(*archive.Row) error { return nil })
+	return plan.VisitState(context.Background(), func(*archive.Row) error { return nil })
 }
 
 // A file that the last state needs is lost. The member reports a failure for as long as it cannot write a base backup, and then none.

@@ -8,12 +8,9 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// A snapshot is a snapshot of the store, and a segment is a file of changes. A restore point is a revision and log index with its
-// time. Its From is the first restorable revision since the restore point before. Since flags changes of unknown time.
-
-// pending restore points are the restore points that are not written yet. There is one for each snapshot in which something has changed, so the times of
-// changes to leases, users and roles outlast an outage. Of a file whose writing has failed it is not known whether it is there. The
-// next file has all its rows again.
+// pendingPoints are the restore points that are not written yet. There is one for each snapshot in which something has
+// changed, so the times of changes to leases, users and roles outlast an outage. After a failed write it is unknown
+// whether the segment is there, so the next segment has all its rows again.
 type pendingPoints struct {
 	list           []pendingPoint
 	bytes          int
@@ -38,9 +35,9 @@ func (snap *snapshot) restorePoint() archive.RestorePoint {
 	return archive.RestorePoint{Time: snap.takenAt, Position: snap.position(), Term: snap.applied.Position.Term}
 }
 
-// add adds a pending restore point for a snapshot. at is the end of what was written. If the previous snapshot is older than maxGap, or there is none, the time of
-// the changes between the two is unknown.
-func (s *pendingPoints) add(snap *snapshot, at archive.Position, now, maxGap time.Duration) error {
+// add adds the restore point of a snapshot, if something has changed. previous is the end of the last segment. If the previous
+// snapshot is older than maxGap, or there is none, the time of the changes between the two is unknown.
+func (s *pendingPoints) add(snap *snapshot, previous archive.Position, now, maxGap time.Duration) error {
 	unwatched := s.lastSnapshotAt == 0 || now-s.lastSnapshotAt > maxGap
 	if len(s.list) >= maxPendingPoints || len(s.list) > 1 && s.bytes > maxPendingBytes {
 		*s, unwatched = pendingPoints{exact: s.exact}, true
@@ -52,10 +49,10 @@ func (s *pendingPoints) add(snap *snapshot, at archive.Position, now, maxGap tim
 	}
 	s.lastSnapshotAt = now
 	if n := len(s.list); n > 0 {
-		at = s.list[n-1].point.Position
+		previous = s.list[n-1].point.Position
 	}
 	point := snap.restorePoint()
-	if !at.Before(point.Position) || at.Revision == point.Position.Revision && len(rows) == 0 {
+	if !previous.Before(point.Position) || previous.Revision == point.Position.Revision && len(rows) == 0 {
 		return nil
 	}
 	if unwatched {
@@ -66,10 +63,12 @@ func (s *pendingPoints) add(snap *snapshot, at archive.Position, now, maxGap tim
 	return nil
 }
 
+// rowOverhead is the memory of a row beside its bytes.
+const rowOverhead = 100
+
 func sizeOf(rows []archive.Row) (size int) {
-	const overhead = 100 // of a row in memory
 	for i := range rows {
-		size += len(rows[i].Key) + len(rows[i].Record) + overhead
+		size += len(rows[i].Key) + len(rows[i].Record) + rowOverhead
 	}
 	return size
 }

@@ -1,6 +1,9 @@
 package archiver
 
 import (
+	"bytes"
+	"errors"
+
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 
@@ -35,19 +38,17 @@ func (r *recordTracker) diff(v pebble.Reader, at ident.Index) ([]archive.Row, er
 	}
 	r.round++
 	seen := 0
-	err := eachRecord(v, func(key, value []byte) {
+	err := eachRecord(v, func(key, value []byte) error {
 		seen++
 		sum := xxhash.Sum64(value)
 		if before, there := r.last[string(key)]; !there || before.sum != sum {
-			rows = append(rows, archive.Row{Key: append([]byte(nil), key...), At: uint64(at), Record: append([]byte(nil), value...)})
+			rows = append(rows, archive.Row{Key: bytes.Clone(key), At: uint64(at), Record: bytes.Clone(value)})
 		}
 		r.last[string(key)] = recordState{sum, r.round}
+		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	if seen == len(r.last) {
-		return rows, nil
+	if err != nil || seen == len(r.last) { // then none was deleted
+		return rows, err
 	}
 	for key, k := range r.last {
 		if k.round != r.round {
@@ -60,33 +61,17 @@ func (r *recordTracker) diff(v pebble.Reader, at ident.Index) ([]archive.Row, er
 
 // eachRecord visits the leases, users and roles in a snapshot. Leases have no deadline there, because a
 // restore gives them a new one. Tokens are left out.
-func eachRecord(v pebble.Reader, visit func(key, value []byte)) error {
+func eachRecord(v pebble.Reader, visit func(key, value []byte) error) error {
 	first, end := store.FamilyBounds(store.FamilyAuth)
-	tokens, behind := auth.TokenBounds()
-	for _, bounds := range [][2][]byte{{first, tokens}, {behind, end}} {
-		if err := eachIn(v, bounds, visit); err != nil {
+	tokens, afterTokens := auth.TokenBounds()
+	for _, bounds := range []*pebble.IterOptions{{LowerBound: first, UpperBound: tokens}, {LowerBound: afterTokens, UpperBound: end}} {
+		if err := store.Walk(v, bounds, "read the users for the archive", visit); err != nil {
 			return err
 		}
 	}
-	return lease.EachRecord(v, func(l lease.Lease) error {
+	return lease.EachRecord(v, func(l lease.Lease) (err error) {
 		l.Deadline = 0
-		lease.Write(visit, l)
-		return nil
+		lease.Write(func(key, value []byte) { err = errors.Join(err, visit(key, value)) }, l)
+		return err
 	})
-}
-
-func eachIn(v pebble.Reader, bounds [2][]byte, visit func(key, value []byte)) error {
-	it, err := v.NewIter(&pebble.IterOptions{LowerBound: bounds[0], UpperBound: bounds[1]})
-	if err != nil {
-		return store.WrapRead("read the users for the archive", err)
-	}
-	defer it.Close()
-	for ok := it.First(); ok; ok = it.Next() {
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return store.WrapRead("read the users for the archive", err)
-		}
-		visit(it.Key(), value)
-	}
-	return store.WrapRead("read the users for the archive", it.Error())
 }

@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,21 +14,19 @@ import (
 
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/state/mvcc"
 )
 
-// A restore test runs once a day: the state at one restore point is read from the archive as a restore reads it, and compared with the
-// store record by record. That needs no disk. A snapshot is a snapshot of the store. A base backup is a file with the whole
-// state, a segment one with changes, and a timeline their folder. The spool holds segments that are not uploaded yet.
+// A restore test runs once a day. It reads one state from the archive as a restore does, and compares it with the store
+// record by record. That needs no disk.
 
 const restoreTestInterval = 24 * time.Hour
 
 var errArchiveDiffers = errors.New("the archive differs from the store")
 
-// runRestoreTestIfDue runs the daily test restore. After a failure it writes a new base backup, so that later states can be restored again.
+// runRestoreTestIfDue runs the daily restore test, and records its result in the timeline.
 func (a *Archiver) runRestoreTestIfDue(ctx context.Context, timeline *archive.Timeline) error {
 	last, tried, err := timeline.LastRestoreTest(ctx)
-	if ignoreUnusable(err) != nil {
+	if archive.IgnoreUnusable(err) != nil {
 		return err
 	}
 	if tried {
@@ -43,35 +42,42 @@ func (a *Archiver) runRestoreTestIfDue(ctx context.Context, timeline *archive.Ti
 	defer snap.close()
 	began := a.Clock.Now()
 	err = a.compareWithArchive(ctx, timeline, snap, last)
-	t := archive.RestoreTest{Time: a.Clock.Wall(), Revision: snap.applied.Revision, Took: a.Clock.Now() - began}
+	test := archive.RestoreTest{Time: a.Clock.Wall(), Revision: snap.applied.Revision, Took: a.Clock.Now() - began}
 	a.markUnusable(err)
 	for _, wrong := range []error{errArchiveDiffers, archive.ErrDamaged, archive.ErrNewer, archive.ErrGap, archive.ErrEmpty, archive.ErrOutOfRange} {
 		if errors.Is(err, wrong) {
-			t.Failure = err.Error()
+			test.Failure = err.Error()
 		}
 	}
-	if err != nil && t.Failure == "" {
+	if err != nil && test.Failure == "" {
 		return fmt.Errorf("run the archive's trial restore: %w", err)
 	}
-	a.Metrics.setRestoreTest(t)
-	if t.Failure != "" {
+	a.Metrics.setRestoreTest(test)
+	if test.Failure != "" {
 		a.Logger.Error("the archive has failed its daily trial restore; writing a new base", zap.String("archive", a.Location), zap.String("line", timeline.Folder),
-			zap.Int64("revision", int64(t.Revision)), zap.String("failure", t.Failure))
-		a.setProblem(problemRestore, fmt.Errorf("it has failed its trial, and needs a new base: %w", err))
-		files, err := timeline.Files(ctx)
-		if err == nil {
-			_, err = a.renewBaseBackup(ctx, timeline, files)
-		}
-		if a.maintenance.restoreTestFailed = err != nil; err != nil {
+			zap.Int64("revision", int64(test.Revision)), zap.String("failure", test.Failure))
+		if err := a.replaceFailedHistory(ctx, timeline, err); err != nil {
 			return fmt.Errorf("write a base: %w", err)
 		}
-		a.setProblem(problemRestore, nil)
 	}
-	return timeline.WriteRestoreTest(ctx, t)
+	return timeline.WriteRestoreTest(ctx, test)
 }
 
-// awaitArchivedSnapshot returns a snapshot with which a segment ends, at an index or later, or nil if there is none in time: only then can the
-// archive and the store be the same to the last lease.
+// replaceFailedHistory writes a base backup after a failed restore test, so that later states can be restored again.
+func (a *Archiver) replaceFailedHistory(ctx context.Context, timeline *archive.Timeline, failure error) error {
+	a.setProblem(problemRestore, fmt.Errorf("it has failed its trial, and needs a new base: %w", failure))
+	files, err := timeline.Files(ctx)
+	if err == nil {
+		_, err = a.renewBaseBackup(ctx, timeline, files)
+	}
+	if a.maintenance.restoreTestFailed = err != nil; err == nil {
+		a.setProblem(problemRestore, nil)
+	}
+	return err
+}
+
+// awaitArchivedSnapshot returns a snapshot at which a segment ends, at the index least or later. Only there do archive and
+// store have the same leases. It returns nil if the writer has none in time. The caller closes the snapshot.
 func (a *Archiver) awaitArchivedSnapshot(ctx context.Context, least ident.Index) (*snapshot, error) {
 	a.snapshotWanted.Store(true)
 	defer a.snapshotWanted.Store(false)
@@ -105,8 +111,8 @@ func (a *Archiver) offerSnapshot(w *timelineWriter, snap *snapshot) bool {
 	}
 }
 
-// restoreTestFiles returns the files that a restore test reads. It begins at the base backup where the one before has ended, if that has succeeded. So each
-// change is tried once.
+// restoreTestFiles returns the files that lead to the snapshot. If the last test has passed, they begin with a base backup
+// from before that test, so that every segment is tested.
 func (snap *snapshot) restoreTestFiles(files []archive.File, last archive.RestoreTest) ([]archive.File, error) {
 	until := func(end archive.Position) []archive.File {
 		return slices.DeleteFunc(slices.Clone(files), func(f archive.File) bool { return f.Level == archive.BaseBackup && end.Before(f.End) })
@@ -121,53 +127,39 @@ func (snap *snapshot) restoreTestFiles(files []archive.File, last archive.Restor
 
 // compareWithArchive compares the state in the archive with a snapshot that awaitArchivedSnapshot has returned.
 func (a *Archiver) compareWithArchive(ctx context.Context, timeline *archive.Timeline, snap *snapshot, last archive.RestoreTest) error {
-	throttle := a.newThrottle(ctx)
-	defer throttle.timer.Stop()
 	files, err := timeline.Files(ctx)
 	if err != nil {
 		return err
 	}
-	chain, err := snap.restoreTestFiles(a.maintenance.usable(files), last)
-	if err != nil {
+	files = a.maintenance.usable(files)
+	plan := archive.Plan{Timeline: *timeline, Target: archive.ResolvedTarget{Revision: snap.applied.Revision, Index: snap.applied.Position.Index}}
+	if plan.Files, err = snap.restoreTestFiles(files, last); err != nil {
 		return err
 	}
-	if newest := archive.BaseBackups(a.maintenance.usable(files))[0]; newest != chain[0] { // a restore would begin with this one
+	if newest := archive.BaseBackups(files)[0]; newest != plan.Files[0] { // a restore would begin with this one
 		if err := timeline.CheckFile(ctx, &newest); err != nil {
 			return err
 		}
 	}
-	readers, err := timeline.OpenAll(ctx, chain)
-	if err != nil {
-		return err
-	}
-	var failed error
+	var readErr error
 	next, stop := iter.Pull(func(yield func(*archive.Row) bool) {
-		target := archive.ResolvedTarget{Revision: snap.applied.Revision, Index: snap.applied.Position.Index}
-		failed = archive.VisitState(archive.NewMerge(readers), target, func(r *archive.Row) error {
+		readErr = plan.VisitState(ctx, func(r *archive.Row) error {
 			if !yield(r) {
-				return errArchiveDiffers // the store could not be read
+				return context.Canceled // the comparison has ended early
 			}
-			return throttle.pause()
+			return nil
 		})
 	})
 	defer stop()
-	c := comparison{next: next}
-	c.archived, c.more = next()
-	if err := eachRecord(snap, func(key, value []byte) { c.add(&archive.Row{Key: key, Record: value}) }); err != nil {
+	c := comparison{next: next, differences: map[byte]int{}}
+	if c.archived, _ = next(); readErr != nil {
+		return readErr
+	}
+	if err := a.eachRow(ctx, snap, c.add); err != nil {
 		return err
 	}
-	err = mvcc.LatestVersions(ctx, snap, snap.applied.Revision, func(prefix []byte, rev ident.Revision, row []byte) error {
-		c.add(&archive.Row{Key: prefix, At: uint64(rev), Record: row})
-		return throttle.pause()
-	})
-	if err != nil {
-		return err
-	}
-	for c.more {
+	for c.archived != nil {
 		c.differs(nil, c.archived)
 	}
-	if failed != nil {
-		return failed
-	}
-	return c.result(snap.applied.Revision)
+	return cmp.Or(readErr, c.result(snap.applied.Revision))
 }

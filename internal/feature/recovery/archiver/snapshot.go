@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,7 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// snapshot is a snapshot of the store.
+// snapshot is the state of the store at one position. It keeps the store open until close.
 type snapshot struct {
 	*pebble.Snapshot
 	store        *node.Handle
@@ -68,19 +69,60 @@ func (snap *snapshot) position() archive.Position {
 	return archive.Position{Revision: snap.applied.Revision, Index: snap.applied.Position.Index}
 }
 
-// waitConfirmed waits until a majority has confirmed this member's state at an index or a later one.
-func (a *Archiver) waitConfirmed(ctx context.Context, index ident.Index) error {
-	if a.Integrity.Confirmed() >= index {
+// eachRow visits the whole state as a base backup has it: users, roles and leases, and then the latest version of each key.
+// The row is valid during the call. It slows down while the member applies entries; see throttle.
+func (a *Archiver) eachRow(ctx context.Context, snap *snapshot, visit func(*archive.Row) error) error {
+	throttle := throttle{node: a.Node, clock: a.Clock, resumedAt: a.Clock.Now(), applied: a.Node.Applied().Position.Index}
+	var row archive.Row
+	err := eachRecord(snap, func(key, value []byte) error {
+		row = archive.Row{Key: key, At: uint64(snap.applied.Position.Index), Record: value}
+		return cmp.Or(visit(&row), throttle.pause(ctx))
+	})
+	if err != nil {
+		return err
+	}
+	return mvcc.LatestVersions(ctx, snap, snap.applied.Revision, func(key []byte, rev ident.Revision, value []byte) error {
+		row = archive.Row{Key: key, At: uint64(rev), Record: value}
+		return cmp.Or(visit(&row), throttle.pause(ctx))
+	})
+}
+
+// After each workSlice, a throttle sleeps pauseFactor times as long.
+const (
+	workSlice   = 5 * time.Millisecond
+	pauseFactor = 3
+)
+
+// throttle slows a scan of the store while the member applies entries, so that clients hardly notice the scan.
+type throttle struct {
+	node      Node
+	clock     node.Clock
+	resumedAt time.Duration // when the last pause ended
+	applied   ident.Index   // at the last pause
+	rows      int
+}
+
+// pause is called for each row. After each workSlice it sleeps if the member has applied entries meanwhile.
+func (t *throttle) pause(ctx context.Context) (err error) {
+	if t.rows++; t.rows%64 != 0 {
 		return nil
 	}
-	began := a.Clock.Now()
-	ticker := a.Clock.NewTicker(confirmPollInterval)
-	defer ticker.Stop()
-	for a.Integrity.Confirmed() < index {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-ticker.C():
+	worked := t.clock.Now() - t.resumedAt
+	if worked < workSlice {
+		return nil
+	}
+	if applied := t.node.Applied().Position.Index; applied != t.applied {
+		t.applied, err = applied, node.Sleep(ctx, t.clock, pauseFactor*worked)
+	}
+	t.resumedAt = t.clock.Now()
+	return err
+}
+
+// waitConfirmed waits until a majority has confirmed this member's state at an index or a later one.
+func (a *Archiver) waitConfirmed(ctx context.Context, index ident.Index) error {
+	for began := a.Clock.Now(); a.Integrity.Confirmed() < index; {
+		if err := node.Sleep(ctx, a.Clock, confirmPollInterval); err != nil {
+			return err
 		}
 		if a.Clock.Now()-began > confirmTimeout {
 			return fmt.Errorf("%w at entry %d", errUnconfirmed, index)

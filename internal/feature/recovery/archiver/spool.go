@@ -12,10 +12,9 @@ import (
 	"holdfast/internal/storage/cryptfs"
 )
 
-// While the archive is unreachable, its files go to a spool on the disk of the member that writes them. So compactions need
+// While the archive is unreachable, its segments go to a spool on the disk of the member that writes them. So compactions need
 // not wait, and nothing is missing later. The spool has the files under the names that they get in the archive.
 // It is encrypted if the data directory is. The files get the archive's encryption when they are moved.
-// A timeline is the archive's folder for one unbroken history, and a snapshot is a snapshot of the store.
 
 const (
 	spoolAfter    = 2 * time.Minute // for so long the archive must be unreachable; shorter than maxCompactionHold
@@ -27,6 +26,11 @@ var errSpoolFull = errors.New("the spool of the archive is full")
 // shouldSpool reports whether the archive has been unreachable for long enough to write to the spool.
 func (a *Archiver) shouldSpool() bool {
 	return a.Spool != nil && a.outage.active && a.Clock.Now()-a.outage.since >= spoolAfter
+}
+
+// spoolDue reports whether it is time for the next segment in the spool.
+func (a *Archiver) spoolDue() bool {
+	return a.shouldSpool() && (a.spooledAt == 0 || a.Clock.Now()-a.spooledAt >= spoolInterval)
 }
 
 // spoolPending reports whether files may be in the spool.
@@ -54,7 +58,11 @@ func (a *Archiver) put(ctx context.Context, w *timelineWriter, name string, cont
 	if !w.spooling {
 		return w.timeline.Objects().Put(ctx, name, content)
 	}
-	used, err := a.spoolBytes(ctx)
+	var used int64
+	err := a.eachSpooled(ctx, func(_ *archive.Timeline, files []archive.File) error {
+		used += archive.TotalSize(files)
+		return nil
+	})
 	if err != nil {
 		return err
 	}
@@ -84,21 +92,19 @@ func (a *Archiver) advance(w *timelineWriter, point archive.RestorePoint) {
 	a.setArchived(point)
 }
 
-func (a *Archiver) spoolBytes(ctx context.Context) (size int64, err error) {
+// eachSpooled calls visit for each timeline that has files in the spool.
+func (a *Archiver) eachSpooled(ctx context.Context, visit func(*archive.Timeline, []archive.File) error) error {
 	timelines, err := archive.Timelines(ctx, a.Spool, nil)
-	if err != nil {
-		return 0, err
-	}
 	for _, timeline := range timelines {
 		files, err := timeline.Files(ctx)
-		if err != nil {
-			return 0, err
+		if len(files) > 0 {
+			err = visit(&timeline, files)
 		}
-		for _, f := range files {
-			size += f.Size
+		if err != nil {
+			return err
 		}
 	}
-	return size, nil
+	return err
 }
 
 // drainSpool moves what is in the spool to the archive. It does not matter whether this member still leads.
@@ -120,28 +126,17 @@ func (a *Archiver) drainSpool(ctx context.Context) error {
 
 // uploadSpool moves the files that are in the spool now, oldest first.
 func (a *Archiver) uploadSpool(ctx context.Context) error {
-	timelines, err := archive.Timelines(ctx, a.Spool, nil)
-	if err != nil {
-		return err
-	}
-	for _, timeline := range timelines {
-		files, err := timeline.Files(ctx)
-		if err != nil {
-			return err
-		}
-		if len(files) == 0 {
-			continue
-		}
-		target, err := a.drainTarget(ctx, timeline.Folder)
+	return a.eachSpooled(ctx, func(spooled *archive.Timeline, files []archive.File) error {
+		target, err := a.drainTarget(ctx, spooled.Folder)
 		for i := 0; i < len(files) && err == nil; i++ {
-			err = a.uploadSpooled(ctx, &timeline, target, &files[i])
+			err = a.uploadSpooled(ctx, spooled, target, &files[i])
 		}
 		if err != nil {
 			return fmt.Errorf("upload the spool to the archive: %w", err)
 		}
 		a.Logger.Info("the archive has caught up with the changes made while it was unavailable", zap.String("line", target.Folder), zap.Int("files", len(files)))
-	}
-	return nil
+		return nil
+	})
 }
 
 // uploadSpooled moves one file from the spool to the archive.
@@ -179,7 +174,7 @@ func (a *Archiver) beginOffline(ctx context.Context) error {
 		return err
 	}
 	defer snap.close()
-	a.timelineWriter = &timelineWriter{timeline: archive.Timeline{ObjectStore: a.ObjectStore, Folder: folder}, backupID: a.backupID, end: archive.Position{Revision: max(snap.completeFrom, 1)}, unverified: true}
+	a.timelineWriter = &timelineWriter{timeline: archive.Timeline{ObjectStore: a.ObjectStore, Folder: folder}, end: archive.Position{Revision: max(snap.completeFrom, 1)}, unverified: true}
 	a.Logger.Info("the archive is unavailable; changes are kept in the spool", zap.String("line", folder), zap.Int64("after-revision", int64(a.timelineWriter.end.Revision)))
 	return nil
 }

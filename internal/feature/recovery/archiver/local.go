@@ -1,0 +1,112 @@
+package archiver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/lib/codec"
+	"holdfast/internal/storage/store"
+)
+
+// The local record with the timeline that was last seen:
+//
+//	m "local/archive" 00  ->  version (1 byte) | length of the folder (1 byte) | folder | place | crc32c (4, big endian)
+//
+// The version is 2 if this member has a key, or has seen an encrypted timeline. Older releases ignore such a record, so they have no timeline to which they
+// could add plain files from their spool.
+const (
+	plainRecord     = 1
+	encryptedRecord = 2
+)
+
+var recordKey = store.LocalKey("archive")
+
+var errMissing = errors.New("the archive is missing")
+
+// abandonKey is that of a local record without a value. While it is there, the member continues no timeline.
+var abandonKey = store.LocalKey("archive-leave")
+
+// AbandonTimeline makes the member of a store begin a new timeline when it next leads, because the cluster that wrote the old one may still run.
+func AbandonTimeline(db *store.DB) error {
+	return updateLocal(func() error { return errors.Join(db.Set(abandonKey, nil, pebble.NoSync), db.Flush()) })
+}
+
+// updateLocal runs do, which writes local records, and converts a failure of the store to an error.
+func updateLocal(do func() error) (err error) {
+	defer store.Recover(&err)
+	return store.WrapRead("record the archive's position", do())
+}
+
+// updateStore is updateLocal for the member's current store.
+func (a *Archiver) updateStore(do func(*store.DB) error) error {
+	return updateLocal(func() error { return a.Node.WithStore(do) })
+}
+
+// readLocal returns a local record.
+func (a *Archiver) readLocal(key []byte) (value []byte, there bool, err error) {
+	h, err := a.Node.Hold()
+	if err != nil {
+		return nil, false, err
+	}
+	defer h.Release()
+	return store.Get(h.DB.DB, key, "read the archive's position")
+}
+
+// saveTimeline records the timeline in this member's store.
+func (a *Archiver) saveTimeline(timeline archive.Timeline) error {
+	a.knownTimeline.Store(&timeline)
+	if a.keys != nil {
+		return a.saveFolder(timeline.Folder, encryptedRecord)
+	}
+	return a.saveFolder(timeline.Folder, plainRecord)
+}
+
+func (a *Archiver) saveFolder(folder string, version byte) error {
+	b := codec.Seal(slices.Concat([]byte{version, byte(len(folder))}, []byte(folder), []byte(a.Location)))
+	before, _, err := a.readLocal(recordKey)
+	if err != nil || slices.Equal(before, b) {
+		return err
+	}
+	return a.updateStore(func(db *store.DB) error {
+		err := db.Set(recordKey, b, pebble.NoSync)
+		if err == nil && version == encryptedRecord && len(before) > 0 && before[0] == plainRecord {
+			err = db.Flush() // a kill must not bring the plain record back
+		}
+		return err
+	})
+}
+
+// savedFolder returns the folder that saveTimeline has recorded for this location, or "". A damaged record counts as none.
+func (a *Archiver) savedFolder() (string, error) {
+	value, _, err := a.readLocal(recordKey)
+	value, _ = codec.Unseal(value) // if the checksum is wrong, the first read fails
+	in := codec.NewReader(value)
+	version, folder, location := in.Byte(), in.Bytes(uint64(in.Byte())), in.Rest()
+	if in.Failed || version != plainRecord && version != encryptedRecord || string(location) != a.Location {
+		return "", err
+	}
+	return string(folder), nil
+}
+
+// checkMounted refuses to begin a new timeline where this member has seen one that is gone: a directory that
+// is not mounted looks like an empty one.
+func (a *Archiver) checkMounted(ctx context.Context) error {
+	folder, err := a.savedFolder()
+	if err != nil || folder == "" {
+		return err
+	}
+	entries, err := a.ObjectStore.List(ctx, "", "")
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(entries, func(e objstore.Entry) bool { return e.Name == folder }) {
+		return nil
+	}
+	return fmt.Errorf("%w: %s has no folder %s, where this cluster has written before; mount it, or make an empty folder of that name to start a new archive", errMissing, a.Location, folder)
+}
