@@ -395,6 +395,6 @@ func FuzzRead(f *testing.F) {
 		}
 		one := File{Name: "x", Header: header, Size: int64(len(b))}
 		var r snapshot.Reader
-		_ = one.read(bytes.NewReader(b), func(chunk []byte) error { return r.Read(chunk, nil) })
+		_ = one.readChunks(bytes.NewReader(b), func(chunk []byte) error { return r.Read(chunk, nil) })
 	})
 }

@@ -1,10 +1,9 @@
 package backup
 
 import (
-	"encoding/binary"
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -19,15 +18,27 @@ const (
 	maxDecompressedRatio = 100
 )
 
-// reader returns a reader of the original content, whether or not the file was compressed later.
-// size is the size of the file on disk.
-func (f *File) reader(file io.Reader, dir string, size int64) (*decompress.Reader, error) {
-	r, err := decompress.NewReader(file, vfs.Default.PathJoin(dir, f.Name))
+// withContent opens the file, and passes it to use with a reader of its original content, whether or
+// not it was compressed later. Until the size of the content is known, it sets f.Size to the size on disk.
+func (f *File) withContent(fs vfs.FS, dir string, use func(file vfs.File, content *decompress.Reader) error) error {
+	path := fs.PathJoin(dir, f.Name)
+	file, err := fs.Open(path, vfs.SequentialReadsOption)
 	if err != nil {
-		return nil, decompressError(err)
+		return err
 	}
-	r.Limit(maxDecompressedBase + maxDecompressedRatio*size)
-	return r, nil
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	f.Size = cmp.Or(f.Size, info.Size())
+	content, err := decompress.NewReader(file, path)
+	if err != nil {
+		return decompressError(err)
+	}
+	defer content.Close()
+	content.Limit(maxDecompressedBase + maxDecompressedRatio*info.Size())
+	return decompressError(use(file, content))
 }
 
 // decompressError converts errors of decompression to those of this package.
@@ -41,60 +52,14 @@ func decompressError(err error) error {
 	return err
 }
 
-// scanCompressed reads the header and the footer of a compressed file. It has to read the whole file, but keeps nothing else.
-func (f *File) scanCompressed(r io.Reader) error {
-	f.Size = 0
-	read := func(b []byte) error {
-		n, err := io.ReadFull(r, b)
-		f.Size += int64(n)
-		return eofAsDamage(err)
-	}
-	head := make([]byte, headerLen)
-	n, err := io.ReadFull(r, head)
-	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-		return decompressError(err)
-	}
-	f.Size = int64(n)
-	if f.Header, err = decodeHeader(head[:n]); err != nil {
-		return err
-	}
-	if f.Encrypted {
-		n, err := f.readKeyBlock(r)
-		if f.Size += n; err != nil {
-			return err
-		}
-	}
-	var end [footerLen]byte
-	for {
-		if err := read(end[:4]); err != nil {
-			return err
-		}
-		block := int64(binary.BigEndian.Uint32(end[:]))
-		if block == 0 {
-			break
-		}
-		n, err := io.CopyN(io.Discard, r, block)
-		f.Size += n
-		if err != nil {
-			return eofAsDamage(err)
-		}
-	}
-	if err := read(end[4:]); err != nil {
-		return err
-	}
-	if n, err := io.CopyN(io.Discard, r, 1); n > 0 || int64(binary.BigEndian.Uint64(end[4:])) != f.Size {
-		return fmt.Errorf("%w: it has trailing data", ErrDamaged)
-	} else if !errors.Is(err, io.EOF) {
-		return decompressError(err)
-	}
-	copy(f.Sum[:], end[12:])
-	return nil
+// footerWriter counts the bytes written to it, and keeps the last footerLen of them.
+type footerWriter struct {
+	size   int64
+	footer []byte
 }
 
-// eofAsDamage converts an unexpected end of the file to ErrDamaged.
-func eofAsDamage(err error) error {
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, decompress.ErrDamaged) {
-		return fmt.Errorf("%w: its end is missing", ErrDamaged)
-	}
-	return decompressError(err)
+func (w *footerWriter) Write(b []byte) (int, error) {
+	w.size, w.footer = w.size+int64(len(b)), append(w.footer, b[max(len(b)-footerLen, 0):]...)
+	w.footer = w.footer[max(len(w.footer)-footerLen, 0):]
+	return len(b), nil
 }

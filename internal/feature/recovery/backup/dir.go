@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -24,7 +25,7 @@ const (
 )
 
 // namePattern matches the names of the files: number, kind, and the endings that compression programs have added.
-var namePattern = regexp.MustCompile(`^([0-9]{6,})-(full|changes)\.backup((?:\.(?:` + decompress.Extensions + `))*)$`)
+var namePattern = regexp.MustCompile(`^([0-9]{6,19})-(full|changes)\.backup((?:\.(?:` + decompress.Extensions + `))*)$`)
 
 func fileName(h *Header) string {
 	what := "changes"
@@ -59,49 +60,38 @@ func List(fs vfs.FS, path string) ([]Chain, error) {
 	if err != nil {
 		return nil, fmt.Errorf("look for backups: %w", err)
 	}
-	type numbered struct {
-		number        uint64
-		name, endings string
-	}
-	var found []numbered
-	for _, name := range entries {
-		if m := namePattern.FindStringSubmatch(name); m != nil {
-			if n, err := strconv.ParseUint(m[1], 10, 64); err == nil {
-				found = append(found, numbered{n, strings.TrimSuffix(name, m[3]), m[3]})
-			}
+	copies := map[string][]string{} // by the uncompressed name, which comes first
+	for _, name := range slices.Sorted(slices.Values(entries)) {
+		if namePattern.MatchString(name) {
+			copies[uncompressedName(name)] = append(copies[uncompressedName(name)], name)
 		}
 	}
-	slices.SortFunc(found, func(a, b numbered) int {
-		return cmp.Or(cmp.Compare(a.number, b.number), strings.Compare(a.name, b.name), strings.Compare(a.endings, b.endings))
-	})
+	byNumber := func(a, b string) int { return cmp.Or(cmp.Compare(numberIn(a), numberIn(b)), strings.Compare(a, b)) }
 	var chains []Chain
-	for len(found) > 0 {
-		n := 1 // number of copies of this file; the uncompressed one comes first
-		for n < len(found) && found[n].name == found[0].name && found[n].number == found[0].number {
-			n++
-		}
-		var f File
-		for i, c := range found[:n] {
-			copied := statFile(fs, path, c.name+c.endings)
-			if copied.Problem == nil && (copied.Number != c.number || fileName(&copied.Header) != c.name) {
-				copied.Problem = fmt.Errorf("%w: it was called %s", ErrUnlinked, fileName(&copied.Header))
-			}
-			if i == 0 || copied.Problem == nil {
-				f = copied
-			}
-			if f.Problem == nil {
-				break
-			}
-		}
-		f.compressed = found[0].endings != ""
-		chains, found = appendFile(chains, f), found[n:]
+	for _, name := range slices.SortedFunc(maps.Keys(copies), byNumber) {
+		chains = appendFile(chains, firstUsableCopy(fs, path, copies[name]))
 	}
 	return chains, nil
 }
 
+// firstUsableCopy reads the header and the footer of the copies of a file until one is usable. If none is, it returns the first.
+func firstUsableCopy(fs vfs.FS, path string, names []string) File {
+	var copies []File
+	for _, name := range names {
+		f := File{Name: name, compressed: names[0] != uncompressedName(name)}
+		if f.Problem = f.withContent(fs, path, f.readHeaderAndFooter); f.Problem == nil && fileName(&f.Header) != uncompressedName(name) {
+			f.Problem = fmt.Errorf("%w: it was called %s", ErrUnlinked, fileName(&f.Header))
+		}
+		if copies = append(copies, f); f.Problem == nil {
+			return f
+		}
+	}
+	return copies[0]
+}
+
 // appendFile adds a file to the chain that it continues, or begins a new chain.
 func appendFile(chains []Chain, f File) []Chain {
-	if m := namePattern.FindStringSubmatch(f.Name); len(chains) == 0 || m[2] == "full" {
+	if kind := namePattern.FindStringSubmatch(f.Name)[2]; len(chains) == 0 || kind == "full" {
 		if f.Problem == nil && !f.IsFull() {
 			f.Problem = ErrUnlinked
 		}
@@ -153,7 +143,7 @@ func Open(fs vfs.FS, path string) (_ *Dir, err error) {
 		return nil, fmt.Errorf("look for backups: %w", err)
 	}
 	for _, name := range entries {
-		if m := namePattern.FindStringSubmatch(strings.TrimSuffix(name, tempSuffix)); m != nil && m[3] == "" && strings.HasSuffix(name, tempSuffix) {
+		if final, unfinished := strings.CutSuffix(name, tempSuffix); unfinished && namePattern.MatchString(final) && final == uncompressedName(final) {
 			if err := fs.Remove(fs.PathJoin(path, name)); err != nil {
 				return nil, fmt.Errorf("remove an unfinished backup: %w", err)
 			}
@@ -180,23 +170,11 @@ func (d *Dir) Last() (f File, ok bool) {
 	return f, len(chain.Usable()) == len(chain)
 }
 
-func (d *Dir) nextNumber() uint64 {
-	number := uint64(0)
-	for _, chain := range d.chains {
-		for _, f := range chain {
-			number = max(number, f.number())
-		}
-	}
-	return number + 1
-}
-
-// number returns the number in the name of a file, which is known even if the file is damaged.
-func (f *File) number() uint64 {
-	n, _ := strconv.ParseUint(namePattern.FindStringSubmatch(f.Name)[1], 10, 64) // List has parsed the number before
+// numberIn returns the number in the name of a file, which is known even if the file is damaged.
+func numberIn(name string) uint64 {
+	n, _ := strconv.ParseUint(namePattern.FindStringSubmatch(name)[1], 10, 64) // 19 digits fit
 	return n
 }
-
-func (d *Dir) add(f File) { d.chains = appendFile(d.chains, f) }
 
 // Prune deletes all chains before the last n that can be restored. It leaves chains with a file that
 // exists only compressed, because the user may want to keep them, and it leaves compressed copies.
@@ -231,7 +209,5 @@ func (d *Dir) Prune(ctx context.Context, n int) (removed, locked []string, err e
 	if len(removed) == 0 {
 		return nil, locked, nil
 	}
-	return removed, locked, d.sync()
+	return removed, locked, directory.SyncDir(d.fs, d.path)
 }
-
-func (d *Dir) sync() error { return directory.SyncDir(d.fs, d.path) }

@@ -18,13 +18,13 @@
 //
 // All numbers are big endian.
 //
-//	"HFBACKUP" | version u32 | number u64 | cluster u64 | mark u64 | since u64 | revision u64 | compacted u64 | time u64 |
+//	"HFBACKUP" | version u32 | number u64 | cluster u64 | backup ID u64 | since u64 | revision u64 | compacted u64 | time u64 |
 //	SHA-256 of the file before (32) | crc32c of all this u32
 //	blocks:  length u32, from 1 | method u8 | length - 1 bytes: a chunk of package snapshot; method 0 as it is, 1 zstd
 //	end:     0 u32 | length of the file u64 | SHA-256 of everything before it (32)
 //
 // The positions of magic and version are the same in all future versions. The number is the file's place in the
-// directory. Mark is the id by which the cluster recognizes the backup. The time is the client's, in nanoseconds since
+// directory. The backup ID is the id by which the cluster recognizes the backup. The time is the client's, in nanoseconds since
 // 1970. In a full backup, since is 0 and the hash of the previous file is all zeros.
 //
 // A plain file has version 1. An encrypted one has version 2; see encryption.go.
@@ -35,7 +35,7 @@
 //
 //	d, err := backup.Open(fs, path)             chains, err := backup.List(fs, path)
 //	defer d.Close()                             err = chains[0][0].Read(fs, path, func(chunk []byte) error { … })
-//	w, err := d.Create(backup.Head{…})
+//	w, err := d.Create(backup.Header{…})
 //	for … { err = w.Write(chunk) }
 //	file, err := w.Finish()
 //

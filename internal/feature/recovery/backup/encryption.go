@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/cipher"
 	"encoding/binary"
@@ -18,7 +19,7 @@ import (
 
 const blockPurpose = "backup block"
 
-// ErrUnencrypted means that a backup, or a line of an archive, is plain although a key was given. Whoever can write to the directory could have made it.
+// ErrUnencrypted means that a backup, or a timeline of an archive, is plain although a key was given. Whoever can write to the directory could have made it.
 var ErrUnencrypted = errors.New("it is not encrypted, so nothing shows that it is genuine; if it is from before the key was in use, add --allow-unencrypted")
 
 func blockCipher(key *crypt.DataKey, h *Header) cipher.AEAD {
@@ -35,25 +36,24 @@ func keyBlock(wrappings []crypt.Wrapping) []byte {
 	return append(append(binary.BigEndian.AppendUint32(nil, uint32(1+len(encoded))), methodKeys), encoded...)
 }
 
-// readKeyBlock reads what keyBlock wrote, and returns its length.
-func (f *File) readKeyBlock(r io.Reader) (int64, error) {
-	var head [5]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return 0, eofAsDamage(err)
+// readKeyBlock reads what keyBlock wrote.
+func (f *File) readKeyBlock(r io.Reader) error {
+	prefix, err := io.ReadAll(io.LimitReader(r, 4+1))
+	if err != nil || len(prefix) < 4+1 {
+		return cmp.Or(err, errTruncated)
 	}
-	n := binary.BigEndian.Uint32(head[:])
-	if n < 1 || n > 1+crypt.MaxEncodedBytes || head[4] != methodKeys {
-		return 0, fmt.Errorf("%w: its first block does not hold its key", ErrDamaged)
+	length := int64(binary.BigEndian.Uint32(prefix)) - 1
+	if length < 0 || length > crypt.MaxEncodedBytes || prefix[4] != methodKeys {
+		return fmt.Errorf("%w: its first block does not hold its key", ErrDamaged)
 	}
-	encoded := make([]byte, n-1)
-	if _, err := io.ReadFull(r, encoded); err != nil {
-		return 0, eofAsDamage(err)
+	encoded, err := io.ReadAll(io.LimitReader(r, length))
+	if err != nil || int64(len(encoded)) < length {
+		return cmp.Or(err, errTruncated)
 	}
-	var err error
 	if f.wrappings, err = crypt.Decode(encoded); err != nil {
-		return 0, fmt.Errorf("%w: %w", ErrDamaged, err)
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	return 4 + int64(n), nil
+	return nil
 }
 
 // Masters returns the ids of the master keys and recovery keys of which each opens the file. There are none for a plain file.

@@ -44,7 +44,7 @@ type Header struct {
 	Since     ident.Revision // the file has the changes after this revision; 0 for a full backup
 	Revision  ident.Revision // the last revision in the file
 	Compacted ident.Revision // the compacted revision at that time; -1 if there was no compaction
-	Time      time.Time      // time of the view, or shortly after it
+	Time      time.Time      // when the store was read, or shortly after it
 	Previous  Sum            // hash of the previous file; zeros in a full backup
 	Encrypted bool
 }
@@ -53,42 +53,36 @@ type Header struct {
 func (h *Header) IsFull() bool { return h.Since == 0 }
 
 func (h *Header) encode() []byte {
-	b := append(make([]byte, 0, headerLen), magic...)
+	format := uint32(version)
 	if h.Encrypted {
-		b = binary.BigEndian.AppendUint32(b, encryptedVersion)
-	} else {
-		b = binary.BigEndian.AppendUint32(b, version)
+		format = encryptedVersion
 	}
-	for _, v := range []uint64{h.Number, uint64(h.Cluster), h.BackupID, uint64(h.Since), uint64(h.Revision), uint64(h.Compacted), uint64(h.Time.UnixNano())} {
-		b = binary.BigEndian.AppendUint64(b, v)
-	}
-	b = append(b, h.Previous[:]...)
-	return codec.Seal(b)
+	b := codec.AppendUint64s(binary.BigEndian.AppendUint32([]byte(magic), format),
+		h.Number, uint64(h.Cluster), h.BackupID, uint64(h.Since), uint64(h.Revision), uint64(h.Compacted), uint64(h.Time.UnixNano()))
+	return codec.Seal(append(b, h.Previous[:]...))
 }
 
 // decodeHead decodes the header of a file. It checks the version first, because the rest may differ in a later version.
 func decodeHeader(b []byte) (Header, error) {
-	if len(b) < len(magic)+4 || string(b[:len(magic)]) != magic {
+	in := codec.NewReader(b)
+	fileMagic, format := string(in.Bytes(uint64(len(magic)))), in.Uint32()
+	switch _, intact := codec.Unseal(b); {
+	case in.Failed || fileMagic != magic:
 		return Header{}, ErrNotBackup
-	}
-	v := binary.BigEndian.Uint32(b[len(magic):])
-	if v > encryptedVersion {
-		return Header{}, fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, v, encryptedVersion)
-	}
-	if len(b) < headerLen || codec.Checksum(b[:headerLen-4]) != binary.BigEndian.Uint32(b[headerLen-4:]) {
+	case format > encryptedVersion:
+		return Header{}, fmt.Errorf("%w: its format is %d, this program reads 1 to %d", ErrNewer, format, encryptedVersion)
+	case len(b) < headerLen || !intact:
 		return Header{}, fmt.Errorf("%w: the checksum of its header does not match", ErrDamaged)
 	}
-	u64 := func(i int) uint64 { return binary.BigEndian.Uint64(b[len(magic)+4+8*i:]) }
-	h := Header{
-		Number:    u64(0),
-		Cluster:   ident.ClusterID(u64(1)),
-		BackupID:  u64(2),
-		Since:     ident.Revision(u64(3)),
-		Revision:  ident.Revision(u64(4)),
-		Compacted: ident.Revision(u64(5)),
-		Time:      time.Unix(0, int64(u64(6))).UTC(),
-		Encrypted: v == encryptedVersion,
-	}
-	copy(h.Previous[:], b[headerLen-4-sha256.Size:])
-	return h, nil
+	return Header{
+		Number:    in.Uint64(),
+		Cluster:   ident.ClusterID(in.Uint64()),
+		BackupID:  in.Uint64(),
+		Since:     ident.Revision(in.Uint64()),
+		Revision:  ident.Revision(in.Uint64()),
+		Compacted: ident.Revision(in.Uint64()),
+		Time:      time.Unix(0, int64(in.Uint64())).UTC(),
+		Previous:  Sum(in.Bytes(sha256.Size)),
+		Encrypted: format == encryptedVersion,
+	}, nil
 }

@@ -78,10 +78,10 @@ func AtTime(chains []Chain, at time.Time) (Chain, error) {
 	for _, chain := range slices.Backward(chains) {
 		usable := len(chain.Usable())
 		for j, f := range slices.Backward(chain) {
-			if n := f.number(); next > n+1 {
+			if n := numberIn(f.Name); next > n+1 {
 				newerErr = fmt.Errorf("the backup with the number %d is missing", n+1)
 			}
-			next = f.number()
+			next = numberIn(f.Name)
 			switch {
 			case f.Time.After(at):
 				first, newerErr = f.Time, nil
@@ -109,7 +109,7 @@ func FirstMissing(chains []Chain) uint64 {
 	before := uint64(0)
 	for c, chain := range chains {
 		for i := range chain {
-			n := chain[i].number()
+			n := numberIn(chain[i].Name)
 			if before != 0 && n > before+1 {
 				return before + 1
 			}

@@ -2,18 +2,23 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/cipher"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/klauspost/compress/zstd"
 
 	"holdfast/internal/cluster/snapshot"
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/decompress"
 )
 
 // maxChunk limits the memory for a chunk. It is far above the size of the largest value.
@@ -33,56 +38,39 @@ type File struct {
 	key       *crypt.DataKey   // see Unlock
 }
 
-func statFile(fs vfs.FS, dir, name string) File {
-	f := File{Name: name}
-	f.Problem = f.readHeaderAndFooter(fs, dir)
-	return f
-}
+var errTruncated = fmt.Errorf("%w: its end is missing", ErrDamaged)
 
-// readHeadAndFooter sets Size, Head and Sum without reading the blocks, unless the file is compressed.
-func (f *File) readHeaderAndFooter(fs vfs.FS, dir string) error {
-	file, err := fs.Open(fs.PathJoin(dir, f.Name))
+// readHeaderAndFooter sets Header, Size and Sum. It reads the blocks only if the file is compressed.
+func (f *File) readHeaderAndFooter(file vfs.File, content *decompress.Reader) error {
+	var end footerWriter
+	in := io.TeeReader(content, &end)
+	header, err := io.ReadAll(io.LimitReader(in, int64(headerLen)))
+	if err == nil {
+		f.Header, err = decodeHeader(header)
+	}
+	if err == nil && f.Encrypted {
+		err = f.readKeyBlock(in)
+	}
 	if err != nil {
 		return err
 	}
-	defer file.Close()
-	info, err := file.Stat()
-	if err != nil {
+	if content.Compressed() {
+		_, err = io.Copy(&end, content)
+		f.Size = end.size
+	} else {
+		_, err = io.Copy(&end, io.NewSectionReader(file, f.Size-footerLen, footerLen))
+	}
+	switch footer := codec.NewReader(end.footer); {
+	case err != nil:
 		return err
-	}
-	f.Size = info.Size()
-	r, err := f.reader(file, dir, f.Size)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	if r.Compressed() {
-		return f.scanCompressed(r)
-	}
-	head := make([]byte, min(f.Size, int64(headerLen)))
-	if _, err := file.ReadAt(head, 0); err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
-	if f.Header, err = decodeHeader(head); err != nil {
-		return err
-	}
-	if f.Encrypted {
-		if _, err := f.readKeyBlock(io.NewSectionReader(file, int64(headerLen), f.Size-int64(headerLen))); err != nil {
-			return err
-		}
-	}
-	end := make([]byte, footerLen)
-	if f.Size < int64(headerLen+footerLen) {
+	case f.Size < int64(headerLen+footerLen):
 		return fmt.Errorf("%w: it has %d bytes", ErrDamaged, f.Size)
+	case footer.Uint32() != 0 || int64(footer.Uint64()) != f.Size:
+		return errTruncated
+	default:
+		f.Sum = Sum(footer.Rest())
+		return nil
 	}
-	if _, err := file.ReadAt(end, f.Size-int64(footerLen)); err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
-	if binary.BigEndian.Uint32(end) != 0 || int64(binary.BigEndian.Uint64(end[4:])) != f.Size {
-		return fmt.Errorf("%w: its end is missing", ErrDamaged)
-	}
-	copy(f.Sum[:], end[12:])
-	return nil
 }
 
 // Read passes the chunks of the file to visit, in order. Each is valid only during the call. The content is verified
@@ -95,118 +83,125 @@ func (f *File) Read(fs vfs.FS, dir string, visit func(chunk []byte) error) error
 	if f.Encrypted && f.key == nil {
 		return fmt.Errorf("%s: %w", f.Name, &crypt.KeyError{Needed: f.wrappings})
 	}
-	file, err := fs.Open(fs.PathJoin(dir, f.Name), vfs.SequentialReadsOption)
+	err := f.withContent(fs, dir, func(_ vfs.File, content *decompress.Reader) error { return f.readChunks(content, visit) })
 	if err != nil {
-		return err
-	}
-	defer file.Close()
-	info, err := file.Stat()
-	if err != nil {
-		return err
-	}
-	r, err := f.reader(file, dir, info.Size())
-	if err == nil {
-		defer r.Close()
-		err = f.read(r, visit)
-	}
-	if err != nil {
-		return fmt.Errorf("read %s: %w", f.Name, decompressError(err))
+		return fmt.Errorf("read %s: %w", f.Name, err)
 	}
 	return nil
 }
 
-// read passes each block's chunk to visit, and finally compares the length and the SHA-256 of the file.
-func (f *File) read(file io.Reader, visit func(chunk []byte) error) error {
+// readChunks passes each block's chunk to visit, and finally checks the length and the SHA-256 of the file.
+func (f *File) readChunks(content io.Reader, visit func(chunk []byte) error) error {
 	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxChunk))
 	if err != nil {
 		return err
 	}
 	defer decoder.Close()
-	sum := sha256.New()
-	left := f.Size - sha256.Size
-	var buffer, chunk []byte
-	next := func(n int64) ([]byte, error) {
-		if n > left {
-			return nil, fmt.Errorf("%w: a block at byte %d is longer than the file", ErrDamaged, f.Size-sha256.Size-left)
-		}
-		if int64(cap(buffer)) < n {
-			buffer = make([]byte, n)
-		}
-		if _, err := io.ReadFull(file, buffer[:n]); err != nil {
-			return nil, err
-		}
-		sum.Write(buffer[:n])
-		left -= n
-		return buffer[:n], nil
-	}
-	head, err := next(int64(headerLen))
-	if err != nil {
+	r := blockReader{file: f, in: content, sum: sha256.New(), zstd: decoder}
+	if err := r.skipHeader(); err != nil {
 		return err
 	}
-	if !bytes.Equal(head, f.Header.encode()) {
-		return fmt.Errorf("%w: it was just replaced", ErrDamaged)
-	}
-	var aead cipher.AEAD
-	if f.Encrypted {
-		aead = blockCipher(f.key, &f.Header)
-	}
 	var newer error
-	ended := !f.Encrypted // the last block of an encrypted file is marked
-	for number := uint64(0); ; number++ {
-		at := f.Size - sha256.Size - left
-		b, err := next(4)
+	for {
+		offset := r.offset
+		block, err := r.nextBlock()
 		if err != nil {
 			return err
+		} else if len(block) == 0 {
+			return cmp.Or(r.checkFooter(), newer)
 		}
-		n := binary.BigEndian.Uint32(b)
-		if n == 0 {
-			break
+		chunk, err := r.decode(block, offset)
+		if err == nil && newer == nil {
+			err = visit(chunk)
 		}
-		if b, err = next(int64(n)); err != nil {
-			return err
-		}
-		if f.Encrypted {
-			if number == 0 {
-				continue // it has the key
-			}
-			method := b[0]
-			if b, err = aead.Open(b[1:1], nil, b[1:], blockContext(number-1, method)); err != nil || len(b) == 0 {
-				return fmt.Errorf("%w: the block at byte %d fails authentication", ErrDamaged, at)
-			}
-			ended = method == methodEncryptedLast
-		}
-		switch b[0] {
-		case methodPlain:
-			chunk = append(chunk[:0], b[1:]...)
-		case methodZstd:
-			if chunk, err = decoder.DecodeAll(b[1:], chunk[:0]); err != nil {
-				return fmt.Errorf("%w: the block at byte %d cannot be unpacked: %w", ErrDamaged, at, err)
-			}
-		default:
-			return fmt.Errorf("%w: the block at byte %d is stored by method %d", ErrDamaged, at, b[0])
-		}
-		if newer != nil {
-			continue // only the SHA-256 shows whether the format is newer or its number is damaged
-		}
-		if err := visit(chunk); errors.Is(err, snapshot.ErrNewer) {
-			newer = fmt.Errorf("%w: the block at byte %d has a newer format", ErrNewer, at)
-		} else if err != nil {
-			if errors.Is(err, snapshot.ErrChunk) {
-				err = fmt.Errorf("%w: the block at byte %d: %w", ErrDamaged, at, err)
-			}
+		switch {
+		case errors.Is(err, snapshot.ErrNewer): // only the SHA-256 shows whether the format is newer or its number is damaged
+			newer = fmt.Errorf("%w: the block at byte %d has a newer format", ErrNewer, offset)
+		case errors.Is(err, snapshot.ErrChunk):
+			return fmt.Errorf("%w: the block at byte %d: %w", ErrDamaged, offset, err)
+		case err != nil:
 			return err
 		}
 	}
-	if b, err := next(8); err != nil || int64(binary.BigEndian.Uint64(b)) != f.Size || left != 0 {
+}
+
+// blockReader reads a file from its beginning up to its SHA-256. What its methods return is valid until the next call.
+type blockReader struct {
+	file          *File
+	in            io.Reader
+	offset        int64
+	sum           hash.Hash // of the bytes before offset
+	zstd          *zstd.Decoder
+	buffer, chunk []byte
+
+	aead      cipher.AEAD // nil for a plain file
+	decrypted uint64      // blocks
+	sawLast   bool        // the last block of an encrypted file has a method of its own
+}
+
+// read returns the next n bytes.
+func (r *blockReader) read(n int) ([]byte, error) {
+	if r.offset+int64(n) > r.file.Size-sha256.Size {
+		return nil, fmt.Errorf("%w: a block at byte %d is longer than the file", ErrDamaged, r.offset)
+	}
+	r.buffer, r.offset = slices.Grow(r.buffer[:0], n)[:n], r.offset+int64(n)
+	_, err := io.ReadFull(io.TeeReader(r.in, r.sum), r.buffer)
+	return r.buffer, err
+}
+
+// skipHeader reads the header and the key block, which List has decoded before.
+func (r *blockReader) skipHeader() error {
+	header, err := r.read(headerLen)
+	if err == nil && !bytes.Equal(header, r.file.Header.encode()) {
+		err = fmt.Errorf("%w: it was just replaced", ErrDamaged)
+	}
+	if err == nil && r.file.Encrypted {
+		r.aead = blockCipher(r.file.key, &r.file.Header)
+		_, err = r.nextBlock()
+	}
+	return err
+}
+
+// nextBlock returns the method and the bytes of the next block. It is empty after the last one.
+func (r *blockReader) nextBlock() ([]byte, error) {
+	length, err := r.read(4)
+	if err != nil {
+		return nil, err
+	}
+	return r.read(int(binary.BigEndian.Uint32(length)))
+}
+
+// decode decrypts and decompresses the block that begins at offset.
+func (r *blockReader) decode(block []byte, offset int64) (chunk []byte, err error) {
+	if method := block[0]; r.aead != nil {
+		if block, err = r.aead.Open(block[1:1], nil, block[1:], blockContext(r.decrypted, method)); err != nil || len(block) == 0 {
+			return nil, fmt.Errorf("%w: the block at byte %d fails authentication", ErrDamaged, offset)
+		}
+		r.decrypted, r.sawLast = r.decrypted+1, method == methodEncryptedLast
+	}
+	switch block[0] {
+	case methodPlain:
+		return block[1:], nil
+	case methodZstd:
+		if r.chunk, err = r.zstd.DecodeAll(block[1:], r.chunk[:0]); err != nil {
+			return nil, fmt.Errorf("%w: the block at byte %d cannot be unpacked: %w", ErrDamaged, offset, err)
+		}
+		return r.chunk, nil
+	}
+	return nil, fmt.Errorf("%w: the block at byte %d is stored by method %d", ErrDamaged, offset, block[0])
+}
+
+// checkFooter checks that the blocks end where the file says, and that its SHA-256 is right.
+func (r *blockReader) checkFooter() error {
+	switch b, err := r.read(8); {
+	case err != nil || int64(binary.BigEndian.Uint64(b)) != r.file.Size || r.offset != r.file.Size-sha256.Size:
 		return fmt.Errorf("%w: it has trailing data", ErrDamaged)
-	}
-	if !ended {
+	case r.aead != nil && !r.sawLast:
 		return fmt.Errorf("%w: its last block is missing", ErrDamaged)
-	}
-	if Sum(sum.Sum(nil)) != f.Sum {
+	case Sum(r.sum.Sum(nil)) != r.file.Sum:
 		return fmt.Errorf("%w: its SHA-256 does not match", ErrDamaged)
 	}
-	return newer
+	return nil
 }
 
 // EachRecord passes the records of the file to record, which may be nil to only verify the file.

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"crypto/cipher"
 	"crypto/sha256"
 	"encoding/binary"
@@ -49,7 +50,10 @@ type Writer struct {
 // chunk. Create sets Number, Encrypted and Previous: an incremental backup continues the last file.
 func (d *Dir) Create(h Header) (*Writer, error) {
 	last, continues := d.Last()
-	h.Number, h.Previous, h.Encrypted = d.nextNumber(), Sum{}, d.ring != nil
+	h.Number, h.Previous, h.Encrypted = 1, Sum{}, d.ring != nil
+	if last.Name != "" {
+		h.Number = numberIn(last.Name) + 1
+	}
 	if !h.IsFull() {
 		if !continues || last.Revision != h.Since || !d.SameKeys(&last) {
 			return nil, fmt.Errorf("the changes after revision %d do not continue %s, which ends at revision %d", h.Since, last.Name, last.Revision)
@@ -122,23 +126,20 @@ func (w *Writer) Finish() (File, error) {
 		return File{}, err
 	}
 	f := File{Name: fileName(&w.header), Header: w.header, Size: w.size + sha256.Size, Sum: Sum(w.sum.Sum(nil)), wrappings: w.dir.wrappings, key: w.dir.key}
-	if _, err := w.file.Write(f.Sum[:]); err != nil {
+	if err := w.put(bytes.Clone(f.Sum[:])); err != nil {
+		return File{}, err
+	}
+	err := errors.Join(w.file.Sync(), w.file.Close())
+	if w.file = nil; err != nil {
 		return File{}, fmt.Errorf("write %s: %w", w.path, err)
 	}
-	err := w.file.Sync()
-	if err = errors.Join(err, w.file.Close()); err != nil {
-		w.file = nil
-		return File{}, fmt.Errorf("write %s: %w", w.path, err)
-	}
-	w.file = nil
 	if err := w.dir.fs.Rename(w.path, w.dir.fs.PathJoin(w.dir.path, f.Name)); err != nil {
 		return File{}, fmt.Errorf("rename the finished backup: %w", err)
 	}
-	if err := w.dir.sync(); err != nil {
+	if err := directory.SyncDir(w.dir.fs, w.dir.path); err != nil {
 		return File{}, err
 	}
-	w.path = ""
-	w.dir.add(f)
+	w.path, w.dir.chains = "", appendFile(w.dir.chains, f)
 	return f, nil
 }
 

@@ -57,12 +57,6 @@ func withContext[T any](ctx context.Context, do func(watchdog) (T, error)) (T, e
 	}
 }
 
-// readWithContext is withContext for Read and List, whose failures become ErrUnreadable.
-func readWithContext[T any](ctx context.Context, do func(watchdog) (T, error)) (T, error) {
-	value, err := withContext(ctx, do)
-	return value, unreadable(err)
-}
-
 // runWithContext is withContext for a function without a result.
 func runWithContext(ctx context.Context, do func(watchdog) error) error {
 	_, err := withContext(ctx, func(dog watchdog) (struct{}, error) { return struct{}{}, do(dog) })
@@ -172,7 +166,7 @@ func (u *fileUpload) Abort() {
 }
 
 func (d *dirStore) Read(ctx context.Context, name string, offset int64, length int) ([]byte, error) {
-	return readWithContext(ctx, func(dog watchdog) ([]byte, error) {
+	return unreadable(withContext(ctx, func(dog watchdog) ([]byte, error) {
 		dog.progress(length)
 		f, err := d.fs.Open(d.join(name))
 		if oserror.IsNotExist(err) {
@@ -187,11 +181,11 @@ func (d *dirStore) Read(ctx context.Context, name string, offset int64, length i
 			err = nil
 		}
 		return b[:n], errors.Join(err, f.Close())
-	})
+	}))
 }
 
 func (d *dirStore) List(ctx context.Context, folder, after string) ([]Entry, error) {
-	return readWithContext(ctx, func(dog watchdog) ([]Entry, error) {
+	return unreadable(withContext(ctx, func(dog watchdog) ([]Entry, error) {
 		path := d.join(folder)
 		names, err := d.fs.List(path)
 		if oserror.IsNotExist(err) {
@@ -217,7 +211,7 @@ func (d *dirStore) List(ctx context.Context, folder, after string) ([]Entry, err
 			entries = append(entries, Entry{Name: name, Size: info.Size(), Folder: info.IsDir()})
 		}
 		return entries, nil
-	})
+	}))
 }
 
 func (d *dirStore) Remove(ctx context.Context, name string) error {

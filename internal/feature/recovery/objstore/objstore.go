@@ -32,11 +32,12 @@ var ErrNotFound = errors.New("it is not there")
 // or is intact.
 var ErrUnreadable = errors.New("could not read")
 
-func unreadable(err error) error {
+// unreadable passes on the results of Read or List, with a failure as ErrUnreadable.
+func unreadable[T any](value T, err error) (T, error) {
 	if err == nil || errors.Is(err, ErrNotFound) {
-		return err
+		return value, err
 	}
-	return fmt.Errorf("%w: %w", ErrUnreadable, err)
+	return value, fmt.Errorf("%w: %w", ErrUnreadable, err)
 }
 
 // Entry is an object or a folder in a folder.

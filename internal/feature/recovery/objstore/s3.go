@@ -167,7 +167,7 @@ func (b *s3Store) Read(ctx context.Context, name string, offset int64, length in
 	case answer.Code == minio.NoSuchKey:
 		return nil, fmt.Errorf("%s: %w", name, ErrNotFound)
 	}
-	return content, unreadable(b.wrapError(name, "s3:GetObject", err))
+	return unreadable(content, b.wrapError(name, "s3:GetObject", err))
 }
 
 func (b *s3Store) List(ctx context.Context, folder, after string) (entries []Entry, err error) {
@@ -194,7 +194,7 @@ func (b *s3Store) List(ctx context.Context, folder, after string) (entries []Ent
 		return ctx.Err() // the library ends a list without an error then
 	})
 	if err != nil {
-		return nil, unreadable(b.wrapError("list "+cmp.Or(folder, "the bucket"), "s3:ListBucket", err))
+		return unreadable([]Entry(nil), b.wrapError("list "+cmp.Or(folder, "the bucket"), "s3:ListBucket", err))
 	}
 	slices.SortFunc(entries, func(a, b Entry) int { return cmp.Compare(a.Name, b.Name) })
 	return slices.Compact(entries), nil // a folder may be on two pages

@@ -20,6 +20,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/config"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/auth"
+	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
@@ -165,5 +168,14 @@ func TestReplayByOldTokenOfAUser(t *testing.T) {
 	})
 	if n != 1 {
 		t.Errorf("%d keys, and etcd has refused to revoke their lease", n)
+	}
+}
+
+// If the keys of a revoked lease cannot be read, it is unknown whether etcd has allowed the revocation.
+func TestUnreadableLeaseKeys(t *testing.T) {
+	failure := errors.New("the store has failed")
+	revoke := command.Command{Kind: command.KindLeaseRevoke, User: "u", AuthRevision: 1, Payload: command.AppendLeaseRevoke(nil, &command.LeaseRevoke{ID: 7})}
+	if _, err := allowed(&auth.Snapshot{}, &revoke, func(ident.LeaseID, func([]byte) bool) error { return failure }); !errors.Is(err, failure) {
+		t.Errorf("the error is %v", err)
 	}
 }

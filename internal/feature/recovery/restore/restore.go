@@ -17,18 +17,12 @@ package restore
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"crypto/sha256"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/config"
@@ -41,7 +35,6 @@ import (
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
-	"holdfast/internal/storage/wal"
 )
 
 // Options are the source and the properties of the new member.
@@ -68,7 +61,7 @@ type Options struct {
 	ScratchDir string
 	// Finish, if not nil, adds to a store that is filled otherwise.
 	Finish func(db *store.DB) error
-	// Line is the folder of the archive's line, if From is that folder itself.
+	// Timeline is the folder of the archive's timeline, if From is that folder itself.
 	Timeline string
 
 	FS vfs.FS // file system of DataDir and of backups; nil means the disk
@@ -91,9 +84,6 @@ type Result struct {
 	HasPeers bool     // the source is the data directory of an etcd member whose cluster has others
 	V2Keys   []string // that etcd has and the member has not
 	Orphans  []Orphan
-
-	failed  chan error // the first failure of the store
-	storeFS vfs.FS     // for the files of the store
 }
 
 // Orphan is a lease that was restored with OrphanTTL, because its own TTL is unknown.
@@ -111,10 +101,7 @@ var (
 )
 
 // Run creates a data directory from a snapshot or from etcd's data directory.
-func Run(ctx context.Context, o Options) (_ Result, err error) {
-	if o.FS == nil {
-		o.FS = vfs.Default
-	}
+func Run(ctx context.Context, o Options) (Result, error) {
 	backend, isDir := etcdfile.Backend(o.From)
 	path := o.From
 	if isDir {
@@ -124,21 +111,14 @@ func Run(ctx context.Context, o Options) (_ Result, err error) {
 	} else if o.LogDir != "" {
 		return Result{}, fmt.Errorf("%s is a snapshot, which needs no log: leave --wal-dir out", path)
 	}
-	f, err := etcdfile.Open(path, etcdfile.OpenOptions{SkipChecksum: o.SkipChecksum || isDir, Scratch: o.scratchDir(), OnlyScratch: o.DirKeys.Encrypts()})
+	o.newest = true
+	b := newStoreBuilder(ctx, o)
+	f, err := etcdfile.Open(path, etcdfile.OpenOptions{SkipChecksum: o.SkipChecksum || isDir, Scratch: b.o.scratchDir(), OnlyScratch: o.DirKeys.Encrypts()})
 	if err != nil {
 		return Result{}, err
 	}
-	begun := false
-	o.newest = true
-	r, err := run(o, func(r *Result, id ident.Identity, made []member.Member, storeDir string) (ident.Position, error) {
-		begun = true
-		at, err := r.importEtcd(ctx, o, f, isDir, id, made, storeDir)
-		return at, errors.Join(err, f.Close())
-	})
-	if !begun {
-		err = errors.Join(err, f.Close())
-	}
-	return r, err
+	r, err := b.createDataDir(b.createEmpty, func() error { return b.importEtcd(f, isDir) })
+	return r, errors.Join(err, b.closeSource(f))
 }
 
 // scratchDir returns the directory for a decompressed snapshot: the new data directory if it exists and is empty,
@@ -165,37 +145,6 @@ func (o *Options) scratchDir() string {
 	}
 }
 
-// run creates the data directory, with a store that fill creates. After a failure, the storage engine blocks its
-// writers for ever. Therefore fill runs in a goroutine, which is then abandoned with its resources.
-func run(o Options, fill func(r *Result, id ident.Identity, members []member.Member, storeDir string) (at ident.Position, err error)) (Result, error) {
-	r := Result{failed: make(chan error, 1)}
-	err := r.createDataDir(o, func(id ident.Identity, made []member.Member, storeDir string) (ident.Position, error) {
-		return r.runUntilStoreFails(func(r *Result) (ident.Position, error) { return fill(r, id, made, storeDir) })
-	})
-	return r, err
-}
-
-// runUntilStoreFails runs fill on a copy of r. It returns early if the store fails, because fill then blocks for ever.
-func (r *Result) runUntilStoreFails(fill func(r *Result) (ident.Position, error)) (ident.Position, error) {
-	type filled struct {
-		r   Result
-		at  ident.Position
-		err error
-	}
-	done := make(chan filled, 1)
-	go func(r Result) {
-		at, err := fill(&r)
-		done <- filled{r, at, err}
-	}(*r)
-	select {
-	case f := <-done:
-		*r = f.r
-		return f.at, f.err
-	case err := <-r.failed:
-		return ident.Position{}, err
-	}
-}
-
 // Fill makes the store of a member of a new cluster from a snapshot, o.From, in the directory storeDir. It returns the position at
 // which the log begins. Of the other options only Finish, FS and the ImportOptions count.
 func Fill(ctx context.Context, o Options, id ident.Identity, members []member.Member, storeDir string) (Result, ident.Position, error) {
@@ -203,17 +152,10 @@ func Fill(ctx context.Context, o Options, id ident.Identity, members []member.Me
 	if err != nil {
 		return Result{}, ident.Position{}, err
 	}
-	r := Result{failed: make(chan error, 1), Identity: id, storeFS: o.FS}
-	at, err := r.runUntilStoreFails(func(r *Result) (ident.Position, error) {
-		at, err := r.importEtcd(ctx, o, f, false, id, members, storeDir)
-		return at, errors.Join(err, f.Close())
-	})
-	return r, at, err
-}
-
-// openStore opens the new store so that its failure ends runUntilStoreFails.
-func (r *Result) openStore(dir string, id ident.Identity) (*store.DB, error) {
-	return store.Open(r.storeFS, dir, id, store.Options{OnFailure: func(err error) { r.failed <- err }}) // OnFailure is called once
+	b := newStoreBuilder(ctx, o)
+	b.Identity, b.members, b.storeFS, b.storeDir = id, members, o.FS, storeDir
+	r, at, err := b.buildUnlessStoreFails(b.createEmpty, func() error { return b.importEtcd(f, false) })
+	return r, at, errors.Join(err, b.closeSource(f))
 }
 
 // rejectDirectory returns an error that says what a directory is if it is not etcd's.
@@ -233,168 +175,86 @@ func rejectDirectory(path string) error {
 	return fmt.Errorf("%s is a directory, but not an etcd data directory: it has no file member/snap/db", path)
 }
 
-// createDataDir derives the ids of cluster and member, checks that the data directory is empty, and initializes it with
-// the store that fill creates and a log that begins where fill says.
-func (r *Result) createDataDir(o Options, fill func(id ident.Identity, members []member.Member, storeDir string) (at ident.Position, err error)) (err error) {
-	members := make([]member.Member, 0, len(o.Members))
-	for _, m := range o.Members {
-		members = append(members, member.Member{PeerURLs: urlStrings(m.PeerURLs)})
-	}
-	cluster, made, err := member.Genesis(o.Token, members)
-	if err != nil {
-		return err
-	}
-	if o.state != "" { // members that are restored to different states must not form one cluster
-		sum := sha256.Sum256(fmt.Append(nil, cluster, " ", o.state, " ", o.BumpRevision, o.MarkCompacted))
-		cluster = ident.ClusterID(max(1, binary.BigEndian.Uint64(sum[:])))
-	}
-	id := ident.Identity{Cluster: cluster, Incarnation: newIncarnation()}
-	for _, m := range o.Members {
-		if m.Name != o.Name {
-			continue
-		}
-		for _, peer := range made {
-			if slices.Equal(peer.PeerURLs, urlStrings(m.PeerURLs)) {
-				id.Member = peer.ID
-			}
-		}
-	}
-	if id.Member == 0 {
-		return fmt.Errorf("--name is %q, but --initial-cluster has no member of that name", o.Name)
-	}
-
-	modes := datadir.Modes{}
-	if o.FS == vfs.Default {
-		modes = datadir.OSModes()
-	}
-	dir, err := datadir.Open(o.FS, o.DataDir, datadir.Options{Modes: modes, Restoring: true, Nested: o.Nested, WALDir: o.WALDir, Keys: o.DirKeys})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, dir.Close()) }()
-	if !dir.Fresh() {
-		return fmt.Errorf("%s: %w", o.DataDir, ErrNotEmpty)
-	}
-	if foreign := dir.Foreign(); len(foreign) > 0 {
-		return fmt.Errorf("%s holds %s: %w", o.DataDir, foreign[0], ErrForeign)
-	}
-	if dir.Nested() { // Foreign has only looked into the folder member; fixtures has generated certificates
-		names, err := o.FS.List(o.DataDir)
-		if err != nil {
-			return err
-		}
-		for _, name := range names {
-			if !slices.Contains([]string{"member", "LOCK", "fixtures", "lost+found"}, name) {
-				return fmt.Errorf("%s holds %s: %w", o.DataDir, name, ErrForeign)
-			}
-		}
-	}
-	r.Identity, r.storeFS = id, dir.Encrypting(o.FS)
-	err = dir.Init(id, o.Name, func(logDir, storeDir string) error {
-		at, err := fill(id, made, storeDir)
-		if err == nil && o.newest {
-			err = dir.SetNewCluster(machine.Latest())
-		}
-		if err != nil {
-			return err
-		}
-		return wal.Create(o.FS, logDir, id, at, wal.Options{Cipher: dir.LogCipher()})
-	})
-	if err != nil {
-		return fmt.Errorf("make a member of %s: %w", o.From, err)
-	}
-	return nil
-}
-
-// importEtcd creates the store from etcd's data, and returns the position at which the log begins.
-func (r *Result) importEtcd(ctx context.Context, o Options, f *etcdfile.File, isDir bool, id ident.Identity, members []member.Member, storeDir string) (at ident.Position, err error) {
-	err = store.Create(r.storeFS, storeDir, id, func(set func(key, value []byte)) error {
-		machine.Genesis(set, members)
+// createEmpty creates a store that has nothing but the members.
+func (b *storeBuilder) createEmpty() error {
+	return store.Create(b.storeFS, b.storeDir, b.Identity, func(set func(key, value []byte)) error {
+		machine.Genesis(set, b.members)
 		return nil
 	})
-	if err != nil {
-		return at, err
-	}
-	db, err := r.openStore(storeDir, id)
-	if err != nil {
-		return at, err
-	}
-	defer func() { err = errors.Join(err, db.Close(err == nil)) }()
-	options := o.ImportOptions
-	var log etcdfile.Log
-	if isDir {
-		// The revision is raised after the log was replayed.
+}
+
+// importEtcd copies etcd's data into the store. isDir says that it is from a data directory, which also has a log.
+func (b *storeBuilder) importEtcd(f *etcdfile.File, isDir bool) (err error) {
+	options := b.o.ImportOptions
+	if isDir { // the revision is raised after the log was replayed
 		options.BumpRevision, options.MarkCompacted = 0, false
 	}
-	if r.Summary, err = f.Import(ctx, db, options); err != nil {
-		return at, err
+	if b.Summary, err = f.Import(b.ctx, b.db, options); err == nil && isDir {
+		err = b.importLog()
 	}
-	if isDir {
-		if log, err = etcdfile.ReadLog(cmp.Or(o.LogDir, etcdfile.LogDir(o.From)), etcdfile.SnapDir(o.From), r.Summary); err != nil {
-			return at, err
-		}
-		if o.mustBeAlone && !log.Alone {
-			return at, ErrNotAlone
-		}
-		r.Dropped, r.HasPeers, r.V2Keys = log.Uncommitted, !log.Alone, log.V2Keys
-		if err := r.replay(db, id, log.Commands); err != nil {
-			return at, err
-		}
-		if err := r.bumpRevision(db, o.ImportOptions); err != nil {
-			return at, err
-		}
+	if err != nil || b.o.Finish == nil {
+		return err
 	}
-	if o.Finish != nil {
-		if err := o.Finish(db); err != nil {
-			return at, err
-		}
-	}
-	applied, err := db.Applied()
+	return b.o.Finish(b.db)
+}
+
+// importLog applies the end of etcd's log, which its backend may lack, and then raises the revision.
+func (b *storeBuilder) importLog() error {
+	log, err := etcdfile.ReadLog(cmp.Or(b.o.LogDir, etcdfile.LogDir(b.o.From)), etcdfile.SnapDir(b.o.From), b.Summary)
 	if err != nil {
-		return at, err
+		return err
 	}
-	return applied.Position, db.Flush()
+	if b.o.mustBeAlone && !log.Alone {
+		return ErrNotAlone
+	}
+	b.Dropped, b.HasPeers, b.V2Keys = log.Uncommitted, !log.Alone, log.V2Keys
+	if err := b.replay(log.Commands); err != nil {
+		return err
+	}
+	return b.bumpRevision()
 }
 
 // replay executes the commands that etcd's backend does not contain. It skips those that etcd has refused.
-func (r *Result) replay(db *store.DB, id ident.Identity, commands []command.Command) error {
+func (b *storeBuilder) replay(commands []command.Command) error {
 	if len(commands) == 0 {
 		return nil
 	}
-	kv, err := mvcc.Open(db, mvcc.Options{})
+	kv, err := mvcc.Open(b.db, mvcc.Options{})
 	if err != nil {
 		return err
 	}
-	m, err := machine.Open(db, kv, machine.Options{})
+	m, err := machine.Open(b.db, kv, machine.Options{})
 	if err != nil {
 		return err
 	}
 	for i, c := range commands {
-		if !allowed(m.Auth().Current(), &c, func(id ident.LeaseID, yield func([]byte) bool) { _ = m.Leases().Keys(id, yield) }) {
+		if ok, err := allowed(m.Auth().Current(), &c, m.Leases().Keys); err != nil {
+			return fmt.Errorf("replay command %d of etcd's log: %w", i+1, err)
+		} else if !ok {
 			continue
 		}
-		r.Replayed++
+		b.Replayed++
 		at := m.Applied()
-		p := m.Begin(machine.Local{Member: id.Member})
+		p := m.Begin(machine.Local{Member: b.Identity.Member})
 		entry := command.AppendEntry(nil, &command.Entry{Commands: []command.Command{c}})
-		if err := p.Apply(machine.Entry{Position: ident.Position{Index: at.Index + 1, Term: at.Term}, Data: entry}); err != nil {
-			return fmt.Errorf("replay command %d of etcd's log: %w", i+1, err)
+		if err = p.Apply(machine.Entry{Position: ident.Position{Index: at.Index + 1, Term: at.Term}, Data: entry}); err == nil {
+			err = p.Commit()
 		}
-		if err := p.Commit(); err != nil {
+		if err != nil {
 			return fmt.Errorf("replay command %d of etcd's log: %w", i+1, err)
 		}
 	}
 	state := m.State()
-	r.Revision, r.Compacted, r.Keys = state.Revision, state.Compacted, state.LiveKeys
-	r.Leases, r.Users, r.Roles = m.Leases().Len(), len(m.Auth().Current().Users()), len(m.Auth().Current().Roles())
+	b.Revision, b.Compacted, b.Keys = state.Revision, state.Compacted, state.LiveKeys
+	b.Leases, b.Users, b.Roles = m.Leases().Len(), len(m.Auth().Current().Users()), len(m.Auth().Current().Roles())
 	return m.Close()
 }
 
 // allowed reports whether etcd has permitted a command when it applied it. It also stamps the
 // command with the current auth revision, so that the machine checks only the keys of leases.
-func allowed(users *auth.Snapshot, c *command.Command, attached auth.AttachedKeys) bool {
+func allowed(users *auth.Snapshot, c *command.Command, leaseKeys func(ident.LeaseID, func(key []byte) bool) error) (ok bool, err error) {
 	if c.AuthRevision == command.ByMember {
-		return true
+		return true, nil
 	}
 	who := auth.Identity{Name: c.User, Revision: c.AuthRevision}
 	var request any
@@ -411,7 +271,7 @@ func allowed(users *auth.Snapshot, c *command.Command, attached auth.AttachedKey
 	case command.KindLeaseRevoke:
 		// etcd checks each key of the lease. With an old token, only root may write keys.
 		r, _, _ := command.DecodeLeaseRevoke(c.Payload)
-		attached(r.ID, func([]byte) bool {
+		err = leaseKeys(r.ID, func([]byte) bool {
 			if !users.IsRoot(c.User) {
 				request = &r
 			}
@@ -425,43 +285,5 @@ func allowed(users *auth.Snapshot, c *command.Command, attached auth.AttachedKey
 		request = &command.AuthChange{}
 	}
 	c.AuthRevision = users.Stamp()
-	return request == nil || users.Allow(who, request, nil) == nil
-}
-
-// bumpRevision raises the revision of a store according to the options.
-func (r *Result) bumpRevision(db *store.DB, o etcdfile.ImportOptions) error {
-	if o.BumpRevision == 0 && !o.MarkCompacted {
-		return nil
-	}
-	applied, err := db.Applied()
-	if err != nil {
-		return err
-	}
-	if err := o.CheckBump(applied.Revision); err != nil {
-		return err
-	}
-	applied.Revision += ident.Revision(o.BumpRevision)
-	if o.MarkCompacted {
-		applied.Compacted = applied.Revision
-	}
-	r.Revision, r.Compacted = applied.Revision, applied.Compacted
-	if err := db.Set(store.AppliedKey(), store.EncodeApplied(applied), pebble.NoSync); err != nil {
-		return store.WrapRead("raise the revision", err)
-	}
-	return nil
-}
-
-// newIncarnation returns a random number that distinguishes data directories. It is not a secret.
-func newIncarnation() uint64 {
-	var b [8]byte
-	_, _ = rand.Read(b[:]) // Read never fails, according to its documentation
-	return max(1, binary.LittleEndian.Uint64(b[:]))
-}
-
-func urlStrings(urls []url.URL) []string {
-	out := make([]string, len(urls))
-	for i, u := range urls {
-		out[i] = u.String()
-	}
-	return out
+	return request == nil || users.Allow(who, request, nil) == nil, err
 }
