@@ -53,7 +53,7 @@ func (id *KeyID) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// DataKey is the key of one data directory, one backup file, or the files of a line of an archive.
+// DataKey is the key of one data directory, one backup file, or the files of a timeline of an archive.
 type DataKey struct {
 	id     KeyID
 	secret *[keyBytes]byte // a pointer, so that printing a struct with a DataKey shows only an address

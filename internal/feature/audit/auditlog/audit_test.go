@@ -1,6 +1,7 @@
 package auditlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -95,7 +96,7 @@ func TestContinues(t *testing.T) {
 			t.Fatalf("%v: the files are %v", err, files)
 		}
 		next := Position{1, 0}
-		err = Each(files, func(l *Line, _ []byte) error {
+		err = eachParsed(files, func(l *Line) error {
 			if l.Method == MethodFile {
 				return nil
 			}
@@ -209,4 +210,15 @@ func TestFindsAlterations(t *testing.T) {
 	if _, err := check(t, path, marks); !errors.Is(err, ErrLine) {
 		t.Errorf("the file was written anew: %v", err)
 	}
+}
+
+// eachParsed calls visit for the lines of files, in order.
+func eachParsed(files []string, visit func(l *Line) error) (err error) {
+	for _, name := range files {
+		err = errors.Join(err, eachLine(name, func(text []byte) error {
+			l, err := Parse(text)
+			return cmp.Or(err, visit(&l))
+		}))
+	}
+	return err
 }

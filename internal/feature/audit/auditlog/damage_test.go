@@ -186,7 +186,7 @@ func TestLogrotate(t *testing.T) {
 	files, err := Files(path)
 	must(t, err)
 	told := map[uint64]bool{}
-	must(t, Each(files, func(l *Line, _ []byte) error {
+	must(t, eachParsed(files, func(l *Line) error {
 		told[l.Index] = told[l.Index] || l.Method == "Put"
 		return nil
 	}))
@@ -265,7 +265,7 @@ func TestReleasedFile(t *testing.T) {
 	write(t, f, 1000, 1000)
 	must(t, errors.Join(f.Close(), new(Checker).CheckPath(path)))
 	var found []string
-	must(t, Each([]string{path}, func(l *Line, _ []byte) error {
+	must(t, eachParsed([]string{path}, func(l *Line) error {
 		if l.MayAffect("k/205") || l.MayAffect("a") {
 			found = append(found, l.Method)
 		}

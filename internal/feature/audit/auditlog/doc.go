@@ -19,5 +19,5 @@
 //
 // A rotated file gets the time in its name, as --log-outputs does, and a new one begins.
 //
-// Use: Open, Append for each line, Sync. Verify and Each read files.
+// Use: Open, Append for each line, Sync. Follow reads files, and a Checker checks them.
 package auditlog

@@ -1,12 +1,10 @@
 package auditlog
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 )
@@ -36,10 +34,8 @@ type tail struct {
 	damage    error
 	seen      uint64 // lines up to this number are left out while the files are read again
 	file      *os.File
-	lines     *bufio.Reader
-	offset    int64  // of what was read of file
-	firstLine []byte // the first line of file
-	partial   []byte // of a line that is being written
+	lines     *lineReader // of file
+	firstLine []byte      // the first line of file
 }
 
 func (t *tail) close() {
@@ -92,7 +88,7 @@ func (t *tail) open() (rotatedFiles []string, err error) {
 		if t.file == nil {
 			return rotatedFiles, nil
 		}
-		t.lines, t.partial, t.firstLine, t.offset = bufio.NewReaderSize(t.file, 64<<10), t.partial[:0], nil, 0
+		t.lines, t.firstLine = newLineReader(t.file, t.file), nil
 		if rotated, _, err := t.changed(); err != nil || !rotated {
 			return rotatedFiles, err
 		}
@@ -123,7 +119,7 @@ func (t *tail) changed() (rotated, emptied bool, err error) {
 	}
 	head := make([]byte, len(t.firstLine))
 	_, _ = t.file.ReadAt(head, 0) // what cannot be read differs
-	emptied = open.Size() < t.offset || !bytes.Equal(head, t.firstLine)
+	emptied = open.Size() < t.lines.offset || !bytes.Equal(head, t.firstLine)
 	now, err := os.Stat(t.path)
 	if errors.Is(err, os.ErrNotExist) {
 		return true, emptied, nil
@@ -133,33 +129,16 @@ func (t *tail) changed() (rotated, emptied bool, err error) {
 
 // readToEnd visits the lines up to the present end of the open file.
 func (t *tail) readToEnd() error {
-	for retries := 0; ; {
-		text, err := t.lines.ReadSlice('\n')
-		t.partial, t.offset = append(t.partial, text...), t.offset+int64(len(text))
-		switch {
-		case len(t.partial) > maxLineBytes:
-			return fmt.Errorf("%s: %w: it has more than %d bytes", t.path, ErrLine, maxLineBytes)
-		case errors.Is(err, bufio.ErrBufferFull):
-			continue
-		case errors.Is(err, io.EOF) && len(t.partial) == 0:
-			return nil
-		case errors.Is(err, io.EOF):
-			if awaitTail(t.file, &retries) {
-				continue
-			}
-			t.damage = cmp.Or(t.damage, fmt.Errorf("%s, last line: %w", t.path, errTruncated))
-			return nil
-		case err != nil:
-			return err
-		}
+	err := t.lines.each(func(text []byte) error {
 		if t.firstLine == nil {
-			t.firstLine = bytes.Clone(t.partial)
+			t.firstLine = append(bytes.Clone(text), '\n')
 		}
-		if err := t.handleLine(t.path, t.partial[:len(t.partial)-1]); err != nil {
-			return err
-		}
-		t.partial, retries = t.partial[:0], 0
+		return t.handleLine(t.path, text)
+	})
+	if errors.Is(err, errTruncated) {
+		t.damage, err = cmp.Or(t.damage, err), nil
 	}
+	return err
 }
 
 // handleLine checks a line, and visits it if it can be parsed.

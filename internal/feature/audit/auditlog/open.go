@@ -73,45 +73,54 @@ func (f *File) resume(known cursor, own bool) error {
 		}
 	}
 	f.cursor = known
-	beginNew, reason := size == 0, reasonMoved
+	header := &Line{Time: time.Now().UTC().Format(TimeLayout), Request: reasonMoved}
+	continues := true
 	if last != nil {
-		head, err := firstLine(newest)
-		if errors.Is(err, ErrNewer) {
-			return fmt.Errorf("%s: %w, or move the file away", newest, err)
-		}
-		l, _, chain, err := parse(last)
-		if err != nil {
-			return fmt.Errorf("%s: its last line is not an audit record; move the file away", newest)
-		}
-		f.cursor, f.first = cursor{l.Line, chain, Position{l.Index, l.Part}, l.Revision}, head.Line
-		hasHeader := head.Method == MethodFile
-		switch otherDataDir := head.Data != f.o.Data; {
-		case otherDataDir && own && hasHeader:
-			return fmt.Errorf("%s is written by another member, too; give each member its own file", newest)
-		case otherDataDir && !own: // its log indexes and revisions mean nothing here
-			f.last, f.revision, beginNew, reason = Position{}, 0, true, ""
-		case known.lines == 0 || known.lines == f.lines && known.chain == f.chain || containLine(files, known):
-			beginNew = beginNew || !hasHeader // the known line is there
-		case !own && f.lines < known.lines: // the changelog may still have what was cut off
-			f.lines, f.chain, beginNew = known.lines, known.chain, true
-		default: // the files were changed
-			f.cursor, beginNew = known, true
+		if continues, err = f.resumeAfter(last, newest, files, own, header); err != nil {
+			return err
 		}
 	}
 	if err := f.file.Truncate(size); err != nil { // removes an unfinished last line
 		return err
 	}
 	f.size, f.written = size, f.cursor
-	switch head := (&Line{Time: time.Now().UTC().Format(TimeLayout), Request: reason}); {
-	case beginNew && size > 0:
-		err = f.rotate(head)
-	case beginNew && f.lines > 0:
-		err = f.writeHeader(head)
+	if size > 0 && !continues {
+		err = f.rotate(header)
+	} else if size == 0 && f.lines > 0 {
+		err = f.writeHeader(header)
 	}
 	if err != nil {
 		return err
 	}
 	return f.Sync()
+}
+
+// resumeAfter moves f.cursor from the known line to last, the last line of the file newest, unless the files lack the
+// known line. It reports whether that file can be continued. If not, header begins the next one.
+func (f *File) resumeAfter(last []byte, newest string, files []string, own bool, header *Line) (continues bool, err error) {
+	first, err := firstLine(newest)
+	if errors.Is(err, ErrNewer) {
+		return false, fmt.Errorf("%s: %w, or move the file away", newest, err)
+	}
+	l, _, chain, err := parse(last)
+	if err != nil {
+		return false, fmt.Errorf("%s: its last line is not an audit record; move the file away", newest)
+	}
+	known, hasHeader := f.cursor, first.Method == MethodFile
+	f.cursor, f.first = cursor{l.Line, chain, Position{l.Index, l.Part}, l.Revision}, first.Line
+	switch otherDataDir := first.Data != f.o.Data; {
+	case otherDataDir && own && hasHeader:
+		return false, fmt.Errorf("%s is written by another member, too; give each member its own file", newest)
+	case otherDataDir && !own: // its log indexes and revisions mean nothing here
+		f.last, f.revision, header.Request = Position{}, 0, ""
+	case known.lines == 0 || known.lines == f.lines && known.chain == f.chain || containLine(files, known):
+		return hasHeader, nil // the known line is there
+	case !own && f.lines < known.lines: // the changelog may still have what was cut off
+		f.lines, f.chain = known.lines, known.chain
+	default: // the files were changed
+		f.cursor = known
+	}
+	return false, nil
 }
 
 // containLine reports whether one of the files has the known line, with the same hash chain.

@@ -23,14 +23,49 @@ const (
 	tailPause   = 50 * time.Millisecond
 )
 
-// awaitTail waits for the rest of a line if the file was written within a minute, and reports whether it did.
-func awaitTail(file *os.File, retries *int) bool {
-	info, err := file.Stat()
-	if *retries++; err != nil || *retries > tailRetries || time.Since(info.ModTime()).Abs() > time.Minute {
-		return false
+// lineReader reads the lines of a file that may be growing.
+type lineReader struct {
+	file    *os.File
+	in      *bufio.Reader
+	offset  int64  // of what was read
+	partial []byte // of the current line
+}
+
+func newLineReader(file *os.File, content io.Reader) *lineReader {
+	return &lineReader{file: file, in: bufio.NewReaderSize(content, 64<<10)}
+}
+
+// each calls visit for the lines up to the present end of the file, without their line breaks. The text is valid during
+// the call. The error is errTruncated if the file ends within a line; the next call goes on with that line.
+func (r *lineReader) each(visit func(text []byte) error) error {
+	for retries := 0; ; {
+		text, err := r.in.ReadSlice('\n')
+		r.partial, r.offset = append(r.partial, text...), r.offset+int64(len(text))
+		switch {
+		case len(r.partial) > maxLineBytes:
+			return fmt.Errorf("%s: %w: it has more than %d bytes", r.file.Name(), ErrLine, maxLineBytes)
+		case errors.Is(err, bufio.ErrBufferFull):
+		case errors.Is(err, io.EOF) && len(r.partial) == 0:
+			return nil
+		case errors.Is(err, io.EOF):
+			if retries++; retries > tailRetries || !r.writtenRecently() {
+				return fmt.Errorf("%s, last line: %w", r.file.Name(), errTruncated)
+			}
+			time.Sleep(tailPause)
+		case err != nil:
+			return fmt.Errorf("%s: %w", r.file.Name(), err)
+		default:
+			text, r.partial, retries = r.partial[:len(r.partial)-1], r.partial[:0], 0
+			if err := visit(text); err != nil {
+				return err
+			}
+		}
 	}
-	time.Sleep(tailPause)
-	return true
+}
+
+func (r *lineReader) writtenRecently() bool {
+	info, err := r.file.Stat()
+	return err == nil && time.Since(info.ModTime()).Abs() <= time.Minute
 }
 
 // eachLine calls visit for each line of a file, which may be compressed with gzip. The text is valid during the call.
@@ -46,55 +81,7 @@ func eachLine(name string, visit func(text []byte) error) error {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	r := bufio.NewReaderSize(from, 64<<10)
-	var long []byte
-	retries := 0
-	for {
-		text, err := r.ReadSlice('\n')
-		switch {
-		case errors.Is(err, bufio.ErrBufferFull):
-			if long = append(long, text...); len(long) > maxLineBytes {
-				return fmt.Errorf("%s: %w: it has more than %d bytes", name, ErrLine, maxLineBytes)
-			}
-			continue
-		case errors.Is(err, io.EOF):
-			if long = append(long, text...); len(long) == 0 {
-				return nil
-			}
-			if awaitTail(file, &retries) {
-				continue
-			}
-			return fmt.Errorf("%s, last line: %w", name, errTruncated)
-		case err != nil:
-			return fmt.Errorf("%s: %w", name, err)
-		}
-		if len(long) > 0 {
-			text = append(long, text...)
-			long, retries = long[:0], 0
-		}
-		if err := visit(text[:len(text)-1]); err != nil {
-			return err
-		}
-	}
-}
-
-// Each calls visit for the lines of files, in order, with the text of each. The text is valid during the call.
-func Each(files []string, visit func(l *Line, text []byte) error) error {
-	for _, name := range files {
-		number := 0
-		err := eachLine(name, func(text []byte) error {
-			number++
-			l, _, _, err := parse(text)
-			if err != nil {
-				return fmt.Errorf("%s, line %d: %w", name, number, err)
-			}
-			return visit(&l, text)
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return newLineReader(file, from).each(visit)
 }
 
 // Checker checks the chain of lines that it is given in order. The zero value begins with any line of
@@ -185,11 +172,6 @@ func (c *Checker) End() error {
 	return nil
 }
 
-func parseChain(text string) (c Chain, err error) {
-	_, _, c, err = parse([]byte(`{"line":0` + chainField + text + `"}`))
-	return c, err
-}
-
 // CheckFiles checks files in order.
 func (c *Checker) CheckFiles(files []string) error {
 	for _, name := range files {
@@ -243,4 +225,9 @@ func (c *Checker) CheckPath(path string) error {
 func DataID(path string) (string, error) {
 	l, err := firstLine(path)
 	return l.Data, err
+}
+
+func parseChain(text string) (c Chain, err error) {
+	_, _, c, err = parse([]byte(`{"line":0` + chainField + text + `"}`))
+	return c, err
 }

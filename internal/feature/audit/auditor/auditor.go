@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"holdfast/internal/state/changelog"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/state/member"
 	"holdfast/internal/storage/store"
 )
 
@@ -75,13 +77,8 @@ const (
 
 // New returns an Auditor. It opens the audit file if there is one.
 func New(c Config) *Auditor {
-	a := &Auditor{node: c.Node, versions: c.Versions, log: c.Logger, clock: c.Clock, mayHaveRecords: true, maxChangelogBytes: cmp.Or(c.MaxChangelogBytes, defaultChangelogBytes)}
-	if a.log == nil {
-		a.log = zap.NewNop()
-	}
-	if a.clock == nil {
-		a.clock = node.SystemClock()
-	}
+	a := &Auditor{node: c.Node, versions: c.Versions, mayHaveRecords: true, maxChangelogBytes: cmp.Or(c.MaxChangelogBytes, defaultChangelogBytes)}
+	a.log, a.clock = cmp.Or(c.Logger, zap.NewNop()), cmp.Or(c.Clock, node.SystemClock())
 	if c.File != "" {
 		a.writer = newWriter(&c, a.log, a.clock)
 	}
@@ -103,22 +100,11 @@ func (a *Auditor) Run(ctx context.Context) {
 	if a.writer != nil {
 		writing.Go(func() { a.writer.run(ctx) })
 	}
-	ticker := a.clock.NewTicker(tickInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C():
-		}
-		if err := a.tick(ctx); err != nil && ctx.Err() == nil {
+	for node.Sleep(ctx, a.clock, tickInterval) == nil {
+		if err := errors.Join(a.updateReader(ctx), a.proposeNotices(ctx), a.pruneChangelog()); err != nil && ctx.Err() == nil {
 			a.log.Warn("an audit task failed; will retry", zap.Error(err))
 		}
 	}
-}
-
-func (a *Auditor) tick(ctx context.Context) error {
-	return errors.Join(a.updateReader(ctx), a.proposeNotices(ctx), a.pruneChangelog())
 }
 
 // updateReader registers or unregisters this member as a reader of the changelog. Once a minute it also proposes a mark: the hash
@@ -134,26 +120,26 @@ func (a *Auditor) updateReader(ctx context.Context) error {
 	case a.writer == nil:
 		reader.Unregister = true
 	default:
-		first, lines, chain, unmarked := a.writer.state()
+		file := a.writer.synced.Load()
 		// The cluster learns of a new file at once, because the files before it may be removed.
-		due := have.Lines < first || unmarked && now.Sub(a.lastMarkTime) >= markInterval
-		if known && (!due || lines <= have.Lines) {
+		due := have.Lines < file.firstLine || a.writer.unmarked.Load() && now.Sub(a.lastMarkTime) >= markInterval
+		if known && (!due || file.lastLine <= have.Lines) {
 			return nil
 		}
-		if lines > 0 {
-			reader.Lines, reader.Chain = lines, chain[:]
+		if file.lastLine > 0 {
+			reader.Lines, reader.Chain = file.lastLine, file.chain[:]
 		}
 	}
 	if a.node.Applied().MachineVersion < machine.ChangelogVersion {
 		a.warnOldVersion()
 		return nil
 	}
-	if !a.isMember() {
+	if !slices.ContainsFunc(a.node.Replica.Machine().Members(), func(m member.Member) bool { return m.ID == id }) {
 		return nil
 	}
 	a.lastMarkTime = now
 	if a.writer != nil {
-		a.writer.clearUnmarked()
+		a.writer.unmarked.Store(false)
 	}
 	return a.propose(ctx, command.KindChangelogReader, command.AppendChangelogReader(nil, &reader))
 }
@@ -167,15 +153,6 @@ func (a *Auditor) warnOldVersion() {
 	if a.versionWarned = !a.versions.New(); a.versionWarned {
 		a.log.Warn("--audit-log records nothing yet", zap.Error(err))
 	}
-}
-
-func (a *Auditor) isMember() bool {
-	for _, m := range a.node.Replica.Machine().Members() {
-		if m.ID == a.node.Identity.Member {
-			return true
-		}
-	}
-	return false
 }
 
 func (a *Auditor) propose(ctx context.Context, k command.Kind, payload []byte) error {
@@ -222,7 +199,7 @@ func (a *Auditor) pruneChangelog() error {
 		a.checkpoints = a.checkpoints[1:]
 	}
 	if a.writer != nil {
-		old = min(old, a.writer.prunableIndex())
+		old = min(old, a.writer.synced.Load().prunable)
 	}
 	size, floor, err := a.changelogSize()
 	if err != nil {
@@ -230,7 +207,7 @@ func (a *Auditor) pruneChangelog() error {
 	}
 	if size > a.maxChangelogBytes {
 		half := floor + (applied-floor)/2
-		if half > old && a.writer != nil && half > a.writer.prunableIndex() {
+		if half > old && a.writer != nil && half > a.writer.synced.Load().prunable {
 			a.log.Error("the changelog records that wait for the audit file are too large; deleting the older half", zap.Uint64("bytes", size))
 		}
 		old = max(old, half)
@@ -275,16 +252,20 @@ func (a *Auditor) Notice(n changelog.Notice) {
 
 // CheckWritable returns why this member accepts no changes, or nil.
 func (a *Auditor) CheckWritable() error {
-	if a.writer == nil {
+	const refusal = "this member refuses changes because it cannot write them to the audit log (--audit-required): %w"
+	if a.writer == nil || !a.writer.required {
 		return nil
 	}
-	if a.writer.required && a.node.Applied().MachineVersion < machine.ChangelogVersion {
+	if a.node.Applied().MachineVersion < machine.ChangelogVersion {
 		// While some members run an older build, the audit cannot begin, and a rolling upgrade must go on.
 		if status := a.versions.Status(); !a.versions.New() && status.Supported() >= machine.ChangelogVersion {
-			return fmt.Errorf("this member refuses changes because it cannot write them to the audit log (--audit-required): %w", node.NeedsVersion(machine.ChangelogVersion, status.Current))
+			return fmt.Errorf(refusal, node.NeedsVersion(machine.ChangelogVersion, status.Current))
 		}
 	}
-	return a.writer.checkWritable()
+	if err := a.writer.failure.Load(); err != nil {
+		return fmt.Errorf(refusal, *err)
+	}
+	return nil
 }
 
 // Failing reports whether this member has an audit file that it cannot write.

@@ -48,7 +48,7 @@ func (t *lineBuilder) writeEntry(n *changelog.Record, write func(*auditlog.Line)
 			if err != nil {
 				return err
 			}
-			if part, err = t.writeNotices(l, &notices, write); err != nil {
+			if part, err = writeNotices(l, &notices, write); err != nil {
 				return err
 			}
 			continue
@@ -72,29 +72,23 @@ func formatTime(wall int64) string {
 	return time.Unix(0, wall).UTC().Format(auditlog.TimeLayout)
 }
 
-// writeNotices writes a line for each notice, and one for those that were only counted. l has what all of them share.
-func (t *lineBuilder) writeNotices(l auditlog.Line, notices *changelog.Notices, write func(*auditlog.Line) error) (part int, err error) {
-	part = l.Part
+// writeNotices writes a line for each notice, and one for those that were only counted. l has what all of them share. It
+// returns the next part.
+func writeNotices(l auditlog.Line, notices *changelog.Notices, write func(*auditlog.Line) error) (int, error) {
 	for _, one := range notices.List {
 		line := l
-		line.Part, line.Time = part, formatTime(one.Wall)
+		line.Time, line.Method, line.Request, line.Result = formatTime(one.Wall), one.Method, one.Request, cmp.Or(one.Result, "ok")
 		line.User, line.Certificate, line.From, line.Through = one.Caller.User, one.Caller.Certificate, one.Caller.Address, one.Caller.Through
-		line.Method, line.Request, line.Result = one.Method, one.Request, cmp.Or(one.Result, "ok")
 		if err := write(&line); err != nil {
-			return part, err
+			return l.Part, err
 		}
-		part++
+		l.Part++
 	}
-	if notices.Dropped > 0 {
-		line := l
-		line.Part, line.Method = part, "Refused"
-		line.Result = fmt.Sprintf("%d more requests were refused in this second", notices.Dropped)
-		if err := write(&line); err != nil {
-			return part, err
-		}
-		part++
+	if notices.Dropped == 0 {
+		return l.Part, nil
 	}
-	return part, nil
+	l.Method, l.Result = "Refused", fmt.Sprintf("%d more requests were refused in this second", notices.Dropped)
+	return l.Part + 1, write(&l)
 }
 
 // fillChange fills in what a command has changed. skip says that the filter leaves its keys out.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -23,7 +23,7 @@ import (
 const (
 	writeInterval = 250 * time.Millisecond
 	warnInterval  = time.Minute
-	// maxRecordsPerPass limits how long a view of the store stays open.
+	// maxRecordsPerPass limits how long a snapshot of the store stays open.
 	maxRecordsPerPass = 20_000
 )
 
@@ -43,17 +43,18 @@ type writer struct {
 	read   ident.Index    // the records up to here are in the file
 	warned time.Time
 
+	// These are for other goroutines.
 	failure  atomic.Pointer[error]
-	prunable atomic.Uint64 // see prunableIndex
-	done     atomic.Uint64 // read, for other goroutines
+	synced   atomic.Pointer[fileState] // never nil
+	done     atomic.Uint64             // a copy of read
+	unmarked atomic.Bool               // changes were written since the last mark
+}
 
-	mu struct {
-		sync.Mutex
-		lines    uint64
-		first    uint64 // the number of the first line of the current file
-		chain    auditlog.Chain
-		unmarked bool // changes were written since the last mark
-	}
+// fileState describes the audit file as it is on disk.
+type fileState struct {
+	firstLine, lastLine uint64         // the numbers of those of the current file
+	chain               auditlog.Chain // after the last line
+	prunable            ident.Index    // up to here the file needs no changelog records, even after a restart
 }
 
 func newWriter(c *Config, log *zap.Logger, clock node.Clock) *writer {
@@ -64,6 +65,7 @@ func newWriter(c *Config, log *zap.Logger, clock node.Clock) *writer {
 	if mark, ok := c.Node.Replica.Machine().ChangelogReaders().Find(id.Member, command.ForAudit); ok && len(mark.Chain) == len(auditlog.Chain{}) {
 		w.options.MarkLine, w.options.MarkChain = mark.Lines, auditlog.Chain(mark.Chain)
 	}
+	w.synced.Store(&fileState{})
 	w.handleResult(w.open())
 	return w
 }
@@ -124,72 +126,28 @@ func (w *writer) open() (err error) {
 	if err != nil {
 		return err
 	}
-	file := w.file
-	w.read = ident.Index(max(file.Last().Index, 1) - 1) // the last entry may be there in part
-	w.retainHistory(ident.Revision(file.Revision()))
-	w.publish(false)
+	w.publish(ident.Revision(w.file.Revision()))
+	w.read = w.synced.Load().prunable // the last entry may be there in part
 	return nil
 }
 
-// retainHistory keeps compactions from deleting the history after a revision, from which lines get their keys.
-func (w *writer) retainHistory(revision ident.Revision) {
+// publish makes the state of the file visible to other goroutines. The file is complete up to a revision. Compactions
+// must keep the history after it, from which lines get their keys.
+func (w *writer) publish(revision ident.Revision) {
 	w.node.KV().Retain(mvcc.ForAudit, max(revision-1, 1))
-}
-
-// publish makes the position of the file visible to other goroutines. unmarked says that it needs a new mark.
-func (w *writer) publish(unmarked bool) {
-	w.prunable.Store(max(w.file.Last().Index, 1) - 1)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.mu.lines, w.mu.chain = w.file.State()
-	w.mu.first = w.file.First()
-	w.mu.unmarked = w.mu.unmarked || unmarked
+	state := &fileState{firstLine: w.file.First(), prunable: ident.Index(max(w.file.Last().Index, 1) - 1)}
+	state.lastLine, state.chain = w.file.State()
+	w.synced.Store(state)
 }
 
 // waitCaughtUp waits briefly until the file has everything that is applied now.
 func (w *writer) waitCaughtUp(ctx context.Context) {
 	target := uint64(w.node.Applied().Position.Index)
-	ticker := w.clock.NewTicker(writeInterval / 10)
-	defer ticker.Stop()
 	for range 40 {
-		if !w.node.ChangelogEnabled() || w.failure.Load() != nil || w.done.Load() >= target {
+		if !w.node.ChangelogEnabled() || w.failure.Load() != nil || w.done.Load() >= target || node.Sleep(ctx, w.clock, writeInterval/10) != nil {
 			return
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C():
-		}
 	}
-}
-
-// prunableIndex returns the index up to which the file needs no changelog records, even after a restart.
-func (w *writer) prunableIndex() ident.Index { return ident.Index(w.prunable.Load()) }
-
-// clearUnmarked records that a mark with the current hash chain is being proposed.
-func (w *writer) clearUnmarked() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.mu.unmarked = false
-}
-
-// state returns the number of the current file's first line, that of the last line, the hash chain after it, and whether changes were
-// written since the last mark.
-func (w *writer) state() (first, lines uint64, chain auditlog.Chain, unmarked bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.mu.first, w.mu.lines, w.mu.chain, w.mu.unmarked
-}
-
-// checkWritable returns why clients' changes are refused, or nil.
-func (w *writer) checkWritable() error {
-	if !w.required {
-		return nil
-	}
-	if err := w.failure.Load(); err != nil {
-		return fmt.Errorf("this member refuses changes because it cannot write them to the audit log (--audit-required): %w", *err)
-	}
-	return nil
 }
 
 var errPassLimit = errors.New("enough records for one pass")
@@ -216,26 +174,28 @@ func (w *writer) writePending() error {
 		return err
 	}
 	defer h.Release()
-	view := h.DB.NewSnapshot()
-	defer view.Close()
-	applied, err := store.ReadApplied(view)
+	snapshot := h.DB.NewSnapshot()
+	defer snapshot.Close()
+	return w.writeRecords(snapshot)
+}
+
+// writeRecords writes the lines of the next changelog records in a snapshot of the store, and syncs the file.
+func (w *writer) writeRecords(snapshot *pebble.Snapshot) error {
+	applied, err := store.ReadApplied(snapshot)
 	if err != nil {
 		return err
 	}
-	if err := w.skipGap(view, applied); err != nil {
+	if err := w.skipGap(snapshot, applied); err != nil || applied.Position.Index <= w.read {
 		return err
 	}
-	if applied.Position.Index <= w.read {
-		return nil
-	}
-	keys, err := mvcc.OpenChangedKeys(view)
+	keys, err := mvcc.OpenChangedKeys(snapshot)
 	if err != nil {
 		return err
 	}
 	defer keys.Close()
 	t := lineBuilder{filter: w.filter, keys: keys, memberName: w.memberNames()}
 	read, unmarked, count := w.read, false, 0
-	err = changelog.Read(view, w.read, func(n *changelog.Record) error {
+	err = changelog.Read(snapshot, w.read, func(n *changelog.Record) error {
 		if count++; count > maxRecordsPerPass {
 			return errPassLimit
 		}
@@ -253,20 +213,15 @@ func (w *writer) writePending() error {
 	}
 	w.read = read
 	w.done.Store(uint64(read))
-	w.retainHistory(applied.Revision)
-	w.publish(unmarked)
+	w.publish(applied.Revision)
+	w.unmarked.CompareAndSwap(false, unmarked)
 	return nil
 }
 
 // onlyMarks reports whether a record has nothing but marks. Such a record must not cause another mark, or the members would never
 // stop.
 func onlyMarks(n *changelog.Record) bool {
-	for i := range n.Commands {
-		if n.Commands[i].Kind != command.KindChangelogReader {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(n.Commands, func(c changelog.Command) bool { return c.Kind != command.KindChangelogReader })
 }
 
 // write appends a line unless the file has it already, as it may after a crash or a reopening.
@@ -278,8 +233,8 @@ func (w *writer) write(l *auditlog.Line) error {
 }
 
 // skipGap skips records that the changelog no longer has. It writes an AuditGap line, unless the file is new.
-func (w *writer) skipGap(view pebble.Reader, applied store.Applied) error {
-	floor, _, err := changelog.Floor(view)
+func (w *writer) skipGap(snapshot pebble.Reader, applied store.Applied) error {
+	floor, _, err := changelog.Floor(snapshot)
 	if err != nil || floor <= w.read {
 		return err
 	}
