@@ -22,9 +22,7 @@ import (
 	"holdfast/internal/lib/timetext"
 )
 
-// archiveRow is a row of the listing. An archive holds the changes that members write with --archive. A timeline is a
-// folder in it with the history of one cluster. A recovery window is a part of a timeline without a gap, so each of its revisions
-// can be restored. There is a row for each recovery window, and one for a timeline that has none.
+// archiveRow is a row of an archive's listing. There is one for each recovery window, and one for a timeline that has none.
 type archiveRow struct {
 	Timeline      string    `json:"line"`
 	Cluster       string    `json:"cluster,omitempty"`
@@ -42,12 +40,31 @@ type archiveRow struct {
 	state string
 }
 
+func (r archiveRow) columns() []string {
+	if r.Encrypted {
+		r.state += ", encrypted"
+	}
+	switch {
+	case r.LastRevision > 0:
+		revisions := fmt.Sprintf("%d to %d", r.FirstRevision, r.LastRevision)
+		return []string{r.Timeline, timetext.Format(r.FirstTime), timetext.Format(r.LastTime), revisions, shell.Size(r.Size), r.state}
+	case strings.HasPrefix(r.state, "no key"):
+		return []string{r.Timeline, "", "", "", "", r.state}
+	}
+	return []string{r.Timeline, "", "", "none", shell.Size(r.Size), r.state}
+}
+
+func (r archiveRow) fields() string {
+	return fmt.Sprintf("\"Line\" : %q\n\"FirstRevision\" : %d\n\"FirstTime\" : %q\n\"LastRevision\" : %d\n\"LastTime\" : %q\n\"Size\" : %d\n\"Problem\" : %q\n\n",
+		r.Timeline, r.FirstRevision, r.FirstTime.Format(time.RFC3339Nano), r.LastRevision, r.LastTime.Format(time.RFC3339Nano), r.Size, r.Problem)
+}
+
 func (t *tool) archiveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "archive [directory or s3://bucket/prefix]",
 		Short: "Show the state of a cluster's archive, and what can be restored from it",
 		Long: `Show the archive that members write with --archive: its latest revision, which members cannot use it and why, the time range that can be
-restored, its size, and the result of its last trial restore. With a directory or bucket, the command lists its contents and contacts no member.`,
+restored, its size, and the result of its last restore test. With a directory or bucket, the command lists its contents and contacts no member.`,
 	}
 	settings := client.NewSettings(c)
 	var keys client.KeyFlags
@@ -97,7 +114,7 @@ func checkReadable(place string, s *archive.Summary, keys client.Keys) error {
 	return nil
 }
 
-// locate returns the timeline and the plan for a state of the archive at place, and warns if the state is in doubt. Every command
+// locate returns the timeline and the plan for a state of the archive at place, and warns if that may differ from the wanted state. Every command
 // that reads an archive as of a time uses it.
 func locate(ctx context.Context, place string, timelines []archive.Summary, own string, want archive.RecoveryTarget, keys client.Keys, warnings io.Writer) (archive.Summary, archive.Plan, error) {
 	s, plan, err := archive.Locate(ctx, timelines, own, want)
@@ -120,8 +137,7 @@ func (t *tool) openObjectStore(place string) (objstore.Store, error) {
 
 // showArchive lists the archive in dir. With verify it reads all files. It fails if a segment cannot be used.
 func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *client.KeyFlags, verify bool) error {
-	form, err := t.outputFormat(cmd)
-	if err != nil {
+	if _, err := t.outputFormat(cmd); err != nil { // before the files are read
 		return err
 	}
 	keys, err := flags.Open()
@@ -149,44 +165,17 @@ func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *client.KeyFlag
 		}
 		found = append(found, some...)
 	}
-	out := cmd.OutOrStdout()
-	switch {
-	case form == "json":
-		err = writeJSON(out, found)
-	case form == "fields":
-		for _, l := range found {
-			if _, err = fmt.Fprintf(out, "\"Line\" : %q\n\"FirstRevision\" : %d\n\"FirstTime\" : %q\n\"LastRevision\" : %d\n\"LastTime\" : %q\n\"Size\" : %d\n\"Problem\" : %q\n\n",
-				l.Timeline, l.FirstRevision, l.FirstTime.Format(time.RFC3339Nano), l.LastRevision, l.LastTime.Format(time.RFC3339Nano), l.Size, l.Problem); err != nil {
-				break
-			}
-		}
-	case len(found) == 0:
-		_, err = fmt.Fprintf(out, "There is no archive in %s.\n", dir)
-	default:
-		var rows [][]string
-		for _, l := range found {
-			row := []string{l.Timeline, "", "", "none", shell.Size(l.Size), l.state}
-			if l.Encrypted {
-				row[5] += ", encrypted"
-			}
-			if l.state == "no key" {
-				row[3], row[4] = "", ""
-			}
-			if l.LastRevision > 0 {
-				row[1], row[2], row[3] = timetext.Format(l.FirstTime), timetext.Format(l.LastTime), fmt.Sprintf("%d to %d", l.FirstRevision, l.LastRevision)
-			}
-			rows = append(rows, row)
-		}
-		err = client.Table(cmd, []string{"line", "from", "to", "revisions", "size", "state"}, rows)
-		for _, l := range found {
-			if l.Problem != "" {
-				fmt.Fprintln(cmd.ErrOrStderr(), l.Problem)
+	err = printList(t, cmd, found, "There is no archive in "+dir+".", []string{"line", "from", "to", "revisions", "size", "state"}, func() error {
+		for _, row := range found {
+			if row.Problem != "" {
+				fmt.Fprintln(cmd.ErrOrStderr(), row.Problem)
 			}
 		}
 		if _, choice := archive.Choose(timelines, "", archive.RecoveryTarget{}); choice != nil && !archive.IsLocked(choice) {
 			fmt.Fprintln(cmd.ErrOrStderr(), explainChoice(dir, choice))
 		}
-	}
+		return nil
+	})
 	switch {
 	case err != nil:
 	case len(bad) > 0:
@@ -212,57 +201,59 @@ func describeTimeline(cmd *cobra.Command, s *archive.Summary, verify bool) (foun
 	if err != nil {
 		return nil, err
 	}
-	line := archiveRow{Timeline: s.Timeline.Folder, Encrypted: encryption.Encrypted, Keys: encryption.Masters, state: "ok"}
+	row := archiveRow{Timeline: s.Timeline.Folder, Encrypted: encryption.Encrypted, Keys: encryption.Masters, state: "ok"}
 	if s.Cluster != 0 {
-		line.Cluster = s.Cluster.String()
+		row.Cluster = s.Cluster.String()
 	}
 	var findings archive.Findings
 	if err = s.Locked; err == nil {
 		findings, err = s.Timeline.Verify(cmd.Context(), read)
 	}
 	if archive.IsLocked(err) {
-		line.state, line.Problem = "no key", err.Error()
-		return []archiveRow{line}, nil
+		row.state, row.Problem = "no key", err.Error()
+		return []archiveRow{row}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
 	for _, window := range findings.Windows {
-		l := line
-		l.FirstRevision, l.FirstTime = int64(window.First.Position.Revision), window.First.Time
-		l.LastRevision, l.LastTime = int64(window.Last.Position.Revision), window.Last.Time
-		for _, f := range window.Files {
-			l.Size += f.Size
-		}
-		found = append(found, l)
+		w := row
+		w.FirstRevision, w.FirstTime = int64(window.First.Position.Revision), window.First.Time
+		w.LastRevision, w.LastTime = int64(window.Last.Position.Revision), window.Last.Time
+		w.Size = archive.TotalSize(window.Files)
+		found = append(found, w)
 	}
 	if len(found) == 0 {
-		line.state = "empty"
-		found = append(found, line)
+		row.state = "empty"
+		found = append(found, row)
 	}
-	last := &found[len(found)-1]
-	if int64(findings.Last) > last.LastRevision {
-		last.Beyond = int64(findings.Last)
+	found[len(found)-1].setProblems(findings)
+	return found, nil
+}
+
+// setProblems adds what is wrong with a timeline to its last row. The state names the most serious problem.
+func (r *archiveRow) setProblems(findings archive.Findings) {
+	if int64(findings.Last) > r.LastRevision {
+		r.Beyond = int64(findings.Last)
 	}
 	var problems []string
 	for _, p := range findings.Problems {
-		if _, named := errors.AsType[*archive.FileError](p); !named && s.Timeline.Folder != "" {
-			p = fmt.Errorf("%s: %w", s.Timeline.Folder, p)
+		if _, named := errors.AsType[*archive.FileError](p); !named && r.Timeline != "" {
+			p = fmt.Errorf("%s: %w", r.Timeline, p)
 		}
 		problems = append(problems, p.Error())
 	}
-	last.Problem = strings.Join(problems, "\n")
+	r.Problem = strings.Join(problems, "\n")
 	all := errors.Join(findings.Problems...)
 	for _, one := range []struct {
 		err   error
 		state string
 	}{{archive.ErrMixed, "mixed"}, {archive.ErrDamaged, "damaged"}, {archive.ErrNewer, "newer format"}, {archive.ErrLost, "incomplete"}} {
 		if errors.Is(all, one.err) {
-			last.state = one.state
+			r.state = one.state
 			break
 		}
 	}
-	return found, nil
 }
 
 // explainChoice lists the timelines among which the user has to choose, if that is what an error is about.

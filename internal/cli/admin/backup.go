@@ -1,8 +1,10 @@
 package admin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"time"
@@ -32,6 +34,8 @@ type backupFile struct {
 	// Encrypted files have these. Each of Keys opens the file.
 	Encrypted bool             `json:"encrypted,omitempty"`
 	Keys      []crypt.MasterID `json:"keys,omitempty"`
+
+	revisions, state string // for the table
 }
 
 func (t *tool) backupListCommand() *cobra.Command {
@@ -40,23 +44,7 @@ func (t *tool) backupListCommand() *cobra.Command {
 		Use:   "list <directory>",
 		Short: "List the backups in a directory, and what can be restored",
 		RunE: onePath("backup list needs one directory", func(cmd *cobra.Command, path string) error {
-			chains, err := listBackups(path)
-			if err != nil {
-				return err
-			}
-			keys, err := flags.Open()
-			if err != nil {
-				return err
-			}
-			defer keys.Ring.Close()
-			for _, chain := range chains {
-				for i := range chain {
-					if f := &chain[i]; f.Problem == nil && keys.Ring != nil { // a list needs no key, but checks one that is given
-						f.Problem = f.Unlock(cmd.Context(), keys.Ring)
-					}
-				}
-			}
-			return t.showBackups(cmd, path, chains)
+			return t.showBackups(cmd, path, &flags, false)
 		}),
 	}
 	flags.Flags.AddTo(c.Flags())
@@ -88,133 +76,165 @@ func (t *tool) backupVerifyCommand() *cobra.Command {
 		Use:   "verify <directory>",
 		Short: "Read all backups in a directory and check that they are intact",
 		RunE: onePath("backup verify needs one directory", func(cmd *cobra.Command, path string) error {
-			chains, err := listBackups(path)
-			if err != nil {
-				return err
-			}
-			keys, err := flags.Open()
-			if err != nil {
-				return err
-			}
-			defer keys.Ring.Close()
-			progress := client.NewProgress(cmd.ErrOrStderr())
-			defer progress.End()
-			for _, chain := range chains {
-				for i := range chain {
-					f := &chain[i]
-					if f.Problem == nil {
-						f.Problem = f.Unlock(cmd.Context(), keys.Ring)
-					}
-					if f.Problem != nil {
-						continue
-					}
-					var read int64
-					f.Problem = f.EachRecord(vfs.Default, path, func(key, value []byte) error {
-						read += int64(len(key) + len(value))
-						progress.Set("%s: %s of records read", f.Name, shell.Size(read))
-						return cmd.Context().Err()
-					})
-					if err := cmd.Context().Err(); err != nil {
-						return err
-					}
-					if f.Problem == nil && !f.Encrypted && keys.RefusesPlain() {
-						f.Problem = backup.ErrUnencrypted
-					}
-				}
-			}
-			progress.End()
-			if err := t.showBackups(cmd, path, chains); err != nil {
-				return err
-			}
-			if len(chains) == 0 {
-				return fmt.Errorf("nothing can be restored from %s", path)
-			}
-			if n := backup.FirstMissing(chains); n > 0 {
-				return fmt.Errorf("the backup with the number %d is missing in %s", n, path)
-			}
-			return nil
+			return t.showBackups(cmd, path, &flags, true)
 		}),
 	}
 	flags.AddTo(c.Flags())
 	return c
 }
 
-// showBackups lists the backups in dir. It fails if one is unusable, or follows an unusable one in its chain.
-func (t *tool) showBackups(cmd *cobra.Command, dir string, chains []backup.Chain) error {
-	form, err := t.outputFormat(cmd)
+// showBackups lists the backups in dir. With verify it reads them completely. It fails if one cannot be restored.
+func (t *tool) showBackups(cmd *cobra.Command, dir string, flags *client.KeyFlags, verify bool) error {
+	chains, err := listBackups(dir)
 	if err != nil {
 		return err
 	}
-	files := []backupFile{}
-	var rows [][]string
-	var problems []string
-	bad, locked := 0, 0
+	keys, err := flags.Open()
+	if err != nil {
+		return err
+	}
+	defer keys.Ring.Close()
+	list := backupList{files: []backupFile{}}
 	for i, chain := range chains {
-		broken, aside := false, false
-		for _, f := range chain {
-			// What another program has compressed does not make a run fail as long as there are newer backups.
-			aside = aside || i < len(chains)-1 && errors.Is(f.Problem, decompress.ErrFormat)
-			b := backupFile{f.Name, f.IsFull(), int64(f.Since), int64(f.Revision), int64(f.Compacted), f.Time, f.Size, f.Cluster.String(), "", f.Encrypted, f.Masters()}
-			state := "ok"
+		for j := range chain {
+			f := &chain[j]
+			if f.Problem == nil && (verify || keys.Ring != nil) { // a list needs no key, but checks one that is given
+				f.Problem = f.Unlock(cmd.Context(), keys.Ring)
+			}
+			if f.Problem == nil && verify {
+				if f.Problem = verifyBackup(cmd, dir, f, keys); cmd.Context().Err() != nil {
+					return cmd.Context().Err()
+				}
+			}
+		}
+		list.addChain(chain, i == len(chains)-1)
+	}
+	switch err := cmp.Or(t.printBackups(cmd, dir, &list), list.failure(dir)); {
+	case err != nil || !verify:
+		return err
+	case len(chains) == 0:
+		return fmt.Errorf("nothing can be restored from %s", dir)
+	}
+	if n := backup.FirstMissing(chains); n > 0 {
+		return fmt.Errorf("the backup with the number %d is missing in %s", n, dir)
+	}
+	return nil
+}
+
+// verifyBackup reads all records of an unlocked file, and returns why it cannot be restored.
+func verifyBackup(cmd *cobra.Command, dir string, f *backup.File, keys client.Keys) error {
+	progress := client.NewProgress(cmd.ErrOrStderr())
+	defer progress.End()
+	var read int64
+	err := f.EachRecord(vfs.Default, dir, func(key, value []byte) error {
+		read += int64(len(key) + len(value))
+		progress.Set("%s: %s of records read", f.Name, shell.Size(read))
+		return cmd.Context().Err()
+	})
+	if err == nil && !f.Encrypted && keys.RefusesPlain() {
+		return backup.ErrUnencrypted
+	}
+	return err
+}
+
+// backupList is the listing of a directory of backups.
+type backupList struct {
+	files       []backupFile
+	problems    []string // a line for each, below the table
+	bad, locked int      // how many files are unusable, and how many need other keys
+}
+
+// addChain adds the files of a chain. A file after an unusable one is unusable too.
+func (l *backupList) addChain(chain backup.Chain, newest bool) {
+	broken, packed := false, false
+	for _, f := range chain {
+		// What another program has compressed does not make a run fail as long as there are newer backups.
+		packed = packed || !newest && errors.Is(f.Problem, decompress.ErrFormat)
+		b := backupFile{f.Name, f.IsFull(), int64(f.Since), int64(f.Revision), int64(f.Compacted), f.Time, f.Size, f.Cluster.String(), "", f.Encrypted, f.Masters(),
+			revisionRange(&f.Header), "ok"}
+		if f.Problem != nil || broken {
+			b.Problem = cmp.Or(f.Problem, backup.ErrUnlinked).Error()
+		}
+		switch {
+		case crypt.IsKeyProblem(f.Problem), errors.Is(f.Problem, backup.ErrUnencrypted):
+			l.locked, b.state = l.locked+1, "NOT ENCRYPTED"
 			if f.Encrypted {
-				state = "ok, encrypted"
+				b.state = "NO KEY"
 			}
-			if f.Problem != nil {
-				b.Problem = f.Problem.Error()
-			} else if broken {
-				b.Problem = backup.ErrUnlinked.Error()
+			if f.IsFull() { // its changes have the same keys
+				l.problems = append(l.problems, f.Name+": "+b.Problem)
 			}
-			switch {
-			case crypt.IsKeyProblem(f.Problem), errors.Is(f.Problem, backup.ErrUnencrypted):
-				locked, state = locked+1, "NOT ENCRYPTED"
-				if f.Encrypted {
-					state = "NO KEY"
-				}
-				if f.IsFull() { // its changes have the same keys
-					problems = append(problems, f.Name+": "+b.Problem)
-				}
-			case b.Problem != "" && aside:
-				broken, state = true, "PACKED"
-				problems = append(problems, f.Name+": "+b.Problem)
-			case b.Problem != "":
-				bad, broken, state = bad+1, true, "NOT USABLE"
-				if errors.Is(f.Problem, backup.ErrNewer) {
-					state = "NEWER"
-				}
-				problems = append(problems, f.Name+": "+strings.TrimPrefix(b.Problem, "read "+f.Name+": "))
+		case b.Problem != "" && packed:
+			broken, b.state = true, "PACKED"
+			l.problems = append(l.problems, f.Name+": "+b.Problem)
+		case b.Problem != "":
+			l.bad, broken, b.state = l.bad+1, true, "NOT USABLE"
+			if errors.Is(f.Problem, backup.ErrNewer) {
+				b.state = "NEWER"
 			}
-			files = append(files, b)
-			rows = append(rows, []string{f.Name, timetext.Format(f.Time), revisionRange(&f.Header), shell.Size(f.Size), state})
+			l.problems = append(l.problems, f.Name+": "+strings.TrimPrefix(b.Problem, "read "+f.Name+": "))
+		case f.Encrypted:
+			b.state = "ok, encrypted"
 		}
+		l.files = append(l.files, b)
 	}
+}
+
+// failure returns an error if some files cannot be restored.
+func (l *backupList) failure(dir string) error {
 	switch {
+	case l.bad == 0 && l.locked == 0:
+		return nil
+	case l.bad == 0:
+		return fmt.Errorf("%d of %d files cannot be restored with the given keys", l.locked, len(l.files))
+	case l.files[len(l.files)-1].Problem == "":
+		return fmt.Errorf("%d of %d files cannot be restored; the last backup does not need them", l.bad, len(l.files))
+	}
+	return fmt.Errorf("%d of %d files cannot be restored; run \"%s\" now: the next backup begins a new chain by itself only if the last file is among them",
+		l.bad, len(l.files), shell.Command("holdfast", "backup", "--full", dir))
+}
+
+func (t *tool) printBackups(cmd *cobra.Command, dir string, l *backupList) error {
+	return printList(t, cmd, l.files, "There are no backups in "+dir+".", []string{"file", "taken", "revisions", "size", "state"}, func() error {
+		_, err := io.WriteString(cmd.OutOrStdout(), strings.Join(append(l.problems, ""), "\n"))
+		return err
+	})
+}
+
+func (f backupFile) columns() []string {
+	return []string{f.Name, timetext.Format(f.Time), f.revisions, shell.Size(f.Size), f.state}
+}
+
+func (f backupFile) fields() string {
+	return fmt.Sprintf("\"Name\" : %q\n\"Full\" : %v\n\"Since\" : %d\n\"Revision\" : %d\n\"Compacted\" : %d\n\"Time\" : %q\n\"Size\" : %d\n\"Cluster\" : %q\n\"Problem\" : %q\n\n",
+		f.Name, f.Full, f.Since, f.Revision, f.Compacted, f.Time.Format(time.RFC3339Nano), f.Size, f.Cluster, f.Problem)
+}
+
+// listItem is an item of a listing. It is encoded as JSON as it is.
+type listItem interface {
+	columns() []string // for the table
+	fields() string    // for --write-out=fields
+}
+
+// printList prints items in the chosen format. For people it prints the line none, or a table and then calls printNotes.
+func printList[T listItem](t *tool, cmd *cobra.Command, items []T, none string, header []string, printNotes func() error) error {
+	var rows [][]string
+	var fields strings.Builder
+	for _, item := range items {
+		rows = append(rows, item.columns())
+		fields.WriteString(item.fields())
+	}
+	form, err := t.outputFormat(cmd)
+	switch out := cmd.OutOrStdout(); {
+	case err != nil:
 	case form == "json":
-		err = writeJSON(cmd.OutOrStdout(), files)
+		err = writeJSON(out, items)
 	case form == "fields":
-		for _, f := range files {
-			if _, err = fmt.Fprintf(cmd.OutOrStdout(), "\"Name\" : %q\n\"Full\" : %v\n\"Since\" : %d\n\"Revision\" : %d\n\"Compacted\" : %d\n\"Time\" : %q\n\"Size\" : %d\n\"Cluster\" : %q\n\"Problem\" : %q\n\n",
-				f.Name, f.Full, f.Since, f.Revision, f.Compacted, f.Time.Format(time.RFC3339Nano), f.Size, f.Cluster, f.Problem); err != nil {
-				break
-			}
-		}
-	case len(rows) == 0:
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "There are no backups in %s.\n", dir)
+		_, err = io.WriteString(out, fields.String())
+	case len(items) == 0:
+		_, err = fmt.Fprintln(out, none)
 	default:
-		err = client.Table(cmd, []string{"file", "taken", "revisions", "size", "state"}, rows)
-		for _, problem := range problems {
-			_, printErr := fmt.Fprintln(cmd.OutOrStdout(), problem)
-			err = errors.Join(err, printErr)
-		}
-	}
-	switch {
-	case err == nil && bad == 0 && locked > 0:
-		err = fmt.Errorf("%d of %d files cannot be restored with the given keys", locked, len(files))
-	case err != nil || bad == 0:
-	case files[len(files)-1].Problem == "":
-		err = fmt.Errorf("%d of %d files cannot be restored; the last backup does not need them", bad, len(files))
-	default:
-		err = fmt.Errorf("%d of %d files cannot be restored; run \"%s\" now: the next backup begins a new chain by itself only if the last file is among them",
-			bad, len(files), shell.Command("holdfast", "backup", "--full", dir))
+		err = errors.Join(client.Table(cmd, header, rows), printNotes())
 	}
 	return err
 }

@@ -18,9 +18,8 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// OpenArchive returns the earlier versions of keys in the archive at place. An archive consists of timelines, and place may
-// also name one. A timeline is a folder with the unbroken history of one cluster. Timelines are related if they have a common
-// ancestor. Each request goes to the timeline that a restore would use. If a cluster is given, only its own timelines count.
+// OpenArchive returns the earlier versions of keys in the archive at place, which may also name one timeline. Each request goes
+// to the timeline that a restore would use. If a cluster is given, only its own timelines and their relatives count.
 func OpenArchive(ctx context.Context, place string, keys client.Keys, cluster client.TargetCluster) (client.HistoryReader, error) {
 	return (&tool{}).openHistory(ctx, place, keys, cluster)
 }

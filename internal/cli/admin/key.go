@@ -130,10 +130,10 @@ func rotateKeyFile(path string) (crypt.FileKey, error) {
 func (t *tool) keyRetireCommand() *cobra.Command {
 	var flags crypt.Flags
 	c := &cobra.Command{
-		Use:   "retire <archive>/<line> --encryption-key=FILE",
-		Short: "Take old master keys off a line of an archive that no cluster writes any more",
-		Long: "Remove all master keys but those in --encryption-key from one line (folder) of an archive. No data is rewritten.\n\n" +
-			"A cluster does that for the line that it writes. To other lines it only adds its keys, because another cluster may still need theirs.",
+		Use:   "retire <archive>/<timeline> --encryption-key=FILE",
+		Short: "Take old master keys off a timeline of an archive that no cluster writes any more",
+		Long: "Remove all master keys but those in --encryption-key from one timeline (folder) of an archive. No data is rewritten.\n\n" +
+			"A cluster does that for the timeline that it writes. To other timelines it only adds its keys, because another cluster may still need theirs.",
 		RunE: onePath("key retire needs one argument, the folder of a line", func(cmd *cobra.Command, place string) error {
 			ring, err := flags.Open()
 			if err != nil {
@@ -171,7 +171,7 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 	return c
 }
 
-// checkMembersKeys returns an error if keys do not open the line that was written last, among those beside the one at place.
+// checkMembersKeys returns an error if keys do not open the timeline that was written last, among those beside the one at place.
 // Then they are not the keys of the members, but perhaps the ones that are to be removed.
 func (t *tool) checkMembersKeys(ctx context.Context, place string, keys client.Keys) error {
 	timelines, err := t.listTimelines(ctx, objstore.Parent(place), keys)

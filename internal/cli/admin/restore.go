@@ -67,7 +67,7 @@ func (t *tool) restoreCommand() *cobra.Command {
 		Short: "Restore an archive or backups into the data directory of a new cluster's member",
 		Long: "Creates the data directory of a new cluster's member from an archive, which members write with --archive, or from what " +
 			"\"backup\" has written: the latest state, or the state at a time (--at) or a revision (--to-revision). An archive can restore any " +
-			"second; backups can restore only the moments at which they were taken.\n\n" +
+			"second; backups can restore only the times at which they were taken.\n\n" +
 			"For a cluster run it for one member with the whole --initial-cluster. It prints the commands that restore the same state for the " +
 			"others. Or restore a single member and let the others join it. The source is not changed.",
 		RunE: onePath("restore needs one directory with an archive or backups", func(cmd *cobra.Command, path string) error {
@@ -171,8 +171,7 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, keys client.Keys, wan
 	return printPeerCommands(cmd, o, o.From, "--at="+timetext.Exact(last.Time))
 }
 
-// restoreArchive makes a data directory from one of an archive's lines, the folders that each hold a cluster's history.
-// If a file turns out to be unusable, it tries to reach the same state without that file.
+// restoreArchive makes a data directory from the timeline of an archive that has the recovery target.
 func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys client.Keys, timelines []archive.Summary, want archive.RecoveryTarget) error {
 	ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
 	chosen, plan, err := locate(ctx, o.From, timelines, "", want, keys, stderr)
@@ -188,7 +187,7 @@ func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys client
 	if len(timelines) > 1 {
 		fmt.Fprintf(stderr, "It is from %s (%v); the archive has other histories, too.\n", place, chosen)
 	}
-	if chosen.Timeline.Folder == "" && archive.IsTimeline(o.Timeline) { // the other lines are beside the named folder
+	if chosen.Timeline.Folder == "" && archive.IsTimeline(o.Timeline) { // the other timelines are beside the named folder
 		beside, err := t.listTimelines(ctx, objstore.Parent(place), keys)
 		if err != nil {
 			fmt.Fprintf(stderr, "Warning: the other lines of the archive may have higher revisions, but cannot be read: %v.\n", err)
@@ -196,6 +195,13 @@ func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys client
 		timelines = append(timelines, beside...)
 	}
 	raiseAbove(cmd, &o, plan.Target.Revision, slices.MaxFunc(timelines, func(a, b archive.Summary) int { return cmp.Compare(a.Last, b.Last) }).Last)
+	return restorePlan(cmd, o, place, plan)
+}
+
+// restorePlan makes a data directory from a plan for the timeline at place. If a file turns out to be unusable, it tries to
+// reach the same state without that file.
+func restorePlan(cmd *cobra.Command, o restore.Options, place string, plan archive.Plan) (err error) {
+	ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
 	same := archive.RecoveryTarget{Revision: plan.Target.Revision, Index: plan.Target.Index}
 	for {
 		for _, why := range plan.Avoided {
@@ -207,13 +213,13 @@ func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys client
 		if failed == nil {
 			return printPeerCommands(cmd, o, place, fmt.Sprint("--to-revision=", same.Revision), fmt.Sprint("--to-index=", same.Index))
 		}
-		// Damage behind the head of a file shows only now. Other files may lead to the same state.
+		// Damage behind the header of a file shows only now. Other files may lead to the same state.
 		f, unusable := archive.UnusableFile(failed)
 		if !unusable {
 			return failed
 		}
 		same.Skip = append(same.Skip, f)
-		if plan, err = chosen.Timeline.Find(ctx, same); err != nil {
+		if plan, err = plan.Timeline.Find(ctx, same); err != nil {
 			return fmt.Errorf("%w; without this file, %w", failed, err)
 		}
 		plan.Avoided = []error{failed}
