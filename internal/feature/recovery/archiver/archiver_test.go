@@ -176,7 +176,7 @@ func TestRestore(t *testing.T) {
 		t.Skip("a long test")
 	}
 	synctest.Test(t, func(t *testing.T) {
-		_, seats := nodetest.StartCluster(t, 1, nil)
+		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk, random := vfs.NewMem(), rand.New(rand.NewPCG(1, 7))
 		r := begin(t, seats[0], disk)
 		<-r.seat.Ready()
@@ -253,7 +253,7 @@ func (r *fixture) change(random *rand.Rand) {
 // until somebody says that a new one may begin.
 func TestAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, seats := nodetest.StartCluster(t, 1, nil)
+		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk := vfs.NewMem()
 		r := begin(t, seats[0], disk)
 		<-r.seat.Ready()
@@ -288,7 +288,7 @@ func TestUnmounted(t *testing.T) {
 		t.Skip("a long test")
 	}
 	synctest.Test(t, func(t *testing.T) {
-		_, seats := nodetest.StartCluster(t, 1, nil)
+		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk := vfs.NewMem()
 		r := begin(t, seats[0], disk)
 		<-r.seat.Ready()
@@ -319,7 +319,7 @@ func (keeping) Remove(context.Context, string) error { return errRefused }
 // A bucket without the right to remove gets everything, and the report says what is wrong.
 func TestNoRightToRemove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, seats := nodetest.StartCluster(t, 1, nil)
+		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk := vfs.NewMem()
 		r := begin(t, seats[0], disk, func(c *Config) { c.ObjectStore = keeping{c.ObjectStore} })
 		<-r.seat.Ready()
@@ -338,7 +338,7 @@ func TestNoRightToRemove(t *testing.T) {
 // Compactions delete nothing that the archive does not have, for ten minutes.
 func TestCompactionWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, seats := nodetest.StartCluster(t, 1, nil)
+		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		r := begin(t, seats[0], &closed{FS: vfs.NewMem()})
 		<-r.seat.Ready()
 		for i := range 20 {

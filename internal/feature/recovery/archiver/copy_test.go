@@ -46,7 +46,7 @@ func TestCopy(t *testing.T) {
 	for _, forced := range []bool{true, false} {
 		t.Run(fmt.Sprint("forced=", forced), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				_, seats := nodetest.StartCluster(t, 1, nil)
+				_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 				disk := vfs.NewMem()
 				r := begin(t, seats[0], disk)
 				defer r.stop()
@@ -100,7 +100,7 @@ func (b blind) List(ctx context.Context, folder, after string) ([]objstore.Entry
 func TestMixedLine(t *testing.T) {
 	for _, puts := range [][2]int{{1, 1}, {1, 2}, {2, 1}} {
 		synctest.Test(t, func(t *testing.T) {
-			_, seats := nodetest.StartCluster(t, 1, nil)
+			_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 			disk := vfs.NewMem()
 			hide := func(c *Config) { c.ObjectStore, c.FanIn = blind{c.ObjectStore}, 64 }
 			r := begin(t, seats[0], disk, hide)
@@ -132,7 +132,7 @@ func TestMixedLine(t *testing.T) {
 // A member that cannot write the first base backup of its new timeline tries that timeline again, and begins no others.
 func TestFirstBaseFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, seats := nodetest.StartCluster(t, 1, nil)
+		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk := vfs.NewMem()
 		r := begin(t, seats[0], disk)
 		<-r.seat.Ready()

@@ -97,7 +97,7 @@ type vault struct {
 }
 
 func newVault(t *testing.T) *vault {
-	_, seats := nodetest.StartCluster(t, 1, nil)
+	_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 	<-seats[0].Ready()
 	disk := vfs.NewMem()
 	v := &vault{fixture: &fixture{t: t, seat: seats[0], disk: disk, stop: func() {}}, bucket: &recording{Store: objstore.Directory(disk, "a")},

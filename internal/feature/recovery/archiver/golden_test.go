@@ -22,7 +22,7 @@ func TestRestoredRecordsGolden(t *testing.T) {
 	golden, err := os.ReadFile("testdata/restored-records.txt")
 	check(t, err)
 	synctest.Test(t, func(t *testing.T) {
-		_, seats := nodetest.StartCluster(t, 1, nil)
+		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		<-seats[0].Ready()
 		f := begin(t, seats[0], vfs.NewMem())
 		for i := range 11 {

@@ -42,7 +42,7 @@ func TestLeaderChangesWhileAway(t *testing.T) {
 }
 
 func changeLeader(t *testing.T, killed bool, at int, ring *crypt.Keyring) {
-	_, seats := nodetest.StartCluster(t, 3, slowTicks)
+	_, seats := nodetest.StartCluster(t, 3, defaultTicks)
 	disk := vfs.NewMem()
 	store := &unreliable{Store: objstore.Directory(disk, "a")}
 	spools := map[*nodetest.Member]vfs.FS{}

@@ -18,6 +18,9 @@ import (
 	"holdfast/internal/feature/recovery/objstore"
 )
 
+// defaultTicks are those of a real member. They make minutes pass more cheaply than those of nodetest.
+func defaultTicks(c *node.Config) { c.TickInterval, c.ElectionTimeout = time.Second/10, time.Second }
+
 // slowTicks makes hours pass cheaply.
 func slowTicks(c *node.Config) {
 	c.Settings.HeartbeatInterval, c.Settings.ElectionTimeout = time.Second, 10*time.Second
@@ -127,7 +130,7 @@ func TestHeals(t *testing.T) {
 // An empty file in a timeline of long ago stops nothing.
 func TestDeadLineIsDamaged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, seats := nodetest.StartCluster(t, 1, nil)
+		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk, ctx := vfs.NewMem(), context.Background()
 		dead := archive.Timeline{ObjectStore: objstore.Directory(disk, "a"), Folder: archive.TimelineFolder(1)}
 		check(t, dead.ObjectStore.Put(ctx, dead.Folder+"/about", nil))
@@ -175,7 +178,7 @@ func (j *jumping) Wall() time.Time { return j.Clock.Wall().Add(time.Duration(j.a
 // complete then, but the last state still needs a base backup.
 func TestBaseFollowsGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, seats := nodetest.StartCluster(t, 1, nil)
+		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk := vfs.NewMem()
 		store := &unreliable{Store: objstore.Directory(disk, "a")}
 		var slow atomic.Bool

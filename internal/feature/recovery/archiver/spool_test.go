@@ -72,7 +72,7 @@ func TestSpool(t *testing.T) {
 		t.Skip("a long test")
 	}
 	synctest.Test(t, func(t *testing.T) {
-		_, seats := nodetest.StartCluster(t, 1, nil)
+		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk, own := vfs.NewMem(), vfs.NewMem()
 		store := &unreliable{Store: objstore.Directory(disk, "a")}
 		run := func() *fixture {
@@ -170,7 +170,7 @@ func TestSpoolIsFull(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				_, seats := nodetest.StartCluster(t, 1, nil)
+				_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 				disk, own := vfs.NewMem(), vfs.NewMem()
 				store := &unreliable{Store: objstore.Directory(disk, "a")}
 				r := begin(t, seats[0], disk, func(conf *Config) {
@@ -230,7 +230,7 @@ func (o observed) Put(ctx context.Context, name string, content []byte) error {
 // although the upload of the others has begun.
 func TestFileAddedDuringDrain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, seats := nodetest.StartCluster(t, 1, nil)
+		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		synctest.Wait() // until the member has measured its free space
 		store, spool := objstore.Directory(vfs.NewMem(), "a"), objstore.Directory(vfs.NewMem(), "spool")
 		a := New(Config{Node: seats[0].Node, Spool: spool, SpoolBytes: 1 << 20, Logger: zap.NewNop(), Metrics: NewMetrics(prometheus.NewRegistry())})

@@ -18,7 +18,7 @@ import (
 // A file of an encrypted spool whose header is damaged does not keep later changes from the archive.
 func TestDamagedSpool(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, seats := nodetest.StartCluster(t, 1, nil)
+		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk, own := vfs.NewMem(), vfs.NewMem()
 		store, spool := &unreliable{Store: objstore.Directory(disk, "a")}, objstore.Directory(cryptfs.New(own, crypt.NewDataKey()), "spool")
 		r := begin(t, seats[0], disk, func(c *Config) { c.ObjectStore, c.Spool, c.SpoolBytes = store, spool, 1<<20 })
