@@ -1,7 +1,9 @@
 package daemon_test
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,18 +21,14 @@ import (
 // result. It omits lines about the member itself.
 func audited(t *testing.T, path string) (lines []string) {
 	t.Helper()
-	files, err := auditlog.Files(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = auditlog.Each(files, func(l *auditlog.Line, _ []byte) error {
-		if l.From == "" {
-			return nil
+	err := auditlog.Follow(path, func() error { return io.EOF }, func(text []byte) error {
+		l, err := auditlog.Parse(bytes.TrimSuffix(text, []byte("\n")))
+		if l.From != "" {
+			lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s %s %q %s %s", l.User, l.Method, l.Keys, l.Request, l.Result)))
 		}
-		lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s %s %q %s %s", l.User, l.Method, l.Keys, l.Request, l.Result)))
-		return nil
+		return err
 	})
-	if err != nil {
+	if err != io.EOF {
 		t.Fatal(err)
 	}
 	return lines

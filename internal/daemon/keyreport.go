@@ -51,21 +51,6 @@ func (m *Member) keyReport(ctx context.Context) *holdfastpb.MemberKeys {
 	return r
 }
 
-// archiveKeys reads from the archive which keys open its lines.
-func (m *Member) archiveKeys(ctx context.Context) (*holdfastpb.ArchiveKeysResponse, error) {
-	e, err := m.core.ArchiveEncryption(ctx)
-	if err != nil {
-		return nil, err
-	}
-	r := &holdfastpb.ArchiveKeysResponse{}
-	for _, l := range e.Timelines {
-		line := l.Report()
-		line.Current = l.Folder == e.Current
-		r.Lines = append(r.Lines, line)
-	}
-	return r, nil
-}
-
 func idTexts(ids []crypt.MasterID) (texts []string) {
 	for _, id := range ids {
 		texts = append(texts, string(id))

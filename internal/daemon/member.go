@@ -338,7 +338,7 @@ func (m *Member) serveClients() error {
 		Snapshot:     m.snapshots(),
 		CallPeer:     m.callPeer,
 		Overview:     m.overview,
-		ArchiveKeys:  m.archiveKeys,
+		ArchiveKeys:  m.core.ArchiveEncryption,
 		RepairMember: m.repair,
 		Listed:       m.listedMembers,
 

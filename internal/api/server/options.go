@@ -55,7 +55,7 @@ type Options struct {
 	Purge func(context.Context) (node.Purged, []string, error)
 	// Overview returns what the member knows about the health of the cluster. It may be nil.
 	Overview func(context.Context) (*holdfastpb.OverviewResponse, error)
-	// ArchiveKeys reads which master keys open the lines of the archive. It may be nil.
+	// ArchiveKeys reads which master keys open the timelines of the archive. It may be nil.
 	ArchiveKeys func(context.Context) (*holdfastpb.ArchiveKeysResponse, error)
 	// RepairMember makes another member in quarantine fetch its state again. It may be nil.
 	RepairMember func(ctx context.Context, member uint64) error

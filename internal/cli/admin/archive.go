@@ -17,7 +17,6 @@ import (
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/backup"
 	"holdfast/internal/feature/recovery/objstore"
-	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/timetext"
 )
@@ -34,8 +33,8 @@ type archiveRow struct {
 	Problem       string    `json:"problem,omitempty"` // of the whole timeline; the last recovery window has it
 	Beyond        int64     `json:"beyond,omitempty"`  // what follows up to this revision cannot be restored
 	// Encrypted timelines have these. Each of Keys opens the whole timeline.
-	Encrypted bool             `json:"encrypted,omitempty"`
-	Keys      []crypt.MasterID `json:"keys,omitempty"`
+	Encrypted bool     `json:"encrypted,omitempty"`
+	Keys      []string `json:"keys,omitempty"`
 
 	state string
 }
@@ -135,7 +134,7 @@ func (t *tool) openObjectStore(place string) (objstore.Store, error) {
 	return objstore.Open(cmp.Or(t.fs, vfs.Default), place)
 }
 
-// showArchive lists the archive in dir. With verify it reads all files. It fails if a segment cannot be used.
+// showArchive lists the archive in dir. With verify it reads all files. It fails if some of it cannot be used.
 func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *client.KeyFlags, verify bool) error {
 	if _, err := t.outputFormat(cmd); err != nil { // before the files are read
 		return err
@@ -201,7 +200,7 @@ func describeTimeline(cmd *cobra.Command, s *archive.Summary, verify bool) (foun
 	if err != nil {
 		return nil, err
 	}
-	row := archiveRow{Timeline: s.Timeline.Folder, Encrypted: encryption.Encrypted, Keys: encryption.Masters, state: "ok"}
+	row := archiveRow{Timeline: s.Timeline.Folder, Encrypted: encryption.Encrypted, Keys: encryption.Keys, state: "ok"}
 	if s.Cluster != 0 {
 		row.Cluster = s.Cluster.String()
 	}
@@ -265,7 +264,7 @@ func explainChoice(place string, err error) error {
 	return client.BadArguments("%s holds several clusters, or several histories of one; specify the folder of the one that you want:%s", place, listFolders(place, choice.Timelines))
 }
 
-// listFolders describes timelines, each after a timeline break.
+// listFolders describes timelines, each after a line break.
 func listFolders(place string, timelines []archive.Summary) (list string) {
 	for _, s := range timelines {
 		list += fmt.Sprintf("\n  %s (%v)", objstore.Join(place, s.Timeline.Folder), s)

@@ -77,7 +77,7 @@ func (p *archiveHistory) choose(revision int64) (archive.Summary, error) {
 }
 
 func (p *archiveHistory) reader(s archive.Summary) *history.Reader {
-	return &history.Reader{Archive: history.NewArchive(timelineSource{s.Timeline, p.location})}
+	return &history.Reader{Archive: history.NewArchive(timelineSource{s.Timeline})}
 }
 
 // Keys answers from the timeline that has the wanted state. It remembers that timeline for later requests by revision.
@@ -153,7 +153,7 @@ func (p *archiveHistory) Versions(ctx context.Context, r *holdfastpb.VersionsReq
 	}
 }
 
-// predecessor returns the timeline before s, if r reaches back so far: the one that s names in Parent, or else the last related
+// parentTimeline returns the timeline before s, if r reaches back so far: the one that s names in Parent, or else the last related
 // one that begins at a lower revision. Its revisions up to shared are the past of s. shared is 0 if that is unknown.
 func (p *archiveHistory) parentTimeline(ctx context.Context, s archive.Summary, r *holdfastpb.VersionsRequest) (earlier *archive.Summary, shared ident.Revision, err error) {
 	if r.Limit == 0 || (r.Since == 0 || r.Since > int64(s.Revision)) && (r.SinceTime == 0 || r.SinceTime >= s.Began.UnixNano()) {
@@ -176,12 +176,9 @@ func (p *archiveHistory) parentTimeline(ctx context.Context, s archive.Summary, 
 }
 
 // timelineSource is a history.Source with one timeline of an archive, without a running member.
-type timelineSource struct {
-	timeline archive.Timeline
-	location string
-}
+type timelineSource struct{ timeline archive.Timeline }
 
 func (o timelineSource) Timeline() *archive.Timeline { return &o.timeline }
-func (o timelineSource) Report() archive.Report {
-	return archive.Report{Location: o.location, Timeline: o.timeline.Folder}
+func (o timelineSource) Report() *holdfastpb.ArchiveResponse {
+	return &holdfastpb.ArchiveResponse{Line: o.timeline.Folder}
 }

@@ -161,7 +161,7 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 			}
 			e, err := timelines[0].Timeline.Encryption(cmd.Context())
 			if err == nil {
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Only these keys open %s now: %s.\n", place, strings.Join(e.Report().Keys, ", "))
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Only these keys open %s now: %s.\n", place, strings.Join(e.Keys, ", "))
 			}
 			return err
 		}),

@@ -114,7 +114,7 @@ func (t *tool) archiveParts(ctx context.Context, place string) (parts []doctor.K
 	}
 	timelines, err := archive.ListEncryption(ctx, store)
 	for _, l := range timelines {
-		parts = append(parts, doctor.LinePart(l.Report()))
+		parts = append(parts, doctor.LinePart(l))
 	}
 	return parts, err
 }

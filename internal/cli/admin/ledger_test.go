@@ -201,8 +201,8 @@ func (s *site) catchUp(c *cluster) {
 	for began := time.Now(); ; time.Sleep(time.Second) {
 		leader := c.leader()
 		r := c.archivers[leader].Report()
-		if r.Writing && r.Revision == leader.KV().Revision() && r.Time.After(began) {
-			c.folder = r.Timeline
+		if r.Writing && r.Revision == int64(leader.KV().Revision()) && r.Time > began.UnixNano() {
+			c.folder = r.Line
 			break
 		}
 		if time.Since(began) > time.Hour {

@@ -15,9 +15,8 @@ import (
 	"holdfast/internal/lib/timetext"
 )
 
-// archiveState describes the archive, to which the leader writes all changes (--archive). Place is its location, and
-// Timeline the cluster's folder in it. Contents has the ranges of revisions that can be restored. A base backup is a file with the
-// whole state. RestoreTest is the last comparison of the archive with the store.
+// archiveState describes the archive, to which the leader writes all changes (--archive). Place is its location, and Line
+// the folder of the cluster's timeline. Contents has the recovery windows, and Trial the last restore test.
 type archiveState struct {
 	Place    string           `json:"place"`
 	Line     string           `json:"line,omitempty"`

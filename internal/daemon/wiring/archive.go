@@ -6,6 +6,7 @@ import (
 	"holdfast/internal/feature/audit/history"
 	"holdfast/internal/feature/recovery/archiver"
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/holdfastpb"
 )
 
 // The archive is a continuous backup in an object store. The spool keeps changes on disk until they are there.
@@ -18,11 +19,10 @@ func (m *Member) History() *history.Archive {
 	return history.NewArchive(m.archiver)
 }
 
-// ArchiveEncryption reads which lines of the archive are encrypted, and whether this member can open its cluster's line. It returns
-// the zero value without --archive.
-func (m *Member) ArchiveEncryption(ctx context.Context) (archiver.Encryption, error) {
+// ArchiveEncryption reads which keys open the timelines of the archive. The answer is empty without --archive.
+func (m *Member) ArchiveEncryption(ctx context.Context) (*holdfastpb.ArchiveKeysResponse, error) {
 	if m.archiver == nil {
-		return archiver.Encryption{}, nil
+		return &holdfastpb.ArchiveKeysResponse{}, nil
 	}
 	return m.archiver.Encryption(ctx)
 }

@@ -158,7 +158,7 @@ func (m *Member) forceNewCluster() error {
 			"acknowledged: leave the flag out; if quorum is lost again, start this member once without the flag, and then with it")
 	}
 	// The cluster that this member was part of may still run, as in a drill with a copy of its disk. So this one must
-	// not continue that cluster's line, its sequence of files in the archive.
+	// not continue that cluster's timeline in the archive.
 	if err := archiver.AbandonTimeline(m.db); err != nil {
 		return fmt.Errorf("--force-new-cluster: %w", err)
 	}

@@ -100,11 +100,11 @@ func (a *Auditor) Run(ctx context.Context) {
 	if a.writer != nil {
 		writing.Go(func() { a.writer.run(ctx) })
 	}
-	for node.Sleep(ctx, a.clock, tickInterval) == nil {
+	node.Every(ctx, a.clock, tickInterval, func() {
 		if err := errors.Join(a.updateReader(ctx), a.proposeNotices(ctx), a.pruneChangelog()); err != nil && ctx.Err() == nil {
 			a.log.Warn("an audit task failed; will retry", zap.Error(err))
 		}
-	}
+	})
 }
 
 // updateReader registers or unregisters this member as a reader of the changelog. Once a minute it also proposes a mark: the hash

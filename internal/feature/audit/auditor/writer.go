@@ -72,21 +72,12 @@ func newWriter(c *Config, log *zap.Logger, clock node.Clock) *writer {
 
 // run writes the new changelog records once in each writeInterval, and a last time when ctx ends.
 func (w *writer) run(ctx context.Context) {
-	ticker := w.clock.NewTicker(writeInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			if w.handleResult(w.writePending()); w.file == nil && w.failure.Load() == nil {
-				w.handleResult(w.writePending()) // the file was moved
-			}
-			if w.file != nil {
-				w.handleResult(w.file.Close())
-			}
-			return
-		case <-ticker.C():
-		}
-		w.handleResult(w.writePending())
+	node.Every(ctx, w.clock, writeInterval, func() { w.handleResult(w.writePending()) })
+	if w.handleResult(w.writePending()); w.file == nil && w.failure.Load() == nil {
+		w.handleResult(w.writePending()) // the file was moved
+	}
+	if w.file != nil {
+		w.handleResult(w.file.Close())
 	}
 }
 

@@ -31,7 +31,7 @@ type Source interface {
 	// Timeline returns nil while no timeline is known.
 	Timeline() *archive.Timeline
 	// Report returns what is known of the archive without reading it.
-	Report() archive.Report
+	Report() *holdfastpb.ArchiveResponse
 }
 
 // The limits of what is read out of an archive: requests that are answered at a time, and files that each of them
@@ -48,10 +48,8 @@ func NewArchive(s Source) *Archive {
 
 // Describe returns what is known of the archive, and with contents what is in it.
 func (a *Archive) Describe(ctx context.Context, contents bool) (*holdfastpb.ArchiveResponse, error) {
-	r := a.source.Report()
-	m := &holdfastpb.ArchiveResponse{Place: r.Location, Line: r.Timeline, Writing: r.Writing, Revision: int64(r.Revision), Failure: r.Failure}
-	m.Time, m.FailingSince = unixNano(r.Time), unixNano(r.FailingSince)
-	if !contents || r.Timeline == "" {
+	m := a.source.Report()
+	if !contents || m.Line == "" {
 		return m, nil
 	}
 	timeline, release, err := a.acquire(ctx)

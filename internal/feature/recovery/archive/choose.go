@@ -112,7 +112,7 @@ func BumpAbove(restored, highest ident.Revision) int64 {
 }
 
 // descendsFrom reports whether a timeline has begun with the data of an earlier one, or of the timeline that this one came
-// from. Without a recorded predecessor it judges by the revision bump of a restore, or by the cluster id.
+// from. Without a recorded parent it judges by the revision bump of a restore, or by the cluster id.
 func (s *Summary) descendsFrom(earlier *Summary) bool {
 	if s.Parent != "" {
 		return s.Parent == earlier.Timeline.Folder || s.Parent == earlier.Parent

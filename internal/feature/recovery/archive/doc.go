@@ -38,12 +38,13 @@
 //
 //	header   "HFARCHIV" | version u32 | level u8 | machine version u32 | backup ID u64 | start: revision u64, index u64 |
 //	         length of the restore points u32 | crc32c of all this u32
-//	points   count, then for each restore point: time, index, term, revision, from, since | crc32c u32
+//	points   count, then for each restore point: time, index, term, revision, first restorable,
+//	         uncertain since | crc32c u32
 //	blocks   length of the compressed rows u32, from 1 | method u8 | compressed rows | crc32c of all this u32
 //	index    0 u32 | length of what follows u32 | where the first block is | for each block: its length, and the
 //	         least key that it can have | crc32c of all but the 0 u32
 //	filter   number of blocks u32 | blocks of 60 bytes | each with crc32c u32
-//	footer   rows u64 | index u64 | filter u64 | length of the file u64 | whole revision u64 | crc32c u32
+//	footer   rows u64 | index u64 | filter u64 | length of the file u64 | first complete revision u64 | crc32c u32
 //
 // The filter is a Bloom filter of the versions of keys. One block has all bits of a key, so a reader finds out by two
 // short reads that a file lacks a key. Version 1 has neither index nor filter; it ends with 0 u32 | rows u64 | length

@@ -186,7 +186,7 @@ func TestLockedLine(t *testing.T) {
 	p := &past{t: t, timeline: *encryptedLine(t, b, 1, crypttest.Keyring(t, plugin.Address))}
 	f := p.write(File{Level: BaseBackup, End: Position{1, 1}}, []RestorePoint{{Time: start, Position: Position{1, 1}, FirstRestorable: 1}}, nil)
 	listed, err := ListEncryption(ctx, b)
-	if err != nil || len(listed) != 1 || !listed[0].Encrypted || len(listed[0].Masters) != 1 {
+	if err != nil || len(listed) != 1 || !listed[0].Encrypted || len(listed[0].Keys) != 1 {
 		t.Fatalf("listed as %+v: %v", listed, err)
 	}
 	plugin.Stop()
@@ -201,7 +201,7 @@ func TestLockedLine(t *testing.T) {
 		check(t, err)
 		_, chooseErr := Choose(all, "", RecoveryTarget{})
 		for i, err := range []error{findErr, verifyErr, sectionErr, rewrapErr, chooseErr, tl.Unlock(ctx), tl.Objects().Put(ctx, tl.join("parts/x"), nil)} {
-			if _, unusable := UnusableFile(err); unusable || !IsLocked(err) || !strings.Contains(err.Error(), string(listed[0].Masters[0])) || strings.Contains(err.Error(), "damage") {
+			if _, unusable := UnusableFile(err); unusable || !IsLocked(err) || !strings.Contains(err.Error(), listed[0].Keys[0]) || strings.Contains(err.Error(), "damage") {
 				t.Errorf("%s, call %d: %v", what, i, err)
 			}
 		}
@@ -219,7 +219,7 @@ func TestLockedLine(t *testing.T) {
 		if err := errors.Join(tl.Unlock(ctx), tl.CheckFile(ctx, &f)); !IsLocked(err) {
 			t.Errorf("without a key, a line whose data key is lost does not count as encrypted: %v", err)
 		}
-		if e, err := tl.Encryption(ctx); err != nil || !e.Encrypted || e.Damage == nil || len(e.Masters) > 0 {
+		if e, err := tl.Encryption(ctx); err != nil || !e.Encrypted || e.Damage == "" || len(e.Keys) > 0 {
 			t.Errorf("a line whose data key is lost is listed as %+v: %v", e, err)
 		}
 	}
@@ -303,7 +303,7 @@ func (r *rotated) checkDone(what string) {
 	t.Helper()
 	tl := firstLine(t, r.bucket, r.ring)
 	e, err := tl.Encryption(t.Context())
-	if err := errors.Join(err, e.Damage, r.read(r.nextRing), r.read(r.inSafe)); err != nil || !slices.Equal(e.Masters, []crypt.MasterID{r.next.ID(), r.private.ID()}) || e.Partial != nil {
+	if err := errors.Join(err, r.read(r.nextRing), r.read(r.inSafe)); err != nil || e.Damage != "" || !slices.Equal(e.Keys, []string{r.next.String(), r.private.String()}) || partlyOpening(t, tl, e.Keys) {
 		t.Fatalf("%s: the line has %+v: %v", what, e, err)
 	}
 	if keys := tl.encrypted.dataKeys(); tl.encrypted.newestKey().number != 3 || len(tl.encrypted.objects) != keyCopies*len(keys) {
@@ -446,4 +446,11 @@ func TestKeysOfAnotherCluster(t *testing.T) {
 	crypttest.WriteKeys(t, r.path, r.old)
 	_, err := writer.Rewrap(ctx, true)
 	check(t, errors.Join(err, r.read(r.oldRing), r.read(r.inSafe)))
+}
+
+// partlyOpening reports whether a key other than these opens some data key of the timeline.
+func partlyOpening(t *testing.T, tl *Timeline, keys []string) bool {
+	dataKeys, err := tl.readKeyObjects(t.Context())
+	check(t, err)
+	return len(crypt.Masters(wrappingsOf(slices.Concat(dataKeys...)))) != len(keys)
 }

@@ -14,7 +14,7 @@ import (
 // RecoveryTarget selects the state to restore, by revision or by time. The zero value selects the last state.
 type RecoveryTarget struct {
 	Revision ident.Revision // 0 if Time says it
-	Index    ident.Index    // with Revision: exactly the Target that has this index; 0 for any
+	Index    ident.Index    // with Revision: exactly the ResolvedTarget that has this index; 0 for any
 	Time     time.Time
 
 	KeysOnly bool   // leases, users and roles need not be known
@@ -97,17 +97,17 @@ type search struct {
 	progress Progress
 	want     RecoveryTarget
 
-	plan       Plan           // to the best state so far
-	opened     []File         // the files that were looked at, the base backup first
-	header     Header         // of the last of them
-	last       RestorePoint   // the last restore point that was looked at
-	exact      RestorePoint   // the last one that can be restored with its own leases, users and roles
-	exactIndex ident.Index    // of the last one with its own leases, users and roles, even if it cannot be restored
-	from       ident.Revision // no later revision was compacted before it was archived
+	plan         Plan           // to the best state so far
+	opened       []File         // the files that were looked at, the base backup first
+	header       Header         // of the last of them
+	last         RestorePoint   // the last restore point that was looked at
+	exact        RestorePoint   // the last one that can be restored with its own leases, users and roles
+	exactIndex   ident.Index    // of the last one with its own leases, users and roles, even if it cannot be restored
+	completeFrom ident.Revision // no later revision was compacted before it was archived
 }
 
-// run finds the base backup, and then visits the restore points of the files after it until it reaches the wanted state or
-// the files end.
+// run finds the base backup, and then visits the restore points of the segments after it until it reaches the wanted
+// state or the segments end.
 func (s *search) run(ctx context.Context) error {
 	if err := s.findBaseBackup(ctx); err != nil || s.reached(s.last) {
 		return err
@@ -122,22 +122,28 @@ func (s *search) run(ctx context.Context) error {
 			return err
 		}
 		s.opened, s.header = append(s.opened, f), r.Header
-		for i, point := range r.RestorePoints {
-			// Where two writers overlap, the index may fall. Such a restore point has differences from a state that may have been skipped.
-			if point.Position.Index < s.last.Position.Index {
-				point.Position.Index, point.UncertainSince = s.last.Position.Index, s.exactIndex
-			}
-			if !s.last.Position.Before(point.Position) {
-				continue
-			}
-			if !point.exact() || i+1 < len(r.RestorePoints) && r.RestorePoints[i+1].Position.Index == point.Position.Index {
-				point.UncertainSince = s.exactIndex
-			}
-			if done, err := s.step(ctx, point); done || err != nil {
-				return err
+		for i := range r.RestorePoints {
+			if point := s.relativeToLast(r.RestorePoints[i:]); s.last.Position.Before(point.Position) {
+				if done, err := s.step(ctx, point); done || err != nil {
+					return err
+				}
 			}
 		}
 	}
+}
+
+// relativeToLast returns the first of a file's remaining restore points, corrected for the files that were read before it.
+func (s *search) relativeToLast(points []RestorePoint) RestorePoint {
+	point := points[0]
+	// Where two writers overlap, the index may fall. Such a restore point has differences from a state that may have been skipped.
+	if point.Position.Index < s.last.Position.Index {
+		point.Position.Index, point.UncertainSince = s.last.Position.Index, s.exactIndex
+	}
+	// Of restore points with the same index, only the last has its own leases, users and roles.
+	if !point.exact() || len(points) > 1 && points[1].Position.Index == point.Position.Index {
+		point.UncertainSince = s.exactIndex
+	}
+	return point
 }
 
 // findBaseBackup finds the newest base backup that is not later than the wanted state.
@@ -173,7 +179,7 @@ func (s *search) reached(point RestorePoint) bool {
 	return s.want.Revision > 0 && point.Position.Revision >= s.want.Revision && point.Position.Index >= s.want.Index
 }
 
-// planTo returns the plan for a revision. m is the first restore point of the last opened file that includes it.
+// planTo returns the plan for a revision. point is the first restore point of the last opened file that includes it.
 func (s *search) planTo(point RestorePoint, revision ident.Revision) Plan {
 	t := ResolvedTarget{Revision: revision, Index: point.Position.Index}
 	if revision < point.Position.Revision || !point.exact() {
@@ -189,7 +195,7 @@ func (s *search) step(ctx context.Context, point RestorePoint) (done bool, err e
 		return true, err
 	}
 	if point.FirstRestorable > s.last.Position.Revision+1 {
-		s.from = point.FirstRestorable
+		s.completeFrom = point.FirstRestorable
 	}
 	switch want := s.want; {
 	case s.reached(point) && want.Index > 0 && point.Position.Index != want.Index:
@@ -213,38 +219,37 @@ func (s *search) step(ctx context.Context, point RestorePoint) (done bool, err e
 
 // resolveEnd handles the case that no file continues the last restore point: the timeline ends there, or has a gap.
 func (s *search) resolveEnd(ctx context.Context) error {
-	last, want := s.last, s.want
-	end := maxPosition(EndOf(s.all), s.progress.End)
-	ends := !last.Position.Before(end)
+	last, end := s.last, maxPosition(EndOf(s.all), s.progress.End)
+	atEnd, byTime := !last.Position.Before(end), !s.want.Time.IsZero()
 	switch {
-	case ends && want.Revision > 0:
+	case atEnd && s.want.Revision > 0:
 		return fmt.Errorf("%w: its last revision is %d", ErrOutOfRange, last.Position.Revision)
-	case want.Time.IsZero() && ends && last.FirstRestorable <= last.Position.Revision:
+	case atEnd && !byTime && last.FirstRestorable <= last.Position.Revision:
 		return s.resolveRevision(ctx, last, last.Position.Revision)
-	case want.Time.IsZero() && ends:
+	case atEnd && !byTime: // the last revision was compacted, so the plan has the last state that can be restored
 		return nil
-	case want.Time.IsZero():
-	case !last.exact():
+	case byTime && !last.exact():
 		return s.resolveTime(ctx, last)
-	case ends:
+	case byTime && atEnd:
 		return s.checkAtEnd()
-	case want.Time.Sub(last.Time) < time.Second: // before the next restore point was due
+	case byTime && s.want.Time.Sub(last.Time) < time.Second: // before the next restore point was due
 		return nil
 	}
-	for _, f := range slices.Backward(BaseBackups(s.files)) {
-		if !last.Position.Before(f.End) {
-			continue
-		}
-		r, err := s.timeline.Open(ctx, &f)
-		if err != nil {
-			return err
-		}
-		if want.KeysOnly && f.End.Revision == last.Position.Revision {
-			return nil
-		}
-		return gapError(s.exact, r.RestorePoints[0], "changes are missing")
+	return s.explainGap(ctx, end)
+}
+
+// explainGap returns the error for a wanted state in the gap after s.last. end is where the timeline once reached.
+func (s *search) explainGap(ctx context.Context, end Position) error {
+	bases := sortedByEnd(ofLevel(s.files, BaseBackup))
+	next := slices.IndexFunc(bases, func(f File) bool { return s.last.Position.Before(f.End) })
+	if next < 0 {
+		return &BeyondError{s.last, fmt.Errorf("%w: it once reached revision %d, but the nearest state that can be restored is %s", ErrGap, end.Revision, s.last.describe())}
 	}
-	return &BeyondError{last, fmt.Errorf("%w: it once reached revision %d, but the nearest state that can be restored is %s", ErrGap, end.Revision, last.describe())}
+	r, err := s.timeline.Open(ctx, &bases[next])
+	if err != nil || s.want.KeysOnly && bases[next].End.Revision == s.last.Position.Revision { // then no key has changed in the gap
+		return err
+	}
+	return gapError(s.exact, r.RestorePoints[0], "changes are missing")
 }
 
 // gapError returns the error for a state that lies between two restore points.

@@ -67,7 +67,7 @@ func describe(content []byte) (string, error) {
 	h := r.Header
 	fmt.Fprintf(&b, "{Level:%d MachineVersion:%d Mark:%d After:%+v}\n", h.Level, h.MachineVersion, h.BackupID, h.Start)
 	for _, point := range r.RestorePoints {
-		fmt.Fprintf(&b, "%+v\n", point)
+		fmt.Fprintf(&b, "{Wall:%v Point:%+v Term:%d From:%d Since:%d}\n", point.Time, point.Position, point.Term, point.FirstRestorable, point.UncertainSince)
 	}
 	for r.Next() {
 		row := r.Row()
@@ -115,7 +115,7 @@ func TestDamage(t *testing.T) {
 			}
 			changed := bytes.Clone(whole)
 			changed[i] ^= 1 << (i % 8)
-			if got, err := describe(changed); err == nil || !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrNotArchive) && !errors.Is(err, ErrNewer) {
+			if got, err := describe(changed); err == nil || !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrNewer) {
 				t.Fatalf("byte %d changed: %v, the same text: %v", i, err, got == want)
 			}
 			if _, err := describe(whole[:i]); err == nil {

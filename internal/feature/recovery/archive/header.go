@@ -19,8 +19,6 @@ var (
 	ErrDamaged = errors.New("it is damaged: it was modified or truncated")
 	// ErrNewer means that a file was written by a later version of this program.
 	ErrNewer = errors.New("it was written by a newer version of Holdfast; use that version or a later one")
-	// ErrNotArchive means that a file is something else.
-	ErrNotArchive = errors.New("it is not an archive file")
 )
 
 const (
@@ -112,7 +110,7 @@ func decodeHeader(b []byte) (h Header, pointBytes int, err error) {
 	fileMagic, format := string(in.Bytes(uint64(len(magic)))), in.Uint32()
 	switch _, intact := codec.Unseal(b); {
 	case in.Failed || fileMagic != magic:
-		return h, 0, ErrNotArchive
+		return h, 0, fmt.Errorf("%w: its beginning is missing or wrong", ErrDamaged)
 	case format < 1 || (format == encryptedVersion || format > plausibleVersion) && checksumMatchesKnownVersion(b):
 		return h, 0, fmt.Errorf("%w: the version in its header is wrong", ErrDamaged)
 	case format == encryptedVersion:

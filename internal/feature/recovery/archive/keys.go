@@ -94,7 +94,7 @@ type keyObject struct {
 
 	// read sets one of these.
 	wrappings []crypt.Wrapping
-	problem   error // a FileError that is UnusableFile
+	problem   error // a FileError for which IsUnusable holds
 }
 
 // listKeyObjects returns the key objects in the folder of a timeline, in order.

@@ -4,35 +4,15 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/crypt"
 )
 
-// Encryption says whether a timeline is encrypted, and which master keys and recovery keys open it.
-type Encryption struct {
-	Folder    string // of the timeline; empty if the store begins there
-	Encrypted bool
-	Masters   []crypt.MasterID // each of these opens the whole timeline
-	Partial   []crypt.MasterID // each of these opens only some files, as during a rotation
-	Damage    error            // of its key objects; nil if there is none
-}
-
-// Report returns e as the API has it.
-func (e Encryption) Report() *holdfastpb.LineKeys {
-	r := &holdfastpb.LineKeys{Folder: e.Folder, Encrypted: e.Encrypted}
-	for _, id := range e.Masters {
-		r.Keys = append(r.Keys, string(id))
-	}
-	if e.Damage != nil {
-		r.Damage = e.Damage.Error()
-	}
-	return r
-}
-
 // ListEncryption returns the encryption of each timeline in an object store, ordered by name. It needs no key.
-func ListEncryption(ctx context.Context, objects objstore.Store) (all []Encryption, err error) {
+func ListEncryption(ctx context.Context, objects objstore.Store) (all []*holdfastpb.LineKeys, err error) {
 	timelines, err := Timelines(ctx, objects, nil)
 	if err != nil {
 		return nil, err
@@ -47,28 +27,27 @@ func ListEncryption(ctx context.Context, objects objstore.Store) (all []Encrypti
 	return all, nil
 }
 
-// Encryption reads the key objects of the timeline. It needs no key.
-func (tl *Timeline) Encryption(ctx context.Context) (e Encryption, err error) {
-	e = Encryption{Folder: tl.Folder, Encrypted: tl.Encrypted()}
+// Encryption reports whether the timeline is encrypted, which keys each open all of it, and what is wrong with its key
+// objects. During a rotation a key may open only some files; it is left out. Encryption needs no key.
+func (tl *Timeline) Encryption(ctx context.Context) (e *holdfastpb.LineKeys, err error) {
+	e = &holdfastpb.LineKeys{Folder: tl.Folder, Encrypted: tl.Encrypted()}
 	if !e.Encrypted {
 		if e.Encrypted, err = tl.hasLostKeyObjects(ctx); e.Encrypted {
-			e.Damage = errKeyObjectsLost
+			e.Damage = errKeyObjectsLost.Error()
 		}
 		return e, err
 	}
-	keys, err := tl.readKeyObjects(ctx)
-	var wrappings []crypt.Wrapping
-	for _, objects := range keys {
-		wrappings = append(wrappings, wrappingsOf(objects)...)
-		for _, o := range objects {
-			e.Damage = errors.Join(e.Damage, o.problem)
+	dataKeys, err := tl.readKeyObjects(ctx)
+	all := slices.Concat(dataKeys...)
+	for _, id := range crypt.Masters(wrappingsOf(all)) {
+		cannotOpen := func(objects []keyObject) bool { return !slices.Contains(crypt.Masters(wrappingsOf(objects)), id) }
+		if !slices.ContainsFunc(dataKeys, cannotOpen) {
+			e.Keys = append(e.Keys, string(id))
 		}
 	}
-	for _, id := range crypt.Masters(wrappings) {
-		if slices.ContainsFunc(keys, func(objects []keyObject) bool { return !slices.Contains(crypt.Masters(wrappingsOf(objects)), id) }) {
-			e.Partial = append(e.Partial, id)
-		} else {
-			e.Masters = append(e.Masters, id)
+	for _, o := range all {
+		if o.problem != nil {
+			e.Damage = strings.TrimPrefix(e.Damage+"\n"+o.problem.Error(), "\n")
 		}
 	}
 	return e, err
@@ -87,11 +66,8 @@ func (tl *Timeline) hasLostKeyObjects(ctx context.Context) (bool, error) {
 	return false, IgnoreUnusable(err) // other faults of a file are for Verify
 }
 
-// readKeyObjects returns the objects of each data key.
+// readKeyObjects returns the objects of each data key of an encrypted timeline.
 func (tl *Timeline) readKeyObjects(ctx context.Context) (keys [][]keyObject, err error) {
-	if !tl.Encrypted() {
-		return nil, nil
-	}
 	for _, ref := range tl.encrypted.dataKeys() {
 		objects, err := tl.encrypted.read(ctx, ref.id)
 		if err != nil {
@@ -105,20 +81,15 @@ func (tl *Timeline) readKeyObjects(ctx context.Context) (keys [][]keyObject, err
 // verifyKeyObjects returns a FileError for each damaged key object. The error says that a data key does not open with the timeline's keys, or that
 // the object store has failed.
 func (tl *Timeline) verifyKeyObjects(ctx context.Context) (problems []error, err error) {
-	keys, err := tl.readKeyObjects(ctx)
-	for _, objects := range keys {
-		for _, o := range objects {
-			if o.problem != nil {
-				problems = append(problems, o.problem)
-				continue
-			}
-			_, err := tl.Keys.Keyring().Unwrap(ctx, o.wrappings)
-			if errors.Is(err, crypt.ErrDamaged) {
-				problems = append(problems, &FileError{Path: o.path, Err: ErrDamaged})
-			} else if err != nil {
-				if _, err := tl.encrypted.dataKey(ctx, o.id); err != nil && !isDamage(err) { // another object may have a wrapping for these keys
-					return nil, tl.named(err)
-				}
+	dataKeys, err := tl.readKeyObjects(ctx)
+	for _, o := range slices.Concat(dataKeys...) {
+		if o.problem != nil {
+			problems = append(problems, o.problem)
+		} else if _, err := tl.Keys.Keyring().Unwrap(ctx, o.wrappings); errors.Is(err, crypt.ErrDamaged) {
+			problems = append(problems, &FileError{Path: o.path, Err: ErrDamaged})
+		} else if err != nil { // another object of the data key may have a wrapping for these keys
+			if _, err := tl.encrypted.dataKey(ctx, o.id); err != nil && !isDamage(err) {
+				return nil, tl.named(err)
 			}
 		}
 	}

@@ -27,7 +27,7 @@ var folders = [...]string{Segment: "parts", MergedSegment: "merged", HourlySegme
 // Folder returns the folder of a level in the folder of a timeline.
 func (l Level) Folder() string { return folders[l] }
 
-// Name returns the name of a file in the folder of its timeline. Names of a level are ordered by After and then by Until.
+// Name returns the name of a file in the folder of its timeline. Names of a level are ordered by Start and then by End.
 func (f *File) Name() string {
 	return fmt.Sprintf("%s/%016x-%016x-%016x-%016x-%s", f.Level.Folder(), uint64(f.Start.Revision), uint64(f.Start.Index),
 		uint64(f.End.Revision), uint64(f.End.Index), f.Unique)

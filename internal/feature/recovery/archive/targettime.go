@@ -41,64 +41,62 @@ func Locate(ctx context.Context, all []Summary, own string, want RecoveryTarget)
 }
 
 // observed reports whether the archive shows, to about a second, when everything changed between s.exact and a later restore point.
-// A leader records a restore point each second in which something changes, and sets Since where it could not.
+// A leader records a restore point each second in which something changes, and sets UncertainSince where it could not.
 func (s *search) observed(point RestorePoint) bool {
 	return point.Time.Sub(s.exact.Time) <= precision || point.Term == s.exact.Term && point.UncertainSince == 0 && s.last.Position == s.exact.Position
 }
 
-// resolveTime sets s.plan to the state at the wanted time, which lies between s.exact and a later restore point, m. It fails if
+// resolveTime sets s.plan to the state at the wanted time, which lies between s.exact and the next restore point. It fails if
 // the archive does not show on which side of that time keys, users or roles were changed.
-func (s *search) resolveTime(ctx context.Context, point RestorePoint) error {
-	before := s.exact.Position.Revision
+func (s *search) resolveTime(ctx context.Context, next RestorePoint) error {
 	if s.want.Time.Sub(s.exact.Time) <= precision {
 		return nil
 	}
-	revision, made, following := before, int64(0), point.Position.Revision+1 // following is the first that was made later
-	err := s.eachRevision(ctx, point.Position.Revision, func(r ident.Revision, unixTime int64) {
-		if unixTime >= s.want.Time.Unix() {
-			following = min(following, r)
-		} else if r > revision {
-			revision, made = r, unixTime
+	// The versions of keys have times. Find the last revision before the wanted time, and the first one after it.
+	start := s.exact.Position.Revision
+	lastBefore, madeAt, firstAfter := start, time.Unix(0, 0), next.Position.Revision+1
+	err := s.eachRevision(ctx, next.Position.Revision, func(r ident.Revision, at time.Time) {
+		if at.Unix() >= s.want.Time.Unix() {
+			firstAfter = min(firstAfter, r)
+		} else if r > lastBefore {
+			lastBefore, madeAt = r, at
 		}
 	})
+	revisionKnown := firstAfter == lastBefore+1 && (lastBefore == start || lastBefore >= s.completeFrom)
 	switch {
 	case err != nil:
 		return err
-	case revision == point.Position.Revision && !point.exact():
-		last := RestorePoint{Time: time.Unix(made, 0), Position: point.Position}
+	case lastBefore == next.Position.Revision && !next.exact():
+		last := RestorePoint{Time: madeAt, Position: next.Position}
 		return &BeyondError{last, fmt.Errorf("%w: the changes after %s are not in it", ErrGap, last.describe())}
-	case following == revision+1 && (revision == before || revision >= s.from):
-	case s.observed(point) && s.from <= before:
-		return nil
-	default:
-		return gapError(s.exact, point, "it is not known when the keys were changed")
+	case s.observed(next) && (revisionKnown && lastBefore == start || !revisionKnown && s.completeFrom <= start):
+		return nil // the cluster still had the state of s.exact
+	case !revisionKnown:
+		return gapError(s.exact, next, "it is not known when the keys were changed")
 	}
-	if s.observed(point) && revision == before {
-		return nil
-	}
-	later := s.planTo(point, revision)
-	if revision > before {
-		s.plan, s.plan.Time = later, time.Unix(made, 0).UTC()
+	later := s.planTo(next, lastBefore)
+	if lastBefore > start {
+		s.plan, s.plan.Time = later, madeAt
 	}
 	users, leases, err := s.changedRecords(ctx, &later)
 	if users {
-		return gapError(s.exact, point, "it is not known when users or roles were changed")
+		return gapError(s.exact, next, "it is not known when users or roles were changed")
 	}
 	if leases {
-		s.plan.Warning = s.unknownTime(point, "leases were granted or ended", "so they may be those of either time")
+		s.plan.Warning = s.unknownTime(next, "leases were granted or ended", "so they may be those of either time")
 	}
 	return err
 }
 
-// resolveRevision sets s.plan to a revision. m is the first restore point that includes it.
+// resolveRevision sets s.plan to a revision. point is the first restore point that includes it.
 func (s *search) resolveRevision(ctx context.Context, point RestorePoint, revision ident.Revision) error {
 	if s.plan = s.planTo(point, revision); s.plan.Target.LeasesSince == 0 || s.observed(point) {
 		return nil
 	}
 	s.plan.Time = s.exact.Time
-	err := s.eachRevision(ctx, revision, func(r ident.Revision, unixTime int64) {
-		if made := time.Unix(unixTime, 0).UTC(); made.After(s.plan.Time) {
-			s.plan.Time = made
+	err := s.eachRevision(ctx, revision, func(r ident.Revision, madeAt time.Time) {
+		if madeAt.After(s.plan.Time) {
+			s.plan.Time = madeAt
 		}
 	})
 	if err != nil {
@@ -116,7 +114,7 @@ func (s *search) unknownTime(point RestorePoint, what, result string) error {
 }
 
 // eachRevision visits the revisions after s.exact and up to last whose times are in the opened files, in no order.
-func (s *search) eachRevision(ctx context.Context, last ident.Revision, visit func(r ident.Revision, unixTime int64)) error {
+func (s *search) eachRevision(ctx context.Context, last ident.Revision, visit func(r ident.Revision, madeAt time.Time)) error {
 	after := s.exact.Position.Revision
 	for _, f := range s.opened {
 		if min(f.End.Revision, last) <= after {
@@ -129,7 +127,7 @@ func (s *search) eachRevision(ctx context.Context, last ident.Revision, visit fu
 		for r.Next() {
 			row := r.Row()
 			if at := ident.Revision(row.At); row.Key[0] == store.FamilyVersion && row.UnixTime != 0 && after < at && at <= last {
-				visit(at, row.UnixTime)
+				visit(at, time.Unix(row.UnixTime, 0).UTC())
 			}
 		}
 		if r.Err() != nil {
@@ -144,24 +142,30 @@ func (s *search) changedRecords(ctx context.Context, later *Plan) (users, leases
 	if s.want.KeysOnly {
 		return false, false, nil
 	}
-	sums := map[byte]uint64{} // for each family, the later sum minus the earlier one
-	for _, index := range []ident.Index{s.exact.Position.Index, later.Target.Index} {
-		sums[store.FamilyAuth], sums[store.FamilyLease] = -sums[store.FamilyAuth], -sums[store.FamilyLease]
-		readers := make([]*Reader, len(later.Files))
-		for i := range later.Files {
-			if readers[i], err = s.timeline.OpenKeyRange(ctx, &later.Files[i], KeyRange{First: []byte{store.FamilyAuth}, End: []byte{store.FamilyLease + 1}}); err != nil {
-				return false, false, err
-			}
-		}
-		err := VisitState(readers, ResolvedTarget{Index: index}, func(r *Row) error {
-			sums[r.Key[0]] += r.hash()
-			return nil
-		})
-		if err != nil {
-			return false, false, err
+	before, err := later.hashRecords(ctx, s.exact.Position.Index)
+	if err != nil {
+		return false, false, err
+	}
+	after, err := later.hashRecords(ctx, later.Target.Index)
+	if err != nil {
+		return false, false, err
+	}
+	return before[store.FamilyAuth] != after[store.FamilyAuth], before[store.FamilyLease] != after[store.FamilyLease], nil
+}
+
+// hashRecords returns a hash of the users and roles, and one of the leases, that the plan's files have at an index. They are keyed by family.
+func (p *Plan) hashRecords(ctx context.Context, index ident.Index) (sums map[byte]uint64, err error) {
+	readers := make([]*Reader, len(p.Files))
+	for i := range p.Files {
+		if readers[i], err = p.Timeline.OpenKeyRange(ctx, &p.Files[i], KeyRange{First: []byte{store.FamilyAuth}, End: []byte{store.FamilyLease + 1}}); err != nil {
+			return nil, err
 		}
 	}
-	return sums[store.FamilyAuth] != 0, sums[store.FamilyLease] != 0, nil
+	sums = map[byte]uint64{}
+	return sums, VisitState(readers, ResolvedTarget{Index: index}, func(r *Row) error {
+		sums[r.Key[0]] += r.hash()
+		return nil
+	})
 }
 
 // hash is a hash of the key and the record. Sums of it compare sets of rows.

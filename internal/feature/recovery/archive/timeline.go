@@ -103,9 +103,6 @@ func (tl *Timeline) Open(ctx context.Context, f *File) (*Reader, error) {
 	if err == nil && (r.Header.Level != f.Level || r.Header.Start != f.Start || r.LastPoint().Position != f.End) {
 		err = fmt.Errorf("%w: its header does not match its name", ErrDamaged)
 	}
-	if errors.Is(err, ErrNotArchive) { // the name says that it was one
-		err = fmt.Errorf("%w: its beginning is missing or wrong", ErrDamaged)
-	}
 	if errors.Is(err, errKeyObjectsLost) && tl.Keys == nil {
 		err = fmt.Errorf("%w; %w", ErrNoKey, err) // a member without a key must not take the timeline for a damaged plain one
 	} else if errors.Is(err, errKeyObjectsLost) {

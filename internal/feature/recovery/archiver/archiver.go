@@ -275,7 +275,7 @@ func (a *Archiver) setArchived(point archive.RestorePoint) {
 	a.health.Lock()
 	defer a.health.Unlock()
 	if a.health.revision = point.Position.Revision; !point.Time.IsZero() {
-		a.health.time = point.Time
+		a.health.time = point.Time.UnixNano()
 		a.Metrics.time.Set(float64(point.Time.UnixMilli()) / 1000)
 	}
 }

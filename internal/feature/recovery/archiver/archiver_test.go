@@ -328,7 +328,7 @@ func TestNoRightToRemove(t *testing.T) {
 			r.archived()
 		}
 		pass(time.Minute)
-		if got := r.archiver.Report(); !strings.Contains(got.Failure, "cannot be merged or cleaned up: remove an old file: access denied") || got.FailingSince.IsZero() {
+		if got := r.archiver.Report(); !strings.Contains(got.Failure, "cannot be merged or cleaned up: remove an old file: access denied") || got.FailingSince == 0 {
 			t.Errorf("the report is %+v", got)
 		}
 		r.stop()

@@ -154,7 +154,7 @@ func (a *Archiver) beginTimeline(ctx context.Context, w *timelineWriter, before 
 	return err
 }
 
-// predecessor returns the folder of the timeline that a new one follows, or "". If the store was restored from that timeline, it also
+// parentTimeline returns the folder of the timeline that a new one follows, or "". If the store was restored from that timeline, it also
 // returns to which revision.
 func (a *Archiver) parentTimeline(found *timelineMatch) (folder string, restored ident.Revision, err error) {
 	saved, savedErr := a.savedFolder()

@@ -12,6 +12,7 @@ import (
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/crypt"
 )
 
@@ -172,22 +173,19 @@ func (a *Archiver) rewrap(ctx context.Context, own *archive.Timeline) error {
 	return err
 }
 
-// Encryption is what a member knows of the encryption of its archive.
-type Encryption struct {
-	Timelines []archive.Encryption // all in the archive
-	Current   string               // the folder of this cluster's timeline; empty if none is known, or with Locked
-	Locked    error                // why this member's keys do not let it write to the archive; nil if they do
-}
-
-// Encryption reads which timelines are encrypted, and whether this member can open its cluster's timeline. Any goroutine may call it. An error
-// means that the archive cannot be read.
-func (a *Archiver) Encryption(ctx context.Context) (e Encryption, err error) {
-	if e.Timelines, err = archive.ListEncryption(ctx, a.ObjectStore); err != nil {
-		return e, err
+// Encryption reads which timelines are encrypted, and which is this cluster's. It names none as current if this member's
+// keys do not open it. Any goroutine may call it.
+func (a *Archiver) Encryption(ctx context.Context) (*holdfastpb.ArchiveKeysResponse, error) {
+	timelines, err := archive.ListEncryption(ctx, a.ObjectStore)
+	if err != nil {
+		return nil, err
 	}
-	match, err := a.findTimelineExcept(ctx, "")
-	if e.Current = match.timeline.Folder; archive.IsLocked(err) {
-		e.Locked, err = err, nil
+	own, err := a.findTimelineExcept(ctx, "")
+	if err != nil && !archive.IsLocked(err) {
+		return nil, err
 	}
-	return e, err
+	for _, timeline := range timelines {
+		timeline.Current = timeline.Folder == own.timeline.Folder
+	}
+	return &holdfastpb.ArchiveKeysResponse{Lines: timelines}, nil
 }

@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/lib/ident"
@@ -186,7 +187,7 @@ func TestEncryptionOnAndOff(t *testing.T) {
 			pass(time.Minute)
 			v.expectFailure("the encryption key is " + what + ": the data needs " + string(key.ID()))
 			e, err := v.archiver.Encryption(context.Background())
-			if err != nil || !crypt.IsKeyProblem(e.Locked) || len(e.Timelines) != 2 || v.bucket.count() != before {
+			if err != nil || len(e.Lines) != 2 || currentFolder(e) != "" || v.bucket.count() != before {
 				t.Fatalf("a member whose key is %s has made %d changes, and says %+v: %v", what, v.bucket.count()-before, e, err)
 			}
 		}
@@ -196,7 +197,7 @@ func TestEncryptionOnAndOff(t *testing.T) {
 		pass(time.Minute)
 		v.expectFailure("")
 		v.checkStates(encrypted.Folder, ring)
-		if e, err := v.archiver.Encryption(context.Background()); err != nil || e.Locked != nil || e.Current != encrypted.Folder || len(e.Timelines) != 2 {
+		if e, err := v.archiver.Encryption(context.Background()); err != nil || currentFolder(e) != encrypted.Folder || len(e.Lines) != 2 {
 			t.Errorf("the member says %+v: %v", e, err)
 		}
 		if record, _, err := v.archiver.readLocal(recordKey); err != nil || record[0] != encryptedRecord {
@@ -337,8 +338,8 @@ func TestLeaderRotates(t *testing.T) {
 			}
 			slices.Sort(want)
 			timelines, err := archive.ListEncryption(context.Background(), v.bucket)
-			wrong := func(l archive.Encryption) bool {
-				return l.Folder == first && len(l.Masters) != 3 || l.Folder != first && !slices.Equal(l.Masters, want)
+			wrong := func(l *holdfastpb.LineKeys) bool {
+				return l.Folder == first && len(l.Keys) != 3 || l.Folder != first && fmt.Sprint(l.Keys) != fmt.Sprint(want)
 			}
 			if err != nil || len(timelines) != 2 || slices.ContainsFunc(timelines, wrong) {
 				t.Fatalf("with the keys %v, the lines have %+v: %v", want, timelines, err)
@@ -390,3 +391,11 @@ func TestFollowerHidesPlainLine(t *testing.T) {
 type following struct{ Node }
 
 func (following) ClusterTime() (uint64, bool) { return 0, false }
+
+// currentFolder returns the folder of the timeline that a member names as its cluster's, or "".
+func currentFolder(r *holdfastpb.ArchiveKeysResponse) string {
+	if i := slices.IndexFunc(r.Lines, (*holdfastpb.LineKeys).GetCurrent); i >= 0 {
+		return r.Lines[i].Folder
+	}
+	return ""
+}

@@ -118,7 +118,7 @@ func (a *Archiver) matchTimeline(ctx context.Context, timeline archive.Timeline)
 	return m, nil
 }
 
-// indexOfBackup returns where a backup ID is among backup IDs, or -1.
+// indexOfBackup returns where a backup ID is among those that the store knows, or -1.
 func indexOfBackup(backups []machine.BackupMark, id uint64) int {
 	return slices.IndexFunc(backups, func(m machine.BackupMark) bool { return m.ID == id && id != 0 })
 }

@@ -1,11 +1,11 @@
 package archiver
 
 import (
+	"cmp"
 	"strings"
 	"sync"
-	"time"
 
-	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/metric"
 )
@@ -26,14 +26,14 @@ const (
 // health is what a member reports of the archive. It has a problem while the last state is known not to be restorable.
 type health struct {
 	sync.Mutex
-	revision ident.Revision
-	time     time.Time
+	revision ident.Revision // of the last state in the archive
+	time     int64          // of that state, in nanoseconds since 1970; 0 if it is not known
 	problems [problemKinds]problem
 	spool    string // what is known of the spool while the archive is unreachable
 }
 
 type problem struct {
-	since time.Time
+	since int64  // in nanoseconds since 1970
 	text  string // empty if there is none
 }
 
@@ -47,7 +47,7 @@ func (a *Archiver) setProblem(kind problemKind, err error) {
 	case err == nil:
 		*p = problem{}
 	case p.text == "":
-		*p = problem{a.Clock.Wall(), err.Error()}
+		*p = problem{a.Clock.Wall().UnixNano(), err.Error()}
 	default:
 		p.text = err.Error()
 	}
@@ -81,19 +81,17 @@ func (a *Archiver) setSpoolStatus(text string) {
 }
 
 // Report returns what this member knows of the archive. Any goroutine may call it.
-func (a *Archiver) Report() archive.Report {
+func (a *Archiver) Report() *holdfastpb.ArchiveResponse {
 	h := &a.health
 	h.Lock()
 	defer h.Unlock()
-	r := archive.Report{Location: a.Location, Writing: a.writing.Load() != nil, Revision: h.revision, Time: h.time}
+	r := &holdfastpb.ArchiveResponse{Place: a.Location, Writing: a.writing.Load() != nil, Revision: int64(h.revision), Time: h.time}
 	var texts []string
 	for kind, p := range h.problems {
 		if p.text == "" {
 			continue
 		}
-		if r.FailingSince.IsZero() || p.since.Before(r.FailingSince) {
-			r.FailingSince = p.since
-		}
+		r.FailingSince = min(cmp.Or(r.FailingSince, p.since), p.since)
 		switch {
 		case problemKind(kind) == problemWrite:
 			texts = append(texts, p.text+h.spool)
@@ -103,7 +101,7 @@ func (a *Archiver) Report() archive.Report {
 	}
 	r.Failure = strings.Join(texts, "; ")
 	if timeline := a.Timeline(); timeline != nil {
-		r.Timeline = timeline.Folder
+		r.Line = timeline.Folder
 	}
 	return r
 }

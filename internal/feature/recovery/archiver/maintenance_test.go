@@ -19,7 +19,9 @@ import (
 )
 
 // defaultTicks are those of a real member. They make minutes pass more cheaply than those of nodetest.
-func defaultTicks(c *node.Config) { c.TickInterval, c.ElectionTimeout = time.Second/10, time.Second }
+func defaultTicks(c *node.Config) {
+	c.Settings.HeartbeatInterval, c.Settings.ElectionTimeout = time.Second/10, time.Second
+}
 
 // slowTicks makes hours pass cheaply.
 func slowTicks(c *node.Config) {

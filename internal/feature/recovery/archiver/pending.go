@@ -73,30 +73,29 @@ func sizeOf(rows []archive.Row) (size int) {
 	return size
 }
 
-// upTo returns the restore points of a segment that begins after a position and ends with a revision, and its rows of leases, users and roles.
-func (s *pendingPoints) upTo(snap *snapshot, after archive.Position, to ident.Revision) (points []archive.RestorePoint, rows []archive.Row) {
-	last, exact := after, max(s.exact, 1)
-	add := func(point archive.RestorePoint) {
-		if point.FirstRestorable = max(last.Revision+1, snap.completeFrom); point.Position.Revision == last.Revision {
-			point.FirstRestorable = last.Revision // nothing but leases, users and roles has changed
+// upTo returns the restore points of a segment from start to lastRevision, and its rows of leases, users and roles.
+func (s *pendingPoints) upTo(snap *snapshot, start archive.Position, lastRevision ident.Revision) (points []archive.RestorePoint, rows []archive.Row) {
+	end, exactIndex := start, max(s.exact, 1)
+	add := func(next pendingPoint) {
+		point := next.point
+		if point.FirstRestorable = max(end.Revision+1, snap.completeFrom); point.Position.Revision == end.Revision {
+			point.FirstRestorable = end.Revision // nothing but leases, users and roles has changed
 		}
-		last, points = point.Position, append(points, point)
+		end, points, rows = point.Position, append(points, point), append(rows, next.rows...)
 	}
 	for _, next := range s.list {
-		point := next.point
-		if point.Position.Revision > to {
-			if last.Revision < to { // the changes up to this pending restore point fill several segments
-				point.Position.Revision, point.UncertainSince = to, exact
-				add(point)
-				rows = append(rows, next.rows...)
+		if next.point.Position.Revision > lastRevision { // the changes up to this restore point fill several segments
+			if end.Revision < lastRevision {
+				next.point.Position.Revision, next.point.UncertainSince = lastRevision, exactIndex
+				add(next)
 			}
 			return points, rows
 		}
-		add(point)
-		rows, exact = append(rows, next.rows...), point.Position.Index
+		add(next)
+		exactIndex = end.Index
 	}
-	if last.Before(snap.position()) {
-		add(snap.restorePoint())
+	if end.Before(snap.position()) { // only the index has advanced
+		add(pendingPoint{point: snap.restorePoint()})
 	}
 	return points, rows
 }

@@ -27,7 +27,7 @@ type recordState struct {
 }
 
 // diff returns a row for each record that has changed since the last snapshot. The first call returns all records, and rows
-// that backup ID the list as complete. Such a row has the family's byte alone as its key.
+// that mark the list as complete. Such a row has the family's byte alone as its key.
 func (r *recordTracker) diff(v pebble.Reader, at ident.Index) ([]archive.Row, error) {
 	var rows []archive.Row
 	if r.last == nil {

@@ -240,8 +240,7 @@ func rowsFromStore(ctx context.Context, snap *snapshot, after, last ident.Revisi
 	return rows, err
 }
 
-// writeSegment writes rows as the segment from w.end to the last restore point, into the
-// archive or the spool.
+// writeSegment writes rows as the segment from w.end to the last restore point, into the archive or the spool.
 func (a *Archiver) writeSegment(ctx context.Context, w *timelineWriter, snap *snapshot, points []archive.RestorePoint, rows []archive.Row) error {
 	f := archive.File{Level: archive.Segment, Start: w.end, End: points[len(points)-1].Position, Unique: a.uniqueSuffix()}
 	header := archive.Header{Level: archive.Segment, MachineVersion: snap.applied.MachineVersion, BackupID: a.backupID, Start: w.end}

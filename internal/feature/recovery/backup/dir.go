@@ -60,6 +60,11 @@ func List(fs vfs.FS, path string) ([]Chain, error) {
 	if err != nil {
 		return nil, fmt.Errorf("look for backups: %w", err)
 	}
+	return chainsOf(fs, path, entries), nil
+}
+
+// chainsOf returns the chains of the backups among the entries of a directory.
+func chainsOf(fs vfs.FS, path string, entries []string) (chains []Chain) {
 	copies := map[string][]string{} // by the uncompressed name, which comes first
 	for _, name := range slices.Sorted(slices.Values(entries)) {
 		if namePattern.MatchString(name) {
@@ -67,11 +72,10 @@ func List(fs vfs.FS, path string) ([]Chain, error) {
 		}
 	}
 	byNumber := func(a, b string) int { return cmp.Or(cmp.Compare(numberIn(a), numberIn(b)), strings.Compare(a, b)) }
-	var chains []Chain
 	for _, name := range slices.SortedFunc(maps.Keys(copies), byNumber) {
 		chains = appendFile(chains, firstUsableCopy(fs, path, copies[name]))
 	}
-	return chains, nil
+	return chains
 }
 
 // firstUsableCopy reads the header and the footer of the copies of a file until one is usable. If none is, it returns the first.
@@ -121,36 +125,28 @@ type Dir struct {
 
 // Open creates the directory if it does not exist, locks it against other writers, and deletes the files of
 // interrupted runs. The errors are ErrInUse and those of the file system.
-func Open(fs vfs.FS, path string) (_ *Dir, err error) {
+func Open(fs vfs.FS, path string) (*Dir, error) {
 	if err := directory.MakeDir(fs, path); err != nil {
 		return nil, fmt.Errorf("make the directory for backups: %w", err)
 	}
-	d := &Dir{fs: fs, path: path}
-	d.lock, err = directory.Take(fs, path, lockName)
-	switch {
-	case errors.Is(err, directory.ErrHeld), errors.Is(err, directory.ErrHeldHere):
+	lock, err := directory.Take(fs, path, lockName)
+	if errors.Is(err, directory.ErrHeld) || errors.Is(err, directory.ErrHeldHere) {
 		return nil, fmt.Errorf("%s: %w", path, ErrInUse)
-	case err != nil:
+	} else if err != nil {
 		return nil, fmt.Errorf("lock the directory for backups: %w", err)
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, d.lock.Close())
-		}
-	}()
 	entries, err := fs.List(path)
 	if err != nil {
-		return nil, fmt.Errorf("look for backups: %w", err)
+		return nil, errors.Join(fmt.Errorf("look for backups: %w", err), lock.Close())
 	}
 	for _, name := range entries {
 		if final, unfinished := strings.CutSuffix(name, tempSuffix); unfinished && namePattern.MatchString(final) && final == uncompressedName(final) {
 			if err := fs.Remove(fs.PathJoin(path, name)); err != nil {
-				return nil, fmt.Errorf("remove an unfinished backup: %w", err)
+				return nil, errors.Join(fmt.Errorf("remove an unfinished backup: %w", err), lock.Close())
 			}
 		}
 	}
-	d.chains, err = List(fs, path)
-	return d, err
+	return &Dir{fs: fs, path: path, lock: lock, chains: chainsOf(fs, path, entries)}, nil
 }
 
 // Close releases the lock.

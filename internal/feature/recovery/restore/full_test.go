@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -53,21 +51,11 @@ func TestFullDisk(t *testing.T) {
 		}
 		return nil
 	}))
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	ended := make(chan error, 1)
-	go func() {
-		_, err := Run(ctx, Options{From: path, DataDir: "d", Name: "a", Token: "t", SkipChecksum: true, FS: full,
-			ImportOptions: etcdfile.ImportOptions{Progress: func(int64) { begun.Store(true) }},
-			Members:       []config.InitialMember{{Name: "a", PeerURLs: []url.URL{{Scheme: "http", Host: "127.0.0.1:2380"}}}}})
-		ended <- err
-	}()
-	select {
-	case err := <-ended:
-		if !errors.Is(err, syscall.ENOSPC) {
-			t.Errorf("it says %v", err)
-		}
-	case <-time.After(20 * time.Second):
-		t.Error("it has not ended 10 s after its context has")
+	// The store blocks its writers for ever after the failure. If Run waits for them, the test times out.
+	_, err = Run(t.Context(), Options{From: path, DataDir: "d", Name: "a", Token: "t", SkipChecksum: true, FS: full,
+		ImportOptions: etcdfile.ImportOptions{Progress: func(int64) { begun.Store(true) }},
+		Members:       []config.InitialMember{{Name: "a", PeerURLs: []url.URL{{Scheme: "http", Host: "127.0.0.1:2380"}}}}})
+	if !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("it says %v", err)
 	}
 }

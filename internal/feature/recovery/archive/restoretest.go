@@ -10,19 +10,7 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// Report is what a member knows of the archive of its cluster.
-type Report struct {
-	Location string
-	Timeline string // its folder; empty while none is known
-	Writing  bool   // this member writes the archive
-	Revision ident.Revision
-	Time     time.Time // of the last state in the archive
-	// Since when this member cannot use the archive, and why. They are zero while it can.
-	FailingSince time.Time
-	Failure      string
-}
-
-// RestoreTest is the result of a test restore, which is compared with the store and then discarded.
+// RestoreTest is the result of reading a state from the archive and comparing it with the store.
 type RestoreTest struct {
 	Time     time.Time // when it has ended
 	Revision ident.Revision
@@ -53,7 +41,7 @@ func (tl *Timeline) WriteRestoreTest(ctx context.Context, t RestoreTest) error {
 	return nil
 }
 
-// LastRestoreTest returns the result of the last restore test. ok is false if there was none. A damaged result is an error that is UnusableFile.
+// LastRestoreTest returns the result of the last restore test. ok is false if there was none. For a damaged result IsUnusable holds.
 func (tl *Timeline) LastRestoreTest(ctx context.Context) (t RestoreTest, ok bool, err error) {
 	entries, err := tl.Objects().List(ctx, tl.join(restoreTestFolder), "")
 	if err != nil {
