@@ -48,8 +48,10 @@ If lines are damaged or missing, the others are shown, and the command exits wit
 			if len(args) > 1 {
 				return badArguments("audit needs one file or none, and got %d arguments", len(args))
 			}
-			if err := o.parse(time.Now()); err != nil {
-				return err
+			if o.since != "" {
+				if o.from, err = parseTime("since", o.since, time.Now()); err != nil {
+					return err
+				}
 			}
 			show, err := f.auditPrinter(cmd)
 			if err != nil {
@@ -72,15 +74,15 @@ If lines are damaged or missing, the others are shown, and the command exits wit
 					o.printNoMatch(cmd.ErrOrStderr(), kinds)
 				}
 			}()
-			if len(args) == 1 {
-				return f.readAuditFile(cmd, args[0], follow, visit)
-			}
 			c, err := f.connector(cmd)
 			if err != nil {
 				return err
 			}
 			ctx, stop := c.commandContext(cmd)
 			defer stop()
+			if len(args) == 1 {
+				return readAuditFile(ctx, cmd, args[0], follow, visit)
+			}
 			_, err = c.auditLines(ctx, c.spec.Endpoints, &holdfastpb.AuditRequest{Follow: follow}, visit)
 			if follow && ctx.Err() != nil {
 				return nil
@@ -96,13 +98,6 @@ If lines are damaged or missing, the others are shown, and the command exits wit
 	flags.BoolVar(&follow, "follow", false, "keep printing new lines as they are written")
 	cmd.AddCommand(f.auditVerifyCommand())
 	return cmd
-}
-
-func (o *auditFilter) parse(now time.Time) (err error) {
-	if o.since != "" {
-		o.from, err = parseTime("since", o.since, now)
-	}
-	return err
 }
 
 // printNoMatch prints that no line has passed the filter, and which methods the file contains.
@@ -177,7 +172,7 @@ func formatAuditLine(l *auditlog.Line) string {
 }
 
 // readAuditFile reads an audit file and its rotated files.
-func (f *program) readAuditFile(cmd *cobra.Command, path string, follow bool, visit func(text []byte) error) error {
+func readAuditFile(ctx context.Context, cmd *cobra.Command, path string, follow bool, visit func(text []byte) error) error {
 	path, err := NormalizePath(cmd, path)
 	if err != nil {
 		return err
@@ -189,12 +184,6 @@ func (f *program) readAuditFile(cmd *cobra.Command, path string, follow bool, vi
 	if err != nil {
 		return withExitCode(exitFailed, err)
 	}
-	c, err := f.connector(cmd)
-	if err != nil {
-		return err
-	}
-	ctx, stop := c.commandContext(cmd)
-	defer stop()
 	err = auditlog.Follow(path, func() error {
 		if !follow {
 			return io.EOF

@@ -142,7 +142,7 @@ func (c *connector) backup(ctx context.Context, cmd *cobra.Command, path string,
 		return &exitError{code: exitFailed, err: err, hint: "Nothing was written. If the key was replaced on purpose, add --full once."}
 	}
 	earlier := slices.Concat(dir.Chains()...)
-	since, reason := o.base(dir, path, time.Now())
+	since, reason := o.continued(dir, path, time.Now())
 	if since != nil {
 		// Check the last file, because a backup that continues a damaged file can never be restored.
 		err := since.Unlock(ctx, keys.Ring)
@@ -167,7 +167,7 @@ func (c *connector) backup(ctx context.Context, cmd *cobra.Command, path string,
 	defer progress.End()
 	began := time.Now()
 	r := &backupReceiver{dir: dir, progress: progress}
-	defer func() { err = errors.Join(err, r.abandon()) }()
+	defer func() { err = errors.Join(err, r.writer.Abort()) }()
 	if err := r.receive(ctx, client, since); err != nil {
 		return err
 	}
@@ -176,46 +176,45 @@ func (c *connector) backup(ctx context.Context, cmd *cobra.Command, path string,
 		return err
 	}
 	progress.End()
-	if r.reason != "" {
-		reason = r.reason
+	saved, why := fmt.Sprintf("the changes after revision %d, up to revision %d,", file.Since, file.Revision), ""
+	if file.IsFull() {
+		saved = fmt.Sprintf("everything up to revision %d", file.Revision)
+		if reason = cmp.Or(r.reason, reason); reason != "" {
+			why = " It is a full file because " + reason + "."
+		}
 	}
-	s := &errWriter{w: cmd.OutOrStdout()}
-	switch {
-	case !file.IsFull():
-		s.printf("Saved the changes after revision %d, up to revision %d, in %s: %s in %v.\n",
-			file.Since, file.Revision, file.Name, shell.Size(file.Size), time.Since(began).Round(time.Millisecond))
-	case reason != "":
-		s.printf("Saved everything up to revision %d in %s: %s in %v. It is a full file because %s.\n",
-			file.Revision, file.Name, shell.Size(file.Size), time.Since(began).Round(time.Millisecond), reason)
-	default:
-		s.printf("Saved everything up to revision %d in %s: %s in %v.\n", file.Revision, file.Name, shell.Size(file.Size), time.Since(began).Round(time.Millisecond))
-	}
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "Saved %s in %s: %s in %v.%s\n", saved, file.Name, shell.Size(file.Size), time.Since(began).Round(time.Millisecond), why)
+	return errors.Join(err, o.prune(ctx, cmd, dir, path, earlier, file))
+}
+
+// prune removes old backups as --keep says, after file was written. earlier are the files before it. It warns of a
+// directory that two clusters share, and then removes nothing.
+func (o *backupOptions) prune(ctx context.Context, cmd *cobra.Command, dir *backup.Dir, path string, earlier []backup.File, file backup.File) error {
 	if n := len(earlier); n > 0 && earlier[n-1].Problem == nil && earlier[n-1].Cluster != file.Cluster {
 		warn(cmd, "%s belongs to another cluster (%v). That is expected after a restore. Otherwise give each cluster its own directory: restore and --keep do not tell them apart.",
 			earlier[n-1].Name, earlier[n-1].Cluster)
 		if o.keep > 0 && slices.ContainsFunc(earlier, func(f backup.File) bool { return f.Cluster == file.Cluster }) {
 			warn(cmd, "--keep has removed nothing, because backups of two clusters alternate in %s.", path)
-			return s.err
+			return nil
 		}
 	}
-	if o.keep > 0 {
-		removed, locked, err := dir.Prune(ctx, o.keep)
-		if len(locked) > 0 {
-			warn(cmd, "--keep has left %s and the changes after them, because they need a key that is not given. Remove them yourself when nobody needs them.", strings.Join(locked, ", "))
-		}
-		if len(removed) > 0 {
-			s.printf("Removed %s.\n", strings.Join(removed, ", "))
-		}
-		if err != nil {
-			return err
-		}
+	if o.keep == 0 {
+		return nil
 	}
-	return s.err
+	removed, locked, err := dir.Prune(ctx, o.keep)
+	if len(locked) > 0 {
+		warn(cmd, "--keep has left %s and the changes after them, because they need a key that is not given. Remove them yourself when nobody needs them.", strings.Join(locked, ", "))
+	}
+	if len(removed) > 0 {
+		_, printErr := fmt.Fprintf(cmd.OutOrStdout(), "Removed %s.\n", strings.Join(removed, ", "))
+		err = cmp.Or(err, printErr)
+	}
+	return err
 }
 
-// base returns the backup that the next one continues. It returns nil for a full backup, with the
+// continued returns the backup that the next one continues. It returns nil for a full backup, with the
 // reason if the user has not requested it.
-func (o *backupOptions) base(dir *backup.Dir, path string, now time.Time) (*backup.File, string) {
+func (o *backupOptions) continued(dir *backup.Dir, path string, now time.Time) (*backup.File, string) {
 	last, whole := dir.Last()
 	if last.Name == "" || o.full {
 		return nil, ""
@@ -241,13 +240,6 @@ type backupReceiver struct {
 	reason   string
 	expected int64 // estimated size in bytes
 	received int64
-}
-
-func (r *backupReceiver) abandon() error {
-	if r.writer == nil {
-		return nil
-	}
-	return r.writer.Abort()
 }
 
 // receive streams a backup into a new file. It asks for the changes after the backup since, or for everything if since

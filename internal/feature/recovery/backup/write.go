@@ -143,16 +143,15 @@ func (w *Writer) Finish() (File, error) {
 	return f, nil
 }
 
-// Abort deletes an unfinished file. It does nothing after Finish.
-func (w *Writer) Abort() error {
-	var err error
+// Abort deletes an unfinished file. It does nothing after Finish, or if w is nil.
+func (w *Writer) Abort() (err error) {
+	if w == nil || w.path == "" {
+		return nil
+	}
 	if w.file != nil {
 		err = w.file.Close()
-		w.file = nil
 	}
-	if w.path != "" {
-		err = errors.Join(err, w.dir.fs.Remove(w.path))
-		w.path = ""
-	}
+	err = errors.Join(err, w.dir.fs.Remove(w.path))
+	w.file, w.path = nil, ""
 	return err
 }
