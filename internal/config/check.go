@@ -14,21 +14,22 @@ import (
 
 // A row is a setting in the table of settings. A check that returns a string returns what is wrong with a value, or "".
 
-// complete sets the settings whose defaults depend on others. given reports whether a setting was configured.
-func (c *Config) complete(given func(name string) bool) (warnings []Warning) {
+// complete sets the settings whose defaults depend on others.
+func (c *Config) complete() (warnings []Warning) {
 	if c.DataDir == "" {
-		s, _ := lookup("data-dir")
-		c.DataDir = strings.ReplaceAll(s.DefaultFor(c.Program), "${name}", c.Name)
+		c.DataDir = c.defaultDataDir(c.Name)
 	}
-	c.deriveLegacyDataDir(given("data-dir"))
-	if !given("advertise-client-urls") && c.Program != etcdProgram {
+	if !c.given("data-dir") && c.legacy.dataDir == "" && c.legacy.name != "" {
+		c.legacy.dataDir = c.defaultDataDir(c.legacy.name)
+	}
+	if !c.given("advertise-client-urls") && c.Program != etcdProgram {
 		c.AdvertiseClientURLs = nil
 	}
-	if !given("initial-cluster") {
+	if !c.given("initial-cluster") {
 		c.InitialCluster = nil
 	}
 	c.Derive()
-	if !given("advertise-client-urls") && c.Program != etcdProgram && !c.ListsPeers() {
+	if !c.given("advertise-client-urls") && c.Program != etcdProgram && !c.ListsPeers() {
 		if FormatURLs(c.AdvertiseClientURLs) != FormatURLs(c.ListenClientURLs) {
 			warnings = append(warnings, Warning(fmt.Sprintf("Clients are told to connect to %s, which only works on "+
 				"this machine: set --advertise-client-urls to URLs that clients elsewhere can reach.",
@@ -56,6 +57,14 @@ func (c *Config) complete(given func(name string) bool) (warnings []Warning) {
 			"writes and may make the data unreadable. Use it only for data that you can lose.")
 	}
 	return warnings
+}
+
+// given reports whether a setting was configured.
+func (c *Config) given(name string) bool { return c.Source(name) != FromDefault }
+
+// defaultDataDir returns the data directory of a member with this name and without --data-dir.
+func (c *Config) defaultDataDir(name string) string {
+	return strings.ReplaceAll(c.setting("data-dir").DefaultFor(c.Program), "${name}", name)
 }
 
 // Derive sets empty fields that follow from the listen URLs: the advertised URLs, and the initial
@@ -89,13 +98,12 @@ func withReachableHosts(urls []url.URL) []url.URL {
 			urls[i].Host = net.JoinHostPort("localhost", u.Port())
 		}
 	}
-	slices.SortFunc(urls, compareURLs)
-	return slices.CompactFunc(urls, func(a, b url.URL) bool { return a.String() == b.String() })
+	return SortURLs(urls)
 }
 
-// checkCombinations checks settings that depend on each other (C3). given reports whether a setting was configured by a
-// flag or an environment variable. As in etcd, advertise-client-urls is not required in a configuration file.
-func (c *Config) checkCombinations(given func(name string) bool) error {
+// checkCombinations checks settings that depend on each other (C3). As in etcd, advertise-client-urls is not required
+// in a configuration file.
+func (c *Config) checkCombinations() error {
 	if c.MemoryBytes != 0 && c.MemoryBytes < minMemory {
 		return valueError("--memory-bytes is %d bytes, but a member needs at least 64MiB; write a size with its unit, or 0 for the limit of the system", c.MemoryBytes)
 	}
@@ -110,7 +118,7 @@ func (c *Config) checkCombinations(given func(name string) bool) error {
 	if err := cmp.Or(c.CheckPeerList(), c.checkArchive(), c.checkRotation(), c.checkCompaction(), c.checkSecurity(), c.checkDiscovery()); err != nil {
 		return err
 	}
-	if c.Program == etcdProgram && c.ConfigFile == "" && given("listen-client-urls") && !given("advertise-client-urls") && !c.ListsPeers() {
+	if c.Program == etcdProgram && c.ConfigFile == "" && c.given("listen-client-urls") && !c.given("advertise-client-urls") && !c.ListsPeers() {
 		return valueError("--advertise-client-urls is not set, but must be when --listen-client-urls is")
 	}
 	return nil
@@ -163,15 +171,15 @@ func checkOutputs(c *Config) string {
 
 // checkRows calls the checks of all rows. values has the source of each value.
 func (c *Config) checkRows(values map[string]rawValue) error {
-	for _, s := range table {
-		if err := s.checkCharacters(c, values[s.Name].from); err != nil {
+	for _, s := range c.settings() {
+		if err := s.checkCharacters(values[s.Name].from); err != nil {
 			return err
 		}
 		if s.check == nil {
 			continue
 		}
 		if complaint := s.check(c); complaint != "" {
-			return s.invalidValue(s.format(c), values[s.Name].from, complaint)
+			return s.invalidValue(s.format(), values[s.Name].from, complaint)
 		}
 	}
 	return nil

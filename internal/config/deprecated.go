@@ -50,12 +50,6 @@ func applyDeprecated(values, deprecated, current map[string]rawValue) (warnings 
 	for _, name := range slices.Sorted(maps.Keys(deprecated)) {
 		g := deprecated[name]
 		s, gate, _ := deprecatedSetting(name)
-		place := g.from
-		if g.source == FromFlag {
-			place = "--" + name
-		} else if g.source == FromFile {
-			place = name + " in " + g.from
-		}
 		flag := "--" + s.Name
 		stronger := current[s.Name].source != FromDefault
 		if gate != "" {
@@ -70,7 +64,7 @@ func applyDeprecated(values, deprecated, current map[string]rawValue) (warnings 
 		if gate != "" || !stronger {
 			values[s.Name] = g
 		}
-		warnings = append(warnings, Warning(fmt.Sprintf("%s is the name that etcd used until 3.6; it is now %s.", place, flag)))
+		warnings = append(warnings, Warning(fmt.Sprintf("%s is the name that etcd used until 3.6; it is now %s.", g.place(name), flag)))
 	}
 	return warnings
 }

@@ -30,11 +30,11 @@ func TestEverySettingIsUsed(t *testing.T) {
 		}
 	}
 	var c Config
-	for _, s := range table {
-		if s.NoEffect != "" || s.field == nil {
+	for _, s := range c.settings() {
+		if s.NoEffect != "" {
 			continue
 		}
-		name := fieldAt(&c, s.field(&c))
+		name := fieldAt(&c, s.field)
 		if usedHere[name] != "" {
 			continue
 		}

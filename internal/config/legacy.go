@@ -1,9 +1,6 @@
 package config
 
-import (
-	"fmt"
-	"strings"
-)
+import "fmt"
 
 // legacyValues has the values that earlier releases read in some settings, if they differ from the text as typed. These
 // settings decide where the data is and to which cluster it belongs. In the configuration file, earlier releases read
@@ -42,12 +39,4 @@ func (c *Config) readLegacyValues(values map[string]rawValue) []Warning {
 		"Write the same name in both places.", c.Name, c.legacy.name))
 	c.Name, c.legacy.name = c.legacy.name, ""
 	return []Warning{w}
-}
-
-// deriveLegacyDataDir sets the earlier data directory if it followed from the name. DataDir must be known.
-func (c *Config) deriveLegacyDataDir(dirGiven bool) {
-	if !dirGiven && c.legacy.dataDir == "" && c.legacy.name != "" {
-		s, _ := lookup("data-dir")
-		c.legacy.dataDir = strings.ReplaceAll(s.DefaultFor(c.Program), "${name}", c.legacy.name)
-	}
 }

@@ -37,9 +37,8 @@ func acceptLikeEtcd(values map[string]rawValue) (warnings []Warning) {
 	}
 	if values["answer-budget-bytes"].source == FromDefault {
 		var c Config
-		request, _ := lookup("max-request-bytes")
-		budget, _ := lookup("answer-budget-bytes")
-		if request.decode(&c, values[request.Name].text) == "" && budget.decode(&c, budget.Default) == "" && c.MaxRequestBytes > uint64(c.AnswerBudgetBytes) {
+		request, budget := c.setting("max-request-bytes"), c.setting("answer-budget-bytes")
+		if request.decode(values[request.Name].text) == "" && budget.decode(budget.Default) == "" && c.MaxRequestBytes > uint64(c.AnswerBudgetBytes) {
 			replace(request.Name, budget.Default, "a larger value could not be read unless you raise --answer-budget-bytes")
 		}
 	}

@@ -25,8 +25,8 @@ func (c *Config) FitMemory(found int64) {
 	c.MemoryBytes = cmp.Or(c.MemoryBytes, found)
 	defaults := Default(cmp.Or(c.Program, "holdfast"))
 	for name, share := range memoryShares {
-		s, _ := lookup(name)
-		if value := s.field(c).(*int64); c.Source(name) == FromDefault && *value == *s.field(&defaults).(*int64) {
+		s := c.setting(name)
+		if value := s.field.(*int64); !c.given(name) && *value == *defaults.setting(name).field.(*int64) {
 			least := s.Min
 			if value == &c.AnswerBudgetBytes || value == &c.MaxPendingBytes {
 				least = max(least, 2*int64(c.MaxRequestBytes)) // the largest value must still be written and read

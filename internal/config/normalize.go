@@ -26,23 +26,17 @@ func normalize(values map[string]rawValue) (warnings []Warning) {
 		g.legacy = cmp.Or(g.legacy, g.text)
 		g.text = text
 		values[name] = g
-		place := "--" + name
-		if g.source == FromFile {
-			place = name + " in " + g.from
-		} else if g.from != "" {
-			place = g.from
-		}
 		warnings = append(warnings, Warning(fmt.Sprintf("%s ends in a line break, which is left out. If the value comes from a file that "+
-			"was saved on Windows, save that file with Unix line endings.", place)))
+			"was saved on Windows, save that file with Unix line endings.", g.place(name))))
 	}
 	return warnings
 }
 
 // checkCharacters refuses control characters in texts and lists. They are there by accident, and
 // make names that nobody can type.
-func (s Setting) checkCharacters(c *Config, from string) error {
+func (s Setting) checkCharacters(from string) error {
 	var texts []string
-	switch p := s.field(c).(type) {
+	switch p := s.field.(type) {
 	case *string:
 		texts = []string{*p}
 	case *[]string:

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -70,6 +71,14 @@ type rawValue struct {
 	legacy string
 }
 
+// place says where the value of the setting name was found, for a warning.
+func (v rawValue) place(name string) string {
+	if v.source == FromFile {
+		return name + " in " + v.from
+	}
+	return cmp.Or(v.from, "--"+name)
+}
+
 // Parse reads the settings of a server. program is the name under which it was called; only "etcd"
 // makes a difference: it selects etcd's defaults (C5). args are the arguments after the program's name (and after
 // "serve"). environ has the form of os.Environ. readFile reads the configuration file, if there is one.
@@ -83,8 +92,8 @@ func Parse(program string, args, environ []string, readFile func(path string) ([
 	}
 	c := Config{Program: program}
 	if v, ok := flags["version"]; ok {
-		s, _ := lookup("version")
-		if complaint := s.decode(&c, v.text); complaint != "" {
+		s := c.setting("version")
+		if complaint := s.decode(v.text); complaint != "" {
 			return Config{}, nil, s.invalidValue(v.text, "", complaint)
 		}
 		if c.Version {
@@ -129,9 +138,8 @@ func Parse(program string, args, environ []string, readFile func(path string) ([
 		return Config{}, warnings, err
 	}
 	warnings = append(warnings, c.readLegacyValues(values)...)
-	isGiven := func(name string) bool { return values[name].source != FromDefault }
-	warnings = append(warnings, c.complete(isGiven)...)
-	if err := c.checkCombinations(isGiven); err != nil {
+	warnings = append(warnings, c.complete()...)
+	if err := c.checkCombinations(); err != nil {
 		return Config{}, warnings, err
 	}
 	return c, warnings, nil
@@ -147,16 +155,16 @@ func Default(program string) Config {
 // fill decodes the values, and the defaults of all other settings. Defaults that refer to others are set later.
 func (c *Config) fill(values map[string]rawValue) error {
 	c.sources = make(map[string]Source, len(values))
-	for _, s := range table {
+	for _, s := range c.settings() {
 		if v, ok := values[s.Name]; ok && v.source != FromDefault {
-			if complaint := s.decode(c, v.text); complaint != "" {
+			if complaint := s.decode(v.text); complaint != "" {
 				return s.invalidValue(v.text, v.from, complaint)
 			}
 			c.sources[s.Name] = v.source
 			continue
 		}
 		if d := s.DefaultFor(c.Program); !strings.Contains(d, "${") {
-			complaint := s.decode(c, d)
+			complaint := s.decode(d)
 			invariant.Check(complaint == "", "the default of --%s is refused: it %s", s.Name, complaint)
 		}
 	}
@@ -175,13 +183,9 @@ func ignoredNames(flags, env map[string]rawValue) []string {
 	var names []string
 	for _, values := range []map[string]rawValue{flags, env} {
 		for name, v := range values {
-			if name == "config-file" || name == "version" {
-				continue
+			if name != "config-file" && name != "version" {
+				names = append(names, v.place(name))
 			}
-			if v.from == "" {
-				v.from = "--" + name
-			}
-			names = append(names, v.from)
 		}
 	}
 	slices.Sort(names)

@@ -132,10 +132,10 @@ func (c *Config) peerListWarnings() (warnings []Warning) {
 	if c.ListsPeers() {
 		return nil
 	}
-	if c.Source("peers") != FromDefault || c.Source("peers-file") != FromDefault {
+	if c.given("peers") || c.given("peers-file") {
 		warnings = append(warnings, "--peers or --peers-file is empty, so the member runs without a list.")
 	}
-	if s, _ := lookup("peers-remove-after"); s.format(c) != s.Default {
+	if s := c.setting("peers-remove-after"); s.format() != s.Default {
 		warnings = append(warnings, "--peers-remove-after is ignored without --peers or --peers-file.")
 	}
 	return warnings
@@ -144,9 +144,9 @@ func (c *Config) peerListWarnings() (warnings []Warning) {
 // isUnset reports whether a setting has its default, or one of the values others. A program may have changed a field
 // without a flag, so the source alone does not tell.
 func (c *Config) isUnset(name string, others ...string) bool {
-	s, _ := lookup(name)
-	value := s.format(c)
-	return c.Source(name) == FromDefault && (value == "" || value == s.DefaultFor(c.Program) || slices.Contains(others, value))
+	s := c.setting(name)
+	value := s.format()
+	return !c.given(name) && (value == "" || value == s.DefaultFor(c.Program) || slices.Contains(others, value))
 }
 
 // NameGiven reports whether the member's name was configured.

@@ -21,7 +21,7 @@ func DiskReserve(diskBytes uint64) uint64 {
 // --min-free-bytes, or DiskReserve if that is not set. A program that fills a Config itself cannot
 // set exactly the default value, because it counts as not set.
 func (c *Config) Reserve(diskBytes uint64) uint64 {
-	if c.Source("min-free-bytes") != FromDefault || c.MinFreeBytes != maxReserve {
+	if c.given("min-free-bytes") || c.MinFreeBytes != maxReserve {
 		return uint64(c.MinFreeBytes)
 	}
 	return DiskReserve(diskBytes)
@@ -38,7 +38,7 @@ const (
 // --archive-spool. If that is not set, it is 10 GiB or a tenth of the disk, whichever is less. A
 // size of 0 means that it is unknown, and counts as a large disk.
 func (c *Config) Spool(diskBytes uint64) int64 {
-	if c.Source("archive-spool") != FromDefault || c.ArchiveSpool != maxSpool || diskBytes == 0 {
+	if c.given("archive-spool") || c.ArchiveSpool != maxSpool || diskBytes == 0 {
 		return c.ArchiveSpool
 	}
 	return int64(min(maxSpool, diskBytes/spoolShare))

@@ -6,7 +6,7 @@ import (
 
 // secretRequiresCertificates reports whether clients need a certificate because of the secret.
 func (c *Config) secretRequiresCertificates() bool {
-	return c.SecretFile != "" && c.Source("client-cert-auth") == FromDefault
+	return c.SecretFile != "" && !c.given("client-cert-auth")
 }
 
 // secureDefaults replaces http by https in the URLs that have their default, if there is a secret.
@@ -18,7 +18,7 @@ func (c *Config) secureDefaults() {
 		"listen-client-urls": &c.ListenClientURLs, "advertise-client-urls": &c.AdvertiseClientURLs,
 		"listen-peer-urls": &c.ListenPeerURLs, "initial-advertise-peer-urls": &c.InitialAdvertisePeerURLs,
 	} {
-		if s, _ := lookup(name); c.Source(name) == FromDefault && FormatURLs(*urls) == s.DefaultFor(c.Program) {
+		if s, _ := lookup(name); !c.given(name) && FormatURLs(*urls) == s.DefaultFor(c.Program) {
 			secure := (*urls)[0]
 			secure.Scheme = "https"
 			*urls = []url.URL{secure}

@@ -1,7 +1,10 @@
 package config
 
 import (
+	"slices"
 	"strings"
+
+	"holdfast/internal/lib/invariant"
 )
 
 // Setting is a row of the table.
@@ -34,8 +37,8 @@ type Setting struct {
 	// are 0, there is no range.
 	Min, Max int64
 
-	// field returns a pointer to the field of c for the value.
-	field func(c *Config) any
+	// field points to the value in a Config. It is nil in the rows of table.
+	field any
 	// check returns what is wrong with the decoded value, as a clause that continues after "but", or "".
 	check func(c *Config) string
 }
@@ -111,18 +114,18 @@ func (s Setting) Description() string {
 }
 
 // Flags returns the table in the order of the help. The caller may change the slice.
-func Flags() []Setting {
-	byOrder := make([]Setting, 0, len(table))
-	for _, section := range Sections() {
-		for _, s := range table {
-			if s.Section == section {
-				byOrder = append(byOrder, s)
-			}
-		}
-	}
-	return byOrder
-}
+func Flags() []Setting { return slices.Clone(table) }
 
+// table has the rows of all settings without their fields, and rowByName their positions.
+var table, rowByName = func() ([]Setting, map[string]int) {
+	rows, byName := new(Config).settings(), map[string]int{}
+	for i := range rows {
+		rows[i].field, byName[rows[i].Name] = nil, i
+	}
+	return rows, byName
+}()
+
+// lookup returns the row of table that has a name.
 func lookup(name string) (Setting, bool) {
 	i, ok := rowByName[name]
 	if !ok {
@@ -131,13 +134,12 @@ func lookup(name string) (Setting, bool) {
 	return table[i], true
 }
 
-var rowByName = func() map[string]int {
-	m := make(map[string]int, len(table))
-	for i, s := range table {
-		m[s.Name] = i
-	}
-	return m
-}()
+// setting returns the row of a name that the table has, with its field in c.
+func (c *Config) setting(name string) Setting {
+	i, ok := rowByName[name]
+	invariant.Check(ok, "there is no setting %s", name)
+	return c.settings()[i]
+}
 
 const (
 	holdfastPrefix = "HOLDFAST_"

@@ -28,11 +28,14 @@ func decodeURLs(text string) (urls []url.URL, complaint string) {
 		}
 		urls = append(urls, u)
 	}
-	slices.SortFunc(urls, compareURLs)
-	return slices.CompactFunc(urls, func(a, b url.URL) bool { return a.String() == b.String() }), ""
+	return SortURLs(urls), ""
 }
 
-func compareURLs(a, b url.URL) int { return cmp.Compare(a.String(), b.String()) }
+// SortURLs sorts urls in place by their texts, and returns them without duplicates.
+func SortURLs(urls []url.URL) []url.URL {
+	slices.SortFunc(urls, func(a, b url.URL) int { return cmp.Compare(a.String(), b.String()) })
+	return slices.CompactFunc(urls, func(a, b url.URL) bool { return a.String() == b.String() })
+}
 
 // decodeURL reads one URL by the rules of decodeURLs. The complaint says what is wrong, or is empty.
 func decodeURL(text string) (_ url.URL, complaint string) {

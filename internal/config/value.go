@@ -11,12 +11,12 @@ import (
 	"holdfast/internal/lib/invariant"
 )
 
-// A Setting is a row of the table of settings. s.field(c) points to its field in c, and s.Kind is the form of its text.
+// A Setting is a row of the table of settings. s.field points to its field in a Config, and s.Kind is the form of its text.
 
-// decode stores the value in text in the field of c for s. The complaint is a clause that continues after "but". decode
+// decode stores the value in text in the field of s. The complaint is a clause that continues after "but". decode
 // checks the range and the words of the row, but not what depends on other settings.
-func (s Setting) decode(c *Config, text string) (complaint string) {
-	switch p := s.field(c).(type) {
+func (s Setting) decode(text string) (complaint string) {
+	switch p := s.field.(type) {
 	case *string:
 		if s.Name == "log-level" {
 			text = levelName(text)
@@ -47,7 +47,7 @@ func (s Setting) decode(c *Config, text string) (complaint string) {
 	default:
 		var v int64
 		if v, complaint = s.decodeNumber(text); complaint == "" {
-			s.store(p, v)
+			s.store(v)
 		}
 	}
 	return complaint
@@ -62,9 +62,9 @@ func levelName(text string) string {
 	return text
 }
 
-// store writes v, a number in the unit of s.Kind, to the field that field points to.
-func (s Setting) store(field any, v int64) {
-	switch p := field.(type) {
+// store writes v, a number in the unit of s.Kind, to the field of s.
+func (s Setting) store(v int64) {
+	switch p := s.field.(type) {
 	case *int64:
 		*p = v
 	case *uint64:
@@ -76,8 +76,6 @@ func (s Setting) store(field any, v int64) {
 		if s.Kind == Milliseconds {
 			*p = time.Duration(v) * time.Millisecond
 		}
-	default:
-		invariant.Check(false, "setting %s has a field of type %T, which is not a kind of value", s.Name, field)
 	}
 }
 
@@ -102,17 +100,11 @@ func (s Setting) decodeNumber(text string) (v int64, complaint string) {
 	default:
 		v, err = strconv.ParseInt(text, 0, 64)
 	}
-	if err != nil {
+	if err != nil || (s.Min != 0 || s.Max != 0) && (v < s.Min || v > s.Max) {
 		return 0, "must be " + s.allowed()
 	}
-	if s.Min == 0 && s.Max == 0 {
-		if _, unsigned := s.field(&Config{}).(*uint64); unsigned && v < 0 {
-			return 0, "must be at least 0"
-		}
-		return v, ""
-	}
-	if v < s.Min || v > s.Max {
-		return 0, "must be " + s.allowed()
+	if _, unsigned := s.field.(*uint64); unsigned && v < 0 {
+		return 0, "must be at least 0"
 	}
 	return v, ""
 }
@@ -133,8 +125,8 @@ func (s Setting) allowed() string {
 }
 
 // format is the inverse of decode.
-func (s Setting) format(c *Config) string {
-	switch p := s.field(c).(type) {
+func (s Setting) format() string {
+	switch p := s.field.(type) {
 	case *string:
 		return *p
 	case *bool:
@@ -174,11 +166,10 @@ func (s Setting) formatNumber(v int64) string {
 // Value returns the value of a setting in the form of a flag, or "" for an unknown name. Some lists
 // are sorted, without duplicates.
 func (c *Config) Value(name string) string {
-	s, ok := lookup(name)
-	if !ok {
+	if _, ok := lookup(name); !ok {
 		return ""
 	}
-	return s.format(c)
+	return c.setting(name).format()
 }
 
 var byteUnits = []struct {
@@ -230,9 +221,9 @@ func orList(words []string) string {
 // WithDefaults returns a copy of c in which each number that is 0, although its range begins above 0, has its default.
 // A program that fills a Config itself may have left such a field out.
 func (c Config) WithDefaults() Config {
-	for _, s := range table {
-		if s.Min > 0 && s.format(&c) == s.formatNumber(0) {
-			s.decode(&c, s.DefaultFor(c.Program))
+	for _, s := range c.settings() {
+		if s.Min > 0 && s.format() == s.formatNumber(0) {
+			s.decode(s.DefaultFor(c.Program))
 		}
 	}
 	return c
