@@ -1,11 +1,13 @@
 package transport
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"holdfast/internal/lib/listener"
@@ -44,7 +46,7 @@ func readHello(r io.Reader) (hello, error) {
 // checkHello checks a hello and returns the status for the answer.
 func (t *Transport) checkHello(h hello) status {
 	t.mu.Lock()
-	removed := t.mu.removed[h.from]
+	removed := slices.Contains(t.mu.removed, h.from)
 	t.mu.Unlock()
 	switch {
 	case h.cluster != t.config.Identity.Cluster:
@@ -76,12 +78,10 @@ func (t *Transport) answerHello(conn net.Conn, h hello) {
 	}
 	_, err := conn.Write(w.encode())
 	if w.status != statusAccepted {
-		if why == nil {
-			why = errors.New(w.status.String())
-		}
+		why = cmp.Or(why, errors.New(w.status.String()))
 		t.reject(conn.RemoteAddr(), fmt.Errorf("it identifies as member %v of cluster %v and wants to reach member %v: %w", h.from, h.cluster, h.to, why))
 		if errors.Is(why, ErrDataLost) {
-			t.handler().Refused(h.from, fmt.Errorf("member %v says: %w", h.from, why))
+			t.handler.Refused(h.from, fmt.Errorf("member %v says: %w", h.from, why))
 		}
 		return
 	}
@@ -127,25 +127,17 @@ func (t *Transport) admit(conn net.Conn, h hello) (*peer, status, error) {
 	return p, statusAccepted, nil
 }
 
-func (s status) String() string {
-	switch s {
-	case statusAccepted:
-		return "welcome"
-	case statusRemoved:
-		return "it was removed"
-	case statusWrongCluster:
-		return "that is a different cluster"
-	case statusWrongMember:
-		return "that is not this member"
-	case statusVersion:
-		return "it has no protocol version in common with this member"
-	case statusBusy:
-		return "too many unknown members are connecting"
-	case statusDataLost:
-		return "one of the two has run before with another data directory"
-	}
-	return "unknown"
+var statusTexts = map[status]string{
+	statusAccepted:     "welcome",
+	statusRemoved:      "it was removed",
+	statusWrongCluster: "that is a different cluster",
+	statusWrongMember:  "that is not this member",
+	statusVersion:      "it has no protocol version in common with this member",
+	statusBusy:         "too many unknown members are connecting",
+	statusDataLost:     "one of the two has run before with another data directory",
 }
+
+func (s status) String() string { return cmp.Or(statusTexts[s], "unknown") }
 
 // reject logs why a connection was rejected, at most ten times a minute.
 func (t *Transport) reject(from net.Addr, err error) {

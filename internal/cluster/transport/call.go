@@ -61,41 +61,47 @@ func newCallLink(p *peer) *callLink {
 func (l *callLink) do(ctx context.Context, method string, request []byte) ([]byte, error) {
 	c := &call{method: method, request: request, done: make(chan struct{})}
 	c.deadline, _ = ctx.Deadline()
+	if err := l.add(c); err != nil {
+		return nil, err
+	}
+	select {
+	case <-c.done:
+	case <-ctx.Done():
+		l.giveUp(c, l.callError(context.Cause(ctx)))
+	case <-l.p.ctx.Done():
+		l.giveUp(c, l.removedError())
+	}
+	return c.answer, c.err
+}
+
+// add gives a call its number and queues it, or returns why it cannot be sent.
+func (l *callLink) add(c *call) error {
 	l.calls.Lock()
-	switch {
+	defer l.calls.Unlock()
+	switch most := l.p.t.limits.Calls; {
 	case l.p.ctx.Err() != nil:
-		l.calls.Unlock()
-		return nil, ErrUnknownPeer
+		return ErrUnknownPeer
 	case l.down.Load():
-		l.calls.Unlock()
-		return nil, fmt.Errorf("call member %v: %w", l.p.id, ErrUnreachable)
-	case len(l.calls.open) >= l.p.t.limits.Calls || len(l.calls.cancels) >= l.p.t.limits.Calls:
-		l.calls.Unlock()
-		return nil, fmt.Errorf("call member %v: %w", l.p.id, ErrBusy)
+		return l.callError(ErrUnreachable)
+	case len(l.calls.open) >= most || len(l.calls.cancels) >= most:
+		return l.callError(ErrBusy)
 	}
 	l.calls.number++
 	c.number = l.calls.number
 	l.calls.open[c.number] = c
 	l.calls.waiting = append(l.calls.waiting, c)
-	l.calls.Unlock()
 	signal(l.wake)
-	select {
-	case <-c.done:
-	case <-ctx.Done():
-		l.giveUp(c, fmt.Errorf("call member %v: %w", l.p.id, context.Cause(ctx)))
-	case <-l.p.ctx.Done():
-		l.giveUp(c, l.removedError())
-	}
-	<-c.done
-	return c.answer, c.err
+	return nil
 }
+
+func (l *callLink) callError(why error) error { return fmt.Errorf("call member %v: %w", l.p.id, why) }
 
 // removedError returns the error for calls to a peer that was dropped.
 func (l *callLink) removedError() error {
 	if l.p.t.ctx.Err() != nil {
 		return ErrClosed
 	}
-	return fmt.Errorf("call member %v: %w", l.p.id, ErrUnknownPeer)
+	return l.callError(ErrUnknownPeer)
 }
 
 // finish ends a call. The caller holds the lock.
@@ -124,10 +130,7 @@ func (l *callLink) fill(b []byte) []byte {
 	l.calls.Lock()
 	defer l.calls.Unlock()
 	for _, number := range l.calls.cancels {
-		var start int
-		b, start = appendFrame(b, frameCancel)
-		b = binary.BigEndian.AppendUint64(b, number)
-		endFrame(b, start)
+		b = append(b, numbersFrame(frameCancel, number)...)
 	}
 	l.calls.cancels = nil
 	before := len(b)
@@ -212,7 +215,7 @@ func (l *callLink) answer(frameKind byte, body []byte) error {
 	case answerError:
 		l.finish(c, nil, &RemoteError{string(d.Rest())})
 	case answerBusy:
-		l.finish(c, nil, fmt.Errorf("call member %v: %w", l.p.id, ErrBusy))
+		l.finish(c, nil, l.callError(ErrBusy))
 	case answerLarge:
 		l.finish(c, nil, fmt.Errorf("call member %v: the answer is %w", l.p.id, ErrTooLarge))
 	}
@@ -226,7 +229,7 @@ func (l *callLink) lost() {
 	l.calls.cancels = nil
 	for _, c := range l.calls.open {
 		if c.sent {
-			l.finish(c, nil, fmt.Errorf("call member %v: %w", l.p.id, ErrLost))
+			l.finish(c, nil, l.callError(ErrLost))
 		}
 	}
 }
@@ -237,7 +240,7 @@ func (l *callLink) failed() {
 	defer l.calls.Unlock()
 	l.calls.waiting, l.calls.cancels = nil, nil
 	for _, c := range l.calls.open {
-		l.finish(c, nil, fmt.Errorf("call member %v: %w", l.p.id, ErrUnreachable))
+		l.finish(c, nil, l.callError(ErrUnreachable))
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -133,8 +132,8 @@ func golden(t testing.TB) map[string][]byte {
 		"welcome-told": helloReply{status: statusDataLost, protocol: 1, min: 1, max: 1, cluster: testCluster, member: 2, versions: versions, incarnation: 9}.encode(),
 		"lend":         frame(frameReverseDial, byte(ClassCall)),
 		"messages":     encode(examples()),
-		"probe":        appendProbe(nil, 42),
-		"probe-answer": probeAnswer(42, time.Unix(1_700_000_000, 5)),
+		"probe":        numbersFrame(frameProbe, 42),
+		"probe-answer": numbersFrame(frameProbeAnswer, 42, 1_700_000_000_000_000_005),
 		"request":      c.append(nil),
 		"cancel":       numbersFrame(frameCancel, 5),
 		"answer":       appendAnswer(nil, 5, answerOK, []byte("kept")),
@@ -365,7 +364,6 @@ func FuzzHello(f *testing.F) {
 			}
 		}
 		_, _, _, _ = decodeChunk(body)
-		_, _ = decodeProbe(body)
-		_, _, _ = decodeProbeAnswer(body)
+		_ = decodeNumbers(body, new(uint64), new(uint64))
 	})
 }

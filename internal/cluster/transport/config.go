@@ -26,8 +26,6 @@ type Config struct {
 	URLs []string
 	// Hello has this member's versions, which it sends to the others.
 	Hello Hello
-	// Handler can also be set by SetHandler, before SetPeers, Serve and Send.
-	Handler Handler
 	// ClientTLS returns the TLS settings for connecting to https and unixs URLs with that host. It
 	// is called for each connection. If it is nil, such URLs cannot be used.
 	ClientTLS func(host string) *tls.Config

@@ -18,13 +18,6 @@ import (
 	"holdfast/internal/lib/tlsjoin"
 )
 
-// dialDefault connects with TCP keep-alive, so that the kernel detects hosts that have vanished.
-// Small writes are not delayed, because TCP_NODELAY is Go's default.
-func dialDefault(ctx context.Context, network, address string) (net.Conn, error) {
-	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 5}}
-	return d.DialContext(ctx, network, address)
-}
-
 // dial opens a connection of a class to a peer. If the peer's URLs do not answer, the peer is asked
 // to open the connection. The error is that of dialURLs.
 func (t *Transport) dial(ctx context.Context, id ident.MemberID, urls []string, class Class) (net.Conn, Hello, error) {
@@ -85,7 +78,7 @@ func (t *Transport) dialURL(ctx context.Context, id ident.MemberID, peerURL stri
 func (t *Transport) exchangeHellos(ctx context.Context, peerURL string, h hello) (net.Conn, helloReply, error) {
 	attempt, cancel := context.WithTimeout(ctx, t.limits.DialTimeout)
 	defer cancel()
-	conn, err := connect(attempt, peerURL, t.config.ClientTLS, t.dialer)
+	conn, err := t.connect(attempt, peerURL)
 	if err != nil {
 		return nil, helloReply{}, err
 	}
@@ -115,14 +108,12 @@ func handshake(conn net.Conn, h hello) (helloReply, error) {
 }
 
 // connect opens a connection to a URL, with TLS if the URL's scheme asks for it.
-func connect(ctx context.Context, peerURL string, settings func(host string) *tls.Config,
-	dial func(ctx context.Context, network, address string) (net.Conn, error)) (net.Conn, error) {
+func (t *Transport) connect(ctx context.Context, peerURL string) (net.Conn, error) {
 	u, err := url.Parse(peerURL)
 	if err != nil {
 		return nil, fmt.Errorf("the peer URL %q is not understood: %w", peerURL, err)
 	}
-	network, address, host := "tcp", u.Host, hostOfURL(u)
-	secure := u.Scheme == "https" || u.Scheme == "unixs"
+	network, address := "tcp", u.Host
 	switch u.Scheme {
 	case "http", "https":
 		if u.Port() == "" {
@@ -133,16 +124,11 @@ func connect(ctx context.Context, peerURL string, settings func(host string) *tl
 	default:
 		return nil, fmt.Errorf("the peer URL %s begins with none of http://, https://, unix:// and unixs://", peerURL)
 	}
-	var config *tls.Config
-	if secure {
-		if settings != nil {
-			config = settings(host)
-		}
-		if config == nil {
-			return nil, fmt.Errorf("the peer URL %s asks for TLS, but this member has no settings for it", peerURL)
-		}
+	config, secure := t.clientTLS(u)
+	if secure && config == nil {
+		return nil, fmt.Errorf("the peer URL %s asks for TLS, but this member has no settings for it", peerURL)
 	}
-	conn, err := dial(ctx, network, address)
+	conn, err := t.config.Dial(ctx, network, address)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", peerURL, err)
 	}
@@ -157,13 +143,18 @@ func connect(ctx context.Context, peerURL string, settings func(host string) *tl
 	return client, nil
 }
 
-// hostOfURL returns the name that must be in the certificate of a member with this peer URL.
-func hostOfURL(u *url.URL) string {
-	if u.Scheme == "unix" || u.Scheme == "unixs" {
-		path := u.Host + u.Path
-		return path[strings.LastIndexByte(path, '/')+1:]
+// clientTLS reports whether a peer URL asks for TLS, and returns the settings for it if this member has any. The
+// certificate must have the host of the URL, or the file name of a socket.
+func (t *Transport) clientTLS(u *url.URL) (settings *tls.Config, secure bool) {
+	secure = u.Scheme == "https" || u.Scheme == "unixs"
+	if !secure || t.config.ClientTLS == nil {
+		return nil, secure
 	}
-	return u.Hostname()
+	host := u.Hostname()
+	if path := u.Host + u.Path; u.Scheme == "unixs" {
+		host = path[strings.LastIndexByte(path, '/')+1:]
+	}
+	return t.config.ClientTLS(host), true
 }
 
 // withProxyAdvice adds to an error that members use no HTTP proxy, if the environment names one.
@@ -181,8 +172,6 @@ func withAdvice(err error) error {
 	var invalid x509.CertificateInvalidError
 	var record tls.RecordHeaderError
 	switch {
-	case err == nil:
-		return nil
 	case errors.As(err, &unknown):
 		return fmt.Errorf("the other member's certificate is not signed by a CA in --peer-trusted-ca-file, or that member has a different --secret-file: %w", err)
 	case errors.As(err, &name):

@@ -16,8 +16,8 @@ import (
 // The kinds of frames. The side that opened a connection sends messages, probes, requests and offers.
 const (
 	frameMessages    = 0x01 // a sequence of messages
-	frameProbe       = 0x02 // a number, which the answer repeats
-	frameProbeAnswer = 0x03 // the number of the probe, and the wall clock of the answering side
+	frameProbe       = 0x02 // a number, which the answer repeats; it checks that the connection is alive
+	frameProbeAnswer = 0x03 // the number of the probe, and the wall clock of the answering side in nanoseconds since 1970
 	frameRequest     = 0x04
 	frameCancel      = 0x05
 	frameAnswer      = 0x06
@@ -100,10 +100,7 @@ func (r *frameReader) next(share bool) (frameKind byte, body []byte, err error) 
 		return 0, nil, fmt.Errorf("%w: a frame of %d bytes, where at most %d are allowed", errFrame, length, r.max)
 	}
 	if body, err = r.body(length-1, share); err != nil {
-		if errors.Is(err, io.EOF) {
-			err = io.ErrUnexpectedEOF
-		}
-		return 0, nil, err
+		return 0, nil, unexpected(err)
 	}
 	sum := codec.Checksum(header[:4], header[8:])
 	if sum = crc32.Update(sum, codec.Castagnoli, body); sum != binary.BigEndian.Uint32(header[4:]) {
@@ -168,4 +165,25 @@ func (r *frameReader) extendDeadline() error {
 	}
 	r.appliedTimeout, r.deadline = r.timeout, now.Add(r.timeout)
 	return r.conn.SetReadDeadline(r.deadline)
+}
+
+// numbersFrame returns a frame whose body consists of 64-bit numbers, such as frameNext and frameEnd.
+func numbersFrame(frameKind byte, numbers ...uint64) []byte {
+	b, start := appendFrame(make([]byte, 0, frameHeaderBytes+8*len(numbers)), frameKind)
+	for _, n := range numbers {
+		b = binary.BigEndian.AppendUint64(b, n)
+	}
+	endFrame(b, start)
+	return b
+}
+
+// decodeNumbers decodes a body that consists of exactly these 64-bit numbers.
+func decodeNumbers(body []byte, numbers ...*uint64) error {
+	if len(body) != 8*len(numbers) {
+		return fmt.Errorf("%w: %d bytes where %d numbers should be", errFrame, len(body), len(numbers))
+	}
+	for i, n := range numbers {
+		*n = binary.BigEndian.Uint64(body[8*i:])
+	}
+	return nil
 }

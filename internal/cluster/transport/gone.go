@@ -32,7 +32,7 @@ func (w *goneWatch) failed(p *peer, err error) time.Duration {
 	}
 	if nobodyListens(err) && !p.t.receivesFrom(p) {
 		w.armed = false
-		p.t.handler().Gone(p.id)
+		p.t.handler.Gone(p.id)
 		return 0
 	}
 	if w.attempts++; w.attempts <= quickAttempts {

@@ -30,7 +30,7 @@ func countDials(count *atomic.Int64, refuse *atomic.Bool) option {
 			if refuse != nil && refuse.Load() {
 				return nil, &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
 			}
-			return dialDefault(ctx, network, address)
+			return new(net.Dialer).DialContext(ctx, network, address)
 		}
 	}
 }

@@ -44,8 +44,8 @@ type Source interface {
 	ID() uint64
 	// Message returns the MsgSnap that announces the snapshot. It has no data, and is addressed to the receiver.
 	Message() *raftpb.Message
-	// Chunk returns chunk n, counted from 0, which has at most MaxChunkBytes. It returns the same bytes each time until
-	// Close. The caller does not use them after the next call. After the last chunk it returns io.EOF.
+	// Chunk returns chunk n, counted from 0, which has at most MaxChunkBytes. For the last 256 chunks it returns the same
+	// bytes again. The caller does not use them after the next call. After the last chunk it returns io.EOF.
 	Chunk(n uint64) ([]byte, error)
 	// Size returns the approximate size in bytes for the log, or 0 if it is unknown.
 	Size() int64

@@ -207,7 +207,7 @@ func readSealed(r io.Reader) ([]byte, error) {
 	return body, nil
 }
 
-// unexpected turns io.EOF into io.ErrUnexpectedEOF, for an end in the middle of a hello.
+// unexpected turns io.EOF into io.ErrUnexpectedEOF, for an end in the middle of a hello or a frame.
 func unexpected(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF

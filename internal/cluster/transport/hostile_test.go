@@ -128,7 +128,7 @@ func TestHostileAnswers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	says := [][]byte{probeAnswer(1, time.Now()), frame(frameMessages), frame(frameProbeAnswer, 1), appendAnswer(nil, 1, 99, nil), {0, 0, 0, 0, 0, 0, 0, 0, 0}}
+	says := [][]byte{numbersFrame(frameProbeAnswer, 1, 2), frame(frameMessages), frame(frameProbeAnswer, 1), appendAnswer(nil, 1, 99, nil), {0, 0, 0, 0, 0, 0, 0, 0, 0}}
 	ended := make(chan struct{}, 100)
 	go func() {
 		for i := 0; ; i++ {

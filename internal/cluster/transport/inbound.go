@@ -102,7 +102,7 @@ func (t *Transport) serve(conn net.Conn, h hello, p *peer) {
 		}
 		t.log.Debug("a connection from a peer has ended", zap.Stringer("peer-id", p.id), zap.Stringer("class", h.class), zap.Error(err))
 		if errors.Is(err, errFrame) {
-			p.logProtocolError(err)
+			t.log.Warn("a connection from a peer was closed because it sent invalid data", zap.Stringer("peer-id", p.id), zap.Error(err))
 		}
 	}
 }
@@ -139,24 +139,19 @@ func (in *inbound) await(older *inbound) bool {
 	}
 }
 
-// logProtocolError logs that a peer has violated the protocol.
-func (p *peer) logProtocolError(err error) {
-	p.t.log.Warn("a connection from a peer was closed because it sent invalid data", zap.Stringer("peer-id", p.id), zap.Error(err))
-}
-
 func (in *inbound) reader(limit int) *frameReader {
 	return newFrameReader(in.conn, limit, in.t.readTimeout(), func(n int) { in.p.metrics.receivedBytes.Add(float64(n)) })
 }
 
 // answerProbe repeats a probe's number and adds the wall clock, so the peer can measure round trip and clock offset.
 func (in *inbound) answerProbe(body []byte) error {
-	number, ok := decodeProbe(body)
-	if !ok {
+	var number uint64
+	if decodeNumbers(body, &number) != nil {
 		return fmt.Errorf("%w: a probe of %d bytes", errFrame, len(body))
 	}
 	in.writing.Lock()
 	defer in.writing.Unlock()
-	n, err := writeAll(in.conn, probeAnswer(number, in.t.wall()), in.t.limits.WriteTimeout)
+	n, err := writeAll(in.conn, numbersFrame(frameProbeAnswer, number, uint64(in.t.config.Wall().UnixNano())), in.t.limits.WriteTimeout)
 	in.p.metrics.sentBytes.Add(float64(n))
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return err
@@ -169,110 +164,113 @@ func (in *inbound) answerProbe(body []byte) error {
 // frame, so that the data of entries is not copied again.
 func (in *inbound) messages() error {
 	share := in.class == ClassUrgent
-	r := in.reader(in.t.limits.MaxMessageBytes + 2*writeBytes)
 	d := messagesDecoder{from: in.p.id, to: in.t.self, zeroCopy: !share}
-	h := in.t.handler()
+	return in.readFrames(in.t.limits.MaxMessageBytes+2*writeBytes, share, func(frameKind byte, body []byte) error {
+		if frameKind != frameMessages {
+			return fmt.Errorf("%w: a frame of the kind %#x on a connection for messages", errFrame, frameKind)
+		}
+		ms, err := d.decode(body)
+		if len(ms) > 0 {
+			in.t.handler.Receive(ms)
+		}
+		return err
+	})
+}
+
+// readFrames answers probes and passes all other frames to handle, until an error. For share, see frameReader.next.
+func (in *inbound) readFrames(limit int, share bool, handle func(frameKind byte, body []byte) error) error {
+	r := in.reader(limit)
 	for {
 		frameKind, body, err := r.next(share)
+		switch {
+		case err != nil:
+		case frameKind == frameProbe:
+			err = in.answerProbe(body)
+		default:
+			err = handle(frameKind, body)
+		}
 		if err != nil {
 			return err
-		}
-		switch frameKind {
-		case frameMessages:
-			ms, err := d.decode(body)
-			if err != nil {
-				return err
-			}
-			if len(ms) > 0 {
-				h.Receive(ms)
-			}
-		case frameProbe:
-			if err := in.answerProbe(body); err != nil {
-				return err
-			}
-		default:
-			return fmt.Errorf("%w: a frame of the kind %#x on a connection for messages", errFrame, frameKind)
 		}
 	}
 }
 
-// requests passes calls to the handler, several at a time, and sends the answers.
+// callServer answers the calls of one connection, several at a time.
+type callServer struct {
+	*inbound
+	running sync.WaitGroup
+	mu      sync.Mutex
+	open    map[uint64]context.CancelFunc // the calls that are being handled, by number; guarded by mu
+}
+
+// requests passes calls to the handler and sends the answers.
 func (in *inbound) requests() error {
+	s := &callServer{inbound: in, open: map[uint64]context.CancelFunc{}}
 	ctx, cancel := context.WithCancel(in.t.ctx)
-	var running sync.WaitGroup
-	defer running.Wait()
+	defer s.running.Wait()
 	defer cancel()
-	var mu sync.Mutex
-	open := map[uint64]context.CancelFunc{}
-	r := in.reader(in.t.limits.MaxCallBytes + maxControlBytes)
-	for {
-		frameKind, body, err := r.next(false)
-		if err != nil {
-			return err
-		}
+	return in.readFrames(in.t.limits.MaxCallBytes+maxControlBytes, false, func(frameKind byte, body []byte) error {
 		switch frameKind {
 		case frameRequest:
-			q, ok := decodeRequest(body)
-			if !ok {
-				return fmt.Errorf("%w: a request that is not understood", errFrame)
-			}
-			mu.Lock()
-			_, twice := open[q.number]
-			full := len(open) >= in.t.limits.Calls
-			call, done := context.WithCancel(ctx)
-			if q.left > 0 {
-				done()
-				call, done = context.WithTimeout(ctx, q.left)
-			}
-			if !twice && !full {
-				open[q.number] = done
-			}
-			mu.Unlock()
-			if twice {
-				done()
-				return fmt.Errorf("%w: two requests of the number %d", errFrame, q.number)
-			}
-			if full {
-				done()
-				if err := in.writeFrame(appendAnswer(nil, q.number, answerBusy, nil)); err != nil {
-					return err
-				}
-				continue
-			}
-			running.Go(func() {
-				defer done()
-				b, failed := in.reply(call, q)
-				// Free the number before the peer can read the answer and reuse it.
-				mu.Lock()
-				delete(open, q.number)
-				mu.Unlock()
-				if !failed || call.Err() == nil { // otherwise the caller has given up and needs no error
-					_ = in.writeFrame(b)
-				}
-			})
+			return s.begin(ctx, body)
 		case frameCancel:
-			number, ok := decodeProbe(body)
-			if !ok {
+			var number uint64
+			if decodeNumbers(body, &number) != nil {
 				return fmt.Errorf("%w: a cancellation of %d bytes", errFrame, len(body))
 			}
-			mu.Lock()
-			if done := open[number]; done != nil {
-				done()
+			if cancel, _ := s.find(number); cancel != nil {
+				cancel()
 			}
-			mu.Unlock()
-		case frameProbe:
-			if err := in.answerProbe(body); err != nil {
-				return err
-			}
-		default:
-			return fmt.Errorf("%w: a frame of the kind %#x on a connection for calls", errFrame, frameKind)
+			return nil
 		}
+		return fmt.Errorf("%w: a frame of the kind %#x on a connection for calls", errFrame, frameKind)
+	})
+}
+
+// find returns the function that cancels an open call or nil, and the number of open calls.
+func (s *callServer) find(number uint64) (cancel context.CancelFunc, open int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.open[number], len(s.open)
+}
+
+// begin handles a request on a goroutine of its own, unless too many are open.
+func (s *callServer) begin(ctx context.Context, body []byte) error {
+	q, ok := decodeRequest(body)
+	switch earlier, open := s.find(q.number); {
+	case !ok:
+		return fmt.Errorf("%w: a request that is not understood", errFrame)
+	case earlier != nil:
+		return fmt.Errorf("%w: two requests of the number %d", errFrame, q.number)
+	case open >= s.t.limits.Calls:
+		return s.writeFrame(appendAnswer(nil, q.number, answerBusy, nil))
 	}
+	var cancel context.CancelFunc
+	if q.left > 0 {
+		ctx, cancel = context.WithTimeout(ctx, q.left)
+	} else {
+		ctx, cancel = context.WithCancel(ctx)
+	}
+	s.mu.Lock()
+	s.open[q.number] = cancel
+	s.mu.Unlock()
+	s.running.Go(func() {
+		defer cancel()
+		b, failed := s.reply(ctx, q)
+		// Free the number before the peer can read the answer and reuse it.
+		s.mu.Lock()
+		delete(s.open, q.number)
+		s.mu.Unlock()
+		if !failed || ctx.Err() == nil { // otherwise the caller has given up and needs no error
+			_ = s.writeFrame(b)
+		}
+	})
+	return nil
 }
 
 // reply returns the frame that answers a request. failed is true if the handler returned an error.
 func (in *inbound) reply(ctx context.Context, q request) (b []byte, failed bool) {
-	answer, err := in.t.handler().Call(ctx, in.p.id, q.method, q.body)
+	answer, err := in.t.handler.Call(ctx, in.p.id, q.method, q.body)
 	switch {
 	case err != nil:
 		text := err.Error()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"sync"
+	"sync/atomic"
 
 	"holdfast/internal/lib/ident"
 )
@@ -16,22 +17,15 @@ import (
 type incarnations struct {
 	persist func(known map[ident.MemberID]uint64) error // stores the map durably; may be nil
 
-	adding sync.Mutex // held while a new member is added
-	mu     struct {
-		sync.Mutex
-		known map[ident.MemberID]uint64 // never modified, only replaced
-	}
+	adding sync.Mutex                                // held while a new member is added
+	known  atomic.Pointer[map[ident.MemberID]uint64] // the map is never modified, only replaced
 }
 
 // maxIncarnations is the number of members beyond which those that are not peers are forgotten.
 const maxIncarnations = 1024
 
 // of returns the known incarnation of a member, or 0.
-func (i *incarnations) of(id ident.MemberID) uint64 {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	return i.mu.known[id]
-}
+func (i *incarnations) of(id ident.MemberID) uint64 { return (*i.known.Load())[id] }
 
 // incarnationsDiffer reports whether both incarnations are known and they differ.
 func incarnationsDiffer(one, other uint64) bool { return one != 0 && other != 0 && one != other }
@@ -51,12 +45,8 @@ func (i *incarnations) check(id ident.MemberID, incarnation uint64, needed func(
 	case known != 0:
 		return peerDataLost(id)
 	}
-	i.mu.Lock()
-	next := maps.Clone(i.mu.known)
-	i.mu.Unlock()
-	if next == nil {
-		next = map[ident.MemberID]uint64{}
-	}
+	next := map[ident.MemberID]uint64{}
+	maps.Copy(next, *i.known.Load())
 	if len(next) >= maxIncarnations {
 		maps.DeleteFunc(next, func(id ident.MemberID, _ uint64) bool { return !needed(id) })
 	}
@@ -66,9 +56,7 @@ func (i *incarnations) check(id ident.MemberID, incarnation uint64, needed func(
 			return fmt.Errorf("record the first contact with member %v: %w", id, err)
 		}
 	}
-	i.mu.Lock()
-	i.mu.known = next
-	i.mu.Unlock()
+	i.known.Store(&next)
 	return nil
 }
 

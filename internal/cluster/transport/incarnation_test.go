@@ -101,6 +101,7 @@ func TestIncarnationIsNotedFirst(t *testing.T) {
 // Beyond the limit, only the incarnations of peers are kept.
 func TestIncarnationsAreBounded(t *testing.T) {
 	var i incarnations
+	i.known.Store(new(map[ident.MemberID]uint64))
 	for id := range ident.MemberID(maxIncarnations) {
 		if err := i.check(id+1, 7, nil); err != nil {
 			t.Fatal(err)
@@ -109,7 +110,7 @@ func TestIncarnationsAreBounded(t *testing.T) {
 	if err := i.check(5000, 8, func(id ident.MemberID) bool { return id == 3 }); err != nil {
 		t.Fatal(err)
 	}
-	if got := fmt.Sprint(i.mu.known); got != "map[3:7 1388:8]" {
+	if got := fmt.Sprint(*i.known.Load()); got != "map[3:7 1388:8]" {
 		t.Errorf("left are %s", got)
 	}
 }

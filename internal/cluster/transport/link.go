@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
+
 	"holdfast/internal/lib/tlsjoin"
 )
 
@@ -69,16 +71,14 @@ func (l *link) run(ctx context.Context) {
 			if refused := refusalOf(err); refused != nil {
 				pause = jitter(t.limits.RefusedBackoff)
 				if l.class == ClassUrgent && refused != ErrPeerDataLost && refused != ErrOtherFounding {
-					t.handler().Refused(l.p.id, err)
+					t.handler.Refused(l.p.id, err)
 				}
 			} else if pause == 0 {
 				pause = backoff.next()
 			}
 			if l.class == ClassUrgent {
 				l.p.logUnreachable(err)
-				if l.p.isExpired() {
-					t.expireUnlisted(l.p)
-				}
+				t.expireUnlisted(l.p)
 			}
 			l.pause(ctx, pause)
 			continue
@@ -153,7 +153,7 @@ func (l *link) use(ctx context.Context, conn net.Conn) {
 		if readErr != nil && !errors.Is(err, errDead) {
 			err = readErr
 		}
-		l.p.t.log.Debug("a connection to a peer was lost", l.fields(err)...)
+		l.p.t.log.Debug("a connection to a peer was lost", zap.Stringer("peer-id", l.p.id), zap.Stringer("class", l.class), zap.Error(err))
 	}
 }
 
@@ -165,7 +165,7 @@ func (l *link) setConn(conn net.Conn) {
 
 // closeConns closes the connections to the peer, so that the links reconnect.
 func (p *peer) closeConns() {
-	for _, l := range []*link{&p.urgent.link, &p.data.link, &p.calls.link} {
+	for _, l := range p.links() {
 		l.mu.Lock()
 		if l.mu.conn != nil {
 			_ = l.mu.conn.Close()
@@ -196,7 +196,7 @@ func (l *link) write(ctx context.Context, conn net.Conn, broken <-chan struct{},
 			if p := pending.Load(); p == nil {
 				numbers++
 				pending.Store(&probe{numbers, time.Now()})
-				buffer = appendProbe(buffer, numbers)
+				buffer = append(buffer, numbersFrame(frameProbe, numbers)...)
 			} else if time.Since(p.sent) > timeout {
 				return errDead
 			}
@@ -261,19 +261,19 @@ func (l *link) read(conn net.Conn, pending *atomic.Pointer[probe]) error {
 		}
 		switch frameKind {
 		case frameProbeAnswer:
-			number, wall, ok := decodeProbeAnswer(body)
+			var number, wall uint64
 			p := pending.Load()
-			if !ok || p == nil || p.number != number {
+			if decodeNumbers(body, &number, &wall) != nil || p == nil || p.number != number {
 				return fmt.Errorf("%w: an answer to a probe that was not sent", errFrame)
 			}
 			roundTrip := time.Since(p.sent)
 			pending.Store(nil)
 			if l.class == ClassUrgent {
-				l.p.recordProbe(p.sent, roundTrip, wall)
+				l.p.recordProbe(p.sent, roundTrip, time.Unix(0, int64(wall)))
 			}
 		case frameBye:
 			if len(body) == 1 && status(body[0]) == statusRemoved {
-				l.p.t.handler().Refused(l.p.id, fmt.Errorf("member %v says: %w", l.p.id, ErrRemoved))
+				l.p.t.handler.Refused(l.p.id, fmt.Errorf("member %v says: %w", l.p.id, ErrRemoved))
 			}
 			return errors.New("the peer closed the connection")
 		case frameReverseDial:

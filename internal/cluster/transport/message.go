@@ -1,6 +1,8 @@
 package transport
 
 import (
+	"cmp"
+
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/lib/ident"
@@ -20,21 +22,9 @@ const (
 	KindHealth  Kind = 5
 )
 
-func (k Kind) String() string {
-	switch k {
-	case KindRaft:
-		return "raft"
-	case KindForward:
-		return "forward"
-	case KindRefused:
-		return "refused"
-	case KindDigest:
-		return "digest"
-	case KindHealth:
-		return "health"
-	}
-	return "unknown"
-}
+var kindNames = map[Kind]string{KindRaft: "raft", KindForward: "forward", KindRefused: "refused", KindDigest: "digest", KindHealth: "health"}
+
+func (k Kind) String() string { return cmp.Or(kindNames[k], "unknown") }
 
 // Message is sent from one member to another. The caller must not change its contents after Send.
 type Message struct {
@@ -55,19 +45,9 @@ const (
 	ClassSnapshot Class = 4
 )
 
-func (c Class) String() string {
-	switch c {
-	case ClassUrgent:
-		return "urgent"
-	case ClassData:
-		return "data"
-	case ClassCall:
-		return "call"
-	case ClassSnapshot:
-		return "snapshot"
-	}
-	return "unknown"
-}
+var classNames = map[Class]string{ClassUrgent: "urgent", ClassData: "data", ClassCall: "call", ClassSnapshot: "snapshot"}
+
+func (c Class) String() string { return cmp.Or(classNames[c], "unknown") }
 
 // Class returns the class of m. All appends are data, even those without entries. If an append
 // overtook another, the receiver would refuse it, and the sender would begin to probe. Refused

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 )
 
@@ -90,10 +91,7 @@ func (l *messageLink) written(n int, err error) {
 	l.queued.release(l.group)
 	l.queued.Unlock()
 	if err != nil {
-		whole := 0
-		for whole < len(l.group) && l.ends[whole] <= n {
-			whole++
-		}
+		whole, _ := slices.BinarySearch(l.ends, n+1)
 		l.drop(messagesOf(l.group[whole:])...)
 	}
 	clear(l.group)

@@ -60,7 +60,7 @@ func signal(c chan struct{}) {
 }
 
 // run calls the handler until ctx ends.
-func (n *notifier) run(ctx context.Context, h func() Handler) {
+func (n *notifier) run(ctx context.Context, h Handler) {
 	last := map[ident.MemberID]time.Time{}
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -92,11 +92,11 @@ func (n *notifier) run(ctx context.Context, h func() Handler) {
 			}
 		}
 		if len(unsent) > 0 {
-			h().Unsent(unsent)
+			h.Unsent(unsent)
 		}
 		for _, id := range due {
 			last[id] = now
-			h().Unreachable(id)
+			h.Unreachable(id)
 		}
 		timer.Reset(wait)
 	}

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 )
 
 // peer is another member: its URLs, the links to it, and its state.
@@ -25,11 +26,12 @@ type peer struct {
 	calls        *callLink
 	reverse      reverseConns
 	foreign      atomic.Bool // the last attempt to connect has reached another cluster or founding
+	sending      atomic.Bool // a snapshot is being sent
+	unlisted     bool        // connected, but not named by SetPeers; guarded by Transport.mu
 
 	mu struct {
 		sync.Mutex
-		urls     []string
-		unlisted bool // connected, but not named by SetPeers
+		urls []string
 
 		hello       Hello
 		hasHello    bool
@@ -42,7 +44,6 @@ type peer struct {
 		clock       clockOffset
 		lastError   string    // last logged error about the peer
 		lastErrorAt time.Time // time of that log entry
-		sending     bool      // a snapshot is being sent
 		lastSeen    time.Time // when an unlisted peer was last connected
 		unanswered  time.Time // since when the peer, although connected, does not answer at its URLs; or zero
 		reversed    bool      // reached by reverse connections because its URLs do not answer
@@ -51,10 +52,9 @@ type peer struct {
 
 // newPeer creates a peer and starts its three links, which connect at once.
 func (t *Transport) newPeer(id ident.MemberID, urls []string, unlisted bool) *peer {
-	p := &peer{t: t, id: id, metrics: t.metrics.of(id)}
+	p := &peer{t: t, id: id, metrics: t.metrics.of(id), unlisted: unlisted}
 	p.ctx, p.cancel = context.WithCancel(t.ctx)
-	p.mu.urls, p.mu.unlisted = slices.Clone(urls), unlisted
-	p.mu.lastSeen = time.Now()
+	p.mu.urls, p.mu.lastSeen = slices.Clone(urls), time.Now()
 	p.reverse.wanted, p.reverse.opening = map[Class]chan dialResult{}, map[Class]bool{}
 	p.reverse.used = map[Class]net.Conn{}
 	if !unlisted {
@@ -64,11 +64,13 @@ func (t *Transport) newPeer(id ident.MemberID, urls []string, unlisted bool) *pe
 	p.urgent = newMessageLink(p, ClassUrgent, t.limits.UrgentQueueBytes)
 	p.data = newMessageLink(p, ClassData, t.limits.DataQueueBytes)
 	p.calls = newCallLink(p)
-	for _, l := range []*link{&p.urgent.link, &p.data.link, &p.calls.link} {
+	for _, l := range p.links() {
 		t.work.Go(func() { l.run(p.ctx) })
 	}
 	return p
 }
+
+func (p *peer) links() []*link { return []*link{&p.urgent.link, &p.data.link, &p.calls.link} }
 
 // link returns the link for a class of messages.
 func (p *peer) link(c Class) *messageLink {
@@ -84,14 +86,12 @@ func (p *peer) urls() []string {
 	return p.mu.urls
 }
 
-// update sets the URLs of the peer. The peer stops being unlisted.
+// update sets the URLs of the peer. The peer stops being unlisted. The caller holds Transport.mu.
 func (p *peer) update(urls []string) {
 	p.mu.Lock()
-	p.mu.unlisted = false
+	p.unlisted = false
 	changed := !slices.Equal(p.mu.urls, urls)
-	if changed {
-		p.mu.urls = slices.Clone(urls)
-	}
+	p.mu.urls = slices.Clone(urls)
 	p.mu.Unlock()
 	p.metrics.known.Set(1)
 	if changed {
@@ -101,7 +101,7 @@ func (p *peer) update(urls []string) {
 
 // reconnectNow ends the pauses of the links, so that they connect at once.
 func (p *peer) reconnectNow() {
-	for _, l := range []*link{&p.urgent.link, &p.data.link, &p.calls.link} {
+	for _, l := range p.links() {
 		signal(l.kick)
 	}
 }
@@ -209,12 +209,7 @@ func (p *peer) logUnreachable(err error) {
 // drainAndClose waits DrainTimeout for the queued messages. Then it ends the peer's links and calls ended.
 func (p *peer) drainAndClose(ended func()) {
 	p.t.work.Go(func() {
-		deadline := time.NewTimer(p.t.limits.DrainTimeout)
-		defer deadline.Stop()
-		select {
-		case <-deadline.C:
-		case <-p.ctx.Done():
-		}
+		throttle.Sleep(p.ctx, p.t.limits.DrainTimeout)
 		p.cancel()
 		p.metrics.known.Set(0)
 		ended()
@@ -225,8 +220,9 @@ func (p *peer) drainAndClose(ended func()) {
 const unlistedPeerTimeout = time.Minute
 
 // isExpired reports whether the peer is an unlisted peer that was disconnected for longer than unlistedPeerTimeout.
+// The caller holds Transport.mu.
 func (p *peer) isExpired() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.unlisted && p.mu.inbound == 0 && time.Since(p.mu.lastSeen) > unlistedPeerTimeout
+	return p.unlisted && p.mu.inbound == 0 && time.Since(p.mu.lastSeen) > unlistedPeerTimeout
 }

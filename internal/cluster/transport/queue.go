@@ -1,5 +1,7 @@
 package transport
 
+import "slices"
+
 // queued is a message in a queue.
 type queued struct {
 	message Message
@@ -10,7 +12,6 @@ type queued struct {
 // queue holds the messages for a peer in one class, oldest first.
 type queue struct {
 	waiting []queued
-	head    int // index of the first message that was not taken
 	// bytes and messages count the waiting messages and those that are being written.
 	bytes, messages int
 }
@@ -28,7 +29,7 @@ func (q *queue) push(m *Message, size int) {
 
 // closeSend marks the end of a Send.
 func (q *queue) closeSend() {
-	if len(q.waiting) > q.head {
+	if len(q.waiting) > 0 {
 		q.waiting[len(q.waiting)-1].last = true
 	}
 }
@@ -43,33 +44,18 @@ const (
 // take moves the messages of the next write to group, which is empty, and returns it. They count until release.
 func (q *queue) take(group []queued) []queued {
 	bytes := 0
-	for q.head < len(q.waiting) {
-		next := &q.waiting[q.head]
-		group = append(group, *next)
+	for _, next := range q.waiting {
+		group = append(group, next)
 		bytes += next.size
-		*next = queued{}
-		q.head++
-		if bytes >= writeBytes || bytes >= groupBytes && group[len(group)-1].last || len(group) == maxFrameMessages {
+		if bytes >= writeBytes || bytes >= groupBytes && next.last || len(group) == maxFrameMessages {
 			break
 		}
 	}
-	q.compact()
-	return group
-}
-
-// compact frees the space before head if that is cheap.
-func (q *queue) compact() {
-	switch {
-	case q.head == len(q.waiting):
-		q.waiting, q.head = q.waiting[:0], 0
-		if cap(q.waiting) > 4096 {
-			q.waiting = nil
-		}
-	case q.head > 1024 && q.head > len(q.waiting)/2:
-		n := copy(q.waiting, q.waiting[q.head:])
-		clear(q.waiting[n:])
-		q.waiting, q.head = q.waiting[:n], 0
+	q.waiting = slices.Delete(q.waiting, 0, len(group))
+	if len(q.waiting) == 0 && cap(q.waiting) > 4096 {
+		q.waiting = nil
 	}
+	return group
 }
 
 // release stops counting messages that take has returned.
@@ -82,8 +68,8 @@ func (q *queue) release(group []queued) {
 
 // drain removes and returns all waiting messages.
 func (q *queue) drain() []queued {
-	waiting := q.waiting[q.head:]
+	waiting := q.waiting
 	q.release(waiting)
-	q.waiting, q.head = nil, 0
+	q.waiting = nil
 	return waiting
 }

@@ -47,18 +47,14 @@ const (
 	maxFrameEntries  = 1 << 20
 )
 
-// peerMessageTypes has the types of Raft messages that members send in frames of messages.
-var peerMessageTypes = func() (t [32]bool) {
-	for _, mt := range []raftpb.MessageType{raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgHeartbeat,
-		raftpb.MsgHeartbeatResp, raftpb.MsgTransferLeader, raftpb.MsgTimeoutNow, raftpb.MsgReadIndex, raftpb.MsgReadIndexResp,
-		raftpb.MsgPreVote, raftpb.MsgPreVoteResp} {
-		t[mt] = true
-	}
-	return t
-}()
-
+// isPeerMessage reports whether members send Raft messages of this type in frames of messages.
 func isPeerMessage(t raftpb.MessageType) bool {
-	return t >= 0 && int(t) < len(peerMessageTypes) && peerMessageTypes[t]
+	switch t {
+	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp,
+		raftpb.MsgTransferLeader, raftpb.MsgTimeoutNow, raftpb.MsgReadIndex, raftpb.MsgReadIndexResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp:
+		return true
+	}
+	return false
 }
 
 // appendMessage appends the encoding of m, whose sender is self.

@@ -209,14 +209,10 @@ func (p *peer) verifyReverse(conn net.Conn) error {
 		if err != nil {
 			continue
 		}
-		if u.Scheme != "https" && u.Scheme != "unixs" {
-			return nil
-		}
-		var settings *tls.Config
-		if p.t.config.ClientTLS != nil {
-			settings = p.t.config.ClientTLS(hostOfURL(u))
-		}
+		settings, wantsTLS := p.t.clientTLS(u)
 		switch {
+		case !wantsTLS:
+			return nil
 		case !isTLS || settings == nil:
 			why = errors.New("it does not use TLS")
 			continue

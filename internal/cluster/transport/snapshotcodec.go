@@ -49,27 +49,6 @@ func decodeOffer(body []byte) (o offer, err error) {
 	return o, nil
 }
 
-// numbersFrame returns a frame whose body consists of 64-bit numbers, such as frameNext and frameEnd.
-func numbersFrame(frameKind byte, numbers ...uint64) []byte {
-	b, start := appendFrame(make([]byte, 0, frameHeaderBytes+8*len(numbers)), frameKind)
-	for _, n := range numbers {
-		b = binary.BigEndian.AppendUint64(b, n)
-	}
-	endFrame(b, start)
-	return b
-}
-
-// decodeNumbers decodes a body that consists of exactly these 64-bit numbers.
-func decodeNumbers(body []byte, numbers ...*uint64) error {
-	if len(body) != 8*len(numbers) {
-		return fmt.Errorf("%w: %d bytes where %d numbers should be", errFrame, len(body), len(numbers))
-	}
-	for i, n := range numbers {
-		*n = binary.BigEndian.Uint64(body[8*i:])
-	}
-	return nil
-}
-
 // appendChunk appends the frame of a chunk: its number, its checksum and its data.
 func appendChunk(b []byte, n uint64, sum uint32, chunk []byte) []byte {
 	b, start := appendFrame(b, frameChunk)

@@ -60,13 +60,11 @@ func (in *inbound) snapshot() error {
 	tr, done, err := in.claim(o)
 	switch {
 	case done:
-		_ = in.writeFrame(frame(frameDone))
-		return in.drain(r)
+		return in.conclude(r, frame(frameDone))
 	case err != nil:
 		in.t.metrics.snapshotsFailed.WithLabelValues(remote).Inc()
 		in.t.log.Warn("a snapshot was refused", zap.Stringer("peer-id", in.p.id), zap.Uint64("snapshot", o.id), zap.Error(err))
-		_ = in.writeFrame(failFrame(err))
-		return in.drain(r)
+		return in.conclude(r, failFrame(err))
 	}
 	r.max = MaxChunkBytes + chunkHeaderBytes
 	final, err := in.chunks(r, tr)
@@ -77,22 +75,21 @@ func (in *inbound) snapshot() error {
 		in.t.metrics.snapshotReceiveSeconds.WithLabelValues(remote).Observe(time.Since(tr.started).Seconds())
 		in.t.log.Info("a snapshot was received", zap.Stringer("peer-id", in.p.id), zap.Uint64("snapshot", tr.id),
 			zap.Uint64("chunks", tr.whole.chunks), zap.Uint64("bytes", tr.whole.bytes), zap.Duration("took", time.Since(tr.started)))
-		_ = in.writeFrame(frame(frameDone))
-		return in.drain(r)
+		return in.conclude(r, frame(frameDone))
 	case final:
 		in.t.metrics.snapshotsFailed.WithLabelValues(remote).Inc()
 		in.t.log.Warn("a snapshot could not be received", zap.Stringer("peer-id", in.p.id), zap.Uint64("snapshot", tr.id), zap.Error(err))
 		in.t.forgetTransfer(tr, err)
-		_ = in.writeFrame(failFrame(err))
-		return in.drain(r)
+		return in.conclude(r, failFrame(err))
 	}
 	in.t.park(tr)
 	return err
 }
 
-// drain reads and drops frames until the sender closes the connection. Closing it earlier could
-// reset the connection, and the sender would miss the last answer.
-func (in *inbound) drain(r *frameReader) error {
+// conclude sends the last answer, and drops frames until the sender closes the connection. Closing it earlier could
+// reset the connection, and the sender would miss the answer.
+func (in *inbound) conclude(r *frameReader, answer []byte) error {
+	_ = in.writeFrame(answer)
 	r.max = MaxChunkBytes + chunkHeaderBytes
 	_ = in.conn.SetReadDeadline(time.Now().Add(in.t.limits.DeadAfter))
 	r.timeout = 0
@@ -125,7 +122,7 @@ func (in *inbound) claim(o offer) (tr *transfer, done bool, err error) {
 	if done || tr != nil {
 		return tr, done, nil
 	}
-	sink, err := t.handler().Snapshot(in.p.id, o.message, o.id)
+	sink, err := t.handler.Snapshot(in.p.id, o.message, o.id)
 	if err != nil {
 		return nil, false, err
 	}
@@ -234,20 +231,16 @@ func (t *Transport) park(tr *transfer) {
 	tr.expiry = expiry
 }
 
-// abortTransfers aborts all unfinished transfers.
+// abortTransfers aborts all unfinished transfers, after all goroutines of a closed Transport have ended.
 func (t *Transport) abortTransfers(why error) {
 	t.mu.Lock()
-	var left []*transfer
-	for _, tr := range t.mu.transfers {
-		if tr.expiry != nil {
-			tr.expiry.Stop()
-			tr.expiry = nil
-		}
-		left = append(left, tr)
-	}
-	clear(t.mu.transfers)
+	left := t.mu.transfers
+	t.mu.transfers = nil
 	t.mu.Unlock()
 	for _, tr := range left {
+		if tr.expiry != nil {
+			tr.expiry.Stop()
+		}
 		tr.sink.Abort(why)
 	}
 }

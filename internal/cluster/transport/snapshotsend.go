@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -23,7 +24,7 @@ func (t *Transport) SendSnapshot(src Source) {
 	p := t.peer(to)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.mu.closed || !t.mu.started {
+	if t.mu.closed {
 		_ = src.Close()
 		return
 	}
@@ -33,7 +34,7 @@ func (t *Transport) SendSnapshot(src Source) {
 			t.log.Warn("closing a snapshot that was sent failed", zap.Stringer("peer-id", to), zap.Error(closeErr))
 		}
 		if t.ctx.Err() == nil {
-			t.handler().SnapshotSent(to, err)
+			t.handler.SnapshotSent(to, err)
 		}
 	})
 }
@@ -43,18 +44,10 @@ func (t *Transport) sendSnapshot(p *peer, src Source) error {
 	if p == nil {
 		return fmt.Errorf("send a snapshot: %w", ErrUnknownPeer)
 	}
-	p.mu.Lock()
-	busy := p.mu.sending
-	p.mu.sending = true
-	p.mu.Unlock()
-	if busy {
+	if p.sending.Swap(true) {
 		return fmt.Errorf("send a snapshot to member %v: another one is on its way: %w", p.id, ErrBusy)
 	}
-	defer func() {
-		p.mu.Lock()
-		p.mu.sending = false
-		p.mu.Unlock()
-	}()
+	defer p.sending.Store(false)
 	remote := p.id.String()
 	t.metrics.snapshotsSending.WithLabelValues(remote).Inc()
 	defer t.metrics.snapshotsSending.WithLabelValues(remote).Dec()
@@ -81,14 +74,10 @@ type snapshotSender struct {
 	src     Source
 	started time.Time
 
-	chunks []sentChunk // the chunks that were read so far, by number
-	buffer []byte
-	moved  chan struct{} // signals that arrived has grown
-
-	mu struct {
-		sync.Mutex
-		arrived uint64 // number of chunks that the receiver has; never decreases
-	}
+	chunks  []sentChunk // the chunks that were read so far, by number
+	buffer  []byte
+	moved   chan struct{} // signals that arrived has grown
+	arrived atomic.Uint64 // number of chunks that the receiver has; never decreases; only readReplies writes it
 }
 
 // errFinal ends a transfer, because another attempt would fail in the same way.
@@ -101,7 +90,7 @@ func (s *snapshotSender) run(ctx context.Context) error {
 	limits := s.t.limits
 	pause := newBackoff(limits.MinBackoff, limits.MaxBackoff)
 	for failures := 0; ; {
-		before := s.arrived()
+		before := s.arrived.Load()
 		err := s.attempt(ctx)
 		if err == nil {
 			return nil
@@ -112,7 +101,7 @@ func (s *snapshotSender) run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("the member is no longer a peer of this one: %w", ErrUnknownPeer)
 		}
-		if s.arrived() > before {
+		if s.arrived.Load() > before {
 			failures = 0
 			pause.reset()
 		}
@@ -120,7 +109,7 @@ func (s *snapshotSender) run(ctx context.Context) error {
 			return fmt.Errorf("given up after %d attempts in a row without progress: %w", failures, err)
 		}
 		s.t.log.Info("a snapshot transfer was interrupted; trying again", zap.Stringer("peer-id", s.p.id),
-			zap.Uint64("chunks", s.arrived()), zap.Error(err))
+			zap.Uint64("chunks", s.arrived.Load()), zap.Error(err))
 		s.p.urgent.pause(ctx, pause.next())
 	}
 }
@@ -131,7 +120,7 @@ const maxAhead = 256
 
 // throttle waits until chunk n may be sent.
 func (s *snapshotSender) throttle(ctx context.Context, n uint64) error {
-	for n >= s.arrived()+maxAhead {
+	for n >= s.arrived.Load()+maxAhead {
 		select {
 		case <-s.moved:
 		case <-ctx.Done():
@@ -139,12 +128,6 @@ func (s *snapshotSender) throttle(ctx context.Context, n uint64) error {
 		}
 	}
 	return nil
-}
-
-func (s *snapshotSender) arrived() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.arrived
 }
 
 // attempt opens a connection and sends the chunks that the receiver does not have.
@@ -160,16 +143,23 @@ func (s *snapshotSender) attempt(ctx context.Context) error {
 	s.p.setHello(h)
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
-	w := &snapshotConn{conn: conn, sent: func(n int) { s.p.metrics.sentBytes.Add(float64(n)) }}
+	var writing sync.Mutex
+	write := func(frame []byte) error { // without a deadline: the receiver may read slowly as long as its frames arrive
+		writing.Lock()
+		defer writing.Unlock()
+		n, err := conn.Write(frame)
+		s.p.metrics.sentBytes.Add(float64(n))
+		return err
+	}
 	answers := make(chan snapshotAnswer, 1)
 	attempt, cancel := context.WithCancelCause(ctx)
 	var helpers sync.WaitGroup
 	helpers.Go(func() { cancel(s.readReplies(conn, answers)) })
-	helpers.Go(func() { sendKeepAlives(attempt, s.t.limits.ProbeInterval, w.write) })
+	helpers.Go(func() { sendKeepAlives(attempt, s.t.limits.ProbeInterval, write) })
 	defer helpers.Wait()
 	defer conn.Close()
 	defer cancel(nil)
-	return s.sendChunks(attempt, w, announced, answers)
+	return s.sendChunks(attempt, write, announced, answers)
 }
 
 // snapshotAnswer is the receiver's first answer: the next chunk that it wants and the first one
@@ -196,9 +186,7 @@ func (s *snapshotSender) readReplies(conn net.Conn, answers chan<- snapshotAnswe
 			if err := decodeNumbers(body, &a.first, &a.next); err != nil {
 				return errFinal{err}
 			}
-			s.mu.Lock()
-			s.mu.arrived = max(s.mu.arrived, a.next)
-			s.mu.Unlock()
+			s.arrived.Store(max(s.arrived.Load(), a.next))
 			signal(s.moved)
 			if !started {
 				started = true
@@ -228,9 +216,9 @@ var errReceiverRestarted = errors.New("the receiver restarted during the transfe
 var errDone = errors.New("the snapshot has arrived")
 
 // sendChunks sends the offer, the chunks and the end, and waits for the receiver to finish.
-func (s *snapshotSender) sendChunks(ctx context.Context, w *snapshotConn, announced []byte, answers <-chan snapshotAnswer) error {
-	had := s.arrived()
-	if err := w.write(announced); err != nil {
+func (s *snapshotSender) sendChunks(ctx context.Context, write func([]byte) error, announced []byte, answers <-chan snapshotAnswer) error {
+	had := s.arrived.Load()
+	if err := write(announced); err != nil {
 		return s.cause(ctx, err)
 	}
 	var a snapshotAnswer
@@ -265,7 +253,7 @@ func (s *snapshotSender) sendChunks(ctx context.Context, w *snapshotConn, announ
 			break
 		}
 		if err != nil {
-			if w.write(failFrame(err)) == nil {
+			if write(failFrame(err)) == nil {
 				_ = s.cause(ctx, err) // lets the receiver read the error before the connection closes
 			}
 			return errFinal{fmt.Errorf("read chunk %d: %w", n, err)}
@@ -277,7 +265,7 @@ func (s *snapshotSender) sendChunks(ctx context.Context, w *snapshotConn, announ
 			return s.cause(ctx, err)
 		}
 		s.buffer = appendChunk(s.buffer[:0], n, s.chunks[n].sum, chunk)
-		if err := w.write(s.buffer); err != nil {
+		if err := write(s.buffer); err != nil {
 			return s.cause(ctx, err)
 		}
 	}
@@ -285,7 +273,7 @@ func (s *snapshotSender) sendChunks(ctx context.Context, w *snapshotConn, announ
 		return errFinal{fmt.Errorf("%w: the receiver began at chunk %d of %d", errFrame, a.first, len(s.chunks))}
 	}
 	whole := totalOf(s.chunks[a.first:])
-	if err := w.write(numbersFrame(frameEnd, uint64(len(s.chunks)), whole.bytes, uint64(whole.sum))); err != nil {
+	if err := write(numbersFrame(frameEnd, uint64(len(s.chunks)), whole.bytes, uint64(whole.sum))); err != nil {
 		return s.cause(ctx, err)
 	}
 	<-ctx.Done()
@@ -330,22 +318,6 @@ func (s *snapshotSender) cause(ctx context.Context, err error) error {
 func failFrame(err error) []byte {
 	text := err.Error()
 	return frame(frameFail, []byte(text[:min(len(text), maxControlBytes/2)])...)
-}
-
-// snapshotConn writes complete frames from several goroutines.
-type snapshotConn struct {
-	conn net.Conn
-	sent func(n int)
-	mu   sync.Mutex
-}
-
-// write has no deadline. The receiver may read slowly as long as its frames arrive.
-func (w *snapshotConn) write(b []byte) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	n, err := w.conn.Write(b)
-	w.sent(n)
-	return err
 }
 
 // sendKeepAlives regularly writes frameKeepAlive until ctx ends.

@@ -29,8 +29,6 @@ type Transport struct {
 	rate       *tokenBucket
 	rejections listener.RejectionLog
 	http       *httpServer
-	dialer     func(ctx context.Context, network, address string) (net.Conn, error)
-	wall       func() time.Time
 
 	incarnations incarnations
 
@@ -38,8 +36,8 @@ type Transport struct {
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 
-	h     atomic.Pointer[Handler]
-	peers atomic.Pointer[map[ident.MemberID]*peer] // replaced as a whole, under mu
+	handler Handler
+	peers   atomic.Pointer[map[ident.MemberID]*peer] // replaced as a whole, under mu
 
 	send struct {
 		sync.Mutex
@@ -48,18 +46,23 @@ type Transport struct {
 
 	mu struct {
 		sync.Mutex
-		started   bool
 		closed    bool
 		urls      []string // own peer URLs
-		removed   map[ident.MemberID]bool
+		removed   []ident.MemberID
 		inbound   map[inboundKey]*inbound
 		transfers map[ident.MemberID]*transfer
 		finished  map[ident.MemberID]uint64 // last snapshot received from each member
 	}
 }
 
-// New returns a Transport that does nothing until SetPeers or Serve is called.
+// New returns a Transport that does nothing until SetHandler is called.
 func New(c Config) *Transport {
+	if c.Dial == nil {
+		c.Dial = new(net.Dialer).DialContext
+	}
+	if c.Wall == nil {
+		c.Wall = time.Now
+	}
 	t := &Transport{
 		config:   c,
 		limits:   c.Limits.withDefaults(),
@@ -68,46 +71,25 @@ func New(c Config) *Transport {
 		metrics:  newMetrics(c.Identity.Member, c.Registerer),
 		notifier: newNotifier(),
 		rate:     &tokenBucket{rate: float64(c.SnapshotBytesPerSecond)},
-		dialer:   c.Dial,
-		wall:     c.Wall,
 	}
-	if t.dialer == nil {
-		t.dialer = dialDefault
-	}
-	if t.wall == nil {
-		t.wall = time.Now
-	}
-	t.incarnations.persist, t.incarnations.mu.known = c.KeepIncarnations, c.Incarnations
+	t.incarnations.persist = c.KeepIncarnations
+	t.incarnations.known.Store(&c.Incarnations)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.rejections.Period = time.Minute
 	t.http = newHTTPServer(t)
 	t.peers.Store(&map[ident.MemberID]*peer{})
 	t.mu.urls = c.URLs
-	t.mu.removed = map[ident.MemberID]bool{}
 	t.mu.inbound = map[inboundKey]*inbound{}
 	t.mu.transfers = map[ident.MemberID]*transfer{}
 	t.mu.finished = map[ident.MemberID]uint64{}
-	if c.Handler != nil {
-		t.SetHandler(c.Handler)
-	}
 	return t
 }
 
-// SetHandler sets the handler if Config has none. It must be called once, before SetPeers, Serve and Send.
+// SetHandler sets the handler and begins to notify it. It must be called once, before SetPeers, Serve and Send.
 func (t *Transport) SetHandler(h Handler) {
-	invariant.Check(h != nil && t.h.CompareAndSwap(nil, &h), "the peer transport gets one handler")
-}
-
-func (t *Transport) handler() Handler { return *t.h.Load() }
-
-// start starts the goroutines that run until Close. The caller holds mu.
-func (t *Transport) start() {
-	if t.mu.started {
-		return
-	}
-	invariant.Check(t.h.Load() != nil, "the peer transport is used before its handler is set")
-	t.mu.started = true
-	t.work.Go(func() { t.notifier.run(t.ctx, t.handler) })
+	invariant.Check(h != nil && t.handler == nil, "the peer transport gets one handler")
+	t.handler = h
+	t.work.Go(func() { t.notifier.run(t.ctx, h) })
 }
 
 // SetPeers sets the members to connect to, and the removed members to refuse. Both lists are
@@ -119,13 +101,9 @@ func (t *Transport) SetPeers(peers []Peer, removed []ident.MemberID) {
 	if t.mu.closed {
 		return
 	}
-	t.start()
 	next := maps.Clone(*t.peers.Load())
 	named := map[ident.MemberID]bool{}
-	t.mu.removed = map[ident.MemberID]bool{}
-	for _, id := range removed {
-		t.mu.removed[id] = true
-	}
+	t.mu.removed = slices.Clone(removed)
 	for _, p := range peers {
 		if p.ID == t.self {
 			if len(p.URLs) > 0 {
@@ -133,7 +111,7 @@ func (t *Transport) SetPeers(peers []Peer, removed []ident.MemberID) {
 			}
 			continue
 		}
-		if t.mu.removed[p.ID] {
+		if slices.Contains(t.mu.removed, p.ID) {
 			continue
 		}
 		named[p.ID] = true
@@ -144,10 +122,7 @@ func (t *Transport) SetPeers(peers []Peer, removed []ident.MemberID) {
 		}
 	}
 	for id, p := range next {
-		p.mu.Lock()
-		unlisted := p.mu.unlisted
-		p.mu.Unlock()
-		if named[id] || unlisted && !t.mu.removed[id] {
+		if named[id] || p.unlisted && !slices.Contains(t.mu.removed, id) {
 			continue
 		}
 		delete(next, id)
@@ -159,7 +134,7 @@ func (t *Transport) SetPeers(peers []Peer, removed []ident.MemberID) {
 // closeInbound closes the connections opened by a member that is no peer any more.
 func (t *Transport) closeInbound(id ident.MemberID) {
 	t.mu.Lock()
-	removed := t.mu.removed[id]
+	removed := slices.Contains(t.mu.removed, id)
 	var open []*inbound
 	for key, in := range t.mu.inbound {
 		if key.from == id && (*t.peers.Load())[id] == nil {
@@ -181,21 +156,18 @@ func (t *Transport) closeInbound(id ident.MemberID) {
 func (t *Transport) peerForHello(h hello) *peer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if p := (*t.peers.Load())[h.from]; p != nil || t.mu.closed || t.mu.removed[h.from] {
+	if p := (*t.peers.Load())[h.from]; p != nil || t.mu.closed || slices.Contains(t.mu.removed, h.from) {
 		return p
 	}
 	unlisted := 0
 	for _, p := range *t.peers.Load() {
-		p.mu.Lock()
-		if p.mu.unlisted {
+		if p.unlisted {
 			unlisted++
 		}
-		p.mu.Unlock()
 	}
 	if unlisted >= t.limits.MaxUnlistedPeers {
 		return nil
 	}
-	t.start()
 	next := maps.Clone(*t.peers.Load())
 	p := t.newPeer(h.from, h.urls, true)
 	next[h.from] = p
@@ -335,7 +307,6 @@ func (t *Transport) Serve(l net.Listener, secure *tls.Config, plain bool) error 
 		_ = l.Close()
 		return nil
 	}
-	t.start()
 	t.work.Add(1)
 	t.mu.Unlock()
 	defer t.work.Done()
