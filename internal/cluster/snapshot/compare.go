@@ -2,7 +2,6 @@ package snapshot
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 
 	"github.com/cespare/xxhash/v2"
@@ -15,26 +14,11 @@ import (
 // their keys. The Source compares them with its own view. If the records are the same, it sends the key and checksum of
 // the piece instead of the records. So a transfer can resume with another sender, another view or a restarted receiver.
 
-// maxRecent is the number of chunks made by comparing that can be made again. It is larger than the
-// number of chunks that a sender has in flight.
-const maxRecent = 1024
-
-// ErrChunkExpired means that a chunk cannot be made again. A new transfer is necessary, which reuses what has arrived.
-var ErrChunkExpired = errors.New("the chunk was sent too long ago to be made again")
-
 // comparison is what a Source knows about the receiver's pieces. The lock of the Source guards it.
 type comparison struct {
 	ask    func(after []byte) ([]Piece, error) // nil if the receiver has no more pieces
 	pieces []Piece                             // the next pieces, in order
 	whole  bool                                // the next chunk begins where the next piece begins
-	recent []chunkRecipe                       // the last chunks that were made by comparing
-}
-
-// chunkRecipe says how to make a chunk again.
-type chunkRecipe struct {
-	start chunkStart
-	known []byte // payload of a chunk that refers to a piece
-	last  []byte // otherwise, key of the last record
 }
 
 // Compare makes the Source use the records that the receiver already has. ask returns the
@@ -43,7 +27,7 @@ type chunkRecipe struct {
 func (s *Source) Compare(ask func(after []byte) ([]Piece, error)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.ask, s.mu.starts = ask, nil
+	s.mu.ask = ask
 }
 
 // fetchPieces asks for more pieces if the next chunk needs them. It does not hold the lock while it
@@ -64,7 +48,7 @@ func (s *Source) fetchPieces(number uint64) error {
 	defer s.mu.Unlock()
 	s.mu.pieces, s.mu.whole = pieces, true
 	if len(pieces) == 0 {
-		s.mu.ask, s.mu.starts = nil, []chunkStart{s.mu.next}
+		s.mu.ask = nil
 	}
 	return nil
 }
@@ -79,52 +63,27 @@ func (s *Source) compare() (what byte, ok bool, err error) {
 			return 0, false, err
 		}
 		if r.last == nil && r.exhausted {
-			s.mu.ask, s.mu.pieces, s.mu.starts = nil, nil, []chunkStart{begin} // only the end follows
+			s.mu.ask, s.mu.pieces = nil, nil // only the end follows
 			return 0, false, nil
 		}
-		whole := s.mu.whole
-		r.next.after = r.last
+		whole, after := s.mu.whole, r.last
 		if s.mu.whole = r.complete; r.complete {
 			s.mu.pieces = s.mu.pieces[1:]
-			r.next.after = p.Last
+			after = p.Last
 		}
 		if r.last == nil {
 			s.mu.next.after = p.Last // the piece has no records any more
 			continue
 		}
-		r.next.number++
-		r.next.totals.chain(s.mu.buffer[headLen:])
-		s.mu.next = r.next
-		m := chunkRecipe{start: begin, last: r.last}
-		what = kindRecords
-		if whole && r.complete && xxhash.Sum64(s.mu.buffer[headLen:]) == p.Sum {
-			what = kindKnown
-			m = chunkRecipe{start: begin, known: appendKnown(nil, p.Sum, begin.after, p.Last)}
-			s.mu.buffer = append(beginChunk(s.mu.buffer), m.known...)
+		recipe := s.finishRecords(r, after)
+		if !whole || !r.complete || xxhash.Sum64(s.mu.buffer[headLen:]) != p.Sum {
+			return kindRecords, true, nil
 		}
-		if len(s.mu.recent) == maxRecent {
-			s.mu.recent = append(s.mu.recent[:0], s.mu.recent[maxRecent/2:]...)
-		}
-		s.mu.recent = append(s.mu.recent, m)
-		return what, true, nil
+		recipe.known = appendKnown(nil, p.Sum, begin.after, p.Last)
+		s.mu.buffer = append(beginChunk(s.mu.buffer), recipe.known...)
+		return kindKnown, true, nil
 	}
 	return 0, false, nil
-}
-
-// rebuildChunk writes a chunk to the buffer that was made by comparing before.
-func (s *Source) rebuildChunk(number uint64) (what byte, err error) {
-	for _, m := range s.mu.recent {
-		if m.start.number != number {
-			continue
-		}
-		if m.known != nil {
-			s.mu.buffer = append(beginChunk(s.mu.buffer), m.known...)
-			return kindKnown, nil
-		}
-		_, err := s.read(m.start, m.last, 0)
-		return kindRecords, err
-	}
-	return 0, ErrChunkExpired
 }
 
 // appendKnown appends the payload of a chunk that refers to a piece: its sum (8 bytes, big endian), the length of the

@@ -6,7 +6,8 @@
 //	Z1  A Source reads one view of the store, so records, applied position and configuration
 //	    belong to the same moment. It delays no reader or writer, and its memory does not grow
 //	    with the store.
-//	Z2  Chunk returns the same bytes for the same number until the Source is closed.
+//	Z2  Chunk returns the same bytes for the same number, for at least the last 512 chunks. An older
+//	    chunk is refused and never differs.
 //	Z3  Records are sent in the order of their keys, from all families, without those that belong
 //	    to one member (store.IsLocal). If the view contains a part of a command, that part is sent
 //	    as well. As after a crash, opening the store undoes it, and the entry after the snapshot

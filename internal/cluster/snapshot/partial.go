@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -94,10 +95,7 @@ func FindPartial(fs vfs.FS, dir string) (*Partial, error) {
 		r.mu.tables = append(r.mu.tables, t)
 	}
 	slices.SortFunc(r.mu.tables, func(a, b partialTable) int {
-		if a.round != b.round {
-			return int(b.round) - int(a.round)
-		}
-		return int(a.number) - int(b.number)
+		return cmp.Or(cmp.Compare(b.round, a.round), cmp.Compare(a.number, b.number))
 	})
 	return r, nil
 }

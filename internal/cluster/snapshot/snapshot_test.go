@@ -160,23 +160,25 @@ func TestFromStoreToStore(t *testing.T) {
 	}
 }
 
-// Chunks can be requested in any order and are always the same, although a Source remembers only
-// some starts (Z2).
+// The last chunks can be requested again in any order and are the same. Older ones are refused (Z2).
 func TestChunksAgain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
 	s := source(t, fill(t, 6000), 256)
 	all := chunks(t, s)
-	if len(all) < 2*maxStarts || len(s.mu.starts) > maxStarts {
-		t.Fatalf("%d chunks, %d beginnings", len(all), len(s.mu.starts))
+	if len(all) < 2*maxRecent || len(s.mu.recent) > maxRecent {
+		t.Fatalf("%d chunks, %d recipes", len(all), len(s.mu.recent))
 	}
 	random := rand.New(rand.NewPCG(3, 4))
 	for range 300 {
-		n := random.Uint64N(uint64(len(all)))
+		n := uint64(len(all) - 1 - random.IntN(maxRecent/2))
 		if c, err := s.Chunk(n); err != nil || !bytes.Equal(c, all[n]) {
 			t.Fatalf("chunk %d is another than before, %v", n, err)
 		}
+	}
+	if _, err := s.Chunk(1); !errors.Is(err, ErrChunkExpired) {
+		t.Errorf("the first chunk again: %v", err)
 	}
 	if _, err := s.Chunk(uint64(len(all))); err != io.EOF {
 		t.Errorf("behind the last: %v", err)

@@ -4,22 +4,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"holdfast/internal/lib/invariant"
 	"holdfast/internal/state/member"
 	"holdfast/internal/storage/store"
 )
 
-const (
-	// chunkBytes is the size at which a chunk is complete. A single record may be larger.
-	chunkBytes = 1 << 20
-	// maxStarts limits the number of chunks whose start a Source remembers. At the limit, it drops every second one.
-	maxStarts = 1024
-)
+// chunkBytes is the size at which a chunk is complete. A single record may be larger.
+const chunkBytes = 1 << 20
 
 // ErrClosed means that a Source is closed, because its transfer has ended or its view has expired.
 var ErrClosed = errors.New("the snapshot is closed")
@@ -31,7 +27,7 @@ type chunkStart struct {
 	totals totals // for all earlier chunks
 }
 
-// Source presents a consistent view of a store as a sequence of chunks (Z1), each of which can be read again (Z2).
+// Source presents a consistent view of a store as a sequence of chunks (Z1), the latest of which can be read again (Z2).
 // Pieces are ranges of records that the receiver has from an interrupted transfer; equal ones are not sent.
 type Source struct {
 	header    Header
@@ -43,12 +39,11 @@ type Source struct {
 		db     *store.DB
 		view   *pebble.Snapshot // nil when closed
 		next   chunkStart       // start of the next new chunk
-		starts []chunkStart     // starts of some earlier chunks, beginning with the first one that has records
-		stride uint64           // distance between starts, in chunks
 		end    uint64           // number of the last chunk; 0 while it is unknown
+		recent []chunkRecipe    // of the last chunks with records
 		buffer []byte
 
-		comparison // starts is empty while the receiver has pieces to compare with
+		comparison
 	}
 }
 
@@ -92,10 +87,8 @@ func open(db *store.DB, view *pebble.Snapshot, id uint64) (*Source, error) {
 		chunk:     chunkBytes,
 	}
 	s.mu.db, s.mu.view = db, view
-	s.mu.stride = 1
-	first := chunkStart{number: 1}
-	first.totals.chain(appendHeader(nil, s.header))
-	s.mu.next, s.mu.starts = first, []chunkStart{first}
+	s.mu.next.number = 1
+	s.mu.next.totals.chain(appendHeader(nil, s.header))
 	return s, nil
 }
 
@@ -127,14 +120,13 @@ func (s *Source) Close() error {
 	}
 	err := s.mu.view.Close()
 	s.mu.db.Leave()
-	s.mu.view, s.mu.db, s.mu.starts, s.mu.buffer = nil, nil, nil, nil
+	s.mu.view, s.mu.db, s.mu.recent, s.mu.buffer = nil, nil, nil, nil
 	s.mu.comparison = comparison{}
 	return store.WrapRead("close a snapshot of the store", err)
 }
 
 // Chunk returns the chunk with this number, and io.EOF after the last one. The bytes are valid
-// until the next call. Reading chunks in order is cheapest. For an earlier chunk, the Source reads
-// again from the nearest start that it remembers.
+// until the next call. An earlier chunk is made again from its recipe, or the error is ErrChunkExpired.
 func (s *Source) Chunk(number uint64) ([]byte, error) {
 	for {
 		if number > 0 {
@@ -165,14 +157,10 @@ func (s *Source) advance(number uint64) (chunk []byte, found bool, err error) {
 		return nil, false, io.EOF
 	}
 	at, what := s.mu.next.number, byte(0)
-	if number < at && (len(s.mu.starts) == 0 || number < s.mu.starts[0].number) {
+	if number < at {
 		at = number
 		what, err = s.rebuildChunk(number)
 	} else {
-		if number < at {
-			s.mu.next = s.nearest(number)
-			at = s.mu.next.number
-		}
 		what, err = s.buildChunk()
 	}
 	switch {
@@ -186,15 +174,6 @@ func (s *Source) advance(number uint64) (chunk []byte, found bool, err error) {
 		return nil, false, io.EOF
 	}
 	return nil, false, nil
-}
-
-// nearest returns the last remembered start of a chunk at or before number.
-func (s *Source) nearest(number uint64) chunkStart {
-	for i := len(s.mu.starts) - 1; ; i-- {
-		if s.mu.starts[i].number <= number {
-			return s.mu.starts[i]
-		}
-	}
 }
 
 // buildChunk writes the next chunk to the buffer. It returns 0 if the receiver's next pieces must be known first.
@@ -214,12 +193,20 @@ func (s *Source) buildChunk() (what byte, err error) {
 		s.mu.end = r.next.number
 		return kindEnd, nil // next is unchanged, because nothing follows the end
 	}
-	r.next.totals.chain(s.mu.buffer[headLen:])
-	r.next.after = r.last
-	r.next.number++
-	s.mu.next = r.next
-	s.recordStart(r.next)
+	s.finishRecords(r, r.last)
 	return kindRecords, nil
+}
+
+// finishRecords makes the records in the buffer the next chunk, and returns its recipe. The chunk after it begins
+// behind the key after.
+func (s *Source) finishRecords(r recordSpan, after []byte) *chunkRecipe {
+	if len(s.mu.recent) == maxRecent {
+		s.mu.recent = slices.Delete(s.mu.recent, 0, maxRecent/2)
+	}
+	s.mu.recent = append(s.mu.recent, chunkRecipe{start: s.mu.next, last: r.last})
+	r.next.totals.chain(s.mu.buffer[headLen:])
+	s.mu.next = chunkStart{r.next.number + 1, after, r.next.totals}
+	return &s.mu.recent[len(s.mu.recent)-1]
 }
 
 // recordSpan describes the records that read has written to the buffer.
@@ -277,22 +264,32 @@ func (s *Source) read(at chunkStart, until []byte, full int) (r recordSpan, err 
 	return r, nil
 }
 
-// recordStart stores the start of a chunk if it is at least stride chunks after the last stored one.
-func (s *Source) recordStart(at chunkStart) {
-	last := s.mu.starts[len(s.mu.starts)-1]
-	if at.number < last.number+s.mu.stride {
-		return
+// maxRecent is the number of recipes that a Source keeps. Half of it is more than the number
+// of chunks that a sender has in flight.
+const maxRecent = 1024
+
+// ErrChunkExpired means that a chunk cannot be made again. A new transfer is necessary, which reuses what has arrived.
+var ErrChunkExpired = errors.New("the chunk was sent too long ago to be made again")
+
+// chunkRecipe says how to make a chunk again.
+type chunkRecipe struct {
+	start chunkStart
+	known []byte // payload of a chunk that refers to a piece
+	last  []byte // otherwise, key of the last record
+}
+
+// rebuildChunk writes an earlier chunk to the buffer.
+func (s *Source) rebuildChunk(number uint64) (what byte, err error) {
+	for _, m := range s.mu.recent {
+		if m.start.number != number {
+			continue
+		}
+		if m.known != nil {
+			s.mu.buffer = append(beginChunk(s.mu.buffer), m.known...)
+			return kindKnown, nil
+		}
+		_, err := s.read(m.start, m.last, 0)
+		return kindRecords, err
 	}
-	s.mu.starts = append(s.mu.starts, at)
-	if len(s.mu.starts) < maxStarts {
-		return
-	}
-	first := s.mu.starts[0].number
-	for i := range maxStarts / 2 {
-		s.mu.starts[i] = s.mu.starts[2*i]
-	}
-	clear(s.mu.starts[maxStarts/2:])
-	s.mu.starts = s.mu.starts[:maxStarts/2]
-	s.mu.stride *= 2
-	invariant.Check(s.mu.starts[0].number == first, "the first beginning of a snapshot was forgotten")
+	return 0, ErrChunkExpired
 }
