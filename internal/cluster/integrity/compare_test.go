@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -163,7 +164,7 @@ func TestNoFalseAlarm(t *testing.T) {
 		}
 		net.Mu.Twice = func(m transport.Message) bool { return m.Kind == transport.KindDigest }
 		net.Mu.Unlock()
-		for round := range 30 {
+		for round := range nodetest.Rounds(30, 15) {
 			s := leader(t, all)
 			for range 20 {
 				write(t, s, "k", "v")

@@ -41,9 +41,6 @@ type Config struct {
 	Metrics        *Metrics
 	QuarantineFile QuarantineFile // keeps a quarantine across restarts
 	RepairCommand  string         // the command by which an operator repairs this member
-
-	ScrubInterval time.Duration // between two scrubs of the whole store; 0 means never
-	ScrubBytes    int64         // bytes of the store read per second; 0 means 4 MiB
 }
 
 // QuarantineFile keeps the record of a quarantine. With the zero value a restart forgets the
@@ -69,7 +66,6 @@ var _ node.Observer = (*Guard)(nil)
 
 // New creates the Guard of one node.
 func New(c Config) *Guard {
-	c.ScrubBytes = cmp.Or(c.ScrubBytes, 4<<20)
 	c.RepairCommand = cmp.Or(c.RepairCommand, "holdfast member repair")
 	g := &Guard{Config: c}
 	running := context.Background()

@@ -9,6 +9,7 @@ import (
 	"holdfast/internal/cluster/integrity/digest"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/metric"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -56,11 +57,7 @@ func (g *Guard) updateTrust() {
 	}
 	q.mu.Unlock()
 	g.node.Trust.Set(standing) // without q.mu: it answers callers, which may call Quarantine
-	refusing := 0.0
-	if standing != node.Trusted {
-		refusing = 1
-	}
-	g.Metrics.quarantined.Set(refusing)
+	g.Metrics.quarantined.Set(metric.Bool(standing != node.Trusted))
 }
 
 // Quarantine returns why the member refuses reads and writes, or "" if it does not.

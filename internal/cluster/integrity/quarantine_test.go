@@ -8,6 +8,7 @@ import (
 
 	"holdfast/internal/cluster/integrity/digest"
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
@@ -168,7 +169,11 @@ func (r slowOne) Call(ctx context.Context, to ident.MemberID, method string, b [
 func TestInitialCheckOfAMajority(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var slow ident.MemberID
-		_, all, _ := guarded(t, 5, func(c settings) { ask(c); c.Transport = slowOne{c.Transport, &slow} })
+		_, all, _ := guarded(t, 5, func(c settings) {
+			nodetest.DefaultTicks(c.Config)
+			ask(c)
+			c.Transport = slowOne{c.Transport, &slow}
+		})
 		for _, key := range []string{"a", "b"} {
 			write(t, leader(t, all), key, "1")
 		}

@@ -32,26 +32,17 @@ var errInterrupted = errors.New("the scrub was interrupted")
 // runScrubber calls scrub at intervals until ctx ends, so that damage in data that nobody reads is found. A
 // failure stops the member.
 func (g *Guard) runScrubber(ctx context.Context) {
-	if g.ScrubInterval <= 0 {
+	if g.node.Settings.ScrubInterval <= 0 {
 		return
 	}
-	timer := g.node.Clock.NewTimer(scrubStartDelay)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C():
-		}
+	for pause := scrubStartDelay; node.Sleep(ctx, g.node.Clock, pause) == nil; pause = scrubCheckInterval {
 		if g.node.Damaged() {
-			timer.Reset(scrubCheckInterval)
 			continue
 		}
 		if err := g.scrub(ctx); err != nil && !errors.Is(err, errInterrupted) {
 			g.node.Fail(fmt.Errorf("scrub the store: %w", err))
 			return
 		}
-		timer.Reset(scrubCheckInterval)
 	}
 }
 
@@ -72,7 +63,7 @@ func (g *Guard) scrub(ctx context.Context) error {
 	switch {
 	case !known:
 		return g.recordScrub(db, store.Scrubbed{Finished: now}) // a new store was written just now
-	case !at.Running && at.Finished <= now && now-at.Finished < int64(g.ScrubInterval/time.Second):
+	case !at.Running && at.Finished <= now && now-at.Finished < int64(g.node.Settings.ScrubInterval/time.Second):
 		return nil
 	case !at.Running:
 		at = store.Scrubbed{Finished: at.Finished, Running: true}
@@ -165,7 +156,7 @@ func (r *readThrottle) pause(bytes int) error {
 	r.bytes += int64(bytes)
 	g.Metrics.scrubBytes.Add(float64(bytes))
 	worked := clock.Now() - r.since
-	r.owed += max(time.Duration(float64(bytes)/float64(g.ScrubBytes)*float64(time.Second)), scrubThrottle.After(worked))
+	r.owed += max(time.Duration(float64(bytes)/float64(g.node.Settings.ScrubBytes)*float64(time.Second)), scrubThrottle.After(worked))
 	if r.owed >= minPause {
 		if node.Sleep(r.ctx, clock, r.owed) != nil {
 			return errInterrupted

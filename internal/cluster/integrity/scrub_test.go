@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
+	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/storage/store"
 )
 
@@ -40,7 +41,10 @@ func fill(t *testing.T, s *seat, kilobytes int) {
 func TestScrub(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const rate = 64 << 10
-		_, all, _ := guarded(t, 1, func(c settings) { c.Guard.ScrubInterval, c.Guard.ScrubBytes = 10*time.Minute, rate })
+		_, all, _ := guarded(t, 1, func(c settings) {
+			nodetest.DefaultTicks(c.Config)
+			c.Settings.ScrubInterval, c.Settings.ScrubBytes = 10*time.Minute, rate
+		})
 		s := all[0]
 		leader(t, all)
 		fill(t, s, 2000)
@@ -98,7 +102,8 @@ func TestScrubFindsDamage(t *testing.T) {
 	for members, advice := range map[int]string{1: "from a backup", 3: "holdfast member repair"} {
 		bubble(t, func(t *testing.T) {
 			_, all, holds := guarded(t, members, func(c settings) {
-				c.Guard.ScrubInterval = time.Minute
+				nodetest.DefaultTicks(c.Config)
+				c.Settings.ScrubInterval = time.Minute
 				c.Guard.QuarantineFile.Damaged = c.Guard.QuarantineFile.Cause != ""
 			})
 			s := leader(t, all)
@@ -148,7 +153,10 @@ func TestScrubFindsDamage(t *testing.T) {
 // member whose keys agree with the others'.
 func TestScrubFindsWrongRecords(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		_, all, _ := guarded(t, 1, func(c settings) { c.Guard.ScrubInterval = 5 * time.Minute })
+		_, all, _ := guarded(t, 1, func(c settings) {
+			nodetest.DefaultTicks(c.Config)
+			c.Settings.ScrubInterval = 5 * time.Minute
+		})
 		s := all[0]
 		leader(t, all)
 		fill(t, s, 50)

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/internal/cluster/leadertask"
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -22,7 +23,10 @@ type lodger struct {
 }
 
 func lodge(t *testing.T, quota int64) *lodger {
-	_, all := seats(t, 1, func(c *node.Config) { c.Settings.QuotaBackendBytes = quota })
+	_, all := seats(t, 1, func(c *node.Config) {
+		nodetest.DefaultTicks(c)
+		c.Settings.QuotaBackendBytes = quota
+	})
 	s := leader(t, all)
 	return &lodger{s, t, leadertask.SpaceAlarm{Node: s.Node}}
 }

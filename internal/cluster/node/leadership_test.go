@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -60,7 +61,7 @@ func TestTransfer(t *testing.T) {
 func TestStopHandsOver(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		_, all := seats(t, 3, nil)
-		for round := range 5 {
+		for round := range nodetest.Rounds(5, 2) {
 			first := leader(t, all)
 			l := load{Stop: make(chan struct{})}
 			for i, s := range others(all, first) {
@@ -380,6 +381,7 @@ func TestReady(t *testing.T) {
 func TestLogIsKept(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		net, all := seats(t, 3, func(c *node.Config) {
+			nodetest.DefaultTicks(c)
 			c.FlushLogEntries, c.Settings.CatchUpEntries, c.KeepLogBytes, c.KeepLogTime = 20, 100, 64<<10, 30*time.Second
 		})
 		first := leader(t, all)

@@ -37,7 +37,7 @@ func attended(t *testing.T, n int, change func(*node.Config)) []*seat {
 // A member without disk space that has stopped does not keep the others from writing.
 func TestNoRoomAndGone(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		all := attended(t, 3, nil)
+		all := attended(t, 3, nodetest.DefaultTicks)
 		first := leader(t, all)
 		full := others(all, first)[0]
 		full.SpareFailed(errors.New("the disk is full"))
@@ -59,7 +59,7 @@ func TestNoRoomAndGone(t *testing.T) {
 // The alarm of a removed member is cleared.
 func TestAlarmOfTheRemoved(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		all := attended(t, 3, func(c *node.Config) { c.Settings.StrictReconfigCheck = false })
+		all := attended(t, 3, nodetest.DefaultTicks)
 		first := leader(t, all)
 		gone := others(all, first)[0]
 		_, err := first.ChangeMembers(t.Context(), command.MemberChange{Steps: []command.MemberStep{{Op: command.RemoveMember, ID: gone.ID.Member}}})

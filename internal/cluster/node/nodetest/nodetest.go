@@ -228,6 +228,20 @@ func (s *Member) OnApplied(f func(*machine.Pending)) { s.onApplied.Store(&f) }
 // TestTick is the raft tick of the members.
 const TestTick = 10 * time.Millisecond
 
+// DefaultTicks gives a member the timing of a real one. A test that lets minutes pass should use it, because each tick
+// of an idle member costs processor time.
+func DefaultTicks(c *node.Config) {
+	c.Settings.HeartbeatInterval, c.Settings.ElectionTimeout = 100*time.Millisecond, time.Second
+}
+
+// Rounds returns how often a test repeats a scenario: full times, and short times under -short.
+func Rounds(full, short int) int {
+	if testing.Short() {
+		return short
+	}
+	return full
+}
+
 // StartCluster creates and starts a cluster of n members on disks in memory. change, if not nil,
 // may alter the configuration of each node.
 func StartCluster(t testing.TB, n int, change func(*node.Config)) (*Network, []*Member) {
