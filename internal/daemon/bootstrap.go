@@ -115,15 +115,7 @@ func (m *Member) register(ctx context.Context, token string, self config.Initial
 	if err != nil {
 		return nil, err
 	}
-	return discovery.Register(ctx, discovery.Registry{
-		Endpoints: c.DiscoveryEndpoints, Token: token,
-		DialTimeout: c.DiscoveryDialTimeout, RequestTimeout: c.DiscoveryRequestTimeout,
-		KeepAliveTime: c.DiscoveryKeepAliveTime, KeepAliveTimeout: c.DiscoveryKeepAliveTimeout,
-		InsecureTransport: c.DiscoveryInsecureTransport, InsecureSkipVerify: c.DiscoveryInsecureSkipVerify,
-		CertFile: c.DiscoveryCertFile, KeyFile: c.DiscoveryKeyFile, CAFile: c.DiscoveryCAFile,
-		User: c.DiscoveryUser, Password: c.DiscoveryPassword,
-		Logger: m.logger.Named("discovery"),
-	}, id.String(), self)
+	return discovery.Register(ctx, discovery.Registry{Settings: c, Token: token, Logger: m.logger.Named("discovery")}, id.String(), self)
 }
 
 // identityOf derives the ids of a new cluster and of its member with this name from a token and a list of members.

@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"net"
 	"net/url"
@@ -11,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
 	"holdfast/internal/daemon/wiring"
@@ -19,7 +17,7 @@ import (
 )
 
 // loadCertificate loads the configured certificate. It runs before the member changes anything on the disk.
-func (m *Member) loadCertificate(fs vfs.FS) error {
+func (m *Member) loadCertificate() error {
 	c := &m.config
 	if c.SecretFile != "" && m.secretExposed() {
 		m.logger.Warn("every user of this machine may read the secret file, and so act as a member or as root; restrict it with chmod", zap.String("secret-file", c.SecretFile))
@@ -27,24 +25,18 @@ func (m *Member) loadCertificate(fs vfs.FS) error {
 	if !m.servesTLS() || c.CertFile == "" && (c.SecretFile == "" || c.AutoTLS) {
 		return nil
 	}
-	return m.useCertificate(fs, c.CertFile, c.KeyFile)
+	return m.useCertificate(c.CertFile, c.KeyFile)
 }
 
 // makeCertificate creates the member's own certificate in the data directory if none is configured.
-func (m *Member) makeCertificate(fs vfs.FS) error {
+func (m *Member) makeCertificate() error {
 	c := &m.config
 	if !m.servesTLS() || m.tls != nil {
 		return nil
 	}
 	hosts, everywhere := certificateHosts(c.ListenClientURLs, c.ListenConsoleURLs, c.AdvertiseClientURLs)
-	own := tlsconf.SelfSigned{
-		FS:    fs,
-		Dir:   fs.PathJoin(c.DataDir, "fixtures", "client"),
-		Chmod: wiring.Modes(fs).Set,
-		Hosts: hosts,
-		Extra: without(hosts, []string{"localhost", "127.0.0.1", "::1"}),
-		Valid: m.certificateLife(),
-	}
+	own := m.selfSigned("client", hosts)
+	own.Extra = without(hosts, []string{"localhost", "127.0.0.1", "::1"})
 	if everywhere {
 		m.addOwnNames(&own, "--advertise-client-urls")
 	}
@@ -56,19 +48,20 @@ func (m *Member) makeCertificate(fs vfs.FS) error {
 		m.logger.Info("generated a self-signed certificate; clients need this file to trust the member", zap.String("cert-file", cert), zap.Strings("hosts", hosts))
 	}
 	m.trustFile = cert
-	if err := m.useCertificate(fs, cert, key); err != nil {
-		return err
-	}
 	m.startRenewing(own, "clients", cert)
-	return nil
+	return m.useCertificate(cert, key)
+}
+
+// selfSigned returns the settings for a certificate that the member makes for itself, in fixtures/folder as etcd does.
+func (m *Member) selfSigned(folder string, hosts []string) tlsconf.SelfSigned {
+	dir := m.fs.PathJoin(m.config.DataDir, "fixtures", folder)
+	return tlsconf.SelfSigned{FS: m.fs, Dir: dir, Chmod: wiring.Modes(m.fs).Set, Hosts: hosts, Valid: m.certificateLife()}
 }
 
 // startRenewing renews a generated certificate before it expires, until the member stops.
 func (m *Member) startRenewing(own tlsconf.SelfSigned, whose, cert string) {
-	ctx, cancel := context.WithCancel(context.Background())
-	m.stopRenewing = append(m.stopRenewing, cancel)
-	m.renewing.Go(func() {
-		own.Renew(ctx, func(err error) {
+	m.background.Go(func() {
+		own.Renew(m.running, func(err error) {
 			if err != nil {
 				m.logger.Warn("could not renew this member's self-signed certificate; will retry in an hour", zap.String("for", whose), zap.Error(err))
 				return
@@ -79,11 +72,21 @@ func (m *Member) startRenewing(own tlsconf.SelfSigned, whose, cert string) {
 	})
 }
 
-// closeRevoked closes the connections whose certificates the files of b revoke, until the member stops.
-func (m *Member) closeRevoked(b *tlsconf.Builder) {
-	ctx, cancel := context.WithCancel(context.Background())
-	m.stopRenewing = append(m.stopRenewing, cancel)
-	m.renewing.Go(func() { b.CloseRevoked(ctx) })
+// loadTLS completes o with the settings that client and peer ports share, and reads the files. Connections whose
+// certificates these revoke are closed until the member stops. flags are those that an error tells the user to check.
+func (m *Member) loadTLS(o tlsconf.Options, flags string) (*tlsconf.Builder, error) {
+	c := &m.config
+	o.FS, o.SecretFile, o.CipherSuites = m.fs, c.SecretFile, c.CipherSuiteIDs()
+	o.MinVersion, o.MaxVersion = c.TLSVersions()
+	if c.SecretFile != "" {
+		flags = "--secret-file, " + flags
+	}
+	b, err := tlsconf.New(o)
+	if err != nil {
+		return nil, fmt.Errorf("%w; check %s", err, flags)
+	}
+	m.background.Go(func() { b.CloseRevoked(m.running) })
+	return b, nil
 }
 
 // certificateLife returns how long generated certificates are valid.
@@ -91,39 +94,24 @@ func (m *Member) certificateLife() time.Duration {
 	return cmp.Or(m.env.CertificateLife, time.Duration(m.config.SelfSignedCertValidity)*tlsconf.Year)
 }
 
-// endRenewing stops the goroutines that startRenewing and closeRevoked have started.
-func (m *Member) endRenewing() {
-	for _, stop := range m.stopRenewing {
-		stop()
-	}
-	m.renewing.Wait()
-}
-
 // useCertificate sets up TLS for clients from these files, and warns if the certificate expires soon.
-func (m *Member) useCertificate(fs vfs.FS, cert, key string) (err error) {
+func (m *Member) useCertificate(cert, key string) (err error) {
 	c := &m.config
-	oldest, newest := c.TLSVersions()
-	m.tls, err = tlsconf.New(tlsconf.Options{
-		FS:                 fs,
+	m.tls, err = m.loadTLS(tlsconf.Options{
 		CertFile:           cert,
 		KeyFile:            key,
 		ClientCertificates: c.ClientCertificates(),
 		TrustedCAFile:      c.TrustedCAFile,
 		CRLFile:            c.ClientCRLFile,
-		SecretFile:         c.SecretFile,
 		Role:               tlsconf.AsClientPort,
 		Hosts:              m.ownHosts(),
 		Life:               m.certificateLife(),
 		AllowedNames:       c.ClientCertAllowedHostnames,
-		MinVersion:         oldest,
-		MaxVersion:         newest,
-		CipherSuites:       c.CipherSuiteIDs(),
 		Logger:             m.logger.Named("tls"),
-	})
+	}, "--cert-file, --key-file, --trusted-ca-file and --client-crl-file")
 	if err != nil {
-		return fmt.Errorf("%w; check %s--cert-file, --key-file, --trusted-ca-file and --client-crl-file", err, m.secretFlag())
+		return err
 	}
-	m.closeRevoked(m.tls)
 	until := m.tls.Certificate().NotAfter
 	switch left := time.Until(until); {
 	case left < 0:

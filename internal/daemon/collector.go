@@ -1,11 +1,6 @@
 package daemon
 
-import (
-	"context"
-	"time"
-
-	"holdfast/internal/lib/metric"
-)
+import "holdfast/internal/lib/metric"
 
 // reportMetrics reports what "holdfast doctor" needs and etcd does not have: settings, disk space, the peers'
 // connections and clocks, and the version of the replicated state machine that the cluster has agreed on.
@@ -28,13 +23,7 @@ func (m *Member) reportMetrics(r metric.Report) {
 		r.Gauge("holdfast_disk_free_bytes", "Free bytes on the file system of the data directory.", float64(usage.AvailBytes))
 		r.Gauge("holdfast_disk_total_bytes", "Size in bytes of the file system of the data directory.", float64(usage.TotalBytes))
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	members, err := m.node.Members(ctx, false)
-	if err != nil {
-		return
-	}
-	for _, peer := range members {
+	for _, peer := range m.node.Replica.Machine().Members() {
 		if peer.ID != m.node.MemberID() {
 			r.Gauge("holdfast_peer_detour", "1 for a peer that does not answer at its peer URLs and is reached over connections that it opens, else 0.",
 				metric.Bool(m.transport.UsesReverseConns(peer.ID)), "To", peer.ID.String())

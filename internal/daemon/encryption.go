@@ -92,19 +92,15 @@ func (m *Member) watchKeys() {
 	if m.keys == nil {
 		return
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	m.stopRenewing = append(m.stopRenewing, cancel)
 	if dir.Encrypted() {
-		m.renewing.Go(func() { m.rewrap(ctx, dir, failing) })
+		m.background.Go(func() { m.rewrap(m.running, dir, failing) })
 	} else {
-		m.renewing.Go(func() { _, _ = m.keys.Keys(ctx) }) // so that keyReport has an answer of a slow plugin
+		m.background.Go(func() { _, _ = m.keys.Keys(m.running) }) // so that keyReport has an answer of a slow plugin
 	}
 }
 
 // rewrap follows the rotations of the master keys until ctx ends. A failure is logged once, and stops nothing.
 func (m *Member) rewrap(ctx context.Context, dir *datadir.Dir, failing prometheus.Gauge) {
-	ticker := time.NewTicker(keyInterval)
-	defer ticker.Stop()
 	for failed := false; ; {
 		changed, err := dir.Rewrap(ctx)
 		switch {
@@ -118,9 +114,7 @@ func (m *Member) rewrap(ctx context.Context, dir *datadir.Dir, failing prometheu
 			failing.Set(0)
 		}
 		failed = err != nil
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
+		if !throttle.Sleep(ctx, keyInterval) {
 			return
 		}
 	}

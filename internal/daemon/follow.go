@@ -77,14 +77,12 @@ func (m *Member) startFollowing() {
 	case len(m.config.Follow) > 0 && following.State == machine.Alone && !m.bootstrapped:
 		m.logger.Warn("--follow has no effect: the data directory belongs to a cluster that does not follow a source")
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	m.stopFollowing = cancel
 	m.follower.Attach(m.node)
 	if len(m.config.Follow) > 0 {
-		m.followed.Go(func() { m.promoteFirstMembers(ctx) })
+		m.background.Go(func() { m.promoteFirstMembers(m.running) })
 	}
-	m.followed.Go(func() {
-		if err := m.follower.Run(ctx); err != nil {
+	m.background.Go(func() {
+		if err := m.follower.Run(m.running); err != nil {
 			m.node.Fail(err)
 		}
 	})
@@ -99,15 +97,4 @@ func (m *Member) serverNode() server.Node {
 		return m.node
 	}
 	return follow.NewFront(m.node, m.follower)
-}
-
-// endFollowing stops what openFollower and startFollowing have started.
-func (m *Member) endFollowing() {
-	if m.stopFollowing != nil {
-		m.stopFollowing()
-		m.followed.Wait()
-	}
-	if m.follower != nil {
-		m.follower.Close()
-	}
 }

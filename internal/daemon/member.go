@@ -6,6 +6,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -121,11 +122,11 @@ type Member struct {
 	follower        *follow.Follower
 	firstToken      string // of a cluster that this start has made with --follow
 	awaitsPromotion bool   // this start has made the member a learner in such a cluster
-	stopFollowing   context.CancelFunc
-	followed        sync.WaitGroup
 
-	stopRenewing []context.CancelFunc // for generated certificates, revocation lists and the data directory's key
-	renewing     sync.WaitGroup
+	// The goroutines that follow a source, renew certificates, watch revocation lists and keep the data directory's key.
+	background  sync.WaitGroup
+	running     context.Context // ends when they must end
+	stopRunning context.CancelFunc
 
 	serving sync.WaitGroup
 	done    chan struct{} // closed when the member has failed or was closed
@@ -164,22 +165,17 @@ func Start(ctx context.Context, c Config, o Options) (*Member, error) {
 
 // start is one attempt of Start.
 func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
-	if o.FS == nil {
-		o.FS = vfs.Default
-	}
-	if o.Logger == nil {
-		o.Logger = zap.NewNop()
-	}
 	m := &Member{
 		config:      c,
 		env:         o.Env,
 		socketMode:  o.SocketMode,
-		fs:          o.FS,
-		logger:      o.Logger,
+		fs:          cmp.Or(o.FS, vfs.Default),
+		logger:      cmp.Or(o.Logger, zap.NewNop()),
 		registry:    prometheus.NewRegistry(),
 		done:        make(chan struct{}),
 		chosenPorts: chosenPorts{},
 	}
+	m.running, m.stopRunning = context.WithCancel(context.Background())
 	m.config.Derive()
 	m.config.FitMemory(memlimit.Limit())
 	m.logger.Info("sized the caches and limits from the available memory", zap.Int64("memory-bytes", m.config.MemoryBytes),
@@ -201,7 +197,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	if err := m.findLegacyDirectory(); err != nil {
 		return nil, err
 	}
-	if err := m.loadCertificate(o.FS); err != nil {
+	if err := m.loadCertificate(); err != nil {
 		return nil, err
 	}
 	if err := m.openFollower(); err != nil {
@@ -216,7 +212,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 		return nil, err
 	}
 	options := wiring.Options{
-		FS: o.FS, Logger: m.logger, Registerer: m.registry, Sizes: o.Sizes, Keys: m.keys, LatestVersion: m.env.MachineMax,
+		FS: m.fs, Logger: m.logger, Registerer: m.registry, Sizes: o.Sizes, Keys: m.keys, LatestVersion: m.env.MachineMax,
 		BeforeApply: m.env.BeforeApply,
 		Bootstrap:   func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
 		Resume:      func(dir *datadir.Dir, d survey.Directory) (wiring.Bootstrap, error) { return m.enter(ctx, dir, d) },
@@ -236,7 +232,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	m.startup.setNode(m.node)
 	metric.Collect(m.registry, m.reportMetrics)
 	m.logIgnoredBootstrapFlags()
-	if err := m.makeCertificate(o.FS); err != nil {
+	if err := m.makeCertificate(); err != nil {
 		return nil, err
 	}
 	m.openProbes()
@@ -435,7 +431,11 @@ func (m *Member) shutdown(clean bool) (closed bool) {
 	go func() {
 		defer close(ended)
 		m.stopServing()
-		m.endFollowing()
+		m.stopRunning()
+		m.background.Wait()
+		if m.follower != nil {
+			m.follower.Close()
+		}
 		if m.core != nil {
 			m.core.Stop()
 		}
@@ -470,5 +470,4 @@ func (m *Member) stopServing() {
 	}
 	m.serving.Wait()
 	m.tracing.close()
-	m.endRenewing()
 }

@@ -43,10 +43,7 @@ var errCallerGone = errors.New("the caller canceled the request")
 
 // collectOverview requests the reports of all members, and adds the state of the cluster.
 func (m *Member) collectOverview(ctx context.Context) (*holdfastpb.OverviewResponse, error) {
-	members, err := m.node.Members(ctx, false)
-	if err != nil {
-		return nil, err
-	}
+	members := m.node.Replica.Machine().Members()
 	o := &holdfastpb.OverviewResponse{
 		Members:     make([]*holdfastpb.MemberReport, len(members)),
 		AuthEnabled: m.server.Authenticating(), ClientCertificates: m.config.ClientCertificates(),
@@ -177,11 +174,8 @@ func (m *Member) fetchReport(ctx context.Context, id ident.MemberID, into *holdf
 }
 
 // startCommand returns the command that starts a member that was added to the cluster.
-func (m *Member) startCommand(ctx context.Context, name string, peerURLs []string) (command string, files bool, err error) {
-	members, err := m.node.Members(ctx, false)
-	if err != nil {
-		return "", false, err
-	}
+func (m *Member) startCommand(_ context.Context, name string, peerURLs []string) (command string, files bool, err error) {
+	members := m.node.Replica.Machine().Members()
 	fresh := shell.Member{Name: name, PeerURLs: peerURLs, Certificates: m.config.ClientCertificates(), SecretFile: m.config.SecretFile}
 	for _, one := range members {
 		fresh.Cluster = append(fresh.Cluster, &pb.Member{ID: uint64(one.ID), Name: one.Name, PeerURLs: one.PeerURLs, ClientURLs: one.ClientURLs})

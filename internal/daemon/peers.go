@@ -89,7 +89,7 @@ func (m *Member) peerPortTLS(p *port) *tls.Config {
 	if !p.secure {
 		return nil
 	}
-	return m.peerServerTLS()
+	return m.peerTLS.ServerConfig("http/1.1")
 }
 
 // servePeers accepts connections of other members until the transport is closed.

@@ -9,13 +9,12 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/config"
-	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/lib/tlsconf"
 )
 
 // preparePeerTLS loads the certificates for connections between members, unless they are loaded.
 // With --peer-auto-tls, it creates one in the data directory, which must be open.
-func (m *Member) preparePeerTLS() error {
+func (m *Member) preparePeerTLS() (err error) {
 	c := &m.config
 	if m.peerTLS != nil || !m.peersUseTLS() {
 		return nil
@@ -28,17 +27,10 @@ func (m *Member) preparePeerTLS() error {
 	}
 	cert, key := c.PeerCertFile, c.PeerKeyFile
 	if cert == "" && c.PeerAutoTLS && c.SecretFile == "" {
-		made := tlsconf.SelfSigned{
-			FS:    m.fs,
-			Dir:   m.fs.PathJoin(c.DataDir, "fixtures", "peer"),
-			Chmod: wiring.Modes(m.fs).Set,
-			Hosts: hosts,
-			Valid: m.certificateLife(),
-		}
+		made := m.selfSigned("peer", hosts)
 		if everywhere {
 			m.addOwnNames(&made, "--initial-advertise-peer-urls")
 		}
-		var err error
 		var fresh bool
 		if cert, key, fresh, err = made.Make(); err != nil {
 			return fmt.Errorf("--peer-auto-tls: %w", err)
@@ -48,10 +40,7 @@ func (m *Member) preparePeerTLS() error {
 			m.logger.Info("generated a self-signed peer certificate", zap.String("cert-file", cert), zap.Strings("hosts", hosts))
 		}
 	}
-	oldest, newest := c.TLSVersions()
-	var err error
-	m.peerTLS, err = tlsconf.New(tlsconf.Options{
-		FS:                 m.fs,
+	m.peerTLS, err = m.loadTLS(tlsconf.Options{
 		CertFile:           cert,
 		KeyFile:            key,
 		CallCertFile:       c.PeerClientCertFile,
@@ -59,23 +48,15 @@ func (m *Member) preparePeerTLS() error {
 		ClientCertificates: c.PeerClientCertificates(),
 		TrustedCAFile:      c.PeerTrustedCAFile,
 		CRLFile:            c.PeerCRLFile,
-		SecretFile:         c.SecretFile,
 		Role:               tlsconf.AsPeer,
 		Hosts:              secretHosts,
 		AllowedNames:       c.PeerCertAllowedHostnames,
 		AllowedCommonNames: c.PeerCertAllowedCNs,
 		CheckAddresses:     !c.PeerSkipClientSANVerification,
 		TrustServers:       c.MakesPeerCertificate(),
-		MinVersion:         oldest,
-		MaxVersion:         newest,
-		CipherSuites:       c.CipherSuiteIDs(),
 		Logger:             m.logger.Named("peer-tls"),
-	})
-	if err != nil {
-		return fmt.Errorf("%w; check %s--peer-cert-file, --peer-key-file, --peer-trusted-ca-file and --peer-crl-file", err, m.secretFlag())
-	}
-	m.closeRevoked(m.peerTLS)
-	return nil
+	}, "--peer-cert-file, --peer-key-file, --peer-trusted-ca-file and --peer-crl-file")
+	return err
 }
 
 // peersUseTLS reports whether connections to or from other members may use TLS. Members that join
@@ -99,6 +80,3 @@ func (m *Member) peerClientTLS() func(host string) *tls.Config {
 		return m.peerTLS.ClientConfig(host)
 	}
 }
-
-// peerServerTLS returns the TLS configuration of the peer ports.
-func (m *Member) peerServerTLS() *tls.Config { return m.peerTLS.ServerConfig("http/1.1") }

@@ -14,14 +14,6 @@ func (m *Member) naming() tlsconf.Naming {
 	return tlsconf.Naming{Secret: c.SecretFile != "", Others: c.ClientCertAuth, URI: c.ClientCertUser == "uri"}
 }
 
-// secretFlag returns the beginning of a list of flags that an error tells the user to check.
-func (m *Member) secretFlag() string {
-	if m.config.SecretFile == "" {
-		return ""
-	}
-	return "--secret-file, "
-}
-
 // secretExposed reports whether every user of the machine may read the secret file.
 func (m *Member) secretExposed() bool {
 	info, err := m.fs.Stat(m.config.SecretFile)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -19,11 +20,10 @@ import (
 // snapshotter creates snapshots in etcd's format, one at a time, because each needs up to twice the size of the store
 // while it is created. The free disk space limits the number of snapshots that have not been read yet.
 type snapshotter struct {
-	m     *Member
-	fs    vfs.FS
-	dir   string
-	token chan struct{} // has a token while no snapshot is being created
-	made  int           // number of snapshots so far; only the holder of the token uses it
+	m    *Member
+	dir  string
+	turn *semaphore.Weighted // held while a snapshot is being created
+	made int                 // number of snapshots so far; only the holder of turn uses it
 }
 
 // snapshots returns the function that creates snapshots, or nil if the member's files are not on the disk.
@@ -36,8 +36,7 @@ func (m *Member) snapshots() func(context.Context) (server.SnapshotFile, error) 
 			return nil, status.Error(codes.FailedPrecondition, needsScratch("a snapshot")+`; "holdfast backup" needs none`)
 		}
 	}
-	s := &snapshotter{m: m, fs: m.fs, dir: m.core.Dir().ScratchDir(), token: make(chan struct{}, 1)}
-	s.token <- struct{}{}
+	s := &snapshotter{m: m, dir: m.core.Dir().ScratchDir(), turn: semaphore.NewWeighted(1)}
 	return s.take
 }
 
@@ -46,12 +45,10 @@ var errNoSpace = errors.New("not enough disk space to create a snapshot")
 
 // take waits for its turn and creates a snapshot.
 func (s *snapshotter) take(ctx context.Context) (server.SnapshotFile, error) {
-	select {
-	case <-s.token:
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if err := s.turn.Acquire(ctx, 1); err != nil {
+		return nil, err
 	}
-	defer func() { s.token <- struct{}{} }()
+	defer s.turn.Release(1)
 	f, err := s.make(ctx)
 	if err != nil {
 		return nil, err // not f, because a nil pointer in the interface would not be nil
@@ -89,12 +86,12 @@ func (s *snapshotter) make(ctx context.Context) (*etcdfile.Snapshot, error) {
 
 // checkSpace returns an error unless this many bytes fit on the disk beside the reserve of --min-free-bytes.
 func (s *snapshotter) checkSpace(bytes int64) error {
-	usage, err := s.fs.GetDiskUsage(s.fs.PathDir(s.dir))
+	usage, err := s.m.fs.GetDiskUsage(s.m.fs.PathDir(s.dir))
 	if err != nil {
 		return fmt.Errorf("check the free disk space: %w", err)
 	}
 	if need := uint64(bytes) + s.m.scratchReserve; usage.AvailBytes < need {
-		return fmt.Errorf("%w: it may take %d bytes, and %d are free in %s", errNoSpace, need, usage.AvailBytes, s.fs.PathDir(s.dir))
+		return fmt.Errorf("%w: it may take %d bytes, and %d are free in %s", errNoSpace, need, usage.AvailBytes, s.m.fs.PathDir(s.dir))
 	}
 	return nil
 }

@@ -160,24 +160,17 @@ func (m *Member) reportStartProgress(report func(awaited string)) (end func()) {
 	if report == nil {
 		return func() {}
 	}
-	ended := make(chan struct{})
+	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		ticker := time.NewTicker(progressInterval)
-		defer ticker.Stop()
-		for {
-			select {
-			case <-ticker.C:
-			case <-ended:
-				return
-			}
+		node.Every(ctx, node.SystemClock(), progressInterval, func() {
 			if m.startup.checkStuck() == nil {
 				report(m.startup.describe())
 			}
-		}
+		})
 	})
 	return func() {
-		close(ended)
+		cancel()
 		wg.Wait()
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/internal/config"
 	"holdfast/internal/lib/throttle"
 )
 
@@ -35,13 +36,8 @@ func Difference(ctx context.Context, r Resolver, listed, advertised []url.URL) s
 }
 
 // without returns the URLs of a that are not in b in the same spelling.
-func without(a, b []url.URL) (rest []url.URL) {
-	for _, u := range a {
-		if !slices.ContainsFunc(b, func(other url.URL) bool { return other.String() == u.String() }) {
-			rest = append(rest, u)
-		}
-	}
-	return rest
+func without(a, b []url.URL) []url.URL {
+	return slices.DeleteFunc(slices.Clone(a), func(u url.URL) bool { return slices.Contains(config.URLStrings(b), u.String()) })
 }
 
 // sameAddress reports whether two URLs have the same scheme and port and a common IP address.
@@ -93,10 +89,4 @@ func resolve(ctx context.Context, r Resolver, host string) ([]net.IP, error) {
 	return ips, err
 }
 
-func join(urls []url.URL) string {
-	texts := make([]string, len(urls))
-	for i, u := range urls {
-		texts[i] = u.String()
-	}
-	return strings.Join(texts, ", ")
-}
+func join(urls []url.URL) string { return strings.Join(config.URLStrings(urls), ", ") }

@@ -87,10 +87,7 @@ func FromDNS(ctx context.Context, r Resolver, d DNS) ([]config.InitialMember, er
 
 // nameByNumber names the other members by numbers, in the order of their URLs, and adds the calling member.
 func nameByNumber(me config.InitialMember, others []url.URL) []config.InitialMember {
-	slices.SortFunc(others, byText)
-	others = slices.CompactFunc(others, func(a, b url.URL) bool { return a.String() == b.String() })
-	slices.SortFunc(me.PeerURLs, byText)
-	me.PeerURLs = slices.CompactFunc(me.PeerURLs, func(a, b url.URL) bool { return a.String() == b.String() })
+	others, me.PeerURLs = config.SortURLs(others), config.SortURLs(me.PeerURLs)
 	members := []config.InitialMember{me}
 	next := 0
 	for _, u := range others {
@@ -103,8 +100,6 @@ func nameByNumber(me config.InitialMember, others []url.URL) []config.InitialMem
 	slices.SortFunc(members, func(a, b config.InitialMember) int { return strings.Compare(a.Name, b.Name) })
 	return members
 }
-
-func byText(a, b url.URL) int { return strings.Compare(a.String(), b.String()) }
 
 // addresses are the advertised URLs of the calling member with their resolved addresses.
 type addresses []address

@@ -29,16 +29,8 @@ import (
 //
 // The first keys to be created belong to the members. Later ones are refused.
 type Registry struct {
-	Endpoints []string
-	Token     string // identifies the new cluster; not empty
-
-	DialTimeout, RequestTimeout     time.Duration
-	KeepAliveTime, KeepAliveTimeout time.Duration
-
-	InsecureTransport, InsecureSkipVerify bool
-	CertFile, KeyFile, CAFile             string
-
-	User, Password string // without User there is no login
+	Settings *config.Config // those of --discovery-endpoints: how to connect and to log in there
+	Token    string         // identifies the new cluster; not empty
 
 	Logger *zap.Logger // nil logs nothing
 	// Retry is the pause before the first repetition of a failed request. Each further pause is
@@ -62,7 +54,7 @@ func Register(ctx context.Context, r Registry, id string, self config.InitialMem
 		return nil, fmt.Errorf("open a connection to --discovery-endpoints: %w", err)
 	}
 	defer client.Close()
-	v := registration{Registry: r, client: client, id: id, self: self}
+	v := registration{Registry: r, client: client, id: id}
 	if _, err := v.read(ctx); err != nil {
 		return nil, err
 	}
@@ -88,23 +80,24 @@ func Register(ctx context.Context, r Registry, id string, self config.InitialMem
 	}
 }
 
-// open returns a client for the cluster that holds the registry. As in etcdctl, User may be "name:password".
+// open returns a client for the cluster that holds the registry. As in etcdctl, the user may be "name:password".
 func (r *Registry) open(ctx context.Context) (*clientv3.Client, error) {
+	s := r.Settings
 	spec := clientv3.ConfigSpec{
-		Endpoints:        r.Endpoints,
-		RequestTimeout:   r.RequestTimeout,
-		DialTimeout:      r.DialTimeout,
-		KeepAliveTime:    r.KeepAliveTime,
-		KeepAliveTimeout: r.KeepAliveTimeout,
+		Endpoints:        s.DiscoveryEndpoints,
+		RequestTimeout:   s.DiscoveryRequestTimeout,
+		DialTimeout:      s.DiscoveryDialTimeout,
+		KeepAliveTime:    s.DiscoveryKeepAliveTime,
+		KeepAliveTimeout: s.DiscoveryKeepAliveTimeout,
 		Secure: &clientv3.SecureConfig{
-			Cert: r.CertFile, Key: r.KeyFile, Cacert: r.CAFile,
-			InsecureTransport: r.InsecureTransport, InsecureSkipVerify: r.InsecureSkipVerify,
+			Cert: s.DiscoveryCertFile, Key: s.DiscoveryKeyFile, Cacert: s.DiscoveryCAFile,
+			InsecureTransport: s.DiscoveryInsecureTransport, InsecureSkipVerify: s.DiscoveryInsecureSkipVerify,
 		},
 	}
-	if r.User != "" {
-		name, password, given := strings.Cut(r.User, ":")
+	if s.DiscoveryUser != "" {
+		name, password, given := strings.Cut(s.DiscoveryUser, ":")
 		if !given {
-			password = r.Password
+			password = s.DiscoveryPassword
 		}
 		spec.Auth = &clientv3.AuthConfig{Username: name, Password: password}
 	}
@@ -125,7 +118,6 @@ type registration struct {
 	Registry
 	client *clientv3.Client
 	id     string
-	self   config.InitialMember
 }
 
 // registryState is the state of the registry at a revision. records are in the order of their
@@ -193,7 +185,7 @@ func (v *registration) size(ctx context.Context) (size int, err error) {
 	}
 	if len(response.Kvs) == 0 {
 		return 0, operatorErrorf(ErrSize, "the size of the new cluster is not known at --discovery-endpoints: write it there, for "+
-			"example by \"%s\"", shell.Command("holdfast", "put", "--endpoints="+strings.Join(v.Endpoints, ","), key, "3"))
+			"example by \"%s\"", shell.Command("holdfast", "put", "--endpoints="+strings.Join(v.Settings.DiscoveryEndpoints, ","), key, "3"))
 	}
 	text := string(response.Kvs[0].Value)
 	if size, err = strconv.Atoi(text); err != nil || size < 1 || size > maxSize {
@@ -241,7 +233,7 @@ func decodeRecord(value []byte) (config.InitialMember, error) {
 func (v *registration) retry(ctx context.Context, what string, request func(ctx context.Context) error) error {
 	pause := v.Retry
 	for {
-		bounded, cancel := context.WithTimeout(ctx, v.RequestTimeout)
+		bounded, cancel := context.WithTimeout(ctx, v.Settings.DiscoveryRequestTimeout)
 		err := request(bounded)
 		cancel()
 		switch {
@@ -252,7 +244,7 @@ func (v *registration) retry(ctx context.Context, what string, request func(ctx 
 		case isPermanent(err):
 			return fmt.Errorf("%s at --discovery-endpoints: %w", what, err)
 		}
-		v.Logger.Warn("could not "+what+"; will retry", zap.Strings("discovery-endpoints", v.Endpoints), zap.Error(err), zap.Duration("after", pause))
+		v.Logger.Warn("could not "+what+"; will retry", zap.Strings("discovery-endpoints", v.Settings.DiscoveryEndpoints), zap.Error(err), zap.Duration("after", pause))
 		if !throttle.Sleep(ctx, pause) {
 			return fmt.Errorf("%s: %w", what, ctx.Err())
 		}
@@ -268,8 +260,6 @@ func (v *registration) await(ctx context.Context, revision int64) error {
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
 	changes := v.client.Watch(watching, v.prefix()+"members/", clientv3.WithPrefix(), clientv3.WithRev(revision))
-	timer := time.NewTimer(pollInterval)
-	defer timer.Stop()
 	select {
 	case response, ok := <-changes:
 		if !ok || response.Err() != nil {
@@ -277,7 +267,7 @@ func (v *registration) await(ctx context.Context, revision int64) error {
 			return ctx.Err()
 		}
 		return nil
-	case <-timer.C:
+	case <-time.After(pollInterval):
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("wait for the other members of the new cluster: %w", ctx.Err())

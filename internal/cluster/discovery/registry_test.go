@@ -35,8 +35,8 @@ func service(t *testing.T) (registry discovery.Registry, client *clientv3.Client
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { client.Close() })
-	return discovery.Registry{Endpoints: m.ClientEndpoints(), Token: "t", DialTimeout: 2 * time.Second, RequestTimeout: 5 * time.Second,
-		InsecureTransport: true, Retry: 10 * time.Millisecond}, client
+	return discovery.Registry{Settings: &config.Config{DiscoveryEndpoints: m.ClientEndpoints(), DiscoveryDialTimeout: 2 * time.Second,
+		DiscoveryRequestTimeout: 5 * time.Second, DiscoveryInsecureTransport: true}, Token: "t", Retry: 10 * time.Millisecond}, client
 }
 
 func member(t *testing.T, name string, port int) config.InitialMember {
@@ -126,8 +126,8 @@ func TestThroughRefuses(t *testing.T) {
 func TestThroughGivesUp(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	registry := discovery.Registry{Endpoints: []string{"127.0.0.1:1"}, Token: "t", DialTimeout: 50 * time.Millisecond, RequestTimeout: 50 * time.Millisecond,
-		InsecureTransport: true, Retry: time.Millisecond}
+	registry := discovery.Registry{Settings: &config.Config{DiscoveryEndpoints: []string{"127.0.0.1:1"}, DiscoveryDialTimeout: 50 * time.Millisecond,
+		DiscoveryRequestTimeout: 50 * time.Millisecond, DiscoveryInsecureTransport: true}, Token: "t", Retry: time.Millisecond}
 	if _, err := discovery.Register(ctx, registry, "id", member(t, "m", 2)); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("nobody answers: %v", err)
 	}

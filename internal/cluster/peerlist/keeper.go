@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/semaphore"
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/survey"
@@ -34,7 +35,7 @@ type Keeper struct {
 	removeAfter time.Duration
 	log         *zap.Logger
 
-	changing chan struct{}       // holds a value while a change is decided and made
+	changing *semaphore.Weighted // held while a change is decided and made
 	admitted map[string]admitted // the last admission of each URL; guarded by changing
 
 	mu struct {
@@ -53,7 +54,7 @@ type admitted struct {
 // NewKeeper returns the Keeper of the member that is listed as self. It removes members that have been unlisted and
 // silent for removeAfter.
 func NewKeeper(n *node.Node, list List, self string, removeAfter time.Duration, log *zap.Logger) *Keeper {
-	return &Keeper{node: n, list: list, self: self, removeAfter: removeAfter, log: log, changing: make(chan struct{}, 1), admitted: map[string]admitted{}}
+	return &Keeper{node: n, list: list, self: self, removeAfter: removeAfter, log: log, changing: semaphore.NewWeighted(1), admitted: map[string]admitted{}}
 }
 
 // Lists reports whether the list has a member.
@@ -116,12 +117,10 @@ func (k *Keeper) Run(ctx context.Context) {
 
 // remove removes an unwanted member, unless an admission is under way. That may remove the same member.
 func (k *Keeper) remove(ctx context.Context, m member.Member) {
-	select {
-	case k.changing <- struct{}{}:
-		defer func() { <-k.changing }()
-	default:
+	if !k.changing.TryAcquire(1) {
 		return
 	}
+	defer k.changing.Release(1)
 	log := k.log.With(zap.Stringer("member", m.ID), zap.String("name", m.Name), zap.Strings("peer-urls", m.PeerURLs))
 	if err := k.change(ctx, command.MemberChange{Steps: []command.MemberStep{{Op: command.RemoveMember, ID: m.ID}}}); err == nil {
 		log.Info("removed a member that is unreachable and no longer listed")
@@ -155,12 +154,10 @@ func (k *Keeper) takeListedURL(ctx context.Context, r member.Roll) error {
 
 // Admit makes a newcomer a learner, or returns why not. The caller has checked that the request comes from its URL.
 func (k *Keeper) Admit(ctx context.Context, request survey.Request) (survey.Admission, error) {
-	select {
-	case k.changing <- struct{}{}:
-		defer func() { <-k.changing }()
-	case <-ctx.Done():
-		return survey.Admission{}, ctx.Err()
+	if err := k.changing.Acquire(ctx, 1); err != nil {
+		return survey.Admission{}, err
 	}
+	defer k.changing.Release(1)
 	n := k.node
 	r, _, err := k.roll()
 	if err == nil {

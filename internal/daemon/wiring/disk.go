@@ -1,6 +1,7 @@
 package wiring
 
 import (
+	"cmp"
 	"time"
 
 	"go.uber.org/zap"
@@ -43,15 +44,9 @@ func (m *Member) postponeMerge(closing <-chan struct{}) {
 // for the log before the store is flushed, the memtables (there may be six), and a quarter for a
 // compaction into the first level. Disks of 2 GiB or more get the largest files.
 func (s *Sizes) fit(reserve uint64) {
-	setDefault(&s.SegmentBytes, int64(reserve/16))
-	setDefault(&s.MemTableBytes, reserve/16)
-	setDefault(&s.FlushLogBytes, int64(reserve/4))
-	setDefault(&s.LevelBytes, int64(reserve/4))
-	setDefault(&s.KeepLogBytes, int64(reserve))
-}
-
-func setDefault[T int64 | uint64](size *T, otherwise T) {
-	if *size == 0 {
-		*size = otherwise
-	}
+	s.SegmentBytes = cmp.Or(s.SegmentBytes, int64(reserve/16))
+	s.MemTableBytes = cmp.Or(s.MemTableBytes, reserve/16)
+	s.FlushLogBytes = cmp.Or(s.FlushLogBytes, int64(reserve/4))
+	s.LevelBytes = cmp.Or(s.LevelBytes, int64(reserve/4))
+	s.KeepLogBytes = cmp.Or(s.KeepLogBytes, int64(reserve))
 }

@@ -244,8 +244,6 @@ func (m *Member) open() error {
 			},
 			Release: func() error { return stores.Locked(dir.EndQuarantine) },
 		},
-		ScrubInterval: c.ScrubInterval,
-		ScrubBytes:    c.ScrubBytes,
 	})
 	m.node = node.New(node.Config{
 		Settings:        *c,
@@ -331,10 +329,8 @@ func (m *Member) openData() (err error) {
 	if err := m.db.ForgetAdoption(); err != nil {
 		return withAdvice(err)
 	}
-	if m.state, err = m.openMachine(m.db, machine.Options{Undoing: m.undoing()}); err != nil {
-		return err
-	}
-	return nil
+	m.state, err = m.openMachine(m.db, machine.Options{Undoing: m.undoing()})
+	return err
 }
 
 // openDir opens and locks the data directory.

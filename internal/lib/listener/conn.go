@@ -89,7 +89,7 @@ type peerAddress struct {
 }
 
 // Kind returns Options.Kind of the port that accepted the connection.
-func (c *Conn) Kind() int { return c.port.kind }
+func (c *Conn) Kind() int { return c.port.o.Kind }
 
 // FromContext returns the connection that carries the call of ctx. It returns false if no Port accepted that
 // connection.

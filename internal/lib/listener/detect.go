@@ -26,12 +26,11 @@ var (
 // among the connections of unknown protocol, which may be evicted for others. withinLimit is false if the client's
 // address has too many connections; the client is then refused in its own protocol.
 func (p *Port) dispatch(conn *Conn, g *pendingConn, withinLimit bool) {
-	defer p.work.Done()
 	_ = conn.SetDeadline(time.Now().Add(p.detectTimeout))
 	to, err := p.detect(conn, g)
 	var servePeer func()
 	if err == nil && to == nil {
-		servePeer, err = p.peers.Identify(conn.Bare(), conn)
+		servePeer, err = p.o.Peers.Identify(conn.Bare(), conn)
 	}
 	if evicted := p.pending.remove(g, err == nil); evicted {
 		err = errEvicted
@@ -69,14 +68,14 @@ func (p *Port) detect(conn *Conn, g *pendingConn) (*branch, error) {
 	}
 	conn.raw.peeked = first[:]
 	switch handshake := first[0] == handshakeRecord; {
-	case p.peers != nil && handshake && p.tlsConfig == nil:
+	case p.o.Peers != nil && handshake && p.o.TLS == nil:
 		return nil, errPeerTLS
-	case p.tlsConfig == nil || !handshake && p.plain:
+	case p.o.TLS == nil || !handshake && p.o.Plain:
 		return p.detectPlain(conn)
-	case p.peers != nil && !handshake:
+	case p.o.Peers != nil && !handshake:
 		return nil, errPeerPlain
 	}
-	secure := tls.Server(conn.raw, p.tlsConfig)
+	secure := tls.Server(conn.raw, p.o.TLS)
 	p.pending.acquireWorker(g)
 	conn.raw.handshaking = g
 	err := secure.HandshakeContext(p.handshakes)
@@ -86,16 +85,16 @@ func (p *Port) detect(conn *Conn, g *pendingConn) (*branch, error) {
 		if notTLS, ok := errors.AsType[tls.RecordHeaderError](err); ok && notTLS.Conn != nil {
 			writeTLSRequired(notTLS.Conn)
 		}
-		if p.peers != nil {
+		if p.o.Peers != nil {
 			err = fmt.Errorf("TLS: %w", err)
 		}
 		return nil, err
 	}
 	conn.Conn = secure
-	if p.onHandshake != nil {
-		p.onHandshake(secure)
+	if p.o.Secured != nil {
+		p.o.Secured(secure)
 	}
-	if p.peers != nil {
+	if p.o.Peers != nil {
 		return p.detectPlain(conn)
 	}
 	switch secure.ConnectionState().NegotiatedProtocol {
@@ -113,7 +112,7 @@ func (p *Port) detect(conn *Conn, g *pendingConn) (*branch, error) {
 // detectPlain detects the protocol from the first bytes of conn.
 func (p *Port) detectPlain(conn *Conn) (*branch, error) {
 	first := make([]byte, len(clientPreface))
-	if p.peers != nil {
+	if p.o.Peers != nil {
 		first = first[:1]
 	}
 	n := 0
@@ -128,7 +127,7 @@ func (p *Port) detectPlain(conn *Conn) (*branch, error) {
 		return nil, err
 	}
 	conn.peeked = first[:n]
-	if p.peers != nil && first[0] == p.peers.First {
+	if p.o.Peers != nil && first[0] == p.o.Peers.First {
 		return nil, nil
 	}
 	if string(first[:n]) == clientPreface {

@@ -25,7 +25,7 @@ func secured(t *testing.T) (*servertest.Authority, *tls.Config) {
 func TestRushOfHonestClients(t *testing.T) {
 	ca, config := secured(t)
 	s, _ := run(t, 1000, func(s *Port) {
-		s.tlsConfig, s.plain, s.detectTimeout = config, false, time.Minute
+		s.o.TLS, s.o.Plain, s.detectTimeout = config, false, time.Minute
 		s.pending = newPendingConns(40, 30, 2)
 	})
 	const clients = 300
@@ -60,7 +60,7 @@ func TestRushOfHonestClients(t *testing.T) {
 func TestHandshakeDeadline(t *testing.T) {
 	_, config := secured(t)
 	s, _ := run(t, 100, func(s *Port) {
-		s.tlsConfig, s.plain, s.detectTimeout = config, false, 300*time.Millisecond
+		s.o.TLS, s.o.Plain, s.detectTimeout = config, false, 300*time.Millisecond
 	})
 	conn := connect(t, s, "\x16\x03\x01\x02\x00\x01")
 	done := make(chan struct{})
@@ -83,7 +83,7 @@ func TestHandshakeDeadline(t *testing.T) {
 // Stopping does not wait for handshakes (P5).
 func TestStopsDuringHandshakes(t *testing.T) {
 	_, config := secured(t)
-	s, stop := run(t, 100, func(s *Port) { s.tlsConfig, s.plain, s.detectTimeout = config, false, time.Hour })
+	s, stop := run(t, 100, func(s *Port) { s.o.TLS, s.o.Plain, s.detectTimeout = config, false, time.Hour })
 	silent, half := connect(t, s, ""), connect(t, s, "\x16\x03\x01\x02\x00\x01")
 	waitUntil(t, "both are in the lobby", func() bool {
 		s.pending.mu.Lock()

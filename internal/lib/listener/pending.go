@@ -232,16 +232,9 @@ func addressOf(client net.Addr) netip.Addr {
 	if !ok {
 		return netip.Addr{}
 	}
-	a, ok := netip.AddrFromSlice(tcp.IP)
-	if !ok {
-		return netip.Addr{}
-	}
-	if a = a.Unmap(); a.Is6() {
-		prefix, err := a.Prefix(64)
-		if err != nil {
-			return netip.Addr{}
-		}
-		return prefix.Addr()
+	a := tcp.AddrPort().Addr().Unmap()
+	if a.Is6() {
+		return netip.PrefixFrom(a, 64).Masked().Addr()
 	}
 	return a
 }

@@ -85,17 +85,11 @@ type Peers struct {
 
 // Port sorts the connections of one listener by protocol.
 type Port struct {
-	base        net.Listener
-	tlsConfig   *tls.Config // nil if no client speaks TLS
-	plain       bool        // clients may connect without TLS
-	onHandshake func(*tls.Conn)
-	log         *zap.Logger
-	http1       *branch
-	http2       *branch
-	mixed       *branch // HTTP/2 clients that also offered HTTP/1; equals http2 unless Options.Mixed is set
-	refuseHTTP2 func(conn io.ReadWriter, words string)
-	kind        int
-	peers       *Peers // nil for a client port
+	base  net.Listener
+	o     Options
+	http1 *branch
+	http2 *branch
+	mixed *branch // HTTP/2 clients that also offered HTTP/1; equals http2 unless Options.Mixed is set
 
 	detectTimeout time.Duration
 	handshakes    context.Context
@@ -122,13 +116,7 @@ func New(base net.Listener, o Options) *Port {
 	o.MaxConnections, o.MaxHandshakes = cmp.Or(o.MaxConnections, math.MaxInt32), cmp.Or(o.MaxHandshakes, math.MaxInt32)
 	p := &Port{
 		base:          base,
-		tlsConfig:     o.TLS,
-		plain:         o.Plain,
-		onHandshake:   o.Secured,
-		log:           o.Log,
-		refuseHTTP2:   o.RefuseHTTP2,
-		kind:          o.Kind,
-		peers:         o.Peers,
+		o:             o,
 		rejections:    RejectionLog{Period: time.Second},
 		detectTimeout: HandshakeTimeout,
 		handshakes:    context.Background(),
@@ -145,7 +133,7 @@ func New(base net.Listener, o Options) *Port {
 		p.pending.evictAtOnce, p.detectTimeout, p.handshakes = true, o.Peers.Timeout, o.Peers.Context
 	}
 	if o.Mixed {
-		p.tlsConfig, p.mixed = recordALPN(o.TLS), p.newBranch()
+		p.o.TLS, p.mixed = recordALPN(o.TLS), p.newBranch()
 	}
 	return p
 }
@@ -192,8 +180,7 @@ func (p *Port) Run() error {
 			_ = conn.Close()
 			return nil
 		}
-		p.work.Add(1)
-		go p.dispatch(conn, g, withinLimit)
+		p.work.Go(func() { p.dispatch(conn, g, withinLimit) })
 	}
 }
 

@@ -44,12 +44,12 @@ const clientRejected = "rejected connection on client endpoint"
 // has no TLS, or if the connection ended before the client sent anything, which is usually a health probe.
 func (p *Port) logRejected(conn *Conn, err error) {
 	switch from := conn.raw.RemoteAddr(); {
-	case p.peers != nil:
-		p.peers.Rejected(from, err)
-	case p.tlsConfig == nil || errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF) && len(conn.raw.peeked) == 0:
-		p.log.Debug("a connection closed before it sent a request", zap.Stringer("remote-addr", from), zap.Error(err))
+	case p.o.Peers != nil:
+		p.o.Peers.Rejected(from, err)
+	case p.o.TLS == nil || errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF) && len(conn.raw.peeked) == 0:
+		p.o.Log.Debug("a connection closed before it sent a request", zap.Stringer("remote-addr", from), zap.Error(err))
 	default:
-		p.rejections.Warn(p.log, clientRejected, from, err)
+		p.rejections.Warn(p.o.Log, clientRejected, from, err)
 	}
 }
 
@@ -65,12 +65,12 @@ func writeTLSRequired(conn net.Conn) {
 func (p *Port) refuse(conn *Conn, to *branch) {
 	defer conn.Close()
 	message := fmt.Sprintf("too many connections from this address: one address may have %d of the %d that this member serves; close some, or share one", p.maxPerAddress, cap(p.slots))
-	p.rejections.Warn(p.log, clientRejected, conn.raw.RemoteAddr(), errors.New(message))
+	p.rejections.Warn(p.o.Log, clientRejected, conn.raw.RemoteAddr(), errors.New(message))
 	_ = conn.SetDeadline(time.Now().Add(time.Second))
 	if to == p.http1 {
 		_, _ = fmt.Fprintf(conn, "HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s\n", len(message)+1, message)
 	} else {
-		p.refuseHTTP2(conn, message)
+		p.o.RefuseHTTP2(conn, message)
 	}
 	// Closing a connection with unread data would reset it, and the client might not see the
 	// answer. So the rest is read first.

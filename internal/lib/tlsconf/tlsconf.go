@@ -26,6 +26,7 @@
 package tlsconf
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -116,12 +117,7 @@ var ErrFiles = errors.New("the TLS files cannot be used")
 
 // New reads the files and returns a Builder. The error wraps ErrFiles.
 func New(o Options) (*Builder, error) {
-	if o.Logger == nil {
-		o.Logger = zap.NewNop()
-	}
-	if o.MinVersion < tls.VersionTLS12 {
-		o.MinVersion = tls.VersionTLS12
-	}
+	o.Logger, o.MinVersion = cmp.Or(o.Logger, zap.NewNop()), max(o.MinVersion, tls.VersionTLS12)
 	b := &Builder{o: o, resolver: net.DefaultResolver}
 	b.mu.files = make([]*watchedFile, fileCount)
 	for i, path := range []string{o.CertFile, o.KeyFile, o.CallCertFile, o.CallKeyFile, o.TrustedCAFile, o.CRLFile, o.SecretFile} {
