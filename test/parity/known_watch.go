@@ -25,7 +25,7 @@ var watchKnown = []Known{
 	{
 		Name: "prev_kv of a change at the compacted revision",
 		Reason: "etcd looks the version before up when it sends the event, and finds that it is compacted. Holdfast sends what the event itself still knows: " +
-			"it has the version before as long as the event is among the recent ones.",
+			"a watcher that began before the compaction may get the version before.",
 		Excuses: func(s *State, _ Operation, d Difference, left, right Answer) bool {
 			var at int
 			if _, err := fmt.Sscanf(d.Path, "[%d].events[0].prev_kv", &at); err != nil || !strings.HasSuffix(d.Path, "prev_kv") || d.Left != "absent" || at >= len(right.Messages) {

@@ -62,3 +62,22 @@ func TestNewKeyHasNoVersionBefore(t *testing.T) {
 		}
 	}
 }
+
+// A watcher that starts at the compacted revision gets that change without its previous version,
+// even if the ring has it. The next change has its previous version.
+func TestCompactedPreviousVersionIsNotSent(t *testing.T) {
+	w := newWorld(t, mvcc.Options{}, Options{}).run()
+	w.reader(t).watch(Request{ID: 1, Interval: point("k"), PrevKV: true})
+	for _, value := range []string{"2", "3", "4"} {
+		w.do(w.put(value, "k"))
+	}
+	w.compact(3)
+	late := w.reader(t)
+	got := late.watch(Request{ID: 1, Interval: point("k"), PrevKV: true, Start: 3})
+	for len(got.changes) < 2 && !got.canceled {
+		late.take()
+	}
+	if c := got.changes; len(c) != 2 || c[0].existed || c[1].before != "3" {
+		t.Errorf("the changes are %v", c)
+	}
+}

@@ -198,6 +198,10 @@ func (h *Hub) startWatcher(w *Watcher, rev ident.Revision) (lags bool) {
 		h.cancelCompacted(w, compacted)
 		return false
 	default:
+		if w.prevKV && w.start == compacted {
+			// The previous versions are compacted, but the ring may have them. Kubernetes expects none.
+			h.mu.ring.noPrevKV = max(h.mu.ring.noPrevKV, compacted)
+		}
 		w.next = w.start
 		s.setState(w, lagging)
 		if !h.promote(w) {

@@ -17,7 +17,7 @@ type ring struct {
 	limit     int64
 	maxBytes  int64
 	needed    ident.Revision // watchers that lag a little continue here or later; 0 means that there are none
-	noPrevKV  ident.Revision // latest revision pushed without the previous versions of its keys
+	noPrevKV  ident.Revision // latest revision whose previous versions are missing, or must not be sent
 }
 
 // retainTimeout is how long the ring keeps a revision for watchers that need it. A client that does not
