@@ -1,6 +1,6 @@
 # "make help" lists the targets. docs/dev/testing.md describes those that test.
 
-.PHONY: build serve release help test integration lint race fuzz crash sim chaos soak damage healing upgrade faults parity etcds etcd kube kubeadm chart patroni proxies s3 bench coverage careless memory browse console tabs
+.PHONY: build serve release help test integration lint race fuzz crash sim chaos soak damage healing upgrade faults parity etcds etcd robustness kubestorage kube kubeadm chart patroni proxies s3 bench coverage careless memory browse console tabs
 
 ##@ Build and run
 
@@ -72,6 +72,12 @@ etcds: ## migration from every version of etcd and back: ETCDS ("3.4 3.5 3.6 3.7
 
 etcd: ## etcd's own end-to-end tests against Holdfast: ETCD_TESTS, a regular expression (all, an hour), each for ETCD_SECONDS (300) at most
 	@scripts/etcd.sh
+
+robustness: ## etcd's robustness checker on three members under faults, as root: ROBUSTNESS_SCENARIOS (200)
+	@scripts/robustness.sh
+
+kubestorage: ## Kubernetes' own storage tests against Holdfast: APISERVERS ("v0.37.4 v0.38.0"), versions of k8s.io/apiserver
+	@scripts/kubestorage.sh
 
 kube: ## KUBE_SECONDS (60) of load from two apiservers; KUBE_PEER=etcd for comparison
 	cd test/kube && KUBE_SECONDS=$${KUBE_SECONDS:-60} go test -count=1 -v -timeout 4h ./...

@@ -5,7 +5,7 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    - cron: "17 4 * * 1" # for new vulnerabilities in unchanged code
+    - cron: "17 4 * * 1" # for others' test suites, and for new vulnerabilities in unchanged code
 
 permissions:
   contents: read
@@ -27,6 +27,24 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
+
+  suites:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [kubestorage, robustness]
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --init
+    env:
+      GOTOOLCHAIN: auto # Kubernetes 1.38 needs Go 1.27
+    steps:
+      - uses: actions/checkout@v5
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: make ${{ matrix.target }}
 
   vulnerabilities:
     runs-on: ubuntu-latest

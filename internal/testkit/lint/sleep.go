@@ -24,6 +24,7 @@ var sleepers = map[string]string{
 	"test/parity/journey_test.go":          anyMoment,
 	"test/parity/journey_ledger_test.go":   anyMoment,
 	"test/parity/killcutover_test.go":      anyMoment,
+	"test/robustness/faults_test.go":       anyMoment,
 }
 
 const (
