@@ -2,6 +2,7 @@ package jsonapi
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 
@@ -56,7 +57,9 @@ func (g *Gateway) forwardStream(ctx context.Context, out runtime.Marshaler, w ht
 		for {
 			a := newAnswer(of)
 			if err := receive(a); err != nil || a.body == nil {
-				setRetryAfter(w, err)
+				if err != nil && !errors.Is(err, io.EOF) {
+					prepareError(w, r, err)
+				}
 				return a.Message, err
 			}
 			lines.written = true

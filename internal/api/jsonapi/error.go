@@ -6,11 +6,14 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // errorBody is the body of an error response. Newer clients read message and code, older ones error.
@@ -21,7 +24,7 @@ type errorBody struct {
 }
 
 // writeError answers a request that has failed.
-func writeError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, _ *http.Request, err error) {
+func writeError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error) {
 	var routed *runtime.HTTPStatusError
 	if errors.As(err, &routed) {
 		s := status.Convert(routed.Err)
@@ -29,16 +32,27 @@ func writeError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w h
 		return
 	}
 	s := status.Convert(err)
-	setRetryAfter(w, err)
+	prepareError(w, r, err)
 	writeErrorBody(w, runtime.HTTPStatusFromCode(s.Code()), s.Code(), s.Message())
 }
 
-// setRetryAfter sets the header Retry-After if err says that the request had no effect and may be repeated.
-func setRetryAfter(w http.ResponseWriter, err error) {
-	var refusal interface{ RetryAfter() time.Duration }
-	if errors.As(err, &refusal) {
-		w.Header().Set("Retry-After", strconv.Itoa(int(refusal.RetryAfter().Seconds())))
+// prepareError sets the headers of a response that reports err. Retry-After says that the request had no effect and may
+// be repeated.
+func prepareError(w http.ResponseWriter, r *http.Request, err error) {
+	if isClientStream(r.URL.Path) && r.ProtoMajor == 1 {
+		w.Header().Set("Connection", "close") // net/http panics if it reuses a full-duplex connection with an unread body
 	}
+	var refusal interface{ RetryAfter() time.Duration }
+	if !errors.As(err, &refusal) {
+		return
+	}
+	if strings.HasPrefix(r.UserAgent(), "Patroni/") {
+		// Patroni 3 tries another member only if the connection fails. After 503 it stays, and demotes its primary. It
+		// also opens its watch again without a pause.
+		throttle.Sleep(r.Context(), refusal.RetryAfter())
+		panic(http.ErrAbortHandler)
+	}
+	w.Header().Set("Retry-After", strconv.Itoa(int(refusal.RetryAfter().Seconds())))
 }
 
 // writeErrorBody writes an errorBody with the HTTP status answer.

@@ -236,10 +236,21 @@ func TestUnhealthyOverJSON(t *testing.T) {
 		if r.StatusCode != http.StatusServiceUnavailable || r.Header.Get("Retry-After") != retryAfter {
 			t.Errorf("%s: %s, with Retry-After %q", path, r.Status, r.Header.Get("Retry-After"))
 		}
+		if stream := path != "/v3/kv/put"; r.Close != stream {
+			t.Errorf("%s: the connection is closed: %v", path, r.Close)
+		}
 	}
 	check("/v3/kv/put", `{"key":"YQ=="}`, "1")
 	check("/v3/watch", `{"create_request":{"key":"YQ=="}}`, "1")
 	check("/v3/lease/keepalive", `{"ID":"1"}`, "1")
+	for _, path := range []string{"/v3/kv/put", "/v3/watch"} { // Patroni leaves a member only if its connection fails
+		r, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, web.URL+path, strings.NewReader(`{"key":"YQ=="}`))
+		r.Header.Set("User-Agent", "Patroni/3.0.2 Python/3.11.2 Linux")
+		if a, err := web.Client().Do(r); err == nil {
+			a.Body.Close()
+			t.Errorf("%s: Patroni gets %s", path, a.Status)
+		}
+	}
 	state.set(health.State{})
 	check("/v3/kv/put", `{"key":"YQ=="}`, "")
 }
