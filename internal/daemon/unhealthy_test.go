@@ -295,6 +295,26 @@ func TestOneUnhealthyMemberInOtherSettingsIntegration(t *testing.T) {
 	}
 }
 
+// A member whose links come and go keeps its clients away for longer each time, and soon also in between.
+func TestFlappingLinks(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := startFaultyCluster(t)
+		for range 8 {
+			c.Isolate(c.follower)
+			time.Sleep(3 * time.Second)
+			c.Net.HealAll()
+			time.Sleep(time.Second)
+		}
+		if returns := c.follower.Logs.FilterMessage("this member is healthy again").Len(); returns > 3 {
+			t.Errorf("it has taken its clients back %d times", returns)
+		}
+		time.Sleep(5 * time.Second)
+		if state, _ := c.follower.Node().Health(); state.TurnsAway {
+			t.Errorf("after the last fault its state is %+v", state)
+		}
+	})
+}
+
 // With --turn-clients-away=false the member keeps its clients, and their requests fail for as long as the fault lasts.
 func TestUnhealthyMemberKeepsClients(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {

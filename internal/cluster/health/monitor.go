@@ -58,7 +58,8 @@ type Monitor struct {
 	resumedAt time.Duration // when the process last went on after a pause
 
 	facts              Facts
-	peers              []*peer // ordered by id
+	ledTerm            ident.Term // the last term in which this member knew a leader
+	peers              []*peer    // ordered by id
 	log, applier, loop stall
 	pauses             []time.Duration // the ends of the last pauses of the loop, in the caller's time
 
@@ -126,8 +127,10 @@ func (m *Monitor) Update(now time.Duration, f Facts) State {
 		m.resumedAt = m.now
 	}
 	m.updated = now
-	if f.Leader != 0 && (f.Leader != m.facts.Leader || f.Term != m.facts.Term) && m.state.Fault == CutOff && !m.state.MajorityElsewhere {
-		m.graceUntil = m.now + m.patience // the majority is back, and raft has learned that before the reports show it
+	if f.Leader != 0 && f.Term != m.ledTerm {
+		if m.ledTerm = f.Term; m.state.Fault == CutOff && !m.state.MajorityElsewhere {
+			m.graceUntil = m.now + m.patience // the majority is back, and raft has learned that before the reports show it
+		}
 	}
 	if m.facts.Ticked != 0 && f.Ticked-m.facts.Ticked > max(3*m.tick, m.patience/4) {
 		m.pauses = append(m.pauses[max(0, len(m.pauses)-manyPauses+1):], now)
@@ -141,9 +144,9 @@ func (m *Monitor) Update(now time.Duration, f Facts) State {
 
 	next := m.decide()
 	switch {
-	case m.state.MajorityElsewhere && !next.MajorityElsewhere:
+	case m.state.TurnsAway && !next.TurnsAway:
 		m.calmAt = m.now + relapse*m.patience
-	case m.state.MajorityElsewhere || !next.MajorityElsewhere:
+	case m.state.TurnsAway || !next.TurnsAway:
 	case m.now < m.calmAt:
 		m.hold = min(max(2*m.hold, m.patience), maxHold*m.patience)
 	case next.Fault.OfLinks():
@@ -163,7 +166,7 @@ func (m *Monitor) decide() State {
 	stalled, lasted := m.stalled()
 	cut := m.linkFault()
 	fault := cmp.Or(cut, stalled, m.state.Fault)
-	if cut != None || m.state.MajorityElsewhere {
+	if cut != None || m.state.TurnsAway {
 		lasted = maxWaiting // no need to prove a stall again
 	}
 	if fault != None && m.othersServe(fault, lasted) {
@@ -181,8 +184,8 @@ func (m *Monitor) decide() State {
 	case stalled != None && word:
 		m.found = stalled
 		return State{stalled, true, true}
-	case m.state.MajorityElsewhere && word && (m.now < m.holdUntil || m.lags()):
-		return m.state
+	case m.state.TurnsAway && word && (m.now < m.holdUntil || m.state.MajorityElsewhere && m.lags()):
+		return State{m.state.Fault, true, true}
 	case m.log.lasted >= logOverdue*m.patience:
 		m.found = LogStalled
 	}
