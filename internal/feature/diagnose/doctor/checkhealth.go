@@ -52,18 +52,42 @@ func (f *facts) checkForeignPeers(r *findingList, members []*endpointState) bool
 // checkHealth reports members that have stalled, and cut links between members that run. A link counts only if both
 // ends say so, because one end alone may not have noticed yet that the other has started.
 func (f *facts) checkHealth(r *findingList, members []*endpointState) {
-	for i, m := range members {
+	cut := map[*endpointState][]*endpointState{}
+	for _, m := range members {
 		if fault := m.fault(); fault != health.None && !fault.OfLinks() {
 			r.add("member-stalled", "name", f.nameAt(m), "reason", health.State{Fault: fault}.Reason())
 		}
-		var cut []string
-		for _, other := range members[i+1:] {
+		for _, other := range members {
 			if m.hasLost(other) && other.hasLost(m) && !m.findsForeign(other.id) && !other.findsForeign(m.id) {
-				cut = append(cut, f.nameAt(other))
+				cut[m] = append(cut[m], other)
 			}
 		}
-		if slices.Sort(cut); len(cut) > 0 {
-			r.add("link-cut", "name", f.nameAt(m), "others", enumerate(cut))
+	}
+	// Each link is reported once, under the end that has lost more links.
+	members = slices.SortedStableFunc(slices.Values(members), func(a, b *endpointState) int { return len(cut[b]) - len(cut[a]) })
+	for i, m := range members {
+		var names []string
+		for _, other := range cut[m] {
+			if slices.Contains(members[i+1:], other) {
+				names = append(names, f.nameAt(other))
+			}
+		}
+		if slices.Sort(names); len(names) == 1 {
+			r.add("link-cut", "name", f.nameAt(m), "others", names[0])
+		} else if len(names) > 1 {
+			r.add("link-cut", "name", f.nameAt(m), "others", "each of "+enumerate(names))
 		}
 	}
+}
+
+// writesStall reports whether the voters that run are a majority only together with some whose log has stalled.
+func (f *facts) writesStall() bool {
+	voters, missing := f.votes()
+	stalled := 0
+	for _, m := range f.members {
+		if at := f.stateOf(m.ID); !m.IsLearner && at != nil && (at.fault() == health.LogStalled || at.fault() == health.LoopStalled) {
+			stalled++
+		}
+	}
+	return stalled > 0 && voters-len(missing)-stalled <= voters/2
 }

@@ -18,9 +18,14 @@ func TestHealthOfMembers(t *testing.T) {
 	if s.Verdict.Health != Degraded || s.Verdict.Sentence != stalled || s.Members[1].Stalled != "log-stalled" {
 		t.Errorf("a stalled log: %+v, %+v", s.Verdict, s.Members[1])
 	}
+	s = summary("", `holdfast_health_fault{fault="log-stalled"} 1`, `holdfast_health_fault{fault="log-stalled"} 1`)
+	if s.Verdict.Health != Unavailable || s.Verdict.Sentence != stalled+" Too few voting members are left: nothing can be written." {
+		t.Errorf("two stalled logs: %+v", s.Verdict)
+	}
 
 	const lost2, lost3 = `holdfast_peer_link_lost{To="2"} 1`, `holdfast_peer_link_lost{To="3"} 1`
 	expect(t, summary("", lost3, lost2).Findings, "link-cut", "The link between m2 and m3 does not work.")
+	expect(t, summary(lost3, lost3, lost2+"\n"+`holdfast_peer_link_lost{To="1"} 1`).Findings, "link-cut", "The link between m3 and each of m1 and m2 does not work.")
 	absent(t, summary("", lost3).Findings, "link-cut") // m3 has just started
 
 	const foreign = "\nholdfast_peer_foreign{To=\"1\"} 1\nholdfast_peer_foreign{To=\"2\"} 1"

@@ -17,7 +17,7 @@ const (
 	Healthy     Health = "healthy"     // there are no findings
 	Warnings    Health = "warning"     // there are only warnings
 	Degraded    Health = "degraded"    // there is an error, but no sign that the quorum is lost
-	Unavailable Health = "unavailable" // no member that answers has a quorum
+	Unavailable Health = "unavailable" // no member that answers has a quorum, or too many of them have stalled
 	Unknown     Health = "unknown"     // no member has told its state
 )
 
@@ -78,7 +78,7 @@ func (f *facts) judge(r *findingList) Verdict {
 		v.Steps = append([]Step{{Text: advicePeersExpired}}, v.Steps...)
 	}
 	switch {
-	case leaderless:
+	case leaderless || f.writesStall():
 		v.Health = Unavailable
 	case len(f.responding()) == 0 && first.ID != "quarantined":
 		v.Health = Unknown
@@ -96,6 +96,9 @@ func (f *facts) judge(r *findingList) Verdict {
 		v.Sentence = first.Sentence
 	case first.ID != "member-silent" || len(r.steps[first]) == 1:
 		v.Sentence = first.Sentence + " " + v.Sentence
+	}
+	if !leaderless && f.writesStall() {
+		v.Sentence += " Too few voting members are left: nothing can be written."
 	}
 	if other := r.find("no-leader"); leaderless && len(f.responding()) == 0 && other != nil && *other != first {
 		v.Sentence = other.Sentence + " " + v.Sentence
