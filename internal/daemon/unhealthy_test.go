@@ -315,6 +315,30 @@ func TestFlappingLinks(t *testing.T) {
 	})
 }
 
+// A client with one endpoint, as kubeadm sets up an apiserver, only waits while its member's disk stalls for a moment.
+func TestShortStallsWithOneEndpoint(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := startFaultyCluster(t)
+		client := c.Client(c.follower)
+		var puts sync.WaitGroup
+		for n := range 600 {
+			switch n % 200 {
+			case 20:
+				c.follower.StallDisk()
+			case 52:
+				c.follower.ResumeDisk()
+			}
+			puts.Go(func() {
+				if _, err := client.Put(t.Context(), "key", "value"); err != nil {
+					t.Errorf("put %d: %v", n, err)
+				}
+			})
+			time.Sleep(50 * time.Millisecond)
+		}
+		puts.Wait()
+	})
+}
+
 // With --turn-clients-away=false the member keeps its clients, and their requests fail for as long as the fault lasts.
 func TestUnhealthyMemberKeepsClients(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {

@@ -37,8 +37,7 @@ const (
 	pausesLast   = 5  // how long a pause of the loop counts
 	logOverdue   = 5  // a stall of the log is a fault after so long, even if no other member is better off
 	maxAllowance = 10 // the most that a stall may outlast that of a peer; also how long the peer's stall is remembered
-	relapse      = 30 // a fault that returns within this time keeps clients away for longer
-	maxHold      = 4
+	maxHold      = 4  // the longest time for which clients stay away after a fault; one that returns sooner is a relapse
 )
 
 // manyPauses is the number of recent pauses with which a member keeps missing its ticks.
@@ -145,14 +144,12 @@ func (m *Monitor) Update(now time.Duration, f Facts) State {
 	next := m.decide()
 	switch {
 	case m.state.TurnsAway && !next.TurnsAway:
-		m.calmAt = m.now + relapse*m.patience
+		m.calmAt = m.now + maxHold*m.patience
 	case m.state.TurnsAway || !next.TurnsAway:
 	case m.now < m.calmAt:
 		m.hold = min(max(2*m.hold, m.patience), maxHold*m.patience)
-	case next.Fault.OfLinks():
-		m.hold = 0 // reports in both directions show that a link works again
 	default:
-		m.hold = m.patience // a single finished write does not show that of a disk
+		m.hold = 0 // a client with only this endpoint must not wait for longer than the fault lasts
 	}
 	if m.found != None {
 		m.holdUntil = m.now + m.hold

@@ -170,13 +170,20 @@ func TestHysteresis(t *testing.T) {
 		return took.Round(time.Second)
 	}
 	c.run(t, time.Second)
-	for _, want := range []time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 4 * time.Second} {
+	for _, want := range []time.Duration{0, time.Second, 2 * time.Second, 4 * time.Second, 4 * time.Second} {
 		m.logStalls = true
 		c.run(t, 2*time.Second)
 		m.logStalls = false
 		if took := recovery(); took != want {
 			t.Errorf("a disk that keeps stalling: %v, want %v", took, want)
 		}
+	}
+	c.run(t, 4*time.Second)
+	m.logStalls = true
+	c.run(t, 2*time.Second)
+	m.logStalls = false
+	if took := recovery(); took != 0 {
+		t.Errorf("a stall that is no relapse: %v", took)
 	}
 
 	// A survivor serves as soon as it knows a leader, whatever happened before.
