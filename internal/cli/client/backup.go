@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -309,4 +311,10 @@ func (r *backupReceiver) writeChunk(m *holdfastpb.BackupResponse) (err error) {
 		r.progress.Set("%s of changes read, %s written", shell.Size(r.received), shell.Size(r.writer.Size()))
 	}
 	return nil
+}
+
+// isEmptyOrMissing reports whether a path does not exist or is an empty directory.
+func isEmptyOrMissing(path string) bool {
+	entries, err := os.ReadDir(path)
+	return len(entries) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist))
 }

@@ -119,11 +119,3 @@ func (f *program) commands() []*cobra.Command {
 		f.completionCommand(),
 	}
 }
-
-// needsCluster reports whether a command connects to a cluster.
-func needsCluster(c *cobra.Command) bool {
-	return c.Annotations[localAnnotation] == ""
-}
-
-// localAnnotation marks a command that needs no cluster, and therefore none of the client's flags.
-const localAnnotation = "holdfast-local"

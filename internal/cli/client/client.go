@@ -294,3 +294,12 @@ func (c *connector) wrapError(err error, waited time.Duration) error {
 	}
 	return &exitError{code: exitFailed, err: err, hint: c.hint(err, c.spec.Endpoints, waited)}
 }
+
+// askPassword asks for the password to log in.
+func askPassword(stdin io.Reader, stderr io.Writer) (string, error) {
+	password, err := askSecret(stdin, stderr, "Password: ")
+	if errors.Is(err, errNoPassword) {
+		err = fmt.Errorf("%w; give it with --password, as --user name:password, or in HOLDFASTCTL_PASSWORD", err)
+	}
+	return password, err
+}

@@ -17,7 +17,7 @@ func addDecodeFlags(cmd *cobra.Command) {
 }
 
 // decodeOptions returns how cmd decodes values, or nil if it does not.
-func decodeOptions(g *globals, cmd *cobra.Command) (*kubeobject.Options, error) {
+func decodeOptions(g *outputFlags, cmd *cobra.Command) (*kubeobject.Options, error) {
 	set := func(name string) bool { on, _ := cmd.Flags().GetBool(name); return on }
 	switch {
 	case !set("decode") && set("show-managed-fields"):

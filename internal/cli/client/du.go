@@ -71,22 +71,3 @@ func listEntries(names []*holdfastpb.Name) []listEntry {
 	}
 	return list
 }
-
-// largestReply shows the largest prefixes, and then the largest keys.
-func largestReply(prefixes, keys []listEntry) reply {
-	return reply{
-		data: struct {
-			Prefixes []listEntry `json:"prefixes"`
-			Largest  []listEntry `json:"largest_keys"`
-		}{prefixes, keys},
-		simple: func(p *printer) {
-			p.list("LARGEST PREFIXES", prefixes, false)
-			p.endList("prefix", false)
-			if p.format == formatSimple && len(prefixes) > 0 && len(keys) > 0 {
-				p.line("")
-			}
-			p.list("LARGEST KEYS", keys, false)
-			p.endList("key", false)
-		},
-	}
-}

@@ -39,7 +39,7 @@ term, Raft index, applied Raft index, errors, version to downgrade to, whether a
 				if err == nil && note == "" {
 					note = machineVersionNotice(ctx, cmd, client)
 				}
-				return endpointStatus{endpoint, (*pb.StatusResponse)(resp)}, err
+				return endpointStatus{Endpoint: endpoint, Status: (*pb.StatusResponse)(resp)}, err
 			})
 			if note != "" {
 				fmt.Fprintln(cmd.ErrOrStderr(), note)
@@ -59,7 +59,7 @@ func (f *program) endpointHashCommand(cluster *bool) *cobra.Command {
 	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
 		return eachEndpoint(f, cmd, *cluster, "hash", hashReply, func(ctx context.Context, client *clientv3.Client, endpoint string) (endpointHash, error) {
 			resp, err := client.HashKV(ctx, endpoint, rev)
-			return endpointHash{endpoint, (*pb.HashKVResponse)(resp)}, err
+			return endpointHash{Endpoint: endpoint, HashKV: (*pb.HashKVResponse)(resp)}, err
 		})
 	})
 	return cmd

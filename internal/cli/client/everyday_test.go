@@ -143,10 +143,10 @@ func TestExportAndLoad(t *testing.T) {
 	}
 	change := func() {
 		for range 30 {
-			if key := "/app/" + awkwardText(r); r.IntN(3) == 0 {
+			if key := "/app/" + servertest.AwkwardText(r); r.IntN(3) == 0 {
 				must(c.Delete(ctx, key))
 			} else {
-				must(c.Put(ctx, key, awkwardText(r)))
+				must(c.Put(ctx, key, servertest.AwkwardText(r)))
 			}
 		}
 	}

@@ -100,3 +100,18 @@ func badFlag(cmd *cobra.Command, err error) error {
 	printError(cmd, err)
 	return err
 }
+
+// PathAction is like action, for a command whose arguments are paths.
+func PathAction(do func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
+	return action(func(cmd *cobra.Command, args []string) (err error) {
+		for i := range args {
+			if args[i], err = NormalizePath(cmd, args[i]); err != nil {
+				return err
+			}
+		}
+		return do(cmd, args)
+	})
+}
+
+// Exit returns the error for a command that has already printed its result, with an exit code.
+func Exit(code int, err error) error { return &exitError{code: code, err: err, printed: true} }

@@ -13,10 +13,7 @@ type globals struct {
 	endpoints []string
 	context   string // after applySettings, the one that is in use
 
-	writeOut string
-	hex      bool
-	text     bool
-	wide     bool
+	outputFlags
 
 	dialTimeout      time.Duration
 	commandTimeout   time.Duration
@@ -42,9 +39,6 @@ type globals struct {
 
 // settingAnnotation marks a flag that can also be set by an environment variable.
 const settingAnnotation = "holdfast-setting"
-
-// clientAnnotation marks the flags of globals, which the help lists separately from the command's own.
-const clientAnnotation = "holdfast-client"
 
 // addTo defines the flags in fs, which belongs to c, with their completion.
 func (g *globals) addTo(c *cobra.Command, fs *pflag.FlagSet) {
@@ -97,14 +91,6 @@ func (g *globals) registerEtcdctl(fs *pflag.FlagSet) {
 		f.Annotations = map[string][]string{settingAnnotation: {"true"}, clientAnnotation: {"true"}}
 	})
 	fs.AddFlagSet(own)
-}
-
-// completeWith registers the values of a flag for shell completion. The flag must exist.
-func completeWith(c *cobra.Command, flag string, values ...string) {
-	fixed := cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
-	if err := c.RegisterFlagCompletionFunc(flag, fixed); err != nil {
-		panic(err) // only for a flag that does not exist or is registered twice
-	}
 }
 
 // clientFlags returns a new set of the client's flags.

@@ -72,3 +72,22 @@ func listCommands(b *strings.Builder, cmd *cobra.Command, title string) {
 		fmt.Fprintf(b, "  %-*s %s\n", sub.NamePadding(), sub.Name(), sub.Short)
 	}
 }
+
+// clientAnnotation marks the flags of all client commands, which the help lists separately from the command's own.
+const clientAnnotation = "holdfast-client"
+
+// completeWith registers the values of a flag for shell completion. The flag must exist.
+func completeWith(c *cobra.Command, flag string, values ...string) {
+	fixed := cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
+	if err := c.RegisterFlagCompletionFunc(flag, fixed); err != nil {
+		panic(err) // only for a flag that does not exist or is registered twice
+	}
+}
+
+// localAnnotation marks a command that needs no cluster, and therefore none of the client's flags.
+const localAnnotation = "holdfast-local"
+
+// needsCluster reports whether a command connects to a cluster.
+func needsCluster(c *cobra.Command) bool {
+	return c.Annotations[localAnnotation] == ""
+}

@@ -94,7 +94,7 @@ compaction. If changes are missing, the command says so.`,
 			header = append(header, "value")
 		}
 		return f.withHistory(cmd, &source, func(ctx context.Context, past HistoryReader) error {
-			last, err := eachVersion(ctx, past, r, limit, func(versions []keyVersion) error { return p.versions(versions, values) })
+			last, err := eachVersion(ctx, past, r, limit, func(versions []keyVersion) error { return printVersions(p, versions, values) })
 			if err == nil {
 				p.endTable(header...)
 				err = p.err
@@ -168,8 +168,8 @@ func (v *keyVersion) author() string {
 	return cmp.Or(v.Cause, text, "-")
 }
 
-// versions prints versions of keys as they arrive, with their values if values is set.
-func (p *printer) versions(versions []keyVersion, values bool) error {
+// printVersions prints versions of keys as they arrive, with their values if values is set.
+func printVersions(p *printer, versions []keyVersion, values bool) error {
 	for _, v := range versions {
 		cells := []any{v.displayTime(), v.Revision, v.Change, v.author()}
 		switch {

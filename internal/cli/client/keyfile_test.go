@@ -12,17 +12,6 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// awkwardText returns a text of pieces that YAML, JSON or editors treat specially.
-func awkwardText(r *rand.Rand) string {
-	pieces := []string{"a", "b c", " ", "\n", "\n", "\r\n", "\t", "#", ": ", "- ", "null", "~", "yes", "010", "1e3", "<<", "'", `"`, `\`, "{", "&x", "!",
-		"|", "---", "é", "😀", "\u2028", "\u0085", "\u00a0", "\ufeff", "\ufffd", "\x00", "\xff", "\x1b", "2026-01-01", strings.Repeat("long word ", 20)}
-	var b strings.Builder
-	for range r.IntN(5) {
-		b.WriteString(pieces[r.IntN(len(pieces))])
-	}
-	return b.String()
-}
-
 // TestKeyFileRoundTrip: any keys and values come back exactly, from both formats, however an editor has saved the file.
 func TestKeyFileRoundTrip(t *testing.T) {
 	r := rand.New(rand.NewPCG(servertest.Seed(t), 0))
@@ -38,7 +27,7 @@ func TestKeyFileRoundTrip(t *testing.T) {
 	for i := range 1500 {
 		want := keyFile{values: map[string]string{}}
 		for range r.IntN(5) {
-			want.values[awkwardText(r)] = awkwardText(r)
+			want.values[servertest.AwkwardText(r)] = servertest.AwkwardText(r)
 		}
 		delete(want.values, "")
 		written, err := want.encode(i%3 == 0)

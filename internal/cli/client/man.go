@@ -37,7 +37,7 @@ With --dir the pages of the program and of all its commands are written into a d
 			for about.HasParent() && about.Parent() != root {
 				about = about.Parent() // a page describes a command and its subcommands
 			}
-			_, err = cmd.OutOrStdout().Write(manPage(about, f.version))
+			_, err = cmd.OutOrStdout().Write(manPage(about, f.version.Holdfast, clientFlags()))
 			return err
 		}),
 	}
@@ -57,7 +57,7 @@ func writeManPages(dir string, root *cobra.Command, v Version) error {
 		if c != root && !c.IsAvailableCommand() {
 			continue
 		}
-		if err := os.WriteFile(filepath.Join(dir, manName(c)+".1"), manPage(c, v), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, manName(c)+".1"), manPage(c, v.Holdfast, clientFlags()), 0o644); err != nil {
 			return withExitCode(exitFailed, fmt.Errorf("write a manual page: %w", err))
 		}
 	}

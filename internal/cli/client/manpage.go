@@ -12,9 +12,10 @@ import (
 
 // manPage returns the manual page of a program or of one of its commands, in troff format. It has
 // the same content as the help. It has no date, so that the same build always gives the same page.
-func manPage(c *cobra.Command, v Version) []byte {
+// client has the flags of all client commands.
+func manPage(c *cobra.Command, version string, client *pflag.FlagSet) []byte {
 	p := &troffWriter{}
-	p.line(".TH %s 1 \"\" %s %s", troffQuote(strings.ToUpper(manName(c))), troffQuote("Holdfast "+v.Holdfast), troffQuote("Holdfast"))
+	p.line(".TH %s 1 \"\" %s %s", troffQuote(strings.ToUpper(manName(c))), troffQuote("Holdfast "+version), troffQuote("Holdfast"))
 	p.section("NAME")
 	p.text(manName(c) + " - " + strings.TrimSuffix(c.Short, "."))
 	p.section("SYNOPSIS")
@@ -42,7 +43,6 @@ func manPage(c *cobra.Command, v Version) []byte {
 		}
 		p.section("OPTIONS OF ALL CLIENT COMMANDS")
 		p.text("Each can also come from the environment, as HOLDFASTCTL_NAME or ETCDCTL_NAME: in upper case, with underscores for dashes.")
-		client := clientFlags()
 		p.flags(client)
 	}
 	return p.Bytes()

@@ -47,7 +47,4 @@ func TestManPages(t *testing.T) {
 	if none := run("man", "leese"); none.code != exitBadArguments {
 		t.Errorf("man leese: code %d, said %q", none.code, none.stdout+none.stderr)
 	}
-	if got := troffEscape(".a\n'b\n\\c-d"); got != "\\&.a\n\\&'b\n\\ec\\-d" {
-		t.Errorf("the text became %q", got)
-	}
 }

@@ -1,8 +1,6 @@
 package client
 
 import (
-	"errors"
-	"io/fs"
 	"os"
 	"slices"
 	"strings"
@@ -73,10 +71,4 @@ func normalizeText(cmd *cobra.Command, what, text string) (string, error) {
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return path != "" && err == nil
-}
-
-// isEmptyOrMissing reports whether a path does not exist or is an empty directory.
-func isEmptyOrMissing(path string) bool {
-	entries, err := os.ReadDir(path)
-	return len(entries) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist))
 }

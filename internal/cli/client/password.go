@@ -17,15 +17,6 @@ var (
 	errNoPassword = errors.New("there is no password on standard input, and no terminal to ask for one")
 )
 
-// askPassword asks for the password to log in.
-func askPassword(stdin io.Reader, stderr io.Writer) (string, error) {
-	password, err := askSecret(stdin, stderr, "Password: ")
-	if errors.Is(err, errNoPassword) {
-		err = fmt.Errorf("%w; give it with --password, as --user name:password, or in HOLDFASTCTL_PASSWORD", err)
-	}
-	return password, err
-}
-
 // askSecret asks for a password. A terminal does not echo it. From any other input, it is the next line.
 func askSecret(stdin io.Reader, stderr io.Writer, prompt string) (string, error) {
 	terminal, isFile := stdin.(*os.File)

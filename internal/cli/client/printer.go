@@ -65,8 +65,14 @@ type printer struct {
 	rows     [][]string // of a table that endTable draws
 }
 
+// outputFlags are the flags that choose the output of a command.
+type outputFlags struct {
+	writeOut        string
+	hex, text, wide bool
+}
+
 // printer returns the printer of cmd. It refuses a format that does not exist or is not among the supported ones.
-func (g *globals) printer(cmd *cobra.Command, supported formatSet) (*printer, error) {
+func (g *outputFlags) printer(cmd *cobra.Command, supported formatSet) (*printer, error) {
 	format := g.writeOut
 	if err := checkFormat(format); err != nil {
 		return nil, err
@@ -216,17 +222,15 @@ func (p *printer) commaLines(_ []string, rows [][]string) {
 }
 
 // preferTable chooses the table, which has headings, for a terminal if no format is given. A variable still overrides it.
-func (g *globals) preferTable(cmd *cobra.Command) {
+func (g *outputFlags) preferTable(cmd *cobra.Command) {
 	if !cmd.Flags().Changed("write-out") && screenOf(cmd, cmd.OutOrStdout()).terminal {
 		g.writeOut = formatTable
 	}
 }
 
-const formatsHint = "The formats are "
-
 func checkFormat(name string) error {
 	if !slices.Contains(formats, name) {
-		return &exitError{code: exitBadFeature, err: errors.New("unsupported output format"), hint: formatsHint + strings.Join(formats, ", ") + "."}
+		return &exitError{code: exitBadFeature, err: errors.New("unsupported output format"), hint: "The formats are " + strings.Join(formats, ", ") + "."}
 	}
 	return nil
 }

@@ -98,7 +98,7 @@ func runScript(t *testing.T, path, endpoint string) {
 // isHint recognizes lines with advice. Instead of these, etcdctl prints the log of its client
 // library.
 func isHint(line string) bool {
-	return strings.HasPrefix(line, "No answer") || strings.HasPrefix(line, "The input ended") || strings.HasPrefix(line, formatsHint)
+	return strings.HasPrefix(line, "No answer") || strings.HasPrefix(line, "The input ended") || strings.HasPrefix(line, "The formats are ")
 }
 
 var lease string

@@ -53,6 +53,3 @@ func SecretFileFlag(cmd *cobra.Command) func() (string, error) {
 		return NormalizePath(cmd, *path)
 	}
 }
-
-// Exit returns the error for a command that has already printed its result, with an exit code.
-func Exit(code int, err error) error { return &exitError{code: code, err: err, printed: true} }

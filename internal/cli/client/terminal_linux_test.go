@@ -2,7 +2,6 @@ package client
 
 import (
 	"bytes"
-	"fmt"
 	"io"
 	"os"
 	"os/signal"
@@ -15,31 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pseudoTerminal returns the two ends of a pseudo-terminal: keyboard for the user, and terminal for
-// the command.
-func pseudoTerminal(t *testing.T) (keyboard, terminal *os.File) {
-	t.Helper()
-	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
-	if err != nil {
-		t.Skipf("no pseudo-terminals here: %v", err)
-	}
-	t.Cleanup(func() { keyboard.Close() })
-	fd := int(keyboard.Fd())
-	if err := unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err != nil {
-		t.Fatal(err)
-	}
-	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
-	if err != nil {
-		t.Fatal(err)
-	}
-	terminal, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", number), os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { terminal.Close() })
-	return keyboard, terminal
-}
-
 // A new password is typed twice. If the two differ or are empty, nothing is sent.
 func TestNewPassword(t *testing.T) {
 	for _, c := range []struct{ first, second, want, refusal string }{
@@ -47,10 +21,10 @@ func TestNewPassword(t *testing.T) {
 		{"sesame\n", "sesam\n", "", "given passwords are different"},
 		{"\n", "\n", "", "empty password"},
 	} {
-		keyboard, terminal := pseudoTerminal(t)
+		keyboard, tty := pseudoTerminal(t)
 		typist := &turnTypist{keyboard: keyboard, types: []string{c.first, c.second}}
 		cmd := &cobra.Command{}
-		cmd.SetIn(terminal)
+		cmd.SetIn(tty)
 		cmd.SetErr(typist)
 		got, err := newPassword(cmd, "alice", true)
 		if got != c.want || (err == nil) != (c.refusal == "") || err != nil && err.Error() != c.refusal {
@@ -93,18 +67,18 @@ func (p *turnTypist) Write(b []byte) (int, error) {
 
 // TestAskPassword types a password at a pseudo-terminal, which must not echo it.
 func TestAskPassword(t *testing.T) {
-	keyboard, terminal := pseudoTerminal(t)
+	keyboard, tty := pseudoTerminal(t)
 
 	// The echo is already off when the prompt appears, so text after the prompt is never echoed.
 	prompted := promptTypist{keyboard: keyboard, types: "open sesame\n"}
-	got, err := askPassword(terminal, &prompted)
+	got, err := askPassword(tty, &prompted)
 	if err != nil || got != "open sesame" {
 		t.Fatalf("read %q, %v", got, err)
 	}
 	if !strings.HasPrefix(prompted.shown.String(), "Password: ") {
 		t.Errorf("the prompt was %q", prompted.shown.String())
 	}
-	if _, err := terminal.WriteString("end\n"); err != nil {
+	if _, err := tty.WriteString("end\n"); err != nil {
 		t.Fatal(err)
 	}
 	screen := make([]byte, 100)
@@ -112,7 +86,7 @@ func TestAskPassword(t *testing.T) {
 	if err != nil || !bytes.HasPrefix(screen[:n], []byte("end")) {
 		t.Errorf("the screen shows %q, %v", screen[:n], err)
 	}
-	after, err := unix.IoctlGetTermios(int(terminal.Fd()), unix.TCGETS)
+	after, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS)
 	if err != nil || after.Lflag&unix.ECHO == 0 {
 		t.Errorf("typing stays hidden afterwards: %v", err)
 	}
@@ -140,11 +114,11 @@ func TestPromptInterrupted(t *testing.T) {
 	caught := make(chan os.Signal, 1) // the test itself must not end
 	signal.Notify(caught, os.Interrupt)
 	defer signal.Stop(caught)
-	_, terminal := pseudoTerminal(t)
+	_, tty := pseudoTerminal(t)
 	prompted := make(chan struct{})
 	ended := make(chan error, 1)
 	go func() {
-		_, err := askPassword(terminal, writerFunc(func(b []byte) (int, error) {
+		_, err := askPassword(tty, writerFunc(func(b []byte) (int, error) {
 			if string(b) == "Password: " {
 				close(prompted)
 			}
@@ -164,7 +138,7 @@ func TestPromptInterrupted(t *testing.T) {
 	case <-time.After(5 * time.Second):
 		t.Error("it goes on asking")
 	}
-	after, err := unix.IoctlGetTermios(int(terminal.Fd()), unix.TCGETS)
+	after, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS)
 	if err != nil || after.Lflag&unix.ECHO == 0 {
 		t.Errorf("typing stays hidden afterwards: %v", err)
 	}
@@ -183,8 +157,8 @@ type shown struct {
 // atTerminal runs a holdfast command at a terminal with the given width. typed is the input.
 func atTerminal(t *testing.T, width uint16, typed string, args ...string) shown {
 	t.Helper()
-	keyboard, terminal := pseudoTerminal(t)
-	if err := unix.IoctlSetWinsize(int(terminal.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Col: width, Row: 24}); err != nil {
+	keyboard, tty := pseudoTerminal(t)
+	if err := unix.IoctlSetWinsize(int(tty.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Col: width, Row: 24}); err != nil {
 		t.Fatal(err)
 	}
 	const end = "-- the command has ended --"
@@ -214,11 +188,11 @@ func atTerminal(t *testing.T, width uint16, typed string, args ...string) shown 
 	backup.AddCommand(&cobra.Command{Use: "list", Run: func(*cobra.Command, []string) {}}) // as package admin does
 	RejectUnknownCommands(root)
 	root.SetArgs(args)
-	root.SetIn(terminal)
-	root.SetOut(terminal)
-	root.SetErr(terminal)
+	root.SetIn(tty)
+	root.SetOut(tty)
+	root.SetErr(tty)
 	code := ExitCode(root.Execute())
-	if _, err := terminal.WriteString(end); err != nil {
+	if _, err := tty.WriteString(end); err != nil {
 		t.Fatal(err)
 	}
 	return shown{code, <-screen}

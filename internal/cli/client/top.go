@@ -104,7 +104,7 @@ At a terminal the screen is refreshed until you press q or Ctrl-C. Otherwise it 
 				}
 				return p.print(reply{data: b, simple: b.print})
 			}
-			terminal := cmd.OutOrStdout()
+			out := cmd.OutOrStdout()
 			ctx, quit := context.WithCancel(ctx)
 			defer quit()
 			if keyboard, ok := cmd.InOrStdin().(*os.File); ok {
@@ -118,7 +118,7 @@ At a terminal the screen is refreshed until you press q or Ctrl-C. Otherwise it 
 				if err != nil {
 					return err
 				}
-				if err := redraw(terminal, screenOf(cmd, terminal), b, first); err != nil {
+				if err := redraw(out, screenOf(cmd, out), b, first); err != nil {
 					return err
 				}
 				if !throttle.Sleep(ctx, interval) {
@@ -216,7 +216,7 @@ const maxRequestColumns = 100
 func milliseconds(seconds float64) string { return fmt.Sprintf("%.1f ms", seconds*1000) }
 
 // redraw overwrites the previous report with as much of b as fits the terminal. With first it clears the screen before.
-func redraw(terminal io.Writer, s screen, b topReport, first bool) error {
+func redraw(out io.Writer, s screen, b topReport, first bool) error {
 	rows := cmp.Or(s.height, 24)
 	lines := b.lines(max((rows-9-len(b.Members))/3, 1), func(key []byte) string { return string(key) })
 	var picture bytes.Buffer
@@ -232,7 +232,7 @@ func redraw(terminal io.Writer, s screen, b topReport, first bool) error {
 		picture.WriteString(line + "\x1b[K\n")
 	}
 	picture.WriteString("\x1b[J")
-	_, err := io.Copy(terminal, &picture)
+	_, err := io.Copy(out, &picture)
 	return err
 }
 
