@@ -22,7 +22,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast"
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/config"
 	"holdfast/internal/lib/shell"
 )
@@ -65,10 +65,10 @@ func devCommand() *cobra.Command {
 			"member.",
 		Example: "  holdfast dev --members=3\n  holdfast dev --members=5 --processes --dir=cluster -- --log-level=info",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := client.NormalizeFlags(cmd); err != nil {
+			if err := cmdline.NormalizeFlags(cmd); err != nil {
 				return d.fail("%v", err)
 			}
-			client.IgnoreBrokenPipe()
+			cmdline.IgnoreBrokenPipe()
 			d.serveFlags, d.out, d.basePortSet = args, cmd.OutOrStdout(), cmd.Flags().Changed("base-port")
 			signals := []os.Signal{syscall.SIGTERM, syscall.SIGINT}
 			if !signal.Ignored(syscall.SIGHUP) { // for example by nohup

@@ -23,6 +23,7 @@ import (
 	"holdfast/internal/api/server"
 	"holdfast/internal/cli/admin"
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
 )
 
 // version is the output of the client's version command.
@@ -70,7 +71,7 @@ func run(args []string) int {
 		}
 		fmt.Fprintf(os.Stderr, "holdfast: %s (\"holdfast --help\" lists the commands)\n", message)
 	}
-	return client.ExitCode(err)
+	return cmdline.ExitCode(err)
 }
 
 // rootCommand returns all commands of the program holdfast.
@@ -88,6 +89,6 @@ func rootCommand() *cobra.Command {
 	root.AddCommand(proxies()...)
 	client.AddTo(root, version, admin.OpenArchive)
 	admin.AddTo(root)
-	client.RejectUnknownCommands(root)
+	cmdline.RejectUnknownCommands(root)
 	return root
 }

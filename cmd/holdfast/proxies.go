@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/grpcproxy"
 	"holdfast/internal/cli/tcpproxy"
 )
@@ -24,11 +24,11 @@ func etcd(args []string) int {
 	}
 	root := &cobra.Command{Use: "etcd", SilenceUsage: true, SilenceErrors: true}
 	root.AddCommand(proxies()...)
-	client.RejectUnknownCommands(root)
+	cmdline.RejectUnknownCommands(root)
 	root.SetArgs(args)
 	err := root.Execute()
 	if err != nil && strings.HasPrefix(err.Error(), "unknown ") {
 		fmt.Fprintf(os.Stderr, "etcd: %v (\"etcd %s --help\" lists the commands and flags)\n", err, args[0])
 	}
-	return client.ExitCode(err)
+	return cmdline.ExitCode(err)
 }

@@ -21,7 +21,7 @@ import (
 
 	"holdfast"
 	"holdfast/internal/api/server"
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/config"
 	"holdfast/internal/lib/memlimit"
 	"holdfast/internal/lib/shell"
@@ -55,7 +55,7 @@ func serve(program string, args []string) int {
 	c.FitMemory(memlimit.Limit())
 	reexec(c.TimerSlack, mallocTunables(&c, builtWithCgo()), c.ConfigFile)
 	runtime.UnlockOSThread() // which init has locked
-	client.IgnoreBrokenPipe()
+	cmdline.IgnoreBrokenPipe()
 	console := c.Console(isatty.IsTerminal(os.Stderr.Fd()))
 	// Other users must not read the member's files. Only sockets and new log files are open to its group, if the umask allows it.
 	shared := syscall.Umask(0o077)&0o070 | 0o007

@@ -24,6 +24,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/recovery/objstore"
 )
 
@@ -87,21 +89,21 @@ func Main(version client.Version, args []string, out, failures io.Writer) int {
 	root.SetArgs(args)
 	root.SetOut(out)
 	root.SetErr(failures)
-	client.RejectUnknownCommands(root)
+	cmdline.RejectUnknownCommands(root)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	err := root.ExecuteContext(ctx)
 	if err != nil && strings.HasPrefix(err.Error(), "unknown ") {
 		fmt.Fprintf(failures, "etcdutl: %v (\"etcdutl --help\" lists the commands)\n", err)
 	}
-	return client.ExitCode(err)
+	return cmdline.ExitCode(err)
 }
 
 // onePath returns the RunE of a command whose only argument is a path. usage begins the error for another number of arguments.
 func onePath(usage string, run func(cmd *cobra.Command, path string) error) func(*cobra.Command, []string) error {
-	return client.PathAction(func(cmd *cobra.Command, args []string) error {
+	return cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return client.BadArguments("%s, and got %d arguments", usage, len(args))
+			return cmdline.BadArguments("%s, and got %d arguments", usage, len(args))
 		}
 		return run(cmd, args[0])
 	})
@@ -117,7 +119,7 @@ func (t *tool) outputFormat(cmd *cobra.Command) (string, error) {
 	}
 	form = cmp.Or(form, "simple")
 	if !slices.Contains(outputFormats, form) {
-		return "", client.BadArguments("--write-out is %q, but must be one of %s", form, strings.Join(outputFormats, ", "))
+		return "", cmdline.BadArguments("--write-out is %q, but must be one of %s", form, strings.Join(outputFormats, ", "))
 	}
 	if form == "protobuf" {
 		return "", errors.New("protobuf is not supported as output format here; choose simple, fields, json or table")
@@ -155,7 +157,7 @@ func (t *tool) printFields(cmd *cobra.Command, json any, facts []outputField) er
 		header, row = append(header, f.column), append(row, f.text)
 	}
 	if form == "table" {
-		return client.Table(cmd, header, [][]string{row})
+		return terminal.PrintTable(cmd, header, [][]string{row})
 	}
 	_, err = fmt.Fprintln(out, strings.Join(row, ", "))
 	return err

@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/backup"
 	"holdfast/internal/feature/recovery/objstore"
@@ -68,7 +70,7 @@ restored, its size, and the result of its last restore test. With a directory or
 	settings := client.NewSettings(c)
 	var keys client.KeyFlags
 	keys.Flags.AddTo(c.Flags())
-	c.RunE = client.PathAction(func(cmd *cobra.Command, args []string) error {
+	c.RunE = cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
 		switch len(args) {
 		case 0:
 			if err := client.RefuseKeyFlags(cmd, "a directory or bucket"); err != nil {
@@ -78,7 +80,7 @@ restored, its size, and the result of its last restore test. With a directory or
 		case 1:
 			return t.showArchive(cmd, args[0], &keys, false)
 		}
-		return client.BadArguments("archive needs one directory or none, and got %d arguments", len(args))
+		return cmdline.BadArguments("archive needs one directory or none, and got %d arguments", len(args))
 	})
 	verify := &cobra.Command{
 		Use:   "verify <directory or s3://bucket/prefix>",
@@ -187,7 +189,7 @@ func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *client.KeyFlag
 
 // describeTimeline returns at least one row for a timeline. The last has the timeline's problems. With verify it reads all files.
 func describeTimeline(cmd *cobra.Command, s *archive.Summary, verify bool) (found []archiveRow, err error) {
-	progress := client.NewProgress(cmd.ErrOrStderr())
+	progress := terminal.NewProgress(cmd.ErrOrStderr())
 	defer progress.End()
 	var read func(archive.File)
 	if size := int64(0); verify {
@@ -261,7 +263,7 @@ func explainChoice(place string, err error) error {
 	if !ok {
 		return fmt.Errorf("%s: %w", place, err)
 	}
-	return client.BadArguments("%s holds several clusters, or several histories of one; specify the folder of the one that you want:%s", place, listFolders(place, choice.Timelines))
+	return cmdline.BadArguments("%s holds several clusters, or several histories of one; specify the folder of the one that you want:%s", place, listFolders(place, choice.Timelines))
 }
 
 // listFolders describes timelines, each after a line break.

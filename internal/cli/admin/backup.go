@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/recovery/backup"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/decompress"
@@ -123,7 +124,7 @@ func (t *tool) showBackups(cmd *cobra.Command, dir string, flags *client.KeyFlag
 
 // verifyBackup reads all records of an unlocked file, and returns why it cannot be restored.
 func verifyBackup(cmd *cobra.Command, dir string, f *backup.File, keys client.Keys) error {
-	progress := client.NewProgress(cmd.ErrOrStderr())
+	progress := terminal.NewProgress(cmd.ErrOrStderr())
 	defer progress.End()
 	var read int64
 	err := f.EachRecord(vfs.Default, dir, func(key, value []byte) error {
@@ -234,7 +235,7 @@ func printList[T listItem](t *tool, cmd *cobra.Command, items []T, none string, 
 	case len(items) == 0:
 		_, err = fmt.Fprintln(out, none)
 	default:
-		err = errors.Join(client.Table(cmd, header, rows), printNotes())
+		err = errors.Join(terminal.PrintTable(cmd, header, rows), printNotes())
 	}
 	return err
 }

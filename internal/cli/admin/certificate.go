@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/tlsconf"
@@ -29,9 +30,9 @@ func certificateCommand() *cobra.Command {
 // nameAction adds --secret-file to a command with one argument, and runs it with run.
 func nameAction(c *cobra.Command, run func(cmd *cobra.Command, secretFile, name string) error) {
 	secretFile := client.SecretFileFlag(c)
-	c.RunE = client.PathAction(func(cmd *cobra.Command, args []string) error {
+	c.RunE = cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return client.BadArguments("certificate %s takes one argument, and got %d", cmd.Name(), len(args))
+			return cmdline.BadArguments("certificate %s takes one argument, and got %d", cmd.Name(), len(args))
 		}
 		path, err := secretFile()
 		if err != nil {
@@ -72,13 +73,13 @@ func issueCommand() *cobra.Command {
 	noUser := c.Flags().Bool("no-user", false, "put no user name in the certificate, for grpc-proxy and for clients that log in with a password")
 	nameAction(c, func(cmd *cobra.Command, secretFile, name string) error {
 		if err := tlsconf.CheckName(name); err != nil {
-			return client.BadArguments("%v", err)
+			return cmdline.BadArguments("%v", err)
 		}
 		if strings.EqualFold(name, "ca") || looksLikeFile(name) {
-			return client.BadArguments("the name %q would be mistaken for a file: choose the name of the client's user, such as app", name)
+			return cmdline.BadArguments("the name %q would be mistaken for a file: choose the name of the client's user, such as app", name)
 		}
 		if *days < 1 || *days > 36500 {
-			return client.BadArguments("--days is %d, but must be from 1 to 36500", *days)
+			return cmdline.BadArguments("--days is %d, but must be from 1 to 36500", *days)
 		}
 		secrets, err := tlsconf.ReadSecrets(secretFile)
 		if err != nil {
@@ -135,7 +136,7 @@ func revokeCommand() *cobra.Command {
 	}
 	nameAction(c, func(cmd *cobra.Command, secretFile, arg string) error {
 		if !isCertificateFile(arg) && looksLikeFile(arg) {
-			return client.BadArguments("%s looks like a file, so nothing was revoked: give the client's name, or its certificate in a file that ends in .crt or .pem", arg)
+			return cmdline.BadArguments("%s looks like a file, so nothing was revoked: give the client's name, or its certificate in a file that ends in .crt or .pem", arg)
 		}
 		what := fmt.Sprintf("all certificates that were issued for %q with this secret so far", arg)
 		err := editSecrets(secretFile, func(s *tlsconf.Secrets) error {

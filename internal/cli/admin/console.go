@@ -24,6 +24,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/tlsconf"
 )
@@ -40,13 +41,13 @@ func consoleCommand() *cobra.Command {
 	}
 	settings := client.NewSettings(c)
 	port := c.Flags().Uint16("port", 0, "`port` on the loopback address; 0 means any free one")
-	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {
+	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		spec, timeout, form, err := settings.Read(cmd)
 		if err != nil {
 			return err
 		}
 		if len(args) > 0 || spec.Auth != nil || form != "simple" || spec.Secure.Cacert+spec.Secure.Cert == "" {
-			return client.BadArguments("console needs --secret-file, or --cacert, --cert and --key; it takes no arguments, --user or --write-out")
+			return cmdline.BadArguments("console needs --secret-file, or --cacert, --cert and --key; it takes no arguments, --user or --write-out")
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 		defer stop()
@@ -91,7 +92,7 @@ func findConsole(ctx context.Context, members http.RoundTripper, spec clientv3.C
 		address := strings.TrimSuffix(strings.TrimPrefix(endpoint, "https://"), "/")
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+address+"/console/session", nil)
 		if err != nil || strings.Contains(address, "/") {
-			return "", client.BadArguments("the endpoint %q must be host:port or an https URL", endpoint)
+			return "", cmdline.BadArguments("the endpoint %q must be host:port or an https URL", endpoint)
 		}
 		answer, err := (&http.Client{Transport: members, Timeout: timeout}).Do(request)
 		if err == nil {

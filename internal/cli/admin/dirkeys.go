@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/feature/recovery/restore"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/storage/datadir"
@@ -51,7 +51,7 @@ func (k *newDirKeys) addTo(c *cobra.Command) {
 	encrypt, err := strconv.ParseBool(text)
 	k.check = func() error {
 		if err != nil && !c.Flags().Changed("encrypt-data-dir") {
-			return client.BadArguments("HOLDFAST_ENCRYPT_DATA_DIR is %q, and must be true or false", text)
+			return cmdline.BadArguments("HOLDFAST_ENCRYPT_DATA_DIR is %q, and must be true or false", text)
 		}
 		return nil
 	}
@@ -71,7 +71,7 @@ func (k *newDirKeys) open(o *restore.Options) error {
 		return err
 	}
 	if k.Empty() && k.encrypt {
-		return client.BadArguments("%v", crypt.ErrEmptyFlag)
+		return cmdline.BadArguments("%v", crypt.ErrEmptyFlag)
 	}
 	ring, err := k.Open()
 	o.DirKeys, o.ScratchDir = datadir.KeyOptions{Ring: ring, Plain: !k.encrypt}, k.scratch

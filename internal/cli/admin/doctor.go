@@ -8,6 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/crypt"
 )
@@ -28,25 +30,25 @@ func doctorCommand() *cobra.Command {
 	c.Flags().Lookup("wide").Hidden = false
 	c.Flags().StringVar(&dataDir, "data-dir", "", "check the data `directory` of a stopped member instead of a cluster")
 	keys.AddTo(c.Flags())
-	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {
+	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return client.BadArguments("doctor takes no arguments: specify a cluster with --endpoints or a data directory with --data-dir")
+			return cmdline.BadArguments("doctor takes no arguments: specify a cluster with --endpoints or a data directory with --data-dir")
 		}
 		if dataDir == "" && cmd.Flags().Changed("data-dir") {
-			return client.BadArguments("--data-dir is empty: specify a directory, or leave it out to check a cluster")
+			return cmdline.BadArguments("--data-dir is empty: specify a directory, or leave it out to check a cluster")
 		}
 		if dataDir != "" && cmd.Flags().Changed("endpoints") {
-			return client.BadArguments("doctor checks a cluster or a data directory: give --endpoints or --data-dir, not both")
+			return cmdline.BadArguments("doctor checks a cluster or a data directory: give --endpoints or --data-dir, not both")
 		}
 		if dataDir == "" && cmd.Flags().Changed("encryption-key") {
-			return client.BadArguments("--encryption-key is for --data-dir: the members of a cluster check their own keys")
+			return cmdline.BadArguments("--encryption-key is for --data-dir: the members of a cluster check their own keys")
 		}
 		spec, timeout, form, err := settings.Read(cmd)
 		if err != nil {
 			return err
 		}
 		if form != "simple" && form != "json" && form != "table" {
-			return client.BadArguments("--write-out is %q, but doctor supports simple, json and table", form)
+			return cmdline.BadArguments("--write-out is %q, but doctor supports simple, json and table", form)
 		}
 		summary := &doctor.Summary{}
 		if dataDir != "" {
@@ -61,7 +63,7 @@ func doctorCommand() *cobra.Command {
 			return err
 		}
 		if code := doctor.ExitCode(summary.Findings); code != 0 {
-			return client.Exit(code, errors.New(summarizeFindings(summary.Findings)))
+			return cmdline.Exit(code, errors.New(summarizeFindings(summary.Findings)))
 		}
 		return nil
 	})
@@ -74,7 +76,7 @@ func examineDirectory(cmd *cobra.Command, dataDir string, keys *crypt.Flags) ([]
 		return nil, err
 	}
 	defer ring.Close()
-	defer client.StartProgress(cmd, "reading the log and the store in %s", dataDir).End()
+	defer terminal.StartProgress(cmd, "reading the log and the store in %s", dataDir).End()
 	return doctor.Directory(cmd.Context(), dataDir, doctor.DirectoryOptions{Keys: ring})
 }
 
@@ -95,7 +97,7 @@ func printFindings(cmd *cobra.Command, form string, s *doctor.Summary) error {
 		}{findings, countFindings(findings, doctor.Error), countFindings(findings, doctor.Warning), version, s.Verdict})
 	}
 	if version > 0 {
-		client.PrintIfTerminal(cmd, "The cluster has machine version %d.", version)
+		terminal.PrintIfTerminal(cmd, "The cluster has machine version %d.", version)
 	}
 	if form == "simple" && s.Verdict.Health.ExitCode() > 1 {
 		if _, err := fmt.Fprintln(out, verdictLines(cmd, s.Verdict)); err != nil {
@@ -107,12 +109,12 @@ func printFindings(cmd *cobra.Command, form string, s *doctor.Summary) error {
 		for _, f := range findings {
 			rows = append(rows, []string{f.Severity.String(), f.ID, f.Sentence, strings.ReplaceAll(f.Advice, "\n", " ")})
 		}
-		return client.TextTable(cmd, []string{"severity", "id", "message", "advice"}, rows)
+		return terminal.PrintTextTable(cmd, []string{"severity", "id", "message", "advice"}, rows)
 	}
 	for _, f := range findings {
-		word := client.WarningWord
+		word := terminal.WarningWord
 		if f.Severity == doctor.Error {
-			word = client.ErrorWord
+			word = terminal.ErrorWord
 		}
 		if _, err := fmt.Fprintf(out, "%s (%s): %s\n    %s\n", word(cmd, out, strings.ToUpper(f.Severity.String())), f.ID, f.Sentence, strings.ReplaceAll(f.Advice, "\n", "\n    ")); err != nil {
 			return err

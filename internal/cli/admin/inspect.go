@@ -9,7 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/crypt"
@@ -49,11 +50,11 @@ var errDamaged = errors.New("damage was found")
 // Only the log can be inspected without a key.
 func runInspection(m *stoppedMember, part string, inspect func(*cobra.Command, io.Writer, *datadir.Dir) error) func(*cobra.Command, []string) error {
 	run := func(cmd *cobra.Command) error {
-		if err := client.NormalizeFlags(cmd); err != nil {
+		if err := cmdline.NormalizeFlags(cmd); err != nil {
 			return err
 		}
 		return withDirectory(m.dataDir, &m.keys, part == "log" && len(m.keys.Keys) == 0, func(d *datadir.Dir) error {
-			progress := client.StartProgress(cmd, "reading the %s in %s", part, m.dataDir)
+			progress := terminal.StartProgress(cmd, "reading the %s in %s", part, m.dataDir)
 			defer progress.End()
 			return inspect(cmd, progress.Writer(cmd.OutOrStdout()), d)
 		})

@@ -15,6 +15,8 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/migrate/etcdcopy"
 	"holdfast/internal/lib/throttle"
 )
@@ -39,11 +41,11 @@ It exits with 0 when a signal stops it, and with 1 if it cannot start. After tha
 	c.Flags().StringVar(&file, "file", "", "the `file` to keep current; a directory beside it holds its temporary files")
 	c.Flags().StringVar(&metrics, "metrics-addr", "", "`host:port` of a listener for /metrics, and for /health, which fails while the file is 10 s behind")
 	_ = c.MarkFlagFilename("file")
-	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {
+	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 || file == "" {
-			return client.BadArguments("follow keep-etcd needs --file and takes no arguments")
+			return cmdline.BadArguments("follow keep-etcd needs --file and takes no arguments")
 		}
-		path, err := client.NormalizePath(cmd, file)
+		path, err := cmdline.NormalizePath(cmd, file)
 		if err != nil {
 			return err
 		}
@@ -60,7 +62,7 @@ It exits with 0 when a signal stops it, and with 1 if it cannot start. After tha
 
 // keepEtcd keeps an etcd data file equal to the cluster of spec until ctx ends. metrics is a listen address, or empty.
 func keepEtcd(ctx context.Context, cmd *cobra.Command, spec clientv3.ConfigSpec, file, metrics string) (err error) {
-	client.IgnoreBrokenPipe()
+	cmdline.IgnoreBrokenPipe()
 	logger, err := zap.NewProduction()
 	if err != nil {
 		return err
@@ -68,7 +70,7 @@ func keepEtcd(ctx context.Context, cmd *cobra.Command, spec clientv3.ConfigSpec,
 	defer func() { _ = logger.Sync() }()
 	source, err := etcdcopy.NewSource(spec, logger)
 	if err != nil {
-		return client.BadArguments("%v", err)
+		return cmdline.BadArguments("%v", err)
 	}
 	var l net.Listener
 	if metrics != "" {
@@ -87,7 +89,7 @@ func keepEtcd(ctx context.Context, cmd *cobra.Command, spec clientv3.ConfigSpec,
 		defer func() { _ = web.Close() }()
 	}
 	_, _ = daemon.SdNotify(false, daemon.SdNotifyReady) // for a systemd unit with Type=notify
-	progress := client.NewProgress(cmd.ErrOrStderr())
+	progress := terminal.NewProgress(cmd.ErrOrStderr())
 	defer progress.End()
 	reportCtx, end := context.WithCancel(ctx)
 	defer end()
@@ -99,7 +101,7 @@ func keepEtcd(ctx context.Context, cmd *cobra.Command, spec clientv3.ConfigSpec,
 const logInterval = 10 * time.Minute
 
 // reportCopy shows the status on a terminal and to systemd, and now and then in the log.
-func reportCopy(ctx context.Context, k *etcdcopy.Copier, progress *client.Progress, logger *zap.Logger) {
+func reportCopy(ctx context.Context, k *etcdcopy.Copier, progress *terminal.Progress, logger *zap.Logger) {
 	var last string
 	logged := time.Now()
 	for ctx.Err() == nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/charset"
@@ -92,7 +93,7 @@ func keyRotateCommand() *cobra.Command {
 			"An old key opens the data until you delete its line. Backups keep needing the key that they were made with.",
 		RunE: onePath("key rotate needs one argument, the key file", func(cmd *cobra.Command, path string) error {
 			if crypt.IsPlugin(path) {
-				return client.BadArguments("the key of a KMS plugin is rotated in its KMS; members notice the new key within seconds")
+				return cmdline.BadArguments("the key of a KMS plugin is rotated in its KMS; members notice the new key within seconds")
 			}
 			key, err := rotateKeyFile(path)
 			if err != nil {
@@ -147,7 +148,7 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 			case len(timelines) == 0:
 				return fmt.Errorf("there is no archive in %s", place)
 			case timelines[0].Timeline.Folder != "":
-				return client.BadArguments("%s is a whole archive; name the folder of one line:%s", place, listFolders(place, timelines))
+				return cmdline.BadArguments("%s is a whole archive; name the folder of one line:%s", place, listFolders(place, timelines))
 			case !timelines[0].Timeline.Encrypted():
 				return fmt.Errorf("%s is not encrypted", place)
 			case timelines[0].Alive(time.Now()):

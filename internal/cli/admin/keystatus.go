@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/crypt"
@@ -33,16 +35,16 @@ func (t *tool) keyStatusCommand() *cobra.Command {
 	c.Flags().StringVar(&dataDir, "data-dir", "", "read the data `directory` of a member")
 	c.Flags().StringVar(&place, "archive", "", "read the archive in a `directory` or bucket")
 	c.Flags().StringVar(&backups, "backups", "", "read a `directory` of backups")
-	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {
+	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return client.BadArguments("key status takes no arguments: specify files with --data-dir, --archive or --backups")
+			return cmdline.BadArguments("key status takes no arguments: specify files with --data-dir, --archive or --backups")
 		}
 		spec, timeout, form, err := settings.Read(cmd)
 		if err != nil {
 			return err
 		}
 		if form != "simple" && form != "json" && form != "table" {
-			return client.BadArguments("--write-out is %q, but key status supports simple, json and table", form)
+			return cmdline.BadArguments("--write-out is %q, but key status supports simple, json and table", form)
 		}
 		s := &doctor.KeyStatus{}
 		if slices.ContainsFunc([]string{"data-dir", "archive", "backups"}, cmd.Flags().Changed) {
@@ -56,16 +58,16 @@ func (t *tool) keyStatusCommand() *cobra.Command {
 		if form == "json" {
 			err = writeJSON(cmd.OutOrStdout(), s)
 		} else {
-			_, err = fmt.Fprint(cmd.OutOrStdout(), keyScreen(s, client.Width(cmd, cmd.OutOrStdout())))
+			_, err = fmt.Fprint(cmd.OutOrStdout(), keyScreen(s, terminal.Width(cmd, cmd.OutOrStdout())))
 		}
 		switch {
 		case err != nil:
 		case slices.ContainsFunc(s.Parts, func(p doctor.KeyPart) bool { return p.Encrypted == "unknown" }):
-			err = client.Exit(1, errors.New("not every part could be checked"))
+			err = cmdline.Exit(1, errors.New("not every part could be checked"))
 		case slices.ContainsFunc(s.Parts, func(p doctor.KeyPart) bool { return p.Encrypted == "yes" && len(p.Keys) == 0 }):
-			err = client.Exit(1, errors.New("there is a part that no single key opens"))
+			err = cmdline.Exit(1, errors.New("there is a part that no single key opens"))
 		case len(s.Findings) > 0 || s.Rotation != "" && len(s.Retirable) == 0:
-			err = client.Exit(1, errors.New("there are steps to take"))
+			err = cmdline.Exit(1, errors.New("there are steps to take"))
 		}
 		return err
 	})
@@ -82,7 +84,7 @@ func (t *tool) keysOfFiles(cmd *cobra.Command, dataDir, place, backups string) (
 			continue
 		}
 		if source.path == "" {
-			return nil, client.BadArguments("--%s is empty", source.flag)
+			return nil, cmdline.BadArguments("--%s is empty", source.flag)
 		}
 		found, err := source.read(cmd.Context(), source.path)
 		if err != nil {

@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/backup"
@@ -41,16 +43,16 @@ func (s *stateFlags) addTo(f *pflag.FlagSet) {
 func (s *stateFlags) wanted(f *pflag.FlagSet) (want archive.RecoveryTarget, err error) {
 	switch {
 	case f.Changed("to-revision") && s.revision < 1:
-		return want, client.BadArguments("--to-revision is %d, but must be above 0; leave it out to restore the last state", s.revision)
+		return want, cmdline.BadArguments("--to-revision is %d, but must be above 0; leave it out to restore the last state", s.revision)
 	case f.Changed("to-index") && (s.index < 1 || s.revision < 1):
-		return want, client.BadArguments("--to-index must be above 0, and needs --to-revision")
+		return want, cmdline.BadArguments("--to-index must be above 0, and needs --to-revision")
 	case f.Changed("at") && s.revision > 0:
-		return want, client.BadArguments("--to-revision and --at both select the state to restore: give one of them")
+		return want, cmdline.BadArguments("--to-revision and --at both select the state to restore: give one of them")
 	case f.Changed("at") && s.at == "":
-		return want, client.BadArguments("--at is empty; leave it out to restore the last state")
+		return want, cmdline.BadArguments("--at is empty; leave it out to restore the last state")
 	case f.Changed("at"):
-		if want.Time, err = client.ParsePastTime("at", s.at, time.Now()); err == nil && want.Time.Unix() <= 0 {
-			err = client.BadArguments("--at is %q, but must be after 1970", s.at)
+		if want.Time, err = cmdline.ParsePastTime("at", s.at, time.Now()); err == nil && want.Time.Unix() <= 0 {
+			err = cmdline.BadArguments("--at is %q, but must be after 1970", s.at)
 		}
 	}
 	want.Revision, want.Index = ident.Revision(s.revision), ident.Index(s.index)
@@ -138,7 +140,7 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, keys client.Keys, wan
 	var chain backup.Chain
 	switch {
 	case want.Index > 0:
-		return client.BadArguments("--to-index is for an archive, and %s holds none", o.From)
+		return cmdline.BadArguments("--to-index is for an archive, and %s holds none", o.From)
 	case want.Revision > 0:
 		chain, err = backup.AtRevision(chains, want.Revision)
 	case !want.Time.IsZero():
@@ -157,7 +159,7 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, keys client.Keys, wan
 	fmt.Fprintf(cmd.ErrOrStderr(), "Restoring revision %d from the backup of %s.\n", cmp.Or(want.Revision, last.Revision), timetext.Format(last.Time))
 	highest := slices.MaxFunc(slices.Concat(chains...), func(a, b backup.File) int { return cmp.Compare(a.Revision, b.Revision) }).Revision
 	raiseAbove(cmd, &o, cmp.Or(want.Revision, last.Revision), highest)
-	err = runRestore(cmd, o, func(progress *client.Progress) (restore.Result, error) {
+	err = runRestore(cmd, o, func(progress *terminal.Progress) (restore.Result, error) {
 		return restore.Backup(cmd.Context(), o, chain, want.Revision, func(bytes, of int64) {
 			progress.Set("%s of %s read", shell.Size(bytes), shell.Size(of))
 		})
@@ -207,7 +209,7 @@ func restorePlan(cmd *cobra.Command, o restore.Options, place string, plan archi
 		for _, why := range plan.Avoided {
 			fmt.Fprintf(stderr, "Warning: %v. Other files have the same changes.\n", why)
 		}
-		failed := runRestore(cmd, o, func(progress *client.Progress) (restore.Result, error) {
+		failed := runRestore(cmd, o, func(progress *terminal.Progress) (restore.Result, error) {
 			return restore.Archive(ctx, o, plan, func(records int64) { progress.Set("%d records restored", records) })
 		})
 		if failed == nil {

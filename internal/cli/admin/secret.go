@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
@@ -81,17 +83,17 @@ type askFunc func() ([]doctor.MemberSecret, error)
 // secretAction adds the client's flags to a command without arguments, and runs it with run.
 func secretAction(c *cobra.Command, run func(cmd *cobra.Command, path, form string, ask askFunc) error) {
 	settings := client.NewSettings(c)
-	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {
+	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		spec, timeout, form, err := settings.Read(cmd)
 		if err != nil {
 			return err
 		}
 		path := cmd.Flag("secret-file").Value.String()
 		if len(args) > 0 || path == "" {
-			return client.BadArguments("secret %s takes no arguments, and needs --secret-file", cmd.Name())
+			return cmdline.BadArguments("secret %s takes no arguments, and needs --secret-file", cmd.Name())
 		}
 		if form != "simple" && (cmd.Name() != "status" || form != "json" && form != "table") {
-			return client.BadArguments("--write-out is %q, which secret %s does not support", form, cmd.Name())
+			return cmdline.BadArguments("--write-out is %q, which secret %s does not support", form, cmd.Name())
 		}
 		return run(cmd, path, form, func() ([]doctor.MemberSecret, error) {
 			return doctor.Secrets(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout})
@@ -190,7 +192,7 @@ func secretStatusCommand() *cobra.Command {
 		if form == "json" {
 			err = writeJSON(cmd.OutOrStdout(), map[string]any{"file": own, "members": members})
 		} else {
-			err = client.TextTable(cmd, []string{"member", "step", "signs", "also trusts", "revocations", "clients of the old secret"}, rows)
+			err = terminal.PrintTextTable(cmd, []string{"member", "step", "signs", "also trusts", "revocations", "clients of the old secret"}, rows)
 		}
 		if err = errors.Join(err, checkMembers(members, path, own)); err != nil || form == "json" {
 			return err

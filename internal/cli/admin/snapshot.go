@@ -7,7 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/migrate/etcdfile"
 	"holdfast/internal/feature/recovery/archive"
@@ -39,7 +40,7 @@ func (t *tool) snapshotStatusCommand() *cobra.Command {
 		Use:   "status <filename>",
 		Short: "Show a snapshot's hash, revision, number of records, size and storage version",
 		RunE: onePath("snapshot status needs one file", func(cmd *cobra.Command, path string) error {
-			progress := client.StartProgress(cmd, "reading %s", path)
+			progress := terminal.StartProgress(cmd, "reading %s", path)
 			defer progress.End()
 			f, err := etcdfile.Open(path, etcdfile.OpenOptions{})
 			if errors.Is(err, etcdfile.ErrNoChecksum) {
@@ -72,12 +73,12 @@ func snapshotExportCommand() *cobra.Command {
 		Short: "Write the data of a stopped member as a snapshot in etcd's format",
 		Long: "Writes all that a stopped member has, its log included, as a snapshot that etcd's tools restore. The directory is not changed.\n\n" +
 			"The snapshot is not encrypted. Its folder needs room for a copy of the directory and three times the snapshot meanwhile.",
-		RunE: client.PathAction(func(cmd *cobra.Command, args []string) error {
+		RunE: cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
 			if len(args) != 2 {
-				return client.BadArguments("snapshot export needs the data directory of a stopped member and a file, and got %d arguments", len(args))
+				return cmdline.BadArguments("snapshot export needs the data directory of a stopped member and a file, and got %d arguments", len(args))
 			}
 			var s etcdfile.Stopped
-			progress := client.StartProgress(cmd, "reading %s", args[0])
+			progress := terminal.StartProgress(cmd, "reading %s", args[0])
 			err := withDirectory(args[0], &keys, false, func(d *datadir.Dir) (err error) {
 				s, err = etcdfile.ExportStopped(cmd.Context(), d, args[1])
 				return err
@@ -149,7 +150,7 @@ func (g *memberFlags) options(from string) (restore.Options, error) {
 		return restore.Options{}, err
 	}
 	if g.bump > 0 != g.markCompacted {
-		return restore.Options{}, client.BadArguments("--mark-compacted must be given with --bump-revision above 0, and only then: watchers must list their keys again when revisions are raised")
+		return restore.Options{}, cmdline.BadArguments("--mark-compacted must be given with --bump-revision above 0, and only then: watchers must list their keys again when revisions are raised")
 	}
 	o := restore.Options{From: from, DataDir: cmp.Or(g.dataDir, g.name+g.suffix), Name: c.Name, Token: c.InitialClusterToken, Members: c.InitialCluster}
 	o.BumpRevision, o.MarkCompacted = int64(min(g.bump, 1<<62)), g.markCompacted
@@ -220,7 +221,7 @@ func (t *tool) importCommand() *cobra.Command {
 
 // restoreSnapshot creates a data directory from a snapshot or from etcd's data.
 func restoreSnapshot(cmd *cobra.Command, o restore.Options) error {
-	return runRestore(cmd, o, func(progress *client.Progress) (restore.Result, error) {
+	return runRestore(cmd, o, func(progress *terminal.Progress) (restore.Result, error) {
 		o.Progress = func(changes int64) { progress.Set("%d changes read", changes) }
 		return restore.Run(cmd.Context(), o)
 	})
@@ -230,9 +231,9 @@ func restoreSnapshot(cmd *cobra.Command, o restore.Options) error {
 const maxOrphans = 10
 
 // runRestore calls do, and prints what the new data directory contains.
-func runRestore(cmd *cobra.Command, o restore.Options, do func(*client.Progress) (restore.Result, error)) error {
+func runRestore(cmd *cobra.Command, o restore.Options, do func(*terminal.Progress) (restore.Result, error)) error {
 	stderr := cmd.ErrOrStderr()
-	progress := client.StartProgress(cmd, "reading %s", o.From)
+	progress := terminal.StartProgress(cmd, "reading %s", o.From)
 	r, err := do(progress)
 	progress.End()
 	if err != nil {

@@ -16,6 +16,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/shell"
 )
@@ -31,20 +33,20 @@ func statusCommand() *cobra.Command {
 			"has reported its state.",
 	}
 	settings := client.NewSettings(c)
-	c.RunE = client.Action(func(cmd *cobra.Command, args []string) error {
+	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return client.BadArguments("status takes no arguments: specify the cluster with --endpoints")
+			return cmdline.BadArguments("status takes no arguments: specify the cluster with --endpoints")
 		}
 		spec, timeout, form, err := settings.Read(cmd)
 		if err != nil {
-			return client.BadArguments("%w", err) // exit code 1 would mean warnings
+			return cmdline.BadArguments("%w", err) // exit code 1 would mean warnings
 		}
 		if form != "simple" && form != "json" && form != "table" {
-			return client.BadArguments("--write-out is %q, but status supports simple, json and table", form)
+			return cmdline.BadArguments("--write-out is %q, but status supports simple, json and table", form)
 		}
 		s, err := doctor.Cluster(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout, ConnectionFlags: settings.ConnectionFlags(cmd), Quick: true})
 		if err != nil {
-			return client.BadArguments("%w", err)
+			return cmdline.BadArguments("%w", err)
 		}
 		if form == "json" {
 			err = json.NewEncoder(cmd.OutOrStdout()).Encode(s)
@@ -52,7 +54,7 @@ func statusCommand() *cobra.Command {
 			_, err = io.WriteString(cmd.OutOrStdout(), statusScreen(cmd, s))
 		}
 		if code := s.Verdict.Health.ExitCode(); err == nil && code != 0 {
-			return client.Exit(code, errors.New(s.Verdict.Sentence))
+			return cmdline.Exit(code, errors.New(s.Verdict.Sentence))
 		}
 		return err
 	})
@@ -61,14 +63,14 @@ func statusCommand() *cobra.Command {
 
 // verdictLines returns the health, the reason for it, and the age of the knowledge.
 func verdictLines(cmd *cobra.Command, v doctor.Verdict) string {
-	out, paint := cmd.OutOrStdout(), client.ErrorWord
+	out, paint := cmd.OutOrStdout(), terminal.ErrorWord
 	switch v.Health {
 	case doctor.Healthy:
-		paint = client.GoodWord
+		paint = terminal.GoodWord
 	case doctor.Warnings:
-		paint = client.WarningWord
+		paint = terminal.WarningWord
 	}
-	word, width := strings.ToUpper(string(v.Health)), client.Width(cmd, out)
+	word, width := strings.ToUpper(string(v.Health)), terminal.Width(cmd, out)
 	text := paint(cmd, out, word) + strings.TrimPrefix(wrap(word+": ", v.Sentence, width), word)
 	if v.Source != "" {
 		text += wrap("", v.Source, width)
@@ -87,7 +89,7 @@ func statusScreen(cmd *cobra.Command, s *doctor.Summary) string {
 		s = &named
 	}
 	var b strings.Builder
-	v, width := s.Verdict, client.Width(cmd, cmd.OutOrStdout())
+	v, width := s.Verdict, terminal.Width(cmd, cmd.OutOrStdout())
 	b.WriteString(verdictLines(cmd, v))
 	if len(s.Members) > 0 {
 		b.WriteString("\n")

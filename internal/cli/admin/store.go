@@ -11,6 +11,8 @@ import (
 	etcdversion "go.etcd.io/etcd/api/v3/version"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/mvcc"
@@ -34,7 +36,7 @@ func (t *tool) hashCommand() *cobra.Command {
 		Short: "Hash the keys of a stopped member, as the API's HashKV does",
 		RunE: onePath("hashkv needs the data directory of a stopped member", func(cmd *cobra.Command, path string) error {
 			var s hashStatus
-			progress := client.StartProgress(cmd, "hashing the keys in %s", path)
+			progress := terminal.StartProgress(cmd, "hashing the keys in %s", path)
 			var warning string
 			err := withStore(path, &keys, func(d *datadir.Dir, db *store.DB) error {
 				applied, err := db.Applied()
@@ -114,9 +116,9 @@ func (t *tool) migrateCommand() *cobra.Command {
 		Short: "Do nothing: a Holdfast data directory needs no migration between etcd's versions",
 		Long: "etcd's data directories have a schema for each version, and migrate changes it. A Holdfast directory has one format, which " +
 			"every version since the first reads, so there is nothing to migrate; to go to etcd, restore a snapshot there.",
-		RunE: client.PathAction(func(cmd *cobra.Command, args []string) error {
+		RunE: cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
 			if dir == "" || target == "" {
-				return client.BadArguments("migrate needs --data-dir and --target-version")
+				return cmdline.BadArguments("migrate needs --data-dir and --target-version")
 			}
 			return withStore(dir, &keys, func(*datadir.Dir, *store.DB) error {
 				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s needs no migration: Holdfast's format does not depend on etcd's version %s. "+
@@ -138,9 +140,9 @@ func (t *tool) defragCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "defrag --data-dir {directory}",
 		Short: "Do nothing: a Holdfast store needs no defragmentation",
-		RunE: client.PathAction(func(cmd *cobra.Command, args []string) error {
+		RunE: cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
 			if dir == "" {
-				return client.BadArguments("defrag needs --data-dir")
+				return cmdline.BadArguments("defrag needs --data-dir")
 			}
 			files, err := datadir.Locate(vfs.Default, dir, false)
 			if err == nil {
@@ -163,7 +165,7 @@ func (t *tool) boltCommand() *cobra.Command {
 		Use:                "bbolt",
 		Short:              "Explain why there is no bbolt file to inspect",
 		DisableFlagParsing: true,
-		RunE: client.Action(func(*cobra.Command, []string) error {
+		RunE: cmdline.Action(func(*cobra.Command, []string) error {
 			return errors.New("there is no bbolt file: \"holdfast inspect store\" shows what a data directory holds, and " +
 				"\"snapshot save\" writes a bbolt file that etcd's own tools open")
 		}),
@@ -174,7 +176,7 @@ func (t *tool) versionCommand(v client.Version) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Print the versions",
-		RunE: client.Action(func(cmd *cobra.Command, _ []string) error {
+		RunE: cmdline.Action(func(cmd *cobra.Command, _ []string) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "etcdutl version: %s\nAPI version: %s\nholdfast version: %s\n", etcdversion.Version, v.API, v.Holdfast)
 			return err
 		}),

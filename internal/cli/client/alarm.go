@@ -6,6 +6,9 @@ import (
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 )
 
 func (f *program) alarmCommand() *cobra.Command {
@@ -15,10 +18,10 @@ func (f *program) alarmCommand() *cobra.Command {
 	}
 	cmd.AddCommand(f.alarmDisarmCommand())
 	return f.withRPCs(cmd, []rpc{
-		{"list", "List all alarms", 0, "alarm list command accepts no arguments", usualFormats,
-			func(ctx context.Context, client *clientv3.Client, _ []string) (reply, error) {
+		{"list", "List all alarms", 0, "alarm list command accepts no arguments", output.UsualFormats,
+			func(ctx context.Context, client *clientv3.Client, _ []string) (output.Reply, error) {
 				resp, err := client.AlarmList(ctx)
-				return alarmReply((*pb.AlarmResponse)(resp)), err
+				return output.AlarmReply((*pb.AlarmResponse)(resp)), err
 			}},
 	})
 }
@@ -31,13 +34,13 @@ func (f *program) alarmDisarmCommand() *cobra.Command {
 
 An alarm whose cause is still there comes back. NOSPACE clears itself when there is free space again.`,
 	}
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 0 {
-			return badArguments("alarm disarm command accepts no arguments")
+			return cmdline.BadArguments("alarm disarm command accepts no arguments")
 		}
-		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return f.call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.AlarmDisarm(ctx, &clientv3.AlarmMember{})
-			return alarmReply((*pb.AlarmResponse)(resp)), err
+			return output.AlarmReply((*pb.AlarmResponse)(resp)), err
 		})
 	})
 	return cmd

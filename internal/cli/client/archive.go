@@ -10,6 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/timetext"
@@ -55,22 +58,22 @@ func (s *Settings) ShowArchive(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	form := s.program.globals.writeOut
-	if form != formatSimple && form != formatJSON {
-		return unsupportedFormat(form)
+	form := s.program.globals.WriteOut
+	if form != output.Simple && form != output.JSON {
+		return output.UnsupportedFormat(form)
 	}
 	state, err := c.archiveState(cmd)
 	if err != nil {
 		return err
 	}
-	if form == formatJSON {
+	if form == output.JSON {
 		err = json.NewEncoder(cmd.OutOrStdout()).Encode(state)
 	} else {
 		err = state.print(cmd)
 	}
 	last := state.lastRestorable()
 	if err == nil && (len(state.Failures) > 0 || last > 0 && last < state.Revision || state.Trial != nil && state.Trial.Failure != "") {
-		return Exit(exitFailed, errors.New("something is wrong with the archive"))
+		return cmdline.Exit(cmdline.ExitFailed, errors.New("something is wrong with the archive"))
 	}
 	return err
 }
@@ -126,10 +129,10 @@ func (c *connector) archiveState(cmd *cobra.Command) (*archiveState, error) {
 		state.addContents(r)
 	}
 	if state.Place == "" && len(state.Failures) > 0 {
-		return nil, withExitCode(exitFailed, errors.New(state.Failures[0].Error))
+		return nil, cmdline.WithExitCode(cmdline.ExitFailed, errors.New(state.Failures[0].Error))
 	}
 	if state.Place == "" {
-		return nil, &exitError{code: exitFailed, err: errors.New("this cluster has no archive"), hint: "Start all members with --archive, or specify an archive: holdfast archive DIRECTORY."}
+		return nil, &cmdline.Error{Code: cmdline.ExitFailed, Err: errors.New("this cluster has no archive"), Hint: "Start all members with --archive, or specify an archive: holdfast archive DIRECTORY."}
 	}
 	state.checkLocations(places)
 	return state, nil
@@ -188,36 +191,36 @@ func displayTime(text string) string {
 }
 
 func (a *archiveState) print(cmd *cobra.Command) error {
-	s, out := &errWriter{w: cmd.OutOrStdout()}, screenOf(cmd, cmd.OutOrStdout())
+	s, out := &terminal.Writer{Out: cmd.OutOrStdout()}, terminal.ScreenOf(cmd, cmd.OutOrStdout())
 	switch last := a.lastRestorable(); {
 	case a.Revision == 0:
-		s.printf("Nothing is known to be in the archive in %s yet. The cluster is at revision %d.\n", out.text(a.Place), a.Latest)
+		s.Printf("Nothing is known to be in the archive in %s yet. The cluster is at revision %d.\n", out.Text(a.Place), a.Latest)
 	case last > 0 && last < a.Revision:
-		s.printf("The archive in %s lacks changes after revision %d. What follows can be restored from the next base on, which is written within ten minutes.\n", out.text(a.Place), last)
+		s.Printf("The archive in %s lacks changes after revision %d. What follows can be restored from the next base on, which is written within ten minutes.\n", out.Text(a.Place), last)
 	case a.Revision >= a.Latest:
-		s.printf("The archive in %s has everything up to revision %d.\n", out.text(a.Place), a.Revision)
+		s.Printf("The archive in %s has everything up to revision %d.\n", out.Text(a.Place), a.Revision)
 	default:
-		s.printf("The archive in %s has everything up to revision %d of %s. The cluster is at revision %d.\n", out.text(a.Place), a.Revision, displayTime(a.Time), a.Latest)
+		s.Printf("The archive in %s has everything up to revision %d of %s. The cluster is at revision %d.\n", out.Text(a.Place), a.Revision, displayTime(a.Time), a.Latest)
 	}
 	for _, f := range a.Failures {
 		since := ""
 		if f.Since != "" {
 			since = " since " + displayTime(f.Since)
 		}
-		s.printf("%s has trouble with it%s: %s\n", f.Endpoint, since, out.text(f.Error))
+		s.Printf("%s has trouble with it%s: %s\n", f.Endpoint, since, out.Text(f.Error))
 	}
 	for _, c := range a.Contents {
-		s.printf("Every revision from %d to %d can be restored, from %s to %s.\n", c.FirstRevision, c.LastRevision, displayTime(c.FirstTime), displayTime(c.LastTime))
+		s.Printf("Every revision from %d to %d can be restored, from %s to %s.\n", c.FirstRevision, c.LastRevision, displayTime(c.FirstTime), displayTime(c.LastTime))
 	}
 	if a.Bytes > 0 {
-		s.printf("It takes %s.\n", shell.Size(a.Bytes))
+		s.Printf("It takes %s.\n", shell.Size(a.Bytes))
 	}
 	switch t := a.Trial; {
 	case t == nil:
 	case t.Failure == "":
-		s.printf("At %s it was compared with the store, and had the same keys, leases, users and roles.\n", displayTime(t.Time))
+		s.Printf("At %s it was compared with the store, and had the same keys, leases, users and roles.\n", displayTime(t.Time))
 	default:
-		s.printf("At %s it was compared with the store, and failed: %s\n", displayTime(t.Time), out.text(t.Failure))
+		s.Printf("At %s it was compared with the store, and failed: %s\n", displayTime(t.Time), out.Text(t.Failure))
 	}
-	return s.err
+	return s.Err
 }

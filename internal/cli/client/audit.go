@@ -17,6 +17,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/audit/auditlog"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
@@ -44,12 +47,12 @@ If lines are damaged or missing, the others are shown, and the command exits wit
 		Example: `  audit --prefix=/registry/secrets/ --since=7d
   audit --kind=refused --follow
   audit /var/log/holdfast/audit.log --by=ops -w json`,
-		RunE: action(func(cmd *cobra.Command, args []string) (err error) {
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) (err error) {
 			if len(args) > 1 {
-				return badArguments("audit needs one file or none, and got %d arguments", len(args))
+				return cmdline.BadArguments("audit needs one file or none, and got %d arguments", len(args))
 			}
 			if o.since != "" {
-				if o.from, err = parseTime("since", o.since, time.Now()); err != nil {
+				if o.from, err = cmdline.ParseTime("since", o.since, time.Now()); err != nil {
 					return err
 				}
 			}
@@ -131,20 +134,20 @@ func (o *auditFilter) matches(l *auditlog.Line) bool {
 
 // auditPrinter returns a function that prints a line in the chosen format.
 func (f *program) auditPrinter(cmd *cobra.Command) (func(l *auditlog.Line, text []byte) error, error) {
-	out := safeStdout(cmd)
-	switch f.globals.writeOut {
-	case formatJSON:
+	out := terminal.SafeStdout(cmd)
+	switch f.globals.WriteOut {
+	case output.JSON:
 		return func(_ *auditlog.Line, text []byte) error {
 			_, err := out.Write(append(bytes.TrimSuffix(text, []byte("\n")), '\n'))
 			return err
 		}, nil
-	case formatSimple:
+	case output.Simple:
 		return func(l *auditlog.Line, _ []byte) error {
 			_, err := fmt.Fprintln(out, shell.Text(formatAuditLine(l)))
 			return err
 		}, nil
 	}
-	return nil, unsupportedFormat(f.globals.writeOut)
+	return nil, output.UnsupportedFormat(f.globals.WriteOut)
 }
 
 // formatAuditLine returns a line in the format for people.
@@ -173,7 +176,7 @@ func formatAuditLine(l *auditlog.Line) string {
 
 // readAuditFile reads an audit file and its rotated files.
 func readAuditFile(ctx context.Context, cmd *cobra.Command, path string, follow bool, visit func(text []byte) error) error {
-	path, err := NormalizePath(cmd, path)
+	path, err := cmdline.NormalizePath(cmd, path)
 	if err != nil {
 		return err
 	}
@@ -182,7 +185,7 @@ func readAuditFile(ctx context.Context, cmd *cobra.Command, path string, follow 
 		err = fmt.Errorf("there is no file %s", path)
 	}
 	if err != nil {
-		return withExitCode(exitFailed, err)
+		return cmdline.WithExitCode(cmdline.ExitFailed, err)
 	}
 	err = auditlog.Follow(path, func() error {
 		if !follow {
@@ -198,7 +201,7 @@ func readAuditFile(ctx context.Context, cmd *cobra.Command, path string, follow 
 	if errors.Is(err, io.EOF) {
 		return nil
 	}
-	return withExitCode(exitFailed, err)
+	return cmdline.WithExitCode(cmdline.ExitFailed, err)
 }
 
 // auditLines passes each line of a member's audit file to visit. It returns the first response, which has no lines.
@@ -216,7 +219,7 @@ func (c *connector) auditLines(ctx context.Context, endpoints []string, request 
 		} else {
 			err = plainError(ctx, err)
 		}
-		return &exitError{code: exitFailed, err: err, hint: c.hint(err, endpoints, c.timeout)}
+		return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: c.hint(err, endpoints, c.timeout)}
 	}
 	stream, err := holdfastpb.NewClusterClient(client.ActiveConnection()).Audit(ctx, request)
 	if err != nil {
@@ -236,7 +239,7 @@ func (c *connector) auditLines(ctx context.Context, endpoints []string, request 
 		}
 		for text := range bytes.Lines(next.Lines) {
 			if err := visit(text); err != nil {
-				return nil, withExitCode(exitFailed, err)
+				return nil, cmdline.WithExitCode(cmdline.ExitFailed, err)
 			}
 		}
 	}

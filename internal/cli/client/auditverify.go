@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/feature/audit/auditlog"
 	"holdfast/internal/holdfastpb"
 )
@@ -26,9 +27,9 @@ rotated files beside it are checked, against the cluster only if --endpoints is 
 It exits with 0 if every line is as it was written, and with 1 if one is not, if lines are missing, or if a file is empty.`,
 		Example: `  audit verify --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
   audit verify /var/log/holdfast/audit.log`,
-		RunE: action(func(cmd *cobra.Command, args []string) error {
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return badArguments("audit verify needs one file or none, and got %d arguments", len(args))
+				return cmdline.BadArguments("audit verify needs one file or none, and got %d arguments", len(args))
 			}
 			c, err := f.connector(cmd)
 			if err != nil {
@@ -37,7 +38,7 @@ It exits with 0 if every line is as it was written, and with 1 if one is not, if
 			ctx, stop := c.commandContext(cmd)
 			defer stop()
 			if len(args) == 1 {
-				path, err := NormalizePath(cmd, args[0])
+				path, err := cmdline.NormalizePath(cmd, args[0])
 				if err != nil {
 					return err
 				}
@@ -48,7 +49,7 @@ It exits with 0 if every line is as it was written, and with 1 if one is not, if
 					}
 				}
 				if err := checker.CheckPath(path); err != nil {
-					return withExitCode(exitFailed, err)
+					return cmdline.WithExitCode(cmdline.ExitFailed, err)
 				}
 				printAuditCheck(cmd, path, &checker)
 				return nil
@@ -66,7 +67,7 @@ func (m auditMarks) add(r *holdfastpb.AuditResponse) error {
 	for _, mark := range r.Marks {
 		var chain auditlog.Chain
 		if copy(chain[:], mark.Chain) != len(mark.Chain) || len(mark.Chain) != len(chain) {
-			return withExitCode(exitFailed, fmt.Errorf("the cluster knows a hash of %d bytes; use a newer build of this command", len(mark.Chain)))
+			return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the cluster knows a hash of %d bytes; use a newer build of this command", len(mark.Chain)))
 		}
 		if m[mark.Member] == nil {
 			m[mark.Member] = map[uint64]auditlog.Chain{}
@@ -100,14 +101,14 @@ func (c *connector) marksOf(ctx context.Context, path string) (map[uint64]auditl
 	}
 	data, err := auditlog.DataID(path)
 	if err != nil {
-		return nil, withExitCode(exitFailed, fmt.Errorf("%s: %w", path, err))
+		return nil, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("%s: %w", path, err))
 	}
 	var cluster, member uint64
 	if _, err := fmt.Sscanf(data, "%x/%x/", &cluster, &member); err != nil {
-		return nil, withExitCode(exitFailed, fmt.Errorf("%s is empty, or does not say which member has written it", path))
+		return nil, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("%s is empty, or does not say which member has written it", path))
 	}
 	if known[member] == nil && !slices.Contains(members, member) { // a member reports its first hash within seconds
-		return nil, withExitCode(exitFailed, fmt.Errorf("%s cannot be compared: the cluster knows no audit file of member %x", path, member))
+		return nil, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("%s cannot be compared: the cluster knows no audit file of member %x", path, member))
 	}
 	return known[member], nil
 }
@@ -133,7 +134,7 @@ func (c *connector) verifyMembers(ctx context.Context, cmd *cobra.Command) error
 		}
 		printAuditCheck(cmd, endpoint, &checker)
 	}
-	return withExitCode(exitFailed, failures)
+	return cmdline.WithExitCode(cmdline.ExitFailed, failures)
 }
 
 func printAuditCheck(cmd *cobra.Command, what string, c *auditlog.Checker) {

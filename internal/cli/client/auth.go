@@ -9,6 +9,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 )
 
 func (f *program) authCommand() *cobra.Command {
@@ -22,19 +25,19 @@ has the role root; "auth enable" creates that role and grants it to that user if
 	}
 	cmd.AddCommand(f.authEnableCommand(), f.authDisableCommand())
 	return f.withRPCs(cmd, []rpc{
-		{"status", "Show whether authentication is enabled", 0, "auth status command does not accept any arguments", withProtobuf,
-			func(ctx context.Context, client *clientv3.Client, _ []string) (reply, error) {
+		{"status", "Show whether authentication is enabled", 0, "auth status command does not accept any arguments", output.WithProtobuf,
+			func(ctx context.Context, client *clientv3.Client, _ []string) (output.Reply, error) {
 				resp, err := client.AuthStatus(ctx)
-				return authStatusReply((*pb.AuthStatusResponse)(resp)), err
+				return output.AuthStatusReply((*pb.AuthStatusResponse)(resp)), err
 			}},
 	})
 }
 
 func (f *program) authEnableCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "enable", Short: "Enable authentication"}
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 0 {
-			return badArguments("auth enable command does not accept any arguments")
+			return cmdline.BadArguments("auth enable command does not accept any arguments")
 		}
 		return f.setAuthEnabled(cmd, "Authentication Enabled", func(ctx context.Context, client *clientv3.Client) error {
 			for {
@@ -56,12 +59,12 @@ func (f *program) authEnableCommand() *cobra.Command {
 
 func (f *program) authDisableCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "disable", Short: "Disable authentication"}
-	addYesFlag(cmd)
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmdline.AddYesFlag(cmd)
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 0 {
-			return badArguments("auth disable command does not accept any arguments")
+			return cmdline.BadArguments("auth disable command does not accept any arguments")
 		}
-		if err := confirm(cmd, "Everybody who reaches the cluster can then read and write everything. Continue?"); err != nil {
+		if err := cmdline.Confirm(cmd, "Everybody who reaches the cluster can then read and write everything. Continue?"); err != nil {
 			return err
 		}
 		return f.setAuthEnabled(cmd, "Authentication Disabled", func(ctx context.Context, client *clientv3.Client) error {
@@ -78,7 +81,7 @@ func (f *program) setAuthEnabled(cmd *cobra.Command, done string, do func(contex
 	if err != nil {
 		return err
 	}
-	if err := checkFormat(f.globals.writeOut); err != nil {
+	if err := output.CheckFormat(f.globals.WriteOut); err != nil {
 		return err
 	}
 	return c.request(func(ctx context.Context, client *clientv3.Client) error {

@@ -18,6 +18,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/recovery/backup"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/crypt"
@@ -50,28 +52,28 @@ It exits with 0 when the backup is there, with 1 if it is not, with 2 if no memb
 was interrupted, and with 6 if another run is writing into the directory.`,
 		Example: `  backup /backup/holdfast --endpoints=10.0.0.1:2379,10.0.0.2:2379
   backup /backup/holdfast --user=root:secret --full-every=24h --keep=7`,
-		RunE: action(func(cmd *cobra.Command, args []string) error {
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			switch {
 			case len(args) != 1:
 				meant := ""
 				if len(args) > 1 {
-					meant = didYouMean(cmd, args[0])
+					meant = cmdline.DidYouMean(cmd, args[0])
 				}
-				return badArguments("backup needs one directory, and got %d arguments%s", len(args), meant)
+				return cmdline.BadArguments("backup needs one directory, and got %d arguments%s", len(args), meant)
 			case o.keep < 0:
-				return badArguments("--keep is %d, but must be 0 or more", o.keep)
+				return cmdline.BadArguments("--keep is %d, but must be 0 or more", o.keep)
 			case o.fullEvery < 0:
-				return badArguments("--full-every is %v, but must be 0 or more", o.fullEvery)
+				return cmdline.BadArguments("--full-every is %v, but must be 0 or more", o.fullEvery)
 			}
-			path, err := NormalizePath(cmd, args[0])
+			path, err := cmdline.NormalizePath(cmd, args[0])
 			if err != nil {
 				return err
 			}
-			if meant := didYouMean(cmd, path); meant != "" && isEmptyOrMissing(path) {
-				if err := confirm(cmd, fmt.Sprintf("%q is not a command of backup%s Make a backup in a new directory of that name?", path, meant)); err != nil {
+			if meant := cmdline.DidYouMean(cmd, path); meant != "" && isEmptyOrMissing(path) {
+				if err := cmdline.Confirm(cmd, fmt.Sprintf("%q is not a command of backup%s Make a backup in a new directory of that name?", path, meant)); err != nil {
 					return err
 				}
-				warn(cmd, "%q is taken for a new directory%s", path, meant)
+				cmdline.Warn(cmd, "%q is taken for a new directory%s", path, meant)
 			}
 			c, err := f.connector(cmd)
 			if err != nil {
@@ -80,27 +82,27 @@ was interrupted, and with 6 if another run is writing into the directory.`,
 			ctx, stop := c.commandContext(cmd)
 			defer stop()
 			err = c.backup(ctx, cmd, path, o)
-			if _, known := errors.AsType[*exitError](err); known || err == nil {
+			if _, known := errors.AsType[*cmdline.Error](err); known || err == nil {
 				return err
 			}
-			said := &exitError{code: exitFailed, err: err, hint: c.hint(err, c.spec.Endpoints, c.timeout)}
+			said := &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: c.hint(err, c.spec.Endpoints, c.timeout)}
 			switch {
 			case errors.Is(err, backup.ErrInUse):
-				said.code = exitInUse
+				said.Code = exitInUse
 			case ctx.Err() != nil:
-				said.code = exitInterrupted
+				said.Code = cmdline.ExitInterrupted
 			case strings.HasPrefix(status.Convert(err).Message(), "etcdserver: ") && status.Code(err) == codes.Unavailable:
 				if !memberLost(err) {
-					said.hint = "A backup needs a quorum, as a write does; \"snapshot save\" works on any one of them."
+					said.Hint = "A backup needs a quorum, as a write does; \"snapshot save\" works on any one of them."
 				}
 			case status.Code(err) == codes.Unavailable:
-				said.code = exitNoConnection
+				said.Code = cmdline.ExitNoConnection
 			}
 			return said
 		}),
 	}
 	flags := cmd.Flags()
-	addYesFlag(cmd)
+	cmdline.AddYesFlag(cmd)
 	flags.BoolVar(&o.full, "full", false, "write a full backup instead of an incremental one")
 	flags.DurationVar(&o.fullEvery, "full-every", 7*24*time.Hour, "write a full backup when the last one is older than this; 0 for never")
 	flags.IntVar(&o.keep, "keep", 0, "afterwards, keep only this many of the latest full backups, with their incremental ones; 0 removes nothing")
@@ -122,10 +124,10 @@ func (c *connector) backup(ctx context.Context, cmd *cobra.Command, path string,
 	}
 	defer keys.Ring.Close()
 	if keys.Ring != nil && keys.AllowUnencrypted {
-		return badArguments("--allow-unencrypted is for a backup without a key, but --encryption-key or HOLDFAST_ENCRYPTION_KEY names one")
+		return cmdline.BadArguments("--allow-unencrypted is for a backup without a key, but --encryption-key or HOLDFAST_ENCRYPTION_KEY names one")
 	}
 	if o.keys.Empty() && !keys.AllowUnencrypted {
-		return badArguments("%v", crypt.ErrEmptyFlag)
+		return cmdline.BadArguments("%v", crypt.ErrEmptyFlag)
 	}
 	dir, err := backup.Open(vfs.Default, path)
 	if err != nil {
@@ -139,9 +141,9 @@ func (c *connector) backup(ctx context.Context, cmd *cobra.Command, path string,
 	switch err := dir.CheckKeys(ctx); {
 	case err == nil, keys.AllowUnencrypted, keys.Ring != nil && o.full:
 	case keys.Ring == nil:
-		return &exitError{code: exitFailed, err: err, hint: "Nothing was written. To go back to plain backups, add --allow-unencrypted once."}
+		return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: "Nothing was written. To go back to plain backups, add --allow-unencrypted once."}
 	default:
-		return &exitError{code: exitFailed, err: err, hint: "Nothing was written. If the key was replaced on purpose, add --full once."}
+		return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: "Nothing was written. If the key was replaced on purpose, add --full once."}
 	}
 	earlier := slices.Concat(dir.Chains()...)
 	since, reason := o.continued(dir, path, time.Now())
@@ -165,7 +167,7 @@ func (c *connector) backup(ctx context.Context, cmd *cobra.Command, path string,
 		return err
 	}
 	defer client.Close()
-	progress := NewProgress(cmd.ErrOrStderr())
+	progress := terminal.NewProgress(cmd.ErrOrStderr())
 	defer progress.End()
 	began := time.Now()
 	r := &backupReceiver{dir: dir, progress: progress}
@@ -193,10 +195,10 @@ func (c *connector) backup(ctx context.Context, cmd *cobra.Command, path string,
 // directory that two clusters share, and then removes nothing.
 func (o *backupOptions) prune(ctx context.Context, cmd *cobra.Command, dir *backup.Dir, path string, earlier []backup.File, file backup.File) error {
 	if n := len(earlier); n > 0 && earlier[n-1].Problem == nil && earlier[n-1].Cluster != file.Cluster {
-		warn(cmd, "%s belongs to another cluster (%v). That is expected after a restore. Otherwise give each cluster its own directory: restore and --keep do not tell them apart.",
+		cmdline.Warn(cmd, "%s belongs to another cluster (%v). That is expected after a restore. Otherwise give each cluster its own directory: restore and --keep do not tell them apart.",
 			earlier[n-1].Name, earlier[n-1].Cluster)
 		if o.keep > 0 && slices.ContainsFunc(earlier, func(f backup.File) bool { return f.Cluster == file.Cluster }) {
-			warn(cmd, "--keep has removed nothing, because backups of two clusters alternate in %s.", path)
+			cmdline.Warn(cmd, "--keep has removed nothing, because backups of two clusters alternate in %s.", path)
 			return nil
 		}
 	}
@@ -205,7 +207,7 @@ func (o *backupOptions) prune(ctx context.Context, cmd *cobra.Command, dir *back
 	}
 	removed, locked, err := dir.Prune(ctx, o.keep)
 	if len(locked) > 0 {
-		warn(cmd, "--keep has left %s and the changes after them, because they need a key that is not given. Remove them yourself when nobody needs them.", strings.Join(locked, ", "))
+		cmdline.Warn(cmd, "--keep has left %s and the changes after them, because they need a key that is not given. Remove them yourself when nobody needs them.", strings.Join(locked, ", "))
 	}
 	if len(removed) > 0 {
 		_, printErr := fmt.Fprintf(cmd.OutOrStdout(), "Removed %s.\n", strings.Join(removed, ", "))
@@ -237,7 +239,7 @@ func (o *backupOptions) continued(dir *backup.Dir, path string, now time.Time) (
 // backupReceiver writes the server's messages into a file.
 type backupReceiver struct {
 	dir      *backup.Dir
-	progress *Progress
+	progress *terminal.Progress
 	writer   *backup.Writer
 	reason   string
 	expected int64 // estimated size in bytes

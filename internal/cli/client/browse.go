@@ -9,12 +9,14 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/holdfastpb"
 )
 
 // browse runs do with a client of holdfast.v1.Browse, the gRPC service behind ls, find, du, top and can.
-func (f *program) browse(cmd *cobra.Command, do func(context.Context, holdfastpb.BrowseClient, *printer) error) error {
-	c, p, err := f.connect(cmd, basicFormats)
+func (f *program) browse(cmd *cobra.Command, do func(context.Context, holdfastpb.BrowseClient, *output.Printer) error) error {
+	c, p, err := f.connect(cmd, output.BasicFormats)
 	if err != nil {
 		return err
 	}
@@ -27,7 +29,7 @@ func (f *program) browse(cmd *cobra.Command, do func(context.Context, holdfastpb
 func (c *connector) withExtension(cmd *cobra.Command, do func(context.Context, *clientv3.Client) error) error {
 	return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
 		err := do(ctx, client)
-		if _, told := errors.AsType[*exitError](err); !told && status.Code(err) == codes.Unimplemented {
+		if _, told := errors.AsType[*cmdline.Error](err); !told && status.Code(err) == codes.Unimplemented {
 			return errors.New("the server does not support this request: it is an etcd, an earlier Holdfast or a proxy; point --endpoints at the members")
 		}
 		return err
@@ -44,8 +46,8 @@ func (c *connector) withClient(cmd *cobra.Command, do func(context.Context, *cli
 	ctx, stop := c.commandContext(cmd)
 	defer stop()
 	err = c.failFast(ctx, client, func(ctx context.Context) error { return do(ctx, client) })
-	if _, told := errors.AsType[*exitError](err); told || err == nil {
+	if _, told := errors.AsType[*cmdline.Error](err); told || err == nil {
 		return err
 	}
-	return &exitError{code: exitFailed, err: plainError(ctx, err), hint: c.hint(err, c.spec.Endpoints, c.timeout)}
+	return &cmdline.Error{Code: cmdline.ExitFailed, Err: plainError(ctx, err), Hint: c.hint(err, c.spec.Endpoints, c.timeout)}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -20,7 +21,7 @@ func ask(endpoint string, args ...string) outcome {
 	root.SetOut(&stdout)
 	root.SetErr(&stderr)
 	root.SetArgs(append(args, "--endpoints", endpoint))
-	code := ExitCode(root.Execute())
+	code := cmdline.ExitCode(root.Execute())
 	return outcome{stdout.String(), stderr.String(), code}
 }
 

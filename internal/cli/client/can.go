@@ -8,6 +8,8 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/holdfastpb"
 )
 
@@ -51,16 +53,16 @@ Users may ask about themselves. The role root may ask about everybody.`,
 	}
 	cmd.Flags().BoolVar(&prefix, "prefix", false, "ask about all keys that begin with the given one")
 	cmd.Flags().BoolVar(&fromKey, "from-key", false, "ask about all keys from the given one on, in byte order")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) < 3 || args[1] != "read" && args[1] != "write" {
-			return badArguments("can needs a user, read or write, and a key, as in: can alice read /shop/price")
+			return cmdline.BadArguments("can needs a user, read or write, and a key, as in: can alice read /shop/price")
 		}
 		key, opts, err := keyRange(args[2:], prefix, fromKey)
 		if err != nil {
 			return err
 		}
 		op := clientv3.OpGet(key, opts...)
-		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *printer) error {
+		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *output.Printer) error {
 			ctx, cancel := context.WithTimeout(ctx, f.globals.commandTimeout)
 			defer cancel()
 			r, err := client.Can(ctx, &holdfastpb.CanRequest{User: args[0], Key: op.KeyBytes(), RangeEnd: op.RangeBytes(), Write: args[1] == "write"})
@@ -68,11 +70,11 @@ Users may ask about themselves. The role root may ask about everybody.`,
 				return err
 			}
 			result := permissionResult{r.Allowed, r.Roles, r.Together, r.Partly, r.Open}
-			if err := p.print(sentenceReply(result, "%s", result.sentence())); err != nil {
+			if err := p.Print(output.SentenceReply(result, "%s", result.sentence())); err != nil {
 				return err
 			}
 			if !r.Allowed {
-				return Exit(exitFailed, errors.New("the user may not"))
+				return cmdline.Exit(cmdline.ExitFailed, errors.New("the user may not"))
 			}
 			return nil
 		})

@@ -19,6 +19,8 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/shell"
 )
 
@@ -30,7 +32,7 @@ type checker struct {
 
 	from    *connector
 	writers []*clientv3.Client // each with its own connection
-	out     *errWriter
+	out     *terminal.Writer
 	stderr  io.Writer
 }
 
@@ -57,11 +59,11 @@ func (f *program) withCheck(cmd *cobra.Command, prefix string, loads map[string]
 	flags.StringVar(&c.prefix, "prefix", prefix, "prefix of the test keys; all keys with this prefix are deleted at the end")
 	flags.BoolVar(&c.autoCompact, "auto-compact", false, "compact the history at the end")
 	flags.BoolVar(&c.autoDefrag, "auto-defrag", false, "defragment the members at the end")
-	completeWith(cmd, "load", "small", "medium", "large", "xLarge")
-	cmd.RunE = action(func(cmd *cobra.Command, _ []string) (err error) {
+	cmdline.CompleteWith(cmd, "load", "small", "medium", "large", "xLarge")
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, _ []string) (err error) {
 		short := map[string]string{"small": "s", "medium": "m", "large": "l", "xLarge": "xl"}[*load]
 		if c.checkLoad = loads[cmp.Or(short, *load)]; c.clients == 0 {
-			return withExitCode(exitBadFeature, fmt.Errorf("unknown load option %v", *load))
+			return cmdline.WithExitCode(cmdline.ExitBadFeature, fmt.Errorf("unknown load option %v", *load))
 		}
 		if c.from, err = f.connector(cmd); err != nil {
 			return err
@@ -74,7 +76,7 @@ func (f *program) withCheck(cmd *cobra.Command, prefix string, loads map[string]
 			defer client.Close()
 			c.writers = append(c.writers, client)
 		}
-		c.out, c.stderr = &errWriter{w: cmd.OutOrStdout()}, cmd.ErrOrStderr()
+		c.out, c.stderr = &terminal.Writer{Out: cmd.OutOrStdout()}, cmd.ErrOrStderr()
 		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
 		return run(c, ctx)
@@ -87,14 +89,14 @@ func (f *program) withCheck(cmd *cobra.Command, prefix string, loads map[string]
 func (c *checker) checkPrefixEmpty(ctx context.Context, quote string) error {
 	resp, err := c.writers[0].Get(ctx, c.prefix, clientv3.WithPrefix(), clientv3.WithLimit(1))
 	if err != nil {
-		return withExitCode(exitFailed, err)
+		return cmdline.WithExitCode(cmdline.ExitFailed, err)
 	}
 	if len(resp.Kvs) > 0 && c.from.diagnoses {
-		return withExitCode(exitBadInput, fmt.Errorf("prefix %q has keys, which would be deleted at the end: choose another with --prefix, or delete them first: %s",
+		return cmdline.WithExitCode(cmdline.ExitBadInput, fmt.Errorf("prefix %q has keys, which would be deleted at the end: choose another with --prefix, or delete them first: %s",
 			c.prefix, shell.ToCluster(c.from.flags, "del", "--prefix", c.prefix)))
 	}
 	if len(resp.Kvs) > 0 {
-		return withExitCode(exitBadInput, fmt.Errorf("prefix %q has keys. Delete with %setcdctl del --prefix %s%s first", c.prefix, quote, c.prefix, quote))
+		return cmdline.WithExitCode(cmdline.ExitBadInput, fmt.Errorf("prefix %q has keys. Delete with %setcdctl del --prefix %s%s first", c.prefix, quote, c.prefix, quote))
 	}
 	return nil
 }
@@ -143,13 +145,13 @@ func (m *latencies) maxAndStddev() (slowest, deviation float64) {
 }
 
 // printFailures prints the errors and their numbers. It reports whether there were any.
-func (m *latencies) printFailures(s *errWriter) bool {
+func (m *latencies) printFailures(s *terminal.Writer) bool {
 	if len(m.failures) == 0 {
 		return false
 	}
-	s.printf("FAIL: too many errors\n")
+	s.Printf("FAIL: too many errors\n")
 	for _, text := range slices.Sorted(maps.Keys(m.failures)) {
-		s.printf("FAIL: ERROR(%v) -> %d\n", text, m.failures[text])
+		s.Printf("FAIL: ERROR(%v) -> %d\n", text, m.failures[text])
 	}
 	return true
 }
@@ -158,7 +160,7 @@ func (m *latencies) printFailures(s *errWriter) bool {
 // called before each write with its number, and may wait. progress returns the text for the progress display.
 func (c *checker) write(ctx context.Context, keyBytes, valueBytes int, next func(n int) bool, progress func(done int) string) *latencies {
 	m := &latencies{}
-	bar := NewProgress(c.stderr)
+	bar := terminal.NewProgress(c.stderr)
 	puts := make(chan clientv3.Op, c.clients)
 	// After ctx has ended, current writes may still complete, so that they are deleted with the
 	// others. A time limit ends writes to a member that never answers.
@@ -204,29 +206,29 @@ func (c *checker) cleanUp() error {
 	defer cancel()
 	deleted, err := client.Delete(ctx, c.prefix, clientv3.WithPrefix())
 	if err != nil {
-		return &exitError{code: exitFailed, err: fmt.Errorf("the keys under %s could not be deleted: %w", c.prefix, err),
-			hint: "Delete them with: " + shell.ToCluster(c.from.flags, "del", "--prefix", c.prefix)}
+		return &cmdline.Error{Code: cmdline.ExitFailed, Err: fmt.Errorf("the keys under %s could not be deleted: %w", c.prefix, err),
+			Hint: "Delete them with: " + shell.ToCluster(c.from.flags, "del", "--prefix", c.prefix)}
 	}
 	if rev := deleted.Header.GetRevision(); c.autoCompact {
-		c.out.printf("Compacting with revision %d\n", rev)
+		c.out.Printf("Compacting with revision %d\n", rev)
 		ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 		defer cancel()
 		if _, err := client.Compact(ctx, rev, clientv3.WithCompactPhysical()); err != nil {
-			return withExitCode(exitFailed, err)
+			return cmdline.WithExitCode(cmdline.ExitFailed, err)
 		}
-		c.out.printf("Compacted with revision %d\n", rev)
+		c.out.Printf("Compacted with revision %d\n", rev)
 	}
 	if !c.autoDefrag {
 		return nil
 	}
 	for _, endpoint := range client.Endpoints() {
-		c.out.printf("Defragmenting %q\n", endpoint)
+		c.out.Printf("Defragmenting %q\n", endpoint)
 		ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 		defer cancel()
 		if _, err := client.Defragment(ctx, endpoint); err != nil {
-			return withExitCode(exitFailed, err)
+			return cmdline.WithExitCode(cmdline.ExitFailed, err)
 		}
-		c.out.printf("Defragmented %q\n", endpoint)
+		c.out.Printf("Defragmented %q\n", endpoint)
 	}
 	return nil
 }

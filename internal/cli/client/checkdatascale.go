@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -43,31 +45,31 @@ func (c *checker) datascale(ctx context.Context) error {
 	if err != nil {
 		return memoryFailed(c.out, err, "before")
 	}
-	c.out.printf("Start data scale check for work load [%v key-value pairs, %v bytes per key-value, %v concurrent clients].\n",
+	c.out.Printf("Start data scale check for work load [%v key-value pairs, %v bytes per key-value, %v concurrent clients].\n",
 		c.keys, scaleKeyBytes+scaleValueBytes, c.clients)
 	m := c.write(ctx, scaleKeyBytes, scaleValueBytes, func(n int) bool { return n < c.keys }, func(done int) string {
 		return fmt.Sprintf("%d of %d keys", done, c.keys)
 	})
 	after, err := c.from.residentMemory(context.WithoutCancel(ctx))
 	if err := errors.Join(err, c.cleanUp()); err != nil {
-		if _, ok := errors.AsType[*exitError](err); ok {
+		if _, ok := errors.AsType[*cmdline.Error](err); ok {
 			return err
 		}
 		return memoryFailed(c.out, err, "after")
 	}
 	if ctx.Err() != nil {
-		return withExitCode(exitInterrupted, errors.New("stopped before all keys were written; what was written is deleted"))
+		return cmdline.WithExitCode(cmdline.ExitInterrupted, errors.New("stopped before all keys were written; what was written is deleted"))
 	}
 	if m.printFailures(c.out) {
-		return Exit(exitFailed, errors.New("the check failed"))
+		return cmdline.Exit(cmdline.ExitFailed, errors.New("the check failed"))
 	}
-	c.out.printf("PASS: Approximate system memory used : %v MB.\n", strconv.FormatFloat((after-before)/(1<<20), 'f', 2, 64))
-	return c.out.err
+	c.out.Printf("PASS: Approximate system memory used : %v MB.\n", strconv.FormatFloat((after-before)/(1<<20), 'f', 2, 64))
+	return c.out.Err
 }
 
-func memoryFailed(s *errWriter, err error, when string) error {
-	s.printf("fetch error: %v\nFAIL: Could not read %s %s the put operations.\n", err, memoryMetric, when)
-	return Exit(exitFailed, err)
+func memoryFailed(s *terminal.Writer, err error, when string) error {
+	s.Printf("fetch error: %v\nFAIL: Could not read %s %s the put operations.\n", err, memoryMetric, when)
+	return cmdline.Exit(cmdline.ExitFailed, err)
 }
 
 // memoryMetric is the metric for the memory of a server's process, in bytes.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/lib/throttle"
 )
 
@@ -62,15 +63,15 @@ func (c *checker) perf(ctx context.Context) error {
 		if failed {
 			pass, passed = fail, false
 		}
-		c.out.printf(pass+"\n", value)
+		c.out.Printf(pass+"\n", value)
 	}
 	judge(rate/float64(c.rate) <= perfShare, "FAIL: Throughput too low: %d writes/s", "PASS: Throughput is %d writes/s", int(rate)+1)
 	judge(slowest > perfSlowest, "Slowest request took too long: %fs", "PASS: Slowest request took %fs", slowest)
 	judge(deviation > perfDeviation, "Stddev too high: %fs", "PASS: Stddev is %fs", deviation)
 	if !passed {
-		c.out.printf("FAIL\n")
-		return Exit(exitFailed, errors.New("the check failed"))
+		c.out.Printf("FAIL\n")
+		return cmdline.Exit(cmdline.ExitFailed, errors.New("the check failed"))
 	}
-	c.out.printf("PASS\n")
-	return c.out.err
+	c.out.Printf("PASS\n")
+	return c.out.Err
 }

@@ -13,9 +13,9 @@
 //
 // AddTo adds the commands to the program holdfast, with the client's flags on each command. Main is the
 // whole program under the name etcdctl, where those flags belong to the root and may precede the command.
-// A command that fails has already printed the error; ExitCode returns the exit code.
+// A command that fails has already printed the error; cmdline.ExitCode returns the exit code.
 //
-// Each command has a file. A reply (reply_*.go) has a response and the functions that print it in each format.
+// Each command, or group of small ones, has a file. The package output prints their replies.
 package client
 
 import (
@@ -24,6 +24,9 @@ import (
 	"sync"
 
 	"github.com/spf13/cobra"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 )
 
 // allowPrefixes permits unique prefixes of commands, as in etcdctl: "endp" for endpoint. cobra has one such
@@ -45,14 +48,14 @@ func Commands(v Version, archives ...OpenArchive) []*cobra.Command {
 		f.editCommand(), f.exportCommand(), f.loadCommand(), f.contextCommand())
 	f.addCompletions(commands)
 	for _, c := range commands {
-		if needsCluster(c) {
+		if cmdline.NeedsCluster(c) {
 			f.globals.addTo(c, c.PersistentFlags())
 		}
 		if c.Name() == "version" {
 			allowFormats(c)
 		}
-		c.SetUsageFunc(usage)
-		c.SetFlagErrorFunc(badFlag)
+		c.SetUsageFunc(cmdline.Usage)
+		c.SetFlagErrorFunc(cmdline.BadFlag)
 	}
 	return commands
 }
@@ -60,8 +63,8 @@ func Commands(v Version, archives ...OpenArchive) []*cobra.Command {
 // AddTo adds the client commands to root. With an OpenArchive, they can also read archives.
 func AddTo(root *cobra.Command, v Version, archives ...OpenArchive) {
 	root.AddCommand(Commands(v, archives...)...)
-	root.SetFlagErrorFunc(badFlag) // for the commands beside ours, which have none of their own
-	root.SetUsageFunc(usage)
+	root.SetFlagErrorFunc(cmdline.BadFlag) // for the commands beside ours, which have none of their own
+	root.SetUsageFunc(cmdline.Usage)
 }
 
 // Main runs the client as a separate program. args[0] is its name or path. Main returns the exit code, and does
@@ -78,16 +81,16 @@ func Main(v Version, args []string, stdin io.Reader, stdout, stderr io.Writer) i
 		Short: "Reads and writes the keys of a Holdfast or etcd cluster.",
 	}
 	f.globals.registerEtcdctl(root.PersistentFlags())
-	completeWith(root, "write-out", formats...)
+	cmdline.CompleteWith(root, "write-out", output.Formats...)
 	root.AddCommand(f.commands()...)
-	root.SetUsageFunc(usage)
-	root.SetFlagErrorFunc(badFlag)
+	root.SetUsageFunc(cmdline.Usage)
+	root.SetFlagErrorFunc(cmdline.BadFlag)
 	root.SetArgs(args)
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	RejectUnknownCommands(root)
-	return ExitCode(root.Execute())
+	cmdline.RejectUnknownCommands(root)
+	return cmdline.ExitCode(root.Execute())
 }
 
 // commands returns the commands that etcdctl has, too.

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/testkit/servertest"
 )
@@ -62,8 +63,8 @@ func TestSettingsPrecedence(t *testing.T) {
 			if err := applyEnvironment(cmd); err != nil {
 				t.Fatal(err)
 			}
-			if f.globals.writeOut != c.want {
-				t.Errorf("--write-out is %q, want %q", f.globals.writeOut, c.want)
+			if f.globals.WriteOut != c.want {
+				t.Errorf("--write-out is %q, want %q", f.globals.WriteOut, c.want)
 			}
 		})
 	}
@@ -74,7 +75,7 @@ func TestSettingsPrecedence(t *testing.T) {
 func TestVariableThatDoesNotFit(t *testing.T) {
 	t.Setenv("ETCDCTL_COMMAND_TIMEOUT", "soon")
 	got := client("", append(unreachableEndpoint[:2:2], "get", "a")...)
-	if got.code != exitBadArguments || !strings.Contains(got.stderr, `ETCDCTL_COMMAND_TIMEOUT="soon" is not valid for the flag --command-timeout`) {
+	if got.code != cmdline.ExitBadArguments || !strings.Contains(got.stderr, `ETCDCTL_COMMAND_TIMEOUT="soon" is not valid for the flag --command-timeout`) {
 		t.Errorf("code %d, said %q", got.code, got.stderr)
 	}
 }
@@ -97,18 +98,18 @@ func TestRefusedBeforeSending(t *testing.T) {
 		line string
 		code int
 	}{
-		{"put a b -w table", exitBadFeature},
-		{"put a b -w xml", exitBadFeature},
-		{"del a -w table", exitBadFeature},
-		{"txn -w table", exitBadFeature},
-		{"get a --count-only", exitBadArguments},
-		{"get a --print-value-only -w fields", exitBadArguments},
-		{"endpoint status -w protobuf", exitBadFeature},
-		{"compaction 5 -w xml", exitBadFeature},
-		{"get a --sort-by taste", exitBadFeature},
-		{"put a b c", exitBadArguments},
-		{"get a --zip", exitFailed},
-		{"completion tcsh", exitFailed},
+		{"put a b -w table", cmdline.ExitBadFeature},
+		{"put a b -w xml", cmdline.ExitBadFeature},
+		{"del a -w table", cmdline.ExitBadFeature},
+		{"txn -w table", cmdline.ExitBadFeature},
+		{"get a --count-only", cmdline.ExitBadArguments},
+		{"get a --print-value-only -w fields", cmdline.ExitBadArguments},
+		{"endpoint status -w protobuf", cmdline.ExitBadFeature},
+		{"compaction 5 -w xml", cmdline.ExitBadFeature},
+		{"get a --sort-by taste", cmdline.ExitBadFeature},
+		{"put a b c", cmdline.ExitBadArguments},
+		{"get a --zip", cmdline.ExitFailed},
+		{"completion tcsh", cmdline.ExitFailed},
 	} {
 		got := client("", append(unreachableEndpoint, strings.Fields(c.line)...)...)
 		if got.code != c.code || strings.Contains(got.stderr, "deadline") || got.stderr == "" {
@@ -164,16 +165,16 @@ func TestUnderAnotherRoot(t *testing.T) {
 		root.SetIn(strings.NewReader(""))
 		root.SetOut(&stdout)
 		root.SetErr(&stderr)
-		code := ExitCode(root.Execute())
+		code := cmdline.ExitCode(root.Execute())
 		return outcome{stdout.String(), stderr.String(), code}
 	}
 	if got := run("version"); got.stdout != "holdfast version: 1.2.3\nAPI version: 3.7\n" {
 		t.Errorf("version said %q", got.stdout)
 	}
-	if got := run("get", "a", "--endpoints", "127.0.0.1:1", "--command-timeout=50ms"); got.code != exitFailed || strings.Count(got.stderr, "deadline exceeded") != 1 {
+	if got := run("get", "a", "--endpoints", "127.0.0.1:1", "--command-timeout=50ms"); got.code != cmdline.ExitFailed || strings.Count(got.stderr, "deadline exceeded") != 1 {
 		t.Errorf("code %d, said %q", got.code, got.stderr)
 	}
-	if got := run("get", "a", "--zip"); got.code != exitFailed || !strings.Contains(got.stderr, "unknown flag: --zip") {
+	if got := run("get", "a", "--zip"); got.code != cmdline.ExitFailed || !strings.Contains(got.stderr, "unknown flag: --zip") {
 		t.Errorf("code %d, said %q", got.code, got.stderr)
 	}
 	if got := run("version", "-w", "json"); got.stdout != "{\"holdfast\":\"1.2.3\",\"api\":\"3.7\"}\n" {
@@ -185,7 +186,7 @@ func TestUnderAnotherRoot(t *testing.T) {
 	if got := run("version", "-w", "fields"); got.code == 0 {
 		t.Errorf("version as fields said %q", got.stdout)
 	}
-	if got := run("version", "--endpoints", "a"); got.code != exitFailed {
+	if got := run("version", "--endpoints", "a"); got.code != cmdline.ExitFailed {
 		t.Errorf("version knows --endpoints")
 	}
 	help := run("get", "--help").stdout
@@ -255,10 +256,10 @@ func TestBinary(t *testing.T) {
 	if got := servertest.Run(t, "", "get", "greeting", at); got.Code != 0 || got.Stdout != "greeting\nhello\n\n" {
 		t.Errorf("get: %+v", got)
 	}
-	if got := servertest.Run(t, "", "get", "greeting", at, "--rev=99"); got.Code != exitFailed || !strings.Contains(got.Stderr, "Error: etcdserver: mvcc: required revision is a future revision") {
+	if got := servertest.Run(t, "", "get", "greeting", at, "--rev=99"); got.Code != cmdline.ExitFailed || !strings.Contains(got.Stderr, "Error: etcdserver: mvcc: required revision is a future revision") {
 		t.Errorf("get of a future revision: %+v", got)
 	}
-	if got := servertest.Run(t, "", "get", at, "-w", "yaml", "a"); got.Code != exitBadFeature {
+	if got := servertest.Run(t, "", "get", at, "-w", "yaml", "a"); got.Code != cmdline.ExitBadFeature {
 		t.Errorf("get in an unknown format: %+v", got)
 	}
 	if got := servertest.Run(t, "", "endpoint", "health", at); got.Code != 0 || !strings.Contains(got.Stdout, "is healthy") {

@@ -20,6 +20,9 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/grpclog"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -45,7 +48,7 @@ func (f *program) connector(cmd *cobra.Command) (*connector, error) {
 		return nil, err
 	}
 	stderr := cmd.ErrOrStderr()
-	c := &connector{transfer: &transferProgress{pages: cmd.Flags().Lookup("limit") != nil}, timeout: g.commandTimeout, diagnoses: isHoldfast(cmd)}
+	c := &connector{transfer: &transferProgress{pages: cmd.Flags().Lookup("limit") != nil}, timeout: g.commandTimeout, diagnoses: terminal.IsHoldfast(cmd)}
 	switch {
 	case g.debug:
 		showSettings(cmd, stderr)
@@ -55,19 +58,19 @@ func (f *program) connector(cmd *cobra.Command) (*connector, error) {
 	}
 	for _, file := range []struct{ name, value string }{{"cert", g.cert}, {"key", g.key}, {"cacert", g.cacert}, {"secret-file", g.secretFile}} {
 		if file.value == "" && cmd.Flags().Changed(file.name) {
-			return nil, badArguments("empty string is passed to --%s option", file.name)
+			return nil, cmdline.BadArguments("empty string is passed to --%s option", file.name)
 		}
 	}
 	endpoints, err := g.discover(stderr)
 	if err != nil {
-		return nil, withExitCode(exitFailed, err)
+		return nil, cmdline.WithExitCode(cmdline.ExitFailed, err)
 	}
 	if c.diagnoses {
 		g.useServiceSecret(endpoints)
 	}
 	auth, err := g.auth(cmd.InOrStdin(), stderr)
 	if err != nil {
-		return nil, withExitCode(exitFailed, err)
+		return nil, cmdline.WithExitCode(cmdline.ExitFailed, err)
 	}
 	c.spec = clientv3.ConfigSpec{
 		Endpoints:          endpoints,
@@ -115,7 +118,7 @@ func (c *connector) open(endpoints ...string) (*clientv3.Client, error) {
 	spec.Endpoints = endpoints
 	cfg, err := tlsconf.NewClientConfig(&spec, nil)
 	if err != nil {
-		return nil, withExitCode(exitBadArguments, err)
+		return nil, cmdline.WithExitCode(cmdline.ExitBadArguments, err)
 	}
 	if c.log != nil {
 		cfg.Logger = c.log.logger()
@@ -123,10 +126,10 @@ func (c *connector) open(endpoints ...string) (*clientv3.Client, error) {
 	cfg.DialOptions = append(cfg.DialOptions, append(c.transfer.dialOptions(cfg, endpoints), reconnectSoon)...)
 	client, err := clientv3.New(*cfg)
 	if err != nil && cfg.Username != "" && timedOut(err) {
-		return nil, &exitError{code: exitNoConnection, err: err, hint: c.loginHint(err, endpoints, c.finding(c.spec.DialTimeout, endpoints))}
+		return nil, &cmdline.Error{Code: cmdline.ExitNoConnection, Err: err, Hint: c.loginHint(err, endpoints, c.finding(c.spec.DialTimeout, endpoints))}
 	}
 	if err != nil {
-		return nil, &exitError{code: exitNoConnection, err: err, hint: c.hint(err, endpoints, c.spec.DialTimeout)}
+		return nil, &cmdline.Error{Code: cmdline.ExitNoConnection, Err: err, Hint: c.hint(err, endpoints, c.spec.DialTimeout)}
 	}
 	return client, nil
 }
@@ -222,17 +225,17 @@ func showSettings(cmd *cobra.Command, stderr io.Writer) {
 }
 
 // connect returns the connector and the printer of cmd, whose replies have the supported formats.
-func (f *program) connect(cmd *cobra.Command, supported formatSet) (*connector, *printer, error) {
+func (f *program) connect(cmd *cobra.Command, supported output.FormatSet) (*connector, *output.Printer, error) {
 	c, err := f.connector(cmd)
 	if err != nil {
 		return nil, nil, err
 	}
-	p, err := f.globals.printer(cmd, supported)
+	p, err := f.globals.Printer(cmd, supported)
 	return c, p, err
 }
 
 // call sends one request of cmd with send, and prints the reply.
-func (f *program) call(cmd *cobra.Command, supported formatSet, send func(context.Context, *clientv3.Client) (reply, error)) error {
+func (f *program) call(cmd *cobra.Command, supported output.FormatSet, send func(context.Context, *clientv3.Client) (output.Reply, error)) error {
 	c, p, err := f.connect(cmd, supported)
 	if err != nil {
 		return err
@@ -240,12 +243,12 @@ func (f *program) call(cmd *cobra.Command, supported formatSet, send func(contex
 	return c.call(p, send)
 }
 
-func (c *connector) call(p *printer, send func(context.Context, *clientv3.Client) (reply, error)) error {
+func (c *connector) call(p *output.Printer, send func(context.Context, *clientv3.Client) (output.Reply, error)) error {
 	r, err := fetch(c, send)
 	if err != nil {
 		return err
 	}
-	return p.print(r)
+	return p.Print(r)
 }
 
 // fetch is like connector.request, for a request with a result.
@@ -262,18 +265,20 @@ type rpc struct {
 	use, short string
 	args       int
 	usage      string // the error for another number of arguments
-	formats    formatSet
-	send       func(ctx context.Context, client *clientv3.Client, args []string) (reply, error)
+	formats    output.FormatSet
+	send       func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error)
 }
 
 // withRPCs adds a subcommand for each row to parent, and returns parent.
 func (f *program) withRPCs(parent *cobra.Command, rows []rpc) *cobra.Command {
 	for _, r := range rows {
-		parent.AddCommand(&cobra.Command{Use: r.use, Short: r.short, RunE: action(func(cmd *cobra.Command, args []string) error {
+		parent.AddCommand(&cobra.Command{Use: r.use, Short: r.short, RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			if len(args) != r.args {
-				return badArguments("%s", r.usage)
+				return cmdline.BadArguments("%s", r.usage)
 			}
-			return f.call(cmd, r.formats, func(ctx context.Context, client *clientv3.Client) (reply, error) { return r.send(ctx, client, args) })
+			return f.call(cmd, r.formats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
+				return r.send(ctx, client, args)
+			})
 		})})
 	}
 	return parent
@@ -289,16 +294,16 @@ func (c *connector) at(endpoint string) *connector {
 // wrapError adds the exit code and a hint to the error of a request. It returns nil, and an error
 // that has an exit code, unchanged.
 func (c *connector) wrapError(err error, waited time.Duration) error {
-	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
+	if _, ok := errors.AsType[*cmdline.Error](err); ok || err == nil {
 		return err
 	}
-	return &exitError{code: exitFailed, err: err, hint: c.hint(err, c.spec.Endpoints, waited)}
+	return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: c.hint(err, c.spec.Endpoints, waited)}
 }
 
 // askPassword asks for the password to log in.
 func askPassword(stdin io.Reader, stderr io.Writer) (string, error) {
-	password, err := askSecret(stdin, stderr, "Password: ")
-	if errors.Is(err, errNoPassword) {
+	password, err := terminal.AskSecret(stdin, stderr, "Password: ")
+	if errors.Is(err, terminal.ErrNoPassword) {
 		err = fmt.Errorf("%w; give it with --password, as --user name:password, or in HOLDFASTCTL_PASSWORD", err)
 	}
 	return password, err

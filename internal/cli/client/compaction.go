@@ -11,6 +11,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/timetext"
 )
@@ -24,25 +27,25 @@ func (f *program) compactionCommand() *cobra.Command {
 times of the revisions since its start, and of those in its archive.`,
 	}
 	cmd.Flags().BoolVar(&physical, "physical", false, "wait until the old versions are removed from the disk")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return badArguments("compaction command needs 1 argument")
+			return cmdline.BadArguments("compaction command needs 1 argument")
 		}
 		rev, err := strconv.ParseInt(args[0], 10, 64)
 		var keepFrom time.Time
-		if err != nil && isHoldfast(cmd) {
+		if err != nil && terminal.IsHoldfast(cmd) {
 			if keepFrom, err = timetext.Parse(args[0], time.Now()); err != nil || keepFrom.After(time.Now()) {
 				err = fmt.Errorf("%q is neither a revision nor a duration such as 1h", args[0])
 			}
 		}
 		if err != nil {
-			return withExitCode(exitFailed, err)
+			return cmdline.WithExitCode(cmdline.ExitFailed, err)
 		}
 		c, err := f.connector(cmd)
 		if err != nil {
 			return err
 		}
-		if err := checkFormat(f.globals.writeOut); err != nil {
+		if err := output.CheckFormat(f.globals.WriteOut); err != nil {
 			return err
 		}
 		var opts []clientv3.CompactOption

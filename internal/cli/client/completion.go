@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"holdfast/internal/cli/cmdline"
 )
 
 func (f *program) completionCommand() *cobra.Command {
@@ -20,10 +22,10 @@ func (f *program) completionCommand() *cobra.Command {
 
 where PROGRAM is the name of this program. For all sessions, write the output into a file that your shell reads
 when it starts, such as /etc/bash_completion.d/PROGRAM, or _PROGRAM in a directory of zsh's fpath.`,
-		Annotations:           map[string]string{localAnnotation: "true"},
+		Annotations:           map[string]string{cmdline.LocalAnnotation: "true"},
 		DisableFlagsInUseLine: true,
 		ValidArgs:             []string{"bash", "zsh", "fish", "powershell"},
-		RunE: action(func(cmd *cobra.Command, args []string) error {
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			root, out := cmd.Root(), cmd.OutOrStdout()
 			shell := strings.Join(args, " ")
 			switch shell {
@@ -36,7 +38,7 @@ when it starts, such as /etc/bash_completion.d/PROGRAM, or _PROGRAM in a directo
 			case "powershell":
 				return root.GenPowerShellCompletionWithDesc(out)
 			}
-			return withExitCode(exitFailed, fmt.Errorf("%q is not a supported shell; choose one of bash, zsh, fish and powershell", shell))
+			return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("%q is not a supported shell; choose one of bash, zsh, fish and powershell", shell))
 		}),
 	}
 }

@@ -18,6 +18,9 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/keyfile"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
 )
@@ -54,7 +57,7 @@ func contextsPath() string {
 // readContexts reads the file at path. A missing file has no contexts.
 func readContexts(path string) (*contexts, error) {
 	all := &contexts{}
-	text, err := readText(path, 1<<20)
+	text, err := keyfile.ReadText(path, 1<<20)
 	if err == nil {
 		decoder := yaml.NewDecoder(bytes.NewReader(text))
 		decoder.KnownFields(true)
@@ -70,7 +73,7 @@ func readContexts(path string) (*contexts, error) {
 		}
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, badArguments("the contexts in %s: %w", path, err)
+		return nil, cmdline.BadArguments("the contexts in %s: %w", path, err)
 	}
 	if all.Saved == nil {
 		all.Saved = map[string]map[string]string{}
@@ -83,14 +86,14 @@ func (all *contexts) find(name string) (map[string]string, error) {
 	if flags, ok := all.Saved[name]; ok {
 		return flags, nil
 	}
-	return nil, badArguments("there is no context %q; \"holdfast context list\" shows the saved ones", name)
+	return nil, cmdline.BadArguments("there is no context %q; \"holdfast context list\" shows the saved ones", name)
 }
 
 // editContexts changes the file. Only its owner can read it, because it may hold passwords.
 func editContexts(edit func(*contexts) error) error {
 	path := contextsPath()
 	if path == "" {
-		return badArguments("contexts need a home directory: set HOME or XDG_CONFIG_HOME")
+		return cmdline.BadArguments("contexts need a home directory: set HOME or XDG_CONFIG_HOME")
 	}
 	if err := directory.CreateFile(path, nil, 0o600); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
@@ -140,7 +143,7 @@ func (g *globals) applySettings(cmd *cobra.Command) error {
 			value, _, _ = strings.Cut(value, ":")
 		}
 		if !overridden && flags.Lookup(name).Value.Set(value) != nil {
-			return badArguments("the context %q has %q for --%s, which is not valid", g.context, value, name)
+			return cmdline.BadArguments("the context %q has %q for --%s, which is not valid", g.context, value, name)
 		}
 	}
 	return err
@@ -165,13 +168,13 @@ A command without --context uses the current context, unless a flag or variable 
 settings of a context. The contexts are in ~/.config/holdfast/contexts.yaml, which only you can read.`,
 		Example: `  context save prod --endpoints=10.0.0.1,10.0.0.2,10.0.0.3 --cacert=ca.crt --cert=app.crt --key=app.key
   context use prod`,
-		Annotations: map[string]string{localAnnotation: "true"},
+		Annotations: map[string]string{cmdline.LocalAnnotation: "true"},
 	}
 	// edit returns a subcommand that changes the file for the context in its argument, and prints done.
 	edit := func(use, short, done string, change func(cmd *cobra.Command, all *contexts, name string) error) *cobra.Command {
-		return &cobra.Command{Use: use, Short: short, ValidArgsFunction: completeContexts, RunE: action(func(cmd *cobra.Command, args []string) error {
+		return &cobra.Command{Use: use, Short: short, ValidArgsFunction: completeContexts, RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			if want := strings.Count(use, "<"); len(args) != want {
-				return badArguments("write \"context %s\"", use)
+				return cmdline.BadArguments("write \"context %s\"", use)
 			}
 			name := strings.Join(args, "")
 			if err := editContexts(func(all *contexts) error { return change(cmd, all, name) }); err != nil {
@@ -205,14 +208,14 @@ settings of a context. The contexts are in ~/.config/holdfast/contexts.yaml, whi
 			}
 			return err
 		}),
-		&cobra.Command{Use: "list", Short: "List the contexts, without their passwords", Args: cobra.NoArgs, RunE: action(listContexts)})
+		&cobra.Command{Use: "list", Short: "List the contexts, without their passwords", Args: cobra.NoArgs, RunE: cmdline.Action(listContexts)})
 	return cmd
 }
 
 // saveContext saves the flags of cmd. Paths become absolute, so that the context works in every directory.
 func saveContext(cmd *cobra.Command, all *contexts, name string) (err error) {
 	if !contextName.MatchString(name) {
-		return badArguments("the name %q must have 1 to 64 letters, digits and the signs _.@-, and begin with a letter or digit", name)
+		return cmdline.BadArguments("the name %q must have 1 to 64 letters, digits and the signs _.@-, and begin with a letter or digit", name)
 	}
 	saved := map[string]string{}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
@@ -225,7 +228,7 @@ func saveContext(cmd *cobra.Command, all *contexts, name string) (err error) {
 		saved[f.Name] = value
 	})
 	if err == nil && saved["endpoints"]+saved["discovery-srv"] == "" {
-		return badArguments("a context needs --endpoints or --discovery-srv")
+		return cmdline.BadArguments("a context needs --endpoints or --discovery-srv")
 	}
 	all.Saved[name] = saved
 	return err
@@ -245,5 +248,5 @@ func listContexts(cmd *cobra.Command, _ []string) error {
 		user, _, _ := strings.Cut(flags["user"], ":")
 		rows = append(rows, []string{current, name, cmp.Or(flags["discovery-srv"], flags["endpoints"]), cmp.Or(user, flags["cert"], flags["secret-file"])})
 	}
-	return TextTable(cmd, []string{"current", "name", "endpoints", "identity"}, rows)
+	return terminal.PrintTextTable(cmd, []string{"current", "name", "endpoints", "identity"}, rows)
 }

@@ -8,6 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 )
 
 func (f *program) defragCommand() *cobra.Command {
@@ -24,18 +28,18 @@ func (f *program) defragCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&purge, "purge", false, "remove compacted values from all files of the members")
 	cmd.Flags().DurationVar(&wait, "wait", time.Hour, "with --purge: how long each member may take")
 	cmd.PersistentFlags().BoolVar(&cluster, "cluster", false, "all members of the cluster, found through the given endpoints")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case !purge && cmd.Flags().Changed("wait"):
-			return badArguments("--wait needs --purge; --command-timeout limits a plain defrag")
-		case purge && cmd.Flags().Changed("write-out") && f.globals.writeOut != "simple":
-			return badArguments("defrag --purge writes plain text only; leave out --write-out")
+			return cmdline.BadArguments("--wait needs --purge; --command-timeout limits a plain defrag")
+		case purge && cmd.Flags().Changed("write-out") && f.globals.WriteOut != "simple":
+			return cmdline.BadArguments("defrag --purge writes plain text only; leave out --write-out")
 		}
 		c, err := f.connector(cmd)
 		if err != nil {
 			return err
 		}
-		if err := checkFormat(f.globals.writeOut); err != nil {
+		if err := output.CheckFormat(f.globals.WriteOut); err != nil {
 			return err
 		}
 		endpoints, err := c.endpoints(cluster)
@@ -46,7 +50,7 @@ func (f *program) defragCommand() *cobra.Command {
 			return purgeAll(cmd, c, endpoints, cluster, wait)
 		}
 		failures := 0
-		progress := NewProgress(cmd.ErrOrStderr())
+		progress := terminal.NewProgress(cmd.ErrOrStderr())
 		for i, endpoint := range endpoints {
 			progress.Set("member %d of %d: %s", i+1, len(endpoints), endpoint)
 			start := time.Now()
@@ -59,18 +63,18 @@ func (f *program) defragCommand() *cobra.Command {
 			switch {
 			case err == nil:
 				fmt.Fprintf(cmd.OutOrStdout(), "Finished defragmenting etcd member[%s]. took %s\n", endpoint, took)
-			case ExitCode(err) != exitFailed: // no client could be created, as with a wrong password
+			case cmdline.ExitCode(err) != cmdline.ExitFailed: // no client could be created, as with a wrong password
 				return err
 			default:
 				fmt.Fprintf(cmd.ErrOrStderr(), "Failed to defragment etcd member[%s]. took %s. (%v)\n", endpoint, took, err)
 				if cause := c.cause(c.timeout, endpoint); cause != "" {
-					warn(cmd, "%s", cause)
+					cmdline.Warn(cmd, "%s", cause)
 				}
 				failures++
 			}
 		}
 		if failures > 0 {
-			return Exit(exitFailed, errors.New("some members were not defragmented"))
+			return cmdline.Exit(cmdline.ExitFailed, errors.New("some members were not defragmented"))
 		}
 		return nil
 	})

@@ -10,6 +10,9 @@ import (
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 )
 
 // delFlags has the flags of del, which can also be used in a line of a transaction.
@@ -38,8 +41,8 @@ Two arguments are a range, not two keys. Since that is easily mistaken, the comm
 in which it can be interrupted, unless --range is set.`,
 	}
 	flags.register(cmd.Flags())
-	addYesFlag(cmd)
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmdline.AddYesFlag(cmd)
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		key, opts, err := flags.options(args)
 		if err != nil {
 			return err
@@ -50,16 +53,16 @@ in which it can be interrupted, unless --range is set.`,
 			}
 		}
 		if args[0] == "" && (flags.prefix || flags.fromKey) {
-			if err := confirm(cmd, "This deletes all keys of the cluster. Continue?"); err != nil {
+			if err := cmdline.Confirm(cmd, "This deletes all keys of the cluster. Continue?"); err != nil {
 				return err
 			}
 		}
 		if flags.warn(args, cmd.ErrOrStderr()) {
 			time.Sleep(rangeDelay)
 		}
-		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return f.call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.Delete(ctx, key, opts...)
-			return delReply((*pb.DeleteRangeResponse)(resp)), err
+			return output.DelReply((*pb.DeleteRangeResponse)(resp)), err
 		})
 	})
 	return cmd
@@ -68,7 +71,7 @@ in which it can be interrupted, unless --range is set.`,
 // options converts arguments and flags to a key and options for the request.
 func (d *delFlags) options(args []string) (string, []clientv3.OpOption, error) {
 	if len(args) == 0 || len(args) > 2 {
-		return "", nil, badArguments("del command needs one argument as key and an optional argument as range_end")
+		return "", nil, cmdline.BadArguments("del command needs one argument as key and an optional argument as range_end")
 	}
 	key, opts, err := keyRange(args, d.prefix, d.fromKey)
 	return key, append(opts, OptionIf(d.prevKV, clientv3.WithPrevKV())), err

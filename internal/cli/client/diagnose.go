@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/shell"
@@ -55,11 +56,11 @@ func (c *connector) failFast(ctx context.Context, client *clientv3.Client, do fu
 			}
 		}
 		if found, lasting := c.diagnose(ctx, client.Endpoints(), c.timeout); lasting {
-			refuse(&exitError{code: exitFailed, err: errors.New(found.Sentence), hint: found.Advice})
+			refuse(&cmdline.Error{Code: cmdline.ExitFailed, Err: errors.New(found.Sentence), Hint: found.Advice})
 		}
 	}()
 	err := do(ctx)
-	if refusal, ok := errors.AsType[*exitError](context.Cause(ctx)); ok && err != nil {
+	if refusal, ok := errors.AsType[*cmdline.Error](context.Cause(ctx)); ok && err != nil {
 		return refusal
 	}
 	return err
@@ -68,8 +69,8 @@ func (c *connector) failFast(ctx context.Context, client *clientv3.Client, do fu
 // hint returns advice for err if no member answered or if there is no space. Other errors explain
 // themselves, and have no hint unless they bring one.
 func (c *connector) hint(err error, endpoints []string, waited time.Duration) string {
-	if told, ok := errors.AsType[*exitError](err); ok && told.hint != "" {
-		return told.hint
+	if told, ok := errors.AsType[*cmdline.Error](err); ok && told.Hint != "" {
+		return told.Hint
 	}
 	if errors.Is(err, rpctypes.ErrNoSpace) { // the error has etcd's text, because clients compare it
 		return fmt.Sprintf("A member has less free disk space than --min-free-bytes, or as much live data as --quota-backend-bytes allows. "+

@@ -6,6 +6,9 @@ import (
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 )
 
 func (f *program) downgradeCommand() *cobra.Command {
@@ -29,22 +32,22 @@ func (f *program) downgradeStep(step, use, short string, do clientv3.DowngradeAc
 	return &cobra.Command{
 		Use:   use,
 		Short: short,
-		RunE: action(func(cmd *cobra.Command, args []string) error {
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			target := ""
 			if do != clientv3.DowngradeCancel {
 				switch {
 				case len(args) < 1:
-					return badArguments("TARGET_VERSION not provided")
+					return cmdline.BadArguments("TARGET_VERSION not provided")
 				case len(args) > 1:
-					return badArguments("too many arguments")
+					return cmdline.BadArguments("too many arguments")
 				case args[0] == "":
-					return badArguments("target version not provided")
+					return cmdline.BadArguments("target version not provided")
 				}
 				target = args[0]
 			}
-			return f.call(cmd, withProtobuf, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+			return f.call(cmd, output.WithProtobuf, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 				resp, err := client.Downgrade(ctx, do, target)
-				return sentenceReply((*pb.DowngradeResponse)(resp), "Downgrade %s success, cluster version %s", step, (*pb.DowngradeResponse)(resp).GetVersion()), err
+				return output.SentenceReply((*pb.DowngradeResponse)(resp), "Downgrade %s success, cluster version %s", step, (*pb.DowngradeResponse)(resp).GetVersion()), err
 			})
 		}),
 	}

@@ -5,6 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 )
 
@@ -27,21 +30,21 @@ count. All keys are read, which takes a few seconds for ten million.`,
 	flags.StringVar(&delimiter, "delimiter", "/", "the delimiter that ends a prefix")
 	flags.Int64Var(&limit, "limit", 20, "how many prefixes and how many keys to show, at most 1000")
 	addConsistencyFlag(cmd, &consistency)
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 1:
-			return badArguments("du needs one prefix or none, and got %d arguments", len(args))
+			return cmdline.BadArguments("du needs one prefix or none, and got %d arguments", len(args))
 		case limit < 1 || limit > 1000:
-			return badArguments("--limit must be from 1 to 1000")
+			return cmdline.BadArguments("--limit must be from 1 to 1000")
 		case consistency != "l" && consistency != "s":
-			return badArguments("--consistency must be l or s")
+			return cmdline.BadArguments("--consistency must be l or s")
 		}
 		r := &holdfastpb.LargestRequest{Delimiter: []byte(delimiter), Limit: limit, Serializable: consistency == "s"}
 		if len(args) == 1 {
 			r.Prefix = []byte(args[0])
 		}
-		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *printer) error {
-			progress := StartProgress(cmd, "reading keys")
+		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *output.Printer) error {
+			progress := terminal.StartProgress(cmd, "reading keys")
 			defer progress.End()
 			stream, err := client.Largest(ctx, r)
 			var last *holdfastpb.LargestResponse
@@ -58,16 +61,16 @@ count. All keys are read, which takes a few seconds for ten million.`,
 				return err
 			}
 			progress.End()
-			return p.print(largestReply(listEntries(last.GetPrefixes()), listEntries(last.GetValues())))
+			return p.Print(output.LargestReply(listEntries(last.GetPrefixes()), listEntries(last.GetValues())))
 		})
 	})
 	return cmd
 }
 
-func listEntries(names []*holdfastpb.Name) []listEntry {
-	list := make([]listEntry, len(names))
+func listEntries(names []*holdfastpb.Name) []output.ListEntry {
+	list := make([]output.ListEntry, len(names))
 	for i, n := range names {
-		list[i] = listEntry{Key: n.Name, Below: n.Below, Keys: n.Keys, Bytes: n.Bytes, Changed: n.Changed}
+		list[i] = output.ListEntry{Key: n.Name, Below: n.Below, Keys: n.Keys, Bytes: n.Bytes, Changed: n.Changed}
 	}
 	return list
 }

@@ -14,6 +14,10 @@ import (
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/keyfile"
+	"holdfast/internal/cli/output"
 )
 
 func (f *program) editCommand() *cobra.Command {
@@ -22,16 +26,16 @@ func (f *program) editCommand() *cobra.Command {
 		Short: "Edit the value of a key in your editor",
 		Long: `Edit the value of a key with the program in VISUAL or EDITOR, or with vi. The value is saved only if nobody has changed
 the key meanwhile. The key keeps its lease. A final line break that the editor adds is left out.`,
-		RunE: action(func(cmd *cobra.Command, args []string) error {
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return badArguments("edit needs one key, and got %d arguments", len(args))
+				return cmdline.BadArguments("edit needs one key, and got %d arguments", len(args))
 			}
 			c, err := f.connector(cmd)
 			if err != nil {
 				return err
 			}
-			if f.globals.writeOut != formatSimple && cmd.Flags().Changed("write-out") {
-				return unsupportedFormat(f.globals.writeOut)
+			if f.globals.WriteOut != output.Simple && cmd.Flags().Changed("write-out") {
+				return output.UnsupportedFormat(f.globals.WriteOut)
 			}
 			return c.edit(cmd, args[0])
 		}),
@@ -53,7 +57,7 @@ func (c *connector) edit(cmd *cobra.Command, key string) error {
 	if len(r.Kvs) > 0 {
 		stored = r.Kvs[0]
 	}
-	if !isText(string(stored.Value)) {
+	if !keyfile.IsText(string(stored.Value)) {
 		return errors.New(`the value is binary, and an editor would damage it: use "holdfast put"`)
 	}
 	file, err := os.CreateTemp("", "holdfast-edit-*"+fileExtension.FindString(path.Base(key)))
@@ -77,7 +81,7 @@ func (c *connector) edit(cmd *cobra.Command, key string) error {
 		})
 	}
 	if err != nil {
-		warn(cmd, "your text is in %s.", file.Name())
+		cmdline.Warn(cmd, "your text is in %s.", file.Name())
 		return err
 	}
 	_, err = fmt.Fprintln(cmd.OutOrStdout(), said)
@@ -92,7 +96,7 @@ func runEditor(cmd *cobra.Command, file string, before []byte) ([]byte, error) {
 	if err := run.Run(); err != nil {
 		return nil, fmt.Errorf("the editor %q failed, so nothing was saved: %w", editor, err)
 	}
-	value, err := readText(file, maxKeyFileBytes)
+	value, err := keyfile.ReadText(file, keyfile.MaxBytes)
 	if mark := []byte("\ufeff"); bytes.HasPrefix(before, mark) {
 		value = append(mark, value...)
 	}

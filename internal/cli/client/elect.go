@@ -8,6 +8,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 )
 
 func (f *program) electCommand() *cobra.Command {
@@ -23,16 +26,16 @@ With a proposal the command waits until it is elected, shows its key and proposa
   elect boss --listen`,
 	}
 	cmd.Flags().BoolVarP(&listen, "listen", "l", false, "observe the leader instead of taking part")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) != 1 && len(args) != 2:
-			return badArguments("elect takes one election name argument and an optional proposal argument")
+			return cmdline.BadArguments("elect takes one election name argument and an optional proposal argument")
 		case len(args) == 1 && !listen:
-			return badArguments("no proposal argument but -l not set")
+			return cmdline.BadArguments("no proposal argument but -l not set")
 		case len(args) == 2 && listen:
-			return badArguments("proposal given but -l is set")
+			return cmdline.BadArguments("proposal given but -l is set")
 		}
-		return f.untilSignal(cmd, func(ctx context.Context, client *clientv3.Client, p *printer) error {
+		return f.untilSignal(cmd, func(ctx context.Context, client *clientv3.Client, p *output.Printer) error {
 			session, err := newSession(ctx, client, 0)
 			if err != nil {
 				return err
@@ -48,9 +51,9 @@ With a proposal the command waits until it is elected, shows its key and proposa
 }
 
 // observeElection prints each leader and its proposals until ctx ends.
-func observeElection(ctx context.Context, election *concurrency.Election, p *printer) error {
+func observeElection(ctx context.Context, election *concurrency.Election, p *output.Printer) error {
 	for leader := range election.Observe(ctx) {
-		if err := p.print(getReply((*pb.RangeResponse)(leader))); err != nil {
+		if err := p.Print(output.GetReply((*pb.RangeResponse)(leader))); err != nil {
 			return err
 		}
 	}
@@ -61,7 +64,7 @@ func observeElection(ctx context.Context, election *concurrency.Election, p *pri
 }
 
 // campaign campaigns with a proposal, and then leads until ctx ends.
-func campaign(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, session *concurrency.Session, election *concurrency.Election, proposal string, p *printer) error {
+func campaign(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, session *concurrency.Session, election *concurrency.Election, proposal string, p *output.Printer) error {
 	err := whileWaiting(ctx, cmd, client, func(ctx context.Context) error { return election.Campaign(ctx, proposal) })
 	if err != nil {
 		return err
@@ -70,7 +73,7 @@ func campaign(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, 
 	if err != nil {
 		return err
 	}
-	if err := p.print(getReply((*pb.RangeResponse)(have))); err != nil {
+	if err := p.Print(output.GetReply((*pb.RangeResponse)(have))); err != nil {
 		return err
 	}
 	select {

@@ -8,6 +8,9 @@ import (
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 )
 
 func (f *program) endpointCommand() *cobra.Command {
@@ -31,15 +34,15 @@ func (f *program) endpointStatusCommand(cluster *bool) *cobra.Command {
 In the simple format a line holds, separated by commas: endpoint, member id, version, storage version, size of the
 store, how much of it is in use, the percentage that is not, quota, whether it is the leader, whether it is a learner, Raft
 term, Raft index, applied Raft index, errors, version to downgrade to, whether a downgrade is under way.`,
-		RunE: action(func(cmd *cobra.Command, args []string) error {
-			f.globals.preferTable(cmd)
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
+			f.globals.PreferTable(cmd)
 			var note string
-			err := eachEndpoint(f, cmd, *cluster, "status", statusReply, func(ctx context.Context, client *clientv3.Client, endpoint string) (endpointStatus, error) {
+			err := eachEndpoint(f, cmd, *cluster, "status", output.StatusReply, func(ctx context.Context, client *clientv3.Client, endpoint string) (output.EndpointStatus, error) {
 				resp, err := client.Status(ctx, endpoint)
 				if err == nil && note == "" {
 					note = machineVersionNotice(ctx, cmd, client)
 				}
-				return endpointStatus{Endpoint: endpoint, Status: (*pb.StatusResponse)(resp)}, err
+				return output.EndpointStatus{Endpoint: endpoint, Status: (*pb.StatusResponse)(resp)}, err
 			})
 			if note != "" {
 				fmt.Fprintln(cmd.ErrOrStderr(), note)
@@ -56,10 +59,10 @@ func (f *program) endpointHashCommand(cluster *bool) *cobra.Command {
 		Short: "Show the hash of the keys and their history on each endpoint",
 	}
 	cmd.PersistentFlags().Int64Var(&rev, "rev", 0, "hash up to this revision (0 means the latest)")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
-		return eachEndpoint(f, cmd, *cluster, "hash", hashReply, func(ctx context.Context, client *clientv3.Client, endpoint string) (endpointHash, error) {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		return eachEndpoint(f, cmd, *cluster, "hash", output.HashReply, func(ctx context.Context, client *clientv3.Client, endpoint string) (output.EndpointHash, error) {
 			resp, err := client.HashKV(ctx, endpoint, rev)
-			return endpointHash{Endpoint: endpoint, HashKV: (*pb.HashKVResponse)(resp)}, err
+			return output.EndpointHash{Endpoint: endpoint, HashKV: (*pb.HashKVResponse)(resp)}, err
 		})
 	})
 	return cmd
@@ -86,8 +89,8 @@ func (c *connector) endpoints(cluster bool, options ...clientv3.OpOption) ([]str
 
 // eachEndpoint calls ask for each endpoint in turn, and prints the results. It prints failures on standard error,
 // continues with the next endpoint, and returns the last failure.
-func eachEndpoint[T any](f *program, cmd *cobra.Command, cluster bool, what string, show func([]T) reply, ask func(context.Context, *clientv3.Client, string) (T, error)) error {
-	c, p, err := f.connect(cmd, endpointFormats)
+func eachEndpoint[T any](f *program, cmd *cobra.Command, cluster bool, what string, show func([]T) output.Reply, ask func(context.Context, *clientv3.Client, string) (T, error)) error {
+	c, p, err := f.connect(cmd, output.EndpointFormats)
 	if err != nil {
 		return err
 	}
@@ -99,10 +102,10 @@ func eachEndpoint[T any](f *program, cmd *cobra.Command, cluster bool, what stri
 			all = append(all, result)
 			continue
 		}
-		if failure = err; ExitCode(err) != exitFailed {
+		if failure = err; cmdline.ExitCode(err) != cmdline.ExitFailed {
 			break
 		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "Failed to get the %s of endpoint %s (%v)\n", what, endpoint, err)
 	}
-	return cmp.Or(p.print(show(all)), failure)
+	return cmp.Or(p.Print(show(all)), failure)
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"holdfast/internal/cli/cmdline"
 )
 
 // envPrefixes are the prefixes of the variables for settings. The first variable that is not empty counts.
@@ -43,19 +45,19 @@ func applyVariable(cmd *cobra.Command, flag string) (err error) {
 	for _, prefix := range envPrefixes {
 		name := envName(prefix, flag)
 		value := os.Getenv(name)
-		if !slices.Contains(verbatimFlags, flag) {
-			if value, err = normalizeText(cmd, name, value); err != nil {
+		if !slices.Contains(cmdline.VerbatimFlags, flag) {
+			if value, err = cmdline.NormalizeText(cmd, name, value); err != nil {
 				return err
 			}
 		} else if strings.HasSuffix(value, "\r") {
-			warn(cmd, "%s ends in a carriage return, which counts as a part of it; if it comes from a file that was saved on "+
+			cmdline.Warn(cmd, "%s ends in a carriage return, which counts as a part of it; if it comes from a file that was saved on "+
 				"Windows, save it with Unix line endings.", name)
 		}
 		if value == "" {
 			continue
 		}
 		if err := cmd.Flags().Set(flag, value); err != nil {
-			return badArguments("the environment variable %s=%q is not valid for the flag --%s: %w", name, value, flag, err)
+			return cmdline.BadArguments("the environment variable %s=%q is not valid for the flag --%s: %w", name, value, flag, err)
 		}
 		break
 	}
@@ -77,7 +79,7 @@ func warnUnknown(cmd *cobra.Command, known []string) {
 		name, _, _ := strings.Cut(entry, "=")
 		for _, prefix := range envPrefixes {
 			if setting, ours := strings.CutPrefix(name, prefix); ours && !slices.Contains(known, setting) {
-				warn(cmd, "the environment variable %s matches no setting and is ignored; unset it or correct its name.", name)
+				cmdline.Warn(cmd, "the environment variable %s matches no setting and is ignored; unset it or correct its name.", name)
 			}
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -28,7 +29,7 @@ func holdfast(stdin string, args ...string) outcome {
 	root.SetIn(strings.NewReader(stdin))
 	root.SetOut(&stdout)
 	root.SetErr(&stderr)
-	code := ExitCode(root.Execute())
+	code := cmdline.ExitCode(root.Execute())
 	return outcome{stdout.String(), stderr.String(), code}
 }
 

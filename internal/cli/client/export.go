@@ -12,6 +12,10 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/keyfile"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/shell"
 )
 
@@ -27,44 +31,44 @@ are written as base64. Keys with a lease are left out, because they would not ex
 	}
 	cmd.Flags().BoolVar(&leased, "leased", false, "include keys with a lease, without the lease")
 	cmd.Flags().Int64Var(&rev, "rev", 0, "`revision` to read (0 means the latest)")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 || !isText(args[0]) || rev < 0 {
-			return badArguments(`export needs one prefix that is text, or "" for all keys; --rev must not be negative`)
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		if len(args) != 1 || !keyfile.IsText(args[0]) || rev < 0 {
+			return cmdline.BadArguments(`export needs one prefix that is text, or "" for all keys; --rev must not be negative`)
 		}
 		c, err := f.connector(cmd)
 		if err != nil {
 			return err
 		}
-		format := f.globals.writeOut
-		if format != formatSimple && format != formatJSON && format != "yaml" {
-			return badArguments("--write-out is %q, but export supports yaml and json", format)
+		format := f.globals.WriteOut
+		if format != output.Simple && format != output.JSON && format != "yaml" {
+			return cmdline.BadArguments("--write-out is %q, but export supports yaml and json", format)
 		}
 		return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
-			file, skipped, size := keyFile{prefix: args[0], values: map[string]string{}}, 0, 0
+			file, skipped, size := keyfile.File{Prefix: args[0], Values: map[string]string{}}, 0, 0
 			tooLarge := errors.New("the file would be larger than 64 MiB: export longer prefixes, or take a backup")
-			file.revision, err = c.eachKey(ctx, client, file.prefix, rev, func(kv *mvccpb.KeyValue) error {
+			file.Revision, err = c.eachKey(ctx, client, file.Prefix, rev, func(kv *mvccpb.KeyValue) error {
 				if kv.Lease != 0 && !leased {
 					skipped++
-				} else if size += len(kv.Key) + len(kv.Value); size > maxKeyFileBytes {
+				} else if size += len(kv.Key) + len(kv.Value); size > keyfile.MaxBytes {
 					return tooLarge
 				} else {
-					file.values[string(kv.Key)] = string(kv.Value)
+					file.Values[string(kv.Key)] = string(kv.Value)
 				}
 				return nil
 			})
 			if err != nil {
 				return err
 			}
-			text, err := file.encode(format == formatJSON)
+			text, err := file.Encode(format == output.JSON)
 			if err != nil {
 				return err
-			} else if len(text) > maxKeyFileBytes {
+			} else if len(text) > keyfile.MaxBytes {
 				return tooLarge
 			}
 			if skipped > 0 {
-				warn(cmd, "%d keys have a lease and are left out; --leased includes them.", skipped)
+				cmdline.Warn(cmd, "%d keys have a lease and are left out; --leased includes them.", skipped)
 			}
-			_, err = safeStdout(cmd).Write(text)
+			_, err = terminal.SafeStdout(cmd).Write(text)
 			return err
 		})
 	})
@@ -102,21 +106,21 @@ command fails. It can be run again.`,
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the differences, and change nothing")
 	cmd.Flags().BoolVar(&prune, "delete", false, "also delete the keys with the file's prefix that it lacks, except those with a lease")
-	addYesFlag(cmd)
-	cmd.RunE = PathAction(func(cmd *cobra.Command, args []string) error {
+	cmdline.AddYesFlag(cmd)
+	cmd.RunE = cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return badArguments("load needs one file, and got %d arguments", len(args))
+			return cmdline.BadArguments("load needs one file, and got %d arguments", len(args))
 		}
 		c, err := f.connector(cmd)
 		if err != nil {
 			return err
 		}
-		if f.globals.writeOut != formatSimple && cmd.Flags().Changed("write-out") {
-			return unsupportedFormat(f.globals.writeOut)
+		if f.globals.WriteOut != output.Simple && cmd.Flags().Changed("write-out") {
+			return output.UnsupportedFormat(f.globals.WriteOut)
 		}
 		file, err := readKeyFile(cmd, args[0])
 		if err != nil {
-			return withExitCode(exitBadInput, fmt.Errorf("%s: %w", args[0], err))
+			return cmdline.WithExitCode(cmdline.ExitBadInput, fmt.Errorf("%s: %w", args[0], err))
 		}
 		return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
 			plan, err := c.planLoad(ctx, client, file, prune)
@@ -127,7 +131,7 @@ command fails. It can be run again.`,
 				return plan.print(cmd)
 			}
 			if plan.deleted > 0 {
-				if err := errors.Join(f.announceContext(cmd), confirm(cmd, fmt.Sprintf("This deletes %d keys. Continue?", plan.deleted))); err != nil {
+				if err := errors.Join(f.announceContext(cmd), cmdline.Confirm(cmd, fmt.Sprintf("This deletes %d keys. Continue?", plan.deleted))); err != nil {
 					return err
 				}
 			}
@@ -137,17 +141,17 @@ command fails. It can be run again.`,
 	return cmd
 }
 
-func readKeyFile(cmd *cobra.Command, path string) (_ *keyFile, err error) {
+func readKeyFile(cmd *cobra.Command, path string) (_ *keyfile.File, err error) {
 	var text []byte
 	if path == "-" {
-		text, err = readAllText(cmd.InOrStdin(), maxKeyFileBytes)
+		text, err = keyfile.ReadAllText(cmd.InOrStdin(), keyfile.MaxBytes)
 	} else {
-		text, err = readText(path, maxKeyFileBytes)
+		text, err = keyfile.ReadText(path, keyfile.MaxBytes)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return parseKeyFile(text)
+	return keyfile.Parse(text)
 }
 
 // loadPlan has the writes that make a prefix equal to a file.
@@ -157,9 +161,9 @@ type loadPlan struct {
 	created, changed, deleted, kept int               // kept are not in the file, and stay
 }
 
-func (c *connector) planLoad(ctx context.Context, client *clientv3.Client, file *keyFile, prune bool) (*loadPlan, error) {
-	p, missing := &loadPlan{before: map[string][]byte{}}, maps.Clone(file.values)
-	_, err := c.eachKey(ctx, client, file.prefix, 0, func(kv *mvccpb.KeyValue) error {
+func (c *connector) planLoad(ctx context.Context, client *clientv3.Client, file *keyfile.File, prune bool) (*loadPlan, error) {
+	p, missing := &loadPlan{before: map[string][]byte{}}, maps.Clone(file.Values)
+	_, err := c.eachKey(ctx, client, file.Prefix, 0, func(kv *mvccpb.KeyValue) error {
 		w := keyWrite{key: string(kv.Key), modRevision: kv.ModRevision}
 		value, listed := missing[w.key]
 		delete(missing, w.key)
@@ -188,7 +192,7 @@ func (c *connector) planLoad(ctx context.Context, client *clientv3.Client, file 
 
 // print shows each change with the lines of the value that differ.
 func (p *loadPlan) print(cmd *cobra.Command) error {
-	s := &errWriter{w: cmd.OutOrStdout()}
+	s := &terminal.Writer{Out: cmd.OutOrStdout()}
 	for _, w := range p.writes {
 		verb := "change"
 		if w.to == nil {
@@ -196,7 +200,7 @@ func (p *loadPlan) print(cmd *cobra.Command) error {
 		} else if w.modRevision == 0 {
 			verb = "create"
 		}
-		s.printf("%s %s\n", verb, shell.Text(w.key))
+		s.Printf("%s %s\n", verb, shell.Text(w.key))
 		old, now := slices.Collect(strings.Lines(string(p.before[w.key]))), slices.Collect(strings.Lines(string(w.to.GetValue())))
 		for len(old) > 0 && len(now) > 0 && old[0] == now[0] {
 			old, now = old[1:], now[1:]
@@ -205,14 +209,14 @@ func (p *loadPlan) print(cmd *cobra.Command) error {
 			old, now = old[:len(old)-1], now[:len(now)-1]
 		}
 		for _, line := range old {
-			s.printf("  - %q\n", line)
+			s.Printf("  - %q\n", line)
 		}
 		for _, line := range now {
-			s.printf("  + %q\n", line)
+			s.Printf("  + %q\n", line)
 		}
 	}
-	s.printf("A load would create %d keys, change %d and delete %d.%s\n", p.created, p.changed, p.deleted, p.describeKept())
-	return s.err
+	s.Printf("A load would create %d keys, change %d and delete %d.%s\n", p.created, p.changed, p.deleted, p.describeKept())
+	return s.Err
 }
 
 func (p *loadPlan) describeKept() string {
@@ -245,5 +249,5 @@ func (p *loadPlan) write(ctx context.Context, cmd *cobra.Command, c *connector, 
 		err = fmt.Errorf("somebody else changed %d keys meanwhile, which stay as they are", w.conflicts)
 	}
 	hint += ". With --dry-run the command shows the rest, and it can be run again.\n" + c.hint(err, c.spec.Endpoints, c.timeout)
-	return &exitError{code: exitFailed, err: plainError(ctx, err), hint: strings.TrimSpace(hint)}
+	return &cmdline.Error{Code: cmdline.ExitFailed, Err: plainError(ctx, err), Hint: strings.TrimSpace(hint)}
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/migrate/failback"
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/shell"
@@ -53,20 +55,20 @@ the cut-over, and waits for that. If this cluster is lost, "follow reopen" opens
 	o.addTargetFlags(flags)
 	flags.DurationVar(&o.hold, "max-hold", time.Second, "longest time for which neither cluster accepts writes")
 	flags.BoolVar(&o.ready, "keep-ready", false, "replay all changes until Ctrl-C, and keep accepting writes here; waits for the cut-over")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 0:
-			return badArguments("follow return takes no arguments; specify the etcd with --to")
+			return cmdline.BadArguments("follow return takes no arguments; specify the etcd with --to")
 		case len(o.to) == 0:
-			return badArguments("follow return needs --to, the etcd")
+			return cmdline.BadArguments("follow return needs --to, the etcd")
 		case o.hold <= 0 || o.hold > time.Minute:
-			return badArguments("--max-hold must be above 0 and at most a minute")
+			return cmdline.BadArguments("--max-hold must be above 0 and at most a minute")
 		}
 		here, err := f.connector(cmd)
 		if err != nil {
 			return err
 		}
-		progress := NewProgress(cmd.ErrOrStderr())
+		progress := terminal.NewProgress(cmd.ErrOrStderr())
 		defer progress.End()
 		options, err := o.targetOptions(cmd, here, progress)
 		if err != nil {
@@ -83,15 +85,15 @@ the cut-over, and waits for that. If this cluster is lost, "follow reopen" opens
 		result, err := failback.Run(ctx, options)
 		progress.End()
 		if _, silent := errors.AsType[*failback.ClusterError](err); silent {
-			return &exitError{code: exitFailed, err: err, hint: "Check that a member with a leader serves clients at " + strings.Join(here.spec.Endpoints, ", ") + ", and that the user may log in."}
+			return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: "Check that a member with a leader serves clients at " + strings.Join(here.spec.Endpoints, ", ") + ", and that the user may log in."}
 		}
 		if err != nil {
-			return withExitCode(exitFailed, err)
+			return cmdline.WithExitCode(cmdline.ExitFailed, err)
 		}
 		if o.ready && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			options.Warn("Warning: --command-timeout has ended this command. Without that flag, it runs until Ctrl-C.")
 		}
-		if f.globals.writeOut == "json" {
+		if f.globals.WriteOut == "json" {
 			return json.NewEncoder(cmd.OutOrStdout()).Encode(result)
 		}
 		printFailbackResult(cmd.OutOrStdout(), o.ready, &result)
@@ -110,7 +112,7 @@ func (o *failbackOptions) addTargetFlags(flags *pflag.FlagSet) {
 }
 
 // targetOptions returns the options that concern the etcd and the output.
-func (o *failbackOptions) targetOptions(cmd *cobra.Command, here *connector, progress *Progress) (failback.Options, error) {
+func (o *failbackOptions) targetOptions(cmd *cobra.Command, here *connector, progress *terminal.Progress) (failback.Options, error) {
 	named, err := o.login.auth(cmd)
 	if err != nil {
 		return failback.Options{}, err
@@ -123,7 +125,7 @@ func (o *failbackOptions) targetOptions(cmd *cobra.Command, here *connector, pro
 	}
 	config, err := tlsconf.NewClientConfig(&there.spec, nil)
 	if err != nil {
-		return failback.Options{}, withExitCode(exitBadArguments, err)
+		return failback.Options{}, cmdline.WithExitCode(cmdline.ExitBadArguments, err)
 	}
 	stderr := progress.Writer(cmd.ErrOrStderr())
 	options := failback.Options{Progress: progress.Set, CertificateUser: source.CertificateUser(config.TLS),
@@ -136,8 +138,8 @@ func (o *failbackOptions) targetOptions(cmd *cobra.Command, here *connector, pro
 				login.spec.Auth = &clientv3.AuthConfig{Username: user, Password: password}
 			}
 			c, err := login.open(o.to...)
-			if f, ok := errors.AsType[*exitError](err); ok {
-				err = f.err
+			if f, ok := errors.AsType[*cmdline.Error](err); ok {
+				err = f.Err
 			}
 			if errors.Is(err, context.DeadlineExceeded) && there.log != nil && there.log.text() != "" {
 				err = errors.New(there.log.text()) // the library only logs why
@@ -145,7 +147,7 @@ func (o *failbackOptions) targetOptions(cmd *cobra.Command, here *connector, pro
 			return c, err
 		},
 		Diagnose: func(ctx context.Context) error { return o.diagnose(ctx, &there) }}
-	if progress.screen == nil {
+	if progress.Screen == nil {
 		options.Progress = progressLines(options.Warn)
 	}
 	if a := here.spec.Auth; a != nil && a.Username == "root" {

@@ -6,6 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 )
 
@@ -34,36 +37,36 @@ The member scans all of these keys, which takes a few seconds for ten million. C
 	flags.BoolVarP(&long, "long", "l", false, "print lines as ls does: 1, the bytes of the key with its value, and the key")
 	flags.Int64Var(&limit, "limit", 0, "stop after this many keys (0 means all)")
 	addConsistencyFlag(cmd, &consistency)
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < 1 || len(args) > 2 || args[0] == "":
-			return badArguments("find needs a text and an optional prefix, as in: find limits /shop/")
+			return cmdline.BadArguments("find needs a text and an optional prefix, as in: find limits /shop/")
 		case limit < 0:
-			return badArguments("--limit must be 0 or more")
+			return cmdline.BadArguments("--limit must be 0 or more")
 		case consistency != "l" && consistency != "s":
-			return badArguments("--consistency must be l or s")
+			return cmdline.BadArguments("--consistency must be l or s")
 		}
 		r.Text, r.Serializable = args[0], consistency == "s"
 		if len(args) == 2 {
 			r.Prefix = []byte(args[1])
 		}
-		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *printer) error {
-			names := !long && p.format == formatSimple
-			progress := StartProgress(cmd, "searching keys")
-			err := searchKeys(ctx, client, r, limit, progress, func(keys []listEntry) error {
-				p.list("NAME", keys, names)
-				return p.err
+		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *output.Printer) error {
+			names := !long && p.Format == output.Simple
+			progress := terminal.StartProgress(cmd, "searching keys")
+			err := searchKeys(ctx, client, r, limit, progress, func(keys []output.ListEntry) error {
+				p.List("NAME", keys, names)
+				return p.Err
 			})
 			progress.End()
-			p.endList("key", names) // what was found before Ctrl-C is shown
-			return cmp.Or(err, p.err)
+			p.EndList("key", names) // what was found before Ctrl-C is shown
+			return cmp.Or(err, p.Err)
 		})
 	})
 	return cmd
 }
 
 // searchKeys passes the keys that r finds to show, page by page. A limit of 0 means all keys.
-func searchKeys(ctx context.Context, client holdfastpb.BrowseClient, r *holdfastpb.SearchRequest, limit int64, progress *Progress, show func([]listEntry) error) error {
+func searchKeys(ctx context.Context, client holdfastpb.BrowseClient, r *holdfastpb.SearchRequest, limit int64, progress *terminal.Progress, show func([]output.ListEntry) error) error {
 	found, before := int64(0), int64(0)
 	for {
 		r.Limit = searchPageSize

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 )
@@ -129,9 +130,9 @@ cluster has taken over.`,
 // message that it returns is printed instead.
 func (f *program) followAction(name, short, long string, ask func(context.Context, holdfastpb.FollowClient, io.Writer) (proto.Message, error)) *cobra.Command {
 	cmd := &cobra.Command{Use: name, Short: short, Long: long}
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return badArguments("follow %s takes no arguments", name)
+			return cmdline.BadArguments("follow %s takes no arguments", name)
 		}
 		c, err := f.connector(cmd)
 		if err != nil {
@@ -146,7 +147,7 @@ func (f *program) followAction(name, short, long string, ask func(context.Contex
 		defer stop()
 		var text strings.Builder
 		answer, err := ask(ctx, holdfastpb.NewFollowClient(client.ActiveConnection()), &text)
-		if f.globals.writeOut == "json" && answer != nil && answer.ProtoReflect().IsValid() {
+		if f.globals.WriteOut == "json" && answer != nil && answer.ProtoReflect().IsValid() {
 			text.Reset()
 			b, marshalErr := protojson.Marshal(answer)
 			if marshalErr != nil {
@@ -159,11 +160,11 @@ func (f *program) followAction(name, short, long string, ask func(context.Contex
 		}
 		switch {
 		case status.Code(err) == codes.Unimplemented:
-			return withExitCode(exitFailed, errors.New("this is an etcd, or an earlier Holdfast: it follows no other cluster"))
+			return cmdline.WithExitCode(cmdline.ExitFailed, errors.New("this is an etcd, or an earlier Holdfast: it follows no other cluster"))
 		case err != nil && status.Code(err) != codes.Unknown:
-			return &exitError{code: exitFailed, err: errors.New(status.Convert(err).Message()), hint: c.hint(err, c.spec.Endpoints, c.timeout)}
+			return &cmdline.Error{Code: cmdline.ExitFailed, Err: errors.New(status.Convert(err).Message()), Hint: c.hint(err, c.spec.Endpoints, c.timeout)}
 		case err != nil:
-			return withExitCode(exitFailed, err)
+			return cmdline.WithExitCode(cmdline.ExitFailed, err)
 		}
 		return nil
 	})

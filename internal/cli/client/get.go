@@ -9,6 +9,9 @@ import (
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 )
 
 // getFlags has the flags of get, which can also be used in a line of a transaction.
@@ -56,17 +59,17 @@ func (f *program) getCommand() *cobra.Command {
 	}
 	flags.register(cmd.Flags())
 	past.register(cmd.Flags(), "read the keys as they were at this")
-	addDecodeFlags(cmd)
-	completeWith(cmd, "consistency", "l", "s")
-	completeWith(cmd, "order", "ASCEND", "DESCEND")
-	completeWith(cmd, "sort-by", "CREATE", "KEY", "MODIFY", "VALUE", "VERSION")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	output.AddDecodeFlags(cmd)
+	cmdline.CompleteWith(cmd, "consistency", "l", "s")
+	cmdline.CompleteWith(cmd, "order", "ASCEND", "DESCEND")
+	cmdline.CompleteWith(cmd, "sort-by", "CREATE", "KEY", "MODIFY", "VALUE", "VERSION")
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		key, opts, err := flags.options(args)
 		if err != nil {
 			return err
 		}
 		if cmd.Flags().Changed("at") && past.at == "" {
-			return badArguments("--at is empty, but must be a time or a revision")
+			return cmdline.BadArguments("--at is empty, but must be a time or a revision")
 		}
 		if err := past.checkFrom(cmd); err != nil {
 			return err
@@ -74,28 +77,28 @@ func (f *program) getCommand() *cobra.Command {
 		if past.at != "" || past.from != "" {
 			return f.getHistorical(cmd, args, flags, past)
 		}
-		c, p, err := f.connect(cmd, usualFormats)
+		c, p, err := f.connect(cmd, output.UsualFormats)
 		if err != nil {
 			return err
 		}
-		if flags.countOnly && f.globals.writeOut != formatFields {
-			return badArguments("--count-only is only for `--write-out=fields`")
+		if flags.countOnly && f.globals.WriteOut != output.Fields {
+			return cmdline.BadArguments("--count-only is only for `--write-out=fields`")
 		}
 		if err := flags.onlyValues(p); err != nil {
 			return err
 		}
-		return c.call(p, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return c.call(p, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := flags.get(ctx, client, key, opts)
-			return getReply((*pb.RangeResponse)(resp)), err
+			return output.GetReply((*pb.RangeResponse)(resp)), err
 		})
 	})
 	return cmd
 }
 
 // onlyValues lets a printer leave out the keys if --print-value-only is set.
-func (g *getFlags) onlyValues(p *printer) error {
-	if p.valueOnly = g.printValueOnly; p.valueOnly && p.format != formatSimple {
-		return badArguments("print-value-only is only for `--write-out=simple`")
+func (g *getFlags) onlyValues(p *output.Printer) error {
+	if p.ValueOnly = g.printValueOnly; p.ValueOnly && p.Format != output.Simple {
+		return cmdline.BadArguments("print-value-only is only for `--write-out=simple`")
 	}
 	return nil
 }
@@ -129,10 +132,10 @@ var sortTargets = map[string]clientv3.SortTarget{
 // options converts arguments and flags to a key and options for the request.
 func (g *getFlags) options(args []string) (string, []clientv3.OpOption, error) {
 	if len(args) == 0 || len(args) > 2 {
-		return "", nil, badArguments("get command needs one argument as key and an optional argument as range_end")
+		return "", nil, cmdline.BadArguments("get command needs one argument as key and an optional argument as range_end")
 	}
 	if g.keysOnly && g.countOnly {
-		return "", nil, badArguments("`--keys-only` and `--count-only` cannot be set at the same time, choose one")
+		return "", nil, cmdline.BadArguments("`--keys-only` and `--count-only` cannot be set at the same time, choose one")
 	}
 	key, opts, err := keyRange(args, g.prefix, g.fromKey)
 	if err != nil {
@@ -144,17 +147,17 @@ func (g *getFlags) options(args []string) (string, []clientv3.OpOption, error) {
 	}
 	order, ok := sortOrders[strings.ToUpper(g.order)]
 	if !ok {
-		return "", nil, withExitCode(exitBadFeature, fmt.Errorf("bad sort order %v", g.order))
+		return "", nil, cmdline.WithExitCode(cmdline.ExitBadFeature, fmt.Errorf("bad sort order %v", g.order))
 	}
 	target, ok := sortTargets[strings.ToUpper(g.sortBy)]
 	if !ok {
-		return "", nil, withExitCode(exitBadFeature, fmt.Errorf("bad sort target %v", g.sortBy))
+		return "", nil, cmdline.WithExitCode(cmdline.ExitBadFeature, fmt.Errorf("bad sort target %v", g.sortBy))
 	}
 	if g.maxCreateRev > 0 && g.minCreateRev > g.maxCreateRev {
-		return "", nil, withExitCode(exitBadFeature, fmt.Errorf("--min-create-rev=%v is above --max-create-rev=%v", g.minCreateRev, g.maxCreateRev))
+		return "", nil, cmdline.WithExitCode(cmdline.ExitBadFeature, fmt.Errorf("--min-create-rev=%v is above --max-create-rev=%v", g.minCreateRev, g.maxCreateRev))
 	}
 	if g.maxModRev > 0 && g.minModRev > g.maxModRev {
-		return "", nil, withExitCode(exitBadFeature, fmt.Errorf("--min-mod-rev=%v is above --max-mod-rev=%v", g.minModRev, g.maxModRev))
+		return "", nil, cmdline.WithExitCode(cmdline.ExitBadFeature, fmt.Errorf("--min-mod-rev=%v is above --max-mod-rev=%v", g.minModRev, g.maxModRev))
 	}
 	return key, append(opts, consistency, clientv3.WithLimit(g.limit), clientv3.WithSort(target, order),
 		OptionIf(g.keysOnly, clientv3.WithKeysOnly()), OptionIf(g.countOnly, clientv3.WithCountOnly()),

@@ -6,6 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 )
 
 // globals has the settings of all commands that talk to a cluster.
@@ -13,7 +16,7 @@ type globals struct {
 	endpoints []string
 	context   string // after applySettings, the one that is in use
 
-	outputFlags
+	output.Flags
 
 	dialTimeout      time.Duration
 	commandTimeout   time.Duration
@@ -43,7 +46,7 @@ const settingAnnotation = "holdfast-setting"
 // addTo defines the flags in fs, which belongs to c, with their completion.
 func (g *globals) addTo(c *cobra.Command, fs *pflag.FlagSet) {
 	g.register(fs)
-	completeWith(c, "write-out", formats...)
+	cmdline.CompleteWith(c, "write-out", output.Formats...)
 	if err := c.RegisterFlagCompletionFunc("context", completeContexts); err != nil {
 		panic(err) // only for a flag that is registered twice
 	}
@@ -62,10 +65,10 @@ func (g *globals) registerEtcdctl(fs *pflag.FlagSet) {
 	own.StringSliceVar(&g.endpoints, "endpoints", []string{"127.0.0.1:2379"}, "members to connect to, as `host[:port]` or URL, separated by commas")
 	own.BoolVar(&g.debug, "debug", false, "log on standard error what the client does")
 
-	own.StringVarP(&g.writeOut, "write-out", "w", "simple", "output `format`: "+strings.Join(formats, ", "))
-	own.BoolVar(&g.hex, "hex", false, "show keys and values (simple), identifiers and leases (fields) as hexadecimal numbers")
-	own.BoolVar(&g.text, "text", false, "show keys and values as text instead of base64 (json)")
-	own.BoolVar(&g.wide, "wide", false, "show tables whole, however narrow the terminal is (table)")
+	own.StringVarP(&g.WriteOut, "write-out", "w", "simple", "output `format`: "+strings.Join(output.Formats, ", "))
+	own.BoolVar(&g.Hex, "hex", false, "show keys and values (simple), identifiers and leases (fields) as hexadecimal numbers")
+	own.BoolVar(&g.Text, "text", false, "show keys and values as text instead of base64 (json)")
+	own.BoolVar(&g.Wide, "wide", false, "show tables whole, however narrow the terminal is (table)")
 
 	own.DurationVar(&g.dialTimeout, "dial-timeout", 2*time.Second, "how long to wait for a connection and the login")
 	own.DurationVar(&g.commandTimeout, "command-timeout", 5*time.Second, "how long to wait for the answer to one request")
@@ -88,7 +91,7 @@ func (g *globals) registerEtcdctl(fs *pflag.FlagSet) {
 	own.StringVar(&g.discoverySRVName, "discovery-srv-name", "", "`suffix` of the service name in the SRV records")
 
 	own.VisitAll(func(f *pflag.Flag) {
-		f.Annotations = map[string][]string{settingAnnotation: {"true"}, clientAnnotation: {"true"}}
+		f.Annotations = map[string][]string{settingAnnotation: {"true"}, cmdline.ClientAnnotation: {"true"}}
 	})
 	fs.AddFlagSet(own)
 }

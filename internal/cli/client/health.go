@@ -10,14 +10,17 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 )
 
 func (f *program) endpointHealthCommand(cluster *bool) *cobra.Command {
 	return &cobra.Command{
 		Use:   "health",
 		Short: "Check that each endpoint answers a read and has no alarm",
-		RunE: action(func(cmd *cobra.Command, args []string) error {
-			c, p, err := f.connect(cmd, endpointFormats)
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
+			c, p, err := f.connect(cmd, output.EndpointFormats)
 			if err != nil {
 				return err
 			}
@@ -25,18 +28,18 @@ func (f *program) endpointHealthCommand(cluster *bool) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			all := make([]endpointHealth, len(endpoints))
+			all := make([]output.EndpointHealth, len(endpoints))
 			var asked sync.WaitGroup
 			for i, endpoint := range endpoints {
 				asked.Go(func() { all[i] = c.health(endpoint) })
 			}
 			asked.Wait()
-			if err := p.print(healthReply(all)); err != nil {
+			if err := p.Print(output.HealthReply(all)); err != nil {
 				return err
 			}
 			for _, h := range all {
 				if h.Error != "" {
-					return &exitError{code: exitFailed, err: errors.New("unhealthy cluster"), hint: c.cause(c.timeout, h.Endpoint)}
+					return &cmdline.Error{Code: cmdline.ExitFailed, Err: errors.New("unhealthy cluster"), Hint: c.cause(c.timeout, h.Endpoint)}
 				}
 			}
 			return nil
@@ -45,17 +48,17 @@ func (f *program) endpointHealthCommand(cluster *bool) *cobra.Command {
 }
 
 // health checks one endpoint. It may be called concurrently.
-func (c *connector) health(endpoint string) endpointHealth {
+func (c *connector) health(endpoint string) output.EndpointHealth {
 	client, err := c.open(endpoint)
 	if err != nil {
-		return endpointHealth{Endpoint: endpoint, Error: err.Error()}
+		return output.EndpointHealth{Endpoint: endpoint, Error: err.Error()}
 	}
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), c.timeout)
 	defer cancel()
 	start := time.Now()
 	_, err = client.Get(ctx, "health")
-	h := endpointHealth{Endpoint: endpoint, Took: time.Since(start).String()}
+	h := output.EndpointHealth{Endpoint: endpoint, Took: time.Since(start).String()}
 	// A member that denies the read has checked the permission with the cluster, so it works.
 	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		h.Error = err.Error()

@@ -12,6 +12,9 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/timetext"
 )
@@ -58,13 +61,13 @@ compaction. If changes are missing, the command says so.`,
 	flags.StringVar(&since, "since", "", "only changes since this `time or revision`: 17:03, \"2026-01-31 17:00:05\", 20m for that long ago, or a number")
 	flags.Int64Var(&limit, "limit", 100, "how many changes to show at most (0 means all)")
 	source.register(flags)
-	addDecodeFlags(cmd)
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	output.AddDecodeFlags(cmd)
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) != 1:
-			return badArguments("history needs one key or prefix, and got %d arguments", len(args))
+			return cmdline.BadArguments("history needs one key or prefix, and got %d arguments", len(args))
 		case limit < 0:
-			return badArguments("--limit must be 0 or more")
+			return cmdline.BadArguments("--limit must be 0 or more")
 		}
 		if err := source.checkFrom(cmd); err != nil {
 			return err
@@ -82,7 +85,7 @@ compaction. If changes are missing, the command says so.`,
 				return err
 			}
 		}
-		p, err := f.globals.printer(cmd, basicFormats)
+		p, err := f.globals.Printer(cmd, output.BasicFormats)
 		if err != nil {
 			return err
 		}
@@ -96,8 +99,8 @@ compaction. If changes are missing, the command says so.`,
 		return f.withHistory(cmd, &source, func(ctx context.Context, past HistoryReader) error {
 			last, err := eachVersion(ctx, past, r, limit, func(versions []keyVersion) error { return printVersions(p, versions, values) })
 			if err == nil {
-				p.endTable(header...)
-				err = p.err
+				p.EndTable(header...)
+				err = p.Err
 			}
 			switch stderr := cmd.ErrOrStderr(); {
 			case err != nil:
@@ -169,27 +172,27 @@ func (v *keyVersion) author() string {
 }
 
 // printVersions prints versions of keys as they arrive, with their values if values is set.
-func printVersions(p *printer, versions []keyVersion, values bool) error {
+func printVersions(p *output.Printer, versions []keyVersion, values bool) error {
 	for _, v := range versions {
 		cells := []any{v.displayTime(), v.Revision, v.Change, v.author()}
 		switch {
-		case p.format == formatJSON:
-			p.json(v)
-		case p.format == formatTable && values:
-			p.addRow(append(cells, p.cell(v.Key), p.cell(v.Value))...)
-		case p.format == formatTable:
-			p.addRow(append(cells, p.cell(v.Key))...)
+		case p.Format == output.JSON:
+			p.JSON(v)
+		case p.Format == output.Table && values:
+			p.AddRow(append(cells, p.Cell(v.Key), p.Cell(v.Value))...)
+		case p.Format == output.Table:
+			p.AddRow(append(cells, p.Cell(v.Key))...)
 		default:
-			p.line("%-20s %10d  %-6s  %s  %s", append(cells, p.encoded(v.Key))...)
+			p.Line("%-20s %10d  %-6s  %s  %s", append(cells, p.Encoded(v.Key))...)
 			if !values || v.Change != "put" {
 				continue
 			}
-			value := p.value(v.Key, v.Value)
-			if p.terminal() { // indented, so that no line of a value looks like a change
+			value := p.Value(v.Key, v.Value)
+			if p.Terminal() { // indented, so that no line of a value looks like a change
 				value = bytes.ReplaceAll(append([]byte("  "), value...), []byte("\n"), []byte("\n  "))
 			}
-			p.line("%s", multiline(value))
+			p.Line("%s", terminal.Multiline(value))
 		}
 	}
-	return p.err
+	return p.Err
 }

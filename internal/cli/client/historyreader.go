@@ -18,6 +18,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/timetext"
 )
@@ -84,22 +86,22 @@ func (f *program) withHistory(cmd *cobra.Command, source *sourceFlags, do func(c
 	defer stop()
 	keys, err := source.keys.Open()
 	if err != nil {
-		return withExitCode(exitFailed, err)
+		return cmdline.WithExitCode(cmdline.ExitFailed, err)
 	}
 	defer keys.Ring.Close()
 	past, err := f.openArchive(ctx, source.from, keys, TargetCluster{Warnings: cmd.ErrOrStderr()})
 	if err == nil {
 		err = do(ctx, past)
 	}
-	if _, told := errors.AsType[*exitError](err); told || err == nil {
+	if _, told := errors.AsType[*cmdline.Error](err); told || err == nil {
 		return err
 	}
-	return withExitCode(exitFailed, err)
+	return cmdline.WithExitCode(cmdline.ExitFailed, err)
 }
 
 func (f *program) openArchive(ctx context.Context, from string, keys Keys, target TargetCluster) (HistoryReader, error) {
 	if len(f.archives) == 0 {
-		return nil, badArguments("--from is only for the program holdfast")
+		return nil, cmdline.BadArguments("--from is only for the program holdfast")
 	}
 	return f.archives[0](ctx, from, keys, target)
 }
@@ -149,7 +151,7 @@ func (s *sourceFlags) checkFrom(cmd *cobra.Command) error {
 	case s.from != "":
 		return nil
 	case cmd.Flags().Changed("from"):
-		return badArguments("--from is empty, but must be a directory or a bucket; leave it out to ask the members")
+		return cmdline.BadArguments("--from is empty, but must be a directory or a bucket; leave it out to ask the members")
 	}
 	return RefuseKeyFlags(cmd, "--from")
 }
@@ -159,9 +161,9 @@ func parseRevisionOrTime(flag, text string, now time.Time) (revision, at int64, 
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil && n > 0 {
 		return n, 0, nil
 	}
-	parse := ParsePastTime
+	parse := cmdline.ParsePastTime
 	if flag == "since" {
-		parse = parseTime
+		parse = cmdline.ParseTime
 	}
 	t, err := parse(flag, text, now)
 	if err != nil {
@@ -199,7 +201,7 @@ func stateText(revision, at int64) string {
 func (f *program) getHistorical(cmd *cobra.Command, args []string, g *getFlags, past *historyFlags) error {
 	for _, name := range []string{"order", "sort-by", "rev", "count-only", "min-create-rev", "max-create-rev", "min-mod-rev", "max-mod-rev", "stream", "consistency"} {
 		if cmd.Flags().Changed(name) {
-			return badArguments("--%s cannot be used with --at and --from", name)
+			return cmdline.BadArguments("--%s cannot be used with --at and --from", name)
 		}
 	}
 	last := !cmd.Flags().Changed("at")
@@ -214,7 +216,7 @@ func (f *program) getHistorical(cmd *cobra.Command, args []string, g *getFlags, 
 		r.Time = LastState
 	}
 	r.Limit, r.KeysOnly = g.limit, g.keysOnly
-	p, err := f.globals.printer(cmd, usualFormats)
+	p, err := f.globals.Printer(cmd, output.UsualFormats)
 	if err != nil {
 		return err
 	}
@@ -240,6 +242,6 @@ func (f *program) getHistorical(cmd *cobra.Command, args []string, g *getFlags, 
 		}
 		answer.Count = int64(len(answer.Kvs))
 		fmt.Fprintf(cmd.ErrOrStderr(), "As of %s.\n", state)
-		return p.print(getReply(answer))
+		return p.Print(output.GetReply(answer))
 	})
 }

@@ -24,6 +24,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
+
+	"holdfast/internal/cli/cmdline"
 )
 
 // identityServer answers every read with the caller's identity: the token, and the common name in the
@@ -118,12 +120,12 @@ func TestIdentity(t *testing.T) {
 	}{
 		{"trusted authority", []string{"--cacert", cert}, "", 0},
 		{"no check", []string{"--insecure-skip-tls-verify"}, "", 0},
-		{"unknown authority", nil, "", exitFailed},
+		{"unknown authority", nil, "", cmdline.ExitFailed},
 		{"client certificate", []string{"--cacert", cert, "--cert", cert, "--key", key}, " with the certificate of grace", 0},
-		{"certificate without key", []string{"--cacert", cert, "--cert", cert}, "", exitBadArguments},
+		{"certificate without key", []string{"--cacert", cert, "--cert", cert}, "", cmdline.ExitBadArguments},
 		{"user with password", []string{"--cacert", cert, "--user", "ada:pass:word"}, "token of ada", 0},
 		{"user and password", []string{"--cacert", cert, "--user", "ada", "--password", "pass:word"}, "token of ada", 0},
-		{"wrong password", []string{"--cacert", cert, "--user", "ada:nonsense"}, "", exitNoConnection},
+		{"wrong password", []string{"--cacert", cert, "--user", "ada:nonsense"}, "", cmdline.ExitNoConnection},
 		{"token", []string{"--cacert", cert, "--auth-jwt-token", "abc"}, "abc", 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {

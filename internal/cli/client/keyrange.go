@@ -5,18 +5,20 @@ import (
 
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
 )
 
 // keyRange converts the arguments of get and del: a single key, a range from the first key up to the second
 // (exclusive), all keys with a prefix, or all keys from a key on. With the last two, an empty key means all keys.
 func keyRange(args []string, prefix, fromKey bool) (string, []clientv3.OpOption, error) {
 	if prefix && fromKey {
-		return "", nil, badArguments("`--prefix` and `--from-key` cannot be set at the same time, choose one")
+		return "", nil, cmdline.BadArguments("`--prefix` and `--from-key` cannot be set at the same time, choose one")
 	}
 	key := args[0]
 	if len(args) > 1 {
 		if prefix || fromKey {
-			return "", nil, badArguments("too many arguments, only accept one argument when `--prefix` or `--from-key` is set")
+			return "", nil, cmdline.BadArguments("too many arguments, only accept one argument when `--prefix` or `--from-key` is set")
 		}
 		return key, []clientv3.OpOption{clientv3.WithRange(args[1])}, nil
 	}
@@ -44,7 +46,7 @@ func OptionIf(on bool, option clientv3.OpOption) clientv3.OpOption {
 // addConsistencyFlag defines --consistency.
 func addConsistencyFlag(cmd *cobra.Command, value *string) {
 	cmd.Flags().StringVar(value, "consistency", "l", consistencyUsage)
-	completeWith(cmd, "consistency", "l", "s")
+	cmdline.CompleteWith(cmd, "consistency", "l", "s")
 }
 
 const consistencyUsage = "l for a linearizable read, s for a serializable one, which one member answers alone"
@@ -52,7 +54,7 @@ const consistencyUsage = "l for a linearizable read, s for a serializable one, w
 // consistencyOption converts the value of --consistency, with etcdctl's error.
 func consistencyOption(value string) (clientv3.OpOption, error) {
 	if value != "l" && value != "s" {
-		return nil, withExitCode(exitBadFeature, fmt.Errorf("unknown consistency flag %q", value))
+		return nil, cmdline.WithExitCode(cmdline.ExitBadFeature, fmt.Errorf("unknown consistency flag %q", value))
 	}
 	return OptionIf(value == "s", clientv3.WithSerializable()), nil
 }

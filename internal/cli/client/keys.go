@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/lib/crypt"
 )
 
@@ -43,7 +44,7 @@ func (k Keys) RefusesPlain() bool { return k.Ring != nil && !k.AllowUnencrypted 
 func RefuseKeyFlags(cmd *cobra.Command, needs string) error {
 	for _, name := range []string{"encryption-key", "allow-unencrypted"} {
 		if cmd.Flags().Changed(name) {
-			return badArguments("--%s needs %s; the members read their archive with their own keys", name, needs)
+			return cmdline.BadArguments("--%s needs %s; the members read their archive with their own keys", name, needs)
 		}
 	}
 	return nil

@@ -9,6 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 )
 
 func (f *program) leaseCommand() *cobra.Command {
@@ -28,31 +31,31 @@ live (TTL) has passed without a keep-alive. Ids are written in hexadecimal.`,
 // leaseID parses the single argument of a command about a lease.
 func leaseID(args []string, usage string) (clientv3.LeaseID, error) {
 	if len(args) != 1 {
-		return 0, badArguments("%s", usage)
+		return 0, cmdline.BadArguments("%s", usage)
 	}
 	id, err := strconv.ParseInt(args[0], 16, 64)
 	if err != nil {
-		return 0, badArguments("bad lease ID arg (%w), expecting ID in Hex", err)
+		return 0, cmdline.BadArguments("bad lease ID arg (%w), expecting ID in Hex", err)
 	}
 	return clientv3.LeaseID(id), nil
 }
 
 func (f *program) leaseGrantCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "grant <ttl>", Short: "Grant a lease with a TTL in seconds"}
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return badArguments("lease grant command needs TTL argument")
+			return cmdline.BadArguments("lease grant command needs TTL argument")
 		}
 		ttl, err := strconv.ParseInt(args[0], 10, 64)
 		if err != nil {
-			return badArguments("bad TTL (%w)", err)
+			return cmdline.BadArguments("bad TTL (%w)", err)
 		}
-		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return f.call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.Grant(ctx, ttl)
 			if err != nil {
-				return reply{}, fmt.Errorf("failed to grant lease (%w)", err)
+				return output.Reply{}, fmt.Errorf("failed to grant lease (%w)", err)
 			}
-			return grantReply(resp), nil
+			return output.GrantReply(resp), nil
 		})
 	})
 	return cmd
@@ -60,17 +63,17 @@ func (f *program) leaseGrantCommand() *cobra.Command {
 
 func (f *program) leaseRevokeCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "revoke <leaseID>", Short: "Revoke a lease and delete its keys"}
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		id, err := leaseID(args, "lease revoke command needs 1 argument")
 		if err != nil {
 			return err
 		}
-		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return f.call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.Revoke(ctx, id)
 			if err != nil {
-				return reply{}, fmt.Errorf("failed to revoke lease (%w)", err)
+				return output.Reply{}, fmt.Errorf("failed to revoke lease (%w)", err)
 			}
-			return sentenceReply((*pb.LeaseRevokeResponse)(resp), "lease %016x revoked", id), nil
+			return output.SentenceReply((*pb.LeaseRevokeResponse)(resp), "lease %016x revoked", id), nil
 		})
 	})
 	return cmd
@@ -80,7 +83,7 @@ func (f *program) leaseTimeToLiveCommand() *cobra.Command {
 	var keys bool
 	cmd := &cobra.Command{Use: "timetolive <leaseID>", Short: "Show how long a lease has left"}
 	cmd.Flags().BoolVar(&keys, "keys", false, "show the keys of the lease too")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		id, err := leaseID(args, "lease timetolive command needs lease ID as argument")
 		if err != nil {
 			return err
@@ -89,9 +92,9 @@ func (f *program) leaseTimeToLiveCommand() *cobra.Command {
 		if keys {
 			opts = append(opts, clientv3.WithAttachedKeys())
 		}
-		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return f.call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.TimeToLive(ctx, id, opts...)
-			return timeToLiveReply(resp, keys), withExitCode(exitNoConnection, err)
+			return output.TimeToLiveReply(resp, keys), cmdline.WithExitCode(cmdline.ExitNoConnection, err)
 		})
 	})
 	return cmd
@@ -99,10 +102,10 @@ func (f *program) leaseTimeToLiveCommand() *cobra.Command {
 
 func (f *program) leaseListCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the leases in the order in which they expire"}
-	cmd.RunE = action(func(cmd *cobra.Command, _ []string) error {
-		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, _ []string) error {
+		return f.call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.Leases(ctx)
-			return leasesReply(resp), withExitCode(exitNoConnection, err)
+			return output.LeasesReply(resp), cmdline.WithExitCode(cmdline.ExitNoConnection, err)
 		})
 	})
 	return cmd
@@ -112,19 +115,19 @@ func (f *program) leaseKeepAliveCommand() *cobra.Command {
 	var once bool
 	cmd := &cobra.Command{Use: "keep-alive [--once] <leaseID>", Short: "Keep a lease alive until the command is stopped"}
 	cmd.Flags().BoolVar(&once, "once", false, "renew the lease once and exit")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		id, err := leaseID(args, "lease keep-alive command needs lease ID as argument")
 		if err != nil {
 			return err
 		}
-		c, p, err := f.connect(cmd, usualFormats)
+		c, p, err := f.connect(cmd, output.UsualFormats)
 		if err != nil {
 			return err
 		}
 		if once {
-			return c.call(p, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+			return c.call(p, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 				resp, err := client.KeepAliveOnce(ctx, id)
-				return keepAliveReply(resp), withExitCode(exitNoConnection, err)
+				return output.KeepAliveReply(resp), cmdline.WithExitCode(cmdline.ExitNoConnection, err)
 			})
 		}
 		return c.request(func(ctx context.Context, client *clientv3.Client) error {
@@ -138,20 +141,20 @@ func (f *program) leaseKeepAliveCommand() *cobra.Command {
 			})
 			answers, err := client.KeepAlive(alive, id)
 			if err != nil {
-				return withExitCode(exitNoConnection, err)
+				return cmdline.WithExitCode(cmdline.ExitNoConnection, err)
 			}
 			for resp := range answers {
-				if err := p.print(keepAliveReply(resp)); err != nil {
+				if err := p.Print(output.KeepAliveReply(resp)); err != nil {
 					return err
 				}
 			}
 			if err := alive.Err(); err != nil { // nothing is known of the lease
 				return err
 			}
-			if p.format == formatSimple || p.format == formatTable {
-				p.line("lease %016x expired or revoked.", id)
+			if p.Format == output.Simple || p.Format == output.Table {
+				p.Line("lease %016x expired or revoked.", id)
 			}
-			return p.err
+			return p.Err
 		})
 	})
 	return cmd

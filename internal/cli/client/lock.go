@@ -13,6 +13,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 )
 
 func (f *program) lockCommand() *cobra.Command {
@@ -35,14 +39,14 @@ the programs that it has started.`,
 	}
 	cmd.Flags().IntVar(&ttl, "ttl", 10, "time to live of the lease, in `seconds`")
 	cmd.Flags().BoolVar(&stop, "stop-when-lost", false, "send SIGTERM to the command if the lock is lost")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
-			return badArguments("lock takes a lock name argument and an optional command to execute")
+			return cmdline.BadArguments("lock takes a lock name argument and an optional command to execute")
 		}
 		if stop && len(args) == 1 {
-			return badArguments("--stop-when-lost needs a command to run")
+			return cmdline.BadArguments("--stop-when-lost needs a command to run")
 		}
-		return f.untilSignal(cmd, func(ctx context.Context, client *clientv3.Client, p *printer) error {
+		return f.untilSignal(cmd, func(ctx context.Context, client *clientv3.Client, p *output.Printer) error {
 			return holdLock(ctx, cmd, client, p, ttl, stop, args[0], args[1:])
 		})
 	})
@@ -50,7 +54,7 @@ the programs that it has started.`,
 }
 
 // holdLock acquires the lock and holds it while command runs. Without a command, it holds it until ctx ends.
-func holdLock(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, p *printer, ttl int, stop bool, name string, command []string) error {
+func holdLock(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, p *output.Printer, ttl int, stop bool, name string, command []string) error {
 	session, err := newSession(ctx, client, ttl)
 	if err != nil {
 		return err
@@ -69,18 +73,18 @@ func holdLock(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, 
 	case len(have.Kvs) == 0:
 		return errors.New("lock lost on init")
 	}
-	if err := p.print(getReply((*pb.RangeResponse)(have))); err != nil {
+	if err := p.Print(output.GetReply((*pb.RangeResponse)(have))); err != nil {
 		return err
 	}
 	lost := session.Done() // etcdctl notices only the end of the lease
-	if isHoldfast(cmd) {
+	if terminal.IsHoldfast(cmd) {
 		lost = whenLost(session, mutex)
 	}
 	select {
 	case <-ctx.Done():
 		return release(client, mutex.Unlock)
 	case <-lost:
-		return &exitError{code: exitFailed, err: errors.New("session expired"), hint: "The lock is lost: its lease has ended, or its key was deleted."}
+		return &cmdline.Error{Code: cmdline.ExitFailed, Err: errors.New("session expired"), Hint: "The lock is lost: its lease has ended, or its key was deleted."}
 	}
 }
 
@@ -94,7 +98,7 @@ func runHolding(cmd *cobra.Command, session *concurrency.Session, mutex *concurr
 	lost := false
 	markLost := func() {
 		lost = true
-		warn(cmd, "the lock is lost, and another holder may be running.")
+		cmdline.Warn(cmd, "the lock is lost, and another holder may be running.")
 	}
 	err := job.Start()
 	if err == nil {
@@ -118,10 +122,10 @@ func runHolding(cmd *cobra.Command, session *concurrency.Session, mutex *concurr
 	})
 	exit, exited := errors.AsType[*exec.ExitError](err)
 	switch {
-	case lost && (stop || isHoldfast(cmd)) && (!exited || exit.ExitCode() < 0):
+	case lost && (stop || terminal.IsHoldfast(cmd)) && (!exited || exit.ExitCode() < 0):
 		return errors.New("the lock was lost while the command ran")
 	case exited:
-		return withExitCode(exit.ExitCode(), err)
+		return cmdline.WithExitCode(exit.ExitCode(), err)
 	}
 	return cmp.Or(err, unlockErr)
 }

@@ -7,6 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 )
 
@@ -44,19 +47,19 @@ Without a prefix, ls starts after the first delimiter if all keys begin with it.
 	flags.BoolVar(&o.namesOnly, "names-only", false, "skip counting, which is slow with many keys")
 	flags.Int64Var(&o.rev, "rev", 0, "show the keys as of this revision (0 means the latest)")
 	addConsistencyFlag(cmd, &o.consistency)
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 1:
-			return badArguments("ls needs one prefix or none, and got %d arguments", len(args))
+			return cmdline.BadArguments("ls needs one prefix or none, and got %d arguments", len(args))
 		case o.depth < 1:
-			return badArguments("--depth must be 1 or more")
+			return cmdline.BadArguments("--depth must be 1 or more")
 		case o.rev < 0:
-			return badArguments("--rev must be 0 or more")
+			return cmdline.BadArguments("--rev must be 0 or more")
 		case o.consistency != "l" && o.consistency != "s":
-			return badArguments("--consistency must be l or s")
+			return cmdline.BadArguments("--consistency must be l or s")
 		}
-		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *printer) (err error) {
-			l := &lister{o: o, p: p, client: client, progress: StartProgress(cmd, "counting keys")}
+		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *output.Printer) (err error) {
+			l := &lister{o: o, p: p, client: client, progress: terminal.StartProgress(cmd, "counting keys")}
 			defer l.progress.End()
 			prefix := []byte(nil)
 			if len(args) == 1 {
@@ -68,8 +71,8 @@ Without a prefix, ls starts after the first delimiter if all keys begin with it.
 				return err
 			}
 			l.progress.End()
-			p.endList("key", o.namesOnly)
-			return p.err
+			p.EndList("key", o.namesOnly)
+			return p.Err
 		})
 	})
 	return cmd
@@ -78,9 +81,9 @@ Without a prefix, ls starts after the first delimiter if all keys begin with it.
 // lister shows levels of the tree of keys.
 type lister struct {
 	o        lsOptions
-	p        *printer
+	p        *output.Printer
 	client   holdfastpb.BrowseClient
-	progress *Progress
+	progress *terminal.Progress
 }
 
 func (l *lister) request(prefix []byte) *holdfastpb.LevelRequest {
@@ -115,13 +118,13 @@ func (l *lister) printLevel(ctx context.Context, prefix []byte, depth int) error
 		for len(keys) > 0 {
 			n := len(keys)
 			if depth > 1 {
-				n = slices.IndexFunc(keys, func(k listEntry) bool { return k.Below }) + 1
+				n = slices.IndexFunc(keys, func(k output.ListEntry) bool { return k.Below }) + 1
 				if n == 0 {
 					n = len(keys)
 				}
 			}
-			if l.p.list("NAME", keys[:n], l.o.namesOnly); l.p.err != nil {
-				return l.p.err
+			if l.p.List("NAME", keys[:n], l.o.namesOnly); l.p.Err != nil {
+				return l.p.Err
 			}
 			if last := keys[n-1]; depth > 1 && last.Below {
 				if err := l.printLevel(ctx, last.Key, depth-1); err != nil {

@@ -14,6 +14,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -90,7 +92,7 @@ func TestSnapshotSave(t *testing.T) {
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("its mode is %v, %v", info.Mode(), err)
 	}
-	if got := client("", "--endpoints", "127.0.0.1:1", "snapshot", "save", path, "--command-timeout=50ms"); got.code != exitInterrupted {
+	if got := client("", "--endpoints", "127.0.0.1:1", "snapshot", "save", path, "--command-timeout=50ms"); got.code != cmdline.ExitInterrupted {
 		t.Errorf("%+v", got)
 	}
 	if after, err := os.ReadFile(path); err != nil || !bytes.Equal(before, after) {
@@ -194,7 +196,7 @@ func TestChecks(t *testing.T) {
 			t.Errorf("%q is missing: %+v", want, got)
 		}
 	}
-	if passed := strings.HasSuffix(got.stdout, "\nPASS\n"); passed != (got.code == 0) || got.code > exitFailed {
+	if passed := strings.HasSuffix(got.stdout, "\nPASS\n"); passed != (got.code == 0) || got.code > cmdline.ExitFailed {
 		t.Errorf("it exits with %d: %s", got.code, got.stdout)
 	}
 	got = client("", "--endpoints", endpoint, "check", "datascale", "--load=tiny", "--prefix=/x/")
@@ -218,7 +220,7 @@ func TestSpread(t *testing.T) {
 		t.Errorf("slowest %v, deviation %v", slowest, deviation)
 	}
 	var out bytes.Buffer
-	if !m.printFailures(&errWriter{w: &out}) || out.String() != "FAIL: too many errors\nFAIL: ERROR(it failed) -> 1\n" {
+	if !m.printFailures(&terminal.Writer{Out: &out}) || out.String() != "FAIL: too many errors\nFAIL: ERROR(it failed) -> 1\n" {
 		t.Errorf("said %q", out.String())
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 
 	"github.com/spf13/cobra"
+
+	"holdfast/internal/cli/cmdline"
 )
 
 func (f *program) manCommand() *cobra.Command {
@@ -19,25 +21,25 @@ func (f *program) manCommand() *cobra.Command {
 
 With --dir the pages of the program and of all its commands are written into a directory, such as
 /usr/local/share/man/man1. "man PROGRAM-lease" then shows the same page.`,
-		Annotations:           map[string]string{localAnnotation: "true"},
+		Annotations:           map[string]string{cmdline.LocalAnnotation: "true"},
 		DisableFlagsInUseLine: true,
-		RunE: action(func(cmd *cobra.Command, args []string) error {
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			root := cmd.Root()
 			root.InitDefaultHelpCmd()
 			if dir != "" {
 				if len(args) > 0 {
-					return badArguments("--dir writes the pages of all commands; leave %q out", args[0])
+					return cmdline.BadArguments("--dir writes the pages of all commands; leave %q out", args[0])
 				}
 				return writeManPages(dir, root, f.version)
 			}
 			about, rest, err := root.Find(args)
 			if err != nil || len(rest) > 0 {
-				return badArguments("there is no command %q; \"%s --help\" lists the commands", args, root.Name())
+				return cmdline.BadArguments("there is no command %q; \"%s --help\" lists the commands", args, root.Name())
 			}
 			for about.HasParent() && about.Parent() != root {
 				about = about.Parent() // a page describes a command and its subcommands
 			}
-			_, err = cmd.OutOrStdout().Write(manPage(about, f.version.Holdfast, clientFlags()))
+			_, err = cmd.OutOrStdout().Write(cmdline.ManPage(about, f.version.Holdfast, clientFlags()))
 			return err
 		}),
 	}
@@ -51,14 +53,14 @@ With --dir the pages of the program and of all its commands are written into a d
 // writeManPages writes one file for root and one for each of its commands. It creates the directory if necessary.
 func writeManPages(dir string, root *cobra.Command, v Version) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return withExitCode(exitFailed, fmt.Errorf("make the directory of the manual pages: %w", err))
+		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("make the directory of the manual pages: %w", err))
 	}
 	for _, c := range append([]*cobra.Command{root}, root.Commands()...) {
 		if c != root && !c.IsAvailableCommand() {
 			continue
 		}
-		if err := os.WriteFile(filepath.Join(dir, manName(c)+".1"), manPage(c, v.Holdfast, clientFlags()), 0o644); err != nil {
-			return withExitCode(exitFailed, fmt.Errorf("write a manual page: %w", err))
+		if err := os.WriteFile(filepath.Join(dir, cmdline.ManName(c)+".1"), cmdline.ManPage(c, v.Holdfast, clientFlags()), 0o644); err != nil {
+			return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("write a manual page: %w", err))
 		}
 	}
 	return nil

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"holdfast/internal/cli/cmdline"
 )
 
 // TestManPages: each command has a page with its flags and those of its subcommands. Text that
@@ -20,7 +22,7 @@ func TestManPages(t *testing.T) {
 		root.SetOut(&stdout)
 		root.SetErr(&stderr)
 		root.SetArgs(args)
-		code := ExitCode(root.Execute())
+		code := cmdline.ExitCode(root.Execute())
 		return outcome{stdout.String(), stderr.String(), code}
 	}
 	dir := filepath.Join(t.TempDir(), "man1")
@@ -44,7 +46,7 @@ func TestManPages(t *testing.T) {
 	if one := run("man", "lease", "grant"); !strings.HasPrefix(one.stdout, `.TH "HOLDFAST\-LEASE" 1`) {
 		t.Errorf("man lease grant: code %d, %.40q", one.code, one.stdout)
 	}
-	if none := run("man", "leese"); none.code != exitBadArguments {
+	if none := run("man", "leese"); none.code != cmdline.ExitBadArguments {
 		t.Errorf("man leese: code %d, said %q", none.code, none.stdout+none.stderr)
 	}
 }

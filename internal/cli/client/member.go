@@ -8,6 +8,9 @@ import (
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 )
 
 func (f *program) memberCommand() *cobra.Command {
@@ -30,15 +33,15 @@ In the simple format a line holds, separated by commas: id, whether it has start
 whether it is a learner.`,
 	}
 	addConsistencyFlag(cmd, &consistency)
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		option, err := consistencyOption(consistency)
 		if err != nil {
 			return err
 		}
-		f.globals.preferTable(cmd)
-		return f.call(cmd, usualFormats|withEtcdctlTable, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		f.globals.PreferTable(cmd)
+		return f.call(cmd, output.UsualFormats|output.WithEtcdctlTable, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.MemberList(ctx, option)
-			return membersReply((*pb.MemberListResponse)(resp)), err
+			return output.MembersReply((*pb.MemberListResponse)(resp)), err
 		})
 	})
 	return cmd
@@ -58,10 +61,10 @@ In the simple format this prints the settings with which the new member is to be
 	}
 	cmd.Flags().StringVar(&urls, "peer-urls", "", "peer URLs of the new member, separated by commas")
 	cmd.Flags().BoolVar(&learner, "learner", false, "add the member as a learner, which replicates the data but does not vote")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < 1:
-			return badArguments("member name not provided")
+			return cmdline.BadArguments("member name not provided")
 		case len(args) > 1:
 			advice := "too many arguments"
 			for _, a := range args {
@@ -69,17 +72,17 @@ In the simple format this prints the settings with which the new member is to be
 					advice += ", did you mean --peer-urls=" + a
 				}
 			}
-			return badArguments("%s", advice)
+			return cmdline.BadArguments("%s", advice)
 		case urls == "":
-			return badArguments("member peer urls not provided")
+			return cmdline.BadArguments("member peer urls not provided")
 		}
-		return f.call(cmd, withProtobuf, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return f.call(cmd, output.WithProtobuf, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			add := client.MemberAdd
 			if learner {
 				add = client.MemberAddAsLearner
 			}
 			resp, err := add(ctx, strings.Split(urls, ","))
-			return memberAddReply(args[0], urls, (*pb.MemberAddResponse)(resp)), err
+			return output.MemberAddReply(args[0], urls, (*pb.MemberAddResponse)(resp)), err
 		})
 	})
 	return cmd
@@ -92,20 +95,20 @@ func (f *program) memberRemoveCommand() *cobra.Command {
 		Example: `  member remove node3
   member remove 8211f1d0f64f3269`,
 	}
-	addYesFlag(cmd)
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmdline.AddYesFlag(cmd)
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		id, err := f.memberArgument(cmd, args)
 		if err != nil {
 			return err
 		}
-		if err := confirm(cmd, fmt.Sprintf("Member %x can never come back with its data. Remove it?", id)); err != nil {
+		if err := cmdline.Confirm(cmd, fmt.Sprintf("Member %x can never come back with its data. Remove it?", id)); err != nil {
 			return err
 		}
 		listed := false
-		err = f.call(cmd, withProtobuf, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		err = f.call(cmd, output.WithProtobuf, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			listed = isListed(ctx, client, id)
 			resp, err := client.MemberRemove(ctx, id)
-			return memberChangeReply(id, "removed from", (*pb.MemberRemoveResponse)(resp)), err
+			return output.MemberChangeReply(id, "removed from", (*pb.MemberRemoveResponse)(resp)), err
 		})
 		if err == nil && listed {
 			fmt.Fprintf(cmd.ErrOrStderr(), stillListedNote, id)
@@ -123,17 +126,17 @@ func (f *program) memberUpdateCommand() *cobra.Command {
 		Example: `  member update 8211f1d0f64f3269 --peer-urls=http://10.0.0.7:2380`,
 	}
 	cmd.Flags().StringVar(&urls, "peer-urls", "", "new peer URLs of the member, separated by commas")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		id, err := f.memberArgument(cmd, args)
 		if err != nil {
 			return err
 		}
 		if urls == "" {
-			return badArguments("member peer urls not provided")
+			return cmdline.BadArguments("member peer urls not provided")
 		}
-		return f.call(cmd, withProtobuf, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return f.call(cmd, output.WithProtobuf, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.MemberUpdate(ctx, id, strings.Split(urls, ","))
-			return memberChangeReply(id, "updated in", (*pb.MemberUpdateResponse)(resp)), err
+			return output.MemberChangeReply(id, "updated in", (*pb.MemberUpdateResponse)(resp)), err
 		})
 	})
 	return cmd
@@ -144,14 +147,14 @@ func (f *program) memberPromoteCommand() *cobra.Command {
 		Use:   "promote <member name or ID>",
 		Short: "Promote a learner to a voting member",
 	}
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		id, err := f.memberArgument(cmd, args)
 		if err != nil {
 			return err
 		}
-		return f.call(cmd, withProtobuf, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return f.call(cmd, output.WithProtobuf, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.MemberPromote(ctx, id)
-			return memberChangeReply(id, "promoted in", (*pb.MemberPromoteResponse)(resp)), err
+			return output.MemberChangeReply(id, "promoted in", (*pb.MemberPromoteResponse)(resp)), err
 		})
 	})
 	return cmd

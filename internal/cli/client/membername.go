@@ -11,20 +11,22 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/shell"
 )
 
 // memberArgument returns the id of the member that the single argument of cmd names.
 func (f *program) memberArgument(cmd *cobra.Command, args []string) (uint64, error) {
 	if len(args) != 1 {
-		return 0, badArguments("member ID is not provided")
+		return 0, cmdline.BadArguments("member ID is not provided")
 	}
-	if isHoldfast(cmd) {
+	if terminal.IsHoldfast(cmd) {
 		return f.findMember(cmd, args[0])
 	}
 	id, err := strconv.ParseUint(args[0], 16, 64)
 	if err != nil {
-		return 0, badArguments("bad member ID arg (%w), expecting ID in Hex", err)
+		return 0, cmdline.BadArguments("bad member ID arg (%w), expecting ID in Hex", err)
 	}
 	return id, nil
 }
@@ -61,9 +63,9 @@ func (f *program) findMember(cmd *cobra.Command, text string) (uint64, error) {
 	case notHex == nil && (len(named) == 0 || slices.ContainsFunc(list.Members, func(m *pb.Member) bool { return m.ID == id })):
 		return id, nil // the cluster says if it has no such member
 	case len(named) == 0:
-		return 0, badArguments("no member has the name or ID %q; the members are %s", text, strings.Join(names, ", "))
+		return 0, cmdline.BadArguments("no member has the name or ID %q; the members are %s", text, strings.Join(names, ", "))
 	case len(named) > 1:
-		return 0, withExitCode(exitFailed, fmt.Errorf("%d members have the name %q; give the ID of one: %s", len(named), text, shell.ToCluster(c.flags, "member", "list")))
+		return 0, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("%d members have the name %q; give the ID of one: %s", len(named), text, shell.ToCluster(c.flags, "member", "list")))
 	}
 	return named[0], nil
 }

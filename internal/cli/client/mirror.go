@@ -14,6 +14,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/mirror"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 )
 
 // mirrorReportInterval is the interval at which make-mirror prints the number of changes.
@@ -56,16 +59,16 @@ revisions are not copied.`,
 	flags.BoolVar(&m.insecure, "dest-insecure-transport", true, "connect to the destination without TLS unless its URL or a certificate requires it")
 	flags.StringVar(&m.user, "dest-user", "", "user at the destination, as `name[:password]`; without a password it is asked for")
 	flags.StringVar(&m.password, "dest-password", "", "password of that user; then --dest-user holds only the name")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) != 1:
-			return badArguments("make-mirror takes one destination argument")
+			return cmdline.BadArguments("make-mirror takes one destination argument")
 		case m.noDestPrefix && m.destPrefix != "":
-			return badArguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
+			return cmdline.BadArguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
 		case m.maxTxnOps == 0:
-			return badArguments("--max-txn-ops must be at least 1")
+			return cmdline.BadArguments("--max-txn-ops must be at least 1")
 		}
-		IgnoreBrokenPipe()
+		cmdline.IgnoreBrokenPipe()
 		from, err := f.connector(cmd)
 		if err != nil {
 			return err
@@ -75,7 +78,7 @@ revisions are not copied.`,
 		to.spec.Secure = &clientv3.SecureConfig{Cert: m.cert, Key: m.key, Cacert: m.cacert, InsecureTransport: m.insecure}
 		there := globals{user: m.user, password: m.password}
 		if to.spec.Auth, err = there.auth(cmd.InOrStdin(), cmd.ErrOrStderr()); err != nil {
-			return withExitCode(exitFailed, err)
+			return cmdline.WithExitCode(cmdline.ExitFailed, err)
 		}
 		target, err := to.open(args[0])
 		if err != nil {
@@ -89,14 +92,14 @@ revisions are not copied.`,
 		defer source.Close()
 		ctx, cancel := context.WithCancel(cmd.Context())
 		defer cancel()
-		go m.report(ctx, cmd.OutOrStdout(), NewProgress(cmd.ErrOrStderr()))
-		return withExitCode(exitFailed, m.run(ctx, source, target))
+		go m.report(ctx, cmd.OutOrStdout(), terminal.NewProgress(cmd.ErrOrStderr()))
+		return cmdline.WithExitCode(cmdline.ExitFailed, m.run(ctx, source, target))
 	})
 	return cmd
 }
 
 // report prints the progress of the copy until ctx ends.
-func (m *mirrorOptions) report(ctx context.Context, out io.Writer, progress *Progress) {
+func (m *mirrorOptions) report(ctx context.Context, out io.Writer, progress *terminal.Progress) {
 	defer progress.End()
 	lines, words := time.NewTicker(mirrorReportInterval), time.NewTicker(time.Second)
 	defer lines.Stop()

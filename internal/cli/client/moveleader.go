@@ -7,6 +7,10 @@ import (
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 )
 
 func (f *program) moveLeaderCommand() *cobra.Command {
@@ -18,19 +22,19 @@ func (f *program) moveLeaderCommand() *cobra.Command {
 The endpoint of the leader must be among those given.`,
 		Example: `  move-leader 8211f1d0f64f3269 --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379`,
 	}
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return badArguments("move-leader command needs 1 argument")
+			return cmdline.BadArguments("move-leader command needs 1 argument")
 		}
 		target, err := strconv.ParseUint(args[0], 16, 64)
-		if isHoldfast(cmd) {
+		if terminal.IsHoldfast(cmd) {
 			if target, err = f.findMember(cmd, args[0]); err != nil {
 				return err
 			}
 		} else if err != nil {
-			return badArguments("%w", err)
+			return cmdline.BadArguments("%w", err)
 		}
-		c, p, err := f.connect(cmd, withProtobuf)
+		c, p, err := f.connect(cmd, output.WithProtobuf)
 		if err != nil {
 			return err
 		}
@@ -46,13 +50,13 @@ The endpoint of the leader must be among those given.`,
 				if err != nil {
 					return err
 				}
-				return p.print(sentenceReply((*pb.MoveLeaderResponse)(resp), "Leadership transferred from %x to %x", status.Leader, target))
+				return p.Print(output.SentenceReply((*pb.MoveLeaderResponse)(resp), "Leadership transferred from %x to %x", status.Leader, target))
 			})
 			if err != nil || found {
 				return err
 			}
 		}
-		return badArguments("no leader endpoint given at %v", c.spec.Endpoints)
+		return cmdline.BadArguments("no leader endpoint given at %v", c.spec.Endpoints)
 	})
 	return cmd
 }

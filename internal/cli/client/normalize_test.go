@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"holdfast/internal/cli/cmdline"
 )
 
 // A line end from a Windows file is removed from a value or path, unless a file with that name
@@ -23,7 +25,7 @@ func TestLineEndsAreMended(t *testing.T) {
 	var paths []string
 	do := func(args ...string) error {
 		var stderr bytes.Buffer
-		cmd := &cobra.Command{RunE: PathAction(func(_ *cobra.Command, args []string) error { paths = args; return nil })}
+		cmd := &cobra.Command{RunE: cmdline.PathAction(func(_ *cobra.Command, args []string) error { paths = args; return nil })}
 		cmd.Flags().StringVar(&dir, "data-dir", "", "")
 		cmd.Flags().StringVar(&other, "dir", "", "")
 		cmd.Flags().StringVar(&prefix, "prefix", "", "")
@@ -44,7 +46,7 @@ func TestLineEndsAreMended(t *testing.T) {
 		t.Error(said)
 	}
 	for _, args := range [][]string{{"--data-dir=a\tb"}, {"a\x1b"}, {"--endpoints=a\tb"}} {
-		if err := do(args...); ExitCode(err) != exitBadArguments {
+		if err := do(args...); cmdline.ExitCode(err) != cmdline.ExitBadArguments {
 			t.Errorf("%q: %v", args, err)
 		}
 	}
@@ -58,7 +60,7 @@ func TestCredentialsStayAsTyped(t *testing.T) {
 	visit = func(c *cobra.Command) {
 		c.Flags().VisitAll(func(f *pflag.Flag) {
 			secret := strings.HasSuffix(f.Name, "password") || strings.Contains(f.Usage, "[:password]")
-			if secret && f.Value.Type() == "string" && !slices.Contains(verbatimFlags, f.Name) {
+			if secret && f.Value.Type() == "string" && !slices.Contains(cmdline.VerbatimFlags, f.Name) {
 				t.Errorf("%s --%s is normalized", c.CommandPath(), f.Name)
 			}
 		})
@@ -87,7 +89,7 @@ func TestVariablesFromWindows(t *testing.T) {
 	if err := applyEnvironment(cmd); err != nil {
 		t.Fatal(err)
 	}
-	if g := f.globals; g.writeOut != "json" || g.commandTimeout.Seconds() != 3 || g.cacert != "" || g.password != "secret\r" {
+	if g := f.globals; g.WriteOut != "json" || g.commandTimeout.Seconds() != 3 || g.cacert != "" || g.password != "secret\r" {
 		t.Errorf("%+v", g)
 	}
 	if strings.Count(stderr.String(), "Warning: ") != 4 || strings.Contains(stderr.String(), "secret") {

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/lib/charset"
 )
 
@@ -36,11 +37,11 @@ func (l *otherLogin) auth(cmd *cobra.Command) (*clientv3.AuthConfig, error) {
 	}
 	if l.file != "" {
 		if g.password != "" {
-			return nil, badArguments("give either --%s-password or --%[1]s-password-file", l.prefix)
+			return nil, cmdline.BadArguments("give either --%s-password or --%[1]s-password-file", l.prefix)
 		}
 		var err error
 		if g.password, err = readPasswordFile(l.file); err != nil {
-			return nil, badArguments("--%s-password-file: %w", l.prefix, err)
+			return nil, cmdline.BadArguments("--%s-password-file: %w", l.prefix, err)
 		}
 	}
 	if g.user == "" && g.password != "" {
@@ -48,7 +49,7 @@ func (l *otherLogin) auth(cmd *cobra.Command) (*clientv3.AuthConfig, error) {
 	}
 	auth, err := g.auth(cmd.InOrStdin(), cmd.ErrOrStderr())
 	if err != nil {
-		return nil, withExitCode(exitFailed, err)
+		return nil, cmdline.WithExitCode(cmdline.ExitFailed, err)
 	}
 	return auth, nil
 }

@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 )
@@ -27,7 +29,7 @@ func purgeAll(cmd *cobra.Command, c *connector, endpoints []string, cluster bool
 	var failures error
 	purged := make(map[uint64]bool)
 	for _, endpoint := range endpoints {
-		progress, start := StartProgress(cmd, "purging the member at %s", endpoint), time.Now()
+		progress, start := terminal.StartProgress(cmd, "purging the member at %s", endpoint), time.Now()
 		var r *holdfastpb.PurgeResponse
 		id, login, err := findLoginEndpoint(c, endpoint, slices.Concat(c.spec.Endpoints, endpoints))
 		if err == nil && !purged[id] {
@@ -73,7 +75,7 @@ func purgeAll(cmd *cobra.Command, c *connector, endpoints []string, cluster bool
 			fmt.Fprintln(cmd.OutOrStdout(), "  -", holder)
 		}
 	}
-	return withExitCode(exitFailed, failures)
+	return cmdline.WithExitCode(cmdline.ExitFailed, failures)
 }
 
 // findLoginEndpoint returns the id of the member at endpoint, and where to log in for it. That is the member itself,

@@ -9,6 +9,10 @@ import (
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 )
 
 // putFlags has the flags of put, which can also be used in a line of a transaction.
@@ -41,17 +45,17 @@ it.`,
   put motd < /etc/motd`,
 	}
 	flags.register(cmd.Flags())
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) == 1 && !flags.ignoreValue {
-			printIfInteractive(cmd, "Type the value. Ctrl-D at the beginning of a line ends it.")
+			terminal.PrintIfInteractive(cmd, "Type the value. Ctrl-D at the beginning of a line ends it.")
 		}
 		key, value, opts, err := flags.options(args, cmd.InOrStdin())
 		if err != nil {
 			return err
 		}
-		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return f.call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.Put(ctx, key, value, opts...)
-			return putReply((*pb.PutResponse)(resp)), err
+			return output.PutReply((*pb.PutResponse)(resp)), err
 		})
 	})
 	return cmd
@@ -61,7 +65,7 @@ it.`,
 // value from stdin if args has none.
 func (p *putFlags) options(args []string, stdin io.Reader) (key, value string, opts []clientv3.OpOption, err error) {
 	refuse := func(format string, args ...any) (string, string, []clientv3.OpOption, error) {
-		return "", "", nil, badArguments(format, args...)
+		return "", "", nil, cmdline.BadArguments(format, args...)
 	}
 	if len(args) == 0 || len(args) > 2 {
 		return refuse("put command needs 1 argument and input from stdin or 2 arguments")

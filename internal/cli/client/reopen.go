@@ -17,6 +17,8 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/migrate/failback"
 	"holdfast/internal/holdfastpb"
 )
@@ -36,15 +38,15 @@ Use "follow return" then. Make sure that the members stay stopped.`,
 	}
 	o.addTargetFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&force, "force", false, "open the etcd, and accept the loss of the changes that it has not got")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 || len(o.to) == 0 {
-			return badArguments("follow reopen takes no arguments, and needs --to, the etcd")
+			return cmdline.BadArguments("follow reopen takes no arguments, and needs --to, the etcd")
 		}
 		here, err := f.connector(cmd)
 		if err != nil {
 			return err
 		}
-		progress := NewProgress(cmd.ErrOrStderr())
+		progress := terminal.NewProgress(cmd.ErrOrStderr())
 		defer progress.End()
 		options, err := o.targetOptions(cmd, here, progress)
 		if err != nil {
@@ -65,8 +67,8 @@ Use "follow return" then. Make sure that the members stay stopped.`,
 		progress.End()
 		switch {
 		case err != nil:
-			return withExitCode(exitFailed, err)
-		case f.globals.writeOut == "json":
+			return cmdline.WithExitCode(cmdline.ExitFailed, err)
+		case f.globals.WriteOut == "json":
 			return json.NewEncoder(cmd.OutOrStdout()).Encode(result)
 		case result.Before:
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "The etcd is open already, at revision %d. Nothing was changed.\n", result.Revision)

@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 )
@@ -31,9 +33,9 @@ func (f *program) memberRepairCommand() *cobra.Command {
 			"The others keep serving meanwhile. The command may be stopped and run again at any moment.",
 	}
 	cmd.Flags().DurationVar(&wait, "wait", time.Hour, "how long it may take")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 1 {
-			return badArguments("member repair takes the name or id of one member, or its endpoint as --endpoints")
+			return cmdline.BadArguments("member repair takes the name or id of one member, or its endpoint as --endpoints")
 		}
 		connector, err := f.connector(cmd)
 		if err != nil {
@@ -42,12 +44,12 @@ func (f *program) memberRepairCommand() *cobra.Command {
 		ctx, cancel := context.WithTimeout(cmd.Context(), wait)
 		defer cancel()
 		if len(args) == 1 {
-			return withExitCode(exitFailed, repairNamed(ctx, cmd, connector, args[0]))
+			return cmdline.WithExitCode(cmdline.ExitFailed, repairNamed(ctx, cmd, connector, args[0]))
 		}
 		repaired := 0
 		var failures error
 		for _, endpoint := range connector.spec.Endpoints {
-			progress := StartProgress(cmd, "the member at %s is fetching its state again", endpoint)
+			progress := terminal.StartProgress(cmd, "the member at %s is fetching its state again", endpoint)
 			r, err := repair(ctx, connector, endpoint, 0)
 			progress.End()
 			switch {
@@ -63,9 +65,9 @@ func (f *program) memberRepairCommand() *cobra.Command {
 		}
 		switch {
 		case failures != nil:
-			return withExitCode(exitFailed, failures)
+			return cmdline.WithExitCode(cmdline.ExitFailed, failures)
 		case repaired == 0:
-			return withExitCode(exitFailed, errors.New("no member was repaired"))
+			return cmdline.WithExitCode(cmdline.ExitFailed, errors.New("no member was repaired"))
 		}
 		return nil
 	})
@@ -87,7 +89,7 @@ func repairNamed(ctx context.Context, cmd *cobra.Command, connector *connector, 
 		if len(named) != 1 {
 			return fmt.Errorf("%d members have the name or id %q; \"%s\" shows the ids", len(named), name, shell.ToCluster(connector.flags, "member", "list"))
 		}
-		progress := StartProgress(cmd, "the member %s is fetching its state again", name)
+		progress := terminal.StartProgress(cmd, "the member %s is fetching its state again", name)
 		r, err := repair(ctx, connector, endpoint, named[0].ID)
 		progress.End()
 		switch {

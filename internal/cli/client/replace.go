@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/throttle"
@@ -33,13 +34,13 @@ func (f *program) memberReplaceCommand() *cobra.Command {
 			"voting members than before, or fewer than a quorum.\n\n" +
 			"The command says how to start the new member and waits for it. It may be stopped and run again at any moment: it resumes\n" +
 			"from the cluster's current state, and says so when there is nothing left to do.",
-		RunE: action(func(cmd *cobra.Command, args []string) error {
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return badArguments("member replace needs the id or the name of the member that is gone")
+				return cmdline.BadArguments("member replace needs the id or the name of the member that is gone")
 			}
 			r.old = args[0]
 			if r.name == "" || len(r.urls) == 0 {
-				return badArguments("member replace needs --name and --peer-urls of the new member")
+				return cmdline.BadArguments("member replace needs --name and --peer-urls of the new member")
 			}
 			slices.Sort(r.urls)
 			connector, err := f.connector(cmd)
@@ -115,7 +116,7 @@ func (r *replacement) run(ctx context.Context) error {
 // wrapError returns the error for an incomplete replacement.
 func (r *replacement) wrapError(ctx context.Context, err error) error {
 	if r.wait > 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return withExitCode(exitFailed, fmt.Errorf("the new member was not ready within %v; nothing is lost: run the command again when it runs", r.wait))
+		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the new member was not ready within %v; nothing is lost: run the command again when it runs", r.wait))
 	}
 	return r.connector.wrapError(err, r.connector.timeout)
 }
@@ -147,7 +148,7 @@ func (r *replacement) readMembership(ctx context.Context, client *clientv3.Clien
 			continue
 		}
 		if s.old != nil {
-			return s, withExitCode(exitFailed, fmt.Errorf("two members have the name %q: give the id of the one to replace: %s", r.old, shell.ToCluster(r.connector.flags, "member", "list")))
+			return s, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("two members have the name %q: give the id of the one to replace: %s", r.old, shell.ToCluster(r.connector.flags, "member", "list")))
 		}
 		s.old = m
 	}
@@ -164,7 +165,7 @@ func (r *replacement) step(ctx context.Context, client *clientv3.Client, s membe
 	case s.new == nil:
 		return false, r.ignoreTransient(r.add(ctx, client, s))
 	case !s.new.IsLearner && s.old == nil && !r.isAlive(ctx, s.new):
-		return false, withExitCode(exitFailed, fmt.Errorf("member %s (%x) has the peer URLs %s and does not answer: if it is the one that is gone, give the new member "+
+		return false, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("member %s (%x) has the peer URLs %s and does not answer: if it is the one that is gone, give the new member "+
 			"others, because both are in the cluster for a while", cmp.Or(s.new.Name, "unnamed"), s.new.ID, strings.Join(r.urls, ",")))
 	case !s.new.IsLearner && s.old == nil:
 		r.printOnce("Member %s (%x) votes, and %s is gone: the swap is complete.", cmp.Or(s.new.Name, r.name), s.new.ID, r.old)
@@ -187,7 +188,7 @@ func (r *replacement) step(ctx context.Context, client *clientv3.Client, s membe
 // validate fails if neither member exists, the new name or peer URLs are taken, or a majority needs the old member.
 func (r *replacement) validate(ctx context.Context, s membership) error {
 	if s.old == nil && s.new == nil {
-		return withExitCode(exitFailed, fmt.Errorf("the cluster has no member with the id or the name %q, and none with the peer URLs %s; its members are: %s",
+		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the cluster has no member with the id or the name %q, and none with the peer URLs %s; its members are: %s",
 			r.old, strings.Join(r.urls, ","), describeMembers(s.members)))
 	}
 	for _, m := range s.members {
@@ -195,16 +196,16 @@ func (r *replacement) validate(ctx context.Context, s membership) error {
 			continue
 		}
 		if m.Name == r.name && m != s.old {
-			return withExitCode(exitFailed, fmt.Errorf("member %x has the name %q already: give the new member another --name", m.ID, r.name))
+			return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("member %x has the name %q already: give the new member another --name", m.ID, r.name))
 		}
 		for _, u := range m.PeerURLs {
 			if slices.Contains(r.urls, u) {
-				return withExitCode(exitFailed, fmt.Errorf("member %s (%x) is reached at %s: give the new member its own --peer-urls", m.Name, m.ID, u))
+				return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("member %s (%x) is reached at %s: give the new member its own --peer-urls", m.Name, m.ID, u))
 			}
 		}
 	}
 	if s.old != nil && s.new == nil && slices.ContainsFunc(s.old.PeerURLs, func(u string) bool { return slices.Contains(r.urls, u) }) {
-		return withExitCode(exitFailed, fmt.Errorf("the old member is reached at one of %s too: while both are in the cluster, each needs its own; "+
+		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the old member is reached at one of %s too: while both are in the cluster, each needs its own; "+
 			"give the new member another port, or another name for the machine", strings.Join(r.urls, ",")))
 	}
 	if s.old == nil || s.old.IsLearner {
@@ -236,13 +237,13 @@ func (r *replacement) checkQuorum(ctx context.Context, s membership) error {
 		alive++ // it is a voter, and had caught up when it was promoted
 	}
 	if need := voters/2 + 1; alive < need && voters > 1 {
-		return withExitCode(exitFailed, fmt.Errorf("of the %d voting members, %d must be up apart from the one to replace, but only %d are (no answer from %s at "+
+		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("of the %d voting members, %d must be up apart from the one to replace, but only %d are (no answer from %s at "+
 			"their client URLs): bring one of them back first", voters, need, alive, strings.Join(silent, ", ")))
 	}
 	if voters == 1 && s.new != nil {
 		// The only member of a cluster must be alive until it is replaced, because there is no other majority.
 		if !r.isAlive(ctx, s.old) {
-			return withExitCode(exitFailed, fmt.Errorf("the cluster has one member, %s, and it does not answer", r.old))
+			return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the cluster has one member, %s, and it does not answer", r.old))
 		}
 	}
 	return nil
@@ -272,7 +273,7 @@ func (r *replacement) add(ctx context.Context, client *clientv3.Client, s member
 	response, err := client.MemberAddAsLearner(ctx, r.urls)
 	switch {
 	case errors.Is(err, rpctypes.ErrTooManyLearners):
-		return withExitCode(exitFailed, fmt.Errorf("the cluster has the maximum number of learners: promote or remove one first, or raise --max-learners on the members (%w)", err))
+		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the cluster has the maximum number of learners: promote or remove one first, or raise --max-learners on the members (%w)", err))
 	case errors.Is(err, rpctypes.ErrPeerURLExist):
 		return nil // an earlier attempt has succeeded, which the next request for the state shows
 	case err != nil:
@@ -333,7 +334,7 @@ func (r *replacement) change(ctx context.Context, client *clientv3.Client, steps
 	// If the outcome is unknown, the next state of the cluster shows it.
 	_, err := holdfastpb.NewClusterClient(client.ActiveConnection()).Change(ctx, &holdfastpb.ChangeRequest{Steps: steps})
 	if status.Code(err) == codes.Unimplemented {
-		return withExitCode(exitFailed, errors.New("the cluster cannot change several members at once: it is an etcd or an earlier Holdfast; use member add --learner, "+
+		return cmdline.WithExitCode(cmdline.ExitFailed, errors.New("the cluster cannot change several members at once: it is an etcd or an earlier Holdfast; use member add --learner, "+
 			"member promote and member remove one after the other"))
 	}
 	return rpctypes.Error(err)

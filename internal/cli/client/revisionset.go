@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"holdfast/internal/cli/cmdline"
 )
 
 // revisionSet is a set of revisions, as ordered ranges that do not overlap. Its text is like 5-7,9.
@@ -23,7 +25,7 @@ func parseRevisions(flag string, values []string) (s revisionSet, err error) {
 		r.first, failures[0] = strconv.ParseInt(first, 10, 64)
 		r.last, failures[1] = strconv.ParseInt(cmp.Or(last, first), 10, 64)
 		if errors.Join(failures[:]...) != nil || r.first < 1 || r.last < r.first || len(s) > 0 && r.first <= s[len(s)-1].last {
-			return nil, badArguments("--%s has %q, but must be revisions in ascending order, as in 100-200,205", flag, text)
+			return nil, cmdline.BadArguments("--%s has %q, but must be revisions in ascending order, as in 100-200,205", flag, text)
 		}
 		s = append(s, r)
 	}

@@ -8,6 +8,9 @@ import (
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 )
 
 func (f *program) roleCommand() *cobra.Command {
@@ -17,25 +20,25 @@ func (f *program) roleCommand() *cobra.Command {
 	}
 	cmd.AddCommand(f.roleGrantCommand(), f.roleRevokeCommand())
 	return f.withRPCs(cmd, []rpc{
-		{"add <role name>", "Add a role", 1, "role add command requires role name as its argument", usualFormats,
-			func(ctx context.Context, client *clientv3.Client, args []string) (reply, error) {
+		{"add <role name>", "Add a role", 1, "role add command requires role name as its argument", output.UsualFormats,
+			func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
 				resp, err := client.RoleAdd(ctx, args[0])
-				return sentenceReply((*pb.AuthRoleAddResponse)(resp), "Role %s created", args[0]), err
+				return output.SentenceReply((*pb.AuthRoleAddResponse)(resp), "Role %s created", args[0]), err
 			}},
-		{"delete <role name>", "Delete a role, and revoke it from all users", 1, "role delete command requires role name as its argument", usualFormats,
-			func(ctx context.Context, client *clientv3.Client, args []string) (reply, error) {
+		{"delete <role name>", "Delete a role, and revoke it from all users", 1, "role delete command requires role name as its argument", output.UsualFormats,
+			func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
 				resp, err := client.RoleDelete(ctx, args[0])
-				return sentenceReply((*pb.AuthRoleDeleteResponse)(resp), "Role %s deleted", args[0]), err
+				return output.SentenceReply((*pb.AuthRoleDeleteResponse)(resp), "Role %s deleted", args[0]), err
 			}},
-		{"get <role name>", "Show the permissions of a role", 1, "role get command requires role name as its argument", usualFormats,
-			func(ctx context.Context, client *clientv3.Client, args []string) (reply, error) {
+		{"get <role name>", "Show the permissions of a role", 1, "role get command requires role name as its argument", output.UsualFormats,
+			func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
 				resp, err := client.RoleGet(ctx, args[0])
-				return roleReply(args[0], (*pb.AuthRoleGetResponse)(resp)), err
+				return output.RoleReply(args[0], (*pb.AuthRoleGetResponse)(resp)), err
 			}},
-		{"list", "List all roles", 0, "role list command requires no arguments", usualFormats,
-			func(ctx context.Context, client *clientv3.Client, _ []string) (reply, error) {
+		{"list", "List all roles", 0, "role list command requires no arguments", output.UsualFormats,
+			func(ctx context.Context, client *clientv3.Client, _ []string) (output.Reply, error) {
 				resp, err := client.RoleList(ctx)
-				return rolesReply((*pb.AuthRoleListResponse)(resp)), err
+				return output.RolesReply((*pb.AuthRoleListResponse)(resp)), err
 			}},
 	})
 }
@@ -52,7 +55,7 @@ func (p *permissionFlags) register(fs *pflag.FlagSet) {
 func (p *permissionFlags) keyRange(args []string) (key, end string, err error) {
 	switch {
 	case (len(args) == 1 || args[0] == "") && p.prefix && p.fromKey:
-		return "", "", badArguments("--from-key and --prefix flags are mutually exclusive")
+		return "", "", cmdline.BadArguments("--from-key and --prefix flags are mutually exclusive")
 	case args[0] == "":
 		// An empty key means the lowest possible key. All keys have it as a prefix.
 		if p.prefix || p.fromKey {
@@ -60,9 +63,9 @@ func (p *permissionFlags) keyRange(args []string) (key, end string, err error) {
 		}
 		return "\x00", "", nil
 	case len(args) > 1 && p.prefix:
-		return "", "", badArguments("unexpected endkey argument with --prefix flag")
+		return "", "", cmdline.BadArguments("unexpected endkey argument with --prefix flag")
 	case len(args) > 1 && p.fromKey:
-		return "", "", badArguments("unexpected endkey argument with --from-key flag")
+		return "", "", cmdline.BadArguments("unexpected endkey argument with --from-key flag")
 	case len(args) > 1:
 		return args[0], args[1], nil
 	case p.prefix:
@@ -82,21 +85,21 @@ func (f *program) roleGrantCommand() *cobra.Command {
   role grant-permission writers readwrite a m`,
 	}
 	flags.register(cmd.Flags())
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) < 3 {
-			return badArguments("role grant command requires role name, permission type, and key [endkey] as its argument")
+			return cmdline.BadArguments("role grant command requires role name, permission type, and key [endkey] as its argument")
 		}
 		kind, err := clientv3.StrToPermissionType(args[1])
 		if err != nil {
-			return withExitCode(exitBadArguments, err)
+			return cmdline.WithExitCode(cmdline.ExitBadArguments, err)
 		}
 		key, end, err := flags.keyRange(args[2:])
 		if err != nil {
 			return err
 		}
-		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return f.call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.RoleGrantPermission(ctx, args[0], key, end, kind)
-			return sentenceReply((*pb.AuthRoleGrantPermissionResponse)(resp), "Role %s updated", args[0]), err
+			return output.SentenceReply((*pb.AuthRoleGrantPermissionResponse)(resp), "Role %s updated", args[0]), err
 		})
 	})
 	return cmd
@@ -109,9 +112,9 @@ func (f *program) roleRevokeCommand() *cobra.Command {
 		Short: "Revoke a permission from a role; give the same key or range as in the grant",
 	}
 	flags.register(cmd.Flags())
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) < 2 {
-			return badArguments("role revoke-permission command requires role name and key [endkey] as its argument")
+			return cmdline.BadArguments("role revoke-permission command requires role name and key [endkey] as its argument")
 		}
 		key, end, err := flags.keyRange(args[1:])
 		if err != nil {
@@ -124,9 +127,9 @@ func (f *program) roleRevokeCommand() *cobra.Command {
 		case "\x00":
 			keys = fmt.Sprintf("range [%s, <open ended>", args[1])
 		}
-		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return f.call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.RoleRevokePermission(ctx, args[0], key, end)
-			return sentenceReply((*pb.AuthRoleRevokePermissionResponse)(resp), "Permission of %s is revoked from role %s", keys, args[0]), err
+			return output.SentenceReply((*pb.AuthRoleRevokePermissionResponse)(resp), "Permission of %s is revoked from role %s", keys, args[0]), err
 		})
 	})
 	return cmd

@@ -11,13 +11,15 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/throttle"
 )
 
 // untilSignal calls do with a client of all endpoints. The context of do ends when the user asks the command to end.
 // There is no time limit. untilSignal adds an exit code and a hint to the error.
-func (f *program) untilSignal(cmd *cobra.Command, do func(ctx context.Context, client *clientv3.Client, p *printer) error) error {
-	c, p, err := f.connect(cmd, usualFormats)
+func (f *program) untilSignal(cmd *cobra.Command, do func(ctx context.Context, client *clientv3.Client, p *output.Printer) error) error {
+	c, p, err := f.connect(cmd, output.UsualFormats)
 	if err != nil {
 		return err
 	}
@@ -47,7 +49,7 @@ func newSession(ctx context.Context, client *clientv3.Client, ttl int) (*concurr
 // whileWaiting calls wait, which blocks until the command holds its lock or its leadership. When ctx ends, the library
 // cleans up, which may block for ever if no member answers. So whileWaiting then closes the client after a while.
 func whileWaiting(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, wait func(context.Context) error) error {
-	word := time.AfterFunc(time.Second, func() { printIfInteractive(cmd, "Waiting: somebody else holds it. Ctrl-C gives up.") })
+	word := time.AfterFunc(time.Second, func() { terminal.PrintIfInteractive(cmd, "Waiting: somebody else holds it. Ctrl-C gives up.") })
 	defer word.Stop()
 	waiting, done := context.WithCancel(context.Background())
 	defer done()

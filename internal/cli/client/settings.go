@@ -6,6 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
 )
 
 // Settings adds the client's flags to a command of another package that creates its own clients.
@@ -18,8 +20,8 @@ func NewSettings(cmd *cobra.Command) *Settings {
 	for _, name := range []string{"hex", "text", "wide"} {
 		cmd.Flags().Lookup(name).Hidden = true
 	}
-	cmd.SetUsageFunc(usage)
-	cmd.SetFlagErrorFunc(badFlag)
+	cmd.SetUsageFunc(cmdline.Usage)
+	cmd.SetFlagErrorFunc(cmdline.BadFlag)
 	return s
 }
 
@@ -30,7 +32,7 @@ func (s *Settings) Read(cmd *cobra.Command) (spec clientv3.ConfigSpec, timeout t
 	if err != nil {
 		return clientv3.ConfigSpec{}, 0, "", err
 	}
-	return c.spec, c.timeout, s.program.globals.writeOut, nil
+	return c.spec, c.timeout, s.program.globals.WriteOut, nil
 }
 
 // ConnectionFlags returns the flags of cmd that describe how to reach its cluster, for commands that are
@@ -48,8 +50,8 @@ func SecretFileFlag(cmd *cobra.Command) func() (string, error) {
 			*path = cmp.Or(envSetting("secret-file"), serviceSecret())
 		}
 		if *path == "" {
-			return "", badArguments("%s needs --secret-file", cmd.CommandPath())
+			return "", cmdline.BadArguments("%s needs --secret-file", cmd.CommandPath())
 		}
-		return NormalizePath(cmd, *path)
+		return cmdline.NormalizePath(cmd, *path)
 	}
 }

@@ -18,6 +18,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
 )
@@ -41,11 +43,11 @@ func (f *program) snapshotSaveCommand() *cobra.Command {
 
 The file gets its final name when it is complete, checked and synced; until then its name ends in ".part". It may take as
 long as it needs, unless --command-timeout is given.`,
-		RunE: action(func(cmd *cobra.Command, args []string) error {
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return badArguments("snapshot save expects one argument <filename>")
+				return cmdline.BadArguments("snapshot save expects one argument <filename>")
 			}
-			path, err := NormalizePath(cmd, args[0])
+			path, err := cmdline.NormalizePath(cmd, args[0])
 			if err != nil {
 				return err
 			}
@@ -57,14 +59,14 @@ long as it needs, unless --command-timeout is given.`,
 			defer stop()
 			version, err := c.saveSnapshot(ctx, cmd.ErrOrStderr(), path)
 			if err != nil {
-				return &exitError{code: exitInterrupted, err: err, hint: c.hint(err, c.spec.Endpoints, c.timeout)}
+				return &cmdline.Error{Code: cmdline.ExitInterrupted, Err: err, Hint: c.hint(err, c.spec.Endpoints, c.timeout)}
 			}
-			s := &errWriter{w: cmd.OutOrStdout()}
-			s.printf("Snapshot saved at %s\n", path)
+			s := &terminal.Writer{Out: cmd.OutOrStdout()}
+			s.Printf("Snapshot saved at %s\n", path)
 			if version != "" {
-				s.printf("Server version %s\n", version)
+				s.Printf("Server version %s\n", version)
 			}
-			return s.err
+			return s.Err
 		}),
 	}
 }
@@ -95,7 +97,7 @@ func (c *connector) saveSnapshot(ctx context.Context, stderr io.Writer, path str
 			_ = os.Remove(part)
 		}
 	}()
-	progress := NewProgress(stderr)
+	progress := terminal.NewProgress(stderr)
 	defer progress.End()
 	err = c.failFast(ctx, client, func(ctx context.Context) (err error) {
 		version, err = receiveSnapshot(ctx, client, file, progress)
@@ -127,7 +129,7 @@ func removeAbandoned(path string) {
 }
 
 // receiveSnapshot copies the stream into w and checks that it ends with the checksum of the data before it.
-func receiveSnapshot(ctx context.Context, client *clientv3.Client, w io.Writer, progress *Progress) (version string, err error) {
+func receiveSnapshot(ctx context.Context, client *clientv3.Client, w io.Writer, progress *terminal.Progress) (version string, err error) {
 	stream, err := pb.NewMaintenanceClient(client.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{}, grpc.WaitForReady(true))
 	if err != nil {
 		return "", clientv3.ContextError(ctx, err)

@@ -12,6 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal/terminaltest"
 )
 
 // A new password is typed twice. If the two differ or are empty, nothing is sent.
@@ -21,7 +24,7 @@ func TestNewPassword(t *testing.T) {
 		{"sesame\n", "sesam\n", "", "given passwords are different"},
 		{"\n", "\n", "", "empty password"},
 	} {
-		keyboard, tty := pseudoTerminal(t)
+		keyboard, tty := terminaltest.Open(t)
 		typist := &turnTypist{keyboard: keyboard, types: []string{c.first, c.second}}
 		cmd := &cobra.Command{}
 		cmd.SetIn(tty)
@@ -38,7 +41,7 @@ func TestNewPassword(t *testing.T) {
 	cmd.SetErr(io.Discard)
 	for typed, want := range map[string]string{"sesame\nsesame\n": "sesame", "sesame\r\nsesame": "sesame", "sesame\n": "", "": ""} { // without a terminal
 		cmd.SetIn(strings.NewReader(typed))
-		if got, err := newPassword(cmd, "alice", true); got != want || (ExitCode(err) == exitBadArguments) != (want == "") {
+		if got, err := newPassword(cmd, "alice", true); got != want || (cmdline.ExitCode(err) == cmdline.ExitBadArguments) != (want == "") {
 			t.Errorf("%q makes %q, %v", typed, got, err)
 		}
 	}
@@ -67,7 +70,7 @@ func (p *turnTypist) Write(b []byte) (int, error) {
 
 // TestAskPassword types a password at a pseudo-terminal, which must not echo it.
 func TestAskPassword(t *testing.T) {
-	keyboard, tty := pseudoTerminal(t)
+	keyboard, tty := terminaltest.Open(t)
 
 	// The echo is already off when the prompt appears, so text after the prompt is never echoed.
 	prompted := promptTypist{keyboard: keyboard, types: "open sesame\n"}
@@ -114,7 +117,7 @@ func TestPromptInterrupted(t *testing.T) {
 	caught := make(chan os.Signal, 1) // the test itself must not end
 	signal.Notify(caught, os.Interrupt)
 	defer signal.Stop(caught)
-	_, tty := pseudoTerminal(t)
+	_, tty := terminaltest.Open(t)
 	prompted := make(chan struct{})
 	ended := make(chan error, 1)
 	go func() {
@@ -157,7 +160,7 @@ type shown struct {
 // atTerminal runs a holdfast command at a terminal with the given width. typed is the input.
 func atTerminal(t *testing.T, width uint16, typed string, args ...string) shown {
 	t.Helper()
-	keyboard, tty := pseudoTerminal(t)
+	keyboard, tty := terminaltest.Open(t)
 	if err := unix.IoctlSetWinsize(int(tty.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Col: width, Row: 24}); err != nil {
 		t.Fatal(err)
 	}
@@ -186,12 +189,12 @@ func atTerminal(t *testing.T, width uint16, typed string, args ...string) shown 
 		t.Fatal(err)
 	}
 	backup.AddCommand(&cobra.Command{Use: "list", Run: func(*cobra.Command, []string) {}}) // as package admin does
-	RejectUnknownCommands(root)
+	cmdline.RejectUnknownCommands(root)
 	root.SetArgs(args)
 	root.SetIn(tty)
 	root.SetOut(tty)
 	root.SetErr(tty)
-	code := ExitCode(root.Execute())
+	code := cmdline.ExitCode(root.Execute())
 	if _, err := tty.WriteString(end); err != nil {
 		t.Fatal(err)
 	}
@@ -202,7 +205,7 @@ func atTerminal(t *testing.T, width uint16, typed string, args ...string) shown 
 func TestBackupOfMistypedCommand(t *testing.T) {
 	t.Chdir(t.TempDir())
 	s := atTerminal(t, 80, "n\n", "backup", "lst", "--endpoints=127.0.0.1:1")
-	if s.code != exitFailed || !strings.Contains(s.text, "did you mean list? Make a backup") || !strings.Contains(s.text, "nothing was done") || exists("lst") {
+	if s.code != cmdline.ExitFailed || !strings.Contains(s.text, "did you mean list? Make a backup") || !strings.Contains(s.text, "nothing was done") || cmdline.Exists("lst") {
 		t.Errorf("code %d, %q", s.code, s.text)
 	}
 }

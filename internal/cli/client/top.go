@@ -18,6 +18,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/throttle"
@@ -83,32 +86,32 @@ At a terminal the screen is refreshed until you press q or Ctrl-C. Otherwise it 
 	flags.StringVar(&delimiter, "delimiter", "/", "the delimiter that ends a prefix")
 	flags.Int64Var(&limit, "limit", 10, "how many entries each list has at most, up to 1000; at a terminal, as many of them as fit")
 	flags.DurationVar(&interval, "interval", 2*time.Second, "how often the screen is refreshed")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 1:
-			return badArguments("top needs one prefix or none, and got %d arguments", len(args))
+			return cmdline.BadArguments("top needs one prefix or none, and got %d arguments", len(args))
 		case limit < 1 || limit > 1000:
-			return badArguments("--limit must be from 1 to 1000")
+			return cmdline.BadArguments("--limit must be from 1 to 1000")
 		case interval < 100*time.Millisecond:
-			return badArguments("--interval must be 100ms or more")
+			return cmdline.BadArguments("--interval must be 100ms or more")
 		}
 		r := &holdfastpb.BusiestRequest{Delimiter: []byte(delimiter), Limit: limit}
 		if len(args) == 1 {
 			r.Prefix = []byte(args[0])
 		}
-		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *printer) error {
-			if !p.terminal() || os.Getenv("TERM") == "dumb" || p.format == formatJSON {
+		return f.browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *output.Printer) error {
+			if !p.Terminal() || os.Getenv("TERM") == "dumb" || p.Format == output.JSON {
 				b, err := fetchTopReport(ctx, client, r)
 				if err != nil {
 					return err
 				}
-				return p.print(reply{data: b, simple: b.print})
+				return p.Print(output.Reply{Data: b, Simple: b.print})
 			}
 			out := cmd.OutOrStdout()
 			ctx, quit := context.WithCancel(ctx)
 			defer quit()
 			if keyboard, ok := cmd.InOrStdin().(*os.File); ok {
-				defer onKey(keyboard, 'q', quit)()
+				defer terminal.OnKey(keyboard, 'q', quit)()
 			}
 			for first := true; ; first = false {
 				b, err := fetchTopReport(ctx, client, r)
@@ -118,7 +121,7 @@ At a terminal the screen is refreshed until you press q or Ctrl-C. Otherwise it 
 				if err != nil {
 					return err
 				}
-				if err := redraw(out, screenOf(cmd, out), b, first); err != nil {
+				if err := redraw(out, terminal.ScreenOf(cmd, out), b, first); err != nil {
 					return err
 				}
 				if !throttle.Sleep(ctx, interval) {
@@ -216,8 +219,8 @@ const maxRequestColumns = 100
 func milliseconds(seconds float64) string { return fmt.Sprintf("%.1f ms", seconds*1000) }
 
 // redraw overwrites the previous report with as much of b as fits the terminal. With first it clears the screen before.
-func redraw(out io.Writer, s screen, b topReport, first bool) error {
-	rows := cmp.Or(s.height, 24)
+func redraw(out io.Writer, s terminal.Screen, b topReport, first bool) error {
+	rows := cmp.Or(s.Height, 24)
 	lines := b.lines(max((rows-9-len(b.Members))/3, 1), func(key []byte) string { return string(key) })
 	var picture bytes.Buffer
 	if first {
@@ -225,9 +228,9 @@ func redraw(out io.Writer, s screen, b topReport, first bool) error {
 	}
 	picture.WriteString("\x1b[H")
 	for _, line := range lines[:min(len(lines), rows-1)] {
-		line = s.text(line)
-		if s.width > 0 {
-			line = twwidth.Truncate(line, s.width-1)
+		line = s.Text(line)
+		if s.Width > 0 {
+			line = twwidth.Truncate(line, s.Width-1)
 		}
 		picture.WriteString(line + "\x1b[K\n")
 	}
@@ -236,9 +239,9 @@ func redraw(out io.Writer, s screen, b topReport, first bool) error {
 	return err
 }
 
-func (b *topReport) print(p *printer) {
-	for _, line := range b.lines(maxLines, func(key []byte) string { return string(p.encoded(key)) }) {
-		p.line("%s", line)
+func (b *topReport) print(p *output.Printer) {
+	for _, line := range b.lines(maxLines, func(key []byte) string { return string(p.Encoded(key)) }) {
+		p.Line("%s", line)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -46,7 +47,7 @@ func TestSlowAnswer(t *testing.T) {
 		}
 	}()
 	o := client("", "--endpoints="+l.Addr().String(), "--command-timeout=1s", "get", "large")
-	if o.code != exitFailed || !strings.Contains(o.stderr, "1.4 MB are on their way, of which 500 kB came within 1s. Use --command-timeout=10s, or read in pages") {
+	if o.code != cmdline.ExitFailed || !strings.Contains(o.stderr, "1.4 MB are on their way, of which 500 kB came within 1s. Use --command-timeout=10s, or read in pages") {
 		t.Errorf("code %d, %q", o.code, o.stderr)
 	}
 	if o := client("", "--endpoints="+server, "get", "large"); o.code != 0 || len(o.stdout) < 1_400_000 {

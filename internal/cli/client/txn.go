@@ -13,6 +13,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/charset"
 )
 
@@ -45,11 +48,11 @@ needs quotes: 'as it is', or "with \n and other escapes".`,
   END`,
 	}
 	cmd.Flags().BoolVarP(&interactive, "interactive", "i", false, "ask for each list")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 0 {
-			return badArguments("txn command does not accept argument")
+			return cmdline.BadArguments("txn command does not accept argument")
 		}
-		c, p, err := f.connect(cmd, usualFormats)
+		c, p, err := f.connect(cmd, output.UsualFormats)
 		if err != nil {
 			return err
 		}
@@ -57,7 +60,7 @@ needs quotes: 'as it is', or "with \n and other escapes".`,
 		if interactive {
 			prompts = cmd.OutOrStdout()
 		} else {
-			printIfInteractive(cmd, "Type the comparisons, the requests if they hold, and the requests if not: each list ends with an empty line.")
+			terminal.PrintIfInteractive(cmd, "Type the comparisons, the requests if they hold, and the requests if not: each list ends with an empty line.")
 		}
 		t, err := readTransaction(cmd.InOrStdin(), prompts, cmd.ErrOrStderr())
 		if err != nil {
@@ -71,9 +74,9 @@ needs quotes: 'as it is', or "with \n and other escapes".`,
 		if t.warned {
 			time.Sleep(rangeDelay)
 		}
-		return c.call(p, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return c.call(p, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.Txn(ctx).If(t.compares...).Then(t.success...).Else(t.failure...).Commit()
-			return txnReply((*pb.TxnResponse)(resp)), err
+			return output.TxnReply((*pb.TxnResponse)(resp)), err
 		})
 	})
 	return cmd
@@ -124,18 +127,18 @@ func readList(lines *bufio.Reader, item func(line string) error) error {
 	for {
 		line, err := lines.ReadString('\n')
 		if err != nil {
-			return &exitError{code: exitBadInput, err: err, hint: "The input ended within the transaction. Put an empty line after each of its three lists, the last one included."}
+			return &cmdline.Error{Code: cmdline.ExitBadInput, Err: err, Hint: "The input ended within the transaction. Put an empty line after each of its three lists, the last one included."}
 		}
 		if line = strings.TrimSpace(line); line == "" {
 			return nil
 		}
 		if err := item(line); err != nil {
-			if _, ok := err.(*exitError); ok {
+			if _, ok := err.(*cmdline.Error); ok {
 				return err
 			}
-			f := &exitError{code: exitBadInput, err: err}
+			f := &cmdline.Error{Code: cmdline.ExitBadInput, Err: err}
 			if strings.ContainsRune(line, 0) {
-				f.hint = "The input looks like UTF-16 without a byte-order mark. Save it as UTF-8."
+				f.Hint = "The input looks like UTF-16 without a byte-order mark. Save it as UTF-8."
 			}
 			return f
 		}

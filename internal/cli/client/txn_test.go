@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf16"
+
+	"holdfast/internal/cli/cmdline"
 )
 
 // TestScriptAsSaved: the encoding and the line ends of a script do not matter. (etcdctl takes a
@@ -32,7 +34,7 @@ func TestScriptAsSaved(t *testing.T) {
 	}
 	// Without a byte-order mark, UTF-16 cannot be recognized for certain, so it is refused with an
 	// explanation.
-	if o := client(wide, append(unreachableEndpoint, "txn")...); o.code != exitBadInput || !strings.Contains(o.stderr, "Save it as UTF-8") {
+	if o := client(wide, append(unreachableEndpoint, "txn")...); o.code != cmdline.ExitBadInput || !strings.Contains(o.stderr, "Save it as UTF-8") {
 		t.Errorf("%+v", o)
 	}
 	// Many scripts begin with an empty list of conditions.

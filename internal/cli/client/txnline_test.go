@@ -8,6 +8,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/cli/cmdline"
 )
 
 func TestSplitWords(t *testing.T) {
@@ -72,10 +74,10 @@ func FuzzTransaction(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, input string) {
 		got, err := readTransaction(strings.NewReader(input), io.Discard, io.Discard)
-		switch code := ExitCode(err); {
+		switch code := cmdline.ExitCode(err); {
 		case err == nil && got == nil:
 			t.Error("neither a transaction nor an error")
-		case err != nil && code != exitBadInput && code != exitBadArguments && code != exitBadFeature:
+		case err != nil && code != cmdline.ExitBadInput && code != cmdline.ExitBadArguments && code != cmdline.ExitBadFeature:
 			t.Errorf("refused with code %d: %v", code, err)
 		}
 	})

@@ -16,6 +16,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 )
 
@@ -54,14 +57,14 @@ command. That command undoes only these changes, and only of keys that nobody ha
 	flags.BoolVar(&o.withoutLease, "without-lease", false, "also restore keys whose lease has expired or was revoked; they stay until somebody deletes them")
 	flags.StringArrayVar(&o.written, "written", nil, "with --exact, only keys that were last written or deleted in these `revisions`, as in 100-200,205")
 	flags.IntVar(&o.maxTxnOps, "max-txn-ops", defaultMaxTxnOps, "maximum number of keys in one transaction; the server has a limit of the same name")
-	addYesFlag(cmd)
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmdline.AddYesFlag(cmd)
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		u, err := o.parse(cmd, args)
 		if err != nil {
 			return err
 		}
-		if f.globals.writeOut != formatSimple {
-			return unsupportedFormat(f.globals.writeOut)
+		if f.globals.WriteOut != output.Simple {
+			return output.UnsupportedFormat(f.globals.WriteOut)
 		}
 		c, err := f.connector(cmd)
 		if err != nil {
@@ -73,11 +76,11 @@ command. That command undoes only these changes, and only of keys that nobody ha
 			if o.from != "" {
 				keys, err := o.keys.Open()
 				if err != nil {
-					return withExitCode(exitFailed, err)
+					return cmdline.WithExitCode(cmdline.ExitFailed, err)
 				}
 				defer keys.Ring.Close()
 				if u.history, err = f.openArchiveFor(ctx, cmd, o.from, keys, client); err != nil {
-					return withExitCode(exitFailed, err)
+					return cmdline.WithExitCode(cmdline.ExitFailed, err)
 				}
 			}
 			if o.at == "" {
@@ -88,10 +91,10 @@ command. That command undoes only these changes, and only of keys that nobody ha
 			if some, err := u.preview(ctx); err != nil || !some {
 				return err
 			}
-			if yes, _ := cmd.Flags().GetBool("yes"); !yes && !isInteractive(cmd) {
-				return &exitError{code: exitFailed, err: errors.New("nothing was written, because there is no terminal to confirm at"), hint: "With --yes the command does not ask."}
+			if yes, _ := cmd.Flags().GetBool("yes"); !yes && !terminal.IsInteractive(cmd) {
+				return &cmdline.Error{Code: cmdline.ExitFailed, Err: errors.New("nothing was written, because there is no terminal to confirm at"), Hint: "With --yes the command does not ask."}
 			}
-			if err := confirm(cmd, "Continue?"); err != nil {
+			if err := cmdline.Confirm(cmd, "Continue?"); err != nil {
 				return err
 			}
 			return u.write(ctx, c.flags)
@@ -103,13 +106,13 @@ command. That command undoes only these changes, and only of keys that nobody ha
 func (o *undeleteFlags) parse(cmd *cobra.Command, args []string) (*undeletion, error) {
 	switch {
 	case len(args) != 1:
-		return nil, badArguments("undelete needs one key or prefix, and got %d arguments", len(args))
+		return nil, cmdline.BadArguments("undelete needs one key or prefix, and got %d arguments", len(args))
 	case o.at == "" && (o.prefix || o.changed || o.exact || cmd.Flags().Changed("at")):
-		return nil, badArguments("undelete needs --at, the time or revision at which the keys were there; only one deleted key needs none")
+		return nil, cmdline.BadArguments("undelete needs --at, the time or revision at which the keys were there; only one deleted key needs none")
 	case o.maxTxnOps < 1:
-		return nil, badArguments("--max-txn-ops must be 1 or more")
+		return nil, cmdline.BadArguments("--max-txn-ops must be 1 or more")
 	case o.written != nil && !o.exact:
-		return nil, badArguments("--written is for --exact")
+		return nil, cmdline.BadArguments("--written is for --exact")
 	}
 	if err := o.checkFrom(cmd); err != nil {
 		return nil, err
@@ -118,7 +121,7 @@ func (o *undeleteFlags) parse(cmd *cobra.Command, args []string) (*undeletion, e
 	if err != nil {
 		return nil, err
 	}
-	u := &undeletion{undeleteFlags: *o, name: args[0], request: r, out: safeStdout(cmd), leases: map[int64]bool{}}
+	u := &undeletion{undeleteFlags: *o, name: args[0], request: r, out: terminal.SafeStdout(cmd), leases: map[int64]bool{}}
 	if o.written != nil {
 		u.only, err = parseRevisions("written", o.written)
 	}
@@ -161,9 +164,9 @@ func (u *undeletion) findLastRevision(ctx context.Context) (gone bool, err error
 	case err != nil:
 		return false, err
 	case last.Revision == 0 && end.Missing == "":
-		return false, withExitCode(exitFailed, fmt.Errorf("there has never been a key %q", u.name))
+		return false, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("there has never been a key %q", u.name))
 	case last.Revision == 0, last.Change == "delete" && last.Revision < end.First: // the history is complete only from First on
-		return false, withExitCode(exitFailed, fmt.Errorf("the last value of %q is not known: %s", u.name, cmp.Or(end.Missing, "some changes are missing")))
+		return false, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the last value of %q is not known: %s", u.name, cmp.Or(end.Missing, "some changes are missing")))
 	}
 	// Unlike the revision that has written the value, the one before its deletion may have outlived a compaction.
 	revision := last.Revision - 1
@@ -187,8 +190,8 @@ func (u *undeletion) checkArchiveCurrent(ctx context.Context, revision int64) er
 	_, err := eachVersion(ctx, cluster, &holdfastpb.VersionsRequest{Key: u.request.Key, Since: revision + 1}, 2, func(versions []keyVersion) error {
 		for _, v := range versions {
 			if v.Change == "put" {
-				return &exitError{code: exitFailed, err: fmt.Errorf("the archive has an older value of %q than the one of revision %d, so nothing was written", u.name, v.Revision),
-					hint: fmt.Sprintf("Leave out --from for the last value, or add --at=%d for that of the archive.", revision)}
+				return &cmdline.Error{Code: cmdline.ExitFailed, Err: fmt.Errorf("the archive has an older value of %q than the one of revision %d, so nothing was written", u.name, v.Revision),
+					Hint: fmt.Sprintf("Leave out --from for the last value, or add --at=%d for that of the archive.", revision)}
 			}
 		}
 		return nil
@@ -221,7 +224,7 @@ func (u *undeletion) selected(ctx context.Context, d *keyDiff) (bool, error) {
 			return false, err
 		}
 		if end.First > max(r.Since, 2) { // 2 is the revision of a store's first change
-			return false, withExitCode(exitFailed, fmt.Errorf("it is not known who has deleted %q: %s", d.key(), cmp.Or(end.Missing, "some changes are missing")))
+			return false, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("it is not known who has deleted %q: %s", d.key(), cmp.Or(end.Missing, "some changes are missing")))
 		}
 	}
 	return u.deleted[string(d.key())], nil
@@ -354,7 +357,7 @@ const maxPreviewKeys = 100
 func (u *undeletion) preview(ctx context.Context) (some bool, err error) {
 	counts := map[byte]int{}
 	chosen, total := 0, 0
-	s := &errWriter{w: u.out}
+	s := &terminal.Writer{Out: u.out}
 	err = u.eachDiff(ctx, func(d keyDiff) error {
 		counts[d.sign]++
 		if d.chosen {
@@ -363,32 +366,32 @@ func (u *undeletion) preview(ctx context.Context) (some bool, err error) {
 		if total++; total > maxPreviewKeys {
 			return nil
 		}
-		s.printf("%c %s\n", d.sign, d.key())
-		return s.err
+		s.Printf("%c %s\n", d.sign, d.key())
+		return s.Err
 	})
 	if err != nil {
 		return false, err
 	}
 	if total > maxPreviewKeys {
-		s.printf("and %d more\n", total-maxPreviewKeys)
+		s.Printf("and %d more\n", total-maxPreviewKeys)
 	}
 	if n := counts['~']; n > 0 && !u.changed && !u.exact {
-		s.printf("%d with ~ have another value today, and stay as they are without --changed.\n", n)
+		s.Printf("%d with ~ have another value today, and stay as they are without --changed.\n", n)
 	}
 	if n := counts['!']; n > 0 {
-		s.printf("%d with ! had a lease that has ended, and are left out without --without-lease.\n", n)
+		s.Printf("%d with ! had a lease that has ended, and are left out without --without-lease.\n", n)
 	}
 	switch {
 	case !u.existed && !u.exact:
-		return false, withExitCode(exitFailed, fmt.Errorf("there was no such key at revision %d, so nothing was written", u.request.Revision))
+		return false, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("there was no such key at revision %d, so nothing was written", u.request.Revision))
 	case chosen == 0 && counts['!'] > 0 && !u.prefix:
-		return false, withExitCode(exitFailed, errors.New("nothing was written, because the lease of the key has ended"))
+		return false, cmdline.WithExitCode(cmdline.ExitFailed, errors.New("nothing was written, because the lease of the key has ended"))
 	case chosen == 0:
-		s.printf("There is nothing to write.\n")
+		s.Printf("There is nothing to write.\n")
 	default:
-		s.printf("%d keys are to be written or deleted.\n", chosen)
+		s.Printf("%d keys are to be written or deleted.\n", chosen)
 	}
-	return chosen > 0, s.err
+	return chosen > 0, s.Err
 }
 
 // undeletePage is the number of keys per request.

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/shell"
 )
 
@@ -71,20 +73,20 @@ func (u *undeletion) write(ctx context.Context, flags []string) error {
 	if err == nil {
 		err = w.flush(ctx)
 	}
-	s := &errWriter{w: u.out}
+	s := &terminal.Writer{Out: u.out}
 	if w.conflicts > 0 {
-		s.printf("%d keys were changed by somebody else meanwhile, and stay as they are.\n", w.conflicts)
+		s.Printf("%d keys were changed by somebody else meanwhile, and stay as they are.\n", w.conflicts)
 	}
 	if w.unknown > 0 {
-		s.printf("The last write had no answer. Its %d keys may have been written, and no command undoes that.\n", w.unknown)
+		s.Printf("The last write had no answer. Its %d keys may have been written, and no command undoes that.\n", w.unknown)
 	}
 	if w.written > 0 {
-		s.printf("%d keys were written or deleted. To take it back:\n%s\n", w.written, u.undoCommand(flags, w.revisions))
+		s.Printf("%d keys were written or deleted. To take it back:\n%s\n", w.written, u.undoCommand(flags, w.revisions))
 	}
 	if err != nil {
-		return &exitError{code: exitFailed, err: plainError(ctx, err), hint: "Run the same command again to write the rest."}
+		return &cmdline.Error{Code: cmdline.ExitFailed, Err: plainError(ctx, err), Hint: "Run the same command again to write the rest."}
 	}
-	return s.err
+	return s.Err
 }
 
 // undoCommand returns the command that undoes the changes of these revisions.

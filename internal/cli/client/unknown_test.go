@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"holdfast/internal/cli/cmdline"
 )
 
 // TestMistyped checks all commands with subcommands. At every level, an unknown word causes an
@@ -14,12 +16,12 @@ func TestMistyped(t *testing.T) {
 	run := func(args ...string) (code int, stdout, stderr string) {
 		root := &cobra.Command{Use: "holdfast", SilenceUsage: true, SilenceErrors: true}
 		AddTo(root, testVersion)
-		RejectUnknownCommands(root)
+		cmdline.RejectUnknownCommands(root)
 		var out, failures bytes.Buffer
 		root.SetArgs(args)
 		root.SetOut(&out)
 		root.SetErr(&failures)
-		code = ExitCode(root.Execute())
+		code = cmdline.ExitCode(root.Execute())
 		return code, out.String(), failures.String()
 	}
 	root := &cobra.Command{Use: "holdfast"}
@@ -49,7 +51,7 @@ func TestMistyped(t *testing.T) {
 						o := client("", args...)
 						code, stdout, stderr = o.code, o.stdout, o.stderr
 					}
-					if code != exitFailed || stdout != "" || !strings.Contains(stderr, "has no command \""+word+"\"") || !strings.Contains(stderr, "did you mean "+meant) && !strings.Contains(stderr, " or "+meant) {
+					if code != cmdline.ExitFailed || stdout != "" || !strings.Contains(stderr, "has no command \""+word+"\"") || !strings.Contains(stderr, "did you mean "+meant) && !strings.Contains(stderr, " or "+meant) {
 						t.Errorf("%s %q: code %d, %q, %q", program, args, code, stdout, stderr)
 					}
 				}
@@ -66,7 +68,7 @@ func TestMistyped(t *testing.T) {
 	if groups < 8 {
 		t.Errorf("only %d commands have others below them", groups)
 	}
-	if code, _, stderr := run("help", "gett"); code != exitFailed || !strings.Contains(stderr, "did you mean get") {
+	if code, _, stderr := run("help", "gett"); code != cmdline.ExitFailed || !strings.Contains(stderr, "did you mean get") {
 		t.Errorf("help of what is not there: %d, %q", code, stderr)
 	}
 	if code, stdout, _ := run("help", "get", "key"); code != 0 || !strings.Contains(stdout, "get [options] <key>") && !strings.Contains(stdout, "holdfast get") {
@@ -88,7 +90,7 @@ func TestMistypedFlag(t *testing.T) {
 		{[]string{"get", "key", "--zebra"}, "Error: unknown flag: --zebra\n\"etcdctl get --help\""},
 		{[]string{"get", "key", "-x"}, "in -x\n\"etcdctl get --help\""},
 	} {
-		if o := client("", c.args...); o.code != exitFailed || o.stdout != "" || !strings.Contains(o.stderr, c.want) {
+		if o := client("", c.args...); o.code != cmdline.ExitFailed || o.stdout != "" || !strings.Contains(o.stderr, c.want) {
 			t.Errorf("%q: code %d, %q, %q", c.args, o.code, o.stdout, o.stderr)
 		}
 	}

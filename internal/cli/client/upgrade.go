@@ -12,6 +12,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 )
 
@@ -48,7 +51,7 @@ func (f *program) upgradeStatusCommand() *cobra.Command {
 				}
 				rows = append(rows, []string{strconv.FormatUint(m.Id, 16), m.Name, m.Release, latest})
 			}
-			if err := TextTable(cmd, []string{"id", "name", "release", "newest machine version"}, rows); err != nil {
+			if err := terminal.PrintTextTable(cmd, []string{"id", "name", "release", "newest machine version"}, rows); err != nil {
 				return err
 			}
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), describeVersion(r))
@@ -84,7 +87,7 @@ func machineVersionNotice(ctx context.Context, cmd *cobra.Command, client *clien
 		return ""
 	}
 	r, err := holdfastpb.NewClusterClient(client.ActiveConnection()).MachineVersion(ctx, &holdfastpb.MachineVersionRequest{})
-	if err != nil || r.Supported <= r.Version && !isTerminal(cmd.ErrOrStderr()) {
+	if err != nil || r.Supported <= r.Version && !terminal.IsTerminal(cmd.ErrOrStderr()) {
 		return ""
 	}
 	return describeVersion(r)
@@ -101,9 +104,9 @@ Every member must be connected and support that version. The version cannot be l
 support it refuse to start. Running the command again changes nothing. It needs the root role.`,
 	}
 	cmd.Flags().Uint32Var(&to, "to", 0, "the `version` to raise it to, instead of the newest")
-	cmd.PreRunE = action(func(*cobra.Command, []string) error {
+	cmd.PreRunE = cmdline.Action(func(*cobra.Command, []string) error {
 		if to == 0 && cmd.Flags().Changed("to") { // in the request, 0 means the newest
-			return badArguments("there is no machine version 0; leave out --to for the newest")
+			return cmdline.BadArguments("there is no machine version 0; leave out --to for the newest")
 		}
 		return nil
 	})
@@ -125,20 +128,20 @@ support it refuse to start. Running the command again changes nothing. It needs 
 
 // upgradeAction checks the arguments of a subcommand of upgrade, connects, and runs do.
 func (f *program) upgradeAction(do func(ctx context.Context, cmd *cobra.Command, client holdfastpb.ClusterClient, asJSON bool) error) func(*cobra.Command, []string) error {
-	return action(func(cmd *cobra.Command, args []string) error {
+	return cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return badArguments("upgrade %s takes no arguments", cmd.Name())
+			return cmdline.BadArguments("upgrade %s takes no arguments", cmd.Name())
 		}
 		c, err := f.connector(cmd)
 		if err != nil {
 			return err
 		}
 		format := cmd.Flag("write-out").Value.String()
-		if format != formatSimple && format != formatTable && format != formatJSON {
-			return badArguments("upgrade %s is printed as simple, table or json, not as %q", cmd.Name(), format)
+		if format != output.Simple && format != output.Table && format != output.JSON {
+			return cmdline.BadArguments("upgrade %s is printed as simple, table or json, not as %q", cmd.Name(), format)
 		}
 		return c.request(func(ctx context.Context, client *clientv3.Client) error {
-			err := do(ctx, cmd, holdfastpb.NewClusterClient(client.ActiveConnection()), format == formatJSON)
+			err := do(ctx, cmd, holdfastpb.NewClusterClient(client.ActiveConnection()), format == output.JSON)
 			switch status.Code(err) {
 			case codes.Unimplemented:
 				return errors.New("this member does not have the command: it is an etcd, or an earlier release of Holdfast; give the endpoint of an upgraded member")

@@ -3,6 +3,8 @@ package client
 import (
 	"strings"
 	"testing"
+
+	"holdfast/internal/cli/cmdline"
 )
 
 // A raise cannot be undone, so --to=0 must not mean the newest version.
@@ -12,7 +14,7 @@ func TestUpgradeToZero(t *testing.T) {
 	var said strings.Builder
 	cmd.SetErr(&said)
 	cmd.SetArgs([]string{"--to=0"})
-	if err := cmd.Execute(); ExitCode(err) != exitBadArguments || !strings.Contains(said.String(), "no machine version 0") {
+	if err := cmd.Execute(); cmdline.ExitCode(err) != cmdline.ExitBadArguments || !strings.Contains(said.String(), "no machine version 0") {
 		t.Errorf("the command ends with %v and says %q", err, said.String())
 	}
 }

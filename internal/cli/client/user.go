@@ -10,6 +10,10 @@ import (
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 )
 
 func (f *program) userCommand() *cobra.Command {
@@ -19,25 +23,25 @@ func (f *program) userCommand() *cobra.Command {
 	}
 	cmd.AddCommand(f.userAddCommand(), f.userGetCommand(), f.userPasswdCommand())
 	return f.withRPCs(cmd, []rpc{
-		{"delete <user name>", "Delete a user", 1, "user delete command requires user name as its argument", usualFormats,
-			func(ctx context.Context, client *clientv3.Client, args []string) (reply, error) {
+		{"delete <user name>", "Delete a user", 1, "user delete command requires user name as its argument", output.UsualFormats,
+			func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
 				resp, err := client.UserDelete(ctx, args[0])
-				return sentenceReply((*pb.AuthUserDeleteResponse)(resp), "User %s deleted", args[0]), err
+				return output.SentenceReply((*pb.AuthUserDeleteResponse)(resp), "User %s deleted", args[0]), err
 			}},
-		{"list", "List all users", 0, "user list command requires no arguments", withProtobuf,
-			func(ctx context.Context, client *clientv3.Client, _ []string) (reply, error) {
+		{"list", "List all users", 0, "user list command requires no arguments", output.WithProtobuf,
+			func(ctx context.Context, client *clientv3.Client, _ []string) (output.Reply, error) {
 				resp, err := client.UserList(ctx)
-				return usersReply((*pb.AuthUserListResponse)(resp)), err
+				return output.UsersReply((*pb.AuthUserListResponse)(resp)), err
 			}},
-		{"grant-role <user name> <role name>", "Grant a role to a user", 2, "user grant command requires user name and role name as its argument", usualFormats,
-			func(ctx context.Context, client *clientv3.Client, args []string) (reply, error) {
+		{"grant-role <user name> <role name>", "Grant a role to a user", 2, "user grant command requires user name and role name as its argument", output.UsualFormats,
+			func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
 				resp, err := client.UserGrantRole(ctx, args[0], args[1])
-				return sentenceReply((*pb.AuthUserGrantRoleResponse)(resp), "Role %s is granted to user %s", args[1], args[0]), err
+				return output.SentenceReply((*pb.AuthUserGrantRoleResponse)(resp), "Role %s is granted to user %s", args[1], args[0]), err
 			}},
-		{"revoke-role <user name> <role name>", "Revoke a role from a user", 2, "user revoke-role requires user name and role name as its argument", usualFormats,
-			func(ctx context.Context, client *clientv3.Client, args []string) (reply, error) {
+		{"revoke-role <user name> <role name>", "Revoke a role from a user", 2, "user revoke-role requires user name and role name as its argument", output.UsualFormats,
+			func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
 				resp, err := client.UserRevokeRole(ctx, args[0], args[1])
-				return sentenceReply((*pb.AuthUserRevokeRoleResponse)(resp), "Role %s is revoked from user %s", args[1], args[0]), err
+				return output.SentenceReply((*pb.AuthUserRevokeRoleResponse)(resp), "Role %s is revoked from user %s", args[1], args[0]), err
 			}},
 	})
 }
@@ -59,16 +63,16 @@ The password is asked for twice, unless it follows the name after a colon, or --
 	cmd.Flags().BoolVar(&interactive, "interactive", true, "ask for the password on the terminal; if false, read it from standard input")
 	cmd.Flags().StringVar(&fromFlag, "new-user-password", "", "the password")
 	cmd.Flags().BoolVar(&noPassword, "no-password", false, "add a user without a password, who authenticates only by the common name of a certificate")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return badArguments("user add command requires user name as its argument")
+			return cmdline.BadArguments("user add command requires user name as its argument")
 		}
 		user, password := args[0], fromFlag
 		if !noPassword && fromFlag == "" {
 			name, given, found := strings.Cut(args[0], ":")
 			switch {
 			case found && name == "":
-				return badArguments("empty user name is not allowed")
+				return cmdline.BadArguments("empty user name is not allowed")
 			case found:
 				user, password = name, given
 			default:
@@ -81,9 +85,9 @@ The password is asked for twice, unless it follows the name after a colon, or --
 		if noPassword {
 			password = ""
 		}
-		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return f.call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.UserAddWithOptions(ctx, user, password, &clientv3.UserAddOptions{NoPassword: noPassword})
-			return sentenceReply((*pb.AuthUserAddResponse)(resp), "User %s created", user), err
+			return output.SentenceReply((*pb.AuthUserAddResponse)(resp), "User %s created", user), err
 		})
 	})
 	return cmd
@@ -94,23 +98,23 @@ func newPassword(cmd *cobra.Command, name string, interactive bool) (string, err
 	if !interactive {
 		var word string
 		if _, err := fmt.Fscanf(cmd.InOrStdin(), "%s", &word); err != nil && !errors.Is(err, io.EOF) && err.Error() != "unexpected newline" {
-			return "", badArguments("read the password: %w", err)
+			return "", cmdline.BadArguments("read the password: %w", err)
 		}
 		return word, nil
 	}
-	first, err := askSecret(cmd.InOrStdin(), cmd.ErrOrStderr(), fmt.Sprintf("Password of %s: ", name))
+	first, err := terminal.AskSecret(cmd.InOrStdin(), cmd.ErrOrStderr(), fmt.Sprintf("Password of %s: ", name))
 	if err != nil {
-		return "", badArguments("failed to ask password: %w", err)
+		return "", cmdline.BadArguments("failed to ask password: %w", err)
 	}
 	if first == "" {
-		return "", badArguments("empty password")
+		return "", cmdline.BadArguments("empty password")
 	}
-	second, err := askSecret(cmd.InOrStdin(), cmd.ErrOrStderr(), fmt.Sprintf("Type password of %s again for confirmation: ", name))
+	second, err := terminal.AskSecret(cmd.InOrStdin(), cmd.ErrOrStderr(), fmt.Sprintf("Type password of %s again for confirmation: ", name))
 	if err != nil {
-		return "", badArguments("failed to ask password: %w", err)
+		return "", cmdline.BadArguments("failed to ask password: %w", err)
 	}
 	if first != second {
-		return "", badArguments("given passwords are different")
+		return "", cmdline.BadArguments("given passwords are different")
 	}
 	return first, nil
 }
@@ -119,16 +123,16 @@ func (f *program) userGetCommand() *cobra.Command {
 	var detail bool
 	cmd := &cobra.Command{Use: "get <user name> [options]", Short: "Show the roles of a user"}
 	cmd.Flags().BoolVar(&detail, "detail", false, "show the permissions of the roles instead")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return badArguments("user get command requires user name as its argument")
+			return cmdline.BadArguments("user get command requires user name as its argument")
 		}
 		if detail {
 			return f.userDetail(cmd, args[0])
 		}
-		return f.call(cmd, withProtobuf, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return f.call(cmd, output.WithProtobuf, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.UserGet(ctx, args[0])
-			return userReply(args[0], (*pb.AuthUserGetResponse)(resp)), err
+			return output.UserReply(args[0], (*pb.AuthUserGetResponse)(resp)), err
 		})
 	})
 	return cmd
@@ -136,7 +140,7 @@ func (f *program) userGetCommand() *cobra.Command {
 
 // userDetail prints the permissions of each of the user's roles.
 func (f *program) userDetail(cmd *cobra.Command, name string) error {
-	c, p, err := f.connect(cmd, usualFormats)
+	c, p, err := f.connect(cmd, output.UsualFormats)
 	if err != nil {
 		return err
 	}
@@ -145,22 +149,22 @@ func (f *program) userDetail(cmd *cobra.Command, name string) error {
 		if err != nil {
 			return err
 		}
-		s := &errWriter{w: safeStdout(cmd)}
-		s.printf("User: %s\n", name)
+		s := &terminal.Writer{Out: terminal.SafeStdout(cmd)}
+		s.Printf("User: %s\n", name)
 		for _, role := range resp.Roles {
-			s.printf("\n")
-			if s.err != nil {
-				return s.err
+			s.Printf("\n")
+			if s.Err != nil {
+				return s.Err
 			}
 			resp, err := client.RoleGet(ctx, role)
 			if err != nil {
 				return err
 			}
-			if err := p.print(roleReply(role, (*pb.AuthRoleGetResponse)(resp))); err != nil {
+			if err := p.Print(output.RoleReply(role, (*pb.AuthRoleGetResponse)(resp))); err != nil {
 				return err
 			}
 		}
-		return s.err
+		return s.Err
 	})
 }
 
@@ -168,17 +172,17 @@ func (f *program) userPasswdCommand() *cobra.Command {
 	var interactive bool
 	cmd := &cobra.Command{Use: "passwd <user name> [options]", Short: "Change the password of a user"}
 	cmd.Flags().BoolVar(&interactive, "interactive", true, "ask for the password on the terminal; if false, read it from standard input")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return badArguments("user passwd command requires user name as its argument")
+			return cmdline.BadArguments("user passwd command requires user name as its argument")
 		}
 		password, err := newPassword(cmd, args[0], interactive)
 		if err != nil {
 			return err
 		}
-		return f.call(cmd, usualFormats, func(ctx context.Context, client *clientv3.Client) (reply, error) {
+		return f.call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.UserChangePassword(ctx, args[0], password)
-			return sentenceReply((*pb.AuthUserChangePasswordResponse)(resp), "Password updated"), err
+			return output.SentenceReply((*pb.AuthUserChangePasswordResponse)(resp), "Password updated"), err
 		})
 	})
 	return cmd

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 )
 
@@ -48,14 +50,14 @@ It exits with 0 if both hold the same, and with 1 if not.`,
 	o.login.register(flags, "against", "user at the other cluster")
 	flags.Int64Var(&o.rev, "rev", 0, "the revision to compare (0 means the latest that both have)")
 	flags.IntVar(&o.limit, "limit", 100, "how many differences to print")
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 0:
-			return badArguments("verify takes no arguments; specify the other cluster with --against")
+			return cmdline.BadArguments("verify takes no arguments; specify the other cluster with --against")
 		case len(o.against) == 0:
-			return badArguments("verify needs --against, the other cluster")
+			return cmdline.BadArguments("verify needs --against, the other cluster")
 		case o.rev < 0 || o.limit < 1:
-			return badArguments("--rev must be 0 or more, and --limit 1 or more")
+			return cmdline.BadArguments("--rev must be 0 or more, and --limit 1 or more")
 		}
 		here, err := f.connector(cmd)
 		if err != nil {
@@ -67,7 +69,7 @@ It exits with 0 if both hold the same, and with 1 if not.`,
 		if there.spec.Auth, err = o.login.auth(cmd); err != nil {
 			return err
 		}
-		v := verification{limit: o.limit, progress: NewProgress(cmd.ErrOrStderr())}
+		v := verification{limit: o.limit, progress: terminal.NewProgress(cmd.ErrOrStderr())}
 		defer v.progress.End()
 		for i, side := range []struct {
 			c    *connector
@@ -86,13 +88,13 @@ It exits with 0 if both hold the same, and with 1 if not.`,
 			return err
 		}
 		v.progress.End()
-		if f.globals.writeOut == "json" {
+		if f.globals.WriteOut == "json" {
 			err = json.NewEncoder(cmd.OutOrStdout()).Encode(v.report)
 		} else {
 			err = v.report.print(cmd.OutOrStdout())
 		}
 		if err == nil && !v.report.Equal {
-			return withExitCode(exitFailed, errors.New("the clusters do not hold the same"))
+			return cmdline.WithExitCode(cmdline.ExitFailed, errors.New("the clusters do not hold the same"))
 		}
 		return err
 	})
@@ -103,7 +105,7 @@ It exits with 0 if both hold the same, and with 1 if not.`,
 type verification struct {
 	sides    [2]comparedCluster
 	limit    int
-	progress *Progress
+	progress *terminal.Progress
 	report   verifyReport
 }
 
@@ -118,7 +120,7 @@ type comparedCluster struct {
 // wrapError adds the name of the side to an error, and a hint if no member answered.
 func (s *comparedCluster) wrapError(what string, err error) error {
 	err = fmt.Errorf("%s: %s: %w", s.name, what, err)
-	return &exitError{code: exitFailed, err: err, hint: s.connector.hint(err, s.connector.spec.Endpoints, s.connector.timeout)}
+	return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: s.connector.hint(err, s.connector.spec.Endpoints, s.connector.timeout)}
 }
 
 // count counts the keys at a revision, or at the latest one.
@@ -147,7 +149,7 @@ func (v *verification) run(ctx context.Context, rev int64) error {
 		r.Revision = min(r.Latest[0], r.Latest[i])
 	}
 	if rev > r.Revision {
-		return withExitCode(exitFailed, fmt.Errorf("revision %d is not there yet: this cluster is at revision %d, the other at %d", rev, r.Latest[0], r.Latest[1]))
+		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("revision %d is not there yet: this cluster is at revision %d, the other at %d", rev, r.Latest[0], r.Latest[1]))
 	}
 	if rev > 0 {
 		r.Revision = rev

@@ -6,6 +6,10 @@ import (
 
 	"github.com/spf13/cobra"
 	etcdversion "go.etcd.io/etcd/api/v3/version"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 )
 
 // Version is the output of the version command.
@@ -20,29 +24,29 @@ func (f *program) versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:         "version",
 		Short:       "Print the version of this program and of its API",
-		Annotations: map[string]string{localAnnotation: "true"},
-		RunE: action(func(cmd *cobra.Command, args []string) error {
-			s := &errWriter{w: cmd.OutOrStdout()}
+		Annotations: map[string]string{cmdline.LocalAnnotation: "true"},
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
+			s := &terminal.Writer{Out: cmd.OutOrStdout()}
 			if own := cmd.LocalNonPersistentFlags().Lookup("write-out"); own != nil {
 				switch format := own.Value.String(); format {
-				case formatSimple:
-				case formatJSON:
-					return json.NewEncoder(s.w).Encode(f.version)
-				case formatTable:
-					return TextTable(cmd, []string{"holdfast", "api"}, [][]string{{f.version.Holdfast, f.version.API}})
+				case output.Simple:
+				case output.JSON:
+					return json.NewEncoder(s.Out).Encode(f.version)
+				case output.Table:
+					return terminal.PrintTextTable(cmd, []string{"holdfast", "api"}, [][]string{{f.version.Holdfast, f.version.API}})
 				default:
-					return badArguments("version is printed as simple, json or table, not as %q", format)
+					return cmdline.BadArguments("version is printed as simple, json or table, not as %q", format)
 				}
 			}
 			own := fmt.Sprintf("holdfast version: %s\n", f.version.Holdfast)
 			api := fmt.Sprintf("API version: %s\n", f.version.API)
 			if cmd.Root().Name() == "etcdctl" {
 				// Scripts expect a version of etcd in the first line.
-				s.printf("etcdctl version: %s\n%s%s", etcdversion.Version, api, own)
+				s.Printf("etcdctl version: %s\n%s%s", etcdversion.Version, api, own)
 			} else {
-				s.printf("%s%s", own, api)
+				s.Printf("%s%s", own, api)
 			}
-			return s.err
+			return s.Err
 		}),
 	}
 }
@@ -51,5 +55,5 @@ func (f *program) versionCommand() *cobra.Command {
 // because there the general flag has no effect on this command, as in the original.
 func allowFormats(version *cobra.Command) {
 	version.Flags().StringP("write-out", "w", "simple", "output `format`: simple, json, table")
-	completeWith(version, "write-out", formatSimple, formatJSON, formatTable)
+	cmdline.CompleteWith(version, "write-out", output.Simple, output.JSON, output.Table)
 }

@@ -15,6 +15,9 @@ import (
 	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/charset"
 )
 
@@ -58,19 +61,19 @@ beginning with the word watch; a line with the word progress requests a progress
 	}
 	flags.register(cmd.Flags())
 	cmd.Flags().BoolVarP(&interactive, "interactive", "i", false, "read watches from standard input")
-	addDecodeFlags(cmd)
-	cmd.RunE = action(func(cmd *cobra.Command, args []string) (err error) {
+	output.AddDecodeFlags(cmd)
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) (err error) {
 		w := &watcher{cmd: cmd, envKey: envSetting("watch-key"), envEnd: envSetting("watch-range-end")}
 		if w.envKey == "" && w.envEnd != "" {
-			return badArguments("ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=%q", w.envEnd)
+			return cmdline.BadArguments("ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=%q", w.envEnd)
 		}
 		var what *watchSpec
 		if !interactive {
 			if what, err = w.parseSpec(flags, args, cmd.ArgsLenAtDash()); err != nil {
-				return withExitCode(exitBadArguments, err)
+				return cmdline.WithExitCode(cmdline.ExitBadArguments, err)
 			}
 		}
-		c, p, err := f.connect(cmd, usualFormats)
+		c, p, err := f.connect(cmd, output.UsualFormats)
 		if err != nil {
 			return err
 		}
@@ -82,9 +85,9 @@ beginning with the word watch; a line with the word progress requests a progress
 		if interactive {
 			return w.runInteractive()
 		}
-		printIfInteractive(cmd, "Waiting for changes. Ctrl-C ends the watch.")
+		terminal.PrintIfInteractive(cmd, "Waiting for changes. Ctrl-C ends the watch.")
 		return c.failFast(context.Background(), w.client, func(ctx context.Context) error {
-			return cmp.Or(w.printResponses(w.start(ctx, what), what.command), withExitCode(exitInterrupted, errors.New("watch is canceled by the server")))
+			return cmp.Or(w.printResponses(w.start(ctx, what), what.command), cmdline.WithExitCode(cmdline.ExitInterrupted, errors.New("watch is canceled by the server")))
 		})
 	})
 	return cmd
@@ -94,7 +97,7 @@ beginning with the word watch; a line with the word progress requests a progress
 type watcher struct {
 	cmd            *cobra.Command
 	client         *clientv3.Client
-	printer        *printer
+	printer        *output.Printer
 	envKey, envEnd string
 
 	mu sync.Mutex // held while a response is printed, because an interactive run has several watches
@@ -164,7 +167,7 @@ func (w *watcher) handleResponse(r *clientv3.WatchResponse, command []string) er
 			return err
 		}
 	}
-	if err := w.printer.print(watchReply(r)); err != nil {
+	if err := w.printer.Print(output.WatchReply(r)); err != nil {
 		return err
 	}
 	if len(command) == 0 {
@@ -180,7 +183,7 @@ func (w *watcher) handleResponse(r *clientv3.WatchResponse, command []string) er
 		run.Stdout, run.Stderr = stdout, stderr
 		if err := run.Run(); err != nil {
 			fmt.Fprintf(stderr, "command %q error (%v)\n", command, err)
-			return Exit(exitFailed, err)
+			return cmdline.Exit(cmdline.ExitFailed, err)
 		}
 	}
 	return nil
@@ -195,7 +198,7 @@ func (w *watcher) runInteractive() error {
 		in := bufio.NewReader(charset.NewReader(w.cmd.InOrStdin()))
 		for ctx.Err() == nil {
 			if line, err := in.ReadString('\n'); err != nil {
-				fail(withExitCode(exitBadInput, fmt.Errorf("error reading watch request line: %w", err)))
+				fail(cmdline.WithExitCode(cmdline.ExitBadInput, fmt.Errorf("error reading watch request line: %w", err)))
 			} else if err := w.runLine(strings.TrimSuffix(line, "\n"), fail); err != nil {
 				fail(err)
 			}
@@ -211,7 +214,7 @@ func (w *watcher) runLine(line string, fail func(error)) error {
 	stderr := w.cmd.ErrOrStderr()
 	words, err := splitWords(line)
 	if err != nil {
-		return withExitCode(exitBadInput, err)
+		return cmdline.WithExitCode(cmdline.ExitBadInput, err)
 	}
 	if len(words) == 0 {
 		fmt.Fprintf(stderr, "Invalid command: %s (watch and progress supported)\n", line)
@@ -224,7 +227,7 @@ func (w *watcher) runLine(line string, fail func(error)) error {
 			return nil
 		}
 	case "progress":
-		return withExitCode(exitFailed, w.client.RequestProgress(clientv3.WithRequireLeader(context.Background())))
+		return cmdline.WithExitCode(cmdline.ExitFailed, w.client.RequestProgress(clientv3.WithRequireLeader(context.Background())))
 	default:
 		fmt.Fprintf(stderr, "Invalid command %s (only support watch)\n", line)
 		return nil
@@ -234,7 +237,7 @@ func (w *watcher) runLine(line string, fail func(error)) error {
 	fs.SetOutput(stderr)
 	flags.register(fs)
 	if err := fs.Parse(words[1:]); err != nil {
-		return withExitCode(exitBadArguments, err)
+		return cmdline.WithExitCode(cmdline.ExitBadArguments, err)
 	}
 	what, err := w.parseSpec(flags, fs.Args(), fs.ArgsLenAtDash())
 	if errors.Is(err, errWatchEnds) {
@@ -242,7 +245,7 @@ func (w *watcher) runLine(line string, fail func(error)) error {
 		return nil
 	}
 	if err != nil {
-		return withExitCode(exitBadArguments, err)
+		return cmdline.WithExitCode(cmdline.ExitBadArguments, err)
 	}
 	answers := w.start(context.Background(), what)
 	go func() {

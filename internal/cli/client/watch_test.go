@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -60,7 +61,7 @@ func TestInteractiveWatch(t *testing.T) {
 	// Every watch of the stream gets the progress notification.
 	expect("progress notify: 6", "progress notify: 6")
 	_ = input.Close()
-	if c := <-code; c != exitBadInput || !strings.Contains(problems.String(), "error reading watch request line: EOF") {
+	if c := <-code; c != cmdline.ExitBadInput || !strings.Contains(problems.String(), "error reading watch request line: EOF") {
 		t.Errorf("it exits with %d and says %s", c, problems.String())
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/client/pkg/v3/tlsutil"
 
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/tcpproxy"
 )
 
@@ -63,14 +63,14 @@ func startCommand() *cobra.Command {
 		Short: "Start the proxy",
 		Long: "Serves the API of the cluster at the endpoints. Watchers of the same keys share one watcher of the cluster; all else is passed " +
 			"on. /proxy/health and /proxy/metrics are about the proxy, /health and /metrics about the cluster.",
-		RunE: client.Action(func(cmd *cobra.Command, args []string) error {
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return client.BadArguments("grpc-proxy start takes no arguments, and got %q", args)
+				return cmdline.BadArguments("grpc-proxy start takes no arguments, and got %q", args)
 			}
 			if err := s.check(); err != nil {
 				return err
 			}
-			client.IgnoreBrokenPipe()
+			cmdline.IgnoreBrokenPipe()
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
 			return s.run(ctx)

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/lib/logqueue"
 )
 
@@ -32,14 +32,14 @@ func startCommand() *cobra.Command {
 		Short: "Start the gateway",
 		Long: "Listens for clients and passes each connection on to one of the endpoints, byte by byte. TLS stays between the client and " +
 			"the member, whose certificate must include the name that clients use for the gateway.",
-		RunE: client.Action(func(cmd *cobra.Command, args []string) error {
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return client.BadArguments("gateway start takes no arguments, and got %q", args)
+				return cmdline.BadArguments("gateway start takes no arguments, and got %q", args)
 			}
 			if pause <= 0 {
-				return client.BadArguments("--retry-delay is %v, but must be above 0", pause)
+				return cmdline.BadArguments("--retry-delay is %v, but must be above 0", pause)
 			}
-			client.IgnoreBrokenPipe()
+			cmdline.IgnoreBrokenPipe()
 			logger := logqueue.NewProduction(zap.InfoLevel)
 			defer func() { _ = logger.Sync() }()
 			endpoints, records, err := d.Find(logger)

@@ -1,0 +1,258 @@
+// Package keyfile reads and writes the files of the commands export and load.
+package keyfile
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+
+	"holdfast/internal/lib/charset"
+)
+
+// MaxBytes is the size limit of a file of export and load, which are held in memory.
+const MaxBytes = 64 << 20
+
+// File is the content of a file of export and load. JSON has the same fields as YAML:
+//
+//	prefix: /app/
+//	revision: 42
+//	keys:
+//	  /app/colour: blue
+//	  /app/icon: {base64: AAEC}
+//	base64Keys:          # keys that are not text
+//	  L2FwcC//: blue
+type File struct {
+	Prefix   string
+	Revision int64
+	Values   map[string]string
+}
+
+// IsText reports whether an editor can show and save s unchanged.
+func IsText(s string) bool {
+	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return unicode.IsControl(r) && !strings.ContainsRune("\t\r\n", r) })
+}
+
+// yamlText is a text with the style of YAML that editors keep: a block for plain lines, and quotes for anything unusual.
+type yamlText string
+
+// MarshalYAML implements yaml.Marshaler.
+func (t yamlText) MarshalYAML() (any, error) {
+	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: string(t)}
+	lines := strings.TrimSuffix(n.Value, "\n")
+	if lines == "" || lines == "<<" || lines != strings.TrimSpace(lines) || strings.Contains(lines, " \n") ||
+		strings.ContainsFunc(lines, func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) }) {
+		n.Style = yaml.DoubleQuotedStyle
+	}
+	return n, nil
+}
+
+// Encode returns the file as JSON or YAML, with its keys in order.
+func (f *File) Encode(asJSON bool) ([]byte, error) {
+	type binary struct {
+		Base64 string `json:"base64" yaml:"base64"`
+	}
+	file := struct {
+		Prefix     yamlText         `json:"prefix" yaml:"prefix"`
+		Revision   int64            `json:"revision" yaml:"revision"`
+		Keys       map[yamlText]any `json:"keys" yaml:"keys"`
+		Base64Keys map[yamlText]any `json:"base64Keys,omitempty" yaml:"base64Keys,omitempty"`
+	}{yamlText(f.Prefix), f.Revision, map[yamlText]any{}, map[yamlText]any{}}
+	for key, text := range f.Values {
+		var value any = yamlText(text)
+		if !IsText(text) {
+			value = binary{base64.StdEncoding.EncodeToString([]byte(text))}
+		}
+		if IsText(key) {
+			file.Keys[yamlText(key)] = value
+		} else {
+			file.Base64Keys[yamlText(base64.StdEncoding.EncodeToString([]byte(key)))] = value
+		}
+	}
+	var out bytes.Buffer
+	if asJSON {
+		encoder := json.NewEncoder(&out)
+		encoder.SetEscapeHTML(false)
+		encoder.SetIndent("", "  ")
+		err := encoder.Encode(file)
+		return out.Bytes(), err
+	}
+	encoder := yaml.NewEncoder(&out)
+	encoder.SetIndent(2)
+	err := errors.Join(encoder.Encode(file), encoder.Close())
+	return out.Bytes(), err
+}
+
+// ReadText reads a file of at most limit bytes that any editor has saved.
+func ReadText(path string, limit int64) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	return ReadAllText(file, limit)
+}
+
+// ReadAllText is like ReadText, for a stream.
+func ReadAllText(r io.Reader, limit int64) ([]byte, error) {
+	text, err := io.ReadAll(io.LimitReader(charset.NewReader(r), limit+1))
+	switch {
+	case err != nil:
+		return nil, err
+	case int64(len(text)) > limit:
+		return nil, fmt.Errorf("it is larger than %d MiB", limit>>20)
+	case !utf8.Valid(text):
+		return nil, errors.New("it is not UTF-8 or UTF-16: save it as UTF-8")
+	}
+	return text, nil
+}
+
+// Parse reads JSON or YAML. Every value is the text that was typed, also if it looks like a number.
+func Parse(text []byte) (*File, error) {
+	root, err := parseDocument(text)
+	if err != nil {
+		return nil, err
+	}
+	f := &File{Values: map[string]string{}}
+	fields, err := fieldsOf(root)
+	if err != nil {
+		return nil, err
+	}
+	if fields["prefix"] == nil || fields["prefix"].Kind != yaml.ScalarNode || fields["keys"] == nil {
+		return nil, errors.New(`it needs the fields "prefix" and "keys", as "holdfast export" writes them`)
+	}
+	if f.Prefix = fields["prefix"].Value; fields["prefix"].Tag == "!!null" { // --delete would take it for all keys
+		return nil, errors.New(`the prefix is missing; write "" for all keys`)
+	}
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		switch name {
+		case "prefix", "revision":
+		case "keys", "base64Keys":
+			err = f.add(fields[name], name == "base64Keys")
+		default:
+			err = fmt.Errorf("line %d: the field %q is unknown; keys must be indented below \"keys\"", fields[name].Line, name)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return f, nil
+}
+
+// add adds the keys and values of a mapping.
+func (f *File) add(mapping *yaml.Node, encoded bool) error {
+	fields, err := fieldsOf(mapping)
+	if err != nil {
+		return err
+	}
+	for _, key := range slices.Sorted(maps.Keys(fields)) {
+		n := fields[key]
+		var badKey, badValue error
+		if encoded {
+			key, badKey = decodeBase64(key)
+		}
+		value := n.Value
+		switch {
+		case n.Kind == yaml.MappingNode && len(n.Content) == 2 && n.Content[0].Value == "base64" && n.Content[1].Kind == yaml.ScalarNode && n.Content[1].Tag != "!!null":
+			value, badValue = decodeBase64(n.Content[1].Value)
+		case n.Tag == "!!binary":
+			value, badValue = decodeBase64(value)
+		case n.Kind != yaml.ScalarNode || n.Style&yaml.TaggedStyle != 0 || n.Tag == "!!null": // such as #00ff00, which is a comment
+			badValue = errors.New("a value must be a text or {base64: TEXT}; put it in quotes, also if it is empty or begins with #")
+		}
+		if _, twice := f.Values[key]; twice {
+			badKey = errors.New("it is there twice")
+		} else if key == "" || !strings.HasPrefix(key, f.Prefix) {
+			badKey = fmt.Errorf("it must begin with the prefix %q, and must not be empty", f.Prefix)
+		}
+		if err := errors.Join(badKey, badValue); err != nil {
+			return fmt.Errorf("line %d: the key %q: %w", n.Line, key, err)
+		}
+		f.Values[key] = value
+	}
+	return nil
+}
+
+func decodeBase64(text string) (string, error) {
+	b, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(text), ""))
+	return string(b), err
+}
+
+// fieldsOf returns the values of a mapping by their names.
+func fieldsOf(n *yaml.Node) (map[string]*yaml.Node, error) {
+	if n.Kind != yaml.MappingNode {
+		return nil, fmt.Errorf("line %d: expected names with values, or {} for none", n.Line)
+	}
+	fields := map[string]*yaml.Node{}
+	for pair := range slices.Chunk(n.Content, 2) {
+		name, value := pair[0], pair[1]
+		if name.Kind != yaml.ScalarNode || fields[name.Value] != nil {
+			return nil, fmt.Errorf("line %d: the name %q is there twice, or is not a text", name.Line, name.Value)
+		}
+		if fields[name.Value] = value; value.Alias != nil {
+			fields[name.Value] = value.Alias
+		}
+	}
+	return fields, nil
+}
+
+// parseDocument parses one document of JSON or YAML. The YAML library refuses some of JSON's escapes.
+func parseDocument(text []byte) (*yaml.Node, error) {
+	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
+		if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage))); ok {
+			return nil, fmt.Errorf("line %d: %w", 1+bytes.Count(text[:syntax.Offset], []byte("\n")), syntax)
+		}
+		r := jsonReader{Decoder: json.NewDecoder(bytes.NewReader(text)), text: text, line: 1}
+		r.UseNumber()
+		return r.node(), nil
+	}
+	var first, second yaml.Node
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	err := decoder.Decode(&first)
+	switch {
+	case errors.Is(err, io.EOF):
+		return nil, errors.New("it is empty")
+	case err != nil:
+		return nil, err
+	case !errors.Is(decoder.Decode(&second), io.EOF):
+		return nil, errors.New("it has more than one document")
+	}
+	return first.Content[0], nil
+}
+
+// jsonReader converts valid JSON to the nodes of YAML.
+type jsonReader struct {
+	*json.Decoder
+	text   []byte
+	offset int64 // up to which line counts
+	line   int
+}
+
+func (r *jsonReader) node() *yaml.Node {
+	token, _ := r.Token() // the text is valid
+	r.line, r.offset = r.line+bytes.Count(r.text[r.offset:r.InputOffset()], []byte("\n")), r.InputOffset()
+	n := &yaml.Node{Kind: yaml.ScalarNode, Value: fmt.Sprint(token), Line: r.line}
+	switch token {
+	case nil:
+		n.Tag = "!!null"
+	case json.Delim('{'), json.Delim('['):
+		if n.Kind = yaml.MappingNode; token == json.Delim('[') {
+			n.Kind = yaml.SequenceNode
+		}
+		for r.More() {
+			n.Content = append(n.Content, r.node())
+		}
+		_, _ = r.Token()
+	}
+	return n
+}

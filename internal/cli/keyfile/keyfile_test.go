@@ -1,0 +1,90 @@
+package keyfile
+
+import (
+	"bytes"
+	"encoding/binary"
+	"maps"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"unicode/utf16"
+
+	"holdfast/internal/testkit/servertest"
+)
+
+// TestKeyFileRoundTrip: any keys and values come back exactly, from both formats, however an editor has saved the file.
+func TestKeyFileRoundTrip(t *testing.T) {
+	r := rand.New(rand.NewPCG(servertest.Seed(t), 0))
+	editors := map[string]func(string) []byte{
+		"unchanged":       func(s string) []byte { return []byte(s) },
+		"Windows":         func(s string) []byte { return []byte("\ufeff" + strings.ReplaceAll(s, "\n", "\r\n")) },
+		"trimming blanks": func(s string) []byte { return []byte(strings.ReplaceAll(s, " \n", "\n")) },
+		"PowerShell": func(s string) []byte {
+			b, _ := binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune("\ufeff"+s)))
+			return b
+		},
+	}
+	for i := range 1500 {
+		want := File{Values: map[string]string{}}
+		for range r.IntN(5) {
+			want.Values[servertest.AwkwardText(r)] = servertest.AwkwardText(r)
+		}
+		delete(want.Values, "")
+		written, err := want.Encode(i%3 == 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name, save := range editors {
+			text, err := ReadAllText(bytes.NewReader(save(string(written))), MaxBytes)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, err := Parse(text); err != nil || !maps.Equal(got.Values, want.Values) {
+				t.Fatalf("%s: got %+v, %v; want %q from\n%s", name, got, err, want.Values, written)
+			}
+		}
+	}
+}
+
+func TestKeyFileAsTyped(t *testing.T) {
+	for text, want := range map[string]string{
+		"prefix: /\nkeys:\n  /a: 010":                              "010",
+		"prefix: /\nkeys:\n  /a: yes # on":                         "yes",
+		"prefix: /\nkeys:\n  /a: ''":                               "",
+		"prefix: /\nkeys:\n  /a: !!binary AAE=":                    "\x00\x01",
+		`{"prefix": "/", "keys": {"\/a": 1.50}}`:                   "1.50",
+		"{\t\"prefix\":\"\",\"keys\":{\"/a\":\"\\ud83d\\ude00\"}}": "😀",
+	} {
+		if got, err := Parse([]byte(text)); err != nil || len(got.Values) != 1 || got.Values["/a"] != want {
+			t.Errorf("%s: got %+v, %v", text, got, err)
+		}
+	}
+	for text, want := range map[string]string{
+		"":                                            "it is empty",
+		"prefix: /":                                   "needs the fields",
+		"prefix: /\nkeys:\n  /a: {base64: }":          "must be a text",
+		"prefix:\nkeys: {}":                           "the prefix is missing",
+		"prefix: /\nkeys:\n  /a: #00ff00":             "line 3: the key \"/a\": a value must be a text",
+		"prefix: /\nkeys:\n  /a: &x":                  "must be a text",
+		"prefix: /\nkeys:":                            "line 2: expected names",
+		"prefix: /\nkeys: {}\n/a: b":                  "line 3: the field \"/a\" is unknown",
+		"prefix: /\nkeys:\n  /a: 1\n  /a: 2":          "line 4: the name \"/a\" is there twice",
+		"prefix: /\nkeys:\n  a: 1":                    "must begin with the prefix",
+		"prefix: /\nkeys:\n  /a: {b: c}":              "must be a text",
+		"prefix: /\nkeys:\n  /a: !secret x":           "must be a text",
+		"prefix: /\nkeys:\n  /a: {base64: '?'}":       "illegal base64",
+		"prefix: /\nkeys: {}\n---\nprefix: /":         "more than one document",
+		"{\"prefix\":\"/\",\n\"keys\":{\"/a\":null}}": "line 2: the key \"/a\"",
+		"{\"prefix\":\"/\",\n\"keys\":{":              "line 2: unexpected end",
+	} {
+		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %s", text, err, want)
+		}
+	}
+}
+
+func FuzzKeyFile(f *testing.F) {
+	f.Add([]byte("prefix: /\nkeys:\n  /a: &x {base64: AA==}\n  /b: *x"))
+	f.Add([]byte(`{"prefix":"","keys":{"a":[1]}}`))
+	f.Fuzz(func(_ *testing.T, text []byte) { _, _ = Parse(text) })
+}

@@ -1,0 +1,29 @@
+// Package terminal fits the input and output of commands to a terminal: colours, escapes, tables, a progress line, and
+// prompts. Files and pipes get plain bytes.
+package terminal
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/mattn/go-isatty"
+	"github.com/spf13/cobra"
+)
+
+// PrintIfInteractive prints what a command is waiting for, so that a user at a terminal does not think that it hangs.
+func PrintIfInteractive(cmd *cobra.Command, format string, args ...any) {
+	if IsInteractive(cmd) {
+		fmt.Fprintf(cmd.ErrOrStderr(), format+"\n", args...)
+	}
+}
+
+// IsInteractive reports whether a user runs the command at a terminal, and not under the name of one of etcd's tools.
+func IsInteractive(cmd *cobra.Command) bool {
+	return IsHoldfast(cmd) && IsTerminal(cmd.InOrStdin()) && IsTerminal(cmd.ErrOrStderr())
+}
+
+// IsTerminal reports whether a stream is a terminal.
+func IsTerminal(stream any) bool {
+	f, ok := stream.(*os.File)
+	return ok && isatty.IsTerminal(f.Fd())
+}
