@@ -76,7 +76,7 @@ restored, its size, and the result of its last restore test. With a directory or
 			if err := client.RefuseKeyFlags(cmd, "a directory or bucket"); err != nil {
 				return err
 			}
-			return settings.ShowArchive(cmd)
+			return client.ShowArchive(settings, cmd)
 		case 1:
 			return t.showArchive(cmd, args[0], &keys, false)
 		}

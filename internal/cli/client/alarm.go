@@ -11,22 +11,23 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-func (f *program) alarmCommand() *cobra.Command {
+func alarmCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "alarm <subcommand>",
 		Short: "List the alarms of the cluster, or clear them",
 	}
-	cmd.AddCommand(f.alarmDisarmCommand())
+	cmd.AddCommand(alarmDisarmCommand(f))
 	return f.withRPCs(cmd, []rpc{
-		{"list", "List all alarms", 0, "alarm list command accepts no arguments", output.UsualFormats,
-			func(ctx context.Context, client *clientv3.Client, _ []string) (output.Reply, error) {
+		{use: "list", short: "List all alarms", formats: output.UsualFormats,
+			usage: "alarm list command accepts no arguments",
+			send: func(ctx context.Context, client *clientv3.Client, _ []string) (output.Reply, error) {
 				resp, err := client.AlarmList(ctx)
 				return output.AlarmReply((*pb.AlarmResponse)(resp)), err
 			}},
 	})
 }
 
-func (f *program) alarmDisarmCommand() *cobra.Command {
+func alarmDisarmCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "disarm",
 		Short: "Clear all alarms",

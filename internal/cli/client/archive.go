@@ -53,7 +53,7 @@ type archiveCheck struct {
 }
 
 // ShowArchive prints the state of the cluster's archive. The error says that something is wrong with it.
-func (s *Settings) ShowArchive(cmd *cobra.Command) error {
+func ShowArchive(s *Settings, cmd *cobra.Command) error {
 	c, err := s.program.connector(cmd)
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func (s *Settings) ShowArchive(cmd *cobra.Command) error {
 	if form != output.Simple && form != output.JSON {
 		return output.UnsupportedFormat(form)
 	}
-	state, err := c.archiveState(cmd)
+	state, err := fetchArchiveState(c, cmd)
 	if err != nil {
 		return err
 	}
@@ -78,8 +78,8 @@ func (s *Settings) ShowArchive(cmd *cobra.Command) error {
 	return err
 }
 
-// archiveState asks all members, and the one that writes the archive also for its contents.
-func (c *connector) archiveState(cmd *cobra.Command) (*archiveState, error) {
+// fetchArchiveState asks all members, and the one that writes the archive also for its contents.
+func fetchArchiveState(c *connector, cmd *cobra.Command) (*archiveState, error) {
 	endpoints, err := c.endpoints(true, clientv3.WithSerializable()) // also without a majority
 	if err != nil {
 		return nil, err

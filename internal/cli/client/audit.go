@@ -31,7 +31,7 @@ type auditFilter struct {
 	from                    time.Time
 }
 
-func (f *program) auditCommand() *cobra.Command {
+func auditCommand(f *program) *cobra.Command {
 	var o auditFilter
 	var follow bool
 	cmd := &cobra.Command{
@@ -56,7 +56,7 @@ If lines are damaged or missing, the others are shown, and the command exits wit
 					return err
 				}
 			}
-			show, err := f.auditPrinter(cmd)
+			show, err := auditPrinter(f, cmd)
 			if err != nil {
 				return err
 			}
@@ -86,7 +86,7 @@ If lines are damaged or missing, the others are shown, and the command exits wit
 			if len(args) == 1 {
 				return readAuditFile(ctx, cmd, args[0], follow, visit)
 			}
-			_, err = c.auditLines(ctx, c.spec.Endpoints, &holdfastpb.AuditRequest{Follow: follow}, visit)
+			_, err = auditLines(ctx, c, c.spec.Endpoints, &holdfastpb.AuditRequest{Follow: follow}, visit)
 			if follow && ctx.Err() != nil {
 				return nil
 			}
@@ -99,7 +99,7 @@ If lines are damaged or missing, the others are shown, and the command exits wit
 	flags.StringVar(&o.kind, "kind", "", "only this method, or refused")
 	flags.StringVar(&o.since, "since", "", "only what is newer than this `time`: 17:03, \"2026-01-31 17:00:05\", or 30m or 7d for that long ago")
 	flags.BoolVar(&follow, "follow", false, "keep printing new lines as they are written")
-	cmd.AddCommand(f.auditVerifyCommand())
+	cmd.AddCommand(auditVerifyCommand(f))
 	return cmd
 }
 
@@ -133,7 +133,7 @@ func (o *auditFilter) matches(l *auditlog.Line) bool {
 }
 
 // auditPrinter returns a function that prints a line in the chosen format.
-func (f *program) auditPrinter(cmd *cobra.Command) (func(l *auditlog.Line, text []byte) error, error) {
+func auditPrinter(f *program, cmd *cobra.Command) (func(l *auditlog.Line, text []byte) error, error) {
 	out := terminal.SafeStdout(cmd)
 	switch f.globals.WriteOut {
 	case output.JSON:
@@ -205,7 +205,7 @@ func readAuditFile(ctx context.Context, cmd *cobra.Command, path string, follow 
 }
 
 // auditLines passes each line of a member's audit file to visit. It returns the first response, which has no lines.
-func (c *connector) auditLines(ctx context.Context, endpoints []string, request *holdfastpb.AuditRequest, visit func(text []byte) error) (*holdfastpb.AuditResponse, error) {
+func auditLines(ctx context.Context, c *connector, endpoints []string, request *holdfastpb.AuditRequest, visit func(text []byte) error) (*holdfastpb.AuditResponse, error) {
 	client, err := c.open(endpoints...)
 	if err != nil {
 		return nil, err

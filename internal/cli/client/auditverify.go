@@ -14,7 +14,7 @@ import (
 	"holdfast/internal/holdfastpb"
 )
 
-func (f *program) auditVerifyCommand() *cobra.Command {
+func auditVerifyCommand(f *program) *cobra.Command {
 	return &cobra.Command{
 		Use:   "verify [file]",
 		Short: "Find lines of an audit file that were altered, removed or inserted",
@@ -44,7 +44,7 @@ It exits with 0 if every line is as it was written, and with 1 if one is not, if
 				}
 				var checker auditlog.Checker
 				if cmd.Flags().Changed("endpoints") {
-					if checker.Marks, err = c.marksOf(ctx, path); err != nil {
+					if checker.Marks, err = marksOf(ctx, c, path); err != nil {
 						return err
 					}
 				}
@@ -54,7 +54,7 @@ It exits with 0 if every line is as it was written, and with 1 if one is not, if
 				printAuditCheck(cmd, path, &checker)
 				return nil
 			}
-			return c.verifyMembers(ctx, cmd)
+			return verifyMembers(ctx, c, cmd)
 		}),
 	}
 }
@@ -77,11 +77,11 @@ func (m auditMarks) add(r *holdfastpb.AuditResponse) error {
 	return nil
 }
 
-// marks returns the hashes that the endpoints store, and the members to which the endpoints belong.
-func (c *connector) marks(ctx context.Context) (known auditMarks, members []uint64, err error) {
+// fetchMarks returns the hashes that the endpoints store, and the members to which the endpoints belong.
+func fetchMarks(ctx context.Context, c *connector) (known auditMarks, members []uint64, err error) {
 	known = auditMarks{}
 	for _, endpoint := range c.spec.Endpoints {
-		first, err := c.auditLines(ctx, []string{endpoint}, &holdfastpb.AuditRequest{OnlyMarks: true}, nil)
+		first, err := auditLines(ctx, c, []string{endpoint}, &holdfastpb.AuditRequest{OnlyMarks: true}, nil)
 		if err == nil {
 			err = known.add(first)
 		}
@@ -94,8 +94,8 @@ func (c *connector) marks(ctx context.Context) (known auditMarks, members []uint
 }
 
 // marksOf returns the hashes that the cluster stores of the member that has written a file.
-func (c *connector) marksOf(ctx context.Context, path string) (map[uint64]auditlog.Chain, error) {
-	known, members, err := c.marks(ctx)
+func marksOf(ctx context.Context, c *connector, path string) (map[uint64]auditlog.Chain, error) {
+	known, members, err := fetchMarks(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -114,15 +114,15 @@ func (c *connector) marksOf(ctx context.Context, path string) (map[uint64]auditl
 }
 
 // verifyMembers checks the audit file of each endpoint against its own hashes and the marks that the endpoints know.
-func (c *connector) verifyMembers(ctx context.Context, cmd *cobra.Command) error {
-	known, members, err := c.marks(ctx)
+func verifyMembers(ctx context.Context, c *connector, cmd *cobra.Command) error {
+	known, members, err := fetchMarks(ctx, c)
 	if err != nil {
 		return err
 	}
 	var failures error
 	for i, endpoint := range c.spec.Endpoints {
 		checker := auditlog.Checker{Marks: known[members[i]]}
-		_, err := c.auditLines(ctx, []string{endpoint}, &holdfastpb.AuditRequest{}, func(text []byte) error {
+		_, err := auditLines(ctx, c, []string{endpoint}, &holdfastpb.AuditRequest{}, func(text []byte) error {
 			return checker.Add(bytes.TrimSuffix(text, []byte("\n")))
 		})
 		if err == nil {

@@ -14,7 +14,7 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-func (f *program) authCommand() *cobra.Command {
+func authCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "auth <subcommand>",
 		Short: "Enable or disable authentication",
@@ -23,23 +23,24 @@ func (f *program) authCommand() *cobra.Command {
 As long as authentication is not enabled, everybody may do everything. To enable it there must be a user root who
 has the role root; "auth enable" creates that role and grants it to that user if necessary.`,
 	}
-	cmd.AddCommand(f.authEnableCommand(), f.authDisableCommand())
+	cmd.AddCommand(authEnableCommand(f), authDisableCommand(f))
 	return f.withRPCs(cmd, []rpc{
-		{"status", "Show whether authentication is enabled", 0, "auth status command does not accept any arguments", output.WithProtobuf,
-			func(ctx context.Context, client *clientv3.Client, _ []string) (output.Reply, error) {
+		{use: "status", short: "Show whether authentication is enabled", formats: output.WithProtobuf,
+			usage: "auth status command does not accept any arguments",
+			send: func(ctx context.Context, client *clientv3.Client, _ []string) (output.Reply, error) {
 				resp, err := client.AuthStatus(ctx)
 				return output.AuthStatusReply((*pb.AuthStatusResponse)(resp)), err
 			}},
 	})
 }
 
-func (f *program) authEnableCommand() *cobra.Command {
+func authEnableCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{Use: "enable", Short: "Enable authentication"}
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 0 {
 			return cmdline.BadArguments("auth enable command does not accept any arguments")
 		}
-		return f.setAuthEnabled(cmd, "Authentication Enabled", func(ctx context.Context, client *clientv3.Client) error {
+		return setAuthEnabled(f, cmd, "Authentication Enabled", func(ctx context.Context, client *clientv3.Client) error {
 			for {
 				_, err := client.AuthEnable(ctx)
 				if !errors.Is(err, rpctypes.ErrRootRoleNotExist) {
@@ -57,7 +58,7 @@ func (f *program) authEnableCommand() *cobra.Command {
 	return cmd
 }
 
-func (f *program) authDisableCommand() *cobra.Command {
+func authDisableCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{Use: "disable", Short: "Disable authentication"}
 	cmdline.AddYesFlag(cmd)
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
@@ -67,7 +68,7 @@ func (f *program) authDisableCommand() *cobra.Command {
 		if err := cmdline.Confirm(cmd, "Everybody who reaches the cluster can then read and write everything. Continue?"); err != nil {
 			return err
 		}
-		return f.setAuthEnabled(cmd, "Authentication Disabled", func(ctx context.Context, client *clientv3.Client) error {
+		return setAuthEnabled(f, cmd, "Authentication Disabled", func(ctx context.Context, client *clientv3.Client) error {
 			_, err := client.AuthDisable(ctx)
 			return err
 		})
@@ -76,7 +77,7 @@ func (f *program) authDisableCommand() *cobra.Command {
 }
 
 // setAuthEnabled calls do and prints done, which is the same in every format.
-func (f *program) setAuthEnabled(cmd *cobra.Command, done string, do func(context.Context, *clientv3.Client) error) error {
+func setAuthEnabled(f *program, cmd *cobra.Command, done string, do func(context.Context, *clientv3.Client) error) error {
 	c, err := f.connector(cmd)
 	if err != nil {
 		return err

@@ -34,7 +34,7 @@ type backupOptions struct {
 	keys      KeyFlags
 }
 
-func (f *program) backupCommand() *cobra.Command {
+func backupCommand(f *program) *cobra.Command {
 	var o backupOptions
 	cmd := &cobra.Command{
 		Use:   "backup <directory>",
@@ -81,7 +81,7 @@ was interrupted, and with 6 if another run is writing into the directory.`,
 			}
 			ctx, stop := c.commandContext(cmd)
 			defer stop()
-			err = c.backup(ctx, cmd, path, o)
+			err = takeBackup(ctx, c, cmd, path, o)
 			if _, known := errors.AsType[*cmdline.Error](err); known || err == nil {
 				return err
 			}
@@ -115,9 +115,9 @@ was interrupted, and with 6 if another run is writing into the directory.`,
 // exitInUse is the exit code if another run is writing into the directory.
 const exitInUse = 6
 
-// backup writes one backup into the directory at path, incremental if its last file can be continued, and
+// takeBackup writes one backup into the directory at path, incremental if its last file can be continued, and
 // then prunes by --keep.
-func (c *connector) backup(ctx context.Context, cmd *cobra.Command, path string, o backupOptions) (err error) {
+func takeBackup(ctx context.Context, c *connector, cmd *cobra.Command, path string, o backupOptions) (err error) {
 	keys, err := o.keys.Open()
 	if err != nil {
 		return err
@@ -278,20 +278,6 @@ func (r *backupReceiver) receive(ctx context.Context, client *clientv3.Client, s
 		return errors.New("the server has sent nothing")
 	}
 	return nil
-}
-
-// statusError is the error of a call with only the server's text.
-type statusError struct{ status *status.Status }
-
-func (p statusError) Error() string              { return p.status.Message() }
-func (p statusError) GRPCStatus() *status.Status { return p.status }
-
-// plainError returns the error of ctx if that has ended, and otherwise err without gRPC's prefix in its text.
-func plainError(ctx context.Context, err error) error {
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	return statusError{status.Convert(err)}
 }
 
 // writeChunk writes one chunk. The first message also describes the backup.

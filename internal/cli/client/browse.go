@@ -3,9 +3,11 @@ package client
 import (
 	"context"
 	"errors"
+	"io"
 
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -50,4 +52,18 @@ func (c *connector) withClient(cmd *cobra.Command, do func(context.Context, *cli
 		return err
 	}
 	return &cmdline.Error{Code: cmdline.ExitFailed, Err: plainError(ctx, err), Hint: c.hint(err, c.spec.Endpoints, c.timeout)}
+}
+
+// receiveAll passes each message of stream to visit. err is the error of the call that has opened stream.
+func receiveAll[T any](stream grpc.ServerStreamingClient[T], err error, visit func(*T) error) error {
+	for err == nil {
+		var part *T
+		if part, err = stream.Recv(); err == nil {
+			err = visit(part)
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
 }

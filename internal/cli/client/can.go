@@ -40,7 +40,7 @@ func (p permissionResult) sentence() string {
 	return "no"
 }
 
-func (f *program) canCommand() *cobra.Command {
+func canCommand(f *program) *cobra.Command {
 	var prefix, fromKey bool
 	cmd := &cobra.Command{
 		Use:   "can <user> read|write <key> [range_end]",

@@ -43,17 +43,17 @@ type checkLoad struct {
 	duration      time.Duration
 }
 
-func (f *program) checkCommand() *cobra.Command {
+func checkCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check <subcommand>",
 		Short: "Test the cluster's performance and memory use: perf, datascale",
 	}
-	cmd.AddCommand(f.checkPerfCommand(), f.checkDatascaleCommand())
+	cmd.AddCommand(checkPerfCommand(f), checkDatascaleCommand(f))
 	return cmd
 }
 
 // withCheck adds the flags of a check to cmd, and lets it call run with the clients of the chosen load.
-func (f *program) withCheck(cmd *cobra.Command, prefix string, loads map[string]checkLoad, run func(*checker, context.Context) error) *cobra.Command {
+func withCheck(f *program, cmd *cobra.Command, prefix string, loads map[string]checkLoad, run func(*checker, context.Context) error) *cobra.Command {
 	c, flags := &checker{}, cmd.Flags()
 	load := flags.String("load", "s", "how much to write: s(mall), m(edium), l(arge) or xl(arge)")
 	flags.StringVar(&c.prefix, "prefix", prefix, "prefix of the test keys; all keys with this prefix are deleted at the end")

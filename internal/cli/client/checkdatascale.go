@@ -27,8 +27,8 @@ var scaleLoads = map[string]checkLoad{
 
 const scaleKeyBytes, scaleValueBytes = 512, 512
 
-func (f *program) checkDatascaleCommand() *cobra.Command {
-	return f.withCheck(&cobra.Command{
+func checkDatascaleCommand(f *program) *cobra.Command {
+	return withCheck(f, &cobra.Command{
 		Use:   "datascale",
 		Short: "Write many keys and report how much memory they take in the first endpoint",
 		Long: `Write many keys of 1 KiB and report how much memory they take in the first endpoint: small 10,000 by 50 clients, medium
@@ -41,7 +41,7 @@ func (c *checker) datascale(ctx context.Context) error {
 	if err := c.checkPrefixEmpty(ctx, ""); err != nil {
 		return err
 	}
-	before, err := c.from.residentMemory(ctx)
+	before, err := residentMemory(ctx, c.from)
 	if err != nil {
 		return memoryFailed(c.out, err, "before")
 	}
@@ -50,7 +50,7 @@ func (c *checker) datascale(ctx context.Context) error {
 	m := c.write(ctx, scaleKeyBytes, scaleValueBytes, func(n int) bool { return n < c.keys }, func(done int) string {
 		return fmt.Sprintf("%d of %d keys", done, c.keys)
 	})
-	after, err := c.from.residentMemory(context.WithoutCancel(ctx))
+	after, err := residentMemory(context.WithoutCancel(ctx), c.from)
 	if err := errors.Join(err, c.cleanUp()); err != nil {
 		if _, ok := errors.AsType[*cmdline.Error](err); ok {
 			return err
@@ -76,7 +76,7 @@ func memoryFailed(s *terminal.Writer, err error, when string) error {
 const memoryMetric = "process_resident_memory_bytes"
 
 // residentMemory returns the memory of the first endpoint's process.
-func (c *connector) residentMemory(ctx context.Context) (float64, error) {
+func residentMemory(ctx context.Context, c *connector) (float64, error) {
 	endpoint := c.spec.Endpoints[0]
 	if !strings.HasPrefix(endpoint, "http://") && !strings.HasPrefix(endpoint, "https://") {
 		endpoint = "http://" + endpoint

@@ -28,8 +28,8 @@ const (
 	perfKeyBytes, perfValueBytes = 256, 1024
 )
 
-func (f *program) checkPerfCommand() *cobra.Command {
-	return f.withCheck(&cobra.Command{
+func checkPerfCommand(f *program) *cobra.Command {
+	return withCheck(f, &cobra.Command{
 		Use:   "perf",
 		Short: "Write for a minute at a fixed rate and report whether the cluster keeps up",
 		Long: `Write for a minute at a fixed rate and report whether the cluster keeps up: small 150 writes a second by 50 clients, medium

@@ -33,20 +33,12 @@ import (
 // setting for the whole process.
 var allowPrefixes = sync.OnceFunc(func() { cobra.EnablePrefixMatching = true })
 
-// program has the state that all client commands of one process share.
-type program struct {
-	version   Version
-	globals   *globals
-	archives  []OpenArchive                 // one, or none if the program reads no archives
-	connected map[*cobra.Command]*connector // so that a command that needs one twice asks for a password once
-}
-
 // Commands returns new client commands. Each has the client's flags, so that the root command can have other flags.
 func Commands(v Version, archives ...OpenArchive) []*cobra.Command {
 	f := &program{version: v, globals: &globals{}, archives: archives}
-	commands := append(f.commands(), f.lsCommand(), f.findCommand(), f.duCommand(), f.topCommand(), f.canCommand(), f.historyCommand(), f.undeleteCommand(), f.backupCommand(), f.verifyCommand(), f.followCommand(), f.auditCommand(), f.upgradeCommand(), f.manCommand(),
-		f.editCommand(), f.exportCommand(), f.loadCommand(), f.contextCommand())
-	f.addCompletions(commands)
+	commands := append(etcdctlCommands(f), lsCommand(f), findCommand(f), duCommand(f), topCommand(f), canCommand(f), historyCommand(f), undeleteCommand(f), backupCommand(f), verifyCommand(f), followCommand(f), auditCommand(f), upgradeCommand(f), manCommand(f),
+		editCommand(f), exportCommand(f), loadCommand(f), f.contextCommand())
+	addCompletions(f, commands)
 	for _, c := range commands {
 		if cmdline.NeedsCluster(c) {
 			f.globals.addTo(c, c.PersistentFlags())
@@ -82,7 +74,7 @@ func Main(v Version, args []string, stdin io.Reader, stdout, stderr io.Writer) i
 	}
 	f.globals.registerEtcdctl(root.PersistentFlags())
 	cmdline.CompleteWith(root, "write-out", output.Formats...)
-	root.AddCommand(f.commands()...)
+	root.AddCommand(etcdctlCommands(f)...)
 	root.SetUsageFunc(cmdline.Usage)
 	root.SetFlagErrorFunc(cmdline.BadFlag)
 	root.SetArgs(args)
@@ -93,32 +85,32 @@ func Main(v Version, args []string, stdin io.Reader, stdout, stderr io.Writer) i
 	return cmdline.ExitCode(root.Execute())
 }
 
-// commands returns the commands that etcdctl has, too.
-func (f *program) commands() []*cobra.Command {
+// etcdctlCommands returns the commands that etcdctl has, too.
+func etcdctlCommands(f *program) []*cobra.Command {
 	return []*cobra.Command{
-		f.getCommand(),
-		f.putCommand(),
-		f.delCommand(),
-		f.txnCommand(),
-		f.compactionCommand(),
-		f.leaseCommand(),
-		f.lockCommand(),
-		f.electCommand(),
-		f.watchCommand(),
-		f.endpointCommand(),
-		f.memberCommand(),
-		f.moveLeaderCommand(),
-		f.alarmCommand(),
-		f.defragCommand(),
-		f.downgradeCommand(),
-		f.snapshotCommand(),
-		f.mirrorCommand(),
-		f.checkCommand(),
-		f.authCommand(),
-		f.userCommand(),
-		f.roleCommand(),
-		f.versionCommand(),
-		f.optionsCommand(),
-		f.completionCommand(),
+		getCommand(f),
+		putCommand(f),
+		delCommand(f),
+		txnCommand(f),
+		compactionCommand(f),
+		leaseCommand(f),
+		lockCommand(f),
+		electCommand(f),
+		watchCommand(f),
+		endpointCommand(f),
+		memberCommand(f),
+		moveLeaderCommand(f),
+		alarmCommand(f),
+		defragCommand(f),
+		downgradeCommand(f),
+		snapshotCommand(f),
+		mirrorCommand(f),
+		checkCommand(f),
+		authCommand(f),
+		userCommand(f),
+		roleCommand(f),
+		versionCommand(f),
+		optionsCommand(f),
+		completionCommand(f),
 	}
 }

@@ -51,7 +51,7 @@ func TestSettingsPrecedence(t *testing.T) {
 			t.Setenv("HOLDFASTCTL_WRITE_OUT", c.holdfast)
 			t.Setenv("ETCDCTL_WRITE_OUT", c.etcdctl)
 			f := &program{globals: &globals{}}
-			cmd := f.getCommand()
+			cmd := getCommand(f)
 			f.globals.register(cmd.PersistentFlags())
 			if c.flag != "" {
 				if err := cmd.ParseFlags([]string{"--write-out", c.flag}); err != nil {
@@ -222,7 +222,7 @@ func TestCompletion(t *testing.T) {
 // TestShowSettingsHidesSecrets: --debug prints the settings without secrets.
 func TestShowSettingsHidesSecrets(t *testing.T) {
 	f := &program{globals: &globals{}}
-	cmd := f.getCommand()
+	cmd := getCommand(f)
 	f.globals.register(cmd.PersistentFlags())
 	if err := cmd.ParseFlags([]string{"--user", "ada:secret1", "--password", "secret2", "--auth-jwt-token", "secret3"}); err != nil {
 		t.Fatal(err)

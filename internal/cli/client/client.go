@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/grpclog"
+	"google.golang.org/grpc/status"
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/output"
@@ -308,3 +309,37 @@ func askPassword(stdin io.Reader, stderr io.Writer) (string, error) {
 	}
 	return password, err
 }
+
+// statusError is the error of a call with only the server's text.
+type statusError struct{ status *status.Status }
+
+// plainError returns the error of ctx if that has ended, and otherwise err without gRPC's prefix in its text.
+func plainError(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return statusError{status.Convert(err)}
+}
+
+// endpoints returns the given endpoints. With cluster, it returns the client URLs of all members instead.
+func (c *connector) endpoints(cluster bool, options ...clientv3.OpOption) ([]string, error) {
+	if !cluster {
+		return c.spec.Endpoints, nil
+	}
+	var all []string
+	err := c.request(func(ctx context.Context, client *clientv3.Client) error {
+		resp, err := client.MemberList(ctx, options...)
+		if err != nil {
+			return fmt.Errorf("failed to fetch endpoints from etcd cluster member list: %w", err)
+		}
+		for _, member := range resp.Members {
+			all = append(all, member.ClientURLs...)
+		}
+		return nil
+	})
+	return all, err
+}
+
+func (p statusError) Error() string { return p.status.Message() }
+
+func (p statusError) GRPCStatus() *status.Status { return p.status }

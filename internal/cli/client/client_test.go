@@ -53,3 +53,14 @@ func TestReconnectsEverySecond(t *testing.T) {
 		t.Errorf("the client has tried %d times in two minutes", n)
 	}
 }
+
+func TestWithPort(t *testing.T) {
+	for endpoint, want := range map[string]string{
+		"10.0.0.1": "10.0.0.1:2379", "db": "db:2379", "https://db/": "https://db:2379", "::1": "[::1]:2379", "http://[::1]": "http://[::1]:2379",
+		"db:1": "", "[::1]:1": "", "http://[::1]:1": "", "unix:///run/s": "", "unix:s": "", "dns:///db": "", "": "",
+	} {
+		if got := withPort(endpoint); got != want && (want != "" || got != endpoint) {
+			t.Errorf("%q became %q", endpoint, got)
+		}
+	}
+}

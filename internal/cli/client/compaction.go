@@ -18,7 +18,7 @@ import (
 	"holdfast/internal/lib/timetext"
 )
 
-func (f *program) compactionCommand() *cobra.Command {
+func compactionCommand(f *program) *cobra.Command {
 	var physical bool
 	cmd := &cobra.Command{
 		Use:   "compaction <revision | duration>",
@@ -53,7 +53,7 @@ times of the revisions since its start, and of those in its archive.`,
 			opts = append(opts, clientv3.WithCompactPhysical())
 		}
 		if !keepFrom.IsZero() {
-			rev, err = c.revisionAt(cmd, keepFrom)
+			rev, err = revisionAt(c, cmd, keepFrom)
 		}
 		if err == nil {
 			err = c.request(func(ctx context.Context, client *clientv3.Client) error {
@@ -73,7 +73,7 @@ times of the revisions since its start, and of those in its archive.`,
 }
 
 // revisionAt returns the revision that the cluster had at a time.
-func (c *connector) revisionAt(cmd *cobra.Command, at time.Time) (revision int64, err error) {
+func revisionAt(c *connector, cmd *cobra.Command, at time.Time) (revision int64, err error) {
 	err = c.withExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
 		ctx, cancel := context.WithTimeout(ctx, c.timeout)
 		defer cancel()

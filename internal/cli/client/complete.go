@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -22,17 +21,17 @@ const (
 )
 
 // addCompletions lets a shell complete the first argument of the commands that take a key or a member.
-func (f *program) addCompletions(commands []*cobra.Command) {
+func addCompletions(f *program, commands []*cobra.Command) {
 	for _, c := range commands {
 		switch {
 		case slices.Contains([]string{"get", "put", "del", "watch", "edit", "export", "ls", "du", "history", "undelete"}, c.Name()):
-			c.ValidArgsFunction = f.completeFrom(keysAfter)
+			c.ValidArgsFunction = completeFrom(f, keysAfter)
 		case c.Name() == "move-leader":
-			c.ValidArgsFunction = f.completeFrom(memberNames)
+			c.ValidArgsFunction = completeFrom(f, memberNames)
 		case c.Name() == "member":
 			for _, sub := range c.Commands() {
 				if sub.Name() != "add" && sub.Name() != "list" {
-					sub.ValidArgsFunction = f.completeFrom(memberNames)
+					sub.ValidArgsFunction = completeFrom(f, memberNames)
 				}
 			}
 		}
@@ -40,7 +39,7 @@ func (f *program) addCompletions(commands []*cobra.Command) {
 }
 
 // completeFrom returns a completion that asks the cluster. It never asks for a password, and fails without a word.
-func (f *program) completeFrom(list func(ctx context.Context, client *clientv3.Client, typed string) []string) cobra.CompletionFunc {
+func completeFrom(f *program, list func(ctx context.Context, client *clientv3.Client, typed string) []string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) (found []string, directive cobra.ShellCompDirective) {
 		cmd.SetIn(strings.NewReader(""))
 		cmd.SetErr(io.Discard)
@@ -85,11 +84,4 @@ func memberNames(ctx context.Context, client *clientv3.Client, _ string) (found 
 		}
 	}
 	return found
-}
-
-func completeContexts(*cobra.Command, []string, string) (found []string, _ cobra.ShellCompDirective) {
-	if all, err := readContexts(contextsPath()); err == nil {
-		found = slices.DeleteFunc(slices.Sorted(maps.Keys(all.Saved)), func(name string) bool { return !contextName.MatchString(name) })
-	}
-	return found, cobra.ShellCompDirectiveNoFileComp
 }

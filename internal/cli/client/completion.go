@@ -9,7 +9,7 @@ import (
 	"holdfast/internal/cli/cmdline"
 )
 
-func (f *program) completionCommand() *cobra.Command {
+func completionCommand(f *program) *cobra.Command {
 	return &cobra.Command{
 		Use:   "completion [bash|zsh|fish|powershell]",
 		Short: "Print a shell completion script",

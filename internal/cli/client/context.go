@@ -250,3 +250,10 @@ func listContexts(cmd *cobra.Command, _ []string) error {
 	}
 	return terminal.PrintTextTable(cmd, []string{"current", "name", "endpoints", "identity"}, rows)
 }
+
+func completeContexts(*cobra.Command, []string, string) (found []string, _ cobra.ShellCompDirective) {
+	if all, err := readContexts(contextsPath()); err == nil {
+		found = slices.DeleteFunc(slices.Sorted(maps.Keys(all.Saved)), func(name string) bool { return !contextName.MatchString(name) })
+	}
+	return found, cobra.ShellCompDirectiveNoFileComp
+}

@@ -14,7 +14,7 @@ import (
 	"holdfast/internal/cli/terminal"
 )
 
-func (f *program) defragCommand() *cobra.Command {
+func defragCommand(f *program) *cobra.Command {
 	var cluster, purge bool
 	var wait time.Duration
 	cmd := &cobra.Command{

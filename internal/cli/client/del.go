@@ -30,7 +30,7 @@ func (d *delFlags) register(fs *pflag.FlagSet) {
 	fs.BoolVar(&d.asRange, "range", false, "two arguments mean a range of keys: do not wait before deleting it")
 }
 
-func (f *program) delCommand() *cobra.Command {
+func delCommand(f *program) *cobra.Command {
 	flags := &delFlags{}
 	cmd := &cobra.Command{
 		Use:   "del <key> [range_end]",

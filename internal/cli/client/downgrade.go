@@ -11,7 +11,7 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-func (f *program) downgradeCommand() *cobra.Command {
+func downgradeCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "downgrade <subcommand>",
 		Short: "Record a target version for etcd's downgrade procedure; nothing is converted",
@@ -21,14 +21,14 @@ Holdfast's own files do not depend on the version, so nothing is converted: the 
 "endpoint status". To go to etcd itself, restore a snapshot there.`,
 	}
 	cmd.AddCommand(
-		f.downgradeStep("validate", "validate <version>", "Check whether the cluster can be downgraded to a version", clientv3.DowngradeValidate),
-		f.downgradeStep("enable", "enable <version>", "Start a downgrade to a version", clientv3.DowngradeEnable),
-		f.downgradeStep("cancel", "cancel", "Cancel the downgrade", clientv3.DowngradeCancel),
+		downgradeStep(f, "validate", "validate <version>", "Check whether the cluster can be downgraded to a version", clientv3.DowngradeValidate),
+		downgradeStep(f, "enable", "enable <version>", "Start a downgrade to a version", clientv3.DowngradeEnable),
+		downgradeStep(f, "cancel", "cancel", "Cancel the downgrade", clientv3.DowngradeCancel),
 	)
 	return cmd
 }
 
-func (f *program) downgradeStep(step, use, short string, do clientv3.DowngradeAction) *cobra.Command {
+func downgradeStep(f *program, step, use, short string, do clientv3.DowngradeAction) *cobra.Command {
 	return &cobra.Command{
 		Use:   use,
 		Short: short,

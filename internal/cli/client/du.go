@@ -11,7 +11,7 @@ import (
 	"holdfast/internal/holdfastpb"
 )
 
-func (f *program) duCommand() *cobra.Command {
+func duCommand(f *program) *cobra.Command {
 	var delimiter, consistency string
 	var limit int64
 	cmd := &cobra.Command{

@@ -20,7 +20,7 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-func (f *program) editCommand() *cobra.Command {
+func editCommand(f *program) *cobra.Command {
 	return &cobra.Command{
 		Use:   "edit <key>",
 		Short: "Edit the value of a key in your editor",
@@ -37,7 +37,7 @@ the key meanwhile. The key keeps its lease. A final line break that the editor a
 			if f.globals.WriteOut != output.Simple && cmd.Flags().Changed("write-out") {
 				return output.UnsupportedFormat(f.globals.WriteOut)
 			}
-			return c.edit(cmd, args[0])
+			return editKey(c, cmd, args[0])
 		}),
 	}
 }
@@ -45,8 +45,8 @@ the key meanwhile. The key keeps its lease. A final line break that the editor a
 // fileExtension matches the end of a key from which an editor learns the syntax.
 var fileExtension = regexp.MustCompile(`\.[a-z]{1,8}$`)
 
-// edit edits a key in a temporary file. If the text cannot be saved, the file stays.
-func (c *connector) edit(cmd *cobra.Command, key string) error {
+// editKey edits a key in a temporary file. If the text cannot be saved, the file stays.
+func editKey(c *connector, cmd *cobra.Command, key string) error {
 	r, err := fetch(c, func(ctx context.Context, client *clientv3.Client) (*clientv3.GetResponse, error) {
 		return client.Get(ctx, key)
 	})

@@ -13,7 +13,7 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-func (f *program) electCommand() *cobra.Command {
+func electCommand(f *program) *cobra.Command {
 	var listen bool
 	cmd := &cobra.Command{
 		Use:   "elect <name> [proposal]",
@@ -35,7 +35,7 @@ With a proposal the command waits until it is elected, shows its key and proposa
 		case len(args) == 2 && listen:
 			return cmdline.BadArguments("proposal given but -l is set")
 		}
-		return f.untilSignal(cmd, func(ctx context.Context, client *clientv3.Client, p *output.Printer) error {
+		return untilSignal(f, cmd, func(ctx context.Context, client *clientv3.Client, p *output.Printer) error {
 			session, err := newSession(ctx, client, 0)
 			if err != nil {
 				return err

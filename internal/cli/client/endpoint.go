@@ -13,7 +13,7 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-func (f *program) endpointCommand() *cobra.Command {
+func endpointCommand(f *program) *cobra.Command {
 	var cluster bool
 	cmd := &cobra.Command{
 		Use:   "endpoint <subcommand>",
@@ -21,11 +21,11 @@ func (f *program) endpointCommand() *cobra.Command {
 	}
 	cmd.PersistentFlags().BoolVar(&cluster, "cluster", false, "ask all members of the cluster, found through the given endpoints")
 	cmd.PersistentFlags().Lookup("cluster").Annotations = map[string][]string{settingAnnotation: {"true"}}
-	cmd.AddCommand(f.endpointHealthCommand(&cluster), f.endpointStatusCommand(&cluster), f.endpointHashCommand(&cluster))
+	cmd.AddCommand(endpointHealthCommand(f, &cluster), endpointStatusCommand(f, &cluster), endpointHashCommand(f, &cluster))
 	return cmd
 }
 
-func (f *program) endpointStatusCommand(cluster *bool) *cobra.Command {
+func endpointStatusCommand(f *program, cluster *bool) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show the status of each endpoint",
@@ -52,7 +52,7 @@ term, Raft index, applied Raft index, errors, version to downgrade to, whether a
 	}
 }
 
-func (f *program) endpointHashCommand(cluster *bool) *cobra.Command {
+func endpointHashCommand(f *program, cluster *bool) *cobra.Command {
 	var rev int64
 	cmd := &cobra.Command{
 		Use:   "hashkv",
@@ -66,25 +66,6 @@ func (f *program) endpointHashCommand(cluster *bool) *cobra.Command {
 		})
 	})
 	return cmd
-}
-
-// endpoints returns the given endpoints. With cluster, it returns the client URLs of all members instead.
-func (c *connector) endpoints(cluster bool, options ...clientv3.OpOption) ([]string, error) {
-	if !cluster {
-		return c.spec.Endpoints, nil
-	}
-	var all []string
-	err := c.request(func(ctx context.Context, client *clientv3.Client) error {
-		resp, err := client.MemberList(ctx, options...)
-		if err != nil {
-			return fmt.Errorf("failed to fetch endpoints from etcd cluster member list: %w", err)
-		}
-		for _, member := range resp.Members {
-			all = append(all, member.ClientURLs...)
-		}
-		return nil
-	})
-	return all, err
 }
 
 // eachEndpoint calls ask for each endpoint in turn, and prints the results. It prints failures on standard error,

@@ -38,9 +38,4 @@ func TestNamesForgeNoLines(t *testing.T) {
 	check("user", "list", "--write-out=json")
 	atTerminal(t, 200, "", "del", name, endpoint)
 	check("undelete", "--prefix", "a", "--at=3", "--yes")
-	var report strings.Builder
-	_ = (&verifyReport{Total: 1, Differences: []difference{{"user", name, name}}}).print(&report)
-	if text := report.String(); strings.Contains(text, "\nFORGED") || strings.Contains(text, "\x1b") {
-		t.Errorf("verify shows %q", text)
-	}
 }

@@ -110,17 +110,6 @@ func TestCommandsExplainWrongSettings(t *testing.T) {
 	holdfast("", "lease", "keep-alive", "1", endpoint, "--dial-timeout=1m", "--command-timeout=1m").is(t, 1, cause)
 }
 
-func TestWithPort(t *testing.T) {
-	for endpoint, want := range map[string]string{
-		"10.0.0.1": "10.0.0.1:2379", "db": "db:2379", "https://db/": "https://db:2379", "::1": "[::1]:2379", "http://[::1]": "http://[::1]:2379",
-		"db:1": "", "[::1]:1": "", "http://[::1]:1": "", "unix:///run/s": "", "unix:s": "", "dns:///db": "", "": "",
-	} {
-		if got := withPort(endpoint); got != want && (want != "" || got != endpoint) {
-			t.Errorf("%q became %q", endpoint, got)
-		}
-	}
-}
-
 // TestExportAndLoad compares random exports and loads with a model, at a member with small transactions.
 func TestExportAndLoad(t *testing.T) {
 	t.Setenv("HOLDFASTCTL_COMMAND_TIMEOUT", "1m")

@@ -19,7 +19,7 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
-func (f *program) exportCommand() *cobra.Command {
+func exportCommand(f *program) *cobra.Command {
 	var leased bool
 	var rev int64
 	cmd := &cobra.Command{
@@ -46,7 +46,7 @@ are written as base64. Keys with a lease are left out, because they would not ex
 		return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
 			file, skipped, size := keyfile.File{Prefix: args[0], Values: map[string]string{}}, 0, 0
 			tooLarge := errors.New("the file would be larger than 64 MiB: export longer prefixes, or take a backup")
-			file.Revision, err = c.eachKey(ctx, client, file.Prefix, rev, func(kv *mvccpb.KeyValue) error {
+			file.Revision, err = eachKey(ctx, c, client, file.Prefix, rev, func(kv *mvccpb.KeyValue) error {
 				if kv.Lease != 0 && !leased {
 					skipped++
 				} else if size += len(kv.Key) + len(kv.Value); size > keyfile.MaxBytes {
@@ -76,7 +76,7 @@ are written as base64. Keys with a lease are left out, because they would not ex
 }
 
 // eachKey visits the keys with a prefix at one revision, and returns that revision. 0 selects the latest.
-func (c *connector) eachKey(ctx context.Context, client *clientv3.Client, prefix string, revision int64, visit func(*mvccpb.KeyValue) error) (int64, error) {
+func eachKey(ctx context.Context, c *connector, client *clientv3.Client, prefix string, revision int64, visit func(*mvccpb.KeyValue) error) (int64, error) {
 	key, options, _ := keyRange([]string{prefix}, true, false)
 	op := clientv3.OpGet(key, options...)
 	keys := pager{client: client, key: op.KeyBytes(), end: op.RangeBytes(), revision: revision, limit: 256}
@@ -93,7 +93,7 @@ func (c *connector) eachKey(ctx context.Context, client *clientv3.Client, prefix
 	}
 }
 
-func (f *program) loadCommand() *cobra.Command {
+func loadCommand(f *program) *cobra.Command {
 	var dryRun, prune bool
 	cmd := &cobra.Command{
 		Use:   "load <file>",
@@ -123,7 +123,7 @@ command fails. It can be run again.`,
 			return cmdline.WithExitCode(cmdline.ExitBadInput, fmt.Errorf("%s: %w", args[0], err))
 		}
 		return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
-			plan, err := c.planLoad(ctx, client, file, prune)
+			plan, err := planLoad(ctx, c, client, file, prune)
 			if err != nil {
 				return err
 			}
@@ -161,9 +161,9 @@ type loadPlan struct {
 	created, changed, deleted, kept int               // kept are not in the file, and stay
 }
 
-func (c *connector) planLoad(ctx context.Context, client *clientv3.Client, file *keyfile.File, prune bool) (*loadPlan, error) {
+func planLoad(ctx context.Context, c *connector, client *clientv3.Client, file *keyfile.File, prune bool) (*loadPlan, error) {
 	p, missing := &loadPlan{before: map[string][]byte{}}, maps.Clone(file.Values)
-	_, err := c.eachKey(ctx, client, file.Prefix, 0, func(kv *mvccpb.KeyValue) error {
+	_, err := eachKey(ctx, c, client, file.Prefix, 0, func(kv *mvccpb.KeyValue) error {
 		w := keyWrite{key: string(kv.Key), modRevision: kv.ModRevision}
 		value, listed := missing[w.key]
 		delete(missing, w.key)

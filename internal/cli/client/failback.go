@@ -31,7 +31,7 @@ type failbackOptions struct {
 	ready             bool
 }
 
-func (f *program) returnCommand() *cobra.Command {
+func returnCommand(f *program) *cobra.Command {
 	var o failbackOptions
 	cmd := &cobra.Command{
 		Use:   "return --to=<endpoints>",

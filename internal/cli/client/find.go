@@ -15,7 +15,7 @@ import (
 // searchPageSize is how many keys are asked for at a time.
 const searchPageSize = 1000
 
-func (f *program) findCommand() *cobra.Command {
+func findCommand(f *program) *cobra.Command {
 	var long bool
 	var limit int64
 	var consistency string

@@ -21,7 +21,7 @@ import (
 
 // followCommand returns the commands for a cluster that replicates another one, its source. In a cut-over, it stops the
 // writes of the source with a fence, and accepts writes itself. A proof records that both had equal keys at a revision.
-func (f *program) followCommand() *cobra.Command {
+func followCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "follow <subcommand>",
 		Short: "Manage a cluster that follows an etcd or another cluster, and can take over from it",
@@ -30,7 +30,7 @@ over from it. Any member may be asked.`,
 	}
 	var hold time.Duration
 	var force, lost bool
-	cutover := f.followAction("cutover", "Stop the writes of the source, and accept them here",
+	cutover := followAction(f, "cutover", "Stop the writes of the source, and accept them here",
 		`Stop all writes of the source, wait until this cluster has the last one, and accept writes here from then on. Clients of the source
 get the error "corrupt cluster" until they use the addresses of this cluster.
 
@@ -56,7 +56,7 @@ If the source is lost, --source-is-lost takes over without it. Writes that have 
 	cutover.Flags().BoolVar(&force, "force", false, "start even if \"follow check\" finds a problem, and do not compare the keys")
 	cutover.Flags().BoolVar(&lost, "source-is-lost", false, "take over without the source, which does not answer")
 	cmd.AddCommand(
-		f.followAction("status", "Show how far this cluster is behind the source", "Show the state of following, and how far this cluster is behind the source. It exits with 1 if the state is broken.",
+		followAction(f, "status", "Show how far this cluster is behind the source", "Show the state of following, and how far this cluster is behind the source. It exits with 1 if the state is broken.",
 			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
 				r, err := c.State(ctx, &holdfastpb.FollowStateRequest{})
 				if err == nil {
@@ -68,7 +68,7 @@ If the source is lost, --source-is-lost takes over without it. Writes that have 
 				}
 				return r, err
 			}),
-		f.followAction("verify", "Compare the hash of all keys with the source",
+		followAction(f, "verify", "Compare the hash of all keys with the source",
 			`Compare the hash of all keys, with their revisions, versions and leases, with the one that the source computes. While an etcd computes
 it, writes to that member wait, about three seconds a gigabyte. A member other than the leader is used if --follow lists one.
 
@@ -89,7 +89,7 @@ It exits with 1 if the hashes differ. "holdfast verify --against" then shows the
 				fmt.Fprintf(w, "Equal to the source at revision %d: hash %08x.\n", r.Proof.Revision, r.Proof.Hash)
 				return r, nil
 			}),
-		f.followAction("check", "Check what would block a cut-over", "Check what would block a cut-over. It changes nothing, and exits with 1 if it finds a problem.",
+		followAction(f, "check", "Check what would block a cut-over", "Check what would block a cut-over. It changes nothing, and exits with 1 if it finds a problem.",
 			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
 				r, err := c.Check(ctx, &holdfastpb.FollowCheckRequest{})
 				if err != nil {
@@ -102,7 +102,7 @@ It exits with 1 if the hashes differ. "holdfast verify --against" then shows the
 				return r, nil
 			}),
 		cutover,
-		f.followAction("unfence", "Let the source accept writes again after an interrupted cut-over",
+		followAction(f, "unfence", "Let the source accept writes again after an interrupted cut-over",
 			`Let the source accept writes again, after a cut-over that did not finish because members or the source failed. It is refused if this
 cluster has taken over.`,
 			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
@@ -112,9 +112,9 @@ cluster has taken over.`,
 				}
 				return r, err
 			}),
-		f.returnCommand(),
-		f.reopenCommand(),
-		f.followAction("end", "Forget the source", "Forget the source after a cut-over. Do this when its members are stopped for good.",
+		returnCommand(f),
+		reopenCommand(f),
+		followAction(f, "end", "Forget the source", "Forget the source after a cut-over. Do this when its members are stopped for good.",
 			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
 				r, err := c.End(ctx, &holdfastpb.FollowEndRequest{})
 				if err == nil {
@@ -128,7 +128,7 @@ cluster has taken over.`,
 
 // followAction returns a subcommand that sends one request. ask writes the response as text; with JSON, the
 // message that it returns is printed instead.
-func (f *program) followAction(name, short, long string, ask func(context.Context, holdfastpb.FollowClient, io.Writer) (proto.Message, error)) *cobra.Command {
+func followAction(f *program, name, short, long string, ask func(context.Context, holdfastpb.FollowClient, io.Writer) (proto.Message, error)) *cobra.Command {
 	cmd := &cobra.Command{Use: name, Short: short, Long: long}
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {

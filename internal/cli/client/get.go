@@ -51,7 +51,7 @@ func (g *getFlags) register(fs *pflag.FlagSet) {
 	fs.BoolVar(&g.stream, "stream", false, "receive the answer in pieces, by the RangeStream call")
 }
 
-func (f *program) getCommand() *cobra.Command {
+func getCommand(f *program) *cobra.Command {
 	flags, past := &getFlags{}, &historyFlags{}
 	cmd := &cobra.Command{
 		Use:   "get <key> [range_end]",
@@ -75,7 +75,7 @@ func (f *program) getCommand() *cobra.Command {
 			return err
 		}
 		if past.at != "" || past.from != "" {
-			return f.getHistorical(cmd, args, flags, past)
+			return getHistorical(f, cmd, args, flags, past)
 		}
 		c, p, err := f.connect(cmd, output.UsualFormats)
 		if err != nil {

@@ -15,7 +15,7 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-func (f *program) endpointHealthCommand(cluster *bool) *cobra.Command {
+func endpointHealthCommand(f *program, cluster *bool) *cobra.Command {
 	return &cobra.Command{
 		Use:   "health",
 		Short: "Check that each endpoint answers a read and has no alarm",
@@ -31,7 +31,7 @@ func (f *program) endpointHealthCommand(cluster *bool) *cobra.Command {
 			all := make([]output.EndpointHealth, len(endpoints))
 			var asked sync.WaitGroup
 			for i, endpoint := range endpoints {
-				asked.Go(func() { all[i] = c.health(endpoint) })
+				asked.Go(func() { all[i] = checkHealth(c, endpoint) })
 			}
 			asked.Wait()
 			if err := p.Print(output.HealthReply(all)); err != nil {
@@ -47,8 +47,8 @@ func (f *program) endpointHealthCommand(cluster *bool) *cobra.Command {
 	}
 }
 
-// health checks one endpoint. It may be called concurrently.
-func (c *connector) health(endpoint string) output.EndpointHealth {
+// checkHealth checks one endpoint. It may be called concurrently.
+func checkHealth(c *connector, endpoint string) output.EndpointHealth {
 	client, err := c.open(endpoint)
 	if err != nil {
 		return output.EndpointHealth{Endpoint: endpoint, Error: err.Error()}

@@ -39,7 +39,7 @@ type keyVersion struct {
 // versionsPage is how many versions are asked for at a time.
 const versionsPage = 1000
 
-func (f *program) historyCommand() *cobra.Command {
+func historyCommand(f *program) *cobra.Command {
 	var prefix, values bool
 	var since string
 	var source sourceFlags
@@ -96,7 +96,7 @@ compaction. If changes are missing, the command says so.`,
 		if values {
 			header = append(header, "value")
 		}
-		return f.withHistory(cmd, &source, func(ctx context.Context, past HistoryReader) error {
+		return withHistory(f, cmd, &source, func(ctx context.Context, past HistoryReader) error {
 			last, err := eachVersion(ctx, past, r, limit, func(versions []keyVersion) error { return printVersions(p, versions, values) })
 			if err == nil {
 				p.EndTable(header...)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"math"
 	"strconv"
 	"time"
 
@@ -14,7 +12,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -23,26 +20,6 @@ import (
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/timetext"
 )
-
-// HistoryReader reads from a cluster or from its archive, the files to which it writes all changes. Versions lists
-// changes, newest first. Keys returns the keys at a revision or time. Both call visit for each response.
-type HistoryReader interface {
-	Versions(ctx context.Context, r *holdfastpb.VersionsRequest, visit func(*holdfastpb.VersionsResponse) error) error
-	Keys(ctx context.Context, r *holdfastpb.KeysRequest, visit func(*holdfastpb.KeysResponse) error) error
-}
-
-// OpenArchive opens the archive in a directory or object store. This package does not read archives itself.
-type OpenArchive func(ctx context.Context, place string, keys Keys, asker TargetCluster) (HistoryReader, error)
-
-// TargetCluster is the cluster for which an archive is read. Cluster is 0 if there is none.
-type TargetCluster struct {
-	Cluster  uint64
-	Line     string    // the cluster's directory in its own archive, if it has one
-	Warnings io.Writer // for warnings: the archive is another cluster's, or a state is in doubt
-}
-
-// LastState is the time that selects the newest state of an archive.
-const LastState = math.MaxInt64
 
 // clusterHistory is the HistoryReader of a running cluster.
 type clusterHistory struct{ client holdfastpb.HistoryClient }
@@ -57,22 +34,8 @@ func (p clusterHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, vis
 	return receiveAll(stream, err, visit)
 }
 
-// receiveAll passes each message of stream to visit. err is the error of the call that has opened stream.
-func receiveAll[T any](stream grpc.ServerStreamingClient[T], err error, visit func(*T) error) error {
-	for err == nil {
-		var part *T
-		if part, err = stream.Recv(); err == nil {
-			err = visit(part)
-		}
-	}
-	if errors.Is(err, io.EOF) {
-		return nil
-	}
-	return err
-}
-
 // withHistory runs do on the archive at --from, or on the cluster if that is empty.
-func (f *program) withHistory(cmd *cobra.Command, source *sourceFlags, do func(ctx context.Context, past HistoryReader) error) error {
+func withHistory(f *program, cmd *cobra.Command, source *sourceFlags, do func(ctx context.Context, past HistoryReader) error) error {
 	c, err := f.connector(cmd)
 	if err != nil {
 		return err
@@ -89,7 +52,7 @@ func (f *program) withHistory(cmd *cobra.Command, source *sourceFlags, do func(c
 		return cmdline.WithExitCode(cmdline.ExitFailed, err)
 	}
 	defer keys.Ring.Close()
-	past, err := f.openArchive(ctx, source.from, keys, TargetCluster{Warnings: cmd.ErrOrStderr()})
+	past, err := openArchive(ctx, f, source.from, keys, TargetCluster{Warnings: cmd.ErrOrStderr()})
 	if err == nil {
 		err = do(ctx, past)
 	}
@@ -99,7 +62,7 @@ func (f *program) withHistory(cmd *cobra.Command, source *sourceFlags, do func(c
 	return cmdline.WithExitCode(cmdline.ExitFailed, err)
 }
 
-func (f *program) openArchive(ctx context.Context, from string, keys Keys, target TargetCluster) (HistoryReader, error) {
+func openArchive(ctx context.Context, f *program, from string, keys Keys, target TargetCluster) (HistoryReader, error) {
 	if len(f.archives) == 0 {
 		return nil, cmdline.BadArguments("--from is only for the program holdfast")
 	}
@@ -108,10 +71,10 @@ func (f *program) openArchive(ctx context.Context, from string, keys Keys, targe
 
 // openArchiveFor opens an archive whose keys are to be written into the cluster of client. If the location has
 // archives of several clusters, it selects that cluster's.
-func (f *program) openArchiveFor(ctx context.Context, cmd *cobra.Command, from string, keys Keys, client *clientv3.Client) (HistoryReader, error) {
+func openArchiveFor(ctx context.Context, f *program, cmd *cobra.Command, from string, keys Keys, client *clientv3.Client) (HistoryReader, error) {
 	r, err := holdfastpb.NewHistoryClient(client.ActiveConnection()).Archive(ctx, &holdfastpb.ArchiveRequest{})
 	if err == nil {
-		return f.openArchive(ctx, from, keys, TargetCluster{r.GetHeader().GetClusterId(), r.Line, cmd.ErrOrStderr()})
+		return openArchive(ctx, f, from, keys, TargetCluster{r.GetHeader().GetClusterId(), r.Line, cmd.ErrOrStderr()})
 	}
 	if code := status.Code(err); code != codes.Unimplemented && code != codes.PermissionDenied {
 		return nil, err
@@ -120,7 +83,7 @@ func (f *program) openArchiveFor(ctx context.Context, cmd *cobra.Command, from s
 	if err != nil {
 		return nil, err
 	}
-	return f.openArchive(ctx, from, keys, TargetCluster{Cluster: members.Header.ClusterId, Warnings: cmd.ErrOrStderr()})
+	return openArchive(ctx, f, from, keys, TargetCluster{Cluster: members.Header.ClusterId, Warnings: cmd.ErrOrStderr()})
 }
 
 // historyFlags has the flags --at (a time or a revision) and --from (an archive).
@@ -198,7 +161,7 @@ func stateText(revision, at int64) string {
 }
 
 // getHistorical implements get with --at or --from. Without --at it reads the last state of the archive.
-func (f *program) getHistorical(cmd *cobra.Command, args []string, g *getFlags, past *historyFlags) error {
+func getHistorical(f *program, cmd *cobra.Command, args []string, g *getFlags, past *historyFlags) error {
 	for _, name := range []string{"order", "sort-by", "rev", "count-only", "min-create-rev", "max-create-rev", "min-mod-rev", "max-mod-rev", "stream", "consistency"} {
 		if cmd.Flags().Changed(name) {
 			return cmdline.BadArguments("--%s cannot be used with --at and --from", name)
@@ -223,7 +186,7 @@ func (f *program) getHistorical(cmd *cobra.Command, args []string, g *getFlags, 
 	if err := g.onlyValues(p); err != nil {
 		return err
 	}
-	return f.withHistory(cmd, &past.sourceFlags, func(ctx context.Context, from HistoryReader) error {
+	return withHistory(f, cmd, &past.sourceFlags, func(ctx context.Context, from HistoryReader) error {
 		answer, state := &pb.RangeResponse{}, ""
 		err := from.Keys(ctx, r, func(part *holdfastpb.KeysResponse) error {
 			if state == "" {

@@ -14,7 +14,7 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-func (f *program) leaseCommand() *cobra.Command {
+func leaseCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lease <subcommand>",
 		Short: "Grant, renew, revoke and inspect leases",
@@ -23,8 +23,8 @@ func (f *program) leaseCommand() *cobra.Command {
 Keys that are put with --lease=<id> are deleted when the lease expires or is revoked. A lease expires when its time to
 live (TTL) has passed without a keep-alive. Ids are written in hexadecimal.`,
 	}
-	cmd.AddCommand(f.leaseGrantCommand(), f.leaseRevokeCommand(), f.leaseTimeToLiveCommand(), f.leaseListCommand(),
-		f.leaseKeepAliveCommand())
+	cmd.AddCommand(leaseGrantCommand(f), leaseRevokeCommand(f), leaseTimeToLiveCommand(f), leaseListCommand(f),
+		leaseKeepAliveCommand(f))
 	return cmd
 }
 
@@ -40,7 +40,7 @@ func leaseID(args []string, usage string) (clientv3.LeaseID, error) {
 	return clientv3.LeaseID(id), nil
 }
 
-func (f *program) leaseGrantCommand() *cobra.Command {
+func leaseGrantCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{Use: "grant <ttl>", Short: "Grant a lease with a TTL in seconds"}
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
@@ -61,7 +61,7 @@ func (f *program) leaseGrantCommand() *cobra.Command {
 	return cmd
 }
 
-func (f *program) leaseRevokeCommand() *cobra.Command {
+func leaseRevokeCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{Use: "revoke <leaseID>", Short: "Revoke a lease and delete its keys"}
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		id, err := leaseID(args, "lease revoke command needs 1 argument")
@@ -79,7 +79,7 @@ func (f *program) leaseRevokeCommand() *cobra.Command {
 	return cmd
 }
 
-func (f *program) leaseTimeToLiveCommand() *cobra.Command {
+func leaseTimeToLiveCommand(f *program) *cobra.Command {
 	var keys bool
 	cmd := &cobra.Command{Use: "timetolive <leaseID>", Short: "Show how long a lease has left"}
 	cmd.Flags().BoolVar(&keys, "keys", false, "show the keys of the lease too")
@@ -100,7 +100,7 @@ func (f *program) leaseTimeToLiveCommand() *cobra.Command {
 	return cmd
 }
 
-func (f *program) leaseListCommand() *cobra.Command {
+func leaseListCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the leases in the order in which they expire"}
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, _ []string) error {
 		return f.call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
@@ -111,7 +111,7 @@ func (f *program) leaseListCommand() *cobra.Command {
 	return cmd
 }
 
-func (f *program) leaseKeepAliveCommand() *cobra.Command {
+func leaseKeepAliveCommand(f *program) *cobra.Command {
 	var once bool
 	cmd := &cobra.Command{Use: "keep-alive [--once] <leaseID>", Short: "Keep a lease alive until the command is stopped"}
 	cmd.Flags().BoolVar(&once, "once", false, "renew the lease once and exit")

@@ -19,7 +19,7 @@ import (
 	"holdfast/internal/cli/terminal"
 )
 
-func (f *program) lockCommand() *cobra.Command {
+func lockCommand(f *program) *cobra.Command {
 	var ttl int
 	var stop bool
 	cmd := &cobra.Command{
@@ -46,7 +46,7 @@ the programs that it has started.`,
 		if stop && len(args) == 1 {
 			return cmdline.BadArguments("--stop-when-lost needs a command to run")
 		}
-		return f.untilSignal(cmd, func(ctx context.Context, client *clientv3.Client, p *output.Printer) error {
+		return untilSignal(f, cmd, func(ctx context.Context, client *clientv3.Client, p *output.Printer) error {
 			return holdLock(ctx, cmd, client, p, ttl, stop, args[0], args[1:])
 		})
 	})

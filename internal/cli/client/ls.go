@@ -24,7 +24,7 @@ type lsOptions struct {
 // lsPage is how many names are asked for at a time.
 const lsPage = 1000
 
-func (f *program) lsCommand() *cobra.Command {
+func lsCommand(f *program) *cobra.Command {
 	var o lsOptions
 	cmd := &cobra.Command{
 		Use:   "ls [prefix]",

@@ -15,11 +15,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/cli/cmdline"
-	"holdfast/internal/cli/terminal"
 	"holdfast/internal/testkit/servertest"
 )
 
-func connect(t *testing.T, endpoint string) *clientv3.Client {
+func newClient(t *testing.T, endpoint string) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, DialTimeout: 5 * time.Second})
 	if err != nil {
@@ -35,41 +34,6 @@ func eventually(t *testing.T, what string, is func() bool) {
 	for deadline := time.Now().Add(20 * time.Second); !is(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("waited in vain until %s", what)
-		}
-	}
-}
-
-// TestTrailer: data passes only if it ends with its own checksum, however it is divided into
-// pieces.
-func TestTrailer(t *testing.T) {
-	body := bytes.Repeat([]byte("0123456789abcdef"), 64)
-	sum := sha256.Sum256(body)
-	whole := append(bytes.Clone(body), sum[:]...)
-	damaged := bytes.Clone(whole)
-	damaged[100] ^= 1
-	forged := bytes.Clone(whole)
-	forged[len(forged)-1] ^= 1
-	for name, c := range map[string]struct {
-		bytes []byte
-		want  string
-	}{
-		"whole":            {whole, ""},
-		"damaged":          {damaged, "arrived damaged"},
-		"a wrong checksum": {forged, "arrived damaged"},
-		"short":            {whole[:len(whole)-1], "sha256 checksum not found [bytes: 1055]"},
-		"no checksum":      {body, "sha256 checksum not found [bytes: 1024]"},
-		"a cut at a page":  {whole[:512+sha256.Size], "arrived damaged"},
-		"nothing":          {nil, "sha256 checksum not found [bytes: 0]"},
-	} {
-		for _, piece := range []int{1, 31, 32, 33, 500, 5000} {
-			check := &checksumVerifier{sum: sha256.New()}
-			for rest := c.bytes; len(rest) > 0; rest = rest[min(piece, len(rest)):] {
-				check.add(rest[:min(piece, len(rest))])
-			}
-			err := check.verify()
-			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-				t.Errorf("%s in pieces of %d: %v, want %q", name, piece, err, c.want)
-			}
 		}
 	}
 }
@@ -106,7 +70,7 @@ func TestSnapshotSave(t *testing.T) {
 // TestMirror: existing keys and later changes are copied, in their original transactions.
 func TestMirror(t *testing.T) {
 	from, to := servertest.Start(t).Endpoint(), servertest.Start(t).Endpoint()
-	source, target := connect(t, from), connect(t, to)
+	source, target := newClient(t, from), newClient(t, to)
 	ctx := t.Context()
 	put := func(c *clientv3.Client, key, value string) int64 {
 		t.Helper()
@@ -122,7 +86,7 @@ func TestMirror(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		f := &program{globals: &globals{}}
-		cmd := f.mirrorCommand()
+		cmd := mirrorCommand(f)
 		f.globals.register(cmd.PersistentFlags())
 		var out bytes.Buffer
 		cmd.SetOut(&out)
@@ -203,24 +167,7 @@ func TestChecks(t *testing.T) {
 	if got.code != 0 || !strings.HasPrefix(got.stdout, "Start data scale check for work load [200 key-value pairs, 1024 bytes per key-value, 4 concurrent clients].\nPASS: Approximate system memory used : ") {
 		t.Errorf("%+v", got)
 	}
-	if r, err := connect(t, endpoint).Get(t.Context(), "", clientv3.WithPrefix(), clientv3.WithCountOnly()); err != nil || r.Count != 0 {
+	if r, err := newClient(t, endpoint).Get(t.Context(), "", clientv3.WithPrefix(), clientv3.WithCountOnly()); err != nil || r.Count != 0 {
 		t.Errorf("%d keys are left: %v", r.Count, err)
-	}
-}
-
-// TestSpread checks the numbers that check perf uses for its verdict.
-func TestSpread(t *testing.T) {
-	m := &latencies{}
-	for _, ms := range []int{10, 10, 30, 30} {
-		m.add(time.Duration(ms)*time.Millisecond, nil)
-	}
-	m.add(time.Hour, errors.New("it failed"))
-	slowest, deviation := m.maxAndStddev()
-	if slowest != 0.03 || deviation < 0.0099 || deviation > 0.0101 {
-		t.Errorf("slowest %v, deviation %v", slowest, deviation)
-	}
-	var out bytes.Buffer
-	if !m.printFailures(&terminal.Writer{Out: &out}) || out.String() != "FAIL: too many errors\nFAIL: ERROR(it failed) -> 1\n" {
-		t.Errorf("said %q", out.String())
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"holdfast/internal/cli/cmdline"
 )
 
-func (f *program) manCommand() *cobra.Command {
+func manCommand(f *program) *cobra.Command {
 	var dir string
 	c := &cobra.Command{
 		Use:   "man [command]",

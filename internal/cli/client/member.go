@@ -13,16 +13,16 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-func (f *program) memberCommand() *cobra.Command {
+func memberCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "member <subcommand>",
 		Short: "List, add, remove, update and promote the members of the cluster",
 	}
-	cmd.AddCommand(f.memberAddCommand(), f.memberListCommand(), f.memberPromoteCommand(), f.memberRemoveCommand(), f.memberRepairCommand(), f.memberReplaceCommand(), f.memberUpdateCommand())
+	cmd.AddCommand(memberAddCommand(f), memberListCommand(f), memberPromoteCommand(f), memberRemoveCommand(f), memberRepairCommand(f), memberReplaceCommand(f), memberUpdateCommand(f))
 	return cmd
 }
 
-func (f *program) memberListCommand() *cobra.Command {
+func memberListCommand(f *program) *cobra.Command {
 	var consistency string
 	cmd := &cobra.Command{
 		Use:   "list",
@@ -47,7 +47,7 @@ whether it is a learner.`,
 	return cmd
 }
 
-func (f *program) memberAddCommand() *cobra.Command {
+func memberAddCommand(f *program) *cobra.Command {
 	var urls string
 	var learner bool
 	cmd := &cobra.Command{
@@ -88,7 +88,7 @@ In the simple format this prints the settings with which the new member is to be
 	return cmd
 }
 
-func (f *program) memberRemoveCommand() *cobra.Command {
+func memberRemoveCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove <member name or ID>",
 		Short: "Remove a member from the cluster",
@@ -97,7 +97,7 @@ func (f *program) memberRemoveCommand() *cobra.Command {
 	}
 	cmdline.AddYesFlag(cmd)
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		id, err := f.memberArgument(cmd, args)
+		id, err := memberArgument(f, cmd, args)
 		if err != nil {
 			return err
 		}
@@ -118,7 +118,7 @@ func (f *program) memberRemoveCommand() *cobra.Command {
 	return cmd
 }
 
-func (f *program) memberUpdateCommand() *cobra.Command {
+func memberUpdateCommand(f *program) *cobra.Command {
 	var urls string
 	cmd := &cobra.Command{
 		Use:     "update <member name or ID> [options]",
@@ -127,7 +127,7 @@ func (f *program) memberUpdateCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&urls, "peer-urls", "", "new peer URLs of the member, separated by commas")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		id, err := f.memberArgument(cmd, args)
+		id, err := memberArgument(f, cmd, args)
 		if err != nil {
 			return err
 		}
@@ -142,13 +142,13 @@ func (f *program) memberUpdateCommand() *cobra.Command {
 	return cmd
 }
 
-func (f *program) memberPromoteCommand() *cobra.Command {
+func memberPromoteCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "promote <member name or ID>",
 		Short: "Promote a learner to a voting member",
 	}
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		id, err := f.memberArgument(cmd, args)
+		id, err := memberArgument(f, cmd, args)
 		if err != nil {
 			return err
 		}

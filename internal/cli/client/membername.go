@@ -17,12 +17,12 @@ import (
 )
 
 // memberArgument returns the id of the member that the single argument of cmd names.
-func (f *program) memberArgument(cmd *cobra.Command, args []string) (uint64, error) {
+func memberArgument(f *program, cmd *cobra.Command, args []string) (uint64, error) {
 	if len(args) != 1 {
 		return 0, cmdline.BadArguments("member ID is not provided")
 	}
 	if terminal.IsHoldfast(cmd) {
-		return f.findMember(cmd, args[0])
+		return findMember(f, cmd, args[0])
 	}
 	id, err := strconv.ParseUint(args[0], 16, 64)
 	if err != nil {
@@ -33,7 +33,7 @@ func (f *program) memberArgument(cmd *cobra.Command, args []string) (uint64, err
 
 // findMember returns the id of the member with an id in hexadecimal or with a name. Ids are random numbers of 64 bits,
 // so a long number is taken for one without a request. A short one can be a name, such as "db1".
-func (f *program) findMember(cmd *cobra.Command, text string) (uint64, error) {
+func findMember(f *program, cmd *cobra.Command, text string) (uint64, error) {
 	id, notHex := strconv.ParseUint(text, 16, 64)
 	if notHex == nil && len(text) >= 13 {
 		return id, nil

@@ -36,7 +36,7 @@ type mirrorOptions struct {
 	total atomic.Int64 // changes made at the destination
 }
 
-func (f *program) mirrorCommand() *cobra.Command {
+func mirrorCommand(f *program) *cobra.Command {
 	m := &mirrorOptions{}
 	cmd := &cobra.Command{
 		Use:   "make-mirror [flags] <destination>",

@@ -13,7 +13,7 @@ import (
 	"holdfast/internal/cli/terminal"
 )
 
-func (f *program) moveLeaderCommand() *cobra.Command {
+func moveLeaderCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "move-leader <member name or ID>",
 		Short: "Transfer leadership to another member",
@@ -28,7 +28,7 @@ The endpoint of the leader must be among those given.`,
 		}
 		target, err := strconv.ParseUint(args[0], 16, 64)
 		if terminal.IsHoldfast(cmd) {
-			if target, err = f.findMember(cmd, args[0]); err != nil {
+			if target, err = findMember(f, cmd, args[0]); err != nil {
 				return err
 			}
 		} else if err != nil {

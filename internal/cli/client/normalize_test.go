@@ -79,7 +79,7 @@ func TestVariablesFromWindows(t *testing.T) {
 	t.Setenv("ETCDCTL_CACERT", "\r")
 	t.Setenv("ETCDCTL_PASSWORD", "secret\r")
 	f := &program{globals: &globals{}}
-	cmd := f.getCommand()
+	cmd := getCommand(f)
 	f.globals.register(cmd.PersistentFlags())
 	var stderr bytes.Buffer
 	cmd.SetErr(&stderr)
@@ -94,5 +94,13 @@ func TestVariablesFromWindows(t *testing.T) {
 	}
 	if strings.Count(stderr.String(), "Warning: ") != 4 || strings.Contains(stderr.String(), "secret") {
 		t.Error(stderr.String())
+	}
+}
+
+// Without a byte-order mark, UTF-16 cannot be recognized for certain, so a script is refused with an explanation.
+func TestScriptInUTF16WithoutMark(t *testing.T) {
+	wide := strings.Join(strings.Split("value(\"k\") = \"1\"\r\n\r\nput k v\r\n\r\n\r\n", ""), "\x00") + "\x00"
+	if o := client(wide, append(unreachableEndpoint, "txn")...); o.code != cmdline.ExitBadInput || !strings.Contains(o.stderr, "Save it as UTF-8") {
+		t.Errorf("%+v", o)
 	}
 }

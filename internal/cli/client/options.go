@@ -7,7 +7,7 @@ import (
 	"holdfast/internal/cli/terminal"
 )
 
-func (f *program) optionsCommand() *cobra.Command {
+func optionsCommand(f *program) *cobra.Command {
 	return &cobra.Command{
 		Use:         "options",
 		Short:       "List the flags that every client command has",

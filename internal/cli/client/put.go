@@ -30,7 +30,7 @@ func (p *putFlags) register(fs *pflag.FlagSet) {
 	fs.BoolVar(&p.ignoreLease, "ignore-lease", false, "keep the lease that the key has")
 }
 
-func (f *program) putCommand() *cobra.Command {
+func putCommand(f *program) *cobra.Command {
 	flags := &putFlags{}
 	cmd := &cobra.Command{
 		Use:   "put <key> [value]",

@@ -23,7 +23,7 @@ import (
 	"holdfast/internal/holdfastpb"
 )
 
-func (f *program) reopenCommand() *cobra.Command {
+func reopenCommand(f *program) *cobra.Command {
 	var o failbackOptions
 	var force bool
 	cmd := &cobra.Command{
@@ -59,7 +59,7 @@ Use "follow return" then. Make sure that the members stay stopped.`,
 				endpoints = slices.Concat(here.spec.Endpoints, endpoints)
 			}
 			endpoints = slices.DeleteFunc(endpoints, func(e string) bool { return slices.Contains(o.to, e) }) // the etcd may have that address now
-			if err := here.mustBeSilent(ctx, endpoints); err != nil || force {
+			if err := mustBeSilent(ctx, here, endpoints); err != nil || force {
 				return err
 			}
 			return fmt.Errorf("nothing was changed. The etcd is at revision %d, and no member of Holdfast answers. Every later change of that cluster is lost if you open the etcd: add --force to do so", revision)
@@ -88,11 +88,11 @@ const silenceTimeout = 5 * time.Second
 var errEtcdAnswers = errors.New("an etcd answers")
 
 // mustBeSilent returns an error if anything but an etcd answers at one of the endpoints, or if none of them is silent.
-func (c *connector) mustBeSilent(ctx context.Context, endpoints []string) error {
+func mustBeSilent(ctx context.Context, c *connector, endpoints []string) error {
 	answers := make([]error, len(endpoints))
 	var all sync.WaitGroup
 	for i, endpoint := range endpoints {
-		all.Go(func() { answers[i] = c.probe(ctx, endpoint) })
+		all.Go(func() { answers[i] = probe(ctx, c, endpoint) })
 	}
 	all.Wait()
 	if answers = slices.DeleteFunc(answers, func(err error) bool { return err == errEtcdAnswers }); len(answers) == 0 {
@@ -106,7 +106,7 @@ func (c *connector) mustBeSilent(ctx context.Context, endpoints []string) error 
 }
 
 // probe is mustBeSilent for one endpoint. It does not log in, which needs a quorum. A refusal is an answer too.
-func (c *connector) probe(ctx context.Context, endpoint string) error {
+func probe(ctx context.Context, c *connector, endpoint string) error {
 	anonymous := *c
 	anonymous.spec.Auth, anonymous.diagnoses = nil, true
 	timeout := max(c.timeout, silenceTimeout)

@@ -21,7 +21,7 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
-func (f *program) memberRepairCommand() *cobra.Command {
+func memberRepairCommand(f *program) *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "repair [name or id]",

@@ -24,7 +24,7 @@ import (
 	"holdfast/internal/lib/throttle"
 )
 
-func (f *program) memberReplaceCommand() *cobra.Command {
+func memberReplaceCommand(f *program) *cobra.Command {
 	r := &replacement{pollInterval: 500 * time.Millisecond, printed: map[string]bool{}}
 	cmd := &cobra.Command{
 		Use:   "replace <id or name of the old member> --name=NAME --peer-urls=URL[,URL]",

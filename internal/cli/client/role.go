@@ -13,30 +13,34 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-func (f *program) roleCommand() *cobra.Command {
+func roleCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "role <subcommand>",
 		Short: "Manage roles and their permissions",
 	}
-	cmd.AddCommand(f.roleGrantCommand(), f.roleRevokeCommand())
+	cmd.AddCommand(roleGrantCommand(f), roleRevokeCommand(f))
 	return f.withRPCs(cmd, []rpc{
-		{"add <role name>", "Add a role", 1, "role add command requires role name as its argument", output.UsualFormats,
-			func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
+		{use: "add <role name>", short: "Add a role", formats: output.UsualFormats,
+			args: 1, usage: "role add command requires role name as its argument",
+			send: func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
 				resp, err := client.RoleAdd(ctx, args[0])
 				return output.SentenceReply((*pb.AuthRoleAddResponse)(resp), "Role %s created", args[0]), err
 			}},
-		{"delete <role name>", "Delete a role, and revoke it from all users", 1, "role delete command requires role name as its argument", output.UsualFormats,
-			func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
+		{use: "delete <role name>", short: "Delete a role, and revoke it from all users", formats: output.UsualFormats,
+			args: 1, usage: "role delete command requires role name as its argument",
+			send: func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
 				resp, err := client.RoleDelete(ctx, args[0])
 				return output.SentenceReply((*pb.AuthRoleDeleteResponse)(resp), "Role %s deleted", args[0]), err
 			}},
-		{"get <role name>", "Show the permissions of a role", 1, "role get command requires role name as its argument", output.UsualFormats,
-			func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
+		{use: "get <role name>", short: "Show the permissions of a role", formats: output.UsualFormats,
+			args: 1, usage: "role get command requires role name as its argument",
+			send: func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
 				resp, err := client.RoleGet(ctx, args[0])
 				return output.RoleReply(args[0], (*pb.AuthRoleGetResponse)(resp)), err
 			}},
-		{"list", "List all roles", 0, "role list command requires no arguments", output.UsualFormats,
-			func(ctx context.Context, client *clientv3.Client, _ []string) (output.Reply, error) {
+		{use: "list", short: "List all roles", formats: output.UsualFormats,
+			usage: "role list command requires no arguments",
+			send: func(ctx context.Context, client *clientv3.Client, _ []string) (output.Reply, error) {
 				resp, err := client.RoleList(ctx)
 				return output.RolesReply((*pb.AuthRoleListResponse)(resp)), err
 			}},
@@ -76,7 +80,7 @@ func (p *permissionFlags) keyRange(args []string) (key, end string, err error) {
 	return args[0], "", nil
 }
 
-func (f *program) roleGrantCommand() *cobra.Command {
+func roleGrantCommand(f *program) *cobra.Command {
 	flags := &permissionFlags{}
 	cmd := &cobra.Command{
 		Use:   "grant-permission [options] <role name> <permission type> <key> [endkey]",
@@ -105,7 +109,7 @@ func (f *program) roleGrantCommand() *cobra.Command {
 	return cmd
 }
 
-func (f *program) roleRevokeCommand() *cobra.Command {
+func roleRevokeCommand(f *program) *cobra.Command {
 	flags := &permissionFlags{}
 	cmd := &cobra.Command{
 		Use:   "revoke-permission <role name> <key> [endkey]",

@@ -59,7 +59,7 @@ func runScript(t *testing.T, path, endpoint string) {
 	}
 	lines := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")
 	lease = "LEASE"
-	members = map[string]string{}
+	memberIDs = map[string]string{}
 	scriptDir = t.TempDir()
 	var trace strings.Builder
 	for i := 0; i < len(lines); {
@@ -106,9 +106,9 @@ var lease string
 // scriptDir replaces DIR in a script.
 var scriptDir string
 
-// members has the ids that replace words in a script: SELF is the running member, and MEMBER the
+// memberIDs has the ids that replace words in a script: SELF is the running member, and MEMBER the
 // last one that was added.
-var members map[string]string
+var memberIDs map[string]string
 
 var (
 	ownMember   = regexp.MustCompile(`(?m)^([0-9a-f]+), started, `)
@@ -129,7 +129,7 @@ func traceOf(t *testing.T, args []string, stdin, endpoint string, isShared bool)
 	for i := range full {
 		full[i] = strings.ReplaceAll(full[i], "LEASE", lease)
 		full[i] = strings.ReplaceAll(full[i], "DIR", scriptDir)
-		for name, id := range members {
+		for name, id := range memberIDs {
 			full[i] = strings.ReplaceAll(full[i], name, id)
 		}
 	}
@@ -151,7 +151,7 @@ func traceOf(t *testing.T, args []string, stdin, endpoint string, isShared bool)
 	}
 	for name, pattern := range map[string]*regexp.Regexp{"SELF": ownMember, "MEMBER": addedMember} {
 		if id := pattern.FindStringSubmatch(stdout.String()); id != nil {
-			members[name] = id[1]
+			memberIDs[name] = id[1]
 		}
 	}
 	var b strings.Builder
@@ -208,7 +208,7 @@ func maskVariable(args []string, text, endpoint string) string {
 		return tableFiller.ReplaceAllStringFunc(text, func(s string) string { return string([]rune(s)[:1]) })
 	}
 	if len(args) > 0 && slices.Contains([]string{"member", "alarm", "move-leader"}, args[0]) {
-		for name, id := range members {
+		for name, id := range memberIDs {
 			text = strings.ReplaceAll(text, id, name)
 			if number, err := strconv.ParseUint(id, 16, 64); err == nil {
 				text = strings.ReplaceAll(text, strconv.FormatUint(number, 10), name)

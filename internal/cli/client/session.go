@@ -18,7 +18,7 @@ import (
 
 // untilSignal calls do with a client of all endpoints. The context of do ends when the user asks the command to end.
 // There is no time limit. untilSignal adds an exit code and a hint to the error.
-func (f *program) untilSignal(cmd *cobra.Command, do func(ctx context.Context, client *clientv3.Client, p *output.Printer) error) error {
+func untilSignal(f *program, cmd *cobra.Command, do func(ctx context.Context, client *clientv3.Client, p *output.Printer) error) error {
 	c, p, err := f.connect(cmd, output.UsualFormats)
 	if err != nil {
 		return err

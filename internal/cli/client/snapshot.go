@@ -24,18 +24,18 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
-func (f *program) snapshotCommand() *cobra.Command {
+func snapshotCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot <subcommand>",
 		Short: "Save, inspect and restore snapshots",
 		Example: `  snapshot save /backup/holdfast.db --endpoints=10.0.0.1:2379
   snapshot save /backup/holdfast-$(date +%Y%m%d-%H%M%S).db --user=root:secret`,
 	}
-	cmd.AddCommand(f.snapshotSaveCommand())
+	cmd.AddCommand(snapshotSaveCommand(f))
 	return cmd
 }
 
-func (f *program) snapshotSaveCommand() *cobra.Command {
+func snapshotSaveCommand(f *program) *cobra.Command {
 	return &cobra.Command{
 		Use:   "save <filename>",
 		Short: "Save a snapshot of one member as a file in etcd's format",
@@ -57,7 +57,7 @@ long as it needs, unless --command-timeout is given.`,
 			}
 			ctx, stop := c.commandContext(cmd)
 			defer stop()
-			version, err := c.saveSnapshot(ctx, cmd.ErrOrStderr(), path)
+			version, err := saveSnapshot(ctx, c, cmd.ErrOrStderr(), path)
 			if err != nil {
 				return &cmdline.Error{Code: cmdline.ExitInterrupted, Err: err, Hint: c.hint(err, c.spec.Endpoints, c.timeout)}
 			}
@@ -73,7 +73,7 @@ long as it needs, unless --command-timeout is given.`,
 
 // saveSnapshot writes a snapshot of the only endpoint into the file path and returns its version.
 // After a failure, an existing file is unchanged and no new one remains.
-func (c *connector) saveSnapshot(ctx context.Context, stderr io.Writer, path string) (version string, err error) {
+func saveSnapshot(ctx context.Context, c *connector, stderr io.Writer, path string) (version string, err error) {
 	if len(c.spec.Endpoints) != 1 {
 		return "", fmt.Errorf("snapshot must be requested to one selected node, not multiple %v", c.spec.Endpoints)
 	}

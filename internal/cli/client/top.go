@@ -66,7 +66,7 @@ type slowCall struct {
 	Request string    `json:"request,omitempty"`
 }
 
-func (f *program) topCommand() *cobra.Command {
+func topCommand(f *program) *cobra.Command {
 	var delimiter string
 	var limit int64
 	var interval time.Duration

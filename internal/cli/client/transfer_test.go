@@ -5,11 +5,6 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"time"
-
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/testkit/servertest"
@@ -52,19 +47,5 @@ func TestSlowAnswer(t *testing.T) {
 	}
 	if o := client("", "--endpoints="+server, "get", "large"); o.code != 0 || len(o.stdout) < 1_400_000 {
 		t.Errorf("without a slow network: code %d, %q", o.code, o.stderr)
-	}
-}
-
-// TestHintAfterAPartOfTheAnswer: more time is advised only if the time has run out, and --limit only if the command has it.
-func TestHintAfterAPartOfTheAnswer(t *testing.T) {
-	c := &connector{transfer: &transferProgress{expected: 1 << 20, received: 1 << 19}}
-	for err, want := range map[error]string{
-		rpctypes.ErrGRPCStopped: "or try others with --endpoints.",
-		status.Error(codes.Unavailable, "error reading from server: EOF"): "or try others with --endpoints.",
-		status.Error(codes.DeadlineExceeded, "context deadline exceeded"): "Use --command-timeout=10s.",
-	} {
-		if hint := c.hint(err, []string{"a:2379"}, time.Second); !strings.HasSuffix(hint, want) {
-			t.Errorf("%v: the hint is %q, want one that ends with %q", err, hint, want)
-		}
 	}
 }

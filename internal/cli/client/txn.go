@@ -19,7 +19,7 @@ import (
 	"holdfast/internal/lib/charset"
 )
 
-func (f *program) txnCommand() *cobra.Command {
+func txnCommand(f *program) *cobra.Command {
 	var interactive bool
 	cmd := &cobra.Command{
 		Use:   "txn",

@@ -32,7 +32,7 @@ type undeleteFlags struct {
 	maxTxnOps    int
 }
 
-func (f *program) undeleteCommand() *cobra.Command {
+func undeleteCommand(f *program) *cobra.Command {
 	var o undeleteFlags
 	cmd := &cobra.Command{
 		Use:   "undelete <key> [--at=<time or revision>]",
@@ -79,7 +79,7 @@ command. That command undoes only these changes, and only of keys that nobody ha
 					return cmdline.WithExitCode(cmdline.ExitFailed, err)
 				}
 				defer keys.Ring.Close()
-				if u.history, err = f.openArchiveFor(ctx, cmd, o.from, keys, client); err != nil {
+				if u.history, err = openArchiveFor(ctx, f, cmd, o.from, keys, client); err != nil {
 					return cmdline.WithExitCode(cmdline.ExitFailed, err)
 				}
 			}

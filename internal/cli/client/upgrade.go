@@ -18,7 +18,7 @@ import (
 	"holdfast/internal/holdfastpb"
 )
 
-func (f *program) upgradeCommand() *cobra.Command {
+func upgradeCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "upgrade <subcommand>",
 		Short: "Show or raise the cluster format version: status, finish",
@@ -27,15 +27,15 @@ func (f *program) upgradeCommand() *cobra.Command {
 The cluster format version is the set of rules by which all members apply the log; the output calls it "machine version".
 A cluster keeps it when its members are upgraded, so each of them can go back to the older release. "upgrade finish" raises it.`,
 	}
-	cmd.AddCommand(f.upgradeStatusCommand(), f.upgradeFinishCommand())
+	cmd.AddCommand(upgradeStatusCommand(f), upgradeFinishCommand(f))
 	return cmd
 }
 
-func (f *program) upgradeStatusCommand() *cobra.Command {
+func upgradeStatusCommand(f *program) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Print the cluster format version, and the newest that each member supports",
-		RunE: f.upgradeAction(func(ctx context.Context, cmd *cobra.Command, client holdfastpb.ClusterClient, asJSON bool) error {
+		RunE: upgradeAction(f, func(ctx context.Context, cmd *cobra.Command, client holdfastpb.ClusterClient, asJSON bool) error {
 			r, err := client.MachineVersion(ctx, &holdfastpb.MachineVersionRequest{})
 			if err != nil {
 				return err
@@ -93,7 +93,7 @@ func machineVersionNotice(ctx context.Context, cmd *cobra.Command, client *clien
 	return describeVersion(r)
 }
 
-func (f *program) upgradeFinishCommand() *cobra.Command {
+func upgradeFinishCommand(f *program) *cobra.Command {
 	var to uint32
 	cmd := &cobra.Command{
 		Use:   "finish",
@@ -110,7 +110,7 @@ support it refuse to start. Running the command again changes nothing. It needs 
 		}
 		return nil
 	})
-	cmd.RunE = f.upgradeAction(func(ctx context.Context, cmd *cobra.Command, client holdfastpb.ClusterClient, asJSON bool) error {
+	cmd.RunE = upgradeAction(f, func(ctx context.Context, cmd *cobra.Command, client holdfastpb.ClusterClient, asJSON bool) error {
 		r, err := client.RaiseMachineVersion(ctx, &holdfastpb.RaiseMachineVersionRequest{Version: to})
 		switch {
 		case err != nil:
@@ -127,7 +127,7 @@ support it refuse to start. Running the command again changes nothing. It needs 
 }
 
 // upgradeAction checks the arguments of a subcommand of upgrade, connects, and runs do.
-func (f *program) upgradeAction(do func(ctx context.Context, cmd *cobra.Command, client holdfastpb.ClusterClient, asJSON bool) error) func(*cobra.Command, []string) error {
+func upgradeAction(f *program, do func(ctx context.Context, cmd *cobra.Command, client holdfastpb.ClusterClient, asJSON bool) error) func(*cobra.Command, []string) error {
 	return cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return cmdline.BadArguments("upgrade %s takes no arguments", cmd.Name())

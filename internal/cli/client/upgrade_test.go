@@ -9,7 +9,7 @@ import (
 
 // A raise cannot be undone, so --to=0 must not mean the newest version.
 func TestUpgradeToZero(t *testing.T) {
-	cmd := (&program{globals: &globals{}}).upgradeFinishCommand()
+	cmd := upgradeFinishCommand(&program{globals: &globals{}})
 	cmd.SilenceUsage, cmd.SilenceErrors = true, true
 	var said strings.Builder
 	cmd.SetErr(&said)

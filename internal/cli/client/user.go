@@ -16,37 +16,41 @@ import (
 	"holdfast/internal/cli/terminal"
 )
 
-func (f *program) userCommand() *cobra.Command {
+func userCommand(f *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "user <subcommand>",
 		Short: "Manage users, their passwords and their roles",
 	}
-	cmd.AddCommand(f.userAddCommand(), f.userGetCommand(), f.userPasswdCommand())
+	cmd.AddCommand(userAddCommand(f), userGetCommand(f), userPasswdCommand(f))
 	return f.withRPCs(cmd, []rpc{
-		{"delete <user name>", "Delete a user", 1, "user delete command requires user name as its argument", output.UsualFormats,
-			func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
+		{use: "delete <user name>", short: "Delete a user", formats: output.UsualFormats,
+			args: 1, usage: "user delete command requires user name as its argument",
+			send: func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
 				resp, err := client.UserDelete(ctx, args[0])
 				return output.SentenceReply((*pb.AuthUserDeleteResponse)(resp), "User %s deleted", args[0]), err
 			}},
-		{"list", "List all users", 0, "user list command requires no arguments", output.WithProtobuf,
-			func(ctx context.Context, client *clientv3.Client, _ []string) (output.Reply, error) {
+		{use: "list", short: "List all users", formats: output.WithProtobuf,
+			usage: "user list command requires no arguments",
+			send: func(ctx context.Context, client *clientv3.Client, _ []string) (output.Reply, error) {
 				resp, err := client.UserList(ctx)
 				return output.UsersReply((*pb.AuthUserListResponse)(resp)), err
 			}},
-		{"grant-role <user name> <role name>", "Grant a role to a user", 2, "user grant command requires user name and role name as its argument", output.UsualFormats,
-			func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
+		{use: "grant-role <user name> <role name>", short: "Grant a role to a user", formats: output.UsualFormats,
+			args: 2, usage: "user grant command requires user name and role name as its argument",
+			send: func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
 				resp, err := client.UserGrantRole(ctx, args[0], args[1])
 				return output.SentenceReply((*pb.AuthUserGrantRoleResponse)(resp), "Role %s is granted to user %s", args[1], args[0]), err
 			}},
-		{"revoke-role <user name> <role name>", "Revoke a role from a user", 2, "user revoke-role requires user name and role name as its argument", output.UsualFormats,
-			func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
+		{use: "revoke-role <user name> <role name>", short: "Revoke a role from a user", formats: output.UsualFormats,
+			args: 2, usage: "user revoke-role requires user name and role name as its argument",
+			send: func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
 				resp, err := client.UserRevokeRole(ctx, args[0], args[1])
 				return output.SentenceReply((*pb.AuthUserRevokeRoleResponse)(resp), "Role %s is revoked from user %s", args[1], args[0]), err
 			}},
 	})
 }
 
-func (f *program) userAddCommand() *cobra.Command {
+func userAddCommand(f *program) *cobra.Command {
 	var interactive, noPassword bool
 	var fromFlag string
 	cmd := &cobra.Command{
@@ -119,7 +123,7 @@ func newPassword(cmd *cobra.Command, name string, interactive bool) (string, err
 	return first, nil
 }
 
-func (f *program) userGetCommand() *cobra.Command {
+func userGetCommand(f *program) *cobra.Command {
 	var detail bool
 	cmd := &cobra.Command{Use: "get <user name> [options]", Short: "Show the roles of a user"}
 	cmd.Flags().BoolVar(&detail, "detail", false, "show the permissions of the roles instead")
@@ -128,7 +132,7 @@ func (f *program) userGetCommand() *cobra.Command {
 			return cmdline.BadArguments("user get command requires user name as its argument")
 		}
 		if detail {
-			return f.userDetail(cmd, args[0])
+			return userDetail(f, cmd, args[0])
 		}
 		return f.call(cmd, output.WithProtobuf, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.UserGet(ctx, args[0])
@@ -139,7 +143,7 @@ func (f *program) userGetCommand() *cobra.Command {
 }
 
 // userDetail prints the permissions of each of the user's roles.
-func (f *program) userDetail(cmd *cobra.Command, name string) error {
+func userDetail(f *program, cmd *cobra.Command, name string) error {
 	c, p, err := f.connect(cmd, output.UsualFormats)
 	if err != nil {
 		return err
@@ -168,7 +172,7 @@ func (f *program) userDetail(cmd *cobra.Command, name string) error {
 	})
 }
 
-func (f *program) userPasswdCommand() *cobra.Command {
+func userPasswdCommand(f *program) *cobra.Command {
 	var interactive bool
 	cmd := &cobra.Command{Use: "passwd <user name> [options]", Short: "Change the password of a user"}
 	cmd.Flags().BoolVar(&interactive, "interactive", true, "ask for the password on the terminal; if false, read it from standard input")

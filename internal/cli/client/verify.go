@@ -24,7 +24,7 @@ type verifyOptions struct {
 	limit             int
 }
 
-func (f *program) verifyCommand() *cobra.Command {
+func verifyCommand(f *program) *cobra.Command {
 	var o verifyOptions
 	cmd := &cobra.Command{
 		Use:   "verify --against=<endpoints>",

@@ -12,15 +12,7 @@ import (
 	"holdfast/internal/cli/terminal"
 )
 
-// Version is the output of the version command.
-type Version struct {
-	// Holdfast is the version of this build, such as "0.3.0".
-	Holdfast string `json:"holdfast"`
-	// API is the version of the etcd API, such as "3.7".
-	API string `json:"api"`
-}
-
-func (f *program) versionCommand() *cobra.Command {
+func versionCommand(f *program) *cobra.Command {
 	return &cobra.Command{
 		Use:         "version",
 		Short:       "Print the version of this program and of its API",

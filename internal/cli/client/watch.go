@@ -44,7 +44,7 @@ func (w *watchFlags) register(fs *pflag.FlagSet) {
 	fs.BoolVar(&w.progressNotify, "progress-notify", false, "print periodic progress notifications")
 }
 
-func (f *program) watchCommand() *cobra.Command {
+func watchCommand(f *program) *cobra.Command {
 	flags := &watchFlags{}
 	var interactive bool
 	cmd := &cobra.Command{

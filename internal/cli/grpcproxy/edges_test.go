@@ -28,7 +28,7 @@ func TestProgressBesideANewWatcher(t *testing.T) {
 		t.Skip("a long test")
 	}
 	member := servertest.Start(t)
-	direct := connect(t, member.Endpoint(), nil)
+	direct := clientOf(t, member.Endpoint(), nil)
 	const keys = 200
 	for i := range keys {
 		if _, err := direct.Put(requestContext(t), fmt.Sprintf("h%d", i), "1"); err != nil {
@@ -95,7 +95,7 @@ func TestProgressBesideANewWatcher(t *testing.T) {
 // the watch was opened (P3).
 func TestRightsOfWhoJoins(t *testing.T) {
 	member := servertest.Start(t)
-	root := connect(t, member.Endpoint(), nil)
+	root := clientOf(t, member.Endpoint(), nil)
 	do := func(_ any, err error) {
 		t.Helper()
 		if err != nil {
@@ -196,13 +196,13 @@ func TestOutOfFiles(t *testing.T) {
 // An answer of more than 4 MiB, which is gRPC's default limit, passes the proxy.
 func TestLargeAnswer(t *testing.T) {
 	member := servertest.Start(t)
-	direct := connect(t, member.Endpoint(), nil)
+	direct := clientOf(t, member.Endpoint(), nil)
 	for i := range 5 {
 		if _, err := direct.Put(requestContext(t), fmt.Sprintf("l%d", i), strings.Repeat("x", 1<<20)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := connect(t, launch(t, "--endpoints="+member.Endpoint()), nil).Get(requestContext(t), "l", clientv3.WithPrefix()); err != nil {
+	if _, err := clientOf(t, launch(t, "--endpoints="+member.Endpoint()), nil).Get(requestContext(t), "l", clientv3.WithPrefix()); err != nil {
 		t.Error(err)
 	}
 }
@@ -228,11 +228,11 @@ func TestCertificateStays(t *testing.T) {
 func TestWatchOfTheFutureIsNotShared(t *testing.T) {
 	endpoint := servertest.Start(t).Endpoint()
 	proxy := launch(t, "--endpoints="+endpoint)
-	later := connect(t, proxy, nil).Watch(requestContext(t), "k", clientv3.WithRev(1000), clientv3.WithCreatedNotify())
+	later := clientOf(t, proxy, nil).Watch(requestContext(t), "k", clientv3.WithRev(1000), clientv3.WithCreatedNotify())
 	<-later
-	now := connect(t, proxy, nil).Watch(requestContext(t), "k", clientv3.WithCreatedNotify())
+	now := clientOf(t, proxy, nil).Watch(requestContext(t), "k", clientv3.WithCreatedNotify())
 	<-now
-	if _, err := connect(t, endpoint, nil).Put(requestContext(t), "k", "v"); err != nil {
+	if _, err := clientOf(t, endpoint, nil).Put(requestContext(t), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
 	if r := <-now; len(r.Events) != 1 {

@@ -67,8 +67,8 @@ func launch(t *testing.T, flags ...string) string {
 	return address
 }
 
-// connect returns a client. config may be nil.
-func connect(t *testing.T, address string, config *tls.Config) *clientv3.Client {
+// clientOf returns a client. config may be nil.
+func clientOf(t *testing.T, address string, config *tls.Config) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{address}, TLS: config, Logger: zap.NewNop()})
 	if err != nil {
@@ -130,7 +130,7 @@ func TestTLS(t *testing.T) {
 				}
 				return c
 			}
-			c := connect(t, address, trusting(alice))
+			c := clientOf(t, address, trusting(alice))
 			watch := c.Watch(requestContext(t), "a", clientv3.WithCreatedNotify())
 			<-watch
 			if _, err := c.Put(requestContext(t), "a", "1"); err != nil {
@@ -197,7 +197,7 @@ func TestTLS(t *testing.T) {
 	}
 	t.Run("without for clients", func(t *testing.T) {
 		address := launch(t, append([]string{"--metrics-addr=http://" + servertest.FreeAddress(t)}, inwards...)...)
-		if _, err := connect(t, address, nil).Get(requestContext(t), "a"); err != nil {
+		if _, err := clientOf(t, address, nil).Get(requestContext(t), "a"); err != nil {
 			t.Error(err)
 		}
 		if code, body := page(t, "http://"+address+"/metrics", nil); code != 200 || !strings.Contains(body, "etcd_server_has_leader 1") {
@@ -218,7 +218,7 @@ func TestTLS(t *testing.T) {
 func TestMemberGone(t *testing.T) {
 	member := servertest.Start(t)
 	address := launch(t, "--endpoints="+member.Endpoint())
-	c := connect(t, address, nil)
+	c := clientOf(t, address, nil)
 	watch := c.Watch(requestContext(t), "a", clientv3.WithCreatedNotify())
 	<-watch
 	put := func(value string) {
@@ -260,7 +260,7 @@ func TestMemberGone(t *testing.T) {
 func TestLeasing(t *testing.T) {
 	member := servertest.Start(t)
 	flags := []string{"--endpoints=" + member.Endpoint(), "--experimental-leasing-prefix=/leasing/"}
-	first, second := connect(t, launch(t, flags...), nil), connect(t, launch(t, flags...), nil)
+	first, second := clientOf(t, launch(t, flags...), nil), clientOf(t, launch(t, flags...), nil)
 	read := func(want string) {
 		t.Helper()
 		if r, err := first.Get(requestContext(t), "a"); err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != want {
@@ -290,7 +290,7 @@ func TestLeasing(t *testing.T) {
 // before. Here, the member restarts with an old copy of its data.
 func TestOrdering(t *testing.T) {
 	member := servertest.Start(t)
-	c := connect(t, launch(t, "--endpoints="+member.Endpoint(), "--experimental-serializable-ordering"), nil)
+	c := clientOf(t, launch(t, "--endpoints="+member.Endpoint(), "--experimental-serializable-ordering"), nil)
 	put := func(value string) {
 		t.Helper()
 		if _, err := c.Put(requestContext(t), "a", value); err != nil {
@@ -326,7 +326,7 @@ func TestOrdering(t *testing.T) {
 // (P3), also with a namespace.
 func TestRights(t *testing.T) {
 	member := servertest.Start(t)
-	root := connect(t, member.Endpoint(), nil)
+	root := clientOf(t, member.Endpoint(), nil)
 	for _, do := range []func(ctx context.Context) (any, error){
 		func(ctx context.Context) (any, error) { return root.UserAdd(ctx, "root", "r") },
 		func(ctx context.Context) (any, error) { return root.UserGrantRole(ctx, "root", "root") },

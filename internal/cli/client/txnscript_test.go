@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf16"
-
-	"holdfast/internal/cli/cmdline"
 )
 
 // TestScriptAsSaved: the encoding and the line ends of a script do not matter. (etcdctl takes a
@@ -31,11 +29,6 @@ func TestScriptAsSaved(t *testing.T) {
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}
-	}
-	// Without a byte-order mark, UTF-16 cannot be recognized for certain, so it is refused with an
-	// explanation.
-	if o := client(wide, append(unreachableEndpoint, "txn")...); o.code != cmdline.ExitBadInput || !strings.Contains(o.stderr, "Save it as UTF-8") {
-		t.Errorf("%+v", o)
 	}
 	// Many scripts begin with an empty list of conditions.
 	if got, err := readTransaction(strings.NewReader("\uFEFF\nput a b\n\n\n"), io.Discard, io.Discard); err != nil || len(got.compares) != 0 || len(got.success) != 1 {

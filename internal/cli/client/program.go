@@ -1,0 +1,21 @@
+package client
+
+import (
+	"github.com/spf13/cobra"
+)
+
+// program has the state that all client commands of one process share.
+type program struct {
+	version   Version
+	globals   *globals
+	archives  []OpenArchive                 // one, or none if the program reads no archives
+	connected map[*cobra.Command]*connector // so that a command that needs one twice asks for a password once
+}
+
+// Version is the output of the version command.
+type Version struct {
+	// Holdfast is the version of this build, such as "0.3.0".
+	Holdfast string `json:"holdfast"`
+	// API is the version of the etcd API, such as "3.7".
+	API string `json:"api"`
+}
