@@ -24,10 +24,11 @@ import (
 	"holdfast/internal/cli/admin"
 	"holdfast/internal/cli/client"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 )
 
 // version is the output of the client's version command.
-var version = client.Version{Holdfast: server.Version, API: "3.7"}
+var version = connect.Version{Holdfast: server.Version, API: "3.7"}
 
 // init keeps main on the first thread of the process until a server has begun: see reexec.
 func init() { runtime.LockOSThread() }
@@ -45,7 +46,7 @@ func run(args []string) int {
 		return admin.Main(version, args[1:], os.Stdout, os.Stderr)
 	}
 	rest := args[1:]
-	if ordered, ok := client.CommandFirst(rest); ok {
+	if ordered, ok := connect.CommandFirst(rest); ok {
 		rest = ordered
 	}
 	switch {

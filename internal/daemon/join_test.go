@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/testkit/membertest"
 )
 
@@ -146,7 +147,7 @@ func command(members []*membertest.Member, args ...string) (code int, output str
 		endpoints = append(endpoints, m.ClientAddress)
 	}
 	var out bytes.Buffer
-	code = client.Main(client.Version{}, append([]string{"holdfastctl", "--endpoints=" + strings.Join(endpoints, ",")}, args...), strings.NewReader(""), &out, &out)
+	code = client.Main(connect.Version{}, append([]string{"holdfastctl", "--endpoints=" + strings.Join(endpoints, ",")}, args...), strings.NewReader(""), &out, &out)
 	return code, out.String()
 }
 

@@ -9,13 +9,14 @@ import (
 	"testing"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/testkit/membertest"
 )
 
 // ctl runs a command of the client program.
 func ctl(args ...string) (stdout, stderr string, code int) {
 	var out, problems bytes.Buffer
-	code = client.Main(client.Version{}, append([]string{"etcdctl"}, args...), strings.NewReader(""), &out, &problems)
+	code = client.Main(connect.Version{}, append([]string{"etcdctl"}, args...), strings.NewReader(""), &out, &problems)
 	return out.String(), problems.String(), code
 }
 

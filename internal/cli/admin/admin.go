@@ -23,8 +23,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/cli/client"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/recovery/objstore"
 )
@@ -73,7 +73,7 @@ func (t *tool) addTo(root *cobra.Command) {
 }
 
 // Main executes a command line of etcdutl and returns the exit code.
-func Main(version client.Version, args []string, out, failures io.Writer) int {
+func Main(version connect.Version, args []string, out, failures io.Writer) int {
 	t := &tool{etcdutl: true}
 	root := &cobra.Command{
 		Use:           "etcdutl",

@@ -13,8 +13,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/client/backups"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/backup"
@@ -67,16 +68,16 @@ func (t *tool) archiveCommand() *cobra.Command {
 		Long: `Show the archive that members write with --archive: its latest revision, which members cannot use it and why, the time range that can be
 restored, its size, and the result of its last restore test. With a directory or bucket, the command lists its contents and contacts no member.`,
 	}
-	settings := client.NewSettings(c)
-	var keys client.KeyFlags
+	settings := connect.NewSettings(c)
+	var keys connect.KeyFlags
 	keys.Flags.AddTo(c.Flags())
 	c.RunE = cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
 		switch len(args) {
 		case 0:
-			if err := client.RefuseKeyFlags(cmd, "a directory or bucket"); err != nil {
+			if err := connect.RefuseKeyFlags(cmd, "a directory or bucket"); err != nil {
 				return err
 			}
-			return client.ShowArchive(settings, cmd)
+			return backups.ShowArchive(settings, cmd)
 		case 1:
 			return t.showArchive(cmd, args[0], &keys, false)
 		}
@@ -96,7 +97,7 @@ restored, its size, and the result of its last restore test. With a directory or
 }
 
 // listTimelines returns the timelines of the archive at a location.
-func (t *tool) listTimelines(ctx context.Context, place string, keys client.Keys) ([]archive.Summary, error) {
+func (t *tool) listTimelines(ctx context.Context, place string, keys connect.Keys) ([]archive.Summary, error) {
 	b, err := t.openObjectStore(place)
 	if err != nil {
 		return nil, err
@@ -105,7 +106,7 @@ func (t *tool) listTimelines(ctx context.Context, place string, keys client.Keys
 }
 
 // checkReadable returns an error if keys do not open a timeline, or if they refuse it because it is plain.
-func checkReadable(place string, s *archive.Summary, keys client.Keys) error {
+func checkReadable(place string, s *archive.Summary, keys connect.Keys) error {
 	switch {
 	case s.Locked != nil:
 		return fmt.Errorf("%s: %w", place, s.Locked)
@@ -117,7 +118,7 @@ func checkReadable(place string, s *archive.Summary, keys client.Keys) error {
 
 // locate returns the timeline and the plan for a state of the archive at place, and warns if that may differ from the wanted state. Every command
 // that reads an archive as of a time uses it.
-func locate(ctx context.Context, place string, timelines []archive.Summary, own string, want archive.RecoveryTarget, keys client.Keys, warnings io.Writer) (archive.Summary, archive.Plan, error) {
+func locate(ctx context.Context, place string, timelines []archive.Summary, own string, want archive.RecoveryTarget, keys connect.Keys, warnings io.Writer) (archive.Summary, archive.Plan, error) {
 	s, plan, err := archive.Locate(ctx, timelines, own, want)
 	if err != nil {
 		return s, plan, explainChoice(objstore.Join(place, s.Timeline.Folder), err)
@@ -137,7 +138,7 @@ func (t *tool) openObjectStore(place string) (objstore.Store, error) {
 }
 
 // showArchive lists the archive in dir. With verify it reads all files. It fails if some of it cannot be used.
-func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *client.KeyFlags, verify bool) error {
+func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *connect.KeyFlags, verify bool) error {
 	if _, err := t.outputFormat(cmd); err != nil { // before the files are read
 		return err
 	}

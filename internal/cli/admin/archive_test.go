@@ -20,7 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/feature/recovery/archive"
@@ -546,7 +546,7 @@ func TestTwoClusters(t *testing.T) {
 	timelines, err := archive.Summarize(context.Background(), b, nil)
 	check(t, err)
 	for i, s := range []*ledger{one, other} {
-		past, err := (&tool{objects: b}).openHistory(context.Background(), "place", client.Keys{}, client.TargetCluster{Cluster: uint64(timelines[i].Cluster), Line: timelines[i].Timeline.Folder})
+		past, err := (&tool{objects: b}).openHistory(context.Background(), "place", connect.Keys{}, connect.TargetCluster{Cluster: uint64(timelines[i].Cluster), Line: timelines[i].Timeline.Folder})
 		check(t, err)
 		got := ""
 		check(t, past.Keys(context.Background(), &holdfastpb.KeysRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: 2}, func(r *holdfastpb.KeysResponse) error {

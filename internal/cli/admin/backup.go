@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/recovery/backup"
 	"holdfast/internal/lib/crypt"
@@ -40,7 +40,7 @@ type backupFile struct {
 }
 
 func (t *tool) backupListCommand() *cobra.Command {
-	var flags client.KeyFlags
+	var flags connect.KeyFlags
 	c := &cobra.Command{
 		Use:   "list <directory>",
 		Short: "List the backups in a directory, and what can be restored",
@@ -72,7 +72,7 @@ func listBackups(path string) ([]backup.Chain, error) {
 }
 
 func (t *tool) backupVerifyCommand() *cobra.Command {
-	var flags client.KeyFlags
+	var flags connect.KeyFlags
 	c := &cobra.Command{
 		Use:   "verify <directory>",
 		Short: "Read all backups in a directory and check that they are intact",
@@ -85,7 +85,7 @@ func (t *tool) backupVerifyCommand() *cobra.Command {
 }
 
 // showBackups lists the backups in dir. With verify it reads them completely. It fails if one cannot be restored.
-func (t *tool) showBackups(cmd *cobra.Command, dir string, flags *client.KeyFlags, verify bool) error {
+func (t *tool) showBackups(cmd *cobra.Command, dir string, flags *connect.KeyFlags, verify bool) error {
 	chains, err := listBackups(dir)
 	if err != nil {
 		return err
@@ -123,7 +123,7 @@ func (t *tool) showBackups(cmd *cobra.Command, dir string, flags *client.KeyFlag
 }
 
 // verifyBackup reads all records of an unlocked file, and returns why it cannot be restored.
-func verifyBackup(cmd *cobra.Command, dir string, f *backup.File, keys client.Keys) error {
+func verifyBackup(cmd *cobra.Command, dir string, f *backup.File, keys connect.Keys) error {
 	progress := terminal.NewProgress(cmd.ErrOrStderr())
 	defer progress.End()
 	var read int64

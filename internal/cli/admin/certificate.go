@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/cli/client"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/tlsconf"
@@ -29,7 +29,7 @@ func certificateCommand() *cobra.Command {
 
 // nameAction adds --secret-file to a command with one argument, and runs it with run.
 func nameAction(c *cobra.Command, run func(cmd *cobra.Command, secretFile, name string) error) {
-	secretFile := client.SecretFileFlag(c)
+	secretFile := connect.SecretFileFlag(c)
 	c.RunE = cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
 			return cmdline.BadArguments("certificate %s takes one argument, and got %d", cmd.Name(), len(args))
@@ -94,7 +94,7 @@ func issueCommand() *cobra.Command {
 		}
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s, %s and %s. The certificate is valid until %s.\nTo save them as a context, with the members' addresses:\n  %s\n",
 			files[0].path, files[1].path, files[2].path, time.Now().Add(life).UTC().Format(time.DateOnly),
-			shell.Command("holdfast", "context", "save", client.ContextName(name), "--endpoints=127.0.0.1", "--cert="+files[0].path, "--key="+files[1].path, "--cacert="+files[2].path))
+			shell.Command("holdfast", "context", "save", connect.ContextName(name), "--endpoints=127.0.0.1", "--cert="+files[0].path, "--key="+files[1].path, "--cacert="+files[2].path))
 		return err
 	})
 	return c

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/lease"
@@ -29,7 +30,7 @@ func check(t testing.TB, err error) {
 // execute runs a command line of holdfast in this process.
 func (t *tool) execute(args ...string) (out, notes string, err error) {
 	root := &cobra.Command{Use: "holdfast", SilenceUsage: true, SilenceErrors: true}
-	client.AddTo(root, client.Version{}, t.openHistory)
+	client.AddTo(root, connect.Version{}, t.openHistory)
 	t.addTo(root)
 	root.AddCommand(t.keyCommand())
 	var stdout, stderr bytes.Buffer

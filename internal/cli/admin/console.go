@@ -23,8 +23,8 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"holdfast/internal/cli/client"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/tlsconf"
 )
@@ -39,7 +39,7 @@ func consoleCommand() *cobra.Command {
 			"For a browser on another machine, forward the port:\n\n" +
 			"  ssh -t -L 2378:127.0.0.1:2378 HOST holdfast console --port=2378 --secret-file=/etc/holdfast/secret",
 	}
-	settings := client.NewSettings(c)
+	settings := connect.NewSettings(c)
 	port := c.Flags().Uint16("port", 0, "`port` on the loopback address; 0 means any free one")
 	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		spec, timeout, form, err := settings.Read(cmd)

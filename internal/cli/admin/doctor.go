@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/cli/client"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/crypt"
@@ -26,7 +26,7 @@ func doctorCommand() *cobra.Command {
 			"(--data-dir), and reports what is wrong and what to do, the most severe first. It changes nothing.\n\n" +
 			"Exits with 0 if nothing is wrong, with 1 if there are warnings, with 2 if there are errors.",
 	}
-	settings := client.NewSettings(c)
+	settings := connect.NewSettings(c)
 	c.Flags().Lookup("wide").Hidden = false
 	c.Flags().StringVar(&dataDir, "data-dir", "", "check the data `directory` of a stopped member instead of a cluster")
 	keys.AddTo(c.Flags())

@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/feature/audit/history"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
@@ -20,13 +20,13 @@ import (
 
 // OpenArchive returns the earlier versions of keys in the archive at place, which may also name one timeline. Each request goes
 // to the timeline that a restore would use. If a cluster is given, only its own timelines and their relatives count.
-func OpenArchive(ctx context.Context, place string, keys client.Keys, cluster client.TargetCluster) (client.HistoryReader, error) {
+func OpenArchive(ctx context.Context, place string, keys connect.Keys, cluster connect.TargetCluster) (connect.HistoryReader, error) {
 	return (&tool{}).openHistory(ctx, place, keys, cluster)
 }
 
 // openHistory opens the archive at place. If the cluster has written into it, only its own timelines and those
 // related to them are used.
-func (t *tool) openHistory(ctx context.Context, place string, keys client.Keys, cluster client.TargetCluster) (client.HistoryReader, error) {
+func (t *tool) openHistory(ctx context.Context, place string, keys connect.Keys, cluster connect.TargetCluster) (connect.HistoryReader, error) {
 	timelines, err := t.listTimelines(ctx, place, keys)
 	if err != nil {
 		return nil, err
@@ -57,7 +57,7 @@ func (t *tool) openHistory(ctx context.Context, place string, keys client.Keys, 
 // archiveHistory is the history in the timelines of an archive, without a running member.
 type archiveHistory struct {
 	location           string
-	keys               client.Keys
+	keys               connect.Keys
 	timelines          []archive.Summary
 	ownFolder          string
 	warnings           io.Writer
@@ -85,7 +85,7 @@ func (p *archiveHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, vi
 	var found int64 // the time of the state, if a time is asked for
 	if r.Time != 0 {
 		want := archive.RecoveryTarget{KeysOnly: true}
-		if r.Time != client.LastState {
+		if r.Time != connect.LastState {
 			want.Time = time.Unix(0, r.Time)
 		}
 		s, plan, err := locate(ctx, p.location, p.timelines, p.ownFolder, want, p.keys, p.warnings)

@@ -14,8 +14,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"holdfast/internal/cli/client"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/migrate/etcdcopy"
 	"holdfast/internal/lib/throttle"
@@ -37,7 +37,7 @@ It exits with 0 when a signal stops it, and with 1 if it cannot start. After tha
 		Example: `  follow keep-etcd --endpoints=10.0.0.1:2379,10.0.0.2:2379 --file=/srv/etcd-ready.db
   etcdutl snapshot restore /srv/etcd-ready.db --skip-hash-check --data-dir=/var/lib/etcd`,
 	}
-	settings := client.NewSettings(c)
+	settings := connect.NewSettings(c)
 	c.Flags().StringVar(&file, "file", "", "the `file` to keep current; a directory beside it holds its temporary files")
 	c.Flags().StringVar(&metrics, "metrics-addr", "", "`host:port` of a listener for /metrics, and for /health, which fails while the file is 10 s behind")
 	_ = c.MarkFlagFilename("file")

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/cli/client"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/charset"
@@ -141,7 +141,7 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 				return err
 			}
 			defer ring.Close()
-			timelines, err := t.listTimelines(cmd.Context(), place, client.Keys{Ring: ring})
+			timelines, err := t.listTimelines(cmd.Context(), place, connect.Keys{Ring: ring})
 			switch {
 			case err != nil:
 				return err
@@ -154,7 +154,7 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 			case timelines[0].Alive(time.Now()):
 				return fmt.Errorf("a cluster has written %s at %s, and may need its keys; if that cluster has stopped, try again in two minutes", place, timetext.Format(timelines[0].End))
 			}
-			if err := t.checkMembersKeys(cmd.Context(), place, client.Keys{Ring: ring}); err != nil {
+			if err := t.checkMembersKeys(cmd.Context(), place, connect.Keys{Ring: ring}); err != nil {
 				return err
 			}
 			if _, err := timelines[0].Timeline.Rewrap(cmd.Context(), true); err != nil {
@@ -174,7 +174,7 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 
 // checkMembersKeys returns an error if keys do not open the timeline that was written last, among those beside the one at place.
 // Then they are not the keys of the members, but perhaps the ones that are to be removed.
-func (t *tool) checkMembersKeys(ctx context.Context, place string, keys client.Keys) error {
+func (t *tool) checkMembersKeys(ctx context.Context, place string, keys connect.Keys) error {
 	timelines, err := t.listTimelines(ctx, objstore.Parent(place), keys)
 	if err != nil || len(timelines) == 0 {
 		return err

@@ -12,8 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/cli/client"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/feature/recovery/archive"
@@ -31,7 +31,7 @@ func (t *tool) keyStatusCommand() *cobra.Command {
 			"With --data-dir, --archive or --backups, it reads those files and asks no member.\n\n" +
 			"Exits with 1 if there is a step to take, or if a part cannot be checked.",
 	}
-	settings := client.NewSettings(c)
+	settings := connect.NewSettings(c)
 	c.Flags().StringVar(&dataDir, "data-dir", "", "read the data `directory` of a member")
 	c.Flags().StringVar(&place, "archive", "", "read the archive in a `directory` or bucket")
 	c.Flags().StringVar(&backups, "backups", "", "read a `directory` of backups")

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"holdfast/internal/cli/client"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/recovery/archive"
@@ -83,7 +83,7 @@ func (t *tool) restoreCommand() *cobra.Command {
 			}
 			defer o.DirKeys.Ring.Close()
 			o.FS, o.WALDir = t.fs, walDir
-			keys := client.Keys{Ring: o.DirKeys.Ring, AllowUnencrypted: allowUnencrypted}
+			keys := connect.Keys{Ring: o.DirKeys.Ring, AllowUnencrypted: allowUnencrypted}
 			if info, err := os.Stat(o.From); err == nil && !info.IsDir() {
 				return restoreBackups(cmd, o, keys, want) // it says what to do with a file
 			}
@@ -105,7 +105,7 @@ func (t *tool) restoreCommand() *cobra.Command {
 	bump := c.Flags().Lookup("bump-revision")
 	bump.DefValue, bump.Usage = "0", bump.Usage+" (default: as many billions as lead above every revision in the source)"
 	state.addTo(c.Flags())
-	client.AddAllowUnencrypted(c.Flags(), &allowUnencrypted)
+	connect.AddAllowUnencrypted(c.Flags(), &allowUnencrypted)
 	c.Flags().StringVar(&walDir, "wal-dir", "", "the `directory` for the new member's log (default: the data directory)")
 	_ = c.MarkFlagDirname("wal-dir")
 	return c
@@ -132,7 +132,7 @@ func raiseAbove(cmd *cobra.Command, o *restore.Options, restored, highest ident.
 }
 
 // restoreBackups makes a data directory from the chain (a full backup and its increments) that has the wanted state.
-func restoreBackups(cmd *cobra.Command, o restore.Options, keys client.Keys, want archive.RecoveryTarget) error {
+func restoreBackups(cmd *cobra.Command, o restore.Options, keys connect.Keys, want archive.RecoveryTarget) error {
 	chains, err := listBackups(o.From)
 	if err != nil {
 		return err
@@ -174,7 +174,7 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, keys client.Keys, wan
 }
 
 // restoreArchive makes a data directory from the timeline of an archive that has the recovery target.
-func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys client.Keys, timelines []archive.Summary, want archive.RecoveryTarget) error {
+func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys connect.Keys, timelines []archive.Summary, want archive.RecoveryTarget) error {
 	ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
 	chosen, plan, err := locate(ctx, o.From, timelines, "", want, keys, stderr)
 	if _, later := errors.AsType[*archive.BeyondError](err); later {

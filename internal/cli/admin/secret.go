@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/cli/client"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/directory"
@@ -82,7 +82,7 @@ type askFunc func() ([]doctor.MemberSecret, error)
 
 // secretAction adds the client's flags to a command without arguments, and runs it with run.
 func secretAction(c *cobra.Command, run func(cmd *cobra.Command, path, form string, ask askFunc) error) {
-	settings := client.NewSettings(c)
+	settings := connect.NewSettings(c)
 	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		spec, timeout, form, err := settings.Read(cmd)
 		if err != nil {

@@ -15,8 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/cli/client"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/shell"
@@ -32,7 +32,7 @@ func statusCommand() *cobra.Command {
 			"Exits with 0 if the cluster is healthy, 1 if there are warnings, 2 if it is degraded or unavailable, and 3 if no member\n" +
 			"has reported its state.",
 	}
-	settings := client.NewSettings(c)
+	settings := connect.NewSettings(c)
 	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return cmdline.BadArguments("status takes no arguments: specify the cluster with --endpoints")

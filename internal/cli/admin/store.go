@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	etcdversion "go.etcd.io/etcd/api/v3/version"
 
-	"holdfast/internal/cli/client"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
@@ -172,7 +172,7 @@ func (t *tool) boltCommand() *cobra.Command {
 	}
 }
 
-func (t *tool) versionCommand(v client.Version) *cobra.Command {
+func (t *tool) versionCommand(v connect.Version) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Print the versions",

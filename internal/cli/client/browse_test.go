@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/client/browse"
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/testkit/servertest"
 )
@@ -94,7 +95,7 @@ func TestFindManyKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	for page := range 2*searchPageSize/100 + 1 {
+	for page := range 2*browse.SearchPageSize/100 + 1 {
 		var ops []clientv3.Op
 		for i := range 100 {
 			ops = append(ops, clientv3.OpPut(fmt.Sprintf("key/%04d", 100*page+i), ""))
@@ -103,7 +104,7 @@ func TestFindManyKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for limit, want := range map[int]int{0: 2*searchPageSize + 100, searchPageSize + 7: searchPageSize + 7} {
+	for limit, want := range map[int]int{0: 2*browse.SearchPageSize + 100, browse.SearchPageSize + 7: browse.SearchPageSize + 7} {
 		got := ask(s.Endpoint(), "find", "EY", fmt.Sprint("--limit=", limit))
 		lines := strings.Fields(got.stdout)
 		if len(lines) != want || lines[want-1] != fmt.Sprintf("key/%04d", want-1) {

@@ -1,4 +1,4 @@
-// Package client implements the commands that talk to a running cluster: those of etcdctl 3.7, and Holdfast's own.
+// Package client assembles the commands that talk to a running cluster: those of etcdctl 3.7, and Holdfast's own.
 //
 // Invariants:
 //
@@ -15,7 +15,8 @@
 // whole program under the name etcdctl, where those flags belong to the root and may precede the command.
 // A command that fails has already printed the error; cmdline.ExitCode returns the exit code.
 //
-// Each command, or group of small ones, has a file. The package output prints their replies.
+// The commands are in the folders below, by subject. They reach the cluster through the package connect, and print
+// replies through output. The tests of this package run the whole command line.
 package client
 
 import (
@@ -25,7 +26,16 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/internal/cli/client/access"
+	"holdfast/internal/cli/client/backups"
+	"holdfast/internal/cli/client/browse"
+	"holdfast/internal/cli/client/keyspace"
+	"holdfast/internal/cli/client/leases"
+	"holdfast/internal/cli/client/maintenance"
+	"holdfast/internal/cli/client/members"
+	"holdfast/internal/cli/client/migration"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
 )
 
@@ -34,14 +44,14 @@ import (
 var allowPrefixes = sync.OnceFunc(func() { cobra.EnablePrefixMatching = true })
 
 // Commands returns new client commands. Each has the client's flags, so that the root command can have other flags.
-func Commands(v Version, archives ...OpenArchive) []*cobra.Command {
-	f := &program{version: v, globals: &globals{}, archives: archives}
-	commands := append(etcdctlCommands(f), lsCommand(f), findCommand(f), duCommand(f), topCommand(f), canCommand(f), historyCommand(f), undeleteCommand(f), backupCommand(f), verifyCommand(f), followCommand(f), auditCommand(f), upgradeCommand(f), manCommand(f),
-		editCommand(f), exportCommand(f), loadCommand(f), f.contextCommand())
+func Commands(v connect.Version, archives ...connect.OpenArchive) []*cobra.Command {
+	f := &connect.Program{Version: v, Globals: &connect.Globals{}, Archives: archives}
+	commands := append(etcdctlCommands(f), browse.LsCommand(f), browse.FindCommand(f), browse.DuCommand(f), browse.TopCommand(f), browse.CanCommand(f), keyspace.HistoryCommand(f), keyspace.UndeleteCommand(f), backups.BackupCommand(f), migration.VerifyCommand(f), migration.FollowCommand(f), access.AuditCommand(f), members.UpgradeCommand(f), manCommand(f),
+		keyspace.EditCommand(f), keyspace.ExportCommand(f), keyspace.LoadCommand(f), f.ContextCommand())
 	addCompletions(f, commands)
 	for _, c := range commands {
 		if cmdline.NeedsCluster(c) {
-			f.globals.addTo(c, c.PersistentFlags())
+			f.Globals.AddTo(c, c.PersistentFlags())
 		}
 		if c.Name() == "version" {
 			allowFormats(c)
@@ -53,7 +63,7 @@ func Commands(v Version, archives ...OpenArchive) []*cobra.Command {
 }
 
 // AddTo adds the client commands to root. With an OpenArchive, they can also read archives.
-func AddTo(root *cobra.Command, v Version, archives ...OpenArchive) {
+func AddTo(root *cobra.Command, v connect.Version, archives ...connect.OpenArchive) {
 	root.AddCommand(Commands(v, archives...)...)
 	root.SetFlagErrorFunc(cmdline.BadFlag) // for the commands beside ours, which have none of their own
 	root.SetUsageFunc(cmdline.Usage)
@@ -61,18 +71,18 @@ func AddTo(root *cobra.Command, v Version, archives ...OpenArchive) {
 
 // Main runs the client as a separate program. args[0] is its name or path. Main returns the exit code, and does
 // not end the process.
-func Main(v Version, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+func Main(v connect.Version, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	name := "holdfastctl"
 	if len(args) > 0 {
 		name, args = filepath.Base(args[0]), args[1:]
 	}
 	allowPrefixes()
-	f := &program{version: v, globals: &globals{}}
+	f := &connect.Program{Version: v, Globals: &connect.Globals{}}
 	root := &cobra.Command{
 		Use:   name,
 		Short: "Reads and writes the keys of a Holdfast or etcd cluster.",
 	}
-	f.globals.registerEtcdctl(root.PersistentFlags())
+	f.Globals.RegisterEtcdctl(root.PersistentFlags())
 	cmdline.CompleteWith(root, "write-out", output.Formats...)
 	root.AddCommand(etcdctlCommands(f)...)
 	root.SetUsageFunc(cmdline.Usage)
@@ -86,29 +96,29 @@ func Main(v Version, args []string, stdin io.Reader, stdout, stderr io.Writer) i
 }
 
 // etcdctlCommands returns the commands that etcdctl has, too.
-func etcdctlCommands(f *program) []*cobra.Command {
+func etcdctlCommands(f *connect.Program) []*cobra.Command {
 	return []*cobra.Command{
-		getCommand(f),
-		putCommand(f),
-		delCommand(f),
-		txnCommand(f),
-		compactionCommand(f),
-		leaseCommand(f),
-		lockCommand(f),
-		electCommand(f),
-		watchCommand(f),
-		endpointCommand(f),
-		memberCommand(f),
-		moveLeaderCommand(f),
-		alarmCommand(f),
-		defragCommand(f),
-		downgradeCommand(f),
-		snapshotCommand(f),
-		mirrorCommand(f),
-		checkCommand(f),
-		authCommand(f),
-		userCommand(f),
-		roleCommand(f),
+		keyspace.GetCommand(f),
+		keyspace.PutCommand(f),
+		keyspace.DelCommand(f),
+		keyspace.TxnCommand(f),
+		keyspace.CompactionCommand(f),
+		leases.LeaseCommand(f),
+		leases.LockCommand(f),
+		leases.ElectCommand(f),
+		keyspace.WatchCommand(f),
+		members.EndpointCommand(f),
+		members.MemberCommand(f),
+		members.MoveLeaderCommand(f),
+		maintenance.AlarmCommand(f),
+		maintenance.DefragCommand(f),
+		members.DowngradeCommand(f),
+		backups.SnapshotCommand(f),
+		migration.MirrorCommand(f),
+		maintenance.CheckCommand(f),
+		access.AuthCommand(f),
+		access.UserCommand(f),
+		access.RoleCommand(f),
 		versionCommand(f),
 		optionsCommand(f),
 		completionCommand(f),

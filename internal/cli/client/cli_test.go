@@ -9,13 +9,15 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/cli/client/keyspace"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/testkit/servertest"
 )
 
 // testVersion is the version that the version command prints in these tests.
-var testVersion = Version{Holdfast: "0.0.0", API: "3.7"}
+var testVersion = connect.Version{Holdfast: "0.0.0", API: "3.7"}
 
 // outcome is the result of one run of the client.
 type outcome struct {
@@ -50,9 +52,9 @@ func TestSettingsPrecedence(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Setenv("HOLDFASTCTL_WRITE_OUT", c.holdfast)
 			t.Setenv("ETCDCTL_WRITE_OUT", c.etcdctl)
-			f := &program{globals: &globals{}}
-			cmd := getCommand(f)
-			f.globals.register(cmd.PersistentFlags())
+			f := &connect.Program{Globals: &connect.Globals{}}
+			cmd := keyspace.GetCommand(f)
+			f.Globals.Register(cmd.PersistentFlags())
 			if c.flag != "" {
 				if err := cmd.ParseFlags([]string{"--write-out", c.flag}); err != nil {
 					t.Fatal(err)
@@ -60,11 +62,11 @@ func TestSettingsPrecedence(t *testing.T) {
 			} else if err := cmd.ParseFlags(nil); err != nil {
 				t.Fatal(err)
 			}
-			if err := applyEnvironment(cmd); err != nil {
+			if err := connect.ApplyEnvironment(cmd); err != nil {
 				t.Fatal(err)
 			}
-			if f.globals.WriteOut != c.want {
-				t.Errorf("--write-out is %q, want %q", f.globals.WriteOut, c.want)
+			if f.Globals.WriteOut != c.want {
+				t.Errorf("--write-out is %q, want %q", f.Globals.WriteOut, c.want)
 			}
 		})
 	}
@@ -159,7 +161,7 @@ func TestUnderAnotherRoot(t *testing.T) {
 	run := func(args ...string) outcome {
 		root := &cobra.Command{Use: "holdfast", SilenceErrors: true, SilenceUsage: true}
 		root.PersistentFlags().String("data-dir", "", "a flag of the server")
-		AddTo(root, Version{Holdfast: "1.2.3", API: "3.7"})
+		AddTo(root, connect.Version{Holdfast: "1.2.3", API: "3.7"})
 		var stdout, stderr bytes.Buffer
 		root.SetArgs(args)
 		root.SetIn(strings.NewReader(""))
@@ -221,14 +223,14 @@ func TestCompletion(t *testing.T) {
 
 // TestShowSettingsHidesSecrets: --debug prints the settings without secrets.
 func TestShowSettingsHidesSecrets(t *testing.T) {
-	f := &program{globals: &globals{}}
-	cmd := getCommand(f)
-	f.globals.register(cmd.PersistentFlags())
+	f := &connect.Program{Globals: &connect.Globals{}}
+	cmd := keyspace.GetCommand(f)
+	f.Globals.Register(cmd.PersistentFlags())
 	if err := cmd.ParseFlags([]string{"--user", "ada:secret1", "--password", "secret2", "--auth-jwt-token", "secret3"}); err != nil {
 		t.Fatal(err)
 	}
 	var shown bytes.Buffer
-	showSettings(cmd, &shown)
+	connect.ShowSettings(cmd, &shown)
 	if strings.Contains(shown.String(), "secret") || !strings.Contains(shown.String(), "HOLDFASTCTL_USER=ada:(hidden)") {
 		t.Errorf("the settings were shown as\n%s", shown.String())
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/lib/shell"
 )
 
@@ -21,7 +22,7 @@ const (
 )
 
 // addCompletions lets a shell complete the first argument of the commands that take a key or a member.
-func addCompletions(f *program, commands []*cobra.Command) {
+func addCompletions(f *connect.Program, commands []*cobra.Command) {
 	for _, c := range commands {
 		switch {
 		case slices.Contains([]string{"get", "put", "del", "watch", "edit", "export", "ls", "du", "history", "undelete"}, c.Name()):
@@ -39,13 +40,13 @@ func addCompletions(f *program, commands []*cobra.Command) {
 }
 
 // completeFrom returns a completion that asks the cluster. It never asks for a password, and fails without a word.
-func completeFrom(f *program, list func(ctx context.Context, client *clientv3.Client, typed string) []string) cobra.CompletionFunc {
+func completeFrom(f *connect.Program, list func(ctx context.Context, client *clientv3.Client, typed string) []string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) (found []string, directive cobra.ShellCompDirective) {
 		cmd.SetIn(strings.NewReader(""))
 		cmd.SetErr(io.Discard)
-		if c, err := f.connector(cmd); err == nil && len(args) == 0 {
-			c.timeout, c.diagnoses = completionTimeout, false
-			_ = c.request(func(ctx context.Context, client *clientv3.Client) error {
+		if c, err := f.Connector(cmd); err == nil && len(args) == 0 {
+			c.Timeout, c.Diagnoses = completionTimeout, false
+			_ = c.Request(func(ctx context.Context, client *clientv3.Client) error {
 				found = list(ctx, client, typed)
 				return nil
 			})

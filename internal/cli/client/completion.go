@@ -7,9 +7,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 )
 
-func completionCommand(f *program) *cobra.Command {
+func completionCommand(f *connect.Program) *cobra.Command {
 	return &cobra.Command{
 		Use:   "completion [bash|zsh|fish|powershell]",
 		Short: "Print a shell completion script",

@@ -17,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -59,7 +60,7 @@ func TestContexts(t *testing.T) {
 	if list := holdfast("", "context", "list").is(t, 0, "locked", "root").stdout; strings.Contains(list, "*") || strings.Contains(list, "hush") {
 		t.Errorf("a context is current, or the list has a password:\n%s", list)
 	}
-	if info, err := os.Stat(contextsPath()); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(connect.ContextsPath()); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the file: %v, %v", info, err)
 	}
 	holdfast("", "context", "use", "c").is(t, 128, `no context "c"`)
@@ -85,8 +86,8 @@ func TestContexts(t *testing.T) {
 
 	holdfast("", "context", "delete", "a").is(t, 0)
 	holdfast("", "get", "who").is(t, 128, `no context "a"`)
-	servertest.WriteFile(t, filepath.Dir(contextsPath()), "contexts.yaml", []byte("contexts: {a: {endpoint: x}}"))
-	holdfast("", "get", "who").is(t, 128, contextsPath(), `"endpoint"`)
+	servertest.WriteFile(t, filepath.Dir(connect.ContextsPath()), "contexts.yaml", []byte("contexts: {a: {endpoint: x}}"))
+	holdfast("", "get", "who").is(t, 128, connect.ContextsPath(), `"endpoint"`)
 	holdfast("", "get", "who", "--endpoints="+b).is(t, 0)
 }
 
@@ -94,10 +95,10 @@ func TestContexts(t *testing.T) {
 func TestContextWithAnotherPassword(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	holdfast("", "context", "save", "a", "--endpoints=127.0.0.1:1", "--user=bob:old").is(t, 0)
-	g, cmd := &globals{}, &cobra.Command{}
-	g.register(cmd.Flags())
-	if err := errors.Join(cmd.ParseFlags([]string{"--context=a", "--password=new"}), g.applySettings(cmd)); err != nil || g.user != "bob" || g.password != "new" {
-		t.Errorf("got the user %q with %q, %v", g.user, g.password, err)
+	g, cmd := &connect.Globals{}, &cobra.Command{}
+	g.Register(cmd.Flags())
+	if err := errors.Join(cmd.ParseFlags([]string{"--context=a", "--password=new"}), g.ApplySettings(cmd)); err != nil || g.User != "bob" || g.Password != "new" {
+		t.Errorf("got the user %q with %q, %v", g.User, g.Password, err)
 	}
 }
 

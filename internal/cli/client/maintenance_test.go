@@ -14,7 +14,10 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/client/maintenance"
+	"holdfast/internal/cli/client/migration"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -85,9 +88,9 @@ func TestMirror(t *testing.T) {
 	run := func(args ...string) (stop func()) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
-		f := &program{globals: &globals{}}
-		cmd := mirrorCommand(f)
-		f.globals.register(cmd.PersistentFlags())
+		f := &connect.Program{Globals: &connect.Globals{}}
+		cmd := migration.MirrorCommand(f)
+		f.Globals.Register(cmd.PersistentFlags())
 		var out bytes.Buffer
 		cmd.SetOut(&out)
 		cmd.SetErr(&out)
@@ -148,11 +151,11 @@ func TestMirror(t *testing.T) {
 // TestChecks runs both checks with very small loads, and verifies that no keys remain.
 func TestChecks(t *testing.T) {
 	endpoint := servertest.Start(t).Endpoint()
-	perfLoads["tiny"] = checkLoad{rate: 100, clients: 4, duration: 500 * time.Millisecond}
-	scaleLoads["tiny"] = checkLoad{keys: 200, clients: 4}
+	maintenance.PerfLoads["tiny"] = maintenance.CheckLoad{Rate: 100, Clients: 4, Duration: 500 * time.Millisecond}
+	maintenance.ScaleLoads["tiny"] = maintenance.CheckLoad{Keys: 200, Clients: 4}
 	t.Cleanup(func() {
-		delete(perfLoads, "tiny")
-		delete(scaleLoads, "tiny")
+		delete(maintenance.PerfLoads, "tiny")
+		delete(maintenance.ScaleLoads, "tiny")
 	})
 	got := client("", "--endpoints", endpoint, "check", "perf", "--load=tiny", "--auto-compact", "--auto-defrag")
 	for _, want := range []string{" writes/s\n", "lowest request took", "tddev", "Compacted with revision", "Defragmented"} {

@@ -8,9 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 )
 
-func manCommand(f *program) *cobra.Command {
+func manCommand(f *connect.Program) *cobra.Command {
 	var dir string
 	c := &cobra.Command{
 		Use:   "man [command]",
@@ -30,7 +31,7 @@ With --dir the pages of the program and of all its commands are written into a d
 				if len(args) > 0 {
 					return cmdline.BadArguments("--dir writes the pages of all commands; leave %q out", args[0])
 				}
-				return writeManPages(dir, root, f.version)
+				return writeManPages(dir, root, f.Version)
 			}
 			about, rest, err := root.Find(args)
 			if err != nil || len(rest) > 0 {
@@ -39,7 +40,7 @@ With --dir the pages of the program and of all its commands are written into a d
 			for about.HasParent() && about.Parent() != root {
 				about = about.Parent() // a page describes a command and its subcommands
 			}
-			_, err = cmd.OutOrStdout().Write(cmdline.ManPage(about, f.version.Holdfast, clientFlags()))
+			_, err = cmd.OutOrStdout().Write(cmdline.ManPage(about, f.Version.Holdfast, connect.ClientFlags()))
 			return err
 		}),
 	}
@@ -51,7 +52,7 @@ With --dir the pages of the program and of all its commands are written into a d
 }
 
 // writeManPages writes one file for root and one for each of its commands. It creates the directory if necessary.
-func writeManPages(dir string, root *cobra.Command, v Version) error {
+func writeManPages(dir string, root *cobra.Command, v connect.Version) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("make the directory of the manual pages: %w", err))
 	}
@@ -59,7 +60,7 @@ func writeManPages(dir string, root *cobra.Command, v Version) error {
 		if c != root && !c.IsAvailableCommand() {
 			continue
 		}
-		if err := os.WriteFile(filepath.Join(dir, cmdline.ManName(c)+".1"), cmdline.ManPage(c, v.Holdfast, clientFlags()), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, cmdline.ManName(c)+".1"), cmdline.ManPage(c, v.Holdfast, connect.ClientFlags()), 0o644); err != nil {
 			return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("write a manual page: %w", err))
 		}
 	}

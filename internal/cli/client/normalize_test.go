@@ -10,7 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"holdfast/internal/cli/client/keyspace"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 )
 
 // A line end from a Windows file is removed from a value or path, unless a file with that name
@@ -55,7 +57,7 @@ func TestLineEndsAreMended(t *testing.T) {
 // An error about a control character would print the password.
 func TestCredentialsStayAsTyped(t *testing.T) {
 	root := &cobra.Command{}
-	AddTo(root, Version{}, nil)
+	AddTo(root, connect.Version{}, nil)
 	var visit func(*cobra.Command)
 	visit = func(c *cobra.Command) {
 		c.Flags().VisitAll(func(f *pflag.Flag) {
@@ -78,18 +80,18 @@ func TestVariablesFromWindows(t *testing.T) {
 	t.Setenv("ETCDCTL_COMMAND_TIMEOUT", "3s\r")
 	t.Setenv("ETCDCTL_CACERT", "\r")
 	t.Setenv("ETCDCTL_PASSWORD", "secret\r")
-	f := &program{globals: &globals{}}
-	cmd := getCommand(f)
-	f.globals.register(cmd.PersistentFlags())
+	f := &connect.Program{Globals: &connect.Globals{}}
+	cmd := keyspace.GetCommand(f)
+	f.Globals.Register(cmd.PersistentFlags())
 	var stderr bytes.Buffer
 	cmd.SetErr(&stderr)
 	if err := cmd.ParseFlags(nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := applyEnvironment(cmd); err != nil {
+	if err := connect.ApplyEnvironment(cmd); err != nil {
 		t.Fatal(err)
 	}
-	if g := f.globals; g.WriteOut != "json" || g.commandTimeout.Seconds() != 3 || g.cacert != "" || g.password != "secret\r" {
+	if g := f.Globals; g.WriteOut != "json" || g.CommandTimeout.Seconds() != 3 || g.CACert != "" || g.Password != "secret\r" {
 		t.Errorf("%+v", g)
 	}
 	if strings.Count(stderr.String(), "Warning: ") != 4 || strings.Contains(stderr.String(), "secret") {

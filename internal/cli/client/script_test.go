@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/internal/cli/client/keyspace"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -75,7 +76,7 @@ func runScript(t *testing.T, path, endpoint string) {
 			trace.WriteString(lines[i] + "\n")
 			stdin.WriteString(strings.TrimPrefix(strings.TrimPrefix(lines[i], "<"), " ") + "\n")
 		}
-		args, err := splitWords(strings.TrimPrefix(line, "$ "))
+		args, err := keyspace.SplitWords(strings.TrimPrefix(line, "$ "))
 		if err != nil {
 			t.Fatalf("%s: %s: %v", path, line, err)
 		}

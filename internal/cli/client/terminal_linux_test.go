@@ -13,7 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/internal/cli/cmdline"
-	"holdfast/internal/cli/terminal/terminaltest"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/testkit/terminaltest"
 )
 
 // TestAskPassword types a password at a pseudo-terminal, which must not echo it.
@@ -22,7 +23,7 @@ func TestAskPassword(t *testing.T) {
 
 	// The echo is already off when the prompt appears, so text after the prompt is never echoed.
 	prompted := promptTypist{keyboard: keyboard, types: "open sesame\n"}
-	got, err := askPassword(tty, &prompted)
+	got, err := connect.AskPassword(tty, &prompted)
 	if err != nil || got != "open sesame" {
 		t.Fatalf("read %q, %v", got, err)
 	}
@@ -69,7 +70,7 @@ func TestPromptInterrupted(t *testing.T) {
 	prompted := make(chan struct{})
 	ended := make(chan error, 1)
 	go func() {
-		_, err := askPassword(tty, writerFunc(func(b []byte) (int, error) {
+		_, err := connect.AskPassword(tty, writerFunc(func(b []byte) (int, error) {
 			if string(b) == "Password: " {
 				close(prompted)
 			}

@@ -8,11 +8,12 @@ import (
 	etcdversion "go.etcd.io/etcd/api/v3/version"
 
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 )
 
-func versionCommand(f *program) *cobra.Command {
+func versionCommand(f *connect.Program) *cobra.Command {
 	return &cobra.Command{
 		Use:         "version",
 		Short:       "Print the version of this program and of its API",
@@ -23,15 +24,15 @@ func versionCommand(f *program) *cobra.Command {
 				switch format := own.Value.String(); format {
 				case output.Simple:
 				case output.JSON:
-					return json.NewEncoder(s.Out).Encode(f.version)
+					return json.NewEncoder(s.Out).Encode(f.Version)
 				case output.Table:
-					return terminal.PrintTextTable(cmd, []string{"holdfast", "api"}, [][]string{{f.version.Holdfast, f.version.API}})
+					return terminal.PrintTextTable(cmd, []string{"holdfast", "api"}, [][]string{{f.Version.Holdfast, f.Version.API}})
 				default:
 					return cmdline.BadArguments("version is printed as simple, json or table, not as %q", format)
 				}
 			}
-			own := fmt.Sprintf("holdfast version: %s\n", f.version.Holdfast)
-			api := fmt.Sprintf("API version: %s\n", f.version.API)
+			own := fmt.Sprintf("holdfast version: %s\n", f.Version.Holdfast)
+			api := fmt.Sprintf("API version: %s\n", f.Version.API)
 			if cmd.Root().Name() == "etcdctl" {
 				// Scripts expect a version of etcd in the first line.
 				s.Printf("etcdctl version: %s\n%s%s", etcdversion.Version, api, own)

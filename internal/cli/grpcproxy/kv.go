@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/connect"
 )
 
 // kvServer serves KV through the client library, whose wrappers implement the namespace, leasing and ordering. So it
@@ -106,25 +106,25 @@ func rangeOp(r *pb.RangeRequest) clientv3.Op {
 		clientv3.WithSort(clientv3.SortTarget(r.SortTarget), clientv3.SortOrder(r.SortOrder)),
 		clientv3.WithMinCreateRev(r.MinCreateRevision), clientv3.WithMaxCreateRev(r.MaxCreateRevision),
 		clientv3.WithMinModRev(r.MinModRevision), clientv3.WithMaxModRev(r.MaxModRevision),
-		client.OptionIf(r.CountOnly, clientv3.WithCountOnly()),
-		client.OptionIf(r.KeysOnly, clientv3.WithKeysOnly()),
-		client.OptionIf(r.Serializable, clientv3.WithSerializable()))
+		connect.OptionIf(r.CountOnly, clientv3.WithCountOnly()),
+		connect.OptionIf(r.KeysOnly, clientv3.WithKeysOnly()),
+		connect.OptionIf(r.Serializable, clientv3.WithSerializable()))
 }
 
 func putOp(r *pb.PutRequest) clientv3.Op {
 	return clientv3.OpPut(string(r.Key), string(r.Value), clientv3.WithLease(clientv3.LeaseID(r.Lease)),
-		client.OptionIf(r.IgnoreValue, clientv3.WithIgnoreValue()),
-		client.OptionIf(r.IgnoreLease, clientv3.WithIgnoreLease()),
-		client.OptionIf(r.PrevKv, clientv3.WithPrevKV()))
+		connect.OptionIf(r.IgnoreValue, clientv3.WithIgnoreValue()),
+		connect.OptionIf(r.IgnoreLease, clientv3.WithIgnoreLease()),
+		connect.OptionIf(r.PrevKv, clientv3.WithPrevKV()))
 }
 
 func deleteOp(r *pb.DeleteRangeRequest) clientv3.Op {
-	return clientv3.OpDelete(string(r.Key), withEnd(r.RangeEnd), client.OptionIf(r.PrevKv, clientv3.WithPrevKV()))
+	return clientv3.OpDelete(string(r.Key), withEnd(r.RangeEnd), connect.OptionIf(r.PrevKv, clientv3.WithPrevKV()))
 }
 
 // withEnd returns the option for the end of a range, which is empty for a single key.
 func withEnd(end []byte) clientv3.OpOption {
-	return client.OptionIf(len(end) > 0, clientv3.WithRange(string(end)))
+	return connect.OptionIf(len(end) > 0, clientv3.WithRange(string(end)))
 }
 
 func txnOp(r *pb.TxnRequest) clientv3.Op {

@@ -11,7 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/metadata"
 
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/connect"
 )
 
 // sharedWatch is one watcher of the cluster, with the clients' watchers that receive its events.
@@ -63,10 +63,10 @@ func (s *watchServer) prepare(ctx context.Context, name string, r *pb.WatchCreat
 func (w *sharedWatch) open(r *pb.WatchCreateRequest) {
 	responses := w.server.p.watcher.Watch(w.ctx, string(r.Key), withEnd(r.RangeEnd),
 		clientv3.WithRev(r.StartRevision), clientv3.WithCreatedNotify(), clientv3.WithFragment(),
-		client.OptionIf(r.PrevKv, clientv3.WithPrevKV()),
-		client.OptionIf(r.ProgressNotify, clientv3.WithProgressNotify()),
-		client.OptionIf(slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT), clientv3.WithFilterPut()),
-		client.OptionIf(slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE), clientv3.WithFilterDelete()))
+		connect.OptionIf(r.PrevKv, clientv3.WithPrevKV()),
+		connect.OptionIf(r.ProgressNotify, clientv3.WithProgressNotify()),
+		connect.OptionIf(slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT), clientv3.WithFilterPut()),
+		connect.OptionIf(slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE), clientv3.WithFilterDelete()))
 	close(w.requested)
 	w.server.group.Go(func() { w.run(responses, r.StartRevision) })
 }

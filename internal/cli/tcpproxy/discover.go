@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.uber.org/zap"
 
-	"holdfast/internal/cli/client"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -34,7 +34,7 @@ func (d Discovery) Find(logger *zap.Logger) (endpoints []string, records []*net.
 	if d.Domain == "" {
 		return d.Given, nil, nil
 	}
-	found, err := client.FromDNS(d.Domain, d.Service)
+	found, err := connect.FromDNS(d.Domain, d.Service)
 	if err != nil {
 		return nil, nil, fmt.Errorf("look for the SRV records of %s: %w", d.Domain, err)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/terminal/terminaltest"
+	"holdfast/internal/testkit/terminaltest"
 )
 
 // TestProgress: the line appears after a while, fits the terminal, and is removed at the end.

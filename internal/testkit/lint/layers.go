@@ -50,6 +50,9 @@ var layerOrder = Rule{
 // machineParts are the packages that the state machine joins.
 var machineParts = []string{"internal/state/auth", "internal/state/changelog", "internal/state/lease", "internal/state/member", "internal/state/mvcc"}
 
+// commandParts are the packages from which commands are built.
+var commandParts = []string{"internal/cli/cmdline", "internal/cli/connect", "internal/cli/keyfile", "internal/cli/output", "internal/cli/terminal"}
+
 // bans are imports that the order of the layers would permit. They also apply through other packages
 // of the product. The entries of to are directories of the product or import paths of libraries.
 var bans = []struct {
@@ -59,6 +62,7 @@ var bans = []struct {
 	{machineParts, machineParts, "only machine joins its parts"},
 	{[]string{"."}, []string{"github.com/spf13/cobra", "github.com/olekukonko/tablewriter"}, "a program that embeds a member does not link the command line"},
 	{[]string{"internal/cli"}, []string{"internal/api/server", "internal/daemon"}, "a command uses the API, like any other client"},
+	{commandParts, []string{"internal/cli/client", "internal/cli/admin"}, "what the commands share knows none of them"},
 	{deterministic, []string{"net", "math/rand", "crypto/rand", "google.golang.org/grpc", "go.uber.org/zap"}, "messages, random numbers and log lines are passed in and out (I5)"},
 }
 

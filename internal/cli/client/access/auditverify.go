@@ -1,0 +1,154 @@
+package access
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/feature/audit/auditlog"
+	"holdfast/internal/holdfastpb"
+)
+
+func auditVerifyCommand(f *connect.Program) *cobra.Command {
+	return &cobra.Command{
+		Use:   "verify [file]",
+		Short: "Find lines of an audit file that were altered, removed or inserted",
+		Long: `Find lines of an audit file that were altered, removed or inserted. Each line has a hash that covers all lines before it. Once a
+minute each member tells the cluster the hash of its last line, so that a file that was rewritten as a whole is found, too.
+
+Without a file, those of the members at --endpoints are checked against what every one of them knows. With a file, it and the
+rotated files beside it are checked, against the cluster only if --endpoints is given.
+
+It exits with 0 if every line is as it was written, and with 1 if one is not, if lines are missing, or if a file is empty.`,
+		Example: `  audit verify --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
+  audit verify /var/log/holdfast/audit.log`,
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
+			if len(args) > 1 {
+				return cmdline.BadArguments("audit verify needs one file or none, and got %d arguments", len(args))
+			}
+			c, err := f.Connector(cmd)
+			if err != nil {
+				return err
+			}
+			ctx, stop := c.CommandContext(cmd)
+			defer stop()
+			if len(args) == 1 {
+				path, err := cmdline.NormalizePath(cmd, args[0])
+				if err != nil {
+					return err
+				}
+				var checker auditlog.Checker
+				if cmd.Flags().Changed("endpoints") {
+					if checker.Marks, err = marksOf(ctx, c, path); err != nil {
+						return err
+					}
+				}
+				if err := checker.CheckPath(path); err != nil {
+					return cmdline.WithExitCode(cmdline.ExitFailed, err)
+				}
+				printAuditCheck(cmd, path, &checker)
+				return nil
+			}
+			return verifyMembers(ctx, c, cmd)
+		}),
+	}
+}
+
+// auditMarks has the marks by member id and line number. A mark is the hash of an audit file up to a line. Members
+// store marks in the cluster, so that a file that was rewritten as a whole is detected.
+type auditMarks map[uint64]map[uint64]auditlog.Chain
+
+func (m auditMarks) add(r *holdfastpb.AuditResponse) error {
+	for _, mark := range r.Marks {
+		var chain auditlog.Chain
+		if copy(chain[:], mark.Chain) != len(mark.Chain) || len(mark.Chain) != len(chain) {
+			return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the cluster knows a hash of %d bytes; use a newer build of this command", len(mark.Chain)))
+		}
+		if m[mark.Member] == nil {
+			m[mark.Member] = map[uint64]auditlog.Chain{}
+		}
+		m[mark.Member][mark.Line] = chain
+	}
+	return nil
+}
+
+// fetchMarks returns the hashes that the endpoints store, and the members to which the endpoints belong.
+func fetchMarks(ctx context.Context, c *connect.Connector) (known auditMarks, members []uint64, err error) {
+	known = auditMarks{}
+	for _, endpoint := range c.Spec.Endpoints {
+		first, err := auditLines(ctx, c, []string{endpoint}, &holdfastpb.AuditRequest{OnlyMarks: true}, nil)
+		if err == nil {
+			err = known.add(first)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		members = append(members, first.Member)
+	}
+	return known, members, nil
+}
+
+// marksOf returns the hashes that the cluster stores of the member that has written a file.
+func marksOf(ctx context.Context, c *connect.Connector, path string) (map[uint64]auditlog.Chain, error) {
+	known, members, err := fetchMarks(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	data, err := auditlog.DataID(path)
+	if err != nil {
+		return nil, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("%s: %w", path, err))
+	}
+	var cluster, member uint64
+	if _, err := fmt.Sscanf(data, "%x/%x/", &cluster, &member); err != nil {
+		return nil, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("%s is empty, or does not say which member has written it", path))
+	}
+	if known[member] == nil && !slices.Contains(members, member) { // a member reports its first hash within seconds
+		return nil, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("%s cannot be compared: the cluster knows no audit file of member %x", path, member))
+	}
+	return known[member], nil
+}
+
+// verifyMembers checks the audit file of each endpoint against its own hashes and the marks that the endpoints know.
+func verifyMembers(ctx context.Context, c *connect.Connector, cmd *cobra.Command) error {
+	known, members, err := fetchMarks(ctx, c)
+	if err != nil {
+		return err
+	}
+	var failures error
+	for i, endpoint := range c.Spec.Endpoints {
+		checker := auditlog.Checker{Marks: known[members[i]]}
+		_, err := auditLines(ctx, c, []string{endpoint}, &holdfastpb.AuditRequest{}, func(text []byte) error {
+			return checker.Add(bytes.TrimSuffix(text, []byte("\n")))
+		})
+		if err == nil {
+			err = checker.End()
+		}
+		if err != nil {
+			failures = errors.Join(failures, fmt.Errorf("%s, after line %d: %w", endpoint, checker.Last.Line, err))
+			continue
+		}
+		printAuditCheck(cmd, endpoint, &checker)
+	}
+	return cmdline.WithExitCode(cmdline.ExitFailed, failures)
+}
+
+func printAuditCheck(cmd *cobra.Command, what string, c *auditlog.Checker) {
+	if c.Lines == 0 {
+		fmt.Fprintf(cmd.OutOrStdout(), "%s: there are no lines yet\n", what)
+		return
+	}
+	compared := "not compared with the cluster"
+	if c.Marked > 0 {
+		compared = "as the cluster knows them"
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "%s: %d lines from %s to %s are as they were written, %s\n", what, c.Lines, c.First.Time, c.Last.Time, compared)
+	if c.Gaps > 0 {
+		fmt.Fprintf(cmd.OutOrStdout(), "%s: %d lines say that changes were not noted; --kind=%s shows them\n", what, c.Gaps, auditlog.MethodGap)
+	}
+}

@@ -1,0 +1,227 @@
+package backups
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/timetext"
+)
+
+// archiveState describes the archive, to which the leader writes all changes (--archive). Place is its location, and Line
+// the folder of the cluster's timeline. Contents has the recovery windows, and Trial the last restore test.
+type archiveState struct {
+	Place    string           `json:"place"`
+	Line     string           `json:"line,omitempty"`
+	Revision int64            `json:"revision"`
+	Time     string           `json:"time,omitempty"`
+	Latest   int64            `json:"latestRevision"` // of the cluster
+	Writer   string           `json:"writer,omitempty"`
+	Failures []archiveFailure `json:"failures,omitempty"`
+	Contents []archiveRange   `json:"contents,omitempty"`
+	Bytes    int64            `json:"bytes,omitempty"`
+	Trial    *archiveCheck    `json:"trial,omitempty"`
+}
+
+type archiveFailure struct {
+	Endpoint string `json:"endpoint"`
+	Since    string `json:"since,omitempty"`
+	Error    string `json:"error"`
+}
+
+type archiveRange struct {
+	FirstRevision int64  `json:"firstRevision"`
+	FirstTime     string `json:"firstTime"`
+	LastRevision  int64  `json:"lastRevision"`
+	LastTime      string `json:"lastTime"`
+}
+
+type archiveCheck struct {
+	Time     string `json:"time"`
+	Revision int64  `json:"revision"`
+	Failure  string `json:"failure,omitempty"`
+}
+
+// ShowArchive prints the state of the cluster's archive. The error says that something is wrong with it.
+func ShowArchive(s *connect.Settings, cmd *cobra.Command) error {
+	c, err := s.Program.Connector(cmd)
+	if err != nil {
+		return err
+	}
+	form := s.Program.Globals.WriteOut
+	if form != output.Simple && form != output.JSON {
+		return output.UnsupportedFormat(form)
+	}
+	state, err := fetchArchiveState(c, cmd)
+	if err != nil {
+		return err
+	}
+	if form == output.JSON {
+		err = json.NewEncoder(cmd.OutOrStdout()).Encode(state)
+	} else {
+		err = state.print(cmd)
+	}
+	last := state.lastRestorable()
+	if err == nil && (len(state.Failures) > 0 || last > 0 && last < state.Revision || state.Trial != nil && state.Trial.Failure != "") {
+		return cmdline.Exit(cmdline.ExitFailed, errors.New("something is wrong with the archive"))
+	}
+	return err
+}
+
+// fetchArchiveState asks all members, and the one that writes the archive also for its contents.
+func fetchArchiveState(c *connect.Connector, cmd *cobra.Command) (*archiveState, error) {
+	endpoints, err := c.Endpoints(true, clientv3.WithSerializable()) // also without a majority
+	if err != nil {
+		return nil, err
+	}
+	state := &archiveState{}
+	var places []memberArchive
+	for _, endpoint := range endpoints {
+		ask := func(contents bool) (r *holdfastpb.ArchiveResponse, err error) {
+			err = c.At(endpoint).WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
+				if !contents {
+					limited, cancel := context.WithTimeout(ctx, c.Timeout)
+					defer cancel()
+					ctx = limited
+				}
+				r, err = holdfastpb.NewHistoryClient(client.ActiveConnection()).Archive(ctx, &holdfastpb.ArchiveRequest{Contents: contents})
+				return err
+			})
+			return r, err
+		}
+		r, err := ask(false)
+		if err != nil {
+			state.Failures = append(state.Failures, archiveFailure{Endpoint: endpoint, Error: err.Error()})
+			continue
+		}
+		if r.Failure != "" {
+			state.Failures = append(state.Failures, archiveFailure{endpoint, timeText(r.FailingSince), r.Failure})
+		}
+		places = append(places, memberArchive{endpoint, r.Place})
+		if r.Place == "" || state.Writer != "" || state.Place != "" && !r.Writing {
+			continue
+		}
+		state.Place, state.Line, state.Revision, state.Time, state.Latest = r.Place, r.Line, r.Revision, timeText(r.Time), r.Header.Revision
+		if !r.Writing {
+			continue
+		}
+		state.Writer = endpoint
+		if r.Failure != "" {
+			continue // its contents cannot be read either
+		}
+		if r, err = ask(true); err != nil {
+			state.Failures = append(state.Failures, archiveFailure{Endpoint: endpoint, Error: err.Error()})
+			continue
+		}
+		if r.Failure != "" {
+			state.Failures = append(state.Failures, archiveFailure{Endpoint: endpoint, Error: r.Failure})
+		}
+		state.addContents(r)
+	}
+	if state.Place == "" && len(state.Failures) > 0 {
+		return nil, cmdline.WithExitCode(cmdline.ExitFailed, errors.New(state.Failures[0].Error))
+	}
+	if state.Place == "" {
+		return nil, &cmdline.Error{Code: cmdline.ExitFailed, Err: errors.New("this cluster has no archive"), Hint: "Start all members with --archive, or specify an archive: holdfast archive DIRECTORY."}
+	}
+	state.checkLocations(places)
+	return state, nil
+}
+
+// memberArchive is a member's endpoint and its --archive.
+type memberArchive struct{ endpoint, place string }
+
+// checkLocations adds a failure for each member with a different --archive. While it leads, changes are archived
+// elsewhere or not at all.
+func (a *archiveState) checkLocations(places []memberArchive) {
+	for _, p := range places {
+		switch p.place {
+		case a.Place:
+		case "":
+			a.Failures = append(a.Failures, archiveFailure{Endpoint: p.endpoint, Error: "it has no --archive, so nothing is archived while it is the leader; start all members with the same"})
+		default:
+			a.Failures = append(a.Failures, archiveFailure{Endpoint: p.endpoint, Error: fmt.Sprintf("its --archive is %s; start all members with the same", p.place)})
+		}
+	}
+}
+
+// addContents takes the restorable ranges, their size and the last restore test from the answer of the member that writes.
+func (a *archiveState) addContents(r *holdfastpb.ArchiveResponse) {
+	for _, s := range r.Stretches {
+		a.Contents = append(a.Contents, archiveRange{s.FirstRevision, timeText(s.FirstTime), s.LastRevision, timeText(s.LastTime)})
+		a.Bytes += s.Bytes
+	}
+	if t := r.Trial; t != nil {
+		a.Trial = &archiveCheck{timeText(t.Time), t.Revision, t.Failure}
+	}
+}
+
+// lastRestorable returns the last revision that can be restored, or 0 if the contents are not known. It is less
+// than Revision if the archive has a gap.
+func (a *archiveState) lastRestorable() (revision int64) {
+	for _, c := range a.Contents {
+		revision = max(revision, c.LastRevision)
+	}
+	return revision
+}
+
+func timeText(nanoseconds int64) string {
+	if nanoseconds == 0 {
+		return ""
+	}
+	return timetext.Local(time.Unix(0, nanoseconds)).Format(time.RFC3339)
+}
+
+// displayTime converts an RFC 3339 time to the format for display.
+func displayTime(text string) string {
+	if t, err := time.Parse(time.RFC3339, text); err == nil {
+		return timetext.Format(t)
+	}
+	return text
+}
+
+func (a *archiveState) print(cmd *cobra.Command) error {
+	s, out := &terminal.Writer{Out: cmd.OutOrStdout()}, terminal.ScreenOf(cmd, cmd.OutOrStdout())
+	switch last := a.lastRestorable(); {
+	case a.Revision == 0:
+		s.Printf("Nothing is known to be in the archive in %s yet. The cluster is at revision %d.\n", out.Text(a.Place), a.Latest)
+	case last > 0 && last < a.Revision:
+		s.Printf("The archive in %s lacks changes after revision %d. What follows can be restored from the next base on, which is written within ten minutes.\n", out.Text(a.Place), last)
+	case a.Revision >= a.Latest:
+		s.Printf("The archive in %s has everything up to revision %d.\n", out.Text(a.Place), a.Revision)
+	default:
+		s.Printf("The archive in %s has everything up to revision %d of %s. The cluster is at revision %d.\n", out.Text(a.Place), a.Revision, displayTime(a.Time), a.Latest)
+	}
+	for _, f := range a.Failures {
+		since := ""
+		if f.Since != "" {
+			since = " since " + displayTime(f.Since)
+		}
+		s.Printf("%s has trouble with it%s: %s\n", f.Endpoint, since, out.Text(f.Error))
+	}
+	for _, c := range a.Contents {
+		s.Printf("Every revision from %d to %d can be restored, from %s to %s.\n", c.FirstRevision, c.LastRevision, displayTime(c.FirstTime), displayTime(c.LastTime))
+	}
+	if a.Bytes > 0 {
+		s.Printf("It takes %s.\n", shell.Size(a.Bytes))
+	}
+	switch t := a.Trial; {
+	case t == nil:
+	case t.Failure == "":
+		s.Printf("At %s it was compared with the store, and had the same keys, leases, users and roles.\n", displayTime(t.Time))
+	default:
+		s.Printf("At %s it was compared with the store, and failed: %s\n", displayTime(t.Time), out.Text(t.Failure))
+	}
+	return s.Err
+}

@@ -1,0 +1,187 @@
+package backups
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/terminal"
+	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/shell"
+)
+
+// SnapshotCommand returns the command snapshot.
+func SnapshotCommand(f *connect.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "snapshot <subcommand>",
+		Short: "Save, inspect and restore snapshots",
+		Example: `  snapshot save /backup/holdfast.db --endpoints=10.0.0.1:2379
+  snapshot save /backup/holdfast-$(date +%Y%m%d-%H%M%S).db --user=root:secret`,
+	}
+	cmd.AddCommand(snapshotSaveCommand(f))
+	return cmd
+}
+
+func snapshotSaveCommand(f *connect.Program) *cobra.Command {
+	return &cobra.Command{
+		Use:   "save <filename>",
+		Short: "Save a snapshot of one member as a file in etcd's format",
+		Long: `Save a snapshot of one member as a file in etcd's format, which etcd's tools check and restore as well.
+
+The file gets its final name when it is complete, checked and synced; until then its name ends in ".part". It may take as
+long as it needs, unless --command-timeout is given.`,
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
+			if len(args) != 1 {
+				return cmdline.BadArguments("snapshot save expects one argument <filename>")
+			}
+			path, err := cmdline.NormalizePath(cmd, args[0])
+			if err != nil {
+				return err
+			}
+			c, err := f.Connector(cmd)
+			if err != nil {
+				return err
+			}
+			ctx, stop := c.CommandContext(cmd)
+			defer stop()
+			version, err := saveSnapshot(ctx, c, cmd.ErrOrStderr(), path)
+			if err != nil {
+				return &cmdline.Error{Code: cmdline.ExitInterrupted, Err: err, Hint: c.Hint(err, c.Spec.Endpoints, c.Timeout)}
+			}
+			s := &terminal.Writer{Out: cmd.OutOrStdout()}
+			s.Printf("Snapshot saved at %s\n", path)
+			if version != "" {
+				s.Printf("Server version %s\n", version)
+			}
+			return s.Err
+		}),
+	}
+}
+
+// saveSnapshot writes a snapshot of the only endpoint into the file path and returns its version.
+// After a failure, an existing file is unchanged and no new one remains.
+func saveSnapshot(ctx context.Context, c *connect.Connector, stderr io.Writer, path string) (version string, err error) {
+	if len(c.Spec.Endpoints) != 1 {
+		return "", fmt.Errorf("snapshot must be requested to one selected node, not multiple %v", c.Spec.Endpoints)
+	}
+	client, err := c.Open(c.Spec.Endpoints...)
+	if err != nil {
+		return "", err
+	}
+	defer client.Close()
+	removeAbandoned(path)
+	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.part") // each run has its own file, which only its owner can read
+	if err != nil {
+		if e, ok := errors.AsType[*os.PathError](err); ok {
+			e.Path = path + ".part" // omit the random number
+		}
+		return "", fmt.Errorf("could not open %s.part (%w)", path, err)
+	}
+	part := file.Name()
+	defer func() {
+		if err != nil {
+			_ = file.Close()
+			_ = os.Remove(part)
+		}
+	}()
+	progress := terminal.NewProgress(stderr)
+	defer progress.End()
+	err = c.FailFast(ctx, client, func(ctx context.Context) (err error) {
+		version, err = receiveSnapshot(ctx, client, file, progress)
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	if err := file.Sync(); err != nil {
+		return "", fmt.Errorf("could not fsync snapshot: %w", err)
+	}
+	if err := file.Close(); err != nil {
+		return "", fmt.Errorf("could not close file descriptor: %w", err)
+	}
+	if err := os.Rename(part, path); err != nil {
+		return "", fmt.Errorf("could not rename %s to %s (%w)", part, path, err)
+	}
+	return version, directory.SyncDir(vfs.Default, filepath.Dir(path))
+}
+
+// removeAbandoned deletes the temporary files of killed runs, which have not changed for a day.
+func removeAbandoned(path string) {
+	parts, _ := filepath.Glob(path + ".*.part")
+	for _, part := range parts {
+		if info, err := os.Lstat(part); err == nil && time.Since(info.ModTime()) > 24*time.Hour {
+			_ = os.Remove(part)
+		}
+	}
+}
+
+// receiveSnapshot copies the stream into w and checks that it ends with the checksum of the data before it.
+func receiveSnapshot(ctx context.Context, client *clientv3.Client, w io.Writer, progress *terminal.Progress) (version string, err error) {
+	stream, err := pb.NewMaintenanceClient(client.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{}, grpc.WaitForReady(true))
+	if err != nil {
+		return "", clientv3.ContextError(ctx, err)
+	}
+	check := &checksumVerifier{sum: sha256.New()}
+	progress.Set("waiting for the member to make the snapshot")
+	for {
+		response, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return "", clientv3.ContextError(ctx, errors.New(status.Convert(err).Message()))
+		}
+		version = response.GetVersion()
+		check.add(response.GetBlob())
+		if _, err := w.Write(response.GetBlob()); err != nil {
+			return "", fmt.Errorf("could not write snapshot: %w", err)
+		}
+		total := check.size + int64(response.GetRemainingBytes())
+		progress.Set("%s of %s", shell.Size(check.size), shell.Size(total))
+	}
+	return version, check.verify()
+}
+
+// checksumVerifier checks that the last 32 bytes of data are the SHA-256 of all bytes before them.
+type checksumVerifier struct {
+	sum  hash.Hash
+	last []byte // the last bytes, at most 32, which are not in sum
+	size int64  // of all data
+}
+
+func (t *checksumVerifier) add(b []byte) {
+	t.size += int64(len(b))
+	t.last = append(t.last, b...)
+	if surplus := len(t.last) - sha256.Size; surplus > 0 {
+		t.sum.Write(t.last[:surplus]) // never fails
+		t.last = append(t.last[:0], t.last[surplus:]...)
+	}
+}
+
+// snapshotSector divides the size of the database file. A snapshot has 32 bytes more.
+const snapshotSector = 512
+
+func (t *checksumVerifier) verify() error {
+	if t.size%snapshotSector != sha256.Size {
+		return fmt.Errorf("sha256 checksum not found [bytes: %d]", t.size)
+	}
+	if got := t.sum.Sum(nil); string(got) != string(t.last) {
+		return fmt.Errorf("the snapshot arrived damaged: its SHA-256 is %x, but should be %x; save it again", got, t.last)
+	}
+	return nil
+}

@@ -1,0 +1,109 @@
+package keyspace
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"regexp"
+
+	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/keyfile"
+	"holdfast/internal/cli/output"
+)
+
+// EditCommand returns the command edit.
+func EditCommand(f *connect.Program) *cobra.Command {
+	return &cobra.Command{
+		Use:   "edit <key>",
+		Short: "Edit the value of a key in your editor",
+		Long: `Edit the value of a key with the program in VISUAL or EDITOR, or with vi. The value is saved only if nobody has changed
+the key meanwhile. The key keeps its lease. A final line break that the editor adds is left out.`,
+		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
+			if len(args) != 1 {
+				return cmdline.BadArguments("edit needs one key, and got %d arguments", len(args))
+			}
+			c, err := f.Connector(cmd)
+			if err != nil {
+				return err
+			}
+			if f.Globals.WriteOut != output.Simple && cmd.Flags().Changed("write-out") {
+				return output.UnsupportedFormat(f.Globals.WriteOut)
+			}
+			return editKey(c, cmd, args[0])
+		}),
+	}
+}
+
+// fileExtension matches the end of a key from which an editor learns the syntax.
+var fileExtension = regexp.MustCompile(`\.[a-z]{1,8}$`)
+
+// editKey edits a key in a temporary file. If the text cannot be saved, the file stays.
+func editKey(c *connect.Connector, cmd *cobra.Command, key string) error {
+	r, err := connect.Fetch(c, func(ctx context.Context, client *clientv3.Client) (*clientv3.GetResponse, error) {
+		return client.Get(ctx, key)
+	})
+	if err != nil {
+		return err
+	}
+	stored := &mvccpb.KeyValue{}
+	if len(r.Kvs) > 0 {
+		stored = r.Kvs[0]
+	}
+	if !keyfile.IsText(string(stored.Value)) {
+		return errors.New(`the value is binary, and an editor would damage it: use "holdfast put"`)
+	}
+	file, err := os.CreateTemp("", "holdfast-edit-*"+fileExtension.FindString(path.Base(key)))
+	if err != nil {
+		return err
+	}
+	_, err = file.Write(stored.Value)
+	if err = errors.Join(err, file.Close()); err != nil {
+		return errors.Join(err, os.Remove(file.Name()))
+	}
+	value, err := runEditor(cmd, file.Name(), stored.Value)
+	said := "The value is unchanged."
+	if err == nil && !bytes.Equal(value, stored.Value) {
+		said, err = "OK", c.Request(func(ctx context.Context, client *clientv3.Client) error {
+			w := keyWriter{client: client}
+			err := w.commit(ctx, []keyWrite{{key, stored.ModRevision, &mvccpb.KeyValue{Value: value, Lease: stored.Lease}}})
+			if err == nil && w.conflicts > 0 {
+				return errors.New("somebody has changed or deleted the key meanwhile, so nothing was saved")
+			}
+			return err
+		})
+	}
+	if err != nil {
+		cmdline.Warn(cmd, "your text is in %s.", file.Name())
+		return err
+	}
+	_, err = fmt.Fprintln(cmd.OutOrStdout(), said)
+	return errors.Join(err, os.Remove(file.Name()))
+}
+
+// runEditor lets the user edit a file that has the value before, and returns the new value.
+func runEditor(cmd *cobra.Command, file string, before []byte) ([]byte, error) {
+	editor := cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR"), "vi")
+	run := exec.Command("sh", "-c", editor+` "$1"`, "sh", file) // the variable may have arguments
+	run.Stdin, run.Stdout, run.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
+	if err := run.Run(); err != nil {
+		return nil, fmt.Errorf("the editor %q failed, so nothing was saved: %w", editor, err)
+	}
+	value, err := keyfile.ReadText(file, keyfile.MaxBytes)
+	if mark := []byte("\ufeff"); bytes.HasPrefix(before, mark) {
+		value = append(mark, value...)
+	}
+	if line, added := bytes.CutSuffix(value, []byte("\n")); added && !bytes.HasSuffix(before, []byte("\n")) {
+		value = bytes.TrimSuffix(line, []byte("\r"))
+	}
+	return value, err
+}

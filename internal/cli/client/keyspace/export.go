@@ -1,0 +1,256 @@
+package keyspace
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/keyfile"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
+	"holdfast/internal/lib/shell"
+)
+
+// ExportCommand returns the command export.
+func ExportCommand(f *connect.Program) *cobra.Command {
+	var leased bool
+	var rev int64
+	cmd := &cobra.Command{
+		Use:   "export <prefix>",
+		Short: "Print the keys of a prefix as a file that you can edit and load",
+		Long: `Print the keys with a prefix, all at one revision, as YAML or with -w json as JSON. "load" reads both. Values that are not text
+are written as base64. Keys with a lease are left out, because they would not expire after a load. The limit is 64 MiB.`,
+		Example: `  export /app/ > app.yaml`,
+	}
+	cmd.Flags().BoolVar(&leased, "leased", false, "include keys with a lease, without the lease")
+	cmd.Flags().Int64Var(&rev, "rev", 0, "`revision` to read (0 means the latest)")
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		if len(args) != 1 || !keyfile.IsText(args[0]) || rev < 0 {
+			return cmdline.BadArguments(`export needs one prefix that is text, or "" for all keys; --rev must not be negative`)
+		}
+		c, err := f.Connector(cmd)
+		if err != nil {
+			return err
+		}
+		format := f.Globals.WriteOut
+		if format != output.Simple && format != output.JSON && format != "yaml" {
+			return cmdline.BadArguments("--write-out is %q, but export supports yaml and json", format)
+		}
+		return c.WithClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
+			file, skipped, size := keyfile.File{Prefix: args[0], Values: map[string]string{}}, 0, 0
+			tooLarge := errors.New("the file would be larger than 64 MiB: export longer prefixes, or take a backup")
+			file.Revision, err = eachKey(ctx, c, client, file.Prefix, rev, func(kv *mvccpb.KeyValue) error {
+				if kv.Lease != 0 && !leased {
+					skipped++
+				} else if size += len(kv.Key) + len(kv.Value); size > keyfile.MaxBytes {
+					return tooLarge
+				} else {
+					file.Values[string(kv.Key)] = string(kv.Value)
+				}
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+			text, err := file.Encode(format == output.JSON)
+			if err != nil {
+				return err
+			} else if len(text) > keyfile.MaxBytes {
+				return tooLarge
+			}
+			if skipped > 0 {
+				cmdline.Warn(cmd, "%d keys have a lease and are left out; --leased includes them.", skipped)
+			}
+			_, err = terminal.SafeStdout(cmd).Write(text)
+			return err
+		})
+	})
+	return cmd
+}
+
+// eachKey visits the keys with a prefix at one revision, and returns that revision. 0 selects the latest.
+func eachKey(ctx context.Context, c *connect.Connector, client *clientv3.Client, prefix string, revision int64, visit func(*mvccpb.KeyValue) error) (int64, error) {
+	key, options, _ := connect.KeyRange([]string{prefix}, true, false)
+	op := clientv3.OpGet(key, options...)
+	keys := connect.Pager{Client: client, Key: op.KeyBytes(), End: op.RangeBytes(), Revision: revision, Limit: 256}
+	for {
+		request, cancel := context.WithTimeout(ctx, c.Timeout)
+		kv, err := keys.Peek(request)
+		if cancel(); err != nil || kv == nil {
+			return keys.Revision, err
+		}
+		if err := visit(kv); err != nil {
+			return 0, err
+		}
+		keys.Skip()
+	}
+}
+
+// LoadCommand returns the command load.
+func LoadCommand(f *connect.Program) *cobra.Command {
+	var dryRun, prune bool
+	cmd := &cobra.Command{
+		Use:   "load <file>",
+		Short: "Write the keys of a file that export has printed",
+		Long: `Write the keys of a file that "export" has printed; - is the standard input. Only keys that differ are written, and they keep
+their leases. Up to 128 small changes are one transaction. A key that somebody changes meanwhile stays as it is, and the
+command fails. It can be run again.`,
+		Example: `  load app.yaml --dry-run
+  load app.yaml --delete`,
+	}
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the differences, and change nothing")
+	cmd.Flags().BoolVar(&prune, "delete", false, "also delete the keys with the file's prefix that it lacks, except those with a lease")
+	cmdline.AddYesFlag(cmd)
+	cmd.RunE = cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
+		if len(args) != 1 {
+			return cmdline.BadArguments("load needs one file, and got %d arguments", len(args))
+		}
+		c, err := f.Connector(cmd)
+		if err != nil {
+			return err
+		}
+		if f.Globals.WriteOut != output.Simple && cmd.Flags().Changed("write-out") {
+			return output.UnsupportedFormat(f.Globals.WriteOut)
+		}
+		file, err := readKeyFile(cmd, args[0])
+		if err != nil {
+			return cmdline.WithExitCode(cmdline.ExitBadInput, fmt.Errorf("%s: %w", args[0], err))
+		}
+		return c.WithClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
+			plan, err := planLoad(ctx, c, client, file, prune)
+			if err != nil {
+				return err
+			}
+			if dryRun {
+				return plan.print(cmd)
+			}
+			if plan.deleted > 0 {
+				if err := errors.Join(f.AnnounceContext(cmd), cmdline.Confirm(cmd, fmt.Sprintf("This deletes %d keys. Continue?", plan.deleted))); err != nil {
+					return err
+				}
+			}
+			return plan.write(ctx, cmd, c, keyWriter{client: client, timeout: c.Timeout})
+		})
+	})
+	return cmd
+}
+
+func readKeyFile(cmd *cobra.Command, path string) (_ *keyfile.File, err error) {
+	var text []byte
+	if path == "-" {
+		text, err = keyfile.ReadAllText(cmd.InOrStdin(), keyfile.MaxBytes)
+	} else {
+		text, err = keyfile.ReadText(path, keyfile.MaxBytes)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return keyfile.Parse(text)
+}
+
+// loadPlan has the writes that make a prefix equal to a file.
+type loadPlan struct {
+	writes                          []keyWrite        // in the order of their keys
+	before                          map[string][]byte // the values that they replace
+	created, changed, deleted, kept int               // kept are not in the file, and stay
+}
+
+func planLoad(ctx context.Context, c *connect.Connector, client *clientv3.Client, file *keyfile.File, prune bool) (*loadPlan, error) {
+	p, missing := &loadPlan{before: map[string][]byte{}}, maps.Clone(file.Values)
+	_, err := eachKey(ctx, c, client, file.Prefix, 0, func(kv *mvccpb.KeyValue) error {
+		w := keyWrite{key: string(kv.Key), modRevision: kv.ModRevision}
+		value, listed := missing[w.key]
+		delete(missing, w.key)
+		switch {
+		case listed && value == string(kv.Value):
+			return nil
+		case listed:
+			w.to, p.before[w.key] = &mvccpb.KeyValue{Value: []byte(value), Lease: kv.Lease}, kv.Value
+			p.changed++
+		case prune && kv.Lease == 0:
+			p.deleted++
+		default:
+			p.kept++
+			return nil
+		}
+		p.writes = append(p.writes, w)
+		return nil
+	})
+	for key, value := range missing {
+		p.writes = append(p.writes, keyWrite{key: key, to: &mvccpb.KeyValue{Value: []byte(value)}})
+	}
+	p.created = len(missing)
+	slices.SortFunc(p.writes, func(a, b keyWrite) int { return strings.Compare(a.key, b.key) })
+	return p, err
+}
+
+// print shows each change with the lines of the value that differ.
+func (p *loadPlan) print(cmd *cobra.Command) error {
+	s := &terminal.Writer{Out: cmd.OutOrStdout()}
+	for _, w := range p.writes {
+		verb := "change"
+		if w.to == nil {
+			verb = "delete"
+		} else if w.modRevision == 0 {
+			verb = "create"
+		}
+		s.Printf("%s %s\n", verb, shell.Text(w.key))
+		old, now := slices.Collect(strings.Lines(string(p.before[w.key]))), slices.Collect(strings.Lines(string(w.to.GetValue())))
+		for len(old) > 0 && len(now) > 0 && old[0] == now[0] {
+			old, now = old[1:], now[1:]
+		}
+		for len(old) > 0 && len(now) > 0 && old[len(old)-1] == now[len(now)-1] {
+			old, now = old[:len(old)-1], now[:len(now)-1]
+		}
+		for _, line := range old {
+			s.Printf("  - %q\n", line)
+		}
+		for _, line := range now {
+			s.Printf("  + %q\n", line)
+		}
+	}
+	s.Printf("A load would create %d keys, change %d and delete %d.%s\n", p.created, p.changed, p.deleted, p.describeKept())
+	return s.Err
+}
+
+func (p *loadPlan) describeKept() string {
+	if p.kept == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" %d keys that are not in the file stay.", p.kept)
+}
+
+func (p *loadPlan) write(ctx context.Context, cmd *cobra.Command, c *connect.Connector, w keyWriter) (err error) {
+	for _, one := range p.writes {
+		if err = w.add(ctx, one, defaultMaxTxnOps); err != nil {
+			break
+		}
+	}
+	if err == nil {
+		err = w.flush(ctx)
+	}
+	if err == nil && w.conflicts == 0 {
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Created %d keys, changed %d and deleted %d.%s\n", p.created, p.changed, p.deleted, p.describeKept())
+		return err
+	}
+	hint := fmt.Sprintf("%d of %d changes were made", w.written, len(p.writes))
+	if w.unknown > 0 {
+		hint += fmt.Sprintf(", and %d more may have been", w.unknown)
+	}
+	if done := w.written + w.conflicts; err != nil {
+		hint += fmt.Sprintf("; the load stopped at the key %q", p.writes[min(done, len(p.writes)-1)].key)
+	} else {
+		err = fmt.Errorf("somebody else changed %d keys meanwhile, which stay as they are", w.conflicts)
+	}
+	hint += ". With --dry-run the command shows the rest, and it can be run again.\n" + c.Hint(err, c.Spec.Endpoints, c.Timeout)
+	return &cmdline.Error{Code: cmdline.ExitFailed, Err: connect.PlainError(ctx, err), Hint: strings.TrimSpace(hint)}
+}

@@ -1,0 +1,200 @@
+package keyspace
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/timetext"
+)
+
+// keyVersion is a version of a key as history shows it.
+type keyVersion struct {
+	Time        string `json:"time,omitempty"`
+	Revision    int64  `json:"revision"`
+	Change      string `json:"change"` // put or delete
+	Key         []byte `json:"key"`
+	Value       []byte `json:"value,omitempty"`
+	Size        int64  `json:"size,omitempty"`
+	Version     int64  `json:"version,omitempty"`
+	Lease       string `json:"lease,omitempty"`
+	User        string `json:"user,omitempty"`
+	Certificate string `json:"certificate,omitempty"`
+	Address     string `json:"address,omitempty"`
+	Through     string `json:"through,omitempty"`
+	Cause       string `json:"cause,omitempty"`
+}
+
+// versionsPage is how many versions are asked for at a time.
+const versionsPage = 1000
+
+// HistoryCommand returns the command history.
+func HistoryCommand(f *connect.Program) *cobra.Command {
+	var prefix, values bool
+	var since string
+	var source sourceFlags
+	var limit int64
+	cmd := &cobra.Command{
+		Use:   "history <key>",
+		Short: "Show what a key has held, when it was changed, and by whom",
+		Long: `Show the changes of a key, or of all keys with a prefix, newest first: time, revision, put or delete, the user, and the key.
+
+The user is known if a member has --audit-log. With --archive, the history reaches back as far as the archive, and otherwise to the last
+compaction. If changes are missing, the command says so.`,
+		Example: `  history /shop/price --value
+  history --prefix /shop/ --since=2h
+  history /shop/price --from=s3://backups/prod -w json --text`,
+	}
+	flags := cmd.Flags()
+	flags.BoolVar(&prefix, "prefix", false, "show the changes of all keys that begin with the given one")
+	flags.BoolVar(&values, "value", false, "show the values, too")
+	flags.StringVar(&since, "since", "", "only changes since this `time or revision`: 17:03, \"2026-01-31 17:00:05\", 20m for that long ago, or a number")
+	flags.Int64Var(&limit, "limit", 100, "how many changes to show at most (0 means all)")
+	source.register(flags)
+	output.AddDecodeFlags(cmd)
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		switch {
+		case len(args) != 1:
+			return cmdline.BadArguments("history needs one key or prefix, and got %d arguments", len(args))
+		case limit < 0:
+			return cmdline.BadArguments("--limit must be 0 or more")
+		}
+		if err := source.checkFrom(cmd); err != nil {
+			return err
+		}
+		key, opts, err := connect.KeyRange(args, prefix, false)
+		if err != nil {
+			return err
+		}
+		decode, _ := flags.GetBool("decode")
+		values = values || decode
+		op := clientv3.OpGet(key, opts...)
+		r := &holdfastpb.VersionsRequest{Key: op.KeyBytes(), RangeEnd: op.RangeBytes(), Values: values}
+		if since != "" {
+			if r.Since, r.SinceTime, err = parseRevisionOrTime("since", since, time.Now()); err != nil {
+				return err
+			}
+		}
+		p, err := f.Globals.Printer(cmd, output.BasicFormats)
+		if err != nil {
+			return err
+		}
+		if limit == 0 {
+			limit = math.MaxInt64
+		}
+		header := []string{"time", "revision", "change", "by", "key"}
+		if values {
+			header = append(header, "value")
+		}
+		return withHistory(f, cmd, &source, func(ctx context.Context, past connect.HistoryReader) error {
+			last, err := eachVersion(ctx, past, r, limit, func(versions []keyVersion) error { return printVersions(p, versions, values) })
+			if err == nil {
+				p.EndTable(header...)
+				err = p.Err
+			}
+			switch stderr := cmd.ErrOrStderr(); {
+			case err != nil:
+			case last.More:
+				fmt.Fprintln(stderr, "There may be older changes: see them with --limit=0.")
+			case last.Missing != "":
+				fmt.Fprintf(stderr, "Older changes may be missing: %s.\n", last.Missing)
+			}
+			return err
+		})
+	})
+	return cmd
+}
+
+// eachVersion requests up to limit versions, page by page. It returns the last response.
+func eachVersion(ctx context.Context, past connect.HistoryReader, r *holdfastpb.VersionsRequest, limit int64, visit func([]keyVersion) error) (last *holdfastpb.VersionsResponse, err error) {
+	for {
+		r.Limit = min(limit, versionsPage)
+		found := int64(0)
+		err := past.Versions(ctx, r, func(part *holdfastpb.VersionsResponse) error {
+			last = part
+			versions := make([]keyVersion, 0, len(part.Versions))
+			for _, v := range part.Versions {
+				versions = append(versions, versionOf(v))
+				r.Revision, r.After = v.Revision, v.Key
+			}
+			found += int64(len(versions))
+			return visit(versions)
+		})
+		if limit -= found; err != nil || !last.More || found == 0 || limit == 0 {
+			return last, err
+		}
+	}
+}
+
+func versionOf(v *holdfastpb.Version) keyVersion {
+	k := keyVersion{Revision: v.Revision, Change: "put", Key: v.Key, Value: v.Value, Size: v.Size, Version: v.Version,
+		User: v.User, Certificate: v.Certificate, Address: v.Address, Through: v.Through, Cause: v.Cause}
+	if v.Deleted {
+		k.Change = "delete"
+	}
+	if v.Lease != 0 {
+		k.Lease = fmt.Sprintf("%x", uint64(v.Lease))
+	}
+	if v.Time != 0 {
+		k.Time = timetext.Local(time.Unix(0, v.Time)).Format(time.RFC3339)
+	}
+	return k
+}
+
+// displayTime returns the time for display, or "-" if it is unknown.
+func (v *keyVersion) displayTime() string {
+	if at, err := time.Parse(time.RFC3339, v.Time); err == nil {
+		return timetext.Format(at)
+	}
+	return "-"
+}
+
+// author returns who has asked for the change, or why the cluster has made it.
+func (v *keyVersion) author() string {
+	text := strings.TrimSpace(cmp.Or(v.User, v.Certificate) + " " + v.Address)
+	if v.Through != "" {
+		text += " (" + v.Through + ")"
+	}
+	if v.Cause != "" && text != "" {
+		return text + ", " + v.Cause
+	}
+	return cmp.Or(v.Cause, text, "-")
+}
+
+// printVersions prints versions of keys as they arrive, with their values if values is set.
+func printVersions(p *output.Printer, versions []keyVersion, values bool) error {
+	for _, v := range versions {
+		cells := []any{v.displayTime(), v.Revision, v.Change, v.author()}
+		switch {
+		case p.Format == output.JSON:
+			p.JSON(v)
+		case p.Format == output.Table && values:
+			p.AddRow(append(cells, p.Cell(v.Key), p.Cell(v.Value))...)
+		case p.Format == output.Table:
+			p.AddRow(append(cells, p.Cell(v.Key))...)
+		default:
+			p.Line("%-20s %10d  %-6s  %s  %s", append(cells, p.Encoded(v.Key))...)
+			if !values || v.Change != "put" {
+				continue
+			}
+			value := p.Value(v.Key, v.Value)
+			if p.Terminal() { // indented, so that no line of a value looks like a change
+				value = bytes.ReplaceAll(append([]byte("  "), value...), []byte("\n"), []byte("\n  "))
+			}
+			p.Line("%s", terminal.Multiline(value))
+		}
+	}
+	return p.Err
+}

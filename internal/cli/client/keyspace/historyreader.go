@@ -1,0 +1,211 @@
+package keyspace
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/timetext"
+)
+
+// clusterHistory is the HistoryReader of a running cluster.
+type clusterHistory struct{ client holdfastpb.HistoryClient }
+
+func (p clusterHistory) Versions(ctx context.Context, r *holdfastpb.VersionsRequest, visit func(*holdfastpb.VersionsResponse) error) error {
+	stream, err := p.client.Versions(ctx, r)
+	return connect.ReceiveAll(stream, err, visit)
+}
+
+func (p clusterHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, visit func(*holdfastpb.KeysResponse) error) error {
+	stream, err := p.client.Keys(ctx, r)
+	return connect.ReceiveAll(stream, err, visit)
+}
+
+// withHistory runs do on the archive at --from, or on the cluster if that is empty.
+func withHistory(f *connect.Program, cmd *cobra.Command, source *sourceFlags, do func(ctx context.Context, past connect.HistoryReader) error) error {
+	c, err := f.Connector(cmd)
+	if err != nil {
+		return err
+	}
+	if source.from == "" {
+		return c.WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
+			return do(ctx, clusterHistory{holdfastpb.NewHistoryClient(client.ActiveConnection())})
+		})
+	}
+	ctx, stop := c.CommandContext(cmd)
+	defer stop()
+	keys, err := source.keys.Open()
+	if err != nil {
+		return cmdline.WithExitCode(cmdline.ExitFailed, err)
+	}
+	defer keys.Ring.Close()
+	past, err := openArchive(ctx, f, source.from, keys, connect.TargetCluster{Warnings: cmd.ErrOrStderr()})
+	if err == nil {
+		err = do(ctx, past)
+	}
+	if _, told := errors.AsType[*cmdline.Error](err); told || err == nil {
+		return err
+	}
+	return cmdline.WithExitCode(cmdline.ExitFailed, err)
+}
+
+func openArchive(ctx context.Context, f *connect.Program, from string, keys connect.Keys, target connect.TargetCluster) (connect.HistoryReader, error) {
+	if len(f.Archives) == 0 {
+		return nil, cmdline.BadArguments("--from is only for the program holdfast")
+	}
+	return f.Archives[0](ctx, from, keys, target)
+}
+
+// openArchiveFor opens an archive whose keys are to be written into the cluster of client. If the location has
+// archives of several clusters, it selects that cluster's.
+func openArchiveFor(ctx context.Context, f *connect.Program, cmd *cobra.Command, from string, keys connect.Keys, client *clientv3.Client) (connect.HistoryReader, error) {
+	r, err := holdfastpb.NewHistoryClient(client.ActiveConnection()).Archive(ctx, &holdfastpb.ArchiveRequest{})
+	if err == nil {
+		return openArchive(ctx, f, from, keys, connect.TargetCluster{r.GetHeader().GetClusterId(), r.Line, cmd.ErrOrStderr()})
+	}
+	if code := status.Code(err); code != codes.Unimplemented && code != codes.PermissionDenied {
+		return nil, err
+	}
+	members, err := client.MemberList(ctx) // an etcd, or a user who may not ask about the archive
+	if err != nil {
+		return nil, err
+	}
+	return openArchive(ctx, f, from, keys, connect.TargetCluster{Cluster: members.Header.ClusterId, Warnings: cmd.ErrOrStderr()})
+}
+
+// historyFlags has the flags --at (a time or a revision) and --from (an archive).
+type historyFlags struct {
+	at string
+	sourceFlags
+}
+
+func (p *historyFlags) register(flags *pflag.FlagSet, usage string) {
+	flags.StringVar(&p.at, "at", "", usage+" `time or revision`: 17:03, \"2026-01-31 17:00:05\", 20m for that long ago, or a number")
+	p.sourceFlags.register(flags)
+}
+
+// sourceFlags has the flag --from (an archive), and the keys for it.
+type sourceFlags struct {
+	from string
+	keys connect.KeyFlags
+}
+
+func (s *sourceFlags) register(flags *pflag.FlagSet) {
+	flags.StringVar(&s.from, "from", "", "read the archive in this `directory or bucket` (s3://bucket/prefix) instead of asking a member")
+	s.keys.AddTo(flags)
+}
+
+// checkFrom refuses an empty --from, which an unset variable leaves in a script, and keys without --from.
+func (s *sourceFlags) checkFrom(cmd *cobra.Command) error {
+	switch {
+	case s.from != "":
+		return nil
+	case cmd.Flags().Changed("from"):
+		return cmdline.BadArguments("--from is empty, but must be a directory or a bucket; leave it out to ask the members")
+	}
+	return connect.RefuseKeyFlags(cmd, "--from")
+}
+
+// parseRevisionOrTime reads a revision or a time (Unix nanoseconds); the other is 0. Only --since may be in the future.
+func parseRevisionOrTime(flag, text string, now time.Time) (revision, at int64, err error) {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil && n > 0 {
+		return n, 0, nil
+	}
+	parse := cmdline.ParsePastTime
+	if flag == "since" {
+		parse = cmdline.ParseTime
+	}
+	t, err := parse(flag, text, now)
+	if err != nil {
+		return 0, 0, err
+	}
+	return 0, t.UnixNano(), nil
+}
+
+// keysAtRequest returns the request for keys at a time or revision. args are those of get.
+func keysAtRequest(args []string, prefix, fromKey bool, at string) (*holdfastpb.KeysRequest, error) {
+	key, opts, err := connect.KeyRange(args, prefix, fromKey)
+	if err != nil {
+		return nil, err
+	}
+	op := clientv3.OpGet(key, opts...)
+	r := &holdfastpb.KeysRequest{Key: op.KeyBytes(), RangeEnd: op.RangeBytes()}
+	r.Revision, r.Time, err = parseRevisionOrTime("at", at, time.Now())
+	return r, err
+}
+
+// kvOf converts a key to the type of etcd's API.
+func kvOf(kv *holdfastpb.KeyValue) *mvccpb.KeyValue {
+	return &mvccpb.KeyValue{Key: kv.Key, CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision, Version: kv.Version, Value: kv.Value, Lease: kv.Lease}
+}
+
+// stateText names a state by its revision, and by its time if that is known.
+func stateText(revision, at int64) string {
+	if at == 0 {
+		return fmt.Sprintf("revision %d", revision)
+	}
+	return fmt.Sprintf("revision %d of %s", revision, timetext.Format(time.Unix(0, at)))
+}
+
+// getHistorical implements get with --at or --from. Without --at it reads the last state of the archive.
+func getHistorical(f *connect.Program, cmd *cobra.Command, args []string, g *getFlags, past *historyFlags) error {
+	for _, name := range []string{"order", "sort-by", "rev", "count-only", "min-create-rev", "max-create-rev", "min-mod-rev", "max-mod-rev", "stream", "consistency"} {
+		if cmd.Flags().Changed(name) {
+			return cmdline.BadArguments("--%s cannot be used with --at and --from", name)
+		}
+	}
+	last := !cmd.Flags().Changed("at")
+	if last {
+		past.at = "0s"
+	}
+	r, err := keysAtRequest(args, g.prefix, g.fromKey, past.at)
+	if err != nil {
+		return err
+	}
+	if last && past.from != "" {
+		r.Time = connect.LastState
+	}
+	r.Limit, r.KeysOnly = g.limit, g.keysOnly
+	p, err := f.Globals.Printer(cmd, output.UsualFormats)
+	if err != nil {
+		return err
+	}
+	if err := g.onlyValues(p); err != nil {
+		return err
+	}
+	return withHistory(f, cmd, &past.sourceFlags, func(ctx context.Context, from connect.HistoryReader) error {
+		answer, state := &pb.RangeResponse{}, ""
+		err := from.Keys(ctx, r, func(part *holdfastpb.KeysResponse) error {
+			if state == "" {
+				state = stateText(part.Revision, part.Time)
+				h := part.GetHeader()
+				answer.Header = &pb.ResponseHeader{ClusterId: h.GetClusterId(), MemberId: h.GetMemberId(), Revision: h.GetRevision(), RaftTerm: h.GetRaftTerm()}
+			}
+			for _, kv := range part.Kvs {
+				answer.Kvs = append(answer.Kvs, kvOf(kv))
+			}
+			answer.More = part.More
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		answer.Count = int64(len(answer.Kvs))
+		fmt.Fprintf(cmd.ErrOrStderr(), "As of %s.\n", state)
+		return p.Print(output.GetReply(answer))
+	})
+}

@@ -1,0 +1,164 @@
+// Package leases has the command lease, and lock and elect, which hold a lease while they run.
+package leases
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
+)
+
+// LeaseCommand returns the command lease.
+func LeaseCommand(f *connect.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "lease <subcommand>",
+		Short: "Grant, renew, revoke and inspect leases",
+		Long: `Grant, renew, revoke and inspect leases.
+
+Keys that are put with --lease=<id> are deleted when the lease expires or is revoked. A lease expires when its time to
+live (TTL) has passed without a keep-alive. Ids are written in hexadecimal.`,
+	}
+	cmd.AddCommand(leaseGrantCommand(f), leaseRevokeCommand(f), leaseTimeToLiveCommand(f), leaseListCommand(f),
+		leaseKeepAliveCommand(f))
+	return cmd
+}
+
+// leaseID parses the single argument of a command about a lease.
+func leaseID(args []string, usage string) (clientv3.LeaseID, error) {
+	if len(args) != 1 {
+		return 0, cmdline.BadArguments("%s", usage)
+	}
+	id, err := strconv.ParseInt(args[0], 16, 64)
+	if err != nil {
+		return 0, cmdline.BadArguments("bad lease ID arg (%w), expecting ID in Hex", err)
+	}
+	return clientv3.LeaseID(id), nil
+}
+
+func leaseGrantCommand(f *connect.Program) *cobra.Command {
+	cmd := &cobra.Command{Use: "grant <ttl>", Short: "Grant a lease with a TTL in seconds"}
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		if len(args) != 1 {
+			return cmdline.BadArguments("lease grant command needs TTL argument")
+		}
+		ttl, err := strconv.ParseInt(args[0], 10, 64)
+		if err != nil {
+			return cmdline.BadArguments("bad TTL (%w)", err)
+		}
+		return f.Call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
+			resp, err := client.Grant(ctx, ttl)
+			if err != nil {
+				return output.Reply{}, fmt.Errorf("failed to grant lease (%w)", err)
+			}
+			return output.GrantReply(resp), nil
+		})
+	})
+	return cmd
+}
+
+func leaseRevokeCommand(f *connect.Program) *cobra.Command {
+	cmd := &cobra.Command{Use: "revoke <leaseID>", Short: "Revoke a lease and delete its keys"}
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		id, err := leaseID(args, "lease revoke command needs 1 argument")
+		if err != nil {
+			return err
+		}
+		return f.Call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
+			resp, err := client.Revoke(ctx, id)
+			if err != nil {
+				return output.Reply{}, fmt.Errorf("failed to revoke lease (%w)", err)
+			}
+			return output.SentenceReply((*pb.LeaseRevokeResponse)(resp), "lease %016x revoked", id), nil
+		})
+	})
+	return cmd
+}
+
+func leaseTimeToLiveCommand(f *connect.Program) *cobra.Command {
+	var keys bool
+	cmd := &cobra.Command{Use: "timetolive <leaseID>", Short: "Show how long a lease has left"}
+	cmd.Flags().BoolVar(&keys, "keys", false, "show the keys of the lease too")
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		id, err := leaseID(args, "lease timetolive command needs lease ID as argument")
+		if err != nil {
+			return err
+		}
+		var opts []clientv3.LeaseOption
+		if keys {
+			opts = append(opts, clientv3.WithAttachedKeys())
+		}
+		return f.Call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
+			resp, err := client.TimeToLive(ctx, id, opts...)
+			return output.TimeToLiveReply(resp, keys), cmdline.WithExitCode(cmdline.ExitNoConnection, err)
+		})
+	})
+	return cmd
+}
+
+func leaseListCommand(f *connect.Program) *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Short: "List the leases in the order in which they expire"}
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, _ []string) error {
+		return f.Call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
+			resp, err := client.Leases(ctx)
+			return output.LeasesReply(resp), cmdline.WithExitCode(cmdline.ExitNoConnection, err)
+		})
+	})
+	return cmd
+}
+
+func leaseKeepAliveCommand(f *connect.Program) *cobra.Command {
+	var once bool
+	cmd := &cobra.Command{Use: "keep-alive [--once] <leaseID>", Short: "Keep a lease alive until the command is stopped"}
+	cmd.Flags().BoolVar(&once, "once", false, "renew the lease once and exit")
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		id, err := leaseID(args, "lease keep-alive command needs lease ID as argument")
+		if err != nil {
+			return err
+		}
+		c, p, err := f.Connect(cmd, output.UsualFormats)
+		if err != nil {
+			return err
+		}
+		if once {
+			return c.Call(p, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
+				resp, err := client.KeepAliveOnce(ctx, id)
+				return output.KeepAliveReply(resp), cmdline.WithExitCode(cmdline.ExitNoConnection, err)
+			})
+		}
+		return c.Request(func(ctx context.Context, client *clientv3.Client) error {
+			// The time limit of a request does not apply, because this lasts as long as the lease.
+			alive, end := context.WithCancel(client.Ctx())
+			defer end()
+			context.AfterFunc(ctx, func() {
+				if errors.Is(ctx.Err(), context.Canceled) { // the settings fit no endpoint
+					end()
+				}
+			})
+			answers, err := client.KeepAlive(alive, id)
+			if err != nil {
+				return cmdline.WithExitCode(cmdline.ExitNoConnection, err)
+			}
+			for resp := range answers {
+				if err := p.Print(output.KeepAliveReply(resp)); err != nil {
+					return err
+				}
+			}
+			if err := alive.Err(); err != nil { // nothing is known of the lease
+				return err
+			}
+			if p.Format == output.Simple || p.Format == output.Table {
+				p.Line("lease %016x expired or revoked.", id)
+			}
+			return p.Err
+		})
+	})
+	return cmd
+}

@@ -1,0 +1,278 @@
+// Package migration has the commands that involve a second cluster: follow, verify and make-mirror.
+package migration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/shell"
+)
+
+// FollowCommand returns the commands for a cluster that replicates another one, its source. In a cut-over, it stops the
+// writes of the source with a fence, and accepts writes itself. A proof records that both had equal keys at a revision.
+func FollowCommand(f *connect.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "follow <subcommand>",
+		Short: "Manage a cluster that follows an etcd or another cluster, and can take over from it",
+		Long: `Manage a cluster that was started with "serve --follow": it follows an etcd or another Holdfast cluster, its source, and can take
+over from it. Any member may be asked.`,
+	}
+	var hold time.Duration
+	var force, lost bool
+	cutover := followAction(f, "cutover", "Stop the writes of the source, and accept them here",
+		`Stop all writes of the source, wait until this cluster has the last one, and accept writes here from then on. Clients of the source
+get the error "corrupt cluster" until they use the addresses of this cluster.
+
+If that takes longer than --max-hold, the source accepts writes again, and nothing has changed. The cut-over does not start if "follow
+check" finds a problem. It first compares the keys like "follow verify", unless they were equal within the last hour and the connection
+to the source has lasted or was checked since. --force skips both.
+
+If the source is lost, --source-is-lost takes over without it. Writes that have not arrived here are lost then. Revisions rise by
+1,000,000,000, because clients may have seen some that have not arrived. If the source comes back, its writes are stopped.`,
+		func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
+			r, err := c.CutOver(ctx, &holdfastpb.FollowCutOverRequest{MaxHoldNanoseconds: int64(hold), Force: force, SourceIsLost: lost})
+			if err == nil {
+				printCutOver(w, r, lost, time.Now())
+			}
+			if err == nil && !lost {
+				if s, err := c.State(ctx, &holdfastpb.FollowStateRequest{}); err == nil {
+					printFailbackStatus(w, s.WayBack, f.Globals.ConnectionFlags(cmd))
+				}
+			}
+			return r, err
+		})
+	cutover.Flags().DurationVar(&hold, "max-hold", time.Second, "longest time for which neither cluster accepts writes")
+	cutover.Flags().BoolVar(&force, "force", false, "start even if \"follow check\" finds a problem, and do not compare the keys")
+	cutover.Flags().BoolVar(&lost, "source-is-lost", false, "take over without the source, which does not answer")
+	cmd.AddCommand(
+		followAction(f, "status", "Show how far this cluster is behind the source", "Show the state of following, and how far this cluster is behind the source. It exits with 1 if the state is broken.",
+			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
+				r, err := c.State(ctx, &holdfastpb.FollowStateRequest{})
+				if err == nil {
+					printFollowState(w, r, time.Now())
+					printFailbackStatus(w, r.WayBack, f.Globals.ConnectionFlags(cmd))
+				}
+				if r.GetState() == "broken" {
+					err = errors.New("the state is broken")
+				}
+				return r, err
+			}),
+		followAction(f, "verify", "Compare the hash of all keys with the source",
+			`Compare the hash of all keys, with their revisions, versions and leases, with the one that the source computes. While an etcd computes
+it, writes to that member wait, about three seconds a gigabyte. A member other than the leader is used if --follow lists one.
+
+It exits with 1 if the hashes differ. "holdfast verify --against" then shows the keys that do.`,
+			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
+				r, err := c.Verify(ctx, &holdfastpb.FollowVerifyRequest{})
+				switch {
+				case err != nil:
+					return nil, err
+				case r.Difference != "":
+					return r, fmt.Errorf("the keys are not equal: %s; \"holdfast verify --against\" shows the differences", r.Difference)
+				case r.Equal && r.Proof.Hash == 0:
+					fmt.Fprintf(w, "Equal to the source at revision %d: the keys were compared one by one.\n", r.Proof.Revision)
+					return r, nil
+				case !r.Equal:
+					return r, fmt.Errorf("the keys are not equal at revision %d: hash %08x here and %08x at the source; \"holdfast verify --against\" shows the differences", r.Proof.Revision, r.Proof.Hash, r.SourceHash)
+				}
+				fmt.Fprintf(w, "Equal to the source at revision %d: hash %08x.\n", r.Proof.Revision, r.Proof.Hash)
+				return r, nil
+			}),
+		followAction(f, "check", "Check what would block a cut-over", "Check what would block a cut-over. It changes nothing, and exits with 1 if it finds a problem.",
+			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
+				r, err := c.Check(ctx, &holdfastpb.FollowCheckRequest{})
+				if err != nil {
+					return nil, err
+				}
+				if len(r.Obstacles) > 0 {
+					return r, errors.New(strings.Join(r.Obstacles, "\n"))
+				}
+				fmt.Fprintln(w, "Nothing stops a cut-over.")
+				return r, nil
+			}),
+		cutover,
+		followAction(f, "unfence", "Let the source accept writes again after an interrupted cut-over",
+			`Let the source accept writes again, after a cut-over that did not finish because members or the source failed. It is refused if this
+cluster has taken over.`,
+			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
+				r, err := c.Unfence(ctx, &holdfastpb.FollowUnfenceRequest{})
+				if err == nil {
+					fmt.Fprintf(w, "No attempt of this cluster stops the writes of the source. %d fences were lowered.\n", len(r.Lowered))
+				}
+				return r, err
+			}),
+		returnCommand(f),
+		reopenCommand(f),
+		followAction(f, "end", "Forget the source", "Forget the source after a cut-over. Do this when its members are stopped for good.",
+			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
+				r, err := c.End(ctx, &holdfastpb.FollowEndRequest{})
+				if err == nil {
+					fmt.Fprintln(w, "This cluster has forgotten its source.")
+				}
+				return r, err
+			}),
+	)
+	return cmd
+}
+
+// followAction returns a subcommand that sends one request. ask writes the response as text; with JSON, the
+// message that it returns is printed instead.
+func followAction(f *connect.Program, name, short, long string, ask func(context.Context, holdfastpb.FollowClient, io.Writer) (proto.Message, error)) *cobra.Command {
+	cmd := &cobra.Command{Use: name, Short: short, Long: long}
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return cmdline.BadArguments("follow %s takes no arguments", name)
+		}
+		c, err := f.Connector(cmd)
+		if err != nil {
+			return err
+		}
+		client, err := c.Open(c.Spec.Endpoints...)
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		ctx, stop := c.CommandContext(cmd)
+		defer stop()
+		var text strings.Builder
+		answer, err := ask(ctx, holdfastpb.NewFollowClient(client.ActiveConnection()), &text)
+		if f.Globals.WriteOut == "json" && answer != nil && answer.ProtoReflect().IsValid() {
+			text.Reset()
+			b, marshalErr := protojson.Marshal(answer)
+			if marshalErr != nil {
+				return marshalErr
+			}
+			text.Write(append(b, '\n'))
+		}
+		if _, writeErr := io.WriteString(cmd.OutOrStdout(), text.String()); writeErr != nil {
+			return writeErr
+		}
+		switch {
+		case status.Code(err) == codes.Unimplemented:
+			return cmdline.WithExitCode(cmdline.ExitFailed, errors.New("this is an etcd, or an earlier Holdfast: it follows no other cluster"))
+		case err != nil && status.Code(err) != codes.Unknown:
+			return &cmdline.Error{Code: cmdline.ExitFailed, Err: errors.New(status.Convert(err).Message()), Hint: c.Hint(err, c.Spec.Endpoints, c.Timeout)}
+		case err != nil:
+			return cmdline.WithExitCode(cmdline.ExitFailed, err)
+		}
+		return nil
+	})
+	return cmd
+}
+
+// printCutOver prints the result of a cut-over. lost is --source-is-lost, which a leader of an earlier release
+// does not echo.
+func printCutOver(w io.Writer, r *holdfastpb.FollowCutOverResponse, lost bool, now time.Time) {
+	if r.Proof != nil {
+		fmt.Fprintf(w, "The keys were compared, and are equal at revision %d.\n", r.Proof.Revision)
+	}
+	switch {
+	case r.SourceWasLost || lost && !r.Already:
+		fmt.Fprintf(w, "This cluster accepts writes. It had revision %d of the source. Every later revision is lost.\n", r.FinalRevision)
+	case r.Already:
+		fmt.Fprintf(w, "This cluster accepts writes. It had taken over already. The last revision of the source is %d.\n", r.FinalRevision)
+		return
+	default:
+		fmt.Fprintf(w, "This cluster accepts writes. The last revision of the source is %d. Nobody accepted writes for %v.\n", r.FinalRevision, time.Duration(r.HeldNanoseconds).Round(time.Millisecond/10))
+		return
+	}
+	if r.Asked == 0 {
+		fmt.Fprintln(w, "The number of lost revisions cannot be known: the current leader has had no answer from the source.")
+	} else {
+		fmt.Fprintf(w, "The source was at revision %d when it last answered, %v ago", r.Latest, now.Sub(time.Unix(0, r.Asked)).Round(time.Second))
+		if r.Latest > r.FinalRevision {
+			fmt.Fprintf(w, ": at least %d revisions are lost", r.Latest-r.FinalRevision)
+		}
+		fmt.Fprintln(w, ". What it accepted after that cannot be known.")
+	}
+	if r.Broken != "" {
+		fmt.Fprintf(w, "This cluster had stopped following before: %s. If the source was restored, earlier revisions differ as well.\n", r.Broken)
+	}
+	fmt.Fprintln(w, "The last changes of leases, users and roles may be missing, too.")
+}
+
+// printSourceActivity prints what clients still do at the source after a cut-over. Stragglers are leases renewed there.
+func printSourceActivity(w io.Writer, r *holdfastpb.FollowStateResponse) {
+	if r.UsersChanged {
+		fmt.Fprintln(w, "Users or roles were changed there afterwards; the change is not in this cluster.")
+	}
+	if r.StragglerCount > 0 {
+		fmt.Fprintf(w, "Clients still renew %d of the leases at the source. Before you stop it, point them at this cluster:\n", r.StragglerCount)
+	}
+	for _, s := range r.Stragglers {
+		if s.Ended {
+			fmt.Fprintf(w, "  lease %016x (TTL %ds) has expired here, and its client does not know\n", uint64(s.Lease), s.Ttl)
+		} else {
+			fmt.Fprintf(w, "  lease %016x (TTL %ds) is kept alive here\n", uint64(s.Lease), s.Ttl)
+		}
+	}
+}
+
+// printFollowState prints "follow status". r.Latest is the source's revision at r.Asked, the time of its last answer.
+func printFollowState(w io.Writer, r *holdfastpb.FollowStateResponse, now time.Time) {
+	since := func(nanos int64) time.Duration { return now.Sub(time.Unix(0, nanos)).Round(time.Second) }
+	switch {
+	case r.Reopened:
+		fmt.Fprintf(w, "An etcd has taken the place of this cluster, by \"follow reopen\". This cluster refuses writes, at revision %d. "+
+			"\"holdfast verify --against\" and \"get --consistency=s\" show what it has.\n", r.Header.Revision)
+		return
+	case r.State == "following" && r.Reason != "" && !r.Opening:
+		fmt.Fprintf(w, "This cluster follows the cluster %x, but its leader has no --follow, so its keys stay at revision %d. Use %s.\n", r.Source, r.Header.Revision, shell.Text(r.Reason))
+		return
+	}
+	switch r.State {
+	case "alone":
+		fmt.Fprintln(w, "This cluster follows no other one.")
+		printSourceActivity(w, r) // as "follow return" reports it
+		return
+	case "took over":
+		if r.SourceWasLost {
+			fmt.Fprintf(w, "This cluster has taken over from the cluster %x, which was lost, with its revisions up to %d. It is at revision %d.\n", r.Source, r.FinalRevision, r.Header.Revision)
+		} else {
+			fmt.Fprintf(w, "This cluster has taken over from the cluster %x, whose last revision is %d. It is at revision %d.\n", r.Source, r.FinalRevision, r.Header.Revision)
+		}
+		if r.Latest > r.FinalRevision {
+			fmt.Fprintf(w, "Writes were made there afterwards, up to revision %d; they are not in this cluster.\n", r.Latest)
+		}
+		printSourceActivity(w, r)
+	case "broken":
+		fmt.Fprintf(w, "This cluster can no longer follow the cluster %x: %s. Make a new copy: see the manual page about following.\n", r.Source, r.Reason)
+		if r.Asked != 0 {
+			fmt.Fprintf(w, "It is at revision %d. The source was at revision %d when it last answered, %v ago.\n", r.Header.Revision, r.Latest, since(r.Asked))
+		}
+	default:
+		fmt.Fprintf(w, "This cluster follows the cluster %x (%s). It is at revision %d, %d revisions (%v) behind.\n",
+			r.Source, strings.Join(r.Endpoints, ", "), r.Header.Revision, r.Behind, time.Duration(r.LagNanoseconds).Round(time.Millisecond))
+	}
+	if r.Attempt != 0 { // the id of a cut-over in progress
+		fmt.Fprintln(w, "A cut-over is in progress.")
+	}
+	if r.Opening { // "follow return" has handed over, but has not finished
+		fmt.Fprintln(w, "It is failing back to that cluster, which accepts no writes yet. Run \"holdfast follow return\" again unless it is still running.")
+	}
+	if r.Error != "" {
+		fmt.Fprintf(w, "The source does not answer: %s\n", r.Error)
+		if r.Asked != 0 {
+			fmt.Fprintf(w, "It last answered %v ago.\n", since(r.Asked))
+		}
+	}
+	if r.DifferedAt != 0 {
+		fmt.Fprintf(w, "The keys differed at revision %d. \"holdfast verify --against\" shows the differences.\n", r.DifferedAt)
+	}
+	if r.Proof != nil && r.State != "broken" {
+		fmt.Fprintf(w, "The keys were equal at revision %d, %v ago.\n", r.Proof.Revision, since(r.Proof.Time))
+	}
+}

@@ -1,0 +1,40 @@
+package connect
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+)
+
+// CommandFirst moves the client's flags that precede the command to the position after it, because the root command has
+// other flags. etcdctl allows both positions. ok is false unless args begin with flags of the client and then a word.
+func CommandFirst(args []string) (ordered []string, ok bool) {
+	flags := ClientFlags()
+	n := 0
+	for n < len(args) && strings.HasPrefix(args[n], "-") {
+		f, whole := lookupFlag(flags, args[n])
+		if f == nil {
+			return nil, false
+		}
+		if n++; !whole && f.NoOptDefVal == "" {
+			n++ // the flag's value
+		}
+	}
+	if n == 0 || n >= len(args) {
+		return nil, false
+	}
+	return slices.Concat(args[n:n+1], args[:n], args[n+1:]), true
+}
+
+// lookupFlag returns the flag that an argument names. whole reports whether the argument includes the value.
+func lookupFlag(flags *pflag.FlagSet, arg string) (f *pflag.Flag, whole bool) {
+	if name, long := strings.CutPrefix(arg, "--"); long {
+		name, _, whole = strings.Cut(name, "=")
+		return flags.Lookup(name), whole
+	}
+	if len(arg) < 2 {
+		return nil, false
+	}
+	return flags.ShorthandLookup(arg[1:2]), len(arg) > 2
+}

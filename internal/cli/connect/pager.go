@@ -1,0 +1,44 @@
+package connect
+
+import (
+	"bytes"
+	"context"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// Pager reads a range of keys in order, page by page, all at one revision.
+type Pager struct {
+	Client       *clientv3.Client
+	Key, End     []byte // as in a RangeRequest; key advances with each page
+	Revision     int64  // 0 selects the revision of the first page
+	Limit        int64  // keys per page
+	Serializable bool
+	page         []*mvccpb.KeyValue
+	done         bool
+}
+
+// Peek returns the next key without consuming it, or nil at the end.
+func (p *Pager) Peek(ctx context.Context) (*mvccpb.KeyValue, error) {
+	if len(p.page) == 0 && !p.done {
+		r, err := p.Client.Get(ctx, string(p.Key), clientv3.WithRange(string(p.End)), clientv3.WithLimit(p.Limit), clientv3.WithRev(p.Revision),
+			OptionIf(p.Serializable, clientv3.WithSerializable()))
+		if err != nil {
+			return nil, err
+		}
+		if p.Revision == 0 {
+			p.Revision = r.Header.Revision
+		}
+		if p.page, p.done = r.Kvs, !r.More; len(p.page) > 0 {
+			p.Key = append(bytes.Clone(p.page[len(p.page)-1].Key), 0)
+		}
+	}
+	if len(p.page) == 0 {
+		return nil, nil
+	}
+	return p.page[0], nil
+}
+
+// Skip consumes the key that peek has returned.
+func (p *Pager) Skip() { p.page = p.page[1:] }
