@@ -79,7 +79,7 @@ func TestCloseWaitsForTransfers(t *testing.T) {
 			reading, resume := make(chan struct{}), make(chan struct{})
 			block := sync.OnceFunc(func() { close(reading); <-resume })
 			o := inMemory(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-				if op.Kind == errorfs.OpFileReadAt && bytes.Contains(debug.Stack(), []byte("server.sendAsync")) {
+				if op.Kind == errorfs.OpFileReadAt && bytes.Contains(debug.Stack(), []byte(").sendWithTimeout")) {
 					block()
 				}
 				return nil

@@ -205,13 +205,11 @@ func testNothingIsReadable(t *testing.T) {
 	}
 }
 
-// TestEncryptedPowerCut is TestPowerCut with a key.
-func TestEncryptedPowerCut(t *testing.T) { cutEncryptedPower(t, 40) }
-
-func cutEncryptedPower(t *testing.T, cuts int64) {
+// TestEncryptedPowerCutIntegration is TestPowerCut with a key.
+func TestEncryptedPowerCutIntegration(t *testing.T) {
 	c := settings()
 	c.EncryptionKey = []string{crypttest.KeyFile(t)}
-	cutPower(t, c, cuts)
+	cutPower(t, c, 120)
 }
 
 // awaitMetric waits until a member reports a line among its metrics.

@@ -91,12 +91,11 @@ func (c *cuts) String() string { return "power cuts" }
 // sync of the log and the store, from the first start to a clean stop. Each time, a member must
 // start with the remaining data, have all acknowledged writes, and accept new ones. The load ends
 // after HOLDFAST_POWER_CUTS cuts.
-func TestPowerCut(t *testing.T) { cutPower(t, settings(), 80) }
+func TestPowerCut(t *testing.T) { cutPower(t, settings(), 120) }
 
 // TestDiskFaultsIntegration runs the tests that draw faults of the disk at random, with more samples.
 func TestDiskFaultsIntegration(t *testing.T) {
 	t.Run("power cuts", func(t *testing.T) { cutPower(t, settings(), 500) })
-	t.Run("power cuts with encryption", func(t *testing.T) { cutEncryptedPower(t, 120) })
 	t.Run("flipped bits", func(t *testing.T) { flipBits(t, 40) })
 	t.Run("failed operations", func(t *testing.T) { failOperations(t, 150) })
 }
