@@ -19,52 +19,60 @@ const largeBytes = 256 << 10
 // clients list everything. The row put-beside-lists needs both.
 type listGate struct {
 	writers *throttle.Writers
-	first   *semaphore.Weighted // held by the list that is next
-	window  *semaphore.Weighted
+	window  *semaphore.Weighted // in bytes
+	slots   *semaphore.Weighted // while writers wait
 }
 
 const (
 	listWindow = 12 << 20
 
-	// A list counts for at most this long, so that slow clients do not block others.
-	maxListHold           = 200 * time.Millisecond
-	maxListHoldForWriters = 25 * time.Millisecond
+	// A list keeps its place for at most this long, so that slow clients do not block others.
+	maxWindowHold = 200 * time.Millisecond
+	maxSlotHold   = 25 * time.Millisecond
 )
 
 // listThrottle sets the pause after a list while writers wait.
 var listThrottle = throttle.Share{PauseFactor: 1, MaxPause: 20 * time.Millisecond}
 
 func newListGate(writers *throttle.Writers) listGate {
-	return listGate{writers, semaphore.NewWeighted(1), semaphore.NewWeighted(listWindow)}
+	return listGate{writers, semaphore.NewWeighted(listWindow), semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/2)))}
 }
 
 // enter waits until an answer of about this size may be built. The caller calls leave when it is sent; further calls
 // have no effect. The error is that of ctx.
 func (g *listGate) enter(ctx context.Context, size int64) (leave func(), err error) {
-	if size <= largeBytes || size > listWindow && !g.writers.Waiting() { // such a list takes the window of its own stream
-		return func() {}, nil
+	leave = func() {}
+	if size <= largeBytes {
+		return leave, nil
 	}
-	// The share is decided at the front of the queue, since writers may have come meanwhile.
-	if err := g.first.Acquire(ctx, 1); err != nil {
+	if size <= listWindow { // a larger list takes the window of its own stream
+		if leave, err = g.hold(ctx, g.window, size, maxWindowHold); err != nil {
+			return nil, err
+		}
+	}
+	if !g.writers.Waiting() {
+		return leave, nil
+	}
+	leaveWindow := leave
+	leaveSlot, err := g.hold(ctx, g.slots, 1, maxSlotHold)
+	if err != nil {
+		leaveWindow()
 		return nil, err
 	}
-	defer g.first.Release(1)
-	share, hold, pauses := size, maxListHold, g.writers.Waiting()
-	if slot := int64(listWindow / max(1, runtime.GOMAXPROCS(0)/2)); size > listWindow || pauses && size < slot {
-		share = slot
-	}
-	if pauses {
-		hold = maxListHoldForWriters
-	}
-	if err := g.window.Acquire(ctx, share); err != nil {
+	return func() { leaveSlot(); leaveWindow() }, nil
+}
+
+// hold takes n from a semaphore of g, until leave is called or limit has passed.
+func (g *listGate) hold(ctx context.Context, from *semaphore.Weighted, n int64, limit time.Duration) (leave func(), err error) {
+	if err := from.Acquire(ctx, n); err != nil {
 		return nil, err
 	}
-	release := func() { g.window.Release(share) }
-	began, limit := time.Now(), time.AfterFunc(hold, release)
+	release := func() { from.Release(n) }
+	began, overdue := time.Now(), time.AfterFunc(limit, release)
 	return func() {
 		switch {
-		case !limit.Stop():
-		case pauses && g.writers.Waiting():
+		case !overdue.Stop():
+		case from == g.slots && g.writers.Waiting():
 			time.AfterFunc(listThrottle.After(time.Since(began)), release)
 		default:
 			release()

@@ -7,25 +7,28 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"holdfast/internal/lib/throttle"
 )
 
-// A list keeps its share of the window until it is sent. While writers wait, it keeps it for as long again. A slow
-// client loses it. It is given back exactly once.
+// A list keeps its share of the window until it is sent. While writers wait, it also has a slot, which it keeps for as
+// long again. A slow client loses the slot first, and the share later. Both are given back exactly once.
 func TestTurnsOfLists(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	for _, c := range []struct {
-		name       string
-		writing    bool
-		size       int64
-		sent, want time.Duration
+		name               string
+		writing            bool
+		size               int64
+		sent, window, slot time.Duration
 	}{
-		{"no writes", false, 1 << 20, 5 * time.Millisecond, 5 * time.Millisecond},
-		{"no writes, slow client", false, 1 << 20, time.Minute, maxListHold},
-		{"no writes, above the window", false, 2 * listWindow, time.Minute, 0},
-		{"writes", true, 1 << 20, 5 * time.Millisecond, 10 * time.Millisecond},
-		{"writes, above the window", true, 2 * listWindow, 5 * time.Millisecond, 10 * time.Millisecond},
-		{"writes, slow client", true, 1 << 20, time.Minute, maxListHoldForWriters},
-		{"writes, small answer", true, largeBytes, time.Minute, 0},
+		{"no writes", false, 1 << 20, 5 * time.Millisecond, 5 * time.Millisecond, 0},
+		{"no writes, slow client", false, 1 << 20, time.Minute, maxWindowHold, 0},
+		{"no writes, above the window", false, 2 * listWindow, time.Minute, 0, 0},
+		{"writes", true, 1 << 20, 5 * time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond},
+		{"writes, above the window", true, 2 * listWindow, 5 * time.Millisecond, 0, 10 * time.Millisecond},
+		{"writes, slow client", true, 1 << 20, time.Minute, maxWindowHold, maxSlotHold},
+		{"writes, small answer", true, largeBytes, time.Minute, 0, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			gate, began := newListGate(throttle.New()), time.Now()
@@ -34,12 +37,16 @@ func TestTurnsOfLists(t *testing.T) {
 			}
 			leave, _ := gate.enter(t.Context(), c.size)
 			time.AfterFunc(c.sent, func() { leave(); leave() })
-			if err := gate.window.Acquire(t.Context(), listWindow); err != nil || time.Since(began) != c.want {
-				t.Errorf("%s: the window was free after %v (%v), want %v", c.name, time.Since(began), err, c.want)
+			freeAfter := func(s *semaphore.Weighted, all int64, want time.Duration) {
+				if err := s.Acquire(t.Context(), all); err != nil || time.Since(began) != want {
+					t.Errorf("%s: all %d were free after %v (%v), want %v", c.name, all, time.Since(began), err, want)
+				}
 			}
+			go freeAfter(gate.slots, 1, c.slot)
+			freeAfter(gate.window, listWindow, c.window)
 			time.Sleep(2 * time.Minute)
-			if gate.window.TryAcquire(1) {
-				t.Errorf("%s: the share was given back twice", c.name)
+			if gate.window.TryAcquire(1) || gate.slots.TryAcquire(1) {
+				t.Errorf("%s: something was given back twice", c.name)
 			}
 		})
 	}
