@@ -1,6 +1,7 @@
 package migration
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/charset"
 )
 
@@ -49,6 +51,9 @@ func (l *otherLogin) auth(cmd *cobra.Command) (*clientv3.AuthConfig, error) {
 		g.User = "root"
 	}
 	auth, err := g.Auth(cmd.InOrStdin(), cmd.ErrOrStderr())
+	if errors.Is(err, terminal.ErrNoPassword) { // its advice names the flags for this cluster
+		err = fmt.Errorf("%w; give it with --%s-password-file", terminal.ErrNoPassword, l.prefix)
+	}
 	if err != nil {
 		return nil, cmdline.WithExitCode(cmdline.ExitFailed, err)
 	}
