@@ -5,6 +5,7 @@ package members
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -110,7 +111,7 @@ func memberRemoveCommand(f *connect.Program) *cobra.Command {
 		}
 		listed := false
 		err = f.Call(cmd, output.WithProtobuf, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
-			listed = isListed(ctx, client, id)
+			listed = slices.Contains(listedMembers(ctx, client), id)
 			resp, err := client.MemberRemove(ctx, id)
 			return output.MemberChangeReply(id, "removed from", (*pb.MemberRemoveResponse)(resp)), err
 		})

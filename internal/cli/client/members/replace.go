@@ -271,6 +271,9 @@ func (r *replacement) isAlive(ctx context.Context, m *etcdserverpb.Member) bool 
 func (r *replacement) add(ctx context.Context, client *clientv3.Client, s membership) error {
 	ctx, cancel := context.WithTimeout(ctx, r.connector.Timeout)
 	defer cancel()
+	if err := checkListed(ctx, client, r.urls); err != nil {
+		return err
+	}
 	response, err := client.MemberAddAsLearner(ctx, r.urls)
 	switch {
 	case errors.Is(err, rpctypes.ErrTooManyLearners):
