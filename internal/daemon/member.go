@@ -183,7 +183,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	defer func() {
 		if err != nil {
 			m.shutdown(false)
-			err = m.explainRemoval(err)
+			err = explainOwner(m.explainRemoval(err), uint32(os.Geteuid()), m.config.DataDir, m.config.WALDir)
 		}
 	}()
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

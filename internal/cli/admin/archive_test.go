@@ -574,7 +574,7 @@ func TestArchiveRefusals(t *testing.T) {
 	})
 	b, ctx := s.place.Store, context.Background()
 	for flag, said := range map[string]string{"--at=": "is empty", "--to-revision=0": "above 0", "--at=2200-01-01": "future", "--to-index=3": "needs --to-revision",
-		"--at=0001-01-01T00:00:00Z": "--at", s.entries[1].flag: "has no data after"} {
+		"--at=0001-01-01T00:00:00Z": "--at", "--at=20": "--to-revision=20", s.entries[1].flag: "has no data after"} {
 		if err := (&entry{flag: flag}).restore(t, b, flag); err == nil || !strings.Contains(err.Error(), said) {
 			t.Errorf("%s: %v, want %q", flag, err, said)
 		}

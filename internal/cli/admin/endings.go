@@ -2,11 +2,14 @@ package admin
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/config"
 	"holdfast/internal/feature/recovery/restore"
+	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
 )
 
@@ -18,10 +21,31 @@ func printStartCommand(cmd *cobra.Command, o restore.Options) error {
 			words = append(words, "--listen-peer-urls", config.FormatURLs(shell.ListenAt(m.PeerURLs)), "--initial-advertise-peer-urls", peers)
 		}
 	}
-	listed := ""
+	text := "Start it with: " + shell.Command(append(words, keyWords(cmd)...)...)
 	if len(o.Members) == 1 {
-		listed = "If the cluster uses --peers, restore no other member, and start this one with its usual flags instead of the command below.\n"
+		text += "\nIf the cluster uses --peers, do not use that command: restore no other member, and start this one with its usual settings."
 	}
-	_, err := fmt.Fprintf(cmd.ErrOrStderr(), "%sStart it with: %s\n", listed, shell.Command(append(words, keyWords(cmd)...)...))
+	_, err := fmt.Fprintln(cmd.ErrOrStderr(), text)
 	return err
+}
+
+// warnOfOwner warns if root has made files in dir, and dir or a directory above it belongs to another user. The member
+// probably runs as that user, who cannot read the files.
+func warnOfOwner(cmd *cobra.Command, dir string) {
+	path, err := filepath.Abs(dir)
+	if err != nil || dir == "" || os.Geteuid() != 0 {
+		return
+	}
+	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
+		owner, err := directory.Owner(path)
+		if err != nil {
+			return
+		}
+		if owner != 0 {
+			name := directory.UserName(owner)
+			fmt.Fprintf(cmd.ErrOrStderr(), "Warning: the new files belong to root, but %s belongs to %s. If the member runs as that user, first run: %s\n",
+				path, name, shell.Command("chown", "-R", name, dir))
+			return
+		}
+	}
 }

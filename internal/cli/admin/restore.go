@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -50,6 +51,8 @@ func (s *stateFlags) wanted(f *pflag.FlagSet) (want archive.RecoveryTarget, err 
 		return want, cmdline.BadArguments("--to-revision and --at both select the state to restore: give one of them")
 	case f.Changed("at") && s.at == "":
 		return want, cmdline.BadArguments("--at is empty; leave it out to restore the last state")
+	case f.Changed("at") && strings.Trim(s.at, "0123456789") == "":
+		return want, cmdline.BadArguments("--at is %s, but restore takes only a time there, such as 17:03 or 36h; for a revision, use --to-revision=%[1]s", s.at)
 	case f.Changed("at"):
 		if want.Time, err = cmdline.ParsePastTime("at", s.at, time.Now()); err == nil && want.Time.Unix() <= 0 {
 			err = cmdline.BadArguments("--at is %q, but must be after 1970", s.at)

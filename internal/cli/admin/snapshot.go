@@ -273,5 +273,7 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*terminal.Progres
 			"If clients need them, write them with the API v3 and import again.", len(r.V2Keys), r.V2Keys[0])
 	}
 	warnOfRunningClusters(cmd, o, r)
+	warnOfOwner(cmd, o.DataDir)
+	warnOfOwner(cmd, o.WALDir)
 	return printStartCommand(cmd, o)
 }

@@ -4,16 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/lease"
@@ -47,7 +46,7 @@ type directoryCheck struct {
 // its store. It returns only the error of ctx, because unreadable files are findings.
 func Directory(ctx context.Context, path string, o DirectoryOptions) ([]Finding, error) {
 	if o.FS == nil {
-		o.FS, o.Modes, o.Owner = vfs.Default, datadir.OSModes(), ownerOf
+		o.FS, o.Modes, o.Owner = vfs.Default, datadir.OSModes(), directory.Owner
 	}
 	if o.Limits == (Limits{}) {
 		o.Limits = DefaultLimits()
@@ -55,17 +54,6 @@ func Directory(ctx context.Context, path string, o DirectoryOptions) ([]Finding,
 	d := &directoryCheck{DirectoryOptions: o, ctx: ctx, path: path}
 	d.run()
 	return d.sorted(), ctx.Err()
-}
-
-func ownerOf(path string) (uint32, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return 0, err
-	}
-	if s, ok := info.Sys().(*syscall.Stat_t); ok {
-		return s.Uid, nil
-	}
-	return 0, nil
 }
 
 // run opens the data directory read-only, and checks its layout, marker files, log and store.

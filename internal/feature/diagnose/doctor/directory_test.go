@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
@@ -57,7 +58,7 @@ func copied(t testing.TB, dir string) string {
 
 func diagnose(t testing.TB, path string, change ...func(*DirectoryOptions)) []Finding {
 	t.Helper()
-	o := DirectoryOptions{FS: vfs.Default, Modes: datadir.OSModes(), Owner: ownerOf, Limits: DefaultLimits()}
+	o := DirectoryOptions{FS: vfs.Default, Modes: datadir.OSModes(), Owner: directory.Owner, Limits: DefaultLimits()}
 	o.Limits.FreeBytes = 0
 	for _, c := range change {
 		c(&o)

@@ -1,0 +1,35 @@
+package daemon
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+
+	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/shell"
+)
+
+// explainOwner adds the owner and a chown command to err, if a file in one of dirs was refused to the user self and
+// belongs to another user. That is what a restore by root leaves behind.
+func explainOwner(err error, self uint32, dirs ...string) error {
+	refused, ok := errors.AsType[*fs.PathError](err)
+	if !ok || !errors.Is(refused, fs.ErrPermission) {
+		return err
+	}
+	for _, dir := range dirs {
+		inside, notRelative := filepath.Rel(dir, refused.Path)
+		if dir == "" || notRelative != nil || !filepath.IsLocal(inside) {
+			continue
+		}
+		// The file itself is out of reach if a directory above it is closed.
+		for _, path := range []string{refused.Path, filepath.Join(dir, filepath.Dir(inside)), dir} {
+			if owner, failed := directory.Owner(path); failed == nil && owner != self {
+				name := directory.UserName(self)
+				return fmt.Errorf("%w; %s belongs to %s, but this process runs as %s: run as root \"%s\"",
+					err, path, directory.UserName(owner), name, shell.Command("chown", "-R", name, dir))
+			}
+		}
+	}
+	return err
+}
