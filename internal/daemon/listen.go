@@ -174,6 +174,10 @@ func (m *Member) servePorts() {
 				m.node.Fail(fmt.Errorf("serve clients at %s: %w", p.listener.Addr(), err))
 			}
 		})
+		if p.kind == server.OnlyProbes {
+			m.logger.Info("serving metrics", address)
+			continue
+		}
 		if p.secure {
 			m.logger.Info("serving client traffic securely", address)
 		}

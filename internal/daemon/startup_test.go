@@ -86,3 +86,16 @@ func testProbesBeforeTheStart(t *testing.T) {
 		return nil
 	})
 }
+
+// The port for metrics is logged as in etcd. It serves no keys, so it is no insecure client port.
+func TestMetricsPortIsLoggedAsSuch(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := membertest.NewCluster(t, 1)
+		m := c.Members[0]
+		c.Configure(m, membertest.InitialCluster(m), "--listen-metrics-urls=http://"+m.FreeAddress())
+		c.Start(m)
+		if metrics, clients := m.Logs.FilterMessage("serving metrics").Len(), m.Logs.FilterMessageSnippet("serving client traffic").Len(); metrics != 1 || clients != 1 {
+			t.Errorf("%d ports for metrics and %d for clients are logged, want one of each", metrics, clients)
+		}
+	})
+}
