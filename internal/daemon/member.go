@@ -191,28 +191,50 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 		return nil, err
 	}
 	defer m.reportStartProgress(o.Starting)()
-	if err := m.findPlace(ctx); err != nil {
+	if err := m.prepare(ctx); err != nil {
 		return nil, err
+	}
+	if err := m.openCore(ctx, o.Sizes); err != nil {
+		return nil, err
+	}
+	if err := m.startCore(ctx); err != nil {
+		return nil, err
+	}
+	if err := m.awaitReadiness(ctx); err != nil {
+		return nil, err
+	}
+	if err := m.serveClients(); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+// prepare does what comes before the data directory is opened: the peer list, certificates, probes, and an import of etcd's data.
+func (m *Member) prepare(ctx context.Context) (err error) {
+	if err := m.findPlace(ctx); err != nil {
+		return err
 	}
 	if err := m.findLegacyDirectory(); err != nil {
-		return nil, err
+		return err
 	}
 	if err := m.loadCertificate(); err != nil {
-		return nil, err
+		return err
 	}
 	if err := m.openFollower(); err != nil {
-		return nil, err
+		return err
 	}
 	m.startup.setStep(openingStore, false)
 	m.openProbes()
 	if m.tracing, err = newTracing(&m.config); err != nil {
-		return nil, err
+		return err
 	}
-	if err := m.importEtcd(ctx); err != nil {
-		return nil, err
-	}
+	return m.importEtcd(ctx)
+}
+
+// openCore opens the parts below the server. It creates the member if the directory is empty.
+func (m *Member) openCore(ctx context.Context, sizes wiring.Sizes) (err error) {
 	options := wiring.Options{
-		FS: m.fs, Logger: m.logger, Registerer: m.registry, Sizes: o.Sizes, Keys: m.keys, LatestVersion: m.env.MachineMax,
+		FS: m.fs, Logger: m.logger, Registerer: m.registry, Sizes: sizes, Keys: m.keys, LatestVersion: m.env.MachineMax,
 		BeforeApply: m.env.BeforeApply,
 		Bootstrap:   func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
 		Resume:      func(dir *datadir.Dir, d survey.Directory) (wiring.Bootstrap, error) { return m.enter(ctx, dir, d) },
@@ -222,7 +244,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 		options.Peers, options.ListedURL = m.list.URLs, m.listedURL
 	}
 	if m.core, err = wiring.Open(&m.config, options); err != nil {
-		return nil, m.addRevisions(ctx, err)
+		return m.addRevisions(ctx, err)
 	}
 	if m.core.Dir().Nested() {
 		m.logger.Info("member/snap/db holds no data here, so a copy of it is no backup; use \"etcdctl snapshot save\"")
@@ -232,36 +254,40 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	m.startup.setNode(m.node)
 	metric.Collect(m.registry, m.reportMetrics)
 	m.logIgnoredBootstrapFlags()
+	return nil
+}
+
+// startCore starts the transport, the node and the background tasks.
+func (m *Member) startCore(ctx context.Context) error {
 	if err := m.makeCertificate(); err != nil {
-		return nil, err
+		return err
 	}
 	m.openProbes()
 	// The transport must receive messages before the node runs, and the node must run before clients can connect.
 	m.transport.SetHandler(&m.node.Peers)
 	m.servePeers()
 	if err := m.core.Start(ctx, m.fail); err != nil {
-		return nil, err
+		return err
 	}
 	if err := m.choosePorts(); err != nil {
-		return nil, err
+		return err
 	}
 	m.core.StartTasks()
 	m.startFollowing()
+	return nil
+}
+
+// awaitReadiness waits for the cluster, as far as that is needed before the first client.
+func (m *Member) awaitReadiness(ctx context.Context) error {
 	if err := m.awaitCluster(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	if err := m.core.AwaitFirstContact(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	m.awaitVote(ctx)
 	m.awaitPromotion(ctx)
-	if err := m.linger(ctx); err != nil {
-		return nil, err
-	}
-	if err := m.serveClients(); err != nil {
-		return nil, err
-	}
-	return m, nil
+	return m.linger(ctx)
 }
 
 // awaitCluster waits until the cluster has committed this member's name and client URLs, so that
