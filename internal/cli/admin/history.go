@@ -122,19 +122,11 @@ func (p *archiveHistory) Versions(ctx context.Context, r *holdfastpb.VersionsReq
 			return err
 		}
 		own, more := proto.CloneOf(r), false
-		if shared > 0 {
+		if shared > 0 { // the revisions up to shared are listed from the earlier timeline
 			own.Since, own.SinceTime = max(r.Since, int64(shared)+1), 0
 		}
 		err = p.reader(s).Versions(ctx, own, func(part *holdfastpb.VersionsResponse) error {
-			switch {
-			case part.Missing == "":
-			case shared > 0 && part.First == int64(s.Revision)+1 && (s.Revision-shared)%archive.DefaultRevisionBump == 0:
-				// The timeline begins where the earlier one was left.
-			case shared == 0 && earlier != nil:
-				missing = "the archive does not show to which revision the cluster was restored; --from=" + objstore.Join(p.location, earlier.Timeline.Folder) + " has the history before"
-			default:
-				missing = cmp.Or(missing, part.Missing)
-			}
+			missing = p.explainMissing(missing, part, s, earlier, shared)
 			r.Limit -= int64(len(part.Versions))
 			part.More, part.Missing = part.More || shared > 0 && r.Limit == 0, missing
 			more = part.More
@@ -143,6 +135,7 @@ func (p *archiveHistory) Versions(ctx context.Context, r *holdfastpb.VersionsReq
 		if err != nil || more || shared == 0 {
 			return err
 		}
+		// Go on in the earlier timeline, below the changes that the restore has discarded.
 		if r.Revision == 0 || r.Revision > int64(shared) {
 			r.Revision, r.After = int64(shared)+1, nil
 		}
@@ -151,6 +144,19 @@ func (p *archiveHistory) Versions(ctx context.Context, r *holdfastpb.VersionsReq
 		}
 		s = *earlier
 	}
+}
+
+// explainMissing returns why changes are missing after a response from the timeline s, or "". before is the reason so far.
+// earlier and shared are the results of parentTimeline.
+func (p *archiveHistory) explainMissing(before string, part *holdfastpb.VersionsResponse, s archive.Summary, earlier *archive.Summary, shared ident.Revision) string {
+	beginsAtRestore := shared > 0 && part.First == int64(s.Revision)+1 && (s.Revision-shared)%archive.DefaultRevisionBump == 0
+	switch {
+	case part.Missing == "", beginsAtRestore: // then the earlier timeline has the rest
+		return before
+	case shared == 0 && earlier != nil:
+		return "the archive does not show to which revision the cluster was restored; --from=" + objstore.Join(p.location, earlier.Timeline.Folder) + " has the history before"
+	}
+	return cmp.Or(before, part.Missing)
 }
 
 // parentTimeline returns the timeline before s, if r reaches back so far: the one that s names in Parent, or else the last related

@@ -88,46 +88,15 @@ func fetchArchiveState(c *connect.Connector, cmd *cobra.Command) (*archiveState,
 	state := &archiveState{}
 	var places []memberArchive
 	for _, endpoint := range endpoints {
-		ask := func(contents bool) (r *holdfastpb.ArchiveResponse, err error) {
-			err = c.At(endpoint).WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
-				if !contents {
-					limited, cancel := context.WithTimeout(ctx, c.Timeout)
-					defer cancel()
-					ctx = limited
-				}
-				r, err = holdfastpb.NewHistoryClient(client.ActiveConnection()).Archive(ctx, &holdfastpb.ArchiveRequest{Contents: contents})
-				return err
-			})
-			return r, err
-		}
-		r, err := ask(false)
+		r, err := askArchive(c.At(endpoint), cmd, false)
 		if err != nil {
 			state.Failures = append(state.Failures, archiveFailure{Endpoint: endpoint, Error: err.Error()})
 			continue
 		}
-		if r.Failure != "" {
-			state.Failures = append(state.Failures, archiveFailure{endpoint, timeText(r.FailingSince), r.Failure})
-		}
 		places = append(places, memberArchive{endpoint, r.Place})
-		if r.Place == "" || state.Writer != "" || state.Place != "" && !r.Writing {
-			continue
+		if isWriter := state.addMember(endpoint, r); isWriter && r.Failure == "" { // after a failure, the contents cannot be read either
+			state.fetchContents(c, cmd)
 		}
-		state.Place, state.Line, state.Revision, state.Time, state.Latest = r.Place, r.Line, r.Revision, timeText(r.Time), r.Header.Revision
-		if !r.Writing {
-			continue
-		}
-		state.Writer = endpoint
-		if r.Failure != "" {
-			continue // its contents cannot be read either
-		}
-		if r, err = ask(true); err != nil {
-			state.Failures = append(state.Failures, archiveFailure{Endpoint: endpoint, Error: err.Error()})
-			continue
-		}
-		if r.Failure != "" {
-			state.Failures = append(state.Failures, archiveFailure{Endpoint: endpoint, Error: r.Failure})
-		}
-		state.addContents(r)
 	}
 	if state.Place == "" && len(state.Failures) > 0 {
 		return nil, cmdline.WithExitCode(cmdline.ExitFailed, errors.New(state.Failures[0].Error))
@@ -137,6 +106,49 @@ func fetchArchiveState(c *connect.Connector, cmd *cobra.Command) (*archiveState,
 	}
 	state.checkLocations(places)
 	return state, nil
+}
+
+// askArchive asks one member about its archive. A request for the contents has no time limit.
+func askArchive(member *connect.Connector, cmd *cobra.Command, contents bool) (r *holdfastpb.ArchiveResponse, err error) {
+	err = member.WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
+		if !contents {
+			limited, cancel := context.WithTimeout(ctx, member.Timeout)
+			defer cancel()
+			ctx = limited
+		}
+		r, err = holdfastpb.NewHistoryClient(client.ActiveConnection()).Archive(ctx, &holdfastpb.ArchiveRequest{Contents: contents})
+		return err
+	})
+	return r, err
+}
+
+// addMember adds the answer of a member, and reports whether it is the first that writes the archive. The location and
+// the progress are those of that member, or else of the first one that has an archive.
+func (a *archiveState) addMember(endpoint string, r *holdfastpb.ArchiveResponse) (isWriter bool) {
+	if r.Failure != "" {
+		a.Failures = append(a.Failures, archiveFailure{endpoint, timeText(r.FailingSince), r.Failure})
+	}
+	if r.Place == "" || a.Writer != "" || a.Place != "" && !r.Writing {
+		return false
+	}
+	a.Place, a.Line, a.Revision, a.Time, a.Latest = r.Place, r.Line, r.Revision, timeText(r.Time), r.Header.Revision
+	if r.Writing {
+		a.Writer = endpoint
+	}
+	return r.Writing
+}
+
+// fetchContents asks the member that writes the archive what can be restored.
+func (a *archiveState) fetchContents(c *connect.Connector, cmd *cobra.Command) {
+	r, err := askArchive(c.At(a.Writer), cmd, true)
+	if err != nil {
+		a.Failures = append(a.Failures, archiveFailure{Endpoint: a.Writer, Error: err.Error()})
+		return
+	}
+	if r.Failure != "" {
+		a.Failures = append(a.Failures, archiveFailure{Endpoint: a.Writer, Error: r.Failure})
+	}
+	a.addContents(r)
 }
 
 // memberArchive is a member's endpoint and its --archive.

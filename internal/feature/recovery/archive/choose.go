@@ -65,22 +65,13 @@ func (tl *Timeline) summary(ctx context.Context) (Summary, error) {
 	if err != nil {
 		return s, err
 	}
-	s.Origin, err = tl.readOrigin(ctx)
-	if s.guessed = IsUnusable(err); s.guessed {
-		s.Origin, err = tl.guessOrigin(ctx, files)
-	}
+	err = s.findOrigin(ctx, tl, files)
 	var end RestorePoint
 	if err == nil {
 		_, end, err = tl.Newest(ctx, files)
 	}
 	if IsLocked(err) {
-		if s.Locked = tl.Unlock(ctx); !IsLocked(s.Locked) { // its message is shorter
-			s.Locked = err
-		}
-		if s.Cluster == 0 {
-			s.Origin, err = tl.guessOrigin(ctx, files)
-			s.guessed = true
-		}
+		err = s.markLocked(ctx, tl, files, err)
 	}
 	if err != nil && !errors.Is(err, ErrEmpty) && !IsLocked(err) {
 		return s, err
@@ -88,6 +79,27 @@ func (tl *Timeline) summary(ctx context.Context) (Summary, error) {
 	s.End = slices.MaxFunc([]time.Time{s.Began, end.Time, progress.Time}, time.Time.Compare)
 	s.Last = max(s.Revision, progress.End.Revision, EndOf(files).Revision)
 	return s, nil
+}
+
+// findOrigin sets when and how tl began. If the record of that is unusable, it guesses from the files.
+func (s *Summary) findOrigin(ctx context.Context, tl *Timeline, files []File) (err error) {
+	s.Origin, err = tl.readOrigin(ctx)
+	if s.guessed = IsUnusable(err); s.guessed {
+		s.Origin, err = tl.guessOrigin(ctx, files)
+	}
+	return err
+}
+
+// markLocked records that the keys do not open tl, as the error locked says. It guesses the origin if that is still unknown.
+func (s *Summary) markLocked(ctx context.Context, tl *Timeline, files []File, locked error) (err error) {
+	if s.Locked = tl.Unlock(ctx); !IsLocked(s.Locked) { // its message is shorter
+		s.Locked = locked
+	}
+	if s.Cluster == 0 {
+		s.Origin, err = tl.guessOrigin(ctx, files)
+		s.guessed = true
+	}
+	return err
 }
 
 // Alive reports whether the writer of the timeline may still work.

@@ -56,9 +56,8 @@ func (state *maintenanceState) updateExpected(ranges []archive.Range, from archi
 func (a *Archiver) runMaintenance(ctx context.Context) {
 	ticker := a.Clock.NewTicker(10 * a.Interval)
 	defer ticker.Stop()
-	failed := false
-	var maintainedAt, checkedAt time.Duration
-	var segments int64 // a.segments at the last maintenance
+	var last maintenanceRun
+	var checkedAt time.Duration // when checkShared has last run
 	for {
 		urgent := false
 		select {
@@ -83,22 +82,39 @@ func (a *Archiver) runMaintenance(ctx context.Context) {
 			checkedAt = now
 			a.checkShared(ctx, timeline)
 		}
-		// A list of all files is expensive, so it is made only when files can be merged.
-		if !urgent && !failed && a.segments.Load()-segments < int64(a.FanIn) && now-maintainedAt < maxMaintenanceInterval {
-			continue
+		if urgent || a.maintenanceDue(last, now) {
+			last.at, last.segments = now, a.segments.Load()
+			err := a.maintain(ctx, timeline)
+			if ctx.Err() == nil {
+				a.reportMaintenance(err, last.failed)
+			}
+			last.failed = err != nil
 		}
-		maintainedAt, segments = now, a.segments.Load()
-		err := a.maintain(ctx, timeline)
-		switch {
-		case ctx.Err() != nil:
-		case err == nil:
-			a.setProblem(problemMaintenance, nil)
-		case failed:
-			a.setProblem(problemMaintenance, fmt.Errorf("its files cannot be merged or cleaned up: %w", err))
-		default:
-			a.Logger.Warn("could not merge or clean up the archive's files; will retry", zap.String("archive", a.Location), zap.Error(err))
-		}
-		failed = err != nil
+	}
+}
+
+// maintenanceRun describes one call of maintain.
+type maintenanceRun struct {
+	at       time.Duration
+	segments int64 // Archiver.segments at its beginning
+	failed   bool
+}
+
+// maintenanceDue reports whether maintain should run again. It lists all files, which is expensive. So it runs only after
+// a failure, when there are enough new segments to merge, or after a long time.
+func (a *Archiver) maintenanceDue(last maintenanceRun, now time.Duration) bool {
+	return last.failed || a.segments.Load()-last.segments >= int64(a.FanIn) || now-last.at >= maxMaintenanceInterval
+}
+
+// reportMaintenance reports the result of maintain. One failure is only logged. The second in a row is a problem of the archive.
+func (a *Archiver) reportMaintenance(err error, failedBefore bool) {
+	switch {
+	case err == nil:
+		a.setProblem(problemMaintenance, nil)
+	case failedBefore:
+		a.setProblem(problemMaintenance, fmt.Errorf("its files cannot be merged or cleaned up: %w", err))
+	default:
+		a.Logger.Warn("could not merge or clean up the archive's files; will retry", zap.String("archive", a.Location), zap.Error(err))
 	}
 }
 
