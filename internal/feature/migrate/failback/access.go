@@ -99,12 +99,8 @@ func (r *run) closeTarget(ctx context.Context) error {
 	if r.targetAccess, err = t.readAccess(ctx); err != nil {
 		return err
 	}
-	switch own := here.users[root]; {
-	case t.enabled || r.User != "":
-	case here.enabled:
-		return errors.New("authentication is enabled at this cluster, and not at the etcd: choose the password that locks clients out of the etcd during the return, with --to-user=root:PASSWORD")
-	case own != nil && !own.noPassword && !t.takesHashes():
-		return errors.New("an etcd 3.4 cannot import the password of the user root: name it with --to-user=root:PASSWORD")
+	if err := r.checkRootPassword(here); err != nil {
+		return err
 	}
 	if err := errors.Join(r.takesUsers(here), r.readEndpoints(ctx)); err != nil {
 		return err
@@ -116,12 +112,8 @@ func (r *run) closeTarget(ctx context.Context) error {
 		}
 	}
 	if !r.trails {
-		if err := r.claim(ctx); err != nil {
+		if err := r.becomeReplayer(ctx); err != nil {
 			return err
-		}
-		if r.reached != r.at.Load() { // an earlier replayer has gone on; verifyHash covers its revisions
-			r.at.Store(r.reached)
-			r.watch()
 		}
 	}
 	// Another process may have begun to open the target just before the claim. Then this one undoes its changes.
@@ -130,16 +122,41 @@ func (r *run) closeTarget(ctx context.Context) error {
 		r.targetAccess = nil
 		return errors.Join(err, r.deleteReplayers(ctx), r.openTarget(ctx, here))
 	}
-	if err == nil {
-		err = r.checkNotReopened(ctx)
-	}
-	if err == nil {
-		r.targetAccess, err = r.target.readAccess(ctx)
-	}
 	if err != nil {
 		return err
 	}
+	if err := r.checkNotReopened(ctx); err != nil {
+		return err
+	}
+	if r.targetAccess, err = r.target.readAccess(ctx); err != nil {
+		return err
+	}
 	return r.syncAccess(ctx, here)
+}
+
+// checkRootPassword fails if closing the target needs a password for root, and the operator has given none.
+func (r *run) checkRootPassword(here *access) error {
+	t := r.target
+	switch own := here.users[root]; {
+	case t.enabled || r.User != "":
+	case here.enabled:
+		return errors.New("authentication is enabled at this cluster, and not at the etcd: choose the password that locks clients out of the etcd during the return, with --to-user=root:PASSWORD")
+	case own != nil && !own.noPassword && !t.takesHashes():
+		return errors.New("an etcd 3.4 cannot import the password of the user root: name it with --to-user=root:PASSWORD")
+	}
+	return nil
+}
+
+// becomeReplayer claims the target, and goes on from the revision that it has reached.
+func (r *run) becomeReplayer(ctx context.Context) error {
+	if err := r.claim(ctx); err != nil {
+		return err
+	}
+	if r.reached != r.at.Load() { // an earlier replayer has gone on; verifyHash covers its revisions
+		r.at.Store(r.reached)
+		r.watch()
+	}
+	return nil
 }
 
 // enableAuthentication gives root a known password at the target, and enables authentication there.

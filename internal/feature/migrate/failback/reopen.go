@@ -65,34 +65,16 @@ func Reopen(ctx context.Context, o Options, allow func(revision int64, endpoints
 	if err := allow(result.Revision, c.Endpoints); err != nil {
 		return result, err
 	}
-	mark := fmt.Sprintf("%s%x-%s", source.ReopenedRole, c.Cluster, time.Now().UTC().Format("20060102T150405Z"))
-	if err = do(ctx, t.auth.RoleAdd, &pb.AuthRoleAddRequest{Name: mark}, rpctypes.ErrRoleAlreadyExist); err == nil && c.Version != 0 {
-		err = r.deleteReplayers(ctx)
-	}
-	if r.outlastReplayers(ctx); err == nil {
+	if err = r.stopReplayers(ctx, c); err == nil {
 		result.Revision, err = latestRevision(ctx, t.Client)
 	}
-	if err == nil { // the replayer may have changed users until now
-		r.targetAccess, err = t.readAccess(ctx)
-	}
 	if err == nil {
-		if newer, _ := newestRecord(r.targetAccess.roles[recordRole]); newer != nil {
-			c = newer
-		}
-		_, _ = r.leases.read(ctx) // it gives clients a whole TTL to arrive; a lease that has run out is no obstacle
-		err = t.disarm(ctx, fences)
-	}
-	if err == nil && (c.Version != 0 || t.enabled && !c.AuthEnabled) {
-		err = r.openTarget(ctx, c.access())
+		c, err = r.openToClients(ctx, c, fences)
 	}
 	if err != nil {
 		return result, fmt.Errorf("the etcd may not be open yet: run this command again: %w", withoutGRPCPrefix(err))
 	}
-	for _, name := range slices.Sorted(maps.Keys(c.Users)) {
-		if r.targetAccess.users[name] == nil {
-			r.Warn("the etcd lacks the user %q: add it, with the roles %q", name, c.Users[name])
-		}
-	}
+	r.warnOfMissingUsers(c)
 	if len(fences) < len(alarms) {
 		r.Warn("the etcd has the alarm NOSPACE: make room, and clear it with \"alarm disarm\"")
 	}
@@ -104,6 +86,44 @@ func Reopen(ctx context.Context, o Options, allow func(revision int64, endpoints
 		r.Warn("before you enable authentication at the etcd: "+advice, withoutRoles)
 	}
 	return result, nil
+}
+
+// stopReplayers marks the target as reopened, so that no failback begins there, and waits until running ones have stopped.
+func (r *run) stopReplayers(ctx context.Context, c *record) error {
+	mark := fmt.Sprintf("%s%x-%s", source.ReopenedRole, c.Cluster, time.Now().UTC().Format("20060102T150405Z"))
+	err := do(ctx, r.target.auth.RoleAdd, &pb.AuthRoleAddRequest{Name: mark}, rpctypes.ErrRoleAlreadyExist)
+	if err == nil && c.Version != 0 {
+		err = r.deleteReplayers(ctx)
+	}
+	r.outlastReplayers(ctx)
+	return err
+}
+
+// openToClients lowers the fences, and gives the users their roles back. It returns the record that it has used, which
+// is newer than c if a replayer has changed users meanwhile.
+func (r *run) openToClients(ctx context.Context, c *record, fences []*pb.AlarmMember) (_ *record, err error) {
+	t := r.target
+	if r.targetAccess, err = t.readAccess(ctx); err != nil {
+		return c, err
+	}
+	if newer, _ := newestRecord(r.targetAccess.roles[recordRole]); newer != nil {
+		c = newer
+	}
+	_, _ = r.leases.read(ctx) // it gives clients a whole TTL to arrive; a lease that has run out is no obstacle
+	err = t.disarm(ctx, fences)
+	if err == nil && (c.Version != 0 || t.enabled && !c.AuthEnabled) {
+		err = r.openTarget(ctx, c.access())
+	}
+	return c, err
+}
+
+// warnOfMissingUsers names the users of c that the target lacks.
+func (r *run) warnOfMissingUsers(c *record) {
+	for _, name := range slices.Sorted(maps.Keys(c.Users)) {
+		if r.targetAccess.users[name] == nil {
+			r.Warn("the etcd lacks the user %q: add it, with the roles %q", name, c.Users[name])
+		}
+	}
 }
 
 // guessRecord describes a target without a record. It is closed if it looks as release 0.3.0 left it: with

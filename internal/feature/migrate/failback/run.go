@@ -154,30 +154,17 @@ func (r *run) attempt(outer context.Context) (result Result, err error) {
 	r.stopKeeping = stop
 	beside.Go(func() { r.leases.keepAlive(keeping) })
 	beside.Go(func() { r.leases.relay(keeping) })
-	switch {
-	case !r.followsTarget(state):
-	case state.Opening && r.KeepReady:
-		return Result{}, errors.New("this cluster has handed over to the etcd, but the return is not finished: run this command without --keep-ready at once")
-	case state.Opening:
-		return Result{Revision: state.Header.Revision, Fronts: len(state.Endpoints) > 0}, r.resume(ctx)
-	case !r.KeepReady:
-		return Result{Revision: state.Header.Revision, Before: true}, nil
-	default:
+	if r.followsTarget(state) {
+		if state.Opening || !r.KeepReady {
+			return r.finishEarlier(ctx, state)
+		}
 		if state, err = r.awaitCutOver(ctx); ctx.Err() != nil {
 			return Result{}, nil
 		} else if err != nil {
 			return Result{}, err
 		}
 	}
-	if err := r.checkNotReopened(ctx); err != nil {
-		return Result{}, err
-	}
-	// An earlier process may have closed the target and lowered its fence. Then its leases must not run out while
-	// this one waits for a hold and compares the keys. prepare reads them again, and reports what is wrong.
-	if r.target.enabled && state.State == "alone" {
-		_, _ = r.leases.read(ctx)
-	}
-	if err := r.compare(ctx); err != nil {
+	if err := r.checkTarget(ctx, state); err != nil {
 		return Result{}, err
 	}
 	if state, err = r.lookForOthers(ctx); err != nil {
@@ -201,6 +188,31 @@ func (r *run) attempt(outer context.Context) (result Result, err error) {
 		return Result{}, err
 	}
 	return r.handOver(ctx)
+}
+
+// finishEarlier handles a cluster that follows the target already. It finishes the failback that another process has
+// left after the hand-over, or reports that there is nothing to do.
+func (r *run) finishEarlier(ctx context.Context, state *holdfastpb.FollowStateResponse) (Result, error) {
+	switch {
+	case !state.Opening:
+		return Result{Revision: state.Header.Revision, Before: true}, nil
+	case r.KeepReady:
+		return Result{}, errors.New("this cluster has handed over to the etcd, but the return is not finished: run this command without --keep-ready at once")
+	}
+	return Result{Revision: state.Header.Revision, Fronts: len(state.Endpoints) > 0}, r.resume(ctx)
+}
+
+// checkTarget fails if the target was reopened, or if its comparison with the cluster fails.
+func (r *run) checkTarget(ctx context.Context, state *holdfastpb.FollowStateResponse) error {
+	if err := r.checkNotReopened(ctx); err != nil {
+		return err
+	}
+	// An earlier process may have closed the target and lowered its fence. Then its leases must not run out while
+	// this one waits for a hold and compares the keys. prepare reads them again, and reports what is wrong.
+	if r.target.enabled && state.State == "alone" {
+		_, _ = r.leases.read(ctx)
+	}
+	return r.compare(ctx)
 }
 
 // reportDivergence tells the cluster that the way back is closed, if err shows that and "follow status" names the target.

@@ -236,10 +236,7 @@ func (f *Follower) takeOver(ctx context.Context, hold time.Duration, watch *sour
 	beside.Go(func() { f.keepLeases(kept, r) })
 
 	attempt := now.Last + 1
-	order := func(op command.FollowOp, final ident.Revision) error {
-		return f.Node.Follow(context.WithoutCancel(ctx), &command.Follow{Op: op, Epoch: now.Epoch, Attempt: attempt, Revision: final})
-	}
-	if err := order(command.OpenAttempt, 0); err != nil {
+	if err := f.order(ctx, now, command.OpenAttempt, 0); err != nil {
 		return nil, fmt.Errorf("start a cut-over attempt: %w", err)
 	}
 	began := time.Now()
@@ -252,28 +249,43 @@ func (f *Follower) takeOver(ctx context.Context, hold time.Duration, watch *sour
 		err = errors.New("the connection to the source was lost after the keys were compared: try again")
 	}
 	if err == nil {
-		err = order(command.CutOver, final)
+		err = f.order(ctx, now, command.CutOver, final)
 	}
-	for err != nil { // the fate of the cut-over may be unknown, so the log decides
-		abort := order(command.AbortAttempt, 0)
+	if err != nil {
+		if err := f.abortAttempt(ctx, now, began, err); err != nil {
+			return nil, err
+		}
+	}
+	held := time.Since(began)
+	f.Logger.Info("this cluster has taken over from the source", zap.Int64("final-revision", int64(final)), zap.Duration("held", held))
+	return &holdfastpb.FollowCutOverResponse{Header: f.header(), FinalRevision: int64(final), HeldNanoseconds: int64(held)}, nil
+}
+
+// order commits one step of the attempt that follows the state before. It goes on if ctx is canceled.
+func (f *Follower) order(ctx context.Context, before *machine.Following, op command.FollowOp, final ident.Revision) error {
+	return f.Node.Follow(context.WithoutCancel(ctx), &command.Follow{Op: op, Epoch: before.Epoch, Attempt: before.Last + 1, Revision: final})
+}
+
+// abortAttempt ends an attempt that has failed with err, lets the source accept writes again, and returns the error for
+// the operator. The fate of the cut-over may be unknown, so the log decides: the result is nil if it was committed after all.
+func (f *Follower) abortAttempt(ctx context.Context, now *machine.Following, began time.Time, err error) error {
+	for {
+		abort := f.order(ctx, now, command.AbortAttempt, 0)
 		if after := f.Node.Following(); after.State == machine.TookOver {
-			break
+			return nil
 		}
 		if abort == nil {
 			if lowered := f.retryLowerAbortedFences(context.WithoutCancel(ctx), now); lowered != nil {
 				err = fmt.Errorf("%w; the source still refuses writes, until this succeeds: %w", err, lowered)
 			}
 			f.Logger.Warn("could not take over; the source accepts writes again", zap.Error(err))
-			return nil, fmt.Errorf("the source accepts writes again after %v: %w", time.Since(began).Round(time.Millisecond), err)
+			return fmt.Errorf("the source accepts writes again after %v: %w", time.Since(began).Round(time.Millisecond), err)
 		}
 		if _, leading := f.Node.ClusterTime(); !leading || errors.Is(abort, node.ErrStopped) {
-			return nil, fmt.Errorf("another member is now the leader, and will finish or abort the attempt: %w", err)
+			return fmt.Errorf("another member is now the leader, and will finish or abort the attempt: %w", err)
 		}
 		throttle.Sleep(context.WithoutCancel(ctx), retryPause)
 	}
-	held := time.Since(began)
-	f.Logger.Info("this cluster has taken over from the source", zap.Int64("final-revision", int64(final)), zap.Duration("held", held))
-	return &holdfastpb.FollowCutOverResponse{Header: f.header(), FinalRevision: int64(final), HeldNanoseconds: int64(held)}, nil
 }
 
 // prepare copies what has changed until now, so that little is left to do while writes wait.
