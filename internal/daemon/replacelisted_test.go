@@ -10,10 +10,7 @@ import (
 )
 
 // member replace adds no learner that the list would not admit. It finishes once the list has the new member.
-func TestReplaceWithPeerList(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a long test")
-	}
+func TestReplaceWithPeerListIntegration(t *testing.T) {
 	t.Parallel()
 	c := newListed(t, 4, 3)
 	a, b, old, fresh := c.Members[0], c.Members[1], c.Members[2], c.Members[3]

@@ -253,7 +253,7 @@ func (c *Connector) Call(p *output.Printer, send func(context.Context, *clientv3
 	return p.Print(r)
 }
 
-// Fetch is like connector.request, for a request with a result.
+// Fetch is like Connector.Request, for a request with a result.
 func Fetch[T any](c *Connector, send func(context.Context, *clientv3.Client) (T, error)) (result T, err error) {
 	err = c.Request(func(ctx context.Context, client *clientv3.Client) (err error) {
 		result, err = send(ctx, client)

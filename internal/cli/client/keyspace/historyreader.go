@@ -75,7 +75,7 @@ func openArchive(ctx context.Context, f *connect.Program, from string, keys conn
 func openArchiveFor(ctx context.Context, f *connect.Program, cmd *cobra.Command, from string, keys connect.Keys, client *clientv3.Client) (connect.HistoryReader, error) {
 	r, err := holdfastpb.NewHistoryClient(client.ActiveConnection()).Archive(ctx, &holdfastpb.ArchiveRequest{})
 	if err == nil {
-		return openArchive(ctx, f, from, keys, connect.TargetCluster{r.GetHeader().GetClusterId(), r.Line, cmd.ErrOrStderr()})
+		return openArchive(ctx, f, from, keys, connect.TargetCluster{Cluster: r.GetHeader().GetClusterId(), Line: r.Line, Warnings: cmd.ErrOrStderr()})
 	}
 	if code := status.Code(err); code != codes.Unimplemented && code != codes.PermissionDenied {
 		return nil, err
