@@ -18,8 +18,9 @@ import (
 	"holdfast/internal/lib/tlsconf"
 )
 
-// secretEdit is one of the three edits of a change of the secret. It leads from one step to the next.
-type secretEdit struct{ name, short, from, to, next string }
+// secretEdit is one of the three commands that rotate the secret. It takes the secret file from one step of the rotation
+// to the next. advice tells the operator what to do afterwards.
+type secretEdit struct{ name, short, from, to, advice string }
 
 var secretEdits = []secretEdit{
 	{"add", "Start rotating the secret: add a new one, which members trust but do not use yet", tlsconf.StepSingle, tlsconf.StepAdded,
@@ -101,19 +102,19 @@ func secretAction(c *cobra.Command, run func(cmd *cobra.Command, path, form stri
 	})
 }
 
-// command returns the command that makes the edit. It changes nothing if the edit was made before.
+// command returns the subcommand for this step of the rotation. It changes nothing if the file has made the step before.
 func (e secretEdit) command() *cobra.Command {
 	c := &cobra.Command{Use: e.name, Short: e.short, Long: e.short + ".\n\nIt edits the file of --secret-file, which you then copy to every member. " +
 		"It first asks all members, and refuses\nif the edit would lock out a member or a known client."}
 	force := c.Flags().Bool("force", false, "edit the file without asking the members")
 	secretAction(c, func(cmd *cobra.Command, path, _ string, ask askFunc) error {
 		var after tlsconf.Summary
-		next := e.next
+		advice := e.advice
 		err := editSecrets(path, func(s *tlsconf.Secrets) error {
 			before := s.Summary()
 			if after = before; before.Step == e.to {
 				if e.to == tlsconf.StepSingle {
-					next = `Nothing was dropped, because it has only one secret. "holdfast secret add" begins a change.`
+					advice = `Nothing was dropped, because it has only one secret. "holdfast secret add" begins a change.`
 				}
 				return nil
 			}
@@ -134,7 +135,7 @@ func (e secretEdit) command() *cobra.Command {
 			return nil
 		})
 		if err == nil {
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has %v. Copy it to every member. %s\n", path, after, next)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has %v. Copy it to every member. %s\n", path, after, advice)
 		}
 		return err
 	})

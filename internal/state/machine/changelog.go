@@ -199,7 +199,8 @@ func (p *Pending) setChangelogReaders(now changelog.Readers) {
 // errUnknownMember refuses a reader that is not a member.
 var errUnknownMember = errors.New("a member that reads notes is not in the cluster")
 
-// changelogReaderCommand registers, updates or unregisters a reader. Only a current member may read.
+// changelogReaderCommand registers or unregisters a member as a reader of the changelog, which is written only while it
+// has readers. The command also records the length and the hash of that member's audit file. Only a current member may read.
 func (p *Pending) changelogReaderCommand(r command.ChangelogReader) error {
 	members := *p.members
 	i, found := slices.BinarySearchFunc(members, r.Member, byMemberID)

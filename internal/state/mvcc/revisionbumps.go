@@ -14,15 +14,18 @@ import (
 // revision. It is no change of a key, but etcd hashes it and keeps it in its snapshots.
 type revisionBump struct {
 	revision ident.Revision
-	sub      uint32
+	sub      uint32 // its number within the revision
 }
 
 // bumpsKey holds the bumps of an imported store, in order: version (1), for each bump revision (8)
 // and sub (4), and crc32c (4), big endian. It is written once.
 var bumpsKey = store.AppendKey(nil, store.FamilyMeta, "mvcc/marks")
 
+const bumpsVersion = 1
+
+// encodeBumps returns the value of bumpsKey.
 func encodeBumps(bumps []revisionBump) []byte {
-	b := []byte{1}
+	b := []byte{bumpsVersion}
 	for _, m := range bumps {
 		b = binary.BigEndian.AppendUint64(b, uint64(m.revision))
 		b = binary.BigEndian.AppendUint32(b, m.sub)
@@ -35,7 +38,7 @@ func readBumps(from pebble.Reader) (bumps []revisionBump, err error) {
 	if !found {
 		return nil, err
 	}
-	r := codec.Open(b, 1)
+	r := codec.Open(b, bumpsVersion)
 	for r.Left() >= 8+4 {
 		bumps = append(bumps, revisionBump{ident.Revision(r.Uint64()), r.Uint32()})
 	}

@@ -181,7 +181,8 @@ func (m *measurement) measure(i int, whole []byte) error {
 	return nil
 }
 
-// read adds the keys in [start, end) to the name at i, reports interim totals, and cuts ranges for the cache.
+// read adds the keys in [start, end) to the totals of m.names[i], one entry of the listed level. It reports interim
+// totals at intervals, and records the totals of every rangeSize keys for the cache.
 func (m *measurement) read(i int, start, end string) error {
 	s := rangeStats{start: start}
 	for ok := m.seek([]byte(start)); ok && (end == "" || string(m.key()) < end); ok = m.next() {
@@ -193,12 +194,12 @@ func (m *measurement) read(i int, start, end string) error {
 		}
 		s.add(m.walk.Row())
 		if m.steps%throttleSteps == 0 && time.Since(m.reportedAt) >= reportInterval {
-			so := m.names[i].Stats
+			withoutOpenRange := m.names[i].Stats // the report includes s, which is added again when it is complete
 			m.names[i].merge(s.Stats)
 			if err := m.flush(i + 1); err != nil {
 				return err
 			}
-			m.names[i].Stats, m.first = so, i
+			m.names[i].Stats, m.first = withoutOpenRange, i
 		}
 	}
 	if err := m.err(); err != nil {

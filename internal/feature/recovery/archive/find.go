@@ -55,10 +55,10 @@ func (point *RestorePoint) describe() string {
 	return fmt.Sprintf("revision %d at %s", point.Position.Revision, timetext.Format(point.Time))
 }
 
-// Find returns the plan to restore a state of this timeline. It avoids unusable files if others give the same state, and never returns
-// another state because of one. The caller must report the plan's Warning, or refuse the plan.
+// Find returns the plan to restore a state of this timeline. It avoids a damaged file if other files give the same state.
+// Otherwise it fails, and does not pick another state. The caller must report the plan's Warning, or refuse the plan.
 func (tl *Timeline) Find(ctx context.Context, want RecoveryTarget) (Plan, error) {
-	progress, err := tl.LastProgress(ctx) // first, so that the list of files has all that it names
+	progress, err := tl.LastProgress(ctx) // read first, so that every file that it names is in the list below
 	if err != nil {
 		return Plan{}, err
 	}

@@ -134,7 +134,7 @@ func (tl *Timeline) Encrypt(ctx context.Context) error {
 	s := &encryptedStore{Store: tl.ObjectStore, plain: *tl, firstFolder: tl.Folder}
 	_, err := s.refresh(ctx) // an earlier attempt may have left a key
 	if err == nil {
-		_, err = s.writingKey(ctx)
+		_, err = s.writingKey(ctx) // creates the data key if there is none
 	}
 	tl.encrypted = s
 	return err

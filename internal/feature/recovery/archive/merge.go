@@ -135,13 +135,13 @@ func (s *stateReader) endKey() error {
 		s.current.listedAt, s.earlier.listedAt = s.current.row.At, s.earlier.row.At
 	case s.current.exists():
 		return s.visit(&s.current.row)
-	case s.earlier.exists() && s.key[0] == store.FamilyLease:
+	case s.earlier.exists() && s.key[0] == store.FamilyLease: // see ResolvedTarget.LeasesSince
 		return s.visit(&s.earlier.row)
 	}
 	return nil
 }
 
-// Join merges consecutive files into one of a higher level. Each file begins before or where the previous one ends. The readers must
+// MergeFiles merges consecutive files into one of a higher level. Each file begins before or where the previous one ends. The readers must
 // be unread.
 func MergeFiles(out io.Writer, level Level, readers []*Reader) (size int64, err error) {
 	last := readers[len(readers)-1].Header
