@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -30,7 +31,8 @@ type Poller struct {
 	// UnknownTTL is the TTL that the sink gives a lease until it knows the right one, or 0.
 	UnknownTTL int64
 
-	recheckOffset int // decides whose turn it is to be asked for its TTL again
+	recheckOffset int                              // decides whose turn it is to be asked for its TTL again
+	goneAt        map[ident.LeaseID]ident.Revision // the source's revision when a lease of the sink was first missing there
 }
 
 // leaseBatchSize is how many new leases are asked for before the sink gets them.
@@ -71,20 +73,38 @@ func (p *Poller) SyncLeases(ctx context.Context, r *Remote, recheck int) error {
 		}
 		change.Leases = slices.DeleteFunc(granted, func(g command.LeaseGrant) bool { return g.TTL == known[g.ID] })
 	}
-	if len(gone) > 0 {
-		// A key that named such a lease may still be on its way, and so may the revision that deletes it.
-		latest, err := r.Revision(ctx)
-		if err != nil {
-			return err
-		}
-		if AwaitRevision(ctx, p.Sink, latest, PollInterval) {
-			change.Ended = slices.Sorted(maps.Keys(gone))
-		}
+	if change.Ended, err = p.ended(ctx, r, slices.Sorted(maps.Keys(gone))); err != nil {
+		return err
 	}
 	if len(change.Leases)+len(change.Ended) == 0 {
 		return nil
 	}
 	return p.Sink.Change(ctx, change)
+}
+
+// ended returns those of the leases that are gone at the source which the sink may end now. A key that named such a lease
+// may still be on its way, and so may the revision that deletes it. So the sink must first reach the revision at which
+// the lease was found missing.
+func (p *Poller) ended(ctx context.Context, r *Remote, gone []ident.LeaseID) ([]ident.LeaseID, error) {
+	if len(gone) == 0 {
+		p.goneAt = nil
+		return nil, nil
+	}
+	latest, err := r.Revision(ctx)
+	if err != nil {
+		return nil, err
+	}
+	before := p.goneAt
+	p.goneAt = map[ident.LeaseID]ident.Revision{}
+	AwaitRevision(ctx, p.Sink, latest, PollInterval)
+	reached, _ := p.Sink.Revision()
+	return slices.DeleteFunc(gone, func(id ident.LeaseID) bool {
+		at := cmp.Or(before[id], latest)
+		if reached < at {
+			p.goneAt[id] = at
+		}
+		return reached < at
+	}), nil
 }
 
 // SyncCompaction compacts the sink as far as the source, if the sink has these revisions.

@@ -63,5 +63,6 @@ func TestPoller(t *testing.T) {
 		if sink.compacted != want.compacted || !maps.Equal(sink.ttls, want.ttls) {
 			t.Errorf("the sink is %v, want %v", *sink, want)
 		}
+		must(pb.NewKVClient(r.Conn).Put(ctx, &pb.PutRequest{Key: []byte("k")})) // so the sink never catches up
 	}
 }
