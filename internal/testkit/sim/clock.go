@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"math"
 	"runtime"
 	"strings"
 	"sync"
@@ -149,7 +150,9 @@ func (t *timer) Reset(d time.Duration) {
 }
 
 func (t *timer) set(d time.Duration) {
-	e := &event{at: t.source.s.now() + max(time.Duration(float64(d)/t.clock.rate()), 0), life: t.clock.life, timer: true, what: "rings"}
+	// Round up. On a fast clock, a timer for the last nanosecond would otherwise fire again and again without any time passing.
+	wait := time.Duration(math.Ceil(float64(max(d, 0)) / t.clock.rate()))
+	e := &event{at: t.source.s.now() + wait, life: t.clock.life, timer: true, what: "rings"}
 	e.do = func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
