@@ -110,29 +110,27 @@ func TestWindowRepeatsTheLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &lossy{random: rand.New(rand.NewPCG(1, 2)), applied: 1, refuse: node.ErrTimeout}
 		w := newWindow(l)
-		if err := w.propose(t.Context(), &command.Replay{Epoch: 1, Revision: 2, Changes: []command.Change{{Key: []byte("k")}}}, 1); err != nil {
-			t.Fatal(err)
+		// alone proposes a revision, and waits a minute for a next one that does not come.
+		alone := func(revision ident.Revision) error {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if err := w.propose(ctx, &command.Replay{Epoch: 1, Revision: revision, Changes: []command.Change{{Key: []byte("k")}}}, 1); err != nil {
+				t.Fatal(err)
+			}
+			_, err := w.take(ctx, source.NewSpool(source.SpoolOptions{}))
+			return err
 		}
-		taken := make(chan error)
-		go func() {
-			_, err := w.take(t.Context(), source.NewSpool(source.SpoolOptions{}))
-			taken <- err
-		}()
-		time.Sleep(time.Second)
-		l.mu.Lock()
-		l.refuse = nil
-		l.mu.Unlock()
-		time.Sleep(time.Second)
-		if applied := l.Applied().Revision; applied != 2 {
-			t.Errorf("the store is at revision %d", applied)
+		refuse := func(err error) {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			l.refuse = err
 		}
-		l.mu.Lock()
-		l.refuse = machine.ErrEpoch
-		l.mu.Unlock()
-		if err := w.propose(t.Context(), &command.Replay{Epoch: 1, Revision: 3, Changes: []command.Change{{Key: []byte("k")}}}, 1); err != nil {
-			t.Fatal(err)
+		time.AfterFunc(time.Second, func() { refuse(nil) })
+		if err := alone(2); !errors.Is(err, context.DeadlineExceeded) || l.Applied().Revision != 2 {
+			t.Errorf("the store is at revision %d, and the wait ends with %v", l.Applied().Revision, err)
 		}
-		if err := <-taken; !errors.Is(err, machine.ErrEpoch) {
+		refuse(machine.ErrEpoch)
+		if err := alone(3); !errors.Is(err, machine.ErrEpoch) {
 			t.Errorf("the wait ends with %v", err)
 		}
 		time.Sleep(time.Second) // for the last answers
