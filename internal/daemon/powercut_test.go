@@ -3,7 +3,6 @@ package daemon_test
 import (
 	"context"
 	"errors"
-	"io"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -66,23 +65,22 @@ func (c *cuts) MaybeError(op errorfs.Op) error {
 	return nil
 }
 
-// stop closes a member, and passes the cuts of that time on afterwards. Close has a time limit, so the disk must not wait
-// for their checks.
-func (c *cuts) stop(t *testing.T, m io.Closer) {
+// hold runs a step that has a time limit, and passes the cuts of that time on afterwards. So the disk does not wait for
+// their checks.
+func (c *cuts) hold(step func() error) error {
 	var held []cut
 	c.mu.Lock()
 	pass := c.taken
 	c.taken = func(taken cut) { held = append(held, taken) }
 	c.mu.Unlock()
-	if err := m.Close(); err != nil {
-		t.Error(err)
-	}
+	err := step()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.taken = pass
 	for _, taken := range held {
 		pass(taken)
 	}
+	return err
 }
 
 func (c *cuts) String() string { return "power cuts" }
@@ -164,15 +162,17 @@ func runUnderLoad(ctx context.Context, t *testing.T, config daemon.Config, c *cu
 		}
 	})
 	cancel()
-	c.stop(t, m)
+	if err := c.hold(m.Close); err != nil {
+		t.Error(err)
+	}
 	if t.Failed() {
 		return
 	}
 	m = start(t, config, inMemory(errorfs.Wrap(c.disk, c)))
-	if err := l.Verify(within(t), testClient(t, m.ClientEndpoints()[0])); err != nil {
+	err := c.hold(func() error { return errors.Join(l.Verify(within(t), testClient(t, m.ClientEndpoints()[0])), m.Close()) })
+	if err != nil {
 		t.Errorf("after a clean stop: %v", err)
 	}
-	c.stop(t, m)
 }
 
 // lookAt starts a member with the data after a power cut, and checks it.
