@@ -114,7 +114,7 @@ func (r *replacement) run(ctx context.Context) error {
 	}
 }
 
-// connect.WrapError returns the error for an incomplete replacement.
+// wrapError returns the error for an incomplete replacement.
 func (r *replacement) wrapError(ctx context.Context, err error) error {
 	if r.wait > 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the new member was not ready within %v; nothing is lost: run the command again when it runs", r.wait))
@@ -308,11 +308,13 @@ func (r *replacement) printOnce(format string, args ...any) {
 }
 
 // ignoreTransient returns nil for errors that disappear with time: the learner has not caught up, another
-// change is in progress, or the cluster does not answer at the moment.
+// change is in progress or was faster, or the cluster does not answer at the moment.
 func (r *replacement) ignoreTransient(err error) error {
 	switch code := status.Code(err); {
 	case errors.Is(err, rpctypes.ErrMemberLearnerNotReady):
 		r.printOnce("The new member runs and is catching up.")
+	case errors.Is(err, rpctypes.ErrMemberNotLearner), errors.Is(err, rpctypes.ErrMemberNotFound):
+		// Another client, or the leader of a cluster with --peers, has taken the step. The next state shows it.
 	case errors.Is(err, rpctypes.ErrUnhealthy):
 		r.printOnce("The leader waits until enough members have been connected for some seconds.")
 	case code == codes.Unavailable, code == codes.DeadlineExceeded, errors.Is(err, context.DeadlineExceeded): // the time limit of one request

@@ -119,7 +119,7 @@ type comparedCluster struct {
 	outdated  bool // it has failed back to an etcd, and serves only serializable reads
 }
 
-// connect.WrapError adds the name of the side to an error, and a hint if no member answered.
+// wrapError adds the name of the side to an error, and a hint if no member answered.
 func (s *comparedCluster) wrapError(what string, err error) error {
 	err = fmt.Errorf("%s: %s: %w", s.name, what, err)
 	return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: s.connector.Hint(err, s.connector.Spec.Endpoints, s.connector.Timeout)}
