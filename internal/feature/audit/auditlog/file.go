@@ -127,7 +127,8 @@ func (f *File) Check() error {
 	return err
 }
 
-// flush writes the pending lines. They count as written only if the file is at its path before and after (U5).
+// flush writes the pending lines. logrotate may move the file at any moment, so they count as written only if the file is at its
+// path both before and after the write. Otherwise the error is ErrMoved.
 func (f *File) flush() error {
 	if err := f.Check(); err != nil || len(f.pending) == 0 {
 		return err

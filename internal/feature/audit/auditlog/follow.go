@@ -72,7 +72,8 @@ func (t *tail) read() error {
 	return t.readToEnd()
 }
 
-// open opens the current file if there is one, and returns the files before it.
+// open opens the current file if there is one, and returns the names of the rotated files before it. It starts over if the file
+// is rotated meanwhile, so that the two fit together.
 func (t *tail) open() (rotatedFiles []string, err error) {
 	for {
 		t.close()
@@ -95,7 +96,8 @@ func (t *tail) open() (rotatedFiles []string, err error) {
 	}
 }
 
-// readRotated visits the lines of a rotated file.
+// readRotated visits the lines of a rotated file. It returns only errors that must end the reading; a damaged file is noted in
+// t.damage.
 func (t *tail) readRotated(name string) (failure error) {
 	take := func(text []byte) error {
 		failure = t.handleLine(name, text)
@@ -111,7 +113,8 @@ func (t *tail) readRotated(name string) (failure error) {
 	return failure
 }
 
-// changed reports whether another file has the name of the open one, or whether that was emptied.
+// changed reports whether the path no longer leads to the open file (rotated), and whether that file was truncated in place, as
+// by logrotate's copytruncate (emptied). The first line is compared too, because the file may have grown again since.
 func (t *tail) changed() (rotated, emptied bool, err error) {
 	open, err := t.file.Stat()
 	if err != nil {
@@ -141,7 +144,8 @@ func (t *tail) readToEnd() error {
 	return err
 }
 
-// handleLine checks a line, and visits it if it can be parsed.
+// handleLine checks a line of the file name against the hash chain, and visits it if it can be parsed. Lines that were visited
+// before a rotation are skipped. The first damage is noted in t.damage, and does not end the reading.
 func (t *tail) handleLine(name string, text []byte) error {
 	if t.seen > 0 {
 		if l, _, _, err := parse(text); err == nil && l.Line <= t.seen {

@@ -67,9 +67,10 @@ var ErrNewer = errors.New("a newer release has written the file; use a newer bui
 
 const chainField = `,"chain":"`
 
-// appendChained appends l to dst as a line without line break, and returns its chain.
+// appendChained appends l to dst as JSON without a line break. Its last field, "chain", is also returned: the SHA-256 of before,
+// the previous line's hash, and of the line without that field.
 func (l *Line) appendChained(dst []byte, before Chain) ([]byte, Chain) {
-	// The chain is that of the chain before and the line without its own chain.
+	// The bytes to hash are put together in dst, and the line is then moved over the previous hash.
 	start := len(dst)
 	dst = append(dst, before[:]...)
 	body := len(dst)
@@ -83,7 +84,8 @@ func (l *Line) appendChained(dst []byte, before Chain) ([]byte, Chain) {
 // next returns the chain of the line with this body.
 func (c Chain) next(body []byte) Chain { return sha256.Sum256(append(c[:], body...)) }
 
-// parse reads a line without line break. body is what its chain covers.
+// parse decodes an audit line without its line break. chain is the hash in its last field, and body the line without that field,
+// which is what the hash covers. parse does not verify the hash.
 func parse(text []byte) (l Line, body []byte, chain Chain, err error) {
 	if bytes.Contains(text, []byte(`"format":`)) { // all else may differ in a later format
 		var head struct{ Format int }

@@ -21,8 +21,9 @@ func IsRotated(name string) bool {
 	return logrotateSuffix.MatchString(name) || rotatedSuffix.MatchString(name)
 }
 
-// Files returns the names of the audit file at path and of the rotated files beside it, oldest first. The rotated
-// files are those that a member or logrotate has named.
+// Files returns the names of the audit file at path and of the rotated files beside it, oldest first. A member's rotated files
+// have the time in their names. logrotate's names do not give the order, so if there are any, all files are sorted by the number
+// of their first line.
 func Files(path string) ([]string, error) {
 	path = filepath.Clean(path)
 	entries, err := os.ReadDir(filepath.Dir(path))
@@ -36,7 +37,7 @@ func Files(path string) ([]string, error) {
 		if unpacked, packed := strings.CutSuffix(name, ".gz"); packed && slices.Contains(files, unpacked) && !firstLinesDiffer(name, unpacked) {
 			continue // it is being compressed
 		}
-		if _, full := rotationTime(path, name, time.UTC); full {
+		if _, ownRotation := rotationTime(path, name, time.UTC); ownRotation {
 			files = append(files, name)
 		} else if suffix, ok := strings.CutPrefix(name, path); ok && suffix != "" && logrotateSuffix.FindString(suffix) == suffix {
 			if l, err := firstLine(name); l.Line > 0 || err != nil { // logrotate rotates empty files, too

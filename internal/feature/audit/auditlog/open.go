@@ -95,8 +95,9 @@ func (f *File) resume(known cursor, own bool) error {
 	return f.Sync()
 }
 
-// resumeAfter moves f.cursor from the known line to last, the last line of the file newest, unless the files lack the
-// known line. It reports whether that file can be continued. If not, header begins the next one.
+// resumeAfter decides how to go on after last, the last line of the file newest. f.cursor comes in as the line that the files
+// must contain, and is left at the line that the next one must follow. own says that this process wrote that known line. If the
+// files lack it, or belong to another data directory, continues is false, and the caller begins a new file with header.
 func (f *File) resumeAfter(last []byte, newest string, files []string, own bool, header *Line) (continues bool, err error) {
 	first, err := firstLine(newest)
 	if errors.Is(err, ErrNewer) {

@@ -19,8 +19,7 @@ func (l *Line) SetBounds(first, last []byte) {
 var keysInRequest = regexp.MustCompile(`\b(?:key|first_key):("(?:[^"\\]|\\.)*")(\.\.\.)?(?: (range_end|last_key):("(?:[^"\\]|\\.)*")(\.\.\.)?)?`)
 
 // MayAffect reports whether the line may concern a key with this prefix: it names such a key, or a range that can hold
-// one. In a match of keysInRequest, 1 and 4 are the bounds, 2 and 5 the dots of a shortened one, and 3 is the name of
-// the upper one.
+// one. Long keys and long lists of keys are shortened in a line, so in doubt the answer is true.
 func (l *Line) MayAffect(prefix string) bool {
 	prefix = prefix[:min(len(prefix), MaxKeyBytes)]
 	if slices.ContainsFunc(l.Keys, func(key string) bool { return strings.HasPrefix(key, prefix) }) ||
@@ -31,6 +30,7 @@ func (l *Line) MayAffect(prefix string) bool {
 	reaches := func(first string) bool { return first <= prefix || strings.HasPrefix(first, prefix) }
 	bounded := false
 	for _, m := range keysInRequest.FindAllStringSubmatch(l.Request, -1) {
+		// m[1] and m[4] are the quoted bounds, m[2] and m[5] the dots after a shortened one, m[3] the name of the upper one.
 		first, _ := strconv.Unquote(m[1])
 		last, _ := strconv.Unquote(m[4])
 		bounded = bounded || m[3] == "last_key"

@@ -58,7 +58,7 @@ func (f *File) rotatedName(now time.Time) (string, error) {
 	name := now.Format(nameTimeLayout)
 	for _, file := range files {
 		// The times are compared as they are written, because local time may go back.
-		if last, full := rotationTime(f.path, file, time.UTC); full && name <= last.Format(nameTimeLayout) {
+		if last, ownRotation := rotationTime(f.path, file, time.UTC); ownRotation && name <= last.Format(nameTimeLayout) {
 			name = last.Add(time.Millisecond).Format(nameTimeLayout)
 		}
 	}
@@ -90,6 +90,8 @@ func compress(path string) (err error) {
 	return os.Remove(path)
 }
 
+// removeOld removes the files that the member has rotated and that exceed MaxBackups or MaxAge. It leaves those of logrotate
+// alone.
 func (f *File) removeOld(now time.Time) error {
 	files, err := Files(f.path)
 	if err != nil {

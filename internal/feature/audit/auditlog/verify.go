@@ -106,7 +106,8 @@ func (c *Checker) Add(text []byte) error {
 	return err
 }
 
-// add is Add. readable reports that the text could be parsed, so the next line must follow it.
+// add checks the next line against the hash chain. readable reports that the text could be parsed. Such a line becomes the one
+// that the next must follow even if its check fails, so that one break gives one error.
 func (c *Checker) add(text []byte) (readable bool, err error) {
 	l, body, chain, err := parse(text)
 	if err != nil {
@@ -156,7 +157,8 @@ func (c *Checker) checkLink(l *Line, body []byte, chain Chain) (err error) {
 // ErrMissing means that lines are missing before the first one or after the last one.
 var ErrMissing = errors.New("lines are missing")
 
-// End checks after the last line that none is missing.
+// End is called after the last line. It returns ErrMissing if the files lack a line whose hash the cluster has recorded
+// (c.Marks), or if the only file says that its predecessor was moved away by another program.
 func (c *Checker) End() error {
 	for line := range c.Marks {
 		switch {
@@ -199,7 +201,8 @@ func Parse(text []byte) (Line, error) {
 	return l, err
 }
 
-// CheckPath checks the audit file at path, the rotated files beside it, and their end.
+// CheckPath checks the hash chain of the audit file at path and of the rotated files beside it, and that no lines are missing at
+// either end.
 func (c *Checker) CheckPath(path string) error {
 	for range 5 * tailRetries { // a member needs half a second to begin a file that logrotate has made
 		if info, err := os.Stat(path); err != nil || info.Size() > 0 || time.Since(info.ModTime()).Abs() > time.Second {
