@@ -107,8 +107,9 @@ func (a *Auditor) Run(ctx context.Context) {
 	})
 }
 
-// updateReader registers or unregisters this member as a reader of the changelog. Once a minute it also proposes a mark: the hash
-// chain of its file.
+// updateReader tells the cluster, through Raft, whether this member writes an audit file; the changelog of requests is kept only
+// while some member needs it. The same command records the file's last line number and hash, so that a later rewrite of the file
+// shows. It is repeated for a new file, and every markInterval while lines are added.
 func (a *Auditor) updateReader(ctx context.Context) error {
 	id := a.node.Identity.Member
 	have, known := a.node.Replica.Machine().ChangelogReaders().Find(id, command.ForAudit)
@@ -144,7 +145,8 @@ func (a *Auditor) updateReader(ctx context.Context) error {
 	return a.propose(ctx, command.KindChangelogReader, command.AppendChangelogReader(nil, &reader))
 }
 
-// warnOldVersion logs once why the audit has not begun.
+// warnOldVersion logs once that the audit cannot begin because the cluster has not enabled the feature level that it needs. A new
+// cluster gets no warning.
 func (a *Auditor) warnOldVersion() {
 	err := a.versions.Lacks(machine.ChangelogVersion)
 	if err == nil || a.versionWarned {
@@ -177,7 +179,9 @@ func (a *Auditor) proposeNotices(ctx context.Context) error {
 	return err
 }
 
-// pruneChangelog deletes old records that the audit file does not need, and the older half of all if the changelog is too large.
+// pruneChangelog deletes the changelog records (who asked for each change) that are older than changelogRetention and already in
+// the audit file. Above maxChangelogBytes it deletes the older half, written or not. If the changelog is switched off, it deletes
+// all.
 func (a *Auditor) pruneChangelog() error {
 	enabled, now := a.ChangelogEnabled(), a.clock.Wall()
 	applied := a.node.Applied().Position.Index
@@ -193,13 +197,13 @@ func (a *Auditor) pruneChangelog() error {
 		return nil
 	}
 	a.checkpoints = append(a.checkpoints, checkpoint{now, applied})
-	old := ident.Index(0)
+	deleteUpTo := ident.Index(0)
 	for len(a.checkpoints) > 0 && now.Sub(a.checkpoints[0].at) >= changelogRetention {
-		old = a.checkpoints[0].index
+		deleteUpTo = a.checkpoints[0].index
 		a.checkpoints = a.checkpoints[1:]
 	}
 	if a.writer != nil {
-		old = min(old, a.writer.synced.Load().prunable)
+		deleteUpTo = min(deleteUpTo, a.writer.synced.Load().prunable)
 	}
 	size, floor, err := a.changelogSize()
 	if err != nil {
@@ -207,15 +211,15 @@ func (a *Auditor) pruneChangelog() error {
 	}
 	if size > a.maxChangelogBytes {
 		half := floor + (applied-floor)/2
-		if half > old && a.writer != nil && half > a.writer.synced.Load().prunable {
+		if half > deleteUpTo && a.writer != nil && half > a.writer.synced.Load().prunable {
 			a.log.Error("the changelog records that wait for the audit file are too large; deleting the older half", zap.Uint64("bytes", size))
 		}
-		old = max(old, half)
+		deleteUpTo = max(deleteUpTo, half)
 	}
-	if old <= floor {
+	if deleteUpTo <= floor {
 		return nil
 	}
-	return a.deleteRecords(old)
+	return a.deleteRecords(deleteUpTo)
 }
 
 func (a *Auditor) deleteRecords(upTo ident.Index) error {
@@ -250,7 +254,8 @@ func (a *Auditor) Notice(n changelog.Notice) {
 	}
 }
 
-// CheckWritable returns why this member accepts no changes, or nil.
+// CheckWritable returns why this member must refuse clients' changes, or nil. With --audit-required it must while it cannot write
+// the audit file, and while the cluster has not enabled auditing although all members support it.
 func (a *Auditor) CheckWritable() error {
 	const refusal = "this member refuses changes because it cannot write them to the audit log (--audit-required): %w"
 	if a.writer == nil || !a.writer.required {

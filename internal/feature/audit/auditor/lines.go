@@ -34,8 +34,9 @@ type lineBuilder struct {
 	least, greatest []byte // memory for keys
 }
 
-// writeEntry calls write for each line of a changelog record. Parts are numbered before filtering, so that their numbers do not depend
-// on the filter.
+// writeEntry calls write for each audit line of one Raft entry, whose changelog record is n: a line for each command, and for
+// each refused request or login that it reports. Part numbers the lines within the entry. Lines that the filter drops are counted
+// too, so the numbers do not depend on it.
 func (t *lineBuilder) writeEntry(n *changelog.Record, write func(*auditlog.Line) error) error {
 	part := 0
 	for i := range n.Commands {
@@ -72,8 +73,8 @@ func formatTime(wall int64) string {
 	return time.Unix(0, wall).UTC().Format(auditlog.TimeLayout)
 }
 
-// writeNotices writes a line for each notice, and one for those that were only counted. l has what all of them share. It
-// returns the next part.
+// writeNotices writes a line for each refused request or login, and one for those that were only counted. l has what all these
+// lines share, and in Part the number of the first within its Raft entry. It returns the number for the line after them.
 func writeNotices(l auditlog.Line, notices *changelog.Notices, write func(*auditlog.Line) error) (int, error) {
 	for _, one := range notices.List {
 		line := l
@@ -91,7 +92,9 @@ func writeNotices(l auditlog.Line, notices *changelog.Notices, write func(*audit
 	return l.Part + 1, write(&l)
 }
 
-// fillChange fills in what a command has changed. skip says that the filter leaves its keys out.
+// fillChange fills in l with the method, leases and keys of a command. Beyond auditlog.MaxKeys keys it adds their count, and the
+// least and the greatest. skip reports that the command has changed keys, and that all are under prefixes which the filter leaves
+// out.
 func (t *lineBuilder) fillChange(l *auditlog.Line, n *changelog.Record, c *changelog.Command) (skip bool, err error) {
 	l.Method, l.Request = describe(c, t.memberName)
 	for _, lease := range c.Leases[:min(len(c.Leases), auditlog.MaxKeys)] {

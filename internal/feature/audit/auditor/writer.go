@@ -81,8 +81,8 @@ func (w *writer) run(ctx context.Context) {
 	}
 }
 
-// handleResult records the result of writePending. After a failure the file is reopened, because it is unknown how much of it is on
-// disk.
+// handleResult records the result of an operation on the audit file. After an error it closes the file for the next pass to
+// reopen, because it is unknown how much is on disk. A file that was only moved, as by logrotate, does not count as a failure.
 func (w *writer) handleResult(err error) {
 	if err == nil {
 		w.failure.Store(nil)
@@ -170,7 +170,8 @@ func (w *writer) writePending() error {
 	return w.writeRecords(snapshot)
 }
 
-// writeRecords writes the lines of the next changelog records in a snapshot of the store, and syncs the file.
+// writeRecords writes the audit lines for the Raft entries after w.read, from the changelog in a snapshot of the store, and syncs
+// the file. It handles at most maxRecordsPerPass entries; the next call continues.
 func (w *writer) writeRecords(snapshot *pebble.Snapshot) error {
 	applied, err := store.ReadApplied(snapshot)
 	if err != nil {
@@ -223,7 +224,8 @@ func (w *writer) write(l *auditlog.Line) error {
 	return w.file.Append(l)
 }
 
-// skipGap skips records that the changelog no longer has. It writes an AuditGap line, unless the file is new.
+// skipGap moves w.read past the entries whose changelog records were deleted or never made. It says so in an AuditGap line,
+// unless the file is new.
 func (w *writer) skipGap(snapshot pebble.Reader, applied store.Applied) error {
 	floor, _, err := changelog.Floor(snapshot)
 	if err != nil || floor <= w.read {
