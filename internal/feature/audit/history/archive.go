@@ -85,7 +85,7 @@ func (a *Archive) Describe(ctx context.Context, contents bool) (*holdfastpb.Arch
 // errNoTimeline means that the archive has nothing of this cluster yet.
 var errNoTimeline = errors.New("the archive was not found yet")
 
-// acquire waits for one of the maxArchiveReads slots. The caller frees the slot with leave.
+// acquire waits for one of the maxArchiveReads slots. It returns the cluster's timeline, and release, which frees the slot.
 func (a *Archive) acquire(ctx context.Context) (timeline *archive.Timeline, release func(), err error) {
 	if timeline = a.source.Timeline(); timeline == nil {
 		if failure := a.source.Report().Failure; failure != "" { // a missing key, for example
@@ -195,12 +195,13 @@ func (p *Reader) searchFiles(ctx context.Context, answer *result, q *query, time
 	return nil
 }
 
-// extendComplete lowers answer.first by the revisions of the next older file, or records in answer.missing why it cannot. That file
-// has every version from completeFrom on.
+// extendComplete takes account of the next older file of the archive. answer.first, the revision from which on the answer lacks
+// nothing, is lowered by the revisions of that file, or answer.missing says why it stops. The file has every version from
+// completeFrom on.
 func (answer *result) extendComplete(source archive.FileRevisions, completeFrom ident.Revision) {
 	switch {
 	case answer.missing != "": // a newer gap has fixed answer.first already
-	case answer.first != math.MaxInt64 && source.Until+1 < answer.first:
+	case answer.first != math.MaxInt64 && source.Until+1 < answer.first: // a gap after this file; MaxInt64 means that nothing was read yet
 		answer.missing = fmt.Sprintf("the archive does not have all changes before revision %d", answer.first)
 	case source.BaseOnly && source.Until <= mvcc.FirstRevision: // nothing was there before
 		answer.first = mvcc.FirstRevision
@@ -313,8 +314,8 @@ func (p *Reader) keysInArchive(ctx context.Context, keys command.Interval, revis
 	})
 }
 
-// archivedRevisionAt returns the revision of a time, and when the cluster had it. An answer has no room for a warning, so that
-// is an error, unless the store shows that nothing has changed since.
+// archivedRevisionAt looks up in the archive which revision was current at a time, and when the cluster had it. If the archive
+// warns that later changes may be missing, that is an error, unless the store is still at that revision.
 func (p *Reader) archivedRevisionAt(ctx context.Context, by time.Time) (ident.Revision, time.Time, error) {
 	timeline, release, err := p.Archive.acquire(ctx)
 	if err != nil {

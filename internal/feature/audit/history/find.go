@@ -22,8 +22,8 @@ type result struct {
 	missing  string         // why it is not before, if something was asked for there
 }
 
-// find returns the versions that a query asks for: first from the store, then the compacted ones from the archive.
-// Those of the store still need load.
+// find returns the versions that a query asks for, newest first: from the store, then the compacted ones from the archive.
+// Those from the store have no values yet; the caller gets them with load.
 func (p *Reader) find(ctx context.Context, q query) (result, error) {
 	answer := result{first: math.MaxInt64}
 	if p.View != nil {
@@ -82,7 +82,8 @@ func (p *Reader) load(v *holdfastpb.Version, value bool) error {
 	return err
 }
 
-// addCallers sets callers and times from the changelog, the store's record of requests. Else Clock gives the time.
+// addCallers sets who made each version and when, from the changelog, the store's record of requests. A version that is not in it
+// only gets its time, from p.Clock. Versions of one revision are adjacent, and share a lookup.
 func (p *Reader) addCallers(versions []*holdfastpb.Version) (err error) {
 	records, err := changelog.OpenFinder(p.View.Snapshot())
 	if err != nil {

@@ -45,7 +45,8 @@ const (
 	partBytes           = 512 << 10
 )
 
-// Versions answers a request for versions in parts.
+// Versions answers a request for past versions of keys, newest first. It calls send with responses of about partBytes. The last
+// one says whether more versions follow, and from which revision on the history is complete.
 func (p *Reader) Versions(ctx context.Context, r *holdfastpb.VersionsRequest, send func(*holdfastpb.VersionsResponse) error) error {
 	if r.Limit < 0 || r.Limit > maxVersionLimit || r.Since < 0 || r.Revision < 0 || r.SinceTime < 0 {
 		return fmt.Errorf("%w: the limit must be from 0 to %d, and revisions and times must not be negative", ErrRequest, maxVersionLimit)
@@ -91,7 +92,7 @@ func (p *Reader) Versions(ctx context.Context, r *holdfastpb.VersionsRequest, se
 // errLimit ends a read at its limit.
 var errLimit = errors.New("enough keys")
 
-// Keys answers a request for keys in parts.
+// Keys answers a request for the keys as they were at a revision or at a time. It calls send with responses of about partBytes.
 func (p *Reader) Keys(ctx context.Context, r *holdfastpb.KeysRequest, send func(*holdfastpb.KeysResponse) error) error {
 	if r.Limit < 0 || r.Revision < 0 || r.Time < 0 || r.Revision > 0 == (r.Time > 0) {
 		return fmt.Errorf("%w: it must have a revision or a time, and no negative number", ErrRequest)
