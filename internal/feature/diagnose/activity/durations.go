@@ -27,7 +27,8 @@ func bucketOf(took time.Duration) int {
 	return min(4*(n-3)+int(us>>(n-3)&3)+1, durationBuckets-1)
 }
 
-// upperBound returns the longest duration of a bucket.
+// upperBound returns the longest duration of a bucket. Bucket 0 ends at 4 µs; after it, each doubling is split into four equal
+// buckets.
 func upperBound(step int) time.Duration {
 	power, quarter := (step-1)/4, uint64((step-1)%4)
 	if step == 0 {
@@ -47,8 +48,8 @@ func (d *Durations) Snapshot() (c Histogram) {
 	return c
 }
 
-// Quantile returns a quantile, from 0 to 1, of the calls that were counted since before. It is up to a quarter too high. Without calls
-// it returns 0.
+// Quantile returns a quantile (part, from 0 to 1) of the durations counted since the earlier snapshot before, or 0 if there are
+// none. It is the upper bound of a bucket, and so up to a quarter too high.
 func (c *Histogram) Quantile(before *Histogram, part float64) time.Duration {
 	all := uint64(0)
 	for i := range c {

@@ -37,7 +37,8 @@ const (
 	maxReadKey          = 256 // of both ends of an interval together; others are not kept
 )
 
-// Observe samples a read. Call it for each one. It halves the sampling rate whenever too many reads were kept.
+// Observe is called for each read, and keeps one in mask+1 at random, with that number as its weight. It halves this rate
+// whenever maxSamplesPerSecond reads were kept within a second.
 func (r *Reads) Observe(i command.Interval) {
 	mask := r.mask.Load()
 	if mask != 0 && rand.Uint32()&mask != 0 || len(i.Start)+len(i.End) > maxReadKey {
@@ -69,7 +70,8 @@ func (r *Reads) Tick() {
 	r.mu.second = 0
 }
 
-// Since returns the reads after a moment. from is the moment from which on they are all there.
+// Since returns the sampled reads from a moment on. from is where they really begin: later than moment if the ring has
+// overwritten older ones.
 func (r *Reads) Since(moment time.Time) (reads []Read, from time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
