@@ -17,18 +17,20 @@ var quotedCommand = regexp.MustCompile(`"(holdfast|chmod|chown) [^"]+"`)
 // offlineCommands lists the commands of holdfast that do not talk to a cluster.
 var offlineCommands = []string{"import", "inspect", "doctor", "restore", "key new", "archive verify"}
 
-// advise returns a step of an advice with its placeholders replaced and its commands ready to be typed.
+// advise turns one line of advice into a Step. fill replaces the placeholders in a text. Commands in double quotes are made ready
+// to be pasted into a shell, and those that talk to the cluster get the connection flags. The first of them is the Step's
+// Command.
 func (r *findingList) advise(advice string, fill func(string) string) Step {
 	var b strings.Builder
-	var first string
+	var firstCommand string
 	for {
-		at := quotedCommand.FindStringIndex(advice)
-		if at == nil {
+		span := quotedCommand.FindStringIndex(advice)
+		if span == nil {
 			b.WriteString(fill(advice))
-			return Step{shell.Text(b.String()), shell.Text(first)}
+			return Step{shell.Text(b.String()), shell.Text(firstCommand)}
 		}
-		b.WriteString(fill(advice[:at[0]]))
-		words := strings.Fields(advice[at[0]+1 : at[1]-1])
+		b.WriteString(fill(advice[:span[0]]))
+		words := strings.Fields(advice[span[0]+1 : span[1]-1])
 		for i := range words {
 			words[i] = fill(words[i])
 		}
@@ -37,8 +39,8 @@ func (r *findingList) advise(advice string, fill func(string) string) Step {
 		if words[0] == "holdfast" && !offline && !slices.Contains(words, "--help") {
 			line = shell.ToCluster(r.connectionFlags, words[1:]...)
 		}
-		first = cmp.Or(first, line)
+		firstCommand = cmp.Or(firstCommand, line)
 		b.WriteString(`"` + line + `"`)
-		advice = advice[at[1]:]
+		advice = advice[span[1]:]
 	}
 }

@@ -30,7 +30,9 @@ func (f *facts) refreshTerms(ctx context.Context, o *Options) {
 	}
 }
 
-// collectHashes makes every member hash its keys at a revision that all of them have.
+// collectHashes asks every member for HashKV at the lowest of their revisions, and stores the answers in their states. A hash
+// with another compaction revision than the first is dropped as not comparable. Nothing is asked of a single member, or of
+// members of different clusters.
 func (f *facts) collectHashes(ctx context.Context, o *Options) {
 	members := f.askable()
 	if clusters, _ := groupBy(members, (*endpointState).cluster); len(members) < 2 || len(clusters) > 1 {
@@ -61,7 +63,8 @@ func (f *facts) collectHashes(ctx context.Context, o *Options) {
 // errOtherCompaction is why two hashes cannot be compared: they cover different histories.
 var errOtherCompaction = errors.New("its compaction revision differs from that of the other members")
 
-// queryClusterData asks the first member that answers for data that is the same on all of them.
+// queryClusterData asks one member for what is the same on all: the number of leases, whether root has an empty password, and the
+// largest values.
 func (f *facts) queryClusterData(ctx context.Context, o *Options) {
 	members := f.askable()
 	if len(members) == 0 {

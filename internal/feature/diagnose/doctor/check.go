@@ -37,7 +37,8 @@ func checkAll(f *facts) *findingList {
 	return r
 }
 
-// groupBy groups the members by what valueOf returns. The text has the form "A (x and y), B (z)".
+// groupBy groups the members by what valueOf returns. It returns the distinct values, sorted, and a text that lists each with its
+// endpoints: "A (x and y), B (z)".
 func groupBy(members []*endpointState, valueOf func(*endpointState) string) (values []string, text string) {
 	by := map[string][]string{}
 	for _, m := range members {
@@ -137,8 +138,8 @@ func checkMachineVersion(r *findingList, members []*endpointState) {
 	}
 }
 
-// checkClocks uses the clock offsets that members measure between each other. If there are none, it
-// uses the dates of their HTTP answers, which have a resolution of one second.
+// checkClocks reports clocks that are too far apart, each pair once. It uses the offsets that the members measure between each
+// other. If there are none, it compares the Date headers of their HTTP answers with this machine's clock.
 func (f *facts) checkClocks(r *findingList, members []*endpointState) {
 	measured := false
 	reported := map[string]bool{}
@@ -168,9 +169,9 @@ func (f *facts) checkClocks(r *findingList, members []*endpointState) {
 
 // checkLag reports members that are behind the others or their own log, and learners that could be promoted.
 func (f *facts) checkLag(r *findingList, members []*endpointState) {
-	front := highestApplied(members)
+	highest := highestApplied(members)
 	for _, m := range members {
-		behind := int64(front - m.status.RaftAppliedIndex)
+		behind := int64(highest - m.status.RaftAppliedIndex)
 		switch {
 		case m.status.IsLearner && behind > f.limits.Lag:
 			r.add("learner-behind", "endpoint", m.endpoint, "entries", fmt.Sprint(behind))

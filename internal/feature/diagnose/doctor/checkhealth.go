@@ -27,8 +27,9 @@ func (m *endpointState) findsForeign(id uint64) bool {
 	return m.metrics.on("holdfast_peer_foreign", "To", fmt.Sprintf("%x", id))
 }
 
-// checkForeignPeers reports the member that finds the most foreign peers, and returns whether there is one. Two foundings
-// have the same ids, so nothing else tells their members apart.
+// checkForeignPeers looks for members that find the data of another cluster at their peers' URLs. It adds a finding for the one
+// that finds the most, and reports whether there is one. Comparing ids is not enough: a cluster that was bootstrapped twice with
+// the same flags has the same ids both times.
 func (f *facts) checkForeignPeers(r *findingList, members []*endpointState) bool {
 	var name string
 	var most []string

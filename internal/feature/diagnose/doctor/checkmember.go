@@ -53,8 +53,8 @@ func (f *facts) checkConnection(r *findingList, m *endpointState) {
 
 func formatDate(t time.Time) string { return t.UTC().Format("2 January 2006 at 15:04 UTC") }
 
-// checkExpiry reports a certificate that has expired, or soon will unless the member renews it. An empty advice means that
-// of the table.
+// checkExpiry reports a certificate that has expired, or soon will. renews says that the member replaces it by itself, so that
+// only an expired one counts. An empty advice means the finding's default.
 func (f *facts) checkExpiry(r *findingList, endpoint, advice string, end time.Time, renews bool) {
 	if left := end.Sub(f.now); left <= 0 {
 		r.addAdvised("certificate-ended", adviceForExpired(advice, renews), "endpoint", endpoint, "date", formatDate(end))
@@ -84,7 +84,7 @@ func (f *facts) checkOwnCertificates(r *findingList, m *endpointState) {
 
 // checkAddresses reports advertised loopback URLs that other machines would need, and endpoints open to anybody.
 func (f *facts) checkAddresses(r *findingList) {
-	elsewhere := len(f.members) > 1
+	elsewhere := len(f.members) > 1 // clients may run on other machines than a member
 	for _, m := range f.endpoints {
 		elsewhere = elsewhere || m.advertisedBy == "" && m.host != "" && !m.isLoopback()
 	}

@@ -25,38 +25,40 @@ import (
 // The client library retries a failed connection until its time limit, and does not return the reason. So the doctor
 // connects by itself. All commands explain a failed connection with the findings of this file.
 
-// Connection returns why a client with these settings gets no answer, or nil if it finds no reason but silence. lasting
-// reports that the settings fit none of the endpoints, so that waiting cannot help. It takes at most twice o.Timeout.
-func Connection(ctx context.Context, o Options) (found *Finding, lasting bool) {
+// Connection diagnoses why a client with the settings in o gets no answer; etcd's client only retries, and hides the cause.
+// It connects to each endpoint itself, and returns the most severe cause: a TLS setting or a port that does not fit, or a missing
+// leader. found is nil if it sees none, as when the endpoints are simply down. permanent reports that the settings fit none of
+// the endpoints, so that retrying cannot help. It takes at most twice o.Timeout.
+func Connection(ctx context.Context, o Options) (found *Finding, permanent bool) {
 	config, err := tlsconf.NewClientConfig(&clientv3.ConfigSpec{Secure: o.Spec.Secure}, zap.NewNop())
 	if err != nil {
 		return nil, false
 	}
-	f := &facts{now: time.Now()}
+	cluster := &facts{now: time.Now()}
 	var group sync.WaitGroup
 	for _, endpoint := range o.Spec.Endpoints {
 		m := &endpointState{address: address{endpoint: endpoint}}
-		f.endpoints = append(f.endpoints, m)
+		cluster.endpoints = append(cluster.endpoints, m)
 		group.Go(func() {
 			if m.probe(ctx, &o, config.TLS) {
-				m.scrape(ctx, &o, config.TLS)
+				m.scrape(ctx, &o, config.TLS) // its /metrics say whether it has a leader
 			}
 		})
 	}
 	group.Wait()
-	r := &findingList{connectionFlags: o.ConnectionFlags}
-	lasting = true
-	for _, m := range f.endpoints {
-		m.addMismatches(r)
-		lasting = lasting && len(m.mismatches) > 0
+	causes := &findingList{connectionFlags: o.ConnectionFlags}
+	permanent = true
+	for _, m := range cluster.endpoints {
+		m.addMismatches(causes)
+		permanent = permanent && len(m.mismatches) > 0
 	}
-	if i := slices.IndexFunc(f.endpoints, (*endpointState).leaderless); i >= 0 && !f.hasQuorum() {
-		r.add("no-leader", "endpoint", f.endpoints[i].endpoint)
+	if i := slices.IndexFunc(cluster.endpoints, (*endpointState).leaderless); i >= 0 && !cluster.hasQuorum() {
+		causes.add("no-leader", "endpoint", cluster.endpoints[i].endpoint)
 	}
-	if len(r.findings) == 0 {
+	if len(causes.findings) == 0 {
 		return nil, false
 	}
-	return &r.sorted()[0], lasting
+	return &causes.sorted()[0], permanent
 }
 
 // mismatch is a reason why the settings of a client do not fit an endpoint. It has the arguments of addAdvised.
@@ -83,7 +85,9 @@ const (
 		"or get new files for --cacert, --cert and --key from holdfast certificate issue."
 )
 
-// probe connects as a client with the settings c would, and reports whether that client can use the endpoint.
+// probe connects as a client with the TLS settings c would (nil for none), and reports whether that client can use the endpoint.
+// If not, it sets m.err for an endpoint that does not answer, or adds to m.mismatches what does not fit: TLS on one side only, a
+// certificate, or a peer port.
 func (m *endpointState) probe(ctx context.Context, o *Options, c *tls.Config) bool {
 	if m.address, m.err = parseEndpoint(m.endpoint, c != nil); m.err != nil {
 		return false
@@ -93,11 +97,11 @@ func (m *endpointState) probe(ctx context.Context, o *Options, c *tls.Config) bo
 	c = cmp.Or(c, &tls.Config{})
 	g := m.greet(ctx, c, m.secure)
 	m.stalled = g.connected && ctx.Err() != nil
-	_, plain := errors.AsType[tls.RecordHeaderError](g.err)
+	_, answeredWithoutTLS := errors.AsType[tls.RecordHeaderError](g.err)
 	switch {
 	case !g.connected:
 		m.err = g.err
-	case m.secure && plain:
+	case m.secure && answeredWithoutTLS:
 		m.mismatch("plain-expected", "")
 	case m.secure && len(g.certificates) == 0:
 		m.err = g.err
@@ -128,7 +132,9 @@ type greeting struct {
 	err          error // why there is no answer of the endpoint's own server
 }
 
-// greet connects, and asks for a page that only peer ports have. It verifies nothing, and sends no secret (Y1).
+// greet opens one connection, with TLS if secure is set, and returns what the handshake and one HTTP request have shown. The
+// request is for /members, whose answer identifies a peer port. It accepts any certificate, so that the caller can examine it,
+// and therefore sends no password.
 func (m *endpointState) greet(ctx context.Context, c *tls.Config, secure bool) (g greeting) {
 	raw, err := m.dial(ctx)
 	if err != nil {
@@ -172,7 +178,9 @@ func (g *greeting) adviceForSecret() string {
 	return adviceSecret
 }
 
-// checkServer records why a client with the settings c refuses the certificates of the endpoint.
+// checkServer verifies the endpoint's certificate chain as a client with the TLS settings c would. It adds to m.mismatches every
+// reason for a refusal: the validity period, the issuer, the host name. For a certificate that was derived from a --secret-file
+// the advice differs.
 func (m *endpointState) checkServer(certificates []*x509.Certificate, c *tls.Config) {
 	if c.InsecureSkipVerify {
 		return

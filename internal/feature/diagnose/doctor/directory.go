@@ -115,7 +115,8 @@ func (d *directoryCheck) run() {
 	d.checkStore(dir, r, logIntact)
 }
 
-// checkStart reports a recorded refusal: it repeats the refused start, with all other members silent.
+// checkStart reports whether the member would refuse to start with this directory. It runs the start's own decision on what the
+// directory has recorded, such as an earlier refusal, and assumes that no other member answers.
 func (d *directoryCheck) checkStart(dir *datadir.Dir) {
 	facts, err := survey.Read(dir, nil, false)
 	if err != nil {

@@ -69,7 +69,8 @@ type findingList struct {
 // followed by its text, which is escaped for terminals.
 func (r *findingList) add(id string, pairs ...string) { r.addAdvised(id, "", pairs...) }
 
-// addAdvised is add with an advice that fits the cluster better than that of the table. An empty one means the table's.
+// addAdvised adds a finding for the condition with this id, unless the same one is there already. A non-empty advice replaces the
+// condition's default; each of its lines is a step. pairs alternates the name of a {placeholder} in those texts and its value.
 func (r *findingList) addAdvised(id, advice string, pairs ...string) {
 	i := slices.IndexFunc(conditions, func(c Condition) bool { return c.ID == id })
 	invariant.Check(i >= 0 && len(pairs)%2 == 0, "condition %s is not in the table, or its pairs are odd", id)

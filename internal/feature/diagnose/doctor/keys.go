@@ -54,6 +54,7 @@ type memberKeys struct {
 	keys *holdfastpb.MemberKeys
 }
 
+// memberKeys returns what each member has reported about its encryption keys.
 func (f *facts) memberKeys() (all []memberKeys) {
 	for _, member := range f.members {
 		one := memberKeys{name: nameOf(member)}
@@ -85,7 +86,8 @@ func sharePlugin(a, b []string) bool {
 	return slices.ContainsFunc(a, isPlugin) && slices.ContainsFunc(b, isPlugin)
 }
 
-// askArchiveKeys asks one member which keys open the archive. It prefers one that has a key, which knows its cluster's line.
+// askArchiveKeys asks one member which encryption keys open each timeline of the archive, and stores the answer in f. It prefers
+// a member that has a key, because only such a member can tell which encrypted timeline is its cluster's.
 func (f *facts) askArchiveKeys(ctx context.Context, o *Options) {
 	var asked *endpointState
 	for _, m := range f.endpoints {
@@ -104,10 +106,12 @@ func (f *facts) askArchiveKeys(ctx context.Context, o *Options) {
 
 func (m *endpointState) givenKey() bool { return m != nil && m.details.GetKeys().GetGiven() }
 
-// checkKeys reports what keeps a cluster with a key from being encrypted, or puts its keys at risk.
+// checkKeys reports what is wrong with encryption at rest: members without a working key or a recovery key, exposed key files,
+// and data that is still unencrypted or needs other keys. It looks at the members first, then at the timelines ("lines") of the
+// archive.
 func (f *facts) checkKeys(r *findingList) {
 	members := f.memberKeys()
-	// On the way back, all members keep their key until they have plain directories.
+	// While encryption is being turned off, members keep their key with StaysPlain set. Then a member without one is no fault.
 	encrypting := slices.ContainsFunc(members, func(m memberKeys) bool { return hasKey(m) && !m.keys.StaysPlain })
 	// Without --recovery-key, a directory keeps its wrapping, but a new data key of the archive gets none.
 	unrecoverable := slices.ContainsFunc(f.archiveLines, func(l *holdfastpb.LineKeys) bool {
@@ -230,6 +234,8 @@ func Keys(ctx context.Context, o Options) (*KeyStatus, error) {
 	return f.keyStatus(), nil
 }
 
+// keyStatus lists each place that holds the cluster's data (data directories, leftover copies, audit files, timelines of the
+// archive) with the keys that open it, and says whether older keys are still needed.
 func (f *facts) keyStatus() *KeyStatus {
 	r := &findingList{connectionFlags: f.connectionFlags}
 	f.checkKeys(r)
@@ -279,7 +285,7 @@ func PlainCopyPart(prefix, path string) KeyPart {
 	return NewKeyPart[string](prefix+path, nil, "a copy that was moved aside")
 }
 
-// LinePart returns the part for a line of an archive.
+// LinePart describes the encryption of one timeline of an archive.
 func LinePart(l *holdfastpb.LineKeys) KeyPart {
 	p := NewKeyPart(strings.TrimSpace("archive "+l.Folder), l.Keys, l.Damage)
 	if l.Encrypted {
@@ -295,24 +301,24 @@ func LinePart(l *holdfastpb.LineKeys) KeyPart {
 	return p
 }
 
-// judgeRotation decides whether the older keys can be deleted from the key files. That is so if every member can open its
-// own directory and each line of the archive with its current keys alone.
+// judgeRotation sets s.Rotation and s.Retirable: whether the older master keys can be deleted from the key files, or what still
+// needs them. They can if every member opens its own directory and each timeline of the archive with its current keys alone.
 func (s *KeyStatus) judgeRotation(members []memberKeys) {
-	var older, current, waiting []string
+	var older, current, obstacles []string
 	for _, m := range members {
 		older, current = append(older, m.keys.GetOlder()...), append(current, m.keys.GetCurrent()...)
 	}
 	for _, p := range s.Parts {
 		if sharePlugin(current, p.Keys) && !opens(current, p.Keys) {
-			waiting = append(waiting, p.Name+" needs an earlier key of the KMS plugin")
+			obstacles = append(obstacles, p.Name+" needs an earlier key of the KMS plugin")
 		}
 	}
-	if older = slices.Compact(slices.Sorted(slices.Values(older))); len(older)+len(waiting) == 0 {
+	if older = slices.Compact(slices.Sorted(slices.Values(older))); len(older)+len(obstacles) == 0 {
 		return
 	}
 	for _, p := range s.Parts {
 		if p.Encrypted == "unknown" {
-			waiting = append(waiting, p.Name+" cannot be checked")
+			obstacles = append(obstacles, p.Name+" cannot be checked")
 		}
 	}
 	for _, m := range members {
@@ -321,22 +327,22 @@ func (s *KeyStatus) judgeRotation(members []memberKeys) {
 		case !hasKey(m):
 			continue
 		case k.Error != "":
-			waiting = append(waiting, "the keys of member "+m.name+" fail")
+			obstacles = append(obstacles, "the keys of member "+m.name+" fail")
 			continue
 		case opens(older, k.Current):
-			waiting = append(waiting, "member "+m.name+" does not have the new key file")
+			obstacles = append(obstacles, "member "+m.name+" does not have the new key file")
 			continue
 		case len(k.Directory) > 0 && !opens(k.Current, k.Directory):
-			waiting = append(waiting, "member "+m.name+" has not rewrapped its data key")
+			obstacles = append(obstacles, "member "+m.name+" has not rewrapped its data key")
 		}
 		for _, p := range s.Parts {
 			if strings.HasPrefix(p.Name, "archive") && p.Encrypted == "yes" && !opens(k.Current, p.Keys) && (len(p.Keys) == 0 || opens(older, p.Keys)) {
-				waiting = append(waiting, "the newest key of member "+m.name+" does not open the "+p.Name)
+				obstacles = append(obstacles, "the newest key of member "+m.name+" does not open the "+p.Name)
 			}
 		}
 	}
-	if len(waiting) > 0 {
-		s.Rotation = "Keep the older keys: " + strings.Join(waiting, "; ") + "."
+	if len(obstacles) > 0 {
+		s.Rotation = "Keep the older keys: " + strings.Join(obstacles, "; ") + "."
 		return
 	}
 	s.Retirable = older

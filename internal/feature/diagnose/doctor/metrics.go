@@ -58,8 +58,9 @@ func (all samples) value(name string, pair ...string) float64 {
 // on reports whether a gauge that is 0 or 1 is set.
 func (all samples) on(name string, pair ...string) bool { return all.value(name, pair...) == 1 }
 
-// p99 returns the 99th percentile of a latency in the last minutes, and the number of observations. For etcd and older
-// releases it uses the histogram, which counts since the start.
+// p99 returns the 99th percentile of a latency, and the number of observations. It prefers the gauges whose names begin with
+// recent, which cover the last minutes. etcd and older releases have only the histogram, which counts since the start. pair is an
+// optional label name and value.
 func (all samples) p99(recent, histogram string, pair ...string) (value float64, count float64) {
 	count, ok := all.get(recent+"_observations", pair...)
 	if !ok {
@@ -71,8 +72,9 @@ func (all samples) p99(recent, histogram string, pair ...string) (value float64,
 // bucket is a bucket of a histogram: count observations were at most upTo.
 type bucket struct{ upTo, count float64 }
 
-// quantile returns the upper bound of the bucket that contains a quantile, and the number of observations. A pair
-// selects one of several histograms. For observations above the last finite bound, it returns that bound.
+// quantile returns the upper bound of the bucket of a Prometheus histogram that contains a quantile (share, from 0 to 1), and the
+// number of observations. pair is an optional label name and value. For observations above the last finite bound, it returns that
+// bound.
 func (all samples) quantile(share float64, name string, pair ...string) (value float64, count float64) {
 	var buckets []bucket
 	for _, s := range all {

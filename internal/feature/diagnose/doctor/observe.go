@@ -216,8 +216,9 @@ func observeMembers(ctx context.Context, o *Options) (*facts, error) {
 	return f, nil
 }
 
-// addAdvertised adds the endpoints that the members advertise and the user has not given. With quick, it leaves out
-// members whose state is in an overview. The others may run behind a partition, and even be the majority.
+// addAdvertised adds and returns the client URLs that members advertise and the user has not given. With quick, it leaves out
+// members whose status another member has already passed on. The rest must be asked: they may run behind a partition, and even be
+// the majority.
 func (f *facts) addAdvertised(quick bool) (added []*endpointState) {
 	for _, member := range f.members {
 		r, _ := f.reportOf(member.ID)
@@ -245,7 +246,9 @@ func (f *facts) observe(ctx context.Context, o *Options, config *clientv3.Config
 	group.Wait()
 }
 
-// observe collects the observations about one endpoint.
+// observe fills m with what one endpoint tells. After the connection and /metrics it asks for the overview, Holdfast's single
+// call for the state of all members. Without one, as from etcd or an older release, it uses etcd's API. It starts without a
+// login, because a login needs a quorum and the doctor must work without one.
 func (m *endpointState) observe(ctx context.Context, o *Options, config clientv3.Config) {
 	if !m.probe(ctx, o, config.TLS) {
 		return
@@ -309,8 +312,9 @@ func (m *endpointState) observe(ctx context.Context, o *Options, config clientv3
 
 var errNoLogin = errors.New("a login needs a quorum, and the member has none or does not answer in time")
 
-// logIn replaces the client by one that is logged in, and reports whether that has worked. Only a password that the member
-// has compared counts as a failed login.
+// logIn replaces m.client by one that is logged in, and reports whether that has worked. Only a password that the member has
+// rejected is recorded as a failed login. After any other failure it tries the request for the cluster's state that needs no
+// quorum.
 func (m *endpointState) logIn(ctx context.Context, o *Options, config clientv3.Config) bool {
 	client, err := clientv3.New(config)
 	switch {

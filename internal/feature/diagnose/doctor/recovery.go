@@ -103,7 +103,9 @@ func enumerate(words []string) string {
 	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
 }
 
-// addNoQuorum adds a finding whose advice is the way back from a lost majority.
+// addNoQuorum adds the finding id, with the steps to recover from a lost majority as its advice. They name the missing members,
+// the survivor with the most complete log, and members in quarantine (with damaged data), which must not be used. pairs are
+// further placeholders and their values.
 func (f *facts) addNoQuorum(r *findingList, id string, pairs ...string) {
 	advice := adviceNoQuorum + adviceGrowAgain
 	if f.overview.GetPeerList() {
@@ -131,17 +133,18 @@ func (f *facts) addNoQuorum(r *findingList, id string, pairs ...string) {
 	r.addAdvised(id, advice, append(pairs, "missing", cmp.Or(enumerate(missing), "the other members"), "highest", highest)...)
 }
 
-// quarantineBlocksElection reports whether a bare majority runs, but needs the vote of a member in quarantine whose log is ahead
-// of all others. That member does not lead, and votes for nobody.
+// quarantineBlocksElection reports whether no leader can be elected although a bare majority runs. That happens if one of them is
+// in quarantine for damaged data and has a more recent log than all sound ones: it does not campaign, and Raft lets it vote for
+// none of them.
 func (f *facts) quarantineBlocksElection() bool {
 	voters, missing := f.votes()
 	running := slices.DeleteFunc(f.responding(), func(m *endpointState) bool { return m.status.IsLearner || m.details == nil })
 	if f.hasQuorum() || len(missing) == 0 || len(running) != voters/2+1 || len(running) != voters-len(missing) {
 		return false
 	}
-	return slices.ContainsFunc(running, func(held *endpointState) bool {
-		return held.quarantined() && !slices.ContainsFunc(running, func(m *endpointState) bool {
-			return !m.quarantined() && cmp.Or(cmp.Compare(m.details.LastTerm, held.details.LastTerm), cmp.Compare(m.details.LastIndex, held.details.LastIndex)) >= 0
+	return slices.ContainsFunc(running, func(damaged *endpointState) bool {
+		return damaged.quarantined() && !slices.ContainsFunc(running, func(m *endpointState) bool {
+			return !m.quarantined() && cmp.Or(cmp.Compare(m.details.LastTerm, damaged.details.LastTerm), cmp.Compare(m.details.LastIndex, damaged.details.LastIndex)) >= 0
 		})
 	})
 }
@@ -155,7 +158,7 @@ func (f *facts) describeHighest() string {
 		return "List them all in --endpoints."
 	}
 	exact := !slices.ContainsFunc(members, func(m *endpointState) bool { return m.details == nil })
-	position := func(m *endpointState) []uint64 {
+	position := func(m *endpointState) []uint64 { // term and index
 		if exact {
 			return []uint64{m.details.LastTerm, m.details.LastIndex}
 		}
@@ -218,7 +221,9 @@ func (f *facts) peerCertificateExpired() bool {
 	})
 }
 
-// addDamaged adds a finding about the member with an id, whose data is wrong. The id is 0 if the member has not told it.
+// addDamaged adds a finding about a member with damaged data, and chooses the advice: a restore if it is the only member, and a
+// repair through a sound member if authentication is on, because the damaged one cannot check a password. id is 0 if the member
+// has not told it.
 func (f *facts) addDamaged(r *findingList, finding string, id uint64, pairs ...string) {
 	others := slices.DeleteFunc(f.responding(), func(m *endpointState) bool { return m.id == id || m.quarantined() || m.status.IsLearner })
 	// All tools choose the same one: the member that reports, or else the first that answers.

@@ -40,8 +40,9 @@ func (m *endpointState) queryOverview(ctx context.Context, o *Options) {
 // overviewTimeout is the time limit for an overview. The member itself waits three seconds for silent members.
 func (o *Options) overviewTimeout() time.Duration { return o.Timeout + 3*time.Second }
 
-// queryWithoutQuorum asks for the overview with a password instead of a login. It reports whether the member has no
-// quorum and has checked the password. Either way the client is of no further use then, and is closed.
+// queryWithoutQuorum asks for the member's view of the cluster with the password in the request, because a login needs a quorum.
+// Only a member without a quorum serves this. checked reports that it has: then m.overview or m.loginErr is set, and m.client is
+// closed.
 func (m *endpointState) queryWithoutQuorum(ctx context.Context, o *Options, user, password string) (checked bool) {
 	ctx, cancel := context.WithTimeout(ctx, o.overviewTimeout())
 	defer cancel()
@@ -76,7 +77,9 @@ func statusOf(r *holdfastpb.MemberReport) *clientv3.StatusResponse {
 	return (*clientv3.StatusResponse)(s)
 }
 
-// take fills in the member's state from its report in an overview.
+// take copies a member's status, metrics and details from its report r into m, and the cluster's alarms from the overview that
+// contains r. It does nothing if the report has no status. A fence, which stops writes during a migration, becomes a CORRUPT
+// alarm.
 func (m *endpointState) take(r *holdfastpb.MemberReport, overview *holdfastpb.OverviewResponse) {
 	s := statusOf(r)
 	if s == nil {
@@ -118,7 +121,8 @@ func (f *facts) overviews() (all []*holdfastpb.OverviewResponse) {
 	return all
 }
 
-// adopt chooses the overview that is most likely to be current, and takes the list of members from it.
+// adopt chooses among several members' views of the cluster the one most likely to be current: that of a member with a quorum, or
+// else of the one with the highest applied index. It sets f.overview to it, and f.members to its member list.
 func (f *facts) adopt(overviews []*holdfastpb.OverviewResponse) {
 	if len(overviews) == 0 {
 		return
@@ -141,8 +145,9 @@ func (f *facts) adopt(overviews []*holdfastpb.OverviewResponse) {
 	}
 }
 
-// reportOf returns the report of a member and the overview that has it. If no overview has its status, it returns what the
-// chosen one says about the member, or nil.
+// reportOf returns what is reported about a member, and the overview (one member's view of the cluster) that it comes from. It
+// prefers a report that has the member's status, and among equals that in f.overview. Overviews of other clusters are ignored.
+// Both results may be nil.
 func (f *facts) reportOf(id uint64) (found *holdfastpb.MemberReport, in *holdfastpb.OverviewResponse) {
 	for _, overview := range append([]*holdfastpb.OverviewResponse{f.overview}, f.overviews()...) {
 		if overview.GetHeader().GetClusterId() != f.overview.GetHeader().GetClusterId() {
@@ -157,7 +162,9 @@ func (f *facts) reportOf(id uint64) (found *holdfastpb.MemberReport, in *holdfas
 	return found, in
 }
 
-// addUnreported takes from the overviews the state of the members that have not given it themselves.
+// addUnreported covers the members that have not answered the doctor themselves, with what other members report about them: their
+// status, or why there is none. That goes into the state of the endpoint at which the member was asked, or into a new one if that
+// is missing or unreachable.
 func (f *facts) addUnreported() {
 	for _, member := range f.members {
 		r, overview := f.reportOf(member.ID)

@@ -178,15 +178,16 @@ func (f *facts) listMembers() []Member {
 	return list
 }
 
-// fill sets the state of a member. front is the highest applied index of all members.
-func (v *Member) fill(m *endpointState, front uint64) {
+// fill sets the role, progress, version and disk figures of v from what was observed at m: from its status where there is one,
+// otherwise from its metrics. maxApplied is the highest applied index of all members.
+func (v *Member) fill(m *endpointState, maxApplied uint64) {
 	metric := m.metrics.value
-	led, leads, learner := metric("etcd_server_has_leader") == 1, metric("etcd_server_is_leader") == 1, metric("etcd_server_is_learner") == 1
+	hasLeader, isLeader, learner := metric("etcd_server_has_leader") == 1, metric("etcd_server_is_leader") == 1, metric("etcd_server_is_learner") == 1
 	v.Index, v.Version = fmt.Sprintf("%.0f", metric("etcd_server_proposals_committed_total")), m.release
 	if s := m.status; s != nil {
-		led, leads, learner = s.Leader != 0, s.Leader == m.id, s.IsLearner
+		hasLeader, isLeader, learner = s.Leader != 0, s.Leader == m.id, s.IsLearner
 		v.Index, v.Revision = strconv.FormatUint(s.RaftIndex, 10), strconv.FormatInt(s.Header.Revision, 10)
-		v.Behind, v.Bytes = front-s.RaftAppliedIndex, s.DbSize
+		v.Behind, v.Bytes = maxApplied-s.RaftAppliedIndex, s.DbSize
 	}
 	if releases := m.metrics.values("holdfast_version", "version"); v.Version == "" && len(releases) > 0 {
 		v.Version = releases[0]
@@ -196,9 +197,9 @@ func (v *Member) fill(m *endpointState, front uint64) {
 	switch {
 	case learner:
 		v.Role = "learner"
-	case leads:
+	case isLeader:
 		v.Role = "leader"
-	case led:
+	case hasLeader:
 		v.Role = "follower"
 	default:
 		v.Role = "no leader"
@@ -247,7 +248,8 @@ func (f *facts) backups() Backups {
 	return b
 }
 
-// following returns the state of the migration. The leader follows the source, so only its metrics have the lag.
+// following returns whether this cluster replicates another one for a migration, and how far behind it is. Only the leader's
+// metrics have the lag, so the maximum over all members is taken.
 func (f *facts) following() Following {
 	v := Following{State: f.overview.GetFollowState()}
 	for _, m := range f.responding() {
@@ -317,17 +319,17 @@ func describeFollowing(v Following) string {
 
 // describeCertificates names the certificate that expires first, of those that an operator has to replace.
 func (f *facts) describeCertificates(members []Member) string {
-	text, first := "none", int64(0)
+	text, earliestExpiry := "none", int64(0)
 	for _, m := range members {
 		for _, c := range m.Certificates {
-			if c.Renews && first == 0 {
+			if c.Renews && earliestExpiry == 0 {
 				text = "renewed automatically"
 			}
-			if c.Renews || first != 0 && c.Expires >= first {
+			if c.Renews || earliestExpiry != 0 && c.Expires >= earliestExpiry {
 				continue
 			}
-			first = c.Expires
-			end := time.Unix(first, 0)
+			earliestExpiry = c.Expires
+			end := time.Unix(earliestExpiry, 0)
 			text = fmt.Sprintf("the first expires on %s, in %s (%s certificate of %s)", end.UTC().Format(time.DateOnly), formatAge(end.Sub(f.now)), c.Use, m.Name)
 			if end.Before(f.now) {
 				text = fmt.Sprintf("expired on %s (%s certificate of %s)", end.UTC().Format(time.DateOnly), c.Use, m.Name)

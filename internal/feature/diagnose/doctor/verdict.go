@@ -48,7 +48,9 @@ type Step struct {
 // urgent lists the findings to act on before all others, in that order. A quorum comes first, because the other remedies need one.
 var urgent = []string{"no-endpoint-answers", "cluster-mismatch", "foreign-peer", "no-quorum", "alarm-corrupt", "quarantined", "alarm-no-space", "member-stalled", "member-silent", "link-cut"}
 
-// judge derives the verdict from the facts and their sorted findings.
+// judge condenses the sorted findings into the verdict: the cluster's health, one sentence, and the steps for the finding to act
+// on first. That is the first one that occurs in a list of priorities, which depends on whether there is a leader and whether any
+// member answers; otherwise the most severe.
 func (f *facts) judge(r *findingList) Verdict {
 	v := Verdict{Health: Healthy, Sentence: f.describeVotes(), Steps: []Step{}}
 	v.Source, v.AgeSeconds = f.describeSource()
@@ -56,18 +58,18 @@ func (f *facts) judge(r *findingList) Verdict {
 	if len(r.findings) == 0 {
 		return v
 	}
-	first, ids := r.findings[0], urgent
+	first, priorities := r.findings[0], urgent
 	leaderless := !f.hasQuorum() && (r.find("no-quorum") != nil || r.find("no-leader") != nil)
 	if leaderless {
-		ids = []string{"cluster-mismatch", "foreign-peer", "no-quorum", "no-leader"}
+		priorities = []string{"cluster-mismatch", "foreign-peer", "no-quorum", "no-leader"}
 	}
 	if len(f.responding()) == 0 { // the operator must get in first
-		ids = slices.Concat([]string{"peer-port", "login-failed", "not-allowed"}, ids)
+		priorities = slices.Concat([]string{"peer-port", "login-failed", "not-allowed"}, priorities)
 		if r.find("quarantined") != nil {
-			ids = append([]string{"quarantined"}, ids...)
+			priorities = append([]string{"quarantined"}, priorities...)
 		}
 	}
-	for _, id := range ids {
+	for _, id := range priorities {
 		if found := r.find(id); found != nil {
 			first = *found
 			break
