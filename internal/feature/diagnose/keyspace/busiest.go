@@ -40,24 +40,26 @@ func (s *Source) Traffic(prefix []byte) *Traffic {
 // a prefix of that length.
 const maxBusyKeyBytes = 1 << 10
 
-// Add counts an interval that was read or written so many times.
+// Add counts so many reads or writes of a key or a range. A range counts for the prefix that its keys share. Keys that the caller
+// may not read, or that lie outside t.prefix, are ignored.
 func (t *Traffic) Add(i command.Interval, times int64) {
 	if !t.source.Readable.Cover(i) {
 		return
 	}
-	name, whole := i.Start, i.Shape != command.Point
-	if whole {
+	name, isPrefix := i.Start, i.Shape != command.Point
+	if isPrefix {
 		name = commonPrefix(i)
 	}
-	if most := len(t.prefix) + maxBusyKeyBytes; len(name) > most {
-		name, whole = name[:most], true
+	if maxLen := len(t.prefix) + maxBusyKeyBytes; len(name) > maxLen {
+		name, isPrefix = name[:maxLen], true
 	}
 	if bytes.HasPrefix(name, t.prefix) {
-		t.times[accessKey{string(name), whole}] += times
+		t.times[accessKey{string(name), isPrefix}] += times
 	}
 }
 
-// commonPrefix returns the longest prefix that all keys of an interval share. Pages of a list have the one of the list.
+// commonPrefix returns the longest prefix that all keys of an interval share. That includes the byte which etcd's prefix ranges
+// increment for their end: ["a/b", "a0") gives "a/". So all pages of a paginated list have the same prefix.
 func commonPrefix(i command.Interval) []byte {
 	if i.Shape == command.From {
 		return nil
@@ -88,8 +90,8 @@ func (s *Source) Written(ctx context.Context, prefix []byte, since ident.Revisio
 	return t, from, err
 }
 
-// Busiest returns at most limit keys and prefixes, the busiest first. A prefix is left out if a longer
-// one, or a key, has nine tenths of its number.
+// Busiest returns at most limit keys and prefixes, those with the most accesses first. A prefix is left out if nine tenths of its
+// accesses are to one longer prefix or key, which says more.
 func (t *Traffic) Busiest(delimiter []byte, limit int) []Busy {
 	sums := prefixTree{base: len(t.prefix), delimiter: delimiter, prefixes: ranking{limit: limit}}
 	all := slices.SortedFunc(maps.Keys(t.times), func(a, b accessKey) int { return cmp.Compare(a.key, b.key) })
@@ -104,8 +106,8 @@ func (t *Traffic) Busiest(delimiter []byte, limit int) []Busy {
 	return busiest
 }
 
-// addAccess adds a key to the tree that sums sizes by prefix, with its accesses as the size. It ranks the key among the
-// prefixes, unless it is a prefix that the tree has open.
+// addAccess counts the accesses to a key or a prefix. The tree is made to sum sizes, so they go in as Bytes. A key is ranked at
+// once. A prefix that is a node of the tree is only marked, and is ranked when that node is complete.
 func (t *prefixTree) addAccess(one accessKey, times int64) {
 	f := Stats{Keys: 1, Bytes: times}
 	t.add([]byte(one.key), f)

@@ -92,11 +92,13 @@ func unchanged(ctx context.Context, view *mvcc.View, all []rangeStats, since ide
 	return left, err
 }
 
-// add caches sorted ranges that were read at the revision of view. It drops older ones that overlap them.
+// add caches the stats of sorted key ranges that were read at the revision of view, in place of older ones that overlap them. The
+// whole cache is valid at one revision, so it is first advanced to the store's latest, and ranges that have changed since view
+// are left out. So are very small ones.
 func (s *StatsCache) add(ctx context.Context, view *mvcc.View, found []rangeStats) error {
-	least := s.rangeSize() / 16
+	minKeys := s.rangeSize() / 16
 	found = slices.DeleteFunc(found, func(f rangeStats) bool {
-		return f.Keys < least || max(len(f.start), len(f.end)) > maxBound
+		return f.Keys < minKeys || max(len(f.start), len(f.end)) > maxBound
 	})
 	if len(found) == 0 {
 		return nil

@@ -69,9 +69,9 @@ func (l *Level) nextKey(name []byte, below bool) (from []byte, ends bool) {
 	return from, from == nil
 }
 
-// Names returns a page. Names of single keys have exact stats. Names of prefixes have none, and cost one seek each, however many keys
-// they have. more reports whether names follow. The key that equals the prefix has an empty name, which Limit does not count: so the
-// last name of a page is never empty if names follow. With long names a page has fewer than Limit.
+// Names lists one page of what lies directly under l.Prefix, as in a directory: keys, with exact stats, and sub-prefixes, without
+// stats and at one seek each. more reports whether names follow; long names shorten a page. The key that equals the prefix has an
+// empty name, which Limit does not count, because the next page could not begin after an empty name.
 func (s *Source) Names(ctx context.Context, l Level) (names []Name, more bool, err error) {
 	r, err := s.open(ctx, l.Prefix)
 	if err != nil {
@@ -84,15 +84,15 @@ func (s *Source) Names(ctx context.Context, l Level) (names []Name, more bool, e
 	}
 	limit, size := l.Limit, 0
 	for ok := !ends && r.seek(from); ok; {
-		name, below := l.splitName(r.key()[len(l.Prefix):])
+		name, isPrefix := l.splitName(r.key()[len(l.Prefix):])
 		if len(name) == 0 {
 			limit++
 		}
 		if len(names) == limit || size >= pageBytes {
 			return names, true, nil
 		}
-		n := Name{Name: bytes.Clone(name), IsPrefix: below, Exact: !below}
-		if below {
+		n := Name{Name: bytes.Clone(name), IsPrefix: isPrefix, Exact: !isPrefix}
+		if isPrefix {
 			next, ends := l.nextKey(n.Name, true)
 			ok = !ends && r.seek(next)
 		} else {
@@ -119,8 +119,8 @@ func (s *Source) Measure(ctx context.Context, l Level, names []Name, report func
 		}
 		m.rangeSize = s.Cache.rangeSize()
 		defer func() { // what was read counts, even if the caller has left
-			if learning := s.Cache.add(context.WithoutCancel(ctx), s.View, m.found); err == nil {
-				err = learning
+			if cacheErr := s.Cache.add(context.WithoutCancel(ctx), s.View, m.found); err == nil {
+				err = cacheErr
 			}
 		}()
 	}
@@ -157,12 +157,13 @@ func (m *measurement) flush(end int) error {
 	return m.report(changed)
 }
 
-// measure adds up the keys that begin with whole, for the name at i. It reads only ranges that are not cached.
-func (m *measurement) measure(i int, whole []byte) error {
+// measure sets the stats of m.names[i] to the totals of the keys that begin with prefix. It takes cached ranges as they are, and
+// reads the gaps between them.
+func (m *measurement) measure(i int, prefix []byte) error {
 	n := &m.names[i]
 	n.Stats = Stats{}
-	end := string(prefixEnd(whole))
-	for at := string(whole); ; {
+	end := string(prefixEnd(prefix))
+	for at := string(prefix); ; {
 		next := m.cached.next(at, end)
 		if at != next.start {
 			if err := m.read(i, at, next.start); err != nil {

@@ -65,7 +65,8 @@ func (s *Source) Search(ctx context.Context, q Search, report func(Found) error)
 	return flush(progress)
 }
 
-// matcher returns a function that reports whether a key contains text.
+// matcher returns a function that reports whether a key contains text, ignoring case unless exact is set. For an ASCII text
+// it lowers the keys in a reused buffer, so the function must not be called concurrently.
 func matcher(text string, exact bool) func(key []byte) bool {
 	wanted := []byte(text)
 	if exact {
