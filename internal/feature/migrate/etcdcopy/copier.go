@@ -74,8 +74,9 @@ const (
 // errDiffers means that the file does not hold what the cluster held at the same revision.
 var errDiffers = errors.New("the file differs from the cluster")
 
-// Run keeps the file current until ctx ends, and then leaves it closed, with its checksum. It returns an
-// error if it cannot begin. After that, it tries again whatever fails.
+// Run keeps the etcd data file equal to the cluster until ctx ends, and then leaves it closed, with its checksum. It returns an
+// error if the first attempt fails, or if the file grows too large or cannot be reopened. After other failures it retries with
+// backoff, from a new snapshot if the file cannot be continued.
 func (k *Copier) Run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, k.close(), os.RemoveAll(k.scratch), k.lock.Close()) }()
 	if err := k.open(); err != nil {
@@ -178,7 +179,8 @@ func (k *Copier) keep(ctx context.Context) error {
 // minFree is the disk space that waiting changes leave free.
 const minFree = 64 << 20
 
-// copy begins the file with a snapshot.
+// copy replaces the file by a new snapshot of the cluster, and opens it. The old file stays until the new one is complete and
+// durable.
 func (k *Copier) copy(ctx context.Context, r *source.Remote) error {
 	err := k.withSnapshot(ctx, r, "snapshot", func(_ *etcdfile.File, path string) error {
 		if err := secure(path); err != nil {
@@ -186,7 +188,7 @@ func (k *Copier) copy(ctx context.Context, r *source.Remote) error {
 		}
 		return errors.Join(os.Rename(path, k.File), directory.SyncDir(vfs.Default, filepath.Dir(k.File)))
 	})
-	if _, missing := os.Stat(k.File); errors.Is(err, syscall.ENOSPC) && missing == nil {
+	if _, statErr := os.Stat(k.File); errors.Is(err, syscall.ENOSPC) && statErr == nil {
 		err = fmt.Errorf("%w; the old file stays until the new one is complete: make room for both, or remove %s", err, k.File)
 	}
 	if err != nil {

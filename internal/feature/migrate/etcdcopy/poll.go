@@ -99,7 +99,8 @@ const (
 	batchInterval = 50 * time.Millisecond
 )
 
-// write adds the revisions of the stream to the file.
+// write appends the revisions that arrive from the watch to the file, in batches and with the leases that they need, until
+// something fails.
 func (s *session) write(ctx context.Context) error {
 	for {
 		began := time.Now()
@@ -107,7 +108,7 @@ func (s *session) write(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if b.Keys >= 0 {
+		if b.Keys >= 0 { // only a batch that may lack deletes comes with a count of keys
 			return fmt.Errorf("%w: the source may have left out a delete, as old versions of etcd do", errDiffers)
 		}
 		events := b.Events()
@@ -130,7 +131,8 @@ func (s *session) write(ctx context.Context) error {
 // revision that deletes them is on its way as well.
 const endedTTL = 1
 
-// leaseGrants returns some leases with their TTLs. It waits until a member answers.
+// leaseGrants asks the cluster for the TTLs of leases, and retries until a member answers. The result has each id with endedTTL,
+// followed by the real grants of those that still exist; applied in order, these replace the former.
 func (s *session) leaseGrants(ctx context.Context, ids []ident.LeaseID) (granted []command.LeaseGrant, _ error) {
 	var live []command.LeaseGrant
 	ask := func(ctx context.Context, r *source.Remote) (err error) {
@@ -178,7 +180,8 @@ func (s *session) syncUsers(ctx context.Context, r *source.Remote) error {
 	})
 }
 
-// verifyHash compares the hash of all keys in the file with that of the cluster, if that is due.
+// verifyHash compares the file's HashKV with the cluster's, at first and then once in proofInterval. A difference ends the
+// session. If the cluster has no hash for the file's revision at the moment, the next call tries again.
 func (s *session) verifyHash(ctx context.Context, r *source.Remote) error {
 	if time.Since(s.proved) < proofInterval {
 		return nil
