@@ -186,8 +186,8 @@ func scanFields(b []byte, targets ...any) bool {
 	})
 }
 
-// eachField passes the fields of a message of etcd's server module to visit, each with its number or its bytes. It
-// reports whether the message is whole.
+// eachField walks over the fields of a protobuf message whose Go type, in etcd's server module, is not imported here. visit gets
+// the field number, and v for a varint or data for bytes. It reports whether the message is well-formed.
 func eachField(b []byte, visit func(field protowire.Number, v uint64, data []byte)) bool {
 	for len(b) > 0 {
 		field, wire, tag := protowire.ConsumeTag(b)

@@ -229,9 +229,9 @@ func (w *fileWriter) put(bucket, key, value []byte) error {
 	return w.commit()
 }
 
-// writeKeys writes the changes in the order of revisions. Below the compacted revision, the history
-// is deleted and only rows are left. If the store has not kept the numbers of the changes within a
-// revision either, they are numbered again in the order of keys.
+// writeKeys fills etcd's bucket "key" in the order of revisions: first the versions that have survived the compaction, then the
+// history from the compacted revision on. Where the store has not kept the sub-revisions of the former, they are numbered anew in
+// the order of keys.
 func (e *exporter) writeKeys(w *fileWriter) error {
 	it, err := e.rows.sorted()
 	if err != nil {
@@ -269,7 +269,8 @@ func (e *exporter) writeKeys(w *fileWriter) error {
 	return e.writeHistory(w, it)
 }
 
-// writeHistory writes the changes from the compacted revision on.
+// writeHistory writes the changes from the compacted revision on into the bucket "key". A put that was collected with its key
+// only (changeIsPut) gets its KeyValue from rows, the sorted versions.
 func (e *exporter) writeHistory(w *fileWriter, rows *pebble.Iterator) error {
 	it, err := e.changes.sorted()
 	if err != nil {

@@ -117,7 +117,8 @@ func (i *importer) set(key, value []byte) {
 	}
 }
 
-// readKeys imports the changes. Deletions up to the compacted revision matter only to watchers that start there.
+// readKeys imports all revisions in etcd's bucket "key" into the store, and attaches the keys to their leases. It sets the
+// revision and the number of changes in the summary, and returns the store's counts of keys.
 func (i *importer) readKeys() (mvcc.Counts, error) {
 	keys := mvcc.NewImporter(i.db)
 	defer func() { _ = keys.Close() }()

@@ -80,7 +80,8 @@ func OpenLive(path string) (_ *Live, err error) {
 	return l, nil
 }
 
-// dropChecksum removes the checksum behind the file, which the next change makes wrong.
+// dropChecksum removes the SHA-256 at the end of a snapshot, which the next change would make wrong. The bbolt file before it is
+// a multiple of 512 bytes long.
 func (l *Live) dropChecksum() error {
 	info, err := l.file.Stat()
 	if err != nil || info.Size()%512 == 0 {

@@ -47,7 +47,7 @@ func (l *Live) Compact(ctx context.Context, to ident.Revision) error {
 // that a later one replaces. The file is compacted up to since already.
 func (l *Live) deleteHidden(ctx context.Context, since, to ident.Revision) error {
 	return l.db.View(func(before *bolt.Tx) error {
-		found, err := findShadowed(ctx, before, since, to, keysAtATime)
+		superseded, err := findShadowed(ctx, before, since, to, keysAtATime)
 		if err != nil {
 			return fmt.Errorf("compact %s: %w", l.path, err)
 		}
@@ -57,7 +57,7 @@ func (l *Live) deleteHidden(ctx context.Context, since, to ident.Revision) error
 		for i := 0; k != nil && string(k) < string(end); {
 			var hidden [][]byte
 			for ; k != nil && string(k) < string(end) && len(hidden) < deletesAtATime; k, _ = c.Next() {
-				if found.has(i) || len(k) == deletedLen {
+				if superseded.has(i) || len(k) == deletedLen {
 					hidden = append(hidden, bytes.Clone(k))
 				}
 				if i++; i%1024 == 0 && ctx.Err() != nil {
@@ -78,8 +78,9 @@ func (l *Live) deleteHidden(ctx context.Context, since, to ident.Revision) error
 	})
 }
 
-// Hash returns what etcd's HashKV returns for the latest revision in the file. compactedAt is told that
-// revision, and returns the one up to which the other side is compacted; the file must not be further.
+// Hash returns what etcd's HashKV returns for the latest revision in the file. That depends on the compacted revision, so it
+// calls compactedAt with the latest revision to learn how far the cluster to compare with is compacted. The file must not be
+// compacted further.
 func (l *Live) Hash(ctx context.Context, compactedAt func(latest ident.Revision) (ident.Revision, error)) (hash uint32, err error) {
 	l.mu.Lock()
 	latest, since := l.revision, l.compacted
@@ -93,7 +94,7 @@ func (l *Live) Hash(ctx context.Context, compactedAt func(latest ident.Revision)
 	if err != nil {
 		return 0, err
 	}
-	found, err := findShadowed(ctx, tx, since, latest, keysAtATime)
+	superseded, err := findShadowed(ctx, tx, since, latest, keysAtATime)
 	if err != nil {
 		return 0, fmt.Errorf("hash %s: %w", l.path, err)
 	}
@@ -101,7 +102,7 @@ func (l *Live) Hash(ctx context.Context, compactedAt func(latest ident.Revision)
 	above := appendRevision(nil, compacted+1, 0, false)
 	i := 0
 	return hash, tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
-		if string(k) >= string(above) || !found.has(i) && len(k) != deletedLen {
+		if string(k) >= string(above) || !superseded.has(i) && len(k) != deletedLen {
 			hash = checksum(checksum(hash, k), v)
 		}
 		if i++; i%1024 == 0 {

@@ -202,7 +202,8 @@ func checksum(crc uint32, data []byte) uint32 {
 	return crc32.Update(crc, codec.Castagnoli, data)
 }
 
-// entry adds an entry. It replaces all entries from its index on.
+// entry takes the next Raft entry of etcd's WAL; as in Raft, it replaces all entries from its index on. Entries after r.after,
+// the last one that the backend has applied, are kept for replay. Of earlier ones only the membership changes are kept.
 func (r *logReader) entry(e *raftpb.Entry) error {
 	r.complete = r.complete || e.GetIndex() == 1
 	if r.v2 != nil && e.GetType() == raftpb.EntryNormal && e.GetIndex() > r.v2Index {
@@ -255,11 +256,11 @@ func (r *logReader) log() (Log, error) {
 		if e.GetType() != raftpb.EntryNormal || len(e.GetData()) == 0 {
 			continue
 		}
-		c, is, err := r.commandOf(e.GetData())
+		c, isCommand, err := r.commandOf(e.GetData())
 		if err != nil {
 			return l, fmt.Errorf("%w: entry %d: %w", ErrLog, e.GetIndex(), err)
 		}
-		if is && !(len(r.full) > 0 && needsSpace(&c)) {
+		if isCommand && !(len(r.full) > 0 && needsSpace(&c)) {
 			l.Commands = append(l.Commands, c)
 		}
 	}
@@ -348,9 +349,9 @@ const (
 // of puts and deletes.
 const fieldV2 = 2
 
-// commandOf converts a request in etcd's log to a command. It returns none for reads and for
+// commandOf converts an InternalRaftRequest in etcd's log to a command. isCommand is false for reads, for the API v2, and for
 // requests that concern only etcd's cluster.
-func (r *logReader) commandOf(request []byte) (c command.Command, is bool, err error) {
+func (r *logReader) commandOf(request []byte) (c command.Command, isCommand bool, err error) {
 	isV2 := false
 	whole := eachField(request, func(field protowire.Number, _ uint64, message []byte) {
 		switch {

@@ -50,8 +50,9 @@ func checkPages(file io.ReaderAt, tx *bolt.Tx) error {
 	return err
 }
 
-// walk visits some pages and all pages below them. No page may come twice. It returns the root pages of the buckets
-// in the leaves. Only the root bucket (top) may contain buckets.
+// walk visits the bbolt pages in next and all pages below them, and fails if one is out of range or comes twice. It returns the
+// root pages of the buckets in the leaves. top says that these are the pages of the root bucket, the only one in which etcd has
+// buckets.
 func (p *pages) walk(next []uint64, top bool) (buckets []uint64, err error) {
 	for len(next) > 0 {
 		number := next[len(next)-1]
@@ -69,7 +70,7 @@ func (p *pages) walk(next []uint64, top bool) (buckets []uint64, err error) {
 			switch {
 			case kind == pageBranch:
 				next = append(next, binary.NativeEndian.Uint64(e[8:]))
-			case binary.NativeEndian.Uint32(e)&1 == 0:
+			case binary.NativeEndian.Uint32(e)&1 == 0: // a plain value, not a bucket
 			case !top:
 				return nil, fmt.Errorf("%w: page %d: there is a bucket in a bucket", ErrNotSnapshot, number)
 			default:
@@ -87,7 +88,8 @@ func (p *pages) walk(next []uint64, top bool) (buckets []uint64, err error) {
 	return buckets, nil
 }
 
-// read reads the header and the elements of a page into p.page.
+// read loads a bbolt page into p.page, far enough for all its element headers, and returns its kind and the number of elements.
+// The page header is: number u64, kind u16, elements u16. Only branches and leaves are accepted.
 func (p *pages) read(number uint64) (kind, elements int, err error) {
 	p.page = slices.Grow(p.page[:0], int(p.size))[:p.size]
 	if _, err := p.file.ReadAt(p.page, int64(number)*p.size); err != nil {
@@ -105,7 +107,8 @@ func (p *pages) read(number uint64) (kind, elements int, err error) {
 	return kind, elements, err
 }
 
-// bucket returns the root page of the bucket whose value is at offset at of the file, or 0 for a small bucket.
+// bucket returns the root page of the bbolt bucket whose value is at offset at of the file. It returns 0 for an inline bucket,
+// whose only page follows its 16-byte header and must be a leaf.
 func (p *pages) bucket(at int64) (uint64, error) {
 	var b [16 + pageHead]byte
 	if _, err := p.file.ReadAt(b[:16], at); err != nil {

@@ -19,25 +19,25 @@ const (
 	maxBlindPinAge = 10 * time.Minute // where the system does not tell whether somebody has
 )
 
-// pin pins the state of now, and releases those that nobody can be reading. mu is held. A reader that
-// comes after readers has looked begins with the state of now or a later one.
+// pin opens a read transaction, which keeps bbolt from reusing the pages of the current state while another process copies the
+// file. It ends the earlier ones if nobody else has the file open, and otherwise only those that are too old. l.mu is held.
 func (l *Live) pin() error {
 	tx, err := l.db.Begin(false)
 	if err != nil {
 		return err
 	}
 	l.pins = append(l.pins, pin{tx, time.Now()})
-	old := len(l.pins) - 1
-	if read, known := readers(l.file); read || !known {
+	expired := len(l.pins) - 1
+	if inUse, known := readers(l.file); inUse || !known {
 		maxAge := maxPinAge
 		if !known {
 			maxAge = maxBlindPinAge
 		}
-		for old = 0; time.Since(l.pins[old].since) > maxAge; {
-			old++
+		for expired = 0; time.Since(l.pins[expired].since) > maxAge; {
+			expired++
 		}
 	}
-	l.release(old)
+	l.release(expired)
 	return nil
 }
 

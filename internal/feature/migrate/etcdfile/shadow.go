@@ -20,8 +20,9 @@ func (s shadowed) has(i int) bool { return s[i/64]&(1<<(i%64)) != 0 }
 // keysAtATime bounds findShadowed to some 50 MB of memory. With more changed keys it reads the file several times.
 const keysAtATime = 1 << 20
 
-// findShadowed looks at the records up to a revision. The file must be compacted up to since: before that,
-// each key has one record at most, so only the changes after it can shadow others.
+// findShadowed marks, by their position in the bucket "key", the records up to the revision at that a later one of the same key
+// replaces. It reads backwards and remembers the keys seen; only those from since on, because the file is compacted up to there.
+// To keep about atATime keys in memory, it makes several passes, each for a share of the keys' hashes.
 func findShadowed(ctx context.Context, tx *bolt.Tx, since, at ident.Revision, atATime int) (shadowed, error) {
 	c := tx.Bucket(bucketKey).Cursor()
 	first, end := appendRevision(nil, since, 0, false), appendRevision(nil, at+1, 0, false)

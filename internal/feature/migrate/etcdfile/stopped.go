@@ -56,7 +56,8 @@ func ExportStopped(ctx context.Context, d *datadir.Dir, path string) (Stopped, e
 	return s, directory.SyncDir(vfs.Default, filepath.Dir(path))
 }
 
-// export makes the file "snapshot" in scratch.
+// export copies the member's store and log into scratch, applies the rest of the log to the copy, and writes the result to the
+// file "snapshot" there. It fills in s. fail is called if the store's disk fails, after which export may never return.
 func (s *Stopped) export(ctx context.Context, d *datadir.Dir, scratch string, fail func(error)) (err error) {
 	storeDir, logDir := filepath.Join(scratch, "store"), filepath.Join(scratch, "log")
 	if err := errors.Join(os.CopyFS(storeDir, os.DirFS(d.StoreDir())), os.CopyFS(logDir, os.DirFS(d.LogDir()))); err != nil {

@@ -60,7 +60,8 @@ func commitBehind(b []byte) (commit uint64) {
 // maxStateBytes is enough for the three numbers of a hard state.
 const maxStateBytes = 64
 
-// wholeRecord decodes the record at the start of b. size is 0 unless it has exactly the form that etcd writes.
+// wholeRecord decodes the walpb.Record at the start of b, which may be garbage. size is its length with header and padding, or 0
+// unless it has exactly the form that etcd writes: the fields type, crc and data, in this order.
 func wholeRecord(b []byte) (kind byte, crc uint32, data []byte, size int) {
 	if len(b) < headBytes {
 		return 0, 0, nil, 0

@@ -40,14 +40,15 @@ func (k v2Keys) add(n *v2Node) {
 	}
 }
 
-// apply takes the data of an entry. A request of the API v2 has its method in fieldV2 and its path in the next field,
-// or is itself in fieldV2. apply ignores conditions and TTLs, so it may keep a key that etcd has not.
+// apply updates the set of keys with a log entry, if that is a request of etcd's API v2. Such a request has its method in field 2
+// and its path in field 3, or is itself wrapped in field 2. apply ignores conditions and TTLs, so it may keep a key that etcd has
+// not.
 func (k v2Keys) apply(request []byte) {
 	var method, path []byte
 	whole := scanFields(request, nil, &method, &path)
 	switch key := string(path); {
 	case !whole || method == nil:
-	case path == nil:
+	case path == nil: // field 2 is the wrapped request
 		k.apply(method)
 	case !strings.HasPrefix(key, v2Clients):
 	case string(method) == "PUT" || string(method) == "POST":
