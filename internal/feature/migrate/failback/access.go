@@ -88,7 +88,9 @@ func accessOf(b *holdfastpb.FollowBesideResponse) *access {
 	return a
 }
 
-// closeTarget gives the target the users and roles of the cluster, and closes it to everybody but root.
+// closeTarget locks clients out of the target etcd for the failback: it enables authentication there, and takes the roles from
+// all users but root. It also copies the cluster's users and roles, and makes this process the only one that replays revisions
+// there.
 func (r *run) closeTarget(ctx context.Context) error {
 	t := r.target
 	b, err := r.leasesAndUsers(ctx)
@@ -134,7 +136,8 @@ func (r *run) closeTarget(ctx context.Context) error {
 	return r.syncAccess(ctx, here)
 }
 
-// checkRootPassword fails if closing the target needs a password for root, and the operator has given none.
+// checkRootPassword fails if authentication has to be enabled at the target etcd, and the operator has to name root's password
+// for that but has not. here is the users and roles of the cluster.
 func (r *run) checkRootPassword(here *access) error {
 	t := r.target
 	switch own := here.users[root]; {
@@ -159,7 +162,8 @@ func (r *run) becomeReplayer(ctx context.Context) error {
 	return nil
 }
 
-// enableAuthentication gives root a known password at the target, and enables authentication there.
+// enableAuthentication locks clients out of the target etcd: it recreates root with a known password, enables authentication, and
+// logs in again. First it records the cluster's users (here) at the etcd, so that this can be undone even if the cluster is lost.
 func (r *run) enableAuthentication(ctx context.Context, here *access) error {
 	if err := r.writeRecord(ctx, here); err != nil {
 		return err
@@ -194,7 +198,8 @@ func closedRoles(here *access, name string) []string {
 	return append(slices.Clone(here.users[root].roles), root)
 }
 
-// takesUsers returns an error if the target cannot get all users of the cluster.
+// takesUsers returns an error if a user of the cluster (here) cannot be copied to the target etcd: its name has the form reserved
+// for the failback's own users, or it is new there and the etcd is too old to accept a password hash.
 func (r *run) takesUsers(here *access) error {
 	for _, name := range slices.Sorted(maps.Keys(here.users)) {
 		if replayerName.MatchString(name) {
@@ -223,8 +228,8 @@ func (r *run) warnOfPasswords(here *access) {
 	}
 }
 
-// syncAccess gives the closed target the roles, users and passwords of the cluster. It leaves the roles of
-// users and the password of root to openTarget.
+// syncAccess makes the roles, users and passwords of the target etcd those of the cluster (here). Users other than root get no
+// roles yet, because that is what keeps clients out; openTarget grants them at the end, and sets root's password.
 func (r *run) syncAccess(ctx context.Context, here *access) error {
 	if err := r.writeRecord(ctx, here); err != nil {
 		return err
@@ -308,7 +313,9 @@ func (r *run) deleteRole(ctx context.Context, name string) error {
 	return nil
 }
 
-// syncUser gives the target a user with its password.
+// syncUser gives the target etcd a user with the password of want. Unless this process has created the user in a fitting form, it
+// is recreated, with a random password until the hash is set. An etcd 3.4 accepts no hash, so there a user with a password stays
+// as it is.
 func (r *run) syncUser(ctx context.Context, name string, want *account) error {
 	// The API does not tell whether a user can have a password, and nobody can change that.
 	have := r.targetAccess.users[name]
@@ -379,7 +386,8 @@ func (r *run) grantRoles(ctx context.Context, name string, roles []string) error
 	return nil
 }
 
-// givePassword gives a user of the target the password that it has at the cluster, if that is possible.
+// givePassword gives a user of the target etcd the password that it has in the cluster, by its hash. An etcd 3.4 accepts no hash;
+// there only root's password can be set, if the operator has given it in clear.
 func (r *run) givePassword(ctx context.Context, name string, want *account) error {
 	have := r.targetAccess.users[name]
 	request := &pb.AuthUserChangePasswordRequest{Name: name}
@@ -400,8 +408,8 @@ func (r *run) givePassword(ctx context.Context, name string, want *account) erro
 	return nil
 }
 
-// openTarget undoes what closes the target. Its clients may write from the first step on, so it takes nothing
-// away that they could have made.
+// openTarget lets clients into the target etcd again: it restores the authentication setting, the users' roles and root to what
+// the cluster has (here). Clients may write from the first step on, so it takes nothing away that they could have made.
 func (r *run) openTarget(ctx context.Context, here *access) (err error) {
 	if r.targetAccess == nil {
 		if r.targetAccess, err = r.target.readAccess(ctx); err != nil {
@@ -424,33 +432,34 @@ func (r *run) openTarget(ctx context.Context, here *access) (err error) {
 			return err
 		}
 	}
-	own := here.users[root]
+	clusterRoot := here.users[root]
 	if !here.enabled {
-		if err := r.restoreRoot(ctx, own); err != nil {
+		if err := r.restoreRoot(ctx, clusterRoot); err != nil {
 			return err
 		}
 	}
 	if err := r.deleteRole(ctx, recordRole); err != nil || !here.enabled {
 		return err
 	}
-	return r.givePassword(ctx, root, own) // last, because it ends the login of this process
+	return r.givePassword(ctx, root, clusterRoot) // last, because it ends the login of this process
 }
 
-// restoreRoot makes root at a target without authentication what it is in the cluster, where it may not exist.
-func (r *run) restoreRoot(ctx context.Context, own *account) error {
-	if own == nil {
+// restoreRoot undoes the failback's changes to the user root at the target etcd, where authentication is disabled again.
+// clusterRoot is that user in the cluster, or nil if it has none.
+func (r *run) restoreRoot(ctx context.Context, clusterRoot *account) error {
+	if clusterRoot == nil {
 		return r.deleteUser(ctx, root)
 	}
-	if len(own.hash) == 0 {
-		if err := r.syncUser(ctx, root, own); err != nil {
+	if len(clusterRoot.hash) == 0 {
+		if err := r.syncUser(ctx, root, clusterRoot); err != nil {
 			return err
 		}
 	}
 	if r.targetAccess.users[root] == nil {
 		return nil
 	}
-	if err := r.setRoles(ctx, root, own.roles); err != nil {
+	if err := r.setRoles(ctx, root, clusterRoot.roles); err != nil {
 		return err
 	}
-	return r.givePassword(ctx, root, own)
+	return r.givePassword(ctx, root, clusterRoot)
 }

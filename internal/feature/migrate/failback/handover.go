@@ -22,7 +22,9 @@ func unfinished(cause error) error {
 	return fmt.Errorf("this cluster has handed over to the etcd, but the return is not finished: run this command again at once: %w", cause)
 }
 
-// handOver holds the cluster's writes, replays the last changes, and makes the target the side that accepts writes.
+// handOver is the last phase of a failback. It verifies the target etcd and brings it nearly up to date. Then it pauses the
+// cluster's writes for at most MaxHold, replays the rest, has the cluster commit that it follows the etcd, and opens the etcd to
+// clients. If it fails before that commit, the cluster resumes its writes.
 func (r *run) handOver(ctx context.Context) (result Result, err error) {
 	r.Progress("comparing the hashes of all keys")
 	if err := r.verifyHash(ctx); err != nil {
@@ -112,8 +114,9 @@ func (r *run) lastChanges(ctx context.Context, final int64, deadline time.Time) 
 	return last, err
 }
 
-// handedOver finds out what has become of a HandOver that has failed. It may still be on its way, but it
-// cannot succeed once the hold is released.
+// handedOver finds out whether a HandOver call that returned an error has taken effect all the same. The call may still be on its
+// way, so handedOver releases the pause of writes (hold), after which it cannot succeed, and then reads the cluster's state.
+// known is false if that fails.
 func (r *run) handedOver(ctx context.Context, hold uint64) (handed, known bool) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -136,8 +139,8 @@ func (r *run) resume(ctx context.Context) error {
 	return r.finish(ctx, last)
 }
 
-// finish opens the target after the cluster has handed over, and tells the cluster. last has the leases
-// and users of the cluster. finish gives up only if ctx ends or the target refuses the login.
+// finish opens the target etcd to clients after the cluster has handed over, and then tells the cluster. last has the cluster's
+// final leases and users. Nobody accepts writes until then, so finish retries until ctx ends or the etcd refuses the login.
 func (r *run) finish(ctx context.Context, last *holdfastpb.FollowBesideResponse) error {
 	r.Progress("opening the etcd to clients")
 	for open := false; ; throttle.Sleep(ctx, pollInterval) {

@@ -60,9 +60,9 @@ func (t *targetLease) due(now time.Time) bool {
 	return now.Sub(t.renewed) >= interval && !now.Before(t.notBefore)
 }
 
-// observe takes the remaining time that the target has named in answer to a question sent at asked. After a
-// client's renewal the lease is relayed for a whole TTL, because one that coincides with an own renewal goes
-// unnoticed. A client with the same interval would coincide each time, so every second silent round is longer.
+// observe takes the time that the lease has left at the etcd, as asked at a moment. If it ends later than this process's own
+// renewal explains, a client has renewed it, and it is then renewed in the cluster too, for a whole TTL. A client's renewal that
+// coincides with an own one cannot be seen, so meanwhile every second own renewal without such a sign is delayed by phaseShift.
 func (t *targetLease) observe(asked time.Time, left time.Duration) {
 	if !t.renewed.IsZero() && asked.Add(left).After(t.renewed.Add(t.ttl)) {
 		t.straggler, t.noticed = asked.Sub(t.noticed) < t.ttl, asked
@@ -83,7 +83,9 @@ func (l *leases) inherit(id, seconds int64) {
 	l.byID[id] = &targetLease{id: id, ttl: ttl, inherited: true, relay: true, relayUntil: time.Now().Add(min(ttl, maxRenewInterval))}
 }
 
-// keepAlive renews the leases of the target until ctx ends.
+// keepAlive renews the leases of the target etcd until ctx ends, because an expiry would make a revision that the cluster does
+// not have. Before a renewal it checks whether a client has renewed the lease there. If that check gets no answer, the lease is
+// renewed in the cluster too, to be safe.
 func (l *leases) keepAlive(ctx context.Context) {
 	var failing time.Time
 	var stream renewals
@@ -107,7 +109,8 @@ func (l *leases) keepAlive(ctx context.Context) {
 	}
 }
 
-// due returns the leases to renew now, and the shortest TTL of all leases.
+// due returns the leases to renew now, and the shortest TTL of all leases, at most maxRenewInterval. Inherited leases, which the
+// etcd had before this process came, cost an extra request each, so only the maxChecksPerTick that end soonest are included.
 func (l *leases) due() (due []*targetLease, shortest time.Duration) {
 	var inherited []*targetLease
 	now, shortest := time.Now(), maxRenewInterval
@@ -126,8 +129,8 @@ func (l *leases) due() (due []*targetLease, shortest time.Duration) {
 	return append(inherited[:min(len(inherited), maxChecksPerTick)], due...), shortest
 }
 
-// checkForClients finds out which inherited leases a client has renewed. It returns those for which the target has
-// not answered within timeout.
+// checkForClients asks the etcd for the remaining time of the due leases that it had before this process came, to see whether a
+// client still renews them there. It warns once of each such lease. It returns those for which it got no answer within timeout.
 func (l *leases) checkForClients(ctx context.Context, at *target, due []*targetLease, timeout time.Duration) (unchecked []*targetLease) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -215,8 +218,8 @@ func (l *leases) renewAll(ctx context.Context) error {
 	return err
 }
 
-// renew is renewOn with a stream of its own. It tries again if the target refuses the token. A member that is behind
-// does not know a new token yet, and the client repeats only unary calls.
+// renew renews leases at the target etcd on a new stream, and returns their TTLs. It retries while the etcd refuses the token: a
+// member that is behind does not know a new token yet, and the client repeats only unary calls.
 func (l *leases) renew(ctx context.Context, some ...*targetLease) ([]int64, error) {
 	var s renewals
 	defer s.close()

@@ -38,8 +38,9 @@ type leases struct {
 
 func (l *leases) client() pb.LeaseClient { return pb.NewLeaseClient(l.target) }
 
-// read lists the leases of the target. expired names one with keys that has run out behind a fence: its keys
-// are deleted as soon as the fence goes.
+// read lists the leases of the target etcd, renews them, and registers them to be kept alive. It stops at a lease that has run
+// out and still has keys, and returns its id. Only the CORRUPT alarm keeps those keys: clearing it would delete them, in a
+// revision that the cluster does not have.
 func (l *leases) read(ctx context.Context) (expired int64, err error) {
 	list, err := call(ctx, l.client().LeaseLeases, &pb.LeaseLeasesRequest{})
 	if err != nil {
@@ -153,8 +154,9 @@ func (l *leases) grant(ctx context.Context, r Revision) error {
 	return nil
 }
 
-// ready is like grant, for a revision that is not the next one. It reports false if granting must wait for
-// the earlier revisions. It also does so after an error, which comes again when the revision is the next one.
+// ready grants at the target etcd the leases of a revision that is to be sent before the earlier ones are answered. It reports
+// false if that revision has to wait: a lease exists there with another TTL, or a request has failed. The error comes again when
+// it is the revision's turn.
 func (l *leases) ready(ctx context.Context, r Revision) bool {
 	for _, c := range r.Changes {
 		if id := c.Kv.Lease; id != 0 && l.get(id) != 0 {
@@ -207,8 +209,9 @@ func (l *leases) drop(ctx context.Context, id int64) error {
 	return nil
 }
 
-// sync grants leases that are new at the cluster, and revokes those that are gone there. Before that it
-// replays all revisions that may name a lease which is gone. It returns the leases and users of the cluster.
+// sync makes the leases of the target etcd those of the cluster. It first replays the revisions up to the cluster's list of
+// leases, so that the keys of ended leases are gone. It returns the cluster's leases and users, or a ForeignError if the etcd has
+// made a revision by itself.
 func (l *leases) sync(ctx context.Context) (*holdfastpb.FollowBesideResponse, error) {
 	if err := l.settle(ctx); err != nil {
 		return nil, err
@@ -223,12 +226,12 @@ func (l *leases) sync(ctx context.Context) (*holdfastpb.FollowBesideResponse, er
 	if err != nil {
 		return nil, fmt.Errorf("list the leases of the etcd: %w", err)
 	}
-	there := make(map[int64]bool, len(list.Leases))
+	onlyAtTarget := make(map[int64]bool, len(list.Leases))
 	for _, s := range list.Leases {
-		there[s.ID] = true
+		onlyAtTarget[s.ID] = true
 	}
 	l.mu.Lock()
-	maps.DeleteFunc(l.byID, func(id int64, _ *targetLease) bool { return !there[id] })
+	maps.DeleteFunc(l.byID, func(id int64, _ *targetLease) bool { return !onlyAtTarget[id] })
 	l.mu.Unlock()
 	b, err := l.leasesAndUsers(ctx)
 	if err == nil {
@@ -244,12 +247,12 @@ func (l *leases) sync(ctx context.Context) (*holdfastpb.FollowBesideResponse, er
 		return nil, &ForeignError{at}
 	}
 	for _, s := range b.Leases {
-		delete(there, s.Id)
+		delete(onlyAtTarget, s.Id)
 		if err := l.copy(ctx, s.Id, s.Ttl); err != nil {
 			return nil, err
 		}
 	}
-	for id := range there {
+	for id := range onlyAtTarget {
 		if err := l.drop(ctx, id); err != nil {
 			return nil, err
 		}

@@ -16,7 +16,8 @@ import (
 // The target is the etcd that the cluster's keys move back to (a return). LockPassword is the password that this
 // process gives root there to keep other clients out, if the cluster has no authentication.
 
-// passwords returns the passwords of root to try at the target, in order. "" stands for the certificate.
+// passwords returns the passwords with which to try logging in as root at the target etcd, in order; "" stands for the client
+// certificate. LockPassword is the one that an earlier run may have set to keep clients out.
 func (r *run) passwords() (all []string) {
 	switch {
 	case r.User != "":
@@ -110,7 +111,7 @@ func (r *run) logIn(ctx context.Context, user, password string) (*target, error)
 	return t, nil
 }
 
-// use makes t the connection for all requests, and closes that of an earlier user of this replayer.
+// use makes t the connection for all requests to the target etcd. It closes the previous one, unless that is root's.
 func (r *run) use(t *target) {
 	r.leases.renewer.Store(t)
 	if r.target != r.admin {

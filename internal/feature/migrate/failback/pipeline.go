@@ -33,8 +33,9 @@ type order struct {
 	gone []byte // a key that the last revision has deleted; nil if at is the last revision
 }
 
-// advance moves o past revision r. It remembers a key that r leaves in place, or else one that r has deleted. If
-// neither can show that r was made, o knows nothing, and the next revision is not pipelined.
+// advance updates o so that its conditions hold only once revision r is made at the etcd. The evidence is a key that r leaves in
+// place, by its mod revision, or else a key that r has deleted. If r offers neither, o is cleared, and the next revision must
+// wait for the answer to r.
 func (o *order) advance(r Revision) {
 	type fate struct{ existed, exists bool }
 	fates := make(map[string]fate)
@@ -73,7 +74,9 @@ func (o *order) conditions() []*pb.Compare {
 	return c
 }
 
-// planPipeline returns the requests for the first of some revisions, as far as they can be sent together.
+// planPipeline returns transactions for the leading revisions of some that can be sent without waiting for each other's answers.
+// Each has conditions that fail unless the revision before it is made, so one that overtakes another changes nothing. It stops at
+// the first revision for which that cannot be arranged.
 func (o order) planPipeline(some []Revision) (requests []*pb.TxnRequest) {
 	for _, r := range some {
 		if o.put == nil || len(r.Changes) >= minDeleteRun { // the plan for a large one may need an answer of the target
@@ -90,7 +93,8 @@ func (o order) planPipeline(some []Revision) (requests []*pb.TxnRequest) {
 	return requests
 }
 
-// replayBatch replays the first of some revisions, and further ones if answers take long. It returns how many.
+// replayBatch replays some[0] at the target etcd. If the answer was slow, it then sends the following revisions without waiting
+// for each other's answers. It returns how many revisions were made for certain.
 func (r *run) replayBatch(ctx context.Context, some []Revision) (made int, err error) {
 	began := time.Now()
 	if err := r.replay(ctx, some[0]); err != nil {

@@ -58,7 +58,9 @@ type planner struct {
 	apart bool
 }
 
-// Plan returns the request that replays r at an etcd that is at the revision before. maxOps is its --max-txn-ops.
+// Plan returns the one request that replays r at an etcd that is at the revision before, so that both get the same revision
+// numbers and HashKV. past answers questions about that etcd's keys, for revisions with many deletions. maxOps is its
+// --max-txn-ops.
 func Plan(r Revision, past TargetState, maxOps int) (Step, error) {
 	p := planner{revision: r, past: past, puts: make(map[string]int), deletes: make(map[string]int)}
 	for i, c := range r.Changes {
@@ -79,8 +81,8 @@ func Plan(r Revision, past TargetState, maxOps int) (Step, error) {
 	return Step{Txn: &pb.TxnRequest{Compare: p.guard(), Success: ops}}, err
 }
 
-// leaseThatEnded returns the lease of which a large revision deletes all keys and nothing else. The keys
-// of a lease may lie among many others, so that no range holds them. The lease itself may live on.
+// leaseThatEnded returns the lease whose revocation makes exactly the changes of a large revision, or 0. That replaces a
+// transaction which could be too large: the keys of a lease may lie among many others, so that no range deletes them.
 func (p *planner) leaseThatEnded() (int64, error) {
 	changes, size := p.revision.Changes, 0
 	for _, c := range changes {
@@ -138,7 +140,8 @@ func (p *planner) ascending(at int) int {
 	return n
 }
 
-// run is like ascending, but stops at a key that the revision also puts.
+// run returns how many deletions of ascending keys begin at the change at, up to the first key that the revision also puts. It is
+// at least 1.
 func (p *planner) run(at int) int {
 	for i, c := range p.revision.Changes[at : at+p.ascending(at)] {
 		if _, put := p.puts[string(c.Kv.Key)]; put {
@@ -148,7 +151,8 @@ func (p *planner) run(at int) int {
 	return p.ascending(at)
 }
 
-// join deletes the keys of a run, by ranges where no other key lies between them.
+// join adds the operations that delete the ascending keys of run. A long run becomes one range deletion if the etcd has no other
+// key in that range and the revision puts none there; otherwise each half is tried. Short runs are deleted key by key.
 func (p *planner) join(run []*mvccpb.Event) error {
 	if len(run) < minDeleteRun {
 		for _, c := range run {
@@ -208,8 +212,9 @@ func older(key []byte, revision int64) *pb.Compare {
 	return &pb.Compare{Target: pb.Compare_MOD, Result: pb.Compare_LESS, Key: key, TargetUnion: &pb.Compare_ModRevision{ModRevision: revision}}
 }
 
-// nest puts operations into as few levels of transactions as possible. An etcd adds up the sizes of the levels above an
-// operation, and the sum must not be above maxOps. With apart each operation has a transaction of its own.
+// nest packs any number of operations into nested transactions that etcd's limit maxOps allows, with as few levels as possible.
+// etcd adds up the numbers of operations on the way down, so each level gets an equal share. apart wraps each operation in a
+// transaction of its own, which lets one key be both put and deleted.
 func nest(ops []*pb.RequestOp, maxOps int, apart bool) ([]*pb.RequestOp, error) {
 	if apart {
 		single := make([]*pb.RequestOp, len(ops))

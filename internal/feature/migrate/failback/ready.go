@@ -43,8 +43,8 @@ func (r *run) awaitCutOver(ctx context.Context) (*holdfastpb.FollowStateResponse
 	return nil, ctx.Err()
 }
 
-// keepReady replays revisions until ctx ends or another process has finished the failback. It outlasts
-// failures of members on both sides.
+// keepReady keeps the target etcd up to date without handing over to it, until ctx ends or another process has finished the
+// failback. It retries after all errors but permanent ones.
 func (r *run) keepReady(ctx context.Context) (Result, error) {
 	var k readiness
 	var failing time.Time

@@ -64,8 +64,9 @@ func newestRecord(permissions []*authpb.Permission) (newest *record, _ error) {
 	return newest, nil
 }
 
-// writeRecord records the cluster's users at the target, unless that has them. It adds the new record before it
-// removes the old one.
+// writeRecord stores the cluster's users and their roles (here) at the target etcd, so that it can be opened to clients even if
+// the cluster is lost. The record is JSON in the key of a permission of recordRole, because a put would make a revision. A
+// changed record is added before the old one is removed.
 func (r *run) writeRecord(ctx context.Context, here *access) error {
 	old, exists := r.targetAccess.roles[recordRole]
 	last, err := newestRecord(old)

@@ -28,9 +28,9 @@ type Reopened struct {
 	Before   bool  `json:"before"` // it was open, and nothing was changed
 }
 
-// Reopen opens an etcd that a cut-over or a failback has closed. It needs only the options about the target. Before
-// it changes anything it calls allow, with the target's revision and the cluster's endpoints if the target knows
-// them. It can be repeated after a failure.
+// Reopen lets clients use an etcd again that a migration to Holdfast, or back, has locked them out of; it is for when the
+// Holdfast cluster is lost. It needs only the options about the etcd. Before it changes anything it calls allow, with the etcd's
+// revision and the cluster's endpoints if the etcd has a record of them. It can be repeated after a failure.
 func Reopen(ctx context.Context, o Options, allow func(revision int64, endpoints []string) error) (result Reopened, err error) {
 	r := newRun(o)
 	defer r.close()
@@ -99,8 +99,9 @@ func (r *run) stopReplayers(ctx context.Context, c *record) error {
 	return err
 }
 
-// openToClients lowers the fences, and gives the users their roles back. It returns the record that it has used, which
-// is newer than c if a replayer has changed users meanwhile.
+// openToClients clears the CORRUPT alarms that stop the etcd's writes (fences), and gives its users the roles in the record c
+// back. It returns the record that it has used, which is newer than c if a running failback has changed users meanwhile. A record
+// with Version 0 is only a guess.
 func (r *run) openToClients(ctx context.Context, c *record, fences []*pb.AlarmMember) (_ *record, err error) {
 	t := r.target
 	if r.targetAccess, err = t.readAccess(ctx); err != nil {
@@ -126,8 +127,9 @@ func (r *run) warnOfMissingUsers(c *record) {
 	}
 }
 
-// guessRecord describes a target without a record. It is closed if it looks as release 0.3.0 left it: with
-// LockPassword, or with users of which only root has a role.
+// guessRecord stands in for the record of users and roles at an etcd that has none; release 0.3.0 wrote none. closed reports that
+// the etcd looks as that release locked it: root has LockPassword, or authentication is on and none of the other users has a
+// role. withoutRoles lists them in that case.
 func (r *run) guessRecord() (c *record, withoutRoles []string, closed bool) {
 	t := r.target
 	locked := t.enabled && t.password == LockPassword
@@ -145,8 +147,9 @@ func (r *run) guessRecord() (c *record, withoutRoles []string, closed bool) {
 // ErrReopened means that Reopen has opened the target.
 var ErrReopened = errors.New("the etcd was opened to its clients with \"follow reopen\", so nothing is replayed there any more")
 
-// checkNotReopened returns ErrReopened if the target has a mark that the cluster lacks. If the mark names the cluster,
-// it first stops the writes of the cluster, and waits for that as long as ctx lasts.
+// checkNotReopened returns ErrReopened if "follow reopen" has given the target etcd back to its clients, which leaves a marker
+// role that the cluster lacks. If the marker names this cluster, it first stops the cluster's writes, so that not both accept
+// writes. With KeepReady it retries that until ctx ends.
 func (r *run) checkNotReopened(ctx context.Context) error {
 	list, err := call(ctx, r.target.auth.RoleList, &pb.AuthRoleListRequest{})
 	if err != nil {
@@ -172,7 +175,9 @@ func (r *run) checkNotReopened(ctx context.Context) error {
 	}
 }
 
-// stopCluster makes one attempt of checkNotReopened.
+// stopCluster examines the marker roles that "follow reopen" has left at the etcd. It returns nil if the cluster has them all
+// too: then they are older than its copy of the etcd. Otherwise it returns ErrReopened, after stopping the cluster's writes with
+// a CORRUPT alarm if a new marker names this cluster.
 func (r *run) stopCluster(ctx context.Context, marks []string) error {
 	b, err := call(ctx, r.follow.Beside, &holdfastpb.FollowBesideRequest{})
 	if err != nil {

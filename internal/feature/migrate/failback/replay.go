@@ -72,7 +72,8 @@ func (r *run) replay(ctx context.Context, next Revision) error {
 	}
 }
 
-// replayOnce sends the request for a revision, and finds out whether the target has it then.
+// replayOnce makes one attempt to replay a revision at the target etcd, with its leases. It returns nil only if the etcd then has
+// exactly this revision, also if an earlier attempt has made it. A ForeignError means that the etcd's history has diverged.
 func (r *run) replayOnce(ctx context.Context, next Revision) error {
 	if err := r.settle(ctx); err != nil {
 		return err

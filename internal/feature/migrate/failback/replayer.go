@@ -39,8 +39,9 @@ var replayerName = regexp.MustCompile(`^~[A-Z2-7]{3}$`)
 
 var errSuperseded = errors.New("another process has taken over the etcd")
 
-// claim makes this process the only replayer, with a new user. Afterwards no earlier request can change the target,
-// not even one of this process.
+// claim makes this process the only one that can change the target etcd. It adds a user with a random name and the role root,
+// logs in as that, and deletes the users of earlier claims. etcd checks the user when it applies a request, so no earlier request
+// can take effect afterwards, not even one of this process.
 func (r *run) claim(ctx context.Context) error {
 	name, password := "~"+rand.Text()[:3], rand.Text()
 	err := do(ctx, r.target.auth.UserAdd, &pb.AuthUserAddRequest{Name: name, Password: password})
@@ -99,7 +100,8 @@ func (r *run) outlastReplayers(ctx context.Context) {
 	throttle.Sleep(ctx, time.Until(r.deleted.Add(2*confirmedFor)))
 }
 
-// confirm returns errSuperseded if the connection is that of a replayer whose user is gone.
+// confirm checks that the temporary user of this connection still exists at the etcd, and records the time. It returns
+// errSuperseded if another process has deleted the user to take over. A connection as root needs no check.
 func (t *target) confirm(ctx context.Context) error {
 	if !replayerName.MatchString(t.user) {
 		return nil
@@ -121,7 +123,9 @@ func (t *target) confirmedWithin(d time.Duration) bool {
 	return at != nil && max(time.Since(*at), time.Since(at.Round(0))) < d
 }
 
-// Invoke sends a request. A replayer first confirms its user, unless it has just done so.
+// Invoke sends a request to the etcd. A connection with a temporary user first checks that the user still exists, unless it did
+// within confirmedFor: another process may have taken over and be about to disable authentication, after which the etcd would
+// refuse nothing.
 func (t *target) Invoke(ctx context.Context, method string, request, reply any, o ...grpc.CallOption) error {
 	for replayerName.MatchString(t.user) && !t.confirmedWithin(confirmedFor) {
 		if err := t.confirm(ctx); err != nil {
@@ -142,8 +146,8 @@ func (t *target) NewStream(ctx context.Context, d *grpc.StreamDesc, method strin
 	return t.ActiveConnection().NewStream(ctx, d, method, o...)
 }
 
-// heartbeat reports to the cluster each second, which tells other processes that this one runs. It returns
-// errSuperseded when this one is no longer the replayer, or nil when ctx ends.
+// heartbeat reports to the cluster each second, which tells other failback processes that this one runs. It returns errSuperseded
+// when another one has deleted this one's user at the etcd, or nil when ctx ends.
 func (r *run) heartbeat(ctx context.Context) error {
 	for throttle.Sleep(ctx, metadataInterval); ctx.Err() == nil; throttle.Sleep(ctx, metadataInterval) {
 		asked, cancel := context.WithTimeout(ctx, takeOverAfter)
@@ -172,8 +176,9 @@ func (r *run) otherRuns(s *holdfastpb.FollowStateResponse) bool {
 	return reported && d < takeOverAfter
 }
 
-// lookForOthers decides what to do about another process that works on the target, and returns the state of the
-// cluster. A process with KeepReady leaves the target to it. One without takes over, unless the other one has no user.
+// lookForOthers checks whether another failback process works on the same etcd, and returns the state of the cluster. With
+// KeepReady this process then yields (errSuperseded). Without, it goes on to take over, unless the other one has no user of its
+// own that could be deleted, as in release 0.3.0. Then r.trails is set, and the replaying is left to that one.
 func (r *run) lookForOthers(ctx context.Context) (*holdfastpb.FollowStateResponse, error) {
 	s, err := r.state(ctx)
 	if err == nil {
@@ -197,8 +202,9 @@ func (r *run) lookForOthers(ctx context.Context) (*holdfastpb.FollowStateRespons
 	return s, nil
 }
 
-// standBy waits while another process is the replayer, and returns nil when this one may try again. With KeepReady
-// that is when the other one has ended, and otherwise after a few seconds.
+// standBy waits while another failback process replays the revisions, and returns nil when this one may try again. With KeepReady
+// that is when the other one has stopped reporting to the cluster, and otherwise after a few seconds. Once the reports are late,
+// it renews the etcd's leases.
 func (r *run) standBy(ctx context.Context) error {
 	r.use(r.admin)
 	patience := takeOverAfter + mathrand.N(time.Second) // two processes that have superseded each other must not do so again
@@ -228,8 +234,9 @@ func (r *run) standBy(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// trail waits until the replayer of release 0.3.0 has brought the target to a revision. That one is root, which no
-// etcd can lock out, so this process leaves the revisions to it for as long as it runs.
+// trail waits until a failback process of release 0.3.0 has brought the target etcd to a revision. That one logs in as root,
+// which no etcd can lock out, so this process must not replay beside it. It returns errSuperseded if the other one stops, so that
+// the caller starts over.
 func (r *run) trail(ctx context.Context, to int64) error {
 	for ; ; throttle.Sleep(ctx, retryPause) {
 		at, err := latestRevision(ctx, r.target.Client)

@@ -95,7 +95,8 @@ func (r *run) close() {
 	}
 }
 
-// Run does the failback. After an error the cluster accepts writes as before, unless the error is ErrReopened,
+// Run does the failback: it replays the cluster's revisions at an etcd, and then hands the writes over to it. If another process
+// does the same, Run waits and starts over. After an error the cluster accepts writes as before, unless the error is ErrReopened,
 // or says that the cluster has handed over or that nobody knows.
 func Run(ctx context.Context, o Options) (Result, error) {
 	for {
@@ -127,12 +128,12 @@ func Run(ctx context.Context, o Options) (Result, error) {
 // attempt makes one attempt at the failback, or finishes one that another process has begun. It returns errHandedOver
 // if another process hands over meanwhile, and errSuperseded if another one is the replayer.
 func (r *run) attempt(outer context.Context) (result Result, err error) {
-	var beside sync.WaitGroup
+	var background sync.WaitGroup
 	ctx, cancel := context.WithCancelCause(outer)
 	r.watchCtx = ctx
 	defer func() {
 		cancel(nil)
-		beside.Wait()
+		background.Wait()
 		// Whatever has failed, the cause may be that another process has taken over.
 		if errors.Is(context.Cause(ctx), errSuperseded) || err != nil && r.target != nil && errors.Is(r.target.confirm(outer), errSuperseded) {
 			err = errSuperseded
@@ -152,8 +153,8 @@ func (r *run) attempt(outer context.Context) (result Result, err error) {
 	keeping, stop := context.WithCancel(ctx)
 	defer stop()
 	r.stopKeeping = stop
-	beside.Go(func() { r.leases.keepAlive(keeping) })
-	beside.Go(func() { r.leases.relay(keeping) })
+	background.Go(func() { r.leases.keepAlive(keeping) })
+	background.Go(func() { r.leases.relay(keeping) })
 	if r.followsTarget(state) {
 		if state.Opening || !r.KeepReady {
 			return r.finishEarlier(ctx, state)
@@ -173,7 +174,7 @@ func (r *run) attempt(outer context.Context) (result Result, err error) {
 	beating, stop := context.WithCancel(ctx)
 	defer stop()
 	r.stopBeating = stop
-	beside.Go(func() {
+	background.Go(func() {
 		if err := r.heartbeat(beating); err != nil {
 			cancel(err)
 		}
@@ -190,8 +191,8 @@ func (r *run) attempt(outer context.Context) (result Result, err error) {
 	return r.handOver(ctx)
 }
 
-// finishEarlier handles a cluster that follows the target already. It finishes the failback that another process has
-// left after the hand-over, or reports that there is nothing to do.
+// finishEarlier handles a cluster that has handed its writes over to the target etcd already. If the process that did so has not
+// opened the etcd to clients (state.Opening), it does that now. Otherwise it reports that there is nothing to do.
 func (r *run) finishEarlier(ctx context.Context, state *holdfastpb.FollowStateResponse) (Result, error) {
 	switch {
 	case !state.Opening:
@@ -215,7 +216,8 @@ func (r *run) checkTarget(ctx context.Context, state *holdfastpb.FollowStateResp
 	return r.compare(ctx)
 }
 
-// reportDivergence tells the cluster that the way back is closed, if err shows that and "follow status" names the target.
+// reportDivergence tells the cluster if err shows that the target etcd's history has diverged, so that "follow status" stops
+// offering a failback to it. The report encodes that as a negative TargetRevision, -revision-1.
 func (r *run) reportDivergence(ctx context.Context, err error) {
 	if !diverged(err) {
 		return
@@ -331,7 +333,8 @@ func (r *run) watch() {
 	r.changes, r.unwatch = r.Cluster.Watch(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithRev(r.at.Load()+1), clientv3.WithFragment()), cancel
 }
 
-// prepare closes the target to others and then lets it accept changes.
+// prepare makes the target etcd ready for the replay: it starts to keep its leases alive, locks clients out by authentication,
+// and only then clears the alarms that have stopped its writes since the cluster took over.
 func (r *run) prepare(ctx context.Context, state *holdfastpb.FollowStateResponse) error {
 	// The report tells the leader that the renewals which follow are not those of a client.
 	if _, err := r.leasesAndUsers(ctx); err != nil {
@@ -404,8 +407,9 @@ func (r *run) advance(ctx context.Context, to int64) (err error) {
 
 const behindFormat = "the etcd is %d revisions behind"
 
-// receive waits for the next answers of the watch, up to a revision that the cluster has. An answer often has only
-// one revision, which would cost a call to the cluster and could not be pipelined. No revision may be waiting.
+// receive reads events from the watch on the cluster into r.waiting, which must be empty. It reads on until it has the revision
+// to, or maxInflight events, because each call costs a request to the cluster and only revisions that wait together can be
+// pipelined. It may return nil without any if the watch must be reopened.
 func (r *run) receive(ctx context.Context, to int64) error {
 	if r.changes == nil {
 		r.watch()
@@ -470,9 +474,10 @@ const minCatchUpTime = 50 * time.Millisecond
 // nearRounds is how many rounds of less than a second catchUp makes at most. More would not come closer.
 const nearRounds = 5
 
-// catchUp replays revisions until so few are missing that the rest takes a fraction of MaxHold, or as little as it can.
+// catchUp replays revisions in rounds, to keep the coming pause of writes short. It stops when a round takes less than a quarter
+// of MaxHold, or after nearRounds rounds of less than a second, when more would not come closer.
 func (r *run) catchUp(ctx context.Context) error {
-	for near := 0; ; {
+	for shortRounds := 0; ; {
 		to, err := latestRevision(ctx, r.Cluster)
 		if err != nil {
 			return fmt.Errorf("ask this cluster for its revision: %w", err)
@@ -484,9 +489,9 @@ func (r *run) catchUp(ctx context.Context) error {
 		}
 		took := time.Since(began)
 		if took < time.Second {
-			near++
+			shortRounds++
 		}
-		if took < max(r.MaxHold/4, minCatchUpTime) || near == nearRounds {
+		if took < max(r.MaxHold/4, minCatchUpTime) || shortRounds == nearRounds {
 			return nil
 		}
 	}

@@ -69,7 +69,8 @@ var errHash = errors.New("the hash of all keys is not the same at the etcd: star
 // proofTries is how often a hash is asked for while compactions come between.
 const proofTries = 10
 
-// verifyHash compares the hash of all keys, with their history, at the revision that the target has.
+// verifyHash compares HashKV of the target etcd and of the cluster at the etcd's revision. The hash depends on the compacted
+// revision, so it retries if a compaction comes between. Where the hashes cannot be compared, it compares the keys themselves.
 func (r *run) verifyHash(ctx context.Context) error {
 	for range proofTries {
 		// An etcd can only hash what it would have after its own compaction, so it must not be behind.
