@@ -101,7 +101,9 @@ func (a *authors) add(rev, applied ident.Revision, by *command.Caller, sure bool
 	}
 }
 
-// author runs on the leader when a member announces a forwarded write, or reports its result (peer call Author).
+// author runs on the leader, which learns by it who has made the source's revisions. A member calls it before it forwards a
+// client's write, so that the replay waits, and again with Done and the result. The caller is then noted for the revision. A
+// lease or a compaction, which no watch delivers, is proposed at once in the caller's name.
 func (f *Follower) author(ctx context.Context, q *holdfastpb.FollowAuthorRequest) (*holdfastpb.FollowAuthorResponse, error) {
 	a, done := &f.authors, new(holdfastpb.FollowAuthorResponse)
 	if !q.Done {
@@ -132,8 +134,9 @@ func (f *Follower) author(ctx context.Context, q *holdfastpb.FollowAuthorRequest
 	return done, f.Node.ProposeMetadata(command.WithCaller(ctx, &by), &change)
 }
 
-// announce tells the leader that a command will be passed on. The function that it returns must be called with
-// the result at the source. Neither can fail the command.
+// announce tells the leader that a client's command is about to be forwarded to the source, so that the audit can name its caller
+// when the revision comes back. report must be called with the source's answer. Neither can fail the command. Without a recorded
+// caller both do nothing.
 func (f *Front) announce(ctx context.Context, c *command.Command) (report func(machine.Reply, error)) {
 	if c.Caller == nil {
 		return func(machine.Reply, error) {}
@@ -143,7 +146,7 @@ func (f *Front) announce(ctx context.Context, c *command.Command) (report func(m
 		defer cancel()
 		_ = f.f.Ask(ctx, "Author", q, new(holdfastpb.FollowAuthorResponse))
 	}
-	hadKeys := false
+	hadKeys := false // a revocation makes a revision only if the lease has keys, which its reply does not show
 	if c.Kind == command.KindLeaseRevoke && f.awaitSourceRevision(ctx) == nil {
 		revoke, _, _ := command.DecodeLeaseRevoke(c.Payload)
 		if err := f.Node.Leases().Keys(revoke.ID, func([]byte) bool { hadKeys = true; return false }); err != nil {

@@ -60,7 +60,9 @@ func (f *Follower) check(ctx context.Context, _ *holdfastpb.FollowCheckRequest) 
 	return &holdfastpb.FollowCheckResponse{Header: f.header(), Obstacles: obstacles}, nil
 }
 
-// obstacles says what would stop a cut-over or make it dangerous.
+// obstacles returns, as sentences for the operator, what would stop this cluster from taking over the source's writes, or make
+// that dangerous: its state, values too large to write here, lag, missing rights at the source, or a CORRUPT alarm of somebody
+// else there.
 func (f *Follower) obstacles(ctx context.Context) (found []string, err error) {
 	add := func(format string, args ...any) { found = append(found, fmt.Sprintf(format, args...)) }
 	now := f.Node.Following()
@@ -141,7 +143,9 @@ func ownFence(now *machine.Following, id uint64) bool {
 	return now.FenceOf(attempt) == id
 }
 
-// cutOver serves the RPC CutOver: this cluster takes over the writes from the source, by the steps above.
+// cutOver serves the RPC CutOver: this cluster takes over the writes from the source, the cluster that it has been copying.
+// Unless q.Force is set, it first requires that there are no obstacles and that all keys are equal. After a successful cut-over a
+// repeated call succeeds with Already set.
 func (f *Follower) cutOver(ctx context.Context, q *holdfastpb.FollowCutOverRequest) (*holdfastpb.FollowCutOverResponse, error) {
 	if !f.cutOverMu.TryLock() {
 		return nil, errors.New("a cut-over is already in progress")
@@ -190,8 +194,9 @@ func (f *Follower) cutOver(ctx context.Context, q *holdfastpb.FollowCutOverReque
 // verifyTries is how often a cut-over compares the keys while the watch is opened anew in between.
 const verifyTries = 4
 
-// ensureVerified returns a watch during which all keys were equal to the source's. It compares them unless that is
-// known, and then also returns the proof.
+// ensureVerified returns the open watch on the source once all keys were found equal while it was open; a comparison does not
+// outlast its watch, because the source may have been restored between two. proof is the result of the comparison, or nil if none
+// was needed.
 func (f *Follower) ensureVerified(ctx context.Context) (watch *source.Watch, proof *holdfastpb.FollowProof, _ error) {
 	for tries := 0; ; tries++ {
 		if watch = f.verifiedWatch(); watch != nil {
@@ -212,9 +217,10 @@ func (f *Follower) ensureVerified(ctx context.Context) (watch *source.Watch, pro
 	}
 }
 
-// takeOver makes one attempt, which stops the source's writes for at most hold. watch is the watch during
-// which the keys were found equal, or nil for no such check. The attempt fails if that watch ends, because the source may
-// have been restored from a backup before the next one.
+// takeOver makes one attempt at the cut-over: it commits the attempt's start, stops the source's writes for at most hold, catches
+// up, and commits the cut-over. After a failure the source accepts writes again. watch, unless nil, is the watch during which the
+// keys were found equal. The attempt fails if that watch ends, because the source may have been restored from a backup before the
+// next one.
 func (f *Follower) takeOver(ctx context.Context, hold time.Duration, watch *source.Watch) (_ *holdfastpb.FollowCutOverResponse, err error) {
 	now := f.Node.Following()
 	r, err := f.source.ConnectToCluster(ctx, now.Source, false)
@@ -229,11 +235,11 @@ func (f *Follower) takeOver(ctx context.Context, hold time.Duration, watch *sour
 	if err := f.renewLeases(ctx, r, now); err != nil {
 		return nil, fmt.Errorf("keep the leases of the source alive: %w", err)
 	}
-	var beside sync.WaitGroup
-	defer beside.Wait()
+	var background sync.WaitGroup
+	defer background.Wait()
 	kept, stop := context.WithCancel(ctx)
 	defer stop()
-	beside.Go(func() { f.keepLeases(kept, r) })
+	background.Go(func() { f.keepLeases(kept, r) })
 
 	attempt := now.Last + 1
 	if err := f.order(ctx, now, command.OpenAttempt, 0); err != nil {
@@ -355,7 +361,9 @@ func (f *Follower) unfence(ctx context.Context, _ *holdfastpb.FollowUnfenceReque
 	return &holdfastpb.FollowUnfenceResponse{Header: f.header(), Lowered: lowered}, nil
 }
 
-// endAttempt ends an attempt that an earlier leader, or this member before a restart, has not finished.
+// endAttempt cleans up after cut-over attempts that an earlier leader, or this member before a restart, has not finished: it
+// aborts an open one, and lets the source accept writes again. It does nothing if there never was an attempt, or if one is
+// running.
 func (f *Follower) endAttempt(ctx context.Context, now *machine.Following) error {
 	if now.Last == 0 || !f.cutOverMu.TryLock() {
 		return nil
@@ -368,7 +376,8 @@ func (f *Follower) endAttempt(ctx context.Context, now *machine.Following) error
 	return err
 }
 
-// abortAndUnfence is abortOpen and then lowerAbortedFences.
+// abortAndUnfence aborts the open cut-over attempt, if any, and then clears the CORRUPT alarms (fences) with which aborted
+// attempts have stopped the source's writes. It returns their ids.
 func (f *Follower) abortAndUnfence(ctx context.Context, now *machine.Following) (lowered []uint64, _ error) {
 	if err := f.abortOpen(ctx, now); err != nil {
 		return nil, err
@@ -409,8 +418,9 @@ func (f *Follower) retryLowerAbortedFences(ctx context.Context, now *machine.Fol
 	}
 }
 
-// lowerAbortedFences lowers the fences at the source that belong to this cluster's aborted attempts. No others may be
-// lowered: the log of this member may be behind. It returns their ids.
+// lowerAbortedFences clears the CORRUPT alarms (fences) with which this cluster's aborted cut-over attempts have stopped the
+// source's writes, and returns their ids. It leaves all others: this member's log may be behind, and one of them may belong to an
+// attempt that has succeeded.
 func (f *Follower) lowerAbortedFences(ctx context.Context, r *source.Remote) (lowered []uint64, err error) {
 	fences, err := r.Fences(ctx)
 	if err != nil {

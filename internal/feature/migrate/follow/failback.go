@@ -48,7 +48,9 @@ var (
 	errHoldOver = errors.New("this cluster has resumed writes: the hold has expired, or the leader has changed")
 )
 
-// hold serves the RPC Hold, step 1 above: it makes all writes wait.
+// hold serves the RPC Hold, the first step of handing the writes back to an etcd. It commits an entry that makes all writes wait,
+// for a limited time, and returns the id of this hold. With q.OnlyCheck it only tests whether that is possible. Fronts says
+// whether members will forward writes to the etcd afterwards.
 func (f *Follower) hold(ctx context.Context, q *holdfastpb.FollowHoldRequest) (*holdfastpb.FollowHoldResponse, error) {
 	now := f.Node.Following()
 	switch {
@@ -73,8 +75,8 @@ func (f *Follower) hold(ctx context.Context, q *holdfastpb.FollowHoldRequest) (*
 	return &holdfastpb.FollowHoldResponse{Header: f.header(), Hold: f.held.id, Fronts: f.source != nil}, nil
 }
 
-// canForwardTo reports whether this member can pass writes on to a cluster. Members that follow another one
-// could not follow that cluster.
+// canForwardTo reports whether this member can forward writes to the etcd cluster target after a failback. Without --follow it
+// cannot, which is no error. It is an error if --follow leads elsewhere, or if this member could not log in there.
 func (f *Follower) canForwardTo(ctx context.Context, target ident.ClusterID) (bool, error) {
 	if f.source == nil {
 		return false, nil
@@ -98,8 +100,8 @@ func (f *Follower) canForwardTo(ctx context.Context, target ident.ClusterID) (bo
 	return false, fmt.Errorf("the members of this cluster were started with --follow=%s, and do not reach the etcd %v there (%w): start them with its URLs, or without --follow", strings.Join(o.URLs(), ","), target, err)
 }
 
-// handOver serves the RPC HandOver, step 2 above. It requires that the hold still stands, because later writes would be
-// missing at the etcd.
+// handOver serves the RPC HandOver: it commits that this cluster follows the etcd q.Target from now on. The pause of writes
+// q.Hold must still be in force, because later writes would be missing at the etcd.
 func (f *Follower) handOver(ctx context.Context, q *holdfastpb.FollowHandOverRequest) (*holdfastpb.FollowHandOverResponse, error) {
 	f.holdMu.Lock()
 	defer f.holdMu.Unlock()
@@ -118,8 +120,8 @@ func (f *Follower) handOver(ctx context.Context, q *holdfastpb.FollowHandOverReq
 	return &holdfastpb.FollowHandOverResponse{Header: f.header()}, nil
 }
 
-// release serves the RPC Release. Without a hold id it is step 3 above, which the log records as the abort of the
-// first attempt. With an id, it ends that hold early.
+// release serves the RPC Release. With the id of a hold, a pause of writes, it ends that early. Without one it records that the
+// etcd to which this cluster has handed over now accepts writes; the log expresses that as the abort of attempt 1.
 func (f *Follower) release(ctx context.Context, q *holdfastpb.FollowReleaseRequest) (*holdfastpb.FollowReleaseResponse, error) {
 	now := f.Node.Following()
 	switch {
@@ -138,8 +140,8 @@ func (f *Follower) release(ctx context.Context, q *holdfastpb.FollowReleaseReque
 	return &holdfastpb.FollowReleaseResponse{Header: f.header()}, nil
 }
 
-// endHolds lets writes go on when the time of a hold is over, or when nobody works on it because another
-// member led then. It returns when ctx ends.
+// endHolds runs until ctx ends. On the leader it ends each hold, the pause of writes during a failback, whose time is over or
+// that an earlier leader has begun. So a failback that dies cannot block writes for ever.
 func (f *Follower) endHolds(ctx context.Context) {
 	for ; ctx.Err() == nil; throttle.Sleep(ctx, pollInterval/4) {
 		now := f.Node.Following()
@@ -158,7 +160,8 @@ func (f *Follower) endHolds(ctx context.Context) {
 	}
 }
 
-// leasesAndUsers serves the RPC Beside. It returns what a watch does not deliver: leases, users and roles.
+// leasesAndUsers serves the RPC Beside, by which "follow return" gets what a watch does not deliver: leases, users and roles. A
+// request that names a target etcd is also that command's progress report, and is kept for "follow status".
 func (f *Follower) leasesAndUsers(_ context.Context, q *holdfastpb.FollowBesideRequest) (*holdfastpb.FollowBesideResponse, error) {
 	if q.Target != 0 && f.Node.Following().State != machine.Follows {
 		q.Stragglers = slices.Clone(q.Stragglers[:min(len(q.Stragglers), maxStragglers)])

@@ -27,9 +27,9 @@ type failbackReport struct {
 // reportLifetime is how long the leases in a report count as kept alive. The command reports once a second.
 const reportLifetime = 10 * time.Second
 
-// failbackStatus returns the etcd that a failback could use, or nil: the former source, or else the target of the last
-// report. The way back is open while this cluster has all history after that etcd's revision. The former source also
-// must not have been replaced as lost (now.Raised) or written to since the cut-over.
+// failbackStatus describes the etcd to which the keys could be moved back, or returns nil: the former source, or else the one
+// that "follow return" has last reported. Open says that this is possible: this cluster still has all history after that etcd's
+// revision. The former source also must not have been replaced as lost (now.Raised) or written to since the cut-over.
 func (f *Follower) failbackStatus(now *machine.Following) *holdfastpb.FollowWayBack {
 	written := f.Status().Latest > now.Final // at the source, after the cut-over
 	report := f.failback.Load()
@@ -37,7 +37,7 @@ func (f *Follower) failbackStatus(now *machine.Following) *holdfastpb.FollowWayB
 	switch {
 	case now.Reopened():
 		return nil
-	case report != nil && report.TargetRevision < 0:
+	case report != nil && report.TargetRevision < 0: // the etcd has diverged, which is reported as -revision-1
 		w.Target, w.Revision = report.Target, -report.TargetRevision-1
 	case now.State == machine.TookOver && (report == nil || report.Target == uint64(now.Source)):
 		w.Target, w.Revision, w.Flags = uint64(now.Source), int64(now.Final), f.returnFlags()

@@ -82,7 +82,9 @@ func New(c Config) (_ *Follower, err error) {
 // pollInterval is how often a Follower that has nothing to do looks whether that has changed.
 const pollInterval = 100 * time.Millisecond
 
-// Run follows the source until ctx ends. If it panics, Run returns that as an error, and the member must stop.
+// Run copies the changes of the source, the cluster that this one follows, whenever this member leads, and retries with backoff.
+// After a cut-over the leader keeps the source from accepting writes instead. Run returns when ctx ends. If it panics, it returns
+// that as an error, and the member must stop.
 func (f *Follower) Run(ctx context.Context) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -90,11 +92,11 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 			err = fmt.Errorf("the follower panicked: %v", p)
 		}
 	}()
-	var beside sync.WaitGroup
-	defer beside.Wait()
+	var background sync.WaitGroup
+	defer background.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	beside.Go(func() { f.endHolds(ctx) })
+	background.Go(func() { f.endHolds(ctx) })
 	pause := source.MinBackoff
 	for ctx.Err() == nil {
 		following := f.Node.Following()
@@ -135,7 +137,9 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 	return nil
 }
 
-// lead follows the source while this member leads, until the cluster takes over or follows anew.
+// lead does the leader's work of following the source: it replays the watched revisions, polls leases, compactions and users, and
+// compares the keys after each reconnect. It returns when one of these fails, this member stops leading, or the state of the
+// migration changes.
 func (f *Follower) lead(ctx context.Context, following *machine.Following) error {
 	if f.stream == nil || f.stream.Cluster != following.Source {
 		f.closeStream()

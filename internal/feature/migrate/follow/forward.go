@@ -44,8 +44,9 @@ func isClientWrite(c *command.Command) bool {
 	return forwarded[c.Kind] != "" && c.AuthRevision != command.ByMember
 }
 
-// refusedByFailback reports whether a command was proposed here just before a failback handed over. The log has
-// refused it, so it goes to the source. It returns when this member knows that.
+// refusedByFailback reports whether a client's write was refused here because the cluster had just handed its writes over to an
+// etcd, so that it must be forwarded there instead. reply and err are the result of the proposal. It waits until this member sees
+// that new state.
 func (f *Front) refusedByFailback(ctx context.Context, c *command.Command, reply machine.Reply, err error) bool {
 	if err != nil || !errors.Is(reply.Err, machine.ErrFollowing) || !isClientWrite(c) {
 		return false
@@ -72,7 +73,9 @@ func (f *Front) Propose(ctx context.Context, c command.Command) (machine.Reply, 
 	return f.forwardOrPropose(ctx, c)
 }
 
-// forwardOrPropose has the source execute a command, or this cluster if that takes over meanwhile.
+// forwardOrPropose has the source, the cluster that this one follows, execute a client's write. If the source refuses it because
+// a cut-over has stopped its writes, it waits for the outcome: the write is then proposed in this cluster, or sent again if the
+// cut-over was aborted.
 func (f *Front) forwardOrPropose(ctx context.Context, c command.Command) (machine.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.RequestTimeout)
 	defer cancel()
@@ -94,13 +97,13 @@ func (f *Front) forwardOrPropose(ctx context.Context, c command.Command) (machin
 			return reply, err
 		}
 		// The source has refused the command and done nothing. If this cluster takes over, it executes it.
-		if indexed := f.Node.ReadIndex(ctx); indexed != nil {
-			return machine.Reply{}, indexed
+		if readErr := f.Node.ReadIndex(ctx); readErr != nil {
+			return machine.Reply{}, readErr
 		}
-		now, awaited := f.Node.AwaitFollowing(ctx, func(now *machine.Following) bool { return now.Open == 0 })
+		now, waitErr := f.Node.AwaitFollowing(ctx, func(now *machine.Following) bool { return now.Open == 0 })
 		switch {
-		case awaited != nil:
-			return machine.Reply{}, awaited
+		case waitErr != nil:
+			return machine.Reply{}, waitErr
 		case now.State != machine.Follows:
 			return f.Propose(ctx, c)
 		case now.Last == 0:

@@ -144,9 +144,9 @@ func (f *Front) awaitSourceRevision(ctx context.Context) error {
 	return f.revisions.Do(ctx, "", func(ctx context.Context) error { return f.catchUp(ctx, math.MaxInt64) })
 }
 
-// catchUp waits until this member has what the source has now, or what it had at revision most. If the source
-// has enabled authentication, this member has done so, too, when catchUp returns.
-func (f *Front) catchUp(ctx context.Context, most ident.Revision) error {
+// catchUp waits until this member has applied the source's current revision, or upTo if that is lower. While authentication is
+// off here, it asks without credentials: a refusal shows that the source has enabled it, and the users are then copied first.
+func (f *Front) catchUp(ctx context.Context, upTo ident.Revision) error {
 	var latest ident.Revision
 	enabled := false
 	err := f.callSource(ctx, func(ctx context.Context, r *source.Remote) (err error) {
@@ -165,7 +165,7 @@ func (f *Front) catchUp(ctx context.Context, most ident.Revision) error {
 	if err != nil {
 		return err
 	}
-	if !f.f.awaitRevision(ctx, min(latest, most), source.RequestTimeout) {
+	if !f.f.awaitRevision(ctx, min(latest, upTo), source.RequestTimeout) {
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return ctx.Err()
 		}

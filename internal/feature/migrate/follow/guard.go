@@ -42,15 +42,16 @@ func (f *Follower) watchBroken(ctx context.Context, now *machine.Following) {
 	}, nil)
 }
 
-// watchSource calls look at intervals, and runs beside if that is not nil, until awaitEnd returns. Failures are
-// expected: the members of the source are stopped sooner or later.
-func (f *Follower) watchSource(ctx context.Context, now *machine.Following, look source.Question, beside func(context.Context, *machine.Following)) {
+// watchSource calls look on a member of the source every guardInterval, and runs background if that is not nil, until ctx ends,
+// another member leads, or the state of the migration changes. It ignores failures, because the members of the source are stopped
+// sooner or later.
+func (f *Follower) watchSource(ctx context.Context, now *machine.Following, look source.Question, background func(context.Context, *machine.Following)) {
 	ctx, cancel := context.WithCancel(ctx)
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	defer cancel()
-	if beside != nil {
-		tasks.Go(func() { beside(ctx, now) })
+	if background != nil {
+		tasks.Go(func() { background(ctx, now) })
 	}
 	tasks.Go(func() {
 		for ; ctx.Err() == nil; throttle.Sleep(ctx, guardInterval) {
@@ -95,9 +96,9 @@ func (g *sourceGuard) check(ctx context.Context, r *source.Remote) error {
 	return nil
 }
 
-// keepFence raises the fence unless the source refuses writes because of it. An etcd up to 3.5 lists the alarm
-// but accepts writes after the alarm NOSPACE was raised or cleared. Only a new alarm stops it again. If the source
-// was reopened, this cluster gets a fence instead.
+// keepFence makes sure that the former source still refuses writes, and raises its CORRUPT alarm (the fence) again if not. An
+// etcd up to 3.5 lists the alarm but accepts writes after a change of the alarm NOSPACE, so a listed one is tested, and cleared
+// first. If an operator has given the source back to its clients with "follow reopen", this cluster's writes are stopped instead.
 func (g *sourceGuard) keepFence(ctx context.Context, r *source.Remote) error {
 	fences, err := r.Fences(ctx)
 	if err != nil {

@@ -24,7 +24,8 @@ import (
 // watch on the source, the cluster that this one follows, needs two checks. The source must have the last changes that
 // were received, before the watch opens. Afterwards all keys are compared, while the cluster goes on following.
 
-// ownChanges returns the last few changes in the store, as far as its history has them, for the first check above.
+// ownChanges returns the last few changes in the store, as far as its history has them. Before a watch opens, the source must be
+// shown to have the same ones; a source that was restored from a backup may have other changes at these revisions.
 func (f *Follower) ownChanges(ctx context.Context) (changes []*mvccpb.Event, _ error) {
 	view, err := f.Node.KV().View()
 	if err != nil {
@@ -61,7 +62,8 @@ func keyValueOf(row mvcc.Row) *mvccpb.KeyValue {
 	return &mvccpb.KeyValue{Key: row.Key(), Value: row.Value(), CreateRevision: int64(row.Create), ModRevision: int64(row.Mod), Version: row.Version, Lease: int64(row.Lease)}
 }
 
-// verifyAfterReconnect compares all keys after each new watch, until ctx ends or they differ.
+// verifyAfterReconnect compares all keys with the source's after each new watch, because the source may have been restored from a
+// backup in between. It returns when ctx ends, or with a BrokenError if they differ.
 func (f *Follower) verifyAfterReconnect(ctx context.Context, changes *source.Stream, now *machine.Following) error {
 	for ; ctx.Err() == nil; throttle.Sleep(ctx, pollInterval) {
 		// The store must have all that earlier watches have brought.
@@ -97,10 +99,10 @@ const (
 
 var errPageFull = errors.New("the page is full")
 
-// compareKeys compares all keys at a revision, and describes the first difference. With revision 0 each page is
-// compared at the latest one here. Unlike a hash, this does not make the writers of an etcd wait. With rest it
-// pauses half of the time.
-func (f *Follower) compareKeys(ctx context.Context, r *source.Remote, rev ident.Revision, rest bool) (difference string, _ error) {
+// compareKeys compares all keys with the source's at a revision, page by page, and describes the first difference, or returns "".
+// With revision 0 each page is compared at the latest one here. Unlike a hash, this does not make the writers of an etcd wait.
+// With gently it pauses half of the time.
+func (f *Follower) compareKeys(ctx context.Context, r *source.Remote, rev ident.Revision, gently bool) (difference string, _ error) {
 	for from := source.AllKeys; from != nil; {
 		began := time.Now()
 		here, next, at, err := f.page(ctx, from, rev)
@@ -123,7 +125,7 @@ func (f *Follower) compareKeys(ctx context.Context, r *source.Remote, rev ident.
 		if key := source.FirstDifference(here, there.Kvs); key != nil {
 			return fmt.Sprintf("the key %.200q differs at revision %d", key, at), nil
 		}
-		if from = next; rest && next != nil {
+		if from = next; gently && next != nil {
 			throttle.Sleep(ctx, time.Since(began))
 		}
 	}

@@ -67,9 +67,10 @@ func (l *sourceLease) due(now, endsHere time.Time) bool {
 	return now.Sub(l.checked) >= min(l.ttl/8, leasePause) || closely.After(l.renewAt()) || !endsHere.IsZero() && closely.After(endsHere)
 }
 
-// observe takes an answer of the source, whose clock may be off by slack. It reports whether the lease has to be
-// renewed here, and whether at the source.
-func (l *sourceLease) observe(s leaseSample, slack time.Duration) (here, there bool) {
+// observe updates the bounds between which the lease ends at the source from an answer, whose clock may be off by slack.
+// renewHere reports that a client may have renewed it there, because it ends later than was possible, so this cluster must renew
+// it too. renewAtSource reports that it is about to run out there, or that its end is unknown.
+func (l *sourceLease) observe(s leaseSample, slack time.Duration) (renewHere, renewAtSource bool) {
 	l.ttl, l.checked = s.ttl, s.answered
 	if s.left < 0 { // it has run out, and the source cannot renew it any more
 		l.earliest = s.answered.Add(leasePause + max(l.ttl/3, leaseLeast))
@@ -79,13 +80,13 @@ func (l *sourceLease) observe(s leaseSample, slack time.Duration) (here, there b
 		return true, true
 	}
 	earliest, latest := s.asked.Add(s.left), s.answered.Add(min(s.left+time.Second, s.ttl))
-	if here = earliest.After(l.latest.Add(slack)); here {
+	if renewHere = earliest.After(l.latest.Add(slack)); renewHere {
 		l.latest, l.renewed = latest, s.answered
 	}
 	if earliest.After(l.earliest) {
 		l.earliest = earliest
 	}
-	return here, s.answered.After(l.renewAt())
+	return renewHere, s.answered.After(l.renewAt())
 }
 
 // recordRenewal records that the leader has renewed the lease between asked and answered.
@@ -138,13 +139,15 @@ func (s *leaseRelay) tick(ctx context.Context, r *source.Remote) error {
 		if _, err := s.Node.Propose(context.WithoutCancel(ctx), c); err != nil {
 			s.Logger.Warn("could not renew leases that were renewed at the source; will retry", zap.Error(err))
 			for _, id := range ids {
-				s.leases[id].term = 0
+				s.leases[id].term = 0 // so the next check takes it for renewed again
 			}
 		}
 	}
 	return err
 }
 
+// list refreshes the set of the source's leases, keeping what is known of each, and sets how exact the member's answers about
+// their remaining time are.
 func (s *leaseRelay) list(ctx context.Context, r *source.Remote) error {
 	ids, err := r.Leases(ctx)
 	if err != nil {
@@ -190,9 +193,9 @@ func (s *leaseRelay) due() (short []*sourceLease) {
 	return append(short, long[:min(len(long), longLeasesATick)]...)
 }
 
-// checkLease asks for the time of a lease and renews it at the source if necessary. It reports whether the lease has
-// to be renewed here.
-func (s *leaseRelay) checkLease(ctx context.Context, r *source.Remote, l *sourceLease) (here bool, _ error) {
+// checkLease asks the former source for the remaining time of a lease, and renews it there before it runs out. renewHere reports
+// that a client may have renewed it there, so that it must be renewed in this cluster too.
+func (s *leaseRelay) checkLease(ctx context.Context, r *source.Remote, l *sourceLease) (renewHere bool, _ error) {
 	asked := time.Now()
 	a, err := r.TimeToLive(ctx, l.id)
 	if err != nil {
@@ -200,14 +203,14 @@ func (s *leaseRelay) checkLease(ctx context.Context, r *source.Remote, l *source
 	}
 	before := l.renewed
 	seconds := func(n int64) time.Duration { return time.Duration(min(n, command.MaxLeaseTTL)) * time.Second }
-	here, there := l.observe(leaseSample{asked, time.Now(), seconds(a.TTL), seconds(a.GrantedTTL), a.Header.GetRaftTerm()}, s.slack)
+	renewHere, renewAtSource := l.observe(leaseSample{asked, time.Now(), seconds(a.TTL), seconds(a.GrantedTTL), a.Header.GetRaftTerm()}, s.slack)
 	if k := s.failback.Load(); k != nil && k.Target == uint64(r.Cluster) && time.Since(k.at) < returnBegins {
 		l.renewed = before // a failback renews all leases, so no client is named
 	}
 	if before.IsZero() && !l.renewed.IsZero() {
 		s.Logger.Warn("a client renews its lease at the source, which accepts no writes: point the client at this cluster", zap.Stringer("lease", l.id))
 	}
-	if there {
+	if renewAtSource {
 		// An etcd does not answer if the lease has just run out.
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
@@ -218,7 +221,7 @@ func (s *leaseRelay) checkLease(ctx context.Context, r *source.Remote, l *source
 			l.latest = time.Now().Add(l.ttl) // it may have been renewed nevertheless
 		}
 	}
-	return here, nil
+	return renewHere, nil
 }
 
 // maxStragglers is how many leases the status names.

@@ -76,11 +76,12 @@ func (f *Front) awaitUsers(ctx context.Context, name string) error {
 	return nil
 }
 
-// copyUsers has the leader copy the users and roles now, and returns when this member has them.
+// copyUsers has the leader copy the source's users and roles now, and returns when this member has them. With passwords it copies
+// their hashes too, which may take a snapshot of the source.
 func (f *Front) copyUsers(ctx context.Context, passwords bool) error {
 	err := f.f.Ask(ctx, "Users", &holdfastpb.FollowUsersRequest{Passwords: passwords}, new(holdfastpb.FollowUsersResponse))
-	if indexed := f.Node.ReadIndex(ctx); indexed != nil {
-		return indexed
+	if readErr := f.Node.ReadIndex(ctx); readErr != nil {
+		return readErr
 	}
 	// A leader of an earlier version copies them every few seconds only.
 	if err == nil || !f.Fronts() || strings.Contains(err.Error(), unknownMethodPrefix) {
@@ -89,7 +90,9 @@ func (f *Front) copyUsers(ctx context.Context, passwords bool) error {
 	return status.Errorf(codes.Unavailable, "etcdserver: this cluster follows another one, and could not copy its users: %v", err)
 }
 
-// authorize checks the client's permissions here, as the source sees another user. refused is the client's error.
+// authorize checks a client's write before it is forwarded, because the source sees only this member's user. It checks that the
+// users have not changed since the request was admitted, and that the client may write all keys of the leases that it names.
+// refused is the client's error; err is a failure to check.
 func (f *Front) authorize(ctx context.Context, c *command.Command) (refused, err error) {
 	users := f.Node.Auth().Snapshot()
 	if !users.Enabled() {

@@ -30,7 +30,7 @@ func (f *Follower) replay(ctx context.Context, stream *source.Stream, epoch uint
 		if err := f.grantNew(ctx, epoch, &b); err != nil {
 			return err
 		}
-		if b.Keys >= 0 {
+		if b.Keys >= 0 { // only a batch that may lack deletes comes with the source's count of keys
 			if err := f.countKeys(ctx, w, &b); err != nil {
 				return err
 			}

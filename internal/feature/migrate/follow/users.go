@@ -69,8 +69,9 @@ func (f *Follower) syncUsers(ctx context.Context, now *machine.Following) error 
 	return f.syncPasswords(ctx, now, true)
 }
 
-// syncPermissions copies users and roles if they have changed at the source. The users get the passwords of
-// passwords, or keep theirs if that is nil.
+// syncPermissions copies the source's users and roles into this cluster if they have changed. The API shows no password hashes,
+// so they are taken from passwords, the users in a snapshot of the source. If that is nil, users keep the hashes that they have
+// here.
 func (f *Follower) syncPermissions(ctx context.Context, now *machine.Following, passwords *auth.Snapshot) error {
 	if err := f.users.copyingRights.Acquire(ctx, 1); err != nil {
 		return err
@@ -103,9 +104,9 @@ func (f *Follower) syncPermissions(ctx context.Context, now *machine.Following, 
 	return nil
 }
 
-// syncPasswords copies the hashes of passwords if they may have changed. An etcd 3.4 does not tell that. Its
-// passwords are copied if a user here has none yet, or if surely is set.
-func (f *Follower) syncPasswords(ctx context.Context, now *machine.Following, surely bool) error {
+// syncPasswords copies the password hashes if they may have changed, which takes a snapshot of the whole source. From etcd 3.5 on
+// the auth revision tells. An etcd 3.4 has none; its hashes are copied if a user here has none yet, or if force is set.
+func (f *Follower) syncPasswords(ctx context.Context, now *machine.Following, force bool) error {
 	if err := f.users.copyingPasswords.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -122,7 +123,7 @@ func (f *Follower) syncPasswords(ctx context.Context, now *machine.Following, su
 	missing := here.Revision() != f.users.missing && slices.ContainsFunc(here.Users(), func(name string) bool {
 		return len(here.User(name).Hash) == 0 && !here.User(name).NoPassword
 	})
-	if err != nil || v.numbered() && v == f.users.passwords || !v.numbered() && !surely && !missing {
+	if err != nil || v.numbered() && v == f.users.passwords || !v.numbered() && !force && !missing {
 		return err
 	}
 	passwords, err := f.readPasswords(ctx, now)

@@ -43,7 +43,9 @@ func (f *Follower) openWatch() *source.Watch {
 	return nil
 }
 
-// verify serves the RPC Verify: it compares the keys with the source's, and records the result in the log.
+// verify serves the RPC Verify: it compares the keys with the source's, and records the result in the log. A difference is
+// recorded with the time 0, which withdraws an earlier success. A success also marks the open watch as verified, which a cut-over
+// requires.
 func (f *Follower) verify(ctx context.Context, _ *holdfastpb.FollowVerifyRequest) (*holdfastpb.FollowVerifyResponse, error) {
 	now := f.Node.Following()
 	switch {
@@ -56,7 +58,7 @@ func (f *Follower) verify(ctx context.Context, _ *holdfastpb.FollowVerifyRequest
 	}
 	// The store must have all that earlier watches have brought. Otherwise a cut-over compares again.
 	watch := f.openWatch()
-	counts := watch != nil && f.awaitRevision(ctx, watch.After, source.CallTimeout)
+	coversWatch := watch != nil && f.awaitRevision(ctx, watch.After, source.CallTimeout)
 	a, err := f.compare(ctx, now)
 	if err != nil {
 		return nil, err
@@ -77,7 +79,7 @@ func (f *Follower) verify(ctx context.Context, _ *holdfastpb.FollowVerifyRequest
 	if err != nil {
 		return nil, err
 	}
-	if a.Equal && counts {
+	if a.Equal && coversWatch {
 		watch.Verified.Store(true)
 	}
 	a.Header = f.header()
