@@ -22,16 +22,16 @@ const (
 	avoidFor      = 30 * time.Second // for which a member that was left is tried last
 )
 
-// Connect connects to one of the members. With idle, it is one that does not lead if any such answers:
+// Connect connects to one of the source's members. With preferFollower, it is one that does not lead if any such answers:
 // hashes and copies stop or slow the writers of the member that makes them. Each call begins with the
 // endpoint after the one that the last call returned.
-func (s *Source) Connect(ctx context.Context, idle bool) (*Remote, error) {
-	return s.connectAny(ctx, s.order(), idle)
+func (s *Source) Connect(ctx context.Context, preferFollower bool) (*Remote, error) {
+	return s.connectAny(ctx, s.order(), preferFollower)
 }
 
 // ConnectToCluster is Connect, but refuses a member of another cluster.
-func (s *Source) ConnectToCluster(ctx context.Context, cluster ident.ClusterID, idle bool) (*Remote, error) {
-	r, err := s.Connect(ctx, idle)
+func (s *Source) ConnectToCluster(ctx context.Context, cluster ident.ClusterID, preferFollower bool) (*Remote, error) {
+	r, err := s.Connect(ctx, preferFollower)
 	if err != nil {
 		return nil, err
 	}
@@ -65,72 +65,73 @@ func (s *Source) order() (places []int) {
 	return append(places, last...)
 }
 
-// connectAny tries endpoints in order, and does not wait for one that is slow. After the last one it begins
-// again while any is silent: a login is lost if a member passes it to a leader that is frozen.
-func (s *Source) connectAny(ctx context.Context, places []int, idle bool) (*Remote, error) {
+// connectAny returns a connection to the first of the endpoints with these indexes that answers; with preferFollower, to the
+// leader only if no other does. It starts them in order, headStart apart, without waiting for a slow one. After the last it
+// begins again while any is silent: a login is lost if a member passes it to a frozen leader.
+func (s *Source) connectAny(ctx context.Context, indexes []int, preferFollower bool) (*Remote, error) {
 	type result struct {
 		at  int
 		r   *Remote
 		err error
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	results, begun, open := make(chan result), 0, 0
-	var best *Remote
+	results, begun, pending := make(chan result), 0, 0
+	var leader *Remote
 	defer func() {
 		cancel()
-		for ; open > 0; open-- {
+		for ; pending > 0; pending-- {
 			if late := <-results; late.err == nil {
 				late.r.Close()
 			}
 		}
 	}()
 	failures := make([]error, len(s.o.Endpoints))
-	most := len(places)
+	maxAttempts := len(indexes)
 	if len(s.o.Endpoints) > 1 {
-		most += int(CallTimeout/probeTimeout) - 1
+		maxAttempts += int(CallTimeout/probeTimeout) - 1
 	}
 	next := time.NewTimer(0)
 	defer next.Stop()
-	for open > 0 || begun < len(places) {
+	for pending > 0 || begun < len(indexes) {
 		select {
 		case <-next.C:
-			if best != nil && begun >= len(places) {
-				return s.chosen(best), nil
+			if leader != nil && begun >= len(indexes) {
+				return s.chosen(leader), nil
 			}
-			if begun == most {
+			if begun == maxAttempts {
 				continue
 			}
-			at := places[begun%len(places)]
-			begun, open = begun+1, open+1
+			at := indexes[begun%len(indexes)]
+			begun, pending = begun+1, pending+1
 			go func() {
 				r, err := s.ConnectTo(ctx, at)
 				results <- result{at, r, err}
 			}()
-			if next.Reset(headStart); begun >= len(places) {
+			if next.Reset(headStart); begun >= len(indexes) {
 				next.Reset(probeTimeout)
 			}
 		case got := <-results:
-			open--
+			pending--
 			switch {
 			case got.err != nil:
 				failures[got.at] = fmt.Errorf("%s: %w", s.o.Endpoints[got.at].String(), got.err)
-			case !idle || !got.r.Leads:
-				if best != nil {
-					best.Close()
+			case !preferFollower || !got.r.Leads:
+				if leader != nil {
+					leader.Close()
 				}
 				return s.chosen(got.r), nil
-			case best == nil:
-				best = got.r
+			case leader == nil:
+				leader = got.r
 			default:
 				got.r.Close()
 			}
-			if begun < len(places) {
+			if begun < len(indexes) {
 				next.Reset(0)
 			}
 		}
 	}
-	if best != nil {
-		return s.chosen(best), nil
+	if leader != nil {
+		return s.chosen(leader), nil
 	}
 	return nil, fmt.Errorf("no member of the source can be used: %w", errors.Join(failures...))
 }
@@ -164,7 +165,8 @@ func (r *Remote) CloseIfFrozen(elected func()) {
 	}()
 }
 
-// closeIfOtherAnswers closes the connection if another member answers before ctx ends.
+// closeIfOtherAnswers is called while r's member is silent, and ctx ends when it answers. If another member answers first, r is
+// closed, and its endpoint is tried last for a while. If none does, changing members would not help.
 func (r *Remote) closeIfOtherAnswers(ctx context.Context) {
 	s := r.source
 	for ; ctx.Err() == nil; throttle.Sleep(ctx, probeInterval) {

@@ -38,8 +38,10 @@ func NewDeleteChecker(r *Remote) *DeleteChecker {
 	return &DeleteChecker{member: r, exact: !omitsDeletes(r.Version)}
 }
 
-// Add takes revisions, and returns those that may be applied. If the revision before them is still readable, no delete
-// is missing. Otherwise it counts the member's keys, and holds revisions back until that of the count has arrived.
+// Add takes revisions from a watch, and returns those that may be applied. Old versions of etcd leave out the deletes of a
+// compacted revision. If the revision before these is still readable, none is missing, and the batch has Keys -1. Otherwise Add
+// counts the member's keys, holds revisions back until that of the count has arrived, and returns them with the count, for the
+// caller to check.
 func (s *DeleteChecker) Add(ctx context.Context, revisions []Revision) ([]Batch, error) {
 	if s.exact {
 		return []Batch{{revisions, -1}}, nil

@@ -67,7 +67,8 @@ func (r *Remote) KeepAlive(ctx context.Context, ids []ident.LeaseID) (ttls []int
 	return Renew(stream, ids)
 }
 
-// Renew is KeepAlive on a stream that is open. After an error the caller must end the stream.
+// Renew renews leases on an open keep-alive stream, and returns their TTLs in order: 0 for one that does not exist. It sends all
+// requests without waiting for answers. After an error the caller must end the stream.
 func Renew[ID ~int64](stream pb.Lease_LeaseKeepAliveClient, ids []ID) (ttls []int64, err error) {
 	var sending sync.WaitGroup
 	sending.Go(func() {

@@ -28,9 +28,9 @@ type Link struct {
 	remote     atomic.Pointer[Remote] // nil until one is needed
 }
 
-// NewLink returns a Link that connects when it is first used. idle is as for Source.Connect.
-func NewLink(s *Source, idle bool) *Link {
-	l := &Link{source: s, idle: idle}
+// NewLink returns a Link that connects when it is first used. With preferFollower it avoids the source's leader.
+func NewLink(s *Source, preferFollower bool) *Link {
+	l := &Link{source: s, idle: preferFollower}
 	l.open, l.Close = context.WithCancel(context.Background())
 	return l
 }

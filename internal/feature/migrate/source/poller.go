@@ -42,8 +42,8 @@ const leaseBatchSize = 1000
 // and granted anew between two polls, with the same id and another TTL.
 const RechecksPerPoll = 32
 
-// SyncLeases grants the leases that are new at the source, and ends those that are gone. It asks recheck known leases
-// for their TTL again.
+// SyncLeases gives the sink the leases that are new at the source, and ends those that are gone. It also asks for the TTLs of
+// recheck known leases, in turn, because a lease may have been revoked and granted anew with the same id.
 func (p *Poller) SyncLeases(ctx context.Context, r *Remote, recheck int) error {
 	known := p.Sink.Leases()
 	ids, err := r.Leases(ctx)
@@ -52,16 +52,16 @@ func (p *Poller) SyncLeases(ctx context.Context, r *Remote, recheck int) error {
 	}
 	slices.Sort(ids)
 	p.recheckOffset += recheck
-	var unknown []ident.LeaseID
+	var toAsk []ident.LeaseID
 	gone := maps.Clone(known)
 	for i, id := range ids {
 		delete(gone, id)
 		if ttl, ok := known[id]; !ok || ttl == p.UnknownTTL || (i+p.recheckOffset)%len(ids) < recheck {
-			unknown = append(unknown, id)
+			toAsk = append(toAsk, id)
 		}
 	}
 	var change command.SourceMetadata
-	for some := range slices.Chunk(unknown, leaseBatchSize) {
+	for some := range slices.Chunk(toAsk, leaseBatchSize) {
 		if len(change.Leases) > 0 {
 			if err := p.Sink.Change(ctx, change); err != nil {
 				return err

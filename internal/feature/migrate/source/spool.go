@@ -247,8 +247,8 @@ func (f *spoolFile) read() (Batch, error) {
 	return Batch{revisions, int64(binary.BigEndian.Uint64(record))}, nil
 }
 
-// Take waits for the oldest batch and removes it. While that has less than maxBytes and no count of keys, Take joins
-// it with the next ones that are there.
+// Take waits for the oldest batch and removes it. It joins it with the next ones that are there, up to about maxBytes. A batch
+// with a count of keys (Keys >= 0) ends the result, because the count holds only at its last revision.
 func (s *Spool) Take(ctx context.Context, maxBytes int64) (joined Batch, _ error) {
 	for size := int64(0); ; {
 		b, ok, err := s.TryTake()

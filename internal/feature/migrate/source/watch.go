@@ -94,7 +94,8 @@ type assembler struct {
 	bytes   int
 }
 
-// add takes the next message, and returns the revisions that it completes.
+// add takes the next watch response, and returns the revisions that it completes; fragments are held until their last one. It
+// fails if the watch was canceled, or if a revision is missing.
 func (a *assembler) add(r *pb.WatchResponse) ([]Revision, error) {
 	if r.Canceled {
 		if r.CompactRevision > 0 {
