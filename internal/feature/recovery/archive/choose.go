@@ -90,7 +90,8 @@ func (s *Summary) findOrigin(ctx context.Context, tl *Timeline, files []File) (e
 	return err
 }
 
-// markLocked records that the keys do not open tl, as the error locked says. It guesses the origin if that is still unknown.
+// markLocked records in s that the given encryption keys do not open tl; locked is the error that has shown it. If the
+// record of the origin could not be read either, the origin is guessed from what is not encrypted.
 func (s *Summary) markLocked(ctx context.Context, tl *Timeline, files []File, locked error) (err error) {
 	if s.Locked = tl.Unlock(ctx); !IsLocked(s.Locked) { // its message is shorter
 		s.Locked = locked
@@ -123,8 +124,9 @@ func BumpAbove(restored, highest ident.Revision) int64 {
 	return (int64(max(highest-restored, 0)+DefaultRevisionBump/2)/DefaultRevisionBump + 1) * DefaultRevisionBump
 }
 
-// descendsFrom reports whether a timeline has begun with the data of an earlier one, or of the timeline that this one came
-// from. Without a recorded parent it judges by the revision bump of a restore, or by the cluster id.
+// descendsFrom reports whether s began with the data of an earlier timeline, or with that of its parent. If no parent is
+// recorded, the revisions tell: a restore adds a multiple of DefaultRevisionBump to a revision that the earlier timeline had
+// (or nearly had). A timeline without any record of its origin also counts if it has the same cluster id.
 func (s *Summary) descendsFrom(earlier *Summary) bool {
 	if s.Parent != "" {
 		return s.Parent == earlier.Timeline.Folder || s.Parent == earlier.Parent
@@ -134,21 +136,22 @@ func (s *Summary) descendsFrom(earlier *Summary) bool {
 	return bumped || s.guessed && s.Cluster != 0 && s.Cluster == earlier.Cluster
 }
 
-// Related returns all timelines that have a common ancestor with all[one], in order and including that one.
+// Related returns, in order, all[one] and the timelines that are linked to it by descent, directly or through others.
+// all is ordered by the time at which they began.
 func Related(all []Summary, one int) (related []Summary) {
-	in := map[int]bool{one: true}
+	linked := map[int]bool{one: true}
 	for grown := true; grown; {
 		grown = false
 		for i := range all {
 			for j := range i {
-				if in[i] != in[j] && all[i].descendsFrom(&all[j]) {
-					in[i], in[j], grown = true, true, true
+				if linked[i] != linked[j] && all[i].descendsFrom(&all[j]) {
+					linked[i], linked[j], grown = true, true, true
 				}
 			}
 		}
 	}
 	for i, s := range all {
-		if in[i] {
+		if linked[i] {
 			related = append(related, s)
 		}
 	}
@@ -162,9 +165,10 @@ func (e *ChoiceError) Error() string {
 	return fmt.Sprintf("the archive has %d lines that match", len(e.Timelines))
 }
 
-// Choose returns the timeline that has a state, if that is beyond doubt. It is so if all timelines are related, and only one of them
-// was written at that time, or has that revision. own, if not empty, is the folder of the timeline that the asking cluster writes; only
-// this one and its predecessors count then. A locked timeline is an error if it may be the right one.
+// Choose returns the timeline from which to restore want. It does not guess: the error is a ChoiceError if the timelines are not
+// all linked by descent, or if several cover the wanted time or revision. own, if not empty, is the folder of the timeline that
+// the asking cluster writes; then only that one and its predecessors count. A timeline that may be the right one but cannot be
+// decrypted is an error.
 func Choose(all []Summary, own string, want RecoveryTarget) (Summary, error) {
 	if len(all) == 0 {
 		return Summary{}, ErrEmpty
@@ -175,8 +179,8 @@ func Choose(all []Summary, own string, want RecoveryTarget) (Summary, error) {
 		}
 		all = Related(all[:i+1], i)
 	}
-	left := candidates(all, want)
-	for _, s := range left {
+	matching := candidates(all, want)
+	for _, s := range matching {
 		if s.Locked != nil && len(all) > 1 {
 			return Summary{}, fmt.Errorf("%w; to read another line without that key, name its folder", s.Locked)
 		} else if s.Locked != nil {
@@ -186,19 +190,20 @@ func Choose(all []Summary, own string, want RecoveryTarget) (Summary, error) {
 	switch {
 	case len(all) > 1 && (len(Related(all, 0)) < len(all) || all[0].earliest().IsZero()):
 		return Summary{}, &ChoiceError{all}
-	case len(left) > 1:
-		return Summary{}, &ChoiceError{left}
+	case len(matching) > 1:
+		return Summary{}, &ChoiceError{matching}
 	}
-	return left[0], nil
+	return matching[0], nil
 }
 
-// candidates returns the timelines that may have a state. If there is none it returns the nearest, so that Find says where that
-// begins or ends.
+// candidates returns the timelines that may hold the wanted state: they began before it, and did not end before it. Unless a
+// revision is wanted, one that had ended when another of them began is left out. If none remains it returns the nearest, so that
+// the error of Find can say where that one begins or ends.
 func candidates(all []Summary, want RecoveryTarget) []Summary {
 	begun := slices.DeleteFunc(slices.Clone(all), func(s Summary) bool {
 		return want.Revision > 0 && want.Revision < s.Revision || !want.Time.IsZero() && want.Time.Before(s.Began)
 	})
-	left := slices.DeleteFunc(slices.Clone(begun), func(s Summary) bool {
+	matching := slices.DeleteFunc(slices.Clone(begun), func(s Summary) bool {
 		if want.Revision > 0 {
 			return s.Last < want.Revision
 		}
@@ -208,13 +213,14 @@ func candidates(all []Summary, want RecoveryTarget) []Summary {
 	switch {
 	case len(begun) == 0:
 		return all[:1]
-	case len(left) == 0:
+	case len(matching) == 0:
 		return begun[len(begun)-1:]
 	}
-	return left
+	return matching
 }
 
-// CheckAlone returns an error if a cluster other than that of the timeline own writes to the same location.
+// CheckAlone returns an error if another cluster writes to the same location as the one whose timeline is in the folder own.
+// A predecessor of own does not count, although it still looks alive just after a restore.
 func CheckAlone(all []Summary, own string, now time.Time) error {
 	i := slices.IndexFunc(all, func(s Summary) bool { return s.Timeline.Folder == own })
 	if i < 0 {

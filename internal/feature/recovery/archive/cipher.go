@@ -56,7 +56,8 @@ func (s *encryptedStore) List(ctx context.Context, folder, after string) ([]objs
 	return entries, err
 }
 
-// Read returns only authenticated bytes. An offset behind the last chunk is ErrDamaged, because a cut object looks the same.
+// Read decrypts up to length bytes of an object, from an offset in its plaintext on. It fetches the whole chunks that hold them,
+// and returns only authenticated bytes. An offset beyond the last chunk is ErrDamaged, because a truncated object looks the same.
 func (s *encryptedStore) Read(ctx context.Context, name string, offset int64, length int) ([]byte, error) {
 	if length <= 0 {
 		return nil, nil

@@ -55,8 +55,9 @@ func (point *RestorePoint) describe() string {
 	return fmt.Sprintf("revision %d at %s", point.Position.Revision, timetext.Format(point.Time))
 }
 
-// Find returns the plan to restore a state of this timeline. It avoids a damaged file if other files give the same state.
-// Otherwise it fails, and does not pick another state. The caller must report the plan's Warning, or refuse the plan.
+// Find returns the plan to restore a state of this timeline. If a file turns out to be damaged or gone, it searches again
+// without it, because overlapping files may give the same state. It never falls back to another state.
+// The caller must report the plan's Warning, or refuse the plan.
 func (tl *Timeline) Find(ctx context.Context, want RecoveryTarget) (Plan, error) {
 	progress, err := tl.LastProgress(ctx) // read first, so that every file that it names is in the list below
 	if err != nil {
@@ -132,7 +133,9 @@ func (s *search) run(ctx context.Context) error {
 	}
 }
 
-// relativeToLast returns the first of a file's remaining restore points, corrected for the files that were read before it.
+// relativeToLast returns points[0], the next restore point of a file, adjusted to those of earlier files: its log index does not
+// go back. If it does not show leases, users and roles as of its own position, UncertainSince becomes the index at which they
+// were last known.
 func (s *search) relativeToLast(points []RestorePoint) RestorePoint {
 	point := points[0]
 	// Where two writers overlap, the index may fall. Such a restore point has differences from a state that may have been skipped.
@@ -146,16 +149,16 @@ func (s *search) relativeToLast(points []RestorePoint) RestorePoint {
 	return point
 }
 
-// findBaseBackup finds the newest base backup that is not later than the wanted state.
+// findBaseBackup starts the search at the newest base backup that is not later than the wanted state.
 func (s *search) findBaseBackup(ctx context.Context) error {
 	bases, want := BaseBackups(s.files), s.want
 	if len(bases) == 0 {
 		return fmt.Errorf("%w: it has no usable base", ErrEmpty)
 	}
-	first := ""
+	oldestSeen := ""
 	for _, f := range bases {
 		if want.Revision > 0 && (want.Revision < f.End.Revision || want.Index > 0 && want.Index < f.End.Index) {
-			first = fmt.Sprintf("revision %d", f.End.Revision)
+			oldestSeen = fmt.Sprintf("revision %d", f.End.Revision)
 			continue
 		}
 		r, err := s.timeline.Open(ctx, &f)
@@ -164,14 +167,14 @@ func (s *search) findBaseBackup(ctx context.Context) error {
 		}
 		point := r.RestorePoints[0]
 		if !want.Time.IsZero() && point.Time.After(want.Time) {
-			first = point.describe()
+			oldestSeen = point.describe()
 			continue
 		}
 		s.opened, s.header, s.last, s.exact, s.exactIndex = []File{f}, r.Header, point, point, point.Position.Index
 		s.plan = s.planTo(point, point.Position.Revision)
 		return nil
 	}
-	return fmt.Errorf("%w: it begins with %s", ErrOutOfRange, first)
+	return fmt.Errorf("%w: it begins with %s", ErrOutOfRange, oldestSeen)
 }
 
 // reached reports whether a restore point is at or after the wanted revision.
@@ -188,8 +191,9 @@ func (s *search) planTo(point RestorePoint, revision ident.Revision) Plan {
 	return Plan{Timeline: *s.timeline, Files: slices.Clip(s.opened), Target: t, Time: point.Time, MachineVersion: s.header.MachineVersion}
 }
 
-// step advances s.plan to the next restore point, or to the wanted state before it. done says that later restore points cannot hold
-// it.
+// step examines the next restore point. If the wanted state lies at or before it, step sets s.plan to that state, or says
+// why it cannot be restored, and done is true. Otherwise the search moves on to the point, and s.plan too if the point can be
+// restored exactly, which includes its leases, users and roles.
 func (s *search) step(ctx context.Context, point RestorePoint) (done bool, err error) {
 	if err := checkTermOrder(s.last, point); err != nil {
 		return true, err
@@ -217,7 +221,8 @@ func (s *search) step(ctx context.Context, point RestorePoint) (done bool, err e
 	return false, nil
 }
 
-// resolveEnd handles the case that no file continues the last restore point: the timeline ends there, or has a gap.
+// resolveEnd ends a search that has run out of files before it reached the wanted state: the timeline ends there, or has a gap.
+// It returns nil if s.plan answers the request all the same, as it does if the latest state is wanted and nothing is missing.
 func (s *search) resolveEnd(ctx context.Context) error {
 	last, end := s.last, maxPosition(EndOf(s.all), s.progress.End)
 	atEnd, byTime := !last.Position.Before(end), !s.want.Time.IsZero()
@@ -238,7 +243,8 @@ func (s *search) resolveEnd(ctx context.Context) error {
 	return s.explainGap(ctx, end)
 }
 
-// explainGap returns the error for a wanted state in the gap after s.last. end is where the timeline once reached.
+// explainGap returns the error for a wanted state that lies in the gap after s.last, naming the nearest states that can be
+// restored. end is where the timeline once reached. The result is nil if only keys are wanted and the gap has no revision.
 func (s *search) explainGap(ctx context.Context, end Position) error {
 	bases := sortedByEnd(ofLevel(s.files, BaseBackup))
 	next := slices.IndexFunc(bases, func(f File) bool { return s.last.Position.Before(f.End) })

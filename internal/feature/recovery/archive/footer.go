@@ -89,8 +89,8 @@ func (w *indexWriter) encode() []byte {
 // errIndex means that an index or a filter is not what was written.
 var errIndex = fmt.Errorf("%w: its index does not match its checksum", ErrDamaged)
 
-// findBlocks looks up in an encoded index which bytes of the file hold the keys in [first, end). A nil end is no
-// bound. length is 0 if no block can hold them.
+// findBlocks looks up in a file's encoded block index which bytes of the file may hold the keys in [first, end). A nil end is no
+// bound. length is 0 if no block can hold them. An entry has the block's length and its least possible key, prefix-compressed.
 func findBlocks(index, first, end []byte) (offset uint64, length int64, err error) {
 	body, _ := codec.Unseal(index) // without a body, the first read fails
 	in := codec.NewReader(body)
@@ -142,7 +142,8 @@ func (w *filterWriter) add(key []byte) {
 	w.hashes = append(w.hashes, xxhash.Sum64(key))
 }
 
-// encode returns the number of blocks | blocks. There are none if any key may be in the file.
+// encode returns the Bloom filter: a 32-bit count of blocks, then the blocks, each ending in its checksum. All bits of one
+// key are in one block. A file without a filter (w is nil, or has got too many keys) has the count 0.
 func (w *filterWriter) encode() []byte {
 	if w == nil || w.full {
 		return make([]byte, 4)
@@ -163,9 +164,10 @@ func (w *filterWriter) encode() []byte {
 	return b
 }
 
-// filterBlockOf returns the filter block of a key with this hash, and probe one of its bits there.
+// filterBlockOf returns which of a filter's blocks has the bits of the key with this hash.
 func filterBlockOf(hash, blocks uint64) uint64 { return (hash >> 32) * blocks >> 32 }
 
+// probe returns the place of a key's i-th bit in its block: ten bits of the remixed hash, scaled to filterBlockBits.
 func probe(hash uint64, i int) uint64 {
 	return (hash * 0x9e3779b97f4a7c15 >> (10*i + 4) & 1023) * filterBlockBits >> 10
 }

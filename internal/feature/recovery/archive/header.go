@@ -104,7 +104,9 @@ func encodeHeader(h *Header, pointBytes int) []byte {
 	return codec.Seal(binary.BigEndian.AppendUint32(b, uint32(pointBytes)))
 }
 
-// decodeHeader reads what encodeHeader writes. It checks the version first, because a later format may differ in the rest.
+// decodeHeader decodes the header of a file, and returns it with the length of the restore points that follow it. It checks
+// the version before the checksum, because a later format may differ in the rest. A version field that was itself damaged is
+// recognized by the checksum, which then fits a known version.
 func decodeHeader(b []byte) (h Header, pointBytes int, err error) {
 	in := codec.NewReader(b)
 	fileMagic, format := string(in.Bytes(uint64(len(magic)))), in.Uint32()

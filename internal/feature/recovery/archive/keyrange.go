@@ -113,7 +113,8 @@ type FileRevisions struct {
 	BaseOnly bool
 }
 
-// RevisionSources returns files that together have every version that a timeline has, oldest first.
+// RevisionSources returns which file to read for which revisions, oldest first, to see every version of a key that the
+// timeline still has. Segments are used where they exist; a gap between them is covered by the next base backup.
 func RevisionSources(files []File) (sources []FileRevisions) {
 	bases, segments := sortedByEnd(ofLevel(files, BaseBackup)), segmentsOf(files)
 	for at := (Position{}); ; {
@@ -135,8 +136,8 @@ func RevisionSources(files []File) (sources []FileRevisions) {
 	}
 }
 
-// FilesTo returns the files that lead to a position or further: a base backup with its revision or an earlier one, and the changes since. For
-// the keys alone the index may be 0.
+// FilesTo returns the files needed to restore a position: the newest base backup, not after its revision, from which
+// segments lead there without a gap, and those segments. to.Index may be 0 if leases, users and roles do not matter.
 func FilesTo(files []File, to Position) ([]File, error) {
 	bases := BaseBackups(files)
 	if len(bases) == 0 {

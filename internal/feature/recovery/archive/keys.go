@@ -97,24 +97,26 @@ type keyObject struct {
 	problem   error // a FileError for which IsUnusable holds
 }
 
-// listKeyObjects returns the key objects in the folder of a timeline, in order.
+// listKeyObjects lists the objects that hold the timeline's wrapped data keys, ordered by name, without reading them.
+// A name is timeline-number-id-generation-suffix, where number and id are those of the data key.
 func (tl *Timeline) listKeyObjects(ctx context.Context) (objects []keyObject, err error) {
 	entries, err := tl.ObjectStore.List(ctx, tl.join(keysFolder), "")
 	if err != nil {
 		return nil, fmt.Errorf("list the archive: %w", err)
 	}
 	for _, e := range entries {
-		if m := keyName.FindStringSubmatch(e.Name); m != nil {
-			n := parseHex([]string{m[2], m[4]})
-			o := keyObject{keyRef: keyRef{timeline: m[1], number: n[0]}, generation: n[1], path: tl.join(keysFolder + "/" + e.Name), size: e.Size}
-			_ = o.id.UnmarshalText([]byte(m[3])) // the pattern has matched
+		if match := keyName.FindStringSubmatch(e.Name); match != nil {
+			numbers := parseHex([]string{match[2], match[4]})
+			o := keyObject{keyRef: keyRef{timeline: match[1], number: numbers[0]}, generation: numbers[1], path: tl.join(keysFolder + "/" + e.Name), size: e.Size}
+			_ = o.id.UnmarshalText([]byte(match[3])) // the pattern has matched
 			objects = append(objects, o)
 		}
 	}
 	return objects, nil
 }
 
-// detectEncryption makes the timeline an encrypted one if it has key objects.
+// detectEncryption sets tl up to decrypt and encrypt its files if its folder has wrapped data keys. The ciphers depend on
+// the name that the folder had at first, which is part of the names of those key objects.
 func (tl *Timeline) detectEncryption(ctx context.Context) error {
 	objects, err := tl.listKeyObjects(ctx)
 	if len(objects) == 0 {
@@ -143,8 +145,8 @@ func (tl *Timeline) Encrypt(ctx context.Context) error {
 // Encrypted reports whether the timeline is encrypted.
 func (tl *Timeline) Encrypted() bool { return tl.encrypted != nil }
 
-// Unlock returns an error if the timeline is encrypted and its keys do not open the data key for new files. With keys, a damaged data key is no
-// error, because a writer makes a new one.
+// Unlock returns an error if the timeline is encrypted and tl.Keys cannot unwrap its newest data key. If master keys
+// were given, a damaged data key is no error, because a writer then makes a new one.
 func (tl *Timeline) Unlock(ctx context.Context) error {
 	if !tl.Encrypted() {
 		return nil
@@ -219,7 +221,9 @@ func (s *encryptedStore) newestKey() (ref keyRef) {
 // maxListings is how often the objects of a data key are listed while the leader replaces them.
 const maxListings = 5
 
-// read returns the objects of a data key, the newest last. An error means that the object store has failed.
+// read reads the objects that hold the wrapped copies of a data key, the newest last. A damaged one is returned with its problem
+// set. If one has vanished since it was listed, a key rotation has replaced it, and read lists again. An error is a failure of
+// the object store.
 func (s *encryptedStore) read(ctx context.Context, id crypt.KeyID) (objects []keyObject, err error) {
 	for listings, replaced := 0, true; replaced && listings < maxListings; listings++ {
 		listed, err := s.refresh(ctx)
@@ -257,7 +261,8 @@ func (s *encryptedStore) readWrappings(ctx context.Context, o *keyObject) ([]cry
 	return wrappings, nil
 }
 
-// wrappingsOf returns the wrappings of all intact objects, the newest first and each once.
+// wrappingsOf returns the wrappings (a data key, encrypted by one master key) in all intact objects, the newest first and each
+// once.
 func wrappingsOf(objects []keyObject) (all []crypt.Wrapping) {
 	for _, o := range slices.Backward(objects) {
 		for _, w := range o.wrappings {
@@ -269,7 +274,8 @@ func wrappingsOf(objects []keyObject) (all []crypt.Wrapping) {
 	return all
 }
 
-// dataKey returns the data key with an id. The error is ErrDamaged only if no master key could open it.
+// dataKey returns the data key with an id: from memory, or else by unwrapping it with a master key. The error is ErrDamaged
+// only if the stored key is lost or damaged, never because the right master key is missing.
 func (s *encryptedStore) dataKey(ctx context.Context, id crypt.KeyID) (*crypt.DataKey, error) {
 	keys := s.plain.Keys
 	for ref, held := range keys.held(s.firstFolder) {

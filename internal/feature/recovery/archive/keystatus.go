@@ -78,8 +78,8 @@ func (tl *Timeline) readKeyObjects(ctx context.Context) (keys [][]keyObject, err
 	return keys, nil
 }
 
-// verifyKeyObjects returns a FileError for each damaged key object. The error says that a data key does not open with the timeline's keys, or that
-// the object store has failed.
+// verifyKeyObjects tries to unwrap each stored copy of the timeline's data keys, and returns a FileError for each damaged one.
+// err means that the given master keys open no copy of some data key, or that the object store has failed.
 func (tl *Timeline) verifyKeyObjects(ctx context.Context) (problems []error, err error) {
 	dataKeys, err := tl.readKeyObjects(ctx)
 	for _, o := range slices.Concat(dataKeys...) {

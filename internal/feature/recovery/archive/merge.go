@@ -27,8 +27,9 @@ func (f *readerHeap) Pop() any {
 	return last
 }
 
-// eachMergedRow reads several files as one, and calls visit for all their rows in order, each once. The readers must be
-// unread. The rows count only if there is no error in the end.
+// eachMergedRow merges the sorted rows of several files, and calls visit for each in order; a row that several files have is
+// visited once. The readers must be unread. Damage may show only at the end of a file, so after an error the caller must discard
+// what it was given.
 func eachMergedRow(readers []*Reader, visit func(*Row) error) error {
 	var open readerHeap
 	for _, r := range readers {
@@ -106,7 +107,8 @@ func (c *candidate) offer(r *Row, until uint64) {
 	}
 }
 
-// add takes the next row. Versions of keys are selected by revision, all other records by log index.
+// add takes the next of the merged rows; at a new key it first emits the previous one. The first byte of a key is its family:
+// versions of keys, leases, or users and roles. Versions are selected by the target's revision, the others by its log index.
 func (s *stateReader) add(r *Row) error {
 	if !bytes.Equal(r.Key, s.key) {
 		if err := s.endKey(); err != nil {
@@ -127,15 +129,17 @@ func (s *stateReader) add(r *Row) error {
 	return nil
 }
 
-// endKey visits the record that the current key has at the target, if it has one.
+// endKey is called after the last row of a key, and visits the record that the key has at the target, if any. A key of one byte
+// is a marker instead: at its index a file has listed all records of that kind (leases, or users and roles), so older rows are
+// void.
 func (s *stateReader) endKey() error {
 	s.current.row.Key, s.earlier.row.Key = s.key, s.key
 	switch {
-	case len(s.key) == 1: // a row with only the family's byte says that the whole family was listed
+	case len(s.key) == 1:
 		s.current.listedAt, s.earlier.listedAt = s.current.row.At, s.earlier.row.At
 	case s.current.exists():
 		return s.visit(&s.current.row)
-	case s.earlier.exists() && s.key[0] == store.FamilyLease: // see ResolvedTarget.LeasesSince
+	case s.earlier.exists() && s.key[0] == store.FamilyLease: // the lease has ended just now, and the target may still have its keys
 		return s.visit(&s.earlier.row)
 	}
 	return nil

@@ -14,8 +14,9 @@ import (
 // ErrMixed means that the files of a timeline record different histories.
 var ErrMixed = errors.New("two clusters with different histories have written into this line")
 
-// CheckOneHistory returns ErrMixed if files of different writers disagree about the changes between two positions. It reads only
-// files that overlap, which are few. It ignores unusable ones.
+// CheckOneHistory returns ErrMixed if files of different writers disagree about the changes between two positions, as when a copy
+// of a cluster has written into its timeline. It compares a hash of each revision, and the Raft terms. It reads only files that
+// overlap, which are few, and ignores unusable ones.
 func (tl *Timeline) CheckOneHistory(ctx context.Context, files []File, after, until Position) error {
 	type revisionHash struct {
 		sum  uint64
@@ -24,25 +25,25 @@ func (tl *Timeline) CheckOneHistory(ctx context.Context, files []File, after, un
 	revisions := map[ident.Revision]revisionHash{}
 	var points []RestorePoint
 	for _, f := range overlapping(files, after, until) {
-		sums, some, err := tl.revisionSums(ctx, &f)
+		sums, filePoints, err := tl.revisionSums(ctx, &f)
 		if IsUnusable(err) {
 			continue
 		} else if err != nil {
 			return err
 		}
-		first := until.Revision + 1 // the first revision that another file has with other changes
+		firstConflict := until.Revision + 1 // the first revision that another file has with other changes
 		for revision, sum := range sums {
-			if other, there := revisions[revision]; !there {
+			if other, seen := revisions[revision]; !seen {
 				revisions[revision] = revisionHash{sum, f}
 			} else if other.sum != sum {
-				first = min(first, revision)
+				firstConflict = min(firstConflict, revision)
 			}
 		}
-		if other := revisions[first].file; first <= until.Revision {
+		if other := revisions[firstConflict].file; firstConflict <= until.Revision {
 			return fmt.Errorf("%w: the files whose names end with -%s… and -%s… have different changes at revision %d; move those of one writer away",
-				ErrMixed, other.writer(), f.writer(), first)
+				ErrMixed, other.writer(), f.writer(), firstConflict)
 		}
-		points = append(points, some...)
+		points = append(points, filePoints...)
 	}
 	return checkOneLog(points, until)
 }
@@ -78,7 +79,8 @@ func overlapping(files []File, after, until Position) (found []File) {
 	return found
 }
 
-// revisionSums returns a hash of each revision that a file has completely, and the file's restore points.
+// revisionSums returns, for each revision of which the file has all changes, a hash of those changes. It also returns the file's
+// restore points.
 func (tl *Timeline) revisionSums(ctx context.Context, f *File) (map[ident.Revision]uint64, []RestorePoint, error) {
 	r, err := tl.Open(ctx, f)
 	if err != nil {

@@ -38,14 +38,15 @@ var (
 	timelineName = regexp.MustCompile(`^[0-9a-f]{16}$`)
 )
 
-// parseFile reads a name in the folder of a level. Names that somebody else has given are no files.
+// parseFile parses a name as File.Name makes it, without the folder: revision and index of the start, the same of the end, and
+// the unique suffix. ok is false for any other name. Exactly the base backups start at the zero Position.
 func parseFile(level Level, name string, size int64) (f File, ok bool) {
-	m := fileName.FindStringSubmatch(name)
-	if m == nil {
+	match := fileName.FindStringSubmatch(name)
+	if match == nil {
 		return f, false
 	}
-	n := parseHex(m[1:5])
-	f = File{level, Position{ident.Revision(n[0]), ident.Index(n[1])}, Position{ident.Revision(n[2]), ident.Index(n[3])}, m[5], size}
+	numbers := parseHex(match[1:5])
+	f = File{level, Position{ident.Revision(numbers[0]), ident.Index(numbers[1])}, Position{ident.Revision(numbers[2]), ident.Index(numbers[3])}, match[5], size}
 	return f, f.Start.Before(f.End) && (level == BaseBackup) == (f.Start == Position{})
 }
 
@@ -71,8 +72,9 @@ func sortedByEnd(files []File) []File {
 	return slices.SortedStableFunc(slices.Values(files), func(a, b File) int { return a.End.Compare(b.End) })
 }
 
-// nextFile returns a file that continues a position, from the highest level that has one. Within a level it prefers the lowest
-// index: the other files were written later, by a member that did not know the times within them.
+// nextFile returns the segment with which to read on from a position: one that starts at or before it and ends after it. It
+// prefers the highest level, whose merged files reach furthest. Within a level it prefers the file that ends at the lowest log
+// index. A file that overlaps it was written afterwards, as by the next leader, and so has less exact times for the same changes.
 func nextFile(files []File, from Position) (best File, found bool) {
 	for _, f := range files {
 		if f.Level == BaseBackup || from.Before(f.Start) || !from.Before(f.End) {

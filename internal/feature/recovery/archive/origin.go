@@ -78,7 +78,8 @@ func (tl *Timeline) Cluster(ctx context.Context) (ident.ClusterID, error) {
 	return o.Cluster, err
 }
 
-// guessOrigin finds out what the files of a timeline say about its origin. The first releases have written no record of it.
+// guessOrigin stands in for a missing or unreadable origin record; the first releases wrote none. It takes the cluster id from
+// the text file "about", the first revision from the oldest of files, and the time from the oldest one that can be read.
 func (tl *Timeline) guessOrigin(ctx context.Context, files []File) (o Origin, err error) {
 	text, err := tl.ObjectStore.Read(ctx, tl.join("about"), 0, 1<<10)
 	if err != nil && !errors.Is(err, objstore.ErrNotFound) {

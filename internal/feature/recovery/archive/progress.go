@@ -58,16 +58,17 @@ func (tl *Timeline) RemoveProgress(ctx context.Context, p Progress) error {
 	return tl.Objects().Remove(ctx, tl.progressPath(p))
 }
 
-// ListProgress returns the progress records of a timeline, the last one last.
+// ListProgress returns the records of how far the timeline was written, the furthest last. It reads only their names, which are
+// revision-index-time-writer.
 func (tl *Timeline) ListProgress(ctx context.Context) (all []Progress, err error) {
 	entries, err := tl.Objects().List(ctx, tl.join(progressFolder), "")
 	if err != nil {
 		return nil, fmt.Errorf("list the archive: %w", err)
 	}
 	for _, e := range entries {
-		if m := progressName.FindStringSubmatch(e.Name); m != nil {
-			n := parseHex(m[1:4])
-			all = append(all, Progress{Position{ident.Revision(n[0]), ident.Index(n[1])}, time.Unix(0, int64(n[2])).UTC(), m[4]})
+		if match := progressName.FindStringSubmatch(e.Name); match != nil {
+			numbers := parseHex(match[1:4])
+			all = append(all, Progress{Position{ident.Revision(numbers[0]), ident.Index(numbers[1])}, time.Unix(0, int64(numbers[2])).UTC(), match[4]})
 		}
 	}
 	return all, nil
@@ -105,14 +106,14 @@ func (tl *Timeline) readRanges(ctx context.Context, p Progress) (ranges []Range,
 	return ranges, err
 }
 
-// Union returns ranges in order, with those that overlap joined, and without what lies before a position.
+// Union sorts ranges, joins those that overlap, and cuts off what lies before from.
 func Union(ranges []Range, from Position) (joined []Range) {
 	for _, s := range slices.SortedFunc(slices.Values(ranges), func(a, b Range) int { return a.First.Compare(b.First) }) {
 		if s.First.Before(from) {
 			s.First = from
 		}
 		switch n := len(joined); {
-		case s.Last.Before(s.First):
+		case s.Last.Before(s.First): // it lies wholly before from
 		case n == 0 || joined[n-1].Last.Before(s.First):
 			joined = append(joined, s)
 		case joined[n-1].Last.Before(s.Last):

@@ -100,7 +100,8 @@ func (r *Reader) Err() error {
 	return &FileError{r.file, r.name, r.err}
 }
 
-// decodeRow reads the next row of the block, as Writer.Add has encoded it, and checks that the rows are in order.
+// decodeRow decodes the next row of the block into r.row, and checks that the rows are in order. Key and time are stored as
+// differences from the row before. The length of the record is stored plus one, so that 0 can mark a deletion.
 func (r *Reader) decodeRow() error {
 	in, previous := &r.block, r.row
 	shared, suffix := in.Uvarint(), in.Span()
@@ -124,7 +125,8 @@ func (r *Reader) decodeRow() error {
 	return nil
 }
 
-// decodeAuthor reads the number of a row's author, which is 0 for none. The block's first row with an author has it in full.
+// decodeAuthor reads who made the change of a row, or returns nil if that is unknown. Authors are numbered within a block from 1,
+// and 0 is none. A number that is used for the first time is followed by the author in full.
 func (r *Reader) decodeAuthor() *Author {
 	in := &r.block
 	number := in.Uvarint()
@@ -223,10 +225,11 @@ func (r *Reader) checkFooterV1() error {
 	return err
 }
 
-// checkFooter reads and checks the index, the filter and the footer.
+// checkFooter reads what follows the last block: the block index, the Bloom filter and the footer. It verifies their checksums,
+// and that the footer has the row count and the offsets that this reader has seen.
 func (r *Reader) checkFooter() error {
 	want := footer{rows: r.rows, index: r.offset}
-	b, err := r.readCounted(1, 4)
+	b, err := r.readCounted(1, 4) // the index: a count of bytes, those bytes, and a checksum
 	if err != nil {
 		return err
 	}

@@ -41,24 +41,25 @@ func (tl *Timeline) WriteRestoreTest(ctx context.Context, t RestoreTest) error {
 	return nil
 }
 
-// LastRestoreTest returns the result of the last restore test. ok is false if there was none. For a damaged result IsUnusable holds.
+// LastRestoreTest returns the result of the last restore test. Its object is named time-revision-duration, and holds the text of
+// the failure, if any. ok is false if there was no test. For a damaged result IsUnusable holds.
 func (tl *Timeline) LastRestoreTest(ctx context.Context) (t RestoreTest, ok bool, err error) {
 	entries, err := tl.Objects().List(ctx, tl.join(restoreTestFolder), "")
 	if err != nil {
 		return t, false, err
 	}
 	for _, e := range slices.Backward(entries) {
-		m := restoreTestName.FindStringSubmatch(e.Name)
-		if m == nil {
+		match := restoreTestName.FindStringSubmatch(e.Name)
+		if match == nil {
 			continue
 		}
-		n := parseHex(m[1:4])
+		numbers := parseHex(match[1:4])
 		path := tl.join(restoreTestFolder) + "/" + e.Name
 		text, err := tl.Objects().Read(ctx, path, 0, maxFailure)
 		if err != nil {
 			return t, false, &FileError{Path: path, Err: err}
 		}
-		return RestoreTest{time.Unix(0, int64(n[0])), ident.Revision(n[1]), time.Duration(n[2]), string(text)}, true, nil
+		return RestoreTest{time.Unix(0, int64(numbers[0])), ident.Revision(numbers[1]), time.Duration(numbers[2]), string(text)}, true, nil
 	}
 	return t, false, nil
 }

@@ -30,7 +30,8 @@ func (s *encryptedStore) addKey(ctx context.Context) (*crypt.DataKey, error) {
 	return key, nil
 }
 
-// writeKeyObjects writes the copies of a data key's wrappings, with later names than those of old, and reads them back.
+// writeKeyObjects stores a wrapped data key in keyCopies objects, and reads each back. They get a higher generation than the
+// objects in old, so that their names sort after those that they replace.
 func (s *encryptedStore) writeKeyObjects(ctx context.Context, ref keyRef, old []keyObject, wrappings []crypt.Wrapping) error {
 	generation := uint64(1)
 	for _, o := range old {
@@ -55,11 +56,11 @@ func (s *encryptedStore) writeKeyObjects(ctx context.Context, ref keyRef, old []
 	return nil
 }
 
-// Rewrap wraps the timeline's data keys with the master keys that are listed now, and replaces damaged and missing key objects. No
-// other file changes. It reports whether it has written anything.
+// Rewrap follows a rotation of master keys: it wraps the timeline's data keys with the master keys that are configured now, and
+// replaces damaged and missing key objects. No other file changes. It reports whether it has written anything.
 //
-// Only the owner of a timeline removes the wrappings of keys that are not listed (C9). The timeline then gets a new data key, because
-// whoever has such a master key may also have a copy of the old object.
+// Only if owner is set does a master key that is no longer configured lose its access; others cannot know whether it is still in
+// use (C9). The timeline then gets a new data key, because whoever has such a master key may also have a copy of the old object.
 func (tl *Timeline) Rewrap(ctx context.Context, owner bool) (changed bool, err error) {
 	s := tl.encrypted
 	if s == nil {
@@ -102,7 +103,9 @@ type rewrapping struct {
 	replaced      []keyObject // these can be removed
 }
 
-// rewrapKey writes new objects for a data key, unless its newest ones are complete and have the wanted wrappings.
+// rewrapKey stores a data key anew, unless its newest keyCopies objects are intact and wrapped by exactly the wanted master keys.
+// It removes nothing: the result lists the superseded objects, once the wanted wrappings have been shown to open.
+// owner allows it to drop master keys that are no longer configured.
 func (s *encryptedStore) rewrapKey(ctx context.Context, ref keyRef, owner bool) (r rewrapping, err error) {
 	key, err := s.dataKey(ctx, ref.id)
 	if isDamage(err) {
@@ -122,14 +125,14 @@ func (s *encryptedStore) rewrapKey(ctx context.Context, ref keyRef, owner bool) 
 	masters := crypt.Masters(want)
 	r.masterRemoved = slices.ContainsFunc(stored, func(w crypt.Wrapping) bool { return !slices.Contains(masters, w.Master) })
 	outdated := func(o keyObject) bool { return !slices.Equal(crypt.Masters(o.wrappings), masters) }
-	older := len(objects) - keyCopies
-	if older < 0 || slices.ContainsFunc(objects[older:], outdated) {
+	superseded := len(objects) - keyCopies
+	if superseded < 0 || slices.ContainsFunc(objects[superseded:], outdated) {
 		if err := s.writeKeyObjects(ctx, ref, objects, want); err != nil {
 			return r, err
 		}
-		older, r.written = len(objects), true
+		superseded, r.written = len(objects), true
 	}
-	if r.replaced = objects[:older]; older > 0 {
+	if r.replaced = objects[:superseded]; superseded > 0 {
 		if _, err := s.plain.Keys.Keyring().Unwrap(ctx, want); err != nil {
 			return r, fmt.Errorf("check the wrappings of the data key %v: %w", ref.id, err)
 		}
@@ -137,7 +140,8 @@ func (s *encryptedStore) rewrapKey(ctx context.Context, ref keyRef, owner bool) 
 	return r, nil
 }
 
-// wantedWrappings returns the wrappings that a data key should have instead of the stored ones.
+// wantedWrappings returns a data key wrapped by the master keys that are configured now. Unless the caller is the timeline's
+// owner, the stored wrappings by other master keys stay, because the owner may need them. It also remembers the result in memory.
 func (s *encryptedStore) wantedWrappings(ctx context.Context, ref keyRef, key *crypt.DataKey, stored []crypt.Wrapping, owner bool) ([]crypt.Wrapping, error) {
 	keys := s.plain.Keys
 	want, _, err := keys.Keyring().Rewrap(ctx, key, stored)

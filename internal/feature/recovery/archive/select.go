@@ -19,12 +19,15 @@ func BaseBackups(files []File) []File {
 	return bases
 }
 
-// Mergeable returns the consecutive files of a level that should be merged now, or nil. fanIn is FanIn, except in tests.
+// Mergeable returns the oldest run of consecutive files of a level that is ready to be merged into one of the next: fanIn files,
+// or fewer that reach maxMerge bytes. It returns nil if there is none. fanIn is FanIn, except in tests.
 func Mergeable(files []File, level Level, fanIn int) []File {
 	// The level is merged up to the end of the higher ones.
 	end := EndOf(slices.DeleteFunc(segmentsOf(files), func(f File) bool { return f.Level <= level }))
 	if bases := BaseBackups(files); len(bases) > 0 {
-		end = maxPosition(end, bases[len(bases)-1].End) // a file that begins earlier would replace those that know the times
+		// Start at the oldest base backup at the earliest. A segment from before it may overlap others with exact
+		// times, and once merged would be read in their place.
+		end = maxPosition(end, bases[len(bases)-1].End)
 	}
 	candidates := ofLevel(files, level)
 	// A group that a gap cuts off stays as it is. What lies after the gap can be merged.
@@ -52,13 +55,13 @@ func firstStartAfter(files []File, at Position) (begin Position, found bool) {
 	return begin, found
 }
 
-// Replaced returns the segments that a merged one of the next level holds as well. What the newest merged segments have
-// replaced stays for a quarter of an hour or longer, for restores that began before the merge.
+// Replaced returns the segments that can be removed because a merged file of the next level covers them. The newest merged files
+// do not count yet: their sources stay for a quarter of an hour or longer, for restores that began before the merge.
 func Replaced(files []File, fanIn int) (replaced []File) {
-	recent := [...]int{MergedSegment: fanIn / 4, HourlySegment: 2}
+	tooNew := [...]int{MergedSegment: fanIn / 4, HourlySegment: 2}
 	for level := MergedSegment; level <= HourlySegment; level++ {
 		merged := sortedByEnd(ofLevel(files, level))
-		merged = merged[:max(len(merged)-recent[level], 0)]
+		merged = merged[:max(len(merged)-tooNew[level], 0)]
 		for _, f := range ofLevel(files, level-1) {
 			if slices.ContainsFunc(merged, func(m File) bool { return !f.Start.Before(m.Start) && !m.End.Before(f.End) }) {
 				replaced = append(replaced, f)

@@ -21,8 +21,9 @@ import (
 // precision is how much older than the wanted time a restore point may be to count as the state of that time.
 const precision = 1500 * time.Millisecond
 
-// Locate returns the timeline among all that has a state, and the plan to restore that. own is as for Choose. The Summary is
-// set whenever a timeline was chosen.
+// Locate chooses the timeline that has the wanted state, and returns it with the plan to restore that state. own is the folder of
+// the asking cluster's timeline, or "". A time after the end of a timeline is a gap, and not just a warning, if the cluster's
+// next timeline begins at a higher revision. The Summary is set whenever a timeline was chosen.
 func Locate(ctx context.Context, all []Summary, own string, want RecoveryTarget) (Summary, Plan, error) {
 	s, err := Choose(all, own, want)
 	if err != nil {
@@ -46,8 +47,9 @@ func (s *search) observed(point RestorePoint) bool {
 	return point.Time.Sub(s.exact.Time) <= precision || point.Term == s.exact.Term && point.UncertainSince == 0 && s.last.Position == s.exact.Position
 }
 
-// resolveTime sets s.plan to the state at the wanted time, which lies between s.exact and the next restore point. It fails if
-// the archive does not show on which side of that time keys, users or roles were changed.
+// resolveTime sets s.plan to the state at the wanted time, which lies between two restore points: s.exact, for which s.plan is
+// already made, and next. It fails if the archive does not show whether keys, users or roles were changed before or after
+// that time. The same doubt about leases is only a warning in the plan.
 func (s *search) resolveTime(ctx context.Context, next RestorePoint) error {
 	if s.want.Time.Sub(s.exact.Time) <= precision {
 		return nil
@@ -78,17 +80,19 @@ func (s *search) resolveTime(ctx context.Context, next RestorePoint) error {
 	if lastBefore > start {
 		s.plan, s.plan.Time = later, madeAt
 	}
-	users, leases, err := s.changedRecords(ctx, &later)
-	if users {
+	usersChanged, leasesChanged, err := s.changedRecords(ctx, &later)
+	if usersChanged {
 		return gapError(s.exact, next, "it is not known when users or roles were changed")
 	}
-	if leases {
+	if leasesChanged {
 		s.plan.Warning = s.unknownTime(next, "leases were granted or ended", "so they may be those of either time")
 	}
 	return err
 }
 
-// resolveRevision sets s.plan to a revision. point is the first restore point that includes it.
+// resolveRevision sets s.plan to a revision; point is the first restore point at or after it. Leases, users and roles are known
+// only at restore points. So if the revision lies between two, with unrecorded time between them, it takes the plan's time from
+// the versions of keys, and warns if leases, users or roles differ between the two.
 func (s *search) resolveRevision(ctx context.Context, point RestorePoint, revision ident.Revision) error {
 	if s.plan = s.planTo(point, revision); s.plan.Target.LeasesSince == 0 || s.observed(point) {
 		return nil
@@ -102,8 +106,8 @@ func (s *search) resolveRevision(ctx context.Context, point RestorePoint, revisi
 	if err != nil {
 		return err
 	}
-	users, leases, err := s.changedRecords(ctx, &s.plan)
-	if users || leases {
+	usersChanged, leasesChanged, err := s.changedRecords(ctx, &s.plan)
+	if usersChanged || leasesChanged {
 		s.plan.Warning = s.unknownTime(point, "leases, users or roles were changed", "so you get the later users and roles, and the leases of both times")
 	}
 	return err
@@ -113,7 +117,9 @@ func (s *search) unknownTime(point RestorePoint, what, result string) error {
 	return fmt.Errorf("the archive does not show when %s between %s and %s, %s", what, timetext.Format(s.exact.Time), timetext.Format(point.Time), result)
 }
 
-// eachRevision visits the revisions after s.exact and up to last whose times are in the opened files, in no order.
+// eachRevision calls visit with the revision and the time of each version of a key after the restore point s.exact and up to
+// last. It reads the files that the search has opened, and skips versions without a time. Revisions come in no order, and may
+// repeat.
 func (s *search) eachRevision(ctx context.Context, last ident.Revision, visit func(r ident.Revision, madeAt time.Time)) error {
 	after := s.exact.Position.Revision
 	for _, f := range s.opened {
@@ -137,7 +143,8 @@ func (s *search) eachRevision(ctx context.Context, last ident.Revision, visit fu
 	return nil
 }
 
-// changedRecords reports whether users or roles, and whether leases, differ between s.exact and the index of a later plan.
+// changedRecords compares the restore point s.exact with the target of a later plan. It reports whether users or roles differ,
+// and whether leases do.
 func (s *search) changedRecords(ctx context.Context, later *Plan) (users, leases bool, err error) {
 	if s.want.KeysOnly {
 		return false, false, nil
@@ -153,7 +160,8 @@ func (s *search) changedRecords(ctx context.Context, later *Plan) (users, leases
 	return before[store.FamilyAuth] != after[store.FamilyAuth], before[store.FamilyLease] != after[store.FamilyLease], nil
 }
 
-// hashRecords returns a hash of the users and roles, and one of the leases, that the plan's files have at an index. They are keyed by family.
+// hashRecords hashes what the plan's files hold at a log index: sums[store.FamilyAuth] covers users and roles, and
+// sums[store.FamilyLease] the leases.
 func (p *Plan) hashRecords(ctx context.Context, index ident.Index) (sums map[byte]uint64, err error) {
 	readers := make([]*Reader, len(p.Files))
 	for i := range p.Files {
@@ -171,21 +179,22 @@ func (p *Plan) hashRecords(ctx context.Context, index ident.Index) (sums map[byt
 // hash is a hash of the key and the record. Sums of it compare sets of rows.
 func (r *Row) hash() uint64 { return xxhash.Sum64(r.Key) * (xxhash.Sum64(r.Record) | 1) }
 
-// checkAtEnd handles a time after the last restore point. Changes may be missing after the last time at which the writer is known
-// to have run. That is a warning until its next progress record was due, because an idle cluster writes nothing else.
+// checkAtEnd decides whether the last restore point may stand for a later wanted time. An idle cluster writes only progress
+// records, so silence is normal until the next one is due: up to then the plan only gets a warning that changes may be missing.
+// After that the writer must have stopped, and the result is an error.
 func (s *search) checkAtEnd() error {
-	p, known, due := s.progress, s.last.Time, ProgressDelay
+	progress, lastAlive, nextRecordIn := s.progress, s.last.Time, ProgressDelay
 	switch {
-	case p.End == s.last.Position:
-		known, due = p.Time, ProgressInterval
-	case p.Writer != s.opened[len(s.opened)-1].writer():
-		due = math.MaxInt64 // a release that writes no progress records
+	case progress.End == s.last.Position:
+		lastAlive, nextRecordIn = progress.Time, ProgressInterval
+	case progress.Writer != s.opened[len(s.opened)-1].writer():
+		nextRecordIn = math.MaxInt64 // a release that writes no progress records
 	}
-	switch late := s.want.Time.Sub(known); {
-	case late-progressSlack > due:
-		return &BeyondError{s.last, fmt.Errorf("%w: it has no data after %s; the nearest state is its last, %s", ErrOutOfRange, timetext.Format(known), s.last.describe())}
+	switch late := s.want.Time.Sub(lastAlive); {
+	case late-progressSlack > nextRecordIn:
+		return &BeyondError{s.last, fmt.Errorf("%w: it has no data after %s; the nearest state is its last, %s", ErrOutOfRange, timetext.Format(lastAlive), s.last.describe())}
 	case late > precision:
-		s.plan.Warning = &BeyondError{s.last, fmt.Errorf("this history has no data after %s, so later changes may be missing", timetext.Format(known))}
+		s.plan.Warning = &BeyondError{s.last, fmt.Errorf("this history has no data after %s, so later changes may be missing", timetext.Format(lastAlive))}
 	}
 	return nil
 }

@@ -52,15 +52,15 @@ func (l LostRange) Error() string {
 
 func (LostRange) Unwrap() error { return ErrLost }
 
-// LostRanges returns the revisions that the usable files cannot restore, although all files or the last progress record
-// show that the timeline had them. expected are the restorable ranges that the writer has listed in that record, p.
+// LostRanges returns the revisions that the timeline once had, and that the usable files cannot restore. What it had is known
+// from the names of all files, and from the writer's last progress record: p, with its restorable ranges in expected.
 func LostRanges(all, usable []File, p Progress, expected []Range) (losses []LostRange) {
 	have, had := RestorableRanges(usable), append(RestorableRanges(all), expected...)
 	end := maxPosition(p.End, EndOf(all))
 	if end != (Position{}) {
 		had = append(had, Range{end, end})
 	}
-	// A writer that leaves a gap begins its next file at the index 0. Any other gap has come later.
+	// A writer that skips changes marks that by beginning its next file at the index 0. In any other gap, files were lost.
 	for i, r := range have {
 		isLast, gapEnd := i+1 == len(have), end
 		if !isLast {
@@ -130,7 +130,8 @@ type verifier struct {
 	unusable []File
 }
 
-// note records an error that is about the files. It returns any other.
+// note records an error about a missing or damaged file, or about mixed histories, and returns nil so that the verification goes
+// on. It returns any other error, such as a failure of the object store.
 func (v *verifier) note(err error) error {
 	switch f, unusable := UnusableFile(err); {
 	case !unusable && !errors.Is(err, ErrMixed):
@@ -145,8 +146,8 @@ func (v *verifier) note(err error) error {
 
 func (v *verifier) usable() []File { return Without(v.files, slices.Concat(v.gone, v.unusable)...) }
 
-// checkRecords reads the origin, the restored revision, and the progress records before the last one. An earlier
-// writer's record stays until maintenance removes it, and takes the place of the last one if that is lost.
+// checkRecords checks the timeline's small objects: the origin and, if whole files are read, the restored revision and the
+// progress records. The last of those is left to checkFiles. The earlier ones matter because they take its place if it is lost.
 func (v *verifier) checkRecords(ctx context.Context) error {
 	_, err := v.timeline.readOrigin(ctx)
 	if err = v.note(err); err != nil || v.onRead == nil {

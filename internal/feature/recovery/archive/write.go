@@ -139,7 +139,8 @@ func (w *Writer) write(b []byte) {
 	}
 }
 
-// Add appends a row. Rows come in order, each once. The error is that of the underlying writer.
+// Add appends a row; rows must come in order, each once. Key and time are encoded as differences from the row before, and the
+// record's length plus one, with 0 for a deletion. The error is that of the underlying writer.
 func (w *Writer) Add(r *Row) error {
 	last := Row{Key: w.key, At: w.at}
 	invariant.Check(w.rows == 0 || last.compare(r) < 0, "a row of the archive at %x, %d comes after %x, %d", r.Key, r.At, w.key, w.at)
