@@ -219,8 +219,8 @@ func (a *Archiver) runWriter(ctx context.Context) {
 	a.writeFinalSegment()
 }
 
-// writeFinalSegment writes what has changed since the last segment, because the only member is stopping (Confirmed is then
-// the maximum). In a larger cluster the next leader does it.
+// writeFinalSegment archives the last changes when the only member of a cluster stops, within shutdownTimeout. In a larger
+// cluster the next leader does that. A member is alone if Confirmed is MaxUint64: it needs nobody to confirm its state.
 func (a *Archiver) writeFinalSegment() {
 	if a.timelineWriter == nil || a.Integrity.Confirmed() != math.MaxUint64 {
 		return
@@ -286,8 +286,9 @@ func (a *Archiver) allowCompaction(revision ident.Revision) {
 	a.Node.KeepVersions(max(revision, 1))
 }
 
-// expireCompactionHold lets compactions go on if the archive has not advanced for maxCompactionHold. They keep what is younger
-// than minRetained, so that the next leader can begin where the spool of this one ends.
+// expireCompactionHold keeps an outage of the archive from blocking compactions for ever. It samples the current revision, and
+// after maxCompactionHold without progress lets compactions delete up to the revision of minRetained ago. The rest stays so that
+// a new leader can go on where this one's spool, its local buffer of segments, ends.
 func (a *Archiver) expireCompactionHold() {
 	now := a.Clock.Now()
 	if n := len(a.recentRevisions); n == 0 || now-a.recentRevisions[n-1].at >= spoolInterval {

@@ -11,7 +11,8 @@ import (
 	"holdfast/internal/state/changelog"
 )
 
-// addAuthors sets the time of each version of a key, and its caller if the changelog has it. It reorders versions.
+// addAuthors fills in when each version of a key was made and, if the store's changelog still has that revision, by whom.
+// It sorts versions by revision.
 func (a *Archiver) addAuthors(snap *snapshot, versions []archive.Row) (err error) {
 	if len(versions) == 0 {
 		return nil

@@ -49,10 +49,10 @@ func (a *Archiver) upload(ctx context.Context, timeline *archive.Timeline, f arc
 	return f, nil
 }
 
-// renewBaseBackup writes a base backup and reads it back. It takes it at the end of a segment, because the next segment
-// holds only how leases, users and roles differ from there.
+// renewBaseBackup writes a new base backup and reads it back; a damaged one is removed. It waits for a snapshot at which a
+// segment ends, because the next segment holds only how leases, users and roles differ from that very state.
 func (a *Archiver) renewBaseBackup(ctx context.Context, timeline *archive.Timeline, files []archive.File) (f archive.File, err error) {
-	// An idle cluster is still at the position of its last base backup. A backup ID gives the new one a position of its own.
+	// An idle cluster is still at the position of its last base backup. The log entry of MarkBackup moves it on.
 	applied := a.Node.Applied().Position.Index
 	if bases := archive.BaseBackups(files); len(bases) > 0 && bases[0].End.Index >= applied {
 		if _, err := a.Node.MarkBackup(ctx); err != nil {

@@ -18,7 +18,9 @@ import (
 
 // This file makes a new leader the writer of a timeline.
 
-// proposeBackupID proposes a backup ID, once for each leadership. The cluster keeps only a few backup IDs, and users' backups need theirs.
+// proposeBackupID commits a random backup ID to the Raft log, unless this leader has done so already. Files carry such an ID, by
+// which a store later recognizes them as its own. It is done only once because the cluster remembers few IDs, and users' backups
+// need theirs.
 func (a *Archiver) proposeBackupID(ctx context.Context) error {
 	if a.backupID != 0 {
 		return nil
@@ -31,13 +33,14 @@ func (a *Archiver) proposeBackupID(ctx context.Context) error {
 	return nil
 }
 
-// begin sets a.timelineWriter. It continues the timeline whose end is in this store's past, unless that was abandoned, and
-// otherwise begins a new one. During a long outage it continues the saved timeline in the spool.
+// begin makes a new leader the writer of a timeline, by setting a.timelineWriter. It continues the timeline that ends in a past
+// state of this store, unless that was abandoned, and otherwise begins a new one. If the archive has long been unreachable, it
+// continues the timeline that it last saw in the spool on the local disk.
 func (a *Archiver) begin(ctx context.Context) error {
-	if err := a.drainSpool(ctx); err != nil && !a.shouldSpool() && !errors.Is(err, errNoEncryptedTimeline) { // what this member has kept is the end of the timeline
+	if err := a.drainSpool(ctx); err != nil && !a.shouldSpool() && !errors.Is(err, errNoEncryptedTimeline) { // first, because spooled files move the timeline's end
 		return err
 	}
-	// With its backup ID the store knows those of all leaders before.
+	// Once this entry is applied, so are the backup IDs of all earlier leaders, by which their files are recognized.
 	if err := a.proposeBackupID(ctx); err != nil {
 		return err
 	}
@@ -78,7 +81,8 @@ func (a *Archiver) begin(ctx context.Context) error {
 	return nil
 }
 
-// prepareNewTimeline checks that a timeline may follow the previous one, and sets a.backupID to the name of its folder.
+// prepareNewTimeline checks that a new timeline may follow the previous one. Its folder is named after a.backupID, which is
+// replaced if that name is taken. abandoned says that the previous timeline was given up on purpose.
 func (a *Archiver) prepareNewTimeline(ctx context.Context, previous *timelineMatch, abandoned bool) error {
 	if err := a.checkCanEncrypt(ctx, previous); err != nil {
 		return err
@@ -154,16 +158,17 @@ func (a *Archiver) beginTimeline(ctx context.Context, w *timelineWriter, before 
 	return err
 }
 
-// parentTimeline returns the folder of the timeline that a new one follows, or "". If the store was restored from that timeline, it also
-// returns to which revision.
+// parentTimeline returns the folder of the timeline that a new one follows, or "": the one found in the archive, else the one
+// that this member last saw, else the one that the store was restored from. In the last case it also returns the restored
+// revision.
 func (a *Archiver) parentTimeline(found *timelineMatch) (folder string, restored ident.Revision, err error) {
 	saved, savedErr := a.savedFolder()
-	source, _, sourceErr := a.readLocal(archive.RestoredKey)
-	number, _, numberErr := a.readLocal(archive.RestoredRevisionKey)
-	if folder = cmp.Or(found.timeline.Folder, saved, string(source)); found.empty { // its beginning has failed, so readers may not know it
-		folder = cmp.Or(saved, string(source), folder)
+	restoredFrom, _, sourceErr := a.readLocal(archive.RestoredKey)
+	revisionText, _, numberErr := a.readLocal(archive.RestoredRevisionKey)
+	if folder = cmp.Or(found.timeline.Folder, saved, string(restoredFrom)); found.empty { // its beginning has failed, so readers may not know it
+		folder = cmp.Or(saved, string(restoredFrom), folder)
 	}
-	if revision, err := strconv.ParseInt(string(number), 10, 64); err == nil && folder == string(source) {
+	if revision, err := strconv.ParseInt(string(revisionText), 10, 64); err == nil && folder == string(restoredFrom) {
 		restored = ident.Revision(revision)
 	}
 	return folder, restored, errors.Join(savedErr, sourceErr, numberErr)

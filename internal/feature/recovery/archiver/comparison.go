@@ -23,7 +23,8 @@ type comparison struct {
 	first       string       // says what differs first
 }
 
-// add compares the next record of the store.
+// add compares the next record of the store with the archive's record of that key. Records of the archive with lower keys are
+// missing from the store, and count as differences.
 func (c *comparison) add(stored *archive.Row) error {
 	for c.archived != nil && bytes.Compare(c.archived.Key, stored.Key) < 0 {
 		c.differs(nil, c.archived)

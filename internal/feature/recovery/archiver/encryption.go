@@ -20,7 +20,8 @@ import (
 
 func isEncrypted(l archive.Timeline) bool { return l.Encrypted() }
 
-// refuseLocked returns the error of a member whose keys do not open a timeline, and records that the archive is encrypted.
+// refuseLocked returns the error to report when this member cannot decrypt the archive; locked says why. It also records locally
+// that the archive is encrypted, so that an older release on this data directory adds no plain files to it.
 func (a *Archiver) refuseLocked(locked error) error {
 	folder, err := a.savedFolder()
 	if err == nil && folder != "" {
@@ -40,8 +41,8 @@ func (a *Archiver) checkPlain(ctx context.Context, timelines []archive.Timeline)
 	return nil
 }
 
-// checkStillPlain stops the writer of a plain timeline if another member has begun an encrypted one. That member may have led so briefly that
-// this one has noticed only a new term.
+// checkStillPlain stops the writer of an unencrypted timeline if another member has begun an encrypted one. It lists the archive
+// only if maintenance has seen one, or in a new term: another member may have led so briefly that this one noticed nothing else.
 func (a *Archiver) checkStillPlain(ctx context.Context, w *timelineWriter, snap *snapshot) error {
 	term := snap.applied.Position.Term
 	if w.timeline.Encrypted() || term == w.term && !a.sawEncrypted.Load() {
@@ -90,8 +91,9 @@ func (a *Archiver) checkCanEncrypt(ctx context.Context, before *timelineMatch) e
 
 var errNoEncryptedTimeline = errors.New("the archive has no encrypted line of this cluster yet")
 
-// drainTarget returns the timeline that gets the files that the spool has in a folder. If this member has a key and the folder is not that of an
-// encrypted timeline, it is the encrypted timeline that continues the store's past.
+// drainTarget returns the timeline into which to upload the files that wait in a folder of the local spool. Without an encryption
+// key it is the timeline of that folder. With one it must be encrypted: that of the folder if it is, and otherwise this store's
+// current timeline.
 func (a *Archiver) drainTarget(ctx context.Context, folder string) (*archive.Timeline, error) {
 	timelines, err := archive.Timelines(ctx, a.ObjectStore, a.keys)
 	if err != nil {
@@ -115,8 +117,9 @@ func (a *Archiver) drainTarget(ctx context.Context, folder string) (*archive.Tim
 	return nil, errNoEncryptedTimeline
 }
 
-// runRewrapping keeps the key objects up to date while this member writes a timeline. It looks at them when the listed master keys change, and
-// otherwise as often as maintenance does. It does not wait for maintenance, which may take hours.
+// runRewrapping follows rotations of the master keys while this member writes the archive. It rewraps the data keys when the
+// master keys or the timeline change, and otherwise every maxMaintenanceInterval. It is not part of maintenance, which may take
+// hours.
 func (a *Archiver) runRewrapping(ctx context.Context) {
 	var lastTimeline *archive.Timeline
 	var lastListed string
@@ -148,7 +151,8 @@ func (a *Archiver) runRewrapping(ctx context.Context) {
 	}
 }
 
-// rewrap brings the key objects of a timeline up to date. To all other timelines that its keys open it only adds keys.
+// rewrap wraps the data keys of the timeline own with exactly the current master keys. Other timelines get these master keys too,
+// if this member can open them, but lose none, because another cluster may still use them.
 func (a *Archiver) rewrap(ctx context.Context, own *archive.Timeline) error {
 	rewrapOne := func(l *archive.Timeline) error {
 		changed, err := l.Rewrap(ctx, l == own)

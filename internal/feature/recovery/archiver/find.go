@@ -50,7 +50,10 @@ func (a *Archiver) findTimeline(ctx context.Context) (timelineMatch, error) {
 	return match, err
 }
 
-// findTimelineExcept is findTimeline for any goroutine. It ignores the folder that this member is about to begin, while that has no files.
+// findTimelineExcept returns the timeline with the latest backup ID that this store knows, and among equals the one that reaches
+// furthest. It ignores the folder beginning, which this member is about to fill, while that is empty. It fails if a timeline that
+// cannot be decrypted may be the right one, or if there are encrypted timelines and the keys open none. Any goroutine may call
+// it.
 func (a *Archiver) findTimelineExcept(ctx context.Context, beginning string) (timelineMatch, error) {
 	timelines, err := archive.Timelines(ctx, a.ObjectStore, a.keys)
 	if err != nil {
@@ -85,7 +88,8 @@ func (a *Archiver) findTimelineExcept(ctx context.Context, beginning string) (ti
 	return best, nil
 }
 
-// matchTimeline reads the end of a timeline and compares it with the store.
+// matchTimeline finds out whether a timeline belongs to this store, and whether this member may continue it. The evidence is the
+// backup IDs, random numbers from the Raft log: one names the timeline's folder, and one is in the header of its newest file.
 func (a *Archiver) matchTimeline(ctx context.Context, timeline archive.Timeline) (timelineMatch, error) {
 	files, err := timeline.Files(ctx)
 	if err != nil {
@@ -105,9 +109,9 @@ func (a *Archiver) matchTimeline(ctx context.Context, timeline archive.Timeline)
 	if err != nil {
 		return m, err
 	}
-	first := slices.IndexFunc(backups, func(b machine.BackupMark) bool { return archive.TimelineFolder(b.ID) == timeline.Folder })
-	last := indexOfBackup(backups, header.BackupID)
-	m.rank, m.mine = max(first, last), last >= 0
+	folderRank := slices.IndexFunc(backups, func(b machine.BackupMark) bool { return archive.TimelineFolder(b.ID) == timeline.Folder })
+	newestFileRank := indexOfBackup(backups, header.BackupID)
+	m.rank, m.mine = max(folderRank, newestFileRank), newestFileRank >= 0
 	if m.locked != nil {
 		cluster, err := timeline.Cluster(ctx)
 		m.foreign = cluster != 0 && cluster != a.Node.ClusterID() && m.rank < 0
@@ -175,8 +179,9 @@ func (a *Archiver) checkForeignWriter(ctx context.Context, w *timelineWriter) er
 	return nil
 }
 
-// hasInHistoryAfterSync is hasInHistory for a member that may have lost the leadership unknowingly. Proposing a backup ID brings it up to
-// date.
+// hasInHistoryAfterSync reports whether a file ends in a past state of this store. This member may have been deposed without
+// knowing it, and lack the new leader's entries. So before it answers no, it catches up by committing an entry, and checks once
+// more.
 func (a *Archiver) hasInHistoryAfterSync(ctx context.Context, header archive.Header, end archive.RestorePoint) (bool, error) {
 	for synced := false; ; synced = true {
 		backups, err := a.Node.BackupMarks()
@@ -204,7 +209,8 @@ func (a *Archiver) abandonTimeline(w *timelineWriter) error {
 	return errShared
 }
 
-// pollProgress reads how far the leader has written the archive, so that this follower can compact.
+// pollProgress reads how far the leader has written the archive, because a follower's compactions also keep what is not archived
+// yet. It looks for the timeline at first and after warnAfter without progress; otherwise it only lists the new segments.
 func (a *Archiver) pollProgress(ctx context.Context) error {
 	s := &a.follower
 	if s.timeline == nil || a.Clock.Now()-a.advancedAt > warnAfter {

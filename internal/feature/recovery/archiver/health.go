@@ -37,7 +37,7 @@ type problem struct {
 	text  string // empty if there is none
 }
 
-// setProblem sets the current problem of a kind; nil clears it.
+// setProblem sets the current problem of a kind, and keeps the time at which it first appeared; nil clears it.
 func (a *Archiver) setProblem(kind problemKind, err error) {
 	h := &a.health
 	h.Lock()

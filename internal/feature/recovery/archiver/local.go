@@ -67,6 +67,8 @@ func (a *Archiver) saveTimeline(timeline archive.Timeline) error {
 	return a.saveFolder(timeline.Folder, plainRecord)
 }
 
+// saveFolder records in the local store which timeline this member has last seen at a.Location, unless it is recorded already.
+// version is plainRecord or encryptedRecord; releases without encryption ignore the latter, and so cannot add plain files.
 func (a *Archiver) saveFolder(folder string, version byte) error {
 	b := codec.Seal(slices.Concat([]byte{version, byte(len(folder))}, []byte(folder), []byte(a.Location)))
 	before, _, err := a.readLocal(recordKey)

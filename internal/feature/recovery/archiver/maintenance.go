@@ -118,7 +118,9 @@ func (a *Archiver) reportMaintenance(err error, failedBefore bool) {
 	}
 }
 
-// checkShared reports another cluster that writes into the same place.
+// checkShared sets or clears the problem that another cluster writes to the same location. That takes a summary of all timelines,
+// which is costly. So it is made only if the list of timelines has changed, if another one was active last time, or, with
+// several, every maxMaintenanceInterval.
 func (a *Archiver) checkShared(ctx context.Context, timeline *archive.Timeline) {
 	state := &a.maintenance
 	timelines, err := archive.Timelines(ctx, a.ObjectStore, a.keys)
@@ -183,7 +185,9 @@ func (a *Archiver) markUnusable(err error) bool {
 	return unusable
 }
 
-// ensureBaseBackup writes a base backup if the last state cannot be restored, or if the last base backup is old. end is where the timeline is known to reach.
+// ensureBaseBackup writes a base backup if the latest state cannot be restored, or if the last base backup is older than
+// baseBackupInterval. It returns files with the new one. end is how far the timeline is known to reach. The check is repeated
+// without each file that it finds unusable.
 func (a *Archiver) ensureBaseBackup(ctx context.Context, timeline *archive.Timeline, files []archive.File, end archive.Position) ([]archive.File, error) {
 	// The files do not show a gap until the writer has added a segment after it.
 	skipped := archive.Position{Revision: ident.Revision(a.skippedTo.Load())}
@@ -227,8 +231,9 @@ func writerLeftGap(files []archive.File, skipped archive.Position) bool {
 
 var errNeedsBaseBackup = errors.New("the last state cannot be restored until a new base is written")
 
-// checkRestorable returns the age of the last base backup, if usable files continue it to the end of the timeline. It reads
-// each new segment once.
+// checkRestorable checks that the newest base backup and the segments after it lead to the end of the timeline, and returns the
+// age of that base backup. The error is errNeedsBaseBackup if they do not. Segments are read in full the first time they are
+// seen.
 func (a *Archiver) checkRestorable(ctx context.Context, timeline *archive.Timeline, files []archive.File, end archive.Position) (age time.Duration, err error) {
 	state := &a.maintenance
 	usable := state.usable(files)
@@ -262,7 +267,8 @@ func (a *Archiver) checkRestorable(ctx context.Context, timeline *archive.Timeli
 	return a.Clock.Wall().Sub(r.RestorePoints[0].Time), nil
 }
 
-// mergeAll merges what can be merged, and returns the files with the new ones. It merges neither unusable files nor those of two pasts.
+// mergeAll merges small segments into larger ones, level by level, until no group is ready. It returns files with the new ones
+// added. Damaged files, and groups into which two diverged clusters have written, are marked unusable and left out.
 func (a *Archiver) mergeAll(ctx context.Context, timeline *archive.Timeline, files []archive.File) ([]archive.File, error) {
 	for level := archive.Segment; level < archive.HourlySegment; {
 		usable := a.maintenance.usable(files)
@@ -346,7 +352,8 @@ func (a *Archiver) prune(ctx context.Context, timeline *archive.Timeline, files 
 	return nil
 }
 
-// expectFrom replaces the last progress record by one that expects nothing before a position.
+// expectFrom writes a progress record whose list of restorable ranges begins at first, so that readers do not report
+// the files before that as lost when they are pruned.
 func (a *Archiver) expectFrom(ctx context.Context, timeline *archive.Timeline, first archive.Position) error {
 	p, err := timeline.LastProgress(ctx)
 	ranges := a.maintenance.updateExpected(nil, first)
@@ -357,8 +364,9 @@ func (a *Archiver) expectFrom(ctx context.Context, timeline *archive.Timeline, f
 	return timeline.WriteProgress(ctx, p, ranges)
 }
 
-// oldestRetainedBaseBackup returns the newest base backup that is older than the time to keep, or the zero File. No state within that time needs what lies
-// before it. A clock that has jumped ahead must not remove anything, so as many newer base backups must be there as that time has days.
+// oldestRetainedBaseBackup returns the newest base backup that is older than a.Retention, or the zero File. Everything before it
+// can be removed. Base backups are daily, and as many as a.Retention has days are kept whatever their age, in case the clock has
+// jumped ahead.
 func (a *Archiver) oldestRetainedBaseBackup(ctx context.Context, timeline *archive.Timeline, files []archive.File) (archive.File, error) {
 	bases := archive.BaseBackups(a.maintenance.usable(files))
 	for i := max(int(a.Retention/baseBackupInterval), 1); i < len(bases); i++ {

@@ -35,8 +35,9 @@ func (snap *snapshot) restorePoint() archive.RestorePoint {
 	return archive.RestorePoint{Time: snap.takenAt, Position: snap.position(), Term: snap.applied.Position.Term}
 }
 
-// add adds the restore point of a snapshot, if something has changed. previous is the end of the last segment. If the previous
-// snapshot is older than maxGap, or there is none, the time of the changes between the two is unknown.
+// add queues a restore point for a snapshot, with the changes of leases, users and roles, unless nothing has changed. previous is
+// the end of the last segment. If the snapshot before is older than maxGap, or there is none, the point is marked: nobody saw
+// when its changes were made. A queue that has outgrown its limits is dropped first.
 func (s *pendingPoints) add(snap *snapshot, previous archive.Position, now, maxGap time.Duration) error {
 	unwatched := s.lastSnapshotAt == 0 || now-s.lastSnapshotAt > maxGap
 	if len(s.list) >= maxPendingPoints || len(s.list) > 1 && s.bytes > maxPendingBytes {
@@ -73,7 +74,9 @@ func sizeOf(rows []archive.Row) (size int) {
 	return size
 }
 
-// upTo returns the restore points of a segment from start to lastRevision, and its rows of leases, users and roles.
+// upTo returns the queued restore points for a segment from start to lastRevision, and their rows of leases, users and roles. If
+// lastRevision falls between two points, the segment ends with a copy of the later one, cut to lastRevision and marked as
+// uncertain. The queue is not changed.
 func (s *pendingPoints) upTo(snap *snapshot, start archive.Position, lastRevision ident.Revision) (points []archive.RestorePoint, rows []archive.Row) {
 	end, exactIndex := start, max(s.exact, 1)
 	add := func(next pendingPoint) {

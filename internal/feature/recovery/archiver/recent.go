@@ -28,8 +28,8 @@ const maxRecentBytes = 32 << 20
 // OnApplied buffers the changes of a batch. It belongs into node.Config.OnApplied.
 func (r *RecentChanges) OnApplied(p *machine.Pending) { r.put(p.Changes()) }
 
-// put appends the changes of a batch. It empties the buffer at a gap, at a batch that does not list all its
-// events, and above maxRecentBytes.
+// put appends the key changes of an applied batch. The buffer must hold consecutive revisions, so it starts anew after a missing
+// revision and after a batch that does not list all its events. It does so above maxRecentBytes too.
 func (r *RecentChanges) put(c mvcc.Changes) {
 	if !r.on.Load() {
 		return

@@ -26,8 +26,9 @@ type recordState struct {
 	round uint64 // of the last snapshot that had the record
 }
 
-// diff returns a row for each record that has changed since the last snapshot. The first call returns all records, and rows
-// that mark the list as complete. Such a row has the family's byte alone as its key.
+// diff returns a row, at the log index at, for each lease, user or role that was changed or deleted since the last call. The
+// first call returns all of them, and for each of the two kinds a marker row, whose key is the kind's prefix byte. It voids what
+// older files hold of that kind.
 func (r *recordTracker) diff(v pebble.Reader, at ident.Index) ([]archive.Row, error) {
 	var rows []archive.Row
 	if r.last == nil {

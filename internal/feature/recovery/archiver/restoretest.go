@@ -23,7 +23,9 @@ const restoreTestInterval = 24 * time.Hour
 
 var errArchiveDiffers = errors.New("the archive differs from the store")
 
-// runRestoreTestIfDue runs the daily restore test, and records its result in the timeline.
+// runRestoreTestIfDue compares, once a day, a state read from the archive with the store, and records the result in the timeline.
+// After a failed test it writes a new base backup. An error that says nothing about the archive's content, such as an outage, is
+// returned and not recorded.
 func (a *Archiver) runRestoreTestIfDue(ctx context.Context, timeline *archive.Timeline) error {
 	last, tried, err := timeline.LastRestoreTest(ctx)
 	if archive.IgnoreUnusable(err) != nil {
@@ -98,7 +100,8 @@ func (a *Archiver) awaitArchivedSnapshot(ctx context.Context, least ident.Index)
 	}
 }
 
-// offerSnapshot passes a snapshot that was just written to a restore test or a base backup, if one waits for it.
+// offerSnapshot passes a snapshot that was just archived to a restore test or a base backup, if one waits for it.
+// It reports whether one has taken it, and so will close it.
 func (a *Archiver) offerSnapshot(w *timelineWriter, snap *snapshot) bool {
 	if a.spoolPending() || w.end != snap.position() { // something is in the spool, or missing
 		return false

@@ -107,7 +107,8 @@ func (a *Archiver) eachSpooled(ctx context.Context, visit func(*archive.Timeline
 	return err
 }
 
-// drainSpool moves what is in the spool to the archive. It does not matter whether this member still leads.
+// drainSpool uploads the segments that were spooled to the local disk during an outage. It does not matter whether this member
+// still leads.
 func (a *Archiver) drainSpool(ctx context.Context) error {
 	if !a.spoolPending() {
 		return nil
@@ -156,8 +157,9 @@ func (a *Archiver) uploadSpooled(ctx context.Context, spooled, target *archive.T
 	return a.Spool.Remove(ctx, spooled.Path(f))
 }
 
-// beginOffline continues the saved timeline in the spool, although the archive cannot be read. It writes all history that the store still
-// has: files may overlap.
+// beginOffline lets a new leader write while the archive is unreachable: it continues the timeline that it last saw, in the local
+// spool. Where that timeline ends is unknown, so it starts at the oldest revision that the store still has; files may overlap.
+// Without such a timeline it does nothing.
 func (a *Archiver) beginOffline(ctx context.Context) error {
 	folder, err := a.savedFolder()
 	if err != nil || folder == "" {
@@ -179,7 +181,8 @@ func (a *Archiver) beginOffline(ctx context.Context) error {
 	return nil
 }
 
-// verifyTimeline checks whether the timeline that beginOffline has continued still belongs to this store. If not, the next write looks for the
+// verifyTimeline runs when this member has continued a timeline in the spool without being able to read the archive. It checks
+// that the timeline is still that of this store, and becomes its regular writer. If it is not, the next write looks for the
 // timeline again.
 func (a *Archiver) verifyTimeline(ctx context.Context) error {
 	match, err := a.findTimeline(ctx)

@@ -44,7 +44,8 @@ const maxSegmentBytes = 64 << 20
 // errLarge means that the changes do not fit into one segment.
 var errLarge = errors.New("too much has changed at once")
 
-// write archives what has changed since the last segment. stopping says that it is the member's last call.
+// write archives what has changed since the last segment. During a long outage the changes go to the spool on the local disk
+// instead, and the error is still returned. stopping says that the member shuts down, so that it spools without delay.
 func (a *Archiver) write(ctx context.Context, stopping bool) error {
 	if a.timelineWriter == nil {
 		if err := a.begin(ctx); err != nil {
@@ -95,13 +96,15 @@ func (a *Archiver) archiveChanges(ctx context.Context, w *timelineWriter, snap *
 	return a.writeProgress(ctx, w, snap, stopping)
 }
 
-// writeProgress records, if that is due, how far the timeline reaches, so that lost files show. The archive has all of snap.
+// writeProgress records how far the timeline reaches, so that a reader notices if its last files are lost, and removes the
+// previous record. It does so at first, at shutdown, every ProgressInterval, and soon after the cluster falls idle. The archive
+// must have all of snap.
 func (a *Archiver) writeProgress(ctx context.Context, w *timelineWriter, snap *snapshot, stopping bool) error {
 	now, before := a.Clock.Now(), w.progress
 	idle := now-w.writtenAt >= a.Interval/2 // no segment was written just now
 	due := before == archive.Progress{} || stopping || now-w.progressAt >= archive.ProgressInterval ||
 		idle && before.End != w.end && now-w.progressAt >= archive.ProgressDelay
-	if !due || w.end.Index == 0 || a.spoolPending() {
+	if !due || w.end.Index == 0 || a.spoolPending() { // with the index 0, w.end is the end of a gap and not of a file
 		return nil
 	}
 	p := archive.Progress{End: w.end, Time: snap.takenAt, Writer: a.writerID()}
@@ -142,8 +145,8 @@ func (a *Archiver) addRestorePoint(w *timelineWriter, snap *snapshot) error {
 	return w.pending.add(snap, w.end, a.Clock.Now(), 3*a.Interval)
 }
 
-// writeChanges writes everything up to a snapshot, to the archive or to the spool. If nothing has changed, it writes a
-// segment only once in idleInterval.
+// writeChanges writes everything up to a snapshot, to the archive or to the spool. If only the log index has advanced, it writes
+// a segment only once in idleInterval. Now and then it first checks that no other cluster has written into the timeline.
 func (a *Archiver) writeChanges(ctx context.Context, w *timelineWriter, snap *snapshot) error {
 	sinceWrite, sinceCheck := a.Clock.Now()-w.writtenAt, a.Clock.Now()-w.checkedAt
 	retrying := a.outage.active && !w.spooling // only a write shows that the archive is back
@@ -179,8 +182,8 @@ func (a *Archiver) writeSegments(ctx context.Context, w *timelineWriter, snap *s
 		if err := a.addAuthors(snap, versions); err != nil {
 			return err
 		}
-		points, records := w.pending.upTo(snap, w.end, lastRevision)
-		if err := a.writeSegment(ctx, w, snap, points, append(versions, records...)); err != nil {
+		points, leaseAndAuthRows := w.pending.upTo(snap, w.end, lastRevision)
+		if err := a.writeSegment(ctx, w, snap, points, append(versions, leaseAndAuthRows...)); err != nil {
 			return err
 		}
 		end := points[len(points)-1]
@@ -192,8 +195,9 @@ func (a *Archiver) writeSegments(ctx context.Context, w *timelineWriter, snap *s
 	return nil
 }
 
-// collectVersions returns the versions of keys that were made after a revision and up to last. That is the revision of the
-// snapshot, or an earlier one if they are too many for a segment. Most often a.Recent has them.
+// collectVersions returns the versions of keys that were made after a revision and up to last. last is the snapshot's revision if
+// they fit into a segment; otherwise the range is halved until they do. They come from the buffer of recent changes if that has
+// them all, else from the store.
 func (a *Archiver) collectVersions(ctx context.Context, snap *snapshot, after ident.Revision) (rows []archive.Row, last ident.Revision, err error) {
 	last = snap.applied.Revision
 	if events, ok := a.Recent.take(after, last); ok {
@@ -240,11 +244,12 @@ func rowsFromStore(ctx context.Context, snap *snapshot, after, last ident.Revisi
 	return rows, err
 }
 
-// writeSegment writes rows as the segment from w.end to the last restore point, into the archive or the spool.
+// writeSegment writes rows as the segment from w.end to the last of the restore points, into the archive or the spool.
 func (a *Archiver) writeSegment(ctx context.Context, w *timelineWriter, snap *snapshot, points []archive.RestorePoint, rows []archive.Row) error {
 	f := archive.File{Level: archive.Segment, Start: w.end, End: points[len(points)-1].Position, Unique: a.uniqueSuffix()}
 	header := archive.Header{Level: archive.Segment, MachineVersion: snap.applied.MachineVersion, BackupID: a.backupID, Start: w.end}
-	// A cluster forgets old backup IDs, and a leader may outlast its own. So the header gets the latest one that it may name.
+	// A store recognizes its files by the backup ID in the header, but remembers only the last few IDs. So prefer the
+	// latest to this leader's own, unless it was committed after the end of the file.
 	backups, err := machine.ReadBackups(snap)
 	if err != nil {
 		return err
