@@ -10,7 +10,7 @@ import (
 	"holdfast/internal/lib/decompress"
 )
 
-// The decompressed size of a file may be maxDecompressedBase plus maxDecompressedRatio its compressed size. The
+// The decompressed size of a file may be maxDecompressedBase plus maxDecompressedRatio times its compressed size. The
 // content is already compressed, so real backups hardly shrink. The limit stops the reader if a
 // file was crafted to decompress without end.
 const (

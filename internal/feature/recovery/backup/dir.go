@@ -78,7 +78,8 @@ func chainsOf(fs vfs.FS, path string, entries []string) (chains []Chain) {
 	return chains
 }
 
-// firstUsableCopy reads the header and the footer of the copies of a file until one is usable. If none is, it returns the first.
+// firstUsableCopy returns the first intact copy of a backup file, judged by its header and footer. names are the copies, the
+// uncompressed one first if it exists. If none is intact, it returns the first with its Problem set.
 func firstUsableCopy(fs vfs.FS, path string, names []string) File {
 	var copies []File
 	for _, name := range names {
@@ -93,7 +94,8 @@ func firstUsableCopy(fs vfs.FS, path string, names []string) File {
 	return copies[0]
 }
 
-// appendFile adds a file to the chain that it continues, or begins a new chain.
+// appendFile adds a file to the last chain, or begins a new chain if it is a full backup or the first file. An incremental backup
+// that does not continue the file before it, by hash, cluster and revision, is added with the Problem ErrUnlinked.
 func appendFile(chains []Chain, f File) []Chain {
 	if kind := namePattern.FindStringSubmatch(f.Name)[2]; len(chains) == 0 || kind == "full" {
 		if f.Problem == nil && !f.IsFull() {
@@ -172,25 +174,25 @@ func numberIn(name string) uint64 {
 	return n
 }
 
-// Prune deletes all chains before the last n that can be restored. It leaves chains with a file that
-// exists only compressed, because the user may want to keep them, and it leaves compressed copies.
-// A chain that the keys of UseKeys do not open neither counts nor goes, because those keys may be the wrong ones.
-// Prune returns the names of the deleted files, and those of the first files of the old chains that it has left for their keys.
+// Prune deletes the chains (a full backup with its incremental ones) before the last n that can be restored, and returns the
+// deleted names. It spares what a user has compressed: such copies, and a whole chain if one of its files exists only compressed.
+// A chain that the given keys do not open neither counts nor goes, because the keys may be the wrong ones; locked names the first
+// file of each old chain that stays for that reason.
 func (d *Dir) Prune(ctx context.Context, n int) (removed, locked []string, err error) {
-	first := len(d.chains)
-	for whole := 0; first > 0 && whole < n; first-- {
-		if chain := d.chains[first-1]; len(chain.Usable()) > 0 && !chain.locked(ctx, d.ring) {
-			whole++
+	firstKept := len(d.chains)
+	for restorable := 0; firstKept > 0 && restorable < n; firstKept-- {
+		if chain := d.chains[firstKept-1]; len(chain.Usable()) > 0 && !chain.locked(ctx, d.ring) {
+			restorable++
 		}
 	}
-	var left []Chain
-	for _, chain := range d.chains[:first] {
+	var spared []Chain
+	for _, chain := range d.chains[:firstKept] {
 		if slices.ContainsFunc(chain, func(f File) bool { return f.compressed }) {
-			left = append(left, chain)
+			spared = append(spared, chain)
 			continue
 		}
 		if chain.locked(ctx, d.ring) {
-			left, locked = append(left, chain), append(locked, chain[0].Name)
+			spared, locked = append(spared, chain), append(locked, chain[0].Name)
 			continue
 		}
 		for i := len(chain) - 1; i >= 0; i-- { // last first, so that what remains is still a chain
@@ -201,7 +203,7 @@ func (d *Dir) Prune(ctx context.Context, n int) (removed, locked []string, err e
 			removed = append(removed, name)
 		}
 	}
-	d.chains = append(left, d.chains[first:]...)
+	d.chains = append(spared, d.chains[firstKept:]...)
 	if len(removed) == 0 {
 		return nil, locked, nil
 	}

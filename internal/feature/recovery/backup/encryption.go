@@ -36,7 +36,8 @@ func keyBlock(wrappings []crypt.Wrapping) []byte {
 	return append(append(binary.BigEndian.AppendUint32(nil, uint32(1+len(encoded))), methodKeys), encoded...)
 }
 
-// readKeyBlock reads what keyBlock wrote.
+// readKeyBlock reads the first block of an encrypted file into f.wrappings: a 32-bit length, the byte methodKeys, and the file's
+// data key as wrapped by each master key.
 func (f *File) readKeyBlock(r io.Reader) error {
 	prefix, err := io.ReadAll(io.LimitReader(r, 4+1))
 	if err != nil || len(prefix) < 4+1 {
@@ -103,7 +104,8 @@ func (d *Dir) UseKeys(ctx context.Context, ring *crypt.Keyring) (err error) {
 // SameKeys reports whether the next file gets the same master keys as f. Only then may it continue f, so one key restores a whole chain.
 func (d *Dir) SameKeys(f *File) bool { return slices.Equal(crypt.Masters(d.wrappings), f.Masters()) }
 
-// CheckKeys returns an error if the last file whose header is intact needs a key that UseKeys has not given.
+// CheckKeys returns an error if the newest backup with a readable header is encrypted, and the keys given to UseKeys do not open
+// it.
 func (d *Dir) CheckKeys(ctx context.Context) error {
 	for _, f := range slices.Backward(slices.Concat(d.chains...)) {
 		if f.Number == 0 || f.Encrypted && f.wrappings == nil && d.ring != nil {

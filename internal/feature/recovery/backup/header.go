@@ -36,7 +36,7 @@ const (
 // Sum is the SHA-256 of a file, without the bytes of the sum itself.
 type Sum [sha256.Size]byte
 
-// Head is the header of a file.
+// Header is the header of a file.
 type Header struct {
 	Number    uint64 // place in the directory, from 1
 	Cluster   ident.ClusterID
@@ -62,7 +62,7 @@ func (h *Header) encode() []byte {
 	return codec.Seal(append(b, h.Previous[:]...))
 }
 
-// decodeHead decodes the header of a file. It checks the version first, because the rest may differ in a later version.
+// decodeHeader decodes the header of a file. It checks the version first, because the rest may differ in a later version.
 func decodeHeader(b []byte) (Header, error) {
 	in := codec.NewReader(b)
 	fileMagic, format := string(in.Bytes(uint64(len(magic)))), in.Uint32()

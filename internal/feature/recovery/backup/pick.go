@@ -69,22 +69,22 @@ func AtRevision(chains []Chain, revision ident.Revision) (Chain, error) {
 	return nil, fmt.Errorf("no backup holds revision %d, which was compacted before the next backup; the nearest are the revisions %d and %d", revision, below, above)
 }
 
-// AtTime returns the files to restore the state at a time. They end with the last file that is not newer. If that file
-// is unusable or missing, or may be, AtTime does not return an older state.
+// AtTime returns the files to restore the state at a time. They end with the last backup taken at or before it. If that one is
+// unusable, or may be one whose number is missing, AtTime fails instead of returning an older state.
 func AtTime(chains []Chain, at time.Time) (Chain, error) {
-	var first time.Time
-	var newerErr error // about a newer file
-	next := uint64(0)
+	var oldestTime time.Time
+	var newerErr error // a newer file is missing or unusable, and may be the wanted one
+	newerNumber := uint64(0)
 	for _, chain := range slices.Backward(chains) {
 		usable := len(chain.Usable())
 		for j, f := range slices.Backward(chain) {
-			if n := numberIn(f.Name); next > n+1 {
+			if n := numberIn(f.Name); newerNumber > n+1 {
 				newerErr = fmt.Errorf("the backup with the number %d is missing", n+1)
 			}
-			next = numberIn(f.Name)
+			newerNumber = numberIn(f.Name)
 			switch {
 			case f.Time.After(at):
-				first, newerErr = f.Time, nil
+				oldestTime, newerErr = f.Time, nil
 			case j >= usable:
 				newerErr = cmp.Or(newerErr, fmt.Errorf("the backup of that time may need %s, and %w", chain[usable].Name, chain[usable].Problem))
 			case newerErr != nil && !f.Time.Equal(at):
@@ -97,27 +97,28 @@ func AtTime(chains []Chain, at time.Time) (Chain, error) {
 	if newerErr != nil {
 		return nil, fmt.Errorf("%w: %w", ErrEmpty, newerErr)
 	}
-	if first.IsZero() {
+	if oldestTime.IsZero() {
 		return nil, ErrEmpty
 	}
-	return nil, fmt.Errorf("no backup is as old as %s; the first was taken at %s", timetext.Format(at), timetext.Format(first))
+	return nil, fmt.Errorf("no backup is as old as %s; the first was taken at %s", timetext.Format(at), timetext.Format(oldestTime))
 }
 
-// FirstMissing returns the first number that is missing between the files, or 0. Prune leaves such a gap only after a chain with
-// compressed files or with other keys than the next, and that is not counted.
+// FirstMissing returns the first number that is missing in the sequence of backup files, or 0. A gap after a chain with
+// compressed files, or with other master keys than the next chain, does not count: Prune spares such chains and deletes later
+// ones.
 func FirstMissing(chains []Chain) uint64 {
-	before := uint64(0)
+	previous := uint64(0)
 	for c, chain := range chains {
 		for i := range chain {
 			n := numberIn(chain[i].Name)
-			if before != 0 && n > before+1 {
-				return before + 1
+			if previous != 0 && n > previous+1 {
+				return previous + 1
 			}
-			before = n
+			previous = n
 		}
 		otherKeys := chain[0].Encrypted && c+1 < len(chains) && !slices.Equal(chain[0].Masters(), chains[c+1][0].Masters())
 		if otherKeys || slices.ContainsFunc(chain, func(f File) bool { return f.compressed }) {
-			before = 0
+			previous = 0
 		}
 	}
 	return 0

@@ -101,22 +101,22 @@ func (f *File) readChunks(content io.Reader, visit func(chunk []byte) error) err
 	if err := r.skipHeader(); err != nil {
 		return err
 	}
-	var newer error
+	var newerFormatErr error
 	for {
 		offset := r.offset
 		block, err := r.nextBlock()
 		if err != nil {
 			return err
 		} else if len(block) == 0 {
-			return cmp.Or(r.checkFooter(), newer)
+			return cmp.Or(r.checkFooter(), newerFormatErr)
 		}
 		chunk, err := r.decode(block, offset)
-		if err == nil && newer == nil {
+		if err == nil && newerFormatErr == nil {
 			err = visit(chunk)
 		}
 		switch {
 		case errors.Is(err, snapshot.ErrNewer): // only the SHA-256 shows whether the format is newer or its number is damaged
-			newer = fmt.Errorf("%w: the block at byte %d has a newer format", ErrNewer, offset)
+			newerFormatErr = fmt.Errorf("%w: the block at byte %d has a newer format", ErrNewer, offset)
 		case errors.Is(err, snapshot.ErrChunk):
 			return fmt.Errorf("%w: the block at byte %d: %w", ErrDamaged, offset, err)
 		case err != nil:

@@ -71,8 +71,10 @@ func (d *Dir) Create(h Header) (*Writer, error) {
 	return w, nil
 }
 
-// Write adds the next chunk. The errors are snapshot.ErrChunk and ErrNewer, and those of the file
-// system. After an error, the caller must call Abort.
+// Write checks the next chunk of the snapshot stream and appends it as a block: a 32-bit length, a method byte, and the chunk,
+// compressed if that shrinks it and encrypted if the file is. The file's header is written with the first chunk, which names the
+// cluster and the revision. The errors are snapshot.ErrChunk and ErrNewer, and those of the file system. After an error, the
+// caller must call Abort.
 func (w *Writer) Write(chunk []byte) error {
 	if err := w.reader.Read(chunk, nil); err != nil {
 		return err
