@@ -13,7 +13,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// A request is sent at most attempts times. The pause doubles each time, so all pauses take about 6 s.
+// A request is sent at most maxAttempts times. The pause doubles each time, so all pauses take about 6 s.
 const (
 	maxAttempts = 7
 	firstPause  = 100 * time.Millisecond

@@ -135,7 +135,7 @@ func checksums(content []byte) (md5Base64, sha256Hex string) {
 	return base64.StdEncoding.EncodeToString(m[:]), hex.EncodeToString(s[:])
 }
 
-// Put sends one request. Its callers try again, and decide when the store counts as away.
+// Put writes an object in one request, without retries: its callers try again, and decide when the store counts as unreachable.
 func (b *s3Store) Put(ctx context.Context, name string, content []byte) error {
 	m, s := checksums(content)
 	o := minio.PutObjectOptions{ServerSideEncryption: b.sse, DisableContentSha256: true}

@@ -20,7 +20,9 @@ const maxResponseBytes = 64 << 20
 // any 404 of a proxy for a missing object, and any web page for an empty list.
 type checkedTransport struct{ http.RoundTripper }
 
-// RoundTrip reads the whole body before it returns, so that it can check the answer.
+// RoundTrip sends a request, and cancels it if it stalls. It reads the whole response before it returns, and makes an error of
+// one that the S3 library would misread, such as a proxy's 404, a web page in place of a listing, or other bytes than those asked
+// for.
 func (c checkedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	ctx, dog := watch(r.Context())
 	defer dog.stop()
@@ -82,7 +84,8 @@ func (b watchedBody) Read(p []byte) (int, error) {
 	return b.ReadCloser.Read(p)
 }
 
-// checkRange refuses an answer of size bytes that is not the range asked for, and does not end with the object either.
+// checkRange checks the Content-Range header of a response with size bytes against the request for the bytes first to last. The
+// response may end early only where the object does. A response without a byte range in that header passes.
 func checkRange(header string, first, last, size int64) error {
 	if !strings.HasPrefix(header, "bytes ") {
 		return nil

@@ -60,7 +60,8 @@ func (u *s3Upload) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// send sends what has gathered as a part. It tries again, so that one failure does not waste all parts before it.
+// send uploads the buffer as the next part, and begins the multipart upload if this is the first. It retries, so that one failure
+// does not waste all parts before it.
 func (u *s3Upload) send() error {
 	b, key := u.store, u.store.prefix+u.name
 	o := minio.PutObjectPartOptions{DisableContentSha256: true}
