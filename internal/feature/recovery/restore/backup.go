@@ -120,8 +120,9 @@ func (b *storeBuilder) applyIncremental(f *backup.File) error {
 	return errors.Join(err, b.commit())
 }
 
-// finalize gives a restored store the new cluster's members, makes its records consistent with each other, and raises its revision.
-// If revertTo is above 0, it reverts the keys to that revision.
+// finalize turns restored data into the store of a new cluster: it sets the members, finishes the last compaction, rebuilds the
+// leases and the counts, and raises the revision if the options say so. If revertTo is above 0, it first reverts the keys to that
+// revision.
 func (b *storeBuilder) finalize(revertTo ident.Revision) error {
 	if err := errors.Join(b.db.ForgetAdoption(), machine.Inherit(b.db, b.members)); err != nil {
 		return err
@@ -160,8 +161,9 @@ func (b *storeBuilder) finalize(revertTo ident.Revision) error {
 // OrphanTTL is the TTL, in seconds, of a lease that restored keys have, and that the source has not recorded.
 const OrphanTTL = 60
 
-// revertKeys deletes the versions after a revision. It first records which missing leases the keys name. Data from etcd may
-// have such keys, and they stay. Every other lease that is missing afterwards has ended since that revision.
+// revertKeys deletes the versions of keys after a revision. Before that it notes in b.danglingLeases the leases that keys name
+// although they do not exist, as happens in data from etcd. rebuildLeases can then tell those from leases that have ended since
+// the revision.
 func (b *storeBuilder) revertKeys(revision ident.Revision) error {
 	known := map[ident.LeaseID]bool{}
 	if err := lease.EachRecord(b.db.DB, func(l lease.Lease) error { known[l.ID] = true; return nil }); err != nil {
@@ -183,7 +185,9 @@ func (b *storeBuilder) revertKeys(revision ident.Revision) error {
 	return b.updateApplied("roll back the revision", func(applied *store.Applied) { applied.Revision = revision })
 }
 
-// rebuildLeases gives all leases their full TTL again, and writes their attachments.
+// rebuildLeases gives all leases their full TTL again, and rebuilds the index from leases to their keys. A lease that a restored
+// key needs but that ended before it could be saved is recreated with OrphanTTL. It returns the counts of keys, which it takes in
+// the same pass.
 func (b *storeBuilder) rebuildLeases() (mvcc.Counts, error) {
 	lower, upper := store.FamilyBounds(store.FamilyLease)
 	failed := b.batch.DeleteRange(lower, upper, nil)

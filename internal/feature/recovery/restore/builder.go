@@ -51,7 +51,8 @@ func newStoreBuilder(ctx context.Context, o Options) *storeBuilder {
 	return &storeBuilder{ctx: ctx, o: o, progress: func(int64, int64) {}}
 }
 
-// createDataDir initializes an empty data directory with the store and with a log that begins where the store ends.
+// createDataDir initializes an empty data directory with a store, and with a Raft log that begins where the store ends. create
+// writes the store's first files, and complete changes the store once it is open.
 func (b *storeBuilder) createDataDir(create, complete func() error) (r Result, err error) {
 	if err := b.deriveIdentity(); err != nil {
 		return r, err

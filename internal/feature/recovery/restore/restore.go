@@ -250,14 +250,15 @@ func (b *storeBuilder) replay(commands []command.Command) error {
 	return m.Close()
 }
 
-// allowed reports whether etcd has permitted a command when it applied it. It also stamps the
-// command with the current auth revision, so that the machine checks only the keys of leases.
+// allowed reports whether etcd permitted a command of its log: etcd checks permissions when it applies an entry, so the log also
+// has refused ones. leaseKeys visits the keys of a lease. allowed also sets c.AuthRevision to the current one, so that the state
+// machine checks only the keys of leases.
 func allowed(users *auth.Snapshot, c *command.Command, leaseKeys func(ident.LeaseID, func(key []byte) bool) error) (ok bool, err error) {
 	if c.AuthRevision == command.ByMember {
 		return true, nil
 	}
 	who := auth.Identity{Name: c.User, Revision: c.AuthRevision}
-	var request any
+	var request any // stays nil if there is nothing to check
 	switch c.Kind {
 	case command.KindPut:
 		r, _, _ := command.DecodePut(c.Payload) // the machine refuses a payload that cannot be decoded
