@@ -101,7 +101,7 @@ func (l *Live) Hash(ctx context.Context, compactedAt func(latest ident.Revision)
 	hash = checksum(0, bucketKey)
 	above := appendRevision(nil, compacted+1, 0, false)
 	i := 0
-	return hash, tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
+	err = tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
 		if string(k) >= string(above) || !superseded.has(i) && len(k) != deletedLen {
 			hash = checksum(checksum(hash, k), v)
 		}
@@ -110,4 +110,5 @@ func (l *Live) Hash(ctx context.Context, compactedAt func(latest ident.Revision)
 		}
 		return nil
 	})
+	return hash, err
 }
