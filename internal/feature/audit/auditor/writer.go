@@ -37,6 +37,7 @@ type writer struct {
 	options  auditlog.Options
 	filter   filter
 	required bool
+	perPass  int // maxRecordsPerPass, except in tests
 
 	file   *auditlog.File // nil after a failure
 	closed *auditlog.File // the one before that failure
@@ -59,7 +60,7 @@ type fileState struct {
 
 func newWriter(c *Config, log *zap.Logger, clock node.Clock) *writer {
 	w := &writer{node: c.Node, log: log, clock: clock, path: c.File, options: c.Options,
-		filter: filter{users: c.SkipUsers, prefixes: c.SkipPrefixes}, required: c.Required}
+		filter: filter{users: c.SkipUsers, prefixes: c.SkipPrefixes}, required: c.Required, perPass: maxRecordsPerPass}
 	id := c.Node.Identity
 	w.options.Data = fmt.Sprintf("%v/%v/%x", id.Cluster, id.Member, id.Incarnation)
 	if mark, ok := c.Node.Replica.Machine().ChangelogReaders().Find(id.Member, command.ForAudit); ok && len(mark.Chain) == len(auditlog.Chain{}) {
@@ -186,17 +187,17 @@ func (w *writer) writeRecords(snapshot *pebble.Snapshot) error {
 	}
 	defer keys.Close()
 	t := lineBuilder{filter: w.filter, keys: keys, memberName: w.memberNames()}
-	read, unmarked, count := w.read, false, 0
+	read, revision, unmarked, count := w.read, applied.Revision, false, 0
 	err = changelog.Read(snapshot, w.read, func(n *changelog.Record) error {
-		if count++; count > maxRecordsPerPass {
+		if count++; count > w.perPass {
 			return errPassLimit
 		}
-		read = n.Position.Index
+		read, revision = n.Position.Index, n.Revision
 		unmarked = unmarked || !onlyMarks(n)
 		return t.writeEntry(n, w.write)
 	})
 	if err == nil {
-		read = applied.Position.Index
+		read, revision = applied.Position.Index, applied.Revision
 	} else if !errors.Is(err, errPassLimit) {
 		return err
 	}
@@ -205,7 +206,7 @@ func (w *writer) writeRecords(snapshot *pebble.Snapshot) error {
 	}
 	w.read = read
 	w.done.Store(uint64(read))
-	w.publish(applied.Revision)
+	w.publish(revision)
 	w.unmarked.CompareAndSwap(false, unmarked)
 	return nil
 }
