@@ -65,7 +65,8 @@ type reader struct {
 	decoded []byte           // decoded, and not read yet
 }
 
-// Read implements io.Reader.
+// Read implements io.Reader. It converts UTF-16 to UTF-8 and passes other text on. Once it has a character, it decodes
+// more only while 4 bytes, the longest UTF-16 character, are buffered, so that it does not wait for typed input.
 func (r *reader) Read(p []byte) (int, error) {
 	if !r.bomRead {
 		r.bomRead = true
