@@ -91,6 +91,8 @@ func (k FileKey) Line() string {
 // opens reports whether the key can unwrap.
 func (k FileKey) opens() bool { return k.secret != nil || k.private != nil }
 
+// wrap encrypts a data key with k: by HPKE for a recovery key, which has no secret here, and by AES-GCM for a master
+// key. The latter is decrypted again as a check.
 func (k FileKey) wrap(key *DataKey) (Wrapping, error) {
 	w := Wrapping{DataKey: key.id, Master: k.id}
 	if k.secret == nil {
@@ -103,7 +105,8 @@ func (k FileKey) wrap(key *DataKey) (Wrapping, error) {
 	return w, err
 }
 
-// unwrap opens a wrapping that names this key. A failure is therefore damage.
+// unwrap decrypts the data key in w, with a master key or the private half of a recovery key. w names this key, so a
+// failure is damage and not a wrong key.
 func (k FileKey) unwrap(w Wrapping) (*DataKey, error) {
 	var secret []byte
 	var err error
@@ -161,6 +164,7 @@ func ReadFile(path string) ([]FileKey, error) {
 	return keys, nil
 }
 
+// readText returns the text of a key file as UTF-8, without byte-order marks.
 func readText(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {

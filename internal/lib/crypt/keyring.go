@@ -52,6 +52,8 @@ func Open(keys, recoveryKeys []string) (*Keyring, error) {
 	return r, nil
 }
 
+// add adds a key file or the address of a KMS plugin; recovery says that it is of --recovery-key. A key given in place
+// of a path is refused without being quoted. A file that is not regular, such as a pipe, is read only once.
 func (r *Keyring) add(source string, recovery bool) error {
 	if strings.HasPrefix(source, "holdfast-") && strings.Contains(source, "-1:") { // K4
 		return errors.New("--encryption-key and --recovery-key take the path of a file, not the key itself")
@@ -123,6 +125,8 @@ func (r *Keyring) Keys(ctx context.Context) ([]Key, error) {
 	return keys, cmp.Or(fileErr, pluginErr)
 }
 
+// fileKeys reads the key files again and returns their keys, and the first error. An unreadable file contributes its
+// last valid keys. Current marks those that encrypt new data: each file's first master key, and recovery keys.
 func (r *Keyring) fileKeys() (keys []Key, failure error) {
 	if r == nil {
 		return nil, nil
@@ -138,6 +142,7 @@ func (r *Keyring) fileKeys() (keys []Key, failure error) {
 	return keys, failure
 }
 
+// addPluginKeys appends the current key of each KMS plugin that answers, and returns the first error of the others.
 func (r *Keyring) addPluginKeys(ctx context.Context, keys []Key) (_ []Key, failure error) {
 	if r == nil {
 		return keys, nil
@@ -163,6 +168,8 @@ func (r *Keyring) WrapShared(ctx context.Context, key *DataKey) ([]Wrapping, err
 	return r.wrapNew(ctx, key, true)
 }
 
+// wrapNew encrypts a data key with each current key, and with the older keys of the files too if older is set. An
+// unavailable plugin is an error; an unreadable file is not, and its last valid keys are used.
 func (r *Keyring) wrapNew(ctx context.Context, key *DataKey, older bool) ([]Wrapping, error) {
 	if r == nil {
 		return nil, errors.New("there is no --encryption-key")
@@ -175,7 +182,8 @@ func (r *Keyring) wrapNew(ctx context.Context, key *DataKey, older bool) ([]Wrap
 	return addWrappings(ctx, key, nil, slices.DeleteFunc(keys, func(k Key) bool { return !k.Current && !older }))
 }
 
-// addWrappings appends a wrapping for each of keys that has none.
+// addWrappings encrypts the data key with each of keys that has not done so yet, and appends the results to wrappings.
+// A plugin may have rotated its key meanwhile, so the id of the result is checked again.
 func addWrappings(ctx context.Context, key *DataKey, wrappings []Wrapping, keys []Key) ([]Wrapping, error) {
 	has := func(id MasterID) bool {
 		return slices.ContainsFunc(wrappings, func(w Wrapping) bool { return w.Master == id })

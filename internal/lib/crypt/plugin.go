@@ -48,7 +48,8 @@ type plugin struct {
 // IsPlugin reports whether a value of --encryption-key is the address of a plugin and not a file.
 func IsPlugin(source string) bool { return strings.HasPrefix(source, "unix:") }
 
-// newPlugin does not connect yet. As for kube-apiserver, unix:///@name is a socket in Linux's abstract namespace.
+// newPlugin returns a client of the KMS plugin at a unix:// address, without connecting yet. As for kube-apiserver,
+// unix:///@name is a socket in Linux's abstract namespace.
 func newPlugin(address string) (*plugin, error) {
 	path, ok := strings.CutPrefix(address, "unix://")
 	if !ok || !strings.HasPrefix(path, "/") || len(path) < 2 {
@@ -120,7 +121,8 @@ func (p *plugin) unavailable(format string, args ...any) error {
 	return fmt.Errorf("%w at %s: %s", ErrUnavailable, p.address, fmt.Sprintf(format, args...))
 }
 
-// wrap encrypts key with the plugin's key id. Every error is ErrUnavailable.
+// wrap has the KMS plugin encrypt a data key, and checks that it decrypts it again. id is the master key that the
+// plugin last reported; it may have rotated since. Every error is ErrUnavailable.
 func (p *plugin) wrap(ctx context.Context, key *DataKey, id MasterID) (Wrapping, error) {
 	call, cancel := context.WithTimeout(ctx, pluginTimeout)
 	defer cancel()
