@@ -125,7 +125,8 @@ func (p *Plugin) Before(f func(context.Context) error) {
 	p.before = f
 }
 
-// begin returns the key with that id, or the current key for the empty id.
+// begin starts a call of the KMS API: it runs the test's Before function, and returns the id and the cipher of the key
+// with that id, or of the current key for the empty id.
 func (p *Plugin) begin(ctx context.Context, id string) (string, cipher.AEAD, error) {
 	p.mu.Lock()
 	if id == "" {
