@@ -61,7 +61,8 @@ func detect(head []byte) *format {
 	return nil
 }
 
-// formatError returns the error for the unsupported format f. outer is the gzip or zstd layer around it, or nil.
+// formatError returns the error for the file name in the unsupported format f, with advice on how to unpack it. outer
+// is the gzip or zstd layer around it, or nil. tar removes that layer by itself.
 func formatError(name string, outer, f *format) error {
 	switch {
 	case outer == nil:

@@ -111,7 +111,8 @@ func (r *Reader) Compressed() bool { return r.outer != nil }
 // Limit makes Read fail with ErrTooLarge after n decompressed bytes. It does not apply to plain files.
 func (r *Reader) Limit(n int64) { r.left = n }
 
-// Read implements io.Reader. The errors are ErrDamaged, ErrTooLarge, ErrFormat and those of the file.
+// Read implements io.Reader. For a compressed file, r.left counts down the bytes that Limit allows, and is negative
+// without a limit. The errors are ErrDamaged, ErrTooLarge, ErrFormat and those of the file.
 func (r *Reader) Read(b []byte) (int, error) {
 	n, err := r.content.Read(b)
 	if r.outer == nil {
