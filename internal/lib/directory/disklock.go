@@ -28,7 +28,8 @@ type diskLock struct {
 	closed   bool
 }
 
-// lockOnDisk checks owned first: closing a second descriptor of the file would release a POSIX record lock.
+// lockOnDisk locks the file name in dir against other processes, and the directory against this one. It checks the
+// latter before it opens the file: closing a second descriptor of it would release a POSIX record lock.
 func lockOnDisk(dir, name string) (io.Closer, error) {
 	owned.Lock()
 	defer owned.Unlock()
@@ -68,7 +69,8 @@ func identify(dir *os.File) (identity, error) {
 	return identity{uint64(s.Dev), uint64(s.Ino)}, nil
 }
 
-// setLock locks the whole file for writing, without waiting.
+// setLock locks the whole file for writing, without waiting. It prefers Linux's lock of the open file description,
+// which closing another descriptor does not release, to a POSIX record lock.
 func setLock(file *os.File) error {
 	kinds := []int{unix.F_SETLK}
 	if setOFDLock != 0 {

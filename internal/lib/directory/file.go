@@ -52,7 +52,8 @@ func UpdateFile(path string, edit func(path string) ([]byte, error)) error {
 	}, os.Rename)
 }
 
-// writeBeside writes content to a temporary file next to path, and gives it the name path with publish.
+// writeBeside writes content to a temporary file next to path, lets prepare set its mode or owner, syncs it, and gives
+// it the name path with publish, which is a link or a rename. It then syncs the directory.
 func writeBeside(path string, content []byte, prepare func(*os.File) error, publish func(from, to string) error) error {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {

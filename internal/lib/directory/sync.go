@@ -40,9 +40,9 @@ func CreatePrivate(fs vfs.FS, path string) (vfs.File, error) {
 // it is no error that its parent cannot be synced: the parent may be unreadable, or on a read-only file system
 // above a mount point.
 func MakeDir(fs vfs.FS, dir string) error {
-	_, missing := fs.Stat(dir)
-	if missing != nil && !oserror.IsNotExist(missing) {
-		return fmt.Errorf("stat %s: %w", dir, missing)
+	_, statErr := fs.Stat(dir)
+	if statErr != nil && !oserror.IsNotExist(statErr) {
+		return fmt.Errorf("stat %s: %w", dir, statErr)
 	}
 	parents := []string{fs.PathDir(dir)}
 	for {
@@ -60,7 +60,7 @@ func MakeDir(fs vfs.FS, dir string) error {
 		return err
 	}
 	for _, parent := range parents {
-		if err := SyncDir(fs, parent); err != nil && (missing != nil || !cannotSync(err)) {
+		if err := SyncDir(fs, parent); err != nil && (statErr != nil || !cannotSync(err)) {
 			return err
 		}
 	}
