@@ -122,7 +122,8 @@ func (t quotedText) MarshalYAML() (any, error) {
 	return &yaml.Node{Kind: yaml.ScalarNode, Style: yaml.DoubleQuotedStyle, Value: strings.ToValidUTF8(string(t), "\ufffd")}, nil
 }
 
-// quoted marks the texts in v that would not be read back as they are, in the style that the library chooses.
+// quoted returns v with those strings marked for double quotes that would not be read back unchanged in the style that
+// the YAML library chooses: the merge key <<, several lines that begin with white space, and Unicode line breaks.
 func quoted(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
@@ -163,6 +164,8 @@ func (d *decoder) json(text []byte) any {
 	return d.jsonValue(tokens)
 }
 
+// jsonValue reads the next JSON value as maps, lists and scalars, within the limits on fields and depth. The text is
+// known to be valid, so errors of tokens are ignored.
 func (d *decoder) jsonValue(tokens *json.Decoder) any {
 	if !d.enter() {
 		return nil

@@ -113,7 +113,8 @@ func (d *decoder) envelope(b []byte) (map[string]any, error) {
 	return tree, d.err
 }
 
-// message returns the fields of m by name, and by number those that fields lacks (O1).
+// message returns the fields of a protobuf message as a tree, under the names that the schema fields gives them. One
+// that the schema lacks, or that does not fit its type, appears under its number (O1).
 func (d *decoder) message(m wireMessage, fields map[protowire.Number]field) map[string]any {
 	tree := map[string]any{}
 	unknown := map[protowire.Number][]any{}
@@ -144,7 +145,9 @@ func addUnknown(tree map[string]any, name string, value any) {
 	tree[name] = value
 }
 
-// add puts w into tree as the field f. It reports whether w fits the type of f.
+// add puts the protobuf field w into tree, as the schema f describes it, and reports whether it fits that type. An
+// entry of a map is a message with the key in field 1 and the value in field 2. The fields of a message named "." are
+// inlined.
 func (d *decoder) add(tree map[string]any, f field, w wireField) bool {
 	key := ""
 	if f.mapped {
@@ -195,7 +198,8 @@ func isEmpty(value any) bool {
 	return value == nil
 }
 
-// value returns w as a value of the type typ, and whether it is one.
+// value decodes w as the schema's type typ, and reports whether it is one. A message whose only field is named "="
+// stands for the list in that field.
 func (d *decoder) value(typ string, w wireField) (any, bool) {
 	switch typ {
 	case "int":
@@ -222,7 +226,8 @@ func (d *decoder) value(typ string, w wireField) (any, bool) {
 	return tree, true
 }
 
-// wellKnown decodes the types that have a JSON form of their own.
+// wellKnown decodes the Kubernetes types that have a JSON form of their own, and reports whether m fits the type. A
+// time has seconds and nanoseconds. An IntOrString has its kind (0 for a number), the number and the string.
 func (d *decoder) wellKnown(typ string, m wireMessage) (any, bool) {
 	const number, text = protowire.VarintType, protowire.BytesType
 	first := m.get(1)
