@@ -59,9 +59,10 @@ func (p *Port) dispatch(conn *Conn, g *pendingConn, withinLimit bool) {
 	}
 }
 
-// detect reads from conn until its protocol is known, and performs the TLS handshake if there is one. The branch
-// is nil for a member on a peer port.
-func (p *Port) detect(conn *Conn, g *pendingConn) (*branch, error) {
+// detect reads from conn until its protocol is known, performs the TLS handshake if there is one, and returns the
+// listener for that protocol. That is nil for a cluster member on a peer port. pending is conn's entry among the
+// unidentified connections, through which handshakes take turns.
+func (p *Port) detect(conn *Conn, pending *pendingConn) (*branch, error) {
 	var first [1]byte
 	if _, err := io.ReadFull(conn.raw.Conn.Conn, first[:]); err != nil {
 		return nil, err
@@ -76,11 +77,11 @@ func (p *Port) detect(conn *Conn, g *pendingConn) (*branch, error) {
 		return nil, errPeerPlain
 	}
 	secure := tls.Server(conn.raw, p.o.TLS)
-	p.pending.acquireWorker(g)
-	conn.raw.handshaking = g
+	p.pending.acquireWorker(pending)
+	conn.raw.handshaking = pending
 	err := secure.HandshakeContext(p.handshakes)
 	conn.raw.handshaking = nil
-	p.pending.releaseWorker(g)
+	p.pending.releaseWorker(pending)
 	if err != nil {
 		if notTLS, ok := errors.AsType[tls.RecordHeaderError](err); ok && notTLS.Conn != nil {
 			writeTLSRequired(notTLS.Conn)
@@ -109,7 +110,8 @@ func (p *Port) detect(conn *Conn, g *pendingConn) (*branch, error) {
 	return p.detectPlain(conn)
 }
 
-// detectPlain detects the protocol from the first bytes of conn.
+// detectPlain returns the listener for HTTP/2 if conn begins with its preface, and otherwise that for HTTP/1. On a peer
+// port one byte decides, and the result is nil for a cluster member. The bytes read are replayed later.
 func (p *Port) detectPlain(conn *Conn) (*branch, error) {
 	first := make([]byte, len(clientPreface))
 	if p.o.Peers != nil {

@@ -68,8 +68,8 @@ func newPendingConns(maxConns, maxPerAddress, workers int) *pendingConns {
 	return l
 }
 
-// add admits conn, which is the connection below TLS. It blocks while l is full. It returns nil if done or l
-// is closed first.
+// add admits conn, the connection below TLS, to those whose protocol is not known yet. While they are at their limit,
+// it waits for one to leave or to become old enough to evict. It returns nil if done or l is closed first.
 func (l *pendingConns) add(conn net.Conn, done <-chan struct{}) *pendingConn {
 	g := &pendingConn{conn: conn, from: addressOf(conn.RemoteAddr())}
 	for {
@@ -119,8 +119,9 @@ func (l *pendingConns) busiest() netip.Addr {
 	return slices.MaxFunc(slices.Collect(maps.Keys(l.mu.byAddress)), func(a, b netip.Addr) int { return l.mu.byAddress[a] - l.mu.byAddress[b] })
 }
 
-// evict evicts the connection whose client has kept the member waiting longest. If of is valid,
-// only connections from that address count. It reports whether a connection was evicted.
+// evict closes the connection whose client has kept the member waiting longest, if that exceeds its timeout or
+// l.evictAtOnce is set, and reports whether it has. If of is valid, only that address counts. Each eviction halves the
+// timeout, so that a flood of silent clients is cleared quickly.
 func (l *pendingConns) evict(now time.Time, of netip.Addr) bool {
 	for e := l.mu.waiting.Front(); e != nil; e = e.Next() {
 		g := e.Value.(*pendingConn)
@@ -159,8 +160,8 @@ func (l *pendingConns) removeLocked(g *pendingConn) {
 	}
 }
 
-// remove removes g. decided is true if its protocol was detected. The result says
-// whether g had been evicted before.
+// remove takes g off the connections of unknown protocol, and reports whether it had been evicted before. decided says
+// that its protocol was detected; that is a sign of honest clients, so the others get a quarter more time.
 func (l *pendingConns) remove(g *pendingConn, decided bool) (evicted bool) {
 	l.mu.Lock()
 	evicted = g.removed
@@ -200,7 +201,8 @@ func (l *pendingConns) acquireWorker(g *pendingConn) {
 	l.workers <- struct{}{}
 }
 
-// releaseWorker ends the use of a processor by g's handshake: now the client has to send something.
+// releaseWorker gives back the token that lets g's TLS handshake compute. The member now waits for the client, so g may
+// be evicted again.
 func (l *pendingConns) releaseWorker(g *pendingConn) {
 	<-l.workers
 	l.mu.Lock()

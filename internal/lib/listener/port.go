@@ -111,7 +111,8 @@ type Port struct {
 // HandshakeTimeout is how long detecting the protocol of a connection may take, including the TLS handshake.
 const HandshakeTimeout = 10 * time.Second
 
-// New returns a port over base. It accepts connections while Run runs.
+// New returns a port over base. It accepts connections while Run runs. One address may have three quarters of each
+// limit. A peer port has no such share for handshakes and evicts at once, so that members can connect during a flood.
 func New(base net.Listener, o Options) *Port {
 	o.MaxConnections, o.MaxHandshakes = cmp.Or(o.MaxConnections, math.MaxInt32), cmp.Or(o.MaxHandshakes, math.MaxInt32)
 	p := &Port{
