@@ -79,7 +79,8 @@ func (q *Queue) drop() {
 	dropped.Add(1)
 }
 
-// run writes lines until none waits. A line that the output refuses counts as dropped.
+// run writes the queued lines until none waits. A line that the output refuses counts as dropped. Once the queue is
+// empty, it adds a line that says how many were dropped.
 func (q *Queue) run() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
