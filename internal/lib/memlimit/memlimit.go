@@ -62,17 +62,18 @@ type group struct {
 	path    string // below mount; begins with a slash
 }
 
-// groups returns the groups of the process from the contents of /proc/self/cgroup and
-// /proc/self/mountinfo. proc(5) and cgroups(7) describe them.
+// groups returns the process's cgroups that can limit memory, from the contents of /proc/self/cgroup
+// (id:controllers:path, with id 0 for version 2) and /proc/self/mountinfo (root and mount point in fields 4 and 5;
+// after " - " type, source and options). See proc(5) and cgroups(7).
 func groups(cgroup, mountinfo string) (found []group) {
-	own := map[int]string{}
+	pathByVersion := map[int]string{}
 	for line := range strings.Lines(cgroup) {
 		switch f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3); {
 		case len(f) < 3:
 		case f[0] == "0":
-			own[2] = f[2]
+			pathByVersion[2] = f[2]
 		case hasMemory(f[1]):
-			own[1] = f[2]
+			pathByVersion[1] = f[2]
 		}
 	}
 	for line := range strings.Lines(mountinfo) {
@@ -89,8 +90,8 @@ func groups(cgroup, mountinfo string) (found []group) {
 			g.version = 1
 		}
 		// A container often sees only a part of the hierarchy, whose root is in the fourth field.
-		below, ok := strings.CutPrefix(own[g.version]+"/", strings.TrimSuffix(unescape.Replace(mount[3]), "/")+"/")
-		if ok && own[g.version] != "" {
+		below, ok := strings.CutPrefix(pathByVersion[g.version]+"/", strings.TrimSuffix(unescape.Replace(mount[3]), "/")+"/")
+		if ok && pathByVersion[g.version] != "" {
 			g.path = path.Clean("/" + below)
 			found = append(found, g)
 		}
