@@ -104,7 +104,8 @@ func Read(content []byte, wanted Kind) (Blocks, error) {
 // beginMarkerUTF16 is the beginning of a block in UTF-16, of either byte order.
 const beginMarkerUTF16 = "-\x00-\x00-\x00-\x00-\x00B\x00E\x00G\x00I\x00N\x00"
 
-// decode returns content as UTF-8 text with the line ends of Unix.
+// decode returns content as UTF-8 text with the line ends of Unix. UTF-16 is recognised by a BEGIN line in that
+// encoding, even without a byte-order mark.
 func decode(content []byte) ([]byte, error) {
 	if at := bytes.Index(content, []byte(beginMarkerUTF16)); at >= 0 {
 		if bytes.Contains(content, []byte(beginMarker)) {

@@ -73,7 +73,8 @@ func notBase64(r rune) bool {
 	return (r < 'A' || r > 'Z') && (r < 'a' || r > 'z') && (r < '0' || r > '9') && r != '+' && r != '/' && r != '='
 }
 
-// block reads the block at the beginning of the rest.
+// block reads the PEM block that s.rest begins with, and advances past it. It checks the BEGIN and END lines itself,
+// and hands encoding/pem this block alone, because that would skip a malformed one in silence.
 func (s *scanner) block() (Block, error) {
 	b := Block{Line: s.line}
 	line, _, _ := bytes.Cut(s.rest[:min(len(s.rest), len(beginMarker)+maxLabel+len(dashes))], []byte("\n"))
@@ -81,9 +82,9 @@ func (s *scanner) block() (Block, error) {
 	if !whole || strings.ContainsFunc(label, unicode.IsLower) {
 		return b, fmt.Errorf("line %d begins a block, but is cut short or mistyped: it must read %sLABEL%s", s.line, beginMarker, dashes)
 	}
-	library := ""
+	standardLabel := ""
 	var err error
-	if b.Kind, library, err = kindOf(label); err != nil {
+	if b.Kind, standardLabel, err = kindOf(label); err != nil {
 		return b, fmt.Errorf("the block %q at line %d cannot be read: %w", label, b.Line, err)
 	}
 	s.skip(len(beginMarker) + len(label) + len(dashes))
@@ -93,9 +94,9 @@ func (s *scanner) block() (Block, error) {
 		return b, fmt.Errorf("the block %q at line %d has no end: %q is missing, so the file may be cut short", label, b.Line, end)
 	}
 	content := s.rest[:length]
-	at := s.line + bytes.Count(content, []byte("\n"))
+	endLine := s.line + bytes.Count(content, []byte("\n"))
 	if !bytes.HasPrefix(s.rest[length:], []byte(end)) {
-		return b, fmt.Errorf("the block %q at line %d does not end as it must: line %d is not %q", label, b.Line, at, end)
+		return b, fmt.Errorf("the block %q at line %d does not end as it must: line %d is not %q", label, b.Line, endLine, end)
 	}
 	alone := make([]byte, 0, len(content)+2*len(end)+8)
 	alone = append(alone, beginMarker+label+dashes+"\n"...)
@@ -104,7 +105,7 @@ func (s *scanner) block() (Block, error) {
 	if decoded == nil {
 		return b, fmt.Errorf("the block %q at line %d cannot be read: %w", label, b.Line, s.base64Error(content))
 	}
-	b.DER, b.label = decoded.Bytes, library
+	b.DER, b.label = decoded.Bytes, standardLabel
 	b.encrypted = label == "ENCRYPTED PRIVATE KEY" || strings.Contains(decoded.Headers["Proc-Type"], "ENCRYPTED")
 	s.skip(length + len(end))
 	return b, nil
