@@ -75,19 +75,20 @@ func (l *Latency) Describe(out chan<- *prometheus.Desc) {
 	out <- l.count
 }
 
-// Collect implements prometheus.Collector.
+// Collect implements prometheus.Collector. It reports the number of observations of the last minutes, and the upper
+// bound of the bucket with their 99th percentile.
 func (l *Latency) Collect(out chan<- prometheus.Metric) {
-	upTo, total := make([]float64, len(l.bounds)), 0.0
+	cumulative, total := make([]float64, len(l.bounds)), 0.0
 	l.mu.Lock()
 	l.advance()
-	for bucket := range upTo {
+	for bucket := range cumulative {
 		for _, counts := range l.mu.counts {
 			total += float64(counts[bucket])
 		}
-		upTo[bucket] = total
+		cumulative[bucket] = total
 	}
 	l.mu.Unlock()
-	bucket, _ := slices.BinarySearch(upTo, 0.99*total)
+	bucket, _ := slices.BinarySearch(cumulative, 0.99*total)
 	out <- prometheus.MustNewConstMetric(l.p99, prometheus.GaugeValue, l.bounds[bucket])
 	out <- prometheus.MustNewConstMetric(l.count, prometheus.GaugeValue, total)
 }
