@@ -56,14 +56,14 @@ func isPlain(word string) bool {
 	})
 }
 
-// ToCluster returns a holdfast client command of words and the connection flags in reach. Flags in words have
-// precedence. If words has --endpoints, the discovery flags are omitted.
-func ToCluster(reach []string, words ...string) string {
+// ToCluster returns a holdfast client command of words and connectionFlags. Flags in words have precedence. If words
+// has --endpoints, the discovery flags are omitted.
+func ToCluster(connectionFlags []string, words ...string) string {
 	line := append([]string{"holdfast"}, words...)
 	given := func(name string) bool {
 		return slices.ContainsFunc(words, func(word string) bool { return strings.HasPrefix(word, name+"=") })
 	}
-	for _, flag := range reach {
+	for _, flag := range connectionFlags {
 		name, _, _ := strings.Cut(flag, "=")
 		if !given(name) && (!strings.HasPrefix(name, "--discovery-") || !given("--endpoints")) {
 			line = append(line, flag)
