@@ -52,7 +52,9 @@ func (w *Work) Pause(ctx context.Context) {
 	}
 }
 
-// Due returns how long to pause now. The caller must pass a result above 0 to Sleep.
+// Due returns how long background work should pause now: in proportion to the time worked since the last pause,
+// shortened by its urgency and by what earlier pauses overslept. It is 0 if no client waits for a write. The caller
+// must pass a result above 0 to Sleep.
 func (w *Work) Due() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -75,7 +77,8 @@ func (w *Work) Due() time.Duration {
 	return max(pause, 0)
 }
 
-// Sleep pauses for the time that Due has returned, or until ctx ends.
+// Sleep pauses for the time that Due has returned, or until ctx ends. Waking late does not count as work; with
+// Share.Exact it shortens later pauses.
 func (w *Work) Sleep(ctx context.Context, pause time.Duration) {
 	Sleep(ctx, pause)
 	w.mu.Lock()
