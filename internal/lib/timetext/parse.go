@@ -23,6 +23,8 @@ var errForm = errors.New(`it must be a time such as 2026-01-31T17:00:00Z, "2026-
 // before now. The result may lie in the future. The error is a clause that says what is wrong.
 func Parse(text string, now time.Time) (time.Time, error) { return parse(text, now, localZone) }
 
+// parse reads a duration before now, or a day and time of day, and checks the year. local returns the zone for a time
+// that names none.
 func parse(text string, now time.Time, local func() (*time.Location, error)) (t time.Time, err error) {
 	text = strings.Join(strings.Fields(text), " ")
 	if ago, ok := duration(strings.ToLower(text)); ok {
@@ -44,7 +46,8 @@ var units = map[time.Duration]string{
 	24 * time.Hour: "d day days", 7 * 24 * time.Hour: "w week weeks",
 }
 
-// duration reads how long ago something was: now, 90s, 1d12h, -10m, "2 hours ago".
+// duration reads how long ago something was: now, 90s, 1d12h, -10m, "2 hours ago". It adds up pairs of a number
+// (match[1]) and a unit (match[2]).
 func duration(text string) (sum time.Duration, ok bool) {
 	if text == "now" {
 		return 0, true
@@ -54,23 +57,23 @@ func duration(text string) (sum time.Duration, ok bool) {
 		text = strings.TrimPrefix(text, "-")
 	}
 	for ok = false; text != ""; ok = true {
-		m := amount.FindStringSubmatch(text)
-		if m == nil {
+		match := amount.FindStringSubmatch(text)
+		if match == nil {
 			return 0, false
 		}
 		var unit time.Duration
 		for length, names := range units {
-			if slices.Contains(strings.Fields(names), m[2]) {
+			if slices.Contains(strings.Fields(names), match[2]) {
 				unit = length
 			}
 		}
-		n, err := strconv.ParseFloat(m[1], 64)
+		n, err := strconv.ParseFloat(match[1], 64)
 		if err != nil || unit == 0 {
 			return 0, false
 		}
 		const century = 100 * 365 * 24 * time.Hour // before firstYear, and no overflow
 		sum = min(sum+time.Duration(min(n*float64(unit), float64(century))), century)
-		text = text[len(m[0]):]
+		text = text[len(match[0]):]
 	}
 	return sum, ok
 }
@@ -79,38 +82,40 @@ func duration(text string) (sum time.Duration, ok bool) {
 var dayAndTime = regexp.MustCompile(`^(?i)(\d{4}-\d\d-\d\d|today|yesterday)?(?:(?:^|[T ])(\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)?)?` +
 	`(?: ?([+-]\d\d(?::?\d\d)?))?(?: ?([a-z][a-z0-9_/+-]*))?$`)
 
-// clockTime parses a day, a time of day, or both. A time without a day means its last occurrence. A time that
-// a change of the zone's offset skips or repeats is an error.
+// clockTime parses a day, a time of day, or both, with an optional zone; local gives the default. A time without a day
+// means its last occurrence. One that daylight saving time skips or repeats is an error. The groups of match are 1 day,
+// 2 hours and minutes, 3 seconds, 4 UTC offset and 5 zone name.
 func clockTime(text string, now time.Time, local func() (*time.Location, error)) (time.Time, error) {
-	m := dayAndTime.FindStringSubmatch(text)
-	if m == nil || m[1] == "" && m[2] == "" {
+	match := dayAndTime.FindStringSubmatch(text)
+	if match == nil || match[1] == "" && match[2] == "" {
 		return time.Time{}, errForm
 	}
-	day := strings.ToLower(m[1])
-	zone, abbreviation, err := zoneIn(m[4], m[5], local)
+	day := strings.ToLower(match[1])
+	zone, abbreviation, err := zoneIn(match[4], match[5], local)
 	if err != nil {
 		return time.Time{}, err
 	}
 	year, month, today := now.In(zone).Date()
-	on := func(daysAgo int) string {
+	dateBefore := func(daysAgo int) string {
 		return time.Date(year, month, today-daysAgo, 0, 0, 0, 0, time.UTC).Format(time.DateOnly)
 	}
-	date := cmp.Or(map[string]string{"": on(0), "today": on(0), "yesterday": on(1)}[day], day)
-	shown, err := time.Parse(time.DateTime, date+" "+cmp.Or(m[2], "00:00")+cmp.Or(m[3], ":00"))
+	date := cmp.Or(map[string]string{"": dateBefore(0), "today": dateBefore(0), "yesterday": dateBefore(1)}[day], day)
+	wallClock, err := time.Parse(time.DateTime, date+" "+cmp.Or(match[2], "00:00")+cmp.Or(match[3], ":00"))
 	if err != nil {
 		return time.Time{}, errors.New("there is no such day or time of day")
 	}
-	times := timesShowing(shown, zone)
+	times := timesShowing(wallClock, zone)
+	// Without a day, a time that is still to come today means yesterday.
 	if day == "" {
 		times = slices.DeleteFunc(times, now.Before)
 		_, offset := now.In(zone).Zone()
-		if len(times) == 0 && shown.Add(-time.Duration(offset)*time.Second).After(now) {
-			shown = shown.AddDate(0, 0, -1)
-			times = timesShowing(shown, zone)
+		if len(times) == 0 && wallClock.Add(-time.Duration(offset)*time.Second).After(now) {
+			wallClock = wallClock.AddDate(0, 0, -1)
+			times = timesShowing(wallClock, zone)
 		}
 	}
 	if len(times) == 0 {
-		return time.Time{}, fmt.Errorf("the clocks in %s skipped %s; add an offset, as in +01:00", zone, shown.Format(time.DateTime))
+		return time.Time{}, fmt.Errorf("the clocks in %s skipped %s; add an offset, as in +01:00", zone, wallClock.Format(time.DateTime))
 	}
 	if abbreviation != "" {
 		times = slices.DeleteFunc(times, func(t time.Time) bool { return !strings.EqualFold(t.Format("MST"), abbreviation) })
@@ -124,8 +129,8 @@ func clockTime(text string, now time.Time, local func() (*time.Location, error))
 	return time.Time{}, fmt.Errorf("the clocks showed that time twice; choose %s or %s", times[0].Format(time.RFC3339Nano), times[1].Format(time.RFC3339Nano))
 }
 
-// zoneIn returns the zone of a time with an offset and a name. An abbreviation such as CST means several zones of the
-// world. So it is returned with the local zone, which must have it.
+// zoneIn returns the zone that a UTC offset and a zone name stand for; either may be empty. An abbreviation such as CST
+// means several zones of the world, so it is returned with the local zone, for the caller to check that they agree.
 func zoneIn(offset, name string, local func() (*time.Location, error)) (zone *time.Location, abbreviation string, err error) {
 	universal := slices.Contains([]string{"Z", "UTC", "GMT"}, strings.ToUpper(name))
 	switch {

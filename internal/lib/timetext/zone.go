@@ -16,7 +16,9 @@ var localZone = sync.OnceValues(func() (*time.Location, error) {
 	return time.Local, nil
 })
 
-// zoneOf reads a value of TZ: a name, a file, or a POSIX rule.
+// zoneOf reads a value of TZ: a name, a file, or a POSIX rule such as JST-9. Package time reads rules only in a zone
+// file, so a rule is wrapped in one. If the rule is invalid, a sample time shows that file's placeholder abbreviation,
+// noRule.
 func zoneOf(tz string) (*time.Location, error) {
 	name := strings.TrimPrefix(tz, ":")
 	if zone, err := time.LoadLocation(name); err == nil {
