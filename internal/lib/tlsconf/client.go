@@ -36,7 +36,8 @@ func WithSecret(cacert, secretFile string) string {
 	return cacert + "\x00" + secretFile // no path contains this byte
 }
 
-// clientTLS returns the TLS settings for s, or nil if the schemes of the endpoints decide alone.
+// clientTLS returns the TLS settings for s, or nil if the schemes of the endpoints decide alone. s.Cacert may have the
+// path of a secret file after a zero byte; see WithSecret.
 func clientTLS(s *clientv3.SecureConfig, logger *zap.Logger) (*tls.Config, error) {
 	if s.Cert == "" && s.Key == "" && s.Cacert == "" && s.ServerName == "" {
 		if s.InsecureTransport && !s.InsecureSkipVerify {

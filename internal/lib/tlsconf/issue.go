@@ -62,7 +62,8 @@ func (s secret) derive(purpose string) []byte {
 	return must(hkdf.Key(sha256.New, s[8:], nil, "holdfast secret 1 "+purpose, 32))
 }
 
-// authority returns an authority of the secret. It has the same bytes on every machine.
+// authority returns the CA certificate and key for members or for clients, as of says. All of it is derived from the
+// secret, and signed deterministically, so it has the same bytes on every machine.
 func (s secret) authority(of string) tls.Certificate {
 	var key *ecdsa.PrivateKey
 	for i := 0; key == nil; i++ { // one value in four billion is not a key
@@ -92,7 +93,8 @@ func sign(authority tls.Certificate, template *x509.Certificate, valid period) t
 	return pairOf(must(x509.CreateCertificate(rand.Reader, template, authority.Leaf, key.Public(), authority.PrivateKey)), key)
 }
 
-// member returns a member's certificate. It leaves out hosts that a certificate cannot contain.
+// member issues a member's certificate for hosts, signed by the first secret's CA. It drops the zone of an IPv6
+// address, and leaves out names that a certificate cannot contain.
 func (s *Secrets) member(hosts []string, valid period, usages ...x509.ExtKeyUsage) tls.Certificate {
 	template := &x509.Certificate{Subject: pkix.Name{Organization: []string{"Holdfast member"}}, ExtKeyUsage: usages}
 	for _, host := range slices.Compact(slices.Sorted(slices.Values(hosts))) {
@@ -167,7 +169,9 @@ func OfPeerPort(c *x509.Certificate) bool {
 	return SecretOf(c) != "" && slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageClientAuth)
 }
 
-// addSecrets trusts the authorities of the secret file beside those in m, and issues the certificate unless m has one.
+// addSecrets parses the secret file, from which the cluster's CAs are derived, and adds those that b's role must trust
+// to m. Unless m has a certificate from a file, it issues one: a member's for a peer or client port, and one of the
+// user root for a client.
 func (b *Builder) addSecrets(m *material, content []byte) (err error) {
 	if m.secrets, err = parseSecrets(b.o.SecretFile, content); err != nil {
 		return err

@@ -48,7 +48,8 @@ const drainTime = 2 * time.Second
 const checkInterval = 250 * time.Millisecond
 
 // Track makes CloseRevoked watch a connection whose handshake is complete, and close it when its certificate is revoked
-// (T5). It may be called on a nil Builder, and more than once for a connection.
+// (T5). Connections are held by weak pointers, and collected ones are removed whenever the set has doubled. It may be
+// called on a nil Builder, and more than once for a connection.
 func (b *Builder) Track(conn *tls.Conn) {
 	if b == nil || !b.revokes() || len(conn.ConnectionState().PeerCertificates) == 0 {
 		return

@@ -83,6 +83,8 @@ func parseSecrets(path string, content []byte) (*Secrets, error) {
 	return s, nil
 }
 
+// parseLine adds one line of a secret file to s: a secret, a revoked serial number, or a revoked name. The mark beside
+// a name is what certificates issued after the revocation carry. Empty lines and comments are ignored.
 func (s *Secrets) parseLine(line string) error {
 	word, rest, _ := strings.Cut(line, " ")
 	switch {
@@ -175,7 +177,8 @@ func (s Summary) String() string {
 	return text
 }
 
-// Summary returns the summary of the file.
+// Summary describes the secret file without revealing a secret. The first secret signs; during a rotation there is a
+// second, and the step depends on which is newer.
 func (s *Secrets) Summary() Summary {
 	sum := Summary{Step: StepSingle, Signs: s.list[0].id()}
 	if len(s.list) > 1 {

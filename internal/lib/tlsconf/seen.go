@@ -66,7 +66,8 @@ type Clients struct {
 	Old []string
 }
 
-// Clients returns what is known about the connections that were passed to Track. Revoked certificates do not count.
+// Clients looks at the certificates of open connections and of recent clients. It returns the first to expire, leaving
+// out short-lived ones, and who still uses the old secret during a rotation. Revoked certificates do not count.
 func (b *Builder) Clients() (c Clients) {
 	var chains [][]*x509.Certificate
 	for _, conn := range b.open.list() {

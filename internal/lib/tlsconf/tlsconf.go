@@ -149,8 +149,9 @@ func (b *Builder) OptionalServerConfig(protocols ...string) *tls.Config {
 	return b.serverConfigs(tls.VerifyClientCertIfGiven, protocols)
 }
 
-// serverConfigs returns settings that always use the current files. ask decides whether clients
-// need a certificate, if the Options require one at all.
+// serverConfigs returns settings that check the TLS files for changes in each handshake, and are rebuilt only after
+// one. ask decides whether clients need a certificate, if the Options require one at all. A certificate from the secret
+// file is exempt from the address check, because its holder can choose the addresses.
 func (b *Builder) serverConfigs(ask tls.ClientAuthType, protocols []string) *tls.Config {
 	type made struct {
 		of     *material
@@ -238,8 +239,8 @@ func (b *Builder) current() *material {
 	return m
 }
 
-// reload checks the files for changes. It returns new material if a file has changed, and nil
-// otherwise. The caller holds mu or is New.
+// reload checks the TLS files for changes. If one has changed, it parses all of them and returns the result; otherwise
+// nil. The caller holds mu or is New.
 func (b *Builder) reload() (*material, error) {
 	var failed error
 	for _, f := range b.mu.files {

@@ -81,7 +81,8 @@ func (b *Builder) checkAddress(ctx context.Context, s tls.ConnectionState, from 
 	return refusal
 }
 
-// hasName reports whether a DNS name in the certificate belongs to the address.
+// hasName reports whether a DNS name in the certificate belongs to the address: by a reverse lookup, which may match a
+// wildcard, or by resolving each name. The error is that of a failed lookup, if nothing matched.
 func (b *Builder) hasName(ctx context.Context, leaf *x509.Certificate, address string) (bool, error) {
 	names, failed := b.resolver.LookupAddr(ctx, address)
 	for _, name := range names {

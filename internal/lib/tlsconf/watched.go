@@ -37,8 +37,9 @@ func rereadInterval(size int64) time.Duration { return time.Minute * time.Durati
 // maxFileBytes is the size limit for a file. A list of a million revoked certificates has 40 MB.
 const maxFileBytes = 256 << 20
 
-// reload reads the file if it may have changed, and reports whether its content has changed. If the
-// file cannot be read, the old content stays.
+// reload reads the file and reports whether its content has changed; after an error the old content stays. It skips the
+// read if size and modification time are the same, unless that time was too recent to be reliable (not settled), or the
+// last read was long ago. A pipe is read only once.
 func (w *watchedFile) reload() (changed bool, err error) {
 	if w.path == "" || w.read && w.once {
 		return false, nil
@@ -80,6 +81,7 @@ func (w *watchedFile) take() (content []byte, err error) {
 	return content, nil
 }
 
+// load reads the whole file, and refuses one above the size limit.
 func (w *watchedFile) load() ([]byte, error) {
 	f, err := w.fs.Open(w.path)
 	if err != nil {
