@@ -50,7 +50,8 @@ func (s *Snapshot) Allow(id Identity, request any, attached AttachedKeys) error 
 	return ErrPermissionDenied
 }
 
-// AllowAdmin decides whether id has the root role.
+// AllowAdmin returns nil if id has the root role, or auth is disabled. id.Revision is the auth revision at which the
+// user was authenticated, 0 for no user. One from before the password was last set gets ErrOldRevision.
 func (s *Snapshot) AllowAdmin(id Identity) error {
 	if !s.enabled {
 		return nil
@@ -70,7 +71,8 @@ func (s *Snapshot) AllowAdmin(id Identity) error {
 	return nil
 }
 
-// AllowAnyUser decides whether id is an existing user.
+// AllowAnyUser returns nil if id is an existing user, or auth is disabled. id.Revision is the auth revision at which
+// the user was authenticated, 0 for no user. One from before the password was last set gets ErrOldRevision.
 func (s *Snapshot) AllowAnyUser(id Identity) error {
 	if !s.enabled {
 		return nil
@@ -104,8 +106,8 @@ func (s *Snapshot) Readable(id Identity) (command.Spans, error) {
 	return u.read, nil
 }
 
-// keyUser returns the user for a request about keys. An identity from before the last change of users or roles gets
-// ErrOldRevision.
+// keyUser returns the user for a request that is checked against key permissions. id.Revision is the auth revision at
+// which it was authenticated: 0 means no user, and one before the last change of users or roles gets ErrOldRevision.
 func (s *Snapshot) keyUser(id Identity) (*User, error) {
 	switch {
 	case id.Revision == 0:
@@ -120,9 +122,9 @@ func (s *Snapshot) keyUser(id Identity) (*User, error) {
 	return u, nil
 }
 
-// Recheck decides for the machine whether a command that was allowed at an earlier auth revision,
-// stamp, is still allowed. The error only says that it is not. The member that proposed the command
-// calls Allow to get the right error for the client.
+// Recheck decides, when a command is applied, whether the user may still make it. stamp is the auth revision at which
+// the proposer allowed it, 0 for no user; the password must not have been set since. The error only means no: the
+// proposer calls Allow to get the one for the client.
 func (s *Snapshot) Recheck(name string, stamp uint64, request any, attached AttachedKeys) error {
 	switch {
 	case !s.enabled:
@@ -142,7 +144,8 @@ func (s *Snapshot) IsRoot(name string) bool {
 	return u != nil && u.root
 }
 
-// may decides about requests for keys. It denies unknown requests (A2).
+// may reports whether the key permissions of u cover a request. attached lists the keys of a lease. Unknown requests
+// are denied (A2).
 func (u *User) may(request any, attached AttachedKeys) bool {
 	switch r := request.(type) {
 	case *command.Put:

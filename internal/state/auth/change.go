@@ -61,7 +61,7 @@ func (s *Store) enable() error {
 	return nil
 }
 
-// disable disables authentication and deletes all simple tokens.
+// disable disables authentication and deletes all simple tokens, in an order that is the same on every member.
 func (s *Store) disable() error {
 	if !s.Current().enabled {
 		return nil
@@ -97,6 +97,8 @@ func (s *Store) putRole(r *Role) {
 	s.w.SetAuth(roleKey(r.Name), encodeRole(r))
 }
 
+// addUser creates a user. Its Since is the auth revision after this change, so that logins of an earlier user with this
+// name do not count.
 func (s *Store) addUser(c *command.AuthChange) error {
 	switch {
 	case c.User == "":
@@ -113,6 +115,7 @@ func (s *Store) addUser(c *command.AuthChange) error {
 	return nil
 }
 
+// deleteUser deletes a user and its tokens. root must stay while authentication is enabled.
 func (s *Store) deleteUser(name string) error {
 	if s.Current().enabled && name == Root {
 		return ErrInvalidManagement
@@ -127,7 +130,8 @@ func (s *Store) deleteUser(name string) error {
 	return nil
 }
 
-// changePassword sets the hash and deletes the user's tokens. Since invalidates logins with the old password.
+// changePassword sets the hash and deletes the user's tokens. It sets Since to the new auth revision, which invalidates
+// logins that were checked against the old password. A user created without a password gets none.
 func (s *Store) changePassword(c *command.AuthChange) error {
 	u := s.Current().users[c.User]
 	if u == nil {
@@ -162,6 +166,7 @@ func (s *Store) grantRole(name, role string) error {
 	return nil
 }
 
+// revokeRole takes a role from a user. The user root must keep the role root while authentication is enabled.
 func (s *Store) revokeRole(name, role string) error {
 	if s.Current().enabled && name == Root && role == Root {
 		return ErrInvalidManagement
@@ -218,8 +223,8 @@ func (s *Store) deleteRole(name string) error {
 // validInterval reports whether a permission may have the interval, which must be able to contain a key.
 func validInterval(i command.Interval) bool { return len(i.Start) > 0 && !i.Empty() }
 
-// grantPermission adds a permission to a role. If the role has a permission for the same interval,
-// only its type changes.
+// grantPermission adds a permission to a role, whose permissions are sorted by key; it goes after those with the same
+// key. If the role has one for the same interval, only its type changes.
 func (s *Store) grantPermission(name string, p *command.Permission) error {
 	switch {
 	case p == nil:
@@ -251,6 +256,7 @@ func (s *Store) grantPermission(name string, p *command.Permission) error {
 	return nil
 }
 
+// revokePermission removes from a role the permission with exactly the interval of p, whatever its type.
 func (s *Store) revokePermission(name string, p *command.Permission) error {
 	role := s.Current().roles[name]
 	if role == nil {

@@ -2,8 +2,8 @@ package auth
 
 import "fmt"
 
-// Describe returns a line that describes a record of the family, for dumps. It shows no hashes of
-// passwords, and only a part of the ids of tokens.
+// Describe returns a line that describes a stored auth record, for dumps. The second byte of the key says whether it is
+// a user, a role, a token or the enabled flag. It shows no password hashes, and only a part of a token's id.
 func Describe(key, value []byte) string {
 	if len(key) >= 3 {
 		name := string(key[2 : len(key)-1])

@@ -59,6 +59,8 @@ func encodeUser(u *User) []byte {
 	return codec.Seal(b)
 }
 
+// decodeUser reads the stored record of the user with this name. The roles must be sorted, because HasRole bisects
+// them. The error is ErrRecord.
 func decodeUser(name string, b []byte) (*User, error) {
 	r, flags, err := unseal(b, flagNoPassword)
 	if err != nil {
@@ -91,6 +93,8 @@ func encodeRole(r *Role) []byte {
 	return codec.Seal(b)
 }
 
+// decodeRole reads the stored record of the role with this name. Each permission takes at least 6 bytes: its type (4),
+// and the lengths of key and range end. The error is ErrRecord.
 func decodeRole(name string, b []byte) (*Role, error) {
 	r, _, err := unseal(b, 0)
 	if err != nil {

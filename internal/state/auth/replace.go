@@ -67,8 +67,8 @@ func (s *Store) Replace(records []command.Record) error {
 	return nil
 }
 
-// ReadUsers decodes records that Write has set. No key may occur twice, and the record with the
-// auth revision must be present.
+// ReadUsers decodes stored records of users, roles and the auth revision into a Snapshot, without computing
+// permissions. The last must be present. A token or a repeated key is ErrRecord.
 func ReadUsers(records []command.Record) (*Snapshot, error) {
 	s, given, seen := &Store{}, newSnapshot(), make(map[string]bool)
 	for _, r := range records {

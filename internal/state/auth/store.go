@@ -47,7 +47,8 @@ func Open(r pebble.Reader) (*Store, error) {
 	return s, nil
 }
 
-// load decodes one stored record into snapshot, or into the tokens. The second byte of the key is its type.
+// load decodes one stored record into snapshot, or into the tokens. The second byte of the key is its type: 'e' for the
+// enabled flag and the auth revision, 'u' for a user, 'r' for a role, 't' for a token.
 func (s *Store) load(snapshot *Snapshot, key, value []byte) (err error) {
 	if len(key) < 3 || key[len(key)-1] != 0 {
 		return ErrRecord
@@ -147,7 +148,8 @@ func (s *Store) Grant(g *command.TokenGrant, stamp, now uint64) error {
 	return nil
 }
 
-// Touch records the last uses of tokens at the time now, and deletes the records that are due.
+// Touch extends each used token to one TTL after its use, and stores that. It then deletes tokens that expired long
+// enough ago. now is the cluster time, which all members take from the log.
 func (s *Store) Touch(t *command.TokenTouch, now uint64) {
 	for _, use := range t.Uses {
 		token := s.tokens.find(use.Token)

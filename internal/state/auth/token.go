@@ -78,7 +78,8 @@ func (t *tokens) change(id command.TokenID, do func(map[command.TokenID]*Token))
 	t.shards[id[0]].Store(&shard)
 }
 
-// add enters a new token, and schedules the deletion of its record.
+// add enters a new token that expires at the time end, and schedules the deletion of its record for one TTL later, so
+// that a use that is still being proposed finds it.
 func (t *tokens) add(id command.TokenID, user string, ttl, end uint64) *Token {
 	token := &Token{ID: id, User: user, TTL: ttl}
 	token.end.Store(end)
