@@ -19,7 +19,8 @@ type Finder struct {
 	record      Record           // the last one that was found
 }
 
-// OpenFinder returns a Finder over a view of a store. The caller closes it before the view.
+// OpenFinder returns a Finder, which looks up by revision who made a change, over a view of a store. It notes the Raft
+// indexes of the first and the last changelog record, between which Find bisects. The caller closes it before the view.
 func OpenFinder(view pebble.Reader) (*Finder, error) {
 	f := &Finder{}
 	_, upper := store.FamilyBounds(store.FamilyChangelog)
@@ -52,8 +53,9 @@ func current(it *pebble.Iterator) (Record, error) {
 	return Decode(it.Key(), value)
 }
 
-// Find returns the record of the entry that has changed keys at a revision, and the command that
-// did it. ok is false if there is no record of it. Both are valid until the next call.
+// Find returns the changelog record of the Raft entry that changed keys at a revision, and the command that did it. ok
+// is false if there is none. Both are valid until the next call. Records are stored by Raft index, so it tries the last
+// one found and its successor, and then bisects.
 func (f *Finder) Find(revision ident.Revision) (n *Record, c *Command, ok bool, err error) {
 	if f.it == nil {
 		return nil, nil, false, nil
@@ -112,8 +114,8 @@ func (n *Record) commandAt(revision ident.Revision) *Command {
 	return nil
 }
 
-// Cause returns why the cluster itself has deleted keys at a revision: a lease has ended. It is
-// empty if a client asked for the change.
+// Cause returns a sentence if the keys of a revision were deleted because c ended a lease, by expiry or revocation.
+// Otherwise it is empty.
 func (c *Command) Cause(revision ident.Revision) string {
 	for _, l := range c.Leases {
 		switch {

@@ -62,8 +62,9 @@ func AppendBody(dst []byte, n *Record) []byte {
 	return dst
 }
 
-// appendCommand appends a command of the record n. To keep numbers small, revisions are counted back from the
-// record's, and the command's number from next.
+// appendCommand appends a command of the changelog record n. A byte of flags says which optional parts follow. To keep
+// numbers small, revisions are counted back from that of n, and the command's index in its Raft entry from next. For a
+// lease, 0 means no revision, so its distance is stored plus one.
 func appendCommand(dst []byte, n *Record, c *Command, next int) []byte {
 	var parts byte
 	if c.Revision != 0 {
@@ -123,7 +124,8 @@ func openKeyed(key, value []byte) codec.Reader {
 	return codec.NewReader(value[1:end])
 }
 
-// Decode decodes a stored changelog record. The result aliases value.
+// Decode decodes a stored changelog record, and aliases value. The key has the Raft index. The value is the body, the
+// state machine's running digest (8 bytes), and a checksum that covers the key too.
 func Decode(key, value []byte) (Record, error) {
 	end := len(value) - sealLen
 	if len(key) != keyLen || key[0] != store.FamilyChangelog || key[keyLen-1] != 0 {
@@ -141,7 +143,8 @@ func Decode(key, value []byte) (Record, error) {
 	return n, nil
 }
 
-// DecodeBody reads what AppendBody writes, and nothing else. Index and digest are not in it. The record aliases b.
+// DecodeBody decodes a changelog record without its Raft index and digest, and aliases b. The argument of each Count is
+// the least size of an element, so that a damaged count cannot cause a large allocation.
 func DecodeBody(b []byte) (n Record, err error) {
 	r := codec.NewReader(b)
 	if v := r.Byte(); v != version {
@@ -169,7 +172,9 @@ func DecodeBody(b []byte) (n Record, err error) {
 // maxCommands is above the number of commands that an entry can have.
 const maxCommands = 1 << 31
 
-// decodeCommand reads one command of n, whose index in the Raft entry is at least next. It returns that index plus one.
+// decodeCommand reads one command of the changelog record n into c; damage sets r.Failed. The command's index in its
+// Raft entry is stored as the distance from next, and revisions as distances from that of n. It returns the next for
+// the following command.
 func decodeCommand(r *codec.Reader, n *Record, c *Command, next uint64) uint64 {
 	c.Kind = command.Kind(r.Byte())
 	parts := r.Byte()

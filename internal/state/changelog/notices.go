@@ -41,7 +41,8 @@ func AppendNotices(dst []byte, n *Notices) []byte {
 	return dst
 }
 
-// DecodeNotices reads what AppendNotices writes.
+// DecodeNotices decodes a list of audit events that have no Raft entry of their own, such as refused writes. Each takes
+// at least 8 bytes. The error is ErrCorrupt.
 func DecodeNotices(b []byte) (n Notices, err error) {
 	r := codec.NewReader(b)
 	if v := r.Byte(); v != version {

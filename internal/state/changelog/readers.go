@@ -27,8 +27,9 @@ type Readers struct {
 
 var readersKey = store.AppendKey(nil, store.FamilyMeta, "notes")
 
-// With returns the readers after r has registered, unregistered, or reported the length of its
-// audit file. at is the index of the entry that says so. The receiver does not change.
+// With returns the list of members that read the changelog, after r has registered, unregistered, or reported the
+// length of its audit file in the entry with the index at. The first reader starts the changelog at that index. The
+// receiver does not change.
 func (s Readers) With(r command.ChangelogReader, at ident.Index) Readers {
 	if len(s.List) == 0 {
 		s.Since = at
@@ -80,7 +81,8 @@ func (s Readers) Write(set func(key, value []byte)) {
 // ReadersKey returns the key of the record. The slice is shared and must not be changed.
 func ReadersKey() []byte { return readersKey }
 
-// LoadReaders reads the readers from a view of a store. The errors are ErrCorrupt and failures of the store.
+// LoadReaders reads from a view of a store which members consume the changelog, each with the length and the hash chain
+// of its audit file. The errors are ErrCorrupt and failures of the store.
 func LoadReaders(view pebble.Reader) (Readers, error) {
 	value, found, err := store.Get(view, readersKey, "read the members that read the changelog")
 	if !found {

@@ -19,8 +19,8 @@ import (
 // none were made then.
 var ErrGone = errors.New("the changelog records do not go back that far")
 
-// Floor returns the index above which a view of a store has all records. ok is false while nobody reads
-// records, because none are made then.
+// Floor returns the Raft index above which a view of a store has all changelog records: where recording began, or up to
+// where this member has deleted them. ok is false while no member reads the changelog, because none is written then.
 func Floor(view pebble.Reader) (floor ident.Index, ok bool, err error) {
 	readers, err := LoadReaders(view)
 	if err != nil || len(readers.List) == 0 {
@@ -37,9 +37,9 @@ func Floor(view pebble.Reader) (floor ident.Index, ok bool, err error) {
 	return max(readers.Since, floor), true, nil
 }
 
-// Delete deletes the records up to floor from a member's store, if there are any, and stores the floor in the same
-// batch (J3). It may run concurrently with the applier, if floor is not above the applied index. Only one goroutine may
-// call it.
+// Delete deletes this member's changelog records up to the Raft index floor, if there are any, and stores that index in
+// the same batch (J3). It may run while entries are applied, if floor is not above the applied index. Only one
+// goroutine may call it.
 func Delete(db *store.DB, floor ident.Index) error {
 	first, end := AppendKey(nil, 0), AppendKey(nil, floor+1)
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: first, UpperBound: end})
