@@ -69,7 +69,8 @@ type TokenUse struct {
 // purpose Uses may be empty.
 type TokenTouch struct{ Uses []TokenUse }
 
-// fields lists the fields of etcd's request for the operation, with the bytes of the hash in place of hashedPassword.
+// fields encodes or decodes a, depending on c, with the protobuf field numbers of etcd's request for a.Op. The bytes of
+// the hash take the place of hashedPassword.
 func (a *AuthChange) fields(c *coder) {
 	switch a.Op {
 	case UserAdd:
@@ -120,7 +121,8 @@ func AppendAuthChange(dst []byte, a *AuthChange) []byte {
 	return encode(append(dst, byte(a.Op)), a.fields)
 }
 
-// DecodeAuthChange reads what AppendAuthChange writes. The hash and the keys alias b.
+// DecodeAuthChange reads a byte for the operation, and then etcd's request for it. known is false if the operation or a
+// field is unknown to this build. The hash and the keys alias b.
 func DecodeAuthChange(b []byte) (a AuthChange, known bool, err error) {
 	if len(b) == 0 {
 		return AuthChange{}, false, ErrWire

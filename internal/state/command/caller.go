@@ -69,7 +69,8 @@ func (r *recentCallers) back(n int) *Caller {
 // noCaller is the caller of the commands that members propose on their own.
 var noCaller Caller
 
-// append appends the caller of a command: as its distance if it is among the recent ones, otherwise in full.
+// append appends who sent a command. One of the last callers of the same entry is written as a byte with its distance
+// from the end, from 1. Any other is written as a 0 and its fields.
 func (r *recentCallers) append(dst []byte, c *Command) []byte {
 	caller := c.Caller
 	switch {
@@ -91,7 +92,8 @@ func (r *recentCallers) append(dst []byte, c *Command) []byte {
 	return AppendCaller(append(dst, 0), caller)
 }
 
-// read reads what append writes.
+// read reads who sent a command: a 0 and the fields of a new caller, or the distance back to one that the entry has
+// named before. A distance that is too large fails the reader.
 func (r *recentCallers) read(from *codec.Reader) *Caller {
 	n := from.Byte()
 	if n == 0 {

@@ -70,8 +70,8 @@ func (t *Txn) Check(maxOps int) error {
 	return t.checkOverlap()
 }
 
-// check checks the operations and their number. As in etcd, a nested transaction gets what its parent has
-// left of maxOps.
+// check checks the keys and operations of both branches, and that no list is longer than maxOps. As in etcd, a nested
+// transaction gets what its parent has left of maxOps.
 func (t *Txn) check(maxOps int) error {
 	size := max(len(t.Compares), len(t.Success), len(t.Failure))
 	if size > maxOps {
@@ -92,7 +92,8 @@ func (t *Txn) check(maxOps int) error {
 	return nil
 }
 
-// check checks one operation. An empty one gets ErrKeyNotFound.
+// check checks one operation of a transaction; maxOps limits a nested one. An empty operation gets ErrKeyNotFound, as
+// in etcd.
 func (o *Op) check(maxOps int) error {
 	switch {
 	case o.Range != nil:

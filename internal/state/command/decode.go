@@ -57,7 +57,8 @@ func DecodeCompaction(b []byte) (_ Compaction, known bool, err error) {
 	return decode(b, (*Compaction).fields)
 }
 
-// put decodes an etcdserverpb.PutRequest into p.
+// put decodes an etcdserverpb.PutRequest into p. Each case is a protobuf tag: field number<<3 | wire type. An unknown
+// field sets d.lossy.
 func (d *decoder) put(p *Put, b []byte) {
 	for d.next(&b) {
 		switch d.tag {
@@ -79,7 +80,8 @@ func (d *decoder) put(p *Put, b []byte) {
 	}
 }
 
-// rangeRequest decodes an etcdserverpb.RangeRequest into r.
+// rangeRequest decodes an etcdserverpb.RangeRequest into r, on top of what r has, as protobuf merges a repeated
+// message. Each case is a tag: field number<<3 | wire type. An unknown field sets d.lossy.
 func (d *decoder) rangeRequest(r *Range, b []byte) {
 	key, end := r.Interval.Wire()
 	for d.next(&b) {
@@ -117,7 +119,8 @@ func (d *decoder) rangeRequest(r *Range, b []byte) {
 	r.Interval = NewInterval(key, end)
 }
 
-// deleteRange decodes an etcdserverpb.DeleteRangeRequest into r.
+// deleteRange decodes an etcdserverpb.DeleteRangeRequest into r, on top of what r has, as protobuf merges a repeated
+// message. Each case is a tag: field number<<3 | wire type. An unknown field sets d.lossy.
 func (d *decoder) deleteRange(r *DeleteRange, b []byte) {
 	key, end := r.Interval.Wire()
 	for d.next(&b) {

@@ -10,8 +10,9 @@ func (d *decoder) descend(depth int) int {
 	return depth - 1
 }
 
-// txn decodes an etcdserverpb.TxnRequest and adds the result to t, which may already hold an earlier piece of the same
-// message. depth is how many levels of messages are still allowed, including this one.
+// txn decodes an etcdserverpb.TxnRequest and adds the result to t, which may hold an earlier piece of the same message.
+// depth is how many levels of messages are still allowed, including this one, and d.left how many operations. An
+// unknown field sets d.lossy.
 func (d *decoder) txn(t *Txn, b []byte, depth int) {
 	depth = d.descend(depth)
 	d.reserve(t, b)
@@ -45,8 +46,8 @@ func (d *decoder) countOp(t *Txn, left int) {
 	}
 }
 
-// reserve counts the fields of a transaction in advance, so that each list is allocated only once.
-// It ignores broken bytes, because txn reports them.
+// reserve allocates the lists of t once, by counting in advance the fields compare (1), success (2) and failure (3) of
+// the TxnRequest in b, each up to the limit d.left. It ignores broken bytes, which decoding reports later.
 func (d *decoder) reserve(t *Txn, b []byte) {
 	var compares, success, failure int
 	var ahead decoder
@@ -108,7 +109,8 @@ func orNew[T any](p *T) *T {
 // operands has the field number of a compare's operand for each target.
 var operands = [...]uint64{CompareVersion: 4, CompareCreate: 5, CompareMod: 6, CompareValue: 7, CompareLease: 8}
 
-// compare decodes an etcdserverpb.Compare into c.
+// compare decodes an etcdserverpb.Compare into c. Fields 4 to 8 are the oneof with the operand, and 64 is range_end.
+// depth is how many levels of messages are still allowed. Whatever is dropped sets d.lossy.
 func (d *decoder) compare(c *Compare, b []byte, depth int) {
 	d.descend(depth)
 	var key, end []byte

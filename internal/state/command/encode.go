@@ -62,6 +62,7 @@ func AppendTxn(dst []byte, t *Txn) []byte {
 	return dst
 }
 
+// appendOp appends o as an etcdserverpb.RequestOp.
 func appendOp(dst []byte, o *Op) []byte {
 	switch {
 	case o.Range != nil:

@@ -82,7 +82,8 @@ func IsHold(fence uint64) bool { return fence>>63 == 0 && fence&(1<<32-1) == hol
 // ReopenedFence is the fence that a cluster gets when the etcd that it had closed was opened without it. It spells "reopened".
 const ReopenedFence = 0x72656f70656e6564
 
-// Check returns ErrFollowOp if f is invalid in every state.
+// Check returns ErrFollowOp if a step of a migration lacks a field that its operation needs, or has one out of range.
+// It does not look at the cluster's state.
 func (f *Follow) Check() error {
 	valid := false
 	switch f.Op {
@@ -107,6 +108,7 @@ func (f *Follow) Check() error {
 	return nil
 }
 
+// fields encodes or decodes f, depending on c, with these protobuf field numbers.
 func (f *Follow) fields(c *coder) {
 	number(c, 1, &f.Op)
 	number(c, 2, &f.Epoch)

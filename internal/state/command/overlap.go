@@ -5,15 +5,14 @@ import (
 	"slices"
 )
 
-// One branch of a transaction must not write a key twice: neither put it twice, nor put it and
-// delete it. The rule is exactly that of etcd, which means:
+// checkOverlap returns ErrDuplicateKey if one branch of t puts a key twice, or puts it and
+// deletes it. The rule is exactly that of etcd, which means:
 //
-//  - The two branches of a transaction exclude each other, so both may put the same key.
-//  - A put in a nested transaction conflicts with the deletions of the branch around it, and with those
-//    of transactions nested earlier in that branch, but not with those of later ones.
-//  - A deletion without upper bound conflicts with nothing. Clients replace all keys with the
-//    operations [delete from "\x00" on, put x], which run in order.
-
+//   - The two branches of a transaction exclude each other, so both may put the same key.
+//   - A put in a nested transaction conflicts with the deletions of the branch around it, and with those
+//     of transactions nested earlier in that branch, but not with those of later ones.
+//   - A deletion without upper bound conflicts with nothing. Clients replace all keys with the
+//     operations [delete from "\x00" on, put x], which run in order.
 func (t *Txn) checkOverlap() error {
 	for _, branch := range [2][]Op{t.Success, t.Failure} {
 		if simple(branch) {

@@ -55,8 +55,9 @@ func (c *Change) Run() Interval {
 // minRun is the smallest number of deletions that Shorten puts into a run.
 const minRun = 64
 
-// Shorten replaces long sequences of deletions by runs, so that the end of a lease with a million keys is a small
-// command. live returns how many keys an interval has in the store before this revision.
+// Shorten replaces each long sequence of deletions in key order by one deletion of a range (a run), so that the end of
+// a lease with a million keys is a small command. It does so only if the range holds no other keys. live returns how
+// many keys an interval has before this revision.
 func (r *Replay) Shorten(live func(Interval) (int64, error)) error {
 	if len(r.Changes) < minRun {
 		return nil
@@ -65,7 +66,7 @@ func (r *Replay) Shorten(live func(Interval) (int64, error)) error {
 	for at := 0; at < len(r.Changes); {
 		n, sum := 0, uint64(0)
 		for _, c := range r.Changes[at:] {
-			if c.Version != 0 || c.Count != 0 || n > 0 && string(c.Key) <= string(r.Changes[at+n-1].Key) {
+			if c.Version != 0 || c.Count != 0 || n > 0 && string(c.Key) <= string(r.Changes[at+n-1].Key) { // a put, a run, or out of order
 				break
 			}
 			n++
@@ -122,22 +123,24 @@ func (r *Replay) Check() error {
 	return nil
 }
 
-// valid reports whether c has the fields of exactly one form: a put, a run, or the deletion of one key.
+// valid reports whether c has the fields of exactly one form: a put (Version is set), the deletion of a range up to
+// Last (Count is set), or the deletion of one key. A put with Kept has a checksum in place of its unchanged value.
 func (c *Change) valid(revision ident.Revision) bool {
-	put := len(c.Value) != 0 || c.Lease != 0 || c.Create != 0 || c.Kept
-	run := len(c.Last) != 0
+	hasPutFields := len(c.Value) != 0 || c.Lease != 0 || c.Create != 0 || c.Kept
+	hasLast := len(c.Last) != 0
 	switch {
 	case len(c.Key) == 0 || c.Version < 0 || c.Count < 0:
 		return false
 	case c.Version != 0:
-		return !run && c.Count == 0 && c.Create > 0 && c.Create <= revision &&
+		return !hasLast && c.Count == 0 && c.Create > 0 && c.Create <= revision &&
 			(c.Kept && len(c.Value) == 0 || !c.Kept && c.Sum == 0)
 	case c.Count != 0:
-		return !put && string(c.Key) <= string(c.Last)
+		return !hasPutFields && string(c.Key) <= string(c.Last)
 	}
-	return !put && !run && c.Sum == 0
+	return !hasPutFields && !hasLast && c.Sum == 0
 }
 
+// fields encodes or decodes c, depending on the coder, with these protobuf field numbers.
 func (c *Change) fields(to *coder) {
 	text(to, 1, &c.Key)
 	text(to, 2, &c.Value)

@@ -19,8 +19,8 @@ type decoder struct {
 	left   int   // how many more operations the current transaction may have
 }
 
-// next reads the field at the start of *message, and removes it from there. It returns false at the end, and
-// after malformed bytes.
+// next reads the protobuf field at the start of *message into d.tag and d.number or d.bytes, and removes it from there.
+// It returns false at the end, and after malformed bytes, which set d.failed.
 func (d *decoder) next(message *[]byte) bool {
 	b := *message
 	if len(b) == 0 || d.failed != nil {
