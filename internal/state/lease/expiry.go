@@ -16,7 +16,8 @@ type expiryHeap []expiry
 
 const heapArity = 4
 
-// heapify turns an unordered slice into a heap.
+// heapify turns an unordered slice into a heap by time, and records in slots, the table of leases, where each lease is
+// in it.
 func (o expiryHeap) heapify(slots []slot) {
 	for i := len(o)/heapArity + 1; i >= 0; i-- {
 		if i < len(o) {
@@ -33,7 +34,8 @@ func (o *expiryHeap) push(slots []slot, d expiry) {
 	o.up(slots, uint32(len(*o)-1))
 }
 
-// remove removes the entry at an index.
+// remove removes the entry at an index of the heap. The last entry takes its place and is sifted up or down. slots, the
+// table of leases, is kept up to date with their positions.
 func (o *expiryHeap) remove(slots []slot, at uint32) {
 	last := uint32(len(*o) - 1)
 	moved := (*o)[last]
@@ -47,7 +49,7 @@ func (o *expiryHeap) remove(slots []slot, at uint32) {
 	o.down(slots, slots[moved.slot].at)
 }
 
-// up sifts the element at a position up, and records the new positions in slots.
+// up sifts the element at a position up. slots, the table of leases, is kept up to date with their positions.
 func (o expiryHeap) up(slots []slot, at uint32) {
 	d := o[at]
 	for at > 0 {
@@ -63,7 +65,7 @@ func (o expiryHeap) up(slots []slot, at uint32) {
 	slots[d.slot].at = at
 }
 
-// down sifts the element at a position down, and records the new positions in slots.
+// down sifts the element at a position down. slots, the table of leases, is kept up to date with their positions.
 func (o expiryHeap) down(slots []slot, at uint32) {
 	d := o[at]
 	for {
@@ -94,55 +96,55 @@ const RetryAfter = NanosPerSecond / 2
 // dueSteps limits the time for which a call of Due holds the lock.
 const dueSteps = 1 << 12
 
-// Due returns up to most leases whose deadline has passed at the time now, beginning with those
-// that have waited longest. If a lease still exists and is due after RetryAfter, it is returned
-// again. more is true if there may be further ones.
-func (t *Table) Due(now uint64, most int) (ids []ident.LeaseID, more bool) {
+// Due returns up to limit leases whose deadline has passed at the time now, oldest first; more says that there may be
+// others. A lease that still exists is returned again after RetryAfter. Renewals do not update the heap, so a renewed
+// lease is moved to its new deadline here.
+func (t *Table) Due(now uint64, limit int) (ids []ident.LeaseID, more bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	o, slots := t.mu.order, t.mu.slots
+	byTime, slots := t.mu.order, t.mu.slots
 	for range dueSteps {
-		if len(o) == 0 || o[0].time > now {
+		if len(byTime) == 0 || byTime[0].time > now {
 			return ids, false
 		}
-		if len(ids) == most {
+		if len(ids) == limit {
 			break
 		}
-		l := &slots[o[0].slot]
+		l := &slots[byTime[0].slot]
 		if l.Deadline > now {
-			o[0].time = l.Deadline
+			byTime[0].time = l.Deadline
 		} else {
 			ids = append(ids, l.ID)
-			o[0].time = now + RetryAfter
+			byTime[0].time = now + RetryAfter
 		}
-		o.down(slots, 0)
+		byTime.down(slots, 0)
 	}
 	return ids, true
 }
 
-// DueBy returns up to most leases that are due at the time until, beginning with the first. It does
-// not change what Due returns.
-func (t *Table) DueBy(until uint64, most int) (ids []ident.LeaseID) {
+// DueBy returns up to limit leases that are due at the time until, oldest first, without changing what Due returns. It
+// moves each one out of the way in the heap to reach the next, and puts them back at the end.
+func (t *Table) DueBy(until uint64, limit int) (ids []ident.LeaseID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	o, slots := t.mu.order, t.mu.slots
+	byTime, slots := t.mu.order, t.mu.slots
 	var found []expiry
 	for range dueSteps {
-		if len(o) == 0 || o[0].time > until || len(found) == most {
+		if len(byTime) == 0 || byTime[0].time > until || len(found) == limit {
 			break
 		}
-		if l := slots[o[0].slot]; l.Deadline > until {
-			o[0].time = l.Deadline
+		if l := slots[byTime[0].slot]; l.Deadline > until {
+			byTime[0].time = l.Deadline
 		} else {
-			ids, found = append(ids, l.ID), append(found, o[0])
-			o[0].time = until + 1 // for the time of this call
+			ids, found = append(ids, l.ID), append(found, byTime[0])
+			byTime[0].time = until + 1 // for the time of this call
 		}
-		o.down(slots, 0)
+		byTime.down(slots, 0)
 	}
 	for _, d := range found {
 		at := slots[d.slot].at
-		o[at] = d
-		o.up(slots, at)
+		byTime[at] = d
+		byTime.up(slots, at)
 	}
 	return ids
 }

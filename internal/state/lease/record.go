@@ -83,7 +83,8 @@ func decodeLease(key, value []byte) (Lease, error) {
 	return Decode(ident.LeaseID(binary.BigEndian.Uint64(key[2:])), value)
 }
 
-// Describe returns a line that describes a record of the family, for dumps.
+// Describe returns a line that describes a stored record, for dumps: a key attached to a lease, a lease, or a renewal
+// of many leases.
 func Describe(key, value []byte) string {
 	if id, attached, ok := splitAttachment(key); ok {
 		return fmt.Sprintf("lease %v has the key %q", id, attached)

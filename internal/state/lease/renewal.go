@@ -87,8 +87,9 @@ func (r renewal) String() string {
 	return b.String()
 }
 
-// Renew gives leases their whole TTL again, beginning at the time now. It returns them in the order
-// of ids. A lease that does not exist has a TTL of 0. The slice is valid until the next call.
+// Renew gives leases their whole TTL again from the time now, and returns them in the order of ids, with a TTL of 0 for
+// one that does not exist. The slice is valid until the next call. Many leases are stored as one shared record, not one
+// each; the oldest such records are dropped when they name over twice as many leases as exist.
 func (w *Writer) Renew(ids []ident.LeaseID, now uint64) []Lease {
 	w.renewed, w.ids = w.renewed[:0], w.ids[:0]
 	for _, id := range ids {
@@ -115,14 +116,14 @@ func (w *Writer) Renew(ids []ident.LeaseID, now uint64) []Lease {
 		w.renewals.next++
 		w.renewals.leases += len(w.ids)
 	}
-	for most := maxDroppedPerRenewal * len(w.ids); most > 0 && w.renewals.leases > 2*w.leases+renewalSlack && w.renewals.next-w.renewals.first > 1; {
-		most -= w.dropOldestRenewal()
+	for dropBudget := maxDroppedPerRenewal * len(w.ids); dropBudget > 0 && w.renewals.leases > 2*w.leases+renewalSlack && w.renewals.next-w.renewals.first > 1; {
+		dropBudget -= w.dropOldestRenewal()
 	}
 	return w.renewed
 }
 
-// dropOldestRenewal removes the oldest record of a renewal, and returns the number of leases that
-// it names. Leases that were not renewed since get records of their own.
+// dropOldestRenewal removes the oldest record with which one command renewed many leases, and returns how many it
+// names. A lease that still has its deadline from that record gets a record of its own.
 func (w *Writer) dropOldestRenewal() int {
 	w.key = appendRenewalKey(w.key[:0], w.renewals.first)
 	value, ok := w.batch.Get(w.key)

@@ -138,7 +138,8 @@ func (t *Table) get(id ident.LeaseID) (Lease, bool) {
 // visitSlots is the number of slots that are copied at a time, so that the applier never waits long for a reader.
 const visitSlots = 1 << 14
 
-// All returns the leases, ordered by deadline. It includes every lease that exists during the whole call.
+// All returns the leases, ordered by deadline. It releases the lock between parts of the table, so that writes never
+// wait long; every lease that exists during the whole call is included. A slot with a TTL of 0 is free.
 func (t *Table) All() []Lease {
 	t.mu.RLock()
 	all := make([]Lease, 0, len(t.mu.index))
@@ -191,7 +192,8 @@ func (t *Table) Keys(id ident.LeaseID, visit func(key []byte) bool) error {
 	return store.WrapRead("read the keys of a lease", it.Error())
 }
 
-// put adds a new lease, or sets a later deadline of an existing one. The caller holds the lock.
+// put adds a new lease, or sets a later deadline of an existing one. A new lease is not due until a whole TTL from now,
+// so that a grant that was applied late does not count against its client. The caller holds the lock.
 func (t *Table) put(l Lease) {
 	if i, ok := t.mu.index[l.ID]; ok {
 		// The lease moves in the heap when its old time has come.

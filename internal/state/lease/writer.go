@@ -38,7 +38,8 @@ type Counts struct {
 	Granted, Renewed, Revoked, Expired uint64
 }
 
-// Begin returns the Writer of b. Publish or Discard must be called before the next Begin.
+// Begin returns the Writer that adds changes of leases to b. It reuses the last one, and its map unless that has grown
+// large. Publish or Discard must be called before the next Begin.
 func (t *Table) Begin(b *batch.Batch) *Writer {
 	invariant.Check(!t.open, "a writer of leases is opened before the last one was published")
 	t.open = true
@@ -53,7 +54,8 @@ func (t *Table) Begin(b *batch.Batch) *Writer {
 	return w
 }
 
-// Publish makes the changes of w visible to readers. Its batch must be committed (L3).
+// Publish makes the changes of w visible to readers. Its batch must be committed (L3). A lease that was granted or
+// given a new TTL in it (fresh) is removed first, because an earlier one with its id may have a later deadline.
 func (t *Table) Publish(w *Writer) {
 	invariant.Check(t.open && w == &t.writer, "a writer of leases is published that is not the open one")
 	t.open, t.renewals = false, w.renewals
@@ -107,7 +109,7 @@ func (w *Writer) write(l Lease) {
 	w.batch.Set(w.key, w.record)
 }
 
-// Remove ends a lease, which must have no attached keys.
+// Remove ends a lease, which must have no attached keys. It counts as revoked, and also as expired if expired is set.
 func (w *Writer) Remove(id ident.LeaseID, expired bool) {
 	w.counts.Revoked++
 	if _, exists := w.Get(id); exists {
