@@ -51,6 +51,8 @@ func encodeAlarm(key []byte) []byte {
 	return binary.BigEndian.AppendUint32([]byte{alarmVersion}, sum)
 }
 
+// decodeAlarm reads an alarm from its record. The key is a prefix byte | member id (8) | type (1) | 0. The value is
+// only a format version and a checksum (5 bytes). The error is ErrAlarmRecord.
 func decodeAlarm(key, value []byte) (Alarm, error) {
 	if len(key) != 11 || key[0] != store.FamilyAlarm || key[10] != 0 || len(value) != 5 || string(encodeAlarm(key)) != string(value) {
 		return Alarm{}, fmt.Errorf("%w: its key is %x, its value %x", ErrAlarmRecord, key, value)

@@ -63,7 +63,9 @@ func (p *Pending) permitted(c *command.Command, request any) error {
 	return p.permittedLeases(users, c.User, request)
 }
 
-// permittedLeases decides whether the user may attach keys to the leases that a request names, or revoke them.
+// permittedLeases returns an error unless the user may write every key attached to the leases that a request names, as
+// etcd demands for a put with a lease and for a revoke. A success is cached for each lease, until the auth revision
+// changes or another user names it.
 func (p *Pending) permittedLeases(users *auth.Snapshot, name string, request any) (err error) {
 	auth.Leases(request, func(id ident.LeaseID) {
 		if err != nil {
@@ -79,8 +81,8 @@ func (p *Pending) permittedLeases(users *auth.Snapshot, name string, request any
 		if users.IsRoot(name) {
 			return
 		}
-		one := &command.LeaseRevoke{ID: id}
-		if err = users.Allow(auth.Identity{Name: name, Revision: users.Revision()}, one, p.leases.Each); err != nil {
+		revoke := &command.LeaseRevoke{ID: id}
+		if err = users.Allow(auth.Identity{Name: name, Revision: users.Revision()}, revoke, p.leases.Each); err != nil {
 			return
 		}
 		if p.leasePermissions.of == nil || len(p.leasePermissions.of) >= maxLeasePermissions {

@@ -65,8 +65,8 @@ func ReadBackups(r pebble.Reader) ([]BackupMark, error) {
 	return decodeBackups(value)
 }
 
-// markBackup adds a mark, and drops the oldest if there are more than maxBackups. A client that
-// continues from a dropped mark gets a full backup.
+// markBackup stores the id of a backup with the current revision, so that the next backup may hold only the changes
+// since. Only the last maxBackups marks are kept; a client that continues from an older one gets a full backup.
 func (p *Pending) markBackup(mark command.BackupMark) error {
 	marks := p.machine.backups
 	if p.backups != nil {

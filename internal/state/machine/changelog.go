@@ -38,7 +38,8 @@ func (n *changelogBuilder) begin(on bool) {
 	n.leases, n.authRecords = nil, nil
 }
 
-// resume continues the changelog record of an interrupted entry.
+// resume restores the changelog record (who changed what) of an entry that a crash interrupted, from the part that was
+// saved in c.
 func (n *changelogBuilder) resume(c *cursor) error {
 	n.begin(c.hasChangelog)
 	if !c.hasChangelog {
@@ -66,7 +67,8 @@ func (n *changelogBuilder) partialRecord(revision ident.Revision) []byte {
 // make the same changelog records.
 const maxCallersBack = 16
 
-// callerOf returns the index of the caller of c in the changelog record.
+// callerOf returns the index of the caller of c in the record's list of callers. It appends the caller unless it is
+// among the last maxCallersBack.
 func (n *changelogBuilder) callerOf(c *command.Command) int {
 	caller := changelog.Caller{Member: c.Origin.Member, Caller: command.Caller{User: c.User}}
 	if c.Caller != nil {
@@ -91,32 +93,32 @@ func (n *changelogBuilder) command(number int, c *command.Command) *changelog.Co
 	return &n.record.Commands[len(n.record.Commands)-1]
 }
 
-// logCommand records a command that was executed and not refused. changed says whether it has changed keys, effects
-// whether it has changed anything. The request is kept without password hashes and tokens, and not at all if it writes
-// keys or leases.
-func (p *Pending) logCommand(c *command.Command, changed, effects bool) {
-	n := &p.changelog
+// logCommand adds an executed command to the changelog record of its entry, which tells the audit log and the
+// continuous backup who changed what. One without any effect is left out. The request itself is kept without password
+// hashes and tokens, and not at all if it writes keys or leases.
+func (p *Pending) logCommand(c *command.Command, changedKeys, hadEffect bool) {
+	builder := &p.changelog
 	switch c.Kind {
 	case command.KindNotices: // audit events; they change nothing, and are always recorded
-	case command.KindLeaseExpire, // see logExpiry
+	case command.KindLeaseExpire, // logExpiry has recorded each lease
 		command.KindLeaseRenew, command.KindTokenTouch, command.KindBackupMark: // too many, and nobody asks for them later
 		return
 	default:
-		if !effects {
+		if !hadEffect {
 			return
 		}
 	}
-	noted := n.command(int(p.current.command), c)
-	if changed {
-		noted.Revision = p.writer.Revision()
+	logged := builder.command(int(p.current.command), c)
+	if changedKeys {
+		logged.Revision = p.writer.Revision()
 	}
-	for i := range n.leases {
-		if changed && n.leases[i].TTL == 0 {
-			n.leases[i].Revision = noted.Revision
+	for i := range builder.leases {
+		if changedKeys && builder.leases[i].TTL == 0 { // TTL 0 marks an ended lease; its keys were deleted at this revision
+			builder.leases[i].Revision = logged.Revision
 		}
 	}
-	noted.Leases, noted.Records = n.leases, n.authRecords
-	n.leases, n.authRecords = nil, nil
+	logged.Leases, logged.Records = builder.leases, builder.authRecords
+	builder.leases, builder.authRecords = nil, nil
 	switch c.Kind {
 	case command.KindPut, command.KindDelete, command.KindTxn, command.KindLeaseGrant, command.KindLeaseRevoke,
 		command.KindReplay, command.KindSourceMetadata:
@@ -124,31 +126,31 @@ func (p *Pending) logCommand(c *command.Command, changed, effects bool) {
 		change, _, err := command.DecodeAuthChange(c.Payload)
 		invariant.Check(err == nil, "a change of users was executed and cannot be read: %v", err)
 		change.Hash = nil
-		noted.Request = command.AppendAuthChange(nil, &change)
+		logged.Request = command.AppendAuthChange(nil, &change)
 	case command.KindAuthenticate:
 		grant, _, err := command.DecodeTokenGrant(c.Payload)
 		invariant.Check(err == nil, "a login was executed and cannot be read: %v", err)
-		noted.Request = []byte(grant.User)
+		logged.Request = []byte(grant.User)
 	default:
-		noted.Request = c.Payload
+		logged.Request = c.Payload
 	}
 }
 
-// logExpiry records that a lease has expired. Each one is recorded by itself, because an
-// interruption may come between two of them.
-func (p *Pending) logExpiry(id ident.LeaseID, changed bool) {
-	n := &p.changelog
-	if !n.enabled {
+// logExpiry adds an expired lease to the changelog record of the entry, with the revision that deleted its keys if it
+// had any. Each lease is added at once, because a crash may come between two of them.
+func (p *Pending) logExpiry(id ident.LeaseID, deletedKeys bool) {
+	builder := &p.changelog
+	if !builder.enabled {
 		return
 	}
-	noted := n.command(int(p.current.command), &p.entry.Commands[p.current.command])
+	logged := builder.command(int(p.current.command), &p.entry.Commands[p.current.command])
 	lease := changelog.Lease{ID: id}
-	if changed {
+	if deletedKeys {
 		lease.Revision = p.writer.Revision()
-		noted.Revision = lease.Revision
+		logged.Revision = lease.Revision
 	}
-	noted.Leases = append(noted.Leases, lease)
-	n.leases = nil
+	logged.Leases = append(logged.Leases, lease)
+	builder.leases = nil
 }
 
 // logLease remembers a lease that the current command has granted, or ended if ttl is 0.
@@ -165,22 +167,22 @@ func (p *Pending) logAuthRecord(key, value []byte) {
 	}
 }
 
-// writeChangelog writes the changelog record of an entry, unless the entry has changed nothing. It
-// is the last step of the digest.
+// writeChangelog stores the changelog record (who changed what) of the entry that leads to the state after, unless it
+// changed nothing. The record is the last thing added to the running digest, and is sealed with the result.
 func (p *Pending) writeChangelog(after *store.Applied) {
-	n := &p.changelog
-	if !n.enabled || len(n.record.Commands) == 0 {
+	builder := &p.changelog
+	if !builder.enabled || len(builder.record.Commands) == 0 {
 		return
 	}
-	n.record.Position, n.record.Revision = after.Position, after.Revision
-	n.record.Elapsed, n.record.Wall = after.Elapsed, p.entry.Wall
-	n.key = changelog.AppendKey(n.key[:0], after.Position.Index)
-	n.value = changelog.AppendBody(n.value[:0], &n.record)
-	p.digest.records('j', n.value)
+	builder.record.Position, builder.record.Revision = after.Position, after.Revision
+	builder.record.Elapsed, builder.record.Wall = after.Elapsed, p.entry.Wall
+	builder.key = changelog.AppendKey(builder.key[:0], after.Position.Index)
+	builder.value = changelog.AppendBody(builder.value[:0], &builder.record)
+	p.digest.records('j', builder.value)
 	p.digest.end()
-	n.value = changelog.Seal(n.value, n.key, p.digest.value)
-	p.machine.batch.Set(n.key, n.value)
-	clear(n.record.Commands) // they refer to the entry
+	builder.value = changelog.Seal(builder.value, builder.key, p.digest.value)
+	p.machine.batch.Set(builder.key, builder.value)
+	clear(builder.record.Commands) // they refer to the entry
 }
 
 // ChangelogReaders returns the members that read the changelog. Any goroutine may call it. The

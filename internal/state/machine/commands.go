@@ -15,14 +15,15 @@ import (
 // command first saves the counters in p.start: one that deletes very many keys may spill (commit the batch midway),
 // and a crash then rolls back to them. The digest is the running hash by which members compare their states.
 
-// execute runs one command. A refusal goes into the reply; the error is a failure that stops the member.
+// execute runs one command, adds it to the changelog and the running digest, and queues a reply if this process
+// proposed it. A refusal goes into the reply; the error is a failure that stops the member.
 func (p *Pending) execute(c *command.Command) error {
 	r := &p.executor
-	wanted := c.Origin.Member == p.local.Member && c.Origin.Boot == p.local.Boot // this process proposed it
-	r.wantResponse, r.responseErr, r.size, r.body = wanted, nil, 0, nil
+	proposedHere := c.Origin.Member == p.local.Member && c.Origin.Boot == p.local.Boot // this process proposed it
+	r.wantResponse, r.responseErr, r.size, r.body = proposedHere, nil, 0, nil
 	w := p.writer
 	if refused := p.following.refuses(c.Kind); refused != nil { // a migration from or to another store may forbid writes
-		if wanted {
+		if proposedHere {
 			p.replies = append(p.replies, Reply{Origin: c.Origin, Revision: w.Revision(), Err: refused})
 		}
 		return nil
@@ -36,10 +37,10 @@ func (p *Pending) execute(c *command.Command) error {
 		invariant.Check(false, "a refused %v has changed keys: %v", c.Kind, refused)
 	}
 	if p.changelog.enabled && refused == nil {
-		p.logCommand(c, changed, p.digest.open)
+		p.logCommand(c, changed, p.digest.open) // the digest is open if the command had any effect
 	}
 	p.digest.end()
-	if wanted {
+	if proposedHere {
 		reply := Reply{Origin: c.Origin, Revision: w.Revision(), Body: r.body, Err: refused}
 		if refused == nil {
 			reply.Err = r.responseErr
@@ -105,7 +106,9 @@ func (p *Pending) dispatch(c *command.Command) (refused, err error) {
 	return nil, fmt.Errorf("%w: kind %d", ErrUnknownEntry, c.Kind)
 }
 
-// run decodes the payload of c, begins the command, and executes it with do, which returns its refusal.
+// run decodes the payload of c, saves the counters to which a crash in the command would roll back, and executes it
+// with do. refused is the error of do, for the client. err means that the payload is not understood, which stops the
+// member.
 func run[R any](p *Pending, c *command.Command, decode func([]byte) (R, bool, error), do func(R) error) (refused, err error) {
 	request, whole, err := decode(c.Payload)
 	if err := requireKnown(whole, err); err != nil {
@@ -172,6 +175,8 @@ type executor struct {
 // machine must not depend on them. A command that fails here was proposed by a faulty member. It is
 // refused like any other, on every member alike.
 
+// putCommand executes a put outside a transaction, and returns its refusal or nil. It repeats the checks of the
+// proposer, so that a command from a faulty member is refused on every member alike.
 func (r *executor) putCommand(put command.Put) error {
 	if err := put.Check(); err != nil {
 		return err

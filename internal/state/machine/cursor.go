@@ -38,7 +38,8 @@ func (c cursor) encode() []byte {
 	return codec.Seal(append(b, c.changelogBody...))
 }
 
-// decodeCursor reads what encode writes. The error is ErrCursor.
+// decodeCursor reads the record that names a command interrupted by a crash. Its newer format version ends with the
+// entry's changelog record so far. The error is ErrCursor.
 func decodeCursor(b []byte) (c cursor, err error) {
 	r := codec.Open(b, cursorVersion)
 	if c.hasChangelog = r.Newer; c.hasChangelog {

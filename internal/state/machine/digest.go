@@ -59,7 +59,7 @@ type digest struct {
 	scratch []byte
 }
 
-// write adds bytes to the current step.
+// write adds bytes to the current step of the hash chain. A step begins with the value after the step before it.
 func (d *digest) write(b []byte) {
 	if !d.open {
 		d.open = true

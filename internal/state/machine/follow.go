@@ -21,7 +21,8 @@ import (
 // Following returns the migration state. Any goroutine may call it. The caller must not change the result.
 func (m *Machine) Following() *Following { return m.following.Load() }
 
-// setFollowing changes the migration state, from the next command on.
+// setFollowing stores the migration state, which applies from the next command on, and adds it to the running digest. A
+// cluster that takes part in no migration has no record.
 func (p *Pending) setFollowing(to Following) {
 	p.following = &to
 	if to.State == Alone && len(to.Fences) == 0 {
@@ -34,8 +35,9 @@ func (p *Pending) setFollowing(to Following) {
 	p.digest.records('F', record)
 }
 
-// follow executes a step of a migration. At the cut-over every lease gets its whole TTL, because its renewals went to
-// the source. If the source is lost, the revision also jumps by c.Raise, beyond those that clients saw there.
+// follow executes a step of a migration, in which this cluster copies another store (the source) and then takes over
+// its writes. At that cut-over every lease gets its whole TTL, because its renewals went to the source. If the source
+// is lost, the revision also jumps by c.Raise, beyond those that clients saw there.
 func (p *Pending) follow(c command.Follow) error {
 	now := p.following
 	next, err := now.apply(&c, followContext{p.current.entry.Index, p.writer.Revision(), p.elapsed})
@@ -52,7 +54,7 @@ func (p *Pending) follow(c command.Follow) error {
 			p.digest.renewed(l)
 		}
 	}
-	if c.Op == command.FollowBegin && len(c.Reason) > 0 {
+	if c.Op == command.FollowBegin && len(c.Reason) > 0 { // in this command, Reason carries the source's endpoints
 		next.Endpoints = string(c.Reason)
 		p.machine.batch.Set(endpointsKey, next.endpointsRecord(next.Endpoints))
 	}
@@ -67,8 +69,9 @@ type followContext struct {
 	elapsed  uint64         // the cluster time
 }
 
-// apply returns the state after command c. The result is nil if nothing changes, because the
-// command came twice. A refused command changes nothing.
+// apply returns the migration state after command c, or nil if c came twice and changes nothing. The cluster copies a
+// source store until a cut-over, which is tried in numbered attempts; f.Open is the running one. c.Epoch must name the
+// current migration. A fence makes this store refuse writes.
 func (f *Following) apply(c *command.Follow, at followContext) (next *Following, refused error) {
 	if err := c.Check(); err != nil {
 		return nil, err
@@ -142,8 +145,9 @@ func (f *Following) apply(c *command.Follow, at followContext) (next *Following,
 	return &to, nil
 }
 
-// applyBegin returns the state after a FollowBegin. It lowers the fence whose id is c.Fence: a cluster that fails back
-// raises that fence to fix its last revision. Any other fence means that a third cluster is about to take over.
+// applyBegin returns the state in which this cluster starts to copy c.Source, or nil if the command came twice. A fence
+// makes a store refuse writes. The one with the id c.Fence is lowered: this cluster raised it to fix its last revision.
+// Any other means that a third cluster is about to take over.
 func (f *Following) applyBegin(c *command.Follow, at followContext) (next *Following, refused error) {
 	others := slices.DeleteFunc(slices.Clone(f.Fences), func(fence uint64) bool { return fence == c.Fence })
 	switch {
@@ -159,12 +163,13 @@ func (f *Following) applyBegin(c *command.Follow, at followContext) (next *Follo
 	return &Following{State: Follows, Epoch: uint64(at.index), Source: c.Source, Random: c.Fence}, nil
 }
 
-// applyFence returns the state after a RaiseFence or LowerFence.
+// applyFence returns the state after a fence is raised or lowered, or nil if it is so already. While any fence is
+// raised, this cluster refuses writes, so that another one can take over from it.
 func (f *Following) applyFence(c *command.Follow) (next *Following, refused error) {
 	to := *f
-	i, stands := slices.BinarySearch(f.Fences, c.Fence)
+	i, raised := slices.BinarySearch(f.Fences, c.Fence)
 	switch {
-	case c.Op == command.LowerFence && !stands, c.Op == command.RaiseFence && stands:
+	case c.Op == command.LowerFence && !raised, c.Op == command.RaiseFence && raised:
 		return nil, nil
 	case c.Op == command.LowerFence:
 		to.Fences = slices.Delete(slices.Clone(f.Fences), i, i+1)
@@ -185,8 +190,9 @@ func (f *Following) withBroken(reason string, key []byte) Following {
 	return to
 }
 
-// applySourceMetadata copies what the source's watch events do not carry: users, leases and the compacted revision. An
-// ended lease stays while it has keys, because the revision that deletes them is still to come.
+// applySourceMetadata copies from the source of a migration what its watch events do not carry: users, leases and the
+// compacted revision. An ended lease stays while it has keys, because the revision that deletes them is still to come.
+// ErrEpoch refuses a command that is not of the running migration.
 func (p *Pending) applySourceMetadata(b command.SourceMetadata) error {
 	if f := p.following; f.State != Follows || f.Epoch != b.Epoch {
 		return ErrEpoch
@@ -221,7 +227,8 @@ func (p *Pending) applySourceMetadata(b command.SourceMetadata) error {
 	return nil
 }
 
-// applySourceLease grants a lease of the source, or gives it the TTL that it has there.
+// applySourceLease mirrors a lease of the store that is being migrated: it grants it, or gives it the TTL that it has
+// there.
 func (p *Pending) applySourceLease(id ident.LeaseID, ttl int64) {
 	l, exists := p.leases.Get(id)
 	switch {

@@ -118,8 +118,9 @@ func (f *Following) Refuses() error {
 	return nil
 }
 
-// refuses returns why a command of this kind is refused, or nil. Leases can be renewed behind a
-// fence, so that they have not expired when it is lowered.
+// refuses returns why a migration forbids a command of this kind, or nil. While this cluster copies another store, it
+// refuses all writes of clients. While its writes are only suspended (fenced), leases can still be renewed, so that
+// they do not expire meanwhile.
 func (f *Following) refuses(k command.Kind) error {
 	switch k {
 	case command.KindPut, command.KindDelete, command.KindTxn, command.KindCompact,
@@ -159,6 +160,8 @@ func (f *Following) endpointsRecord(endpoints string) []byte {
 // this program does not know.
 var ErrFollowingRecord = errors.New("the record about the store that is followed cannot be read")
 
+// encode returns the stored record of the migration state, with a version byte and a checksum. Endpoints is left out,
+// because it is not replicated.
 func (f *Following) encode() []byte {
 	b := []byte{followingVersion, byte(f.State)}
 	b = binary.AppendUvarint(b, f.Epoch)
@@ -177,6 +180,8 @@ func (f *Following) encode() []byte {
 	return codec.Seal(b)
 }
 
+// decodeFollowing reads the stored record of the migration state, which ends with the sorted ids of the fences, 8 bytes
+// each. The error is ErrFollowingRecord.
 func decodeFollowing(b []byte) (*Following, error) {
 	broken := fmt.Errorf("%w: it is %x", ErrFollowingRecord, b)
 	r := codec.Open(b, followingVersion)
@@ -200,8 +205,8 @@ func decodeFollowing(b []byte) (*Following, error) {
 	return f, nil
 }
 
-// ReadFollowing reads the migration state from a view of a store. The errors are ErrFollowingRecord
-// and failures of the store.
+// ReadFollowing reads the migration state from a view of a store. The source's endpoints have a record of their own,
+// which counts only if it is of the same migration. The errors are ErrFollowingRecord and failures of the store.
 func ReadFollowing(r pebble.Reader) (*Following, error) {
 	value, found, err := store.Get(r, followingKey, "read the record about the store that is followed")
 	if !found {

@@ -61,24 +61,24 @@ func CheckMembers(members []member.Member, cs *raftpb.ConfState) error {
 	if len(cs.GetVoters()) == 0 {
 		return fmt.Errorf("%w: nobody votes", member.ErrRecord)
 	}
-	there := make(map[uint64]bool)
+	isCurrent := make(map[uint64]bool)
 	for i, m := range members {
 		if m.ID == 0 || i > 0 && members[i-1].ID >= m.ID {
 			return fmt.Errorf("%w: the members are not in order at %v", member.ErrRecord, m.ID)
 		}
-		there[uint64(m.ID)] = !m.Removed
+		isCurrent[uint64(m.ID)] = !m.Removed
 	}
 	for _, list := range [][]uint64{cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing(), cs.GetLearnersNext()} {
 		for _, id := range list {
 			// A voter that is leaving a joint configuration still votes, and may already be marked as removed.
-			if _, known := there[id]; !known {
+			if _, known := isCurrent[id]; !known {
 				return fmt.Errorf("%w: the configuration names %v, which is no member", member.ErrRecord, ident.MemberID(id))
 			}
 		}
 	}
 	for _, list := range [][]uint64{cs.GetVoters(), cs.GetLearners()} {
 		for _, id := range list {
-			if !there[id] {
+			if !isCurrent[id] {
 				return fmt.Errorf("%w: the configuration names %v, which was removed", member.ErrRecord, ident.MemberID(id))
 			}
 		}

@@ -84,8 +84,9 @@ func (p *Pending) renewLeases(renew command.LeaseRenew) error {
 	return nil
 }
 
-// expireLeases ends the leases that are due. Each lease has its own revision and its own step of
-// the digest, so an interruption never leaves a lease half ended.
+// expireLeases ends those of the given leases whose deadline has passed; one may have been renewed since the proposal.
+// Each runs as a command of its own, with its own revision and its own point to restart from after a crash. The caller
+// has begun a command and will end one, so an empty one is left open.
 func (p *Pending) expireLeases(expire command.LeaseExpire) error {
 	p.writer.EndCommand() // each lease is a command of its own
 	for _, id := range expire.IDs {
@@ -114,8 +115,9 @@ const endLeaseKeys = 512
 // A scan also passes the deleted keys between them, so it is not worth the risk for a small lease.
 const endLeaseSearches = 4096
 
-// endLease deletes the keys of a lease in order, and then the lease. It spills the batch when that
-// is full, so memory stays bounded.
+// endLease deletes the keys of a lease in order, and then the lease. It commits the batch whenever that is full, so
+// memory stays bounded. After endLeaseSearches keys it scans instead of searching for each, for as long as the keys lie
+// close together.
 func (p *Pending) endLease(id ident.LeaseID, expired bool) {
 	check := func(row mvcc.Row) {
 		if row.Lease != id { // passing the arguments allocates
@@ -127,12 +129,12 @@ func (p *Pending) endLease(id ident.LeaseID, expired bool) {
 		p.writer.SpillIfFull(p.spill, key)
 	}
 	var last []byte
-	for ended, neighbours := 0, true; ; ended += endLeaseKeys {
+	for deleted, closeTogether := 0, true; ; deleted += endLeaseKeys {
 		keys := p.leases.Keys(id, last, endLeaseKeys) // starting after last skips the keys already deleted
 		scanned := 0
-		if neighbours && ended >= endLeaseSearches {
+		if closeTogether && deleted >= endLeaseSearches {
 			scanned = p.writer.DeleteNeighbours(keys, func(row mvcc.Row) { check(row); detach(row.Key()) })
-			neighbours = scanned == len(keys)
+			closeTogether = scanned == len(keys)
 		}
 		for _, key := range keys[scanned:] {
 			n := p.writer.DeleteRange(command.NewInterval(key, nil), mvcc.DeleteOptions{Prev: check})
@@ -146,5 +148,5 @@ func (p *Pending) endLease(id ident.LeaseID, expired bool) {
 	}
 	p.leases.Remove(id, expired)
 	p.digest.leaseEnded(id)
-	p.logLease(id, 0)
+	p.logLease(id, 0) // TTL 0 stands for the end of a lease
 }

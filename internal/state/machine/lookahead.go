@@ -49,8 +49,9 @@ func (m *Machine) Lookahead(local Local) *Lookahead { return &Lookahead{machine:
 // BelongsTo reports whether l belongs to m. It is false for a nil l.
 func (l *Lookahead) BelongsTo(m *Machine) bool { return l != nil && l.machine == m }
 
-// Next returns the index of the entry that Read needs next. It skips entries that are applied, and
-// forgets their commands.
+// Next returns the index of the next committed entry to read ahead of the state machine. It skips entries that are
+// applied, and forgets their commands: all at once if the machine has caught up, otherwise whenever the map has
+// doubled.
 func (l *Lookahead) Next() ident.Index {
 	l.machine.publishing.Lock()
 	applied, elapsed := l.machine.state.Position.Index, l.machine.state.Elapsed
@@ -69,8 +70,9 @@ func (l *Lookahead) Next() ident.Index {
 	return l.through + 1
 }
 
-// Read takes the next committed entry, and appends the replies to its renewals. For a change of the
-// configuration, data is the context of the change.
+// Read notes what the next committed entry, not applied yet, does to leases. It appends early replies to the renewals
+// that this process proposed, so that a slow command does not delay them. For a change of the configuration, data is
+// the context of the change.
 func (l *Lookahead) Read(replies []Reply, index ident.Index, data []byte) []Reply {
 	l.through = index
 	if len(data) == 0 {
@@ -101,7 +103,8 @@ func (l *Lookahead) Read(replies []Reply, index ident.Index, data []byte) []Repl
 	return replies
 }
 
-// classify returns the leases that a command names and what it does to them. ok is false if that is not known.
+// classify returns the leases that a committed command names and what it does to them. ok is false if its effect on
+// leases is not known. It also notes the index of a change of users or roles, which may get a grant refused.
 func (l *Lookahead) classify(c *command.Command) (ids []ident.LeaseID, step leaseStep, ok bool) {
 	step = leaseStep{index: l.through, kind: c.Kind, elapsed: l.elapsed, authRevision: c.AuthRevision}
 	switch c.Kind {
@@ -142,8 +145,9 @@ func (l *Lookahead) add(id ident.LeaseID, step leaseStep) {
 	l.steps[id] = append(steps, step)
 }
 
-// reply returns the reply to a renewal in the current entry. ok is false if the applier has reached
-// that entry, or if the renewal may be refused.
+// reply predicts the reply to a renewal in the entry just read: for each lease its TTL, 0 if it does not exist, or
+// Undecided. ok is false if that entry is applied already, if an unapplied entry has unknown effects (l.barrier), or if
+// a migration forbids renewals.
 func (l *Lookahead) reply(origin command.Origin, ids []ident.LeaseID) (_ Reply, ok bool) {
 	m := l.machine
 	m.publishing.Lock()

@@ -96,7 +96,9 @@ func Open(db *store.DB, kv *mvcc.Store, o Options) (*Machine, error) {
 	return m, nil
 }
 
-// load reads the parts of the state. The leases come after openCursor, which may change their attachments.
+// load reads the parts of the state from the store, and undoes a command that a crash interrupted; undoing is called
+// before each change that is taken back. Leases are read after that, because it may change which keys are attached to
+// them.
 func (m *Machine) load(undoing func() error) error {
 	members, confState, membersErr := member.Load(m.db.DB)
 	if membersErr == nil && !awaitsSnapshot(&m.state, members, confState) {

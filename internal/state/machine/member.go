@@ -26,7 +26,9 @@ func (p *Pending) Configure(at ident.Position, cs *raftpb.ConfState, context []b
 	return p.guard(at, func() error { return p.configure(at, cs, context) })
 }
 
-// configure does the work of Configure. A removed member loses its alarms and stops being a reader of the changelog.
+// configure applies the configuration change at position at: it stores cs and updates the member records to match.
+// context is the encoded MemberChange command, or empty. A removed member loses its alarms and stops being a reader of
+// the changelog.
 func (p *Pending) configure(at ident.Position, cs *raftpb.ConfState, context []byte) error {
 	if p.machine.cursor != nil { // only an entry of commands can have been interrupted by a crash
 		return fmt.Errorf("%w: entry %d changes the configuration", ErrCursor, at.Index)
@@ -58,7 +60,7 @@ func (p *Pending) configure(at ident.Position, cs *raftpb.ConfState, context []b
 	changed := member.Reconcile(*p.members, change, cs)
 	members := slices.Clone(*p.members)
 	p.confState = cs
-	p.digest.member(0, member.EncodeConfState(cs))
+	p.digest.member(0, member.EncodeConfState(cs)) // id 0 stands for the configuration
 	member.WriteConfState(p.machine.batch.Set, cs)
 	for _, m := range changed {
 		members = p.setMember(members, m)
@@ -75,10 +77,10 @@ func (p *Pending) configure(at ident.Position, cs *raftpb.ConfState, context []b
 	p.members = &members
 	if p.changelog.enabled && origin != nil {
 		p.current = cursor{entry: at}
-		p.logCommand(&p.entry.Commands[0], false, true)
+		p.logCommand(&p.entry.Commands[0], false, true) // it changed no key, but had an effect
 	}
 	p.digest.end()
-	p.endEntry(after, true, 0)
+	p.endEntry(after, true, 0) // the digest covers it; no command of it takes a revision
 	if origin != nil && origin.Member == p.local.Member && origin.Boot == p.local.Boot {
 		p.replies = append(p.replies, Reply{Origin: *origin, Revision: p.applied.Revision, Body: appendMembers(nil, members, cs)})
 	}

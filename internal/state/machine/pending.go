@@ -131,7 +131,8 @@ func (p *Pending) Apply(e Entry) error {
 	return p.guard(e.Position, func() error { return p.apply(e) })
 }
 
-// guard runs one entry. Failures of the store arrive as panics, and guard turns them into errors.
+// guard calls apply for the entry at position at. Failures of the store arrive as panics, and guard turns them into
+// errors. After the first error, every later call returns it.
 func (p *Pending) guard(at ident.Position, apply func() error) (err error) {
 	if p.failed != nil {
 		return p.failed
@@ -195,7 +196,8 @@ func (p *Pending) apply(e Entry) error {
 	return nil
 }
 
-// decodeEntry decodes data into p.entry, and returns the machine version that executes it.
+// decodeEntry decodes data into p.entry, and returns the machine version, the cluster-wide rules by which it is
+// applied. An entry that identifies its clients (callers) is an error under rules that have no changelog.
 func (p *Pending) decodeEntry(data []byte) (*Version, error) {
 	if err := p.entry.Decode(data); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnknownEntry, err)
@@ -207,8 +209,9 @@ func (p *Pending) decodeEntry(data []byte) (*Version, error) {
 	return version, nil
 }
 
-// endEntry completes the applied record after an entry with this number of commands, and checks the step to it. digested
-// is false for an empty entry, which does not change the digest.
+// endEntry makes after, completed with revisions, counters and digest, the applied state, once it has checked the
+// invariants. commands is the number of commands in the entry, each of which may have taken a revision. digested is
+// false for an empty entry, which does not change the digest.
 func (p *Pending) endEntry(after store.Applied, digested bool, commands int) {
 	p.writer.Fill(&after)
 	if digested {
@@ -224,7 +227,9 @@ func (p *Pending) endEntry(after store.Applied, digested bool, commands int) {
 	p.applied, p.ended, p.raised = after, 0, 0
 }
 
-// resume returns the number of the first command to execute. It is 0 unless a crash has interrupted the entry.
+// resume starts the running digest and the changelog record for the entry at position at, and returns the index of the
+// first command to execute. That is 0, unless a crash has interrupted the entry: then all three come from the stored
+// cursor.
 func (p *Pending) resume(at ident.Position, elapsed uint64) (first int, err error) {
 	c := p.machine.cursor
 	if c == nil {
@@ -240,9 +245,9 @@ func (p *Pending) resume(at ident.Position, elapsed uint64) (first int, err erro
 	return int(c.command), p.changelog.resume(c)
 }
 
-// spill writes the batch to the store in the middle of a command, to bound its memory (I2). The store then holds all
-// whole entries, the finished commands of this entry, and the changes that the current command has made so far. Open
-// would undo the latter.
+// spill commits the batch in the middle of a very large command, to bound its memory (I2). It stores the applied record
+// as it was before the command, and a cursor that names the command. After a crash, the command's changes are undone
+// and the entry continues there.
 func (p *Pending) spill([]byte) {
 	a := p.applied
 	a.Revision, a.Compacted = p.start.Revision, p.start.Compacted

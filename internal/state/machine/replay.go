@@ -15,9 +15,9 @@ import (
 // computes the result of every change and compares it with the result at the source. The second makes the changes. So a
 // revision that does not match changes nothing.
 
-// replay executes one revision of the source. ErrEpoch refuses one that is not of the running migration. A revision
-// that does not match marks the migration as broken. That is a write, so it is reported in responseErr and not as a
-// refusal.
+// replay executes one revision of the source, the store that this cluster copies in a migration. It first checks that
+// every change has the same result here. If not, it marks the migration as broken; that is a write, so it goes into
+// responseErr and is no refusal. ErrEpoch refuses a command of another migration.
 func (p *Pending) replay(r command.Replay) error {
 	f := p.following
 	switch {
@@ -50,11 +50,12 @@ func (p *Pending) replay(r command.Replay) error {
 	return nil
 }
 
-// replayChange makes one change that was compared before.
+// replayChange makes one change that was copied from the source of a migration, and has been checked to fit this store.
+// It commits the batch if that is full.
 func (p *Pending) replayChange(c *command.Change) {
 	r := &p.executor
 	switch {
-	case c.Version != 0:
+	case c.Version != 0: // a put; with Kept, the value stays
 		value := c.Value
 		if c.Kept {
 			have, exists := r.writer.Get(c.Key)
@@ -63,10 +64,10 @@ func (p *Pending) replayChange(c *command.Change) {
 		}
 		prev := r.writer.Replace(c.Key, value, c.Lease)
 		r.attach(c.Key, prev.Lease, c.Lease)
-	case c.Count != 0:
+	case c.Count != 0: // a deletion of Count neighbouring keys
 		n := r.writer.DeleteRange(c.Run(), mvcc.DeleteOptions{Full: p.spill, Prev: func(row mvcc.Row) { r.attach(row.Key(), row.Lease, 0) }})
 		invariant.Check(n == c.Count, "%d keys from %q to %q were compared and %d deleted", c.Count, c.Key, c.Last, n)
-	default:
+	default: // a deletion of one key
 		n := r.writer.DeleteRange(command.NewInterval(c.Key, nil), mvcc.DeleteOptions{Prev: func(row mvcc.Row) { r.attach(row.Key(), row.Lease, 0) }})
 		invariant.Check(n == 1, "the key %q was compared and is gone", c.Key)
 	}
@@ -101,7 +102,8 @@ type keyState struct {
 	value   []byte
 }
 
-// current returns the key after the changes so far.
+// current returns the state that key would have after the changes checked so far, none of which is written yet. It is
+// the zero keyState for an absent key.
 func (e *replayCheck) current(key []byte) keyState {
 	if k, changed := e.keys[string(key)]; changed {
 		return k
@@ -126,7 +128,9 @@ func (e *replayCheck) set(key []byte, to keyState) {
 	e.keys[string(key)] = to
 }
 
-// compare returns why the next change does not match, or "".
+// compare works out what the next change from the source of a migration would do here, without writing. It returns how
+// that differs from the source's result, or "". A change with a Count deletes a range, one with version 0 deletes a
+// key, and a put with Kept has only the checksum of its unchanged value.
 func (e *replayCheck) compare(c *command.Change) (reason string) {
 	if c.Count != 0 {
 		return e.compareRun(c)

@@ -69,8 +69,9 @@ func (r *executor) appendTxn(dst []byte, t *command.Txn) ([]byte, error) {
 	return dst, nil
 }
 
-// appendOp runs one operation and appends its response as a field of a TxnResponse. As in etcd, the header of an
-// operation's response has only the revision, and the header of a nested transaction is empty.
+// appendOp runs one operation and appends its response as a field of a TxnResponse. As in etcd, its header has only the
+// revision, and that of a nested transaction is empty. The KeyValues of a large range are left out and noted in r.gaps,
+// to be read while the response is sent.
 func (r *executor) appendOp(dst []byte, o *command.Op) ([]byte, error) {
 	switch {
 	case o.Range != nil:
@@ -135,9 +136,9 @@ func (r *executor) appendOp(dst []byte, o *command.Op) ([]byte, error) {
 	return dst, nil
 }
 
-// appendResponse appends a field responses of a TxnResponse. It is a ResponseOp that holds a
-// response under tag. The response has a header with this revision, or an empty header if revision
-// is 0, followed by the fields in body, whose gaps have missing bytes.
+// appendResponse appends one ResponseOp to an encoded TxnResponse; tag says which kind. The response in it is a header
+// with this revision (empty for 0), followed by body. The lengths include missing more bytes, which are inserted when
+// the response is sent.
 func appendResponse(dst []byte, tag byte, revision ident.Revision, body []byte, missing int) []byte {
 	var head [2 + 1 + binary.MaxVarintLen64]byte
 	header := append(head[:0], tagHeader, 0)

@@ -50,7 +50,8 @@ func ReadTxn(reader mvcc.Reader, t *command.Txn) (reply Reply) {
 	return Reply{Revision: reader.Revision(), Body: body, Gaps: r.gaps, held: r.held}
 }
 
-// runTxn runs the three passes, and returns the response without its header.
+// runTxn evaluates the compares of t, checks all operations of the branches taken, and only then executes them, so that
+// a refused transaction changes nothing. It returns the response without its header.
 func (r *executor) runTxn(t *command.Txn) ([]byte, error) {
 	r.path, r.taken, r.deleting = r.path[:0], 0, nil
 	r.evalCompares(t)
@@ -61,7 +62,8 @@ func (r *executor) runTxn(t *command.Txn) ([]byte, error) {
 	return r.appendTxn(nil, t)
 }
 
-// evalCompares evaluates the compares of t and of the nested transactions in the branch taken, outermost first.
+// evalCompares evaluates the compares of t and of the nested transactions in the branch taken, and appends each outcome
+// to r.path, outermost first. As in etcd, all of them see the state before the first operation.
 func (r *executor) evalCompares(t *command.Txn) {
 	holds := true
 	for i := range t.Compares {
@@ -145,7 +147,8 @@ func satisfies(c *command.Compare, row mvcc.Row) bool {
 	return true
 }
 
-// check is the second pass. It returns the refusal of the transaction, or nil.
+// check returns the error of the first operation that would fail in the branch that t takes, or nil. It executes
+// nothing.
 func (r *executor) check(t *command.Txn) error {
 	branch, _ := r.nextBranch(t)
 	for i := range branch {

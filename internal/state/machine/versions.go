@@ -115,9 +115,9 @@ func findVersion(number uint32) *Version {
 	return nil
 }
 
-// raiseVersion sets the version for the entries after the current one. A whole entry is thus executed in one version,
-// even if a crash interrupts it. A version that is not higher than the current one changes nothing. A version that this
-// program does not support stops the member (I5).
+// raiseVersion switches to a newer machine version, the cluster-wide rules for applying entries, from the next entry
+// on. So a whole entry runs under one version, even if a crash interrupts it. A version that is not higher changes
+// nothing; one that this program does not support stops the member (I5).
 func (p *Pending) raiseVersion(raise command.VersionRaise) error {
 	number := raise.Version
 	if number <= p.version {
