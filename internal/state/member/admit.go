@@ -72,32 +72,32 @@ func Admit(r Roll, url string, id ident.MemberID) (command.MemberChange, error) 
 		return command.MemberChange{}, ErrNotListed
 	}
 	var change command.MemberChange
-	left := slices.Clone(r.Members)
+	remaining := slices.Clone(r.Members)
 	removeOne := func(match func(Member) bool) bool {
-		i := slices.IndexFunc(left, match)
+		i := slices.IndexFunc(remaining, match)
 		if i >= 0 {
-			change.Steps = append(change.Steps, command.MemberStep{Op: command.RemoveMember, ID: left[i].ID})
-			left = slices.Delete(left, i, i+1)
+			change.Steps = append(change.Steps, command.MemberStep{Op: command.RemoveMember, ID: remaining[i].ID})
+			remaining = slices.Delete(remaining, i, i+1)
 		}
 		return i >= 0
 	}
 	// If the voters fill the list, the newcomer is one of them under another URL, even if the list lacks the leader too.
 	full := count(r.Members, func(m Member) bool { return !m.Learner }) >= len(r.List)
-	former := func(m Member) bool { return !m.Learner && r.isSilent(m) && !m.In(r.List) && (full || r.listsLeader()) }
+	replaceable := func(m Member) bool { return !m.Learner && r.isSilent(m) && !m.In(r.List) && (full || r.listsLeader()) }
 	hasURL := func(m Member) bool { return slices.Contains(m.PeerURLs, url) }
-	if i := slices.IndexFunc(left, hasURL); i >= 0 {
-		if former = hasURL; !r.isSilent(left[i]) {
+	if i := slices.IndexFunc(remaining, hasURL); i >= 0 {
+		if replaceable = hasURL; !r.isSilent(remaining[i]) {
 			return change, ErrURLInUse
 		}
 	}
-	if !removeOne(func(m Member) bool { return former(m) && r.Silent[m.ID] >= ReplaceAfter }) && slices.ContainsFunc(left, former) {
+	if !removeOne(func(m Member) bool { return replaceable(m) && r.Silent[m.ID] >= ReplaceAfter }) && slices.ContainsFunc(remaining, replaceable) {
 		return change, ErrNotSilent
 	}
 	learner := func(m Member) bool { return m.Learner && m.In(r.List) }
-	if count(left, learner) >= r.MaxLearners {
+	if count(remaining, learner) >= r.MaxLearners {
 		removeOne(func(m Member) bool { return learner(m) && r.Silent[m.ID] >= YieldAfter })
 	}
-	if count(left, learner) >= r.MaxLearners {
+	if count(remaining, learner) >= r.MaxLearners {
 		return command.MemberChange{}, ErrTooManyLearners
 	}
 	change.Steps = append(change.Steps, command.MemberStep{Op: command.AddLearner, ID: id, PeerURLs: []string{url}})

@@ -88,7 +88,7 @@ func CheckUpdate(u command.MemberUpdate, members []Member) error {
 // checkAdd decides whether a member may be added. at is the index of a member with this id, or negative if there is
 // none. With Strict, the voters must still have a started and healthy majority afterwards.
 func checkAdd(s command.MemberStep, members []Member, at int, a *Activity) error {
-	voters, started, settled := countVoters(members, 0, a)
+	voters, started, healthy := countVoters(members, 0, a)
 	if a.Strict {
 		// A cluster of one can add a second voter before that voter has started. Otherwise it could never grow.
 		alone := voters == 1 && started == 1
@@ -101,7 +101,7 @@ func checkAdd(s command.MemberStep, members []Member, at int, a *Activity) error
 		if s.Op == command.AddLearner {
 			after = voters
 		}
-		if voters > 1 && settled < majority(after) {
+		if voters > 1 && healthy < majority(after) {
 			return ErrUnhealthy
 		}
 	}
@@ -127,7 +127,9 @@ func checkAdd(s command.MemberStep, members []Member, at int, a *Activity) error
 	return nil
 }
 
-// checkPromote returns why the learner may not become a voter, or nil. at is its place in members, or -1.
+// checkPromote returns why the learner may not become a voter, or nil. It must be connected and have readyPercent of
+// the leader's log. With Strict, a majority of the voters must have started afterwards. at is its place in members, or
+// -1.
 func checkPromote(id ident.MemberID, members []Member, at int, a *Activity) error {
 	peer, known := a.Peers[id]
 	switch {
@@ -150,28 +152,30 @@ func checkPromote(id ident.MemberID, members []Member, at int, a *Activity) erro
 	return nil
 }
 
-// checkRemove returns why the member may not be removed, or nil. at is its place in members, or -1.
+// checkRemove returns why the member may not be removed, or nil. at is its place in members, or -1. A voter must
+// remain. With Strict, the remaining voters must have a started and healthy majority, and not all be quarantined (known
+// to have a wrong state).
 func checkRemove(id ident.MemberID, members []Member, at int, a *Activity) error {
-	there := at >= 0 && !members[at].Removed
-	if there && members[at].Learner {
+	exists := at >= 0 && !members[at].Removed
+	if exists && members[at].Learner {
 		return nil
 	}
-	left, started, _ := countVoters(members, id, a)
-	if there && left == 0 {
+	remaining, started, _ := countVoters(members, id, a)
+	if exists && remaining == 0 {
 		return ErrNotEnoughStarted // there would be no voter left
 	}
-	if there && a.Strict && !a.Peers[id].Quarantined && !slices.ContainsFunc(members, func(m Member) bool {
+	if exists && a.Strict && !a.Peers[id].Quarantined && !slices.ContainsFunc(members, func(m Member) bool {
 		return !m.Removed && !m.Learner && m.ID != id && !a.Peers[m.ID].Quarantined
 	}) {
 		return ErrUnhealthy // the members in quarantine could not fetch their state from any other
 	}
 	if a.Strict {
-		if started < majority(left) {
+		if started < majority(remaining) {
 			return ErrNotEnoughStarted
 		}
 		// A member that is not connected is in no working majority, so removing it does no harm.
 		if gone := id != a.Leader && !a.Peers[id].Connected; !gone {
-			if voters, _, settled := countVoters(members, 0, a); settled-1 < majority(voters-1) {
+			if voters, _, healthy := countVoters(members, 0, a); healthy-1 < majority(voters-1) {
 				return ErrUnhealthy
 			}
 		}
@@ -185,8 +189,8 @@ func checkRemove(id ident.MemberID, members []Member, at int, a *Activity) error
 	return nil
 }
 
-// countVoters returns the numbers of voters, of voters that have started, and of voters that are
-// healthy. It ignores the member except.
+// countVoters returns the numbers of voters, of those that have started, which a member shows by publishing its name,
+// and of those that are healthy. It ignores the member except.
 func countVoters(members []Member, except ident.MemberID, a *Activity) (voters, started, healthy int) {
 	for _, m := range members {
 		if m.Removed || m.Learner || m.ID == except {

@@ -20,8 +20,8 @@ func WriteConfState(set func(key, value []byte), cs *raftpb.ConfState) {
 	set(confStateKey, EncodeConfState(cs))
 }
 
-// Load reads Raft's configuration and the members, ordered by id and with the removed ones. If
-// there is no configuration, or an unknown record in the family, the error is ErrRecord.
+// Load reads Raft's configuration and the members, ordered by id and with the removed ones. A member's key is a prefix
+// byte, 'm', its id (8) and a zero. If there is no configuration, or an unknown record, the error is ErrRecord.
 func Load(r pebble.Reader) (members []Member, cs *raftpb.ConfState, err error) {
 	err = store.Walk(r, store.FamilyOptions(store.FamilyMember), "read the members", func(key, value []byte) (err error) {
 		switch {
