@@ -114,7 +114,8 @@ type query struct {
 	more  bool
 }
 
-// newQuery returns the query for r at the revision of sc.
+// newQuery returns the query for r at the revision of sc. As in etcd, a keys-only answer has no leases, unless it is
+// sorted by value.
 func (s *Store) newQuery(ctx context.Context, r command.Range, sc *scan, how readOptions) *query {
 	q := &query{readOptions: how, ctx: ctx, r: r, limit: r.Limit, filters: r.Filtered(), scan: sc}
 	q.alloc = &allocator{reservation: reservation{budget: how.budget}, room: how.room, buffers: &s.buffers}
@@ -133,7 +134,8 @@ func (s *Store) newQuery(ctx context.Context, r command.Range, sc *scan, how rea
 	return q
 }
 
-// run executes q. head is the revision for the response header.
+// run executes q and returns its answer; head is the revision for the response header. If the memory budget of all
+// answers has no room now (ErrLarge) and q may wait, it measures the answer, reserves that size and builds it again.
 func (q *query) run(head ident.Revision) (Answer, error) {
 	defer q.throttle.release()
 	body, err := q.build(sizes{})
@@ -155,8 +157,9 @@ func (q *query) run(head ident.Revision) (Answer, error) {
 	return a, nil
 }
 
-// buildMeasured builds an answer that has found no room. It reserves the whole size at once and holds nothing while it
-// waits, so that no two queries can wait for each other (mvcc.V6).
+// buildMeasured builds an answer for which the shared memory budget had no room: it measures the size, waits until that
+// is reserved, and reads again. It holds neither memory nor a scan slot while it waits, so that no two queries can wait
+// for each other (mvcc.V6).
 func (q *query) buildMeasured() ([]byte, error) {
 	q.alloc.release()
 	need, err := q.measure()
@@ -171,7 +174,8 @@ func (q *query) buildMeasured() ([]byte, error) {
 	return q.build(need)
 }
 
-// needsSort reports whether all rows must be collected before the first can be written.
+// needsSort reports whether all rows must be collected before the first can be written. That includes descending key
+// order without a limit, which is read forwards and then reversed.
 func (q *query) needsSort() bool {
 	switch {
 	case q.r.CountOnly:
@@ -183,7 +187,8 @@ func (q *query) needsSort() bool {
 	}
 }
 
-// build returns the body without its tail. need is the result of measure, or zero if the answer was not measured.
+// build returns the encoded kvs of the RangeResponse, without the fields more and count. need has the buffer sizes if
+// the answer was measured before, and is zero otherwise.
 func (q *query) build(need sizes) ([]byte, error) {
 	q.kvs, q.count, q.more, q.size = 0, 0, false, 0
 	var dst []byte
@@ -200,11 +205,11 @@ func (q *query) build(need sizes) ([]byte, error) {
 	}
 }
 
-// inScanOrder appends the rows up to the limit, then counts the remaining keys. It stores the counts that it finds, for
-// later pages and reads.
+// inScanOrder appends the KeyValues of the interval to dst, up to the limit or the size of a stream's chunk, and then
+// counts the keys that are left. It caches the counts, so that later pages and reads need no scan for them.
 func (q *query) inScanOrder(dst []byte) (_ []byte, err error) {
-	whole := q.limit == math.MaxInt64 && q.rangeCounts != nil && !q.filters && !q.backward
-	if whole {
+	scansAll := q.limit == math.MaxInt64 && q.rangeCounts != nil && !q.filters && !q.backward
+	if scansAll {
 		q.segments.begin(q.r.Interval.Start, q.rangeCounts.segmentKeys())
 	}
 	var lastKey []byte // of the page
@@ -217,7 +222,7 @@ func (q *query) inScanOrder(dst []byte) (_ []byte, err error) {
 			return dst, err
 		}
 		switch key := UserKey(q.scan.prefix); {
-		case whole:
+		case scansAll:
 			q.segments.add(key)
 		case q.chunk != nil:
 			q.chunk.lastKey = append(q.chunk.lastKey[:0], key...)
@@ -225,13 +230,14 @@ func (q *query) inScanOrder(dst []byte) (_ []byte, err error) {
 			lastKey, upToLast = bytes.Clone(key), q.count
 		}
 	}
-	if whole && q.scan.err() == nil {
+	if scansAll && q.scan.err() == nil {
 		q.rangeCounts.insert(q.segments, q.r.Interval.End, q.scan.rev)
 	}
 	return dst, nil
 }
 
-// countBeyondLimit sets q.count for a page that ends with lastKey, which is key number upToLast of the interval.
+// countBeyondLimit sets q.count to the number of keys in the whole interval, for a page that ends with lastKey, the
+// upToLast-th key. It caches how many follow, which is the count of the next page. A chunk of a stream has no count.
 func (q *query) countBeyondLimit(lastKey []byte, upToLast int64) error {
 	if q.chunk != nil {
 		return nil
@@ -265,6 +271,8 @@ func (q *query) move() bool {
 	return q.scan.next()
 }
 
+// skipFiltered advances the scan to a key that passes the revision filters, and reports whether there is one. ok says
+// whether the scan is on a key now. Skipped keys count too: etcd's count ignores the filters.
 func (q *query) skipFiltered(ok bool) bool {
 	for ; ok; ok = q.move() {
 		q.count++
@@ -286,7 +294,8 @@ func (q *query) skipFiltered(ok bool) bool {
 // step is called once per key. It lets other goroutines run now and then, and returns the error of ctx.
 func (q *query) step() error { return q.throttle.step(q.ctx) }
 
-// matches applies the four revision filters to the current row of the scan. Their bounds are inclusive.
+// matches reports whether the current key of the scan is within the request's minimum and maximum mod and create
+// revisions. The bounds are inclusive, and 0 means none.
 func (q *query) matches() (bool, error) {
 	r := &q.r
 	if r.MinMod != 0 && q.scan.mod < r.MinMod || r.MaxMod != 0 && q.scan.mod > r.MaxMod {
@@ -308,7 +317,8 @@ func (q *query) appendRow(dst []byte) ([]byte, error) {
 	return q.appendKv(dst, b)
 }
 
-// appendKv appends a stored row, or the front of one, as a kvs field, or only measures it.
+// appendKv appends a stored KeyValue to dst as a kvs field, decompressing its value. If the answer is only measured
+// (q.rowsOf is set), it just adds to q.size. The 6 bytes are the most that a field's tag and length take.
 func (q *query) appendKv(dst, row []byte) (_ []byte, err error) {
 	n := unpackedLen(row)
 	if room := n + 6 + tailLen; q.rowsOf == nil && len(dst)+room > cap(dst) {
@@ -324,8 +334,8 @@ func (q *query) appendKv(dst, row []byte) (_ []byte, err error) {
 	return appendUnpacked(binary.AppendUvarint(append(dst, tagKvs), uint64(n)), row)
 }
 
-// estimateSize estimates the final length of the body, of which size bytes are written. It returns 0 if
-// there is no estimate.
+// estimateSize predicts the final length of the body, of which size bytes are written: the average so far times the
+// cached number of keys, plus 5%. It returns 0 if that number is unknown, or too few keys are written for an average.
 func (q *query) estimateSize(size int) int {
 	if q.chunk != nil {
 		return q.chunk.guess
@@ -340,7 +350,8 @@ func (q *query) estimateSize(size int) int {
 	return int(float64(size) / float64(q.kvs) * float64(min(keys, q.limit)) * 1.05)
 }
 
-// projectedRow returns as much of the current row of the scan as the request asks for. The result may be packed.
+// projectedRow returns the current KeyValue of the scan as it is stored, possibly compressed, or without its value for
+// a keys-only request.
 func (q *query) projectedRow() ([]byte, error) {
 	b, err := q.scan.encoded()
 	if err != nil || q.form == formWhole {

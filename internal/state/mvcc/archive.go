@@ -48,16 +48,15 @@ func LatestVersions(ctx context.Context, r pebble.Reader, at ident.Revision, vis
 	return walkValues(ctx, r, at, at, visit)
 }
 
-// CompleteFrom returns the lowest revision at which r, a view of a store, still has every version that a read needs. It
-// depends on how far this member has deleted what compactions made invisible, so it is never above the compacted
-// revision.
+// CompleteFrom returns the lowest revision at which r, a view of a store, still has every version that a read needs.
+// Compacted versions are deleted in the background, so it may be below the compacted revision, and is never above it.
 func CompleteFrom(r pebble.Reader) (ident.Revision, error) {
-	at, err := readProgress(r)
+	progress, err := readProgress(r)
 	if err != nil {
 		return 0, err
 	}
-	if at.walked.sub == 0 {
-		return max(at.walked.revision-1, 0), nil
+	if progress.walked.sub == 0 { // deleting has stopped before the first change of this revision
+		return max(progress.walked.revision-1, 0), nil
 	}
-	return at.walked.revision, nil
+	return progress.walked.revision, nil
 }

@@ -195,7 +195,8 @@ type allocator struct {
 	recycled atomic.Bool // the body has gone back to buffers
 }
 
-// replace reserves a buffer of n bytes that takes the place of one of old bytes. It reports whether there was room.
+// replace reserves a buffer of n bytes that takes the place of one of old bytes, and reports whether the memory budget
+// had room. Small buffers need no reservation, and a measured answer has its own already.
 func (a *allocator) replace(old, n int) bool {
 	if n <= unreservedBytes || a.measured {
 		return true
@@ -207,8 +208,9 @@ func (a *allocator) replace(old, n int) bool {
 	return ok
 }
 
-// grow returns b with capacity for n more bytes, or ErrLarge if there is no room for that. expected is an estimate of
-// the final length of b, 0 if there is none.
+// grow returns b with capacity for n more bytes, or ErrLarge if the memory budget of all answers has no room for that.
+// expected is an estimate of the final length of b; without one (0), the buffer doubles. The old buffer goes back to
+// the pool.
 func (a *allocator) grow(b []byte, n, expected int) ([]byte, error) {
 	if len(b)+n <= cap(b) {
 		return b, nil

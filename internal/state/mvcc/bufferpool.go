@@ -15,8 +15,8 @@ type bufferPool struct {
 // Buffers larger than unreservedBytes are pooled, up to 2^bufferOctaves times that size.
 const bufferOctaves = 9
 
-// sizeClass returns the size class of the smallest buffers that hold n bytes, and their size. ok is
-// false if buffers of that size are not pooled.
+// sizeClass rounds n up to the size of a pooled buffer, and returns the index of its pool and that size. There are
+// eight sizes for each doubling. ok is false if n is too small or too large for the pools.
 func sizeClass(n int) (class, size int, ok bool) {
 	if n <= unreservedBytes {
 		return 0, n, false

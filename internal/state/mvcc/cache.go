@@ -98,19 +98,19 @@ func newRecordPos(chunk, at int, absent bool) recordPos {
 
 func (p recordPos) absent() bool { return p.at&1 != 0 }
 
-// newRowCache returns an empty cache of size bytes, or nil if size is not positive. A nil cache is
-// valid and always empty. For small rows the cache may grow by up to more bytes; see cacheGrowth.
-func newRowCache(size, more int64) *rowCache {
+// newRowCache returns an empty cache of size bytes, or nil if size is not positive. A nil cache is valid and always
+// empty. It may grow by up to growthBytes if small keys are rewritten often.
+func newRowCache(size, growthBytes int64) *rowCache {
 	if size <= 0 {
 		return nil
 	}
-	per := int(size / cacheShards)
-	c := &rowCache{shards: make([]shard, cacheShards), chunkBytes: min(max(per/8, 4<<10), 256<<10)}
+	shardBytes := int(size / cacheShards)
+	c := &rowCache{shards: make([]shard, cacheShards), chunkBytes: min(max(shardBytes/8, 4<<10), 256<<10)}
 	for i := range c.shards {
-		c.shards[i].maxChunks = max(2, per/c.chunkBytes)
+		c.shards[i].maxChunks = max(2, shardBytes/c.chunkBytes)
 		c.shards[i].mu.index = make(map[uint64]recordPos)
 	}
-	c.growth.maxExtraChunks = int(more / cacheShards / int64(c.chunkBytes))
+	c.growth.maxExtraChunks = int(growthBytes / cacheShards / int64(c.chunkBytes))
 	return c
 }
 
@@ -120,8 +120,9 @@ func (c *rowCache) shard(hash uint64) (*shard, int) {
 	return &c.shards[hash%cacheShards], int(hash / cacheShards % cacheBuckets)
 }
 
-// get looks up key for a read at rev. If the cache knows the key, b is what unpack has made of the stored row, or nil
-// if the key is absent. unpack must return a new slice.
+// get looks up key for a read at rev. known is false if the key is not cached, or only as of a later revision.
+// Otherwise b is what unpack has made of the stored KeyValue, or nil if the key is absent. unpack must return a new
+// slice.
 func (c *rowCache) get(key []byte, rev ident.Revision, unpack func(stored []byte) ([]byte, error)) (b []byte, known bool) {
 	if c == nil {
 		return nil, false
@@ -156,21 +157,22 @@ func (c *rowCache) contains(key []byte) bool {
 	return ok
 }
 
-// latest is get for the applier. rev is the published revision and live the number of live keys at
-// it. Unlike get, it also knows that a key is absent if the cache holds all live keys.
+// latest looks up key for the goroutine that applies entries. rev is the current revision, and live the number of keys
+// at it. If known, b is a copy of the KeyValue, or nil for an absent key. A miss proves absence if all live keys are
+// cached.
 func (c *rowCache) latest(key []byte, rev ident.Revision, live int64) (b []byte, known bool) {
 	if c == nil {
 		return nil, false
 	}
-	lost, whole := c.evictions.Load(), c.rows.Load() == live
+	evictionsBefore, hasAllKeys := c.evictions.Load(), c.rows.Load() == live
 	b, known = c.get(key, rev, unpackedCopy)
 	// Readers add rows concurrently. That may have evicted the row of key after the number of rows
 	// was loaded, so an unchanged count of evictions is required as well.
-	return b, known || whole && c.evictions.Load() == lost
+	return b, known || hasAllKeys && c.evictions.Load() == evictionsBefore
 }
 
-// fill adds the result of a read at rev; row is nil if the key was absent. It does nothing if a key of the same bucket
-// was written after rev, because the row may then be stale.
+// fill caches what a read at rev has found: the KeyValue row with its mod revision, or nil for an absent key. It does
+// nothing if a key of the same hash bucket was written after rev, because row may then be stale.
 func (c *rowCache) fill(key, row []byte, mod, rev ident.Revision) {
 	if c == nil {
 		return
@@ -188,23 +190,24 @@ func (c *rowCache) fill(key, row []byte, mod, rev ident.Revision) {
 	s.put(c, hash, key, row, mod, false)
 }
 
-// update adds what the applier wrote at rev; row is nil for a delete. hash is the hash of key. again
-// says that row is not the first version of its key.
-func (c *rowCache) update(hash uint64, key string, row []byte, rev ident.Revision, again bool) {
+// update caches the KeyValue that was written at rev; row is nil for a delete. hash is the hash of key. rewritten says
+// that the key had an earlier version. Writes of small records are counted, to decide whether the cache should grow.
+func (c *rowCache) update(hash uint64, key string, row []byte, rev ident.Revision, rewritten bool) {
 	if c == nil {
 		return
 	}
 	s, bucket := c.shard(hash)
 	s.mu.Lock()
 	s.mu.written[bucket] = max(s.mu.written[bucket], rev)
-	s.put(c, hash, unsafe.Slice(unsafe.StringData(key), len(key)), row, rev, again)
+	s.put(c, hash, unsafe.Slice(unsafe.StringData(key), len(key)), row, rev, rewritten)
 	s.mu.Unlock()
 	if n := cacheHead + len(key) + len(row); n <= smallRecord {
-		c.growth.observeWrite(n+cacheIndexEntryBytes, rev, again)
+		c.growth.observeWrite(n+cacheIndexEntryBytes, rev, rewritten)
 	}
 }
 
-// clear empties the cache. It follows a batch up to rev whose keys the Writer no longer knows.
+// clear empties the cache, after a batch up to rev that wrote too many keys to track. All hash buckets count as written
+// at rev, so that a reader at an older revision cannot add a stale row.
 func (c *rowCache) clear(rev ident.Revision) {
 	if c == nil {
 		return
@@ -236,7 +239,8 @@ func (r cacheRecord) since() ident.Revision {
 func (r cacheRecord) key() []byte  { return r[cacheHead : cacheHead+r.keyLen()] }
 func (r cacheRecord) body() []byte { return r[cacheHead+r.keyLen():][:r.rowLen()] }
 
-// set writes everything but the length of the record. The record must be long enough.
+// set fills r, in little endian: flags (1) | length of the record (4, left as it is) | lengths of key and row (4 each)
+// | hash (8) | since (8) | key | row. A nil row marks the key as absent. r must be long enough.
 func (r cacheRecord) set(flags byte, hash uint64, since ident.Revision, key, row []byte) {
 	if row == nil {
 		flags |= flagAbsent
@@ -265,9 +269,10 @@ func (s *shard) find(hash uint64, key []byte) (cacheRecord, bool) {
 	return r, bytes.Equal(r.key(), key)
 }
 
-// put writes a record and points the index to it. A row that is too large for the cache only removes the old record.
-// Two keys with the same hash replace each other. again says that row is not the first version of its key.
-func (s *shard) put(c *rowCache, hash uint64, key, row []byte, since ident.Revision, again bool) {
+// put caches row, or the absence of key if it is nil, as valid from revision since. It overwrites the key's old record
+// if the size is similar, and appends one otherwise. A row too large to cache only removes the old record. Keys with
+// the same hash replace each other. rewritten says that the key had an earlier version.
+func (s *shard) put(c *rowCache, hash uint64, key, row []byte, since ident.Revision, rewritten bool) {
 	n := (cacheHead + len(key) + len(row) + cacheAlign - 1) &^ (cacheAlign - 1)
 	old, known := s.mu.index[hash]
 	if n > c.chunkBytes/4 {
@@ -277,7 +282,7 @@ func (s *shard) put(c *rowCache, hash uint64, key, row []byte, since ident.Revis
 		return
 	}
 	flags := byte(0)
-	if again && n <= smallRecord {
+	if rewritten && n <= smallRecord {
 		flags = flagUpdated
 	}
 	var at recordPos
@@ -297,10 +302,10 @@ func (s *shard) put(c *rowCache, hash uint64, key, row []byte, since ident.Revis
 		r.set(flags, hash, since, key, row)
 	}
 	s.mu.index[hash] = at
-	switch had := known && !old.absent(); {
-	case had && row == nil:
+	switch hadRow := known && !old.absent(); {
+	case hadRow && row == nil:
 		c.countEviction()
-	case !had && row != nil:
+	case !hadRow && row != nil:
 		c.rows.Add(1)
 	}
 }
@@ -325,43 +330,43 @@ func (c *rowCache) countEviction() {
 	c.rows.Add(-1)
 }
 
-// chunkWithSpace returns the number of a chunk that has space for n more bytes. It is the current chunk of that size
-// class, a new one, or the oldest after an eviction.
+// chunkWithSpace returns the index of a chunk with space for a record of n bytes. Small and large records have separate
+// chunks. It takes the one being filled, else a new one, else it evicts from the oldest.
 func (s *shard) chunkWithSpace(c *rowCache, n int) int {
 	m := &s.mu
-	small := 0
+	class := 0 // 0 for large records, 1 for small ones
 	if n <= smallRecord {
-		small = 1
+		class = 1
 	}
-	if at := m.current[small]; at < len(m.chunks) {
-		if b := &m.chunks[at]; b.small == small && len(b.bytes)+n+(b.records+1)*cacheIndexEntryBytes <= c.chunkBytes {
+	if at := m.current[class]; at < len(m.chunks) {
+		if b := &m.chunks[at]; b.small == class && len(b.bytes)+n+(b.records+1)*cacheIndexEntryBytes <= c.chunkBytes {
 			return at
 		}
 	}
 	m.begun++
-	at, most := len(m.chunks), s.maxChunks
-	if small == 1 {
-		most += int(c.extra.Load())
+	at, chunkLimit := len(m.chunks), s.maxChunks
+	if class == 1 {
+		chunkLimit += int(c.extra.Load())
 	}
-	if at < most {
-		m.chunks = append(m.chunks, cacheChunk{bytes: make([]byte, 0, c.chunkBytes), small: small, begun: m.begun})
+	if at < chunkLimit {
+		m.chunks = append(m.chunks, cacheChunk{bytes: make([]byte, 0, c.chunkBytes), small: class, begun: m.begun})
 	} else {
-		at = s.oldest(small, most)
-		for tries := 0; tries < sparedChunks && small == 1 && s.secondChance(at); tries++ {
-			at = s.oldest(small, most)
+		at = s.oldest(class, chunkLimit)
+		for tries := 0; tries < sparedChunks && class == 1 && s.secondChance(at); tries++ {
+			at = s.oldest(class, chunkLimit)
 		}
-		s.evict(c, at, m.chunks[at].small != small)
-		m.chunks[at].small, m.chunks[at].begun = small, m.begun
+		s.evict(c, at, m.chunks[at].small != class)
+		m.chunks[at].small, m.chunks[at].begun = class, m.begun
 	}
-	m.current[small] = at
+	m.current[class] = at
 	return at
 }
 
 // sparedChunks is how many chunks chunkWithSpace may skip because of secondChance.
 const sparedChunks = 4
 
-// secondChance makes a chunk the newest one if it mostly holds small records that were read since it was last the
-// oldest, and reports whether it did. evict would have to drop some of these records, however large the cache is.
+// secondChance spares a chunk from eviction, and reports true, if it is one of small records and over two thirds of its
+// bytes were read lately. It then clears their read marks and makes the chunk the newest.
 func (s *shard) secondChance(chunk int) bool {
 	b := &s.mu.chunks[chunk]
 	each := func(do func(cacheRecord)) {
@@ -386,22 +391,22 @@ func (s *shard) secondChance(chunk int) bool {
 	return true
 }
 
-// oldest returns the chunk to reuse for small or for large records: the oldest chunk of the same
-// size class, or of the other class if this one has less than its share. Each class owns half of
-// maxChunks. Chunks beyond maxChunks belong to the small records.
-func (s *shard) oldest(small, most int) int {
+// oldest returns the index of the chunk to evict for a size class (1 for small records, 0 for large ones): the oldest
+// of that class, or of the other one if this class has less than its share. The share is chunkLimit less the half of
+// maxChunks that the other class owns.
+func (s *shard) oldest(class, chunkLimit int) int {
 	own := 0
 	for i := range s.mu.chunks {
-		if s.mu.chunks[i].small == small {
+		if s.mu.chunks[i].small == class {
 			own++
 		}
 	}
-	if own < most-s.maxChunks/2 {
-		small = 1 - small
+	if own < chunkLimit-s.maxChunks/2 {
+		class = 1 - class
 	}
 	found := -1
 	for i := range s.mu.chunks {
-		if b := &s.mu.chunks[i]; b.small == small && (found < 0 || b.begun < s.mu.chunks[found].begun) {
+		if b := &s.mu.chunks[i]; b.small == class && (found < 0 || b.begun < s.mu.chunks[found].begun) {
 			found = i
 		}
 	}
@@ -425,20 +430,20 @@ func (s *shard) evict(c *rowCache, chunk int, all bool) {
 		at += len(r)
 	}
 	m.latest = latest
-	most := c.chunkBytes / 2
+	keepBytes := c.chunkBytes / 2
 	switch {
 	case all:
-		most = 0
+		keepBytes = 0
 	case m.chunks[chunk].small == 1:
-		most = c.chunkBytes / 4 * 3
+		keepBytes = c.chunkBytes / 4 * 3
 	}
-	everything := size <= most
+	allFit := size <= keepBytes
 	kept, records := 0, 0
 	for i, p := range latest {
 		r := s.record(p)
 		hash, n := r.hash(), len(r)
-		worth := r[0]&flagUsed != 0 || r[0]&flagUpdated != 0 && i%updatedEvictEvery != 0
-		if !everything && !worth || kept+n+(records+1)*cacheIndexEntryBytes > most {
+		worthKeeping := r[0]&flagUsed != 0 || r[0]&flagUpdated != 0 && i%updatedEvictEvery != 0
+		if !allFit && !worthKeeping || kept+n+(records+1)*cacheIndexEntryBytes > keepBytes {
 			s.drop(c, hash, p)
 			continue
 		}

@@ -41,9 +41,9 @@ const (
 	growthRoom = 1.5
 )
 
-// observeWrite counts a small record of n bytes that was written at rev. again says that it is not
-// the first version of its key.
-func (g *cacheGrowth) observeWrite(n int, rev ident.Revision, again bool) {
+// observeWrite counts a small record of n bytes that was written at rev; rewritten says that its key had an earlier
+// version. The sums are halved whenever they span more than growthSpan revisions, so that recent writes weigh most.
+func (g *cacheGrowth) observeWrite(n int, rev ident.Revision, rewritten bool) {
 	if g.began == 0 {
 		g.began, g.from = rev, rev-1
 	}
@@ -55,32 +55,32 @@ func (g *cacheGrowth) observeWrite(n int, rev ident.Revision, again bool) {
 	}
 	g.records++
 	g.bytes += int64(n)
-	if again {
+	if rewritten {
 		g.updatedBytes += int64(n)
 	}
 }
 
-// observeLookup records that at revision rev the applier looked up a small row that was written at
-// mod. largest is the maximum size of the cache for small records, and live the number of live
-// keys. It returns the new size in bytes, or 0 if the cache should not grow.
-func (g *cacheGrowth) observeLookup(mod, rev ident.Revision, searched bool, largest, live int64) int64 {
+// observeLookup counts a lookup, at revision rev, of a small row written at mod; missed says that it was not cached.
+// Now and then it returns the bytes that small records should get, otherwise 0: if misses are frequent, and a cache of
+// the maximum size, largest, would have avoided three in four. live is the number of keys.
+func (g *cacheGrowth) observeLookup(mod, rev ident.Revision, missed bool, largest, live int64) int64 {
 	if g.maxExtraChunks == 0 || g.records == 0 {
 		return 0
 	}
 	// This is how many revisions the largest cache would remember.
 	reach := ident.Revision(float64(largest) * float64(rev-g.from+1) / float64(g.bytes+1))
 	switch {
-	case searched && rev-mod < reach:
+	case missed && rev-mod < reach:
 		g.near++
 		g.age += rev - mod
-	case searched:
+	case missed:
 		g.far++
 	}
 	if mod <= g.grown {
 		return 0
 	}
 	g.needed++
-	if searched {
+	if missed {
 		g.searched++
 	}
 	// In a new store all rows are young, so their age does not show yet which are written rarely.
@@ -90,6 +90,7 @@ func (g *cacheGrowth) observeLookup(mod, rev ident.Revision, searched bool, larg
 	}
 	want := int64(0)
 	if g.searched > g.needed/growthMisses && g.near > 3*g.far {
+		// The size is the mean age of the avoidable misses, in revisions, times the bytes rewritten per revision.
 		// Records that are written only once are evicted first, so they need no space.
 		want = int64(growthRoom * float64(g.age) / float64(g.near) * float64(g.updatedBytes) / float64(rev-g.from+1))
 		g.grown = rev
@@ -106,9 +107,9 @@ func (c *rowCache) observeLookup(row Row, rev ident.Revision, searched bool, liv
 		return
 	}
 	extra, usual := int(c.extra.Load()), c.shards[0].maxChunks/2
-	each := int64(c.chunkBytes) * cacheShards
-	if want := c.growth.observeLookup(row.Mod, rev, searched, int64(usual+c.growth.maxExtraChunks)*each, live); want > 0 {
-		more := max(int(want/each)+1-usual, extra+(usual+extra+3)/4)
+	stepBytes := int64(c.chunkBytes) * cacheShards // of one more chunk in every shard
+	if want := c.growth.observeLookup(row.Mod, rev, searched, int64(usual+c.growth.maxExtraChunks)*stepBytes, live); want > 0 {
+		more := max(int(want/stepBytes)+1-usual, extra+(usual+extra+3)/4)
 		c.extra.Store(int64(min(more, c.growth.maxExtraChunks)))
 	}
 }

@@ -49,7 +49,7 @@ func ChangedSince(ctx context.Context, r pebble.Reader, since, to ident.Revision
 	if err := HasHistory(r, since); err != nil {
 		return err
 	}
-	at, err := readProgress(r)
+	progress, err := readProgress(r)
 	if err != nil {
 		return err
 	}
@@ -58,19 +58,19 @@ func ChangedSince(ctx context.Context, r pebble.Reader, since, to ident.Revision
 		return err
 	}
 	defer versions.Close()
-	order, err := readUnordered(r)
+	unordered, err := readUnordered(r)
 	if err != nil {
 		return err
 	}
-	if !order.open() {
-		if err := visit(unorderedKey, order.encode()); err != nil {
+	if !unordered.open() { // the receiver must know for which revisions the store keeps sub revisions
+		if err := visit(unorderedKey, unordered.encode()); err != nil {
 			return err
 		}
 	}
 	var keys []createdVersion
 	size := 0
-	look := func() error {
-		err := eachVersionOf(versions, keys, at, visit)
+	visitVersions := func() error {
+		err := eachVersionOf(versions, keys, progress, visit)
 		clear(keys)
 		keys, size = keys[:0], 0
 		return errors.Join(err, ctx.Err())
@@ -85,21 +85,21 @@ func ChangedSince(ctx context.Context, r pebble.Reader, since, to ident.Revision
 		}
 		if !c.superseded {
 			created := createdVersion{key: appendVersionKey(nil, c.key, c.at.revision)}
-			if !c.deleted && !order.has(c.at.revision) {
+			if !c.deleted && !unordered.has(c.at.revision) {
 				created.sub = c.at.sub
 			}
 			keys = append(keys, created)
 			size += len(c.key)
 		}
 		if len(keys) >= changedSinceBatch || size >= changedSinceBatchBytes {
-			return look()
+			return visitVersions()
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	return look()
+	return visitVersions()
 }
 
 // createdVersion is the 'v' key of a version, and the number for its 'o' record, 0 if it has none.
@@ -108,9 +108,10 @@ type createdVersion struct {
 	sub uint32
 }
 
-// eachVersionOf calls visit for these versions, which it sorts, and for their 'o' records. A
-// version may be missing only if local deleting has passed it.
-func eachVersionOf(it *pebble.Iterator, keys []createdVersion, at compactProgress, visit func(key, value []byte) error) error {
+// eachVersionOf sorts keys, and calls visit with the store key and the decompressed value of each of these versions. If
+// one has a sub revision, it also visits the record for that. A missing version is corruption, unless progress shows
+// that a compaction may have deleted it.
+func eachVersionOf(it *pebble.Iterator, keys []createdVersion, progress compactProgress, visit func(key, value []byte) error) error {
 	slices.SortFunc(keys, func(a, b createdVersion) int { return store.Compare(a.key, b.key) })
 	c := forwardSeeker{it: it}
 	var buffer []byte
@@ -121,7 +122,7 @@ func eachVersionOf(it *pebble.Iterator, keys []createdVersion, at compactProgres
 				return store.WrapRead("read versions of keys", err)
 			}
 			prefix, rev, _ := splitVersionKey(key)
-			if !(historyPos{revision: rev}).before(at.walked) {
+			if !(historyPos{revision: rev}).before(progress.walked) {
 				return corrupt("the history refers to a missing version of %q at revision %d", UserKey(prefix), rev)
 			}
 			continue

@@ -80,7 +80,8 @@ type rowRead struct {
 	unread bool // not read yet, because the chunk was full
 }
 
-// walk scans the history records and lists which versions must be read.
+// walk scans the changes from q.From on, adds an event for each wanted one, and lists the versions that these need. It
+// stops between two revisions once q.MaxChanges is reached, and returns the last revision scanned.
 func (h *historyRead) walk(q *HistoryQuery) (to ident.Revision, err error) {
 	to = h.view.revision
 	changes, last := 0, ident.Revision(-1)
@@ -98,9 +99,10 @@ func (h *historyRead) walk(q *HistoryQuery) (to ident.Revision, err error) {
 	return to, err
 }
 
-// addEvent adds the event of a change. Rows that the history record does not contain are listed in reads. before asks
-// for the previous version too.
-func (h *historyRead) addEvent(c change, before bool) (err error) {
+// addEvent adds the watch event of a change. The history has the KeyValue only of a put that was overwritten in its own
+// revision (superseded); that of any other put is listed in h.reads for later. withPrevKV lists the previous version
+// too.
+func (h *historyRead) addEvent(c change, withPrevKV bool) (err error) {
 	rev := c.at.revision
 	e := Event{Revision: rev, Sub: c.at.sub, Deleted: c.deleted, Previous: c.previous}
 	key := h.clone(c.key)
@@ -119,7 +121,7 @@ func (h *historyRead) addEvent(c change, before bool) (err error) {
 	}
 	// A version below the compacted revision may or may not be deleted already. It is never
 	// returned, so that the result does not depend on that.
-	if before && c.previous > 0 && rev-1 >= h.view.compacted {
+	if withPrevKV && c.previous > 0 && rev-1 >= h.view.compacted {
 		h.reads = append(h.reads, rowRead{key: key, rev: c.previous, event: len(h.events), before: true})
 	}
 	h.events = append(h.events, e)
@@ -133,7 +135,9 @@ func (h *historyRead) clone(b []byte) []byte {
 	return out
 }
 
-// fetch reads the versions that walk has listed. If they exceed maxBytes, it shortens the chunk.
+// fetch reads the KeyValues of the events, in the store's order: by key, newest first. If they exceed h.maxBytes, it
+// drops the last revisions, and reads what the first pass skipped for the others. It returns the last revision kept,
+// which is to if all fit.
 func (h *historyRead) fetch(to ident.Revision) (ident.Revision, error) {
 	if len(h.reads) == 0 {
 		return to, nil
@@ -163,16 +167,16 @@ func (h *historyRead) fetch(to ident.Revision) (ident.Revision, error) {
 	return to, err
 }
 
-// read reads the listed versions of the first events, in key order. Once maxBytes are read it only
-// adds up lengths, and full is true. A negative maxBytes reads what an earlier call left unread.
-func (h *historyRead) read(it *pebble.Iterator, maxBytes, events int) (full bool, err error) {
+// read reads the versions in h.reads that belong to the first eventCount events. Once maxBytes are read it only notes
+// lengths, and full is true. A negative maxBytes reads what an earlier call left unread.
+func (h *historyRead) read(it *pebble.Iterator, maxBytes, eventCount int) (full bool, err error) {
 	var seek []byte
 	var same Row // the last row read; the version before one change is often the row of another
 	total := 0
 	c := forwardSeeker{it: it}
 	for i := range h.reads {
 		r := &h.reads[i]
-		if r.event >= events || maxBytes < 0 && !r.unread {
+		if r.event >= eventCount || maxBytes < 0 && !r.unread {
 			continue
 		}
 		if i%1024 == 1023 && h.ctx.Err() != nil {
@@ -229,8 +233,9 @@ const (
 	stepRetryEvery = 16 // from then on, one key in stepRetryEvery is tried with a step
 )
 
-// seek moves the iterator to key and reports whether the key exists. Keys ascend, but a version of which only the
-// length was read is asked for a second time. So a step that lands beyond key proves nothing, and a seek follows.
+// seek moves the iterator to key and reports whether the key exists. It first tries Next, which is much cheaper than a
+// seek, unless that has kept missing. A key may be asked for twice, so a Next that passes it proves nothing, and a seek
+// follows.
 func (c *forwardSeeker) seek(key []byte) bool {
 	if c.begun && c.it.Valid() && (c.misses < stepMisses || c.misses%stepRetryEvery == 0) &&
 		c.it.Next() && bytes.Equal(c.it.Key(), key) {

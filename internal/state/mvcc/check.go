@@ -25,8 +25,9 @@ func (s *Store) Check(ctx context.Context, report func(problem string)) error {
 	return s.CheckThrottled(func(int) error { return ctx.Err() }, report)
 }
 
-// CheckThrottled is Check with a call of pause after every few kilobytes. An error of pause ends the check. The check
-// holds a view all the time, so the space of versions that are deleted meanwhile is freed only when it ends.
+// CheckThrottled reads all versions and the history, and calls report for each inconsistency. It calls pause after
+// every few kilobytes, and an error of pause ends it. It holds a snapshot throughout, so deleted versions keep their
+// space until it ends.
 func (s *Store) CheckThrottled(pause store.Pause, report func(problem string)) error {
 	v, err := s.publishedView()
 	if err != nil {
@@ -36,10 +37,9 @@ func (s *Store) CheckThrottled(pause store.Pause, report func(problem string)) e
 	return v.check(pause, func(format string, args ...any) { report(fmt.Sprintf(format, args...)) })
 }
 
-// publishedView returns a view whose snapshot contains nothing unpublished. Only then do the counters
-// of its applied record match the versions that the view shows. The applier publishes right after
-// each batch, so a few attempts find such a moment even under load. If all attempts fail, it
-// returns the last view, and check does not compare the counters.
+// publishedView returns a view whose snapshot has no batch that is committed but not yet visible to readers. Only then
+// do the stored counters match the versions that the view shows. Such a moment comes after each batch, so a few
+// attempts find one. If none does, it returns the last view.
 func (s *Store) publishedView() (*View, error) {
 	for attempt := 1; ; attempt++ {
 		v, err := s.View()
@@ -167,8 +167,9 @@ func (c *checker) versions() error {
 	return store.WrapRead("read versions of keys", it.Error())
 }
 
-// version checks one version of the current key against the history and the next newer version. Versions come
-// newest first.
+// version checks the version of c.key at revision mod, a KeyValue or a tombstone: the history must have that revision,
+// and the next newer version must follow from it. Versions come newest first, so the first one is counted as the live
+// key.
 func (c *checker) version(changes *pebble.Iterator, mod ident.Revision, value []byte) error {
 	c.live.Versions++
 	first := !c.started
@@ -215,7 +216,8 @@ func hasChange(changes *pebble.Iterator, rev ident.Revision) (bool, error) {
 	return found, store.WrapRead("read the history", changes.Error())
 }
 
-// history checks that the history has no gap, and that every change above the compacted revision has its version.
+// history checks that the history has no gap in revisions or sub revisions, and that every change above the compacted
+// revision has its version. A change that was overwritten in its own revision (superseded) has none.
 func (c *checker) history() error {
 	last := historyPos{}
 	return walkHistory(context.Background(), c.view.snapshot, 0, c.view.revision, func(at historyPos, record []byte) error {

@@ -189,8 +189,8 @@ type historyCompactor struct {
 	key      []byte
 }
 
-// remove adds to b the deletions of the versions that the next changes have replaced. It processes
-// at most the given number of changes.
+// remove adds to b the deletions for the next changes of the history, at most the given number: the version that each
+// change replaced and, for a delete, its tombstone. It advances w.progress.
 func (w *historyCompactor) remove(b *pebble.Batch, changes int) error {
 	for ; w.more; w.more = w.it.Next() {
 		c, err := changeAt(w.it)
@@ -237,9 +237,9 @@ func (w *historyCompactor) removeVersion(b *pebble.Batch, key []byte, rev ident.
 	return b.Delete(record, nil)
 }
 
-// drop returns the bounds of the history that may be deleted, and moves the cursor beyond them.
-// That is everything processed, up to the first revision whose history stays. start is nil if there
-// is nothing to delete, or too little while more is to come.
+// drop returns the key range of the history records that have been processed and may be deleted, and notes them as
+// dropped. Those from revision w.from on stay. start is nil if there are none, or too few while more are to come: range
+// deletions slow down readers.
 func (w *historyCompactor) drop() (start, end []byte) {
 	p := &w.progress
 	to := p.walked

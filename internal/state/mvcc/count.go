@@ -10,8 +10,9 @@ import (
 // rangeCounts remembers the number of keys in segments of the key space, as earlier scans found them. A gap is a part
 // of an interval whose count it does not know; g.around is the segment that contains the gap.
 
-// countKeys sets q.count to the number of keys in the whole interval, regardless of the rows already
-// appended. The position of the scan is undefined afterwards.
+// countKeys sets q.count to the number of keys in the whole interval. It uses the counts cached from earlier scans, and
+// scans only the gaps between them, or everything if the cache cannot answer. The position of the scan is undefined
+// afterwards.
 func (q *query) countKeys() error {
 	q.count = 0
 	if q.rangeCounts != nil {
@@ -37,20 +38,20 @@ func (q *query) countKeys() error {
 	return nil
 }
 
-// countGap counts the keys of a gap. If the gap is part of a long segment with a known count, it first
-// tries to count the keys of the segment outside the gap. Usually there are few: a request often
-// asks for all keys by a prefix that all of them share.
+// countGap counts the keys of g, a key range without a cached count. If the range around it has a large known count, it
+// first tries to count the keys outside g and subtract them. Usually there are few: requests often use a prefix that
+// nearly all keys share.
 func (q *query) countGap(g gap) (keys int64, err error) {
-	if aside := q.rangeCounts.spacing; g.around.keys > 8*aside {
-		before, short, err := int64(0), true, error(nil)
+	if maxOutside := q.rangeCounts.spacing; g.around.keys > 8*maxOutside {
+		before, fewOutside, err := int64(0), true, error(nil)
 		if !bytes.Equal(g.from, g.around.from) {
-			before, short, err = q.countByScan(g.around.from, g.from, aside)
+			before, fewOutside, err = q.countByScan(g.around.from, g.from, maxOutside)
 		}
 		after := int64(0)
-		if short && err == nil && !bytes.Equal(g.to, g.around.to) {
-			after, short, err = q.countByScan(g.to, g.around.to, aside)
+		if fewOutside && err == nil && !bytes.Equal(g.to, g.around.to) {
+			after, fewOutside, err = q.countByScan(g.to, g.around.to, maxOutside)
 		}
-		if short || err != nil {
+		if fewOutside || err != nil {
 			return g.around.keys - before - after, err
 		}
 	}
@@ -58,9 +59,9 @@ func (q *query) countGap(g gap) (keys int64, err error) {
 	return keys, err
 }
 
-// countByScan counts the keys in [from, to) by a scan and enters them into rangeCounts. A nil to stands for the end of
-// all keys. If there are more than most keys, it stops, enters nothing and returns whole as false.
-func (q *query) countByScan(from, to []byte, most int64) (keys int64, whole bool, err error) {
+// countByScan counts the keys in [from, to) by a scan, and caches the result for later reads. A nil to stands for the
+// end of all keys. If there are more than maxKeys, it gives up, and complete is false.
+func (q *query) countByScan(from, to []byte, maxKeys int64) (keys int64, complete bool, err error) {
 	lower, upper := bounds(command.Interval{Shape: command.Span, Start: from, End: to})
 	if to == nil {
 		_, upper = bounds(allKeys)
@@ -71,7 +72,7 @@ func (q *query) countByScan(from, to []byte, most int64) (keys int64, whole bool
 		if err := q.step(); err != nil {
 			return 0, false, err
 		}
-		if keys++; keys > most {
+		if keys++; keys > maxKeys {
 			return 0, false, nil
 		}
 		q.segments.add(UserKey(q.scan.prefix))

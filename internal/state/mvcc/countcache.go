@@ -60,13 +60,13 @@ func (m *countCache) put(iv command.Interval, lastKey []byte, rev ident.Revision
 	if m == nil || iv.Shape == command.Point || len(iv.Start)+len(iv.End) > countCacheKeyBytes {
 		return
 	}
-	here := m.key(iv, rev)
+	thisPage := m.key(iv, rev)
 	iv.Start = append(lastKey, 0)
-	there := m.key(iv, rev)
+	nextPage := m.key(iv, rev)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.set(here, count)
-	m.set(there, rest)
+	m.set(thisPage, count)
+	m.set(nextPage, rest)
 }
 
 // set adds an entry, in place of the oldest if the cache is full. The caller holds the lock.

@@ -15,7 +15,8 @@ const combinerPowers = 1 << 10
 // polyOne is the polynomial 1: the highest bit stands for x^0.
 const polyOne = uint32(1) << 31
 
-// append returns the checksum of data with the checksum first, followed by length bytes with the checksum second.
+// append returns the CRC-32C of A followed by B, without reading them: first is the checksum of A, second that of B,
+// and length the bytes of B. The factor for each length is cached.
 func (c *crcCombiner) append(first, second, length uint32) uint32 {
 	if length == 0 {
 		return first
@@ -27,7 +28,8 @@ func (c *crcCombiner) append(first, second, length uint32) uint32 {
 	return polyMul(first, c.powers[slot]) ^ second
 }
 
-// polyMul multiplies two polynomials modulo the polynomial of CRC-32C.
+// polyMul multiplies two polynomials over GF(2), modulo the polynomial of CRC-32C. Each bit is a coefficient, the
+// highest that of x^0, so a shift to the right multiplies by x.
 func polyMul(a, b uint32) (product uint32) {
 	for ; a != 0; a <<= 1 {
 		if a&polyOne != 0 {
@@ -42,7 +44,8 @@ func polyMul(a, b uint32) (product uint32) {
 	return product
 }
 
-// xToThe8 returns x^8n, by squaring.
+// xToThe8 returns the polynomial x^(8n) modulo that of CRC-32C, by repeated squaring. Multiplying a checksum by it
+// accounts for n bytes that follow the data. The highest bit stands for x^0, so polyOne>>8 is x^8.
 func xToThe8(n uint32) uint32 {
 	power, square := polyOne, polyOne>>8
 	for ; n != 0; n >>= 1 {

@@ -26,8 +26,8 @@ const (
 	deleteBatchBytes = 1 << 20
 )
 
-// DeleteRange deletes the keys in iv and returns how many there were. If Full is given, its memory
-// is bounded for any number of keys.
+// DeleteRange deletes the keys in iv and returns how many there were. It reads and deletes a few hundred at a time. If
+// o.Full is set, it is called to commit the batch whenever that is full, so memory is bounded for any number of keys.
 func (w *Writer) DeleteRange(iv command.Interval, o DeleteOptions) (deleted int64) {
 	defer func() {
 		if deleted > 0 {
@@ -68,9 +68,9 @@ func (w *Writer) DeleteRange(iv command.Interval, o DeleteOptions) (deleted int6
 	return deleted
 }
 
-// DeleteNeighbours deletes keys, which must be sorted, for as long as few other keys are between them. It reads them
-// with one scan, which is several times faster than a search for each. deleted is called after each deletion, and may
-// spill (commit) the batch. The result is how many of the first keys were deleted.
+// DeleteNeighbours deletes keys, which must be sorted, by scanning, which is several times faster than a search for
+// each. It gives up when at most a quarter of the scanned keys are wanted, and returns how many of the first keys it
+// has deleted. deleted is called after each, and may commit the batch.
 func (w *Writer) DeleteNeighbours(keys [][]byte, deleted func(Row)) (n int) {
 	var rows []Row
 	var buffer []byte
@@ -93,7 +93,8 @@ func (w *Writer) DeleteNeighbours(keys [][]byte, deleted func(Row)) (n int) {
 	return n
 }
 
-// readBatch copies rows from lower on into buffer, and reports whether there may be more.
+// readBatch appends the live keys in [lower, upper) to rows, with their bytes copied into buffer, until deleteBatchRows
+// or the buffer's limit is reached. It returns both slices, and whether keys may be left.
 func (w *Writer) readBatch(lower, upper []byte, rows []Row, buffer []byte) ([]Row, []byte, bool) {
 	s := w.scan(lower, upper, latest)
 	defer s.it.Close()

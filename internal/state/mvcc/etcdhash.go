@@ -71,18 +71,19 @@ func (s *Store) EtcdHash(ctx context.Context, rev, compacted ident.Revision) (Ha
 	return Hashed{Hash: hash, Revision: rev, Compacted: compacted, Unordered: h.unordered}, err
 }
 
-// AnswerHashKV returns what clients get from the RPC HashKV: etcd's hash as soon as the cluster keeps the order of
-// changes, and Holdfast's own hash (HashKV) before. All members switch at the same entry of the log.
+// AnswerHashKV returns what clients get from the RPC HashKV. That is etcd's hash, which covers sub revisions, once the
+// cluster has been upgraded to store them, and Holdfast's own hash before. All members switch at the same entry of the
+// log.
 func (s *Store) AnswerHashKV(ctx context.Context, rev ident.Revision) (Hashed, error) {
 	if err := s.db.Enter(); err != nil {
 		return Hashed{}, err
 	}
 	defer s.db.Leave()
-	order, err := readUnordered(s.db.DB)
+	unordered, err := readUnordered(s.db.DB)
 	if err != nil {
 		return Hashed{}, err
 	}
-	if !order.open() {
+	if !unordered.open() {
 		return s.EtcdHash(ctx, rev, 0)
 	}
 	hash, compacted, hashed, err := s.HashKV(ctx, rev)
@@ -114,7 +115,8 @@ type hashedRecord struct {
 	deleted  bool
 }
 
-// run returns the hash. It collects, sorts and adds one part of the revisions after another, to bound memory.
+// run returns the CRC-32C that etcd computes over its bucket "key", in revision order. Versions are stored in key
+// order, so it collects, sorts and hashes one span of revisions [h.from, h.to) after another, to bound memory.
 func (h *etcdHash) run() (uint32, error) {
 	hash := codec.Checksum([]byte("key"))
 	for h.to = 0; h.to <= h.rev; {
@@ -128,7 +130,9 @@ func (h *etcdHash) run() (uint32, error) {
 	return hash, nil
 }
 
-// collect reads the records of a part. It lowers h.to if there are too many.
+// collect gathers the records that etcd's file would have for the revisions [h.from, h.to): each change above the
+// compacted revision, the live versions at or below it, and the empty records of --bump-revision. It lowers h.to if
+// there are too many.
 func (h *etcdHash) collect() error {
 	order, err := newOrderWalk(h.view.snapshot)
 	if err != nil {
@@ -170,7 +174,8 @@ func (h *etcdHash) collect() error {
 	})
 }
 
-// appendChange adds the record of a put to the part, or for the zero Row that of a delete.
+// appendChange adds the length and the checksum of the KeyValue that etcd would store for a change at this revision and
+// sub revision. The zero Row stands for a delete.
 func (h *etcdHash) appendChange(at historyPos, key []byte, row Row) {
 	r := hashedRecord{revision: at.revision, sub: at.sub, deleted: !row.Exists()}
 	parts := row.etcdParts()
@@ -184,14 +189,14 @@ func (h *etcdHash) appendChange(at historyPos, key []byte, row Row) {
 	h.appendRecord(r)
 }
 
-// appendRecord adds a record to the part. If there are too many, the later half of the revisions is left to
-// the next part.
+// appendRecord collects r if its revision is in [h.from, h.to). When h.maxRecords are reached, it drops the later half,
+// cut between two revisions, and lowers h.to, so that the next pass takes them.
 func (h *etcdHash) appendRecord(r hashedRecord) {
 	if r.revision < h.from || r.revision >= h.to {
 		return
 	}
 	if h.order.has(r.revision) {
-		r.sub = 0
+		r.sub = 0 // not stored for this revision; add numbers its records in key order
 	}
 	h.records = append(h.records, r)
 	if len(h.records) < h.maxRecords {
@@ -217,7 +222,9 @@ func (h *etcdHash) sort() {
 	})
 }
 
-// add adds the records, which are sorted, to the hash.
+// add extends hash by the sorted records: for each, etcd's key (revision | '_' | sub revision | 't' for a delete) and
+// the checksum of its value. In revisions written before sub revisions were stored, it numbers the records in key
+// order.
 func (h *etcdHash) add(hash uint32) uint32 {
 	var key [8 + 1 + 8 + 1]byte
 	var combine crcCombiner

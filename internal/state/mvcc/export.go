@@ -36,12 +36,12 @@ func (v *View) EachVersion(ctx context.Context, visit func(row Row, sub uint32) 
 	})
 }
 
-// EachRevisionBump calls visit for the empty records with which etcd has raised the revision, as far as
-// etcd would still have them.
+// EachRevisionBump calls visit for the empty records that etcd's `snapshot restore --bump-revision` has left, as far as
+// etcd would still have them: those above the compacted revision, and the last one at or below it.
 func (v *View) EachRevisionBump(visit func(rev ident.Revision, sub uint32) error) error {
-	marks, err := readBumps(v.snapshot)
-	for _, m := range marks {
-		if err == nil && (m.revision > v.compacted || m == lastBump(marks, v.compacted)) {
+	bumps, err := readBumps(v.snapshot)
+	for _, m := range bumps {
+		if err == nil && (m.revision > v.compacted || m == lastBump(bumps, v.compacted)) {
 			err = visit(m.revision, m.sub)
 		}
 	}

@@ -69,7 +69,8 @@ func changeAt(it *pebble.Iterator) (change, error) {
 	return readChange(it.Key(), record)
 }
 
-// decodeChange decodes a history record without copying.
+// decodeChange decodes a history record without copying: kind (1) | previous mod revision (8) | length of the key (4) |
+// key | KeyValue. Only a put that was overwritten in its own revision has the last part. ok is false if b is malformed.
 func decodeChange(b []byte) (c change, ok bool) {
 	if len(b) < changeHead {
 		return change{}, false
@@ -117,7 +118,8 @@ func walkHistory(ctx context.Context, r pebble.Reader, first, last ident.Revisio
 // errEnough ends a walk early.
 var errEnough = errors.New("the walk has found enough")
 
-// walkChanges is walkHistory with decoded records, which are valid until visit returns. visit may return errEnough.
+// walkChanges calls visit for each put and delete of the revisions from first to last, in order. The change is valid
+// until visit returns. If visit returns errEnough, the walk ends without an error.
 func walkChanges(ctx context.Context, r pebble.Reader, first, last ident.Revision, visit func(change) error) error {
 	err := walkHistory(ctx, r, first, last, func(at historyPos, record []byte) error {
 		c, known := decodeChange(record)

@@ -85,11 +85,11 @@ func (i *Importer) endRevision() error {
 			last[string(c.Key)] = sub
 		}
 	}
-	once := last == nil || len(last) == len(i.group)
+	distinctKeys := last == nil || len(last) == len(i.group)
 	for sub, c := range i.group {
-		h := change{deleted: c.Deleted, key: c.Key, superseded: !once && last[string(c.Key)] != sub}
+		h := change{deleted: c.Deleted, key: c.Key, superseded: !distinctKeys && last[string(c.Key)] != sub}
 		var err error
-		if h.previous, err = i.previousRevision(c, once); err != nil {
+		if h.previous, err = i.previousRevision(c, distinctKeys); err != nil {
 			return err
 		}
 		if h.superseded && !c.Deleted {
@@ -147,11 +147,11 @@ func (i *Importer) endHistory() error {
 	return i.load.Add(t)
 }
 
-// previousRevision returns the mod revision of the version that was live before the revision of c,
-// 0 if there was none. once says that no key changes twice in this revision; a version with number
-// 1 then has no version before it, and no search is needed.
-func (i *Importer) previousRevision(c Change, once bool) (ident.Revision, error) {
-	if once && !c.Deleted && c.Row.Version == 1 {
+// previousRevision returns the mod revision of the version of c.Key that was live before the revision of c, or 0. It
+// looks among the buffered versions, then in the store. distinctKeys says that no key changes twice in this revision;
+// version 1 of a key then needs no search.
+func (i *Importer) previousRevision(c Change, distinctKeys bool) (ident.Revision, error) {
+	if distinctKeys && !c.Deleted && c.Row.Version == 1 {
 		return 0, nil
 	}
 	i.key = appendVersionKey(i.key[:0], c.Key, c.Revision-1)
@@ -179,7 +179,8 @@ func (i *Importer) previousRevision(c Change, once bool) (ident.Revision, error)
 	return mod, nil
 }
 
-// flush moves the buffered versions into the store.
+// flush writes the buffered records into sorted Pebble tables and ingests them. Each kind of record (family, the first
+// byte of its key) gets its own table.
 func (i *Importer) flush() error {
 	if err := i.endReads(); err != nil {
 		return err
@@ -228,8 +229,9 @@ func (i *Importer) Close() error {
 	return err
 }
 
-// Finish writes the remaining changes and returns the counters of the store. It calls attached for
-// each live key that has a lease, in key order. The row is valid until attached returns.
+// Finish writes the remaining changes, notes that all revisions have their sub revisions, and returns the counters of
+// the store. It calls attached for each live key that has a lease, in key order. The row is valid until attached
+// returns.
 func (i *Importer) Finish(ctx context.Context, attached func(row Row) error) (Counts, error) {
 	if err := i.endRevision(); err != nil {
 		return Counts{}, err
@@ -250,8 +252,9 @@ func (i *Importer) Finish(ctx context.Context, attached func(row Row) error) (Co
 	return count(ctx, i.db, attached)
 }
 
-// Recount returns the counters of a store whose keys were not written by commands. It calls attached as Importer.Finish
-// does. Counts.Versions includes the versions that were deleted since, as in the applied record.
+// Recount counts the versions, live keys and live bytes of a store whose keys were not written by commands. It calls
+// attached for each live key with a lease. Counts.Versions includes the versions that compactions have deleted, as the
+// stored counter does.
 func Recount(ctx context.Context, db *store.DB, attached func(row Row) error) (Counts, error) {
 	at, err := readProgress(db.DB)
 	if err != nil {

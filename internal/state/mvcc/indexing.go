@@ -27,18 +27,18 @@ const (
 	indexBatch = 64
 )
 
-// createOrDropIndex is the last step of Publish. It creates an empty index once the table searches for
-// replaced versions have cost as much as filling an index does. It drops an index that has outgrown
-// its limit, or that missed the changes of an overflowed Writer.
+// createOrDropIndex creates an empty in-memory index of keys, once the searches on disk that it would have saved cost
+// as much as filling it, and if it fits with a seventh to spare. It drops an index that has outgrown its limit, or if
+// the last batch had too many writes to enter (overflowed).
 func (s *Store) createOrDropIndex(overflowed bool) {
-	x, live := s.index.Load(), s.counts[0].Load()
+	index, liveKeys := s.index.Load(), s.counts[0].Load()
 	switch {
-	case x != nil:
+	case index != nil:
 		s.searches = 0
-		if overflowed || x.full.Load() {
+		if overflowed || index.full.Load() {
 			s.index.Store(nil)
 		}
-	case s.searches >= max(s.options.IndexSearches, live/keysPerSearch) && live*indexBytesPerKey/7*8+emptyIndexBytes < s.options.IndexBytes:
+	case s.searches >= max(s.options.IndexSearches, liveKeys/keysPerSearch) && liveKeys*indexBytesPerKey/7*8+emptyIndexBytes < s.options.IndexBytes:
 		s.index.Store(newKeyIndex(s.options.IndexBytes))
 	}
 }
@@ -61,20 +61,20 @@ func (s *Store) IndexKeys(rest func() error) (keys, bytes int64, err error) {
 		return 0, 0, nil
 	}
 	// The applier created the index with empty tables, because all writes would have waited for a larger allocation.
-	each := int(s.counts[0].Load() / indexShards)
+	keysPerShard := int(s.counts[0].Load() / indexShards)
 	for shard := 0; shard < indexShards && err == nil; shard += indexStepShards {
 		for i := range indexStepShards {
-			x.reserve(shard+i, each)
+			x.reserve(shard+i, keysPerShard)
 		}
 		err = rest()
 	}
 	lower, upper := store.FamilyBounds(store.FamilyVersion)
-	read := make([][]indexEntry, indexShards)
+	pending := make([][]indexEntry, indexShards)
 	for lower != nil && err == nil {
 		if s.index.Load() != x {
 			return 0, 0, nil
 		}
-		if lower, err = s.indexBatch(x, read, lower, upper); err == nil {
+		if lower, err = s.indexBatch(x, pending, lower, upper); err == nil {
 			err = rest()
 		}
 	}
@@ -82,16 +82,16 @@ func (s *Store) IndexKeys(rest func() error) (keys, bytes int64, err error) {
 		s.index.CompareAndSwap(x, nil)
 		return 0, 0, err
 	}
-	for shard := range read {
-		x.fill(shard, read[shard])
+	for shard := range pending {
+		x.fill(shard, pending[shard])
 	}
 	x.finish()
 	return x.rows.Load(), x.bytes.Load(), nil
 }
 
-// indexBatch reads the next keys from lower on, and returns the key to continue at, or nil at the end. read collects
-// the entries of each shard until there are enough to enter.
-func (s *Store) indexBatch(x *keyIndex, read [][]indexEntry, lower, upper []byte) (next []byte, err error) {
+// indexBatch reads the next live keys in [lower, upper) into the in-memory index x, and returns the key to continue at,
+// or nil at the end. pending collects the entries of each shard until there are enough to add under one lock.
+func (s *Store) indexBatch(x *keyIndex, pending [][]indexEntry, lower, upper []byte) (next []byte, err error) {
 	// The revision is not below the one at which the index was made, and the iterator is opened after it was loaded. So
 	// the read misses only changes that the applier enters into the index itself.
 	sc := scan{rev: s.Revision()}
@@ -116,10 +116,10 @@ func (s *Store) indexBatch(x *keyIndex, read [][]indexEntry, lower, upper []byte
 			s.hooks.found()
 		}
 		shard, n := x.locate(row.Key())
-		read[shard] = append(read[shard], newIndexEntry(n, row))
-		if len(read[shard]) == indexBatch {
-			x.fill(shard, read[shard])
-			read[shard] = read[shard][:0]
+		pending[shard] = append(pending[shard], newIndexEntry(n, row))
+		if len(pending[shard]) == indexBatch {
+			x.fill(shard, pending[shard])
+			pending[shard] = pending[shard][:0]
 		}
 	}
 	return nil, sc.err()

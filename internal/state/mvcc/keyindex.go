@@ -73,27 +73,28 @@ func (x *keyIndex) locate(key []byte) (shard int, n fingerprint) {
 	return int(first % indexShards), fingerprint{hash: maphash.Bytes(x.seeds[1], key), extra: uint16(first >> 48)}
 }
 
-// latest returns the latest version of key without its encoding, or the zero Row if the key is
-// absent. If known is false, the store must be searched; r then has the mod revision, or nothing. Only
-// the applier calls it; live is the current number of live keys.
+// latest returns the revisions, version number and length of the latest version of key, or the zero Row if it is
+// absent. If known is false, the store must be searched; r then has at most the mod revision. live is the number of
+// keys in the store: if the index has as many, a miss proves absence.
 func (x *keyIndex) latest(key []byte, live int64) (r Row, known bool) {
 	if x == nil {
 		return Row{}, false
 	}
 	// The number of rows must be loaded before the lookup: an entry that is added after the lookup must not count.
-	whole := x.rows.Load() == live
+	hasAllKeys := x.rows.Load() == live
 	shard, n := x.locate(key)
 	s := &x.shards[shard]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at, found := s.mu.table.find(n)
 	if !found {
-		return Row{}, whole
+		return Row{}, hasAllKeys
 	}
 	return s.mu.table.slots[at].row()
 }
 
-// update enters a published change: r is the latest version of key, or the zero Row for a delete.
+// update records a change: r is the latest version of key, or the zero Row for a delete. While the shard is still being
+// filled from the store, a delete leaves a mark, so that the key is not added again.
 func (x *keyIndex) update(key []byte, r Row) {
 	shard, n := x.locate(key)
 	s := &x.shards[shard]
@@ -101,7 +102,7 @@ func (x *keyIndex) update(key []byte, r Row) {
 	defer s.mu.Unlock()
 	t := &s.mu.table
 	at, found := t.find(n)
-	had := found && !t.slots[at].absent()
+	wasLive := found && !t.slots[at].absent()
 	switch {
 	case found && !r.Exists() && s.mu.filled:
 		t.remove(at)
@@ -116,9 +117,9 @@ func (x *keyIndex) update(key []byte, r Row) {
 		}
 	}
 	switch {
-	case r.Exists() && !had:
+	case r.Exists() && !wasLive:
 		x.rows.Add(1)
-	case had && !r.Exists():
+	case wasLive && !r.Exists():
 		x.rows.Add(-1)
 	}
 }
@@ -222,7 +223,9 @@ const (
 	maxUint48 = 1<<48 - 1
 )
 
-// newIndexEntry encodes r as shown above. The zero Row gives the mark of a deleted key.
+// newIndexEntry packs a key's fingerprint and the revisions, version number and length of r into 28 bytes. Version 0
+// marks the special entries: a deleted key (the zero Row), and a row that must be read from the store, because it has a
+// lease or a number that does not fit.
 func newIndexEntry(n fingerprint, r Row) (e indexEntry) {
 	mod, create, version, length := uint64(r.Mod), uint64(r.Create), uint64(r.Version), uint64(r.length)
 	switch {
@@ -249,8 +252,8 @@ func (e *indexEntry) version() uint64 { return binary.LittleEndian.Uint64(e[16:]
 func (e *indexEntry) free() bool      { return e.mod() == 0 }
 func (e *indexEntry) absent() bool    { return e.version() == 0 && e.mod() == entryAbsent }
 
-// row returns the row without its encoding, or the zero Row for a deleted key. If known is false, the
-// row must be read from the store, and r has at most its mod revision.
+// row unpacks the revisions, version number and length of a key, or returns the zero Row for a deleted one. If known is
+// false, the entry could not hold them: the row must be read from the store, and r has at most its mod revision.
 func (e *indexEntry) row() (r Row, known bool) {
 	if e.version() == 0 {
 		if e.mod() > entryUnread {
@@ -294,7 +297,8 @@ func (t *indexTable) home(hash uint64) int {
 	return int(home)
 }
 
-// find returns the position of an entry, or the position at which to insert it.
+// find returns the slot of the entry with fingerprint n, or the slot at which to insert it. Entries are sorted by hash,
+// so probing ends at a free slot or a larger hash.
 func (t *indexTable) find(n fingerprint) (at int, found bool) {
 	for at = t.home(n.hash); at < len(t.slots); at++ {
 		e := &t.slots[at]
@@ -308,7 +312,8 @@ func (t *indexTable) find(n fingerprint) (at int, found bool) {
 	return at, false
 }
 
-// insert puts e at the position that find returned. It returns false if the table has no space.
+// insert puts e into slot at, and shifts the entries up to the next free slot by one, which keeps them sorted by hash.
+// It returns false if the table is too full.
 func (t *indexTable) insert(at int, e indexEntry) bool {
 	if float64(t.used) >= indexFill*float64(t.homes) {
 		return false
@@ -326,7 +331,8 @@ func (t *indexTable) insert(at int, e indexEntry) bool {
 	return true
 }
 
-// remove deletes an entry, and moves the entries behind it that are not at their homes.
+// remove deletes the entry in slot at. The entries after it that were displaced from their first slot (home) move back
+// by one, so that no probe ends early at the hole.
 func (t *indexTable) remove(at int) {
 	end := at + 1
 	for end < len(t.slots) && !t.slots[end].free() && t.home(t.slots[end].hash()) < end {

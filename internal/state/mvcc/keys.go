@@ -66,7 +66,7 @@ func splitHistoryKey(k []byte) (rev ident.Revision, sub uint32, ok bool) {
 	return ident.Revision(binary.BigEndian.Uint64(k[1:])), binary.BigEndian.Uint32(k[9:]), true
 }
 
-// bounds returns the bounds of the 'v' keys of iv, in new slices.
+// bounds returns the Pebble bounds that enclose all versions of the keys in iv, in new slices.
 func bounds(iv command.Interval) (lower, upper []byte) {
 	lower = appendPrefix(make([]byte, 0, len(iv.Start)+2), iv.Start)
 	switch {

@@ -12,7 +12,7 @@ type sizes struct {
 func (s sizes) total() int { return s.body + s.scratch + s.rows*itemBytes }
 
 // measure scans the interval and returns upper bounds for the buffers of the answer, so that a large answer can reserve
-// all its memory at once. A row takes up to 6 more bytes for its protobuf tag and length.
+// all its memory at once. A protobuf tag takes up to 6 bytes with a length, and up to 11 with a number.
 func (q *query) measure() (sizes, error) {
 	need := sizes{body: tailLen}
 	sorts, stop := q.needsSort(), q.limit

@@ -59,7 +59,8 @@ func (u unorderedRevisions) encode() []byte {
 	return codec.Seal(codec.AppendUint64s([]byte{1}, uint64(u.after), uint64(u.until)))
 }
 
-// readUnordered reads the range from a store. Without a record, it covers all revisions.
+// readUnordered reads the range of revisions that were written without storing sub revisions. A store without the
+// record has never stored them, so the range covers all revisions.
 func readUnordered(from pebble.Reader) (unorderedRevisions, error) {
 	b, found, err := store.Get(from, unorderedKey, "read which revisions have no order")
 	if !found {
@@ -80,8 +81,9 @@ func (w *Writer) KeepOrder() {
 	w.batch.Set(unorderedKey, w.unordered.encode())
 }
 
-// recordOrder writes the 'o' record of a change. repeated says that the command has changed the key
-// before, so that the version may have one.
+// recordOrder stores the sub revision of a put beside its version, because etcd's hash needs it after the history is
+// compacted. Sub revision 0 needs no record, nor does a cluster that does not store them yet. A delete removes the
+// record that an earlier change of the key in this command (repeated) may have left.
 func (w *Writer) recordOrder(p pendingWrite, repeated bool) {
 	if w.unordered.open() || p.sub == 0 {
 		return
@@ -121,6 +123,8 @@ func (o *orderWalk) decode(key []byte, mod ident.Revision, value []byte) (Row, u
 	return row, sub, err
 }
 
+// sub returns the sub revision of the version of key at revision mod, or 0 if none is stored. Versions must be asked
+// for in the order of the store, because the iterator only moves forward.
 func (o *orderWalk) sub(key []byte, mod ident.Revision) (uint32, error) {
 	o.key = appendOrderKey(o.key[:0], key, mod)
 	const steps = 4 // up to this many steps are cheaper than a seek
@@ -162,8 +166,8 @@ func (s *Store) newOrderSearch() (*orderSearch, error) {
 	return &orderSearch{it: it, last: ident.Revision(s.lastOrdered.Load())}, nil
 }
 
-// find returns the key of the record of the version with this 'v' key and revision, or nil. The key is
-// valid until the next call.
+// find returns the key of the record that holds the sub revision of a version, or nil if it has none. version is the
+// version's key in the store, and rev its revision. The result is valid until the next call.
 func (o *orderSearch) find(version []byte, rev ident.Revision) ([]byte, error) {
 	if rev > o.last {
 		return nil, nil
@@ -180,8 +184,8 @@ func (o *orderSearch) close() { _ = o.it.Close() }
 // sweepBatch is how many 'o' records sweepOrder deletes at a time.
 const sweepBatch = 1000
 
-// sweepOrder deletes the 'o' records whose versions are gone. Rewrite, which deletes versions
-// without looking at each of them, calls it at the end.
+// sweepOrder deletes the records of sub revisions whose versions are gone, as they are after a range deletion of
+// versions. rest, if not nil, is called between batches and may block.
 func (s *Store) sweepOrder(rest func()) error {
 	it, err := s.db.NewIter(store.FamilyOptions(store.FamilyOrder))
 	if err != nil {

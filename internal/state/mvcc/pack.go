@@ -54,7 +54,8 @@ func unpackedLen(b []byte) int {
 	return len(head) + fieldHeaderLen(n) + n
 }
 
-// appendUnpacked appends a stored row, or a tombstone, in plain form.
+// appendUnpacked appends a stored KeyValue or tombstone to dst. If its value is compressed (packed), it decompresses it
+// with the dictionary whose id follows the first byte.
 func appendUnpacked(dst, b []byte) ([]byte, error) {
 	if !isPacked(b) {
 		return append(dst, b...), nil
@@ -80,8 +81,8 @@ func unpackedCopy(b []byte) ([]byte, error) {
 	return appendUnpacked(make([]byte, 0, unpackedLen(b)), b)
 }
 
-// unpacked returns a stored row, or a tombstone, in plain form: b itself, or a copy in buffer, which
-// grows if necessary.
+// unpacked returns a stored KeyValue or tombstone with its value decompressed: b itself if it is not compressed,
+// otherwise a copy in buffer, which grows if necessary.
 func unpacked(b []byte, buffer *[]byte) (row []byte, err error) {
 	if !isPacked(b) {
 		return b, nil
@@ -97,8 +98,9 @@ func unpacked(b []byte, buffer *[]byte) (row []byte, err error) {
 // which every member can read them.
 func (w *Writer) Pack() { w.packs = !w.store.options.NoDictionaries }
 
-// packed returns the form in which a row is stored, and writes the dictionary for it if that is
-// new. The result may be kept.
+// packed returns the bytes to store for row: with the value compressed by a shared dictionary, or row.Encoded if
+// compression is off or does not apply. A newly trained dictionary goes into the same batch. Dictionaries that a purge
+// is about to delete (retired) are not used. The result may be kept.
 func (w *Writer) packed(key, value []byte, row Row) []byte {
 	if !w.packs {
 		return row.Encoded

@@ -59,7 +59,9 @@ func (s *Store) Prune(ctx context.Context, rest func()) (done bool, err error) {
 	return done, err
 }
 
-// prune is Prune without the decision whether it pays.
+// prune deletes all versions and history that the compaction has made invisible, by writing the deletions into tables
+// that Pebble ingests at once. done is false if there was nothing to do, or after an error. rest is called between
+// reads, and may block.
 func (s *Store) prune(ctx context.Context, rest func()) (done bool, err error) {
 	target := s.deletableRevision()
 	if target <= 0 || s.compaction.progress.done >= target {
@@ -67,22 +69,22 @@ func (s *Store) prune(ctx context.Context, rest func()) (done bool, err error) {
 	}
 	p := pruner{removal: s.db.NewRemoval(), target: target, rest: rest}
 	defer p.removal.Close()
-	at, start, end := s.finalProgress(target)
+	progress, start, end := s.finalProgress(target)
 	if start != nil {
 		p.write(p.removal.DeleteRange(start, end))
 	}
 	if err := p.versions(ctx, s); err != nil {
 		return false, store.WrapRead("read the versions that a compaction leaves behind", err)
 	}
-	at.removed += p.removed
-	p.write(p.removal.Set(progressKey, appendProgress(nil, at)))
+	progress.removed += p.removed
+	p.write(p.removal.Set(progressKey, appendProgress(nil, progress)))
 	if p.failed == nil {
 		p.write(p.removal.Commit(ctx))
 	}
 	if p.failed != nil {
 		return false, fmt.Errorf("%w: %w", ErrNotPruned, p.failed)
 	}
-	s.compaction.setProgress(at)
+	s.compaction.setProgress(progress)
 	return true, nil
 }
 
@@ -156,8 +158,9 @@ func (p *pruner) scanBatch(ctx context.Context, s *Store, from, end []byte) (nex
 	return nil, it.Error()
 }
 
-// visitVersion decides whether the current version of c is to be deleted, with its 'o' record. Versions come newest
-// first, so the first one up to the target stays, unless it is a tombstone.
+// visitVersion deletes the current version of c, with the record of its sub revision, if the compaction to p.target
+// makes it invisible. Versions come newest first, so a key's first one up to the target stays, unless it is a
+// tombstone. From the pruneRangeFrom-th deletion of a key on, endKey deletes the rest as one range.
 func (p *pruner) visitVersion(c storeCursor) error {
 	at := c.Key()
 	prefix, rev, sound := splitVersionKey(at)

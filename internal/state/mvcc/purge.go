@@ -99,7 +99,8 @@ func (p *purger) retire() error {
 	return err
 }
 
-// deleteRetired deletes the old dictionaries, except those that were made again from other values.
+// deleteRetired deletes the compression dictionaries that existed when the purge began. A dictionary's id comes from
+// its text, so one that was trained again meanwhile is in use; it has left one of the two sets, and stays.
 func (p *purger) deleteRetired() error {
 	b := p.s.db.NewBatch()
 	defer b.Close()
@@ -115,7 +116,8 @@ func (p *purger) deleteRetired() error {
 	return store.WrapRead("delete old dictionaries", commit(b))
 }
 
-// repack writes a version again if it is packed with an old dictionary.
+// repack adds a version to b again if its value is compressed with a dictionary that is to be deleted. It is compressed
+// with a new one, or stored uncompressed. A newly trained dictionary goes into b too.
 func (p *purger) repack(b *pebble.Batch, key, stored []byte) error {
 	if !isPacked(stored) || !p.old[binary.BigEndian.Uint64(stored[1:])] {
 		return nil
@@ -149,8 +151,8 @@ func (p *purger) repack(b *pebble.Batch, key, stored []byte) error {
 	return b.Set(key, p.row, nil)
 }
 
-// stripValue removes the value from a history record below the compacted revision. Backups and the audit
-// still need its key.
+// stripValue removes the value from a history record below the compacted revision. Only a put that was overwritten in
+// its own revision has one there. The record stays, because backups and the audit still need its key.
 func (p *purger) stripValue(b *pebble.Batch, key, record []byte) error {
 	c, err := readChange(key, record)
 	if err != nil {
@@ -164,7 +166,8 @@ func (p *purger) stripValue(b *pebble.Batch, key, record []byte) error {
 	return b.Set(key, appendChange(nil, c), nil)
 }
 
-// each calls change for the records in [from, end), and commits what it writes.
+// each calls change for the records in [from, end), and commits what it writes in small batches. Between them it checks
+// the free disk space and rests.
 func (p *purger) each(ctx context.Context, from, end []byte, change func(b *pebble.Batch, key, value []byte) error) (err error) {
 	for from != nil {
 		if err := errors.Join(ctx.Err(), p.makeRoom(ctx)); err != nil {
@@ -180,8 +183,8 @@ func (p *purger) each(ctx context.Context, from, end []byte, change func(b *pebb
 	return nil
 }
 
-// step returns the key at which the next step begins, or nil. Each step has its own iterator, which
-// lets Pebble remove replaced tables.
+// step calls change for a limited number of records in [from, end), and commits what it writes. It returns the key to
+// continue at, or nil at the end. Each step has its own iterator, which lets Pebble remove replaced tables.
 func (p *purger) step(from, end []byte, change func(b *pebble.Batch, key, value []byte) error) (next []byte, err error) {
 	it, err := p.s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: end})
 	if err != nil {

@@ -71,18 +71,18 @@ func (t *rangeCounts) reset(keys int64, rev ident.Revision) {
 	m.deltas, m.deltaBytes, m.since = nil, 0, rev
 }
 
-// publish enters the deltas of a Writer. It is called before the revision is published, so that
-// every reader finds its revision here. The keys of the deltas are copied. all is false if the
-// Writer had too many changes to record its deltas.
-func (t *rangeCounts) publish(deltas []countDelta, all bool, keys int64, rev ident.Revision) {
+// publish updates the cached counts with the key creations and deletions (deltas) of a batch, which leaves liveKeys
+// keys at rev. It runs before readers can see rev. If the batch was too large to list them (complete is false), only
+// the total is kept. The deltas' keys are copied into one string.
+func (t *rangeCounts) publish(deltas []countDelta, complete bool, liveKeys int64, rev ident.Revision) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m := &t.mu
-	if !all {
-		t.reset(keys, rev)
+	if !complete {
+		t.reset(liveKeys, rev)
 		return
 	}
-	m.revision, m.keys = rev, keys
+	m.revision, m.keys = rev, liveKeys
 	if len(deltas) == 0 {
 		return
 	}
@@ -106,22 +106,23 @@ func (t *rangeCounts) publish(deltas []countDelta, all bool, keys int64, rev ide
 	t.trimDeltas()
 }
 
-// trimDeltas drops the oldest deltas if there are too many.
+// trimDeltas bounds the list of recent key creations and deletions. If it exceeds a limit, the newest stay, up to half
+// of the limits. Counts at revisions before the dropped ones can then no longer be computed.
 func (t *rangeCounts) trimDeltas() {
 	m := &t.mu
 	if len(m.deltas) <= maxDeltas && m.deltaBytes <= maxDeltaBytes {
 		return
 	}
-	left := len(m.deltas)
-	for bytes := 0; left > 0 && len(m.deltas)-left < maxDeltas/2; left-- {
-		if bytes += len(m.deltas[left-1].key); bytes > maxDeltaBytes/2 {
+	firstKept := len(m.deltas)
+	for bytes := 0; firstKept > 0 && len(m.deltas)-firstKept < maxDeltas/2; firstKept-- {
+		if bytes += len(m.deltas[firstKept-1].key); bytes > maxDeltaBytes/2 {
 			break
 		}
 	}
-	if left > 0 {
-		m.since = m.deltas[left-1].revision
+	if firstKept > 0 {
+		m.since = m.deltas[firstKept-1].revision
 	}
-	m.deltas = append([]countDelta(nil), m.deltas[left:]...)
+	m.deltas = append([]countDelta(nil), m.deltas[firstKept:]...)
 	m.deltaBytes = 0
 	for i := range m.deltas {
 		m.deltaBytes += len(m.deltas[i].key)
@@ -152,8 +153,9 @@ type gap struct {
 	}
 }
 
-// count returns the number of keys in [from, to) at rev, except those in the returned gaps. A nil
-// to stands for the end of all keys. ok is false if rangeCounts does not reach back to rev.
+// count returns the number of keys in [from, to) at rev, from the counts cached for segments of the key space. gaps are
+// the parts left for the caller to scan: uncounted segments, and those that the interval cuts. Changes after rev are
+// subtracted; ok is false if they are no longer known. A nil to means no end.
 func (t *rangeCounts) count(from, to []byte, rev ident.Revision) (keys int64, gaps []gap, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -164,9 +166,9 @@ func (t *rangeCounts) count(from, to []byte, rev ident.Revision) (keys int64, ga
 	i := t.find(string(from))
 	for ; i < len(m.segments) && (to == nil || m.segments[i].start < string(to)); i++ {
 		s := &m.segments[i]
-		left := s.start < string(from)
-		right := to != nil && (i+1 == len(m.segments) || m.segments[i+1].start > string(to))
-		if s.keys != uncounted && !left && !right {
+		cutAtStart := s.start < string(from)
+		cutAtEnd := to != nil && (i+1 == len(m.segments) || m.segments[i+1].start > string(to))
+		if s.keys != uncounted && !cutAtStart && !cutAtEnd {
 			keys += s.keys
 			continue
 		}
@@ -175,10 +177,10 @@ func (t *rangeCounts) count(from, to []byte, rev ident.Revision) (keys int64, ga
 		if s.keys != uncounted {
 			g.around.keys -= t.deltaSince(g.from, g.to, rev)
 		}
-		if left {
+		if cutAtStart {
 			g.from = from
 		}
-		if right {
+		if cutAtEnd {
 			g.to = to
 		}
 		gaps = append(gaps, g)
@@ -221,9 +223,9 @@ func (m *segmentBuilder) add(key []byte) {
 	}
 }
 
-// insert enters the result of a scan at rev that ended at to, or at the end of all keys if to is nil. A result of few
-// keys within a larger segment is not worth a segment of its own and is dropped. The segment that contains the scan is
-// split into the segments found and what is left on each side.
+// insert caches the counts that a scan at rev has found up to to (nil for no end), corrected by the changes since rev.
+// The segment of the key space that contains the scan is split into the segments found and what is left on each side. A
+// result that adds nothing, or has few keys in the middle of a segment, is dropped.
 func (t *rangeCounts) insert(walk segmentBuilder, to []byte, rev ident.Revision) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -241,8 +243,8 @@ func (t *rangeCounts) insert(walk segmentBuilder, to []byte, rev ident.Revision)
 		}
 	}
 	around := m.segments[i]
-	left, right := around.start < from, !bytes.Equal(end, to)
-	if len(found) == 1 && (!left && !right && around.keys == found[0].keys || left && right && found[0].keys < t.spacing/4) {
+	restBefore, restAfter := around.start < from, !bytes.Equal(end, to)
+	if len(found) == 1 && (!restBefore && !restAfter && around.keys == found[0].keys || restBefore && restAfter && found[0].keys < t.spacing/4) {
 		return
 	}
 	rest := int64(uncounted)
@@ -251,18 +253,18 @@ func (t *rangeCounts) insert(walk segmentBuilder, to []byte, rev ident.Revision)
 		for _, s := range found {
 			rest -= s.keys
 		}
-		invariant.Check(rest >= 0 && (rest == 0 || left || right), "%d keys were counted from %q on where %d are known", around.keys-rest, from, around.keys)
-		if rest > 0 && left && right {
+		invariant.Check(rest >= 0 && (rest == 0 || restBefore || restAfter), "%d keys were counted from %q on where %d are known", around.keys-rest, from, around.keys)
+		if rest > 0 && restBefore && restAfter {
 			rest = uncounted // how many lie on each side is unknown
 		}
 	}
 	parts := make([]segment, 0, len(m.segments)+len(found)+1)
 	parts = append(parts, m.segments[:i]...)
-	if left {
+	if restBefore {
 		parts = append(parts, segment{around.start, rest})
 	}
 	parts = append(parts, found...)
-	if right {
+	if restAfter {
 		parts = append(parts, segment{string(to), rest})
 	}
 	m.segments = append(parts, m.segments[i+1:]...)
@@ -278,7 +280,8 @@ func (t *rangeCounts) segmentKeys() int64 {
 	return max(t.spacing, 4*t.mu.keys/maxSegments)
 }
 
-// mergeSegments reduces the number of segments: neighbours that have few keys together become one.
+// mergeSegments reduces the number of key ranges with cached counts: neighbours become one if both are uncounted, or
+// have few keys together. If too many remain, only the total is kept.
 func (t *rangeCounts) mergeSegments() {
 	m := &t.mu
 	few := max(t.spacing, 4*m.keys/maxSegments)

@@ -65,17 +65,17 @@ func (s *Store) NeedsReclaim() bool {
 	return garbage >= minGarbageBytes && (garbage*garbageShare >= garbage+history+s.Counts().LiveBytes || s.mostlyDeleted())
 }
 
-// Reclaim frees the disk space of deleted versions. Pebble alone would free it only after further
-// writes. Versions that an open view sees stay. If wait is not nil, Reclaim calls it while such a
-// view is open. The errors are those of wait and those of store.DB.Merge.
+// Reclaim frees the disk space of deleted versions by compacting Pebble's tables, which Pebble alone would do only
+// after further writes. Versions that an open snapshot sees stay. If wait is not nil, it is called until no such
+// snapshot is open. The errors are those of wait and of store.DB.Merge.
 func (s *Store) Reclaim(ctx context.Context, wait func() error) error {
 	deleted, removed := s.DeletedRevision(), s.compaction.removed.Load()
-	now, err := s.db.FlushSeqNum()
+	seqNum, err := s.db.FlushSeqNum()
 	if err != nil {
 		return err
 	}
-	viewed := s.db.HasSnapshotBefore(now)
-	for ; viewed && wait != nil; viewed = s.db.HasSnapshotBefore(now) {
+	pinned := s.db.HasSnapshotBefore(seqNum)
+	for ; pinned && wait != nil; pinned = s.db.HasSnapshotBefore(seqNum) {
 		if err := wait(); err != nil {
 			return err
 		}
@@ -84,15 +84,15 @@ func (s *Store) Reclaim(ctx context.Context, wait func() error) error {
 		return err
 	}
 	s.compaction.removedAtMerge.Store(removed)
-	if !viewed {
+	if !pinned {
 		s.replaced.freed(deleted)
 	}
 	return nil
 }
 
-// MakeRoom makes sure that the caller of CompactStep can go on writing. Deletions take disk space until they are
-// merged, and a flush that does not fit would stop the member. So MakeRoom merges when they have a quarter of the free
-// space. After store.ErrNoRoom the caller must wait and ask again. The other errors are those of Reclaim.
+// MakeRoom keeps the deletions of a compaction from filling the disk: they take space until Pebble's tables are merged,
+// and a flush that does not fit stops the member. It merges once they amount to a quarter of the free space. After
+// store.ErrNoRoom the caller must wait and ask again. The other errors are those of Reclaim.
 func (s *Store) MakeRoom(ctx context.Context) error {
 	if s.db.Manual() || uint64(s.compaction.bytesSinceMerge) <= s.db.Free()/4 {
 		return nil

@@ -26,7 +26,8 @@ type replacedSum struct {
 // replacedSums is about how many sums are kept. Two neighbours differ by about this fraction of the total.
 const replacedSums = 256
 
-// add records that the revisions after the last call, up to this one, have replaced so many bytes.
+// add adds bytes, the size of the versions replaced since the last call, to the running total as of revision. It keeps
+// samples of the total that are more than step bytes apart, and thins them out when there are too many.
 func (r *replacedBytes) add(revision ident.Revision, bytes int64) {
 	if bytes == 0 {
 		return
@@ -50,7 +51,8 @@ func (r *replacedBytes) add(revision ident.Revision, bytes int64) {
 	}
 }
 
-// upTo returns the sum at a revision, or a little less. The caller holds the lock.
+// upTo returns the total size of the versions replaced up to revision, by the last sample at or before it, so it may be
+// a little low. The caller holds the lock.
 func (r *replacedBytes) upTo(revision ident.Revision) int64 {
 	if revision >= r.now.revision {
 		return r.now.bytes
@@ -78,8 +80,9 @@ func (r *replacedBytes) freed(deleted ident.Revision) {
 	r.sums = slices.DeleteFunc(r.sums, func(s replacedSum) bool { return s.revision <= deleted })
 }
 
-// estimateReplaced fills the sums of a store that was just opened. What its tables have beyond the live
-// rows is taken to be spread evenly over the revisions that are not deleted yet.
+// estimateReplaced guesses, for a store that was just opened, how many bytes of old versions each revision has
+// replaced; that is not stored. What the tables hold beyond the live keys is spread evenly over the revisions not yet
+// deleted. If no old versions are left, it all counts as deleted already.
 func (s *Store) estimateReplaced() {
 	c, from := s.Counts(), max(s.DeletedRevision(), 0)
 	bytes := max(0, int64(s.db.Bytes().Versions)-c.LiveBytes-c.LiveKeys*versionOverhead)

@@ -24,17 +24,17 @@ func (s *Store) Retain(owner RetainOwner, after ...ident.Revision) {
 	s.compaction.retained[owner].Store(&after)
 }
 
-// retainedAfter returns the first revision of owner that is at least limit. If the argument
-// otherwise is lower, or there is no such revision, it returns that.
-func (s *Store) retainedAfter(owner RetainOwner, limit, otherwise ident.Revision) ident.Revision {
+// retainedAfter returns the lowest revision, at least limit, after which owner has asked to keep compacted data. The
+// result is at most ceiling, and is ceiling if there is no such request.
+func (s *Store) retainedAfter(owner RetainOwner, limit, ceiling ident.Revision) ident.Revision {
 	if revisions := s.compaction.retained[owner].Load(); revisions != nil {
 		for _, after := range *revisions {
 			if after > 0 && after >= limit {
-				return min(after, otherwise)
+				return min(after, ceiling)
 			}
 		}
 	}
-	return otherwise
+	return ceiling
 }
 
 // minRetainedRevisions is the number of revisions for which history is kept on request, however few live

@@ -40,7 +40,9 @@ func (s *Store) Rewrite(rest func(), pause func() (resume func(), err error)) (d
 	return done, err
 }
 
-// rewrite is Rewrite without the 'o' records, which are deleted when the applier works again.
+// rewrite carries out a compaction in one batch, which deletes all versions as a range and writes those that stay
+// again. done is false, and nothing has changed, unless the store is small and most versions go. pause stops the
+// applying of entries while the last writes are added and the batch commits. rest may block between reads.
 func (s *Store) rewrite(rest func(), pause func() (resume func(), err error)) (done bool, err error) {
 	target := s.deletableRevision()
 	if c := s.Counts(); target <= 0 || s.compaction.progress.done >= target || c.Versions < s.options.RewriteVersions || c.Versions < 2*c.LiveKeys || c.LiveBytes > rewriteBytes {
@@ -72,21 +74,21 @@ func (s *Store) rewrite(rest func(), pause func() (resume func(), err error)) (d
 	if fits, err := r.copyNewWrites(s, seen, latest-1, rewriteChanges); !fits || err != nil {
 		return false, store.WrapRead("read what was written during a compaction", err)
 	}
-	at, start, end := s.finalProgress(target)
-	at.removed = s.counts[2].Load() - r.rows
+	progress, start, end := s.finalProgress(target)
+	progress.removed = s.counts[2].Load() - r.rows // all versions ever written, less those that stay
 	if start != nil {
 		if err := r.batch.DeleteRange(start, end, nil); err != nil {
 			return false, store.WrapRead("drop the history below a compaction", err)
 		}
 	}
-	if err := r.batch.Set(progressKey, appendProgress(nil, at), nil); err != nil {
+	if err := r.batch.Set(progressKey, appendProgress(nil, progress), nil); err != nil {
 		return false, store.WrapRead("move the cursor of the compaction", err)
 	}
 	if err := commit(r.batch); err != nil {
 		return false, store.WrapRead("commit a compaction", err)
 	}
-	s.compaction.removedAtMerge.Store(at.removed)
-	s.compaction.setProgress(at)
+	s.compaction.removedAtMerge.Store(progress.removed)
+	s.compaction.setProgress(progress)
 	return true, nil
 }
 
@@ -105,8 +107,9 @@ func (r *rewriter) keep(key, value []byte) (bool, error) {
 	return r.rows < r.maxRows && uint64(r.batch.Len()) < r.bytes, r.batch.Set(key, value, nil)
 }
 
-// copy starts the batch with the versions of a view that remain after a compaction to target: for
-// each key all later versions, and the last one up to target unless it is a tombstone.
+// copy starts the batch with a deletion of all versions, and adds those of v that remain after a compaction to target:
+// for each key all later versions, and the last one up to target unless it is a tombstone. fits is false if they exceed
+// the limits of the batch.
 func (r *rewriter) copy(v *View, target ident.Revision) (fits bool, err error) {
 	lower, upper := bounds(command.Interval{Shape: command.From})
 	if err := r.batch.DeleteRange(lower, upper, nil); err != nil {
@@ -148,9 +151,9 @@ func (r *rewriter) copy(v *View, target ident.Revision) (fits bool, err error) {
 	return true, it.Error()
 }
 
-// copyNewWrites adds the versions written after one revision and up to another. fits is false if they are more than
-// most. It finds them through the history. Without them, the batch's range deletion would lose these writes.
-func (r *rewriter) copyNewWrites(s *Store, after, to ident.Revision, most int64) (fits bool, err error) {
+// copyNewWrites adds the versions of the revisions in (after, to] to the batch, whose range deletion would otherwise
+// lose them. It finds them through the history. fits is false if there are more than maxChanges, or the batch is full.
+func (r *rewriter) copyNewWrites(s *Store, after, to ident.Revision, maxChanges int64) (fits bool, err error) {
 	it, err := s.db.NewIter(historyBetween(after+1, to))
 	if err != nil {
 		return false, err
@@ -159,7 +162,7 @@ func (r *rewriter) copyNewWrites(s *Store, after, to ident.Revision, most int64)
 	var key []byte
 	changes := int64(0)
 	for ok := it.First(); ok; ok = it.Next() {
-		if changes++; changes > most {
+		if changes++; changes > maxChanges {
 			return false, nil
 		}
 		c, err := changeAt(it)

@@ -51,7 +51,8 @@ var errRow = errors.New("the bytes are not a stored row")
 // rowSize returns an upper bound for the length of an encoded row.
 func rowSize(key, value []byte) int { return 2*6 + 4*11 + len(key) + len(value) }
 
-// appendRow appends an encoded row to dst. It returns dst and the row, whose Encoded aliases dst.
+// appendRow appends a KeyValue in protobuf encoding to dst. The value comes last, so that a keys-only answer is a
+// prefix of the same bytes. It returns dst, and a Row that aliases it and has the offsets of the parts.
 func appendRow(dst, key, value []byte, create, mod ident.Revision, version int64, lease ident.LeaseID) ([]byte, Row) {
 	start := len(dst)
 	r := Row{Create: create, Mod: mod, Version: version, Lease: lease, keyLen: uint32(len(key))}
@@ -84,7 +85,8 @@ func appendNumber(dst []byte, tag byte, n int64) []byte {
 	return binary.AppendUvarint(append(dst, tag), uint64(n))
 }
 
-// DecodeRow decodes a stored row without copying. It accepts only what appendRow writes.
+// DecodeRow decodes a stored KeyValue without copying. It is stricter than protobuf: the fields must come in the order
+// key, create revision, mod revision, version, lease, value, and those that are zero or empty must be left out.
 func DecodeRow(b []byte) (Row, error) {
 	r := Row{Encoded: b[:len(b):len(b)], length: uint32(len(b))}
 	at, ok := 0, true

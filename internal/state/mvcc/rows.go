@@ -57,8 +57,9 @@ func (v *View) Measure(ctx context.Context, r command.Range) (Answer, error) {
 	return v.measure(ctx, r, nil)
 }
 
-// measure is Measure, also for a chunk of a stream. It waits for its slot before it reads anything. Otherwise each
-// waiting read would hold a block of the store in memory, which is as large as the value in it.
+// measure returns an answer to r whose size is known, and whose KeyValues (Rows) are read only while it is sent. c is
+// set for a chunk of a stream. It waits for its turn among the large reads before it reads anything; otherwise each
+// waiting read would hold a block of the store in memory.
 func (v *View) measure(ctx context.Context, r command.Range, c *chunk) (Answer, error) {
 	throttle := &scanThrottle{slots: v.store.scanSlots}
 	if err := throttle.acquire(ctx); err != nil {
@@ -76,8 +77,8 @@ func (v *View) buildOrMeasure(ctx context.Context, r command.Range, how readOpti
 	return v.measure(ctx, r, how.chunk)
 }
 
-// Read fills p with the next bytes. A row may be cut anywhere. The errors are io.EOF, ErrClosed,
-// the error of the context, or a failure of the store.
+// Read fills p with the next bytes of the encoded kvs fields, through a new iterator for each call. A KeyValue may be
+// cut anywhere. The errors are io.EOF, ErrClosed, the error of the context, or a failure of the store.
 func (x *Rows) Read(p []byte) (n int, err error) {
 	switch {
 	case x.left == 0:
@@ -98,7 +99,9 @@ func (x *Rows) Read(p []byte) (n int, err error) {
 	return n, cmp.Or(err, closeVersions(it))
 }
 
-// fill fills all of p from the scan of q, and moves the interval to where the next call begins.
+// fill fills all of p with kvs fields from the scan of q, leaving out the x.done bytes of the first that earlier calls
+// have returned. It moves the interval to the key at which the next call begins. The fields must add up to the size
+// measured before.
 func (x *Rows) fill(q *query, p []byte) (n int, err error) {
 	for ok := q.first(); ok; ok = q.next() {
 		row, err := q.projectedRow()
@@ -128,7 +131,7 @@ func (x *Rows) fill(q *query, p []byte) (n int, err error) {
 	return 0, cmp.Or(q.scan.err(), corrupt("the rows of an answer are %d bytes shorter than they were measured", x.left))
 }
 
-// resumeAt makes key the first one of the next scan.
+// resumeAt shrinks the interval so that the next scan begins with key, in either direction.
 func (x *Rows) resumeAt(key []byte) {
 	iv := &x.r.Interval
 	key = append(make([]byte, 0, len(key)+1), key...)

@@ -11,10 +11,10 @@ import (
 // sampleKeys is how many changes of one revision a sample has at most.
 const sampleKeys = 100
 
-// SampleChanges calls visit for the keys that were changed after revision since, in a sample of up to about most evenly
-// spread revisions. every is the number of revisions that each sampled one represents. from is since, or the revision
-// up to which compactions have deleted the history. key is valid until visit returns.
-func (v *View) SampleChanges(ctx context.Context, since ident.Revision, most int64, visit func(key []byte)) (from ident.Revision, every int64, err error) {
+// SampleChanges calls visit for the keys changed in about samples evenly spread revisions after since. every is the
+// number of revisions that each sampled one represents. from is since, or the revision up to which compactions have
+// deleted the history. key is valid until visit returns.
+func (v *View) SampleChanges(ctx context.Context, since ident.Revision, samples int64, visit func(key []byte)) (from ident.Revision, every int64, err error) {
 	if v.closed.Load() {
 		return 0, 0, ErrClosed
 	}
@@ -28,10 +28,11 @@ func (v *View) SampleChanges(ctx context.Context, since ident.Revision, most int
 		return 0, 0, store.WrapRead("open an iterator over the history", err)
 	}
 	defer it.Close()
-	every = max(int64(v.revision-from)/most, 1)
+	every = max(int64(v.revision-from)/samples, 1)
 	done := from
 	for first := int64(from) + 1; first <= int64(v.revision) && ctx.Err() == nil; first += every {
-		// A fixed stride would always sample the same client if clients write in turn.
+		// A multiplicative hash picks the revision within each stride. A fixed offset would always sample the same
+		// client if clients write in turn.
 		next := ident.Revision(first + int64(uint64(first)*0x9e3779b97f4a7c15>>33)%every)
 		ok := it.SeekGE(historyPos{revision: max(next, done+1)}.key())
 		for keys := 0; ok && keys < sampleKeys; keys++ {

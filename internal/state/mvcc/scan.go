@@ -63,7 +63,8 @@ func (s *scan) find(prefix []byte) bool {
 	return s.skipInvisible(s.it.SeekGE(s.seek)) && bytes.Equal(s.prefix, prefix)
 }
 
-// skipInvisible moves forward from any version to the first visible one.
+// skipInvisible moves forward to the first version that a read at s.rev sees, past newer versions and deleted keys, and
+// reports whether there is one. valid says whether the iterator is on a record now.
 func (s *scan) skipInvisible(valid bool) bool {
 	for valid {
 		prefix, rev, ok := splitVersionKey(s.it.Key())
@@ -83,7 +84,8 @@ func (s *scan) skipInvisible(valid bool) bool {
 	return false
 }
 
-// older moves to the newest version of prefix that is not above rev, or beyond the key.
+// older skips the versions of the current key (prefix) that are newer than s.rev, which may lead to the next key. It
+// tries a few steps before a seek, and reports whether the iterator is still on a record.
 func (s *scan) older(prefix []byte) bool {
 	s.key = append(s.key[:0], prefix...)
 	for range stepsBeforeSeek {
@@ -103,7 +105,9 @@ func (s *scan) older(prefix []byte) bool {
 func (s *scan) last() bool { return s.skipInvisibleBack(s.it.Last()) }
 func (s *scan) prev() bool { return s.skipInvisibleBack(s.it.SeekLT(s.prefix)) }
 
-// skipInvisibleBack moves backwards from the oldest version of a key to the first key that has a visible version.
+// skipInvisibleBack moves backwards to the first key that existed at s.rev, onto its version at that revision, and
+// reports whether there is one. valid says whether the iterator is on a record now. That is a key's oldest version,
+// because versions sort newest first.
 func (s *scan) skipInvisibleBack(valid bool) bool {
 	for valid {
 		prefix, rev, ok := splitVersionKey(s.it.Key())

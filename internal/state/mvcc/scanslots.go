@@ -67,7 +67,8 @@ func (v *scanThrottle) stepBytes(ctx context.Context, size int) error {
 	return nil
 }
 
-// pause yields the processor, or queues for a slot if the read is large and holds none.
+// pause lets others run during a scan. A short read only yields the processor. A long one needs one of the slots that
+// limit concurrent large reads, and queues for it again every slotSteps keys. The error is that of ctx.
 func (v *scanThrottle) pause(ctx context.Context) error {
 	if v.steps%slotSteps == 0 {
 		v.release()
@@ -79,7 +80,8 @@ func (v *scanThrottle) pause(ctx context.Context) error {
 	return cmp.Or(v.acquire(ctx), ctx.Err())
 }
 
-// acquire waits for a slot. The error is that of ctx.
+// acquire waits for one of the slots that limit concurrent large reads. New reads queue one at a time, so that those
+// that have begun do not wait behind all of them. The error is that of ctx.
 func (v *scanThrottle) acquire(ctx context.Context) error {
 	if !v.entered {
 		if err := occupy(ctx, v.slots.entry); err != nil {

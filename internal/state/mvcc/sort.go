@@ -74,7 +74,8 @@ func (q *query) sorted(dst []byte, need sizes) ([]byte, error) {
 	return dst, nil
 }
 
-// collect adds the sort key of the current row to items, and the row, or only its key, to scratch.
+// collect adds the sort key of the scan's current KeyValue to items, and its bytes to scratch. With a limit most will
+// not be returned, so only the key is kept, unless the sort is by value.
 func (q *query) collect(items []sortItem, scratch []byte) ([]sortItem, []byte, error) {
 	it := sortItem{at: len(scratch), number: int64(q.scan.mod)}
 	part := q.scan.prefix
@@ -125,7 +126,8 @@ func (q *query) order(items []sortItem, scratch []byte) {
 	}
 }
 
-// emit appends one row of the sorted list to the body. If the list holds only keys, it reads the row again.
+// emit appends the KeyValue of a sorted item to dst. If scratch holds only its key, it is read again. If it holds a
+// value that was needed only for sorting, that is cut off.
 func (q *query) emit(dst []byte, it sortItem, scratch []byte) ([]byte, error) {
 	part := scratch[it.at : it.at+int(it.length)]
 	if q.sortsKeysOnly() {

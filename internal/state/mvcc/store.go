@@ -188,8 +188,8 @@ func (s *Store) Range(ctx context.Context, r command.Range) (Answer, error) {
 	return s.answer(ctx, r, s.budget.waiting())
 }
 
-// answer serves a range request from the row cache or from Pebble. If a compaction overtakes a read of the
-// latest revision, it begins again.
+// answer serves a range request from the cache of latest versions or from Pebble. how says how a large answer gets its
+// memory. If a compaction overtakes a read of the latest revision, it begins again.
 func (s *Store) answer(ctx context.Context, r command.Range, how readOptions) (Answer, error) {
 	s.totals.Ranges.Add(1)
 	for {
@@ -247,11 +247,11 @@ func (s *Store) CachedRange(r *command.Range) (Answer, bool) {
 // single small row takes a fast path; everything else runs as a query.
 func (s *Store) read(ctx context.Context, r command.Range, it *pebble.Iterator, rev, head ident.Revision, how readOptions) (a Answer, err error) {
 	sc := &scan{it: storeCursor{it}, rev: rev}
-	large := true
+	needsQuery := true
 	if how.pointRead(&r) {
-		a, large, err = s.readPoint(&r, sc, rev, head)
+		a, needsQuery, err = s.readPoint(&r, sc, rev, head)
 	}
-	if large && err == nil {
+	if needsQuery && err == nil {
 		q := s.newQuery(ctx, r, sc, how)
 		q.countCache = s.countCache
 		if r.Interval.Shape != command.Point && !r.Interval.Empty() {
@@ -301,8 +301,8 @@ func (s *Store) cachedAnswer(r *command.Range, rev, head ident.Revision) (Answer
 	return pointAnswer(body, head), known
 }
 
-// readPoint answers a point read from an iterator and adds the result to the cache. If large is
-// true, the row needs a reservation and was not read.
+// readPoint answers a read of one key at rev from the iterator of sc, and caches the result if rev is head, the store's
+// current revision. If large is true there is no answer: the value is so big that memory must be reserved first.
 func (s *Store) readPoint(r *command.Range, sc *scan, rev, head ident.Revision) (a Answer, large bool, err error) {
 	key := r.Interval.Start
 	sc.seek = appendVersionKey(make([]byte, 0, len(key)+2+suffixLen), key, rev)

@@ -60,10 +60,10 @@ func (v *View) RangeStream(ctx context.Context, r command.Range, chunkBytes int,
 		left = math.MaxInt64
 	}
 	sent, pace := int64(0), newChunkSizer(chunkBytes)
-	keyBytes := 0 // per key, in the last chunk
+	bytesPerKey := 0 // in the last chunk
 	for {
 		r.Limit = min(pace.keys, left)
-		guess := int(min(r.Limit, int64(2*chunkBytes))) * keyBytes
+		guess := int(min(r.Limit, int64(2*chunkBytes))) * bytesPerKey
 		how := v.store.budget.streaming()
 		how.chunk = &chunk{guess: min(guess+guess/16, 2*chunkBytes), maxBytes: 2 * chunkBytes}
 		a, err := v.buildOrMeasure(ctx, r, how)
@@ -76,7 +76,7 @@ func (v *View) RangeStream(ctx context.Context, r command.Range, chunkBytes int,
 		if !a.More || left == 0 {
 			return v.finish(ctx, a, command.Range{Interval: r.Interval, Revision: r.Revision, CountOnly: true}, sent, send)
 		}
-		keyBytes = a.Len() / max(1, a.Kvs)
+		bytesPerKey = a.Len() / max(1, a.Kvs)
 		a.More, a.Count, a.Revision = false, 0, 0
 		if err := send(a); err != nil {
 			return err
@@ -85,8 +85,8 @@ func (v *View) RangeStream(ctx context.Context, r command.Range, chunkBytes int,
 	}
 }
 
-// finish sends the last chunk. Its count includes the keys that the limit left out. rest counts the keys after the
-// chunk, and sent the number of keys in all chunks.
+// finish sends a, the last chunk of a stream, with the count of the whole interval. sent is the number of keys in all
+// chunks. If the limit left keys out, the request rest counts them.
 func (v *View) finish(ctx context.Context, a Answer, rest command.Range, sent int64, send func(Answer) error) error {
 	a.Count = sent
 	if a.More {

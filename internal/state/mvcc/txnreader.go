@@ -45,8 +45,9 @@ type txnReader struct {
 	size     int // of the response so far, without Rows
 }
 
-// Range reads one answer of the transaction. One in key order gets Rows once it or the response is large. Any other
-// fails with ErrLarge rather than wait while the response holds a part of the budget.
+// Range reads one range of a read-only transaction. An answer in key order is only measured, to be read while it is
+// sent, once it or the response is large. Any other fails with ErrLarge rather than wait for memory while the response
+// holds some, which could deadlock.
 func (r *txnReader) Range(q command.Range) (Answer, error) {
 	r.view.store.totals.Ranges.Add(1)
 	how := r.budget.waiting()

@@ -32,8 +32,8 @@ func Undo(db *store.DB, to ident.Revision, onUndo func(b *pebble.Batch, key []by
 	}
 }
 
-// undoBatch deletes up to undoChanges changes above the revision to, with their versions and the records of their
-// order. more reports whether others are left.
+// undoBatch deletes up to undoChanges changes above the revision to: their history records, versions and records of sub
+// revisions. undone, if not nil, may add writes to the batch for each. more reports whether changes are left.
 func undoBatch(db *store.DB, to ident.Revision, undone func(b *pebble.Batch, key []byte, gone, back Row) error) (more bool, err error) {
 	lower := historyPos{revision: to + 1}.key()
 	_, upper := store.FamilyBounds(store.FamilyHistory)
@@ -74,7 +74,8 @@ func undoBatch(db *store.DB, to ident.Revision, undone func(b *pebble.Batch, key
 	return ok, commit(b)
 }
 
-// reportUndone reads the two rows of a change that is reverted and calls undone.
+// reportUndone calls undone for a change that is reverted, with the version that goes (rows[0]) and the one that is
+// live again (rows[1]). Either is the zero Row if it is a tombstone or does not exist.
 func reportUndone(db *store.DB, b *pebble.Batch, c change, undone func(*pebble.Batch, []byte, Row, Row) error) error {
 	var rows [2]Row
 	for i, at := range [2]ident.Revision{c.at.revision, c.previous} {

@@ -46,7 +46,7 @@ func plainValue(it cursor, buffer *[]byte) ([]byte, error) {
 
 // walkVersions calls visit for the versions of the keys in iv, as they would be in a store with this revision and this
 // compacted revision: for each key those above compacted, newest first, and then the one that a read at compacted
-// finds. The cursor stands on the version.
+// finds. prefix is the user key as the store encodes it; at is positioned on the version.
 func walkVersions(ctx context.Context, r pebble.Reader, iv command.Interval, revision, compacted ident.Revision,
 	visit func(prefix []byte, mod ident.Revision, at storeCursor) error) error {
 	it, err := openVersions(r, iv)
@@ -77,8 +77,9 @@ func walkVersions(ctx context.Context, r pebble.Reader, iv command.Interval, rev
 	return store.WrapRead("read versions of keys", it.Error())
 }
 
-// walkValues is walkVersions over all keys, for a caller that needs the rows and tombstones. They are in plain form,
-// and valid until visit returns.
+// walkValues calls visit, in key order, for every version that reads from revision compacted up to revision need.
+// prefix is the user key as the store encodes it, and value the decompressed KeyValue or a tombstone. Both are valid
+// until visit returns.
 func walkValues(ctx context.Context, r pebble.Reader, revision, compacted ident.Revision, visit func(prefix []byte, mod ident.Revision, value []byte) error) error {
 	var buffer []byte
 	return walkVersions(ctx, r, allKeys, revision, compacted, func(prefix []byte, mod ident.Revision, at storeCursor) error {

@@ -40,7 +40,8 @@ type View struct {
 	closed    atomic.Bool
 }
 
-// View returns a view of the store at the published revision. The error is a failure of the store.
+// View returns a snapshot of the store at its current revision. If a compaction passes that revision meanwhile, it
+// tries again. The caller closes the view. The error is a failure of the store.
 func (s *Store) View() (*View, error) {
 	if err := s.db.Enter(); err != nil {
 		return nil, err

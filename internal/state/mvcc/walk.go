@@ -61,7 +61,8 @@ func (w *Walk) Next() bool {
 	return w.step() && w.read(w.scan.next())
 }
 
-// step counts a key and renews the iterator when it is time to. The new iterator keeps the position.
+// step is called before each move, and reports whether the walk can go on. It lets other reads run. Every renewSteps
+// keys it reopens the iterator at the same position, so that Pebble can free replaced tables.
 func (w *Walk) step() bool {
 	if w.failure != nil {
 		return false

@@ -89,14 +89,14 @@ type pendingWrite struct {
 	sub     uint32
 }
 
-// Begin returns a Writer for b, which may hold the commands of several entries. Only one Writer is
-// open at a time; Publish or Discard ends it. effect may be nil.
+// Begin returns a Writer for b, which may hold the commands of several entries. Only one Writer is open at a time;
+// Publish or Discard ends it. effect, if not nil, is called for every change of a key.
 func (s *Store) Begin(b *batch.Batch, effect Effect) *Writer {
 	invariant.Check(s.writer == nil, "a writer is opened before the last one was published")
 	w := &Writer{
 		store: s, batch: b, effect: effect,
 		base: s.Revision(), revision: s.Revision(), compacted: s.Compacted(), unordered: s.unordered,
-		counts: Counts{s.counts[0].Load(), s.counts[1].Load(), s.counts[2].Load()},
+		counts: Counts{s.counts[0].Load(), s.counts[1].Load(), s.counts[2].Load()}, // live keys, live bytes, versions
 		rows:   s.spare.rows, events: s.spare.events[:0],
 	}
 	clear(s.spare.events)
@@ -242,26 +242,27 @@ func (w *Writer) Put(key, value []byte, lease ident.LeaseID) (prev Row) {
 	return prev
 }
 
-// Replace is Put for a caller that does not need the bytes of the previous version, and may save
-// the search for them. The returned Row may lack Encoded; the previous version then had no lease.
+// Replace writes key, and returns the version that it replaced or the zero Row. Unlike Put it may take that from the
+// in-memory index of keys and save a search on disk. prev then has only revisions and version number, and had no lease.
 func (w *Writer) Replace(key, value []byte, lease ident.LeaseID) (prev Row) {
-	if w.wantPrevKV || w.overflowed {
+	if w.wantPrevKV || w.overflowed { // watchers need the bytes, or the index may be stale for this batch
 		return w.Put(key, value, lease)
 	}
 	known := false
-	if _, own := w.rows[string(key)]; !own {
+	if _, writtenInBatch := w.rows[string(key)]; !writtenInBatch {
 		prev, known = w.store.index.Load().latest(key, w.live)
 	}
 	if !known {
-		found := w.versionsFound
+		foundBefore := w.versionsFound
 		prev, _ = w.Get(key)
-		w.store.searches += w.versionsFound - found
+		w.store.searches += w.versionsFound - foundBefore
 	}
 	w.put(key, value, lease, prev)
 	return prev
 }
 
-// put writes key, whose latest version is prev.
+// put adds a new version of key to the batch, at the revision of the current command, and updates the counters and the
+// history. prev is the key's latest version, or the zero Row.
 func (w *Writer) put(key, value []byte, lease ident.LeaseID, prev Row) {
 	existed := prev.Exists()
 	rev := w.revision + 1
@@ -286,7 +287,8 @@ func (w *Writer) put(key, value []byte, lease ident.LeaseID, prev Row) {
 	w.recordChange(pendingWrite{row: row, stored: stored}, prev, previous, repeated)
 }
 
-// delete writes a tombstone for the key of prev, which must exist.
+// delete writes a tombstone, which holds the sub revision, for the key of prev. prev is its latest version and must
+// exist. It also updates the counters and the history.
 func (w *Writer) delete(prev Row) {
 	rev := w.revision + 1
 	key := prev.Key()
@@ -294,7 +296,8 @@ func (w *Writer) delete(prev Row) {
 	n := rowSize(key, nil)
 	var row Row
 	if w.overflowed && w.firstUnlisted != 0 {
-		// Nothing keeps this row, and there may be millions, so its memory is reused.
+		// The batch is so large that neither its writes nor its events are kept in memory. So nothing refers to this
+		// row later, and there may be millions: its buffer is reused.
 		w.record, row = appendRow(w.record[:0], key, nil, 0, rev, 0, 0)
 	} else {
 		var buffer []byte
@@ -316,8 +319,9 @@ func (w *Writer) delete(prev Row) {
 	w.recordChange(pendingWrite{row: row, deleted: true}, prev, previous, repeated)
 }
 
-// recordChange adds a change to the history, the events, the Writer's rows and the digest. prev is
-// the version that the change replaces. previous and repeated are the results of previousRevision.
+// recordChange adds a put or delete to the history, to the batch's writes by key, to the watch events and to the
+// digest. prev is the version that it replaces, and previous the key's mod revision before this command. repeated says
+// that the command has changed the key before. Beyond their limits, writes and events are no longer kept in memory.
 func (w *Writer) recordChange(p pendingWrite, prev Row, previous ident.Revision, repeated bool) {
 	invariant.Check(w.open, "a key changes outside a command")
 	invariant.Check(w.sub != lastSub, "a command has too many changes")
@@ -429,7 +433,8 @@ func (w *Writer) previousRevision(key []byte, prev Row) (previous ident.Revision
 }
 
 // Get returns the latest version of key, including writes by w. It tries the cheapest source first: its own writes, the
-// last row, the row cache, the index of keys, the store.
+// row returned last, the row cache, the in-memory index of keys, the store. If w had too many writes to keep by key
+// (overflowed), only the batch and the store are reliable.
 func (w *Writer) Get(key []byte) (Row, bool) {
 	if p, ok := w.rows[string(key)]; ok {
 		if p.deleted {
@@ -446,7 +451,7 @@ func (w *Writer) Get(key []byte) (Row, bool) {
 	b, known := w.store.cache.latest(key, w.base, w.live)
 	searched := false
 	if !known {
-		if r, sure := w.store.index.Load().latest(key, w.live); !sure || r.Exists() {
+		if r, indexed := w.store.index.Load().latest(key, w.live); !indexed || r.Exists() {
 			b = w.readVersion(key, r.Mod)
 			searched = true
 		}
@@ -495,7 +500,8 @@ func (w *Writer) unpackCopy(value []byte) []byte {
 	return b
 }
 
-// readLatest reads a key from the store. This Writer must not have written the key.
+// readLatest returns a copy of the newest stored KeyValue of key, decompressed, or nil if the key is absent or deleted.
+// It does not see the batch, so this Writer must not have written the key.
 func (w *Writer) readLatest(key []byte) []byte {
 	if w.pointIter == nil {
 		var err error
