@@ -60,7 +60,8 @@ func New(db *store.DB) *Batch {
 	}
 }
 
-// Set writes a record. Key and value are copied.
+// Set writes a record. Key and value are copied. It also indexes where they are in the Pebble batch, so that reads see
+// them: that batch now ends with the key, the value's length as a varint, and the value.
 func (b *Batch) Set(key, value []byte) {
 	b.change()
 	checkKey(key)
@@ -137,9 +138,9 @@ func (b *Batch) Commit() error {
 	return nil
 }
 
-// byFamily returns the records grouped by family, the first byte of the key. Pebble starts the search for the place of
-// a record at the place of the record before it. That makes records of the history cheap, because they all go to the
-// end of their family.
+// byFamily returns the pending records grouped by the first byte of their keys (the family), or as they are if the
+// batch is large. Pebble searches for a record's place in the memtable from that of the record before, so neighbouring
+// keys are cheaper to insert together.
 func (b *Batch) byFamily() *pebble.Batch {
 	if b.pending.Len() > groupedBytes {
 		return b.pending

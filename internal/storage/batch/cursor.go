@@ -6,7 +6,8 @@ import "holdfast/internal/storage/store"
 // (first byte of a key). c.f is the current family, or nil without a position, and c.at the index in it. c.data has the
 // bytes of the batch. Bounds are [lower, upper); an empty one is no bound.
 
-// seekGE moves the cursor to the first record at or after key within the bounds.
+// seekGE moves the cursor to the batch's first record at or after key within [lower, upper). The records are in one
+// sorted list for each first byte of a key (a family). c.f is the list found, or nil if there is no such record.
 func (c *cursor) seekGE(o *overlay, key, lower, upper []byte) {
 	if len(lower) > 0 && (len(key) == 0 || store.Compare(key, lower) < 0) {
 		key = lower
@@ -23,7 +24,9 @@ func (c *cursor) seekGE(o *overlay, key, lower, upper []byte) {
 	c.ascend(o, upper)
 }
 
-// seekLT moves the cursor to the last record before key within the bounds. A nil key stands for the end.
+// seekLT moves the cursor to the batch's last record before key within [lower, upper); a nil key stands for the end.
+// The records are in one sorted list for each first byte of a key (a family). c.f is the list found, or nil if there is
+// no such record.
 func (c *cursor) seekLT(o *overlay, key, lower, upper []byte) {
 	if len(upper) > 0 && (len(key) == 0 || store.Compare(upper, key) < 0) {
 		key = upper
@@ -53,7 +56,8 @@ func (c *cursor) prev(o *overlay, lower []byte) {
 	c.descend(o, lower)
 }
 
-// ascend moves to the next family if the cursor is behind the end of its own, and loads the record there.
+// ascend loads the record at the cursor after a move forward. Past the end of its list, c.f, it goes on to the list for
+// the next first byte of keys. It sets c.f to nil if no record is left below upper.
 func (c *cursor) ascend(o *overlay, upper []byte) {
 	for c.at >= len(c.f.sorted) {
 		if c.f = o.next(c.data, int(c.f.first)+1, lastFamily(upper)); c.f == nil {
@@ -67,7 +71,8 @@ func (c *cursor) ascend(o *overlay, upper []byte) {
 	}
 }
 
-// descend moves to the previous family if the cursor is before the start of its own, and loads the record there.
+// descend loads the record at the cursor after a move backwards. Before the start of its list, c.f, it goes on to the
+// list for the previous first byte of keys. It sets c.f to nil if no record is left at or above lower.
 func (c *cursor) descend(o *overlay, lower []byte) {
 	for c.at < 0 {
 		if c.f = o.previous(c.data, familyOf(lower), int(c.f.first)-1); c.f == nil {

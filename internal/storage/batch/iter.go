@@ -63,7 +63,8 @@ func (b *Batch) Iter(lower, upper []byte) *Iter {
 	return it
 }
 
-// Close ends the iterator. It must not be used afterwards.
+// Close ends the iterator, which must not be used afterwards. The batch keeps it for reuse, and up to four Pebble
+// iterators too.
 func (it *Iter) Close() {
 	b := it.b
 	invariant.Check(b != nil, "an iterator of a batch was closed twice")
@@ -155,7 +156,7 @@ func (it *Iter) NextPrefix() bool {
 	}
 	if it.store.Valid() {
 		switch k := it.store.Key(); {
-		case !it.fromStore && !bytes.Equal(prefix, k[:store.Split(k)]):
+		case !it.fromStore && !bytes.Equal(prefix, k[:store.Split(k)]): // the store is past this prefix already
 		case store.Split(it.upper) == len(it.upper):
 			it.store.NextPrefix()
 		default: // Pebble refuses NextPrefix under an upper bound that has a suffix.
@@ -206,8 +207,9 @@ func (it *Iter) findLiveBackward() bool {
 	return it.findLive(-1, it.store.Prev, it.overlayCursor.prev, it.lower)
 }
 
-// findLive moves on in one direction (sign is 1 or -1) to the next key that the batch has not deleted. If the
-// store and the overlay both have the key, the overlay's value counts.
+// findLive merges the store with the batch's own records (the overlay): it moves on to the next key that the batch has
+// not deleted, and reports whether there is one. If both have the key, the batch's value counts. sign is 1 forwards and
+// -1 backwards; the step functions and bound are those of that direction.
 func (it *Iter) findLive(sign int, stepStore func() bool, stepOverlay func(*overlay, []byte), bound []byte) bool {
 	for {
 		inStore, inOverlay := it.store.Valid(), it.overlayCursor.f != nil

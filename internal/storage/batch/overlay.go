@@ -64,7 +64,8 @@ func (o *overlay) clear() {
 	}
 }
 
-// family returns the sorted family with this first byte, or nil if it has no records.
+// family returns the batch's records whose keys begin with the byte first, or nil if there are none. It sorts those
+// written since the last read. data is the encoded batch, into which the records point.
 func (o *overlay) family(data []byte, first byte) *family {
 	p := o.place[first]
 	if p == 0 {
@@ -80,7 +81,8 @@ func (o *overlay) family(data []byte, first byte) *family {
 	return f
 }
 
-// get returns the latest record of key.
+// get returns the last write or deletion of key in the batch, and whether there is one. data is the encoded batch, into
+// which the records point.
 func (o *overlay) get(data, key []byte) (record, bool) {
 	if len(key) == 0 {
 		return record{}, false
@@ -101,7 +103,8 @@ func (f *family) find(data, key []byte) (int, bool) {
 	return slices.BinarySearchFunc(f.sorted, key, func(r record, key []byte) int { return store.Compare(r.key(data), key) })
 }
 
-// sort moves the unsorted records into sorted. A few are inserted one by one; many are sorted and merged.
+// sort moves the records written since the last read into f.sorted, where each replaces an earlier one with its key. A
+// few are inserted one by one; many are sorted and merged. data is the encoded batch, which holds the keys.
 func (f *family) sort(data []byte) {
 	const few = 16
 	if len(f.unsorted) > few {
@@ -123,7 +126,8 @@ func (f *family) sort(data []byte) {
 	f.unsorted = f.unsorted[:0]
 }
 
-// merge sorts the unsorted records and merges them into sorted from the back, within one slice.
+// merge sorts f.unsorted and merges it into f.sorted, from the back so that no second slice is needed. Of records with
+// the same key, the last written stays. data is the encoded batch, which holds the keys.
 func (f *family) merge(data []byte) {
 	byKey := func(a, b record) int { return store.Compare(a.key(data), b.key(data)) }
 	if !slices.IsSortedFunc(f.unsorted, byKey) {
@@ -162,30 +166,32 @@ func (f *family) keepLatest(data []byte) {
 	f.sorted = f.sorted[:at]
 }
 
-// next returns the sorted family with the lowest first byte in [from, to] that has records, or nil.
+// next returns the first group of the batch's records whose keys begin with a byte in [from, to], sorted, or nil if
+// there is none. Records are grouped by that byte (a family). data is the encoded batch, which holds the keys.
 func (o *overlay) next(data []byte, from, to int) *family {
-	best := -1
+	lowest := -1
 	for _, f := range o.families {
-		if c := int(f.first); c >= from && c <= to && (best < 0 || c < best) && len(f.unsorted)+len(f.sorted) > 0 {
-			best = c
+		if firstByte := int(f.first); firstByte >= from && firstByte <= to && (lowest < 0 || firstByte < lowest) && len(f.unsorted)+len(f.sorted) > 0 {
+			lowest = firstByte
 		}
 	}
-	if best < 0 {
+	if lowest < 0 {
 		return nil
 	}
-	return o.family(data, byte(best))
+	return o.family(data, byte(lowest))
 }
 
-// previous returns the sorted family with the highest first byte in [from, to] that has records, or nil.
+// previous returns the last group of the batch's records whose keys begin with a byte in [from, to], sorted, or nil if
+// there is none. Records are grouped by that byte (a family). data is the encoded batch, which holds the keys.
 func (o *overlay) previous(data []byte, from, to int) *family {
-	best := -1
+	highest := -1
 	for _, f := range o.families {
-		if c := int(f.first); c >= from && c <= to && c > best && len(f.unsorted)+len(f.sorted) > 0 {
-			best = c
+		if firstByte := int(f.first); firstByte >= from && firstByte <= to && firstByte > highest && len(f.unsorted)+len(f.sorted) > 0 {
+			highest = firstByte
 		}
 	}
-	if best < 0 {
+	if highest < 0 {
 		return nil
 	}
-	return o.family(data, byte(best))
+	return o.family(data, byte(highest))
 }
