@@ -71,7 +71,8 @@ func New(fs vfs.FS, key *crypt.DataKey) vfs.FS { return &fileSystem{fs, key} }
 
 func (fs *fileSystem) Unwrap() vfs.FS { return fs.FS }
 
-// Create implements vfs.FS.
+// Create implements vfs.FS. It prepares a header with the id of the data key and a random salt, from which the file's
+// own key is derived. The header is written with the first byte, so an empty file stays empty.
 func (fs *fileSystem) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.Create(name, category)
 	if err != nil {
@@ -88,7 +89,8 @@ func (fs *fileSystem) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 	return &file{File: f, block: block, header: header, writer: streamAt(block, 0)}, nil
 }
 
-// Open implements vfs.FS. A file that is empty now stays empty for the result.
+// Open opens a file for reading only, and implements vfs.FS. A file that is empty now has no header to derive its key
+// from, so it reads as empty even if it is written later.
 func (fs *fileSystem) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
 	f, err := fs.FS.Open(name, options...)
 	if err != nil {
@@ -170,7 +172,8 @@ func streamAt(block cipher.Block, offset int64) cipher.Stream {
 	return stream
 }
 
-// Write implements vfs.File. It encrypts p in place, which vfs.File allows.
+// Write implements vfs.File. It encrypts p in place, which vfs.File allows, and writes the header before the first
+// byte. After a failure it refuses all writes, because the key stream no longer matches the offset.
 func (f *file) Write(p []byte) (n int, err error) {
 	if f.failed == nil && f.header != nil && len(p) > 0 {
 		_, f.failed = f.File.Write(f.header)
