@@ -32,7 +32,9 @@ func encodeFormat(id ident.Identity, name string, key *crypt.KeyID) []byte {
 	return sealAs(encryptedFormat, formatMagic, append(lines, "key "+key.String())...)
 }
 
-// decodeFormat is the inverse of encodeFormat.
+// decodeFormat parses the file FORMAT: lines for cluster, member, incarnation and name, and in an encrypted directory a
+// fifth with the id of the data key. key is nil otherwise. path is for errors, whose line numbers count the two header
+// lines.
 func decodeFormat(path string, content []byte) (id ident.Identity, name string, key *crypt.KeyID, err error) {
 	lines, err := unseal(formatMagic, path, content)
 	if err != nil {
@@ -70,6 +72,8 @@ func decodeFormat(path string, content []byte) (id ident.Identity, name string, 
 
 func encodeStore(name string) []byte { return seal(storeMagic, "store "+name) }
 
+// decodeStore parses the file STORE, and returns the name of the current store directory, such as store-1. path is for
+// errors.
 func decodeStore(path string, content []byte) (name string, err error) {
 	lines, err := unseal(storeMagic, path, content)
 	if err != nil {
@@ -92,8 +96,8 @@ func encodeMarker(names []string) []byte {
 	return seal(markerMagic, lines...)
 }
 
-// decodeMarker returns the names to remove. It accepts only names that Init creates, so even a
-// forged marker can remove only a log and stores.
+// decodeMarker parses the file INITIALISING, and returns the names to remove after an interrupted Init. It accepts only
+// names that Init creates, so even a forged file can remove only a log and stores.
 func decodeMarker(path string, content []byte) (names []string, err error) {
 	lines, err := unseal(markerMagic, path, content)
 	if err != nil {

@@ -14,6 +14,7 @@ const DisownedAdvice = "If this directory does have the cluster's data, the othe
 	"also blamed the wrong member when they met a leftover directory or another environment. Then remove no member: stop the stale one, " +
 	"remove the file DISOWNED from this directory, and start this member again."
 
+// decodeDisowned parses the file DISOWNED, and returns why the cluster refuses this data directory. path is for errors.
 func decodeDisowned(path string, content []byte) (cause string, err error) {
 	lines, err := unseal(disownedMagic, path, content)
 	if err != nil {

@@ -52,7 +52,8 @@ func (d *Dir) Encryption() Encryption {
 	return e
 }
 
-// plainLogs returns the folders in --wal-dir that have an unencrypted log. An emptied data directory leaves one.
+// plainLogs returns the folders beside this member's log in --wal-dir that have an unencrypted log. One stays behind
+// when a data directory is emptied and created again with encryption.
 func (d *Dir) plainLogs() (folders []string) {
 	own, _ := d.readLogFolder() // Encryption describes what can be read
 	if own == "" {

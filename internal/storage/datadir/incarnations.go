@@ -26,6 +26,8 @@ func encodeIncarnations(known map[ident.MemberID]uint64) []byte {
 	return seal(incarnationsMagic, lines...)
 }
 
+// decodeIncarnations parses the file INCARNATIONS. It returns for each other member the random id of the data directory
+// with which it is known (its incarnation). path is for errors.
 func decodeIncarnations(path string, content []byte) (map[ident.MemberID]uint64, error) {
 	lines, err := unseal(incarnationsMagic, path, content)
 	if err != nil {

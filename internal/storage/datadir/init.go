@@ -79,8 +79,8 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 	return nil
 }
 
-// removeUnfinishedInit removes the leftovers of an interrupted Init. It removes the marker last, after the
-// other removals are durable, so that another crash cannot leave data without a marker.
+// removeUnfinishedInit removes the leftovers of an interrupted Init, which its marker file lists. It removes the marker
+// last, after the other removals are durable, so that another crash cannot leave data without a marker.
 func (d *Dir) removeUnfinishedInit() error {
 	content, _, err := d.readSealed(markerName)
 	if err != nil {
@@ -118,7 +118,7 @@ func (d *Dir) removeMark(name string) error {
 // freshMarks are the files that a complete directory no longer has.
 var freshMarks = []string{markerName, restoringName, pledgeName, WitnessName}
 
-// removeMarks is removeMark for those of these files that exist, in this order.
+// removeMarks durably removes those of the named files that exist in the data directory, in the given order.
 func (d *Dir) removeMarks(marks ...string) error {
 	names, err := listIfExists(d.fs, d.path)
 	for _, name := range marks {

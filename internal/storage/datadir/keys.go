@@ -49,7 +49,8 @@ func encodeKeys(wrappings []crypt.Wrapping) []byte {
 	return sealAs(encryptedFormat, keysMagic, strings.TrimSuffix(string(crypt.Encode(wrappings)), "\n"))
 }
 
-// readKeys returns the wrappings in KEYS, which must be those of the data key that FORMAT names.
+// readKeys reads the file KEYS, which has the directory's data key encrypted (wrapped) once by each master key. It must
+// be the data key that FORMAT names.
 func (d *Dir) readKeys() ([]crypt.Wrapping, error) {
 	path := d.join(keysName)
 	content, exists, err := d.readAtMost(keysName, maxSealedBytes+crypt.MaxEncodedBytes)
@@ -75,8 +76,9 @@ func (d *Dir) readKeys() ([]crypt.Wrapping, error) {
 	return wrappings, nil
 }
 
-// readFormat reads FORMAT and, in an encrypted directory, KEYS. It needs neither a key nor the lock. The files of a
-// member that is being set aside do not count.
+// readFormat loads the member's identity from the file FORMAT and, in an encrypted directory, the wrapped data key from
+// KEYS. It needs neither a key nor the lock. exists is false without FORMAT, and while the files of a removed member
+// are being moved away.
 func (d *Dir) readFormat() (exists bool, err error) {
 	if _, removing, err := d.readSealed(removingName); removing || err != nil {
 		return false, err
@@ -91,7 +93,8 @@ func (d *Dir) readFormat() (exists bool, err error) {
 	return true, err
 }
 
-// unwrapKey gets the data key of a complete directory, if that is encrypted. It changes no file (D8).
+// unwrapKey decrypts the data key of an encrypted directory with a master key. It changes no file (D8). A read-only
+// open with KeyOptions.Optional succeeds without a matching master key, and keeps the error in d.keyErr.
 func (d *Dir) unwrapKey() error {
 	if d.keyID == nil {
 		return nil
@@ -114,8 +117,8 @@ func (d *Dir) unwrapKey() error {
 	return d.keyErr
 }
 
-// makeKey chooses the data key of a fresh directory, if that is to be encrypted. Open calls it, so that a member does
-// not join a cluster before its plugin has answered.
+// makeKey creates the data key of a new directory that is to be encrypted, and wraps it with the master keys. It writes
+// nothing. Open calls it, so that a member does not join a cluster before its key management plugin has answered.
 func (d *Dir) makeKey() error {
 	o := d.options.Keys
 	if o.EmptyFlag && !o.Plain {
@@ -134,8 +137,9 @@ func (d *Dir) makeKey() error {
 	})
 }
 
-// removeOldKey removes KEYS from a fresh directory. An earlier member may also have left its spool. That is removed
-// first, unless both members are plain: the new member could not read it, or it would be plain data beside its own.
+// removeOldKey removes an earlier member's file KEYS from a new directory. That member's spool, its changes queued for
+// the continuous backup, goes first unless neither member is encrypted: the new one could not read it, or it would be
+// unencrypted data in an encrypted directory.
 func (d *Dir) removeOldKey() error {
 	_, exists, err := d.readSealed(keysName)
 	if err != nil || !exists && !d.Encrypted() {

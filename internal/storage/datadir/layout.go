@@ -36,7 +36,9 @@ type Contents struct {
 	memberIsDir, memberIsFile bool
 }
 
-// Survey returns whose data the directory at root has. It changes nothing.
+// Survey returns whose data the directory at root has, and changes nothing. Holdfast's files are in root (flat) or in
+// root/member (nested). etcd is recognised by member/wal or member/snap, unless member/snap/db is the placeholder
+// (guard) with which Holdfast keeps etcd out.
 func Survey(fs vfs.FS, root string) (c Contents, err error) {
 	names, err := listIfExists(fs, root)
 	if err != nil {
@@ -113,7 +115,8 @@ func isGuard(fs vfs.FS, path string) (bool, error) {
 // Nested reports whether the files of the member are in the folder member.
 func (d *Dir) Nested() bool { return d.path != d.root }
 
-// chooseLayout sets d.path. It refuses etcd's data before anything is written (D5).
+// chooseLayout sets d.path, the directory with the member's files: the data directory itself (flat), or its folder
+// member (nested), which it creates. It refuses etcd's data, and that of two members, before anything is written (D5).
 func (d *Dir) chooseLayout() error {
 	c, err := Survey(d.fs, d.root)
 	member := d.fs.PathJoin(d.root, memberName)
@@ -149,7 +152,9 @@ func (d *Dir) chooseLayout() error {
 	return nil
 }
 
-// writeGuard writes the guard durably, unless it exists (D6).
+// writeGuard durably writes a placeholder file that makes etcd fail in this directory, where it would otherwise found
+// an empty cluster (D6). It takes the place of etcd's folder member or, if Holdfast's files are in that folder, of
+// member/snap/db. An existing file stays.
 func (d *Dir) writeGuard() error {
 	name := memberName
 	if d.Nested() {
@@ -203,7 +208,8 @@ func (m *Mixed) Error() string {
 		"To go on with Holdfast's data, move %s out of the directory. To go on with etcd's, move that into an empty directory and import it.", m.Root, etcds)
 }
 
-// CurrentStore returns the path of the current store in the mixed directory, and the file system that reads it.
+// CurrentStore returns the file system that reads Holdfast's current store, and its path, in a directory that has
+// etcd's data too. ring has the master keys, if the directory is encrypted.
 func (m *Mixed) CurrentStore(fs vfs.FS, ring *crypt.Keyring) (vfs.FS, string, error) {
 	d := &Dir{fs: fs, root: m.Root, path: m.Root, options: Options{Keys: KeyOptions{Ring: ring}}}
 	if m.Nested {

@@ -41,7 +41,8 @@ func isSameFolder(a, b string) bool {
 	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
-// readLogFolder returns the folder that WALDIR names, or "" without that file.
+// readLogFolder returns the folder of a Raft log that is kept outside the data directory (--wal-dir), as the file
+// WALDIR records it, or "" without that file.
 func (d *Dir) readLogFolder() (string, error) {
 	content, exists, err := d.readSealed(walDirName)
 	if err != nil || !exists {
@@ -89,7 +90,8 @@ func (d *Dir) makeLogFolder(incarnation uint64) error {
 	return d.useLogFolder(folder)
 }
 
-// useLogFolder locks the folder and records its owner, because a copy of the data directory names the same folder.
+// useLogFolder locks the folder of a Raft log outside the data directory, and records this directory as its owner. It
+// refuses a log that another data directory owns, because a copy of a directory names the same folder.
 func (d *Dir) useLogFolder(folder string) (err error) {
 	if d.logLock, err = d.lockIn(folder); err != nil {
 		return err
@@ -105,8 +107,9 @@ func (d *Dir) useLogFolder(folder string) (err error) {
 	return nil
 }
 
-// findLogFolder finds and locks the log of a complete directory if it is outside. It uses the folder that WALDIR
-// records, unless the operator has moved the log to Options.WALDir. Then it records the new place.
+// findLogFolder finds and locks the Raft log if it is outside the data directory. It uses the folder that the file
+// WALDIR records, unless the operator has moved or copied the log to --wal-dir; then it records the new place. It never
+// moves a log itself.
 func (d *Dir) findLogFolder() error {
 	recorded, err := d.readLogFolder()
 	if err != nil {
@@ -153,7 +156,8 @@ func (d *Dir) findLogFolder() error {
 	return d.writeLogFolder(folder)
 }
 
-// removeLogFolder removes the outside log of an interrupted Init.
+// removeLogFolder removes the folder in --wal-dir that an interrupted Init has made for the Raft log, and then the file
+// WALDIR that names it.
 func (d *Dir) removeLogFolder() error {
 	folder, err := d.readLogFolder()
 	if err != nil || folder == "" {

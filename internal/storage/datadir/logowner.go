@@ -17,7 +17,8 @@ const (
 // at returns a Dir that only reads and writes the text files in another folder.
 func (d *Dir) at(path string) *Dir { return &Dir{fs: d.fs, root: path, path: path, options: d.options} }
 
-// otherOwner returns the path of another data directory that uses the log in folder, or "".
+// otherOwner returns the path of another data directory that uses the Raft log in folder, or "". That is the one which
+// the folder's file OWNER names, provided that it still points to this folder.
 func (d *Dir) otherOwner(folder string) string {
 	owner, _ := d.at(folder).readList(ownerName, ownerMagic, "path") // a damaged file is written again
 	if own := absolute(d.fs, d.path); len(owner) != 1 || owner[0] == own || isSameFolder(owner[0], own) {
@@ -29,7 +30,8 @@ func (d *Dir) otherOwner(folder string) string {
 	return owner[0]
 }
 
-// checkOwnLog returns an error if the log is outside and belongs to another data directory.
+// checkOwnLog returns an error if the Raft log is in --wal-dir and another data directory uses it, as it does when this
+// directory is a copy of that one.
 func (d *Dir) checkOwnLog() error {
 	if d.logFolder == "" {
 		return nil

@@ -109,7 +109,9 @@ func (d *Dir) lockIn(dir string) (io.Closer, error) {
 	return lock, nil
 }
 
-// load reads the directory. Afterwards it is either fresh or complete.
+// load decides by the files in the directory whether it holds a member or is fresh (still to be initialised), and
+// refuses it if it is neither. It cleans up after a crash: temporary files, an unfinished Init, or the unfinished move
+// of a removed member's files.
 func (d *Dir) load() error {
 	names, err := d.fs.List(d.path)
 	if err != nil {
@@ -153,7 +155,9 @@ func (d *Dir) load() error {
 	return nil
 }
 
-// loadInitialized opens a directory whose FORMAT has been read. It is complete or damaged (D1).
+// loadInitialized checks that a directory with the file FORMAT also has its log and its current store, and removes the
+// files that only its creation needed. names are its entries. FORMAT is written last, so anything missing is damage
+// (D1).
 func (d *Dir) loadInitialized(names []string) error {
 	if err := d.findLogFolder(); err != nil {
 		return err
@@ -214,7 +218,8 @@ func (d *Dir) removeTemporary(names []string) error {
 	return nil
 }
 
-// warnOfForeign adds a warning for each unknown file. File systems create the directory lost+found.
+// warnOfForeign adds a warning for each of names that is not Holdfast's, and for each copy of etcd's data that an
+// import has kept. lost+found is accepted, because file systems create it.
 func (d *Dir) warnOfForeign(names []string) {
 	own := []string{lockName, logName, scratchName, spoolName, fixturesName, removedName, "lost+found"}
 	if d.Nested() {

@@ -39,7 +39,8 @@ func (d *Dir) writeURLs(name, magic string, urls []string) error {
 	return d.writeSealed(name, encodeList(magic, urls, "url"))
 }
 
-// readList reads a file of encodeList. It returns nil if there is none.
+// readList returns the items of a checksummed text file whose first line is magic, or nil if there is no such file.
+// Each line is a label and a quoted item. Line i must have labels[i], and the last label repeats.
 func (d *Dir) readList(name, magic string, labels ...string) (items []string, err error) {
 	content, exists, err := d.readSealed(name)
 	if err != nil || !exists {

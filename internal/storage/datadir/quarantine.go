@@ -37,6 +37,8 @@ func encodeQuarantine(version int, q Quarantine) []byte {
 	return sealAs(version, quarantineMagic, "store "+q.Store, "damaged "+strconv.FormatBool(q.Damaged), "cause "+strconv.QuoteToASCII(q.Cause))
 }
 
+// decodeQuarantine parses the file QUARANTINE, which marks a store as known to be wrong. Its three lines name the
+// store, whether its files are damaged, and the cause. path is for errors.
 func decodeQuarantine(path string, content []byte) (q Quarantine, err error) {
 	lines, err := unseal(quarantineMagic, path, content)
 	if err != nil {
@@ -60,8 +62,8 @@ func decodeQuarantine(path string, content []byte) (q Quarantine, err error) {
 	return q, nil
 }
 
-// Quarantine returns the mark if it is about the current store. A mark about another store is
-// removed, because a repair has replaced that store. A read-only directory keeps it.
+// Quarantine returns the mark which says that the current store is known to be wrong, and whether there is one. A mark
+// about another store is removed, because a repair has replaced that store. A read-only directory keeps it.
 func (d *Dir) Quarantine() (q Quarantine, marked bool, err error) {
 	d.mustBeInitialized()
 	content, exists, err := d.readSealed(quarantineName)
@@ -97,7 +99,8 @@ func (d *Dir) SetQuarantine(cause string, damaged bool) error {
 
 func (d *Dir) causeCipher() cipher.AEAD { return d.key.AEAD("quarantine", nil) }
 
-// decryptCause returns the cause that QUARANTINE has stored.
+// decryptCause returns the reason for a quarantine as plain text. An encrypted directory stores it encrypted and in
+// base64, because it may quote a client's key. Without the data key, the result is a placeholder.
 func (d *Dir) decryptCause(stored string) (string, error) {
 	switch {
 	case !d.Encrypted():

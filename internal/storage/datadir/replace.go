@@ -39,8 +39,8 @@ func ReplaceEtcd(fs vfs.FS, root string, r Replacement) (kept string, err error)
 		c, err := Survey(fs, path)
 		return c.Etcd && !c.Flat && !c.Nested, err
 	}
-	todo, err := onlyEtcd(root)
-	if _, missing := fs.Stat(staging); err != nil || !todo && missing != nil {
+	isEtcd, err := onlyEtcd(root)
+	if _, stagingErr := fs.Stat(staging); err != nil || !isEtcd && stagingErr != nil {
 		return "", err
 	}
 	lock, err := (&Dir{fs: fs}).lockIn(root)
@@ -51,7 +51,7 @@ func ReplaceEtcd(fs vfs.FS, root string, r Replacement) (kept string, err error)
 	if kept, err = clearStaging(fs, root, r.Now); err != nil {
 		return "", err
 	}
-	if todo, err = onlyEtcd(root); err != nil || !todo {
+	if isEtcd, err = onlyEtcd(root); err != nil || !isEtcd {
 		return kept, err
 	}
 	if err = r.Build(staging); err == nil {
@@ -61,7 +61,8 @@ func ReplaceEtcd(fs vfs.FS, root string, r Replacement) (kept string, err error)
 	return kept, errors.Join(err, clearErr)
 }
 
-// clearStaging renames the staging directory if it has etcd's data, and removes it otherwise.
+// clearStaging disposes of the temporary directory of an import from etcd. After the swap it has etcd's data: it is
+// renamed, with the time now in its name, and kept is the new path. Otherwise it has an unused import, and is removed.
 func clearStaging(fs vfs.FS, root string, now time.Time) (kept string, err error) {
 	staging := fs.PathJoin(root, stagingName)
 	if _, err := fs.Stat(staging); oserror.IsNotExist(err) {

@@ -28,8 +28,8 @@ func (d *Dir) ScratchDir() string {
 	return d.fs.PathJoin(d.scratchFolder, scratchName)
 }
 
-// openScratch removes what killed processes have left in Options.ScratchDir. If the directory is encrypted, it creates
-// the folder of this process there.
+// openScratch removes the temporary folders that killed processes have left in --scratch-dir. An encrypted data
+// directory must not hold unencrypted temporary files, so for one it creates and locks a new folder there.
 func (d *Dir) openScratch() (err error) {
 	parent := d.options.ScratchDir
 	if parent == "" {
@@ -52,6 +52,8 @@ func (d *Dir) openScratch() (err error) {
 	return fmt.Errorf("make a folder in --scratch-dir: %w", err)
 }
 
+// takeScratch creates and locks a folder for temporary files. It fails if another process has taken the folder for
+// abandoned and removed it meanwhile.
 func (d *Dir) takeScratch(folder string) error {
 	if err := d.fs.MkdirAll(folder, 0o700); err != nil {
 		return err

@@ -20,7 +20,8 @@ const maxSealedBytes = 64 << 10
 // seal returns a text file with these lines, a header and a checksum. They must not contain line breaks.
 func seal(magic string, lines ...string) []byte { return sealAs(plainFormat, magic, lines...) }
 
-// sealAs is seal for a format version.
+// sealAs returns a text file of the line magic, a line with the format version, these lines, and a line with their
+// checksum.
 func sealAs(version int, magic string, lines ...string) []byte {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s\nformat %d\n", magic, version)
@@ -31,8 +32,9 @@ func sealAs(version int, magic string, lines ...string) []byte {
 	return []byte(b.String())
 }
 
-// unseal is the inverse of seal. It checks the checksum, the magic line and the version, in this order, and returns the
-// lines between. The error is a *Corruption or wraps ErrNewerFormat. path is used only in errors.
+// unseal checks a text file of the data directory and returns its content lines. The file begins with the line magic
+// and a format version, and ends with a checksum line. The error is a *Corruption or wraps ErrNewerFormat. path is used
+// only in errors.
 func unseal(magic, path string, content []byte) ([]string, error) {
 	text := string(content)
 	at := strings.LastIndex(strings.TrimSuffix(text, "\n"), "\n") + 1
@@ -91,6 +93,7 @@ func (d *Dir) readSealed(name string) (content []byte, exists bool, err error) {
 	return d.readAtMost(name, maxSealedBytes)
 }
 
+// readAtMost returns up to limit bytes of a file in the data directory, and whether the file exists.
 func (d *Dir) readAtMost(name string, limit int64) (content []byte, exists bool, err error) {
 	f, err := d.fs.Open(d.join(name))
 	if oserror.IsNotExist(err) {

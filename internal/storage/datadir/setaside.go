@@ -33,7 +33,8 @@ func (d *Dir) SetAside() (path string, err error) {
 	return d.fs.PathJoin(d.join(removedName), folder), d.finishSetAside()
 }
 
-// finishSetAside moves the member's files to the folder that REMOVING names, and then removes that file.
+// finishSetAside moves the files of a member that the cluster has removed into the folder that the file REMOVING names,
+// and then removes that file. It can be repeated after a crash.
 func (d *Dir) finishSetAside() error {
 	content, _, err := d.readSealed(removingName)
 	if err != nil {
@@ -61,7 +62,8 @@ func (d *Dir) finishSetAside() error {
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		// The guard of the flat layout stays. That of the nested one would be taken for the rest of a partial copy.
+		// The placeholder that keeps etcd out stays if it is the file member. As member/snap/db it moves too, because
+		// alone it would be taken for the rest of a partial copy.
 		own := isMemberData(name) || name == spoolName || name == snapName && d.Nested() || slices.Contains(sealedNames, name)
 		if !own || name == removingName || name == memberName {
 			continue
