@@ -38,6 +38,8 @@ var ErrNewer = errors.New("a dictionary is newer than this build")
 
 var errRecord = errors.New("a dictionary is damaged")
 
+// newDict returns a dictionary with this text, for the values under the key prefix kind. Of two dictionaries for one
+// prefix, the later has the higher number.
 func newDict(kind string, number uint32, text []byte) (*Dict, error) {
 	b := append(make([]byte, 0, recordHead+len(kind)+binary.MaxVarintLen16+len(text)), recordVersion)
 	b = binary.BigEndian.AppendUint32(b, number)
@@ -48,7 +50,8 @@ func newDict(kind string, number uint32, text []byte) (*Dict, error) {
 	return decode(b)
 }
 
-// decode parses the record of a dictionary, and keeps the slice.
+// decode parses the record of a dictionary, and keeps the slice: version (1) | number (4) | length of the kind (2) |
+// kind | S2 dictionary. The kind is the key prefix whose values it compresses.
 func decode(record []byte) (*Dict, error) {
 	if len(record) > 0 && record[0] > recordVersion {
 		return nil, ErrNewer
@@ -56,16 +59,16 @@ func decode(record []byte) (*Dict, error) {
 	if len(record) < recordHead {
 		return nil, errRecord
 	}
-	kind := int(binary.BigEndian.Uint16(record[5:]))
-	if kind > len(record)-recordHead {
+	kindLen := int(binary.BigEndian.Uint16(record[5:]))
+	if kindLen > len(record)-recordHead {
 		return nil, errRecord
 	}
 	d := &Dict{
 		id:     xxhash.Sum64(record),
-		kind:   string(record[recordHead : recordHead+kind]),
+		kind:   string(record[recordHead : recordHead+kindLen]),
 		number: binary.BigEndian.Uint32(record[1:]),
 		record: record,
-		text:   s2.NewDict(record[recordHead+kind:]),
+		text:   s2.NewDict(record[recordHead+kindLen:]),
 	}
 	if d.text == nil {
 		return nil, errRecord

@@ -27,9 +27,9 @@ func hashOf(b []byte) uint64 {
 	return binary.LittleEndian.Uint64(b) * 0x9e3779b185ebca87 >> (64 - hashBits)
 }
 
-// commonText returns the text that at least minSamples of the samples contain. Each sample adds what earlier
-// ones have not added. Repetitions within a sample are kept: a value then consists of few long matches, which
-// take less space and time than many short ones.
+// commonText returns the text for a compression dictionary: the runs of bytes that at least minSamples of the samples
+// contain, found by hashing every window of 8 bytes. A sample adds only what earlier ones have not. Repetitions within
+// one stay, so that a value compresses to few long matches.
 func commonText(samples [][]byte) []byte {
 	table := make([]occurrences, 1<<hashBits)
 	for i, s := range samples {
@@ -43,24 +43,24 @@ func commonText(samples [][]byte) []byte {
 	var text []byte
 	var taken []uint64 // places of the texts that the current sample has added
 	for _, s := range samples {
-		run := 0 // begin of the current run
-		end := func(at int) {
-			// The texts in s[run:at+window-1] are common.
-			if to := at + window - 1; at > run && to-run >= minRun && len(text)+to-run <= textBytes {
-				text = append(text, s[run:to]...)
-				for ; run < at; run++ {
-					taken = append(taken, hashOf(s[run:]))
+		runStart := 0 // begin of the current run
+		endRun := func(at int) {
+			// The windows in s[runStart:at+window-1] are common.
+			if to := at + window - 1; at > runStart && to-runStart >= minRun && len(text)+to-runStart <= textBytes {
+				text = append(text, s[runStart:to]...)
+				for ; runStart < at; runStart++ {
+					taken = append(taken, hashOf(s[runStart:]))
 				}
 			}
 		}
 		at := 0
 		for ; at+window <= len(s); at++ {
 			if table[hashOf(s[at:])].samples < minSamples {
-				end(at)
-				run = at + 1
+				endRun(at)
+				runStart = at + 1
 			}
 		}
-		end(at)
+		endRun(at)
 		for _, place := range taken {
 			table[place].samples = 0
 		}

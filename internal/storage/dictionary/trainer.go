@@ -53,7 +53,8 @@ type kindState struct {
 	since   int
 }
 
-// NewTrainer returns a Trainer for a store that has these dictionaries.
+// NewTrainer returns a Trainer for a store that has these dictionaries. For each key prefix it compresses with the
+// newest one.
 func NewTrainer(have []*Dict) *Trainer {
 	m := &Trainer{kinds: make(map[string]*kindState), made: len(have)}
 	for _, d := range have {
@@ -72,7 +73,8 @@ func NewTrainer(have []*Dict) *Trainer {
 // kindSlashes is how many slashes the part of a key has that names the kind of its value, such as /registry/pods/.
 const kindSlashes = 3
 
-// kind returns the state of the kind that key belongs to.
+// kind returns the training state for the prefix of key up to its third slash, such as /registry/pods/, and creates it
+// if it is new. Very long prefixes, and all beyond maxKinds, share the state of the empty prefix.
 func (m *Trainer) kind(key []byte) *kindState {
 	end := 0
 	for range kindSlashes {
@@ -126,8 +128,9 @@ func (m *Trainer) Compress(key, value []byte) (packed []byte, d *Dict, made bool
 	return m.packed, k.dict, made
 }
 
-// learn samples a value, and trains a dictionary when there are enough samples. It keeps the dictionary only if the
-// samples take a fifth less space than before, and reports whether it has.
+// learn takes value as a sample for the key prefix k, one for each key, and trains a dictionary when there are enough.
+// It adopts it only if the samples take a fifth less space than before, and reports whether it has. At most maxLearning
+// prefixes collect samples at a time.
 func (m *Trainer) learn(k *kindState, key, value []byte) bool {
 	if len(k.samples) == 0 {
 		if len(m.learning) == maxLearning {
