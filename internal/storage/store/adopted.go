@@ -38,9 +38,9 @@ func decodeAdopted(b []byte) (ident.Position, error) {
 	return p, CheckRecord(&r, "the mark of an installed snapshot is damaged")
 }
 
-// Adopted reports whether the store was received as a snapshot and nothing applied later is durable. It is then unknown
-// whether the log beside it was made to continue the store. The caller that opens the log at a start must pass this on
-// to the log, and call ForgetAdoption when the log is open.
+// Adopted reports whether the store was received as a Raft snapshot, and has applied nothing since. A crash may then
+// have come before the Raft log was reset to that snapshot. The caller passes this on when it opens the log, and then
+// calls ForgetAdoption.
 func (db *DB) Adopted() (bool, error) {
 	value, found, err := Get(db.DB, adoptedKey, "read the mark of an installed snapshot")
 	if !found {
@@ -54,9 +54,9 @@ func (db *DB) Adopted() (bool, error) {
 	return err == nil && a.Position == mark, err
 }
 
-// ForgetAdoption removes the mark, once the log durably continues the store. The removal is flushed before it returns.
-// Otherwise a store that loses the last record of its manifest could show the mark again, after the log was truncated
-// because of that record, and the log would be started anew.
+// ForgetAdoption removes the mark of a store that was received as a Raft snapshot, once the log durably continues it.
+// The removal is flushed. Otherwise the loss of the manifest's last record could bring the mark back, and the log would
+// be reset again, losing its entries.
 func (db *DB) ForgetAdoption() error {
 	if _, found, err := Get(db.DB, adoptedKey, "read the mark of an installed snapshot"); !found {
 		return err

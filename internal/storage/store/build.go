@@ -80,8 +80,9 @@ func Assemble(fs vfs.FS, dir string, id ident.Identity, tables []string) (err er
 	return nil
 }
 
-// ingest ingests the tables and then writes the records that make the store a finished one. Pebble runs without its
-// WAL, so ingested tables are not durable if an overlapping memtable has records. Here the memtable is still empty.
+// ingest moves the tables of a received snapshot into the store, and then writes and flushes the snapshot's position
+// and the identity, which mark the store as finished. Pebble runs without its WAL, so ingested tables are durable only
+// if no memtable overlaps them; here it is still empty.
 func (db *DB) ingest(id ident.Identity, tables []string) (err error) {
 	defer Recover(&err)
 	if len(tables) > 0 {

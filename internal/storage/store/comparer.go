@@ -64,8 +64,9 @@ func Compare(a, b []byte) int {
 	return bytes.Compare(a[i:], b[j:])
 }
 
-// ValidateKey returns an error unless key may be stored: a prefix that ends in 0, alone or followed
-// by a suffix. A bare suffix is valid too, because Pebble compares suffixes on their own.
+// ValidateKey returns an error unless key may be stored. Its last byte is the length of its version suffix, 0 for none,
+// and the prefix before that suffix must end in 0. A suffix alone is valid too, because Pebble compares suffixes on
+// their own.
 func ValidateKey(key []byte) error {
 	n := len(key)
 	if n == 0 {
@@ -94,8 +95,8 @@ func abbreviatedKey(key []byte) uint64 {
 	return v << (8 * (8 - len(prefix)))
 }
 
-// separator appends a short key k with a <= k < b, for the index of a table. It is a bare prefix
-// between the prefixes of a and b, or a itself. It is not always the shortest possible key.
+// separator appends a short key k with a <= k < b, for the index of a table: a itself, or a key without version suffix
+// that lies between the prefixes of a and b. Such a key ends in a zero byte. It is not always the shortest possible.
 func separator(dst, a, b []byte) []byte {
 	ap, bp := a[:Split(a)], b[:Split(b)]
 	i := 0
@@ -107,7 +108,7 @@ func separator(dst, a, b []byte) []byte {
 	}
 	n := len(dst)
 	// Incrementing the first byte that differs gives a key above a. It is below b unless the byte now equals that of b.
-	if i+2 < len(a) {
+	if i+2 < len(a) { // only then is it shorter than a
 		dst = append(append(dst, ap[:i]...), ap[i]+1, 0)
 		if bytes.Compare(dst[n:], bp) < 0 {
 			return dst

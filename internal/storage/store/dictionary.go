@@ -22,7 +22,8 @@ func DictionaryKey(id uint64) []byte {
 	return append(b, 0)
 }
 
-// Dictionaries returns the dictionaries of a store, and makes them known to package dictionary.
+// Dictionaries reads the compression dictionaries of a store, and registers them with package dictionary, so that
+// compressed values can be read. The key of each ends in its 8-byte id and a zero byte.
 func Dictionaries(r pebble.Reader) (all []*dictionary.Dict, err error) {
 	upper := bytes.Clone(dictionaryKeys)
 	upper[len(upper)-1]++

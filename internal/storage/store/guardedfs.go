@@ -54,8 +54,9 @@ func (g *guardedFS) OpenDir(name string) (vfs.File, error) {
 // MergeCategory is Pebble's write category for tables that a compaction creates.
 const MergeCategory = "pebble-compaction"
 
-// Create implements vfs.FS, with the workarounds of guardedFS. With Options.Postpone, the table of a compaction (merge)
-// fails with ErrNoRoom before it fills the disk, and the next one waits first.
+// Create implements vfs.FS. Pebble retries a failed flush or compaction at once, so in a failed store the creation of a
+// table blocks until Close. With Options.Postpone, the output of a compaction fails with ErrNoRoom before it fills the
+// disk, and the next one waits first. A manifest refuses writes after its first error.
 func (g *guardedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if err := g.monitor.err(); err != nil && strings.HasSuffix(name, ".sst") {
 		<-g.monitor.closing
@@ -110,7 +111,8 @@ func (g *guardedFS) Remove(name string) error {
 	return g.FS.Remove(name)
 }
 
-// beforeMarker syncs the directory if name is that of a marker.
+// beforeMarker syncs the directory if name is one of Pebble's marker files, which name the current manifest. Otherwise
+// a power cut could leave a new marker without its manifest, or no marker at all.
 func (g *guardedFS) beforeMarker(name string) error {
 	if !strings.HasPrefix(g.PathBase(name), "marker.") {
 		return nil

@@ -51,7 +51,7 @@ func checkManifest(fs vfs.FS, name string) error {
 		return &Corruption{File: name, Offset: offset, Err: errors.New("a synced record of the manifest is damaged")}
 	}
 	block := make([]byte, manifestBlock)
-	records, broken, later := 0, int64(-1), false
+	records, firstDamage, intactAfterDamage := 0, int64(-1), false
 	for start := int64(0); ; start += manifestBlock {
 		n, err := io.ReadFull(f, block)
 		at := 0
@@ -59,38 +59,38 @@ func checkManifest(fs vfs.FS, name string) error {
 			part, size := manifestChunk(block[at:n])
 			switch {
 			case part == noChunk:
-				if broken < 0 {
-					broken = start + int64(at)
+				if firstDamage < 0 {
+					firstDamage = start + int64(at)
 				}
-				later = false // the apparent record was part of a damaged one, such as a client's key
-				at++          // the damage may be in its length, so the next chunk can begin at any byte
+				intactAfterDamage = false // the apparent record was part of a damaged one, such as a client's key
+				at++                      // the damage may be in its length, so the next chunk can begin at any byte
 				continue
-			case broken >= 0 && (part == wholeRecord || part == firstOfRecord):
-				later = true
-			case broken < 0 && (part == wholeRecord || part == lastOfRecord):
+			case firstDamage >= 0 && (part == wholeRecord || part == firstOfRecord):
+				intactAfterDamage = true
+			case firstDamage < 0 && (part == wholeRecord || part == lastOfRecord):
 				records++
 			}
 			at += size
 		}
 		if err == io.EOF || err == io.ErrUnexpectedEOF {
-			later = later && at == n // the rest is too short for a chunk, and more was to come
+			intactAfterDamage = intactAfterDamage && at == n // the rest is too short for a chunk, and more was to come
 			break
 		}
 		if err != nil {
 			return fmt.Errorf("read the manifest %s: %w", name, err)
 		}
 	}
-	if later {
-		return damaged(broken)
+	if intactAfterDamage {
+		return damaged(firstDamage)
 	}
 	if records == 0 || records == 1 && fs.PathBase(name) != firstManifest {
-		return damaged(max(broken, 0))
+		return damaged(max(firstDamage, 0))
 	}
 	return nil
 }
 
-// manifestChunk returns the part of a record that b begins with, and its size with the header. It
-// returns noChunk if the chunk is not intact.
+// manifestChunk checks the chunk of Pebble's manifest that b begins with: checksum (4) | length (2) | part (1) |
+// payload. It returns which part of a record that is, and its size with the header, or noChunk if it is not intact.
 func manifestChunk(b []byte) (part byte, size int) {
 	part, size = b[6], manifestHeader+int(binary.LittleEndian.Uint16(b[4:]))
 	if part == noChunk || part > lastOfRecord || size > len(b) {

@@ -10,12 +10,9 @@ import (
 
 // A merge is a compaction of Pebble. A span is a key range whose tables have a bounded size.
 
-// Merge flushes the store and merges its deletions into the last level. That frees the space of
-// deleted records, and readers no longer step over the deletions. It merges one span of keys at a
-// time, so it needs little free space. Records that an open snapshot sees stay.
-//
-// The errors are ErrNoRoom, after all spans that fit were merged, the error of ctx, and failures of
-// the store. With Options.ManualCompactions it does nothing.
+// Merge has Pebble compact the store, one key range at a time so that little free space is needed. That frees the space
+// of deleted records which no open snapshot sees. With Options.ManualCompactions it does nothing. The errors are
+// ErrNoRoom, after all ranges that fit are done, that of ctx, and failures of the store.
 func (db *DB) Merge(ctx context.Context) error {
 	if db.manual {
 		return nil
@@ -23,15 +20,17 @@ func (db *DB) Merge(ctx context.Context) error {
 	if err := db.merge(ctx); err != nil {
 		return err
 	}
-	// This comes second, because the merge has waited for the compactions that Pebble had begun.
+	// Deletions that are in the last level already need a second pass. They are looked for only now, because the first
+	// pass has waited for the compactions that Pebble had begun.
 	if marked, err := db.markLastLevel(); !marked || err != nil {
 		return err
 	}
 	return db.merge(ctx)
 }
 
-// markLastLevel makes the next merge rewrite the last level, if a quarter of it is in tables with deletions. Pebble has
-// moved those there while a snapshot saw the deleted records, and may never merge them again.
+// markLastLevel makes the next compaction rewrite Pebble's last level, if a quarter of it is in tables with deletions,
+// and reports whether it has. Pebble moved those there while a snapshot saw the deleted records, and may never compact
+// them again.
 func (db *DB) markLastLevel() (marked bool, err error) {
 	levels, err := db.SSTables(pebble.WithProperties())
 	if err != nil {
@@ -53,8 +52,8 @@ func (db *DB) markLastLevel() (marked bool, err error) {
 	return true, db.deleteRangeKeys() // deletes nothing, but overlaps every table, so the merge rewrites them all
 }
 
-// merge flushes the store and has Pebble compact all of it, one span of keys at a time. It returns ErrNoRoom
-// if no remaining span fits on the disk.
+// merge flushes the store and has Pebble compact its deletions into the last level, one key range (span) at a time, so
+// that little free space is needed. It returns ErrNoRoom if no remaining span fits on the disk.
 func (db *DB) merge(ctx context.Context) error {
 	db.monitor.spans.merging.Add(1)
 	defer db.monitor.spans.merging.Add(-1)
@@ -86,7 +85,7 @@ func (db *DB) merge(ctx context.Context) error {
 	return nil
 }
 
-// mergeSpan merges the tables of a span, if any above the last level has deletions.
+// mergeSpan has Pebble compact a key range, if one of its tables above the last level has deletions.
 func (db *DB) mergeSpan(ctx context.Context, span pebble.KeyRange) error {
 	if err := errors.Join(ctx.Err(), db.monitor.err()); err != nil {
 		return err

@@ -59,9 +59,9 @@ type Options struct {
 	OnStallEnd   func()                           // writes no longer wait
 }
 
-// merges returns how many compactions may run at a time, usually and at most. While they are held
-// back, the usual number is 0. Pebble does not promise to support that. Up to v2.1.7 it then runs
-// the compactions that are requested, and more when it has much to do.
+// merges returns how many of Pebble's compactions may run at a time, usually and at most. If held is true, the usual
+// number is 0. Pebble does not promise to support that; up to v2.1.7 it then runs those that are requested, and more
+// when it has much to do.
 func (o *Options) merges(held bool) (usual, most int) {
 	usual, most = 1, 2
 	if o.SerialCompactions != nil && o.SerialCompactions() {

@@ -59,8 +59,9 @@ func (db *DB) deleteRangeKeys() (err error) {
 	return WrapRead("mark all tables for a merge", db.RangeKeyDelete(firstKey, lastKey, pebble.NoSync))
 }
 
-// tableNames returns the file names of the current tables, and whether the deletion of range keys
-// has reached the last level everywhere.
+// tableNames returns the file names of the current tables. merged reports that no table above the last level has a
+// deletion of range keys. Purge writes one over all keys to have every table rewritten, so merged means that this is
+// done.
 func (db *DB) tableNames() (names map[string]bool, merged bool, err error) {
 	levels, err := db.SSTables(pebble.WithProperties())
 	names, merged = make(map[string]bool), true
@@ -73,9 +74,10 @@ func (db *DB) tableNames() (names map[string]bool, merged bool, err error) {
 	return names, merged, WrapRead("list the tables", err)
 }
 
-// awaitRemovals returns when the tables that are obsolete now have been removed durably.
+// awaitRemovals calls wait until Pebble has removed the table files that are obsolete now, and then syncs the
+// directory. Files that become obsolete later are not waited for.
 func (db *DB) awaitRemovals(wait func() error) error {
-	var left map[string]bool
+	var awaited map[string]bool
 	for {
 		files, err := db.fs.List(db.dir)
 		if err != nil {
@@ -87,14 +89,14 @@ func (db *DB) awaitRemovals(wait func() error) error {
 			return err
 		}
 		files = slices.DeleteFunc(files, func(name string) bool {
-			return !strings.HasSuffix(name, ".sst") || current[name] || left != nil && !left[name]
+			return !strings.HasSuffix(name, ".sst") || current[name] || awaited != nil && !awaited[name]
 		})
 		if len(files) == 0 {
 			return directory.SyncDir(db.fs, db.dir)
 		}
-		left = make(map[string]bool)
+		awaited = make(map[string]bool)
 		for _, name := range files {
-			left[name] = true
+			awaited[name] = true
 		}
 		if err := wait(); err != nil {
 			return err

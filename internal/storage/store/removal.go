@@ -64,8 +64,9 @@ func (r *Removal) Set(key, value []byte) error {
 	return r.write(key, func(w *TableWriter) error { return w.Add(key, value) })
 }
 
-// write calls do with the open table of key's family. It begins a new table if that one is full or key is past its
-// span.
+// write calls do with the table that is being written for keys with the same first byte as key. It begins a new table
+// if that one is full, or key is past its key range: a table that covers much of the store would need much free space
+// to compact.
 func (r *Removal) write(key []byte, do func(w *TableWriter) error) (err error) {
 	t := &r.open[key[0]]
 	if t.w != nil && (t.ranges >= removalRanges || t.w.Size() >= removalBytes || t.end != nil && Compare(key, t.end) >= 0) {
@@ -102,8 +103,9 @@ func (r *Removal) finish() (err error) {
 	return err
 }
 
-// Commit makes all deletions take effect, after everything committed before the call. Writers and
-// readers do not wait. After an error nothing has changed.
+// Commit ingests the tables, so that all their deletions take effect at once. It first writes a key to the memtable
+// that they delete; this overlap keeps them from becoming durable before earlier commits. Writers and readers do not
+// wait. After an error nothing has changed.
 func (r *Removal) Commit(ctx context.Context) (err error) {
 	defer Recover(&err)
 	if err := r.db.SpaceToFlush(); err != nil { // the tables cause a flush

@@ -29,7 +29,8 @@ type spanEnds struct {
 	keys    [][]byte
 }
 
-// ends returns the keys at which spans end. The result is reused until the next flush has ended.
+// ends returns the keys that divide the store into ranges of about s.bytes of tables each, so that one range can be
+// compacted with little free space. flushes is the number of flushes so far; the result is cached until it changes.
 func (s *spans) ends(flushes uint64) [][]byte {
 	if last := s.last.Load(); last != nil && last.flushes == flushes {
 		return last.keys

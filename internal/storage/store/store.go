@@ -189,7 +189,8 @@ func checkPresent(fs vfs.FS, dir string) error {
 	return nil
 }
 
-// verify reads the two records that every finished store has.
+// verify checks that the store was completely created: it must have an identity record, which is loaded into
+// db.Identity, an applied record, and this build's table format.
 func (db *DB) verify() error {
 	value, found, err := Get(db.DB, identityKey, "read the identity record")
 	if !found {
@@ -242,8 +243,8 @@ type Debt struct {
 	LowDiskSpace bool   // merges may need the disk space of those tables
 }
 
-// Debt returns Pebble's backlog. Before the first flush, Pebble does not know the number
-// of sublevels, and Debt returns one at which writes would wait.
+// Debt returns Pebble's backlog. Before the first flush Pebble does not know the number of sublevels in level 0, so
+// Debt assumes the worst: the number at which writes wait.
 func (db *DB) Debt() Debt {
 	m := db.Metrics()
 	d := Debt{m.MemTable.Count, m.Levels[0].Sublevels, m.Table.ObsoleteSize, db.monitor.disk.scarce()}
