@@ -24,7 +24,8 @@ func (h *header) overhead() int {
 	return entryHead
 }
 
-// stored returns the data of an entry as tail stores it. head is authenticated. The result is valid until the next call.
+// stored returns the data of e as it is written to the current segment: encrypted, if the log is. head, the entry's
+// term, index and type, is authenticated with it. The result is valid until the next call.
 func (l *Log) stored(head []byte, e *pb.Entry) []byte {
 	if !l.tail.encrypted {
 		return e.GetData()

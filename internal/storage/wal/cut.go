@@ -58,8 +58,9 @@ func PlanCut(fs vfs.FS, dir string) (Loss, error) {
 	return v.loss()
 }
 
-// loss returns what a cut at the damage would lose. read must have run: it leaves the index of the damaged segment in
-// v.stop, and the intact entries and hard state after the damage in v.entries and v.state.
+// loss returns what cutting the log at its first damage would lose, or ErrNothingToCut. v.read must have run: it leaves
+// the index of the damaged segment in v.stop, and the intact entries and hard state after the damage in v.entries and
+// v.state.
 func (v *inspector) loss() (Loss, error) {
 	switch {
 	case v.report.Damage == nil:
@@ -99,7 +100,7 @@ func Cut(fs vfs.FS, dir string, planned Loss) error {
 	l := v.log
 	last := l.mu.segments[v.stop] // the last segment that is kept
 	end := v.report.EndOffset
-	if end == 0 {
+	if end == 0 { // nothing of the damaged segment is intact
 		last = l.mu.segments[v.stop-1]
 		end = l.mu.segments[v.stop].previous
 	}

@@ -73,7 +73,8 @@ func (h *header) encode() []byte {
 	return b
 }
 
-// decodeHeader decodes a header block. The error is ErrNewerFormat, or describes the problem in a few words.
+// decodeHeader decodes the first block of a segment: magic (8), version (4), flags (4), eleven numbers of 8 bytes, and
+// a checksum in the last four bytes. The error is ErrNewerFormat, or describes the problem in a few words.
 func decodeHeader(b []byte) (header, error) {
 	le := binary.LittleEndian
 	if len(b) != headerSize {

@@ -131,8 +131,9 @@ func (v *inspector) read() error {
 	return nil
 }
 
-// open opens the segments of the log. If one is missing or its header is damaged, those after it go
-// to beyond, and those before it may still be intact.
+// open opens the segments with these sequence numbers, from the newest back to the one that begins the log. If one is
+// missing, foreign or has a damaged header, those after it move to v.beyond. So the log is left with the segments
+// before the first damage.
 func (v *inspector) open(sequences []uint64) error {
 	l := v.log
 	for i, seq := range slices.Backward(sequences) {
@@ -174,7 +175,8 @@ func (v *inspector) print(s *segment) {
 	fmt.Fprintf(v.out, "%s: %v, starts after entry %d of term %d, %d bytes\n", s.path, s.id, s.start.Index, s.start.Term, s.size)
 }
 
-// salvage prints and records the intact records of s at or after the offset from.
+// salvage prints the records that are still intact in s from the offset from on, past the end or the damage. It notes
+// their entry indexes and the newest hard state, to tell what a cut would lose.
 func (v *inspector) salvage(s *segment, from int64) error {
 	if s.state.set && from == headerSize {
 		v.keepState(s.state)
@@ -203,7 +205,8 @@ func (v *inspector) keepState(s hardState) {
 	}
 }
 
-// describe returns a line that describes the record.
+// describe returns a line that describes the record. An entry's head is term (8), index (8) and type (1). A mark has no
+// payload; it only says how far the log was synced.
 func (r scannedRecord) describe() string {
 	at := fmt.Sprintf("  %10d  synced %-10d", r.offset, r.synced)
 	switch r.kind {

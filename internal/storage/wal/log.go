@@ -194,7 +194,8 @@ func groupSize(entries []*pb.Entry, before ident.Position, overhead int) (size i
 	return size, last, nil
 }
 
-// write writes the records of a group at the end of tail, which must have room for them.
+// write writes a record for each entry, and one for st if it is set, at the end of the current segment, which must have
+// room. It does not sync. It returns the offsets of the entries' records.
 func (l *Log) write(entries []*pb.Entry, st hardState) (offsets []int64, err error) {
 	l.chunk, l.chunkEnd = l.chunk[:0], l.end
 	if len(entries) > 0 {
@@ -219,7 +220,8 @@ func (l *Log) write(entries []*pb.Entry, st hardState) (offsets []int64, err err
 	return offsets, l.flushChunk()
 }
 
-// record encodes a record for the offset l.end into chunk, and advances l.end. Its payload is head followed by data.
+// record buffers a record for the offset l.end, and advances l.end. Its payload is head followed by data. Each record
+// also says how far the segment is synced, by which recovery tells damage from a torn write.
 func (l *Log) record(kind byte, head, data []byte) error {
 	pad := noPadding[:padding(len(head)+len(data))]
 	sum := crc32.Update(crc32.Update(crc32.Checksum(head, codec.Castagnoli), codec.Castagnoli, data), codec.Castagnoli, pad)
@@ -276,11 +278,10 @@ func (l *Log) Sync() error {
 	return nil
 }
 
-// Mark appends a mark, which says how far the log is synced. With it, damage of the last records of an idle log can be
-// distinguished from a torn write. Disks lose whole blocks, so Mark repeats the mark until one is in another block than
-// the last record. If the segment has no room for that and there is a spare, the next segment begins, and its header
-// shows where the synced data ends. Mark does not sync, and does nothing if the log has a mark already. It does not
-// cover records after the last Sync, such as a commit index. Call it when nothing else is waiting to be appended.
+// Mark appends an empty record that says how far the log is synced, so that recovery can tell damage of the last
+// records from a torn write. Disks lose whole blocks, so it repeats the mark until one is in another block than the
+// data. Without room for that, it begins the next segment if a file is ready, because a header says the same. It does
+// not sync, and does nothing if a record says it already. Call it when nothing waits to be appended.
 func (l *Log) Mark() error {
 	if err := l.usable(); err != nil {
 		return err
@@ -290,9 +291,9 @@ func (l *Log) Mark() error {
 	}
 	l.chunk, l.chunkEnd = l.chunk[:0], l.end
 	var err error
-	apart := false
-	for err == nil && !apart && l.end+recordSize(0) <= l.tail.size {
-		apart = l.end/diskBlock > (l.dataEnd-1)/diskBlock
+	inOtherBlock := false
+	for err == nil && !inOtherBlock && l.end+recordSize(0) <= l.tail.size {
+		inOtherBlock = l.end/diskBlock > (l.dataEnd-1)/diskBlock
 		err = l.record(kindMark, nil, nil)
 	}
 	if err == nil {
@@ -305,14 +306,14 @@ func (l *Log) Mark() error {
 	l.mu.end = l.tail.base + l.end
 	h := header{start: l.last(), state: l.mu.state}
 	l.mu.Unlock()
-	if !apart && len(l.spares) > 0 {
+	if !inOtherBlock && len(l.spares) > 0 {
 		return l.roll(h, 0)
 	}
 	return nil
 }
 
-// Close syncs and marks the log, and closes the files. If the log is unusable, it only closes them
-// and returns the first error.
+// Close syncs the log, appends and syncs a record that says so (Mark), and closes the files. If the log is unusable, it
+// only closes them and returns the first error.
 func (l *Log) Close() error {
 	if l.closed {
 		return nil

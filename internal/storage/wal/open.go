@@ -13,7 +13,7 @@ import (
 )
 
 // The tail is the last segment. A segment's start is the entry before the first that it may contain. A spare is a file
-// kept for a future segment. Every record stores how far its segment was synced; a mark stores only that. "behind"
+// kept for a future segment. Every record stores how far its segment was synced; a mark stores only that. "trailing"
 // describes the bytes after the last valid record: a torn write, unless a record among them says that they were synced.
 
 // Create creates an empty log in dir, which begins after the entry start. It creates dir if necessary. Everything is
@@ -78,7 +78,7 @@ func Open(fs vfs.FS, dir string, id ident.Identity, w Witness, o Options) (_ *Lo
 	if err != nil {
 		return nil, err
 	}
-	behind, err := l.recover(w)
+	trailing, err := l.recover(w)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +94,7 @@ func Open(fs vfs.FS, dir string, id ident.Identity, w Witness, o Options) (_ *Lo
 	if err := l.cleanup(have, older); err != nil {
 		return nil, fmt.Errorf("clean up the log directory %s: %w", dir, err)
 	}
-	if err := l.syncRecovered(behind); err != nil {
+	if err := l.syncRecovered(trailing); err != nil {
 		return nil, fmt.Errorf("make the recovered log in %s durable: %w", dir, err)
 	}
 	if w.Adopted && !l.contains(w.Applied) {
@@ -165,34 +165,36 @@ func staleSegments(segments []*segment) int {
 	return first
 }
 
-// recover reads all records and finds the end of the log. It changes nothing.
-func (l *Log) recover(w Witness) (behind trailingData, err error) {
+// recover reads all records, finds the end of the log, and checks that it continues the store that w describes. It
+// changes no file. trailing describes the bytes after the last valid record.
+func (l *Log) recover(w Witness) (trailing trailingData, err error) {
 	l.mu.start = l.mu.segments[0].start
 	for i, s := range l.mu.segments {
 		l.tail = s
-		if l.end, behind, err = l.readSegment(i, func(scannedRecord) {}); err != nil {
+		if l.end, trailing, err = l.readSegment(i, func(scannedRecord) {}); err != nil {
 			return trailingData{}, err
 		}
 	}
 	l.mu.end = l.tail.base + l.end
-	return behind, l.checkApplied(w)
+	return trailing, l.checkApplied(w)
 }
 
-// readSegment reads the i-th segment into memory, after the segments before it, and calls visit for each record. It
-// returns the end of the valid records. The error is a *Corruption if they must not end there.
-func (l *Log) readSegment(i int, visit func(scannedRecord)) (end int64, behind trailingData, err error) {
+// readSegment indexes the i-th segment, after those before it, and calls visit for each record. It returns the end of
+// the valid records and, for the last segment, what follows them. The error is a *Corruption if the next header or a
+// later record shows that more was synced.
+func (l *Log) readSegment(i int, visit func(scannedRecord)) (end int64, trailing trailingData, err error) {
 	s, limit, last := l.mu.segments[i], l.mu.segments[i].size, i == len(l.mu.segments)-1
 	if !last {
 		next := l.mu.segments[i+1]
 		if limit = next.previous; limit < headerSize || limit > s.size {
-			return 0, behind, &Corruption{next.path, 0, "the header names an impossible end of the segment before"}
+			return 0, trailing, &Corruption{next.path, 0, "the header names an impossible end of the segment before"}
 		}
 	}
 	if i > 0 {
 		s.base = l.mu.segments[i-1].base + s.previous
 	}
 	if err := l.checkHeader(s); err != nil {
-		return 0, behind, err
+		return 0, trailing, err
 	}
 	l.recordedSync, l.dataEnd = headerSize, headerSize
 	sc := newScan(s, limit)
@@ -204,21 +206,21 @@ func (l *Log) readSegment(i int, visit func(scannedRecord)) (end int64, behind t
 		return err
 	})
 	if err != nil {
-		return end, behind, wrapSegmentError(s, err)
+		return end, trailing, wrapSegmentError(s, err)
 	}
 	if !last {
 		if end != limit {
 			err = &Corruption{s.path, end, reason + fmt.Sprintf(", and the next segment says that the records go on to %d", limit)}
 		}
-		return end, behind, err
+		return end, trailing, err
 	}
-	if behind, err = sc.searchTrailing(end, nil); err != nil {
-		return end, behind, wrapSegmentError(s, err)
+	if trailing, err = sc.searchTrailing(end, nil); err != nil {
+		return end, trailing, wrapSegmentError(s, err)
 	}
-	if behind.gaveUp || behind.synced > end {
+	if trailing.gaveUp || trailing.synced > end {
 		err = &Corruption{s.path, end, reason + ", and a later record says that this was synced"}
 	}
-	return end, behind, err
+	return end, trailing, err
 }
 
 // wrapSegmentError adds the name of the segment to a read error. A Corruption already has it.
@@ -246,7 +248,8 @@ func (l *Log) checkHeader(s *segment) error {
 	return nil
 }
 
-// replay adds a valid record to the log in memory.
+// replay adds a record that recovery has read to the log in memory. An entry replaces those from its index on, as in
+// Raft, and a hard state replaces the last one. The error is a *Corruption if the record cannot follow what is there.
 func (l *Log) replay(s *segment, r scannedRecord) error {
 	l.recordedSync = max(l.recordedSync, r.synced)
 	if r.kind != kindMark {
@@ -306,7 +309,8 @@ func (l *Log) Continues(applied ident.Position) error {
 	return l.continues(applied)
 }
 
-// continues is Continues without the lock.
+// continues returns a *Corruption unless the log contains a, the store's last applied entry, with its term, or begins
+// right after it. It takes no lock.
 func (l *Log) continues(a ident.Position) error {
 	switch last := l.last(); {
 	case a.Index > last.Index:
@@ -327,10 +331,10 @@ func (l *Log) contains(p ident.Position) bool {
 	return p.Index >= l.mu.start.Index && p.Index <= l.last().Index && l.position(p.Index) == p
 }
 
-// syncRecovered makes the recovered records durable. If the data after them might become valid again after new records,
-// it begins a new segment, whose header says where this one ends. Overwriting that data with zeros would be less safe:
-// after a failed sync the zeros may be only in the page cache, and the next start would not know.
-func (l *Log) syncRecovered(behind trailingData) error {
+// syncRecovered makes the recovered records durable. Those not known to be synced are written again, because after a
+// failed sync they may be only in the page cache. If a torn write follows them, it begins a new segment, whose header
+// says where this one ends: the torn data could otherwise become valid again after new records.
+func (l *Log) syncRecovered(trailing trailingData) error {
 	l.synced = l.recordedSync
 	if l.recordedSync < l.end {
 		if err := l.rewrite(l.recordedSync, l.end); err != nil {
@@ -344,15 +348,19 @@ func (l *Log) syncRecovered(behind trailingData) error {
 		}
 	}
 	l.synced = l.end
-	if !behind.currentUse && (behind.zero || l.tail.recycled) {
+	// Zeros, or the old contents of a reused file, are no torn write.
+	if !trailing.currentUse && (trailing.zero || l.tail.recycled) {
 		return nil
 	}
+	// Overwriting the torn data with zeros would be less safe: after a failed sync the zeros may be only in the page
+	// cache, and the next start would not know.
 	l.opts.Logf("the log segment %s ends at offset %d with entry %d; the rest is a partial write that was never "+
 		"acknowledged, or a damaged sync mark, and is dropped; the log continues in a new segment", l.tail.path, l.end, l.last().Index)
 	return l.roll(header{start: l.last(), state: l.mu.state}, 0)
 }
 
-// rewrite writes the data between two offsets of the tail again.
+// rewrite reads the data between two offsets of the last segment and writes it again. After a failed sync the page
+// cache may hold it as clean, and another sync alone would not bring it to the disk.
 func (l *Log) rewrite(from, to int64) error {
 	b := make([]byte, min(to-from, windowBytes))
 	for from < to {
@@ -368,7 +376,8 @@ func (l *Log) rewrite(from, to int64) error {
 	return nil
 }
 
-// cleanup removes files that a crash has left, and collects the spares.
+// cleanup removes what a crash has left: the segments in older, which are before the start of the log, and unfinished
+// files. Of the spare files, which are preallocated for future segments, it keeps up to idleSpares.
 func (l *Log) cleanup(have files, older []uint64) error {
 	var remove []string
 	if len(older) > 0 { // a killed process may not have synced its last removal

@@ -27,9 +27,9 @@ func (l *Log) BeginPurge() error {
 	return l.syncDir()
 }
 
-// ContinuePurge begins a new segment if the log still writes to one from before BeginPurge and there is a spare. Then
-// it truncates like Truncate. It reports whether all segments from before BeginPurge are removed. The caller repeats it
-// until then, and meanwhile provides a spare and flushes the store.
+// ContinuePurge takes a step towards removing all segments from before BeginPurge, and reports whether they are gone.
+// It moves on to a new segment if a preallocated file (spare) is ready, and truncates the log up to through. The caller
+// repeats it, and meanwhile provides a spare and flushes the store.
 func (l *Log) ContinuePurge(through ident.Index) (done bool, err error) {
 	if err := l.usable(); err != nil {
 		return false, err

@@ -131,7 +131,8 @@ func (l *Log) Entries(lo, hi ident.Index, maxBytes uint64) ([]*pb.Entry, error) 
 	return out, nil
 }
 
-// readBack reads the entries of the slots, the first of which has the index lo. Their segments are pinned.
+// readBack reads entries from the segment files into out. slots are their places, and lo is the index of the first. The
+// caller keeps those segments from being closed or reused.
 func readBack(slots []slot, lo uint64, out []*pb.Entry) error {
 	for i := 0; i < len(slots); {
 		// One window serves all consecutive entries in a segment.
@@ -151,7 +152,8 @@ func readBack(slots []slot, lo uint64, out []*pb.Entry) error {
 	return nil
 }
 
-// entry reads the entry of a slot, and checks its term and index.
+// entry reads and decrypts the entry at the place s, and checks that it has the expected term and index; its payload
+// begins with those two. Damage is a *Corruption.
 func (sc *scan) entry(s slot, index uint64) (*pb.Entry, error) {
 	r, reason, err := sc.at(s.offset)
 	if err != nil {

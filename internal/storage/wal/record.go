@@ -74,8 +74,9 @@ func (f frame) encode(b []byte, seed uint32, offset int64) {
 	le.PutUint32(b, headChecksum(seed, offset, b))
 }
 
-// decodeFrame decodes the head of a record at offset. The records of the segment end before limit.
-// If the head is not valid, reason says why.
+// decodeFrame decodes the head of a record at offset: its own checksum (4), that of the body (4), length (4), kind (4),
+// and the offset up to which the segment was synced (8). The segment's records end before limit. If the head is not
+// valid, reason says why.
 func decodeFrame(b []byte, seed uint32, offset, limit int64) (f frame, reason string) {
 	le := binary.LittleEndian
 	length, kindWord, synced := le.Uint32(b[8:]), le.Uint32(b[12:]), le.Uint64(b[16:])
@@ -101,7 +102,8 @@ func putEntryHead(b *[entryHead]byte, e *pb.Entry) {
 	b[16] = byte(e.GetType())
 }
 
-// newEntry returns an entry with its numbers in one allocation. It does not copy data.
+// newEntry returns the entry with this head, which is term (8), index (8) and type (1), and this data, which it does
+// not copy. pb.Entry points to its numbers, so they share one allocation with it.
 func newEntry(head, data []byte) *pb.Entry {
 	e := &struct {
 		pb.Entry

@@ -47,7 +47,8 @@ func (l *Log) MakeSpare() (path string, err error) {
 	return path, nil
 }
 
-// AddSpare adds a file that MakeSpare has created. If there is a spare already, the file is removed.
+// AddSpare takes the file at made, from MakeSpare, as the preallocated file for the next segment (a spare). If there is
+// a spare already, the file is removed.
 func (l *Log) AddSpare(made string) error {
 	if err := l.usable(); err != nil {
 		return err
@@ -63,7 +64,8 @@ func (l *Log) AddSpare(made string) error {
 	return nil
 }
 
-// DropSpare removes a spare file that only a busy log needs, and reports whether there was one.
+// DropSpare removes one of the files kept for future segments, if there are more than an idle log needs, and reports
+// whether it has.
 func (l *Log) DropSpare() (dropped bool, err error) {
 	if err := l.usable(); err != nil || len(l.spares) <= idleSpares {
 		return false, err
@@ -87,10 +89,10 @@ func (l *Log) sparePath(number uint64) string {
 	}
 }
 
-// takeFile returns a file with room for group bytes of records and one empty record (see Mark). That is a spare, or a
-// file of its own if the group is larger than a segment.
-func (l *Log) takeFile(group int64) (file spare, size int64, err error) {
-	need := headerSize + group + recordSize(0)
+// takeFile returns a file for the next segment, and its size. It has room for recordBytes of records and one empty
+// record (see Mark). That is a preallocated spare, or a new file if the records exceed the size of a segment.
+func (l *Log) takeFile(recordBytes int64) (file spare, size int64, err error) {
+	need := headerSize + recordBytes + recordSize(0)
 	if need <= l.opts.SegmentBytes {
 		if err := l.PrepareSpare(); err != nil {
 			return spare{}, 0, err
@@ -104,10 +106,11 @@ func (l *Log) takeFile(group int64) (file spare, size int64, err error) {
 	return spare{path: path}, need, nil
 }
 
-// roll begins the next segment, with room for group bytes. The caller sets start, state and begins (older segments are
-// ignored) in h. If the file cannot be created, the log is unchanged. After any other error it is unusable.
-func (l *Log) roll(h header, group int64) error {
-	taken, size, err := l.takeFile(group)
+// roll syncs the log and begins the next segment, with room for recordBytes. In h the caller sets the entry before the
+// segment's first, the hard state, and whether older segments are to be ignored. If the file cannot be created, the log
+// is unchanged. After any other error it is unusable.
+func (l *Log) roll(h header, recordBytes int64) error {
+	taken, size, err := l.takeFile(recordBytes)
 	if err != nil {
 		return err
 	}
@@ -158,6 +161,8 @@ func (l *Log) install(path string, h header) (*segment, error) {
 	return s, nil
 }
 
+// writeHeaderAndRename turns the preallocated file f at path into the segment s. The header is synced before the
+// rename, so a file with a segment's name always has a valid one.
 func (l *Log) writeHeaderAndRename(f vfs.File, path string, s *segment) error {
 	// OpenReadWrite has created an empty file if the spare was missing.
 	if info, err := f.Stat(); err != nil {
@@ -191,7 +196,8 @@ func (l *Log) Truncate(through ident.Index) error {
 	return l.truncate(through)
 }
 
-// truncate is Truncate for an index at or after the start of the log.
+// truncate drops the entries up to through, which must be between the start of the log and its last index. The segments
+// that are no longer needed are kept for reuse or removed.
 func (l *Log) truncate(through ident.Index) error {
 	l.mu.Lock()
 	if last := l.last().Index; through > last {
@@ -219,10 +225,9 @@ func (l *Log) truncate(through ident.Index) error {
 	return nil
 }
 
-// firstAfter returns the index of the segment with which the log can begin after Truncate(through). Usually a segment
-// has no entry at or below its start, and all higher entries are in it or in later segments. There is an exception if a
-// crash has lost entries that were to replace others, and more was written afterwards. Then the entries that they were
-// to replace are in an earlier segment. The caller holds the lock.
+// firstAfter returns the index of the newest segment with which the log can begin once the entries up to through are
+// dropped. It must start at or before through, and not above a later segment. And the entry after its start must not be
+// in an earlier segment, as it is if a crash lost the entries that were to replace it. The caller holds the lock.
 func (l *Log) firstAfter(through ident.Index) int {
 	lowest := l.mu.segments[len(l.mu.segments)-1].start.Index // lowest start of the later segments
 	for i, s := range slices.Backward(l.mu.segments[1:]) {
@@ -239,9 +244,9 @@ func (l *Log) firstAfter(through ident.Index) int {
 	return 0
 }
 
-// discard turns an old segment into a spare, or removes it. It syncs the directory each time. The
-// old name must be gone before the file is written again, and older segments before newer ones, so
-// that a missing segment always means damage (W4).
+// discard keeps the file of an old segment for reuse, or removes it if it is being read, is to be purged, has another
+// size, or enough are kept. It syncs the directory each time: older segments must be gone before newer ones, so that a
+// missing segment always means damage (W4).
 func (l *Log) discard(s *segment) error {
 	l.mu.Lock()
 	free := s.pins == 0

@@ -88,7 +88,9 @@ type trailingData struct {
 // searchFactor limits the work of a search: at most this many times the searched length is checksummed.
 const searchFactor = 16
 
-// searchTrailing searches for valid records at or after offset. It calls visit for each of them, unless visit is nil.
+// searchTrailing tries every aligned offset from offset on, past the end of the log, for valid records, and calls
+// visit, if not nil, for each. The result tells a torn write from damage: it is damage if a record there says that the
+// segment was synced beyond offset.
 func (s *scan) searchTrailing(offset int64, visit func(scannedRecord) error) (trailingData, error) {
 	out := trailingData{zero: true}
 	budget := searchFactor * (s.limit - offset)

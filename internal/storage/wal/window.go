@@ -24,7 +24,8 @@ type window struct {
 	at    int64
 }
 
-// bytes returns the n bytes at off, which must be below limit. They are valid until the next call.
+// bytes returns the n bytes at off, which must be below w.limit. If they are not buffered, it refills the buffer from
+// off on. They are valid until the next call.
 func (w *window) bytes(off int64, n int) ([]byte, error) {
 	if off >= w.at && off+int64(n) <= w.at+int64(len(w.buf)) {
 		return w.buf[off-w.at:][:n], nil
