@@ -49,45 +49,47 @@ func (c *Console) cached(serve endpoint) endpoint {
 	}
 }
 
-// serve serves a request with the answer to an equal one of the same session, or with that of ask.
-func (a *responseCache) serve(w http.ResponseWriter, r *http.Request, n *session, users any, ask endpoint) error {
+// serve answers a request with the cached response to an equal one of the same session, or else calls handler and
+// caches its response. Equal requests that arrive meanwhile wait for that one. users is part of the key, so that a
+// change of rights is not answered from the cache.
+func (a *responseCache) serve(w http.ResponseWriter, r *http.Request, sess *session, users any, handler endpoint) error {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxCachedRequestBytes+1))
 	if err != nil || len(body) > maxCachedRequestBytes {
 		return &httpError{http.StatusBadRequest, "The request is too long."}
 	}
-	q := cacheKey{n, users, r.URL.Path, string(body)}
+	key := cacheKey{sess, users, r.URL.Path, string(body)}
 	a.Lock()
-	maps.DeleteFunc(a.entries, func(_ cacheKey, k *cachedResponse) bool { return time.Since(k.at) > cacheTTL })
-	k := a.entries[q]
-	first := k == nil
+	maps.DeleteFunc(a.entries, func(_ cacheKey, cached *cachedResponse) bool { return time.Since(cached.at) > cacheTTL })
+	cached := a.entries[key]
+	first := cached == nil
 	if first {
-		k = &cachedResponse{at: time.Now(), done: make(chan struct{}), status: http.StatusOK, header: http.Header{}}
+		cached = &cachedResponse{at: time.Now(), done: make(chan struct{}), status: http.StatusOK, header: http.Header{}}
 		if a.entries == nil {
 			a.entries = map[cacheKey]*cachedResponse{}
 		}
 		if len(a.entries) < maxCacheEntries {
-			a.entries[q] = k
+			a.entries[key] = cached
 		}
 	}
 	a.Unlock()
 	if first {
 		func() {
-			defer close(k.done)
+			defer close(cached.done)
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), fillTimeout) // others may wait for it
 			defer cancel()
 			asked := r.Clone(ctx)
 			asked.Body = io.NopCloser(bytes.NewReader(body))
-			ask.respond(k, asked, n)
+			handler.respond(cached, asked, sess)
 		}()
 	}
 	select {
-	case <-k.done:
+	case <-cached.done:
 	case <-r.Context().Done():
 		return nil
 	}
-	maps.Copy(w.Header(), k.header)
-	w.WriteHeader(k.status)
-	_, _ = w.Write(k.body.Bytes())
+	maps.Copy(w.Header(), cached.header)
+	w.WriteHeader(cached.status)
+	_, _ = w.Write(cached.body.Bytes())
 	return nil
 }
 

@@ -88,27 +88,27 @@ func (c *Console) showChanges(w http.ResponseWriter, r *http.Request, n *session
 // errBehind means that a browser reads too slowly.
 var errBehind = errors.New("the page is too far behind its feed")
 
-// sendChanges sends the messages of the watch that a session's pages share for prefix, while the session lasts and its
-// user may read the keys. It returns nil after the last one. A shared watch outlives permissions, like every watch, so
-// each page has a permit of its own, whose context ends when its user loses the right to read.
-func (c *Console) sendChanges(ctx context.Context, conn *websocket.Conn, n *session, prefix []byte, after int64) error {
+// sendChanges streams the changes of keys with prefix after a revision to one browser page, from a watch that the
+// session's pages share. It returns nil after the last message. A watch goes on when permissions change, so the page
+// also holds a permit, whose context ends when its user loses the right to read.
+func (c *Console) sendChanges(ctx context.Context, conn *websocket.Conn, sess *session, prefix []byte, after int64) error {
 	key, end := prefixRange(prefix)
 	permit, err := c.config.Server.PermitReading(ctx, key, end)
 	if err != nil {
 		return err
 	}
 	defer permit.Close()
-	f, seen, leave := n.joinWatch(ctx, c.config.Conn, prefix, after)
+	watch, seen, leave := sess.joinWatch(ctx, c.config.Conn, prefix, after)
 	defer leave()
 	ctx = permit.Context()
-	if hello := f.initialMessage(seen); hello != nil {
+	if hello := watch.initialMessage(seen); hello != nil {
 		if err := send(ctx, conn, hello); err != nil {
 			return err
 		}
 	}
 	for {
-		news, more, ok := f.since(seen)
-		if err := cmp.Or(permit.Check(), n.ctx.Err(), ctx.Err()); err != nil {
+		news, more, ok := watch.since(seen)
+		if err := cmp.Or(permit.Check(), sess.ctx.Err(), ctx.Err()); err != nil {
 			return err
 		}
 		if !ok {

@@ -39,8 +39,9 @@ func (c *Console) showDeleted(_ http.ResponseWriter, r *http.Request, n *session
 	return body, err
 }
 
-// findDeleted reads the history until it has asked.Limit deletions, or for searchTime. If there is more, the last version of
-// the result is the one after which the search goes on. It may be no deletion.
+// findDeleted searches the history, newest first, for deletions of keys that are still gone. It stops at asked.Limit of
+// them, or after searchTime. If More is set, the last version of the result is the position after which the search goes
+// on, and need not be a deletion.
 func (c *Console) findDeleted(ctx context.Context, asked *holdfastpb.VersionsRequest) (*holdfastpb.VersionsResponse, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -58,7 +58,8 @@ func (s *sessions) create(login *server.Login, now time.Time) (string, *session)
 	return s.add(&session{login: login}, now)
 }
 
-// add begins a session of which only the user is set, and returns its handle.
+// add registers a new session and returns its handle, the value of the browser's cookie. It first removes expired
+// sessions, and the least recently used one if there are too many.
 func (s *sessions) add(n *session, now time.Time) (string, *session) {
 	n.created, n.calls, n.watches = now, make(chan struct{}, maxCalls), make(chan struct{}, maxWatches)
 	n.ctx, n.stop = context.WithTimeout(context.Background(), maxAge)
@@ -94,7 +95,8 @@ func (s *sessions) find(handle string, now time.Time) *session {
 	return n
 }
 
-// peek is find for a request that does not count as use.
+// peek returns the session with a handle, or nil if there is none or it has expired. It does not reset the session's
+// idle time.
 func (s *sessions) peek(handle string, now time.Time) *session {
 	s.Lock()
 	defer s.Unlock()
@@ -176,7 +178,8 @@ func (c *Console) setCookie(w http.ResponseWriter, r *http.Request, handle strin
 	http.SetCookie(w, cookie)
 }
 
-// sessionOf returns the session of a request and its handle, or nil.
+// sessionOf returns the handle in a request's cookie, and its session or nil. A session that began without a quorum
+// ends as soon as the outage is over.
 func (c *Console) sessionOf(r *http.Request) (string, *session) {
 	cookie, err := r.Cookie(c.cookieName(r))
 	if err != nil {
@@ -268,7 +271,9 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request, _ *session) (an
 	return c.sessionInfo(r, n), nil
 }
 
-// checkPassword returns a session that has only its user. Without a quorum, that is a session for the outage.
+// checkPassword verifies a password and returns a session, not yet registered, for its user. A normal login needs a
+// quorum. Without one, the session is an outage session, which sees only the cluster's health. LoginWithoutQuorum fails
+// with FailedPrecondition if a normal login is to be used.
 func (c *Console) checkPassword(ctx context.Context, name, password string) (*session, error) {
 	s := c.config.Server
 	outage, err := s.LoginWithoutQuorum(ctx, name, password)

@@ -39,39 +39,39 @@ const maxRecentMessages = 16
 
 // joinWatch returns the shared watch for the changes of a prefix after a revision; 0 means from now on.
 // seen is the number of its messages that the page skips. The caller must call leave at the end.
-func (n *session) joinWatch(ctx context.Context, conn grpc.ClientConnInterface, prefix []byte, after int64) (f *sharedWatch, seen int, leave func()) {
+func (n *session) joinWatch(ctx context.Context, conn grpc.ClientConnInterface, prefix []byte, after int64) (watch *sharedWatch, seen int, leave func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	f = n.mu.sharedWatches[string(prefix)]
+	watch = n.mu.sharedWatches[string(prefix)]
 	joins := false
-	if f != nil {
-		seen, joins = f.position(after)
+	if watch != nil {
+		seen, joins = watch.position(after)
 	}
 	if !joins {
 		ctx, stop := context.WithCancel(context.WithoutCancel(ctx)) // it may outlive its first page
-		f, seen = &sharedWatch{stop: stop}, 0
-		f.mu.startRevision, f.mu.more = after, make(chan struct{})
+		watch, seen = &sharedWatch{stop: stop}, 0
+		watch.mu.startRevision, watch.mu.more = after, make(chan struct{})
 		if n.mu.sharedWatches == nil {
 			n.mu.sharedWatches = map[string]*sharedWatch{}
 		}
-		n.mu.sharedWatches[string(prefix)] = f
-		go f.run(ctx, conn, prefix, after)
+		n.mu.sharedWatches[string(prefix)] = watch
+		go watch.run(ctx, conn, prefix, after)
 	}
-	f.pages++
-	return f, seen, func() {
+	watch.pages++
+	return watch, seen, func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		if f.pages--; f.pages == 0 {
-			f.stop()
-			if n.mu.sharedWatches[string(prefix)] == f {
+		if watch.pages--; watch.pages == 0 {
+			watch.stop()
+			if n.mu.sharedWatches[string(prefix)] == watch {
 				delete(n.mu.sharedWatches, string(prefix))
 			}
 		}
 	}
 }
 
-// position returns how many messages a page has seen that knows all changes up to a revision. ok is
-// false if the shared watch cannot go on from there.
+// position returns how many of the shared watch's messages a page must skip to get the changes after a revision; 0
+// means from now on. ok is false if the watch has ended, or no message that it still has begins there.
 func (f *sharedWatch) position(after int64) (seen int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -150,7 +150,8 @@ func (f *sharedWatch) run(ctx context.Context, conn grpc.ClientConnInterface, pr
 	f.publish(eventBatch{Error: status.Convert(err).Message()}, last)
 }
 
-// watch returns the last revision that was published, and why there will be no more.
+// watch watches the keys with prefix after a revision, and publishes their changes to the pages until the watch ends.
+// It returns the last revision reached, and the reason for the end.
 func (f *sharedWatch) watch(ctx context.Context, conn grpc.ClientConnInterface, prefix []byte, after int64) (last int64, err error) {
 	last = after
 	stream, err := pb.NewWatchClient(conn).Watch(ctx)

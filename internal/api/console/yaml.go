@@ -10,7 +10,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// checkYAML answers with the syntax error of an edited value that is meant to be YAML, or with none.
+// checkYAML answers with the syntax error of an edited value, if the value is meant to be YAML: its key ends in .yaml
+// or .yml, or it was a YAML mapping or list of several lines before the edit.
 func (c *Console) checkYAML(_ http.ResponseWriter, r *http.Request, _ *session) (any, error) {
 	var asked struct {
 		Key           []byte
