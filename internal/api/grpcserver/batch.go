@@ -84,6 +84,7 @@ func (b *batch) reserve(n int) {
 func (b *batch) beginMessage(stream uint32, length, frameSize int) {
 	s := &b.shared
 	if n := s.to - s.from - frameHeaderBytes + prefixBytes + length; s.stream == stream && s.to == len(b.bytes) && n <= frameSize {
+		// Update the frame's length, the first three bytes of its header.
 		h := b.bytes[s.from:]
 		h[0], h[1], h[2] = byte(n>>16), byte(n>>8), byte(n)
 		b.bytes = appendPrefix(b.bytes, 0, length)
@@ -100,7 +101,8 @@ func (b *batch) endMessage() { b.shared.to = len(b.bytes) }
 // event would make garbage for each of its watchers.
 var joinBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// write writes the batch to conn, with one system call if vectored is true.
+// write writes the encoded frames of the batch to conn, with the large uncopied pieces (insets) between them. If
+// vectored is true it uses writev; otherwise, as with TLS, it first joins them in one buffer.
 func (b *batch) write(conn net.Conn, vectored bool) error {
 	if len(b.before) > 0 {
 		if _, err := conn.Write(b.before); err != nil {
@@ -129,7 +131,8 @@ func (b *batch) write(conn net.Conn, vectored bool) error {
 	return err
 }
 
-// each calls do for all pieces of data in order.
+// each calls do for the data of the batch in wire order: runs of its own bytes, and between them the large pieces that
+// were not copied (insets).
 func (b *batch) each(do func([]byte)) {
 	from := 0
 	for _, in := range b.insets {

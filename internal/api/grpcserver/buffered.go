@@ -41,7 +41,8 @@ func (h *bufferedBytes) Add(n int64) {
 
 var errTooManyBuffered = status.Errorf(codes.ResourceExhausted, "too many bytes of unfinished requests on this connection; the limit is %d", int64(maxBufferedBytes))
 
-// check returns a gRPC status if there is no room for n more bytes of a request of whole bytes.
+// check returns a gRPC status if n more bytes of a request would exceed the limit for unfinished requests of the
+// connection or of the server. whole is the size of the entire request.
 func (h *bufferedBytes) check(n, whole int) error {
 	if h.Load()+int64(n) > maxBufferedBytes {
 		return errTooManyBuffered
@@ -55,8 +56,8 @@ func (h *bufferedBytes) check(n, whole int) error {
 	return nil
 }
 
-// readAll is io.ReadAll for a message that is decompressed. Its buffer counts while it grows. refused is the status if
-// there is no room, and err the error of r.
+// readAll reads a decompressed message to its end, and counts the growing buffer against the limits for unfinished
+// requests. refused is a gRPC status if those are exceeded, and err the error of r.
 func (h *bufferedBytes) readAll(r io.Reader) (whole []byte, refused, err error) {
 	defer func() { h.Add(-int64(cap(whole))) }()
 	for {

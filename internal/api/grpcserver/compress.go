@@ -23,16 +23,16 @@ func (c *Call) decompress(data []byte, compressed bool) ([]byte, error) {
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "grpc: failed to decompress the message: %v", err)
 	}
-	most := c.conn.server.o.MaxReceiveBytes
-	whole, refused, err := c.conn.buffered.readAll(io.LimitReader(r, int64(most)+1))
+	maxBytes := c.conn.server.o.MaxReceiveBytes
+	whole, refused, err := c.conn.buffered.readAll(io.LimitReader(r, int64(maxBytes)+1))
 	if refused != nil {
 		return nil, refused
 	}
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "grpc: failed to read decompressed data: %v", err)
 	}
-	if len(whole) > most {
-		return nil, status.Errorf(codes.ResourceExhausted, "grpc: received message after decompression larger than max %d", most)
+	if len(whole) > maxBytes {
+		return nil, status.Errorf(codes.ResourceExhausted, "grpc: received message after decompression larger than max %d", maxBytes)
 	}
 	return whole, nil
 }

@@ -134,7 +134,8 @@ func (c *connection) sendSettings() {
 	b.bytes = appendWindowUpdate(b.bytes, 0, connectionWindow-callWindow)
 }
 
-// end ends all calls and closes the connection. If err is a connectionError, the client gets a GOAWAY frame with it.
+// end cancels all calls, lets the writer send what is pending, and closes the connection. If err is a connectionError,
+// the client gets a GOAWAY frame with it.
 func (c *connection) end(err error) {
 	var clientErr *connectionError
 	c.mu.Lock()
@@ -145,7 +146,7 @@ func (c *connection) end(err error) {
 	}
 	for _, call := range parked {
 		c.buffered.Add(-int64(len(call.request)))
-		c.handlerDone(call)
+		c.handlerDone(call) // it waited for a handler that will now never run
 	}
 	c.mu.sendQueue, c.mu.flushQueue = nil, flushQueue{}
 	if errors.As(err, &clientErr) {
@@ -207,7 +208,7 @@ func (c *connection) closeCall(call *Call) {
 	c.releaseCredit(call)
 	c.buffered.Add(-call.in.held.Swap(0))
 	for _, p := range call.out.parts {
-		if p.free(); p.owner == nil {
+		if p.free(); p.owner == nil { // data without an owner counts in mu.copied
 			c.mu.copied -= len(p.data)
 		}
 	}

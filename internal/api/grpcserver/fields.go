@@ -63,8 +63,8 @@ func (d *fieldDecoder) decode(b []byte) error {
 	return nil
 }
 
-// requestHeaders returns the parsed form of the last block, from the cache if possible. A hit moves one place forward.
-// Plain HTTP requests (httpStream) and large blocks are not cached.
+// requestHeaders returns the parsed form of the header block just decoded. Clients repeat their headers, so results are
+// cached; a hit moves one place forward. Plain HTTP requests (httpStream) and large blocks are not cached.
 func (d *fieldDecoder) requestHeaders(s *Server) *requestHeaders {
 	for i, h := range d.cache {
 		if slices.Equal(h.fields, d.fields) { // fast for entries of the dynamic table, whose strings share memory

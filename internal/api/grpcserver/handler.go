@@ -19,7 +19,8 @@ func (s *Server) run(c *Call) {
 	s.workers.run(c)
 }
 
-// serve runs the ordinary handler of a call, or the direct one if there is no other.
+// serve runs the handler of a call on a worker goroutine: the one registered as with grpc-go, or, if the method has
+// only a DirectHandler, that one.
 func (c *Call) serve() {
 	defer c.conn.server.handlers.Done()
 	m := c.headers.method
@@ -72,12 +73,12 @@ func (c *Call) send(v any, wait bool) error {
 		return status.Errorf(codes.Internal, "grpc: error while marshaling: %v", err)
 	}
 	length := data.Len()
-	var flag byte
-	if with := c.headers.compressor; with != nil && data.Len() > 0 {
-		if data, err = compress(with, data); err != nil {
+	var compressedFlag byte
+	if compressor := c.headers.compressor; compressor != nil && data.Len() > 0 {
+		if data, err = compress(compressor, data); err != nil {
 			return status.Errorf(codes.Internal, "grpc: error while compressing: %v", err)
 		}
-		flag = 1
+		compressedFlag = 1
 	}
 	conn := c.conn
 	conn.mu.Lock()
@@ -91,15 +92,15 @@ func (c *Call) send(v any, wait bool) error {
 		data.Free()
 		return c.contextStatus()
 	}
-	first, header, wire := !c.out.began, c.out.header, data.Len()
-	conn.queueMessage(c, data, flag)
+	firstMessage, header, wireLength := !c.out.began, c.out.header, data.Len()
+	conn.queueMessage(c, data, compressedFlag)
 	conn.signal()
 	conn.mu.Unlock()
 	if c.observed != nil {
-		if first {
+		if firstMessage {
 			conn.server.observers.headers(c, header)
 		}
-		conn.server.observers.sent(c, v, length, wire)
+		conn.server.observers.sent(c, v, length, wireLength)
 	}
 	return nil
 }
@@ -176,7 +177,8 @@ func (s *serverStream) SetTrailer(md metadata.MD) { _ = (*transportStream)(s).Se
 // SendMsg sends a message. It blocks only while the client reads too slowly.
 func (s *serverStream) SendMsg(m any) error { return (*Call)(s).send(m, true) }
 
-// RecvMsg waits for the next message. It returns io.EOF when the client has ended its side of the stream.
+// RecvMsg waits for the next message. It returns io.EOF when the client has ended its side of the stream. If the method
+// takes a single request, it also waits for that end, and fails if there is no message or a second one.
 func (s *serverStream) RecvMsg(m any) error {
 	c := (*Call)(s)
 	next, err := c.next()
@@ -200,7 +202,8 @@ func (s *serverStream) RecvMsg(m any) error {
 	return nil
 }
 
-// next waits for the next message of a stream, and returns its credit to the client.
+// next waits for the next message of a stream, and returns its flow-control credit to the client. If a large message
+// waits for extra credit, it may get that once the earlier ones are taken.
 func (c *Call) next() (message, error) {
 	conn, s := c.conn, c.stream
 	conn.mu.Lock()

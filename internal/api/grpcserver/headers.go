@@ -146,7 +146,7 @@ func (p *headerParser) finish() string {
 	switch {
 	case p.problem != "":
 		return p.problem
-	case p.pseudo[0] == "CONNECT":
+	case p.pseudo[0] == "CONNECT": // the indexes are 0 :method, 1 :scheme, 2 :path
 		return "CONNECT is not supported"
 	case !p.seen[0] || !p.seen[1] || p.pseudo[2] == "":
 		return ":method, :scheme or :path is missing"
@@ -161,7 +161,7 @@ func (p *headerParser) validateGRPC() {
 		p.refusal, p.httpStatus = status.Newf(code, format, args...), httpStatus
 	}
 	hosts := p.metadata["host"]
-	if !p.seen[3] && len(hosts) > 0 {
+	if !p.seen[3] && len(hosts) > 0 { // without :authority, host takes its place
 		p.metadata[":authority"] = hosts
 	}
 	delete(p.metadata, "host")
@@ -208,7 +208,7 @@ func readMetadata(name, value string) (string, error) {
 		return value, nil
 	}
 	coding := base64.RawStdEncoding
-	if len(value)%4 == 0 {
+	if len(value)%4 == 0 { // the base64 may be padded or not
 		coding = base64.StdEncoding
 	}
 	b, err := coding.DecodeString(value)

@@ -34,7 +34,8 @@ func (c *connection) bufferBody(call *Call, data []byte) bool {
 // httpBody is the body of a plain HTTP request.
 type httpBody httpStream
 
-// Read waits for data. It returns io.EOF at the end of the body.
+// Read waits for data of the request body, and returns its flow-control credit to the client. The first call sends 100
+// Continue if the client expects it. It returns io.EOF at the end of the body.
 func (b *httpBody) Read(to []byte) (int, error) {
 	p := (*httpStream)(b)
 	c, call, s := p.call.conn, p.call, p.call.stream

@@ -41,8 +41,8 @@ type httpStream struct {
 	handlerDone     bool      // the handler has returned
 }
 
-// newHTTPStream returns a plain HTTP request for the pseudo headers, in the order of pseudoHeaders,
-// and the headers of a request.
+// newHTTPStream builds the state of an HTTP/2 request that is not gRPC from its header fields. pseudo holds :method,
+// :scheme, :path and :authority, in this order.
 func newHTTPStream(pseudo [4]string, fields []hpack.HeaderField) *httpStream {
 	p := &httpStream{method: pseudo[0], path: pseudo[2], authority: pseudo[3], header: make(http.Header, len(fields))}
 	for _, f := range fields {
@@ -64,7 +64,8 @@ func newHTTPStream(pseudo [4]string, fields []hpack.HeaderField) *httpStream {
 	return p
 }
 
-// beginHTTP passes a plain HTTP request to the handler. Only the reader calls it.
+// beginHTTP passes a request that is not gRPC to the HTTP handler, or keeps it waiting (park) while the client does not
+// read earlier responses. Only the goroutine that reads the connection calls it.
 func (c *connection) beginHTTP(call *Call) {
 	p := call.headers.httpStream
 	p.call, p.bodiless = call, call.in.ended
@@ -77,7 +78,8 @@ func (c *connection) beginHTTP(call *Call) {
 	}
 }
 
-// serveHTTP is the stream handler of all plain HTTP requests.
+// serveHTTP runs the http.Handler for a request that is not gRPC, as if it were a streaming call. If the handler aborts
+// or leaves its response incomplete, the stream is reset.
 func (s *Server) serveHTTP(_ any, stream grpc.ServerStream) error {
 	call := (*Call)(stream.(*serverStream))
 	p := call.headers.httpStream
@@ -151,19 +153,19 @@ var _ interface {
 } = (*httpContext)(nil)
 
 // await waits until ready returns true, the deadline has passed or the call is closed. The caller holds the lock of the
-// connection, which await releases while it waits. The lock guards *by, which may change in the meantime.
-func (p *httpStream) await(by *time.Time, ready func() bool) error {
+// connection, which await releases while it waits. The lock guards *deadline, which may change in the meantime.
+func (p *httpStream) await(deadline *time.Time, ready func() bool) error {
 	c, call := p.call.conn, p.call
 	for !ready() {
 		if call.closed {
 			return errClientCancelled
 		}
 		c.signal() // the client may wait for pending data
-		if by.IsZero() {
+		if deadline.IsZero() {
 			call.stream.changed.Wait()
 			continue
 		}
-		left := time.Until(*by)
+		left := time.Until(*deadline)
 		if left <= 0 {
 			return os.ErrDeadlineExceeded
 		}

@@ -128,7 +128,9 @@ func (w *httpWriter) send(more []byte) error {
 	return err
 }
 
-// sendLocked is send for a caller that holds the lock of the connection.
+// sendLocked queues the response headers, unless they were sent, then the buffered body, and then more. It blocks while
+// the client reads too slowly, and resets the stream at the write deadline. The caller holds the lock of the
+// connection.
 func (w *httpWriter) sendLocked(more []byte) error {
 	p := w.stream
 	c, call := p.call.conn, p.call
@@ -188,7 +190,7 @@ func (w *httpWriter) finish() {
 	}
 	if !call.clientEnded.Load() {
 		b := c.output()
-		b.bytes = appendReset(b.bytes, call.id, http2.ErrCodeNo)
+		b.bytes = appendReset(b.bytes, call.id, http2.ErrCodeNo) // the rest of the request is not needed
 	}
 	c.closeCall(call)
 	c.signal()
@@ -280,8 +282,9 @@ func appendHeader(b []byte, header http.Header) []byte {
 	return b
 }
 
-// queueBody appends data to the pending batch if the flow-control windows allow all of it. Otherwise
-// it copies data into the queue of the plain HTTP request. The caller holds mu.
+// queueBody sends a piece of an HTTP response body. It goes straight into the connection's next write if nothing is
+// queued before it and flow control allows all of it. Otherwise a copy waits in the stream's queue. The caller holds
+// mu.
 func (c *connection) queueBody(call *Call, data []byte) {
 	n := int64(len(data))
 	b := c.output()

@@ -62,8 +62,9 @@ type pingLimiter struct {
 // maxPingStrikes is the number of excess pings that are tolerated.
 const maxPingStrikes = 2
 
-// ping answers a ping, and returns an error if the client pings too often. The caller holds mu. A ping that follows
-// data measures bandwidth; pingAckFirst lets its answer wait for the next write.
+// ping answers a client's PING, and returns an error if the client pings too often, by grpc-go's rules. A ping that
+// follows data from the server measures bandwidth: it is not counted, and its answer may wait for the next write
+// (pingAckFirst). The caller holds mu.
 func (c *connection) ping(f *frame) error {
 	b := c.output()
 	b.bytes = appendPing(b.bytes, http2.FlagPingAck, f.payload)
@@ -75,11 +76,11 @@ func (c *connection) ping(f *frame) error {
 		b.pingAckFirst = len(b.bytes) == pingBytes && since < maxPingAckDelay
 		return nil
 	}
-	least := k.MinTime
+	minInterval := k.MinTime
 	if len(c.mu.calls) == 0 && !k.PermitWithoutStream {
-		least = 2 * time.Hour
+		minInterval = 2 * time.Hour
 	}
-	if since < least {
+	if since < minInterval {
 		p.strikes++
 	}
 	if p.strikes > maxPingStrikes {

@@ -156,8 +156,9 @@ func (c *Call) sendLazily(v any, length int, body io.ReadCloser) error {
 	return nil
 }
 
-// awaitRoom waits until the queue of c has room, and returns the pool for its next piece. Large pieces cost less
-// processor time. They are for the few calls of a connection whose windows let them leave soon.
+// awaitRoom waits until the send queue of c has room for the next piece of a large response, and returns the buffer
+// pool for that piece. Large pieces cost less processor time, but are used only if flow control lets them leave soon
+// and few such responses share the connection.
 func (c *Call) awaitRoom(drained <-chan struct{}) (*piecePool, error) {
 	conn := c.conn
 	for {

@@ -48,9 +48,9 @@ func (i *nonblockingWriter) write(data []byte) (rest []byte, err error) {
 	return rest, i.err
 }
 
-// finishReading ends the reader's work on frames and has the pending data written. The reader writes it if that does
-// not block, and otherwise the writer does. If it is only the answer to a client's bandwidth ping, it waits for other
-// data, which saves a system call.
+// finishReading runs when the reader has handled all frames in its buffer, and has their answers written: by this
+// goroutine if that does not block, and otherwise by the writer. A lone answer to a client's bandwidth ping waits for
+// other data, which saves a system call.
 func (c *connection) finishReading() {
 	c.readerActive.Store(false)
 	c.mu.Lock()

@@ -95,6 +95,8 @@ func (c *connection) handleFrames() error {
 	defer c.finishReading()
 	for in.to-in.from >= frameHeaderBytes {
 		h := in.buffer[in.from:in.to]
+		// The frame header: length (3 bytes), type, flags, and stream id with a reserved top bit (RFC 9113, section
+		// 4.1).
 		length := int(h[0])<<16 | int(h[1])<<8 | int(h[2])
 		if length > maxFrameBytes {
 			return connectionErrorf(http2.ErrCodeFrameSize, "a frame of %d bytes; the limit is %d", length, maxFrameBytes)
@@ -240,7 +242,8 @@ func (c *connection) cancel(call *Call) {
 	c.closeCall(call)
 }
 
-// reset sends RST_STREAM and ends the call (RFC 9113, section 5.4.2).
+// reset sends RST_STREAM and ends the call (RFC 9113, section 5.4.2). It remembers the stream, so that frames already
+// on their way are ignored.
 func (c *connection) reset(stream uint32, code http2.ErrCode) {
 	if call := c.call(stream); call != nil {
 		c.drop(call)
@@ -273,7 +276,7 @@ func (c *connection) handleSettings(f *frame) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	window := c.mu.initialWindow
-	for p := f.payload; len(p) > 0; p = p[6:] {
+	for p := f.payload; len(p) > 0; p = p[6:] { // each setting is an id of 2 bytes and a value of 4
 		id, value := http2.SettingID(binary.BigEndian.Uint16(p)), binary.BigEndian.Uint32(p[2:])
 		if err := (http2.Setting{ID: id, Val: value}).Valid(); err != nil {
 			code := http2.ErrCodeProtocol
@@ -307,7 +310,7 @@ func (c *connection) handleSettings(f *frame) error {
 	if !c.in.gotSettings {
 		c.in.gotSettings = true
 		if !c.mu.goingAway {
-			_ = c.conn.SetReadDeadline(time.Time{})
+			_ = c.conn.SetReadDeadline(time.Time{}) // the handshake is complete
 		}
 		return nil
 	}

@@ -84,20 +84,21 @@ func (c *connection) handleContinuation(f *frame) error {
 	return c.handleHeaderBlock(b.stream, b.end, b.bytes)
 }
 
-// handleHeaderBlock handles a complete block of headers: those of a new call, or the trailers of an open one.
-func (c *connection) handleHeaderBlock(stream uint32, end bool, block []byte) error {
+// handleHeaderBlock handles a complete HPACK block: the headers of a new call, or the trailers of an open one. A new
+// call is ignored after the final GOAWAY, and reset if it is malformed or the connection has too many.
+func (c *connection) handleHeaderBlock(stream uint32, endStream bool, block []byte) error {
 	in := &c.in
 	if err := in.decode(block); err != nil {
 		return err
 	}
 	if stream <= in.newest {
-		return c.handleTrailers(stream, end)
+		return c.handleTrailers(stream, endStream)
 	}
 	in.newest = stream
 	in.floods.calls++
 	call := &Call{conn: c, id: stream, handling: true}
-	call.in.credit, call.in.ended = callWindow, end
-	call.clientEnded.Store(end)
+	call.in.credit, call.in.ended = callWindow, endStream
+	call.clientEnded.Store(endStream)
 	if in.size > in.maxSize {
 		call.headers = &requestHeaders{length: -1, content: contentType, refusal: status.Newf(codes.ResourceExhausted, "the headers are larger than %d bytes", in.maxSize), httpStatus: 431}
 	} else {
@@ -134,11 +135,12 @@ func (c *connection) handleHeaderBlock(stream uint32, end bool, block []byte) er
 	return c.begin(call)
 }
 
-// begin starts a call when its headers are complete; a unary call still waits for its request. A plain HTTP request
-// (httpStream) also has a refusal, but goes to the HTTP handler.
+// begin starts a call when its headers are complete, with the deadline of its grpc-timeout; a unary call still waits
+// for its request. Headers that are not valid gRPC have a refusal, with which the call ends, unless it is a plain HTTP
+// request for the HTTP handler.
 func (c *connection) begin(call *Call) error {
 	if refusal := call.headers.refusal; refusal != nil {
-		call.in.raw = true
+		call.in.raw = true // its data is not split into gRPC messages
 		if call.headers.httpStream != nil {
 			c.beginHTTP(call)
 		} else {
@@ -171,17 +173,17 @@ func (c *connection) begin(call *Call) error {
 
 // handleTrailers handles headers of a stream that was opened before. They can only end the request
 // (RFC 9113, section 8.1). gRPC does not use their contents.
-func (c *connection) handleTrailers(stream uint32, end bool) error {
+func (c *connection) handleTrailers(stream uint32, endStream bool) error {
 	call := c.call(stream)
-	request := slices.ContainsFunc(c.in.fields, hpack.HeaderField.IsPseudo)
+	isNewRequest := slices.ContainsFunc(c.in.fields, hpack.HeaderField.IsPseudo)
 	switch {
-	case call == nil && (request || !end) && !c.in.wasReset(stream):
+	case call == nil && (isNewRequest || !endStream) && !c.in.wasReset(stream):
 		return connectionErrorf(http2.ErrCodeStreamClosed, "headers of stream %d, which is closed", stream)
 	case call == nil:
 		return c.in.floods.countUseless("trailers of streams that are closed") // sent before the client knew
 	case call.in.ended:
 		c.reset(stream, http2.ErrCodeStreamClosed)
-	case !end || request:
+	case !endStream || isNewRequest:
 		c.reset(stream, http2.ErrCodeProtocol)
 	default:
 		c.endRequest(call)
@@ -221,6 +223,7 @@ func (c *connection) handleData(f *frame) error {
 		c.reset(f.stream, http2.ErrCodeFlowControl)
 		return nil
 	}
+	// No handler takes the padding, so its flow-control credit is returned at once.
 	if padding := len(f.payload) - len(data); padding > 0 {
 		c.returnCredit(f.stream, padding)
 		call.in.credit, call.in.used = call.in.credit+padding, call.in.used-padding
@@ -230,7 +233,7 @@ func (c *connection) handleData(f *frame) error {
 		c.reset(f.stream, http2.ErrCodeProtocol)
 		return nil
 	}
-	if call.in.raw {
+	if call.in.raw { // no gRPC messages: the body of a plain HTTP request, or data of a failed call, which is dropped
 		if call.headers.httpStream != nil && !c.bufferBody(call, data) {
 			c.reset(f.stream, http2.ErrCodeEnhanceYourCalm)
 			return nil
@@ -273,7 +276,8 @@ func (i *incoming) checkLength(length, n int, end bool) bool {
 	return i.total == length || i.total < length && !end
 }
 
-// charge takes n bytes from the credit of a call. It reports whether there was enough.
+// charge takes n received bytes from the flow-control window of a call, and reports whether the client was allowed to
+// send them. Credit that other goroutines have granted is added only when needed, which saves the lock.
 func (c *connection) charge(call *Call, n int) bool {
 	i := &call.in
 	if n > i.credit {
@@ -286,7 +290,9 @@ func (c *connection) charge(call *Call, n int) bool {
 	return i.credit >= 0
 }
 
-// assemble adds data to the current message, and returns the data that belongs to the next.
+// assemble adds the data of a DATA frame to the call's current gRPC message, delivers the message when it is complete,
+// and returns the data that belongs to the next. A message begins with a prefix of five bytes: a compression flag and
+// the length.
 func (c *connection) assemble(call *Call, data []byte) (rest []byte) {
 	i := &call.in
 	if i.prefixed < len(i.prefix) {
@@ -368,10 +374,11 @@ func (c *connection) startArrivalTimeout(call *Call) {
 	}
 }
 
-// deliver passes a complete message on: as the request of a unary call, to the stream handler, or into the inbox.
+// deliver passes a complete gRPC message on. A unary call keeps it as its request. A streaming call gives it to its
+// StreamHandler if it has one, and otherwise queues it for RecvMsg.
 func (c *connection) deliver(call *Call) {
 	i := &call.in
-	if i.prefix[0] > 1 {
+	if i.prefix[0] > 1 { // gRPC's compression flag is 0 or 1
 		c.fail(call, status.Errorf(codes.Internal, "grpc: received unexpected payload format %d", i.prefix[0]))
 		return
 	}
@@ -396,10 +403,10 @@ func (c *connection) deliver(call *Call) {
 	}
 	c.release(i)
 	i.prefixed, i.used, i.needsCredit = 0, 0, false
-	if a := call.stream.handler; a != nil && !call.closed {
+	if handler := call.stream.handler; handler != nil && !call.closed {
 		call.stream.taken += m.credit
 		c.mu.Unlock()
-		c.receive(call, a, m)
+		c.receive(call, handler, m)
 		c.mu.Lock()
 		return
 	}
@@ -421,7 +428,7 @@ func (c *connection) release(i *incoming) {
 	i.message, i.timeout = nil, nil
 }
 
-// fail passes err to the handler of a call instead of a request.
+// fail passes err to the handler of a call instead of a request. Further data of the call is dropped.
 func (c *connection) fail(call *Call, err error) {
 	c.release(&call.in)
 	call.in.raw = true
@@ -455,13 +462,13 @@ func (c *connection) endRequest(call *Call) {
 	i := &call.in
 	i.ended = true
 	call.clientEnded.Store(true)
-	if i.raw {
+	if i.raw { // a plain HTTP request, or a call that has failed already
 		if call.headers.httpStream != nil {
 			c.deliverEnd(call, io.EOF)
 		}
 		return
 	}
-	if i.prefixed > 0 {
+	if i.prefixed > 0 { // in the middle of a message
 		c.fail(call, status.Error(codes.Internal, io.ErrUnexpectedEOF.Error()))
 		return
 	}
@@ -489,8 +496,9 @@ func (c *connection) complete(call *Call) {
 	c.dispatch(call)
 }
 
-// dispatch passes a call to its stream handler, its direct handler or its ordinary handler. While the client does not
-// read its answers (congested), the call is parked instead.
+// dispatch starts the handler of a call. It first tries those that run on this goroutine without blocking (a
+// StreamHandler or DirectHandler), and else uses a worker goroutine. While the client does not read its answers
+// (congested), the call waits instead. An unhealthy server may turn it away with GOAWAY.
 func (c *connection) dispatch(call *Call) {
 	if c.turnAway(call) {
 		return
@@ -509,8 +517,9 @@ func (c *connection) dispatch(call *Call) {
 	c.server.run(call)
 }
 
-// requestCredit asks for credit for the rest of the current message if it is larger than the window.
-// Otherwise the message could never be completed.
+// requestCredit asks for extra flow-control credit if the rest of the current message is larger than the stream's
+// window. Otherwise the message could never be completed. A stream gets it only after its handler has taken all earlier
+// messages.
 func (c *connection) requestCredit(call *Call) {
 	i := &call.in
 	if i.prefixed < len(i.prefix) || i.raw || i.needsCredit {
@@ -543,8 +552,8 @@ func (c *connection) queueForCredit(call *Call) {
 	c.grantQueuedCredit()
 }
 
-// grantQueuedCredit grants credit to the calls at the front of the queue, as far as maxLargeBytes
-// allows. The caller holds mu.
+// grantQueuedCredit grants extra flow-control credit to the calls that wait to receive a large message, in order, while
+// the connection's total stays within maxLargeBytes. One call alone may exceed that. The caller holds mu.
 func (c *connection) grantQueuedCredit() {
 	for len(c.mu.creditQueue) > 0 {
 		call := c.mu.creditQueue[0]

@@ -22,16 +22,16 @@ const (
 func Refuse(conn io.ReadWriter, message string) {
 	_, _ = conn.Write(appendFrameHeader(nil, 0, http2.FrameSettings, 0, 0)) // the server has no settings
 	var answer []byte
-	stream, call := firstRequest(conn)
+	stream, isGRPC := firstRequest(conn)
 	if stream != 0 {
-		answer = appendRefusal(nil, stream, call, message)
+		answer = appendRefusal(nil, stream, isGRPC, message)
 	}
 	_, _ = conn.Write(appendGoAway(answer, stream, http2.ErrCodeEnhanceYourCalm, message))
 }
 
 // firstRequest reads frames up to the first request. It returns its stream and whether it is a gRPC
 // call. The stream is 0 if no request comes within the limits.
-func firstRequest(conn io.Reader) (stream uint32, call bool) {
+func firstRequest(conn io.Reader) (stream uint32, isGRPC bool) {
 	from := io.LimitReader(conn, refusedBytes)
 	if _, err := io.CopyN(io.Discard, from, int64(len(http2.ClientPreface))); err != nil {
 		return 0, false
@@ -46,22 +46,22 @@ func firstRequest(conn io.Reader) (stream uint32, call bool) {
 		if request, ok := f.(*http2.MetaHeadersFrame); ok {
 			for _, field := range request.RegularFields() {
 				if field.Name == "content-type" {
-					_, call = subtypeOf(field.Value)
+					_, isGRPC = subtypeOf(field.Value)
 				}
 			}
-			return request.StreamID, call
+			return request.StreamID, isGRPC
 		}
 	}
 	return 0, false
 }
 
-// appendRefusal appends a complete answer: a gRPC status if call is set, else a 503. It needs no dynamic table of
-// HPACK.
-func appendRefusal(b []byte, stream uint32, call bool, message string) []byte {
+// appendRefusal appends a complete response with message: the status ResourceExhausted for gRPC, else a 503. It needs
+// no dynamic table of HPACK.
+func appendRefusal(b []byte, stream uint32, isGRPC bool, message string) []byte {
 	from := len(b)
 	e := headerEncoder{noIndexing: true}
-	b = e.begin(b, stream, call)
-	if call {
+	b = e.begin(b, stream, isGRPC)
+	if isGRPC {
 		b = append(b, status200)
 		b = e.appendContentType(b, contentType)
 		return sealHeaders(e.appendStatus(b, status.New(codes.ResourceExhausted, message)), from)

@@ -75,15 +75,15 @@ func (e *headerEncoder) begin(b []byte, stream uint32, end bool) []byte {
 	return b
 }
 
-// appendInteger appends an integer whose first byte has a prefix of that many bits. first holds the
-// other bits of that byte (section 5.1).
+// appendInteger appends an HPACK integer (RFC 7541, section 5.1) that begins in the low bits of a byte. bits is their
+// number, and first holds the other bits of that byte.
 func appendInteger(b []byte, first byte, bits int, n uint64) []byte {
-	most := uint64(1)<<bits - 1
-	if n < most {
+	prefixMax := uint64(1)<<bits - 1
+	if n < prefixMax {
 		return append(b, first|byte(n))
 	}
-	b = append(b, first|byte(most))
-	for n -= most; n >= 0x80; n >>= 7 {
+	b = append(b, first|byte(prefixMax))
+	for n -= prefixMax; n >= 0x80; n >>= 7 {
 		b = append(b, byte(n)|0x80)
 	}
 	return append(b, byte(n))
@@ -118,8 +118,8 @@ func (e *headerEncoder) appendContentType(b []byte, content string) []byte {
 	return append(b, byte(indexed|(dynamicEntries+e.indexedFields-1)))
 }
 
-// appendOK appends the grpc-status 0. It enters the dynamic table after the content type, and is later sent as its
-// index.
+// appendOK appends the field grpc-status: 0 in HPACK. It enters the dynamic table as the second entry, after the
+// content type (indexedFields counts them), and is later sent as its index.
 func (e *headerEncoder) appendOK(b []byte) []byte {
 	switch {
 	case e.noIndexing || e.indexedFields == 0:
@@ -233,11 +233,11 @@ func (e *headerEncoder) appendStatus(b []byte, s *status.Status) []byte {
 
 // escaped encodes a message for the header grpc-message. Characters other than printable ASCII are
 // percent-encoded. Invalid UTF-8 is replaced by the replacement character. The result has at most
-// most bytes and ends with a whole character.
-func escaped(s string, most int) string {
+// maxBytes bytes and ends with a whole character.
+func escaped(s string, maxBytes int) string {
 	var b []byte
 	for _, r := range strings.ToValidUTF8(s, string(utf8.RuneError)) {
-		whole := len(b)
+		before := len(b)
 		if ' ' <= r && r <= '~' && r != '%' {
 			b = append(b, byte(r))
 		} else {
@@ -245,8 +245,8 @@ func escaped(s string, most int) string {
 				b = fmt.Appendf(b, "%%%02X", c)
 			}
 		}
-		if len(b) > most {
-			return string(b[:whole])
+		if len(b) > maxBytes {
+			return string(b[:before])
 		}
 	}
 	return string(b)

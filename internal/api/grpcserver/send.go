@@ -53,13 +53,13 @@ func (c *connection) signal() {
 	}
 }
 
-// reserveFrame returns the pending batch if a message of length bytes can go into it as a single frame,
-// and nil otherwise. The batch must not have more than most bytes, and the flow-control windows must
-// allow the message. reserveFrame subtracts the message from the windows. The caller holds mu.
-func (c *connection) reserveFrame(call *Call, length, most int) *batch {
+// reserveFrame returns the connection's next write (the pending batch) if a message of length bytes can go into it as a
+// single DATA frame, and charges the message to the flow-control windows. It returns nil if the windows are too small,
+// the call has queued data, or the batch has more than maxBatchBytes. The caller holds mu.
+func (c *connection) reserveFrame(call *Call, length, maxBatchBytes int) *batch {
 	n := int64(prefixBytes + length)
 	b := c.output()
-	if n > call.out.window || n > c.mu.window || n > int64(c.mu.frameSize) || call.out.bytes > 0 || len(b.bytes) > most {
+	if n > call.out.window || n > c.mu.window || n > int64(c.mu.frameSize) || call.out.bytes > 0 || len(b.bytes) > maxBatchBytes {
 		return nil
 	}
 	b.reserve(frameHeaderBytes + int(n))
@@ -75,8 +75,9 @@ func appendMessageHeader(b []byte, stream uint32, length int) []byte {
 	return appendPrefix(b, 0, length)
 }
 
-// queueMessage puts a small message into the pending batch, and queues any other. It takes over the buffers. flag is 1
-// for a compressed message. The caller holds mu.
+// queueMessage sends a gRPC message and takes over its buffers. A small one is copied into the connection's next write
+// if flow control allows. Any other goes into the call's queue, where only its small leading pieces are copied. flag is
+// 1 for a compressed message. The caller holds mu.
 func (c *connection) queueMessage(call *Call, data mem.BufferSlice, flag byte) {
 	length := data.Len()
 	if length <= smallMessage {
@@ -120,7 +121,8 @@ func (c *connection) queueMessage(call *Call, data mem.BufferSlice, flag byte) {
 	}
 }
 
-// queuePart adds data to the queue of a call. If the headers have not been sent, they go first. The caller holds mu.
+// queuePart adds data to the send queue of a call, after its headers. Data without an owner counts as copied for this
+// client; too much of it marks the connection as congested, so that new calls wait. The caller holds mu.
 func (c *connection) queuePart(call *Call, p part) {
 	c.appendHeaders(c.output(), call)
 	if len(p.data) == 0 {
@@ -172,7 +174,7 @@ func (c *connection) finish(call *Call, last *status.Status) {
 	b := c.output()
 	c.appendTrailers(b, call, last)
 	if !call.clientEnded.Load() {
-		b.bytes = appendReset(b.bytes, call.id, http2.ErrCodeNo)
+		b.bytes = appendReset(b.bytes, call.id, http2.ErrCodeNo) // the rest of the request is not needed
 	}
 	c.closeCall(call)
 }
@@ -213,7 +215,7 @@ func (c *connection) fill() {
 		switch s := call.stream; {
 		case call.out.bytes == 0 && call.out.finalStatus != nil:
 			c.finish(call, call.out.finalStatus)
-		case s != nil && s.ready && call.out.bytes == 0:
+		case s != nil && s.ready && call.out.bytes == 0: // its StreamHandler has more to send
 			c.mu.flushQueue.push(call)
 		case s != nil && call.out.bytes < maxQueuedBytes:
 			s.changed.Broadcast()
@@ -221,7 +223,8 @@ func (c *connection) fill() {
 	}
 }
 
-// move moves n bytes from the queue of a call to a batch. The caller holds mu.
+// move moves n bytes from the send queue of a call to a batch, splitting the last part if necessary. Small parts are
+// copied; large ones are only referred to. The caller holds mu.
 func (c *connection) move(call *Call, b *batch, n int) {
 	o := &call.out
 	o.bytes -= n
@@ -253,7 +256,8 @@ func (c *connection) move(call *Call, b *batch, n int) {
 	}
 }
 
-// write writes pending batches until the connection has ended.
+// write is the writer goroutine: it writes pending batches until the connection has ended. After a failed write it
+// closes the socket, and waits for the end so that it can free the last batch.
 func (c *connection) write() {
 	defer close(c.written)
 	conn, vectored := rawConn(c.conn)
@@ -325,8 +329,8 @@ func (c *connection) resumeParked() {
 	}
 }
 
-// park keeps a call waiting while the connection is congested, and reports whether it does. If
-// there is no room for the call's request, the call fails instead.
+// park keeps a call from its handler while the client does not read earlier answers (congested), and reports whether it
+// does. If there is no room for the call's request, it returns false and the call fails instead.
 func (c *connection) park(call *Call) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

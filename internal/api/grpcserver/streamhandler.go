@@ -40,13 +40,13 @@ func (c *connection) openStreamHandler(call *Call) bool {
 	if open == nil || call.headers.compressor != nil || len(c.server.observers) > 0 {
 		return false
 	}
-	a := open(call)
-	if a == nil {
+	handler := open(call)
+	if handler == nil {
 		return false
 	}
-	call.stream.handler = a
+	call.stream.handler = handler
 	if call.in.ended {
-		a.End(io.EOF)
+		handler.End(io.EOF)
 	}
 	return true
 }

@@ -22,12 +22,12 @@ func (c *Call) Method() string { return c.headers.method.path }
 func (c *Call) TurnAwayNext() { c.conn.unwanted.Store(c.headers.method) }
 
 // turnAway sends GOAWAY if the call should go to another server, and reports whether that has dropped the call. The
-// reader calls it before every call reaches a handler, which keeps T6. A connection that has carried plain HTTP is
-// kept, because its client is a proxy or a browser.
+// GOAWAY names the last stream that a handler has got, so clients safely repeat the later ones; requests too large for
+// clients to repeat are kept too. A connection that has carried plain HTTP (a proxy or browser) is left alone.
 func (c *connection) turnAway(call *Call) bool {
-	wanted := c.server.o.TurnAway
-	if wanted == nil || c.in.carriedHTTP || call.failure != nil || call.compressed ||
-		!wanted(call) && (call.stream == nil || c.unwanted.Load() != call.headers.method) {
+	shouldTurnAway := c.server.o.TurnAway
+	if shouldTurnAway == nil || c.in.carriedHTTP || call.failure != nil || call.compressed ||
+		!shouldTurnAway(call) && (call.stream == nil || c.unwanted.Load() != call.headers.method) {
 		return false
 	}
 	c.mu.Lock()
@@ -35,25 +35,25 @@ func (c *connection) turnAway(call *Call) bool {
 		c.mu.Unlock()
 		return false
 	}
-	last := c.in.dispatched
+	lastAccepted := c.in.dispatched
 	for id, open := range c.mu.calls {
-		if id > last && open.requestBytes() > maxReplayBytes {
-			last = id
+		if id > lastAccepted && open.requestBytes() > maxReplayBytes {
+			lastAccepted = id
 		}
 	}
 	var unprocessed []*Call
 	for id, open := range c.mu.calls {
-		if id > last {
+		if id > lastAccepted {
 			unprocessed = append(unprocessed, open)
 		}
 	}
-	c.mu.newest = last
+	c.mu.newest = lastAccepted
 	c.goAway("this member is unhealthy")
 	c.mu.Unlock()
 	for _, open := range unprocessed {
 		c.drop(open)
 	}
-	return call.id > last
+	return call.id > lastAccepted
 }
 
 // requestBytes returns the size of the request of a call that no handler has got, or 0 if it is not known yet. Only the
