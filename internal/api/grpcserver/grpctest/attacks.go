@@ -42,7 +42,9 @@ func flooded() int {
 
 var attacks = slices.Concat(floods, games)
 
-// attacks runs one attack after another, because it measures the memory of the process.
+// attacks runs each hostile client against a new server. Meanwhile another client must be served in time, and
+// afterwards the server must not hold much more memory. The cases run one after another, because they measure the
+// memory of the process.
 func (s Subject) attacks(t *testing.T) {
 	if s.Reference && os.Getenv("RPC_FLOOD") == "" {
 		t.Skip("set RPC_FLOOD to see how the reference takes attacks")
@@ -79,8 +81,8 @@ func heap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// settled returns the result of measure when it has stopped growing, because the server may still
-// handle the last frames.
+// settled returns the result of measure once it has not grown by more than 1 MiB for three readings, because the server
+// may still handle the last frames.
 func settled(measure func() int64) int64 {
 	for most, same := measure(), 0; ; time.Sleep(10 * time.Millisecond) {
 		now := measure()

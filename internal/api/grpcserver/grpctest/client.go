@@ -171,7 +171,8 @@ func setting(id http2.SettingID, value uint32) []byte {
 // until reads frames until done returns true. It fails if that does not happen in time.
 func (c *client) until(what string, done func() bool) { c.within(frameTimeout, what, done) }
 
-// within is until with another time limit.
+// within reads and records frames until done returns true. It fails the case if that takes longer than wait, or the
+// connection ends first. what names the awaited event in the failure.
 func (c *client) within(wait time.Duration, what string, done func() bool) {
 	_ = c.conn.SetReadDeadline(time.Now().Add(wait))
 	for !done() {

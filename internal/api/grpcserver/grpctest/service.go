@@ -47,6 +47,8 @@ func newService() *service {
 
 func (s *service) letGo() { s.freeOnce.Do(func() { close(s.free) }) }
 
+// HalfDuplexCall reads nothing and blocks until the call is cancelled or letGo is called. With the header x-stubborn it
+// ignores cancellation. It records the largest number of concurrent calls.
 func (s *service) HalfDuplexCall(stream testgrpc.TestService_HalfDuplexCallServer) error {
 	s.began.Add(1)
 	now := s.waiting.Add(1)
@@ -65,6 +67,8 @@ func (s *service) HalfDuplexCall(stream testgrpc.TestService_HalfDuplexCallServe
 	}
 }
 
+// UnaryCall serves gRPC's interop method, with two more headers: x-details makes it fail with a status that has
+// details, and x-echo-bin is returned in a header and a trailer.
 func (s *service) UnaryCall(ctx context.Context, r *testgrpc.SimpleRequest) (*testgrpc.SimpleResponse, error) {
 	given, _ := metadata.FromIncomingContext(ctx)
 	if len(given["x-details"]) > 0 {

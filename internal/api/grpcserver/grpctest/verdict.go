@@ -67,7 +67,8 @@ func connectionError(reason http2.ErrCode) verdict {
 	}
 }
 
-// parted fails unless the connection has ended with this error.
+// parted fails unless the server's last GOAWAY has a code that fits reason. Only the reference server (c.silent) may
+// close without one.
 func (c *client) parted(reason http2.ErrCode) {
 	switch {
 	case len(c.farewells) > 0:
