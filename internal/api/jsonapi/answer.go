@@ -49,7 +49,8 @@ func (g *Gateway) forward(ctx context.Context, out runtime.Marshaler, w http.Res
 	}
 }
 
-// forwardStream writes the responses of a stream, one on each line. receive reads the next one.
+// forwardStream writes the responses of a stream as JSON, one on each line. receive reads the next one. grpc-gateway
+// writes the small ones; a large one arrives encoded and is converted here piece by piece.
 func (g *Gateway) forwardStream(ctx context.Context, out runtime.Marshaler, w http.ResponseWriter, r *http.Request,
 	of protoreflect.MessageDescriptor, receive func(any) error) {
 	lines := &streamWriter{ResponseWriter: w}

@@ -113,7 +113,9 @@ func (c *claimReader) endMessage() {
 	c.read, c.timeout = 0, nil
 }
 
-// Read counts what it reads against the claim. A message that is not tiny gets a timeout, and a large one a parse slot.
+// Read counts what it reads against the memory for requests, and fails if there is no room. A message that is not tiny
+// must arrive within a timeout. After a read of a large message it takes one of parseSlots, which limits how many are
+// parsed at a time, until the next read.
 func (c *claimReader) Read(p []byte) (int, error) {
 	if c.left <= 0 {
 		return 0, requestmem.ErrTooLarge

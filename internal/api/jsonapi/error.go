@@ -55,11 +55,11 @@ func prepareError(w http.ResponseWriter, r *http.Request, err error) {
 	w.Header().Set("Retry-After", strconv.Itoa(int(refusal.RetryAfter().Seconds())))
 }
 
-// writeErrorBody writes an errorBody with the HTTP status answer.
-func writeErrorBody(w http.ResponseWriter, answer int, code codes.Code, message string) {
+// writeErrorBody writes an error as JSON, with its gRPC code and message.
+func writeErrorBody(w http.ResponseWriter, httpStatus int, code codes.Code, message string) {
 	b, err := json.Marshal(errorBody{message, code, message})
 	if err != nil {
-		http.Error(w, message, answer)
+		http.Error(w, message, httpStatus)
 		return
 	}
 	h := w.Header()
@@ -69,6 +69,6 @@ func writeErrorBody(w http.ResponseWriter, answer int, code codes.Code, message 
 	if code == codes.Unauthenticated {
 		h.Set("WWW-Authenticate", message)
 	}
-	w.WriteHeader(answer)
+	w.WriteHeader(httpStatus)
 	_, _ = w.Write(b)
 }

@@ -53,7 +53,8 @@ type bomStripper struct {
 
 const byteOrderMark = "\xef\xbb\xbf"
 
-// Read waits for the second byte only if the first one is that of a mark. No JSON begins with it.
+// Read reads without a leading UTF-8 byte-order mark. It waits for more than one byte only if the first is that of a
+// mark, with which no JSON begins.
 func (u *bomStripper) Read(p []byte) (int, error) {
 	if !u.begun {
 		first := make([]byte, len(byteOrderMark))

@@ -54,7 +54,9 @@ type object struct {
 	last protoreflect.FieldDescriptor // the field that was written last; nil before the first
 }
 
-// message writes the next size bytes as a JSON object. It collects short fields in the run, and streams long ones.
+// message converts the next size bytes, a protobuf message, to a JSON object without holding all of it. Consecutive
+// short values of one field collect in t.run and are converted by the protobuf library. A long message or bytes field
+// is streamed.
 func (t *transcoder) message(of protoreflect.MessageDescriptor, size int) error {
 	o := &object{of: of}
 	var running protoreflect.FieldDescriptor // the field in run
@@ -117,7 +119,8 @@ func (t *transcoder) number(kind protowire.Type) (uint64, error) {
 	return 0, errEncoding
 }
 
-// appendToRun adds a field to the run. n is the result of number.
+// appendToRun copies one encoded field from the input to t.run, where short fields collect until they are converted. n
+// is the value of a varint, or the length of any other value.
 func (t *transcoder) appendToRun(tag uint64, kind protowire.Type, n uint64) error {
 	t.run = binary.AppendUvarint(t.run, tag)
 	if kind == protowire.VarintType || kind == protowire.BytesType {
@@ -133,7 +136,8 @@ func (t *transcoder) appendToRun(tag uint64, kind protowire.Type, n uint64) erro
 	return err
 }
 
-// flush has the library convert the run, which consists of this field, and writes its value into the object o.
+// flush converts the encoded values of field that have collected in t.run to JSON, with the protobuf library, and
+// writes them into the object o.
 func (t *transcoder) flush(o *object, field protoreflect.FieldDescriptor) error {
 	if len(t.run) == 0 {
 		return nil
