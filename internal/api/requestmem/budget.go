@@ -125,24 +125,25 @@ func (c *Claim) empty(closing bool) {
 	c.closed = c.closed || closing
 }
 
-// check reports whether n more bytes of a request of whole bytes fit. Tiny requests always do, small ones may use the
-// reserve, and one address gets three quarters at most. The caller holds b.mu.
+// check returns an error unless n more bytes fit into the budget, for a request whose total size is whole. Tiny
+// requests always fit. Small ones may use a reserve beyond the budget, so that large ones cannot crowd them out. One
+// client address gets three quarters at most. The caller holds b.mu.
 func (c *Claim) check(n, whole int64) error {
-	most := c.b.limit
+	limit := c.b.limit
 	switch {
 	case whole <= TinyBytes:
 		return nil
 	case whole <= smallBytes:
-		most += max(most/4, minReserve)
+		limit += max(limit/4, minReserve)
 	}
-	share := most
+	addressLimit := limit
 	if c.from.IsValid() {
-		share = most / 4 * 3
+		addressLimit = limit / 4 * 3
 	}
 	switch {
-	case whole > share:
+	case whole > addressLimit:
 		return ErrTooLarge
-	case c.closed || c.b.used+n > most || c.b.byAddress[c.from]+n > share:
+	case c.closed || c.b.used+n > limit || c.b.byAddress[c.from]+n > addressLimit:
 		return ErrTooMany
 	}
 	return nil
