@@ -47,8 +47,9 @@ func (r *activityRecorder) classify(m *method) {
 	}
 }
 
-// record records a call that has ended. A call that waits for a lock or an election is not slow. The call that
-// asks for the slow calls is not listed among them.
+// record adds a finished call to the latency histogram of its method, and to the list of slow calls if it was slow.
+// Calls of Lock and Election (the services named v3…) wait by design and are not listed, nor is Busiest, which returns
+// that list.
 func (r *activityRecorder) record(ctx context.Context, m *method, start time.Time, took time.Duration, request []byte) {
 	if m.durations != nil {
 		m.durations.Observe(took)
@@ -75,8 +76,8 @@ func (r *activityRecorder) start() {
 	r.once.Do(func() { go r.run() })
 }
 
-// run advances the counts of reads and slow calls each second, and adds a point to the last hour's series in
-// each activity.Interval.
+// run maintains the request statistics until the server stops. Each second it advances the counts of reads and slow
+// calls, and in each activity.Interval it adds a sample of rates and latencies to the last hour's series.
 func (r *activityRecorder) run() {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
@@ -97,8 +98,8 @@ func (r *activityRecorder) run() {
 	}
 }
 
-// windowStart returns the time and the revision at which Busiest's period begins: the last recorded point that is at
-// least busyMinutes old, or the server's start.
+// windowStart returns the time and the revision at which the period of Browse.Busiest begins: those of the newest
+// statistics sample that is at least busyMinutes old, or of the server's start.
 func (r *activityRecorder) windowStart() (time.Time, ident.Revision) {
 	wanted := time.Now().Add(-busyMinutes * time.Minute)
 	moment, revision := r.began, r.beganRevision
@@ -125,7 +126,8 @@ type totals struct {
 	now      activity.Point
 }
 
-// totals reads the member's counters and gauges. The difference of two results is one point of the series.
+// totals reads the member's counters and gauges. The difference of two results gives the rates and latencies between
+// them.
 func (r *activityRecorder) totals() totals {
 	t := totals{at: time.Now(), reads: r.readTimes.Snapshot(), writes: r.writeTimes.Snapshot()}
 	for _, m := range r.s.methods {
@@ -171,23 +173,23 @@ func (t *totals) since(before *totals) activity.Point {
 	return p
 }
 
-// quantile returns a quantile of the durations that a histogram has counted between two readings.
-// It assumes that durations are spread evenly within a bucket.
-func quantile(before, after *dto.Histogram, part float64) time.Duration {
-	wanted := part * float64(after.GetSampleCount()-before.GetSampleCount())
-	if wanted == 0 {
+// quantile returns the q-quantile of the durations that a Prometheus histogram has counted between two readings. It
+// interpolates linearly within a bucket.
+func quantile(before, after *dto.Histogram, q float64) time.Duration {
+	rank := q * float64(after.GetSampleCount()-before.GetSampleCount())
+	if rank == 0 {
 		return 0
 	}
-	lower, below := 0.0, 0.0
+	lowerBound, countBelow := 0.0, 0.0
 	for i, b := range after.GetBucket() {
 		count := float64(b.GetCumulativeCount())
 		if old := before.GetBucket(); i < len(old) {
 			count -= float64(old[i].GetCumulativeCount())
 		}
-		if count >= wanted {
-			return time.Duration((lower + (b.GetUpperBound()-lower)*(wanted-below)/(count-below)) * float64(time.Second))
+		if count >= rank {
+			return time.Duration((lowerBound + (b.GetUpperBound()-lowerBound)*(rank-countBelow)/(count-countBelow)) * float64(time.Second))
 		}
-		lower, below = b.GetUpperBound(), count
+		lowerBound, countBelow = b.GetUpperBound(), count
 	}
-	return time.Duration(lower * float64(time.Second))
+	return time.Duration(lowerBound * float64(time.Second))
 }

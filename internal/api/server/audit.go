@@ -58,7 +58,9 @@ type cachedCaller struct {
 	command.Caller
 }
 
-// callerOf returns where a request comes from, for the log. It returns nil while the changelog is disabled.
+// callerOf returns the user, address and certificate name of a request, for the audit trail (the changelog), or nil
+// while that is disabled. The result is cached by the low byte of the client's port, so that the requests of one
+// connection share it.
 func (s *Server) callerOf(ctx context.Context, user string) *command.Caller {
 	if !s.o.Audit.ChangelogEnabled() {
 		return nil
@@ -67,23 +69,23 @@ func (s *Server) callerOf(ctx context.Context, user string) *command.Caller {
 	if !ok || from.Addr == nil {
 		return &command.Caller{User: user}
 	}
-	place := 0
+	port := 0
 	if tcp, ok := from.Addr.(*net.TCPAddr); ok {
-		place = tcp.Port
+		port = tcp.Port
 	}
-	slot := &s.callers[uint8(place)]
-	if known := slot.Load(); known != nil && known.from.Value() == from && known.User == user {
-		return &known.Caller
+	slot := &s.callers[uint8(port)]
+	if cached := slot.Load(); cached != nil && cached.from.Value() == from && cached.User == user {
+		return &cached.Caller
 	}
-	known := &cachedCaller{from: weak.Make(from), Caller: command.Caller{User: user, Address: from.Addr.String()}}
+	cached := &cachedCaller{from: weak.Make(from), Caller: command.Caller{User: user, Address: from.Addr.String()}}
 	if isLocal(ctx) {
-		known.Through = "gateway"
+		cached.Through = "gateway"
 	}
 	if info, ok := from.AuthInfo.(credentials.TLSInfo); ok && len(info.State.VerifiedChains) > 0 {
-		known.Certificate = s.o.Naming.Name(info.State.VerifiedChains[0][0])
+		cached.Certificate = s.o.Naming.Name(info.State.VerifiedChains[0][0])
 	}
-	slot.Store(known)
-	return &known.Caller
+	slot.Store(cached)
+	return &cached.Caller
 }
 
 // auditLogin records a login that needs no entry of the log.
@@ -111,8 +113,9 @@ func isDenial(err error) bool {
 		errors.Is(err, rpctypes.ErrGRPCUserEmpty) || errors.Is(err, rpctypes.ErrGRPCAuthOldRevision)
 }
 
-// auditRefusal records that a caller was denied, or that a change or a login (m.audited) was rejected. request is the
-// encoded request, and decoded its message; at least one of them is nil.
+// auditRefusal writes a refused request to the audit trail: any that was denied for its caller's identity or rights,
+// and a change or login (m.audited) that was rejected for what it asks. request is the encoded request, and decoded its
+// message; at least one of them is nil.
 func (s *Server) auditRefusal(ctx context.Context, m *method, err error, request []byte, decoded any) {
 	if err == nil || !s.o.Audit.ChangelogEnabled() {
 		return
@@ -187,8 +190,8 @@ func (s *Server) checkAuditable(k command.Kind) error {
 	return nil
 }
 
-// Audit serves Cluster.Audit: it sends the marks, with which a client can verify audit files, and then this member's
-// file.
+// Audit serves Cluster.Audit. It first sends the line count and hash chain (the mark) that the cluster has recorded for
+// each member's audit file, with which a client can verify the files. Then it streams this member's file.
 func (c *holdfastClusterServer) Audit(r *holdfastpb.AuditRequest, stream grpc.ServerStreamingServer[holdfastpb.AuditResponse]) error {
 	first := &holdfastpb.AuditResponse{Member: uint64(c.s.node.MemberID())}
 	for _, m := range c.s.o.Audit.Marks() {

@@ -103,7 +103,7 @@ func (a *authServer) issueToken(ctx context.Context, name string, users *auth.Sn
 			return "", status.Error(codes.Unknown, err.Error())
 		}
 		u := a.s.node.Auth().Snapshot().User(name)
-		if u == nil || u.Since > users.Revision() {
+		if u == nil || u.Since > users.Revision() { // deleted, or its password has changed
 			return "", auth.ErrOldRevision
 		}
 		a.s.auditLogin(ctx, "Authenticate", name)
@@ -221,16 +221,15 @@ func (a *authServer) RoleRevokePermission(ctx context.Context, r *pb.AuthRoleRev
 	return &pb.AuthRoleRevokePermissionResponse{Header: h}, err
 }
 
-// usersIfAllowed returns the users and roles if the caller may read what it asks for, after this
-// member has applied every change acknowledged before the call. The root role may read everything.
-// self, if not nil, reports whether any other user may read this too, given the user's name.
-func (a *authServer) usersIfAllowed(ctx context.Context, self func(u *auth.Snapshot, name string) bool) (*auth.Snapshot, error) {
+// usersIfAllowed returns the users and roles, read linearizably, if the caller may see what it asks for. The root role
+// may see everything. Another user may if alsoAllowed is not nil and returns true for that user's name.
+func (a *authServer) usersIfAllowed(ctx context.Context, alsoAllowed func(u *auth.Snapshot, name string) bool) (*auth.Snapshot, error) {
 	if _, err := a.currentUsers(ctx); err != nil {
 		return nil, err
 	}
 	who, err := a.s.identify(ctx)
 	if err == nil {
-		if err = who.users.AllowAdmin(who.id); err != nil && self != nil && who.users.AllowAnyUser(who.id) == nil && self(who.users, who.id.Name) {
+		if err = who.users.AllowAdmin(who.id); err != nil && alsoAllowed != nil && who.users.AllowAnyUser(who.id) == nil && alsoAllowed(who.users, who.id.Name) {
 			err = nil
 		}
 	}

@@ -12,7 +12,8 @@ import (
 )
 
 // Backup serves Cluster.Backup. It streams the whole store, or the changes since the earlier backup that r.Mark and
-// r.Revision identify. Only the first message describes the backup. The view stays open while the client keeps reading.
+// r.Revision identify. Only the first message describes the backup. It is refused if a migration has moved the data to
+// another cluster, and ends if the client stops reading.
 func (c *holdfastClusterServer) Backup(r *holdfastpb.BackupRequest, stream grpc.ServerStreamingServer[holdfastpb.BackupResponse]) error {
 	if err := c.s.moved(); err != nil {
 		return err

@@ -69,8 +69,8 @@ func (b *browseCall) header() *holdfastpb.ResponseHeader {
 	return b.s.holdfastHeader(revision)
 }
 
-// readableSpans identifies the caller and returns the keys that the caller may read. It records them in the call's
-// permit, which ends the call if the caller loses that right.
+// readableSpans identifies the caller and returns the key ranges that the caller may read. It records them for a
+// streaming call, so that the call ends if the caller loses that right.
 func (s *Server) readableSpans(ctx context.Context) (caller, command.Spans, error) {
 	who, err := s.identify(ctx)
 	if err != nil {
@@ -122,8 +122,9 @@ func (b *browseServer) read(ctx context.Context, what string, at readPoint, read
 	return b.s.browse(ctx, what, at, read)
 }
 
-// Level serves Browse.Level: it sends a page of the names directly below a prefix. With r.Figures it then counts the
-// keys below them, and sends the names whose figures have changed.
+// Level serves Browse.Level, which shows the keys as a tree split at a delimiter. It sends a page of the keys and
+// prefixes directly below r.Prefix. With r.Figures it then counts the keys and bytes below each, and sends updated
+// entries.
 func (b *browseServer) Level(r *holdfastpb.LevelRequest, stream grpc.ServerStreamingServer[holdfastpb.LevelResponse]) error {
 	limit, err := limitOrDefault(r.Limit, defaultNames)
 	if err != nil {
@@ -132,7 +133,7 @@ func (b *browseServer) Level(r *holdfastpb.LevelRequest, stream grpc.ServerStrea
 	l := keyspace.Level{Prefix: r.Prefix, Delimiter: r.Delimiter, After: r.After, Limit: limit}
 	run := b.s.browse
 	if r.Figures {
-		run = b.read
+		run = b.read // counting reads many keys, so few such calls run at a time
 	}
 	return run(stream.Context(), "level", readPoint{r.Revision, r.Serializable}, func(b *browseCall, progress func()) error {
 		send := func(names []keyspace.Name, more bool) error {
@@ -154,7 +155,8 @@ func (b *browseServer) Level(r *holdfastpb.LevelRequest, stream grpc.ServerStrea
 	})
 }
 
-// namesOf converts names to messages, each with the time of its last change if the member remembers it.
+// namesOf converts entries of the key tree (keys or prefixes) to messages, each with the time of its last change if the
+// member remembers it.
 func (b *browseCall) namesOf(names []keyspace.Name) []*holdfastpb.Name {
 	list := make([]*holdfastpb.Name, len(names))
 	for i, n := range names {

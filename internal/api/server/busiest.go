@@ -22,38 +22,38 @@ func (b *browseServer) Busiest(ctx context.Context, r *holdfastpb.BusiestRequest
 	if err != nil {
 		return nil, err
 	}
-	all, err := b.s.clusterActivity(ctx)
+	reports, err := b.s.clusterActivity(ctx)
 	if err != nil {
 		return nil, err
 	}
 	response := &holdfastpb.BusiestResponse{}
 	err = b.read(ctx, "list of the busiest keys", readPoint{serializable: true}, func(q *browseCall, _ func()) error {
-		moment, revision := b.s.activity.windowStart()
-		written, known, err := q.Written(q.ctx, r.Prefix, revision)
+		since, revision := b.s.activity.windowStart()
+		written, historyStart, err := q.Written(q.ctx, r.Prefix, revision)
 		if err != nil {
 			return err
 		}
-		if known > revision { // a compaction has deleted what was before
-			if moment, _ = b.s.o.Times.MadeAt(known); moment.IsZero() {
-				moment = time.Now()
+		if historyStart > revision { // a compaction has deleted what was before
+			if since, _ = b.s.o.Times.MadeAt(historyStart); since.IsZero() {
+				since = time.Now()
 			}
 		}
-		response.WrittenSeconds = max(time.Since(moment).Seconds(), 1)
+		response.WrittenSeconds = max(time.Since(since).Seconds(), 1)
 		response.Written = busyOf(written.Busiest(r.Delimiter, limit), response.WrittenSeconds)
 
 		// Members report their reads for different periods. Scale them to a common one before adding them.
-		const long = 1e6 // seconds
+		const commonPeriod = 1e6 // seconds; long, so that rounding to whole counts loses nothing
 		read := q.Traffic(r.Prefix)
-		for _, m := range all {
+		for _, m := range reports {
 			for _, one := range m.Reads {
-				read.Add(command.NewInterval(one.Key, one.End), int64(float64(one.Times)*long/m.Seconds))
+				read.Add(command.NewInterval(one.Key, one.End), int64(float64(one.Times)*commonPeriod/m.Seconds))
 			}
 			response.ReadSeconds = max(response.ReadSeconds, m.Seconds)
 			response.Members = append(response.Members, loadOf(m))
 		}
-		response.Read = busyOf(read.Busiest(r.Delimiter, limit), long)
+		response.Read = busyOf(read.Busiest(r.Delimiter, limit), commonPeriod)
 		if q.who.users.AllowAdmin(q.who.id) == nil {
-			response.Slowest = slowestOf(all, limit)
+			response.Slowest = slowestOf(reports, limit)
 		}
 		response.Header = q.header()
 		return q.reauthorise()

@@ -58,8 +58,9 @@ func (s *Server) endCall(ctx context.Context, m *method, start time.Time, err er
 // rawHandler serves a method from the encoded request.
 type rawHandler func(ctx context.Context, request []byte) (*answer, error)
 
-// wrapRaw returns the gRPC handler that runs h after admit. It counts and logs the call, and stops the member on a
-// panic. The gRPC servers have no interceptors.
+// wrapRaw returns the gRPC handler of a unary method that h serves from the encoded request. It reserves memory for the
+// request, makes the checks common to all calls (admit), counts and logs the call, and stops the member on a panic. It
+// takes the place of interceptors, which the gRPC servers do not have.
 func (s *Server) wrapRaw(m *method, h rawHandler) grpc.MethodHandler {
 	return func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (_ any, err error) {
 		start := time.Now()
@@ -94,7 +95,8 @@ func (s *Server) wrapRaw(m *method, h rawHandler) grpc.MethodHandler {
 	}
 }
 
-// wrapUnary is wrapRaw for a method whose messages the protobuf library encodes.
+// wrapUnary wraps the generated handler of a unary method. It makes the checks common to all calls (admit), reserves
+// memory for the request, counts and logs the call, and stops the member on a panic.
 func (s *Server) wrapUnary(m *method, h grpc.MethodHandler) grpc.MethodHandler {
 	return func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (response any, err error) {
 		start := time.Now()
@@ -126,7 +128,9 @@ func (s *Server) wrapUnary(m *method, h grpc.MethodHandler) grpc.MethodHandler {
 	}
 }
 
-// wrapStream is wrapRaw for a streaming method. It also gives the call a permit, and one of the limited stream slots.
+// wrapStream wraps the handler of a streaming method. It makes the checks common to all calls (admit), takes one of the
+// limited stream slots, counts the call, and stops the member on a panic. The call runs under a permit, which ends it
+// when its caller loses a right that it has used.
 func (s *Server) wrapStream(m *method, h grpc.StreamHandler) grpc.StreamHandler {
 	return func(srv any, stream grpc.ServerStream) (err error) {
 		start := time.Now()
@@ -152,18 +156,18 @@ func (s *Server) wrapStream(m *method, h grpc.StreamHandler) grpc.StreamHandler 
 		if err := s.admit(permit.ctx, m, &s.streamVersions, nil); err != nil {
 			return err
 		}
-		end, err := s.streams.Acquire(permit.ctx)
+		releaseSlot, err := s.streams.Acquire(permit.ctx)
 		if err != nil {
 			return err
 		}
 		served.permit = permit
-		return permit.explain(s.supervise(m, h, srv, served, end))
+		return permit.explain(s.supervise(m, h, srv, served, releaseSlot))
 	}
 }
 
-// supervise runs the handler of a stream. It returns early if the permit is lost, or if the client
-// requires a leader and the leader is lost. That ends the stream, even if the handler is blocked by
-// a client that does not read. onReturn is called when the handler has returned.
+// supervise runs the handler of a stream on another goroutine. It returns early if the caller loses a right that the
+// call has used (its permit), or if the client requires a leader and there is none. That ends the stream, even if the
+// handler is blocked by a client that does not read. onReturn runs after the handler.
 func (s *Server) supervise(m *method, h grpc.StreamHandler, srv any, stream *servedStream, onReturn func()) error {
 	ctx := stream.Context()
 	var leader leaderWatch
@@ -221,7 +225,8 @@ func (c *servedStream) request() any {
 // Context returns the context of the permit.
 func (c *servedStream) Context() context.Context { return c.permit.ctx }
 
-// SendMsg sends m unless the permit is lost; then it frees m's buffers.
+// SendMsg sends m unless the caller has lost a right that the call has used; then it frees m's buffers and returns that
+// error.
 func (c *servedStream) SendMsg(m any) error {
 	if err := c.permit.Check(); err != nil {
 		if a, ok := m.(*answer); ok {

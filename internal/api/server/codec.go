@@ -72,7 +72,8 @@ type Codec struct {
 // Name returns the content subtype.
 func (c *Codec) Name() string { return "proto" }
 
-// Marshal encodes v, which is a protobuf message or a response of a raw handler.
+// Marshal encodes v, which is a protobuf message or a response that is already encoded. It counts the bytes sent,
+// except those of a rawResponse, which its stream has counted.
 func (c *Codec) Marshal(v any) (mem.BufferSlice, error) {
 	if a, ok := v.(*answer); ok {
 		c.sent.Add(uint64(len(a.head) + len(a.body)))
@@ -93,8 +94,8 @@ func (c *Codec) Marshal(v any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.SliceBuffer(data)}, nil
 }
 
-// Unmarshal decodes data into v, which is a protobuf message or a request of a raw handler. The
-// caller may reuse data afterwards.
+// Unmarshal decodes data into v if that is a protobuf message, and copies the bytes if it is a frame or a rawRequest.
+// It counts the bytes received, except for a rawRequest, which its stream counts. The caller may reuse data afterwards.
 func (c *Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if h, ok := v.(*rawRequest); ok {
 		h.data = data.Materialize()
@@ -124,7 +125,8 @@ func messageOf(v any) proto.Message {
 	return nil
 }
 
-// buffers returns the answer as buffers for the transport. Freeing them calls release and recycle.
+// buffers returns the encoded response as buffers for the gRPC transport. When the transport frees them, release gives
+// the response's share of the memory budget back, and recycle lets its bytes be reused.
 func (a *answer) buffers() mem.BufferSlice {
 	if a.release == nil {
 		if len(a.body) == 0 {

@@ -17,11 +17,11 @@ import (
 // node. The goroutine that applies the command sends the answer. A read is answered at once if it has nothing to wait
 // for. The ordinary handler serves all other requests.
 
-// directProposal returns a constructor of the direct handler of a method whose requests are proposed to the Raft log.
-// The handler returns false to leave a request to the ordinary handler: if reads reports that it only reads, or if
-// authorising it must wait for the source of a migration.
+// directProposal returns a constructor of the fast path of a write method. That handler decodes, authorises and
+// proposes a request on the goroutine that reads the connection, so it must not block. It returns false to leave the
+// request to the ordinary handler: if it only reads, or if authorising it needs a migration's source cluster.
 func directProposal[R proposable](k command.Kind,
-	decode func(*Server, []byte) (R, []byte, error), reads func(*R) bool) func(*Server, *method, rawHandler) grpcserver.DirectHandler {
+	decode func(*Server, []byte) (R, []byte, error), readOnly func(*R) bool) func(*Server, *method, rawHandler) grpcserver.DirectHandler {
 	return func(s *Server, m *method, ordinary rawHandler) grpcserver.DirectHandler {
 		return func(call *grpcserver.Call) bool {
 			if s.authNeedsSource() {
@@ -33,7 +33,7 @@ func directProposal[R proposable](k command.Kind,
 				return false // the ordinary handler refuses it, unless there is room by then
 			}
 			request, payload, err := decode(s, call.Request())
-			if err == nil && reads != nil && reads(&request) {
+			if err == nil && readOnly != nil && readOnly(&request) {
 				claim.Close()
 				return false
 			}
@@ -155,8 +155,9 @@ func (p *directCall) recoverPanic() {
 	}
 }
 
-// directRange returns the direct handler of KV.Range. It answers reads of a single key whose latest
-// version is in memory, if the published state is recent enough.
+// directRange returns the fast path of KV.Range, which runs on the goroutine that reads the connection. It answers a
+// read of a single key whose latest version is cached, if the read is serializable or needs no wait for a read index.
+// It returns false to leave any other to the ordinary handler.
 func directRange(s *Server, m *method, _ rawHandler) grpcserver.DirectHandler {
 	return func(call *grpcserver.Call) bool {
 		start := time.Now()
@@ -183,7 +184,8 @@ func directRange(s *Server, m *method, _ rawHandler) grpcserver.DirectHandler {
 	}
 }
 
-// authoriseRead admits and authorises a read that a direct handler answers.
+// authoriseRead makes all checks for a Range that is answered from the cache: those common to all calls (admit), the
+// restriction for learners, and the caller's right to the keys.
 func (s *Server) authoriseRead(ctx context.Context, m *method, r *command.Range) error {
 	if err := s.admit(ctx, m, &s.unaryVersions, nil); err != nil {
 		return err

@@ -33,7 +33,8 @@ type fields [5]struct {
 	bytes  []byte
 }
 
-// decodeFields decodes such a message. The error is a gRPC status.
+// decodeFields decodes a request of the Lock or Election service without generated code. The result is indexed by field
+// number, and holds each field's integer or bytes. The error is a gRPC status.
 func decodeFields(message []byte) (f fields, err error) {
 	if err := command.EachField(message, func(field protowire.Number, number uint64, bytes []byte) {
 		if int(field) < len(f) {
@@ -62,22 +63,22 @@ func appendBytes(dst []byte, number protowire.Number, v []byte) []byte {
 
 // campaign serves Election.Campaign. It returns when the caller is the leader.
 func (s *Server) campaign(ctx context.Context, request []byte) (*answer, error) {
-	f, err := decodeFields(request)
+	byNumber, err := decodeFields(request)
 	if err != nil {
 		return nil, err
 	}
-	name, lease, value := f[1].bytes, f[2].number, f[3].bytes
-	o := internalClient{s, ctx}
-	if lease, err = o.ensureLease(lease); err != nil {
-		return nil, o.clientError(err)
+	name, lease, value := byNumber[1].bytes, byNumber[2].number, byNumber[3].bytes
+	client := internalClient{s, ctx}
+	if lease, err = client.ensureLease(lease); err != nil {
+		return nil, client.clientError(err)
 	}
 	prefix := string(name) + "/"
-	c, err := o.contend(prefix, &pb.PutRequest{Value: value}, lease, errNotLeader)
+	attempt, err := client.contend(prefix, &pb.PutRequest{Value: value}, lease, errNotLeader)
 	if err != nil {
-		return nil, o.clientError(err)
+		return nil, client.clientError(err)
 	}
-	l := leaderKey{name: name, key: c.key, rev: c.created, lease: lease}
-	return s.newAnswer(c.written, appendBytes(nil, 2, l.append(nil))), nil
+	l := leaderKey{name: name, key: attempt.key, rev: attempt.created, lease: lease}
+	return s.newAnswer(attempt.written, appendBytes(nil, 2, l.append(nil))), nil // field 2 is CampaignResponse.leader
 }
 
 // leaderRequest decodes a request that contains a LeaderKey. value is the value to proclaim, if there is one.
@@ -86,7 +87,7 @@ func leaderRequest(request []byte) (l *leaderKey, value []byte, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if f[1].bytes == nil {
+	if f[1].bytes == nil { // field 1 is the LeaderKey, field 2 the value
 		return nil, nil, plainError(errMissingLeader)
 	}
 	key, err := decodeFields(f[1].bytes)
@@ -99,16 +100,16 @@ func (s *Server) proclaim(ctx context.Context, request []byte) (*answer, error) 
 	if err != nil {
 		return nil, err
 	}
-	o := internalClient{s, ctx}
-	if l.lease, err = o.ensureLease(l.lease); err != nil {
-		return nil, o.clientError(err)
+	client := internalClient{s, ctx}
+	if l.lease, err = client.ensureLease(l.lease); err != nil {
+		return nil, client.clientError(err)
 	}
-	reply, err := o.asLeader(l, putOp(l.key, value, l.lease))
+	reply, err := client.asLeader(l, putOp(l.key, value, l.lease))
 	if err != nil {
-		return nil, o.clientError(err)
+		return nil, client.clientError(err)
 	}
 	if !reply.Succeeded {
-		return nil, o.clientError(plainError(errNotLeader))
+		return nil, client.clientError(plainError(errNotLeader))
 	}
 	return s.newAnswer(reply.Header.Revision, nil), nil
 }
@@ -119,10 +120,10 @@ func (s *Server) resign(ctx context.Context, request []byte) (*answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := internalClient{s, ctx}
-	reply, err := o.asLeader(l, deleteOp(l.key))
+	client := internalClient{s, ctx}
+	reply, err := client.asLeader(l, deleteOp(l.key))
 	if err != nil {
-		return nil, o.clientError(err)
+		return nil, client.clientError(err)
 	}
 	return s.newAnswer(reply.Header.Revision, nil), nil
 }
@@ -138,21 +139,21 @@ func decodeFirstField(request []byte) ([]byte, error) {
 	return f[1].bytes, err
 }
 
-// leader serves Election.Leader.
+// leader serves Election.Leader: it returns the oldest key under the election's prefix, whose owner is the leader.
 func (s *Server) leader(ctx context.Context, request []byte) (*answer, error) {
 	name, err := decodeFirstField(request)
 	if err != nil {
 		return nil, err
 	}
-	o := internalClient{s, ctx}
-	var have pb.RangeResponse
-	if err := o.call(s.rangeKeys, firstCreated(string(name)+"/"), &have); err != nil {
-		return nil, o.clientError(err)
+	client := internalClient{s, ctx}
+	var oldest pb.RangeResponse
+	if err := client.call(s.rangeKeys, firstCreated(string(name)+"/"), &oldest); err != nil {
+		return nil, client.clientError(err)
 	}
-	if len(have.Kvs) == 0 {
+	if len(oldest.Kvs) == 0 {
 		return nil, plainError(errNoLeader)
 	}
-	return s.leaderAnswer(have.Header.Revision, have.Kvs[0])
+	return s.leaderAnswer(oldest.Header.Revision, oldest.Kvs[0])
 }
 
 // leaderAnswer returns a LeaderResponse with the leader's key and value.
@@ -175,7 +176,7 @@ func (s *Server) observe(stream grpc.ServerStream) error {
 	if err != nil {
 		return err
 	}
-	o := internalClient{s, stream.Context()}
+	client := internalClient{s, stream.Context()}
 	prefix := string(name) + "/"
 	send := func(revision int64, kv *mvccpb.KeyValue) error {
 		a, err := s.leaderAnswer(revision, kv)
@@ -185,26 +186,26 @@ func (s *Server) observe(stream grpc.ServerStream) error {
 		return stream.SendMsg(a)
 	}
 	for {
-		var have pb.RangeResponse
-		if err := o.call(s.rangeKeys, firstCreated(prefix), &have); err != nil {
-			return o.clientError(err)
+		var oldest pb.RangeResponse
+		if err := client.call(s.rangeKeys, firstCreated(prefix), &oldest); err != nil {
+			return client.clientError(err)
 		}
-		revision := have.Header.Revision
-		if len(have.Kvs) == 0 {
-			first, err := o.awaitPut(revision+1, prefix)
+		revision := oldest.Header.Revision
+		if len(oldest.Kvs) == 0 {
+			first, err := client.awaitPut(revision+1, prefix)
 			if err != nil {
-				return o.clientError(err)
+				return client.clientError(err)
 			}
-			if first == nil {
+			if first == nil { // the revision was compacted: read the keys again
 				continue
 			}
-			have.Kvs, revision = append(have.Kvs, first), first.ModRevision
+			oldest.Kvs, revision = append(oldest.Kvs, first), first.ModRevision
 		}
-		if err := send(revision, have.Kvs[0]); err != nil {
+		if err := send(revision, oldest.Kvs[0]); err != nil {
 			return err
 		}
-		if err := o.observeKey(have.Kvs[0].Key, revision+1, send); err != nil {
-			return o.clientError(err)
+		if err := client.observeKey(oldest.Kvs[0].Key, revision+1, send); err != nil {
+			return client.clientError(err)
 		}
 	}
 }
@@ -220,8 +221,8 @@ func (o internalClient) awaitPut(from int64, prefix string) (*mvccpb.KeyValue, e
 	return f.first(mvccpb.Event_PUT)
 }
 
-// observeKey sends every value that is put under a leader's key. It returns when the key is
-// deleted, or when the caller has to read the keys again.
+// observeKey sends every value that is put under a leader's key from a revision on. It returns nil when the key is
+// deleted, or when that revision is compacted, so that the caller has to read the keys again.
 func (o internalClient) observeKey(key []byte, from int64, send func(int64, *mvccpb.KeyValue) error) error {
 	f, err := o.watchKeys(from, false, key)
 	if err != nil {

@@ -92,9 +92,9 @@ var etcdErrors = []struct {
 	{node.ErrTimeoutAppliedIndex, rpctypes.ErrGRPCTimeoutWaitAppliedIndex},
 }
 
-// toStatus returns the gRPC status that a client gets for err: that of the table, or that of a
-// context that has ended. Two errors get a code of their own here, with their own text. An error
-// that is already a status stays as it is. All others get the code Unknown and their own text.
+// toStatus returns the gRPC status that a client gets for err: etcd's code and text if etcdErrors lists it, or that of
+// a context that has ended. An error that is already a status stays as it is. Other errors keep their text, and most
+// get the code Unknown.
 func toStatus(err error) error {
 	for i := range etcdErrors {
 		if errors.Is(err, etcdErrors[i].ours) {

@@ -38,27 +38,27 @@ type eventStream struct {
 	finished      atomic.Bool
 }
 
-// openEventStream admits a call, takes a stream slot for it, and returns the stream handler that open creates. A
-// refused call is finished at once.
+// openEventStream begins a watch or keep-alive stream. It makes the checks common to all calls (admit), takes one of
+// the limited stream slots, and returns the handler that open creates. A refused call is finished at once.
 func (s *Server) openEventStream(m *method, open func(*Server, *eventStream) (grpcserver.StreamHandler, error), call streamConn) grpcserver.StreamHandler {
 	ctx := call.Context()
-	a := &eventStream{s: s, m: m, call: call, start: time.Now(), requireLeader: wantsLeader(ctx)}
-	defer a.recoverPanic()
+	stream := &eventStream{s: s, m: m, call: call, start: time.Now(), requireLeader: wantsLeader(ctx)}
+	defer stream.recoverPanic()
 	m.counts.started.Add(1)
 	err := s.admit(ctx, m, &s.streamVersions, nil)
 	if err == nil {
-		a.releaseSlot, err = s.streams.Acquire(ctx)
+		stream.releaseSlot, err = s.streams.Acquire(ctx)
 	}
 	var handler grpcserver.StreamHandler
 	if err == nil {
-		handler, err = open(s, a)
+		handler, err = open(s, stream)
 	}
 	if err != nil {
-		a.finish(err)
+		stream.finish(err)
 		return refusedHandler{}
 	}
-	s.monitor.add(a)
-	context.AfterFunc(ctx, func() { a.finish(toStatus(ctx.Err())) })
+	s.monitor.add(stream)
+	context.AfterFunc(ctx, func() { stream.finish(toStatus(ctx.Err())) })
 	return handler
 }
 
@@ -93,20 +93,20 @@ func (a *eventStream) send(head []byte, parts ...[]byte) {
 	a.call.Send(head, parts...)
 }
 
-// finish ends the call. Calls after the first have no effect.
-func (a *eventStream) finish(err error) {
-	if a.finished.Swap(true) {
+// finish ends the stream with err, frees its slot and counts it in the metrics. Calls after the first have no effect.
+func (stream *eventStream) finish(err error) {
+	if stream.finished.Swap(true) {
 		return
 	}
-	a.s.monitor.remove(a)
-	if a.onClose != nil {
-		a.onClose()
+	stream.s.monitor.remove(stream)
+	if stream.onClose != nil {
+		stream.onClose()
 	}
-	if a.releaseSlot != nil {
-		a.releaseSlot()
+	if stream.releaseSlot != nil {
+		stream.releaseSlot()
 	}
-	a.s.endCall(a.call.Context(), a.m, a.start, err, nil, nil)
-	a.call.Finish(err)
+	stream.s.endCall(stream.call.Context(), stream.m, stream.start, err, nil, nil)
+	stream.call.Finish(err)
 }
 
 // streamMonitor ends the event streams when the member stops, turns clients away, or its state is wrong or out of date.
@@ -148,7 +148,9 @@ func (o *streamMonitor) remove(a *eventStream) {
 	}
 }
 
-// run checks for a leader once in each election timeout, and ends calls as streamMonitor describes.
+// run ends the open watch and keep-alive streams when the member stops, is unhealthy or corrupt, or a migration has
+// moved its data. Streams whose clients require a leader also end after some election timeouts without one. It returns
+// when no stream is left.
 func (o *streamMonitor) run() {
 	ticker := time.NewTicker(o.s.o.Settings.ElectionTimeout)
 	defer ticker.Stop()

@@ -16,7 +16,8 @@ import (
 // that member ID, that stops all writes until it is lowered. A CORRUPT alarm for a real member concerns that member
 // alone.
 
-// isFence reports whether an alarm is a fence. A server that cannot require a machine version has no fences.
+// isFence reports whether an alarm is a fence: CORRUPT for a member ID that does not exist, with which a migration
+// stops all writes, as it does in etcd. A server without RequireVersion has no fences.
 func (m *maintenanceServer) isFence(ctx context.Context, a command.Alarm) (bool, error) {
 	if a.Type != command.AlarmCorrupt || a.Member == 0 || m.s.o.RequireVersion == nil {
 		return false, nil
@@ -28,8 +29,9 @@ func (m *maintenanceServer) isFence(ctx context.Context, a command.Alarm) (bool,
 	return !slices.ContainsFunc(members, func(have member.Member) bool { return have.ID == a.Member }), nil
 }
 
-// changeFence raises or lowers a fence. The answer contains the alarm if the fence is raised now, or was before.
-// Raising one needs a machine version (the cluster's level of replicated features) that knows fences.
+// changeFence raises or lowers a fence: a replicated mark that stops all writes for a migration, and that clients see
+// as a CORRUPT alarm. The answer contains the alarm if the fence is raised now, or was before. Raising one needs a
+// version of the state machine that knows fences.
 func (m *maintenanceServer) changeFence(ctx context.Context, a command.Alarm) (*pb.AlarmResponse, error) {
 	change := command.Follow{Op: command.LowerFence, Fence: uint64(a.Member)}
 	raised := slices.Contains(m.s.node.Following().Fences, change.Fence)
@@ -42,7 +44,7 @@ func (m *maintenanceServer) changeFence(ctx context.Context, a command.Alarm) (*
 			return nil, toStatus(err)
 		}
 	}
-	if !raised { // the machine may not know fences yet
+	if !raised { // nothing to lower, and the state machine may not know fences yet
 		return m.proposeAlarm(ctx, a)
 	}
 	reply, err := proposeReply(ctx, m.s, command.KindFollow, &change, command.AppendFollow(nil, &change))

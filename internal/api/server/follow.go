@@ -24,8 +24,8 @@ type followServer struct {
 	s *Server
 }
 
-// askLeader passes a request to the leader and decodes its reply into answer. Errors without a code become
-// FailedPrecondition.
+// askLeader has the leader execute a method of the migration service (holdfast.v1.Follow), and decodes its reply into
+// answer. Errors without a code become FailedPrecondition.
 func askLeader[A proto.Message](ctx context.Context, s *Server, method string, request proto.Message, answer A) (A, error) {
 	var none A
 	if s.o.Source == nil {

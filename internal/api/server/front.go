@@ -47,8 +47,9 @@ func (s *Server) authNeedsSource() bool {
 	return s.front != nil && s.front.Fronts() && s.node.Auth().Snapshot().Enabled()
 }
 
-// needsSource reports whether a request waits for the source anyway. All others are authorised with
-// the local copy of the users, which is a few seconds old at most.
+// needsSource reports whether, during a migration, a request has to reach the source cluster anyway: writes, lease
+// requests and linearizable reads do. All others are authorised with the local copy of the users, which is a few
+// seconds old at most.
 func needsSource(request any) bool {
 	switch r := request.(type) {
 	case *command.Range:
@@ -62,8 +63,9 @@ func needsSource(request any) bool {
 	return false
 }
 
-// identifyAtSource identifies the caller, waits until this member has that user's current rights from the source, and
-// identifies the caller again with them.
+// identifyAtSource identifies the caller during a migration, while the source cluster owns the users. The first
+// identification gives the name, for which this member then awaits the source's current rights. The second one uses
+// them.
 func (s *Server) identifyAtSource(ctx context.Context) (caller, error) {
 	who, err := s.identify(ctx)
 	if err == nil {
@@ -75,8 +77,9 @@ func (s *Server) identifyAtSource(ctx context.Context) (caller, error) {
 	return s.identify(ctx)
 }
 
-// authoriseRenewal authorises the renewal of a lease. It runs on the goroutine that reads the connection. So it waits
-// for the source only before it denies, which ends the stream, and for a second at most.
+// authoriseRenewal authorises the renewal of a lease. During a migration a denial may come from an outdated copy of the
+// source cluster's users, so it waits for the source and checks again. It waits only then, and for a second at most,
+// because it runs on the goroutine that reads the connection.
 func (s *Server) authoriseRenewal(ctx context.Context, id ident.LeaseID) error {
 	renew := &command.LeaseRenew{IDs: []ident.LeaseID{id}}
 	who, err := authorise(ctx, s, renew)
@@ -100,32 +103,32 @@ func (s *Server) awaitUsers(ctx context.Context, name string) error {
 	return s.readOwnIndex(ctx)
 }
 
-// confirmLogin returns the result of a login whose password verify checks here. The source's result
-// takes precedence, because the copy of a new password takes a while.
+// confirmLogin checks a password with verify against this cluster's users. During a migration it also asks the source
+// cluster, whose result takes precedence, because the copy of a new password takes a while.
 func (s *Server) confirmLogin(ctx context.Context, name, password string, verify func(*auth.Snapshot) error, users *auth.Snapshot) error {
 	err := verify(users)
 	if s.front == nil || err != nil && !errors.Is(err, auth.ErrAuthFailed) {
 		return err
 	}
-	switch accepted, asked := s.front.SourceLogin(ctx, name, password, err == nil); {
-	case !asked || accepted == (err == nil):
+	switch accepted, sourceAnswered := s.front.SourceLogin(ctx, name, password, err == nil); {
+	case !sourceAnswered || accepted == (err == nil):
 		return err
 	case !accepted:
 		return auth.ErrAuthFailed
 	}
-	return verify(s.node.Auth().Snapshot())
+	return verify(s.node.Auth().Snapshot()) // only the source accepted it, and SourceLogin has copied the passwords
 }
 
-// readLease is a linearizable read of the seconds that a lease has left, and of its TTL, which is 0
-// if it does not exist.
+// readLease is a linearizable read of the seconds that a lease has left, and of its TTL, which is 0 if it does not
+// exist. During a migration the source cluster answers, as long as it owns the leases.
 func (s *Server) readLease(ctx context.Context, id ident.LeaseID) (left, ttl int64, err error) {
-	asked := false
+	fromSource := false
 	if s.front != nil {
-		left, ttl, asked, err = s.front.SourceLease(ctx, id)
+		left, ttl, fromSource, err = s.front.SourceLease(ctx, id)
 	} else {
 		err = s.readIndex(ctx)
 	}
-	if asked || err != nil {
+	if fromSource || err != nil {
 		return left, ttl, err
 	}
 	l, exists := s.node.Leases().Get(id)
@@ -145,15 +148,16 @@ func (s *Server) secondsLeft(l lease.Lease) int64 {
 	return min(int64((deadline-min(now, deadline))/lease.NanosPerSecond), l.TTL)
 }
 
-// readLeases is a linearizable read of the list of all leases.
+// readLeases is a linearizable read of the list of all leases. During a migration the source cluster answers, as long
+// as it owns the leases.
 func (s *Server) readLeases(ctx context.Context) (ids []ident.LeaseID, err error) {
-	asked := false
+	fromSource := false
 	if s.front != nil {
-		ids, asked, err = s.front.SourceLeases(ctx)
+		ids, fromSource, err = s.front.SourceLeases(ctx)
 	} else {
 		err = s.readIndex(ctx)
 	}
-	if asked || err != nil {
+	if fromSource || err != nil {
 		return ids, err
 	}
 	for _, l := range s.node.Leases().All() {

@@ -43,6 +43,7 @@ func (h *grpcHealth) List(ctx context.Context, r *healthpb.HealthListRequest) (*
 	return h.Server.List(ctx, r)
 }
 
+// Watch streams the serving status. While it runs, it refreshes the status whenever the member's health changes.
 func (h *grpcHealth) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
 	ended := make(chan struct{})
 	defer close(ended)
@@ -51,7 +52,7 @@ func (h *grpcHealth) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Healt
 			select {
 			case <-changed:
 				changed = h.refresh()
-			case <-time.After(time.Second): // for moved
+			case <-time.After(time.Second): // no channel signals that a migration has moved the data
 				changed = h.refresh()
 			case <-ended:
 				return

@@ -23,7 +23,8 @@ func newHeader(cluster ident.ClusterID, member ident.MemberID) header {
 	return header{cluster: cluster, member: member, ids: appendInt(appendInt(nil, 1, int64(cluster)), 2, int64(member))}
 }
 
-// append appends the header as field 1 of a response.
+// append appends an encoded ResponseHeader as field 1 of a response. A protobuf tag is the field number << 3, plus 2
+// for a message; revision is field 3 of the header, and raft_term field 4.
 func (h *header) append(b []byte, revision int64, term uint64) []byte {
 	const fieldOne = 1<<3 | 2
 	b = append(b, fieldOne, 0)

@@ -41,13 +41,13 @@ type healthChecks struct {
 
 func newHealthChecks(s *Server) *healthChecks {
 	h := &healthChecks{s: s}
-	local := func(ctx context.Context) error { return h.read(ctx, true) }
-	whole := func(ctx context.Context) error { return h.read(ctx, false) }
+	serializableRead := func(ctx context.Context) error { return h.read(ctx, true) }
+	linearizableRead := func(ctx context.Context) error { return h.read(ctx, false) }
 	h.checks = []*check{
 		{kind: "livez", name: "serializable_read", run: h.checkAlive},
 		{kind: "readyz", name: "data_corruption", run: h.checkCorruption},
-		{kind: "readyz", name: "serializable_read", run: local},
-		{kind: "readyz", name: "linearizable_read", run: whole},
+		{kind: "readyz", name: "serializable_read", run: serializableRead},
+		{kind: "readyz", name: "linearizable_read", run: linearizableRead},
 		{kind: "readyz", name: "non_learner", run: h.checkVoter},
 	}
 	return h
@@ -176,6 +176,7 @@ func (h *healthChecks) read(ctx context.Context, serializable bool) error {
 		return err
 	}
 	if !serializable {
+		// Cancel the wait for the read index as soon as the member becomes unhealthy.
 		go func() {
 			defer cancel()
 			for unhealthy := error(nil); unhealthy == nil; changed, unhealthy = h.checkHealth(false) {
@@ -199,7 +200,8 @@ func (h *healthChecks) read(ctx context.Context, serializable bool) error {
 	return nil
 }
 
-// checkHealth returns an error if a read would wait for the links or the disk, and a channel that is closed when that changes.
+// checkHealth returns an error if a read would hang: a linearizable one because of a network fault, or any because the
+// member turns clients away for a stall of its own. changed is closed when the health changes.
 func (h *healthChecks) checkHealth(serializable bool) (changed <-chan struct{}, err error) {
 	state, changed := h.s.node.Health()
 	if state.Fault.OfLinks() && !serializable || !state.Fault.OfLinks() && state.TurnsAway {
@@ -216,6 +218,7 @@ func (h *healthChecks) checkAlive(ctx context.Context) error {
 			return err
 		}
 	}
+	// A stalled member would fail the read below, and a restart does not cure a slow disk.
 	if state, _ := h.s.node.Health(); state.Fault != health.None && !state.Fault.OfLinks() {
 		return nil
 	}

@@ -24,7 +24,8 @@ type historyServer struct {
 // Versions serves History.Versions: it streams a page of the past versions of a key or an interval.
 func (h *historyServer) Versions(r *holdfastpb.VersionsRequest, stream grpc.ServerStreamingServer[holdfastpb.VersionsResponse]) error {
 	return h.s.serveHistory(stream.Context(), command.NewInterval(r.Key, r.RangeEnd), func(past *history.Reader, header *holdfastpb.ResponseHeader, progress func()) error {
-		// The page is collected before its first part is sent, so it counts as a large answer.
+		// The page is collected before its first part is sent, so it needs a share of the memory budget for large
+		// responses. The client then has a limited time to read it.
 		kv := past.View.Store()
 		total, _ := kv.AnswerBudget()
 		release, err := kv.Reserve(stream.Context(), min(history.PageBytes, total/4))
@@ -32,15 +33,15 @@ func (h *historyServer) Versions(r *holdfastpb.VersionsRequest, stream grpc.Serv
 			return err
 		}
 		defer release()
-		var read func()
+		var stopDeadline func()
 		defer func() {
-			if read != nil {
-				read()
+			if stopDeadline != nil {
+				stopDeadline()
 			}
 		}()
 		return past.Versions(stream.Context(), r, func(part *holdfastpb.VersionsResponse) error {
-			if read == nil {
-				read = h.s.startReadDeadline(stream.Context(), h.s.readTime(history.PageBytes))
+			if stopDeadline == nil {
+				stopDeadline = h.s.startReadDeadline(stream.Context(), h.s.readTime(history.PageBytes))
 			}
 			part.Header = header
 			err := stream.Send(part)

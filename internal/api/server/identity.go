@@ -33,7 +33,8 @@ func (s *Server) identify(ctx context.Context) (caller, error) {
 	return s.identifyAmong(ctx, s.node.Auth().Snapshot())
 }
 
-// identifyAmong finds the user of a call: by a login in the context, else by its token, else by its certificate.
+// identifyAmong finds the user of a call in the given snapshot of users: by a console login in the context, else by its
+// token, else by its certificate. With none of these, or with authentication disabled, the caller has no name.
 func (s *Server) identifyAmong(ctx context.Context, users *auth.Snapshot) (caller, error) {
 	if !users.Enabled() {
 		return caller{users: users}, nil
@@ -112,6 +113,7 @@ func authorise[R proposable | readRequest](ctx context.Context, s *Server, reque
 			return who, err
 		}
 	}
+	// A long call remembers what it was allowed, so that it ends if the caller loses that right.
 	if p := permitOf(ctx); p != nil {
 		kept := *request // a copy, so that the requests of other calls can stay on the stack
 		p.record(who, &kept)

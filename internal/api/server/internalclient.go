@@ -77,23 +77,23 @@ type keyWatcher struct {
 	taken  []watch.Response
 }
 
-// watchKeys watches keys from a revision on. If deletes is set, it omits puts. The caller must close the watcher.
-func (o internalClient) watchKeys(from int64, deletes bool, keys ...[]byte) (*keyWatcher, error) {
+// watchKeys watches keys from a revision on. The caller must close the watcher.
+func (o internalClient) watchKeys(from int64, onlyDeletes bool, keys ...[]byte) (*keyWatcher, error) {
 	intervals := make([]command.Interval, len(keys))
 	for i, key := range keys {
 		intervals[i] = command.NewInterval(key, nil)
 	}
-	return o.watchIntervals(from, deletes, intervals...)
+	return o.watchIntervals(from, onlyDeletes, intervals...)
 }
 
-// watchIntervals is watchKeys for intervals.
-func (o internalClient) watchIntervals(from int64, deletes bool, intervals ...command.Interval) (*keyWatcher, error) {
+// watchIntervals watches key ranges from a revision on, within this process. The caller must close the watcher.
+func (o internalClient) watchIntervals(from int64, onlyDeletes bool, intervals ...command.Interval) (*keyWatcher, error) {
 	stream, err := o.s.node.Watch().NewStream(remoteAddress(o.ctx))
 	if err != nil {
 		return nil, err
 	}
 	for _, i := range intervals {
-		stream.Watch(watch.Request{Interval: i, Start: ident.Revision(from), NoPut: deletes})
+		stream.Watch(watch.Request{Interval: i, Start: ident.Revision(from), NoPut: onlyDeletes})
 	}
 	return &keyWatcher{internalClient: o, stream: stream}, nil
 }
@@ -140,8 +140,8 @@ func (f *keyWatcher) next() ([]*mvccpb.Event, error) {
 	}
 }
 
-// first returns the key of the first event of a kind. It returns nil if the caller has to read the
-// keys again; see next.
+// first waits for the first event of a kind and returns its key and value. It returns nil if the start of the watch was
+// compacted, so that the caller has to read the keys again.
 func (f *keyWatcher) first(kind mvccpb.Event_EventType) (*mvccpb.KeyValue, error) {
 	for {
 		events, err := f.next()

@@ -99,7 +99,7 @@ func parseJWT(options map[string]string, read func(string) ([]byte, error)) (*jw
 	if k.method = jwt.GetSigningMethod(options["sign-method"]); k.method == nil || k.method == jwt.SigningMethodNone {
 		return nil, fmt.Errorf("sign-method=%s is not a method such as RS256, PS256, ES256, EdDSA or HS256", options["sign-method"])
 	}
-	var files [2][]byte
+	var files [2][]byte // the private key, then the public key
 	for i, name := range [2]string{"priv-key", "pub-key"} {
 		path := options[name]
 		if path == "" {
@@ -143,7 +143,7 @@ func keyOf(content []byte, k pemfile.Kind) ([]byte, error) {
 // parseKeys parses the two keys, either of which may be missing. Without the private key, this
 // member only verifies tokens.
 func (k *jwtKeys) parseKeys(private, public []byte) (err error) {
-	var parsed crypto.PublicKey
+	var parsedPublic crypto.PublicKey
 	switch k.method.(type) {
 	case *jwt.SigningMethodHMAC:
 		if len(private) == 0 {
@@ -152,11 +152,11 @@ func (k *jwtKeys) parseKeys(private, public []byte) (err error) {
 		k.private, k.public = private, private
 		return nil
 	case *jwt.SigningMethodRSA, *jwt.SigningMethodRSAPSS:
-		err = parsePair(k, private, public, &parsed, jwt.ParseRSAPrivateKeyFromPEM, jwt.ParseRSAPublicKeyFromPEM)
+		err = parsePair(k, private, public, &parsedPublic, jwt.ParseRSAPrivateKeyFromPEM, jwt.ParseRSAPublicKeyFromPEM)
 	case *jwt.SigningMethodECDSA:
-		err = parsePair(k, private, public, &parsed, jwt.ParseECPrivateKeyFromPEM, jwt.ParseECPublicKeyFromPEM)
+		err = parsePair(k, private, public, &parsedPublic, jwt.ParseECPrivateKeyFromPEM, jwt.ParseECPublicKeyFromPEM)
 	case *jwt.SigningMethodEd25519:
-		err = parsePair(k, private, public, &parsed, jwt.ParseEdPrivateKeyFromPEM, jwt.ParseEdPublicKeyFromPEM)
+		err = parsePair(k, private, public, &parsedPublic, jwt.ParseEdPrivateKeyFromPEM, jwt.ParseEdPublicKeyFromPEM)
 	default:
 		return fmt.Errorf("the method %s is not supported", k.method.Alg())
 	}
@@ -165,15 +165,15 @@ func (k *jwtKeys) parseKeys(private, public []byte) (err error) {
 	}
 	if signer, ok := k.private.(crypto.Signer); ok {
 		k.public = signer.Public()
-		if equal, ok := parsed.(interface{ Equal(crypto.PublicKey) bool }); ok && !equal.Equal(k.public) {
+		if equal, ok := parsedPublic.(interface{ Equal(crypto.PublicKey) bool }); ok && !equal.Equal(k.public) {
 			return errKeyMismatch
 		}
 		return nil
 	}
-	if parsed == nil {
+	if parsedPublic == nil {
 		return errNoKey
 	}
-	k.public = parsed
+	k.public = parsedPublic
 	return nil
 }
 
@@ -216,7 +216,8 @@ func (k *jwtKeys) sign(user string, revision uint64, now time.Time) (string, err
 	return token, nil
 }
 
-// identity returns the identity in a token whose signature is valid and which has not expired.
+// identity returns the user and auth revision in a JWT whose signature is valid and which has not expired. Verified
+// tokens are cached by their hash, so that a signature is not checked for every request.
 func (k *jwtKeys) identity(token string, now time.Time) (auth.Identity, bool) {
 	sum := sha256.Sum256([]byte(token))
 	k.mu.RLock()

@@ -48,8 +48,9 @@ func signal(c chan struct{}) {
 	}
 }
 
-// keepAlive renews the lease of a LeaseKeepAliveRequest if the caller may do so. The leader answers at once for a lease
-// that was renewed within lease.Grace (Fresh). Other renewals are batched for the log. Errors are gRPC statuses.
+// keepAlive renews the lease of a LeaseKeepAliveRequest if the caller may do so, and queues the answer in k. The leader
+// answers at once for a lease that was renewed within lease.Grace (Fresh), because every lease gets that much extra
+// time. Other renewals are batched for the log. Errors are gRPC statuses.
 func (s *Server) keepAlive(ctx context.Context, request []byte, k *keepAlives) error {
 	id, _, err := command.DecodeLeaseKeepAlive(request)
 	if err != nil {
@@ -168,7 +169,8 @@ func (k *keepAliveCall) Receive(request []byte) {
 // End ends the stream after all its requests are answered.
 func (k *keepAliveCall) End(why error) { k.keepAlives.finish(why) }
 
-// Flush sends the queued answers.
+// Flush sends the queued keep-alive responses. It then ends the stream if that is due, or else lets the client send
+// more requests, unless too many are unanswered.
 func (k *keepAliveCall) Flush() {
 	defer k.recoverPanic()
 	var over bool

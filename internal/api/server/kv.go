@@ -32,10 +32,10 @@ func (s *Server) put(ctx context.Context, request []byte) (*answer, error) {
 	return propose(ctx, s, command.KindPut, &p, payload)
 }
 
-// decodePut decodes and checks a request. It returns the value, and the payload that represents it
-// in the log. Its errors are gRPC statuses, like those of the other decode functions.
+// decodePut decodes and checks a PutRequest. payload is what goes into the log: the request, encoded again if it has
+// unknown fields, so that the state machine sees exactly what was checked. Errors are gRPC statuses.
 func (s *Server) decodePut(request []byte) (p command.Put, payload []byte, err error) {
-	p, known, err := command.DecodePut(request)
+	p, allFieldsKnown, err := command.DecodePut(request)
 	if err != nil {
 		return p, nil, malformed(err)
 	}
@@ -45,7 +45,7 @@ func (s *Server) decodePut(request []byte) (p command.Put, payload []byte, err e
 	if err := s.node.CheckSpace(p.Growth()); err != nil {
 		return p, nil, toStatus(err)
 	}
-	if !known {
+	if !allFieldsKnown {
 		request = command.AppendPut(nil, &p)
 	}
 	return p, request, nil
@@ -60,16 +60,17 @@ func (s *Server) deleteRange(ctx context.Context, request []byte) (*answer, erro
 	return propose(ctx, s, command.KindDelete, &r, payload)
 }
 
-// decodeDeleteRange is decodePut for a DeleteRangeRequest.
+// decodeDeleteRange decodes and checks a DeleteRangeRequest. payload is what goes into the log: the request, encoded
+// again if it has unknown fields. Errors are gRPC statuses.
 func (s *Server) decodeDeleteRange(request []byte) (r command.DeleteRange, payload []byte, err error) {
-	r, known, err := command.DecodeDeleteRange(request)
+	r, allFieldsKnown, err := command.DecodeDeleteRange(request)
 	if err != nil {
 		return r, nil, malformed(err)
 	}
 	if err := r.Check(); err != nil {
 		return r, nil, toStatus(err)
 	}
-	if !known {
+	if !allFieldsKnown {
 		request = command.AppendDeleteRange(nil, &r)
 	}
 	return r, request, nil
@@ -90,7 +91,7 @@ func (s *Server) txn(ctx context.Context, request []byte) (*answer, error) {
 // decodeTxn decodes and checks a transaction. payload is what goes into the log: the request, encoded again
 // if it has unknown fields.
 func (s *Server) decodeTxn(request []byte) (t command.Txn, payload []byte, err error) {
-	t, known, err := command.DecodeTxnWithin(request, int(s.o.Settings.MaxTxnOps))
+	t, allFieldsKnown, err := command.DecodeTxnWithin(request, int(s.o.Settings.MaxTxnOps))
 	switch {
 	case errors.Is(err, command.ErrTooManyOps):
 		return t, nil, toStatus(err)
@@ -105,14 +106,15 @@ func (s *Server) decodeTxn(request []byte) (t command.Txn, payload []byte, err e
 			return t, nil, toStatus(err)
 		}
 	}
-	if !known {
+	if !allFieldsKnown {
 		request = command.AppendTxn(nil, &t)
 	}
 	return t, request, nil
 }
 
-// readTxn serves a transaction that only reads, without the log. All its reads use the same view, which stays open if
-// the answer is lazy. The caller is authorised again after the read, since rights may have changed meanwhile.
+// readTxn serves a transaction that only reads, from one view of the store and without the log. Results that are too
+// large to build are left as gaps in the reply, and are encoded from the view while the client reads (a lazy answer).
+// The caller is authorised again after the read, since rights may have changed meanwhile.
 func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
 	who, err := authorise(ctx, s, t)
 	if err != nil {
@@ -160,11 +162,11 @@ func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
 
 // compact serves KV.Compact. With Physical, it waits until this member has deleted the compacted versions.
 func (s *Server) compact(ctx context.Context, request []byte) (*answer, error) {
-	c, known, err := command.DecodeCompaction(request)
+	c, allFieldsKnown, err := command.DecodeCompaction(request)
 	if err != nil {
 		return nil, malformed(err)
 	}
-	if !known {
+	if !allFieldsKnown {
 		request = command.AppendCompaction(nil, &c)
 	}
 	a, err := propose(ctx, s, command.KindCompact, &c, request)
@@ -225,11 +227,12 @@ func onCurrentStore[T any](s *Server, read func(*mvcc.Store) (T, error)) (T, err
 	}
 }
 
-// readKeys returns the answer to r, which was decoded from request. Clients with the same large request may share its
-// result. A large read first waits for its turn at the listGate. A result too large to build becomes a lazy answer.
+// readKeys executes the Range r, which was decoded from request. A large read waits for its turn, so that it does not
+// starve writes, and clients with the same request share its result. Its memory counts until the client has read it. A
+// result too large to build is encoded while it is sent (measureKeys).
 func (s *Server) readKeys(ctx context.Context, kv *mvcc.Store, r *command.Range, request []byte) (_ *answer, err error) {
 	size := kv.Estimate(r)
-	leave, err := s.lists.enter(ctx, size)
+	leaveGate, err := s.lists.enter(ctx, size)
 	if err != nil {
 		return nil, err
 	}
@@ -246,7 +249,7 @@ func (s *Server) readKeys(ctx context.Context, kv *mvcc.Store, r *command.Range,
 		release, recycle = read.Release, read.Recycle
 	}
 	if err != nil {
-		leave()
+		leaveGate()
 		if errors.Is(err, mvcc.ErrLarge) {
 			return s.measureKeys(ctx, kv, r)
 		}
@@ -256,18 +259,19 @@ func (s *Server) readKeys(ctx context.Context, kv *mvcc.Store, r *command.Range,
 	a.count = read.Count
 	if cap(a.body) <= largeBytes {
 		release()
-		leave()
+		leaveGate()
 		return a, nil
 	}
 	a.recycle = recycle
 	a.release = s.trackUntilRead(ctx, len(a.body), func() {
 		release()
-		leave()
+		leaveGate()
 	})
 	return a, nil
 }
 
-// measureKeys returns a lazy answer to r. It only measures the rows now, since a gRPC message begins with its length.
+// measureKeys answers a Range that is too large to build in memory. It only computes the size now, since a gRPC message
+// begins with its length. The rows are encoded from an open view of the store while the client reads.
 func (s *Server) measureKeys(ctx context.Context, kv *mvcc.Store, r *command.Range) (*answer, error) {
 	view, err := kv.View()
 	if err != nil {

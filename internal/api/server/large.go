@@ -38,8 +38,9 @@ func newListGate(writers *throttle.Writers) listGate {
 	return listGate{writers, semaphore.NewWeighted(listWindow), semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/2)))}
 }
 
-// enter waits until an answer of about this size may be built. The caller calls leave when it is sent; further calls
-// have no effect. The error is that of ctx.
+// enter waits until a Range response of about this size may be built. Large ones are limited in their total bytes, and
+// while writers wait also in their number. The caller calls leave when the response is sent; further calls have no
+// effect. The error is that of ctx.
 func (g *listGate) enter(ctx context.Context, size int64) (leave func(), err error) {
 	leave = func() {}
 	if size <= largeBytes {
@@ -62,7 +63,8 @@ func (g *listGate) enter(ctx context.Context, size int64) (leave func(), err err
 	return func() { leaveSlot(); leaveWindow() }, nil
 }
 
-// hold takes n from a semaphore of g, until leave is called or limit has passed.
+// hold takes n from a semaphore of g, until leave is called or limit has passed, so that a slow client cannot block
+// others. While writers wait, a slot is freed only after a further pause, which leaves time to them.
 func (g *listGate) hold(ctx context.Context, from *semaphore.Weighted, n int64, limit time.Duration) (leave func(), err error) {
 	if err := from.Acquire(ctx, n); err != nil {
 		return nil, err
@@ -71,7 +73,7 @@ func (g *listGate) hold(ctx context.Context, from *semaphore.Weighted, n int64, 
 	began, overdue := time.Now(), time.AfterFunc(limit, release)
 	return func() {
 		switch {
-		case !overdue.Stop():
+		case !overdue.Stop(): // already released
 		case from == g.slots && g.writers.Waiting():
 			time.AfterFunc(listThrottle.After(time.Since(began)), release)
 		default:

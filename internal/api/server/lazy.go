@@ -36,8 +36,8 @@ type lazyBody struct {
 	counted bool
 }
 
-// lazyAnswer returns a response of head and body, with the rows of gaps inserted into body. end is
-// called when the rows are no longer needed.
+// lazyAnswer returns a response that is encoded while the client reads it: head, then body, with the rows of each gap
+// read from the store and inserted at the gap's offset. end is called when the rows are no longer needed.
 func (s *Server) lazyAnswer(ctx context.Context, head, body []byte, gaps []machine.Gap, end func()) *answer {
 	l := &lazyBody{s: s, ctx: ctx, size: len(head) + len(body), ends: []func(){end}}
 	parts, from := []io.Reader{bytes.NewReader(head)}, 0
@@ -74,7 +74,8 @@ func (a *answer) drop() {
 	}
 }
 
-// Read encodes the next bytes. A large read first gives way to waiting writers. Errors are io.EOF and gRPC statuses.
+// Read encodes the next bytes of a large response. It fails if the member has become corrupt or the caller has lost the
+// right to read. A large read first gives way to waiting writers. Errors are io.EOF and gRPC statuses.
 func (l *lazyBody) Read(p []byte) (n int, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -119,9 +120,9 @@ const (
 	minLazyAnswers = 128
 )
 
-// prepareAnswer prepares an answer for its transport, so that it stays within the limits until the client has read it.
-// If it fails, it has released the answer. A lazy answer gets a slot and a deadline. It is built in memory if the
-// transport cannot send it lazily, or if no slot is free.
+// prepareAnswer makes a response count against the member's memory limits until the client has read it. A lazy one,
+// which is encoded while it is sent, takes one of a limited number of slots and gets a deadline. It is built in memory
+// instead if the transport cannot send it so, or no slot is free. On failure the response is released.
 func (s *Server) prepareAnswer(ctx context.Context, a *answer) (*answer, error) {
 	switch {
 	case a.lazy == nil:
@@ -144,11 +145,11 @@ func (s *Server) prepareAnswer(ctx context.Context, a *answer) (*answer, error) 
 		_ = a.lazy.Close()
 		return nil, rpctypes.ErrGRPCStopped
 	}
-	least := s.o.Settings.ViewMaxAge
+	minReadTime := s.o.Settings.ViewMaxAge
 	if a.lazy.reserved > 0 {
-		least = s.readTime(a.lazy.size)
+		minReadTime = s.readTime(a.lazy.size)
 	}
-	a.lazy.ends = append(a.lazy.ends, s.startReadDeadline(ctx, least))
+	a.lazy.ends = append(a.lazy.ends, s.startReadDeadline(ctx, minReadTime))
 	return a, nil
 }
 
@@ -159,8 +160,8 @@ func (s *Server) chargeBudget(ctx context.Context, a *answer) {
 	}
 }
 
-// materialize reads a lazy answer into memory, for a transport that needs that. It waits for the
-// budget, and closes the lazy answer.
+// materialize builds a response in memory that would otherwise be encoded while it is sent (a lazy answer). It first
+// waits until the memory budget for large responses has room, and closes the lazy answer.
 func (s *Server) materialize(ctx context.Context, a *answer) (*answer, error) {
 	defer a.lazy.Close()
 	if a.lazy.reserved > 0 {

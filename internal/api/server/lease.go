@@ -64,11 +64,11 @@ func (s *Server) leaseRevoke(ctx context.Context, request []byte) (*answer, erro
 
 // decodeLeaseRevoke returns the request and its payload for the log, which is encoded again if it has unknown fields.
 func (s *Server) decodeLeaseRevoke(request []byte) (r command.LeaseRevoke, payload []byte, err error) {
-	r, known, err := command.DecodeLeaseRevoke(request)
+	r, allFieldsKnown, err := command.DecodeLeaseRevoke(request)
 	if err != nil {
 		return r, nil, malformed(err)
 	}
-	if !known {
+	if !allFieldsKnown {
 		request = command.AppendLeaseRevoke(nil, &r)
 	}
 	return r, request, nil
@@ -107,7 +107,7 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 	}
 	revision := int64(s.node.KV().Revision())
 	body := appendInt(nil, fieldLeaseID, int64(r.ID))
-	if ttl == 0 {
+	if ttl == 0 { // the lease does not exist
 		return s.newAnswer(revision, appendInt(body, fieldTTL, -1)), nil
 	}
 	body = appendInt(body, fieldTTL, left)
@@ -138,8 +138,8 @@ func (s *Server) eachLeaseKey(id ident.LeaseID, visit func(key []byte) bool) err
 	return err
 }
 
-// appendLeaseKeys appends the keys of a lease to its status. If there are many, it first waits
-// until the budget for answers has room for them, and holds that room until release is called.
+// appendLeaseKeys appends the keys of a lease to an encoded LeaseTimeToLiveResponse. A first pass measures them: if
+// they are large, it waits until the memory budget for responses has room, and holds that room until release is called.
 func (s *Server) appendLeaseKeys(ctx context.Context, body []byte, id ident.LeaseID, who caller) (_ []byte, release func(), err error) {
 	size := len(body)
 	if err := s.eachLeaseKey(id, func(key []byte) bool {
@@ -158,8 +158,8 @@ func (s *Server) appendLeaseKeys(ctx context.Context, body []byte, id ident.Leas
 	// A key may have been attached since the request was authorised. It is shown only if the caller may read it.
 	var denied error
 	err = s.eachLeaseKey(id, func(key []byte) bool {
-		one := auth.Read{Interval: command.Interval{Shape: command.Point, Start: key}}
-		if denied = who.users.Allow(who.id, &one, nil); denied != nil {
+		readKey := auth.Read{Interval: command.Interval{Shape: command.Point, Start: key}}
+		if denied = who.users.Allow(who.id, &readKey, nil); denied != nil {
 			return false
 		}
 		body = protowire.AppendBytes(protowire.AppendTag(body, fieldKeys, protowire.BytesType), key)

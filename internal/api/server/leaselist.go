@@ -85,16 +85,16 @@ func (q *leaseSearch) find() ([]lease.Lease, error) {
 	if seesAll && len(q.text) == 0 {
 		return all, nil
 	}
-	keyMatches := map[ident.LeaseID]bool{} // has an entry for each lease with a readable key
+	anyKeyMatches := map[ident.LeaseID]bool{} // has an entry for each lease with a readable key
 	err := table.Attachments(func(id ident.LeaseID, key []byte) error {
-		if !keyMatches[id] && q.Readable.Contain(string(key)) {
-			keyMatches[id] = q.matches(key)
+		if !anyKeyMatches[id] && q.Readable.Contain(string(key)) {
+			anyKeyMatches[id] = q.matches(key)
 		}
 		return q.ctx.Err()
 	})
 	digits := string(q.text)
 	return slices.DeleteFunc(all, func(l lease.Lease) bool {
-		matches, visible := keyMatches[l.ID]
+		matches, visible := anyKeyMatches[l.ID]
 		return !matches && !((visible || seesAll) && strings.Contains(fmt.Sprintf("%016x", uint64(l.ID)), digits))
 	}), err
 }

@@ -65,7 +65,8 @@ type localKey struct{}
 
 func isLocal(ctx context.Context) bool { return ctx.Value(localKey{}) != nil }
 
-// Invoke calls a unary method.
+// Invoke calls the handler of a unary method within the process. The messages are encoded and decoded as over gRPC. A
+// large response is handed over encoded if response can take it so (largeReceiver).
 func (l *localConn) Invoke(ctx context.Context, name string, request, response any, _ ...grpc.CallOption) error {
 	m, ok := l.unary[name]
 	if !ok {

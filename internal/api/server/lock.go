@@ -31,21 +31,21 @@ const (
 // disappears while it waits, because the lease has ended, it gets an error at once. IgnoreValue keeps the value of a
 // key that the lease already has.
 func (s *Server) lock(ctx context.Context, request []byte) (*answer, error) {
-	f, err := decodeFields(request)
+	byNumber, err := decodeFields(request)
 	if err != nil {
 		return nil, err
 	}
-	name, lease := f[1].bytes, f[2].number
-	o := internalClient{s, ctx}
-	if lease, err = o.ensureLease(lease); err != nil {
-		return nil, o.clientError(err)
+	name, lease := byNumber[1].bytes, byNumber[2].number
+	client := internalClient{s, ctx}
+	if lease, err = client.ensureLease(lease); err != nil {
+		return nil, client.clientError(err)
 	}
 	prefix := string(name) + "/"
-	c, err := o.contend(prefix, &pb.PutRequest{IgnoreValue: true}, lease, errSessionExpired)
+	attempt, err := client.contend(prefix, &pb.PutRequest{IgnoreValue: true}, lease, errSessionExpired)
 	if err != nil {
-		return nil, o.clientError(err)
+		return nil, client.clientError(err)
 	}
-	return s.newAnswer(c.won, appendBytes(nil, fieldLockKey, c.key)), nil
+	return s.newAnswer(attempt.won, appendBytes(nil, fieldLockKey, attempt.key)), nil
 }
 
 // lockAttempt is the result of an attempt to own the oldest key of a prefix.
@@ -56,11 +56,10 @@ type lockAttempt struct {
 	won     int64 // revision at which no key was older
 }
 
-// contend writes the key of a lease and returns when no other key of the prefix is older. again is
-// the request that writes the key if it exists. lost is the text of the error if the key disappears
-// meanwhile. After an error, or if the caller has given up, contend deletes the key, unless the
-// lease had already won with it or another member has written it since.
-func (o internalClient) contend(prefix string, again *pb.PutRequest, lease int64, lost string) (lockAttempt, error) {
+// contend puts the lease's key under prefix and waits until it is the oldest there, which wins the lock or election.
+// putIfExists is the put for a key that exists already. lostText is the error if the key disappears meanwhile. After an
+// error or cancellation it deletes the key, unless the lease already held the lock or the key was written since.
+func (o internalClient) contend(prefix string, putIfExists *pb.PutRequest, lease int64, lostText string) (lockAttempt, error) {
 	c := lockAttempt{key: contenderKey(prefix, lease)}
 	end, err := o.s.attempts.begin(o.ctx, string(c.key))
 	if err != nil {
@@ -69,13 +68,13 @@ func (o internalClient) contend(prefix string, again *pb.PutRequest, lease int64
 	defer func() { end() }()
 	// The key can only be deleted once it is known whether it was written. So this waits for the
 	// write even if the caller gives up.
-	last := internalClient{o.s, context.WithoutCancel(o.ctx)}
-	again.Key, again.Lease = c.key, lease
+	uncancelled := internalClient{o.s, context.WithoutCancel(o.ctx)}
+	putIfExists.Key, putIfExists.Lease = c.key, lease
 	oldest := getOp(firstCreated(prefix))
-	reply, err := last.txn(&pb.TxnRequest{
+	reply, err := uncancelled.txn(&pb.TxnRequest{
 		Compare: []*pb.Compare{created(c.key, 0)},
-		Success: []*pb.RequestOp{putOp(c.key, again.Value, lease), oldest},
-		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: again}}, oldest, getOp(&pb.RangeRequest{Key: c.key})},
+		Success: []*pb.RequestOp{putOp(c.key, putIfExists.Value, lease), oldest},
+		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: putIfExists}}, oldest, getOp(&pb.RangeRequest{Key: c.key})},
 	})
 	if err != nil {
 		// The key may be written all the same, and is then deleted with its lease. Deleting it here
@@ -87,15 +86,15 @@ func (o internalClient) contend(prefix string, again *pb.PutRequest, lease int64
 	if !reply.Succeeded {
 		c.created = reply.Responses[2].GetResponseRange().Kvs[0].CreateRevision
 	}
-	first := reply.Responses[1].GetResponseRange().Kvs[0].CreateRevision == c.created
-	if !first {
-		c.won, err = o.awaitOwnership(prefix, c.key, c.created, lost)
+	isOldest := reply.Responses[1].GetResponseRange().Kvs[0].CreateRevision == c.created
+	if !isOldest {
+		c.won, err = o.awaitOwnership(prefix, c.key, c.created, lostText)
 	}
 	if err == nil {
 		err = o.ctx.Err()
 	}
-	if had := first && !reply.Succeeded; err != nil && !had {
-		end = last.abandon(c, end)
+	if alreadyOwned := isOldest && !reply.Succeeded; err != nil && !alreadyOwned {
+		end = uncancelled.abandon(c, end)
 	}
 	return c, err
 }
@@ -106,12 +105,12 @@ const (
 	abandonRetryInterval = time.Second
 )
 
-// abandon deletes the key of an attempt, unless the key has been written since, and returns the function that ends the
-// attempt. If there is no leader or the member is busy or unhealthy, it keeps trying in the background: while the lease
-// is kept alive, the key would block the lock for all others. The lease's next attempt waits until then, as it would
-// otherwise take the key for one that it had won with.
+// abandon deletes the key of a failed Lock or Campaign, unless the key was written since. If the member is unavailable
+// or busy, it keeps trying in the background, because the key would block the lock while its lease lives. end lets the
+// lease's next attempt begin; abandon returns it, or a no-op if the background retry will call it.
 func (o internalClient) abandon(c lockAttempt, end func()) func() {
-	gone := func() bool {
+	// tryDelete returns false if it should be tried again.
+	tryDelete := func() bool {
 		_, err := o.txn(&pb.TxnRequest{
 			Compare: []*pb.Compare{modified(c.key, c.written)},
 			Success: []*pb.RequestOp{deleteOp(c.key)},
@@ -119,7 +118,7 @@ func (o internalClient) abandon(c lockAttempt, end func()) func() {
 		code := status.Code(toStatus(err))
 		return code != codes.Unavailable && code != codes.ResourceExhausted
 	}
-	if !o.s.turnsAway() && gone() {
+	if !o.s.turnsAway() && tryDelete() {
 		return end
 	}
 	o.s.attempts.hold(string(c.key))
@@ -131,7 +130,7 @@ func (o internalClient) abandon(c lockAttempt, end func()) func() {
 			case <-o.s.stopping:
 				return
 			}
-			if gone() {
+			if tryDelete() {
 				return
 			}
 		}
@@ -163,46 +162,47 @@ func (a *attemptLocks) hold(key string) {
 	close(a.keys[key].held)
 }
 
-// begin waits until no other attempt at a key runs, and blocks others until end is called. It returns the error of ctx,
-// or rpctypes.ErrGRPCTimeout if it has waited too long for an attempt that cannot delete its key.
+// begin serialises the Lock or Campaign calls of one lease, which share a key. It waits until no other runs, and blocks
+// others until end is called. It returns the error of ctx, or ErrGRPCTimeout if it has waited too long for a cancelled
+// call that cannot delete its key (which closes entry.held).
 func (a *attemptLocks) begin(ctx context.Context, key string) (end func(), err error) {
 	a.mu.Lock()
-	one := a.keys[key]
-	if one == nil {
+	entry := a.keys[key]
+	if entry == nil {
 		if a.keys == nil {
 			a.keys = make(map[string]*attemptLock)
 		}
-		one = &attemptLock{turn: make(chan struct{}, 1), held: make(chan struct{})}
-		a.keys[key] = one
+		entry = &attemptLock{turn: make(chan struct{}, 1), held: make(chan struct{})}
+		a.keys[key] = entry
 	}
-	one.users++
-	held := one.held
+	entry.users++
+	stuck := entry.held
 	a.mu.Unlock()
 	leave := func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		if one.users--; one.users == 0 {
+		if entry.users--; entry.users == 0 {
 			delete(a.keys, key)
 		}
 	}
-	var late <-chan time.Time
+	var timeout <-chan time.Time
 	for {
 		select {
-		case one.turn <- struct{}{}:
+		case entry.turn <- struct{}{}:
 			return func() {
 				a.mu.Lock()
 				select {
-				case <-one.held:
-					one.held = make(chan struct{})
+				case <-entry.held:
+					entry.held = make(chan struct{})
 				default:
 				}
 				a.mu.Unlock()
-				<-one.turn
+				<-entry.turn
 				leave()
 			}, nil
-		case <-held:
-			held, late = nil, time.After(heldAttemptTimeout)
-		case <-late:
+		case <-stuck:
+			stuck, timeout = nil, time.After(heldAttemptTimeout)
+		case <-timeout:
 			leave()
 			return nil, rpctypes.ErrGRPCTimeout
 		case <-ctx.Done():
@@ -218,10 +218,10 @@ func (s *Server) unlock(ctx context.Context, request []byte) (*answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := internalClient{s, ctx}
+	client := internalClient{s, ctx}
 	var reply pb.DeleteRangeResponse
-	if err := o.call(s.deleteRange, &pb.DeleteRangeRequest{Key: key}, &reply); err != nil {
-		return nil, o.clientError(err)
+	if err := client.call(s.deleteRange, &pb.DeleteRangeRequest{Key: key}, &reply); err != nil {
+		return nil, client.clientError(err)
 	}
 	return s.newAnswer(reply.Header.Revision, nil), nil
 }
@@ -280,30 +280,30 @@ func prefixEnd(prefix string) []byte {
 	return end
 }
 
-// awaitOwnership returns when no key of prefix is older than key, which was created at the revision mine. It returns
-// the revision at which it saw that. lost is the text of the error if the key disappears meanwhile.
-func (o internalClient) awaitOwnership(prefix string, key []byte, mine int64, lost string) (revision int64, err error) {
+// awaitOwnership waits until key is the oldest under prefix, by watching for the deletion of the next older one. It
+// returns the revision at which it saw that. lostText is the text of the error if key itself disappears meanwhile.
+func (o internalClient) awaitOwnership(prefix string, key []byte, createRevision int64, lostText string) (revision int64, err error) {
 	for {
-		var before pb.RangeResponse
-		if err := o.call(o.s.rangeKeys, lastCreated(prefix, mine-1), &before); err != nil {
+		var predecessor pb.RangeResponse
+		if err := o.call(o.s.rangeKeys, lastCreated(prefix, createRevision-1), &predecessor); err != nil {
 			return 0, err
 		}
-		if len(before.Kvs) == 0 {
-			var have pb.RangeResponse
-			if err := o.call(o.s.rangeKeys, &pb.RangeRequest{Key: key}, &have); err != nil {
+		if len(predecessor.Kvs) == 0 {
+			var own pb.RangeResponse
+			if err := o.call(o.s.rangeKeys, &pb.RangeRequest{Key: key}, &own); err != nil {
 				return 0, err
 			}
-			if len(have.Kvs) == 0 || have.Kvs[0].CreateRevision != mine {
-				return 0, plainError(lost)
+			if len(own.Kvs) == 0 || own.Kvs[0].CreateRevision != createRevision {
+				return 0, plainError(lostText)
 			}
-			return have.Header.Revision, nil
+			return own.Header.Revision, nil
 		}
-		gone, err := o.awaitDelete(before.Header.Revision+1, before.Kvs[0].Key, key)
+		deleted, err := o.awaitDelete(predecessor.Header.Revision+1, predecessor.Kvs[0].Key, key)
 		if err != nil {
 			return 0, err
 		}
-		if gone != nil && string(gone.Key) == string(key) {
-			return 0, plainError(lost)
+		if deleted != nil && string(deleted.Key) == string(key) {
+			return 0, plainError(lostText)
 		}
 	}
 }

@@ -77,6 +77,7 @@ func (m *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	if err := m.s.readOwnIndex(ctx); err != nil {
 		return nil, m.s.readFailed(err)
 	}
+	// If this member already refuses requests, wait briefly for its alarm, so that the list shows why.
 	m.s.node.AwaitAlarm(ctx)
 	response := &pb.AlarmResponse{Header: m.s.currentHeader()}
 	for _, a := range m.s.node.Alarms() {

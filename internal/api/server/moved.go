@@ -11,17 +11,18 @@ import (
 	"holdfast/internal/state/machine"
 )
 
-// moved returns an error that says where the data is, if another cluster accepts the writes and this member does not
-// get them. Then the member refuses linearizable reads, watches and backups, and is not ready. It is cheap otherwise.
+// moved returns an error if a migration has left this member with outdated keys: another cluster accepts the writes,
+// and this one does not copy them. The error says where the data is. The member then refuses linearizable reads,
+// watches and backups, and is not ready.
 func (s *Server) moved() error {
 	var where, advice string
-	switch now := s.node.Following(); {
-	case now.Reopened():
+	switch migration := s.node.Following(); {
+	case migration.Reopened():
 		where, advice = "the etcd that was opened with \"holdfast follow reopen\"", "\"holdfast follow status\" says more"
-	case now.State == machine.Follows && len(s.o.Settings.Follow) == 0:
-		where, advice = now.DescribeSource(), "or start this member with --follow=<its URLs>"
-	case now.State == machine.Broken && s.front == nil:
-		where, advice = now.DescribeSource(), "this cluster can no longer follow it"
+	case migration.State == machine.Follows && len(s.o.Settings.Follow) == 0:
+		where, advice = migration.DescribeSource(), "or start this member with --follow=<its URLs>"
+	case migration.State == machine.Broken && s.front == nil:
+		where, advice = migration.DescribeSource(), "this cluster can no longer follow it"
 	default:
 		return nil
 	}

@@ -122,11 +122,11 @@ func (o *Options) setDefaults() {
 // defaultConnections returns the limit of open files minus reservedFiles, but at least half of that
 // limit, and at most 65,536.
 func defaultConnections() int {
-	const most = 1 << 16
+	const maxConnections = 1 << 16
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		return most
+		return maxConnections
 	}
 	files := min(limit.Cur, 1<<30)
-	return int(min(max(files-min(files, reservedFiles), files/2, 16), most))
+	return int(min(max(files-min(files, reservedFiles), files/2, 16), maxConnections))
 }

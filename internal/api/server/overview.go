@@ -86,8 +86,9 @@ func (s *Server) lacksQuorum(ctx context.Context) bool {
 	return s.readOwnIndex(ctx) != nil && ctx.Err() != nil // a refusal says nothing about the quorum
 }
 
-// checkWithoutQuorum returns a gRPC status unless the member has no quorum, and its last state has a user with the role
-// root, this name and this password. It shares the password queue with logins.
+// checkWithoutQuorum checks a password against the member's local users, so that operators can see the cluster's health
+// during an outage. It returns a gRPC status unless the member has no quorum and the user has the role root and this
+// password.
 func (s *Server) checkWithoutQuorum(ctx context.Context, name, password string) error {
 	if !s.Authenticating() || !s.lacksQuorum(ctx) {
 		return errLoginPossible

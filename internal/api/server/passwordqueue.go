@@ -55,8 +55,8 @@ type passwordWaiter struct {
 	turn chan error // gets nil for a turn, or an error
 }
 
-// enter waits for a processor. After a nil error, the caller must call leave. The error is
-// node.ErrTooManyRequests or that of ctx.
+// enter waits for a turn to run bcrypt, which few may do at a time. Clients with many recent attempts or failures wait
+// longest. After a nil error, the caller must call leave. The error is node.ErrTooManyRequests or that of ctx.
 func (q *passwordQueue) enter(ctx context.Context, a account) error {
 	w := &passwordWaiter{a, make(chan error, 1)}
 	q.mu.Lock()
@@ -81,14 +81,15 @@ func (q *passwordQueue) enter(ctx context.Context, a account) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.remove(w) {
-		q.turns.add(a.address, failureTurns)
-	} else if <-w.turn == nil {
+		q.turns.add(a.address, failureTurns) // giving up counts as a failure
+	} else if <-w.turn == nil { // the turn came just now: pass it on
 		q.next()
 	}
 	return ctx.Err()
 }
 
-// leave ends a turn and passes the processor on. A failure is charged to the address.
+// leave ends a turn at bcrypt and passes it on. A success is taken off the user's recent attempts. A failure counts as
+// failureTurns turns of the address, which then waits longer.
 func (q *passwordQueue) leave(a account, succeeded bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -100,7 +101,8 @@ func (q *passwordQueue) leave(a account, succeeded bool) {
 	q.next()
 }
 
-// next passes a processor on. The caller holds mu.
+// next gives a free turn at bcrypt to the waiting address with the fewest recent turns, and there to the user with the
+// fewest unsuccessful attempts. The caller holds mu.
 func (q *passwordQueue) next() {
 	if len(q.waiting) == 0 {
 		q.free++
@@ -114,7 +116,8 @@ func (q *passwordQueue) next() {
 	w.turn <- nil
 }
 
-// drop refuses the newest request of the account that takes most of the queue. The caller holds mu.
+// drop makes room in a full queue. It refuses the newest request of the address with the most waiting requests, and
+// there of the user with the most unsuccessful attempts. The caller holds mu.
 func (q *passwordQueue) drop() {
 	worst := slices.MaxFunc(q.waiting, func(a, b *passwordWaiter) int {
 		return cmp.Or(cmp.Compare(q.queued[a.address], q.queued[b.address]), cmp.Compare(q.attempts.of[a.account], q.attempts.of[b.account]))
@@ -148,7 +151,8 @@ type recentUse[K comparable] struct {
 	halved time.Time
 }
 
-// add applies the halvings that are due, and adds n to the count of key. Counts of 0 are forgotten.
+// add adds n to the count of key. First it halves all counts once for each useHalfLife that has passed, and further
+// while there are too many keys. Counts of 0 are forgotten.
 func (r *recentUse[K]) add(key K, n int) {
 	if r.of == nil {
 		r.of, r.halved = map[K]int{}, time.Now()

@@ -28,24 +28,27 @@ type busyRead struct {
 	Times    int64
 }
 
-// report returns this member's recent activity.
+// report returns this member's recent load for Browse.Busiest: how often each key range was read in the last few
+// minutes, the slowest calls, and the latest sample of its request rates and resource use.
 func (r *activityRecorder) report() activityReport {
-	moment, _ := r.windowStart()
-	reads, from := r.reads.Since(moment)
+	windowStart, _ := r.windowStart()
+	samples, coveredSince := r.reads.Since(windowStart)
+	// Reads are sampled: each sample stands for Weight reads. Add them up by key range.
 	type interval struct{ key, end string }
-	times := map[interval]int64{}
-	for _, read := range reads {
+	readCounts := map[interval]int64{}
+	for _, read := range samples {
 		key, end := read.Interval.Wire()
-		times[interval{string(key), string(end)}] += read.Weight
+		readCounts[interval{string(key), string(end)}] += read.Weight
 	}
-	b := activityReport{Seconds: max(time.Since(from).Seconds(), 1), Slowest: r.slow.Calls()}
-	for i, n := range times {
-		b.Reads = append(b.Reads, busyRead{[]byte(i.key), []byte(i.end), n})
+	result := activityReport{Seconds: max(time.Since(coveredSince).Seconds(), 1), Slowest: r.slow.Calls()}
+	for keys, count := range readCounts {
+		result.Reads = append(result.Reads, busyRead{[]byte(keys.key), []byte(keys.end), count})
 	}
-	if points := r.hour.Since(time.Now().Add(-2 * activity.Interval)); len(points) > 0 {
-		b.Now = &points[len(points)-1]
+	// The statistics are sampled once in each Interval, so the latest sample lies within the last two.
+	if recentStats := r.hour.Since(time.Now().Add(-2 * activity.Interval)); len(recentStats) > 0 {
+		result.Now = &recentStats[len(recentStats)-1]
 	}
-	return b
+	return result
 }
 
 // ActivityReport returns this member's report as JSON, for another member's fetchActivity (the peer call
@@ -73,7 +76,8 @@ const (
 	activityTimeout  = 2 * time.Second // for a member that does not answer
 )
 
-// clusterActivity returns the recent activity of all members, ordered by name.
+// clusterActivity returns the recent reads, slow calls and load of all members, ordered by name. The reports of the
+// other members are cached for a moment; this member's is always fresh.
 func (s *Server) clusterActivity(ctx context.Context) ([]memberActivity, error) {
 	o := &s.peerActivity
 	o.mu.Lock()
@@ -95,7 +99,8 @@ func (s *Server) clusterActivity(ctx context.Context) ([]memberActivity, error) 
 	return all, nil
 }
 
-// fetchActivity asks all members but this one for their reports, concurrently. A failure becomes that member's problem.
+// fetchActivity asks all members but this one for their recent reads, slow calls and load, concurrently. The result has
+// an element for every member, ordered by name; its field problem says why a member gave no report.
 func (s *Server) fetchActivity(ctx context.Context, members []member.Member) []memberActivity {
 	ctx, cancel := context.WithTimeout(ctx, activityTimeout)
 	defer cancel()

@@ -72,9 +72,9 @@ func (p *Permit) Close() {
 	p.cancel(nil)
 }
 
-// Check returns a gRPC status if the permit is lost. Data that was read before a successful Check is older than any
-// change that takes the permit away, because changes of users and roles are published before keys that are written
-// after them.
+// Check returns a gRPC status, and cancels the call, if its caller has lost a right that the call has used, or if the
+// call must leave an unhealthy member. Data read before a successful Check may be sent, because changes of users and
+// roles are published before keys that are written after them.
 func (p *Permit) Check() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -111,7 +111,8 @@ func (p *Permit) explain(err error) error {
 	return err
 }
 
-// allowedBy returns an error unless users still allow everything that was recorded. The caller holds mu.
+// allowedBy returns an error unless users still allow everything that the call has been allowed so far. A caller who
+// gave a password is checked by name, since the token may expire during the call. The caller holds mu.
 func (p *Permit) allowedBy(users *auth.Snapshot) error {
 	if !users.Enabled() {
 		return nil
@@ -152,8 +153,8 @@ func (p *Permit) allowedBy(users *auth.Snapshot) error {
 	return nil
 }
 
-// record remembers what was allowed for who: a policy, spans of keys to read, or a request of
-// authorise. It does nothing on a nil permit.
+// record remembers a right that the call has used, so that the call can be ended when who loses it. allowed is a
+// method's policy, key ranges to read, or an authorised request. It does nothing on a nil permit.
 func (p *Permit) record(who caller, allowed any) {
 	if p == nil {
 		return
@@ -177,7 +178,7 @@ func (p *Permit) record(who caller, allowed any) {
 	if !p.mu.used {
 		p.mu.used, p.mu.checked = true, who.users
 	} else if p.mu.checked != who.users {
-		p.mu.checked = nil
+		p.mu.checked = nil // allowed by different snapshots of the users, so Check must verify all again
 	}
 	p.mu.Unlock()
 	_ = p.Check() // users may have changed since who was identified; a loss ends the context
@@ -215,7 +216,8 @@ func (ps *permits) remove(p *Permit) {
 	}
 }
 
-// run checks all open permits again whenever users or roles have changed, and while the member turns clients away.
+// run checks the rights of all long calls again whenever users or roles have changed, and while the member turns
+// clients away. So a call that sends nothing also ends when its caller loses a right.
 func (ps *permits) run(s *Server, stop <-chan struct{}) {
 	ticker := time.NewTicker(permitInterval)
 	defer ticker.Stop()

@@ -42,6 +42,7 @@ const (
 // otherwise the error of Accept. ServeKind may run for several listeners at the same time.
 func (s *Server) ServeKind(l net.Listener, secure *tls.Config, plain bool, kind Kind) error {
 	s.activity.start()
+	// grpc-go cannot serve plain HTTP, so TLS clients that offer both HTTP/1 and HTTP/2 get a server that can.
 	separateMixed := s.o.Settings.GRPCServer != "fast" && secure != nil
 	p := listener.New(l, listener.Options{
 		Log:            s.log,

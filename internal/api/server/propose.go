@@ -34,8 +34,9 @@ func propose[R proposable](ctx context.Context, s *Server, k command.Kind, reque
 	return s.newAnswer(int64(reply.Revision), reply.Body), nil
 }
 
-// proposeReply is propose for callers that build the answer themselves. Its errors are gRPC statuses. It proposes again
-// if the command was refused because of changed rights or a hold.
+// proposeReply authorises a request, proposes it, and returns the state machine's reply. payload is the encoded
+// request. It proposes again if the command was refused because rights changed meanwhile, or because a failback to etcd
+// paused writes briefly (a hold). Errors are gRPC statuses.
 func proposeReply[R proposable](ctx context.Context, s *Server, k command.Kind, request *R, payload []byte) (machine.Reply, error) {
 	var refused error
 	for range maxAuthorisations {

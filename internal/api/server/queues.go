@@ -75,13 +75,14 @@ type queuePage struct {
 	beyond  string // the first of those
 }
 
-// add records that a lease competes for name. It trims at twice the size of a page, which bounds the memory.
+// add records that a lease competes for the lock or election name. Only the first names in order fit into the page, so
+// it drops the others whenever twice a page has collected, which bounds the memory.
 func (p *queuePage) add(name []byte, id ident.LeaseID) {
 	if p.more && string(name) >= p.beyond {
 		return
 	}
-	leases, known := p.waiting[string(name)]
-	if p.waiting[string(name)] = append(leases, id); !known {
+	leases, seen := p.waiting[string(name)]
+	if p.waiting[string(name)] = append(leases, id); !seen {
 		if p.size += len(name); p.size > 2*queueBytes || len(p.waiting) > 2*p.limit {
 			p.trim()
 		}

@@ -37,12 +37,11 @@ func (s *Server) readTime(size int) time.Duration {
 	return s.o.ReadTime + time.Duration(size/readRate)*time.Second
 }
 
-// startReadDeadline ends the call of ctx unless read is called in time. The call has at least the time
-// least. As long as nobody waits for the budget, it has up to --view-max-age.
-//
-// A reset of the stream is tried first. The connection is closed if that is not possible, as with
-// grpc-go and HTTP/1, or if the answer is stuck in a write to the socket.
-func (s *Server) startReadDeadline(ctx context.Context, least time.Duration) (read func()) {
+// startReadDeadline ends the call of ctx unless markRead reports in time that the client has read a large response.
+// It has minTime, or up to --view-max-age while nobody waits for the memory budget of responses. A reset of the
+// stream is tried first. The connection is closed if that is not possible, as with grpc-go and HTTP/1, or if the
+// response is stuck in a write to the socket.
+func (s *Server) startReadDeadline(ctx context.Context, minTime time.Duration) (markRead func()) {
 	var (
 		mu          sync.Mutex
 		timer       *time.Timer
@@ -56,21 +55,21 @@ func (s *Server) startReadDeadline(ctx context.Context, least time.Duration) (re
 			defer mu.Unlock()
 			return !done
 		}
-		if _, wanted := s.node.KV().AnswerBudget(); !wanted && time.Since(began) < s.o.Settings.ViewMaxAge {
+		if _, othersWait := s.node.KV().AnswerBudget(); !othersWait && time.Since(began) < s.o.Settings.ViewMaxAge {
 			timer.Reset(s.o.ReadTime / 10)
 			mu.Unlock()
 			return false
 		}
 		reset = true
 		timer.Reset(s.o.ReadTime / 2)
-		mu.Unlock() // the reset frees the answer, which calls read
+		mu.Unlock() // the reset frees the answer, which calls markRead
 		s.log.Warn("canceling a call: the client did not read a large response in time",
 			zap.String("remote", remoteAddress(ctx)), zap.Duration("after", time.Since(began)))
 		return !grpcserver.Reset(ctx)
 	}
 	mu.Lock()
 	defer mu.Unlock()
-	timer = time.AfterFunc(least, func() {
+	timer = time.AfterFunc(minTime, func() {
 		if conn, ok := listener.FromContext(ctx); overdue() && ok {
 			_ = conn.Close()
 		}
@@ -94,7 +93,8 @@ type lazyAnswers struct {
 	closed  sync.WaitGroup // counts open
 }
 
-// add tracks l until it is closed. It returns false if the server has stopped.
+// add tracks a response that is encoded from a view of the store while it is sent, so that stop can wait until it is
+// closed. It returns false if the server has stopped.
 func (all *lazyAnswers) add(l *lazyBody) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()

@@ -66,7 +66,8 @@ func (r *renewals) add(list ...renewal) {
 	}
 }
 
-// run sends commands until the queue is empty.
+// run proposes the queued keep-alives in batches until the queue is empty. After each round it waits for the result,
+// but at most renewalWait, so that keep-alives that arrive meanwhile share the next command.
 func (r *renewals) run() {
 	defer r.recoverPanic()
 	timer := time.NewTimer(renewalWait)
@@ -92,16 +93,16 @@ func (r *renewals) run() {
 	}
 }
 
-// batchLength returns how many keep-alives from the start of list renew at most this many leases.
-// Consecutive keep-alives of one lease count as one renewal, so that a client that sends them
-// without pause does not delay the others.
-func batchLength(list []renewal, most int) int {
+// batchLength returns how many keep-alives from the start of list renew at most maxLeases leases. Consecutive
+// keep-alives of one lease count as one renewal, so that a client that sends them without pause does not delay the
+// others.
+func batchLength(list []renewal, maxLeases int) int {
 	for i := range list {
 		if startsNewLease(list, i) {
-			if most == 0 {
+			if maxLeases == 0 {
 				return i
 			}
-			most--
+			maxLeases--
 		}
 	}
 	return len(list)

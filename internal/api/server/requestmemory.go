@@ -60,8 +60,9 @@ func (s *Server) reserve(ctx context.Context, m *method, request []byte) (*reque
 	return claim, nil
 }
 
-// receive reads a request of m with read, reserves its memory, and decodes it into v, which is a
-// *frame or a protobuf message. The caller closes the claim, also after an error.
+// receive reads a request of m with read, reserves its memory, and stores it in v: as bytes in a *frame, or decoded in
+// a protobuf message. Holdfast's own methods (m.strict) refuse unknown fields. The caller closes the returned
+// reservation, also after an error.
 func (s *Server) receive(ctx context.Context, m *method, read func(any) error, v any) (*requestmem.Claim, error) {
 	f, raw := v.(*frame)
 	if !raw {

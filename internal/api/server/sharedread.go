@@ -35,9 +35,9 @@ type sharedRead struct {
 	finished int // users that have called recycle
 }
 
-// get returns the result of a request at a revision of at least least. It calls read unless another
-// caller has such a result or is reading it.
-func (s *sharedReads) get(ctx context.Context, store *mvcc.Store, least ident.Revision, request []byte, read func() (mvcc.Answer, error)) (*sharedRead, error) {
+// get returns the result of a Range request at minRevision or later. If another caller has such a result or is reading
+// it, both share it; otherwise get calls read. The caller must release the result.
+func (s *sharedReads) get(ctx context.Context, store *mvcc.Store, minRevision ident.Revision, request []byte, read func() (mvcc.Answer, error)) (*sharedRead, error) {
 	key := sharedKey{store, string(request)}
 	s.mu.Lock()
 	var old *sharedRead // a result that was too old or failed
@@ -48,7 +48,7 @@ func (s *sharedReads) get(ctx context.Context, store *mvcc.Store, least ident.Re
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
-		if r.join(least) {
+		if r.join(minRevision) {
 			return r, nil
 		}
 		s.mu.Lock()
@@ -71,11 +71,12 @@ func (s *sharedReads) get(ctx context.Context, store *mvcc.Store, least ident.Re
 	return r, nil
 }
 
-// join adds a user and returns true, unless the result is older than least or no longer usable.
-func (r *sharedRead) join(least ident.Revision) bool {
+// join adds a user to a shared result and returns true, unless the result is older than minRevision, has failed or was
+// released.
+func (r *sharedRead) join(minRevision ident.Revision) bool {
 	r.in.mu.Lock()
 	defer r.in.mu.Unlock()
-	if r.failed || r.holders == 0 || r.answer.Revision < least {
+	if r.failed || r.holders == 0 || r.answer.Revision < minRevision {
 		return false
 	}
 	r.holders++
@@ -83,7 +84,8 @@ func (r *sharedRead) join(least ident.Revision) bool {
 	return true
 }
 
-// release must be called once by each user, when it no longer needs the memory.
+// release must be called once by each user of a shared Range result, when it no longer needs the memory. The last one
+// releases the result.
 func (r *sharedRead) release() {
 	r.in.mu.Lock()
 	r.holders--

@@ -42,24 +42,25 @@ func (s *Server) rangeStream(stream grpc.ServerStream) error {
 	// A client that does not read must not keep old versions from being deleted for ever.
 	late := status.Errorf(codes.DeadlineExceeded, "the stream was not read to its end within %v: read faster, or ask for less at a time", s.o.Settings.ViewMaxAge)
 	return s.sendWithTimeout(late, nil, view.Close, func(func()) error {
-		read := func() {}
-		defer func() { read() }()
+		stopDeadline := func() {}
+		defer func() { stopDeadline() }()
 		first := true
 		return view.RangeStream(ctx, r, int(s.o.Settings.MaxRequestBytes), func(chunk mvcc.Answer) error {
-			if first && r.Target != command.TargetKey { // the whole answer is built, and holds the budget
-				first, read = false, s.startReadDeadline(ctx, s.o.ReadTime)
+			if first && r.Target != command.TargetKey { // sorting needs the whole result in memory, so the client must read it in time
+				first, stopDeadline = false, s.startReadDeadline(ctx, s.o.ReadTime)
 			}
 			return s.sendChunk(stream, chunk)
 		})
 	})
 }
 
-// sendChunk sends a chunk of a RangeStream. The transport queues chunks for a client that does not read. So a chunk
-// that is built counts against the budget until the transport has freed it, not only until SendMsg returns.
+// sendChunk sends a chunk of a RangeStream. The transport queues chunks for a client that does not read. So a large
+// chunk counts against the memory budget for responses until the transport has freed it, not only until SendMsg
+// returns.
 func (s *Server) sendChunk(stream grpc.ServerStream, chunk mvcc.Answer) (err error) {
 	ctx, a := stream.Context(), s.chunkAnswer(chunk)
 	switch {
-	case chunk.Rows != nil:
+	case chunk.Rows != nil: // too large to build: its rows are encoded while the client reads
 		a = s.lazyAnswer(ctx, a.head, a.body, []machine.Gap{{Rows: chunk.Rows}}, func() {})
 		defer a.lazy.Close()
 		prepare := s.materialize

@@ -29,16 +29,17 @@ const (
 	messageBytes = 64
 )
 
-// adaptStream returns a grpc.StreamHandler that serves each call with the stream handler from open.
+// adaptStream lets an event-driven stream handler (watch, keep-alive) serve an ordinary gRPC stream. One goroutine
+// passes it the requests, and the call's own goroutine runs its Flush whenever it has responses.
 func (s *Server) adaptStream(m *method, open func(*Server, *eventStream) (grpcserver.StreamHandler, error)) grpc.StreamHandler {
 	return func(_ any, stream grpc.ServerStream) error {
 		c := &streamAdapter{stream: stream, ready: make(chan struct{}, 1), more: make(chan struct{}, 1), done: make(chan struct{})}
-		a := s.openEventStream(m, open, c)
-		if a == nil { // openEventStream has panicked, and the member stops
+		handler := s.openEventStream(m, open, c)
+		if handler == nil { // openEventStream has panicked, and the member stops
 			<-stream.Context().Done()
 			return toStatus(stream.Context().Err())
 		}
-		go c.read(a)
+		go c.read(handler)
 		for {
 			select {
 			case <-c.done:
@@ -48,22 +49,23 @@ func (s *Server) adaptStream(m *method, open func(*Server, *eventStream) (grpcse
 			select {
 			case <-c.done:
 			case <-c.ready:
-				a.Flush()
+				handler.Flush()
 			}
 		}
 	}
 }
 
-// read passes the requests to the stream handler until the stream ends.
-func (c *streamAdapter) read(a grpcserver.StreamHandler) {
+// read passes the requests to handler until the stream ends. After aheadBytes it pauses until the handler asks for
+// more, so that a client that does not read its responses cannot pile them up.
+func (c *streamAdapter) read(handler grpcserver.StreamHandler) {
 	ahead := 0
 	for {
 		var r rawRequest
 		if err := c.stream.RecvMsg(&r); err != nil {
-			a.End(err)
+			handler.End(err)
 			return
 		}
-		a.Receive(r.data)
+		handler.Receive(r.data)
 		if ahead += len(r.data) + messageBytes; ahead <= aheadBytes {
 			continue
 		}

@@ -97,11 +97,10 @@ func (s *Server) delayOfHandshake() time.Duration {
 	return 0
 }
 
-// refuseIfUnhealthy returns the refusal of a call that the member turns away, or nil. Only admit calls it.
-//
-// When the member has been without a leader for as long as etcd keeps streams open, two kinds of calls fail as they do
-// in etcd. One that requires a leader gets "no leader". A login waits for the majority, unless there is one elsewhere.
-// Before that time a login is refused too, because clientv3 logs in before it opens a stream again.
+// refuseIfUnhealthy returns an error that sends the client to another member, if this one is unhealthy and the call
+// needs a majority. After a long time without a leader, two kinds of calls pass, to behave as in etcd: one that
+// requires a leader gets "no leader", and a login waits unless a majority works elsewhere. Until then logins are
+// refused too, because clientv3 logs in before it opens a stream again.
 func (s *Server) refuseIfUnhealthy(ctx context.Context, m *method, request []byte) error {
 	state, _ := s.o.Health()
 	if !state.TurnsAway || !s.needsMajority(m.full, request) {

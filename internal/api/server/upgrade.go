@@ -17,14 +17,15 @@ import (
 
 var errNoVersions = status.Error(codes.Unimplemented, "this server does not report machine versions")
 
-// MachineVersion serves Cluster.MachineVersion from this member's state, so it needs no majority.
+// MachineVersion returns the version of the cluster's replicated state machine, and the newest that each member
+// supports. It uses this member's state, so it needs no majority.
 func (c *holdfastClusterServer) MachineVersion(_ context.Context, r *holdfastpb.MachineVersionRequest) (*holdfastpb.MachineVersionResponse, error) {
 	if c.s.o.VersionStatus == nil {
 		return nil, errNoVersions
 	}
-	now := c.s.o.VersionStatus()
-	response := &holdfastpb.MachineVersionResponse{Header: c.s.holdfastHeader(c.s.node.KV().Revision()), Version: now.Current, Supported: now.Supported()}
-	for _, m := range now.Members {
+	versions := c.s.o.VersionStatus()
+	response := &holdfastpb.MachineVersionResponse{Header: c.s.holdfastHeader(c.s.node.KV().Revision()), Version: versions.Current, Supported: versions.Supported()}
+	for _, m := range versions.Members {
 		if uint64(m.ID) == response.Header.MemberId {
 			m.Release = Version
 		}
@@ -33,7 +34,9 @@ func (c *holdfastClusterServer) MachineVersion(_ context.Context, r *holdfastpb.
 	return response, nil
 }
 
-// RaiseMachineVersion raises the machine version to r.Version, or for 0 to the newest that any member supports.
+// RaiseMachineVersion raises the version of the replicated state machine, which enables newer commands and cannot be
+// undone. The target is r.Version, or for 0 the newest that any member supports. It is refused unless all members
+// support it.
 func (c *holdfastClusterServer) RaiseMachineVersion(ctx context.Context, r *holdfastpb.RaiseMachineVersionRequest) (*holdfastpb.RaiseMachineVersionResponse, error) {
 	if c.s.o.VersionStatus == nil {
 		return nil, errNoVersions
@@ -42,22 +45,22 @@ func (c *holdfastClusterServer) RaiseMachineVersion(ctx context.Context, r *hold
 	if err := c.s.node.ReadIndex(ctx); err != nil {
 		return nil, c.s.readFailed(err)
 	}
-	now := c.s.o.VersionStatus()
+	versions := c.s.o.VersionStatus()
 	raise := command.VersionRaise{Version: r.Version}
 	if r.Version == 0 {
 		// The newest version of any member, so that a member that was not upgraded is reported.
-		raise.Version = now.Current
-		for _, m := range now.Members {
+		raise.Version = versions.Current
+		for _, m := range versions.Members {
 			raise.Version = max(raise.Version, m.Latest)
 		}
 	}
-	if raise.Version < now.Current {
+	if raise.Version < versions.Current {
 		return nil, status.Errorf(codes.FailedPrecondition, "the cluster has machine version %d, which cannot be lowered to %d; "+
-			"to go back, restore a snapshot with the older release", now.Current, raise.Version)
+			"to go back, restore a snapshot with the older release", versions.Current, raise.Version)
 	}
 	revision := c.s.node.KV().Revision()
-	if raise.Version > now.Current {
-		if err := now.Allows(raise.Version); err != nil {
+	if raise.Version > versions.Current {
+		if err := versions.Allows(raise.Version); err != nil {
 			return nil, status.Error(codes.FailedPrecondition, err.Error())
 		}
 		reply, err := proposeReply(ctx, c.s, command.KindVersionRaise, &raise, command.AppendVersionRaise(nil, &raise))
@@ -65,7 +68,7 @@ func (c *holdfastClusterServer) RaiseMachineVersion(ctx context.Context, r *hold
 			return nil, err
 		}
 		revision = cmp.Or(reply.Revision, revision)
-		c.s.log.Info("raised the machine version", zap.Uint32("from", now.Current), zap.Uint32("machine-version", raise.Version))
+		c.s.log.Info("raised the machine version", zap.Uint32("from", versions.Current), zap.Uint32("machine-version", raise.Version))
 	}
-	return &holdfastpb.RaiseMachineVersionResponse{Header: c.s.holdfastHeader(revision), Previous: now.Current, Version: raise.Version}, nil
+	return &holdfastpb.RaiseMachineVersionResponse{Header: c.s.holdfastHeader(revision), Previous: versions.Current, Version: raise.Version}, nil
 }

@@ -38,6 +38,7 @@ func (s *Server) openWatch(a *eventStream) (grpcserver.StreamHandler, error) {
 	stream.Notify(a.call.Ready)
 	w := &watchCall{eventStream: a, stream: stream, sender: watchSender{s: s, sendMessage: a.send}}
 	interval := s.progressInterval(client)
+	// The timer must not fire before w.progress is set, so Reset starts it.
 	w.progress = time.AfterFunc(math.MaxInt64, func() {
 		if !a.finished.Load() {
 			stream.Tick()
@@ -52,7 +53,8 @@ func (s *Server) openWatch(a *eventStream) (grpcserver.StreamHandler, error) {
 	return w, nil
 }
 
-// Receive carries out a request. The client gets flow-control credit for more only while its responses have room.
+// Receive carries out a WatchRequest. readCreate is a fast path for the usual request to create a watcher. The client
+// gets flow-control credit for more requests only while the queue of its responses has room.
 func (w *watchCall) Receive(request []byte) {
 	defer w.recoverPanic()
 	w.received(request)

@@ -25,7 +25,7 @@ func readCreate(b []byte, r *pb.WatchCreateRequest) bool {
 	}
 	usual := true
 	err := command.EachField(fields, func(field protowire.Number, v uint64, bytes []byte) {
-		usual = usual && (bytes != nil) == (field <= 2)
+		usual = usual && (bytes != nil) == (field <= 2) // fields 1 and 2 must be bytes, the others numbers
 		switch field {
 		case 1:
 			r.Key = bytes

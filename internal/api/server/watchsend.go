@@ -78,13 +78,13 @@ func (w *watchSender) sendOne(r *watch.Response, events [][]byte, bytes int, fra
 		return
 	}
 	const headBytes = headerBytes + 2*binary.MaxVarintLen64 + 16
-	own := 0
+	copiedBytes := 0
 	for _, e := range events {
 		if len(e) < sharedEvent {
-			own += len(e)
+			copiedBytes += len(e)
 		}
 	}
-	b := w.head(make([]byte, 0, headBytes+len(r.Reason)+own), r, fragment)
+	b := w.head(make([]byte, 0, headBytes+len(r.Reason)+copiedBytes), r, fragment)
 	parts := make([][]byte, 0, 2*len(events)+1)
 	from := 0
 	for _, e := range events {
