@@ -48,12 +48,12 @@ func sameAddress(ctx context.Context, r Resolver, a, b url.URL) bool {
 	if strings.EqualFold(a.Hostname(), b.Hostname()) {
 		return true
 	}
-	of := resolveWithRetry(ctx, r, a.Hostname())
-	if len(of) == 0 {
+	ipsOfA := resolveWithRetry(ctx, r, a.Hostname())
+	if len(ipsOfA) == 0 {
 		return false
 	}
 	return slices.ContainsFunc(resolveWithRetry(ctx, r, b.Hostname()), func(ip net.IP) bool {
-		return slices.ContainsFunc(of, ip.Equal)
+		return slices.ContainsFunc(ipsOfA, ip.Equal)
 	})
 }
 

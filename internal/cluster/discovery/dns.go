@@ -36,7 +36,7 @@ const notOffered = "."
 func FromDNS(ctx context.Context, r Resolver, d DNS) ([]config.InitialMember, error) {
 	own, failures := ownAddresses(ctx, r, d.Self.PeerURLs)
 	var others []url.URL
-	unsure := false // a record may belong to an unknown member
+	incomplete := false // a lookup has failed, so a member may be missing
 	me := config.InitialMember{Name: d.Self.Name}
 	for _, s := range services {
 		service := s.name
@@ -46,7 +46,7 @@ func FromDNS(ctx context.Context, r Resolver, d DNS) ([]config.InitialMember, er
 		_, records, err := r.LookupSRV(ctx, service, "tcp", d.Domain)
 		if err != nil {
 			dns, ok := errors.AsType[*net.DNSError](err)
-			unsure = unsure || !ok || !dns.IsNotFound
+			incomplete = incomplete || !ok || !dns.IsNotFound
 			failures = append(failures, fmt.Errorf("look up _%s._tcp.%s: %w", service, d.Domain, err))
 			continue
 		}
@@ -57,15 +57,15 @@ func FromDNS(ctx context.Context, r Resolver, d DNS) ([]config.InitialMember, er
 			}
 			host, port := strings.TrimSuffix(record.Target, "."), strconv.Itoa(int(record.Port))
 			u := url.URL{Scheme: s.scheme, Host: net.JoinHostPort(host, port)}
-			mine, err := own.has(ctx, r, host, port)
+			ownURL, err := own.has(ctx, r, host, port)
 			switch {
 			case err != nil:
-				unsure = true
+				incomplete = true
 				failures = append(failures, fmt.Errorf("resolve %s, which _%s._tcp.%s names: %w", host, service, d.Domain, err))
-			case mine == nil:
+			case ownURL == nil:
 				others = append(others, u)
-			case mine.Scheme != s.scheme:
-				failures = append(failures, fmt.Errorf("_%s._tcp.%s lists %s, but this member advertises %s", service, d.Domain, u.String(), mine.String()))
+			case ownURL.Scheme != s.scheme:
+				failures = append(failures, fmt.Errorf("_%s._tcp.%s lists %s, but this member advertises %s", service, d.Domain, u.String(), ownURL.String()))
 			default:
 				me.PeerURLs = append(me.PeerURLs, u)
 			}
@@ -78,7 +78,7 @@ func FromDNS(ctx context.Context, r Resolver, d DNS) ([]config.InitialMember, er
 	case len(me.PeerURLs) == 0:
 		return nil, operatorErrorf(ErrNotListed, "the SRV records of %s name %s, but none resolves to this member, which advertises %s%s; "+
 			"add a record for it or correct --initial-advertise-peer-urls", d.Domain, join(others), join(d.Self.PeerURLs), formatCauses(failures))
-	case unsure:
+	case incomplete:
 		// A member that left out an unresolved record would create another cluster than the others (D2).
 		return nil, operatorErrorf(ErrMembers, "not every SRV record of %s resolves to a member%s; start again when the name server knows all of them", d.Domain, formatCauses(failures))
 	}

@@ -44,9 +44,9 @@ const maxSize = 1000
 // maxRecordBytes is the largest size of a member's record.
 const maxRecordBytes = 64 << 10
 
-// Register registers a member. It waits until all members of the new cluster have registered, or
-// until ctx ends, and returns them ordered by name. Failed requests are repeated. id is the
-// member's id, with which it finds its own record if it calls Register again.
+// Register writes this member's record into the registry, waits until all members of the new cluster have done so or
+// ctx ends, and returns them ordered by name. Failed requests are repeated. id is the member's id, with which it finds
+// its own record if it calls Register again.
 func Register(ctx context.Context, r Registry, id string, self config.InitialMember) ([]config.InitialMember, error) {
 	r.Logger, r.Retry = cmp.Or(r.Logger, zap.NewNop()), cmp.Or(r.Retry, 2*time.Second)
 	client, err := r.open(ctx)
@@ -55,6 +55,7 @@ func Register(ctx context.Context, r Registry, id string, self config.InitialMem
 	}
 	defer client.Close()
 	v := registration{Registry: r, client: client, id: id}
+	// Read first, so that no record is written if the cluster is full or its size is unknown.
 	if _, err := v.read(ctx); err != nil {
 		return nil, err
 	}
@@ -134,7 +135,8 @@ type record struct {
 	created int64
 }
 
-// read reads the registry. It returns an error if all places are taken by other members.
+// read returns the size of the new cluster and the records of the first members to register, at most that many. It
+// returns ErrFull if there are that many and this member is not among them.
 func (v *registration) read(ctx context.Context) (s registryState, err error) {
 	if s.size, err = v.size(ctx); err != nil {
 		return s, err
@@ -205,6 +207,7 @@ func (v *registration) members(s registryState) ([]config.InitialMember, error) 
 		}
 		members = append(members, r.member)
 	}
+	// Formatting and parsing again applies the checks of --initial-cluster.
 	members, err := config.ParseMembers(config.FormatMembers(members))
 	if err != nil {
 		return nil, operatorErrorf(ErrMembers, "the members registered under the discovery token %q do not form a valid cluster: %v; start all members "+
