@@ -46,7 +46,8 @@ func (m *Monitor) Resigned(leader ident.MemberID, term ident.Term) bool {
 	return m.reportedWithin(p, m.patience/2) && p.report.Fault == CutOff && p.report.Term == term && p.report.Leader == 0
 }
 
-// standing returns how far this member is connected, by the links that usable accepts.
+// standing returns whether this member is led (it leads a majority, or has a link to a leader that is not cut off),
+// electing (it has links to a majority, but to no leader) or isolated. Only peers that usable accepts count as linked.
 func (m *Monitor) standing(usable func(*peer) bool) standing {
 	linked := m.voters(usable)
 	if m.facts.Voter {
@@ -63,7 +64,8 @@ func (m *Monitor) standing(usable func(*peer) bool) standing {
 	return electing
 }
 
-// linkFault returns the fault of this member's links, if any.
+// linkFault returns CutOff if this member reaches neither a leader nor a majority, and LeaderUnheard if a peer follows
+// a leader that this member cannot hear. Otherwise, and during the start or a grace period, it returns None.
 func (m *Monitor) linkFault() Fault {
 	s := m.standing(func(p *peer) bool { return !m.lost(p) })
 	switch {
@@ -80,22 +82,26 @@ func (m *Monitor) linkFault() Fault {
 	return None
 }
 
-// updatePeers adopts the peers of the facts. It keeps another one for as long as that one sends reports.
+// updatePeers brings the records of the peers in line with the current membership, and notes which links are down.
+// passed is the time since the last call. A peer outside the membership is kept while it sends reports, because this
+// member may not yet have applied the change that added it.
 func (m *Monitor) updatePeers(passed time.Duration) {
 	m.peers = slices.DeleteFunc(m.peers, func(p *peer) bool {
-		p.Voter = false
+		p.Voter = false // set again below for the current members
 		return m.lost(p) && !slices.ContainsFunc(m.facts.Peers, func(listed Peer) bool { return listed.ID == p.ID })
 	})
 	for _, listed := range m.facts.Peers {
 		m.add(listed.ID).Peer = listed
 	}
 	for _, p := range m.peers {
+		// An older release sends no reports, so being connected counts as being heard.
 		if !p.Reports && p.Connected {
 			p.report, p.heardAt = report{}, m.now
 		}
 		if m.silence(p) >= m.patience/2 || p.report.Version == 0 && (p.Reports || !p.Connected) {
 			p.downAt = m.now
 		}
+		// While this member is not stalled itself, it gradually forgets the peer's longest stall.
 		if m.waiting() < m.patience/4 {
 			p.longStall -= time.Duration(float64(p.longStall) * float64(passed) / float64(maxAllowance*m.patience))
 		}

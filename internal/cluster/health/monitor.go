@@ -32,12 +32,12 @@ type Peer struct {
 
 // Times, in units of Monitor.patience.
 const (
-	reportsPer   = 5  // reports in one unit
-	wordLasts    = 2  // how long it counts that other members have served clients
-	pausesLast   = 5  // how long a pause of the loop counts
-	logOverdue   = 5  // a stall of the log is a fault after so long, even if no other member is better off
-	maxAllowance = 10 // the most that a stall may outlast that of a peer; also how long the peer's stall is remembered
-	maxHold      = 4  // the longest time for which clients stay away after a fault; one that returns sooner is a relapse
+	reportsPer       = 5  // reports in one unit
+	othersServeLasts = 2  // how long it counts that other members have served clients
+	pausesLast       = 5  // how long a pause of the loop counts
+	logOverdue       = 5  // a stall of the log is a fault after so long, even if no other member is better off
+	maxAllowance     = 10 // the most that a stall may outlast that of a peer; also how long the peer's stall is remembered
+	maxHold          = 4  // the longest time for which clients stay away after a fault; one that returns sooner is a relapse
 )
 
 // manyPauses is the number of recent pauses with which a member keeps missing its ticks.
@@ -65,11 +65,11 @@ type Monitor struct {
 	state State
 	found Fault // at the last Update, without hysteresis
 
-	wordUntil  time.Duration // other members count as serving until then
-	graceUntil time.Duration // the links count as working until then
-	holdUntil  time.Duration // clients are kept away until then
-	hold       time.Duration // how long clients are kept away after the fault has ended
-	calmAt     time.Duration // a fault before that time is a relapse
+	othersServeUntil time.Duration // other members count as serving until then
+	graceUntil       time.Duration // the links count as working until then
+	holdUntil        time.Duration // clients are kept away until then
+	hold             time.Duration // how long clients are kept away after the fault has ended
+	relapseUntil     time.Duration // a fault before that time is a relapse
 
 	reportAt time.Duration // when the next report is due
 	reported Fault
@@ -104,7 +104,8 @@ func NewMonitor(self ident.MemberID, tick, electionTimeout time.Duration) *Monit
 	return &Monitor{self: self, tick: tick, patience: max(electionTimeout, time.Second)}
 }
 
-// Receive accepts the report of another member.
+// Receive records the health report of another member. It also remembers the peer's longest stall that was no fault,
+// against which this member's own stalls are judged.
 func (m *Monitor) Receive(from ident.MemberID, payload []byte) error {
 	r, err := decodeReport(payload)
 	if err != nil {
@@ -119,8 +120,11 @@ func (m *Monitor) Receive(from ident.MemberID, payload []byte) error {
 	return nil
 }
 
-// Update takes the facts at the monotonic time now, and returns the state.
+// Update takes the facts at the monotonic time now, measures how long the log, the applier and the raft loop have
+// stalled, and returns the member's health. If a fault returns soon after the last one, clients are kept away for
+// longer each time, so that they do not move back and forth.
 func (m *Monitor) Update(now time.Duration, f Facts) State {
+	// A longer gap means that the process did not run. That time must not count against the disk or the peers.
 	passed := min(now-m.updated, 2*m.tick)
 	if m.now += passed; now-m.updated > m.patience/2 {
 		m.resumedAt = m.now
@@ -131,6 +135,7 @@ func (m *Monitor) Update(now time.Duration, f Facts) State {
 			m.graceUntil = m.now + m.patience // the majority is back, and raft has learned that before the reports show it
 		}
 	}
+	// Record a long gap between two raft ticks as a pause, and forget old pauses.
 	if m.facts.Ticked != 0 && f.Ticked-m.facts.Ticked > max(3*m.tick, m.patience/4) {
 		m.pauses = append(m.pauses[max(0, len(m.pauses)-manyPauses+1):], now)
 	}
@@ -143,10 +148,10 @@ func (m *Monitor) Update(now time.Duration, f Facts) State {
 
 	next := m.decide()
 	switch {
-	case m.state.TurnsAway && !next.TurnsAway:
-		m.calmAt = m.now + maxHold*m.patience
-	case m.state.TurnsAway || !next.TurnsAway:
-	case m.now < m.calmAt:
+	case m.state.TurnsAway && !next.TurnsAway: // clients are accepted again
+		m.relapseUntil = m.now + maxHold*m.patience
+	case m.state.TurnsAway || !next.TurnsAway: // no change
+	case m.now < m.relapseUntil: // clients are turned away again soon after the last time
 		m.hold = min(max(2*m.hold, m.patience), maxHold*m.patience)
 	default:
 		m.hold = 0 // a client with only this endpoint must not wait for longer than the fault lasts
@@ -158,30 +163,33 @@ func (m *Monitor) Update(now time.Duration, f Facts) State {
 	return next
 }
 
-// decide returns the next state, and sets found.
+// decide returns the member's next State: its fault, whether it turns clients away, and whether a majority works
+// elsewhere. It turns them away only if other members serve them, or if those that it does not hear could be a
+// majority. It sets m.found to the fault that exists now; the State may keep one for longer.
 func (m *Monitor) decide() State {
-	stalled, lasted := m.stalled()
-	cut := m.linkFault()
-	fault := cmp.Or(cut, stalled, m.state.Fault)
-	if cut != None || m.state.TurnsAway {
+	stallFault, lasted := m.stalled()
+	networkFault := m.linkFault()
+	fault := cmp.Or(networkFault, stallFault, m.state.Fault)
+	if networkFault != None || m.state.TurnsAway {
 		lasted = maxWaiting // no need to prove a stall again
 	}
 	if fault != None && m.othersServe(fault, lasted) {
-		m.wordUntil = m.now + wordLasts*m.patience
+		m.othersServeUntil = m.now + othersServeLasts*m.patience
 	} else if !m.state.MajorityElsewhere {
-		m.wordUntil = 0
+		m.othersServeUntil = 0
 	}
-	word := m.now < m.wordUntil
+	othersServing := m.now < m.othersServeUntil
 
 	m.found = None
 	switch {
-	case cut != None:
-		m.found = cut
-		return State{cut, word || m.voters(func(p *peer) bool { return !m.reportedWithin(p, m.patience) }) >= m.quorum(), word}
-	case stalled != None && word:
-		m.found = stalled
-		return State{stalled, true, true}
-	case m.state.TurnsAway && word && (m.now < m.holdUntil || m.state.MajorityElsewhere && m.lags()):
+	case networkFault != None:
+		m.found = networkFault
+		return State{networkFault, othersServing || m.voters(func(p *peer) bool { return !m.reportedWithin(p, m.patience) }) >= m.quorum(), othersServing}
+	case stallFault != None && othersServing:
+		m.found = stallFault
+		return State{stallFault, true, true}
+	// The fault is over, but clients stay away until the hold time has passed and this member has caught up.
+	case m.state.TurnsAway && othersServing && (m.now < m.holdUntil || m.state.MajorityElsewhere && m.lags()):
 		return State{m.state.Fault, true, true}
 	case m.log.lasted >= logOverdue*m.patience:
 		m.found = LogStalled
@@ -189,7 +197,8 @@ func (m *Monitor) decide() State {
 	return State{Fault: m.found}
 }
 
-// stalled returns the part that has made no progress for too long. A stalled log also stops the applier.
+// stalled returns which of the log, the raft loop and the applier has made no progress for m.patience, and for how
+// long, or None. The log comes first, because a stalled log also stops the applier.
 func (m *Monitor) stalled() (_ Fault, lasted time.Duration) {
 	switch {
 	case m.log.lasted >= m.patience:
@@ -208,8 +217,9 @@ func (m *Monitor) waiting() time.Duration { return max(m.log.lasted, m.applier.l
 // othersServe reports whether clients are better off at other members, given this member's fault and how long it has lasted.
 func (m *Monitor) othersServe(fault Fault, lasted time.Duration) bool {
 	better := func(p *peer) bool {
-		// A peer that has stalled too shows that the work is long, or that the load is high (H2). An idle applier
-		// shows nothing, because it may not have come to the long command yet.
+		// A peer that has stalled too shows that the work is long or the load high, so this member's stall must be much
+		// longer than the peer's. If the applier is stalled, the peer must also have applied more: otherwise it may not
+		// have come to the long command yet.
 		return m.serves(p) && lasted >= p.longStall+min(3*p.longStall, maxAllowance*m.patience) &&
 			(fault != ApplierStalled || p.report.Applied > m.facts.Applied || m.applier.lasted == 0)
 	}
@@ -233,7 +243,8 @@ func (m *Monitor) lags() bool {
 	return m.voters(func(p *peer) bool { return m.serves(p) && p.report.Applied <= m.facts.Applied }) == 0 && m.voters(m.serves) > 0
 }
 
-// Report returns this member's report and its receivers, or nil if none is due. The caller calls it after each Update.
+// Report returns this member's encoded health report and the peers to send it to. It returns nil unless the reporting
+// interval has passed or the fault has changed. The caller calls it after each Update.
 func (m *Monitor) Report() (payload []byte, to []ident.MemberID) {
 	if m.now < m.reportAt && m.found == m.reported || len(m.peers) == 0 {
 		return nil, nil

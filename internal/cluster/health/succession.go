@@ -117,7 +117,9 @@ func NewSuccession(m *Monitor, electionTimeout time.Duration, logger *zap.Logger
 		candidates: map[ident.MemberID]*candidate{}, failed: map[ident.MemberID]time.Duration{}}
 }
 
-// NoteLeader records that a member is known to lead, maybe this one. priority returns the priority of any member.
+// NoteLeader records that the member id leads now. If the previous leader led only briefly and had a higher priority,
+// that counts as a setback for it, which delays the next handover to it. A long tenure clears its setbacks. priority
+// returns the leader priority of any member.
 func (s *Succession) NoteLeader(now time.Duration, id ident.MemberID, priority func(ident.MemberID) int) {
 	if id == s.leader {
 		return
@@ -135,8 +137,9 @@ func (s *Succession) NoteLeader(now time.Duration, id ident.MemberID, priority f
 	}
 }
 
-// Decide is called with every tick, on every member. If it returns an urgent Handover, the caller must begin it. For
-// any other, the caller must ask the voter whether it can lead, and call Answer.
+// Decide returns the voter to which this member should transfer leadership, and why; ok is false if there is none. It
+// is called with every tick, on every member. The caller begins an urgent Handover at once. For any other, it must ask
+// the voter whether it can lead, and call Answer.
 func (s *Succession) Decide(now time.Duration, f Leadership) (_ Handover, ok bool) {
 	s.observe(now, f)
 	if f.Role != raft.StateLeader || f.Transferee != 0 {
@@ -146,13 +149,13 @@ func (s *Succession) Decide(now time.Duration, f Leadership) (_ Handover, ok boo
 		if !cause.Urgent() && (s.asking || f.Changing || f.Joint) {
 			break
 		}
-		to, found := s.Best(f, func(v Voter) bool { return s.betters(now, f, v, cause) && s.mayLead(now, f, v, cause) })
+		to, found := s.Best(f, func(v Voter) bool { return s.wouldLeadBetter(now, f, v, cause) && s.mayLead(now, f, v, cause) })
 		if !found {
 			continue
 		}
 		h := Handover{To: to, Cause: cause, Term: f.Term}
 		for _, v := range f.Voters {
-			if v.ID != to && (v.Connected && v.Active || cause == LostVoter && s.regains(to, v)) {
+			if v.ID != to && (v.Connected && v.Active || cause == LostVoter && s.reachesLostVoter(to, v)) {
 				h.Reach = append(h.Reach, v.ID)
 			}
 		}
@@ -166,11 +169,12 @@ func (s *Succession) Decide(now time.Duration, f Leadership) (_ Handover, ok boo
 	return Handover{}, false
 }
 
-// betters reports whether the cause applies to this leader and not to v.
-func (s *Succession) betters(now time.Duration, f Leadership, v Voter, cause Cause) bool {
+// wouldLeadBetter reports whether cause is a reason to transfer leadership to v: this leader has that problem, and v
+// does not. For the cause Outranked, v must have a higher priority.
+func (s *Succession) wouldLeadBetter(now time.Duration, f Leadership, v Voter, cause Cause) bool {
 	m := s.monitor
 	p := m.peer(v.ID)
-	settled := now-s.ledSince >= s.probation(m.self)
+	settled := now-s.ledSince >= s.probation(m.self) // this member has led long enough to hand over again
 	switch cause {
 	case Untrusted:
 		return f.Accused
@@ -179,7 +183,7 @@ func (s *Succession) betters(now time.Duration, f Leadership, v Voter, cause Cau
 	case StalledApplier:
 		return m.found == ApplierStalled && p != nil && m.serves(p) && p.report.Applied > m.facts.Applied
 	case LostVoter:
-		return settled && slices.ContainsFunc(f.Voters, func(lost Voter) bool { return s.regains(v.ID, lost) })
+		return settled && slices.ContainsFunc(f.Voters, func(lost Voter) bool { return s.reachesLostVoter(v.ID, lost) })
 	case MissedTicks:
 		return settled && len(m.pauses) >= manyPauses && m.reportedWithin(p, m.patience) && p.report.Pauses == 0
 	}
@@ -187,7 +191,7 @@ func (s *Succession) betters(now time.Duration, f Leadership, v Voter, cause Cau
 }
 
 // regains reports whether this leader has lost a voter, with which the member id has had a link all the while.
-func (s *Succession) regains(id ident.MemberID, voter Voter) bool {
+func (s *Succession) reachesLostVoter(id ident.MemberID, voter Voter) bool {
 	m := s.monitor
 	p, lost := m.peer(id), m.peer(voter.ID)
 	return lost != nil && m.lost(lost) && m.reportedWithin(p, m.patience/2) && p.report.linkTo(voter.ID).Up >= m.patience
@@ -222,8 +226,9 @@ func (s *Succession) fit(v Voter) bool {
 	return v.Connected && v.State == replica.Replicating && v.Match >= s.appended[0] && !v.Alarm
 }
 
-// Best returns the best successor among the voters that accept selects. Of those that are fit, it is the one with the
-// highest priority, and then the longest log. If none is fit, it is the one with the longest log.
+// Best returns the best next leader among the reachable voters that accept selects. Of those that keep up with the log
+// and are healthy (fit), it is the one with the highest priority, and then the longest log. If none is fit, it is the
+// one with the longest log.
 func (s *Succession) Best(f Leadership, accept func(Voter) bool) (id ident.MemberID, found bool) {
 	able := slices.DeleteFunc(slices.Clone(f.Voters), func(v Voter) bool {
 		return v.State == replica.Snapshotting || v.Corrupt || !v.Connected && !v.Active || !accept(v)
@@ -263,7 +268,7 @@ func (s *Succession) Answer(now time.Duration, f Leadership, h Handover, refusal
 		return false
 	}
 	if h.Cause != Outranked {
-		s.setbacks[s.monitor.self]++
+		s.setbacks[s.monitor.self]++ // it hands over for a fault of its own, so it must wait longer to lead again
 	}
 	s.begin(h)
 	return true
@@ -284,6 +289,7 @@ func (s *Succession) observe(now time.Duration, f Leadership) {
 	if s.monitor.log.lasted == 0 {
 		s.unsynced = f.Appended
 	}
+	// Raft has ended the transfer, and NoteLeader has not seen its target lead: the handover has failed.
 	if to := s.handingTo; to != 0 && f.Transferee == 0 && f.Leader != 0 {
 		s.setbacks[to]++
 		s.logger.Warn("a member has not taken over as leader", zap.Stringer("member", to), zap.Duration("next-attempt-after", s.probation(to)))
