@@ -52,7 +52,8 @@ type reports struct {
 
 func (r *reports) init() { r.wake = make(chan struct{}, 1) }
 
-// put queues an event, remembers this member's last mark, and wakes runReports. A full queue takes only adoptions.
+// put queues an event for runReports and wakes it. It also remembers this member's latest digest. A full queue drops
+// the event, because digests are reported again; only the news that a snapshot has replaced the state is always queued.
 func (r *reports) put(e event) {
 	r.mu.Lock()
 	if len(r.mu.events) < maxEvents || e.adopted {
@@ -81,7 +82,8 @@ func (r *reports) take(into []event) []event {
 // Adopted implements node.Observer. It is called when a snapshot has replaced the member's state.
 func (g *Guard) Adopted() { g.reports.put(event{adopted: true}) }
 
-// Applied implements node.Observer. It takes the marks of a committed batch.
+// Applied implements node.Observer. It queues the state digests that a committed batch has recorded, with the current
+// voters, for the comparison with the other members.
 func (g *Guard) Applied(p *machine.Pending) {
 	reached := p.Checkpoints()
 	if len(reached) == 0 {
@@ -115,8 +117,8 @@ func (g *Guard) Report(m transport.Message) {
 	g.reports.put(event{from: m.From, report: r})
 }
 
-// MarkDue reports whether the leader should log the time, because entries were applied since the members last compared
-// their digests. They compare at the entry with the time, even if no other entry follows.
+// MarkDue reports whether the leader should append an entry with the cluster time. Members compare their state digests
+// at such entries, so without one the last writes before a quiet period would never be compared.
 func (g *Guard) MarkDue() bool {
 	status := g.node.Status()
 	elapsed, leading := g.node.ClusterTime()
@@ -130,8 +132,9 @@ func (g *Guard) MarkDue() bool {
 	return applied.Position.Index > last && machine.CheckpointDue(applied, elapsed)
 }
 
-// runReports is the goroutine that owns the table of digests. It records marks, sends this member's new ones, asks for
-// missing ones at an undecided index, answers such questions, and acts on the verdict.
+// runReports compares this member's state digests with those of the other members until ctx ends. A mark is the digest
+// at one log index. It records all marks, sends its own new ones, asks again at an index where no majority is known
+// yet, answers such questions, and acts on the verdict.
 func (g *Guard) runReports(ctx context.Context) {
 	n := g.node
 	table := digest.New(n.Identity.Member)
@@ -148,7 +151,7 @@ func (g *Guard) runReports(ctx context.Context) {
 		case <-timer.C():
 		}
 		events = g.reports.take(events)
-		news := false
+		hasNewMarks := false
 		for i := range events {
 			e := &events[i]
 			switch {
@@ -163,16 +166,16 @@ func (g *Guard) runReports(ctx context.Context) {
 				for _, m := range e.marks {
 					table.RecordOwn(m, e.voters)
 				}
-				news = true
+				hasNewMarks = true
 			}
 		}
-		wants := table.Undecided()
+		undecided := table.Undecided()
 		switch now := n.Clock.Now(); {
-		case news:
+		case hasNewMarks:
 			g.sendReport(digest.Report{Marks: table.Recent(reportMarks)}, 0)
 			asked = now
-		case wants != 0 && now-asked >= askInterval:
-			g.sendReport(digest.Report{Asks: wants, Marks: table.Recent(reportMarks)}, 0)
+		case undecided != 0 && now-asked >= askInterval:
+			g.sendReport(digest.Report{Asks: undecided, Marks: table.Recent(reportMarks)}, 0)
 			asked = now
 		}
 		if len(events) > 0 {
@@ -182,7 +185,7 @@ func (g *Guard) runReports(ctx context.Context) {
 			table.Adopted() // there is no other voter left to differ from
 		}
 		g.applyVerdict(table.Judge(n.Clock.Now()))
-		if wants != 0 || n.Corrupt() {
+		if undecided != 0 || n.Corrupt() {
 			timer.Reset(judgeInterval)
 		}
 	}

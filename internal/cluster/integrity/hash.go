@@ -89,11 +89,12 @@ func (g *Guard) CompareHashes(ctx context.Context, rev ident.Revision) (Comparis
 	return compareHashes(own, answers, ids, memberIDs(cs.GetVoters()), memberIDs(cs.GetVotersOutgoing())), ctx.Err()
 }
 
-// compareHashes decides by the majority of the voters, and in a joint configuration by a majority
-// of each half. It compares only answers for the same revision and compacted revision as own.
+// compareHashes sorts the members into those that have the majority's hash, those that differ, and those without a
+// usable answer. An answer is usable if it has the same revision and compacted revision as own. In a joint
+// configuration, outgoing is not empty and needs a majority too.
 func compareHashes(own keyHash, answers map[ident.MemberID]keyHash, members, voters, outgoing []ident.MemberID) Comparison {
 	c := Comparison{Revision: own.revision}
-	has := func(list []ident.MemberID, hash uint32) bool {
+	majorityHas := func(list []ident.MemberID, hash uint32) bool {
 		count := 0
 		for _, id := range list {
 			if h, ok := answers[id]; ok && h == (keyHash{hash, own.compacted, own.revision}) {
@@ -109,7 +110,7 @@ func compareHashes(own keyHash, answers map[ident.MemberID]keyHash, members, vot
 			continue
 		}
 		different = different || h.hash != own.hash
-		if has(voters, h.hash) && (len(outgoing) == 0 || has(outgoing, h.hash)) {
+		if majorityHas(voters, h.hash) && (len(outgoing) == 0 || majorityHas(outgoing, h.hash)) {
 			majority, c.Decided = h.hash, true
 		}
 	}

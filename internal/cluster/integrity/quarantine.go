@@ -40,7 +40,8 @@ func (g *Guard) beginQuarantine() {
 	g.updateTrust()
 }
 
-// updateTrust sets the node's trust level from the reasons in g.quarantine.
+// updateTrust sets the node's trust level from the gravest reason to distrust its state: a quarantine, a CORRUPT alarm
+// against it, or doubt about all members. At any level but Trusted the member refuses reads and writes.
 func (g *Guard) updateTrust() {
 	q := &g.quarantine
 	q.deciding.Lock()
@@ -160,12 +161,12 @@ func (g *Guard) readAlarms(alarms []machine.Alarm) {
 func (g *Guard) AlarmDue() (command.Command, bool) {
 	q := &g.quarantine
 	q.mu.Lock()
-	held, alarmed, cleared := q.mu.cause != "", q.mu.alarmed, q.mu.cleared
+	quarantined, alarmed, repaired := q.mu.cause != "", q.mu.alarmed, q.mu.cleared
 	q.mu.Unlock()
 	switch {
-	case held && !alarmed:
+	case quarantined && !alarmed:
 		return corruptAlarm(command.AlarmRaise, g.node.Identity.Member), true
-	case cleared && alarmed:
+	case repaired && alarmed:
 		return corruptAlarm(command.AlarmClear, g.node.Identity.Member), true
 	}
 	return command.Command{}, false

@@ -109,7 +109,8 @@ func (g *Guard) sameKeys(ctx context.Context) (ident.Revision, error) {
 	}
 }
 
-// leaveQuarantine ends the quarantine: first on disk, then in memory. Then it clears the alarm.
+// leaveQuarantine lets a repaired member serve again. It ends the quarantine on disk, then in memory, and clears the
+// CORRUPT alarm. If the member's digest differs again by now, it goes back into quarantine.
 func (g *Guard) leaveQuarantine(ctx context.Context) error {
 	if g.QuarantineFile.Release != nil {
 		if err := g.QuarantineFile.Release(); err != nil {

@@ -55,7 +55,7 @@ func (g *Guard) scrub(ctx context.Context) error {
 	}
 	defer h.Release()
 	db := h.DB
-	at, known, err := db.Scrubbed()
+	progress, known, err := db.Scrubbed()
 	if err != nil {
 		return err
 	}
@@ -63,17 +63,17 @@ func (g *Guard) scrub(ctx context.Context) error {
 	switch {
 	case !known:
 		return g.recordScrub(db, store.Scrubbed{Finished: now}) // a new store was written just now
-	case !at.Running && at.Finished <= now && now-at.Finished < int64(g.node.Settings.ScrubInterval/time.Second):
+	case !progress.Running && progress.Finished <= now && now-progress.Finished < int64(g.node.Settings.ScrubInterval/time.Second):
 		return nil
-	case !at.Running:
-		at = store.Scrubbed{Finished: at.Finished, Running: true}
-		if err := g.recordScrub(db, at); err != nil {
+	case !progress.Running:
+		progress = store.Scrubbed{Finished: progress.Finished, Running: true}
+		if err := g.recordScrub(db, progress); err != nil {
 			return err
 		}
 	}
 	started := g.node.Clock.Now()
 	reading := &readThrottle{guard: g, ctx: ctx, store: h, since: started}
-	if err := g.scrubTables(db, &at, reading); err != nil {
+	if err := g.scrubTables(db, &progress, reading); err != nil {
 		return err
 	}
 	problems := 0
@@ -106,22 +106,23 @@ func (g *Guard) recordScrub(db *store.DB, at store.Scrubbed) error {
 // maxProblems is how many problems of a pass are logged individually.
 const maxProblems = 20
 
-// scrubTables reads every block of every table, in the order of their numbers. Tables that are
-// written in the meantime are left to the next pass.
-func (g *Guard) scrubTables(db *store.DB, at *store.Scrubbed, r *readThrottle) error {
+// scrubTables reads every block of every table, in the order of their numbers, to find damage. It begins at
+// progress.Next and records its progress, so that an interrupted pass resumes. Tables that are written in the meantime
+// are left to the next pass.
+func (g *Guard) scrubTables(db *store.DB, progress *store.Scrubbed, r *readThrottle) error {
 	tables, err := db.Tables()
 	if err != nil {
 		return err
 	}
 	for _, t := range tables {
-		if t.Number < at.Next {
+		if t.Number < progress.Next {
 			continue
 		}
 		if err := db.CheckTable(t, r.pause); err != nil {
 			return g.countDamage(err)
 		}
-		at.Next = t.Number + 1
-		if err := db.SetScrubbed(*at); err != nil {
+		progress.Next = t.Number + 1
+		if err := db.SetScrubbed(*progress); err != nil {
 			return err
 		}
 	}
