@@ -19,30 +19,31 @@ func (r *row) decide() {
 	r.majority, r.decided = r.quorumDigest(0)
 }
 
-// quorumDigest returns the digest that a majority of the row's voters has. With spare 0 only reported
-// digests count. With spare 1 each voter that has not reported counts for every digest, which tells
-// whether a majority is still possible.
-func (r *row) quorumDigest(spare int) (uint64, bool) {
+// quorumDigest returns the digest that a majority of the voters has at the row's index, if there is one. silentVote is
+// what a voter that has not reported counts for each digest: 0 to find the actual majority, 1 to learn whether one is
+// still possible.
+func (r *row) quorumDigest(silentVote int) (uint64, bool) {
 	for _, id := range slices.Concat(r.voters.Incoming, r.voters.Outgoing) {
 		d, reported := r.digests[id]
 		if !reported {
 			continue
 		}
-		if r.quorumHas(r.voters.Incoming, d, spare) && (len(r.voters.Outgoing) == 0 || r.quorumHas(r.voters.Outgoing, d, spare)) {
+		if r.quorumHas(r.voters.Incoming, d, silentVote) && (len(r.voters.Outgoing) == 0 || r.quorumHas(r.voters.Outgoing, d, silentVote)) {
 			return d, true
 		}
 	}
 	return 0, false
 }
 
-// quorumHas reports whether more than half of the voters have the digest d.
-func (r *row) quorumHas(voters []ident.MemberID, d uint64, spare int) bool {
+// quorumHas reports whether more than half of the voters have the digest d. Each voter that has not reported counts as
+// silentVote votes for d, which is 0 or 1.
+func (r *row) quorumHas(voters []ident.MemberID, d uint64, silentVote int) bool {
 	count := 0
 	for _, id := range voters {
 		have, reported := r.digests[id]
 		switch {
 		case !reported:
-			count += spare
+			count += silentVote
 		case have == d:
 			count++
 		}
@@ -65,24 +66,26 @@ func (r *row) quorumReported(ignored func(ident.MemberID) bool) bool {
 	return enough(r.voters.Incoming) && (len(r.voters.Outgoing) == 0 || enough(r.voters.Outgoing))
 }
 
-// Judge returns the verdict on everything reported so far. now can be any clock that does not go
-// back. It only measures ReportTimeout.
+// Judge returns whose state digests agree with the majority's, by everything reported so far. Once this member differs,
+// that verdict stays until Adopted, because digests that differ once never agree again. now can be any clock that does
+// not go back. It only measures ReportTimeout.
 func (t *Table) Judge(now time.Duration) Verdict {
 	var v Verdict
 	t.compare(&v)
 	switch {
-	case t.fixed.Standing == Differs:
-		v.Standing, v.At, v.Majority = Differs, t.fixed.At, t.fixed.Majority
+	case t.finalVerdict.Standing == Differs:
+		v.Standing, v.At, v.Majority = Differs, t.finalVerdict.At, t.finalVerdict.Majority
 	default:
 		t.judgeSelf(now, &v)
 		if v.Standing == Differs {
-			t.fixed = v
+			t.finalVerdict = v
 		}
 	}
 	return v
 }
 
-// compare finds the other members whose digest a majority contradicts, and those that agree again.
+// compare adds to v the other members whose latest digest newly contradicts the majority's, and those that agree again.
+// t.known remembers who differs, so that each is reported once.
 func (t *Table) compare(v *Verdict) {
 	latest := map[ident.MemberID]Differing{}
 	for _, r := range t.rows {
@@ -96,14 +99,14 @@ func (t *Table) compare(v *Verdict) {
 		}
 	}
 	for id, d := range latest {
-		since, known := t.known[id]
+		since, knownToDiffer := t.known[id]
 		switch {
 		case d.Digest != d.Majority:
 			t.known[id] = max(since, d.Index)
-			if !known {
+			if !knownToDiffer {
 				v.Found = append(v.Found, d)
 			}
-		case known && d.Index >= since:
+		case knownToDiffer && d.Index >= since:
 			delete(t.known, id)
 			v.Recovered = append(v.Recovered, id)
 		}
@@ -139,8 +142,9 @@ func (t *Table) judgeSelf(now time.Duration, v *Verdict) {
 	}
 }
 
-// inconclusive reports whether a majority has reported at an index without agreeing, and it is useless
-// to wait for further reports (digest.D4).
+// inconclusive reports whether a majority has reported at the row's index without agreeing, and waiting is useless: the
+// missing reports cannot make a majority, or ReportTimeout has passed. The reports of members for which differs is true
+// do not count as a majority having reported.
 func (r *row) inconclusive(now time.Duration, differs func(ident.MemberID) bool) bool {
 	if !r.quorumReported(differs) {
 		r.split = false

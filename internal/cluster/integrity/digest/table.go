@@ -77,10 +77,10 @@ type Table struct {
 	// means never. Its reports are then ignored when doubt is decided (digest.D4).
 	Accused func(ident.MemberID) bool
 
-	self  ident.MemberID
-	rows  []*row                         // by index, ascending
-	known map[ident.MemberID]ident.Index // members that differ, with the last index where that was found
-	fixed Verdict                        // the verdict on this member once it differs (digest.D3)
+	self         ident.MemberID
+	rows         []*row                         // by index, ascending
+	known        map[ident.MemberID]ident.Index // members that differ, with the last index where that was found
+	finalVerdict Verdict                        // the verdict on this member once it differs (digest.D3)
 }
 
 // row holds the digests at one index.
@@ -134,7 +134,7 @@ func (t *Table) RecordPeer(from ident.MemberID, marks []Mark) {
 // Adopted records that another state has replaced this member's own, for example by a snapshot. The
 // member's earlier marks are forgotten, because they are about the old state.
 func (t *Table) Adopted() {
-	t.fixed = Verdict{}
+	t.finalVerdict = Verdict{}
 	for _, r := range t.rows {
 		r.reached = false
 		r.decide()
@@ -169,7 +169,7 @@ func (t *Table) row(index ident.Index) *row {
 	return r
 }
 
-// Recent returns this member's last marks, at most n, the newest first.
+// Recent returns this member's digests at the last n indexes that it has recorded, or fewer, the newest first.
 func (t *Table) Recent(n int) []Mark {
 	var marks []Mark
 	for i := len(t.rows) - 1; i >= 0 && len(marks) < n; i-- {
@@ -190,8 +190,8 @@ func (t *Table) At(index ident.Index) (Mark, bool) {
 	return Mark{}, false
 }
 
-// Undecided returns the newest index that this member has reached if it is undecided, and 0 otherwise.
-// The caller should ask the other members for their digests there, in case their reports were lost.
+// Undecided returns the newest index at which this member has recorded its digest, if no majority agrees on a digest
+// there yet, and 0 otherwise. The caller should ask the other members for theirs, in case their reports were lost.
 func (t *Table) Undecided() ident.Index {
 	for i := len(t.rows) - 1; i >= 0; i-- {
 		if r := t.rows[i]; r.reached {
