@@ -29,8 +29,8 @@ func (t Tasks) CompareKeys(ctx context.Context, with Comparer, every time.Durati
 	node.Every(ctx, t.Clock, every, func() { t.compare(ctx, with, 0) })
 }
 
-// CompareCompactions is CompareKeys at the last compacted revision, unless that was compared. If a member did not
-// answer for that revision, it tries again after the next interval.
+// CompareCompactions compares the members' key hashes at the last compacted revision, at each interval while this
+// member leads. Each such revision is compared once, or again if a member did not answer for it.
 func (t Tasks) CompareCompactions(ctx context.Context, with Comparer, every time.Duration) {
 	var compared ident.Revision
 	node.Every(ctx, t.Clock, every, func() {

@@ -63,7 +63,8 @@ func (t Tasks) Compact(ctx context.Context, period time.Duration, revisions int6
 	})
 }
 
-// recordRevision records the current revision and drops records that no later compaction needs.
+// recordRevision samples the current revision for compaction by time. Of the samples that are older than the retention
+// period it keeps only the newest, which is the revision to compact to.
 func (c *compactor) recordRevision() {
 	if c.period <= 0 {
 		return

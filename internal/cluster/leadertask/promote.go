@@ -31,7 +31,7 @@ func (t Tasks) promoteReady(ctx context.Context, only func(member.Member) bool) 
 		return // the member is stopping
 	}
 	for _, m := range members {
-		if !m.Learner || m.Name == "" || only != nil && !only(m) {
+		if !m.Learner || m.Name == "" || only != nil && !only(m) { // a member has no name until it has started
 			continue
 		}
 		_, err := t.Node.ChangeMembers(ctx, command.MemberChange{Steps: []command.MemberStep{{Op: command.PromoteMember, ID: m.ID}}})

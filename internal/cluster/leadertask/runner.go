@@ -130,7 +130,7 @@ func (c *expiry) runDue(ctx context.Context) time.Duration {
 	now, leading := c.Node.ClusterTime()
 	if !leading {
 		if c.Node.Following().Refuses() != nil {
-			return interval
+			return interval // leases do not expire here during a migration
 		}
 		soon := c.Node.Leases().DueBy(now+aheadTime, aheadLeases+1)
 		for len(soon) > 0 && !c.leads() { // the tasks of a leader do not wait for this
@@ -148,15 +148,15 @@ func (c *expiry) runDue(ctx context.Context) time.Duration {
 		return interval
 	}
 	leases := c.Node.Leases()
-	next, any := leases.Next()
-	if !any {
+	deadline, hasLeases := leases.Next()
+	if !hasLeases {
 		return interval
 	}
-	c.Node.LogTime()
-	next += lease.Grace
+	c.Node.LogTime() // so that a new leader or a restart extends the leases only a little
+	deadline += lease.Grace
 	now, _ = c.Node.ClusterTime()
-	if next <= now {
+	if deadline <= now {
 		return minInterval
 	}
-	return max(time.Duration(min(next-now, uint64(interval))), minInterval)
+	return max(time.Duration(min(deadline-now, uint64(interval))), minInterval)
 }

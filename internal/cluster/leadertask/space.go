@@ -31,8 +31,9 @@ type SpaceAlarm struct {
 	disconnected map[ident.MemberID]time.Duration // since when other members with an alarm are disconnected
 }
 
-// AlarmDue returns the command by which this member raises or clears its NOSPACE alarm, if one is
-// due. On the leader it may instead clear an alarm of another member; see orphanDue.
+// AlarmDue returns the command that raises or clears this member's NOSPACE alarm, and whether it is due. An alarm for a
+// full disk is cleared as soon as there is space; one for the quota, after the data has stayed an eighth below it for
+// NoSpaceClearDelay. The leader first clears the alarms of removed or disconnected members.
 func (r *SpaceAlarm) AlarmDue() (command.Command, bool) {
 	if c, due := r.orphanDue(); due {
 		return c, true
@@ -40,20 +41,20 @@ func (r *SpaceAlarm) AlarmDue() (command.Command, bool) {
 	n := r.Node
 	own := machine.Alarm{Member: n.Identity.Member, Type: command.AlarmNoSpace}
 	raised := slices.Contains(n.Alarms(), own)
-	disk, quota := n.Space.Lacks()
+	diskFull, overQuota := n.Space.Lacks()
 	switch belowQuota := n.Space.Quota == 0 || n.Applied().LiveBytes <= n.Space.Quota/8*7; {
-	case (disk || quota) && n.Trust.Level() >= node.Wrong:
+	case (diskFull || overQuota) && n.Trust.Level() >= node.Wrong:
 		// The log of this member grows until it is repaired. The others have space, so that is no
 		// reason for them to refuse writes.
 		return alarm(command.AlarmClear, own), raised
-	case disk || quota:
+	case diskFull || overQuota:
 		r.belowQuota = false
 		if raised {
-			r.disk = r.disk && !quota
+			r.disk = r.disk && !overQuota
 			n.Space.ResetQuotaExceeded()
 			return command.Command{}, false
 		}
-		r.disk = !quota
+		r.disk = !overQuota
 		return alarm(command.AlarmRaise, own), true
 	case !raised:
 		return command.Command{}, false

@@ -20,8 +20,9 @@ const (
 	usesRetryInterval = time.Second
 )
 
-// KeepTokens does the tasks about tokens. Every member logs the uses of tokens that it has seen. The
-// leader removes expired tokens, and logs the cluster time while there are tokens.
+// KeepTokens keeps the expiry of auth tokens the same on all members, until ctx ends. Every member proposes the uses of
+// tokens that it has seen, which extend their life. The leader removes expired tokens, and logs the cluster time while
+// there are tokens.
 func (t Tasks) KeepTokens(ctx context.Context, uses *node.TokenUses) {
 	ticker := t.Clock.NewTicker(interval)
 	defer ticker.Stop()
@@ -36,7 +37,7 @@ func (t Tasks) KeepTokens(ctx context.Context, uses *node.TokenUses) {
 			}
 			t.Node.LogTime()
 			if t.Node.Auth().Due(now) {
-				t.logUses(ctx, nil)
+				t.logUses(ctx, nil) // applying the command removes the expired tokens
 			}
 		case <-uses.Added():
 			_ = node.Sleep(ctx, t.Clock, usesBatchDelay)
@@ -47,7 +48,8 @@ func (t Tasks) KeepTokens(ctx context.Context, uses *node.TokenUses) {
 	}
 }
 
-// logUses logs the last uses of tokens. After a failure, the next use of each token is logged instead.
+// logUses proposes a command that records the last uses of auth tokens. After a failure, the next use of each token is
+// proposed instead.
 func (t Tasks) logUses(ctx context.Context, used []*auth.Token) {
 	err := t.propose(ctx, node.TokenTouch(used))
 	if err == nil {

@@ -66,8 +66,8 @@ func (v *Versions) Begin(ctx context.Context) {
 	}
 }
 
-// begin gives a new cluster its first machine version: the newest that all members support, up to target. It
-// does nothing while that is not known.
+// begin gives a new cluster the first version of its state machine: the newest that all members support, up to target.
+// It does nothing while Supported is 0, which means that some member's version is unknown.
 func (v *Versions) begin(ctx context.Context, target uint32) error {
 	n := v.c.Node
 	if v.current() == machine.Oldest() {
@@ -126,7 +126,8 @@ func (v *Versions) Require(ctx context.Context, version uint32) error {
 	return v.Lacks(version)
 }
 
-// Lacks is Require for the state of this member. It does not wait.
+// Lacks returns nil if the state machine has at least this version, as far as this member has applied the log.
+// Otherwise the error wraps node.ErrOldMachine and says what to do. Unlike Require, it does not ask the leader.
 func (v *Versions) Lacks(version uint32) error {
 	status := v.Status()
 	if status.Current >= version {
