@@ -46,8 +46,9 @@ func NewSource(c *config.Config, fs vfs.FS, log *zap.Logger) (s *Source, err err
 	return s, err
 }
 
-// Peers returns the items. It opens the file at each call, so it follows a changed link too. With an error it returns
-// the last good items.
+// Peers returns the listed peers. It reads the file at each call, so it follows a changed symbolic link too. New
+// content counts only after it has stayed the same for SettleTime, because the file may be half written. With an error
+// it returns the last good list.
 func (s *Source) Peers() ([]config.Peer, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

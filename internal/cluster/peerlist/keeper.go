@@ -65,8 +65,9 @@ func (k *Keeper) Lists(m member.Member) bool {
 
 var errNotLeading = errors.New("it is no longer the leader")
 
-// roll compares the members with the list and the connections, and returns those that are due for removal. Only time
-// in which this member leads counts as silence, because otherwise it may be the one that is cut off.
+// roll returns the members, the peer list and how long each disconnected member has been silent. due are the members
+// that have been both unlisted and silent for removeAfter. Only time in which this member leads counts as silence,
+// because otherwise it may be the one that is cut off.
 func (k *Keeper) roll() (r member.Roll, due []member.Member, err error) {
 	n := k.node
 	r = member.Roll{Leader: n.MemberID(), Members: n.Replica.Machine().Members(), MaxLearners: int(n.Settings.MaxLearners), Silent: map[ident.MemberID]time.Duration{}}
@@ -115,7 +116,8 @@ func (k *Keeper) Run(ctx context.Context) {
 	})
 }
 
-// remove removes an unwanted member, unless an admission is under way. That may remove the same member.
+// remove removes a member that is unreachable and no longer listed. It does nothing while an admission is under way,
+// which may remove the same member.
 func (k *Keeper) remove(ctx context.Context, m member.Member) {
 	if !k.changing.TryAcquire(1) {
 		return
@@ -128,7 +130,7 @@ func (k *Keeper) remove(ctx context.Context, m member.Member) {
 		log.Warn("could not remove a member that is unreachable and no longer listed; will retry later", zap.Error(err))
 		k.mu.Lock()
 		defer k.mu.Unlock()
-		delete(k.mu.unwanted, m.ID)
+		delete(k.mu.unwanted, m.ID) // the next attempt waits for removeAfter again
 	}
 }
 
@@ -152,7 +154,8 @@ func (k *Keeper) takeListedURL(ctx context.Context, r member.Roll) error {
 	return err
 }
 
-// Admit makes a newcomer a learner, or returns why not. The caller has checked that the request comes from its URL.
+// Admit adds a listed member that asks to join as a learner, and returns its ids, or why it is refused. The same change
+// removes the members that it replaces. The caller has checked that the request comes from the peer URL in it.
 func (k *Keeper) Admit(ctx context.Context, request survey.Request) (survey.Admission, error) {
 	if err := k.changing.Acquire(ctx, 1); err != nil {
 		return survey.Admission{}, err
@@ -172,6 +175,7 @@ func (k *Keeper) Admit(ctx context.Context, request survey.Request) (survey.Admi
 	}
 	last, now := k.admitted[request.URL], n.Clock.Now()
 	pending := slices.ContainsFunc(r.Members, func(m member.Member) bool { return m.ID == last.id && m.Learner })
+	// The same request again, because the answer was lost: it gets the same id.
 	if pending && last.attempt == request.Attempt {
 		return survey.Admission{Cluster: survey.ID(n.ClusterID()), Member: survey.ID(last.id)}, nil
 	}
