@@ -41,7 +41,8 @@ type second struct {
 // maxSeconds is how many seconds with changes are remembered. With more, the oldest quarter is forgotten.
 const maxSeconds = 128 << 10
 
-// put records that the store went from one revision to another with an entry of this time.
+// put records that the store went from one revision to another at the time wall, in Unix nanoseconds. The index keeps
+// only the last revision of each second, and forgets the oldest quarter when it is full.
 func (t *Index) put(from, to ident.Revision, wall int64) {
 	if from == to || wall == 0 {
 		return
