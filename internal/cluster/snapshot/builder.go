@@ -107,13 +107,13 @@ func (b *Builder) head(h Header) error {
 	if have := (Expected{h.ID, h.Cluster, h.Position}); have != b.want {
 		return fmt.Errorf("%w: it is %+v, but %+v was announced", ErrWrongSnapshot, have, b.want)
 	}
-	free := uint64(0) // space of earlier transfers, which is freed as this one proceeds
+	reclaimable := uint64(0) // space of earlier transfers, which is freed as this one proceeds
 	if b.options.Partial != nil {
-		free = b.options.Partial.Bytes()
+		reclaimable = b.options.Partial.Bytes()
 	}
-	if usage, err := b.fs.GetDiskUsage(b.dir); err == nil && (usage.AvailBytes+free < b.options.Reserve || usage.AvailBytes+free-b.options.Reserve < h.Bytes) {
+	if usage, err := b.fs.GetDiskUsage(b.dir); err == nil && (usage.AvailBytes+reclaimable < b.options.Reserve || usage.AvailBytes+reclaimable-b.options.Reserve < h.Bytes) {
 		return fmt.Errorf("%w: it takes about %d bytes and %d have to stay free, but only %d are; make room at %s, or move the "+
-			"data directory to a larger disk", ErrNoRoom, h.Bytes, b.options.Reserve, usage.AvailBytes+free, b.dir)
+			"data directory to a larger disk", ErrNoRoom, h.Bytes, b.options.Reserve, usage.AvailBytes+reclaimable, b.dir)
 	}
 	// Finished tables survive a power cut, so the names of their directories must be durable too.
 	for _, dir := range []string{b.dir, b.fs.PathJoin(b.dir, incoming)} {

@@ -99,9 +99,9 @@ func decodeEnd(b []byte) (totals, error) {
 func beginChunk(dst []byte) []byte { return append(dst[:0], make([]byte, headLen)...) }
 
 // sealChunk sets the header of a chunk that beginChunk has begun.
-func sealChunk(b []byte, what byte, number uint64) []byte {
+func sealChunk(b []byte, kind byte, number uint64) []byte {
 	copy(b, magic)
-	b[4], b[5] = version, what
+	b[4], b[5] = version, kind
 	binary.BigEndian.PutUint64(b[8:], number)
 	binary.BigEndian.PutUint32(b[16:], uint32(len(b)-headLen))
 	binary.BigEndian.PutUint32(b[20:], checksum(b))
@@ -113,9 +113,10 @@ func checksum(b []byte) uint32 {
 	return codec.Checksum(b[:20], b[headLen:])
 }
 
-// openChunk checks the header of a chunk, and returns its kind and payload. It checks the version
-// first, because the rest may differ in later versions.
-func openChunk(b []byte, number uint64) (what byte, payload []byte, err error) {
+// openChunk checks the header of a chunk, and returns its kind and payload. It checks the version first, because the
+// rest may differ in later versions. The header is: magic (bytes 0-3), version (4), kind (5), zeros (6-7), number
+// (8-15), payload length (16-19), CRC-32C (20-23).
+func openChunk(b []byte, number uint64) (kind byte, payload []byte, err error) {
 	if len(b) < headLen || string(b[:4]) != magic {
 		return 0, nil, fmt.Errorf("%w: it does not begin with %s", ErrChunk, magic)
 	}

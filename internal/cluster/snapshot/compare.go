@@ -30,8 +30,9 @@ func (s *Source) Compare(ask func(after []byte) ([]Piece, error)) {
 	s.mu.ask = ask
 }
 
-// fetchPieces asks for more pieces if the next chunk needs them. It does not hold the lock while it
-// waits, so that Close is not delayed.
+// fetchPieces asks the receiver for the next key ranges (pieces) that it still has from an interrupted transfer, if the
+// chunk with this number is a new one and no pieces are left to compare. It does not hold the lock while it waits, so
+// that Close is not delayed.
 func (s *Source) fetchPieces(number uint64) error {
 	s.mu.Lock()
 	ask, after := s.mu.ask, s.mu.next.after
@@ -53,12 +54,13 @@ func (s *Source) fetchPieces(number uint64) error {
 	return nil
 }
 
-// compare writes the next chunk to the buffer: a reference to the next piece if its records are the
-// same here, and records otherwise. It returns false if there are no more pieces.
-func (s *Source) compare() (what byte, ok bool, err error) {
+// compare writes the next chunk to the buffer, for a receiver that has key ranges (pieces) from an interrupted
+// transfer. If the next piece has the same checksum here, the chunk only refers to it (kindKnown); otherwise it holds
+// the records. ok is false if no piece was left and no chunk was made.
+func (s *Source) compare() (kind byte, ok bool, err error) {
 	for len(s.mu.pieces) > 0 {
-		p, begin := s.mu.pieces[0], s.mu.next
-		r, err := s.read(begin, p.Last, 2*s.chunk)
+		piece, begin := s.mu.pieces[0], s.mu.next
+		r, err := s.read(begin, piece.Last, 2*s.chunk)
 		if err != nil {
 			return 0, false, err
 		}
@@ -66,20 +68,20 @@ func (s *Source) compare() (what byte, ok bool, err error) {
 			s.mu.ask, s.mu.pieces = nil, nil // only the end follows
 			return 0, false, nil
 		}
-		whole, after := s.mu.whole, r.last
+		atPieceStart, after := s.mu.whole, r.last
 		if s.mu.whole = r.complete; r.complete {
 			s.mu.pieces = s.mu.pieces[1:]
-			after = p.Last
+			after = piece.Last
 		}
 		if r.last == nil {
-			s.mu.next.after = p.Last // the piece has no records any more
+			s.mu.next.after = piece.Last // the piece has no records any more
 			continue
 		}
 		recipe := s.finishRecords(r, after)
-		if !whole || !r.complete || xxhash.Sum64(s.mu.buffer[headLen:]) != p.Sum {
+		if !atPieceStart || !r.complete || xxhash.Sum64(s.mu.buffer[headLen:]) != piece.Sum {
 			return kindRecords, true, nil
 		}
-		recipe.known = appendKnown(nil, p.Sum, begin.after, p.Last)
+		recipe.known = appendKnown(nil, piece.Sum, begin.after, piece.Last)
 		s.mu.buffer = append(beginChunk(s.mu.buffer), recipe.known...)
 		return kindKnown, true, nil
 	}
@@ -94,7 +96,8 @@ func appendKnown(dst []byte, sum uint64, after, last []byte) []byte {
 	return append(append(dst, after...), last...)
 }
 
-// decodeKnown is the inverse of appendKnown. It refuses keys that cannot be those of a store.
+// decodeKnown decodes a chunk that refers to records which the receiver already has: their checksum, the key before
+// them (nil at the beginning) and their last key. It refuses keys that cannot be those of a store.
 func decodeKnown(b []byte) (sum uint64, after, last []byte, err error) {
 	r := codec.NewReader(b)
 	if sum, after, last = r.Uint64(), r.Span(), r.Rest(); r.Failed || len(last) == 0 {

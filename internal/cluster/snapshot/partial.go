@@ -111,7 +111,8 @@ func roundOf(name string) (round, number uint64, ok bool) {
 	return round, number, err1 == nil && err2 == nil && tableName(round, number) == name
 }
 
-// examine returns the round, size and last key of a table file. An error means that the file cannot be reused.
+// examine describes a table file that an interrupted transfer has left: the number of that transfer (its round), the
+// size and the last key. An error means that the file cannot be reused.
 func (r *Partial) examine(path, name string) (partialTable, error) {
 	t := partialTable{path: path}
 	var ok bool
@@ -156,7 +157,9 @@ func (r *Partial) table(after []byte) (partialTable, bool) {
 	return partialTable{}, false
 }
 
-// Pieces returns the pieces after a key, or from the beginning if the key is nil. It returns none if there are no more.
+// Pieces describes the records that interrupted transfers have left after a key, or from the beginning if the key is
+// nil, so that the sender can leave them out. Each piece is a key range with its checksum. It returns at most
+// maxPieces, and none if there are no more. Unreadable tables are removed.
 func (r *Partial) Pieces(after []byte) (pieces []Piece, err error) {
 	for len(pieces) < maxPieces {
 		t, ok := r.table(after)
@@ -179,9 +182,9 @@ func (r *Partial) Pieces(after []byte) (pieces []Piece, err error) {
 	return pieces, nil
 }
 
-// piecesOf cuts the records of a table after a key into at most most pieces. It returns the last key and the
-// hash of each, so that the sender can leave out those that are equal.
-func (r *Partial) piecesOf(t *store.TableReader, after []byte, most int) (pieces []Piece, err error) {
+// piecesOf cuts the records of a table after a key into at most limit ranges of one chunk each. It returns the last key
+// and the hash of each, so that the sender can leave out those that are equal.
+func (r *Partial) piecesOf(t *store.TableReader, after []byte, limit int) (pieces []Piece, err error) {
 	var payload, last []byte
 	seal := func() {
 		pieces = append(pieces, Piece{slices.Clone(last), xxhash.Sum64(payload)})
@@ -193,7 +196,7 @@ func (r *Partial) piecesOf(t *store.TableReader, after []byte, most int) (pieces
 		if len(payload) >= r.chunk {
 			seal()
 		}
-		return len(pieces) < most
+		return len(pieces) < limit
 	})
 	if len(payload) > 0 {
 		seal()
@@ -201,7 +204,8 @@ func (r *Partial) piecesOf(t *store.TableReader, after []byte, most int) (pieces
 	return pieces, err
 }
 
-// payload returns the payload for a chunk with the records after the key after, up to last.
+// payload reads the records with keys in (after, last] from the tables of an interrupted transfer, and encodes them as
+// the payload of a chunk. The table stays open for the next call.
 func (r *Partial) payload(after, last []byte) ([]byte, error) {
 	t, ok := r.table(after)
 	if !ok {
@@ -217,13 +221,13 @@ func (r *Partial) payload(after, last []byte) ([]byte, error) {
 		}
 		r.mu.reader, r.mu.open = reader, t.path
 	}
-	var payload, before []byte
+	var payload, previousKey []byte
 	err := r.mu.reader.Visit(after, func(key, value []byte) bool {
 		if store.Compare(key, last) > 0 {
 			return false
 		}
-		payload = appendRecord(payload, before, key, value)
-		before = append(before[:0], key...)
+		payload = appendRecord(payload, previousKey, key, value)
+		previousKey = append(previousKey[:0], key...)
 		return true
 	})
 	return payload, err
@@ -275,7 +279,8 @@ func AppendPieces(b []byte, pieces []Piece) []byte {
 	return b
 }
 
-// DecodePieces is the inverse of AppendPieces. The keys must ascend, beginning after the key after.
+// DecodePieces decodes the receiver's list of the key ranges that it already has, each as a checksum and a last key.
+// The keys must be valid and ascend, beginning after the key after.
 func DecodePieces(b, after []byte) (pieces []Piece, err error) {
 	for r := codec.NewReader(b); r.Left() > 0; {
 		sum, last := r.Uint64(), r.Span()

@@ -37,24 +37,25 @@ func (r *Reader) Read(chunk []byte, record func(key, value []byte) error) error 
 	if r.ended {
 		return fmt.Errorf("%w: there is data after the end", ErrChunk)
 	}
-	what, payload, err := openChunk(chunk, r.next)
+	kind, payload, err := openChunk(chunk, r.next)
 	if err != nil {
 		return err
 	}
-	if what == kindKnown && r.known != nil && r.next > 0 {
+	// The chunk only refers to records that an earlier transfer has brought.
+	if kind == kindKnown && r.known != nil && r.next > 0 {
 		if payload, err = r.resolveReference(payload); err != nil {
 			return err
 		}
-		what = kindRecords
+		kind = kindRecords
 	}
 	switch {
-	case (r.next == 0) != (what == kindHead) || what < kindHead || what > kindEnd:
-		return fmt.Errorf("%w: chunk %d is of kind %d", ErrChunk, r.next, what)
-	case what == kindHead:
+	case (r.next == 0) != (kind == kindHead) || kind < kindHead || kind > kindEnd:
+		return fmt.Errorf("%w: chunk %d is of kind %d", ErrChunk, r.next, kind)
+	case kind == kindHead:
 		if r.header, err = decodeHeader(payload); err == nil && r.header.StoreFormat > store.FormatVersion {
 			err = fmt.Errorf("%w: its store has format %d, this program reads %d", ErrNewer, r.header.StoreFormat, store.FormatVersion)
 		}
-	case what == kindRecords:
+	case kind == kindRecords:
 		err = eachRecord(payload, func(key, value []byte) error {
 			if err := store.ValidateKey(key); err != nil || store.Split(key) == 0 {
 				return fmt.Errorf("%w: the key %x cannot be one of a store", ErrChunk, key)

@@ -125,8 +125,8 @@ func (s *Source) Close() error {
 	return store.WrapRead("close a snapshot of the store", err)
 }
 
-// Chunk returns the chunk with this number, and io.EOF after the last one. The bytes are valid
-// until the next call. An earlier chunk is made again from its recipe, or the error is ErrChunkExpired.
+// Chunk returns the chunk with this number, and io.EOF after the last one. The bytes are valid until the next call. A
+// recent chunk can be requested again, and has the same bytes; for an older one the error is ErrChunkExpired.
 func (s *Source) Chunk(number uint64) ([]byte, error) {
 	for {
 		if number > 0 {
@@ -156,32 +156,34 @@ func (s *Source) advance(number uint64) (chunk []byte, found bool, err error) {
 	if s.mu.end != 0 && number > s.mu.end {
 		return nil, false, io.EOF
 	}
-	at, what := s.mu.next.number, byte(0)
+	at, kind := s.mu.next.number, byte(0)
 	if number < at {
 		at = number
-		what, err = s.rebuildChunk(number)
+		kind, err = s.rebuildChunk(number)
 	} else {
-		what, err = s.buildChunk()
+		kind, err = s.buildChunk()
 	}
 	switch {
 	case err != nil:
 		return nil, false, fmt.Errorf("read chunk %d of a snapshot: %w", at, err)
-	case what == 0:
+	case kind == 0: // no chunk was made: the receiver must first be asked what it has
 		return nil, false, nil
 	case at == number:
-		return sealChunk(s.mu.buffer, what, number), true, nil
-	case what == kindEnd:
+		return sealChunk(s.mu.buffer, kind, number), true, nil
+	case kind == kindEnd:
 		return nil, false, io.EOF
 	}
 	return nil, false, nil
 }
 
-// buildChunk writes the next chunk to the buffer. It returns 0 if the receiver's next pieces must be known first.
-func (s *Source) buildChunk() (what byte, err error) {
+// buildChunk writes the next chunk to the buffer and returns its kind: records, a reference to records that the
+// receiver already has, or the end. It returns 0 and makes no chunk if the receiver must first be asked what else it
+// has.
+func (s *Source) buildChunk() (kind byte, err error) {
 	if s.mu.ask != nil {
-		what, ok, err := s.compare()
+		kind, ok, err := s.compare()
 		if ok || err != nil || s.mu.ask != nil {
-			return what, err
+			return kind, err
 		}
 	}
 	r, err := s.read(s.mu.next, nil, s.chunk)
@@ -217,10 +219,10 @@ type recordSpan struct {
 	exhausted bool       // there are no more records at all
 }
 
-// read writes the records after at to the buffer, as the payload of a chunk. It stops after the key
-// until, unless that is nil, and when the payload has full bytes, unless that is 0. Each call has
-// its own iterator, because an iterator keeps memtables and files from being freed.
-func (s *Source) read(at chunkStart, until []byte, full int) (r recordSpan, err error) {
+// read writes the records after at to the buffer, as the payload of a chunk. It stops after the key until, unless that
+// is nil, and when the payload reaches maxBytes, unless that is 0. Each call has its own iterator, because an iterator
+// keeps memtables and files from being freed.
+func (s *Source) read(at chunkStart, until []byte, maxBytes int) (r recordSpan, err error) {
 	b := beginChunk(s.mu.buffer)
 	it, err := s.mu.view.NewIter(nil)
 	if err != nil {
@@ -242,7 +244,7 @@ func (s *Source) read(at chunkStart, until []byte, full int) (r recordSpan, err 
 			r.complete = true
 			break
 		}
-		if full > 0 && len(b)-headLen >= full {
+		if maxBytes > 0 && len(b)-headLen >= maxBytes {
 			break
 		}
 		value, err := it.ValueAndErr()
@@ -278,17 +280,18 @@ type chunkRecipe struct {
 	last  []byte // otherwise, key of the last record
 }
 
-// rebuildChunk writes an earlier chunk to the buffer.
-func (s *Source) rebuildChunk(number uint64) (what byte, err error) {
-	for _, m := range s.mu.recent {
-		if m.start.number != number {
+// rebuildChunk writes a chunk that was sent before to the buffer again, and returns its kind. Only the key ranges of
+// recent chunks are remembered; for an older one it returns ErrChunkExpired.
+func (s *Source) rebuildChunk(number uint64) (kind byte, err error) {
+	for _, recipe := range s.mu.recent {
+		if recipe.start.number != number {
 			continue
 		}
-		if m.known != nil {
-			s.mu.buffer = append(beginChunk(s.mu.buffer), m.known...)
+		if recipe.known != nil {
+			s.mu.buffer = append(beginChunk(s.mu.buffer), recipe.known...)
 			return kindKnown, nil
 		}
-		_, err := s.read(m.start, m.last, 0)
+		_, err := s.read(recipe.start, recipe.last, 0)
 		return kindRecords, err
 	}
 	return 0, ErrChunkExpired

@@ -44,10 +44,10 @@ func (w *Writer) Finish() error {
 	return w.seal(kindEnd)
 }
 
-// seal completes the buffer as a chunk of the kind what, emits it, and begins the next one.
-func (w *Writer) seal(what byte) error {
+// seal completes the buffer as a chunk of this kind, emits it, and begins the next one.
+func (w *Writer) seal(kind byte) error {
 	w.totals.chain(w.buffer[headLen:])
-	if err := w.emit(sealChunk(w.buffer, what, w.number)); err != nil {
+	if err := w.emit(sealChunk(w.buffer, kind, w.number)); err != nil {
 		return fmt.Errorf("pass on chunk %d: %w", w.number, err)
 	}
 	w.number++
