@@ -56,7 +56,8 @@ type Client struct {
 
 var errNoPage = errors.New("it answers 404; is it the peer URL of a Holdfast member?")
 
-// Status implements Network. etcd and the releases before 0.3.0 have only /members, and a member that is starting only /peers.
+// Status asks the member at a peer URL who it is (/peers) and which members it knows (/members). etcd and the releases
+// before 0.3.0 have only /members. A member that is starting has only /peers, and gives no member id there.
 func (c Client) Status(ctx context.Context, url string) (s Status, err error) {
 	if _, err := c.request(ctx, url, "/peers", nil, &s); err != errNoPage && (err != nil || s.Member == 0) {
 		return s, err

@@ -41,76 +41,83 @@ func say(action Action, format string, args ...any) Verdict {
 	return Verdict{Action: action, Why: fmt.Sprintf(format, args...)}
 }
 
-// Decide returns what a member does with its directory, its settings and the answers of a survey. It is a pure function.
+// Decide returns what a starting member does: serve, found a cluster, join one, wait or refuse. It decides from the
+// member's data directory, its settings, and the answers of the other peer URLs. It is a pure function.
 func Decide(d Directory, s Settings, answers []Answer) (v Verdict) {
-	holders := filter(answers, func(a Answer) bool { return a.Err == nil && a.Cluster != 0 && !s.isOwn(a) })
-	own := filter(holders, func(a Answer) bool { return !a.Etcd && together(d.Identity, a.Identity) })
-	removed := d.Removed || slices.ContainsFunc(own, func(a Answer) bool { return slices.Contains(a.Removed, d.Member) })
+	withData := filter(answers, func(a Answer) bool { return a.Err == nil && a.Cluster != 0 && !s.isOwn(a) })
+	sameCluster := filter(withData, func(a Answer) bool { return !a.Etcd && together(d.Identity, a.Identity) })
+	removed := d.Removed || slices.ContainsFunc(sameCluster, func(a Answer) bool { return slices.Contains(a.Removed, d.Member) })
 	switch {
-	case d.Cluster != 0:
-		if v = resume(d, s, answers, holders); v.Action == Serve && removed && s.Listed && !s.Force {
-			v = enter(d, s, answers, holders)
+	case d.Cluster != 0: // the directory holds a member
+		if v = resume(d, s, answers, withData); v.Action == Serve && removed && s.Listed && !s.Force {
+			v = enter(d, s, answers, withData)
 		}
-	case s.Listed:
-		v, own = enter(d, s, answers, holders), holders
-	default:
-		v, own = bootstrap(d, s, answers, holders), holders
+	case s.Listed: // an empty directory with --peers
+		v, sameCluster = enter(d, s, answers, withData), withData
+	default: // an empty directory with --initial-cluster
+		v, sameCluster = bootstrap(d, s, answers, withData), withData
 	}
-	for _, a := range own {
+	for _, a := range sameCluster {
 		v.Term = max(v.Term, a.Term, a.Leads)
 	}
+	// A member that begins a cluster alone pauses before it serves: other machines may know its id with other data.
 	v.Linger = (v.Begins && d.ServedAt == nil || v.Action == Found && len(s.Peers) == 0) && slices.ContainsFunc(s.URLs, isRemote)
 	return v
 }
 
-// resume is the rule for a directory that holds a member.
-func resume(d Directory, s Settings, answers, holders []Answer) Verdict {
-	stored, served := d.storedURLs(), overlap(d.ServedAt, s.URLs)
-	begins := (d.alone() || s.Force) && !served
-	cluster := filter(holders, func(a Answer) bool { return a.Cluster == d.Cluster })
-	others := filter(holders, func(a Answer) bool {
-		// A member that is alone has no peers, unless its store is behind its log. Only a drill may run beside its original.
+// resume decides whether a member whose directory has data may serve. It refuses a start that would split a cluster:
+// --force-new-cluster while a majority or another forced member answers, a new cluster of one beside a running cluster,
+// a cloned disk, or a restore that differs from the other members'. withData are the answers of members that have data.
+func resume(d Directory, s Settings, answers, withData []Answer) Verdict {
+	stored, servedHere := d.storedURLs(), overlap(d.ServedAt, s.URLs)
+	beginsAlone := (d.alone() || s.Force) && !servedHere
+	sameClusterID := filter(withData, func(a Answer) bool { return a.Cluster == d.Cluster })
+	foreign := filter(withData, func(a Answer) bool {
+		// A member that is alone has no peers, unless its store is behind its log. Only a copy with
+		// --force-new-cluster may run beside its original.
 		return !together(d.Identity, a.Identity) || !s.Force && a.Member == d.Member || d.alone() && d.Met[a.Member] == 0 ||
 			d.Forced && slices.Contains(a.Removed, d.Member) // each was forced without the other
 	})
-	forcing := filter(cluster, func(a Answer) bool { return a.Forces })
-	rivals := from(others, s.Peers)
-	twins := filter(others, func(a Answer) bool { return a.Cluster != d.Cluster && a.member(d.Member) != nil })
-	// A copy is a drill if it is not at a member's URL, or if the original answers at the one in its flags.
-	inPlace := slices.ContainsFunc(answers, s.isOwn) || s.Listed && len(from(cluster, s.Peers)) > 0 ||
-		slices.ContainsFunc(d.Members, func(m member.Member) bool { return m.In(s.URLs) }) && len(from(cluster, s.URLs)) == 0
-	cloned := s.Listed && overlap(stored, s.Peers) || slices.ContainsFunc(cluster, func(a Answer) bool { return a.Member == d.Member })
+	forcing := filter(sameClusterID, func(a Answer) bool { return a.Forces })
+	foreignPeers := from(foreign, s.Peers)
+	foreignWithOwnID := filter(foreign, func(a Answer) bool { return a.Cluster != d.Cluster && a.member(d.Member) != nil })
+	// inPlace is false for a copy that rehearses a recovery: it is not at a member's URL, or the original answers at
+	// the one in its flags.
+	inPlace := slices.ContainsFunc(answers, s.isOwn) || s.Listed && len(from(sameClusterID, s.Peers)) > 0 ||
+		slices.ContainsFunc(d.Members, func(m member.Member) bool { return m.In(s.URLs) }) && len(from(sameClusterID, s.URLs)) == 0
+	cloned := s.Listed && overlap(stored, s.Peers) || slices.ContainsFunc(sameClusterID, func(a Answer) bool { return a.Member == d.Member })
 	switch {
-	case overlap(d.Refusal.URLs, s.URLs) && (s.Force || begins):
+	case overlap(d.Refusal.URLs, s.URLs) && (s.Force || beginsAlone):
 		return d.refuse("at an earlier start, " + d.Refusal.Cause)
-	case s.Force && !d.Forced && inPlace && hasMajority(cluster):
+	case s.Force && !d.Forced && inPlace && hasMajority(sameClusterID):
 		return d.record("--force-new-cluster was refused, because a majority of the cluster answers without this member (%s), and its writes would be lost: "+
-			"leave the flag out", describe(cluster))
+			"leave the flag out", describe(sameClusterID))
 	case s.Force && !d.Forced && inPlace && len(forcing) > 0:
 		return d.record("--force-new-cluster was refused, because another member was starting with it too (%s), and each would become a cluster of its own: "+
 			"leave the flag out on all but the survivor with the highest raft index", describe(forcing))
-	case begins && len(rivals) > 0:
+	case beginsAlone && len(foreignPeers) > 0:
 		return d.record("this directory was refused, because it would begin a cluster of its own at %s while another one answers (%s), and clients would "+
-			"write to both: %s", s.URLs[0], describe(rivals), s.adviceBeside(rivals[0]))
-	case cloned && !s.Force && !served && len(stored) > 0 && !overlap(stored, s.URLs):
+			"write to both: %s", s.URLs[0], describe(foreignPeers), s.adviceBeside(foreignPeers[0]))
+	case cloned && !s.Force && !servedHere && len(stored) > 0 && !overlap(stored, s.URLs):
 		return say(Refuse, "%s has the data of the member at %s, but this one is listed as %s: if it is a copy, such as a cloned disk, start with an "+
 			"empty directory; if disks, addresses or names were swapped, swap them back", d.Path, stored[0], s.URLs[0])
-	case d.ServedAt == nil && len(twins) > 0 && len(cluster) == 0 && !s.Force:
+	case d.ServedAt == nil && len(foreignWithOwnID) > 0 && len(sameClusterID) == 0 && !s.Force:
 		return say(Refuse, "the member at %s was restored to a different state than this one (cluster %v), or is still part of the old cluster: restore "+
-			"all members with the commands that \"holdfast restore\" has printed for the first", describe(twins), d.Cluster)
+			"all members with the commands that \"holdfast restore\" has printed for the first", describe(foreignWithOwnID), d.Cluster)
 	}
-	v := Verdict{Action: Serve, Begins: begins}
-	if len(others) > 0 {
+	v := Verdict{Action: Serve, Begins: beginsAlone}
+	if len(foreign) > 0 {
 		v.Why = fmt.Sprintf("another cluster, or another founding of this one, answers at %s: clients that know both may write to both; stop the members "+
-			"that run with the wrong data directory", describe(others))
+			"that run with the wrong data directory", describe(foreign))
 	}
 	return v
 }
 
-// bootstrap is the rule for an empty directory with etcd's flags. These promise that a majority can found a cluster
-// without the others, so silence counts only after a member has refused this directory.
-func bootstrap(d Directory, s Settings, answers, holders []Answer) Verdict {
-	for _, a := range holders {
+// bootstrap decides for an empty directory with --initial-cluster: found the cluster, join it, or refuse because a
+// member that has data (withData) contradicts the flags or knows that this one has run before. As in etcd, silent
+// members do not prevent a new cluster, unless they have refused this directory at an earlier start.
+func bootstrap(d Directory, s Settings, answers, withData []Answer) Verdict {
+	for _, a := range withData {
 		var v Verdict
 		switch me := a.member(s.Member); {
 		case a.Etcd:
@@ -129,15 +136,16 @@ func bootstrap(d Directory, s Settings, answers, holders []Answer) Verdict {
 		default:
 			continue
 		}
-		for _, a := range holders {
+		for _, a := range withData {
+			// Record the members with data, so that the refusal holds even if they are down at the next start.
 			v.Witnesses = append(v.Witnesses, a.From)
 		}
 		return v
 	}
 	switch {
 	case s.Existing:
-		return join(answers, holders)
-	case overlap(d.Witnesses, s.Peers) && len(from(holders, d.Witnesses)) == 0:
+		return join(answers, withData)
+	case overlap(d.Witnesses, s.Peers) && len(from(withData, d.Witnesses)) == 0:
 		return say(Refuse, "at an earlier start, the member at %s said that this member has run before with other data, and now it does not answer. A new cluster would "+
 			"serve an empty store, so none is created. If all members were emptied on purpose, start that member first, or remove %s/%s", d.Witnesses[0], d.Path, datadir.WitnessName)
 	}
@@ -147,7 +155,8 @@ func bootstrap(d Directory, s Settings, answers, holders []Answer) Verdict {
 const adviceEtcd = `members of etcd and Holdfast cannot be mixed in one cluster. Start a new cluster with --follow=<client URLs of the etcd>, ` +
 	`which copies it and can take over without a pause, or stop all its members and make one from its data with "holdfast import"`
 
-// adviceBeside says what to do with a directory that would serve beside the cluster that has given an answer.
+// adviceBeside tells the operator what to do with a directory that was refused, because it would begin a second cluster
+// beside the one that gave the answer a.
 func (s *Settings) adviceBeside(a Answer) string {
 	switch {
 	case a.Etcd:

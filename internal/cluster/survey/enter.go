@@ -8,8 +8,11 @@ import (
 	"holdfast/internal/state/member"
 )
 
-// enter is the rule for a listed member without a place in a cluster: its directory is empty, or it was removed (H1, H2).
-func enter(d Directory, s Settings, answers, holders []Answer) Verdict {
+// enter decides for a member with --peers whose directory is empty, or that was removed. If other members have data
+// (withData), it joins their cluster. A new cluster needs two rounds: once all listed members are empty and have the
+// same list, each records that list (its pledge); once all have pledged, they found the cluster.
+func enter(d Directory, s Settings, answers, withData []Answer) Verdict {
+	// The ids of the clusters that the current list and the recorded list define.
 	planned, _ := genesis(s.Token, s.list(), s.URLs[0])
 	pledged, id := genesis(s.Token, d.Pledge, s.URLs[0])
 	// An empty member that answers with another URL is an item of the list under a second name.
@@ -18,12 +21,12 @@ func enter(d Directory, s Settings, answers, holders []Answer) Verdict {
 	unpledged := filter(answers, func(a Answer) bool { return a.Pledged != planned })
 	const noCluster = "all listed members are empty, but no new cluster is created: "
 	switch {
-	case len(holders) > 0 && !slices.ContainsFunc(holders, func(a Answer) bool {
+	case len(withData) > 0 && !slices.ContainsFunc(withData, func(a Answer) bool {
 		return a.Cluster != pledged || a.member(id).hasRun() || slices.Contains(a.Removed, id)
 	}):
 		return Verdict{Action: Found} // another founder has seen all pledges
-	case len(holders) > 0:
-		return findLeader(s, holders, silent)
+	case len(withData) > 0:
+		return findLeader(s, withData, silent)
 	case len(silent) > 0:
 		return say(Wait, "a new cluster needs an answer from every listed member; no answer from: %s", describe(silent))
 	case d.Cluster != 0:
@@ -42,27 +45,28 @@ func enter(d Directory, s Settings, answers, holders []Answer) Verdict {
 	return Verdict{Action: Found}
 }
 
-// findLeader is the rule for a newcomer that has found members with data. If these belong to several clusters, it joins
-// only one that has a majority of the list. Otherwise it might choose an empty one that was made by mistake.
-func findLeader(s Settings, holders, silent []Answer) Verdict {
+// findLeader returns Join with the leader of the highest term among the members that have data, or else Wait with the
+// reason. If they belong to several clusters, only one that has a majority of the peer list counts. Otherwise a new
+// member might join an empty cluster that was made by mistake.
+func findLeader(s Settings, withData, silent []Answer) Verdict {
 	var leader Answer
-	several := false
-	for _, a := range holders {
-		with := filter(holders, func(b Answer) bool { return together(a.Identity, b.Identity) })
-		several = several || len(with) < len(holders)
-		if a.Leads > leader.Leads && (len(with) == len(holders) || IsMajority(len(from(with, s.Peers)), len(s.Peers)+1)) {
+	severalClusters := false
+	for _, a := range withData {
+		sameCluster := filter(withData, func(b Answer) bool { return together(a.Identity, b.Identity) })
+		severalClusters = severalClusters || len(sameCluster) < len(withData)
+		if a.Leads > leader.Leads && (len(sameCluster) == len(withData) || IsMajority(len(from(sameCluster, s.Peers)), len(s.Peers)+1)) {
 			leader = a
 		}
 	}
-	why := "there is data at " + describe(holders) + ", but no listed member is a leader that could admit this one: "
+	why := "there is data at " + describe(withData) + ", but no listed member is a leader that could admit this one: "
 	switch {
 	case leader.Leads != 0:
 		return Verdict{Action: Join, Leader: leader.From}
-	case several:
-		return say(Wait, "the listed members have the data of different clusters: %s; stop those that do not belong, and move their data away", describe(holders))
-	case holders[0].Etcd:
-		return say(Wait, "%s is a member of an etcd cluster: %s", holders[0].From, adviceEtcd)
-	case hasMajority(holders):
+	case severalClusters:
+		return say(Wait, "the listed members have the data of different clusters: %s; stop those that do not belong, and move their data away", describe(withData))
+	case withData[0].Etcd:
+		return say(Wait, "%s is a member of an etcd cluster: %s", withData[0].From, adviceEtcd)
+	case hasMajority(withData):
 		why += "a majority answers, so wait for its election; if that lasts, see their logs, and upgrade them if they run a release without --peers"
 	default:
 		why += "a majority must be running with its data; only if it is lost for good, a survivor has to start with --force-new-cluster"
@@ -74,11 +78,11 @@ func findLeader(s Settings, holders, silent []Answer) Verdict {
 }
 
 // join is the rule for an empty member with --initial-cluster-state=existing, whose id an operator has added.
-func join(answers, holders []Answer) Verdict {
+func join(answers, withData []Answer) Verdict {
 	switch {
 	case len(answers) == 0:
 		return say(Refuse, "--initial-cluster-state is existing, but --initial-cluster lists this member alone: list the members of the cluster to join, including this one")
-	case !slices.ContainsFunc(holders, func(a Answer) bool { return a.Members != nil }):
+	case !slices.ContainsFunc(withData, func(a Answer) bool { return a.Members != nil }):
 		return say(Wait, "--initial-cluster-state is existing, but no other member of --initial-cluster answers: %s; list running members, "+
 			"or use --initial-cluster-state=new to create a cluster", describe(answers))
 	}

@@ -41,7 +41,8 @@ type Entry struct {
 	Admitted Admission // for Join
 }
 
-// Run repeats the survey until the member may serve, may found a cluster with its list, or is admitted.
+// Run asks the other peer URLs again and again, with growing pauses, until this member may serve, may found a cluster,
+// or is admitted to one. It returns an error if the start is refused or ctx ends.
 func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
 	for pause := firstPause; ; pause = min(2*pause, longestPause) {
 		if e.Verdict, err = s.round(ctx, d); err != nil {
@@ -51,7 +52,7 @@ func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
 		case Serve, Found:
 			e.Founders = d.Pledge
 			return e, nil
-		case Pledge:
+		case Pledge: // all listed members are empty: record the list, which is the first step of founding a cluster
 			if err := s.Obstacle(ctx); err != nil {
 				e.Why = "all listed members are empty, but no new cluster is created: " + err.Error()
 				break
@@ -67,7 +68,7 @@ func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
 			}
 			e.Why = fmt.Sprintf("the leader at %s has not admitted this member yet: %v", e.Leader, err)
 		}
-		d.Removed = d.Cluster != 0
+		d.Removed = d.Cluster != 0 // a member with data comes here only if it was removed
 		s.Waiting(e.Why)
 		timer := s.Clock.NewTimer(pause)
 		select {
@@ -79,8 +80,9 @@ func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
 	}
 }
 
-// round makes one survey. A member answers before it asks whenever others may decide by its answer, so that of two that
-// start together at least one sees the other.
+// round asks all known peer URLs once, and returns the verdict on their answers. Whenever others may decide by this
+// member's status, it publishes that first (Announce), so that of two members that start together at least one sees the
+// other.
 func (s *Starter) round(ctx context.Context, d Directory) (Verdict, error) {
 	status, newcomer := Status{Attempt: s.Attempt, Forces: s.Force}, d.Cluster == 0 || d.Removed
 	status.Cluster = d.Cluster
@@ -111,7 +113,9 @@ func (s *Starter) round(ctx context.Context, d Directory) (Verdict, error) {
 	return s.Judge(d, answers)
 }
 
-// Judge calls Decide and records the verdict in the directory. A refusal is returned as an error.
+// Judge decides from the answers of the peers whether this member may start, and records in the data directory what
+// later starts must know: a refusal, who has refused it, or that it serves at its URL. A refusal is returned as an
+// error.
 func (s *Starter) Judge(d Directory, answers []Answer) (v Verdict, err error) {
 	switch v = Decide(d, s.Settings, answers); {
 	case v.Record != "":

@@ -98,7 +98,9 @@ type MembersPage struct {
 	Removed []ID     `json:"removed,omitempty"`
 }
 
-// StatusOf returns the Status of a running member. met returns the incarnation that it knows of another one, or 0.
+// StatusOf returns what a running member tells a starting one: its ids, its term and the membership. met returns the
+// incarnation of another member, which is the id of the data directory that it was seen with, or 0 if it was never
+// seen.
 func StatusOf(n *node.Node, met func(ident.MemberID) uint64) Status {
 	id, state := n.Identity, n.Status()
 	s := Status{Identity: Identity{ID(id.Cluster), ID(id.Member), ID(id.Incarnation), map[ID]ID{}}, Term: uint64(state.Term), Members: []Member{}}
@@ -106,18 +108,18 @@ func StatusOf(n *node.Node, met func(ident.MemberID) uint64) Status {
 		s.Leads = s.Term
 	}
 	for _, m := range n.Replica.Machine().AllMembers() {
-		known := met(m.ID)
-		if known != 0 {
-			s.Met[ID(m.ID)] = ID(known)
+		incarnation := met(m.ID)
+		if incarnation != 0 {
+			s.Met[ID(m.ID)] = ID(incarnation)
 		}
 		if m.Removed {
 			s.Removed = append(s.Removed, ID(m.ID))
 			continue
 		}
-		if m.Name != "" || known != 0 {
+		if m.Name != "" || incarnation != 0 {
 			s.Ran = append(s.Ran, ID(m.ID))
 		}
-		s.Members = append(s.Members, Member{ID(m.ID), m.Name, m.PeerURLs, m.ClientURLs, m.Learner, known != 0})
+		s.Members = append(s.Members, Member{ID(m.ID), m.Name, m.PeerURLs, m.ClientURLs, m.Learner, incarnation != 0})
 	}
 	return s
 }
@@ -137,7 +139,8 @@ type Directory struct {
 	SetAside  []string // folders with the data of earlier members
 }
 
-// Read returns what dir says. members are those of its store, and hasRun tells whether it has ever been started.
+// Read collects what a data directory has recorded for the decision about a start. members are those of its store, and
+// hasRun tells whether it has ever been started.
 func Read(dir *datadir.Dir, members []member.Member, hasRun bool) (d Directory, err error) {
 	d.Path, d.Members = dir.Path(), members
 	var errs [3]error
@@ -153,7 +156,7 @@ func Read(dir *datadir.Dir, members []member.Member, hasRun bool) (d Directory, 
 	for id, incarnation := range met {
 		d.Met[ID(id)] = ID(incarnation)
 	}
-	if d.ServedAt, _ = dir.ServedAt(); d.ServedAt == nil && hasRun { // so is this one
+	if d.ServedAt, _ = dir.ServedAt(); d.ServedAt == nil && hasRun { // a missing or damaged file is rebuilt too
 		d.ServedAt = d.storedURLs()
 	}
 	d.Forced, errs[0] = dir.Forced()
@@ -196,16 +199,17 @@ const shortTimeout, longTimeout = time.Second, 3 * time.Second
 // maxFollowed limits how many peer URLs a survey takes from answers.
 const maxFollowed = 64
 
-// Ask asks all peer URLs of the settings and the directory at once. A newcomer and a member with --force-new-cluster then
-// ask the members that the answers name, because their own lists may be outdated.
+// Ask fetches the status of all other peer URLs in the settings and the directory, concurrently. A member that wants to
+// join by --peers, or has --force-new-cluster, then also asks the members that the answers name, because its own list
+// may be outdated.
 func Ask(ctx context.Context, network Network, d Directory, s Settings) (answers []Answer) {
 	newcomer := s.Listed && (d.Cluster == 0 || d.Removed)
 	timeout := shortTimeout
 	if newcomer || d.Cluster == 0 && s.Existing || s.Force || d.alone() {
 		timeout = longTimeout
 	}
-	asked := slices.Clone(s.URLs)
-	round := func(urls []string) {
+	asked := slices.Clone(s.URLs) // so that the member does not ask itself
+	askAll := func(urls []string) {
 		first := len(answers)
 		for _, url := range urls {
 			if !slices.Contains(asked, url) {
@@ -227,9 +231,9 @@ func Ask(ctx context.Context, network Network, d Directory, s Settings) (answers
 		}
 	}
 	if s.Force && len(d.Members) > 1 {
-		asked = nil
+		asked = nil // ask its own URLs too
 	}
-	round(urls)
+	askAll(urls)
 	urls = nil
 	for _, a := range answers {
 		for _, m := range a.Members {
@@ -238,6 +242,6 @@ func Ask(ctx context.Context, network Network, d Directory, s Settings) (answers
 			}
 		}
 	}
-	round(urls[:min(len(urls), maxFollowed)])
+	askAll(urls[:min(len(urls), maxFollowed)])
 	return answers
 }
