@@ -19,18 +19,18 @@ import (
 // one chunk, from the ring or from the history. It serves every lagging watcher whose next lies in the chunk and whose
 // stream has room for a batch.
 type catchUp struct {
-	hub      *Hub
-	all      []*Watcher
-	index    index
-	sweep    ident.Revision // the next pass prefers to begin here or later
-	near     ident.Revision // watchers that continue here or later lag a little; see ring.near
-	needed   ident.Revision // the lowest revision with which one of them continues, 0 if there are none
-	groups   []*group
-	selected []*Watcher // the watchers that the current pass serves
-	pass     uint64
-	prevKV   bool   // some served watcher wants previous versions
-	plain    bool   // some served watcher does not want them
-	next     uint32 // number for the next change that some watcher wants
+	hub           *Hub
+	all           []*Watcher
+	index         index
+	sweep         ident.Revision // the next pass prefers to begin here or later
+	near          ident.Revision // watchers that continue here or later lag a little; see ring.near
+	needed        ident.Revision // the lowest revision with which one of them continues, 0 if there are none
+	groups        []*group
+	selected      []*Watcher // the watchers that the current pass serves
+	pass          uint64
+	prevKV        bool   // some served watcher wants previous versions
+	withoutPrevKV bool   // some served watcher does not want them
+	next          uint32 // number for the next change that some watcher wants
 
 	throttled bool // writers wait, so the pass is short
 }
@@ -38,17 +38,17 @@ type catchUp struct {
 // groupMatches holds what a pass needs and finds for one group of watchers. It is valid only for
 // the pass whose number it has.
 type groupMatches struct {
-	pass    uint64
-	from    ident.Revision       // the lowest next of the served watchers
-	want    [2]bool              // whether some watcher wants puts, deletes
-	prevKV  bool                 // some watcher wants previous versions
-	numbers []uint32             // the matching changes, as numbered by matchChange
-	parts   [skipVariants][]part // the matches as each set of filters gives them
-	made    [skipVariants]bool   // which of parts are computed
+	pass      uint64
+	from      ident.Revision       // the lowest next of the served watchers
+	wantsType [2]bool              // whether some watcher wants puts (0), deletes (1)
+	prevKV    bool                 // some watcher wants previous versions
+	numbers   []uint32             // the matching changes, as numbered by matchChange
+	parts     [skipVariants][]part // the matches as each set of filters gives them
+	made      [skipVariants]bool   // which of parts are computed
 }
 
-// Run serves the lagging watchers until ctx ends, and then returns nil. If it cannot read the store
-// it returns that error. It starts no goroutine.
+// Run serves the lagging watchers, which are behind the current revision, until ctx ends, and then returns nil. Each
+// step sends them one chunk of past events. If it cannot read the store it returns that error. It starts no goroutine.
 func (h *Hub) Run(ctx context.Context) error {
 	c := &catchUp{hub: h}
 	work := h.o.Writers.Work(catchUpThrottle)
@@ -94,8 +94,8 @@ const (
 	throttledMaxChanges = 8192 // limit for many watchers; a change costs a look at each
 )
 
-// step does one pass: it selects watchers, serves them a chunk, and makes those live that have caught up. more reports
-// whether there may be work for another.
+// step serves the watchers that are behind with one chunk of past events. Those that have caught up become live: they
+// get further events as these are published. more reports whether there may be work for another step.
 func (c *catchUp) step(ctx context.Context) (more bool, err error) {
 	c.takeLagging()
 	start := c.selectWatchers()
@@ -112,7 +112,8 @@ func (c *catchUp) step(ctx context.Context) (more bool, err error) {
 	return true, nil
 }
 
-// takeLagging takes over the watchers that have become lagging since the last pass.
+// takeLagging moves the watchers that have fallen behind since the last pass from the hub's list into the catch-up
+// loop's own list and key index.
 func (c *catchUp) takeLagging() {
 	h := c.hub
 	h.mu.Lock()
@@ -128,7 +129,8 @@ func (c *catchUp) takeLagging() {
 	}
 }
 
-// pinRing tells the ring which revisions the lagging watchers will need, so that it keeps them and frees the rest.
+// pinRing tells the in-memory buffer of recent revisions (the ring) the lowest one that a lagging watcher still needs,
+// so that it keeps those and frees the rest.
 func (c *catchUp) pinRing() {
 	h := c.hub
 	h.mu.Lock()
@@ -139,14 +141,15 @@ func (c *catchUp) pinRing() {
 	h.shrinkRing()
 }
 
-// selectWatchers selects the watchers that the next pass serves and returns the revision at which it
-// begins. It also drops watchers that are no longer lagging.
+// selectWatchers selects the lagging watchers whose streams have room for events, and returns the revision at which the
+// next pass begins. That is the lowest one needed beyond the last pass, or else the lowest one needed at all, so that
+// one slow watcher cannot starve the others. It also drops watchers that no longer lag.
 func (c *catchUp) selectWatchers() (start ident.Revision) {
 	c.pass++
 	clear(c.selected)
-	c.selected, c.next, c.prevKV, c.plain = c.selected[:0], 0, false, false
+	c.selected, c.next, c.prevKV, c.withoutPrevKV = c.selected[:0], 0, false, false
 	c.needed = 0
-	lowest, ahead := ident.Revision(0), ident.Revision(0) // 0 means none
+	lowest, lowestAhead := ident.Revision(0), ident.Revision(0) // 0 means none
 	keep := c.all[:0]
 	for _, w := range c.all {
 		s := w.stream
@@ -173,53 +176,55 @@ func (c *catchUp) selectWatchers() (start ident.Revision) {
 		if lowest == 0 || w.from < lowest {
 			lowest = w.from
 		}
-		if w.from >= c.sweep && (ahead == 0 || w.from < ahead) {
-			ahead = w.from
+		if w.from >= c.sweep && (lowestAhead == 0 || w.from < lowestAhead) {
+			lowestAhead = w.from
 		}
 		c.addToGroup(w)
 	}
 	clear(c.all[len(keep):])
 	c.all = keep
-	if ahead != 0 {
-		return ahead
+	if lowestAhead != 0 {
+		return lowestAhead
 	}
 	return lowest
 }
 
-// addToGroup adds the needs of w to those of its group, the watchers of the same key range, for this pass.
+// addToGroup merges what a lagging watcher asks for (start revision, event types, prev_kv) into the needs of all
+// watchers of its key range. So one pass over the history matches each change once for the range, not once for each
+// watcher.
 func (c *catchUp) addToGroup(w *Watcher) {
-	f := w.lag.group.found
-	if f == nil {
-		f = new(groupMatches)
-		w.lag.group.found = f
+	needs := w.lag.group.found
+	if needs == nil {
+		needs = new(groupMatches)
+		w.lag.group.found = needs
 	}
-	if f.pass != c.pass {
-		*f = groupMatches{pass: c.pass, from: w.from, numbers: f.numbers[:0]}
+	if needs.pass != c.pass { // left from an earlier pass
+		*needs = groupMatches{pass: c.pass, from: w.from, numbers: needs.numbers[:0]}
 	}
-	f.from = min(f.from, w.from)
-	f.want[0] = f.want[0] || !w.skips.skip(false)
-	f.want[1] = f.want[1] || !w.skips.skip(true)
-	f.prevKV = f.prevKV || w.prevKV
+	needs.from = min(needs.from, w.from)
+	needs.wantsType[0] = needs.wantsType[0] || !w.filter.omits(false) // some watcher wants puts
+	needs.wantsType[1] = needs.wantsType[1] || !w.filter.omits(true)  // some watcher wants deletes
+	needs.prevKV = needs.prevKV || w.prevKV
 	c.prevKV = c.prevKV || w.prevKV
-	c.plain = c.plain || !w.prevKV
+	c.withoutPrevKV = c.withoutPrevKV || !w.prevKV
 }
 
-// matchChange is called for each change of a chunk, and records it for every group that wants it. The
-// result tells mvcc how much of the change to read.
+// matchChange is called for each change that a pass reads. If watchers want it, it gets the next number, which is
+// recorded for each key range (group) that wants it. The result tells mvcc how much of the change to read.
 func (c *catchUp) matchChange(rev ident.Revision, deleted bool, key []byte) (wanted mvcc.Wanted) {
-	which := 0
+	eventType := 0 // index into wantsType: 0 for a put, 1 for a delete
 	if deleted {
-		which = 1
+		eventType = 1
 	}
 	c.groups = c.index.match(key, c.groups[:0])
 	for _, g := range c.groups {
-		f := g.found
-		if f == nil || f.pass != c.pass || f.from > rev || !f.want[which] {
+		needs := g.found
+		if needs == nil || needs.pass != c.pass || needs.from > rev || !needs.wantsType[eventType] {
 			continue
 		}
-		f.numbers = append(f.numbers, c.next)
+		needs.numbers = append(needs.numbers, c.next)
 		wanted = max(wanted, mvcc.WantRow)
-		if f.prevKV {
+		if needs.prevKV {
 			wanted = mvcc.WantPrevKV
 		}
 	}
@@ -238,7 +243,8 @@ type eventRef struct {
 // ringChunk is how many revisions a pass takes from the ring.
 const ringChunk = 1024
 
-// serve gives the selected watchers their events from start on, and returns the last revision covered.
+// serve gives the selected watchers one chunk of events from the revision start on, and returns the last revision
+// covered. The events come from the in-memory ring of recent revisions if it has them, and otherwise from the store.
 func (c *catchUp) serve(ctx context.Context, start ident.Revision) (to ident.Revision, err error) {
 	h := c.hub
 	h.mu.Lock()
@@ -283,8 +289,8 @@ func (c *catchUp) resetMatches() {
 	}
 }
 
-// fromRing finds the wanted changes in revisions that were copied from the ring. to is 0 if the
-// ring has dropped the first of them in the meantime.
+// fromRing returns the changes that the selected watchers want among held, which are consecutive revisions from the
+// in-memory ring, and the last revision examined. to is 0 if the ring has freed the first of them in the meantime.
 func (c *catchUp) fromRing(held []*revision) (places []eventRef, to ident.Revision) {
 	for _, r := range held {
 		events := r.events()
@@ -313,8 +319,9 @@ const (
 // what earlier passes read.
 const smallChunk = 16 << 10
 
-// fromHistory reads the wanted changes from start on. to is 0 if nothing was read: because start is compacted, in which
-// case the watchers that needed it are cancelled, or because the store was replaced.
+// fromHistory reads from the store one chunk of the changes that the selected watchers want, from start on, and encodes
+// them once for all. to is the last revision read. It is 0 if start is compacted, in which case the watchers that
+// needed it are cancelled, or if the store was replaced.
 func (c *catchUp) fromHistory(ctx context.Context, start ident.Revision, read *chunk) (places []eventRef, to ident.Revision, err error) {
 	h := c.hub
 	h.mu.Lock()
@@ -335,11 +342,11 @@ func (c *catchUp) fromHistory(ctx context.Context, start ident.Revision, read *c
 	if h.counts.historyBytes.Load() > h.o.HistoryBytes {
 		size = min(size, smallChunk)
 	}
-	changes, most := h.o.ChunkChanges, maxPassChanges
+	changes, maxChanges := h.o.ChunkChanges, maxPassChanges
 	if c.throttled {
-		changes, most = min(changes, throttledChanges), throttledMaxChanges
+		changes, maxChanges = min(changes, throttledChanges), throttledMaxChanges
 	}
-	changes = max(changes, min(changesPerWatcher*len(c.selected), most))
+	changes = max(changes, min(changesPerWatcher*len(c.selected), maxChanges))
 	events, to, err := view.History(ctx, mvcc.HistoryQuery{From: start, MaxChanges: changes, MaxBytes: size, Want: c.matchChange})
 	if errors.Is(err, mvcc.ErrCompacted) {
 		c.cancelCompacted(view.Compacted())
@@ -352,6 +359,7 @@ func (c *catchUp) fromHistory(ctx context.Context, start ident.Revision, read *c
 	places = make([]eventRef, 0, len(events))
 	var revisions []*revision
 	for len(events) > 0 {
+		// Take the n events of the next revision.
 		n := 1
 		for n < len(events) && events[n].Revision == events[0].Revision {
 			n++
@@ -364,13 +372,13 @@ func (c *catchUp) fromHistory(ctx context.Context, start ident.Revision, read *c
 		revisions = append(revisions, r)
 		events = events[n:]
 	}
-	encodeBlock(revisions, c.plain, c.prevKV)
+	encodeBlock(revisions, c.withoutPrevKV, c.prevKV)
 	return places, to, nil
 }
 
-// cancelCompacted cancels every lagging watcher whose next is compacted and no longer in the ring
-// (watch.W7). The condition on the ring is the same as in serve, so the watcher at which the pass
-// began is always among them. Otherwise the catch-up loop would try the same pass for ever.
+// cancelCompacted cancels every lagging watcher whose next revision is compacted and no longer in the in-memory ring.
+// The condition on the ring is the same as in serve, so the watcher at which the pass began is always among them.
+// Otherwise the catch-up loop would try the same pass for ever.
 func (c *catchUp) cancelCompacted(compacted ident.Revision) {
 	h := c.hub
 	for _, w := range c.all {
@@ -391,8 +399,9 @@ func (c *catchUp) cancelCompacted(compacted ident.Revision) {
 	}
 }
 
-// deliver queues, for each selected watcher, its events in the revisions from start to to. head is
-// the store's revision for response headers.
+// deliver queues, for each selected watcher, its events in the revisions from start to to, and advances it past to.
+// places locates the events that the pass has found. head is the store's revision for response headers. read accounts
+// for their memory if they came from the store, and is nil otherwise.
 func (c *catchUp) deliver(places []eventRef, start, to, head ident.Revision, read *chunk) {
 	for _, w := range c.selected {
 		if w.from < start || w.from > to {
@@ -407,7 +416,7 @@ func (c *catchUp) deliver(places []eventRef, start, to, head ident.Revision, rea
 		}
 		s := w.stream
 		s.mu.Lock()
-		if w.state == lagging && w.epoch == w.seen {
+		if w.state == lagging && w.epoch == w.seen { // not cancelled or set back since it was selected
 			if len(parts) > 0 {
 				s.queueEvents(w, b)
 			}
@@ -423,30 +432,31 @@ func (c *catchUp) deliver(places []eventRef, start, to, head ident.Revision, rea
 // eventsByRevision returns the events of this pass that w must receive, grouped by revision.
 // Watchers with the same key range and filters share the result.
 func (c *catchUp) eventsByRevision(w *Watcher, places []eventRef) []part {
-	f := w.lag.group.found
-	if f.pass != c.pass || f.made[w.skips] {
-		return f.parts[w.skips]
+	matches := w.lag.group.found
+	if matches.pass != c.pass || matches.made[w.filter] {
+		return matches.parts[w.filter]
 	}
 	var parts []part
-	for _, n := range f.numbers {
+	for _, n := range matches.numbers {
 		if int(n) >= len(places) {
 			break // the chunk ended before this change
 		}
-		p := places[n]
-		if events := p.r.events(); events != nil && w.skips.skip(events[p.i].deleted) {
+		place := places[n]
+		if events := place.r.events(); events != nil && w.filter.omits(events[place.i].deleted) {
 			continue
 		}
-		if len(parts) == 0 || parts[len(parts)-1].r != p.r {
-			parts = append(parts, part{r: p.r})
+		if len(parts) == 0 || parts[len(parts)-1].r != place.r {
+			parts = append(parts, part{r: place.r})
 		}
 		last := &parts[len(parts)-1]
-		last.match = append(last.match, p.i)
+		last.match = append(last.match, place.i)
 	}
-	f.parts[w.skips], f.made[w.skips] = parts, true
+	matches.parts[w.filter], matches.made[w.filter] = parts, true
 	return parts
 }
 
-// promote makes those selected watchers live that are close enough to the hub's revision.
+// promote makes those selected watchers live that have nearly caught up, so that they get further events as these are
+// published. It works in small steps, so that the applier does not wait long for the hub's lock.
 func (c *catchUp) promote() {
 	h := c.hub
 	for picks := c.selected; len(picks) > 0; {
@@ -462,7 +472,7 @@ func (c *catchUp) promote() {
 		}
 		h.mu.Unlock()
 		for _, w := range picks[:n] {
-			if !w.selected {
+			if !w.selected { // promoted above
 				w.stream.wake()
 			}
 		}
@@ -483,8 +493,9 @@ const (
 	promoteEvents    = 1024
 )
 
-// promote makes a lagging watcher live and queues the events that it still lacks. It refuses if the
-// ring does not hold all of them (watch.W3) or if they are many. The caller holds both locks.
+// promote queues the last events that a lagging watcher lacks and makes it live, so that it gets further ones as they
+// are published. It returns false if the in-memory ring does not hold all of them, or if they are too many to handle
+// under the lock. The caller holds the locks of the hub and of the stream.
 func (h *Hub) promote(w *Watcher) bool {
 	s := w.stream
 	if w.next <= h.mu.rev {
@@ -501,7 +512,7 @@ func (h *Hub) promote(w *Watcher) bool {
 			var match []uint32
 			for i := range events {
 				e := &events[i]
-				if w.interval.Contains(e.key) && !w.skips.skip(e.deleted) {
+				if w.interval.Contains(e.key) && !w.filter.omits(e.deleted) {
 					match = append(match, uint32(i))
 				}
 			}

@@ -12,7 +12,7 @@ import (
 
 // event is one change of a key in the form that watchers need. It is sent in pieces, without a
 // copy: head and row, or headPrevKV, row, tail and prevKV. If a caller needs it as one piece,
-// encode builds that once. In this file, before means that the watcher wants the previous version (prev_kv).
+// encode builds that once.
 type event struct {
 	key     []byte
 	row     []byte // the new version, encoded
@@ -59,49 +59,50 @@ const (
 	tagPrevKv = 3<<3 | 2
 )
 
-// appendTo appends e to pieces, encoded as an events field of a WatchResponse, and returns the
-// number of bytes added. If whole is set, e becomes exactly one piece.
-func (e *event) appendTo(pieces [][]byte, before, whole bool) (all [][]byte, bytes int) {
-	made := e.cached(before).Load()
+// appendTo appends e to pieces, encoded as an events field of a WatchResponse, and returns the number of bytes added.
+// Unless e is already encoded, the pieces refer to the stored rows without a copy. If whole is set, e becomes exactly
+// one piece.
+func (e *event) appendTo(pieces [][]byte, withPrevKV, whole bool) (all [][]byte, bytes int) {
+	encoded := e.cached(withPrevKV).Load()
 	switch {
-	case made != nil || whole:
-	case before && e.prevKV != nil:
+	case encoded != nil || whole:
+	case withPrevKV && e.prevKV != nil:
 		head, tail := e.headPrevKV[:e.headPrevKVLen], e.tail[:e.tailLen]
 		return append(pieces, head, e.row, tail, e.prevKV), len(head) + len(e.row) + len(tail) + len(e.prevKV)
 	default:
 		head := e.head[:e.headLen]
 		return append(pieces, head, e.row), len(head) + len(e.row)
 	}
-	if made == nil {
-		made = e.encode(before)
+	if encoded == nil {
+		encoded = e.encode(withPrevKV)
 	}
 	if n := len(pieces) - 1; n >= 0 && !whole {
-		if both, ok := joinAdjacent(pieces[n], *made); ok {
+		if both, ok := joinAdjacent(pieces[n], *encoded); ok {
 			pieces[n] = both
-			return pieces, len(*made)
+			return pieces, len(*encoded)
 		}
 	}
-	return append(pieces, *made), len(*made)
+	return append(pieces, *encoded), len(*encoded)
 }
 
 // cached returns the pointer to e as one piece. It holds nil until encode has run.
-func (e *event) cached(before bool) *atomic.Pointer[[]byte] {
-	if before {
+func (e *event) cached(withPrevKV bool) *atomic.Pointer[[]byte] {
+	if withPrevKV {
 		return &e.wirePrevKV
 	}
 	return &e.wire
 }
 
 // encode builds e as one piece and stores it. Concurrent calls are safe: they store equal bytes.
-func (e *event) encode(before bool) *[]byte {
-	b := e.appendWire(make([]byte, 0, e.size(before)), before)
-	e.cached(before).Store(&b)
+func (e *event) encode(withPrevKV bool) *[]byte {
+	b := e.appendWire(make([]byte, 0, e.size(withPrevKV)), withPrevKV)
+	e.cached(withPrevKV).Store(&b)
 	return &b
 }
 
 // appendHead appends the wire bytes that precede the row.
-func (e *event) appendHead(dst []byte, before bool) []byte {
-	dst = binary.AppendUvarint(append(dst, tagEvents), uint64(e.bodySize(before)))
+func (e *event) appendHead(dst []byte, withPrevKV bool) []byte {
+	dst = binary.AppendUvarint(append(dst, tagEvents), uint64(e.bodySize(withPrevKV)))
 	if e.deleted {
 		dst = append(dst, tagType, 1)
 	}
@@ -114,9 +115,9 @@ func (e *event) appendTail(dst []byte) []byte {
 }
 
 // appendWire appends e to dst as an events field.
-func (e *event) appendWire(dst []byte, before bool) []byte {
-	dst = append(e.appendHead(dst, before), e.row...)
-	if before && e.prevKV != nil {
+func (e *event) appendWire(dst []byte, withPrevKV bool) []byte {
+	dst = append(e.appendHead(dst, withPrevKV), e.row...)
+	if withPrevKV && e.prevKV != nil {
 		dst = append(e.appendTail(dst), e.prevKV...)
 	}
 	return dst
@@ -125,10 +126,10 @@ func (e *event) appendWire(dst []byte, before bool) []byte {
 // blockEvent is the size up to which encodeBlock copies an event. Larger ones are sent without a copy.
 const blockEvent = 4 << 10
 
-// encodeBlock encodes the small events of revisions into one block of memory that the watchers share: one without
-// previous versions if plain is set, and one with them if before is set. As neighbouring events are contiguous,
-// Response can send many of them as one piece. encodeBlock then drops the references to the rows that it encoded.
-func encodeBlock(revisions []*revision, plain, before bool) {
+// encodeBlock encodes the small events of revisions into one block of memory that the watchers share: one block without
+// prev_kv and one with it, as far as the flags ask for them. As neighbouring events are contiguous, a response can send
+// many of them as one piece. It then drops the references to the rows that it encoded.
+func encodeBlock(revisions []*revision, withoutPrevKV, withPrevKV bool) {
 	each := func(do func(*event)) {
 		for _, r := range revisions {
 			events := r.events()
@@ -139,41 +140,41 @@ func encodeBlock(revisions []*revision, plain, before bool) {
 			}
 		}
 	}
-	run := func(before bool) {
+	encodeAll := func(withPrevKV bool) {
 		size := 0
 		each(func(e *event) {
-			size += e.size(before)
+			size += e.size(withPrevKV)
 		})
 		b := make([]byte, 0, size)
 		each(func(e *event) {
 			start := len(b)
-			b = e.appendWire(b, before)
+			b = e.appendWire(b, withPrevKV)
 			wire := b[start:]
-			e.cached(before).Store(&wire)
+			e.cached(withPrevKV).Store(&wire)
 		})
 	}
-	if plain {
-		run(false)
+	if withoutPrevKV {
+		encodeAll(false)
 	}
-	if before {
-		run(true)
+	if withPrevKV {
+		encodeAll(true)
 	}
 	each(func(e *event) { e.key, e.row, e.prevKV = nil, nil, nil })
 }
 
 // size returns the length of e as an events field, with tag and length prefix.
-func (e *event) size(before bool) int {
-	inner := e.bodySize(before)
+func (e *event) size(withPrevKV bool) int {
+	inner := e.bodySize(withPrevKV)
 	return 1 + uvarintLen(inner) + inner
 }
 
 // bodySize returns the length of e without the tag and the length prefix.
-func (e *event) bodySize(before bool) int {
+func (e *event) bodySize(withPrevKV bool) int {
 	size := 1 + uvarintLen(len(e.row)) + len(e.row)
 	if e.deleted {
 		size += 2
 	}
-	if before && e.prevKV != nil {
+	if withPrevKV && e.prevKV != nil {
 		size += 1 + uvarintLen(len(e.prevKV)) + len(e.prevKV)
 	}
 	return size
@@ -208,9 +209,9 @@ func (r *revision) events() []event {
 // eventCost is the memory that an event takes beside its rows.
 const eventCost = 256
 
-// newRevision returns the revision of these changes. pieces means that some watcher may want its
-// events as one piece each.
-func newRevision(changes []mvcc.Event, pieces bool) *revision {
+// newRevision converts the changes of one store revision to watch events, and estimates their memory. willEncode means
+// that some watcher accepts fragmented responses, for which each event is copied into one piece.
+func newRevision(changes []mvcc.Event, willEncode bool) *revision {
 	r := &revision{number: changes[0].Revision}
 	c := new(content)
 	if c.events = c.one[:]; len(changes) > 1 {
@@ -219,7 +220,7 @@ func newRevision(changes []mvcc.Event, pieces bool) *revision {
 	for i := range changes {
 		c.events[i].set(&changes[i])
 		rows := int64(len(changes[i].Row.Encoded) + len(changes[i].Before.Encoded))
-		if pieces {
+		if willEncode {
 			rows *= 2 // once as stored, once for the wire bytes that are made of them
 		}
 		r.bytes += eventCost + rows

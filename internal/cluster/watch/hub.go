@@ -151,7 +151,7 @@ func (h *Hub) Publish(c mvcc.Changes) {
 		h.mu.Unlock()
 		return
 	}
-	now, pieces := time.Now(), h.counts.fragmenting.Load() > 0
+	now, fragmenting := time.Now(), h.counts.fragmenting.Load() > 0
 	for events := c.Events; len(events) > 0; {
 		n := 1
 		for n < len(events) && events[n].Revision == events[0].Revision {
@@ -163,12 +163,12 @@ func (h *Hub) Publish(c mvcc.Changes) {
 		if !hasAllPrevKVs(events[:n]) {
 			h.mu.ring.noPrevKV = events[0].Revision
 		}
-		r := newRevision(events[:n], pieces)
+		r := newRevision(events[:n], fragmenting)
 		r.published = now
 		h.publish(r)
 		events = events[n:]
 	}
-	if c.Unlisted != 0 {
+	if c.Unlisted != 0 { // the batch does not list the changes from this revision on
 		h.skip(c.Unlisted, c.Last)
 	}
 	invariant.Check(h.mu.rev == c.Last, "a batch ends at revision %d, its changes at %d", c.Last, h.mu.rev)
@@ -233,11 +233,12 @@ func (h *Hub) wakeCatchUp() {
 	}
 }
 
-// publish adds r to the ring and to the queues of the live watchers that want some of its events.
+// publish adds a new revision to the in-memory ring, and queues it for the live watchers that want some of its events.
+// Those that cannot take it become lagging and leave the index of live watchers.
 func (h *Hub) publish(r *revision) {
 	events := r.events()
 	h.mu.rev = r.number
-	first := len(h.mu.newLagging)
+	alreadyLagging := len(h.mu.newLagging)
 	if len(events) == 1 {
 		e := &events[0]
 		h.groups = h.mu.live.match(e.key, h.groups[:0])
@@ -247,7 +248,7 @@ func (h *Hub) publish(r *revision) {
 	} else {
 		h.offerMatching(r, events)
 	}
-	h.unlink(h.mu.newLagging[first:])
+	h.unlink(h.mu.newLagging[alreadyLagging:])
 	h.mu.ring.push(r)
 }
 
@@ -259,7 +260,7 @@ func (h *Hub) offerMatching(r *revision, events []event) {
 		h.groups = h.mu.live.match(e.key, h.groups[:0])
 		for _, g := range h.groups {
 			for _, w := range g.watchers {
-				if w.skips.skip(e.deleted) {
+				if w.filter.omits(e.deleted) {
 					continue
 				}
 				if w.part == nil {
@@ -287,7 +288,7 @@ func (h *Hub) offerMatching(r *revision, events []event) {
 func (h *Hub) offerAll(watchers []*Watcher, r *revision, deleted bool) {
 	var s *Stream
 	for _, w := range watchers {
-		if w.skips.skip(deleted) {
+		if w.filter.omits(deleted) {
 			continue
 		}
 		if w.stream != s {
@@ -306,15 +307,16 @@ func (h *Hub) offerAll(watchers []*Watcher, r *revision, deleted bool) {
 
 // offer queues events of a revision for a live watcher. The watcher becomes lagging if the queue is
 // full, or if it wants previous versions and the revision lacks them.
-func (h *Hub) offer(w *Watcher, number ident.Revision, what any) {
+func (h *Hub) offer(w *Watcher, number ident.Revision, payload any) {
 	w.stream.mu.Lock()
-	h.offerLocked(w, number, what)
+	h.offerLocked(w, number, payload)
 	w.stream.mu.Unlock()
 }
 
-// offerLocked does the work of offer; what is a *revision or a *bundle of some of its events. Watchers that are not
-// live or begin later are skipped. The caller holds the stream's lock.
-func (h *Hub) offerLocked(w *Watcher, number ident.Revision, what any) {
+// offerLocked queues the events of the revision number for w; payload is the *revision, or a *bundle of some of its
+// events. If the queue is full, or w wants prev_kv and the revision lacks it, w becomes lagging and catches up later.
+// Watchers that are not live or begin later are skipped. The caller holds the stream's lock.
+func (h *Hub) offerLocked(w *Watcher, number ident.Revision, payload any) {
 	s := w.stream
 	switch {
 	case w.state != live || number < w.next:
@@ -327,7 +329,7 @@ func (h *Hub) offerLocked(w *Watcher, number ident.Revision, what any) {
 		if s.mu.items.len() == 0 {
 			h.wakes = append(h.wakes, s)
 		}
-		s.queueEvents(w, what)
+		s.queueEvents(w, payload)
 	}
 }
 
@@ -357,8 +359,8 @@ func (h *Hub) unlink(watchers []*Watcher) {
 	}
 }
 
-// markLagging hands the catch-up loop the watchers that became lagging in Stream.Take, because the ring had dropped
-// events that were queued for them.
+// markLagging hands the catch-up loop watchers that must read their events again, because the in-memory ring freed them
+// before the client took them from its queue.
 func (h *Hub) markLagging(watchers []*Watcher) {
 	if len(watchers) == 0 {
 		return

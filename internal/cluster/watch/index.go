@@ -57,7 +57,8 @@ func (x *index) add(w *Watcher, s *slot) {
 	s.group.watchers = append(s.group.watchers, w)
 }
 
-// remove deletes w, if it is there. slotOf returns the slot of a watcher that belongs to x.
+// remove deletes w, if it is there, and its interval if no other watcher has it. A watcher records its position in each
+// index that holds it; slotOf returns that record for x.
 func (x *index) remove(w *Watcher, slotOf func(*Watcher) *slot) {
 	s := slotOf(w)
 	g := s.group
@@ -75,7 +76,7 @@ func (x *index) remove(w *Watcher, slotOf func(*Watcher) *slot) {
 	g.watchers = g.watchers[:last]
 	*s = slot{}
 	switch {
-	case last > 0:
+	case last > 0: // other watchers of the interval remain
 		if cap(g.watchers) > 64 && last < cap(g.watchers)/4 {
 			g.watchers = append(make([]*Watcher, 0, last*2), g.watchers...)
 		}
@@ -96,7 +97,7 @@ func (x *index) match(key []byte, groups []*group) []*group {
 	return x.root.stab(key, groups)
 }
 
-// stab appends the ranges of the subtree that contain key.
+// stab appends to groups the watcher groups of all key ranges in this subtree of the interval tree that contain key.
 func (n *treapNode) stab(key []byte, groups []*group) []*group {
 	for n != nil {
 		if n.maxEnd != nil && bytes.Compare(n.maxEnd, key) <= 0 {

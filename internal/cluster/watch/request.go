@@ -266,7 +266,8 @@ func (s *Stream) Progress() {
 	s.wake()
 }
 
-// allStartedBy reports whether no watcher of s starts after rev.
+// allStartedBy reports whether no watcher of s starts after rev. maxStart is only an upper bound, because watchers may
+// have been cancelled, so it is computed again before the answer is no.
 func (s *Stream) allStartedBy(rev ident.Revision) bool {
 	if s.mu.maxStart <= rev {
 		return true
@@ -284,12 +285,12 @@ func (s *Stream) Tick() {
 	h := s.hub
 	h.mu.Lock()
 	s.mu.Lock()
-	reads := s.mu.controls < maxControls // false if the client does not read
+	clientReads := s.mu.controls < maxControls
 	for _, w := range s.mu.watchers {
 		if !w.progress {
 			continue
 		}
-		if reads && w.idle && w.state == live && w.start <= h.mu.rev {
+		if clientReads && w.idle && w.state == live && w.start <= h.mu.rev {
 			s.queueControl(&Response{WatchID: w.id, Revision: h.mu.rev, drops: s.mu.drops})
 		}
 		w.idle = true

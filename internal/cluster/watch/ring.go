@@ -27,10 +27,10 @@ const retainTimeout = 15 * time.Second
 // first returns the lowest revision that the ring holds, or next if it is empty.
 func (r *ring) first() ident.Revision { return r.next - ident.Revision(len(r.revisions)-r.head) }
 
-// firstWith returns the lowest revision from which on the ring can serve a watcher. If before is
+// firstWith returns the lowest revision from which on the ring can serve a watcher. If withPrevKV is
 // set, the watcher wants previous versions, and revisions up to noPrevKV do not serve it.
-func (r *ring) firstWith(before bool) ident.Revision {
-	if before {
+func (r *ring) firstWith(withPrevKV bool) ident.Revision {
+	if withPrevKV {
 		return max(r.first(), r.noPrevKV+1)
 	}
 	return r.first()
@@ -47,8 +47,9 @@ func (r *ring) push(v *revision) {
 // trimStep is how many revisions trim drops while the ring is not too large, so that the hub's lock is free again soon.
 const trimStep = 256
 
-// trim drops old revisions until the ring is within its bounds, but never the latest one. more
-// reports whether it has left some that nobody needs.
+// trim drops the oldest revisions while the ring exceeds limit, but never the latest one. Up to maxBytes it keeps those
+// that a watcher still needs, and drops only trimStep in one call, to free the hub's lock. more reports that it has
+// stopped for that reason.
 func (r *ring) trim(now time.Time) (more bool) {
 	for n := 0; r.bytes > r.limit && r.head < len(r.revisions)-1; n++ {
 		if r.bytes <= r.maxBytes && r.retains(r.revisions[r.head], now) {

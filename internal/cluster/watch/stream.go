@@ -201,17 +201,18 @@ func (s *Stream) queueEvents(w *Watcher, what any) {
 	s.mu.items.push(i)
 }
 
-// hold adds n to the reference counts of the ring's revisions in i: 1 when i is queued, -1 when it is taken.
-func (i *item) hold(n int64) {
+// hold adds delta to the reference counts of the revisions in i, by which the in-memory ring knows that they are still
+// needed: 1 when i is queued, -1 when it is taken. Events that were read from the store are not in the ring.
+func (i *item) hold(delta int64) {
 	switch what := i.payload.(type) {
 	case *revision:
-		what.queued.Add(n)
+		what.queued.Add(delta)
 	case *bundle:
 		if what.read != nil {
 			return
 		}
 		for _, p := range what.parts {
-			p.r.queued.Add(n)
+			p.r.queued.Add(delta)
 		}
 	}
 }

@@ -23,7 +23,7 @@ const (
 // nothing waits. The caller must have sent the responses of the previous Take. Only one goroutine may call it. Take
 // reuses the elements between the length and the capacity of dst, with their slices of events.
 func (s *Stream) Take(dst []Response) []Response {
-	var behind []*Watcher
+	var fellBehind []*Watcher
 	s.mu.Lock()
 	s.confirmSent()
 	s.mu.takeID++
@@ -37,7 +37,7 @@ func (s *Stream) Take(dst []Response) []Response {
 			t.control(&Response{WatchID: i.w.id, Revision: what.revision, Created: true})
 		default:
 			if w := t.events(i); w != nil {
-				behind = append(behind, w)
+				fellBehind = append(fellBehind, w)
 			}
 		}
 	}
@@ -57,7 +57,7 @@ func (s *Stream) Take(dst []Response) []Response {
 	s.mu.Unlock()
 	s.hub.counts.sent.Add(t.sent)
 	s.hub.counts.pending.Add(-t.taken)
-	s.hub.markLagging(behind)
+	s.hub.markLagging(fellBehind)
 	if empty {
 		s.hub.shrinkRing()
 	}
@@ -147,53 +147,54 @@ const controlBytes = 64
 
 func (r *Response) isProgress() bool { return !r.Created && !r.Canceled && len(r.Events) == 0 }
 
-// events adds the events of i to the list. If the ring has dropped some of them, the watcher
-// becomes lagging and is returned.
+// events turns a queue item, which is a whole revision or a bundle of selected events, into responses for its watcher.
+// If the in-memory ring has freed some of the events meanwhile, the watcher becomes lagging, to read them from the
+// store, and is returned. Otherwise the result is nil.
 func (t *takeState) events(i item) *Watcher {
 	s, w := t.s, i.w
 	t.taken += int64(i.events)
 	i.hold(-1)
-	whole, _ := i.payload.(*revision)
-	some, _ := i.payload.(*bundle)
-	if some != nil {
+	wholeRevision, _ := i.payload.(*revision)
+	batch, _ := i.payload.(*bundle)
+	if batch != nil {
 		s.mu.batches--
 		s.mu.sending = true
-		s.mu.unsent = append(s.mu.unsent, some.read)
+		s.mu.unsent = append(s.mu.unsent, batch.read)
 	}
-	if i.epoch != w.epoch || w.state == gone {
+	if i.epoch != w.epoch || w.state == gone { // cancelled or set back since the item was queued
 		return nil
 	}
-	if whole != nil {
-		events := whole.events()
+	if wholeRevision != nil {
+		events := wholeRevision.events()
 		if events == nil {
-			return t.markLagging(w, whole.number)
+			return t.markLagging(w, wholeRevision.number)
 		}
 		r := t.response(w)
 		bytes, count := r.Bytes, r.Count
 		r.add(events, nil, w.prevKV)
-		t.account(w, r, r.Bytes-bytes, r.Count-count, whole.number)
+		t.account(w, r, r.Bytes-bytes, r.Count-count, wholeRevision.number)
 		return nil
 	}
 	lists := t.lists[:0]
-	for _, p := range some.parts {
+	for _, p := range batch.parts {
 		events := p.r.events()
 		if events == nil {
-			return t.markLagging(w, some.parts[0].r.number)
+			return t.markLagging(w, batch.parts[0].r.number)
 		}
 		lists = append(lists, events)
 	}
 	r := t.response(w)
 	bytes, count := r.Bytes, r.Count
-	for n, p := range some.parts {
+	for n, p := range batch.parts {
 		if r.Bytes >= fullBytes {
-			t.account(w, r, r.Bytes-bytes, r.Count-count, some.head)
+			t.account(w, r, r.Bytes-bytes, r.Count-count, batch.head)
 			r, bytes, count = t.response(w), 0, 0
 		}
 		r.add(lists[n], p.match, w.prevKV)
 	}
 	clear(lists)
 	t.lists = lists
-	t.account(w, r, r.Bytes-bytes, r.Count-count, some.head)
+	t.account(w, r, r.Bytes-bytes, r.Count-count, batch.head)
 	return nil
 }
 
@@ -249,11 +250,11 @@ func joinAdjacent(a, b []byte) (both []byte, ok bool) {
 	return a[:end], true
 }
 
-// add appends the events at the positions in match, or all if match is nil. before adds their previous versions.
-func (r *Response) add(events []event, match []uint32, before bool) {
+// add appends to r the events at the positions in match, or all if match is nil.
+func (r *Response) add(events []event, match []uint32, withPrevKV bool) {
 	one := func(e *event) {
 		var bytes int
-		r.Events, bytes = e.appendTo(r.Events, before, r.Fragment)
+		r.Events, bytes = e.appendTo(r.Events, withPrevKV, r.Fragment)
 		r.Bytes += bytes
 		r.Count++
 	}

@@ -29,7 +29,7 @@ type Watcher struct {
 	prevKV   bool
 	fragment bool
 	progress bool
-	skips    eventFilter
+	filter   eventFilter
 
 	// Guarded by the stream's lock.
 	state   state
@@ -69,7 +69,8 @@ const (
 	skipVariants = 4
 )
 
-func (s eventFilter) skip(deleted bool) bool {
+// omits reports whether the filter leaves out a delete event (deleted is true) or a put event (false).
+func (s eventFilter) omits(deleted bool) bool {
 	if deleted {
 		return s&skipDeletes != 0
 	}
@@ -83,10 +84,10 @@ const watcherCost = 768
 func newWatcher(s *Stream, r *Request) *Watcher {
 	w := &Watcher{stream: s, interval: r.Interval, start: r.Start, prevKV: r.PrevKV, fragment: r.Fragment, progress: r.Progress, idle: true}
 	if r.NoPut {
-		w.skips |= skipPuts
+		w.filter |= skipPuts
 	}
 	if r.NoDelete {
-		w.skips |= skipDeletes
+		w.filter |= skipDeletes
 	}
 	return w
 }
