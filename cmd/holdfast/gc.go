@@ -39,18 +39,20 @@ func tuneCollector(ctx context.Context, garbage int64) {
 		{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/cpu/classes/gc/total:cpu-seconds"},
 	}
 	metrics.Read(heap)
-	set, allocated := 0, heap[2].Value.Uint64()
+	currentPercent, allocated := 0, heap[2].Value.Uint64()
 	var cost collectionCost
 	for {
 		metrics.Read(heap)
+		// heap has, in order: live bytes, scanned bytes, allocated bytes,
+		// collections, and their processor time.
 		allocationRate := heap[2].Value.Uint64() - allocated
 		allocated += allocationRate
 		cost.update(heap[3].Value.Uint64(), heap[4].Value.Float64())
 		percent := gcPercent(heap[0].Value.Uint64(), heap[1].Value.Uint64(), allocationRate, uint64(garbage), cost.each)
-		// SetGCPercent stops all goroutines for a moment, so small changes are ignored.
-		if change := percent - set; change*8 > set || change*8 < -set {
+		// SetGCPercent stops all goroutines for a moment, so changes of up to an eighth are ignored.
+		if change := percent - currentPercent; change*8 > currentPercent || change*8 < -currentPercent {
 			debug.SetGCPercent(percent)
-			set = percent
+			currentPercent = percent
 		}
 		select {
 		case <-ctx.Done():
@@ -66,7 +68,8 @@ type collectionCost struct {
 	all, each   float64 // in seconds
 }
 
-// update takes the number and the processor time of all collections so far.
+// update takes the number and the processor seconds of all collections so far.
+// The new ones move the average by a quarter of the difference.
 func (c *collectionCost) update(collections uint64, all float64) {
 	if collections > c.collections {
 		c.each += ((all-c.all)/float64(collections-c.collections) - c.each) / 4

@@ -44,12 +44,12 @@ var stderr zapcore.WriteSyncer = os.Stderr
 // logSink opens --log-outputs. Each output has its own queue, so one that stalls delays neither the member nor the
 // other outputs. The file with rotation is written by lumberjack, which creates it for its owner only.
 func logSink(c *config.Config, encoder zapcore.Encoder) (zapcore.WriteSyncer, error) {
-	rotated, how := c.Rotation()
+	rotatedFile, rotation := c.Rotation()
 	stderr = logqueue.New(os.Stderr, encoder)
 	var sinks []zapcore.WriteSyncer
 	for _, name := range c.LogOutputs {
 		switch name {
-		case rotated:
+		case rotatedFile:
 		case "stderr":
 			sinks = append(sinks, stderr)
 		default:
@@ -61,8 +61,8 @@ func logSink(c *config.Config, encoder zapcore.Encoder) (zapcore.WriteSyncer, er
 		}
 	}
 	if c.EnableLogRotation {
-		sinks = append(sinks, logqueue.New(&lumberjack.Logger{Filename: rotated, MaxSize: how.MaxSize, MaxAge: how.MaxAge,
-			MaxBackups: how.MaxBackups, LocalTime: how.LocalTime, Compress: how.Compress}, encoder))
+		sinks = append(sinks, logqueue.New(&lumberjack.Logger{Filename: rotatedFile, MaxSize: rotation.MaxSize, MaxAge: rotation.MaxAge,
+			MaxBackups: rotation.MaxBackups, LocalTime: rotation.LocalTime, Compress: rotation.Compress}, encoder))
 	}
 	return zapcore.NewMultiWriteSyncer(sinks...), nil
 }

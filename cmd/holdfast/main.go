@@ -35,7 +35,8 @@ func init() { runtime.LockOSThread() }
 
 func main() { os.Exit(run(os.Args)) }
 
-// run chooses the program by the name of the executable and the first argument.
+// run runs the server, the client or an admin command, depending on the name of
+// the executable and the first argument, and returns the exit code.
 func run(args []string) int {
 	switch strings.TrimSuffix(filepath.Base(args[0]), ".exe") {
 	case "etcd":

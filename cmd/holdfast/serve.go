@@ -58,8 +58,8 @@ func serve(program string, args []string) int {
 	cmdline.IgnoreBrokenPipe()
 	console := c.Console(isatty.IsTerminal(os.Stderr.Fd()))
 	// Other users must not read the member's files. Only sockets and new log files are open to its group, if the umask allows it.
-	shared := syscall.Umask(0o077)&0o070 | 0o007
-	syscall.Umask(shared)
+	sharedUmask := syscall.Umask(0o077)&0o070 | 0o007
+	syscall.Umask(sharedUmask)
 	logger, err := newLogger(&c, console)
 	syscall.Umask(0o077)
 	if err != nil {
@@ -83,10 +83,12 @@ func serve(program string, args []string) int {
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 	limitMemory(&c)
 	go tuneCollector(ctx, c.GarbageBytes)
-	return runMember(ctx, c, fs.FileMode(0o777&^shared), logger, console)
+	return runMember(ctx, c, fs.FileMode(0o777&^sharedUmask), logger, console)
 }
 
-// runMember starts a member and returns the exit code when it has ended. A signal ends ctx.
+// runMember starts a member and returns the exit code when it has ended. A
+// signal ends ctx. A member that the cluster removes although it is still in
+// --peers is started again, and joins anew.
 func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, logger *zap.Logger, console bool) int {
 	m, err := holdfast.Start(ctx, c, holdfast.Options{Logger: logger, Starting: extendStart, SocketMode: socketMode})
 	if err != nil {
