@@ -134,8 +134,9 @@ type outputField struct {
 	value         any    // for the format "fields"
 }
 
-// printFields prints one result in the chosen format: json for JSON, and facts for the others.
-func (t *tool) printFields(cmd *cobra.Command, json any, facts []outputField) error {
+// printFields prints one result in the format of --write-out. JSON encodes
+// jsonValue; the other formats show fields.
+func (t *tool) printFields(cmd *cobra.Command, jsonValue any, fields []outputField) error {
 	form, err := t.outputFormat(cmd)
 	if err != nil {
 		return err
@@ -143,9 +144,9 @@ func (t *tool) printFields(cmd *cobra.Command, json any, facts []outputField) er
 	out := cmd.OutOrStdout()
 	switch form {
 	case "json":
-		return writeJSON(out, json)
+		return writeJSON(out, jsonValue)
 	case "fields":
-		for _, f := range facts {
+		for _, f := range fields {
 			if _, err := fmt.Fprintf(out, "%q : %v\n", f.field, f.value); err != nil {
 				return err
 			}
@@ -153,7 +154,7 @@ func (t *tool) printFields(cmd *cobra.Command, json any, facts []outputField) er
 		return nil
 	}
 	var header, row []string
-	for _, f := range facts {
+	for _, f := range fields {
 		header, row = append(header, f.column), append(row, f.text)
 	}
 	if form == "table" {

@@ -42,6 +42,9 @@ type archiveRow struct {
 	state string
 }
 
+// columns returns the cells of the row: folder, first and last time, revisions,
+// size and state. A timeline that cannot be restored or decrypted leaves some
+// empty.
 func (r archiveRow) columns() []string {
 	if r.Encrypted {
 		r.state += ", encrypted"
@@ -96,7 +99,8 @@ restored, its size, and the result of its last restore test. With a directory or
 	return c
 }
 
-// listTimelines returns the timelines of the archive at a location.
+// listTimelines returns a summary of each timeline in the archive at place, a
+// directory or bucket. A timeline is a folder with one history of one cluster.
 func (t *tool) listTimelines(ctx context.Context, place string, keys connect.Keys) ([]archive.Summary, error) {
 	b, err := t.openObjectStore(place)
 	if err != nil {
@@ -116,10 +120,11 @@ func checkReadable(place string, s *archive.Summary, keys connect.Keys) error {
 	return nil
 }
 
-// locate returns the timeline and the plan for a state of the archive at place, and warns if that may differ from the wanted state. Every command
-// that reads an archive as of a time uses it.
-func locate(ctx context.Context, place string, timelines []archive.Summary, own string, want archive.RecoveryTarget, keys connect.Keys, warnings io.Writer) (archive.Summary, archive.Plan, error) {
-	s, plan, err := archive.Locate(ctx, timelines, own, want)
+// locate finds the timeline (folder) of an archive that has the wanted state,
+// and plans which files lead to it. It warns if the plan may reach another
+// state. ownFolder is the folder that the asking cluster writes, or empty.
+func locate(ctx context.Context, place string, timelines []archive.Summary, ownFolder string, want archive.RecoveryTarget, keys connect.Keys, warnings io.Writer) (archive.Summary, archive.Plan, error) {
+	s, plan, err := archive.Locate(ctx, timelines, ownFolder, want)
 	if err != nil {
 		return s, plan, explainChoice(objstore.Join(place, s.Timeline.Folder), err)
 	}
@@ -137,7 +142,9 @@ func (t *tool) openObjectStore(place string) (objstore.Store, error) {
 	return objstore.Open(cmp.Or(t.fs, vfs.Default), place)
 }
 
-// showArchive lists the archive in dir. With verify it reads all files. It fails if some of it cannot be used.
+// showArchive lists what can be restored from the archive in dir, for each of
+// its timelines (one history of one cluster). With verify it reads all files.
+// It fails if a part of the archive cannot be used.
 func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *connect.KeyFlags, verify bool) error {
 	if _, err := t.outputFormat(cmd); err != nil { // before the files are read
 		return err
@@ -152,20 +159,20 @@ func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *connect.KeyFla
 		return err
 	}
 	found := []archiveRow{}
-	var bad []string
+	var badStates []string
 	for i := range timelines {
-		some, err := describeTimeline(cmd, &timelines[i], verify)
+		rows, err := describeTimeline(cmd, &timelines[i], verify)
 		if err != nil {
 			return err
 		}
-		last := &some[len(some)-1]
+		last := &rows[len(rows)-1]
 		if err := checkReadable(dir, &timelines[i], keys); err != nil && verify && last.Problem == "" {
 			last.state, last.Problem = "not encrypted", err.Error()
 		}
-		if last.Problem != "" && !slices.Contains(bad, last.state) {
-			bad = append(bad, last.state)
+		if last.Problem != "" && !slices.Contains(badStates, last.state) {
+			badStates = append(badStates, last.state)
 		}
-		found = append(found, some...)
+		found = append(found, rows...)
 	}
 	err = printList(t, cmd, found, "There is no archive in "+dir+".", []string{"line", "from", "to", "revisions", "size", "state"}, func() error {
 		for _, row := range found {
@@ -180,21 +187,23 @@ func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *connect.KeyFla
 	})
 	switch {
 	case err != nil:
-	case len(bad) > 0:
-		err = fmt.Errorf("not all of the archive in %s can be used; its state is: %s", dir, strings.Join(bad, ", "))
+	case len(badStates) > 0:
+		err = fmt.Errorf("not all of the archive in %s can be used; its state is: %s", dir, strings.Join(badStates, ", "))
 	case verify && len(found) == 0:
 		err = fmt.Errorf("nothing can be restored from %s", dir)
 	}
 	return err
 }
 
-// describeTimeline returns at least one row for a timeline. The last has the timeline's problems. With verify it reads all files.
+// describeTimeline returns a row for each range of revisions that can be
+// restored from one folder of an archive, and one row if there is none. The
+// last row has the folder's problems. With verify it reads all files.
 func describeTimeline(cmd *cobra.Command, s *archive.Summary, verify bool) (found []archiveRow, err error) {
 	progress := terminal.NewProgress(cmd.ErrOrStderr())
 	defer progress.End()
-	var read func(archive.File)
+	var onFileRead func(archive.File)
 	if size := int64(0); verify {
-		read = func(f archive.File) {
+		onFileRead = func(f archive.File) {
 			size += f.Size
 			progress.Set("%s of files read", shell.Size(size))
 		}
@@ -209,7 +218,7 @@ func describeTimeline(cmd *cobra.Command, s *archive.Summary, verify bool) (foun
 	}
 	var findings archive.Findings
 	if err = s.Locked; err == nil {
-		findings, err = s.Timeline.Verify(cmd.Context(), read)
+		findings, err = s.Timeline.Verify(cmd.Context(), onFileRead)
 	}
 	if archive.IsLocked(err) {
 		row.state, row.Problem = "no key", err.Error()
@@ -258,7 +267,8 @@ func (r *archiveRow) setProblems(findings archive.Findings) {
 	}
 }
 
-// explainChoice lists the timelines among which the user has to choose, if that is what an error is about.
+// explainChoice adds the archive's location to err. If err says that several
+// folders of the archive fit, it returns a usage error that lists them.
 func explainChoice(place string, err error) error {
 	choice, ok := errors.AsType[*archive.ChoiceError](err)
 	if !ok {

@@ -145,12 +145,14 @@ type backupList struct {
 	bad, locked int      // how many files are unusable, and how many need other keys
 }
 
-// addChain adds the files of a chain. A file after an unusable one is unusable too.
+// addChain adds a full backup and its incremental ones to the listing, each
+// with its state. A file after an unusable one is unusable too. newest says
+// that no later full backup exists.
 func (l *backupList) addChain(chain backup.Chain, newest bool) {
-	broken, packed := false, false
+	broken, recompressed := false, false
 	for _, f := range chain {
 		// What another program has compressed does not make a run fail as long as there are newer backups.
-		packed = packed || !newest && errors.Is(f.Problem, decompress.ErrFormat)
+		recompressed = recompressed || !newest && errors.Is(f.Problem, decompress.ErrFormat)
 		b := backupFile{f.Name, f.IsFull(), int64(f.Since), int64(f.Revision), int64(f.Compacted), f.Time, f.Size, f.Cluster.String(), "", f.Encrypted, f.Masters(),
 			revisionRange(&f.Header), "ok"}
 		if f.Problem != nil || broken {
@@ -165,7 +167,7 @@ func (l *backupList) addChain(chain backup.Chain, newest bool) {
 			if f.IsFull() { // its changes have the same keys
 				l.problems = append(l.problems, f.Name+": "+b.Problem)
 			}
-		case b.Problem != "" && packed:
+		case b.Problem != "" && recompressed:
 			broken, b.state = true, "PACKED"
 			l.problems = append(l.problems, f.Name+": "+b.Problem)
 		case b.Problem != "":
@@ -217,8 +219,10 @@ type listItem interface {
 	fields() string    // for --write-out=fields
 }
 
-// printList prints items in the chosen format. For people it prints the line none, or a table and then calls printNotes.
-func printList[T listItem](t *tool, cmd *cobra.Command, items []T, none string, header []string, printNotes func() error) error {
+// printList prints items in the format of --write-out. The formats simple and
+// table print a table and then call printNotes, or print emptyText if there are
+// no items.
+func printList[T listItem](t *tool, cmd *cobra.Command, items []T, emptyText string, header []string, printNotes func() error) error {
 	var rows [][]string
 	var fields strings.Builder
 	for _, item := range items {
@@ -233,14 +237,15 @@ func printList[T listItem](t *tool, cmd *cobra.Command, items []T, none string, 
 	case form == "fields":
 		_, err = io.WriteString(out, fields.String())
 	case len(items) == 0:
-		_, err = fmt.Fprintln(out, none)
+		_, err = fmt.Fprintln(out, emptyText)
 	default:
 		err = errors.Join(terminal.PrintTable(cmd, header, rows), printNotes())
 	}
 	return err
 }
 
-// revisionRange describes the revisions in a backup.
+// revisionRange describes the revisions in a backup, which are those after
+// h.Since up to h.Revision.
 func revisionRange(h *backup.Header) string {
 	switch h.Revision {
 	case h.Since:

@@ -27,7 +27,8 @@ func certificateCommand() *cobra.Command {
 	return c
 }
 
-// nameAction adds --secret-file to a command with one argument, and runs it with run.
+// nameAction makes run the action of a certificate subcommand. It adds the flag
+// --secret-file, and passes run that path and the command's only argument.
 func nameAction(c *cobra.Command, run func(cmd *cobra.Command, secretFile, name string) error) {
 	secretFile := connect.SecretFileFlag(c)
 	c.RunE = cmdline.PathAction(func(cmd *cobra.Command, args []string) error {

@@ -29,7 +29,9 @@ import (
 	"holdfast/internal/lib/tlsconf"
 )
 
-// consoleCommand returns the command "console".
+// consoleCommand returns the command "console". It runs a proxy on the loopback
+// address that adds the client's certificate to a browser's requests for a
+// member's web console.
 func consoleCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "console",
@@ -51,11 +53,11 @@ func consoleCommand() *cobra.Command {
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 		defer stop()
-		members := &http.Transport{DialTLSContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+		transport := &http.Transport{DialTLSContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			return tlsconf.Dial(ctx, spec.Secure, address, timeout)
 		}}
-		defer members.CloseIdleConnections()
-		member, err := findConsole(ctx, members, spec, timeout)
+		defer transport.CloseIdleConnections()
+		member, err := findConsole(ctx, transport, spec, timeout)
 		if err != nil {
 			if found, lasting := doctor.Connection(ctx, doctor.Options{Spec: spec, Timeout: timeout}); lasting {
 				return errors.New(found.Sentence + "\n" + found.Advice)
@@ -66,7 +68,7 @@ func consoleCommand() *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("%w; choose another --port", err)
 		}
-		proxy := newConsoleProxy(members, member)
+		proxy := newConsoleProxy(transport, member)
 		server := &http.Server{Handler: proxy, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute}
 		defer server.Close()
 		failed := make(chan error, len(listeners))
@@ -86,7 +88,7 @@ func consoleCommand() *cobra.Command {
 }
 
 // findConsole returns the address of the first endpoint whose console admits this client.
-func findConsole(ctx context.Context, members http.RoundTripper, spec clientv3.ConfigSpec, timeout time.Duration) (string, error) {
+func findConsole(ctx context.Context, transport http.RoundTripper, spec clientv3.ConfigSpec, timeout time.Duration) (string, error) {
 	failed := errors.New("no endpoint has a console for this client; with --listen-console-urls, give that URL as --endpoints")
 	for _, endpoint := range spec.Endpoints {
 		address := strings.TrimSuffix(strings.TrimPrefix(endpoint, "https://"), "/")
@@ -94,7 +96,7 @@ func findConsole(ctx context.Context, members http.RoundTripper, spec clientv3.C
 		if err != nil || strings.Contains(address, "/") {
 			return "", cmdline.BadArguments("the endpoint %q must be host:port or an https URL", endpoint)
 		}
-		answer, err := (&http.Client{Transport: members, Timeout: timeout}).Do(request)
+		answer, err := (&http.Client{Transport: transport, Timeout: timeout}).Do(request)
 		if err == nil {
 			text, _ := io.ReadAll(io.LimitReader(answer.Body, 500))
 			_ = answer.Body.Close()
@@ -138,9 +140,12 @@ type consoleProxy struct {
 
 const proxyCookie = "holdfast-console-proxy"
 
-func newConsoleProxy(members http.RoundTripper, member string) *consoleProxy {
+// newConsoleProxy returns a proxy to the web console at the address member, with a random host name, ticket
+// and cookie. The member's cookies lose the prefix __Host- on their way to the browser, and get it back on
+// the way to the member.
+func newConsoleProxy(transport http.RoundTripper, member string) *consoleProxy {
 	return &consoleProxy{host: strings.ToLower(rand.Text()) + ".localhost", ticket: rand.Text(), cookie: rand.Text(), next: &httputil.ReverseProxy{
-		Transport: members,
+		Transport: transport,
 		ErrorLog:  log.New(io.Discard, "", 0),
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Host = "https", member, member
@@ -167,7 +172,9 @@ func newConsoleProxy(members http.RoundTripper, member string) *consoleProxy {
 	}}
 }
 
-// ServeHTTP implements http.Handler.
+// ServeHTTP exchanges the one-time ticket in the printed link for a cookie. It
+// forwards requests for the console that have this cookie, and refuses those
+// for another host name or from another origin.
 func (p *consoleProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	same := func(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
 	host, _, _ := strings.Cut(r.Host, ":")

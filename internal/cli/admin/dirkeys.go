@@ -17,15 +17,16 @@ import (
 	"holdfast/internal/storage/datadir"
 )
 
-// withDirectory opens the data directory of a stopped member for reading. With optional, it does so even if keys do not
-// open its store.
-func withDirectory(path string, keys *crypt.Flags, optional bool, read func(*datadir.Dir) error) (err error) {
+// withDirectory opens the data directory of a stopped member read-only, and
+// calls read. With keysOptional, it does so even if the keys cannot decrypt the
+// store.
+func withDirectory(path string, keys *crypt.Flags, keysOptional bool, read func(*datadir.Dir) error) (err error) {
 	ring, err := keys.Open()
 	if err != nil {
 		return err
 	}
 	defer ring.Close()
-	d, err := datadir.Open(vfs.Default, path, datadir.Options{Modes: datadir.OSModes(), ReadOnly: true, Keys: datadir.KeyOptions{Ring: ring, Optional: optional}})
+	d, err := datadir.Open(vfs.Default, path, datadir.Options{Modes: datadir.OSModes(), ReadOnly: true, Keys: datadir.KeyOptions{Ring: ring, Optional: keysOptional}})
 	if err != nil {
 		return err
 	}
@@ -44,6 +45,9 @@ type newDirKeys struct {
 	check   func() error // refuses an invalid variable that the flag does not override
 }
 
+// addTo adds the encryption flags to c. HOLDFAST_ENCRYPT_DATA_DIR sets the
+// default of --encrypt-data-dir. An invalid value is reported later, by
+// k.check, because the flag may still override it.
 func (k *newDirKeys) addTo(c *cobra.Command) {
 	k.AddTo(c.Flags())
 	k.AddRecoveryTo(c.Flags())
@@ -78,7 +82,8 @@ func (k *newDirKeys) open(o *restore.Options) error {
 	return err
 }
 
-// keyWords returns the flags of cmd that the new member, or the restore of another member, needs too.
+// keyWords returns the encryption flags of cmd as arguments, for the printed
+// commands that start the new member or restore the others.
 func keyWords(cmd *cobra.Command) (words []string) {
 	for _, name := range []string{"encryption-key", "recovery-key"} {
 		if values, _ := cmd.Flags().GetStringSlice(name); len(values) > 0 {

@@ -99,7 +99,7 @@ func printFindings(cmd *cobra.Command, form string, s *doctor.Summary) error {
 	if version > 0 {
 		terminal.PrintIfTerminal(cmd, "The cluster has machine version %d.", version)
 	}
-	if form == "simple" && s.Verdict.Health.ExitCode() > 1 {
+	if form == "simple" && s.Verdict.Health.ExitCode() > 1 { // worse than warnings
 		if _, err := fmt.Fprintln(out, verdictLines(cmd, s.Verdict)); err != nil {
 			return err
 		}

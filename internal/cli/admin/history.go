@@ -24,8 +24,9 @@ func OpenArchive(ctx context.Context, place string, keys connect.Keys, cluster c
 	return (&tool{}).openHistory(ctx, place, keys, cluster)
 }
 
-// openHistory opens the archive at place. If the cluster has written into it, only its own timelines and those
-// related to them are used.
+// openHistory opens the archive at place for reading old versions of keys. An archive has a folder (timeline)
+// for each history of each cluster. If the cluster does not name its folder, those of unrelated clusters are
+// left out; if it has written none, all are kept, with a warning.
 func (t *tool) openHistory(ctx context.Context, place string, keys connect.Keys, cluster connect.TargetCluster) (connect.HistoryReader, error) {
 	timelines, err := t.listTimelines(ctx, place, keys)
 	if err != nil {
@@ -64,7 +65,9 @@ type archiveHistory struct {
 	timelineOfRevision map[int64]archive.Summary // the timeline in which a time has led to a revision; other timelines may have that revision too
 }
 
-// choose returns the timeline that has a revision, or the last state for 0. A revision that Keys has answered keeps its timeline.
+// choose returns the timeline (folder of the archive) that has a revision, or
+// the latest state for 0. Several may have the same revision, so one that was
+// found by its time stays with the timeline in which it was found.
 func (p *archiveHistory) choose(revision int64) (archive.Summary, error) {
 	if s, ok := p.timelineOfRevision[revision]; ok {
 		return s, nil
@@ -80,9 +83,11 @@ func (p *archiveHistory) reader(s archive.Summary) *history.Reader {
 	return &history.Reader{Archive: history.NewArchive(timelineSource{s.Timeline})}
 }
 
-// Keys answers from the timeline that has the wanted state. It remembers that timeline for later requests by revision.
+// Keys reads keys as of a revision or a time from the archive. For a time it
+// remembers in which timeline (folder) it found the revision, so that later
+// requests for that revision read the same history.
 func (p *archiveHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, visit func(*holdfastpb.KeysResponse) error) error {
-	var found int64 // the time of the state, if a time is asked for
+	var stateTime int64 // the time of the state, if a time is asked for
 	if r.Time != 0 {
 		want := archive.RecoveryTarget{KeysOnly: true}
 		if r.Time != connect.LastState {
@@ -93,7 +98,7 @@ func (p *archiveHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, vi
 			return err
 		}
 		r = proto.CloneOf(r)
-		r.Revision, r.Time, found = int64(plan.Target.Revision), 0, plan.Time.UnixNano()
+		r.Revision, r.Time, stateTime = int64(plan.Target.Revision), 0, plan.Time.UnixNano()
 		p.timelineOfRevision[r.Revision] = s
 	}
 	s, err := p.choose(r.Revision)
@@ -102,14 +107,15 @@ func (p *archiveHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, vi
 	}
 	return p.reader(s).Keys(ctx, r, func(part *holdfastpb.KeysResponse) error {
 		if part.Revision > 0 {
-			part.Time = found
+			part.Time = stateTime
 		}
 		return visit(part)
 	})
 }
 
-// Versions lists changes from the newest timeline, newest first. If r.Since or r.SinceTime is before the beginning of that
-// timeline, it goes on in the earlier timelines until r.Limit is reached. It leaves out the changes that a restore has discarded.
+// Versions lists changes, newest first. A restore begins a new timeline (folder) in the archive, so if r
+// reaches back further, the list goes on in the timeline that was restored from, until r.Limit is reached.
+// Changes that the restore discarded are left out.
 func (p *archiveHistory) Versions(ctx context.Context, r *holdfastpb.VersionsRequest, visit func(*holdfastpb.VersionsResponse) error) error {
 	s, err := p.choose(0)
 	if err != nil {
@@ -146,8 +152,9 @@ func (p *archiveHistory) Versions(ctx context.Context, r *holdfastpb.VersionsReq
 	}
 }
 
-// explainMissing returns why changes are missing after a response from the timeline s, or "". before is the reason so far.
-// earlier and shared are the results of parentTimeline.
+// explainMissing returns why a listing lacks changes, or "", given the reason so far (before) and one more
+// response from the timeline s. s was restored from the timeline earlier at the revision shared, which is 0
+// if unknown. The revisions that a restore skips by its bump are not missing.
 func (p *archiveHistory) explainMissing(before string, part *holdfastpb.VersionsResponse, s archive.Summary, earlier *archive.Summary, shared ident.Revision) string {
 	beginsAtRestore := shared > 0 && part.First == int64(s.Revision)+1 && (s.Revision-shared)%archive.DefaultRevisionBump == 0
 	switch {
@@ -159,8 +166,9 @@ func (p *archiveHistory) explainMissing(before string, part *holdfastpb.Versions
 	return cmp.Or(before, part.Missing)
 }
 
-// parentTimeline returns the timeline before s, if r reaches back so far: the one that s names in Parent, or else the last related
-// one that begins at a lower revision. Its revisions up to shared are the past of s. shared is 0 if that is unknown.
+// parentTimeline returns the timeline (archive folder) that precedes s, or nil if there is none or r does not
+// reach back before s. That is the one in s.Parent, or else the last related one that begins at a lower
+// revision. shared is the last revision that both have in common, or 0 if unknown.
 func (p *archiveHistory) parentTimeline(ctx context.Context, s archive.Summary, r *holdfastpb.VersionsRequest) (earlier *archive.Summary, shared ident.Revision, err error) {
 	if r.Limit == 0 || (r.Since == 0 || r.Since > int64(s.Revision)) && (r.SinceTime == 0 || r.SinceTime >= s.Began.UnixNano()) {
 		return nil, 0, nil

@@ -46,8 +46,9 @@ type stoppedMember struct {
 // errDamaged makes the process exit with an error after the damage was printed.
 var errDamaged = errors.New("damage was found")
 
-// runInspection returns the RunE of a command that reads a part of the data directory. It prints errors itself, except errDamaged.
-// Only the log can be inspected without a key.
+// runInspection returns the RunE of a command that inspects one part, "log" or "store", of a stopped member's
+// data directory. It prints errors itself, except errDamaged, which inspect has explained. Only the log can
+// be inspected without an encryption key.
 func runInspection(m *stoppedMember, part string, inspect func(*cobra.Command, io.Writer, *datadir.Dir) error) func(*cobra.Command, []string) error {
 	run := func(cmd *cobra.Command) error {
 		if err := cmdline.NormalizeFlags(cmd); err != nil {
@@ -93,10 +94,10 @@ func walCommand(m *stoppedMember) *cobra.Command {
 
 // dumpLog prints a summary of the write-ahead log. It returns errDamaged if the log, the store or a marker file of the
 // directory would keep the member from starting.
-func dumpLog(out io.Writer, dataDir string, d *datadir.Dir, records bool) error {
+func dumpLog(out io.Writer, dataDir string, d *datadir.Dir, printRecords bool) error {
 	dir := d.LogDir()
 	lines := io.Writer(nil)
-	if records {
+	if printRecords {
 		lines = out
 	}
 	r, err := wal.Inspect(vfs.Default, dir, lines)

@@ -172,8 +172,9 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 	return c
 }
 
-// checkMembersKeys returns an error if keys do not open the timeline that was written last, among those beside the one at place.
-// Then they are not the keys of the members, but perhaps the ones that are to be removed.
+// checkMembersKeys returns an error if keys cannot decrypt the most recently written folder of the archive
+// that contains the folder place. The members write that one, so such keys are not theirs, and may be the
+// very ones that are to be retired.
 func (t *tool) checkMembersKeys(ctx context.Context, place string, keys connect.Keys) error {
 	timelines, err := t.listTimelines(ctx, objstore.Parent(place), keys)
 	if err != nil || len(timelines) == 0 {

@@ -74,7 +74,9 @@ func (t *tool) keyStatusCommand() *cobra.Command {
 	return c
 }
 
-// keysOfFiles returns the parts in the places whose flags are set.
+// keysOfFiles returns the encryption state of the data directory, the archive
+// and the backups, for those whose flags are set. A part is one row of "key
+// status".
 func (t *tool) keysOfFiles(cmd *cobra.Command, dataDir, place, backups string) (parts []doctor.KeyPart, err error) {
 	for _, source := range []struct {
 		flag, path string
@@ -98,6 +100,8 @@ func (t *tool) keysOfFiles(cmd *cobra.Command, dataDir, place, backups string) (
 	return parts, nil
 }
 
+// directoryParts returns the rows of "key status" for a data directory: one for
+// itself, and one for each place where unencrypted data was left behind.
 func directoryParts(_ context.Context, path string) (parts []doctor.KeyPart, err error) {
 	e, err := datadir.ReadEncryption(vfs.Default, path)
 	if e.Made {
@@ -109,6 +113,8 @@ func directoryParts(_ context.Context, path string) (parts []doctor.KeyPart, err
 	return parts, err
 }
 
+// archiveParts returns a row of "key status" for each timeline (folder) of the
+// archive at place.
 func (t *tool) archiveParts(ctx context.Context, place string) (parts []doctor.KeyPart, err error) {
 	store, err := t.openObjectStore(place)
 	if err != nil {
@@ -121,7 +127,9 @@ func (t *tool) archiveParts(ctx context.Context, place string) (parts []doctor.K
 	return parts, err
 }
 
-// backupParts returns a part for each full backup. Its incremental ones have the same keys.
+// backupParts returns a row of "key status" for each full backup in a
+// directory. An incremental one gets a row only if it has a problem or other
+// keys.
 func backupParts(_ context.Context, path string) (parts []doctor.KeyPart, err error) {
 	chains, err := listBackups(path)
 	for _, chain := range chains {
@@ -142,7 +150,9 @@ func backupParts(_ context.Context, path string) (parts []doctor.KeyPart, err er
 	return parts, err
 }
 
-// keyScreen returns the text of "key status".
+// keyScreen returns the text of "key status": what is encrypted, each member's
+// keys, and the findings. Consecutive findings with the same advice show it
+// once.
 func keyScreen(s *doctor.KeyStatus, width int) string {
 	var b strings.Builder
 	list := func(ids []string) string { return cmp.Or(shell.Text(strings.Join(ids, ", ")), "-") }

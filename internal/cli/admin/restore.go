@@ -122,8 +122,9 @@ func setDefaultToken(cmd *cobra.Command, o *restore.Options, source string) {
 	}
 }
 
-// raiseAbove sets the bump so that the new cluster begins above highest, the last revision that the source knows. Clients may
-// have seen that one. A --bump-revision that is given stays, with a warning if it is too small.
+// raiseAbove sets the revision bump so that the new cluster begins above
+// highest, the last revision in the backups or archive, which clients may have
+// seen. An explicit --bump-revision stays, with a warning if it is too small.
 func raiseAbove(cmd *cobra.Command, o *restore.Options, restored, highest ident.Revision) {
 	switch enough := archive.BumpAbove(restored, highest); {
 	case !cmd.Flags().Changed("bump-revision"):
@@ -176,7 +177,9 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, keys connect.Keys, wa
 	return printPeerCommands(cmd, o, o.From, "--at="+timetext.Exact(last.Time))
 }
 
-// restoreArchive makes a data directory from the timeline of an archive that has the recovery target.
+// restoreArchive makes a data directory with the wanted state from an archive.
+// It picks the timeline (folder) that has this state, and raises the revision
+// above those of all timelines, since clients may have seen any of them.
 func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys connect.Keys, timelines []archive.Summary, want archive.RecoveryTarget) error {
 	ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
 	chosen, plan, err := locate(ctx, o.From, timelines, "", want, keys, stderr)
@@ -203,11 +206,12 @@ func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys connec
 	return restorePlan(cmd, o, place, plan)
 }
 
-// restorePlan makes a data directory from a plan for the timeline at place. If a file turns out to be unusable, it tries to
-// reach the same state without that file.
+// restorePlan makes a data directory from the files that plan lists in the
+// archive folder place. If one turns out to be unusable, it plans again for the
+// same state without that file.
 func restorePlan(cmd *cobra.Command, o restore.Options, place string, plan archive.Plan) (err error) {
 	ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
-	same := archive.RecoveryTarget{Revision: plan.Target.Revision, Index: plan.Target.Index}
+	target := archive.RecoveryTarget{Revision: plan.Target.Revision, Index: plan.Target.Index}
 	for {
 		for _, why := range plan.Avoided {
 			fmt.Fprintf(stderr, "Warning: %v. Other files have the same changes.\n", why)
@@ -216,15 +220,15 @@ func restorePlan(cmd *cobra.Command, o restore.Options, place string, plan archi
 			return restore.Archive(ctx, o, plan, func(records int64) { progress.Set("%d records restored", records) })
 		})
 		if failed == nil {
-			return printPeerCommands(cmd, o, place, fmt.Sprint("--to-revision=", same.Revision), fmt.Sprint("--to-index=", same.Index))
+			return printPeerCommands(cmd, o, place, fmt.Sprint("--to-revision=", target.Revision), fmt.Sprint("--to-index=", target.Index))
 		}
 		// Damage behind the header of a file shows only now. Other files may lead to the same state.
 		f, unusable := archive.UnusableFile(failed)
 		if !unusable {
 			return failed
 		}
-		same.Skip = append(same.Skip, f)
-		if plan, err = plan.Timeline.Find(ctx, same); err != nil {
+		target.Skip = append(target.Skip, f)
+		if plan, err = plan.Timeline.Find(ctx, target); err != nil {
 			return fmt.Errorf("%w; without this file, %w", failed, err)
 		}
 		plan.Avoided = []error{failed}

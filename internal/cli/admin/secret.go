@@ -81,7 +81,9 @@ func editSecrets(path string, edit func(*tlsconf.Secrets) error) error {
 // askFunc returns what the members say about their secrets.
 type askFunc func() ([]doctor.MemberSecret, error)
 
-// secretAction adds the client's flags to a command without arguments, and runs it with run.
+// secretAction makes run the action of a secret subcommand, and adds the
+// connection flags. run gets the path of the secret file, the output format,
+// and a function that asks the members which secrets they have.
 func secretAction(c *cobra.Command, run func(cmd *cobra.Command, path, form string, ask askFunc) error) {
 	settings := connect.NewSettings(c)
 	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
@@ -102,7 +104,9 @@ func secretAction(c *cobra.Command, run func(cmd *cobra.Command, path, form stri
 	})
 }
 
-// command returns the subcommand for this step of the rotation. It changes nothing if the file has made the step before.
+// command returns the subcommand that advances the secret file by one step of a
+// rotation, from e.from to e.to. Unless forced, it first checks that this locks
+// out no member or client. A file that is at e.to already is left as it is.
 func (e secretEdit) command() *cobra.Command {
 	c := &cobra.Command{Use: e.name, Short: e.short, Long: e.short + ".\n\nIt edits the file of --secret-file, which you then copy to every member. " +
 		"It first asks all members, and refuses\nif the edit would lock out a member or a known client."}

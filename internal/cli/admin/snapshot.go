@@ -118,6 +118,8 @@ type memberFlags struct {
 	keys          newDirKeys
 }
 
+// addTo adds the flags that describe the new member to c. suffix follows the
+// member's name in the default data directory.
 func (g *memberFlags) addTo(c *cobra.Command, suffix string) {
 	g.suffix = suffix
 	f := c.Flags()

@@ -61,7 +61,8 @@ func statusCommand() *cobra.Command {
 	return c
 }
 
-// verdictLines returns the health, the reason for it, and the age of the knowledge.
+// verdictLines returns the head of "status": the health as a coloured word, the
+// reason for it, and which member has reported that and when.
 func verdictLines(cmd *cobra.Command, v doctor.Verdict) string {
 	out, paint := cmd.OutOrStdout(), terminal.ErrorWord
 	switch v.Health {
@@ -107,7 +108,7 @@ func statusScreen(cmd *cobra.Command, s *doctor.Summary) string {
 			b.WriteString(wrap("- ", line, width))
 		}
 	}
-	if v.Health.ExitCode() > 1 {
+	if v.Health.ExitCode() > 1 { // worse than warnings
 		b.WriteString("\nWhat to do:\n")
 		for i, step := range v.Steps {
 			b.WriteString(wrap(fmt.Sprintf("%d. ", i+1), step.Text, width))
@@ -119,13 +120,15 @@ func statusScreen(cmd *cobra.Command, s *doctor.Summary) string {
 	return b.String()
 }
 
-// writeMembers writes a table of the members. Without a quorum it has the terms too, by which survivors are compared first.
+// writeMembers writes a table of the members. Without a quorum the raft index
+// comes with its term, because the operator needs both to find the survivor
+// with the most recent log.
 func writeMembers(out io.Writer, s *doctor.Summary) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "MEMBER\tROLE\tLAG\tRAFT INDEX\tSTORE\tDISK FREE\tVERSION")
 	for _, m := range s.Members {
 		name := shell.Text(cmp.Or(m.Name, m.ID))
-		if m.Role == "" {
+		if m.Role == "" { // the member has not reported its state
 			state := "no answer"
 			switch {
 			case m.Older:
@@ -160,8 +163,9 @@ func writeMembers(out io.Writer, s *doctor.Summary) {
 	_ = w.Flush() // the caller writes to memory
 }
 
-// otherFindings returns a line for each kind of finding that the verdict and the table do not show. Beside an error, warnings
-// are only counted.
+// otherFindings returns the findings that neither the first line of "status" nor its table of members shows,
+// one for each ID and at most maxOtherFindings. A last line counts the rest. If the cluster is degraded or
+// unavailable, warnings are only counted.
 func otherFindings(s *doctor.Summary) (lines []string) {
 	broken, hidden := s.Verdict.Health.ExitCode() > 1 && len(s.Facts) > 0, 0
 	var listed []string

@@ -12,8 +12,9 @@ import (
 	"holdfast/internal/state/member"
 )
 
-// warnOfRunningClusters says what the start of a new data directory would say now. It never refuses, because the other
-// members may be stopped before that start. Without their certificates it cannot ask members that use TLS.
+// warnOfRunningClusters asks the peers of a restored member what they hold, and warns if that would keep the
+// member from starting now. It never fails, because they may be stopped before the start. Without
+// certificates it cannot ask peers that use TLS.
 func warnOfRunningClusters(cmd *cobra.Command, o restore.Options, r restore.Result) {
 	warn := func(text string) { fmt.Fprintf(cmd.ErrOrStderr(), "Warning: %s.\n", text) }
 	d := survey.Directory{Path: o.DataDir, Identity: survey.Identity{Cluster: survey.ID(r.Identity.Cluster), Member: survey.ID(r.Identity.Member),
