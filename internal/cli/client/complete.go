@@ -39,7 +39,9 @@ func addCompletions(f *connect.Program, commands []*cobra.Command) {
 	}
 }
 
-// completeFrom returns a completion that asks the cluster. It never asks for a password, and fails without a word.
+// completeFrom returns a shell completion for a command's first argument, whose
+// candidates list fetches from the cluster. It never asks for a password, and
+// prints no errors.
 func completeFrom(f *connect.Program, list func(ctx context.Context, client *clientv3.Client, typed string) []string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) (found []string, directive cobra.ShellCompDirective) {
 		cmd.SetIn(strings.NewReader(""))
@@ -51,7 +53,7 @@ func completeFrom(f *connect.Program, list func(ctx context.Context, client *cli
 				return nil
 			})
 		}
-		// The scripts of the shells take a line for each word, and bash's expands it.
+		// Drop words that need quoting: completion scripts read one word a line, and bash's script expands it.
 		found = slices.DeleteFunc(found, func(word string) bool { return shell.Quote(word) != word })
 		if slices.ContainsFunc(found, func(word string) bool { return strings.HasSuffix(word, "/") }) {
 			directive = cobra.ShellCompDirectiveNoSpace
@@ -60,7 +62,9 @@ func completeFrom(f *connect.Program, list func(ctx context.Context, client *cli
 	}
 }
 
-// keysAfter returns the keys that begin with typed, each up to its next slash.
+// keysAfter returns the completions of typed: the keys that begin with it, each
+// cut after its next slash. Each request fetches one key, and the next skips
+// all keys under the prefix just found.
 func keysAfter(ctx context.Context, client *clientv3.Client, typed string) (found []string) {
 	for from := max(typed, "\x00"); len(found) < maxCompletions; {
 		r, err := client.Get(ctx, from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(typed)), clientv3.WithLimit(1), clientv3.WithKeysOnly(), clientv3.WithSerializable())
