@@ -176,7 +176,8 @@ func formatAuditLine(l *auditlog.Line) string {
 	return text
 }
 
-// readAuditFile reads an audit file and its rotated files.
+// readAuditFile passes each line of an audit file and its rotated files to
+// visit. With follow it then polls for new lines until ctx ends.
 func readAuditFile(ctx context.Context, cmd *cobra.Command, path string, follow bool, visit func(text []byte) error) error {
 	path, err := cmdline.NormalizePath(cmd, path)
 	if err != nil {
@@ -206,7 +207,9 @@ func readAuditFile(ctx context.Context, cmd *cobra.Command, path string, follow 
 	return cmdline.WithExitCode(cmdline.ExitFailed, err)
 }
 
-// auditLines passes each line of a member's audit file to visit. It returns the first response, which has no lines.
+// auditLines passes each line of a member's audit file to visit. It returns the
+// stream's first response, which has no lines but the member's id and the
+// hashes of audit files that the cluster stores.
 func auditLines(ctx context.Context, c *connect.Connector, endpoints []string, request *holdfastpb.AuditRequest, visit func(text []byte) error) (*holdfastpb.AuditResponse, error) {
 	client, err := c.Open(endpoints...)
 	if err != nil {

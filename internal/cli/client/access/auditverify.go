@@ -64,6 +64,8 @@ It exits with 0 if every line is as it was written, and with 1 if one is not, if
 // store marks in the cluster, so that a file that was rewritten as a whole is detected.
 type auditMarks map[uint64]map[uint64]auditlog.Chain
 
+// add records the hashes of audit files that a member has sent, by member and
+// line number. It refuses a hash of an unknown length.
 func (m auditMarks) add(r *holdfastpb.AuditResponse) error {
 	for _, mark := range r.Marks {
 		var chain auditlog.Chain
@@ -94,18 +96,19 @@ func fetchMarks(ctx context.Context, c *connect.Connector) (known auditMarks, me
 	return known, members, nil
 }
 
-// marksOf returns the hashes that the cluster stores of the member that has written a file.
+// marksOf returns, by line number, the hashes that the cluster stores for the
+// audit file at path. The file itself says which member wrote it.
 func marksOf(ctx context.Context, c *connect.Connector, path string) (map[uint64]auditlog.Chain, error) {
 	known, members, err := fetchMarks(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	data, err := auditlog.DataID(path)
+	dataID, err := auditlog.DataID(path)
 	if err != nil {
 		return nil, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("%s: %w", path, err))
 	}
 	var cluster, member uint64
-	if _, err := fmt.Sscanf(data, "%x/%x/", &cluster, &member); err != nil {
+	if _, err := fmt.Sscanf(dataID, "%x/%x/", &cluster, &member); err != nil {
 		return nil, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("%s is empty, or does not say which member has written it", path))
 	}
 	if known[member] == nil && !slices.Contains(members, member) { // a member reports its first hash within seconds
@@ -114,7 +117,9 @@ func marksOf(ctx context.Context, c *connect.Connector, path string) (map[uint64
 	return known[member], nil
 }
 
-// verifyMembers checks the audit file of each endpoint against its own hashes and the marks that the endpoints know.
+// verifyMembers checks each endpoint's audit file: against the hash chain in
+// its lines, and against the hashes that the cluster stores, which reveal a
+// file that was rewritten as a whole.
 func verifyMembers(ctx context.Context, c *connect.Connector, cmd *cobra.Command) error {
 	known, members, err := fetchMarks(ctx, c)
 	if err != nil {
@@ -138,17 +143,19 @@ func verifyMembers(ctx context.Context, c *connect.Connector, cmd *cobra.Command
 	return cmdline.WithExitCode(cmdline.ExitFailed, failures)
 }
 
-func printAuditCheck(cmd *cobra.Command, what string, c *auditlog.Checker) {
+// printAuditCheck prints the result for an audit file that has passed the
+// check. source is its path or endpoint.
+func printAuditCheck(cmd *cobra.Command, source string, c *auditlog.Checker) {
 	if c.Lines == 0 {
-		fmt.Fprintf(cmd.OutOrStdout(), "%s: there are no lines yet\n", what)
+		fmt.Fprintf(cmd.OutOrStdout(), "%s: there are no lines yet\n", source)
 		return
 	}
 	compared := "not compared with the cluster"
 	if c.Marked > 0 {
 		compared = "as the cluster knows them"
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "%s: %d lines from %s to %s are as they were written, %s\n", what, c.Lines, c.First.Time, c.Last.Time, compared)
+	fmt.Fprintf(cmd.OutOrStdout(), "%s: %d lines from %s to %s are as they were written, %s\n", source, c.Lines, c.First.Time, c.Last.Time, compared)
 	if c.Gaps > 0 {
-		fmt.Fprintf(cmd.OutOrStdout(), "%s: %d lines say that changes were not noted; --kind=%s shows them\n", what, c.Gaps, auditlog.MethodGap)
+		fmt.Fprintf(cmd.OutOrStdout(), "%s: %d lines say that changes were not noted; --kind=%s shows them\n", source, c.Gaps, auditlog.MethodGap)
 	}
 }

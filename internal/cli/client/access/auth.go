@@ -79,8 +79,9 @@ func authDisableCommand(f *connect.Program) *cobra.Command {
 	return cmd
 }
 
-// setAuthEnabled calls do and prints done, which is the same in every format.
-func setAuthEnabled(f *connect.Program, cmd *cobra.Command, done string, do func(context.Context, *clientv3.Client) error) error {
+// setAuthEnabled sends the request that enables or disables authentication, and
+// prints the message done, which is the same in every output format.
+func setAuthEnabled(f *connect.Program, cmd *cobra.Command, done string, request func(context.Context, *clientv3.Client) error) error {
 	c, err := f.Connector(cmd)
 	if err != nil {
 		return err
@@ -89,7 +90,7 @@ func setAuthEnabled(f *connect.Program, cmd *cobra.Command, done string, do func
 		return err
 	}
 	return c.Request(func(ctx context.Context, client *clientv3.Client) error {
-		if err := do(ctx, client); err != nil {
+		if err := request(ctx, client); err != nil {
 			return err
 		}
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), done)

@@ -57,7 +57,8 @@ func (p *permissionFlags) register(fs *pflag.FlagSet) {
 	fs.BoolVar(&p.fromKey, "from-key", false, "all keys from <key> on")
 }
 
-// connect.KeyRange converts the arguments "<key> [endkey]".
+// keyRange converts the arguments "<key> [endkey]" and the flags to the key and
+// range end of a permission.
 func (p *permissionFlags) keyRange(args []string) (key, end string, err error) {
 	switch {
 	case (len(args) == 1 || args[0] == "") && p.prefix && p.fromKey:
