@@ -53,7 +53,9 @@ type archiveCheck struct {
 	Failure  string `json:"failure,omitempty"`
 }
 
-// ShowArchive prints the state of the cluster's archive. The error says that something is wrong with it.
+// ShowArchive prints the state of the cluster's archive. It fails if a member
+// has trouble with the archive, if its latest revision cannot be restored, or
+// if the last restore test has failed.
 func ShowArchive(s *connect.Settings, cmd *cobra.Command) error {
 	c, err := s.Program.Connector(cmd)
 	if err != nil {
@@ -122,8 +124,9 @@ func askArchive(member *connect.Connector, cmd *cobra.Command, contents bool) (r
 	return r, err
 }
 
-// addMember adds the answer of a member, and reports whether it is the first that writes the archive. The location and
-// the progress are those of that member, or else of the first one that has an archive.
+// addMember merges a member's answer about the archive into a, and reports whether it is the first member
+// found that writes the archive. Location and progress are taken from that member, or else from the first
+// that has an archive.
 func (a *archiveState) addMember(endpoint string, r *holdfastpb.ArchiveResponse) (isWriter bool) {
 	if r.Failure != "" {
 		a.Failures = append(a.Failures, archiveFailure{endpoint, timeText(r.FailingSince), r.Failure})
@@ -203,6 +206,9 @@ func displayTime(text string) string {
 	return text
 }
 
+// print writes the state as sentences: how far the archive reaches, which
+// members have trouble with it, what can be restored, and the last restore
+// test.
 func (a *archiveState) print(cmd *cobra.Command) error {
 	s, out := &terminal.Writer{Out: cmd.OutOrStdout()}, terminal.ScreenOf(cmd, cmd.OutOrStdout())
 	switch last := a.lastRestorable(); {

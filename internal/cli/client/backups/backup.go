@@ -59,11 +59,11 @@ was interrupted, and with 6 if another run is writing into the directory.`,
 		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			switch {
 			case len(args) != 1:
-				meant := ""
+				suggestion := ""
 				if len(args) > 1 {
-					meant = cmdline.DidYouMean(cmd, args[0])
+					suggestion = cmdline.DidYouMean(cmd, args[0])
 				}
-				return cmdline.BadArguments("backup needs one directory, and got %d arguments%s", len(args), meant)
+				return cmdline.BadArguments("backup needs one directory, and got %d arguments%s", len(args), suggestion)
 			case o.keep < 0:
 				return cmdline.BadArguments("--keep is %d, but must be 0 or more", o.keep)
 			case o.fullEvery < 0:
@@ -73,11 +73,11 @@ was interrupted, and with 6 if another run is writing into the directory.`,
 			if err != nil {
 				return err
 			}
-			if meant := cmdline.DidYouMean(cmd, path); meant != "" && isEmptyOrMissing(path) {
-				if err := cmdline.Confirm(cmd, fmt.Sprintf("%q is not a command of backup%s Make a backup in a new directory of that name?", path, meant)); err != nil {
+			if suggestion := cmdline.DidYouMean(cmd, path); suggestion != "" && isEmptyOrMissing(path) {
+				if err := cmdline.Confirm(cmd, fmt.Sprintf("%q is not a command of backup%s Make a backup in a new directory of that name?", path, suggestion)); err != nil {
 					return err
 				}
-				cmdline.Warn(cmd, "%q is taken for a new directory%s", path, meant)
+				cmdline.Warn(cmd, "%q is taken for a new directory%s", path, suggestion)
 			}
 			c, err := f.Connector(cmd)
 			if err != nil {
@@ -89,20 +89,20 @@ was interrupted, and with 6 if another run is writing into the directory.`,
 			if _, known := errors.AsType[*cmdline.Error](err); known || err == nil {
 				return err
 			}
-			said := &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: c.Hint(err, c.Spec.Endpoints, c.Timeout)}
+			failure := &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: c.Hint(err, c.Spec.Endpoints, c.Timeout)}
 			switch {
 			case errors.Is(err, backup.ErrInUse):
-				said.Code = exitInUse
+				failure.Code = exitInUse
 			case ctx.Err() != nil:
-				said.Code = cmdline.ExitInterrupted
+				failure.Code = cmdline.ExitInterrupted
 			case strings.HasPrefix(status.Convert(err).Message(), "etcdserver: ") && status.Code(err) == codes.Unavailable:
 				if !connect.MemberLost(err) {
-					said.Hint = "A backup needs a quorum, as a write does; \"snapshot save\" works on any one of them."
+					failure.Hint = "A backup needs a quorum, as a write does; \"snapshot save\" works on any one of them."
 				}
 			case status.Code(err) == codes.Unavailable:
-				said.Code = cmdline.ExitNoConnection
+				failure.Code = cmdline.ExitNoConnection
 			}
-			return said
+			return failure
 		}),
 	}
 	flags := cmd.Flags()
@@ -220,14 +220,15 @@ func (o *backupOptions) prune(ctx context.Context, cmd *cobra.Command, dir *back
 	return err
 }
 
-// continued returns the backup that the next one continues. It returns nil for a full backup, with the
-// reason if the user has not requested it.
+// continued returns the backup on which the next, incremental one builds. It
+// returns nil if the next must be full, with the reason unless it is the first
+// or --full is set.
 func (o *backupOptions) continued(dir *backup.Dir, path string, now time.Time) (*backup.File, string) {
-	last, whole := dir.Last()
+	last, intact := dir.Last()
 	if last.Name == "" || o.full {
 		return nil, ""
 	}
-	if !whole {
+	if !intact {
 		return nil, fmt.Sprintf("%s cannot be continued: run \"%s\"", last.Name, shell.Command("holdfast", "backup", "verify", path))
 	}
 	if !dir.SameKeys(&last) {
@@ -284,7 +285,8 @@ func (r *backupReceiver) receive(ctx context.Context, client *clientv3.Client, s
 	return nil
 }
 
-// writeChunk writes one chunk. The first message also describes the backup.
+// writeChunk appends the data of one message to the backup file. The first
+// message also describes the backup, and creates the file.
 func (r *backupReceiver) writeChunk(m *holdfastpb.BackupResponse) (err error) {
 	if r.writer == nil {
 		r.expected, r.reason = m.Bytes, m.Reason
