@@ -69,7 +69,7 @@ The member scans all of these keys, which takes a few seconds for ten million. C
 
 // searchKeys passes the keys that r finds to show, page by page. A limit of 0 means all keys.
 func searchKeys(ctx context.Context, client holdfastpb.BrowseClient, r *holdfastpb.SearchRequest, limit int64, progress *terminal.Progress, show func([]output.ListEntry) error) error {
-	found, before := int64(0), int64(0)
+	found, searchedBefore := int64(0), int64(0)
 	for {
 		r.Limit = SearchPageSize
 		if limit > 0 {
@@ -80,9 +80,9 @@ func searchKeys(ctx context.Context, client holdfastpb.BrowseClient, r *holdfast
 		err = connect.ReceiveAll(stream, err, func(next *holdfastpb.SearchResponse) error {
 			more, searched = next.More, next.Searched
 			if next.All > 0 {
-				progress.Set("searched %d of about %d keys", before+searched, max(next.All, before+searched))
+				progress.Set("searched %d of about %d keys", searchedBefore+searched, max(next.All, searchedBefore+searched))
 			} else {
-				progress.Set("searched %d keys", before+searched)
+				progress.Set("searched %d keys", searchedBefore+searched)
 			}
 			if len(next.Keys) == 0 {
 				return nil
@@ -94,6 +94,6 @@ func searchKeys(ctx context.Context, client holdfastpb.BrowseClient, r *holdfast
 		if err != nil || !more || found == limit {
 			return err
 		}
-		before += searched
+		searchedBefore += searched
 	}
 }

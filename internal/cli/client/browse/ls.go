@@ -94,7 +94,8 @@ func (l *lister) request(prefix []byte) *holdfastpb.LevelRequest {
 		Revision: l.o.rev, Serializable: l.o.consistency == "s"}
 }
 
-// root returns the delimiter if all keys begin with it, and nothing otherwise.
+// root returns the prefix at which ls starts by default: the delimiter if all
+// keys begin with it, and nil otherwise.
 func (l *lister) root(ctx context.Context) ([]byte, error) {
 	r := l.request(nil)
 	r.Limit, r.Figures = 1, false
@@ -118,6 +119,8 @@ func (l *lister) printLevel(ctx context.Context, prefix []byte, depth int) error
 			keys[i].Key = slices.Concat(prefix, keys[i].Key)
 		}
 		l.progress.End()
+		// Print up to and including the next entry that is a prefix (Below), then
+		// descend into it.
 		for len(keys) > 0 {
 			n := len(keys)
 			if depth > 1 {
@@ -143,7 +146,9 @@ func (l *lister) printLevel(ctx context.Context, prefix []byte, depth int) error
 	}
 }
 
-// page returns the names of a page. The first response lists them, and later ones update their counts and sizes.
+// page returns one page of the keys and prefixes directly under r.Prefix, and
+// whether more follow. The stream's first response lists them, and later ones
+// update their counts and sizes.
 func (l *lister) page(ctx context.Context, r *holdfastpb.LevelRequest) (names []*holdfastpb.Name, more bool, err error) {
 	stream, err := l.client.Level(ctx, r)
 	if err != nil {

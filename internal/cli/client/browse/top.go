@@ -135,6 +135,8 @@ At a terminal the screen is refreshed until you press q or Ctrl-C. Otherwise it 
 	return cmd
 }
 
+// fetchTopReport asks the cluster for its busiest keys, its slowest calls and
+// the load of each member.
 func fetchTopReport(ctx context.Context, client holdfastpb.BrowseClient, r *holdfastpb.BusiestRequest) (topReport, error) {
 	var connection peer.Peer
 	busiest, err := client.Busiest(ctx, r, grpc.Peer(&connection))
@@ -168,8 +170,9 @@ func busyKeys(list []*holdfastpb.Busy) []busyKey {
 	return keys
 }
 
-// lines returns the report as text. Each list is cut to most entries.
-func (b *topReport) lines(most int, key func([]byte) string) (lines []string) {
+// lines returns the report as text, with at most maxEntries entries in each
+// list.
+func (b *topReport) lines(maxEntries int, formatKey func([]byte) string) (lines []string) {
 	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 	if len(b.Members) > 0 {
 		add("%10s %11s %10s %11s %11s %10s %9s  %s", "READS/S", "P99", "WRITES/S", "P99", "LOG SYNC", "MEMORY", "WATCHERS", "MEMBER")
@@ -193,8 +196,8 @@ func (b *topReport) lines(most int, key func([]byte) string) (lines []string) {
 		if len(list.keys) == 0 {
 			add("%10s  none", "-")
 		}
-		for _, k := range list.keys[:min(len(list.keys), most)] {
-			name := key(k.Key)
+		for _, k := range list.keys[:min(len(list.keys), maxEntries)] {
+			name := formatKey(k.Key)
 			if name == "" {
 				name = "(all keys)"
 			}
@@ -205,7 +208,7 @@ func (b *topReport) lines(most int, key func([]byte) string) (lines []string) {
 	if len(b.Slowest) > 0 {
 		add("%10s  %s", "TOOK", "SLOWEST CALLS")
 	}
-	for _, c := range b.Slowest[:min(len(b.Slowest), most)] {
+	for _, c := range b.Slowest[:min(len(b.Slowest), maxEntries)] {
 		request := c.Request
 		if twwidth.Width(request) > maxRequestColumns {
 			request = twwidth.Truncate(request, maxRequestColumns) + "..."
@@ -223,20 +226,21 @@ func milliseconds(seconds float64) string { return fmt.Sprintf("%.1f ms", second
 // redraw overwrites the previous report with as much of b as fits the terminal. With first it clears the screen before.
 func redraw(out io.Writer, s terminal.Screen, b topReport, first bool) error {
 	rows := cmp.Or(s.Height, 24)
+	// The three lists share the rows that headings and members leave.
 	lines := b.lines(max((rows-9-len(b.Members))/3, 1), func(key []byte) string { return string(key) })
 	var picture bytes.Buffer
 	if first {
-		picture.WriteString("\x1b[2J")
+		picture.WriteString("\x1b[2J") // clear the screen
 	}
-	picture.WriteString("\x1b[H")
+	picture.WriteString("\x1b[H") // cursor to the top left
 	for _, line := range lines[:min(len(lines), rows-1)] {
 		line = s.Text(line)
 		if s.Width > 0 {
 			line = twwidth.Truncate(line, s.Width-1)
 		}
-		picture.WriteString(line + "\x1b[K\n")
+		picture.WriteString(line + "\x1b[K\n") // erase the rest of the line
 	}
-	picture.WriteString("\x1b[J")
+	picture.WriteString("\x1b[J") // erase the rest of the screen
 	_, err := io.Copy(out, &picture)
 	return err
 }
