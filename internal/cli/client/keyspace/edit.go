@@ -71,9 +71,9 @@ func editKey(c *connect.Connector, cmd *cobra.Command, key string) error {
 		return errors.Join(err, os.Remove(file.Name()))
 	}
 	value, err := runEditor(cmd, file.Name(), stored.Value)
-	said := "The value is unchanged."
+	message := "The value is unchanged."
 	if err == nil && !bytes.Equal(value, stored.Value) {
-		said, err = "OK", c.Request(func(ctx context.Context, client *clientv3.Client) error {
+		message, err = "OK", c.Request(func(ctx context.Context, client *clientv3.Client) error {
 			w := keyWriter{client: client}
 			err := w.commit(ctx, []keyWrite{{key, stored.ModRevision, &mvccpb.KeyValue{Value: value, Lease: stored.Lease}}})
 			if err == nil && w.conflicts > 0 {
@@ -86,11 +86,13 @@ func editKey(c *connect.Connector, cmd *cobra.Command, key string) error {
 		cmdline.Warn(cmd, "your text is in %s.", file.Name())
 		return err
 	}
-	_, err = fmt.Fprintln(cmd.OutOrStdout(), said)
+	_, err = fmt.Fprintln(cmd.OutOrStdout(), message)
 	return errors.Join(err, os.Remove(file.Name()))
 }
 
-// runEditor lets the user edit a file that has the value before, and returns the new value.
+// runEditor lets the user edit file, which holds the value before, and returns
+// the new value. It keeps a byte order mark that the value had, and drops a
+// final line break that the editor has added.
 func runEditor(cmd *cobra.Command, file string, before []byte) ([]byte, error) {
 	editor := cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR"), "vi")
 	run := exec.Command("sh", "-c", editor+` "$1"`, "sh", file) // the variable may have arguments

@@ -164,6 +164,9 @@ type loadPlan struct {
 	created, changed, deleted, kept int               // kept are not in the file, and stay
 }
 
+// planLoad compares the keys under the file's prefix with the file, and returns
+// the writes that make them equal. With prune, keys that the file lacks are
+// deleted unless they have a lease.
 func planLoad(ctx context.Context, c *connect.Connector, client *clientv3.Client, file *keyfile.File, prune bool) (*loadPlan, error) {
 	p, missing := &loadPlan{before: map[string][]byte{}}, maps.Clone(file.Values)
 	_, err := eachKey(ctx, c, client, file.Prefix, 0, func(kv *mvccpb.KeyValue) error {
@@ -229,6 +232,8 @@ func (p *loadPlan) describeKept() string {
 	return fmt.Sprintf(" %d keys that are not in the file stay.", p.kept)
 }
 
+// write applies the plan in transactions, and prints the result. After a
+// failure or a conflict, the error says how many changes were made.
 func (p *loadPlan) write(ctx context.Context, cmd *cobra.Command, c *connect.Connector, w keyWriter) (err error) {
 	for _, one := range p.writes {
 		if err = w.add(ctx, one, defaultMaxTxnOps); err != nil {

@@ -173,20 +173,21 @@ func (v *keyVersion) author() string {
 	return cmp.Or(v.Cause, text, "-")
 }
 
-// printVersions prints versions of keys as they arrive, with their values if values is set.
-func printVersions(p *output.Printer, versions []keyVersion, values bool) error {
+// printVersions prints versions of keys as they arrive, in the printer's
+// format.
+func printVersions(p *output.Printer, versions []keyVersion, withValues bool) error {
 	for _, v := range versions {
 		cells := []any{v.displayTime(), v.Revision, v.Change, v.author()}
 		switch {
 		case p.Format == output.JSON:
 			p.JSON(v)
-		case p.Format == output.Table && values:
+		case p.Format == output.Table && withValues:
 			p.AddRow(append(cells, p.Cell(v.Key), p.Cell(v.Value))...)
 		case p.Format == output.Table:
 			p.AddRow(append(cells, p.Cell(v.Key))...)
 		default:
 			p.Line("%-20s %10d  %-6s  %s  %s", append(cells, p.Encoded(v.Key))...)
-			if !values || v.Change != "put" {
+			if !withValues || v.Change != "put" {
 				continue
 			}
 			value := p.Value(v.Key, v.Value)

@@ -35,7 +35,8 @@ func (p clusterHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, vis
 	return connect.ReceiveAll(stream, err, visit)
 }
 
-// withHistory runs do on the archive at --from, or on the cluster if that is empty.
+// withHistory calls do with a reader of the keys' history: the archive at
+// --from, or the cluster if that flag is empty.
 func withHistory(f *connect.Program, cmd *cobra.Command, source *sourceFlags, do func(ctx context.Context, past connect.HistoryReader) error) error {
 	c, err := f.Connector(cmd)
 	if err != nil {
@@ -57,7 +58,7 @@ func withHistory(f *connect.Program, cmd *cobra.Command, source *sourceFlags, do
 	if err == nil {
 		err = do(ctx, past)
 	}
-	if _, told := errors.AsType[*cmdline.Error](err); told || err == nil {
+	if _, hasExitCode := errors.AsType[*cmdline.Error](err); hasExitCode || err == nil {
 		return err
 	}
 	return cmdline.WithExitCode(cmdline.ExitFailed, err)
@@ -70,8 +71,9 @@ func openArchive(ctx context.Context, f *connect.Program, from string, keys conn
 	return f.Archives[0](ctx, from, keys, target)
 }
 
-// openArchiveFor opens an archive whose keys are to be written into the cluster of client. If the location has
-// archives of several clusters, it selects that cluster's.
+// openArchiveFor opens the archive at from, whose keys are to be written into the cluster of client. It first
+// asks that cluster for its id and its folder in the archive (Line), because one location may hold the
+// archives of several clusters.
 func openArchiveFor(ctx context.Context, f *connect.Program, cmd *cobra.Command, from string, keys connect.Keys, client *clientv3.Client) (connect.HistoryReader, error) {
 	r, err := holdfastpb.NewHistoryClient(client.ActiveConnection()).Archive(ctx, &holdfastpb.ArchiveRequest{})
 	if err == nil {
@@ -120,8 +122,10 @@ func (s *sourceFlags) checkFrom(cmd *cobra.Command) error {
 	return connect.RefuseKeyFlags(cmd, "--from")
 }
 
-// parseRevisionOrTime reads a revision or a time (Unix nanoseconds); the other is 0. Only --since may be in the future.
-func parseRevisionOrTime(flag, text string, now time.Time) (revision, at int64, err error) {
+// parseRevisionOrTime parses the value of a flag as a revision or as a time,
+// which it returns in Unix nanoseconds. The other result is 0. Only the flag
+// --since may be in the future.
+func parseRevisionOrTime(flag, text string, now time.Time) (revision, unixNano int64, err error) {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil && n > 0 {
 		return n, 0, nil
 	}
@@ -168,15 +172,15 @@ func getHistorical(f *connect.Program, cmd *cobra.Command, args []string, g *get
 			return cmdline.BadArguments("--%s cannot be used with --at and --from", name)
 		}
 	}
-	last := !cmd.Flags().Changed("at")
-	if last {
+	latest := !cmd.Flags().Changed("at")
+	if latest {
 		past.at = "0s"
 	}
 	r, err := keysAtRequest(args, g.prefix, g.fromKey, past.at)
 	if err != nil {
 		return err
 	}
-	if last && past.from != "" {
+	if latest && past.from != "" {
 		r.Time = connect.LastState
 	}
 	r.Limit, r.KeysOnly = g.limit, g.keysOnly

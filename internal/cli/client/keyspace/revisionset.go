@@ -46,7 +46,8 @@ func (s revisionSet) has(revision int64) bool {
 	return i < len(s) && s[i].first <= revision
 }
 
-// flags returns the set as flags. Linux allows 128 KiB for one argument, so a large set takes several.
+// flags returns the set as command-line arguments such as flag=5-7,9. Linux
+// allows 128 KiB for one argument, so a large set takes several.
 func (s revisionSet) flags(flag string) (words []string) {
 	for some := range slices.Chunk(s, 2000) {
 		var texts []string

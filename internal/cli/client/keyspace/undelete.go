@@ -90,7 +90,7 @@ command. That command undoes only these changes, and only of keys that nobody ha
 					return err
 				}
 			}
-			if some, err := u.preview(ctx); err != nil || !some {
+			if anyToWrite, err := u.preview(ctx); err != nil || !anyToWrite {
 				return err
 			}
 			if yes, _ := cmd.Flags().GetBool("yes"); !yes && !terminal.IsInteractive(cmd) {
@@ -105,6 +105,8 @@ command. That command undoes only these changes, and only of keys that nobody ha
 	return cmd
 }
 
+// parse checks the flags and the argument of undelete, and returns the
+// operation that they describe.
 func (o *undeleteFlags) parse(cmd *cobra.Command, args []string) (*undeletion, error) {
 	switch {
 	case len(args) != 1:
@@ -145,7 +147,9 @@ type undeletion struct {
 	existed         bool           // a key existed at the earlier revision
 }
 
-// findLastRevision selects the last revision at which the key existed. gone is false if it still exists.
+// findLastRevision serves an undelete without --at: it points u.request at the
+// last revision at which the key existed. gone is false if the key still
+// exists.
 func (u *undeletion) findLastRevision(ctx context.Context) (gone bool, err error) {
 	current, err := u.client.Get(ctx, u.name, clientv3.WithCountOnly())
 	if err != nil {
@@ -156,7 +160,7 @@ func (u *undeletion) findLastRevision(ctx context.Context) (gone bool, err error
 		return false, err
 	}
 	var last keyVersion
-	end, err := eachVersion(ctx, u.history, &holdfastpb.VersionsRequest{Key: u.request.Key}, 1, func(versions []keyVersion) error {
+	response, err := eachVersion(ctx, u.history, &holdfastpb.VersionsRequest{Key: u.request.Key}, 1, func(versions []keyVersion) error {
 		if len(versions) > 0 {
 			last = versions[0]
 		}
@@ -165,15 +169,15 @@ func (u *undeletion) findLastRevision(ctx context.Context) (gone bool, err error
 	switch {
 	case err != nil:
 		return false, err
-	case last.Revision == 0 && end.Missing == "":
+	case last.Revision == 0 && response.Missing == "":
 		return false, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("there has never been a key %q", u.name))
-	case last.Revision == 0, last.Change == "delete" && last.Revision < end.First: // the history is complete only from First on
-		return false, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the last value of %q is not known: %s", u.name, cmp.Or(end.Missing, "some changes are missing")))
+	case last.Revision == 0, last.Change == "delete" && last.Revision < response.First: // the history is complete only from First on
+		return false, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the last value of %q is not known: %s", u.name, cmp.Or(response.Missing, "some changes are missing")))
 	}
-	// Unlike the revision that has written the value, the one before its deletion may have outlived a compaction.
+	// Read just before the deletion: the revision that wrote the value may be compacted.
 	revision := last.Revision - 1
 	if last.Change != "delete" { // the archive ends before the deletion
-		revision = max(last.Revision, end.First-1)
+		revision = max(last.Revision, response.First-1)
 	}
 	if err := u.checkArchiveCurrent(ctx, revision); err != nil {
 		return false, err
@@ -183,12 +187,15 @@ func (u *undeletion) findLastRevision(ctx context.Context) (gone bool, err error
 	return true, err
 }
 
-// checkArchiveCurrent fails if the archive of --from is behind: the cluster knows a value of the key that is newer than a revision.
+// checkArchiveCurrent fails if the cluster knows a put of the key after
+// revision. The archive of --from is then behind, and would restore an outdated
+// value.
 func (u *undeletion) checkArchiveCurrent(ctx context.Context, revision int64) error {
 	if u.from == "" {
 		return nil
 	}
 	cluster := clusterHistory{holdfastpb.NewHistoryClient(u.client.ActiveConnection())}
+	// Two versions suffice: the deletion, and the put before it.
 	_, err := eachVersion(ctx, cluster, &holdfastpb.VersionsRequest{Key: u.request.Key, Since: revision + 1}, 2, func(versions []keyVersion) error {
 		for _, v := range versions {
 			if v.Change == "put" {
@@ -204,8 +211,9 @@ func (u *undeletion) checkArchiveCurrent(ctx context.Context, revision int64) er
 	return err
 }
 
-// selected reports whether a key was last changed in a revision of --written, so that an undo leaves later writes
-// alone. For a deleted key, only the cluster's history can tell.
+// selected reports whether a key was last changed in one of the revisions of --written, so that an undo
+// leaves later writes alone. A deleted key has no mod revision, so the first one makes it read the cluster's
+// history, newest change first.
 func (u *undeletion) selected(ctx context.Context, d *keyDiff) (bool, error) {
 	if d.current != nil {
 		return u.only.has(d.current.ModRevision), nil
@@ -214,7 +222,7 @@ func (u *undeletion) selected(ctx context.Context, d *keyDiff) (bool, error) {
 		u.deleted = map[string]bool{}
 		r := &holdfastpb.VersionsRequest{Key: u.request.Key, RangeEnd: u.request.RangeEnd, Since: u.only[0].first}
 		cluster := clusterHistory{holdfastpb.NewHistoryClient(u.client.ActiveConnection())}
-		end, err := eachVersion(ctx, cluster, r, math.MaxInt64, func(versions []keyVersion) error {
+		response, err := eachVersion(ctx, cluster, r, math.MaxInt64, func(versions []keyVersion) error {
 			for _, v := range versions {
 				if _, newer := u.deleted[string(v.Key)]; !newer {
 					u.deleted[string(v.Key)] = v.Change == "delete" && u.only.has(v.Revision)
@@ -225,8 +233,8 @@ func (u *undeletion) selected(ctx context.Context, d *keyDiff) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		if end.First > max(r.Since, 2) { // 2 is the revision of a store's first change
-			return false, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("it is not known who has deleted %q: %s", d.key(), cmp.Or(end.Missing, "some changes are missing")))
+		if response.First > max(r.Since, 2) { // 2 is the revision of a store's first change
+			return false, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("it is not known who has deleted %q: %s", d.key(), cmp.Or(response.Missing, "some changes are missing")))
 		}
 	}
 	return u.deleted[string(d.key())], nil
@@ -258,8 +266,9 @@ func (u *undeletion) eachDiff(ctx context.Context, visit func(d keyDiff) error) 
 		}
 		return visit(d)
 	}
-	// until visits the current keys below key, and returns the current version of key if it exists.
-	until := func(key []byte) (*mvccpb.KeyValue, error) {
+	// advanceTo visits the current keys below key, or all that are left for nil. It returns
+	// the current version of key if it exists.
+	advanceTo := func(key []byte) (*mvccpb.KeyValue, error) {
 		for {
 			kv, err := current.Peek(ctx)
 			if err != nil || kv == nil {
@@ -288,7 +297,7 @@ func (u *undeletion) eachDiff(ctx context.Context, visit func(d keyDiff) error) 
 		}
 		for _, kv := range part.Kvs {
 			u.existed = true
-			now, err := until(kv.Key)
+			now, err := advanceTo(kv.Key)
 			if err != nil {
 				return err
 			}
@@ -301,7 +310,7 @@ func (u *undeletion) eachDiff(ctx context.Context, visit func(d keyDiff) error) 
 	if err != nil {
 		return err
 	}
-	_, err = until(nil)
+	_, err = advanceTo(nil)
 	u.previewRevision = current.Revision
 	return err
 }
@@ -355,8 +364,10 @@ func (u *undeletion) classify(ctx context.Context, d *keyDiff) error {
 // maxPreviewKeys is how many keys are shown. The others are counted.
 const maxPreviewKeys = 100
 
-// preview prints the differences, and reports whether there is anything to write.
-func (u *undeletion) preview(ctx context.Context) (some bool, err error) {
+// preview prints how the current keys differ from the earlier ones, each with a
+// sign: + deleted since, ~ changed, - created since, ! left out because its
+// lease has ended. It reports whether there is anything to write.
+func (u *undeletion) preview(ctx context.Context) (anyToWrite bool, err error) {
 	counts := map[byte]int{}
 	chosen, total := 0, 0
 	s := &terminal.Writer{Out: u.out}

@@ -104,7 +104,7 @@ func (u *undeletion) undoCommand(flags []string, written revisionSet) string {
 
 // add adds a write to the next transaction. It first executes one that has maxOps writes or would become too large.
 func (w *keyWriter) add(ctx context.Context, one keyWrite, maxOps int) (err error) {
-	n := 2*len(one.key) + len(one.to.GetValue())
+	n := 2*len(one.key) + len(one.to.GetValue()) // the key is in the comparison and in the operation
 	if len(w.batch) == maxOps || w.bytes+n > txnBytes {
 		err = w.flush(ctx)
 	}
@@ -119,8 +119,9 @@ func (w *keyWriter) flush(ctx context.Context) error {
 	return w.commit(ctx, batch)
 }
 
-// commit executes the writes in one transaction. If a key has changed, or the server has lower limits, it
-// commits each half separately.
+// commit executes the writes in one transaction, if no key has changed since it was read. If one has, or the
+// request is too large for the server, it commits each half separately. A single key that has changed is
+// skipped and counted as a conflict.
 func (w *keyWriter) commit(ctx context.Context, writes []keyWrite) error {
 	if len(writes) == 0 {
 		return nil
@@ -152,8 +153,9 @@ func (w *keyWriter) commit(ctx context.Context, writes []keyWrite) error {
 	return err
 }
 
-// putWithoutTxn writes a value that fits into a put, but not into a transaction. A put has no condition. So the key is read before,
-// and what another client writes in between is written again.
+// putWithoutTxn writes a value that fits into a put, but not into a transaction. A put has no condition, so
+// the key's mod revision is checked before and after it. If another client wrote in between, that client's
+// version is put back and a conflict is counted.
 func (w *keyWriter) putWithoutTxn(ctx context.Context, one keyWrite) error {
 	now, err := w.client.Get(ctx, one.key, clientv3.WithKeysOnly())
 	if err != nil {
@@ -184,25 +186,27 @@ func (w *keyWriter) putWithoutTxn(ctx context.Context, one keyWrite) error {
 	return again.commit(ctx, []keyWrite{{key: one.key, modRevision: revision, to: theirs}})
 }
 
-// send executes op, which writes that number of keys. If the outcome is unknown, it adds them to w.unknown.
-func (w *keyWriter) send(ctx context.Context, op clientv3.Op, keys int) (clientv3.OpResponse, error) {
+// send executes op, which writes keyCount keys, and adds them to w.unknown if
+// the outcome is unknown. The request outlives ctx by interruptGrace, so that
+// an interrupted command still learns what it has written.
+func (w *keyWriter) send(ctx context.Context, op clientv3.Op, keyCount int) (clientv3.OpResponse, error) {
 	if err := ctx.Err(); err != nil {
 		return clientv3.OpResponse{}, err
 	}
-	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	requestCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	if w.timeout > 0 {
-		longer, cancel = context.WithTimeout(longer, w.timeout)
+		requestCtx, cancel = context.WithTimeout(requestCtx, w.timeout)
 		defer cancel()
 	}
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(interruptGrace, cancel) })()
-	r, err := w.client.Do(longer, op)
+	r, err := w.client.Do(requestCtx, op)
 	code := status.Code(err)
 	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok {
 		code = known.Code()
 	}
 	if code == codes.Unknown || code == codes.Unavailable || code == codes.Canceled || code == codes.DeadlineExceeded {
-		w.unknown += keys
+		w.unknown += keyCount
 	}
 	return r, err
 }

@@ -157,6 +157,8 @@ func (w *watcher) printResponses(answers clientv3.WatchChan, command []string) e
 	return nil
 }
 
+// handleResponse prints a watch response, and runs command, if there is one,
+// for each of its events.
 func (w *watcher) handleResponse(r *clientv3.WatchResponse, command []string) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
