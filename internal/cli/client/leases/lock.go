@@ -56,7 +56,7 @@ the programs that it has started.`,
 }
 
 // holdLock acquires the lock and holds it while command runs. Without a command, it holds it until ctx ends.
-func holdLock(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, p *output.Printer, ttl int, stop bool, name string, command []string) error {
+func holdLock(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, p *output.Printer, ttl int, stopWhenLost bool, name string, command []string) error {
 	session, err := newSession(ctx, client, ttl)
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func holdLock(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, 
 		return err
 	}
 	if len(command) > 0 {
-		return runHolding(cmd, session, mutex, stop, command)
+		return runHolding(cmd, session, mutex, stopWhenLost, command)
 	}
 	have, err := client.Get(ctx, mutex.Key())
 	switch {
@@ -90,9 +90,10 @@ func holdLock(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, 
 	}
 }
 
-// runHolding runs a command to its end, and releases the lock. The error has the command's exit code. With stop, the
-// command gets SIGTERM when the lock is lost.
-func runHolding(cmd *cobra.Command, session *concurrency.Session, mutex *concurrency.Mutex, stop bool, command []string) error {
+// runHolding runs a command while the lock is held, and then releases the lock. The error has the command's
+// exit code. If the lock is lost meanwhile, stopWhenLost sends the command SIGTERM. The loss is an error too,
+// unless the program runs as etcdctl without stopWhenLost.
+func runHolding(cmd *cobra.Command, session *concurrency.Session, mutex *concurrency.Mutex, stopWhenLost bool, command []string) error {
 	client := session.Client()
 	job := exec.Command(command[0], command[1:]...)
 	job.Env = append([]string{"ETCD_LOCK_KEY=" + mutex.Key(), fmt.Sprintf("ETCD_LOCK_REV=%d", mutex.Header().Revision)}, os.Environ()...)
@@ -109,7 +110,7 @@ func runHolding(cmd *cobra.Command, session *concurrency.Session, mutex *concurr
 		select {
 		case err = <-ended:
 		case <-whenLost(session, mutex):
-			if markLost(); stop {
+			if markLost(); stopWhenLost {
 				_ = job.Process.Signal(syscall.SIGTERM) // it may have ended just now
 			}
 			err = <-ended
@@ -124,7 +125,7 @@ func runHolding(cmd *cobra.Command, session *concurrency.Session, mutex *concurr
 	})
 	exit, exited := errors.AsType[*exec.ExitError](err)
 	switch {
-	case lost && (stop || terminal.IsHoldfast(cmd)) && (!exited || exit.ExitCode() < 0):
+	case lost && (stopWhenLost || terminal.IsHoldfast(cmd)) && (!exited || exit.ExitCode() < 0):
 		return errors.New("the lock was lost while the command ran")
 	case exited:
 		return cmdline.WithExitCode(exit.ExitCode(), err)

@@ -47,11 +47,12 @@ func newSession(ctx context.Context, client *clientv3.Client, ttl int) (*concurr
 	return concurrency.NewSession(client, concurrency.WithLease(lease.ID))
 }
 
-// whileWaiting calls wait, which blocks until the command holds its lock or its leadership. When ctx ends, the library
-// cleans up, which may block for ever if no member answers. So whileWaiting then closes the client after a while.
+// whileWaiting calls wait, which blocks until the command holds its lock or its
+// leadership. After ctx ends, wait deletes its key, which blocks for ever if no
+// member answers. So the client is closed releaseTimeout later.
 func whileWaiting(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, wait func(context.Context) error) error {
-	word := time.AfterFunc(time.Second, func() { terminal.PrintIfInteractive(cmd, "Waiting: somebody else holds it. Ctrl-C gives up.") })
-	defer word.Stop()
+	notice := time.AfterFunc(time.Second, func() { terminal.PrintIfInteractive(cmd, "Waiting: somebody else holds it. Ctrl-C gives up.") })
+	defer notice.Stop()
 	waiting, done := context.WithCancel(context.Background())
 	defer done()
 	defer context.AfterFunc(ctx, func() {
