@@ -54,7 +54,9 @@ func CheckCommand(f *connect.Program) *cobra.Command {
 	return cmd
 }
 
-// withCheck adds the flags of a check to cmd, and lets it call run with the clients of the chosen load.
+// withCheck completes cmd as a subcommand of check. It adds the flags, and an
+// action that opens as many clients as --load selects from loads and then calls
+// run. prefix is the default of --prefix.
 func withCheck(f *connect.Program, cmd *cobra.Command, prefix string, loads map[string]CheckLoad, run func(*checker, context.Context) error) *cobra.Command {
 	c, flags := &checker{}, cmd.Flags()
 	load := flags.String("load", "s", "how much to write: s(mall), m(edium), l(arge) or xl(arge)")
@@ -86,8 +88,9 @@ func withCheck(f *connect.Program, cmd *cobra.Command, prefix string, loads map[
 	return cmd
 }
 
-// checkPrefixEmpty fails if keys have the prefix, because the check would delete them. diagnoses is set only in the
-// program holdfast. Otherwise the message is etcdctl's, with quote around the command.
+// checkPrefixEmpty fails if keys have the prefix, because the check would
+// delete them. Under the name etcdctl (Diagnoses is false) the message is that
+// tool's, which puts quote around the suggested command.
 func (c *checker) checkPrefixEmpty(ctx context.Context, quote string) error {
 	resp, err := c.writers[0].Get(ctx, c.prefix, clientv3.WithPrefix(), clientv3.WithLimit(1))
 	if err != nil {

@@ -40,7 +40,9 @@ and a standard deviation of at most 100 ms. What was written is deleted at the e
 	}, "/etcdctl-check-perf/", PerfLoads, (*checker).perf)
 }
 
-// perf writes at the rate of the load, deletes the keys, and prints whether throughput and latency meet the limits above.
+// perf writes at the rate of the load, deletes the keys, and prints whether the
+// throughput, the slowest write and the standard deviation of the latency are
+// within their limits.
 func (c *checker) perf(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Duration)
 	defer cancel()

@@ -25,7 +25,7 @@ import (
 // purgeAll purges the members at these endpoints in turn: each rewrites its files, so that none keeps a compacted
 // value. It prints what may still contain deleted values. With cluster, it fails unless all members were purged.
 func purgeAll(cmd *cobra.Command, c *connect.Connector, endpoints []string, cluster bool, wait time.Duration) error {
-	var holders []string
+	var remainingCopies []string
 	var members []*holdfastpb.Member
 	var failures error
 	purged := make(map[uint64]bool)
@@ -53,8 +53,8 @@ func purgeAll(cmd *cobra.Command, c *connect.Connector, endpoints []string, clus
 		fmt.Fprintf(cmd.OutOrStdout(), "%s: purged %s. The store had %s and has %s. It took %v.\n",
 			endpoint, what, shell.Size(r.BytesBefore), shell.Size(r.BytesAfter), time.Since(start).Round(time.Millisecond))
 		for _, holder := range r.Holders {
-			if !slices.Contains(holders, holder) {
-				holders = append(holders, holder)
+			if !slices.Contains(remainingCopies, holder) {
+				remainingCopies = append(remainingCopies, holder)
 			}
 		}
 	}
@@ -68,11 +68,11 @@ func purgeAll(cmd *cobra.Command, c *connect.Connector, endpoints []string, clus
 			advice = "give its address with --endpoints"
 			failures = errors.Join(failures, fmt.Errorf("member %x (%q) was not purged: it advertises no client URL that reaches it", m.Id, m.Name))
 		}
-		holders = append(holders, fmt.Sprintf("member %x (%q), which this command has not purged: %s", m.Id, m.Name, advice))
+		remainingCopies = append(remainingCopies, fmt.Sprintf("member %x (%q), which this command has not purged: %s", m.Id, m.Name, advice))
 	}
 	if len(purged) > 0 {
 		fmt.Fprintln(cmd.OutOrStdout(), "Deleted values may still be in:")
-		for _, holder := range append(holders, "snapshots and other copies that were made before now, and free blocks of the disks") {
+		for _, holder := range append(remainingCopies, "snapshots and other copies that were made before now, and free blocks of the disks") {
 			fmt.Fprintln(cmd.OutOrStdout(), "  -", holder)
 		}
 	}
@@ -107,7 +107,9 @@ func findLoginEndpoint(c *connect.Connector, endpoint string, others []string) (
 	return 0, "", err
 }
 
-// purge logs in at the endpoint login, and purges the member at endpoint.
+// purge asks the member at endpoint to rewrite its files without the compacted
+// values, and waits at most wait. It logs in at the endpoint login, which is
+// another one if the member is a learner.
 func purge(ctx context.Context, c *connect.Connector, endpoint, login string, wait time.Duration) (*holdfastpb.PurgeResponse, error) {
 	client, err := c.Open(login)
 	if err != nil {
