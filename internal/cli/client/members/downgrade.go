@@ -30,6 +30,8 @@ Holdfast's own files do not depend on the version, so nothing is converted: the 
 	return cmd
 }
 
+// downgradeStep returns the subcommand of downgrade that sends the action do.
+// step names it in the reply; use and short are its help.
 func downgradeStep(f *connect.Program, step, use, short string, do clientv3.DowngradeAction) *cobra.Command {
 	return &cobra.Command{
 		Use:   use,

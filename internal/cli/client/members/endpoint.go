@@ -70,8 +70,9 @@ func endpointHashCommand(f *connect.Program, cluster *bool) *cobra.Command {
 	return cmd
 }
 
-// eachEndpoint calls ask for each endpoint in turn, and prints the results. It prints failures on standard error,
-// continues with the next endpoint, and returns the last failure.
+// eachEndpoint calls ask for each endpoint, or with cluster for all members, and prints the results with
+// show. It reports a failed request on standard error and goes on, but stops if no client can be created. It
+// returns the last failure.
 func eachEndpoint[T any](f *connect.Program, cmd *cobra.Command, cluster bool, what string, show func([]T) output.Reply, ask func(context.Context, *clientv3.Client, string) (T, error)) error {
 	c, p, err := f.Connect(cmd, output.EndpointFormats)
 	if err != nil {

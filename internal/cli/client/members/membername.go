@@ -32,8 +32,9 @@ func memberArgument(f *connect.Program, cmd *cobra.Command, args []string) (uint
 	return id, nil
 }
 
-// findMember returns the id of the member with an id in hexadecimal or with a name. Ids are random numbers of 64 bits,
-// so a long number is taken for one without a request. A short one can be a name, such as "db1".
+// findMember returns the id of the member that text names, by hexadecimal id or
+// by name. Ids are random 64-bit numbers, so 13 or more hex digits are taken
+// for one without a request. Fewer may be a name, such as "db1".
 func findMember(f *connect.Program, cmd *cobra.Command, text string) (uint64, error) {
 	id, notHex := strconv.ParseUint(text, 16, 64)
 	if notHex == nil && len(text) >= 13 {

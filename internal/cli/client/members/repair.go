@@ -75,7 +75,9 @@ func memberRepairCommand(f *connect.Program) *cobra.Command {
 	return cmd
 }
 
-// repairNamed has the first endpoint that lists the members pass the repair on to the member with a name or id.
+// repairNamed repairs the quarantined member with this name or id. Such a
+// member cannot check a password, so the request goes to the first endpoint
+// that can list the members, which passes it on.
 func repairNamed(ctx context.Context, cmd *cobra.Command, connector *connect.Connector, name string) (failures error) {
 	for _, endpoint := range connector.Spec.Endpoints {
 		list, err := connect.Fetch(connector.At(endpoint), func(ctx context.Context, client *clientv3.Client) (*clientv3.MemberListResponse, error) {

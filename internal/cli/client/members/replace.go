@@ -114,7 +114,7 @@ func (r *replacement) run(ctx context.Context) error {
 	}
 }
 
-// wrapError returns the error for an incomplete replacement.
+// wrapError adds an exit code and advice to the error that has ended a replacement early.
 func (r *replacement) wrapError(ctx context.Context, err error) error {
 	if r.wait > 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the new member was not ready within %v; nothing is lost: run the command again when it runs", r.wait))
@@ -268,6 +268,8 @@ func (r *replacement) isAlive(ctx context.Context, m *etcdserverpb.Member) bool 
 	return false
 }
 
+// add adds the new member as a learner. It succeeds too if a member with its
+// peer URLs exists already.
 func (r *replacement) add(ctx context.Context, client *clientv3.Client, s membership) error {
 	ctx, cancel := context.WithTimeout(ctx, r.connector.Timeout)
 	defer cancel()

@@ -81,9 +81,9 @@ func describeVersion(r *holdfastpb.MachineVersionResponse) string {
 	return text + fmt.Sprintf(" All members support version %d: run \"holdfast upgrade finish\" when you no longer need to go back to the older release.", newest)
 }
 
-// machineVersionNotice returns what "endpoint status" adds on standard error: the machine version at a terminal, and
-// elsewhere only the reminder of an unfinished upgrade. It is empty for etcdctl, and for servers that do not
-// report the version.
+// machineVersionNotice returns what "endpoint status" adds on standard error about the machine version (the
+// rules by which members apply the log): always at a terminal, and elsewhere only if it can be raised. It is
+// empty for etcdctl, and if the server does not report it.
 func machineVersionNotice(ctx context.Context, cmd *cobra.Command, client *clientv3.Client) string {
 	if cmd.Root().Name() == "etcdctl" {
 		return ""
