@@ -112,9 +112,11 @@ func (o *failbackOptions) addTargetFlags(flags *pflag.FlagSet) {
 	o.login.register(flags, "to", "the user root at the etcd")
 }
 
-// targetOptions returns the options that concern the etcd and the output.
+// targetOptions returns the options of a failback that say how to connect and
+// log in to the etcd at --to, and where progress and warnings go. here is the
+// connector of this cluster, whose time limits also apply to the etcd.
 func (o *failbackOptions) targetOptions(cmd *cobra.Command, here *connect.Connector, progress *terminal.Progress) (failback.Options, error) {
-	named, err := o.login.auth(cmd)
+	credentials, err := o.login.auth(cmd)
 	if err != nil {
 		return failback.Options{}, err
 	}
@@ -154,8 +156,8 @@ func (o *failbackOptions) targetOptions(cmd *cobra.Command, here *connect.Connec
 	if a := here.Spec.Auth; a != nil && a.Username == "root" {
 		options.ClusterPassword = a.Password
 	}
-	if named != nil {
-		options.User, options.Password = named.Username, named.Password
+	if credentials != nil {
+		options.User, options.Password = credentials.Username, credentials.Password
 	}
 	return options, nil
 }
@@ -163,8 +165,9 @@ func (o *failbackOptions) targetOptions(cmd *cobra.Command, here *connect.Connec
 // progressInterval is how often the progress of one step is written if there is no terminal.
 const progressInterval = 10 * time.Second
 
-// progressLines returns a replacement for Progress.Set that writes lines: the first text of each step, and
-// then one for each progressInterval if it differs from the last.
+// progressLines returns a function that reports progress as lines, for output that is not a terminal. Each
+// format string counts as one step. Its first text is written at once, and later ones at most every
+// progressInterval and only if they have changed.
 func progressLines(write func(format string, args ...any)) func(format string, args ...any) {
 	written := map[string]time.Time{} // by format
 	var last string
@@ -179,12 +182,15 @@ func progressLines(write func(format string, args ...any)) func(format string, a
 	}
 }
 
-// diagnose returns why the settings fit no member of the etcd, or nil. Its advice names --to flags.
+// diagnose returns why the connection settings cannot work with any member of
+// the etcd, or nil if a retry may help. In the advice, the client's flags are
+// replaced by their --to forms.
 func (o *failbackOptions) diagnose(ctx context.Context, there *connect.Connector) error {
 	found, lasting := there.Diagnose(ctx, o.to, there.Timeout)
 	if !lasting {
 		return nil
 	}
+	// The first two pairs keep the server's flags from matching --cert and --key.
 	advice := strings.NewReplacer("--cert-file", "--cert-file", "--key-file", "--key-file",
 		"--cacert", "--to-cacert", "--cert", "--to-cert", "--key", "--to-key", "--endpoints", "--to").Replace(found.Advice)
 	if found.ID == "certificate-untrusted" && o.cacert != "" {
@@ -193,7 +199,9 @@ func (o *failbackOptions) diagnose(ctx context.Context, there *connect.Connector
 	return fmt.Errorf("%s. %s", strings.TrimSuffix(found.Sentence, "."), advice)
 }
 
-// printFailbackResult prints who accepts writes now. ready is --keep-ready, which replays changes but moves no writes.
+// printFailbackResult prints which cluster accepts writes after "follow
+// return", which moves them back to an etcd. ready is --keep-ready, which only
+// replays changes there.
 func printFailbackResult(w io.Writer, ready bool, r *failback.Result) {
 	switch {
 	case r.Before: // an earlier run has finished the failback
@@ -213,7 +221,7 @@ func printFailbackResult(w io.Writer, ready bool, r *failback.Result) {
 	default:
 		fmt.Fprintf(w, "The etcd accepts writes. The last revision of this cluster is %d.\n", r.Revision)
 	}
-	if r.Fronts {
+	if r.Fronts { // the members forward requests to the etcd
 		fmt.Fprintln(w, "This cluster follows it, and passes requests on.")
 	} else {
 		fmt.Fprintln(w, "This cluster refuses writes, because its members were started without --follow. It also refuses watches and linearizable reads: point clients at the etcd.")

@@ -128,8 +128,9 @@ cluster has taken over.`,
 	return cmd
 }
 
-// followAction returns a subcommand that sends one request. ask writes the response as text; with JSON, the
-// message that it returns is printed instead.
+// followAction returns a subcommand of follow that calls ask. ask sends the
+// request and writes the response as text; with --write-out=json, the message
+// that it returns is printed instead.
 func followAction(f *connect.Program, name, short, long string, ask func(context.Context, holdfastpb.FollowClient, io.Writer) (proto.Message, error)) *cobra.Command {
 	cmd := &cobra.Command{Use: name, Short: short, Long: long}
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
@@ -173,8 +174,9 @@ func followAction(f *connect.Program, name, short, long string, ask func(context
 	return cmd
 }
 
-// printCutOver prints the result of a cut-over. lost is --source-is-lost, which a leader of an earlier release
-// does not echo.
+// printCutOver prints the result of a cut-over, in which this cluster takes over the writes from the one that
+// it has followed, and what may be missing if that source was lost. lost is --source-is-lost, which a leader
+// of an earlier release does not echo.
 func printCutOver(w io.Writer, r *holdfastpb.FollowCutOverResponse, lost bool, now time.Time) {
 	if r.Proof != nil {
 		fmt.Fprintf(w, "The keys were compared, and are equal at revision %d.\n", r.Proof.Revision)
@@ -189,7 +191,7 @@ func printCutOver(w io.Writer, r *holdfastpb.FollowCutOverResponse, lost bool, n
 		fmt.Fprintf(w, "This cluster accepts writes. The last revision of the source is %d. Nobody accepted writes for %v.\n", r.FinalRevision, time.Duration(r.HeldNanoseconds).Round(time.Millisecond/10))
 		return
 	}
-	if r.Asked == 0 {
+	if r.Asked == 0 { // the time of the source's last answer
 		fmt.Fprintln(w, "The number of lost revisions cannot be known: the current leader has had no answer from the source.")
 	} else {
 		fmt.Fprintf(w, "The source was at revision %d when it last answered, %v ago", r.Latest, now.Sub(time.Unix(0, r.Asked)).Round(time.Second))
@@ -204,7 +206,9 @@ func printCutOver(w io.Writer, r *holdfastpb.FollowCutOverResponse, lost bool, n
 	fmt.Fprintln(w, "The last changes of leases, users and roles may be missing, too.")
 }
 
-// printSourceActivity prints what clients still do at the source after a cut-over. Stragglers are leases renewed there.
+// printSourceActivity prints what clients still do at the old cluster (the
+// source) after this one has taken over: changes of users, and leases that they
+// renew there (Stragglers).
 func printSourceActivity(w io.Writer, r *holdfastpb.FollowStateResponse) {
 	if r.UsersChanged {
 		fmt.Fprintln(w, "Users or roles were changed there afterwards; the change is not in this cluster.")
@@ -221,7 +225,9 @@ func printSourceActivity(w io.Writer, r *holdfastpb.FollowStateResponse) {
 	}
 }
 
-// printFollowState prints "follow status". r.Latest is the source's revision at r.Asked, the time of its last answer.
+// printFollowState prints how this cluster stands to its source, the cluster that it replicates or has taken
+// over from. r.Latest is the source's revision at r.Asked, the time of its last answer. r.Proof is the last
+// comparison that found equal keys.
 func printFollowState(w io.Writer, r *holdfastpb.FollowStateResponse, now time.Time) {
 	since := func(nanos int64) time.Duration { return now.Sub(time.Unix(0, nanos)).Round(time.Second) }
 	switch {

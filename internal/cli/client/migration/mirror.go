@@ -100,18 +100,19 @@ revisions are not copied.`,
 	return cmd
 }
 
-// report prints the progress of the copy until ctx ends.
+// report shows the number of copied changes until ctx ends: as a line on out
+// every mirrorReportInterval, and in the progress display every second.
 func (m *mirrorOptions) report(ctx context.Context, out io.Writer, progress *terminal.Progress) {
 	defer progress.End()
-	lines, words := time.NewTicker(mirrorReportInterval), time.NewTicker(time.Second)
-	defer lines.Stop()
-	defer words.Stop()
+	lineTicker, progressTicker := time.NewTicker(mirrorReportInterval), time.NewTicker(time.Second)
+	defer lineTicker.Stop()
+	defer progressTicker.Stop()
 	for {
 		select {
-		case <-lines.C:
+		case <-lineTicker.C:
 			progress.End()
 			fmt.Fprintln(out, m.total.Load())
-		case <-words.C:
+		case <-progressTicker.C:
 			progress.Set("%d changes copied", m.total.Load())
 		case <-ctx.Done():
 			return

@@ -31,8 +31,9 @@ func (l *otherLogin) register(flags *pflag.FlagSet, prefix, whose string) {
 	flags.Lookup(prefix + "-password").Annotations = map[string][]string{connect.SettingAnnotation: {"true"}}
 }
 
-// auth returns the credentials, or nil for none. A password alone is that of root. The variable counts only if no flag
-// has a password.
+// auth returns the credentials for the second cluster, or nil for none. A
+// password without a user is that of root. A password from the environment
+// yields to one in the password file or in user:password.
 func (l *otherLogin) auth(cmd *cobra.Command) (*clientv3.AuthConfig, error) {
 	g := connect.Globals{User: l.user, Password: l.password}
 	if g.Password == os.Getenv(connect.EnvName(connect.EnvPrefixes[0], l.prefix+"-password")) && (l.file != "" || strings.Contains(l.user, ":")) {

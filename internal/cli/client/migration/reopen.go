@@ -88,7 +88,9 @@ const silenceTimeout = 5 * time.Second
 // errEtcdAnswers means that an endpoint is that of an etcd, so it says nothing about the lost cluster.
 var errEtcdAnswers = errors.New("an etcd answers")
 
-// mustBeSilent returns an error if anything but an etcd answers at one of the endpoints, or if none of them is silent.
+// mustBeSilent checks that the lost Holdfast cluster is down, so that an etcd can be opened for writes in its
+// place. It fails if anything but an etcd answers at one of the endpoints, or if there is no endpoint besides
+// those of an etcd.
 func mustBeSilent(ctx context.Context, c *connect.Connector, endpoints []string) error {
 	answers := make([]error, len(endpoints))
 	var all sync.WaitGroup
@@ -106,7 +108,9 @@ func mustBeSilent(ctx context.Context, c *connect.Connector, endpoints []string)
 	return ctx.Err()
 }
 
-// probe is mustBeSilent for one endpoint. It does not log in, which needs a quorum. A refusal is an answer too.
+// probe returns nil if nothing answers at endpoint, errEtcdAnswers if an etcd
+// does, and otherwise an error that says what answers. It does not log in,
+// which needs a quorum. A refusal is an answer too.
 func probe(ctx context.Context, c *connect.Connector, endpoint string) error {
 	anonymous := *c
 	anonymous.Spec.Auth, anonymous.Diagnoses = nil, true

@@ -119,13 +119,15 @@ type comparedCluster struct {
 	outdated  bool // it has failed back to an etcd, and serves only serializable reads
 }
 
-// wrapError adds the name of the side to an error, and a hint if no member answered.
+// wrapError adds the cluster's name and the failed step to an error, and a hint if no member answered.
 func (s *comparedCluster) wrapError(what string, err error) error {
 	err = fmt.Errorf("%s: %s: %w", s.name, what, err)
 	return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: s.connector.Hint(err, s.connector.Spec.Endpoints, s.connector.Timeout)}
 }
 
-// count counts the keys at a revision, or at the latest one.
+// count counts the keys at a revision, or for 0 at the latest one. A cluster
+// that has handed its writes back to an etcd refuses linearizable reads; it is
+// marked as outdated and read serializably.
 func (s *comparedCluster) count(ctx context.Context, rev int64) (*clientv3.GetResponse, error) {
 	options := []clientv3.OpOption{clientv3.WithFromKey(), clientv3.WithCountOnly(), clientv3.WithRev(rev)}
 	answer, err := s.client.Get(ctx, "\x00", options...)
@@ -226,8 +228,9 @@ type keysHash struct {
 	compacted int64
 }
 
-// hash returns a side's hash at a revision. If compacted is not 0, it is the hash that the side
-// would have after a compaction at that revision. The result is nil if the side cannot compute it.
+// hash returns the cluster's HashKV hash at a revision, or nil if it has none that can be compared. If
+// compacted is not 0, it is the hash as after a compaction at that revision, which only Holdfast can compute.
+// An etcd is asked with HashKV itself.
 func (s *comparedCluster) hash(ctx context.Context, rev, compacted int64) (*keysHash, error) {
 	h, err := holdfastpb.NewClusterClient(s.client.ActiveConnection()).Hash(ctx, &holdfastpb.HashRequest{Revision: rev, Compacted: compacted})
 	switch {

@@ -150,12 +150,12 @@ func (v *verification) compareList(ctx context.Context, kind string, read func(c
 	names := maps.Clone(have[0])
 	maps.Copy(names, have[1])
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		here, one := have[0][name]
-		there, other := have[1][name]
+		here, existsHere := have[0][name]
+		there, existsThere := have[1][name]
 		switch {
-		case !other:
+		case !existsThere:
 			v.addDifference(kind, name, "only this cluster has it")
-		case !one:
+		case !existsHere:
 			v.addDifference(kind, name, "only the other cluster has it")
 		case here != there:
 			v.addDifference(kind, name, fmt.Sprintf("%s here and %s there", here, there))
@@ -164,7 +164,8 @@ func (v *verification) compareList(ctx context.Context, kind string, read func(c
 	return nil
 }
 
-// leaseList, userList and roleList return a description of each item by its name, for compareList.
+// leaseList returns the granted TTL of each live lease as text, by its id in
+// hexadecimal.
 func leaseList(ctx context.Context, c *clientv3.Client) (map[string]string, error) {
 	all, err := c.Leases(ctx)
 	if err != nil {
@@ -183,6 +184,8 @@ func leaseList(ctx context.Context, c *clientv3.Client) (map[string]string, erro
 	return list, nil
 }
 
+// userList returns the sorted roles of each user as text, by quoted name, so
+// that two clusters can be compared.
 func userList(ctx context.Context, c *clientv3.Client) (map[string]string, error) {
 	all, err := c.UserList(ctx)
 	if err != nil {
@@ -200,6 +203,8 @@ func userList(ctx context.Context, c *clientv3.Client) (map[string]string, error
 	return list, nil
 }
 
+// roleList returns the sorted permissions of each role as text, by quoted name,
+// so that two clusters can be compared.
 func roleList(ctx context.Context, c *clientv3.Client) (map[string]string, error) {
 	all, err := c.RoleList(ctx)
 	if err != nil {
