@@ -106,7 +106,8 @@ func BadFlag(cmd *cobra.Command, err error) error {
 	return err
 }
 
-// PathAction is like action, for a command whose arguments are paths.
+// PathAction returns the RunE of a command whose arguments are paths. It
+// removes line ends from them, calls do, and prints an error once.
 func PathAction(do func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return Action(func(cmd *cobra.Command, args []string) (err error) {
 		for i := range args {

@@ -50,8 +50,9 @@ func NormalizePath(cmd *cobra.Command, path string) (string, error) {
 	return NormalizeText(cmd, "the path", path)
 }
 
-// NormalizeText corrects a text. place names it in messages. If a file exists under the name with the
-// line end, and none under the corrected name, NormalizeText keeps the original.
+// NormalizeText removes line ends from the end of text, with a warning, and
+// refuses other control characters. It makes an exception if the text names a
+// file that exists only in that spelling. what names the text in messages.
 func NormalizeText(cmd *cobra.Command, what, text string) (string, error) {
 	trimmed := strings.TrimRight(text, "\r\n")
 	if trimmed != text {

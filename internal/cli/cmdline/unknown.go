@@ -28,7 +28,9 @@ func RejectUnknownCommands(root *cobra.Command) {
 	}
 }
 
-// rejectUnknownCommands does the work of RejectUnknownCommands for c and all commands below it.
+// rejectUnknownCommands makes c, and each command below it, fail on an unknown
+// subcommand if it has no action of its own. cobra would print the help and
+// report success.
 func rejectUnknownCommands(c *cobra.Command) {
 	for _, below := range c.Commands() {
 		rejectUnknownCommands(below)
