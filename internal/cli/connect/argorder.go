@@ -13,11 +13,11 @@ func CommandFirst(args []string) (ordered []string, ok bool) {
 	flags := ClientFlags()
 	n := 0
 	for n < len(args) && strings.HasPrefix(args[n], "-") {
-		f, whole := lookupFlag(flags, args[n])
+		f, hasValue := lookupFlag(flags, args[n])
 		if f == nil {
 			return nil, false
 		}
-		if n++; !whole && f.NoOptDefVal == "" {
+		if n++; !hasValue && f.NoOptDefVal == "" {
 			n++ // the flag's value
 		}
 	}
@@ -27,11 +27,12 @@ func CommandFirst(args []string) (ordered []string, ok bool) {
 	return slices.Concat(args[n:n+1], args[:n], args[n+1:]), true
 }
 
-// lookupFlag returns the flag that an argument names. whole reports whether the argument includes the value.
-func lookupFlag(flags *pflag.FlagSet, arg string) (f *pflag.Flag, whole bool) {
+// lookupFlag returns the flag that an argument such as --name=value or -w
+// names, or nil. hasValue reports whether the argument includes the value.
+func lookupFlag(flags *pflag.FlagSet, arg string) (f *pflag.Flag, hasValue bool) {
 	if name, long := strings.CutPrefix(arg, "--"); long {
-		name, _, whole = strings.Cut(name, "=")
-		return flags.Lookup(name), whole
+		name, _, hasValue = strings.Cut(name, "=")
+		return flags.Lookup(name), hasValue
 	}
 	if len(arg) < 2 {
 		return nil, false

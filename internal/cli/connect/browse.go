@@ -27,11 +27,12 @@ func (f *Program) Browse(cmd *cobra.Command, do func(context.Context, holdfastpb
 	})
 }
 
-// WithExtension is WithClient for gRPC services that only Holdfast has.
+// WithExtension calls do with a client, for gRPC services that only Holdfast
+// has. It explains the error Unimplemented, which an etcd returns for them.
 func (c *Connector) WithExtension(cmd *cobra.Command, do func(context.Context, *clientv3.Client) error) error {
 	return c.WithClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
 		err := do(ctx, client)
-		if _, told := errors.AsType[*cmdline.Error](err); !told && status.Code(err) == codes.Unimplemented {
+		if _, hasExitCode := errors.AsType[*cmdline.Error](err); !hasExitCode && status.Code(err) == codes.Unimplemented {
 			return errors.New("the server does not support this request: it is an etcd, an earlier Holdfast or a proxy; point --endpoints at the members")
 		}
 		return err
@@ -48,7 +49,7 @@ func (c *Connector) WithClient(cmd *cobra.Command, do func(context.Context, *cli
 	ctx, stop := c.CommandContext(cmd)
 	defer stop()
 	err = c.FailFast(ctx, client, func(ctx context.Context) error { return do(ctx, client) })
-	if _, told := errors.AsType[*cmdline.Error](err); told || err == nil {
+	if _, hasExitCode := errors.AsType[*cmdline.Error](err); hasExitCode || err == nil {
 		return err
 	}
 	return &cmdline.Error{Code: cmdline.ExitFailed, Err: PlainError(ctx, err), Hint: c.Hint(err, c.Spec.Endpoints, c.Timeout)}

@@ -113,7 +113,8 @@ func (c *Connector) CommandContext(cmd *cobra.Command) (context.Context, context
 var reconnectSoon = grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 20 * time.Second,
 	Backoff: backoff.Config{BaseDelay: time.Second, Multiplier: 1, Jitter: 0.2, MaxDelay: time.Second}})
 
-// Open returns a client of the given endpoints. It waits for a member only to log in.
+// Open returns a client of the given endpoints. It waits for a member only if
+// it has to log in. Its errors have an exit code and advice.
 func (c *Connector) Open(endpoints ...string) (*clientv3.Client, error) {
 	spec := c.Spec
 	spec.Endpoints = endpoints
@@ -135,8 +136,9 @@ func (c *Connector) Open(endpoints ...string) (*clientv3.Client, error) {
 	return client, nil
 }
 
-// Request calls do with a client of all endpoints and the time limit of one request. It adds the exit code and a hint
-// to the error. Settings that fit no endpoint end the request early.
+// Request calls do with a client of all endpoints and the time limit of one
+// request. It adds the exit code and a hint to the error. The request ends
+// early if the connection settings cannot work with any endpoint.
 func (c *Connector) Request(do func(ctx context.Context, client *clientv3.Client) error) error {
 	client, err := c.Open(c.Spec.Endpoints...)
 	if err != nil {

@@ -54,7 +54,8 @@ func ContextsPath() string {
 	return filepath.Join(dir, "holdfast", "contexts.yaml")
 }
 
-// readContexts reads the file at path. A missing file has no contexts.
+// readContexts reads the file of saved contexts, which are named sets of
+// connection flags. A missing file has none.
 func readContexts(path string) (*contexts, error) {
 	all := &contexts{}
 	text, err := keyfile.ReadText(path, 1<<20)
@@ -89,7 +90,9 @@ func (all *contexts) find(name string) (map[string]string, error) {
 	return nil, cmdline.BadArguments("there is no context %q; \"holdfast context list\" shows the saved ones", name)
 }
 
-// editContexts changes the file. Only its owner can read it, because it may hold passwords.
+// editContexts applies edit to the user's file of saved connection settings,
+// which it creates if necessary. Only its owner can read it, because it may
+// hold passwords.
 func editContexts(edit func(*contexts) error) error {
 	path := ContextsPath()
 	if path == "" {
@@ -110,7 +113,9 @@ func editContexts(edit func(*contexts) error) error {
 	})
 }
 
-// ApplySettings completes the flags of cmd from the environment and from a context (C2).
+// ApplySettings fills the flags that the command line leaves unset, first from environment variables and then
+// from a saved context (a named set of connection flags). An explicit --context overrides the variables for
+// the connection. Without it, a given endpoint or data directory disables the context.
 func (g *Globals) ApplySettings(cmd *cobra.Command) error {
 	flags := cmd.Flags()
 	named := flags.Changed("context")

@@ -19,8 +19,9 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
-// Diagnose asks the doctor why endpoints do not answer. etcd's tools only wait for their time limit, so under their names
-// there is no finding.
+// Diagnose probes endpoints to find out why they do not answer. lasting reports
+// that a retry with the same settings cannot help. Under the names of etcd's
+// tools, which only wait for their time limit, found is nil.
 func (c *Connector) Diagnose(ctx context.Context, endpoints []string, timeout time.Duration) (found *doctor.Finding, lasting bool) {
 	if !c.Diagnoses {
 		return nil, false
@@ -43,8 +44,9 @@ func (c *Connector) finding(waited time.Duration, endpoints []string) *doctor.Fi
 	return found
 }
 
-// FailFast calls do with a context that ends early if the settings fit none of the client's endpoints. The error is then
-// the reason.
+// FailFast calls do, and cancels it early if the connection fails for a reason
+// that no retry cures, such as wrong TLS settings for every endpoint. It then
+// returns that reason instead of a timeout.
 func (c *Connector) FailFast(ctx context.Context, client *clientv3.Client, do func(context.Context) error) error {
 	ctx, refuse := context.WithCancelCause(ctx)
 	defer refuse(nil)
@@ -85,7 +87,8 @@ func (c *Connector) Hint(err error, endpoints []string, waited time.Duration) st
 	return c.silenceHint(err, endpoints, waited, c.finding(waited, endpoints))
 }
 
-// loginHint returns advice for a login that had no answer within --dial-timeout. found may be nil.
+// loginHint returns advice for a login that had no answer within
+// --dial-timeout. found is the result of probing the endpoints, or nil.
 func (c *Connector) loginHint(err error, endpoints []string, found *doctor.Finding) string {
 	hint := c.silenceHint(err, endpoints, c.Spec.DialTimeout, found)
 	if found != nil && found.ID != "no-leader" {
@@ -95,7 +98,8 @@ func (c *Connector) loginHint(err error, endpoints []string, found *doctor.Findi
 		fmt.Sprintf(" The password was not refused. A login needs a quorum; \"%s\" works without one.", shell.ToCluster(c.Flags, "status"))
 }
 
-// silenceHint returns advice for endpoints that have not answered in time. found may be nil.
+// silenceHint returns advice for endpoints that have not answered in time.
+// found is the result of probing them, or nil.
 func (c *Connector) silenceHint(err error, endpoints []string, waited time.Duration, found *doctor.Finding) string {
 	silence, cause := "No answer from "+strings.Join(endpoints, ", "), ""
 	if found != nil {

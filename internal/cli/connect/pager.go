@@ -40,5 +40,5 @@ func (p *Pager) Peek(ctx context.Context) (*mvccpb.KeyValue, error) {
 	return p.page[0], nil
 }
 
-// Skip consumes the key that peek has returned.
+// Skip consumes the key that Peek has returned.
 func (p *Pager) Skip() { p.page = p.page[1:] }

@@ -42,6 +42,8 @@ func (a *transferProgress) hint(waited time.Duration) string {
 	if a.expected == 0 || a.received == 0 {
 		return ""
 	}
+	// Twice the time that the whole answer takes at this speed, rounded up to 10
+	// s.
 	enough := max(10*time.Second, time.Duration(2*float64(waited)*float64(a.expected)/float64(a.received)))
 	enough = (enough + 10*time.Second - 1).Truncate(10 * time.Second)
 	var or string
@@ -52,27 +54,28 @@ func (a *transferProgress) hint(waited time.Duration) string {
 		shell.Size(a.expected), shell.Size(a.received), waited, int(enough.Seconds()), or)
 }
 
-// dialOptions returns the dial options that observe the connections of a client of these endpoints. It returns none if
-// only some endpoints use TLS, because the library then chooses the credentials for each connection.
+// dialOptions returns the dial options that wrap the transport credentials, to count the bytes of large
+// responses as they arrive. It returns none if only some endpoints use TLS, because the library then chooses
+// the credentials for each connection.
 func (a *transferProgress) dialOptions(cfg *clientv3.Config, endpoints []string) []grpc.DialOption {
-	var of credentials.TransportCredentials
+	var creds credentials.TransportCredentials
 	for i, endpoint := range endpoints {
 		scheme, _, _ := strings.Cut(endpoint, ":")
 		secure := scheme == "https" || scheme == "unixs" || scheme != "http" && cfg.TLS != nil
 		switch {
-		case i > 0 && secure != (of.Info().SecurityProtocol == "tls"):
+		case i > 0 && secure != (creds.Info().SecurityProtocol == "tls"):
 			return nil
 		case i > 0:
 		case secure:
-			of = etcdcredentials.NewTransportCredential(cfg.TLS)
+			creds = etcdcredentials.NewTransportCredential(cfg.TLS)
 		default:
-			of = insecure.NewCredentials()
+			creds = insecure.NewCredentials()
 		}
 	}
-	if of == nil {
+	if creds == nil {
 		return nil
 	}
-	return []grpc.DialOption{grpc.WithTransportCredentials(observedCredentials{of, a})}
+	return []grpc.DialOption{grpc.WithTransportCredentials(observedCredentials{creds, a})}
 }
 
 // observedCredentials wraps the credentials of a client to observe its connections.
@@ -136,6 +139,7 @@ func (c *observedConn) decodeFrames(b []byte) {
 			if len(c.head) < frameHeaderBytes {
 				return
 			}
+			// The header is: length (3 bytes), type (1), flags (1), stream id (4).
 			c.left = int(c.head[0])<<16 | int(c.head[1])<<8 | int(c.head[2])
 			c.stream = binary.BigEndian.Uint32(c.head[5:]) & (1<<31 - 1)
 			if c.data = nil; c.head[3] == frameData && c.left > 0 {
@@ -157,7 +161,9 @@ func (c *observedConn) decodeFrames(b []byte) {
 	}
 }
 
-// decodeMessages follows the gRPC messages in the payload b, and reports the progress of large ones.
+// decodeMessages follows the gRPC messages in the payload b, and reports the
+// progress of large ones. Each begins with a byte for compression and four for
+// its length.
 func (c *observedConn) decodeMessages(b []byte) {
 	m := c.data
 	for len(b) > 0 {
