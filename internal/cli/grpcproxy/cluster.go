@@ -140,9 +140,9 @@ func (c *clusterServer) MemberList(context.Context, *pb.MemberListRequest) (*pb.
 	defer c.mu.Unlock()
 	response := &pb.MemberListResponse{}
 	for _, key := range slices.Sorted(maps.Keys(c.proxies)) {
-		var of proxyMetadata
-		_ = json.Unmarshal(fmt.Append(nil, c.proxies[key].Metadata), &of) // an unreadable name is omitted
-		response.Members = append(response.Members, &pb.Member{Name: of.Name, ClientURLs: []string{c.proxies[key].Addr}})
+		var metadata proxyMetadata
+		_ = json.Unmarshal(fmt.Append(nil, c.proxies[key].Metadata), &metadata) // an unreadable name is omitted
+		response.Members = append(response.Members, &pb.Member{Name: metadata.Name, ClientURLs: []string{c.proxies[key].Addr}})
 	}
 	if len(response.Members) == 0 {
 		response.Members = []*pb.Member{{Name: hostName(), ClientURLs: []string{c.p.o.AdvertiseURL}}}

@@ -78,7 +78,8 @@ func clusterHealth(ctx context.Context, c *clientv3.Client) string {
 	return ""
 }
 
-// proxyHealth checks a read and a watch through the proxy itself.
+// proxyHealth returns why a read or a watch through the proxy itself fails, or
+// "" if both work.
 func proxyHealth(ctx context.Context, self *clientv3.Client) string {
 	if self == nil {
 		return "no connection to proxy"
@@ -96,7 +97,7 @@ func proxyHealth(ctx context.Context, self *clientv3.Client) string {
 	}
 }
 
-// forwardPage forwards a page of a random member.
+// forwardPage answers an HTTP request with what a random member serves at path.
 func (p *Proxy) forwardPage(w http.ResponseWriter, r *http.Request, members *http.Client, path string) {
 	endpoints := p.client.Endpoints()
 	if len(endpoints) == 0 {

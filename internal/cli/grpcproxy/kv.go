@@ -57,8 +57,8 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.Co
 	return (*pb.CompactionResponse)(resp), asStatus(err)
 }
 
-// RangeStream reads keys in chunks. The client library does not support it, so this method adds and
-// removes the namespace.
+// RangeStream reads keys in chunks. It bypasses the client library's wrappers,
+// so it adds and removes the namespace prefix itself.
 func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServer[pb.RangeStreamResponse]) error {
 	prefix := []byte(s.p.o.Namespace)
 	r = proto.CloneOf(r)
@@ -135,6 +135,8 @@ func txnOp(r *pb.TxnRequest) clientv3.Op {
 	return clientv3.OpTxn(compares, ops(r.GetSuccess()), ops(r.GetFailure()))
 }
 
+// ops converts the requests of one branch of a transaction to operations of the
+// client library.
 func ops(requests []*pb.RequestOp) []clientv3.Op {
 	var list []clientv3.Op
 	for _, r := range requests {

@@ -261,6 +261,8 @@ func ownClient(inProcess *bufconn.Listener) (*clientv3.Client, error) {
 	}})
 }
 
+// serverOptions returns the options of the proxy's gRPC server: forwarding,
+// limits, keepalive, and the logging of calls.
 func (s *settings) serverOptions(p *Proxy, logger *zap.Logger) []grpc.ServerOption {
 	opts := append(p.ServerOptions(),
 		grpc.MaxConcurrentStreams(s.streams), grpc.ConnectionTimeout(listener.HandshakeTimeout),

@@ -71,7 +71,9 @@ func (w *sharedWatch) open(r *pb.WatchCreateRequest) {
 	w.server.group.Go(func() { w.run(responses, r.StartRevision) })
 }
 
-// run delivers the cluster's responses until the watch ends.
+// run passes the responses of one watch on the cluster to the clients' watchers
+// that share it, until it ends. start is the revision that the watch was
+// requested from, or 0 for now.
 func (w *sharedWatch) run(responses clientv3.WatchChan, start int64) {
 	defer w.cancel()
 	for r := range responses {
@@ -124,21 +126,22 @@ func (w *sharedWatch) broadcast(r *clientv3.WatchResponse) {
 	w.delivered = max(w.delivered, last)
 }
 
-// end sends the cluster's last response to all watchers.
+// end closes the watch on the cluster for new watchers, and cancels all that
+// share it with r, the cluster's last response.
 func (w *sharedWatch) end(r *clientv3.WatchResponse) {
 	w.server.unregister(w)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	was := true
+	wasOpened := true
 	select {
 	case <-w.opened:
 	default:
-		was = false
+		wasOpened = false
 		close(w.opened)
 	}
 	w.closed = true
 	for to := range w.watchers {
-		to.stream.canceled(to, w.header, r, was)
+		to.stream.canceled(to, w.header, r, wasOpened)
 	}
 	before := len(w.watchers)
 	clear(w.watchers)
@@ -154,19 +157,19 @@ const (
 	joinClosed             // the watch has ended
 )
 
-// join adds a watcher to an open watch. from is the watcher's start revision, or 0 if it starts
-// after the current revision. known is the revision of the store at the time of the request. The
-// client gets the current revision in the answer.
-func (w *sharedWatch) join(to *watcher, from, known int64) joinResult {
+// join lets a client's watcher share this open watch, unless the watch can no longer deliver all events that
+// it needs. from is the watcher's start revision, or 0 to start after the current one. storeRevision is the
+// cluster's revision at the time of the request.
+func (w *sharedWatch) join(to *watcher, from, storeRevision int64) joinResult {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
 	case w.closed:
 		return joinClosed
-	case from > 0 && from <= w.delivered, from == 0 && w.startRevision > known+1:
+	case from > 0 && from <= w.delivered, from == 0 && w.startRevision > storeRevision+1:
 		return joinTooLate
 	}
-	revision := max(w.delivered, known)
+	revision := max(w.delivered, storeRevision)
 	if from == 0 {
 		from = revision + 1
 	}
@@ -178,7 +181,9 @@ func (w *sharedWatch) join(to *watcher, from, known int64) joinResult {
 	return joinOK
 }
 
-// leave removes a watcher. The watch ends with its last watcher.
+// leave removes a client's watcher. After the last one it cancels the watch on
+// the cluster, once the client library has accepted the request for it, or
+// after 10 seconds.
 func (w *sharedWatch) leave(to *watcher) {
 	w.mu.Lock()
 	before := len(w.watchers)

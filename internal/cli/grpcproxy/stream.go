@@ -142,7 +142,9 @@ func (w *watchStream) remove(to *watcher) {
 	w.answerProgress()
 }
 
-// close leaves all watches.
+// close drops the queue of a client's stream, and removes its watchers from the
+// watches that they share. That happens outside mu, because a shared watch
+// takes its own lock first.
 func (w *watchStream) close() {
 	w.mu.Lock()
 	w.closed, w.queue = true, nil
@@ -221,8 +223,9 @@ func (w *watchStream) events(to *watcher, h *pb.ResponseHeader, events []*client
 	w.send(m)
 }
 
-// requestProgress starts the answer to a request for progress. The answer has a revision up to
-// which all watchers of the stream have received all events.
+// requestProgress handles a client's progress request. It asks the cluster for
+// the progress of each watcher; the answer follows when all have reported. A
+// stream without watchers gets the cluster's current revision at once.
 func (w *watchStream) requestProgress() {
 	w.mu.Lock()
 	idle := len(w.watchers) == 0
@@ -268,7 +271,9 @@ func (w *watchStream) pollProgress() {
 	}
 }
 
-// progressed reports that a watcher has received all events up to a revision.
+// progressed notes that a watcher has received all events up to a revision. That counts towards the client's
+// pending progress request if it waits for this watcher. Otherwise it is sent on if the watcher wants
+// progress notifications.
 func (w *watchStream) progressed(to *watcher, h *pb.ResponseHeader, revision int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -284,7 +289,8 @@ func (w *watchStream) progressed(to *watcher, h *pb.ResponseHeader, revision int
 	}
 }
 
-// answerProgress sends the answer if no watcher is awaited any more. mu is held.
+// answerProgress answers the client's progress request once every watcher has
+// reported a revision, with the lowest of them. mu is held.
 func (w *watchStream) answerProgress() {
 	if !w.progressRequested || len(w.awaited) > 0 {
 		return

@@ -45,11 +45,12 @@ func (s *watchServer) unregister(w *sharedWatch) {
 	}
 }
 
-// findOrOpen returns the shared watch with this name. If there is none, or only the unsuitable one in not, it opens a
-// new watch for the watcher to, and returns nil. Only the caller that opens a watch waits for the member.
-func (s *watchServer) findOrOpen(ctx context.Context, name string, r *pb.WatchCreateRequest, to *watcher, not *sharedWatch) *sharedWatch {
+// findOrOpen returns the watch on the cluster that is registered under name. If
+// there is none, or it is the one to skip, it opens a new one with the client's
+// watcher to as its first member, and returns nil.
+func (s *watchServer) findOrOpen(ctx context.Context, name string, r *pb.WatchCreateRequest, to *watcher, skip *sharedWatch) *sharedWatch {
 	s.mu.Lock()
-	if w := s.shared[name]; w != nil && w != not {
+	if w := s.shared[name]; w != nil && w != skip {
 		s.mu.Unlock()
 		return w
 	}
