@@ -46,7 +46,9 @@ func IsText(s string) bool {
 // yamlText is a text with the style of YAML that editors keep: a block for plain lines, and quotes for anything unusual.
 type yamlText string
 
-// MarshalYAML implements yaml.Marshaler.
+// MarshalYAML implements yaml.Marshaler. It quotes texts that an editor or a
+// YAML parser could alter: empty ones, the merge key <<, and those with outer
+// or trailing spaces or unprintable characters.
 func (t yamlText) MarshalYAML() (any, error) {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: string(t)}
 	lines := strings.TrimSuffix(n.Value, "\n")
@@ -149,8 +151,9 @@ func Parse(text []byte) (*File, error) {
 	return f, nil
 }
 
-// add adds the keys and values of a mapping.
-func (f *File) add(mapping *yaml.Node, encoded bool) error {
+// add adds the keys and values of a YAML mapping to f. With base64Keys, its
+// names are decoded from base64.
+func (f *File) add(mapping *yaml.Node, base64Keys bool) error {
 	fields, err := fieldsOf(mapping)
 	if err != nil {
 		return err
@@ -158,7 +161,7 @@ func (f *File) add(mapping *yaml.Node, encoded bool) error {
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
 		n := fields[key]
 		var badKey, badValue error
-		if encoded {
+		if base64Keys {
 			key, badKey = decodeBase64(key)
 		}
 		value := n.Value
@@ -238,6 +241,8 @@ type jsonReader struct {
 	line   int
 }
 
+// node reads the next JSON value and returns it as a YAML node with its line
+// number.
 func (r *jsonReader) node() *yaml.Node {
 	token, _ := r.Token() // the text is valid
 	r.line, r.offset = r.line+bytes.Count(r.text[r.offset:r.InputOffset()], []byte("\n")), r.InputOffset()
