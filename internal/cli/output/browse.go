@@ -13,10 +13,10 @@ type ListEntry struct {
 	Changed int64  `json:"changed,omitempty"`
 }
 
-// List prints keys and prefixes as they arrive: their number of keys and size, unless names is set, and their name.
+// List prints keys and prefixes as they arrive: their number of keys and size, unless namesOnly is set, and their name.
 // Only a terminal gets the heading, once, so that scripts read only entries.
-func (p *Printer) List(heading string, keys []ListEntry, names bool) {
-	if p.Format == Simple && p.Terminal() && !names && len(keys) > 0 && p.heading != heading {
+func (p *Printer) List(heading string, keys []ListEntry, namesOnly bool) {
+	if p.Format == Simple && p.Terminal() && !namesOnly && len(keys) > 0 && p.heading != heading {
 		p.heading = heading
 		p.Line("%10s %12s  %s", "KEYS", "SIZE", heading)
 	}
@@ -24,11 +24,11 @@ func (p *Printer) List(heading string, keys []ListEntry, names bool) {
 		switch {
 		case p.Format == JSON:
 			p.JSON(k)
-		case p.Format == Table && names:
+		case p.Format == Table && namesOnly:
 			p.AddRow(p.Cell(k.Key))
 		case p.Format == Table:
 			p.AddRow(p.Cell(k.Key), k.Keys, shell.Size(k.Bytes), k.Changed)
-		case names:
+		case namesOnly:
 			p.Line("%s", p.Encoded(k.Key))
 		case p.Terminal():
 			p.Line("%10d %12s  %s", k.Keys, shell.Size(k.Bytes), p.Encoded(k.Key))
@@ -39,8 +39,8 @@ func (p *Printer) List(heading string, keys []ListEntry, names bool) {
 }
 
 // EndList draws the table of a list. title is that of its first column.
-func (p *Printer) EndList(title string, names bool) {
-	if names {
+func (p *Printer) EndList(title string, namesOnly bool) {
+	if namesOnly {
 		p.EndTable(title)
 	} else {
 		p.EndTable(title, "keys", "size", "changed")

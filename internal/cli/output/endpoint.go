@@ -42,16 +42,16 @@ func HealthReply(all []EndpointHealth) Reply {
 		Data: all,
 		Simple: func(p *Printer) {
 			stdout, stderr := p.cmd.OutOrStdout(), p.cmd.ErrOrStderr()
-			well, ill := &terminal.Writer{Out: stdout}, &terminal.Writer{Out: stderr}
+			healthy, unhealthy := &terminal.Writer{Out: stdout}, &terminal.Writer{Out: stderr}
 			out, problems := terminal.ScreenOf(p.cmd, stdout), terminal.ScreenOf(p.cmd, stderr)
 			for _, h := range all {
 				if h.Error == "" {
-					well.Printf("%s is %s: successfully committed proposal: took = %s\n", out.Text(h.Endpoint), out.Paint(terminal.Green, "healthy"), h.Took)
+					healthy.Printf("%s is %s: successfully committed proposal: took = %s\n", out.Text(h.Endpoint), out.Paint(terminal.Green, "healthy"), h.Took)
 				} else {
-					ill.Printf("%s is %s: failed to commit proposal: %s\n", problems.Text(h.Endpoint), problems.Paint(terminal.Red, "unhealthy"), problems.Text(h.Error))
+					unhealthy.Printf("%s is %s: failed to commit proposal: %s\n", problems.Text(h.Endpoint), problems.Paint(terminal.Red, "unhealthy"), problems.Text(h.Error))
 				}
 			}
-			p.fail(errors.Join(well.Err, ill.Err))
+			p.fail(errors.Join(healthy.Err, unhealthy.Err))
 		},
 		table: func(p *Printer) {
 			var rows [][]string
@@ -114,8 +114,8 @@ func StatusReply(all []EndpointStatus) Reply {
 // shortStatusRows returns the most important columns, which fit into 80 characters.
 func shortStatusRows(all []EndpointStatus) (header []string, rows [][]string) {
 	header = []string{"endpoint", "ID", "version", "db size", "role"}
-	troubled := slices.ContainsFunc(all, func(e EndpointStatus) bool { return len(e.Status.GetErrors()) > 0 })
-	if troubled {
+	anyErrors := slices.ContainsFunc(all, func(e EndpointStatus) bool { return len(e.Status.GetErrors()) > 0 })
+	if anyErrors {
 		header = append(header, "errors")
 	}
 	for _, e := range all {
@@ -128,7 +128,7 @@ func shortStatusRows(all []EndpointStatus) (header []string, rows [][]string) {
 			role = "learner"
 		}
 		cells := []string{e.Endpoint, strconv.FormatUint(r.GetHeader().GetMemberId(), 16), r.GetVersion(), shell.Size(r.GetDbSize()), role}
-		if troubled {
+		if anyErrors {
 			cells = append(cells, strings.Join(r.GetErrors(), ", "))
 		}
 		rows = append(rows, cells)

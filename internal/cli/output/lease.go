@@ -35,15 +35,15 @@ func (p *Printer) leaseFields(h *pb.ResponseHeader, id clientv3.LeaseID, ttl int
 }
 
 // TimeToLiveReply shows a lease, with its keys if they were asked for.
-func TimeToLiveReply(r *clientv3.LeaseTimeToLiveResponse, keys bool) Reply {
-	ended := r != nil && r.GrantedTTL == 0 && r.TTL == -1
+func TimeToLiveReply(r *clientv3.LeaseTimeToLiveResponse, withKeys bool) Reply {
+	ended := r != nil && r.GrantedTTL == 0 && r.TTL == -1 // the answer for an expired or unknown lease
 	return Reply{
 		Data: r,
 		Simple: func(p *Printer) {
 			text := fmt.Sprintf("granted with TTL(%ds), remaining(%ds)", r.GrantedTTL, r.TTL)
 			if ended {
 				text = "already expired"
-			} else if keys {
+			} else if withKeys {
 				text += fmt.Sprintf(", attached keys(%s)", r.Keys)
 			}
 			p.Line("lease %016x %s", r.ID, text)
@@ -53,7 +53,7 @@ func TimeToLiveReply(r *clientv3.LeaseTimeToLiveResponse, keys bool) Reply {
 			if ended {
 				cells[1], cells[2] = "", "ended"
 			}
-			if keys {
+			if withKeys {
 				var list []string
 				for _, key := range r.Keys {
 					list = append(list, p.Cell(key))

@@ -125,7 +125,8 @@ func hexOf(m *pb.Member) *hexMember {
 	return &hexMember{fmt.Sprintf("%x", m.GetID()), m.GetName(), m.GetPeerURLs(), m.GetClientURLs(), m.GetIsLearner()}
 }
 
-// membersJSON prints r, with --hex with hexadecimal ids. added is nil except for "member add".
+// membersJSON prints a response about members as JSON. With --hex, the ids are
+// hexadecimal text. added is the new member of "member add", and otherwise nil.
 func (p *Printer) membersJSON(r memberResponse, added *pb.Member) {
 	if !p.hex {
 		p.JSON(r)
