@@ -61,7 +61,9 @@ func (d Discovery) Find(logger *zap.Logger) (endpoints []string, records []*net.
 	return endpoints, records, nil
 }
 
-// Targets converts the results of Find to the targets of a Proxy.
+// Targets returns the addresses to forward connections to: those of the SRV
+// records with their priorities and weights, or without records those of the
+// endpoints.
 func Targets(endpoints []string, records []*net.SRV) ([]Target, error) {
 	var targets []Target
 	for _, r := range records {
