@@ -62,7 +62,8 @@ func (s Screen) Text(text string) string {
 	return shell.Text(text)
 }
 
-// Lines is like text, but keeps line breaks.
+// Lines returns text for the screen. On a terminal, control characters other
+// than line breaks and tabs are escaped.
 func (s Screen) Lines(text string) string {
 	if !s.Terminal {
 		return text

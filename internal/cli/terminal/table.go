@@ -31,7 +31,8 @@ func PrintTable(cmd *cobra.Command, header []string, rows [][]string) error {
 	return TableOf(cmd).draw(tw.AlignRight, header, rows)
 }
 
-// PrintTextTable is like Table, for cells that have text instead of numbers.
+// PrintTextTable prints a left-aligned table on the standard output of cmd, for
+// cells that have text instead of numbers.
 func PrintTextTable(cmd *cobra.Command, header []string, rows [][]string) error {
 	return TableOf(cmd).draw(tw.AlignLeft, header, rows)
 }
@@ -117,7 +118,9 @@ func wrapCells(rows [][]string, width int) {
 	}
 }
 
-// shrinkColumns reduces the widest columns until all fit into room. No column becomes narrower than least.
+// shrinkColumns returns the width of each column. Starting from their natural
+// widths, it narrows the widest until their sum fits into room, but none below
+// its entry in least.
 func shrinkColumns(natural, least []int, room int) []int {
 	limits := slices.Clone(natural)
 	for {
@@ -139,18 +142,18 @@ func shrinkColumns(natural, least []int, room int) []int {
 func wrapText(text string, width int) string {
 	var lines []string
 	for twwidth.Width(text) > width {
-		end, good, columns := 0, 0, 0
+		end, lastBreak, columns := 0, 0, 0
 		for i, r := range text {
 			if columns += twwidth.Width(string(r)); columns > width {
 				break
 			}
 			end = i + len(string(r))
 			if strings.ContainsRune(", ", r) {
-				good = end
+				lastBreak = end
 			}
 		}
-		if good > 0 {
-			end = good
+		if lastBreak > 0 {
+			end = lastBreak
 		}
 		if end == 0 || len(lines) == maxCellLines-1 {
 			break
