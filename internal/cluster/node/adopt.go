@@ -66,8 +66,9 @@ func positionOf(meta *raftpb.SnapshotMetadata) ident.Position {
 	return ident.Position{Index: ident.Index(meta.GetIndex()), Term: ident.Term(meta.GetTerm())}
 }
 
-// install does the steps of an adoption. With keepLog, the log continues the snapshot: the entries that the applier
-// has had are applied to the new store first, and step 3 is left out.
+// install replaces the member's store by that of a received snapshot, while the applier is paused. The log is
+// reset to begin after the snapshot. With keepLog it stays instead, and the entries that were already applied
+// are replayed on the new store.
 func (w *writer) install(in *incomingSnapshot, keepLog bool) error {
 	n := w.node
 	n.metrics.snapshotApplying.Inc()
@@ -87,7 +88,9 @@ func (w *writer) install(in *incomingSnapshot, keepLog bool) error {
 	return nil
 }
 
-// switchStore makes the store of a snapshot the current one on disk. The applier must be parked.
+// switchStore makes the store of a snapshot the current one on disk, and then resets the log unless keepLog
+// is set. The store's mark of adoption is removed last, so that a start after a crash can complete the reset.
+// The applier must be paused.
 func (w *writer) switchStore(in *incomingSnapshot, keepLog bool) error {
 	n := w.node
 	if keepLog {

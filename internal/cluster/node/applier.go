@@ -26,13 +26,16 @@ type applier struct {
 	following *machine.Following
 }
 
-// run applies committed entries until the node stops. After each batch, deliver tells the features, the
-// watchers and then the waiting callers.
+// run applies committed entries until the node stops, and pauses on request when its queue is empty. After
+// each batch, deliver publishes the new state and then notifies observers, watchers and, last, the callers
+// that wait for replies.
 func (a *applier) run() error {
 	n := a.node
 	var work []replica.Work
 	var marked time.Duration
 	term := n.applied.Load().Position.Term
+	// mark adds the time since its last call to the applier's busy time, and
+	// returns it.
 	mark := func() (since time.Duration) {
 		now := n.now()
 		since, marked = now-marked, now

@@ -72,8 +72,9 @@ func (n *Node) MarkBackup(ctx context.Context) (id uint64, err error) {
 // that the archive leaves.
 const requestedTag = 0xbac0
 
-// LastBackup returns the point at which a client last began a backup. ok is false if the store knows of none. Earlier
-// releases did not tag their marks, so an untagged one counts unless the cluster writes an archive.
+// LastBackup returns the mark in the log and the revision of the last backup that a client has requested. ok
+// is false if there is none. The archive leaves marks too, and earlier releases did not tag a client's, so an
+// untagged mark counts only if archive is false.
 func (s *Snapshots) LastBackup(archive bool) (last BackupPoint, ok bool, err error) {
 	marks, err := s.node.BackupMarks()
 	for _, m := range slices.Backward(marks) {
@@ -106,7 +107,9 @@ func (s *Snapshots) openSource(id uint64) (source *snapshot.Source, err error) {
 	return source, err
 }
 
-// markBackup puts a new mark into the log. requested means that a client has asked for the backup.
+// markBackup proposes a backup mark and returns its id. A store that has the mark shares that backup's
+// history, so a later backup can be incremental. The id begins with requestedTag exactly if a client has
+// requested the backup, and not the archive.
 func (s *Snapshots) markBackup(ctx context.Context, requested bool) (id uint64, err error) {
 	mark := command.BackupMark{ID: s.newID()}
 	if requested {
@@ -118,7 +121,9 @@ func (s *Snapshots) markBackup(ctx context.Context, requested bool) (id uint64, 
 	return mark.ID, err
 }
 
-// begin decides whether the backup continues the earlier backup since.
+// begin makes the backup incremental if it can continue the earlier backup since: the store must have that
+// backup's mark, must not have been purged since, and must still have the history. Otherwise the backup stays
+// whole, and b.Reason says why.
 func (b *Backup) begin(since *BackupPoint) error {
 	view := b.source.View()
 	applied, err := store.ReadApplied(view)

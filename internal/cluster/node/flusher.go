@@ -46,8 +46,9 @@ func (k *flusher) run() error {
 	}
 }
 
-// checkLog flushes the store when the log above the store's durable index has become long or old. Then the
-// log can be truncated, and a restart has little to apply again.
+// checkLog has the log truncated as far as the store has flushed and followers
+// allow. It starts a flush when the unflushed part of the log has become long
+// or old, so that a restart has little to apply again.
 func (k *flusher) checkLog() error {
 	h, err := k.node.Hold()
 	if err != nil {
@@ -95,7 +96,9 @@ func (k *flusher) flushDue(durable, applied ident.Index, age time.Duration) bool
 		age > k.node.FlushInterval
 }
 
-// logSpaceChange writes a log line when disk space has become short or is sufficient again.
+// logSpaceChange logs that disk space has become short or is sufficient again.
+// cause is why the next segment of the log could not be created, or nil if only
+// the free bytes are below want.
 func (k *flusher) logSpaceChange(short bool, free, want uint64, cause *error) {
 	if !short {
 		k.node.Logger.Info("there is enough disk space again; writes that grow the store are accepted")

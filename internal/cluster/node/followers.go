@@ -71,7 +71,9 @@ type progress struct {
 	catchingUp bool          // it is receiving a snapshot, or has not caught up since
 }
 
-// update updates the record of a follower. near reports that the follower lacks only few entries.
+// update records when a follower last made progress, and whether it is still
+// catching up after a snapshot. That ends with near, which means that it lacks
+// only few entries.
 func (k followerProgress) update(f Follower, near bool, now time.Duration) progress {
 	p, known := k[f.ID]
 	sent := f.State == replica.Snapshotting
@@ -83,9 +85,9 @@ func (k followerProgress) update(f Follower, near bool, now time.Duration) progr
 	return p
 }
 
-// truncateIndex returns the index up to which the log may be truncated. It is never above what the
-// store has flushed (node.N3), and lower if other members may need more. While the disk is short of
-// space, nothing is kept for other members.
+// truncateIndex returns the index up to which the log may be truncated. It is at most durable, which the
+// store has flushed. Below that it keeps CatchUpEntries and what followers that make progress still need,
+// within a limit in bytes. While disk space is short, nothing is kept for other members.
 func (k *flusher) truncateIndex(seen followerProgress, durable ident.Index) ident.Index {
 	log := k.node.Replica.Log()
 	if k.node.status.Load().SoleVoter || k.node.Space.low.Load() {

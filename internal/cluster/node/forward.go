@@ -35,8 +35,9 @@ type forwarding struct {
 	resumeAt    time.Duration
 }
 
-// forward sends the waiting commands to the leader when the pacer allows it. Priority commands never wait: the
-// others may be undecided for as long as the applier is busy.
+// forward sends this follower's waiting commands to the leader, in numbered batches. Ordinary commands may be
+// held back so that batches grow; internal ones and lease renewals never are. After a refusal, the same
+// leader gets nothing for a tick.
 func (l *loopState) forward() {
 	f := &l.forwarding
 	leader, term := l.state.Leader, l.state.Term
@@ -107,8 +108,9 @@ func (p *Peers) parseForward(m transport.Message) (a receivedForward, ok bool) {
 	return receivedForward{forward: f, from: m.From}, true
 }
 
-// admitForwards accepts the arrived commands of other members if this member leads in their term, and
-// refuses the others.
+// admitForwards queues the commands that followers have forwarded, if this member leads in their term and has
+// room. A refusal promises that they are not in the log, so that the follower may send them again. A batch
+// that may have been accepted before is therefore dropped without an answer.
 func (l *loopState) admitForwards() {
 	for i := range l.receivedForwards {
 		a := &l.receivedForwards[i]
@@ -176,7 +178,8 @@ func (l *loopState) rejectForward(to ident.MemberID, why rejectReason, term iden
 	l.outgoing = append(l.outgoing, transport.Message{From: l.node.Identity.Member, To: to, Kind: transport.KindRefused, Payload: appendRejection(nil, &f)})
 }
 
-// handleRejection handles commands that a leader has certainly not appended.
+// handleRejection handles this member's commands that a leader has certainly
+// not appended. They wait to be sent again, or fail with the leader's reason.
 func (l *loopState) handleRejection(from ident.MemberID, f *rejection) {
 	switch f.reason {
 	case rejectRetry:
@@ -189,7 +192,9 @@ func (l *loopState) handleRejection(from ident.MemberID, f *rejection) {
 	}
 }
 
-// rejectDropped refuses commands for which the inbox had no space. It keeps only their sequences.
+// rejectDropped has the loop refuse the forwarded commands among ms, for which
+// the inbox had no space. Only their sequence numbers are kept, to name them in
+// the refusal.
 func (p *Peers) rejectDropped(ms []transport.Message) {
 	for _, m := range ms {
 		if m.Kind != transport.KindForward {

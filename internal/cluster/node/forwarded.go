@@ -79,7 +79,9 @@ func (g *forwardedQueue) lane(member ident.MemberID) *lane {
 	return g.lanes[i]
 }
 
-// put adds a command to a member's lane. A renewal of leases goes before the other commands.
+// put queues a command that a member has forwarded, in that member's own queue
+// (lane). A renewal of leases goes before its other commands, so that a backlog
+// does not let leases expire.
 func (g *forwardedQueue) put(member ident.MemberID, c command.Command) {
 	l := g.lane(member)
 	at := len(l.commands)
@@ -110,8 +112,9 @@ func (g *forwardedQueue) busyLanes() (lanes int) {
 	return lanes
 }
 
-// take moves commands into batch until the entry is full. It takes at least one command from each
-// lane that it visits, and otherwise up to about share bytes. It always takes all renewals of leases.
+// take appends forwarded commands for the next entry to batch. Each member's queue (lane) gives one command
+// or up to share bytes, until the entry has packBytes. The first lane rotates, so that no member is starved.
+// Renewals of leases are always taken.
 func (g *forwardedQueue) take(batch []command.Command, share int) []command.Command {
 	g.nextLane++
 	for k, total := 0, 0; k < len(g.lanes); k++ {
@@ -143,7 +146,8 @@ type dedupWindow struct {
 
 const dedupWindowSize = 64
 
-// add records a number and reports whether it is new.
+// add records a number and reports whether it is new. w.before is a bitmap of
+// the dedupWindowSize numbers below the highest; older ones count as seen.
 func (w *dedupWindow) add(number uint64) bool {
 	switch {
 	case number > w.highest:

@@ -56,8 +56,9 @@ func appendForwardHeader(dst []byte, encoder *command.Encoder, term ident.Term, 
 	return encoder.AppendHeader(dst, 0, 0, commands)
 }
 
-// decodeForward decodes a forward. The payloads of its commands alias b. A forward has at least one
-// command, and all its commands come from one run of one member.
+// decodeForward decodes a batch of commands that a follower has forwarded to
+// the leader. Their payloads alias b. There must be at least one, and all must
+// come from one run of one member.
 func decodeForward(b []byte) (forward, error) {
 	r := openPayload(b, forwardMagic)
 	f := forward{term: ident.Term(r.Uvarint()), number: r.Uvarint()}
@@ -101,6 +102,8 @@ type rejection struct {
 	sequences []uint64 // ascending
 }
 
+// appendRejection encodes a leader's refusal of forwarded commands. Their
+// ascending sequence numbers are written as differences.
 func appendRejection(dst []byte, f *rejection) []byte {
 	dst = append(dst, refusedMagic, payloadVersion, byte(f.reason))
 	dst = binary.AppendUvarint(dst, uint64(f.term))
@@ -115,8 +118,8 @@ func appendRejection(dst []byte, f *rejection) []byte {
 	return dst
 }
 
-// decodeRejection decodes a payload "refused". It accepts only known reasons, ascending sequences and no trailing
-// bytes.
+// decodeRejection decodes a leader's refusal of forwarded commands. It accepts
+// only known reasons, ascending sequence numbers and no trailing bytes.
 func decodeRejection(b []byte) (rejection, error) {
 	r := openPayload(b, refusedMagic)
 	f := rejection{reason: rejectReason(r.Byte()), term: ident.Term(r.Uvarint()), text: string(r.Span())}

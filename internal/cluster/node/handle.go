@@ -39,7 +39,9 @@ func newHandle(life context.Context, m *machine.Machine) *Handle {
 	return h
 }
 
-// Hold returns the current store, and keeps it open until Release. The error is ErrStopped: the member has closed its store.
+// Hold returns the current store, and keeps it open until Release. If a
+// snapshot has just replaced the store, it tries the new one. The error is
+// ErrStopped: the member has closed its store.
 func (n *Node) Hold() (*Handle, error) {
 	for {
 		h := n.current.Load()

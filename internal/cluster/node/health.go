@@ -64,7 +64,9 @@ func (m *monitor) run() {
 	}
 }
 
-// update publishes the current state, and sends this member's report if one is due.
+// update recomputes and publishes this member's health, logs a change, and
+// sends its health report to the peers for which one is due. Releases that do
+// not accept reports get none.
 func (m *monitor) update() {
 	n, facts := m.node, m.facts()
 	m.mu.Lock()
@@ -93,6 +95,8 @@ func (m *monitor) update() {
 	}
 }
 
+// facts collects what the member's health is judged by: raft's state, the
+// progress of the log and the loop, and the connections to the other members.
 func (m *monitor) facts() health.Facts {
 	n := m.node
 	s := n.Status()

@@ -51,8 +51,9 @@ type incomingSnapshot struct {
 	}
 }
 
-// Snapshot accepts a snapshot that another member offers. Only one arrives at a time. A snapshot of
-// a later term replaces one of an earlier term.
+// Snapshot accepts a snapshot that another member offers, and returns the sink for its chunks. Only one
+// arrives at a time. A new one replaces the one under way if its term is later, or if this member has
+// requested the new one (a refetch).
 func (p *Peers) Snapshot(from ident.MemberID, m *raftpb.Message, id uint64) (_ transport.Sink, err error) {
 	n := p.node
 	meta := m.GetSnapshot().GetMetadata()

@@ -35,7 +35,9 @@ func (n *Node) LogTime() {
 	}
 }
 
-// logTime makes the entry that LogTime asks for, if it is due.
+// logTime proposes an entry without commands, if LogTime has asked for one and
+// this leader has made no entry lately. It records the clock of lease
+// deadlines, which the next leader continues from the log.
 func (l *loopState) logTime() error {
 	if !l.node.queue.timeWanted.Swap(false) || l.state.Role != raft.StateLeader || !l.pacer.mayLogTime(l.node.now()) {
 		return nil

@@ -51,7 +51,9 @@ func (a *lookahead) run() {
 	}
 }
 
-// answerRenewals reads some entries up to committed and answers their renewals. It reports whether there are more.
+// answerRenewals reads some committed entries that are not applied yet, and answers the lease renewals in
+// them, so that a slow applier does not cost clients their leases. It reports whether more entries are left
+// up to committed.
 func (a *lookahead) answerRenewals(committed ident.Index) (more bool) {
 	n := a.node
 	if n.Corrupt() {

@@ -31,7 +31,9 @@ var sweepThrottle = throttle.Share{PauseFactor: 3, MaxPause: 50 * time.Milliseco
 // defaultSweepPause is the pause between two steps of a sweep if --compaction-sleep-interval is 0.
 const defaultSweepPause = 10 * time.Millisecond
 
-// runMaintenance maintains each store for as long as it is the current one.
+// runMaintenance runs the background jobs of the current store: deleting
+// compacted versions, freeing their disk space, and indexing keys. When a
+// snapshot replaces the store, it starts them again on the new one.
 func runMaintenance(n *Node) {
 	for n.life.Err() == nil {
 		h, err := n.Hold()

@@ -51,6 +51,9 @@ func (l *loopState) dropLeaderChanges(batch []*proposal, term ident.Term) []*pro
 	})
 }
 
+// changeMembers proposes a membership change, and returns when it is applied and its commit index is synced.
+// by is one of the command.By values, which tells the leader how strictly to check it. It travels in the
+// field AuthRevision.
 func (n *Node) changeMembers(ctx context.Context, change command.MemberChange, by uint64) (machine.Reply, error) {
 	if err := change.Check(); err != nil {
 		return machine.Reply{}, err
@@ -63,7 +66,7 @@ func (n *Node) changeMembers(ctx context.Context, change command.MemberChange, b
 	if err != nil || reply.Err != nil {
 		return reply, err
 	}
-	// Wait for the sync of the change's commit index; see dispatch.
+	// The task runs after the queued appends, of which one syncs the change's commit index.
 	synced := make(chan struct{})
 	n.writer.tasks.put(func() error {
 		close(synced)

@@ -30,9 +30,10 @@ const maxAppending = 16
 // timeInterval is the age of the newest entry at which an entry is made that carries only the time.
 const timeInterval = 250 * time.Millisecond
 
-// mayPack reports whether a leader makes an entry now, while commands of this many bytes are undecided. If little
-// waits, it gathers while the log is busy, and for the gap that spacing asks for, so that more writes share a sync.
-// In that gap the loop must ask again at wakeAt. Otherwise wakeAt is 0, and a finished append or a tick wakes the loop.
+// mayPack reports whether the leader should put its waiting commands into an entry now; bytes is the size of
+// all undecided ones. Below packBytes it waits while the log is busy, and for a minimum gap between entries,
+// so that more writes share a sync. wakeAt is the end of that gap, or 0 if a finished append or a tick will
+// wake the loop.
 func (p *pacer) mayPack(now time.Duration, bytes int) (ok bool, wakeAt time.Duration) {
 	little := bytes < packBytes
 	if p.appending > 0 && (little || p.appending >= maxAppending) && now-p.lastEntry < packWait {

@@ -103,8 +103,9 @@ func newProposalQueue(maxCount, maxBytes int) *proposalQueue {
 	return q
 }
 
-// add puts p into the queue and assigns its sequence. first reports that nothing else waited or
-// that p has priority, so the caller must wake the loop.
+// add queues p and assigns its sequence number, or returns ErrTooManyRequests if the queue is full. Internal
+// commands get some extra room, and lease renewals have a limit of their own. first reports that the caller
+// must wake the loop: nothing else waited, or p has priority.
 func (q *proposalQueue) add(p *proposal) (first bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -165,8 +166,9 @@ func (q *proposalQueue) takePriority(batch []*proposal, maxBytes int, term ident
 	return q.takeFrom(batch, maxBytes, term, &q.mu.priority)
 }
 
-// takeFrom moves waiting proposals from the lists to batch, in order, and binds them to term. It stops at
-// maxBytes, but takes at least one. Proposals whose callers have canceled fail instead.
+// takeFrom moves waiting proposals from the lists to batch, in order, and
+// records the term in which they are proposed. It stops at maxBytes, but takes
+// at least one. Proposals whose callers have canceled fail instead.
 func (q *proposalQueue) takeFrom(batch []*proposal, maxBytes int, term ident.Term, lists ...*[]*proposal) []*proposal {
 	var left []*proposal
 	q.mu.Lock()
@@ -256,7 +258,9 @@ func (q *proposalQueue) failAll(list []*proposal, err error) {
 	}
 }
 
-// notify wakes the caller of a removed proposal whose reply and err are set.
+// notify passes the outcome of a proposal that has left the queue to its
+// caller, by channel or by callback. alone tells a callback that no other
+// caller is answered at the same time.
 func (q *proposalQueue) notify(p *proposal, alone bool) {
 	if p.caller == nil {
 		p.done <- struct{}{}
@@ -299,8 +303,9 @@ func (q *proposalQueue) deliver(replies []machine.Reply) {
 	}
 }
 
-// retryBeforeTerm makes proposals wait again that are bound to a term before this one. The caller has applied an entry
-// of this term and delivered all replies up to it, so these proposals are certainly lost.
+// retryBeforeTerm queues the undecided proposals of earlier terms again, and
+// returns their number. The caller has applied an entry of term and delivered
+// all replies up to it, so these can never be committed.
 func (q *proposalQueue) retryBeforeTerm(term ident.Term) (again int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -336,7 +341,8 @@ func (q *proposalQueue) requeue(sequences []uint64, term ident.Term) {
 	}
 }
 
-// fail answers the listed proposals with err if they are undecided and bound to term.
+// fail answers the proposals with these sequence numbers with err, if they are
+// undecided and were proposed in term. It returns their number.
 func (q *proposalQueue) fail(sequences []uint64, term ident.Term, err error) (failed int) {
 	var list []*proposal
 	q.mu.Lock()

@@ -13,7 +13,9 @@ import (
 // in etcd, and two elections.
 func (n *Node) requestTimeout() time.Duration { return 5*time.Second + 2*n.Settings.ElectionTimeout }
 
-// timeoutError returns the error for a command whose deadline has passed. Like etcd's, it names the most likely cause.
+// timeoutError returns the error for a command that began at started and has timed out. Like etcd's, it names
+// the likely cause: an election shortly after its start, or a connection to the leader or to a majority that
+// has not lasted since.
 func (l *loopState) timeoutError(started time.Duration) error {
 	if l.elected > 0 && started > l.elected-2*l.node.Settings.ElectionTimeout && started < l.elected {
 		return ErrTimeoutLeaderLoss

@@ -62,7 +62,9 @@ func (q *readQueue) join() (batch *readBatch, first bool, err error) {
 	return q.mu.next, first, nil
 }
 
-// request asks raft for a read index, by readIndex, for the batch that waits. It does nothing at maxAttempts.
+// request asks raft for one read index for all reads that wait, by calling
+// readIndex with a new request id (context). It does nothing while maxAttempts
+// requests are unanswered.
 func (q *readQueue) request(now time.Duration, readIndex func(uint64)) {
 	q.mu.Lock()
 	batch := q.mu.next
@@ -84,8 +86,9 @@ func (q *readQueue) beginAttempt(now time.Duration) (context uint64) {
 	return q.mu.context
 }
 
-// retry makes one new attempt for all batches that wait for an index, if the last attempt is at least after old.
-// It returns the number of attempts that had no answer.
+// retry asks raft again for a read index, for all reads that wait for one, if
+// the last request is unanswered and at least after old. It returns the number
+// of requests that are given up.
 func (q *readQueue) retry(now, after time.Duration, readIndex func(uint64)) (lost int) {
 	q.mu.Lock()
 	if q.mu.attempts == 0 || now-q.mu.asking < after {

@@ -10,7 +10,7 @@ import (
 const leaderlessReadyTimeout = 5 * time.Second
 
 // readiness decides when Ready is closed, so that no client sees an older revision than before the
-// start (I6). It belongs to the loop.
+// start. It belongs to the loop.
 type readiness struct {
 	floor           ident.Index   // what the log knew as committed at the start
 	target          ident.Index   // ready when this index is applied; 0 while it is not known

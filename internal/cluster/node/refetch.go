@@ -123,8 +123,9 @@ func (s *Snapshots) answerFetch(from ident.MemberID, request []byte) ([]byte, er
 	return nil, s.start(m, id)
 }
 
-// adoptFetched adopts the store of a snapshot that this member asked for and raft did not need.
-// The writer calls it, so the log does not change in the meantime.
+// adoptFetched installs a snapshot that this member has requested to replace its untrusted state. raft did
+// not need it, so the log is kept, and must contain the snapshot's last entry. It runs on the log's writer,
+// so the log does not change meanwhile.
 func (w *writer) adoptFetched(in *incomingSnapshot) error {
 	n := w.node
 	if _, err := n.Snapshots.claim(in.at); err != nil {

@@ -32,9 +32,9 @@ type forwardedCommand struct {
 	command command.Command
 }
 
-// resend sends a copy of each undecided forward of this term if some may have been lost, at most once in a tick. The
-// transport keeps the copies until it has connected again, or reports them as unsent. resend reports whether new
-// forwards may follow. They must not overtake the copies, because they move the leader's window.
+// resend sends this follower's undecided batches of commands to the leader again if a connection was lost, at
+// most once a tick. Each keeps its number, by which the leader drops duplicates. It reports whether new
+// batches may follow; sent earlier, they could push those numbers out of the leader's window.
 func (l *loopState) resend() bool {
 	r := &l.forwarding.resending
 	if !r.due {
@@ -55,8 +55,9 @@ func (l *loopState) resend() bool {
 	return true
 }
 
-// forwardedIn returns the commands that are bound to term and whose callers still wait, in the order in which they were
-// forwarded. Only the loop calls it, in a term in which this member is a follower.
+// forwardedIn returns the undecided commands that were forwarded to the leader
+// of term and whose callers still wait, in the order in which they were sent.
+// Only the loop calls it, in a term in which this member is a follower.
 func (q *proposalQueue) forwardedIn(term ident.Term) (list []forwardedCommand) {
 	q.mu.Lock()
 	for _, p := range q.mu.pending {
@@ -71,7 +72,9 @@ func (q *proposalQueue) forwardedIn(term ident.Term) (list []forwardedCommand) {
 	return list
 }
 
-// Unsent handles messages that the transport certainly never sent. The commands of a forward without a copy wait again.
+// Unsent handles batches of forwarded commands that the transport certainly never sent. Their commands are
+// queued again, unless the batch was also resent: that copy may have arrived, so the batch is only sent once
+// more under its number.
 func (p *Peers) Unsent(ms []transport.Message) {
 	p.node.runOnLoop(func(l *loopState) error {
 		for _, m := range ms {

@@ -67,7 +67,9 @@ func (s *spacing) gap() time.Duration {
 	return s.interval
 }
 
-// packed counts an entry that was made now. At the end of a window it chooses the next phase.
+// packed counts a new entry, and after each window decides whether to keep a minimum gap between entries so
+// that more commands share a sync. Under steady load it tries the gap for one window. It keeps it for
+// spacedTime if the rate of commands holds, and otherwise backs off before the next trial.
 func (s *spacing) packed(now time.Duration, commands int) {
 	s.entries++
 	s.commands += commands

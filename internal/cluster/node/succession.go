@@ -27,7 +27,9 @@ func (p *Peers) priorityOf(id ident.MemberID) int {
 	return int(h.Priority)
 }
 
-// leadership returns the facts for health.Succession.
+// leadership collects what the choice of a better leader depends on: this
+// member's state, and the progress, priority, alarms and connection of each
+// other voter.
 func (l *loopState) leadership() health.Leadership {
 	n := l.node
 	f := health.Leadership{State: l.state, Priority: int(n.Settings.LeaderPriority), Accused: n.Trust.atLeast(Accused),

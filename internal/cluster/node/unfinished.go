@@ -85,8 +85,9 @@ const (
 	piecesAttempts = 3
 )
 
-// askPieces asks the receiver of a snapshot for the pieces that it has after a key. If the receiver
-// refuses the call, for example because its version does not know it, it has none.
+// askPieces asks the receiver of a snapshot which parts of it (pieces) after a
+// key it has kept from an interrupted transfer, so that they need not be sent
+// again. A receiver that refuses the call, as an older release does, has none.
 func (s *Snapshots) askPieces(to ident.MemberID, id uint64, after []byte) ([]snapshot.Piece, error) {
 	request := append(binary.BigEndian.AppendUint64([]byte{callPiecesVersion}, id), after...)
 	var err error
@@ -106,7 +107,9 @@ func (s *Snapshots) askPieces(to ident.MemberID, id uint64, after []byte) ([]sna
 	return nil, err
 }
 
-// answerPieces answers CallPieces on the receiver.
+// answerPieces tells the sender of the arriving snapshot which parts of it this
+// member has kept from an interrupted transfer. The request has a version (1
+// byte), the snapshot's id (8), and the key after which to list.
 func (s *Snapshots) answerPieces(from ident.MemberID, request []byte) ([]byte, error) {
 	if len(request) < 9 || request[0] != callPiecesVersion {
 		return nil, errors.New("this version does not understand the request for the pieces of a snapshot")

@@ -59,7 +59,9 @@ func (w *writer) truncate(through ident.Index, h *Handle) {
 	})
 }
 
-// run is the goroutine that owns the log. It writes all queued appends first, and then runs the tasks.
+// run is the goroutine that owns the log. It writes all queued appends first,
+// and then runs the tasks. When the log is idle it appends a mark, by which a
+// later start can tell a lost write from one that never happened.
 func (w *writer) run() error {
 	log := w.node.Replica.Log()
 	ticker := w.node.Clock.NewTicker(idleInterval)
@@ -149,8 +151,9 @@ func (w *writer) write(appends []*replica.Append) error {
 // spareTime is how long after the last new segment the log counts as busy.
 const spareTime = 10 * time.Second
 
-// dropSpares removes the spare segments that only a busy log needs. If disk space is scarce, it removes
-// all of them, and otherwise one for each spareTime without a new segment.
+// dropSpares removes segment files that were created ahead and that only a busy
+// log needs. If disk space is scarce, it removes all of them, and otherwise one
+// for each spareTime without a new segment.
 func (w *writer) dropSpares() error {
 	space := &w.node.Space
 	for space.low.Load() || space.spareBytes.Load() < 0 || w.node.now()-w.resized >= spareTime {
@@ -162,8 +165,9 @@ func (w *writer) dropSpares() error {
 	return nil
 }
 
-// wantSpare asks the preparer for the next segment unless one is ready. One can be ready although
-// the preparer's last attempt failed, because a truncation leaves old segments for reuse.
+// wantSpare has the log's next segment file created in the background, unless
+// one is ready. One can be ready although the last attempt failed, because a
+// truncation leaves old segments for reuse; the error is then cleared.
 func (w *writer) wantSpare() {
 	if !w.node.Replica.Log().WantsSpare() {
 		w.node.Space.setSpareError(nil)
