@@ -25,7 +25,9 @@ func (r *Replica) Abstain(on bool) {
 	r.abstention.on, r.abstention.silent = on, 0
 }
 
-// abstainTick handles a tick for a member that abstains. It returns false if raft needs the tick after all.
+// abstainTick handles a tick instead of raft for a member that abstains: it votes but must not campaign, so
+// raft's election timer gets no ticks. It returns false if raft needs the tick after all: the member leads,
+// or has had no leader for maxAbstainTimeouts.
 func (r *Replica) abstainTick() bool {
 	a := &r.abstention
 	if !a.on {
@@ -48,8 +50,9 @@ func (r *Replica) abstainTick() bool {
 	return true
 }
 
-// dropsCampaign reports whether an abstaining member must drop m, because m tells it to campaign.
-// It also records messages from the leader.
+// dropsCampaign reports whether m is a MsgTimeoutNow that this member must drop
+// because it abstains from campaigning. A message of the leader resets its
+// count of silent ticks.
 func (r *Replica) dropsCampaign(m *raftpb.Message) bool {
 	a := &r.abstention
 	if !a.on {

@@ -11,18 +11,17 @@ import (
 	"holdfast/internal/state/machine"
 )
 
-// Adopt replaces the machine, after a snapshot was received. The position of m is that of the
-// snapshot, or a later one after Replay. Committed entries up to that position that were not
-// applied yet will be skipped. The caller must have stopped the old machine's writers and appliers,
-// and no entry may be applied during the call. Readers of the old machine may continue.
+// Adopt replaces the state machine by m, which was built from a received snapshot. Committed entries up to
+// m's applied index will be skipped. The caller must have stopped the old machine's writers and appliers, and
+// no entry may be applied during the call. Readers of the old machine may continue.
 func (r *Replica) Adopt(m *machine.Machine) {
 	r.adopted = m.Applied().Index
 	r.machine.Store(m)
 }
 
-// Replay applies the log after m's position to m, up to and including the entry through, which must
-// be committed. It produces no replies. The caller calls it before Adopt. It may run concurrently
-// with the owner, as long as the log is not truncated above m's position.
+// Replay applies committed entries of the log to m, a state machine from a snapshot that is not in use yet,
+// up to and including through. It produces no replies. It may run concurrently with raft, as long as the log
+// is not truncated above m's applied index.
 func (r *Replica) Replay(m *machine.Machine, through ident.Index) error {
 	scratch, err := r.scratchNode(m.ConfState())
 	if err != nil {

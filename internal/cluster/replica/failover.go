@@ -81,6 +81,7 @@ func (r *Replica) Gone(id ident.MemberID, priority func(ident.MemberID) int) boo
 		r.failover = &failover{leader: id, leaderTerm: s.GetTerm(), ticksLeft: r.abstention.election * 3 / 2, priority: priority}
 		_ = r.raw.ForgetLeader() // the error only concerns leader leases, which are not used
 	case r.failover != nil && s.Lead == raft.None && s.GetVote() == uint64(id) && s.GetTerm() > r.failover.term:
+		// The candidate for which this member has voted is gone too.
 	default:
 		return false
 	}
@@ -122,7 +123,9 @@ func (r *Replica) askForPreVotes() {
 	}
 }
 
-// failoverTick repeats the request for pre-votes, and ends a failover that has had its time.
+// failoverTick handles a tick during a fast election after the loss of the leader. It repeats the request for
+// pre-votes. When the time is up, it gives raft the pre-votes that were held back and leaves the election to
+// raft's own timer.
 func (r *Replica) failoverTick() {
 	f := r.failover
 	if f == nil {
@@ -138,7 +141,9 @@ func (r *Replica) failoverTick() {
 	}
 }
 
-// holdsVote lets the failover see a message of another member before raft does. It reports whether it keeps m.
+// holdsVote sees each message before raft during a fast election, and reports whether it keeps m back. It
+// keeps granted pre-votes, so that members with better logs can campaign first and the vote is not split.
+// From other members' requests it learns who these rivals are.
 func (r *Replica) holdsVote(m *raftpb.Message) bool {
 	f, from := r.failover, m.GetFrom()
 	if f == nil || !slices.Contains(r.voters, from) {
@@ -182,9 +187,9 @@ func (r *Replica) countRejection(m *raftpb.Message) {
 	}
 }
 
-// ReleaseVotes gives raft the pre-votes that have been held long enough. It returns the time at which it must be called
-// again, or 0 if none is held. The owner also calls it after each series of Receive. now is a monotonic time, and tick
-// the time between two calls of Tick.
+// ReleaseVotes gives raft the granted pre-votes that were held back so that better candidates could campaign
+// first, once their delay has passed. It returns when it must be called again, or 0 if none is held. Call it
+// also after each series of Receive. now is a monotonic time, and tick the time between two calls of Tick.
 func (r *Replica) ReleaseVotes(now, tick time.Duration) (again time.Duration) {
 	f := r.failover
 	if f == nil || len(f.held) == 0 {
@@ -208,8 +213,9 @@ func (r *Replica) ReleaseVotes(now, tick time.Duration) (again time.Duration) {
 	return rest[0].since + delay
 }
 
-// voteDelay returns how long this member holds a pre-vote: half a tick for each rival that ranks before it, and a fifth
-// of a tick if a voter that may be alive has not asked yet.
+// voteDelay returns how long this member holds back a granted pre-vote, so that candidates campaign one after
+// another: half a tick for each rival with a better log or priority, and a fifth of a tick if a voter that
+// may be alive has not asked for pre-votes yet.
 func (r *Replica) voteDelay(tick time.Duration) time.Duration {
 	f := r.failover
 	var ranked, unheard time.Duration
@@ -226,7 +232,8 @@ func (r *Replica) voteDelay(tick time.Duration) time.Duration {
 	return ranked + unheard
 }
 
-// refreshFailover ends the failover when a leader is known, and sets State.Suspected.
+// refreshFailover ends the fast election once a leader is known. Until the term
+// changes, it sets State.Suspected to the leader that seems to be gone.
 func (r *Replica) refreshFailover(s raft.BasicStatus) {
 	r.state.Suspected = 0
 	switch f := r.failover; {

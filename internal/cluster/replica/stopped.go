@@ -9,9 +9,9 @@ import (
 	"holdfast/internal/storage/wal"
 )
 
-// CheckStopped compares the intact log of a stopped member with its store, and both with the
-// identity id of their directory. Like a start, it checks that the log continues the store (I6). It changes nothing.
-// mismatch is why the member would refuse the two; err is a failure to read the store.
+// CheckStopped checks, as a start would, that the intact log of a stopped member continues its store, and
+// that both have the identity id of their directory. It changes nothing. mismatch is why the member would
+// refuse the two; err is a failure to read the store.
 func CheckStopped(id ident.Identity, log wal.Report, db *store.DB) (mismatch, err error) {
 	if db.Identity != id {
 		return fmt.Errorf("%w: it is of %v, and the directory is of %v", store.ErrIdentity, db.Identity, id), nil
