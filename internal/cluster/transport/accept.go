@@ -43,7 +43,9 @@ func readHello(r io.Reader) (hello, error) {
 	return decodeHello(body)
 }
 
-// checkHello checks a hello and returns the status for the answer.
+// checkHello checks the first message of a peer's connection: its cluster, that
+// it is not removed, whom it wants to reach, and its protocol versions. It
+// returns the status for the answer.
 func (t *Transport) checkHello(h hello) status {
 	t.mu.Lock()
 	removed := slices.Contains(t.mu.removed, h.from)
@@ -61,7 +63,9 @@ func (t *Transport) checkHello(h hello) status {
 	return statusAccepted
 }
 
-// answerHello answers a hello, and serves the connection if it was accepted.
+// answerHello accepts or refuses a peer's connection after its first message h,
+// and then serves it. A reverse connection, which the peer has opened for this
+// member's use, goes to the link that waits for it instead.
 func (t *Transport) answerHello(conn net.Conn, h hello) {
 	taken := false // a link of this member uses conn
 	defer func() {
@@ -98,8 +102,9 @@ func (t *Transport) answerHello(conn net.Conn, h hello) {
 	t.serve(conn, h, p)
 }
 
-// admit checks what a valid hello says about the peer itself, and returns the peer or the reason for refusing it. A
-// changed incarnation on either side means lost data. A reverse connection must authenticate the peer.
+// admit returns the peer that has sent a valid hello, or why it is refused. Each data directory has a random
+// incarnation; if either side knows the other by a different one, data was lost. A connection that the peer
+// opens for this member's use (reverse) must also authenticate the peer.
 func (t *Transport) admit(conn net.Conn, h hello) (*peer, status, error) {
 	if incarnationsDiffer(t.incarnations.of(h.from), h.incarnation) {
 		return nil, statusDataLost, errors.New("it has another data directory than before: it has lost its data, or it belongs to another " +

@@ -193,7 +193,8 @@ func appendAnswer(b []byte, number uint64, how byte, body []byte) []byte {
 // written does nothing: if a write fails, lost ends the calls that were sent.
 func (l *callLink) written(int, error) {}
 
-// answer ends the call with this number. If the call was given up, the answer is dropped.
+// answer decodes a frame from the peer, and ends the call that it answers. If
+// that call was given up, the answer is dropped.
 func (l *callLink) answer(frameKind byte, body []byte) error {
 	if frameKind != frameAnswer {
 		return fmt.Errorf("%w: a frame of the kind %#x came back", errFrame, frameKind)

@@ -50,8 +50,9 @@ func (t *Transport) dialURLs(ctx context.Context, id ident.MemberID, urls []stri
 // dialURL connects to a member at one URL and exchanges hellos. It fails if the member refuses, or has
 // another data directory than before.
 func (t *Transport) dialURL(ctx context.Context, id ident.MemberID, peerURL string, h hello) (net.Conn, Hello, error) {
-	// A member of 0.3.0 or earlier stops when a hello knows it by another directory, even if the sender is of another
-	// founding. So a member is told that only after it has accepted this member's directory.
+	// h.known is the id of the data directory that the peer had before. Up to release 0.3.0, a peer stops if that
+	// differs from its own, even if this member is the stale one. So it is left out at first, and sent in a second
+	// hello only if the peer has accepted this member and its directory has changed.
 	first := h
 	first.known = 0
 	conn, w, err := t.exchangeHellos(ctx, peerURL, first)

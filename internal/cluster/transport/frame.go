@@ -89,9 +89,10 @@ func newFrameReader(conn net.Conn, limit int, timeout time.Duration, received fu
 	return &frameReader{conn: conn, buffer: bufio.NewReaderSize(conn, readBufferBytes), max: limit, timeout: timeout, received: received}
 }
 
-// next returns the next frame. If share is true, its body is valid only until the next call.
+// next reads the next frame, and checks its length and checksum. With share,
+// the body is in a reused buffer and valid only until the next call.
 func (r *frameReader) next(share bool) (frameKind byte, body []byte, err error) {
-	var header [frameHeaderBytes]byte
+	var header [frameHeaderBytes]byte // length (4 bytes), checksum (4), kind (1)
 	if err := r.fill(header[:]); err != nil {
 		return 0, nil, err
 	}
@@ -112,7 +113,9 @@ func (r *frameReader) next(share bool) (frameKind byte, body []byte, err error) 
 	return header[8], body, nil
 }
 
-// body reads n bytes. It allocates memory as they arrive, so that a length alone costs nothing (P6).
+// body reads the n bytes of a frame's body. It allocates memory only as they
+// arrive, so that a peer cannot use it up by announcing a large frame. With
+// share, it reuses the buffer of an earlier call.
 func (r *frameReader) body(n int, share bool) ([]byte, error) {
 	var b []byte
 	if share && cap(r.reuse) >= n {

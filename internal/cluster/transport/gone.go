@@ -24,8 +24,9 @@ type goneWatch struct {
 	attempts int  // failed attempts since that connection
 }
 
-// failed handles a failed attempt to connect to p. It returns the pause before the next one if that is a quick attempt,
-// and otherwise 0. Quick attempts do not raise the link's backoff.
+// failed handles a failed attempt to reconnect to p. If all its URLs refuse connections and its own have
+// ended, its process seems to be gone, and the Handler is told once. Until then, failed returns a short pause
+// for each of the first attempts. 0 means the usual backoff.
 func (w *goneWatch) failed(p *peer, err error) time.Duration {
 	if !w.armed {
 		return 0

@@ -177,7 +177,8 @@ func seal(b []byte) []byte {
 // errNotAPeer means that the other side does not use the peer protocol.
 var errNotAPeer = errors.New("it does not speak the peer protocol")
 
-// readSealed reads the body of a hello or a helloReply.
+// readSealed reads the first message of a connection or its answer, checks its
+// preface, length and checksum, and returns its body.
 func readSealed(r io.Reader) ([]byte, error) {
 	var head [helloHeaderBytes]byte
 	if _, err := io.ReadFull(r, head[:1]); err != nil {
@@ -272,6 +273,8 @@ func decodeHelloReply(body []byte) (w helloReply, err error) {
 // rejectionError returns why a connection to url cannot be used, given the peer's answer to the
 // hello. It returns nil if it can.
 func (h hello) rejectionError(w helloReply, url string) error {
+	// The expected member answers, but with another data directory than before.
+	// If it refuses this member too, neither can tell which of them is right.
 	other := w.cluster == h.cluster && w.member == h.to && incarnationsDiffer(h.known, w.incarnation)
 	switch {
 	case other && (w.status == statusDataLost || w.status == statusRemoved):

@@ -49,8 +49,9 @@ func (in *inbound) writeFrame(b []byte) error {
 	return err
 }
 
-// serve handles the frames of a connection until it ends. It first ends an older connection of the
-// same peer and class, so that messages stay in order (P2).
+// serve handles the frames of a peer's connection until it ends. It first ends
+// an older connection of the same peer and class (urgent, data, calls or
+// snapshot), so that messages stay in order.
 func (t *Transport) serve(conn net.Conn, h hello, p *peer) {
 	in := &inbound{t: t, p: p, conn: conn, class: h.class, canReverse: h.canReverse, ended: make(chan struct{})}
 	key := inboundKey{h.from, h.class}
@@ -120,8 +121,9 @@ func (in *inbound) awaitLastMessages() {
 	}
 }
 
-// await waits until an older connection has ended. For a snapshot that may take long, so the peer
-// gets frames that show that this member is alive.
+// await waits until an older connection has ended, and returns false if the
+// transport or this connection ends first. For a snapshot that may take long,
+// so the peer gets keep-alive frames.
 func (in *inbound) await(older *inbound) bool {
 	ticker := time.NewTicker(in.t.limits.ProbeInterval)
 	defer ticker.Stop()
@@ -177,7 +179,9 @@ func (in *inbound) messages() error {
 	})
 }
 
-// readFrames answers probes and passes all other frames to handle, until an error. For share, see frameReader.next.
+// readFrames reads frames of at most limit bytes until an error. It answers
+// probes and passes all others to handle. With share, a body is valid only
+// during that call.
 func (in *inbound) readFrames(limit int, share bool, handle func(frameKind byte, body []byte) error) error {
 	r := in.reader(limit)
 	for {

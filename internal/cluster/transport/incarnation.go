@@ -30,9 +30,9 @@ func (i *incarnations) of(id ident.MemberID) uint64 { return (*i.known.Load())[i
 // incarnationsDiffer reports whether both incarnations are known and they differ.
 func incarnationsDiffer(one, other uint64) bool { return one != 0 && other != 0 && one != other }
 
-// check checks the incarnation of a member, and stores it at the first contact. The error is
-// ErrPeerDataLost if another one is known, and otherwise that of the disk. When there are too many
-// members, those for which needed returns false are forgotten.
+// check compares the incarnation of a member, the random id of its data directory, with the one seen at the
+// first contact, or stores it durably if this is the first. A different one is ErrPeerDataLost. 0, from older
+// releases, passes. If there are too many, members for which needed returns false are forgotten.
 func (i *incarnations) check(id ident.MemberID, incarnation uint64, needed func(ident.MemberID) bool) error {
 	if incarnation == 0 || i.of(id) == incarnation {
 		return nil

@@ -52,8 +52,9 @@ func (l *link) init(p *peer, class Class, o outbox, limit int) {
 	l.wake, l.kick = make(chan struct{}, 1), make(chan struct{}, 1)
 }
 
-// run connects and writes until ctx ends. After a failed attempt it pauses, longer if the peer has refused this member.
-// Only the urgent link reports failures, so that each is reported once.
+// run keeps connecting to the peer and sending the link's queue until ctx ends. After a failed attempt it
+// pauses, longer if the peer has refused this member. Of a peer's links, only the one for urgent messages
+// reports failures, so that each is reported once.
 func (l *link) run(ctx context.Context) {
 	t := l.p.t
 	backoff := newBackoff(t.limits.MinBackoff, t.limits.MaxBackoff)
@@ -177,7 +178,9 @@ func (p *peer) closeConns() {
 // errDead means that a peer has not answered a probe in time.
 var errDead = errors.New("the peer does not answer")
 
-// write writes the outbox and probes until the connection breaks or ctx ends.
+// write sends the link's queue until the connection breaks or ctx ends. It also sends a probe (a ping) in
+// each ProbeInterval, and returns errDead if one stays unanswered for too long. pending is the unanswered
+// probe, which the reader clears.
 func (l *link) write(ctx context.Context, conn net.Conn, broken <-chan struct{}, pending *atomic.Pointer[probe]) error {
 	limits := l.p.t.limits
 	timeout := limits.DeadAfter

@@ -29,7 +29,9 @@ func newMessageLink(p *peer, class Class, maxBytes int) *messageLink {
 	return l
 }
 
-// push adds a message to the queue, or drops it. The caller holds the lock of the queue.
+// push adds a message to the queue. It drops it if the queue is full, or if the
+// peer is unreachable and it is not a forwarded command. The caller holds the
+// lock of the queue.
 func (l *messageLink) push(m *Message) {
 	size := m.Size()
 	// While the peer is unreachable, only forwards are queued. They are reported when the next
@@ -85,7 +87,9 @@ func (l *messageLink) closeFrame(i, end int) {
 	}
 }
 
-// written drops the messages whose frames were not written completely. The peer cannot read an incomplete frame (P4).
+// written releases the messages of the last write, of which n bytes went out.
+// After an error it reports those in incomplete frames as dropped: the peer
+// certainly cannot read them.
 func (l *messageLink) written(n int, err error) {
 	l.queued.Lock()
 	l.queued.release(l.group)

@@ -59,7 +59,8 @@ func signal(c chan struct{}) {
 	}
 }
 
-// run calls the handler until ctx ends.
+// run tells the handler about unsent messages and unreachable peers until ctx
+// ends. It reports each peer at most once in unreachableInterval.
 func (n *notifier) run(ctx context.Context, h Handler) {
 	last := map[ident.MemberID]time.Time{}
 	timer := time.NewTimer(time.Hour)

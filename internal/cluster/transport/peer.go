@@ -50,7 +50,9 @@ type peer struct {
 	}
 }
 
-// newPeer creates a peer and starts its three links, which connect at once.
+// newPeer creates a peer and starts its links for urgent messages, data and
+// calls, which connect at once. unlisted means that it has connected although
+// SetPeers has not named it.
 func (t *Transport) newPeer(id ident.MemberID, urls []string, unlisted bool) *peer {
 	p := &peer{t: t, id: id, metrics: t.metrics.of(id), unlisted: unlisted}
 	p.ctx, p.cancel = context.WithCancel(t.ctx)

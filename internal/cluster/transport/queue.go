@@ -41,7 +41,9 @@ const (
 	writeBytes = mib
 )
 
-// take moves the messages of the next write to group, which is empty, and returns it. They count until release.
+// take moves the messages of the next write to group, which is empty, and returns it. Above groupBytes it
+// stops at the end of a Send, and above writeBytes at once. The messages count towards the queue's limits
+// until release.
 func (q *queue) take(group []queued) []queued {
 	bytes := 0
 	for _, next := range q.waiting {

@@ -51,9 +51,9 @@ func isRejection(err error) bool {
 	return errors.Is(err, ErrRemoved) || errors.Is(err, ErrDataLost) || errors.Is(err, ErrPeerDataLost) || errors.Is(err, ErrOtherFounding)
 }
 
-// connect opens a connection of a class to the peer. It dials the peer's URLs, and asks for a
-// reverse connection if that fails or takes long. While the peer is marked as reversed, it asks for
-// a reverse connection first. retryDirect ends that when the URLs answer.
+// connect opens a connection to the peer. If its URLs fail or are slow, as behind a NAT, it asks the peer to
+// open the connection instead (a reverse connection). Once that was needed, it asks for one first, until
+// retryDirect finds that the URLs answer again.
 func (p *peer) connect(ctx context.Context, urls []string, class Class) (net.Conn, Hello, error) {
 	if p.usesReverse() {
 		if d, ok := p.awaitReverse(ctx, class); ok {
@@ -126,7 +126,8 @@ func (p *peer) markDirect() {
 	p.mu.unanswered = time.Time{}
 }
 
-// awaitReverse asks the peer for a connection of a class, and waits for it.
+// awaitReverse asks the peer to open a connection of a class for this member's
+// use, and waits up to ReverseDialAfter for it. ok is false if none has come.
 func (p *peer) awaitReverse(ctx context.Context, class Class) (d dialResult, ok bool) {
 	arrival := p.requestReverse(class)
 	if arrival == nil {
@@ -167,7 +168,8 @@ func (p *peer) requestReverse(class Class) chan dialResult {
 	return arrival
 }
 
-// cancelReverse ends the wait for a reverse connection. A reverse connection that has arrived is closed.
+// cancelReverse stops waiting for a connection that the peer was asked to open.
+// If it has just arrived, it is closed.
 func (p *peer) cancelReverse(class Class, arrival chan dialResult) {
 	p.reverse.Lock()
 	if p.reverse.wanted[class] == arrival {
@@ -181,8 +183,8 @@ func (p *peer) cancelReverse(class Class, arrival chan dialResult) {
 	}
 }
 
-// deliverReverse passes a reverse connection from the peer to the goroutine that waits for it. It
-// reports false if there is none.
+// deliverReverse passes a connection that the peer has opened on request to the
+// goroutine that waits for it. It reports false if none waits.
 func (p *peer) deliverReverse(class Class, conn net.Conn, versions Hello) bool {
 	p.reverse.Lock()
 	defer p.reverse.Unlock()
@@ -269,8 +271,9 @@ func (p *peer) markInbound() {
 	p.reverse.logged = false
 }
 
-// switchToReverse marks the peer as reachable only by reverse connections, logs the reason, and
-// starts to check its URLs.
+// switchToReverse marks the peer as reachable only over connections that it
+// opens itself, logs why, and starts to check regularly whether its URLs answer
+// again.
 func (p *peer) switchToReverse(why error) {
 	p.mu.Lock()
 	already := p.mu.reversed
@@ -299,8 +302,9 @@ func (p *peer) answersAtURLs(class Class, conn net.Conn) bool {
 	return direct || !p.usesReverse()
 }
 
-// retryDirect checks the peer's URLs regularly until one answers. Then it closes the reverse
-// connections, except one with a snapshot.
+// retryDirect runs while the peer is reached over connections that it opens. It
+// checks the peer's URLs regularly until one answers. Then it closes those
+// connections, except one with a snapshot, so that the links dial directly.
 func (p *peer) retryDirect() {
 	h := p.t.hello(p.id, ClassUrgent)
 	h.probeOnly = true

@@ -100,7 +100,9 @@ func (in *inbound) conclude(r *frameReader, answer []byte) error {
 	}
 }
 
-// claim returns the transfer that an offer resumes, or a new one. done is true if this snapshot was received before.
+// claim returns the interrupted transfer that a snapshot's offer resumes, or
+// begins a new one and aborts any other of this peer. done is true if this
+// snapshot was received completely before.
 func (in *inbound) claim(o offer) (tr *transfer, done bool, err error) {
 	t := in.t
 	t.mu.Lock()
@@ -135,7 +137,9 @@ func (in *inbound) claim(o offer) (tr *transfer, done bool, err error) {
 	return tr, false, nil
 }
 
-// chunks receives the rest of a snapshot. If final is true, the transfer has ended, and not only the connection.
+// chunks receives the rest of a snapshot, confirms each chunk, and verifies the
+// checksum of the whole. final is true if the transfer has succeeded or failed
+// for good, and false if it can resume on another connection.
 func (in *inbound) chunks(r *frameReader, tr *transfer) (final bool, err error) {
 	next := tr.sink.Next()
 	if err := in.writeFrame(numbersFrame(frameNext, tr.first, next)); err != nil {

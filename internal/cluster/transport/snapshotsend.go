@@ -169,7 +169,9 @@ type snapshotAnswer struct {
 	done        bool
 }
 
-// readReplies reads the receiver's answers until it has finished or the connection breaks.
+// readReplies reads the receiver's frames during a snapshot transfer, and records how many chunks it has. The
+// first answer, which says where to begin, goes to answers. It returns errDone when the snapshot has arrived,
+// nil if the receiver had it already, or why the connection has ended.
 func (s *snapshotSender) readReplies(conn net.Conn, answers chan<- snapshotAnswer) error {
 	r := newFrameReader(conn, maxControlBytes, 3*s.t.limits.DeadAfter, func(n int) { s.p.metrics.receivedBytes.Add(float64(n)) })
 	started := false
@@ -215,7 +217,9 @@ var errReceiverRestarted = errors.New("the receiver restarted during the transfe
 // errDone means that the receiver has the whole snapshot.
 var errDone = errors.New("the snapshot has arrived")
 
-// sendChunks sends the offer, the chunks and the end, and waits for the receiver to finish.
+// sendChunks sends the offer of a snapshot (announced), then the chunks from
+// the one that the receiver asks for, and then the checksum of the whole. It
+// returns nil when the receiver has confirmed that it has the snapshot.
 func (s *snapshotSender) sendChunks(ctx context.Context, write func([]byte) error, announced []byte, answers <-chan snapshotAnswer) error {
 	had := s.arrived.Load()
 	if err := write(announced); err != nil {
@@ -276,7 +280,7 @@ func (s *snapshotSender) sendChunks(ctx context.Context, write func([]byte) erro
 	if err := write(numbersFrame(frameEnd, uint64(len(s.chunks)), whole.bytes, uint64(whole.sum))); err != nil {
 		return s.cause(ctx, err)
 	}
-	<-ctx.Done()
+	<-ctx.Done() // readReplies ends ctx, with the receiver's last answer as the cause
 	return s.cause(ctx, ctx.Err())
 }
 

@@ -190,7 +190,7 @@ func (t *Transport) expireUnlisted(p *peer) {
 	p.cancel()
 }
 
-// Send sends messages to the members that they name. It does not block and cannot fail (P1).
+// Send sends messages to the members that they name. It does not block and cannot fail.
 // Messages to this member or to an unknown member are dropped; forwards among them are reported as
 // unsent. Raft messages that stay within a member, and MsgSnap, are not allowed.
 func (t *Transport) Send(ms []Message) {
@@ -219,7 +219,7 @@ func (t *Transport) Send(ms []Message) {
 		}
 		if !l.queued.touched {
 			// Only the holder of send locks several queues at a time. The locks keep the writers
-			// from splitting the messages of this Send (P3).
+			// from splitting the messages of this Send over several writes.
 			l.queued.Lock()
 			l.queued.touched = true
 			t.send.touched = append(t.send.touched, l)
@@ -281,7 +281,7 @@ func (t *Transport) ClockOffset(id ident.MemberID) (offset, roundTrip time.Durat
 	return best.offset, best.roundTrip, ok
 }
 
-// Close closes all connections and the served listeners, and waits for the goroutines (P7). Queued
+// Close closes all connections and the served listeners, and waits for the goroutines. Queued
 // messages are dropped. The Handler must not call Close.
 func (t *Transport) Close() {
 	t.mu.Lock()
