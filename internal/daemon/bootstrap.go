@@ -33,8 +33,9 @@ const (
 	joinTimeout = 10 * time.Second
 )
 
-// bootstrap returns how a member with an empty directory starts: as one of the configured or discovered
-// members of a new cluster, or as a member of an existing one. With --peers, the answers of the others decide.
+// bootstrap decides how a member with an empty directory starts: as one of the configured or discovered
+// members of a new cluster, or by joining an existing one. It first asks the other members what they hold (a
+// survey), and fails if their answers forbid that start.
 func (m *Member) bootstrap(ctx context.Context, dir *datadir.Dir) (b wiring.Bootstrap, err error) {
 	m.bootstrapped = true
 	m.startup.setStep("asking the other members for their member lists", true)
@@ -53,7 +54,7 @@ func (m *Member) bootstrap(ctx context.Context, dir *datadir.Dir) (b wiring.Boot
 	if err != nil {
 		return b, err
 	}
-	if m.list != nil {
+	if m.list != nil { // --peers or --peers-file: the answers alone decide
 		return m.enter(ctx, dir, d)
 	}
 	b.Token = c.InitialClusterToken
@@ -136,16 +137,17 @@ func identityOf(token string, list []config.InitialMember, name string) (cluster
 	return survey.ID(made), id, nil
 }
 
-// join asks the members of an existing cluster for the id of this member, and sets it in s. Each of them may not have
-// applied the change that adds this member yet. So join asks all of them, and repeats this for some time.
+// join asks the members of an existing cluster for the ids of the cluster and of this member, and sets them
+// in s. They may not have applied the change that adds this member yet, so it asks all of them repeatedly,
+// for up to joinTimeout.
 func (m *Member) join(ctx context.Context, s *survey.Starter, d survey.Directory, list []config.InitialMember) error {
 	for deadline := time.Now().Add(joinTimeout); ; {
 		answers := survey.Ask(ctx, s.Network, d, s.Settings)
-		var unknown error
+		var notFound error
 		for _, a := range answers {
 			if a.Err == nil && a.Members != nil && s.Member == 0 {
 				s.Cluster = a.Cluster
-				s.Member, unknown = m.findSelf(ctx, a, list)
+				s.Member, notFound = m.findSelf(ctx, a, list)
 			}
 		}
 		v, err := s.Judge(d, answers)
@@ -153,7 +155,7 @@ func (m *Member) join(ctx context.Context, s *survey.Starter, d survey.Directory
 			return err
 		}
 		if ctx.Err() != nil || time.Now().After(deadline) {
-			return cmp.Or(unknown, errors.New(v.Why))
+			return cmp.Or(notFound, errors.New(v.Why))
 		}
 		throttle.Sleep(ctx, peerQueryTimeout/2)
 	}
@@ -166,22 +168,24 @@ func transientErrorf(format string, args ...any) error {
 	return &transientError{fmt.Errorf(format, args...)}
 }
 
-// findSelf finds this member in another member's list by its peer URLs. That list must match the configured one.
+// findSelf returns this member's id from another member's answer, where it is
+// found by its peer URLs. It fails unless the members in the answer are exactly
+// those of list, from --initial-cluster.
 func (m *Member) findSelf(ctx context.Context, a survey.Answer, list []config.InitialMember) (survey.ID, error) {
 	me, _ := config.FindMember(list, m.config.Name)
 	var mine *survey.Member
-	left := slices.Clone(list)
+	unmatched := slices.Clone(list)
 	var unlisted []string
 	for i, one := range a.Members {
-		at := slices.IndexFunc(left, func(l config.InitialMember) bool { return m.sameURLs(ctx, l.PeerURLs, one.PeerURLs) })
+		at := slices.IndexFunc(unmatched, func(l config.InitialMember) bool { return m.sameURLs(ctx, l.PeerURLs, one.PeerURLs) })
 		if at < 0 {
 			unlisted = append(unlisted, strings.Join(one.PeerURLs, ","))
 			continue
 		}
-		if left[at].Name == me.Name {
+		if unmatched[at].Name == me.Name {
 			mine = &a.Members[i]
 		}
-		left = slices.Delete(left, at, at+1)
+		unmatched = slices.Delete(unmatched, at, at+1)
 	}
 	at := a.From
 	switch {
@@ -191,9 +195,9 @@ func (m *Member) findSelf(ctx context.Context, a survey.Answer, list []config.In
 	case len(unlisted) > 0:
 		return 0, fmt.Errorf("--initial-cluster lists %d members, but the cluster has %d: %s is missing from the list; list all members, "+
 			"including this one", len(list), len(a.Members), strings.Join(unlisted, " and "))
-	case len(left) > 0:
+	case len(unmatched) > 0:
 		return 0, fmt.Errorf("--initial-cluster lists %d members, but the cluster has %d: %s is not one of them; list the members of the cluster, "+
-			"including this one", len(list), len(a.Members), config.FormatMembers(left))
+			"including this one", len(list), len(a.Members), config.FormatMembers(unmatched))
 	}
 	m.logger.Info("joining the cluster", zap.Stringer("cluster", a.Cluster), zap.Stringer("member", mine.ID), zap.String("said-by", at))
 	return mine.ID, nil
@@ -225,6 +229,7 @@ func (m *Member) logIgnoredBootstrapFlags() {
 	c, id := &m.config, m.core.Dir().Identity()
 	if c.Source("initial-cluster") != config.FromDefault && c.InitialClusterState == "new" {
 		cluster, _, err := identityOf(c.InitialClusterToken, c.InitialCluster, c.Name)
+		// An earlier release may have read another token from the same settings.
 		before, _, _ := identityOf(cmp.Or(c.EarlierToken(), c.InitialClusterToken), c.InitialCluster, c.Name)
 		if err == nil && cluster != survey.ID(id.Cluster) && before != survey.ID(id.Cluster) {
 			m.logger.Info("the data directory holds a member already; --initial-cluster, --initial-cluster-token and --initial-cluster-state are ignored",

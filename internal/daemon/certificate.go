@@ -16,7 +16,9 @@ import (
 	"holdfast/internal/lib/tlsconf"
 )
 
-// loadCertificate loads the configured certificate. It runs before the member changes anything on the disk.
+// loadCertificate sets up TLS for clients from --cert-file or the cluster's
+// secret. It runs before the member changes anything on the disk, so a
+// certificate of --auto-tls is made later.
 func (m *Member) loadCertificate() error {
 	c := &m.config
 	if c.SecretFile != "" && m.secretExposed() {
@@ -34,10 +36,10 @@ func (m *Member) makeCertificate() error {
 	if !m.servesTLS() || m.tls != nil {
 		return nil
 	}
-	hosts, everywhere := certificateHosts(c.ListenClientURLs, c.ListenConsoleURLs, c.AdvertiseClientURLs)
+	hosts, wildcard := certificateHosts(c.ListenClientURLs, c.ListenConsoleURLs, c.AdvertiseClientURLs)
 	own := m.selfSigned("client", hosts)
 	own.Extra = without(hosts, []string{"localhost", "127.0.0.1", "::1"})
-	if everywhere {
+	if wildcard {
 		m.addOwnNames(&own, "--advertise-client-urls")
 	}
 	cert, key, made, err := own.Make()
@@ -125,9 +127,10 @@ func (m *Member) useCertificate(cert, key string) (err error) {
 // expiryWarning is the remaining validity below which a member logs a warning when it starts.
 const expiryWarning = 7 * 24 * time.Hour
 
-// certificateHosts returns the hosts of URLs, and whether one of them stands for all addresses of
-// this machine. For a unix socket, clientv3 expects the name of the file in the certificate.
-func certificateHosts(lists ...[]url.URL) (hosts []string, everywhere bool) {
+// certificateHosts returns the hosts of URLs for a certificate. wildcard
+// reports that one of them listens at all addresses, such as 0.0.0.0. For a
+// unix socket, clientv3 expects the name of the file in the certificate.
+func certificateHosts(lists ...[]url.URL) (hosts []string, wildcard bool) {
 	for _, u := range slices.Concat(lists...) {
 		host := u.Hostname()
 		switch u.Scheme {
@@ -137,18 +140,19 @@ func certificateHosts(lists ...[]url.URL) (hosts []string, everywhere bool) {
 			host = path.Base(u.Host + u.Path)
 		}
 		if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-			everywhere = true
+			wildcard = true
 			continue
 		}
 		if !slices.Contains(hosts, host) {
 			hosts = append(hosts, host)
 		}
 	}
-	return hosts, everywhere
+	return hosts, wildcard
 }
 
-// addOwnNames adds the name and the addresses of this machine to a certificate for all addresses.
-// setting is the flag in which a user can list them instead.
+// addOwnNames adds this machine's host name and IP addresses to the self-signed
+// certificate of a member that listens at all addresses. setting is the flag in
+// which a user can list them instead.
 func (m *Member) addOwnNames(own *tlsconf.SelfSigned, setting string) {
 	if name, err := os.Hostname(); err == nil && name != "localhost" {
 		own.Extra = append(own.Extra, without(own.Hosts, []string{name})...)

@@ -41,8 +41,9 @@ func (m *Member) ClientFlags() []string {
 	return append(flags, "--cert="+c.CertFile, "--key="+c.KeyFile)
 }
 
-// verifiableEndpoint returns the endpoint with a host that is in the member's certificate. If the member
-// listens at all addresses, this is the advertised host.
+// verifiableEndpoint replaces a wildcard endpoint such as 0.0.0.0 by the
+// advertised URL with the same scheme and port, because the certificate has
+// only that host. Other endpoints are returned as they are.
 func (m *Member) verifiableEndpoint(endpoint url.URL) string {
 	if ip := net.ParseIP(endpoint.Hostname()); ip != nil && ip.IsUnspecified() {
 		for _, u := range m.config.AdvertiseClientURLs {

@@ -18,8 +18,8 @@ import (
 // keyInterval is the time between two looks at the master keys, and between two calls of a plugin that is away.
 const keyInterval = time.Second
 
-// awaitPlugin returns the function with which a start waits for its KMS plugin, until ctx ends. Meanwhile the member
-// is alive but not ready.
+// awaitPlugin returns a function that repeats try while the KMS plugin is
+// unavailable, until ctx ends. Meanwhile the member is alive but not ready.
 func (m *Member) awaitPlugin(ctx context.Context) func(try func(context.Context) error) error {
 	return func(try func(context.Context) error) error {
 		defer m.startup.setStep(openingStore, false)
@@ -45,7 +45,9 @@ func needsScratch(what string) string {
 		"start the member with --scratch-dir, a directory in memory or on an encrypted volume"
 }
 
-// useScratch gives the follower its directory for plain files, and decides how much space such files leave free.
+// useScratch sets up the scratch directory, which takes the unencrypted etcd files of snapshots and of
+// --follow. If it is on the data directory's volume, these files must leave the same space free as the store
+// does. Without one, --follow is refused.
 func (m *Member) useScratch(dir *datadir.Dir) error {
 	c, scratch := &m.config, dir.ScratchDir()
 	if scratch == "" {
@@ -72,8 +74,9 @@ func (m *Member) useScratch(dir *datadir.Dir) error {
 	return nil
 }
 
-// watchKeys reports whether the data directory is encrypted. If it is, a goroutine keeps its data key wrapped by the
-// master keys that are listed.
+// watchKeys reports in metrics and the log whether the data directory is
+// encrypted. If it is, it starts a goroutine that keeps the directory's data
+// key encrypted with the current master keys.
 func (m *Member) watchKeys() {
 	dir := m.core.Dir()
 	plain := m.keys != nil && m.config.EncryptDataDir && !dir.Encrypted()
@@ -99,7 +102,9 @@ func (m *Member) watchKeys() {
 	}
 }
 
-// rewrap follows the rotations of the master keys until ctx ends. A failure is logged once, and stops nothing.
+// rewrap encrypts the directory's data key again whenever the master keys have
+// been rotated, until ctx ends. A failure is logged once and shown in the gauge
+// failing; the member keeps running.
 func (m *Member) rewrap(ctx context.Context, dir *datadir.Dir, failing prometheus.Gauge) {
 	for failed := false; ; {
 		changed, err := dir.Rewrap(ctx)

@@ -47,7 +47,9 @@ func (m *Member) explainRemoval(err error) error {
 	return fmt.Errorf("%w; %w", err, ErrStillListed)
 }
 
-// starter returns what makes the surveys of this start. list has the members that etcd's flags name.
+// starter returns the survey.Starter of this start, which asks the other
+// members what they hold and decides whether this one may serve, join or found
+// a cluster. list has the members of --initial-cluster or of discovery.
 func (m *Member) starter(dir *datadir.Dir, list []config.InitialMember) *survey.Starter {
 	c := &m.config
 	s := &survey.Starter{
@@ -63,7 +65,9 @@ func (m *Member) starter(dir *datadir.Dir, list []config.InitialMember) *survey.
 	return s
 }
 
-// enter makes surveys until a member with data or with a list knows how it begins.
+// enter asks the other members repeatedly until their answers allow this one to serve its data, to join, or
+// to found a new cluster. It is for a member that has data or uses --peers. Meanwhile its peer ports tell the
+// others its own state.
 func (m *Member) enter(ctx context.Context, dir *datadir.Dir, d survey.Directory) (b wiring.Bootstrap, err error) {
 	if err := m.preparePeerTLS(); err != nil {
 		return b, err
@@ -71,14 +75,14 @@ func (m *Member) enter(ctx context.Context, dir *datadir.Dir, d survey.Directory
 	defer m.startup.setStep(openingStore, false)
 	s := m.starter(dir, m.config.InitialCluster)
 	var announce func(survey.Status)
-	end := func() {}
-	defer func() { end() }() // a member must not say that it is empty once it talks to the others
+	stopAnnouncing := func() {}
+	defer func() { stopAnnouncing() }() // a member must not say that it is empty once it talks to the others
 	s.Announce = func(status survey.Status) error {
 		if err := m.openPeerPorts(); err != nil {
 			return err
 		}
 		if announce == nil {
-			announce, end = m.serveEarly()
+			announce, stopAnnouncing = m.serveEarly()
 		}
 		announce(status)
 		return nil
@@ -99,7 +103,9 @@ func (m *Member) enter(ctx context.Context, dir *datadir.Dir, d survey.Directory
 	return b, err
 }
 
-// linger gives former peers the time to connect, if the verdict asks for it.
+// linger delays the first client until reconnectWindow after the peer ports were opened, if the start has
+// asked for that. Former peers may know this member's id with another data directory, and need that time to
+// connect and stop it.
 func (m *Member) linger(ctx context.Context) error {
 	if !m.lingers {
 		return nil
@@ -114,8 +120,9 @@ func (m *Member) linger(ctx context.Context) error {
 	}
 }
 
-// serveEarly answers GET /peers at the peer ports until end, with the status that was last passed to announce.
-// Without it, founders would wait for each other forever.
+// serveEarly answers GET /peers at the peer ports before the member exists, with the status that was last
+// passed to announce, until end is called. Without it, the first members of a cluster would wait for each
+// other for ever.
 func (m *Member) serveEarly() (announce func(survey.Status), end func()) {
 	var status atomic.Pointer[survey.Status]
 	early := listener.NewEarly(&http.Server{ReadTimeout: earlyTimeout, WriteTimeout: earlyTimeout, MaxHeaderBytes: 16 << 10, ErrorLog: log.New(io.Discard, "", 0),
@@ -137,7 +144,9 @@ func (m *Member) serveEarly() (announce func(survey.Status), end func()) {
 	}
 }
 
-// admit answers POST /join. caller is the verified certificate of the connection, or nil.
+// admit answers POST /join, by which a new member of a --peers list asks to be
+// added. caller is the verified certificate of the connection, or nil; it must
+// be valid for the host of the new member's peer URL.
 func (m *Member) admit(ctx context.Context, caller *x509.Certificate, body []byte) (status int, answer []byte) {
 	var r survey.Request
 	err := json.Unmarshal(body, &r)
@@ -164,7 +173,9 @@ func (m *Member) admit(ctx context.Context, caller *x509.Certificate, body []byt
 	return http.StatusOK, answer
 }
 
-// awaitVote gives a newcomer some time to be promoted before it serves clients, because a learner refuses most requests.
+// awaitVote waits up to promotionTimeout until a member that has just joined
+// through --peers is promoted. It comes before serving clients, because a
+// learner refuses most requests.
 func (m *Member) awaitVote(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, promotionTimeout)
 	defer cancel()
@@ -173,7 +184,8 @@ func (m *Member) awaitVote(ctx context.Context) {
 	}
 }
 
-// listedMembers returns the ids of the members that the list has.
+// listedMembers returns the ids of the cluster's members that are in the list
+// of --peers or --peers-file.
 func (m *Member) listedMembers() (ids []uint64) {
 	for _, one := range m.node.Replica.Machine().Members() {
 		if m.list != nil && m.core.Keeper().Lists(one) {
@@ -183,7 +195,8 @@ func (m *Member) listedMembers() (ids []uint64) {
 	return ids
 }
 
-// reportList adds the list and the files of removed members to this member's report.
+// reportList adds to this member's status report its list of --peers, and the
+// folders in which it has kept its old files after being removed.
 func (m *Member) reportList(d *holdfastpb.MemberDetails) {
 	d.RemovedFolders, _ = m.core.Dir().SetAsideCopies() // a directory that cannot be listed has other symptoms
 	for i, path := range d.RemovedFolders {

@@ -37,8 +37,9 @@ func (m *Member) importEtcd(ctx context.Context) error {
 	return nil
 }
 
-// addRevisions adds both revisions to the refusal of a directory with data of Holdfast and of etcd.
-// It returns other errors as they are.
+// addRevisions extends the error for a directory that has data of both Holdfast
+// and etcd by the revision of each, so that the operator can tell which is
+// newer. It returns other errors as they are.
 func (m *Member) addRevisions(ctx context.Context, err error) error {
 	mixed, ok := errors.AsType[*datadir.Mixed](err)
 	if !ok {
@@ -54,6 +55,8 @@ func (m *Member) addRevisions(ctx context.Context, err error) error {
 		err, describe(m.storeRevision(mixed)), describe(etcdRevision(ctx, mixed.Root)))
 }
 
+// etcdRevision reads the revision of the database in etcd's data directory
+// root.
 func etcdRevision(ctx context.Context, root string) (any, error) {
 	backend, _ := etcdfile.Backend(root)
 	f, err := etcdfile.Open(backend, etcdfile.OpenOptions{SkipChecksum: true})

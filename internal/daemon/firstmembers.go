@@ -24,7 +24,9 @@ import (
 // the member whose name (with --peers: URL) sorts first makes the copy and is the only voter. The others start as learners,
 // get a snapshot from it, and are promoted when they are in sync. The ids are the same as in any new cluster.
 
-// bootstrapFollower completes the initial state of a member of a new cluster that follows a source.
+// bootstrapFollower completes b for a new cluster that starts as a copy of another one (--follow). Two copies
+// of a live cluster would differ, so only the member copier makes one. The others wait until it runs, and
+// then join it as learners.
 func (m *Member) bootstrapFollower(ctx context.Context, dir *datadir.Dir, b *wiring.Bootstrap, copier config.InitialMember) (err error) {
 	m.firstToken = b.Token
 	if copier.Name == m.config.Name {

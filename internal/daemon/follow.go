@@ -21,7 +21,8 @@ import (
 
 // The source is the cluster named by --follow. This cluster copies it and replays its changes until it takes over.
 
-// openFollower creates the follower from the settings about the source cluster. useScratch gives it its directory.
+// openFollower creates the component that replicates the cluster at --follow.
+// It gets its directory later, when the data directory is open.
 func (m *Member) openFollower() (err error) {
 	c := &m.config
 	m.follower, err = follow.New(follow.Config{
@@ -42,8 +43,9 @@ func (m *Member) openFollower() (err error) {
 	return nil
 }
 
-// copySource saves a snapshot of the source, and sets b.Fill to build the new cluster's first store from it. The other
-// members begin as learners and get this store, because two copies of a live source would differ.
+// copySource saves a snapshot of the cluster at --follow, and sets b.Fill to build the new cluster's first
+// store from it. The other members begin as learners and get this store, because two copies of a live cluster
+// would differ.
 func (m *Member) copySource(ctx context.Context, b *wiring.Bootstrap) error {
 	copied, err := m.follower.Copy(ctx, func(bytes, all int64) {
 		m.startup.setStep(fmt.Sprintf("copying the source: received %s of about %s", mebibytes(uint64(bytes)), mebibytes(uint64(all))), false)
@@ -67,7 +69,9 @@ func (m *Member) copySource(ctx context.Context, b *wiring.Bootstrap) error {
 	return nil
 }
 
-// startFollowing starts the goroutine that follows the source while this member leads.
+// startFollowing starts the goroutine that replicates the cluster at --follow
+// while this member leads. It warns if that flag does not match the state of
+// the cluster.
 func (m *Member) startFollowing() {
 	following := m.node.Following()
 	switch {

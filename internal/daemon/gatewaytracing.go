@@ -70,8 +70,9 @@ type tracedCalls struct {
 	tracer trace.Tracer
 }
 
-// begin starts the span of a call, and names the span of the HTTP request that it belongs to. Only here it is certain
-// that the path belongs to the gateway. Clients can request arbitrary paths, but there should be few names.
+// begin starts the span of a gRPC call of the JSON gateway, and names the span of its HTTP request after the
+// route. That is done only here, where the route is known: naming spans after arbitrary paths would give
+// unboundedly many names.
 func (c *tracedCalls) begin(ctx context.Context, method string) (context.Context, trace.Span) {
 	if route, ok := runtime.HTTPPathPattern(ctx); ok {
 		request := trace.SpanFromContext(ctx)

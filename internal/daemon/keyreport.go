@@ -15,7 +15,9 @@ import (
 // most of reportTimeout.
 const pluginReportTimeout = time.Second
 
-// keyReport returns which master keys the member has, and what they encrypt.
+// keyReport returns this member's part of "key status": the master keys that it
+// has, those that open its data directory, and whether a key file is on the
+// data's volume or readable by all users.
 func (m *Member) keyReport(ctx context.Context) *holdfastpb.MemberKeys {
 	ctx, cancel := context.WithTimeout(ctx, pluginReportTimeout)
 	defer cancel()

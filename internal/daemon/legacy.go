@@ -13,22 +13,23 @@ import (
 	"holdfast/internal/storage/datadir"
 )
 
-// findLegacyDirectory looks for a data directory of an earlier release, which interpreted some settings differently
-// (config.Config.EarlierDataDir). The member uses it if the configured directory has no data.
+// findLegacyDirectory switches to the data directory that earlier releases
+// derived from the same settings, if that has data and the configured one has
+// none. If both have data, it only warns.
 func (m *Member) findLegacyDirectory() error {
 	here, before := m.config.DataDir, m.config.EarlierDataDir()
 	if before == "" || before == here {
 		return nil
 	}
-	old, err := datadir.HasData(m.fs, before)
-	if err != nil || !old {
+	beforeHasData, err := datadir.HasData(m.fs, before)
+	if err != nil || !beforeHasData {
 		return err
 	}
-	taken, err := datadir.HasData(m.fs, here)
+	hereHasData, err := datadir.HasData(m.fs, here)
 	if err != nil {
 		return err
 	}
-	if taken {
+	if hereHasData {
 		m.logger.Warn(fmt.Sprintf("The member uses the data directory %q. Earlier releases interpreted these settings differently and used %q, which holds a member, too: "+
 			"if that is the right one, give it as data-dir.", here, before))
 		return nil

@@ -40,7 +40,9 @@ func (c chosenPorts) record(u url.URL, l net.Listener) {
 	}
 }
 
-// substitute replaces port 0 in advertised URLs by the chosen ports. An unknown host gets that of the first host.
+// substitute replaces port 0 in advertised URLs by the port that the system has
+// chosen for the same host. A host without a listener of its own gets the port
+// of the alphabetically first one.
 func (c chosenPorts) substitute(urls []url.URL) []url.URL {
 	urls = slices.Clone(urls)
 	for i, u := range urls {
@@ -91,9 +93,10 @@ func (m *Member) openPorts() error {
 	return errors.Join(err, m.openPortsOf(&m.ports, m.config.ListenMetricsURLs, server.OnlyProbes, "--listen-metrics-urls", chosenPorts{}))
 }
 
-// openPortsOf listens at urls, and appends the ports to opened. URLs with the same address share one port, which serves
-// TLS and plain connections.
-func (m *Member) openPortsOf(opened *[]*port, urls []url.URL, kind server.Kind, setting string, ports chosenPorts) error {
+// openPortsOf listens at urls, and appends the ports to opened. URLs with the same address share one port,
+// which serves TLS and plain connections. setting is the flag to name in errors, and chosen records the ports
+// that the system picks for port 0.
+func (m *Member) openPortsOf(opened *[]*port, urls []url.URL, kind server.Kind, setting string, chosen chosenPorts) error {
 	byAddress, whom := map[string]*port{}, "clients"
 	if kind == peerKind {
 		whom = "other members"
@@ -113,7 +116,7 @@ func (m *Member) openPortsOf(opened *[]*port, urls []url.URL, kind server.Kind, 
 			p = &port{listener: l, kind: kind}
 			byAddress[network+address] = p
 			*opened = append(*opened, p)
-			ports.record(u, l)
+			chosen.record(u, l)
 		}
 		p.secure = p.secure || config.IsSecure(u)
 		p.plain = p.plain || !config.IsSecure(u)
@@ -187,7 +190,8 @@ func (m *Member) servePorts() {
 	}
 }
 
-// ClientEndpoints returns the endpoints for clients.
+// ClientEndpoints returns the URLs at which the member listens for gRPC
+// clients.
 func (m *Member) ClientEndpoints() []string {
 	var endpoints []string
 	for _, p := range m.ports {
@@ -211,8 +215,8 @@ func (m *Member) ClientEndpoints() []string {
 // ownHosts returns the hosts by which clients may reach the member: those of its URLs, and the configured ones.
 func (m *Member) ownHosts() []string {
 	c := &m.config
-	hosts, everywhere := certificateHosts(c.ListenClientURLs, c.ListenClientHTTPURLs, c.ListenMetricsURLs, c.ListenConsoleURLs, c.AdvertiseClientURLs)
-	if everywhere {
+	hosts, wildcard := certificateHosts(c.ListenClientURLs, c.ListenClientHTTPURLs, c.ListenMetricsURLs, c.ListenConsoleURLs, c.AdvertiseClientURLs)
+	if wildcard {
 		// If the system does not list the addresses, requests with them may be refused. The error
 		// names the setting that allows them.
 		addresses, _ := tlsconf.OwnAddresses()

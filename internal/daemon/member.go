@@ -163,7 +163,8 @@ func Start(ctx context.Context, c Config, o Options) (*Member, error) {
 	}
 }
 
-// start is one attempt of Start.
+// start opens the parts of a member, waits for its cluster and begins to serve
+// clients. After an error it closes what it has opened.
 func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	m := &Member{
 		config:      c,
@@ -209,7 +210,9 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	return m, nil
 }
 
-// prepare does what comes before the data directory is opened: the peer list, certificates, probes, and an import of etcd's data.
+// prepare does what comes before the data directory is opened: it finds the
+// member in --peers, loads certificates, opens the ports for health checks, and
+// imports etcd's data.
 func (m *Member) prepare(ctx context.Context) (err error) {
 	if err := m.findPlace(ctx); err != nil {
 		return err
@@ -231,7 +234,8 @@ func (m *Member) prepare(ctx context.Context) (err error) {
 	return m.importEtcd(ctx)
 }
 
-// openCore opens the parts below the server. It creates the member if the directory is empty.
+// openCore opens the data directory, the store, the log and the raft node. It
+// creates the member if the directory is empty.
 func (m *Member) openCore(ctx context.Context, sizes wiring.Sizes) (err error) {
 	options := wiring.Options{
 		FS: m.fs, Logger: m.logger, Registerer: m.registry, Sizes: sizes, Keys: m.keys, LatestVersion: m.env.MachineMax,
@@ -277,7 +281,9 @@ func (m *Member) startCore(ctx context.Context) error {
 	return nil
 }
 
-// awaitReadiness waits for the cluster, as far as that is needed before the first client.
+// awaitReadiness waits until the member can be useful to its first client: the
+// cluster knows its URLs, and if it is new, it has the cluster's data and has
+// had time to be promoted from learner.
 func (m *Member) awaitReadiness(ctx context.Context) error {
 	if err := m.awaitCluster(ctx); err != nil {
 		return err
@@ -317,11 +323,13 @@ func minLeaseTTL(c *Config) int64 {
 	return int64((3*ticks/2*c.HeartbeatInterval + time.Second - 1) / time.Second)
 }
 
+// serveClients creates the API server, registers its peer calls and metrics,
+// and serves the client ports.
 func (m *Member) serveClients() error {
 	c := &m.config
-	reported, limited := c.Quota()
+	quota, limited := c.Quota()
 	if !limited {
-		reported = -1 // means no quota, like in etcd; with 0, alerts about the used share would fire
+		quota = -1 // means no quota, like in etcd; with 0, alerts about the used share would fire
 	}
 	if err := m.openPorts(); err != nil {
 		return err
@@ -355,7 +363,7 @@ func (m *Member) serveClients() error {
 		Naming:         m.naming(),
 		Secured:        m.tls.Track,
 		MinLeaseTTL:    minLeaseTTL(c),
-		QuotaBytes:     reported,
+		QuotaBytes:     quota,
 
 		Snapshot:     m.snapshots(),
 		CallPeer:     m.callPeer,
@@ -374,7 +382,7 @@ func (m *Member) serveClients() error {
 		_, err := m.core.Guard().Repair(ctx)
 		return nil, err
 	})
-	metric.Collect(m.registry, func(r metric.Report) { m.reportFacts(r, reported) })
+	metric.Collect(m.registry, func(r metric.Report) { m.reportFacts(r, quota) })
 	metric.Collect(m.registry, m.reportCertificates)
 	if err := m.addHTTPHandlers(); err != nil {
 		return err

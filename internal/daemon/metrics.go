@@ -26,7 +26,7 @@ func (m *Member) reportFacts(r metric.Report, quota int64) {
 	r.Gauge("etcd_debugging_auth_revision", "The auth revision.", float64(m.node.Auth().Snapshot().Revision()))
 	r.Gauge("etcd_disk_defrag_inflight", "Whether a defragmentation is running: always 0, because none is needed.", 0)
 	backup := int64(0)
-	last, _, _ := m.node.Snapshots.LastBackup(false) // without one, no mark matches
+	last, _, _ := m.node.Snapshots.LastBackup(false) // without a backup, last is zero and BackupBegun finds nothing
 	if at, ok := m.server.BackupBegun(last.Mark); ok {
 		backup = at.Unix()
 	}

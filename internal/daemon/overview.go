@@ -26,8 +26,9 @@ import (
 // reportTimeout is the time limit for the report of another member.
 const reportTimeout = 3 * time.Second
 
-// overview returns what the member knows about the cluster. It needs no quorum. Concurrent callers share one result, which
-// they must not change, so that any number of them costs each member one report at a time.
+// overview returns the reports of all members and the state of the cluster. It
+// needs no quorum. Concurrent callers share one result, which they must not
+// change. If the caller that collects it cancels, the others try again.
 func (m *Member) overview(ctx context.Context) (*holdfastpb.OverviewResponse, error) {
 	for ctx.Err() == nil {
 		o, err, _ := m.overviews.Do("", func() (any, error) { return m.collectOverview(ctx) })
@@ -90,7 +91,8 @@ func (m *Member) summary(ctx context.Context) (any, error) {
 	return doctor.Summarize(o, flags), nil
 }
 
-// report returns this member's own report, as a server.Report in JSON.
+// report returns this member's status for the overview of the cluster, as a
+// server.Report in JSON.
 func (m *Member) report(ctx context.Context) ([]byte, error) {
 	state, last := m.node.Status(), m.node.Replica.Log().Last()
 	d := &holdfastpb.MemberDetails{LastIndex: uint64(last.Index), LastTerm: uint64(last.Term), HadLeader: state.HadLeader, Keys: m.keyReport(ctx)}
@@ -99,7 +101,7 @@ func (m *Member) report(ctx context.Context) ([]byte, error) {
 	}
 	add := func(b *tlsconf.Builder, peer bool, file string) {
 		if b != nil && b.Certificate() != nil {
-			d.Certificates = append(d.Certificates, &holdfastpb.MemberCertificate{Peer: peer, NotAfter: b.Certificate().NotAfter.Unix(), Renews: file == ""})
+			d.Certificates = append(d.Certificates, &holdfastpb.MemberCertificate{Peer: peer, NotAfter: b.Certificate().NotAfter.Unix(), Renews: file == ""}) // generated ones are renewed
 		}
 	}
 	add(m.tls, false, m.config.CertFile)
@@ -111,7 +113,9 @@ func (m *Member) report(ctx context.Context) ([]byte, error) {
 // errOtherVersion is the error for a member whose version has no reports.
 var errOtherVersion = errors.New("it runs another version of Holdfast, which this member cannot query")
 
-// callPeer makes a peer call to a member that may have another version.
+// callPeer calls a method of another member. An error from its handler is taken
+// to mean that it runs a release without that method, unless it says that the
+// member is still starting.
 func (m *Member) callPeer(ctx context.Context, to ident.MemberID, method string) ([]byte, error) {
 	b, err := m.transport.Call(ctx, to, method, nil)
 	if _, ok := errors.AsType[*transport.RemoteError](err); ok {
@@ -126,7 +130,9 @@ func (m *Member) callPeer(ctx context.Context, to ident.MemberID, method string)
 	return b, err
 }
 
-// reportOf returns the report of a member, or what this one knows about it if it sends none.
+// reportOf fetches the status report of a member. If it sends none, the result
+// says why, for how long it has been silent, and whether it is connected
+// nevertheless.
 func (m *Member) reportOf(ctx context.Context, of member.Member) *holdfastpb.MemberReport {
 	r := &holdfastpb.MemberReport{Member: &holdfastpb.Member{Id: uint64(of.ID), Name: of.Name, PeerUrls: of.PeerURLs, ClientUrls: of.ClientURLs, IsLearner: of.Learner}}
 	begun := time.Now()
@@ -147,6 +153,8 @@ func (m *Member) reportOf(ctx context.Context, of member.Member) *holdfastpb.Mem
 	return r
 }
 
+// fetchReport gets the status report of a member, which may be this one, within
+// reportTimeout, and copies it to into.
 func (m *Member) fetchReport(ctx context.Context, id ident.MemberID, into *holdfastpb.MemberReport) error {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -173,7 +181,8 @@ func (m *Member) fetchReport(ctx context.Context, id ident.MemberID, into *holdf
 	return nil
 }
 
-// startCommand returns the command that starts a member that was added to the cluster.
+// startCommand returns the command line that starts a member that was added to
+// the cluster. files reports that it needs certificate files.
 func (m *Member) startCommand(_ context.Context, name string, peerURLs []string) (command string, files bool, err error) {
 	members := m.node.Replica.Machine().Members()
 	fresh := shell.Member{Name: name, PeerURLs: peerURLs, Certificates: m.config.ClientCertificates(), SecretFile: m.config.SecretFile}

@@ -153,6 +153,8 @@ func (m *Member) listenAt(network, address string) (net.Listener, error) {
 	return l, err
 }
 
+// dial connects to another member, from this member's own address if that is
+// configured or follows from --peers.
 func (m *Member) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if m.env.Dial != nil {
 		return m.env.Dial(ctx, network, address)
@@ -190,6 +192,7 @@ func (m *Member) servePeerHTTP(_ context.Context, path string) (status int, body
 		s := survey.StatusOf(m.node, m.transport.Met)
 		answer = survey.MembersPage{Cluster: s.Cluster, Members: s.Members, Removed: s.Removed}
 	case "/peers":
+		// Tell the others that --force-new-cluster is under way here.
 		forces := m.config.ForceNewCluster && !m.node.Status().HadLeader
 		s := survey.StatusOf(m.node, m.transport.Met)
 		s.URL, s.Forces = m.listedURL, forces

@@ -19,16 +19,16 @@ func (m *Member) preparePeerTLS() (err error) {
 	if m.peerTLS != nil || !m.peersUseTLS() {
 		return nil
 	}
-	hosts, everywhere := certificateHosts(c.ListenPeerURLs, c.InitialAdvertisePeerURLs)
+	hosts, wildcard := certificateHosts(c.ListenPeerURLs, c.InitialAdvertisePeerURLs)
 	secretHosts := slices.Concat(hosts, m.ownHosts())
-	if everywhere {
+	if wildcard {
 		addresses, _ := tlsconf.OwnAddresses() // the advertised hosts usually suffice
 		secretHosts = append(secretHosts, addresses...)
 	}
 	cert, key := c.PeerCertFile, c.PeerKeyFile
 	if cert == "" && c.PeerAutoTLS && c.SecretFile == "" {
 		made := m.selfSigned("peer", hosts)
-		if everywhere {
+		if wildcard {
 			m.addOwnNames(&made, "--initial-advertise-peer-urls")
 		}
 		var fresh bool

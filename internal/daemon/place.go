@@ -49,7 +49,8 @@ func (m *Member) findPlace(ctx context.Context) (err error) {
 	}
 }
 
-// takePlace configures the member as its item of peers.
+// takePlace finds this member's entry in the list of --peers, and derives the
+// name and the URLs that were not configured from it.
 func (m *Member) takePlace(ctx context.Context, peers []config.Peer) (err error) {
 	self, err := m.findItem(ctx, peers)
 	if err != nil {
@@ -61,13 +62,15 @@ func (m *Member) takePlace(ctx context.Context, peers []config.Peer) (err error)
 	if host == "localhost" || ip != nil && isOwnAddress(ip) {
 		listen, m.listedIP = host, ip
 	}
-	loopback := m.listedIP != nil && !ip.IsLoopback()
+	alsoLoopback := m.listedIP != nil && !ip.IsLoopback()
 	m.listedURL = self.URL.String()
-	m.optionalURL, err = m.config.TakePlace(self, listen, loopback)
+	m.optionalURL, err = m.config.TakePlace(self, listen, alsoLoopback)
 	return err
 }
 
-// findItem returns the item of this member: the one with its name, its advertised peer URL, or one of its addresses.
+// findItem returns this member's entry in the list of --peers: the one with its name, its advertised peer
+// URL, or an address of this machine. The error is a transientError if the entry may yet appear, because a
+// name does not resolve or the list is a file.
 func (m *Member) findItem(ctx context.Context, peers []config.Peer) (config.Peer, error) {
 	c := &m.config
 	if i := slices.IndexFunc(peers, func(p config.Peer) bool { return p.Name == c.Name }); i >= 0 && c.NameGiven() {
@@ -145,7 +148,9 @@ func (m *Member) listedSource(address string) net.Addr {
 // waitLogInterval is the shortest time between two lines about what the start waits for.
 const waitLogInterval = 5 * time.Second
 
-// waitingFor shows in /readyz and in the log what the start waits for.
+// waitingFor shows in /readyz what the start waits for. It also logs that:
+// first after two seconds, then at most every waitLogInterval, and an unchanged
+// reason once a minute.
 func (m *Member) waitingFor(why string) {
 	m.startup.setStep(why, true)
 	if m.waitLogged.at.IsZero() {

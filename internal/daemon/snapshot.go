@@ -58,8 +58,8 @@ func (s *snapshotter) take(ctx context.Context) (server.SnapshotFile, error) {
 
 // make exports the current state as a snapshot in etcd's format, if the disk has room for it.
 func (s *snapshotter) make(ctx context.Context) (*etcdfile.Snapshot, error) {
-	// The sorted rows and the file are each about as large as the data, and some pages of the file
-	// are not full. A compressed store can need more, so Export asks again while it writes.
+	// Three times the store: Export's sorted copy and its file are each about as large, and not all
+	// pages of the file are full. A compressed store can need more, so Export checks again as it writes.
 	if err := s.checkSpace(3 * s.m.node.Sizes().Disk); err != nil {
 		return nil, err
 	}

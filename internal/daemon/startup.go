@@ -48,11 +48,12 @@ type progress struct {
 	snapshotBytes uint64
 }
 
-// setStep records what the start does now. others means that it waits for other members, so it is never stuck.
-func (s *startup) setStep(what string, others bool) {
+// setStep records what the start does now. With waitsForOthers, the step
+// depends on something outside this member and never counts as stuck.
+func (s *startup) setStep(what string, waitsForOthers bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.step, s.mu.others = what, others
+	s.mu.step, s.mu.others = what, waitsForOthers
 }
 
 func (s *startup) setNode(n *node.Node) {
@@ -90,7 +91,9 @@ func (s *startup) describe() string {
 
 func mebibytes(n uint64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
 
-// checkStuck returns an error if the start cannot continue by itself. Waiting for other members is not an error.
+// checkStuck returns an error if the node has stalled, or if a local step of
+// the start, such as applying the log, has made no progress for stuckAfter.
+// Waiting for other members is not an error.
 func (s *startup) checkStuck() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
