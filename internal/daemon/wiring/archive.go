@@ -27,7 +27,9 @@ func (m *Member) ArchiveEncryption(ctx context.Context) (*holdfastpb.ArchiveKeys
 	return m.archiver.Encryption(ctx)
 }
 
-// newArchiver returns the archiver, which writes the cluster's archive while this member leads.
+// newArchiver returns the archiver, which writes a continuous backup to
+// --archive while this member leads. The spool keeps changes on the local disk
+// until they are there.
 func (m *Member) newArchiver(metrics *archiver.Metrics) (*archiver.Archiver, error) {
 	c := m.config
 	var place objstore.Store

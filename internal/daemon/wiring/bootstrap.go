@@ -35,8 +35,9 @@ type Bootstrap struct {
 	}
 }
 
-// bootstrap creates a member in the empty data directory. It gets a random incarnation, which identifies this
-// directory, so that other members notice if it comes back with another one.
+// bootstrap creates a member in the empty data directory: one of a new cluster,
+// or one that joins an existing cluster. Options.Bootstrap decides which, or
+// else the configuration does.
 func (m *Member) bootstrap() (b Bootstrap, err error) {
 	m.warnOfNeighbours()
 	c := m.config
@@ -144,7 +145,7 @@ func (m *Member) forceNewCluster() error {
 		return m.dir.SetForced(false)
 	case !m.config.ForceNewCluster:
 		return nil
-	case forced:
+	case forced: // an earlier start has applied the flag
 		// Read the log too, because the store may be behind it: the removal of the old members and
 		// the joining of new ones may be in the log alone.
 		alone, err := replica.Alone(m.dir.Identity().Member, m.log, m.state)
@@ -162,7 +163,7 @@ func (m *Member) forceNewCluster() error {
 	if err := archiver.AbandonTimeline(m.db); err != nil {
 		return fmt.Errorf("--force-new-cluster: %w", err)
 	}
-	left, err := replica.Isolate(m.dir.Identity().Member, m.log, m.state)
+	removed, err := replica.Isolate(m.dir.Identity().Member, m.log, m.state)
 	if err != nil {
 		return fmt.Errorf("--force-new-cluster: %w", err)
 	}
@@ -171,12 +172,12 @@ func (m *Member) forceNewCluster() error {
 			return err
 		}
 	}
-	if len(left) == 0 {
+	if len(removed) == 0 {
 		m.o.Logger.Warn("--force-new-cluster has no effect: this is already a single-member cluster; leave the flag out at the next start")
 		return nil
 	}
 	m.o.Logger.Warn("--force-new-cluster: this member is now a single-member cluster, with all its data; writes that only the other members "+
 		"had acknowledged are lost; never start the others again with their old data; leave the flag out at the next start",
-		zap.Stringers("removed", left))
+		zap.Stringers("removed", removed))
 	return nil
 }

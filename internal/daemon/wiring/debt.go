@@ -50,8 +50,9 @@ func (d *compactionDebt) urgency(part *atomic.Int32) func() float64 {
 	}
 }
 
-// refresh reads how far Pebble's background work is behind, at most once in refreshInterval, and sets the
-// urgency of flushes, merges and removals from it.
+// refresh reads how far Pebble's background work is behind, at most once in refreshInterval. From that it
+// sets how many percent of their pauses flushes, compactions (merges) and file removals skip. For compactions
+// that follows the depth of level 0 in small steps. Near a write stall, nothing pauses.
 func (d *compactionDebt) refresh() {
 	current := d.store.Load()
 	// Asking the store may wait for one of its locks. While one goroutine asks, the others go on.

@@ -190,7 +190,8 @@ func Open(c *config.Config, o Options) (*Member, error) {
 	return m, nil
 }
 
-// open opens the data directory, store, log, state machine and replica, in this order, and creates the node on them.
+// open opens the data directory, store, log, state machine and replica, in this
+// order, and creates the transport, the node and its helpers on them.
 func (m *Member) open() error {
 	c, fs := m.config, m.o.FS
 	err := m.openDir()
@@ -201,9 +202,9 @@ func (m *Member) open() error {
 	if err := m.openMember(); err != nil {
 		return err
 	}
-	dir, id, mark, first := m.dir, m.dir.Identity(), m.marks.Quarantine, m.marks.NewCluster
-	moves := m.o.Peers != nil && len(m.state.Members()) == 1 // a single member takes its listed URL by itself
-	if warning := peerURLWarning(id.Member, m.state.AllMembers(), config.URLStrings(c.InitialAdvertisePeerURLs)); warning != "" && c.PeerURLsGiven() && !moves {
+	dir, id, quarantine, newCluster := m.dir, m.dir.Identity(), m.marks.Quarantine, m.marks.NewCluster
+	updatesOwnURL := m.o.Peers != nil && len(m.state.Members()) == 1 // a single member takes its listed URL by itself
+	if warning := peerURLWarning(id.Member, m.state.AllMembers(), config.URLStrings(c.InitialAdvertisePeerURLs)); warning != "" && c.PeerURLsGiven() && !updatesOwnURL {
 		m.o.Logger.Warn(warning)
 	}
 	election := max(2, int(c.ElectionTimeout/c.HeartbeatInterval))
@@ -227,7 +228,7 @@ func (m *Member) open() error {
 		} else if err != nil {
 			return err
 		}
-		if others, err = m.o.Transport(Identity{id, incarnations, dir.SetIncarnations, first != 0}); err != nil {
+		if others, err = m.o.Transport(Identity{id, incarnations, dir.SetIncarnations, newCluster != 0}); err != nil {
 			return err
 		}
 	}
@@ -237,8 +238,8 @@ func (m *Member) open() error {
 		Metrics:       integrity.NewMetrics(m.o.Registerer),
 		RepairCommand: repairCommand(c),
 		QuarantineFile: integrity.QuarantineFile{
-			Cause:   mark.Cause,
-			Damaged: mark.Damaged,
+			Cause:   quarantine.Cause,
+			Damaged: quarantine.Damaged,
 			Keep: func(cause string, damaged bool) error {
 				return stores.Locked(func() error { return dir.SetQuarantine(cause, damaged) })
 			},
@@ -270,7 +271,7 @@ func (m *Member) open() error {
 	m.state, m.db = nil, nil // they belong to the node, which may replace them
 	m.times.Begin(m.node.KV().Revision(), m.node.Clock.Wall())
 	m.versions = leadertask.NewVersions(leadertask.VersionsConfig{Node: m.node, Logger: m.Tasks().Logger,
-		Latest: m.o.LatestVersion, NewCluster: first, Begun: dir.EndNewCluster})
+		Latest: m.o.LatestVersion, NewCluster: newCluster, Begun: dir.EndNewCluster})
 	if m.o.Peers != nil {
 		m.keeper = peerlist.NewKeeper(m.node, m.o.Peers, m.o.ListedURL, c.PeersRemoveAfter, m.o.Logger.Named("peers"))
 	}
@@ -291,7 +292,8 @@ func (m *Member) open() error {
 	return early
 }
 
-// openData opens the store, the log and the machine.
+// openData opens the store, the log and the state machine, and checks that the
+// log continues the store.
 func (m *Member) openData() (err error) {
 	c, fs, dir := m.config, m.o.FS, m.dir
 	warn := func(format string, args ...any) { m.o.Logger.Warn(fmt.Sprintf(format, args...)) }
@@ -313,6 +315,8 @@ func (m *Member) openData() (err error) {
 	if err := machine.CheckVersion(applied.MachineVersion); err != nil {
 		return err // before the log is opened, which may write to it
 	}
+	// A store from a snapshot has a mark until the log has been reset to match
+	// it. wal.Open completes that after a crash.
 	adopted, err := m.db.Adopted()
 	if err != nil {
 		return withAdvice(err)
@@ -353,6 +357,8 @@ func (m *Member) openDir() error {
 	return m.o.Opened(dir)
 }
 
+// openStore opens the Pebble store at path, with encryption and with throttled
+// background work. A damaged store is not compacted.
 func (m *Member) openStore(path string) (*store.DB, error) {
 	// The throttle lies below the encryption, because it opens tables for writing to free their space.
 	return store.Open(m.dir.Encrypting(m.debt.throttle(m.o.FS)), path, m.dir.Identity(), store.Options{
@@ -373,7 +379,8 @@ func (m *Member) openStore(path string) (*store.DB, error) {
 // are written again and again.
 const rowCacheGrowth = 4
 
-// openMachine opens the machine of a store.
+// openMachine opens the MVCC store and the replicated state machine on db, with
+// the configured caches.
 func (m *Member) openMachine(db *store.DB, o machine.Options) (*machine.Machine, error) {
 	c := m.config
 	kv, err := mvcc.Open(db, mvcc.Options{
@@ -386,7 +393,9 @@ func (m *Member) openMachine(db *store.DB, o machine.Options) (*machine.Machine,
 	return machine.Open(db, kv, o)
 }
 
-// undoing returns machine.Options.Undoing for the start. Taking back millions of changes needs many seconds.
+// undoing returns the callback for the start while it rolls back a large
+// command that a stop has interrupted. That may take many seconds, so the
+// callback logs it once and lets the start be canceled.
 func (m *Member) undoing() func() error {
 	announce := sync.OnceFunc(func() {
 		m.o.Logger.Info("the member stopped in the middle of a large command; its changes are taken back, and it is then applied again")

@@ -23,7 +23,9 @@ import (
 // promoteListedInterval is how often the leader tries to promote listed learners. Other newcomers wait for their place.
 const promoteListedInterval = 250 * time.Millisecond
 
-// BootstrapOf returns how the member with this name and peer URL begins after e.
+// BootstrapOf converts the decision of a start, to join a cluster or to found
+// one with e.Founders, to a Bootstrap. Only this member, whose peer URL is
+// self, gets a name: the others publish their own.
 func BootstrapOf(e survey.Entry, token, name, self string) (b Bootstrap, err error) {
 	b.Token, b.Term = token, e.Term
 	b.Join.Cluster, b.Join.Member = ident.ClusterID(e.Admitted.Cluster), ident.MemberID(e.Admitted.Member)
@@ -74,8 +76,9 @@ func CheckNoArchive(ctx context.Context, c *config.Config, fs vfs.FS) error {
 // Keeper returns what admits and removes members by the list, or nil without a list.
 func (m *Member) Keeper() *peerlist.Keeper { return m.keeper }
 
-// AwaitFirstContact waits until a member with a list has caught up with its cluster for the first time. Before that its
-// store may be empty although the cluster has data, so it must not answer even serializable reads. Call it after StartTasks.
+// AwaitFirstContact waits until a new member with --peers has caught up with its cluster for the first time,
+// which its published name shows. Before that its store may be empty although the cluster has data, so it
+// must not answer even serializable reads. Call it after StartTasks.
 func (m *Member) AwaitFirstContact(ctx context.Context) error {
 	published := func(one member.Member) bool { return one.ID == m.node.MemberID() && one.Name != "" }
 	if m.keeper == nil || slices.ContainsFunc(m.node.Replica.Machine().Members(), published) {

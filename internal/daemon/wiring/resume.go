@@ -19,8 +19,9 @@ import (
 	"holdfast/internal/state/member"
 )
 
-// openMember opens the store, the log and the machine of the member that the survey allows. That is a new one if the
-// directory is empty, or if the cluster has removed the old one and admits it anew.
+// openMember opens the store, the log and the state machine, if the other members' answers allow this one to
+// run. It creates a new member if the directory is empty, or if the cluster has removed the old one and
+// admits it anew.
 func (m *Member) openMember() error {
 	var b Bootstrap
 	var err error
@@ -53,11 +54,15 @@ func (m *Member) openMember() error {
 	return m.forceNewCluster()
 }
 
-// resume passes what the directory says to Options.Resume. The machine is nil if it could not be opened.
+// resume asks Options.Resume whether the member in the data directory may run,
+// and passes it the members that the directory knows. m.state is nil if the
+// store could not be opened.
 func (m *Member) resume() (b Bootstrap, err error) {
 	var members []member.Member
 	if m.state != nil {
 		members = slices.Clone(m.state.Members())
+		// The store may be behind the log. Read that too before forcing a new
+		// cluster, or if the stored URL is not the one in --peers.
 		if m.config.ForceNewCluster || m.o.Peers != nil && !m.stored().In([]string{m.o.ListedURL}) {
 			if members, err = m.withLoggedURLs(members); err != nil {
 				return b, err
@@ -148,10 +153,10 @@ func (m *Member) rejoin(b Bootstrap) error {
 	return m.openData()
 }
 
-// raiseTerm lets a founded, restored or forced cluster begin above the terms of earlier clusters with the same id. Clients
-// such as Patroni take a member with a lower term for stale. The term is the time in milliseconds, which grows faster than
-// elections raise it. A member with a higher term deposes the leader, so the time is cut to whole seconds, and a late
-// member takes the term of its running cluster.
+// raiseTerm starts a new, restored or forced cluster above the terms of earlier ones with the same id,
+// because clients such as Patroni take a lower term for stale. The term is the Unix time in milliseconds, cut
+// to whole seconds so that members agree. A late member takes the term of its running cluster (0 if none)
+// instead, so that it does not depose the leader.
 func (m *Member) raiseTerm(running uint64) error {
 	term := uint64(max(0, cmp.Or(m.o.Clock, node.SystemClock()).Wall().Unix())) * 1000
 	switch {
@@ -163,8 +168,9 @@ func (m *Member) raiseTerm(running uint64) error {
 	return nil
 }
 
-// SettingsOf returns what the survey needs of c. list has the members of a new cluster, and listed is the member's own
-// item of --peers, or "".
+// SettingsOf returns the settings by which a starting member asks the others
+// and judges their answers. list has the members of a new cluster, and listed
+// is this member's URL in --peers, or "".
 func SettingsOf(c *config.Config, list []config.InitialMember, listed string) survey.Settings {
 	s := survey.Settings{URLs: []string{listed}, Token: c.InitialClusterToken, Existing: c.InitialClusterState == "existing", Force: c.ForceNewCluster,
 		Attempt: survey.ID(randomNumber())}

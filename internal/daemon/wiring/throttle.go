@@ -101,9 +101,9 @@ func (fs throttledFS) Remove(name string) error {
 	return nil
 }
 
-// free frees the space of a file that has no name any more. It does nothing if the file has another
-// name, in a checkpoint. The pieces end at block boundaries, because the file system would have to
-// write the rest of a partial block.
+// free truncates a removed file step by step, with pauses. It does nothing if the file has another hard link,
+// as in a checkpoint. The steps end at block boundaries, because the file system would have to write the rest
+// of a partial block.
 func (fs throttledFS) free(f vfs.File) {
 	fd := int(f.Fd())
 	var s syscall.Stat_t

@@ -47,8 +47,9 @@ func exactTimers(wanted bool) {
 	}
 }
 
-// setTimerSlack sets the timer slack of the threads. A thread can only set its own. But the Go runtime
-// moves goroutines between its threads, so this goroutine visits all busy threads in time.
+// setTimerSlack keeps setting the kernel's timer slack: exactSlack while exact timers are wanted, and then
+// the usual one for exactAfter more rounds. A thread can only set its own, but the Go runtime moves this
+// goroutine between threads, so it reaches all busy ones in time.
 func setTimerSlack() {
 	t := &timers
 	tick := time.NewTicker(exactEvery)
