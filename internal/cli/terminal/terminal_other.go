@@ -13,4 +13,4 @@ func disableEcho(*os.File) (restore func(), err error) {
 }
 
 // OnKey is only implemented on Linux.
-func onKey(*os.File, byte, func()) (stop func()) { return func() {} }
+func OnKey(*os.File, byte, func()) (stop func()) { return func() {} }
