@@ -216,6 +216,7 @@ func TestLostLock(t *testing.T) {
 		return outcome{stderr: stderr.String(), code: cmd.ProcessState.ExitCode()}
 	}
 	job("holdfast", "true").is(t, 0)
+	job("holdfast", servertest.Binary(t)+` lock inner -- sh -c 'test "${ETCD_LOCK_KEY%/*}" = inner'`).is(t, 0)
 	job("holdfast", revoke).is(t, 1, "Warning: the lock is lost", "lost while the command ran")
 	job("holdfast", revoke+"; exit 7").is(t, 7, "the lock is lost")
 	job("holdfast", revoke+"; exec sleep 3600", "--stop-when-lost").is(t, 1, "lost while the command ran")

@@ -96,7 +96,7 @@ func holdLock(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, 
 func runHolding(cmd *cobra.Command, session *concurrency.Session, mutex *concurrency.Mutex, stopWhenLost bool, command []string) error {
 	client := session.Client()
 	job := exec.Command(command[0], command[1:]...)
-	job.Env = append([]string{"ETCD_LOCK_KEY=" + mutex.Key(), fmt.Sprintf("ETCD_LOCK_REV=%d", mutex.Header().Revision)}, os.Environ()...)
+	job.Env = append(os.Environ(), "ETCD_LOCK_KEY="+mutex.Key(), fmt.Sprintf("ETCD_LOCK_REV=%d", mutex.Header().Revision)) // the last value counts
 	job.Stdout, job.Stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
 	lost := false
 	markLost := func() {
