@@ -177,7 +177,7 @@ func leaseList(ctx context.Context, c *clientv3.Client) (map[string]string, erro
 		if err != nil {
 			return nil, err
 		}
-		if lease.TTL > 0 { // otherwise the lease has ended in the meantime
+		if lease.TTL >= 0 { // 0 in its last second, and less once it has ended
 			list[fmt.Sprintf("%x", l.ID)] = fmt.Sprintf("%d s", lease.GrantedTTL)
 		}
 	}
