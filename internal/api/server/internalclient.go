@@ -29,6 +29,9 @@ func (o internalClient) call(h rawHandler, request, response proto.Message) erro
 		return err
 	}
 	a, err := h(o.ctx, b)
+	if err == nil && a.lazy != nil {
+		a, err = o.s.materialize(o.ctx, a)
+	}
 	if err != nil {
 		return err
 	}

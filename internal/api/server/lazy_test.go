@@ -213,6 +213,17 @@ func TestListsPassUnreadLists(t *testing.T) {
 	awaitReleased(t, f)
 }
 
+// Locks and elections read keys through the handlers, and get a large answer whole too.
+func TestInternalClientReadsLargeAnswers(t *testing.T) {
+	f := filled(t, 1<<20)
+	s, _ := serve(t, f, Options{})
+	var got pb.RangeResponse
+	if err := (internalClient{s, timeout(t)}).call(s.rangeKeys, allKeys(pb.RangeRequest_KEY), &got); err != nil || len(got.Kvs) != 40 {
+		t.Errorf("%d keys, %v", len(got.Kvs), err)
+	}
+	awaitReleased(t, f)
+}
+
 // The number of unread lists is limited too. Beyond it, a list that fits into the budget is built
 // whole, and a larger one is refused.
 func TestManyUnreadLists(t *testing.T) {
