@@ -11,7 +11,6 @@ import (
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
-	"holdfast/internal/state/lease"
 )
 
 // Limits for a response of Browse.Queues.
@@ -107,7 +106,6 @@ func (p *queuePage) trim() []string {
 // queue returns the lock or election name with the first contenders among leases, oldest first. The first is the owner.
 func (b *browseCall) queue(name string, leases []ident.LeaseID) (*holdfastpb.Queue, error) {
 	queue := &holdfastpb.Queue{Name: []byte(name)}
-	now, _ := b.s.node.ClusterTime()
 	for _, id := range leases {
 		key := contenderKey(name+"/", int64(id))
 		walk, err := b.View.Walk(b.ctx, command.Interval{Shape: command.Point, Start: key}, 0)
@@ -118,7 +116,7 @@ func (b *browseCall) queue(name string, leases []ident.LeaseID) (*holdfastpb.Que
 		if walk.Seek(key) && alive { // either may have ended meanwhile
 			row := walk.Row()
 			queue.Contenders = append(queue.Contenders, &holdfastpb.Contender{
-				Lease: int64(id), Seconds: int64((l.Deadline - min(now, l.Deadline)) / lease.NanosPerSecond),
+				Lease: int64(id), Seconds: b.s.secondsLeft(l),
 				Created: int64(row.Create), Value: bytes.Clone(row.Value()[:min(len(row.Value()), contenderValue)])})
 		}
 		err = cmp.Or(walk.Err(), walk.Close())
