@@ -17,10 +17,12 @@ type format struct {
 	unpackCommand string // the command that unpacks it, without the file name; empty if Reader supports the format
 }
 
+const gzipMagic = "\x1f\x8b"
+
 // The common formats. Snapshots and backups begin with zeros (bbolt) or their own magic, so two bytes are
 // enough to tell them from these.
 var formats = []format{
-	{"\x1f\x8b", 0, "packed by gzip", ""},
+	{gzipMagic, 0, "packed by gzip", ""},
 	{"\x28\xb5\x2f\xfd", 0, "packed by zstd", ""},
 	{"\x2a\x4d\x18", 1, "packed by zstd", ""}, // a frame to be skipped, as pzstd writes first
 	{"\xfd7zXZ\x00", 0, "packed by xz", "xz -dk"},

@@ -81,7 +81,7 @@ func (r *Reader) peek() (*format, error) {
 // decompress inserts the decoder for f between the file and the reader.
 func (r *Reader) decompress(f *format) error {
 	r.outer = f
-	if f.description == "packed by gzip" {
+	if f.magic == gzipMagic {
 		unpacked, err := gzip.NewReader(r.content)
 		if err != nil {
 			return err
