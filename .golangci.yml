@@ -34,6 +34,8 @@ linters:
           msg: "deterministic code: files are passed in as a vfs.FS"
         - pattern: ^(pem\.Decode|tls\.X509KeyPair|tls\.LoadX509KeyPair|clientv3\.NewClientConfig)$
           msg: "it skips damaged PEM blocks in silence: use pemfile or tlsconf"
+        - pattern: ^synctest\.Test$
+          msg: "it can crash the race detector: use virtualtime.Test"
 
     godox:
       keywords: [TODO, FIXME, XXX, HACK]
@@ -60,6 +62,8 @@ linters:
         path: _test\.go$
       - text: damaged PEM blocks
         path: _test\.go$|^(bench|examples|packaging|test|internal/lib/pemfile|internal/lib/tlsconf|internal/testkit)/
+      - text: crash the race detector
+        path: ^internal/testkit/virtualtime/
       # A comment need not begin with the name, and the comment of a type covers its constants.
       - text: "exported: (comment on|exported const)"
         linters: [revive]

@@ -12,6 +12,7 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/config"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/testkit/virtualtime"
 )
 
 // cutOffNode is a node whose view of the quorum a test decides.
@@ -48,7 +49,7 @@ func TestCheckWithoutQuorum(t *testing.T) {
 		x.node.Node = users
 		x.node.leader.Store(x.leader)
 		s := New(x.node, Options{Settings: config.Config{BcryptCost: 4}})
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			if err := s.checkWithoutQuorum(t.Context(), "root", "root"); !errors.Is(err, x.want) {
 				t.Errorf("%s: %v, want %v", name, err, x.want)
 			}
@@ -61,7 +62,7 @@ func TestCheckWithoutQuorum(t *testing.T) {
 func TestCheckWithoutQuorumWaitsItsTurn(t *testing.T) {
 	n := &cutOffNode{Node: newWorld(t, Options{}).node}
 	s := New(n, Options{Settings: config.Config{BcryptCost: 4}})
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		s.passwords.queue.free = 0 // logins have all processors
 		flood, end := context.WithCancel(t.Context())
 		right, wrong := make(chan error, 1), make(chan error, maxPasswordsWaiting)

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -32,6 +31,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/virtualtime"
 )
 
 // failing is a bucket that is away, or fails one request.
@@ -402,7 +402,7 @@ func testArchiveDamage(t *testing.T, ring *crypt.Keyring, oneIn int) {
 	}
 	for seed := range max(seeds, 1) {
 		var s *ledger
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			s = newLedger(t, seed)
 			s.ring = ring
 			s.report()
@@ -525,7 +525,7 @@ func (s *ledger) checkRequests(oneIn int) {
 // Two clusters in one place: nothing is chosen for the user, and a cluster that asks gets its own keys.
 func TestTwoClusters(t *testing.T) {
 	var one, other *ledger
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		one, other = newLedger(t, 1), newLedger(t, 2)
 		other.place = one.place
 		one.bootstrap("")
@@ -564,7 +564,7 @@ func TestTwoClusters(t *testing.T) {
 // What cannot be what the user meant is refused, and a file of a newer format is not called damaged.
 func TestArchiveRefusals(t *testing.T) {
 	var s *ledger
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		s = newLedger(t, 1)
 		s.bootstrap("")
 		s.step(30 * time.Second)
@@ -599,7 +599,7 @@ func TestHistoryAcrossLines(t *testing.T) {
 	var s *ledger
 	var want []string
 	var began time.Time
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		s = newLedger(t, 1)
 		s.bootstrap("")
 		began = time.Now()
@@ -625,7 +625,7 @@ func TestHistoryAcrossLines(t *testing.T) {
 // With a key, the commands refuse a plain timeline unless it is allowed: anybody who can write to the bucket could have made it.
 func TestPlainLineWithKey(t *testing.T) {
 	var s *ledger
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		s = newLedger(t, 1)
 		s.bootstrap("")
 		s.step(8 * time.Second)

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -32,6 +31,7 @@ import (
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/wal"
 	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/virtualtime"
 )
 
 // Clusters of three members go through outages with leader changes, a slow link, restores, drills, the switch to encryption and
@@ -49,7 +49,7 @@ func TestArchiveLedger(t *testing.T) {
 			for _, name := range []string{"default", "b", "c"} {
 				s.peers = append(s.peers, name+"=http://"+servertest.FreeAddress(t))
 			}
-			synctest.Test(t, s.run)
+			virtualtime.Test(t, s.run)
 			s.t = t
 			s.checkTimes()
 			s.checkHistory()

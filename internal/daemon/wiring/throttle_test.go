@@ -6,13 +6,13 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/storage/store"
+	"holdfast/internal/testkit/virtualtime"
 )
 
 // slowFS is a file system on which every operation takes a millisecond.
@@ -86,7 +86,7 @@ func TestTablesArePaced(t *testing.T) {
 		{"another file is removed", true, store.Debt{}, remove("MANIFEST-1"), 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				work := c.work(throttledSlowFS(c.waiting, c.owed))
 				began := time.Now()
 				for range 1000 {
@@ -118,7 +118,7 @@ func (f *syncingFile) SyncTo(n int64) (whole bool, err error) {
 // Before each pause the written data is sent to the disk, unless that would sync the whole file. An
 // error must be returned, because the disk reports it only once.
 func TestTablesLeaveNothingToTheEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		write := func(f *syncingFile) (err error) {
 			fs := throttledSlowFS(true, store.Debt{})
 			for range 2 {

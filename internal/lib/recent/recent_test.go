@@ -2,15 +2,16 @@ package recent
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"holdfast/internal/testkit/virtualtime"
 )
 
 // A slow phase shows at once after a long fast one, and is forgotten after five minutes.
 func TestLatencyIsRecent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r, all := prometheus.NewPedanticRegistry(), 0
 		create := func() *Latency {
 			return NewLatency(r, "x", "tests", prometheus.Labels{"To": "a"}, prometheus.ObserverFunc(func(float64) { all++ }), []float64{0.001, 0.1, 1})

@@ -8,8 +8,9 @@ import (
 	"os"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"holdfast/internal/testkit/virtualtime"
 )
 
 // pair is a connection from host a to host b.
@@ -21,7 +22,7 @@ type pair struct {
 }
 
 func withPair(t *testing.T, test func(t *testing.T, p pair)) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := pair{Network: New()}
 		p.a, p.b = p.Host("a"), p.Host("b")
 		p.listener, _ = p.b.Listen("tcp", p.b.FreeAddress())

@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -15,12 +14,13 @@ import (
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/testkit/virtualtime"
 )
 
 // A backlog takes several passes. A compaction between two of them keeps the history from which the later lines get their keys.
 func TestCompactionDuringBacklog(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.log")
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, nil)
 		seat := seats[0]
 		<-seat.Ready()

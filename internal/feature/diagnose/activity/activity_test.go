@@ -3,10 +3,10 @@ package activity
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"holdfast/internal/state/command"
+	"holdfast/internal/testkit/virtualtime"
 )
 
 func point(key string) command.Interval {
@@ -19,7 +19,7 @@ func TestReads(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var r Reads
 		began := time.Now()
 		second := func(reads int) {

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/testkit/virtualtime"
 )
 
 func revision(n int, value []byte) Revision {
@@ -78,7 +79,7 @@ func (f *fullDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 // TestFullSpool: while the disk has no room, the watch waits, and nothing is lost.
 func TestFullSpool(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		disk := &fullDisk{FS: vfs.NewMem()}
 		disk.free.Store(10_000)
 		s := NewSpool(SpoolOptions{FS: disk, Dir: "d", MemoryBytes: 1000, FileBytes: 4000, MinFree: 5000})

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -31,6 +30,7 @@ import (
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
+	"holdfast/internal/testkit/virtualtime"
 )
 
 func check(t testing.TB, err error) {
@@ -175,7 +175,7 @@ func TestRestore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk, random := vfs.NewMem(), rand.New(rand.NewPCG(1, 7))
 		r := begin(t, seats[0], disk)
@@ -252,7 +252,7 @@ func (r *fixture) change(random *rand.Rand) {
 // An archive that is not where it was is away, not new: nothing is written until it is there again, or
 // until somebody says that a new one may begin.
 func TestAway(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk := vfs.NewMem()
 		r := begin(t, seats[0], disk)
@@ -287,7 +287,7 @@ func TestUnmounted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk := vfs.NewMem()
 		r := begin(t, seats[0], disk)
@@ -318,7 +318,7 @@ func (keeping) Remove(context.Context, string) error { return errRefused }
 
 // A bucket without the right to remove gets everything, and the report says what is wrong.
 func TestNoRightToRemove(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk := vfs.NewMem()
 		r := begin(t, seats[0], disk, func(c *Config) { c.ObjectStore = keeping{c.ObjectStore} })
@@ -337,7 +337,7 @@ func TestNoRightToRemove(t *testing.T) {
 
 // Compactions delete nothing that the archive does not have, for ten minutes.
 func TestCompactionWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		r := begin(t, seats[0], &closed{FS: vfs.NewMem()})
 		<-r.seat.Ready()

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -14,6 +13,7 @@ import (
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/testkit/virtualtime"
 )
 
 // copyOf starts a copy of a member's disk, as a cluster of its own.
@@ -45,7 +45,7 @@ func keysIn(timeline *archive.Timeline) (keys string, err error) {
 func TestCopy(t *testing.T) {
 	for _, forced := range []bool{true, false} {
 		t.Run(fmt.Sprint("forced=", forced), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 				disk := vfs.NewMem()
 				r := begin(t, seats[0], disk)
@@ -99,7 +99,7 @@ func (b blind) List(ctx context.Context, folder, after string) ([]objstore.Entry
 // A timeline into which two pasts were written is found, whichever of them is longer.
 func TestMixedLine(t *testing.T) {
 	for _, puts := range [][2]int{{1, 1}, {1, 2}, {2, 1}} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 			disk := vfs.NewMem()
 			hide := func(c *Config) { c.ObjectStore, c.FanIn = blind{c.ObjectStore}, 64 }
@@ -131,7 +131,7 @@ func TestMixedLine(t *testing.T) {
 
 // A member that cannot write the first base backup of its new timeline tries that timeline again, and begins no others.
 func TestFirstBaseFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk := vfs.NewMem()
 		r := begin(t, seats[0], disk)

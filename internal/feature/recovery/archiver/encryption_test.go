@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -23,6 +22,7 @@ import (
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/testkit/virtualtime"
 )
 
 // recording is an object store that keeps everything that was ever written to it, with the names.
@@ -152,7 +152,7 @@ func (v *vault) expectFailure(text string) {
 func TestEncryptionOnAndOff(t *testing.T) {
 	key := crypt.NewMasterKey()
 	ring, wrong := crypttest.Keyring(t, crypttest.KeyFile(t, key)), crypttest.Keyring(t)
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		v := newVault(t)
 		v.restart(nil)
 		v.put("public-name", 0)
@@ -222,7 +222,7 @@ func TestEncryptionOnAndOff(t *testing.T) {
 // to the encrypted timeline.
 func TestPlainSpoolAfterSwitch(t *testing.T) {
 	ring := crypttest.Keyring(t)
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		v := newVault(t)
 		v.restart(nil)
 		v.archived()
@@ -256,7 +256,7 @@ func TestPlainSpoolAfterSwitch(t *testing.T) {
 // The writer of a plain timeline stops when another member has begun an encrypted one, although it has never noticed that it did not lead.
 func TestPlainWriterStops(t *testing.T) {
 	ring := crypttest.Keyring(t)
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		v := newVault(t)
 		v.restart(nil)
 		v.archived()
@@ -277,7 +277,7 @@ func TestKillWhileEncryptionBegins(t *testing.T) {
 	ring := crypttest.Keyring(t)
 	const writes = 8 // about, two key objects, origin, the base backup in pieces, and progress
 	for kill := 1; kill <= writes; kill++ {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			v := newVault(t)
 			v.restart(nil)
 			v.archived()
@@ -315,7 +315,7 @@ func TestLeaderRotates(t *testing.T) {
 	ring, err := crypt.Open([]string{path}, []string{crypttest.KeyFile(t, public)})
 	check(t, err)
 	onlyNext, inSafe := crypttest.Keyring(t, crypttest.KeyFile(t, next)), crypttest.Keyring(t, crypttest.KeyFile(t, private))
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		v := newVault(t)
 		v.restart(ring)
 		v.archived()
@@ -375,7 +375,7 @@ func TestLeaderRotates(t *testing.T) {
 // otherwise spool plain files for that timeline.
 func TestFollowerHidesPlainLine(t *testing.T) {
 	ring := crypttest.Keyring(t)
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		v := newVault(t)
 		v.restart(nil)
 		v.archived()

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -17,6 +16,7 @@ import (
 	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
+	"holdfast/internal/testkit/virtualtime"
 )
 
 // several is the Integrity of one of several members that agree.
@@ -36,7 +36,7 @@ func TestLeaderChangesWhileAway(t *testing.T) {
 		ring   *crypt.Keyring
 	}{{true, 4, nil}, {false, 12, nil}, {true, 12, nil}, {true, 3, crypttest.Keyring(t)}} {
 		t.Run(fmt.Sprintf("killed=%v minute=%d encrypted=%v", c.killed, c.minute, c.ring != nil), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { changeLeader(t, c.killed, c.minute, c.ring) })
+			virtualtime.Test(t, func(t *testing.T) { changeLeader(t, c.killed, c.minute, c.ring) })
 		})
 	}
 }

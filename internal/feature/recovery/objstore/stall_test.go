@@ -10,10 +10,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/testkit/virtualtime"
 )
 
 // slowLink carries 64 KiB a second, and nothing after left bytes.
@@ -54,7 +55,7 @@ func TestSlowBucket(t *testing.T) {
 		{all, size / 2, size}:            "no progress",
 		{all, all, maxResponseBytes + 1}: "more than 64 MiB",
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			r, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://bucket/x", bytes.NewReader(make([]byte, size)))
 			check(t, err)
 			answer, err := checkedTransport{server}.RoundTrip(r)
@@ -102,7 +103,7 @@ func (f *slowFile) Sync() error {
 
 // The same holds for a network file system.
 func TestSlowDirectory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		disk := &slowDisk{FS: vfs.NewMem()}
 		b := Directory(disk, "a")
 		check(t, b.Put(t.Context(), "large", make([]byte, 30<<20)))
