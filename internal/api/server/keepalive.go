@@ -23,10 +23,10 @@ type keepAlives struct {
 	notify func() // called when take may return something new; must not block
 	mu     struct {
 		sync.Mutex
-		open    int                 // requests that were read and whose answers take has not returned
-		answers []keepAliveResponse // for the next call of take
-		end     error               // the error that ends the stream; nil if there is none
-		over    bool                // no more requests are read
+		unanswered int                 // requests that were read and whose answers take has not returned
+		answers    []keepAliveResponse // for the next call of take
+		endErr     error               // the error that ends the stream; nil if there is none
+		readDone   bool                // no more requests are read
 	}
 }
 
@@ -62,8 +62,8 @@ func (s *Server) keepAlive(ctx context.Context, request []byte, k *keepAlives) e
 		}
 	}
 	k.mu.Lock()
-	k.mu.open++
-	alone := k.mu.open == 1 // with earlier requests open, this one must wait for their answers
+	k.mu.unanswered++
+	alone := k.mu.unanswered == 1 // with earlier requests open, this one must wait for their answers
 	k.mu.Unlock()
 	// If other members could have ended the lease meanwhile, the renewal has to go through the log.
 	if alone && s.node.Current() {
@@ -87,14 +87,14 @@ func appendKeepAliveResponse(b []byte, a keepAliveResponse) []byte {
 func (k *keepAlives) full() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.mu.open >= maxKeepAlives
+	return k.mu.unanswered >= maxKeepAlives
 }
 
 // isOver reports whether no more requests are read.
 func (k *keepAlives) isOver() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.mu.over
+	return k.mu.readDone
 }
 
 // answer queues an answer for take. The caller must call notify afterwards.
@@ -107,7 +107,7 @@ func (k *keepAlives) answer(a keepAliveResponse) {
 // fail ends the stream with err, because a renewal was not made or its outcome is unknown.
 func (k *keepAlives) fail(err error) {
 	k.mu.Lock()
-	k.mu.open, k.mu.end, k.mu.over = 0, err, true
+	k.mu.unanswered, k.mu.endErr, k.mu.readDone = 0, err, true
 	k.mu.Unlock()
 }
 
@@ -117,8 +117,8 @@ func (k *keepAlives) finish(err error) {
 		err = nil
 	}
 	k.mu.Lock()
-	if !k.mu.over {
-		k.mu.end, k.mu.over = err, true
+	if !k.mu.readDone {
+		k.mu.endErr, k.mu.readDone = err, true
 	}
 	k.mu.Unlock()
 	k.notify()
@@ -133,8 +133,8 @@ func (k *keepAlives) take(sent []keepAliveResponse) (answers []keepAliveResponse
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	answers, k.mu.answers = k.mu.answers, sent[:0]
-	k.mu.open = max(k.mu.open-len(answers), 0)
-	return answers, k.mu.over && k.mu.open == 0, k.mu.end
+	k.mu.unanswered = max(k.mu.unanswered-len(answers), 0)
+	return answers, k.mu.readDone && k.mu.unanswered == 0, k.mu.endErr
 }
 
 // keepAliveCall is a stream of keep-alives. The goroutine that reads the connection adds each request to the renewals

@@ -125,14 +125,14 @@ func (d *Dir) findLogFolder() error {
 		switch {
 		case err != nil:
 			return err
-		case wanted == recorded || isSameFolder(wanted, recorded):
-		case recorded != "" && hasLog(wanted) && d.otherOwner(recorded) != "": // a copy with a copy of the log
+		case wanted == recorded || isSameFolder(wanted, recorded): // unchanged
+		case recorded != "" && hasLog(wanted) && d.otherOwner(recorded) != "": // this directory is a copy; the recorded log is the original's
 			folder = wanted
 		case recorded != "" && hasLog(recorded) && hasLog(wanted):
 			// One may be outdated.
 			return newOpenError(ErrUnpaired, "The member in %s has two logs: %s, which it has used so far, and %s in --wal-dir. "+
 				"Move away the one that it must not use.", d.root, recorded, wanted)
-		case !hasLog(d.path) && (recorded == "" || !hasLog(recorded)) && hasLog(wanted):
+		case !hasLog(d.path) && (recorded == "" || !hasLog(recorded)) && hasLog(wanted): // the log was moved
 			folder = wanted
 		default:
 			current := d.join(logName)

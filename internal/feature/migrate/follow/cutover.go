@@ -206,7 +206,7 @@ func (f *Follower) ensureVerified(ctx context.Context) (watch *source.Watch, pro
 			return nil, nil, errors.New("the connection to the source was lost each time the keys were compared")
 		}
 		throttle.Sleep(ctx, time.Duration(tries)*source.MaxBackoff/2)
-		a, err := f.verify(ctx, nil)
+		a, err := f.verify(ctx, nil) // if the keys are equal, it marks the open watch as verified
 		switch {
 		case err != nil:
 			return nil, nil, fmt.Errorf("compare the keys: %w", err)

@@ -190,7 +190,7 @@ func (a *Archiver) verifyTimeline(ctx context.Context) error {
 		return err
 	}
 	if w := a.timelineWriter; !match.continues || match.timeline.Folder != w.timeline.Folder {
-		if err := a.checkMounted(ctx); err != nil {
+		if err := a.checkMounted(ctx); err != nil { // an unmounted archive looks empty
 			return err
 		}
 		a.timelineWriter = nil
