@@ -7,7 +7,8 @@ import (
 )
 
 // TestCarefulClient runs a careful client at each of three members beside every careless load. No careful
-// client may get an error or lose its lease. With CARELESS=full the loads have their full size.
+// client may get an error or lose its lease. With CARELESS=full the loads have their full size, and no member may turn
+// its clients away.
 func TestCarefulClient(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it runs three members under load")
@@ -19,7 +20,8 @@ func TestCarefulClient(t *testing.T) {
 	}
 	run := &trial{scale: smokeScale, dir: dir, system: systems[0]}
 	run.scale.Careless = carelessScale{Keys: 30_000, Bytes: 8_000_000, Guessers: 300, Lasting: time.Second}
-	if os.Getenv("CARELESS") == "full" {
+	full := os.Getenv("CARELESS") == "full"
+	if full {
 		run.scale = fullScale
 	}
 	c, err := run.startCluster(t.Context())
@@ -35,5 +37,10 @@ func TestCarefulClient(t *testing.T) {
 		return nil
 	}); err != nil {
 		t.Fatal(err)
+	}
+	if full { // the short form runs beside other tests, which can stall a member
+		if times, err := turnedAway(dir); times > 0 || err != nil {
+			t.Errorf("members have turned their clients away %d times: %v", times, err)
+		}
 	}
 }

@@ -262,7 +262,11 @@ func measure(ctx context.Context, s settings, dir string, systems []system, chos
 					continue
 				}
 				fmt.Fprintf(os.Stderr, "%s, %s, %d of %d\n", row.name, system.name, repeat+1, repeats)
-				figures, err := row.measure(ctx, &trial{row: row.name, scale: s.scale, dir: dir, profile: s.profile, system: system, shape: s.shape, timelines: &r.timelines})
+				t := &trial{row: row.name, scale: s.scale, dir: dir, profile: s.profile, system: system, shape: s.shape, timelines: &r.timelines}
+				figures, err := row.measure(ctx, t)
+				if err == nil {
+					figures, err = t.withTurnedAway(figures)
+				}
 				if err != nil {
 					return r, fmt.Errorf("%s on %s: %w", row.name, system.name, err)
 				}
