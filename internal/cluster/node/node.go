@@ -40,8 +40,8 @@
 //	N5  When Run has returned, every goroutine that it started has ended and every caller has an answer.
 //	N6  A snapshot replaces the store in steps, each durable before the next. A start completes or discards
 //	    an interrupted replacement. Readers of the replaced store can finish.
-//	N7  A linearizable read is answered only at an index that the leader had committed while a majority
-//	    still followed it. The index is asked for after the read began, in this run of the member.
+//	N7  A linearizable read is answered only at an index of a leader in whose term a majority still was
+//	    after the read began. The index is asked for after the read began, in this run of the member.
 //	N8  Membership changes are proposed one at a time, after the first entry of the leader's term and every
 //	    earlier change are applied.
 package node

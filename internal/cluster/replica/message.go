@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -37,7 +36,7 @@ func (r *Replica) Receive(m *raftpb.Message) error {
 		return nil
 	}
 	delete(r.gone, m.GetFrom())
-	if r.dropsCampaign(m) || r.holdsVote(m) {
+	if r.dropsCampaign(m) || r.holdsVote(m) || r.answersRead(m) {
 		return nil
 	}
 	err := r.raw.Step(m)
@@ -67,27 +66,6 @@ func validEntries(m *raftpb.Message) bool {
 		index, term = e.GetIndex(), e.GetTerm()
 	}
 	return true
-}
-
-// knowsCommit reports whether this member, if it leads, may answer how far the cluster has
-// committed. It may once an entry of its own term is committed (Raft thesis, section 6.4). raft
-// checks that itself, except for a leader that is the only voter. After a restart, such a leader
-// would answer with the commit index of its hard state, which lags behind what it has acknowledged.
-func (r *Replica) knowsCommit(s raft.BasicStatus) bool {
-	if s.RaftState != raft.StateLeader || !r.singleVoter {
-		return true
-	}
-	term, err := r.log.Term(ident.Index(s.GetCommit()))
-	return err == nil && uint64(term) == s.GetTerm()
-}
-
-// ReadIndex asks for an index at which a read is linearizable. The answer comes from Reads, with
-// the same context. Use each context only once, so that an answer to an earlier attempt is not
-// taken for this one (etcd#20418). The answer may never come; the caller then asks again.
-func (r *Replica) ReadIndex(context uint64) {
-	if r.knowsCommit(r.raw.BasicStatus()) {
-		r.raw.ReadIndex(binary.BigEndian.AppendUint64(nil, context))
-	}
 }
 
 // Propose appends an entry if this member leads. If it returns raft.ErrProposalDropped, nothing was

@@ -16,7 +16,8 @@
 //	R4  raft starts with the configuration that the store has for its applied position, and with a
 //	    hard state whose commit index is at least that position (I6).
 //	R5  No answer relies on followers refusing their votes for an election timeout. A member may
-//	    forget its leader at any time, so each read index is confirmed by a majority.
+//	    forget its leader at any time, so each read index is confirmed by a majority. The
+//	    request of a follower counts as its confirmation (read.go).
 package replica
 
 import (
@@ -166,13 +167,6 @@ func (r *Replica) Campaign() error {
 		return nil
 	}
 	return r.raw.Campaign()
-}
-
-// Reads returns the answers to ReadIndex that have arrived since the last call.
-func (r *Replica) Reads() []Read {
-	reads := r.reads
-	r.reads = nil
-	return reads
 }
 
 // State returns the state as of the last call of Next that found no work.

@@ -76,13 +76,6 @@ func Last(work []Work) ident.Index {
 	return position(entries[len(entries)-1]).Index
 }
 
-// Read is the answer to a ReadIndex with the same Context. Any state at Index or later satisfies
-// the reads that wait for it.
-type Read struct {
-	Context uint64
-	Index   ident.Index
-}
-
 // WriteLog writes all appends to the log, and then syncs once if any of them needs it. Only the
 // log's writer may call it. synced is the duration of the sync, measured with now, or 0 if there
 // was none. After an error the caller must not call Done, and the member stops (I4).
