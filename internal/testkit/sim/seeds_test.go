@@ -146,6 +146,7 @@ func TestScriptsIntegration(t *testing.T) {
 	t.Run("failover", TestFailover)
 	t.Run("follow", TestFollow)
 	t.Run("priority", TestLeaderPriority)
+	t.Run("reads", TestFollowerReads)
 	t.Run("record", TestRecord)
 }
 

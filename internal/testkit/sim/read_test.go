@@ -1,0 +1,71 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"holdfast/internal/testkit/sim/check"
+)
+
+// TestFollowerReads reads at followers when a leader's commit index lacks an acknowledged write. The checkers find a
+// stale answer (I7).
+func TestFollowerReads(t *testing.T) {
+	tell(t, []corner{
+		{title: "the new leader does not know of the last commit", tell: func(s *story) {
+			for range 3 {
+				readDuringElection(s)
+			}
+		}},
+		{title: "the old leader and one of five do not know of the new leader", members: 5, tell: func(s *story) {
+			old := s.settled()
+			follower, majority := s.others(old)[0], s.others(old)[1:]
+			s.written(follower, "a", "old")
+			// Neither of the two notices that time passes, so they stay in their term.
+			old.pause(true)
+			follower.pause(true)
+			for _, h := range majority {
+				for _, cut := range []*host{old, follower} {
+					s.net.cutLink(h, cut, true)
+					s.net.cutLink(cut, h, true)
+				}
+			}
+			s.must("another leads", 10*time.Second, func() bool { return slices.ContainsFunc(majority, func(h *host) bool { return h.seen.leads }) })
+			s.written(majority[0], "a", "new")
+			old.resume()
+			follower.resume()
+			told, _ := s.begin(follower, get("a"))
+			s.Sleep(500 * time.Millisecond)
+			s.restoreLinks()
+			s.must("the read ends", 2*clientTimeout, func() bool { return *told })
+		}},
+	})
+}
+
+// readDuringElection lets the leader acknowledge a write and die before the followers learn that it is committed. Their
+// reads wait for the next leader, and reach it before its first commit.
+func readDuringElection(s *story) {
+	old := s.settled()
+	followers := s.others(old)
+	last := old.life.handler().Replica.Log().LastIndex()
+	for _, h := range followers {
+		h.disk.change(diskFault{hangs: true})
+	}
+	told, write := s.begin(old, put("a", s.load.value()))
+	s.must("the entry is sent", time.Second, func() bool { return old.life.handler().Replica.Log().LastIndex() > last })
+	s.Sleep(50 * time.Millisecond)
+	for _, h := range followers {
+		s.net.cutLink(old, h, false)
+		h.disk.change(diskFault{slow: 20 * time.Millisecond})
+	}
+	s.must("the write is acknowledged", time.Second, func() bool { return *told && write.Outcome == check.Done })
+	old.crash(false, "killed")
+	s.restoreLinks()
+	first, a := s.begin(followers[0], get("a"))
+	second, b := s.begin(followers[1], get("a"))
+	s.must("both reads are answered", clientTimeout, func() bool { return *first && *second && a.Outcome == check.Done && b.Outcome == check.Done })
+	for _, h := range followers {
+		h.disk.change(diskFault{})
+	}
+	s.begun(old)
+}
