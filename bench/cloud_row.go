@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// The delays of the row members-put-1, unless flags set them.
+// The delays of the rows members-put-1 and members-get-1, unless flags set them.
 const (
 	cloudSync      = time.Millisecond
 	cloudRoundTrip = 500 * time.Microsecond
@@ -67,5 +69,54 @@ func cloudPuts(ctx context.Context, t *trial) ([]figure, error) {
 		{metric: "one sync", unit: "ms", value: milliseconds(sync)},
 		{metric: "one round trip", unit: "ms", value: milliseconds(roundTrip)},
 		{metric: "beyond these", unit: "ms", value: milliseconds(max(latency-sync-roundTrip, time.Microsecond))},
+	}, nil
+}
+
+// cloudGets measures the linearizable reads of one client at a follower of three members, with a slow network. After
+// each it measures a serializable read and one round trip. The difference of the two reads is the wait for the leader.
+func cloudGets(ctx context.Context, t *trial) ([]figure, error) {
+	t.shape.roundTrip = cmp.Or(t.shape.roundTrip, cloudRoundTrip)
+	c, err := t.productionCluster(ctx, clusterSize)
+	if err != nil {
+		return nil, err
+	}
+	defer c.kill()
+	network, err := newPinger(t.shape.roundTrip)
+	if err != nil {
+		return nil, err
+	}
+	defer network.conn.Close()
+	follower := c.members[1]
+	if _, err := fillUp(1).run(ctx, follower); err != nil {
+		return nil, fmt.Errorf("%w\n%s", err, follower.logTail())
+	}
+
+	// Not the connection of a lone client: its blocking reads would delay the relays, which run in this process.
+	conn, err := follower.connect(false)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	kv := pb.NewKVClient(conn)
+	latencies := map[bool][]time.Duration{} // by whether the read is serializable
+	for range t.scale.Single {
+		for _, serializable := range []bool{false, true} {
+			began := time.Now()
+			if _, err := kv.Range(ctx, &pb.RangeRequest{Key: keyOf(0), Serializable: serializable}); err != nil {
+				return nil, fmt.Errorf("%w\n%s", err, follower.logTail())
+			}
+			latencies[serializable] = append(latencies[serializable], time.Since(began))
+		}
+		if err := network.ping(); err != nil {
+			return nil, err
+		}
+	}
+	latency, local, roundTrip := percentile(latencies[false], 0.5), percentile(latencies[true], 0.5), percentile(network.took, 0.5)
+	return []figure{
+		{metric: "latency p50", unit: "ms", value: milliseconds(latency)},
+		{metric: "latency p99", unit: "ms", value: milliseconds(percentile(latencies[false], 0.99))},
+		{metric: "serializable p50", unit: "ms", value: milliseconds(local)},
+		{metric: "one round trip", unit: "ms", value: milliseconds(roundTrip)},
+		{metric: "round trips", unit: "x", value: float64(max(latency-local, time.Microsecond)) / float64(roundTrip)},
 	}, nil
 }

@@ -94,6 +94,7 @@ var rows = append([]row{
 	{name: "members-get-serializable", measure: membersGet(true), extra: true},
 	{name: "members-failover", measure: failover, extra: true},
 	{name: "members-put-1", measure: cloudPuts, extra: true},
+	{name: "members-get-1", measure: cloudGets, extra: true},
 	{name: "members-timeline", measure: latencyOverTime, extra: true, once: true},
 	{name: "members-catch-up", measure: newMember, extra: true},
 	{name: "archive-put", measure: archivePuts, extra: true, once: true, alone: true},
