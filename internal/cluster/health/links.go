@@ -65,11 +65,11 @@ func (m *Monitor) standing(usable func(*peer) bool) standing {
 }
 
 // linkFault returns CutOff if this member reaches neither a leader nor a majority, and LeaderUnheard if a peer follows
-// a leader that this member cannot hear. Otherwise, and during the start or a grace period, it returns None.
+// a leader that this member cannot hear. Otherwise, and during a grace period, it returns None.
 func (m *Monitor) linkFault() Fault {
 	s := m.standing(func(p *peer) bool { return !m.lost(p) })
 	switch {
-	case s == led || m.facts.Starting || m.now < m.graceUntil || len(m.facts.Peers) == 0:
+	case s == led || m.now < m.graceUntil || len(m.facts.Peers) == 0:
 		return None
 	case s == isolated:
 		return CutOff

@@ -135,6 +135,9 @@ func (m *Monitor) Update(now time.Duration, f Facts) State {
 			m.graceUntil = m.now + m.patience // the majority is back, and raft has learned that before the reports show it
 		}
 	}
+	if f.Starting {
+		m.graceUntil = m.now + m.patience // a start can end before the reports show the links that it has waited for
+	}
 	// Record a long gap between two raft ticks as a pause, and forget old pauses.
 	if m.facts.Ticked != 0 && f.Ticked-m.facts.Ticked > max(3*m.tick, m.patience/4) {
 		m.pauses = append(m.pauses[max(0, len(m.pauses)-manyPauses+1):], now)

@@ -145,6 +145,24 @@ func TestOwnPause(t *testing.T) {
 	}
 }
 
+// A member that has waited for the others serves as soon as it has a leader. Their reports come a moment later.
+func TestEndOfAStart(t *testing.T) {
+	c := newCluster(3, time.Second)
+	c.sever(0, 1, 2)
+	c.sever(1, 2)
+	for _, m := range c.members {
+		m.Starting, m.Leader = true, 0
+	}
+	c.run(t, 3*time.Second)
+	clear(c.cut)
+	for _, m := range c.members {
+		m.Starting, m.Leader = false, 1
+	}
+	if turned := c.run(t, 5*time.Second); len(turned) > 0 {
+		t.Errorf("members turn their clients away: %v", turned)
+	}
+}
+
 // TestLongCommand holds H2: a member may take four times as long as its peers, and no longer.
 func TestLongCommand(t *testing.T) {
 	c := newCluster(3, time.Second)
