@@ -34,9 +34,19 @@ type Statistics struct {
 	waited []time.Duration // durations of consistent reads
 }
 
+// A Release of Kubernetes determines the requests of an apiserver.
+type Release int
+
+// The package comment lists the differences.
+const (
+	Release137 Release = iota
+	Release138
+)
+
 // An Apiserver has a cache for each resource.
 type Apiserver struct {
 	name     string
+	release  Release
 	endpoint string
 	ledger   *Ledger
 	served   map[string]*served
@@ -50,8 +60,8 @@ type served struct {
 }
 
 // NewApiserver opens a client for each resource.
-func NewApiserver(name, endpoint string, resources []Resource, ledger *Ledger) (*Apiserver, error) {
-	a := &Apiserver{name: name, endpoint: endpoint, ledger: ledger, served: map[string]*served{}}
+func NewApiserver(name string, release Release, endpoint string, resources []Resource, ledger *Ledger) (*Apiserver, error) {
+	a := &Apiserver{name: name, release: release, endpoint: endpoint, ledger: ledger, served: map[string]*served{}}
 	for _, r := range resources {
 		s, err := a.storage(r)
 		if err != nil {
@@ -68,7 +78,7 @@ func (a *Apiserver) storage(r Resource) (*Storage, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Storage{client: client, prefix: "/registry/" + r.Name + "/", ledger: a.ledger}
+	s := &Storage{client: client, release: a.release, prefix: "/registry/" + r.Name + "/", ledger: a.ledger}
 	if r.TTL > 0 {
 		s.leases = &leases{client: client.Client, ttl: r.TTL, reuse: r.Reuse}
 	}
@@ -116,7 +126,7 @@ func (a *Apiserver) Work(ctx context.Context, statistics *Statistics) error {
 
 // write is the loop of one writer.
 func (a *Apiserver) write(ctx context.Context, s *served, writer int) error {
-	r := rand.New(rand.NewPCG(uint64(writer), uint64(len(a.name)+len(s.Name))))
+	r := rand.New(rand.NewPCG(uint64(writer), uint64(int(a.release)+len(s.Name))))
 	padding := strings.Repeat("x", 300)
 	for n := 0; ctx.Err() == nil; n++ {
 		key := fmt.Sprintf("%sobject-%03d", s.storage.prefix, r.IntN(s.Objects))
@@ -136,7 +146,12 @@ func (a *Apiserver) write(ctx context.Context, s *served, writer int) error {
 		case row == nil:
 			err = s.storage.Create(ctx, key, value(0))
 		case r.IntN(4) == 0:
-			err = s.storage.Delete(ctx, key, row)
+			if a.release == Release138 {
+				row, err = s.storage.Get(ctx, key)
+			}
+			if err == nil {
+				err = s.storage.Delete(ctx, key, row)
+			}
 		default:
 			err = s.storage.Update(ctx, key, row, value)
 		}

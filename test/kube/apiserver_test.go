@@ -40,7 +40,7 @@ func duration(t *testing.T) time.Duration {
 }
 
 // TestApiservers runs two apiservers that write, read, list, watch and compact for a while, with
-// one kill -9 in the middle. It checks K1 to K6.
+// one kill -9 in the middle. It checks K1 to K7.
 func TestApiservers(t *testing.T) {
 	s := startServer(t)
 	half := duration(t) / 2
@@ -53,13 +53,13 @@ func TestApiservers(t *testing.T) {
 	})
 }
 
-// apiservers runs two apiservers that work with a server while during runs, and checks K1 to K6.
+// apiservers runs an apiserver of each release with a server while during runs, and checks K1 to K7.
 func apiservers(t *testing.T, s *server, resources []Resource, compaction time.Duration, during func(working context.Context)) {
 	t.Helper()
 	ledger, statistics := &Ledger{}, &Statistics{}
 	var apiservers []*Apiserver
-	for _, name := range []string{"one", "another"} {
-		a, err := NewApiserver(name, s.endpoint, resources, ledger)
+	for release, name := range []string{Release137: "1.37", Release138: "1.38"} {
+		a, err := NewApiserver(name, Release(release), s.endpoint, resources, ledger)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -39,6 +39,7 @@ type Cache struct {
 		rows     map[string]*mvccpb.KeyValue
 		revision int64         // rows has all changes up to this revision
 		moved    chan struct{} // closed and replaced when revision increases
+		nextAsk  time.Time     // earliest time of the next progress request
 		changes  []change      // since the first list
 		covered  []span        // the revisions that were watched
 		lists    int
@@ -51,6 +52,7 @@ type Cache struct {
 func NewCache(s *Storage) *Cache {
 	c := &Cache{storage: s, restart: make(chan struct{})}
 	c.mu.moved = make(chan struct{})
+	s.cache = c
 	return c
 }
 
@@ -114,9 +116,11 @@ func (c *Cache) list(ctx context.Context) error {
 func (c *Cache) watch(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	next := c.Revision() + 1
-	answers := c.storage.client.Watch(clientv3.WithRequireLeader(ctx), c.storage.prefix,
-		clientv3.WithPrefix(), clientv3.WithRev(next), clientv3.WithPrevKV(), clientv3.WithProgressNotify())
+	options := []clientv3.OpOption{clientv3.WithPrefix(), clientv3.WithRev(c.Revision() + 1), clientv3.WithProgressNotify()}
+	if c.storage.release == Release137 {
+		options = append(options, clientv3.WithPrevKV())
+	}
+	answers := c.storage.client.Watch(clientv3.WithRequireLeader(ctx), c.storage.prefix, options...)
 	c.mu.Lock()
 	c.mu.watches++
 	c.mu.Unlock()
@@ -174,7 +178,8 @@ func (c *Cache) apply(a clientv3.WatchResponse) error {
 		}
 		inRevision[string(e.Kv.Key)] = true
 		last = revision
-		if err := fits(c.mu.rows[string(e.Kv.Key)], e); err != nil {
+		row := c.mu.rows[string(e.Kv.Key)]
+		if err := fits(row, e, c.storage.release); err != nil {
 			return err
 		}
 		if e.Type == clientv3.EventTypeDelete {
@@ -182,7 +187,7 @@ func (c *Cache) apply(a clientv3.WatchResponse) error {
 		} else {
 			c.mu.rows[string(e.Kv.Key)] = e.Kv
 		}
-		c.mu.changes = append(c.mu.changes, change{string(e.Kv.Key), string(e.Kv.Value), e.Type == clientv3.EventTypeDelete, revision, e.PrevKv, now})
+		c.mu.changes = append(c.mu.changes, change{string(e.Kv.Key), string(e.Kv.Value), e.Type == clientv3.EventTypeDelete, revision, row, now})
 	}
 	if a.Header.Revision < last {
 		return violationf("%s: an answer at revision %d has an event of %d", c.storage.prefix, a.Header.Revision, last)
@@ -193,12 +198,18 @@ func (c *Cache) apply(a clientv3.WatchResponse) error {
 
 // fits checks that an event is the next one of its key after the known row, so that no event is
 // lost, repeated or reordered.
-func fits(row *mvccpb.KeyValue, e *clientv3.Event) error {
+func fits(row *mvccpb.KeyValue, e *clientv3.Event, release Release) error {
 	kv := e.Kv
-	if !e.IsCreate() && e.PrevKv == nil {
+	switch {
+	case release == Release138 && e.PrevKv != nil:
+		return violationf("an event of %q at %d has a prev_kv that nobody asked for", kv.Key, kv.ModRevision)
+	case release == Release138:
+		if e.IsCreate() != (row == nil) {
+			return violationf("an event of %q at %d does not follow: %v after %v", kv.Key, kv.ModRevision, e, row)
+		}
+	case !e.IsCreate() && e.PrevKv == nil:
 		return violationf("etcd event received with PrevKv=nil (key=%q, modRevision=%d, type=%s)", kv.Key, kv.ModRevision, e.Type)
-	}
-	if row == nil && e.PrevKv != nil || row != nil && !proto.Equal(row, e.PrevKv) {
+	case row == nil && e.PrevKv != nil || row != nil && !proto.Equal(row, e.PrevKv):
 		return violationf("an event of %q at %d says that before it was %v; it was %v", kv.Key, kv.ModRevision, e.PrevKv, row)
 	}
 	switch {

@@ -101,6 +101,33 @@ func TestCacheBites(t *testing.T) {
 	}
 }
 
+// TestCacheBitesWithoutPrevKV checks that a cache of 1.38 detects a lost event without prev_kv.
+func TestCacheBitesWithoutPrevKV(t *testing.T) {
+	gone := func(key string) *clientv3.Event {
+		return &clientv3.Event{Type: clientv3.EventTypeDelete, Kv: kv(key, "", 0, 12, 0)}
+	}
+	for name, c := range map[string]struct {
+		event     *clientv3.Event
+		violation string
+	}{
+		"a change":            {put(kv("/a", "2", 5, 12, 2), nil), ""},
+		"a creation":          {put(kv("/b", "1", 12, 12, 1), nil), ""},
+		"a deletion":          {gone("/a"), ""},
+		"a lost change":       {put(kv("/a", "3", 5, 12, 3), nil), "does not follow"},
+		"a lost creation":     {put(kv("/b", "2", 11, 12, 2), nil), "does not follow"},
+		"a lost deletion":     {put(kv("/a", "2", 12, 12, 1), nil), "does not follow"},
+		"deletion of nothing": {gone("/b"), "does not follow"},
+		"prev_kv":             {put(kv("/a", "2", 5, 12, 2), kv("/a", "1", 5, 5, 1)), "nobody asked"},
+	} {
+		cache := listed()
+		cache.storage.release = Release138
+		err := cache.apply(clientv3.WatchResponse{Header: &pb.ResponseHeader{Revision: 12}, Events: []*clientv3.Event{c.event}})
+		if (err == nil) != (c.violation == "") || err != nil && !strings.Contains(err.Error(), c.violation) {
+			t.Errorf("%s: %v, want %q", name, err, c.violation)
+		}
+	}
+}
+
 // TestLedgerBites checks that the ledger detects violations of K4 and K5.
 func TestLedgerBites(t *testing.T) {
 	began := time.Now()

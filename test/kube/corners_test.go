@@ -140,6 +140,45 @@ func TestCompacted(t *testing.T) {
 	}
 }
 
+// TestThroughCache checks the gets and conflicts of 1.38 with a cache that only a progress request
+// brings to the revision of the store. It also shows that a violation of K7 is detected.
+func TestThroughCache(t *testing.T) {
+	t.Parallel()
+	ctx, s := open(t)
+	s.release = Release138
+	fill(t, ctx, s, 1)
+	key, c := s.prefix+"000", NewCache(s)
+	running, stop := context.WithCancel(ctx)
+	ended := make(chan error, 1)
+	go func() { ended <- c.Run(running) }()
+	first, err := s.Get(ctx, key)
+	if err != nil || first == nil {
+		t.Fatalf("%v, %v", first, err)
+	}
+	for round := range 2 { // the second round begins with a conflict
+		if _, err := s.client.Put(ctx, "/registry/other", ""); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Update(ctx, key, first, func(attempt int) string { return fmt.Sprint(round, attempt) }); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.client.Put(ctx, "/registry/other", ""); err != nil {
+			t.Fatal(err)
+		}
+		if row, err := s.Get(ctx, key); err != nil || string(row.GetValue()) != fmt.Sprint(round, round) {
+			t.Errorf("round %d: %v, %v", round, row, err)
+		}
+	}
+	s.ledger.settle(&write{}, true, c.Revision()+1, nil)
+	if _, err := s.Get(ctx, key); !errors.As(err, new(*violation)) {
+		t.Errorf("a get that misses an acknowledged write: %v", err)
+	}
+	stop()
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+}
+
 // TestCacheListsAgain checks K6 for a stopped cache whose revision is compacted. After a restart,
 // it must list the objects again and miss no change.
 func TestCacheListsAgain(t *testing.T) {

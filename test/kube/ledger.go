@@ -30,8 +30,16 @@ type write struct {
 
 // A Ledger records every write of a run.
 type Ledger struct {
-	mu     sync.Mutex
-	writes []*write
+	mu       sync.Mutex
+	writes   []*write
+	revision int64 // the highest one of an acknowledged write
+}
+
+// latest returns the highest revision of an acknowledged write.
+func (l *Ledger) latest() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.revision
 }
 
 func (l *Ledger) intend(key, value string, leases *leases) *write {
@@ -59,6 +67,7 @@ func (l *Ledger) settle(w *write, succeeded bool, revision int64, err error) {
 	case err != nil:
 	case succeeded:
 		w.outcome, w.revision = acknowledged, revision
+		l.revision = max(l.revision, revision)
 	default:
 		w.outcome = refused
 	}

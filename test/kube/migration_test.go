@@ -10,7 +10,7 @@ import (
 )
 
 // TestMigration runs two apiservers with a Holdfast that follows an etcd. Holdfast takes over, and then gives
-// the keys back. The apiservers are not restarted and notice nothing: K1 to K6 hold.
+// the keys back. The apiservers are not restarted and notice nothing: K1 to K7 hold.
 func TestMigration(t *testing.T) {
 	binary, etcd := holdfast(t), startEtcd(t)
 	s := startHoldfast(t, binary, "--follow", etcd.endpoint)

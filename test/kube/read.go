@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// progressInterval is the interval at which an apiserver sends progress requests while a read
-	// waits.
+	// progressInterval is the least time between two progress requests of a cache. It sends them
+	// only while a read waits.
 	progressInterval = 100 * time.Millisecond
 	// readTimeout is much longer than that of apiservers, which list the objects after three
 	// seconds, because test machines can be slow.
@@ -27,21 +27,26 @@ const (
 func (c *Cache) Wait(ctx context.Context, revision int64) error {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	ask := time.NewTicker(progressInterval)
-	defer ask.Stop()
 	for {
 		c.mu.Lock()
 		reached, moved := c.mu.revision >= revision, c.mu.moved
+		ask := !reached && !time.Now().Before(c.mu.nextAsk)
+		if ask {
+			c.mu.nextAsk = time.Now().Add(progressInterval)
+		}
+		nextAsk := c.mu.nextAsk
 		c.mu.Unlock()
 		if reached {
 			return nil
 		}
+		if ask {
+			// This fails if the context has ended or the stream is being reopened. In the latter
+			// case, the next request tries again.
+			_ = c.storage.client.RequestProgress(clientv3.WithRequireLeader(ctx))
+		}
 		select {
 		case <-moved:
-		case <-ask.C:
-			// This fails if the context has ended or the stream is being reopened. In the latter
-			// case, the next tick tries again.
-			_ = c.storage.client.RequestProgress(clientv3.WithRequireLeader(ctx))
+		case <-time.After(time.Until(nextAsk)):
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				return violationf("%s: the cache stands at revision %d and does not reach %d, which the store has shown, in %v",

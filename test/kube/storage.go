@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -39,6 +40,9 @@ type Storage struct {
 	prefix string  // ends with a slash
 	leases *leases // nil if the objects have no leases
 	ledger *Ledger
+
+	release Release
+	cache   *Cache // set by NewCache; Release138 needs it
 }
 
 // Errors of writes, as in kube-apiserver.
@@ -69,6 +73,19 @@ func (s *Storage) Create(ctx context.Context, key, value string) error {
 	return err
 }
 
+// Get returns the current row of a key, or nil.
+func (s *Storage) Get(ctx context.Context, key string) (*mvccpb.KeyValue, error) {
+	if s.release == Release137 {
+		resp, err := s.client.Kubernetes.Get(ctx, key, kubernetes.GetOptions{})
+		return resp.KV, err
+	}
+	revision, err := s.CurrentRevision(ctx)
+	if err == nil {
+		err = s.cache.Wait(ctx, revision)
+	}
+	return s.cache.Row(key), err
+}
+
 // Update changes an object. row may be outdated. If it is nil, Update reads the object first.
 func (s *Storage) Update(ctx context.Context, key string, row *mvccpb.KeyValue, value func(attempt int) string) error {
 	lease, err := s.lease(ctx)
@@ -76,24 +93,21 @@ func (s *Storage) Update(ctx context.Context, key string, row *mvccpb.KeyValue, 
 		return err
 	}
 	if row == nil {
-		resp, err := s.client.Kubernetes.Get(ctx, key, kubernetes.GetOptions{})
-		if err != nil {
+		if row, err = s.Get(ctx, key); err != nil {
 			return err
 		}
-		row = resp.KV
 	}
 	for attempt := 0; row != nil; attempt++ {
 		v := value(attempt)
 		w := s.ledger.intend(key, v, s.leases)
-		resp, err := s.client.Kubernetes.OptimisticPut(ctx, key, []byte(v), row.ModRevision, kubernetes.PutOptions{GetOnFailure: true, LeaseID: lease})
+		resp, err := s.client.Kubernetes.OptimisticPut(ctx, key, []byte(v), row.ModRevision, kubernetes.PutOptions{GetOnFailure: s.release == Release137, LeaseID: lease})
 		s.ledger.settle(w, resp.Succeeded, resp.Revision, err)
 		if err != nil || resp.Succeeded {
 			return err
 		}
-		if err := newer(row, resp.KV, resp.Revision); err != nil {
+		if row, err = s.afterRefusal(ctx, row, resp.KV, resp.Revision); err != nil {
 			return err
 		}
-		row = resp.KV
 	}
 	return errNotFound
 }
@@ -102,17 +116,29 @@ func (s *Storage) Update(ctx context.Context, key string, row *mvccpb.KeyValue, 
 func (s *Storage) Delete(ctx context.Context, key string, row *mvccpb.KeyValue) error {
 	for row != nil {
 		w := s.ledger.intendDelete(key)
-		resp, err := s.client.Kubernetes.OptimisticDelete(ctx, key, row.ModRevision, kubernetes.DeleteOptions{GetOnFailure: true})
+		resp, err := s.client.Kubernetes.OptimisticDelete(ctx, key, row.ModRevision, kubernetes.DeleteOptions{GetOnFailure: s.release == Release137})
 		s.ledger.settle(w, resp.Succeeded, resp.Revision, err)
 		if err != nil || resp.Succeeded {
 			return err
 		}
-		if err := newer(row, resp.KV, resp.Revision); err != nil {
+		if row, err = s.afterRefusal(ctx, row, resp.KV, resp.Revision); err != nil {
 			return err
 		}
-		row = resp.KV
 	}
 	return errNotFound
+}
+
+// afterRefusal returns the row for the next attempt, after a write that expected row was refused at a
+// revision. got is the row in the refusal.
+func (s *Storage) afterRefusal(ctx context.Context, row, got *mvccpb.KeyValue, revision int64) (*mvccpb.KeyValue, error) {
+	if s.release == Release138 {
+		if err := s.cache.Wait(ctx, revision); err != nil {
+			return nil, err
+		}
+		got = s.cache.Row(string(row.Key))
+		revision = s.cache.Revision()
+	}
+	return got, newer(row, got, revision)
 }
 
 // A violation is an error that describes a fault of the server, in contrast to a refusal or a failed
@@ -140,8 +166,13 @@ func newer(row, got *mvccpb.KeyValue, revision int64) error {
 }
 
 // CurrentRevision requests the revision of the store, which is the first step of a consistent read.
+// It reads a key that does not exist, and checks K7.
 func (s *Storage) CurrentRevision(ctx context.Context) (int64, error) {
-	resp, err := s.client.Kubernetes.List(ctx, s.prefix, kubernetes.ListOptions{Limit: 1})
+	latest := s.ledger.latest()
+	resp, err := s.client.Kubernetes.Get(ctx, strings.TrimSuffix(s.prefix, "/"), kubernetes.GetOptions{})
+	if err == nil && resp.Revision < latest {
+		err = violationf("%s: the store is at revision %d after a write was acknowledged at %d", s.prefix, resp.Revision, latest)
+	}
 	return resp.Revision, err
 }
 
