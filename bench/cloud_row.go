@@ -59,11 +59,20 @@ func cloudPuts(ctx context.Context, t *trial) ([]figure, error) {
 		syncs <- struct{}{} // the servers have the same filter, so it works
 		return errors.Join(<-synced, network.ping())
 	}
+	before, err := settleAll(ctx, c.pids(), t.scale.Settle)
+	if err != nil {
+		return nil, err
+	}
 	if _, err := l.run(ctx, c.members[0]); err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, c.members[0].logTail())
 	}
+	after, err := settleAll(ctx, c.pids(), t.scale.Settle)
+	if err != nil {
+		return nil, err
+	}
 	latency, sync, roundTrip := percentile(latencies, 0.5), percentile(disk.took, 0.5), percentile(network.took, 0.5)
 	return []figure{
+		{metric: "cpu/op", unit: "µs", value: microseconds(spent(before, after)) / float64(l.operations)},
 		{metric: "latency p50", unit: "ms", value: milliseconds(latency)},
 		{metric: "latency p99", unit: "ms", value: milliseconds(percentile(latencies, 0.99))},
 		{metric: "one sync", unit: "ms", value: milliseconds(sync)},

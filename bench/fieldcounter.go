@@ -18,6 +18,8 @@ type fieldCounter struct {
 	// number of bytes for the n-th one.
 	look   func(start []byte)
 	wanted func(n int64) int
+	// If header is not nil, it is called with each response header.
+	header func([]byte)
 	// If ended is not nil, it is called after each message. It may read numbers.
 	ended func() error
 
@@ -36,7 +38,8 @@ type fieldCounter struct {
 	shift   int
 	skip    int // remaining bytes of a field's content
 	start   []byte
-	missing int // number of bytes that start still needs
+	looking func([]byte) // gets start
+	missing int          // number of bytes that start still needs
 }
 
 // A part is the next part of a message.
@@ -128,15 +131,17 @@ func (t *fieldCounter) digit(b byte) error {
 		if protowire.Number(t.tag>>3) == t.field {
 			n := t.elements.Load()
 			if t.look != nil {
-				t.start, t.missing = t.start[:0], min(t.skip, t.wanted(n))
+				t.start, t.missing, t.looking = t.start[:0], min(t.skip, t.wanted(n)), t.look
 			}
 			t.elements.Store(n + 1)
+		} else if t.tag>>3 == answerHeader && t.header != nil {
+			t.start, t.missing, t.looking = t.start[:0], t.skip, t.header
 		}
 	}
 	return nil
 }
 
-// see collects the first bytes of an element.
+// see collects the first bytes of an element or a header.
 func (t *fieldCounter) see(b []byte) {
 	if t.missing == 0 {
 		return
@@ -144,7 +149,7 @@ func (t *fieldCounter) see(b []byte) {
 	b = b[:min(len(b), t.missing)]
 	t.start = append(t.start, b...)
 	if t.missing -= len(b); t.missing == 0 {
-		t.look(t.start)
+		t.looking(t.start)
 	}
 }
 

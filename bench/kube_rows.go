@@ -7,6 +7,8 @@ import (
 	"os"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
@@ -22,8 +24,18 @@ type kubeSize struct {
 	renewals    int // of the leases of nodes; each is renewed every ten seconds
 	statuses    int // of nodes
 	events      int
-	encrypted   bool // the values do not compress
+	encrypted   bool   // the values do not compress
+	release     string // of Kubernetes
 }
+
+// The releases of Kubernetes whose requests differ (B9). 1.37 is the default.
+const (
+	release137 = "1.37"
+	release138 = "1.38"
+)
+
+// throughCache reports whether gets and conflicts use the watch cache. An apiserver with encryption does not do that.
+func (z kubeSize) throughCache() bool { return z.release == release138 && !z.encrypted }
 
 var (
 	kube5k   = kubeSize{nodes: 5_000, pods: 150_000, fewPods: 20_000, churn: 20, renewals: 500, statuses: 24, events: 105}
@@ -70,7 +82,7 @@ func (z kubeSize) podWrite(n int) (step, int) {
 const takeInTimeout = 20 * time.Minute
 
 // kubernetes returns the row of a control plane. It writes at a constant rate, watches all types
-// and compacts. At the end, another apiserver starts. If a system other than Holdfast fails, the
+// and compacts. At the end, another apiserver starts. If etcd fails, the
 // marks are open, and the report has the reason.
 func kubernetes(z kubeSize, own shape) func(context.Context, *trial) ([]figure, error) {
 	return func(ctx context.Context, t *trial) ([]figure, error) {
@@ -80,7 +92,7 @@ func kubernetes(z kubeSize, own shape) func(context.Context, *trial) ([]figure, 
 		}
 		defer c.kill()
 		v, z := c.members[0], z.at(t.scale)
-		z.encrypted = own.encrypted || t.shape.encrypted
+		z.encrypted, z.release = own.encrypted || t.shape.encrypted, cmp.Or(t.shape.release, own.release)
 		began := time.Now()
 		loading, cancel := context.WithTimeout(ctx, takeInTimeout)
 		defer cancel()
@@ -96,7 +108,7 @@ func kubernetes(z kubeSize, own shape) func(context.Context, *trial) ([]figure, 
 		if err == nil {
 			figures, err = t.controlPlane(ctx, c, z, revisions)
 		}
-		if err != nil && !t.system.ours && ctx.Err() == nil {
+		if err != nil && !t.system.ours && !t.system.floor && ctx.Err() == nil {
 			filled.open = fmt.Sprintf("%s failed: %v", t.system.name, err)
 			return []figure{filled}, nil
 		}
@@ -117,7 +129,7 @@ func (t *trial) controlPlane(ctx context.Context, c *cluster, z kubeSize, revisi
 	}
 	working, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	watches, err := newKubeWatches(working, c, head+1, fail)
+	watches, err := newKubeWatches(working, c, head+1, z.release != release138, fail)
 	if err != nil {
 		return nil, err
 	}
@@ -127,6 +139,11 @@ func (t *trial) controlPlane(ctx context.Context, c *cluster, z kubeSize, revisi
 		return nil, err
 	}
 	defer p.close()
+	var gets *kubeGets
+	if z.throughCache() {
+		p.caches = watches
+		gets = &kubeGets{schedule: p.flows[podKind].schedule, members: len(c.members), conns: p.connections[podKind], watches: watches}
+	}
 	// The remaining work for the objects and connections does not count.
 	before, err := settleAll(ctx, c.pids(), t.scale.Settle)
 	if err != nil {
@@ -136,7 +153,7 @@ func (t *trial) controlPlane(ctx context.Context, c *cluster, z kubeSize, revisi
 		return nil, err
 	}
 	profiled := t.profiledFor(ctx, t.scale.Cluster, c.members)
-	generator, err := t.work(working, v, p, watches)
+	generator, err := t.work(working, v, p, gets, watches)
 	if err != nil {
 		return nil, err
 	}
@@ -146,6 +163,18 @@ func (t *trial) controlPlane(ctx context.Context, c *cluster, z kubeSize, revisi
 	after, err := settleAll(ctx, c.pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
+	}
+	figures := []figure{{metric: "cpu/write", unit: "µs", value: microseconds(spent(before, after)) / float64(p.written())}}
+	if len(after) > 1 {
+		figures = append(figures, figure{metric: "cpu/write leader", unit: "µs", value: microseconds(after[0]-before[0]) / float64(p.written())})
+	}
+	figures = append(figures, p.figures()...)
+	if gets != nil {
+		figures = append(figures, gets.figures()...)
+	}
+	figures = append(figures, distribution("event delay", &watches.delays)...)
+	if t.system.floor {
+		return figures, nil // it has no objects
 	}
 	stored, err := v.holds()
 	if err != nil {
@@ -168,16 +197,6 @@ func (t *trial) controlPlane(ctx context.Context, c *cluster, z kubeSize, revisi
 	if err != nil {
 		return nil, err
 	}
-	var all time.Duration
-	for i := range after {
-		all += after[i] - before[i]
-	}
-	figures := []figure{{metric: "cpu/write", unit: "µs", value: microseconds(all) / float64(p.written())}}
-	if len(after) > 1 {
-		figures = append(figures, figure{metric: "cpu/write leader", unit: "µs", value: microseconds(after[0]-before[0]) / float64(p.written())})
-	}
-	figures = append(figures, p.figures()...)
-	figures = append(figures, distribution("event delay", &watches.delays)...)
 	figures = append(figures, figure{metric: "peak memory", unit: "MiB", value: float64(peak) / (1 << 20)})
 	figures = append(figures, stored...)
 	return append(figures,
@@ -185,9 +204,9 @@ func (t *trial) controlPlane(ctx context.Context, c *cluster, z kubeSize, revisi
 		figure{metric: "generator", unit: "cores", value: generator}), nil
 }
 
-// work lets the apiservers write, watch and compact, and checks that no event is lost. It returns
-// the average number of cores that the generator has used.
-func (t *trial) work(ctx context.Context, v *server, p *kubeWriter, watches *kubeWatches) (cores float64, err error) {
+// work lets the apiservers write, get, watch and compact, and checks that no event is lost. gets may be nil.
+// It returns the average number of cores that the generator has used.
+func (t *trial) work(ctx context.Context, v *server, p *kubeWriter, gets *kubeGets, watches *kubeWatches) (cores float64, err error) {
 	conn, err := v.dial()
 	if err != nil {
 		return 0, err
@@ -209,7 +228,12 @@ func (t *trial) work(ctx context.Context, v *server, p *kubeWriter, watches *kub
 		}
 	}()
 	began := time.Now()
-	if err := p.run(ctx, t.scale.Cluster, watches.askProgress); err != nil {
+	group, running := errgroup.WithContext(ctx)
+	group.Go(func() error { return p.run(running, t.scale.Cluster, watches.askProgress) })
+	if gets != nil {
+		group.Go(func() error { return gets.run(running, t.scale.Cluster) })
+	}
+	if err := group.Wait(); err != nil {
 		return 0, err
 	}
 	stop()

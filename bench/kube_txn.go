@@ -28,8 +28,8 @@ type objectWrite struct {
 	revision int64 // expected revision of the object; 0 if it is created
 	lease    int64
 	now      time.Duration
-	// read requests the current object if the revision differs, as apiservers do except when they
-	// create an object.
+	// read requests the current object if the revision differs, as apiservers before 1.38 do
+	// except when they create an object.
 	read      bool
 	encrypted bool // the value does not compress
 }
@@ -95,6 +95,7 @@ type writeAnswer struct {
 	// revision is the revision of the object after the write, or its current one if that differs
 	// from the expected one. It is 0 if there is no object.
 	revision int64
+	store    int64 // the revision of the store
 }
 
 // parseWriteAnswer parses an answer. It only decodes it completely if the write has failed, which
@@ -105,7 +106,8 @@ func parseWriteAnswer(b []byte) (a writeAnswer, err error) {
 		case answerSucceeded:
 			a.succeeded = value != 0
 		case answerHeader:
-			a.revision = revisionOf(content)
+			a.store = revisionOf(content)
+			a.revision = a.store
 		}
 	})
 	if err != nil || a.succeeded {

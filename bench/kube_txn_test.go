@@ -40,9 +40,9 @@ func TestParseWriteAnswer(t *testing.T) {
 		answer *pb.TxnResponse
 		want   writeAnswer
 	}{
-		"written":  {&pb.TxnResponse{Header: &pb.ResponseHeader{Revision: 9}, Succeeded: true}, writeAnswer{true, 9}},
-		"conflict": {&pb.TxnResponse{Header: &pb.ResponseHeader{Revision: 9}, Responses: found(&mvccpb.KeyValue{ModRevision: 4})}, writeAnswer{false, 4}},
-		"gone":     {&pb.TxnResponse{Header: &pb.ResponseHeader{Revision: 9}, Responses: found()}, writeAnswer{false, 0}},
+		"written":  {&pb.TxnResponse{Header: &pb.ResponseHeader{Revision: 9}, Succeeded: true}, writeAnswer{true, 9, 9}},
+		"conflict": {&pb.TxnResponse{Header: &pb.ResponseHeader{Revision: 9}, Responses: found(&mvccpb.KeyValue{ModRevision: 4})}, writeAnswer{false, 4, 9}},
+		"gone":     {&pb.TxnResponse{Header: &pb.ResponseHeader{Revision: 9}, Responses: found()}, writeAnswer{false, 0, 9}},
 	} {
 		b, err := proto.Marshal(c.answer)
 		if err != nil {

@@ -17,9 +17,6 @@ const (
 	eventsPerSample = 16
 	// sampleBytes is enough for the key of an event, its revisions and the start of its value.
 	sampleBytes = 256
-	// progressInterval is the interval at which an apiserver sends progress requests while clients
-	// read a cache.
-	progressInterval = 100 * time.Millisecond
 )
 
 // kubeWatches has the watches of all apiservers. Each has its own connection.
@@ -27,7 +24,7 @@ type kubeWatches struct {
 	watches []*kubeWatch // watchedTypes for each apiserver, those of busyTypes first
 	opened  atomic.Int64
 	delays  histogram // sampled times from when a write was due until its event arrived
-	asked   time.Duration
+	prevKV  bool
 }
 
 // A kubeWatch is the watch of one type by one apiserver.
@@ -35,13 +32,14 @@ type kubeWatch struct {
 	fieldCounter
 	conn          *connection
 	stream        uint32
+	cache         watchCache
 	puts, deletes atomic.Int64
 }
 
 // newKubeWatches opens all watches at a revision and waits until they are open. It calls failed if
 // a watch ends.
-func newKubeWatches(ctx context.Context, c *cluster, from int64, failed func(error)) (*kubeWatches, error) {
-	all := &kubeWatches{}
+func newKubeWatches(ctx context.Context, c *cluster, from int64, prevKV bool, failed func(error)) (*kubeWatches, error) {
+	all := &kubeWatches{prevKV: prevKV}
 	for i := range apiservers {
 		for _, prefix := range watchedPrefixes {
 			w, err := all.open(c.memberOf(i), prefix, from, failed)
@@ -67,18 +65,16 @@ func newKubeWatches(ctx context.Context, c *cluster, from int64, failed func(err
 
 func (all *kubeWatches) open(v *server, prefix string, from int64, failed func(error)) (*kubeWatch, error) {
 	request, err := proto.Marshal(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{
-		Key: []byte(prefix), RangeEnd: []byte(endOf(prefix)), StartRevision: from, PrevKv: true, ProgressNotify: true}}})
+		Key: []byte(prefix), RangeEnd: []byte(endOf(prefix)), StartRevision: from, PrevKv: all.prevKV, ProgressNotify: true}}})
 	if err != nil {
 		return nil, err
 	}
 	w := &kubeWatch{}
 	w.field, w.look = watchEvents, func(start []byte) { all.see(w, start) }
-	w.wanted = func(n int64) int {
-		if n%eventsPerSample == 0 {
-			return sampleBytes
-		}
-		return len(deletion)
-	}
+	w.wanted = func(int64) int { return sampleBytes }
+	w.cache.requestProgress = func() { w.conn.sendMessage(w.stream, progressRequest) }
+	var revision, events int64 // of the current message, and before it
+	w.header = func(header []byte) { revision = revisionOf(header) }
 	open := false
 	w.ended = func() error {
 		if w.numbers[watchCanceled] != 0 {
@@ -87,7 +83,10 @@ func (all *kubeWatches) open(v *server, prefix string, from int64, failed func(e
 		if !open && w.numbers[watchCreated] != 0 {
 			open = true
 			all.opened.Add(1)
+		} else if events == w.elements.Load() {
+			w.cache.move(revision) // a progress notification
 		}
+		events = w.elements.Load()
 		return nil
 	}
 	if w.conn, err = v.connect(false); err != nil {
@@ -108,11 +107,12 @@ const deletion = "\x08\x01"
 
 // see counts an event by its first bytes.
 func (all *kubeWatches) see(w *kubeWatch, start []byte) {
+	w.cache.move(eventRevision(start))
 	if string(start[:min(len(start), len(deletion))]) == deletion {
 		w.deletes.Add(1)
 		return
 	}
-	if len(start) > len(deletion) {
+	if w.elements.Load()%eventsPerSample == 1 {
 		if at, ok := writtenAt(start); ok {
 			all.delays.add(time.Since(epoch) - at)
 		}
@@ -123,15 +123,16 @@ func (all *kubeWatches) see(w *kubeWatch, start []byte) {
 // progressRequest is an encoded etcdserverpb.WatchRequest for progress.
 var progressRequest = []byte{3<<3 | 2, 0}
 
-// askProgress sends progress requests for the busy types if the interval has passed.
-func (all *kubeWatches) askProgress(now time.Duration) {
-	if now < all.asked {
-		return
-	}
-	all.asked = now + progressInterval
-	for i, w := range all.watches {
-		if i%watchedTypes < len(busyTypes) {
-			w.conn.sendMessage(w.stream, progressRequest)
+// cache returns the cache of an apiserver for a watched type. The number of a kind is that of its type.
+func (all *kubeWatches) cache(apiserver, watched int) *watchCache {
+	return &all.watches[apiserver*watchedTypes+watched].cache
+}
+
+// askProgress sends the progress requests that are due for the busy types, whose clients keep waiting for consistent lists.
+func (all *kubeWatches) askProgress() {
+	for apiserver := range apiservers {
+		for watched := range busyTypes {
+			all.cache(apiserver, watched).ask()
 		}
 	}
 }

@@ -41,6 +41,10 @@ type kubeWriter struct {
 	flows       [kinds]*flow
 	leases      *eventLeases
 	encrypted   bool
+	// If caches is not nil, a conflict does not return the object. The next attempt waits for the cache, as in 1.38.
+	caches *kubeWatches
+	// noConflicts is set for the floor, which compares nothing.
+	noConflicts bool
 	// revisions has the revision of each object by its number. Events have none, because each is
 	// written only once.
 	revisions [kinds][]int64
@@ -81,8 +85,10 @@ type flow struct {
 type kubeWrite struct {
 	call
 	objectWrite
-	due      time.Duration
-	at       time.Duration // earliest time for the next attempt
+	due time.Duration
+	at  time.Duration // earliest time for the next attempt
+	// The next attempt waits until the cache has the revision awaits, at most for cacheTimeout after answered.
+	awaits   int64
 	answered time.Time
 	failure  error
 	holds    bool // the object is marked as busy for this write
@@ -90,9 +96,8 @@ type kubeWrite struct {
 	doubtful bool // a refusal has left open whether it was applied
 }
 
-// run performs all writes that are due within length. In between, it calls hook with the current
-// time.
-func (p *kubeWriter) run(ctx context.Context, length time.Duration, hook func(now time.Duration)) error {
+// run performs all writes that are due within length. In between, it calls hook.
+func (p *kubeWriter) run(ctx context.Context, length time.Duration, hook func()) error {
 	p.began, p.length = time.Now(), length
 	for at := time.Duration(0); at < length; {
 		sleepUntil(p.began.Add(at))
@@ -108,7 +113,7 @@ func (p *kubeWriter) run(ctx context.Context, length time.Duration, hook func(no
 			}
 		}
 		p.push()
-		hook(now)
+		hook()
 		at = p.next(now)
 	}
 	return p.drain(ctx)
@@ -210,11 +215,11 @@ func (p *kubeWriter) issue(k kind, f *flow, now time.Duration) error {
 			p.answered.writes = append(p.answered.writes, w)
 		}
 	}
-	w.due, w.holds, w.stale, w.doubtful = f.due(f.next), false, false, false
+	w.due, w.holds, w.stale, w.doubtful, w.awaits = f.due(f.next), false, false, false, 0
 	w.objectWrite = objectWrite{encrypted: p.encrypted, kind: k, now: p.began.Sub(epoch) + w.due}
 	w.step, w.object = f.plan(f.next)
 	if w.step == update {
-		if w.stale = p.updates%updatesPerConflict == 0; w.stale {
+		if w.stale = p.updates%updatesPerConflict == 0 && !p.noConflicts; w.stale {
 			p.planned++
 		}
 		p.updates++
@@ -223,8 +228,18 @@ func (p *kubeWriter) issue(k kind, f *flow, now time.Duration) error {
 	return p.send(w, now)
 }
 
-// send sends a write, unless another one of its object is pending.
+// send sends a write, unless another one of its object is pending or it waits for the cache.
 func (p *kubeWriter) send(w *kubeWrite, now time.Duration) error {
+	// Writes that are due in the same tick use the same apiserver, so they are sent together.
+	apiserver := int(w.due/tick) % apiservers
+	if w.awaits != 0 {
+		if c := p.caches.cache(apiserver, int(w.kind)); c.behind(w.awaits) != nil && time.Since(w.answered) < cacheTimeout {
+			c.ask()
+			p.again = append(p.again, w)
+			return nil
+		}
+		w.awaits = 0
+	}
 	if revisions := p.revisions[w.kind]; revisions != nil && !w.holds {
 		switch r := revisions[w.object]; {
 		case r == gone:
@@ -249,19 +264,24 @@ func (p *kubeWriter) send(w *kubeWrite, now time.Duration) error {
 		}
 	}
 	sent := w.objectWrite
-	sent.read = w.step != create || w.doubtful
+	sent.read = w.step != create && p.caches == nil || w.doubtful
 	if w.stale {
 		sent.revision--
 	}
 	w.request = sent.appendTo(append(w.request[:0], make([]byte, preludeBytes)...))
-	// Writes that are due in the same tick use the same apiserver, so they are sent together.
-	_, err := p.connections[w.kind][int(w.due/tick)%apiservers].begin("/etcdserverpb.KV/Txn", &w.call)
+	_, err := p.connections[w.kind][apiserver].begin("/etcdserverpb.KV/Txn", &w.call)
 	return err
 }
 
 func (p *kubeWriter) postpone(w *kubeWrite, now time.Duration) {
 	w.at = now + retryAfter
 	p.later = append(p.later, w)
+}
+
+// temporary reports whether an error is a refusal of an overloaded server.
+func temporary(err error) bool {
+	code := status.Code(err)
+	return code == codes.Unavailable || code == codes.ResourceExhausted || code == codes.DeadlineExceeded
 }
 
 // settle handles the answer to a write.
@@ -271,14 +291,11 @@ func (p *kubeWriter) settle(w *kubeWrite, now time.Duration) error {
 	}
 	if w.code != codes.OK {
 		err := status.Error(w.code, w.message)
-		switch w.code {
-		case codes.NotFound:
-			if w.kind != eventKind {
-				return err
-			}
+		switch {
+		case w.code == codes.NotFound && w.kind == eventKind:
 			p.leases.drop(w.lease)
 			w.lease = 0
-		case codes.Unavailable, codes.ResourceExhausted, codes.DeadlineExceeded:
+		case temporary(err):
 			w.doubtful = w.doubtful || !w.stale
 		default:
 			return err
@@ -298,8 +315,10 @@ func (p *kubeWriter) settle(w *kubeWrite, now time.Duration) error {
 	case a.succeeded && w.stale:
 		return fmt.Errorf("%q was written although its revision is %d and not %d", w.kind.key(w.object), w.revision, w.revision-1)
 	case !a.succeeded && w.stale:
-		// Like an apiserver, repeat the write with the returned revision.
-		if a.revision != w.revision {
+		// Like an apiserver, repeat the write with the revision from the cache or from the answer.
+		if p.caches != nil {
+			w.awaits = a.store
+		} else if a.revision != w.revision {
 			return fmt.Errorf("%q has revision %d instead of %d", w.kind.key(w.object), a.revision, w.revision)
 		}
 		p.conflicts++
@@ -355,7 +374,7 @@ func (p *kubeWriter) close() {
 
 // newKubeWriter connects all apiservers to a cluster whose objects have these revisions.
 func (t *trial) newKubeWriter(ctx context.Context, c *cluster, z kubeSize, revisions [kinds][]int64) (p *kubeWriter, err error) {
-	p = &kubeWriter{encrypted: z.encrypted, revisions: revisions, renewed: make([]time.Duration, z.nodes)}
+	p = &kubeWriter{encrypted: z.encrypted, noConflicts: t.system.floor, revisions: revisions, renewed: make([]time.Duration, z.nodes)}
 	inTurn := func(n int) (step, int) { return update, n % z.nodes }
 	p.flows = [kinds]*flow{
 		leaseKind: {schedule: schedule{z.renewals}, plan: inTurn},

@@ -126,7 +126,7 @@ func written(t *testing.T, v *server, z kubeSize, length time.Duration, begun fu
 	}
 	t.Cleanup(p.close)
 	var once sync.Once
-	if err := p.run(t.Context(), length, func(time.Duration) { once.Do(begun) }); err != nil {
+	if err := p.run(t.Context(), length, func() { once.Do(begun) }); err != nil {
 		t.Fatal(err)
 	}
 	return p
@@ -208,7 +208,7 @@ func TestReadPages(t *testing.T) {
 // lives long enough to be written as often as it is.
 func TestKubeSizes(t *testing.T) {
 	chosen, err := chooseRows(kubeGroup)
-	if err != nil || len(chosen) != 7 {
+	if err != nil || len(chosen) != 8 {
 		t.Errorf("the group has %d rows: %v", len(chosen), err)
 	}
 	for _, z := range []kubeSize{kube5k, kube20k, kube50k, kube100k} {

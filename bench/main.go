@@ -29,10 +29,15 @@
 //	    time counts. So does the waiting time of writes that have not started at the end. The row
 //	    fails if an apiserver misses a write. If etcd fails, the marks are open. As with kubeadm,
 //	    clients and members have certificates, and each apiserver has a member of its own.
+//	    The requests are those of Kubernetes 1.37. With 1.38, watches have no prev_kv, a conflict
+//	    waits for the watch cache, and there is a consistent get for each write of a pod.
 //	B10 A delay of syncs or between members is added from outside, in the same way for both
 //	    systems. It costs the generator CPU time, and the servers some context switches.
 //	B11 In the rows fault-*, etcd's Go client has all endpoints and a timeout of 2 s. Seccomp holds
 //	    the system calls of a disk's fault, and a firewall in a network namespace drops packets.
+//	B12 The floor is a program with the physical work of a cluster and no store: the same
+//	    connections, one sync for each member and batch, the answers and the events. It gets the same
+//	    load, without conflicts. Where clients wait for their answers, it reaches a higher rate.
 //
 // The machine should do nothing else meanwhile. See -help.
 package main
@@ -52,11 +57,23 @@ import (
 )
 
 func main() {
-	if len(os.Args) > 1 && os.Args[1] == etcdCommand {
-		os.Exit(serveEtcd(os.Args[2:]))
-	}
+	serveIfAsked()
 	if err := run(os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(1)
+	}
+}
+
+// serveIfAsked does not return if the arguments make this program a server.
+func serveIfAsked() {
+	if len(os.Args) < 2 {
+		return
+	}
+	switch os.Args[1] {
+	case etcdCommand:
+		os.Exit(serveEtcd(os.Args[2:]))
+	case floorCommand:
+		fmt.Fprintln(os.Stderr, serveFloor(os.Args[2:]))
 		os.Exit(1)
 	}
 }
@@ -91,11 +108,12 @@ func parse(args []string) (settings, error) {
 	flags.StringVar(&s.with, "with", "", "more flags for Holdfast, separated by blanks, though not for -peer; the marks are meant without them")
 	flags.StringVar(&s.peer, "peer", "", "another holdfast program, which takes the place of etcd: the same work on two builds, in turn")
 	flags.StringVar(&s.profile, "profile", "", "a directory for processor profiles of Holdfast; the figures are worth less with it")
-	alone := flags.Bool("alone", false, "measure Holdfast only")
+	alone := flags.Bool("alone", false, "leave out etcd")
 	lasting := flags.Duration("lasting", 0, "how long the rows of a Kubernetes control plane write, instead of 15 minutes or one with -short; they compact after each quarter of it")
 	keys := flags.Int("keys", 0, "keys of the rows that fill a large store, instead of what the row's name and -short say")
 	flags.IntVar(&s.shape.members, "members", 0, "members of the rows kube-*, 1 or 3, instead of the row's own number")
 	flags.BoolVar(&s.shape.encrypted, "encrypted-values", false, "in the rows kube-*, write values that do not compress, like those that an apiserver has encrypted")
+	flags.StringVar(&s.shape.release, "kubernetes", "", "in the rows kube-*, send the requests of this release, 1.37 or 1.38, instead of the row's own")
 	flags.DurationVar(&s.shape.syncDelay, "sync-delay", 0, "add this to every sync in the rows members-* and kube-*; a cloud disk takes 1ms")
 	flags.DurationVar(&s.shape.roundTrip, "round-trip", 0, "add this to every round trip between members; within a cloud's region it takes 500us")
 	flags.StringVar(&s.chart, "chart", "", "write a chart of the rows members-timeline and fault-* to this SVG file")
@@ -108,6 +126,9 @@ func parse(args []string) (settings, error) {
 	}
 	if m := s.shape.members; m != 0 && m != 1 && m != clusterSize || s.shape.syncDelay < 0 || s.shape.roundTrip < 0 {
 		return s, errors.New("-members must be 1 or 3, and delays must not be negative")
+	}
+	if r := s.shape.release; r != "" && r != release137 && r != release138 {
+		return s, errors.New("-kubernetes must be 1.37 or 1.38")
 	}
 	s.scale = fullScale
 	if s.short {
@@ -187,6 +208,7 @@ var rowsOfFlags = map[string][]string{
 	"chart":            {"members-timeline", "fault-*"},
 	"encrypted-values": {"kube-start", "kube-[0-9]*"},
 	"keys":             {"archive-restore", "compaction", "count", "encrypted-read", "follow", "growth", "large", "members-catch-up", "memory", "pages", "restart"},
+	"kubernetes":       {"kube-[0-9]*"},
 	"lasting":          {"kube-[0-9]*"},
 	"members":          {"kube-*"},
 	"round-trip":       {"members-*", "kube-*", "archive-put"},
@@ -234,10 +256,14 @@ func chooseRows(names string) ([]row, error) {
 	return chosen, nil
 }
 
-// measure runs the rows with their repetitions. The two systems alternate, and so does the one that
+// measure runs the rows with their repetitions. The systems alternate, and so does the one that
 // runs first. If a row fails, it returns the report of the previous rows with the error.
 func measure(ctx context.Context, s settings, dir string, systems []system, chosen []row) (*report, error) {
 	r := newReport(s, dir, systems)
+	floor, err := floorSystem()
+	if err != nil {
+		return nil, err
+	}
 	for _, row := range chosen {
 		if row.large && s.short && s.rows == marksGroup {
 			if err := r.leaveOut(row.name); err != nil {
@@ -251,6 +277,9 @@ func measure(ctx context.Context, s settings, dir string, systems []system, chos
 		}
 		for repeat := range repeats {
 			order := slices.Clone(systems)
+			if row.floor {
+				order = append(order, floor)
+			}
 			if repeat%2 == 1 {
 				slices.Reverse(order)
 			}
@@ -258,7 +287,7 @@ func measure(ctx context.Context, s settings, dir string, systems []system, chos
 				if err := ctx.Err(); err != nil {
 					return nil, err
 				}
-				if (row.alone || s.alone) && !system.ours {
+				if (row.alone || s.alone) && !system.ours && !system.floor {
 					continue
 				}
 				fmt.Fprintf(os.Stderr, "%s, %s, %d of %d\n", row.name, system.name, repeat+1, repeats)

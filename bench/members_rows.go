@@ -68,11 +68,7 @@ func (t *trial) clustered(ctx context.Context, preload int, leaderOnly bool, l l
 		return nil, fmt.Errorf("another member of %s has come to lead during the load: what it took of the leader cannot be told", t.system.name)
 	}
 	n := float64(l.operations)
-	var sum time.Duration
-	for i := range after {
-		sum += after[i] - before[i]
-	}
-	led := after[0] - before[0]
+	sum, led := spent(before, after), after[0]-before[0]
 	return []figure{
 		{metric: "cpu/op", unit: "µs", value: microseconds(sum) / n},
 		{metric: "cpu/op leader", unit: "µs", value: microseconds(led) / n},

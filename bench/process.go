@@ -129,6 +129,14 @@ func settleAll(ctx context.Context, pids []int, atMost time.Duration) ([]time.Du
 	return nil, err
 }
 
+// spent returns the CPU time of all processes between two results of cpuTimes.
+func spent(before, after []time.Duration) (sum time.Duration) {
+	for i := range after {
+		sum += after[i] - before[i]
+	}
+	return sum
+}
+
 func cpuTimes(pids []int) ([]time.Duration, error) {
 	times := make([]time.Duration, len(pids))
 	for i, pid := range pids {

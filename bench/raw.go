@@ -118,6 +118,7 @@ const (
 	watchCanceled = 4
 	watchEvents   = 11
 	eventKV       = 2
+	kvModRevision = 3
 	kvValue       = 5
 )
 

@@ -19,12 +19,13 @@ var marksFile []byte
 // fdatasyncMetric is the metric of put-1 with which its latency is compared.
 const fdatasyncMetric = "fdatasync 4 KiB p50"
 
-// A mark is the target for a metric of a row: a ratio to etcd, a value, or a rule.
+// A mark is the target for a metric of a row: a ratio to etcd or to the floor, a value, or a rule.
 type mark struct {
 	Row          string  `json:"row"`
 	Metric       string  `json:"metric"`
 	Ratio        float64 `json:"ratio,omitempty"`        // maximum
 	RatioAtLeast float64 `json:"ratioAtLeast,omitempty"` // minimum
+	OverFloor    float64 `json:"overFloor,omitempty"`    // maximal ratio to the floor
 	Value        float64 `json:"value,omitempty"`        // maximum, in the unit of the metric
 	ValueAtLeast float64 `json:"valueAtLeast,omitempty"` // minimum
 	Rule         string  `json:"rule,omitempty"`
@@ -48,15 +49,17 @@ func readMarks(content []byte) ([]mark, error) {
 
 // A line is a metric of a row, with the medians of the repetitions.
 type line struct {
-	Row      string  `json:"row"`
-	Metric   string  `json:"metric"`
-	Unit     string  `json:"unit"`
-	Holdfast float64 `json:"holdfast"`
-	Peer     float64 `json:"peer"`
-	Ratio    float64 `json:"ratio"`
-	Mark     string  `json:"mark,omitempty"`
-	Reached  *bool   `json:"reached,omitempty"`
-	Open     string  `json:"open,omitempty"` // the reason if the mark cannot be checked
+	Row       string  `json:"row"`
+	Metric    string  `json:"metric"`
+	Unit      string  `json:"unit"`
+	Holdfast  float64 `json:"holdfast"`
+	Peer      float64 `json:"peer"`
+	Ratio     float64 `json:"ratio"`
+	Floor     float64 `json:"floor,omitempty"`
+	OverFloor float64 `json:"overFloor,omitempty"` // ratio to the floor
+	Mark      string  `json:"mark,omitempty"`
+	Reached   *bool   `json:"reached,omitempty"`
+	Open      string  `json:"open,omitempty"` // the reason if the mark cannot be checked
 }
 
 type report struct {
@@ -121,6 +124,9 @@ func (r *report) lines() ([]line, error) {
 		if l.Peer > 0 {
 			l.Ratio = l.Holdfast / l.Peer
 		}
+		if l.Floor = median(r.values[key(l.Row, l.Metric, floorName)]); l.Floor > 0 {
+			l.OverFloor = l.Holdfast / l.Floor
+		}
 		for _, m := range marks {
 			if m.Row != l.Row || m.Metric != l.Metric {
 				continue
@@ -129,6 +135,8 @@ func (r *report) lines() ([]line, error) {
 			switch {
 			case len(r.values[ours]) == 0:
 				l.leaveOpen(cmp.Or(r.open[ours], "no figure of holdfast"))
+			case m.OverFloor > 0 && l.Floor == 0:
+				l.leaveOpen("no figure of the floor")
 			case m.compares() && len(r.values[other]) == 0:
 				l.leaveOpen("no figure of " + r.Peer)
 			case m.compares() && r.open[other] != "":
@@ -165,6 +173,9 @@ func (l *line) hold(m mark, fdatasync float64) {
 	if m.RatioAtLeast > 0 {
 		demand(l.Ratio >= m.RatioAtLeast, "ratio >= %.2f", m.RatioAtLeast)
 	}
+	if m.OverFloor > 0 {
+		demand(l.OverFloor <= m.OverFloor, "<= %g x floor", m.OverFloor)
+	}
 	if m.Value > 0 {
 		demand(l.Holdfast <= m.Value, "<= %g %s", m.Value, l.Unit)
 	}
@@ -199,7 +210,7 @@ func (r *report) writeTable(w io.Writer) error {
 	}
 	fmt.Fprintf(w, "%s\n%s, medians of %d\n\n", r.Machine, strings.Join(r.Command, " "), r.Repeats)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(t, "row\tmetric\tunit\tholdfast\t%s\tratio\tmark\t\t\n", r.Peer)
+	fmt.Fprintf(t, "row\tmetric\tunit\tholdfast\t%s\tratio\tfloor\tover it\tmark\t\t\n", r.Peer)
 	verdicts := map[string]int{}
 	for _, l := range lines {
 		verdict := ""
@@ -222,7 +233,11 @@ func (r *report) writeTable(w io.Writer) error {
 		if ours != "-" && l.Peer > 0 {
 			ratio = fmt.Sprintf("%.2f", l.Ratio)
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t\n", l.Row, l.Metric, l.Unit, ours, other, ratio, l.Mark, verdict)
+		floor := "\t"
+		if l.Floor > 0 {
+			floor = fmt.Sprintf("%s\t%.2f", digits(l.Floor), l.OverFloor)
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t\n", l.Row, l.Metric, l.Unit, ours, other, ratio, floor, l.Mark, verdict)
 	}
 	if err := t.Flush(); err != nil {
 		return err

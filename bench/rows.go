@@ -36,6 +36,7 @@ type trial struct {
 type shape struct {
 	members              int
 	encrypted            bool
+	release              string // of Kubernetes
 	syncDelay, roundTrip time.Duration
 }
 
@@ -55,6 +56,8 @@ type row struct {
 	large bool
 	// alone is set if etcd has nothing like it. The row then compares Holdfast with itself, or says how much it needs.
 	alone bool
+	// floor is set if the row also runs with the floor (B12).
+	floor bool
 }
 
 var rows = append([]row{
@@ -65,7 +68,7 @@ var rows = append([]row{
 	{name: "put-one-core", measure: oneCore},
 	{name: "put-paced", measure: pacedPuts},
 	{name: "put-1", measure: singlePuts},
-	{name: "members-put", measure: membersPut(false)},
+	{name: "members-put", measure: membersPut(false), floor: true},
 	{name: "objects", measure: objects},
 	{name: "get-linearizable", measure: manyGets(false)},
 	{name: "get-serializable", measure: manyGets(true)},
@@ -89,11 +92,11 @@ var rows = append([]row{
 	{name: "watch-reconnect", measure: reconnect, extra: true},
 	{name: "careful", measure: careful, extra: true, once: true},
 	{name: "lease-grant", measure: leaseGrant, extra: true},
-	{name: "members-put-leader", measure: membersPut(true), extra: true},
+	{name: "members-put-leader", measure: membersPut(true), extra: true, floor: true},
 	{name: "members-get-linearizable", measure: membersGet(false), extra: true},
 	{name: "members-get-serializable", measure: membersGet(true), extra: true},
 	{name: "members-failover", measure: failover, extra: true},
-	{name: "members-put-1", measure: cloudPuts, extra: true},
+	{name: "members-put-1", measure: cloudPuts, extra: true, floor: true},
 	{name: "members-get-1", measure: cloudGets, extra: true},
 	{name: "members-timeline", measure: latencyOverTime, extra: true, once: true},
 	{name: "members-catch-up", measure: newMember, extra: true},
@@ -106,7 +109,8 @@ var rows = append([]row{
 	{name: "encrypted-read", measure: encryptedReads, extra: true, once: true, alone: true},
 	{name: "follow", measure: follow, extra: true, once: true, alone: true},
 	{name: "kube-start", measure: apiserverStarts(kube5k), extra: true},
-	{name: "kube-5k", measure: kubernetes(kube5k, shape{members: 3}), extra: true, once: true},
+	{name: "kube-5k", measure: kubernetes(kube5k, shape{members: 3}), extra: true, once: true, floor: true},
+	{name: "kube-5k-1.38", measure: kubernetes(kube5k, shape{members: 3, release: release138}), extra: true, once: true, floor: true},
 	{name: "kube-20k", measure: kubernetes(kube20k, shape{members: 3}), extra: true, once: true},
 	{name: "kube-20k-encrypted", measure: kubernetes(kube20k, shape{members: 1, encrypted: true}), extra: true, once: true},
 	{name: "kube-50k", measure: kubernetes(kube50k, shape{members: 1}), extra: true, once: true},

@@ -10,11 +10,9 @@ import (
 	"time"
 )
 
-// TestMain allows the test binary to be the etcd server, like the program bench.
+// TestMain allows the test binary to be etcd and the floor, like the program bench.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == etcdCommand {
-		os.Exit(serveEtcd(os.Args[2:]))
-	}
+	serveIfAsked()
 	os.Exit(m.Run())
 }
 
@@ -97,6 +95,9 @@ func smoke(t *testing.T, s settings, dir string, systems []system, some []row) [
 		if l.Open == "" && (l.Holdfast <= 0 || l.Peer <= 0 && !alone) && !strings.HasPrefix(l.Metric, "cpu") && !strings.HasPrefix(l.Metric, "memory") {
 			t.Errorf("%s, %s: %v against %v", l.Row, l.Metric, l.Holdfast, l.Peer)
 		}
+		if strings.Contains(l.Mark, floorName) && l.Floor <= 0 {
+			t.Errorf("%s, %s: the floor has %v", l.Row, l.Metric, l.Floor)
+		}
 		if l.Mark != "" {
 			marked++
 		}
@@ -119,8 +120,8 @@ func smoke(t *testing.T, s settings, dir string, systems []system, some []row) [
 		}
 	}
 	if i := slices.IndexFunc(lines, func(l line) bool { return l.Row == "members-put-1" && l.Metric == "latency p50" }); i >= 0 {
-		if least := milliseconds(cloudSync + cloudRoundTrip); min(lines[i].Holdfast, lines[i].Peer) < least {
-			t.Errorf("a put takes %v and %v ms, which is less than the delays of %v ms", lines[i].Holdfast, lines[i].Peer, least)
+		if least := milliseconds(cloudSync + cloudRoundTrip); min(lines[i].Holdfast, lines[i].Peer, lines[i].Floor) < least {
+			t.Errorf("a put takes %v, %v and %v ms, which is less than the delays of %v ms", lines[i].Holdfast, lines[i].Peer, lines[i].Floor, least)
 		}
 	}
 	var table, json bytes.Buffer

@@ -8,11 +8,12 @@ import (
 	"strings"
 )
 
-// A system is one of the two compared systems.
+// A system is one of the compared systems.
 type system struct {
 	name string
 	// ours is true for Holdfast, in this build or another.
-	ours bool
+	ours  bool
+	floor bool
 	// command returns the command that starts a server.
 	command func(p place) []string
 }
@@ -47,7 +48,7 @@ func holdfast(name, binary string, profiles bool, flags ...string) (system, erro
 	if err != nil {
 		return system{}, err
 	}
-	return system{name, true, func(p place) []string {
+	return system{name: name, ours: true, command: func(p place) []string {
 		client := p.url()
 		c := []string{binary, "serve", "--data-dir", p.dir, "--log-format", "json", "--name", p.name,
 			"--listen-client-urls", client, "--advertise-client-urls", client,
@@ -73,13 +74,28 @@ func etcd(name string) (system, error) {
 	if err != nil {
 		return system{}, err
 	}
-	return system{name, false, func(p place) []string {
+	return system{name: name, command: func(p place) []string {
 		c := []string{self, etcdCommand, p.dir, p.url(), p.peerURL(p.peer), p.name, p.cluster, p.state}
 		if p.identity != nil {
 			c = append(c, p.identity.certificate, p.identity.key)
 		}
 		return c
 	}}, nil
+}
+
+// floorName is the name of the floor in reports.
+const floorName = "floor"
+
+// floorSystem returns the floor, which this program also runs. A member needs one thread, and no signals that interrupt it.
+func floorSystem() (system, error) {
+	self, err := os.Executable()
+	return system{name: floorName, floor: true, command: func(p place) []string {
+		c := []string{"env", "GOMAXPROCS=1", "GODEBUG=asyncpreemptoff=1", self, floorCommand, p.dir, p.client, p.peer, p.name, p.cluster}
+		if p.identity != nil {
+			c = append(c, p.identity.certificate, p.identity.key)
+		}
+		return c
+	}}, err
 }
 
 // url returns the client URL of the server.

@@ -1,0 +1,75 @@
+package main
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+)
+
+// TestFloorWork checks that the floor omits no work: every member logs each write, and sends events
+// that grpc-go decodes, with the values and the previous values.
+func TestFloorWork(t *testing.T) {
+	floor, err := floorSystem()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := (&trial{system: floor, dir: t.TempDir()}).productionCluster(t.Context(), clusterSize)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.kill()
+	var watches []pb.Watch_WatchClient
+	var clients []pb.KVClient
+	for i, v := range c.members {
+		conn, err := v.dial()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		w, err := pb.NewWatchClient(conn).Watch(t.Context())
+		if err == nil {
+			err = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte(podKind.prefix()), PrevKv: i > 0}}})
+		}
+		if err == nil {
+			_, err = w.Recv()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		watches, clients = append(watches, w), append(clients, pb.NewKVClient(conn))
+	}
+	for n, s := range []step{create, update, remove} {
+		request, txn := objectWrite{step: s, kind: podKind, revision: int64(n)}.appendTo(nil), &pb.TxnRequest{}
+		if err := proto.Unmarshal(request, txn); err != nil {
+			t.Fatal(err)
+		}
+		logged, err := proto.Marshal(txn)
+		if err != nil {
+			t.Fatal(err)
+		}
+		a, err := clients[n].Txn(t.Context(), txn)
+		if err != nil || !a.Succeeded || a.Header.Revision != int64(n+1) {
+			t.Fatalf("write %d: %v, %v", n, a, err)
+		}
+		for i, w := range watches {
+			r, err := w.Recv()
+			if err != nil || len(r.Events) != 1 {
+				t.Fatalf("write %d at member %d: %v, %v", n, i, r, err)
+			}
+			e := r.Events[0]
+			if (e.Type == mvccpb.DELETE) != (s == remove) || e.Kv.ModRevision != a.Header.Revision || !bytes.Equal(e.Kv.Key, podKind.key(0)) ||
+				!bytes.Equal(e.Kv.Value, txn.Success[0].GetRequestPut().GetValue()) || (len(e.PrevKv.GetValue()) == podKind.valueBytes()) != (i > 0 && s != create) {
+				t.Errorf("write %d at member %d: the event is %.300v", n, i, e)
+			}
+			if log, err := os.ReadFile(filepath.Join(c.members[i].dir, "log")); err != nil || !bytes.Contains(log, logged) {
+				t.Errorf("write %d is not in the log of member %d: %v", n, i, err)
+			}
+		}
+	}
+}
