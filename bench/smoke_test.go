@@ -43,9 +43,12 @@ func TestSmoke(t *testing.T) {
 	t.Run("kube", func(t *testing.T) {
 		var some []row
 		for _, r := range rows {
+			if slices.Contains([]string{"kube-5k", "kube-20k", "kube-100k"}, r.name) {
+				continue // other rows have their requests and their numbers of members
+			}
 			if _, err := findAPIServer(); r.name == "kube-apiserver" && err != nil {
 				t.Logf("%s is left out: %v", r.name, err)
-			} else if ofKubernetes(r) && r.name != "kube-20k" && r.name != "kube-100k" { // these two differ from others only in their numbers
+			} else if ofKubernetes(r) {
 				some = append(some, r)
 			}
 		}
