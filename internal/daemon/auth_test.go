@@ -132,6 +132,42 @@ func testTokenLivesAfterItsLastUse(t *testing.T) {
 	}
 }
 
+// A member that is behind accepts a token that another member has just issued. Only Go's client would log in again.
+func TestNewTokenAtAnotherMember(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := membertest.StartCluster(t, 3, "--bcrypt-cost=4")
+		leader := c.Leader()
+		behind := c.Others(leader)[0]
+		w := &authFixture{t: t, conn: c.Client(leader).ActiveConnection()}
+		w.makeUsers()
+		conn, err := grpc.NewClient("passthrough:///"+behind.ClientAddress, grpc.WithTransportCredentials(insecure.NewCredentials()), membertest.DialOption(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		time.Sleep(time.Second) // until it knows the users
+		c.Net.Delay(leader.Host, behind.Host, 30*time.Millisecond)
+		key := []byte("key")
+		for _, call := range []struct {
+			method            string
+			request, response any
+		}{
+			{pb.KV_Put_FullMethodName, &pb.PutRequest{Key: key}, &pb.PutResponse{}},
+			{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: key}, &pb.RangeResponse{}},
+			{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: key, Serializable: true}, &pb.RangeResponse{}},
+			{pb.Auth_UserGet_FullMethodName, &pb.AuthUserGetRequest{Name: "alice"}, &pb.AuthUserGetResponse{}},
+		} {
+			w.login()
+			for _, token := range []string{w.token, "wrong"} {
+				err := conn.Invoke(metadata.AppendToOutgoingContext(w.context(), "token", token), call.method, call.request, call.response)
+				if (err != nil) != (token == "wrong") {
+					t.Errorf("%s %v with the token %s: %v", call.method, call.request, token, err)
+				}
+			}
+		}
+	})
+}
+
 // TestUsersSurvivePowerCut checks that users, roles, permissions and tokens are recovered from the
 // log after a power cut.
 func TestUsersSurvivePowerCut(t *testing.T) { membertest.Virtual(t, testUsersSurvivePowerCut) }

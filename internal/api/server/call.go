@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"runtime/debug"
 	"sync/atomic"
@@ -21,7 +20,6 @@ import (
 	"holdfast/internal/api/requestmem"
 	"holdfast/internal/feature/diagnose/activity"
 	"holdfast/internal/lib/invariant"
-	"holdfast/internal/state/auth"
 )
 
 // A permit ends a long call when its caller loses a right that the call has used. A claim is a request's share of the
@@ -142,12 +140,6 @@ func (s *Server) wrapStream(m *method, h grpc.StreamHandler) grpc.StreamHandler 
 			}
 			s.endCall(stream.Context(), m, start, err, nil, served.request())
 		}()
-		if m.policy != public {
-			// Go's client logs in before each stream, at any member, and does not repeat a stream that is refused.
-			if _, err := s.identify(stream.Context()); errors.Is(err, auth.ErrInvalidToken) {
-				s.catchUpWithToken(stream.Context())
-			}
-		}
 		permit := s.newPermit(stream.Context())
 		if m.name == "Observe" {
 			permit.endWhenUnhealthy(errStreamMoves)
@@ -254,7 +246,7 @@ func (c *servedStream) RecvMsg(m any) (err error) {
 // admit checks every call before its handler runs: whether this member serves the method at all,
 // whether the member's state is right, whether the member is healthy enough, whether the client
 // requires a leader while there is none, and whether the caller may call the method. request is nil
-// if it was not read yet.
+// if it was not read yet. It waits only for a call whose token this member lacks.
 func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions, request []byte) error {
 	state := s.node.Status()
 	if state.Learner && !m.learner {
@@ -276,6 +268,9 @@ func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions,
 	}
 	if state.Leader == 0 && wantsLeader(ctx) && !s.waitsForElection(m) {
 		return rpctypes.ErrGRPCNoLeader
+	}
+	if m.policy != public && state.Leader != 0 && s.lacksToken(ctx) {
+		s.awaitLogins(ctx)
 	}
 	return s.checkPolicy(ctx, m)
 }

@@ -19,12 +19,13 @@ import (
 
 // directProposal returns a constructor of the fast path of a write method. That handler decodes, authorises and
 // proposes a request on the goroutine that reads the connection, so it must not block. It returns false to leave the
-// request to the ordinary handler: if it only reads, or if authorising it needs a migration's source cluster.
+// request to the ordinary handler: if it only reads, or if authorising it may have to wait for a migration's source
+// cluster or for a login.
 func directProposal[R proposable](k command.Kind,
 	decode func(*Server, []byte) (R, []byte, error), readOnly func(*R) bool) func(*Server, *method, rawHandler) grpcserver.DirectHandler {
 	return func(s *Server, m *method, ordinary rawHandler) grpcserver.DirectHandler {
 		return func(call *grpcserver.Call) bool {
-			if s.authNeedsSource() {
+			if s.authNeedsSource() || s.lacksToken(call.Context()) {
 				return false
 			}
 			start := time.Now()
@@ -166,7 +167,7 @@ func directRange(s *Server, m *method, _ rawHandler) grpcserver.DirectHandler {
 			return false
 		}
 		read, ok := s.node.KV().CachedRange(&r)
-		if !ok {
+		if !ok || s.lacksToken(call.Context()) {
 			return false
 		}
 		p := &directCall{s: s, m: m, call: call, start: start}

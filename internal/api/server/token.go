@@ -37,17 +37,22 @@ func tokenID(token string) command.TokenID {
 	return sha256.Sum256(append(buffer[:0], token...))
 }
 
-// catchUpWithToken reports whether the simple token of a call was refused only because this member
-// was behind the one that has issued it. Clients repeat unary calls after such a refusal, but not a
-// stream. For a watch it runs on the goroutine that reads the connection, so it waits for a second at most.
-func (s *Server) catchUpWithToken(ctx context.Context) bool {
-	token, ok := tokenOf(ctx)
-	if !ok || !s.o.Tokens.simple || s.o.Tokens.jwt != nil || s.node.Status().Leader == 0 {
+// lacksToken reports whether a call has a simple token that this member does not know. Another member may have issued it
+// a moment ago.
+func (s *Server) lacksToken(ctx context.Context) bool {
+	if !s.o.Tokens.simple || s.o.Tokens.jwt != nil || !s.node.Auth().Snapshot().Enabled() {
 		return false
 	}
+	token, ok := tokenOf(ctx)
+	return ok && s.node.Auth().Token(tokenID(token)) == nil
+}
+
+// awaitLogins waits until this member has applied all logins that were answered before. For a watch or a keep-alive stream
+// it runs on the goroutine that reads the connection, so it waits for a second at most.
+func (s *Server) awaitLogins(ctx context.Context) {
 	soon, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	return s.readOwnIndex(soon) == nil && s.node.Auth().Token(tokenID(token)) != nil
+	_ = s.readOwnIndex(soon) // otherwise the token is refused
 }
 
 // tokenIdentity returns the identity of a valid token. It records the use of a simple token, which keeps it alive.

@@ -75,9 +75,6 @@ func (s *Server) createWatch(ctx context.Context, w *watch.Stream, r *pb.WatchCr
 // authoriseWatch checks whether the caller may watch iv. Its error has the text that clients expect.
 func (s *Server) authoriseWatch(ctx context.Context, iv command.Interval) error {
 	_, err := authorise(ctx, s, &auth.Read{Interval: iv})
-	if errors.Is(err, auth.ErrInvalidToken) && s.catchUpWithToken(ctx) {
-		_, err = authorise(ctx, s, &auth.Read{Interval: iv})
-	}
 	switch {
 	case err == nil:
 		return nil
