@@ -63,7 +63,7 @@ linters:
       - text: damaged PEM blocks
         path: _test\.go$|^(bench|examples|packaging|test|internal/lib/pemfile|internal/lib/tlsconf|internal/testkit)/
       - text: crash the race detector
-        path: ^internal/testkit/virtualtime/
+        path: ^(bench|internal/testkit/virtualtime)/
       # A comment need not begin with the name, and the comment of a type covers its constants.
       - text: "exported: (comment on|exported const)"
         linters: [revive]

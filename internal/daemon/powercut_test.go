@@ -169,7 +169,9 @@ func runUnderLoad(ctx context.Context, t *testing.T, config daemon.Config, c *cu
 		return
 	}
 	m = start(t, config, inMemory(errorfs.Wrap(c.disk, c)))
-	err := c.hold(func() error { return errors.Join(l.Verify(within(t), testClient(t, m.ClientEndpoints()[0])), m.Close()) })
+	err := c.hold(func() error {
+		return errors.Join(l.Verify(within(t), testClient(t, m.ClientEndpoints()[0])), m.Close())
+	})
 	if err != nil {
 		t.Errorf("after a clean stop: %v", err)
 	}

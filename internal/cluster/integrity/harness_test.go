@@ -15,6 +15,7 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/testkit/virtualtime"
 )
 
 // Short names for the parts of package nodetest that most tests use.
@@ -29,7 +30,7 @@ var (
 	until  = nodetest.WaitFor
 	leader = nodetest.Leader
 	others = nodetest.Others
-	bubble = nodetest.Bubble
+	bubble = virtualtime.Test
 	write  = nodetest.Write
 	put    = nodetest.Put
 	remove = nodetest.Remove

@@ -18,7 +18,7 @@ var (
 	until   = nodetest.WaitFor
 	leader  = nodetest.Leader
 	others  = nodetest.Others
-	bubble  = nodetest.Bubble
+	bubble  = virtualtime.Test
 	write   = nodetest.Write
 	once    = nodetest.CheckWrittenOnce
 	level   = nodetest.WaitConverged

@@ -30,7 +30,6 @@ import (
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/storage/wal"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // Network carries messages between the nodes of a test. Each message arrives after Delay. Messages
@@ -414,9 +413,6 @@ func Others(all []*Member, not *Member) []*Member {
 	}
 	return list
 }
-
-// Bubble runs a test in a synctest bubble, which has its own time.
-func Bubble(t *testing.T, run func(t *testing.T)) { virtualtime.Test(t, run) }
 
 // Write puts a key through a member and fails the test if that is refused.
 func Write(t testing.TB, s *Member, key, value string) machine.Reply {

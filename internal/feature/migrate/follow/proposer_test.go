@@ -11,12 +11,13 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/testkit/virtualtime"
 )
 
 // TestReplayAcrossLeaders repeats many revisions without waiting for each, over a change of the leader. All members
 // see the state of the following, and none has another state of the keys.
 func TestReplayAcrossLeaders(t *testing.T) {
-	nodetest.Bubble(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		_, all := nodetest.StartCluster(t, 3, nil)
 		first := nodetest.Leader(t, all)
 		raise := command.VersionRaise{Version: machine.FollowVersion}
@@ -80,7 +81,7 @@ func canceled(t *testing.T) context.Context {
 // TestReplayNeedsSpace checks that without space a revision is refused if it makes the store grow, and
 // that nothing is proposed that the machine does not know.
 func TestReplayNeedsSpace(t *testing.T) {
-	nodetest.Bubble(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		_, all := nodetest.StartCluster(t, 1, func(c *node.Config) { c.Settings.QuotaBackendBytes = 1000 })
 		r := nodetest.Leader(t, all)
 		outcome := func(c command.Change) error {
