@@ -215,10 +215,20 @@ func TestListsPassUnreadLists(t *testing.T) {
 
 // Locks and elections read keys through the handlers, and get a large answer whole too.
 func TestInternalClientReadsLargeAnswers(t *testing.T) {
-	f := filled(t, 1<<20)
+	const budget = 8 << 20
+	f := filled(t, budget)
 	s, _ := serve(t, f, Options{})
+	release, err := f.KV().Reserve(timeout(t), budget)
+	if err != nil {
+		t.Fatal(err)
+	}
+	// While the budget is taken, the handler does not build its answer.
+	handler := func(ctx context.Context, request []byte) (*answer, error) {
+		defer release()
+		return s.rangeKeys(ctx, request)
+	}
 	var got pb.RangeResponse
-	if err := (internalClient{s, timeout(t)}).call(s.rangeKeys, allKeys(pb.RangeRequest_KEY), &got); err != nil || len(got.Kvs) != 40 {
+	if err := (internalClient{s, timeout(t)}).call(handler, allKeys(pb.RangeRequest_KEY), &got); err != nil || len(got.Kvs) != 40 {
 		t.Errorf("%d keys, %v", len(got.Kvs), err)
 	}
 	awaitReleased(t, f)
