@@ -1,6 +1,9 @@
 package node_test
 
-import "holdfast/internal/cluster/node/nodetest"
+import (
+	"holdfast/internal/cluster/node/nodetest"
+	"holdfast/internal/testkit/virtualtime"
+)
 
 // Short names for the parts of package nodetest that most tests use.
 type (
