@@ -83,7 +83,6 @@
 // bench.
 //
 //	rowCache        latest rows, for reads and the applier    get-serializable, objects
-//	cacheGrowth     more cache for often rewritten rows       kube-50k
 //	Prefetch        parallel reads before an expiry or replay kube-50k (p99 of writes)
 //	rangeCounts     the count of a range without a scan       count
 //	countCache      the count of each later page of a list    pages
@@ -92,9 +91,12 @@
 //	Rewrite         compaction of a small store               versions
 //	Prune           compaction of many versions               compaction
 //
-// keyIndex saves a put the search in the tables. It is meant for millions of keys, and the short
-// rows show no gain. To measure it, run the row large with and without --index-bytes=0.
+// keyIndex saves a put the search in the tables. Its gain shows only with millions of keys: run
+// the row large with and without --index-bytes=0.
 // Writer.last keeps transactions with compares from causing such an index to be built.
+//
+// cacheGrowth gives often rewritten rows more cache. It is meant for 100,000 nodes of Kubernetes.
+// With half as many, kube-50k and BenchmarkControlPlane show no clear gain.
 //
 // The package starts no goroutine and reads no clock.
 //
