@@ -73,7 +73,7 @@ func (w *sharedWatch) open(r *pb.WatchCreateRequest) {
 
 // run passes the responses of one watch on the cluster to the clients' watchers
 // that share it, until it ends. start is the revision that the watch was
-// requested from, or 0 for now.
+// requested from, or 0 for the current one.
 func (w *sharedWatch) run(responses clientv3.WatchChan, start int64) {
 	defer w.cancel()
 	for r := range responses {
