@@ -148,7 +148,6 @@ func TestFrozenMember(t *testing.T) {
 	members := dial(t, servertest.Start(t).Endpoint())
 	members.Watcher = stalledWatcher{members.Watcher}
 	p, c := served(t, members, Options{})
-	t.Cleanup(p.watch.cancel)
 	go c.Watch(t.Context(), "frozen")
 	waitUntil(t, "the first watch has begun", func() bool {
 		if !p.watch.mu.TryLock() {

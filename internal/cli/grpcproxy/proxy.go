@@ -135,7 +135,7 @@ func (o orderedKV) Do(ctx context.Context, op clientv3.Op) (clientv3.OpResponse,
 
 // Close ends the proxy's own goroutines. The gRPC server must be stopped before.
 func (p *Proxy) Close() {
-	p.watch.close()
+	p.watch.cancel()
 	p.cluster.close()
 	for _, end := range p.close {
 		end()

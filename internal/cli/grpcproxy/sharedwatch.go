@@ -68,7 +68,7 @@ func (w *sharedWatch) open(r *pb.WatchCreateRequest) {
 		connect.OptionIf(slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT), clientv3.WithFilterPut()),
 		connect.OptionIf(slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE), clientv3.WithFilterDelete()))
 	close(w.requested)
-	w.server.group.Go(func() { w.run(responses, r.StartRevision) })
+	go w.run(responses, r.StartRevision)
 }
 
 // run passes the responses of one watch on the cluster to the clients' watchers

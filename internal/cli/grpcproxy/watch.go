@@ -23,17 +23,11 @@ type watchServer struct {
 
 	mu     sync.Mutex
 	shared map[string]*sharedWatch
-	group  sync.WaitGroup
 }
 
 func newWatchServer(p *Proxy, direct clientv3.KV) *watchServer {
 	ctx, cancel := context.WithCancel(p.client.Ctx())
 	return &watchServer{p: p, direct: direct, ctx: ctx, cancel: cancel, shared: map[string]*sharedWatch{}}
-}
-
-func (s *watchServer) close() {
-	s.cancel()
-	s.group.Wait()
 }
 
 // unregister removes a watch, so that another one can have its name.
