@@ -66,6 +66,8 @@ var (
 	progress = regexp.MustCompile(`^=== (RUN|PAUSE|CONT|NAME) `)
 	// message matches the first line of a message of a test, or of a crash.
 	message = regexp.MustCompile(`^(?:\s+[\w.]+\.go:\d+: (.*)|((?:panic|fatal error): .*))`)
+	// access matches one side of a data race, up to the first line of this module in its stack.
+	access = regexp.MustCompile(`(?m)^([\w ]+) at 0x\w+ by .*\n(?:.+\n)*? +holdfast/(\S+\.go:\d+)`)
 )
 
 // report prints a package that has ended. Of a failed one, it prints the output of all tests that
@@ -117,6 +119,9 @@ func report(end event, events []event, out, results io.Writer) {
 			// The report of a race goes to whichever test has written last.
 			if r.result == "fail" || r.result == "" || strings.Contains(r.text.String(), "WARNING: DATA RACE") {
 				text.WriteString(r.text.String())
+			}
+			if sides := access.FindAllStringSubmatch(r.text.String(), 2); len(sides) == 2 {
+				fmt.Fprintf(&rows, "fail\t0\t%s\tdata race: %s at %s, %s at %s\n", name, sides[0][1], sides[0][2], sides[1][1], sides[1][2])
 			}
 			if r.result == "" {
 				messages = append(messages, r.messages...)
