@@ -16,6 +16,8 @@ type applier struct {
 	node  *Node
 	queue mailbox[replica.Work]
 	busy  atomic.Int64 // nanoseconds spent applying since the start
+	// patientUntil is the node's time before which no request times out, because a very large command makes progress.
+	patientUntil atomic.Int64
 
 	pause      chan pauseRequest // requests to pause, from those who must write to the store alone
 	lastIndex  ident.Index       // last entry that was passed to the applier; read by the caller of park
@@ -73,6 +75,7 @@ func (a *applier) run() error {
 			}
 		}
 	}
+	progress := func() { a.patientUntil.Store(int64(n.now() + n.requestTimeout())) }
 	var parked *pauseRequest
 	for {
 		work = a.queue.take(work)
@@ -85,7 +88,7 @@ func (a *applier) run() error {
 					n.BeforeApply()
 				}
 				a.readAhead(work)
-				err := n.Replica.ApplyWork(work, machine.Local{Boot: n.Boot, PrevKV: n.hub.WantsPrevKV()}, deliver)
+				err := n.Replica.ApplyWork(work, machine.Local{Boot: n.Boot, PrevKV: n.hub.WantsPrevKV(), Progress: progress}, deliver)
 				n.Writers.End()
 				if err != nil {
 					return err

@@ -151,8 +151,8 @@ func (l *loopState) tick() {
 	if l.canReadIndex() {
 		l.node.metrics.readsSlow.Add(float64(l.node.reads.retry(l.node.now(), readRetry, l.node.Replica.ReadIndex)))
 	}
-	if expired := l.node.queue.expire(l.node.now(), l.timeoutError); expired > 0 {
-		l.node.metrics.proposalsFailed.Add(float64(expired))
+	if l.node.extraTime() <= 0 {
+		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.expire(l.node.now(), l.timeoutError)))
 	}
 }
 

@@ -13,6 +13,12 @@ import (
 // in etcd, and two elections.
 func (n *Node) requestTimeout() time.Duration { return 5*time.Second + 2*n.Settings.ElectionTimeout }
 
+// extraTime returns how much longer requests may wait after their timeout. It is positive if a very large command has
+// made progress within the last requestTimeout. That command's caller and those behind it will get their answers.
+func (n *Node) extraTime() time.Duration {
+	return time.Duration(n.applier.patientUntil.Load()) - n.now()
+}
+
 // timeoutError returns the error for a command that began at started and has timed out. Like etcd's, it names
 // the likely cause: an election shortly after its start, or a connection to the leader or to a majority that
 // has not lasted since.

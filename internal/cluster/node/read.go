@@ -164,17 +164,23 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 	}
 	timeout := n.Clock.NewTimer(n.requestTimeout())
 	defer timeout.Stop()
-	select {
-	case <-batch.done:
-		return batch.err
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timeout.C():
-		if batch.indexed.Load() {
+	for {
+		select {
+		case <-batch.done:
+			return batch.err
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-timeout.C():
+		}
+		if !batch.indexed.Load() {
+			n.metrics.readsFailed.Inc()
+			return ErrTimeout
+		}
+		extra := n.extraTime()
+		if extra <= 0 {
 			return ErrTimeoutAppliedIndex
 		}
-		n.metrics.readsFailed.Inc()
-		return ErrTimeout
+		timeout.Reset(extra)
 	}
 }
 

@@ -28,6 +28,8 @@ type Local struct {
 	Member ident.MemberID
 	Boot   uint64
 	PrevKV bool
+	// Progress is called from time to time while a very large command runs. It may be nil.
+	Progress func()
 }
 
 // Entry is one committed entry of the Raft log.
@@ -260,6 +262,9 @@ func (p *Pending) spill([]byte) {
 	b.Set(cursorKey, at.encode())
 	b.Spill()
 	p.hasCursor = true
+	if p.local.Progress != nil {
+		p.local.Progress()
+	}
 	if p.spilled != nil {
 		p.spilled()
 	}

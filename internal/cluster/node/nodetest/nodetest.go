@@ -219,6 +219,10 @@ type Member struct {
 	Life    atomic.Pointer[node.Node] // the last node, for goroutines that outlive a restart
 	Times   *revtime.Index            // of the last node
 
+	// Wrap may set these.
+	KVOptions      mvcc.Options
+	MachineOptions machine.Options
+
 	onApplied atomic.Pointer[func(*machine.Pending)]
 }
 
@@ -296,9 +300,9 @@ func (s *Member) Start() {
 	Check(s.T, err)
 	s.Log, err = wal.Open(fs, "log", s.ID, wal.Witness{Applied: applied.Position}, wal.Options{SegmentBytes: 1 << 20})
 	Check(s.T, err)
-	kv, err := mvcc.Open(s.Store, mvcc.Options{})
+	kv, err := mvcc.Open(s.Store, s.KVOptions)
 	Check(s.T, err)
-	s.Machine, err = machine.Open(s.Store, kv, machine.Options{})
+	s.Machine, err = machine.Open(s.Store, kv, s.MachineOptions)
 	Check(s.T, err)
 	rep, err := replica.Open(replica.Config{Member: s.ID.Member, Log: s.Log, Machine: s.Machine, ElectionTicks: 10, HeartbeatTicks: 1,
 		PreVote: true, Logger: quietLogger{new(raft.DefaultLogger)}})
