@@ -150,14 +150,15 @@ func (f *family) merge(data []byte) {
 		}
 	}
 	f.unsorted = f.unsorted[:0]
-	f.keepLatest(data)
+	f.keepLatest(data, n)
 }
 
-// keepLatest removes all but the last record of each key.
-func (f *family) keepLatest(data []byte) {
-	at := 0
-	for i, r := range f.sorted {
-		if i > 0 && store.Compare(f.sorted[at-1].key(data), r.key(data)) == 0 {
+// keepLatest removes all but the last record of each key. The records before the index from have distinct keys. They
+// are not compared again, because a large deletion merges hundreds of times into one batch.
+func (f *family) keepLatest(data []byte, from int) {
+	at := from
+	for _, r := range f.sorted[from:] {
+		if at > 0 && store.Compare(f.sorted[at-1].key(data), r.key(data)) == 0 {
 			at--
 		}
 		f.sorted[at] = r
