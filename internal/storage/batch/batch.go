@@ -125,28 +125,31 @@ func (b *Batch) Size() int { return b.pending.Len() }
 // Commit writes the records to the store without a sync, because the Raft log makes them durable.
 // The batch is empty afterwards and may be reused. All iterators must have been closed. After an
 // error the store has failed, and the batch may only be closed.
-func (b *Batch) Commit() error {
+func (b *Batch) Commit() error { return b.write(b.pending.Len() <= groupedBytes) }
+
+// write is Commit. If group is set, it passes the records to Pebble by family, which needs a copy of them.
+func (b *Batch) write(group bool) error {
 	invariant.Check(len(b.open) == 0, "%d iterators of the batch are still open at its commit", len(b.open))
 	b.endReads()
 	if b.pending.Empty() {
 		return nil
 	}
-	if err := commit(b.byFamily()); err != nil {
+	records := b.pending
+	if group {
+		records = b.byFamily()
+	}
+	if err := commit(records); err != nil {
 		return store.WrapRead("commit a batch to the store", err)
 	}
 	b.clear()
 	return nil
 }
 
-// byFamily returns the pending records grouped by the first byte of their keys (the family), or as they are if the
-// batch is large. Pebble searches for a record's place in the memtable from that of the record before, so neighbouring
-// keys are cheaper to insert together.
+// byFamily returns the pending records grouped by the first byte of their keys (the family). Pebble searches for a
+// record's place in the memtable from that of the record before, so neighbouring keys are cheaper to insert together.
+// It sorts a batch that is too large for a memtable, which is several times faster if the records are almost in order.
 func (b *Batch) byFamily() *pebble.Batch {
-	if b.pending.Len() > groupedBytes {
-		return b.pending
-	}
 	data := b.data()
-	b.grouped.Reset()
 	for _, f := range b.overlay.families {
 		for _, records := range [2][]record{f.sorted, f.unsorted} {
 			for _, r := range records {
@@ -175,7 +178,7 @@ func commit(p *pebble.Batch) (err error) {
 // Spill commits the records so far and continues with an empty overlay. It is for a command with
 // very many effects, whose caller has written a record that says how far the command has got. It
 // panics with store.Failure where Commit returns an error.
-func (b *Batch) Spill() { store.Must("spill a batch into the store", b.Commit()) }
+func (b *Batch) Spill() { store.Must("spill a batch into the store", b.write(true)) }
 
 // Reset discards the uncommitted records. All iterators must have been closed.
 func (b *Batch) Reset() {
@@ -207,6 +210,7 @@ func (b *Batch) clear() {
 	b.change()
 	b.epoch++
 	b.pending.Reset()
+	b.grouped.Reset()
 	b.overlay.clear()
 }
 

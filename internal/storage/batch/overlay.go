@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -27,7 +28,7 @@ func (r record) value(data []byte) []byte {
 // order of all keys.
 type overlay struct {
 	place    [256]uint16 // index of a family in families, plus 1; 0 for none
-	families []*family
+	families []*family   // in key order
 }
 
 // family holds the records of one family. sorted has the latest record of each key. unsorted has the records since the
@@ -43,8 +44,11 @@ func (o *overlay) add(first byte, r record) {
 	p := o.place[first]
 	if p == 0 {
 		o.families = append(o.families, &family{first: first})
-		p = uint16(len(o.families))
-		o.place[first] = p
+		slices.SortFunc(o.families, func(a, b *family) int { return cmp.Compare(a.first, b.first) })
+		for i, f := range o.families {
+			o.place[f.first] = uint16(i + 1)
+		}
+		p = o.place[first]
 	}
 	f := o.families[p-1]
 	f.unsorted = append(f.unsorted, r)
@@ -170,29 +174,26 @@ func (f *family) keepLatest(data []byte, from int) {
 // next returns the first group of the batch's records whose keys begin with a byte in [from, to], sorted, or nil if
 // there is none. Records are grouped by that byte (a family). data is the encoded batch, which holds the keys.
 func (o *overlay) next(data []byte, from, to int) *family {
-	lowest := -1
 	for _, f := range o.families {
-		if firstByte := int(f.first); firstByte >= from && firstByte <= to && (lowest < 0 || firstByte < lowest) && len(f.unsorted)+len(f.sorted) > 0 {
-			lowest = firstByte
+		if f.within(from, to) {
+			return o.family(data, f.first)
 		}
 	}
-	if lowest < 0 {
-		return nil
-	}
-	return o.family(data, byte(lowest))
+	return nil
 }
 
 // previous returns the last group of the batch's records whose keys begin with a byte in [from, to], sorted, or nil if
 // there is none. Records are grouped by that byte (a family). data is the encoded batch, which holds the keys.
 func (o *overlay) previous(data []byte, from, to int) *family {
-	highest := -1
-	for _, f := range o.families {
-		if firstByte := int(f.first); firstByte >= from && firstByte <= to && firstByte > highest && len(f.unsorted)+len(f.sorted) > 0 {
-			highest = firstByte
+	for _, f := range slices.Backward(o.families) {
+		if f.within(from, to) {
+			return o.family(data, f.first)
 		}
 	}
-	if highest < 0 {
-		return nil
-	}
-	return o.family(data, byte(highest))
+	return nil
+}
+
+// within reports whether the family has records, and its byte is in [from, to].
+func (f *family) within(from, to int) bool {
+	return from <= int(f.first) && int(f.first) <= to && len(f.unsorted)+len(f.sorted) > 0
 }
