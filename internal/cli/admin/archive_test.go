@@ -30,6 +30,7 @@ import (
 	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
+	"holdfast/internal/storage/wal/waltest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/virtualtime"
 )
@@ -248,40 +249,10 @@ func names(t *testing.T, b objstore.Store, folder string) (all []string) {
 	return all
 }
 
-// shortLog is a disk that keeps only the beginning of a segment of the log. Filling one with zeros
-// would take most of the time of a restore, and the test reads only the store.
-type shortLog struct{ vfs.FS }
-
-type shortSegment struct{ vfs.File }
-
-func (fs shortLog) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
-	f, err := fs.FS.OpenReadWrite(name, c, o...)
-	if err != nil || !strings.Contains(name, "/log/") {
-		return f, err
-	}
-	return shortSegment{f}, nil
-}
-
-func (f shortSegment) WriteAt(p []byte, at int64) (int, error) {
-	if at > 0 {
-		return len(p), nil
-	}
-	return f.File.WriteAt(p, at)
-}
-
-func (f shortSegment) Stat() (vfs.FileInfo, error) {
-	info, err := f.File.Stat()
-	return wholeSize{info}, err
-}
-
-type wholeSize struct{ vfs.FileInfo }
-
-func (wholeSize) Size() int64 { return math.MaxInt64 }
-
 // restore restores an entry. A wrong result fails the test.
 func (e *entry) restore(t *testing.T, b objstore.Store, what string) error {
 	t.Helper()
-	tool := &tool{objects: b, fs: shortLog{vfs.NewMem()}}
+	tool := &tool{objects: b, fs: waltest.HeadersOnly(vfs.NewMem())}
 	_, _, err := tool.execute(strings.Fields("restore place --data-dir=new " + e.flag)...)
 	if err == nil {
 		if got := restored(t, tool.fs, "new"); got.keys != e.keys || got.users != e.users && !e.keysOnly {
@@ -378,7 +349,7 @@ func lost(b objstore.Store, ring *crypt.Keyring, all []probe) error {
 
 // Whatever happens to one file or to one request, restore, get and history give what the ledger has, or they fail. verify fails
 // exactly when a file is damaged or a state is lost. With ARCHIVE_SEEDS there are so many archives, and each state is asked for after each damage.
-func TestArchiveDamage(t *testing.T) { testArchiveDamage(t, nil, 6) }
+func TestArchiveDamage(t *testing.T) { testArchiveDamage(t, nil, 12) }
 
 // TestArchiveDamage tries a pending restore point. This test tries every damage of every file, and every request.
 func TestEveryArchiveDamageIntegration(t *testing.T) { testArchiveDamage(t, nil, 1) }
@@ -388,7 +359,7 @@ func TestEncryptedArchiveDamage(t *testing.T) {
 	path := crypttest.KeyFile(t)
 	t.Setenv("HOLDFAST_ENCRYPTION_KEY", path)
 	t.Setenv("HOLDFAST_ENCRYPT_DATA_DIR", "false")
-	testArchiveDamage(t, crypttest.Keyring(t, path), 5)
+	testArchiveDamage(t, crypttest.Keyring(t, path), 8)
 }
 
 // testArchiveDamage tries one of oneIn damages and requests.
@@ -633,7 +604,7 @@ func TestPlainLineWithKey(t *testing.T) {
 	})
 	key := " --encryption-key=" + crypttest.KeyFile(t)
 	for _, command := range []string{"restore place --data-dir=new", "get k --prefix --from=place", "history k --prefix --from=place", "archive verify place"} {
-		tool := &tool{objects: s.place, fs: vfs.NewMem()}
+		tool := &tool{objects: s.place, fs: waltest.HeadersOnly(vfs.NewMem())}
 		if _, notes, err := tool.execute(strings.Fields(command + key)...); err == nil || !strings.Contains(notes+err.Error(), "add --allow-unencrypted") {
 			t.Errorf("%s: %v, %s", command, err, notes)
 		}

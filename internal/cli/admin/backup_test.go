@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/storage/wal/waltest"
 	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
@@ -27,7 +28,7 @@ func TestBackupDamage(t *testing.T) {
 	backups := filepath.Join(dir, "backups")
 	endpoint := "--endpoints=" + membertest.StartOnDisk(t, membertest.Settings()).ClientEndpoints()[0]
 	run := func(args ...string) error {
-		_, _, err := (&tool{}).execute(args...)
+		_, _, err := (&tool{fs: waltest.HeadersOnly(vfs.Default)}).execute(args...)
 		return err
 	}
 	keys, ledger := map[string]string{}, map[string]string{} // flags and their keys

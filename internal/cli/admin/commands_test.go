@@ -30,7 +30,9 @@ func check(t testing.TB, err error) {
 // execute runs a command line of holdfast in this process.
 func (t *tool) execute(args ...string) (out, notes string, err error) {
 	root := &cobra.Command{Use: "holdfast", SilenceUsage: true, SilenceErrors: true}
-	client.AddTo(root, connect.Version{}, t.openHistory)
+	if args[0] != "restore" && args[0] != "archive" { // the client's commands are slow to build, and cobra never frees their flags
+		client.AddTo(root, connect.Version{}, t.openHistory)
+	}
 	t.addTo(root)
 	root.AddCommand(t.keyCommand())
 	var stdout, stderr bytes.Buffer

@@ -30,6 +30,7 @@ import (
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/wal"
+	"holdfast/internal/storage/wal/waltest"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/virtualtime"
 )
@@ -44,7 +45,7 @@ func TestArchiveLedger(t *testing.T) {
 	for seed := range servertest.FromEnv(t, "ARCHIVE_SEEDS", 2) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			fs := vfs.NewMem()
-			s := &site{random: rand.New(rand.NewPCG(seed, 47)), tool: &tool{fs: shortLog{fs}}, link: &link{failing: failing{Store: objstore.Directory(fs, "place")}}}
+			s := &site{random: rand.New(rand.NewPCG(seed, 47)), tool: &tool{fs: waltest.HeadersOnly(fs)}, link: &link{failing: failing{Store: objstore.Directory(fs, "place")}}}
 			s.keyDir = t.TempDir() // that of the bubble is removed with it
 			for _, name := range []string{"default", "b", "c"} {
 				s.peers = append(s.peers, name+"=http://"+servertest.FreeAddress(t))

@@ -30,6 +30,7 @@ import (
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
+	"holdfast/internal/storage/wal/waltest"
 	"holdfast/internal/testkit/virtualtime"
 )
 
@@ -152,7 +153,7 @@ func (r *fixture) bring(way archive.Plan, dir string) string {
 	t.Helper()
 	members, err := config.ParseMembers("one=http://127.0.0.1:2380")
 	check(t, err)
-	fs := vfs.NewMem()
+	fs := waltest.HeadersOnly(vfs.NewMem())
 	made, err := restore.Archive(context.Background(), restore.Options{From: "a", DataDir: dir, Name: "one", Token: "new", Members: members, FS: fs}, way, nil)
 	check(t, err)
 	db, err := store.Open(fs, fs.PathJoin(dir, "store-1"), made.Identity, store.Options{})

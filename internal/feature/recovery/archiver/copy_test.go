@@ -44,6 +44,9 @@ func keysIn(timeline *archive.Timeline) (keys string, err error) {
 // that the place is shared until one stops.
 func TestCopy(t *testing.T) {
 	for _, forced := range []bool{true, false} {
+		if testing.Short() && forced {
+			continue
+		}
 		t.Run(fmt.Sprint("forced=", forced), func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				_, seats := nodetest.StartCluster(t, 1, defaultTicks)

@@ -277,6 +277,9 @@ func TestKillWhileEncryptionBegins(t *testing.T) {
 	ring := crypttest.Keyring(t)
 	const writes = 8 // about, two key objects, origin, the base backup in pieces, and progress
 	for kill := 1; kill <= writes; kill++ {
+		if testing.Short() && kill%4 != 2 {
+			continue
+		}
 		virtualtime.Test(t, func(t *testing.T) {
 			v := newVault(t)
 			v.restart(nil)

@@ -54,7 +54,7 @@ func TestTrial(t *testing.T) {
 		t.Skip("a long test")
 	}
 	virtualtime.Test(t, func(t *testing.T) {
-		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
+		_, seats := nodetest.StartCluster(t, 1, slowTicks)
 		disk, ctx := vfs.NewMem(), context.Background()
 		r := begin(t, seats[0], disk)
 		<-r.seat.Ready()

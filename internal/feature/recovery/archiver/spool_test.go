@@ -73,7 +73,7 @@ func TestSpool(t *testing.T) {
 		t.Skip("a long test")
 	}
 	virtualtime.Test(t, func(t *testing.T) {
-		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
+		_, seats := nodetest.StartCluster(t, 1, slowTicks)
 		disk, own := vfs.NewMem(), vfs.NewMem()
 		store := &unreliable{Store: objstore.Directory(disk, "a")}
 		run := func() *fixture {
@@ -171,7 +171,7 @@ func TestSpoolIsFull(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				_, seats := nodetest.StartCluster(t, 1, defaultTicks)
+				_, seats := nodetest.StartCluster(t, 1, slowTicks)
 				disk, own := vfs.NewMem(), vfs.NewMem()
 				store := &unreliable{Store: objstore.Directory(disk, "a")}
 				r := begin(t, seats[0], disk, func(conf *Config) {

@@ -1,0 +1,12 @@
+package admin
+
+import (
+	"runtime/debug"
+	"testing"
+)
+
+// TestMain collects garbage less often. These tests make much of it, and keep little.
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(300)
+	m.Run()
+}
