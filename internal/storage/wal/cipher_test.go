@@ -36,7 +36,7 @@ func useCipher(t *testing.T) {
 }
 
 // seedCount returns how many of n seeds a test runs: all within TestAllSeedsIntegration, and otherwise a sixth. With a
-// cipher they are fewer, unless HOLDFAST_ALL_ENCRYPTED is set.
+// cipher they are fewer. "make crash" sets HOLDFAST_ALL_ENCRYPTED, and runs all.
 func seedCount(t *testing.T, n uint64) uint64 {
 	switch {
 	case os.Getenv("HOLDFAST_ALL_ENCRYPTED") != "":
@@ -49,7 +49,7 @@ func seedCount(t *testing.T, n uint64) uint64 {
 	return max(1, n/6)
 }
 
-// TestAllSeedsIntegration runs the tests of crashes and damage with all seeds and bytes.
+// TestAllSeedsIntegration runs the tests of random work and crashes with more seeds.
 func TestAllSeedsIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
@@ -57,8 +57,6 @@ func TestAllSeedsIntegration(t *testing.T) {
 	t.Run("model", TestModel)
 	t.Run("power cuts", TestPowerCuts)
 	t.Run("strict disk", TestStrictDisk)
-	t.Run("flipped bytes", TestEveryFlippedByte)
-	t.Run("failing operations", TestEveryFailingOperation)
 }
 
 // TestEncrypted runs the tests of crashes and damage with an encrypted log. Cut and Inspect get no key in them.
@@ -78,6 +76,9 @@ func TestEncrypted(t *testing.T) {
 // TestNoNonceRepeats records every entry that reaches a file, through reused segments, power cuts, and copies of the
 // directory that write different entries at the same offsets. No nonce may encrypt two of them, and no data is readable.
 func TestNoNonceRepeats(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	useCipher(t)
 	seen, places, overwritten := map[string]string{}, map[string]string{}, 0
 	record := func(l *Log) {

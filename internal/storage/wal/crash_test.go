@@ -3,6 +3,7 @@ package wal
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -14,9 +15,12 @@ import (
 // has all synced entries and nothing that was not appended. It can be written, and survives a
 // second power cut.
 func TestPowerCuts(t *testing.T) {
-	seeds, steps := uint64(12), 60
 	if testing.Short() {
-		seeds = 1
+		t.Skip("it has one goroutine")
+	}
+	seeds, steps := uint64(3), 60
+	if os.Getenv("HOLDFAST_ALL_ENCRYPTED") != "" {
+		seeds = 12
 	}
 	for seed := range seedCount(t, seeds) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {

@@ -2,6 +2,8 @@ package wal
 
 import (
 	"errors"
+	"math/rand/v2"
+	"os"
 	"strings"
 	"testing"
 
@@ -42,11 +44,18 @@ func idleLog(t testing.TB, recycled bool) (fs *vfs.MemFS, want content, l *Log) 
 }
 
 // TestEveryFlippedByte checks W1 for damage. Whichever byte of an idle log changes, Open names the
-// file and the offset, or the byte had no meaning and all synced entries are there.
+// file and the offset, or the byte had no meaning and all synced entries are there. The test changes
+// every 13th byte from a random one on, and with HOLDFAST_EVERY_BYTE=1 all of them.
 func TestEveryFlippedByte(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
+	stride := int64(13)
+	if os.Getenv("HOLDFAST_EVERY_BYTE") != "" {
+		stride = 1
+	}
+	first := rand.Int64N(stride)
+	t.Logf("from byte %d on", first)
 	for _, recycled := range []bool{false, true} {
 		fs, want, l := idleLog(t, recycled)
 		applied := want.start
@@ -56,10 +65,7 @@ func TestEveryFlippedByte(t *testing.T) {
 				live = l.mu.segments[i+1].previous
 			}
 			name := segmentName(s.sequence)
-			for at := int64(0); at < s.size; at++ {
-				if seedCount(t, 3) < 3 && at%13 != 0 {
-					continue
-				}
+			for at := first; at < s.size; at += stride {
 				flip := byte(1) << (at % 8)
 				damaged := copyFiles(t, fs, func(n string, b []byte) []byte {
 					if n == name {

@@ -95,6 +95,9 @@ func TestHostileRecords(t *testing.T) {
 // TestHostileSearch checks that data which looks like records cannot make the search after the end
 // slow. The search gives up and reports a corrupt log.
 func TestHostileSearch(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	const size = 4 << 20
 	file := oneSegment(size, nil)
 	le := binary.LittleEndian

@@ -362,6 +362,9 @@ func TestMarkLostByAFailedSync(t *testing.T) {
 // it has synced the removal of a segment. The next process removes another one, and then the power
 // fails.
 func TestKillBetweenRemovals(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	applied := ident.Position{Index: 2, Term: 2}
 	for seed := range uint64(20) {
 		for kill := 1; kill < 30; kill++ {

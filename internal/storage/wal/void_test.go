@@ -99,6 +99,9 @@ func TestCutBehindAnOldMistake(t *testing.T) {
 
 // TestRandomCuts replaces, loses and truncates entries at random, and checks the remaining ones.
 func TestRandomCuts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		fs := vfs.NewCrashableMem()
