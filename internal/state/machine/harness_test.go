@@ -3,6 +3,7 @@ package machine
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 
@@ -32,6 +33,14 @@ type harness struct {
 	sequence uint64
 }
 
+// sampled returns few, or all if HOLDFAST_EVERY_BYTE is set, as in "make crash".
+func sampled[T any](few, all T) T {
+	if os.Getenv("HOLDFAST_EVERY_BYTE") != "" {
+		return all
+	}
+	return few
+}
+
 func initialMembers(t testing.TB) []member.Member {
 	_, members, err := member.Genesis("test", []member.Member{{Name: "one", PeerURLs: []string{"http://127.0.0.1:2380"}}})
 	if err != nil {
@@ -55,7 +64,7 @@ func createHarness(t testing.TB, fs vfs.FS, mo mvcc.Options, o Options) *harness
 
 func openHarness(t testing.TB, fs vfs.FS, mo mvcc.Options, o Options) *harness {
 	t.Helper()
-	so := store.Options{BlockCacheBytes: 4 << 20, MemTableBytes: 4 << 20}
+	so := store.Options{BlockCacheBytes: 32 << 20, MemTableBytes: 4 << 20} // memtables take their size from the cache
 	if _, measuring := t.(*testing.B); measuring {
 		so = store.Options{}
 	}

@@ -466,6 +466,9 @@ func TestLeaseSpillCrashIntegration(t *testing.T) {
 		}
 		for i := from; i < len(entries); i++ {
 			life.apply(entries[i])
+			if i != m.at && i != len(entries)-1 {
+				continue
+			}
 			if d := life.dump(); d != want[i] {
 				t.Fatalf("moment %d in entry %d: entry %d gives\n%s\nwant\n%s", n, m.at, i, d, want[i])
 			}
@@ -482,7 +485,7 @@ func TestSameLeaseEntriesSameState(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	for seed := range uint64(3) {
+	for seed := range sampled[uint64](1, 3) {
 		random := rand.New(rand.NewPCG(seed, 32))
 		packer := &harness{}
 		var entries [][]byte

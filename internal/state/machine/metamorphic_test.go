@@ -95,7 +95,7 @@ func TestSameEntriesSameState(t *testing.T) {
 		t.Skip("a long test")
 	}
 	indexed := 0
-	for seed := range uint64(4) {
+	for _, seed := range sampled([]uint64{0, 3}, []uint64{0, 1, 2, 3}) {
 		entries := randomEntries(seed)
 		if seed == 3 {
 			entries, _ = followed(t, entries)

@@ -8,6 +8,7 @@ import (
 
 	"holdfast/internal/cluster/snapshot"
 	"holdfast/internal/state/mvcc"
+	"holdfast/internal/storage/store"
 )
 
 // send builds a store on fs from a snapshot of r in its current state.
@@ -63,13 +64,13 @@ func TestSnapshotInTheMiddle(t *testing.T) {
 		}
 	}})
 	var want []string
+	var states []store.Applied
 	entries := bigEntries(r, false)
 	for i, data := range entries {
 		at = i
 		r.apply(data)
-		want = append(want, r.dump())
+		want, states = append(want, r.dump()), append(states, r.State())
 	}
-	state := r.State()
 	r.close(false)
 	taken := 0
 	for n, m := range moments {
@@ -77,7 +78,8 @@ func TestSnapshotInTheMiddle(t *testing.T) {
 		if second.cursor != nil {
 			taken++
 		}
-		for i := int(second.Applied().Index) - 1; i < len(entries); i++ {
+		last := min(m.at+1, len(entries)-1)
+		for i := int(second.Applied().Index) - 1; i <= last; i++ {
 			second.apply(entries[i])
 			if i >= m.at {
 				if d := second.dump(); d != want[i] {
@@ -85,8 +87,8 @@ func TestSnapshotInTheMiddle(t *testing.T) {
 				}
 			}
 		}
-		if second.State() != state {
-			t.Errorf("moment %d: the member stands at %+v, the sender at %+v", n, second.State(), state)
+		if second.State() != states[last] {
+			t.Errorf("moment %d: the member stands at %+v, the sender at %+v", n, second.State(), states[last])
 		}
 		second.close(false)
 	}

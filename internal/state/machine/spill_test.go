@@ -62,13 +62,13 @@ func bigEntries(r *harness, noted bool) (entries [][]byte) {
 
 // A power cut during a command that is too large for one batch leaves the command either complete
 // or undone, and it takes effect exactly once (I2). The test cuts the power after every
-// spill, with the spilled data on disk or not.
-func TestSpillCrash(t *testing.T) { testSpillCrash(t, true) }
+// third spill, with the spilled data on disk or not.
+func TestSpillCrash(t *testing.T) { testSpillCrash(t, true, sampled(3, 1)) }
 
-// The same holds when the machine makes no changelog records.
-func TestSpillCrashIntegration(t *testing.T) { testSpillCrash(t, false) }
+// The same holds after every spill, and when the machine makes no changelog records.
+func TestSpillCrashIntegration(t *testing.T) { testSpillCrash(t, false, 1) }
 
-func testSpillCrash(t *testing.T, noted bool) {
+func testSpillCrash(t *testing.T, noted bool, each int) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
@@ -82,7 +82,7 @@ func testSpillCrash(t *testing.T, noted bool) {
 	}
 	commands := plain.sequence
 	plain.close(false)
-	crashAtSpills(t, entries, want, commands, 1)
+	crashAtSpills(t, entries, want, commands, each)
 }
 
 // crashAtSpills applies entries with so many commands, and cuts the power after each spill or, to

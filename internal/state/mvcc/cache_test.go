@@ -158,6 +158,9 @@ func TestApplierHeldBeforePublish(t *testing.T) {
 // The cache stays within its bound and never returns anything but the latest version, under random
 // reads and writes.
 func TestCacheIsBoundedAndTrue(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	const size = 1 << 20
 	r := rand.New(rand.NewSource(1))
 	c := newRowCache(size, 0)
@@ -271,6 +274,9 @@ func TestWholeCacheKnowsNewKeys(t *testing.T) {
 // Without a row cache every put searches for the version that it replaces. It finds the right version despite
 // flushes, compactions and restarts; play compares it with the model.
 func TestOldVersionsAreFoundWhereverTheyAre(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	for seed := range int64(2) {
 		r := rand.New(rand.NewSource(seed))
 		w, m := newHarness(t, vfs.NewMem(), Options{RowCacheBytes: -1, StepChanges: 3}), newModel()

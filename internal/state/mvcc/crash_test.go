@@ -144,6 +144,9 @@ func TestPowerCutAtEverySync(t *testing.T) {
 // Writer drops rows and events. Meanwhile readers see either all of it or nothing. After a crash in
 // the middle, Undo restores the earlier state and the same command runs again.
 func TestLargeDelete(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	keys := 20_000 // enough for the ten spills that are required below
 	fs := vfs.NewCrashableMem()
 	w := newHarness(t, fs, Options{SpillBytes: 5 * keys, PendingRows: 1000, EventBytes: 64 << 10})

@@ -98,6 +98,9 @@ func TestEtcdHashKnown(t *testing.T) {
 // Whatever is written, and however a member deletes what a compaction has made invisible, the hash
 // is the one that etcd computes over its file, at each revision and for each later compaction.
 func TestEtcdHash(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	for seed := range int64(8) {
 		r := rand.New(rand.NewSource(seed))
 		w := newHarness(t, vfs.NewMem(), Options{RewriteVersions: 10, HashRecords: 16 + 1000*int(seed%2), SpillBytes: 1 << 20})

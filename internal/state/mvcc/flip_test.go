@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"math/rand"
+	"os"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -17,6 +18,13 @@ import (
 
 // A flipped bit in any file of the store is detected or has no effect. It never changes an answer.
 func TestFlippedByteIsNeverServed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
+	flips := 15 // of each file. They are slow, because Pebble searches a damaged block for the bit.
+	if os.Getenv("HOLDFAST_EVERY_BYTE") != "" {
+		flips = 60
+	}
 	fs := vfs.NewMem()
 	w := newHarness(t, fs, Options{})
 	r := rand.New(rand.NewSource(11))
@@ -35,7 +43,7 @@ func TestFlippedByteIsNeverServed(t *testing.T) {
 	for _, name := range files {
 		path := fs.PathJoin("db", name)
 		content := readFile(t, fs, path)
-		for range min(60, len(content)) {
+		for range min(flips, len(content)) {
 			i, bit := r.Intn(len(content)), byte(1)<<r.Intn(8)
 			content[i] ^= bit
 			writeFile(t, fs, path, content)
@@ -48,7 +56,7 @@ func TestFlippedByteIsNeverServed(t *testing.T) {
 			writeFile(t, fs, path, content)
 		}
 	}
-	if found < 20 {
+	if found < flips/3 {
 		t.Errorf("%d flips were found, %d were harmless: too few to mean anything", found, harmless)
 	}
 }

@@ -118,6 +118,9 @@ func indexed(t *testing.T, keys int, o Options) *harness {
 // With a complete index, puts do not search the store, neither for replaced versions nor for new
 // keys, unless the previous version is wanted.
 func TestPutsWithIndexSearchNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	w := indexed(t, 3000, Options{})
 	c := w.do(func(wr *Writer) {
 		for i := range 4000 {
@@ -175,6 +178,9 @@ func TestReadAtTheIndexedRevision(t *testing.T) {
 
 // An index that outgrows its limit is dropped and not made again. Writes give the same results.
 func TestIndexIsBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	const bound = 3 << 19
 	w := indexed(t, 3000, Options{IndexBytes: bound})
 	for at := 3000; at < 60_000; at += 100 {

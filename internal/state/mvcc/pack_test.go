@@ -174,7 +174,7 @@ func (w *harness) versions(ctx context.Context, at ident.Revision) (string, erro
 	}
 	defer v.Close()
 	print := func(key []byte, rev ident.Revision, row []byte) error {
-		fmt.Fprintf(&out, "%q %d %q\n", key, rev, row)
+		fmt.Fprintf(&out, "%q %d %d %s\n", key, rev, len(row), row)
 		return nil
 	}
 	if err := LatestVersions(ctx, v.Snapshot(), at, print); err != nil {

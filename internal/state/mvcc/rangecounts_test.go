@@ -57,6 +57,9 @@ func TestCountOfARevisionThatPassed(t *testing.T) {
 // rangeCounts stays within its bounds under random writes and scans, and always knows the number of all
 // keys.
 func TestRangeCountsAreBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	r := rand.New(rand.NewSource(1))
 	tally := newRangeCounts(0, 1, 1)
 	keys, rev := int64(0), ident.Revision(1)

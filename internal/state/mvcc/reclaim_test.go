@@ -14,6 +14,9 @@ import (
 // The size in use includes history until it is compacted, also after a restart. Reclaim then frees
 // its space, although most versions of the store stay.
 func TestSizes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	for _, restart := range []bool{false, true} {
 		w := newHarness(t, vfs.NewMem(), Options{})
 		for i := range 500 {

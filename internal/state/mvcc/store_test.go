@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand"
+	"os"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -26,12 +27,14 @@ var knobs = []struct {
 // The store and the model agree under the same random operations: batches of several commands,
 // compactions with local deleting in between, flushes, restarts, and reads with all options.
 func TestAgreesWithModel(t *testing.T) {
-	seeds := int64(2)
-	if testing.Short() { // short runs use the race detector, and this test has only one goroutine
-		seeds = 1
+	if testing.Short() {
+		t.Skip("it has one goroutine")
 	}
-	for _, k := range knobs {
-		for seed := range seeds {
+	for i, k := range knobs {
+		for seed := range int64(2) {
+			if seed != int64(i%2) && os.Getenv("HOLDFAST_EVERY_BYTE") == "" { // "make crash" runs both seeds
+				continue
+			}
 			t.Run(fmt.Sprintf("%s/%d", k.name, seed), func(t *testing.T) {
 				r := rand.New(rand.NewSource(seed))
 				w := newHarness(t, vfs.NewMem(), k.Options)

@@ -175,7 +175,7 @@ func TestFlippedByte(t *testing.T) {
 		size := fileSize(t, fs, "data/store/"+name)
 		outcomes := make(map[string]int)
 		for offset := 0; offset < size; offset++ {
-			if size > 256 && os.Getenv("HOLDFAST_EVERY_BYTE") == "" && r.IntN(size) > 100 {
+			if size > 256 && os.Getenv("HOLDFAST_EVERY_BYTE") == "" && r.IntN(size) > 25 {
 				continue
 			}
 			mask := byte(1 << r.IntN(8))

@@ -28,6 +28,9 @@ func keyed(fs vfs.FS) vfs.FS {
 
 // TestEncrypted runs the tests of crashes and damage with an encrypted store.
 func TestEncrypted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the same tests run without encryption")
+	}
 	testKey = crypt.NewDataKey()
 	defer func() { testKey = nil }()
 	t.Run("interrupted creation", TestCreateInterrupted)
