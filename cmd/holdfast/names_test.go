@@ -23,6 +23,9 @@ var flagName = regexp.MustCompile(`--[a-z0-9-]+`)
 // TestNames checks that the binary has every command and flag of etcd's programs, both under etcd's
 // names and as holdfast.
 func TestNames(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it only runs the binary")
+	}
 	binary, err := filepath.Abs(servertest.Binary(t))
 	if err != nil {
 		t.Fatal(err)

@@ -20,7 +20,7 @@ func TestDebianEtcdctl(t *testing.T) {
 	if words, err := exec.Command(etcdctl, "version").CombinedOutput(); err != nil || !strings.Contains(string(words), "etcdctl version: 3.4") {
 		t.Skipf("this needs %s of etcd 3.4 (Debian: apt install etcd-client): %v", etcdctl, err)
 	}
-	at := strings.TrimPrefix(servertest.Start(t).Endpoint(), "http://")
+	at := strings.TrimPrefix(servertest.Start(t, "--bcrypt-cost=4").Endpoint(), "http://")
 	file := filepath.Join(t.TempDir(), "a.db")
 	user := ""
 	var lease string

@@ -47,7 +47,7 @@ func TestScripts(t *testing.T) {
 			if *etcdctl != "" && !strings.HasPrefix(name, "etcdctl/") {
 				t.Skip("this script is about where we differ from etcdctl")
 			}
-			server := servertest.Start(t)
+			server := servertest.Start(t, "--bcrypt-cost=4")
 			runScript(t, path, strings.TrimPrefix(server.Endpoint(), "http://"))
 		})
 	}

@@ -94,7 +94,7 @@ func TestProgressBesideANewWatcher(t *testing.T) {
 // A watcher that joins a shared watch needs permission for all its keys at that time, not only when
 // the watch was opened (P3).
 func TestRightsOfWhoJoins(t *testing.T) {
-	member := servertest.Start(t)
+	member := servertest.Start(t, "--bcrypt-cost=4")
 	root := clientOf(t, member.Endpoint(), nil)
 	do := func(_ any, err error) {
 		t.Helper()

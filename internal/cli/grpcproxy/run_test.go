@@ -325,7 +325,7 @@ func TestOrdering(t *testing.T) {
 // TestRights: a token has the same permissions through the proxy, for calls and for shared watches
 // (P3), also with a namespace.
 func TestRights(t *testing.T) {
-	member := servertest.Start(t)
+	member := servertest.Start(t, "--bcrypt-cost=4")
 	root := clientOf(t, member.Endpoint(), nil)
 	for _, do := range []func(ctx context.Context) (any, error){
 		func(ctx context.Context) (any, error) { return root.UserAdd(ctx, "root", "r") },

@@ -87,6 +87,9 @@ func TestDamagedSecret(t *testing.T) {
 
 // TestWhoConnectsWithSecrets checks T6, and that neighbouring steps of a change accept each other.
 func TestWhoConnectsWithSecrets(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it makes one handshake at a time")
+	}
 	s := NewSecrets()
 	var steps [][]byte
 	for range 4 {
@@ -118,6 +121,9 @@ func TestWhoConnectsWithSecrets(t *testing.T) {
 
 // TestRevocationInSecret compares random issues and revocations with a model.
 func TestRevocationInSecret(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it makes one handshake at a time")
+	}
 	random := rand.New(rand.NewPCG(servertest.Seed(t), 0))
 	s := NewSecrets()
 	port, write := inRole(t, AsClientPort, s.Text())

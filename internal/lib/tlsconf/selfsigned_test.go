@@ -88,7 +88,7 @@ func TestSelfSigned(t *testing.T) {
 func TestRenew(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
-		s := SelfSigned{FS: fs, Dir: "own", Hosts: []string{"localhost"}, Valid: Year}
+		s := SelfSigned{FS: fs, Dir: "own", Hosts: []string{"localhost"}, Valid: Year / 10} // Renew checks every hour, which is slow for a whole year
 		cert, key, _, err := s.Make()
 		if err != nil {
 			t.Fatal(err)
@@ -117,7 +117,7 @@ func TestRenew(t *testing.T) {
 				}
 			})
 		}()
-		const day = 24 * time.Hour
+		const day = 24 * time.Hour / 10
 		time.Sleep(240 * day)
 		if renewed != 0 || accepts(old) != nil {
 			t.Errorf("renewed %d times with a third of the time left", renewed)

@@ -71,6 +71,9 @@ func allFiles(t *testing.T, fs vfs.FS, path string) map[string]string {
 
 // TestEncrypted runs the tests of crashes with an encrypted directory.
 func TestEncrypted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	testOptions = keyed(ringOf(t))
 	defer func() { testOptions = Options{} }()
 	t.Run("init", TestPowerCutDuringInit)

@@ -14,6 +14,9 @@ import (
 // After a power cut at any operation of SetAside, and another while the next Open finishes it, the member is whole in
 // exactly one of the two places (D7).
 func TestPowerCutDuringSetAside(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	for _, o := range []Options{{}, {Nested: true}, {WALDir: "/fast"}} {
 		mem := vfs.NewCrashableMem()
 		reopen := func(fs vfs.FS, do func(d *Dir) error) error {

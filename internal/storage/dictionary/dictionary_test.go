@@ -16,11 +16,14 @@ var rewrite = flag.Bool("rewrite", false, "write the golden file anew; a differe
 
 // pod returns a key and a value whose text is mostly that of every pod.
 func pod(n int) (key, value []byte) {
-	key = fmt.Appendf(nil, "/registry/pods/team-%d/checkout-%08x", n%7, n*0x9e3779b1)
 	for i := range 20 {
 		value = fmt.Appendf(value, "container %d of checkout-%08x runs registry.example.com/platform/checkout:v1.4 since %d with 250m and 512Mi\n", i, n*0x9e3779b1, n*7919)
 	}
-	return key, value
+	return podKey(n), value
+}
+
+func podKey(n int) []byte {
+	return fmt.Appendf(nil, "/registry/pods/team-%d/checkout-%08x", n%7, n*0x9e3779b1)
 }
 
 // learn lets m see values of a kind until it has a dictionary for them.
@@ -83,8 +86,7 @@ func TestValuesThatChange(t *testing.T) {
 	m := NewTrainer(nil)
 	first := learn(t, m, pod)
 	other := func(n int) (key, value []byte) {
-		key, _ = pod(n)
-		return key, []byte(strings.Repeat(fmt.Sprintf("initContainer %d waits for the volume pvc-%x of the database; ", n, n*7919), 9))
+		return podKey(n), []byte(strings.Repeat(fmt.Sprintf("initContainer %d waits for the volume pvc-%x of the database; ", n, n*7919), 9))
 	}
 	second := learn(t, m, other)
 	if second.number != first.number+1 || second.kind != first.kind {

@@ -112,6 +112,9 @@ func TestTwoMembersAndThenOne(t *testing.T) {
 }
 
 func TestLearnerThatIsReady(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
 	t.Parallel()
 	a := single(t)
 	b := prepare(t, "two")
@@ -271,6 +274,9 @@ func TestAuthentication(t *testing.T) {
 
 // Without a majority nobody can log in. The doctor still reports the lost quorum to root.
 func TestAuthenticationWithoutMajority(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
 	t.Parallel()
 	members := together(t, 2)
 	a, client := members[0], connect(t, members[0].client)

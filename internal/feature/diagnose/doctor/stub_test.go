@@ -126,6 +126,9 @@ func pair(t testing.TB, change func(a, b *stub)) (a, b *stub) {
 }
 
 func TestMembersThatDiffer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
 	t.Parallel()
 	for id, c := range map[string]struct {
 		change func(a, b *stub)

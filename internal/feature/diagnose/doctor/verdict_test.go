@@ -104,6 +104,9 @@ func (c model) examine(given modelMember, quick bool) *Summary {
 
 // TestVerdictAgainstModel checks the verdict in clusters with random deaths and partitions.
 func TestVerdictAgainstModel(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	seen := map[string]int{}
 	for seed := range uint64(3000) {
 		r := rand.New(rand.NewPCG(seed, 0))

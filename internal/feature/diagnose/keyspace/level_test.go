@@ -86,6 +86,9 @@ func show(names []Name) string {
 // Levels of random keys have the names and figures that a walk over all keys finds, for every caller. Some
 // keys change between two looks, so that a part of the earlier sums still holds.
 func TestLevel(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	w := newFixture(t)
 	w.sums.keys = 16
 	r := rand.New(rand.NewSource(1))

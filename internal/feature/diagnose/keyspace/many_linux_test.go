@@ -24,6 +24,9 @@ const firstPage = 100 * time.Millisecond
 // the store nor the system has read anything before. A walk over all keys leaves most of those in
 // the cache that are read again and again. BROWSE_KEYS sets the number of keys.
 func TestManyKeys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	keys, many := 100_000, false
 	if text := os.Getenv("BROWSE_KEYS"); text != "" {
 		var err error

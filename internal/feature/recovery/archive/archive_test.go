@@ -192,7 +192,11 @@ func (p *past) state(want RecoveryTarget) (keys, others map[string]string, plan 
 // Whatever files are merged with each other, and whichever overlap, every revision and every restore point
 // behind the first base backup has the state that the cluster had (C1, C2). Every second timeline is encrypted.
 func TestStates(t *testing.T) {
-	for seed := range uint64(10) {
+	seeds := uint64(10)
+	if testing.Short() {
+		seeds = 2
+	}
+	for seed := range seeds {
 		p := newPast(t, seed)
 		if seed%2 == 1 {
 			p.timeline = *encryptedLine(t, p.timeline.ObjectStore, seed, ringOf(t))

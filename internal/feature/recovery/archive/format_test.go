@@ -105,6 +105,9 @@ func TestGolden(t *testing.T) {
 
 // Every changed byte and every missing end is found (C4).
 func TestDamage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	for _, level := range []Level{Segment, HourlySegment} {
 		whole := sample(t, level)
 		want, err := describe(whole)

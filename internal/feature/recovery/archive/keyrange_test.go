@@ -76,6 +76,9 @@ func (c *counting) Read(ctx context.Context, name string, offset int64, length i
 // The rows of some keys are found in a file with many blocks, also where the versions of one key fill several of them. For a key
 // that is not there hardly anything is read, also in an encrypted timeline.
 func TestSection(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	random := rand.New(rand.NewPCG(5, 6))
 	var rows []Row
 	for i := range 2000 {
