@@ -345,6 +345,28 @@ func TestReadsAskAgain(t *testing.T) {
 	}
 }
 
+// A read whose attempt is lost does not wait for a retry, which newer reads would put off again and again.
+func TestReadsAfterALostAttempt(t *testing.T) {
+	r := newReads()
+	lost, _, _ := r.join()
+	r.request(0, r.index)
+	later, _, _ := r.join()
+	r.request(0, r.index)
+	last, _, _ := r.join()
+	r.setIndex(replica.Read{Context: r.asked[1], Index: 10})
+	r.request(0, r.index)
+	r.setIndex(replica.Read{Context: r.asked[0], Index: 5}) // late, and ignored
+	if r.release(9); released(lost) {
+		t.Error("released before the index of the later attempt is applied")
+	}
+	if r.release(10); !released(lost) || !released(later) || released(last) {
+		t.Errorf("released: %v, %v, %v", released(lost), released(later), released(last))
+	}
+	if open := r.retry(readRetry, readRetry, r.index); open != 1 {
+		t.Errorf("%d attempts were under way, not 1", open)
+	}
+}
+
 // TestReadsClose holds node.N5 for reads in every state.
 func TestReadsClose(t *testing.T) {
 	r := newReads()

@@ -105,18 +105,19 @@ func (q *readQueue) retry(now, after time.Duration, readIndex func(uint64)) (los
 	return lost
 }
 
-// setIndex records the response to an attempt. An answer to an attempt that was given up or answered is ignored.
+// setIndex records the response to an attempt. It also serves the reads of earlier attempts, whose answers may be lost:
+// they began before this one was made. An answer to an attempt that was given up or answered is ignored.
 func (q *readQueue) setIndex(r replica.Read) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	awaited := false
-	for _, b := range q.mu.asked {
-		if b.context == r.Context && !b.indexed.Swap(true) {
-			b.index, awaited = r.Index, true
+	for i, b := range slices.Backward(q.mu.asked) {
+		if !awaited && b.context == r.Context && !b.indexed.Load() {
+			awaited, q.mu.attempts = true, len(q.mu.asked)-1-i // each later batch has an attempt of its own
 		}
-	}
-	if awaited {
-		q.mu.attempts--
+		if awaited && !b.indexed.Swap(true) {
+			b.index = r.Index
+		}
 	}
 }
 
