@@ -138,10 +138,7 @@ func (r *activityRecorder) totals() totals {
 	t.now = activity.Point{At: t.at, Revision: r.s.node.KV().Revision(), Watchers: watch.Watchers}
 	sizes := r.s.node.Sizes()
 	t.now.Disk, t.now.Live = sizes.Disk, sizes.Live
-	if r.s.o.Gatherer == nil {
-		return t
-	}
-	families, _ := r.s.o.Gatherer.Gather() // a partial result is used
+	families, _ := r.s.o.Metrics.Gather() // a partial result is used
 	for _, f := range families {
 		if len(f.Metric) == 0 {
 			continue

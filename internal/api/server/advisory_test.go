@@ -15,7 +15,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
@@ -408,8 +407,7 @@ func TestAdvisoryCVE_2023_32082_LeaseTimeToLiveKeys(t *testing.T) {
 func TestAdvisoryCVE_2021_28235_SecretsInTracesAndLogs(t *testing.T) {
 	var lines lockedBuffer
 	core := zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()), &lines, zap.DebugLevel)
-	registry := prometheus.NewRegistry()
-	w := newWorld(t, Options{Logger: zap.New(core), Registerer: registry, Gatherer: registry, Settings: config.Config{WarningUnaryRequestDuration: 1}})
+	w := newWorld(t, Options{Logger: zap.New(core), Settings: config.Config{WarningUnaryRequestDuration: 1}})
 	secrets := []string{"S3cret-of-carol", "0ther-of-carol", "wr0ng-of-carol"}
 	var texts []string
 	note := func(_ any, err error) {
@@ -431,7 +429,7 @@ func TestAdvisoryCVE_2021_28235_SecretsInTracesAndLogs(t *testing.T) {
 	if len(texts) != 5 || !strings.Contains(lines.String(), "/etcdserverpb.Auth/Authenticate") {
 		t.Fatalf("%d of the calls were refused: %v", len(texts), texts)
 	}
-	families, err := registry.Gather()
+	families, err := w.server.registry.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -110,12 +110,13 @@ func (n *appliedNode) TokenUsed(token *auth.Token) {
 // world is a running server with some keys and these users: root (password root, role root), alice
 // (password alice, role r) and bob (password bob, no role).
 type world struct {
-	t    testing.TB
-	node *appliedNode
-	conn *grpc.ClientConn
-	auth pb.AuthClient
-	kv   pb.KVClient
-	of   map[string]string // tokens by user
+	t      testing.TB
+	server *Server
+	node   *appliedNode
+	conn   *grpc.ClientConn
+	auth   pb.AuthClient
+	kv     pb.KVClient
+	of     map[string]string // tokens by user
 }
 
 // newWorld returns a world whose role r has these permissions, with authentication enabled.
@@ -123,8 +124,8 @@ func newWorld(t testing.TB, o Options, permissions ...*authpb.Permission) *world
 	t.Helper()
 	w := &world{t: t, node: newAppliedNode(t), of: map[string]string{}}
 	o.Settings.BcryptCost = cmp.Or(o.Settings.BcryptCost, 4)
-	_, address := serve(t, w.node, o)
-	w.conn = dial(t, address)
+	s, address := serve(t, w.node, o)
+	w.server, w.conn = s, dial(t, address)
 	w.auth, w.kv = pb.NewAuthClient(w.conn), pb.NewKVClient(w.conn)
 	ctx := timeout(t)
 	must := func(_ any, err error) {

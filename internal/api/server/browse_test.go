@@ -239,7 +239,7 @@ func TestFigures(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	syncs := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "etcd_disk_wal_fsync_duration_seconds", Help: "Syncs.", Buckets: []float64{0.001, 0.002, 0.004}})
 	registry.MustRegister(syncs)
-	s, address := serve(t, f, Options{Gatherer: registry})
+	s, address := serve(t, f, Options{Metrics: registry})
 	kv := pb.NewKVClient(dial(t, address))
 	syncs.Observe(1)
 	before := s.activity.totals()

@@ -4,8 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"holdfast/internal/config"
 )
 
@@ -13,12 +11,11 @@ import (
 // there is none.
 func TestHandlingTimes(t *testing.T) {
 	for _, on := range []bool{true, false} {
-		registry := prometheus.NewRegistry()
-		s := New(newFakeNode(t), Options{Registerer: registry, Settings: config.Config{Metrics: map[bool]string{true: "extensive"}[on]}})
+		s := New(newFakeNode(t), Options{Settings: config.Config{Metrics: map[bool]string{true: "extensive"}[on]}})
 		for _, m := range s.methods {
 			s.endCall(t.Context(), m, time.Now(), nil, nil, nil)
 		}
-		families, err := registry.Gather()
+		families, err := s.registry.Gather()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -76,8 +74,7 @@ func TestHealth(t *testing.T) {
 
 // The paths accept only GET, and their results are counted under etcd's names.
 func TestHealthMethodsAndMetrics(t *testing.T) {
-	registry := prometheus.NewRegistry()
-	s := New(newFakeNode(t), Options{Registerer: registry, Gatherer: registry})
+	s := New(newFakeNode(t), Options{})
 	for _, path := range []string{"/health", "/livez", "/readyz/non_learner", "/version"} {
 		w := httptest.NewRecorder()
 		s.HTTPHandler().ServeHTTP(w, httptest.NewRequest(http.MethodPost, path, nil))

@@ -72,9 +72,7 @@ func (s *Server) newMux() *http.ServeMux {
 // installProbes adds health and metrics to mux.
 func (s *Server) installProbes(mux *http.ServeMux) {
 	s.health.install(mux)
-	if s.o.Gatherer != nil {
-		mux.Handle("/metrics", promhttp.HandlerFor(s.o.Gatherer, promhttp.HandlerOpts{}))
-	}
+	mux.Handle("/metrics", promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{}))
 }
 
 // checkHost refuses requests without TLS whose host is not on the list, if there is a list. This

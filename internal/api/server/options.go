@@ -30,9 +30,8 @@ type Options struct {
 	Settings config.Config
 
 	Logger *zap.Logger // nil logs nothing
-	// The server registers its metrics with Registerer. /metrics shows those of Gatherer. Either may be nil.
-	Registerer prometheus.Registerer
-	Gatherer   prometheus.Gatherer
+	// Metrics are those of the other parts of the member. /metrics shows them with the server's own. It may be nil.
+	Metrics *prometheus.Registry
 	// Fail stops the member because of err: a bug in a handler, or damage in the store. It must not
 	// wait for calls to end. If it is nil, the process exits.
 	Fail func(error)
@@ -92,6 +91,7 @@ const reservedFiles = 1024
 
 func (o *Options) setDefaults() {
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
+	o.Metrics = cmp.Or(o.Metrics, prometheus.NewRegistry())
 	o.Times = cmp.Or(o.Times, new(revtime.Index))
 	if o.Audit == nil {
 		o.Audit = noAudit{}

@@ -35,6 +35,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -162,7 +163,8 @@ type Server struct {
 	attempts      attemptLocks
 	monitor       *streamMonitor
 	permits       permits
-	requestMemory *requestmem.Budget // the memory for requests
+	requestMemory *requestmem.Budget   // the memory for requests
+	registry      *prometheus.Registry // o.Metrics, and the server's own series, which are too many for activity to gather
 	activity      activityRecorder
 	peerActivity  activityCache
 	statsCache    keyspace.StatsCache
@@ -196,7 +198,7 @@ type Server struct {
 	grpcOnlyHTTP *http.Server // for ports that serve only gRPC
 }
 
-// New returns the server of a node. It registers its metrics with o.Registerer. It does not listen yet.
+// New returns the server of a node. It does not listen yet.
 func New(n Node, o Options) *Server {
 	movesClients := o.Health != nil
 	o.setDefaults()
@@ -207,6 +209,7 @@ func New(n Node, o Options) *Server {
 		log:           o.Logger,
 		header:        newHeader(n.ClusterID(), n.MemberID()),
 		codec:         new(Codec),
+		registry:      prometheus.NewRegistry(),
 		passwords:     newPasswords(int(o.Settings.BcryptCost)),
 		grpcHealth:    &grpcHealth{Server: grpchealth.NewServer(), state: o.Health},
 		streams:       listener.NewLimiter("streams", "close some, or put several watches on one stream", int(o.Settings.MaxStreams)),
@@ -239,12 +242,11 @@ func New(n Node, o Options) *Server {
 	s.consoleMux = http.NewServeMux()
 	s.console = s.newHTTP(s.recoverHTTP(s.consoleMux))
 	s.grpcOnlyHTTP = s.newHTTP(rejectAll(onlyGRPC))
-	if o.Registerer != nil && o.Settings.Metrics == "extensive" {
-		o.Registerer.MustRegister(s.handlingTimes())
+	s.registry.MustRegister(o.Metrics)
+	if o.Settings.Metrics == "extensive" {
+		s.registry.MustRegister(s.handlingTimes())
 	}
-	if o.Registerer != nil {
-		metric.Collect(o.Registerer, s.reportMetrics)
-	}
+	metric.Collect(s.registry, s.reportMetrics)
 	return s
 }
 

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -291,8 +290,7 @@ func TestTooLarge(t *testing.T) {
 
 // The metrics have the names and labels that dashboards use, and correct counts.
 func TestMetrics(t *testing.T) {
-	registry := prometheus.NewRegistry()
-	_, address := serve(t, newFakeNode(t), Options{Registerer: registry})
+	s, address := serve(t, newFakeNode(t), Options{})
 	c := dial(t, address)
 	kv := pb.NewKVClient(c)
 	for range 3 {
@@ -306,7 +304,7 @@ func TestMetrics(t *testing.T) {
 	if _, err := healthpb.NewHealthClient(c).Check(timeout(t), &healthpb.HealthCheckRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	families, err := registry.Gather()
+	families, err := s.registry.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
