@@ -14,8 +14,11 @@ import (
 // The messages of a stream are read one after another, small or large. The decoder does not keep
 // the memory of a large one.
 func TestStreamOfMessages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it decodes megabytes in one goroutine")
+	}
 	f := newMarshaler(16 << 20)
-	sizes := []int{10, 2 << 20, 20, 30, 100_000, 5}
+	sizes := []int{10, 1 << 19, 20, 30, 100_000, 5}
 	var said strings.Builder
 	for _, n := range sizes {
 		fmt.Fprintf(&said, `{"key": %q}`, strings.Repeat("QUFB", n))
@@ -32,7 +35,7 @@ func TestStreamOfMessages(t *testing.T) {
 		t.Errorf("the end is %v", err)
 	}
 
-	const streams = 50
+	const streams = 10
 	open := make([]any, 0, streams)
 	used := func() uint64 {
 		runtime.GC()

@@ -117,12 +117,16 @@ func TestLargeAnswersAreRight(t *testing.T) {
 	_, address := serve(t, f, Options{Writers: writers})
 	ways := [][]grpc.DialOption{{}, {grpc.WithInitialWindowSize(1 << 16)}, {grpc.WithInitialWindowSize(1 << 24)},
 		{grpc.WithDefaultCallOptions(grpc.UseCompressor("gzip"))}}
+	requestsEach := 6
+	if testing.Short() {
+		requestsEach = 2
+	}
 	var clients sync.WaitGroup
 	for i, way := range ways {
 		kv, r := pb.NewKVClient(dial(t, address, append(way, anySize)...)), rand.New(rand.NewPCG(seed, uint64(i)))
 		var requests []*pb.TxnRequest
 		var wants []*pb.TxnResponse
-		for range 6 {
+		for range requestsEach {
 			request := randomTxn(r, 2)
 			requests, wants = append(requests, request), append(wants, builtWhole(t, f, request))
 		}

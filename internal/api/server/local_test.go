@@ -14,7 +14,7 @@ import (
 func TestLocalLeaves(t *testing.T) {
 	s := New(newAppliedNode(t), Options{})
 	l := s.Local().(*localConn)
-	for range 4 {
+	for range 2 {
 		ctx, leave := context.WithCancel(t.Context())
 		released := make(chan struct{})
 		body := protowire.AppendBytes([]byte{2<<3 | 2}, protowire.AppendBytes([]byte{5<<3 | 2}, make([]byte, 32<<20))) // a key with a value

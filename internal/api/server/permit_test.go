@@ -71,6 +71,9 @@ func TestAccessEnds(t *testing.T) {
 			if m.policy == admin && name == "permission revoked" {
 				continue // the root role has no single permissions
 			}
+			if testing.Short() && name != "user deleted" {
+				continue // every loss ends a call through the same goroutines
+			}
 			t.Run(m.name+"/"+name, func(t *testing.T) { accessEnds(t, m, lose) })
 		}
 	}

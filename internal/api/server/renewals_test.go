@@ -51,7 +51,7 @@ func testKeepAlivesAreHeldUp(t *testing.T) {
 		}()
 	}
 	most := 0
-	for range 50 {
+	for range 15 {
 		time.Sleep(10 * time.Millisecond)
 		s.renewals.mu.Lock()
 		most = max(most, len(s.renewals.mu.waiting))

@@ -283,6 +283,9 @@ func halfOpen(t testing.TB, address string, n int, first string) {
 // Unfinished handshakes are limited in number, in total and for each address, and in time. Other
 // clients are served meanwhile. etcd had no limit.
 func TestGHSA_6vch_q96h_7gc3(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it opens thousands of connections")
+	}
 	for _, c := range []struct{ what, first string }{
 		{"silent", ""},
 		{"half a record", "\x16\x03\x01\x02\x00\x01"},

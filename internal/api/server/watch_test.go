@@ -232,6 +232,9 @@ func (s *sentMessages) say(head []byte, parts ...[]byte) {
 // An ordinary client, which accepts messages up to 4 MiB, gets all events of a watch that begins in
 // the past. Its other calls are served while it does not read the watch.
 func TestWatchFromThePast(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it sends 60 MB")
+	}
 	_, address := serve(t, newAppliedNode(t), Options{})
 	c := dial(t, address)
 	kv := pb.NewKVClient(c)
