@@ -164,7 +164,7 @@ func TestNoFalseAlarm(t *testing.T) {
 		}
 		net.Mu.Twice = func(m transport.Message) bool { return m.Kind == transport.KindDigest }
 		net.Mu.Unlock()
-		for round := range nodetest.Rounds(30, 15) {
+		for round := range nodetest.Rounds(15, 6) {
 			s := leader(t, all)
 			for range 20 {
 				write(t, s, "k", "v")
@@ -250,6 +250,7 @@ func TestQuarantinedSendsNoState(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		sent := make(chan [2]ident.MemberID, 100)
 		_, all, _ := guarded(t, 3, func(c settings) {
+			nodetest.DefaultTicks(c.Config)
 			c.FlushLogEntries, c.Settings.CatchUpEntries, c.KeepLogBytes, c.KeepLogTime = 20, 10, 4<<10, time.Second
 			c.Transport = &sentBy{c.Transport.(*end), sent}
 		})

@@ -141,7 +141,10 @@ func (busy) Call(ctx context.Context, _ ident.MemberID, _ string, _ []byte) ([]b
 // A member starts even if the others take too long to hash their keys, as with a large store.
 func TestInitialCheckOfALargeStore(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		_, all, _ := guarded(t, 3, func(c settings) { c.Transport = busy{c.Transport.(*end)} })
+		_, all, _ := guarded(t, 3, func(c settings) {
+			nodetest.DefaultTicks(c.Config)
+			c.Transport = busy{c.Transport.(*end)}
+		})
 		write(t, leader(t, all), "a", "1")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

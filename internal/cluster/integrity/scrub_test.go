@@ -100,6 +100,9 @@ func TestScrub(t *testing.T) {
 // the same damage does not stop the member again.
 func TestScrubFindsDamage(t *testing.T) {
 	for members, advice := range map[int]string{1: "from a backup", 3: "holdfast member repair"} {
+		if members > 1 && testing.Short() {
+			continue // three members that idle for minutes
+		}
 		bubble(t, func(t *testing.T) {
 			_, all, holds := guarded(t, members, func(c settings) {
 				nodetest.DefaultTicks(c.Config)

@@ -72,12 +72,34 @@ func holdings(t *testing.T, kv *mvcc.Store, leases *lease.Table, users *auth.Sto
 	return b.String()
 }
 
+// fastFill is a disk in memory on which a restore fills its log segment quickly. WriteAt of vfs.MemFS extends a file
+// byte by byte, and Write does not.
+type fastFill struct{ vfs.FS }
+
+func (fs fastFill) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
+	f, err := fs.FS.OpenReadWrite(name, c, o...)
+	return &filledFile{File: f}, err
+}
+
+type filledFile struct {
+	vfs.File
+	position int64 // of the next Write
+}
+
+func (f *filledFile) WriteAt(p []byte, at int64) (int, error) {
+	if at != f.position {
+		return f.File.WriteAt(p, at)
+	}
+	f.position += int64(len(p))
+	return f.Write(slices.Clone(p)) // Write may change its argument
+}
+
 // bring restores a backup, checks the new store for consistency, and returns its holdings.
 func bring(t *testing.T, fs vfs.FS, dir string, chain backup.Chain, revision ident.Revision, o etcdfile.ImportOptions) string {
 	t.Helper()
 	members, err := config.ParseMembers("one=http://127.0.0.1:2380,two=http://127.0.0.1:2381")
 	check(t, err)
-	r, err := restore.Backup(context.Background(), restore.Options{From: "backups", DataDir: dir, Name: "two", Token: "new", Members: members, ImportOptions: o, FS: fs}, chain, revision, nil)
+	r, err := restore.Backup(context.Background(), restore.Options{From: "backups", DataDir: dir, Name: "two", Token: "new", Members: members, ImportOptions: o, FS: fastFill{fs}}, chain, revision, nil)
 	check(t, err)
 	db, err := store.Open(fs, fs.PathJoin(dir, "store-1"), r.Identity, store.Options{})
 	check(t, err)

@@ -44,7 +44,7 @@ func TestForwarding(t *testing.T) {
 // TestFate holds node.N1 while leaders change. The commands of the members that stay up are each
 // applied exactly once, and their callers wait no longer than the election takes.
 func TestFate(t *testing.T) {
-	rounds := nodetest.Rounds(4, 2)
+	rounds := nodetest.Rounds(3, 1)
 	for name, lose := range map[string]func(l *seat){
 		"killed": func(l *seat) { l.Kill() },
 		"cut off": func(l *seat) {

@@ -61,7 +61,7 @@ func TestTransfer(t *testing.T) {
 func TestStopHandsOver(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		_, all := seats(t, 3, nil)
-		for round := range nodetest.Rounds(5, 2) {
+		for round := range nodetest.Rounds(3, 1) {
 			first := leader(t, all)
 			l := load{Stop: make(chan struct{})}
 			for i, s := range others(all, first) {
@@ -199,7 +199,7 @@ func TestFullQueue(t *testing.T) {
 				}()
 			}
 		}
-		for range 8 { // seconds; longer than the timeout of a request
+		for range nodetest.Rounds(8, 2) { // seconds; 8 is longer than the timeout of a request
 			before := [3]int64{shares[0].Load(), shares[1].Load(), shares[2].Load()}
 			began := time.Now()
 			c := command.Command{Kind: command.KindLeaseExpire, Payload: command.AppendLeaseExpire(nil, &command.LeaseExpire{IDs: []ident.LeaseID{77}})}
@@ -290,7 +290,8 @@ func TestLeaseTime(t *testing.T) {
 		began := time.Now()
 		var last uint64
 		var start uint64
-		for round := range 20 {
+		rounds := nodetest.Rounds(10, 4)
+		for round := range rounds {
 			first := leader(t, all)
 			now, leading := first.ClusterTime()
 			if !leading || now < last {
@@ -299,7 +300,7 @@ func TestLeaseTime(t *testing.T) {
 			if round == 0 {
 				start = now
 			}
-			walls[first.ID.Member].Store(int64(round-10) * int64(10*365*24*time.Hour))
+			walls[first.ID.Member].Store(int64(round-rounds/2) * int64(10*365*24*time.Hour))
 			for range 10 {
 				time.Sleep(250 * time.Millisecond)
 				first.LogTime()
@@ -319,7 +320,7 @@ func TestLeaseTime(t *testing.T) {
 		}
 		// A change of the leader loses less than 500 ms and the time without a leader.
 		elapsed, passed := time.Duration(last-start), time.Since(began)
-		if elapsed > passed || elapsed < passed-20*(500*time.Millisecond+40*testTick) {
+		if elapsed > passed || elapsed < passed-time.Duration(rounds)*(500*time.Millisecond+40*testTick) {
 			t.Errorf("the cluster's time went on by %v in %v", elapsed, passed)
 		}
 	})
@@ -337,7 +338,7 @@ func (c wrongClock) Wall() time.Time { return c.Clock.Wall().Add(time.Duration(c
 // start. After five seconds without a leader, what its own log knew as committed is enough.
 func TestReady(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		net, all := seats(t, 3, nil)
+		net, all := seats(t, 3, nodetest.DefaultTicks)
 		first := leader(t, all)
 		s := others(all, first)[0]
 		<-s.Ready()

@@ -55,7 +55,7 @@ func TestQuietLogDropsSpares(t *testing.T) {
 			return strings.Count(strings.Join(names, " "), ".spare")
 		}
 		for range 7 {
-			write(t, s, "k", strings.Repeat("x", 600<<10))
+			write(t, s, "k", strings.Repeat("x", 38<<10)) // more than half a segment
 		}
 		nodetest.WaitFor(t, "the log is cut", func() bool { return spares() > 4 })
 		time.Sleep(time.Minute)

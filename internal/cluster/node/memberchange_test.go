@@ -206,6 +206,9 @@ func (c held) Canceled() bool                      { return false }
 // TestReadsBehindTheChange is TestReadsOfTheLastVoter for entries that were committed together with
 // the change. The removed member may have acknowledged them too.
 func TestReadsBehindTheChange(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it needs entries of 17 MiB")
+	}
 	bubble(t, func(t *testing.T) {
 		_, all := seats(t, 2, func(c *node.Config) { c.Settings.MaxRequestBytes = 64 << 20 })
 		first := leader(t, all)

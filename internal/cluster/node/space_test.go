@@ -94,6 +94,9 @@ func (f finite) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 // The log that is kept for a member that is receiving a snapshot does not fill the disk.
 func TestKeptLogLeavesRoom(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it writes 19 MB")
+	}
 	bubble(t, func(t *testing.T) {
 		var all []*seat
 		var refused atomic.Int64
@@ -112,7 +115,7 @@ func TestKeptLogLeavesRoom(t *testing.T) {
 		first := leader(t, all)
 		away := others(all, first)[0]
 		check(t, away.Stop())
-		noise := rand.New(rand.NewPCG(1, 2))
+		noise := rand.NewChaCha8([32]byte{})
 		put := func(i int) {
 			if first.CheckSpace(1) != nil {
 				refused.Add(1)
@@ -120,9 +123,7 @@ func TestKeptLogLeavesRoom(t *testing.T) {
 				return
 			}
 			value := make([]byte, 100<<10)
-			for i := range value {
-				value[i] = byte(noise.Uint32())
-			}
+			_, _ = noise.Read(value) // it never fails
 			write(t, first, fmt.Sprint(i), string(value))
 			time.Sleep(50 * time.Millisecond)
 		}

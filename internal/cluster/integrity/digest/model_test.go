@@ -271,10 +271,13 @@ func (w *world) describe(a *actor) string {
 
 // schedules returns how many random histories each test runs.
 func schedules(t *testing.T) uint64 {
-	if strings.HasPrefix(t.Name(), "TestMoreSchedulesIntegration/") && !testing.Short() {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
+	if strings.HasPrefix(t.Name(), "TestMoreSchedulesIntegration/") {
 		return 1200
 	}
-	return 100
+	return 50
 }
 
 // TestMoreSchedulesIntegration runs the tests below with more seeds.

@@ -229,6 +229,9 @@ type Member struct {
 // OnApplied has the applier call f after each batch, instead of the function of an earlier call.
 func (s *Member) OnApplied(f func(*machine.Pending)) { s.onApplied.Store(&f) }
 
+// segmentBytes is small, because a disk in memory copies the whole file at each sync.
+const segmentBytes = 64 << 10
+
 // TestTick is the raft tick of the members.
 const TestTick = 10 * time.Millisecond
 
@@ -268,7 +271,7 @@ func StartClusterOn(t testing.TB, n int, change func(*node.Config), wrap func(*M
 		s := &Member{T: t, Net: net, Disk: vfs.NewCrashableMem(), Change: change, Wrap: wrap,
 			ID: ident.Identity{Cluster: cluster, Member: list[i].ID, Incarnation: uint64(i + 1)}}
 		Check(t, store.Create(s.Disk, "store", s.ID, func(set func(key, value []byte)) error { machine.Genesis(set, list); return nil }))
-		Check(t, wal.Create(s.Disk, "log", s.ID, ident.Position{Index: 1, Term: 1}, wal.Options{SegmentBytes: 1 << 20}))
+		Check(t, wal.Create(s.Disk, "log", s.ID, ident.Position{Index: 1, Term: 1}, wal.Options{SegmentBytes: segmentBytes}))
 		all = append(all, s)
 		s.Start()
 	}
@@ -298,7 +301,7 @@ func (s *Member) Start() {
 	Check(s.T, err)
 	applied, err := s.Store.Applied()
 	Check(s.T, err)
-	s.Log, err = wal.Open(fs, "log", s.ID, wal.Witness{Applied: applied.Position}, wal.Options{SegmentBytes: 1 << 20})
+	s.Log, err = wal.Open(fs, "log", s.ID, wal.Witness{Applied: applied.Position}, wal.Options{SegmentBytes: segmentBytes})
 	Check(s.T, err)
 	kv, err := mvcc.Open(s.Store, s.KVOptions)
 	Check(s.T, err)
