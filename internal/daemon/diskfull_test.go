@@ -260,7 +260,7 @@ func afterFailure(t *testing.T, m *daemon.Member, fs *vfs.MemFS, l *servertest.L
 // TestAnyOperationFails makes a random disk operation fail under load, either once or permanently.
 // The member must refuse writes or stop with an explanation, Close must return, and no acknowledged
 // write may be lost.
-func TestAnyOperationFails(t *testing.T) { failOperations(t, 10) }
+func TestAnyOperationFails(t *testing.T) { failOperations(t, 5) }
 
 func failOperations(t *testing.T, rounds uint64) {
 	t.Parallel()

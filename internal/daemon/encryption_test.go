@@ -212,11 +212,12 @@ func TestEncryptedPowerCutIntegration(t *testing.T) {
 	cutPower(t, c, 120)
 }
 
-// awaitMetric waits until a member reports a line among its metrics.
+// awaitMetric waits in virtual time until a member reports a line among its metrics.
 func awaitMetric(t *testing.T, m *daemon.Member, line string) {
 	t.Helper()
 	waitFor(t, line, func() bool {
 		_, body := probe(t, strings.TrimPrefix(m.ClientEndpoints()[0], "http://"), "/metrics")
+		time.Sleep(time.Second) // the page is large
 		return strings.Contains(body, "\n"+line+"\n")
 	})
 }

@@ -50,6 +50,9 @@ func TestHealthIsShown(t *testing.T) {
 		"the leader cannot send":    {true, cut(true), health.CutOff, "No answer from %s"},
 		"the leader cannot receive": {true, cut(false), health.CutOff, "No answer from %s"},
 	} {
+		if leftOut(name, "a follower's disk", "the leader cannot send") {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			membertest.Virtual(t, func(t *testing.T) {
 				c := membertest.StartCluster(t, 3, "--heartbeat-interval=100", "--election-timeout=1000")

@@ -42,12 +42,13 @@ func testEmptiedMemberIsRefused(t *testing.T) {
 	c := membertest.NewCluster(t, 1)
 	a := c.Members[0]
 	c.Start(a)
-	c.Put(c.Client(a), "before", "x")
+	first := c.Client(a)
+	c.Put(first, "before", "x")
 	for _, name := range []string{"m2", "m3"} {
 		m := c.Add(name)
 		c.Configure(m, membertest.InitialCluster(c.Members...), "--initial-cluster-state=existing")
 		c.Eventually("add a member", func(ctx context.Context) error {
-			_, err := c.Client(a).MemberAdd(ctx, []string{"http://" + m.PeerAddress})
+			_, err := first.MemberAdd(ctx, []string{"http://" + m.PeerAddress})
 			return err
 		})
 		c.Start(m)

@@ -176,7 +176,7 @@ func TestReplace(t *testing.T) {
 			select {
 			case <-stop:
 				return
-			case <-time.After(5 * time.Millisecond):
+			case <-time.After(25 * time.Millisecond):
 				c.Put(client, "during", fmt.Sprint(i))
 			}
 		}

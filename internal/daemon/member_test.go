@@ -2,6 +2,7 @@ package daemon_test
 
 import (
 	"os"
+	"slices"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -24,6 +25,12 @@ var (
 	testClient      = membertest.Client
 	settings, start = membertest.Settings, membertest.Start
 )
+
+// leftOut reports whether a case of a table does not run. Under -short only the named cases run, which stand for the
+// goroutines of the others.
+func leftOut(name string, short ...string) bool {
+	return testing.Short() && !slices.Contains(short, name)
+}
 
 // inMemory returns options for a member with small files in memory.
 func inMemory(fs vfs.FS) daemon.Options { return daemon.Options{FS: fs, Sizes: membertest.SmallFiles} }

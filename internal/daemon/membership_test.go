@@ -359,6 +359,9 @@ func testCatchUpUnderWrites(t *testing.T) {
 func TestJoinWithALargeValue(t *testing.T) { membertest.Virtual(t, testJoinWithALargeValue) }
 
 func testJoinWithALargeValue(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it sends 17 MiB")
+	}
 	c := membertest.NewCluster(t, 1)
 	first := c.Members[0]
 	c.Configure(first, membertest.InitialCluster(first), "--max-request-bytes=32MiB")

@@ -28,6 +28,9 @@ func TestMistakes(t *testing.T) {
 		"directory deleted":            directoryDeleted,
 		"directory rolled back":        directoryRolledBack,
 	} {
+		if leftOut(name, "force on all at once", "learner of the operator", "directory deleted") {
+			continue
+		}
 		membertest.RunVirtual(t, name, func(t *testing.T) {
 			c := newListed(t, 3, 3)
 			c.Start(c.Members...)

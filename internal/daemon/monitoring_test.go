@@ -96,11 +96,11 @@ func testMonitoring(t *testing.T) {
 				case "grpc_type", "grpc_code", "grpc_service", "grpc_method":
 					continue // labels
 				}
-				if !regexp.MustCompile(`(?m)^` + name + `[{ ]`).MatchString(metrics) {
+				if !strings.Contains(metrics, "\n"+name+"{") && !strings.Contains(metrics, "\n"+name+" ") {
 					return fmt.Errorf("/metrics has no %s, which is asked for by %s", name, e)
 				}
 				for _, label := range regexp.MustCompile(`([a-z_]+)=`).FindAllStringSubmatch(m[2], -1) {
-					if label[1] != "job" && !regexp.MustCompile(`(?m)^`+name+`\{[^}]*`+label[1]+`="`).MatchString(metrics) {
+					if label[1] != "job" && !regexp.MustCompile(`\n`+name+`\{[^}]*`+label[1]+`="`).MatchString(metrics) {
 						return fmt.Errorf("%s has no label %s, by which %s chooses", name, label[1], e)
 					}
 				}
@@ -139,10 +139,9 @@ func testMetricNames(t *testing.T) {
 	}
 	for line := range strings.Lines(string(text)) {
 		name, kind, _ := strings.Cut(strings.TrimSpace(line), " ")
-		found := regexp.MustCompile(`(?m)^# TYPE ` + name + ` (\S+)$`).FindStringSubmatch(metrics)
-		there := found != nil
-		if there && found[1] != kind {
-			t.Errorf("%s is a %s, etcd's a %s", name, found[1], kind)
+		_, rest, there := strings.Cut(metrics, "\n# TYPE "+name+" ")
+		if found, _, _ := strings.Cut(rest, "\n"); there && found != kind {
+			t.Errorf("%s is a %s, etcd's a %s", name, found, kind)
 		}
 		// Metrics with a label for each peer or alarm do not exist without one.
 		there = there || strings.HasPrefix(name, "etcd_network_") && !absent[name] || name == "etcd_debugging_server_alarms"

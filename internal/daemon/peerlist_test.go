@@ -255,6 +255,7 @@ func testJoinIsRefused(t *testing.T) {
 		t.Errorf("the answers are %q, %q and %q", first, again, other)
 	}
 	servertest.WaitFor(t, "the limit of one admission a minute", func() bool {
+		time.Sleep(250 * time.Millisecond) // each attempt costs a handshake
 		got := attempt(2)
 		if strings.HasPrefix(got, "200 ") {
 			t.Fatalf("a second newcomer was admitted at once: %s", got)

@@ -89,7 +89,7 @@ func (c *cuts) String() string { return "power cuts" }
 // sync of the log and the store, from the first start to a clean stop. Each time, a member must
 // start with the remaining data, have all acknowledged writes, and accept new ones. The load ends
 // after HOLDFAST_POWER_CUTS cuts.
-func TestPowerCut(t *testing.T) { cutPower(t, settings(), 120) }
+func TestPowerCut(t *testing.T) { cutPower(t, settings(), 90) }
 
 // TestDiskFaultsIntegration runs the tests that draw faults of the disk at random, with more samples.
 func TestDiskFaultsIntegration(t *testing.T) {

@@ -212,9 +212,9 @@ func TestPurgeReachesEveryMember(t *testing.T) {
 	c := membertest.NewCluster(t, 1)
 	voter := c.Members[0]
 	c.Start(voter)
-	learner := c.Add("m2")
+	learner, client := c.Add("m2"), c.Client(voter)
 	c.Eventually("add a learner", func(ctx context.Context) error {
-		_, err := c.Client(voter).MemberAddAsLearner(ctx, []string{"http://" + learner.PeerAddress})
+		_, err := client.MemberAddAsLearner(ctx, []string{"http://" + learner.PeerAddress})
 		return err
 	})
 	run := func(args ...string) (int, string) {
@@ -225,7 +225,6 @@ func TestPurgeReachesEveryMember(t *testing.T) {
 		url := "http://" + advertised.ClientAddress
 		c.Configure(learner, "--initial-cluster-state=existing", "--initial-cluster=m1=http://"+voter.PeerAddress+",m2=http://"+learner.PeerAddress, "--advertise-client-urls="+url)
 		c.Start(learner)
-		client := c.Client(voter)
 		c.Eventually("the learner is listed", func(ctx context.Context) error {
 			r, err := client.MemberList(ctx)
 			for i := 0; err == nil && i < len(r.Members); i++ {

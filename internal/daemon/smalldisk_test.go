@@ -52,6 +52,9 @@ func testSmallDisk(t *testing.T) {
 // the member refuses, deletes and compacts, and writes again. The member must not fail or lose
 // data. The disk is a small file system of the test. It runs alone, because one request deletes 46 MB.
 func TestSmallDiskFillsIntegration(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it writes tens of megabytes")
+	}
 	dir := smallFileSystem(t)
 	settings := settings()
 	settings.DataDir = filepath.Join(dir, "data")
@@ -125,6 +128,9 @@ func smallFileSystem(t *testing.T) string {
 // TestCompactionOnAFullDiskIntegration checks that a compaction of many small versions does not stop a member
 // whose later history takes most of the disk.
 func TestCompactionOnAFullDiskIntegration(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it writes tens of megabytes")
+	}
 	t.Parallel()
 	settings := settings()
 	settings.DataDir = filepath.Join(smallFileSystem(t), "data")

@@ -270,6 +270,9 @@ func (a *application) checkUnnoticed(t *testing.T) {
 // first 15 s. No lease of 5 s is lost, and no watch falls 3 s behind.
 func TestOneUnhealthyMember(t *testing.T) {
 	for name, fault := range lastingFaults {
+		if leftOut(name, "the leader's log stalls", "a follower is cut off") {
+			continue
+		}
 		membertest.RunVirtual(t, name, func(t *testing.T) {
 			runApplication(t, startFaultyCluster(t), fault, clientv3.Config{}).checkUnnoticed(t)
 		})
@@ -279,6 +282,9 @@ func TestOneUnhealthyMember(t *testing.T) {
 // The same holds under grpc-go, which cannot send GOAWAY, and for clients that log in before each stream.
 func TestOneUnhealthyMemberInOtherSettingsIntegration(t *testing.T) {
 	for _, name := range []string{"a follower's log stalls", "a follower is cut off"} {
+		if leftOut(name, "a follower is cut off") {
+			continue
+		}
 		membertest.RunVirtual(t, "grpc-go/"+name, func(t *testing.T) {
 			runApplication(t, startFaultyCluster(t, "--grpc-server=grpc-go"), lastingFaults[name], clientv3.Config{}).checkUnnoticed(t)
 		})
@@ -341,6 +347,9 @@ func TestShortStallsWithOneEndpoint(t *testing.T) {
 
 // With --turn-clients-away=false the member keeps its clients, and their requests fail for as long as the fault lasts.
 func TestUnhealthyMemberKeepsClients(t *testing.T) {
+	if testing.Short() {
+		t.Skip("TestOneUnhealthyMember has the same goroutines")
+	}
 	membertest.Virtual(t, func(t *testing.T) {
 		a := runApplication(t, startFaultyCluster(t, "--turn-clients-away=false"), lastingFaults["a follower is cut off"], clientv3.Config{})
 		if all, _, late := a.failures(); len(late) < all/6 {
@@ -352,6 +361,9 @@ func TestUnhealthyMemberKeepsClients(t *testing.T) {
 // The checker catches a member that invites the retry of a put that it has proposed. An interceptor below the retries of
 // clientv3 makes that mistake for it.
 func TestRetryAfterProposalIsCaught(t *testing.T) {
+	if testing.Short() {
+		t.Skip("TestOneUnhealthyMember has the same goroutines")
+	}
 	mistake := func(ctx context.Context, method string, request, response any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, o ...grpc.CallOption) error {
 		soon, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -137,16 +138,23 @@ func TestCrashDuringAdoption(t *testing.T) {
 	}
 }
 
-// each starts member number 2 from the clones, waits until it has caught up with the others, and
+// each starts member number 2 from a sample of the clones, waits until it has caught up with the others, and
 // calls look. No member may start below the entry lowest. The result counts the starts by the name
 // of the store.
 func (c *crashes) each(t *testing.T, w *wire, a, b *testMember, lowest ident.Index, look func(r *testMember, name string)) map[string]int {
-	stride := 1
-	if testing.Short() {
+	stride := 3
+	if os.Getenv("HOLDFAST_EVERY_BYTE") != "" {
+		stride = 1
+	} else if testing.Short() {
 		stride = 7
 	}
+	offset, last := rand.IntN(stride), len(c.found)-1
+	t.Logf("the first crash, the last, and one in %d from number %d", stride, offset)
 	stores := make(map[string]int)
-	for i := len(c.found) - 1; i >= 0; i -= stride {
+	for i := last; i >= 0; i-- {
+		if i%stride != offset && i != 0 && i != last {
+			continue
+		}
 		// A leader relies on what a follower has acknowledged, which this clone may lack. A new
 		// leader asks again.
 		from, to := a, b

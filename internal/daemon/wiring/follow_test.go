@@ -140,7 +140,7 @@ func TestLivesThroughAdoption(t *testing.T) {
 
 // A joining member begins with nothing, at position (0, 0). It gets everything by a snapshot and
 // follows, even if it crashes at any moment in between.
-func TestJoins(t *testing.T) {
+func TestCrashDuringJoin(t *testing.T) {
 	w := &wire{ends: make(map[ident.MemberID]*wireEnd)}
 	all := three(t, w, vfs.NewMem(), 60)
 	defer all[0].halt()
