@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"syscall"
 )
 
 // claims keeps the UDP sockets of freeAddress from the garbage collector, which would close them.
@@ -21,12 +22,17 @@ func freeAddress() (string, error) {
 		if err != nil {
 			continue
 		}
+		// A process that starts meanwhile would keep the listener open until its exec.
+		syscall.ForkLock.RLock()
 		l, err := net.Listen("tcp", address)
+		if err == nil {
+			_ = l.Close()
+		}
+		syscall.ForkLock.RUnlock()
 		if err != nil {
 			_ = claim.Close()
 			continue
 		}
-		_ = l.Close()
 		claims.Store(address, claim)
 		return address, nil
 	}

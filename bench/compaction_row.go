@@ -53,7 +53,7 @@ func compaction(ctx context.Context, t *trial) ([]figure, error) {
 	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
-	steady := overwrites(200, steadyPutsPerSecond*int(t.scale.Paced/time.Second), keys)
+	steady := overwrites(200, t.scale.paced(steadyPutsPerSecond), keys)
 	steady.perSecond = steadyPutsPerSecond
 	before, err := steady.run(ctx, v)
 	if err != nil {

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"syscall"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -43,7 +42,7 @@ func encryptedPuts(ctx context.Context, t *trial) ([]figure, error) {
 }
 
 func encryptedWrites(ctx context.Context, t *trial) ([]figure, error) {
-	return t.encryptedCost(ctx, 0, "cpu/write", controlPlaneWrites(int(t.scale.Paced/time.Second)))
+	return t.encryptedCost(ctx, 0, "cpu/write", controlPlaneWrites(t.scale.paced(archivedPerSecond)))
 }
 
 // encryptedReads compares the stores' sizes, and reading all keys after a restart, when every block must be decrypted.

@@ -35,7 +35,7 @@ func follow(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, err
 	}
 	defer source.stop(syscall.SIGKILL)
-	l := overwrites(100, frontedPerSecond*int(t.scale.Paced/time.Second), keys)
+	l := overwrites(100, t.scale.paced(frontedPerSecond), keys)
 	l.perSecond = frontedPerSecond
 	if err := there.warm(ctx, source, l); err != nil {
 		return nil, err
@@ -113,7 +113,7 @@ func (t *trial) lags(ctx context.Context, source, follower *server, keys int) ([
 	if err := w.await(0); err != nil {
 		return nil, err
 	}
-	operations := followedPerSecond * int(t.scale.Paced/time.Second)
+	operations := t.scale.paced(followedPerSecond)
 	_, err = load{clients: 200, operations: operations, perSecond: followedPerSecond, do: func(ctx context.Context, kv api, r *rand.Rand, _ int) error {
 		_, err := kv.Put(ctx, &pb.PutRequest{Key: keyOf(r.IntN(keys)), Value: stamp(r, true)})
 		return err

@@ -7,7 +7,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -172,25 +171,14 @@ func expiry(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	writing, stop := context.WithCancel(ctx)
-	defer stop()
-	var gone time.Duration
-	var failure error
-	var wait sync.WaitGroup
-	wait.Go(func() {
-		defer stop()
-		gone, failure = v.untilGone(ctx, end)
-	})
-	var puts atomic.Int64
-	one := load{clients: 1, operations: endless, do: func(ctx context.Context, kv api, r *rand.Rand, n int) error {
+	writing := v.beside(ctx, load{clients: 1, do: func(ctx context.Context, kv api, r *rand.Rand, n int) error {
 		_, err := kv.Put(ctx, &pb.PutRequest{Key: keyOf(n % 1000), Value: value(r)})
-		puts.Add(1)
 		return err
-	}}
-	written, err := one.run(writing, v)
-	wait.Wait()
-	if failure != nil || writing.Err() == nil {
-		return nil, fmt.Errorf("%w\n%s", errors.Join(failure, err), v.logTail())
+	}})
+	gone, failure := v.untilGone(ctx, end)
+	written, err := writing()
+	if err = errors.Join(failure, err); err != nil {
+		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 	}
 	after, err := settle(ctx, v.pid(), t.scale.Settle)
 	if err != nil {
@@ -200,7 +188,7 @@ func expiry(ctx context.Context, t *trial) ([]figure, error) {
 		{metric: "longest put", unit: "ms", value: milliseconds(percentile(written.latencies, 1))},
 		{metric: "put p99", unit: "ms", value: milliseconds(percentile(written.latencies, 0.99))},
 		{metric: "until all are gone", unit: "s", value: gone.Seconds()},
-		{metric: "cpu/operation", unit: "µs", value: microseconds(after-before) / float64(int64(t.scale.Leases)+puts.Load())},
+		{metric: "cpu/operation", unit: "µs", value: microseconds(after-before) / float64(t.scale.Leases+len(written.latencies))},
 	}, v.stop(syscall.SIGTERM)
 }
 

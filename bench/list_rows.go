@@ -225,7 +225,7 @@ func putsBesideLists(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 	}
 	listed := v.beside(ctx, lists(someLists, 0, t.scale.List))
-	l := overwrites(200, listedPutsPerSecond*int(t.scale.Paced/time.Second), t.scale.List)
+	l := overwrites(200, t.scale.paced(listedPutsPerSecond), t.scale.List)
 	l.perSecond = listedPutsPerSecond
 	written, err := l.run(ctx, v)
 	o, failure := listed()

@@ -178,8 +178,17 @@ func sleepUntil(t time.Time) {
 }
 
 // beside runs an endless load until the returned function is called, which returns the outcome.
+// That has at least one operation.
 func (v *server) beside(ctx context.Context, l load) func() (outcome, error) {
-	l.operations = endless
+	do, answered := l.do, make(chan struct{})
+	answer := sync.OnceFunc(func() { close(answered) })
+	l.operations, l.do = endless, func(ctx context.Context, kv api, r *rand.Rand, n int) error {
+		err := do(ctx, kv, r, n)
+		if err == nil {
+			answer()
+		}
+		return err
+	}
 	ctx, stop := context.WithCancel(ctx)
 	var o outcome
 	var err error
@@ -189,6 +198,10 @@ func (v *server) beside(ctx context.Context, l load) func() (outcome, error) {
 		o, err = l.run(ctx, v)
 	}()
 	return func() (outcome, error) {
+		select {
+		case <-answered:
+		case <-ended:
+		}
 		select {
 		case <-ended:
 			stop()

@@ -158,7 +158,7 @@ func archivePuts(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, err
 	}
 	defer p.kill()
-	l := overwrites(300, archivePutsPerSecond*int(t.scale.Paced/time.Second), t.scale.Preload)
+	l := overwrites(300, t.scale.paced(archivePutsPerSecond), t.scale.Preload)
 	l.perSecond = archivePutsPerSecond
 	with, without, err := p.run(ctx, l)
 	if err != nil {
@@ -174,9 +174,9 @@ func archivePuts(ctx context.Context, t *trial) ([]figure, error) {
 const archivedPerSecond = 500
 
 // controlPlaneWrites returns a load of leases, events and pods at the rate archivedPerSecond.
-func controlPlaneWrites(seconds int) load {
+func controlPlaneWrites(operations int) load {
 	began := time.Now()
-	return load{clients: 20, operations: archivedPerSecond * seconds, perSecond: archivedPerSecond, do: func(ctx context.Context, kv api, r *rand.Rand, n int) error {
+	return load{clients: 20, operations: operations, perSecond: archivedPerSecond, do: func(ctx context.Context, kv api, r *rand.Rand, n int) error {
 		k := [...]kind{leaseKind, leaseKind, eventKind, leaseKind, leaseKind, podKind, eventKind, leaseKind, leaseKind, eventKind}[n%10]
 		object := r.IntN(500)
 		_, err := kv.Put(ctx, &pb.PutRequest{Key: k.key(object), Value: k.value(nil, object, time.Since(began))})
@@ -191,15 +191,15 @@ func archiveWriter(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, err
 	}
 	defer p.kill()
-	seconds := 2 * int(t.scale.Paced/time.Second)
-	l := controlPlaneWrites(seconds)
+	l := controlPlaneWrites(2 * t.scale.paced(archivedPerSecond))
+	seconds := float64(l.operations) / archivedPerSecond
 	with, without, err := p.runTogether(ctx, l)
 	if err != nil {
 		return nil, err
 	}
 	var shares []float64
 	for i := range with {
-		shares = append(shares, 100*(with[i].leader-without[i].leader).Seconds()/float64(seconds))
+		shares = append(shares, 100*(with[i].leader-without[i].leader).Seconds()/seconds)
 	}
 	return append(against("cpu/change", "µs", with, without, func(o turn) float64 { return microseconds(o.leader) / float64(l.operations) }),
 		figure{metric: "cpu of a core", unit: "%", value: median(shares)}), nil

@@ -30,7 +30,7 @@ const pacedPutsPerSecond = 10_000
 
 // pacedPuts measures puts at a constant rate. They do not wait for earlier answers.
 func pacedPuts(ctx context.Context, t *trial) ([]figure, error) {
-	l := overwrites(1000, pacedPutsPerSecond*int(t.scale.Paced/time.Second), t.scale.Preload)
+	l := overwrites(1000, t.scale.paced(pacedPutsPerSecond), t.scale.Preload)
 	l.perSecond = pacedPutsPerSecond
 	return t.measured(ctx, t.scale.Preload, l)
 }

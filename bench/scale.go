@@ -62,6 +62,9 @@ var (
 	}
 )
 
+// paced returns the number of operations of a load at a constant rate.
+func (s scale) paced(perSecond int) int { return int(s.Paced * time.Duration(perSecond) / time.Second) }
+
 // keys returns the number of keys of a large store.
 func (s scale) keys() int {
 	if s.Given > 0 {

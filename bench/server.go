@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -114,6 +115,7 @@ func (v *server) exec() error {
 	go func() {
 		defer close(ended)
 		// The thread that has started the process must last as long, because its end sends the signal.
+		runtime.LockOSThread()
 		started <- withDisk(func() error {
 			if err := v.network.enter(); err != nil {
 				return err
@@ -219,6 +221,6 @@ func (v *server) dial() (*grpc.ClientConn, error) {
 		// try a server that is starting every few milliseconds
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 2 * time.Millisecond, Multiplier: 1, MaxDelay: 2 * time.Millisecond},
-			MinConnectTimeout: time.Second,
+			MinConnectTimeout: 20 * time.Second,
 		}))
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // TestMain allows the test binary to be etcd and the floor, like the program bench.
@@ -17,71 +19,81 @@ func TestMain(m *testing.M) {
 }
 
 // smokeScale is very little work.
-var smokeScale = scale{Operations: 2000, Single: 50, Preload: 500, List: 500, Lists: 10, Keys: 2000, Many: 3000, Loading: time.Minute,
-	Overwrites: 1000, Paced: time.Second, Reading: 100 * time.Millisecond, Settle: 200 * time.Millisecond,
-	Watchers: 150, Fans: 5, Own: 150, Behind: 450, Laggards: 2, Leases: 100, Horizon: 3 * time.Second,
+var smokeScale = scale{Operations: 400, Single: 20, Preload: 100, List: 200, Lists: 10, Keys: 1000, Many: 1500, Loading: time.Minute,
+	Overwrites: 300, Paced: 200 * time.Millisecond, Reading: 100 * time.Millisecond, Settle: 100 * time.Millisecond,
+	Watchers: 150, Fans: 5, Own: 150, Behind: 450, Laggards: 2, Leases: 100, Horizon: 8 * time.Second,
 	Cluster: 2 * time.Second, Compaction: 400 * time.Millisecond, FewPods: true, ClusterPart: 50, RealPods: 40, Timeline: 1500 * time.Millisecond, Fault: 4 * time.Second,
-	Pairs: 1, Kills: 2, Stops: 2, Careless: carelessScale{Keys: 1000, Bytes: 100_000, Guessers: 2, Lasting: 100 * time.Millisecond}}
+	Pairs: 1, Kills: 1, Stops: 1, Careless: carelessScale{Keys: 1000, Bytes: 100_000, Guessers: 2, Lasting: 100 * time.Millisecond}}
+
+// smokeRows is the number of rows that run at the same time. They mostly wait.
+const smokeRows = 3
 
 // TestSmoke checks that every row runs with both systems and returns a positive figure for each
 // metric. The values are meaningless. With BENCH_PEER=etcd, both systems are etcd.
 func TestSmoke(t *testing.T) {
-	dir := t.TempDir()
 	s := settings{binary: os.Getenv("HOLDFAST_BINARY"), repeats: 1, scale: smokeScale}
 	peer := os.Getenv("BENCH_PEER") == "etcd"
 	if peer {
 		s.binary = "not started"
 	}
-	systems, err := bothSystems(s, dir)
+	systems, err := bothSystems(s, t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	if peer {
 		systems[0].command = systems[1].command // with another name, which determines the data directory
 	}
-	ofKubernetes := func(r row) bool { return strings.HasPrefix(r.name, kubeGroup+"-") }
-	t.Run("kube", func(t *testing.T) {
-		var some []row
-		for _, r := range rows {
-			if slices.Contains([]string{"kube-5k", "kube-20k", "kube-100k"}, r.name) {
-				continue // other rows have their requests and their numbers of members
-			}
-			if _, err := findAPIServer(); r.name == "kube-apiserver" && err != nil {
-				t.Logf("%s is left out: %v", r.name, err)
-			} else if ofKubernetes(r) {
-				some = append(some, r)
-			}
-		}
-		for _, l := range smoke(t, s, dir, systems, some) {
-			// The rows fail if an event or a conflict is missing. For etcd, they leave the mark
-			// open.
-			if l.Open != "" {
-				t.Errorf("%s, %s: %s", l.Row, l.Metric, l.Open)
-			}
-		}
-	})
-	t.Run("fault", func(t *testing.T) {
+	// This row limits the whole process to one core, so no other row runs beside it.
+	const oneCore = "put-one-core"
+	t.Run(oneCore, func(t *testing.T) { smoke(t, s, systems, oneCore) })
+
+	var running errgroup.Group
+	running.SetLimit(smokeRows)
+	run := func(name string, test func(*testing.T)) {
+		running.Go(func() error { t.Run(name, test); return nil })
+	}
+	run(faultGroup, func(t *testing.T) {
 		n, err := newNetwork()
 		if err != nil {
 			t.Skipf("it needs root, and ip and nft (apt install iproute2 nftables): %v", err)
 		}
 		_ = n.namespace.Close()
 		// One row for each way to make a fault. etcd keeps the clients of that member, so it shows the effect.
-		some, _ := chooseRows("fault-follower-log,fault-follower-cut")
-		for _, l := range smoke(t, s, dir, systems, some) {
+		for _, l := range smoke(t, s, systems, "fault-follower-log,fault-follower-cut") {
 			if l.Metric == "served after 3 s" && l.Peer > 90 {
 				t.Errorf("%s: the fault has no effect: %s serves %v %%", l.Row, systems[1].name, l.Peer)
 			}
 		}
 	})
-	t.Run("others", func(t *testing.T) {
-		smoke(t, s, dir, systems, slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return ofKubernetes(r) || strings.HasPrefix(r.name, faultGroup+"-") }))
-	})
+	for _, r := range slices.Backward(rows) { // the last rows take longest
+		// Other rows have the requests and the numbers of members of these three.
+		repeated := slices.Contains([]string{"kube-5k", "kube-20k", "kube-100k"}, r.name)
+		if repeated || r.name == oneCore || strings.HasPrefix(r.name, faultGroup+"-") {
+			continue
+		}
+		run(r.name, func(t *testing.T) {
+			if _, err := findAPIServer(); r.name == "kube-apiserver" && err != nil {
+				t.Skipf("it needs kube-apiserver (scripts/kubernetes.sh): %v", err)
+			}
+			for _, l := range smoke(t, s, systems, r.name) {
+				// The rows of Kubernetes fail if an event or a conflict is missing. For etcd, they leave the mark open.
+				if l.Open != "" && strings.HasPrefix(r.name, kubeGroup+"-") {
+					t.Errorf("%s, %s: %s", l.Row, l.Metric, l.Open)
+				}
+			}
+		})
+	}
+	_ = running.Wait() // the subtests report their failures
 }
 
 // smoke runs rows and returns the lines of their report.
-func smoke(t *testing.T, s settings, dir string, systems []system, some []row) []line {
+func smoke(t *testing.T, s settings, systems []system, names string) []line {
 	t.Helper()
+	some, err := chooseRows(names)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
 	report, err := measure(t.Context(), s, dir, systems, some)
 	if err != nil {
 		t.Fatal(err)
@@ -92,9 +104,10 @@ func smoke(t *testing.T, s settings, dir string, systems []system, some []row) [
 	}
 	marked := 0
 	for _, l := range lines {
-		// So little work may take less than a tick of the CPU clock, and need no additional memory.
-		alone := slices.ContainsFunc(some, func(r row) bool { return r.name == l.Row && r.alone }) ||
+		// Only Holdfast turns clients away, which a busy machine can cause.
+		alone := l.Metric == turnedAwayMetric || slices.ContainsFunc(some, func(r row) bool { return r.name == l.Row && r.alone }) ||
 			slices.ContainsFunc(carelessLoads, func(c careless) bool { return c.ours && l.Metric == "beside "+c.name })
+		// So little work may take less than a tick of the CPU clock, and need no additional memory.
 		if l.Open == "" && (l.Holdfast <= 0 || l.Peer <= 0 && !alone) && !strings.HasPrefix(l.Metric, "cpu") && !strings.HasPrefix(l.Metric, "memory") {
 			t.Errorf("%s, %s: %v against %v", l.Row, l.Metric, l.Holdfast, l.Peer)
 		}

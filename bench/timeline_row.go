@@ -59,6 +59,7 @@ func latencyOverTime(ctx context.Context, t *trial) ([]figure, error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var running sync.WaitGroup
+	compacted := make(chan struct{})
 	began := time.Now()
 	for n := 0; n < count && ctx.Err() == nil; n++ {
 		due := began.Add(writes.due(n))
@@ -72,12 +73,16 @@ func latencyOverTime(ctx context.Context, t *trial) ([]figure, error) {
 		switch n {
 		case count / 3:
 			running.Go(func() {
+				defer close(compacted)
 				if _, err := followers[0].Compact(ctx, &pb.CompactionRequest{Revision: old}); err != nil {
 					fail(fmt.Errorf("compact: %w", err))
 				}
 			})
 		case 2 * count / 3:
-			running.Go(func() { _ = leader.stop(syscall.SIGKILL) })
+			running.Go(func() {
+				<-compacted // the request would be lost with the leader
+				_ = leader.stop(syscall.SIGKILL)
+			})
 		}
 	}
 	if running.Wait(); ctx.Err() != nil {

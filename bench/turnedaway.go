@@ -24,11 +24,13 @@ func turnedAway(dir string) (times int, err error) {
 	return times, err
 }
 
+const turnedAwayMetric = "clients turned away"
+
 // withTurnedAway adds a figure to those of a trial if a member has turned clients away, though the row has no fault.
 func (t *trial) withTurnedAway(figures []figure) ([]figure, error) {
 	times, err := turnedAway(t.dir)
 	if times > 0 && !strings.HasPrefix(t.row, "fault-") {
-		figures = append(figures, figure{metric: "clients turned away", unit: "times", value: float64(times)})
+		figures = append(figures, figure{metric: turnedAwayMetric, unit: "times", value: float64(times)})
 	}
 	return figures, err
 }
