@@ -189,17 +189,37 @@ func hasInverted(request proto.Message) bool {
 	return false
 }
 
-// readAuth reads the users and roles. It passes each request to do, which returns the answer.
-func readAuth(do func(Operation) (left Answer, ok bool)) {
+// concerns reports whether an operation should be able to change the user or role with this name.
+func (o Operation) concerns(name string) bool {
+	switch r := o.Request.(type) {
+	case *pb.AuthRoleDeleteRequest: // users lose the role
+		return true
+	case interface{ GetName() string }:
+		return r.GetName() == name
+	case *pb.AuthUserGrantRoleRequest:
+		return r.GetUser() == name
+	case *pb.AuthRoleRevokePermissionRequest:
+		return r.GetRole() == name
+	}
+	return true
+}
+
+// readAuth lists the users and roles, and reads the wanted ones. It passes each request to do, which
+// returns the answer.
+func readAuth(wanted func(name string) bool, do func(Operation) (left Answer, ok bool)) {
 	do(auth("AuthStatus", &pb.AuthStatusRequest{}))
 	if a, ok := do(auth("UserList", &pb.AuthUserListRequest{})); ok {
 		for _, name := range a.Messages[0].(*pb.AuthUserListResponse).Users {
-			do(auth("UserGet", &pb.AuthUserGetRequest{Name: name}))
+			if wanted(name) {
+				do(auth("UserGet", &pb.AuthUserGetRequest{Name: name}))
+			}
 		}
 	}
 	if a, ok := do(auth("RoleList", &pb.AuthRoleListRequest{})); ok {
 		for _, name := range a.Messages[0].(*pb.AuthRoleListResponse).Roles {
-			do(auth("RoleGet", &pb.AuthRoleGetRequest{Role: name}))
+			if wanted(name) {
+				do(auth("RoleGet", &pb.AuthRoleGetRequest{Role: name}))
+			}
 		}
 	}
 }

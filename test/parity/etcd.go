@@ -52,6 +52,7 @@ func (e *Etcd) start() error {
 	c.UnsafeNoFsync = true
 	c.TickMs, c.ElectionMs = tickMilliseconds, electionMilliseconds
 	c.BcryptCost, c.AuthTokenTTL = bcryptCost, tokenSeconds
+	c.GRPCAdditionalServerOptions = []grpc.ServerOption{grpc.StaticStreamWindowSize(windowBytes), grpc.StaticConnWindowSize(windowBytes)}
 	c.LogLevel = "error"
 	c.LogOutputs = []string{filepath.Join(e.dir, "..", filepath.Base(e.dir)+".log")}
 	server, err := embed.StartEtcd(c)

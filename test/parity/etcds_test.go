@@ -22,6 +22,7 @@ import (
 // server is killed while its latest writes are only in its log, and Holdfast imports its directory.
 // ETCDS has the versions, separated by spaces.
 func TestEtcds(t *testing.T) {
+	t.Parallel()
 	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)

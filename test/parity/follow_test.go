@@ -19,6 +19,7 @@ import (
 // TestEtcdsFollowIntegration has Holdfast follow each version of etcd through a history with everything in it, and take over from it. Both have the same hash,
 // and etcd accepts nothing afterwards, unless the cut-over failed. ETCDS names the versions, with blanks between them.
 func TestEtcdsFollowIntegration(t *testing.T) {
+	t.Parallel()
 	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)

@@ -83,6 +83,7 @@ func allRoutes(versions []string) (all []route) {
 // operations, and during the steps they write to both sides while somebody is killed. The constants of type law say what must hold.
 // If ETCDS names versions, it takes all routes for them, and otherwise a sample. PARITY_SEED repeats the operations of a journey.
 func TestEtcdsJourneyIntegration(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it takes a minute")
 	}
@@ -94,24 +95,26 @@ func TestEtcdsJourneyIntegration(t *testing.T) {
 	if versions := strings.Fields(os.Getenv("ETCDS")); len(versions) > 0 {
 		routes = allRoutes(versions)
 	}
-	for len(routes) > 0 {
-		version := routes[0].version
+	byVersion := map[string][]route{}
+	for _, r := range routes {
+		byVersion[r.version] = append(byVersion[r.version], r)
+	}
+	for _, version := range sortedKeys(byVersion) {
 		t.Run(version, func(t *testing.T) {
+			t.Parallel()
 			server := orPanic(os.Executable())
 			if version != linkedVersion {
 				server = programsOf(t, version).server
 			}
-			for _, r := range routes {
-				if r.version == version {
-					t.Run(fmt.Sprintf("%s/%d/%s", r.setup, r.size, r.victim), func(t *testing.T) {
-						random := rand.New(rand.NewPCG(seed(t), uint64(crc32.ChecksumIEEE([]byte(t.Name())))))
-						j := &journey{route: r, t: t, binary: binary, server: server, dir: t.TempDir(), random: random, state: NewState()}
-						j.travel()
-					})
-				}
+			for _, r := range byVersion[version] {
+				t.Run(fmt.Sprintf("%s/%d/%s", r.setup, r.size, r.victim), func(t *testing.T) {
+					t.Parallel()
+					random := rand.New(rand.NewPCG(seed(t), uint64(crc32.ChecksumIEEE([]byte(t.Name())))))
+					j := &journey{route: r, t: t, binary: binary, server: server, dir: t.TempDir(), random: random, state: NewState()}
+					j.travel()
+				})
 			}
 		})
-		routes = slices.DeleteFunc(slices.Clone(routes), func(r route) bool { return r.version == version })
 	}
 }
 

@@ -128,6 +128,7 @@ func changeSome(ctx context.Context, conn *grpc.ClientConn, r *rand.Rand) error 
 // TestEtcdsKeepIntegration: whenever an etcd is restored from the file that keep-etcd keeps, it has the hash that Holdfast has at that revision, and in
 // the end the same leases, users and passwords. The command is killed, stopped, and away for longer than the history.
 func TestEtcdsKeepIntegration(t *testing.T) {
+	t.Parallel()
 	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)
@@ -152,9 +153,10 @@ func TestEtcdsKeepIntegration(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
 			var writers sync.WaitGroup
+			pace := time.Tick(2 * time.Millisecond)
 			for seed := range uint64(3) {
 				writers.Go(func() {
-					for r := rand.New(rand.NewPCG(seed, 1)); ctx.Err() == nil; {
+					for r := rand.New(rand.NewPCG(seed, 1)); ctx.Err() == nil; <-pace {
 						if err := changeSome(ctx, h.conn, r); err != nil && ctx.Err() == nil {
 							t.Error(err)
 						}

@@ -146,7 +146,8 @@ func startPair(t *testing.T, binary string, p programs) *pair {
 	for i := range size {
 		h := &Holdfast{binary: binary, dir: filepath.Join(t.TempDir(), fmt.Sprint("holdfast", i)), settings: DefaultSettings, client: address(), peer: address()}
 		initial = append(initial, fmt.Sprintf("h%d=http://%s", i, h.peer))
-		h.flags = []string{"--name", fmt.Sprint("h", i), "--initial-cluster", strings.Join(initial, ","), "--follow", strings.Join(sources, ","), "--strict-reconfig-check=false"}
+		h.flags = []string{"--name", fmt.Sprint("h", i), "--initial-cluster", strings.Join(initial, ","), "--follow", strings.Join(sources, ","), "--strict-reconfig-check=false",
+			"--heartbeat-interval", "50", "--election-timeout", "500"}
 		if i > 0 {
 			h.flags = append(h.flags, "--initial-cluster-state=existing")
 			for deadline := time.Now().Add(time.Minute); ; {
@@ -294,6 +295,7 @@ func (s *pair) killDuring(t *testing.T, victim string, after time.Duration) {
 // increment of a client is lost or made twice, and the cut-over is either undone, or can be finished. ETCDS names the versions,
 // and CUTOVER_KILLS how many are killed for each.
 func TestEtcdsKilledIntegration(t *testing.T) {
+	// Its clients never pause, so it does not run in parallel with other tests.
 	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 // restart: all acknowledged writes, and none that it has refused. The test copies the directory of
 // a running etcd, which has the same content as after a kill.
 func TestImportKilled(t *testing.T) {
+	t.Parallel()
 	binary, err := launch.Binary()
 	must := func(_ any, err error) {
 		t.Helper()

@@ -47,10 +47,11 @@ var leaseCorners = []Corner{
 }
 
 // endingLeases is a corner with its own run, because it takes some seconds. Three leases expire one
-// after the other, each at its own revision.
+// after the other, each at its own revision. Their ends are far apart, because etcd revokes leases in
+// any order if it finds them expired together.
 var endingLeases = Corner{"leases that end by themselves", steps(
 	watchOn(1, &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true}),
-	lasting(grant(21, 4)), lasting(grant(22, 5)), lasting(grant(23, 6)), grant(24, longTTLSeconds),
+	lasting(grant(21, 10)), lasting(grant(22, 15)), lasting(grant(23, 20)), grant(24, longTTLSeconds),
 	putLeased("a", "ends first", 21), putLeased("b", "ends first", 21), putLeased("aa", "ends second", 22), putLeased("k1", "ends third", 23),
 	putLeased("k2", "stays", 24), putLeased("ab", "moves away", 21), putLeased("ab", "stays", 24),
 	Operation{Ended: []int64{21, 22, 23}},

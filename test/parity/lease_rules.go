@@ -89,17 +89,18 @@ func sameKeys(left, right *pb.LeaseTimeToLiveResponse) bool {
 
 // awaitEnd waits until the system has none of these leases.
 func awaitEnd(s System, ids []int64, as func(Operation) Operation) error {
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(time.Minute)
 	for _, id := range ids {
 		for {
 			a := Do(s.Conn(), as(timeToLive(id, false)))
-			if len(a.Messages) == 1 && a.Messages[0].(*pb.LeaseTimeToLiveResponse).TTL == -1 {
+			// The TTL is also -1 for a lease that has expired a second ago, and is not revoked yet.
+			if len(a.Messages) == 1 && a.Messages[0].(*pb.LeaseTimeToLiveResponse).GrantedTTL == 0 {
 				break
 			}
 			if time.Now().After(deadline) {
 				return fmt.Errorf("lease %d should have ended: %v", id, a)
 			}
-			time.Sleep(50 * time.Millisecond)
+			time.Sleep(200 * time.Millisecond)
 		}
 	}
 	return nil

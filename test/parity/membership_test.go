@@ -170,6 +170,7 @@ func membership(t *testing.T, s System) (said []string) {
 // TestMembership checks that a single member on each side gives the same answers and errors for
 // members, leadership and alarms.
 func TestMembership(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	left := membership(t, startEtcd(t, "etcd", dir, Settings{}))
 	right := membership(t, startHoldfast(t, dir, Settings{}))

@@ -16,6 +16,7 @@ import (
 // and accept reads and deletions. The number of writes up to the quota depends on the store, so
 // each side is filled separately.
 func TestNoSpace(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	settings := Settings{QuotaBytes: 16 << 20}
 	left, right := startEtcd(t, "etcd", dir, settings), startHoldfast(t, dir, settings)

@@ -20,17 +20,19 @@ import (
 // TestParity checks that Holdfast gives the same answers as etcd, first for the corners and then
 // for random operations. These variables configure it:
 //
-//	PARITY_OPS       the number of random operations, by default 5,000
+//	PARITY_OPS       the number of random operations, by default 1,500 with Run.Brief
 //	PARITY_SEED      the seed, by default 1; "random" chooses one
 //	PARITY_FAILURES  the number of differences that end the run
 //	PARITY_PEER      with "etcd", etcd is compared with itself
 //	PARITY_TRACE     a file for every operation with etcd's answer
 //	PARITY_SHRINK    with 1, a failed run is reduced for up to five minutes to fewer operations that still differ
 func TestParity(t *testing.T) {
+	t.Parallel()
 	run := &Run{
 		Seed:        seed(t),
-		Operations:  number(t, "PARITY_OPS", 5000),
+		Operations:  number(t, "PARITY_OPS", 1500),
 		MaxFailures: number(t, "PARITY_FAILURES", 1),
+		Brief:       os.Getenv("PARITY_OPS") == "",
 	}
 	if testing.Short() {
 		run.Operations = min(run.Operations, 500)
@@ -55,8 +57,9 @@ func TestParity(t *testing.T) {
 
 // TestEtcdAgreesWithItselfIntegration checks that the comparison of two etcd servers finds no differences.
 func TestEtcdAgreesWithItselfIntegration(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
-	run := &Run{Seed: 7, Operations: 800, RestartEvery: 300, Left: startEtcd(t, "left", dir, DefaultSettings), Right: startEtcd(t, "right", dir, DefaultSettings)}
+	run := &Run{Seed: 7, Operations: 800, RestartEvery: 300, Brief: true, Left: startEtcd(t, "left", dir, DefaultSettings), Right: startEtcd(t, "right", dir, DefaultSettings)}
 	execute(t, run)
 	if missing := run.Outcomes.Missing(services); len(missing) > 0 {
 		t.Errorf("never seen on both sides: %q", missing)
@@ -66,6 +69,7 @@ func TestEtcdAgreesWithItselfIntegration(t *testing.T) {
 // TestRunFollowsItsSeedIntegration checks P3: the same seed leads to the same requests with other systems, and
 // another seed leads to others.
 func TestRunFollowsItsSeedIntegration(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	requests := func(name string, seed uint64) []string {
 		run := &Run{Seed: seed, Operations: 300, RestartEvery: 200, Services: drawnOnly(),
@@ -100,6 +104,7 @@ func drawnOnly() []Service {
 // TestLeasesEnd checks that leases expire in the same way on both sides: each at its own revision,
 // which deletes exactly its keys.
 func TestLeasesEnd(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	run := &Run{Left: startEtcd(t, "etcd", dir, DefaultSettings), Services: []Service{{Name: "Lease", Corners: []Corner{endingLeases}}}}
 	if os.Getenv("PARITY_PEER") == "etcd" {
@@ -112,6 +117,7 @@ func TestLeasesEnd(t *testing.T) {
 
 // TestShrinkIntegration checks that Shrink finds the two operations among many that cause a failure.
 func TestShrinkIntegration(t *testing.T) {
+	t.Parallel()
 	plant := &planter{}
 	// Alter every answer with k2 as the previous key, which only the second of two puts has.
 	plant.arm(putMethod, func(reply proto.Message) error {

@@ -78,6 +78,7 @@ func TestEveryFieldCounts(t *testing.T) {
 // operation. The alterations are one field of each kind in the real answer, an error instead of an
 // answer, an answer instead of an error, and another code or text of an error.
 func TestPlantedDifferenceIsCaughtIntegration(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	plant := &planter{}
 	left := startEtcd(t, "left", dir, DefaultSettings)
@@ -146,7 +147,10 @@ func TestPlantedDifferenceIsCaughtIntegration(t *testing.T) {
 		return nil
 	})
 	check(timeToLive(71, true), "a lease that runs too fast")
-	plant.arm(timeToLiveMethod, func(reply proto.Message) error { reply.(*pb.LeaseTimeToLiveResponse).TTL += 2; return nil })
+	plant.arm(timeToLiveMethod, func(reply proto.Message) error {
+		reply.(*pb.LeaseTimeToLiveResponse).TTL = longTTLSeconds + 1
+		return nil
+	})
 	check(timeToLive(71, true), "a lease that runs too slowly")
 	before = nil
 	for _, refused := range []Operation{

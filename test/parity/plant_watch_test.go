@@ -15,6 +15,7 @@ import (
 // fail each time. The responses are answers to create, cancel and progress requests, the end of a
 // watch with a compacted revision, and events, live and from the history.
 func TestPlantedWatchIsCaughtIntegration(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	plant := &planter{}
 	left := startEtcd(t, "left", dir, DefaultSettings)
@@ -23,9 +24,9 @@ func TestPlantedWatchIsCaughtIntegration(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { right.Close() })
-	run := func() *Run {
+	run := func(timeout time.Duration) *Run {
 		t.Helper()
-		r := &Run{Left: left, Right: right, WatchTimeout: 150 * time.Millisecond, Services: []Service{{Corners: []Corner{{"planted", []func(*State) Operation{
+		r := &Run{Left: left, Right: right, WatchTimeout: timeout, Services: []Service{{Corners: []Corner{{"planted", []func(*State) Operation{
 			send(put("p/1", "1")), send(put("p/2", "2")), send(watchOn(1, ranged("p", "q"))), send(then(putOp("p/1", "3"), deleteOp("p/2", ""))),
 			onRevision(1, 0, ranged("p", "q")), send(progressOn(1)), send(cancelOn(1, 0)),
 			func(s *State) Operation { return compact(s.Revision) }, send(watchOn(1, &pb.WatchCreateRequest{Key: []byte("p"), StartRevision: 1})), send(put("p/1", "4")),
@@ -35,7 +36,7 @@ func TestPlantedWatchIsCaughtIntegration(t *testing.T) {
 		}
 		return r
 	}
-	if r := run(); len(r.Failures) > 0 {
+	if r := run(0); len(r.Failures) > 0 {
 		t.Fatalf("it differs without a plant: %v", r.Failures)
 	}
 	kinds := map[string]func(*pb.WatchResponse) bool{
@@ -55,7 +56,7 @@ func TestPlantedWatchIsCaughtIntegration(t *testing.T) {
 			}
 			return nil
 		})
-		run()
+		run(0)
 		if sample == nil {
 			t.Fatalf("no response of the kind %q came", kind)
 		}
@@ -69,7 +70,7 @@ func TestPlantedWatchIsCaughtIntegration(t *testing.T) {
 				}
 				return nil
 			})
-			r := run()
+			r := run(150 * time.Millisecond) // many plants are caught because a response does not come
 			plant.disarm()
 			planted++
 			if len(r.Failures) == 0 {

@@ -20,6 +20,7 @@ import (
 // TestEtcdsReturnIntegration gives the keys of Holdfast back to each version of etcd, which was restored from an earlier snapshot. Changes of all
 // kinds come in between. Afterwards both have the same hash, and the passwords are those of Holdfast. ETCDS names the versions.
 func TestEtcdsReturnIntegration(t *testing.T) {
+	t.Parallel()
 	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 // TestEtcdsFailInOurDirectoryIntegration starts each version of etcd in both layouts of a data directory. It
 // must fail, and Holdfast must still have its data. ETCDS has the versions, separated by spaces.
 func TestEtcdsFailInOurDirectoryIntegration(t *testing.T) {
+	t.Parallel()
 	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)

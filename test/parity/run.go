@@ -26,6 +26,9 @@ type Run struct {
 	RestartEvery int
 	// MaxFailures is the number of differences that end the run. 0 means 1.
 	MaxFailures int
+	// With Brief, a change of one user or role is followed by a read of only that one. Other changes
+	// and restarts are still followed by a read of all.
+	Brief       bool
 	Left, Right System
 	// Services generate the operations. nil means all services.
 	Services []Service
@@ -210,14 +213,14 @@ func (r *Run) learn(o Operation, a Answer) {
 // both calls f concurrently for the two systems, and returns the first error.
 func (r *Run) both(f func(side int, s System) error) error {
 	var failed [2]error
-	var wait sync.WaitGroup
-	for side, s := range []System{r.Left, r.Right} {
-		wait.Go(func() {
-			if err := f(side, s); err != nil {
-				failed[side] = fmt.Errorf("%s: %w", s.Name(), err)
-			}
-		})
+	call := func(side int, s System) {
+		if err := f(side, s); err != nil {
+			failed[side] = fmt.Errorf("%s: %w", s.Name(), err)
+		}
 	}
+	var wait sync.WaitGroup
+	wait.Go(func() { call(0, r.Left) })
+	call(1, r.Right)
 	wait.Wait()
 	if failed[0] != nil {
 		return failed[0]

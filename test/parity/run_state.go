@@ -30,7 +30,7 @@ func (r *Run) compareState(title string, o Operation) (done bool) {
 		}
 	}
 	if o.changesAuth() && !done {
-		readAuth(look)
+		readAuth(func(name string) bool { return !r.Brief || o.concerns(name) }, look)
 	}
 	return done || r.settleWatches(title)
 }

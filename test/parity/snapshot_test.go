@@ -305,6 +305,7 @@ func startImported(t *testing.T, binary, dir, peer string) *Holdfast {
 
 // TestImport checks the import of a snapshot, and of the data directory of a stopped etcd.
 func TestImport(t *testing.T) {
+	t.Parallel()
 	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)
@@ -395,6 +396,7 @@ func TestImport(t *testing.T) {
 // TestExport checks the way back: etcd's tool must accept and restore a snapshot of Holdfast, and
 // etcd must serve it.
 func TestExport(t *testing.T) {
+	t.Parallel()
 	binary, err := launch.Binary()
 	if err != nil {
 		t.Fatal(err)

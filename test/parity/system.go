@@ -56,10 +56,14 @@ const (
 // maxAnswerBytes is the maximal size of an answer. It is larger than any answer in a run.
 const maxAnswerBytes = 64 << 20
 
+// windowBytes is the window of flow control. Without a static one, gRPC sends a ping with nearly every message.
+const windowBytes = 1 << 20
+
 func dial(address string, interceptors ...grpc.DialOption) (*grpc.ClientConn, error) {
 	options := append([]grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxAnswerBytes), grpc.MaxCallSendMsgSize(maxAnswerBytes)),
+		grpc.WithStaticStreamWindowSize(windowBytes), grpc.WithStaticConnWindowSize(windowBytes),
 	}, interceptors...)
 	return grpc.NewClient("passthrough:///"+address, options...)
 }

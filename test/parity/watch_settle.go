@@ -23,11 +23,9 @@ func (r *Run) settleWatches(title string) bool {
 		stream := w.streams[number]
 		var news [2][]*pb.WatchResponse
 		var reasons []string
-		r.both(func(side int, s System) error {
-			end := stream.ends[side]
+		for _, end := range stream.ends {
 			end.await(w.timeout, func() bool { return w.settled(number, stream, end.mu.news, r.state.Revision) })
-			return nil
-		})
+		}
 		for side, s := range []System{r.Left, r.Right} {
 			end := stream.ends[side]
 			end.mu.Lock()
