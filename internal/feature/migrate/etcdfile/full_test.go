@@ -25,7 +25,7 @@ func TestExportOnAFullDisk(t *testing.T) {
 	db := newStore(t)
 	keys := mvcc.NewImporter(db)
 	random := rand.New(rand.NewPCG(1, 2))
-	const revisions = 100
+	const revisions = sortBytes>>20 + 4 // more than is sorted in memory
 	for i := range revisions {
 		value := make([]byte, 1<<20)
 		for j := range value {

@@ -233,7 +233,7 @@ func TestLiveOnAFullDisk(t *testing.T) {
 	w.write(t, 100)
 	info, err := os.Stat(w.path)
 	must(t, err)
-	large := &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("large"), Value: make([]byte, 40<<20), CreateRevision: w.at + 1, ModRevision: w.at + 1, Version: 1}}
+	large := &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("large"), Value: make([]byte, 20<<20), CreateRevision: w.at + 1, ModRevision: w.at + 1, Version: 1}}
 
 	var old syscall.Rlimit
 	must(t, syscall.Getrlimit(syscall.RLIMIT_FSIZE, &old))

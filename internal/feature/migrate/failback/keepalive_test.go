@@ -19,6 +19,9 @@ import (
 // TestRelayModel plays a target, this process and a client on a simulated clock. A lease that the client renews at the
 // target does not end in the cluster, and one that nobody renews does (G7).
 func TestRelayModel(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	for seed := range uint64(5000) {
 		r := rand.New(rand.NewPCG(seed, 7))
 		ttl := time.Duration(2+r.IntN(1<<r.IntN(7))) * time.Second

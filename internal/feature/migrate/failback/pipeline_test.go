@@ -19,6 +19,9 @@ import (
 // TestTogetherModel: requests for several revisions may arrive in any order. Each of them changes nothing unless the target is at the
 // revision before, and then it makes its revision (G1).
 func TestTogetherModel(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	sent := 0
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 1))

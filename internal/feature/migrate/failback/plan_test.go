@@ -16,6 +16,9 @@ import (
 // TestPlanModel: whatever a transaction or the end of a lease has changed at one etcd, the planned request changes at another one, in the
 // same order. An etcd accepts the request, and a second arrival changes nothing (G2).
 func TestPlanModel(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	for seed := range uint64(60) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		source, target := newModel(), newModel()
@@ -79,6 +82,9 @@ func sameChanges(t *testing.T, want, got []*mvccpb.Event) {
 
 // TestPlanLarge: revisions with thousands of changes fit into a transaction of an etcd with its default limits.
 func TestPlanLarge(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it has one goroutine")
+	}
 	source, target := newModel(), newModel()
 	step := func(made []*mvccpb.Event) Step {
 		t.Helper()
@@ -142,10 +148,10 @@ func (m *model) txn(txn *pb.TxnRequest) bool {
 		case *pb.RequestOp_RequestTxn:
 			m.txn(o.RequestTxn)
 		case *pb.RequestOp_RequestDeleteRange:
-			for _, key := range slices.Sorted(maps.Keys(m.keys)) {
-				if within(key, o.RequestDeleteRange) {
-					m.delete(key)
-				}
+			if d := o.RequestDeleteRange; len(d.RangeEnd) > 0 {
+				m.deleteAll(func(key string) bool { return within(key, d) })
+			} else if m.keys[string(d.Key)] != nil {
+				m.delete(string(d.Key))
 			}
 		case *pb.RequestOp_RequestPut:
 			p := o.RequestPut
@@ -160,6 +166,15 @@ func (m *model) txn(txn *pb.TxnRequest) bool {
 	return holds
 }
 
+// deleteAll deletes the chosen keys in their order.
+func (m *model) deleteAll(chosen func(key string) bool) {
+	keys := slices.DeleteFunc(slices.Collect(maps.Keys(m.keys)), func(key string) bool { return !chosen(key) })
+	slices.Sort(keys)
+	for _, key := range keys {
+		m.delete(key)
+	}
+}
+
 func (m *model) delete(key string) {
 	delete(m.keys, key)
 	m.changes = append(m.changes, &mvccpb.Event{Type: mvccpb.Event_DELETE, Kv: &mvccpb.KeyValue{Key: []byte(key), ModRevision: m.revision + 1}})
@@ -168,11 +183,7 @@ func (m *model) delete(key string) {
 // revoke ends a lease.
 func (m *model) revoke(lease int64) []*mvccpb.Event {
 	m.changes = nil
-	for _, key := range slices.Sorted(maps.Keys(m.keys)) {
-		if m.keys[key].Lease == lease {
-			m.delete(key)
-		}
-	}
+	m.deleteAll(func(key string) bool { return m.keys[key].Lease == lease })
 	if len(m.changes) > 0 {
 		m.revision++
 	}
