@@ -19,7 +19,7 @@ func (Accounts) Name() string { return "accounts" }
 // Judge collects all reports and compares them.
 func (a Accounts) Judge(h *History) Verdict {
 	v := Verdict{Checker: a.Name()}
-	t := newTimeline(h)
+	t := timelineOf(h)
 	for _, fault := range t.faults {
 		v.violate("%s", fault)
 	}

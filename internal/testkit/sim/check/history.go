@@ -38,6 +38,8 @@ type History struct {
 	Cluster    Cluster
 	// Calm says that appliers which stall were the only fault, so one leader has lasted.
 	Calm bool
+
+	timeline *timeline // set only in the copy that Judge gives to its checkers
 }
 
 // Cluster has the settings that checkers need.

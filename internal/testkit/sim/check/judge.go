@@ -50,9 +50,11 @@ func Judge(h *History, checkers ...Checker) Report {
 	if len(checkers) == 0 {
 		checkers = All()
 	}
+	shared := *h
+	shared.timeline = newTimeline(h)
 	var r Report
 	for _, c := range checkers {
-		r = append(r, c.Judge(h))
+		r = append(r, c.Judge(&shared))
 	}
 	return r
 }

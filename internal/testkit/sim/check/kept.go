@@ -15,7 +15,7 @@ func (Kept) Name() string { return "kept" }
 // Judge looks for the effects of every write.
 func (c Kept) Judge(h *History) Verdict {
 	v := Verdict{Checker: c.Name()}
-	t := newTimeline(h)
+	t := timelineOf(h)
 	removers := newRemovers(h)
 	for i := range h.Finals {
 		f := &h.Finals[i]

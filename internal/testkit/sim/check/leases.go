@@ -68,7 +68,7 @@ type sighting struct {
 // Judge checks the life of every lease.
 func (c Leases) Judge(h *History) Verdict {
 	v := Verdict{Checker: c.Name()}
-	t := newTimeline(h)
+	t := timelineOf(h)
 	lives := c.gather(h, t)
 	gaps := append(leaderless(h), stalls(h)...)
 	ids := make([]ident.LeaseID, 0, len(lives))

@@ -41,7 +41,7 @@ func (r *run) sameRow(model row, shown *KV) bool {
 // own copies the rows before their first change.
 func (r *run) own() {
 	if !r.changed {
-		r.rows = slices.Clone(r.rows)
+		r.rows = append(make([]row, 0, len(r.rows)+1), r.rows...) // with room for a new key
 		r.changed = true
 	}
 }

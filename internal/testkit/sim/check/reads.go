@@ -24,7 +24,7 @@ const openAnyway = 5 * time.Second
 // Judge compares every read with the timeline.
 func (c Reads) Judge(h *History) Verdict {
 	v := Verdict{Checker: c.Name()}
-	t := newTimeline(h)
+	t := timelineOf(h)
 	keys := slices.Sorted(func(yield func(string) bool) {
 		for key := range t.keys {
 			if !yield(key) {

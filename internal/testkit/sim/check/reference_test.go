@@ -508,6 +508,7 @@ func TestReferenceWithBugs(t *testing.T) {
 		"members differ":         {"replicas", "kept"},
 	} {
 		t.Run(bug, func(t *testing.T) {
+			checkers := slices.DeleteFunc(All(), func(c Checker) bool { return !slices.Contains(by, c.Name()) })
 			struck, found := 0, map[string]int{}
 			for seed := range uint64(6) {
 				r := newReference(seed, bug)
@@ -516,7 +517,7 @@ func TestReferenceWithBugs(t *testing.T) {
 					continue
 				}
 				struck++
-				for _, v := range Judge(h) {
+				for _, v := range Judge(h, checkers...) {
 					if len(v.Violations) > 0 {
 						found[v.Checker]++
 					}

@@ -1,7 +1,6 @@
 package check
 
 import (
-	"hash/maphash"
 	"slices"
 	"sort"
 	"strings"
@@ -36,8 +35,6 @@ type row struct {
 // bound yet.
 type mark struct{ symbol, above, below int64 }
 
-var hashSeed = maphash.MakeSeed()
-
 // finish removes the marks that no row needs and computes the hash.
 func (s *state) finish() *state {
 	s.marks = slices.DeleteFunc(s.marks, func(m mark) bool {
@@ -45,7 +42,8 @@ func (s *state) finish() *state {
 	})
 	s.hash = uint64(s.at)*31 + uint64(s.pending)
 	for _, r := range s.rows {
-		s.hash = s.hash*1099511628211 ^ maphash.Comparable(hashSeed, r)
+		// The revision names the write, so hashing the key and the value would add little.
+		s.hash = (s.hash*1099511628211^uint64(r.mod))*1099511628211 ^ uint64(r.version)
 	}
 	for _, id := range s.ended {
 		s.hash = s.hash*1099511628211 ^ uint64(id)

@@ -35,6 +35,14 @@ type fact struct {
 	by     string
 }
 
+// timelineOf returns the timeline of a history. Checkers share it, so they must not change it.
+func timelineOf(h *History) *timeline {
+	if h.timeline != nil {
+		return h.timeline
+	}
+	return newTimeline(h)
+}
+
 // newTimeline collects the observations of a history.
 func newTimeline(h *History) *timeline {
 	t := &timeline{changes: map[ident.Revision]*change{}, keys: map[string][]ident.Revision{}}

@@ -54,7 +54,7 @@ func newEvidence(h *History) *evidence {
 	if !e.whole {
 		return e
 	}
-	t := newTimeline(h)
+	t := timelineOf(h)
 	causes := newCauses(h)
 	for r := ident.Revision(2); r <= t.last; r++ {
 		c := t.changes[r]

@@ -32,7 +32,7 @@ func (Watches) Name() string { return "watches" }
 // Judge checks every watcher.
 func (c Watches) Judge(h *History) Verdict {
 	v := Verdict{Checker: c.Name()}
-	t := newTimeline(h)
+	t := timelineOf(h)
 	keys := slices.Sorted(maps.Keys(t.keys))
 	var compacted ident.Revision
 	for i := range h.Operations {
