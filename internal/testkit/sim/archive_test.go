@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -136,10 +135,12 @@ func TestArchive(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	states, gaps := 0, 0
-	seeds := seedsFor(t, 4, 16)
-	for seed := uint64(1); seed <= seeds; seed++ {
+	first, seeds := uint64(3), uint64(2) // a plain archive and an encrypted one
+	if atLength(t) {
+		first, seeds = 1, 16
+	}
+	for seed := first; seed < first+seeds; seed++ {
 		c := &cloud{Store: objstore.Directory(vfs.NewMem(), "cloud"), rng: rand.New(rand.NewPCG(seed, 7)), born: map[string]time.Time{}}
 		if seed%4 == 0 {
 			c.ring = crypttest.Keyring(t)

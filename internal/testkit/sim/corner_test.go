@@ -25,7 +25,7 @@ func TestCorners(t *testing.T) {
 		t.Skip("a long test")
 	}
 	tell(t, []corner{
-		{title: "the queue is full for a minute and nobody is elected and leases end in time", options: Options{Sizes: wiring.Sizes{
+		{title: "the queue is full for long and nobody is elected and leases end in time", options: Options{Sizes: wiring.Sizes{
 			SegmentBytes: 1 << 20, MemTableBytes: 1 << 20, FlushLogBytes: 1 << 20, FlushLogEntries: 100_000},
 			Tune: func(c *config.Config) { c.MaxPendingRequests = 8 }}, tell: fullQueue},
 		{title: "wall clocks jump by years and leases end when they must", tell: func(s *story) {
@@ -127,7 +127,13 @@ func TestCorners(t *testing.T) {
 			}
 		}},
 	})
-	t.Run("a joint change is interrupted", func(t *testing.T) { tell(t, jointChanges()) })
+	t.Run("a joint change is interrupted", func(t *testing.T) {
+		stories := jointChanges()
+		if !atLength(t) {
+			stories = []corner{stories[0], stories[4], stories[5], stories[9]} // each victim, with and without a power cut
+		}
+		tell(t, stories)
+	})
 }
 
 // oneWay cuts the leader off in one direction, twice.
@@ -146,8 +152,13 @@ func oneWay(s *story, sends, receives bool) {
 	}
 }
 
-// fullQueue sends more requests than the members can take, for a minute, over a slow network.
+// fullQueue sends more requests than the members can take, over a slow network. It does so for 12 s,
+// or at full length for a minute.
 func fullQueue(s *story) {
+	rounds := 4
+	if atLength(s.t) {
+		rounds = 20
+	}
 	l := s.led()
 	term := l.seen.term
 	s.net.slow = 40 * time.Millisecond
@@ -176,8 +187,8 @@ func fullQueue(s *story) {
 		}
 		ask()
 	}
-	for second := range 20 {
-		id := ident.LeaseID(7000 + second)
+	for round := range rounds {
+		id := ident.LeaseID(7000 + round)
 		s.do(l, check.Operation{Grant: &check.Grant{ID: id, TTL: 2}}) // This may be refused. Then there is no lease to check.
 		before := answered
 		answered = map[int]int{}

@@ -219,16 +219,7 @@ func contents(t *testing.T, kv *mvcc.Store, at ident.Revision) string {
 // and the line between both fails. Whenever it takes over, it has every write that the source has
 // acknowledged, and the source acknowledges none after that.
 func TestFollow(t *testing.T) {
-	seeds := seedsFor(t, 1, 2)
-	for seed := uint64(1); seed <= seeds; seed++ {
-		if *seedFlag != 0 {
-			seed, seeds = *seedFlag, *seedFlag
-		}
-		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) { followSeed(t, seed) })
-	}
-}
-
-func followSeed(t *testing.T, seed uint64) {
+	seed := scriptSeed(t)
 	cryptotest.SetGlobalRandom(t, seed)
 	var followers sync.Map // the *follow.Follower of each *node.Node
 	var from *origin

@@ -17,7 +17,7 @@ import (
 	"holdfast/internal/testkit/sim/check"
 )
 
-var listedSeeds = flag.Uint64("listed-seeds", 2, "TestListed: how many seeds each story runs")
+var listedSeeds = flag.Uint64("listed-seeds", 1, "TestListed: how many seeds each story runs")
 
 // listedStory is a story whose members follow a list. None runs at its beginning.
 type listedStory struct {
@@ -48,7 +48,8 @@ func TestListed(t *testing.T) {
 		{"three become five and three and five", growAndShrink},
 	} {
 		t.Run(strings.ReplaceAll(c.title, " ", "-"), func(t *testing.T) {
-			for seed := max(*firstFlag, *seedFlag); seed < *firstFlag+*listedSeeds && *seedFlag == 0 || seed == *seedFlag; seed++ {
+			first := max(*firstFlag, scriptSeed(t))
+			for seed := first; seed < first+*listedSeeds; seed++ {
 				if !t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) { runListed(t, seed, c.tell) }) {
 					t.Fatalf("go test ./internal/testkit/sim -run '%s' -args -seed %d -log", t.Name(), seed)
 				}

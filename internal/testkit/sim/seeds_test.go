@@ -2,7 +2,6 @@ package sim
 
 import (
 	"bufio"
-	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -28,9 +27,17 @@ var (
 	seedFlag   = flag.Uint64("seed", 0, "TestSeed: the seed to run")
 	eventsFlag = flag.String("events", "", "TestSeed: write everything that happens to this file, and beside it what the members log and what happens in the second run")
 	firstFlag  = flag.Uint64("first", 1, "TestSeeds: the first seed")
-	countFlag  = flag.Uint64("seeds", 0, "TestSeeds: how many seeds; 0 means 40, and 16 with -short")
+	countFlag  = flag.Uint64("seeds", 8, "TestSeeds: how many seeds")
 	shardFlag  = flag.String("shard", "", "TestSeeds: this process runs the seeds that are i modulo n, written i/n")
 )
+
+// TestMain runs the worlds on one processor. One event happens at a time, so a second processor would
+// only look for work, and would change the order of goroutines from run to run.
+func TestMain(m *testing.M) {
+	runtime.GOMAXPROCS(1)
+	debug.SetGCPercent(400)
+	os.Exit(m.Run())
+}
 
 // twice: one of this many seeds is run twice, to compare the traces.
 const twice = 8
@@ -69,7 +76,7 @@ func TestSeed(t *testing.T) {
 	}
 }
 
-// runSeed runs a seed on one processor and without garbage collection, so that Go's scheduler makes
+// runSeed runs a seed without garbage collection, so that Go's scheduler makes
 // the same decisions each time. For one seed in seven all members are encrypted, and for another every second one is.
 func runSeed(t *testing.T, seed uint64, o Options) (Result, string, check.Report) {
 	if kind := seed % 7; kind == 1 || kind == 2 {
@@ -81,7 +88,6 @@ func runSeed(t *testing.T, seed uint64, o Options) (Result, string, check.Report
 			return ring
 		}
 	}
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	runtime.GC()
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(2 << 30))
@@ -106,16 +112,14 @@ func verdict(seed uint64, r Result, plan string, report check.Report) string {
 	return text
 }
 
-// TestSeeds runs all checkers of package check over the first seeds.
+// TestSeeds runs all checkers of package check over the first seeds. Eight seeds include five
+// members, encryption, priorities and a fault that lasts.
 func TestSeeds(t *testing.T) {
-	switch {
-	case *shardFlag != "":
+	if *shardFlag != "" {
 		shard(t)
-	case testing.Short():
-		runSeeds(t, cmp.Or(*countFlag, 16))
-	default:
-		runSeeds(t, cmp.Or(*countFlag, 40))
+		return
 	}
+	runSeeds(t, *countFlag)
 }
 
 // TestSeedsIntegration runs so many seeds that every event in Wanted must happen at least once.
@@ -136,7 +140,7 @@ func TestSeedsIntegration(t *testing.T) {
 	}
 }
 
-// TestScriptsIntegration runs the scripted tests with more seeds.
+// TestScriptsIntegration runs the scripted tests with another seed, and the long ones at full length.
 func TestScriptsIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
@@ -145,17 +149,24 @@ func TestScriptsIntegration(t *testing.T) {
 	t.Run("corners", TestCorners)
 	t.Run("failover", TestFailover)
 	t.Run("follow", TestFollow)
+	t.Run("listed", TestListed)
 	t.Run("priority", TestLeaderPriority)
 	t.Run("reads", TestFollowerReads)
 	t.Run("record", TestRecord)
 }
 
-// seedsFor returns the number of seeds of a scripted test: many within TestScriptsIntegration, and otherwise few.
-func seedsFor(t *testing.T, few, many uint64) uint64 {
-	if strings.HasPrefix(t.Name(), "TestScriptsIntegration/") {
-		return many
+// atLength reports whether a scripted test runs within TestScriptsIntegration.
+func atLength(t *testing.T) bool { return strings.HasPrefix(t.Name(), "TestScriptsIntegration/") }
+
+// scriptSeed returns the seed of a scripted test. -seed overrides it.
+func scriptSeed(t *testing.T) uint64 {
+	switch {
+	case *seedFlag != 0:
+		return *seedFlag
+	case atLength(t):
+		return 2
 	}
-	return few
+	return 1
 }
 
 // runSeeds runs a number of seeds, and returns the sums of their counts.

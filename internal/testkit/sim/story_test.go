@@ -47,15 +47,10 @@ var shortLog = wiring.Sizes{SegmentBytes: 16 << 10, MemTableBytes: 1 << 20, Flus
 func tell(t *testing.T, corners []corner) {
 	for _, c := range corners {
 		t.Run(strings.ReplaceAll(c.title, " ", "-"), func(t *testing.T) {
-			for seed := uint64(1); seed <= seedsFor(t, 1, 2); seed++ {
-				if *seedFlag != 0 {
-					seed = *seedFlag
-				}
-				t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) { c.run(t, seed) })
-				if t.Failed() || *seedFlag != 0 {
-					t.Logf("go test ./internal/testkit/sim -run '%s' -args -seed %d", t.Name(), seed)
-					return
-				}
+			seed := scriptSeed(t)
+			c.run(t, seed)
+			if t.Failed() {
+				t.Logf("go test ./internal/testkit/sim -run '%s' -args -seed %d", t.Name(), seed)
 			}
 		})
 	}
