@@ -79,7 +79,7 @@ func TestNobodyThereIntegration(t *testing.T) {
 	for language, tell := range languages {
 		t.Run(language, func(t *testing.T) {
 			t.Parallel()
-			got := tell(t, "--endpoint", "127.0.0.1:1")
+			got := tell(t, "--endpoint", servertest.FreeAddress(t))
 			if got.code != 1 || !strings.Contains(got.stderr, `start one with "holdfast"`) {
 				t.Errorf("it ended with %d: %s", got.code, got.stderr)
 			}

@@ -234,14 +234,15 @@ func (b *backedUp) killed() {
 func TestBackupRefusals(t *testing.T) {
 	t.Parallel()
 	b := &backedUp{t: t, dir: t.TempDir()}
-	b.run(2, "No answer from", "backup", b.dir, "--endpoints=127.0.0.1:1", "--command-timeout=300ms")
+	nobody := "--endpoints=" + servertest.FreeAddress(t)
+	b.run(2, "No answer from", "backup", b.dir, nobody, "--command-timeout=300ms")
 	b.run(128, "needs one directory", "backup")
 	b.run(1, "there is no backup that could be restored", "restore", b.dir, "--data-dir", filepath.Join(b.dir, "new"))
 	file := filepath.Join(b.dir, "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b.run(1, "make the directory for backups", "backup", file, "--endpoints=127.0.0.1:1")
+	b.run(1, "make the directory for backups", "backup", file, nobody)
 }
 
 // TestRestoredIdentityIntegration checks that a restored cluster has a new id, so that members of the old one

@@ -397,7 +397,7 @@ func TestConsoleCluster(t *testing.T) {
 		return o.Members[2].Name == "c" && o.Members[2].Silent != "" && slices.ContainsFunc(o.Findings, func(f finding) bool { return f.ID == "member-silent" })
 	})
 
-	learner := `{"steps":[{"operation":"ADD_LEARNER","peerURLs":["http://127.0.0.1:1"]}]}`
+	learner := `{"steps":[{"operation":"ADD_LEARNER","peerURLs":["http://` + servertest.FreeAddress(t) + `"]}]}`
 	v.wants(403, "read-only", "POST", "/console/members", learner)
 	v.wants(200, "", "POST", switchAt, editing)
 	servertest.WaitFor(t, "the learner to be added", func() bool { // the members have to be connected for some seconds

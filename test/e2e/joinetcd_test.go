@@ -10,7 +10,7 @@ import (
 func TestJoinAnEtcdIntegration(t *testing.T) {
 	t.Parallel()
 	etcd := servertest.StartEtcd(t)
-	const own = "http://127.0.0.1:1"
+	own := "http://" + servertest.FreeAddress(t)
 	for _, state := range []string{"existing", "new"} {
 		mustPrint(t, serveOnce(t, "--data-dir", t.TempDir(), "--name=new", "--initial-advertise-peer-urls="+own,
 			"--initial-cluster=new="+own+",old="+etcd.Peer(), "--initial-cluster-state="+state),

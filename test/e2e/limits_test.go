@@ -269,11 +269,11 @@ var limits = []struct {
 	}},
 	{"learners", func(g abusiveClient) {
 		cluster := pb.NewClusterClient(g.conn())
-		added, err := cluster.MemberAdd(g.ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://127.0.0.1:1"}, IsLearner: true})
+		added, err := cluster.MemberAdd(g.ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://" + servertest.FreeAddress(g)}, IsLearner: true})
 		if err != nil {
 			g.Fatal(err)
 		}
-		_, err = cluster.MemberAdd(g.ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://127.0.0.1:2"}, IsLearner: true})
+		_, err = cluster.MemberAdd(g.ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://" + servertest.FreeAddress(g)}, IsLearner: true})
 		g.refused(err, codes.FailedPrecondition, "etcdserver: too many learner members in cluster")
 		if _, err := cluster.MemberRemove(g.ctx, &pb.MemberRemoveRequest{ID: added.Member.ID}); err != nil {
 			g.Fatal(err)

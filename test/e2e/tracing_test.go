@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/servertest"
 )
 
 // spans is a collector that stores the spans and the attributes of their source.
@@ -74,7 +75,7 @@ func TestTracing(t *testing.T) {
 			settings.EnableDistributedTracing, settings.TracingSamplingRate = c.on, int64(c.rate)
 			settings.TracingAddress, settings.TracingServiceName, settings.TracingInstanceID = address, "store", "first"
 			if c.away {
-				settings.TracingAddress = "127.0.0.1:1"
+				settings.TracingAddress = servertest.FreeAddress(t)
 			}
 			m := membertest.StartOnDisk(t, settings)
 			kv := client(t, m.ClientEndpoints()[0])
