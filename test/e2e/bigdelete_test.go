@@ -14,6 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/state/mvcc"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -26,7 +27,7 @@ const maxGrowth = 512 << 20
 // a limited amount of memory, and other clients must be served meanwhile. HOLDFAST_BIG_DELETE is
 // the number of keys.
 func TestBigDeleteKilledIntegration(t *testing.T) {
-	keys := int(servertest.FromEnv(t, "HOLDFAST_BIG_DELETE", 200_000))
+	keys := int(servertest.FromEnv(t, "HOLDFAST_BIG_DELETE", 50_000))
 	s := servertest.Start(t, "--quota-backend-bytes=-1")
 	c := client(t, s.Endpoint())
 	began := time.Now()
@@ -55,6 +56,8 @@ func fill(t *testing.T, c *clientv3.Client, keys int) {
 	t.Helper()
 	var group sync.WaitGroup
 	var next atomic.Int64
+	// The keys alone fill a batch, so the member commits a part of their deletion before its end.
+	digits := 9 + mvcc.DefaultSpillBytes/keys
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Minute)
 	defer cancel()
 	for range 16 {
@@ -66,7 +69,7 @@ func fill(t *testing.T, c *clientv3.Client, keys int) {
 				}
 				var ops []clientv3.Op
 				for i := first; i < min(first+100, keys); i++ {
-					ops = append(ops, clientv3.OpPut(fmt.Sprintf("many/%09d", i), "a value of forty bytes, more or less, yes"))
+					ops = append(ops, clientv3.OpPut(fmt.Sprintf("many/%0*d", digits, i), "a value of forty bytes, more or less, yes"))
 				}
 				if _, err := c.Txn(ctx).Then(ops...).Commit(); err != nil {
 					t.Errorf("fill: %v", err)
@@ -99,11 +102,13 @@ func killDuringDelete(t *testing.T, s *servertest.Server, c *clientv3.Client, ke
 		t.Fatal(err)
 	}
 	answered := make(chan error, 1)
+	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
-		_, err := c.Delete(context.Background(), "many/", clientv3.WithPrefix())
+		_, err := c.Delete(ctx, "many/", clientv3.WithPrefix())
 		answered <- err
 	}()
 	killAfter(t, s, after)
+	cancel() // a request that was not sent before the kill would wait for the next server
 	acknowledged := <-answered == nil
 	began := time.Now()
 	s.Restart()

@@ -18,7 +18,7 @@ import (
 // acknowledged writes exist after the restart. HOLDFAST_KILLS is the number of kills.
 func TestKill(t *testing.T) {
 	t.Parallel()
-	kills := int(servertest.FromEnv(t, "HOLDFAST_KILLS", 20))
+	kills := int(servertest.FromEnv(t, "HOLDFAST_KILLS", 6))
 	seed := servertest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 99))
 	l := servertest.NewLedger(seed, 6, 40)

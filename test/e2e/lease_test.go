@@ -278,7 +278,9 @@ func TestLeaseOverRestarts(t *testing.T) {
 	asked := time.Now()
 	id := grant(t, c, 0, int64(ttl/time.Second))
 	put(t, c, "k", clientv3.WithLease(id))
+	pace := time.Tick(50 * time.Millisecond)
 	left := func() int64 {
+		<-pace
 		r, err := c.TimeToLive(within(t), id)
 		if err != nil {
 			t.Fatal(err)

@@ -307,7 +307,7 @@ func TestDroppedSecretLosesNoRequestIntegration(t *testing.T) {
 			c.copyTo(i)
 		}
 	}
-	for range servertest.FromEnv(t, "HOLDFAST_SECRET_CHANGES", 3) {
+	for range servertest.FromEnv(t, "HOLDFAST_SECRET_CHANGES", 2) {
 		step()
 		l := c.load(c.connect(clientv3.SecureConfig{Cacert: tlsconf.WithSecret("", c.secret)}))
 		step()

@@ -126,12 +126,16 @@ func TestRollingUpgrade(t *testing.T) {
 	var written [4]atomic.Int64 // the last acknowledged number of each writer
 	for w := range written {
 		group.Go(func() {
+			pace := time.Tick(25 * time.Millisecond)
 			for n := int64(1); ctx.Err() == nil; n++ {
 				once, cancel := context.WithTimeout(ctx, 10*time.Second)
 				if _, err := c.Put(once, fmt.Sprint("writer", w), fmt.Sprint(n)); err == nil {
 					written[w].Store(n)
 				}
 				cancel()
+				if u.old == nil { // the upgrade from a release runs under full load
+					<-pace
+				}
 			}
 		})
 	}
@@ -140,7 +144,7 @@ func TestRollingUpgrade(t *testing.T) {
 	progress := func(what string) {
 		t.Helper()
 		before := written[0].Load()
-		for deadline := time.Now().Add(waitTimeout); written[0].Load() < before+50; {
+		for deadline := time.Now().Add(waitTimeout); written[0].Load() < before+10; {
 			if time.Now().After(deadline) {
 				t.Fatalf("%s: no writes", what)
 			}

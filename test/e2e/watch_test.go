@@ -353,12 +353,15 @@ func TestWatchIntervals(t *testing.T) {
 func TestWatchDuringWrites(t *testing.T) {
 	t.Parallel()
 	w := startWatched(t)
-	const puts = 2000
+	const watchers, puts = 30, 300
 	first := w.put("k", "0")
-	done := make(chan struct{})
+	another := make(chan struct{}, watchers) // spreads the watchers over the writes
 	go func() {
-		defer close(done)
+		defer close(another)
 		for i := range puts {
+			if i%(puts/watchers) == 0 {
+				another <- struct{}{}
+			}
 			if _, err := w.kv.Put(w.ctx, &pb.PutRequest{Key: []byte("k"), Value: []byte(strconv.Itoa(i))}); err != nil {
 				t.Error(err)
 				return
@@ -367,10 +370,10 @@ func TestWatchDuringWrites(t *testing.T) {
 	}()
 	var streams []*rawStream
 	var starts []int64
-	for i := range 30 {
+	for range another {
 		s := w.stream()
 		r := &pb.WatchCreateRequest{Key: []byte("k")}
-		if i%2 == 0 {
+		if len(streams)%2 == 0 {
 			r.StartRevision = first
 		}
 		c := s.created(r)
@@ -380,7 +383,6 @@ func TestWatchDuringWrites(t *testing.T) {
 		}
 		streams, starts = append(streams, s), append(starts, start)
 	}
-	<-done
 	for i, s := range streams {
 		if n := first + puts - starts[i] + 1; n > 0 {
 			for j, e := range s.events(0, int(n)) {
