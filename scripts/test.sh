@@ -2,8 +2,8 @@
 # Runs the tests, for "make test", "make integration", "make lint" and CI. Each argument is one of
 # these commands, or one of their stages:
 #
-#   test         unit simulator parity
-#   integration  processes browser race kube migration bench packaging
+#   test         unit parity
+#   integration  processes browser race kube bench migration packaging
 #   lint
 #
 # A test belongs to "make integration" if its name ends in Integration, or if a stage of that command
@@ -18,7 +18,6 @@ export GOFLAGS="${GOFLAGS:-} -trimpath -vet=off"
 # Package launch finds this binary by itself. The modules that do not use that package are told.
 binary=${HOLDFAST_BINARY:-$PWD/bin/test/holdfast}
 marked='Integration$'
-simulator=./internal/testkit/sim
 proxies=./internal/testkit/reverseproxy
 browser=./test/e2e/browser
 
@@ -26,17 +25,12 @@ stage_unit() {
 	need etcd-server etcd-client python3-etcd3
 	# Most parallel tests only wait. The longest packages are named first, so that they start first.
 	# shellcheck disable=SC2046 # one argument for each package
-	go_test . -parallel 8 -skip "$marked" ./test/e2e ./internal/daemon ./internal/storage/wal $(packages_except "$simulator" "$proxies" "$browser")
-}
-
-# The simulator uses every core, so no test in real time runs beside it.
-stage_simulator() {
-	go_test . -skip "$marked" "$simulator"
+	go_test . -parallel 8 -skip "$marked" ./test/e2e ./internal/daemon ./internal/api/server ./internal/testkit/sim $(packages_except "$proxies" "$browser")
 }
 
 stage_parity() {
 	need etcd-server etcd-client
-	go_test test/parity -skip "$marked" ./...
+	go_test test/parity -parallel 8 -skip "$marked" ./...
 }
 
 stage_processes() {
@@ -133,7 +127,7 @@ go_test() {
 build_for() {
 	case $1 in
 	lint) return ;;
-	unit | simulator | parity) export CGO_ENABLED=0 ;;
+	unit | parity) export CGO_ENABLED=0 ;;
 	esac
 	[ -n "${HOLDFAST_BINARY:-}" ] || GOGC=400 go build -buildvcs=false -ldflags='-s -w' -o "$binary" ./cmd/holdfast
 }
@@ -199,7 +193,6 @@ for name; do
 	case $name in
 	test)
 		stage unit
-		stage simulator
 		stage parity
 		;;
 	integration)
@@ -207,9 +200,10 @@ for name; do
 		stage browser
 		stage race
 		stage kube
+		stage bench
 		# These mostly wait for members to start, so they run at the same time. In a pipeline they get
 		# an interrupt, which background jobs would ignore.
-		{ stage migration >&3 | stage bench >&3 | stage packaging; } 3>&1
+		{ stage migration >&3 | stage packaging; } 3>&1
 		;;
 	*) stage "$name" ;;
 	esac

@@ -131,18 +131,19 @@ func TestElectUntilStopped(t *testing.T) {
 
 // A lease is kept alive beyond its TTL until it is revoked.
 func TestLeaseKeepAliveUntilRevoked(t *testing.T) {
+	t.Parallel()
 	s := servertest.Start(t)
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{s.Endpoint()}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	lease, err := client.Grant(t.Context(), 2)
+	lease, err := client.Grant(t.Context(), 4)
 	if err != nil {
 		t.Fatal(err)
 	}
 	out, stop := run(t, s.Endpoint(), "lease", "keep-alive", leaseText(lease.ID))
-	waitUntil(t, "keep-alives beyond the first TTL", func() bool { return strings.Count(out.String(), "keepalived with TTL(2)") >= 5 })
+	waitUntil(t, "keep-alives beyond the first TTL", func() bool { return strings.Count(out.String(), "keepalived with TTL(4)") >= 5 })
 	if _, err := client.Revoke(t.Context(), lease.ID); err != nil {
 		t.Fatal(err)
 	}
