@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -88,7 +89,7 @@ func TestSelfSigned(t *testing.T) {
 func TestRenew(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
-		s := SelfSigned{FS: fs, Dir: "own", Hosts: []string{"localhost"}, Valid: Year / 10} // Renew checks every hour, which is slow for a whole year
+		s := SelfSigned{FS: fs, Dir: "own", Hosts: []string{"localhost"}, Valid: Year}
 		cert, key, _, err := s.Make()
 		if err != nil {
 			t.Fatal(err)
@@ -105,7 +106,8 @@ func TestRenew(t *testing.T) {
 		}
 		old, first := trust(), b.Certificate()
 		ctx, cancel := context.WithCancel(t.Context())
-		renewed, failed := 0, 0
+		var renewed atomic.Int32
+		failed := 0
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
@@ -113,18 +115,18 @@ func TestRenew(t *testing.T) {
 				if err != nil {
 					failed++
 				} else {
-					renewed++
+					renewed.Add(1)
 				}
 			})
 		}()
-		const day = 24 * time.Hour / 10
+		const day = 24 * time.Hour
 		time.Sleep(240 * day)
-		if renewed != 0 || accepts(old) != nil {
-			t.Errorf("renewed %d times with a third of the time left", renewed)
+		if renewed.Load() != 0 || accepts(old) != nil {
+			t.Errorf("renewed %d times with a third of the time left", renewed.Load())
 		}
 		time.Sleep(5 * day)
-		if renewed != 1 || accepts(old) != nil || accepts(trust()) != nil || b.Certificate().SerialNumber.Cmp(first.SerialNumber) == 0 {
-			t.Errorf("renewed %d times; the old file: %v; the new: %v", renewed, accepts(old), accepts(trust()))
+		if renewed.Load() != 1 || accepts(old) != nil || accepts(trust()) != nil || b.Certificate().SerialNumber.Cmp(first.SerialNumber) == 0 {
+			t.Errorf("renewed %d times; the old file: %v; the new: %v", renewed.Load(), accepts(old), accepts(trust()))
 		}
 		fresh := trust()
 		time.Sleep(125 * day)
@@ -132,8 +134,8 @@ func TestRenew(t *testing.T) {
 			t.Errorf("after the end of the old one: the old file: %v; the new: %v", accepts(old), accepts(fresh))
 		}
 		time.Sleep(365 * day)
-		if renewed != 3 && renewed != 2 || accepts(trust()) != nil {
-			t.Errorf("renewed %d times in two years: %v", renewed, accepts(trust()))
+		if renewed.Load() != 3 && renewed.Load() != 2 || accepts(trust()) != nil {
+			t.Errorf("renewed %d times in two years: %v", renewed.Load(), accepts(trust()))
 		}
 		cancel()
 		<-done
