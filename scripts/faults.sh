@@ -27,7 +27,8 @@ try() {
 		return 1
 	fi
 	go test -count=1 -failfast -timeout=10m -run "$(sed -n 's/^Tests: //p' "$patch")" -skip 'Integration$' "$package" >"$work/output" 2>&1 || true
-	git apply --unidiff-zero --reverse "$patch"
+	# Without context, the reverse of a patch may put a line back in the wrong place.
+	git apply --numstat "$patch" | cut -f3 | tar -C "$root" -T - -cf - | tar -xf -
 	test=$(sed -n 's/^--- FAIL: \([A-Za-z0-9_]*\).*/\1/p' "$work/output" | sed -n 1p)
 	if [ -z "$test" ]; then
 		echo "MISSED: no test of $package fails"
