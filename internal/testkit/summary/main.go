@@ -3,7 +3,7 @@
 //
 // It also appends a line for each test to the file that its argument names, from which
 // scripts/test.sh makes its summary. Tabs separate the columns: pass, fail or skip; the seconds; the
-// package and the test; the reason for a skip, or the first messages of a failed test.
+// package and the test; the reason for a skip, or the first and last messages of a failed test.
 package main
 
 import (
@@ -34,8 +34,8 @@ func main() {
 
 // event is a line of "go test -json".
 type event struct {
-	Action, Package, Test, Output string
-	Elapsed                       float64
+	Action, Package, Test, Output, FailedBuild string
+	Elapsed                                    float64
 }
 
 func summarize(in io.Reader, out, results io.Writer) error {
@@ -94,7 +94,10 @@ func report(end event, events []event, out, results io.Writer) {
 			r.result, blamed = e.Action, blamed || e.Action == "fail"
 			var said []string
 			if e.Action == "fail" {
-				said = r.messages[:min(len(r.messages), 4)]
+				// The cause is the first error, or a fatal one after lines of the test's log.
+				if said = r.messages; len(said) > 6 {
+					said = slices.Concat(said[:3], said[len(said)-3:])
+				}
 			} else if e.Action == "skip" {
 				said = r.messages[max(len(r.messages)-1, 0):]
 			}
@@ -130,6 +133,9 @@ func report(end event, events []event, out, results io.Writer) {
 		text.WriteString(own.text.String())
 		if !blamed {
 			crashes := slices.DeleteFunc(messages, func(m string) bool { return !strings.HasPrefix(m, "panic: ") && !strings.HasPrefix(m, "fatal error: ") })
+			if end.FailedBuild != "" {
+				crashes = append(crashes, "it does not compile")
+			}
 			fmt.Fprintf(&rows, "fail\t%.0f\t%s\t%s\n", end.Elapsed, name, strings.Join(crashes, "\t"))
 		}
 	}

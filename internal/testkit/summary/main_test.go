@@ -32,6 +32,7 @@ func TestSummarize(t *testing.T) {
 		{Action: "output", Package: "slow", Test: "TestHangs", Output: "panic: test timed out\n"},
 		{Action: "output", Package: "slow", Output: "FAIL\tslow\t9s\n"},
 		{Action: "fail", Package: "slow", Elapsed: 9},
+		{Action: "fail", Package: "broken", FailedBuild: "broken"},
 	} {
 		if err := json.NewEncoder(&in).Encode(e); err != nil {
 			t.Fatal(err)
@@ -44,7 +45,7 @@ func TestSummarize(t *testing.T) {
 	if out.String() != want {
 		t.Errorf("it prints\n%s\nwant\n%s", &out, want)
 	}
-	want = "skip\t0\tgood TestSkips\tit needs etcd\nfail\t2\tbad TestTwice\twrong\npass\t0\tbad TestTwice\t\nfail\t9\tslow\tpanic: test timed out\n"
+	want = "skip\t0\tgood TestSkips\tit needs etcd\nfail\t2\tbad TestTwice\twrong\npass\t0\tbad TestTwice\t\nfail\t9\tslow\tpanic: test timed out\nfail\t0\tbroken\tit does not compile\n"
 	if results.String() != want {
 		t.Errorf("it records\n%s\nwant\n%s", &results, want)
 	}
