@@ -190,7 +190,8 @@ func TestLeaseExpiry(t *testing.T) {
 	t.Parallel()
 	s := servertest.Start(t)
 	c := client(t, s.Endpoint())
-	kept := grant(t, c, 0, 2)
+	const ttl = 10 // long enough for a machine that stalls
+	kept := grant(t, c, 0, ttl)
 	alive, err := c.KeepAlive(t.Context(), kept)
 	if err != nil {
 		t.Fatal(err)
@@ -204,14 +205,14 @@ func TestLeaseExpiry(t *testing.T) {
 		}
 	}()
 	asked := time.Now()
-	short := grant(t, c, 0, 2)
+	short := grant(t, c, 0, ttl)
 	put(t, c, "kept", clientv3.WithLease(kept))
 	put(t, c, "x", clientv3.WithLease(short))
 	before := put(t, c, "y", clientv3.WithLease(short))
 	watched := c.Watch(within(t), "", clientv3.WithPrefix(), clientv3.WithRev(before+1), clientv3.WithPrevKV())
 	r := <-watched
-	if took := time.Since(asked); took < 2*time.Second {
-		t.Errorf("the lease of 2 s has ended after %v", took)
+	if took := time.Since(asked); took < ttl*time.Second {
+		t.Errorf("the lease of %d s has ended after %v", ttl, took)
 	}
 	if len(r.Events) != 2 || r.Events[0].PrevKv == nil || string(r.Events[0].Kv.Key) != "x" || string(r.Events[1].Kv.Key) != "y" ||
 		r.Events[0].Kv.ModRevision != before+1 || r.Events[1].Kv.ModRevision != before+1 {

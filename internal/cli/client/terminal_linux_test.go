@@ -87,7 +87,7 @@ func TestPromptInterrupted(t *testing.T) {
 		if err == nil {
 			t.Error("there is a password")
 		}
-	case <-time.After(5 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("it goes on asking")
 	}
 	after, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS)

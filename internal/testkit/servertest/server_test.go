@@ -125,7 +125,7 @@ func TestNoServerOutlivesItsTestProcess(t *testing.T) {
 	}
 	file := filepath.Join(t.TempDir(), "pid")
 	child := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$")
-	child.Env = append(os.Environ(), "SERVERTEST_ORPHAN="+file, "HOLDFAST_BINARY="+Binary(t))
+	child.Env = append(os.Environ(), "SERVERTEST_ORPHAN="+file, "HOLDFAST_BINARY="+Binary(t), "TMPDIR="+filepath.Dir(file))
 	launch.Tie(child)
 	if err := child.Start(); err != nil {
 		t.Fatal(err)

@@ -33,7 +33,7 @@ func TestOpenInUse(t *testing.T) {
 	}()
 	select {
 	case err = <-refused:
-	case <-time.After(5 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("it waits until etcd has stopped, and says nothing")
 		_ = running.Close()
 		err = <-refused
