@@ -127,9 +127,23 @@ go_test() {
 build_for() {
 	case $1 in
 	lint) return ;;
-	unit | parity) export CGO_ENABLED=0 ;;
+	unit | parity) export CGO_ENABLED=0 TMPDIR=$scratch ;;
 	esac
-	[ -n "${HOLDFAST_BINARY:-}" ] || GOGC=400 go build -buildvcs=false -ldflags='-s -w' -o "$binary" ./cmd/holdfast
+	[ -n "${HOLDFAST_BINARY:-}" ] || build -ldflags='-s -w' -o "$binary" ./cmd/holdfast
+}
+
+# build runs go build, and shows its progress. With an empty build cache it takes some minutes.
+build() {
+	GOGC=400 go build -v -buildvcs=false "$@" 2>&1 | {
+		local line compiled=0
+		while IFS= read -r line; do
+			if [[ $line == *[[:space:]]* ]]; then
+				echo "$line" >&2
+			elif ((++compiled % 50 == 0)); then
+				echo "compiled $compiled packages"
+			fi
+		done
+	}
 }
 
 # stage runs a stage, and records its result and its time.
@@ -152,8 +166,9 @@ stage() {
 summarize() {
 	local all=("$work"/*.tests)
 	printf '\n== summary\n'
-	# -short skips many tests in the stage race, which other stages run.
-	awk -F '\t' '$1 == "skip" && (FILENAME !~ /race.tests$/ || $3 == "the race detector") {
+	# -short skips many tests in the stage race, which other stages run. Nothing is missing for a
+	# test that is skipped "by design".
+	awk -F '\t' '$1 == "skip" && $4 !~ /^by design: / && (FILENAME !~ /race.tests$/ || $3 == "the race detector") {
 		if (!count[$4]++) { reasons[++n] = $4; first[$4] = $3 }
 	}
 	END {
@@ -182,12 +197,13 @@ for name in "${@:-}"; do
 		exit 2
 	fi
 done
-work=$(mktemp -d) || exit
-trap 'rm -rf "$work"' EXIT
+# scratch has the temporary files of "make test". An interrupted test cannot remove its own, and a
+# failed one leaves its servers' logs there.
+work=$(mktemp -d) && scratch=$(mktemp -d) && chmod 1777 "$scratch" || exit
+trap 'if [ $? = 1 ]; then rmdir "$scratch" 2>/dev/null; else rm -rf "$scratch"; fi; rm -rf "$work"' EXIT
 trap 'exit 130' INT TERM
 
-echo "With an empty build cache, the first result takes some minutes."
-go build -buildvcs=false -o bin/test/summary ./internal/testkit/summary || exit
+build -o bin/test/summary ./internal/testkit/summary || exit
 
 for name; do
 	case $name in

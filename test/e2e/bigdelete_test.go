@@ -36,7 +36,7 @@ func TestBigDeleteKilledIntegration(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("filled in %v; the process takes %d MiB", time.Since(began).Round(time.Millisecond), resident(t, s.Pid())>>20)
-	for _, after := range []time.Duration{20, 150, 400, 1000} {
+	for _, after := range []time.Duration{0, 20, 150, 400, 1000} {
 		if killDuringDelete(t, s, c, keys, after*time.Millisecond) == 0 {
 			fill(t, c, keys) // the deletion was complete before the kill
 		}

@@ -174,7 +174,7 @@ func unread(t *testing.T, ctx context.Context, address, method string, request p
 
 func needsFast(t *testing.T) {
 	if !fastGRPC {
-		t.Skip("grpc-go sends only whole answers")
+		t.Skip("by design: grpc-go sends only whole answers")
 	}
 }
 

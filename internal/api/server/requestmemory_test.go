@@ -93,7 +93,7 @@ func TestRequestThatGrows(t *testing.T) {
 // Requests count while they arrive, and while the client has not ended its side of the call.
 func TestUnfinishedRequestsCount(t *testing.T) {
 	if !fastGRPC {
-		t.Skip("grpc-go does not show unfinished requests")
+		t.Skip("by design: grpc-go does not show unfinished requests")
 	}
 	s, address := serve(t, newAppliedNode(t), Options{})
 	const sent = 10_000

@@ -46,7 +46,7 @@ const twice = 8
 // command.
 func TestSeed(t *testing.T) {
 	if *seedFlag == 0 {
-		t.Skip("-seed names a seed")
+		t.Skip("by design: it runs only the seed that -seed names")
 	}
 	o, again := Options{}, Options{}
 	if *eventsFlag != "" {

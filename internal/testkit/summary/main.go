@@ -82,7 +82,8 @@ func report(end event, events []event, out, results io.Writer) {
 	var text, rows strings.Builder
 	var runs []*run
 	name := strings.TrimPrefix(end.Package, "holdfast/")
-	current, own, blamed := map[string]*run{}, &run{}, false
+	var failed []string
+	current, own := map[string]*run{}, &run{}
 	for _, e := range events {
 		if e.Test != "" && (e.Action == "run" || current[e.Test] == nil) {
 			current[e.Test] = &run{}
@@ -91,7 +92,13 @@ func report(end event, events []event, out, results io.Writer) {
 		r := cmp.Or(current[e.Test], own)
 		switch {
 		case isResult(e.Action):
-			r.result, blamed = e.Action, blamed || e.Action == "fail"
+			r.result = e.Action
+			if e.Action == "fail" {
+				bySubtest := slices.ContainsFunc(failed, func(test string) bool { return strings.HasPrefix(test, e.Test+"/") })
+				if failed = append(failed, e.Test); bySubtest && len(r.messages) == 0 {
+					continue // the subtest has its row
+				}
+			}
 			var said []string
 			if e.Action == "fail" {
 				// The cause is the first error, or a fatal one after lines of the test's log.
@@ -131,7 +138,7 @@ func report(end event, events []event, out, results io.Writer) {
 			}
 		}
 		text.WriteString(own.text.String())
-		if !blamed {
+		if len(failed) == 0 {
 			crashes := slices.DeleteFunc(messages, func(m string) bool { return !strings.HasPrefix(m, "panic: ") && !strings.HasPrefix(m, "fatal error: ") })
 			if end.FailedBuild != "" {
 				crashes = append(crashes, "it does not compile")

@@ -65,3 +65,16 @@ func TestDataRace(t *testing.T) {
 		t.Errorf("it records %q, want %q first", &results, want)
 	}
 }
+
+// A test that fails only through its subtest is one failure.
+func TestFailedSubtest(t *testing.T) {
+	var out, results strings.Builder
+	report(event{Action: "fail", Package: "a"}, []event{
+		{Action: "output", Test: "TestTable/row", Output: "    a_test.go:1: wrong\n"},
+		{Action: "fail", Test: "TestTable/row"},
+		{Action: "fail", Test: "TestTable"},
+	}, &out, &results)
+	if want := "fail\t0\ta TestTable/row\twrong\n"; results.String() != want {
+		t.Errorf("it records %q, want %q", &results, want)
+	}
+}

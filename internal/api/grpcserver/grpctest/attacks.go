@@ -47,7 +47,7 @@ var attacks = slices.Concat(floods, games)
 // memory of the process.
 func (s Subject) attacks(t *testing.T) {
 	if s.Reference && os.Getenv("RPC_FLOOD") == "" {
-		t.Skip("set RPC_FLOOD to see how the reference takes attacks")
+		t.Skip("by design: the reference is attacked only if RPC_FLOOD is set")
 	}
 	for _, a := range attacks {
 		t.Run(a.name, func(t *testing.T) {

@@ -32,7 +32,7 @@ var missed = regexp.MustCompile(`(?m)^\s*× \d+: (.*)$`)
 // h2spec runs the public conformance tool h2spec, if it is installed.
 func (s Subject) h2spec(t *testing.T) {
 	if s.Reference {
-		t.Skip("h2spec waits for the farewells that this server does not say")
+		t.Skip("by design: h2spec waits for GOAWAY frames that this server does not send")
 	}
 	tool, err := exec.LookPath("h2spec")
 	if err != nil {
