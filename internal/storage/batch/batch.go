@@ -25,6 +25,7 @@ import (
 	"io"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/batchrepr"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"holdfast/internal/lib/invariant"
@@ -125,9 +126,12 @@ func (b *Batch) Size() int { return b.pending.Len() }
 // Commit writes the records to the store without a sync, because the Raft log makes them durable.
 // The batch is empty afterwards and may be reused. All iterators must have been closed. After an
 // error the store has failed, and the batch may only be closed.
-func (b *Batch) Commit() error { return b.write(b.pending.Len() <= groupedBytes) }
+func (b *Batch) Commit() error {
+	defer b.overlay.shrink()
+	return b.write(b.pending.Len() <= groupedBytes)
+}
 
-// write is Commit. If group is set, it passes the records to Pebble by family, which needs a copy of them.
+// write commits the records. If group is set, it passes the records to Pebble by family, which needs a copy of them.
 func (b *Batch) write(group bool) error {
 	invariant.Check(len(b.open) == 0, "%d iterators of the batch are still open at its commit", len(b.open))
 	b.endReads()
@@ -177,14 +181,28 @@ func commit(p *pebble.Batch) (err error) {
 
 // Spill commits the records so far and continues with an empty overlay. It is for a command with
 // very many effects, whose caller has written a record that says how far the command has got. It
-// panics with store.Failure where Commit returns an error.
-func (b *Batch) Spill() { store.Must("spill a batch into the store", b.write(true)) }
+// panics with store.Failure where Commit returns an error. The next part of the command is about as
+// large, so the batch keeps its buffers of any size until Commit or Reset.
+func (b *Batch) Spill() {
+	buffer := b.pending.Repr()
+	setBuffer(b.grouped, make([]byte, len(buffer))) // Pebble keeps a large one
+	store.Must("spill a batch into the store", b.write(true))
+	setBuffer(b.pending, buffer)
+}
+
+// setBuffer makes an empty batch write its records into buffer.
+func setBuffer(p *pebble.Batch, buffer []byte) {
+	header := buffer[:batchrepr.HeaderLen]
+	clear(header)
+	store.Must("give a batch its buffer", p.SetRepr(header))
+}
 
 // Reset discards the uncommitted records. All iterators must have been closed.
 func (b *Batch) Reset() {
 	invariant.Check(len(b.open) == 0, "%d iterators of the batch are still open at its reset", len(b.open))
 	b.endReads()
 	b.clear()
+	b.overlay.shrink()
 }
 
 // Close releases everything that the batch holds, including uncommitted records and iterators that

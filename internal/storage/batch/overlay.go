@@ -54,17 +54,20 @@ func (o *overlay) add(first byte, r record) {
 	f.unsorted = append(f.unsorted, r)
 }
 
-// clear removes the records and keeps the memory, unless it has become large.
+// clear removes the records and keeps the memory.
 func (o *overlay) clear() {
 	for _, f := range o.families {
-		const retained = 1 << 16
-		if cap(f.sorted) > retained {
-			f.sorted = nil
-		}
-		if cap(f.unsorted) > retained {
-			f.unsorted = nil
-		}
 		f.sorted, f.unsorted = f.sorted[:0], f.unsorted[:0]
+	}
+}
+
+// shrink frees the memory of an empty overlay, if it has become large.
+func (o *overlay) shrink() {
+	const retained = 1 << 16
+	for _, f := range o.families {
+		if max(cap(f.sorted), cap(f.unsorted)) > retained {
+			f.sorted, f.unsorted = nil, nil
+		}
 	}
 }
 
