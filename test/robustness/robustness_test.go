@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/anishathalye/porcupine"
 	"go.etcd.io/etcd/tests/v3/robustness/client"
 	"go.etcd.io/etcd/tests/v3/robustness/identity"
 	"go.etcd.io/etcd/tests/v3/robustness/model"
@@ -185,7 +186,7 @@ var validation sync.Mutex
 func (h *history) validate(logger *zap.Logger) error {
 	validation.Lock()
 	defer validation.Unlock()
-	result := validate.ValidateAndReturnVisualize(logger, h.config, h.clients, h.log, 5*time.Minute)
+	result := validate.ValidateAndReturnVisualize(logger, h.config, h.withoutLostWrites(), h.log, 5*time.Minute)
 	if err := result.Error(); err != nil {
 		return err
 	}
@@ -196,6 +197,36 @@ func (h *history) validate(logger *zap.Logger) error {
 		return errors.New("no watcher got an event")
 	}
 	return nil
+}
+
+// withoutLostWrites returns the clients' reports without the failed transactions whose puts are not in the log. The
+// checker takes one for persisted if it also deletes a key that another has deleted. It then tries that transaction at
+// every later point, and may not end in time. Without them the check is stricter: they must have had no effect.
+func (h *history) withoutLostWrites() []report.ClientReport {
+	puts := func(request model.EtcdRequest) (all []model.PutOptions) {
+		if request.Type == model.Txn {
+			for _, op := range request.Txn.AllOperations() {
+				if op.Type == model.PutOperation {
+					all = append(all, model.PutOptions{Key: op.Put.Key, Value: op.Put.Value})
+				}
+			}
+		}
+		return all
+	}
+	logged := map[model.PutOptions]bool{}
+	for _, request := range h.log {
+		for _, put := range puts(request) {
+			logged[put] = true
+		}
+	}
+	reports := slices.Clone(h.clients)
+	for i := range reports {
+		reports[i].KeyValue = slices.DeleteFunc(slices.Clone(reports[i].KeyValue), func(op porcupine.Operation) bool {
+			lost := slices.ContainsFunc(puts(op.Input.(model.EtcdRequest)), func(put model.PutOptions) bool { return !logged[put] })
+			return lost && len(h.log) > 0 && op.Output.(model.MaybeEtcdResponse).Error != ""
+		})
+	}
+	return reports
 }
 
 func (h *history) events() (n int) {
