@@ -1,6 +1,6 @@
 # "make help" lists the targets. docs/dev/testing.md describes those that test.
 
-.PHONY: build serve release help test integration lint race fuzz crash sim chaos soak damage healing upgrade faults parity etcds etcd robustness kubestorage kube kubeadm chart patroni proxies s3 bench coverage careless memory browse console tabs
+.PHONY: build serve release help test integration lint race fuzz crash sim chaos soak damage healing upgrade faults parity etcds etcd robustness kubestorage apiserver kube kubeadm chart patroni proxies s3 bench coverage careless memory browse console tabs
 
 ##@ Build and run
 
@@ -68,6 +68,7 @@ parity: ## PARITY_OPS (100000) random operations on etcd and on Holdfast
 	cd test/parity && PARITY_OPS=$${PARITY_OPS:-100000} go test -count=1 -v -timeout 4h -run TestParity ./...
 
 etcds: ## migration from every version of etcd and back: ETCDS ("3.4 3.5 3.6 3.7 3.8"), CUTOVER_KILLS for each (4)
+	@scripts/packages.sh etcd-server etcd-client
 	cd test/parity && ETCDS="$${ETCDS:-3.4 3.5 3.6 3.7 3.8}" CUTOVER_KILLS="$${CUTOVER_KILLS:-4}" go test -count=1 -v -timeout 4h -run TestEtcds ./...
 
 etcd: ## etcd's own end-to-end tests against Holdfast: ETCD_TESTS, a regular expression (all, an hour), each for ETCD_SECONDS (300) at most
@@ -78,6 +79,9 @@ robustness: ## etcd's robustness checker on three members under faults, as root:
 
 kubestorage: ## Kubernetes' own storage tests against Holdfast: APISERVERS ("v0.37.4 v0.38.0"), versions of k8s.io/apiserver
 	@scripts/kubestorage.sh
+
+apiserver: ## a real kube-apiserver and kubeadm of KUBERNETES_VERSION (v1.37.3), which it builds, as root
+	@scripts/apiserver.sh
 
 kube: ## KUBE_SECONDS (60) of load from two apiservers; KUBE_PEER=etcd for comparison
 	cd test/kube && KUBE_SECONDS=$${KUBE_SECONDS:-60} go test -count=1 -v -timeout 4h ./...

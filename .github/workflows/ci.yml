@@ -35,7 +35,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [kubestorage, robustness]
+        target: [kubestorage, apiserver, robustness, etcds]
     container:
       image: golang:1.26-bookworm
       options: --privileged --init

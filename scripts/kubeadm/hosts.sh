@@ -72,7 +72,7 @@ configure() {
 		---
 		apiVersion: kubeadm.k8s.io/v1beta4
 		kind: ClusterConfiguration
-		kubernetesVersion: v1.34.3
+		kubernetesVersion: $(kubeadm version --output=short)
 		controlPlaneEndpoint: 10.0.0.1:6443
 		etcd: $2
 	Y

@@ -102,8 +102,10 @@ start 1 kube-apiserver
 write restored
 
 # kubeadm finds the node that it resets by its kubelet.conf, and its address at its apiserver's pod.
+# 1.37 looks for that pod only if the node has its manifest.
 configure 3 "{local: {}}"
 adm 3 init phase kubeconfig kubelet --config /kubeadm.yaml
+adm 3 init phase control-plane apiserver --config /kubeadm.yaml
 register 3
 mirror 3 kube-apiserver
 adm 3 reset phase remove-etcd-member
