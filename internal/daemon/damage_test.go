@@ -54,12 +54,13 @@ func flipBits(t *testing.T, samples int) {
 			broken := maps.Clone(files)
 			broken[name] = slices.Clone(content)
 			broken[name][at] ^= 1 << rng.IntN(8)
-			outcome, err := afterDamage(t, l, broken)
-			if err != nil {
-				t.Errorf("byte %d of %s, which has %d, was flipped: %v", at, name, len(content), err)
-				continue
-			}
-			outcomes[path.Base(path.Dir(name))+"/"+strings.TrimLeft(path.Base(name), "0123456789")+": "+outcome]++
+			sample(t, func(t *testing.T) {
+				outcome, err := afterDamage(t, l, broken)
+				if err != nil {
+					t.Fatalf("byte %d of %s, which has %d, was flipped: %v", at, name, len(content), err)
+				}
+				outcomes[path.Base(path.Dir(name))+"/"+strings.TrimLeft(path.Base(name), "0123456789")+": "+outcome]++
+			})
 		}
 	}
 	for _, o := range slices.Sorted(maps.Keys(outcomes)) {

@@ -273,7 +273,7 @@ func failOperations(t *testing.T, rounds uint64) {
 	for round := range rounds {
 		at := int64(1 + rng.IntN(1200))
 		once := rng.IntN(2) == 0
-		oneFailure(t, seed+round, at, once)
+		sample(t, func(t *testing.T) { oneFailure(t, seed+round, at, once) })
 		if t.Failed() {
 			t.Fatalf("round %d: operation %d failed, only that one: %v", round, at, once)
 		}

@@ -26,6 +26,10 @@ var (
 	settings, start = membertest.Settings, membertest.Start
 )
 
+// sample runs one of hundreds of random cases as a subtest. A test keeps its members and their disks in memory until
+// it ends, which would add up to gigabytes.
+func sample(t *testing.T, run func(*testing.T)) { t.Run("sample", run) }
+
 // leftOut reports whether a case of a table does not run. Under -short only the named cases run, which stand for the
 // goroutines of the others.
 func leftOut(name string, short ...string) bool {

@@ -37,6 +37,7 @@ type cuts struct {
 	over   atomic.Bool
 	mu     sync.Mutex // held during a cut
 	rng    *rand.Rand
+	paused bool
 }
 
 func (c *cuts) MaybeError(op errorfs.Op) error {
@@ -51,6 +52,9 @@ func (c *cuts) MaybeError(op errorfs.Op) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.paused {
+		return nil
+	}
 	config := vfs.CrashCloneCfg{RNG: rand.New(rand.NewPCG(c.rng.Uint64(), 0))}
 	switch c.rng.IntN(4) {
 	case 0: // only synced data is kept
@@ -81,6 +85,19 @@ func (c *cuts) hold(step func() error) error {
 		pass(taken)
 	}
 	return err
+}
+
+// pause runs a step without cuts. A step that locks the ledger while it waits for the member needs that, because a cut
+// makes the member's sync wait for the ledger.
+func (c *cuts) pause(step func() error) error {
+	set := func(paused bool) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.paused = paused
+	}
+	set(true)
+	defer set(false)
+	return step()
 }
 
 func (c *cuts) String() string { return "power cuts" }
@@ -118,7 +135,7 @@ func cutPower(t *testing.T, config daemon.Config, limit int64) {
 		defer close(looked)
 		for taken := range queue {
 			if !t.Failed() {
-				lookAt(t, config, taken)
+				sample(t, func(t *testing.T) { lookAt(t, config, taken) })
 			}
 			if count++; count >= limit || t.Failed() {
 				stopLoad()
@@ -169,10 +186,8 @@ func runUnderLoad(ctx context.Context, t *testing.T, config daemon.Config, c *cu
 		return
 	}
 	m = start(t, config, inMemory(errorfs.Wrap(c.disk, c)))
-	err := c.hold(func() error {
-		return errors.Join(l.Verify(within(t), testClient(t, m.ClientEndpoints()[0])), m.Close())
-	})
-	if err != nil {
+	err := c.pause(func() error { return l.Verify(within(t), testClient(t, m.ClientEndpoints()[0])) })
+	if err = errors.Join(err, c.hold(m.Close)); err != nil {
 		t.Errorf("after a clean stop: %v", err)
 	}
 }
