@@ -210,8 +210,12 @@ func TestLostLock(t *testing.T) {
 	revoke := servertest.Binary(t) + ` lease revoke "${ETCD_LOCK_KEY#*/}" >/dev/null`
 	job := func(name, script string, flags ...string) outcome {
 		var stderr bytes.Buffer
-		cmd := exec.CommandContext(servertest.Within(t), servertest.Binary(t), slices.Concat([]string{"lock", "door"}, flags, []string{"--", "sh", "-c", script})...)
-		cmd.Args[0], cmd.Stderr = name, &stderr
+		program := filepath.Join(t.TempDir(), name)
+		if err := os.Symlink(servertest.Binary(t), program); err != nil {
+			t.Fatal(err)
+		}
+		cmd := exec.CommandContext(servertest.Within(t), program, slices.Concat([]string{"lock", "door"}, flags, []string{"--", "sh", "-c", script})...)
+		cmd.Stderr = &stderr
 		_ = cmd.Run() // the exit code is checked
 		return outcome{stderr: stderr.String(), code: cmd.ProcessState.ExitCode()}
 	}
