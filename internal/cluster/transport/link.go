@@ -107,7 +107,7 @@ func refusalOf(err error) error {
 	return nil
 }
 
-// pause waits for d, or until kick receives or ctx ends.
+// pause waits for d, or until kick receives or ctx ends. Only run calls it, because a signal wakes one goroutine.
 func (l *link) pause(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

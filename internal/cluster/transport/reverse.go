@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 )
 
 // A peer may not answer at its URLs although it can connect to this member. It may advertise a wrong
@@ -309,8 +310,7 @@ func (p *peer) retryDirect() {
 	h := p.t.hello(p.id, ClassUrgent)
 	h.probeOnly = true
 	for {
-		p.urgent.pause(p.ctx, jitter(p.t.limits.DirectRetryInterval))
-		if p.ctx.Err() != nil {
+		if !throttle.Sleep(p.ctx, jitter(p.t.limits.DirectRetryInterval)) {
 			return
 		}
 		if conn, _, err := p.t.dialURLs(p.ctx, p.id, p.urls(), h); err == nil {

@@ -5,7 +5,10 @@ import (
 	"errors"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"holdfast/internal/testkit/memnet"
 )
 
 // silent returns the URL of a port that accepts connections and never answers, as with a wrong
@@ -88,6 +91,23 @@ func TestDirectDialGetsItsTimeAgain(t *testing.T) {
 	if left := p.directTimeLeft(); left <= 0 {
 		t.Errorf("the next dial has %v", left)
 	}
+}
+
+// The regular check of a peer's URLs does not take the signal that ends a link's pause.
+func TestURLCheckLeavesTheLinksSignal(t *testing.T) {
+	memnet.Virtual(t, func(t *testing.T) {
+		a, b := start(t, 1), start(t, 2)
+		b.SetPeers([]Peer{a.peer()}, nil)
+		a.SetPeers([]Peer{b.peer()}, nil)
+		eventually(t, "the peer is active", func() bool { _, ok := a.Active(2); return ok })
+		p := a.Transport.peer(2)
+		p.switchToReverse(errors.New("its name is not known yet"))
+		p.reconnectNow()
+		synctest.Wait()
+		if len(p.urgent.kick) == 0 {
+			t.Error("the link's next pause would not end at once")
+		}
+	})
 }
 
 // A reverse connection without a request is refused, and a member of an older version is not asked for one.

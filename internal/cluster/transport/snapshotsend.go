@@ -14,6 +14,7 @@ import (
 
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 )
 
 // SendSnapshot sends a snapshot to the member in its message, and then closes the snapshot. It returns at once.
@@ -110,7 +111,7 @@ func (s *snapshotSender) run(ctx context.Context) error {
 		}
 		s.t.log.Info("a snapshot transfer was interrupted; trying again", zap.Stringer("peer-id", s.p.id),
 			zap.Uint64("chunks", s.arrived.Load()), zap.Error(err))
-		s.p.urgent.pause(ctx, pause.next())
+		throttle.Sleep(ctx, pause.next())
 	}
 }
 
