@@ -11,6 +11,9 @@ import (
 	"holdfast/internal/state/machine"
 )
 
+// longCommand is the time after which the progress of a command postpones the timeouts of requests.
+const longCommand = time.Second
+
 // applier is the state of the goroutine that applies committed entries to the state machine.
 type applier struct {
 	node  *Node
@@ -75,7 +78,12 @@ func (a *applier) run() error {
 			}
 		}
 	}
-	progress := func() { a.patientUntil.Store(int64(n.now() + n.requestTimeout())) }
+	progress := func() {
+		// Short commands do not count. A steady series of them would keep a lost request from timing out.
+		if now := n.now(); now-marked >= longCommand {
+			a.patientUntil.Store(int64(now + n.requestTimeout()))
+		}
+	}
 	var parked *pauseRequest
 	for {
 		work = a.queue.take(work)

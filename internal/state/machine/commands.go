@@ -156,10 +156,10 @@ type executor struct {
 	reader       mvcc.Reader
 	writer       *mvcc.Writer
 	leases       *lease.Writer
-	spill        func([]byte) // called by a large deletion when the batch is full
-	wantResponse bool         // a caller waits for the response, so build it
-	responseErr  error        // why there is no response although the command was executed; wantResponse is then false
-	size         int          // bytes read for the response
+	step         func() // Pending.step
+	wantResponse bool   // a caller waits for the response, so build it
+	responseErr  error  // why there is no response although the command was executed; wantResponse is then false
+	size         int    // bytes read for the response
 	body         []byte
 	held         mvcc.Answer // the last answer read, with its reservation of the response budget
 
@@ -242,7 +242,7 @@ func (r *executor) deleteCommand(del command.DeleteRange) error {
 // delete deletes an interval of keys, detaches them from their leases, and appends the fields of the response to dst.
 func (r *executor) delete(dst []byte, del *command.DeleteRange) []byte {
 	var rows []byte
-	o := mvcc.DeleteOptions{Full: r.spill, Prev: func(row mvcc.Row) {
+	o := mvcc.DeleteOptions{Step: r.step, Prev: func(row mvcc.Row) {
 		r.attach(row.Key(), row.Lease, 0)
 		if r.wantResponse && del.PrevKV && r.addResponseBytes(len(row.Encoded)) == nil {
 			rows = appendMessage(rows, fieldPrevKVs, row.Encoded)

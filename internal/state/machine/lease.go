@@ -126,7 +126,7 @@ func (p *Pending) endLease(id ident.LeaseID, expired bool) {
 	}
 	detach := func(key []byte) {
 		p.leases.Detach(id, key)
-		p.writer.SpillIfFull(p.spill, key)
+		p.writer.SpillIfFull(p.spill)
 	}
 	var last []byte
 	for deleted, closeTogether := 0, true; ; deleted += endLeaseKeys {
@@ -145,6 +145,7 @@ func (p *Pending) endLease(id ident.LeaseID, expired bool) {
 			break
 		}
 		last = keys[len(keys)-1]
+		p.step()
 	}
 	p.leases.Remove(id, expired)
 	p.digest.leaseEnded(id)

@@ -28,7 +28,7 @@ type Local struct {
 	Member ident.MemberID
 	Boot   uint64
 	PrevKV bool
-	// Progress is called from time to time while a very large command runs. It may be nil.
+	// Progress is called after every few hundred keys of a large command. It may be nil.
 	Progress func()
 }
 
@@ -124,7 +124,7 @@ func (m *Machine) Begin(local Local) *Pending {
 	}
 	p.leases = m.leases.Begin(m.batch)
 	m.auth.Begin(p)
-	p.executor.writer, p.executor.reader, p.executor.leases, p.executor.spill = p.writer, p.writer, p.leases, p.spill
+	p.executor.writer, p.executor.reader, p.executor.leases, p.executor.step = p.writer, p.writer, p.leases, p.step
 	return p
 }
 
@@ -247,10 +247,18 @@ func (p *Pending) resume(at ident.Position, elapsed uint64) (first int, err erro
 	return int(c.command), p.changelog.resume(c)
 }
 
+// step is called after every few hundred keys of a large command.
+func (p *Pending) step() {
+	if p.local.Progress != nil {
+		p.local.Progress()
+	}
+	p.writer.SpillIfFull(p.spill)
+}
+
 // spill commits the batch in the middle of a very large command, to bound its memory (I2). It stores the applied record
 // as it was before the command, and a cursor that names the command. After a crash, the command's changes are undone
 // and the entry continues there.
-func (p *Pending) spill([]byte) {
+func (p *Pending) spill() {
 	a := p.applied
 	a.Revision, a.Compacted = p.start.Revision, p.start.Compacted
 	a.LiveKeys, a.LiveBytes, a.Versions = p.start.LiveKeys, p.start.LiveBytes, p.start.Versions
@@ -262,9 +270,6 @@ func (p *Pending) spill([]byte) {
 	b.Set(cursorKey, at.encode())
 	b.Spill()
 	p.hasCursor = true
-	if p.local.Progress != nil {
-		p.local.Progress()
-	}
 	if p.spilled != nil {
 		p.spilled()
 	}

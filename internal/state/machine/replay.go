@@ -65,13 +65,13 @@ func (p *Pending) replayChange(c *command.Change) {
 		prev := r.writer.Replace(c.Key, value, c.Lease)
 		r.attach(c.Key, prev.Lease, c.Lease)
 	case c.Count != 0: // a deletion of Count neighbouring keys
-		n := r.writer.DeleteRange(c.Run(), mvcc.DeleteOptions{Full: p.spill, Prev: func(row mvcc.Row) { r.attach(row.Key(), row.Lease, 0) }})
+		n := r.writer.DeleteRange(c.Run(), mvcc.DeleteOptions{Step: p.step, Prev: func(row mvcc.Row) { r.attach(row.Key(), row.Lease, 0) }})
 		invariant.Check(n == c.Count, "%d keys from %q to %q were compared and %d deleted", c.Count, c.Key, c.Last, n)
 	default: // a deletion of one key
 		n := r.writer.DeleteRange(command.NewInterval(c.Key, nil), mvcc.DeleteOptions{Prev: func(row mvcc.Row) { r.attach(row.Key(), row.Lease, 0) }})
 		invariant.Check(n == 1, "the key %q was compared and is gone", c.Key)
 	}
-	r.writer.SpillIfFull(p.spill, c.Key)
+	r.writer.SpillIfFull(p.spill)
 }
 
 // The reasons why a replayed revision does not match. They are stored, so members of all builds must use the same text.

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -49,6 +50,36 @@ func TestLargeRevocation(t *testing.T) {
 			}
 			if err := CheckLeases(t.Context(), r.Leases(), r.kv, problem); err != nil {
 				t.Fatal(err)
+			}
+		})
+	}
+}
+
+// A large command reports its progress long before its batch is full. On a busy machine, filling a batch can take
+// longer than the timeout of a request.
+func TestProgressWithoutSpill(t *testing.T) {
+	const keys = 3000
+	for name, c := range map[string]any{
+		"deletion":   &command.DeleteRange{Interval: span("k", "l")},
+		"revocation": &command.LeaseRevoke{ID: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := createHarness(t, vfs.NewMem(), mvcc.Options{}, Options{Spilled: func() { t.Error("the batch has spilled") }})
+			defer r.close(false)
+			puts := []any{&command.LeaseGrant{ID: 1, TTL: 100}}
+			for i := range keys {
+				puts = append(puts, &command.Put{Key: fmt.Appendf(nil, "k%05d", i), Lease: 1})
+			}
+			for part := range slices.Chunk(puts, 1000) {
+				r.apply(r.pack(part...))
+			}
+			reports := 0
+			p := r.Begin(Local{Progress: func() { reports++ }})
+			if err := errors.Join(p.Apply(Entry{r.next(), r.pack(c)}), p.Commit()); err != nil {
+				t.Fatal(err)
+			}
+			if left := r.State().LiveKeys; left != 0 || reports < keys/1000 {
+				t.Errorf("%d keys are left, and progress was reported %d times", left, reports)
 			}
 		})
 	}

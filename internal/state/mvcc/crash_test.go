@@ -179,7 +179,7 @@ func TestLargeDelete(t *testing.T) {
 		start := w.applied
 		var heap runtime.MemStats
 		floor, peak := uint64(0), uint64(0)
-		deleted = wr.DeleteRange(keysOnly, DeleteOptions{Prev: func(Row) {}, Full: func([]byte) {
+		spill := func() {
 			w.b.Set(store.AppliedKey(), store.EncodeApplied(start))
 			w.b.Spill()
 			if spills++; spills == crash {
@@ -201,7 +201,8 @@ func TestLargeDelete(t *testing.T) {
 				}
 				peak = max(peak, heap.HeapAlloc, floor)
 			}
-		}})
+		}
+		deleted = wr.DeleteRange(keysOnly, DeleteOptions{Prev: func(Row) {}, Step: func() { wr.SpillIfFull(spill) }})
 		if held := len(wr.rows) + len(wr.events); held > 2000 {
 			t.Errorf("the writer still holds %d rows and events", held)
 		}

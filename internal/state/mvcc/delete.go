@@ -12,11 +12,8 @@ import (
 type DeleteOptions struct {
 	// Prev, if not nil, is called with every deleted row, in key order. The row is valid until Prev returns.
 	Prev func(Row)
-	// Full is called when the batch has grown beyond Options.SpillBytes. No key from next on is
-	// deleted yet. The machine then writes a cursor that names the command and commits the batch,
-	// and DeleteRange continues. After a crash the machine calls Undo for the committed part and
-	// runs the command again. If Full is nil, the batch grows without limit.
-	Full func(next []byte)
+	// Step, if not nil, is called after every few hundred keys while more may follow. It may call SpillIfFull.
+	Step func()
 }
 
 // DeleteRange reads deleteBatchRows rows or about deleteBatchBytes bytes before it writes, because
@@ -27,7 +24,7 @@ const (
 )
 
 // DeleteRange deletes the keys in iv and returns how many there were. It reads and deletes a few hundred at a time. If
-// o.Full is set, it is called to commit the batch whenever that is full, so memory is bounded for any number of keys.
+// o.Step spills the batch, memory is bounded for any number of keys.
 func (w *Writer) DeleteRange(iv command.Interval, o DeleteOptions) (deleted int64) {
 	defer func() {
 		if deleted > 0 {
@@ -63,7 +60,9 @@ func (w *Writer) DeleteRange(iv command.Interval, o DeleteOptions) (deleted int6
 		}
 		next := append(bytes.Clone(rows[len(rows)-1].Key()), 0)
 		lower = appendPrefix(lower[:0], next)
-		w.SpillIfFull(o.Full, next)
+		if o.Step != nil {
+			o.Step()
+		}
 	}
 	return deleted
 }
@@ -126,14 +125,14 @@ func (w *Writer) readBatch(lower, upper []byte, rows []Row, buffer []byte) ([]Ro
 	return rows, buffer, false
 }
 
-// SpillIfFull calls full, which commits the batch in the middle of a command, if the batch has grown beyond
-// Options.SpillBytes. It is for a command that deletes very many keys one by one. full has the contract of
-// DeleteOptions.Full.
-func (w *Writer) SpillIfFull(full func(next []byte), next []byte) {
-	if full == nil || w.batch.Size() <= w.store.options.SpillBytes {
+// SpillIfFull calls spill if the batch has grown beyond Options.SpillBytes in the middle of a command. spill writes a
+// cursor that names the command, and commits the batch. After a crash the machine calls Undo for the committed part and
+// runs the command again.
+func (w *Writer) SpillIfFull(spill func()) {
+	if w.batch.Size() <= w.store.options.SpillBytes {
 		return
 	}
-	full(next)
+	spill()
 	invariant.Check(w.batch.Size() <= w.store.options.SpillBytes, "a full batch was not spilled")
 	w.closeIterator()
 }

@@ -237,7 +237,7 @@ func (w *harness) play(r *rand.Rand, m *model) {
 				}
 				want := m.remove(iv)
 				told := int64(0)
-				o := DeleteOptions{Prev: func(Row) { told++ }, Full: func([]byte) { w.record(wr); w.b.Spill() }}
+				o := DeleteOptions{Prev: func(Row) { told++ }, Step: func() { wr.SpillIfFull(func() { w.record(wr); w.b.Spill() }) }}
 				if got := wr.DeleteRange(iv, o); got != want || told != want {
 					w.t.Fatalf("delete %+v: %d (%d told), want %d", iv, got, told, want)
 				}
