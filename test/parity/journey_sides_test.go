@@ -275,11 +275,14 @@ func (s *side) callAt(m *member, user string, o Operation) (a Answer) {
 		if len(login.Messages) == 0 && user == "root" && s == s.etcd { // a return is not finished
 			login = Do(conn, authenticate(user, cmp.Or(s.etcdPassword, "holdfast-follow-return")))
 		}
-		if len(login.Messages) == 0 {
+		var token string
+		if len(login.Messages) > 0 {
+			token = login.Messages[0].(*pb.AuthenticateResponse).Token
+		} else if !strings.Contains(login.Outcome(), "authentication is not enabled") { // then an etcd 3.4 refuses any token
 			return login
 		}
 		s.mu.Lock()
-		s.tokens[user] = login.Messages[0].(*pb.AuthenticateResponse).Token
+		s.tokens[user], o.Metadata = token, nil
 		s.mu.Unlock()
 	}
 	return a
