@@ -154,21 +154,25 @@ func (b *Batch) write(group bool) error {
 // It sorts a batch that is too large for a memtable, which is several times faster if the records are almost in order.
 func (b *Batch) byFamily() *pebble.Batch {
 	data := b.data()
-	for _, f := range b.overlay.families {
-		for _, records := range [2][]record{f.sorted, f.unsorted} {
-			for _, r := range records {
-				if r.valueLen == tombstone {
-					op := b.grouped.DeleteDeferred(int(r.keyLen))
-					copy(op.Key, r.key(data))
-					store.Must("arrange a deletion", op.Finish())
-					continue
-				}
-				op := b.grouped.SetDeferred(int(r.keyLen), int(r.valueLen))
+	arrange := func(records []record) {
+		for _, r := range records {
+			if r.valueLen == tombstone {
+				op := b.grouped.DeleteDeferred(int(r.keyLen))
 				copy(op.Key, r.key(data))
-				copy(op.Value, r.value(data))
-				store.Must("arrange a record", op.Finish())
+				store.Must("arrange a deletion", op.Finish())
+				continue
 			}
+			op := b.grouped.SetDeferred(int(r.keyLen), int(r.valueLen))
+			copy(op.Key, r.key(data))
+			copy(op.Value, r.value(data))
+			store.Must("arrange a record", op.Finish())
 		}
+	}
+	for _, f := range b.overlay.families {
+		for _, run := range f.runs {
+			arrange(run)
+		}
+		arrange(f.unsorted)
 	}
 	return b.grouped
 }

@@ -238,6 +238,55 @@ func runModel(t *testing.T, seed uint64, steps int) {
 	}
 }
 
+// A family of many runs stays in order, whatever the order of the writes, and also in memory that is used again.
+func TestManyRuns(t *testing.T) {
+	const keys = 8 * runLength
+	r := rand.New(rand.NewPCG(1, 2))
+	db := open(t)
+	b := New(db)
+	defer b.Close()
+	var now model
+	for round, pick := range []func(int) int{
+		func(int) int { return r.IntN(keys) },
+		func(i int) int { return i },
+		func(i int) int { return keys - i },
+		func(i int) int { return i*7%keys + i*7/keys },
+	} {
+		for i := range keys {
+			key := store.AppendKey(nil, store.FamilyLease, fmt.Sprintf("%05d", pick(i)))
+			value := fmt.Appendf(nil, "%d %d", round, i)
+			b.Set(key, value)
+			now.set(key, value)
+			if r.IntN(3) > 0 {
+				continue
+			}
+			at := 1 + r.IntN(len(now)) // the seek must land on the record before this one
+			it := b.Iter([]byte{store.FamilyLease}, []byte{store.FamilyLease + 1})
+			if ok := at < len(now) && it.SeekLT(now[at].key) || at == len(now) && it.Last(); !ok || !bytes.Equal(it.Value(), now[at-1].value) {
+				t.Fatalf("round %d, write %d: the record before number %d is wrong", round, i, at)
+			}
+			it.Close()
+		}
+		var seen model
+		it := b.Iter([]byte{store.FamilyLease}, []byte{store.FamilyLease + 1})
+		for ok := it.First(); ok; ok = it.Next() {
+			seen = append(seen, entry{bytes.Clone(it.Key()), bytes.Clone(it.Value())})
+		}
+		it.Close()
+		if !equalModels(seen, now) {
+			t.Fatalf("round %d: the batch has other records than the model", round)
+		}
+		for _, run := range b.overlay.families[0].runs {
+			if len(run) == 0 || len(run) > runLength {
+				t.Fatalf("round %d: a run has %d records", round, len(run))
+			}
+		}
+		if err := b.Commit(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func equalModels(a, b model) bool {
 	return slices.EqualFunc(a, b, func(x, y entry) bool { return bytes.Equal(x.key, y.key) && bytes.Equal(x.value, y.value) })
 }

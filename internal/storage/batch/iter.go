@@ -34,7 +34,7 @@ type Iter struct {
 type cursor struct {
 	data []byte
 	f    *family // nil if the cursor has no position
-	at   int
+	at   position
 	key  []byte
 	rec  record
 }

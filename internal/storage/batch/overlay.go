@@ -31,13 +31,20 @@ type overlay struct {
 	families []*family   // in key order
 }
 
-// family holds the records of one family. sorted has the latest record of each key. unsorted has the records since the
-// last read, in the order of writing.
+// family holds the records of one family. runs has the latest record of each key, in key order. No run is empty.
+// unsorted has the records since the last read, in the order of writing.
 type family struct {
 	first    byte
-	sorted   []record
+	runs     [][]record
 	unsorted []record
 }
+
+// runLength is the most records of a run, and so the most that one insertion moves.
+const runLength = 256
+
+// position is the place of a record in the runs of a family. Run -1 is before the first record, and run len(runs)
+// after the last.
+type position struct{ run, at int }
 
 // add appends a record to the family of keys that begin with first. Sorting waits until the family is read.
 func (o *overlay) add(first byte, r record) {
@@ -57,7 +64,7 @@ func (o *overlay) add(first byte, r record) {
 // clear removes the records and keeps the memory.
 func (o *overlay) clear() {
 	for _, f := range o.families {
-		f.sorted, f.unsorted = f.sorted[:0], f.unsorted[:0]
+		f.runs, f.unsorted = f.runs[:0], f.unsorted[:0]
 	}
 }
 
@@ -65,8 +72,8 @@ func (o *overlay) clear() {
 func (o *overlay) shrink() {
 	const retained = 1 << 16
 	for _, f := range o.families {
-		if max(cap(f.sorted), cap(f.unsorted)) > retained {
-			f.sorted, f.unsorted = nil, nil
+		if max(cap(f.runs)*runLength, cap(f.unsorted)) > retained {
+			f.runs, f.unsorted = nil, nil
 		}
 	}
 }
@@ -79,10 +86,11 @@ func (o *overlay) family(data []byte, first byte) *family {
 		return nil
 	}
 	f := o.families[p-1]
-	if len(f.unsorted) > 0 {
-		f.sort(data)
+	for _, r := range f.unsorted {
+		f.insert(data, r)
 	}
-	if len(f.sorted) == 0 {
+	f.unsorted = f.unsorted[:0]
+	if len(f.runs) == 0 {
 		return nil
 	}
 	return f
@@ -98,81 +106,78 @@ func (o *overlay) get(data, key []byte) (record, bool) {
 	if f == nil {
 		return record{}, false
 	}
-	i, found := f.find(data, key)
+	p, found := f.find(data, key)
 	if !found {
 		return record{}, false
 	}
-	return f.sorted[i], true
+	return f.runs[p.run][p.at], true
 }
 
-// find returns the index of key in sorted, or the index at which to insert it.
-func (f *family) find(data, key []byte) (int, bool) {
-	return slices.BinarySearchFunc(f.sorted, key, func(r record, key []byte) int { return store.Compare(r.key(data), key) })
+// find returns the position of the first record at or after key, and whether that record has the key.
+func (f *family) find(data, key []byte) (p position, found bool) {
+	order := func(r record, key []byte) int { return store.Compare(r.key(data), key) }
+	orderOfLast := func(run []record, key []byte) int { return order(run[len(run)-1], key) }
+	last := len(f.runs) - 1
+	if last < 0 || orderOfLast(f.runs[last], key) < 0 { // most commands write in key order
+		return position{run: len(f.runs)}, false
+	}
+	p.run, _ = slices.BinarySearchFunc(f.runs[:last], key, orderOfLast)
+	p.at, found = slices.BinarySearchFunc(f.runs[p.run], key, order)
+	return p, found
 }
 
-// sort moves the records written since the last read into f.sorted, where each replaces an earlier one with its key. A
-// few are inserted one by one; many are sorted and merged. data is the encoded batch, which holds the keys.
-func (f *family) sort(data []byte) {
-	const few = 16
-	if len(f.unsorted) > few {
-		f.merge(data)
+// insert puts r into the runs, where it replaces an earlier record with its key.
+func (f *family) insert(data []byte, r record) {
+	p, found := f.find(data, r.key(data))
+	switch last := len(f.runs) - 1; {
+	case found:
+		f.runs[p.run][p.at] = r
 		return
-	}
-	for _, r := range f.unsorted {
-		key := r.key(data)
-		if n := len(f.sorted); n == 0 || store.Compare(f.sorted[n-1].key(data), key) < 0 {
-			f.sorted = append(f.sorted, r)
-			continue
+	case p.run > last && last >= 0 && len(f.runs[last]) < runLength:
+		p = position{last, len(f.runs[last])}
+	case p.run > last:
+		f.addRun(p.run, nil)
+	case len(f.runs[p.run]) == runLength:
+		const half = runLength / 2
+		f.addRun(p.run+1, f.runs[p.run][half:])
+		f.runs[p.run] = f.runs[p.run][:half]
+		if p.at > half {
+			p = position{p.run + 1, p.at - half}
 		}
-		if i, found := f.find(data, key); found {
-			f.sorted[i] = r
-		} else {
-			f.sorted = slices.Insert(f.sorted, i, r)
-		}
 	}
-	f.unsorted = f.unsorted[:0]
+	f.runs[p.run] = slices.Insert(f.runs[p.run], p.at, r)
 }
 
-// merge sorts f.unsorted and merges it into f.sorted, from the back so that no second slice is needed. Of records with
-// the same key, the last written stays. data is the encoded batch, which holds the keys.
-func (f *family) merge(data []byte) {
-	byKey := func(a, b record) int { return store.Compare(a.key(data), b.key(data)) }
-	if !slices.IsSortedFunc(f.unsorted, byKey) {
-		slices.SortStableFunc(f.unsorted, byKey)
-	}
-	n, m := len(f.sorted), len(f.unsorted)
-	if n == 0 || byKey(f.sorted[n-1], f.unsorted[0]) < 0 {
-		f.sorted = append(f.sorted, f.unsorted...)
-	} else {
-		f.sorted = slices.Grow(f.sorted, m)[:n+m]
-		for at := n + m - 1; m > 0; at-- {
-			// If the keys are equal, the unsorted record is the later one and goes behind, so that keepLatest keeps it.
-			if n > 0 && byKey(f.sorted[n-1], f.unsorted[m-1]) > 0 {
-				n--
-				f.sorted[at] = f.sorted[n]
-			} else {
-				m--
-				f.sorted[at] = f.unsorted[m]
-			}
-		}
-	}
-	f.unsorted = f.unsorted[:0]
-	f.keepLatest(data, n)
+// addRun inserts a copy of records as run i. It uses the memory of a run that clear has left, if there is one.
+func (f *family) addRun(i int, records []record) {
+	n := len(f.runs)
+	f.runs = slices.Grow(f.runs, 1)[:n+1]
+	run := append(slices.Grow(f.runs[n][:0], runLength), records...)
+	copy(f.runs[i+1:], f.runs[i:n])
+	f.runs[i] = run
 }
 
-// keepLatest removes all but the last record of each key. The records before the index from have distinct keys. They
-// are not compared again, because a large deletion merges hundreds of times into one batch.
-func (f *family) keepLatest(data []byte, from int) {
-	at := from
-	for _, r := range f.sorted[from:] {
-		if at > 0 && store.Compare(f.sorted[at-1].key(data), r.key(data)) == 0 {
-			at--
-		}
-		f.sorted[at] = r
-		at++
+// after returns the position that follows p.
+func (f *family) after(p position) position {
+	if p.at++; p.at < len(f.runs[p.run]) {
+		return p
 	}
-	f.sorted = f.sorted[:at]
+	return position{run: p.run + 1}
 }
+
+// before returns the position that precedes p.
+func (f *family) before(p position) position {
+	switch {
+	case p.at > 0:
+		return position{p.run, p.at - 1}
+	case p.run > 0:
+		return position{p.run - 1, len(f.runs[p.run-1]) - 1}
+	}
+	return position{run: -1}
+}
+
+// last returns the position of the last record.
+func (f *family) last() position { return f.before(position{run: len(f.runs)}) }
 
 // next returns the first group of the batch's records whose keys begin with a byte in [from, to], sorted, or nil if
 // there is none. Records are grouped by that byte (a family). data is the encoded batch, which holds the keys.
@@ -198,5 +203,5 @@ func (o *overlay) previous(data []byte, from, to int) *family {
 
 // within reports whether the family has records, and its byte is in [from, to].
 func (f *family) within(from, to int) bool {
-	return from <= int(f.first) && int(f.first) <= to && len(f.unsorted)+len(f.sorted) > 0
+	return from <= int(f.first) && int(f.first) <= to && len(f.unsorted)+len(f.runs) > 0
 }
