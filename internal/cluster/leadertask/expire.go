@@ -52,7 +52,7 @@ func (c *expiry) expire(ctx context.Context, now uint64) bool {
 
 // Limits for reading the keys of leases ahead.
 const (
-	aheadLeases    = 16   // a larger batch has leases that have taken little time
+	aheadLeases    = 16   // a member that does not lead reads nothing if more leases are about to end
 	aheadMinKeys   = 16   // fewer keys of a lease are not worth it
 	aheadMaxKeys   = 4096 // keys of a lease
 	aheadTotalKeys = 1000 // keys of all leases that end together
@@ -69,9 +69,6 @@ const (
 //
 // It returns how many of the leases, at least one, should end together. The others are left for the next call.
 func (c *expiry) readAhead(ctx context.Context, ids []ident.LeaseID) int {
-	if len(ids) > aheadLeases {
-		return len(ids)
-	}
 	read := 0
 	for i, id := range ids {
 		var keys [][]byte

@@ -133,7 +133,7 @@ func (c *expiry) runDue(ctx context.Context) time.Duration {
 			return interval // leases do not expire here during a migration
 		}
 		soon := c.Node.Leases().DueBy(now+aheadTime, aheadLeases+1)
-		for len(soon) > 0 && !c.leads() { // the tasks of a leader do not wait for this
+		for len(soon) > 0 && len(soon) <= aheadLeases && !c.leads() { // the tasks of a leader do not wait for this
 			soon = soon[c.readAhead(ctx, soon):]
 		}
 		return interval

@@ -261,13 +261,14 @@ func TestReadAhead(t *testing.T) {
 	if end(); !slices.Equal(f.batches, []int{1, 1}) {
 		t.Errorf("two leases with many keys end in batches of %d", f.batches)
 	}
-	for id := range ident.LeaseID(aheadLeases + 1) {
-		attach(id+1, aheadMinKeys)
+	for id := range ident.LeaseID(firstBatch) {
+		attach(id+1, aheadTotalKeys/2)
 	}
-	if end(); len(f.warmed) > 0 {
-		t.Errorf("of a batch of %d leases, %d keys are read ahead", aheadLeases+1, len(f.warmed))
+	f.batches = nil
+	if end(); slices.Max(f.batches) != 2 {
+		t.Errorf("many leases with many keys end in batches of %d", f.batches)
 	}
-	if len(f.ended) != 4+aheadLeases+1 {
+	if len(f.ended) != 4+firstBatch {
 		t.Errorf("%d leases have ended", len(f.ended))
 	}
 }
