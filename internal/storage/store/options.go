@@ -5,7 +5,6 @@ import (
 	"math"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -91,7 +90,7 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 		Comparer:                    Comparer,
 		FormatMajorVersion:          FormatMajorVersion,
 		DisableWAL:                  true,
-		CacheSize:                   o.BlockCacheBytes,
+		CacheSize:                   o.BlockCacheBytes + 2*int64(o.MemTableBytes), // Pebble deducts all memtables, and keeps two
 		MemTableSize:                o.MemTableBytes,
 		MemTableStopWritesThreshold: 6,
 		MaxOpenFiles:                o.MaxOpenFiles,
@@ -119,7 +118,7 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 		p.Levels[i] = pebble.LevelOptions{
 			BlockSize:      16 << 10,
 			IndexBlockSize: 64 << 10,
-			FilterPolicy:   bloom.FilterPolicy(10),
+			FilterPolicy:   filterPolicy,
 			FilterType:     pebble.TableFilter,
 			Compression:    func() *sstable.CompressionProfile { return sstable.MinLZCompression },
 		}
