@@ -211,15 +211,19 @@ func displayTime(text string) string {
 // test.
 func (a *archiveState) print(cmd *cobra.Command) error {
 	s, out := &terminal.Writer{Out: cmd.OutOrStdout()}, terminal.ScreenOf(cmd, cmd.OutOrStdout())
+	extent := "has everything"
+	if len(a.Contents) > 1 {
+		extent = "has only the ranges below,"
+	}
 	switch last := a.lastRestorable(); {
 	case a.Revision == 0:
 		s.Printf("Nothing is known to be in the archive in %s yet. The cluster is at revision %d.\n", out.Text(a.Place), a.Latest)
 	case last > 0 && last < a.Revision:
 		s.Printf("The archive in %s lacks changes after revision %d. What follows can be restored from the next base on, which is written within ten minutes.\n", out.Text(a.Place), last)
 	case a.Revision >= a.Latest:
-		s.Printf("The archive in %s has everything up to revision %d.\n", out.Text(a.Place), a.Revision)
+		s.Printf("The archive in %s %s up to revision %d.\n", out.Text(a.Place), extent, a.Revision)
 	default:
-		s.Printf("The archive in %s has everything up to revision %d of %s. The cluster is at revision %d.\n", out.Text(a.Place), a.Revision, displayTime(a.Time), a.Latest)
+		s.Printf("The archive in %s %s up to revision %d of %s. The cluster is at revision %d.\n", out.Text(a.Place), extent, a.Revision, displayTime(a.Time), a.Latest)
 	}
 	for _, f := range a.Failures {
 		since := ""

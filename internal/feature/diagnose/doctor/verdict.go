@@ -166,7 +166,7 @@ func (f *facts) describeSource() (text string, ageSeconds float64) {
 	}
 	switch {
 	case m.status.Leader != 0:
-		return text + ". Its leader does not answer.", 0
+		return text + ". Its leader does not answer, or it is applying a large command.", 0
 	case m.details == nil:
 		return text + ". It has no leader, and its release does not say since when.", 0
 	case m.details.HadLeader:
