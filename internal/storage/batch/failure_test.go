@@ -32,7 +32,7 @@ func TestFailedReads(t *testing.T) {
 	}))
 	// Pebble must not read anything by itself. It would meet the broken disk too, and Close would
 	// return that error.
-	db, err := store.Open(fs, "s", id, store.Options{BlockCacheBytes: 1, ManualCompactions: true})
+	db, err := store.Open(fs, "s", id, store.Options{ManualCompactions: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,12 +44,13 @@ func TestFailedReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	broken.Store(true)
+	upper := []byte{store.FamilyLease + 1} // later records were read by Open, and are in the block cache
 	reads := map[string]func(){
 		"Get":    func() { b.Get(key) },
-		"First":  func() { it := b.Iter(nil, nil); it.First() },
-		"SeekGE": func() { it := b.Iter(nil, nil); it.SeekGE(key) },
-		"Last":   func() { it := b.Iter(nil, nil); it.Last() },
-		"SeekLT": func() { it := b.Iter(nil, nil); it.SeekLT([]byte{0xff, 0}) },
+		"First":  func() { it := b.Iter(nil, upper); it.First() },
+		"SeekGE": func() { it := b.Iter(nil, upper); it.SeekGE(key) },
+		"Last":   func() { it := b.Iter(nil, upper); it.Last() },
+		"SeekLT": func() { it := b.Iter(nil, upper); it.SeekLT([]byte{0xff, 0}) },
 	}
 	for name, read := range reads {
 		err := func() (err error) {
