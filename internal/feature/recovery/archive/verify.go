@@ -225,14 +225,40 @@ func (v *verifier) checkHistory(ctx context.Context) error {
 func (v *verifier) findWindows(ctx context.Context) error {
 	v.Windows = nil
 	for _, chain := range windowFiles(v.usable()) {
-		ends, err := v.timeline.OpenAll(ctx, []File{chain[0], chain[len(chain)-1]})
+		window, err := v.timeline.readWindow(ctx, chain)
 		if err != nil {
 			if v.note(err) != nil {
 				return err
 			}
 			return v.findWindows(ctx)
 		}
-		v.Windows = append(v.Windows, RecoveryWindow{ends[0].RestorePoints[0], ends[1].LastPoint(), chain})
+		v.Windows = append(v.Windows, window)
 	}
 	return nil
+}
+
+// readWindow reads the first and the last restore point of a base backup and its segments. A restore point that is not exact
+// has the time of a later state, which these files lack. So the window ends at the time of its last exact one.
+func (tl *Timeline) readWindow(ctx context.Context, chain []File) (RecoveryWindow, error) {
+	base, err := tl.Open(ctx, &chain[0])
+	if err != nil {
+		return RecoveryWindow{}, err
+	}
+	w := RecoveryWindow{First: base.RestorePoints[0], Files: chain}
+	for i, f := range slices.Backward(chain) {
+		r, err := tl.Open(ctx, &f)
+		if err != nil {
+			return w, err
+		}
+		if i == len(chain)-1 {
+			w.Last = r.LastPoint()
+		}
+		for _, point := range slices.Backward(r.RestorePoints) {
+			if point.exact() {
+				w.Last.Time = point.Time
+				return w, nil
+			}
+		}
+	}
+	return w, nil
 }

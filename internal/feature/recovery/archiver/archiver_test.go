@@ -227,6 +227,38 @@ func TestRestore(t *testing.T) {
 	})
 }
 
+// A revision that is too large for a segment leaves a gap. The times that are listed on both sides of it can be restored.
+func TestWindowsBesideLargeRevision(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
+		r := begin(t, seats[0], vfs.NewMem(), func(c *Config) {
+			c.SegmentBytes, c.Interval, c.Recent = 2000, 10*time.Second, new(RecentChanges) // nothing fills this buffer
+		})
+		defer r.stop()
+		<-r.seat.Ready()
+		r.put("first", 0)
+		r.archived()
+		r.put("small", 0)
+		pass(3 * time.Second)
+		r.put(strings.Repeat("k", 5000), 0)
+		pass(8 * time.Second)
+		r.put("last", 0)
+		timeline := r.archived().Timeline
+		found, err := timeline.Verify(t.Context(), nil)
+		check(t, err)
+		if len(found.Windows) != 2 || len(found.Problems) > 0 {
+			t.Fatalf("found %+v, want two windows and no problem", found)
+		}
+		for _, w := range found.Windows {
+			for _, at := range []time.Time{w.First.Time, w.Last.Time} {
+				if _, err := timeline.Find(t.Context(), archive.RecoveryTarget{Time: at}); err != nil {
+					t.Errorf("%v is listed, and cannot be restored: %v", at, err)
+				}
+			}
+		}
+	})
+}
+
 // change makes a random change.
 func (r *fixture) change(random *rand.Rand) {
 	key := fmt.Sprintf("k%02d", random.IntN(40))
