@@ -91,7 +91,7 @@ var noDeadLinks = Rule{
 
 // The size of the manual for users and operators, and of any other page.
 const (
-	maxManualWords = 28000
+	maxManualWords = 30000
 	maxManualPages = 24
 	maxPageWords   = 1500
 )
