@@ -1,10 +1,10 @@
 package config
 
 import (
-	"encoding/binary"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"holdfast/internal/lib/charset"
 )
 
 // maxFileBytes limits the size of a configuration file. etcd's sample file has 5 kB.
@@ -17,33 +17,11 @@ func decodeText(content []byte) (string, error) {
 	if len(content) > maxFileBytes {
 		return "", fileError(0, "the file has %d bytes, but may have %d: is it the right one?", len(content), maxFileBytes)
 	}
-	text := strings.TrimPrefix(string(content), "\uFEFF")
-	if order := utf16Order(content); order != nil {
-		if len(content)%2 != 0 {
-			return "", fileError(0, "the file is UTF-16, but ends in the middle of a character: save it again, best as UTF-8")
-		}
-		units := make([]uint16, len(content)/2)
-		for i := range units {
-			units[i] = order.Uint16(content[2*i:])
-		}
-		text = strings.TrimPrefix(string(utf16.Decode(units)), "\uFEFF")
+	text, err := charset.DecodeDocument(content)
+	if err != nil {
+		return "", fileError(0, "the file is UTF-16, but ends in the middle of a character: save it again, best as UTF-8")
 	}
-	return text, checkCharacters(text)
-}
-
-// utf16Order returns the byte order of a file in UTF-16, or nil for other files. Without a
-// byte-order mark, the first character decides. In YAML it is ASCII, so one of its two bytes is 0.
-func utf16Order(content []byte) binary.ByteOrder {
-	if len(content) < 2 {
-		return nil
-	}
-	switch first, second := content[0], content[1]; {
-	case first == 0xFF && second == 0xFE, first != 0 && second == 0:
-		return binary.LittleEndian
-	case first == 0xFE && second == 0xFF, first == 0 && second != 0:
-		return binary.BigEndian
-	}
-	return nil
+	return string(text), checkCharacters(string(text))
 }
 
 // checkCharacters refuses characters that YAML does not allow. The error names the line.

@@ -3,7 +3,7 @@
 //
 // Invariants:
 //
-//	X1  Text without a byte-order mark passes unchanged, whatever bytes it holds.
+//	X1  Text without a byte-order mark passes unchanged, whatever bytes it holds. Only DecodeDocument guesses.
 //	X2  A read returns what is available, so that typed input arrives line by line.
 //
 // Use:
@@ -38,6 +38,19 @@ func Decode(content []byte) ([]byte, error) {
 		return bytes.TrimPrefix(content, []byte(bomUTF8)), nil
 	}
 	return io.ReadAll(NewReader(bytes.NewReader(content)))
+}
+
+// DecodeDocument is like Decode, for YAML or JSON, and also recognises UTF-16 without a byte-order mark. The first
+// character of such a document is ASCII, so one of its two bytes is 0.
+func DecodeDocument(content []byte) ([]byte, error) {
+	switch {
+	case len(content) < 2:
+	case content[0] != 0 && content[1] == 0:
+		content = append([]byte(bomLittleEndian), content...)
+	case content[0] == 0 && content[1] != 0:
+		content = append([]byte(bomBigEndian), content...)
+	}
+	return Decode(content)
 }
 
 // maxPasswordBytes limits a file with a password.
