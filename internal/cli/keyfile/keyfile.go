@@ -3,6 +3,7 @@ package keyfile
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -36,6 +37,10 @@ type File struct {
 	Prefix   string
 	Revision int64
 	Values   map[string]string
+
+	Foreign  bool     // etcdctl or Consul wrote the file, so Prefix is only what its keys have in common
+	Warnings []string // about what Values lacks
+	size     int      // of the keys and values that were parsed
 }
 
 // IsText reports whether an editor can show and save s unchanged.
@@ -120,8 +125,20 @@ func ReadAllText(r io.Reader, limit int64) ([]byte, error) {
 }
 
 // Parse reads JSON or YAML. Every value is the text that was typed, also if it looks like a number.
+// It refuses a file that does not fit into the memory limit of the process: see LimitMemory.
 func Parse(text []byte) (*File, error) {
-	root, err := parseDocument(text)
+	parse := parseYAML
+	if start := bytes.TrimSpace(text); len(start) > 0 && (start[0] == '{' || start[0] == '[') {
+		var response rangeResponse
+		if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, &response)); ok {
+			return nil, fmt.Errorf("line %d: %w", 1+bytes.Count(text[:syntax.Offset], []byte("\n")), syntax)
+		}
+		if start[0] == '[' || response.Header != nil {
+			return parseForeign(text, response.More)
+		}
+		parse = func(text []byte) (*yaml.Node, error) { return newJSONReader(text).node() }
+	}
+	root, err := parse(text)
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +148,7 @@ func Parse(text []byte) (*File, error) {
 		return nil, err
 	}
 	if fields["prefix"] == nil || fields["prefix"].Kind != yaml.ScalarNode || fields["keys"] == nil {
-		return nil, errors.New(`it needs the fields "prefix" and "keys", as "holdfast export" writes them`)
+		return nil, errors.New(`it needs the fields "prefix" and "keys", as "holdfast export" writes them; files of etcdctl need "get -w json"`)
 	}
 	if f.Prefix = fields["prefix"].Value; fields["prefix"].Tag == "!!null" { // --delete would take it for all keys
 		return nil, errors.New(`the prefix is missing; write "" for all keys`)
@@ -173,16 +190,25 @@ func (f *File) add(mapping *yaml.Node, base64Keys bool) error {
 		case n.Kind != yaml.ScalarNode || n.Style&yaml.TaggedStyle != 0 || n.Tag == "!!null": // such as #00ff00, which is a comment
 			badValue = errors.New("a value must be a text or {base64: TEXT}; put it in quotes, also if it is empty or begins with #")
 		}
-		if _, twice := f.Values[key]; twice {
-			badKey = errors.New("it is there twice")
-		} else if key == "" || !strings.HasPrefix(key, f.Prefix) {
-			badKey = fmt.Errorf("it must begin with the prefix %q, and must not be empty", f.Prefix)
-		}
-		if err := errors.Join(badKey, badValue); err != nil {
+		if err := cmp.Or(badKey, badValue, f.set(key, value)); err != nil {
 			return fmt.Errorf("line %d: the key %q: %w", n.Line, key, err)
 		}
-		f.Values[key] = value
 	}
+	return nil
+}
+
+// set adds one key to f.
+func (f *File) set(key, value string) error {
+	f.size += len(key) + len(value)
+	switch _, twice := f.Values[key]; {
+	case twice:
+		return errors.New("it is there twice")
+	case key == "" || !strings.HasPrefix(key, f.Prefix):
+		return fmt.Errorf("it must begin with the prefix %q, and must not be empty", f.Prefix)
+	case f.size > MaxBytes:
+		return fmt.Errorf("with the aliases written out, the file is larger than %d MiB: split it", MaxBytes>>20)
+	}
+	f.Values[key] = value
 	return nil
 }
 
@@ -207,57 +233,4 @@ func fieldsOf(n *yaml.Node) (map[string]*yaml.Node, error) {
 		}
 	}
 	return fields, nil
-}
-
-// parseDocument parses one document of JSON or YAML. The YAML library refuses some of JSON's escapes.
-func parseDocument(text []byte) (*yaml.Node, error) {
-	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
-		if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage))); ok {
-			return nil, fmt.Errorf("line %d: %w", 1+bytes.Count(text[:syntax.Offset], []byte("\n")), syntax)
-		}
-		r := jsonReader{Decoder: json.NewDecoder(bytes.NewReader(text)), text: text, line: 1}
-		r.UseNumber()
-		return r.node(), nil
-	}
-	var first, second yaml.Node
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	err := decoder.Decode(&first)
-	switch {
-	case errors.Is(err, io.EOF):
-		return nil, errors.New("it is empty")
-	case err != nil:
-		return nil, err
-	case !errors.Is(decoder.Decode(&second), io.EOF):
-		return nil, errors.New("it has more than one document")
-	}
-	return first.Content[0], nil
-}
-
-// jsonReader converts valid JSON to the nodes of YAML.
-type jsonReader struct {
-	*json.Decoder
-	text   []byte
-	offset int64 // up to which line counts
-	line   int
-}
-
-// node reads the next JSON value and returns it as a YAML node with its line
-// number.
-func (r *jsonReader) node() *yaml.Node {
-	token, _ := r.Token() // the text is valid
-	r.line, r.offset = r.line+bytes.Count(r.text[r.offset:r.InputOffset()], []byte("\n")), r.InputOffset()
-	n := &yaml.Node{Kind: yaml.ScalarNode, Value: fmt.Sprint(token), Line: r.line}
-	switch token {
-	case nil:
-		n.Tag = "!!null"
-	case json.Delim('{'), json.Delim('['):
-		if n.Kind = yaml.MappingNode; token == json.Delim('[') {
-			n.Kind = yaml.SequenceNode
-		}
-		for r.More() {
-			n.Content = append(n.Content, r.node())
-		}
-		_, _ = r.Token()
-	}
-	return n
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -103,9 +102,13 @@ func LoadCommand(f *connect.Program) *cobra.Command {
 		Short: "Write the keys of a file that export has printed",
 		Long: `Write the keys of a file that "export" has printed; - is the standard input. Only keys that differ are written, and they keep
 their leases. Up to 128 small changes are one transaction. A key that somebody changes meanwhile stays as it is, and the
-command fails. It can be run again.`,
+command fails. It can be run again.
+
+load also reads the output of "etcdctl get -w json" and "consul kv export". It leaves out their keys with a lease, and
+refuses --delete, because these files do not name their prefix.`,
 		Example: `  load app.yaml --dry-run
-  load app.yaml --delete`,
+  load app.yaml --delete
+  load consul.json`,
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the differences, and change nothing")
 	cmd.Flags().BoolVar(&prune, "delete", false, "also delete the keys with the file's prefix that it lacks, except those with a lease")
@@ -121,9 +124,16 @@ command fails. It can be run again.`,
 		if f.Globals.WriteOut != output.Simple && cmd.Flags().Changed("write-out") {
 			return output.UnsupportedFormat(f.Globals.WriteOut)
 		}
+		keyfile.LimitMemory()
 		file, err := readKeyFile(cmd, args[0])
 		if err != nil {
 			return cmdline.WithExitCode(cmdline.ExitBadInput, fmt.Errorf("%s: %w", args[0], err))
+		}
+		if prune && file.Foreign {
+			return cmdline.BadArguments(`--delete needs a file of "holdfast export": those of etcdctl and Consul do not name their prefix`)
+		}
+		for _, warning := range file.Warnings {
+			cmdline.Warn(cmd, "%s", warning)
 		}
 		return c.WithClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
 			plan, err := planLoad(ctx, c, client, file, prune)
@@ -166,9 +176,9 @@ type loadPlan struct {
 
 // planLoad compares the keys under the file's prefix with the file, and returns
 // the writes that make them equal. With prune, keys that the file lacks are
-// deleted unless they have a lease.
+// deleted unless they have a lease. It uses up file.Values.
 func planLoad(ctx context.Context, c *connect.Connector, client *clientv3.Client, file *keyfile.File, prune bool) (*loadPlan, error) {
-	p, missing := &loadPlan{before: map[string][]byte{}}, maps.Clone(file.Values)
+	p, missing := &loadPlan{before: map[string][]byte{}}, file.Values
 	_, err := eachKey(ctx, c, client, file.Prefix, 0, func(kv *mvccpb.KeyValue) error {
 		w := keyWrite{key: string(kv.Key), modRevision: kv.ModRevision}
 		value, listed := missing[w.key]
@@ -188,6 +198,7 @@ func planLoad(ctx context.Context, c *connect.Connector, client *clientv3.Client
 		p.writes = append(p.writes, w)
 		return nil
 	})
+	p.writes = slices.Grow(p.writes, len(missing))
 	for key, value := range missing {
 		p.writes = append(p.writes, keyWrite{key: key, to: &mvccpb.KeyValue{Value: []byte(value)}})
 	}

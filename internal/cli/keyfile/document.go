@@ -1,0 +1,107 @@
+package keyfile
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// parseYAML parses a text that has one document.
+func parseYAML(text []byte) (*yaml.Node, error) {
+	var first, second yaml.Node
+	input := &boundedReader{text: bytes.NewReader(text)}
+	decoder := yaml.NewDecoder(input)
+	err := decoder.Decode(&first)
+	switch {
+	case errors.Is(err, io.EOF):
+		return nil, errors.New("it is empty")
+	case err != nil:
+		return nil, cmp.Or(input.err, err)
+	case !errors.Is(decoder.Decode(&second), io.EOF):
+		return nil, errors.New("it has more than one document")
+	}
+	return first.Content[0], checkDroppedWords(&first, text)
+}
+
+// localTag matches a node that has a tag with a single "!", which may follow an anchor.
+var localTag = regexp.MustCompile(`^(&\S+\s+)?![^!]`)
+
+// checkDroppedWords refuses texts such as "&copy 2026" and "! important". YAML takes their first word for an anchor
+// or a tag, and drops it. The library keeps no trace of the tag "!", so it is looked up in the document's text.
+func checkDroppedWords(root *yaml.Node, text []byte) (err error) {
+	aliased := map[*yaml.Node]bool{}
+	walk(root, func(n *yaml.Node) { aliased[n.Alias] = true })
+	line, column := 1, 1
+	walk(root, func(n *yaml.Node) {
+		for len(text) > 0 && (line < n.Line || line == n.Line && column < n.Column) {
+			r, size := utf8.DecodeRune(text)
+			if strings.ContainsRune("\n\r\u0085\u2028\u2029", r) && !bytes.HasPrefix(text, []byte("\r\n")) {
+				line, column = line+1, 0
+			}
+			text, column = text[size:], column+1
+		}
+		if err == nil && n.Kind == yaml.ScalarNode && (n.Anchor != "" && !aliased[n] || localTag.Match(text)) {
+			err = fmt.Errorf("line %d: YAML drops a first word that begins with & or !; put the text in quotes, or remove that word", n.Line)
+		}
+	})
+	return err
+}
+
+// walk visits n and the nodes below it, in the order of the text.
+func walk(n *yaml.Node, visit func(*yaml.Node)) {
+	visit(n)
+	for _, child := range n.Content {
+		walk(child, visit)
+	}
+}
+
+// jsonReader reads valid JSON. The YAML library refuses some of JSON's escapes.
+type jsonReader struct {
+	*json.Decoder
+	text   []byte
+	offset int64 // up to which lines counts
+	lines  int
+}
+
+func newJSONReader(text []byte) *jsonReader {
+	r := &jsonReader{Decoder: json.NewDecoder(&boundedReader{text: bytes.NewReader(text)}), text: text}
+	r.UseNumber()
+	return r
+}
+
+// line returns the number of the line that the reader has reached.
+func (r *jsonReader) line() int {
+	r.lines, r.offset = r.lines+bytes.Count(r.text[r.offset:r.InputOffset()], []byte("\n")), r.InputOffset()
+	return r.lines + 1
+}
+
+// node reads the next JSON value and returns it as a YAML node with its line number.
+func (r *jsonReader) node() (*yaml.Node, error) {
+	token, err := r.Token()
+	n := &yaml.Node{Kind: yaml.ScalarNode, Value: fmt.Sprint(token), Line: r.line()}
+	switch token {
+	case nil:
+		n.Tag = "!!null"
+	case json.Delim('{'), json.Delim('['):
+		if n.Kind = yaml.MappingNode; token == json.Delim('[') {
+			n.Kind = yaml.SequenceNode
+		}
+		for r.More() {
+			child, err := r.node()
+			if err != nil {
+				return nil, err
+			}
+			n.Content = append(n.Content, child)
+		}
+		_, err = r.Token()
+	}
+	return n, err
+}
