@@ -115,7 +115,7 @@ func (c *Config) holdfastSettings() []Setting {
 		word(&c.GRPCServer, "grpc-server", "fast").oneOf("fast", "grpc-go").
 			help("The gRPC server for clients. fast is Holdfast's own, which needs a fraction of the CPU time. grpc-go is the usual one in Go. Reverse proxies that offer both HTTP/1.1 and HTTP/2 over TLS always get fast."),
 		boolean(&c.TurnClientsAway, "turn-clients-away", "true").
-			help("While this member's disk stalls or its links to the others are cut, refuse the calls that need a majority and end watch and keep-alive streams, so that clients use another member. With false such calls wait and time out, as in etcd."),
+			help("While this member's disk stalls or its links to the others are cut, send etcd's Go client and Patroni to another member. With false their calls wait and time out, like those of other clients, and as in etcd."),
 		boolean(&c.Dictionaries, "dictionaries", "true").
 			help("Compress values with dictionaries of the text that three or more keys have in common. A dictionary keeps that text after the keys are deleted, until defrag --purge. With false, the member stores new values as they are, and defrag --purge removes its dictionaries."),
 		size(&c.MinFreeBytes, "min-free-bytes", "256MiB").between(0, 1<<46).

@@ -204,7 +204,7 @@ func testAlarmOfTheCluster(t *testing.T) {
 // serializable reads, and report that it is unhealthy.
 func TestNoMajority(t *testing.T) {
 	membertest.RunVirtual(t, "default", func(t *testing.T) {
-		testNoMajority(t, "etcdserver: this member is unhealthy", "there is no connection available")
+		testNoMajority(t, "etcdserver: this member is unhealthy", "context deadline exceeded")
 	})
 	membertest.RunVirtual(t, "as etcd", func(t *testing.T) {
 		testNoMajority(t, "etcdserver: no leader", "etcdserver: request timed out", "--turn-clients-away=false")

@@ -116,8 +116,8 @@ var errOtherVersion = errors.New("it runs another version of Holdfast, which thi
 // callPeer calls a method of another member. An error from its handler is taken
 // to mean that it runs a release without that method, unless it says that the
 // member is still starting.
-func (m *Member) callPeer(ctx context.Context, to ident.MemberID, method string) ([]byte, error) {
-	b, err := m.transport.Call(ctx, to, method, nil)
+func (m *Member) callPeer(ctx context.Context, to ident.MemberID, method string, request []byte) ([]byte, error) {
+	b, err := m.transport.Call(ctx, to, method, request)
 	if _, ok := errors.AsType[*transport.RemoteError](err); ok {
 		if strings.Contains(err.Error(), node.ErrStarting.Error()) {
 			return nil, node.ErrStarting
@@ -163,7 +163,7 @@ func (m *Member) fetchReport(ctx context.Context, id ident.MemberID, into *holdf
 	if id == m.node.MemberID() {
 		b, err = m.report(ctx)
 	} else {
-		b, err = m.callPeer(ctx, id, node.CallReport)
+		b, err = m.callPeer(ctx, id, node.CallReport, nil)
 	}
 	if err != nil {
 		return err

@@ -279,7 +279,7 @@ func TestOneUnhealthyMember(t *testing.T) {
 	}
 }
 
-// The same holds under grpc-go, which cannot send GOAWAY, and for clients that log in before each stream.
+// The same holds under grpc-go, and for clients that log in before each stream.
 func TestOneUnhealthyMemberInOtherSettingsIntegration(t *testing.T) {
 	for _, name := range []string{"a follower's log stalls", "a follower is cut off"} {
 		if leftOut(name, "a follower is cut off") {
@@ -299,50 +299,6 @@ func TestOneUnhealthyMemberInOtherSettingsIntegration(t *testing.T) {
 			runApplication(t, c, lastingFaults[name], clientv3.Config{Username: "root", Password: "secret"}).checkUnnoticed(t)
 		})
 	}
-}
-
-// A member whose links come and go keeps its clients away for longer each time, and soon also in between.
-func TestFlappingLinks(t *testing.T) {
-	membertest.Virtual(t, func(t *testing.T) {
-		c := startFaultyCluster(t)
-		for range 8 {
-			c.Isolate(c.follower)
-			time.Sleep(3 * time.Second)
-			c.Net.HealAll()
-			time.Sleep(time.Second)
-		}
-		if returns := c.follower.Logs.FilterMessage("this member is healthy again").Len(); returns > 3 {
-			t.Errorf("it has taken its clients back %d times", returns)
-		}
-		time.Sleep(5 * time.Second)
-		if state, _ := c.follower.Node().Health(); state.TurnsAway {
-			t.Errorf("after the last fault its state is %+v", state)
-		}
-	})
-}
-
-// A client with one endpoint, as kubeadm sets up an apiserver, only waits while its member's disk stalls for a moment.
-func TestShortStallsWithOneEndpoint(t *testing.T) {
-	membertest.Virtual(t, func(t *testing.T) {
-		c := startFaultyCluster(t)
-		client := c.Client(c.follower)
-		var puts sync.WaitGroup
-		for n := range 600 {
-			switch n % 200 {
-			case 20:
-				c.follower.StallDisk()
-			case 52:
-				c.follower.ResumeDisk()
-			}
-			puts.Go(func() {
-				if _, err := client.Put(t.Context(), "key", "value"); err != nil {
-					t.Errorf("put %d: %v", n, err)
-				}
-			})
-			time.Sleep(50 * time.Millisecond)
-		}
-		puts.Wait()
-	})
 }
 
 // With --turn-clients-away=false the member keeps its clients, and their requests fail for as long as the fault lasts.

@@ -4,6 +4,8 @@ import (
 	"io"
 	"net/http"
 	"strings"
+
+	"holdfast/internal/lib/clientkind"
 )
 
 // The calls of the API that pages make, by their paths under /v3/. A session that only reads may
@@ -52,7 +54,7 @@ func (c *Console) proxyAPICall(w http.ResponseWriter, r *http.Request, n *sessio
 	}
 	defer leave()
 	asked.URL.Path, asked.URL.RawPath, asked.URL.RawQuery = "/v3/"+path, "", ""
-	asked.Header = http.Header{"Content-Type": {"application/json"}} // no other identity than the session's
+	asked.Header = http.Header{"Content-Type": {"application/json"}, "User-Agent": {clientkind.OwnAgent}} // no other identity than the session's
 	c.config.Gateway.ServeHTTP(w, asked)
 	if path == alarmPath {
 		c.cache.clear()

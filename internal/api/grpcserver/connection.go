@@ -31,8 +31,6 @@ type connection struct {
 	readerActive atomic.Bool  // the reader handles frames, and will see that pending data is written
 	congested    atomic.Bool  // the client does not read its answers, so new calls wait
 
-	unwanted atomic.Pointer[method] // see Call.TurnAwayNext
-
 	nonblocking nonblockingWriter // writes without blocking; guarded by mu.writing
 	wake        sync.Cond         // wakes the writer; its lock is mu
 	written     chan struct{}     // closed when the writer has ended
@@ -99,7 +97,6 @@ func (c *connection) serve() {
 	c.mu.Lock()
 	c.sendSettings()
 	c.mu.Unlock()
-	c.delayHandshake()
 	go c.write()
 	stop := c.keepAlive()
 	err := c.read()

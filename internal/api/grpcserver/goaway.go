@@ -34,16 +34,12 @@ func (c *connection) drain() {
 func (c *connection) sendFinalGoAway() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.mu.goingAway && !c.mu.ended {
-		c.goAway("graceful_stop")
+	if c.mu.goingAway || c.mu.ended {
+		return
 	}
-}
-
-// goAway sends the final GOAWAY, which names mu.newest. The caller holds mu.
-func (c *connection) goAway(why string) {
 	c.mu.goingAway = true
 	b := c.output()
-	b.bytes = appendGoAway(b.bytes, c.mu.newest, http2.ErrCodeNo, why)
+	b.bytes = appendGoAway(b.bytes, c.mu.newest, http2.ErrCodeNo, "graceful_stop")
 	c.wake.Signal()
 	c.closeIfDrained()
 }

@@ -72,7 +72,7 @@ func (c *connection) beginHTTP(call *Call) {
 	if p.bodiless {
 		c.deliverEnd(call, io.EOF)
 	}
-	call.in.dispatched, c.in.carriedHTTP = true, true
+	call.in.dispatched = true
 	if !c.congested.Load() || !c.park(call) {
 		c.server.run(call)
 	}

@@ -17,8 +17,6 @@ type readerState struct {
 
 	gotSettings bool        // the client has sent its first SETTINGS
 	newest      uint32      // the highest stream that was opened
-	dispatched  uint32      // the highest stream that was passed to a handler
-	carriedHTTP bool        // a plain HTTP request has arrived
 	latest      *Call       // the call that was opened last; saves a look-up for its data
 	credit      int         // flow-control credit of the client on the connection
 	used        int         // credit to return to the client

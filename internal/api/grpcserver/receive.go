@@ -498,12 +498,9 @@ func (c *connection) complete(call *Call) {
 
 // dispatch starts the handler of a call. It first tries those that run on this goroutine without blocking (a
 // StreamHandler or DirectHandler), and else uses a worker goroutine. While the client does not read its answers
-// (congested), the call waits instead. An unhealthy server may turn it away with GOAWAY.
+// (congested), the call waits instead.
 func (c *connection) dispatch(call *Call) {
-	if c.turnAway(call) {
-		return
-	}
-	call.in.dispatched, c.in.dispatched = true, max(c.in.dispatched, call.id)
+	call.in.dispatched = true
 	c.server.observers.begin(call)
 	if c.congested.Load() && c.park(call) {
 		return

@@ -70,11 +70,6 @@ type Options struct {
 	// UnknownServiceMessage is the error message for calls of unknown services. If it is empty, the
 	// message says that the service is unknown.
 	UnknownServiceMessage string
-	// TurnAway reports whether the client should take a call to another server. It runs on the reader
-	// and must not block. Some such calls reach their handler all the same: see turnaway.go. It may be nil.
-	TurnAway func(*Call) bool
-	// HandshakeDelay returns how long a gRPC client waits until it can use a new connection. It may be nil.
-	HandshakeDelay func() time.Duration
 }
 
 // KeepAlive sets how the server treats silent connections and frequent pings. It combines

@@ -5,15 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
-	"strconv"
-	"strings"
-	"time"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-
-	"holdfast/internal/lib/throttle"
 )
 
 // errorBody is the body of an error response. Newer clients read message and code, older ones error.
@@ -36,23 +31,15 @@ func writeError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w h
 	writeErrorBody(w, runtime.HTTPStatusFromCode(s.Code()), s.Code(), s.Message())
 }
 
-// prepareError sets the headers of a response that reports err. Retry-After says that the request had no effect and may
-// be repeated.
+// prepareError sets the headers of a response that reports err, or closes the connection if err asks for that.
 func prepareError(w http.ResponseWriter, r *http.Request, err error) {
 	if isClientStream(r.URL.Path) && r.ProtoMajor == 1 {
 		w.Header().Set("Connection", "close") // net/http panics if it reuses a full-duplex connection with an unread body
 	}
-	var refusal interface{ RetryAfter() time.Duration }
-	if !errors.As(err, &refusal) {
-		return
-	}
-	if strings.HasPrefix(r.UserAgent(), "Patroni/") {
-		// Patroni 3 tries another member only if the connection fails. After 503 it stays, and demotes its primary. It
-		// also opens its watch again without a pause.
-		throttle.Sleep(r.Context(), refusal.RetryAfter())
+	var refusal interface{ ClosesConnection() bool }
+	if errors.As(err, &refusal) && refusal.ClosesConnection() {
 		panic(http.ErrAbortHandler)
 	}
-	w.Header().Set("Retry-After", strconv.Itoa(int(refusal.RetryAfter().Seconds())))
 }
 
 // writeErrorBody writes an error as JSON, with its gRPC code and message.

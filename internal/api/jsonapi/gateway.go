@@ -36,6 +36,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -74,6 +75,9 @@ func New(c Config) (*Gateway, error) {
 	g := &Gateway{config: c}
 	g.mux = runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, newMarshaler(g.maxBody())),
+		runtime.WithMetadata(func(_ context.Context, r *http.Request) metadata.MD {
+			return metadata.Pairs("user-agent", r.UserAgent())
+		}),
 		runtime.WithErrorHandler(writeError),
 		runtime.WithDisablePathLengthFallback(), // curl posts JSON with the content type of a form
 	)

@@ -78,7 +78,10 @@ func (s *Server) wrapRaw(m *method, h rawHandler) grpc.MethodHandler {
 		if claim, err = s.receive(ctx, m, decode, &f); err != nil {
 			return nil, err
 		}
-		if err := s.admit(ctx, m, &s.unaryVersions, f.data); err != nil {
+		if err := s.refuseIfUnhealthy(ctx, m, f.data); err != nil {
+			return nil, err
+		}
+		if err := s.admit(ctx, m, &s.unaryVersions); err != nil {
 			return nil, err
 		}
 		a, err = h(ctx, f.data)
@@ -109,7 +112,10 @@ func (s *Server) wrapUnary(m *method, h grpc.MethodHandler) grpc.MethodHandler {
 			s.logSlow(ctx, m, start, nil, 0, 0)
 			claim.Close()
 		}()
-		if err := s.admit(ctx, m, &s.unaryVersions, nil); err != nil {
+		if err := s.refuseIfUnhealthy(ctx, m, nil); err != nil {
+			return nil, err
+		}
+		if err := s.admit(ctx, m, &s.unaryVersions); err != nil {
 			return nil, err
 		}
 		response, err = h(srv, ctx, func(v any) (err error) {
@@ -141,11 +147,8 @@ func (s *Server) wrapStream(m *method, h grpc.StreamHandler) grpc.StreamHandler 
 			s.endCall(stream.Context(), m, start, err, nil, served.request())
 		}()
 		permit := s.newPermit(stream.Context())
-		if m.name == "Observe" {
-			permit.endWhenUnhealthy(errStreamMoves)
-		}
 		defer permit.Close()
-		if err := s.admit(permit.ctx, m, &s.streamVersions, nil); err != nil {
+		if err := s.admit(permit.ctx, m, &s.streamVersions); err != nil {
 			return err
 		}
 		releaseSlot, err := s.streams.Acquire(permit.ctx)
@@ -244,10 +247,9 @@ func (c *servedStream) RecvMsg(m any) (err error) {
 }
 
 // admit checks every call before its handler runs: whether this member serves the method at all,
-// whether the member's state is right, whether the member is healthy enough, whether the client
-// requires a leader while there is none, and whether the caller may call the method. request is nil
-// if it was not read yet. It waits only for a call whose token this member lacks.
-func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions, request []byte) error {
+// whether the member's state is right, whether the client requires a leader while there is none, and
+// whether the caller may call the method. It waits only for a call whose token this member lacks.
+func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions) error {
 	state := s.node.Status()
 	if state.Learner && !m.learner {
 		return rpctypes.ErrGRPCNotSupportedForLearner
@@ -263,10 +265,7 @@ func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions,
 		return rpctypes.ErrGRPCInvalidClientAPIVersion
 	}
 	versions.add(version)
-	if err := s.refuseIfUnhealthy(ctx, m, request); err != nil {
-		return err
-	}
-	if state.Leader == 0 && wantsLeader(ctx) && !s.waitsForElection(m) {
+	if state.Leader == 0 && wantsLeader(ctx) && !s.waitsForElection(ctx, m) {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	if m.policy != public && state.Leader != 0 && s.lacksToken(ctx) {

@@ -24,8 +24,10 @@ type clusterServer struct {
 
 // MemberList lists the members.
 func (c *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
-	if err := c.s.refuseRead(ctx); err != nil && r.Linearizable {
-		return nil, err
+	if r.Linearizable {
+		if err := c.s.refuseRead(ctx); err != nil {
+			return nil, err
+		}
 	}
 	members, err := c.s.node.Members(ctx, r.Linearizable)
 	if err != nil {

@@ -19,13 +19,13 @@ import (
 
 // directProposal returns a constructor of the fast path of a write method. That handler decodes, authorises and
 // proposes a request on the goroutine that reads the connection, so it must not block. It returns false to leave the
-// request to the ordinary handler: if it only reads, or if authorising it may have to wait for a migration's source
-// cluster or for a login.
+// request to the ordinary handler: if it only reads, if the member is unhealthy, or if authorising it may have to wait
+// for a migration's source cluster or for a login.
 func directProposal[R proposable](k command.Kind,
 	decode func(*Server, []byte) (R, []byte, error), readOnly func(*R) bool) func(*Server, *method, rawHandler) grpcserver.DirectHandler {
 	return func(s *Server, m *method, ordinary rawHandler) grpcserver.DirectHandler {
 		return func(call *grpcserver.Call) bool {
-			if s.authNeedsSource() || s.lacksToken(call.Context()) {
+			if s.turnsAway() || s.authNeedsSource() || s.lacksToken(call.Context()) {
 				return false
 			}
 			start := time.Now()
@@ -42,7 +42,7 @@ func directProposal[R proposable](k command.Kind,
 			defer p.recoverPanic()
 			p.begin()
 			ctx := call.Context()
-			if refused := s.admit(ctx, m, &s.unaryVersions, call.Request()); refused != nil {
+			if refused := s.admit(ctx, m, &s.unaryVersions); refused != nil {
 				err = refused
 			}
 			var c command.Command
@@ -188,7 +188,7 @@ func directRange(s *Server, m *method, _ rawHandler) grpcserver.DirectHandler {
 // authoriseRead makes all checks for a Range that is answered from the cache: those common to all calls (admit), the
 // restriction for learners, and the caller's right to the keys.
 func (s *Server) authoriseRead(ctx context.Context, m *method, r *command.Range) error {
-	if err := s.admit(ctx, m, &s.unaryVersions, nil); err != nil {
+	if err := s.admit(ctx, m, &s.unaryVersions); err != nil {
 		return err
 	}
 	if err := s.checkLearnerRead(r); err != nil {

@@ -36,6 +36,9 @@ type eventStream struct {
 	releaseSlot   func() // frees the call's slot in Server.streams; nil if it has none
 	onClose       func() // called when the call has ended; may be nil
 	finished      atomic.Bool
+
+	returned atomic.Bool // it was admitted during the present fault, so its client has no other member
+	move     func()      // ends the call so that its client opens it elsewhere, unless the client would lose by that
 }
 
 // openEventStream begins a watch or keep-alive stream. It makes the checks common to all calls (admit), takes one of
@@ -43,9 +46,10 @@ type eventStream struct {
 func (s *Server) openEventStream(m *method, open func(*Server, *eventStream) (grpcserver.StreamHandler, error), call streamConn) grpcserver.StreamHandler {
 	ctx := call.Context()
 	stream := &eventStream{s: s, m: m, call: call, start: time.Now(), requireLeader: wantsLeader(ctx)}
+	stream.returned.Store(s.turnsAway())
 	defer stream.recoverPanic()
 	m.counts.started.Add(1)
-	err := s.admit(ctx, m, &s.streamVersions, nil)
+	err := s.admit(ctx, m, &s.streamVersions)
 	if err == nil {
 		stream.releaseSlot, err = s.streams.Acquire(ctx)
 	}
@@ -113,9 +117,10 @@ func (stream *eventStream) finish(err error) {
 // It also ends those that require a leader when there has been none for a while. It has a goroutine only while there
 // are event streams.
 type streamMonitor struct {
-	s     *Server
-	fewer chan struct{} // there may be no calls left
-	mu    struct {
+	s      *Server
+	fewer  chan struct{} // there may be no calls left
+	moving atomic.Bool   // the member turned clients away at the last moveStreams
+	mu     struct {
 		sync.Mutex
 		calls map[*eventStream]struct{}
 		busy  bool
@@ -155,15 +160,14 @@ func (o *streamMonitor) run() {
 	ticker := time.NewTicker(o.s.o.Settings.ElectionTimeout)
 	defer ticker.Stop()
 	leader := leaderWatch{}
+	changed := o.moveStreams()
 	for !o.stopIfIdle() {
-		state, changed := o.s.o.Health()
-		if state.TurnsAway {
-			o.moveStreams()
-		}
 		select {
 		case <-changed:
+			changed = o.moveStreams()
 		case <-o.fewer:
 		case <-ticker.C:
+			changed = o.moveStreams()
 			if err := o.s.moved(); err != nil {
 				o.end(false, err)
 			} else if leader.lost(o.s) {

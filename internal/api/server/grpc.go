@@ -72,8 +72,6 @@ func (s *Server) newGRPCServer(elsewhere string) *grpcserver.Server {
 		Stats:                 observers,
 		HTTPHandler:           s.recoverHTTP(http.HandlerFunc(s.serveHTTP2)),
 		UnknownServiceMessage: elsewhere,
-		TurnAway:              s.sendsGoAway,
-		HandshakeDelay:        s.delayOfHandshake,
 	})
 }
 

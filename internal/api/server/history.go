@@ -71,6 +71,9 @@ func (h *historyServer) Keys(r *holdfastpb.KeysRequest, stream grpc.ServerStream
 // serveHistory authorises a request for the history of keys, and calls respond. A caller who may read keys now may read
 // their history. respond must call progress after each send, or the call times out.
 func (s *Server) serveHistory(ctx context.Context, iv command.Interval, respond func(reader *history.Reader, header *holdfastpb.ResponseHeader, progress func()) error) error {
+	if err := s.refuseRead(ctx); err != nil {
+		return err
+	}
 	view, err := authorisedView(ctx, s, &auth.Read{Interval: iv}, false)
 	if err != nil {
 		return err

@@ -144,9 +144,6 @@ func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, s
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	if err := s.refuseRead(ctx); err != nil && !serializable {
-		return nil, err
-	}
 	view, err := s.openView(ctx, serializable)
 	if err != nil {
 		return nil, err

@@ -150,6 +150,7 @@ type keepAliveCall struct {
 func (s *Server) openKeepAlive(a *eventStream) (grpcserver.StreamHandler, error) {
 	k := &keepAliveCall{eventStream: a}
 	k.notify = a.call.Ready
+	a.move = func() { a.finish(errStreamMoves) }
 	return k, nil
 }
 

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"holdfast/internal/lib/clientkind"
 )
 
 // localConn is a connection to the server within its process, for the gateway. It has no socket. It
@@ -51,7 +53,7 @@ func (s *Server) Local() grpc.ClientConnInterface {
 // gateway in another process identifies itself: here the peer is the client, and the client's own certificate counts.
 func incomingContext(ctx context.Context) context.Context {
 	sent, _ := metadata.FromOutgoingContext(ctx)
-	received := make(metadata.MD, len(sent))
+	received := metadata.MD{"user-agent": {clientkind.OwnAgent}} // the gateway sends that of its client
 	for key, values := range sent {
 		if !strings.HasPrefix(key, "grpcgateway-") {
 			received[key] = values

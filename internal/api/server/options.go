@@ -61,7 +61,7 @@ type Options struct {
 	// Listed returns the ids of the members that --peers has. It may be nil.
 	Listed func() []uint64
 	// CallPeer makes a peer call to another member; nil if there are no others.
-	CallPeer func(ctx context.Context, to ident.MemberID, method string) ([]byte, error)
+	CallPeer func(ctx context.Context, to ident.MemberID, method string, request []byte) ([]byte, error)
 	Writers  *throttle.Writers // large answers pause for them; nil means that nobody writes
 
 	Audit   Audit            // nil records nothing

@@ -112,7 +112,7 @@ func (s *Server) fetchActivity(ctx context.Context, members []member.Member) []m
 			continue
 		}
 		asked.Go(func() {
-			b, err := s.o.CallPeer(ctx, m.ID, node.CallBusy)
+			b, err := s.o.CallPeer(ctx, m.ID, node.CallBusy, nil)
 			if err == nil {
 				err = json.Unmarshal(b, &all[i].activityReport)
 			}

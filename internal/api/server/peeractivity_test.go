@@ -22,7 +22,7 @@ import (
 // names the members that have told nothing. Users see of others' reads what they may read.
 func TestBusiestOfAllMembers(t *testing.T) {
 	var asked atomic.Int32
-	ask := func(_ context.Context, to ident.MemberID, method string) ([]byte, error) {
+	ask := func(_ context.Context, to ident.MemberID, method string, _ []byte) ([]byte, error) {
 		asked.Add(1)
 		if to == 3 {
 			return nil, errors.New("it is away")

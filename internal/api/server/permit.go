@@ -24,14 +24,13 @@ type Permit struct {
 
 	mu struct {
 		sync.Mutex
-		used      bool           // something has been allowed
-		login     *Login         // nil unless a password identified the caller
-		admin     bool           // the root role was required
-		reads     command.Spans  // the keys that were allowed to be read
-		requests  []any          // the other requests that were allowed
-		checked   *auth.Snapshot // the users and roles that still allow all of it
-		lost      error
-		unhealthy error // see endWhenUnhealthy
+		used     bool           // something has been allowed
+		login    *Login         // nil unless a password identified the caller
+		admin    bool           // the root role was required
+		reads    command.Spans  // the keys that were allowed to be read
+		requests []any          // the other requests that were allowed
+		checked  *auth.Snapshot // the users and roles that still allow all of it
+		lost     error
 	}
 }
 
@@ -72,9 +71,9 @@ func (p *Permit) Close() {
 	p.cancel(nil)
 }
 
-// Check returns a gRPC status, and cancels the call, if its caller has lost a right that the call has used, or if the
-// call must leave an unhealthy member. Data read before a successful Check may be sent, because changes of users and
-// roles are published before keys that are written after them.
+// Check returns a gRPC status, and cancels the call, if its caller has lost a right that the call has used. Data read
+// before a successful Check may be sent, because changes of users and roles are published before keys that are written
+// after them.
 func (p *Permit) Check() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -86,18 +85,7 @@ func (p *Permit) Check() error {
 			p.cancel(p.mu.lost)
 		}
 	}
-	if p.mu.lost == nil && p.mu.unhealthy != nil && p.s.turnsAway() {
-		p.mu.lost = p.mu.unhealthy
-		p.cancel(p.mu.lost)
-	}
 	return p.mu.lost
-}
-
-// endWhenUnhealthy has the permit lost with err when the member turns clients away.
-func (p *Permit) endWhenUnhealthy(err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.mu.unhealthy = err
 }
 
 // explain returns the reason for the loss of the permit instead of err, which is the result of a
@@ -216,8 +204,8 @@ func (ps *permits) remove(p *Permit) {
 	}
 }
 
-// run checks the rights of all long calls again whenever users or roles have changed, and while the member turns
-// clients away. So a call that sends nothing also ends when its caller loses a right.
+// run checks the rights of all long calls again whenever users or roles have changed. So a call that sends nothing
+// also ends when its caller loses a right.
 func (ps *permits) run(s *Server, stop <-chan struct{}) {
 	ticker := time.NewTicker(permitInterval)
 	defer ticker.Stop()
@@ -229,7 +217,7 @@ func (ps *permits) run(s *Server, stop <-chan struct{}) {
 		case <-ticker.C:
 		}
 		users := s.node.Auth().Snapshot()
-		if users == seen && !s.turnsAway() {
+		if users == seen {
 			continue
 		}
 		seen = users
@@ -247,7 +235,6 @@ func (s *Server) whilePermitted(h rawHandler) rawHandler {
 	return func(ctx context.Context, request []byte) (*answer, error) {
 		p := s.newPermit(ctx)
 		defer p.Close()
-		p.endWhenUnhealthy(errWaitEnded)
 		a, err := h(p.ctx, request)
 		return a, p.explain(err)
 	}

@@ -3,11 +3,11 @@ package server
 import (
 	"encoding/binary"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/state/command"
 	"holdfast/internal/state/lease"
 	"holdfast/internal/state/machine"
 )
@@ -17,8 +17,9 @@ import (
 // a keep-alive that arrives before the deadline of its lease is proposed before the expiry, however slow the log is.
 // Commands are answered in the order of their results, so one that is lost on its way to the leader delays no other.
 type renewals struct {
-	s  *Server
-	mu struct {
+	s           *Server
+	relayFailed atomic.Int64 // when no other member last took a command, in Unix nanoseconds
+	mu          struct {
 		sync.Mutex
 		waiting   []renewal
 		busy      bool            // run is running
@@ -29,11 +30,13 @@ type renewals struct {
 
 // renewCommand is the node.Caller of a command that renews leases.
 type renewCommand struct {
-	r     *renewals
-	list  []renewal
-	done  chan struct{} // closed when the streams have the result
-	reply machine.Reply
-	err   error // a gRPC status
+	r       *renewals
+	list    []renewal
+	request renewRequest
+	decided atomic.Bool   // OnResult was called, by the node or by relay
+	done    chan struct{} // closed when the streams have the result
+	reply   machine.Reply
+	err     error // a gRPC status
 }
 
 // renewal is a keep-alive that was authorised, with the stream that it came from.
@@ -80,15 +83,18 @@ func (r *renewals) run() {
 		if len(list) == 0 {
 			return
 		}
-		var last <-chan struct{}
+		var round []*renewCommand
 		for len(list) > 0 {
 			n := batchLength(list, maxRenewals)
-			last, list = r.propose(list[:n]), list[n:]
+			round, list = append(round, r.propose(list[:n])), list[n:]
 		}
 		timer.Reset(renewalWait)
 		select {
-		case <-last:
+		case <-round[len(round)-1].done:
 		case <-timer.C:
+			for _, c := range round {
+				go c.relayIfStalled()
+			}
 		}
 	}
 }
@@ -118,29 +124,27 @@ func (r *renewals) recoverPanic() {
 	}
 }
 
-// propose proposes the renewal of the leases, and returns a channel that is closed when the streams have the result.
-// Each request was authorised when it arrived.
-func (r *renewals) propose(list []renewal) <-chan struct{} {
-	renew := command.LeaseRenew{IDs: make([]ident.LeaseID, 0, min(len(list), maxRenewals))}
+// propose proposes the renewal of the leases. Each request was authorised when it arrived.
+func (r *renewals) propose(list []renewal) *renewCommand {
+	renew := renewRequest{AuthRevision: r.s.node.Auth().Snapshot().Stamp(), IDs: make([]ident.LeaseID, 0, min(len(list), maxRenewals))}
 	for i := range list {
 		if startsNewLease(list, i) {
 			renew.IDs = append(renew.IDs, list[i].id)
 		}
 	}
-	c := &renewCommand{r: r, list: list, done: make(chan struct{})}
-	r.s.node.ProposeAsync(c, command.Command{
-		Kind:         command.KindLeaseRenew,
-		AuthRevision: r.s.node.Auth().Snapshot().Stamp(),
-		Payload:      command.AppendLeaseRenew(nil, &renew),
-	})
-	return c.done
+	c := &renewCommand{r: r, list: list, request: renew, done: make(chan struct{})}
+	r.s.node.ProposeAsync(c, renew.command())
+	return c
 }
 
 // Canceled is always false: the command serves many clients.
 func (c *renewCommand) Canceled() bool { return false }
 
-// OnResult queues the result. Another goroutine passes it to the streams, which may be thousands.
+// OnResult queues the first result. Another goroutine passes it to the streams, which may be thousands.
 func (c *renewCommand) OnResult(reply machine.Reply, err error, _ bool) {
+	if c.decided.Swap(true) {
+		return
+	}
 	c.reply, c.err = reply, outcome(reply, err)
 	r := c.r
 	r.mu.Lock()

@@ -83,8 +83,8 @@ func TestRepeatedKeepAlives(t *testing.T) {
 	}
 	r := &renewals{s: New(f, Options{})}
 	n := batchLength(list, 2)
-	<-r.propose(list[:n])
-	<-r.propose(list[n:])
+	<-r.propose(list[:n]).done
+	<-r.propose(list[n:]).done
 	if len(renewed) != 2 || string(renewed[0]) != "\x0a\x14" || string(renewed[1]) != "\x0a\x1e" {
 		t.Errorf("renewed are %v", renewed)
 	}

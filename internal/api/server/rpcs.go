@@ -211,7 +211,12 @@ func (s *Server) services() []registration {
 			switch {
 			case row.open != nil:
 				d.Handler = s.adaptStream(m, row.open)
-				s.streamOpeners[m.full] = func(call *grpcserver.Call) grpcserver.StreamHandler { return s.openEventStream(m, row.open, call) }
+				s.streamOpeners[m.full] = func(call *grpcserver.Call) grpcserver.StreamHandler {
+					if s.turnsAway() {
+						return nil // a refusal waits, which only the ordinary handler may do
+					}
+					return s.openEventStream(m, row.open, call)
+				}
 			case row.stream != nil:
 				d.Handler = s.wrapStream(m, func(_ any, stream grpc.ServerStream) error { return row.stream(s, stream) })
 			default:

@@ -156,6 +156,7 @@ type Server struct {
 	lazyAnswers lazyAnswers
 	lazyWork    *throttle.Work // shared by all lazy answers
 
+	refused       refusedCalls
 	movesClients  bool // Options.Health was given
 	passwords     *passwords
 	renewals      renewals
@@ -204,6 +205,7 @@ func New(n Node, o Options) *Server {
 	o.setDefaults()
 	s := &Server{
 		movesClients:  movesClients,
+		refused:       refusedCalls{calls: map[callID]*refusedCall{}},
 		node:          n,
 		o:             o,
 		log:           o.Logger,

@@ -181,7 +181,7 @@ func TestAdmission(t *testing.T) {
 func TestInvalidClientVersion(t *testing.T) {
 	s := New(newFakeNode(t), Options{})
 	ctx := metadata.NewIncomingContext(context.Background(), metadata.Pairs("client-api-version", "\xff"))
-	err := s.admit(ctx, s.methods[0], &s.unaryVersions, nil)
+	err := s.admit(ctx, s.methods[0], &s.unaryVersions)
 	if status.Convert(err).Message() != "etcdserver: invalid client api version" || status.Code(err) != codes.InvalidArgument {
 		t.Errorf("got %v", err)
 	}

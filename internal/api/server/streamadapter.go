@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
@@ -33,6 +34,12 @@ const (
 // passes it the requests, and the call's own goroutine runs its Flush whenever it has responses.
 func (s *Server) adaptStream(m *method, open func(*Server, *eventStream) (grpcserver.StreamHandler, error)) grpc.StreamHandler {
 	return func(_ any, stream grpc.ServerStream) error {
+		start := time.Now()
+		if err := s.refuseIfUnhealthy(stream.Context(), m, nil); err != nil {
+			m.counts.started.Add(1)
+			s.endCall(stream.Context(), m, start, err, nil, nil)
+			return err
+		}
 		c := &streamAdapter{stream: stream, ready: make(chan struct{}, 1), more: make(chan struct{}, 1), done: make(chan struct{})}
 		handler := s.openEventStream(m, open, c)
 		if handler == nil { // openEventStream has panicked, and the member stops

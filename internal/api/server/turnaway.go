@@ -2,42 +2,77 @@ package server
 
 import (
 	"context"
-	"strings"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
-	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/lib/clientkind"
 	"holdfast/internal/state/command"
 )
 
-// An unhealthy member turns away the calls that need a majority, so that clients take them to another member:
+// An unhealthy member treats its clients as etcd does: calls wait, and streams stay open. It departs from that only
+// where the table treatments knows that the client gains. docs/dev/design/0016-turning-clients-away.md gives the reasons.
 //
-//   - If it knows of a working majority, it sends GOAWAY and delays later handshakes. Every gRPC client then repeats
-//     the call elsewhere. See grpcserver.Options.TurnAway.
-//   - Otherwise, and where GOAWAY is not possible, it answers with errTryAnother. A member without word of a majority
-//     may be the only one left, and must be quick to reach for those who recover the cluster.
-//
-// Both invite the client to repeat a write. So both are decided before the call can propose anything (invariant 8).
+// A refusal invites the client to repeat a write. So it is decided before the call can propose anything (invariant 8).
+
+// A callKind is a group of methods that a client library repeats in the same way.
+type callKind int
+
+const (
+	unaryCall callKind = iota
+	watchStream
+	keepAliveStream
+	otherStream // no library opens these again
+)
+
+// A treatment says how a call is turned away.
+type treatment struct {
+	wait    time.Duration // a new call waits at least so long for the end of the fault, and is then refused
+	backoff bool          // it waits longer each time that it returns, because the client has a limited number of attempts
+	giveUp  time.Duration // a call that has returned for so long has no other member, and is admitted; 0 means never
+	moves   bool          // an open stream is ended
+	relayed bool          // none of this applies while other members renew the leases: see relay.go
+}
+
+// treatments has all departures from etcd's behaviour.
+var treatments = map[clientkind.Kind]map[callKind]treatment{
+	clientkind.Go: {
+		unaryCall:       {wait: 2 * time.Millisecond, backoff: true},
+		watchStream:     resumedWatch,
+		keepAliveStream: {wait: 25 * time.Millisecond, moves: true, relayed: true},
+	},
+	clientkind.Proxy:   {watchStream: resumedWatch}, // it passes other calls on with their errors
+	clientkind.Patroni: {unaryCall: {wait: shortFault}, keepAliveStream: {wait: shortFault}},
+	clientkind.Own:     {unaryCall: {}, watchStream: {moves: true}, keepAliveStream: {moves: true}},
+}
+
+// resumedWatch is for the watches of clientv3. One that stayed away for the whole fault could miss a compaction.
+var resumedWatch = treatment{wait: 25 * time.Millisecond, giveUp: 500 * time.Millisecond, moves: true}
+
+// shortFault is how long a short fault lasts after the member has noticed it.
+const shortFault = 2 * time.Second
+
+// With backoff, a call waits for a share of the time since its first refusal. The 100 attempts of clientv3 then last
+// for more than a minute, instead of 2.5 s.
+const (
+	backoffShare = 10
+	maxBackoff   = time.Second
+)
 
 var (
 	// errTryAnother has clientv3 repeat the call at another member, even if it is a write.
 	errTryAnother = status.Error(codes.Unavailable, health.RefusalText)
 	// errStreamMoves ends a stream. clientv3 opens it again, which it does not after etcd's "no leader".
 	errStreamMoves = status.Error(codes.Unavailable, "etcdserver: this member is unhealthy; open the stream at another member")
-	// errWaitEnded ends a Lock or Campaign. It has written its key, so no client may repeat it by itself.
-	errWaitEnded = plainError("etcdserver: this member became unhealthy while the call waited; its key may stay until its lease ends")
 )
 
-// handshakeDelay is how long a client waits for each new connection to a member that sends GOAWAY.
-const handshakeDelay = time.Second
-
-// unhealthyError is errTryAnother for the JSON gateway and the console, whose clients need no special text.
-type unhealthyError struct{ state health.State }
+// unhealthyError is errTryAnother for clients that need no special text.
+type unhealthyError struct {
+	state  health.State
+	client clientkind.Kind
+}
 
 func (e unhealthyError) Error() string { return e.GRPCStatus().String() }
 
@@ -46,27 +81,38 @@ func (e unhealthyError) GRPCStatus() *status.Status {
 	return status.Newf(codes.Unavailable, "etcdserver: this member is unhealthy: %s; nothing was done, so try another member", e.state.Reason())
 }
 
-// RetryAfter returns the value of the HTTP header Retry-After.
-func (unhealthyError) RetryAfter() time.Duration { return time.Second }
+// ClosesConnection tells the JSON gateway to send no response. Patroni 3 tries another member only if the connection
+// fails. After 503 it stays, and demotes its primary.
+func (e unhealthyError) ClosesConnection() bool { return e.client == clientkind.Patroni }
 
-// needsMajority reports whether a call cannot be served without a majority. A nil request is one that was not read yet.
-// Then the result is false for methods that can also read this member's own state. Their handlers call refuseRead.
-func (s *Server) needsMajority(path string, request []byte) bool {
-	service, name, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
-	switch service {
+func (m *method) callKind() callKind {
+	switch {
+	case m.kind == "unary":
+		return unaryCall
+	case m.service == "etcdserverpb.Watch":
+		return watchStream
+	case m.name == "LeaseKeepAlive":
+		return keepAliveStream
+	}
+	return otherStream
+}
+
+// needsMajority reports whether a call cannot be served without a majority. It is false for the methods whose handlers
+// decide that, and call refuseRead.
+func (s *Server) needsMajority(m *method, request []byte) bool {
+	switch name := m.name; m.service {
 	case "etcdserverpb.KV":
 		switch name {
-		case "Range", "RangeStream":
+		case "Range":
 			r, _, err := command.DecodeRange(request)
-			return len(request) > 0 && err == nil && !r.Serializable
+			return err == nil && !r.Serializable
 		case "Txn":
 			t, _, err := command.DecodeTxnWithin(request, int(s.o.Settings.MaxTxnOps))
 			return err == nil && !t.Serializable()
 		}
 		return true
 	case "etcdserverpb.Cluster":
-		var r pb.MemberListRequest
-		return name != "MemberList" || proto.Unmarshal(request, &r) == nil && r.Linearizable
+		return name != "MemberList"
 	case "etcdserverpb.Maintenance":
 		return name == "Alarm"
 	case "holdfast.v1.Cluster":
@@ -83,34 +129,62 @@ func (s *Server) turnsAway() bool {
 	return state.TurnsAway
 }
 
-// sendsGoAway is grpcserver.Options.TurnAway.
-func (s *Server) sendsGoAway(call *grpcserver.Call) bool {
-	state, _ := s.o.Health()
-	return state.TurnsAway && state.MajorityElsewhere && s.needsMajority(call.Method(), call.Request())
-}
-
-// delayOfHandshake is grpcserver.Options.HandshakeDelay.
-func (s *Server) delayOfHandshake() time.Duration {
-	if state, _ := s.o.Health(); state.TurnsAway && state.MajorityElsewhere {
-		return handshakeDelay
-	}
-	return 0
-}
-
-// refuseIfUnhealthy returns an error that sends the client to another member, if this one is unhealthy and the call
-// needs a majority. After a long time without a leader, two kinds of calls pass, to behave as in etcd: one that
-// requires a leader gets "no leader", and a login waits unless a majority works elsewhere. Until then logins are
-// refused too, because clientv3 logs in before it opens a stream again.
+// refuseIfUnhealthy returns an error that sends the client to another member, or nil if the call is to be served. It
+// may wait. After a long time without a leader, a login is served unless a majority works elsewhere, for those who
+// recover the cluster. Until then it is refused too, because clientv3 logs in before it opens a stream again.
 func (s *Server) refuseIfUnhealthy(ctx context.Context, m *method, request []byte) error {
 	state, _ := s.o.Health()
-	if !state.TurnsAway || !s.needsMajority(m.full, request) {
+	if !state.TurnsAway || !s.needsMajority(m, request) {
 		return nil
 	}
-	login := m.name == "Authenticate" || m.name == "AuthStatus"
-	if s.longLeaderless() && (wantsLeader(ctx) || login && !state.MajorityElsewhere) {
+	if (m.name == "Authenticate" || m.name == "AuthStatus") && s.longLeaderless() && !state.MajorityElsewhere {
 		return nil
 	}
-	return refusal(ctx, state)
+	return s.turnAway(ctx, m.callKind(), request)
+}
+
+// refuseRead is refuseIfUnhealthy for a linearizable read. Only handlers that never propose may call it.
+func (s *Server) refuseRead(ctx context.Context) error { return s.turnAway(ctx, unaryCall, nil) }
+
+// treatmentOf returns how a member in this state treats a call, and false if it does so as etcd does.
+func (s *Server) treatmentOf(client clientkind.Kind, kind callKind, state health.State) (t treatment, departs bool) {
+	t, departs = treatments[client][kind]
+	if !state.TurnsAway || t.relayed && s.renewals.relays(state) {
+		return treatment{}, false
+	}
+	return t, departs
+}
+
+// turnAway applies the treatment of a new call that needs a majority. It returns nil if there is none, if the member
+// is or becomes healthy, and if the call is due to get etcd's "no leader".
+func (s *Server) turnAway(ctx context.Context, kind callKind, request []byte) error {
+	state, changed := s.o.Health()
+	client := clientkind.Of(ctx)
+	t, departs := s.treatmentOf(client, kind, state)
+	if !departs || wantsLeader(ctx) && s.longLeaderless() {
+		return nil
+	}
+	age, done := s.refused.begin(ctx, kind, request)
+	defer done()
+	if t.giveUp > 0 && age >= t.giveUp {
+		return nil
+	}
+	if t.backoff {
+		t.wait += min(age/backoffShare, maxBackoff)
+	}
+	for waited := time.After(t.wait); state.TurnsAway; state, changed = s.o.Health() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return toStatus(ctx.Err())
+		case <-waited:
+			if isLocal(ctx) {
+				return unhealthyError{state, client}
+			}
+			return errTryAnother
+		}
+	}
+	return nil
 }
 
 // longLeaderless reports whether the member has had no leader for as long as etcd keeps streams open without one.
@@ -122,35 +196,28 @@ func (s *Server) longLeaderless() bool {
 // waitsForElection reports whether a call is admitted although it requires a leader and there is none. The streams of
 // an unhealthy leader move while the others elect a new one, and clientv3 gives a stream up after "no leader". So a
 // new stream, and the login before it, get as much time as an open stream.
-func (s *Server) waitsForElection(m *method) bool {
-	return s.movesClients && (m.kind == "bidi_stream" || m.name == "Observe" || m.name == "Authenticate") && !s.longLeaderless()
-}
-
-// refuseRead returns the refusal of a linearizable read that the member turns away, or nil. Only handlers that never
-// propose may call it.
-func (s *Server) refuseRead(ctx context.Context) error {
-	if state, _ := s.o.Health(); state.TurnsAway {
-		return refusal(ctx, state)
+func (s *Server) waitsForElection(ctx context.Context, m *method) bool {
+	kind := m.callKind()
+	if m.name == "Authenticate" {
+		kind = watchStream
 	}
-	return nil
+	return s.movesClients && treatments[clientkind.Of(ctx)][kind].moves && !s.longLeaderless()
 }
 
-// refusal returns the error that invites the client of ctx to try another member.
-func refusal(ctx context.Context, state health.State) error {
-	if isLocal(ctx) {
-		return unhealthyError{state}
+// moveStreams ends the streams whose clients open them elsewhere, if the member turns clients away. Those that have
+// returned during this fault stay. The result is closed when the member's health changes.
+func (o *streamMonitor) moveStreams() <-chan struct{} {
+	state, changed := o.s.o.Health()
+	if !o.moving.Swap(state.TurnsAway) && !state.TurnsAway {
+		return changed
 	}
-	return errTryAnother
-}
-
-// moveStreams ends the watch and keep-alive streams. clientv3 opens a keep-alive stream only twice a second, at any
-// member, and a short lease does not outlast a second refusal. So the next one on the same connection gets GOAWAY even
-// without word of a majority. That costs the client one handshake, which is not delayed.
-func (o *streamMonitor) moveStreams() {
 	for _, a := range o.open(false) {
-		if call, ok := a.call.(*grpcserver.Call); ok && a.m.name == "LeaseKeepAlive" {
-			call.TurnAwayNext()
+		t, _ := o.s.treatmentOf(clientkind.Of(a.call.Context()), a.m.callKind(), state)
+		if !state.TurnsAway {
+			a.returned.Store(false)
+		} else if t.moves && (t.giveUp == 0 || !a.returned.Load()) {
+			a.move()
 		}
-		a.finish(errStreamMoves)
 	}
+	return changed
 }

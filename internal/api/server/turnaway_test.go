@@ -15,14 +15,15 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"holdfast/internal/api/jsonapi"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/config"
+	"holdfast/internal/lib/clientkind"
+	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -54,6 +55,11 @@ func (h *healthSwitch) set(state health.State) {
 	h.state, h.changed = state, make(chan struct{})
 }
 
+// asClientV3 has the calls of a plain gRPC connection look like those of clientv3, without its retries.
+func asClientV3(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataClientAPIVersionKey, "3.7")
+}
+
 // encoded returns a message with these encoded fields.
 func encoded(fields []byte) proto.Message {
 	m := new(emptypb.Empty)
@@ -82,11 +88,11 @@ func TestUnhealthyRefusals(t *testing.T) {
 	_, address := serve(t, f, Options{Health: newHealthSwitch(alone).get})
 	conn := dial(t, address)
 	refused := func(method string, request proto.Message) bool {
-		return errors.Is(sendOne(t, timeout(t), conn, method, request).RecvMsg(new(emptypb.Empty)), errTryAnother)
+		return errors.Is(sendOne(t, asClientV3(timeout(t)), conn, method, request).RecvMsg(new(emptypb.Empty)), errTryAnother)
 	}
 	linearizable, serializable := &pb.RangeRequest{Key: []byte("a")}, &pb.RangeRequest{Key: []byte("a"), Serializable: true}
 	requests := map[string][2]proto.Message{ // one that needs a majority, and one that does not
-		"Range": {linearizable, serializable}, "RangeStream": {linearizable, serializable},
+		"Range":      {linearizable, serializable},
 		"Txn":        {&pb.TxnRequest{Failure: []*pb.RequestOp{rangeOf(linearizable)}}, &pb.TxnRequest{Success: []*pb.RequestOp{rangeOf(serializable)}}},
 		"Put":        {&pb.PutRequest{Key: []byte("a")}},
 		"MemberList": {&pb.MemberListRequest{Linearizable: true}, &pb.MemberListRequest{}},
@@ -95,7 +101,7 @@ func TestUnhealthyRefusals(t *testing.T) {
 		name := row.name[strings.LastIndex(row.name, "/")+1:]
 		pair, listed := requests[name]
 		switch {
-		case strings.HasPrefix(row.name, "/holdfast.") || name == "MoveLeader" || name == "Downgrade":
+		case strings.HasPrefix(row.name, "/holdfast.") || slices.Contains([]string{"MoveLeader", "Downgrade", "RangeStream", "Observe"}, name):
 			continue
 		case strings.HasPrefix(row.name, "/grpc.health.") || slices.Contains([]string{"Status", "Defragment", "Hash", "HashKV", "Snapshot"}, name):
 			pair[1] = encoded(nil)
@@ -144,57 +150,34 @@ func TestClientMovesToHealthyMember(t *testing.T) {
 	}
 }
 
-// Commands and migrations can tell each kind of refusal from a member that is down.
-func TestRefusalsAreRecognized(t *testing.T) {
-	for _, elsewhere := range []bool{false, true} {
-		_, address := serve(t, newFakeNode(t), Options{Health: newHealthSwitch(health.State{Fault: health.CutOff, TurnsAway: true, MajorityElsewhere: elsewhere}).get})
-		if _, err := pb.NewKVClient(dial(t, address)).Put(timeout(t), &pb.PutRequest{Key: []byte("a")}); !health.IsRefusal(err.Error()) {
-			t.Errorf("with word of a majority (%v), a put fails with %v", elsewhere, err)
+// Only the clients that are known to repeat a call or to resume a watch are refused.
+func TestWhoIsRefused(t *testing.T) {
+	_, address := serve(t, newAppliedNode(t), Options{Health: newHealthSwitch(alone).get})
+	version, proxy := rpctypes.MetadataClientAPIVersionKey, tlsconf.ProxyHeader
+	requests := map[string]proto.Message{
+		"KV/Put":               &pb.PutRequest{Key: []byte("a")},
+		"KV/RangeStream":       &pb.RangeRequest{Key: []byte("a")},
+		"Watch/Watch":          &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{}}},
+		"Lease/LeaseKeepAlive": &pb.LeaseKeepAliveRequest{ID: 1},
+	}
+	all := []string{"KV/Put", "Watch/Watch", "Lease/LeaseKeepAlive"}
+	for name, c := range map[string]struct {
+		agent            string
+		headers, refused []string
+	}{
+		"grpc-go alone":           {},
+		"clientv3":                {"", []string{version, "3.5"}, all},
+		"grpc-proxy":              {"", []string{version, "3.7", proxy, "1"}, []string{"Watch/Watch"}},
+		"grpc-proxy for clientv3": {"", []string{version, "3.7", proxy, "1", clientkind.GoCallerHeader, "1"}, all},
+		"a migration":             {clientkind.OwnAgent, nil, all},
+	} {
+		conn, ctx := dial(t, address, grpc.WithUserAgent(c.agent)), metadata.AppendToOutgoingContext(timeout(t), c.headers...)
+		for method, request := range requests {
+			err := sendOne(t, ctx, conn, "/etcdserverpb."+method, request).RecvMsg(new(emptypb.Empty))
+			if (err != nil) != slices.Contains(c.refused, method) || err != nil && !health.IsRefusal(err.Error()) {
+				t.Errorf("%s, %s: %v", name, method, err)
+			}
 		}
-	}
-}
-
-// Streams end with a plain Unavailable. A waiting Lock or Campaign fails with an error that no client repeats, and its
-// key is deleted when that is possible.
-func TestUnhealthyEndsStreamsAndWaits(t *testing.T) {
-	n, state := newAppliedNode(t), newHealthSwitch(health.State{})
-	mustLock(t, contenders(t, n, n.apply), 1)
-	_, address := serve(t, n, Options{Health: state.get})
-	conn, ctx := dial(t, address), timeout(t)
-	watch := sendOne(t, ctx, conn, pb.Watch_Watch_FullMethodName, &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("a")}}})
-	observe := sendOne(t, ctx, conn, "/v3electionpb.Election/Observe", encoded(lockRequest("l", 0)))
-	keepAlive, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
-	if err = errors.Join(err, keepAlive.Send(&pb.LeaseKeepAliveRequest{ID: 1})); err != nil {
-		t.Fatal(err)
-	}
-	streams := []grpc.ClientStream{watch, observe, keepAlive}
-	for _, stream := range streams {
-		if err := stream.RecvMsg(new(emptypb.Empty)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	awaitRevisions := func(before, more int64) {
-		for int64(n.KV().Revision()) < before+more && ctx.Err() == nil {
-			time.Sleep(time.Millisecond)
-		}
-	}
-	before := int64(n.KV().Revision())
-	waits := []grpc.ClientStream{sendOne(t, ctx, conn, "/v3lockpb.Lock/Lock", encoded(lockRequest("l", 2))),
-		sendOne(t, ctx, conn, "/v3electionpb.Election/Campaign", encoded(lockRequest("l", 3)))}
-	awaitRevisions(before, 2)
-	state.set(alone)
-	for i, stream := range streams {
-		if err := stream.RecvMsg(new(emptypb.Empty)); status.Code(err) != codes.Unavailable || !errors.Is(err, errStreamMoves) {
-			t.Errorf("stream %d ends with %v", i, err)
-		}
-	}
-	for i, stream := range waits {
-		if err := stream.RecvMsg(new(emptypb.Empty)); status.Code(err) != codes.Unknown || !errors.Is(err, errWaitEnded) {
-			t.Errorf("wait %d ends with %v", i, err)
-		}
-	}
-	if awaitRevisions(before, 4); ctx.Err() != nil {
-		t.Error("the keys of the waiting calls stay")
 	}
 }
 
@@ -205,54 +188,43 @@ func TestUnhealthyWithoutLeader(t *testing.T) {
 	conn := dial(t, address)
 	for since, want := range map[time.Duration][2]error{2 * time.Hour: {errTryAnother, errTryAnother}, 3 * time.Hour: {rpctypes.ErrGRPCNoLeader, rpctypes.ErrGRPCAuthNotEnabled}} {
 		f.set(func(f *fakeNode) { f.mu.status.Leader, f.mu.status.Leaderless = 0, time.Now().Add(-since) })
-		_, required := pb.NewKVClient(conn).Put(clientv3.WithRequireLeader(timeout(t)), &pb.PutRequest{Key: []byte("a")})
-		_, plain := pb.NewKVClient(conn).Put(timeout(t), &pb.PutRequest{Key: []byte("a")})
-		_, login := pb.NewAuthClient(conn).Authenticate(timeout(t), &pb.AuthenticateRequest{Name: "a"})
+		_, required := pb.NewKVClient(conn).Put(clientv3.WithRequireLeader(asClientV3(timeout(t))), &pb.PutRequest{Key: []byte("a")})
+		_, plain := pb.NewKVClient(conn).Put(asClientV3(timeout(t)), &pb.PutRequest{Key: []byte("a")})
+		_, login := pb.NewAuthClient(conn).Authenticate(asClientV3(timeout(t)), &pb.AuthenticateRequest{Name: "a"})
 		if !errors.Is(required, want[0]) || !errors.Is(login, want[1]) || !errors.Is(plain, errTryAnother) {
 			t.Errorf("after %v: a put that requires a leader: %v; a login: %v; a put: %v", since, required, login, plain)
 		}
 	}
 }
 
-// JSON clients get 503 with Retry-After and the reason. A timeout has no such header, since the write may be applied.
+// JSON clients are served as by etcd. The console gets the reason at once, and Patroni's connection is closed.
 func TestUnhealthyOverJSON(t *testing.T) {
-	f, state := newFakeNode(t), newHealthSwitch(alone)
-	f.propose = func(context.Context, command.Command) (machine.Reply, error) {
-		return machine.Reply{}, context.DeadlineExceeded
-	}
-	s, _ := serve(t, f, Options{Health: state.get})
+	t.Parallel()
+	s, _ := serve(t, newAppliedNode(t), Options{Health: newHealthSwitch(alone).get})
 	g, err := jsonapi.New(jsonapi.Config{Conn: s.Local(), MaxRequestBytes: 1 << 20, Claim: s.Claim, Address: ClientAddress})
 	if err != nil {
 		t.Fatal(err)
 	}
 	web := httptest.NewServer(g)
 	defer web.Close()
-	check := func(path, body, retryAfter string) {
-		r, err := web.Client().Post(web.URL+path, "application/json", strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
+	for agent, want := range map[string]int{"": 200, "python-requests/2.28.1": 200, clientkind.OwnAgent: 503, "Patroni/3.0.2 Python/3.11.2 Linux": 0} {
+		var calls sync.WaitGroup
+		for _, path := range []string{"/v3/kv/put", "/v3/lease/keepalive"} {
+			calls.Go(func() {
+				r, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, web.URL+path, strings.NewReader(`{"key":"YQ==","ID":"1"}`))
+				r.Header.Set("User-Agent", agent)
+				got := 0
+				if a, err := web.Client().Do(r); err == nil {
+					got = a.StatusCode
+					a.Body.Close()
+				}
+				if got != want {
+					t.Errorf("%s: %q gets the status %d, want %d", path, agent, got, want)
+				}
+			})
 		}
-		defer r.Body.Close()
-		if r.StatusCode != http.StatusServiceUnavailable || r.Header.Get("Retry-After") != retryAfter {
-			t.Errorf("%s: %s, with Retry-After %q", path, r.Status, r.Header.Get("Retry-After"))
-		}
-		if stream := path != "/v3/kv/put"; r.Close != stream {
-			t.Errorf("%s: the connection is closed: %v", path, r.Close)
-		}
+		calls.Wait()
 	}
-	check("/v3/kv/put", `{"key":"YQ=="}`, "1")
-	check("/v3/watch", `{"create_request":{"key":"YQ=="}}`, "1")
-	check("/v3/lease/keepalive", `{"ID":"1"}`, "1")
-	for _, path := range []string{"/v3/kv/put", "/v3/watch"} { // Patroni leaves a member only if its connection fails
-		r, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, web.URL+path, strings.NewReader(`{"key":"YQ=="}`))
-		r.Header.Set("User-Agent", "Patroni/3.0.2 Python/3.11.2 Linux")
-		if a, err := web.Client().Do(r); err == nil {
-			a.Body.Close()
-			t.Errorf("%s: Patroni gets %s", path, a.Status)
-		}
-	}
-	state.set(health.State{})
-	check("/v3/kv/put", `{"key":"YQ=="}`, "")
 }
 
 // A healthy member takes over a stream that requires a leader during an election, but not when that has lasted too long.
@@ -262,7 +234,7 @@ func TestStreamMovesDuringElection(t *testing.T) {
 	create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("a")}}}
 	for since, want := range map[time.Duration]error{2 * time.Hour: nil, 3 * time.Hour: rpctypes.ErrGRPCNoLeader} {
 		f.set(func(f *fakeNode) { f.mu.status.Leader, f.mu.status.Leaderless = 0, time.Now().Add(-since) })
-		stream := sendOne(t, clientv3.WithRequireLeader(timeout(t)), dial(t, address), pb.Watch_Watch_FullMethodName, create)
+		stream := sendOne(t, clientv3.WithRequireLeader(asClientV3(timeout(t))), dial(t, address), pb.Watch_Watch_FullMethodName, create)
 		if err := stream.RecvMsg(new(emptypb.Empty)); !errors.Is(err, want) {
 			t.Errorf("after %v without a leader: %v", since, err)
 		}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -23,6 +24,7 @@ type watchCall struct {
 	stream   *watch.Stream
 	progress *time.Timer
 	sender   watchSender // only Flush uses it
+	moving   atomic.Bool // Flush should call leave
 }
 
 // openWatch returns the stream handler of a call of Watch.Watch, and starts the timer of its progress notifications.
@@ -46,6 +48,10 @@ func (s *Server) openWatch(a *eventStream) (grpcserver.StreamHandler, error) {
 		}
 	})
 	w.progress.Reset(interval)
+	a.move = func() {
+		w.moving.Store(true)
+		a.call.Ready()
+	}
 	a.onClose = func() {
 		w.progress.Stop()
 		stream.Close()
@@ -115,6 +121,21 @@ func (w *watchCall) Flush() {
 		return
 	}
 	w.call.GrantCredit()
+	if w.moving.Swap(false) && w.s.turnsAway() {
+		w.leave()
+	}
+}
+
+// leave ends the stream if its client can resume all its watches at another member.
+func (w *watchCall) leave() {
+	progress, ok := w.stream.Resumable()
+	if !ok {
+		return
+	}
+	for i := range progress {
+		w.sender.send(&progress[i])
+	}
+	w.finish(errStreamMoves)
 }
 
 // responses are slices for watch.Stream.Take. They are shared, so that idle streams need none and

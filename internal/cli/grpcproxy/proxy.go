@@ -42,6 +42,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/lib/clientkind"
 	"holdfast/internal/lib/throttle"
 )
 
@@ -179,6 +180,9 @@ func outgoing(ctx context.Context) context.Context {
 		if values := received.Get(name); len(values) > 0 {
 			sent[name] = values
 		}
+	}
+	if clientkind.Of(ctx) == clientkind.Go {
+		sent.Set(clientkind.GoCallerHeader, "1")
 	}
 	return metadata.NewOutgoingContext(ctx, sent)
 }

@@ -37,7 +37,6 @@ const (
 	pausesLast       = 5  // how long a pause of the loop counts
 	logOverdue       = 5  // a stall of the log is a fault after so long, even if no other member is better off
 	maxAllowance     = 10 // the most that a stall may outlast that of a peer; also how long the peer's stall is remembered
-	maxHold          = 4  // the longest time for which clients stay away after a fault; one that returns sooner is a relapse
 )
 
 // manyPauses is the number of recent pauses with which a member keeps missing its ticks.
@@ -67,9 +66,6 @@ type Monitor struct {
 
 	othersServeUntil time.Duration // other members count as serving until then
 	graceUntil       time.Duration // the links count as working until then
-	holdUntil        time.Duration // clients are kept away until then
-	hold             time.Duration // how long clients are kept away after the fault has ended
-	relapseUntil     time.Duration // a fault before that time is a relapse
 
 	reportAt time.Duration // when the next report is due
 	reported Fault
@@ -121,8 +117,7 @@ func (m *Monitor) Receive(from ident.MemberID, payload []byte) error {
 }
 
 // Update takes the facts at the monotonic time now, measures how long the log, the applier and the raft loop have
-// stalled, and returns the member's health. If a fault returns soon after the last one, clients are kept away for
-// longer each time, so that they do not move back and forth.
+// stalled, and returns the member's health.
 func (m *Monitor) Update(now time.Duration, f Facts) State {
 	// A longer gap means that the process did not run. That time must not count against the disk or the peers.
 	passed := min(now-m.updated, 2*m.tick)
@@ -149,21 +144,8 @@ func (m *Monitor) Update(now time.Duration, f Facts) State {
 	m.loop.observe(passed, true, uint64(f.Ticked))
 	m.updatePeers(passed)
 
-	next := m.decide()
-	switch {
-	case m.state.TurnsAway && !next.TurnsAway: // clients are accepted again
-		m.relapseUntil = m.now + maxHold*m.patience
-	case m.state.TurnsAway || !next.TurnsAway: // no change
-	case m.now < m.relapseUntil: // clients are turned away again soon after the last time
-		m.hold = min(max(2*m.hold, m.patience), maxHold*m.patience)
-	default:
-		m.hold = 0 // a client with only this endpoint must not wait for longer than the fault lasts
-	}
-	if m.found != None {
-		m.holdUntil = m.now + m.hold
-	}
-	m.state = next
-	return next
+	m.state = m.decide()
+	return m.state
 }
 
 // decide returns the member's next State: its fault, whether it turns clients away, and whether a majority works
@@ -191,8 +173,8 @@ func (m *Monitor) decide() State {
 	case stallFault != None && othersServing:
 		m.found = stallFault
 		return State{stallFault, true, true}
-	// The fault is over, but clients stay away until the hold time has passed and this member has caught up.
-	case m.state.TurnsAway && othersServing && (m.now < m.holdUntil || m.state.MajorityElsewhere && m.lags()):
+	// The fault is over, but clients stay away until this member has caught up.
+	case m.state.TurnsAway && othersServing && m.state.MajorityElsewhere && m.lags():
 		return State{m.state.Fault, true, true}
 	case m.log.lasted >= logOverdue*m.patience:
 		m.found = LogStalled

@@ -177,8 +177,8 @@ func TestLongCommand(t *testing.T) {
 	}
 }
 
-// TestHysteresis checks how long clients stay away after a fault has ended.
-func TestHysteresis(t *testing.T) {
+// TestRecovery checks that clients may return as soon as a fault has ended, because some have no other member.
+func TestRecovery(t *testing.T) {
 	c := newCluster(3, time.Second)
 	m := c.members[1]
 	recovery := func() (took time.Duration) {
@@ -188,20 +188,13 @@ func TestHysteresis(t *testing.T) {
 		return took.Round(time.Second)
 	}
 	c.run(t, time.Second)
-	for _, want := range []time.Duration{0, time.Second, 2 * time.Second, 4 * time.Second, 4 * time.Second} {
+	for range 5 {
 		m.logStalls = true
 		c.run(t, 2*time.Second)
 		m.logStalls = false
-		if took := recovery(); took != want {
-			t.Errorf("a disk that keeps stalling: %v, want %v", took, want)
+		if took := recovery(); took != 0 {
+			t.Errorf("a disk that keeps stalling: %v", took)
 		}
-	}
-	c.run(t, 4*time.Second)
-	m.logStalls = true
-	c.run(t, 2*time.Second)
-	m.logStalls = false
-	if took := recovery(); took != 0 {
-		t.Errorf("a stall that is no relapse: %v", took)
 	}
 
 	// A survivor serves as soon as it knows a leader, whatever happened before.

@@ -20,6 +20,7 @@ const CallLead = "lead"
 const (
 	CallReport = "report" // asks for a member's status report
 	CallBusy   = "busy"   // asks for a member's recent activity
+	CallRenew  = "renew"  // renews leases for a member whose disk stalls
 	CallRepair = "repair" // makes a member in quarantine fetch its state again
 	CallFollow = "follow" // asks the leader about a migration; a space and a method follow the name
 )
@@ -45,7 +46,7 @@ func (p *Peers) Call(ctx context.Context, from ident.MemberID, method string, re
 		return []byte(p.refusalToLead(ctx, request)), nil
 	case CallHash:
 		return p.node.Observer.Hash(ctx, request)
-	case CallReport, CallBusy, CallRepair, CallFollow:
+	case CallReport, CallBusy, CallRenew, CallRepair, CallFollow:
 		if h, ok := p.callHandlers.Load(name); ok {
 			return h.(CallHandler)(ctx, argument, request)
 		}

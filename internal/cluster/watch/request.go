@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -126,6 +127,7 @@ func (s *Stream) Watch(r Request) {
 		s.queueControl(&Response{WatchID: AllWatchers, Revision: rev, Created: true, Canceled: true, Reason: err.Error()})
 	default:
 		w := s.register(&r)
+		w.resume = cmp.Or(w.start, rev)
 		s.queueCreated(w, rev)
 		lags = h.startWatcher(w, rev)
 	}
@@ -298,4 +300,26 @@ func (s *Stream) Tick() {
 	s.mu.Unlock()
 	h.mu.Unlock()
 	s.wake()
+}
+
+// Resumable reports whether the client could resume all watchers on another stream without meeting a compaction that
+// this member knows. A client resumes after the last response of each watcher. So the caller must first send progress,
+// which has a notification for each watcher that asked for them. It belongs to the goroutine that calls Take.
+func (s *Stream) Resumable() (progress []Response, ok bool) {
+	h := s.hub
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.items.len() > 0 {
+		return nil, false // a notification must not overtake events (watch.W4)
+	}
+	for _, w := range s.mu.watchers {
+		if w.progress && w.state == live && w.resume <= h.mu.rev {
+			progress = append(progress, Response{WatchID: w.id, Revision: h.mu.rev})
+		} else if w.resume < h.mu.kv.Compacted() {
+			return nil, false
+		}
+	}
+	return progress, true
 }

@@ -172,6 +172,7 @@ func (t *takeState) events(i item) *Watcher {
 		r := t.response(w)
 		bytes, count := r.Bytes, r.Count
 		r.add(events, nil, w.prevKV)
+		w.resume = wholeRevision.number + 1
 		t.account(w, r, r.Bytes-bytes, r.Count-count, wholeRevision.number)
 		return nil
 	}
@@ -191,6 +192,7 @@ func (t *takeState) events(i item) *Watcher {
 			r, bytes, count = t.response(w), 0, 0
 		}
 		r.add(lists[n], p.match, w.prevKV)
+		w.resume = p.r.number + 1
 	}
 	clear(lists)
 	t.lists = lists

@@ -38,6 +38,7 @@ type Watcher struct {
 
 	selected      bool           // served by the current pass; catch-up only
 	next          ident.Revision // not given yet; a lower bound while live; stream's lock
+	resume        ident.Revision // where the client would resume after the responses taken so far; stream's lock
 	takeID        uint64         // number of the Take that has a response for this watcher; stream's lock
 	responseIndex uint32         // index of that response in Take's list; stream's lock
 	epoch         uint32         // queued items with an older epoch are not delivered; stream's lock

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"holdfast/internal/lib/charset"
+	"holdfast/internal/lib/clientkind"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -145,6 +146,7 @@ func (r *Remote) dial(u url.URL) (grpc.ClientConnInterface, error) {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes), grpc.MaxCallSendMsgSize(maxMessageBytes)),
 		grpc.WithUnaryInterceptor(r.authUnaryInterceptor),
 		grpc.WithStreamInterceptor(r.authStreamInterceptor),
+		grpc.WithUserAgent(clientkind.OwnAgent),
 		grpc.WithDisableServiceConfig())
 }
 

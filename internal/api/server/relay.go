@@ -1,0 +1,90 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"holdfast/internal/cluster/health"
+	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/command"
+	"holdfast/internal/state/machine"
+)
+
+// A follower of etcd renews leases without its disk, so its clients keep them while that disk stalls. Here a renewal is
+// a command, whose result a stalled member does not learn. So that member relays it: another member proposes it too,
+// and returns the result. It does no harm if both are applied.
+
+// renewRequest is a renewal that was authorised. It is the request of the peer call node.CallRenew, in JSON.
+type renewRequest struct {
+	IDs          []ident.LeaseID
+	AuthRevision uint64
+}
+
+// renewResult is the response of that call.
+type renewResult struct {
+	Revision ident.Revision
+	TTLs     []byte // the body of the machine's reply
+}
+
+const (
+	relayTimeout = time.Second     // for each member that is asked
+	relayDoubted = 5 * time.Second // for how long after a failure clients are better off at another member
+)
+
+func (r renewRequest) command() command.Command {
+	payload := command.AppendLeaseRenew(nil, &command.LeaseRenew{IDs: r.IDs})
+	return command.Command{Kind: command.KindLeaseRenew, AuthRevision: r.AuthRevision, Payload: payload}
+}
+
+// stalled reports whether a member cannot serve although it reaches others that can.
+func stalled(state health.State) bool { return state.MajorityElsewhere && !state.Fault.OfLinks() }
+
+// relays reports whether keep-alives are answered in spite of the member's fault.
+func (r *renewals) relays(state health.State) bool {
+	return stalled(state) && time.Since(time.Unix(0, r.relayFailed.Load())) > relayDoubted
+}
+
+// relayIfStalled waits for the command's result, and gets it from another member if this one stalls meanwhile.
+func (c *renewCommand) relayIfStalled() {
+	s := c.r.s
+	for state, changed := s.node.Health(); !stalled(state); state, changed = s.node.Health() {
+		select {
+		case <-c.done:
+			return
+		case <-changed:
+		}
+	}
+	request, _ := json.Marshal(c.request)                     // it has only numbers
+	members, _ := s.node.Members(context.Background(), false) // only a linearizable list can fail
+	for _, m := range members {
+		if m.ID == s.node.MemberID() || s.o.CallPeer == nil {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), relayTimeout)
+		response, err := s.o.CallPeer(ctx, m.ID, node.CallRenew, request)
+		cancel()
+		var result renewResult
+		if err == nil && json.Unmarshal(response, &result) == nil {
+			c.OnResult(machine.Reply{Revision: result.Revision, Body: result.TTLs}, nil, false)
+			return
+		}
+	}
+	c.r.relayFailed.Store(time.Now().UnixNano()) // older releases do not know the call
+	s.monitor.moveStreams()
+}
+
+// RenewForPeer is the node.CallHandler of node.CallRenew.
+func (s *Server) RenewForPeer(ctx context.Context, _ string, request []byte) ([]byte, error) {
+	var r renewRequest
+	if err := json.Unmarshal(request, &r); err != nil || len(r.IDs) == 0 || len(r.IDs) > maxRenewals {
+		return nil, fmt.Errorf("the request is not a list of 1 to %d leases", maxRenewals)
+	}
+	reply, err := s.node.Propose(ctx, r.command())
+	if err := outcome(reply, err); err != nil {
+		return nil, err
+	}
+	return json.Marshal(renewResult{reply.Revision, reply.Body})
+}

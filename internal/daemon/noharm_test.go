@@ -1,0 +1,165 @@
+package daemon_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"holdfast/internal/testkit/membertest"
+)
+
+// These tests hold that clients survive the faults that they survive with etcd.
+
+// followerFaults runs a test with each fault of a follower. endure returns when the fault has lasted and ended.
+func followerFaults(t *testing.T, test func(t *testing.T, c *faultyCluster, endure func(time.Duration))) {
+	for _, name := range []string{"a follower's log stalls", "a follower is cut off"} {
+		membertest.RunVirtual(t, name, func(t *testing.T) {
+			c := startFaultyCluster(t)
+			test(t, c, func(d time.Duration) { c.endure(name, d) })
+		})
+	}
+}
+
+func (c *faultyCluster) endure(fault string, d time.Duration) {
+	lastingFaults[fault](c)
+	c.Put(c.Client(c.leader), "busy", "") // only a write shows a stall
+	time.Sleep(d)
+	c.heal()
+}
+
+// compact makes a few revisions, and compacts all history.
+func (c *faultyCluster) compact(t *testing.T) {
+	client := c.Client(c.leader)
+	c.Put(client, "other", "")
+	r, err := client.Put(t.Context(), "other", "")
+	if err == nil {
+		_, err = client.Compact(t.Context(), r.Header.Revision)
+	}
+	if err != nil {
+		t.Error(err)
+	}
+	time.Sleep(time.Second)
+}
+
+// unknownClient returns a connection that repeats nothing.
+func unknownClient(t *testing.T, m *membertest.Member) *grpc.ClientConn {
+	conn, err := grpc.NewClient("passthrough:///"+m.ClientAddress, grpc.WithTransportCredentials(insecure.NewCredentials()), membertest.DialOption(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+// A client with one endpoint, as kubeadm sets up an apiserver, only waits. It neither spins nor uses up its attempts.
+func TestOneEndpointWaits(t *testing.T) {
+	followerFaults(t, func(t *testing.T, c *faultyCluster, endure func(time.Duration)) {
+		client := c.Client(c.follower)
+		var calls sync.WaitGroup
+		for _, lasts := range []time.Duration{2500 * time.Millisecond, 2500 * time.Millisecond, 20 * time.Second} {
+			limited, cancel := context.WithTimeout(t.Context(), time.Minute)
+			for _, ctx := range []context.Context{t.Context(), limited} {
+				calls.Go(func() {
+					time.Sleep(2 * time.Second)
+					if _, err := client.Put(ctx, "key", "value"); err != nil {
+						t.Errorf("a put in a fault of %v: %v", lasts, err)
+					}
+				})
+			}
+			endure(lasts)
+			healed := time.Now()
+			if calls.Wait(); lasts < 3*time.Second && time.Since(healed) > 900*time.Millisecond {
+				t.Errorf("the puts end %v after the fault", time.Since(healed))
+			}
+			cancel()
+		}
+	})
+}
+
+// The calls of an unknown client wait through a short fault, and its streams go on.
+func TestUnknownClientInShortFault(t *testing.T) {
+	followerFaults(t, func(t *testing.T, c *faultyCluster, endure func(time.Duration)) {
+		conn := unknownClient(t, c.follower)
+		watch, err := pb.NewWatchClient(conn).Watch(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = watch.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("key")}}})
+		_, _ = watch.Recv() // the next one has the error
+		var fault sync.WaitGroup
+		fault.Go(func() { renewOnOneStream(t, conn, 5) })
+		time.Sleep(time.Second)
+		fault.Go(func() { endure(2500 * time.Millisecond) })
+		defer fault.Wait()
+		time.Sleep(2 * time.Second)
+		if _, err := pb.NewKVClient(conn).Put(t.Context(), &pb.PutRequest{Key: []byte("key")}); err != nil {
+			t.Fatal(err)
+		}
+		if r, err := watch.Recv(); len(r.GetEvents()) != 1 {
+			t.Errorf("the watch gets %v, %v", r, err)
+		}
+	})
+}
+
+// renewOnOneStream grants a lease of 5 s, and renews it a second after each response.
+func renewOnOneStream(t *testing.T, conn *grpc.ClientConn, times int) {
+	lease, _ := pb.NewLeaseClient(conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 5})
+	stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(t.Context())
+	for n := 0; n < times && err == nil; n++ {
+		_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: lease.GetID()}) // Recv has the error
+		if r, failure := stream.Recv(); r.GetTTL() <= 0 {
+			err = fmt.Errorf("renewal %d: %v, %w", n, r, failure)
+		}
+		time.Sleep(time.Second)
+	}
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+// A member whose disk stalls renews the leases of clients that have no other endpoint.
+func TestLeasesOutlastStall(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := startFaultyCluster(t)
+		ctx, stop := context.WithCancel(t.Context())
+		a, client, conn := &application{}, c.Client(c.follower), unknownClient(t, c.follower)
+		var leases sync.WaitGroup
+		leases.Go(func() { renewOnOneStream(t, conn, 16) })
+		leases.Go(func() { a.keepLease(ctx, client, 0) })
+		time.Sleep(time.Second)
+		c.endure("a follower's log stalls", 15*time.Second)
+		stop()
+		if leases.Wait(); len(a.mu.ended) > 0 {
+			t.Error("clientv3 has lost its lease")
+		}
+	})
+}
+
+// A watch of a quiet key is not cancelled as compacted, and gets a progress notification only if it has asked for them.
+// The second compaction happens while its only member is unhealthy.
+func TestQuietWatchesSurvive(t *testing.T) {
+	followerFaults(t, func(t *testing.T, c *faultyCluster, endure func(time.Duration)) {
+		old := c.Client(c.follower).Watch(t.Context(), "quiet")
+		notified := c.Client(c.follower).Watch(t.Context(), "quiet", clientv3.WithProgressNotify())
+		c.compact(t)
+		recent := c.Client(c.follower).Watch(t.Context(), "quiet")
+		time.AfterFunc(3*time.Second, func() { c.compact(t) })
+		endure(5 * time.Second)
+		c.Put(c.Client(c.leader), "quiet", "changed")
+		if r := <-notified; !r.IsProgressNotify() {
+			t.Fatalf("instead of the last progress notification: %+v", r)
+		}
+		for i, watch := range []clientv3.WatchChan{old, notified, recent} {
+			if r := <-watch; len(r.Events) != 1 {
+				t.Errorf("watch %d gets %+v", i, r)
+			}
+		}
+	})
+}
