@@ -1,6 +1,6 @@
 # "make help" lists the targets. docs/dev/testing.md describes those that test.
 
-.PHONY: build serve release help test integration lint race fuzz crash sim chaos soak damage healing upgrade faults parity etcds etcd robustness kubestorage apiserver kube kubeadm chart patroni proxies s3 bench coverage careless memory browse console tabs
+.PHONY: build serve release help test integration lint race fuzz crash sim chaos soak damage healing upgrade faults parity etcds etcd robustness kubestorage apiserver kube kubeadm chart patroni matrix proxies s3 bench coverage careless memory browse console tabs
 
 ##@ Build and run
 
@@ -94,6 +94,10 @@ chart: ## the Helm chart with real Helm and Kubernetes, as root: CHART_TESTS, a 
 
 patroni: ## a real Patroni with three members, as root
 	@scripts/patroni.sh
+
+matrix: ## client libraries under each fault, on Holdfast and on etcd, as root: MATRIX_SCENES, a regular expression (all)
+	@scripts/clients.sh && scripts/kubernetes.sh
+	cd bench && go run . matrix -scenes "$${MATRIX_SCENES:-}"
 
 proxies: ## watches behind nginx, HAProxy, Caddy and a proxy in Go that are silent for PROXY_SECONDS (300)
 	PROXY_SECONDS=$${PROXY_SECONDS:-300} go test -count=1 -v -parallel 8 -timeout 4h ./internal/testkit/reverseproxy

@@ -26,6 +26,7 @@ const clusterSize = 3
 // A cluster has the running members of a system.
 type cluster struct {
 	members []*server
+	heal    func() error // ends the fault that has begun last
 }
 
 // startCluster starts three members with empty directories and waits until all of them answer.

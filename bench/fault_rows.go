@@ -20,6 +20,7 @@ const faultGroup = "fault"
 
 // A fault is something that happens to a cluster and lasts. The first member of the cluster is the leader.
 type fault struct {
+	name    string
 	label   string   // in the chart
 	calls   []uint32 // the system calls that it may hold
 	packets bool     // it drops packets, which needs a network of its own
@@ -30,9 +31,25 @@ var syncCalls = []uint32{unix.SYS_FSYNC, unix.SYS_FDATASYNC}
 
 // faultRows returns a row for each fault.
 func faultRows() (list []row) {
+	for _, f := range faults() {
+		list = append(list, row{name: faultGroup + "-" + f.name, measure: f.measure, extra: true})
+	}
+	return list
+}
+
+// member returns the position of the member whose clients suffer most.
+func (f fault) member() int {
+	if strings.Contains(f.label, "follower") || f.name == "one-link" {
+		return 1
+	}
+	return 0
+}
+
+// faults returns the faults of the rows and of the matrix.
+func faults() (list []fault) {
 	add := func(name, label string, f fault) {
-		f.label = label
-		list = append(list, row{name: faultGroup + "-" + name, measure: f.measure, extra: true})
+		f.name, f.label = name, label
+		list = append(list, f)
 	}
 	add("leader-log", "the leader's log stalls", diskFault(0, logFolders, time.Hour, syncCalls...))
 	add("follower-log", "a follower's log stalls", diskFault(1, logFolders, time.Hour, syncCalls...))
@@ -50,7 +67,11 @@ func faultRows() (list []row) {
 		}
 		return lost
 	}))
-	add("paused", "the leader is paused", fault{begin: func(c *cluster) error { return c.members[0].process.Process.Signal(syscall.SIGSTOP) }})
+	add("paused", "the leader is paused", fault{begin: func(c *cluster) error {
+		p := c.members[0].process.Process
+		c.heal = func() error { return p.Signal(syscall.SIGCONT) }
+		return p.Signal(syscall.SIGSTOP)
+	}})
 	add("vanished", "the leader vanishes", packetFault(func(a, _, _ *server) []string {
 		ports := fmt.Sprintf("{ %s, %s }", portOf(a.peer), portOf(a.client))
 		return []string{fmt.Sprint("meta mark ", a.group), "tcp dport " + ports, "tcp sport " + ports}
@@ -61,6 +82,7 @@ func faultRows() (list []row) {
 // packetFault drops the packets that meet the conditions, which get the leader and the two followers.
 func packetFault(conditions func(leader, follower, third *server) []string) fault {
 	return fault{packets: true, begin: func(c *cluster) error {
+		c.heal = func() error { return c.members[0].network.run("nft", "flush chain ip bench in") }
 		return c.members[0].network.drop(conditions(c.members[0], c.members[1], c.members[2])...)
 	}}
 }
@@ -88,11 +110,17 @@ func diskFault(member int, folders []string, each time.Duration, calls ...uint32
 	return fault{calls: calls, begin: func(c *cluster) error {
 		v := c.members[member]
 		dir, err := filepath.EvalSymlinks(v.dir)
+		healed := make(chan struct{})
+		c.heal = func() error {
+			close(healed)
+			return nil
+		}
 		hold := func(n *callNotice) {
 			path, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", n.thread, n.args[0]))
 			if slices.ContainsFunc(folders, func(folder string) bool { return strings.HasPrefix(path, dir+"/"+folder) }) {
 				select {
 				case <-time.After(each):
+				case <-healed:
 				case <-v.ended:
 				}
 			}
@@ -118,31 +146,39 @@ func (d *faultyDisk) around(f func() error) error {
 }
 
 // measure starts a cluster, and runs an application while the fault begins and lasts.
-func (f fault) measure(ctx context.Context, t *trial) (_ []figure, err error) {
+func (f fault) measure(ctx context.Context, t *trial) (figures []figure, err error) {
+	err = f.withCluster(ctx, t, func(c *cluster) error {
+		figures, err = runApplication(ctx, t, c, f.label, func() error { return f.begin(c) })
+		return err
+	})
+	return figures, err
+}
+
+// withCluster calls use with a new cluster to which the fault can happen.
+func (f fault) withCluster(ctx context.Context, t *trial, use func(*cluster) error) (err error) {
 	if t.heldCalls = f.calls; f.packets {
 		if t.network, err = newNetwork(); err != nil {
-			return nil, err
+			return err
 		}
 		defer t.network.namespace.Close()
 	}
 	c, err := t.startCluster(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer c.kill()
 	if slices.Contains(f.calls, unix.SYS_PREAD64) {
 		if err := c.fillAndRestart(ctx, t.scale.Preload); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if err := c.leaderFirst(ctx); err != nil {
-		return nil, err
+		return err
 	}
-	figures, err := runApplication(ctx, t, c, f.label, func() error { return f.begin(c) })
-	if err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, c.members[0].logTail())
+	if err := use(c); err != nil {
+		return fmt.Errorf("%w\n%s", err, c.members[0].logTail())
 	}
-	return figures, nil
+	return nil
 }
 
 // fillAndRestart writes keys and restarts each member, so that the members must read those keys from their stores.

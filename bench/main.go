@@ -39,7 +39,8 @@
 //	    connections, one sync for each member and batch, the answers and the events. It gets the same
 //	    load, without conflicts. Where clients wait for their answers, it reaches a higher rate.
 //
-// The machine should do nothing else meanwhile. See -help.
+// The machine should do nothing else meanwhile. See -help. "bench matrix" compares how client libraries
+// fare under faults instead.
 package main
 
 import (
@@ -154,6 +155,9 @@ func parse(args []string) (settings, error) {
 }
 
 func run(args []string) error {
+	if len(args) > 0 && args[0] == matrixCommand {
+		return runMatrix(args[1:])
+	}
 	s, err := parse(args)
 	if err == flag.ErrHelp {
 		return nil

@@ -35,10 +35,7 @@ stage_parity() {
 
 stage_processes() {
 	need etcd-server etcd-client python3-etcd3 curl iproute2 openssl nginx-light haproxy caddy
-	if command -v npm >/dev/null && ! [ -d test/e2e/testdata/node/node_modules/etcd3 ]; then
-		npm install --prefix test/e2e/testdata/node --no-package-lock --ignore-scripts --no-audit --no-fund --silent ||
-			echo "npm cannot install the package etcd3. The test that needs it is skipped." >&2
-	fi
+	scripts/clients.sh || [ -z "${CI:-}" ]
 	local package found=() code=0
 	# Only the packages that have such a test are linked.
 	for package in $(packages_except "$proxies" "$browser"); do
@@ -82,6 +79,7 @@ stage_migration() {
 }
 
 stage_bench() {
+	scripts/clients.sh || [ -z "${CI:-}" ]
 	HOLDFAST_BINARY=$binary go_test bench ./...
 }
 

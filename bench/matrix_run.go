@@ -1,0 +1,194 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// A scene is a fault with its course in time.
+type scene struct {
+	fault     fault
+	course    course
+	apiserver bool          // kube-apiserver is among the clients
+	aftermath time.Duration // from the end of the fault to the count of leases
+	patience  time.Duration // how long a watch may take for the last event
+}
+
+// A course says how long a fault lasts, and how often.
+type course struct {
+	name  string
+	lasts time.Duration
+	times int
+}
+
+// flapPause is the time between the repetitions of a fault.
+const flapPause = 2 * time.Second
+
+var courses = []course{{"0.5s", 500 * time.Millisecond, 1}, {"2.5s", 2500 * time.Millisecond, 1}, {"15s", 15 * time.Second, 1}, {"flapping", 2 * time.Second, 5}}
+
+func (s scene) String() string { return s.fault.name + " " + s.course.name }
+
+// harm is what one client has suffered in one run.
+type harm [len(harmNames)]int
+
+const (
+	failedCalls = iota
+	lostLeases
+	deadWatches // ended or silent
+)
+
+var harmNames = [...]string{"failed calls", "lost leases", "dead watches"}
+
+// clientsLog names the log to which all clients of a run append.
+const clientsLog = "clients"
+
+// A matrixRun is one system with all clients in one scene.
+type matrixRun struct {
+	*trial
+	cluster  *cluster
+	programs cluster          // proxies and clients
+	judge    *clientv3.Client // of a member without the fault
+	log      *os.File
+}
+
+// run plays the scene on a new cluster in a network of its own, and returns the harm by client. holdfast is the
+// program for grpc-proxy.
+func (s scene) run(ctx context.Context, t *trial, holdfast string) (_ map[string]harm, err error) {
+	r := &matrixRun{trial: t}
+	if r.log, err = os.OpenFile(filepath.Join(t.dir, clientsLog+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
+		return nil, err
+	}
+	defer r.log.Close()
+	var result map[string]harm
+	s.fault.packets = true
+	err = s.fault.withCluster(ctx, t, func(c *cluster) (err error) {
+		defer r.programs.kill()
+		ctx, stop := context.WithCancel(ctx)
+		defer stop()
+		defer time.AfterFunc(2*startTimeout, stop).Stop() // a deadline would reach the members with each stream
+		r.cluster = c
+		if err := r.prepare(ctx, s, holdfast); err != nil {
+			return err
+		}
+		before := r.said()
+		if err := s.play(ctx, c); err != nil {
+			return err
+		}
+		result, err = r.count(ctx, s, before)
+		return err
+	})
+	return result, err
+}
+
+// prepare starts the clients, and then compacts the history.
+func (r *matrixRun) prepare(ctx context.Context, s scene, holdfast string) (err error) {
+	hit := r.cluster.members[s.fault.member()]
+	if r.judge, err = r.connect(ctx, r.cluster.members[2].client); err == nil && s.apiserver {
+		err = r.startAPIServer(ctx, hit)
+	}
+	if err == nil {
+		err = r.startClients(ctx, holdfast, hit)
+	}
+	if err != nil {
+		return err
+	}
+	if !r.await(ctx, 2*time.Minute, "ready", "served") {
+		log, _ := os.ReadFile(r.log.Name())
+		return fmt.Errorf("not all clients have started:\n%.3000s", log)
+	}
+	put, err := r.judge.Put(ctx, "busy", "")
+	if err == nil {
+		_, err = r.judge.Compact(ctx, put.Header.Revision, clientv3.WithCompactPhysical())
+	}
+	go every(ctx, callInterval, func(int) { _, _ = r.judge.Put(ctx, "busy", "") })
+	pause(ctx, time.Second)
+	return err
+}
+
+// play begins and ends the fault, and waits for its consequences.
+func (s scene) play(ctx context.Context, c *cluster) error {
+	for range s.course.times {
+		err := s.fault.begin(c)
+		pause(ctx, s.course.lasts)
+		if err := errors.Join(err, c.heal()); err != nil {
+			return err
+		}
+		pause(ctx, flapPause)
+	}
+	pause(ctx, s.aftermath-flapPause)
+	return ctx.Err()
+}
+
+// count returns the harm since the clients had said before.
+func (r *matrixRun) count(ctx context.Context, s scene, before map[string]int) (map[string]harm, error) {
+	said := r.said()
+	for _, key := range append([]string{patroniKey}, watchedKeys...) {
+		if _, err := r.judge.Put(ctx, key, "last"); err != nil {
+			return nil, fmt.Errorf("write after the fault: %w", err)
+		}
+	}
+	failed := func(name string) int { return said[name+" failed"] - before[name+" failed"] }
+	r.await(ctx, s.patience, watchedKeys...)
+	result, last := map[string]harm{}, r.said()
+	for _, name := range matrixClients {
+		leased, err := r.judge.Get(ctx, "lease/"+name)
+		if err != nil {
+			return nil, err
+		}
+		h := harm{failedCalls: failed(name)}
+		if leased.Count == 0 || last[name+" lost"] > 0 {
+			h[lostLeases]++
+		}
+		for _, key := range watchedKeys {
+			if last[name+" "+key] == 0 {
+				h[deadWatches]++
+			}
+		}
+		result[name] = h
+	}
+	if s.apiserver {
+		result[apiserverClient] = harm{failedCalls: failed(apiserverClient)}
+	}
+	return result, nil
+}
+
+// said counts the clients' lines by their first two words.
+func (r *matrixRun) said() map[string]int {
+	log, _ := os.ReadFile(r.log.Name()) // without it, no client becomes ready
+	counts := map[string]int{}
+	for line := range strings.Lines(string(log)) {
+		if words := strings.Fields(line); len(words) >= 2 {
+			counts[words[0]+" "+words[1]]++
+		}
+	}
+	return counts
+}
+
+// await reports whether all clients say the words in time.
+func (r *matrixRun) await(ctx context.Context, limit time.Duration, words ...string) bool {
+	for began := time.Now(); time.Since(began) < limit && ctx.Err() == nil; pause(ctx, callInterval) {
+		said := r.said()
+		if !slices.ContainsFunc(matrixClients, func(name string) bool {
+			return slices.ContainsFunc(words, func(word string) bool { return said[name+" "+word] == 0 })
+		}) {
+			return true
+		}
+	}
+	return false
+}
+
+// pause waits for d, or until ctx ends.
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}

@@ -1,0 +1,63 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+)
+
+// No client library loses a lease or a watch in a short fault of its member. Failed calls depend on the machine's speed.
+func TestMatrix(t *testing.T) {
+	n, err := newNetwork()
+	if err == nil {
+		_, modules := os.Stat(nodeModules + "/etcd3")
+		_, nginx := exec.LookPath("nginx")
+		err = errors.Join(n.namespace.Close(), modules, nginx, exec.Command(python, "-c", "import etcd3, etcd3gw, patroni.dcs.etcd3").Run())
+	}
+	if err != nil {
+		t.Skipf("it needs root, and what scripts/clients.sh installs: %v", err)
+	}
+	m := matrix{settings: settings{binary: os.Getenv("HOLDFAST_BINARY"), dir: t.TempDir()}}
+	if m.systems, err = bothSystems(m.settings, m.dir); err != nil {
+		t.Fatal(err)
+	}
+	scenes, err := chooseScenes("^follower-(log|cut) 2.5s")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range scenes {
+		t.Run(s.String(), func(t *testing.T) {
+			t.Parallel()
+			s.apiserver, s.aftermath, s.patience = false, 0, time.Minute
+			result, err := m.runOn(t.Context(), s, m.systems[0])
+			if err != nil {
+				t.Fatal(err)
+			}
+			for client, h := range result {
+				if h[lostLeases] > 0 || h[deadWatches] > 0 {
+					t.Errorf("%s has lost %d leases and %d watches", client, h[lostLeases], h[deadWatches])
+				}
+			}
+		})
+	}
+}
+
+func TestWorseCells(t *testing.T) {
+	for _, c := range []struct {
+		kind         int
+		ours, theirs []int
+		worse        bool
+	}{
+		{failedCalls, []int{1}, []int{0}, true},
+		{failedCalls, []int{44}, []int{40}, false},
+		{failedCalls, []int{45, 0, 50}, []int{40, 30, 20}, true},
+		{lostLeases, []int{1, 0, 0}, []int{0, 0, 0}, false},
+		{deadWatches, []int{2, 0, 2}, []int{1, 0, 0}, true},
+	} {
+		if isWorse(c.kind, c.ours, c.theirs) != c.worse {
+			t.Errorf("%+v", c)
+		}
+	}
+}
