@@ -5,10 +5,14 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"strings"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"holdfast/internal/cluster/health"
+	"holdfast/internal/lib/clientkind"
 )
 
 // errorBody is the body of an error response. Newer clients read message and code, older ones error.
@@ -31,13 +35,13 @@ func writeError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w h
 	writeErrorBody(w, runtime.HTTPStatusFromCode(s.Code()), s.Code(), s.Message())
 }
 
-// prepareError sets the headers of a response that reports err, or closes the connection if err asks for that.
+// prepareError sets the headers of a response that reports err, or closes the connection instead.
 func prepareError(w http.ResponseWriter, r *http.Request, err error) {
 	if isClientStream(r.URL.Path) && r.ProtoMajor == 1 {
 		w.Header().Set("Connection", "close") // net/http panics if it reuses a full-duplex connection with an unread body
 	}
-	var refusal interface{ ClosesConnection() bool }
-	if errors.As(err, &refusal) && refusal.ClosesConnection() {
+	if strings.HasPrefix(r.UserAgent(), clientkind.PatroniAgent) && health.IsRefusal(err.Error()) {
+		// Patroni 3 tries another member only if the connection fails. After 503 it stays, and demotes its primary.
 		panic(http.ErrAbortHandler)
 	}
 }

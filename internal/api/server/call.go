@@ -165,7 +165,6 @@ func (s *Server) wrapStream(m *method, h grpc.StreamHandler) grpc.StreamHandler 
 // handler is blocked by a client that does not read. onReturn runs after the handler.
 func (s *Server) supervise(m *method, h grpc.StreamHandler, srv any, stream *servedStream, onReturn func()) error {
 	ctx := stream.Context()
-	var leader leaderWatch
 	var tick <-chan time.Time
 	if wantsLeader(ctx) {
 		tick = time.Tick(s.o.Settings.ElectionTimeout)
@@ -193,7 +192,7 @@ func (s *Server) supervise(m *method, h grpc.StreamHandler, srv any, stream *ser
 			}
 			done = nil // the call has ended, so nothing blocks the handler
 		case <-tick:
-			if leader.lost(s) {
+			if s.longLeaderless() {
 				return rpctypes.ErrGRPCNoLeader
 			}
 		}

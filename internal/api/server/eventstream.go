@@ -43,13 +43,17 @@ type eventStream struct {
 
 // openEventStream begins a watch or keep-alive stream. It makes the checks common to all calls (admit), takes one of
 // the limited stream slots, and returns the handler that open creates. A refused call is finished at once.
-func (s *Server) openEventStream(m *method, open func(*Server, *eventStream) (grpcserver.StreamHandler, error), call streamConn) grpcserver.StreamHandler {
+// refusal is the result of refuseIfUnhealthy.
+func (s *Server) openEventStream(m *method, open func(*Server, *eventStream) (grpcserver.StreamHandler, error), call streamConn, refusal error) grpcserver.StreamHandler {
 	ctx := call.Context()
 	stream := &eventStream{s: s, m: m, call: call, start: time.Now(), requireLeader: wantsLeader(ctx)}
 	stream.returned.Store(s.turnsAway())
 	defer stream.recoverPanic()
 	m.counts.started.Add(1)
-	err := s.admit(ctx, m, &s.streamVersions)
+	err := refusal
+	if err == nil {
+		err = s.admit(ctx, m, &s.streamVersions)
+	}
 	if err == nil {
 		stream.releaseSlot, err = s.streams.Acquire(ctx)
 	}
@@ -159,7 +163,6 @@ func (o *streamMonitor) remove(a *eventStream) {
 func (o *streamMonitor) run() {
 	ticker := time.NewTicker(o.s.o.Settings.ElectionTimeout)
 	defer ticker.Stop()
-	leader := leaderWatch{}
 	changed := o.moveStreams()
 	for !o.stopIfIdle() {
 		select {
@@ -170,7 +173,7 @@ func (o *streamMonitor) run() {
 			changed = o.moveStreams()
 			if err := o.s.moved(); err != nil {
 				o.end(false, err)
-			} else if leader.lost(o.s) {
+			} else if o.s.longLeaderless() {
 				o.end(true, rpctypes.ErrGRPCNoLeader)
 			}
 		case <-o.s.stopping:

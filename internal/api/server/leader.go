@@ -16,19 +16,5 @@ func wantsLeader(ctx context.Context) bool {
 	return len(v) > 0 && v[0] == rpctypes.MetadataHasLeader
 }
 
-// leaderWatch detects the loss of the leader, for streams whose clients require one.
-type leaderWatch struct{ missing int }
-
 // leaderMissing is the number of election timeouts without a leader after which a stream ends, as in etcd.
 const leaderMissing = 3
-
-// lost reports whether the leader has been missing for leaderMissing calls. It is called once in each election
-// timeout.
-func (l *leaderWatch) lost(s *Server) bool {
-	if s.node.Status().Leader != 0 {
-		l.missing = 0
-		return false
-	}
-	l.missing++
-	return l.missing >= leaderMissing
-}

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"holdfast/internal/config"
-	"holdfast/internal/lib/ident"
 	"holdfast/internal/testkit/memnet"
 )
 
@@ -21,7 +20,7 @@ func TestStreamsWithoutLeader(t *testing.T) { memnet.Virtual(t, testStreamsWitho
 func testStreamsWithoutLeader(t *testing.T) {
 	const election = 20 * time.Millisecond
 	f := newFakeNode(t).execute()
-	s, address := serve(t, f, Options{Settings: config.Config{ElectionTimeout: election}})
+	_, address := serve(t, f, Options{Settings: config.Config{ElectionTimeout: election}})
 	c := dial(t, address)
 	led := metadata.AppendToOutgoingContext(timeout(t), rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
 	wants, err := pb.NewLeaseClient(c).LeaseKeepAlive(led)
@@ -48,11 +47,11 @@ func testStreamsWithoutLeader(t *testing.T) {
 		}
 	}
 	lost := time.Now()
-	f.set(func(f *fakeNode) { f.mu.status.Leader = 0 })
+	f.set(func(f *fakeNode) { f.mu.status.Leader, f.mu.status.Leaderless = 0, lost })
 	if _, err := wants.Recv(); !sameStatus(err, rpctypes.ErrGRPCNoLeader) {
 		t.Errorf("without a leader the stream ends with %v", err)
 	}
-	if took := time.Since(lost); took < 2*election {
+	if took := time.Since(lost); took < 3*election {
 		t.Errorf("it ended after %v", took)
 	}
 	if err := alive(stays); err != nil {
@@ -64,16 +63,5 @@ func testStreamsWithoutLeader(t *testing.T) {
 	}
 	if !sameStatus(err, rpctypes.ErrGRPCNoLeader) {
 		t.Errorf("a new stream ends with %v", err)
-	}
-	// The streams stay open if there is a leader again in time.
-	var l leaderWatch
-	for i, leader := range []ident.MemberID{0, 0, fakeMember, 0, 0, fakeMember, 0, 0} {
-		f.set(func(f *fakeNode) { f.mu.status.Leader = leader })
-		if l.lost(s) {
-			t.Errorf("the leader comes and goes, and at %d it is lost", i)
-		}
-	}
-	if !l.lost(s) {
-		t.Error("the leader does not come back, and is not lost")
 	}
 }

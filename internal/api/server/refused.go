@@ -12,54 +12,33 @@ import (
 // that has other members to go to. If two calls are taken for one, the second only waits longer, as it would in etcd.
 type refusedCalls struct {
 	mu    sync.Mutex
-	calls map[callID]*refusedCall
+	calls map[uint16]refusedCall // by a short hash, which limits their number
 }
 
-// callID is what the attempts of one call have in common.
-type callID struct {
-	kind       callKind
-	request    uint64 // a hash
-	deadline   int64  // in units of returnsWithin
-	connection string // only without a deadline, because a proxy may use another one for each attempt
-}
-
-type refusedCall struct {
-	first    time.Time
-	attempts int // those that are not forgotten yet
-}
+// refusedCall has the time of a call's first attempt, and the time by which the next one is expected.
+type refusedCall struct{ first, next time.Time }
 
 // returnsWithin is how long an attempt is remembered after its end. clientv3 pauses for up to 100 ms before the next,
 // and may try two other members first.
 const returnsWithin = 400 * time.Millisecond
 
-// maxRefusedCalls limits the calls that are remembered. Each attempt of a further call counts as its first.
-const maxRefusedCalls = 1 << 16
-
-// begin records an attempt, and returns the time since the call's first one. The caller calls done at its end.
-func (r *refusedCalls) begin(ctx context.Context, kind callKind, request []byte) (age time.Duration, done func()) {
-	id := callID{kind: kind, request: xxhash.Sum64(request)}
+// age records an attempt, and returns the time since the call's first one. All attempts have the same request and
+// deadline. The connection counts only without a deadline, because a proxy may use another one for each attempt.
+func (r *refusedCalls) age(ctx context.Context, kind callKind, request []byte) time.Duration {
+	caller := remoteAddress(ctx)
 	if deadline, ok := ctx.Deadline(); ok {
-		id.deadline = deadline.UnixNano() / int64(returnsWithin)
-	} else {
-		id.connection = remoteAddress(ctx)
+		caller = deadline.Truncate(returnsWithin).String()
 	}
+	id := uint16(xxhash.Sum64(request) + xxhash.Sum64String(caller) + uint64(kind))
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	call := r.calls[id]
-	if call == nil {
-		if len(r.calls) >= maxRefusedCalls {
-			return 0, func() {}
-		}
-		call = &refusedCall{first: time.Now()}
-		r.calls[id] = call
+	now, first := time.Now(), r.calls[id].first
+	if now.After(r.calls[id].next) {
+		first = now
 	}
-	call.attempts++
-	forget := func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if call.attempts--; call.attempts == 0 {
-			delete(r.calls, id)
-		}
-	}
-	return time.Since(call.first), func() { time.AfterFunc(returnsWithin, forget) }
+	r.calls[id] = refusedCall{first, now.Add(backoff(now.Sub(first)) + returnsWithin)}
+	return now.Sub(first)
 }
+
+// backoff returns how long a call of this age waits. The 100 attempts of clientv3 then last a minute instead of 2.5 s.
+func backoff(age time.Duration) time.Duration { return min(age/10, time.Second) }

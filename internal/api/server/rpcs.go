@@ -215,7 +215,7 @@ func (s *Server) services() []registration {
 					if s.turnsAway() {
 						return nil // a refusal waits, which only the ordinary handler may do
 					}
-					return s.openEventStream(m, row.open, call)
+					return s.openEventStream(m, row.open, call, nil)
 				}
 			case row.stream != nil:
 				d.Handler = s.wrapStream(m, func(_ any, stream grpc.ServerStream) error { return row.stream(s, stream) })

@@ -205,7 +205,7 @@ func New(n Node, o Options) *Server {
 	o.setDefaults()
 	s := &Server{
 		movesClients:  movesClients,
-		refused:       refusedCalls{calls: map[callID]*refusedCall{}},
+		refused:       refusedCalls{calls: map[uint16]refusedCall{}},
 		node:          n,
 		o:             o,
 		log:           o.Logger,

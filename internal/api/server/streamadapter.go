@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"sync"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
@@ -34,14 +33,8 @@ const (
 // passes it the requests, and the call's own goroutine runs its Flush whenever it has responses.
 func (s *Server) adaptStream(m *method, open func(*Server, *eventStream) (grpcserver.StreamHandler, error)) grpc.StreamHandler {
 	return func(_ any, stream grpc.ServerStream) error {
-		start := time.Now()
-		if err := s.refuseIfUnhealthy(stream.Context(), m, nil); err != nil {
-			m.counts.started.Add(1)
-			s.endCall(stream.Context(), m, start, err, nil, nil)
-			return err
-		}
 		c := &streamAdapter{stream: stream, ready: make(chan struct{}, 1), more: make(chan struct{}, 1), done: make(chan struct{})}
-		handler := s.openEventStream(m, open, c)
+		handler := s.openEventStream(m, open, c, s.refuseIfUnhealthy(stream.Context(), m, nil))
 		if handler == nil { // openEventStream has panicked, and the member stops
 			<-stream.Context().Done()
 			return toStatus(stream.Context().Err())

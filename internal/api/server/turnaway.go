@@ -54,36 +54,12 @@ var resumedWatch = treatment{wait: 25 * time.Millisecond, giveUp: 500 * time.Mil
 // shortFault is how long a short fault lasts after the member has noticed it.
 const shortFault = 2 * time.Second
 
-// With backoff, a call waits for a share of the time since its first refusal. The 100 attempts of clientv3 then last
-// for more than a minute, instead of 2.5 s.
-const (
-	backoffShare = 10
-	maxBackoff   = time.Second
-)
-
 var (
 	// errTryAnother has clientv3 repeat the call at another member, even if it is a write.
 	errTryAnother = status.Error(codes.Unavailable, health.RefusalText)
 	// errStreamMoves ends a stream. clientv3 opens it again, which it does not after etcd's "no leader".
 	errStreamMoves = status.Error(codes.Unavailable, "etcdserver: this member is unhealthy; open the stream at another member")
 )
-
-// unhealthyError is errTryAnother for clients that need no special text.
-type unhealthyError struct {
-	state  health.State
-	client clientkind.Kind
-}
-
-func (e unhealthyError) Error() string { return e.GRPCStatus().String() }
-
-// GRPCStatus makes the error a gRPC status.
-func (e unhealthyError) GRPCStatus() *status.Status {
-	return status.Newf(codes.Unavailable, "etcdserver: this member is unhealthy: %s; nothing was done, so try another member", e.state.Reason())
-}
-
-// ClosesConnection tells the JSON gateway to send no response. Patroni 3 tries another member only if the connection
-// fails. After 503 it stays, and demotes its primary.
-func (e unhealthyError) ClosesConnection() bool { return e.client == clientkind.Patroni }
 
 func (m *method) callKind() callKind {
 	switch {
@@ -164,13 +140,12 @@ func (s *Server) turnAway(ctx context.Context, kind callKind, request []byte) er
 	if !departs || wantsLeader(ctx) && s.longLeaderless() {
 		return nil
 	}
-	age, done := s.refused.begin(ctx, kind, request)
-	defer done()
+	age := s.refused.age(ctx, kind, request)
 	if t.giveUp > 0 && age >= t.giveUp {
 		return nil
 	}
 	if t.backoff {
-		t.wait += min(age/backoffShare, maxBackoff)
+		t.wait += backoff(age)
 	}
 	for waited := time.After(t.wait); state.TurnsAway; state, changed = s.o.Health() {
 		select {
@@ -178,8 +153,8 @@ func (s *Server) turnAway(ctx context.Context, kind callKind, request []byte) er
 		case <-ctx.Done():
 			return toStatus(ctx.Err())
 		case <-waited:
-			if isLocal(ctx) {
-				return unhealthyError{state, client}
+			if isLocal(ctx) { // the console and Patroni need no special text
+				return status.Errorf(codes.Unavailable, "etcdserver: this member is unhealthy: %s; nothing was done, so try another member", state.Reason())
 			}
 			return errTryAnother
 		}

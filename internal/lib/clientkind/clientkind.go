@@ -26,6 +26,8 @@ const (
 const (
 	// OwnAgent is the user agent of the kind Own.
 	OwnAgent = "holdfast-member"
+	// PatroniAgent is how the user agent of Patroni begins.
+	PatroniAgent = "Patroni/"
 	// GoCallerHeader is the metadata with which grpc-proxy marks the calls that it makes for the kind Go.
 	GoCallerHeader = "holdfast-proxy-for-go"
 )
@@ -37,7 +39,7 @@ func Of(ctx context.Context) Kind {
 	switch agent := header("user-agent"); {
 	case strings.HasPrefix(agent, OwnAgent):
 		return Own
-	case strings.HasPrefix(agent, "Patroni/"):
+	case strings.HasPrefix(agent, PatroniAgent):
 		return Patroni
 	case header(tlsconf.ProxyHeader) != "" && header(GoCallerHeader) == "":
 		return Proxy
