@@ -34,6 +34,8 @@ linters:
           msg: "deterministic code: files are passed in as a vfs.FS"
         - pattern: ^(pem\.Decode|tls\.X509KeyPair|tls\.LoadX509KeyPair|clientv3\.NewClientConfig)$
           msg: "it skips damaged PEM blocks in silence: use pemfile or tlsconf"
+        - pattern: \.NewSnapshot$
+          msg: "it may show a part of a large command: use store.DB.Snapshot"
         - pattern: ^synctest\.Test$
           msg: "it can crash the race detector: use virtualtime.Test"
 
@@ -62,6 +64,8 @@ linters:
         path: _test\.go$
       - text: damaged PEM blocks
         path: _test\.go$|^(bench|examples|packaging|test|internal/lib/pemfile|internal/lib/tlsconf|internal/testkit)/
+      - text: part of a large command
+        path: _test\.go$|^internal/(storage/store/snapshot|state/mvcc/view)\.go$
       - text: crash the race detector
         path: ^(bench|internal/testkit/virtualtime)/
       # A comment need not begin with the name, and the comment of a type covers its constants.

@@ -63,7 +63,7 @@ func (s *snapshotter) make(ctx context.Context) (*etcdfile.Snapshot, error) {
 	if err := s.checkSpace(3 * s.m.node.Sizes().Disk); err != nil {
 		return nil, err
 	}
-	view, err := s.m.node.KV().View()
+	view, err := s.m.node.KV().WholeView()
 	if err != nil {
 		return nil, err
 	}

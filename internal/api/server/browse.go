@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
+	"holdfast/internal/state/mvcc"
 )
 
 // browseServer serves holdfast.v1.Browse, which etcd does not have. It shows the keys that a caller may read as a tree,
@@ -89,10 +90,6 @@ func (s *Server) browse(ctx context.Context, what string, at readPoint, read fun
 	if at.revision < 0 {
 		return status.Error(codes.InvalidArgument, "the revision must not be negative; 0 means the latest")
 	}
-	who, readable, err := s.readableSpans(ctx)
-	if err != nil {
-		return toStatus(err)
-	}
 	if !at.serializable {
 		if s.node.Status().Learner {
 			return rpctypes.ErrGRPCNotSupportedForLearner
@@ -101,9 +98,14 @@ func (s *Server) browse(ctx context.Context, what string, at readPoint, read fun
 			return err
 		}
 	}
-	view, err := s.openView(ctx, at.serializable)
+	view, err := s.openView(ctx, at.serializable, (*mvcc.Store).WholeView)
 	if err != nil {
 		return err
+	}
+	who, readable, err := s.readableSpans(ctx) // after the view, so that the permissions are at least as new
+	if err != nil {
+		_ = view.Close()
+		return toStatus(err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

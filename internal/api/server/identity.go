@@ -144,7 +144,7 @@ func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, s
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	view, err := s.openView(ctx, serializable)
+	view, err := s.openView(ctx, serializable, (*mvcc.Store).View)
 	if err != nil {
 		return nil, err
 	}
@@ -157,13 +157,13 @@ func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, s
 
 // openView opens a view of the current store. Unless serializable is set, it has every write that was acknowledged
 // before the call. The error is a gRPC status.
-func (s *Server) openView(ctx context.Context, serializable bool) (*mvcc.View, error) {
+func (s *Server) openView(ctx context.Context, serializable bool, open func(*mvcc.Store) (*mvcc.View, error)) (*mvcc.View, error) {
 	if !serializable {
 		if err := s.readIndex(ctx); err != nil {
 			return nil, s.readFailed(err)
 		}
 	}
-	view, err := onCurrentStore(s, (*mvcc.Store).View)
+	view, err := onCurrentStore(s, open)
 	if err != nil {
 		return nil, s.readFailed(err)
 	}

@@ -120,7 +120,7 @@ func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	view, err := s.openView(ctx, t.Serializable())
+	view, err := s.openView(ctx, t.Serializable(), (*mvcc.Store).View)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
+	"holdfast/internal/state/lease"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 )
@@ -106,8 +107,27 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 		return nil, s.readFailed(err)
 	}
 	revision := int64(s.node.KV().Revision())
+	var view *mvcc.View
+	exists := ttl != 0
+	if exists && r.Keys {
+		if view, err = s.openView(ctx, true, (*mvcc.Store).WholeView); err != nil {
+			return nil, err
+		}
+		defer view.Close()
+		// The lease may have ended since. During a migration, only the source knows whether it exists.
+		revision = int64(view.Revision())
+		if exists, err = lease.Exists(view.Snapshot(), r.ID); err != nil {
+			return nil, s.readFailed(err)
+		}
+		exists = exists || s.front != nil && s.front.Fronts()
+	}
+	if s.node.Auth().Snapshot() != who.users {
+		if who, err = authorise(ctx, s, &r); err != nil {
+			return nil, toStatus(err)
+		}
+	}
 	body := appendInt(nil, fieldLeaseID, int64(r.ID))
-	if ttl == 0 { // the lease does not exist
+	if !exists {
 		return s.newAnswer(revision, appendInt(body, fieldTTL, -1)), nil
 	}
 	body = appendInt(body, fieldTTL, left)
@@ -115,13 +135,9 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 	if !r.Keys {
 		return s.newAnswer(revision, body), nil
 	}
-	body, release, err := s.appendLeaseKeys(ctx, body, r.ID, who)
+	body, release, err := appendLeaseKeys(ctx, body, view, r.ID, who)
 	if err != nil {
 		return nil, s.readFailed(err)
-	}
-	if err := reauthorise(ctx, s, who, &r); err != nil {
-		release()
-		return nil, toStatus(err)
 	}
 	a := s.newAnswer(revision, body)
 	if cap(a.body) > largeBytes {
@@ -132,17 +148,11 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 	return a, nil
 }
 
-// eachLeaseKey is lease.Table.Keys on the current store.
-func (s *Server) eachLeaseKey(id ident.LeaseID, visit func(key []byte) bool) error {
-	_, err := onCurrentStore(s, func(*mvcc.Store) (struct{}, error) { return struct{}{}, s.node.Leases().Keys(id, visit) })
-	return err
-}
-
 // appendLeaseKeys appends the keys of a lease to an encoded LeaseTimeToLiveResponse. A first pass measures them: if
 // they are large, it waits until the memory budget for responses has room, and holds that room until release is called.
-func (s *Server) appendLeaseKeys(ctx context.Context, body []byte, id ident.LeaseID, who caller) (_ []byte, release func(), err error) {
+func appendLeaseKeys(ctx context.Context, body []byte, view *mvcc.View, id ident.LeaseID, who caller) (_ []byte, release func(), err error) {
 	size := len(body)
-	if err := s.eachLeaseKey(id, func(key []byte) bool {
+	if err := lease.EachKey(view.Snapshot(), id, func(key []byte) bool {
 		size += protowire.SizeTag(fieldKeys) + protowire.SizeBytes(len(key))
 		return ctx.Err() == nil
 	}); err != nil {
@@ -150,14 +160,14 @@ func (s *Server) appendLeaseKeys(ctx context.Context, body []byte, id ident.Leas
 	}
 	release = func() {}
 	if size > largeBytes {
-		if release, err = s.node.KV().Reserve(ctx, int64(size)); err != nil {
+		if release, err = view.Store().Reserve(ctx, int64(size)); err != nil {
 			return nil, nil, err
 		}
 	}
 	body = append(make([]byte, 0, size), body...)
 	// A key may have been attached since the request was authorised. It is shown only if the caller may read it.
 	var denied error
-	err = s.eachLeaseKey(id, func(key []byte) bool {
+	err = lease.EachKey(view.Snapshot(), id, func(key []byte) bool {
 		readKey := auth.Read{Interval: command.Interval{Shape: command.Point, Start: key}}
 		if denied = who.users.Allow(who.id, &readKey, nil); denied != nil {
 			return false

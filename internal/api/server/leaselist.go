@@ -79,14 +79,20 @@ func (q *leaseSearch) matches(key []byte) bool { return bytes.Contains(bytes.ToL
 // find returns the matching leases, ordered by deadline. An ID lets its holder renew the lease, so a caller sees only
 // the IDs that Range would also show: those of keys that the caller may read. Whoever may read all keys sees all leases.
 func (q *leaseSearch) find() ([]lease.Lease, error) {
-	table := q.s.node.Leases()
 	seesAll := q.Readable.Cover(command.Interval{Shape: command.From, Start: []byte{0}})
-	all := table.All()
-	if seesAll && len(q.text) == 0 {
-		return all, nil
+	var all []lease.Lease
+	err := lease.EachRecord(q.View.Snapshot(), func(l lease.Lease) error {
+		latest, _ := q.s.node.Leases().Get(l.ID) // the record may lack the last renewal
+		l.Deadline = max(l.Deadline, latest.Deadline)
+		all = append(all, l)
+		return q.ctx.Err()
+	})
+	slices.SortFunc(all, lease.ByDeadline)
+	if err != nil || seesAll && len(q.text) == 0 {
+		return all, err
 	}
 	anyKeyMatches := map[ident.LeaseID]bool{} // has an entry for each lease with a readable key
-	err := table.Attachments(func(id ident.LeaseID, key []byte) error {
+	err = lease.Attachments(q.View.Snapshot(), func(id ident.LeaseID, key []byte) error {
 		if !anyKeyMatches[id] && q.Readable.Contain(string(key)) {
 			anyKeyMatches[id] = q.matches(key)
 		}
@@ -103,7 +109,7 @@ func (q *leaseSearch) find() ([]lease.Lease, error) {
 func (q *leaseSearch) describe(l lease.Lease) (*holdfastpb.LeaseSummary, error) {
 	one := &holdfastpb.LeaseSummary{Id: int64(l.ID), Ttl: l.TTL, Seconds: q.s.secondsLeft(l)}
 	var matching, others [][]byte
-	err := q.s.eachLeaseKey(l.ID, func(key []byte) bool {
+	err := lease.EachKey(q.View.Snapshot(), l.ID, func(key []byte) bool {
 		if q.Readable.Contain(string(key)) {
 			one.AllKeys++
 			switch {

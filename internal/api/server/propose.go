@@ -9,6 +9,7 @@ import (
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/state/mvcc"
 )
 
 // During a migration the state machine may refuse writes with ErrFenced: because of a fence, which stays until it is
@@ -84,7 +85,8 @@ func authorisedCommand[R proposable](ctx context.Context, s *Server, k command.K
 
 // leaseKeys yields the keys that are attached to a lease, so that the caller's rights to them can be checked.
 func (s *Server) leaseKeys(id ident.LeaseID, yield func(key []byte) bool) {
-	if err := s.eachLeaseKey(id, yield); err != nil {
+	_, err := onCurrentStore(s, func(*mvcc.Store) (struct{}, error) { return struct{}{}, s.node.Leases().Keys(id, yield) })
+	if err != nil {
 		_ = s.readFailed(err) // stops the member if the store is damaged
 		yield(nil)            // nobody may access this key, so the request is denied
 	}

@@ -11,6 +11,7 @@ import (
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
+	"holdfast/internal/state/lease"
 )
 
 // Limits for a response of Browse.Queues.
@@ -34,7 +35,7 @@ func (b *browseServer) Queues(ctx context.Context, r *holdfastpb.QueuesRequest) 
 	response := &holdfastpb.QueuesResponse{}
 	err = b.read(ctx, "list of locks and elections", readPoint{}, func(q *browseCall, _ func()) error {
 		page := queuePage{limit: limit, waiting: map[string][]ident.LeaseID{}}
-		err := b.s.node.Leases().Attachments(func(id ident.LeaseID, key []byte) error {
+		err := lease.Attachments(q.View.Snapshot(), func(id ident.LeaseID, key []byte) error {
 			name, found := bytes.CutSuffix(key, []byte("/"+strconv.FormatInt(int64(id), 16)))
 			if found && bytes.HasPrefix(name, r.Prefix) && (len(r.After) == 0 || bytes.Compare(name, r.After) > 0) && q.Readable.Contain(string(key)) {
 				page.add(name, id)
@@ -112,8 +113,8 @@ func (b *browseCall) queue(name string, leases []ident.LeaseID) (*holdfastpb.Que
 		if err != nil {
 			return nil, err
 		}
-		l, alive := b.s.node.Leases().Get(id)
-		if walk.Seek(key) && alive { // either may have ended meanwhile
+		l, _ := b.s.node.Leases().Get(id) // one that has ended since the view has no time left
+		if walk.Seek(key) {
 			row := walk.Row()
 			queue.Contenders = append(queue.Contenders, &holdfastpb.Contender{
 				Lease: int64(id), Seconds: b.s.secondsLeft(l),

@@ -37,10 +37,10 @@ type Source struct {
 	mu struct {
 		sync.Mutex
 		db     *store.DB
-		view   *pebble.Snapshot // nil when closed
-		next   chunkStart       // start of the next new chunk
-		end    uint64           // number of the last chunk; 0 while it is unknown
-		recent []chunkRecipe    // of the last chunks with records
+		view   *store.Snapshot // nil when closed
+		next   chunkStart      // start of the next new chunk
+		end    uint64          // number of the last chunk; 0 while it is unknown
+		recent []chunkRecipe   // of the last chunks with records
 		buffer []byte
 
 		comparison
@@ -53,7 +53,7 @@ func Open(db *store.DB, id uint64) (*Source, error) {
 	if err := db.Enter(); err != nil {
 		return nil, err
 	}
-	view := db.NewSnapshot()
+	view := db.Snapshot()
 	s, err := open(db, view, id)
 	if err != nil {
 		err = errors.Join(fmt.Errorf("open a snapshot of the store: %w", err), view.Close())
@@ -64,7 +64,7 @@ func Open(db *store.DB, id uint64) (*Source, error) {
 }
 
 // open reads the header and the configuration from view, and returns a Source that stands before the first records.
-func open(db *store.DB, view *pebble.Snapshot, id uint64) (*Source, error) {
+func open(db *store.DB, view *store.Snapshot, id uint64) (*Source, error) {
 	a, err := store.ReadApplied(view)
 	if err != nil {
 		return nil, err

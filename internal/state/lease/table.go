@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/storage/store"
@@ -135,61 +133,34 @@ func (t *Table) get(id ident.LeaseID) (Lease, bool) {
 	return t.mu.slots[i].Lease, true
 }
 
-// visitSlots is the number of slots that are copied at a time, so that the applier never waits long for a reader.
-const visitSlots = 1 << 14
-
-// All returns the leases, ordered by deadline. It releases the lock between parts of the table, so that writes never
-// wait long; every lease that exists during the whole call is included. A slot with a TTL of 0 is free.
+// All returns the leases of one moment, ordered by deadline.
 func (t *Table) All() []Lease {
+	all := make([]Lease, 0, t.Len())
 	t.mu.RLock()
-	all := make([]Lease, 0, len(t.mu.index))
-	t.mu.RUnlock()
-	for start := 0; ; start += visitSlots {
-		t.mu.RLock()
-		rest := t.mu.slots[min(start, len(t.mu.slots)):]
-		for i := range rest[:min(visitSlots, len(rest))] {
-			if rest[i].TTL != 0 {
-				all = append(all, rest[i].Lease)
-			}
-		}
-		t.mu.RUnlock()
-		if len(rest) <= visitSlots {
-			break
+	for i := range t.mu.slots {
+		if l := &t.mu.slots[i]; l.TTL != 0 {
+			all = append(all, l.Lease)
 		}
 	}
-	slices.SortFunc(all, func(a, b Lease) int {
-		switch {
-		case a.Deadline != b.Deadline:
-			return cmp.Compare(a.Deadline, b.Deadline)
-		default:
-			return cmp.Compare(uint64(a.ID), uint64(b.ID))
-		}
-	})
+	t.mu.RUnlock()
+	slices.SortFunc(all, ByDeadline)
 	return all
 }
 
-// Keys calls visit for each key that is attached to a lease, in order, until visit returns false. It reads the last
-// committed batch. The key is valid during the call. The error is a failure of the store.
+// ByDeadline orders leases by their deadlines, and then by their ids.
+func ByDeadline(a, b Lease) int {
+	return cmp.Or(cmp.Compare(a.Deadline, b.Deadline), cmp.Compare(uint64(a.ID), uint64(b.ID)))
+}
+
+// Keys is EachKey for the last complete batch.
 func (t *Table) Keys(id ident.LeaseID, visit func(key []byte) bool) error {
 	if err := t.db.Enter(); err != nil {
 		return err
 	}
 	defer t.db.Leave()
-	it, err := t.db.NewIter(&pebble.IterOptions{LowerBound: appendAttachment(nil, id, nil), UpperBound: attachmentsEnd(id)})
-	if err != nil {
-		return store.WrapRead("open an iterator over the keys of a lease", err)
-	}
-	defer it.Close()
-	for ok := it.First(); ok; ok = it.Next() {
-		_, key, sound := splitAttachment(it.Key())
-		if !sound {
-			return fmt.Errorf("%w: an attachment has the key %q", ErrRecord, it.Key())
-		}
-		if !visit(key) {
-			break
-		}
-	}
-	return store.WrapRead("read the keys of a lease", it.Error())
+	snapshot := t.db.Snapshot()
+	defer snapshot.Close()
+	return EachKey(snapshot, id, visit)
 }
 
 // put adds a new lease, or sets a later deadline of an existing one. A new lease is not due until a whole TTL from now,
@@ -232,27 +203,4 @@ func (t *Table) remove(id ident.LeaseID) {
 	t.mu.order.remove(t.mu.slots, t.mu.slots[i].at)
 	t.mu.slots[i] = slot{}
 	t.mu.free = append(t.mu.free, i)
-}
-
-// Attachments calls visit for every attached key and its lease, ordered by lease and key. It reads the last committed
-// batch. The key is valid during the call. An error of visit ends the loop and is returned.
-func (t *Table) Attachments(visit func(id ident.LeaseID, key []byte) error) error {
-	lower, upper := []byte{store.FamilyLease, partKey, 0}, []byte{store.FamilyLease, partKey + 1, 0}
-	return t.db.Visit(lower, upper, func(k, _ []byte) error {
-		id, key, sound := splitAttachment(k)
-		if !sound {
-			return fmt.Errorf("%w: an attachment has the key %q", ErrRecord, k)
-		}
-		return visit(id, key)
-	})
-}
-
-// Attached reports whether key is attached to a lease in the last committed batch. The error is a failure of the store.
-func (t *Table) Attached(id ident.LeaseID, key []byte) (bool, error) {
-	if err := t.db.Enter(); err != nil {
-		return false, err
-	}
-	defer t.db.Leave()
-	_, found, err := store.Get(t.db.DB, appendAttachment(nil, id, key), "read the attachment of a key")
-	return found, err
 }

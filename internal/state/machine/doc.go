@@ -25,8 +25,10 @@
 // # Very large commands
 //
 // A deletion of millions of keys does not fit into one batch. While such a command runs, the machine spills the batch
-// into Pebble each time it is full. The spilled changes have a revision that is not published yet, so no reader sees
-// them. Each spill also writes two records. The applied record is that of the moment before the command: the position
+// into Pebble each time it is full. The spilled changes have a revision that is not published yet, so no reader of keys
+// sees them. Readers of other records use store.DB.Snapshot, which shows the store before the batch.
+//
+// Each spill also writes two records. The applied record is that of the moment before the command: the position
 // of the last whole entry, with the revision and counters after the finished commands. The cursor is
 //
 //	m "cursor" 00  ->  version (1 byte: 1) | index (8 BE) | term (8 BE) | command (4 BE) | digest (8 BE) |

@@ -22,7 +22,7 @@ func CheckLeases(ctx context.Context, leases *lease.Table, kv *mvcc.Store, repor
 	}
 	defer view.Close()
 	reader := view.Reader(ctx)
-	err = leases.Attachments(func(id ident.LeaseID, key []byte) error {
+	err = lease.Attachments(view.Snapshot(), func(id ident.LeaseID, key []byte) error {
 		if _, exists := leases.Get(id); !exists {
 			report(fmt.Sprintf("the key %q is attached to lease %v, which does not exist", key, id))
 		}
@@ -39,7 +39,7 @@ func CheckLeases(ctx context.Context, leases *lease.Table, kv *mvcc.Store, repor
 			return true
 		}
 		var attached bool
-		if attached, err = leases.Attached(row.Lease, row.Key()); err == nil && !attached {
+		if attached, err = lease.Attached(view.Snapshot(), row.Lease, row.Key()); err == nil && !attached {
 			report(fmt.Sprintf("the key %q names lease %v and is not attached to it", row.Key(), row.Lease))
 		}
 		return err == nil

@@ -12,9 +12,9 @@ import (
 )
 
 // send builds a store on fs from a snapshot of r in its current state.
-func send(t *testing.T, r *harness, fs vfs.FS) {
+func send(t *testing.T, db *store.DB, fs vfs.FS) {
 	t.Helper()
-	source, err := snapshot.Open(r.db, 1)
+	source, err := snapshot.Open(db, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,26 +41,30 @@ func send(t *testing.T, r *harness, fs vfs.FS) {
 	}
 }
 
-// A snapshot is taken in the middle of a command that does not fit into one batch. The receiver
-// undoes the partial command and executes it again from the entry after the snapshot, as after a
-// crash (I2). It reaches the same state as the sender.
+// A snapshot is taken in the middle of a command that does not fit into one batch. It has the state before
+// that batch (batch.B5). The snapshot of an older release has a part of the command, which the receiver
+// undoes, as after a crash (I2). With both, the receiver reaches the same state as the sender.
 func TestSnapshotInTheMiddle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
 	mo := mvcc.Options{SpillBytes: 24 << 10, PendingRows: 700, EventBytes: 64 << 10}
 	type moment struct {
-		fs *vfs.MemFS
-		at int
+		fs    *vfs.MemFS
+		at    int
+		whole bool
 	}
 	var moments []moment
 	var r *harness
 	at, spills := 0, 0
 	r = createHarness(t, vfs.NewMem(), mo, Options{Spilled: func() {
 		if spills++; spills%3 == 0 {
-			fs := vfs.NewMem()
-			send(t, r, fs)
-			moments = append(moments, moment{fs, at})
+			m, db := moment{vfs.NewMem(), at, spills%9 == 0}, r.db
+			if !m.whole {
+				db = &store.DB{DB: db.DB, Identity: db.Identity} // it does not know of the spills
+			}
+			send(t, db, m.fs)
+			moments = append(moments, m)
 		}
 	}})
 	var want []string
@@ -77,6 +81,9 @@ func TestSnapshotInTheMiddle(t *testing.T) {
 		second := openHarness(t, m.fs, mo, Options{})
 		if second.cursor != nil {
 			taken++
+			if m.whole {
+				t.Errorf("moment %d: the snapshot has a part of a command", n)
+			}
 		}
 		last := min(m.at+1, len(entries)-1)
 		for i := int(second.Applied().Index) - 1; i <= last; i++ {

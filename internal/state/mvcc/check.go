@@ -29,38 +29,13 @@ func (s *Store) Check(ctx context.Context, report func(problem string)) error {
 // every few kilobytes, and an error of pause ends it. It holds a snapshot throughout, so deleted versions keep their
 // space until it ends.
 func (s *Store) CheckThrottled(pause store.Pause, report func(problem string)) error {
-	v, err := s.publishedView()
+	v, err := s.WholeView()
 	if err != nil {
 		return err
 	}
 	defer v.Close()
 	return v.check(pause, func(format string, args ...any) { report(fmt.Sprintf(format, args...)) })
 }
-
-// publishedView returns a view whose snapshot has no batch that is committed but not yet visible to readers. Only then
-// do the stored counters match the versions that the view shows. Such a moment comes after each batch, so a few
-// attempts find one. If none does, it returns the last view.
-func (s *Store) publishedView() (*View, error) {
-	for attempt := 1; ; attempt++ {
-		v, err := s.View()
-		if err != nil {
-			return nil, err
-		}
-		applied, err := v.Applied()
-		if err != nil {
-			return nil, errors.Join(err, v.Close())
-		}
-		if applied.Revision == v.revision || attempt == publishedViewAttempts {
-			return v, nil
-		}
-		if err := v.Close(); err != nil {
-			return nil, err
-		}
-	}
-}
-
-// publishedViewAttempts is the maximum number of views that publishedView tries.
-const publishedViewAttempts = 100
 
 // check reads all versions and the history, and reports where they contradict each other or the stored counts.
 func (v *View) check(pause store.Pause, report func(string, ...any)) error {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -80,6 +81,7 @@ type Store struct {
 
 	revision  atomic.Int64 // published (mvcc.V2)
 	compacted atomic.Int64 // published after the revision
+	published sync.Cond    // signals a new revision to WholeView
 	counts    [3]atomic.Int64
 	writer    *Writer // the open Writer, nil if there is none
 	// searches counts the searches that an index would save or shorten, since the store was opened or last had one:
@@ -142,6 +144,7 @@ func Open(db *store.DB, o Options) (*Store, error) {
 	if s.unordered, err = readUnordered(db.DB); err != nil {
 		return nil, fmt.Errorf("open the versions of keys: %w", err)
 	}
+	s.published.L = new(sync.Mutex)
 	s.lastOrdered.Store(int64(a.Revision))
 	s.revision.Store(int64(a.Revision))
 	s.compacted.Store(int64(a.Compacted))

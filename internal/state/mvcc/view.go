@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -34,7 +35,7 @@ var (
 // come after all of them.
 type View struct {
 	store     *Store
-	snapshot  *pebble.Snapshot
+	snapshot  *store.Snapshot
 	revision  ident.Revision
 	compacted ident.Revision
 	closed    atomic.Bool
@@ -51,7 +52,7 @@ func (s *Store) View() (*View, error) {
 		if s.hooks.revisionChosen != nil {
 			s.hooks.revisionChosen()
 		}
-		v.snapshot = s.db.NewSnapshot()
+		v.snapshot = &store.Snapshot{Snapshot: s.db.NewSnapshot()}
 		// The compacted revision must be loaded after the snapshot was taken. Then every deletion
 		// in the snapshot belongs to a compaction that is seen here (mvcc.V4).
 		if v.compacted = s.Compacted(); v.compacted <= v.revision {
@@ -62,6 +63,27 @@ func (s *Store) View() (*View, error) {
 			return nil, store.WrapRead("close a view of the store", err)
 		}
 	}
+}
+
+// WholeView is View for a caller that also reads other records than keys, such as leases and users. All records of its
+// snapshot are of the same moment as the keys. It costs one more read than View.
+func (s *Store) WholeView() (*View, error) {
+	if err := s.db.Enter(); err != nil {
+		return nil, err
+	}
+	v := &View{store: s, snapshot: s.db.Snapshot()}
+	applied, err := v.Applied()
+	if err != nil {
+		return nil, errors.Join(err, v.Close())
+	}
+	v.revision, v.compacted = applied.Revision, applied.Compacted
+	// The last batch may be committed and not yet published. No disk is waited for between the two.
+	s.published.L.Lock()
+	defer s.published.L.Unlock()
+	for s.Revision() < v.revision {
+		s.published.Wait()
+	}
+	return v, nil
 }
 
 // Close releases the snapshot. Calls after the first do nothing.
@@ -82,8 +104,7 @@ func (v *View) Revision() ident.Revision { return v.revision }
 // Compacted returns the revision below which v refuses to read.
 func (v *View) Compacted() ident.Revision { return v.compacted }
 
-// Applied returns the applied record in the snapshot. It may be ahead of the revision of v by
-// batches that were committed and not yet published.
+// Applied returns the applied record in the snapshot. Unless v is from WholeView, it may be ahead of the revision of v.
 func (v *View) Applied() (store.Applied, error) {
 	if v.closed.Load() {
 		return store.Applied{}, ErrClosed
@@ -91,8 +112,8 @@ func (v *View) Applied() (store.Applied, error) {
 	return store.ReadApplied(v.snapshot)
 }
 
-// Snapshot returns the Pebble snapshot of v, for reading other families. It is valid until v is closed.
-func (v *View) Snapshot() *pebble.Snapshot { return v.snapshot }
+// Snapshot returns the Pebble snapshot of v, for reading other families; see WholeView. It is valid until v is closed.
+func (v *View) Snapshot() *pebble.Snapshot { return v.snapshot.Snapshot }
 
 // Range reads from v. The errors are those of Store.Range, and ErrClosed.
 func (v *View) Range(ctx context.Context, r command.Range) (Answer, error) {

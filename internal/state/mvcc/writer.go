@@ -168,8 +168,11 @@ func (s *Store) Publish(w *Writer) {
 	s.setCounts(w.counts.LiveKeys, w.counts.LiveBytes, w.counts.Versions)
 	s.replaced.add(w.revision, w.replaced)
 	s.rangeCounts.publish(w.deltas, !w.overflowed, w.counts.LiveKeys, w.revision)
+	s.published.L.Lock()
 	s.revision.Store(int64(w.revision))
 	s.compacted.Store(int64(w.compacted))
+	s.published.L.Unlock()
+	s.published.Broadcast()
 	s.createOrDropIndex(w.overflowed)
 	s.unordered = w.unordered
 	s.writer = nil

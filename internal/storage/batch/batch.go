@@ -10,6 +10,7 @@
 //	B3  A batch has one owner. Nothing else writes the same keys of the store at the same time.
 //	B4  A failure of the disk is a panic with store.Failure, so that no code path continues
 //	    without noticing.
+//	B5  A store.Snapshot has no spilled record until the batch is committed.
 //
 // A record is written once, into the bytes that Pebble takes over. The overlay holds only its position there. Most
 // records of a batch are never read back, so the overlay sorts a family only when the family is read, and keeps it
@@ -50,6 +51,7 @@ type Batch struct {
 	idle    []*pebble.Iterator
 	readers []io.Closer // hold the values that Get has returned from the store
 	spare   []*Iter
+	show    func() // lets snapshots see what was spilled; nil if nothing was
 }
 
 // New returns an empty batch over db.
@@ -128,7 +130,19 @@ func (b *Batch) Size() int { return b.pending.Len() }
 // error the store has failed, and the batch may only be closed.
 func (b *Batch) Commit() error {
 	defer b.overlay.shrink()
-	return b.write(b.pending.Len() <= groupedBytes)
+	if err := b.write(b.pending.Len() <= groupedBytes); err != nil {
+		return err
+	}
+	b.showSpills()
+	return nil
+}
+
+// showSpills lets snapshots of the store see what the batch has spilled (B5).
+func (b *Batch) showSpills() {
+	if b.show != nil {
+		b.show()
+		b.show = nil
+	}
 }
 
 // write commits the records. If group is set, it passes the records to Pebble by family, which needs a copy of them.
@@ -188,6 +202,9 @@ func commit(p *pebble.Batch) (err error) {
 // panics with store.Failure where Commit returns an error. The next part of the command is about as
 // large, so the batch keeps its buffers of any size until Commit or Reset.
 func (b *Batch) Spill() {
+	if b.show == nil {
+		b.show = b.db.HideWrites()
+	}
 	buffer := b.pending.Repr()
 	setBuffer(b.grouped, make([]byte, len(buffer))) // Pebble keeps a large one
 	store.Must("spill a batch into the store", b.write(true))
@@ -216,6 +233,7 @@ func (b *Batch) Close() error {
 		b.open[0].Close()
 	}
 	b.endReads()
+	b.showSpills()
 	return store.WrapRead("close a batch", errors.Join(b.pending.Close(), b.grouped.Close()))
 }
 

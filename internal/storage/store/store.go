@@ -38,8 +38,8 @@
 //
 //	01 | index u64 | term u64 | crc32c u32
 //
-// Use: call Create once and Open at every start. Write through package batch, read through Pebble's
-// iterators and snapshots, call Flush when the log has grown, and Close at the end.
+// Use: call Create once and Open at every start. Write through package batch, read through Snapshot
+// and Pebble's iterators, call Flush when the log has grown, and Close at the end.
 package store
 
 import (
@@ -68,6 +68,7 @@ type DB struct {
 	monitor  *monitor
 	manual   bool // tables are compacted only by calls of Compact
 	readers  readers
+	spilling spilling
 	closed   sync.Once
 	closeErr error
 }

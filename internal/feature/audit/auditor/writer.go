@@ -166,9 +166,9 @@ func (w *writer) writePending() error {
 		return err
 	}
 	defer h.Release()
-	snapshot := h.DB.NewSnapshot()
+	snapshot := h.DB.Snapshot()
 	defer snapshot.Close()
-	return w.writeRecords(snapshot)
+	return w.writeRecords(snapshot.Snapshot)
 }
 
 // writeRecords writes the audit lines for the Raft entries after w.read, from the changelog in a snapshot of the store, and syncs

@@ -26,7 +26,8 @@ import (
 
 // ExportConfig has the input of Export.
 type ExportConfig struct {
-	// View is closed as soon as it has been read, before the file is written, and in any case when Export returns.
+	// View is from WholeView if the store has a writer. It is closed as soon as it has been read, before the file is
+	// written, and in any case when Export returns.
 	View *mvcc.View
 	// Dir is the directory for temporary files. Export creates it, and nothing else may use it.
 	Dir string

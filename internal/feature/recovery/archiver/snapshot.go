@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/ident"
@@ -18,7 +16,7 @@ import (
 
 // snapshot is the state of the store at one position. It keeps the store open until close.
 type snapshot struct {
-	*pebble.Snapshot
+	*store.Snapshot
 	store        *node.Handle
 	applied      store.Applied
 	takenAt      time.Time
@@ -40,7 +38,7 @@ func (a *Archiver) openSnapshot(ctx context.Context) (*snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	snap := &snapshot{store: h, Snapshot: h.DB.NewSnapshot(), takenAt: a.Clock.Wall()}
+	snap := &snapshot{store: h, Snapshot: h.DB.Snapshot(), takenAt: a.Clock.Wall()}
 	err = snap.read()
 	if err == nil {
 		err = a.waitConfirmed(ctx, snap.applied.Position.Index)
