@@ -247,7 +247,7 @@ func (c *servedStream) RecvMsg(m any) (err error) {
 
 // admit checks every call before its handler runs: whether this member serves the method at all,
 // whether the member's state is right, whether the client requires a leader while there is none, and
-// whether the caller may call the method. It waits only for a call whose token this member lacks.
+// whether the caller may call the method. It waits only to confirm a denial.
 func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions) error {
 	state := s.node.Status()
 	if state.Learner && !m.learner {
@@ -266,9 +266,6 @@ func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions)
 	versions.add(version)
 	if state.Leader == 0 && wantsLeader(ctx) && !s.waitsForElection(ctx, m) {
 		return rpctypes.ErrGRPCNoLeader
-	}
-	if m.policy != public && state.Leader != 0 && s.lacksToken(ctx) {
-		s.awaitLogins(ctx)
 	}
 	return s.checkPolicy(ctx, m)
 }

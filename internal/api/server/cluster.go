@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 )
 
@@ -30,6 +31,9 @@ func (c *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 		}
 	}
 	members, err := c.s.node.Members(ctx, r.Linearizable)
+	if err == nil {
+		_, err = c.s.identifyFor(ctx, anyUser) // the read may have brought newer users
+	}
 	if err != nil {
 		return nil, c.s.readFailed(err)
 	}
@@ -113,8 +117,17 @@ func (c *clusterServer) change(ctx context.Context, step command.MemberStep) ([]
 // changeMembers changes the membership, and returns the members as the fields of a MemberListResponse. The error is a
 // gRPC status.
 func (s *Server) changeMembers(ctx context.Context, change command.MemberChange) ([]byte, error) {
+	// The state machine does not check the caller of such a change. Without root, authentication cannot be enabled.
+	if s.node.Auth().Snapshot().User(auth.Root) != nil {
+		if err := s.readOwnIndex(ctx); err != nil {
+			return nil, toStatus(err)
+		}
+	}
+	who, err := s.identifyFor(ctx, admin)
+	if err != nil {
+		return nil, toStatus(err)
+	}
 	if s.o.Audit.ChangelogEnabled() {
-		who, _ := s.identify(ctx) // the caller was authorised before
 		ctx = command.WithCaller(ctx, s.callerOf(ctx, who.id.Name))
 	}
 	reply, err := s.node.ChangeMembers(ctx, change)

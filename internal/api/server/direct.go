@@ -1,7 +1,7 @@
 package server
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"time"
 
@@ -20,12 +20,12 @@ import (
 // directProposal returns a constructor of the fast path of a write method. That handler decodes, authorises and
 // proposes a request on the goroutine that reads the connection, so it must not block. It returns false to leave the
 // request to the ordinary handler: if it only reads, if the member is unhealthy, or if authorising it may have to wait
-// for a migration's source cluster or for a login.
+// for a migration's source cluster. The ordinary handler also refuses invalid requests, and confirms a denial.
 func directProposal[R proposable](k command.Kind,
 	decode func(*Server, []byte) (R, []byte, error), readOnly func(*R) bool) func(*Server, *method, rawHandler) grpcserver.DirectHandler {
 	return func(s *Server, m *method, ordinary rawHandler) grpcserver.DirectHandler {
 		return func(call *grpcserver.Call) bool {
-			if s.turnsAway() || s.authNeedsSource() || s.lacksToken(call.Context()) {
+			if s.turnsAway() || s.authNeedsSource() {
 				return false
 			}
 			start := time.Now()
@@ -45,12 +45,13 @@ func directProposal[R proposable](k command.Kind,
 			if refused := s.admit(ctx, m, &s.unaryVersions); refused != nil {
 				err = refused
 			}
-			var c command.Command
-			if err == nil {
-				c, err = authorisedCommand(ctx, s, k, &request, payload)
-			}
 			if err != nil {
 				p.fail(err)
+				return true
+			}
+			c, err := authorisedCommand(ctx, s, asApplied, k, &request, payload)
+			if err != nil {
+				go p.serve(ordinary)
 				return true
 			}
 			s.node.ProposeAsync(p, c)
@@ -81,9 +82,9 @@ func (p *directCall) OnResult(reply machine.Reply, err error, alone bool) {
 	case errors.Is(reply.Err, machine.ErrAuthChanged), errors.Is(reply.Err, machine.ErrLeaseExists):
 		// The command was refused before it had any effect. Authorising it again may take time, so
 		// it needs a goroutine. If the server chose the ID of a lease, it chooses another one.
-		go p.retry()
+		go p.serve(p.h)
 	case errors.Is(reply.Err, machine.ErrFenced) && (p.s.node.Following().Held() || len(p.s.node.Following().Fences) == 0):
-		go p.retry() // waits until the hold ends, if that has not happened yet
+		go p.serve(p.h) // waits until the hold ends, if that has not happened yet
 	case reply.Err != nil:
 		p.fail(toStatus(reply.Err))
 	case len(reply.Body) > smallBody:
@@ -93,10 +94,10 @@ func (p *directCall) OnResult(reply machine.Reply, err error, alone bool) {
 	}
 }
 
-// retry serves the call with the ordinary handler.
-func (p *directCall) retry() {
+// serve answers the call with a handler that may wait.
+func (p *directCall) serve(h rawHandler) {
 	defer p.recoverPanic()
-	a, err := p.h(p.call.Context(), p.call.Request())
+	a, err := h(p.call.Context(), p.call.Request())
 	if err != nil {
 		p.fail(err)
 		return
@@ -167,15 +168,18 @@ func directRange(s *Server, m *method, _ rawHandler) grpcserver.DirectHandler {
 			return false
 		}
 		read, ok := s.node.KV().CachedRange(&r)
-		if !ok || s.lacksToken(call.Context()) {
+		if !ok {
+			return false
+		}
+		// The answer is already known, so one check of the permissions is enough: changes of
+		// permissions are published before keys that are written after them.
+		if _, err := authoriseAsApplied(call.Context(), s, &r); err != nil {
 			return false
 		}
 		p := &directCall{s: s, m: m, call: call, start: start}
 		defer p.recoverPanic()
 		p.begin()
-		// The answer is already known, so one check of the permissions is enough: changes of
-		// permissions are published before keys that are written after them.
-		if err = s.authoriseRead(call.Context(), m, &r); err != nil {
+		if err = cmp.Or(s.admit(call.Context(), m, &s.unaryVersions), s.checkLearnerRead(&r)); err != nil {
 			p.fail(err)
 			return true
 		}
@@ -183,19 +187,4 @@ func directRange(s *Server, m *method, _ rawHandler) grpcserver.DirectHandler {
 		p.sendSmall(read.Revision, read.Body, read.Count, false)
 		return true
 	}
-}
-
-// authoriseRead makes all checks for a Range that is answered from the cache: those common to all calls (admit), the
-// restriction for learners, and the caller's right to the keys.
-func (s *Server) authoriseRead(ctx context.Context, m *method, r *command.Range) error {
-	if err := s.admit(ctx, m, &s.unaryVersions); err != nil {
-		return err
-	}
-	if err := s.checkLearnerRead(r); err != nil {
-		return err
-	}
-	if _, err := authorise(ctx, s, r); err != nil {
-		return toStatus(err)
-	}
-	return nil
 }

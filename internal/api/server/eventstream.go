@@ -31,6 +31,7 @@ type eventStream struct {
 	s             *Server
 	m             *method
 	call          streamConn
+	backlog       backlog
 	start         time.Time
 	requireLeader bool   // the client requires a leader
 	releaseSlot   func() // frees the call's slot in Server.streams; nil if it has none

@@ -78,18 +78,17 @@ func (s *Server) identifyAtSource(ctx context.Context) (caller, error) {
 }
 
 // authoriseRenewal authorises the renewal of a lease. During a migration a denial may come from an outdated copy of the
-// source cluster's users, so it waits for the source and checks again. It waits only then, and for a second at most,
-// because it runs on the goroutine that reads the connection.
-func (s *Server) authoriseRenewal(ctx context.Context, id ident.LeaseID) error {
+// source cluster's users, so it waits for the source and checks again. It waits only then, and for a second at most.
+func (s *Server) authoriseRenewal(ctx context.Context, f freshness, id ident.LeaseID) error {
 	renew := &command.LeaseRenew{IDs: []ident.LeaseID{id}}
-	who, err := authorise(ctx, s, renew)
-	if !errors.Is(err, auth.ErrPermissionDenied) || !s.authNeedsSource() {
+	who, err := authoriseBy(ctx, s, f, renew)
+	if f == asApplied || !errors.Is(err, auth.ErrPermissionDenied) || !s.authNeedsSource() {
 		return err
 	}
 	soon, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if s.front.AwaitUsers(soon, who.id.Name) == nil && s.node.ReadIndex(soon) == nil {
-		_, err = authorise(ctx, s, renew)
+		_, err = authoriseAsApplied(ctx, s, renew)
 	}
 	return err
 }

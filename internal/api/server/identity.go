@@ -95,6 +95,16 @@ func (s *Server) certificateUser(ctx context.Context) (name string, ok bool) {
 // authorise returns the identity of the caller, and an error if the caller may not make the request. Every handler that
 // reads or proposes for a client must call it first, with the value that is then executed.
 func authorise[R proposable | readRequest](ctx context.Context, s *Server, request *R) (caller, error) {
+	return authoriseBy(ctx, s, freshnessOf(request), request)
+}
+
+// authoriseBy is authorise for a handler that decides itself how long a denial may wait.
+func authoriseBy[R proposable | readRequest](ctx context.Context, s *Server, f freshness, request *R) (caller, error) {
+	return s.confirmDenial(ctx, f, func() (caller, error) { return authoriseAsApplied(ctx, s, request) })
+}
+
+// authoriseAsApplied is authorise by the users and roles that this member has now.
+func authoriseAsApplied[R proposable | readRequest](ctx context.Context, s *Server, request *R) (caller, error) {
 	identify := (*Server).identify
 	if s.authNeedsSource() && needsSource(request) {
 		identify = (*Server).identifyAtSource
@@ -128,7 +138,7 @@ func reauthorise[R readRequest | command.Txn](ctx context.Context, s *Server, wh
 	if s.node.Auth().Snapshot() == who.users {
 		return nil
 	}
-	_, err := authorise(ctx, s, request)
+	_, err := authoriseAsApplied(ctx, s, request)
 	return err
 }
 
@@ -140,7 +150,7 @@ type readRequest interface {
 // authorisedView authorises a read and opens a view of the store for it. The caller must close the
 // view. The error is a gRPC status.
 func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, serializable bool) (*mvcc.View, error) {
-	who, err := authorise(ctx, s, request)
+	who, err := authoriseBy(ctx, s, freshnessFor(!serializable), request)
 	if err != nil {
 		return nil, toStatus(err)
 	}

@@ -51,13 +51,13 @@ func signal(c chan struct{}) {
 // keepAlive renews the lease of a LeaseKeepAliveRequest if the caller may do so, and queues the answer in k. The leader
 // answers at once for a lease that was renewed within lease.Grace (Fresh), because every lease gets that much extra
 // time. Other renewals are batched for the log. Errors are gRPC statuses.
-func (s *Server) keepAlive(ctx context.Context, request []byte, k *keepAlives) error {
+func (s *Server) keepAlive(ctx context.Context, f freshness, request []byte, k *keepAlives) error {
 	id, _, err := command.DecodeLeaseKeepAlive(request)
 	if err != nil {
 		return malformed(err)
 	}
 	if s.node.Auth().Snapshot().Enabled() {
-		if err := s.authoriseRenewal(ctx, id); err != nil {
+		if err := s.authoriseRenewal(ctx, f, id); err != nil {
 			return toStatus(err)
 		}
 	}
@@ -159,16 +159,25 @@ func (s *Server) openKeepAlive(a *eventStream) (grpcserver.StreamHandler, error)
 func (k *keepAliveCall) Receive(request []byte) {
 	defer k.recoverPanic()
 	k.received(request)
-	if k.isOver() {
-		return
-	}
-	if err := k.s.keepAlive(k.call.Context(), request, &k.keepAlives); err != nil {
-		k.keepAlives.finish(err)
+	if k.waits() || k.serve(request, asApplied) != nil {
+		k.later(func() {
+			if err := k.serve(request, current); err != nil {
+				k.keepAlives.finish(err)
+			}
+		})
 	}
 }
 
+// serve carries out a request. The error is a gRPC status, and means that nothing was done.
+func (k *keepAliveCall) serve(request []byte, f freshness) error {
+	if k.isOver() {
+		return nil
+	}
+	return k.s.keepAlive(k.call.Context(), f, request, &k.keepAlives)
+}
+
 // End ends the stream after all its requests are answered.
-func (k *keepAliveCall) End(why error) { k.keepAlives.finish(why) }
+func (k *keepAliveCall) End(why error) { k.later(func() { k.keepAlives.finish(why) }) }
 
 // Flush sends the queued keep-alive responses. It then ends the stream if that is due, or else lets the client send
 // more requests, unless too many are unanswered.
@@ -187,6 +196,6 @@ func (k *keepAliveCall) Flush() {
 		return
 	}
 	if !k.full() { // otherwise Flush does it after the next answers
-		k.call.GrantCredit()
+		k.grantCredit()
 	}
 }

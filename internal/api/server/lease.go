@@ -122,7 +122,7 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 		exists = exists || s.front != nil && s.front.Fronts()
 	}
 	if s.node.Auth().Snapshot() != who.users {
-		if who, err = authorise(ctx, s, &r); err != nil {
+		if who, err = authoriseAsApplied(ctx, s, &r); err != nil {
 			return nil, toStatus(err)
 		}
 	}
@@ -199,7 +199,7 @@ func (s *Server) leaseLeases(ctx context.Context, request []byte) (*answer, erro
 		return nil, s.readFailed(err)
 	}
 	// The caller must be allowed to read every key that is attached to a lease now.
-	who, err := s.identify(ctx)
+	who, err := authoriseAsApplied(ctx, s, &r)
 	if err != nil {
 		return nil, toStatus(err)
 	}

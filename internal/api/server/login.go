@@ -57,11 +57,7 @@ func (s *Server) Valid(l Login) bool { return l.valid(s.node.Auth().Snapshot()) 
 
 // AllowAdmin returns a gRPC status unless the caller of ctx may administer the cluster.
 func (s *Server) AllowAdmin(ctx context.Context) error {
-	who, err := s.identify(ctx)
-	if err == nil {
-		err = who.users.AllowAdmin(who.id)
-	}
-	if err != nil {
+	if _, err := s.identifyFor(ctx, admin); err != nil {
 		return toStatus(err)
 	}
 	return nil

@@ -77,6 +77,9 @@ func (m *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	if err := m.s.readOwnIndex(ctx); err != nil {
 		return nil, m.s.readFailed(err)
 	}
+	if _, err := m.s.identifyFor(ctx, anyUser); err != nil { // the read may have brought newer users
+		return nil, toStatus(err)
+	}
 	// If this member already refuses requests, wait briefly for its alarm, so that the list shows why.
 	m.s.node.AwaitAlarm(ctx)
 	response := &pb.AlarmResponse{Header: m.s.currentHeader()}

@@ -33,15 +33,9 @@ func (s *Server) checkPolicy(ctx context.Context, m *method) error {
 	case denied:
 		return toStatus(auth.ErrPermissionDenied)
 	}
-	who, err := s.identify(ctx)
-	if err == nil {
-		switch m.policy {
-		case anyUser:
-			err = who.users.AllowAnyUser(who.id)
-		case admin:
-			err = who.users.AllowAdmin(who.id)
-		}
-	}
+	// Of the methods that use the state, only those that a learner serves can do without a majority.
+	f := freshnessFor(m.usesState && !m.learner || s.needsMajority(m, nil))
+	who, err := s.confirmDenial(ctx, f, func() (caller, error) { return s.identifyFor(ctx, m.policy) })
 	if err != nil {
 		return toStatus(err)
 	}
@@ -49,4 +43,16 @@ func (s *Server) checkPolicy(ctx context.Context, m *method) error {
 		permitOf(ctx).record(who, m.policy)
 	}
 	return nil
+}
+
+// identifyFor is identify, with an error unless the caller meets p by the users and roles that this member has now.
+func (s *Server) identifyFor(ctx context.Context, p policy) (caller, error) {
+	who, err := s.identify(ctx)
+	switch {
+	case err == nil && p == anyUser:
+		err = who.users.AllowAnyUser(who.id)
+	case err == nil && p == admin:
+		err = who.users.AllowAdmin(who.id)
+	}
+	return who, err
 }

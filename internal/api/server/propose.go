@@ -41,7 +41,7 @@ func propose[R proposable](ctx context.Context, s *Server, k command.Kind, reque
 func proposeReply[R proposable](ctx context.Context, s *Server, k command.Kind, request *R, payload []byte) (machine.Reply, error) {
 	var refused error
 	for range maxAuthorisations {
-		c, err := authorisedCommand(ctx, s, k, request, payload)
+		c, err := authorisedCommand(ctx, s, current, k, request, payload)
 		if err != nil {
 			return machine.Reply{}, err
 		}
@@ -72,8 +72,8 @@ func awaitHold(ctx context.Context, n Node) bool {
 
 // authorisedCommand returns the command of a request if the caller may make the request, or a gRPC status. AuthRevision
 // lets the state machine refuse the command if rights change before it is applied.
-func authorisedCommand[R proposable](ctx context.Context, s *Server, k command.Kind, request *R, payload []byte) (command.Command, error) {
-	who, err := authorise(ctx, s, request)
+func authorisedCommand[R proposable](ctx context.Context, s *Server, f freshness, k command.Kind, request *R, payload []byte) (command.Command, error) {
+	who, err := authoriseBy(ctx, s, f, request)
 	if err != nil {
 		return command.Command{}, toStatus(err)
 	}

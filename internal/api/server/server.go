@@ -19,6 +19,7 @@
 //     is authorised by itself.
 //  7. An answer above largeBytes holds either its size of the budget or a view, and for a limited time.
 //  8. A call that may have been proposed never gets a refusal that invites a retry: see turnaway.go.
+//  9. A call that needs a majority is denied only by current users and roles: see freshness.go.
 //
 // Services are registered through grpc.ServiceRegistrar. Their handlers include their own checks, counters and
 // recovery, so that they work with any transport that uses Codec. The requests and responses of the KV service remain

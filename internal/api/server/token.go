@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"time"
@@ -35,24 +34,6 @@ func newToken() string {
 func tokenID(token string) command.TokenID {
 	var buffer [128]byte
 	return sha256.Sum256(append(buffer[:0], token...))
-}
-
-// lacksToken reports whether a call has a simple token that this member does not know. Another member may have issued it
-// a moment ago.
-func (s *Server) lacksToken(ctx context.Context) bool {
-	if !s.o.Tokens.simple || s.o.Tokens.jwt != nil || !s.node.Auth().Snapshot().Enabled() {
-		return false
-	}
-	token, ok := tokenOf(ctx)
-	return ok && s.node.Auth().Token(tokenID(token)) == nil
-}
-
-// awaitLogins waits until this member has applied all logins that were answered before. For a watch or a keep-alive stream
-// it runs on the goroutine that reads the connection, so it waits for a second at most.
-func (s *Server) awaitLogins(ctx context.Context) {
-	soon, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	_ = s.readOwnIndex(soon) // otherwise the token is refused
 }
 
 // tokenIdentity returns the identity of a valid token. It records the use of a simple token, which keeps it alive.

@@ -38,15 +38,15 @@ func remoteAddress(ctx context.Context) string {
 }
 
 // createWatch creates a watcher, or tells the client why it does not. The watcher gets exactly the
-// interval that was authorised.
-func (s *Server) createWatch(ctx context.Context, w *watch.Stream, r *pb.WatchCreateRequest) {
+// interval that was authorised. A denial with asApplied is not certain, so it is only returned.
+func (s *Server) createWatch(ctx context.Context, f freshness, w *watch.Stream, r *pb.WatchCreateRequest) error {
 	key := r.Key
 	if len(key) == 0 {
 		key = []byte{0} // the smallest key
 	}
 	if r.StartRevision < 0 {
 		w.Reject(rpctypes.ErrCompacted.Error())
-		return
+		return nil
 	}
 	q := watch.Request{
 		ID:       r.WatchId,
@@ -56,25 +56,29 @@ func (s *Server) createWatch(ctx context.Context, w *watch.Stream, r *pb.WatchCr
 		Fragment: r.Fragment,
 		Progress: r.ProgressNotify,
 	}
-	for _, f := range r.Filters {
-		switch f {
+	for _, filter := range r.Filters {
+		switch filter {
 		case pb.WatchCreateRequest_NOPUT:
 			q.NoPut = true
 		case pb.WatchCreateRequest_NODELETE:
 			q.NoDelete = true
 		}
 	}
-	if err := s.authoriseWatch(ctx, q.Interval); err != nil {
+	switch err := s.authoriseWatch(ctx, f, q.Interval); {
+	case err == nil:
+		w.Watch(q)
+	case f == asApplied:
+		return err
+	default:
 		s.auditRefusal(ctx, &method{name: "Watch"}, err, nil, r)
 		w.Reject(err.Error())
-		return
 	}
-	w.Watch(q)
+	return nil
 }
 
 // authoriseWatch checks whether the caller may watch iv. Its error has the text that clients expect.
-func (s *Server) authoriseWatch(ctx context.Context, iv command.Interval) error {
-	_, err := authorise(ctx, s, &auth.Read{Interval: iv})
+func (s *Server) authoriseWatch(ctx context.Context, f freshness, iv command.Interval) error {
+	_, err := authoriseBy(ctx, s, f, &auth.Read{Interval: iv})
 	switch {
 	case err == nil:
 		return nil

@@ -59,25 +59,29 @@ func (s *Server) openWatch(a *eventStream) (grpcserver.StreamHandler, error) {
 	return w, nil
 }
 
-// Receive carries out a WatchRequest. readCreate is a fast path for the usual request to create a watcher. The client
-// gets flow-control credit for more requests only while the queue of its responses has room.
+// Receive carries out a WatchRequest. The client gets flow-control credit for more requests only while the queue of its
+// responses has room.
 func (w *watchCall) Receive(request []byte) {
 	defer w.recoverPanic()
 	w.received(request)
-	var create pb.WatchCreateRequest
-	if readCreate(request, &create) {
-		w.s.createWatch(w.call.Context(), w.stream, &create)
-	} else if err := w.handleRequest(request); err != nil {
-		w.finish(err)
-		return
-	}
-	if w.stream.HasRoom() {
+	if w.waits() || w.serve(request, asApplied) != nil {
+		w.later(func() {
+			if err := w.serve(request, currentIfPossible); err != nil {
+				w.finish(err)
+			}
+		})
+	} else if w.stream.HasRoom() {
 		w.call.GrantCredit()
 	}
 }
 
-// handleRequest carries out a request that readCreate does not decode. The error is a gRPC status.
-func (w *watchCall) handleRequest(request []byte) error {
+// serve carries out a request. readCreate is a fast path for the usual request to create a watcher. The error is a gRPC
+// status, and means that nothing was done.
+func (w *watchCall) serve(request []byte, f freshness) error {
+	var create pb.WatchCreateRequest
+	if readCreate(request, &create) {
+		return w.s.createWatch(w.call.Context(), f, w.stream, &create)
+	}
 	claim, err := w.s.reserve(w.call.Context(), w.m, request)
 	if err != nil {
 		return err
@@ -89,7 +93,7 @@ func (w *watchCall) handleRequest(request []byte) error {
 	}
 	switch {
 	case r.GetCreateRequest() != nil:
-		w.s.createWatch(w.call.Context(), w.stream, r.GetCreateRequest())
+		return w.s.createWatch(w.call.Context(), f, w.stream, r.GetCreateRequest())
 	case r.GetCancelRequest() != nil:
 		w.stream.Cancel(r.GetCancelRequest().WatchId)
 	case r.GetProgressRequest() != nil:
@@ -120,7 +124,7 @@ func (w *watchCall) Flush() {
 		w.call.Ready()
 		return
 	}
-	w.call.GrantCredit()
+	w.grantCredit()
 	if w.moving.Swap(false) && w.s.turnsAway() {
 		w.leave()
 	}
