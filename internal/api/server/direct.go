@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"time"
 
@@ -87,6 +88,9 @@ func (p *directCall) OnResult(reply machine.Reply, err error, alone bool) {
 		go p.serve(p.h) // waits until the hold ends, if that has not happened yet
 	case reply.Err != nil:
 		p.fail(toStatus(reply.Err))
+	case p.m.name == "LeaseGrant" && time.Since(p.start) > promptResponse:
+		granted := reply // a copy, so that other replies stay on the stack
+		go p.serve(func(ctx context.Context, _ []byte) (*answer, error) { return p.s.grantAnswer(ctx, granted, p.start) })
 	case len(reply.Body) > smallBody:
 		p.sendAnswer(p.s.newAnswer(int64(reply.Revision), reply.Body))
 	default:

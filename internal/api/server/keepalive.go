@@ -16,7 +16,7 @@ const maxKeepAlives = 1024
 
 // keepAlives is the state of a stream of Lease.LeaseKeepAlive. An answer promises that the renewal
 // is in the log, except within lease.Grace, which a lease gets anyway. Answers come in the order of
-// the requests, except that neither a lease whose end is being applied nor a renewal that was lost on
+// the requests, except that neither a lease whose end is being applied nor a renewal that is late or was lost on
 // its way to the leader delays other answers. A lease that does not exist is answered with a TTL of 0,
 // and the stream continues.
 type keepAlives struct {

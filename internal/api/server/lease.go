@@ -7,6 +7,7 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -28,14 +29,24 @@ func (s *Server) leaseGrant(ctx context.Context, request []byte) (*answer, error
 		if err != nil {
 			return nil, err
 		}
-		a, err := propose(ctx, s, command.KindLeaseGrant, &g, payload)
+		began := time.Now()
+		reply, err := proposeReply(ctx, s, command.KindLeaseGrant, &g, payload)
+		if err == nil {
+			return s.grantAnswer(ctx, reply, began)
+		}
 		if !errors.Is(err, toStatus(machine.ErrLeaseExists)) {
-			return a, err
+			return nil, err
 		}
 		if wanted, _, _ := command.DecodeLeaseGrant(request); wanted.ID != 0 {
 			return nil, err
 		}
 	}
+}
+
+// grantAnswer returns the response to a successful grant that began at the given time. It may wait: see late.go.
+func (s *Server) grantAnswer(ctx context.Context, reply machine.Reply, began time.Time) (*answer, error) {
+	err := s.renewals.afterGrant(ctx, reply.Body, time.Since(began))
+	return s.newAnswer(int64(reply.Revision), reply.Body), err
 }
 
 // decodeLeaseGrant decodes a LeaseGrantRequest. It sets what the machine cannot decide by itself:

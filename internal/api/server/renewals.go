@@ -33,6 +33,7 @@ type renewCommand struct {
 	r       *renewals
 	list    []renewal
 	request renewRequest
+	began   time.Time
 	decided atomic.Bool   // OnResult was called, by the node or by relay
 	done    chan struct{} // closed when the streams have the result
 	reply   machine.Reply
@@ -42,8 +43,8 @@ type renewCommand struct {
 // renewal is a keep-alive that was authorised, with the stream that it came from.
 type renewal struct {
 	id     ident.LeaseID
-	stream *keepAlives
-	tries  int // how often the reply was machine.Undecided
+	stream *keepAlives // nil if the renewal follows a late response, so that nobody waits for it
+	tries  int         // how often the reply was machine.Undecided or too late
 }
 
 // maxRenewals limits the leases that one command renews.
@@ -132,7 +133,7 @@ func (r *renewals) propose(list []renewal) *renewCommand {
 			renew.IDs = append(renew.IDs, list[i].id)
 		}
 	}
-	c := &renewCommand{r: r, list: list, request: renew, done: make(chan struct{})}
+	c := &renewCommand{r: r, list: list, request: renew, began: time.Now(), done: make(chan struct{})}
 	r.s.node.ProposeAsync(c, renew.command())
 	return c
 }
@@ -168,7 +169,7 @@ func (r *renewals) answerDecided() {
 			return
 		}
 		for _, c := range decided {
-			r.answer(c.list, c.reply, c.err)
+			r.answer(c.list, c.reply, time.Since(c.began), c.err)
 			close(c.done)
 		}
 	}
@@ -176,30 +177,38 @@ func (r *renewals) answerDecided() {
 
 // answer passes the result of one command to the streams. The reply has a varint TTL for each lease. machine.Undecided
 // in its place means that the lease depends on a command not applied yet, so it is renewed again later.
-func (r *renewals) answer(list []renewal, reply machine.Reply, err error) {
-	var again []renewal
+// If the command took long, its leases are renewed again at once: see late.go.
+func (r *renewals) answer(list []renewal, reply machine.Reply, took time.Duration, err error) {
+	var again, late []renewal
 	ttls, ttl := reply.Body, uint64(0)
 	for i, a := range list {
-		if err != nil {
-			a.stream.fail(err)
-			continue
-		}
 		if startsNewLease(list, i) {
 			var n int
 			ttl, n = binary.Uvarint(ttls)
 			ttls = ttls[max(n, 0):]
 		}
 		switch {
-		case ttl != machine.Undecided:
-			a.stream.answer(keepAliveResponse{a.id, int64(ttl), reply.Revision})
-		case a.tries < undecidedTries:
+		case a.stream == nil:
+		case err != nil:
+			a.stream.fail(err)
+		case ttl == machine.Undecided && a.tries < undecidedTries:
 			again = append(again, renewal{a.id, a.stream, a.tries + 1})
-		default:
+		case ttl == machine.Undecided:
 			a.stream.fail(proposalFailed(node.ErrTimeout))
+		case ttl != 0 && tooLate(took, int64(ttl)) && a.tries < maxLateTries:
+			late = append(late, renewal{a.id, a.stream, a.tries + 1})
+		default:
+			if ttl != 0 && took > promptResponse {
+				late = append(late, renewal{id: a.id})
+			}
+			a.stream.answer(keepAliveResponse{a.id, int64(ttl), reply.Revision})
 		}
 		if i+1 < len(list) && list[i+1].stream == a.stream {
 			list[i].stream = nil // one call of notify for each run of answers is enough
 		}
+	}
+	if len(late) > 0 {
+		r.add(late...)
 	}
 	for _, a := range list {
 		if a.stream != nil {

@@ -1,0 +1,54 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/lease"
+)
+
+// The cluster counts a TTL from the entry of the grant or renewal, and a client counts it from the response. A long
+// command, a stalled disk or a slow link can put seconds between the two. So the member renews the lease once more
+// when its response is late. That renewal is in the log, so it holds under every later leader.
+
+// promptResponse is the longest delay of a response that needs no further renewal.
+const promptResponse = time.Duration(lease.Grace)
+
+// maxLateTries limits the renewals that one response waits for, so that a cluster that is always slow still responds.
+const maxLateTries = 2
+
+// tooLate reports whether a response that took so long must wait for the further renewal. Clients renew after a third
+// of the TTL, and the lease might not last until then. Other responses are not delayed further, because a client gives
+// its lease up when they stay away.
+func tooLate(took time.Duration, ttl int64) bool { return took.Seconds() > float64(ttl)*2/3 }
+
+// afterGrant returns when the response to a grant that took so long may be sent. The error is a gRPC status.
+func (r *renewals) afterGrant(ctx context.Context, response []byte, took time.Duration) error {
+	granted, err := decodeFields(response)
+	if err != nil || took <= promptResponse {
+		return err
+	}
+	id := ident.LeaseID(granted[fieldLeaseID].number)
+	if !tooLate(took, granted[fieldTTL].number) {
+		r.add(renewal{id: id})
+		return nil
+	}
+	renewed := make(chan struct{}, 1)
+	k := &keepAlives{notify: func() { signal(renewed) }}
+	r.add(renewal{id: id, stream: k, tries: 1})
+	for {
+		select {
+		case <-renewed:
+		case <-ctx.Done():
+			return proposalFailed(ctx.Err())
+		}
+		switch answers, _, err := k.take(nil); {
+		case len(answers) > 0 && answers[0].ttl == 0: // the lease has expired before its client learned of it
+			return proposalFailed(node.ErrTimeout)
+		case len(answers) > 0 || err != nil:
+			return err
+		}
+	}
+}
