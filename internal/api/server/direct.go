@@ -35,24 +35,20 @@ func directProposal[R proposable](k command.Kind,
 				return false // the ordinary handler refuses it, unless there is room by then
 			}
 			request, payload, err := decode(s, call.Request())
-			if err == nil && readOnly != nil && readOnly(&request) {
+			if err != nil || readOnly != nil && readOnly(&request) {
 				claim.Close()
 				return false
 			}
 			p := &directCall{s: s, m: m, h: ordinary, call: call, start: start, claim: claim}
 			defer p.recoverPanic()
+			c, err := authorisedCommand(call.Context(), s, asApplied, k, &request, payload)
+			if err != nil {
+				claim.Close()
+				return false
+			}
 			p.begin()
-			ctx := call.Context()
-			if refused := s.admit(ctx, m, &s.unaryVersions); refused != nil {
-				err = refused
-			}
-			if err != nil {
+			if err := s.admit(call.Context(), m, &s.unaryVersions); err != nil {
 				p.fail(err)
-				return true
-			}
-			c, err := authorisedCommand(ctx, s, asApplied, k, &request, payload)
-			if err != nil {
-				go p.serve(ordinary)
 				return true
 			}
 			s.node.ProposeAsync(p, c)

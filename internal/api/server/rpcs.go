@@ -49,7 +49,7 @@ func rpcs() []rpcRow {
 
 		{name: "/etcdserverpb.Watch/Watch", caller: byRequest, state: true, open: (*Server).openWatch},
 
-		{name: "/etcdserverpb.Lease/LeaseGrant", caller: byRequest, audited: true, state: true, unary: (*Server).leaseGrant,
+		{name: "/etcdserverpb.Lease/LeaseGrant", caller: anyUser, audited: true, state: true, unary: (*Server).leaseGrant,
 			direct: directProposal(command.KindLeaseGrant, (*Server).decodeLeaseGrant, nil)},
 		{name: "/etcdserverpb.Lease/LeaseRevoke", caller: byRequest, audited: true, state: true, unary: (*Server).leaseRevoke,
 			direct: directProposal(command.KindLeaseRevoke, (*Server).decodeLeaseRevoke, nil)},
