@@ -104,7 +104,7 @@ func (s *Server) proclaim(ctx context.Context, request []byte) (*answer, error) 
 	if l.lease, err = client.ensureLease(l.lease); err != nil {
 		return nil, client.clientError(err)
 	}
-	reply, err := client.asLeader(l, putOp(l.key, value, l.lease))
+	reply, err := client.txn(&pb.TxnRequest{Compare: []*pb.Compare{created(l.key, l.rev)}, Success: []*pb.RequestOp{putOp(l.key, value, l.lease)}})
 	if err != nil {
 		return nil, client.clientError(err)
 	}
@@ -121,16 +121,11 @@ func (s *Server) resign(ctx context.Context, request []byte) (*answer, error) {
 		return nil, err
 	}
 	client := internalClient{s, ctx}
-	reply, err := client.asLeader(l, deleteOp(l.key))
+	revision, err := client.release(l.key, created(l.key, l.rev))
 	if err != nil {
 		return nil, client.clientError(err)
 	}
-	return s.newAnswer(reply.Header.Revision, nil), nil
-}
-
-// asLeader executes op if the leader's key still exists.
-func (o internalClient) asLeader(l *leaderKey, op *pb.RequestOp) (*pb.TxnResponse, error) {
-	return o.txn(&pb.TxnRequest{Compare: []*pb.Compare{created(l.key, l.rev)}, Success: []*pb.RequestOp{op}})
+	return s.newAnswer(revision, nil), nil
 }
 
 // decodeFirstField returns the bytes in field 1: the name of a LeaderRequest, or the key of an UnlockRequest.

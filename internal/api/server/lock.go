@@ -1,7 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -17,6 +19,13 @@ import (
 // The Lock service. A lock is a prefix of keys, as in the recipes of the package clientv3/concurrency, so that clients
 // of this service and of those recipes compete for the same lock. A client that wants the lock puts <name>/<lease in
 // hexadecimal> with that lease. It has the lock when no key of the prefix was created before its own.
+//
+// The calls of one lease share that key, and the writes of a call that its client has given up can arrive at any later
+// time. These rules keep such a call from deleting a key that another has won:
+//
+//   - Every deletion compares the key's last write with a revision that the call has seen.
+//   - A call wins only if the last write of the key is its own. Otherwise it writes the key again.
+//   - A call that finds the key in place and the oldest never deletes it.
 
 const (
 	errSessionExpired = "mutex: session is expired"
@@ -52,8 +61,8 @@ func (s *Server) lock(ctx context.Context, request []byte) (*answer, error) {
 type lockAttempt struct {
 	key     []byte
 	created int64 // revision at which the key was created
-	written int64 // revision at which this attempt wrote the key
-	won     int64 // revision at which no key was older
+	written int64 // revision at which this attempt last wrote the key
+	won     int64 // revision at which no key was older; 0 until then
 }
 
 // contend puts the lease's key under prefix and waits until it is the oldest there, which wins the lock or election.
@@ -70,33 +79,49 @@ func (o internalClient) contend(prefix string, putIfExists *pb.PutRequest, lease
 	// write even if the caller gives up.
 	uncancelled := internalClient{o.s, context.WithoutCancel(o.ctx)}
 	putIfExists.Key, putIfExists.Lease = c.key, lease
+	for c.won == 0 {
+		alreadyOwned, err := uncancelled.enqueue(prefix, putIfExists, &c)
+		if c.written != 0 && errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) {
+			return c, plainError(lostText)
+		}
+		if err != nil {
+			// The key may be written all the same, and is then deleted with its lease. Deleting it here
+			// would be wrong: the lease may have won with it at another member meanwhile.
+			return c, err
+		}
+		if c.won == 0 {
+			c.won, err = o.awaitOwnership(prefix, c, lostText)
+		}
+		if err = cmp.Or(err, o.ctx.Err()); err != nil {
+			if !alreadyOwned {
+				end = uncancelled.abandon(c, end)
+			}
+			return c, err
+		}
+	}
+	return c, nil
+}
+
+// enqueue writes the key of an attempt, and records the revisions in c. An existing key keeps its place in the queue.
+// alreadyOwned says that it existed and was the oldest.
+func (o internalClient) enqueue(prefix string, putIfExists *pb.PutRequest, c *lockAttempt) (alreadyOwned bool, err error) {
 	oldest := getOp(firstCreated(prefix))
-	reply, err := uncancelled.txn(&pb.TxnRequest{
+	reply, err := o.txn(&pb.TxnRequest{
 		Compare: []*pb.Compare{created(c.key, 0)},
-		Success: []*pb.RequestOp{putOp(c.key, putIfExists.Value, lease), oldest},
+		Success: []*pb.RequestOp{putOp(c.key, putIfExists.Value, putIfExists.Lease), oldest},
 		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: putIfExists}}, oldest, getOp(&pb.RangeRequest{Key: c.key})},
 	})
 	if err != nil {
-		// The key may be written all the same, and is then deleted with its lease. Deleting it here
-		// would be wrong: the lease may have won with it at another member meanwhile.
-		return c, err
+		return false, err
 	}
-	c.written = reply.Header.Revision
-	c.created, c.won = c.written, c.written
+	c.created, c.written = reply.Header.Revision, reply.Header.Revision
 	if !reply.Succeeded {
 		c.created = reply.Responses[2].GetResponseRange().Kvs[0].CreateRevision
 	}
-	isOldest := reply.Responses[1].GetResponseRange().Kvs[0].CreateRevision == c.created
-	if !isOldest {
-		c.won, err = o.awaitOwnership(prefix, c.key, c.created, lostText)
+	if reply.Responses[1].GetResponseRange().Kvs[0].CreateRevision == c.created {
+		c.won = c.written
 	}
-	if err == nil {
-		err = o.ctx.Err()
-	}
-	if alreadyOwned := isOldest && !reply.Succeeded; err != nil && !alreadyOwned {
-		end = uncancelled.abandon(c, end)
-	}
-	return c, err
+	return c.won != 0 && !reply.Succeeded, nil
 }
 
 // For how long, and how often, abandon tries to delete a key while there is no leader.
@@ -112,7 +137,7 @@ func (o internalClient) abandon(c lockAttempt, end func()) func() {
 	// tryDelete returns false if it should be tried again.
 	tryDelete := func() bool {
 		_, err := o.txn(&pb.TxnRequest{
-			Compare: []*pb.Compare{modified(c.key, c.written)},
+			Compare: []*pb.Compare{notWrittenAfter(c.key, c.written)},
 			Success: []*pb.RequestOp{deleteOp(c.key)},
 		})
 		code := status.Code(toStatus(err))
@@ -219,11 +244,32 @@ func (s *Server) unlock(ctx context.Context, request []byte) (*answer, error) {
 		return nil, err
 	}
 	client := internalClient{s, ctx}
-	var reply pb.DeleteRangeResponse
-	if err := client.call(s.deleteRange, &pb.DeleteRangeRequest{Key: key}, &reply); err != nil {
+	revision, err := client.release(key)
+	if errors.Is(err, rpctypes.ErrGRPCPermissionDenied) { // as in etcd, the permission to write is enough
+		var reply pb.DeleteRangeResponse
+		err = client.call(s.deleteRange, &pb.DeleteRangeRequest{Key: key}, &reply)
+		revision = reply.GetHeader().GetRevision()
+	}
+	if err != nil {
 		return nil, client.clientError(err)
 	}
-	return s.newAnswer(reply.Header.Revision, nil), nil
+	return s.newAnswer(revision, nil), nil
+}
+
+// release deletes the key of a lock or election if the conditions hold, and returns the revision after that. It deletes
+// only a version that existed while its caller still waited, because the caller may win the key again afterwards.
+func (o internalClient) release(key []byte, conditions ...*pb.Compare) (int64, error) {
+	for seen := int64(o.s.node.KV().Revision()); o.ctx.Err() == nil; {
+		reply, err := o.txn(&pb.TxnRequest{
+			Compare: append(conditions, notWrittenAfter(key, seen)),
+			Success: []*pb.RequestOp{deleteOp(key)},
+			Failure: []*pb.RequestOp{getOp(&pb.RangeRequest{Key: key, MinModRevision: seen + 1, KeysOnly: true})},
+		})
+		if seen = reply.GetHeader().GetRevision(); err != nil || len(reply.Responses[0].GetResponseRange().GetKvs()) == 0 {
+			return seen, err
+		}
+	}
+	return 0, o.ctx.Err()
 }
 
 // contenderKey returns the key with which a lease competes for prefix.
@@ -237,11 +283,11 @@ func created(key []byte, revision int64) *pb.Compare {
 	}
 }
 
-// modified compares the revision at which a key was last written.
-func modified(key []byte, revision int64) *pb.Compare {
+// notWrittenAfter holds if a key was last written at or before a revision, or does not exist.
+func notWrittenAfter(key []byte, revision int64) *pb.Compare {
 	return &pb.Compare{
-		Key: key, Target: pb.Compare_MOD, Result: pb.Compare_EQUAL,
-		TargetUnion: &pb.Compare_ModRevision{ModRevision: revision},
+		Key: key, Target: pb.Compare_MOD, Result: pb.Compare_LESS,
+		TargetUnion: &pb.Compare_ModRevision{ModRevision: revision + 1},
 	}
 }
 
@@ -280,41 +326,54 @@ func prefixEnd(prefix string) []byte {
 	return end
 }
 
-// awaitOwnership waits until key is the oldest under prefix, by watching for the deletion of the next older one. It
-// returns the revision at which it saw that. lostText is the text of the error if key itself disappears meanwhile.
-func (o internalClient) awaitOwnership(prefix string, key []byte, createRevision int64, lostText string) (revision int64, err error) {
+// awaitOwnership waits until the key of c is the oldest under prefix, by watching for the deletion of the next older
+// one. It returns the revision at which it saw that, or 0 if the key must be written again because another call of the
+// lease has written it. lostText is the text of the error if the key disappears for another reason.
+func (o internalClient) awaitOwnership(prefix string, c lockAttempt, lostText string) (revision int64, err error) {
 	for {
-		var predecessor pb.RangeResponse
-		if err := o.call(o.s.rangeKeys, lastCreated(prefix, createRevision-1), &predecessor); err != nil {
-			return 0, err
+		var older, own pb.RangeResponse
+		err := o.call(o.s.rangeKeys, lastCreated(prefix, c.created-1), &older)
+		if err == nil { // the first read has brought this member up to date
+			err = o.call(o.s.rangeKeys, &pb.RangeRequest{Key: c.key, Serializable: true}, &own)
 		}
-		if len(predecessor.Kvs) == 0 {
-			var own pb.RangeResponse
-			if err := o.call(o.s.rangeKeys, &pb.RangeRequest{Key: key}, &own); err != nil {
-				return 0, err
-			}
-			if len(own.Kvs) == 0 || own.Kvs[0].CreateRevision != createRevision {
-				return 0, plainError(lostText)
-			}
+		switch {
+		case err != nil:
+			return 0, err
+		case len(own.Kvs) == 0 || own.Kvs[0].CreateRevision != c.created:
+			return 0, o.explainLoss(c, lostText)
+		case len(older.Kvs) == 0 && own.Kvs[0].ModRevision != c.written:
+			return 0, nil
+		case len(older.Kvs) == 0:
 			return own.Header.Revision, nil
 		}
-		deleted, err := o.awaitDelete(predecessor.Header.Revision+1, predecessor.Kvs[0].Key, key)
-		if err != nil {
+		if err := o.awaitDelete(older.Header.Revision+1, older.Kvs[0].Key, c.key); err != nil {
 			return 0, err
-		}
-		if deleted != nil && string(deleted.Key) == string(key) {
-			return 0, plainError(lostText)
 		}
 	}
 }
 
-// awaitDelete returns the first deletion of one of the keys at or after a revision. It returns nil if the caller has to
-// read the keys again, because the revision was compacted before the watch began.
-func (o internalClient) awaitDelete(from int64, keys ...[]byte) (*mvccpb.KeyValue, error) {
-	f, err := o.watchKeys(from, true, keys...)
+// explainLoss returns an error with lostText for a key that was deleted. It returns nil if another call of the lease may
+// have deleted the key: such a call writes it first.
+func (o internalClient) explainLoss(c lockAttempt, lostText string) error {
+	f, err := o.watchKeys(c.written+1, false, c.key)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer f.close()
-	return f.first(mvccpb.Event_DELETE)
+	events, err := f.next()
+	if len(events) > 0 && events[0].Type == mvccpb.Event_DELETE {
+		return plainError(lostText)
+	}
+	return err
+}
+
+// awaitDelete returns when one of the keys is deleted at or after a revision, or if that revision is compacted.
+func (o internalClient) awaitDelete(from int64, keys ...[]byte) error {
+	f, err := o.watchKeys(from, true, keys...)
+	if err != nil {
+		return err
+	}
+	defer f.close()
+	_, err = f.next()
+	return err
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -341,4 +342,88 @@ func testLockBehindAHeldKey(t *testing.T) {
 	n.without.Store(false)
 	mustUnlock(t, s, "l/1")
 	mustLock(t, s, 3) // once the key is deleted
+}
+
+// slowLink is a node whose commands each wait for a value from pass.
+type slowLink struct {
+	*appliedNode
+	pass chan struct{}
+}
+
+func (l *slowLink) Propose(_ context.Context, c command.Command) (machine.Reply, error) {
+	<-l.pass
+	return l.apply(c)
+}
+
+// deliver lets one command pass, and waits until everybody has reacted.
+func (l *slowLink) deliver() {
+	l.pass <- struct{}{}
+	synctest.Wait()
+}
+
+// abandoned makes a call at a member behind a slow link, and gives it up before its first command has arrived.
+func abandoned(t *testing.T, n *appliedNode, call func(*Server, context.Context, []byte) (*answer, error), request []byte) *slowLink {
+	link := &slowLink{n, make(chan struct{})}
+	ctx, leave := context.WithCancel(t.Context())
+	go func() { _, _ = call(New(link, Options{}), ctx, request) }()
+	synctest.Wait()
+	leave()
+	return link
+}
+
+// A retry gets and keeps the lock, whether the late deletion of the first call comes before or after its turn.
+func TestLateAttempt(t *testing.T) {
+	for _, deletesFirst := range []bool{false, true} {
+		memnet.Virtual(t, func(t *testing.T) {
+			n := newAppliedNode(t)
+			s := contenders(t, n, n.apply)
+			mustLock(t, s, 1)
+			link := abandoned(t, n, (*Server).lock, lockRequest("l", 2))
+			retry := waiting(t, t.Context(), s, n)
+			link.deliver()
+			if deletesFirst {
+				link.deliver()
+			}
+			mustUnlock(t, s, "l/1")
+			if err := <-retry; err != nil {
+				t.Errorf("the retry fails: %v", err)
+			}
+			close(link.pass)
+			mustNotLock(t, s, 3)
+		})
+	}
+}
+
+// A late Unlock or Resign does not delete a key that the lease has won again.
+func TestLateRelease(t *testing.T) {
+	memnet.Virtual(t, func(t *testing.T) {
+		n := newAppliedNode(t)
+		s := contenders(t, n, n.apply)
+		before := n.KV().Revision()
+		mustLock(t, s, 1)
+		if n.KV().Revision() != before+1 {
+			t.Errorf("an uncontended lock takes the revision from %d to %d", before, n.KV().Revision())
+		}
+		leader := leaderKey{key: []byte("l/1"), rev: int64(before + 1)}
+		unlock := abandoned(t, n, (*Server).unlock, appendBytes(nil, 1, leader.key))
+		resign := abandoned(t, n, (*Server).resign, appendBytes(nil, 1, leader.append(nil)))
+		mustLock(t, s, 1)
+		close(unlock.pass)
+		close(resign.pass)
+		mustNotLock(t, s, 2)
+	})
+}
+
+// A waiter whose key another client deletes fails, and does not queue again.
+func TestWaiterLosesItsKey(t *testing.T) {
+	memnet.Virtual(t, func(t *testing.T) {
+		n := newAppliedNode(t)
+		s := contenders(t, n, n.apply)
+		mustLock(t, s, 1)
+		done := waiting(t, t.Context(), s, n)
+		mustUnlock(t, s, "l/2")
+		if err := <-done; err == nil || !strings.Contains(err.Error(), errSessionExpired) {
+			t.Errorf("the waiter gets %v", err)
+		}
+	})
 }
