@@ -47,9 +47,9 @@ func TestRulesCatch(t *testing.T) {
 		{"short-pages", "docs/dev/x.md", strings.Repeat("word ", 1501), "the page has 1501 words"},
 		{"short-pages", "docs/dev/x.md", strings.Repeat("word ", 1500), ""},
 		{"short-pages", "docs/dev/formats/x.md", strings.Repeat("word ", 1501), ""},
-		{"short-pages", "docs/x.md", strings.Repeat("word ", 28001), "the manual has 28001 words"},
+		{"short-pages", "docs/x.md", strings.Repeat("word ", 30001), "the manual has 30001 words"},
 		{"short-pages", "docs/x.md", strings.Repeat("word ", 30000), ""},
-		{"short-pages", "docs/commands.md", strings.Repeat("word ", 28001), ""},
+		{"short-pages", "docs/commands.md", strings.Repeat("word ", 30001), ""},
 
 		{"no-sleep-in-tests", "x_test.go", code(`import "time"`, "", "func f() { time.Sleep(1) }"), "it sleeps"},
 		{"no-sleep-in-tests", "x_test.go", code(`import "time"`, "", "func f() {", "\tfor i := 0; i < 9; i++ {", "\t\ttime.Sleep(1)", "\t}", "}"), "it sleeps"},
