@@ -9,9 +9,9 @@
 //	Z2  Chunk returns the same bytes for the same number, for at least the last 512 chunks. An older
 //	    chunk is refused and never differs.
 //	Z3  Records are sent in the order of their keys, from all families, without those that belong
-//	    to one member (store.IsLocal). If the view contains a part of a command, that part is sent
-//	    as well. As after a crash, opening the store undoes it, and the entry after the snapshot
-//	    applies the command again.
+//	    to one member (store.IsLocal). The view contains no part of a command, but that of an older
+//	    release may. As after a crash, opening the store undoes that part, and the entry after the
+//	    snapshot applies the command again.
 //	Z4  A Builder accepts a chunk only if its number, its checksum and the order of its keys are
 //	    correct. It finishes only if the counts and the checksum of the whole are correct, and the
 //	    new store has the announced position.
