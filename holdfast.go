@@ -65,7 +65,11 @@ type Member struct{ daemon *daemon.Member }
 
 // Start starts a member with the data directory of c. It creates a new member if the directory is
 // empty. It returns when the member serves clients. Canceling ctx later does not affect the member.
+// Start refuses the settings that the binary refuses as unsafe, such as ClientCertAuth without a CA.
 func Start(ctx context.Context, c Config, o Options) (*Member, error) {
+	if err := c.CheckSafety(); err != nil {
+		return nil, err
+	}
 	m, err := daemon.Start(ctx, c, daemon.Options{FS: o.FS, Logger: o.Logger, Starting: o.Starting, SocketMode: o.SocketMode})
 	if err != nil {
 		return nil, err

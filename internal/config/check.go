@@ -115,7 +115,7 @@ func (c *Config) checkCombinations() error {
 		return valueError("--max-request-bytes is %d, but --answer-budget-bytes is %d: a value could be written and never be read",
 			c.MaxRequestBytes, c.AnswerBudgetBytes)
 	}
-	if err := cmp.Or(c.CheckPeerList(), c.checkArchive(), c.checkRotation(), c.checkCompaction(), c.checkSecurity(), c.checkDiscovery()); err != nil {
+	if err := cmp.Or(c.CheckPeerList(), c.checkRotation(), c.checkCompaction(), c.checkSecurity(), c.CheckSafety(), c.checkDiscovery()); err != nil {
 		return err
 	}
 	if c.Program == etcdProgram && c.ConfigFile == "" && c.given("listen-client-urls") && !c.given("advertise-client-urls") && !c.ListsPeers() {

@@ -7,10 +7,6 @@ import (
 
 // checkPeerSecurity refuses contradictory TLS settings for connections between members.
 func (c *Config) checkPeerSecurity() error {
-	if i := slices.IndexFunc(c.ListenPeerURLs, IsSecure); i >= 0 && c.PeerCertFile == "" && !c.PeerAutoTLS && c.SecretFile == "" {
-		return valueError("--listen-peer-urls has %s, but there is no certificate for it: set --peer-cert-file and --peer-key-file, "+
-			"or --peer-auto-tls to have one made", c.ListenPeerURLs[i].String())
-	}
 	if len(c.PeerCertAllowedCNs) > 0 && len(c.PeerCertAllowedHostnames) > 0 {
 		return valueError("--peer-cert-allowed-cn and --peer-cert-allowed-hostname are both set: set only one of them")
 	}

@@ -127,12 +127,9 @@ func (c *Config) checkSecurity() error {
 				"or --auto-tls to have one made", setting, urls[i].String())
 		}
 	}
-	if c.ClientCertAuth && c.TrustedCAFile == "" && c.SecretFile == "" && c.Program != etcdProgram {
-		return valueError("--client-cert-auth is on, but --trusted-ca-file is not set: without it any client could connect " +
-			"with a certificate from any public CA")
-	}
-	if err := cmp.Or(c.checkPeerSecurity(), c.checkSecret()); err != nil {
-		return err
+	if i := slices.IndexFunc(c.ListenPeerURLs, IsSecure); i >= 0 && c.PeerCertFile == "" && !c.PeerAutoTLS && c.SecretFile == "" {
+		return valueError("--listen-peer-urls has %s, but there is no certificate for it: set --peer-cert-file and --peer-key-file, "+
+			"or --peer-auto-tls to have one made", c.ListenPeerURLs[i].String())
 	}
 	oldest, newest := c.TLSVersions()
 	if newest != 0 && oldest > newest {
@@ -145,6 +142,22 @@ func (c *Config) checkSecurity() error {
 		return valueError("--cipher-suites names only suites of TLS 1.3, but --tls-max-version is TLS1.2")
 	}
 	return nil
+}
+
+// CheckSafety refuses the settings with which a member would run, but protect less than they say. Parse includes it. It
+// is also for a Config that a program has filled in. The error is an ErrValue.
+func (c *Config) CheckSafety() error {
+	if c.ClientCertAuth && c.TrustedCAFile == "" && c.SecretFile == "" && c.Program != etcdProgram {
+		return valueError("--client-cert-auth is on, but --trusted-ca-file is not set: without it any client could connect " +
+			"with a certificate from any public CA")
+	}
+	if complaint := checkTLSVersion(c.TLSMinVersion); complaint != "" {
+		return valueError("--tls-min-version is %q, but %s", c.TLSMinVersion, complaint)
+	}
+	if len(c.CipherSuites) > 0 && len(c.CipherSuiteIDs()) == 0 {
+		return valueError("--cipher-suites names no suite that is known and secure")
+	}
+	return cmp.Or(c.checkPeerSecurity(), c.checkSecret(), c.checkArchive())
 }
 
 // uselessSuites returns the listed cipher suites of TLS 1.3, which cannot be chosen.
