@@ -217,6 +217,7 @@ func New(c Config) *Node {
 	n.stores = stores{node: n, closing: newMailbox[*retiredStore]()}
 	n.flusher.node, n.Peers.node, n.Trust.node = n, n, n
 	n.reads.init(c.Boot)
+	n.queue.init(c.Boot)
 	n.leaderChanged.init()
 	n.stateChanged.init()
 	n.monitor.init(n)

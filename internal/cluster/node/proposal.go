@@ -103,6 +103,11 @@ func newProposalQueue(maxCount, maxBytes int) *proposalQueue {
 	return q
 }
 
+// init starts the sequences at a place that the random boot id decides. A leader's refusal names only sequences, and one
+// that was meant for an earlier run of this member may still arrive. If it matched a command of this run, that command
+// would be reported as refused, or proposed twice. 41 bits make a match negligible, and take six bytes in an entry.
+func (q *proposalQueue) init(boot uint64) { q.mu.sequence = boot % (1 << 41) }
+
 // add queues p and assigns its sequence number, or returns ErrTooManyRequests if the queue is full. Internal
 // commands get some extra room, and lease renewals have a limit of their own. first reports that the caller
 // must wake the loop: nothing else waited, or p has priority.

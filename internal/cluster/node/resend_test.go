@@ -103,3 +103,33 @@ func TestForwardBelowTheWindow(t *testing.T) {
 		}
 	})
 }
+
+// A refusal that was meant for an earlier run of a member does not concern the commands of this run (node.N1).
+func TestRefusalForAnEarlierRun(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		net, all := seats(t, 3, nil)
+		first := leader(t, all)
+		s := others(all, first)[0]
+		var earlier []transport.Message
+		setLose(net, func(m transport.Message) bool {
+			if m.Kind == transport.KindForward {
+				earlier = append(earlier, m)
+			}
+			return false
+		})
+		write(t, s, "a", "x")
+		s.Kill()
+		s.Start()
+		level(t, all)
+		setLose(net, func(m transport.Message) bool { return m.To == s.ID.Member && len(m.Raft.GetEntries()) > 0 })
+		done := make(chan struct{})
+		go func() { defer close(done); write(t, s, "b", "x") }()
+		until(t, "the leader has applied it", func() bool { return first.Applied().LiveKeys == 2 })
+		s.Peers.Unsent(earlier) // handled like the leader's refusal of these commands
+		time.Sleep(3 * nodetest.TestTick)
+		setLose(net, nil)
+		<-done
+		level(t, all)
+		once(t, all)
+	})
+}
