@@ -1,6 +1,6 @@
 # "make help" lists the targets. docs/dev/testing.md describes those that test.
 
-.PHONY: build serve release help test integration lint race fuzz crash sim chaos soak damage healing upgrade faults parity etcds etcd robustness kubestorage apiserver kube kubeadm chart patroni matrix proxies s3 bench coverage careless memory browse console tabs
+.PHONY: build serve release help test integration lint race fuzz crash sim apisim chaos soak damage healing upgrade faults parity etcds etcd robustness kubestorage apiserver kube kubeadm chart patroni matrix proxies s3 bench coverage careless memory browse console tabs
 
 ##@ Build and run
 
@@ -41,6 +41,9 @@ crash: ## the tests of power cuts and failing disks, CRASH_COUNT (20) times
 
 sim: ## whole clusters from new seeds, for SIM_MINUTES (10)
 	@scripts/sim.sh
+
+apisim: ## locks, leases, permissions and snapshots of whole members under faults, from API_SEEDS (2000) new seeds
+	@scripts/apisim.sh
 
 chaos: ## CHAOS_KILLS (100) leaders of real clusters killed, within CHAOS_MINUTES (60)
 	@scripts/chaos.sh

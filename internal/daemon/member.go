@@ -74,6 +74,7 @@ type Environment struct {
 	Resolver        discovery.Resolver
 	MachineMax      uint32 // latest version of the machine that the member claims to support
 	BeforeApply     func() // see node.Config.BeforeApply
+	Spilled         func() // see machine.Options.Spilled
 }
 
 // Member is a running member.
@@ -240,6 +241,7 @@ func (m *Member) openCore(ctx context.Context, sizes wiring.Sizes) (err error) {
 	options := wiring.Options{
 		FS: m.fs, Logger: m.logger, Registerer: m.registry, Sizes: sizes, Keys: m.keys, LatestVersion: m.env.MachineMax,
 		BeforeApply: m.env.BeforeApply,
+		Spilled:     m.env.Spilled,
 		Bootstrap:   func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
 		Resume:      func(dir *datadir.Dir, d survey.Directory) (wiring.Bootstrap, error) { return m.enter(ctx, dir, d) },
 		Transport:   m.newTransport, AwaitKey: m.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,

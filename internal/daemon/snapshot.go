@@ -28,7 +28,7 @@ type snapshotter struct {
 
 // snapshots returns the function that creates snapshots, or nil if the member's files are not on the disk.
 func (m *Member) snapshots() func(context.Context) (server.SnapshotFile, error) {
-	if m.fs != vfs.Default {
+	if vfs.Root(m.fs) != vfs.Default {
 		return nil
 	}
 	if m.core.Dir().ScratchDir() == "" {

@@ -94,6 +94,8 @@ type Options struct {
 	LatestVersion uint32
 	// BeforeApply is node.Config.BeforeApply.
 	BeforeApply func()
+	// Spilled is machine.Options.Spilled.
+	Spilled func()
 }
 
 // Identity is the identity of a member, with the incarnations that it has recorded for the other members.
@@ -114,6 +116,7 @@ type Sizes struct {
 
 	FlushLogEntries uint64        // entries of log after which the store is flushed
 	KeepLogBytes    int64         // bytes of log kept for members that lag
+	SpillBytes      int           // of a batch that is committed in the middle of a command
 	IndexSearches   int64         // searches for replaced versions before an index of keys is made
 	SnapshotTables  uint64        // size of the tables of an arriving snapshot
 	ArchiveInterval time.Duration // between two files of the archive
@@ -386,10 +389,12 @@ func (m *Member) openMachine(db *store.DB, o machine.Options) (*machine.Machine,
 	kv, err := mvcc.Open(db, mvcc.Options{
 		RowCacheBytes: orOff(c.CacheBytes), RowCacheGrowthBytes: min(rowCacheGrowth*c.CacheBytes, c.MemoryShare(32)), Budgets: m.budgets, StepChanges: int(c.CompactionBatchLimit),
 		IndexBytes: orOff(c.IndexBytes), IndexSearches: m.o.Sizes.IndexSearches, NoDictionaries: !c.Dictionaries,
+		SpillBytes: m.o.Sizes.SpillBytes,
 	})
 	if err != nil {
 		return nil, err
 	}
+	o.Spilled = m.o.Spilled
 	return machine.Open(db, kv, o)
 }
 

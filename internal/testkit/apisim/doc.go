@@ -1,0 +1,14 @@
+// Package apisim checks what the API server builds on top of keys. Its test runs three whole members in virtual time,
+// under stalls, cuts, resets, handovers and restarts that a seed determines. Clients time out and retry at other
+// members, as the manual advises. The limit for spills is so small that the end of an ordinary lease spills.
+//
+// It checks:
+//
+//	A1  A lock or an election has at most one holder, who keeps its key. A retry whose lease lives does not lose.
+//	A2  A waiter gets a lock that nobody else holds or has asked for.
+//	A3  A lease lives for its TTL from the request. It also does from the response, unless a fault follows at once.
+//	A4  An acknowledged change of permissions holds at every member, for writes and linearizable reads.
+//	A5  Every snapshot, backup and response with several keys is the state of one moment.
+//
+// A seed gives the same faults and choices of the clients, but does not decide the order of goroutines.
+package apisim
