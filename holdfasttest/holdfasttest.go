@@ -1,0 +1,180 @@
+// Package holdfasttest runs Holdfast for the tests of programs that use etcd's API.
+//
+//	func TestRegistry(t *testing.T) {
+//		client := holdfasttest.Start(t).Client
+//		…
+//	}
+//
+// The members run in the process of the test. They listen on free ports of the loopback interface, keep their files in
+// memory, and stop when the test ends. Only the goroutine of the test may call the methods of this package.
+package holdfasttest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+
+	"holdfast/internal/daemon"
+	"holdfast/internal/daemon/wiring"
+)
+
+// TB is the part of testing.TB that this package needs. A TestMain can provide its own.
+type TB interface {
+	Helper()
+	Cleanup(func())
+	Fatalf(format string, args ...any)
+}
+
+// timeout limits a start, and the wait for a leader.
+const timeout = time.Minute
+
+// Cluster is several members.
+type Cluster struct {
+	Members []*Member
+	Client  *clientv3.Client // uses all members
+
+	t TB
+}
+
+// Member is one member. Its endpoint and its data stay the same across restarts.
+type Member struct {
+	Endpoint string           // such as http://127.0.0.1:41234
+	Client   *clientv3.Client // uses only this member
+
+	t       TB
+	network *network
+	peer    string // the address for other members
+	config  daemon.Config
+	files   vfs.FS
+	running *daemon.Member // nil while it is stopped
+}
+
+// Start starts a single member. flags are those of "holdfast serve", such as "--max-txn-ops=1000". They must not set
+// names, URLs or TLS.
+func Start(t TB, flags ...string) *Member {
+	t.Helper()
+	return start(t, 1, flags).Members[0]
+}
+
+// StartCluster starts three members, and returns when they have a leader. Each gets flags, as with Start.
+func StartCluster(t TB, flags ...string) *Cluster {
+	t.Helper()
+	return start(t, 3, flags)
+}
+
+func start(t TB, size int, flags []string) *Cluster {
+	t.Helper()
+	c, network := &Cluster{t: t}, newNetwork()
+	var peers, endpoints []string
+	for i := range size {
+		m := &Member{t: t, network: network, peer: network.reserve(t), Endpoint: "http://" + network.reserve(t), files: vfs.NewMem()}
+		t.Cleanup(m.Stop)
+		c.Members, endpoints = append(c.Members, m), append(endpoints, m.Endpoint)
+		peers = append(peers, fmt.Sprintf("m%d=http://%s", i, m.peer))
+	}
+	for i, m := range c.Members {
+		var err error
+		m.config, err = daemon.ParseConfig(append([]string{
+			fmt.Sprint("--name=m", i), "--data-dir=data", "--initial-cluster=" + strings.Join(peers, ","),
+			"--listen-client-urls=" + m.Endpoint, "--listen-peer-urls=http://" + m.peer, "--initial-advertise-peer-urls=http://" + m.peer,
+			"--block-cache-bytes=8MiB", "--bcrypt-cost=4",
+		}, flags...)...)
+		check(t, "read the flags", err)
+	}
+	var starts sync.WaitGroup
+	failures := make([]error, size)
+	for i, m := range c.Members {
+		starts.Go(func() { failures[i] = m.start() })
+	}
+	starts.Wait()
+	check(t, "start", errors.Join(failures...))
+	for _, m := range c.Members {
+		m.Client = connect(t, m.Endpoint)
+	}
+	c.Client = connect(t, endpoints...)
+	c.Leader()
+	return c
+}
+
+func (m *Member) start() (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	m.running, err = daemon.Start(ctx, m.config, daemon.Options{
+		FS:    m.files,
+		Sizes: wiring.Sizes{SegmentBytes: 256 << 10, MemTableBytes: 4 << 20}, // small files make the start fast
+		Env:   daemon.Environment{Listen: m.network.listen, Dial: m.network.dialer(m.peer)},
+	})
+	return err
+}
+
+// connect returns a client that notices a restart soon, and is closed when the test ends.
+func connect(t TB, endpoints ...string) *clientv3.Client {
+	t.Helper()
+	pause := backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1.5, MaxDelay: 100 * time.Millisecond}
+	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop(),
+		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{Backoff: pause, MinConnectTimeout: timeout})}})
+	check(t, "connect", err)
+	t.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+// Stop stops the member as SIGTERM does, unless it is stopped already.
+func (m *Member) Stop() {
+	m.t.Helper()
+	if running := m.running; running != nil {
+		m.running = nil
+		check(m.t, "stop", running.Close())
+	}
+}
+
+// Restart stops the member if it runs, and starts it again. Without a quorum, that takes five seconds.
+func (m *Member) Restart() {
+	m.t.Helper()
+	m.Stop()
+	check(m.t, "restart", m.start())
+}
+
+// Isolate cuts the member off from the other members, until Reconnect. Clients still reach it.
+func (m *Member) Isolate() { m.network.setIsolated(m.peer, true) }
+
+// Reconnect ends Isolate.
+func (m *Member) Reconnect() { m.network.setIsolated(m.peer, false) }
+
+// Leader waits until a member leads and reaches a quorum, and returns it. After a minute the test fails.
+func (c *Cluster) Leader() *Member {
+	c.t.Helper()
+	for began := time.Now(); time.Since(began) < timeout; time.Sleep(5 * time.Millisecond) {
+		for _, m := range c.Members {
+			if m.leads() {
+				return m
+			}
+		}
+	}
+	c.t.Fatalf("holdfasttest: no member leads after %v", timeout)
+	return nil
+}
+
+func (m *Member) leads() bool {
+	if m.running == nil || !m.running.Node().Status().Leading {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
+	defer cancel()
+	return m.running.Node().ReadIndex(ctx) == nil && m.running.Node().Status().Leading
+}
+
+func check(t TB, step string, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatalf("holdfasttest: %s: %v", step, err)
+	}
+}
