@@ -1,6 +1,9 @@
 package daemon
 
-import "holdfast/internal/lib/metric"
+import (
+	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/metric"
+)
 
 // reportMetrics reports what "holdfast doctor" needs and etcd does not have: settings, disk space, the peers'
 // connections and clocks, and the version of the replicated state machine that the cluster has agreed on.
@@ -19,7 +22,7 @@ func (m *Member) reportMetrics(r metric.Report) {
 	r.Gauge("holdfast_machine_version", "The machine version of the cluster.", float64(versions.Current))
 	r.Gauge("holdfast_machine_version_supported", "The newest machine version that all members support; 0 while one is not connected or the cluster waits for its first version.",
 		metric.Bool(begun)*float64(versions.Supported()))
-	if usage, err := m.fs.GetDiskUsage(c.DataDir); err == nil {
+	if usage, err := directory.Usage(m.fs, c.DataDir); err == nil {
 		r.Gauge("holdfast_disk_free_bytes", "Free bytes on the file system of the data directory.", float64(usage.AvailBytes))
 		r.Gauge("holdfast_disk_total_bytes", "Size in bytes of the file system of the data directory.", float64(usage.TotalBytes))
 	}

@@ -14,6 +14,7 @@ import (
 
 	"holdfast/internal/api/server"
 	"holdfast/internal/feature/migrate/etcdfile"
+	"holdfast/internal/lib/directory"
 	"holdfast/internal/state/command"
 )
 
@@ -86,7 +87,7 @@ func (s *snapshotter) make(ctx context.Context) (*etcdfile.Snapshot, error) {
 
 // checkSpace returns an error unless this many bytes fit on the disk beside the reserve of --min-free-bytes.
 func (s *snapshotter) checkSpace(bytes int64) error {
-	usage, err := s.m.fs.GetDiskUsage(s.m.fs.PathDir(s.dir))
+	usage, err := directory.Usage(s.m.fs, s.m.fs.PathDir(s.dir))
 	if err != nil {
 		return fmt.Errorf("check the free disk space: %w", err)
 	}

@@ -72,7 +72,8 @@ func (k *flusher) checkLog() error {
 		k.through = next
 		k.node.writer.truncate(next, h)
 	}
-	if k.flushing == nil && k.flushDue(k.durable, applied, k.node.now()-k.moved) {
+	// A flush that fails stops the member, and the log has all that it would write.
+	if k.flushing == nil && k.flushDue(k.durable, applied, k.node.now()-k.moved) && h.DB.Free() > 0 {
 		if k.flushing, err = h.DB.AsyncFlush(); err != nil {
 			return fmt.Errorf("flush the store: %w", err)
 		}

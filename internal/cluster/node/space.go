@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/lib/directory"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -31,6 +32,11 @@ type Space struct {
 	logged     bool                  // the value of low that was last logged; belongs to the flusher
 	spareError atomic.Pointer[error] // why the next log segment could not be created; nil if it exists
 }
+
+// reservedInodes is to the number of files what Config.MinFreeBytes is to their size.
+const reservedInodes = 64
+
+var errNoInodes = fmt.Errorf("the disk of the data directory has fewer than %d free inodes", reservedInodes)
 
 // requestCheck makes the flusher check the disk at once. At full speed, much is written between two regular checks.
 func (s *Space) requestCheck() { signal(s.wanted) }
@@ -56,7 +62,10 @@ func (s *Space) check() {
 	s.spareBytes.Store(math.MaxInt64)
 	var free uint64
 	if n.MinFreeBytes > 0 {
-		if usage, err := n.FS.GetDiskUsage(n.Settings.DataDir); err == nil {
+		if directory.LacksInodes(n.FS, n.Settings.DataDir, reservedInodes) {
+			short, cause = true, &errNoInodes
+		}
+		if usage, err := directory.Usage(n.FS, n.Settings.DataDir); err == nil {
 			free = usage.AvailBytes
 			s.free.Store(free)
 			// Once short, the disk needs an eighth more than the limit, so that the state does not flap.
@@ -106,6 +115,8 @@ func (n *Node) CheckSpace(bytes int64) error {
 // has etcd's words because clients compare them.
 func (n *Node) NoSpaceReason() string {
 	switch free := n.Space.free.Load(); {
+	case n.Space.low.Load() && directory.LacksInodes(n.FS, n.Settings.DataDir, reservedInodes):
+		return "no room: " + errNoInodes.Error()
 	case n.Space.low.Load() && free < n.MinFreeBytes+n.MinFreeBytes/8:
 		return fmt.Sprintf("no room: %d bytes are free on the disk of the data directory, and --min-free-bytes keeps %d free", free, n.MinFreeBytes)
 	case n.Space.low.Load():

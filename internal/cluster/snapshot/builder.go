@@ -111,7 +111,7 @@ func (b *Builder) head(h Header) error {
 	if b.options.Partial != nil {
 		reclaimable = b.options.Partial.Bytes()
 	}
-	if usage, err := b.fs.GetDiskUsage(b.dir); err == nil && (usage.AvailBytes+reclaimable < b.options.Reserve || usage.AvailBytes+reclaimable-b.options.Reserve < h.Bytes) {
+	if usage, err := directory.Usage(b.fs, b.dir); err == nil && (usage.AvailBytes+reclaimable < b.options.Reserve || usage.AvailBytes+reclaimable-b.options.Reserve < h.Bytes) {
 		return fmt.Errorf("%w: it takes about %d bytes and %d have to stay free, but only %d are; make room at %s, or move the "+
 			"data directory to a larger disk", ErrNoRoom, h.Bytes, b.options.Reserve, usage.AvailBytes+reclaimable, b.dir)
 	}
@@ -139,7 +139,7 @@ const checkBytes = 1 << 20
 // checkSpace returns ErrNoRoom if less than half of the reserve is free. The size in the header is an
 // estimate, and the disk has other users.
 func (b *Builder) checkSpace() error {
-	if usage, err := b.fs.GetDiskUsage(b.dir); err == nil && usage.AvailBytes < b.options.Reserve/2 {
+	if usage, err := directory.Usage(b.fs, b.dir); err == nil && usage.AvailBytes < b.options.Reserve/2 {
 		return fmt.Errorf("%w: only %d bytes are still free; make room at %s, or move the data directory to a larger disk",
 			ErrNoRoom, usage.AvailBytes, b.dir)
 	}

@@ -8,6 +8,8 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/lib/directory"
 )
 
 // ErrNoRoom means that optional work was given up, because it would have taken the disk space that
@@ -28,7 +30,7 @@ type diskSpace struct {
 
 // free returns the free bytes of the disk. If the file system cannot tell, the result is very large.
 func (r *diskSpace) free() uint64 {
-	usage, err := r.fs.GetDiskUsage(r.dir)
+	usage, err := directory.Usage(r.fs, r.dir)
 	if err != nil {
 		return math.MaxInt64
 	}

@@ -145,7 +145,7 @@ func (d *directoryCheck) checkMetadata() {
 			d.add("directory-open", "path", d.path, "mode", fmt.Sprintf("%04o", mode.Perm()))
 		}
 	}
-	if usage, err := d.FS.GetDiskUsage(d.path); err != nil && !errors.Is(err, vfs.ErrUnsupported) {
+	if usage, err := directory.Usage(d.FS, d.path); err != nil && !errors.Is(err, vfs.ErrUnsupported) {
 		d.addError(err)
 	} else if err == nil && usage.AvailBytes < uint64(d.Limits.freeBytes(usage.TotalBytes)) {
 		d.add("directory-disk-full", "path", d.path, "free", shell.Size(int64(usage.AvailBytes)))

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/lib/decompress"
+	"holdfast/internal/lib/directory"
 )
 
 // Decompression leaves a twentieth of the disk free, but at most reserveBytes, because others may
@@ -93,7 +94,7 @@ func copyWithin(file io.Writer, r io.Reader, dir string) error {
 }
 
 func isFull(dir string) bool {
-	usage, err := vfs.Default.GetDiskUsage(dir)
+	usage, err := directory.Usage(vfs.Default, dir)
 	return err == nil && usage.AvailBytes < min(reserveBytes, usage.TotalBytes/20)
 }
 

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/lib/codec"
+	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
 )
 
@@ -176,9 +177,9 @@ func (s *Spool) hasRoom(bytes int64) bool {
 	if s.o.FS == nil {
 		return false
 	}
-	usage, err := s.o.FS.GetDiskUsage(s.o.Dir)
+	usage, err := directory.Usage(s.o.FS, s.o.Dir)
 	if err != nil { // the directory is not made yet
-		usage, err = s.o.FS.GetDiskUsage(s.o.FS.PathDir(s.o.Dir))
+		usage, err = directory.Usage(s.o.FS, s.o.FS.PathDir(s.o.Dir))
 	}
 	return err != nil || usage.AvailBytes >= s.o.MinFree+uint64(bytes)
 }

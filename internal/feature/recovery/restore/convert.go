@@ -43,7 +43,7 @@ func Convert(ctx context.Context, o Options) (kept string, r Result, err error) 
 			if err != nil {
 				return err
 			}
-			if usage, err := vfs.Default.GetDiskUsage(root); err == nil && usage.AvailBytes < uint64(info.Size()) {
+			if usage, err := directory.Usage(vfs.Default, root); err == nil && usage.AvailBytes < uint64(info.Size()) {
 				return fmt.Errorf("the disk has %s free, but the copy may need %s", shell.Size(int64(usage.AvailBytes)), shell.Size(info.Size()))
 			}
 			urls, err := held.PeerURLs(cmp.Or(o.LogDir, etcdfile.LogDir(root)))
