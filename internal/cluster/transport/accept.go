@@ -22,10 +22,19 @@ func (t *Transport) newPort(l net.Listener, secure *tls.Config, plain bool) *lis
 		h, err := readHello(greeting)
 		return func() { t.work.Go(func() { t.answerHello(conn, h) }) }, err
 	}
-	return listener.New(l, listener.Options{
+	return listener.New(peerListener{l}, listener.Options{
 		TLS: secure, Plain: plain, Secured: t.config.Secured, MaxHandshakes: t.limits.MaxUnidentifiedConns,
 		Peers: &listener.Peers{Context: t.ctx, First: preface[0], Timeout: t.limits.HelloTimeout, Identify: identify, Rejected: t.reject},
 	})
+}
+
+// peerListener gives accepted connections the same TCP options as those that this member opens.
+type peerListener struct{ net.Listener }
+
+func (l peerListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	retransmitSooner(conn)
+	return conn, err
 }
 
 // secured passes a connection to Config.Secured if it has TLS.

@@ -133,6 +133,7 @@ func (t *Transport) connect(ctx context.Context, peerURL string) (net.Conn, erro
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", peerURL, err)
 	}
+	retransmitSooner(conn)
 	if config == nil {
 		return conn, nil
 	}
