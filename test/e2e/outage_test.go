@@ -307,25 +307,32 @@ func TestDisasterPageIntegration(t *testing.T) {
 	reserve := o.settings[2].MinFreeBytes
 	o.settings[2].MinFreeBytes = 1 << 60
 	o.start(2)
-	if a = expect("The disk is full"); a.Facts[0].Text != "NOSPACE on m3" {
-		t.Errorf("the facts are %v", a.Facts)
-	}
+	a = expect("One member's disk is full")
 	o.stop(2)
 	o.settings[2].MinFreeBytes = reserve
 	o.start(2)
-	waitFor(t, "the end of the alarm", func() bool { // after a restart, the member itself would wait a minute
-		return servertest.Run(t, "", append([]string{"alarm", "disarm"}, o.flags...)...).Code == 0 && o.ask("status").code < 2
-	})
+	waitFor(t, "the member to serve", func() bool { return o.ask("status").code < 2 })
 
 	var id uint64
 	if _, err := fmt.Sscanf(a.Members[2].ID, "%x", &id); err != nil {
 		t.Fatal(err)
 	}
 	alarms := pb.NewMaintenanceClient(o.connect(o.password).ActiveConnection())
-	waitFor(t, "the alarm", func() bool {
-		_, err := alarms.Alarm(within(t), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: pb.AlarmType_CORRUPT})
-		return err == nil
+	raise := func(alarm pb.AlarmType) {
+		waitFor(t, "the alarm", func() bool {
+			_, err := alarms.Alarm(within(t), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: alarm})
+			return err == nil
+		})
+	}
+	raise(pb.AlarmType_NOSPACE)
+	if a = expect("The disk is full"); a.Facts[0].Text != "NOSPACE on m3" {
+		t.Errorf("the facts are %v", a.Facts)
+	}
+	waitFor(t, "the end of the alarm", func() bool { // the member itself would wait a minute
+		return servertest.Run(t, "", append([]string{"alarm", "disarm"}, o.flags...)...).Code == 0 && o.ask("status").code < 2
 	})
+
+	raise(pb.AlarmType_CORRUPT)
 	a = expect("A member is damaged or has different data")
 	waitFor(t, "the damaged member, which cannot check the password, to advise a repair", func() bool {
 		r := servertest.Run(t, "", "status", "--endpoints="+o.endpoint(2), "--user=root:"+o.password)

@@ -12,13 +12,17 @@ import (
 // claims only links that work, and complains only about links that are lost. So when a leader vanishes, the other
 // members have stopped vouching for it before the first one misses it (H3).
 
+// unheard returns for how long the reports of p, or the data that it has sent, have not arrived. With a wrong MTU the
+// small reports pass and the entries do not.
+func (m *Monitor) unheard(p *peer) time.Duration { return max(m.now-p.heardAt, p.data.lasted) }
+
 // silence returns for how long one end of the link with p has not heard the other.
 func (m *Monitor) silence(p *peer) time.Duration {
 	if !p.Reports {
 		return m.now - p.heardAt
 	}
 	// p cannot have heard this member while its process did not run.
-	return max(m.now-p.heardAt, min(p.report.linkTo(m.self).Silence, m.now-m.resumedAt))
+	return max(m.unheard(p), min(p.report.linkTo(m.self).Silence, m.now-m.resumedAt))
 }
 
 func (m *Monitor) works(p *peer) bool { return m.silence(p) < m.patience/2 && p.downAt < m.now }
@@ -39,8 +43,12 @@ func (m *Monitor) Lost() (ids []ident.MemberID) {
 	return ids
 }
 
+// Withdraws reports whether this member must neither lead nor campaign, because it is cut off from a majority that works.
+// Raft does not notice that while heartbeats pass, and a handover needs a successor that has all entries.
+func (m *Monitor) Withdraws() bool { return m.found == CutOff && m.state.MajorityElsewhere }
+
 // Resigned reports whether the leader of a term says that it is cut off and has stepped down. That happens to a leader
-// that can send but not receive. Its followers need not wait for their election timeout.
+// that can send but not receive, or that withdraws. Its followers need not wait for their election timeout.
 func (m *Monitor) Resigned(leader ident.MemberID, term ident.Term) bool {
 	p := m.peer(leader)
 	return m.reportedWithin(p, m.patience/2) && p.report.Fault == CutOff && p.report.Term == term && p.report.Leader == 0
@@ -93,12 +101,20 @@ func (m *Monitor) updatePeers(passed time.Duration) {
 	for _, listed := range m.facts.Peers {
 		m.add(listed.ID).Peer = listed
 	}
+	m.patience = m.ownPatience
 	for _, p := range m.peers {
+		m.patience = max(m.patience, p.report.Patience)
+	}
+	for _, p := range m.peers {
+		p.data.observe(passed, p.report.sentTo(m.self) > p.Arrived, p.Arrived)
 		// An older release sends no reports, so being connected counts as being heard.
 		if !p.Reports && p.Connected {
 			p.report, p.heardAt = report{}, m.now
 		}
 		if m.silence(p) >= m.patience/2 || p.report.Version == 0 && (p.Reports || !p.Connected) {
+			if up := m.now - p.downAt; up > passed && up < outagesLast*m.patience {
+				p.unsteadyUntil = m.now + outagesLast*m.patience
+			}
 			p.downAt = m.now
 		}
 		// While this member is not stalled itself, it gradually forgets the peer's longest stall.

@@ -13,12 +13,15 @@ type Facts struct {
 	Voter     bool
 	Starting  bool // it does not serve clients yet
 	Untrusted bool // its state may be wrong, so it may have stopped applying on purpose
+	Full      bool // its disk is down to the reserve
+	Ample     bool // its disk has so much room that the cluster can do without a member that is Full
 	Peers     []Peer
 
 	Term            ident.Term
 	Leader          ident.MemberID // 0 when unknown
 	Commit, Applied ident.Index
 	Queued, Written uint64        // appends that the log's writer has got, and those that it has finished
+	Steps           uint64        // grows while the applier is within a long command, or waits for a store that writes its files
 	Ticked          time.Duration // when the loop last ticked; 0 before the first tick
 }
 
@@ -28,16 +31,21 @@ type Peer struct {
 	Voter     bool
 	Reports   bool // its release sends reports
 	Connected bool // as the transport sees it, which takes seconds; it counts only for a peer without reports
+
+	Sent, Arrived uint64 // bytes of entries and commands to it and from it; see transport.Transport.DataBytes
 }
 
 // Times, in units of Monitor.patience.
 const (
-	reportsPer       = 5  // reports in one unit
+	outagesLast      = 10 // how long it counts that a link did not work
 	othersServeLasts = 2  // how long it counts that other members have served clients
 	pausesLast       = 5  // how long a pause of the loop counts
 	logOverdue       = 5  // a stall of the log is a fault after so long, even if no other member is better off
 	maxAllowance     = 10 // the most that a stall may outlast that of a peer; also how long the peer's stall is remembered
 )
+
+// reportInterval does not depend on the election timeout, because the receiver may have a shorter one.
+const reportInterval = 200 * time.Millisecond
 
 // manyPauses is the number of recent pauses with which a member keeps missing its ticks.
 const manyPauses = 3
@@ -48,7 +56,8 @@ type Monitor struct {
 	tick time.Duration
 	// patience is how long the member waits before it suspects a fault: the election timeout, but at least a second.
 	// Healthy disks and schedulers pause for less than that, and a client needs as long to connect again.
-	patience time.Duration
+	// Members with different timeouts all use the longest, so that they agree on when a link is lost.
+	patience, ownPatience time.Duration
 
 	// now is the time for which the process has run (H2). All other times are on this clock, except those of pauses.
 	now       time.Duration
@@ -59,12 +68,14 @@ type Monitor struct {
 	ledTerm            ident.Term // the last term in which this member knew a leader
 	peers              []*peer    // ordered by id
 	log, applier, loop stall
+	steps              stall           // of the applier, where Facts.Steps count as progress
 	pauses             []time.Duration // the ends of the last pauses of the loop, in the caller's time
 
 	state State
 	found Fault // at the last Update, without hysteresis
 
 	othersServeUntil time.Duration // other members count as serving until then
+	unsureUntil      time.Duration // until then, the member may not have heard of the others' disks
 	graceUntil       time.Duration // the links count as working until then
 
 	reportAt time.Duration // when the next report is due
@@ -78,6 +89,11 @@ type peer struct {
 	heardAt   time.Duration // when that arrived, or the peer became known
 	downAt    time.Duration // when the link last did not work
 	longStall time.Duration // its longest recent stall that was no fault
+
+	data          stall         // of the bytes that it has sent to this member
+	unsteadyUntil time.Duration // the link has failed repeatedly, which counts until then
+	goal          ident.Index   // what this member had applied at caughtUpAt
+	caughtUpAt    time.Duration // when the peer last reached its goal
 }
 
 // stall measures for how long pending work has made no progress.
@@ -97,7 +113,8 @@ func (s *stall) observe(passed time.Duration, pending bool, done uint64) {
 
 // NewMonitor returns the Monitor of a healthy member. The caller must call Update at least once per tick.
 func NewMonitor(self ident.MemberID, tick, electionTimeout time.Duration) *Monitor {
-	return &Monitor{self: self, tick: tick, patience: max(electionTimeout, time.Second)}
+	patience := max(electionTimeout, time.Second)
+	return &Monitor{self: self, tick: tick, patience: patience, ownPatience: patience, unsureUntil: 2 * patience}
 }
 
 // Receive records the health report of another member. It also remembers the peer's longest stall that was no fault,
@@ -112,6 +129,9 @@ func (m *Monitor) Receive(from ident.MemberID, payload []byte) error {
 	p.longStall = max(p.longStall, r.Waiting)
 	if r.Fault != None {
 		p.longStall = 0
+	}
+	if r.Applied >= p.goal {
+		p.goal, p.caughtUpAt = m.facts.Applied, m.now
 	}
 	return nil
 }
@@ -141,6 +161,7 @@ func (m *Monitor) Update(now time.Duration, f Facts) State {
 	m.facts = f
 	m.log.observe(passed, f.Queued > f.Written, f.Written)
 	m.applier.observe(passed, f.Commit > f.Applied && !f.Untrusted, uint64(f.Applied))
+	m.steps.observe(passed, m.applier.pending, uint64(f.Applied)+f.Steps)
 	m.loop.observe(passed, true, uint64(f.Ticked))
 	m.updatePeers(passed)
 
@@ -168,8 +189,11 @@ func (m *Monitor) decide() State {
 	m.found = None
 	switch {
 	case networkFault != None:
-		m.found = networkFault
+		m.found, m.unsureUntil = networkFault, m.now+2*m.patience
 		return State{networkFault, othersServing || m.voters(func(p *peer) bool { return !m.reportedWithin(p, m.patience) }) >= m.quorum(), othersServing}
+	case m.facts.Full && m.roomElsewhere():
+		m.found = DiskFull
+		return State{DiskFull, true, true}
 	case stallFault != None && othersServing:
 		m.found = stallFault
 		return State{stallFault, true, true}
@@ -190,7 +214,7 @@ func (m *Monitor) stalled() (_ Fault, lasted time.Duration) {
 		return LogStalled, m.log.lasted
 	case m.loop.lasted >= m.patience:
 		return LoopStalled, m.loop.lasted
-	case m.applier.lasted >= m.patience:
+	case m.steps.lasted >= m.patience:
 		return ApplierStalled, m.applier.lasted
 	}
 	return None, 0
@@ -234,12 +258,17 @@ func (m *Monitor) Report() (payload []byte, to []ident.MemberID) {
 	if m.now < m.reportAt && m.found == m.reported || len(m.peers) == 0 {
 		return nil, nil
 	}
-	m.reportAt, m.reported = m.now+m.patience/reportsPer-m.tick/2, m.found
+	m.reportAt, m.reported = m.now+reportInterval-m.tick/2, m.found
 	f := &m.facts
 	r := report{summary: summary{Fault: m.found, Standing: m.standing(m.works), Accepts: !f.Starting && !f.Untrusted && !m.state.TurnsAway,
 		Pauses: uint8(len(m.pauses)), Term: f.Term, Leader: f.Leader, Applied: f.Applied, Waiting: m.waiting()}}
+	r.extension = extension{m.ownPatience, f.Ample}
+	if m.Withdraws() && f.Leader == m.self {
+		r.Leader = 0 // see Resigned
+	}
 	for _, p := range m.peers {
-		r.links = append(r.links, link{p.ID, m.now - p.heardAt, m.now - p.downAt})
+		r.links = append(r.links, link{p.ID, m.unheard(p), m.now - p.downAt})
+		r.sent = append(r.sent, p.Sent)
 		to = append(to, p.ID)
 	}
 	return r.encode(), to

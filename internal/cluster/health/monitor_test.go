@@ -206,20 +206,80 @@ func TestRecovery(t *testing.T) {
 	}
 }
 
+// An applier that makes progress within an entry has no fault, however fast the others are. It has one when that stops.
+func TestProgressIsNoStall(t *testing.T) {
+	c := newCluster(3, time.Second)
+	c.run(t, 2*time.Second)
+	c.members[2].applierStalls = true
+	for range 60 {
+		c.members[2].Steps++
+		if turned := c.run(t, 5*testTick); len(turned) > 0 {
+			t.Fatalf("clients are turned away at %v", c.now)
+		}
+	}
+	if turned := c.run(t, time.Second); len(turned) != 1 {
+		t.Errorf("without progress: %v", turned)
+	}
+}
+
+// Members with different election timeouts find no fault in each other, nor in the loss of their leader (H3).
+func TestDifferentTimeouts(t *testing.T) {
+	for changed := range 8 {
+		c := newCluster(3, time.Second)
+		for i, m := range c.members {
+			if changed>>i&1 == 1 {
+				m.Monitor = NewMonitor(m.self, testTick, 10*time.Second)
+			}
+		}
+		for _, c.members[0].frozen = range []bool{false, true} {
+			if turned := c.run(t, 30*time.Second); len(turned) > 0 {
+				t.Errorf("members %03b have the long timeout: clients are turned away after %v", changed, turned)
+			}
+		}
+	}
+}
+
+// A full member stops taking entries only while a majority is live, keeps up and has ample room.
+func TestDispensable(t *testing.T) {
+	for name, change := range map[string]func(*member){
+		"":              func(*member) {},
+		"little room":   func(m *member) { m.Ample = false },
+		"dead":          func(m *member) { m.frozen = true },
+		"older release": func(m *member) { m.older = true },
+		"learner":       func(m *member) { m.Voter = false },
+		"behind":        func(m *member) { m.applierStalls, m.Commit, m.Applied = true, 0, 1 },
+	} {
+		c := newCluster(3, time.Second)
+		full := c.members[2]
+		c.members[0].Ample, c.members[1].Ample, full.Full = true, true, true
+		c.run(t, 3*time.Second)
+		change(c.members[1])
+		for range 30 {
+			c.members[1].Steps++
+			c.run(t, testTick)
+		}
+		if want := name == ""; full.Dispensable() != want || (full.found == DiskFull) != want {
+			t.Errorf("beside a member that is %q: dispensable %v, fault %v", name, full.Dispensable(), full.found)
+		}
+	}
+}
+
 func TestReportFormat(t *testing.T) {
 	const golden = "010302010001" + "0000000000000007" + "0000000000000001" + "0000000000000100" + "000000003b9aca00" +
 		"0000000000000002" + "0000000000000005" + "0000000000000006"
-	want := report{summary{Fault: CutOff, Standing: led, Accepts: true, Term: 7, Leader: 1, Applied: 256, Waiting: time.Second}, []link{{2, 5, 6}}}
+	const extended = "0000000000000009" + "01" + "0000000000000008"
+	want := report{summary{Fault: CutOff, Standing: led, Accepts: true, Term: 7, Leader: 1, Applied: 256, Waiting: time.Second}, []link{{2, 5, 6}},
+		extension{9, true}, []uint64{8}}
 	b := want.encode()
-	if hex.EncodeToString(b) != golden {
+	if hex.EncodeToString(b) != golden+extended {
 		t.Errorf("the format has changed: %x", b)
 	}
 	if got, err := decodeReport(append(b, "a later field"...)); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("decoded: %+v, %v", got, err)
 	}
 	for n := range b {
-		if _, err := decodeReport(b[:n]); err == nil {
-			t.Errorf("%d of %d bytes are accepted", n, len(b))
+		if _, err := decodeReport(b[:n]); (err == nil) != (n == len(golden)/2) { // there the reports of the first release end
+			t.Errorf("%d of %d bytes: %v", n, len(b), err)
 		}
 	}
 }

@@ -1,8 +1,10 @@
 package health
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"time"
 
 	"holdfast/internal/lib/ident"
@@ -13,6 +15,14 @@ import (
 type report struct {
 	summary
 	links []link
+	extension
+	sent []uint64 // for each link, Peer.Sent
+}
+
+// extension is zero in the reports of releases that end them after the links.
+type extension struct {
+	Patience time.Duration // as the sender's own election timeout gives it
+	Ample    bool          // its disk has ample room
 }
 
 type summary struct {
@@ -40,7 +50,7 @@ const (
 // link is the sender's view of its link with another member.
 type link struct {
 	Peer    ident.MemberID
-	Silence time.Duration // since the sender has last heard the peer
+	Silence time.Duration // since the sender has last heard the peer, or since the peer's data has stopped arriving
 	Up      time.Duration // for how long both have heard each other; 0 if they do not
 }
 
@@ -55,22 +65,26 @@ func (r *report) encode() []byte {
 	r.Version, r.Links = reportVersion, uint8(len(links))
 	b, _ := binary.Append(nil, binary.BigEndian, &r.summary) // fails only for types without a fixed size
 	b, _ = binary.Append(b, binary.BigEndian, links)
+	b, _ = binary.Append(b, binary.BigEndian, &r.extension)
+	b, _ = binary.Append(b, binary.BigEndian, r.sent[:len(links)])
 	return b
 }
 
 var errReport = errors.New("the health report is too short or has an unknown version")
 
-// decodeReport ignores bytes after the links, so that later releases can add fields.
+// decodeReport ignores bytes after the last field, so that later releases can add fields.
 func decodeReport(b []byte) (r report, err error) {
-	n, err := binary.Decode(b, binary.BigEndian, &r.summary)
-	if err != nil || r.Version != reportVersion {
+	rest := bytes.NewReader(b)
+	read := func(field any) bool { return binary.Read(rest, binary.BigEndian, field) == nil }
+	if !read(&r.summary) || r.Version != reportVersion {
 		return report{}, errReport
 	}
-	r.links = make([]link, r.Links)
-	if _, err := binary.Decode(b[n:], binary.BigEndian, r.links); err != nil {
+	r.links, r.sent = make([]link, r.Links), make([]uint64, r.Links)
+	if !read(r.links) || rest.Len() > 0 && !(read(&r.extension) && read(r.sent)) {
 		return report{}, errReport
 	}
 	r.Waiting = min(max(r.Waiting, 0), maxWaiting)
+	r.Patience = min(r.Patience, maxWaiting)
 	return r, nil
 }
 
@@ -82,4 +96,12 @@ func (r *report) linkTo(id ident.MemberID) link {
 		}
 	}
 	return link{}
+}
+
+// sentTo returns how many bytes of data the sender has sent to a member.
+func (r *report) sentTo(id ident.MemberID) uint64 {
+	if i := slices.IndexFunc(r.links, func(l link) bool { return l.Peer == id }); i >= 0 {
+		return r.sent[i]
+	}
+	return 0
 }

@@ -23,17 +23,18 @@ const (
 	CutOff         Fault = 3 // the member has no working links to a majority of the voters
 	LeaderUnheard  Fault = 4 // another member has a leader that this member cannot hear
 	LoopStalled    Fault = 5 // raft gets no ticks and no messages
+	DiskFull       Fault = 6 // the member takes no entries, because its disk is full and a majority has room
 )
 
 // Faults lists all faults but None.
-var Faults = []Fault{LogStalled, ApplierStalled, CutOff, LeaderUnheard, LoopStalled}
+var Faults = []Fault{LogStalled, ApplierStalled, CutOff, LeaderUnheard, LoopStalled, DiskFull}
 
 // String returns the name of the fault in metrics and logs.
 func (f Fault) String() string {
-	if f > LoopStalled {
+	if f > DiskFull {
 		return "unknown"
 	}
-	return [...]string{"none", "log-stalled", "applier-stalled", "cut-off", "leader-unheard", "loop-stalled"}[f]
+	return [...]string{"none", "log-stalled", "applier-stalled", "cut-off", "leader-unheard", "loop-stalled", "disk-full"}[f]
 }
 
 // OfLinks reports whether the fault is in the network, and not in the member itself.
@@ -67,6 +68,8 @@ func (s State) Reason() string {
 		return "it has no working link to the leader that other members follow"
 	case LoopStalled:
 		return "its Raft loop makes no progress"
+	case DiskFull:
+		return "its disk has run out of space or inodes"
 	}
 	return "it has a fault that this release does not know"
 }

@@ -22,10 +22,12 @@ type Cause uint8
 
 const (
 	Untrusted Cause = iota + 1
+	FullDisk
 	SlowLog
 	StalledApplier
 	LostVoter
 	MissedTicks
+	UnsteadyLinks
 	Outranked
 )
 
@@ -36,10 +38,12 @@ func (c Cause) Urgent() bool { return c <= StalledApplier }
 func (c Cause) String() string {
 	return [...]string{
 		Untrusted:      "because this member's state is not trusted",
+		FullDisk:       "because the disk is full",
 		SlowLog:        "because the disk is slow",
 		StalledApplier: "because this member does not apply committed entries",
 		LostVoter:      "to a member that reaches a voter which this one has lost",
 		MissedTicks:    "because this member keeps missing its ticks",
+		UnsteadyLinks:  "because this member's links keep failing",
 		Outranked:      "to a member with a higher leader priority",
 	}[c]
 }
@@ -178,6 +182,8 @@ func (s *Succession) wouldLeadBetter(now time.Duration, f Leadership, v Voter, c
 	switch cause {
 	case Untrusted:
 		return f.Accused
+	case FullDisk:
+		return m.found == DiskFull && m.hasRoom(p)
 	case SlowLog: // if the voter has synced what this member waits for, then the disk is slow, and not the load high
 		return m.log.lasted >= s.election/2 && v.Match >= s.unsynced
 	case StalledApplier:
@@ -186,6 +192,10 @@ func (s *Succession) wouldLeadBetter(now time.Duration, f Leadership, v Voter, c
 		return settled && slices.ContainsFunc(f.Voters, func(lost Voter) bool { return s.reachesLostVoter(v.ID, lost) })
 	case MissedTicks:
 		return settled && len(m.pauses) >= manyPauses && m.reportedWithin(p, m.patience) && p.report.Pauses == 0
+	case UnsteadyLinks: // v has steady links to a majority, and this member has not
+		own := m.voters(func(other *peer) bool { return m.now >= other.unsteadyUntil })
+		return settled && own+1 < m.quorum() && m.reportedWithin(p, m.patience) &&
+			m.voters(func(other *peer) bool { return p.report.linkTo(other.ID).Up >= outagesLast*m.patience })+1 >= m.quorum()
 	}
 	return v.Priority > f.Priority
 }

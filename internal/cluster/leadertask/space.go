@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -47,6 +48,8 @@ func (r *SpaceAlarm) AlarmDue() (command.Command, bool) {
 		// The log of this member grows until it is repaired. The others have space, so that is no
 		// reason for them to refuse writes.
 		return alarm(command.AlarmClear, own), raised
+	case n.Space.Excused():
+		return command.Command{}, false
 	case diskFull || overQuota:
 		r.belowQuota = false
 		if raised {
@@ -77,7 +80,7 @@ func alarm(action command.AlarmAction, a machine.Alarm) command.Command {
 }
 
 // orphanDue returns the command by which the leader clears an alarm of another member that cannot clear it itself. The
-// member was removed, or it is disconnected and has a NOSPACE alarm, which would make all others refuse writes.
+// member was removed, or it has a NOSPACE alarm and is disconnected or says that the majority can do without it.
 func (r *SpaceAlarm) orphanDue() (command.Command, bool) {
 	n := r.Node
 	if !n.Status().Leading {
@@ -87,7 +90,8 @@ func (r *SpaceAlarm) orphanDue() (command.Command, bool) {
 	members := n.Replica.Machine().Members()
 	for _, raised := range n.Alarms() {
 		known := raised.Member != n.Identity.Member && slices.ContainsFunc(members, func(m member.Member) bool { return m.ID == raised.Member })
-		if n.Peers.IsRemoved(raised.Member) || known && raised.Type == command.AlarmNoSpace && r.isDisconnected(raised.Member) {
+		noSpace := known && raised.Type == command.AlarmNoSpace
+		if n.Peers.IsRemoved(raised.Member) || noSpace && (r.isDisconnected(raised.Member) || n.Peers.FaultOf(raised.Member) == health.DiskFull) {
 			return alarm(command.AlarmClear, raised), true
 		}
 	}

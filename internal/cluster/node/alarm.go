@@ -31,7 +31,7 @@ func (n *Node) AwaitAlarm(ctx context.Context) {
 		if n.Trust.atLeast(Wrong) {
 			return n.HasCorruptAlarm(n.Identity.Member)
 		}
-		return !n.Space.full() || n.Space.alarmed()
+		return !n.Space.full() || n.Space.alarmed() || n.Space.Excused()
 	})
 }
 

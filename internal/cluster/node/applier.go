@@ -18,7 +18,8 @@ const longCommand = time.Second
 type applier struct {
 	node  *Node
 	queue mailbox[replica.Work]
-	busy  atomic.Int64 // nanoseconds spent applying since the start
+	busy  atomic.Int64  // nanoseconds spent applying since the start
+	steps atomic.Uint64 // grows while a large command makes progress
 	// patientUntil is the node's time before which no request times out, because a very large command makes progress.
 	patientUntil atomic.Int64
 
@@ -79,6 +80,7 @@ func (a *applier) run() error {
 		}
 	}
 	progress := func() {
+		a.steps.Add(1)
 		// Short commands do not count. A steady series of them would keep a lost request from timing out.
 		if now := n.now(); now-marked >= longCommand {
 			a.patientUntil.Store(int64(now + n.requestTimeout()))

@@ -64,6 +64,9 @@ func (k *flusher) checkLog() error {
 		return fmt.Errorf("read the applied index that the store has flushed: %w", err)
 	}
 	applied := k.node.applied.Load().Position.Index
+	if durable.Index != k.durable || !k.node.Space.ample() {
+		k.node.Space.storeBytes.Store(h.DB.Usage())
+	}
 	// A store that was fetched anew can be older. The log still holds what follows it.
 	if durable.Index != k.durable || durable.Index == applied {
 		k.durable, k.moved = durable.Index, k.node.now()

@@ -69,7 +69,7 @@ func (l *loopState) receive(m transport.Message) error {
 	case transport.KindRaft:
 		// The sender may be unknown here and still be the leader: this member may lag behind the
 		// change that added the sender.
-		if m.Raft == nil || ident.MemberID(m.Raft.GetFrom()) != m.From || ident.MemberID(m.Raft.GetTo()) != m.To {
+		if m.Raft == nil || ident.MemberID(m.Raft.GetFrom()) != m.From || ident.MemberID(m.Raft.GetTo()) != m.To || !l.hasRoomFor(&m) {
 			return nil
 		}
 		return l.node.Replica.Receive(m.Raft)
@@ -95,6 +95,9 @@ func (l *loopState) receive(m transport.Message) error {
 // queueMessages prepares raft's messages for sending. Snapshots go to the goroutine that sends them.
 func (l *loopState) queueMessages(ms []*raftpb.Message) {
 	for _, m := range ms {
+		if l.withholds(m) {
+			continue
+		}
 		if m.GetType() == raftpb.MsgSnap {
 			l.node.Snapshots.wanted.put(m)
 			continue

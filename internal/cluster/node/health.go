@@ -11,6 +11,7 @@ import (
 
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/transport"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/metric"
 )
 
@@ -20,6 +21,8 @@ type monitor struct {
 	node      *Node
 	current   atomic.Pointer[publishedHealth]
 	questions chan health.Handover // from the loop to askSuccessors
+
+	withdraws, dispensable atomic.Bool // as health.Monitor has last decided
 
 	mu struct {
 		sync.Mutex
@@ -45,6 +48,14 @@ func (m *monitor) init(n *Node) {
 func (n *Node) Health() (state health.State, changed <-chan struct{}) {
 	h := n.monitor.current.Load()
 	return h.state, h.changed
+}
+
+// FaultOf returns the fault that another member has just reported, or health.None.
+func (p *Peers) FaultOf(id ident.MemberID) health.Fault {
+	m := &p.node.monitor
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mu.health.FaultOf(id)
 }
 
 // run updates the health with every tick and every change of the leader, until the node stops.
@@ -73,6 +84,8 @@ func (m *monitor) update() {
 	state := m.mu.health.Update(n.now(), facts)
 	report, receivers := m.mu.health.Report()
 	lost := m.mu.health.Lost()
+	m.withdraws.Store(m.mu.health.Withdraws())
+	m.dispensable.Store(m.mu.health.Dispensable())
 	m.mu.Unlock()
 	if old := m.current.Load(); old.state != state {
 		m.current.Store(&publishedHealth{state, make(chan struct{})})
@@ -102,6 +115,8 @@ func (m *monitor) facts() health.Facts {
 	s := n.Status()
 	f := health.Facts{Starting: !closed(n.ready), Untrusted: n.Corrupt() || n.Damaged(), Term: s.Term, Leader: s.Leader, Commit: s.Index, Applied: s.Applied,
 		Written: n.writer.written.Load(), Queued: n.writer.queued.Load(), Ticked: time.Duration(n.lastTick.Load())}
+	f.Full, f.Ample = n.Space.low.Load(), n.Space.ample()
+	f.Steps = n.applier.steps.Load() + n.current.Load().DB.StallProgress()
 	for _, member := range n.Replica.Machine().Members() {
 		if member.ID == n.Identity.Member {
 			f.Voter = !member.Learner
@@ -109,7 +124,9 @@ func (m *monitor) facts() health.Facts {
 		}
 		hello, _ := n.Transport.Hello(member.ID)
 		_, connected := n.Transport.Active(member.ID)
-		f.Peers = append(f.Peers, health.Peer{ID: member.ID, Voter: !member.Learner, Reports: hello.Reports, Connected: connected})
+		sent, arrived := n.Transport.DataBytes(member.ID)
+		f.Peers = append(f.Peers, health.Peer{ID: member.ID, Voter: !member.Learner, Reports: hello.Reports, Connected: connected,
+			Sent: sent, Arrived: arrived})
 	}
 	return f
 }

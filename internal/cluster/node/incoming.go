@@ -131,7 +131,7 @@ func (in *incomingSnapshot) prepare() (err error) {
 		return err
 	}
 	in.mu.builder = snapshot.NewBuilder(n.FS, in.path, n.Identity, snapshot.Expected{ID: in.id, Cluster: n.Identity.Cluster, Position: in.at},
-		snapshot.BuilderOptions{Reserve: n.MinFreeBytes, TableBytes: n.SnapshotTables, Partial: in.mu.partial})
+		snapshot.BuilderOptions{Reserve: n.Space.snapshotReserve(), TableBytes: n.SnapshotTables, Partial: in.mu.partial})
 	return nil
 }
 

@@ -67,6 +67,8 @@ type loopState struct {
 	lastActive map[ident.MemberID]time.Duration // when each follower was last known to be active
 	readiness  readiness
 
+	caughtUpBytes uint64 // of the entries taken with a full disk; see hasRoomFor
+
 	startTerm     ident.Term // an earlier run of this member may have led in terms up to this one
 	started       time.Duration
 	ticked        time.Duration // when the loop last ticked

@@ -18,7 +18,8 @@ import (
 // deletes, compactions and reads may use it.
 //
 // A member without space refuses such commands at once and raises NOSPACE. When the entry of the
-// alarm is applied, the alarm is listed and every member refuses.
+// alarm is applied, the alarm is listed and every member refuses. If only its disk is full and a majority has ample
+// room, it stops taking entries instead; see withhold.go.
 type Space struct {
 	node  *Node
 	Quota int64 // of live keys and values; a command that would reach it is refused; 0 means no quota
@@ -28,6 +29,7 @@ type Space struct {
 	exceeded   atomic.Bool
 	free       atomic.Uint64         // free bytes at the last check
 	spareBytes atomic.Int64          // free bytes above twice the limit at the last check; very large without a limit
+	storeBytes atomic.Uint64         // size of the store; while room is ample, it is measured only after a flush
 	wanted     chan struct{}         // holds a token when the flusher must check at once
 	logged     bool                  // the value of low that was last logged; belongs to the flusher
 	spareError atomic.Pointer[error] // why the next log segment could not be created; nil if it exists

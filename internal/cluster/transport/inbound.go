@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -141,8 +142,25 @@ func (in *inbound) await(older *inbound) bool {
 	}
 }
 
+// countedConn counts bytes as they arrive, so that a large frame on a slow link shows progress.
+type countedConn struct {
+	net.Conn
+	arrived *atomic.Uint64
+}
+
+func (c countedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.arrived.Add(uint64(n))
+	return n, err
+}
+
 func (in *inbound) reader(limit int) *frameReader {
-	return newFrameReader(in.conn, limit, in.t.readTimeout(), func(n int) { in.p.metrics.receivedBytes.Add(float64(n)) })
+	conn := in.conn
+	if in.class == ClassData {
+		in.p.arrived.Store(0)
+		conn = countedConn{conn, &in.p.arrived}
+	}
+	return newFrameReader(conn, limit, in.t.readTimeout(), func(n int) { in.p.metrics.receivedBytes.Add(float64(n)) })
 }
 
 // answerProbe repeats a probe's number and adds the wall clock, so the peer can measure round trip and clock offset.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -40,6 +41,8 @@ type link struct {
 
 	// down is true while the last attempt to reach the peer has failed.
 	down atomic.Bool
+	// sent counts the bytes given to the current connection, including a write that still waits.
+	sent atomic.Uint64
 
 	mu struct {
 		sync.Mutex
@@ -127,6 +130,8 @@ type probe struct {
 // use writes the outbox to conn until the connection breaks or ctx ends.
 func (l *link) use(ctx context.Context, conn net.Conn) {
 	l.setConn(conn)
+	l.sent.Store(0)
+	defer l.sent.Store(math.MaxUint64)
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
 	if l.class == ClassUrgent {
@@ -217,6 +222,7 @@ func (l *link) write(ctx context.Context, conn net.Conn, broken <-chan struct{},
 			}
 			continue
 		}
+		l.sent.Add(uint64(len(buffer)))
 		n, err := writeAll(conn, buffer, limits.WriteTimeout)
 		l.p.metrics.sentBytes.Add(float64(n))
 		if len(buffer) > head {

@@ -25,9 +25,10 @@ type peer struct {
 	urgent, data *messageLink
 	calls        *callLink
 	reverse      reverseConns
-	foreign      atomic.Bool // the last attempt to connect has reached another cluster or founding
-	sending      atomic.Bool // a snapshot is being sent
-	unlisted     bool        // connected, but not named by SetPeers; guarded by Transport.mu
+	foreign      atomic.Bool   // the last attempt to connect has reached another cluster or founding
+	sending      atomic.Bool   // a snapshot is being sent
+	arrived      atomic.Uint64 // bytes read from its latest data connection
+	unlisted     bool          // connected, but not named by SetPeers; guarded by Transport.mu
 
 	mu struct {
 		sync.Mutex
@@ -182,6 +183,16 @@ func (p *peer) activeSince() (time.Time, bool) {
 		return time.Time{}, false
 	}
 	return p.mu.since, true
+}
+
+// DataBytes returns how many bytes this member has sent on its data connection to a peer, and how many have arrived on
+// the peer's. Each connection counts from 0. Data is under way while one end has sent more than has arrived at the
+// other. Between two connections, sent is the largest number, because nothing can arrive.
+func (t *Transport) DataBytes(id ident.MemberID) (sent, arrived uint64) {
+	if p := t.peer(id); p != nil {
+		return p.data.sent.Load(), p.arrived.Load()
+	}
+	return 0, 0
 }
 
 // IsForeign reports whether a member of another cluster, or of another founding, answers at the URLs of a peer.

@@ -246,21 +246,22 @@ func TestCloseBesideAFlush(t *testing.T) {
 	}
 }
 
-// The owner is told when writes begin to wait, and when that ends.
-func TestStall(t *testing.T) {
+// While writes wait for a flush, the store shows progress only if the disk takes the tables.
+func TestStall(t *testing.T) { virtualtime.Test(t, testStall) }
+
+func testStall(t *testing.T) {
 	fs := vfs.NewMem()
 	if err := Create(fs, "data/store", testIdentity, nil); err != nil {
 		t.Fatal(err)
 	}
-	began, ended := make(chan string, 100), make(chan struct{}, 100)
 	hold := make(chan struct{})
 	slow := errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, ".sst") {
+		if op.Kind == errorfs.OpCreate && strings.Contains(op.Path, ".sst") {
 			<-hold
 		}
 		return nil
 	}))
-	db := testOpen(t, slow, Options{MemTableBytes: 64 << 10, OnStallBegin: func(reason string) { began <- reason }, OnStallEnd: func() { ended <- struct{}{} }})
+	db := testOpen(t, slow, Options{MemTableBytes: 64 << 10})
 	written := make(chan error, 1)
 	go func() {
 		var err error
@@ -269,13 +270,14 @@ func TestStall(t *testing.T) {
 		}
 		written <- err
 	}()
-	if reason := <-began; !strings.Contains(reason, "memtable") {
-		t.Errorf("the reason is %q", reason)
+	synctest.Wait()
+	before := db.StallProgress()
+	if time.Sleep(time.Minute); db.StallProgress() != before || len(written) > 0 {
+		t.Error("there is progress although the disk has stopped")
 	}
 	close(hold)
-	<-ended
-	if err := <-written; err != nil {
-		t.Fatal(err)
+	if err := <-written; err != nil || db.StallProgress() == before {
+		t.Fatalf("the progress went from %d to %d: %v", before, db.StallProgress(), err)
 	}
 }
 

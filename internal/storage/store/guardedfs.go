@@ -67,7 +67,10 @@ func (g *guardedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fil
 		if r.refused.Swap(false) {
 			r.postpone(g.monitor.closing)
 		}
-		return optionalFS{g.FS, r, r.mergeFloor()}.Create(name, category)
+		return g.counted(optionalFS{g.FS, r, r.mergeFloor()}.Create(name, category))
+	}
+	if strings.HasSuffix(name, ".sst") {
+		return g.counted(g.FS.Create(name, category))
 	}
 	if err := g.beforeMarker(name); err != nil {
 		return nil, err
@@ -77,6 +80,27 @@ func (g *guardedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fil
 		f = &guardedManifest{File: f}
 	}
 	return f, err
+}
+
+// counted makes the writes to a new table count for DB.StallProgress.
+func (g *guardedFS) counted(f vfs.File, err error) (vfs.File, error) {
+	if err != nil {
+		return nil, err
+	}
+	return countedTable{f, g.monitor}, nil
+}
+
+type countedTable struct {
+	vfs.File
+	monitor *monitor
+}
+
+// Write implements vfs.File.
+func (t countedTable) Write(p []byte) (int, error) {
+	if t.monitor.stalled.Load() {
+		t.monitor.stallWrites.Add(1)
+	}
+	return t.File.Write(p)
 }
 
 // guardedManifest accepts no more data once a write or a sync of the manifest has failed. A record whose sync failed

@@ -17,14 +17,16 @@ import (
 // monitor has the state that Pebble's callbacks share with a store: its first failure, which it reports to the
 // owner, and what limits compactions.
 type monitor struct {
-	onFailure  func(error)
-	failedCh   chan struct{} // closed at the first failure
-	closing    chan struct{} // closed when closing starts, or opening is given up
-	closeOnce  sync.Once
-	flushes    atomic.Uint64 // number of flushes that have ended, successfully or not
-	mergeHolds atomic.Int32  // number of holders that want no compaction to start; see DB.HoldMerges
-	disk       diskSpace
-	spans      spans
+	onFailure   func(error)
+	failedCh    chan struct{} // closed at the first failure
+	closing     chan struct{} // closed when closing starts, or opening is given up
+	closeOnce   sync.Once
+	flushes     atomic.Uint64 // number of flushes that have ended, successfully or not
+	mergeHolds  atomic.Int32  // number of holders that want no compaction to start; see DB.HoldMerges
+	stalled     atomic.Bool   // writes wait for flushes or compactions
+	stallWrites atomic.Uint64 // writes to tables while stalled was set
+	disk        diskSpace
+	spans       spans
 	// goroutineEnded means that one of Pebble's goroutines was ended. Pebble's own Close would wait for it forever.
 	goroutineEnded atomic.Bool
 	first          atomic.Pointer[error] // the first failure
@@ -67,8 +69,8 @@ func (a *monitor) close(db *pebble.DB) error {
 }
 
 // listener returns the handlers for the events of Pebble that matter here.
-func (a *monitor) listener(o Options) *pebble.EventListener {
-	l := &pebble.EventListener{
+func (a *monitor) listener() *pebble.EventListener {
+	return &pebble.EventListener{
 		CompactionBegin: func(pebble.CompactionInfo) { a.disk.mergeBegins() },
 		CompactionEnd:   func(info pebble.CompactionInfo) { a.disk.mergeEnds(info.Err) },
 		BackgroundError: func(err error) {
@@ -80,16 +82,15 @@ func (a *monitor) listener(o Options) *pebble.EventListener {
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			a.fail(&Corruption{File: info.Path, Offset: blockOffset(info.Details), Err: info.Details})
 		},
-		FlushEnd: func(pebble.FlushInfo) { a.flushes.Add(1) },
+		FlushEnd:        func(pebble.FlushInfo) { a.flushes.Add(1) },
+		WriteStallBegin: func(pebble.WriteStallBeginInfo) { a.stalled.Store(true) },
+		WriteStallEnd:   func() { a.stalled.Store(false) },
 	}
-	if o.OnStallBegin != nil {
-		l.WriteStallBegin = func(info pebble.WriteStallBeginInfo) { o.OnStallBegin(info.Reason) }
-	}
-	if o.OnStallEnd != nil {
-		l.WriteStallEnd = o.OnStallEnd
-	}
-	return l
 }
+
+// StallProgress returns a number that grows while writes wait for flushes or merges, as long as these write their tables.
+// So it tells a store that is busy from one whose disk has stopped. It never waits.
+func (db *DB) StallProgress() uint64 { return db.monitor.stallWrites.Load() }
 
 // logger receives Pebble's messages. Pebble expects Fatalf to end the process; here it ends only
 // the calling goroutine (see fatal).

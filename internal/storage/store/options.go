@@ -52,10 +52,8 @@ type Options struct {
 	// merges are never given up, and one that fills the disk is a failure of the store.
 	Postpone func(closing <-chan struct{})
 
-	Logf         func(format string, args ...any) // receives Pebble's rare error messages; nil drops them
-	OnFailure    func(error)                      // called once, on failure; the member must stop
-	OnStallBegin func(reason string)              // writes have begun to wait for flushes or compactions
-	OnStallEnd   func()                           // writes no longer wait
+	Logf      func(format string, args ...any) // receives Pebble's rare error messages; nil drops them
+	OnFailure func(error)                      // called once, on failure; the member must stop
 }
 
 // merges returns how many of Pebble's compactions may run at a time, usually and at most. If held is true, the usual
@@ -101,7 +99,7 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 		CompactionConcurrencyRange:  func() (int, int) { return o.merges(a.mergeHolds.Load() > 0) },
 		MaxManifestFileSize:         max(o.LevelBytes/16, 256<<10), // Pebble's 128 MiB would fill a small disk
 		BytesPerSync:                1 << 20,
-		EventListener:               a.listener(o),
+		EventListener:               a.listener(),
 		LoggerAndTracer:             &logger{monitor: a, logf: o.Logf},
 		DisableAutomaticCompactions: o.ManualCompactions,
 	}

@@ -167,15 +167,14 @@ func TestPowerCuts(t *testing.T) {
 }
 
 // A store with manual compactions can be opened and stopped more often than level 0 usually accepts
-// flushes.
+// flushes. Otherwise a write would wait for ever.
 func TestManyStarts(t *testing.T) {
 	fs := vfs.NewMem()
 	if err := Create(fs, "data/store", testIdentity, nil); err != nil {
 		t.Fatal(err)
 	}
 	for start := range uint64(l0StopWrites + 5) {
-		stalled := func(reason string) { t.Fatalf("start %d: a write would wait for ever: %s", start, reason) }
-		db, err := Open(fs, "data/store", testIdentity, Options{ManualCompactions: true, OnStallBegin: stalled})
+		db, err := Open(fs, "data/store", testIdentity, Options{ManualCompactions: true})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -66,8 +66,8 @@ func TestReplaceMembersIntegration(t *testing.T) {
 	l.finish()
 }
 
-// TestFullDiskIntegration checks that a cluster refuses growing writes while the disk of a member is full,
-// that it recovers by itself when there is space again, and that nothing is lost. The disk is a
+// TestFullDiskIntegration checks that a cluster goes on writing while the disk of a member is full,
+// that this member recovers by itself when there is space again, and that nothing is lost. The disk is a
 // small file system of the test.
 func TestFullDiskIntegration(t *testing.T) {
 	dir := t.TempDir()
@@ -100,14 +100,13 @@ func TestFullDiskIntegration(t *testing.T) {
 	}
 	file.Close()
 	t.Logf("the disk of %s is full: %v", small.name, err)
-	// The alarm of one member makes all members refuse writes that need space, as in etcd. Reads
-	// and deletes still work.
 	f.pass(6 * f.election)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	if _, err := f.members[1].client.Get(ctx, "a"); err != nil {
 		t.Errorf("a read while the disk of one member is full: %v", err)
 	}
+	l.writes(f.members[1:], "the disk of one member is full")
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}

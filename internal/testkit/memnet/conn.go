@@ -2,9 +2,11 @@ package memnet
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -27,6 +29,7 @@ type conn struct {
 	closed, wasReset bool
 	writing          bool // a Write is under way; another must not mix its bytes in
 	readBy, writeBy  time.Time
+	busyUntil        time.Time // when a throttled link has sent all
 }
 
 // segment is the bytes of a write. Without bytes it is the end of the stream.
@@ -56,10 +59,16 @@ func (c *conn) change(do func()) {
 	c.changed.Broadcast()
 }
 
+func (l *link) passes(s segment) bool { return !l.cut && (l.mtu == 0 || len(s.data) <= l.mtu) }
+
 func (c *conn) send(data []byte) {
 	s := segment{data: data}
-	if !c.link.cut {
+	if c.link.passes(s) {
 		s.arrives = time.Now().Add(c.link.delay)
+		if c.link.rate > 0 {
+			c.busyUntil = time.Now().Add(max(time.Until(c.busyUntil), 0) + time.Duration(len(data))*time.Second/time.Duration(c.link.rate))
+			s.arrives = c.busyUntil.Add(c.link.delay)
+		}
 	}
 	c.sent, c.unread = append(c.sent, s), c.unread+len(data)
 	c.changed.Broadcast()
@@ -68,7 +77,7 @@ func (c *conn) send(data []byte) {
 // release sends the segments that were held back, unless the link is still cut.
 func (c *conn) release() {
 	for i := range c.sent {
-		if !c.link.cut && c.sent[i].arrives.IsZero() {
+		if c.link.passes(c.sent[i]) && c.sent[i].arrives.IsZero() {
 			c.sent[i].arrives = time.Now().Add(c.link.delay)
 		}
 	}
@@ -151,9 +160,9 @@ func (c *conn) Write(p []byte) (n int, err error) {
 		if c.finished || passed(closeArrives) {
 			return n, c.opError("write", os.NewSyscallError("write", syscall.EPIPE))
 		}
-		if size := min(len(p)-n, bufferBytes-c.unread); size > 0 {
-			c.send(bytes.Clone(p[n : n+size]))
-			n += size
+		for piece := range slices.Chunk(p[n:min(len(p), n+bufferBytes-c.unread)], cmp.Or(c.link.rate/10, bufferBytes)) {
+			c.send(bytes.Clone(piece))
+			n += len(piece)
 		}
 		if n == len(p) {
 			return n, nil

@@ -46,6 +46,7 @@ type Network struct {
 type link struct {
 	delay        time.Duration
 	cut, refuses bool
+	mtu, rate    int // 0 means no limit
 }
 
 // Host is a machine in a network.
@@ -95,6 +96,20 @@ func (n *Network) Delay(from, to *Host, d time.Duration) {
 	n.link(from, to).delay = d
 }
 
+// LoseLarge holds back each write of more than mtu bytes from one host to another, and all that follows it on its connection.
+func (n *Network) LoseLarge(from, to *Host, mtu int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.link(from, to).mtu = mtu
+}
+
+// Throttle limits the bytes a second on each connection from one host to another.
+func (n *Network) Throttle(from, to *Host, rate int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.link(from, to).rate = rate
+}
+
 // Reset resets the connections that one host has opened to another (K3). It may open new ones.
 func (n *Network) Reset(from, to *Host) {
 	n.mu.Lock()
@@ -114,7 +129,7 @@ func (n *Network) Refuse(from, to *Host) {
 	n.Reset(from, to)
 }
 
-// Heal ends Cut, Delay and Refuse from one host to another.
+// Heal ends Cut, Delay, LoseLarge, Throttle and Refuse from one host to another.
 func (n *Network) Heal(from, to *Host) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/lib/shell"
 )
 
 // fault returns the fault that the member has found in itself. Older releases and etcd report none.
@@ -55,7 +56,9 @@ func (f *facts) checkForeignPeers(r *findingList, members []*endpointState) bool
 func (f *facts) checkHealth(r *findingList, members []*endpointState) {
 	cut := map[*endpointState][]*endpointState{}
 	for _, m := range members {
-		if fault := m.fault(); fault != health.None && !fault.OfLinks() {
+		if fault := m.fault(); fault == health.DiskFull {
+			r.add("member-disk-full", "name", f.nameAt(m), "free", shell.Size(int64(m.metrics.value("holdfast_disk_free_bytes"))))
+		} else if fault != health.None && !fault.OfLinks() {
 			r.add("member-stalled", "name", f.nameAt(m), "reason", health.State{Fault: fault}.Reason())
 		}
 		for _, other := range members {
@@ -86,7 +89,7 @@ func (f *facts) writesStall() bool {
 	voters, missing := f.votes()
 	stalled := 0
 	for _, m := range f.members {
-		if at := f.stateOf(m.ID); !m.IsLearner && at != nil && (at.fault() == health.LogStalled || at.fault() == health.LoopStalled) {
+		if at := f.stateOf(m.ID); !m.IsLearner && at != nil && (at.fault() == health.LogStalled || at.fault() == health.LoopStalled || at.fault() == health.DiskFull) {
 			stalled++
 		}
 	}

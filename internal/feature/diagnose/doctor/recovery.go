@@ -202,9 +202,10 @@ func (f *facts) addNoSpace(r *findingList, id uint64) {
 	if m := f.stateOf(id); m != nil {
 		live, quota, revision := m.liveBytes(), m.status.DbSizeQuota, m.status.Header.Revision
 		pairs = append(pairs, "live", shell.Size(live), "quota", shell.Size(quota), "revision", fmt.Sprint(revision))
+		missing := m.metrics.value("holdfast_setting", "name", "min-free-bytes") - m.metrics.value("holdfast_disk_free_bytes")
 		if quota > 0 && float64(live) > f.limits.QuotaShare*float64(quota) {
 			advice = adviceQuota
-		} else if revision > int64(m.metrics.value("etcd_debugging_mvcc_compact_revision")) {
+		} else if revision > int64(m.metrics.value("etcd_debugging_mvcc_compact_revision")) && float64(m.status.DbSize) >= missing {
 			advice = adviceHistory
 			if policy := m.metrics.value("holdfast_setting", "name", "auto-compaction"); policy == 0 {
 				advice += adviceRetention

@@ -46,7 +46,7 @@ type Step struct {
 }
 
 // urgent lists the findings to act on before all others, in that order. A quorum comes first, because the other remedies need one.
-var urgent = []string{"no-endpoint-answers", "cluster-mismatch", "foreign-peer", "no-quorum", "alarm-corrupt", "quarantined", "alarm-no-space", "member-stalled", "member-silent", "link-cut"}
+var urgent = []string{"no-endpoint-answers", "cluster-mismatch", "foreign-peer", "no-quorum", "alarm-corrupt", "quarantined", "alarm-no-space", "member-disk-full", "member-stalled", "member-silent", "link-cut"}
 
 // judge condenses the sorted findings into the verdict: the cluster's health, one sentence, and the steps for the finding to act
 // on first. That is the first one that occurs in a list of priorities, which depends on whether there is a leader and whether any
@@ -94,7 +94,7 @@ func (f *facts) judge(r *findingList) Verdict {
 		// The commands for warnings are not urgent, and some cannot be undone.
 		v.Next = shell.ToCluster(f.connectionFlags, "doctor")
 		return v
-	case v.Sentence == "" || slices.Contains([]string{"no-quorum", "cluster-mismatch", "foreign-peer", "member-stalled", "link-cut"}, first.ID):
+	case v.Sentence == "" || slices.Contains([]string{"no-quorum", "cluster-mismatch", "foreign-peer", "member-disk-full", "member-stalled", "link-cut"}, first.ID):
 		v.Sentence = first.Sentence
 	case first.ID != "member-silent" || len(r.steps[first]) == 1:
 		v.Sentence = first.Sentence + " " + v.Sentence

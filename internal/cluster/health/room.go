@@ -1,0 +1,28 @@
+package health
+
+import "holdfast/internal/lib/ident"
+
+// hasRoom reports whether a peer is live, keeps up with this member, and has ample room on its disk. It overlooks a
+// short silence, because the alarm that would follow fails the writes of all clients.
+func (m *Monitor) hasRoom(p *peer) bool {
+	return p != nil && p.report.Ample && p.report.Accepts && m.now-p.caughtUpAt < 2*m.patience
+}
+
+// roomElsewhere reports whether a majority can go on writing without this member.
+func (m *Monitor) roomElsewhere() bool { return m.voters(m.hasRoom) >= m.quorum() }
+
+// Dispensable reports whether this member, if its disk is full, should stop taking entries instead of raising the alarm
+// NOSPACE. After a start or a fault of its links, it first waits for the reports of the others.
+func (m *Monitor) Dispensable() bool {
+	return m.quorum() <= m.voters(func(p *peer) bool {
+		return m.hasRoom(p) || m.now < m.unsureUntil && !(m.reportedWithin(p, m.patience) && !p.report.Ample)
+	})
+}
+
+// FaultOf returns the fault that another member has just reported, or None.
+func (m *Monitor) FaultOf(id ident.MemberID) Fault {
+	if p := m.peer(id); m.reportedWithin(p, m.patience) {
+		return p.report.Fault
+	}
+	return None
+}

@@ -1,0 +1,179 @@
+package daemon_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"holdfast/internal/cluster/health"
+	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/testkit/membertest"
+)
+
+// gaugedDisk reports the free space that a test sets.
+type gaugedDisk struct {
+	vfs.FS
+	free atomic.Uint64
+}
+
+func (d *gaugedDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{AvailBytes: d.free.Load(), TotalBytes: ampleRoom}, nil
+}
+
+// Amounts of free space. The reserve is 256 MiB.
+const ampleRoom, littleRoom, noRoom = 1 << 40, 400 << 20, 10 << 20
+
+// setRoom sets the free space of members of startWithDisks, and waits until the cluster has acted on it.
+func setRoom(free uint64, members ...*membertest.Member) {
+	for _, m := range members {
+		m.FS.(*gaugedDisk).free.Store(free)
+	}
+	time.Sleep(3 * time.Second)
+}
+
+func startWithDisks(t *testing.T, flags ...string) *membertest.Cluster {
+	c := membertest.NewCluster(t, 3, append(flags, defaultTimeouts...)...)
+	for _, m := range c.Members {
+		m.FS = &gaugedDisk{FS: m.FS}
+	}
+	setRoom(ampleRoom, c.Members...)
+	c.Start(c.Members...)
+	time.Sleep(3 * time.Second)
+	return c
+}
+
+// expectPuts checks the result of puts at a member, and that there is an alarm only if they are refused.
+func expectPuts(c *membertest.Cluster, at *membertest.Member, count int, want error) {
+	c.T.Helper()
+	client := c.Client(at)
+	for i := range count {
+		if err := putWithin(client, time.Second, fmt.Sprint("key", i), 10_000); !errors.Is(err, want) || (len(at.Node().Alarms()) == 0) != (want == nil) {
+			c.T.Fatalf("put %d: %v, want %v; alarms: %v", i, err, want, at.Node().Alarms())
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+}
+
+// TestOneFullDisk fills the disk of the leader. Writes must go on without it, also across its restart. The alarm must
+// stand exactly while the others have little room, or are no majority.
+func TestOneFullDisk(t *testing.T) {
+	for name, kept := range map[string]string{"from the log": "5000", "from a snapshot": "1"} {
+		membertest.RunVirtual(t, name, func(t *testing.T) {
+			c := startWithDisks(t, "--snapshot-catchup-entries="+kept)
+			full := c.Leader()
+			setRoom(noRoom, full)
+			leader := c.Leader()
+			third := c.Others(full, leader)[0]
+			last := full.Node().Replica.Log().LastIndex()
+			expectPuts(c, third, 40, nil)
+			full.Kill()
+			c.Start(full)
+			expectPuts(c, third, 60, nil)
+			if now := full.Node().Replica.Log().LastIndex(); now != last || healthOf(full).Fault != health.DiskFull {
+				t.Fatalf("the log of the full member went from %d to %d; it has %+v", last, now, healthOf(full))
+			}
+			if v := verdictAt(c, leader); v.Finding != "member-disk-full" || !strings.Contains(v.Sentence, full.Name) {
+				t.Errorf("status says %+v", v)
+			}
+
+			leader.Kill()
+			time.Sleep(8 * time.Second)
+			expectPuts(c, third, 1, rpctypes.ErrNoSpace)
+			if got := full.Logs.FilterMessage("receiving a snapshot").Len() > 0; got != (kept == "1") {
+				t.Errorf("a snapshot was sent: %v", got)
+			}
+			if v := verdictAt(c, third); v.Finding != "alarm-no-space" || strings.Contains(v.Next, "compaction") {
+				t.Errorf("status says %+v", v)
+			}
+			c.Start(leader)
+			time.Sleep(2 * time.Second)
+			expectPuts(c, third, 1, nil)
+
+			setRoom(littleRoom, third)
+			expectPuts(c, third, 1, rpctypes.ErrNoSpace)
+			setRoom(ampleRoom, third)
+			expectPuts(c, third, 1, nil)
+			setRoom(ampleRoom, full)
+			expectPuts(c, full, 1, nil)
+			c.MustRead(c.Client(full), "key59", strings.Repeat("x", 10_000))
+		})
+	}
+}
+
+// TestFullMemberKeepsItsReserve needs a full member for the quorum after it has missed more than fits. It must vote, but
+// take and acknowledge the entries only when it has room.
+func TestFullMemberKeepsItsReserve(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := startWithDisks(t)
+		leader := c.Leader()
+		full, third := c.Others(leader)[0], c.Others(leader)[1]
+		setRoom(1000, full)
+		expectPuts(c, leader, 40, nil)
+		leader.Kill()
+		time.Sleep(8 * time.Second)
+		if behind := third.Node().Replica.Log().LastIndex() - full.Node().Replica.Log().LastIndex(); behind < 10 || c.Leader() != third {
+			t.Errorf("the full member is %d entries behind, and %s leads", behind, c.Leader().Name)
+		}
+		if putWithin(c.Client(third), time.Second, "key", 1) == nil {
+			t.Error("a write was acknowledged without a majority")
+		}
+		setRoom(ampleRoom, full)
+		expectPuts(c, full, 1, nil)
+	})
+}
+
+// sizelessDisk is a file system that reports a size of 0.
+type sizelessDisk struct{ vfs.FS }
+
+func (sizelessDisk) GetDiskUsage(string) (vfs.DiskUsage, error) { return vfs.DiskUsage{}, nil }
+
+// TestDiskWithoutSize checks that such a file system does not count as full.
+func TestDiskWithoutSize(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := membertest.NewCluster(t, 1)
+		c.Members[0].FS = sizelessDisk{vfs.NewMem()}
+		c.Start(c.Members...)
+		expectPuts(c, c.Members[0], 30, nil)
+	})
+}
+
+// TestNoInodes lets another program take all inodes of a real file system. The member must refuse writes, outlast the
+// time of its next flush, and go on when inodes are free.
+func TestNoInodes(t *testing.T) {
+	dir := t.TempDir()
+	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=300m,nr_inodes=200", "tmpfs", dir).CombinedOutput(); err != nil {
+		t.Skipf("a small file system cannot be mounted here (root can): %v: %s", err, out)
+	}
+	t.Cleanup(func() { _ = exec.Command("umount", "-l", dir).Run() })
+	membertest.Virtual(t, func(t *testing.T) {
+		c := membertest.NewCluster(t, 1, "--data-dir="+dir+"/data")
+		m := c.Members[0]
+		m.FS, m.Options.Sizes = vfs.Default, wiring.Sizes{}
+		c.Start(m)
+		client := c.Client(m)
+		c.Put(client, "there", "x")
+		err := os.Mkdir(dir+"/other", 0o700)
+		for i := 0; err == nil; i++ {
+			err = os.WriteFile(fmt.Sprint(dir, "/other/", i), nil, 0o600)
+		}
+		time.Sleep(2 * time.Second)
+		holdsWhatIsSafe(t, client)
+		time.Sleep(m.Node().FlushInterval + 5*time.Second)
+		if why := m.Node().NoSpaceReason(); !strings.Contains(why, "inodes") || m.Err() != nil {
+			t.Fatalf("the reason is %q, and the failure %v", why, m.Err())
+		}
+		if err := os.RemoveAll(dir + "/other"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second)
+		expectPuts(c, m, 1, nil)
+	})
+}
