@@ -100,6 +100,9 @@ func (g *Guard) recordScrub(db *store.DB, at store.Scrubbed) error {
 	if err := db.SetScrubbed(at); err != nil {
 		return err
 	}
+	if db.SpaceToFlush() != nil {
+		return nil // a later flush writes the record
+	}
 	return db.Flush()
 }
 
