@@ -61,6 +61,12 @@ func (t *trial) startMembers(ctx context.Context, members int) (*cluster, error)
 		if v.network, v.group = t.network, firstGroup+uint32(i); t.heldCalls != nil {
 			v.disk = &faultyDisk{calls: t.heldCalls}
 		}
+		if t.ownDisks {
+			if err := errors.Join(os.MkdirAll(v.dir, 0o700), syscall.Mount("tmpfs", v.dir, "tmpfs", 0, "size=600m,mode=700")); err != nil {
+				c.kill()
+				return nil, fmt.Errorf("mount a small file system, which needs root: %w", err)
+			}
+		}
 		c.members = append(c.members, v)
 		entries = append(entries, v.entry())
 	}
@@ -104,6 +110,7 @@ func (c *cluster) kill() {
 		if v.relay != nil {
 			_ = v.relay.Close()
 		}
+		_ = syscall.Unmount(v.dir, syscall.MNT_DETACH) // fails unless the trial has ownDisks
 		_ = os.RemoveAll(v.dir)
 	}
 }

@@ -24,6 +24,7 @@ type fault struct {
 	label   string   // in the chart
 	calls   []uint32 // the system calls that it may hold
 	packets bool     // it drops packets, which needs a network of its own
+	fills   bool     // it fills a disk, so each member needs its own
 	begin   func(c *cluster) error
 }
 
@@ -61,12 +62,11 @@ func faults() (list []fault) {
 	add("leader-no-receive", "the leader cannot receive", packetFault(func(a, b, c *server) []string { return []string{link(b, a), link(c, a)} }))
 	add("one-link", "one link is cut", packetFault(func(a, b, _ *server) []string { return []string{link(a, b), link(b, a)} }))
 	add("slow-syncs", "syncs take 300 ms", diskFault(0, logFolders, 300*time.Millisecond, syncCalls...))
-	add("loss", "15 % of packets are lost", packetFault(func(a, b, c *server) (lost []string) {
-		for _, packets := range []string{link(a, b), link(a, c), link(b, a), link(c, a), "tcp sport " + portOf(a.peer)} {
-			lost = append(lost, packets+" numgen random mod 100 < 15")
-		}
-		return lost
-	}))
+	add("loss", "15 % of packets are lost", linkFault(0, "numgen random mod 100 < 15"))
+	add("follower-loss", "a follower loses 15 % of packets", linkFault(1, "numgen random mod 100 < 15"))
+	add("leader-mtu", "the leader has a wrong MTU", mtuFault(0))
+	add("follower-mtu", "a follower has a wrong MTU", mtuFault(1))
+	add("full-disk", "a follower's disk is full", fault{fills: true, begin: fillDisk})
 	add("paused", "the leader is paused", fault{begin: func(c *cluster) error {
 		p := c.members[0].process.Process
 		c.heal = func() error { return p.Signal(syscall.SIGCONT) }
@@ -85,6 +85,65 @@ func packetFault(conditions func(leader, follower, third *server) []string) faul
 		c.heal = func() error { return c.members[0].network.run("nft", "flush chain ip bench in") }
 		return c.members[0].network.drop(conditions(c.members[0], c.members[1], c.members[2])...)
 	}}
+}
+
+// linkFault drops the packets between the leader (0) or a follower (1) and the others that meet a condition.
+func linkFault(member int, condition string) fault {
+	return packetFault(func(a, b, c *server) (lost []string) {
+		if member == 1 {
+			a, b = b, a
+		}
+		for _, packets := range []string{link(a, b), link(a, c), link(b, a), link(c, a), "tcp sport " + portOf(a.peer)} {
+			lost = append(lost, packets+" "+condition)
+		}
+		return lost
+	})
+}
+
+// mtuFault drops a member's large packets. Another client writes large values, because those of the application would pass.
+func mtuFault(member int) fault {
+	return fault{packets: true, begin: func(c *cluster) error {
+		client, err := c.applicationClient()
+		if err != nil {
+			return err
+		}
+		go func() {
+			defer client.Close()
+			for client.Ctx().Err() == nil {
+				select {
+				case <-c.members[member].ended:
+					return
+				case <-time.After(100 * time.Millisecond):
+				}
+				ctx, cancel := context.WithTimeout(context.Background(), applicationTimeout)
+				_, _ = client.Put(ctx, "large", strings.Repeat("x", 4000)) // only the application is measured
+				cancel()
+			}
+		}()
+		err = linkFault(member, "meta length > 1400").begin(c)
+		heal := c.heal
+		c.heal = func() error {
+			_ = client.Close() // ends the writes
+			return heal()
+		}
+		return err
+	}}
+}
+
+// fillDisk leaves 10 MB free on the file system of a follower.
+func fillDisk(c *cluster) error {
+	dir := c.members[1].dir
+	var disk unix.Statfs_t
+	if err := unix.Statfs(dir, &disk); err != nil {
+		return err
+	}
+	file, err := os.Create(filepath.Join(dir, "ballast"))
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	c.heal = func() error { return os.Remove(file.Name()) }
+	return unix.Fallocate(int(file.Fd()), 0, 0, int64(disk.Bavail)*disk.Bsize-10e6)
 }
 
 // link returns the condition for the packets that a member sends on its own connections to another. The packets of a
@@ -156,7 +215,7 @@ func (f fault) measure(ctx context.Context, t *trial) (figures []figure, err err
 
 // withCluster calls use with a new cluster to which the fault can happen.
 func (f fault) withCluster(ctx context.Context, t *trial, use func(*cluster) error) (err error) {
-	if t.heldCalls = f.calls; f.packets {
+	if t.heldCalls, t.ownDisks = f.calls, f.fills; f.packets {
 		if t.network, err = newNetwork(); err != nil {
 			return err
 		}

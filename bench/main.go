@@ -110,7 +110,7 @@ func parse(args []string) (settings, error) {
 	flags.StringVar(&s.peer, "peer", "", "another holdfast program, which takes the place of etcd: the same work on two builds, in turn")
 	flags.StringVar(&s.profile, "profile", "", "a directory for processor profiles of Holdfast; the figures are worth less with it")
 	alone := flags.Bool("alone", false, "leave out etcd")
-	lasting := flags.Duration("lasting", 0, "how long the rows of a Kubernetes control plane write, instead of 15 minutes or one with -short; they compact after each quarter of it")
+	lasting := flags.Duration("lasting", 0, "how long the rows of a Kubernetes control plane write, instead of 15 minutes or one with -short; they compact after each quarter of it; also how long a fault lasts, at least 6s")
 	keys := flags.Int("keys", 0, "keys of the rows that fill a large store, instead of what the row's name and -short say")
 	flags.IntVar(&s.shape.members, "members", 0, "members of the rows kube-*, 1 or 3, instead of the row's own number")
 	flags.BoolVar(&s.shape.encrypted, "encrypted-values", false, "in the rows kube-*, write values that do not compress, like those that an apiserver has encrypted")
@@ -144,6 +144,7 @@ func parse(args []string) (settings, error) {
 	}
 	if *lasting > 0 {
 		s.scale.Cluster, s.scale.Compaction = *lasting, *lasting/4
+		s.scale.Fault = max(*lasting, 2*faultGrace)
 	}
 	if s.repeats == 0 {
 		s.repeats = 3
@@ -213,7 +214,7 @@ var rowsOfFlags = map[string][]string{
 	"encrypted-values": {"kube-start", "kube-[0-9]*"},
 	"keys":             {"archive-restore", "compaction", "count", "encrypted-read", "follow", "growth", "large", "members-catch-up", "memory", "pages", "restart"},
 	"kubernetes":       {"kube-[0-9]*"},
-	"lasting":          {"kube-[0-9]*"},
+	"lasting":          {"kube-[0-9]*", "fault-*"},
 	"members":          {"kube-*"},
 	"round-trip":       {"members-*", "kube-*", "archive-put"},
 	"sync-delay":       {"members-*", "kube-*", "archive-put"},

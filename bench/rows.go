@@ -29,6 +29,7 @@ type trial struct {
 	// The members of a cluster run in network, and a fault may hold their heldCalls.
 	network   *network
 	heldCalls []uint32
+	ownDisks  bool        // each member has a file system that a fault may fill
 	timelines *[]timeline // gets what the chart draws
 }
 
