@@ -100,3 +100,24 @@ func TestUnsteadyLinks(t *testing.T) {
 		}
 	})
 }
+
+// TestRollingChangeOfTimeouts restarts one member after the other with a longer election timeout, and then with the first
+// one again. No member may find a fault.
+func TestRollingChangeOfTimeouts(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := membertest.StartCluster(t, 3, defaultTimeouts...)
+		for _, timeout := range []time.Duration{10 * time.Second, time.Second} {
+			for _, changed := range c.Members {
+				changed.Stop()
+				changed.Config.ElectionTimeout, changed.Config.HeartbeatInterval = timeout, timeout/20
+				c.Start(changed)
+				time.Sleep(5 * time.Second)
+				for _, m := range c.Members {
+					if faults := m.Logs.FilterMessageSnippet("this member is unhealthy").All(); len(faults) > 0 {
+						t.Fatalf("after %s got %v, %s has logged %v", changed.Name, timeout, m.Name, faults)
+					}
+				}
+			}
+		}
+	})
+}

@@ -15,7 +15,8 @@ func (m *Monitor) roomElsewhere() bool { return m.voters(m.hasRoom) >= m.quorum(
 // NOSPACE. After a start or a fault of its links, it first waits for the reports of the others.
 func (m *Monitor) Dispensable() bool {
 	return m.quorum() <= m.voters(func(p *peer) bool {
-		return m.hasRoom(p) || m.now < m.unsureUntil && !(m.reportedWithin(p, m.patience) && !p.report.Ample)
+		known := m.reportedWithin(p, m.patience) || p.Connected && !p.Reports
+		return m.hasRoom(p) || m.now < m.unsureUntil && (!known || p.report.Ample)
 	})
 }
 
