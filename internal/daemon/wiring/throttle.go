@@ -46,6 +46,9 @@ type throttledFS struct {
 	syncsWholeFile *atomic.Bool // SyncTo of this file system syncs whole files, with their metadata
 }
 
+// Unwrap implements vfs.FS. Through it the store finds the real disk, whose inodes it counts.
+func (fs throttledFS) Unwrap() vfs.FS { return fs.FS }
+
 // throttle returns fs with pauses, for one store.
 func (d *compactionDebt) throttle(fs vfs.FS) vfs.FS {
 	return throttledFS{
