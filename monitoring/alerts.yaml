@@ -126,6 +126,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} cannot write its audit file; its log says why.'
+      - alert: holdfastTwoClusters
+        expr: max without (To) (holdfast_peer_foreign{job=~".*(etcd|holdfast).*"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} finds another cluster among its peers, and clients may write to both; run "holdfast status".'
       - alert: holdfastFollowFails
         expr: holdfast_follow_failing{job=~".*(etcd|holdfast).*"} == 1 or holdfast_follow_broken{job=~".*(etcd|holdfast).*"} == 1
         for: 1m

@@ -26,12 +26,18 @@ func (m *Member) reportMetrics(r metric.Report) {
 		r.Gauge("holdfast_disk_free_bytes", "Free bytes on the file system of the data directory.", float64(usage.AvailBytes))
 		r.Gauge("holdfast_disk_total_bytes", "Size in bytes of the file system of the data directory.", float64(usage.TotalBytes))
 	}
+	foreign := func(to string, is bool) {
+		r.Gauge("holdfast_peer_foreign", "1 for a member id or a listed peer URL at which a member of another cluster answers, else 0.", metric.Bool(is), "To", to)
+	}
+	urls, _ := m.otherClusters.Load().([]string)
+	for _, url := range urls {
+		foreign(url, true)
+	}
 	for _, peer := range m.node.Replica.Machine().Members() {
 		if peer.ID != m.node.MemberID() {
 			r.Gauge("holdfast_peer_detour", "1 for a peer that does not answer at its peer URLs and is reached over connections that it opens, else 0.",
 				metric.Bool(m.transport.UsesReverseConns(peer.ID)), "To", peer.ID.String())
-			r.Gauge("holdfast_peer_foreign", "1 for a peer at whose URLs a member of another cluster or founding answers, else 0.",
-				metric.Bool(m.transport.IsForeign(peer.ID)), "To", peer.ID.String())
+			foreign(peer.ID.String(), m.transport.IsForeign(peer.ID))
 		}
 		if offset, _, ok := m.transport.ClockOffset(peer.ID); ok {
 			r.Gauge("holdfast_peer_clock_offset_seconds", "How far the wall clock of a peer is ahead of this member's.",

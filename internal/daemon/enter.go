@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
+
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
@@ -31,6 +33,8 @@ const (
 	earlyTimeout = 3 * time.Second
 	// reconnectWindow is how long other members may take to reconnect after this member has opened its peer ports.
 	reconnectWindow = 1500 * time.Millisecond
+	// otherClustersInterval is how often a running member asks the listed peers that are not in its cluster.
+	otherClustersInterval = 5 * time.Second
 )
 
 // ErrStillListed accompanies ErrRemoved if the member is still in its list of peers. Its next start joins anew.
@@ -101,6 +105,21 @@ func (m *Member) enter(ctx context.Context, dir *datadir.Dir, d survey.Directory
 	}
 	err = m.bootstrapFollower(ctx, dir, &b, b.Members[0])
 	return b, err
+}
+
+// watchForOtherClusters looks for another cluster that has started at the listed peer URLs after this member, until ctx ends.
+// It only reports one, because no member can know which cluster has the right data.
+func (m *Member) watchForOtherClusters(ctx context.Context) {
+	s := wiring.SettingsOf(&m.config, m.config.InitialCluster, m.listedURL)
+	node.Every(ctx, node.SystemClock(), otherClustersInterval, func() {
+		if s.Listed = m.list != nil; s.Listed {
+			s.Peers, _ = m.list.URLs() // the last good list will do
+		}
+		urls := survey.OtherClusters(ctx, survey.Client{Dial: m.dial, TLS: m.peerClientTLS()}, survey.StatusOf(m.node, m.transport.Met), s)
+		if before, _ := m.otherClusters.Swap(urls).([]string); len(urls) > len(before) {
+			m.logger.Error("there are two clusters, and clients may write to both: stop the members with the wrong data directory", zap.Strings("other-cluster", urls))
+		}
+	})
 }
 
 // linger delays the first client until reconnectWindow after the peer ports were opened, if the start has

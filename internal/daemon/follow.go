@@ -92,6 +92,25 @@ func (m *Member) startFollowing() {
 	})
 }
 
+// checkFollowTakesEffect refuses --follow for a cluster that was bootstrapped without it and was never written. It would
+// accept writes on an empty store beside the source. A cluster with data may keep the flag from its migration, or for a failback.
+func (m *Member) checkFollowTakesEffect(ctx context.Context) error {
+	unused := func() bool {
+		n := m.node
+		return n.Following().State == machine.Alone && n.Applied().Revision == 1 && n.Leases().Len() == 0 && n.Auth().Snapshot().Revision() <= 1
+	}
+	if len(m.config.Follow) == 0 || !unused() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 3*m.config.ElectionTimeout)
+	defer cancel()
+	if current := m.node.ReadIndex(ctx) == nil; !current || !unused() { // this member may only be behind
+		return nil
+	}
+	return fmt.Errorf("--follow would have no effect, because %s belongs to an empty cluster that was started without it: stop all its members, "+
+		"move their data directories away, and start them with --follow; to keep the empty cluster, leave the flag out", m.config.DataDir)
+}
+
 var _ server.Front = (*follow.Front)(nil)
 
 // serverNode returns the node for the server. With --follow-front, requests go through a follow.Front,

@@ -15,6 +15,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -104,6 +105,8 @@ type Member struct {
 	peersOpened  time.Time        // when peerPorts were opened
 	peerTLS      *tlsconf.Builder // nil if no member uses TLS
 	peersServed  sync.WaitGroup
+
+	otherClusters atomic.Value // []string: the listed peer URLs at which another cluster runs
 
 	list        *peerlist.Source // nil without --peers and --peers-file
 	listedURL   string           // this member's peer URL in the list
@@ -280,6 +283,7 @@ func (m *Member) startCore(ctx context.Context) error {
 	}
 	m.core.StartTasks()
 	m.startFollowing()
+	m.background.Go(func() { m.watchForOtherClusters(m.running) })
 	return nil
 }
 
@@ -295,6 +299,9 @@ func (m *Member) awaitReadiness(ctx context.Context) error {
 	}
 	m.awaitVote(ctx)
 	m.awaitPromotion(ctx)
+	if err := m.checkFollowTakesEffect(ctx); err != nil {
+		return err
+	}
 	return m.linger(ctx)
 }
 

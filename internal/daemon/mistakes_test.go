@@ -2,6 +2,7 @@ package daemon_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/url"
 	"os"
@@ -20,6 +21,7 @@ import (
 func TestMistakes(t *testing.T) {
 	for name, test := range map[string]func(c *listedCluster, a, b, third *membertest.Member){
 		"restore beside the majority":  restoreBesideMajority,
+		"restore before the majority":  restoreBeforeMajority,
 		"force beside the majority":    forceBesideMajority,
 		"force on all at once":         forceOnAll,
 		"leftover of another founding": leftoverOfAnotherFounding,
@@ -64,16 +66,11 @@ func (c *listedCluster) stopsWith(m *membertest.Member, why string) {
 // The restored member is refused, also when the others are down. Once the operator has lifted that, it starts among empty
 // members. No client sees the term fall, although two restores of one snapshot have the same ids.
 func restoreBesideMajority(c *listedCluster, a, b, third *membertest.Member) {
-	stream, err := c.Client(b).Snapshot(c.T.Context())
-	c.must(err)
-	content, err := io.ReadAll(stream)
-	c.must(err)
-	o := restore.Options{From: servertest.WriteFile(c.T, c.dir, "snapshot", content), DataDir: a.Config.DataDir, Name: "default",
-		Members: []config.InitialMember{{Name: "default", PeerURLs: []url.URL{{Scheme: "http", Host: "localhost:2380"}}}}}
+	o := c.restoreOptions(b, a)
 	for range 2 {
 		term := c.Leader().Node().Status().Term
 		c.wipe(a)
-		_, err = restore.Run(c.T.Context(), o)
+		_, err := restore.Run(c.T.Context(), o)
 		c.must(err)
 		c.refused(a, "would begin a cluster of its own")
 		c.greet(b)
@@ -89,6 +86,96 @@ func restoreBesideMajority(c *listedCluster, a, b, third *membertest.Member) {
 		if now := c.Leader().Node().Status().Term; now <= term {
 			c.T.Errorf("the term has gone from %d to %d", term, now)
 		}
+	}
+}
+
+// restoreOptions takes a snapshot of one member, for a restore into the directory of another.
+func (c *listedCluster) restoreOptions(from, into *membertest.Member) restore.Options {
+	stream, err := c.Client(from).Snapshot(c.T.Context())
+	c.must(err)
+	content, err := io.ReadAll(stream)
+	c.must(err)
+	return restore.Options{From: servertest.WriteFile(c.T, c.dir, "snapshot", content), DataDir: into.Config.DataDir, Name: "default",
+		Members: []config.InitialMember{{Name: "default", PeerURLs: []url.URL{{Scheme: "http", Host: "localhost:2380"}}}}}
+}
+
+// The old data stays on two machines, which start after the restored one. Both sides serve, and both say so.
+func restoreBeforeMajority(c *listedCluster, a, b, third *membertest.Member) {
+	o := c.restoreOptions(b, a)
+	c.end(b, third)
+	c.wipe(a)
+	_, err := restore.Run(c.T.Context(), o)
+	c.must(err)
+	c.Start(a)
+	c.Start(b, third)
+	for _, m := range c.Members {
+		c.verdictSays(m, "There are two clusters")
+		c.greet(m)
+	}
+	c.wipe(b, third)
+	c.Start(b, third)
+	c.verdictSays(a, "All 3 voting members are up")
+}
+
+// verdictSays waits until the verdict at a member contains a text.
+func (c *listedCluster) verdictSays(m *membertest.Member, text string) {
+	c.T.Helper()
+	c.Eventually("the verdict at "+m.Name, func(context.Context) error {
+		if v := fmt.Sprint(verdictAt(c.Cluster, m)); !strings.Contains(v, text) {
+			time.Sleep(time.Second)
+			return fmt.Errorf("%s lacks %q", v, text)
+		}
+		return nil
+	})
+}
+
+// TestSurvivorOrArchive: the advice for a lost majority names the newer of the two, and needs no archive.
+func TestSurvivorOrArchive(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		place := t.TempDir()
+		c := newListed(t, 3, 3, "--archive="+place)
+		c.Start(c.Members...)
+		c.greet(c.Members[0])
+		time.Sleep(5 * time.Second)
+		behind := c.Leader() // so a leader that it never hears of continues the archive
+		c.end(behind)
+		time.Sleep(3 * time.Second)
+		current := c.Leader()
+		c.Put(c.Client(current), "late", "write")
+		time.Sleep(5 * time.Second)
+		c.end(c.Members...)
+		c.Start(current)
+		c.verdictSays(current, "It has everything that is in the archive")
+		c.end(current)
+		c.Start(behind)
+		c.verdictSays(behind, "use the archive. It reaches revision 3")
+		c.must(os.RemoveAll(place))
+		c.verdictSays(behind, "It has not been compared with the archive")
+	})
+}
+
+// TestFollowAfterPlainStart: --follow is refused for an unused cluster, but not once it has keys or users.
+func TestFollowAfterPlainStart(t *testing.T) {
+	for _, written := range []string{"key", "role"} {
+		membertest.RunVirtual(t, written, func(t *testing.T) {
+			c := newListed(t, 1, 1)
+			m := c.Members[0]
+			source := []url.URL{{Scheme: "http", Host: m.FreeAddress()}}
+			c.Start(m)
+			c.end(m)
+			m.Config.Follow = source
+			c.refused(m, "--follow would have no effect")
+			m.Config.Follow = nil
+			if c.Start(m); written == "key" {
+				c.greet(m)
+			} else {
+				_, err := c.Client(m).RoleAdd(t.Context(), "reader")
+				c.must(err)
+			}
+			c.end(m)
+			m.Config.Follow = source
+			c.Start(m)
+		})
 	}
 }
 

@@ -245,3 +245,22 @@ func Ask(ctx context.Context, network Network, d Directory, s Settings) (answers
 	askAll(urls[:min(len(urls), maxFollowed)])
 	return answers
 }
+
+// OtherClusters returns the peer URLs in the settings of a running member at which a member of another cluster runs. It asks
+// only those that belong to none of its own members, because the transport checks these. --initial-cluster may be long out of
+// date, so it counts only for a member that is alone, and only if the other cluster has a member at this one's URL.
+func OtherClusters(ctx context.Context, network Network, own Status, s Settings) (urls []string) {
+	if !s.Listed && len(own.Members) > 1 {
+		return nil
+	}
+	hasMemberAt := func(of Status, urls ...string) bool {
+		return slices.ContainsFunc(of.Members, func(m Member) bool { return overlap(m.PeerURLs, urls) })
+	}
+	s.Peers = filter(s.Peers, func(url string) bool { return !hasMemberAt(own, url) })
+	for _, a := range Ask(ctx, network, Directory{Identity: own.Identity}, Settings{URLs: s.URLs, Peers: s.Peers}) {
+		if a.Err == nil && a.Member != 0 && !together(own.Identity, a.Identity) && (s.Listed || hasMemberAt(a.Status, s.URLs...)) {
+			urls = append(urls, a.From)
+		}
+	}
+	return urls
+}

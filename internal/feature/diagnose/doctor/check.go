@@ -95,11 +95,12 @@ func (f *facts) checkQuorum(r *findingList) {
 
 // compareMembers reports members that differ in cluster, term, version, hash, clock or progress, and even voter counts.
 func (f *facts) compareMembers(r *findingList, members []*endpointState) {
+	foreign := f.checkForeignPeers(r, members)
 	if ids, text := groupBy(members, (*endpointState).cluster); len(ids) > 1 {
 		r.add("cluster-mismatch", "clusters", text)
 		return // members of different clusters cannot be compared further
 	}
-	if f.checkForeignPeers(r, members) {
+	if foreign {
 		return
 	}
 	if terms, text := groupBy(members, (*endpointState).term); len(terms) > 1 {

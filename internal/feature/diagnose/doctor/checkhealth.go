@@ -3,6 +3,7 @@ package doctor
 import (
 	"fmt"
 	"slices"
+	"strconv"
 
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/lib/shell"
@@ -36,10 +37,14 @@ func (f *facts) checkForeignPeers(r *findingList, members []*endpointState) bool
 	var most []string
 	for _, m := range members {
 		var foreign []string
-		for _, other := range f.members {
-			if m.findsForeign(other.ID) {
-				foreign = append(foreign, nameOf(other))
+		for _, to := range m.metrics.values("holdfast_peer_foreign", "To") { // the id of a member, or a listed peer URL
+			if !m.metrics.on("holdfast_peer_foreign", "To", to) {
+				continue
 			}
+			if id, err := strconv.ParseUint(to, 16, 64); err == nil && f.member(id) != nil {
+				to = nameOf(f.member(id))
+			}
+			foreign = append(foreign, to)
 		}
 		if len(foreign) > len(most) {
 			name, most = f.nameAt(m), foreign

@@ -30,7 +30,7 @@ func TestHealthOfMembers(t *testing.T) {
 
 	const foreign = "\nholdfast_peer_foreign{To=\"1\"} 1\nholdfast_peer_foreign{To=\"2\"} 1"
 	s = summary("", lost3, lost2+foreign)
-	expect(t, s.Findings, "foreign-peer", "The data of m3 belongs to another cluster, or another founding, than that of m1 and m2.")
+	expect(t, s.Findings, "foreign-peer", "There are two clusters, and clients may write to both: m3 belongs to another cluster than m1 and m2.")
 	absent(t, s.Findings, "link-cut")
 	if s.Verdict.Finding != "foreign-peer" {
 		t.Errorf("two foundings: %+v", s.Verdict)

@@ -137,13 +137,17 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 			f.addNoSpace(r, a.MemberID)
 		case etcdserverpb.AlarmType_CORRUPT:
 			if f.isFence(a) {
-				r.addAdvised("alarm-corrupt", adviceFenced, "member", fmt.Sprintf("%x", a.MemberID))
+				r.add("fenced")
 				continue
 			}
 			f.addDamaged(r, "alarm-corrupt", a.MemberID, "member", fmt.Sprintf("%x", a.MemberID), "endpoint", f.endpointOf(a.MemberID))
 		}
 	}
-	if len(m.unready) > 0 && !leaderless && (m.fault() == health.None || m.fault().OfLinks()) { // the others are reported
+	if !leaderless && f.sourceLost() {
+		r.add("source-silent")
+	}
+	explained := leaderless || f.sourceLost() || slices.ContainsFunc(m.alarms, f.isFence)
+	if len(m.unready) > 0 && !explained && (m.fault() == health.None || m.fault().OfLinks()) { // the others are reported
 		r.add("not-ready", "endpoint", m.endpoint, "checks", strings.Join(m.unready, "; "))
 	}
 	used := m.liveBytes()

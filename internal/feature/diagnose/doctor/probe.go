@@ -45,6 +45,15 @@ func parseEndpoint(endpoint string, secure bool) (address, error) {
 	return a, nil
 }
 
+// Resolve returns an error if an endpoint is malformed, or its host name has no address.
+func Resolve(endpoint string) error {
+	a, err := parseEndpoint(endpoint, false)
+	if err == nil && a.network == "tcp" {
+		_, err = net.ResolveTCPAddr(a.network, a.host)
+	}
+	return err
+}
+
 func (a address) hostname() string {
 	if host, _, err := net.SplitHostPort(a.host); err == nil {
 		return host

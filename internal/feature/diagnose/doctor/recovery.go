@@ -28,6 +28,12 @@ const (
 		"Only if they are lost for good, compare the raft index of all survivors while they run. {highest}\n" +
 		"Stop all survivors, and make sure that the lost members stay down.\n" +
 		"Start the survivor with the highest index once with --force-new-cluster. Writes that only the lost members had are lost.\n"
+	adviceNewerArchive = adviceBringBack +
+		"Only if they are lost for good, use the archive. It reaches revision {archived}, but {name}, the best survivor that answers, " +
+		"is at revision {revision}. A new cluster from that member would lose acknowledged writes.\n" +
+		"Stop all survivors, move their data directories away and keep them. Make sure that the lost members stay down.\n" +
+		"Restore one member and start it, then let the others join empty: \"holdfast restore ARCHIVE --data-dir=DIRECTORY\".\n" +
+		"If the restore fails, start the best survivor once with its old data and --force-new-cluster. {highest}"
 	adviceGrowAgain      = "Remove that flag, and add members with empty data directories: \"holdfast member add NAME --learner --peer-urls=URL\"."
 	adviceGrowAgainPeers = "Remove that flag, and start the other members of --peers with empty data directories, never with their old data. They join by themselves."
 
@@ -42,8 +48,10 @@ const (
 	adviceAskAnother    = "It cannot check a password in that state. Ask another member for the repair: \"holdfast member repair NAME --endpoints=OTHER\"."
 	adviceAlone         = "There is no other member to fetch the data from. Stop the member, and restore the archive or the last backup: " +
 		"\"holdfast restore SOURCE --data-dir=new.holdfast\"."
-	adviceFenced = "This is not a member's id: a cut-over or a failback has raised the alarm to stop writes here. " +
-		"Run \"holdfast follow status\" here and at the other cluster to see which of them takes the writes."
+	adviceFenced = "Point clients at the cluster that has taken over. Do not disarm the alarm, or both clusters accept writes.\n" +
+		"To see which one has taken over, and the way back, ask the Holdfast cluster: \"holdfast follow status --endpoints=HOLDFAST\"."
+	adviceSourceSilent = "Start the source again, or correct the network or the --follow flags. \"holdfast follow status\" shows the error.\n" +
+		"Only if the source is lost for good, make sure that all its members stay stopped, and take over: \"holdfast follow cutover --source-is-lost\"."
 
 	adviceAlarmClears = " The alarm then clears itself within a minute."
 	adviceNoSpace     = "Free space on the member's disk or enlarge it, or delete keys and compact." + adviceAlarmClears
@@ -119,7 +127,16 @@ func (f *facts) addNoQuorum(r *findingList, id string, pairs ...string) {
 			quarantined = append(quarantined, nameOf(m))
 		}
 	}
-	highest := f.describeHighest()
+	best, highest := f.survivor(), "List them all in --endpoints."
+	if best != nil {
+		highest = fmt.Sprintf("Of those that answer now, %s has the highest: %d.", f.nameAt(best), f.logEnd(best)[1])
+	}
+	if archived := best.archiveAhead(); archived > 0 {
+		advice = adviceNewerArchive
+		pairs = append(pairs, "archived", fmt.Sprint(archived), "name", f.nameAt(best), "revision", fmt.Sprint(best.status.Header.Revision))
+	} else if best != nil && f.overview.GetArchive() {
+		highest += best.describeArchiveComparison()
+	}
 	if len(unreported) > 0 {
 		highest += " The index of " + enumerate(slices.Sorted(slices.Values(unreported))) + " is not known yet and may be higher: check again before you choose."
 	}
@@ -149,25 +166,44 @@ func (f *facts) quarantineBlocksElection() bool {
 	})
 }
 
-// describeHighest says which of the members that answer has the most complete log. As in an election, the term of the last
-// entry counts before its index. The commit index is only a substitute: a member may hold an acknowledged write without
-// knowing that it is committed.
-func (f *facts) describeHighest() string {
+// survivor returns the sound member with the most complete log among those that answer, or nil.
+func (f *facts) survivor() *endpointState {
 	members := slices.DeleteFunc(f.responding(), (*endpointState).quarantined)
 	if len(members) == 0 {
-		return "List them all in --endpoints."
+		return nil
 	}
-	exact := !slices.ContainsFunc(members, func(m *endpointState) bool { return m.details == nil })
-	position := func(m *endpointState) []uint64 { // term and index
-		if exact {
-			return []uint64{m.details.LastTerm, m.details.LastIndex}
-		}
+	return slices.MaxFunc(members, func(a, b *endpointState) int {
+		return cmp.Or(slices.Compare(f.logEnd(a), f.logEnd(b)), cmp.Compare(f.nameAt(b), f.nameAt(a)))
+	})
+}
+
+// logEnd returns the term and the index of a member's last entry, in the order in which an election compares them. Unless all
+// survivors report these, the commit index is a substitute: a member may hold an acknowledged write without knowing that it is committed.
+func (f *facts) logEnd(m *endpointState) []uint64 {
+	if slices.ContainsFunc(f.responding(), func(m *endpointState) bool { return m.details == nil && !m.quarantined() }) {
 		return []uint64{0, m.status.RaftIndex}
 	}
-	best := slices.MaxFunc(members, func(a, b *endpointState) int {
-		return cmp.Or(slices.Compare(position(a), position(b)), cmp.Compare(f.nameAt(b), f.nameAt(a)))
-	})
-	return fmt.Sprintf("Of those that answer now, %s has the highest: %d.", f.nameAt(best), position(best)[1])
+	return []uint64{m.details.LastTerm, m.details.LastIndex}
+}
+
+// archiveAheadGauge is a member's comparison of its log with the archive. Older releases lack it.
+const archiveAheadGauge = "holdfast_archive_ahead_revision"
+
+// archiveAhead returns the last revision of the archive if the member is known to lack it, or else 0. m may be nil.
+func (m *endpointState) archiveAhead() int64 {
+	if m == nil || int64(m.metrics.value(archiveAheadGauge)) <= m.status.Header.Revision {
+		return 0
+	}
+	return int64(m.metrics.value(archiveAheadGauge))
+}
+
+// describeArchiveComparison returns the advice about an archive that is not known to be newer than the member.
+func (m *endpointState) describeArchiveComparison() string {
+	if ahead, ok := m.metrics.get(archiveAheadGauge); ok && ahead >= 0 {
+		return " It has everything that is in the archive."
+	}
+	return fmt.Sprintf(" It has not been compared with the archive. If you can read the archive and it goes beyond revision %d, restore that instead.",
+		m.status.Header.Revision)
 }
 
 // addSilent reports an endpoint that does not answer. If it is that of a member, and the cluster has the quorum that a change

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/lib/shell"
 )
 
@@ -141,7 +142,7 @@ func summarize(f *facts) *Summary {
 
 // isFence reports whether an alarm is the fence of a cut-over or a failback, which has an id of its own.
 func (f *facts) isFence(a *pb.AlarmMember) bool {
-	return a.Alarm == pb.AlarmType_CORRUPT && slices.Contains(f.overview.GetFences(), a.MemberID)
+	return a.Alarm == pb.AlarmType_CORRUPT && slices.Contains(f.overview.GetFences(), a.MemberID) || source.IsFence(a) && f.member(a.MemberID) == nil
 }
 
 // listMembers returns the members by name; those without one come last. If no member has told who they are, it lists the
@@ -262,6 +263,12 @@ func (f *facts) following() Following {
 	return v
 }
 
+// sourceLost reports whether the leader cannot reach the cluster that this one follows, and no member can serve a read without it.
+func (f *facts) sourceLost() bool {
+	v := f.following()
+	return v.State == "following" && v.Failing && !f.hasQuorum()
+}
+
 // notReported stands for a fact that only an overview has.
 const notReported = "not reported by this release"
 
@@ -286,6 +293,8 @@ func (f *facts) describeArchive(b Backups) string {
 		return "none reported"
 	case !b.Archive:
 		return "off"
+	case !f.hasQuorum() && f.survivor().archiveAhead() > 0:
+		text = fmt.Sprint("up to revision ", f.survivor().archiveAhead())
 	case b.Until > 0:
 		text = "up to revision " + b.Archived + ", current " + formatAge(f.now.Sub(time.Unix(int64(b.Until), 0))) + " ago"
 	case !f.hasQuorum():

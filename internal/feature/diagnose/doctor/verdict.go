@@ -17,7 +17,7 @@ const (
 	Healthy     Health = "healthy"     // there are no findings
 	Warnings    Health = "warning"     // there are only warnings
 	Degraded    Health = "degraded"    // there is an error, but no sign that the quorum is lost
-	Unavailable Health = "unavailable" // no member that answers has a quorum, or too many of them have stalled
+	Unavailable Health = "unavailable" // no member that answers has a quorum, too many have stalled, or the followed source is lost
 	Unknown     Health = "unknown"     // no member has told its state
 )
 
@@ -46,7 +46,8 @@ type Step struct {
 }
 
 // urgent lists the findings to act on before all others, in that order. A quorum comes first, because the other remedies need one.
-var urgent = []string{"no-endpoint-answers", "cluster-mismatch", "foreign-peer", "no-quorum", "alarm-corrupt", "quarantined", "alarm-no-space", "member-disk-full", "member-stalled", "member-silent", "link-cut"}
+var urgent = []string{"no-endpoint-answers", "foreign-peer", "cluster-mismatch", "no-quorum", "source-silent", "alarm-corrupt", "quarantined",
+	"fenced", "alarm-no-space", "member-disk-full", "member-stalled", "member-silent", "link-cut"}
 
 // judge condenses the sorted findings into the verdict: the cluster's health, one sentence, and the steps for the finding to act
 // on first. That is the first one that occurs in a list of priorities, which depends on whether there is a leader and whether any
@@ -61,7 +62,7 @@ func (f *facts) judge(r *findingList) Verdict {
 	first, priorities := r.findings[0], urgent
 	leaderless := !f.hasQuorum() && (r.find("no-quorum") != nil || r.find("no-leader") != nil)
 	if leaderless {
-		priorities = []string{"cluster-mismatch", "foreign-peer", "no-quorum", "no-leader"}
+		priorities = []string{"foreign-peer", "cluster-mismatch", "no-quorum", "no-leader"}
 	}
 	if len(f.responding()) == 0 { // the operator must get in first
 		priorities = slices.Concat([]string{"peer-port", "login-failed", "not-allowed"}, priorities)
@@ -80,7 +81,7 @@ func (f *facts) judge(r *findingList) Verdict {
 		v.Steps = append([]Step{{Text: advicePeersExpired}}, v.Steps...)
 	}
 	switch {
-	case leaderless || f.writesStall():
+	case leaderless || f.writesStall() || f.sourceLost():
 		v.Health = Unavailable
 	case len(f.responding()) == 0 && first.ID != "quarantined":
 		v.Health = Unknown
@@ -165,6 +166,8 @@ func (f *facts) describeSource() (text string, ageSeconds float64) {
 		text += " (written " + formatAge(f.now.Sub(time.Unix(at, 0))) + " ago)"
 	}
 	switch {
+	case f.sourceLost():
+		return text + ".", 0
 	case m.status.Leader != 0:
 		return text + ". Its leader does not answer, or it is applying a large command.", 0
 	case m.details == nil:

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/state/command"
 )
 
 // modelMember is a member of a modelled cluster. Members on the same side reach each other.
@@ -297,4 +298,24 @@ func TestFrozenMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect(t, s.Findings, "member-silent", "The member at "+at+" does not answer: it accepts connections, but sends nothing.")
+}
+
+// TestMigrationVerdicts: a fence is told from damage by its id, and a lost source is an outage only if reads fail.
+func TestMigrationVerdicts(t *testing.T) {
+	t.Parallel()
+	c := model{{id: 1, running: true}}
+	for id, want := range map[uint64]string{command.FenceOf(7<<40, 3): "fenced", 0: "alarm-corrupt", 1: "alarm-corrupt", 0x8e9e05c52164694d: "alarm-corrupt"} {
+		o := c.overview(c[0])
+		o.Alarms = []*holdfastpb.OverviewAlarm{{Member: id, Type: int32(pb.AlarmType_CORRUPT)}}
+		if v := Summarize(o, nil).Verdict; v.Finding != want {
+			t.Errorf("the alarm of %x: %+v", id, v)
+		}
+		provoked.Store(want, true)
+	}
+	o := c.overview(c[0])
+	o.FollowState, o.Members[0].Metrics = "following", "holdfast_follow_failing 1\n"
+	absent(t, Summarize(o, nil).Findings, "source-silent")
+	o.Members[0].Unready = []string{"linearizable_read failed: context deadline exceeded"}
+	expect(t, Summarize(o, nil).Findings, "source-silent",
+		"This cluster cannot reach the source that it follows: nothing can be written, and only serializable reads are answered.")
 }

@@ -12,12 +12,23 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/state/command"
 )
 
 // A fence at an etcd is the alarm CORRUPT for a member that does not exist. Every write that comes after it
 // in etcd's log is refused and does nothing, and no lease ends. Reads, watches and renewals of leases go on.
 
 const fenceRetryPause = 20 * time.Millisecond
+
+// likelyAttempts is more cut-over attempts than any migration makes.
+const likelyAttempts = 1 << 12
+
+// IsFence reports whether Holdfast has raised an alarm as a fence. The form of its id tells. That no member has the id is
+// not enough: etcd reports real damage under the id 0, and keeps the alarms of removed members.
+func IsFence(a *pb.AlarmMember) bool {
+	id := a.MemberID
+	return a.Alarm == pb.AlarmType_CORRUPT && (id == command.FenceOf(id, id%likelyAttempts) || command.IsHold(id) || id == command.ReopenedFence)
+}
 
 // Fences returns the members for which the alarm CORRUPT stands.
 func (r *Remote) Fences(ctx context.Context) (ids []uint64, err error) {

@@ -163,6 +163,7 @@ func New(c Config) *Archiver {
 	}
 	c.Interval, c.FanIn, c.SegmentBytes = cmp.Or(c.Interval, time.Second), cmp.Or(c.FanIn, archive.FanIn), cmp.Or(c.SegmentBytes, maxSegmentBytes)
 	c.Node.KeepVersions(1)
+	c.Metrics.ahead.Set(notCompared)
 	a := &Archiver{Config: c, keys: archive.NewKeys(c.Keyring), wakeMaintenance: make(chan struct{}, 1), archivedSnapshots: make(chan *snapshot), advancedAt: c.Clock.Now()}
 	if c.Spool != nil {
 		a.spooled.Store(1) // this member may have stopped while the archive was unreachable
@@ -202,6 +203,7 @@ func (a *Archiver) runWriter(ctx context.Context) {
 		_, leading := a.Node.ClusterTime()
 		var err error
 		if leading {
+			a.Metrics.ahead.Set(notCompared)
 			err = a.write(ctx, false)
 		} else {
 			a.stopWriting()

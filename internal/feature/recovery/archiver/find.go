@@ -19,6 +19,8 @@ type followerState struct {
 	timeline *archive.Timeline // nil if none was found
 	last     archive.File      // the segment that leads furthest, or the zero File
 	end      archive.Position
+	// newest is the end of the timeline of this store, even if a leader that this member never heard of has written it.
+	newest archive.RestorePoint
 }
 
 // timelineMatch says how a timeline relates to this member's store.
@@ -211,15 +213,16 @@ func (a *Archiver) abandonTimeline(w *timelineWriter) error {
 
 // pollProgress reads how far the leader has written the archive, because a follower's compactions also keep what is not archived
 // yet. It looks for the timeline at first and after warnAfter without progress; otherwise it only lists the new segments.
-func (a *Archiver) pollProgress(ctx context.Context) error {
+func (a *Archiver) pollProgress(ctx context.Context) (err error) {
 	s := &a.follower
+	defer func() { a.Metrics.ahead.Set(float64(a.aheadOfLog(s.newest, err))) }()
 	if s.timeline == nil || a.Clock.Now()-a.advancedAt > warnAfter {
 		// The leader may have begun another timeline meanwhile.
 		match, err := a.findTimeline(ctx)
-		if err != nil || !match.mine {
+		if s.newest = match.end; err != nil || !match.mine {
 			return err
 		}
-		*s = followerState{timeline: &match.timeline, end: match.end.Position}
+		*s = followerState{timeline: &match.timeline, end: match.end.Position, newest: match.end}
 		a.setArchived(match.end)
 		return a.saveTimeline(match.timeline)
 	}
@@ -233,13 +236,29 @@ func (a *Archiver) pollProgress(ctx context.Context) error {
 	if s.end.Before(s.last.End) {
 		r, err := s.timeline.Open(ctx, &s.last)
 		if err != nil {
-			s.timeline = nil
+			*s = followerState{}
 			return archive.IgnoreUnusable(err) // the leader handles unusable files
 		}
-		s.end = s.last.End
+		s.end, s.newest = s.last.End, r.LastPoint()
 		a.setArchived(r.LastPoint())
 	} else if a.Node.Applied().Revision <= s.end.Revision {
 		a.advancedAt = a.Clock.Now() // there is nothing to wait for
 	}
 	return nil
+}
+
+// notCompared is the result of aheadOfLog while the end of the archive is unknown.
+const notCompared = -1
+
+// aheadOfLog returns the revision at the end of the archive if this member has it neither in its store nor in its log, and
+// otherwise 0. After the loss of a majority, that decides between a restore and --force-new-cluster.
+func (a *Archiver) aheadOfLog(end archive.RestorePoint, readErr error) ident.Revision {
+	if readErr != nil || end.Position.Revision == 0 {
+		return notCompared
+	}
+	same, known := a.Node.HasEntry(ident.Position{Index: end.Position.Index, Term: end.Term})
+	if same && known || end.Position.Revision <= a.Node.Applied().Revision {
+		return 0
+	}
+	return end.Position.Revision
 }
