@@ -75,6 +75,15 @@ func TestContexts(t *testing.T) {
 	holdfast("", "get", "who", "--endpoints="+b).is(t, 0, "this is b")
 	t.Setenv("ETCDCTL_ENDPOINTS", b)
 	holdfast("", "get", "who").is(t, 0, "this is b")
+	for _, args := range []string{"context use locked", "context list", "del --prefix x"} {
+		holdfast("", strings.Fields(args)...).is(t, 0, "ETCDCTL_ENDPOINTS="+b+" is in effect, not the current context locked")
+	}
+	if said := holdfast("", "del", "--prefix", "x", "--endpoints="+a).stderr + client("", "del", "--prefix", "x").stderr; said != "" {
+		t.Errorf("with a flag, or as etcdctl: %s", said)
+	}
+	holdfast("", "verify", "--against="+strings.Replace(b, "127.0.0.1", "localhost", 1)).is(t, 128, "reach the same cluster")
+	holdfast("", "verify", "--against="+a+","+b).is(t, 128, "reach the same cluster")
+	holdfast("", "verify", "--against="+a).is(t, 1, "do not hold the same")
 	t.Setenv("ETCDCTL_CACERT", "missing")
 	holdfast("", "get", "who", "--context=a").is(t, 0, "this is a")
 	t.Setenv("ETCDCTL_CACERT", "")

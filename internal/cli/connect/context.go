@@ -119,6 +119,7 @@ func editContexts(edit func(*contexts) error) error {
 func (g *Globals) ApplySettings(cmd *cobra.Command) error {
 	flags := cmd.Flags()
 	named := flags.Changed("context")
+	g.namesCluster = named || flags.Changed("endpoints") || flags.Changed("discovery-srv")
 	var ignored []string
 	if named { // the variables are for another cluster; only a password is usually kept out of a context
 		ignored = slices.DeleteFunc(slices.Clone(contextFlagNames), func(name string) bool { return name == "password" })
@@ -154,11 +155,29 @@ func (g *Globals) ApplySettings(cmd *cobra.Command) error {
 	return err
 }
 
-// AnnounceContext names the context in use, before a command deletes many keys.
+// warnIfOverridden says so if an environment variable chooses the cluster in place of the current context.
+func warnIfOverridden(cmd *cobra.Command) {
+	all, err := readContexts(ContextsPath())
+	if err != nil || all.Current == "" || !terminal.IsHoldfast(cmd) {
+		return
+	}
+	for _, flag := range []string{"discovery-srv", "endpoints", "context"} {
+		name, value := envVariable(flag)
+		if value != "" && (flag != "context" || value != all.Current) {
+			cmdline.Warn(cmd, "%s=%s is in effect, not the current context %s. Unset the variable, or add --context=%[3]s.",
+				name, shell.Text(value), shell.Text(all.Current))
+			return
+		}
+	}
+}
+
+// AnnounceContext names the context in use, or the variable that overrides it, before a command deletes many keys.
 func (f *Program) AnnounceContext(cmd *cobra.Command) error {
 	c, err := f.Connector(cmd)
 	if err == nil && f.Globals.Context != "" {
 		fmt.Fprintf(cmd.ErrOrStderr(), "Using the context %s, with %s.\n", shell.Text(f.Globals.Context), shell.Text(strings.Join(c.Spec.Endpoints, ", ")))
+	} else if err == nil && !f.Globals.namesCluster {
+		warnIfOverridden(cmd)
 	}
 	return err
 }
@@ -187,6 +206,7 @@ settings of a context. The contexts are in ~/.config/holdfast/contexts.yaml, whi
 				return err
 			}
 			_, err := fmt.Fprintln(cmd.OutOrStdout(), strings.ReplaceAll(done, "NAME", name))
+			warnIfOverridden(cmd)
 			return err
 		})}
 	}
@@ -245,6 +265,7 @@ func listContexts(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
+	defer warnIfOverridden(cmd)
 	var rows [][]string
 	for _, name := range slices.Sorted(maps.Keys(all.Saved)) {
 		flags, current := all.Saved[name], ""

@@ -1,7 +1,6 @@
 package connect
 
 import (
-	"cmp"
 	"os"
 	"slices"
 	"strings"
@@ -71,7 +70,18 @@ func EnvName(prefix, flag string) string {
 
 // EnvSetting returns the first variable of a setting that is not empty, unchanged.
 func EnvSetting(flag string) string {
-	return cmp.Or(os.Getenv(EnvName(EnvPrefixes[0], flag)), os.Getenv(EnvName(EnvPrefixes[1], flag)))
+	_, value := envVariable(flag)
+	return value
+}
+
+// envVariable is like EnvSetting, and also returns the name of the variable.
+func envVariable(flag string) (name, value string) {
+	for _, prefix := range EnvPrefixes {
+		if name = EnvName(prefix, flag); os.Getenv(name) != "" {
+			break
+		}
+	}
+	return name, os.Getenv(name)
 }
 
 // warnUnknown warns of the variables in which none of the known names follows the prefix.

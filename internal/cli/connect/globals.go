@@ -13,8 +13,9 @@ import (
 
 // Globals has the settings of all commands that talk to a cluster.
 type Globals struct {
-	endpoints []string
-	Context   string // after ApplySettings, the one that is in use
+	endpoints    []string
+	Context      string // after ApplySettings, the one that is in use
+	namesCluster bool   // the command line has endpoints or a context
 
 	output.Flags
 

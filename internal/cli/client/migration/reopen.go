@@ -20,6 +20,7 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
+	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/feature/migrate/failback"
 	"holdfast/internal/holdfastpb"
 )
@@ -57,13 +58,17 @@ Use "follow return" then. Make sure that the members stay stopped.`,
 		defer stop()
 		result, err := failback.Reopen(ctx, options, func(revision int64, endpoints []string) error {
 			if cmd.Flags().Changed("endpoints") || f.Globals.DiscoverySRV != "" || f.Globals.Context != "" {
+				if err := checkGiven(cmd, here.Spec.Endpoints, endpoints); err != nil {
+					return err
+				}
 				endpoints = slices.Concat(here.Spec.Endpoints, endpoints)
 			}
 			endpoints = slices.DeleteFunc(endpoints, func(e string) bool { return slices.Contains(o.to, e) }) // the etcd may have that address now
 			if err := mustBeSilent(ctx, here, endpoints); err != nil || force {
 				return err
 			}
-			return fmt.Errorf("nothing was changed. The etcd is at revision %d, and no member of Holdfast answers. Every later change of that cluster is lost if you open the etcd: add --force to do so", revision)
+			return fmt.Errorf("nothing was changed. The etcd is at revision %d, and no member of Holdfast answers at %q. Check that these are its addresses. "+
+				"Every later change of that cluster is lost if you open the etcd: add --force to do so", revision, endpoints)
 		})
 		progress.End()
 		switch {
@@ -80,6 +85,19 @@ Use "follow return" then. Make sure that the members stay stopped.`,
 		return err
 	})
 	return cmd
+}
+
+// checkGiven fails for a given endpoint that cannot be asked, because its silence proves nothing. If the etcd has recorded
+// the cluster's endpoints, those decide, and it only warns: the names of lost machines may be gone from DNS.
+func checkGiven(cmd *cobra.Command, given, recorded []string) error {
+	for _, endpoint := range given {
+		if err := doctor.Resolve(endpoint); err != nil && len(recorded) > 0 {
+			cmdline.Warn(cmd, "the endpoint %q cannot be checked: %v.", endpoint, err)
+		} else if err != nil {
+			return fmt.Errorf("nothing was changed, because the endpoint %q cannot be checked: %w. Correct it, or give the member's last IP address", endpoint, err)
+		}
+	}
+	return nil
 }
 
 // silenceTimeout is how long a member has to answer before it counts as lost.

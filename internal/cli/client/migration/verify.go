@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -152,6 +153,9 @@ func (v *verification) run(ctx context.Context, rev int64) error {
 		r.Latest[i] = answer.Header.Revision
 		r.Revision = min(r.Latest[0], r.Latest[i])
 	}
+	if err := v.checkDistinct(ctx); err != nil {
+		return err
+	}
 	if rev > r.Revision {
 		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("revision %d is not there yet: this cluster is at revision %d, the other at %d", rev, r.Latest[0], r.Latest[1]))
 	}
@@ -182,6 +186,26 @@ func (v *verification) run(ctx context.Context, rev int64) error {
 	}
 	r.Equal = r.Total == 0
 	return err
+}
+
+// checkDistinct fails if both sides reach one cluster, which is always equal to itself. The cluster id alone cannot tell,
+// because all clusters with default settings share one. So the term and the members with their URLs count too.
+func (v *verification) checkDistinct(ctx context.Context) error {
+	var identities [2]string
+	for i, s := range v.sides {
+		asked, cancel := context.WithTimeout(ctx, s.connector.Timeout)
+		list, err := s.client.MemberList(asked, clientv3.WithSerializable())
+		cancel()
+		if err != nil {
+			return s.wrapError("list the members", err)
+		}
+		identities[i] = fmt.Sprint(list.Header.ClusterId, list.Header.RaftTerm, list.Members)
+	}
+	here, there := v.sides[0].client.Endpoints(), v.sides[1].client.Endpoints()
+	if identities[0] == identities[1] || slices.ContainsFunc(here, func(e string) bool { return slices.Contains(there, e) }) {
+		return cmdline.BadArguments("nothing was compared, because the endpoints %q and --against %q reach the same cluster", here, there)
+	}
+	return nil
 }
 
 // sameHash reports whether both sides have the same hash of all keys. If they were compacted at different revisions, it

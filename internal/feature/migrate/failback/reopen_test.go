@@ -44,6 +44,9 @@ func TestReopenAfterCutOver(t *testing.T) {
 	for _, etcd := range []string{there, "--endpoints=" + strings.TrimPrefix(e.Endpoint(), "http://")} {
 		says(t, "name them with --endpoints", "follow reopen --force", to, etcd)
 	}
+	for _, mistyped := range []string{"127.0.0..1:2379", "127.0.0.1:237900"} {
+		says(t, mistyped, "follow reopen --force", to, "--endpoints="+mistyped)
+	}
 	s.Kill()
 	says(t, "name them with --endpoints", "follow reopen --force", to)
 	says(t, "add --force", "follow reopen", to, here)
@@ -56,6 +59,31 @@ func TestReopenAfterCutOver(t *testing.T) {
 	says(t, "corrupt cluster", "put a 2", here)
 	says(t, "out of date", "get a", here)
 	says(t, "", "put a 3", there)
+}
+
+// TestMistakesOfAMigration: commands say which side of a migration they have reached, and what state it is in.
+func TestMistakesOfAMigration(t *testing.T) {
+	t.Parallel()
+	e := servertest.StartEtcd(t)
+	s := servertest.Start(t, "--follow="+e.Endpoint())
+	here, there := "--endpoints="+s.Endpoint(), "--endpoints="+e.Endpoint()
+	says(t, "reach the same cluster", "verify --against="+strings.Replace(e.Endpoint(), "127.0.0.1", "localhost", 1), there)
+	says(t, "Both clusters hold the same", "verify --against="+e.Endpoint(), here)
+	says(t, "", "follow cutover --force --max-hold=20s", here)
+	s.Restart() // with --follow, although it was never written
+	s.Kill()
+	for _, command := range []string{"status", "doctor"} {
+		if out := servertest.Run(t, "", command, there).Stdout; !strings.Contains(out, "DEGRADED: A migration has fenced") || strings.Contains(out, "restore") {
+			t.Errorf("%s at the fenced etcd:\n%s", command, out)
+		}
+	}
+	says(t, "two clusters may accept writes", "alarm disarm", there)
+	here = "--endpoints=" + servertest.Start(t, "--follow="+e.Endpoint()).Endpoint()
+	e.Kill()
+	servertest.WaitFor(t, "status to report the outage", func() bool {
+		r := servertest.Run(t, "", "status", here)
+		return r.Code == 2 && strings.HasPrefix(r.Stdout, "UNAVAILABLE") && strings.Contains(r.Stdout, "--source-is-lost")
+	})
 }
 
 // TestReopenWithoutRecord: an etcd that release 0.3.0 has closed is opened as far as that is possible.
