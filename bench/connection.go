@@ -116,7 +116,7 @@ func (b blocking) Close() error { return errors.Join(b.CloseRead(), b.file.Close
 // connect opens a connection to a server. If lone is set, the caller must make only one call at a
 // time.
 func (v *server) connect(lone bool) (*connection, error) {
-	conn, err := net.Dial("tcp", v.client)
+	conn, err := v.network.dial(context.Background(), v.client)
 	if err != nil {
 		return nil, err
 	}

@@ -37,7 +37,7 @@ func runMatrix(args []string) error {
 	var m matrix
 	flags := flag.NewFlagSet("bench "+matrixCommand, flag.ExitOnError)
 	pattern := flags.String("scenes", "", `a regular expression on names such as "follower-cut 2.5s": a row fault-*, and 0.5s, 2.5s, 15s or flapping`)
-	parallel := flags.Int("parallel", 3, "how many scenes run at the same time")
+	parallel := flags.Int("parallel", 2, "how many scenes run at the same time")
 	flags.IntVar(&m.repeats, "repeats", 3, "how often a scene runs if its fault is random, or if its first run has a worse cell")
 	flags.StringVar(&m.binary, "holdfast", os.Getenv("HOLDFAST_BINARY"), "the holdfast program (default: built from the module around this one)")
 	flags.StringVar(&m.dir, "logs", "", "a directory in which the logs of all runs are kept")
@@ -134,7 +134,7 @@ func (m *matrix) runOn(ctx context.Context, s scene, on system) (map[string]harm
 		return nil, err
 	}
 	holdfast := m.systems[0].command(place{})[0]
-	result, err := s.run(ctx, &trial{dir: dir, system: on, scale: scale{Preload: 1000}}, holdfast)
+	result, err := s.run(ctx, &trial{dir: dir, system: on, scale: scale{Preload: 2000}}, holdfast)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", on.name, err)
 	}

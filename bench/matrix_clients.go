@@ -28,7 +28,7 @@ import (
 //
 // A client with one endpoint has the member with the fault. The proxies have all members.
 const (
-	callInterval = 250 * time.Millisecond
+	callInterval = 500 * time.Millisecond
 	callTimeout  = 5 * time.Second
 	callBytes    = 3000 // more than one packet
 	matrixTTL    = 10

@@ -101,16 +101,18 @@ func (r *matrixRun) prepare(ctx context.Context, s scene, holdfast string) (err 
 		return err
 	}
 	if !r.await(ctx, 2*time.Minute, "ready", "served") {
-		log, _ := os.ReadFile(r.log.Name())
-		return fmt.Errorf("not all clients have started:\n%.3000s", log)
+		return fmt.Errorf("not all clients have started; their lines begin with %v", r.said())
 	}
 	put, err := r.judge.Put(ctx, "busy", "")
 	if err == nil {
 		_, err = r.judge.Compact(ctx, put.Header.Revision, clientv3.WithCompactPhysical())
 	}
-	go every(ctx, callInterval, func(int) { _, _ = r.judge.Put(ctx, "busy", "") })
+	go every(ctx, callInterval, func(n int) {
+		unread := clientv3.OpPut(string(keyOf(n)), "", clientv3.WithPrevKV()) // only such a key shows that a store stalls
+		_, _ = r.judge.Txn(ctx).Then(clientv3.OpPut("busy", ""), unread).Commit()
+	})
 	pause(ctx, time.Second)
-	return err
+	return errors.Join(err, r.cluster.level(ctx))
 }
 
 // play begins and ends the fault, and waits for its consequences.

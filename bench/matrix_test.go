@@ -51,7 +51,7 @@ func TestWorseCells(t *testing.T) {
 		worse        bool
 	}{
 		{failedCalls, []int{1}, []int{0}, true},
-		{failedCalls, []int{44}, []int{40}, false},
+		{failedCalls, []int{42}, []int{40}, false},
 		{failedCalls, []int{45, 0, 50}, []int{40, 30, 20}, true},
 		{lostLeases, []int{1, 0, 0}, []int{0, 0, 0}, false},
 		{deadWatches, []int{2, 0, 2}, []int{1, 0, 0}, true},

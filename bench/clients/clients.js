@@ -3,7 +3,7 @@ const { randomBytes } = require('node:crypto');
 const { Etcd3 } = require('etcd3');
 
 const name = 'npm-etcd3';
-const intervalMs = 250;
+const intervalMs = 500;
 const timeoutMs = 5000;
 const ttl = 10;
 

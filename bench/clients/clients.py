@@ -15,7 +15,7 @@ import etcd3gw
 import etcd3gw.watch
 from patroni.dcs.etcd3 import Etcd3
 
-INTERVAL, TIMEOUT, TTL = 0.25, 5, 10
+INTERVAL, TIMEOUT, TTL = 0.5, 5, 10
 VALUE = base64.b64encode(os.urandom(2250)).decode()
 
 
