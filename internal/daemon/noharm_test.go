@@ -3,6 +3,8 @@ package daemon_test
 import (
 	"context"
 	"fmt"
+	"io"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -160,6 +162,26 @@ func TestQuietWatchesSurvive(t *testing.T) {
 			if r := <-watch; len(r.Events) != 1 {
 				t.Errorf("watch %d gets %+v", i, r)
 			}
+		}
+	})
+}
+
+// A member that catches up sends large watch responses. Each is one chunk, because etcd3gw decodes chunks by themselves.
+func TestJSONWatchChunks(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := membertest.StartCluster(t, 1)
+		m := c.Members[0]
+		c.Put(c.Client(m), "a", strings.Repeat("x", 5000))
+		conn, err := membertest.Dialer(t)(t.Context(), "tcp", m.ClientAddress)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		const body = `{"create_request":{"key":"YQ==","start_revision":1}}`
+		_, _ = fmt.Fprintf(conn, "POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+		_ = conn.SetReadDeadline(time.Now().Add(time.Second))
+		if raw, _ := io.ReadAll(conn); !strings.HasSuffix(string(raw), "]}}\n\r\n") {
+			t.Errorf("the response ends with %q", raw[max(0, len(raw)-30):])
 		}
 	})
 }

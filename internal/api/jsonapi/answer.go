@@ -54,7 +54,7 @@ func (g *Gateway) forward(ctx context.Context, out runtime.Marshaler, w http.Res
 func (g *Gateway) forwardStream(ctx context.Context, out runtime.Marshaler, w http.ResponseWriter, r *http.Request,
 	of protoreflect.MessageDescriptor, receive func(any) error) {
 	lines := &streamWriter{ResponseWriter: w}
-	runtime.ForwardResponseStream(ctx, g.mux, out, lines, r, func() (proto.Message, error) {
+	runtime.ForwardResponseStream(ctx, g.mux, lineMarshaler{out}, lines, r, func() (proto.Message, error) {
 		for {
 			a := newAnswer(of)
 			if err := receive(a); err != nil || a.body == nil {
@@ -69,6 +69,19 @@ func (g *Gateway) forwardStream(ctx context.Context, out runtime.Marshaler, w ht
 		}
 	})
 }
+
+// lineMarshaler makes a message and its line break one write, and so one chunk of HTTP/1.1. etcd3gw decodes each chunk
+// by itself, and its watch goes silent after one that has only the line break.
+type lineMarshaler struct{ runtime.Marshaler }
+
+// Marshal returns v as a line.
+func (m lineMarshaler) Marshal(v any) ([]byte, error) {
+	b, err := m.Marshaler.Marshal(v)
+	return append(b, '\n'), err
+}
+
+// Delimiter is what the library writes after each message.
+func (lineMarshaler) Delimiter() []byte { return nil }
 
 // streamWriter ignores the library's WriteHeader after a large message has begun the response.
 type streamWriter struct {
