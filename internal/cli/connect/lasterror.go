@@ -6,6 +6,10 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"holdfast/internal/cluster/health"
 )
 
 // LastError is a zapcore.Core that keeps only the last error of the client library. The library logs why it cannot
@@ -50,7 +54,9 @@ func (l *LastError) Write(_ zapcore.Entry, fields []zapcore.Field) error {
 	for _, f := range fields {
 		if err, ok := f.Interface.(error); ok && f.Key == "error" {
 			l.mu.Lock()
-			l.last = err.Error()
+			if !health.IsRefusal(l.last) || status.Code(err) != codes.DeadlineExceeded { // the deadline ends a series of refusals
+				l.last = err.Error()
+			}
 			l.mu.Unlock()
 		}
 	}
