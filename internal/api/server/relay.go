@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"sync"
 	"time"
 
 	"holdfast/internal/cluster/health"
@@ -14,8 +15,8 @@ import (
 )
 
 // A follower of etcd renews leases without its disk, so its clients keep them while that disk stalls. Here a renewal is
-// a command, whose result a stalled member does not learn. So that member relays it: another member proposes it too,
-// and returns the result. It does no harm if both are applied.
+// a command, whose result a stalled member does not learn. So that member relays it: the other members propose it too,
+// and the first result counts. It does no harm if all are applied.
 
 // renewRequest is a renewal that was authorised. It is the request of the peer call node.CallRenew, in JSON.
 type renewRequest struct {
@@ -29,10 +30,8 @@ type renewResult struct {
 	TTLs     []byte // the body of the machine's reply
 }
 
-const (
-	relayTimeout = time.Second     // for each member that is asked
-	relayDoubted = 5 * time.Second // for how long after a failure clients are better off at another member
-)
+// relayTimeout limits a relay. For as long after a failed one, clients are better off at another member.
+const relayTimeout = 5 * time.Second
 
 func (r renewRequest) command() command.Command {
 	payload := command.AppendLeaseRenew(nil, &command.LeaseRenew{IDs: r.IDs})
@@ -44,7 +43,7 @@ func stalled(state health.State) bool { return state.MajorityElsewhere && !state
 
 // relays reports whether keep-alives are answered in spite of the member's fault.
 func (r *renewals) relays(state health.State) bool {
-	return stalled(state) && time.Since(time.Unix(0, r.relayFailed.Load())) > relayDoubted
+	return stalled(state) && time.Since(time.Unix(0, r.relayFailed.Load())) > relayTimeout
 }
 
 // relayIfStalled waits for the command's result, and gets it from another member if this one stalls meanwhile.
@@ -59,21 +58,23 @@ func (c *renewCommand) relayIfStalled() {
 	}
 	request, _ := json.Marshal(c.request)                     // it has only numbers
 	members, _ := s.node.Members(context.Background(), false) // only a linearizable list can fail
+	ctx, cancel := context.WithTimeout(context.Background(), relayTimeout)
+	defer cancel()
+	var asked sync.WaitGroup
 	for _, m := range members {
-		if m.ID == s.node.MemberID() || s.o.CallPeer == nil {
-			continue
-		}
-		ctx, cancel := context.WithTimeout(context.Background(), relayTimeout)
-		response, err := s.o.CallPeer(ctx, m.ID, node.CallRenew, request)
-		cancel()
-		var result renewResult
-		if err == nil && json.Unmarshal(response, &result) == nil {
-			c.OnResult(machine.Reply{Revision: result.Revision, Body: result.TTLs}, nil, false)
-			return
+		if m.ID != s.node.MemberID() && s.o.CallPeer != nil {
+			asked.Go(func() {
+				var result renewResult
+				if response, err := s.o.CallPeer(ctx, m.ID, node.CallRenew, request); err == nil && json.Unmarshal(response, &result) == nil {
+					c.OnResult(machine.Reply{Revision: result.Revision, Body: result.TTLs}, nil, false)
+				}
+			})
 		}
 	}
-	c.r.relayFailed.Store(time.Now().UnixNano()) // older releases do not know the call
-	s.monitor.moveStreams()
+	if asked.Wait(); !c.decided.Load() { // older releases do not know the call
+		c.r.relayFailed.Store(time.Now().UnixNano())
+		s.monitor.moveStreams()
+	}
 }
 
 // RenewForPeer is the node.CallHandler of node.CallRenew.

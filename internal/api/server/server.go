@@ -158,7 +158,6 @@ type Server struct {
 	lazyWork    *throttle.Work // shared by all lazy answers
 
 	refused       refusedCalls
-	movesClients  bool // Options.Health was given
 	passwords     *passwords
 	renewals      renewals
 	callers       callerCache
@@ -202,10 +201,8 @@ type Server struct {
 
 // New returns the server of a node. It does not listen yet.
 func New(n Node, o Options) *Server {
-	movesClients := o.Health != nil
 	o.setDefaults()
 	s := &Server{
-		movesClients:  movesClients,
 		refused:       refusedCalls{calls: map[uint16]refusedCall{}},
 		node:          n,
 		o:             o,

@@ -176,7 +176,7 @@ func (s *Server) waitsForElection(ctx context.Context, m *method) bool {
 	if m.name == "Authenticate" {
 		kind = watchStream
 	}
-	return s.movesClients && treatments[clientkind.Of(ctx)][kind].moves && !s.longLeaderless()
+	return s.o.Settings.TurnClientsAway && treatments[clientkind.Of(ctx)][kind].moves && !s.longLeaderless()
 }
 
 // moveStreams ends the streams whose clients open them elsewhere, if the member turns clients away. Those that have

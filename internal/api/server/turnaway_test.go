@@ -230,7 +230,7 @@ func TestUnhealthyOverJSON(t *testing.T) {
 // A healthy member takes over a stream that requires a leader during an election, but not when that has lasted too long.
 func TestStreamMovesDuringElection(t *testing.T) {
 	f := newFakeNode(t)
-	_, address := serve(t, f, Options{Health: newHealthSwitch(health.State{}).get, Settings: config.Config{ElectionTimeout: time.Hour}})
+	_, address := serve(t, f, Options{Health: newHealthSwitch(health.State{}).get, Settings: config.Config{ElectionTimeout: time.Hour, TurnClientsAway: true}})
 	create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("a")}}}
 	for since, want := range map[time.Duration]error{2 * time.Hour: nil, 3 * time.Hour: rpctypes.ErrGRPCNoLeader} {
 		f.set(func(f *fakeNode) { f.mu.status.Leader, f.mu.status.Leaderless = 0, time.Now().Add(-since) })
