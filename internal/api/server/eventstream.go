@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"holdfast/internal/api/grpcserver"
+	"holdfast/internal/cluster/health"
 )
 
 // Streams that are long and mostly idle, such as watches and keep-alives, are served by stream handlers, without a
@@ -164,7 +167,7 @@ func (o *streamMonitor) remove(a *eventStream) {
 func (o *streamMonitor) run() {
 	ticker := time.NewTicker(o.s.o.Settings.ElectionTimeout)
 	defer ticker.Stop()
-	changed := o.moveStreams()
+	changed, hadRoom := o.moveStreams(), time.Now()
 	for !o.stopIfIdle() {
 		select {
 		case <-changed:
@@ -172,15 +175,21 @@ func (o *streamMonitor) run() {
 		case <-o.fewer:
 		case <-ticker.C:
 			changed = o.moveStreams()
+			if state, _ := o.s.o.Health(); state.Fault != health.DiskFull {
+				hadRoom = time.Now()
+			} else if time.Since(hadRoom) >= fullDiskSilence {
+				hadRoom = time.Now()
+				o.end(errStreamMoves, func(a *eventStream) bool { return a.m.callKind() == watchStream })
+			}
 			if err := o.s.moved(); err != nil {
-				o.end(false, err)
+				o.end(err, nil)
 			} else if o.s.longLeaderless() {
-				o.end(true, rpctypes.ErrGRPCNoLeader)
+				o.end(rpctypes.ErrGRPCNoLeader, func(a *eventStream) bool { return a.requireLeader })
 			}
 		case <-o.s.stopping:
-			o.end(false, rpctypes.ErrGRPCStopped)
+			o.end(rpctypes.ErrGRPCStopped, nil)
 		case <-o.s.node.CorruptNotify():
-			o.end(false, rpctypes.ErrGRPCCorrupt)
+			o.end(rpctypes.ErrGRPCCorrupt, nil)
 		}
 	}
 }
@@ -193,21 +202,18 @@ func (o *streamMonitor) stopIfIdle() bool {
 	return !o.mu.busy
 }
 
-// end ends all calls, or only those whose clients require a leader.
-func (o *streamMonitor) end(onlyRequireLeader bool, err error) {
-	for _, a := range o.open(onlyRequireLeader) {
-		a.finish(err)
+// end ends the calls that only selects, or all if it is nil.
+func (o *streamMonitor) end(err error, only func(*eventStream) bool) {
+	for _, a := range o.open() {
+		if only == nil || only(a) {
+			a.finish(err)
+		}
 	}
 }
 
-// open returns all calls, or only those whose clients require a leader.
-func (o *streamMonitor) open(onlyRequireLeader bool) (calls []*eventStream) {
+// open returns all calls.
+func (o *streamMonitor) open() []*eventStream {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for a := range o.mu.calls {
-		if a.requireLeader || !onlyRequireLeader {
-			calls = append(calls, a)
-		}
-	}
-	return calls
+	return slices.Collect(maps.Keys(o.mu.calls))
 }

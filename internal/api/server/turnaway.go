@@ -51,6 +51,10 @@ var treatments = map[clientkind.Kind]map[callKind]treatment{
 // resumedWatch is for the watches of clientv3. One that stayed away for the whole fault could miss a compaction.
 var resumedWatch = treatment{wait: 25 * time.Millisecond, giveUp: 500 * time.Millisecond, moves: true}
 
+// fullDiskSilence is how long a watch of any client may pause because the disk is full. That fault can last for hours,
+// and etcd would have ended the watch by exiting.
+const fullDiskSilence = time.Minute
+
 // shortFault is how long a short fault lasts after the member has noticed it.
 const shortFault = 2 * time.Second
 
@@ -186,7 +190,7 @@ func (o *streamMonitor) moveStreams() <-chan struct{} {
 	if !o.moving.Swap(state.TurnsAway) && !state.TurnsAway {
 		return changed
 	}
-	for _, a := range o.open(false) {
+	for _, a := range o.open() {
 		t, _ := o.s.treatmentOf(clientkind.Of(a.call.Context()), a.m.callKind(), state)
 		if !state.TurnsAway {
 			a.returned.Store(false)

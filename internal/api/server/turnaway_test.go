@@ -26,6 +26,7 @@ import (
 	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/testkit/memnet"
 )
 
 // healthSwitch is the health of a member, as a test sets it.
@@ -239,4 +240,19 @@ func TestStreamMovesDuringElection(t *testing.T) {
 			t.Errorf("after %v without a leader: %v", since, err)
 		}
 	}
+}
+
+// A disk that stays full ends the watches of unknown clients too.
+func TestFullDiskEndsWatches(t *testing.T) {
+	memnet.Virtual(t, func(t *testing.T) {
+		full := newHealthSwitch(health.State{Fault: health.DiskFull, TurnsAway: true, MajorityElsewhere: true})
+		_, address := serve(t, newFakeNode(t), Options{Health: full.get})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		began := time.Now()
+		err := sendOne(t, ctx, dial(t, address), pb.Watch_Watch_FullMethodName, encoded(nil)).RecvMsg(new(emptypb.Empty))
+		if !errors.Is(err, errStreamMoves) || time.Since(began) < time.Minute {
+			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+	})
 }
