@@ -142,25 +142,21 @@ func (in *inbound) await(older *inbound) bool {
 	}
 }
 
-// countedConn counts bytes as they arrive, so that a large frame on a slow link shows progress.
-type countedConn struct {
-	net.Conn
-	arrived *atomic.Uint64
-}
+// byteCount counts bytes as they arrive, so that a large frame on a slow link shows progress.
+type byteCount struct{ atomic.Uint64 }
 
-func (c countedConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	c.arrived.Add(uint64(n))
-	return n, err
+func (c *byteCount) Write(b []byte) (int, error) {
+	c.Add(uint64(len(b)))
+	return len(b), nil
 }
 
 func (in *inbound) reader(limit int) *frameReader {
-	conn := in.conn
+	r := newFrameReader(in.conn, limit, in.t.readTimeout(), func(n int) { in.p.metrics.receivedBytes.Add(float64(n)) })
 	if in.class == ClassData {
 		in.p.arrived.Store(0)
-		conn = countedConn{conn, &in.p.arrived}
+		r.buffer.Reset(io.TeeReader(in.conn, &in.p.arrived))
 	}
-	return newFrameReader(conn, limit, in.t.readTimeout(), func(n int) { in.p.metrics.receivedBytes.Add(float64(n)) })
+	return r
 }
 
 // answerProbe repeats a probe's number and adds the wall clock, so the peer can measure round trip and clock offset.

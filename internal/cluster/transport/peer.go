@@ -25,10 +25,10 @@ type peer struct {
 	urgent, data *messageLink
 	calls        *callLink
 	reverse      reverseConns
-	foreign      atomic.Bool   // the last attempt to connect has reached another cluster or founding
-	sending      atomic.Bool   // a snapshot is being sent
-	arrived      atomic.Uint64 // bytes read from its latest data connection
-	unlisted     bool          // connected, but not named by SetPeers; guarded by Transport.mu
+	foreign      atomic.Bool // the last attempt to connect has reached another cluster or founding
+	sending      atomic.Bool // a snapshot is being sent
+	arrived      byteCount   // bytes read from its latest data connection
+	unlisted     bool        // connected, but not named by SetPeers; guarded by Transport.mu
 
 	mu struct {
 		sync.Mutex

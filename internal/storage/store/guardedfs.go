@@ -62,41 +62,34 @@ func (g *guardedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fil
 		<-g.monitor.closing
 		return nil, err
 	}
+	fs := g.FS
 	if r := &g.monitor.disk; category == MergeCategory && r.postpone != nil {
 		// Pebble repeats a merge at once that was given up.
 		if r.refused.Swap(false) {
 			r.postpone(g.monitor.closing)
 		}
-		return g.counted(optionalFS{g.FS, r, r.mergeFloor()}.Create(name, category))
-	}
-	if strings.HasSuffix(name, ".sst") {
-		return g.counted(g.FS.Create(name, category))
+		fs = optionalFS{g.FS, r, r.mergeFloor()}
 	}
 	if err := g.beforeMarker(name); err != nil {
 		return nil, err
 	}
-	f, err := g.FS.Create(name, category)
+	f, err := fs.Create(name, category)
 	if err == nil && strings.HasPrefix(g.PathBase(name), "MANIFEST-") {
 		f = &guardedManifest{File: f}
+	} else if err == nil {
+		f = countedFile{f, g.monitor}
 	}
 	return f, err
 }
 
-// counted makes the writes to a new table count for DB.StallProgress.
-func (g *guardedFS) counted(f vfs.File, err error) (vfs.File, error) {
-	if err != nil {
-		return nil, err
-	}
-	return countedTable{f, g.monitor}, nil
-}
-
-type countedTable struct {
+// countedFile makes its writes count for DB.StallProgress.
+type countedFile struct {
 	vfs.File
 	monitor *monitor
 }
 
 // Write implements vfs.File.
-func (t countedTable) Write(p []byte) (int, error) {
+func (t countedFile) Write(p []byte) (int, error) {
 	if t.monitor.stalled.Load() {
 		t.monitor.stallWrites.Add(1)
 	}
