@@ -58,6 +58,15 @@ func (tl *Timeline) RemoveProgress(ctx context.Context, p Progress) error {
 	return tl.Objects().Remove(ctx, tl.progressPath(p))
 }
 
+// Probe checks that a writer can create and remove files. Readers ignore the empty file that it uses.
+func (tl *Timeline) Probe(ctx context.Context, writer string) error {
+	name := tl.join(progressFolder + "/probe-" + writer)
+	if err := tl.ObjectStore.Put(ctx, name, nil); err != nil {
+		return err
+	}
+	return tl.ObjectStore.Remove(ctx, name)
+}
+
 // ListProgress returns the records of how far the timeline was written, the furthest last. It reads only their names, which are
 // revision-index-time-writer.
 func (tl *Timeline) ListProgress(ctx context.Context) (all []Progress, err error) {

@@ -106,6 +106,7 @@ type Config struct {
 const (
 	idleInterval       = time.Minute // without changes, a file this often shows that the archive works
 	baseBackupInterval = 24 * time.Hour
+	probeInterval      = time.Hour         // between a follower's checks that it could write
 	maxCompactionHold  = 10 * time.Minute  // how long compactions wait for the archive
 	minRetained        = 3 * spoolInterval // what they always keep while it is unreachable
 	warnAfter          = time.Minute       // after which a failure is logged
@@ -141,6 +142,7 @@ type Archiver struct {
 	attemptedBackupID uint64 // the backup ID with which it has last tried to begin a timeline
 	timelineWriter    *timelineWriter
 	follower          followerState
+	nextProbe         time.Duration // when checkWritable is due
 	advancedAt        time.Duration // when the archive last advanced
 	recentRevisions   []revisionAt  // of the last minutes, oldest first; see expireCompactionHold
 	outage            outage
@@ -209,7 +211,9 @@ func (a *Archiver) runWriter(ctx context.Context) {
 			a.stopWriting()
 			a.backupID, period = 0, 5*a.Interval
 			a.Recent.stop()
-			err = a.pollProgress(ctx)
+			if err = a.pollProgress(ctx); err == nil {
+				err = a.checkWritable(ctx)
+			}
 		}
 		if ctx.Err() != nil {
 			break
@@ -261,7 +265,7 @@ func (a *Archiver) reportOutage(err error, leading bool) {
 		a.Logger.Debug("the archive cannot be written", zap.String("archive", a.Location), zap.Error(err))
 	case !o.logged && now-o.since >= warnAfter:
 		o.logged = true
-		what := "the archive cannot be read"
+		what := "the archive cannot be read or written"
 		if leading {
 			what = "the archive cannot be written; will retry, and will then write the changes made meanwhile"
 		}

@@ -219,6 +219,9 @@ func (a *Archiver) pollProgress(ctx context.Context) (err error) {
 	if s.timeline == nil || a.Clock.Now()-a.advancedAt > warnAfter {
 		// The leader may have begun another timeline meanwhile.
 		match, err := a.findTimeline(ctx)
+		if err == nil && !match.found() && a.Clock.Now()-a.advancedAt > warnAfter {
+			return fmt.Errorf("%s has no files of this cluster: check that it is mounted, and that the leader writes to the same archive", a.Location)
+		}
 		if s.newest = match.end; err != nil || !match.mine {
 			return err
 		}
@@ -261,4 +264,16 @@ func (a *Archiver) aheadOfLog(end archive.RestorePoint, readErr error) ident.Rev
 		return 0
 	}
 	return end.Position.Revision
+}
+
+// checkWritable finds out whether a follower could write the archive, so that the operator knows before it leads.
+func (a *Archiver) checkWritable(ctx context.Context) error {
+	if a.follower.timeline == nil || a.Clock.Now() < a.nextProbe && !a.outage.active {
+		return nil
+	}
+	a.nextProbe = a.Clock.Now() + probeInterval
+	if err := a.follower.timeline.Probe(ctx, a.writerID()); err != nil {
+		return fmt.Errorf("this member could not write the archive if it became the leader: %w", err)
+	}
+	return nil
 }

@@ -14,7 +14,7 @@ import (
 type problemKind int
 
 const (
-	problemWrite       problemKind = iota // the archive cannot be written; on a follower, it cannot be read
+	problemWrite       problemKind = iota // the archive cannot be read or written
 	problemRestore                        // the last state cannot be restored
 	problemDrain                          // the spool cannot be moved
 	problemMaintenance                    // merges, base backups, removals or restore tests fail

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -121,4 +123,50 @@ func changeLeader(t *testing.T, killed bool, at int, ring *crypt.Keyring) {
 	for _, r := range rigs {
 		r.stop()
 	}
+}
+
+// readOnly refuses to write while it is locked.
+type readOnly struct {
+	objstore.Store
+	locked atomic.Bool
+}
+
+func (r *readOnly) Put(ctx context.Context, name string, content []byte) error {
+	if r.locked.Load() {
+		return errRefused
+	}
+	return r.Store.Put(ctx, name, content)
+}
+
+// Followers report an archive that they cannot write or have not mounted, although the leader writes it.
+func TestFollowersCheckTheirAccess(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		_, seats := nodetest.StartCluster(t, 3, defaultTicks)
+		for _, s := range seats {
+			<-s.Ready()
+		}
+		first, disk, empty := nodetest.Leader(t, seats), vfs.NewMem(), vfs.NewMem()
+		store := &readOnly{Store: objstore.Directory(disk, "a")}
+		store.locked.Store(true)
+		leader := begin(t, first, disk)
+		defer leader.stop()
+		locked := begin(t, nodetest.Others(seats, first)[0], disk, func(c *Config) { c.ObjectStore = store })
+		defer locked.stop()
+		unmounted := begin(t, nodetest.Others(seats, first)[1], empty)
+		defer unmounted.stop()
+		pass(warnAfter + 10*time.Second)
+		for r, want := range map[*fixture]string{locked: "could not write", unmounted: "mounted"} {
+			if failure := r.archiver.Report().Failure; !strings.Contains(failure, want) {
+				t.Errorf("the failure is %q, want %q", failure, want)
+			}
+		}
+		store.locked.Store(false)
+		pass(10 * time.Second)
+		if failure := locked.archiver.Report().Failure + leader.archiver.Report().Failure; failure != "" {
+			t.Errorf("with access, the failure is %q", failure)
+		}
+		if files := disk.String() + empty.String(); strings.Contains(files, "probe") {
+			t.Errorf("a probe is left:\n%s", files)
+		}
+	})
 }
