@@ -23,7 +23,7 @@ func printStartCommand(cmd *cobra.Command, o restore.Options) error {
 	}
 	text := "Start it with: " + shell.Command(append(words, keyWords(cmd)...)...)
 	if len(o.Members) == 1 {
-		text += "\nIf the cluster uses --peers, do not use that command: restore no other member, and start this one with its usual settings."
+		text += "\nIf the cluster uses --peers, that command is only for a drill. To recover the cluster, restore no other member, and start this one with its usual settings."
 	}
 	_, err := fmt.Fprintln(cmd.ErrOrStderr(), text)
 	return err

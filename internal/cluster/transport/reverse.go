@@ -245,7 +245,7 @@ func (p *peer) dialReverse(class Class) {
 	if !p.reverse.logged {
 		p.reverse.logged = true
 		p.t.log.Warn("a peer cannot reach this member at its peer URLs, so this one opens the connections for both; "+
-			"unless this member was down or paused, check --initial-advertise-peer-urls, or change the registered URLs with \"holdfast member update\"",
+			"this is normal after a restart or a pause, and while DNS has its old address",
 			zap.Stringer("peer-id", p.id), zap.Strings("urls", p.t.ownURLs()))
 	}
 	p.t.work.Go(func() {
@@ -309,6 +309,11 @@ func (p *peer) answersAtURLs(class Class, conn net.Conn) bool {
 func (p *peer) retryDirect() {
 	h := p.t.hello(p.id, ClassUrgent)
 	h.probeOnly = true
+	advice := time.AfterFunc(time.Minute, func() { // DNS caches have expired by then
+		p.t.log.Warn("a peer still does not answer at its peer URLs; if it runs, check its --initial-advertise-peer-urls, "+
+			"or change the registered URLs with \"holdfast member update\"", zap.Stringer("peer-id", p.id), zap.Strings("urls", p.urls()))
+	})
+	defer advice.Stop()
 	for {
 		if !throttle.Sleep(p.ctx, jitter(p.t.limits.DirectRetryInterval)) {
 			return

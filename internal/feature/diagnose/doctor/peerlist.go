@@ -47,7 +47,7 @@ func (f *facts) checkPeerLists(r *findingList, members []*endpointState) {
 	}
 	list := known[0].details.Peers
 	for _, m := range f.members {
-		if !slices.ContainsFunc(m.PeerURLs, func(url string) bool { return slices.Contains(list, url) }) {
+		if f.unlisted(m) {
 			r.add("member-unlisted", "name", nameOf(m), "urls", strings.Join(m.PeerURLs, ","))
 		}
 	}
@@ -56,4 +56,12 @@ func (f *facts) checkPeerLists(r *findingList, members []*endpointState) {
 			r.add("peer-not-joined", "url", url)
 		}
 	}
+}
+
+// unlisted reports whether a member is missing from the list of any member. A new list reaches them at different times.
+func (f *facts) unlisted(member *pb.Member) bool {
+	return slices.ContainsFunc(f.endpoints, func(m *endpointState) bool {
+		list := m.details.GetPeers()
+		return len(list) > 0 && !slices.ContainsFunc(member.PeerURLs, func(url string) bool { return slices.Contains(list, url) })
+	})
 }

@@ -13,7 +13,8 @@ func TestPeerLists(t *testing.T) {
 	f := &facts{members: []*pb.Member{{ID: 1, Name: "a", PeerURLs: []string{"u1"}}, {ID: 2, Name: "b", PeerURLs: []string{"u2"}}}}
 	check := func(a, b *holdfastpb.MemberDetails) []Finding {
 		r := &findingList{}
-		f.checkPeerLists(r, []*endpointState{{address: address{endpoint: "e1"}, id: 1, details: a}, {address: address{endpoint: "e2"}, id: 2, details: b}})
+		f.endpoints = []*endpointState{{address: address{endpoint: "e1"}, id: 1, details: a}, {address: address{endpoint: "e2"}, id: 2, details: b}}
+		f.checkPeerLists(r, f.endpoints)
 		return r.findings
 	}
 	listing := func(urls ...string) *holdfastpb.MemberDetails { return &holdfastpb.MemberDetails{Peers: urls} }

@@ -41,6 +41,8 @@ const (
 	adviceReplace    = "If its data is lost, replace it: \"holdfast member replace {member} --name=NAME --peer-urls=URL\"."
 	adviceRejoin     = "If its data is lost, start it with the same --peers and an empty data directory. It joins by itself."
 	adviceRemove     = "If it is not coming back, remove it: \"holdfast member remove {id}\"."
+	adviceUnlisted   = "{name} is no longer in the peer list, so the leader removes it after --peers-remove-after. Stop no other member until then.\n" +
+		"If it was taken out by mistake, list it again and start it."
 
 	adviceRepair = "Run \"holdfast member repair --endpoints={endpoint}\"; the member fetches its data again from the others and clears the alarm."
 	// A member in quarantine cannot check a password.
@@ -215,13 +217,16 @@ func (f *facts) addSilent(r *findingList, m *endpointState) {
 		r.add("member-silent", pairs...)
 		return
 	}
-	member, lost := f.members[i], adviceReplace
-	if f.overview.GetPeerList() {
-		lost = adviceRejoin
-	} else if member.IsLearner {
-		lost = adviceRemove
+	member, advice := f.members[i], adviceMemberDown+adviceReplace
+	switch {
+	case f.unlisted(member):
+		advice = adviceUnlisted
+	case f.overview.GetPeerList():
+		advice = adviceMemberDown + adviceRejoin
+	case member.IsLearner:
+		advice = adviceMemberDown + adviceRemove
 	}
-	r.addAdvised("member-silent", adviceMemberDown+lost, append(pairs, "name", nameOf(member), "member", f.argumentFor(member), "id", fmt.Sprintf("%x", member.ID))...)
+	r.addAdvised("member-silent", advice, append(pairs, "name", nameOf(member), "member", f.argumentFor(member), "id", fmt.Sprintf("%x", member.ID))...)
 }
 
 // argumentFor returns how a command names a member. Names need not be unique, and may look like flags.
