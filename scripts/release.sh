@@ -8,8 +8,8 @@
 #   scripts/release.sh tag                   prints the tag of the image that stands in for etcd's
 #   scripts/release.sh packages <dir> <file> packages and image of a binary that runs on this machine
 #
-# VERSION sets the version. The default is the source's version, followed by the commit if there is
-# one.
+# VERSION sets the version. The default is the source's version. Between releases that ends in -dev, and
+# gets the time and hash of the commit, so that later builds sort higher: 0.3.1-dev.20261228150738+5eba04dd.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 umask 022
@@ -18,8 +18,8 @@ source_version=$(sed -n 's/^var Version = "\(.*\)"$/\1/p' internal/api/server/ve
 version=${VERSION:-}
 if [ -z "$version" ]; then
 	version=$source_version
-	if commit=$(git rev-parse --short=12 HEAD 2>/dev/null); then
-		version="$version+$commit"
+	if [[ $version == *-dev ]] && commit=$(TZ=UTC git log -1 --abbrev=12 --date=format-local:%Y%m%d%H%M%S --format=%cd+%h 2>/dev/null); then
+		version=$version.$commit
 	fi
 fi
 # The modification time of all files in the packages.
@@ -42,7 +42,12 @@ image() { # arguments: directory, binary. It also has the program names of etcd'
 }
 
 tag() { # Tools compare it with etcd's tags as a semantic version. A tag cannot contain "+".
-	echo "$(sed -n 's/^\tEtcdVersion = "\(.*\)"$/\1/p' internal/api/server/version.go)-holdfast.${version%%+*}"
+	local own=${version%%+*}
+	# Within the tag's suffix, 0.3.1-dev would sort after 0.3.1. 0.3.0.dev sorts before it.
+	if [[ $own =~ ^(.*)\.([1-9][0-9]*)-(dev.*)$ ]]; then
+		own=${BASH_REMATCH[1]}.$((BASH_REMATCH[2] - 1)).${BASH_REMATCH[3]}
+	fi
+	echo "$(sed -n 's/^\tEtcdVersion = "\(.*\)"$/\1/p' internal/api/server/version.go)-holdfast.$own"
 }
 
 dockerfile() { # arguments: directory. The images of packaging/Dockerfile, with the files from this directory.

@@ -15,7 +15,9 @@ contents:
   - {src: "${BINARY}", dst: /usr/bin/holdfast, expand: true, file_info: {mode: 0755}}
   - {src: holdfast.service, dst: /usr/lib/systemd/system/holdfast.service, file_info: {mode: 0644}}
   # It may hold keys, and systemd reads it as root.
-  - {src: nfpm/default, dst: /etc/default/holdfast, type: config|noreplace, file_info: {mode: 0600}}
+  - {src: nfpm/default, dst: /etc/default/holdfast, type: config|noreplace, packager: rpm, file_info: {mode: 0600}}
+  # dpkg would stop an upgrade with a question whenever a comment in a conffile changes, so postinstall.sh copies this one.
+  - {src: nfpm/default, dst: /usr/share/holdfast/default, packager: deb, file_info: {mode: 0644}}
   - {dst: /etc/holdfast, type: dir, file_info: {mode: 0755}}
   - {src: "${TEXTS}/man/holdfast*", dst: /usr/share/man/man1/, expand: true, file_info: {mode: 0644}}
   - {src: "${TEXTS}/holdfast.bash", dst: /usr/share/bash-completion/completions/holdfast, expand: true, file_info: {mode: 0644}}

@@ -12,6 +12,10 @@ if ! [ -e /var/lib/holdfast ] && ! [ -L /var/lib/holdfast ]; then
 	install -d -m 0700 -o holdfast -g holdfast /var/lib/holdfast
 fi
 
+if [ "${1:-}" = configure ] && [ -z "${2:-}" ] && ! [ -e /etc/default/holdfast ] && ! [ -L /etc/default/holdfast ]; then
+	install -D -m 0600 /usr/share/holdfast/default /etc/default/holdfast
+fi
+
 # A new installation compacts its history. An upgrade, or data that is there already, must not begin to discard history.
 # The arguments of a first installation are "configure" without a version for dpkg, and 1 for rpm.
 if { [ "$*" = 1 ] || { [ "${1:-}" = configure ] && [ -z "${2:-}" ]; }; } &&

@@ -2,6 +2,9 @@
 # Says where the data is: neither removing nor purging the package deletes it. The user that owns it
 # stays too. dpkg calls it with what has happened, rpm with how many versions stay.
 set -e
+if [ "$1" = purge ]; then
+	rm -f /etc/default/holdfast
+fi
 case $1 in
 remove | purge | 0)
 	if [ -d /run/systemd/system ]; then

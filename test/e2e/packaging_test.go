@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -174,25 +175,36 @@ func TestUnit(t *testing.T) {
 	accepted(t, "the image", args)
 }
 
-// TestReleaseVersion checks that the release script, the chart, the changelog and the manual have
-// the version of the source.
+// TestReleaseVersion checks that the chart and the manual name the changelog's last release. The source has that
+// version too, unless there are unreleased changes.
 func TestReleaseVersion(t *testing.T) {
 	t.Parallel()
-	tag := server.EtcdVersion + "-holdfast." + server.Version
-	cmd := exec.Command(filepath.Join(repository, "scripts/release.sh"), "tag")
-	cmd.Env = append(os.Environ(), "VERSION="+server.Version+"+0123abc")
-	if out, err := cmd.Output(); err != nil || string(out) != tag+"\n" {
-		t.Errorf("the tag of the image is %q, %v; want %s", out, err, tag)
+	changelog, err := os.ReadFile(filepath.Join(repository, "CHANGELOG.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	last := regexp.MustCompile(`(?m)^## ((\d+\.\d+)\.(\d+))$`).FindStringSubmatch(string(changelog))
+	patch, _ := strconv.Atoi(last[3])
+	release, next := last[1], fmt.Sprintf("%s.%d-dev", last[2], patch+1)
+	source, tag := release, server.EtcdVersion+"-holdfast."+release
+	if strings.Contains(string(changelog), "\n## Unreleased\n") {
+		source = next
+	}
+	for version, want := range map[string]string{release: tag, next + ".20261228150738+0123abc": tag + ".dev.20261228150738"} {
+		cmd := exec.Command(filepath.Join(repository, "scripts/release.sh"), "tag")
+		cmd.Env = append(os.Environ(), "VERSION="+version)
+		if out, err := cmd.Output(); err != nil || string(out) != want+"\n" {
+			t.Errorf("the tag of the image is %q, %v; want %s", out, err, want)
+		}
 	}
 	for file, want := range map[string]string{
 		"scripts/release.sh":              "-X holdfast/internal/api/server.Version=",
-		"internal/api/server/version.go":  "\nvar Version = \"" + server.Version + "\"\n", // as the script reads it
-		"packaging/helm/Chart.yaml":       "\nappVersion: " + server.Version + "\n",
-		"CHANGELOG.md":                    "\n## " + server.Version + "\n",
-		"examples/kubeadm/holdfast.yaml":  "holdfast:" + server.Version + "\n",
+		"internal/api/server/version.go":  "\nvar Version = \"" + source + "\"\n", // as the script reads it
+		"packaging/helm/Chart.yaml":       "\nappVersion: " + release + "\n",
+		"examples/kubeadm/holdfast.yaml":  "holdfast:" + release + "\n",
 		"docs/operations/kubernetes.md":   "imageTag: " + tag + "\n",
 		"./docs/operations/kubernetes.md": "etcd:" + tag + "\n",
-		"README.md":                       "release is " + server.Version + ".",
+		"README.md":                       "release is " + release + ".",
 	} {
 		if text, err := os.ReadFile(filepath.Join(repository, file)); err != nil || !strings.Contains(string(text), want) {
 			t.Errorf("%s lacks %q: %v", file, want, err)
