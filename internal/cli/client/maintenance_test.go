@@ -56,6 +56,13 @@ func TestSnapshotSave(t *testing.T) {
 	if sum := sha256.Sum256(before[:len(before)-sha256.Size]); string(sum[:]) != string(before[len(before)-sha256.Size:]) {
 		t.Error("the file does not end in its checksum")
 	}
+	piped := client("", "--endpoints", server.Endpoint(), "snapshot", "save", "-")
+	if piped.code != 0 || len(piped.stdout) != len(before) {
+		t.Fatalf("standard output has %d of %d bytes: %s", len(piped.stdout), len(before), piped.stderr)
+	}
+	if sum := sha256.Sum256([]byte(piped.stdout[:len(before)-sha256.Size])); string(sum[:]) != piped.stdout[len(before)-sha256.Size:] {
+		t.Error("standard output does not end in its checksum")
+	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("its mode is %v, %v", info.Mode(), err)
 	}

@@ -44,7 +44,10 @@ func snapshotSaveCommand(f *connect.Program) *cobra.Command {
 		Long: `Save a snapshot of one member as a file in etcd's format, which etcd's tools check and restore as well.
 
 The file gets its final name when it is complete, checked and synced; until then its name ends in ".part". It may take as
-long as it needs, unless --command-timeout is given.`,
+long as it needs, unless --command-timeout is given.
+
+The filename - means standard output, as in "kubectl exec POD -- holdfast snapshot save - > backup.db". The output is
+complete only if the exit code is 0.`,
 		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
 				return cmdline.BadArguments("snapshot save expects one argument <filename>")
@@ -53,15 +56,21 @@ long as it needs, unless --command-timeout is given.`,
 			if err != nil {
 				return err
 			}
+			if isStdout(path) && terminal.IsTerminal(cmd.OutOrStdout()) {
+				return cmdline.BadArguments("a terminal would corrupt the snapshot: redirect the output to a file, and run kubectl or docker without -t")
+			}
 			c, err := f.Connector(cmd)
 			if err != nil {
 				return err
 			}
 			ctx, stop := c.CommandContext(cmd)
 			defer stop()
-			version, err := saveSnapshot(ctx, c, cmd.ErrOrStderr(), path)
+			version, err := saveSnapshot(ctx, c, cmd, path)
 			if err != nil {
 				return &cmdline.Error{Code: cmdline.ExitInterrupted, Err: err, Hint: c.Hint(err, c.Spec.Endpoints, c.Timeout)}
+			}
+			if isStdout(path) {
+				return nil
 			}
 			s := &terminal.Writer{Out: cmd.OutOrStdout()}
 			s.Printf("Snapshot saved at %s\n", path)
@@ -73,9 +82,11 @@ long as it needs, unless --command-timeout is given.`,
 	}
 }
 
+func isStdout(path string) bool { return path == "-" || path == "/dev/stdout" }
+
 // saveSnapshot writes a snapshot of the only endpoint into the file path and returns its version.
 // After a failure, an existing file is unchanged and no new one remains.
-func saveSnapshot(ctx context.Context, c *connect.Connector, stderr io.Writer, path string) (version string, err error) {
+func saveSnapshot(ctx context.Context, c *connect.Connector, cmd *cobra.Command, path string) (version string, err error) {
 	if len(c.Spec.Endpoints) != 1 {
 		return "", fmt.Errorf("snapshot must be requested to one selected node, not multiple %v", c.Spec.Endpoints)
 	}
@@ -84,6 +95,17 @@ func saveSnapshot(ctx context.Context, c *connect.Connector, stderr io.Writer, p
 		return "", err
 	}
 	defer client.Close()
+	progress := terminal.NewProgress(cmd.ErrOrStderr())
+	defer progress.End()
+	receive := func(w io.Writer) error {
+		return c.FailFast(ctx, client, func(ctx context.Context) (err error) {
+			version, err = receiveSnapshot(ctx, client, w, progress)
+			return err
+		})
+	}
+	if isStdout(path) {
+		return "", receive(cmd.OutOrStdout())
+	}
 	removeAbandoned(path)
 	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.part") // each run has its own file, which only its owner can read
 	if err != nil {
@@ -99,13 +121,7 @@ func saveSnapshot(ctx context.Context, c *connect.Connector, stderr io.Writer, p
 			_ = os.Remove(part)
 		}
 	}()
-	progress := terminal.NewProgress(stderr)
-	defer progress.End()
-	err = c.FailFast(ctx, client, func(ctx context.Context) (err error) {
-		version, err = receiveSnapshot(ctx, client, file, progress)
-		return err
-	})
-	if err != nil {
+	if err := receive(file); err != nil {
 		return "", err
 	}
 	if err := file.Sync(); err != nil {
