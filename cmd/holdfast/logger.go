@@ -31,40 +31,41 @@ func newLogger(c *config.Config, console bool) (*zap.Logger, error) {
 		encoder = zapcore.NewConsoleEncoder
 		e.EncodeLevel = zapcore.CapitalLevelEncoder
 	}
-	sink, err := logSink(c, encoder(e))
+	core, err := openLog(c, encoder(e), level)
 	if err != nil {
 		return nil, err
 	}
-	return zap.New(zapcore.NewCore(encoder(e), sink, level), zap.AddCaller()), nil
+	return zap.New(core, zap.AddCaller()), nil
 }
 
 // stderr is the standard error of a member. Sentences for a terminal share the log's queue, which keeps their order.
 var stderr zapcore.WriteSyncer = os.Stderr
 
-// logSink opens --log-outputs. Each output has its own queue, so one that stalls delays neither the member nor the
+// openLog opens --log-outputs. Each output has its own queue, so one that stalls delays neither the member nor the
 // other outputs. The file with rotation is written by lumberjack, which creates it for its owner only.
-func logSink(c *config.Config, encoder zapcore.Encoder) (zapcore.WriteSyncer, error) {
+func openLog(c *config.Config, encoder zapcore.Encoder, level zapcore.Level) (zapcore.Core, error) {
 	rotatedFile, rotation := c.Rotation()
-	stderr = logqueue.New(os.Stderr, encoder)
-	var sinks []zapcore.WriteSyncer
+	stderr = logqueue.New(os.Stderr, logqueue.EncoderFor("stderr", encoder))
+	var cores []zapcore.Core
 	for _, name := range c.LogOutputs {
-		switch name {
+		switch encoder := logqueue.EncoderFor(name, encoder); name {
 		case rotatedFile:
 		case "stderr":
-			sinks = append(sinks, stderr)
+			cores = append(cores, zapcore.NewCore(encoder, stderr, level))
 		default:
 			output, _, err := zap.Open(name)
 			if err != nil {
 				return nil, fmt.Errorf("--log-outputs: %w", err)
 			}
-			sinks = append(sinks, logqueue.New(output, encoder))
+			cores = append(cores, zapcore.NewCore(encoder, logqueue.New(output, encoder), level))
 		}
 	}
 	if c.EnableLogRotation {
-		sinks = append(sinks, logqueue.New(&lumberjack.Logger{Filename: rotatedFile, MaxSize: rotation.MaxSize, MaxAge: rotation.MaxAge,
-			MaxBackups: rotation.MaxBackups, LocalTime: rotation.LocalTime, Compress: rotation.Compress}, encoder))
+		output := &lumberjack.Logger{Filename: rotatedFile, MaxSize: rotation.MaxSize, MaxAge: rotation.MaxAge,
+			MaxBackups: rotation.MaxBackups, LocalTime: rotation.LocalTime, Compress: rotation.Compress}
+		cores = append(cores, zapcore.NewCore(encoder, logqueue.New(output, encoder), level))
 	}
-	return zapcore.NewMultiWriteSyncer(sinks...), nil
+	return zapcore.NewTee(cores...), nil
 }
 
 // flushLog waits up to a second for the last lines. The process calls it before it ends.

@@ -18,6 +18,7 @@ import (
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/migrate/etcdcopy"
+	"holdfast/internal/lib/logqueue"
 	"holdfast/internal/lib/throttle"
 )
 
@@ -63,10 +64,7 @@ It exits with 0 when a signal stops it, and with 1 if it cannot start. After tha
 // keepEtcd keeps an etcd data file equal to the cluster of spec until ctx ends. metrics is a listen address, or empty.
 func keepEtcd(ctx context.Context, cmd *cobra.Command, spec clientv3.ConfigSpec, file, metrics string) (err error) {
 	cmdline.IgnoreBrokenPipe()
-	logger, err := zap.NewProduction()
-	if err != nil {
-		return err
-	}
+	logger := logqueue.NewProduction(zap.InfoLevel)
 	defer func() { _ = logger.Sync() }()
 	source, err := etcdcopy.NewSource(spec, logger)
 	if err != nil {

@@ -51,7 +51,7 @@ func New(output io.Writer, encoder zapcore.Encoder) *Queue {
 
 // NewProduction is zap.NewProduction with a level, and a queue in front of the standard error.
 func NewProduction(level zapcore.Level) *zap.Logger {
-	encoder := zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig())
+	encoder := EncoderFor("stderr", zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()))
 	core := zapcore.NewCore(encoder, New(os.Stderr, encoder), level)
 	return zap.New(zapcore.NewSamplerWithOptions(core, time.Second, 100, 100), zap.AddCaller(), zap.AddStacktrace(zap.ErrorLevel))
 }
