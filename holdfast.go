@@ -91,6 +91,9 @@ func (m *Member) TrustFile() string { return m.daemon.TrustFile() }
 // Describe returns a description of the member for operators, one sentence per line.
 func (m *Member) Describe() []string { return m.daemon.Describe() }
 
+// Summary returns the member's current role and health in one line for operators, such as "Leader, healthy".
+func (m *Member) Summary() string { return m.daemon.Summary() }
+
 // Ready returns a channel that is closed when a majority has confirmed this member's name and
 // client URLs since its start. etcd calls itself ready at that moment.
 func (m *Member) Ready() <-chan struct{} { return m.daemon.Ready() }

@@ -111,10 +111,8 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 			logger.Warn("could not notify systemd that the member is ready; systemd may stop it", zap.Error(err))
 		}
 	}
-	select {
-	case <-ctx.Done():
+	if awaitEnd(ctx, m); ctx.Err() != nil {
 		logger.Info("stopping on a signal")
-	case <-m.Done():
 	}
 	if errors.Is(m.Err(), holdfast.ErrStillListed) {
 		if err := m.Close(); errors.Is(err, holdfast.ErrStillOpen) {
@@ -124,7 +122,7 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 		report(logger.Warn, console, "the cluster has removed this member, but it is still listed, so it asks to join again")
 		return runMember(ctx, c, socketMode, logger, console)
 	}
-	_, _ = daemon.SdNotify(false, daemon.SdNotifyStopping)
+	_, _ = daemon.SdNotify(false, daemon.SdNotifyStopping+"\nSTATUS=")
 	started := time.Now()
 	err = m.Close()
 	if errors.Is(m.Err(), holdfast.ErrRemoved) {
@@ -142,6 +140,27 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 	}
 	logger.Info("stopped", zap.Duration("took", time.Since(started)))
 	return endBySignal(logger)
+}
+
+// awaitEnd waits for a signal or the member's end. Meanwhile it keeps the line of "systemctl status" up to date.
+func awaitEnd(ctx context.Context, m *holdfast.Member) {
+	var ticks <-chan time.Time
+	if os.Getenv("NOTIFY_SOCKET") != "" {
+		ticks = time.Tick(time.Second)
+	}
+	for shown := ""; ; {
+		if summary := m.Summary(); summary != shown {
+			_, _ = daemon.SdNotify(false, "STATUS="+summary)
+			shown = summary
+		}
+		select {
+		case <-ticks:
+		case <-ctx.Done():
+			return
+		case <-m.Done():
+			return
+		}
+	}
 }
 
 // awaitReady waits for the moment at which etcd tells its launcher that it is ready. It reports false if the member

@@ -35,6 +35,8 @@ spec:
     - --follow-key=/etc/kubernetes/pki/etcd/healthcheck-client.key
     image: registry.example/holdfast:0.3.0
     securityContext: {runAsUser: 0}   # kubeadm's keys belong to root
+    resources:
+      requests: {cpu: 100m, memory: 100Mi}   # as kubeadm gives etcd
     readinessProbe:
       httpGet: {host: 127.0.0.1, port: 2481, path: /readyz}
     volumeMounts:

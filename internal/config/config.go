@@ -316,6 +316,8 @@ type Config struct {
 	GRPCServer string
 	// TurnClientsAway has an unhealthy member refuse the calls that need a majority.
 	TurnClientsAway bool
+	// ShutdownDelay is how long a member continues to serve after it was told to stop.
+	ShutdownDelay time.Duration
 
 	// ConfigFile is the configuration file that was used, or "".
 	ConfigFile string

@@ -21,6 +21,8 @@ func (c *Config) holdfastSettings() []Setting {
 			help("A file with the list of --peers: items on lines or between commas, and comments after #. It is read again when it changes."),
 		duration(&c.PeersRemoveAfter, "peers-remove-after", "5m0s").lasting(time.Second, 10000*time.Hour).
 			help("How long a member must be both missing from the list of --peers and unreachable before the leader removes it."),
+		duration(&c.ShutdownDelay, "shutdown-delay", "0s").lasting(0, 10*time.Minute).
+			help("How long the member continues to serve after SIGTERM, so that Kubernetes can first take it out of its Service. The time that the member gets to stop must be at least 6 seconds longer."),
 		boolean(&c.AutoPromoteLearners, "auto-promote-learners", "false").
 			help("Promote a learner as soon as it runs and has caught up. The leader's setting applies. Learners in the list of --peers are always promoted."),
 		word(&c.BrowserConsole, "console", "on").oneOf("on", "write", "off").asEtcd("off").

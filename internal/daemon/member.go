@@ -364,6 +364,7 @@ func (m *Member) serveClients() error {
 		Times:          m.core.Times(),
 		Writers:        m.node.Writers,
 		Stalled:        m.node.Stalled,
+		Linked:         m.node.Peers.Linked,
 		Logger:         m.logger.Named("server"),
 		Metrics:        m.registry,
 		Stats:          m.tracing.handler(),
@@ -415,6 +416,27 @@ func (m *Member) Describe() []string {
 	return append(lines, m.describeConsole()...)
 }
 
+// Summary returns the member's role and health in one line.
+func (m *Member) Summary() string {
+	status, role := m.node.Status(), "Follower"
+	if status.Leading {
+		role = "Leader"
+	} else if status.Learner {
+		role = "Learner"
+	}
+	switch state, _ := m.node.Health(); {
+	case m.node.Corrupt() || m.node.Damaged():
+		return role + ", unhealthy: its data is damaged"
+	case state.Reason() != "":
+		return role + ", unhealthy: " + state.Reason()
+	case status.Leader == 0:
+		return role + ", unhealthy: no leader is known"
+	case len(m.node.Alarms()) > 0:
+		return role + `; the cluster has an alarm, which "holdfast status" explains`
+	}
+	return role + ", healthy"
+}
+
 // Node returns the node of the member, for tests.
 func (m *Member) Node() *node.Node { return m.node }
 
@@ -442,13 +464,17 @@ func (m *Member) fail(err error) {
 	}
 }
 
-// Close stops the member. It waits up to a second for pending requests, closes the ports, and flushes the data so that
-// the next start is fast. It returns the error if the member had failed before.
+// Close stops the member after --shutdown-delay. It waits up to a second for pending requests, closes the ports, and
+// flushes the data so that the next start is fast. It returns the error if the member had failed before.
 //
 // The parts below the server have five seconds to end. They may need longer if a goroutine waits for the failed storage
 // engine, or if a large command is being applied. Then Close leaves the files open and returns ErrStillOpen, joined
 // with the failure. The program must be restarted before it can open the directory again.
 func (m *Member) Close() error {
+	select {
+	case <-time.After(m.config.ShutdownDelay):
+	case <-m.done:
+	}
 	m.mu.Lock()
 	if m.mu.closed {
 		defer m.mu.Unlock()

@@ -58,7 +58,7 @@ kind: StatefulSet
 metadata:
   name: "holdfast"
   labels: {"app":"holdfast","app.kubernetes.io/instance":"holdfast","app.kubernetes.io/name":"holdfast"}
-  annotations: {"holdfast/template":"ee0f43775d176e81"}
+  annotations: {"holdfast/template":"10050a0dccc5a0ce"}
 spec:
   serviceName: holdfast-members
   replicas: 3
@@ -111,6 +111,9 @@ spec:
               valueFrom: {configMapKeyRef: {name: holdfast-members, key: initial-cluster}}
             - name: INITIAL_CLUSTER_STATE
               valueFrom: {configMapKeyRef: {name: holdfast-members, key: initial-cluster-state}}
+            # Until the Service has dropped a stopping pod, clients may still connect to it. Older images
+            # would refuse a flag, and Kubernetes has a preStop sleep only since 1.30.
+            - {name: HOLDFAST_SHUTDOWN_DELAY, value: 3s}
           args:
             - serve
             - --name=$(POD)
@@ -136,8 +139,10 @@ spec:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 2
             failureThreshold: 30
+          # With "linked", a restarted member first reaches all others that run, although DNS caches
+          # their old addresses. Evictions ignore minReadySeconds, and so do older rollouts of Parallel pods.
           readinessProbe:
-            httpGet: {path: /readyz, port: metrics}
+            httpGet: {path: "/readyz?linked", port: metrics}
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: metrics}

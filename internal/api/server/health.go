@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -37,10 +38,13 @@ type healthChecks struct {
 	checks    []*check
 	succeeded atomic.Uint64 // results of /health
 	failed    atomic.Uint64
+
+	started time.Time
+	linked  atomic.Bool // checkLinks has passed
 }
 
 func newHealthChecks(s *Server) *healthChecks {
-	h := &healthChecks{s: s}
+	h := &healthChecks{s: s, started: time.Now()}
 	serializableRead := func(ctx context.Context) error { return h.read(ctx, true) }
 	linearizableRead := func(ctx context.Context) error { return h.read(ctx, false) }
 	h.checks = []*check{
@@ -69,6 +73,9 @@ func (h *healthChecks) install(mux *http.ServeMux) {
 		mux.HandleFunc("/"+kind, getOnly(func(w http.ResponseWriter, r *http.Request) {
 			excluded := r.URL.Query()["exclude"]
 			asked := slices.DeleteFunc(slices.Clone(all), func(c *check) bool { return slices.Contains(excluded, c.name) })
+			if kind == "readyz" && r.URL.Query().Has("linked") {
+				asked = append(asked, &check{name: "linked", run: h.checkLinks})
+			}
 			h.serveChecks(w, r, asked)
 		}))
 	}
@@ -241,6 +248,20 @@ func (h *healthChecks) checkVoter(context.Context) error {
 		return errors.New("not supported for learner")
 	}
 	return nil
+}
+
+// linksAwaited is twice the time for which Kubernetes' DNS caches the old address of a pod.
+const linksAwaited = time.Minute
+
+// checkLinks holds up a rolling restart until this member reaches all voters that run. Two restarted members may have
+// each other's old address, and would have no quorum when the third stops. Once the check has passed it never fails,
+// so that another member's fault cannot make this one unready.
+func (h *healthChecks) checkLinks(context.Context) error {
+	if h.linked.Load() || time.Since(h.started) > linksAwaited || h.s.o.Linked == nil || h.s.o.Linked() {
+		h.linked.Store(true)
+		return nil
+	}
+	return errors.New("this member has just started and does not reach all running voters yet; DNS may still have old addresses")
 }
 
 // alarmType returns the protobuf value of an alarm type; the numbers are the same.

@@ -37,6 +37,8 @@ type Options struct {
 	Fail func(error)
 	// Stalled is node.Node.Stalled, for /livez. It may be nil.
 	Stalled func() (disk bool, err error)
+	// Linked is node.Peers.Linked, for /readyz?linked. It may be nil.
+	Linked func() bool
 	// Source is the cluster that this one follows; nil if there is none.
 	Source Source
 	// RequireVersion returns an error if the cluster has an older machine version (level of replicated features) than a

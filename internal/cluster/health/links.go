@@ -158,3 +158,13 @@ func (m *Monitor) quorum() int {
 	}
 	return count/2 + 1
 }
+
+// Linked reports whether this member has working links to a leader and to every voter that another voter hears. Only then
+// can the cluster count on it when the next member stops. A release without reports is taken to hear everybody.
+func (m *Monitor) Linked() bool {
+	missing := func(p *peer) bool {
+		hears := func(other *peer) bool { return m.works(other) && other.report.linkTo(p.ID).Silence < m.patience }
+		return !m.works(p) && m.voters(hears) > 0
+	}
+	return m.standing(m.works) == led && m.voters(missing) == 0
+}

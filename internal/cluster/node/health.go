@@ -58,6 +58,14 @@ func (p *Peers) FaultOf(id ident.MemberID) health.Fault {
 	return m.mu.health.FaultOf(id)
 }
 
+// Linked is health.Monitor.Linked.
+func (p *Peers) Linked() bool {
+	m := &p.node.monitor
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mu.health.Linked()
+}
+
 // run updates the health with every tick and every change of the leader, until the node stops.
 func (m *monitor) run() {
 	n := m.node

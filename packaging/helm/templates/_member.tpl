@@ -8,7 +8,8 @@
 {{- $own := dict "app" .Name "app.kubernetes.io/name" "holdfast" "app.kubernetes.io/instance" .Release.Name }}
 {{- include "holdfast.podMetadata" (list . $own) }}
 spec:
-  terminationGracePeriodSeconds: 15
+  {{- $delay := toDate "2006-01-02Z07" "1970-01-01Z" | mustDateModify (get .Values.settings "shutdown-delay" | default "3s") | unixEpoch }}
+  terminationGracePeriodSeconds: {{ add 12 $delay }}
   {{- include "holdfast.podSpec" . | nindent 2 }}
   affinity:
     {{- with .Values.affinity }}
@@ -43,6 +44,11 @@ spec:
         {{- end }}
         - name: INITIAL_CLUSTER_STATE
           valueFrom: {configMapKeyRef: {name: {{ $members }}, key: initial-cluster-state}}
+        {{- if not (hasKey .Values.settings "shutdown-delay") }}
+        # Until the Service has dropped a stopping pod, clients may still connect to it. Older images
+        # would refuse a flag, and Kubernetes has a preStop sleep only since 1.30.
+        - {name: HOLDFAST_SHUTDOWN_DELAY, value: 3s}
+        {{- end }}
         {{- if .Values.tls.enabled }}
         # For "kubectl exec POD -- holdfast ...".
         - {name: HOLDFASTCTL_ENDPOINTS, value: "https://127.0.0.1:2379"}
@@ -124,8 +130,10 @@ spec:
         httpGet: {path: /livez, port: metrics}
         periodSeconds: 2
         failureThreshold: 30
+      # With "linked", a restarted member first reaches all others that run, although DNS caches
+      # their old addresses. Evictions ignore minReadySeconds, and so do older rollouts of Parallel pods.
       readinessProbe:
-        httpGet: {path: /readyz, port: metrics}
+        httpGet: {path: "/readyz?linked", port: metrics}
         periodSeconds: 5
       livenessProbe:
         httpGet: {path: /livez, port: metrics}
