@@ -267,12 +267,12 @@ func (e *exporter) writeKeys(w *fileWriter) error {
 			return err
 		}
 	}
-	return e.writeHistory(w, it)
+	return e.writeHistory(w, &rowFinder{it: it, skipped: map[string][]byte{}})
 }
 
 // writeHistory writes the changes from the compacted revision on into the bucket "key". A put that was collected with its key
 // only (changeIsPut) gets its KeyValue from rows, the sorted versions.
-func (e *exporter) writeHistory(w *fileWriter, rows *pebble.Iterator) error {
+func (e *exporter) writeHistory(w *fileWriter, rows *rowFinder) error {
 	it, err := e.changes.sorted()
 	if err != nil {
 		return err
@@ -285,7 +285,7 @@ func (e *exporter) writeHistory(w *fileWriter, rows *pebble.Iterator) error {
 		}
 		value := change[1:]
 		if change[0] == changeIsPut {
-			if value, err = findRow(rows, ident.Revision(binary.BigEndian.Uint64(it.Key())), value); err != nil {
+			if value, err = rows.find(ident.Revision(binary.BigEndian.Uint64(it.Key())), value); err != nil {
 				return err
 			}
 		}
@@ -296,12 +296,29 @@ func (e *exporter) writeHistory(w *fileWriter, rows *pebble.Iterator) error {
 	return it.Error()
 }
 
-// findRow returns the row of a put that was collected without it.
-func findRow(rows *pebble.Iterator, rev ident.Revision, key []byte) ([]byte, error) {
-	if at := rowKey(rev, 0, key); rows.SeekGE(at) && bytes.Equal(rows.Key(), at) {
-		return rows.ValueAndErr()
+// rowFinder reads the sorted rows once, because a seek would read a block of every sort file. The rows of a revision are
+// sorted by key and its changes are not, so it keeps the rows that it steps over until they are asked for.
+type rowFinder struct {
+	it      *pebble.Iterator
+	skipped map[string][]byte // by rowKey
+}
+
+// find returns the row of a put that was collected without it. The revisions of successive calls must not decrease.
+func (f *rowFinder) find(rev ident.Revision, key []byte) ([]byte, error) {
+	at := rowKey(rev, 0, key)
+	for ; f.it.Valid() && bytes.Compare(f.it.Key(), at) <= 0; f.it.Next() {
+		row, err := f.it.ValueAndErr()
+		if err != nil {
+			return nil, err
+		}
+		f.skipped[string(f.it.Key())] = bytes.Clone(row)
 	}
-	return nil, cmp.Or(rows.Error(), fmt.Errorf("the history refers to a missing version of %q at revision %d", key, rev))
+	row, found := f.skipped[string(at)]
+	if !found {
+		return nil, cmp.Or(f.it.Error(), fmt.Errorf("the history refers to a missing version of %q at revision %d", key, rev))
+	}
+	delete(f.skipped, string(at))
+	return row, nil
 }
 
 // writeRest writes everything but the keys. The buckets of the members and of the cluster's version stay empty, because

@@ -78,22 +78,22 @@ func TestLargeExport(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	const revisions = 6000
+	const revisions, puts = 600, 10 // the keys of a revision are not sorted
 	db := newStore(t)
 	keys := mvcc.NewImporter(db)
 	random := rand.New(rand.NewPCG(1, 2))
 	value := make([]byte, 4000)
 	versions := map[string]int64{}
 	created := map[string]ident.Revision{}
-	for i := range revisions {
+	for i := range revisions * puts {
 		for j := range value {
 			value[j] = byte(random.Uint32())
 		}
-		revision, key := ident.Revision(i+2), fmt.Sprint("key", random.IntN(revisions/2))
+		revision, key := ident.Revision(i/puts+2), fmt.Sprint("key", random.IntN(revisions/2), i%puts)
 		if versions[key]++; versions[key] == 1 {
 			created[key] = revision
 		}
-		must(t, keys.Add(mvcc.Change{Revision: revision, Key: []byte(key), Row: mvcc.NewRow([]byte(key), value, created[key], revision, versions[key], 0)}))
+		must(t, keys.Add(mvcc.Change{Revision: revision, Sub: uint32(i % puts), Key: []byte(key), Row: mvcc.NewRow([]byte(key), value, created[key], revision, versions[key], 0)}))
 	}
 	counts, err := keys.Finish(context.Background(), nil)
 	must(t, err)
@@ -125,7 +125,7 @@ func TestLargeExport(t *testing.T) {
 	must(t, err)
 	defer f.Close()
 	back := newStore(t)
-	if s, err := f.Import(context.Background(), back, ImportOptions{}); err != nil || s.Changes != revisions {
+	if s, err := f.Import(context.Background(), back, ImportOptions{}); err != nil || s.Changes != revisions*puts {
 		t.Fatalf("%d changes came back, %v", s.Changes, err)
 	}
 	if _, got := hash(back); got != want {
