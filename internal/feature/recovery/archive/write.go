@@ -58,20 +58,6 @@ func (r *Row) compare(o *Row) int {
 	return cmp.Compare(o.At, r.At)
 }
 
-// EncodeFile sorts rows, and returns a file with them.
-func EncodeFile(h Header, points []RestorePoint, rows []Row) ([]byte, error) {
-	slices.SortFunc(rows, func(a, b Row) int { return a.compare(&b) })
-	var out bytes.Buffer
-	w := NewWriter(&out, h, points)
-	for i := range rows {
-		if err := w.Add(&rows[i]); err != nil {
-			return nil, err
-		}
-	}
-	_, err := w.Close()
-	return out.Bytes(), err
-}
-
 // The methods by which the rows of a block are compressed.
 const (
 	methodPlain = 0
@@ -165,6 +151,15 @@ func (w *Writer) Add(r *Row) error {
 	w.rows++
 	if len(w.buffer) >= w.block {
 		w.flush()
+	}
+	return w.failed
+}
+
+// AddAll sorts rows and appends them.
+func (w *Writer) AddAll(rows []Row) error {
+	slices.SortFunc(rows, func(a, b Row) int { return a.compare(&b) })
+	for i := range rows {
+		_ = w.Add(&rows[i]) // w.failed keeps the error
 	}
 	return w.failed
 }

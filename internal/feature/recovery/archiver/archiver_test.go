@@ -227,7 +227,7 @@ func TestRestore(t *testing.T) {
 	})
 }
 
-// A revision that is too large for a segment leaves a gap. The times that are listed on both sides of it can be restored.
+// A revision that is too large for a segment leaves no gap, and the times that are listed can be restored.
 func TestWindowsBesideLargeRevision(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
@@ -246,8 +246,8 @@ func TestWindowsBesideLargeRevision(t *testing.T) {
 		timeline := r.archived().Timeline
 		found, err := timeline.Verify(t.Context(), nil)
 		check(t, err)
-		if len(found.Windows) != 2 || len(found.Problems) > 0 {
-			t.Fatalf("found %+v, want two windows and no problem", found)
+		if len(found.Windows) != 1 || len(found.Problems) > 0 {
+			t.Fatalf("found %+v, want one window and no problem", found)
 		}
 		for _, w := range found.Windows {
 			for _, at := range []time.Time{w.First.Time, w.Last.Time} {

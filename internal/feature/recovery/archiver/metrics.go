@@ -34,7 +34,7 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		bytes: metric.Counter(r, "holdfast_archive_written_bytes_total",
 			"Bytes that this member has written to the archive."),
 		gaps: metric.Counter(r, "holdfast_archive_gaps_total",
-			"How often changes were left out of the archive, because they were compacted before this member could write them, or were too large."),
+			"How often changes were left out of the archive, because they were compacted before this member could write them."),
 		spool: metric.Gauge(r, "holdfast_archive_spool_bytes",
 			"Bytes on this member's disk that wait for the archive."),
 		restoreTestTime: metric.Gauge(r, "holdfast_archive_trial_time_seconds",

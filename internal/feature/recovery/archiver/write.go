@@ -1,9 +1,11 @@
 package archiver
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -38,7 +40,7 @@ type timelineWriter struct {
 }
 
 // A segment has at most maxSegmentBytes bytes of rows. If more has changed, several segments are written. If one
-// revision alone has changed more, it is left out, and a new base backup follows.
+// revision alone has changed more, it gets a segment of its own, into which its rows are streamed.
 const maxSegmentBytes = 64 << 20
 
 // errLarge means that the changes do not fit into one segment.
@@ -173,17 +175,18 @@ func (a *Archiver) writeChanges(ctx context.Context, w *timelineWriter, snap *sn
 func (a *Archiver) writeSegments(ctx context.Context, w *timelineWriter, snap *snapshot) error {
 	for w.end.Before(snap.position()) {
 		versions, lastRevision, err := a.collectVersions(ctx, snap, w.end.Revision)
-		if errors.Is(err, errLarge) || errors.Is(err, mvcc.ErrHistoryGone) {
+		large := errors.Is(err, errLarge)
+		if errors.Is(err, mvcc.ErrHistoryGone) {
 			a.leaveGap(w, snap.applied.Revision, err)
 			return nil
-		} else if err != nil {
+		} else if err != nil && !large {
 			return err
 		}
 		if err := a.addAuthors(snap, versions); err != nil {
 			return err
 		}
 		points, leaseAndAuthRows := w.pending.upTo(snap, w.end, lastRevision)
-		if err := a.writeSegment(ctx, w, snap, points, append(versions, leaseAndAuthRows...)); err != nil {
+		if err := a.writeSegment(ctx, w, snap, points, append(versions, leaseAndAuthRows...), large); err != nil {
 			return err
 		}
 		end := points[len(points)-1]
@@ -197,16 +200,21 @@ func (a *Archiver) writeSegments(ctx context.Context, w *timelineWriter, snap *s
 
 // collectVersions returns the versions of keys that were made after a revision and up to last. last is the snapshot's revision if
 // they fit into a segment; otherwise the range is halved until they do. They come from the buffer of recent changes if that has
-// them all, else from the store.
+// them all, else from the store. The error errLarge means that the single revision last does not fit.
 func (a *Archiver) collectVersions(ctx context.Context, snap *snapshot, after ident.Revision) (rows []archive.Row, last ident.Revision, err error) {
 	last = snap.applied.Revision
 	if events, ok := a.Recent.take(after, last); ok {
 		return rowsFromEvents(events), last, nil
 	}
-	for ; ; last = after + (last-after)/2 {
-		if rows, err = rowsFromStore(ctx, snap, after, last, a.SegmentBytes); !errors.Is(err, errLarge) || last <= after+1 {
+	for {
+		if rows, err = rowsFromStore(ctx, snap, after, last, a.SegmentBytes); !errors.Is(err, errLarge) {
 			return rows, last, err
 		}
+		if last == after+1 {
+			return nil, last, err
+		}
+		overflow := ident.Revision(rows[len(rows)-1].At) // it may be a large revision, which should not be read again and again
+		last = max(after+1, min(after+(last-after)/2, overflow-1))
 	}
 }
 
@@ -230,23 +238,24 @@ func rowsFromEvents(events []mvcc.Event) []archive.Row {
 }
 
 // rowsFromStore reads the versions of keys that were made after one revision and up to another. The error is errLarge if
-// they have more than maxBytes.
+// they have more than maxBytes; rows then ends with the first that does not fit.
 func rowsFromStore(ctx context.Context, snap *snapshot, after, last ident.Revision, maxBytes int) (rows []archive.Row, err error) {
 	size := 0
 	err = mvcc.NewVersions(ctx, snap, after, last, func(key []byte, rev ident.Revision, record []byte) error {
+		b := slices.Concat(key, record)
+		rows = append(rows, archive.Row{Key: b[:len(key):len(key)], At: uint64(rev), Record: b[len(key):], Deleted: record == nil})
 		if size += len(key) + len(record) + rowOverhead; size > maxBytes {
 			return errLarge
 		}
-		b := slices.Concat(key, record)
-		rows = append(rows, archive.Row{Key: b[:len(key):len(key)], At: uint64(rev), Record: b[len(key):], Deleted: record == nil})
 		return nil
 	})
 	return rows, err
 }
 
 // writeSegment writes rows as the segment from w.end to the last of the restore points, into the archive or the spool.
-func (a *Archiver) writeSegment(ctx context.Context, w *timelineWriter, snap *snapshot, points []archive.RestorePoint, rows []archive.Row) error {
-	f := archive.File{Level: archive.Segment, Start: w.end, End: points[len(points)-1].Position, Unique: a.uniqueSuffix()}
+// large says that the segment has one revision, whose versions are not among rows.
+func (a *Archiver) writeSegment(ctx context.Context, w *timelineWriter, snap *snapshot, points []archive.RestorePoint, rows []archive.Row, large bool) error {
+	f := archive.File{Level: archive.Segment, Start: w.end, End: points[len(points)-1].Position}
 	header := archive.Header{Level: archive.Segment, MachineVersion: snap.applied.MachineVersion, BackupID: a.backupID, Start: w.end}
 	// A store recognizes its files by the backup ID in the header, but remembers only the last few IDs. So prefer the
 	// latest to this leader's own, unless it was committed after the end of the file.
@@ -257,14 +266,43 @@ func (a *Archiver) writeSegment(ctx context.Context, w *timelineWriter, snap *sn
 	if n := len(backups); n > 0 && backups[n-1].Revision <= f.End.Revision {
 		header.BackupID = backups[n-1].ID
 	}
-	content, err := archive.EncodeFile(header, points, rows)
-	if err != nil {
+	write := func(out io.Writer) (int64, error) {
+		file := archive.NewWriter(out, header, points)
+		err := file.AddAll(rows)
+		if err == nil && large { // versions sort after leases, users and roles
+			err = a.streamRevision(ctx, snap, f.End.Revision, file)
+		}
+		if err != nil {
+			return 0, err
+		}
+		return file.Close()
+	}
+	if large && !w.spooling { // the spool must know the size first
+		_, err := a.upload(ctx, &w.timeline, f, write)
 		return err
 	}
-	if err := a.put(ctx, w, w.timeline.Path(&f), content); err != nil || w.spooling {
+	var content bytes.Buffer
+	if _, err := write(&content); err != nil {
 		return err
 	}
-	a.Metrics.bytes.Add(float64(len(content)))
+	f.Unique = a.uniqueSuffix()
+	if err := a.put(ctx, w, w.timeline.Path(&f), content.Bytes()); err != nil || w.spooling {
+		return err
+	}
+	a.Metrics.bytes.Add(float64(content.Len()))
 	a.segments.Add(1)
 	return nil
+}
+
+// streamRevision adds the versions of one revision to a file, without holding them in memory.
+func (a *Archiver) streamRevision(ctx context.Context, snap *snapshot, revision ident.Revision, file *archive.Writer) error {
+	rows := []archive.Row{{At: uint64(revision)}} // all have the same time and author
+	if err := a.addAuthors(snap, rows); err != nil {
+		return err
+	}
+	row := &rows[0]
+	return mvcc.SortedVersions(ctx, snap, revision, func(key, record []byte) error {
+		row.Key, row.Record, row.Deleted = key, record, record == nil
+		return file.Add(row)
+	})
 }
