@@ -211,25 +211,35 @@ func (c *catchUp) addToGroup(w *Watcher) {
 
 // matchChange is called for each change that a pass reads. If watchers want it, it gets the next number, which is
 // recorded for each key range (group) that wants it. The result tells mvcc how much of the change to read.
-func (c *catchUp) matchChange(rev ident.Revision, deleted bool, key []byte) (wanted mvcc.Wanted) {
+func (c *catchUp) matchChange(rev ident.Revision, deleted bool, key []byte) mvcc.Wanted {
+	wanted := c.findGroups(rev, deleted, key)
+	for _, g := range c.groups {
+		g.found.numbers = append(g.found.numbers, c.next)
+	}
+	if wanted != mvcc.NotWanted {
+		c.next++
+	}
+	return wanted
+}
+
+// findGroups sets c.groups to the groups that want a change, and returns how much of it they need.
+func (c *catchUp) findGroups(rev ident.Revision, deleted bool, key []byte) (wanted mvcc.Wanted) {
 	eventType := 0 // index into wantsType: 0 for a put, 1 for a delete
 	if deleted {
 		eventType = 1
 	}
-	c.groups = c.index.match(key, c.groups[:0])
-	for _, g := range c.groups {
+	matching := c.index.match(key, c.groups[:0])
+	c.groups = matching[:0]
+	for _, g := range matching {
 		needs := g.found
 		if needs == nil || needs.pass != c.pass || needs.from > rev || !needs.wantsType[eventType] {
 			continue
 		}
-		needs.numbers = append(needs.numbers, c.next)
+		c.groups = append(c.groups, g)
 		wanted = max(wanted, mvcc.WantRow)
 		if needs.prevKV {
 			wanted = mvcc.WantPrevKV
 		}
-	}
-	if wanted != mvcc.NotWanted {
-		c.next++
 	}
 	return wanted
 }
@@ -347,13 +357,16 @@ func (c *catchUp) fromHistory(ctx context.Context, start ident.Revision, read *c
 		changes, maxChanges = min(changes, throttledChanges), throttledMaxChanges
 	}
 	changes = max(changes, min(changesPerWatcher*len(c.selected), maxChanges))
-	events, to, err := view.History(ctx, mvcc.HistoryQuery{From: start, MaxChanges: changes, MaxBytes: size, Want: c.matchChange})
+	events, to, err := c.readChunk(ctx, view, mvcc.HistoryQuery{From: start, MaxChanges: changes, MaxBytes: size})
 	if errors.Is(err, mvcc.ErrCompacted) {
 		c.cancelCompacted(view.Compacted())
 		return nil, 0, nil
 	}
 	if err != nil {
 		return nil, 0, err
+	}
+	if to < start {
+		return c.readLarge(ctx, view, start, read)
 	}
 	h.counts.read.Add(int64(len(events)))
 	places = make([]eventRef, 0, len(events))

@@ -17,6 +17,7 @@ type event struct {
 	key     []byte
 	row     []byte // the new version, encoded
 	prevKV  []byte // the version it replaced, encoded; nil if none is to be shown
+	joined  uint16 // how many further changes its encoding has; see readLarge
 	deleted bool
 
 	headLen, headPrevKVLen, tailLen uint8

@@ -119,7 +119,7 @@ func (r *reader) note(response *Response) {
 	}
 	for _, b := range pieces {
 		var m etcdserverpb.WatchResponse
-		if err := proto.Unmarshal(b, &m); err != nil || len(m.Events) == 0 || response.Fragment && len(m.Events) > 1 {
+		if err := proto.Unmarshal(b, &m); err != nil || len(m.Events) == 0 || response.Fragment && len(m.Events) > 1 && len(b) > joinedBytes {
 			r.t.Fatalf("%x is not what a piece holds: %v", b, err)
 		}
 		events = append(events, m.Events...)
@@ -229,7 +229,7 @@ func playModel(t *testing.T, r *rand.Rand) {
 		RingBytes:    []int64{1, 2 << 10, 1 << 20}[r.Intn(3)],
 		RingMaxBytes: []int64{1, 4 << 10, 1 << 20}[r.Intn(3)],
 		QueuedEvents: []int64{1, 1 << 10}[r.Intn(2)],
-		ChunkChanges: 1 + r.Intn(50),
+		ChunkChanges: 1 + r.Intn(1<<r.Intn(7)),
 		ChunkBytes:   1 + r.Intn(4000),
 		HistoryBytes: []int64{1, 1 << 20}[r.Intn(2)],
 	}

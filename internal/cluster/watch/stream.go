@@ -20,7 +20,7 @@ type Response struct {
 	Reason          string // why a watcher was refused
 	Fragment        bool   // the client accepts the events in several responses
 	// Events are encoded events fields, to be sent one after another. If Fragment is set, each
-	// piece is exactly one event. Otherwise a piece may be any part of the sequence.
+	// piece is one event, or several of at most joinedBytes together. Otherwise a piece may be any part of the sequence.
 	Events [][]byte
 	Bytes  int // total size of Events
 	Count  int // number of events

@@ -258,7 +258,7 @@ func (r *Response) add(events []event, match []uint32, withPrevKV bool) {
 		var bytes int
 		r.Events, bytes = e.appendTo(r.Events, withPrevKV, r.Fragment)
 		r.Bytes += bytes
-		r.Count++
+		r.Count += 1 + int(e.joined)
 	}
 	if match == nil {
 		for i := range events {

@@ -1,0 +1,80 @@
+package watch
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/mvcc"
+)
+
+// An event takes several hundred bytes of memory, which is ten times the size of a deletion in a response. So a revision
+// with more than Options.ChunkChanges wanted changes is encoded while it is read. Consecutive changes that go to the same
+// watchers become one event that has only their encoding.
+
+// joinedBytes limits the size of joined changes. It is far below the size of a fragment, which cannot end among them.
+const joinedBytes = 32 << 10
+
+// readChunk is View.History for the selected watchers, but the chunk ends before a large revision. So to is below
+// q.From if the first revision is large.
+func (c *catchUp) readChunk(ctx context.Context, view *mvcc.View, q mvcc.HistoryQuery) (events []mvcc.Event, to ident.Revision, err error) {
+	var last ident.Revision
+	var first uint32 // the number of the first wanted change of last
+	large := func() bool { return int(c.next-first) > c.hub.o.ChunkChanges }
+	q.Want = func(rev ident.Revision, deleted bool, key []byte) mvcc.Wanted {
+		if large() {
+			return mvcc.NotWanted
+		}
+		if rev != last {
+			last, first = rev, c.next
+		}
+		return c.matchChange(rev, deleted, key)
+	}
+	if events, to, err = view.History(ctx, q); err == nil && large() && last <= to {
+		return events[:first], last - 1, nil
+	}
+	return events, to, err
+}
+
+// readLarge is fromHistory for one large revision.
+func (c *catchUp) readLarge(ctx context.Context, view *mvcc.View, rev ident.Revision, read *chunk) (places []eventRef, to ident.Revision, err error) {
+	c.resetMatches()
+	r, joined := &revision{number: rev}, new(content)
+	r.content.Store(joined)
+	var last *event // it takes the next changes, if they go to the same groups
+	var groups []*group
+	var wire, wirePrevKV []byte
+	finish := func() {
+		if last != nil {
+			last.wire.Store(new(bytes.Clone(wire)))
+			last.wirePrevKV.Store(new(bytes.Clone(wirePrevKV)))
+			read.bytes += int64(eventCost + len(wire) + len(wirePrevKV))
+			wire, wirePrevKV = wire[:0], wirePrevKV[:0]
+		}
+	}
+	err = view.EachEvent(ctx, rev, c.findGroups, func(change *mvcc.Event) {
+		var e event
+		e.set(change)
+		wanted := c.findGroups(rev, e.deleted, e.key)
+		fits := max(len(wire), len(wirePrevKV))+e.size(true) <= joinedBytes
+		if last != nil && fits && e.deleted == last.deleted && slices.Equal(c.groups, groups) {
+			last.joined++
+		} else {
+			finish()
+			places = append(places, eventRef{r, c.next})
+			joined.events = append(joined.events, event{deleted: e.deleted})
+			last, groups = &joined.events[c.next], append(groups[:0], c.groups...)
+			c.matchChange(rev, e.deleted, e.key)
+		}
+		if c.withoutPrevKV {
+			wire = e.appendWire(wire, false)
+		}
+		if wanted == mvcc.WantPrevKV {
+			wirePrevKV = e.appendWire(wirePrevKV, true)
+		}
+		c.hub.counts.read.Add(1)
+	})
+	finish()
+	return places, rev, err
+}
