@@ -30,9 +30,13 @@ type sortedRecord struct{ key, value []byte }
 // that not too many are open at the same time: 50 GB make about 600 files.
 const sortBytes = 16 << 20
 
+// sortBlockBytes is how much of a file is written or read with one system call.
+const sortBlockBytes = 64 << 10
+
 // newSorter returns a sorter whose files have paths that begin with prefix.
 func newSorter(prefix string, room func(bytes int64) error) *sorter {
 	o := &pebble.Options{FormatMajorVersion: pebble.FormatNewest}
+	o.Levels[0].BlockSize = sortBlockBytes
 	o.EnsureDefaults()
 	return &sorter{prefix: prefix, options: o, room: room}
 }
