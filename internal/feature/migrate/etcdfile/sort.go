@@ -19,7 +19,7 @@ type sorter struct {
 	prefix  string
 	options *pebble.Options
 	files   []string
-	memory  []byte // the bytes of records
+	bytes   int // of records
 	records []sortedRecord
 	room    func(bytes int64) error // see ExportConfig.Room
 }
@@ -43,26 +43,20 @@ func newSorter(prefix string, room func(bytes int64) error) *sorter {
 
 // put adds a record. Keys must be unique.
 func (s *sorter) put(key, value []byte) error {
-	need := len(key) + len(value)
-	if len(s.memory)+need > cap(s.memory) {
-		if err := s.write(); err != nil {
-			return err
-		}
-		s.memory = slices.Grow(s.memory[:0], max(need, sortBytes*(1+len(s.files)/64)))
+	both := slices.Concat(key, value)
+	s.records = append(s.records, sortedRecord{both[:len(key)], both[len(key):]})
+	if s.bytes += len(both); s.bytes < sortBytes*(1+len(s.files)/64) {
+		return nil
 	}
-	from := len(s.memory)
-	s.memory = append(append(s.memory, key...), value...)
-	middle := from + len(key)
-	s.records = append(s.records, sortedRecord{s.memory[from:middle:middle], s.memory[middle:]})
-	return nil
+	return s.flush()
 }
 
-// write writes the records in memory to a new file.
-func (s *sorter) write() (err error) {
+// flush writes the records in memory to a new file.
+func (s *sorter) flush() (err error) {
 	if len(s.records) == 0 {
 		return nil
 	}
-	if err := s.room(int64(len(s.memory))); err != nil {
+	if err := s.room(int64(s.bytes)); err != nil {
 		return err
 	}
 	slices.SortFunc(s.records, func(a, b sortedRecord) int { return bytes.Compare(a.key, b.key) })
@@ -80,15 +74,8 @@ func (s *sorter) write() (err error) {
 	if err := w.Close(); err != nil {
 		return err
 	}
-	s.files, s.records = append(s.files, path), s.records[:0]
+	s.files, s.records, s.bytes = append(s.files, path), nil, 0
 	return nil
-}
-
-// flush writes the records in memory, and frees the memory.
-func (s *sorter) flush() error {
-	err := s.write()
-	s.memory, s.records = nil, nil
-	return err
 }
 
 // sorted returns all records in order. The caller closes the iterator, and must not call put again.
