@@ -144,8 +144,8 @@ func (f *Follower) release(ctx context.Context, q *holdfastpb.FollowReleaseReque
 // that an earlier leader has begun. So a failback that dies cannot block writes for ever.
 func (f *Follower) endHolds(ctx context.Context) {
 	for ; ctx.Err() == nil; throttle.Sleep(ctx, pollInterval/4) {
-		now := f.Node.Following()
-		if _, leading := f.Node.ClusterTime(); !leading || len(now.Fences) == 0 || !f.holdMu.TryLock() {
+		_, err := f.Node.AwaitFollowing(ctx, func(now *machine.Following) bool { return slices.ContainsFunc(now.Fences, command.IsHold) })
+		if _, leading := f.Node.ClusterTime(); !leading || err != nil || !f.holdMu.TryLock() {
 			continue
 		}
 		for _, fence := range f.Node.Following().Fences {

@@ -103,7 +103,9 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 		if _, leading := f.Node.ClusterTime(); !leading || f.source == nil || following.State != machine.Follows || following.Opening() {
 			f.releaseLeaderState(following.State, leading)
 			switch {
-			case !leading || f.source == nil:
+			case f.source == nil: // nothing is to be done until the state changes
+				_, _ = f.Node.AwaitFollowing(ctx, func(now *machine.Following) bool { return now.State != following.State })
+			case !leading:
 			case following.State == machine.TookOver && !following.Reopened():
 				f.guardSource(ctx, following)
 			case following.State == machine.Broken:
