@@ -184,6 +184,20 @@ func TestOddNames(t *testing.T) {
 	intact("users")
 }
 
+// TestNothingHidden: a space at the end of a key and the zone of a time are shown, and a filter hides no keys from "Delete all".
+func TestNothingHidden(t *testing.T) {
+	at, c := start(t)
+	put(t, c, "old/a b ", "", "old/c", "")
+	w := open(t)
+	w.visit(at + "#/keys/old/??b")
+	w.sees(`\x20`)
+	w.press("Editing")
+	w.press("Delete all …")
+	w.sees("also those that the filter hides")
+	w.visit(at + "#/history/old/c")
+	w.sees(time.Now().Format("-07:00"))
+}
+
 // TestDeleteAll: deleting many keys says how many first, and wants the prefix typed.
 func TestDeleteAll(t *testing.T) {
 	at, c := start(t)

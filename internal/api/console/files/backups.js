@@ -24,7 +24,7 @@ export function backups() {
 }
 
 /** @param {number} seconds */
-const moment = seconds => when(String(BigInt(Math.round(seconds)) * 1000000000n)) + ' (' + lasting(Math.max(0, Date.now() / 1000 - seconds)) + ' ago)'
+const moment = seconds => when(String(BigInt(Math.ceil(seconds)) * 1000000000n)) + ' (' + lasting(Math.max(0, Date.now() / 1000 - seconds)) + ' ago)'
 
 /** @type {(title: string, text: string) => HTMLElement[]} */
 const command = (title, text) => [el('h3', {}, title), el('pre', { tabindex: '0' }, text)]
@@ -40,9 +40,9 @@ function lastBackup(b, revision) {
   return el('section', { class: 'card', 'aria-label': 'Backups' }, el('h2', {}, 'Last backup'),
     b.revision ? [
       el('dl', { class: 'facts' }, fact('Ran', b.ran ? moment(b.ran) : 'unknown since a restart'), fact('Up to revision', count(b.revision)), b.time ? fact('Newest change in it', moment(b.time)) : null, behind(b.revision, revision)),
-      el('p', { class: 'dim' }, 'The cluster records when a backup starts, but cannot see its files. List the directory to check them.'),
+      el('p', { class: 'dim' }, 'The cluster records when a backup was stored, but cannot see its files. List the directory to check them.'),
     ] : el('p', { class: b.archive ? 'dim' : 'warning' }, 'No backup is recorded.', b.archive ? '' : ' Take one now, and schedule it.'),
-    command('Take a backup', 'holdfast backup DIRECTORY'),
+    command('Take a backup', 'holdfast backup DIRECTORY --endpoints=ENDPOINTS'),
     command('List and restore', 'holdfast backup list DIRECTORY\nholdfast restore DIRECTORY --data-dir=new.holdfast'))
 }
 

@@ -1,5 +1,6 @@
 // A line graph over time, with axes and the values under the pointer.
 import { el, fill, svg } from './dom.js'
+import { timeOfDay } from './text.js'
 
 /** @typedef {{time: number} & Record<string, number | string | undefined>} Point time is in ms since 1970; a missing field is 0 */
 
@@ -26,8 +27,8 @@ export function ticks(most, least) {
   return Array.from({ length: Math.max(2, Math.ceil(most / step)) + 1 }, (_, i) => Number((i * step).toPrecision(12)))
 }
 
-/** @type {(time: number, seconds?: boolean) => string} */
-const clock = (time, seconds) => new Date(time).toLocaleTimeString('en-GB', { timeStyle: seconds ? 'medium' : 'short' })
+/** @type {(time: number) => string} */
+const clock = time => new Date(time).toLocaleTimeString('en-GB', { timeStyle: 'short' })
 
 /** @type {(element: HTMLElement, side: 'left' | 'bottom', share: number) => HTMLElement} */
 function placed(element, side, share) {
@@ -77,7 +78,7 @@ export function graph(title, unit, lines, pointed) {
       const n = read(p, field)
       return n !== null && placed(el('i', { class: 'line' + i }), 'bottom', n / top)
     }))
-    fill(placed(tip, 'left', x), el('time', {}, clock(p.time, true)), values(p))
+    fill(placed(tip, 'left', x), el('time', {}, timeOfDay(new Date(p.time))), values(p))
     tip.classList.toggle('flipped', x > 0.5)
   }
 

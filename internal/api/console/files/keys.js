@@ -81,7 +81,7 @@ class KeysPage {
     const actions = el('span', { class: 'actions' })
     api.onEditing(actions, () => fill(actions, api.session.editing ? [
       button('New key', () => newKey(this.root ?? '', async key => { await this.open(key); this.reload(true) })),
-      button('Delete all …', () => this.root ? removeAll(this.root, (prefix, revision) => this.deleted(prefix, revision)) : fill(this.tree.status, 'First type the prefix of the keys to delete.')),
+      button('Delete all …', () => this.deleteAll()),
     ] : null))
     this.staleNote = el('p', { class: 'note', role: 'status', hidden: !api.stale }, 'This member has no quorum. These are its own keys, which may be old.')
     this.undo = el('div', { 'aria-live': 'polite' })
@@ -95,6 +95,13 @@ class KeysPage {
           button('Reload', () => { this.reload() }), actions),
         this.staleNote, this.undo, this.tree.status, this.tree.element),
       this.pane)
+  }
+
+  /** deleteAll deletes the keys with the prefix, but never while the filter hides some of them. */
+  deleteAll() {
+    if (this.part.value) fill(this.tree.status, 'First clear "Name contains". "Delete all" deletes every key with the prefix, also those that the filter hides.')
+    else if (this.root) removeAll(this.root, (prefix, revision) => this.deleted(prefix, revision))
+    else fill(this.tree.status, 'First type the prefix of the keys to delete.')
   }
 
   /**

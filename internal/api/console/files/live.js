@@ -3,7 +3,7 @@ import { button, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
 import { kindOf, yamlButton } from './kubernetes.js'
 import { record } from './route.js'
-import { bytesOf, count, fromAddress, name, plain, plural, shown, toAddress, toQuery, utf8 } from './text.js'
+import { bytesOf, count, fromAddress, name, plain, plural, shown, timeOfDay, toAddress, toQuery, utf8 } from './text.js'
 
 const maxRows = 500
 const pause = 1000 // ms before a lost connection is tried again
@@ -66,7 +66,7 @@ export function live(rest) {
       none.hidden = true
       return fill(said, problem(new Error(api.sentence(news.error))))
     }
-    const time = new Date().toLocaleTimeString('en-GB')
+    const time = timeOfDay(new Date())
     const made = (news.events ?? []).map(e => change(e, time))
     rows.prepend(...made.reverse())
     while (rows.childElementCount > maxRows) rows.lastChild.remove()

@@ -3,7 +3,7 @@ import { el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
 import { graph } from './graph.js'
 import { renew, repeat } from './repeat.js'
-import { count, lasting, name, shown, size, toAddress } from './text.js'
+import { count, lasting, name, shown, size, timeOfDay, toAddress } from './text.js'
 
 const [shortest, hour] = [300e3, 3600e3] // ms that the graphs show
 
@@ -96,5 +96,5 @@ function slowest(list = []) {
   if (!list.length) return null
   const columns = [['Request', 'main'], ['Duration', 'number'], ['Method'], ['Member'], ['Client'], ['Time']]
   return [el('h2', {}, 'Slowest requests'), table(columns, list.map(c => row(columns, [el('span', { class: 'name' }, shown((c.request ?? '').slice(0, 300))), time(c.seconds),
-    shown((c.method ?? '').split('/').at(-1)), shown(c.member ?? ''), shown(c.client ?? ''), new Date(Number(c.time)).toLocaleTimeString('en-GB')])))]
+    shown((c.method ?? '').split('/').at(-1)), shown(c.member ?? ''), shown(c.client ?? ''), timeOfDay(new Date(Number(c.time)))])))]
 }

@@ -53,7 +53,10 @@ function split(bytes) {
       continue
     }
     const literal = character === '\\' && /^\\x[0-9a-fA-F]{2}/.test(bytes.slice(i, i + 4))
-    add(odd.test(character) || literal ? escaped(piece) : character, odd.test(character) || literal)
+    // A space can be seen only between two other characters.
+    const blank = /\s/.test(character) && (i === 0 || i + length === bytes.length || bytes[i - 1] === ' ' || bytes[i + length] === ' ')
+    const hidden = odd.test(character) || literal || blank
+    add(hidden ? escaped(piece) : character, hidden)
     i += length
   }
   return parts
@@ -107,11 +110,15 @@ export function progress(searched, all) {
   return millions(n) + ' of ' + millions(of) + ' million keys'
 }
 
-// when returns a time that is given in nanoseconds since 1970, in the browser's time zone.
+// when returns a time that is given in nanoseconds since 1970, in the browser's time zone. It names the offset, so --at reads it on any machine.
 export function when(nanoseconds) {
   if (!nanoseconds || nanoseconds === '0') return 'unknown'
-  return new Date(Number(BigInt(nanoseconds) / 1000000n)).toLocaleString('sv')
+  const date = new Date(Number(BigInt(nanoseconds) / 1000000n))
+  return date.toLocaleDateString('sv') + ' ' + timeOfDay(date)
 }
+
+/** @type {(date: Date) => string} timeOfDay returns a time with its offset, as in 17:03:20+01:00. */
+export const timeOfDay = date => date.toTimeString().replace(/ GMT(...)(..).*/, '$1:$2')
 
 // changed says when a revision was made, or names it if the member does not remember its time. moment is in milliseconds since 1970.
 export function changed(moment, revision) {
