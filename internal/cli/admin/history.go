@@ -35,7 +35,7 @@ func (t *tool) openHistory(ctx context.Context, place string, keys connect.Keys,
 	if len(timelines) == 0 {
 		return nil, fmt.Errorf("there is no archive in %s", place)
 	}
-	p := &archiveHistory{location: place, keys: keys, timelines: timelines, ownFolder: cluster.Line, warnings: cluster.Warnings, timelineOfRevision: map[int64]archive.Summary{}}
+	p := &archiveHistory{location: place, keys: keys, timelines: timelines, ownFolder: cluster.Line, warnings: cluster.Warnings}
 	if cluster.Cluster == 0 || slices.ContainsFunc(timelines, func(s archive.Summary) bool { return cluster.Line != "" && s.Timeline.Folder == cluster.Line }) {
 		return p, nil
 	}
@@ -57,20 +57,24 @@ func (t *tool) openHistory(ctx context.Context, place string, keys connect.Keys,
 
 // archiveHistory is the history in the timelines of an archive, without a running member.
 type archiveHistory struct {
-	location           string
-	keys               connect.Keys
-	timelines          []archive.Summary
-	ownFolder          string
-	warnings           io.Writer
-	timelineOfRevision map[int64]archive.Summary // the timeline in which a time has led to a revision; other timelines may have that revision too
+	location  string
+	keys      connect.Keys
+	timelines []archive.Summary
+	ownFolder string
+	warnings  io.Writer
+	answered  *archive.Summary // the timeline that has answered last; others may have its revisions too
+}
+
+func (p *archiveHistory) Folder() string {
+	return objstore.Join(p.location, p.answered.Timeline.Folder)
 }
 
 // choose returns the timeline (folder of the archive) that has a revision, or
 // the latest state for 0. Several may have the same revision, so one that was
-// found by its time stays with the timeline in which it was found.
+// found by its time or in a list of changes stays with the timeline in which it was found.
 func (p *archiveHistory) choose(revision int64) (archive.Summary, error) {
-	if s, ok := p.timelineOfRevision[revision]; ok {
-		return s, nil
+	if p.answered != nil && revision > 0 {
+		return *p.answered, nil
 	}
 	s, err := archive.Choose(p.timelines, p.ownFolder, archive.RecoveryTarget{Revision: ident.Revision(revision)})
 	if err != nil {
@@ -80,6 +84,7 @@ func (p *archiveHistory) choose(revision int64) (archive.Summary, error) {
 }
 
 func (p *archiveHistory) reader(s archive.Summary) *history.Reader {
+	p.answered = &s
 	return &history.Reader{Archive: history.NewArchive(timelineSource{s.Timeline})}
 }
 
@@ -99,7 +104,7 @@ func (p *archiveHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, vi
 		}
 		r = proto.CloneOf(r)
 		r.Revision, r.Time, stateTime = int64(plan.Target.Revision), 0, plan.Time.UnixNano()
-		p.timelineOfRevision[r.Revision] = s
+		p.answered = &s
 	}
 	s, err := p.choose(r.Revision)
 	if err != nil {

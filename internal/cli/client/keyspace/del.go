@@ -14,6 +14,8 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
+	"holdfast/internal/holdfastpb"
 )
 
 // delFlags has the flags of del, which can also be used in a line of a transaction.
@@ -62,12 +64,30 @@ in which it can be interrupted, unless --range is set.`,
 		if flags.warn(args, cmd.ErrOrStderr()) {
 			time.Sleep(rangeDelay)
 		}
-		return f.Call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
+		c, p, err := f.Connect(cmd, output.UsualFormats)
+		if err != nil {
+			return err
+		}
+		undo := ""
+		err = c.Call(p, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.Delete(ctx, key, opts...)
+			if err == nil && resp.Deleted > 0 && flags.prefix && terminal.IsInteractive(cmd) && canUndelete(ctx, client, key, resp.Header.Revision-1) {
+				undo = undeleteCommand(c.Flags, args[0], resp.Header.Revision-1, "--prefix")
+			}
 			return output.DelReply((*pb.DeleteRangeResponse)(resp)), err
 		})
+		if undo != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), "To take it back:", undo)
+		}
+		return err
 	})
 	return cmd
+}
+
+// canUndelete reports whether the server lets this user read the past of a key. An etcd does not.
+func canUndelete(ctx context.Context, client *clientv3.Client, key string, revision int64) bool {
+	past := clusterHistory{holdfastpb.NewHistoryClient(client.ActiveConnection())}
+	return past.Keys(ctx, &holdfastpb.KeysRequest{Key: []byte(key), Revision: revision}, func(*holdfastpb.KeysResponse) error { return nil }) == nil
 }
 
 // options converts arguments and flags to a key and options for the request.

@@ -35,6 +35,8 @@ func (p clusterHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, vis
 	return connect.ReceiveAll(stream, err, visit)
 }
 
+func (clusterHistory) Folder() string { return "" }
+
 // withHistory calls do with a reader of the keys' history: the archive at
 // --from, or the cluster if that flag is empty.
 func withHistory(f *connect.Program, cmd *cobra.Command, source *sourceFlags, do func(ctx context.Context, past connect.HistoryReader) error) error {
@@ -162,7 +164,7 @@ func stateText(revision, at int64) string {
 	if at == 0 {
 		return fmt.Sprintf("revision %d", revision)
 	}
-	return fmt.Sprintf("revision %d of %s", revision, timetext.Format(time.Unix(0, at)))
+	return fmt.Sprintf("revision %d of %s", revision, timetext.Point(time.Unix(0, at)))
 }
 
 // getHistorical implements get with --at or --from. Without --at it reads the last state of the archive.

@@ -10,6 +10,7 @@ import (
 	"math"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -40,13 +41,13 @@ func UndeleteCommand(f *connect.Program) *cobra.Command {
 		Use:   "undelete <key> [--at=<time or revision>]",
 		Short: "Restore deleted keys",
 		Long: `Restore keys that existed at a given time and have been deleted since. The command first shows them and then asks; without a terminal it needs --yes.
-Without --at, one key gets the value that it had before it was deleted.
+Without --at, one key gets the value that it had before it was deleted, and --prefix proposes to undo the last deletion under the prefix.
 
 A line begins with + for a key that is written, with ~ for one that has another value today, and with - for one that did not exist then.
 Only + is written, unless --changed or --exact is set. A key that somebody changes meanwhile keeps what was written last.
 
-Large prefixes take several transactions. If the command is interrupted, run it again to resume. At the end it prints an undo
-command. That command undoes only these changes, and only of keys that nobody has written since.`,
+Large prefixes take several transactions. If the command is interrupted, it prints the command that resumes. At the end it
+prints an undo command. That command undoes only these changes, and only of keys that nobody has written since.`,
 		Example: `  undelete /shop/price
   undelete --prefix /shop/ --at=17:03
   undelete /shop/price --at=48211903 --yes`,
@@ -60,6 +61,8 @@ command. That command undoes only these changes, and only of keys that nobody ha
 	flags.StringArrayVar(&o.written, "written", nil, "with --exact, only keys that were last written or deleted in these `revisions`, as in 100-200,205")
 	flags.IntVar(&o.maxTxnOps, "max-txn-ops", defaultMaxTxnOps, "maximum number of keys in one transaction; the server has a limit of the same name")
 	cmdline.AddYesFlag(cmd)
+	own := pflag.NewFlagSet("", pflag.ContinueOnError) // without the flags of the connection, which come later
+	own.AddFlagSet(flags)
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		u, err := o.parse(cmd, args)
 		if err != nil {
@@ -72,6 +75,7 @@ command. That command undoes only these changes, and only of keys that nobody ha
 		if err != nil {
 			return err
 		}
+		u.connection, u.given, u.notes = c.Flags, own, cmd.ErrOrStderr()
 		c.Spec.MaxCallSendMsgSize = cmp.Or(c.Spec.MaxCallSendMsgSize, math.MaxInt32) // the server has taken these values before
 		return c.WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
 			u.client, u.history = client, clusterHistory{holdfastpb.NewHistoryClient(client.ActiveConnection())}
@@ -99,7 +103,7 @@ command. That command undoes only these changes, and only of keys that nobody ha
 			if err := cmdline.Confirm(cmd, "Continue?"); err != nil {
 				return err
 			}
-			return u.write(ctx, c.Flags)
+			return u.write(ctx)
 		})
 	})
 	return cmd
@@ -111,8 +115,8 @@ func (o *undeleteFlags) parse(cmd *cobra.Command, args []string) (*undeletion, e
 	switch {
 	case len(args) != 1:
 		return nil, cmdline.BadArguments("undelete needs one key or prefix, and got %d arguments", len(args))
-	case o.at == "" && (o.prefix || o.changed || o.exact || cmd.Flags().Changed("at")):
-		return nil, cmdline.BadArguments("undelete needs --at, the time or revision at which the keys were there; only one deleted key needs none")
+	case o.at == "" && (o.changed || o.exact || cmd.Flags().Changed("at")):
+		return nil, cmdline.BadArguments("undelete needs --at, the time or revision at which the keys were there; only the last deletion needs none")
 	case o.maxTxnOps < 1:
 		return nil, cmdline.BadArguments("--max-txn-ops must be 1 or more")
 	case o.written != nil && !o.exact:
@@ -141,7 +145,9 @@ type undeletion struct {
 	request         *holdfastpb.KeysRequest
 	history         connect.HistoryReader
 	client          *clientv3.Client
-	out             io.Writer
+	out, notes      io.Writer
+	connection      []string       // the flags that reach the cluster, for printed commands
+	given           *pflag.FlagSet // the other flags
 	previewRevision int64          // the revision of the current keys in the preview
 	leases          map[int64]bool // whether each lease still exists
 	existed         bool           // a key existed at the earlier revision
@@ -149,8 +155,11 @@ type undeletion struct {
 
 // findLastRevision serves an undelete without --at: it points u.request at the
 // last revision at which the key existed. gone is false if the key still
-// exists.
+// exists. For a prefix it takes the revision before the last deletion.
 func (u *undeletion) findLastRevision(ctx context.Context) (gone bool, err error) {
+	if u.prefix {
+		return true, u.proposeLastDeletion(ctx)
+	}
 	current, err := u.client.Get(ctx, u.name, clientv3.WithCountOnly())
 	if err != nil {
 		return false, err
@@ -393,6 +402,9 @@ func (u *undeletion) preview(ctx context.Context) (anyToWrite bool, err error) {
 	}
 	if n := counts['!']; n > 0 {
 		s.Printf("%d with ! had a lease that has ended, and are left out without --without-lease.\n", n)
+	}
+	if chosen == 0 && u.only == nil {
+		defer u.noteEarlierDeletion(ctx)
 	}
 	switch {
 	case !u.existed && !u.exact:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -16,7 +15,6 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
-	"holdfast/internal/lib/shell"
 )
 
 const (
@@ -55,8 +53,8 @@ type keyWriter struct {
 }
 
 // write restores the keys that the preview has chosen, in transactions of limited size, and prints the command that
-// undoes this. flags are the connection flags for that command.
-func (u *undeletion) write(ctx context.Context, flags []string) error {
+// undoes this.
+func (u *undeletion) write(ctx context.Context) error {
 	w := keyWriter{client: u.client}
 	err := u.eachDiff(ctx, func(d keyDiff) error {
 		if !d.chosen {
@@ -82,24 +80,12 @@ func (u *undeletion) write(ctx context.Context, flags []string) error {
 		s.Printf("The last write had no answer. Its %d keys may have been written, and no command undoes that.\n", w.unknown)
 	}
 	if w.written > 0 {
-		s.Printf("%d keys were written or deleted. To take it back:\n%s\n", w.written, u.undoCommand(flags, w.revisions))
+		s.Printf("%d keys were written or deleted. To take it back:\n%s\n", w.written, u.undoCommand(w.revisions))
 	}
 	if err != nil {
-		return &cmdline.Error{Code: cmdline.ExitFailed, Err: connect.PlainError(ctx, err), Hint: "Run the same command again to write the rest."}
+		return &cmdline.Error{Code: cmdline.ExitFailed, Err: connect.PlainError(ctx, err), Hint: "To write the rest: " + u.commandAt(u.request.Revision)}
 	}
 	return s.Err
-}
-
-// undoCommand returns the command that undoes the changes of these revisions.
-func (u *undeletion) undoCommand(flags []string, written revisionSet) string {
-	words := append([]string{fmt.Sprintf("--at=%d", u.previewRevision), "--exact"}, written.flags("--written")...)
-	if u.prefix {
-		words = append(words, "--prefix")
-	}
-	if strings.HasPrefix(u.name, "-") {
-		return shell.ToCluster(flags, append([]string{"undelete"}, words...)...) + " -- " + shell.Quote(u.name)
-	}
-	return shell.ToCluster(flags, append([]string{"undelete", u.name}, words...)...)
 }
 
 // add adds a write to the next transaction. It first executes one that has maxOps writes or would become too large.

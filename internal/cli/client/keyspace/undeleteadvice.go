@@ -1,0 +1,116 @@
+package keyspace
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/shell"
+)
+
+// This file finds deletions, and writes the commands that undo them. Each names a revision, because a time such as 10m
+// means another state when the command runs.
+
+// maxSearchedVersions is how many changes are searched for a deletion.
+const maxSearchedVersions = 100_000
+
+// errFound ends a search.
+var errFound = errors.New("found")
+
+// findVersion returns the newest change of the keys that matches. The error says why there is none.
+func (u *undeletion) findVersion(ctx context.Context, matches func(keyVersion) bool) (found keyVersion, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	r := &holdfastpb.VersionsRequest{Key: u.request.Key, RangeEnd: u.request.RangeEnd}
+	last, err := eachVersion(ctx, u.history, r, maxSearchedVersions, func(versions []keyVersion) error {
+		if i := slices.IndexFunc(versions, matches); i >= 0 {
+			found = versions[i]
+			return errFound
+		}
+		return nil
+	})
+	switch {
+	case errors.Is(err, errFound):
+		return found, nil
+	case err != nil:
+		return found, err
+	case last.More:
+		last.Missing = fmt.Sprintf("only the last %d changes were searched; give --at", maxSearchedVersions)
+	}
+	return found, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("no deletion under %q is known: %s", u.name, cmp.Or(last.Missing, "there has been none")))
+}
+
+// proposeLastDeletion points u.request at the revision before the last deletion. It does so even if that one is undone
+// already, so that a second run never brings back keys that were deleted earlier.
+func (u *undeletion) proposeLastDeletion(ctx context.Context) error {
+	last, err := u.findVersion(ctx, func(v keyVersion) bool { return v.Change == "delete" })
+	if err != nil {
+		return err
+	}
+	u.request.Revision, u.request.Time = last.Revision-1, 0
+	_, err = fmt.Fprintf(u.out, "The last deletion was in %s. Compared with revision %d:\n", last.moment(), u.request.Revision)
+	return err
+}
+
+// noteEarlierDeletion says when keys last existed that were already gone at the requested revision, and are still gone.
+func (u *undeletion) noteEarlierDeletion(ctx context.Context) {
+	seen := map[string]bool{}
+	last, err := u.findVersion(ctx, func(v keyVersion) bool {
+		newest := !seen[string(v.Key)]
+		seen[string(v.Key)] = true
+		return newest && v.Change == "delete" && v.Revision <= u.request.Revision
+	})
+	if err == nil { // without the advice, the result of the command is the same
+		fmt.Fprintf(u.notes, "%q was already gone then. It last existed at revision %d, and was deleted in %s. To restore from there: %s\n",
+			last.Key, last.Revision-1, last.moment(), u.commandAt(last.Revision-1, "yes"))
+	}
+}
+
+// moment names a change by its revision, and by its time if that is known.
+func (v *keyVersion) moment() string {
+	return strings.TrimSuffix(fmt.Sprintf("revision %d of %s", v.Revision, v.displayTime()), " of -")
+}
+
+// commandAt returns the user's command for a revision of the timeline that was read last, without some flags.
+func (u *undeletion) commandAt(revision int64, without ...string) string {
+	var words []string
+	u.given.VisitAll(func(f *pflag.Flag) {
+		switch list, isList := f.Value.(pflag.SliceValue); {
+		case !f.Changed || f.Name == "at" || slices.Contains(without, f.Name):
+		case f.Name == "from":
+			words = append(words, "--from="+u.history.Folder())
+		case isList:
+			for _, value := range list.GetSlice() {
+				words = append(words, "--"+f.Name+"="+value)
+			}
+		default:
+			words = append(words, strings.TrimSuffix("--"+f.Name+"="+f.Value.String(), "=true"))
+		}
+	})
+	return undeleteCommand(u.connection, u.name, revision, words...)
+}
+
+// undoCommand returns the command that undoes the changes of these revisions.
+func (u *undeletion) undoCommand(written revisionSet) string {
+	words := append([]string{"--exact"}, written.flags("--written")...)
+	if u.prefix {
+		words = append(words, "--prefix")
+	}
+	return undeleteCommand(u.connection, u.name, u.previewRevision, words...)
+}
+
+// undeleteCommand returns the command that restores a key or prefix from a revision.
+func undeleteCommand(connection []string, name string, revision int64, flags ...string) string {
+	words := append([]string{"undelete", fmt.Sprint("--at=", revision)}, flags...)
+	if strings.HasPrefix(name, "-") {
+		return shell.ToCluster(connection, words...) + " -- " + shell.Quote(name)
+	}
+	return shell.ToCluster(connection, slices.Insert(words, 1, name)...)
+}
