@@ -52,7 +52,7 @@ soak: ## SOAK_KILLS (200) times kill -9 under load
 	@scripts/soak.sh
 
 damage: ## every kind of damage to ARCHIVE_SEEDS (10) archives, against every state of their ledgers
-	ARCHIVE_SEEDS=$${ARCHIVE_SEEDS:-10} go test -count=1 -v -timeout 2h -run 'Test(Encrypted)?Archive(Damage|Ledger)' ./internal/cli/admin
+	CLOCK_SEEDS=40 ARCHIVE_SEEDS=$${ARCHIVE_SEEDS:-10} go test -count=1 -v -timeout 2h -run 'Test(Encrypted)?Archive(Damage|Ledger)|RoundTrip' ./internal/cli/admin
 
 healing: ## clusters with --peers: 200 seeds of each story in the simulator, and real processes that are killed at each step
 	go test -count=1 -timeout 1h -run 'TestListed|TestMistakes' ./internal/testkit/sim -args -listed-seeds=200 -mistake-seeds=200

@@ -25,12 +25,12 @@ func (m *Member) reportFacts(r metric.Report, quota int64) {
 	r.Gauge("etcd_server_quota_backend_bytes", "The quota for live data in bytes; -1 if there is no quota.", float64(quota))
 	r.Gauge("etcd_debugging_auth_revision", "The auth revision.", float64(m.node.Auth().Snapshot().Revision()))
 	r.Gauge("etcd_disk_defrag_inflight", "Whether a defragmentation is running: always 0, because none is needed.", 0)
-	backup := int64(0)
-	last, _, _ := m.node.Snapshots.LastBackup(false) // without a backup, last is zero and BackupBegun finds nothing
-	if at, ok := m.server.BackupBegun(last.Mark); ok {
-		backup = at.Unix()
+	backup := 0.0
+	last, _, _ := m.node.Snapshots.LastBackup(false) // without a backup, last is zero and BackupTime finds nothing
+	if at, ok := m.server.BackupTime(last.Mark); ok {
+		backup = float64(at.UnixMilli()) / 1000
 	}
-	r.Gauge("holdfast_backup_time_seconds", "When the cluster's last backup began, in seconds since 1970; 0 unless this member has sent it since its start.", float64(backup))
+	r.Gauge("holdfast_backup_time_seconds", "When the cluster's last backup was stored, in seconds since 1970; 0 unless the client has told this member since its start.", backup)
 	r.Gauge("os_fd_used", "Open files of the process.", openFiles())
 	r.Gauge("os_fd_limit", "How many files the process may have open.", fileLimit())
 	r.Counter("holdfast_log_lines_dropped_total", "Log lines that were dropped because the log's reader or disk did not take them.",

@@ -628,6 +628,8 @@ type BackupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Mark          uint64                 `protobuf:"varint,1,opt,name=mark,proto3" json:"mark,omitempty"`
 	Revision      int64                  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Confirms      bool                   `protobuf:"varint,3,opt,name=confirms,proto3" json:"confirms,omitempty"`      // the backup counts only after ConfirmBackup
+	Earlier       []uint64               `protobuf:"varint,4,rep,packed,name=earlier,proto3" json:"earlier,omitempty"` // marks of backups that the client has
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -676,15 +678,31 @@ func (x *BackupRequest) GetRevision() int64 {
 	return 0
 }
 
+func (x *BackupRequest) GetConfirms() bool {
+	if x != nil {
+		return x.Confirms
+	}
+	return false
+}
+
+func (x *BackupRequest) GetEarlier() []uint64 {
+	if x != nil {
+		return x.Earlier
+	}
+	return nil
+}
+
 // BackupResponse is one chunk. The first one has the other fields too.
 type BackupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Chunk         []byte                 `protobuf:"bytes,1,opt,name=chunk,proto3" json:"chunk,omitempty"`          // as docs/dev/formats/snapshot.md describes it
-	Mark          uint64                 `protobuf:"varint,2,opt,name=mark,proto3" json:"mark,omitempty"`           // names this backup
-	Since         int64                  `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`         // the revision after which the changes begin; 0 for a full backup
-	Compacted     int64                  `protobuf:"varint,4,opt,name=compacted,proto3" json:"compacted,omitempty"` // the compacted revision
-	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`        // why the backup is full although an incremental one was requested
-	Bytes         int64                  `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`         // estimated total size of the chunks
+	Chunk         []byte                 `protobuf:"bytes,1,opt,name=chunk,proto3" json:"chunk,omitempty"`             // as docs/dev/formats/snapshot.md describes it
+	Mark          uint64                 `protobuf:"varint,2,opt,name=mark,proto3" json:"mark,omitempty"`              // names this backup
+	Since         int64                  `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`            // the revision after which the changes begin; 0 for a full backup
+	Compacted     int64                  `protobuf:"varint,4,opt,name=compacted,proto3" json:"compacted,omitempty"`    // the compacted revision
+	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`           // why the backup is full although an incremental one was requested
+	Bytes         int64                  `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`            // estimated total size of the chunks
+	Foreign       []uint64               `protobuf:"varint,7,rep,packed,name=foreign,proto3" json:"foreign,omitempty"` // the earlier marks that are of another cluster, or from before a restore
+	Encrypted     bool                   `protobuf:"varint,8,opt,name=encrypted,proto3" json:"encrypted,omitempty"`    // the member has an encryption key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -761,6 +779,100 @@ func (x *BackupResponse) GetBytes() int64 {
 	return 0
 }
 
+func (x *BackupResponse) GetForeign() []uint64 {
+	if x != nil {
+		return x.Foreign
+	}
+	return nil
+}
+
+func (x *BackupResponse) GetEncrypted() bool {
+	if x != nil {
+		return x.Encrypted
+	}
+	return false
+}
+
+type ConfirmBackupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mark          uint64                 `protobuf:"varint,1,opt,name=mark,proto3" json:"mark,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmBackupRequest) Reset() {
+	*x = ConfirmBackupRequest{}
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmBackupRequest) ProtoMessage() {}
+
+func (x *ConfirmBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmBackupRequest.ProtoReflect.Descriptor instead.
+func (*ConfirmBackupRequest) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ConfirmBackupRequest) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
+}
+
+type ConfirmBackupResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmBackupResponse) Reset() {
+	*x = ConfirmBackupResponse{}
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmBackupResponse) ProtoMessage() {}
+
+func (x *ConfirmBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmBackupResponse.ProtoReflect.Descriptor instead.
+func (*ConfirmBackupResponse) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{12}
+}
+
 type AuditRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Follow        bool                   `protobuf:"varint,1,opt,name=follow,proto3" json:"follow,omitempty"`                        // continues with new lines
@@ -771,7 +883,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[11]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -783,7 +895,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[11]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -796,7 +908,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{11}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AuditRequest) GetFollow() bool {
@@ -825,7 +937,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[12]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -837,7 +949,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[12]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -850,7 +962,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{12}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AuditResponse) GetLines() []byte {
@@ -886,7 +998,7 @@ type AuditMark struct {
 
 func (x *AuditMark) Reset() {
 	*x = AuditMark{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[13]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +1010,7 @@ func (x *AuditMark) String() string {
 func (*AuditMark) ProtoMessage() {}
 
 func (x *AuditMark) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[13]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +1023,7 @@ func (x *AuditMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditMark.ProtoReflect.Descriptor instead.
 func (*AuditMark) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{13}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AuditMark) GetMember() uint64 {
@@ -945,7 +1057,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[14]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -957,7 +1069,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[14]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -970,7 +1082,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{14}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HashRequest) GetRevision() int64 {
@@ -1002,7 +1114,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[15]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1014,7 +1126,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[15]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1027,7 +1139,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{15}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HashResponse) GetHeader() *ResponseHeader {
@@ -1073,7 +1185,7 @@ type MachineVersionRequest struct {
 
 func (x *MachineVersionRequest) Reset() {
 	*x = MachineVersionRequest{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[16]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1085,7 +1197,7 @@ func (x *MachineVersionRequest) String() string {
 func (*MachineVersionRequest) ProtoMessage() {}
 
 func (x *MachineVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[16]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1098,7 +1210,7 @@ func (x *MachineVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineVersionRequest.ProtoReflect.Descriptor instead.
 func (*MachineVersionRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{16}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 type MachineVersionResponse struct {
@@ -1113,7 +1225,7 @@ type MachineVersionResponse struct {
 
 func (x *MachineVersionResponse) Reset() {
 	*x = MachineVersionResponse{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[17]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1125,7 +1237,7 @@ func (x *MachineVersionResponse) String() string {
 func (*MachineVersionResponse) ProtoMessage() {}
 
 func (x *MachineVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[17]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1138,7 +1250,7 @@ func (x *MachineVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineVersionResponse.ProtoReflect.Descriptor instead.
 func (*MachineVersionResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{17}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MachineVersionResponse) GetHeader() *ResponseHeader {
@@ -1181,7 +1293,7 @@ type MemberVersion struct {
 
 func (x *MemberVersion) Reset() {
 	*x = MemberVersion{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[18]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1193,7 +1305,7 @@ func (x *MemberVersion) String() string {
 func (*MemberVersion) ProtoMessage() {}
 
 func (x *MemberVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[18]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1206,7 +1318,7 @@ func (x *MemberVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberVersion.ProtoReflect.Descriptor instead.
 func (*MemberVersion) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{18}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MemberVersion) GetId() uint64 {
@@ -1246,7 +1358,7 @@ type RaiseMachineVersionRequest struct {
 
 func (x *RaiseMachineVersionRequest) Reset() {
 	*x = RaiseMachineVersionRequest{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[19]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1258,7 +1370,7 @@ func (x *RaiseMachineVersionRequest) String() string {
 func (*RaiseMachineVersionRequest) ProtoMessage() {}
 
 func (x *RaiseMachineVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[19]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1271,7 +1383,7 @@ func (x *RaiseMachineVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseMachineVersionRequest.ProtoReflect.Descriptor instead.
 func (*RaiseMachineVersionRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{19}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RaiseMachineVersionRequest) GetVersion() uint32 {
@@ -1292,7 +1404,7 @@ type RaiseMachineVersionResponse struct {
 
 func (x *RaiseMachineVersionResponse) Reset() {
 	*x = RaiseMachineVersionResponse{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[20]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1304,7 +1416,7 @@ func (x *RaiseMachineVersionResponse) String() string {
 func (*RaiseMachineVersionResponse) ProtoMessage() {}
 
 func (x *RaiseMachineVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[20]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1317,7 +1429,7 @@ func (x *RaiseMachineVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseMachineVersionResponse.ProtoReflect.Descriptor instead.
 func (*RaiseMachineVersionResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{20}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RaiseMachineVersionResponse) GetHeader() *ResponseHeader {
@@ -1385,17 +1497,24 @@ const file_internal_holdfastpb_cluster_proto_rawDesc = "" +
 	"\vbytes_after\x18\x04 \x01(\x03R\n" +
 	"bytesAfter\x12\x18\n" +
 	"\aholders\x18\x05 \x03(\tR\aholders\x12-\n" +
-	"\amembers\x18\x06 \x03(\v2\x13.holdfast.v1.MemberR\amembers\"?\n" +
+	"\amembers\x18\x06 \x03(\v2\x13.holdfast.v1.MemberR\amembers\"u\n" +
 	"\rBackupRequest\x12\x12\n" +
 	"\x04mark\x18\x01 \x01(\x04R\x04mark\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x03R\brevision\"\x9c\x01\n" +
+	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x1a\n" +
+	"\bconfirms\x18\x03 \x01(\bR\bconfirms\x12\x18\n" +
+	"\aearlier\x18\x04 \x03(\x04R\aearlier\"\xd4\x01\n" +
 	"\x0eBackupResponse\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\fR\x05chunk\x12\x12\n" +
 	"\x04mark\x18\x02 \x01(\x04R\x04mark\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\x03R\x05since\x12\x1c\n" +
 	"\tcompacted\x18\x04 \x01(\x03R\tcompacted\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x14\n" +
-	"\x05bytes\x18\x06 \x01(\x03R\x05bytes\"E\n" +
+	"\x05bytes\x18\x06 \x01(\x03R\x05bytes\x12\x18\n" +
+	"\aforeign\x18\a \x03(\x04R\aforeign\x12\x1c\n" +
+	"\tencrypted\x18\b \x01(\bR\tencrypted\"*\n" +
+	"\x14ConfirmBackupRequest\x12\x12\n" +
+	"\x04mark\x18\x01 \x01(\x04R\x04mark\"\x17\n" +
+	"\x15ConfirmBackupResponse\"E\n" +
 	"\fAuditRequest\x12\x16\n" +
 	"\x06follow\x18\x01 \x01(\bR\x06follow\x12\x1d\n" +
 	"\n" +
@@ -1440,12 +1559,13 @@ const file_internal_holdfastpb_cluster_proto_rawDesc = "" +
 	"\vADD_LEARNER\x10\x02\x12\v\n" +
 	"\aPROMOTE\x10\x03\x12\n" +
 	"\n" +
-	"\x06REMOVE\x10\x042\xd8\x04\n" +
+	"\x06REMOVE\x10\x042\xb0\x05\n" +
 	"\aCluster\x12A\n" +
 	"\x06Change\x12\x1a.holdfast.v1.ChangeRequest\x1a\x1b.holdfast.v1.ChangeResponse\x12A\n" +
 	"\x06Repair\x12\x1a.holdfast.v1.RepairRequest\x1a\x1b.holdfast.v1.RepairResponse\x12>\n" +
 	"\x05Purge\x12\x19.holdfast.v1.PurgeRequest\x1a\x1a.holdfast.v1.PurgeResponse\x12C\n" +
-	"\x06Backup\x12\x1a.holdfast.v1.BackupRequest\x1a\x1b.holdfast.v1.BackupResponse0\x01\x12@\n" +
+	"\x06Backup\x12\x1a.holdfast.v1.BackupRequest\x1a\x1b.holdfast.v1.BackupResponse0\x01\x12V\n" +
+	"\rConfirmBackup\x12!.holdfast.v1.ConfirmBackupRequest\x1a\".holdfast.v1.ConfirmBackupResponse\x12@\n" +
 	"\x05Audit\x12\x19.holdfast.v1.AuditRequest\x1a\x1a.holdfast.v1.AuditResponse0\x01\x12;\n" +
 	"\x04Hash\x12\x18.holdfast.v1.HashRequest\x1a\x19.holdfast.v1.HashResponse\x12Y\n" +
 	"\x0eMachineVersion\x12\".holdfast.v1.MachineVersionRequest\x1a#.holdfast.v1.MachineVersionResponse\x12h\n" +
@@ -1464,7 +1584,7 @@ func file_internal_holdfastpb_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_holdfastpb_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_internal_holdfastpb_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_internal_holdfastpb_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_internal_holdfastpb_cluster_proto_goTypes = []any{
 	(Operation)(0),                      // 0: holdfast.v1.Operation
 	(*ResponseHeader)(nil),              // 1: holdfast.v1.ResponseHeader
@@ -1478,16 +1598,18 @@ var file_internal_holdfastpb_cluster_proto_goTypes = []any{
 	(*PurgeResponse)(nil),               // 9: holdfast.v1.PurgeResponse
 	(*BackupRequest)(nil),               // 10: holdfast.v1.BackupRequest
 	(*BackupResponse)(nil),              // 11: holdfast.v1.BackupResponse
-	(*AuditRequest)(nil),                // 12: holdfast.v1.AuditRequest
-	(*AuditResponse)(nil),               // 13: holdfast.v1.AuditResponse
-	(*AuditMark)(nil),                   // 14: holdfast.v1.AuditMark
-	(*HashRequest)(nil),                 // 15: holdfast.v1.HashRequest
-	(*HashResponse)(nil),                // 16: holdfast.v1.HashResponse
-	(*MachineVersionRequest)(nil),       // 17: holdfast.v1.MachineVersionRequest
-	(*MachineVersionResponse)(nil),      // 18: holdfast.v1.MachineVersionResponse
-	(*MemberVersion)(nil),               // 19: holdfast.v1.MemberVersion
-	(*RaiseMachineVersionRequest)(nil),  // 20: holdfast.v1.RaiseMachineVersionRequest
-	(*RaiseMachineVersionResponse)(nil), // 21: holdfast.v1.RaiseMachineVersionResponse
+	(*ConfirmBackupRequest)(nil),        // 12: holdfast.v1.ConfirmBackupRequest
+	(*ConfirmBackupResponse)(nil),       // 13: holdfast.v1.ConfirmBackupResponse
+	(*AuditRequest)(nil),                // 14: holdfast.v1.AuditRequest
+	(*AuditResponse)(nil),               // 15: holdfast.v1.AuditResponse
+	(*AuditMark)(nil),                   // 16: holdfast.v1.AuditMark
+	(*HashRequest)(nil),                 // 17: holdfast.v1.HashRequest
+	(*HashResponse)(nil),                // 18: holdfast.v1.HashResponse
+	(*MachineVersionRequest)(nil),       // 19: holdfast.v1.MachineVersionRequest
+	(*MachineVersionResponse)(nil),      // 20: holdfast.v1.MachineVersionResponse
+	(*MemberVersion)(nil),               // 21: holdfast.v1.MemberVersion
+	(*RaiseMachineVersionRequest)(nil),  // 22: holdfast.v1.RaiseMachineVersionRequest
+	(*RaiseMachineVersionResponse)(nil), // 23: holdfast.v1.RaiseMachineVersionResponse
 }
 var file_internal_holdfastpb_cluster_proto_depIdxs = []int32{
 	3,  // 0: holdfast.v1.ChangeRequest.steps:type_name -> holdfast.v1.Step
@@ -1497,29 +1619,31 @@ var file_internal_holdfastpb_cluster_proto_depIdxs = []int32{
 	1,  // 4: holdfast.v1.RepairResponse.header:type_name -> holdfast.v1.ResponseHeader
 	1,  // 5: holdfast.v1.PurgeResponse.header:type_name -> holdfast.v1.ResponseHeader
 	5,  // 6: holdfast.v1.PurgeResponse.members:type_name -> holdfast.v1.Member
-	14, // 7: holdfast.v1.AuditResponse.marks:type_name -> holdfast.v1.AuditMark
+	16, // 7: holdfast.v1.AuditResponse.marks:type_name -> holdfast.v1.AuditMark
 	1,  // 8: holdfast.v1.HashResponse.header:type_name -> holdfast.v1.ResponseHeader
 	1,  // 9: holdfast.v1.MachineVersionResponse.header:type_name -> holdfast.v1.ResponseHeader
-	19, // 10: holdfast.v1.MachineVersionResponse.members:type_name -> holdfast.v1.MemberVersion
+	21, // 10: holdfast.v1.MachineVersionResponse.members:type_name -> holdfast.v1.MemberVersion
 	1,  // 11: holdfast.v1.RaiseMachineVersionResponse.header:type_name -> holdfast.v1.ResponseHeader
 	2,  // 12: holdfast.v1.Cluster.Change:input_type -> holdfast.v1.ChangeRequest
 	6,  // 13: holdfast.v1.Cluster.Repair:input_type -> holdfast.v1.RepairRequest
 	8,  // 14: holdfast.v1.Cluster.Purge:input_type -> holdfast.v1.PurgeRequest
 	10, // 15: holdfast.v1.Cluster.Backup:input_type -> holdfast.v1.BackupRequest
-	12, // 16: holdfast.v1.Cluster.Audit:input_type -> holdfast.v1.AuditRequest
-	15, // 17: holdfast.v1.Cluster.Hash:input_type -> holdfast.v1.HashRequest
-	17, // 18: holdfast.v1.Cluster.MachineVersion:input_type -> holdfast.v1.MachineVersionRequest
-	20, // 19: holdfast.v1.Cluster.RaiseMachineVersion:input_type -> holdfast.v1.RaiseMachineVersionRequest
-	4,  // 20: holdfast.v1.Cluster.Change:output_type -> holdfast.v1.ChangeResponse
-	7,  // 21: holdfast.v1.Cluster.Repair:output_type -> holdfast.v1.RepairResponse
-	9,  // 22: holdfast.v1.Cluster.Purge:output_type -> holdfast.v1.PurgeResponse
-	11, // 23: holdfast.v1.Cluster.Backup:output_type -> holdfast.v1.BackupResponse
-	13, // 24: holdfast.v1.Cluster.Audit:output_type -> holdfast.v1.AuditResponse
-	16, // 25: holdfast.v1.Cluster.Hash:output_type -> holdfast.v1.HashResponse
-	18, // 26: holdfast.v1.Cluster.MachineVersion:output_type -> holdfast.v1.MachineVersionResponse
-	21, // 27: holdfast.v1.Cluster.RaiseMachineVersion:output_type -> holdfast.v1.RaiseMachineVersionResponse
-	20, // [20:28] is the sub-list for method output_type
-	12, // [12:20] is the sub-list for method input_type
+	12, // 16: holdfast.v1.Cluster.ConfirmBackup:input_type -> holdfast.v1.ConfirmBackupRequest
+	14, // 17: holdfast.v1.Cluster.Audit:input_type -> holdfast.v1.AuditRequest
+	17, // 18: holdfast.v1.Cluster.Hash:input_type -> holdfast.v1.HashRequest
+	19, // 19: holdfast.v1.Cluster.MachineVersion:input_type -> holdfast.v1.MachineVersionRequest
+	22, // 20: holdfast.v1.Cluster.RaiseMachineVersion:input_type -> holdfast.v1.RaiseMachineVersionRequest
+	4,  // 21: holdfast.v1.Cluster.Change:output_type -> holdfast.v1.ChangeResponse
+	7,  // 22: holdfast.v1.Cluster.Repair:output_type -> holdfast.v1.RepairResponse
+	9,  // 23: holdfast.v1.Cluster.Purge:output_type -> holdfast.v1.PurgeResponse
+	11, // 24: holdfast.v1.Cluster.Backup:output_type -> holdfast.v1.BackupResponse
+	13, // 25: holdfast.v1.Cluster.ConfirmBackup:output_type -> holdfast.v1.ConfirmBackupResponse
+	15, // 26: holdfast.v1.Cluster.Audit:output_type -> holdfast.v1.AuditResponse
+	18, // 27: holdfast.v1.Cluster.Hash:output_type -> holdfast.v1.HashResponse
+	20, // 28: holdfast.v1.Cluster.MachineVersion:output_type -> holdfast.v1.MachineVersionResponse
+	23, // 29: holdfast.v1.Cluster.RaiseMachineVersion:output_type -> holdfast.v1.RaiseMachineVersionResponse
+	21, // [21:30] is the sub-list for method output_type
+	12, // [12:21] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name
@@ -1536,7 +1660,7 @@ func file_internal_holdfastpb_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_holdfastpb_cluster_proto_rawDesc), len(file_internal_holdfastpb_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,7 @@ const (
 	Cluster_Repair_FullMethodName              = "/holdfast.v1.Cluster/Repair"
 	Cluster_Purge_FullMethodName               = "/holdfast.v1.Cluster/Purge"
 	Cluster_Backup_FullMethodName              = "/holdfast.v1.Cluster/Backup"
+	Cluster_ConfirmBackup_FullMethodName       = "/holdfast.v1.Cluster/ConfirmBackup"
 	Cluster_Audit_FullMethodName               = "/holdfast.v1.Cluster/Audit"
 	Cluster_Hash_FullMethodName                = "/holdfast.v1.Cluster/Hash"
 	Cluster_MachineVersion_FullMethodName      = "/holdfast.v1.Cluster/MachineVersion"
@@ -45,6 +46,8 @@ type ClusterClient interface {
 	// Backup streams a consistent view of the store: everything, or what has changed since an earlier backup. It is for root
 	// only.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error)
+	// ConfirmBackup records that the client has stored a backup. It is for root only.
+	ConfirmBackup(ctx context.Context, in *ConfirmBackupRequest, opts ...grpc.CallOption) (*ConfirmBackupResponse, error)
 	// Audit streams the audit file of the member that is asked. It is for root only.
 	Audit(ctx context.Context, in *AuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditResponse], error)
 	// Hash returns what etcd's HashKV would after a compaction that this member need not have made. It is for root only.
@@ -112,6 +115,16 @@ func (c *clusterClient) Backup(ctx context.Context, in *BackupRequest, opts ...g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Cluster_BackupClient = grpc.ServerStreamingClient[BackupResponse]
 
+func (c *clusterClient) ConfirmBackup(ctx context.Context, in *ConfirmBackupRequest, opts ...grpc.CallOption) (*ConfirmBackupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ConfirmBackupResponse)
+	err := c.cc.Invoke(ctx, Cluster_ConfirmBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterClient) Audit(ctx context.Context, in *AuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Cluster_ServiceDesc.Streams[1], Cluster_Audit_FullMethodName, cOpts...)
@@ -175,6 +188,8 @@ type ClusterServer interface {
 	// Backup streams a consistent view of the store: everything, or what has changed since an earlier backup. It is for root
 	// only.
 	Backup(*BackupRequest, grpc.ServerStreamingServer[BackupResponse]) error
+	// ConfirmBackup records that the client has stored a backup. It is for root only.
+	ConfirmBackup(context.Context, *ConfirmBackupRequest) (*ConfirmBackupResponse, error)
 	// Audit streams the audit file of the member that is asked. It is for root only.
 	Audit(*AuditRequest, grpc.ServerStreamingServer[AuditResponse]) error
 	// Hash returns what etcd's HashKV would after a compaction that this member need not have made. It is for root only.
@@ -204,6 +219,9 @@ func (UnimplementedClusterServer) Purge(context.Context, *PurgeRequest) (*PurgeR
 }
 func (UnimplementedClusterServer) Backup(*BackupRequest, grpc.ServerStreamingServer[BackupResponse]) error {
 	return status.Errorf(codes.Unimplemented, "method Backup not implemented")
+}
+func (UnimplementedClusterServer) ConfirmBackup(context.Context, *ConfirmBackupRequest) (*ConfirmBackupResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ConfirmBackup not implemented")
 }
 func (UnimplementedClusterServer) Audit(*AuditRequest, grpc.ServerStreamingServer[AuditResponse]) error {
 	return status.Errorf(codes.Unimplemented, "method Audit not implemented")
@@ -303,6 +321,24 @@ func _Cluster_Backup_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Cluster_BackupServer = grpc.ServerStreamingServer[BackupResponse]
 
+func _Cluster_ConfirmBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConfirmBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).ConfirmBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_ConfirmBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).ConfirmBackup(ctx, req.(*ConfirmBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_Audit_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(AuditRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -386,6 +422,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Purge",
 			Handler:    _Cluster_Purge_Handler,
+		},
+		{
+			MethodName: "ConfirmBackup",
+			Handler:    _Cluster_ConfirmBackup_Handler,
 		},
 		{
 			MethodName: "Hash",

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +20,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/feature/recovery/backup"
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -175,7 +179,7 @@ func TestBackup(t *testing.T) {
 	// The restored cluster has another id, although its name and revision are the same. So its
 	// first backup is a full one.
 	b.run(0, "It is a full file because the cluster does not know the last backup", "backup", b.dir, "--endpoints", restored.Endpoint(), "--user=root:secret", "--keep=1")
-	if chains, err := backup.List(vfs.Default, b.dir); err != nil || len(chains) != 1 || len(chains[0]) != 1 {
+	if chains, err := backup.List(vfs.Default, b.dir); err != nil || len(chains) < 2 { // those from before the restore stay
 		t.Errorf("--keep=1 leaves %v, %v", chains, err)
 	}
 }
@@ -267,15 +271,78 @@ func TestRestoredIdentityIntegration(t *testing.T) {
 	}
 }
 
-// Two clusters take turns in one directory. Both are warned, and --keep removes nothing.
+// Two clusters with one id take turns in a directory. --keep removes only a cluster's own backups, also when the cluster
+// has forgotten their marks, and prints the command that removes the others.
 func TestBackupsOfTwoClustersIntegration(t *testing.T) {
 	t.Parallel()
-	b := &backedUp{t: t, dir: filepath.Join(t.TempDir(), "backups")}
-	one, other := servertest.Start(t, "--initial-cluster-token=one"), servertest.Start(t, "--initial-cluster-token=other")
-	b.run(0, "Saved", "backup", b.dir, "--endpoints", one.Endpoint())
-	b.run(0, "belongs to another cluster", "backup", b.dir, "--endpoints", other.Endpoint())
-	b.run(0, "--keep has removed nothing", "backup", b.dir, "--endpoints", one.Endpoint(), "--keep=1")
-	if chains, err := backup.List(vfs.Default, b.dir); err != nil || len(chains) != 3 {
+	b := &backedUp{t: t, server: servertest.Start(t), dir: filepath.Join(t.TempDir(), "the backups")}
+	b.save("000001-full.backup")
+	var twins [2]*servertest.Server
+	for i := range twins {
+		data := filepath.Join(t.TempDir(), "restored")
+		b.run(0, "", "restore", b.dir, "--data-dir", data)
+		twins[i] = servertest.StartIn(t, data)
+	}
+	for _, b.server = range twins {
+		b.save("belongs to another cluster", "--keep=1")
+	}
+	cluster := holdfastpb.NewClusterClient(client(t, b.server.Endpoint()).ActiveConnection())
+	for range 1024 {
+		beginBackup(t, cluster, true)
+	}
+	b.save("Removed 000003-full.backup.\n", "--keep=1")
+	b.run(0, "000002-full.backup", "backup", "verify", b.dir)
+	_, remove, _ := strings.Cut(servertest.Run(t, "", "backup", b.dir, "--keep=1", "--endpoints", b.server.Endpoint()).Stderr, "remove them with: ")
+	if out, err := exec.Command("sh", "-c", remove).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %s, %v", remove, out, err)
+	}
+	if chains, err := backup.List(vfs.Default, b.dir); err != nil || len(chains) != 1 || len(chains[0].Usable()) != 2 {
 		t.Errorf("the directory has %v, %v", chains, err)
+	}
+}
+
+// beginBackup receives a backup, and stores nothing.
+func beginBackup(t *testing.T, cluster holdfastpb.ClusterClient, confirms bool) {
+	stream, err := cluster.Backup(within(t), &holdfastpb.BackupRequest{Confirms: confirms})
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	if !errors.Is(err, io.EOF) {
+		t.Fatal(err)
+	}
+}
+
+// Only a stored backup is the last one, unless its client is too old to say so. A plain one of an encrypted cluster gets a warning.
+func TestLastBackupIntegration(t *testing.T) {
+	t.Parallel()
+	key := "--encryption-key=" + crypttest.KeyFile(t, crypt.NewMasterKey())
+	b := &backedUp{t: t, server: servertest.Start(t, key), dir: t.TempDir()}
+	c, endpoint := client(t, b.server.Endpoint()), "--endpoints="+b.server.Endpoint()
+	last := func(want string) {
+		t.Helper()
+		if r := servertest.Run(t, "", "status", endpoint); !regexp.MustCompile("Last backup.*" + want).MatchString(r.Stdout) {
+			t.Errorf("want %q: %+v", want, r)
+		}
+		if _, err := c.Put(within(t), "k", "v"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	fail := func() {
+		if out, err := exec.Command("sh", "-c", `ulimit -f 0; exec "$@"`, "sh", servertest.Binary(t), "backup", b.dir, endpoint).CombinedOutput(); err == nil {
+			t.Fatalf("a backup without space: %s", out)
+		}
+	}
+	fail()
+	last("none")
+	b.save("000001-full.backup is not encrypted")
+	last("ago.*revision 2")
+	fail()
+	last("ago.*revision 2")
+	beginBackup(t, holdfastpb.NewClusterClient(c.ActiveConnection()), false)
+	last("ago.*revision 4")
+	for _, flag := range []string{"--allow-unencrypted", key} {
+		if r := servertest.Run(t, "", "backup", b.dir, endpoint, flag); r.Code != 0 || r.Stderr != "" {
+			t.Errorf("%s: %+v", flag, r)
+		}
 	}
 }

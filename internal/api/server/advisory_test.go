@@ -194,6 +194,7 @@ var requests = map[string]proto.Message{
 	"/holdfast.v1.Cluster/Change":              &pb.StatusResponse{Header: &pb.ResponseHeader{ClusterId: 4, MemberId: 1}}, // steps 1: op 1, id 2
 	"/holdfast.v1.Cluster/Repair":              &pb.StatusRequest{},
 	"/holdfast.v1.Cluster/Purge":               &pb.StatusRequest{},
+	"/holdfast.v1.Cluster/ConfirmBackup":       &pb.StatusRequest{},
 	"/holdfast.v1.Cluster/Backup":              &pb.StatusRequest{},
 	"/holdfast.v1.Cluster/Audit":               &pb.StatusRequest{},
 	"/holdfast.v1.Cluster/MachineVersion":      &pb.StatusRequest{},

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -29,13 +30,16 @@ func (c *holdfastClusterServer) Backup(r *holdfastpb.BackupRequest, stream grpc.
 	}
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	b, err := c.s.node.Backup(ctx, since)
+	b, err := c.s.node.Backup(ctx, since, r.Confirms)
 	if err != nil {
 		return proposalFailed(err)
 	}
-	c.s.lastBackup.Store(&begunBackup{b.Point.Mark, time.Now()})
+	if !r.Confirms {
+		c.s.lastBackup.Store(&countedBackup{b.Point.Mark, time.Now()})
+	}
 	return c.s.sendWithIdleTimeout("backup", b.Close, func(progress func()) error {
 		next := &holdfastpb.BackupResponse{Mark: b.Point.Mark, Since: int64(b.Since), Compacted: int64(b.Compacted), Reason: b.Reason, Bytes: b.Size()}
+		next.Foreign, next.Encrypted = slices.DeleteFunc(r.Earlier, b.SameCluster), len(c.s.o.Settings.EncryptionKey) > 0
 		return b.Send(ctx, func(chunk []byte) error {
 			next.Chunk = chunk // Send encodes it before it returns
 			err := stream.Send(next)
@@ -46,14 +50,23 @@ func (c *holdfastClusterServer) Backup(r *holdfastpb.BackupRequest, stream grpc.
 	})
 }
 
-// begunBackup is a backup that a client has asked this member for.
-type begunBackup struct {
+// ConfirmBackup serves Cluster.ConfirmBackup.
+func (c *holdfastClusterServer) ConfirmBackup(ctx context.Context, r *holdfastpb.ConfirmBackupRequest) (*holdfastpb.ConfirmBackupResponse, error) {
+	if err := c.s.node.ConfirmBackup(ctx, r.Mark); err != nil {
+		return nil, proposalFailed(err)
+	}
+	c.s.lastBackup.Store(&countedBackup{r.Mark, time.Now()})
+	return &holdfastpb.ConfirmBackupResponse{}, nil
+}
+
+// countedBackup is a backup that a client has confirmed to this member, or that an older client has asked it for.
+type countedBackup struct {
 	mark uint64
 	at   time.Time
 }
 
-// BackupBegun returns when the backup with a mark began. Only the member that has sent it knows that, until it stops.
-func (s *Server) BackupBegun(mark uint64) (at time.Time, ok bool) {
+// BackupTime returns when the backup with a mark was stored. Only the member that was told knows that, until it stops.
+func (s *Server) BackupTime(mark uint64) (at time.Time, ok bool) {
 	if last := s.lastBackup.Load(); last != nil && last.mark == mark {
 		return last.at, true
 	}

@@ -171,9 +171,11 @@ func (f *fakeNode) Quarantine() string {
 	return ""
 }
 
-func (f *fakeNode) Backup(context.Context, *node.BackupPoint) (*node.Backup, error) {
+func (f *fakeNode) Backup(context.Context, *node.BackupPoint, bool) (*node.Backup, error) {
 	return nil, node.ErrNoLeader
 }
+
+func (f *fakeNode) ConfirmBackup(context.Context, uint64) error { return node.ErrNoLeader }
 
 func (f *fakeNode) Repair(context.Context) (integrity.Repaired, error) {
 	if !f.Corrupt() {

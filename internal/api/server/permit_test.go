@@ -21,7 +21,7 @@ import (
 // slowBackups is a member whose backups never begin.
 type slowBackups struct{ *appliedNode }
 
-func (slowBackups) Backup(ctx context.Context, _ *node.BackupPoint) (*node.Backup, error) {
+func (slowBackups) Backup(ctx context.Context, _ *node.BackupPoint, _ bool) (*node.Backup, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }

@@ -103,6 +103,7 @@ func rpcs() []rpcRow {
 		{name: "/holdfast.v1.Cluster/Repair", caller: admin, learner: true},
 		{name: "/holdfast.v1.Cluster/Purge", caller: admin, learner: true, state: true},
 		{name: "/holdfast.v1.Cluster/Backup", caller: admin, state: true, about: "the request for a backup"},
+		{name: "/holdfast.v1.Cluster/ConfirmBackup", caller: admin, state: true, about: "the confirmation of a backup"},
 		{name: "/holdfast.v1.Cluster/Audit", caller: admin, learner: true, about: "the request for the audit file"},
 		{name: "/holdfast.v1.Cluster/Hash", caller: admin, state: true},
 		{name: "/holdfast.v1.Cluster/MachineVersion", caller: anyUser, learner: true},

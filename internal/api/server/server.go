@@ -133,7 +133,9 @@ type Node interface {
 	CorruptNotify() <-chan struct{}
 	// Backup takes a view of the store for a backup. It contains the whole store, or only what has
 	// changed since an earlier backup.
-	Backup(ctx context.Context, since *node.BackupPoint) (*node.Backup, error)
+	Backup(ctx context.Context, since *node.BackupPoint, confirms bool) (*node.Backup, error)
+	// ConfirmBackup records that a client has stored a backup.
+	ConfirmBackup(ctx context.Context, mark uint64) error
 }
 
 // Integrity guards the member's state. All methods may be called from any goroutine.
@@ -169,7 +171,7 @@ type Server struct {
 	activity      activityRecorder
 	peerActivity  activityCache
 	statsCache    keyspace.StatsCache
-	lastBackup    atomic.Pointer[begunBackup]
+	lastBackup    atomic.Pointer[countedBackup]
 
 	methods        []*method // every registered RPC, in the order of registration
 	unaryVersions  clientVersions

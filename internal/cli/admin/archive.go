@@ -52,7 +52,7 @@ func (r archiveRow) columns() []string {
 	switch {
 	case r.LastRevision > 0:
 		revisions := fmt.Sprintf("%d to %d", r.FirstRevision, r.LastRevision)
-		return []string{r.Timeline, timetext.Format(r.FirstTime), timetext.Format(r.LastTime), revisions, shell.Size(r.Size), r.state}
+		return []string{r.Timeline, timetext.Point(r.FirstTime), timetext.Point(r.LastTime), revisions, shell.Size(r.Size), r.state}
 	case strings.HasPrefix(r.state, "no key"):
 		return []string{r.Timeline, "", "", "", "", r.state}
 	}
@@ -226,6 +226,10 @@ func describeTimeline(cmd *cobra.Command, s *archive.Summary, verify bool) (foun
 	}
 	if err != nil {
 		return nil, err
+	}
+	progress.End()
+	for _, jump := range findings.Jumps {
+		cmdline.Warn(cmd, "the clock went back from %v to %v. No data is lost, but --at refuses the times that this makes ambiguous.", jump.From, jump.To)
 	}
 	for _, window := range findings.Windows {
 		w := row

@@ -91,6 +91,7 @@ type ledger struct {
 	spool  *failing
 	seat   *nodetest.Member
 	stop   func()
+	clock  node.Clock     // nil for the right one
 	ring   *crypt.Keyring // nil for a plain archive
 
 	keys    map[string]string
@@ -112,6 +113,7 @@ func (s *ledger) bootstrap(follows string) {
 	}
 	_, seats := nodetest.StartCluster(s.t, 1, func(c *node.Config) {
 		c.Boot, c.Settings.HeartbeatInterval, c.Settings.ElectionTimeout = s.random.Uint64(), time.Second/10, time.Second
+		c.Clock = s.clock
 	})
 	s.seat, s.spool = seats[0], &failing{Store: objstore.Directory(vfs.NewMem(), "spool")}
 	s.keys, s.users, s.changes = map[string]string{}, nil, nil
@@ -123,7 +125,7 @@ func (s *ledger) archive() {
 	<-s.seat.Ready()
 	recent := new(archiver.RecentChanges)
 	s.seat.OnApplied(recent.OnApplied)
-	a := archiver.New(archiver.Config{Node: s.seat.Node, Recent: recent, Times: s.seat.Times,
+	a := archiver.New(archiver.Config{Node: s.seat.Node, Clock: s.clock, Recent: recent, Times: s.seat.Times,
 		Integrity: confirmed{}, ObjectStore: s.place, Location: "place", Retention: 720 * time.Hour, BootID: s.seat.Node.Boot,
 		Keyring: s.ring, Versions: func() node.VersionStatus { return node.VersionStatus{} },
 		Spool: s.spool, SpoolBytes: 1 << 20, Logger: zap.NewNop(), Metrics: archiver.NewMetrics(prometheus.NewRegistry()), FanIn: 4})

@@ -205,7 +205,7 @@ func (t *tool) printBackups(cmd *cobra.Command, dir string, l *backupList) error
 }
 
 func (f backupFile) columns() []string {
-	return []string{f.Name, timetext.Format(f.Time), f.revisions, shell.Size(f.Size), f.state}
+	return []string{f.Name, timetext.Point(f.Time), f.revisions, shell.Size(f.Size), f.state}
 }
 
 func (f backupFile) fields() string {

@@ -160,7 +160,7 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, keys connect.Keys, wa
 	}
 	last := &chain[len(chain)-1]
 	setDefaultToken(cmd, &o, last.Cluster.String())
-	fmt.Fprintf(cmd.ErrOrStderr(), "Restoring revision %d from the backup of %s.\n", cmp.Or(want.Revision, last.Revision), timetext.Format(last.Time))
+	fmt.Fprintf(cmd.ErrOrStderr(), "Restoring revision %d from the backup of %s.\n", cmp.Or(want.Revision, last.Revision), timetext.Point(last.Time))
 	highest := slices.MaxFunc(slices.Concat(chains...), func(a, b backup.File) int { return cmp.Compare(a.Revision, b.Revision) }).Revision
 	raiseAbove(cmd, &o, cmp.Or(want.Revision, last.Revision), highest)
 	err = runRestore(cmd, o, func(progress *terminal.Progress) (restore.Result, error) {
@@ -191,7 +191,7 @@ func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys connec
 	place := objstore.Join(o.From, chosen.Timeline.Folder)
 	o.Timeline = objstore.Base(place)
 	setDefaultToken(cmd, &o, o.Timeline)
-	fmt.Fprintf(stderr, "Restoring revision %d of %s.\n", plan.Target.Revision, timetext.Format(plan.Time))
+	fmt.Fprintf(stderr, "Restoring revision %d of %s.\n", plan.Target.Revision, timetext.Point(plan.Time))
 	if len(timelines) > 1 {
 		fmt.Fprintf(stderr, "It is from %s (%v); the archive has other histories, too.\n", place, chosen)
 	}

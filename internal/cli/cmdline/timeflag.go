@@ -6,10 +6,11 @@ import (
 	"holdfast/internal/lib/timetext"
 )
 
-// ParsePastTime parses the time in a flag. It refuses a time in the future.
+// ParsePastTime parses the time in a flag. It refuses a time in the future, unless a command may have printed it:
+// one that was rounded up to the second, or a restore point, which has a fraction and may be from a clock that was ahead.
 func ParsePastTime(flag, text string, now time.Time) (time.Time, error) {
 	t, err := ParseTime(flag, text, now)
-	if err == nil && t.After(now) {
+	if err == nil && t.Sub(now) >= time.Second && t.Nanosecond() == 0 {
 		return time.Time{}, BadArguments("--%s is %s, which is in the future: it is %s now", flag, timetext.Format(t), timetext.Format(now))
 	}
 	return t, err

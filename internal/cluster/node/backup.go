@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -34,11 +35,17 @@ type Backup struct {
 	Reason    string // why it is whole although an incremental one was requested
 
 	source *snapshot.Source
+	known  map[uint64]bool // the marks in the store
+}
+
+// SameCluster reports whether the backup with a mark was taken of this cluster, and since its last restore.
+func (b *Backup) SameCluster(mark uint64) bool {
+	return b.known[mark] || command.SameSeries(mark, b.Point.Mark)
 }
 
 // Reasons for a whole backup, for people to read.
 const (
-	backupOfOther = "the cluster does not know the last backup: it was restored or rolled back since, or a thousand other backups were taken"
+	backupOfOther = "the cluster does not know the last backup: it was restored or rolled back since, or hundreds of other backups were taken"
 	backupPurged  = "the member was purged since the last backup, which may hold deleted values"
 	backupTooOld  = "more history was compacted since the last backup than is retained for backups"
 )
@@ -46,16 +53,29 @@ const (
 // Backup opens a view of the store for a backup. With since, the backup is incremental if the store continues that
 // earlier backup and its history reaches back far enough. Before it opens the view, Backup puts a mark into the log,
 // which needs a majority like every write. The errors are those of Propose and failures of the store.
-func (n *Node) Backup(ctx context.Context, since *BackupPoint) (*Backup, error) {
-	mark, err := n.Snapshots.markBackup(ctx, true)
+// With confirms, the backup counts as the last one only after ConfirmBackup.
+func (n *Node) Backup(ctx context.Context, since *BackupPoint, confirms bool) (*Backup, error) {
+	marks, err := n.BackupMarks()
 	if err != nil {
+		return nil, err
+	}
+	mark, known := command.BackupStored|rand.Uint64()&^command.BackupTag, map[uint64]bool{}
+	if confirms {
+		mark = command.BackupBegun | mark&^command.BackupTag
+	}
+	for _, m := range marks {
+		if known[m.ID] = true; requested(m.ID) {
+			mark = mark&^command.BackupSeries | m.ID&command.BackupSeries
+		}
+	}
+	if err := n.proposeMark(ctx, mark); err != nil {
 		return nil, err
 	}
 	source, err := n.Snapshots.openSource(mark)
 	if err != nil {
 		return nil, err
 	}
-	b := &Backup{source: source, Point: BackupPoint{mark, source.Header().Revision}}
+	b := &Backup{source: source, known: known, Point: BackupPoint{mark, source.Header().Revision}}
 	if err := b.begin(since); err != nil {
 		return nil, errors.Join(err, source.Close())
 	}
@@ -65,23 +85,35 @@ func (n *Node) Backup(ctx context.Context, since *BackupPoint) (*Backup, error) 
 // MarkBackup puts a new backup mark into the log, and returns when this member's store knows it. A store that has the
 // mark continues the history of that backup, so a later backup of it can be incremental.
 func (n *Node) MarkBackup(ctx context.Context) (id uint64, err error) {
-	return n.Snapshots.markBackup(ctx, false)
+	if id = n.Snapshots.newID(); requested(id) {
+		id ^= command.BackupTag
+	}
+	return id, n.proposeMark(ctx, id)
 }
 
-// requestedTag is the top 16 bits of the marks of backups that a client has requested. They are thus told from the marks
-// that the archive leaves.
-const requestedTag = 0xbac0
+// ConfirmBackup records that a client has stored the backup with a mark. The errors are those of Propose.
+func (n *Node) ConfirmBackup(ctx context.Context, mark uint64) error {
+	return n.proposeMark(ctx, command.BackupStored|mark&^command.BackupTag)
+}
 
-// LastBackup returns the mark in the log and the revision of the last backup that a client has requested. ok
+// requested tells the marks of backups that a client has requested from those that the archive leaves.
+func requested(mark uint64) bool {
+	return mark&command.BackupTag == command.BackupBegun || mark&command.BackupTag == command.BackupStored
+}
+
+// LastBackup returns the mark in the log and the revision of the last backup that a client has stored. ok
 // is false if there is none. The archive leaves marks too, and earlier releases did not tag a client's, so an
 // untagged mark counts only if archive is false.
 func (s *Snapshots) LastBackup(archive bool) (last BackupPoint, ok bool, err error) {
 	marks, err := s.node.BackupMarks()
 	for _, m := range slices.Backward(marks) {
-		if m.ID>>48 == requestedTag {
+		if m.ID&command.BackupTag == command.BackupStored {
+			// The backup has the revision of its beginning, not that of its confirmation.
+			m = marks[slices.IndexFunc(marks, func(begun machine.BackupMark) bool { return (begun.ID^m.ID)&^command.BackupTag == 0 })]
 			return BackupPoint{m.ID, m.Revision}, true, nil
 		}
 	}
+	marks = slices.DeleteFunc(marks, func(m machine.BackupMark) bool { return requested(m.ID) })
 	if len(marks) == 0 || archive {
 		return last, false, err
 	}
@@ -107,18 +139,10 @@ func (s *Snapshots) openSource(id uint64) (source *snapshot.Source, err error) {
 	return source, err
 }
 
-// markBackup proposes a backup mark and returns its id. A store that has the mark shares that backup's
-// history, so a later backup can be incremental. The id begins with requestedTag exactly if a client has
-// requested the backup, and not the archive.
-func (s *Snapshots) markBackup(ctx context.Context, requested bool) (id uint64, err error) {
-	mark := command.BackupMark{ID: s.newID()}
-	if requested {
-		mark.ID = requestedTag<<48 | mark.ID&(1<<48-1)
-	} else if mark.ID>>48 == requestedTag {
-		mark.ID ^= 1 << 48
-	}
-	_, err = s.node.Propose(ctx, command.Command{Kind: command.KindBackupMark, AuthRevision: command.ByMember, Payload: command.AppendBackupMark(nil, &mark)})
-	return mark.ID, err
+// proposeMark puts a backup mark into the log.
+func (n *Node) proposeMark(ctx context.Context, id uint64) error {
+	_, err := n.Propose(ctx, command.Command{Kind: command.KindBackupMark, AuthRevision: command.ByMember, Payload: command.AppendBackupMark(nil, &command.BackupMark{ID: id})})
+	return err
 }
 
 // begin makes the backup incremental if it can continue the earlier backup since: the store must have that

@@ -35,7 +35,7 @@ func save(t *testing.T, r *rig, fs vfs.FS, whole bool) (f backup.File, reason st
 	if last, ok := dir.Last(); ok && !whole {
 		since = &BackupPoint{last.BackupID, last.Revision}
 	}
-	b, err := r.Backup(context.Background(), since)
+	b, err := r.Backup(context.Background(), since, true)
 	check(t, err)
 	defer b.Close()
 	w, err := dir.Create(backup.Header{BackupID: b.Point.Mark, Since: b.Since, Compacted: b.Compacted, Time: time.Unix(int64(b.Point.Revision), 0)})
@@ -363,7 +363,7 @@ func TestBackupOfOtherPast(t *testing.T) {
 		{BackupPoint{last.BackupID, 1000}, backupOfOther},
 		{BackupPoint{last.BackupID, -1}, backupOfOther},
 	} {
-		b, err := r.Backup(context.Background(), &c.since)
+		b, err := r.Backup(context.Background(), &c.since, true)
 		check(t, err)
 		if b.Reason != c.want || (b.Since == 0) != (c.want != "") {
 			t.Errorf("after %v: since %d, %q", c.since, b.Since, b.Reason)

@@ -27,7 +27,7 @@ type BackupMark struct {
 const (
 	backupsVersion = 1
 	backupLen      = 2 * 8
-	// maxBackups is how many marks are kept. It is enough for a backup every hour for a month.
+	// maxBackups is how many marks are kept. A backup leaves two, so it is enough for one every hour for three weeks.
 	maxBackups = 1024
 )
 

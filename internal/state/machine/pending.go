@@ -224,7 +224,7 @@ func (p *Pending) endEntry(after store.Applied, digested bool, commands int) {
 	p.checkpoint(&after)
 	checkStep(&p.applied, &after, commands+p.ended, p.raised)
 	if after.Revision != p.applied.Revision {
-		p.revisionTimes = append(p.revisionTimes, RevisionTime{p.applied.Revision, after.Revision, p.entry.Wall})
+		p.revisionTimes = append(p.revisionTimes, RevisionTime{p.applied.Revision, after.Revision, p.entry.Wall, int64(after.Elapsed)})
 	}
 	p.applied, p.ended, p.raised = after, 0, 0
 }
@@ -287,6 +287,7 @@ type RevisionTime struct {
 	From     ident.Revision // before the entry
 	Revision ident.Revision
 	Wall     int64
+	Elapsed  int64 // the cluster time, in nanoseconds
 }
 
 // RevisionTimes returns an item for each entry that has changed the revision. After a restart, the

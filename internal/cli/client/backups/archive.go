@@ -25,7 +25,7 @@ type archiveState struct {
 	Place    string           `json:"place"`
 	Line     string           `json:"line,omitempty"`
 	Revision int64            `json:"revision"`
-	Time     string           `json:"time,omitempty"`
+	Time     pointTime        `json:"time,omitempty"`
 	Latest   int64            `json:"latestRevision"` // of the cluster
 	Writer   string           `json:"writer,omitempty"`
 	Failures []archiveFailure `json:"failures,omitempty"`
@@ -41,10 +41,10 @@ type archiveFailure struct {
 }
 
 type archiveRange struct {
-	FirstRevision int64  `json:"firstRevision"`
-	FirstTime     string `json:"firstTime"`
-	LastRevision  int64  `json:"lastRevision"`
-	LastTime      string `json:"lastTime"`
+	FirstRevision int64     `json:"firstRevision"`
+	FirstTime     pointTime `json:"firstTime"`
+	LastRevision  int64     `json:"lastRevision"`
+	LastTime      pointTime `json:"lastTime"`
 }
 
 type archiveCheck struct {
@@ -134,7 +134,7 @@ func (a *archiveState) addMember(endpoint string, r *holdfastpb.ArchiveResponse)
 	if r.Place == "" || a.Writer != "" || a.Place != "" && !r.Writing {
 		return false
 	}
-	a.Place, a.Line, a.Revision, a.Time, a.Latest = r.Place, r.Line, r.Revision, timeText(r.Time), r.Header.Revision
+	a.Place, a.Line, a.Revision, a.Time, a.Latest = r.Place, r.Line, r.Revision, pointTime(r.Time), r.Header.Revision
 	if r.Writing {
 		a.Writer = endpoint
 	}
@@ -174,7 +174,7 @@ func (a *archiveState) checkLocations(places []memberArchive) {
 // addContents takes the restorable ranges, their size and the last restore test from the answer of the member that writes.
 func (a *archiveState) addContents(r *holdfastpb.ArchiveResponse) {
 	for _, s := range r.Stretches {
-		a.Contents = append(a.Contents, archiveRange{s.FirstRevision, timeText(s.FirstTime), s.LastRevision, timeText(s.LastTime)})
+		a.Contents = append(a.Contents, archiveRange{s.FirstRevision, pointTime(s.FirstTime), s.LastRevision, pointTime(s.LastTime)})
 		a.Bytes += s.Bytes
 	}
 	if t := r.Trial; t != nil {
@@ -189,6 +189,16 @@ func (a *archiveState) lastRestorable() (revision int64) {
 		revision = max(revision, c.LastRevision)
 	}
 	return revision
+}
+
+// pointTime is the time of a restore point, in Unix nanoseconds.
+type pointTime int64
+
+func (p pointTime) String() string { return timetext.Point(time.Unix(0, int64(p))) }
+
+// MarshalText writes whole seconds, which scripts expect here. It rounds up, so that the time includes the restore point.
+func (p pointTime) MarshalText() ([]byte, error) {
+	return []byte(timeText(timetext.RoundUp(time.Unix(0, int64(p)), time.Second).UnixNano())), nil
 }
 
 func timeText(nanoseconds int64) string {
@@ -223,7 +233,7 @@ func (a *archiveState) print(cmd *cobra.Command) error {
 	case a.Revision >= a.Latest:
 		s.Printf("The archive in %s %s up to revision %d.\n", out.Text(a.Place), extent, a.Revision)
 	default:
-		s.Printf("The archive in %s %s up to revision %d of %s. The cluster is at revision %d.\n", out.Text(a.Place), extent, a.Revision, displayTime(a.Time), a.Latest)
+		s.Printf("The archive in %s %s up to revision %d of %s. The cluster is at revision %d.\n", out.Text(a.Place), extent, a.Revision, a.Time, a.Latest)
 	}
 	for _, f := range a.Failures {
 		since := ""
@@ -233,7 +243,7 @@ func (a *archiveState) print(cmd *cobra.Command) error {
 		s.Printf("%s has trouble with it%s: %s\n", f.Endpoint, since, out.Text(f.Error))
 	}
 	for _, c := range a.Contents {
-		s.Printf("Every revision from %d to %d can be restored, from %s to %s.\n", c.FirstRevision, c.LastRevision, displayTime(c.FirstTime), displayTime(c.LastTime))
+		s.Printf("Every revision from %d to %d can be restored, from %s to %s.\n", c.FirstRevision, c.LastRevision, c.FirstTime, c.LastTime)
 	}
 	if a.Bytes > 0 {
 		s.Printf("It takes %s.\n", shell.Size(a.Bytes))

@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -28,6 +29,7 @@ import (
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/state/command"
 )
 
 type backupOptions struct {
@@ -55,7 +57,7 @@ With --encryption-key the file is encrypted on this machine. If the last backup 
 It exits with 0 when the backup is there, with 1 if it is not, with 2 if no member could be reached or logged in to, with 5 if it
 was interrupted, and with 6 if another run is writing into the directory.`,
 		Example: `  backup /backup/holdfast --endpoints=10.0.0.1:2379,10.0.0.2:2379
-  backup /backup/holdfast --user=root:secret --full-every=24h --keep=7`,
+  backup /backup/holdfast --context=prod --full-every=24h --keep=7`,
 		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			switch {
 			case len(args) != 1:
@@ -109,10 +111,10 @@ was interrupted, and with 6 if another run is writing into the directory.`,
 	cmdline.AddYesFlag(cmd)
 	flags.BoolVar(&o.full, "full", false, "write a full backup instead of an incremental one")
 	flags.DurationVar(&o.fullEvery, "full-every", 7*24*time.Hour, "write a full backup when the last one is older than this; 0 for never")
-	flags.IntVar(&o.keep, "keep", 0, "afterwards, keep only this many of the latest full backups, with their incremental ones; 0 removes nothing")
+	flags.IntVar(&o.keep, "keep", 0, "afterwards, keep only this many of this cluster's latest full backups, with their incremental ones; 0 removes nothing")
 	o.keys.Flags.AddTo(flags)
 	o.keys.AddRecoveryTo(flags)
-	flags.BoolVar(&o.keys.AllowUnencrypted, "allow-unencrypted", false, "without --encryption-key: write an unencrypted backup although the last one is encrypted")
+	flags.BoolVar(&o.keys.AllowUnencrypted, "allow-unencrypted", false, "without --encryption-key: write an unencrypted backup although the last one or the cluster is encrypted")
 	return cmd
 }
 
@@ -149,7 +151,6 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 	default:
 		return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: "Nothing was written. If the key was replaced on purpose, add --full once."}
 	}
-	earlier := slices.Concat(dir.Chains()...)
 	since, reason := o.continued(dir, path, time.Now())
 	if since != nil {
 		// Check the last file, because a backup that continues a damaged file can never be restored.
@@ -187,29 +188,64 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 	saved, why := fmt.Sprintf("the changes after revision %d, up to revision %d,", file.Since, file.Revision), ""
 	if file.IsFull() {
 		saved = fmt.Sprintf("everything up to revision %d", file.Revision)
-		if reason = cmp.Or(r.reason, reason); reason != "" {
+		if reason = cmp.Or(r.first.Reason, reason); reason != "" {
 			why = " It is a full file because " + reason + "."
 		}
 	}
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "Saved %s in %s: %s in %v.%s\n", saved, file.Name, shell.Size(file.Size), time.Since(began).Round(time.Millisecond), why)
-	return errors.Join(err, o.prune(ctx, cmd, dir, path, earlier, file))
+	if err := confirm(ctx, c, client, file.BackupID); err != nil {
+		cmdline.Warn(cmd, "the backup is complete, but the cluster could not record it, so \"status\" shows an earlier one: %v.", connect.PlainError(ctx, err))
+	}
+	if r.first.Encrypted && !file.Encrypted && !keys.AllowUnencrypted {
+		cmdline.Warn(cmd, "the cluster encrypts its data, but %s is not encrypted. Add --encryption-key, or --allow-unencrypted if you want that.", file.Name)
+	}
+	return errors.Join(err, o.prune(ctx, cmd, dir, path, func(chain backup.Chain) bool {
+		last := lastHeader(chain)
+		return last.BackupID != 0 && (last.Cluster != file.Cluster || slices.Contains(r.first.Foreign, last.BackupID))
+	}))
 }
 
-// prune removes old backups as --keep says, after file was written. earlier are the files before it. It warns of a
-// directory that two clusters share, and then removes nothing.
-func (o *backupOptions) prune(ctx context.Context, cmd *cobra.Command, dir *backup.Dir, path string, earlier []backup.File, file backup.File) error {
-	if n := len(earlier); n > 0 && earlier[n-1].Problem == nil && earlier[n-1].Cluster != file.Cluster {
-		cmdline.Warn(cmd, "%s belongs to another cluster (%v). That is expected after a restore. Otherwise give each cluster its own directory: restore and --keep do not tell them apart.",
-			earlier[n-1].Name, earlier[n-1].Cluster)
-		if o.keep > 0 && slices.ContainsFunc(earlier, func(f backup.File) bool { return f.Cluster == file.Cluster }) {
-			cmdline.Warn(cmd, "--keep has removed nothing, because backups of two clusters alternate in %s.", path)
-			return nil
+// confirm tells the cluster that the backup with a mark is stored, unless an older member has counted it already.
+// During an upgrade only some members know the request, so it tries as often as there are endpoints.
+func confirm(ctx context.Context, c *connect.Connector, client *clientv3.Client, mark uint64) (err error) {
+	if mark&command.BackupTag != command.BackupBegun {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	for range c.Spec.Endpoints {
+		if _, err = holdfastpb.NewClusterClient(client.ActiveConnection()).ConfirmBackup(ctx, &holdfastpb.ConfirmBackupRequest{Mark: mark}); err == nil {
+			break
 		}
+	}
+	return err
+}
+
+// lastHeader returns the header of a chain's last usable file, or else of its first. It is zero if that cannot be read.
+func lastHeader(chain backup.Chain) backup.Header { return chain[max(len(chain.Usable())-1, 0)].Header }
+
+// prune removes old backups as --keep says. It leaves the chains of other clusters, for which foreign is true, and names them.
+func (o *backupOptions) prune(ctx context.Context, cmd *cobra.Command, dir *backup.Dir, path string, foreign func(backup.Chain) bool) error {
+	chains := dir.Chains()
+	if n := len(chains); n > 1 && len(chains[n-1]) == 1 && foreign(chains[n-2]) {
+		cmdline.Warn(cmd, "%s belongs to another cluster (%v). That is expected after a restore. Otherwise check --endpoints, and give each cluster its own directory: restore takes the last backup of any cluster.",
+			chains[n-2][0].Name, chains[n-2][0].Cluster)
 	}
 	if o.keep == 0 {
 		return nil
 	}
-	removed, locked, err := dir.Prune(ctx, o.keep)
+	var left []string
+	for _, chain := range chains {
+		if foreign(chain) {
+			for _, f := range chain {
+				left = append(left, shell.Quote(filepath.Join(path, f.Name)))
+			}
+		}
+	}
+	if len(left) > 0 {
+		cmdline.Warn(cmd, "--keep leaves the backups of another cluster, or from before a restore. When nobody needs them, remove them with: rm -- %s", strings.Join(left, " "))
+	}
+	removed, locked, err := dir.Prune(ctx, o.keep, foreign)
 	if len(locked) > 0 {
 		cmdline.Warn(cmd, "--keep has left %s and the changes after them, because they need a key that is not given. Remove them yourself when nobody needs them.", strings.Join(locked, ", "))
 	}
@@ -235,7 +271,7 @@ func (o *backupOptions) continued(dir *backup.Dir, path string, now time.Time) (
 		return nil, "the encryption keys have changed"
 	}
 	chains := dir.Chains()
-	if age := now.Sub(chains[len(chains)-1][0].Time); o.fullEvery > 0 && age >= o.fullEvery {
+	if age := now.Sub(chains[len(chains)-1][0].Time); o.fullEvery > 0 && age.Abs() >= o.fullEvery {
 		return nil, "the last one is older than --full-every"
 	}
 	return &last, ""
@@ -246,15 +282,17 @@ type backupReceiver struct {
 	dir      *backup.Dir
 	progress *terminal.Progress
 	writer   *backup.Writer
-	reason   string
-	expected int64 // estimated size in bytes
+	first    *holdfastpb.BackupResponse // describes the backup
 	received int64
 }
 
 // receive streams a backup into a new file. It asks for the changes after the backup since, or for everything if since
 // is nil. The server may send everything anyway, and then gives a reason.
 func (r *backupReceiver) receive(ctx context.Context, client *clientv3.Client, since *backup.File) error {
-	request := &holdfastpb.BackupRequest{}
+	request := &holdfastpb.BackupRequest{Confirms: true}
+	for _, chain := range r.dir.Chains() {
+		request.Earlier = append(request.Earlier, lastHeader(chain).BackupID)
+	}
 	if since != nil {
 		request.Mark, request.Revision = since.BackupID, int64(since.Revision)
 	}
@@ -289,7 +327,7 @@ func (r *backupReceiver) receive(ctx context.Context, client *clientv3.Client, s
 // message also describes the backup, and creates the file.
 func (r *backupReceiver) writeChunk(m *holdfastpb.BackupResponse) (err error) {
 	if r.writer == nil {
-		r.expected, r.reason = m.Bytes, m.Reason
+		r.first = m
 		r.writer, err = r.dir.Create(backup.Header{BackupID: m.Mark, Since: ident.Revision(m.Since), Compacted: ident.Revision(m.Compacted), Time: time.Now()})
 		if err != nil {
 			return err
@@ -299,8 +337,8 @@ func (r *backupReceiver) writeChunk(m *holdfastpb.BackupResponse) (err error) {
 		return err
 	}
 	r.received += int64(len(m.Chunk))
-	if r.expected > 0 {
-		r.progress.Set("%s of about %s read, %s written", shell.Size(r.received), shell.Size(max(r.expected, r.received)), shell.Size(r.writer.Size()))
+	if r.first.Bytes > 0 {
+		r.progress.Set("%s of about %s read, %s written", shell.Size(r.received), shell.Size(max(r.first.Bytes, r.received)), shell.Size(r.writer.Size()))
 	} else {
 		r.progress.Set("%s of changes read, %s written", shell.Size(r.received), shell.Size(r.writer.Size()))
 	}

@@ -11,6 +11,7 @@ import (
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/timetext"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/mvcc"
 )
@@ -26,8 +27,8 @@ type Reader struct {
 type Clock interface {
 	// MadeAt returns when a revision was made.
 	MadeAt(revision ident.Revision) (at time.Time, ok bool)
-	// RevisionAt returns the last revision that was made by a time, and when it was made.
-	RevisionAt(by time.Time) (revision ident.Revision, at time.Time, ok bool)
+	// RevisionAt returns the last revision that was made by a time, and when it was made, or 0. It refuses an ambiguous time.
+	RevisionAt(by time.Time) (revision ident.Revision, at time.Time, err error)
 }
 
 // Errors of requests. Their texts are for the caller.
@@ -146,16 +147,18 @@ func (p *Reader) eachKey(ctx context.Context, iv command.Interval, revision iden
 // revisionAt returns the last revision that was made by a time, and when it was made.
 func (p *Reader) revisionAt(ctx context.Context, by time.Time) (revision ident.Revision, at time.Time, err error) {
 	if p.Clock != nil {
-		if revision, at, ok := p.Clock.RevisionAt(by); ok {
-			return revision, at, nil
+		revision, at, err = p.Clock.RevisionAt(by)
+	}
+	if revision == 0 && err == nil {
+		if p.Archive == nil {
+			return 0, at, fmt.Errorf("%w which revision was current at that time: this member started later, or nothing had changed yet; ask for a revision", ErrUnknown)
 		}
+		revision, at, err = p.archivedRevisionAt(ctx, by)
 	}
-	if p.Archive == nil {
-		return 0, at, fmt.Errorf("%w which revision was current at that time: this member started later, or nothing had changed yet; ask for a revision", ErrUnknown)
-	}
-	revision, at, err = p.archivedRevisionAt(ctx, by)
 	if notInArchive(err) {
 		err = fmt.Errorf("%w which revision was current at that time: %w", ErrUnknown, err)
+	} else if errors.Is(err, timetext.ErrAmbiguous) {
+		err = fmt.Errorf("%w: %w", ErrRequest, err)
 	}
 	return revision, at, err
 }

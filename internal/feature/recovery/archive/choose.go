@@ -25,6 +25,7 @@ type Summary struct {
 	Locked error
 
 	guessed bool // the timeline has no record of its origin
+	setBack bool // it ends before it began, so Began may be from a clock that was ahead
 }
 
 // Summarize returns the timelines in an object store, in the order in which they began. It leaves out folders that never had a file.
@@ -76,6 +77,7 @@ func (tl *Timeline) summary(ctx context.Context) (Summary, error) {
 	if err != nil && !errors.Is(err, ErrEmpty) && !IsLocked(err) {
 		return s, err
 	}
+	s.setBack = !end.Time.IsZero() && s.Began.Sub(end.Time) > timetext.MaxSkew
 	s.End = slices.MaxFunc([]time.Time{s.Began, end.Time, progress.Time}, time.Time.Compare)
 	s.Last = max(s.Revision, progress.End.Revision, EndOf(files).Revision)
 	return s, nil
@@ -112,7 +114,7 @@ func (s Summary) String() string {
 	if s.Began.IsZero() {
 		return text
 	}
-	return fmt.Sprintf("%s, from %s to %s", text, timetext.Format(s.Began), timetext.Format(s.End))
+	return fmt.Sprintf("%s, from %s to %s", text, timetext.Point(s.Began), timetext.Point(s.End))
 }
 
 // DefaultRevisionBump is the usual distance between the revisions of a cluster and of one that was restored from it.
@@ -174,7 +176,7 @@ func Choose(all []Summary, own string, want RecoveryTarget) (Summary, error) {
 		return Summary{}, ErrEmpty
 	}
 	if i := slices.IndexFunc(all, func(s Summary) bool { return own != "" && s.Timeline.Folder == own }); i >= 0 {
-		if mine := all[i]; want.Revision >= mine.Revision || want.Revision == 0 && (want.Time.IsZero() || !want.Time.Before(mine.Began)) {
+		if mine := all[i]; want.Revision == 0 && (want.Time.IsZero() || !want.Time.Before(mine.Began)) {
 			return mine, nil
 		}
 		all = Related(all[:i+1], i)
@@ -201,13 +203,15 @@ func Choose(all []Summary, own string, want RecoveryTarget) (Summary, error) {
 // the error of Find can say where that one begins or ends.
 func candidates(all []Summary, want RecoveryTarget) []Summary {
 	begun := slices.DeleteFunc(slices.Clone(all), func(s Summary) bool {
-		return want.Revision > 0 && want.Revision < s.Revision || !want.Time.IsZero() && want.Time.Before(s.Began)
+		return want.Revision > 0 && want.Revision < s.Revision || !want.Time.IsZero() && want.Time.Before(s.Began) && !s.setBack
 	})
 	matching := slices.DeleteFunc(slices.Clone(begun), func(s Summary) bool {
 		if want.Revision > 0 {
 			return s.Last < want.Revision
 		}
-		replaced := slices.ContainsFunc(begun, func(later Summary) bool { return later.Began.After(s.End) })
+		replaced := slices.ContainsFunc(begun, func(later Summary) bool {
+			return later.Began.After(s.End) && later.Timeline.Folder != s.Parent && (want.Time.IsZero() || !later.setBack)
+		})
 		return !s.End.IsZero() && (replaced || !want.Time.IsZero() && want.Time.Sub(s.End) > ProgressInterval+progressSlack)
 	})
 	switch {

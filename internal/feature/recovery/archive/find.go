@@ -51,9 +51,7 @@ type BeyondError struct {
 func (e *BeyondError) Unwrap() error { return e.error }
 
 // describe names a state for people.
-func (point *RestorePoint) describe() string {
-	return fmt.Sprintf("revision %d at %s", point.Position.Revision, timetext.Format(point.Time))
-}
+func (point *RestorePoint) describe() string { return point.record(false).String() }
 
 // Find returns the plan to restore a state of this timeline. If a file turns out to be damaged or gone, it searches again
 // without it, because overlapping files may give the same state. It never falls back to another state.
@@ -68,9 +66,19 @@ func (tl *Timeline) Find(ctx context.Context, want RecoveryTarget) (Plan, error)
 		return Plan{}, err
 	}
 	usable := Without(files, want.Skip...)
+	var span timetext.Span
+	if !want.Time.IsZero() {
+		times, err := tl.searchTime(ctx, usable, progress, want.Time)
+		if err == nil {
+			span, err = times.Result()
+		}
+		if err != nil {
+			return Plan{}, err
+		}
+	}
 	var avoided []error
 	for {
-		s := search{timeline: tl, all: files, files: usable, progress: progress, want: want}
+		s := search{timeline: tl, all: files, files: usable, progress: progress, want: want, span: span}
 		err := s.run(ctx)
 		if f, unusable := UnusableFile(err); unusable {
 			usable, avoided = Without(usable, f), append(avoided, err)
@@ -97,6 +105,7 @@ type search struct {
 	files    []File // those that may be used
 	progress Progress
 	want     RecoveryTarget
+	span     timetext.Span // the restore points around the wanted time
 
 	plan         Plan           // to the best state so far
 	opened       []File         // the files that were looked at, the base backup first
@@ -166,7 +175,7 @@ func (s *search) findBaseBackup(ctx context.Context) error {
 			return err
 		}
 		point := r.RestorePoints[0]
-		if !want.Time.IsZero() && point.Time.After(want.Time) {
+		if s.afterTime(point) {
 			oldestSeen = point.describe()
 			continue
 		}
@@ -175,6 +184,15 @@ func (s *search) findBaseBackup(ctx context.Context) error {
 		return nil
 	}
 	return fmt.Errorf("%w: it begins with %s", ErrOutOfRange, oldestSeen)
+}
+
+// afterTime reports whether a restore point was made after the wanted time. Outside s.span its position decides, because
+// its clock may have been wrong.
+func (s *search) afterTime(point RestorePoint) bool {
+	if s.want.Time.IsZero() || !positionOf(s.span.From).Before(point.Position) {
+		return false
+	}
+	return positionOf(s.span.To).Before(point.Position) || point.Time.After(s.want.Time)
 }
 
 // reached reports whether a restore point is at or after the wanted revision.
@@ -187,6 +205,7 @@ func (s *search) planTo(point RestorePoint, revision ident.Revision) Plan {
 	t := ResolvedTarget{Revision: revision, Index: point.Position.Index}
 	if revision < point.Position.Revision || !point.exact() {
 		t.LeasesSince = s.exactIndex
+		point.Time = point.Time.Truncate(time.Second) // the exact time stands for another state
 	}
 	return Plan{Timeline: *s.timeline, Files: slices.Clip(s.opened), Target: t, Time: point.Time, MachineVersion: s.header.MachineVersion}
 }
@@ -210,7 +229,7 @@ func (s *search) step(ctx context.Context, point RestorePoint) (done bool, err e
 	case s.reached(point):
 		return true, s.resolveRevision(ctx, point, want.Revision)
 	case !point.exact(): // it only ends a file, and has the time of the next exact restore point
-	case !want.Time.IsZero() && point.Time.After(want.Time):
+	case s.afterTime(point):
 		return true, s.resolveTime(ctx, point)
 	case point.FirstRestorable <= point.Position.Revision:
 		s.plan, s.exact = s.planTo(point, point.Position.Revision), point
@@ -237,7 +256,7 @@ func (s *search) resolveEnd(ctx context.Context) error {
 		return s.resolveTime(ctx, last)
 	case byTime && atEnd:
 		return s.checkAtEnd()
-	case byTime && s.want.Time.Sub(last.Time) < time.Second: // before the next restore point was due
+	case byTime && s.want.Time.Sub(last.Time).Abs() < time.Second: // before the next restore point was due
 		return nil
 	}
 	return s.explainGap(ctx, end)

@@ -114,7 +114,7 @@ func (s *search) resolveRevision(ctx context.Context, point RestorePoint, revisi
 }
 
 func (s *search) unknownTime(point RestorePoint, what, result string) error {
-	return fmt.Errorf("the archive does not show when %s between %s and %s, %s", what, timetext.Format(s.exact.Time), timetext.Format(point.Time), result)
+	return fmt.Errorf("the archive does not show when %s between %s and %s, %s", what, timetext.Point(s.exact.Time), timetext.Point(point.Time), result)
 }
 
 // eachRevision calls visit with the revision and the time of each version of a key after the restore point s.exact and up to
@@ -192,9 +192,9 @@ func (s *search) checkAtEnd() error {
 	}
 	switch late := s.want.Time.Sub(lastAlive); {
 	case late-progressSlack > nextRecordIn:
-		return &BeyondError{s.last, fmt.Errorf("%w: it has no data after %s; the nearest state is its last, %s", ErrOutOfRange, timetext.Format(lastAlive), s.last.describe())}
+		return &BeyondError{s.last, fmt.Errorf("%w: it has no data after %s; the nearest state is its last, %s", ErrOutOfRange, timetext.Point(lastAlive), s.last.describe())}
 	case late > precision:
-		s.plan.Warning = &BeyondError{s.last, fmt.Errorf("this history has no data after %s, so later changes may be missing", timetext.Format(lastAlive))}
+		s.plan.Warning = &BeyondError{s.last, fmt.Errorf("this history has no data after %s, so later changes may be missing", timetext.Point(lastAlive))}
 	}
 	return nil
 }

@@ -1,11 +1,13 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"holdfast/internal/feature/recovery/objstore"
 )
@@ -115,15 +117,20 @@ func (tl *Timeline) Open(ctx context.Context, f *File) (*Reader, error) {
 	return r, nil
 }
 
+// parallelHeaders is how many headers are read at once.
+const parallelHeaders = 16
+
 // OpenAll returns a Reader for each file.
-func (tl *Timeline) OpenAll(ctx context.Context, files []File) (readers []*Reader, err error) {
-	readers = make([]*Reader, len(files))
-	for i := range files {
-		if readers[i], err = tl.Open(ctx, &files[i]); err != nil {
-			return nil, err
+func (tl *Timeline) OpenAll(ctx context.Context, files []File) ([]*Reader, error) {
+	readers, failures := make([]*Reader, len(files)), make([]error, len(files))
+	for first := 0; first < len(files) && cmp.Or(failures...) == nil; first += parallelHeaders {
+		var group sync.WaitGroup
+		for i := first; i < min(first+parallelHeaders, len(files)); i++ {
+			group.Go(func() { readers[i], failures[i] = tl.Open(ctx, &files[i]) })
 		}
+		group.Wait()
 	}
-	return readers, nil
+	return readers, cmp.Or(failures...)
 }
 
 // FileError is a failure to read a file.

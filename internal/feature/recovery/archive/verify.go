@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/timetext"
 )
 
 // RecoveryWindow is a base backup with the segments that continue it. Every revision from First to Last can be restored.
@@ -101,6 +103,7 @@ func (r Range) without(have []Range) (losses []LostRange) {
 type Findings struct {
 	Windows  []RecoveryWindow // oldest first
 	Problems []error          // each is ErrDamaged, ErrNewer, ErrLost or ErrMixed
+	Jumps    []timetext.Span  // where the clock went back; only if all files are read
 	Last     ident.Revision
 }
 
@@ -213,6 +216,11 @@ func (v *verifier) checkHistory(ctx context.Context) error {
 		if err := v.note(v.timeline.CheckOneHistory(ctx, usable, Position{}, Position{math.MaxInt64 - 1, math.MaxUint64})); err != nil {
 			return err
 		}
+		times, err := v.timeline.searchTime(ctx, usable, v.progress, time.Time{})
+		if err != nil {
+			return err
+		}
+		v.Jumps = times.Jumps
 	}
 	for _, loss := range LostRanges(v.files, usable, v.progress, v.expected) {
 		v.Problems = append(v.Problems, loss)

@@ -207,7 +207,7 @@ func (a *Archiver) ensureBaseBackup(ctx context.Context, timeline *archive.Timel
 		a.setProblem(problemRestore, err)
 	case err != nil:
 		return files, err
-	case age <= baseBackupInterval:
+	case age.Abs() <= baseBackupInterval: // a clock that was far ahead must not put off the next one
 		a.setProblem(problemRestore, nil)
 		return files, nil
 	}

@@ -1,11 +1,13 @@
 package archiver
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/timetext"
 )
 
 // pendingPoints are the restore points that are not written yet. There is one for each snapshot in which something has
@@ -16,6 +18,7 @@ type pendingPoints struct {
 	bytes          int
 	records        recordTracker
 	lastSnapshotAt time.Duration // when the last snapshot was added; 0 before the first
+	clockZero      time.Time     // the wall clock minus the monotonic one, at the last restore point
 	exact          ident.Index   // of the last written restore point with its own leases, users and roles
 }
 
@@ -37,8 +40,9 @@ func (snap *snapshot) restorePoint() archive.RestorePoint {
 
 // add queues a restore point for a snapshot, with the changes of leases, users and roles, unless nothing has changed. previous is
 // the end of the last segment. If the snapshot before is older than maxGap, or there is none, the point is marked: nobody saw
-// when its changes were made. A queue that has outgrown its limits is dropped first.
-func (s *pendingPoints) add(snap *snapshot, previous archive.Position, now, maxGap time.Duration) error {
+// when its changes were made. So is the first point after a jump of the wall clock, which shows wall at now.
+// A queue that has outgrown its limits is dropped first.
+func (s *pendingPoints) add(snap *snapshot, previous archive.Position, wall time.Time, now, maxGap time.Duration) error {
 	unwatched := s.lastSnapshotAt == 0 || now-s.lastSnapshotAt > maxGap
 	if len(s.list) >= maxPendingPoints || len(s.list) > 1 && s.bytes > maxPendingBytes {
 		*s, unwatched = pendingPoints{exact: s.exact}, true
@@ -52,11 +56,13 @@ func (s *pendingPoints) add(snap *snapshot, previous archive.Position, now, maxG
 	if n := len(s.list); n > 0 {
 		previous = s.list[n-1].point.Position
 	}
-	point := snap.restorePoint()
-	if !previous.Before(point.Position) || previous.Revision == point.Position.Revision && len(rows) == 0 {
+	point, clockZero := snap.restorePoint(), wall.Round(0).Add(-now)
+	s.clockZero = cmp.Or(s.clockZero, clockZero)
+	jumped := clockZero.Sub(s.clockZero).Abs() > timetext.MaxSkew
+	if !previous.Before(point.Position) || previous.Revision == point.Position.Revision && len(rows) == 0 && !jumped {
 		return nil
 	}
-	if unwatched {
+	if s.clockZero = clockZero; unwatched || jumped {
 		point.UncertainSince = point.Position.Index
 	}
 	s.list = append(s.list, pendingPoint{point, rows})

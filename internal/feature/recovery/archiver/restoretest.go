@@ -33,7 +33,7 @@ func (a *Archiver) runRestoreTestIfDue(ctx context.Context, timeline *archive.Ti
 	}
 	if tried {
 		a.Metrics.setRestoreTest(last)
-		if a.Clock.Wall().Sub(last.Time) < restoreTestInterval {
+		if a.Clock.Wall().Sub(last.Time).Abs() < restoreTestInterval {
 			return nil
 		}
 	}

@@ -144,7 +144,7 @@ func (a *Archiver) addRestorePoint(w *timelineWriter, snap *snapshot) error {
 	if snap.completeFrom > w.end.Revision+1 {
 		a.leaveGap(w, snap.completeFrom, errors.New("changes were compacted before this member could archive them"))
 	}
-	return w.pending.add(snap, w.end, a.Clock.Now(), 3*a.Interval)
+	return w.pending.add(snap, w.end, a.Clock.Wall(), a.Clock.Now(), 3*a.Interval)
 }
 
 // writeChanges writes everything up to a snapshot, to the archive or to the spool. If only the log index has advanced, it writes

@@ -352,17 +352,17 @@ func TestKeep(t *testing.T) {
 	for _, f := range [][2]ident.Revision{{0, 10}, {10, 20}, {0, 30}, {0, 40}, {40, 50}} {
 		write(t, d, f[0], f[1])
 	}
-	if removed, _, err := d.Prune(t.Context(), 3); len(removed) != 0 || err != nil {
+	if removed, _, err := d.Prune(t.Context(), 3, noneForeign); len(removed) != 0 || err != nil {
 		t.Errorf("removed %v, %v", removed, err)
 	}
 	f, err := fs.Create("b/000003-full.backup", vfs.WriteCategoryUnspecified)
 	check(t, errors.Join(err, f.Close()))
 	check(t, d.Close())
 	d = open(t, fs)
-	if removed, _, err := d.Prune(t.Context(), 2); len(removed) != 0 || err != nil {
+	if removed, _, err := d.Prune(t.Context(), 2, noneForeign); len(removed) != 0 || err != nil {
 		t.Errorf("removed %v, %v", removed, err)
 	}
-	removed, _, err := d.Prune(t.Context(), 1)
+	removed, _, err := d.Prune(t.Context(), 1, noneForeign)
 	if fmt.Sprint(removed) != "[000002-changes.backup 000001-full.backup 000003-full.backup]" || err != nil {
 		t.Errorf("removed %v, %v", removed, err)
 	}
@@ -398,3 +398,5 @@ func FuzzRead(f *testing.F) {
 		_ = one.readChunks(bytes.NewReader(b), func(chunk []byte) error { return r.Read(chunk, nil) })
 	})
 }
+
+func noneForeign(Chain) bool { return false }

@@ -86,7 +86,7 @@ func TestPacked(t *testing.T) {
 	put(t, fs, "000006-full.backup.zst", nil) // a compressed copy does not protect the original
 	check(t, d.Close())
 	d = open(t, fs)
-	removed, _, err := d.Prune(t.Context(), 1)
+	removed, _, err := d.Prune(t.Context(), 1, noneForeign)
 	if fmt.Sprint(removed) != "[000006-full.backup]" || err != nil || len(d.Chains()) != 2 || len(d.Chains()[0].Usable()) != 5 {
 		t.Errorf("removed %v, %v; left %s", removed, err, describe(d.Chains()))
 	}

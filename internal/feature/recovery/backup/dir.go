@@ -177,17 +177,17 @@ func numberIn(name string) uint64 {
 // Prune deletes the chains (a full backup with its incremental ones) before the last n that can be restored, and returns the
 // deleted names. It spares what a user has compressed: such copies, and a whole chain if one of its files exists only compressed.
 // A chain that the given keys do not open neither counts nor goes, because the keys may be the wrong ones; locked names the first
-// file of each old chain that stays for that reason.
-func (d *Dir) Prune(ctx context.Context, n int) (removed, locked []string, err error) {
+// file of each old chain that stays for that reason. Nor does a chain count or go for which foreign is true.
+func (d *Dir) Prune(ctx context.Context, n int, foreign func(Chain) bool) (removed, locked []string, err error) {
 	firstKept := len(d.chains)
 	for restorable := 0; firstKept > 0 && restorable < n; firstKept-- {
-		if chain := d.chains[firstKept-1]; len(chain.Usable()) > 0 && !chain.locked(ctx, d.ring) {
+		if chain := d.chains[firstKept-1]; len(chain.Usable()) > 0 && !foreign(chain) && !chain.locked(ctx, d.ring) {
 			restorable++
 		}
 	}
 	var spared []Chain
 	for _, chain := range d.chains[:firstKept] {
-		if slices.ContainsFunc(chain, func(f File) bool { return f.compressed }) {
+		if foreign(chain) || slices.ContainsFunc(chain, func(f File) bool { return f.compressed }) {
 			spared = append(spared, chain)
 			continue
 		}

@@ -178,7 +178,7 @@ func TestLockedChains(t *testing.T) {
 	if _, err := d.Create(Header{Since: 10}); err == nil {
 		t.Error("a chain is continued with other keys")
 	}
-	removed, locked, err := d.Prune(ctx, 1)
+	removed, locked, err := d.Prune(ctx, 1, noneForeign)
 	if got := fmt.Sprint(removed, locked); err != nil || got != "[000001-full.backup 000003-full.backup] [000002-full.backup]" || FirstMissing(d.chains) != 0 {
 		t.Errorf("removed and left are %s, and %d is missing: %v", got, FirstMissing(d.chains), err)
 	}

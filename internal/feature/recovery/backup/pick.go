@@ -9,6 +9,7 @@ import (
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/timetext"
+	"holdfast/internal/state/command"
 )
 
 // ErrEmpty means that a directory has no backup that can be restored.
@@ -72,6 +73,22 @@ func AtRevision(chains []Chain, revision ident.Revision) (Chain, error) {
 // AtTime returns the files to restore the state at a time. They end with the last backup taken at or before it. If that one is
 // unusable, or may be one whose number is missing, AtTime fails instead of returning an older state.
 func AtTime(chains []Chain, at time.Time) (Chain, error) {
+	search := timetext.Search{Time: at}
+	var last timetext.Record
+	for _, f := range slices.Concat(chains...) {
+		if !f.Time.IsZero() { // its header can be read
+			last = timetext.Record{Time: f.Time, Revision: int64(f.Revision), Index: numberIn(f.Name)}
+			search.Add(last)
+		}
+	}
+	if last.Time.Before(at) { // the last backup stands for all later times
+		last.Time = at.Add(1)
+		search.Add(last)
+	}
+	span, err := search.Result()
+	if err != nil {
+		return nil, err
+	}
 	var oldestTime time.Time
 	var newerErr error // a newer file is missing or unusable, and may be the wanted one
 	newerNumber := uint64(0)
@@ -83,11 +100,11 @@ func AtTime(chains []Chain, at time.Time) (Chain, error) {
 			}
 			newerNumber = numberIn(f.Name)
 			switch {
-			case f.Time.After(at):
+			case !f.Time.IsZero() && newerNumber > span.From.Index:
 				oldestTime, newerErr = f.Time, nil
 			case j >= usable:
 				newerErr = cmp.Or(newerErr, fmt.Errorf("the backup of that time may need %s, and %w", chain[usable].Name, chain[usable].Problem))
-			case newerErr != nil && !f.Time.Equal(at):
+			case newerErr != nil && at.Sub(f.Time) >= time.Microsecond:
 				return nil, fmt.Errorf("%w; --at=%s restores what was there before it", newerErr, timetext.Exact(f.Time))
 			default:
 				return chain[:j+1], nil
@@ -100,13 +117,17 @@ func AtTime(chains []Chain, at time.Time) (Chain, error) {
 	if oldestTime.IsZero() {
 		return nil, ErrEmpty
 	}
-	return nil, fmt.Errorf("no backup is as old as %s; the first was taken at %s", timetext.Format(at), timetext.Format(oldestTime))
+	return nil, fmt.Errorf("no backup is as old as %s; the first was taken at %s", timetext.Format(at), timetext.Point(oldestTime))
 }
 
 // FirstMissing returns the first number that is missing in the sequence of backup files, or 0. A gap after a chain with
 // compressed files, or with other master keys than the next chain, does not count: Prune spares such chains and deletes later
-// ones.
+// ones. For the same reason, no gap between chains counts in a directory with backups of several clusters.
 func FirstMissing(chains []Chain) uint64 {
+	shared := slices.ContainsFunc(chains, func(c Chain) bool {
+		a, b := c[0], chains[len(chains)-1][0]
+		return a.Cluster != b.Cluster || b.BackupID&command.BackupTag == command.BackupBegun && !command.SameSeries(a.BackupID, b.BackupID)
+	})
 	previous := uint64(0)
 	for c, chain := range chains {
 		for i := range chain {
@@ -117,7 +138,7 @@ func FirstMissing(chains []Chain) uint64 {
 			previous = n
 		}
 		otherKeys := chain[0].Encrypted && c+1 < len(chains) && !slices.Equal(chain[0].Masters(), chains[c+1][0].Masters())
-		if otherKeys || slices.ContainsFunc(chain, func(f File) bool { return f.compressed }) {
+		if shared || otherKeys || slices.ContainsFunc(chain, func(f File) bool { return f.compressed }) {
 			previous = 0
 		}
 	}
