@@ -126,22 +126,34 @@ func renewOnOneStream(t *testing.T, conn *grpc.ClientConn, times int) {
 	}
 }
 
-// A member whose disk stalls renews the leases of clients that have no other endpoint.
+// A member that gets no entries renews the leases of clients that have no other endpoint.
 func TestLeasesOutlastStall(t *testing.T) {
-	membertest.Virtual(t, func(t *testing.T) {
-		c := startFaultyCluster(t)
-		ctx, stop := context.WithCancel(t.Context())
-		a, client, conn := &application{}, c.Client(c.follower), unknownClient(t, c.follower)
-		var leases sync.WaitGroup
-		leases.Go(func() { renewOnOneStream(t, conn, 16) })
-		leases.Go(func() { a.keepLease(ctx, client, 0) })
-		time.Sleep(time.Second)
-		c.endure("a follower's log stalls", 15*time.Second)
-		stop()
-		if leases.Wait(); len(a.mu.ended) > 0 {
-			t.Error("clientv3 has lost its lease")
-		}
-	})
+	for name, fault := range map[string]func(*faultyCluster){
+		"disk": lastingFaults["a follower's log stalls"],
+		"MTU": func(c *faultyCluster) {
+			for _, m := range c.Others(c.follower) {
+				c.Net.LoseLarge(m.Host, c.follower.Host, 1400)
+				c.Net.LoseLarge(c.follower.Host, m.Host, 1400)
+			}
+		},
+	} {
+		membertest.RunVirtual(t, name, func(t *testing.T) {
+			c := startFaultyCluster(t)
+			ctx, stop := context.WithCancel(t.Context())
+			a, client, conn := &application{}, c.Client(c.follower), unknownClient(t, c.follower)
+			var leases sync.WaitGroup
+			leases.Go(func() { renewOnOneStream(t, conn, 16) })
+			leases.Go(func() { a.keepLease(ctx, client, 0) })
+			time.Sleep(time.Second)
+			fault(c)
+			c.Put(c.Client(c.leader), "large", strings.Repeat("x", 4000))
+			time.Sleep(15 * time.Second)
+			stop()
+			if leases.Wait(); len(a.mu.ended) > 0 {
+				t.Error("clientv3 has lost its lease")
+			}
+		})
+	}
 }
 
 // A watch of a quiet key is not cancelled as compacted, and gets a progress notification only if it has asked for them.

@@ -14,9 +14,9 @@ import (
 	"holdfast/internal/state/machine"
 )
 
-// A follower of etcd renews leases without its disk, so its clients keep them while that disk stalls. Here a renewal is
-// a command, whose result a stalled member does not learn. So that member relays it: the other members propose it too,
-// and the first result counts. It does no harm if all are applied.
+// A follower of etcd renews leases without its log, so its clients keep them while its disk stalls or a wrong MTU stops
+// replication. Here a renewal is a command, whose result such a member does not learn. So it relays the command: the
+// other members propose it too, and the first result counts. It does no harm if all are applied.
 
 // renewRequest is a renewal that was authorised. It is the request of the peer call node.CallRenew, in JSON.
 type renewRequest struct {
@@ -30,7 +30,7 @@ type renewResult struct {
 	TTLs     []byte // the body of the machine's reply
 }
 
-// relayTimeout limits a relay. For as long after a failed one, clients are better off at another member.
+// relayTimeout limits a relay. Its outcome is remembered for as long.
 const relayTimeout = 5 * time.Second
 
 func (r renewRequest) command() command.Command {
@@ -38,18 +38,21 @@ func (r renewRequest) command() command.Command {
 	return command.Command{Kind: command.KindLeaseRenew, AuthRevision: r.AuthRevision, Payload: payload}
 }
 
-// stalled reports whether a member cannot serve although it reaches others that can.
-func stalled(state health.State) bool { return state.MajorityElsewhere && !state.Fault.OfLinks() }
-
-// relays reports whether keep-alives are answered in spite of the member's fault.
+// relays reports whether keep-alives are answered in spite of the member's fault. With a bad disk, that holds until a
+// relay fails. Bad links must prove that they carry small messages, so it has a lease renewed that does not exist.
 func (r *renewals) relays(state health.State) bool {
-	return stalled(state) && time.Since(time.Unix(0, r.relayFailed.Load())) > relayTimeout
+	recent := func(at int64) bool { return time.Since(time.Unix(0, at)) < relayTimeout }
+	if state.MajorityElsewhere && state.Fault.OfLinks() {
+		r.add(renewal{})
+		return recent(r.relayWorked.Load())
+	}
+	return state.MajorityElsewhere && !recent(r.relayFailed.Load())
 }
 
-// relayIfStalled waits for the command's result, and gets it from another member if this one stalls meanwhile.
-func (c *renewCommand) relayIfStalled() {
+// relayIfUnhealthy waits for the command's result, and gets it from another member if this one is unhealthy.
+func (c *renewCommand) relayIfUnhealthy() {
 	s := c.r.s
-	for state, changed := s.node.Health(); !stalled(state); state, changed = s.node.Health() {
+	for state, changed := s.node.Health(); !state.MajorityElsewhere; state, changed = s.node.Health() {
 		select {
 		case <-c.done:
 			return
@@ -66,6 +69,7 @@ func (c *renewCommand) relayIfStalled() {
 			asked.Go(func() {
 				var result renewResult
 				if response, err := s.o.CallPeer(ctx, m.ID, node.CallRenew, request); err == nil && json.Unmarshal(response, &result) == nil {
+					c.r.relayWorked.Store(time.Now().UnixNano())
 					c.OnResult(machine.Reply{Revision: result.Revision, Body: result.TTLs}, nil, false)
 				}
 			})

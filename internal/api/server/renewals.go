@@ -17,9 +17,9 @@ import (
 // a keep-alive that arrives before the deadline of its lease is proposed before the expiry, however slow the log is.
 // Commands are answered in the order of their results, so one that is lost on its way to the leader delays no other.
 type renewals struct {
-	s           *Server
-	relayFailed atomic.Int64 // when no other member last took a command, in Unix nanoseconds
-	mu          struct {
+	s                        *Server
+	relayWorked, relayFailed atomic.Int64 // the last times, in Unix nanoseconds
+	mu                       struct {
 		sync.Mutex
 		waiting   []renewal
 		busy      bool            // run is running
@@ -94,7 +94,7 @@ func (r *renewals) run() {
 		case <-round[len(round)-1].done:
 		case <-timer.C:
 			for _, c := range round {
-				go c.relayIfStalled()
+				go c.relayIfUnhealthy()
 			}
 		}
 	}

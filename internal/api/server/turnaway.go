@@ -36,7 +36,7 @@ type treatment struct {
 	relayed bool          // none of this applies while other members renew the leases: see relay.go
 }
 
-// treatments has all departures from etcd's behaviour.
+// treatments has all departures from etcd's behaviour, except for a full disk, which ends an etcd.
 var treatments = map[clientkind.Kind]map[callKind]treatment{
 	clientkind.Go: {
 		unaryCall:       {wait: 2 * time.Millisecond, backoff: true},
@@ -50,6 +50,10 @@ var treatments = map[clientkind.Kind]map[callKind]treatment{
 
 // resumedWatch is for the watches of clientv3. One that stayed away for the whole fault could miss a compaction.
 var resumedWatch = treatment{wait: 25 * time.Millisecond, giveUp: 500 * time.Millisecond, moves: true}
+
+// fullDiskWait is how long the call of any other client waits for room, instead of failing at once as if the whole
+// cluster had none. It is etcd's default timeout of a request.
+const fullDiskWait = 7 * time.Second
 
 // fullDiskSilence is how long a watch of any client may pause because the disk is full. That fault can last for hours,
 // and etcd would have ended the watch by exiting.
@@ -131,6 +135,9 @@ func (s *Server) treatmentOf(client clientkind.Kind, kind callKind, state health
 	t, departs = treatments[client][kind]
 	if !state.TurnsAway || t.relayed && s.renewals.relays(state) {
 		return treatment{}, false
+	}
+	if !departs && kind == unaryCall && state.Fault == health.DiskFull {
+		return treatment{wait: fullDiskWait}, true
 	}
 	return t, departs
 }

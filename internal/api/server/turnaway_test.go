@@ -242,7 +242,7 @@ func TestStreamMovesDuringElection(t *testing.T) {
 	}
 }
 
-// A disk that stays full ends the watches of unknown clients too.
+// A disk that stays full turns unknown clients away too, but late.
 func TestFullDiskEndsWatches(t *testing.T) {
 	memnet.Virtual(t, func(t *testing.T) {
 		full := newHealthSwitch(health.State{Fault: health.DiskFull, TurnsAway: true, MajorityElsewhere: true})
@@ -250,7 +250,11 @@ func TestFullDiskEndsWatches(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		began := time.Now()
-		err := sendOne(t, ctx, dial(t, address), pb.Watch_Watch_FullMethodName, encoded(nil)).RecvMsg(new(emptypb.Empty))
+		_, err := pb.NewKVClient(dial(t, address)).Put(ctx, &pb.PutRequest{Key: []byte("a")})
+		if !errors.Is(err, errTryAnother) || time.Since(began) < 7*time.Second {
+			t.Errorf("a put after %v: %v", time.Since(began), err)
+		}
+		err = sendOne(t, ctx, dial(t, address), pb.Watch_Watch_FullMethodName, encoded(nil)).RecvMsg(new(emptypb.Empty))
 		if !errors.Is(err, errStreamMoves) || time.Since(began) < time.Minute {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}

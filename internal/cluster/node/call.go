@@ -20,7 +20,7 @@ const CallLead = "lead"
 const (
 	CallReport = "report" // asks for a member's status report
 	CallBusy   = "busy"   // asks for a member's recent activity
-	CallRenew  = "renew"  // renews leases for a member whose disk stalls
+	CallRenew  = "renew"  // renews leases for an unhealthy member
 	CallRepair = "repair" // makes a member in quarantine fetch its state again
 	CallFollow = "follow" // asks the leader about a migration; a space and a method follow the name
 )
