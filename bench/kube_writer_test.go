@@ -120,7 +120,7 @@ func written(t *testing.T, v *server, z kubeSize, length time.Duration, begun fu
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := (&trial{scale: scale{Cluster: length}}).newKubeWriter(t.Context(), &cluster{[]*server{v}}, z, revisions)
+	p, err := (&trial{scale: scale{Cluster: length}}).newKubeWriter(t.Context(), &cluster{members: []*server{v}}, z, revisions)
 	if err != nil {
 		t.Fatal(err)
 	}
