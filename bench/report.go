@@ -19,13 +19,12 @@ var marksFile []byte
 // fdatasyncMetric is the metric of put-1 with which its latency is compared.
 const fdatasyncMetric = "fdatasync 4 KiB p50"
 
-// A mark is the target for a metric of a row: a ratio to etcd or to the floor, a value, or a rule.
+// A mark is the target for a metric of a row: a ratio to etcd, a value, or a rule.
 type mark struct {
 	Row          string  `json:"row"`
 	Metric       string  `json:"metric"`
 	Ratio        float64 `json:"ratio,omitempty"`        // maximum
 	RatioAtLeast float64 `json:"ratioAtLeast,omitempty"` // minimum
-	OverFloor    float64 `json:"overFloor,omitempty"`    // maximal ratio to the floor
 	Value        float64 `json:"value,omitempty"`        // maximum, in the unit of the metric
 	ValueAtLeast float64 `json:"valueAtLeast,omitempty"` // minimum
 	Rule         string  `json:"rule,omitempty"`
@@ -70,6 +69,7 @@ type report struct {
 	Peer    string   `json:"peer"` // the system that Holdfast is compared with
 
 	order     []line
+	marks     []mark // those that came with figures
 	timelines []timeline
 	values    map[string][]float64 // by row, metric and system
 	open      map[string]string    // reasons why figures cannot be compared with their marks, with the same keys
@@ -91,6 +91,9 @@ func (r *report) add(row string, system system, figures []figure) {
 		k := key(row, f.metric, system.name)
 		if !slices.ContainsFunc(r.order, func(l line) bool { return l.Row == row && l.Metric == f.metric }) {
 			r.order = append(r.order, line{Row: row, Metric: f.metric, Unit: f.unit})
+			if f.ratioMark > 0 {
+				r.marks = append(r.marks, mark{Row: row, Metric: f.metric, Ratio: f.ratioMark})
+			}
 		}
 		r.values[k] = append(r.values[k], f.value)
 		if f.open != "" {
@@ -117,6 +120,7 @@ func (r *report) lines() ([]line, error) {
 	if err != nil {
 		return nil, err
 	}
+	marks = append(marks, r.marks...)
 	var lines []line
 	for _, l := range r.order {
 		ours, other := key(l.Row, l.Metric, "holdfast"), key(l.Row, l.Metric, r.Peer)
@@ -135,8 +139,6 @@ func (r *report) lines() ([]line, error) {
 			switch {
 			case len(r.values[ours]) == 0:
 				l.leaveOpen(cmp.Or(r.open[ours], "no figure of holdfast"))
-			case m.OverFloor > 0 && l.Floor == 0:
-				l.leaveOpen("no figure of the floor")
 			case m.compares() && len(r.values[other]) == 0:
 				l.leaveOpen("no figure of " + r.Peer)
 			case m.compares() && r.open[other] != "":
@@ -172,9 +174,6 @@ func (l *line) hold(m mark, fdatasync float64) {
 	}
 	if m.RatioAtLeast > 0 {
 		demand(l.Ratio >= m.RatioAtLeast, "ratio >= %.2f", m.RatioAtLeast)
-	}
-	if m.OverFloor > 0 {
-		demand(l.OverFloor <= m.OverFloor, "<= %g x floor", m.OverFloor)
 	}
 	if m.Value > 0 {
 		demand(l.Holdfast <= m.Value, "<= %g %s", m.Value, l.Unit)

@@ -14,6 +14,8 @@ type figure struct {
 	value        float64
 	// open is the reason why the value cannot be compared with a mark, or "".
 	open string
+	// ratioMark is the highest ratio to etcd that is wanted, for a figure without a mark in marks.json, or 0.
+	ratioMark float64
 }
 
 // A trial is one run of a row with one system.
@@ -117,7 +119,7 @@ var rows = append([]row{
 	{name: "kube-50k", measure: kubernetes(kube50k, shape{members: 1}), extra: true, once: true},
 	{name: "kube-100k", measure: kubernetes(kube100k, shape{members: 1}), extra: true, once: true},
 	{name: "kube-apiserver", measure: realAPIServer, extra: true, once: true},
-}, faultRows()...)
+}, append(costRows(), faultRows()...)...)
 
 func rowNames() []string {
 	var names []string

@@ -23,7 +23,7 @@ var smokeScale = scale{Operations: 400, Single: 20, Preload: 100, List: 200, Lis
 	Overwrites: 300, Paced: 200 * time.Millisecond, Reading: 100 * time.Millisecond, Settle: 100 * time.Millisecond,
 	Watchers: 150, Fans: 5, Own: 150, Behind: 450, Laggards: 2, Leases: 100, Horizon: 8 * time.Second,
 	Cluster: 2 * time.Second, Compaction: 400 * time.Millisecond, FewPods: true, ClusterPart: 50, RealPods: 40, Timeline: 1500 * time.Millisecond, Fault: 4 * time.Second,
-	Pairs: 1, Kills: 1, Stops: 1, Careless: carelessScale{Keys: 1000, Bytes: 100_000, Guessers: 2, Lasting: 100 * time.Millisecond}}
+	Megabytes: 1, Pairs: 1, Kills: 1, Stops: 1, Careless: carelessScale{Keys: 1000, Bytes: 100_000, Guessers: 2, Lasting: 100 * time.Millisecond}}
 
 // smokeRows is the number of rows that run at the same time. They mostly wait.
 const smokeRows = 3
@@ -66,8 +66,8 @@ func TestSmoke(t *testing.T) {
 		}
 	})
 	for _, r := range slices.Backward(rows) { // the last rows take longest
-		// Other rows have the requests and the numbers of members of these three.
-		repeated := slices.Contains([]string{"kube-5k", "kube-20k", "kube-100k"}, r.name)
+		// Other rows have the requests and the numbers of members of these.
+		repeated := slices.Contains([]string{"kube-5k", "kube-20k", "kube-100k"}, r.name) || strings.HasSuffix(r.name, "kB") || strings.HasSuffix(r.name, "-tenth")
 		if repeated || r.name == oneCore || strings.HasPrefix(r.name, faultGroup+"-") {
 			continue
 		}
@@ -107,11 +107,12 @@ func smoke(t *testing.T, s settings, systems []system, names string) []line {
 		// Only Holdfast turns clients away, which a busy machine can cause.
 		alone := l.Metric == turnedAwayMetric || slices.ContainsFunc(some, func(r row) bool { return r.name == l.Row && r.alone }) ||
 			slices.ContainsFunc(carelessLoads, func(c careless) bool { return c.ours && l.Metric == "beside "+c.name })
-		// So little work may take less than a tick of the CPU clock, and need no additional memory.
-		if l.Open == "" && (l.Holdfast <= 0 || l.Peer <= 0 && !alone) && !strings.HasPrefix(l.Metric, "cpu") && !strings.HasPrefix(l.Metric, "memory") {
+		// So little work may take less than a tick of the CPU clock, and need no additional memory and no write.
+		mayBeZero := strings.HasPrefix(l.Metric, "cpu") || strings.HasPrefix(l.Metric, "memory") || strings.HasPrefix(l.Metric, "written")
+		if l.Open == "" && (l.Holdfast <= 0 || l.Peer <= 0 && !alone) && !mayBeZero {
 			t.Errorf("%s, %s: %v against %v", l.Row, l.Metric, l.Holdfast, l.Peer)
 		}
-		if strings.Contains(l.Mark, floorName) && l.Floor <= 0 {
+		if l.Row == "members-put" && l.Metric == "cpu/op" && l.Floor <= 0 {
 			t.Errorf("%s, %s: the floor has %v", l.Row, l.Metric, l.Floor)
 		}
 		if l.Mark != "" {
@@ -122,7 +123,7 @@ func smoke(t *testing.T, s settings, systems []system, names string) []line {
 	if err != nil {
 		t.Fatal(err)
 	}
-	marks = slices.DeleteFunc(marks, func(m mark) bool {
+	marks = slices.DeleteFunc(append(marks, report.marks...), func(m mark) bool {
 		return !slices.ContainsFunc(some, func(r row) bool { return r.name == m.Row })
 	})
 	if marked != len(marks) {

@@ -156,12 +156,10 @@ func TestMarks(t *testing.T) {
 		{mark{RatioAtLeast: 3}, 29, 10, false},
 		{mark{Value: 1.1}, 1.1, 2, true},
 		{mark{Value: 1.1}, 1.2, 2, false},
-		{mark{OverFloor: 1.3}, 2.5, 10, true},
-		{mark{OverFloor: 1.3}, 2.7, 10, false},
 		{mark{Rule: singlePutMark}, 0.24, 10, true},
 		{mark{Rule: singlePutMark}, 0.26, 10, false},
 	} {
-		l := line{Holdfast: c.holdfast, Peer: c.etcd, Ratio: c.holdfast / c.etcd, OverFloor: c.holdfast / 2}
+		l := line{Holdfast: c.holdfast, Peer: c.etcd, Ratio: c.holdfast / c.etcd}
 		l.hold(c.mark, 0.1)
 		if *l.Reached != c.want {
 			t.Errorf("%+v with %v against %v: reached %v", c.mark, c.holdfast, c.etcd, *l.Reached)

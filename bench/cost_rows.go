@@ -1,0 +1,296 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+// costGroup has the rows that look for work which costs more than on etcd.
+const costGroup = "cost"
+
+// These are the marks for the CPU time of a workload, as ratios to etcd's.
+const (
+	usual     = 1.1
+	fromIndex = 2 // etcd answers from its index in memory, or copies its file
+)
+
+// A workload is one step of a row cost-*. It finds the store as the steps before it have left it.
+type workload struct {
+	name  string
+	mark  float64 // 0 for a step that only prepares the next one
+	times int     // the figures are those of one time
+	do    func(*dataset) error
+}
+
+var (
+	valueWorkloads = []workload{
+		{"load", usual, 1, func(d *dataset) error { return d.put("/bench/", d.keys, 0) }},
+		{"keys only", fromIndex, 10, ranging(&pb.RangeRequest{KeysOnly: true})},
+		{"count a tenth", fromIndex, 100, ranging(&pb.RangeRequest{CountOnly: true, RangeEnd: []byte("/bench/1a")})},
+		{"oldest key", usual, 2, ranging(&pb.RangeRequest{Limit: 1, SortTarget: pb.RangeRequest_CREATE, SortOrder: pb.RangeRequest_ASCEND})},
+		{"list a quarter", usual, 2, ranging(&pb.RangeRequest{RangeEnd: []byte("/bench/4")})},
+		{"get", usual, 300, (*dataset).get},
+		{"replay a quarter", usual, 1, (*dataset).replay},
+		{"resume watches", usual, 1, (*dataset).resume},
+		{"hash", usual, 2, (*dataset).hash},
+		{"snapshot", fromIndex, 1, (*dataset).snapshot},
+		{"overwrite a fifth", usual, 1, func(d *dataset) error { return d.put("/bench/", d.keys/5, 0) }},
+		{"compact", usual, 1, (*dataset).compact},
+		{"delete prefix", fromIndex, 1, func(d *dataset) error { return d.remove("/bench/") }},
+	}
+	churnWorkloads = []workload{
+		{"load", 0, 1, func(d *dataset) error { return d.put("/bench/", d.keys/2, 0) }},
+		{"grant", 0, 1, (*dataset).grant},
+		{"consume", 0, 1, func(d *dataset) error {
+			return errors.Join(d.put("/queue/a/", d.keys/20, costLease), d.remove("/queue/a/"), d.put("/queue/b/", 10, costLease))
+		}},
+		{"keys of a lease", fromIndex, 2000, (*dataset).leaseKeys},
+		{"first of a queue", fromIndex, 200, firstOfQueue},
+		{"compact", 0, 1, (*dataset).compact},
+		{"the same, compacted", fromIndex, 2000, firstOfQueue},
+	}
+	rewriteWorkloads = []workload{
+		{"watch", 0, 1, (*dataset).watchPrevious},
+		{"load", 0, 3, (*dataset).rewrite},
+		{"rewrite in turn", usual, 2, (*dataset).rewrite},
+	}
+	idleWorkloads = []workload{
+		{"idle", usual, 1, (*dataset).idle},
+		{"grant", 0, 1, (*dataset).grant},
+		{"idle with a lease", usual, 1, (*dataset).idle},
+	}
+	firstOfQueue = ranging(&pb.RangeRequest{Key: []byte("/queue/"), RangeEnd: []byte("/queue0"), Limit: 1})
+)
+
+// costRows returns each row at the full size and at a tenth of it.
+func costRows() []row {
+	all := []row{{name: "cost-idle", measure: costs(idleWorkloads, 1, []int{1}), extra: true}}
+	add := func(name string, workloads []workload, divisor int, sizes ...int) {
+		all = append(all,
+			row{name: "cost-" + name + "-tenth", measure: costs(workloads, 10*divisor, sizes), extra: true},
+			row{name: "cost-" + name, measure: costs(workloads, divisor, sizes), extra: true})
+	}
+	add("1kB", valueWorkloads, 1, 1000)
+	add("100kB", valueWorkloads, 1, 100_000)
+	add("1400kB", valueWorkloads, 1, 1_400_000)
+	add("mixed", valueWorkloads, 1, 100, 300, 300, 1000, 1000, 4000, 60_000)
+	add("churn", churnWorkloads, 1, 1000)
+	add("rewrite", rewriteWorkloads, 4, 500)
+	return all
+}
+
+// A dataset is a server with incompressible values of some sizes.
+type dataset struct {
+	api
+	pb.MaintenanceClient
+	ctx    context.Context
+	t      *trial
+	v      *server
+	keys   int
+	sizes  []int // the keys have them in turn
+	random *rand.ChaCha8
+}
+
+// costs returns a row that runs the workloads in order, with a part of the scale's data.
+func costs(workloads []workload, divisor int, sizes []int) func(context.Context, *trial) ([]figure, error) {
+	return func(ctx context.Context, t *trial) (figures []figure, err error) {
+		v, err := t.filled(ctx, 0)
+		if err != nil {
+			return nil, err
+		}
+		defer v.stop(syscall.SIGKILL)
+		conn, err := v.connect(false)
+		if err != nil {
+			return nil, err
+		}
+		defer conn.Close()
+		large, err := v.dial() // conn takes only small requests
+		if err != nil {
+			return nil, err
+		}
+		defer large.Close()
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		sum := 0
+		for _, size := range sizes {
+			sum += size
+		}
+		d := &dataset{api: api{pb.NewKVClient(large), pb.NewLeaseClient(conn), conn}, MaintenanceClient: pb.NewMaintenanceClient(large),
+			ctx: ctx, t: t, v: v, sizes: sizes, keys: max(5, t.scale.Megabytes*1e6/divisor*len(sizes)/sum), random: rand.NewChaCha8([32]byte{})}
+		for _, w := range workloads {
+			some, err := d.measure(w)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w\n%s", w.name, err, v.logTail())
+			}
+			if w.mark > 0 {
+				figures = append(figures, some...)
+			}
+		}
+		peak, err := peakBytes(v.pid())
+		return append(figures, figure{metric: "memory, peak", unit: "MiB", value: float64(peak) / (1 << 20)}), err
+	}
+}
+
+// measure returns the server's CPU time and disk writes for a workload, with the background work that follows it.
+func (d *dataset) measure(w workload) ([]figure, error) {
+	before, err := cpuTime(d.v.pid())
+	wroteBefore, err2 := writtenBytes(d.v.pid())
+	for i := 0; i < w.times && err == nil; i++ {
+		err = w.do(d)
+	}
+	after, err3 := settle(d.ctx, d.v.pid(), d.t.scale.Settle)
+	wrote, err4 := writtenBytes(d.v.pid())
+	return []figure{
+		{metric: "cpu, " + w.name, unit: "ms", value: milliseconds(after-before) / float64(w.times), ratioMark: w.mark},
+		{metric: "written, " + w.name, unit: "kB", value: float64(wrote-wroteBefore) / 1000 / float64(w.times)},
+	}, errors.Join(err, err2, err3, err4)
+}
+
+// writtenBytes returns how much a process has written to disks.
+func writtenBytes(pid int) (bytes int64, err error) {
+	content, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
+	if err == nil {
+		bytes, err = parseStatus(content, "write_bytes:")
+	}
+	return bytes >> 10, err // parseStatus takes the number for KiB
+}
+
+func costKey(prefix string, i int) []byte { return fmt.Appendf(nil, "%s%016x", prefix, placeOf(i)) }
+
+func prefixEnd(prefix string) []byte { return []byte(prefix[:len(prefix)-1] + "0") }
+
+// put writes keys in random order, in transactions of up to a megabyte.
+func (d *dataset) put(prefix string, keys int, lease int64) (err error) {
+	together := max(1, min(keysTogether, 1e6/slices.Max(d.sizes)))
+	for first := 0; first < keys && err == nil; first += together {
+		txn := new(pb.TxnRequest)
+		for i := first; i < min(keys, first+together); i++ {
+			put := &pb.PutRequest{Key: costKey(prefix, i), Value: make([]byte, d.sizes[i%len(d.sizes)]), Lease: lease}
+			_, _ = d.random.Read(put.Value) // it never fails
+			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+		}
+		_, err = d.Txn(d.ctx, txn)
+	}
+	return err
+}
+
+func (d *dataset) rewrite() error { return d.put("/bench/", d.keys, 0) }
+
+func (d *dataset) remove(prefix string) error {
+	_, err := d.DeleteRange(d.ctx, &pb.DeleteRangeRequest{Key: []byte(prefix), RangeEnd: prefixEnd(prefix)})
+	return err
+}
+
+// ranging returns a workload that sends r. Missing bounds are those of all keys.
+func ranging(r *pb.RangeRequest) func(*dataset) error {
+	if r.Key == nil {
+		r.Key = everything().Key
+	}
+	if r.RangeEnd == nil {
+		r.RangeEnd = everything().RangeEnd
+	}
+	return func(d *dataset) error { return d.find(r) }
+}
+
+func (d *dataset) find(r *pb.RangeRequest) error {
+	a, err := d.list(d.ctx, r)
+	if err == nil && a.count == 0 {
+		err = fmt.Errorf("no key was found at %q", r.Key)
+	}
+	return err
+}
+
+func (d *dataset) get() error {
+	return d.find(&pb.RangeRequest{Key: costKey("/bench/", rand.New(d.random).IntN(d.keys))})
+}
+
+// replay has one watcher read the history of a quarter of the keys.
+func (d *dataset) replay() error {
+	events := 0
+	for i := range d.keys {
+		if placeOf(i) < 1<<62 {
+			events++
+		}
+	}
+	return d.await(events, &pb.WatchCreateRequest{Key: []byte("/bench/"), RangeEnd: []byte("/bench/4"), StartRevision: 1})
+}
+
+// resume has a watcher for every hundredth key read its history.
+func (d *dataset) resume() error {
+	var requests []*pb.WatchCreateRequest
+	for i := 0; i < d.keys; i += 100 {
+		requests = append(requests, &pb.WatchCreateRequest{Key: costKey("/bench/", i), StartRevision: 1})
+	}
+	return d.await(len(requests), requests...)
+}
+
+func (d *dataset) await(events int, requests ...*pb.WatchCreateRequest) error {
+	w, err := d.v.watch(d.ctx, requests, 100, false)
+	if err != nil {
+		return err
+	}
+	defer w.close()
+	return w.await(events)
+}
+
+// watchPrevious watches all keys with their previous values until the row ends, as Kubernetes does.
+func (d *dataset) watchPrevious() error {
+	w, err := d.v.watch(d.ctx, []*pb.WatchCreateRequest{{Key: []byte("/bench/"), RangeEnd: prefixEnd("/bench/"), PrevKv: true}}, 1, false)
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(d.ctx, func() { w.close() })
+	return w.await(0)
+}
+
+func (d *dataset) hash() error {
+	_, err := d.HashKV(d.ctx, &pb.HashKVRequest{})
+	return err
+}
+
+func (d *dataset) snapshot() error {
+	stream, err := d.Snapshot(d.ctx, &pb.SnapshotRequest{})
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	if err == io.EOF {
+		return nil
+	}
+	return err
+}
+
+// compact compacts all history, and waits beyond the second after which Holdfast begins to free the space.
+func (d *dataset) compact() error {
+	a, err := d.list(d.ctx, &pb.RangeRequest{Key: []byte("absent")})
+	if err == nil {
+		_, err = d.Compact(d.ctx, &pb.CompactionRequest{Revision: a.revision, Physical: true})
+	}
+	time.Sleep(min(1200*time.Millisecond, d.t.scale.Settle))
+	return err
+}
+
+const costLease = 1
+
+func (d *dataset) grant() error {
+	_, err := d.LeaseGrant(d.ctx, &pb.LeaseGrantRequest{ID: costLease, TTL: 3600})
+	return err
+}
+
+func (d *dataset) leaseKeys() error {
+	_, err := d.LeaseTimeToLive(d.ctx, &pb.LeaseTimeToLiveRequest{ID: costLease, Keys: true})
+	return err
+}
+
+func (d *dataset) idle() error {
+	time.Sleep(d.t.scale.Reading)
+	return nil
+}
