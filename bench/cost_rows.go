@@ -54,9 +54,11 @@ var (
 			return errors.Join(d.put("/queue/a/", d.keys/20, costLease), d.remove("/queue/a/"), d.put("/queue/b/", 10, costLease))
 		}},
 		{"keys of a lease", fromIndex, 2000, (*dataset).leaseKeys},
+		{"keys of a lease again", fromIndex, 500, (*dataset).leaseKeys},
 		{"first of a queue", fromIndex, 200, firstOfQueue},
 		{"compact", 0, 1, (*dataset).compact},
-		{"the same, compacted", fromIndex, 2000, firstOfQueue},
+		{"compacted queue", fromIndex, 2000, firstOfQueue},
+		{"compacted queue again", fromIndex, 500, firstOfQueue},
 	}
 	rewriteWorkloads = []workload{
 		{"watch", 0, 1, (*dataset).watchPrevious},

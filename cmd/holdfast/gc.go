@@ -79,9 +79,9 @@ func (c *collectionCost) update(collections uint64, all float64) {
 
 // gcPercent returns the GOGC that allows this much garbage, or as much as a collection has to scan
 // if that is more. With a high allocation rate (bytes a second), it allows up to maxGarbageFactor times as much.
-// cost is the processor time of a collection in seconds.
+// A small heap with a low rate only doubles. cost is the processor time of a collection in seconds.
 func gcPercent(live, scanned, allocationRate, garbage uint64, cost float64) int {
 	between := max(1.0/maxCollectionsPerSecond, cost/collectorShare) // in seconds
-	garbage = max(garbage, scanned, min(uint64(float64(allocationRate)*between), maxGarbageFactor*garbage))
+	garbage = max(min(garbage, max(live, garbage/4)), scanned, min(uint64(float64(allocationRate)*between), maxGarbageFactor*garbage))
 	return int(min(max(garbage*100/max(live, 1), minGCPercent), maxGCPercent))
 }

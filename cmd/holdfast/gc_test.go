@@ -10,7 +10,7 @@ func TestGCPercent(t *testing.T) {
 		want                  int
 	}{
 		{"a new member", 0, 0, 0, maxGCPercent},
-		{"a small heap", 10 * mib, 6 * mib, mib, 200},
+		{"a small heap", 10 * mib, 6 * mib, mib, 100},
 		{"full caches", 50 * mib, 8 * mib, 80 * mib, 40},
 		{"a hundred thousand watchers", 400 * mib, 300 * mib, mib, 75},
 		{"very large caches", 100 << 30, 8 * mib, mib, minGCPercent},

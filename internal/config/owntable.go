@@ -38,11 +38,11 @@ func (c *Config) holdfastSettings() []Setting {
 		size(&c.CacheBytes, "cache-bytes", "32MiB").between(0, 1<<46).
 			help("Memory for the cache of the latest versions of keys (0 switches it off). For small values that are written again and again, like the leases of Kubernetes nodes, it grows to five times as much, but by a thirty-second of --memory-bytes at most."),
 		size(&c.IndexBytes, "index-bytes", "512MiB").between(0, 1<<46).
-			help("Memory for an index of all keys, 35 bytes for each. With it a put need not look up the version that it replaces. The member builds the index when these lookups have become expensive, in stores of a few hundred thousand keys and more, and only if all keys fit (0 switches it off)."),
+			help("Memory for an index of all keys, 35 bytes for each. With it a put need not look up the version that it replaces. The member builds the index when these lookups have become expensive, in stores of a few hundred thousand keys or with large values, and only if all keys fit (0 switches it off)."),
 		size(&c.BlockCacheBytes, "block-cache-bytes", "64MiB").between(mib, 1<<46).
 			help("Memory for the storage engine's cache of blocks."),
 		size(&c.GarbageBytes, "garbage-bytes", "20MiB").between(mib, 1<<46).
-			help("How much garbage may accumulate in memory before Go's garbage collector runs; more if the heap is large, and up to four times as much under a high load. A smaller value takes more CPU time. GOGC in the environment takes precedence."),
+			help("How much garbage may accumulate in memory before Go's garbage collector runs; less if the heap is small, more if it is large, and up to four times as much under a high load. A smaller value takes more CPU time. GOGC in the environment takes precedence."),
 		// 10 ms would save twice as much processor time, but increases the p99 of puts at a steady rate by half.
 		duration(&c.TimerSlack, "timer-slack", "5ms").lasting(0, 10*time.Millisecond).
 			help("The timer slack: how late the operating system may wake the threads of the process. A larger value saves CPU time. While a compaction deletes, it is at most 0.2 ms. 0 leaves the system's own value, and so does a system whose value is larger. To set it, the program restarts itself once, with the same process id. Only on Linux with more than one CPU."),

@@ -138,6 +138,8 @@ func testNothingIsReadable(t *testing.T) {
 	for i := range 60 { // enough for a dictionary, flushes and reused segments
 		c.Put(all, fmt.Sprint("/registry/secrets/", marker, i%40), value(i))
 	}
+	large := strings.Repeat(value(0), 40) // for a blob file
+	c.Put(all, "large", large)
 	c.Put(all, "~"+marker, value(0)) // the last key of a table is in the manifest
 	c.Eventually("use leases, users and the history", func(ctx context.Context) error {
 		lease, err := all.Grant(ctx, 1000)
@@ -181,6 +183,7 @@ func testNothingIsReadable(t *testing.T) {
 			return errors.Join(errors.New("it is in quarantine"), repairCall(ctx, through))
 		})
 		c.MustRead(through, "/registry/secrets/"+marker+"39", value(39))
+		c.MustRead(through, "large", large)
 	}
 	c.Eventually("purge", func(ctx context.Context) error { _, err := purge(ctx, c.Client(encrypted)); return err })
 	c.Put(c.Client(encrypted), "only in the log", marker)
@@ -198,7 +201,7 @@ func testNothingIsReadable(t *testing.T) {
 		}
 	}
 	marked, plain := control.FS.(*recordingFS).readable()
-	for _, kind := range []string{"/log/", ".sst", "MANIFEST", "/incoming/", "QUARANTINE"} {
+	for _, kind := range []string{"/log/", ".sst", ".blob", "MANIFEST", "/incoming/", "QUARANTINE"} {
 		if !strings.Contains(strings.Join(marked, " "), kind) || len(plain) == 0 {
 			t.Errorf("in the plain member the marker is not found in %s, only in %q", kind, marked)
 		}

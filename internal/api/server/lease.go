@@ -163,7 +163,7 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 // they are large, it waits until the memory budget for responses has room, and holds that room until release is called.
 func appendLeaseKeys(ctx context.Context, body []byte, view *mvcc.View, id ident.LeaseID, who caller) (_ []byte, release func(), err error) {
 	size := len(body)
-	if err := lease.EachKey(view.Snapshot(), id, func(key []byte) bool {
+	if err := lease.EachKey(view.DB(), view.Snapshot(), id, func(key []byte) bool {
 		size += protowire.SizeTag(fieldKeys) + protowire.SizeBytes(len(key))
 		return ctx.Err() == nil
 	}); err != nil {
@@ -178,7 +178,7 @@ func appendLeaseKeys(ctx context.Context, body []byte, view *mvcc.View, id ident
 	body = append(make([]byte, 0, size), body...)
 	// A key may have been attached since the request was authorised. It is shown only if the caller may read it.
 	var denied error
-	err = lease.EachKey(view.Snapshot(), id, func(key []byte) bool {
+	err = lease.EachKey(view.DB(), view.Snapshot(), id, func(key []byte) bool {
 		readKey := auth.Read{Interval: command.Interval{Shape: command.Point, Start: key}}
 		if denied = who.users.Allow(who.id, &readKey, nil); denied != nil {
 			return false

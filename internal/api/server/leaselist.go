@@ -109,7 +109,7 @@ func (q *leaseSearch) find() ([]lease.Lease, error) {
 func (q *leaseSearch) describe(l lease.Lease) (*holdfastpb.LeaseSummary, error) {
 	one := &holdfastpb.LeaseSummary{Id: int64(l.ID), Ttl: l.TTL, Seconds: q.s.secondsLeft(l)}
 	var matching, others [][]byte
-	err := lease.EachKey(q.View.Snapshot(), l.ID, func(key []byte) bool {
+	err := lease.EachKey(q.View.DB(), q.View.Snapshot(), l.ID, func(key []byte) bool {
 		if q.Readable.Contain(string(key)) {
 			one.AllKeys++
 			switch {

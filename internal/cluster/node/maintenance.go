@@ -46,6 +46,7 @@ func runMaintenance(n *Node) {
 		jobs.Go(func() { m.repeat("sweeper", "delete compacted versions", h.wakeSweeper, m.sweep) })
 		jobs.Go(func() { m.repeat("reclaimer", "free the space of compacted versions", h.wakeReclaimer, m.reclaim) })
 		jobs.Go(func() { m.repeat("indexer", "read all keys for their index", h.wakeIndexer, m.index) })
+		jobs.Go(func() { m.repeat("tidier", "merge tables for reads", h.DB.NeedsTidy, m.tidy) })
 		<-h.ctx.Done()
 		jobs.Wait()
 		h.Release()
@@ -200,6 +201,21 @@ func (m maintenance) reclaim() (err error) {
 		}
 	}
 	return err
+}
+
+// tidyPauses is how many times as long as a merge for reads has taken the next one waits.
+const tidyPauses = 20
+
+// tidy runs the merges that reads need. One that does not fit on the disk is left out.
+func (m maintenance) tidy() error {
+	n, started := m.node, m.node.now()
+	if n.Damaged() {
+		return nil
+	}
+	if err := m.DB.Tidy(m.ctx); err != nil && !errors.Is(err, store.ErrNoRoom) {
+		return err
+	}
+	return Sleep(m.ctx, n.Clock, tidyPauses*(n.now()-started))
 }
 
 // index fills the index of keys, with pauses while writers wait. The applier creates that index when its searches

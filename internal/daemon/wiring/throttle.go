@@ -3,7 +3,6 @@ package wiring
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -63,7 +62,7 @@ func (d *compactionDebt) throttle(fs vfs.FS) vfs.FS {
 // Create creates a file. Writes to a table are throttled, as a compaction or else as a flush.
 func (fs throttledFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.Create(name, category)
-	if err != nil || !strings.HasSuffix(name, ".sst") {
+	if err != nil || !store.IsDataFile(name) {
 		return f, err
 	}
 	if category == store.MergeCategory {
@@ -84,7 +83,7 @@ func (fs throttledFS) Open(name string, options ...vfs.OpenOption) (vfs.File, er
 // Remove implements vfs.FS. While a file system frees the space of a large file, a sync of the log waits (5 ms for 16
 // MiB on ext4). So Remove first removes the name of a table and then frees its space piece by piece.
 func (fs throttledFS) Remove(name string) error {
-	if !strings.HasSuffix(name, ".sst") {
+	if !store.IsDataFile(name) {
 		return fs.FS.Remove(name)
 	}
 	fs.removing.Begin()

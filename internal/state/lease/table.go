@@ -160,7 +160,7 @@ func (t *Table) Keys(id ident.LeaseID, visit func(key []byte) bool) error {
 	defer t.db.Leave()
 	snapshot := t.db.Snapshot()
 	defer snapshot.Close()
-	return EachKey(snapshot, id, visit)
+	return EachKey(t.db, snapshot, id, visit)
 }
 
 // put adds a new lease, or sets a later deadline of an existing one. A new lease is not due until a whole TTL from now,

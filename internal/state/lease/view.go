@@ -19,13 +19,15 @@ func Exists(view pebble.Reader, id ident.LeaseID) (bool, error) {
 }
 
 // EachKey calls visit for each key that is attached to a lease, in order, until visit returns false. The key is valid
-// during the call.
-func EachKey(view pebble.Reader, id ident.LeaseID, visit func(key []byte) bool) error {
-	it, err := view.NewIter(&pebble.IterOptions{LowerBound: appendAttachment(nil, id, nil), UpperBound: attachmentsEnd(id)})
+// during the call. db is the store of the view.
+func EachKey(db *store.DB, view pebble.Reader, id ident.LeaseID, visit func(key []byte) bool) error {
+	lower, upper := appendAttachment(nil, id, nil), attachmentsEnd(id)
+	it, err := view.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
 		return store.WrapRead("open an iterator over the keys of a lease", err)
 	}
 	defer it.Close()
+	defer db.NoteScan(it, func() (_, _ []byte) { return lower, upper })
 	for ok := it.First(); ok; ok = it.Next() {
 		_, key, sound := splitAttachment(it.Key())
 		if !sound {

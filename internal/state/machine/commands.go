@@ -242,7 +242,7 @@ func (r *executor) deleteCommand(del command.DeleteRange) error {
 // delete deletes an interval of keys, detaches them from their leases, and appends the fields of the response to dst.
 func (r *executor) delete(dst []byte, del *command.DeleteRange) []byte {
 	var rows []byte
-	o := mvcc.DeleteOptions{Step: r.step, Prev: func(row mvcc.Row) {
+	o := mvcc.DeleteOptions{Step: r.step, NoValues: !r.wantResponse || !del.PrevKV, Prev: func(row mvcc.Row) {
 		r.attach(row.Key(), row.Lease, 0)
 		if r.wantResponse && del.PrevKV && r.addResponseBytes(len(row.Encoded)) == nil {
 			rows = appendMessage(rows, fieldPrevKVs, row.Encoded)

@@ -180,6 +180,9 @@ func (p *Pending) apply(e Entry) error {
 	if version.Packs { // values may be compressed
 		p.writer.Pack()
 	}
+	if version.Blobs {
+		p.machine.db.UseBlobs()
+	}
 	if err := p.replayVersionRaises(first); err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ type Version struct {
 	Changelog bool           // it makes changelog records if a member reads them, and knows entries that name callers
 	Packs     bool           // members may store rows in packed form
 	Order     bool           // versions of keys keep their order within a revision, and HashKV is that of etcd
+	Blobs     bool           // members may store large values in blob files
 	seed      uint64         // seed of the digest's hash
 }
 
@@ -55,6 +56,15 @@ var Versions = append([]Version{
 		Order:     true,
 		Packs:     true,
 	},
+	{
+		Number:    6,
+		Kinds:     followKinds,
+		Digest:    "xxhash64 chain 1 with notes and following",
+		Changelog: true,
+		Order:     true,
+		Packs:     true,
+		Blobs:     true,
+	},
 }, next()...)
 
 // withNext is set by the linker for the test of upgrades, which needs a build with one more version.
@@ -66,7 +76,7 @@ func next() []Version {
 	if withNext == "" {
 		return nil
 	}
-	return []Version{{Number: 6, Kinds: followKinds, Digest: "xxhash64 chain 1 with notes, following and seed 6", Changelog: true, Order: true, Packs: true, seed: 6}}
+	return []Version{{Number: 7, Kinds: followKinds, Digest: "xxhash64 chain 1 with notes, following and seed 7", Changelog: true, Order: true, Packs: true, Blobs: true, seed: 7}}
 }
 
 // firstKinds are the commands of version 1.

@@ -93,6 +93,7 @@ func (b *budget) streaming() readOptions {
 // query is the state of one Range while it is executed.
 type query struct {
 	readOptions
+	store    *Store
 	ctx      context.Context
 	r        command.Range
 	limit    int64 // at least 1
@@ -117,7 +118,7 @@ type query struct {
 // newQuery returns the query for r at the revision of sc. As in etcd, a keys-only answer has no leases, unless it is
 // sorted by value.
 func (s *Store) newQuery(ctx context.Context, r command.Range, sc *scan, how readOptions) *query {
-	q := &query{readOptions: how, ctx: ctx, r: r, limit: r.Limit, filters: r.Filtered(), scan: sc}
+	q := &query{readOptions: how, store: s, ctx: ctx, r: r, limit: r.Limit, filters: r.Filtered(), scan: sc}
 	q.alloc = &allocator{reservation: reservation{budget: how.budget}, room: how.room, buffers: &s.buffers}
 	if q.throttle == nil {
 		q.throttle = &scanThrottle{slots: s.scanSlots}
@@ -304,12 +305,16 @@ func (q *query) matches() (bool, error) {
 	if r.MinCreate == 0 && r.MaxCreate == 0 {
 		return true, nil
 	}
-	row, err := q.scan.row()
+	row, err := q.store.head(q.scan)
 	return (r.MinCreate == 0 || row.Create >= r.MinCreate) && (r.MaxCreate == 0 || row.Create <= r.MaxCreate), err
 }
 
 // appendRow appends the current row of the scan to dst, or only measures it.
 func (q *query) appendRow(dst []byte) ([]byte, error) {
+	if q.rowsOf != nil && q.form == formWhole {
+		row, err := q.store.head(q.scan)
+		return dst, cmp.Or(err, q.measureKv(int(row.length)))
+	}
 	b, err := q.projectedRow()
 	if err != nil {
 		return dst, err
@@ -321,17 +326,24 @@ func (q *query) appendRow(dst []byte) ([]byte, error) {
 // (q.rowsOf is set), it just adds to q.size. The 6 bytes are the most that a field's tag and length take.
 func (q *query) appendKv(dst, row []byte) (_ []byte, err error) {
 	n := unpackedLen(row)
-	if room := n + 6 + tailLen; q.rowsOf == nil && len(dst)+room > cap(dst) {
+	if q.rowsOf != nil {
+		return dst, q.measureKv(n)
+	}
+	if room := n + 6 + tailLen; len(dst)+room > cap(dst) {
 		if dst, err = q.alloc.grow(dst, room, q.estimateSize(len(dst))); err != nil {
 			return dst, err
 		}
 	}
 	q.kvs++
 	q.size += fieldHeaderLen(n) + n
-	if q.rowsOf != nil {
-		return dst, q.throttle.stepBytes(q.ctx, n)
-	}
 	return appendUnpacked(binary.AppendUvarint(append(dst, tagKvs), uint64(n)), row)
+}
+
+// measureKv counts a KeyValue of n bytes for an answer that is only measured.
+func (q *query) measureKv(n int) error {
+	q.kvs++
+	q.size += fieldHeaderLen(n) + n
+	return q.throttle.stepBytes(q.ctx, n)
 }
 
 // estimateSize predicts the final length of the body, of which size bytes are written: the average so far times the
@@ -353,16 +365,9 @@ func (q *query) estimateSize(size int) int {
 // projectedRow returns the current KeyValue of the scan as it is stored, possibly compressed, or without its value for
 // a keys-only request.
 func (q *query) projectedRow() ([]byte, error) {
-	b, err := q.scan.encoded()
-	if err != nil || q.form == formWhole {
-		return b, err
+	if q.form == formWhole {
+		return q.scan.encoded()
 	}
-	if isPacked(b) {
-		b, _ = splitPacked(b) // the head is a whole row without a value
-	}
-	row, err := DecodeRow(b)
-	if err != nil {
-		return nil, corrupt("the row of %q: %w", UserKey(q.scan.prefix), err)
-	}
-	return row.project(q.form), nil
+	row, err := q.store.head(q.scan)
+	return row.project(q.form), err
 }

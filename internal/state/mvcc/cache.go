@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"sync"
 	"sync/atomic"
@@ -110,7 +111,7 @@ func newRowCache(size, growthBytes int64) *rowCache {
 		c.shards[i].maxChunks = max(2, shardBytes/c.chunkBytes)
 		c.shards[i].mu.index = make(map[uint64]recordPos)
 	}
-	c.growth.maxExtraChunks = int(growthBytes / cacheShards / int64(c.chunkBytes))
+	c.growth.maxBytes = growthBytes
 	return c
 }
 
@@ -202,7 +203,8 @@ func (c *rowCache) update(hash uint64, key string, row []byte, rev ident.Revisio
 	s.put(c, hash, unsafe.Slice(unsafe.StringData(key), len(key)), row, rev, rewritten)
 	s.mu.Unlock()
 	if n := cacheHead + len(key) + len(row); n <= smallRecord {
-		c.growth.observeWrite(n+cacheIndexEntryBytes, rev, rewritten)
+		c.growth.began = cmp.Or(c.growth.began, rev)
+		c.growth.written += int64(n + cacheIndexEntryBytes)
 	}
 }
 

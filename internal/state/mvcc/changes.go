@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 
@@ -66,7 +67,9 @@ type historyRead struct {
 	ctx      context.Context
 	maxBytes int
 	events   []Event
-	reads    []rowRead
+	reads    []rowRead // of the events that have not been fetched
+	fetched  int       // number of events that have been
+	bytes    int       // of their rows
 	arena    arena
 }
 
@@ -80,15 +83,26 @@ type rowRead struct {
 	unread bool // not read yet, because the chunk was full
 }
 
+// firstPortion is the number of rows whose sizes tell how many more fit into a chunk.
+const firstPortion = 8
+
 // walk scans the changes from q.From on, adds an event for each wanted one, and lists the versions that these need. It
 // stops between two revisions once q.MaxChanges is reached, and returns the last revision scanned.
 func (h *historyRead) walk(q *HistoryQuery) (to ident.Revision, err error) {
 	to = h.view.revision
-	changes, last := 0, ident.Revision(-1)
+	changes, last, portion := 0, ident.Revision(-1), firstPortion
 	err = walkChanges(h.ctx, h.view.snapshot, q.From, to, func(c change) error {
 		if changes >= q.MaxChanges && c.at.revision != last && last >= 0 {
 			to = last
 			return errEnough
+		}
+		// Rows are read in portions, so that few are read beyond the limit of bytes.
+		if c.at.revision != last && len(h.reads) >= portion {
+			var err error
+			if to, err = h.fetch(last); err != nil || h.bytes > h.maxBytes {
+				return cmp.Or(err, errEnough)
+			}
+			to, portion = h.view.revision, 1+(h.maxBytes-h.bytes)/(h.bytes/h.fetched+1)
 		}
 		changes, last = changes+1, c.at.revision
 		if w := q.Want(last, c.deleted, c.key); w != NotWanted {
@@ -142,18 +156,24 @@ func (h *historyRead) fetch(to ident.Revision) (ident.Revision, error) {
 	if len(h.reads) == 0 {
 		return to, nil
 	}
-	it, err := h.view.open(allKeys)
+	it, err := openForLookups(h.view.snapshot, store.FamilyVersion)
 	if err != nil {
 		return 0, err
 	}
 	defer it.Close()
+	defer func() {
+		for i := range h.reads {
+			h.bytes += h.reads[i].length
+		}
+		h.fetched, h.reads = len(h.events), h.reads[:0]
+	}()
 	slices.SortFunc(h.reads, func(a, b rowRead) int {
 		if c := bytes.Compare(a.key, b.key); c != 0 {
 			return c
 		}
 		return int(b.rev - a.rev)
 	})
-	full, err := h.read(it, h.maxBytes, len(h.events))
+	full, err := h.read(it, h.maxBytes-h.bytes, len(h.events))
 	if err != nil || !full {
 		return to, err
 	}
@@ -224,26 +244,28 @@ func (h *historyRead) read(it *pebble.Iterator, maxBytes, eventCount int) (full 
 // keep missing, forwardSeeker tries one only now and then.
 type forwardSeeker struct {
 	it     *pebble.Iterator
-	begun  bool
-	misses int // steps that missed since the last one that hit
+	steps  bool // the next key is tried with a step
+	misses int  // steps that missed since the last one that hit
 }
 
 const (
 	stepMisses     = 4  // misses until forwardSeeker prefers seeks
-	stepRetryEvery = 16 // from then on, one key in stepRetryEvery is tried with a step
+	stepRetryEvery = 64 // from then on, one key in stepRetryEvery is tried with a step
 )
 
 // seek moves the iterator to key and reports whether the key exists. It first tries Next, which is much cheaper than a
 // seek, unless that has kept missing. A key may be asked for twice, so a Next that passes it proves nothing, and a seek
 // follows.
 func (c *forwardSeeker) seek(key []byte) bool {
-	if c.begun && c.it.Valid() && (c.misses < stepMisses || c.misses%stepRetryEvery == 0) &&
-		c.it.Next() && bytes.Equal(c.it.Key(), key) {
+	if c.steps && c.it.Valid() && c.it.Next() && bytes.Equal(c.it.Key(), key) {
 		c.misses = 0
 		return true
 	}
-	c.begun = true
 	c.misses++
+	if c.steps = c.misses < stepMisses || c.misses%stepRetryEvery == 0; !c.steps {
+		// This seek skips the tables whose filters rule out the key, but allows no step to the next key.
+		return c.it.SeekPrefixGE(key) && bytes.Equal(c.it.Key(), key)
+	}
 	return c.it.SeekGE(key) && bytes.Equal(c.it.Key(), key)
 }
 
@@ -263,8 +285,8 @@ func (h *historyRead) eventsThatFit() int {
 	for i := range h.reads {
 		lengths[h.reads[i].event] += h.reads[i].length
 	}
-	total, start := 0, 0 // start of the revision of event i
-	for i := range h.events {
+	total, start := h.bytes, 0 // start of the revision of event i
+	for i := h.fetched; i < len(h.events); i++ {
 		if i > 0 && h.events[i].Revision != h.events[i-1].Revision {
 			start = i
 		}

@@ -32,14 +32,9 @@ func (c *crcCombiner) append(first, second, length uint32) uint32 {
 // highest that of x^0, so a shift to the right multiplies by x.
 func polyMul(a, b uint32) (product uint32) {
 	for ; a != 0; a <<= 1 {
-		if a&polyOne != 0 {
-			product ^= b
-		}
-		carry := b & 1
-		b >>= 1
-		if carry != 0 {
-			b ^= crc32.Castagnoli
-		}
+		// Masks take the place of branches, which the processor could not predict.
+		product ^= b & -(a >> 31)
+		b = b>>1 ^ crc32.Castagnoli&-(b&1)
 	}
 	return product
 }

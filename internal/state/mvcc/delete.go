@@ -12,6 +12,8 @@ import (
 type DeleteOptions struct {
 	// Prev, if not nil, is called with every deleted row, in key order. The row is valid until Prev returns.
 	Prev func(Row)
+	// NoValues says that Prev does not need the values of the rows.
+	NoValues bool
 	// Step, if not nil, is called after every few hundred keys while more may follow. It may call SpillIfFull.
 	Step func()
 }
@@ -31,7 +33,8 @@ func (w *Writer) DeleteRange(iv command.Interval, o DeleteOptions) (deleted int6
 			w.store.totals.Deletes.Add(1)
 		}
 	}()
-	if iv.Shape == command.Point {
+	// The scan below avoids reading a large value.
+	if known, _ := w.store.index.Load().latest(iv.Start, w.live); iv.Shape == command.Point && known.length < store.LargeValueBytes {
 		row, ok := w.Get(iv.Start)
 		if !ok {
 			return 0
@@ -47,7 +50,7 @@ func (w *Writer) DeleteRange(iv command.Interval, o DeleteOptions) (deleted int6
 	var buffer []byte
 	for store.Compare(lower, upper) < 0 {
 		var more bool
-		rows, buffer, more = w.readBatch(lower, upper, rows[:0], buffer[:0])
+		rows, buffer, more = w.readBatch(lower, upper, !o.NoValues, rows[:0], buffer[:0])
 		for _, row := range rows {
 			w.delete(row)
 			if o.Prev != nil {
@@ -75,7 +78,7 @@ func (w *Writer) DeleteNeighbours(keys [][]byte, deleted func(Row)) (n int) {
 	var buffer []byte
 	for n < len(keys) {
 		lower, upper := bounds(command.NewInterval(keys[n], append(bytes.Clone(keys[len(keys)-1]), 0)))
-		rows, buffer, _ = w.readBatch(lower, upper, rows[:0], buffer[:0])
+		rows, buffer, _ = w.readBatch(lower, upper, true, rows[:0], buffer[:0])
 		first := n
 		for _, row := range rows {
 			if n < len(keys) && bytes.Equal(row.Key(), keys[n]) {
@@ -94,11 +97,11 @@ func (w *Writer) DeleteNeighbours(keys [][]byte, deleted func(Row)) (n int) {
 
 // readBatch appends the live keys in [lower, upper) to rows, with their bytes copied into buffer, until deleteBatchRows
 // or the buffer's limit is reached. It returns both slices, and whether keys may be left.
-func (w *Writer) readBatch(lower, upper []byte, rows []Row, buffer []byte) ([]Row, []byte, bool) {
+func (w *Writer) readBatch(lower, upper []byte, withValues bool, rows []Row, buffer []byte) ([]Row, []byte, bool) {
 	s := w.scan(lower, upper, latest)
 	defer s.it.Close()
 	for ok := s.first(); ok; ok = s.next() {
-		row, err := s.row()
+		row, err := w.store.rowOrHead(s, withValues || w.wantPrevKV)
 		store.Must("read a key to be deleted", err)
 		if cap(buffer)-len(buffer) < len(row.Encoded) {
 			if len(rows) > 0 {

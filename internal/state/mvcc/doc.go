@@ -57,8 +57,9 @@
 //	    reader that waits for the budget holds no part of it, and no scan slot.
 //	V7  rangeCounts includes a revision before that revision is published. Its counts are exact at
 //	    every revision that it answers for. At other revisions the keys are counted by a scan.
-//	V8  Only the applier reads the index of keys, and it enters every change into the index when
-//	    it publishes the change. An entry describes the newest published version of its key. A key
+//	V8  The applier enters every change into the index of keys when it publishes the change.
+//	    Scans use an entry only for the version with its mod revision.
+//	    An entry describes the newest published version of its key. A key
 //	    without an entry is known to be absent only if the index has as many rows as there are
 //	    live keys.
 //	V9  The buffer of an answer is reused only after its receiver has said, by Recycle, that

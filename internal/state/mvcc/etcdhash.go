@@ -102,6 +102,7 @@ type etcdHash struct {
 
 	from, to  ident.Revision // the revisions of this part; to is excluded
 	records   []hashedRecord
+	collected uint32 // records of unordered revisions in this part
 	unordered bool
 }
 
@@ -119,8 +120,9 @@ type hashedRecord struct {
 // order, so it collects, sorts and hashes one span of revisions [h.from, h.to) after another, to bound memory.
 func (h *etcdHash) run() (uint32, error) {
 	hash := codec.Checksum([]byte("key"))
+	h.records = make([]hashedRecord, 0, min(h.maxRecords, max(0, int(h.view.store.Counts().Versions))))
 	for h.to = 0; h.to <= h.rev; {
-		h.from, h.to, h.records = h.to, h.rev+1, h.records[:0]
+		h.from, h.to, h.records, h.collected = h.to, h.rev+1, h.records[:0], 0
 		if err := h.collect(); err != nil {
 			return 0, err
 		}
@@ -196,7 +198,8 @@ func (h *etcdHash) appendRecord(r hashedRecord) {
 		return
 	}
 	if h.order.has(r.revision) {
-		r.sub = 0 // not stored for this revision; add numbers its records in key order
+		h.collected++
+		r.sub = h.collected // not stored for this revision; add numbers its records in key order
 	}
 	h.records = append(h.records, r)
 	if len(h.records) < h.maxRecords {
@@ -217,8 +220,11 @@ func (h *etcdHash) appendRecord(r hashedRecord) {
 // sort orders the records by revision and sub, as in etcd's file. It keeps the order of keys among the records of an
 // unordered revision.
 func (h *etcdHash) sort() {
-	slices.SortStableFunc(h.records, func(a, b hashedRecord) int {
-		return cmp.Or(cmp.Compare(a.revision, b.revision), cmp.Compare(a.sub, b.sub))
+	slices.SortFunc(h.records, func(a, b hashedRecord) int {
+		if a.revision != b.revision {
+			return int(a.revision - b.revision)
+		}
+		return cmp.Compare(a.sub, b.sub)
 	})
 }
 

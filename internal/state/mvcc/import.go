@@ -159,7 +159,7 @@ func (i *Importer) previousRevision(c Change, distinctKeys bool) (ident.Revision
 	if !known {
 		if i.points == nil {
 			var err error
-			if i.points, err = openForLookups(i.db, store.FamilyVersion); err != nil {
+			if i.points, err = openForLookups(i.db.DB, store.FamilyVersion); err != nil {
 				return 0, err
 			}
 		}

@@ -14,6 +14,8 @@ const (
 	// keysPerSearch is how many keys can be read into an index in the time that one table search for a
 	// replaced version takes.
 	keysPerSearch = 50
+	// bytesPerSearch is how many bytes of large rows count as one search. So a store with 8 MiB of them gets an index.
+	bytesPerSearch = 256
 	// indexBytesPerKey is the approximate size of a key in the index, and emptyIndexBytes the size of an empty index.
 	indexBytesPerKey = 35
 	emptyIndexBytes  = 1 << 20
@@ -34,11 +36,11 @@ func (s *Store) createOrDropIndex(overflowed bool) {
 	index, liveKeys := s.index.Load(), s.counts[0].Load()
 	switch {
 	case index != nil:
-		s.searches = 0
+		s.searches.Store(0)
 		if overflowed || index.full.Load() {
 			s.index.Store(nil)
 		}
-	case s.searches >= max(s.options.IndexSearches, liveKeys/keysPerSearch) && liveKeys*indexBytesPerKey/7*8+emptyIndexBytes < s.options.IndexBytes:
+	case s.searches.Load() >= max(s.options.IndexSearches, liveKeys/keysPerSearch) && liveKeys*indexBytesPerKey/7*8+emptyIndexBytes < s.options.IndexBytes:
 		s.index.Store(newKeyIndex(s.options.IndexBytes))
 	}
 }
@@ -123,4 +125,38 @@ func (s *Store) indexBatch(x *keyIndex, pending [][]indexEntry, lower, upper []b
 		}
 	}
 	return nil, sc.err()
+}
+
+// head returns the current row of sc for a caller that does not need its value. Encoded may then end before the value,
+// while size is that of the whole row. A large row is not read if the index describes this version (V8).
+func (s *Store) head(sc *scan) (Row, error) {
+	key := UserKey(sc.prefix)
+	if n := sc.it.ValueLen(); n >= store.LargeValueBytes {
+		if known, ok := s.index.Load().latest(key, 0); ok && known.Mod == sc.mod {
+			var row Row
+			sc.plain, row = appendRow(sc.plain[:0], key, nil, known.Create, known.Mod, known.Version, 0)
+			row.length = known.length
+			return row, nil
+		}
+		s.searches.Add(int64(n / bytesPerSearch))
+	}
+	b, err := sc.encoded()
+	if err != nil {
+		return Row{}, err
+	}
+	length := unpackedLen(b)
+	if isPacked(b) {
+		b, _ = splitPacked(b) // the head is a whole row without a value
+	}
+	row, err := decodeVersion(b, key, sc.mod)
+	row.length = uint32(length)
+	return row, err
+}
+
+// rowOrHead returns the current row of sc, which has its value for certain only if withValue is set.
+func (s *Store) rowOrHead(sc *scan, withValue bool) (Row, error) {
+	if withValue {
+		return sc.row()
+	}
+	return s.head(sc)
 }

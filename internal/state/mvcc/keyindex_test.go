@@ -132,8 +132,8 @@ func TestPutsWithIndexSearchNothing(t *testing.T) {
 			t.Error("a key was deleted that is not there")
 		}
 	})
-	if w.s.searches != 0 {
-		t.Errorf("the searches for versions counted %d", w.s.searches)
+	if w.s.searches.Load() != 0 {
+		t.Errorf("the searches for versions counted %d", w.s.searches.Load())
 	}
 	for i, e := range c.Events {
 		if e.Before.Exists() || e.Previous != 0 != (i < 3000) {

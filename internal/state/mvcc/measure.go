@@ -21,11 +21,11 @@ func (q *query) measure() (sizes, error) {
 	}
 	rows, largest := int64(0), 0
 	for ok := q.first(); ok && rows < stop; ok = q.next() {
-		stored, err := q.scan.encoded()
+		row, err := q.store.head(q.scan)
 		if err != nil {
 			return need, err
 		}
-		n := unpackedLen(stored)
+		n := int(row.length)
 		if q.form != formWhole && !(sorts && q.form == formNoValue) {
 			// The part before the value has the key with its tag and length, and at most four numbers.
 			n = min(n, len(q.scan.prefix)+6+4*11)

@@ -159,7 +159,7 @@ type orderSearch struct {
 }
 
 func (s *Store) newOrderSearch() (*orderSearch, error) {
-	it, err := openForLookups(s.db, store.FamilyOrder)
+	it, err := openForLookups(s.db.DB, store.FamilyOrder)
 	if err != nil {
 		return nil, err
 	}

@@ -80,7 +80,7 @@ func (q *query) collect(items []sortItem, scratch []byte) ([]sortItem, []byte, e
 	it := sortItem{at: len(scratch), number: int64(q.scan.mod)}
 	part := q.scan.prefix
 	if !q.sortsKeysOnly() || q.r.Target != command.TargetMod {
-		row, err := q.scan.row()
+		row, err := q.store.rowOrHead(q.scan, q.r.Target == command.TargetValue || q.form == formWhole && !q.sortsKeysOnly())
 		if err != nil {
 			return items, scratch, err
 		}

@@ -85,8 +85,8 @@ type Store struct {
 	counts    [3]atomic.Int64
 	writer    *Writer // the open Writer, nil if there is none
 	// searches counts the searches that an index would save or shorten, since the store was opened or last had one:
-	// those for replaced versions and, after WantPrevKV, all. Only the applier uses it.
-	searches int64
+	// those for replaced versions and, after WantPrevKV, all. Large rows count by their size.
+	searches atomic.Int64
 	index    atomic.Pointer[keyIndex]
 	spare    writerBuffers // maps and slices for the next Writer
 	// unordered is the range of revisions without 'o' records, which order the changes of a revision. Only the applier
@@ -150,6 +150,7 @@ func Open(db *store.DB, o Options) (*Store, error) {
 	s.compacted.Store(int64(a.Compacted))
 	s.setCounts(a.LiveKeys, a.LiveBytes, a.Versions)
 	s.estimateReplaced()
+	s.searches.Store(int64(db.Metrics().BlobFiles.ReferencedValueSize / bytesPerSearch))
 	s.rangeCounts = newRangeCounts(a.LiveKeys, a.Revision, o.SegmentKeys)
 	return s, nil
 }
@@ -261,6 +262,7 @@ func (s *Store) read(ctx context.Context, r command.Range, it *pebble.Iterator, 
 			q.rangeCounts = s.rangeCounts
 		}
 		a, err = q.run(head)
+		s.db.NoteScan(it, func() (_, _ []byte) { return bounds(r.Interval) })
 	}
 	if closing := closeVersions(it); err == nil && closing != nil {
 		a.Release()

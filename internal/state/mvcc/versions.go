@@ -23,7 +23,7 @@ func openVersions(r pebble.Reader, iv command.Interval) (*pebble.Iterator, error
 }
 
 // openForLookups returns an iterator over a family for SeekPrefixGE. It uses the Bloom filters of all tables.
-func openForLookups(db *store.DB, family byte) (*pebble.Iterator, error) {
+func openForLookups(db pebble.Reader, family byte) (*pebble.Iterator, error) {
 	o := store.FamilyOptions(family)
 	o.UseL6Filters = true
 	it, err := db.NewIter(o)

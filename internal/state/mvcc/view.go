@@ -98,6 +98,9 @@ func (v *View) Close() error {
 // Store returns the store that v is a view of.
 func (v *View) Store() *Store { return v.store }
 
+// DB returns the database that v is a view of.
+func (v *View) DB() *store.DB { return v.store.db }
+
 // Revision returns the revision of v.
 func (v *View) Revision() ident.Revision { return v.revision }
 

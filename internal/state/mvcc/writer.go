@@ -258,7 +258,7 @@ func (w *Writer) Replace(key, value []byte, lease ident.LeaseID) (prev Row) {
 	if !known {
 		foundBefore := w.versionsFound
 		prev, _ = w.Get(key)
-		w.store.searches += w.versionsFound - foundBefore
+		w.store.searches.Add(w.versionsFound - foundBefore)
 	}
 	w.put(key, value, lease, prev)
 	return prev
@@ -280,6 +280,9 @@ func (w *Writer) put(key, value []byte, lease ident.LeaseID, prev Row) {
 	stored := w.packed(key, value, row)
 	w.key = appendVersionKey(w.key[:0], key, rev)
 	w.batch.Set(w.key, stored)
+	if len(stored) >= store.LargeValueBytes {
+		w.store.searches.Add(int64(len(stored) / bytesPerSearch))
+	}
 	if !existed {
 		w.counts.LiveKeys++
 	}
@@ -360,7 +363,7 @@ func (w *Writer) recordChange(p pendingWrite, prev Row, previous ident.Revision,
 	}
 	if w.firstUnlisted == 0 { // the events still fit in memory; watchers read later ones from the history
 		const eventCost = 128
-		if repeated || prev.Encoded == nil {
+		if repeated || int64(len(prev.Encoded)) < prev.size() { // its value was not read
 			prev = Row{}
 		}
 		w.eventBytes += len(p.row.Encoded) + len(prev.Encoded) + eventCost
@@ -460,7 +463,7 @@ func (w *Writer) Get(key []byte) (Row, bool) {
 		}
 	}
 	if searched && w.wantPrevKV {
-		w.store.searches++
+		w.store.searches.Add(1)
 	}
 	if b == nil {
 		return Row{}, false
@@ -508,7 +511,7 @@ func (w *Writer) unpackCopy(value []byte) []byte {
 func (w *Writer) readLatest(key []byte) []byte {
 	if w.pointIter == nil {
 		var err error
-		w.pointIter, err = openForLookups(w.store.db, store.FamilyVersion)
+		w.pointIter, err = openForLookups(w.store.db.DB, store.FamilyVersion)
 		store.Must("read a key", err)
 	}
 	it := w.pointIter
@@ -543,7 +546,6 @@ func (w *Writer) scan(lower, upper []byte, rev ident.Revision) *scan {
 // batchCursor is the cursor over a batch and the store below it.
 type batchCursor struct{ *batch.Iter }
 
-func (c batchCursor) ValueLen() int                { return len(c.Value()) }
 func (c batchCursor) ValueAndErr() ([]byte, error) { return c.Value(), nil }
 func (c batchCursor) Error() error                 { return nil }
 func (c batchCursor) Close() error                 { c.Iter.Close(); return nil }

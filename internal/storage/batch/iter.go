@@ -69,6 +69,7 @@ func (it *Iter) Close() {
 	b := it.b
 	invariant.Check(b != nil, "an iterator of a batch was closed twice")
 	it.check()
+	b.db.NoteScan(it.store, func() (_, _ []byte) { return it.lower, it.upper })
 	if len(b.idle) < 4 && it.store.Error() == nil {
 		b.idle = append(b.idle, it.store)
 	} else {
@@ -99,6 +100,15 @@ func (it *Iter) Value() []byte {
 	value, err := it.store.ValueAndErr()
 	store.Must("read a value of the store", err)
 	return value
+}
+
+// ValueLen returns the length of the current value without reading it.
+func (it *Iter) ValueLen() int {
+	if it.fromOverlay {
+		return len(it.Value())
+	}
+	value := it.store.LazyValue()
+	return value.Len()
 }
 
 // First moves to the first record and reports whether there is one.

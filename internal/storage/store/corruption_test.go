@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -47,6 +48,9 @@ func buildHistory(t testing.TB, fs vfs.FS, rounds int) history {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if testBlobs {
+		db.UseBlobs()
+	}
 	r := rand.New(rand.NewPCG(3, 4))
 	h := history{0: contents(t, db)}
 	index := ident.Index(0)
@@ -56,6 +60,9 @@ func buildHistory(t testing.TB, fs vfs.FS, rounds int) history {
 			b := db.NewBatch()
 			for i := range 4 {
 				value := bytes.Repeat([]byte{byte(index), byte(i), byte(r.Uint32())}, 15)
+				if testBlobs && i == 3 {
+					value = bytes.Repeat(value, 200)
+				}
 				b.Set(versionKey(fmt.Sprint("key", r.IntN(4)), uint64(index)), value, nil)
 				b.Set(AppendKey(nil, FamilyLease, fmt.Sprint(r.IntN(5))), value, nil)
 			}
@@ -98,6 +105,10 @@ func contents(t testing.TB, db *DB) string {
 func readAll(db *DB) (string, error) {
 	var s strings.Builder
 	err := db.Visit(nil, nil, func(key, value []byte) error {
+		if len(value) >= LargeValueBytes {
+			sum := sha256.Sum256(value)
+			value = sum[:]
+		}
 		fmt.Fprintf(&s, "%x=%x\n", key, value)
 		return nil
 	})
@@ -172,10 +183,13 @@ func TestFlippedByte(t *testing.T) {
 		latest = max(latest, index)
 	}
 	for _, name := range list {
+		if testBlobs && !isBlob(name) {
+			continue
+		}
 		size := fileSize(t, fs, "data/store/"+name)
 		outcomes := make(map[string]int)
 		for offset := 0; offset < size; offset++ {
-			if size > 256 && os.Getenv("HOLDFAST_EVERY_BYTE") == "" && r.IntN(size) > 25 {
+			if (size > 256 || testBlobs) && os.Getenv("HOLDFAST_EVERY_BYTE") == "" && r.IntN(size) > 25 {
 				continue
 			}
 			mask := byte(1 << r.IntN(8))
@@ -185,7 +199,7 @@ func TestFlippedByte(t *testing.T) {
 			outcomes[flipped(t, flip(t, fs, name, offset, mask), h, latest, fmt.Sprintf("%s, offset %d, mask %02x", name, offset, mask))]++
 		}
 		t.Logf("%s, %d bytes: %v", name, size, outcomes)
-		if strings.HasSuffix(name, ".sst") && outcomes["nothing"] > 0 {
+		if IsDataFile(name) && outcomes["nothing"] > 0 {
 			t.Errorf("%s: %d changes of a table were not found by Check", name, outcomes["nothing"])
 		}
 		if strings.HasPrefix(name, "OPTIONS-") && (len(outcomes) > 1 || outcomes["nothing"] == 0) {
@@ -243,7 +257,7 @@ func TestMissingFile(t *testing.T) {
 	buildHistory(t, fs, 5)
 	list, _ := fs.List("data/store")
 	for _, name := range list {
-		if !strings.HasSuffix(name, ".sst") {
+		if !IsDataFile(name) {
 			continue
 		}
 		clone := vfs.NewMem()
@@ -285,7 +299,7 @@ func TestCheckAndInspect(t *testing.T) {
 	list, _ := fs.List("data/store")
 	clone := vfs.FS(fs)
 	for _, name := range list {
-		if strings.HasSuffix(name, ".sst") {
+		if IsDataFile(name) {
 			tables = append(tables, name)
 			clone = flip(t, clone, name, 30, 1)
 		}

@@ -26,6 +26,8 @@ type diskSpace struct {
 	merges  atomic.Int32  // number of merges that are running
 	floor   atomic.Uint64 // free bytes that these merges must leave; 0 until one of them writes
 	refused atomic.Bool   // a merge was given up, and none has waited since
+
+	wasScarce atomic.Bool // the last result of scarce, for callers that must not ask the file system
 }
 
 // free returns the free bytes of the disk. If the file system cannot tell, the result is very large.
@@ -43,7 +45,10 @@ func (r *diskSpace) reserve() uint64 { return min(r.levelBytes, r.free()/2) }
 
 // scarce reports whether the largest merge that Pebble chooses might not fit. That merge has one
 // table and the ten times as many bytes below it.
-func (r *diskSpace) scarce() bool { return r.free() < 12*r.levelBytes }
+func (r *diskSpace) scarce() bool {
+	r.wasScarce.Store(r.free() < 12*r.levelBytes)
+	return r.wasScarce.Load()
+}
 
 // mergeBegins counts a merge; the first one resets floor. It runs under Pebble's lock and must not ask the file system.
 func (r *diskSpace) mergeBegins() {
@@ -97,12 +102,13 @@ func (fs optionalFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 	if err != nil {
 		return nil, asNoSpace(err)
 	}
-	return &optionalFile{File: f, fs: fs}, nil
+	return &optionalFile{File: f, fs: fs, name: name}, nil
 }
 
 type optionalFile struct {
 	vfs.File
 	fs      optionalFS
+	name    string
 	allowed int64 // bytes that may be written before the next check
 }
 
@@ -110,28 +116,36 @@ type optionalFile struct {
 func (f *optionalFile) Write(p []byte) (int, error) {
 	if f.allowed -= int64(len(p)); f.allowed < 0 {
 		if free := f.fs.disk.free(); free < f.fs.floor+uint64(len(p)) {
-			return 0, fmt.Errorf("%w: %d bytes are free", ErrNoRoom, free)
+			return 0, f.check(fmt.Errorf("%w: %d bytes are free", ErrNoRoom, free))
 		}
 		f.allowed = int64(min(f.fs.floor/16, 1<<20))
 	}
 	n, err := f.File.Write(p)
-	return n, asNoSpace(err)
+	return n, f.check(err)
 }
 
 // Sync implements vfs.File. Some file systems report a full disk only here.
-func (f *optionalFile) Sync() error { return asNoSpace(f.File.Sync()) }
+func (f *optionalFile) Sync() error { return f.check(f.File.Sync()) }
 
 // SyncData implements vfs.File.
-func (f *optionalFile) SyncData() error { return asNoSpace(f.File.SyncData()) }
+func (f *optionalFile) SyncData() error { return f.check(f.File.SyncData()) }
 
 // SyncTo implements vfs.File.
 func (f *optionalFile) SyncTo(length int64) (bool, error) {
 	whole, err := f.File.SyncTo(length)
-	return whole, asNoSpace(err)
+	return whole, f.check(err)
 }
 
 // Close implements vfs.File.
-func (f *optionalFile) Close() error { return asNoSpace(f.File.Close()) }
+func (f *optionalFile) Close() error { return f.check(f.File.Close()) }
+
+// check is asNoSpace. It also removes a blob file that has failed, which Pebble would keep until the next start.
+func (f *optionalFile) check(err error) error {
+	if err != nil && isBlob(f.name) {
+		_ = f.fs.Remove(f.name) // an earlier call may have removed it
+	}
+	return asNoSpace(err)
+}
 
 // asNoSpace wraps a full disk or quota in ErrNoRoom, so that it does not count as a failure of the store.
 func asNoSpace(err error) error {

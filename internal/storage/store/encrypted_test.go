@@ -97,7 +97,7 @@ func damagedHeaders(t *testing.T) {
 	names, _ := fs.List("data/store")
 	found := 0
 	for _, name := range names {
-		if !strings.HasSuffix(name, ".sst") {
+		if !IsDataFile(name) {
 			continue
 		}
 		found++

@@ -42,7 +42,11 @@ func failingStore(t *testing.T, part string, failure error) (db *DB, mem *vfs.Me
 // cause. Flush returns the error instead of waiting forever, Close returns, and a power cut leaves
 // what was durable before (store.S4).
 func TestFailedWrites(t *testing.T) {
-	for _, part := range []string{".sst", "MANIFEST"} {
+	parts := []string{".sst", "MANIFEST"}
+	if testBlobs {
+		parts = []string{".blob"}
+	}
+	for _, part := range parts {
 		for _, failure := range []error{syscall.ENOSPC, syscall.EIO} {
 			t.Run(part+" "+failure.Error(), func(t *testing.T) {
 				db, mem, broken, told := failingStore(t, part, failure)

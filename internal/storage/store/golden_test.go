@@ -16,7 +16,10 @@ var writeGolden = flag.Bool("write-golden", false, "make the golden directory of
 // A store of format 1 can be read, byte for byte as it was stored. The golden directory is never
 // written again, so the test copies it into memory before opening it.
 func TestGolden(t *testing.T) {
-	const dir = "testdata/store-1"
+	dir := "testdata/store-1"
+	if testBlobs {
+		dir += "-blobs"
+	}
 	if _, err := os.Stat(dir); *writeGolden && errors.Is(err, os.ErrNotExist) {
 		mem := vfs.NewMem()
 		h := buildHistory(t, mem, 4)

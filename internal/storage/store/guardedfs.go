@@ -39,6 +39,9 @@ func (g *guardedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) 
 	if strings.HasPrefix(g.PathBase(name), "OPTIONS-") || strings.HasSuffix(name, ".log") {
 		return vfs.NewMemFile(nil), nil
 	}
+	if isBlob(name) {
+		return g.openBlob(name, opts)
+	}
 	return g.FS.Open(name, opts...)
 }
 
@@ -58,7 +61,7 @@ const MergeCategory = "pebble-compaction"
 // table blocks until Close. With Options.Postpone, the output of a compaction fails with ErrNoRoom before it fills the
 // disk, and the next one waits first. A manifest refuses writes after its first error.
 func (g *guardedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	if err := g.monitor.err(); err != nil && strings.HasSuffix(name, ".sst") {
+	if err := g.monitor.err(); err != nil && IsDataFile(name) {
 		<-g.monitor.closing
 		return nil, err
 	}

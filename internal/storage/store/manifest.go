@@ -96,14 +96,14 @@ func manifestChunk(b []byte) (part byte, size int) {
 	if part == noChunk || part > lastOfRecord || size > len(b) {
 		return noChunk, 0
 	}
-	if binary.LittleEndian.Uint32(b) != manifestSum(b[6:size]) {
+	if binary.LittleEndian.Uint32(b) != pebbleSum(b[6:size]) {
 		return noChunk, 0
 	}
 	return part, size
 }
 
-// manifestSum returns the checksum of a chunk's part and payload.
-func manifestSum(b []byte) uint32 {
+// pebbleSum returns Pebble's checksum of b.
+func pebbleSum(b []byte) uint32 {
 	sum := codec.Checksum(b)
 	return (sum>>15 | sum<<17) + 0xa282ead8
 }

@@ -102,7 +102,7 @@ func TestTornLongRecord(t *testing.T) {
 // for a later record.
 func TestKeyLikeRecord(t *testing.T) {
 	payload := []byte{wholeRecord, 'x'}
-	key := binary.LittleEndian.AppendUint32(nil, manifestSum(payload))
+	key := binary.LittleEndian.AppendUint32(nil, pebbleSum(payload))
 	key = append(binary.LittleEndian.AppendUint16(key, 1), payload...)
 	fs, name, before, size := grown(t, string(key))
 	if outcome := reopened(t, altered(t, fs, name, func(b []byte) []byte { return b[:size-1] }), 2, 1); outcome != "older" {

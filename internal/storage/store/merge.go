@@ -17,54 +17,66 @@ func (db *DB) Merge(ctx context.Context) error {
 	if db.manual {
 		return nil
 	}
-	if err := db.merge(ctx); err != nil {
+	if err := db.merge(ctx, firstKey, lastKey); err != nil {
 		return err
 	}
 	// Deletions that are in the last level already need a second pass. They are looked for only now, because the first
 	// pass has waited for the compactions that Pebble had begun.
-	if marked, err := db.markLastLevel(); !marked || err != nil {
-		return err
-	}
-	return db.merge(ctx)
+	return db.rewriteIfWasteful(ctx)
 }
 
-// markLastLevel makes the next compaction rewrite Pebble's last level, if a quarter of it is in tables with deletions,
-// and reports whether it has. Pebble moved those there while a snapshot saw the deleted records, and may never compact
-// them again.
-func (db *DB) markLastLevel() (marked bool, err error) {
+// rewriteIfWasteful rewrites all files if a quarter of their bytes are where Pebble may leave them for ever. These are
+// deleted values in blob files, large values in tables, and tables of the last level with deletions, which Pebble moved
+// there while a snapshot saw the deleted records.
+func (db *DB) rewriteIfWasteful(ctx context.Context) error {
 	levels, err := db.SSTables(pebble.WithProperties())
 	if err != nil {
-		return false, WrapRead("list the tables to merge", err)
+		return WrapRead("list the tables to merge", err)
 	}
-	var all, deleting uint64
-	for _, t := range levels[len(levels)-1] {
-		all += t.Size
-		if t.Properties.NumDeletions > 0 && !db.HasSnapshotBefore(SeqNum(t.LargestSeqNum+1)) {
-			deleting += t.Size
+	blobs := db.Metrics().BlobFiles
+	all := blobs.LiveSize
+	waste := uint64(float64(all) * float64(blobs.ValueSize-blobs.ReferencedValueSize) / float64(blobs.ValueSize+1))
+	if db.monitor.disk.scarce() {
+		waste *= 4
+	}
+	for i, level := range levels {
+		for _, t := range level {
+			p := t.Properties
+			large := db.monitor.blobs.Load() && t.Size > p.RawKeySize+(p.NumEntries+1)*LargeValueBytes*9/8
+			deletes := i == len(levels)-1 && p.NumDeletions > 0 && !db.HasSnapshotBefore(SeqNum(t.LargestSeqNum+1))
+			if all += t.Size; large || deletes {
+				waste += t.Size
+			}
 		}
 	}
-	if deleting == 0 || deleting < all/4 {
-		return false, nil
+	if waste == 0 || waste < all/4 {
+		return nil
 	}
 	if err := db.SpaceToFlush(); err != nil {
-		return false, err
+		return err
 	}
-	return true, db.deleteRangeKeys() // deletes nothing, but overlaps every table, so the merge rewrites them all
+	db.monitor.copying.Add(1)
+	defer db.monitor.copying.Add(-1)
+	if err := db.deleteRangeKeys(); err != nil {
+		return err
+	}
+	return db.merge(ctx, firstKey, lastKey)
 }
 
-// merge flushes the store and has Pebble compact its deletions into the last level, one key range (span) at a time, so
+// merge flushes the store and has Pebble compact the deletions in [start, limit) into the last level, span by span, so
 // that little free space is needed. It returns ErrNoRoom if no remaining span fits on the disk.
-func (db *DB) merge(ctx context.Context) error {
+func (db *DB) merge(ctx context.Context, start, limit []byte) error {
 	db.monitor.spans.merging.Add(1)
 	defer db.monitor.spans.merging.Add(-1)
 	if _, err := db.FlushSeqNum(); err != nil {
 		return err
 	}
 	var left []pebble.KeyRange
-	start := firstKey
 	for _, end := range append(slices.Clone(db.monitor.spans.ends(db.Flushes())), lastKey) {
-		left = append(left, pebble.KeyRange{Start: start, End: end})
-		start = end
+		if end = slices.MinFunc([][]byte{end, limit}, Compare); Compare(start, end) < 0 {
+			left = append(left, pebble.KeyRange{Start: start, End: end})
+			start = end
+		}
 	}
 	// A span that does not fit may fit after the others have freed their space.
 	for len(left) > 0 {
@@ -136,7 +148,7 @@ func (db *DB) Manual() bool { return db.manual }
 // Bytes is the size of a store on disk and in memory.
 type Bytes struct {
 	Files     uint64 // everything on disk; see Usage
-	Versions  uint64 // current tables that have versions of keys
+	Versions  uint64 // current tables that have versions of keys, and blob files
 	Others    uint64 // the other current tables
 	Memtables uint64 // memory for what is not flushed yet
 }
@@ -149,7 +161,7 @@ func (db *DB) Bytes() Bytes {
 	}
 	defer db.Leave()
 	m := db.Metrics()
-	b := Bytes{Files: m.DiskSpaceUsage(), Memtables: m.MemTable.Size}
+	b := Bytes{Files: usage(m), Versions: m.BlobFiles.LiveSize, Memtables: m.MemTable.Size}
 	levels, _ := db.SSTables() // it fails only for tables that are not on a local disk
 	for _, level := range levels {
 		for i := range level {

@@ -27,6 +27,8 @@ type monitor struct {
 	stallWrites atomic.Uint64 // writes to tables while stalled was set
 	disk        diskSpace
 	spans       spans
+	blobs       atomic.Bool  // large values go into blob files
+	copying     atomic.Int32 // number of callers that want merges to copy the values of blob files
 	// goroutineEnded means that one of Pebble's goroutines was ended. Pebble's own Close would wait for it forever.
 	goroutineEnded atomic.Bool
 	first          atomic.Pointer[error] // the first failure

@@ -75,14 +75,14 @@ const l0StopWrites = 24
 
 // pebbleOptions returns Pebble's settings for o, and sets up a, which receives Pebble's failures and limits its
 // compactions (merges) by the free disk space. BenchmarkSettings compares block sizes and compressions. The first two
-// levels are not compressed, because their tables do not live long enough for that to pay.
+// levels compress only blob files and old versions, because their tables do not live long enough for more to pay.
 func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 	o.BlockCacheBytes = cmp.Or(o.BlockCacheBytes, DefaultBlockCacheBytes)
 	o.MemTableBytes = cmp.Or(o.MemTableBytes, DefaultMemTableBytes)
 	o.LevelBytes = cmp.Or(o.LevelBytes, DefaultLevelBytes)
 	o.MaxOpenFiles = cmp.Or(o.MaxOpenFiles, DefaultMaxOpenFiles)
 	a.disk.fs, a.disk.levelBytes, a.disk.postpone = fs, uint64(o.LevelBytes), o.Postpone
-	a.spans.bytes = uint64(o.LevelBytes) / 2
+	a.spans.disk, a.spans.bytes = &a.disk, uint64(o.LevelBytes)/2
 	p := &pebble.Options{
 		FS:                          &guardedFS{fs, a},
 		Comparer:                    Comparer,
@@ -112,6 +112,8 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 	// delay their reads. Other reads may hold Pebble's locks and must never be delayed.
 	p.Local.ReadaheadConfig = objstorageprovider.NewReadaheadConfig()
 	p.Local.ReadaheadConfig.Set(objstorageprovider.FadviseSequential, objstorageprovider.SysReadahead)
+	valuesOnly := *sstable.MinLZCompression
+	valuesOnly.DataBlocks, valuesOnly.OtherBlocks = sstable.NoCompression.DataBlocks, sstable.NoCompression.OtherBlocks
 	for i := range p.Levels {
 		p.Levels[i] = pebble.LevelOptions{
 			BlockSize:      16 << 10,
@@ -121,7 +123,7 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 			Compression:    func() *sstable.CompressionProfile { return sstable.MinLZCompression },
 		}
 		if i < 2 {
-			p.Levels[i].Compression = func() *sstable.CompressionProfile { return sstable.NoCompression }
+			p.Levels[i].Compression = func() *sstable.CompressionProfile { return &valuesOnly }
 		}
 	}
 	p.TargetFileSizes[0] = max(o.LevelBytes/16, 1)
@@ -134,6 +136,6 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 		}
 		return pebble.SpanPolicy{DisableValueSeparationBySuffix: o.InlineVersions}, end, nil
 	}
-	p.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy { return pebble.ValueSeparationPolicy{} }
+	p.Experimental.ValueSeparationPolicy = a.blobPolicy
 	return p
 }

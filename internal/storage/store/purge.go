@@ -2,9 +2,9 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -24,6 +24,8 @@ func (db *DB) Purge(ctx context.Context, wait func() error) error {
 	if err != nil {
 		return err
 	}
+	db.monitor.copying.Add(1)
+	defer db.monitor.copying.Add(-1)
 	old, _, err := db.tableNames()
 	if err != nil {
 		return err
@@ -34,7 +36,7 @@ func (db *DB) Purge(ctx context.Context, wait func() error) error {
 		return err
 	}
 	for {
-		if err := db.merge(ctx); err != nil {
+		if err := db.merge(ctx, firstKey, lastKey); err != nil {
 			return err
 		}
 		current, merged, err := db.tableNames()
@@ -59,7 +61,7 @@ func (db *DB) deleteRangeKeys() (err error) {
 	return WrapRead("mark all tables for a merge", db.RangeKeyDelete(firstKey, lastKey, pebble.NoSync))
 }
 
-// tableNames returns the file names of the current tables. merged reports that no table above the last level has a
+// tableNames returns the names of the tables and blob files. merged reports that no table above the last level has a
 // deletion of range keys. Purge writes one over all keys to have every table rewritten, so merged means that this is
 // done.
 func (db *DB) tableNames() (names map[string]bool, merged bool, err error) {
@@ -71,6 +73,7 @@ func (db *DB) tableNames() (names map[string]bool, merged bool, err error) {
 			merged = merged && (i == len(levels)-1 || t.Properties.NumRangeKeyDels == 0)
 		}
 	}
+	err = errors.Join(err, db.eachBlob(func(f TableFile) { names[db.fs.PathBase(f.Path)] = true }))
 	return names, merged, WrapRead("list the tables", err)
 }
 
@@ -89,7 +92,7 @@ func (db *DB) awaitRemovals(wait func() error) error {
 			return err
 		}
 		files = slices.DeleteFunc(files, func(name string) bool {
-			return !strings.HasSuffix(name, ".sst") || current[name] || awaited != nil && !awaited[name]
+			return !IsDataFile(name) || current[name] || awaited != nil && !awaited[name]
 		})
 		if len(files) == 0 {
 			return directory.SyncDir(db.fs, db.dir)

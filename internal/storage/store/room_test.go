@@ -64,6 +64,10 @@ func filled(t *testing.T, disk *smallDisk) *DB {
 		OnFailure: func(err error) { t.Errorf("the store has failed: %v", err) },
 	})
 	noise, value := rand.NewChaCha8([32]byte{}), make([]byte, 4000)
+	if testBlobs {
+		db.UseBlobs()
+		value = make([]byte, LargeValueBytes)
+	}
 	for i := range filledRecords {
 		_, _ = noise.Read(value)
 		if err := db.Set(filledKey(i), value, pebble.NoSync); err != nil {

@@ -14,14 +14,14 @@ import (
 // Pause is called by long reads before each piece, with the size of the piece. It may block. An error ends the read.
 type Pause func(bytes int) error
 
-// TableFile is one table of the store.
+// TableFile is one table or blob file of the store.
 type TableFile struct {
 	Number uint64 // rises with every new table
 	Path   string
 	Bytes  uint64
 }
 
-// Tables returns the current tables, ordered by number. Compactions may replace them at any time.
+// Tables returns the current tables and blob files, ordered by number. Compactions may replace them at any time.
 func (db *DB) Tables() ([]TableFile, error) {
 	levels, err := db.SSTables()
 	if err != nil {
@@ -39,8 +39,9 @@ func (db *DB) Tables() ([]TableFile, error) {
 			tables = append(tables, TableFile{number, db.fs.PathJoin(db.dir, fmt.Sprintf("%s.sst", t.BackingSSTNum)), t.Size})
 		}
 	}
+	err = db.eachBlob(func(f TableFile) { tables = append(tables, f) })
 	slices.SortFunc(tables, func(a, b TableFile) int { return cmp.Compare(a.Number, b.Number) })
-	return tables, nil
+	return tables, err
 }
 
 // CheckTable reads every block of a table, bypassing the caches, and checks the checksums. The
@@ -70,11 +71,7 @@ func (db *DB) isGone(path string) bool {
 
 // checkTable reads every block of one table.
 func (db *DB) checkTable(path string, pause Pause) (err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			err = corrupted("Pebble cannot read it: %v", r)
-		}
-	}()
+	defer recoverDamage(path, &err)
 	f, err := db.fs.Open(path)
 	if err != nil {
 		return err
@@ -85,6 +82,9 @@ func (db *DB) checkTable(path string, pause Pause) (err error) {
 	readable, err := sstable.NewSimpleReadable(f)
 	if err != nil {
 		return errors.Join(err, f.Close())
+	}
+	if isBlob(path) {
+		return checkBlob(context.Background(), readable)
 	}
 	r, err := sstable.NewReader(context.Background(), readable, readerOptions(db.fs))
 	if err != nil {

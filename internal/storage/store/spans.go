@@ -18,8 +18,9 @@ var firstKey, lastKey = []byte{0, 0}, []byte{0xff, 0}
 // tables end where a span ends, while disk space is scarce or Merge runs.
 type spans struct {
 	db      atomic.Pointer[pebble.DB] // nil while the store is being opened
-	bytes   uint64                    // of one span
-	merging atomic.Int32              // number of running calls of Merge
+	disk    *diskSpace
+	bytes   uint64       // of one span
+	merging atomic.Int32 // number of running calls of Merge
 	last    atomic.Pointer[spanEnds]
 }
 
@@ -44,6 +45,7 @@ func (s *spans) ends(flushes uint64) [][]byte {
 		return nil // one span is always correct
 	}
 	tables := slices.Concat(levels...)
+	s.disk.addBlobSizes(tables)
 	slices.SortFunc(tables, func(a, b pebble.SSTableInfo) int { return Compare(a.Smallest.UserKey, b.Smallest.UserKey) })
 	var keys [][]byte
 	size, begin := uint64(0), firstKey

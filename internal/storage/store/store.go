@@ -46,8 +46,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -63,14 +65,20 @@ import (
 type DB struct {
 	*pebble.DB
 	Identity ident.Identity
+	// NeedsTidy gets a value when the owner should call Tidy.
+	NeedsTidy chan struct{}
+
 	fs       vfs.FS
 	dir      string
 	monitor  *monitor
 	manual   bool // tables are compacted only by calls of Compact
 	readers  readers
 	spilling spilling
+	useBlobs sync.Once
 	closed   sync.Once
 	closeErr error
+	skipped  atomic.Int64                    // wasted steps of scans; see NoteScan
+	untidy   atomic.Pointer[pebble.KeyRange] // what Tidy merges next
 }
 
 // Create makes a store in dir, which must not contain one, and creates missing parent directories. The store has the
@@ -158,6 +166,8 @@ func openUnverified(fs vfs.FS, dir string, o Options, readOnly bool) (*DB, error
 		return nil, err
 	}
 	a := newMonitor(o.OnFailure)
+	names, _ := fs.List(dir)                          // Pebble reports the error
+	a.blobs.Store(slices.ContainsFunc(names, isBlob)) // merges begin before the owner can call UseBlobs
 	p := pebbleOptions(fs, o, a)
 	p.ErrorIfNotExists = true
 	p.ReadOnly = readOnly
@@ -166,7 +176,10 @@ func openUnverified(fs vfs.FS, dir string, o Options, readOnly bool) (*DB, error
 		return nil, fmt.Errorf("open the store %s: %w", dir, err)
 	}
 	a.spans.db.Store(pdb)
-	return &DB{DB: pdb, fs: fs, dir: dir, monitor: a, manual: o.ManualCompactions, readers: readers{none: make(chan struct{}, 1)}}, nil
+	return &DB{
+		DB: pdb, NeedsTidy: make(chan struct{}, 1), fs: fs, dir: dir, monitor: a, manual: o.ManualCompactions,
+		readers: readers{none: make(chan struct{}, 1)},
+	}, nil
 }
 
 // checkPresent refuses a directory without a store, or with a damaged manifest, before Pebble opens it. Pebble creates
@@ -191,7 +204,7 @@ func checkPresent(fs vfs.FS, dir string) error {
 }
 
 // verify checks that the store was completely created: it must have an identity record, which is loaded into
-// db.Identity, an applied record, and this build's table format.
+// db.Identity, an applied record, this build's table format, and all its blob files.
 func (db *DB) verify() error {
 	value, found, err := Get(db.DB, identityKey, "read the identity record")
 	if !found {
@@ -206,7 +219,7 @@ func (db *DB) verify() error {
 	if v := db.FormatMajorVersion(); v != FormatMajorVersion {
 		return fmt.Errorf("%w: its table format is %d, this build writes %d", ErrNewer, v, FormatMajorVersion)
 	}
-	return nil
+	return db.verifyBlobs()
 }
 
 // Flush writes everything committed so far into tables and returns when they are durable.
@@ -248,7 +261,7 @@ type Debt struct {
 // Debt assumes the worst: the number at which writes wait.
 func (db *DB) Debt() Debt {
 	m := db.Metrics()
-	d := Debt{m.MemTable.Count, m.Levels[0].Sublevels, m.Table.ObsoleteSize, db.monitor.disk.scarce()}
+	d := Debt{m.MemTable.Count, m.Levels[0].Sublevels, m.Table.ObsoleteSize + m.BlobFiles.ObsoleteSize, db.monitor.disk.scarce()}
 	if db.Flushes() == 0 {
 		d.Sublevels = l0StopWrites
 	}
@@ -260,7 +273,12 @@ func (db *DB) Debt() Debt {
 func (d Debt) NearStall() bool { return d.Memtables >= 4 || d.Sublevels > l0StopWrites/4*3 }
 
 // Usage returns the size of the store on disk in bytes, including obsolete files that are not removed yet.
-func (db *DB) Usage() uint64 { return db.Metrics().DiskSpaceUsage() }
+func (db *DB) Usage() uint64 { return usage(db.Metrics()) }
+
+// usage corrects Pebble's sum, in which Local.LiveSize lacks the blob files that the store was opened with.
+func usage(m *pebble.Metrics) uint64 {
+	return m.DiskSpaceUsage() - m.BlobFiles.Local.LiveSize + m.BlobFiles.LiveSize
+}
 
 // Close closes the store. If flush is true, it flushes first; otherwise the next Open finds the store at its last
 // durable position. All snapshots and iterators must have been closed; see AwaitReaders. If a failure has ended one of

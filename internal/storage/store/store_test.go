@@ -33,6 +33,10 @@ func apply(db *DB, index uint64) error {
 	b := db.NewBatch()
 	defer b.Close()
 	b.Set(AppendKey(nil, FamilyLease, fmt.Sprint(index)), fmt.Append(nil, "value ", index), nil)
+	if testBlobs {
+		db.UseBlobs()
+		b.Set(versionKey("large", index), make([]byte, LargeValueBytes), nil)
+	}
 	b.Set(AppliedKey(), EncodeApplied(Applied{Position: ident.Position{Index: ident.Index(index), Term: 2}, Revision: ident.Revision(index)}), nil)
 	return b.Commit(pebble.NoSync)
 }

@@ -113,7 +113,7 @@ func (l *life) serves() bool { return l != nil && l.state.Load() == serving }
 // do. The engine holds locks while it opens the others, and a goroutine that waits for a lock would
 // block the world's time.
 func (l *life) timed(name string) bool {
-	return l.state.Load() < stopping && (!strings.Contains(name, "/store") || strings.HasSuffix(name, ".sst"))
+	return l.state.Load() < stopping && (!strings.Contains(name, "/store") || store.IsDataFile(name))
 }
 
 func (l *life) member() *wiring.Member {

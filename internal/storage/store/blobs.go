@@ -1,0 +1,164 @@
+package store
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/objstorage"
+	"github.com/cockroachdb/pebble/v2/sstable/blob"
+	"github.com/cockroachdb/pebble/v2/sstable/block"
+	"github.com/cockroachdb/pebble/v2/sstable/colblk"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// Large values lie in Pebble's blob files, and tables refer to them. So a scan of keys does not read them, and most
+// merges do not copy them. Pebble guards these files less than tables; docs/dev/design/0019 lists what is added here.
+
+const (
+	// LargeValueBytes is the size from which a value goes into a blob file.
+	LargeValueBytes = 8 << 10
+	// blobDepth is how many blob files may have values of one key range. A merge that finds more copies the values.
+	blobDepth = 16
+	// blobFooterBytes is the size of the footer with which a blob file ends.
+	blobFooterBytes = 38
+)
+
+func isBlob(name string) bool { return strings.HasSuffix(name, ".blob") }
+
+// IsDataFile reports whether name is that of a table or a blob file.
+func IsDataFile(name string) bool { return strings.HasSuffix(name, ".sst") || isBlob(name) }
+
+// UseBlobs lets the store write blob files. Call it once no release without them can run on the store.
+func (db *DB) UseBlobs() {
+	db.monitor.blobs.Store(true)
+	db.useBlobs.Do(db.wakeTidy)
+}
+
+// blobPolicy tells Pebble what the next flush or merge does with large values. A blob file is removed when no table
+// refers to it, so only a merge that copies values frees the deleted ones beside them. Pebble's own rewriting of blob
+// files stays off, because it ignores failed writes and panics on damage.
+func (a *monitor) blobPolicy() pebble.ValueSeparationPolicy {
+	p := pebble.ValueSeparationPolicy{Enabled: a.blobs.Load(), MinimumSize: LargeValueBytes, TargetGarbageRatio: 1}
+	if a.copying.Load() == 0 && !a.disk.wasScarce.Load() {
+		p.MaxBlobReferenceDepth = blobDepth
+	}
+	return p
+}
+
+// eachBlob calls visit for the current blob files, none of which is removed meanwhile. Pebble names them only in its
+// version, which the iterator keeps alive.
+func (db *DB) eachBlob(visit func(TableFile)) error {
+	version := db.DebugCurrentVersion()
+	it, err := db.NewIter(nil)
+	if err != nil {
+		return WrapRead("list the blob files", err)
+	}
+	defer it.Close()
+	if version != db.DebugCurrentVersion() {
+		return db.eachBlob(visit)
+	}
+	for f := range version.BlobFiles.All() {
+		number := uint64(f.Physical.FileNum)
+		visit(TableFile{number, db.monitor.disk.blobPath(number), f.Physical.Size})
+	}
+	return nil
+}
+
+func (r *diskSpace) blobPath(number uint64) string {
+	return r.fs.PathJoin(r.dir, fmt.Sprintf("%06d.blob", number))
+}
+
+// verifyBlobs refuses a store in which a blob file is missing or has the wrong size, as Pebble does for tables.
+func (db *DB) verifyBlobs() (damage error) {
+	err := db.eachBlob(func(f TableFile) {
+		if info, err := db.fs.Stat(f.Path); isNotExist(err) || err == nil && uint64(info.Size()) != f.Bytes {
+			damage = &Corruption{File: f.Path, Offset: -1, Err: fmt.Errorf("it is missing, or does not have %d bytes", f.Bytes)}
+		}
+	})
+	return errors.Join(err, damage)
+}
+
+// openBlob opens a blob file for Pebble, which panics if it learns of damage at this point. So the error does not
+// have Pebble's mark of corruption.
+func (g *guardedFS) openBlob(name string, opts []vfs.OpenOption) (f vfs.File, err error) {
+	if info, err := g.Stat(name); isNotExist(err) || err == nil && info.Size() < blobFooterBytes {
+		return nil, g.monitor.damaged(name, -1, "it is missing or cut off")
+	}
+	if f, err = g.FS.Open(name, opts...); pebble.IsCorruptionError(err) {
+		return nil, g.monitor.damaged(name, -1, err.Error())
+	}
+	return checkedBlob{f, name, g.monitor}, err
+}
+
+// damaged reports and returns a *Corruption.
+func (a *monitor) damaged(file string, offset int64, what string) error {
+	err := &Corruption{File: file, Offset: offset, Err: errors.New(what)}
+	a.fail(err)
+	return err
+}
+
+// checkedBlob is a blob file that Pebble reads. Pebble would return damage to the reader alone, without the name of the
+// file. checkedBlob makes it a failure of the store (S4).
+type checkedBlob struct {
+	vfs.File
+	name    string
+	monitor *monitor
+}
+
+// ReadAt implements vfs.File. Pebble reads either one block, which ends with its checksum, or the footer, which begins with it.
+func (f checkedBlob) ReadAt(p []byte, offset int64) (int, error) {
+	n, err := f.File.ReadAt(p, offset)
+	stored := binary.LittleEndian.Uint32
+	if errors.Is(err, io.EOF) || err == nil && pebbleSum(p[:n-4]) != stored(p[n-4:]) && pebbleSum(p[4:]) != stored(p) {
+		err = f.monitor.damaged(f.name, offset, "checksum mismatch")
+	}
+	return n, err
+}
+
+// checkBlob reads every block of a blob file, and closes it. Its index block has a header of four bytes, and the
+// offsets of the other blocks in its second column.
+func checkBlob(ctx context.Context, file objstorage.Readable) error {
+	defer file.Close()
+	r, err := blob.NewFileReader(ctx, file, blob.FileReaderOptions{})
+	if err != nil {
+		return err
+	}
+	index, err := r.ReadIndexBlock(ctx, block.NoReadEnv, nil)
+	if err != nil {
+		return err
+	}
+	defer index.Release()
+	columns := colblk.DecodeBlock(index.BlockData(), 4)
+	offsets := colblk.DecodeColumn(&columns, 1, columns.Rows()+1, colblk.DataTypeUint, colblk.DecodeUnsafeUints)
+	for i := range columns.Rows() {
+		at := block.Handle{Offset: offsets.At(i), Length: offsets.At(i+1) - offsets.At(i) - block.TrailerLen}
+		values, err := r.ReadValueBlock(ctx, block.NoReadEnv, nil, at)
+		if err != nil {
+			return err
+		}
+		values.Release()
+	}
+	return nil
+}
+
+// addBlobSizes adds to the size of each table an equal share of each blob file that it refers to.
+func (r *diskSpace) addBlobSizes(tables []pebble.SSTableInfo) {
+	users := make(map[uint64][]int)
+	for i := range tables {
+		for _, id := range tables[i].GetBlobReferenceFiles() {
+			users[uint64(id)] = append(users[uint64(id)], i)
+		}
+	}
+	for number, some := range users {
+		if info, err := r.fs.Stat(r.blobPath(number)); err == nil {
+			for _, i := range some {
+				tables[i].Size += uint64(info.Size()) / uint64(len(some))
+			}
+		}
+	}
+}

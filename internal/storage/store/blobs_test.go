@@ -1,0 +1,178 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/lib/crypt"
+)
+
+// testBlobs makes the helpers of other tests write large values into blob files.
+var testBlobs bool
+
+// TestBlobs runs the tests of crashes and damage with blob files, plain and encrypted.
+func TestBlobs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the same tests run without blob files")
+	}
+	testBlobs = true
+	defer func() { testBlobs, testKey = false, nil }()
+	t.Run("golden", TestGolden)
+	t.Run("missing file", TestMissingFile)
+	t.Run("check", TestCheckAndInspect)
+	t.Run("flipped bytes", TestFlippedByte)
+	testKey = crypt.NewDataKey()
+	t.Run("power cuts", TestPowerCuts)
+	t.Run("failed writes", TestFailedWrites)
+	t.Run("torn files", TestTornFiles)
+	t.Run("damaged headers", damagedHeaders)
+}
+
+// Deletions of large values are merged although the disk has no room for a second copy (store.S6).
+func TestBlobsOnAFullDiskIntegration(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
+	testBlobs = true
+	defer func() { testBlobs = false }()
+	TestMergeOnAFullDisk(t)
+}
+
+const largeRecords = 100
+
+func largeValue(i int) []byte {
+	value := make([]byte, 3*LargeValueBytes)
+	_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(value)
+	return value
+}
+
+func mustAll(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func blobNames(db *DB) []string {
+	db.TestOnlyWaitForCleaning()
+	names, _ := db.fs.List(db.dir)
+	slices.Sort(names)
+	return slices.DeleteFunc(names, func(name string) bool { return !isBlob(name) })
+}
+
+// withLargeValues returns a store whose large values were written into tables, and then moved by Tidy.
+func withLargeValues(t *testing.T, fs vfs.FS) *DB {
+	t.Helper()
+	mustAll(t, Create(fs, "data/store", testIdentity, nil))
+	db := testOpen(t, fs, Options{MemTableBytes: 256 << 10, Postpone: func(<-chan struct{}) {}})
+	for i := range largeRecords {
+		mustAll(t, db.Set(filledKey(i), largeValue(i), pebble.NoSync))
+	}
+	if mustAll(t, db.Flush(), db.Tidy(t.Context())); len(blobNames(db)) > 0 {
+		t.Fatal("there are blob files while an older release may still open the store")
+	}
+	db.UseBlobs()
+	<-db.NeedsTidy
+	if mustAll(t, db.Tidy(t.Context())); db.Metrics().BlobFiles.ValueSize != largeRecords*3*LargeValueBytes {
+		t.Fatalf("the blob files have %+v", db.Metrics().BlobFiles)
+	}
+	return db
+}
+
+// A merge copies large values only if many are deleted, a purge always does, and the size is right after a restart.
+func TestBlobSpace(t *testing.T) {
+	disk := newSmallDisk(1 << 40)
+	mustAll(t, withLargeValues(t, disk).Close(true))
+	db := testOpen(t, disk, Options{})
+	before := blobNames(db)
+	if mustAll(t, db.Delete(filledKey(0), pebble.NoSync), db.Merge(t.Context())); !slices.Equal(before, blobNames(db)) {
+		t.Errorf("one deletion has replaced %v by %v", before, blobNames(db))
+	}
+	mustAll(t, db.Purge(t.Context(), func() error { db.TestOnlyWaitForCleaning(); return nil }))
+	if after := blobNames(db); slices.ContainsFunc(before, func(name string) bool { return slices.Contains(after, name) }) {
+		t.Errorf("a purge has left %v of %v", after, before)
+	}
+	full := disk.used()
+	for i := 0; i < largeRecords; i += 2 {
+		mustAll(t, db.Delete(filledKey(i), pebble.NoSync))
+	}
+	mustAll(t, db.Merge(t.Context()))
+	db.TestOnlyWaitForCleaning()
+	if used, said := disk.used(), int64(db.Usage()); used > full*6/10 || said < used*9/10 || said > used*11/10 {
+		t.Errorf("%d of %d bytes are left, and the store says %d", used, full, said)
+	}
+	for i := range largeRecords {
+		if value, _, err := Get(db.DB, filledKey(i), "read"); err != nil || bytes.Equal(value, largeValue(i)) != (i%2 == 1) {
+			t.Errorf("record %d has %d bytes: %v", i, len(value), err)
+		}
+	}
+}
+
+// A blob file that is cut off or removed while the store is open is reported as damage (store.S4).
+func TestBlobLostWhileOpen(t *testing.T) {
+	for _, size := range []int{-1, 0, 1000} {
+		fs := vfs.NewMem()
+		mustAll(t, withLargeValues(t, fs).Close(true))
+		db := testOpen(t, fs, Options{})
+		path := "data/store/" + blobNames(db)[0]
+		if mustAll(t, fs.Remove(path)); size >= 0 {
+			f, err := fs.Create(path, vfs.WriteCategoryUnspecified)
+			mustAll(t, err)
+			_, err = f.Write(make([]byte, size))
+			mustAll(t, err, f.Close())
+		}
+		_, err := readAll(db)
+		if c, ok := errors.AsType[*Corruption](err); !ok || c.File != path || db.monitor.err() == nil {
+			t.Errorf("with %d bytes: %v", size, err)
+		}
+	}
+}
+
+// A merge that is given up leaves no part of a blob file behind (store.S6).
+func TestUnfinishedBlobIsRemoved(t *testing.T) {
+	disk := newSmallDisk(1 << 40)
+	db := withLargeValues(t, disk)
+	before := blobNames(db)
+	disk.size.Store(disk.used() + 2<<20)
+	mustAll(t, db.deleteRangeKeys(), db.Flush())
+	if err := db.Compact(t.Context(), firstKey, lastKey, false); !errors.Is(err, ErrNoRoom) {
+		t.Fatalf("the merge says %v", err)
+	}
+	if mustAll(t, db.Close(false)); !slices.Equal(before, blobNames(db)) {
+		t.Errorf("the blob files were %v and are %v", before, blobNames(db))
+	}
+}
+
+// Scans that keep stepping over deleted records have them removed.
+func TestTidyRemovesMarks(t *testing.T) {
+	db := withLargeValues(t, vfs.NewMem())
+	const deleted = 5000
+	for i := range deleted {
+		mustAll(t, db.Delete(filledKey(i+1), pebble.NoSync))
+	}
+	scan := func() int {
+		it, err := db.NewIter(FamilyOptions(FamilyVersion))
+		mustAll(t, err)
+		defer it.Close()
+		defer db.NoteScan(it, func() (_, _ []byte) { return FamilyBounds(FamilyVersion) })
+		if !it.First() || it.Next() {
+			t.Fatal("there must be one record")
+		}
+		return it.Stats().ForwardStepCount[pebble.InternalIterCall]
+	}
+	for range tidySkipped/deleted + 2 {
+		scan()
+	}
+	if len(db.NeedsTidy) == 0 {
+		t.Fatal("the store does not ask for a merge")
+	}
+	if mustAll(t, db.Tidy(t.Context())); scan() > 2 {
+		t.Errorf("a scan still takes %d steps", scan())
+	}
+}
