@@ -36,7 +36,7 @@ func (c *Config) holdfastSettings() []Setting {
 		size(&c.MemoryBytes, "memory-bytes", "0").between(0, 1<<46).
 			help("The memory that the member may use. 0 means the limit of its container or control group, or the memory of the machine. Go's runtime gets a limit below it, unless GOMEMLIMIT is set. Defaults are at most a share of it: a quarter for --index-bytes and --max-watch-bytes, an eighth for --answer-budget-bytes and --max-pending-bytes, a sixteenth for --cache-bytes, --block-cache-bytes and --garbage-bytes, and a thirty-second for --watch-cache-bytes."),
 		size(&c.CacheBytes, "cache-bytes", "32MiB").between(0, 1<<46).
-			help("Memory for the cache of the latest versions of keys (0 switches it off). For small values that are written again and again, like the leases of Kubernetes nodes, it grows to five times as much, but by a thirty-second of --memory-bytes at most."),
+			help("Memory for the cache of the latest versions of keys (0 switches it off)."),
 		size(&c.IndexBytes, "index-bytes", "512MiB").between(0, 1<<46).
 			help("Memory for an index of all keys, 35 bytes for each. With it a put need not look up the version that it replaces. The member builds the index when these lookups have become expensive, in stores of a few hundred thousand keys or with large values, and only if all keys fit (0 switches it off)."),
 		size(&c.BlockCacheBytes, "block-cache-bytes", "64MiB").between(mib, 1<<46).

@@ -378,16 +378,12 @@ func (m *Member) openStore(path string) (*store.DB, error) {
 	})
 }
 
-// rowCacheGrowth is how many times its usual size the row cache may take in addition, for small rows that
-// are written again and again.
-const rowCacheGrowth = 4
-
 // openMachine opens the MVCC store and the replicated state machine on db, with
 // the configured caches.
 func (m *Member) openMachine(db *store.DB, o machine.Options) (*machine.Machine, error) {
 	c := m.config
 	kv, err := mvcc.Open(db, mvcc.Options{
-		RowCacheBytes: orOff(c.CacheBytes), RowCacheGrowthBytes: min(rowCacheGrowth*c.CacheBytes, c.MemoryShare(32)), Budgets: m.budgets, StepChanges: int(c.CompactionBatchLimit),
+		RowCacheBytes: orOff(c.CacheBytes), Budgets: m.budgets, StepChanges: int(c.CompactionBatchLimit),
 		IndexBytes: orOff(c.IndexBytes), IndexSearches: m.o.Sizes.IndexSearches, NoDictionaries: !c.Dictionaries,
 		SpillBytes: m.o.Sizes.SpillBytes,
 	})

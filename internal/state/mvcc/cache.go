@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"sync"
 	"sync/atomic"
@@ -36,9 +35,6 @@ type rowCache struct {
 
 	rows      atomic.Int64 // number of rows; at any moment no more than get can find
 	evictions atomic.Int64 // how often a row was removed without a newer row of the same key
-
-	extra  atomic.Int64 // chunks that each shard has for small records beyond maxChunks
-	growth cacheGrowth
 }
 
 const (
@@ -100,8 +96,8 @@ func newRecordPos(chunk, at int, absent bool) recordPos {
 func (p recordPos) absent() bool { return p.at&1 != 0 }
 
 // newRowCache returns an empty cache of size bytes, or nil if size is not positive. A nil cache is valid and always
-// empty. It may grow by up to growthBytes if small keys are rewritten often.
-func newRowCache(size, growthBytes int64) *rowCache {
+// empty.
+func newRowCache(size int64) *rowCache {
 	if size <= 0 {
 		return nil
 	}
@@ -111,7 +107,6 @@ func newRowCache(size, growthBytes int64) *rowCache {
 		c.shards[i].maxChunks = max(2, shardBytes/c.chunkBytes)
 		c.shards[i].mu.index = make(map[uint64]recordPos)
 	}
-	c.growth.maxBytes = growthBytes
 	return c
 }
 
@@ -192,7 +187,7 @@ func (c *rowCache) fill(key, row []byte, mod, rev ident.Revision) {
 }
 
 // update caches the KeyValue that was written at rev; row is nil for a delete. hash is the hash of key. rewritten says
-// that the key had an earlier version. Writes of small records are counted, to decide whether the cache should grow.
+// that the key had an earlier version.
 func (c *rowCache) update(hash uint64, key string, row []byte, rev ident.Revision, rewritten bool) {
 	if c == nil {
 		return
@@ -202,10 +197,6 @@ func (c *rowCache) update(hash uint64, key string, row []byte, rev ident.Revisio
 	s.mu.written[bucket] = max(s.mu.written[bucket], rev)
 	s.put(c, hash, unsafe.Slice(unsafe.StringData(key), len(key)), row, rev, rewritten)
 	s.mu.Unlock()
-	if n := cacheHead + len(key) + len(row); n <= smallRecord {
-		c.growth.began = cmp.Or(c.growth.began, rev)
-		c.growth.written += int64(n + cacheIndexEntryBytes)
-	}
 }
 
 // clear empties the cache, after a batch up to rev that wrote too many keys to track. All hash buckets count as written
@@ -346,16 +337,13 @@ func (s *shard) chunkWithSpace(c *rowCache, n int) int {
 		}
 	}
 	m.begun++
-	at, chunkLimit := len(m.chunks), s.maxChunks
-	if class == 1 {
-		chunkLimit += int(c.extra.Load())
-	}
-	if at < chunkLimit {
+	at := len(m.chunks)
+	if at < s.maxChunks {
 		m.chunks = append(m.chunks, cacheChunk{bytes: make([]byte, 0, c.chunkBytes), small: class, begun: m.begun})
 	} else {
-		at = s.oldest(class, chunkLimit)
+		at = s.oldest(class)
 		for tries := 0; tries < sparedChunks && class == 1 && s.secondChance(at); tries++ {
-			at = s.oldest(class, chunkLimit)
+			at = s.oldest(class)
 		}
 		s.evict(c, at, m.chunks[at].small != class)
 		m.chunks[at].small, m.chunks[at].begun = class, m.begun
@@ -394,16 +382,15 @@ func (s *shard) secondChance(chunk int) bool {
 }
 
 // oldest returns the index of the chunk to evict for a size class (1 for small records, 0 for large ones): the oldest
-// of that class, or of the other one if this class has less than its share. The share is chunkLimit less the half of
-// maxChunks that the other class owns.
-func (s *shard) oldest(class, chunkLimit int) int {
+// of that class, or of the other one if this class has less than half of the chunks.
+func (s *shard) oldest(class int) int {
 	own := 0
 	for i := range s.mu.chunks {
 		if s.mu.chunks[i].small == class {
 			own++
 		}
 	}
-	if own < chunkLimit-s.maxChunks/2 {
+	if own < (s.maxChunks+1)/2 {
 		class = 1 - class
 	}
 	found := -1

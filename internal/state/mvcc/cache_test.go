@@ -163,7 +163,7 @@ func TestCacheIsBoundedAndTrue(t *testing.T) {
 	}
 	const size = 1 << 20
 	r := rand.New(rand.NewSource(1))
-	c := newRowCache(size, 0)
+	c := newRowCache(size)
 	truth := map[string]string{}
 	hits := 0
 	rows := func() (n int64) {

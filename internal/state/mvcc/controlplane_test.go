@@ -16,7 +16,7 @@ func BenchmarkControlPlane(b *testing.B) {
 	for _, nodes := range []int{5_000, 50_000, 100_000} {
 		b.Run(fmt.Sprintf("nodes=%d", nodes), func(b *testing.B) {
 			b.Chdir(b.TempDir())
-			p := &controlPlane{w: newHarness(b, vfs.Default, Options{RowCacheGrowthBytes: 128 << 20}), nodes: nodes, rng: rand.New(rand.NewPCG(1, 1))}
+			p := &controlPlane{w: newHarness(b, vfs.Default, Options{}), nodes: nodes, rng: rand.New(rand.NewPCG(1, 1))}
 			for n := range nodes {
 				p.due = append(p.due, object{0, n}, object{3, n})
 			}

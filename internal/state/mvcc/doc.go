@@ -92,12 +92,9 @@
 //	Rewrite         compaction of a small store               versions
 //	Prune           compaction of many versions               compaction
 //
-// keyIndex saves a put the search in the tables. Its gain shows only with millions of keys: run
-// the row large with and without --index-bytes=0.
+// keyIndex saves a put the search in the tables. Its gain shows with millions of keys or large
+// values: run the rows large and cost-100kB with and without --index-bytes=0.
 // Writer.last keeps transactions with compares from causing such an index to be built.
-//
-// cacheGrowth gives often rewritten rows more cache. It is meant for 100,000 nodes of Kubernetes.
-// With half as many, kube-50k and BenchmarkControlPlane show no clear gain.
 //
 // The package starts no goroutine and reads no clock.
 //

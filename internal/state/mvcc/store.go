@@ -47,17 +47,16 @@ const (
 
 // Options configure a Store. A zero value means the default.
 type Options struct {
-	RowCacheBytes       int64 // usual size of the row cache; negative for no cache
-	RowCacheGrowthBytes int64 // what the row cache may take beyond it for small rows; by default nothing
-	EventBytes          int   // maximum size of the events that a Writer keeps of one batch
-	PendingRows         int   // writes of one batch that a Writer keeps by key
-	SpillBytes          int   // size at which a batch is committed in the middle of a command
-	StepChanges         int   // changes of the history that one CompactStep processes
-	SegmentKeys         int64 // minimum number of keys between two boundaries of a counting scan
-	RewriteVersions     int64 // minimum number of versions for Rewrite and Prune
-	IndexBytes          int64 // maximum size of the index of keys; negative for no index
-	IndexSearches       int64 // minimum number of table searches before an index of keys is made
-	HashRecords         int   // records that an EtcdHash holds at a time, 24 bytes each
+	RowCacheBytes   int64 // size of the row cache; negative for no cache
+	EventBytes      int   // maximum size of the events that a Writer keeps of one batch
+	PendingRows     int   // writes of one batch that a Writer keeps by key
+	SpillBytes      int   // size at which a batch is committed in the middle of a command
+	StepChanges     int   // changes of the history that one CompactStep processes
+	SegmentKeys     int64 // minimum number of keys between two boundaries of a counting scan
+	RewriteVersions int64 // minimum number of versions for Rewrite and Prune
+	IndexBytes      int64 // maximum size of the index of keys; negative for no index
+	IndexSearches   int64 // minimum number of table searches before an index of keys is made
+	HashRecords     int   // records that an EtcdHash holds at a time, 24 bytes each
 
 	Budgets *Budgets // shared with the other stores of the member; nil means new ones
 
@@ -137,7 +136,7 @@ func Open(db *store.DB, o Options) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the versions of keys: %w", err)
 	}
-	s := &Store{Budgets: o.Budgets, db: db, options: o, cache: newRowCache(o.RowCacheBytes, o.RowCacheGrowthBytes), countCache: newCountCache()}
+	s := &Store{Budgets: o.Budgets, db: db, options: o, cache: newRowCache(o.RowCacheBytes), countCache: newCountCache()}
 	if err := s.compaction.open(db); err != nil {
 		return nil, fmt.Errorf("open the versions of keys: %w", err)
 	}

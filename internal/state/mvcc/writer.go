@@ -472,9 +472,6 @@ func (w *Writer) Get(key []byte) (Row, bool) {
 	if err != nil || string(row.Key()) != string(key) {
 		store.Fail("read a key", corrupt("the row of %q is not that of its key", key))
 	}
-	if w.wantPrevKV {
-		w.store.cache.observeLookup(row, w.base, searched, w.live)
-	}
 	w.last = row
 	return row, true
 }
