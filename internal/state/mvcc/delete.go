@@ -103,24 +103,11 @@ func (w *Writer) readBatch(lower, upper []byte, withValues bool, rows []Row, buf
 	for ok := s.first(); ok; ok = s.next() {
 		row, err := w.store.rowOrHead(s, withValues || w.wantPrevKV)
 		store.Must("read a key to be deleted", err)
-		if cap(buffer)-len(buffer) < len(row.Encoded) {
-			if len(rows) > 0 {
-				if cap(buffer) < deleteBatchBytes {
-					// The rows gathered so far still refer to the old buffer.
-					buffer = make([]byte, 0, 2*cap(buffer))
-				}
-				if cap(buffer)-len(buffer) < len(row.Encoded) {
-					return rows, buffer, true
-				}
-			} else {
-				buffer = make([]byte, 0, max(4<<10, len(row.Encoded)))
-			}
-		}
 		at := len(buffer)
-		buffer = append(buffer, row.Encoded...)
+		buffer = append(buffer, row.Encoded...) // if it moves, the earlier rows keep the old one
 		row.Encoded = buffer[at:len(buffer):len(buffer)]
 		rows = append(rows, row)
-		if len(rows) >= deleteBatchRows {
+		if len(rows) >= deleteBatchRows || len(buffer) >= deleteBatchBytes {
 			return rows, buffer, true
 		}
 	}

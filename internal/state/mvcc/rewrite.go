@@ -1,12 +1,13 @@
 package mvcc
 
 import (
+	"cmp"
+	"context"
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
 )
 
@@ -36,6 +37,8 @@ const (
 func (s *Store) Rewrite(rest func(), pause func() (resume func(), err error)) (done bool, err error) {
 	if done, err = s.rewrite(rest, pause); done && err == nil {
 		err = s.sweepOrder(rest)
+	} else if errors.Is(err, errBatchFull) {
+		return false, nil
 	}
 	return done, err
 }
@@ -58,12 +61,12 @@ func (s *Store) rewrite(rest func(), pause func() (resume func(), err error)) (d
 	}
 	r := rewriter{batch: s.db.NewBatch(), rest: rest, maxRows: s.Counts().Versions / 2, bytes: min(2*rewriteBytes, s.db.Free()/4)}
 	defer r.batch.Close()
-	if fits, err := r.copy(view, target); !fits || err != nil {
+	if err := r.copy(view, target); err != nil {
 		return false, store.WrapRead("read the versions that stay after a compaction", err)
 	}
 	// Most of what was written meanwhile is added before the applier is stopped.
 	seen := s.Revision()
-	if fits, err := r.copyNewWrites(s, view.Revision(), seen, r.maxRows); !fits || err != nil {
+	if err := r.copyNewWrites(s, view.Revision(), seen, r.maxRows); err != nil {
 		return false, store.WrapRead("read what was written during a compaction", err)
 	}
 	resume, err := pause()
@@ -71,7 +74,7 @@ func (s *Store) rewrite(rest func(), pause func() (resume func(), err error)) (d
 		return false, err
 	}
 	defer resume()
-	if fits, err := r.copyNewWrites(s, seen, latest-1, rewriteChanges); !fits || err != nil {
+	if err := r.copyNewWrites(s, seen, latest-1, rewriteChanges); err != nil {
 		return false, store.WrapRead("read what was written during a compaction", err)
 	}
 	progress, start, end := s.finalProgress(target)
@@ -101,86 +104,50 @@ type rewriter struct {
 	bytes   uint64 // limit of the batch, whose flush must fit on the disk
 }
 
-// keep adds a version to the batch, and reports whether the limits allow more.
-func (r *rewriter) keep(key, value []byte) (bool, error) {
-	r.rows++
-	return r.rows < r.maxRows && uint64(r.batch.Len()) < r.bytes, r.batch.Set(key, value, nil)
+// errBatchFull ends a rewrite whose batch has reached a limit.
+var errBatchFull = errors.New("too many versions stay")
+
+// keep adds a version to the batch, or returns errBatchFull.
+func (r *rewriter) keep(key, value []byte) error {
+	if r.rows++; r.rows >= r.maxRows || uint64(r.batch.Len()) >= r.bytes {
+		return errBatchFull
+	}
+	return r.batch.Set(key, value, nil)
 }
 
 // copy starts the batch with a deletion of all versions, and adds those of v that remain after a compaction to target:
-// for each key all later versions, and the last one up to target unless it is a tombstone. fits is false if they exceed
+// for each key all later versions, and the last one up to target unless it is a tombstone. It fails if they exceed
 // the limits of the batch.
-func (r *rewriter) copy(v *View, target ident.Revision) (fits bool, err error) {
-	lower, upper := bounds(command.Interval{Shape: command.From})
+func (r *rewriter) copy(v *View, target ident.Revision) error {
+	lower, upper := bounds(allKeys)
 	if err := r.batch.DeleteRange(lower, upper, nil); err != nil {
-		return false, err
+		return err
 	}
-	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-	if err != nil {
-		return false, err
-	}
-	defer it.Close()
-	steps := 0
-	for ok := it.First(); ok; {
-		if steps++; steps%rewriteSteps == 0 && r.rest != nil {
+	return walkVersions(context.Background(), v.snapshot, allKeys, v.revision, target, func(_ []byte, _ ident.Revision, at storeCursor) error {
+		if r.rows%rewriteSteps == rewriteSteps-1 && r.rest != nil {
 			r.rest()
 		}
-		_, rev, sound := splitVersionKey(it.Key())
-		if !sound {
-			return false, corrupt("a key of the versions has no revision: %x", it.Key())
-		}
-		if rev > v.revision {
-			ok = it.Next() // copyNewWrites adds it
-			continue
-		}
-		row, err := it.ValueAndErr()
-		if err != nil {
-			return false, err
-		}
-		if rev > target || len(row) != tombstoneLen {
-			if fits, err := r.keep(it.Key(), row); !fits || err != nil {
-				return false, err
-			}
-		}
-		if rev > target {
-			ok = it.Next()
-		} else {
-			ok = it.NextPrefix()
-		}
-	}
-	return true, it.Error()
+		row, err := at.ValueAndErr()
+		return cmp.Or(err, r.keep(at.Key(), row))
+	})
 }
 
 // copyNewWrites adds the versions of the revisions in (after, to] to the batch, whose range deletion would otherwise
-// lose them. It finds them through the history. fits is false if there are more than maxChanges, or the batch is full.
-func (r *rewriter) copyNewWrites(s *Store, after, to ident.Revision, maxChanges int64) (fits bool, err error) {
-	it, err := s.db.NewIter(historyBetween(after+1, to))
-	if err != nil {
-		return false, err
-	}
-	defer it.Close()
-	var key []byte
-	changes := int64(0)
-	for ok := it.First(); ok; ok = it.Next() {
-		if changes++; changes > maxChanges {
-			return false, nil
-		}
-		c, err := changeAt(it)
-		if err != nil {
-			return false, err
+// lose them. It finds them through the history. It fails if there are more than maxChanges, or the batch is full.
+func (r *rewriter) copyNewWrites(s *Store, after, to ident.Revision, maxChanges int64) error {
+	return walkChanges(context.Background(), s.db.DB, after+1, to, func(c change) error {
+		if maxChanges--; maxChanges < 0 {
+			return errBatchFull
 		}
 		if c.superseded {
-			continue // the last change of the key in this revision has the version
+			return nil // the last change of the key in this revision has the version
 		}
-		key = appendVersionKey(key[:0], c.key, c.at.revision)
+		key := appendVersionKey(nil, c.key, c.at.revision)
 		row, closer, err := s.db.Get(key)
 		if err != nil {
-			return false, err
+			return err
 		}
-		fits, err := r.keep(key, row)
-		if closing := closer.Close(); !fits || err != nil || closing != nil {
-			return false, errors.Join(err, closing)
-		}
-	}
-	return true, it.Error()
+		defer closer.Close()
+		return r.keep(key, row)
+	})
 }

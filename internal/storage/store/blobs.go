@@ -23,7 +23,7 @@ const (
 	// LargeValueBytes is the size from which a value goes into a blob file.
 	LargeValueBytes = 8 << 10
 	// blobDepth is how many blob files may have values of one key range. A merge that finds more copies the values.
-	blobDepth = 16
+	blobDepth = 48
 	// blobFooterBytes is the size of the footer with which a blob file ends.
 	blobFooterBytes = 38
 )
