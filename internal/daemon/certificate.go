@@ -12,7 +12,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -57,7 +56,7 @@ func (m *Member) makeCertificate() error {
 // selfSigned returns the settings for a certificate that the member makes for itself, in fixtures/folder as etcd does.
 func (m *Member) selfSigned(folder string, hosts []string) tlsconf.SelfSigned {
 	dir := m.fs.PathJoin(m.config.DataDir, "fixtures", folder)
-	return tlsconf.SelfSigned{FS: m.fs, Dir: dir, Chmod: wiring.Modes(m.fs).Set, Hosts: hosts, Valid: m.certificateLife()}
+	return tlsconf.SelfSigned{FS: m.fs, Dir: dir, Hosts: hosts, Valid: m.certificateLife()}
 }
 
 // startRenewing renews a generated certificate before it expires, until the member stops.

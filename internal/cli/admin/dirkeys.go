@@ -26,7 +26,7 @@ func withDirectory(path string, keys *crypt.Flags, keysOptional bool, read func(
 		return err
 	}
 	defer ring.Close()
-	d, err := datadir.Open(vfs.Default, path, datadir.Options{Modes: datadir.OSModes(), ReadOnly: true, Keys: datadir.KeyOptions{Ring: ring, Optional: keysOptional}})
+	d, err := datadir.Open(vfs.Default, path, datadir.Options{ReadOnly: true, Keys: datadir.KeyOptions{Ring: ring, Optional: keysOptional}})
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -240,7 +239,7 @@ func (s *settings) serverTLS(logger *zap.Logger, renew func(tlsconf.SelfSigned))
 			}
 		}
 		host = cmp.Or(host, "localhost")
-		made := tlsconf.SelfSigned{FS: vfs.Default, Dir: filepath.Join(s.dataDir, "fixtures", "proxy"), Chmod: os.Chmod,
+		made := tlsconf.SelfSigned{FS: vfs.Default, Dir: filepath.Join(s.dataDir, "fixtures", "proxy"),
 			Hosts: []string{host}, Extra: []string{"localhost", "127.0.0.1"}, Reachable: own, Valid: time.Duration(s.autoYears) * tlsconf.Year}
 		if cert, key, _, err = made.Make(); err != nil {
 			return nil, err

@@ -344,7 +344,7 @@ func (m *Member) openData() (err error) {
 func (m *Member) openDir() error {
 	c, fs := m.config, m.o.FS
 	dir, err := datadir.Open(fs, c.DataDir, datadir.Options{
-		StrictPermissions: c.StrictPermissions, Modes: Modes(fs), Nested: c.AsEtcd(), WALDir: c.WALDir,
+		StrictPermissions: c.StrictPermissions, Nested: c.AsEtcd(), WALDir: c.WALDir,
 		Keys: datadir.KeyOptions{Ring: m.o.Keys, Plain: !c.EncryptDataDir, EmptyFlag: c.EmptyKeyFlag(), Retry: m.o.AwaitKey}, ScratchDir: c.ScratchDir,
 	})
 	if err != nil {
@@ -600,14 +600,6 @@ func (m *Member) storeFailed(err error) {
 	if fail != nil {
 		fail(err)
 	}
-}
-
-// Modes returns access to file permissions on the real disk. Other file systems have none.
-func Modes(fs vfs.FS) datadir.Modes {
-	if fs != vfs.Default {
-		return datadir.Modes{}
-	}
-	return datadir.OSModes()
 }
 
 // randomNumber returns a number that differs between starts. It is not a secret.

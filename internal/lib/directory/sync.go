@@ -5,6 +5,7 @@ package directory
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"syscall"
 
@@ -27,13 +28,44 @@ func SyncDir(fs vfs.FS, dir string) error {
 // CreatePrivate creates a file that only its owner can read, for data with values or password hashes.
 func CreatePrivate(fs vfs.FS, path string) (vfs.File, error) {
 	f, err := fs.Create(path, vfs.WriteCategoryUnspecified)
-	if err != nil || vfs.Root(fs) != vfs.Default {
+	if err != nil || !OnDisk(fs) {
 		return f, err
 	}
 	if err := os.Chmod(path, 0o600); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil
+}
+
+// OnDisk reports whether fs is the file system of the operating system. Others have no permissions.
+func OnDisk(fs vfs.FS) bool { return vfs.Root(fs) == vfs.Default }
+
+// Restrict removes the permissions of other users from a file. It ignores errors, because some file
+// systems have no permissions, and the permissions of the directory protect the file too.
+func Restrict(fs vfs.FS, path string) {
+	if OnDisk(fs) {
+		_ = os.Chmod(path, 0o600)
+	}
+}
+
+// Replace replaces the file at path atomically and durably by one that only its owner can read. It writes and syncs
+// the file tmp, renames it, and syncs the directory.
+func Replace(fs vfs.FS, path, tmp string, content io.Reader) error {
+	f, err := fs.Create(tmp, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	Restrict(fs, tmp)
+	if _, err = io.Copy(f, content); err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	if err := fs.Rename(tmp, path); err != nil {
+		return err
+	}
+	return SyncDir(fs, fs.PathDir(path))
 }
 
 // MakeDir creates a directory and its missing parents with mode 0700, and makes them durable. If dir exists,

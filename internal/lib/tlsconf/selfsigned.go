@@ -1,6 +1,7 @@
 package tlsconf
 
 import (
+	"bytes"
 	"context"
 	"crypto"
 	"crypto/ecdsa"
@@ -12,7 +13,6 @@ import (
 	"fmt"
 	"math/big"
 	"net"
-	"os"
 	"slices"
 	"time"
 
@@ -26,8 +26,6 @@ type SelfSigned struct {
 	// FS and Dir are the place of the files cert.pem and key.pem. The directory is created if necessary.
 	FS  vfs.FS
 	Dir string
-	// Chmod sets permissions, which vfs.FS does not support. If it is nil, they are not changed.
-	Chmod func(path string, mode os.FileMode) error
 	// Hosts are the names and IP addresses for which the certificate must be valid. A new
 	// certificate is also valid for Extra.
 	Hosts, Extra []string
@@ -155,10 +153,7 @@ func (s SelfSigned) make(certPath, keyPath string, private crypto.Signer) error 
 	if err != nil {
 		return err
 	}
-	if err := s.write(certPath, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})); err != nil {
-		return err
-	}
-	return directory.SyncDir(s.FS, s.Dir)
+	return s.write(certPath, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 }
 
 func (s SelfSigned) makeKey(path string) (crypto.Signer, error) {
@@ -174,26 +169,6 @@ func (s SelfSigned) makeKey(path string) (crypto.Signer, error) {
 }
 
 // write replaces the file at path. Other users cannot read it; the permissions are set before the content is written.
-func (s SelfSigned) write(path string, content []byte) (err error) {
-	next := path + ".new"
-	f, err := s.FS.Create(next, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	if s.Chmod != nil {
-		if err := s.Chmod(next, 0o600); err != nil {
-			_ = f.Close()
-			return err
-		}
-	}
-	if _, err = f.Write(content); err == nil {
-		err = f.Sync()
-	}
-	if closeErr := f.Close(); err == nil {
-		err = closeErr
-	}
-	if err != nil {
-		return err
-	}
-	return s.FS.Rename(next, path)
+func (s SelfSigned) write(path string, content []byte) error {
+	return directory.Replace(s.FS, path, path+".new", bytes.NewReader(content))
 }

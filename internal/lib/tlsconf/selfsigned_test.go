@@ -18,7 +18,7 @@ import (
 // cannot be used any more.
 func TestSelfSigned(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "fixtures", "client")
-	s := SelfSigned{FS: vfs.Default, Dir: dir, Chmod: os.Chmod, Hosts: []string{"127.0.0.1", "localhost"}, Extra: []string{"extra.example"}, Valid: 2 * Year}
+	s := SelfSigned{FS: vfs.Default, Dir: dir, Hosts: []string{"127.0.0.1", "localhost"}, Extra: []string{"extra.example"}, Valid: 2 * Year}
 	cert, key, made, err := s.Make()
 	if err != nil || !made {
 		t.Fatal(made, err)

@@ -69,7 +69,7 @@
 //
 // Use:
 //
-//	d, err := datadir.Open(vfs.Default, path, datadir.Options{Modes: datadir.OSModes()})
+//	d, err := datadir.Open(vfs.Default, path, datadir.Options{})
 //	if d.Fresh() {
 //		err = d.Init(identity, name, makeLogAndStore)
 //	}
@@ -137,8 +137,6 @@ var sealedNames = []string{formatName, keysName, storeName, markerName, restorin
 
 // Options are the settings for opening a directory.
 type Options struct {
-	// Modes reads and changes permissions. The zero value does neither, for file systems without permissions.
-	Modes Modes
 	// StrictPermissions refuses a directory that other users can access. Otherwise there is a warning.
 	StrictPermissions bool
 	// ReadOnly opens only an existing directory, and changes nothing in it but LOCK. Leftovers of an interrupted Init

@@ -354,7 +354,7 @@ func TestReadOnly(t *testing.T) {
 // other users.
 func TestPermissions(t *testing.T) {
 	fs, path := vfs.Default, filepath.Join(t.TempDir(), "a", "b")
-	d, err := Open(fs, path, Options{Modes: OSModes(), StrictPermissions: true})
+	d, err := Open(fs, path, Options{StrictPermissions: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -377,14 +377,14 @@ func TestPermissions(t *testing.T) {
 	if err := os.Chmod(path, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if d, err = Open(fs, path, Options{Modes: OSModes()}); err != nil {
+	if d, err = Open(fs, path, Options{}); err != nil {
 		t.Fatal(err)
 	}
 	if w := d.Warnings(); len(w) != 1 || !strings.Contains(w[0], "0755") || !strings.Contains(w[0], "chmod 700 "+path) {
 		t.Errorf("warnings: %q", w)
 	}
 	mustClose(t, d)
-	if _, err = Open(fs, path, Options{Modes: OSModes(), StrictPermissions: true}); !errors.Is(err, ErrPermissions) {
+	if _, err = Open(fs, path, Options{StrictPermissions: true}); !errors.Is(err, ErrPermissions) {
 		t.Error(err)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/lib/directory"
 )
 
 // A copy of a data directory names the same outside log as the original. So the log's folder has the file OWNER, with the
@@ -58,7 +60,7 @@ func (d *Dir) claimLogFolder() {
 
 // absolute returns a path that does not depend on the working directory, which only the real disk has.
 func absolute(fs vfs.FS, path string) string {
-	if abs, err := filepath.Abs(path); err == nil && fs == vfs.Default {
+	if abs, err := filepath.Abs(path); err == nil && directory.OnDisk(fs) {
 		return abs
 	}
 	return filepath.Clean(path)

@@ -105,7 +105,7 @@ func (d *Dir) lockIn(dir string) (io.Closer, error) {
 	case err != nil:
 		return nil, fmt.Errorf("lock %s: %w", name, err)
 	}
-	d.restrictMode(name)
+	directory.Restrict(d.fs, name)
 	return lock, nil
 }
 
@@ -239,4 +239,24 @@ func (d *Dir) warnOfForeign(names []string) {
 			d.warn("The data directory %s holds %s, which is not Holdfast's; it is left alone.", d.path, name)
 		}
 	}
+}
+
+// checkModes warns about a directory that other users can access, or refuses it.
+func (d *Dir) checkModes() error {
+	if !directory.OnDisk(d.fs) {
+		return nil
+	}
+	info, err := d.fs.Stat(d.root)
+	if err != nil {
+		return fmt.Errorf("read the permissions of the data directory %s: %w", d.root, err)
+	}
+	if info.Mode().Perm()&0o077 == 0 {
+		return nil
+	}
+	sentence := fmt.Sprintf("The data directory %s is open to other users (its mode is %04o): run \"chmod 700 %s\".", d.root, info.Mode().Perm(), d.root)
+	if d.options.StrictPermissions {
+		return newOpenError(ErrPermissions, "%s With --strict-permissions the member does not start until you do.", sentence)
+	}
+	d.warn("%s", sentence)
+	return nil
 }

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -8,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/errors/oserror"
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/directory"
@@ -60,32 +60,10 @@ func unseal(magic, path string, content []byte) ([]string, error) {
 // writeSealed replaces a text file atomically. The new contents are durable when it returns without
 // an error. After an error, the file has the old or the new contents.
 func (d *Dir) writeSealed(name string, content []byte) error {
-	if err := d.writeSealedSteps(name, content); err != nil {
+	if err := directory.Replace(d.fs, d.join(name), d.join(name+tmpSuffix), bytes.NewReader(content)); err != nil {
 		return fmt.Errorf("write %s: %w", d.join(name), err)
 	}
 	return nil
-}
-
-// writeSealedSteps replaces a file atomically: it writes and syncs a temporary file, renames it, and syncs
-// the directory.
-func (d *Dir) writeSealedSteps(name string, content []byte) error {
-	tmp := d.join(name + tmpSuffix)
-	f, err := d.fs.Create(tmp, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	d.restrictMode(tmp)
-	_, err = f.Write(content)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	if err := d.fs.Rename(tmp, d.join(name)); err != nil {
-		return err
-	}
-	return d.sync()
 }
 
 // readSealed returns the contents of a text file, at most maxSealedBytes, and whether the file exists.

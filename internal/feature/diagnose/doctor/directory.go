@@ -28,10 +28,9 @@ type DirectoryOptions struct {
 	Limits Limits // the zero value means DefaultLimits
 	// Keys open the store of an encrypted directory. Everything else is examined without them.
 	Keys *crypt.Keyring
-	// FS and Modes give access to the files, and Owner returns the user id of a file's owner. Zero
+	// FS gives access to the files, and Owner returns the user id of a file's owner. Zero
 	// values mean the operating system's.
 	FS    vfs.FS
-	Modes datadir.Modes
 	Owner func(path string) (user uint32, err error)
 }
 
@@ -46,7 +45,7 @@ type directoryCheck struct {
 // its store. It returns only the error of ctx, because unreadable files are findings.
 func Directory(ctx context.Context, path string, o DirectoryOptions) ([]Finding, error) {
 	if o.FS == nil {
-		o.FS, o.Modes, o.Owner = vfs.Default, datadir.OSModes(), directory.Owner
+		o.FS, o.Owner = vfs.Default, directory.Owner
 	}
 	if o.Limits == (Limits{}) {
 		o.Limits = DefaultLimits()
@@ -138,10 +137,10 @@ func (d *directoryCheck) addNeighbours() {
 
 // checkMetadata reports a directory that others may access, a nearly full disk, and files of another owner.
 func (d *directoryCheck) checkMetadata() {
-	if d.Modes.Get != nil {
-		if mode, err := d.Modes.Get(d.path); err != nil {
+	if directory.OnDisk(d.FS) {
+		if info, err := d.FS.Stat(d.path); err != nil {
 			d.addError(err)
-		} else if mode.Perm()&0o077 != 0 {
+		} else if mode := info.Mode(); mode.Perm()&0o077 != 0 {
 			d.add("directory-open", "path", d.path, "mode", fmt.Sprintf("%04o", mode.Perm()))
 		}
 	}

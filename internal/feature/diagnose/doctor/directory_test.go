@@ -58,7 +58,7 @@ func copied(t testing.TB, dir string) string {
 
 func diagnose(t testing.TB, path string, change ...func(*DirectoryOptions)) []Finding {
 	t.Helper()
-	o := DirectoryOptions{FS: vfs.Default, Modes: datadir.OSModes(), Owner: directory.Owner, Limits: DefaultLimits()}
+	o := DirectoryOptions{FS: vfs.Default, Owner: directory.Owner, Limits: DefaultLimits()}
 	o.Limits.FreeBytes = 0
 	for _, c := range change {
 		c(&o)

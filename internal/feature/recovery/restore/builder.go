@@ -57,11 +57,8 @@ func (b *storeBuilder) createDataDir(create, complete func() error) (r Result, e
 	if err := b.deriveIdentity(); err != nil {
 		return r, err
 	}
-	o, id, modes := b.o, b.Identity, datadir.Modes{}
-	if o.FS == vfs.Default {
-		modes = datadir.OSModes()
-	}
-	dir, err := datadir.Open(o.FS, o.DataDir, datadir.Options{Modes: modes, Restoring: true, Nested: o.Nested, WALDir: o.WALDir, Keys: o.DirKeys})
+	o, id := b.o, b.Identity
+	dir, err := datadir.Open(o.FS, o.DataDir, datadir.Options{Restoring: true, Nested: o.Nested, WALDir: o.WALDir, Keys: o.DirKeys})
 	if err != nil {
 		return r, err
 	}
