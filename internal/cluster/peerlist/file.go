@@ -3,7 +3,6 @@ package peerlist
 import (
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/config"
+	"holdfast/internal/lib/directory"
 )
 
 // SettleTime is how long a changed file must keep its items before they count. A file that is being written may have
@@ -92,12 +92,8 @@ func urlsOf(peers []config.Peer) (urls []string) {
 
 // read reads and parses the file.
 func (s *Source) read() ([]config.Peer, error) {
-	f, err := s.fs.Open(s.path)
+	text, err := directory.ReadAtMost(s.fs, s.path, config.MaxPeersFileBytes+1)
 	if err != nil {
-		return nil, fmt.Errorf("--peers-file: %w", err)
-	}
-	text, err := io.ReadAll(io.LimitReader(f, config.MaxPeersFileBytes+1))
-	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, fmt.Errorf("--peers-file: %w", err)
 	}
 	if len(text) > config.MaxPeersFileBytes {

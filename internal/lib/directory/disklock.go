@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"os"
@@ -30,7 +31,7 @@ type diskLock struct {
 
 // lockOnDisk locks the file name in dir against other processes, and the directory against this one. It checks the
 // latter before it opens the file: closing a second descriptor of it would release a POSIX record lock.
-func lockOnDisk(dir, name string) (io.Closer, error) {
+func lockOnDisk(dir, name string, flag int) (io.Closer, error) {
 	owned.Lock()
 	defer owned.Unlock()
 	l := &diskLock{}
@@ -42,12 +43,12 @@ func lockOnDisk(dir, name string) (io.Closer, error) {
 		err = ErrHeldHere
 	}
 	if err == nil {
-		l.file, err = os.OpenFile(filepath.Join(dir, name), os.O_RDWR|os.O_CREATE, 0o666)
+		l.file, err = os.OpenFile(filepath.Join(dir, name), flag, 0o666)
 	}
 	if err != nil {
 		return nil, errors.Join(err, l.dir.Close())
 	}
-	if err := setLock(l.file); err != nil {
+	if err := setLock(l.file, flag == os.O_RDONLY); err != nil {
 		if isHeld(err) {
 			err = ErrHeld
 		}
@@ -69,19 +70,16 @@ func identify(dir *os.File) (identity, error) {
 	return identity{uint64(s.Dev), uint64(s.Ino)}, nil
 }
 
-// setLock locks the whole file for writing, without waiting. It prefers Linux's lock of the open file description,
+// setLock locks the whole file, without waiting. It prefers Linux's lock of the open file description,
 // which closing another descriptor does not release, to a POSIX record lock.
-func setLock(file *os.File) error {
-	kinds := []int{unix.F_SETLK}
-	if setOFDLock != 0 {
-		kinds = []int{setOFDLock, unix.F_SETLK} // kernels and sandboxes that know only the older kind answer EINVAL
+func setLock(file *os.File, shared bool) error {
+	lock := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart}
+	if shared {
+		lock.Type = unix.F_RDLCK
 	}
-	var err error
-	for _, kind := range kinds {
-		err = unix.FcntlFlock(file.Fd(), kind, &unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart})
-		if !errors.Is(err, unix.EINVAL) {
-			break
-		}
+	err := unix.FcntlFlock(file.Fd(), cmp.Or(setOFDLock, unix.F_SETLK), &lock)
+	if errors.Is(err, unix.EINVAL) { // from kernels and sandboxes that know only the older kind
+		err = unix.FcntlFlock(file.Fd(), unix.F_SETLK, &lock)
 	}
 	return err
 }

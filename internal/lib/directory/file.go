@@ -3,6 +3,7 @@ package directory
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -68,4 +69,14 @@ func writeBeside(path string, content []byte, prepare func(*os.File) error, publ
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return SyncDir(vfs.Default, filepath.Dir(path))
+}
+
+// ReadAtMost returns up to limit bytes of a file.
+func ReadAtMost(fs vfs.FS, path string, limit int) ([]byte, error) {
+	f, err := fs.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, int64(limit)))
 }

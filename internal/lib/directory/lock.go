@@ -24,12 +24,25 @@ var (
 // mount does not get a second lock. On Linux the lock belongs to the open file. A POSIX record lock
 // would be lost as soon as any code in the process closed that file. The two kinds exclude each other.
 func Take(fs vfs.FS, dir, name string) (io.Closer, error) {
-	if vfs.Root(fs) == vfs.Default {
-		return lockOnDisk(dir, name)
+	if OnDisk(fs) {
+		return lockOnDisk(dir, name, os.O_RDWR|os.O_CREATE)
 	}
 	lock, err := fs.Lock(fs.PathJoin(dir, name))
 	if isHeld(err) {
 		return nil, ErrHeld
+	}
+	return lock, err
+}
+
+// TakeForReading is like Take, but also works on a read-only volume. There it takes a shared lock, which excludes an
+// owner who has the directory through another mount.
+func TakeForReading(fs vfs.FS, dir, name string) (io.Closer, error) {
+	lock, err := Take(fs, dir, name)
+	if !errors.Is(err, syscall.EROFS) {
+		return lock, err
+	}
+	if lock, err = lockOnDisk(dir, name, os.O_RDONLY); errors.Is(err, os.ErrNotExist) {
+		return io.NopCloser(nil), nil // an owner would have created the file
 	}
 	return lock, err
 }

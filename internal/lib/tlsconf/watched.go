@@ -4,10 +4,11 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/lib/directory"
 )
 
 // watchedFile is a file that is read again after it has changed.
@@ -83,13 +84,8 @@ func (w *watchedFile) take() (content []byte, err error) {
 
 // load reads the whole file, and refuses one above the size limit.
 func (w *watchedFile) load() ([]byte, error) {
-	f, err := w.fs.Open(w.path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
 	limit := cmp.Or(w.limit, maxFileBytes)
-	content, err := io.ReadAll(io.LimitReader(f, int64(limit)+1))
+	content, err := directory.ReadAtMost(w.fs, w.path, limit+1)
 	if err == nil && len(content) > limit {
 		err = fmt.Errorf("it is larger than %d bytes", limit)
 	}

@@ -1,10 +1,6 @@
 package datadir
 
-import (
-	"fmt"
-	"strconv"
-	"strings"
-)
+import "fmt"
 
 // disownedMagic is the first line of the file DISOWNED. Its contents are one line, "cause" and a Go string literal.
 const disownedMagic = "holdfast data directory that the cluster refuses"
@@ -14,28 +10,9 @@ const DisownedAdvice = "If this directory does have the cluster's data, the othe
 	"also blamed the wrong member when they met a leftover directory or another environment. Then remove no member: stop the stale one, " +
 	"remove the file DISOWNED from this directory, and start this member again."
 
-// decodeDisowned parses the file DISOWNED, and returns why the cluster refuses this data directory. path is for errors.
-func decodeDisowned(path string, content []byte) (cause string, err error) {
-	lines, err := unseal(disownedMagic, path, content)
-	if err != nil {
-		return "", err
-	}
-	if len(lines) == 1 {
-		quoted, ok := strings.CutPrefix(lines[0], "cause ")
-		if cause, err = strconv.Unquote(quoted); ok && err == nil && cause != "" {
-			return cause, nil
-		}
-	}
-	return "", &Corruption{path, lineOffset(content, 2), "there must be one line, \"cause\" and a quoted text"}
-}
-
 // Disowned returns why the cluster refuses this directory, or an empty string (see Disown).
 func (d *Dir) Disowned() (cause string, err error) {
-	content, exists, err := d.readSealed(disownedName)
-	if err != nil || !exists {
-		return "", err
-	}
-	return decodeDisowned(d.join(disownedName), content)
+	return d.readItem(disownedName, disownedMagic, "cause", func(cause string) bool { return cause != "" })
 }
 
 // CheckOwned returns ErrDisowned if the cluster refuses this directory.
@@ -52,7 +29,7 @@ func (d *Dir) CheckOwned() error {
 func (d *Dir) Disown(cause string) error {
 	d.mustBeWritable()
 	cause = cause[:min(len(cause), maxCauseBytes)]
-	if err := d.writeSealed(disownedName, seal(disownedMagic, "cause "+strconv.QuoteToASCII(cause))); err != nil {
+	if err := d.writeSealed(disownedName, encodeList(disownedMagic, []string{cause}, "cause")); err != nil {
 		return fmt.Errorf("record that the cluster refuses this directory: %w", err)
 	}
 	return nil

@@ -85,7 +85,7 @@ func TestIncarnationsFormat(t *testing.T) {
 	if got, err := decodeIncarnations("I", []byte(golden(t, "INCARNATIONS.v1"))); err != nil || !maps.Equal(got, known) {
 		t.Errorf("%v, %v", got, err)
 	}
-	if cause, err := decodeDisowned("D", []byte(golden(t, "DISOWNED.v1"))); err != nil || cause != "member 9 says so" {
+	if cause, err := readDisowned(t, []byte(golden(t, "DISOWNED.v1"))); err != nil || cause != "member 9 says so" {
 		t.Errorf("%q, %v", cause, err)
 	}
 	for _, line := range []string{"member 1", "member 0 1", "member 1 0", "Member 1 1", "member 1 1 1", "member x 1"} {
@@ -96,8 +96,17 @@ func TestIncarnationsFormat(t *testing.T) {
 		}
 	}
 	for _, lines := range [][]string{nil, {"cause x"}, {"cause \"\""}, {"cause \"a\"", "more"}} {
-		if _, err := decodeDisowned("D", seal(disownedMagic, lines...)); !errors.Is(err, ErrCorrupt) {
+		if _, err := readDisowned(t, seal(disownedMagic, lines...)); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%q: %v", lines, err)
 		}
 	}
+}
+
+// readDisowned returns what a directory makes of a file DISOWNED with this content.
+func readDisowned(t *testing.T, content []byte) (string, error) {
+	d := &Dir{fs: vfs.NewMem(), path: "/"}
+	if err := d.writeSealed(disownedName, content); err != nil {
+		t.Fatal(err)
+	}
+	return d.Disowned()
 }

@@ -1,9 +1,7 @@
 package datadir
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 
 	"github.com/cockroachdb/errors/oserror"
@@ -104,12 +102,8 @@ func listIfExists(fs vfs.FS, path string) ([]string, error) {
 
 // isGuard reports whether the file at path is the guard, and not etcd's database.
 func isGuard(fs vfs.FS, path string) (bool, error) {
-	f, err := fs.Open(path)
-	if err != nil {
-		return false, err
-	}
-	content, err := io.ReadAll(io.LimitReader(f, int64(len(GuardText))+1))
-	return string(content) == GuardText, errors.Join(err, f.Close())
+	content, err := directory.ReadAtMost(fs, path, len(GuardText)+1)
+	return string(content) == GuardText, err
 }
 
 // Nested reports whether the files of the member are in the folder member.

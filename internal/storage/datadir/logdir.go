@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"holdfast/internal/lib/directory"
@@ -44,25 +43,11 @@ func isSameFolder(a, b string) bool {
 // readLogFolder returns the folder of a Raft log that is kept outside the data directory (--wal-dir), as the file
 // WALDIR records it, or "" without that file.
 func (d *Dir) readLogFolder() (string, error) {
-	content, exists, err := d.readSealed(walDirName)
-	if err != nil || !exists {
-		return "", err
-	}
-	lines, err := unseal(walDirMagic, d.join(walDirName), content)
-	if err != nil {
-		return "", err
-	}
-	if len(lines) == 1 {
-		quoted, ok := strings.CutPrefix(lines[0], "path ")
-		if path, err := strconv.Unquote(quoted); ok && err == nil && strings.HasPrefix(d.fs.PathBase(path), logFolderPrefix) {
-			return path, nil
-		}
-	}
-	return "", &Corruption{d.join(walDirName), lineOffset(content, 2), "there must be one line, \"path\" and the quoted path of a log's folder"}
+	return d.readItem(walDirName, walDirMagic, "path", IsLogFolder)
 }
 
 func encodeLogFolder(path string) []byte {
-	return seal(walDirMagic, "path "+strconv.QuoteToASCII(path))
+	return encodeList(walDirMagic, []string{path}, "path")
 }
 
 func (d *Dir) writeLogFolder(path string) error {

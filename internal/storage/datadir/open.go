@@ -94,7 +94,11 @@ func isNotDirectory(err error) bool {
 // lockIn locks dir by its file LOCK. If the lock is taken, the error is ErrLocked and says what to do.
 func (d *Dir) lockIn(dir string) (io.Closer, error) {
 	name := d.fs.PathJoin(dir, lockName)
-	lock, err := directory.Take(d.fs, dir, lockName)
+	take := directory.Take
+	if d.options.ReadOnly {
+		take = directory.TakeForReading
+	}
+	lock, err := take(d.fs, dir, lockName)
 	switch {
 	case errors.Is(err, directory.ErrHeldHere):
 		return nil, newOpenError(ErrLocked, "The data directory %s is in use by another member in this process, perhaps through another path to "+

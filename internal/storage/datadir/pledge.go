@@ -50,6 +50,7 @@ func (d *Dir) readList(name, magic string, labels ...string) (items []string, er
 	if err != nil {
 		return nil, err
 	}
+	items = make([]string, 0, len(lines))
 	for i, line := range lines {
 		label := labels[min(i, len(labels)-1)]
 		quoted, ok := strings.CutPrefix(line, label+" ")
@@ -60,4 +61,16 @@ func (d *Dir) readList(name, magic string, labels ...string) (items []string, er
 		items = append(items, item)
 	}
 	return items, nil
+}
+
+// readItem is like readList, for a file that must have one valid item. It returns "" if there is no such file.
+func (d *Dir) readItem(name, magic, label string, valid func(string) bool) (string, error) {
+	items, err := d.readList(name, magic, label)
+	if items == nil {
+		return "", err
+	}
+	if len(items) != 1 || !valid(items[0]) {
+		return "", &Corruption{d.join(name), lineOffset(seal(magic), 2), "there must be one line with a valid " + label}
+	}
+	return items[0], nil
 }

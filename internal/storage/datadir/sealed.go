@@ -2,9 +2,7 @@ package datadir
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 
@@ -72,14 +70,10 @@ func (d *Dir) readSealed(name string) (content []byte, exists bool, err error) {
 }
 
 // readAtMost returns up to limit bytes of a file in the data directory, and whether the file exists.
-func (d *Dir) readAtMost(name string, limit int64) (content []byte, exists bool, err error) {
-	f, err := d.fs.Open(d.join(name))
+func (d *Dir) readAtMost(name string, limit int) (content []byte, exists bool, err error) {
+	content, err = directory.ReadAtMost(d.fs, d.join(name), limit)
 	if oserror.IsNotExist(err) {
 		return nil, false, nil
-	}
-	if err == nil {
-		content, err = io.ReadAll(io.LimitReader(f, limit))
-		err = errors.Join(err, f.Close())
 	}
 	if err != nil {
 		return nil, false, fmt.Errorf("read %s: %w", d.join(name), err)

@@ -3,8 +3,10 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io"
 	"runtime"
 	"strings"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -43,6 +45,15 @@ func (g *guardedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) 
 		return g.openBlob(name, opts)
 	}
 	return g.FS.Open(name, opts...)
+}
+
+// Lock implements vfs.FS. A store on a read-only volume needs no lock of its own, because Pebble cannot change it.
+func (g *guardedFS) Lock(name string) (io.Closer, error) {
+	lock, err := g.FS.Lock(name)
+	if errors.Is(err, syscall.EROFS) {
+		return io.NopCloser(nil), nil
+	}
+	return lock, err
 }
 
 // OpenDir implements vfs.FS.
