@@ -53,7 +53,7 @@ func (c *Config) holdfastSettings() []Setting {
 		size(&c.WatchCacheBytes, "watch-cache-bytes", "16MiB").between(kib, 1<<46).
 			help("Memory for the latest changes. Watchers that lag a little are served from it, without reading the store. While they need older changes, it grows to 16 times as much, or a sixteenth of --memory-bytes if that is less."),
 		number(&c.MaxConnections, "max-connections", "0").between(0, 1<<24).
-			help("How many connections each client port accepts at a time; one address may have three quarters of them. 0 means as many as the process may open files, 65536 at most."),
+			help("How many connections each client port accepts at a time; one address may have three quarters of them. With 0, all client ports share what the limit of open files leaves, 65536 at most."),
 		number(&c.MaxHandshakes, "max-handshakes", "2048").between(1, 1<<20).
 			help("How many connections of each client port may be in their TLS handshake, or may not have sent a request yet; one address may have three quarters of them. If more arrive, the connections that have waited longest are closed first."),
 		number(&c.MaxStreams, "max-streams", "65536").between(1, 1<<24).

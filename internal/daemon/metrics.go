@@ -4,10 +4,10 @@ import (
 	"os"
 	"runtime"
 	"strings"
-	"syscall"
 
 	"holdfast/internal/api/server"
 	"holdfast/internal/config"
+	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/lib/logqueue"
 	"holdfast/internal/lib/metric"
 )
@@ -32,7 +32,7 @@ func (m *Member) reportFacts(r metric.Report, quota int64) {
 	}
 	r.Gauge("holdfast_backup_time_seconds", "When the cluster's last backup was stored, in seconds since 1970; 0 unless the client has told this member since its start.", backup)
 	r.Gauge("os_fd_used", "Open files of the process.", openFiles())
-	r.Gauge("os_fd_limit", "How many files the process may have open.", fileLimit())
+	r.Gauge("os_fd_limit", "How many files the process may have open.", float64(filelimit.Total()))
 	r.Counter("holdfast_log_lines_dropped_total", "Log lines that were dropped because the log's reader or disk did not take them.",
 		float64(logqueue.Dropped()))
 
@@ -52,12 +52,4 @@ func openFiles() float64 {
 		return 0
 	}
 	return float64(len(entries))
-}
-
-func fileLimit() float64 {
-	var limit syscall.Rlimit
-	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
-		return 0
-	}
-	return float64(limit.Cur)
 }

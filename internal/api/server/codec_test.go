@@ -120,7 +120,7 @@ func TestReleaseWithoutAReader(t *testing.T) {
 		g := grpc.NewServer(grpc.ForceServerCodecV2(new(Codec)), grpc.Creds(handshakenCredentials{}))
 		g.RegisterService(&grpc.ServiceDesc{ServiceName: "a", HandlerType: (*any)(nil),
 			Methods: []grpc.MethodDesc{{MethodName: "B", Handler: handler}}}, t)
-		o, trust := listener.Options{Log: zap.NewNop(), Plain: true, MaxConnections: 100, MaxHandshakes: 100}, insecure.NewCredentials()
+		o, trust := listener.Options{Log: zap.NewNop(), Plain: true, Slots: listener.NewSlots(100), MaxHandshakes: 100}, insecure.NewCredentials()
 		if overTLS {
 			o.TLS, o.Plain = secure, false
 			trust = credentials.NewTLS(ca.Client())

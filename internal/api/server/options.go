@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"math"
 	"net/http"
-	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -19,6 +18,7 @@ import (
 	"holdfast/internal/config"
 	"holdfast/internal/feature/audit/history"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/tlsconf"
@@ -88,9 +88,6 @@ type Options struct {
 	WrapHTTP func(http.Handler) http.Handler // wraps all paths except on ports for probes; may be nil
 }
 
-// reservedFiles is how many open files are reserved for the log, the store and the peers.
-const reservedFiles = 1024
-
 func (o *Options) setDefaults() {
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	o.Metrics = cmp.Or(o.Metrics, prometheus.NewRegistry())
@@ -111,7 +108,7 @@ func (o *Options) setDefaults() {
 	o.ReadTime = cmp.Or(o.ReadTime, defaultReadTime)
 	// The help of these settings says what 0 means.
 	c, defaults := o.Settings.WithDefaults(), config.Default("holdfast")
-	c.MaxConnections = cmp.Or(c.MaxConnections, uint64(defaultConnections()))
+	c.MaxConnections = cmp.Or(c.MaxConnections, uint64(filelimit.Connections()))
 	c.WatchProgressNotifyInterval = max(cmp.Or(c.WatchProgressNotifyInterval, defaults.WatchProgressNotifyInterval), 100*time.Millisecond)
 	c.WarningUnaryRequestDuration = cmp.Or(c.WarningUnaryRequestDuration, defaults.WarningUnaryRequestDuration)
 	c.GRPCKeepAliveMinTime = max(c.GRPCKeepAliveMinTime, 1) // 0 is a default for the gRPC servers
@@ -119,16 +116,4 @@ func (o *Options) setDefaults() {
 		c.GRPCKeepAliveInterval = math.MaxInt64 // no pings
 	}
 	o.Settings = c
-}
-
-// defaultConnections returns the limit of open files minus reservedFiles, but at least half of that
-// limit, and at most 65,536.
-func defaultConnections() int {
-	const maxConnections = 1 << 16
-	var limit syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		return maxConnections
-	}
-	files := min(limit.Cur, 1<<30)
-	return int(min(max(files-min(files, reservedFiles), files/2, 16), maxConnections))
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"net"
@@ -45,15 +46,15 @@ func (s *Server) ServeKind(l net.Listener, secure *tls.Config, plain bool, kind 
 	// grpc-go cannot serve plain HTTP, so TLS clients that offer both HTTP/1 and HTTP/2 get a server that can.
 	separateMixed := s.o.Settings.GRPCServer != "fast" && secure != nil
 	p := listener.New(l, listener.Options{
-		Log:            s.log,
-		TLS:            secure,
-		Plain:          plain,
-		Secured:        s.o.Secured,
-		Mixed:          separateMixed,
-		MaxConnections: int(s.o.Settings.MaxConnections),
-		MaxHandshakes:  int(s.o.Settings.MaxHandshakes),
-		RefuseHTTP2:    grpcserver.Refuse,
-		Kind:           int(kind),
+		Log:           s.log,
+		TLS:           secure,
+		Plain:         plain,
+		Secured:       s.o.Secured,
+		Mixed:         separateMixed,
+		Slots:         cmp.Or(s.sharedSlots[kind], listener.NewSlots(int(s.o.Settings.MaxConnections))),
+		MaxHandshakes: int(s.o.Settings.MaxHandshakes),
+		RefuseHTTP2:   grpcserver.Refuse,
+		Kind:          int(kind),
 	})
 	served := make(chan error, 3)
 	serving := 0

@@ -49,6 +49,7 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/feature/diagnose/keyspace"
+	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/lib/metric"
@@ -190,9 +191,10 @@ type Server struct {
 	stopOnce       sync.Once
 
 	grpc         grpcServer
-	mixedGRPC    *grpcserver.Server // for clients that offer HTTP/1 too; equals grpc if that is from package grpcserver
-	httpOnlyH2   *grpcserver.Server // serves HTTP/2 on ports without gRPC
-	httpSlots    *listener.Limiter  // limits HTTP/2 requests that are not gRPC
+	mixedGRPC    *grpcserver.Server       // for clients that offer HTTP/1 too; equals grpc if that is from package grpcserver
+	httpOnlyH2   *grpcserver.Server       // serves HTTP/2 on ports without gRPC
+	sharedSlots  map[Kind]*listener.Slots // nil if --max-connections gives each port its own
+	httpSlots    *listener.Limiter        // limits HTTP/2 requests that are not gRPC
 	mux          *http.ServeMux
 	http         *http.Server
 	metrics      *http.Server // for ports that serve only health and metrics
@@ -203,8 +205,14 @@ type Server struct {
 
 // New returns the server of a node. It does not listen yet.
 func New(n Node, o Options) *Server {
+	var sharedSlots map[Kind]*listener.Slots
+	if o.Settings.MaxConnections == 0 { // probes have their own slots, so that leaked connections do not fail them
+		clients, probes := listener.NewSlots(filelimit.Connections()), listener.NewSlots(filelimit.Reserved()/16)
+		sharedSlots = map[Kind]*listener.Slots{Everything: clients, OnlyGRPC: clients, OnlyHTTP: clients, OnlyConsole: clients, OnlyProbes: probes}
+	}
 	o.setDefaults()
 	s := &Server{
+		sharedSlots:   sharedSlots,
 		refused:       refusedCalls{calls: map[uint16]refusedCall{}},
 		node:          n,
 		o:             o,

@@ -26,6 +26,7 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"holdfast/internal/config"
+	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/testkit/servertest"
 )
@@ -293,7 +294,7 @@ func TestGHSA_6vch_q96h_7gc3(t *testing.T) {
 		t.Run(c.what, func(t *testing.T) {
 			s := serveTLS(t, Options{}, false, false)
 			attack := 2_500 // more than the limits
-			if files := defaultConnections(); attack > files/3 {
+			if files := filelimit.Connections(); attack > files/3 {
 				attack = files / 3
 			}
 			var before, during runtime.MemStats

@@ -5,7 +5,7 @@
 //
 // A connection passes these stages:
 //
-//	slot       It takes one of MaxConnections slots and counts for its client's address (P4).
+//	slot       It takes one of the Slots and counts for its client's address (P4).
 //	pending    It waits until the client has sent enough to detect the protocol (P2, P3).
 //	TLS        If the first byte starts a TLS handshake, the port performs that handshake.
 //	protocol   ALPN selects it. Without ALPN, a client that starts with "PRI " speaks HTTP/2, and all
@@ -20,7 +20,7 @@
 //	    address (L1 to L3 in pending.go). So silent clients cannot keep others out.
 //	P3  A connection whose protocol is unknown after HandshakeTimeout, which includes the TLS handshake,
 //	    is closed.
-//	P4  At most MaxConnections are open; accepting waits until one closes. One address may have three
+//	P4  Each open connection has a slot; accepting waits until one closes. One address may have three
 //	    quarters of them. Further connections from it are refused with a sentence in their own protocol.
 //	P5  When Run has returned, every goroutine that it started has ended, and every connection that no
 //	    branch has returned is closed.
@@ -58,11 +58,11 @@ type Options struct {
 
 	Secured func(*tls.Conn) // called after each TLS handshake; may be nil
 
-	MaxConnections int // limit of open connections; 0 for none
-	MaxHandshakes  int // limit of connections whose protocol is unknown; 0 for none
+	Slots         *Slots // limits open connections; nil for no limit
+	MaxHandshakes int    // limit of connections whose protocol is unknown; 0 for none
 
 	// RefuseHTTP2 tells an HTTP/2 client why its connection is refused. It is required with
-	// MaxConnections. The port closes conn afterwards.
+	// Slots. The port closes conn afterwards.
 	RefuseHTTP2 func(conn io.ReadWriter, words string)
 
 	Peers *Peers // nil for a client port
@@ -94,18 +94,30 @@ type Port struct {
 	detectTimeout time.Duration
 	handshakes    context.Context
 	pending       *pendingConns
-	slots         chan struct{} // a token for each open connection
-	maxPerAddress int           // how many slots one address may have
-	rejections    RejectionLog
+	*Slots
+	rejections RejectionLog
 
 	done chan struct{} // closed when the port stops
 	stop sync.Once
 	work sync.WaitGroup
+}
+
+// Slots counts the connections of one or more ports. A port takes a slot before it waits for the next connection.
+type Slots struct {
+	slots         chan struct{} // a token for each open connection
+	maxPerAddress int           // how many slots one address may have
 
 	mu struct {
 		sync.Mutex
 		open map[netip.Addr]int // number of open connections by address
 	}
+}
+
+// NewSlots returns room for n connections.
+func NewSlots(n int) *Slots {
+	s := &Slots{slots: make(chan struct{}, n), maxPerAddress: max(1, n/4*3)}
+	s.mu.open = map[netip.Addr]int{}
+	return s
 }
 
 // HandshakeTimeout is how long detecting the protocol of a connection may take, including the TLS handshake.
@@ -114,7 +126,7 @@ const HandshakeTimeout = 10 * time.Second
 // New returns a port over base. It accepts connections while Run runs. One address may have three quarters of each
 // limit. A peer port has no such share for handshakes and evicts at once, so that members can connect during a flood.
 func New(base net.Listener, o Options) *Port {
-	o.MaxConnections, o.MaxHandshakes = cmp.Or(o.MaxConnections, math.MaxInt32), cmp.Or(o.MaxHandshakes, math.MaxInt32)
+	o.MaxHandshakes = cmp.Or(o.MaxHandshakes, math.MaxInt32)
 	p := &Port{
 		base:          base,
 		o:             o,
@@ -122,11 +134,9 @@ func New(base net.Listener, o Options) *Port {
 		detectTimeout: HandshakeTimeout,
 		handshakes:    context.Background(),
 		pending:       newPendingConns(o.MaxHandshakes, max(1, o.MaxHandshakes/4*3), runtime.GOMAXPROCS(0)),
-		slots:         make(chan struct{}, o.MaxConnections),
-		maxPerAddress: max(1, o.MaxConnections/4*3),
+		Slots:         cmp.Or(o.Slots, NewSlots(math.MaxInt32)),
 		done:          make(chan struct{}),
 	}
-	p.mu.open = map[netip.Addr]int{}
 	p.http1, p.http2 = p.newBranch(), p.newBranch()
 	p.mixed = p.http2
 	if o.Peers != nil {

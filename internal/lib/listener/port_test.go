@@ -21,7 +21,7 @@ func run(t *testing.T, connections int, change func(*Port)) (s *Port, stop func(
 	if err != nil {
 		t.Fatal(err)
 	}
-	s = New(l, Options{Log: zap.NewNop(), Plain: true, MaxConnections: connections, MaxHandshakes: 2048})
+	s = New(l, Options{Log: zap.NewNop(), Plain: true, Slots: NewSlots(connections), MaxHandshakes: 2048})
 	if change != nil {
 		change(s)
 	}

@@ -1,0 +1,20 @@
+//go:build unix
+
+// Package filelimit divides the process's limit of open files, so that clients cannot take those that the store needs.
+package filelimit
+
+import "syscall"
+
+// Total returns the limit of open files.
+func Total() int {
+	limit := syscall.Rlimit{Cur: 1 << 16} // if the system does not tell
+	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit)
+	return int(min(limit.Cur, 1<<30))
+}
+
+// Reserved returns how many files are not for client connections. A quarter of them is for tables that the store reads,
+// a quarter for files that keepfs holds, a sixteenth for the metrics ports, and the rest for the log and the peers.
+func Reserved() int { return min(Total()/2, max(1024, Total()/16)) }
+
+// Connections returns how many connections all client ports may have together.
+func Connections() int { return min(Total()-Reserved(), 1<<16) }
