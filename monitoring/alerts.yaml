@@ -78,7 +78,7 @@ groups:
         annotations:
           summary: 'The live data of {{ $labels.instance }} fills {{ $value }} % of its quota: delete keys, or raise --quota-backend-bytes.'
       - alert: etcdExcessiveDatabaseGrowth
-        expr: predict_linear(etcd_mvcc_db_total_size_in_bytes{job=~".*(etcd|holdfast).*"}[4h], 4 * 60 * 60) > (etcd_server_quota_backend_bytes{job=~".*(etcd|holdfast).*"} > 0)
+        expr: (predict_linear(holdfast_live_bytes{job=~".*(etcd|holdfast).*"}[4h], 4 * 60 * 60) or predict_linear(etcd_mvcc_db_total_size_in_bytes{job=~".*(etcd|holdfast).*"}[4h], 4 * 60 * 60)) > (etcd_server_quota_backend_bytes{job=~".*(etcd|holdfast).*"} > 0)
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -164,6 +164,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The {{ $labels.use }} certificate of {{ $labels.instance }} expires within two weeks; replace its file. The member reloads it without a restart.'
+      - alert: holdfastPeerCertificateUsage
+        expr: holdfast_peer_certificate_lacks_client_auth{job=~".*(etcd|holdfast).*"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: 'The peer certificate of {{ $labels.instance }} lacks the key usage clientAuth; issue it again before any member restarts.'
       - alert: holdfastNoSpace
         expr: etcd_debugging_server_alarms{job=~".*(etcd|holdfast).*",alarm_type="NOSPACE"} == 1
         labels: {severity: critical}

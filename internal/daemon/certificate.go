@@ -86,6 +86,15 @@ func (m *Member) loadTLS(o tlsconf.Options, flags string) (*tlsconf.Builder, err
 	if err != nil {
 		return nil, fmt.Errorf("%w; check %s", err, flags)
 	}
+	for suffix, until := range b.Expiries() {
+		file := map[string]string{"": o.CertFile, "-client": o.CallCertFile, "-ca": cmp.Or(o.TrustedCAFile, o.CertFile)}[suffix]
+		switch left := time.Until(until); {
+		case left < 0:
+			m.logger.Warn("the certificate has expired: clients will refuse this member until there is a new one in the same file", zap.String("cert-file", file), zap.Time("not-after", until))
+		case left < expiryWarning:
+			m.logger.Warn("the certificate will expire soon; replace it in the same file before then", zap.String("cert-file", file), zap.Time("not-after", until))
+		}
+	}
 	m.background.Go(func() { b.CloseRevoked(m.running) })
 	return b, nil
 }
@@ -95,7 +104,7 @@ func (m *Member) certificateLife() time.Duration {
 	return cmp.Or(m.env.CertificateLife, time.Duration(m.config.SelfSignedCertValidity)*tlsconf.Year)
 }
 
-// useCertificate sets up TLS for clients from these files, and warns if the certificate expires soon.
+// useCertificate sets up TLS for clients from these files.
 func (m *Member) useCertificate(cert, key string) (err error) {
 	c := &m.config
 	m.tls, err = m.loadTLS(tlsconf.Options{
@@ -110,17 +119,7 @@ func (m *Member) useCertificate(cert, key string) (err error) {
 		AllowedNames:       c.ClientCertAllowedHostnames,
 		Logger:             m.logger.Named("tls"),
 	}, "--cert-file, --key-file, --trusted-ca-file and --client-crl-file")
-	if err != nil {
-		return err
-	}
-	until := m.tls.Certificate().NotAfter
-	switch left := time.Until(until); {
-	case left < 0:
-		m.logger.Warn("the certificate has expired: clients will refuse this member until there is a new one in the same file", zap.String("cert-file", cert), zap.Time("not-after", until))
-	case left < expiryWarning:
-		m.logger.Warn("the certificate will expire soon; replace it in the same file before then", zap.String("cert-file", cert), zap.Time("not-after", until))
-	}
-	return nil
+	return err
 }
 
 // expiryWarning is the remaining validity below which a member logs a warning when it starts.

@@ -23,14 +23,20 @@ func (m *Member) secretExposed() bool {
 // reportCertificates reports the state of the secret and of the certificates of the member and its clients.
 func (m *Member) reportCertificates(r metric.Report) {
 	expiry := func(use string, of *tlsconf.Builder, file string) {
-		if of != nil && file != "" {
-			r.Gauge("holdfast_member_certificate_end_seconds", "The expiry of the certificate in --cert-file (client) and --peer-cert-file (peer), in seconds since 1970.",
-				float64(of.Certificate().NotAfter.Unix()), "use", use)
+		for suffix, end := range of.Expiries() {
+			if suffix != "" || file != "" { // the member renews a certificate that it has generated
+				r.Gauge("holdfast_member_certificate_end_seconds", "The expiry of the member's certificates (client, peer, peer-client) and of their CAs (client-ca, peer-ca), in seconds since 1970.",
+					float64(end.Unix()), "use", use+suffix)
+			}
 		}
 	}
-	expiry("client", m.tls, m.config.CertFile)
-	expiry("peer", m.peerTLS, m.config.PeerCertFile)
+	if m.peerTLS != nil {
+		expiry("peer", m.peerTLS, m.config.PeerCertFile)
+	}
+	r.Gauge("holdfast_peer_certificate_lacks_client_auth", "Whether other members will refuse new connections of this one for its certificate's key usage: 1 or 0.",
+		metric.Bool(m.peerTLS != nil && m.peerTLS.LacksClientAuth()))
 	if m.tls != nil {
+		expiry("client", m.tls, m.config.CertFile)
 		clients := m.tls.Clients()
 		if !clients.FirstEnd.IsZero() {
 			r.Gauge("holdfast_client_certificate_end_seconds", "The earliest certificate expiry among the clients that were connected in the last day, in seconds since 1970.",

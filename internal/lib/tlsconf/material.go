@@ -16,6 +16,7 @@ type material struct {
 	authorities *x509.CertPool  // nil for those of the operating system
 	roots       map[string]bool // the authorities, in DER
 	revoked     revoked
+	expiries    map[string]time.Time // see Builder.Expiries
 
 	secrets *Secrets          // nil without a secret file
 	oldRoot *x509.Certificate // the trusted authority of the old one of two secrets, or nil
@@ -65,6 +66,7 @@ func (b *Builder) load(contents contents) (*material, error) {
 	if m.clientCert.Leaf == nil {
 		m.clientCert = m.certificate
 	}
+	m.expiries = expiries(contents)
 	return m, nil
 }
 

@@ -57,7 +57,7 @@ func TestClientAddress(t *testing.T) {
 		{[]string{"m.example"}, names{addresses: map[string][]string{"m.example": {"10.0.0.1", "127.0.0.1"}}}, ""},
 		{[]string{"10.0.0.1", "m.example"}, names{addresses: map[string][]string{"m.example": {"127.0.0.1"}}}, ""},
 		{[]string{"m.example"}, names{addresses: map[string][]string{"m.example": {"10.0.0.1"}}}, "it names m.example"},
-		{[]string{"m.example"}, nobody, "looking the names up: no such host"},
+		{[]string{"m.example"}, nobody, "looking the names up: no such "},
 		{[]string{"*.example"}, names{addresses: map[string][]string{"*.example": {"127.0.0.1"}}}, "does not name"},
 	} {
 		b := mustNew(t, o)

@@ -8,7 +8,10 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // side is the side whose certificate is checked.
@@ -49,6 +52,9 @@ type resolver interface {
 // lookupTimeout limits the time for looking up the names of a client.
 const lookupTimeout = 3 * time.Second
 
+// maxLookups limits the lookups that run at a time for one client.
+const maxLookups = 8
+
 // checkAddress returns an error if the client's certificate has hosts or IP addresses, but none that matches the
 // client's address. The address matches if it is in the certificate, if it resolves to a name in the certificate, or if
 // such a name resolves to the address. As in etcd, a certificate without hosts and addresses is valid from anywhere.
@@ -68,8 +74,6 @@ func (b *Builder) checkAddress(ctx context.Context, s tls.ConnectionState, from 
 	}
 	failed := error(nil)
 	if len(leaf.DNSNames) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-		defer cancel()
 		if ok, failed = b.hasName(ctx, leaf, address); ok {
 			return nil
 		}
@@ -83,30 +87,36 @@ func (b *Builder) checkAddress(ctx context.Context, s tls.ConnectionState, from 
 
 // hasName reports whether a DNS name in the certificate belongs to the address: by a reverse lookup, which may match a
 // wildcard, or by resolving each name. The error is that of a failed lookup, if nothing matched.
+// The lookups run side by side, so that one without a response does not use up the time of the others.
 func (b *Builder) hasName(ctx context.Context, leaf *x509.Certificate, address string) (bool, error) {
-	names, failed := b.resolver.LookupAddr(ctx, address)
-	for _, name := range names {
-		name = strings.TrimSuffix(name, ".")
-		for _, dns := range leaf.DNSNames {
-			suffix, wild := strings.CutPrefix(dns, "*")
-			if dns == name || wild && strings.HasPrefix(suffix, ".") && strings.HasSuffix(name, suffix) {
-				return true, nil
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	var found atomic.Bool
+	var lookups errgroup.Group
+	lookups.SetLimit(maxLookups)
+	start := func(lookup func(context.Context, string) ([]string, error), query string, matches func(string) bool) {
+		lookups.Go(func() error {
+			answers, err := lookup(ctx, query)
+			if slices.ContainsFunc(answers, matches) {
+				found.Store(true)
+				cancel()
 			}
-		}
+			return err
+		})
 	}
+	start(b.resolver.LookupAddr, address, func(name string) bool {
+		name = strings.TrimSuffix(name, ".")
+		return slices.ContainsFunc(leaf.DNSNames, func(dns string) bool {
+			return dns == name || strings.HasPrefix(dns, "*.") && strings.HasSuffix(name, dns[1:])
+		})
+	})
 	for _, dns := range leaf.DNSNames {
-		if strings.HasPrefix(dns, "*") {
-			continue
-		}
-		addresses, err := b.resolver.LookupHost(ctx, dns)
-		if err != nil {
-			failed = err
-		}
-		if slices.Contains(addresses, address) {
-			return true, nil
+		if !strings.HasPrefix(dns, "*") {
+			start(b.resolver.LookupHost, dns, func(a string) bool { return a == address })
 		}
 	}
-	return false, failed
+	failed := lookups.Wait()
+	return found.Load(), failed
 }
 
 func hostsOf(leaf *x509.Certificate) []string {

@@ -30,11 +30,12 @@ type Authority struct {
 // Leaf describes a certificate. That of a server has hosts, that of a client usually has only a
 // name.
 type Leaf struct {
-	Name    string    // common name
-	Hosts   []string  // host names and IP addresses
-	URIs    []string  // such as a SPIFFE ID
-	Expired bool      // expired an hour ago
-	From    time.Time // start of the validity; zero means an hour ago
+	Name       string    // common name
+	Hosts      []string  // host names and IP addresses
+	URIs       []string  // such as a SPIFFE ID
+	Expired    bool      // expired an hour ago
+	OnlyServer bool      // lacks the key usage clientAuth
+	From       time.Time // start of the validity; zero means an hour ago
 }
 
 // Pair is a certificate with its private key, both in PEM.
@@ -51,7 +52,7 @@ func NewAuthority(t testing.TB) *Authority {
 		SerialNumber:          serialNumber(t),
 		Subject:               pkix.Name{CommonName: "authority of a test"},
 		NotBefore:             time.Now().Add(-2 * time.Hour),
-		NotAfter:              time.Now().Add(24 * time.Hour),
+		NotAfter:              time.Now().AddDate(1, 0, 0),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		BasicConstraintsValid: true,
 		IsCA:                  true,
@@ -78,6 +79,9 @@ func (a *Authority) Issue(l Leaf) Pair {
 		NotAfter:     time.Now().Add(12 * time.Hour),
 		KeyUsage:     x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+	}
+	if l.OnlyServer {
+		template.ExtKeyUsage = template.ExtKeyUsage[:1]
 	}
 	if l.Expired {
 		template.NotBefore, template.NotAfter = time.Now().Add(-2*time.Hour), time.Now().Add(-time.Hour)

@@ -71,13 +71,26 @@ func adviceForExpired(usual string, renews bool) string {
 	return usual
 }
 
+// otherCertificates has the subject and the advice for the certificates that only a member's metrics report, by their use.
+var otherCertificates = map[string]struct{ subject, advice string }{
+	"client-ca":   {"the CA of ", "Renew the CA in --trusted-ca-file or in the chain of --cert-file, and give it to all clients."},
+	"peer-ca":     {"the peer CA of ", "Renew the CA in --peer-trusted-ca-file or in the chain of --peer-cert-file, on every member."},
+	"peer-client": {"the outgoing peer connections of ", "Replace the file of --peer-client-cert-file; the member reloads it without a restart."},
+}
+
 // checkOwnCertificates checks the certificates that a member has reported, and that no handshake has shown.
 func (f *facts) checkOwnCertificates(r *findingList, m *endpointState) {
-	for _, c := range m.details.GetCertificates() {
-		if c.Peer {
-			f.checkExpiry(r, f.peerURLs(fmt.Sprintf("%x", m.id)), advicePeerCertificate, time.Unix(c.NotAfter, 0), c.Renews)
+	if m.metrics.on("holdfast_peer_certificate_lacks_client_auth") {
+		r.add("peer-certificate-usage", "endpoint", m.endpoint)
+	}
+	for _, c := range m.ownCertificates() {
+		end := time.Unix(c.Expires, 0)
+		if other, ok := otherCertificates[c.Use]; ok {
+			f.checkExpiry(r, other.subject+m.endpoint, other.advice, end, false)
+		} else if c.Use == "peer" {
+			f.checkExpiry(r, f.peerURLs(fmt.Sprintf("%x", m.id)), advicePeerCertificate, end, c.Renews)
 		} else if len(m.certificates) == 0 {
-			f.checkExpiry(r, m.endpoint, "", time.Unix(c.NotAfter, 0), c.Renews)
+			f.checkExpiry(r, m.endpoint, "", end, c.Renews)
 		}
 	}
 }

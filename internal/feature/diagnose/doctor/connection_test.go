@@ -273,3 +273,27 @@ func TestAdviceFitsTheCause(t *testing.T) {
 		t.Errorf("without a leader and with an expired peer certificate: %+v", v)
 	}
 }
+
+// A CA that expires, and a renewed peer certificate that other members would refuse, are reported in time.
+func TestCertificatesThatFailLater(t *testing.T) {
+	t.Parallel()
+	authority, dir := servertest.NewAuthority(t), t.TempDir()
+	cert, key := authority.Issue(servertest.Leaf{}).Write(t, dir, "peer")
+	m := prepare(t, "one")
+	if err := m.start(t, "--peer-cert-file="+cert, "--peer-key-file="+key, "--peer-client-cert-auth",
+		"--peer-trusted-ca-file="+servertest.WriteFile(t, dir, "ca.crt", authority.PEM)); err != nil {
+		t.Fatal(err)
+	}
+	spec := clientv3.ConfigSpec{Endpoints: []string{m.client}}
+	absent(t, examineAs(t, spec, func(l *Limits) { l.Certificate = time.Hour }), "certificate-ending", "peer-certificate-usage")
+	authority.Issue(servertest.Leaf{OnlyServer: true}).Write(t, dir, "peer")
+	expect(t, examineAs(t, spec, nil), "peer-certificate-usage",
+		"The peer certificate of "+m.client+" lacks the key usage clientAuth, so other members refuse its new connections.")
+	var said string
+	for _, f := range examineAs(t, spec, func(l *Limits) { l.Certificate = 2 * tlsconf.Year }) {
+		said += f.Sentence
+	}
+	if !strings.Contains(said, "the peer CA of "+m.client+" expires") {
+		t.Error(said)
+	}
+}

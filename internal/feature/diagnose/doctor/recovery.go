@@ -259,7 +259,7 @@ func (f *facts) addNoSpace(r *findingList, id uint64) {
 // peerCertificateExpired reports whether a member has reported an expired certificate for its peers.
 func (f *facts) peerCertificateExpired() bool {
 	return slices.ContainsFunc(f.endpoints, func(m *endpointState) bool {
-		return slices.ContainsFunc(m.ownCertificates(), func(c Certificate) bool { return c.Use == "peer" && c.Expires < f.now.Unix() })
+		return slices.ContainsFunc(m.ownCertificates(), func(c Certificate) bool { return strings.HasPrefix(c.Use, "peer") && c.Expires < f.now.Unix() })
 	})
 }
 

@@ -3,6 +3,7 @@ package doctor
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -55,7 +56,7 @@ type Member struct {
 
 // Certificate is one that a member shows.
 type Certificate struct {
-	Use     string `json:"use"` // client or peer: to whom it is shown
+	Use     string `json:"use"` // client or peer: to whom it is shown; or a key of otherCertificates
 	Expires int64  `json:"expires"`
 	Renews  bool   `json:"renews"` // the member replaces it by itself
 }
@@ -223,6 +224,11 @@ func (m *endpointState) ownCertificates() (list []Certificate) {
 			use = "peer"
 		}
 		list = append(list, Certificate{use, c.NotAfter, c.Renews})
+	}
+	for _, use := range slices.Sorted(maps.Keys(otherCertificates)) {
+		if end, ok := m.metrics.get("holdfast_member_certificate_end_seconds", "use", use); ok {
+			list = append(list, Certificate{Use: use, Expires: int64(end)})
+		}
 	}
 	if m.details == nil && len(m.certificates) > 0 {
 		list = append(list, Certificate{Use: "client", Expires: m.certificates[0].NotAfter.Unix()})
