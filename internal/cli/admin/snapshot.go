@@ -67,6 +67,7 @@ func (t *tool) snapshotStatusCommand() *cobra.Command {
 }
 
 func snapshotExportCommand() *cobra.Command {
+	var withoutLog bool
 	var keys crypt.Flags
 	c := &cobra.Command{
 		Use:   "export <data directory> <filename>",
@@ -80,7 +81,7 @@ func snapshotExportCommand() *cobra.Command {
 			var s etcdfile.Stopped
 			progress := terminal.StartProgress(cmd, "reading %s", args[0])
 			err := withDirectory(args[0], &keys, false, func(d *datadir.Dir) (err error) {
-				s, err = etcdfile.ExportStopped(cmd.Context(), d, args[1])
+				s, err = etcdfile.ExportStopped(cmd.Context(), d, args[1], withoutLog)
 				return err
 			})
 			if progress.End(); err != nil {
@@ -98,6 +99,7 @@ func snapshotExportCommand() *cobra.Command {
 		}),
 	}
 	keys.AddTo(c.Flags())
+	c.Flags().BoolVar(&withoutLog, "without-log", false, "for a member whose log is lost: export only the store, which lacks the latest writes if the member was killed")
 	return c
 }
 

@@ -43,12 +43,14 @@ import (
 	"holdfast/internal/feature/recovery/archiver"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/datadir"
+	"holdfast/internal/storage/keepfs"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/storage/wal"
 )
@@ -128,6 +130,7 @@ type Member struct {
 	config  *config.Config
 	o       Options
 	dir     *datadir.Dir
+	files   *keepfs.FS // is o.FS on a real disk, and otherwise keeps nothing
 	db      *store.DB
 	debt    compactionDebt
 	log     *wal.Log
@@ -186,6 +189,9 @@ func Open(c *config.Config, o Options) (*Member, error) {
 	o.LatestVersion = cmp.Or(o.LatestVersion, machine.Latest())
 	m := &Member{config: c, o: o, debt: compactionDebt{writers: throttle.New()}, nodeDone: make(chan struct{}), published: make(chan struct{})}
 	m.budgets = mvcc.NewBudgets(c.AnswerBudgetBytes)
+	if m.files = keepfs.New(o.Logger, filelimit.Reserved()/4); o.FS == vfs.Default {
+		m.o.FS = m.files
+	}
 	if err := m.open(); err != nil {
 		m.Close(false)
 		return nil, err
@@ -306,6 +312,8 @@ func (m *Member) openData() (err error) {
 	if err := dir.RemoveStaleStores(); err != nil { // left by snapshots: incomplete or replaced stores
 		return err
 	}
+	m.keep(dir.Path())
+	m.keep(dir.LogDir())
 	m.storeDamaged = m.marks.Quarantine.Damaged
 	id := dir.Identity()
 	if m.db, err = m.openStore(dir.StoreDir()); err != nil {
@@ -363,11 +371,13 @@ func (m *Member) openDir() error {
 // openStore opens the Pebble store at path, with encryption and with throttled
 // background work. A damaged store is not compacted.
 func (m *Member) openStore(path string) (*store.DB, error) {
+	m.keep(path)
 	// The throttle lies below the encryption, because it opens tables for writing to free their space.
 	return store.Open(m.dir.Encrypting(m.debt.throttle(m.o.FS)), path, m.dir.Identity(), store.Options{
 		BlockCacheBytes:   m.config.BlockCacheBytes,
 		MemTableBytes:     min(m.o.Sizes.MemTableBytes, uint64(m.config.MostMemTableBytes())),
 		LevelBytes:        m.o.Sizes.LevelBytes,
+		MaxOpenFiles:      min(store.DefaultMaxOpenFiles, filelimit.Reserved()/4),
 		InlineVersions:    m.config.LittleMemory(),
 		Logf:              func(format string, args ...any) { m.o.Logger.Debug(fmt.Sprintf(format, args...)) },
 		OnFailure:         m.storeFailed,
@@ -506,7 +516,7 @@ func (m *Member) StartTasks() {
 	m.tasks.Go(func() { t.KeepTokens(ctx, &n.TokenUses) })
 	m.tasks.Go(func() { t.KeepAlarms(ctx, n.AlarmCheck, m.guard, &leadertask.SpaceAlarm{Node: n}) })
 	m.tasks.Go(func() { t.Compact(ctx, period, revisions) })
-	m.tasks.Go(func() { node.Every(ctx, n.Clock, presentInterval, func() { failIf(m.dir.CheckPresent()) }) })
+	m.tasks.Go(func() { node.Every(ctx, n.Clock, presentInterval, func() { failIf(m.files.Check()) }) })
 	m.tasks.Go(func() {
 		// Both must finish before clients are served, and serving waits for publish.
 		m.versions.Begin(ctx)
@@ -575,7 +585,7 @@ func withAdvice(err error) error {
 	}
 	return fmt.Errorf("%w; \"holdfast inspect\" shows what is there; if the cluster has quorum, replace this member (holdfast member "+
 		"replace), as neither an older copy of its data nor an empty directory may take its place; restore a single-member cluster from "+
-		"a backup (holdfast snapshot restore)", err)
+		"a backup (holdfast snapshot restore); if only its log is lost, \"holdfast snapshot export --without-log\" saves what the store has", err)
 }
 
 // orOff translates a setting whose 0 means "off" or "none" for an option whose 0 means the default.
@@ -613,7 +623,8 @@ func randomNumber() uint64 {
 // ended. It waits for those that still read the store. clean means that the member has not failed. Then the store is
 // flushed, and errors are logged.
 func (m *Member) Close(clean bool) {
-	m.closeData(clean)
+	m.closeData(m.files.Check() != nil || clean) // without the log, only a flush saves the last writes
+	m.files.Forget("")
 	if m.dir != nil {
 		if err := m.dir.Close(); err != nil {
 			m.o.Logger.Warn("releasing the data directory failed", zap.Error(err))

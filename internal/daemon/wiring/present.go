@@ -8,8 +8,15 @@ import (
 	"holdfast/internal/storage/datadir"
 )
 
-// presentInterval is how often a running member checks that its data directory still exists.
+// presentInterval is how often a running member checks that its files still exist.
 const presentInterval = time.Second
+
+// keep protects the files of dir from other programs, if they are on a real disk.
+func (m *Member) keep(dir string) {
+	if m.o.FS == m.files {
+		m.files.Keep(dir)
+	}
+}
 
 // warnOfNeighbours names the directories with data near an empty one. A changed --name changes the default of --data-dir.
 func (m *Member) warnOfNeighbours() {

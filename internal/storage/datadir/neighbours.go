@@ -1,10 +1,8 @@
 package datadir
 
 import (
-	"fmt"
 	"slices"
 
-	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -32,16 +30,4 @@ func Neighbours(fs vfs.FS, root string, except []string) (paths []string) {
 		}
 	}
 	return paths
-}
-
-// CheckPresent returns an error if the open directory or its log was deleted, moved or unmounted. The member would go on
-// writing to files that no start finds again. It may run concurrently with any other method.
-func (d *Dir) CheckPresent() error {
-	for _, path := range []string{d.join(formatName), d.LogDir()} {
-		if _, err := d.fs.Stat(path); oserror.IsNotExist(err) {
-			return fmt.Errorf("%s is gone: the member's files were deleted, moved or unmounted while it ran, so its writes are no longer durable; "+
-				"bring the directory back, or treat the member's disk as lost (holdfast status)", path)
-		}
-	}
-	return nil
 }

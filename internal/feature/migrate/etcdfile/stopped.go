@@ -32,7 +32,8 @@ type Stopped struct {
 // ExportStopped writes the state of a stopped member of Holdfast as a snapshot at path. It does not change the member's
 // directory. Only the log is synced, so a copy of the store first gets the rest of the log. That includes entries that
 // the member does not know as committed, because clients may have been told of their success.
-func ExportStopped(ctx context.Context, d *datadir.Dir, path string) (Stopped, error) {
+// withoutLog writes only what the store has, for a member whose log is lost.
+func ExportStopped(ctx context.Context, d *datadir.Dir, path string, withoutLog bool) (Stopped, error) {
 	if _, quarantined, err := d.Quarantine(); err != nil {
 		return Stopped{}, err
 	} else if quarantined {
@@ -46,7 +47,7 @@ func ExportStopped(ctx context.Context, d *datadir.Dir, path string) (Stopped, e
 	// After a failure of the disk, the store blocks its writer for ever. So that is another goroutine.
 	var s Stopped
 	ended := make(chan error, 2)
-	go func() { ended <- s.export(ctx, d, scratch, func(err error) { ended <- err }) }()
+	go func() { ended <- s.export(ctx, d, scratch, withoutLog, func(err error) { ended <- err }) }()
 	if err := <-ended; err != nil {
 		return Stopped{}, err
 	}
@@ -58,10 +59,10 @@ func ExportStopped(ctx context.Context, d *datadir.Dir, path string) (Stopped, e
 
 // export copies the member's store and log into scratch, applies the rest of the log to the copy, and writes the result to the
 // file "snapshot" there. It fills in s. fail is called if the store's disk fails, after which export may never return.
-func (s *Stopped) export(ctx context.Context, d *datadir.Dir, scratch string, fail func(error)) (err error) {
-	storeDir, logDir := filepath.Join(scratch, "store"), filepath.Join(scratch, "log")
-	if err := errors.Join(os.CopyFS(storeDir, os.DirFS(d.StoreDir())), os.CopyFS(logDir, os.DirFS(d.LogDir()))); err != nil {
-		return fmt.Errorf("copy the store and the log: %w", err)
+func (s *Stopped) export(ctx context.Context, d *datadir.Dir, scratch string, withoutLog bool, fail func(error)) (err error) {
+	storeDir := filepath.Join(scratch, "store")
+	if err := os.CopyFS(storeDir, os.DirFS(d.StoreDir())); err != nil {
+		return fmt.Errorf("copy the store: %w", err)
 	}
 	db, err := store.Open(d.Encrypting(vfs.Default), storeDir, d.Identity(), store.Options{OnFailure: fail})
 	if err != nil {
@@ -80,16 +81,10 @@ func (s *Stopped) export(ctx context.Context, d *datadir.Dir, scratch string, fa
 	if s.Members = len(m.Members()); s.Members == 0 {
 		return errors.New("this member has not received the data of its cluster yet: use another member")
 	}
-	adopted, err := db.Adopted()
-	if err != nil {
-		return err
-	}
-	log, err := wal.Open(vfs.Default, logDir, d.Identity(), wal.Witness{Applied: m.Applied(), Adopted: adopted}, wal.Options{Cipher: d.LogCipher()})
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(applyRest(ctx, m, log, d.Identity().Member), log.Close()); err != nil {
-		return err
+	if !withoutLog {
+		if err := applyRest(ctx, m, d, filepath.Join(scratch, "log")); err != nil {
+			return fmt.Errorf("%w; if the log is lost, --without-log exports what the store has", err)
+		}
 	}
 	s.Revision, s.Keys, s.Last, s.Following = m.State().Revision, m.State().LiveKeys, m.Applied(), m.Following()
 	view, err := kv.View()
@@ -109,18 +104,24 @@ func (s *Stopped) export(ctx context.Context, d *datadir.Dir, scratch string, fa
 	return errors.Join(err, file.Sync(), file.Close())
 }
 
-// applyRest applies the entries of the log that the machine lacks. Changes of members count as empty entries, because
-// a snapshot has no members.
-func applyRest(ctx context.Context, m *machine.Machine, log *wal.Log, self ident.MemberID) error {
-	if err := log.Continues(m.Applied()); err != nil {
+// applyRest copies the log to logDir, and applies the entries that the machine lacks. Changes of members count as
+// empty entries, because a snapshot has no members.
+func applyRest(ctx context.Context, m *machine.Machine, d *datadir.Dir, logDir string) (err error) {
+	adopted, err := m.DB().Adopted()
+	if err := errors.Join(err, os.CopyFS(logDir, os.DirFS(d.LogDir()))); err != nil {
+		return fmt.Errorf("copy the log: %w", err)
+	}
+	log, err := wal.Open(vfs.Default, logDir, d.Identity(), wal.Witness{Applied: m.Applied(), Adopted: adopted}, wal.Options{Cipher: d.LogCipher()})
+	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, log.Close()) }()
 	for m.Applied().Index < log.LastIndex() && ctx.Err() == nil {
 		entries, err := log.Entries(m.Applied().Index+1, log.LastIndex()+1, batchBytes)
 		if err != nil {
 			return err
 		}
-		p := m.Begin(machine.Local{Member: self})
+		p := m.Begin(machine.Local{Member: d.Identity().Member})
 		for _, e := range entries {
 			entry := machine.Entry{Position: ident.Position{Index: ident.Index(e.GetIndex()), Term: ident.Term(e.GetTerm())}}
 			if e.GetType() == raftpb.EntryNormal {

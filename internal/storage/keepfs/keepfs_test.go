@@ -1,0 +1,107 @@
+package keepfs
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.uber.org/zap"
+
+	"holdfast/internal/testkit/servertest"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func start(t *testing.T, maxOpen int) (*FS, string) {
+	fs, dir := New(zap.NewNop(), maxOpen), t.TempDir()
+	fs.Keep(dir)
+	t.Cleanup(func() { fs.Forget("") })
+	return fs, dir
+}
+
+// K1, K2: whatever another program deletes, the directory ends as a model without deletions says.
+func TestModel(t *testing.T) {
+	fs, dir := start(t, 100)
+	r := rand.New(rand.NewPCG(servertest.Seed(t), 0))
+	var files [4]struct {
+		vfs.File
+		name, content string
+	}
+	for i := range 300 {
+		f, name := &files[r.IntN(len(files))], filepath.Join(dir, fmt.Sprint(i, []string{".sst", ".blob"}[i%2]))
+		var err error
+		switch step := r.IntN(8); {
+		case f.File == nil:
+			f.name, f.content = name, ""
+			f.File, err = fs.Create(name, "")
+		case step == 0:
+			must(t, f.Close())
+			f.File, err = nil, fs.Remove(f.name)
+		case step == 1:
+			err = fs.Rename(f.name, name)
+			f.name = name
+		case step == 2:
+			_ = os.Remove(f.name) // it may be deleted already
+		case step == 3:
+			must(t, fs.Check())
+			names, _ := fs.List(dir)
+			surplus := len(names)
+			for _, f := range files {
+				if f.File == nil {
+					continue
+				}
+				surplus--
+				if got, err := os.ReadFile(f.name); err != nil || string(got) != f.content {
+					t.Fatalf("%s has %q, %v; want %q", f.name, got, err, f.content)
+				}
+			}
+			if surplus != 0 {
+				t.Fatalf("a file has come back: %q", names)
+			}
+		default:
+			_, err = fmt.Fprint(f, i)
+			f.content += fmt.Sprint(i)
+		}
+		must(t, err)
+	}
+}
+
+// K3 to K5: what cannot be written back stops the log.
+func TestLosses(t *testing.T) {
+	const segment = "0000000000000001.log"
+	for name, lose := range map[string]func(dir string){
+		"truncated":     func(dir string) { must(t, os.Truncate(dir+"/"+segment, 1)) },
+		"not held open": func(dir string) { must(t, os.Remove(dir+"/1.sst")) },
+		"copy fails": func(dir string) {
+			must(t, os.MkdirAll(dir+"/"+tmpName+"/x", 0o700))
+			must(t, os.Remove(dir+"/"+segment))
+		},
+		"replaced": func(dir string) {
+			must(t, os.Rename(dir, dir+"-old"))
+			must(t, os.Mkdir(dir, 0o700))
+		},
+	} {
+		fs, dir := start(t, 0)
+		must(t, os.WriteFile(dir+"/"+segment, []byte("entries"), 0o600))
+		must(t, fs.Link(dir+"/"+segment, dir+"/1.sst"))
+		log, err := fs.OpenReadWrite(dir+"/"+segment, "")
+		must(t, err)
+		lose(dir)
+		failure := fs.Check()
+		if _, err := log.WriteAt([]byte("x"), 0); failure == nil || err == nil {
+			t.Errorf("%s: the check gave %v, and a write %v", name, failure, err)
+		}
+		if _, err := os.Stat(dir + "/" + segment); os.IsNotExist(err) != (name == "replaced") {
+			t.Errorf("%s: the segment: %v", name, err)
+		}
+		must(t, log.Close())
+	}
+}
