@@ -29,6 +29,7 @@ func TestPrintedUndeleteCommands(t *testing.T) {
 	for _, key := range []string{"/a/old", "/a/name", "/a/u/1", "/a/u/2"} {
 		run(0, "OK", "put", key, "v", endpoint)
 	}
+	run(128, "needs --at", "undelete", "--prefix", "/a/", "--from=archive", endpoint)
 	run(1, "no deletion under", "undelete", "--prefix", "/a/", endpoint)
 	if r := servertest.Run(t, "", "del", "--prefix", "/a/old", endpoint); r.Stdout+r.Stderr != "1\n" {
 		t.Errorf("a script gets %+v", r)

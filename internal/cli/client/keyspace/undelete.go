@@ -117,6 +117,8 @@ func (o *undeleteFlags) parse(cmd *cobra.Command, args []string) (*undeletion, e
 		return nil, cmdline.BadArguments("undelete needs one key or prefix, and got %d arguments", len(args))
 	case o.at == "" && (o.changed || o.exact || cmd.Flags().Changed("at")):
 		return nil, cmdline.BadArguments("undelete needs --at, the time or revision at which the keys were there; only the last deletion needs none")
+	case o.at == "" && o.prefix && o.from != "":
+		return nil, cmdline.BadArguments("undelete --prefix --from needs --at, because the archive may lack the last deletion")
 	case o.maxTxnOps < 1:
 		return nil, cmdline.BadArguments("--max-txn-ops must be 1 or more")
 	case o.written != nil && !o.exact:
