@@ -35,9 +35,9 @@ type archiveState struct {
 }
 
 type archiveFailure struct {
-	Endpoint string `json:"endpoint"`
-	Since    string `json:"since,omitempty"`
-	Error    string `json:"error"`
+	Endpoint string    `json:"endpoint"`
+	Since    pointTime `json:"since,omitempty"`
+	Error    string    `json:"error"`
 }
 
 type archiveRange struct {
@@ -48,9 +48,9 @@ type archiveRange struct {
 }
 
 type archiveCheck struct {
-	Time     string `json:"time"`
-	Revision int64  `json:"revision"`
-	Failure  string `json:"failure,omitempty"`
+	Time     pointTime `json:"time"`
+	Revision int64     `json:"revision"`
+	Failure  string    `json:"failure,omitempty"`
 }
 
 // ShowArchive prints the state of the cluster's archive. It fails if a member
@@ -129,7 +129,7 @@ func askArchive(member *connect.Connector, cmd *cobra.Command, contents bool) (r
 // that has an archive.
 func (a *archiveState) addMember(endpoint string, r *holdfastpb.ArchiveResponse) (isWriter bool) {
 	if r.Failure != "" {
-		a.Failures = append(a.Failures, archiveFailure{endpoint, timeText(r.FailingSince), r.Failure})
+		a.Failures = append(a.Failures, archiveFailure{endpoint, wholeSecond(r.FailingSince), r.Failure})
 	}
 	if r.Place == "" || a.Writer != "" || a.Place != "" && !r.Writing {
 		return false
@@ -178,7 +178,7 @@ func (a *archiveState) addContents(r *holdfastpb.ArchiveResponse) {
 		a.Bytes += s.Bytes
 	}
 	if t := r.Trial; t != nil {
-		a.Trial = &archiveCheck{timeText(t.Time), t.Revision, t.Failure}
+		a.Trial = &archiveCheck{wholeSecond(t.Time), t.Revision, t.Failure}
 	}
 }
 
@@ -198,22 +198,12 @@ func (p pointTime) String() string { return timetext.Point(time.Unix(0, int64(p)
 
 // MarshalText writes whole seconds, which scripts expect here. It rounds up, so that the time includes the restore point.
 func (p pointTime) MarshalText() ([]byte, error) {
-	return []byte(timeText(timetext.RoundUp(time.Unix(0, int64(p)), time.Second).UnixNano())), nil
+	return timetext.Local(timetext.RoundUp(time.Unix(0, int64(p)), time.Second)).MarshalText()
 }
 
-func timeText(nanoseconds int64) string {
-	if nanoseconds == 0 {
-		return ""
-	}
-	return timetext.Local(time.Unix(0, nanoseconds)).Format(time.RFC3339)
-}
-
-// displayTime converts an RFC 3339 time to the format for display.
-func displayTime(text string) string {
-	if t, err := time.Parse(time.RFC3339, text); err == nil {
-		return timetext.Format(t)
-	}
-	return text
+// wholeSecond returns a time that is no restore point, and so is printed without a fraction.
+func wholeSecond(nanoseconds int64) pointTime {
+	return pointTime(nanoseconds - nanoseconds%int64(time.Second))
 }
 
 // print writes the state as sentences: how far the archive reaches, which
@@ -237,8 +227,8 @@ func (a *archiveState) print(cmd *cobra.Command) error {
 	}
 	for _, f := range a.Failures {
 		since := ""
-		if f.Since != "" {
-			since = " since " + displayTime(f.Since)
+		if f.Since != 0 {
+			since = " since " + f.Since.String()
 		}
 		s.Printf("%s has trouble with it%s: %s\n", f.Endpoint, since, out.Text(f.Error))
 	}
@@ -251,9 +241,9 @@ func (a *archiveState) print(cmd *cobra.Command) error {
 	switch t := a.Trial; {
 	case t == nil:
 	case t.Failure == "":
-		s.Printf("At %s it was compared with the store, and had the same keys, leases, users and roles.\n", displayTime(t.Time))
+		s.Printf("At %s it was compared with the store, and had the same keys, leases, users and roles.\n", t.Time)
 	default:
-		s.Printf("At %s it was compared with the store, and failed: %s\n", displayTime(t.Time), out.Text(t.Failure))
+		s.Printf("At %s it was compared with the store, and failed: %s\n", t.Time, out.Text(t.Failure))
 	}
 	return s.Err
 }

@@ -2,15 +2,12 @@ package history
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/holdfastpb"
@@ -34,12 +31,8 @@ type Source interface {
 	Report() *holdfastpb.ArchiveResponse
 }
 
-// The limits of what is read out of an archive: requests that are answered at a time, and files that each of them
-// opens at a time.
-const (
-	maxArchiveReads = 2
-	maxOpenFiles    = 8
-)
+// maxArchiveReads is how many requests are answered from an archive at a time.
+const maxArchiveReads = 2
 
 // NewArchive returns an Archive.
 func NewArchive(s Source) *Archive {
@@ -174,12 +167,15 @@ func (p *Reader) searchFiles(ctx context.Context, answer *result, q *query, time
 	sources = slices.DeleteFunc(sources, func(source archive.FileRevisions) bool {
 		return source.After >= q.until || source.Until < q.since || q.after.revision != 0 && source.After >= q.after.revision
 	})
-	for batch := range slices.Chunk(sources, maxOpenFiles) {
+	for batch := range slices.Chunk(sources, archive.ParallelReads) {
 		if q.limit <= 0 {
 			break
 		}
-		pages := make([]filePage, len(batch))
-		if err := inParallel(len(batch), func(i int) error { return pages[i].read(ctx, timeline, batch[i], *q) }); err != nil {
+		pages, err := archive.InParallel(batch, func(f *archive.FileRevisions) (*filePage, error) {
+			page := new(filePage)
+			return page, page.read(ctx, timeline, *f, *q)
+		})
+		if err != nil {
 			return err
 		}
 		for i, found := range pages {
@@ -219,21 +215,6 @@ func (answer *result) extendComplete(source archive.FileRevisions, completeFrom 
 type filePage struct {
 	page
 	completeFrom ident.Revision
-}
-
-// inParallel calls do for the numbers below n, at most maxOpenFiles at a time. It returns the error of the lowest number.
-func inParallel(n int, do func(i int) error) error {
-	failures := make([]error, n)
-	var group errgroup.Group
-	group.SetLimit(maxOpenFiles)
-	for i := range n {
-		group.Go(func() error {
-			failures[i] = do(i)
-			return nil
-		})
-	}
-	_ = group.Wait() // failures has the errors
-	return cmp.Or(failures...)
 }
 
 // keysOf returns the range of archive rows that holds the versions of some keys.
@@ -291,10 +272,8 @@ func (p *Reader) keysInArchive(ctx context.Context, keys command.Interval, revis
 	if err := timeline.CheckOneHistory(ctx, files, chain[0].End, archive.Position{Revision: revision, Index: chain[len(chain)-1].End.Index}); err != nil {
 		return err
 	}
-	readers := make([]*archive.Reader, len(chain))
-	err = inParallel(len(chain), func(i int) (err error) {
-		readers[i], err = timeline.OpenKeyRange(ctx, &chain[i], keysOf(keys))
-		return err
+	readers, err := archive.InParallel(chain, func(f *archive.File) (*archive.Reader, error) {
+		return timeline.OpenKeyRange(ctx, f, keysOf(keys))
 	})
 	if err != nil {
 		return err

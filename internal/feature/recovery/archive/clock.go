@@ -23,7 +23,7 @@ func positionOf(r timetext.Record) Position {
 func (tl *Timeline) searchTime(ctx context.Context, files []File, progress Progress, at time.Time) (*timetext.Search, error) {
 	s := &timetext.Search{Time: at}
 	var last RestorePoint
-	for group := range slices.Chunk(slices.Concat(windowFiles(files)...), parallelHeaders) {
+	for group := range slices.Chunk(slices.Concat(windowFiles(files)...), ParallelReads) {
 		readers, err := tl.OpenAll(ctx, group)
 		if f, unusable := UnusableFile(err); unusable {
 			return tl.searchTime(ctx, Without(files, f), progress, at)

@@ -7,7 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"holdfast/internal/feature/recovery/objstore"
 )
@@ -117,20 +118,27 @@ func (tl *Timeline) Open(ctx context.Context, f *File) (*Reader, error) {
 	return r, nil
 }
 
-// parallelHeaders is how many headers are read at once.
-const parallelHeaders = 16
+// ParallelReads is how many files one request reads at a time.
+const ParallelReads = 8
+
+// InParallel returns the results of read for all items, with ParallelReads at a time. The error is that of the first item.
+func InParallel[T, R any](items []T, read func(*T) (R, error)) ([]R, error) {
+	results, failures := make([]R, len(items)), make([]error, len(items))
+	group, failed := errgroup.WithContext(context.Background())
+	group.SetLimit(ParallelReads)
+	for i := 0; i < len(items) && failed.Err() == nil; i++ {
+		group.Go(func() error {
+			results[i], failures[i] = read(&items[i])
+			return failures[i]
+		})
+	}
+	_ = group.Wait() // failures has the errors
+	return results, cmp.Or(failures...)
+}
 
 // OpenAll returns a Reader for each file.
 func (tl *Timeline) OpenAll(ctx context.Context, files []File) ([]*Reader, error) {
-	readers, failures := make([]*Reader, len(files)), make([]error, len(files))
-	for first := 0; first < len(files) && cmp.Or(failures...) == nil; first += parallelHeaders {
-		var group sync.WaitGroup
-		for i := first; i < min(first+parallelHeaders, len(files)); i++ {
-			group.Go(func() { readers[i], failures[i] = tl.Open(ctx, &files[i]) })
-		}
-		group.Wait()
-	}
-	return readers, cmp.Or(failures...)
+	return InParallel(files, func(f *File) (*Reader, error) { return tl.Open(ctx, f) })
 }
 
 // FileError is a failure to read a file.
