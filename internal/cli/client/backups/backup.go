@@ -296,6 +296,15 @@ func (r *backupReceiver) receive(ctx context.Context, client *clientv3.Client, s
 	if since != nil {
 		request.Mark, request.Revision = since.BackupID, int64(since.Revision)
 	}
+	err := r.stream(ctx, client, request)
+	if status.Code(err) == codes.InvalidArgument && r.first == nil { // an earlier release refuses the fields that it does not know
+		return r.stream(ctx, client, &holdfastpb.BackupRequest{Mark: request.Mark, Revision: request.Revision})
+	}
+	return err
+}
+
+// stream sends one request, and writes its responses into the file.
+func (r *backupReceiver) stream(ctx context.Context, client *clientv3.Client, request *holdfastpb.BackupRequest) error {
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := holdfastpb.NewClusterClient(client.ActiveConnection()).Backup(call, request)
