@@ -22,6 +22,9 @@ type refusedCall struct{ first, next time.Time }
 // and may try two other members first.
 const returnsWithin = 400 * time.Millisecond
 
+// keepAlivePause is how long clientv3 waits before it opens a keep-alive stream again.
+const keepAlivePause = 500 * time.Millisecond
+
 // age records an attempt, and returns the time since the call's first one. All attempts have the same request and
 // deadline. The connection counts only without a deadline, because a proxy may use another one for each attempt.
 func (r *refusedCalls) age(ctx context.Context, kind callKind, request []byte) time.Duration {
@@ -36,7 +39,11 @@ func (r *refusedCalls) age(ctx context.Context, kind callKind, request []byte) t
 	if now.After(r.calls[id].next) {
 		first = now
 	}
-	r.calls[id] = refusedCall{first, now.Add(backoff(now.Sub(first)) + returnsWithin)}
+	pause := backoff(now.Sub(first))
+	if kind == keepAliveStream {
+		pause = keepAlivePause
+	}
+	r.calls[id] = refusedCall{first, now.Add(pause + returnsWithin)}
 	return now.Sub(first)
 }
 

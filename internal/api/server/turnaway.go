@@ -41,7 +41,7 @@ var treatments = map[clientkind.Kind]map[callKind]treatment{
 	clientkind.Go: {
 		unaryCall:       {wait: 2 * time.Millisecond, backoff: true},
 		watchStream:     resumedWatch,
-		keepAliveStream: {wait: 25 * time.Millisecond, moves: true, relayed: true},
+		keepAliveStream: {wait: 25 * time.Millisecond, giveUp: 3 * keepAlivePause, moves: true, relayed: true},
 	},
 	clientkind.Proxy:   {watchStream: resumedWatch}, // it passes other calls on with their errors
 	clientkind.Patroni: {unaryCall: {wait: shortFault}, keepAliveStream: {wait: shortFault}},

@@ -260,3 +260,18 @@ func TestFullDiskEndsWatches(t *testing.T) {
 		}
 	})
 }
+
+// A keep-alive stream that keeps returning is admitted, so that its renewal is under way when the fault ends.
+func TestReturningKeepAliveStays(t *testing.T) {
+	memnet.Virtual(t, func(t *testing.T) {
+		_, address := serve(t, newFakeNode(t).execute(), Options{Health: newHealthSwitch(alone).get})
+		conn := dial(t, address)
+		for i, want := range []error{errTryAnother, errTryAnother, errTryAnother, nil} {
+			stream := sendOne(t, asClientV3(t.Context()), conn, pb.Lease_LeaseKeepAlive_FullMethodName, &pb.LeaseKeepAliveRequest{ID: 1})
+			if err := stream.RecvMsg(new(emptypb.Empty)); !errors.Is(err, want) {
+				t.Errorf("attempt %d: %v", i, err)
+			}
+			time.Sleep(500 * time.Millisecond)
+		}
+	})
+}
