@@ -12,7 +12,7 @@ for release in ${RELEASED:-3ac0de1 430b341}; do
 	mkdir "$tmp/$release"
 	git archive "$release" | tar -x -C "$tmp/$release"
 	(cd "$tmp/$release" && go build -trimpath -buildvcs=false -o holdfast.bin ./cmd/holdfast)
-	HOLDFAST_RELEASED=$tmp/$release/holdfast.bin go test -count=1 -v -run 'TestRollingUpgrade|TestFailoverBesideRelease' ./test/e2e
+	HOLDFAST_RELEASED=$tmp/$release/holdfast.bin go test -count=1 -v -run 'TestRollingUpgrade|TestFailoverBesideRelease|TestBackupOfRelease' ./test/e2e
 	if [ "$release" != 3ac0de1 ]; then # the move to a secret and --peers, without a failed request
 		HOLDFAST_RELEASED=$tmp/$release/holdfast.bin go test -count=1 -v -run TestMoveToSecret/from_no_TLS ./test/e2e
 	fi

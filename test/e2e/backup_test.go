@@ -346,3 +346,18 @@ func TestLastBackupIntegration(t *testing.T) {
 		}
 	}
 }
+
+// This build backs up the members of the release in HOLDFAST_RELEASED, which refuse fields that they do not know.
+func TestBackupOfReleaseIntegration(t *testing.T) {
+	t.Parallel()
+	if os.Getenv("HOLDFAST_RELEASED") == "" {
+		t.Skip("it needs the binary of a release; make upgrade runs it")
+	}
+	u := newUpgradable(t)
+	b := &backedUp{t: t, server: u.members[0], dir: t.TempDir()}
+	b.save("000001-full.backup")
+	b.save("000002-changes.backup")
+	u.change(0, true)
+	b.server = u.members[0]
+	b.save("Removed 000002-changes.backup, 000001-full.backup", "--full", "--keep=1")
+}
