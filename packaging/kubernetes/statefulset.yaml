@@ -58,7 +58,7 @@ kind: StatefulSet
 metadata:
   name: "holdfast"
   labels: {"app":"holdfast","app.kubernetes.io/instance":"holdfast","app.kubernetes.io/name":"holdfast"}
-  annotations: {"holdfast/template":"10050a0dccc5a0ce"}
+  annotations: {"holdfast/template":"626e17c38ac4f021"}
 spec:
   serviceName: holdfast-members
   replicas: 3
@@ -74,7 +74,7 @@ spec:
     metadata:
       labels: {"app":"holdfast","app.kubernetes.io/instance":"holdfast","app.kubernetes.io/name":"holdfast"}
     spec:
-      terminationGracePeriodSeconds: 15
+      terminationGracePeriodSeconds: 17
       # Without it Kubernetes puts HOLDFAST_PORT and the like into the environment, for the services
       # of this name.
       enableServiceLinks: false
@@ -113,7 +113,7 @@ spec:
               valueFrom: {configMapKeyRef: {name: holdfast-members, key: initial-cluster-state}}
             # Until the Service has dropped a stopping pod, clients may still connect to it. Older images
             # would refuse a flag, and Kubernetes has a preStop sleep only since 1.30.
-            - {name: HOLDFAST_SHUTDOWN_DELAY, value: 3s}
+            - {name: HOLDFAST_SHUTDOWN_DELAY, value: 5s}
           args:
             - serve
             - --name=$(POD)

@@ -328,6 +328,10 @@ func (p *peer) retryDirect() {
 	p.mu.reversed = false
 	p.mu.Unlock()
 	p.t.log.Info("a peer answers at its peer URLs again", zap.Stringer("peer-id", p.id), zap.Strings("urls", p.urls()))
+	// Another name server may cache the old address for 30 s more. A dial to that would interrupt a link that works.
+	if !throttle.Sleep(p.ctx, 6*p.t.limits.DirectRetryInterval) || p.usesReverse() {
+		return
+	}
 	p.reverse.Lock()
 	defer p.reverse.Unlock()
 	for class, conn := range p.reverse.used {

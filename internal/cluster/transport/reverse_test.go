@@ -93,6 +93,27 @@ func TestDirectDialGetsItsTimeAgain(t *testing.T) {
 	}
 }
 
+// Reverse connections stay until all DNS caches have the address that has answered.
+func TestReverseConnsOutlastCaches(t *testing.T) {
+	memnet.Virtual(t, func(t *testing.T) {
+		usual := limited(func(l *Limits) { l.ReverseDialAfter, l.DirectRetryInterval = time.Second, 5*time.Second })
+		a, b := start(t, 1, usual), start(t, 2, usual)
+		b.SetPeers([]Peer{a.peer()}, nil)
+		a.SetPeers([]Peer{b.peer("http://127.0.0.1:1")}, nil)
+		eventually(t, "the peer opens the connections", func() bool { return a.UsesReverseConns(2) })
+		a.SetPeers([]Peer{b.peer()}, nil)
+		p := a.Transport.peer(2)
+		for _, kept := range []bool{true, false} {
+			time.Sleep(30 * time.Second)
+			p.reverse.Lock()
+			if used := len(p.reverse.used); (used > 0) != kept {
+				t.Errorf("%d reverse connections are in use; want some: %t", used, kept)
+			}
+			p.reverse.Unlock()
+		}
+	})
+}
+
 // The regular check of a peer's URLs does not take the signal that ends a link's pause.
 func TestURLCheckLeavesTheLinksSignal(t *testing.T) {
 	memnet.Virtual(t, func(t *testing.T) {

@@ -8,7 +8,7 @@
 {{- $own := dict "app" .Name "app.kubernetes.io/name" "holdfast" "app.kubernetes.io/instance" .Release.Name }}
 {{- include "holdfast.podMetadata" (list . $own) }}
 spec:
-  {{- $delay := toDate "2006-01-02Z07" "1970-01-01Z" | mustDateModify (get .Values.settings "shutdown-delay" | default "3s") | unixEpoch }}
+  {{- $delay := toDate "2006-01-02Z07" "1970-01-01Z" | mustDateModify (get .Values.settings "shutdown-delay" | default "5s") | unixEpoch }}
   terminationGracePeriodSeconds: {{ add 12 $delay }}
   {{- include "holdfast.podSpec" . | nindent 2 }}
   affinity:
@@ -47,7 +47,7 @@ spec:
         {{- if not (hasKey .Values.settings "shutdown-delay") }}
         # Until the Service has dropped a stopping pod, clients may still connect to it. Older images
         # would refuse a flag, and Kubernetes has a preStop sleep only since 1.30.
-        - {name: HOLDFAST_SHUTDOWN_DELAY, value: 3s}
+        - {name: HOLDFAST_SHUTDOWN_DELAY, value: 5s}
         {{- end }}
         {{- if .Values.tls.enabled }}
         # For "kubectl exec POD -- holdfast ...".

@@ -100,7 +100,8 @@ var memberConditions = []Condition{
 	{"slow-peer", Warning, "The p99 round-trip time from {endpoint} to member {peer} is {time} or more.",
 		"Check the network between the two machines. Members need low latency between them; if they must be far apart, raise --heartbeat-interval and --election-timeout."},
 	{"peer-detour", Warning, "The member at {endpoint} cannot connect to member {peer} at {urls}; it talks to it over connections that member {peer} opens.",
-		"Correct the address, as \"holdfast member update --help\" says, or open the firewall for it. If two members are both unreachable, they cannot talk to each other."},
+		"After a restart with a new address, wait a minute for DNS caches. " +
+			"Otherwise correct the address, as \"holdfast member update --help\" says, or open the firewall for it. If two members are both unreachable, they cannot talk to each other."},
 	{"history-fills-disk", Warning, "History is filling the disk of {endpoint}: it takes {history}, {free} are free, and there is no auto-compaction.",
 		"Set --auto-compaction-retention=1h on every member. To discard the history now: \"holdfast compaction {revision}\"."},
 	{"near-quota", Warning, "The member at {endpoint} uses {share} of its quota: {used} of {quota}.",
