@@ -1,6 +1,6 @@
 # "make help" lists the targets. docs/dev/testing.md describes those that test.
 
-.PHONY: build serve release help test integration lint race fuzz crash sim apisim chaos soak damage healing upgrade faults parity etcds etcd robustness kubestorage apiserver kube kubeadm chart patroni matrix proxies s3 bench coverage careless memory browse console tabs
+.PHONY: build serve release help test integration lint race fuzz crash sim apisim chaos soak damage healing upgrade faults parity etcds etcd robustness kubestorage apiserver kube kubelet kubeadm chart systemd patroni matrix proxies s3 bench coverage careless memory browse console tabs
 
 ##@ Build and run
 
@@ -94,6 +94,12 @@ kubeadm: ## the recipes for kubeadm, with its phases and real kube-apiservers, a
 
 chart: ## the Helm chart with real Helm and Kubernetes, as root: CHART_TESTS, a regular expression (all), HELM_VERSION (4.2.0)
 	@scripts/chart.sh
+
+kubelet: ## the images, the recipes for kubeadm and the chart under real kubelets, as root: CHART_TESTS, CHART_UPGRADES (20)
+	@scripts/kubelet.sh
+
+systemd: ## the packages and the manual on machines with a real systemd, as root
+	@scripts/systemd.sh
 
 patroni: ## a real Patroni with three members, as root
 	@scripts/patroni.sh

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"helm.sh/helm/v4/pkg/chart/common/util"
 	"helm.sh/helm/v4/pkg/chart/v2/loader"
 	"helm.sh/helm/v4/pkg/engine"
+	"helm.sh/helm/v4/pkg/strvals"
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -108,7 +110,7 @@ func decode(t *testing.T, files map[string]string) (o objects) {
 
 // everything is a set of values with which the chart makes every object.
 const everything = `
-settings: {auto-compaction-retention: 5m}
+settings: {auto-compaction-retention: 5m, shutdown-delay: 1m}
 resources: {limits: {memory: 1.5Gi}}
 imagePullSecrets: [{name: pull-secret}]
 labels: {team: common-label}
@@ -185,7 +187,7 @@ func TestValuesReachThePods(t *testing.T) {
 		case "holdfast":
 			want = append(want, `spread-zone","whenUnsatisfiable":"DoNotSchedule","labelSelector":{"matchLabels":{"app":"holdfast"}}`, "podAntiAffinity",
 				"--memory-bytes=536870912", `"medium":"Memory","sizeLimit":"1Gi"`, `"HOLDFAST_SCRATCH_DIR","value":"/scratch"`,
-				"--auto-compaction-retention=5m", "sse=AES256")
+				"--auto-compaction-retention=5m", "sse=AES256", `"terminationGracePeriodSeconds":72`)
 		case "restore":
 			want = append(want, "--at=20m", "/source/holdfast", "SSL_CERT_FILE", "secretRef")
 		}
@@ -235,6 +237,32 @@ func TestValuesAreChecked(t *testing.T) {
 		}
 		if _, err := render(parsed, nil); err == nil || !strings.Contains(err.Error(), reason) {
 			t.Errorf("%s is not refused with %q: %v", values, reason, err)
+		}
+	}
+}
+
+// TestValuesOfTheManual: the chart's schema accepts the values of the manual's commands. "make chart" runs the commands.
+func TestValuesOfTheManual(t *testing.T) {
+	manual, err := os.ReadFile("../docs/operations/helm.md")
+	flags := regexp.MustCompile(`--set(-string)? '?([\w.]+=[\w.,:/={}-]*)`).FindAllStringSubmatch(string(manual), -1)
+	if len(flags) == 0 {
+		t.Fatalf("the manual sets no values: %v", err)
+	}
+	chart, err := loader.LoadDir("helm")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, set := range flags {
+		read := strvals.Parse
+		if set[1] != "" || strings.HasPrefix(set[2], "settings.") {
+			read = strvals.ParseString
+		}
+		values, err := read(set[2])
+		if err == nil {
+			_, err = util.ToRenderValues(chart, values, common.ReleaseOptions{Name: "holdfast"}, common.DefaultCapabilities)
+		}
+		if err != nil {
+			t.Errorf("%s: %v", set[0], err)
 		}
 	}
 }

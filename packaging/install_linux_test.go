@@ -13,8 +13,8 @@ import (
 
 const (
 	packagedUnit = "/usr/lib/systemd/system/holdfast.service"
+	dataFile     = "/var/lib/holdfast/data"
 	settingsFile = "/etc/default/holdfast"
-	endpoint     = "--endpoints=127.0.0.1:2379" // of the network that the test has for itself
 )
 
 var built struct {
@@ -47,9 +47,6 @@ func packages(t *testing.T) string {
 			binary = filepath.Join(built.dir, "holdfast")
 			built.err = build("", "go", "-C", "..", "build", "-ldflags=-s -w", "-o", binary, "./cmd/holdfast")
 		}
-		if built.err == nil {
-			built.err = build("", "cp", "testdata/released.service", built.dir)
-		}
 		for _, version := range []string{"1.0.0", "1.1.0"} {
 			if built.err == nil {
 				built.err = build(version, "../scripts/release.sh", "packages", built.dir, binary)
@@ -81,29 +78,6 @@ func install(t *testing.T, version string) string {
 	return run(t, "dpkg", "--install", files[0])
 }
 
-// systemctl lets the package see a running systemd, and puts a program in the place of systemctl,
-// which would not reach one. It notes how it was called, and says that no service runs. calls
-// returns the notes.
-func systemctl(t *testing.T) (calls func() string) {
-	t.Helper()
-	const notes = "/run/systemctl"
-	script := "#!/bin/sh\necho \"$*\" >>" + notes + "\ncase \"$*\" in *is-active*) exit 3 ;; esac\n"
-	if err := os.MkdirAll("/run/systemd/system", 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Remove("/usr/bin/systemctl"); err != nil && !os.IsNotExist(err) {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile("/usr/bin/systemctl", []byte(script), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	return func() string {
-		text, _ := os.ReadFile(notes)
-		_ = os.Remove(notes)
-		return string(text)
-	}
-}
-
 func says(t *testing.T, what, said string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
@@ -113,17 +87,23 @@ func says(t *testing.T, what, said string, parts ...string) {
 	}
 }
 
-// TestInstall: the package is installed, configured, started, upgraded, removed and purged. It
-// starts nothing by itself, and neither settings nor data are lost.
+// configure adds a setting and a file of data, and returns a function that checks that both are still there.
+func configure(t *testing.T) (kept func()) {
+	t.Helper()
+	run(t, "sh", "-c", "echo HOLDFAST_NAME=own | tee -a "+settingsFile+" "+dataFile)
+	return func() {
+		t.Helper()
+		run(t, "grep", "-xFf", dataFile, settingsFile)
+	}
+}
+
+// TestInstall: the package is installed, configured, upgraded, removed and purged, and neither
+// settings nor data are lost. "make systemd" runs the service.
 func TestInstall(t *testing.T) {
 	if !inRoot(t) {
 		return
 	}
-	calls := systemctl(t)
 	says(t, "the installation", install(t, "1.0.0"), "not started", "systemctl enable --now holdfast")
-	if called := calls(); strings.Contains(called, "start") || strings.Contains(called, "enable") {
-		t.Errorf("the installation starts something: %s", called)
-	}
 	for path, mode := range map[string]os.FileMode{"/var/lib/holdfast": os.ModeDir | 0o700, settingsFile: 0o600, "/usr/bin/holdfast": 0o755} {
 		info, err := os.Stat(path)
 		if err != nil {
@@ -144,26 +124,13 @@ func TestInstall(t *testing.T) {
 		}
 	}
 
-	stop := readUnit(t, packagedUnit).start(t)
-	run(t, "holdfast", "put", endpoint, "greeting", "hello")
-	file, err := os.OpenFile(settingsFile, os.O_APPEND|os.O_WRONLY, 0)
-	if err != nil {
-		t.Fatal(err)
+	if conffiles := run(t, "dpkg-query", "--show", "--showformat=${Conffiles}", "holdfast"); conffiles != "" {
+		t.Errorf("an upgrade may ask about%s", conffiles)
 	}
-	if _, err := file.WriteString("HOLDFAST_LISTEN_CLIENT_URLS=http://127.0.0.1:4379\n"); err != nil {
-		t.Fatal(err)
-	}
-	_ = file.Close()
-	install(t, "1.1.0") // while the member runs
-	run(t, "holdfast", "get", endpoint, "greeting")
-	stop()
-	stop = readUnit(t, packagedUnit).start(t)
-	says(t, "the upgraded member", run(t, "holdfast", "get", "--endpoints=127.0.0.1:4379", "greeting"), "hello")
-	stop()
-
-	calls()
+	kept := configure(t)
+	install(t, "1.1.0")
 	says(t, "the removal", run(t, "dpkg", "--remove", "holdfast"), "stays in /var/lib/holdfast")
-	says(t, "systemctl", calls(), "disable --now holdfast.service")
+	kept()
 	says(t, "purging", run(t, "dpkg", "--purge", "holdfast"), "stays in /var/lib/holdfast")
 	if _, err := os.Stat(settingsFile); !os.IsNotExist(err) {
 		t.Errorf("%s is still there after purging: %v", settingsFile, err)
@@ -172,52 +139,7 @@ func TestInstall(t *testing.T) {
 	if _, err := os.Stat(firstSettings); !os.IsNotExist(err) {
 		t.Errorf("an upgrade, or an installation beside data, has turned compaction on: %v", err)
 	}
-	stop = readUnit(t, packagedUnit).start(t)
-	says(t, "the member that is installed anew", run(t, "holdfast", "get", endpoint, "greeting"), "hello")
-	stop()
-}
-
-// TestEncryptedService: with the key that the settings file offers, the service encrypts its data and can still save a snapshot.
-func TestEncryptedService(t *testing.T) {
-	if !inRoot(t) {
-		return
-	}
-	install(t, "1.0.0")
-	run(t, "sh", "-ec", `sed -n 's/^# *holdfast key new/holdfast key new/p' `+settingsFile+` | sh -e; sed -i 's/^#HOLDFAST_ENCRYPTION_KEY/HOLDFAST_ENCRYPTION_KEY/' `+settingsFile)
-	stop := readUnit(t, packagedUnit).start(t)
-	defer stop()
-	run(t, "holdfast", "put", endpoint, "greeting", "a secret value")
-	run(t, "holdfast", "snapshot", "save", endpoint, "/tmp/plain.db")
-	if found := run(t, "grep", "-rl", "a secret value", "/var/lib/holdfast", "/tmp/plain.db"); found != "/tmp/plain.db\n" {
-		t.Errorf("the value is readable in:\n%s", found)
-	}
-}
-
-// TestTakeOver: the package goes on with the data and the settings of a member that was installed
-// by hand, with the unit of the first release.
-func TestTakeOver(t *testing.T) {
-	if !inRoot(t) {
-		return
-	}
-	const ownUnit, ownSettings = "/etc/systemd/system/holdfast.service", "/etc/holdfast/holdfast.env"
-	for _, command := range []string{
-		"dpkg-deb --extract /packages/holdfast_1.0.0_*.deb /tmp/by-hand",
-		"install /tmp/by-hand/usr/bin/holdfast /usr/bin/holdfast",
-		"install -D -m 0644 /packages/released.service " + ownUnit,
-		"install -d /etc/holdfast && echo HOLDFAST_LISTEN_CLIENT_URLS=http://127.0.0.1:4379 >" + ownSettings,
-	} {
-		run(t, "sh", "-c", command)
-	}
-	stop := readUnit(t, ownUnit).start(t)
-	run(t, "holdfast", "put", "--endpoints=127.0.0.1:4379", "greeting", "hello")
-	stop()
-
-	says(t, "the installation", install(t, "1.1.0"), ownUnit+" is used instead")
-	for _, path := range []string{ownUnit, packagedUnit} {
-		stop := readUnit(t, path).start(t)
-		says(t, "the member by "+path, run(t, "holdfast", "get", "--endpoints=127.0.0.1:4379", "greeting"), "hello")
-		stop()
-	}
+	run(t, "ls", dataFile, settingsFile)
 }
 
 // TestEtcdNames: the second package gives the binary etcd's names, and does not stand beside etcd's

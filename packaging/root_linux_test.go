@@ -101,25 +101,6 @@ func makeRoot(t *testing.T, base, packages string) {
 	for name, value := range map[string]string{"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"} {
 		must(os.Setenv(name, value))
 	}
-	loopback(t)
-}
-
-// loopback switches on the loopback interface of the process's own network.
-func loopback(t *testing.T) {
-	t.Helper()
-	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer unix.Close(socket)
-	lo, err := unix.NewIfreq("lo")
-	if err != nil {
-		t.Fatal(err)
-	}
-	lo.SetUint16(unix.IFF_UP)
-	if err := unix.IoctlIfreq(socket, unix.SIOCSIFFLAGS, lo); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // run runs a command and returns what it says.

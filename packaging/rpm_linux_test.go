@@ -3,7 +3,6 @@ package packaging
 import (
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
@@ -15,7 +14,9 @@ func TestRPM(t *testing.T) {
 	if !inRoot(t) {
 		return
 	}
-	calls := systemctl(t)
+	// The machines of "make systemd" are Debian's, so here a script notes the calls of systemctl.
+	run(t, "sh", "-ec", `mkdir -p /run/systemd/system; printf '#!/bin/sh\necho "$*" >>/run/calls; [ "$2" != is-active ]' >/run/script
+		install /run/script /usr/bin/systemctl`)
 	rpm := func(words ...string) string {
 		// Debian has the packages that this one needs, but not in rpm's database.
 		return run(t, append([]string{"rpm", "--force-debian", "--nodeps"}, words...)...)
@@ -28,18 +29,11 @@ func TestRPM(t *testing.T) {
 		return files[0]
 	}
 	says(t, "the installation", rpm("--install", file("1.0.0")), "not started")
-	stop := readUnit(t, packagedUnit).start(t)
-	run(t, "holdfast", "put", endpoint, "greeting", "hello")
-	stop()
-	calls()
+	kept := configure(t)
 	rpm("--upgrade", file("1.1.0"))
-	if called := calls(); strings.Contains(called, "disable") {
-		t.Errorf("the upgrade stops the service: %s", called)
-	}
-	stop = readUnit(t, packagedUnit).start(t)
-	says(t, "the upgraded member", run(t, "holdfast", "get", endpoint, "greeting"), "hello")
-	stop()
+	kept()
+	run(t, "sh", "-c", "! grep disable /run/calls")
 	says(t, "the removal", rpm("--erase", "holdfast"), "stays in /var/lib/holdfast")
-	says(t, "systemctl", calls(), "disable --now holdfast.service")
-	run(t, "test", "-d", "/var/lib/holdfast/member")
+	says(t, "systemctl", run(t, "cat", "/run/calls"), "disable --now holdfast.service")
+	run(t, "ls", dataFile)
 }

@@ -1,15 +1,14 @@
 #!/usr/bin/env bash
-# Installs what the tests of the Helm chart need: Helm, kubectl, kube-apiserver and
-# kube-controller-manager from conda-forge into bin/kubernetes, and Debian's iproute2. Without
-# micromamba it installs none of the four, and the tests look for them on the PATH. HELM_VERSION
-# selects another Helm.
+# Installs Helm, kubectl, kubeadm and the control plane of Kubernetes from conda-forge into bin/kubernetes,
+# and the packages that its arguments name. Without micromamba it installs nothing, and the tests look
+# for the programs on the PATH. HELM_VERSION selects another Helm.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 scripts/packages.sh iproute2
-wanted="kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=${HELM_VERSION:-4.2.0}"
+wanted="kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=${HELM_VERSION:-4.2.0}${*:+ $*}"
 tools=$PWD/bin/kubernetes
-if [ -n "${KUBERNETES:-}" ] || [ "$(cat "$tools/installed" 2>/dev/null)" = "$wanted" ]; then
+if [ -n "${KUBERNETES:-}" ] || grep -qsF "$wanted" "$tools/installed"; then
 	exit 0
 fi
 rm -rf "$tools"

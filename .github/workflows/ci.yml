@@ -46,6 +46,34 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make ${{ matrix.target }}
 
+  deployments:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [kubelet, systemd]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # upgrades start from earlier releases
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
+      - run: sudo modprobe --all br_netfilter overlay
+      # /tmp is a volume, because overlays cannot keep their changes on the container's own overlay. With
+      # cgroup v2, the container's group must be empty before it can pass controllers on to the sandboxes.
+      - run: |
+          docker run --rm --interactive --privileged --init --env GOTOOLCHAIN=auto --volume /tmp --volume "$PWD:/src" --workdir /src \
+            --volume "$RUNNER_TEMP/bin/micromamba:/usr/local/bin/micromamba:ro" golang:1.26-bookworm bash -e <<'END'
+          mkdir /sys/fs/cgroup/init
+          for pid in 1 $$; do echo $pid >/sys/fs/cgroup/init/cgroup.procs; done
+          for name in $(cat /sys/fs/cgroup/cgroup.controllers); do echo +$name >/sys/fs/cgroup/cgroup.subtree_control; done
+          git config --global --add safe.directory /src
+          make ${{ matrix.target }} </dev/null
+          END
+
   vulnerabilities:
     runs-on: ubuntu-latest
     timeout-minutes: 15

@@ -1,0 +1,110 @@
+// Command ledger writes 20 new keys a second with etcd's client until it gets SIGTERM. Then it checks that the cluster has
+// every acknowledged write, and prints the longest pause. Its first line says that a write has succeeded.
+//
+//	ledger [-cacert=FILE -cert=FILE -key=FILE] [-max-pause=DURATION] ENDPOINT...
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"log"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"go.etcd.io/etcd/client/pkg/v3/transport"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+)
+
+func main() {
+	var files transport.TLSInfo
+	flag.StringVar(&files.TrustedCAFile, "cacert", "", "the authority of the members")
+	flag.StringVar(&files.CertFile, "cert", "", "the client's certificate")
+	flag.StringVar(&files.KeyFile, "key", "", "its key")
+	maxPause := flag.Duration("max-pause", time.Hour, "the longest time without a write that is no failure")
+	flag.Parse()
+	if err := run(files, flag.Args(), *maxPause); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(files transport.TLSInfo, endpoints []string, maxPause time.Duration) error {
+	stopped, release := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer release()
+	secure, err := files.ClientConfig()
+	if err != nil {
+		return err
+	}
+	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, TLS: secure, Logger: zap.NewNop(),
+		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 3 * time.Second})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	l := &ledger{client: client, prefix: fmt.Sprintf("client-%d/", time.Now().UnixNano()), acknowledged: map[string]int64{}, last: time.Now()}
+	// The last write must succeed, so that a pause at the end counts.
+	for pace := time.Tick(50 * time.Millisecond); !l.write() || stopped.Err() == nil; <-pace {
+		if time.Since(l.last) > 5*time.Minute {
+			return fmt.Errorf("no write has succeeded since %v", l.last)
+		}
+	}
+	fmt.Printf("%d writes, %d errors, longest pause %.2f s\n", len(l.acknowledged), l.attempts-len(l.acknowledged), l.longest.Seconds())
+	if err := l.compare(); err != nil {
+		return err
+	}
+	if l.longest > maxPause {
+		return fmt.Errorf("that pause is longer than %v", maxPause)
+	}
+	return nil
+}
+
+type ledger struct {
+	client       *clientv3.Client
+	prefix       string
+	attempts     int
+	acknowledged map[string]int64 // the revisions of the keys
+	last         time.Time        // of an acknowledgment
+	longest      time.Duration
+}
+
+// write writes a new key, and reports whether that was acknowledged.
+func (l *ledger) write() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	l.attempts++
+	key := fmt.Sprint(l.prefix, l.attempts)
+	response, err := l.client.Put(ctx, key, key)
+	if err != nil {
+		log.Print(err)
+		return false
+	}
+	if pause := time.Since(l.last); len(l.acknowledged) == 0 {
+		fmt.Println("writing")
+	} else if l.longest = max(l.longest, pause); pause > time.Second/2 {
+		log.Printf("a pause of %.2f s has ended at member %x", pause.Seconds(), response.Header.MemberId)
+	}
+	l.acknowledged[key], l.last = response.Header.Revision, time.Now()
+	return true
+}
+
+// compare returns an error unless the cluster has every acknowledged write at its revision.
+func (l *ledger) compare() error {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	stored, err := l.client.Get(ctx, l.prefix, clientv3.WithPrefix())
+	if err != nil {
+		return err
+	}
+	lost := len(l.acknowledged)
+	for _, kv := range stored.Kvs {
+		if l.acknowledged[string(kv.Key)] == kv.ModRevision && string(kv.Value) == string(kv.Key) {
+			lost--
+		}
+	}
+	if lost > 0 {
+		return fmt.Errorf("%d acknowledged writes are lost", lost)
+	}
+	return nil
+}
