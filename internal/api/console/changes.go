@@ -1,7 +1,6 @@
 package console
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/base64"
@@ -12,11 +11,11 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
 // Limits of the change events that a page gets.
@@ -138,14 +137,7 @@ func prefixRange(prefix []byte) (key, end []byte) {
 	if len(prefix) == 0 {
 		return []byte{0}, []byte{0} // every key
 	}
-	for i := len(prefix) - 1; i >= 0; i-- {
-		if prefix[i] < 0xff {
-			end = bytes.Clone(prefix[:i+1])
-			end[i]++
-			return prefix, end
-		}
-	}
-	return prefix, []byte{0}
+	return prefix, []byte(clientv3.GetPrefixRangeEnd(string(prefix)))
 }
 
 // cancelReason returns why the server has ended a watch.

@@ -9,6 +9,8 @@ import (
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
+
+	"holdfast/internal/lib/wakeup"
 )
 
 // The pending batch is the data of the connection's next write. What does not fit into it or into the flow-control
@@ -207,10 +209,7 @@ func (c *connection) fill() {
 		c.move(call, b, n)
 		c.queue(call)
 		if call.out.drained != nil && call.out.bytes < maxQueuedBytes {
-			select {
-			case call.out.drained <- struct{}{}:
-			default:
-			}
+			wakeup.Signal(call.out.drained)
 		}
 		switch s := call.stream; {
 		case call.out.bytes == 0 && call.out.finalStatus != nil:

@@ -28,9 +28,7 @@ func (b *browseServer) Can(ctx context.Context, r *holdfastpb.CanRequest) (*hold
 		response.Allowed, response.Open = true, true
 		return response, nil
 	}
-	if name == "" {
-		name = auth.Root // only the root role gets here without a name
-	}
+	name = cmp.Or(name, auth.Root) // only the root role gets here without a name
 	grant, err := users.Grant(name, r.Write, command.NewInterval(r.Key, r.RangeEnd))
 	if err != nil {
 		return nil, toStatus(err)

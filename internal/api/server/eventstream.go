@@ -12,6 +12,7 @@ import (
 
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/lib/wakeup"
 )
 
 // Streams that are long and mostly idle, such as watches and keep-alives, are served by stream handlers, without a
@@ -157,7 +158,7 @@ func (o *streamMonitor) remove(a *eventStream) {
 	last := len(o.mu.calls) == 0
 	o.mu.Unlock()
 	if last {
-		signal(o.fewer)
+		wakeup.Signal(o.fewer)
 	}
 }
 

@@ -40,14 +40,6 @@ type keepAliveResponse struct {
 // maxIdleAnswers is the largest capacity for answers that an idle stream keeps.
 const maxIdleAnswers = 16
 
-// signal sends to a channel of capacity 1, unless the channel is full.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // keepAlive renews the lease of a LeaseKeepAliveRequest if the caller may do so, and queues the answer in k. The leader
 // answers at once for a lease that was renewed within lease.Grace (Fresh), because every lease gets that much extra
 // time. Other renewals are batched for the log. Errors are gRPC statuses.

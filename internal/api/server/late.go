@@ -6,6 +6,7 @@ import (
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/lease"
 )
 
@@ -36,7 +37,7 @@ func (r *renewals) afterGrant(ctx context.Context, response []byte, took time.Du
 		return nil
 	}
 	renewed := make(chan struct{}, 1)
-	k := &keepAlives{notify: func() { signal(renewed) }}
+	k := &keepAlives{notify: func() { wakeup.Signal(renewed) }}
 	r.add(renewal{id: id, stream: k, tries: 1})
 	for {
 		select {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/mem"
 
 	"holdfast/internal/api/grpcserver"
+	"holdfast/internal/lib/wakeup"
 )
 
 // streamAdapter lets a grpcserver.StreamHandler serve a grpc.ServerStream, from grpc-go or from
@@ -94,10 +95,10 @@ func (c *streamAdapter) Send(head []byte, parts ...[]byte) {
 }
 
 // Ready makes the goroutine of the call run Flush.
-func (c *streamAdapter) Ready() { signal(c.ready) }
+func (c *streamAdapter) Ready() { wakeup.Signal(c.ready) }
 
 // GrantCredit lets read continue after it has paused at aheadBytes.
-func (c *streamAdapter) GrantCredit() { signal(c.more) }
+func (c *streamAdapter) GrantCredit() { wakeup.Signal(c.more) }
 
 // Finish ends the call with err. Calls after the first have no effect.
 func (c *streamAdapter) Finish(err error) {

@@ -2,6 +2,7 @@ package cmdline
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -92,10 +93,7 @@ func (p *troffWriter) synopses(c *cobra.Command) {
 // description writes the description in the help of c. A paragraph with indented lines is an
 // example or a list, and keeps its line breaks.
 func (p *troffWriter) description(c *cobra.Command) {
-	about := c.Long
-	if about == "" {
-		about = strings.TrimSuffix(c.Short, ".") + "."
-	}
+	about := cmp.Or(c.Long, strings.TrimSuffix(c.Short, ".")+".")
 	for i, paragraph := range strings.Split(strings.TrimSpace(about), "\n\n") {
 		if i > 0 {
 			p.line(".PP")

@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -115,9 +116,7 @@ func (c *Connector) silenceHint(err error, endpoints []string, waited time.Durat
 	if MemberLost(err) {
 		return silence + cause + ". The connection has failed, or the member has stopped. Check that a member serves clients there, or try others with --endpoints."
 	}
-	if cause == "" {
-		cause = ". A change may still take effect"
-	}
+	cause = cmp.Or(cause, ". A change may still take effect")
 	return fmt.Sprintf("%s within %v%s. Check that a member serves clients there, try others with --endpoints, or wait longer with --command-timeout.",
 		silence, waited, cause)
 }

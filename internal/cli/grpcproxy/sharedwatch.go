@@ -1,6 +1,7 @@
 package grpcproxy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -170,9 +171,7 @@ func (w *sharedWatch) join(to *watcher, from, storeRevision int64) joinResult {
 		return joinTooLate
 	}
 	revision := max(w.delivered, storeRevision)
-	if from == 0 {
-		from = revision + 1
-	}
+	from = cmp.Or(from, revision+1)
 	to.stream.join(to, w, from)
 	before := len(w.watchers)
 	w.watchers[to] = struct{}{}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/lib/wakeup"
 )
 
 const (
@@ -59,10 +60,7 @@ func (w *watchStream) send(r *pb.WatchResponse) {
 	if len(w.queue) > queueMessages || w.bytes > queueBytes {
 		w.queue, w.failure = nil, status.Error(codes.ResourceExhausted, "the client does not read its events; watch again from the last revision it has seen")
 	}
-	select {
-	case w.ready <- struct{}{}:
-	default:
-	}
+	wakeup.Signal(w.ready)
 }
 
 // next removes the first response from the queue. It returns nil if there is none.

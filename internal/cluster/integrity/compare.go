@@ -12,6 +12,7 @@ import (
 	"holdfast/internal/cluster/integrity/digest"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/machine"
 )
 
@@ -63,10 +64,7 @@ func (r *reports) put(e event) {
 		r.mu.last = machine.Checkpoint(e.marks[n-1])
 	}
 	r.mu.Unlock()
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	wakeup.Signal(r.wake)
 }
 
 // take returns the queued events. into is the result of the previous take, whose memory is reused.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -44,4 +45,4 @@ func (n *Node) Downgrading() bool {
 type AlarmCheck chan struct{}
 
 // Trigger wakes the task, because an alarm may be due.
-func (c AlarmCheck) Trigger() { signal(c) }
+func (c AlarmCheck) Trigger() { wakeup.Signal(c) }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/mvcc"
 )
 
@@ -25,6 +26,6 @@ func (n *Node) KeepVersions(archived ident.Revision) {
 	h := n.current.Load()
 	h.KV.Retain(mvcc.ForArchive, archived)
 	if h.swept.Load().revision < h.KV.Compacted() {
-		signal(h.wakeSweeper)
+		wakeup.Signal(h.wakeSweeper)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
@@ -35,7 +36,7 @@ func newHandle(life context.Context, m *machine.Machine) *Handle {
 	h.ctx, h.cancel = context.WithCancelCause(life)
 	h.compacted = h.KV.Compacted()
 	h.swept.Store(&sweepProgress{next: make(chan struct{})})
-	signal(h.wakeSweeper) // an earlier compaction may be unfinished
+	wakeup.Signal(h.wakeSweeper) // an earlier compaction may be unfinished
 	return h
 }
 

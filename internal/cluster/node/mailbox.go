@@ -1,6 +1,10 @@
 package node
 
-import "sync"
+import (
+	"sync"
+
+	"holdfast/internal/lib/wakeup"
+)
 
 // mailbox passes values from any goroutine to one receiver, which takes all of them at once. So values that arrive
 // while the receiver is busy form a batch. A mailbox has no bound of its own: the senders limit what they put.
@@ -23,7 +27,7 @@ func (m *mailbox[T]) put(values ...T) {
 }
 
 // signal wakes the receiver without a value.
-func (m *mailbox[T]) signal() { signal(m.wake) }
+func (m *mailbox[T]) signal() { wakeup.Signal(m.wake) }
 
 // take removes all values and returns them. It reuses the slice into for values to come, so into
 // must be the result of an earlier take whose values are no longer needed.
@@ -34,12 +38,4 @@ func (m *mailbox[T]) take(into []T) []T {
 	taken := m.mu.values
 	m.mu.values = into[:0]
 	return taken
-}
-
-// signal puts a token into a channel of capacity 1 unless there is one.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

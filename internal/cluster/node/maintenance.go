@@ -12,6 +12,7 @@ import (
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
 )
@@ -73,10 +74,10 @@ func (m maintenance) repeat(name, doing string, wake <-chan struct{}, job func()
 func (h *Handle) wakeMaintenance() {
 	if compacted := h.KV.Compacted(); compacted > h.compacted {
 		h.compacted = compacted
-		signal(h.wakeSweeper)
+		wakeup.Signal(h.wakeSweeper)
 	}
 	if h.KV.NeedsIndexing() {
-		signal(h.wakeIndexer)
+		wakeup.Signal(h.wakeIndexer)
 	}
 }
 
@@ -114,7 +115,7 @@ func (m maintenance) sweep() error {
 	swept, before := min(goal, m.KV.DeletedRevision()), m.swept.Load()
 	m.swept.Store(&sweepProgress{max(swept, before.revision), make(chan struct{})})
 	close(before.next)
-	signal(m.wakeReclaimer)
+	wakeup.Signal(m.wakeReclaimer)
 	if goal > 0 && swept == goal {
 		n.Logger.Info("finished scheduled compaction", zap.Int64("compact-revision", int64(goal)), zap.Duration("took", n.now()-started))
 	}

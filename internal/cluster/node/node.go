@@ -134,9 +134,7 @@ func (c *Config) setDefaults() {
 	if c.Writers == nil {
 		c.Writers = throttle.New()
 	}
-	if c.Clock == nil {
-		c.Clock = SystemClock()
-	}
+	c.Clock = cmp.Or(c.Clock, SystemClock())
 	if c.Observer == nil {
 		c.Observer = nopObserver{}
 	}

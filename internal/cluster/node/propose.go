@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -99,7 +100,7 @@ func (n *Node) enqueue(c command.Command, caller Caller) (*proposal, error) {
 		n.loop.signal()
 	}
 	if c.Kind == command.KindLeaseRenew {
-		signal(n.lookahead.wake)
+		wakeup.Signal(n.lookahead.wake)
 	}
 	return p, nil
 }

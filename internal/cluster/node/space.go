@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -41,7 +42,7 @@ const reservedInodes = 64
 var errNoInodes = fmt.Errorf("the disk of the data directory has fewer than %d free inodes", reservedInodes)
 
 // requestCheck makes the flusher check the disk at once. At full speed, much is written between two regular checks.
-func (s *Space) requestCheck() { signal(s.wanted) }
+func (s *Space) requestCheck() { wakeup.Signal(s.wanted) }
 
 // setSpareError records whether the next log segment could be created. After an error, commands that grow the store
 // are refused at once: at full speed the current segment is full long before the flusher's next check. After nil,

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/wakeup"
 )
 
 // maxMethodBytes is the length of the longest method name.
@@ -90,7 +91,7 @@ func (l *callLink) add(c *call) error {
 	c.number = l.calls.number
 	l.calls.open[c.number] = c
 	l.calls.waiting = append(l.calls.waiting, c)
-	signal(l.wake)
+	wakeup.Signal(l.wake)
 	return nil
 }
 
@@ -120,7 +121,7 @@ func (l *callLink) giveUp(c *call, why error) {
 	defer l.calls.Unlock()
 	if _, open := l.calls.open[c.number]; open && c.sent {
 		l.calls.cancels = append(l.calls.cancels, c.number)
-		signal(l.wake)
+		wakeup.Signal(l.wake)
 	}
 	l.finish(c, nil, why)
 }

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/wakeup"
 )
 
 // inboundKey identifies a connection that a peer has opened. There is at most one for each peer and class.
@@ -72,7 +73,7 @@ func (t *Transport) serve(conn net.Conn, h hello, p *peer) {
 		t.mu.Unlock()
 		close(in.ended)
 		if h.class <= ClassData && !t.receivesFrom(p) {
-			signal(p.urgent.kick) // the next attempt to connect tells whether the peer is gone
+			wakeup.Signal(p.urgent.kick) // the next attempt to connect tells whether the peer is gone
 		}
 	}()
 	if older != nil {

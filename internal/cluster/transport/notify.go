@@ -2,10 +2,12 @@ package transport
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/wakeup"
 )
 
 // notifier tells the handler about dropped messages and lost connections. It has its own goroutine,
@@ -41,7 +43,7 @@ func (n *notifier) dropped(ms ...Message) {
 		}
 	}
 	n.mu.Unlock()
-	signal(n.wake)
+	wakeup.Signal(n.wake)
 }
 
 // lost records that a peer is unreachable, or was.
@@ -49,14 +51,7 @@ func (n *notifier) lost(id ident.MemberID) {
 	n.mu.Lock()
 	n.mu.unreachable[id] = struct{}{}
 	n.mu.Unlock()
-	signal(n.wake)
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	wakeup.Signal(n.wake)
 }
 
 // run tells the handler about unsent messages and unreachable peers until ctx
@@ -87,11 +82,7 @@ func (n *notifier) run(ctx context.Context, h Handler) {
 			due = append(due, id)
 		}
 		n.mu.Unlock()
-		for id, at := range last {
-			if now.Sub(at) > time.Minute {
-				delete(last, id)
-			}
-		}
+		maps.DeleteFunc(last, func(_ ident.MemberID, at time.Time) bool { return now.Sub(at) > time.Minute })
 		if len(unsent) > 0 {
 			h.Unsent(unsent)
 		}

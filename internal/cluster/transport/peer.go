@@ -12,6 +12,7 @@ import (
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/lib/wakeup"
 )
 
 // peer is another member: its URLs, the links to it, and its state.
@@ -105,7 +106,7 @@ func (p *peer) update(urls []string) {
 // reconnectNow ends the pauses of the links, so that they connect at once.
 func (p *peer) reconnectNow() {
 	for _, l := range p.links() {
-		signal(l.kick)
+		wakeup.Signal(l.kick)
 	}
 }
 

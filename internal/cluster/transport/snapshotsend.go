@@ -15,6 +15,7 @@ import (
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/lib/wakeup"
 )
 
 // SendSnapshot sends a snapshot to the member in its message, and then closes the snapshot. It returns at once.
@@ -190,7 +191,7 @@ func (s *snapshotSender) readReplies(conn net.Conn, answers chan<- snapshotAnswe
 				return errFinal{err}
 			}
 			s.arrived.Store(max(s.arrived.Load(), a.next))
-			signal(s.moved)
+			wakeup.Signal(s.moved)
 			if !started {
 				started = true
 				answers <- a

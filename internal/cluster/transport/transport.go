@@ -16,6 +16,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/lib/listener"
+	"holdfast/internal/lib/wakeup"
 )
 
 // Transport connects a member to the others. Any goroutine may call its methods.
@@ -230,7 +231,7 @@ func (t *Transport) Send(ms []Message) {
 		l.queued.touched = false
 		l.queued.closeSend()
 		l.queued.Unlock()
-		signal(l.wake)
+		wakeup.Signal(l.wake)
 		t.send.touched[i] = nil
 	}
 	t.send.touched = t.send.touched[:0]

@@ -9,6 +9,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/mvcc"
 )
 
@@ -181,7 +182,7 @@ func (h *Hub) Publish(c mvcc.Changes) {
 	clear(h.wakes)
 	h.wakes = h.wakes[:0]
 	if anyLagging {
-		h.wakeCatchUp()
+		wakeup.Signal(h.catchUpWake)
 	}
 }
 
@@ -212,7 +213,7 @@ func (h *Hub) Rebase(kv *mvcc.Store) {
 		h.mu.ring.noPrevKV = min(h.mu.ring.noPrevKV, rev)
 	}
 	h.mu.Unlock()
-	h.wakeCatchUp()
+	wakeup.Signal(h.catchUpWake)
 }
 
 // shrinkRing lets the ring shrink. It is called when the revisions that the ring retains for
@@ -223,13 +224,6 @@ func (h *Hub) shrinkRing() {
 		more = h.mu.ring.trim(time.Now())
 		h.counts.ringOversized.Store(h.mu.ring.oversized())
 		h.mu.Unlock()
-	}
-}
-
-func (h *Hub) wakeCatchUp() {
-	select {
-	case h.catchUpWake <- struct{}{}:
-	default:
 	}
 }
 
@@ -377,5 +371,5 @@ func (h *Hub) markLagging(watchers []*Watcher) {
 		}
 	}
 	h.mu.Unlock()
-	h.wakeCatchUp()
+	wakeup.Signal(h.catchUpWake)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/wakeup"
 )
 
 // The errors of NewStream, and the reasons for which Watch refuses a watcher.
@@ -135,7 +136,7 @@ func (s *Stream) Watch(r Request) {
 	h.mu.Unlock()
 	s.wake()
 	if lags {
-		h.wakeCatchUp()
+		wakeup.Signal(h.catchUpWake)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/wakeup"
 )
 
 // AllWatchers is the watch id of a response that concerns all watchers of the stream, or none.
@@ -117,10 +118,7 @@ func (s *Stream) wake() {
 		s.notify()
 		return
 	}
-	select {
-	case s.ready <- struct{}{}:
-	default:
-	}
+	wakeup.Signal(s.ready)
 }
 
 // Unfinished reports whether the caller must call Take again after it has sent what Take returned.

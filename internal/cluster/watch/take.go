@@ -1,6 +1,9 @@
 package watch
 
-import "holdfast/internal/lib/ident"
+import (
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/wakeup"
+)
 
 // The ring holds the latest revisions in memory, and queue items refer to them. If it drops one before the client takes
 // it, the watcher becomes lagging: the catch-up loop reads its events from the store.
@@ -62,7 +65,7 @@ func (s *Stream) Take(dst []Response) []Response {
 		s.hub.shrinkRing()
 	}
 	if wake {
-		s.hub.wakeCatchUp()
+		wakeup.Signal(s.hub.catchUpWake)
 	}
 	return t.dst
 }

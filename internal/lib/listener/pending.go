@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"holdfast/internal/lib/wakeup"
 )
 
 // pendingConns holds the connections whose protocol is unknown: their TLS handshake is unfinished,
@@ -170,16 +172,8 @@ func (l *pendingConns) remove(g *pendingConn, decided bool) (evicted bool) {
 	}
 	l.removeLocked(g)
 	l.mu.Unlock()
-	l.notify()
+	wakeup.Signal(l.removed)
 	return evicted
-}
-
-// notify wakes a goroutine that is blocked in add.
-func (l *pendingConns) notify() {
-	select {
-	case l.removed <- struct{}{}:
-	default:
-	}
 }
 
 // markAnswered records that the member has answered g's client in the handshake. Such an answer costs the

@@ -261,9 +261,6 @@ func (b *Builder) reload() (*material, error) {
 
 // describe returns a description of a certificate for logs and errors.
 func describe(c *x509.Certificate) string {
-	name := c.Subject.String()
-	if name == "" {
-		name = strings.Join(c.DNSNames, ", ")
-	}
+	name := cmp.Or(c.Subject.String(), strings.Join(c.DNSNames, ", "))
 	return fmt.Sprintf("%s, serial number %x, valid until %s", name, c.SerialNumber, c.NotAfter.UTC().Format(time.DateOnly))
 }

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -103,9 +104,7 @@ type pruner struct {
 
 // write remembers the first error of writing.
 func (p *pruner) write(err error) {
-	if p.failed == nil {
-		p.failed = err
-	}
+	p.failed = cmp.Or(p.failed, err)
 }
 
 // versions deletes all versions of each key up to the target except the last one, and that one too

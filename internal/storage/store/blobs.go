@@ -14,6 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/sstable/colblk"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/lib/wakeup"
 )
 
 // Large values lie in Pebble's blob files, and tables refer to them. So a scan of keys does not read them, and most
@@ -36,7 +38,7 @@ func IsDataFile(name string) bool { return strings.HasSuffix(name, ".sst") || is
 // UseBlobs lets the store write blob files. Call it once no release without them can run on the store.
 func (db *DB) UseBlobs() {
 	db.monitor.blobs.Store(true)
-	db.useBlobs.Do(db.wakeTidy)
+	db.useBlobs.Do(func() { wakeup.Signal(db.NeedsTidy) })
 }
 
 // blobPolicy tells Pebble what the next flush or merge does with large values. A blob file is removed when no table

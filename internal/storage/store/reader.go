@@ -3,6 +3,8 @@ package store
 import (
 	"errors"
 	"sync/atomic"
+
+	"holdfast/internal/lib/wakeup"
 )
 
 // ErrReplaced means that a snapshot from another member has replaced this store, and that the store
@@ -32,10 +34,7 @@ func (db *DB) Enter() error {
 // Leave ends the registration made by Enter.
 func (db *DB) Leave() {
 	if db.readers.n.Add(-1) == 0 {
-		select {
-		case db.readers.none <- struct{}{}:
-		default:
-		}
+		wakeup.Signal(db.readers.none)
 	}
 }
 

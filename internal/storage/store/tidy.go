@@ -5,6 +5,8 @@ import (
 	"context"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"holdfast/internal/lib/wakeup"
 )
 
 // A deleted record leaves a mark, over which each scan steps until a merge removes it. Pebble merges only after many
@@ -27,14 +29,7 @@ func (db *DB) NoteScan(it *pebble.Iterator, bounds func() (lower, upper []byte))
 	db.skipped.Store(0)
 	lower, upper := bounds()
 	db.untidy.Store(&pebble.KeyRange{Start: bytes.Clone(lower), End: bytes.Clone(upper)})
-	db.wakeTidy()
-}
-
-func (db *DB) wakeTidy() {
-	select {
-	case db.NeedsTidy <- struct{}{}:
-	default:
-	}
+	wakeup.Signal(db.NeedsTidy)
 }
 
 // Tidy runs the merges that reads need. It removes the marks of deleted records that scans have reported. Otherwise it

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -43,9 +44,7 @@ func (r Report) Accepts(id ident.Identity, w Witness) error {
 // each record to out, unless out is nil. Damage is part of the report and not an error. Errors are
 // ErrNoLog, ErrNewerFormat and failed reads.
 func Inspect(fs vfs.FS, dir string, out io.Writer) (Report, error) {
-	if out == nil {
-		out = io.Discard
-	}
+	out = cmp.Or(out, io.Discard)
 	v := &inspector{log: &Log{fs: fs, dir: dir}, out: out}
 	defer v.close()
 	err := v.read()

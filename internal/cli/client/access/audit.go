@@ -24,6 +24,7 @@ import (
 	"holdfast/internal/feature/audit/auditlog"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/throttle"
 )
 
 // auditFilter has the flags that select lines of an audit file.
@@ -194,12 +195,10 @@ func readAuditFile(ctx context.Context, cmd *cobra.Command, path string, follow 
 		if !follow {
 			return io.EOF
 		}
-		select {
-		case <-ctx.Done():
+		if !throttle.Sleep(ctx, 250*time.Millisecond) {
 			return io.EOF
-		case <-time.After(250 * time.Millisecond):
-			return nil
 		}
+		return nil
 	}, visit)
 	if errors.Is(err, io.EOF) {
 		return nil

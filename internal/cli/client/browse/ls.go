@@ -3,6 +3,7 @@ package browse
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 
@@ -125,9 +126,7 @@ func (l *lister) printLevel(ctx context.Context, prefix []byte, depth int) error
 			n := len(keys)
 			if depth > 1 {
 				n = slices.IndexFunc(keys, func(k output.ListEntry) bool { return k.Below }) + 1
-				if n == 0 {
-					n = len(keys)
-				}
+				n = cmp.Or(n, len(keys))
 			}
 			if l.p.List("NAME", keys[:n], l.o.namesOnly); l.p.Err != nil {
 				return l.p.Err

@@ -197,10 +197,7 @@ func (b *topReport) lines(maxEntries int, formatKey func([]byte) string) (lines 
 			add("%10s  none", "-")
 		}
 		for _, k := range list.keys[:min(len(list.keys), maxEntries)] {
-			name := formatKey(k.Key)
-			if name == "" {
-				name = "(all keys)"
-			}
+			name := cmp.Or(formatKey(k.Key), "(all keys)")
 			add("%10.2f  %s", k.Rate, name)
 		}
 		add("")

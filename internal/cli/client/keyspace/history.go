@@ -91,9 +91,7 @@ compaction. If changes are missing, the command says so.`,
 		if err != nil {
 			return err
 		}
-		if limit == 0 {
-			limit = math.MaxInt64
-		}
+		limit = cmp.Or(limit, math.MaxInt64)
 		header := []string{"time", "revision", "change", "by", "key"}
 		if values {
 			header = append(header, "value")

@@ -2,6 +2,7 @@ package digest
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -143,11 +144,7 @@ func (t *Table) Adopted() {
 
 // Forget drops what is known about members that have left the cluster.
 func (t *Table) Forget(gone func(ident.MemberID) bool) {
-	for id := range t.known {
-		if gone(id) {
-			delete(t.known, id)
-		}
-	}
+	maps.DeleteFunc(t.known, func(id ident.MemberID, _ ident.Index) bool { return gone(id) })
 }
 
 // row returns the row of an index, and creates it if necessary. It returns nil if the index is

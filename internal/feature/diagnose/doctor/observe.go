@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -146,9 +147,7 @@ func (f *facts) askable() []*endpointState {
 
 // Cluster examines a running cluster. It returns an error only for unusable settings, or that of ctx.
 func Cluster(ctx context.Context, o Options) (*Summary, error) {
-	if o.Timeout == 0 {
-		o.Timeout = 5 * time.Second
-	}
+	o.Timeout = cmp.Or(o.Timeout, 5*time.Second)
 	if o.Limits == (Limits{}) {
 		o.Limits = DefaultLimits()
 	}

@@ -217,9 +217,7 @@ func (r *logReader) entry(e *raftpb.Entry) error {
 		}
 		return nil
 	}
-	if r.first == 0 {
-		r.first = e.GetIndex()
-	}
+	r.first = cmp.Or(r.first, e.GetIndex())
 	if e.GetIndex() < r.first || e.GetIndex() > r.first+uint64(len(r.entries)) {
 		return errRecord
 	}

@@ -17,6 +17,7 @@ import (
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/wakeup"
 )
 
 // SpoolOptions say how a Spool uses memory and disk. Zero values mean the defaults.
@@ -68,14 +69,6 @@ const (
 func NewSpool(o SpoolOptions) *Spool {
 	o.MemoryBytes, o.FileBytes = cmp.Or(o.MemoryBytes, spoolMemory), cmp.Or(o.FileBytes, spoolFiles)
 	return &Spool{o: o, room: make(chan struct{}, 1), some: make(chan struct{}, 1)}
-}
-
-// notify wakes the receiver of c, unless a wake-up is pending.
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // eventBytes is about what an event takes beside its key and value.
@@ -133,7 +126,7 @@ func (s *Spool) putPart(ctx context.Context, b Batch, size int64) error {
 	for {
 		done, err := s.put(b, size)
 		if done || err != nil {
-			notify(s.some)
+			wakeup.Signal(s.some)
 			return err
 		}
 		select {
@@ -278,7 +271,7 @@ func (s *Spool) TryTake() (b Batch, ok bool, err error) {
 		b = s.memory[0]
 		s.memory[0] = Batch{}
 		s.memory, s.bytes = s.memory[1:], s.bytes-b.Size()
-		notify(s.room)
+		wakeup.Signal(s.room)
 		s.count -= int64(len(b.Revisions))
 		return b, true, nil
 	}
@@ -294,7 +287,7 @@ func (s *Spool) TryTake() (b Batch, ok bool, err error) {
 	if f.at == f.size {
 		s.files = s.files[1:]
 		err = s.remove(f)
-		notify(s.room)
+		wakeup.Signal(s.room)
 	}
 	return b, err == nil, err
 }
@@ -311,8 +304,8 @@ func (s *Spool) Fail(err error) {
 	s.mu.Lock()
 	s.err = cmp.Or(s.err, err)
 	s.mu.Unlock()
-	notify(s.some)
-	notify(s.room)
+	wakeup.Signal(s.some)
+	wakeup.Signal(s.room)
 }
 
 // Held returns how many revisions wait, and how many bytes of them are in files.

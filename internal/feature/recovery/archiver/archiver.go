@@ -160,9 +160,7 @@ type outage struct {
 
 // New returns an Archiver. Until it has looked at the archive, compactions delete nothing.
 func New(c Config) *Archiver {
-	if c.Clock == nil {
-		c.Clock = node.SystemClock()
-	}
+	c.Clock = cmp.Or(c.Clock, node.SystemClock())
 	c.Interval, c.FanIn, c.SegmentBytes = cmp.Or(c.Interval, time.Second), cmp.Or(c.FanIn, archive.FanIn), cmp.Or(c.SegmentBytes, maxSegmentBytes)
 	c.Node.KeepVersions(1)
 	c.Metrics.ahead.Set(notCompared)
@@ -239,14 +237,6 @@ func (a *Archiver) writeFinalSegment() {
 	}()
 	if err := a.write(ctx, true); err != nil {
 		a.Logger.Warn("the last changes are not in the archive yet; they will be written when there is a leader again", zap.Error(err))
-	}
-}
-
-// triggerMaintenance starts maintenance at once.
-func (a *Archiver) triggerMaintenance() {
-	select {
-	case a.wakeMaintenance <- struct{}{}:
-	default:
 	}
 }
 

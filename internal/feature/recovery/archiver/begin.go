@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/storage/store"
 )
 
@@ -113,7 +114,7 @@ func (a *Archiver) takeOver(ctx context.Context, w *timelineWriter) error {
 	w.start, w.checkedAt = w.end, a.Clock.Now()
 	w.checkedFile = archive.File{Start: w.end, End: w.end}
 	a.writing.Store(&w.timeline)
-	a.triggerMaintenance() // the leader before may have left something undone
+	wakeup.Signal(a.wakeMaintenance) // the leader before may have left something undone
 	return nil
 }
 

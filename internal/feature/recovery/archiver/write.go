@@ -13,6 +13,7 @@ import (
 
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
@@ -135,7 +136,7 @@ func (a *Archiver) leaveGap(w *timelineWriter, to ident.Revision, why error) {
 	w.end, w.pending = archive.Position{Revision: to}, pendingPoints{}
 	a.skippedTo.Store(int64(to))
 	a.setProblem(problemRestore, fmt.Errorf("the last state cannot be restored until a new base is written: %w", why))
-	a.triggerMaintenance()
+	wakeup.Signal(a.wakeMaintenance)
 }
 
 // addRestorePoint adds the restore point of a snapshot to the pending ones. It first leaves a gap if a compaction has deleted

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // A request is sent at most maxAttempts times. The pause doubles each time, so all pauses take about 6 s.
@@ -38,9 +40,7 @@ func (b *s3Store) retry(ctx context.Context, do func() error) error {
 			return fmt.Errorf("%w (tried %d times)", err, maxAttempts)
 		}
 		last = err
-		select {
-		case <-time.After(pause*3/4 + rand.N(pause/2)):
-		case <-ctx.Done():
+		if !throttle.Sleep(ctx, pause*3/4+rand.N(pause/2)) {
 			return fmt.Errorf("%w (then: %w)", last, ctx.Err())
 		}
 	}
