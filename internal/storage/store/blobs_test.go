@@ -5,10 +5,13 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"holdfast/internal/lib/crypt"
 )
@@ -146,6 +149,49 @@ func TestUnfinishedBlobIsRemoved(t *testing.T) {
 	}
 	if mustAll(t, db.Close(false)); !slices.Equal(before, blobNames(db)) {
 		t.Errorf("the blob files were %v and are %v", before, blobNames(db))
+	}
+}
+
+// Each write and sync of a blob file fails in turn, in a flush and in a merge. The work fails without a panic, and
+// the store keeps what it had (store.S4).
+func TestEveryBlobWriteFails(t *testing.T) {
+	for _, merge := range []bool{false, true} {
+		for n := int32(1); ; n++ {
+			var left atomic.Int32
+			mem := vfs.NewMem()
+			fs := errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+				if isBlob(op.Path) && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && op.Kind != errorfs.OpRemove && left.Add(-1) == 0 {
+					return syscall.EIO
+				}
+				return nil
+			}))
+			mustAll(t, Create(fs, "data/store", testIdentity, nil))
+			db := testOpen(t, fs, Options{ManualCompactions: true})
+			db.UseBlobs()
+			db.monitor.copying.Add(1)
+			mustAll(t, db.Set(filledKey(0), largeValue(0), pebble.NoSync), db.Flush(), db.Set(filledKey(1), largeValue(1), pebble.NoSync))
+			work := db.Flush
+			if merge {
+				mustAll(t, db.deleteRangeKeys(), db.Flush())
+				work = func() error { return db.Compact(t.Context(), firstKey, lastKey, false) }
+			}
+			left.Store(n)
+			err := work()
+			failed := left.Swap(0) <= 0
+			if _ = db.Close(false); errors.Is(err, syscall.EIO) != failed || !failed && n < 4 {
+				t.Fatalf("merge %v, operation %d has failed: %v; the error is %v", merge, n, failed, err)
+			}
+			db = testOpen(t, mem, Options{})
+			for i := range 2 {
+				value, found, err := Get(db.DB, filledKey(i), "read")
+				if err != nil || (found || merge || i == 0) && !bytes.Equal(value, largeValue(i)) {
+					t.Errorf("merge %v, operation %d: record %d has %d bytes: %v", merge, n, i, len(value), err)
+				}
+			}
+			if !failed {
+				break
+			}
+		}
 	}
 }
 

@@ -102,13 +102,12 @@ func (fs optionalFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 	if err != nil {
 		return nil, asNoSpace(err)
 	}
-	return &optionalFile{File: f, fs: fs, name: name}, nil
+	return &optionalFile{File: f, fs: fs}, nil
 }
 
 type optionalFile struct {
 	vfs.File
 	fs      optionalFS
-	name    string
 	allowed int64 // bytes that may be written before the next check
 }
 
@@ -116,36 +115,28 @@ type optionalFile struct {
 func (f *optionalFile) Write(p []byte) (int, error) {
 	if f.allowed -= int64(len(p)); f.allowed < 0 {
 		if free := f.fs.disk.free(); free < f.fs.floor+uint64(len(p)) {
-			return 0, f.check(fmt.Errorf("%w: %d bytes are free", ErrNoRoom, free))
+			return 0, fmt.Errorf("%w: %d bytes are free", ErrNoRoom, free)
 		}
 		f.allowed = int64(min(f.fs.floor/16, 1<<20))
 	}
 	n, err := f.File.Write(p)
-	return n, f.check(err)
+	return n, asNoSpace(err)
 }
 
 // Sync implements vfs.File. Some file systems report a full disk only here.
-func (f *optionalFile) Sync() error { return f.check(f.File.Sync()) }
+func (f *optionalFile) Sync() error { return asNoSpace(f.File.Sync()) }
 
 // SyncData implements vfs.File.
-func (f *optionalFile) SyncData() error { return f.check(f.File.SyncData()) }
+func (f *optionalFile) SyncData() error { return asNoSpace(f.File.SyncData()) }
 
 // SyncTo implements vfs.File.
 func (f *optionalFile) SyncTo(length int64) (bool, error) {
 	whole, err := f.File.SyncTo(length)
-	return whole, f.check(err)
+	return whole, asNoSpace(err)
 }
 
 // Close implements vfs.File.
-func (f *optionalFile) Close() error { return f.check(f.File.Close()) }
-
-// check is asNoSpace. It also removes a blob file that has failed, which Pebble would keep until the next start.
-func (f *optionalFile) check(err error) error {
-	if err != nil && isBlob(f.name) {
-		_ = f.fs.Remove(f.name) // an earlier call may have removed it
-	}
-	return asNoSpace(err)
-}
+func (f *optionalFile) Close() error { return asNoSpace(f.File.Close()) }
 
 // asNoSpace wraps a full disk or quota in ErrNoRoom, so that it does not count as a failure of the store.
 func asNoSpace(err error) error {

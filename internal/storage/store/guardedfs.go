@@ -90,24 +90,10 @@ func (g *guardedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fil
 	f, err := fs.Create(name, category)
 	if err == nil && strings.HasPrefix(g.PathBase(name), "MANIFEST-") {
 		f = &guardedManifest{File: f}
-	} else if err == nil {
-		f = countedFile{f, g.monitor}
+	} else if err == nil && IsDataFile(name) {
+		f = g.monitor.newOutput(f, name, category)
 	}
 	return f, err
-}
-
-// countedFile makes its writes count for DB.StallProgress.
-type countedFile struct {
-	vfs.File
-	monitor *monitor
-}
-
-// Write implements vfs.File.
-func (t countedFile) Write(p []byte) (int, error) {
-	if t.monitor.stalled.Load() {
-		t.monitor.stallWrites.Add(1)
-	}
-	return t.File.Write(p)
 }
 
 // guardedManifest accepts no more data once a write or a sync of the manifest has failed. A record whose sync failed

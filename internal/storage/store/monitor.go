@@ -29,6 +29,9 @@ type monitor struct {
 	spans       spans
 	blobs       atomic.Bool  // large values go into blob files
 	copying     atomic.Int32 // number of callers that want merges to copy the values of blob files
+
+	flushBlobErr, mergeBlobErr atomic.Pointer[error] // see output
+
 	// goroutineEnded means that one of Pebble's goroutines was ended. Pebble's own Close would wait for it forever.
 	goroutineEnded atomic.Bool
 	first          atomic.Pointer[error] // the first failure
