@@ -3,6 +3,7 @@ package daemon_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"strings"
@@ -134,14 +135,22 @@ func TestFullMemberKeepsItsReserve(t *testing.T) {
 type sizelessDisk struct{ vfs.FS }
 
 func (sizelessDisk) GetDiskUsage(string) (vfs.DiskUsage, error) { return vfs.DiskUsage{}, nil }
+func (d sizelessDisk) Unwrap() vfs.FS                           { return d.FS }
 
 // TestDiskWithoutSize checks that such a file system does not count as full.
 func TestDiskWithoutSize(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {
-		c := membertest.NewCluster(t, 1)
-		c.Members[0].FS = sizelessDisk{vfs.NewMem()}
+		c := membertest.NewCluster(t, 1, "--data-dir="+t.TempDir())
+		c.Members[0].FS = sizelessDisk{vfs.Default}
 		c.Start(c.Members...)
 		expectPuts(c, c.Members[0], 30, nil)
+		snapshot, err := c.Client(c.Members...).Snapshot(t.Context())
+		if err == nil {
+			_, err = io.Copy(io.Discard, snapshot)
+		}
+		if err != nil {
+			t.Errorf("a snapshot fails: %v", err)
+		}
 	})
 }
 

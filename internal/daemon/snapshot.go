@@ -88,6 +88,9 @@ func (s *snapshotter) make(ctx context.Context) (*etcdfile.Snapshot, error) {
 // checkSpace returns an error unless this many bytes fit on the disk beside the reserve of --min-free-bytes.
 func (s *snapshotter) checkSpace(bytes int64) error {
 	usage, err := directory.Usage(s.m.fs, s.m.fs.PathDir(s.dir))
+	if errors.Is(err, vfs.ErrUnsupported) {
+		return nil // the file system does not report its size
+	}
 	if err != nil {
 		return fmt.Errorf("check the free disk space: %w", err)
 	}
