@@ -74,7 +74,7 @@ type fullDisk struct {
 }
 
 func (f *fullDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: f.free.Load()}, nil
+	return vfs.DiskUsage{AvailBytes: f.free.Load(), TotalBytes: 1 << 30}, nil
 }
 
 // TestFullSpool: while the disk has no room, the watch waits, and nothing is lost.
