@@ -22,8 +22,8 @@ type laggingMember struct {
 	lag      func()                            // from now on, the leader's messages take 200 ms
 }
 
-func newLaggingMember(t *testing.T) laggingMember {
-	c := membertest.StartCluster(t, 3)
+func newLaggingMember(t *testing.T, flags ...string) laggingMember {
+	c := membertest.StartCluster(t, 3, flags...)
 	leader := c.Leader()
 	follower, admin := c.Others(leader)[0], c.Client(leader)
 	for _, name := range []string{"root", "former"} {

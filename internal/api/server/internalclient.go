@@ -22,6 +22,11 @@ type internalClient struct {
 	ctx context.Context
 }
 
+// uncancelled returns a client whose requests go on when the caller gives up.
+func (o internalClient) uncancelled() internalClient {
+	return internalClient{o.s, context.WithoutCancel(o.ctx)}
+}
+
 // call encodes a request, passes it to a handler, and decodes the answer.
 func (o internalClient) call(h rawHandler, request, response proto.Message) error {
 	b, err := proto.Marshal(request)

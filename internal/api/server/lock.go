@@ -23,7 +23,7 @@ import (
 // The calls of one lease share that key, and the writes of a call that its client has given up can arrive at any later
 // time. These rules keep such a call from deleting a key that another has won:
 //
-//   - Every deletion compares the key's last write with a revision that the call has seen.
+//   - Every write and deletion compares the key's last write with a revision that the call has seen.
 //   - A call wins only if the last write of the key is its own. Otherwise it writes the key again.
 //   - A call that finds the key in place and the oldest never deletes it.
 
@@ -75,12 +75,9 @@ func (o internalClient) contend(prefix string, putIfExists *pb.PutRequest, lease
 		return c, err
 	}
 	defer func() { end() }()
-	// The key can only be deleted once it is known whether it was written. So this waits for the
-	// write even if the caller gives up.
-	uncancelled := internalClient{o.s, context.WithoutCancel(o.ctx)}
 	putIfExists.Key, putIfExists.Lease = c.key, lease
 	for c.won == 0 {
-		alreadyOwned, err := uncancelled.enqueue(prefix, putIfExists, &c)
+		alreadyOwned, err := o.enqueue(prefix, putIfExists, &c)
 		if c.written != 0 && errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) {
 			return c, plainError(lostText)
 		}
@@ -89,12 +86,13 @@ func (o internalClient) contend(prefix string, putIfExists *pb.PutRequest, lease
 			// would be wrong: the lease may have won with it at another member meanwhile.
 			return c, err
 		}
+		o.ctx = permitOf(o.ctx).withoutToken(o.ctx)
 		if c.won == 0 {
 			c.won, err = o.awaitOwnership(prefix, c, lostText)
 		}
 		if err = cmp.Or(err, o.ctx.Err()); err != nil {
 			if !alreadyOwned {
-				end = uncancelled.abandon(c, end)
+				end = o.uncancelled().abandon(c, end)
 			}
 			return c, err
 		}
@@ -105,23 +103,32 @@ func (o internalClient) contend(prefix string, putIfExists *pb.PutRequest, lease
 // enqueue writes the key of an attempt, and records the revisions in c. An existing key keeps its place in the queue.
 // alreadyOwned says that it existed and was the oldest.
 func (o internalClient) enqueue(prefix string, putIfExists *pb.PutRequest, c *lockAttempt) (alreadyOwned bool, err error) {
-	oldest := getOp(firstCreated(prefix))
-	reply, err := o.txn(&pb.TxnRequest{
-		Compare: []*pb.Compare{created(c.key, 0)},
-		Success: []*pb.RequestOp{putOp(c.key, putIfExists.Value, putIfExists.Lease), oldest},
-		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: putIfExists}}, oldest, getOp(&pb.RangeRequest{Key: c.key})},
-	})
-	if err != nil {
-		return false, err
+	for seen := new(mvccpb.KeyValue); o.ctx.Err() == nil; {
+		exists, put := seen.GetCreateRevision() != 0, putOp(c.key, putIfExists.Value, putIfExists.Lease)
+		if exists {
+			put.Request = &pb.RequestOp_RequestPut{RequestPut: putIfExists}
+		}
+		// The key can only be deleted once it is known whether it was written. So this waits for the
+		// write even if the caller gives up.
+		reply, err := o.uncancelled().txn(&pb.TxnRequest{
+			Compare: []*pb.Compare{created(c.key, seen.GetCreateRevision()), notWrittenAfter(c.key, seen.GetModRevision())},
+			Success: []*pb.RequestOp{put, getOp(firstCreated(prefix))},
+			Failure: []*pb.RequestOp{getOp(&pb.RangeRequest{Key: c.key})},
+		})
+		if err != nil {
+			return false, err
+		}
+		if !reply.Succeeded {
+			seen = cmp.Or(reply.Responses[0].GetResponseRange().Kvs...) // nil if the key is gone
+			continue
+		}
+		c.created, c.written = cmp.Or(seen.GetCreateRevision(), reply.Header.Revision), reply.Header.Revision
+		if reply.Responses[1].GetResponseRange().Kvs[0].CreateRevision == c.created {
+			c.won = c.written
+		}
+		return c.won != 0 && exists, nil
 	}
-	c.created, c.written = reply.Header.Revision, reply.Header.Revision
-	if !reply.Succeeded {
-		c.created = reply.Responses[2].GetResponseRange().Kvs[0].CreateRevision
-	}
-	if reply.Responses[1].GetResponseRange().Kvs[0].CreateRevision == c.created {
-		c.won = c.written
-	}
-	return c.won != 0 && !reply.Succeeded, nil
+	return false, o.ctx.Err()
 }
 
 // For how long, and how often, abandon tries to delete a key while there is no leader.
@@ -256,10 +263,14 @@ func (s *Server) unlock(ctx context.Context, request []byte) (*answer, error) {
 	return s.newAnswer(revision, nil), nil
 }
 
+// releaseWindow is for how long the caller of Unlock or Resign is believed to wait. A partition can hide that it has left.
+const releaseWindow = time.Second
+
 // release deletes the key of a lock or election if the conditions hold, and returns the revision after that. It deletes
 // only a version that existed while its caller still waited, because the caller may win the key again afterwards.
 func (o internalClient) release(key []byte, conditions ...*pb.Compare) (int64, error) {
-	for seen := int64(o.s.node.KV().Revision()); o.ctx.Err() == nil; {
+	began := time.Now()
+	for seen := int64(o.s.node.KV().Revision()); o.ctx.Err() == nil && time.Since(began) < releaseWindow; {
 		reply, err := o.txn(&pb.TxnRequest{
 			Compare: append(conditions, notWrittenAfter(key, seen)),
 			Success: []*pb.RequestOp{deleteOp(key)},
@@ -269,7 +280,7 @@ func (o internalClient) release(key []byte, conditions ...*pb.Compare) (int64, e
 			return seen, err
 		}
 	}
-	return 0, o.ctx.Err()
+	return 0, rpctypes.ErrGRPCTimeout
 }
 
 // contenderKey returns the key with which a lease competes for prefix.

@@ -371,16 +371,42 @@ func abandoned(t *testing.T, n *appliedNode, call func(*Server, context.Context,
 	return link
 }
 
-// A retry gets and keeps the lock, whether the late deletion of the first call comes before or after its turn.
+// A late Campaign changes neither the value nor the place of its retry.
+func TestLateCampaign(t *testing.T) {
+	memnet.Virtual(t, func(t *testing.T) {
+		n := newAppliedNode(t)
+		s := contenders(t, n, n.apply)
+		mustLock(t, s, 1)
+		link := abandoned(t, n, (*Server).campaign, appendBytes(lockRequest("l", 2), 3, []byte("old")))
+		retry := waiting(t, t.Context(), s, n)
+		before := n.KV().Revision()
+		close(link.pass)
+		if synctest.Wait(); n.KV().Revision() != before {
+			t.Error("the abandoned call has written the key of its retry")
+		}
+		mustUnlock(t, s, "l/1")
+		if err := <-retry; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// The member of the first call learns only after its write that the caller has left. The retry gets and keeps the
+// lock, whether the late deletion comes before or after its turn.
 func TestLateAttempt(t *testing.T) {
 	for _, deletesFirst := range []bool{false, true} {
 		memnet.Virtual(t, func(t *testing.T) {
 			n := newAppliedNode(t)
 			s := contenders(t, n, n.apply)
 			mustLock(t, s, 1)
-			link := abandoned(t, n, (*Server).lock, lockRequest("l", 2))
+			link := &slowLink{n, make(chan struct{})}
+			first, leave := context.WithCancel(t.Context())
+			go func() { _, _ = New(link, Options{}).lock(first, lockRequest("l", 2)) }()
 			retry := waiting(t, t.Context(), s, n)
 			link.deliver()
+			link.deliver()
+			leave()
+			synctest.Wait()
 			if deletesFirst {
 				link.deliver()
 			}
@@ -407,9 +433,14 @@ func TestLateRelease(t *testing.T) {
 		leader := leaderKey{key: []byte("l/1"), rev: int64(before + 1)}
 		unlock := abandoned(t, n, (*Server).unlock, appendBytes(nil, 1, leader.key))
 		resign := abandoned(t, n, (*Server).resign, appendBytes(nil, 1, leader.append(nil)))
+		unnoticed := &slowLink{n, make(chan struct{})} // its member never learns that the caller has left
+		go func() { _, _ = New(unnoticed, Options{}).unlock(t.Context(), appendBytes(nil, 1, leader.key)) }()
+		synctest.Wait()
 		mustLock(t, s, 1)
+		time.AfterFunc(releaseWindow, func() { close(unnoticed.pass) })
 		close(unlock.pass)
 		close(resign.pass)
+		time.Sleep(releaseWindow)
 		mustNotLock(t, s, 2)
 	})
 }

@@ -65,6 +65,19 @@ func (s *Server) PermitReading(ctx context.Context, key, end []byte) (*Permit, e
 // Context returns a context that ends with the call, and when the permit is lost.
 func (p *Permit) Context() context.Context { return p.ctx }
 
+// withoutToken returns a context for further requests of the call, which stay valid when its token expires. p may be nil.
+func (p *Permit) withoutToken(ctx context.Context) context.Context {
+	if p == nil {
+		return ctx
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.login == nil {
+		return ctx
+	}
+	return p.mu.login.Context(ctx)
+}
+
 // Close ends the permit and its context.
 func (p *Permit) Close() {
 	p.s.permits.remove(p)
