@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 )
 
 // Command returns the words as a line for a shell.
@@ -29,13 +30,14 @@ func Quote(word string) string {
 	switch {
 	case isPlain(word):
 		return word
-	case strings.ContainsFunc(word, isTerminalControl):
+	case strings.ContainsFunc(word, isTerminalControl) || !utf8.ValidString(word):
 		// Control characters are escaped as $'\ooo', which bash, zsh and ksh understand.
 		var b strings.Builder
-		for _, r := range word {
+		for i, r := range word {
 			switch {
-			case isTerminalControl(r):
-				for _, c := range []byte(string(r)) {
+			case isTerminalControl(r) || r == utf8.RuneError:
+				_, size := utf8.DecodeRuneInString(word[i:])
+				for _, c := range []byte(word[i : i+size]) {
 					fmt.Fprintf(&b, `\%03o`, c)
 				}
 			case r == '\'' || r == '\\':
