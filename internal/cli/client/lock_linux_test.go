@@ -27,6 +27,7 @@ func TestLockedJob(t *testing.T) {
 	run(`$H lock a -- sh -c 'kill -HUP $PPID; kill -QUIT $PPID; $H lock a --timeout=0 true'`).is(t, 75, "somebody else holds")
 	run(`nohup $H lock a -- sh -c 'kill -HUP $$; echo alive'`).is(t, 0, "alive")
 	run(`$H lock a --timeout=0 echo free`).is(t, 0, "free")
+	run(`$H lock a --timeout=1ns echo free`).is(t, 0, "free")
 	// On a slow machine the time may end before the member has answered, which is exit code 1.
 	run(`for t in 200ms 2s 20s; do $H lock $t -- $H lock $t --timeout=$t true; [ $? = 75 ] && exit; done`).is(t, 0, "has passed")
 

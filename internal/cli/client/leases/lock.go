@@ -79,24 +79,28 @@ when the command has ended. Under the name etcdctl it only warns.`,
 	return cmd
 }
 
-// acquire waits for the lock. With --timeout=0 it only asks for it, within requestTimeout.
+// acquire waits for the lock. With --timeout it first asks for it within requestTimeout, so that a short timeout
+// never fails on a free lock.
 func (o lockOptions) acquire(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, name string, requestTimeout time.Duration) (*concurrency.Session, *concurrency.Mutex, error) {
-	limited := cmd.Flags().Changed("timeout")
+	limited, asking := cmd.Flags().Changed("timeout"), ctx
 	if limited {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, cmp.Or(o.timeout, requestTimeout))
+		asking, cancel = context.WithTimeout(ctx, max(o.timeout, requestTimeout))
 		defer cancel()
 	}
-	session, err := newSession(ctx, client, o.ttl)
+	session, err := newSession(asking, client, o.ttl)
 	if err != nil {
 		return nil, nil, err
 	}
 	mutex := concurrency.NewMutex(session, name)
-	lock := mutex.Lock
-	if limited && o.timeout == 0 {
-		lock = mutex.TryLock
+	if !limited {
+		return session, mutex, whileWaiting(ctx, cmd, client, mutex.Lock)
 	}
-	err = whileWaiting(ctx, cmd, client, lock)
+	ctx, cancel := context.WithTimeout(ctx, o.timeout)
+	defer cancel()
+	if err = whileWaiting(asking, cmd, client, mutex.TryLock); errors.Is(err, concurrency.ErrLocked) && ctx.Err() == nil {
+		err = whileWaiting(ctx, cmd, client, mutex.Lock)
+	}
 	withdrawn := mutex.Key() == "\x00" // the mutex has waited and deleted its key, so the cluster does answer
 	if errors.Is(err, concurrency.ErrLocked) || withdrawn && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		err = cmdline.WithExitCode(exitLockBusy, fmt.Errorf("somebody else holds the lock %q, and --timeout=%s has passed", name, o.timeout))
