@@ -405,7 +405,7 @@ func (u *undeletion) preview(ctx context.Context) (anyToWrite bool, err error) {
 	if n := counts['!']; n > 0 {
 		s.Printf("%d with ! had a lease that has ended, and are left out without --without-lease.\n", n)
 	}
-	if chosen == 0 && u.only == nil {
+	if chosen == 0 && u.only == nil || u.prefix && u.at == "" { // one command may have deleted in several revisions
 		defer u.noteEarlierDeletion(ctx)
 	}
 	switch {

@@ -70,6 +70,9 @@ func (u *undeletion) noteEarlierDeletion(ctx context.Context) {
 	if err == nil { // without the advice, the result of the command is the same
 		fmt.Fprintf(u.notes, "%q was already gone then. It last existed at revision %d, and was deleted in %s. To restore from there: %s\n",
 			last.Key, last.Revision-1, last.moment(), u.commandAt(last.Revision-1, "yes"))
+		if u.prefix && last.Revision == u.request.Revision {
+			fmt.Fprintln(u.notes, "If the keys were deleted in several steps, give --at a time before the first one.")
+		}
 	}
 }
 
