@@ -34,13 +34,15 @@ type Backup struct {
 	Compacted ident.Revision
 	Reason    string // why it is whole although an incremental one was requested
 
-	source *snapshot.Source
-	known  map[uint64]bool // the marks in the store
+	source  *snapshot.Source
+	known   map[uint64]bool // the marks in the store
+	forgets bool            // older marks may have been dropped
 }
 
-// SameCluster reports whether the backup with a mark was taken of this cluster, and since its last restore.
+// SameCluster reports whether the backup with a mark was taken of this cluster, and since its last restore. A copy of
+// the cluster shares its series, so the series counts only when the store has forgotten marks.
 func (b *Backup) SameCluster(mark uint64) bool {
-	return b.known[mark] || command.SameSeries(mark, b.Point.Mark)
+	return b.known[mark] || b.forgets && command.SameSeries(mark, b.Point.Mark)
 }
 
 // Reasons for a whole backup, for people to read.
@@ -75,7 +77,7 @@ func (n *Node) Backup(ctx context.Context, since *BackupPoint, confirms bool) (*
 	if err != nil {
 		return nil, err
 	}
-	b := &Backup{source: source, known: known, Point: BackupPoint{mark, source.Header().Revision}}
+	b := &Backup{source: source, known: known, forgets: len(marks) == machine.MaxBackups, Point: BackupPoint{mark, source.Header().Revision}}
 	if err := b.begin(since); err != nil {
 		return nil, errors.Join(err, source.Close())
 	}

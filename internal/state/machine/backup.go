@@ -27,8 +27,8 @@ type BackupMark struct {
 const (
 	backupsVersion = 1
 	backupLen      = 2 * 8
-	// maxBackups is how many marks are kept. A backup leaves two, so it is enough for one every hour for three weeks.
-	maxBackups = 1024
+	// MaxBackups is how many marks are kept. A backup leaves two, so it is enough for one every hour for three weeks.
+	MaxBackups = 1024
 )
 
 var backupsKey = store.AppendKey(nil, store.FamilyMeta, "backups")
@@ -66,13 +66,13 @@ func ReadBackups(r pebble.Reader) ([]BackupMark, error) {
 }
 
 // markBackup stores the id of a backup with the current revision, so that the next backup may hold only the changes
-// since. Only the last maxBackups marks are kept; a client that continues from an older one gets a full backup.
+// since. Only the last MaxBackups marks are kept; a client that continues from an older one gets a full backup.
 func (p *Pending) markBackup(mark command.BackupMark) error {
 	marks := p.machine.backups
 	if p.backups != nil {
 		marks = *p.backups
 	}
-	marks = append(marks[max(0, len(marks)+1-maxBackups):len(marks):len(marks)], BackupMark{mark.ID, p.writer.Revision()})
+	marks = append(marks[max(0, len(marks)+1-MaxBackups):len(marks):len(marks)], BackupMark{mark.ID, p.writer.Revision()})
 	p.machine.batch.Set(backupsKey, encodeBackups(marks))
 	p.digest.numbers('B', mark.ID)
 	p.backups = &marks

@@ -46,20 +46,20 @@ func TestBackupsGolden(t *testing.T) {
 }
 
 // The marks are stored in the order in which they were applied, and survive a restart. The oldest
-// is dropped when there are more than maxBackups.
+// is dropped when there are more than MaxBackups.
 func TestBackupMarks(t *testing.T) {
 	r := createHarness(t, vfs.NewMem(), mvcc.Options{}, Options{})
 	defer func() { r.close(false) }()
 	r.do(put("a", "1"))
 	var entry []any
-	for id := range uint64(maxBackups + 3) {
+	for id := range uint64(MaxBackups + 3) {
 		entry = append(entry, &command.BackupMark{ID: id + 1})
 	}
 	digest := r.State().Digest
 	r.apply(r.pack(entry[:5]...))
 	r.apply(r.pack(append(entry[5:], put("a", "2"), &command.BackupMark{ID: 5000})...))
 	marks, err := ReadBackups(r.db.DB)
-	if err != nil || len(marks) != maxBackups || marks[0] != (BackupMark{5, 2}) || marks[maxBackups-1] != (BackupMark{5000, 3}) {
+	if err != nil || len(marks) != MaxBackups || marks[0] != (BackupMark{5, 2}) || marks[MaxBackups-1] != (BackupMark{5000, 3}) {
 		t.Errorf("there are %d marks from %v to %v, %v", len(marks), marks[0], marks[len(marks)-1], err)
 	}
 	if !slices.Equal(marks, r.backups) || r.State().Digest == digest {

@@ -199,6 +199,9 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 	if r.first.Encrypted && !file.Encrypted && !keys.AllowUnencrypted {
 		cmdline.Warn(cmd, "the cluster encrypts its data, but %s is not encrypted. Add --encryption-key, or --allow-unencrypted if you want that.", file.Name)
 	}
+	if o.keep > 0 && file.BackupID&command.BackupTag != command.BackupBegun {
+		cmdline.Warn(cmd, "the member runs an older release, so --keep tells clusters apart only by their ids. All clusters with default settings share one.")
+	}
 	return errors.Join(err, o.prune(ctx, cmd, dir, path, func(chain backup.Chain) bool {
 		last := lastHeader(chain)
 		return last.BackupID != 0 && (last.Cluster != file.Cluster || slices.Contains(r.first.Foreign, last.BackupID))
