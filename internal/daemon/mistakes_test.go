@@ -288,3 +288,22 @@ func directoryRolledBack(c *listedCluster, _, _, _ *membertest.Member) {
 	m.Launch()
 	c.stopsWith(m, "its disk was rolled back")
 }
+
+// A survivor that has all keys but lacks a role is not said to have everything.
+func TestSurvivorLacksARole(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := newListed(t, 3, 3, "--archive="+t.TempDir())
+		c.Start(c.Members...)
+		c.greet(c.Members[0])
+		time.Sleep(5 * time.Second)
+		leader := c.Leader()
+		behind := c.Others(leader)[0]
+		c.end(behind)
+		_, err := c.Client(leader).RoleAdd(t.Context(), "late")
+		c.must(err)
+		time.Sleep(5 * time.Second)
+		c.end(c.Members...)
+		c.Start(behind)
+		c.verdictSays(behind, "The archive has the same keys, but is newer")
+	})
+}

@@ -32,7 +32,7 @@ const (
 		"Only if they are lost for good, use the archive. It reaches revision {archived}, but {name}, the best survivor that answers, " +
 		"is at revision {revision}. A new cluster from that member would lose acknowledged writes.\n" +
 		"Stop all survivors, move their data directories away and keep them. Make sure that the lost members stay down.\n" +
-		"Restore one member and start it, then let the others join empty: \"holdfast restore ARCHIVE --data-dir=DIRECTORY\".\n" +
+		"Restore one member, with --encryption-key if it has one. Start it, then let the others join empty: \"holdfast restore ARCHIVE --data-dir=DIRECTORY\".\n" +
 		"If the restore fails, start the best survivor once with its old data and --force-new-cluster. {highest}"
 	adviceGrowAgain      = "Remove that flag, and add members with empty data directories: \"holdfast member add NAME --learner --peer-urls=URL\"."
 	adviceGrowAgainPeers = "Remove that flag, and start the other members of --peers with empty data directories, never with their old data. They join by themselves."
@@ -201,8 +201,10 @@ func (m *endpointState) archiveAhead() int64 {
 
 // describeArchiveComparison returns the advice about an archive that is not known to be newer than the member.
 func (m *endpointState) describeArchiveComparison() string {
-	if ahead, ok := m.metrics.get(archiveAheadGauge); ok && ahead >= 0 {
+	if ahead, ok := m.metrics.get(archiveAheadGauge); ok && ahead == 0 {
 		return " It has everything that is in the archive."
+	} else if ahead > 0 {
+		return " The archive has the same keys, but is newer. If users, roles or leases have changed since this member was last in the cluster, restore the archive instead."
 	}
 	return fmt.Sprintf(" It has not been compared with the archive. If you can read the archive and it goes beyond revision %d, restore that instead.",
 		m.status.Header.Revision)

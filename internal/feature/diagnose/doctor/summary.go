@@ -132,7 +132,7 @@ func summarize(f *facts) *Summary {
 		{"Alarms", cmp.Or(enumerate(alarms), none)},
 		{"Last backup", f.describeBackup(s.Backups)},
 		{"Archive", f.describeArchive(s.Backups)},
-		{"Following", describeFollowing(s.Following)},
+		{"Following", describeFollowing(s.Following, len(f.overview.GetFences()) > 0)},
 		{"Certificates", f.describeCertificates(s.Members)},
 	}
 	for i := range s.Facts {
@@ -314,12 +314,14 @@ func (f *facts) describeArchive(b Backups) string {
 	return text
 }
 
-func describeFollowing(v Following) string {
+func describeFollowing(v Following, fenced bool) string {
 	switch {
 	case v.State == "":
 		return notReported
 	case v.State == "alone":
 		return "no"
+	case v.State == "took over" && fenced:
+		return "no; this cluster is fenced, and accepts no writes"
 	case v.State == "took over":
 		return "no, this cluster has taken over from its source"
 	case v.State == "broken":

@@ -253,14 +253,14 @@ func (a *Archiver) pollProgress(ctx context.Context) (err error) {
 // notCompared is the result of aheadOfLog while the end of the archive is unknown.
 const notCompared = -1
 
-// aheadOfLog returns the revision at the end of the archive if this member has it neither in its store nor in its log, and
-// otherwise 0. After the loss of a majority, that decides between a restore and --force-new-cluster.
+// aheadOfLog returns the revision at the end of the archive if this member has its last entry neither applied nor in its log,
+// and otherwise 0. After the loss of a majority, that decides between a restore and --force-new-cluster.
 func (a *Archiver) aheadOfLog(end archive.RestorePoint, readErr error) ident.Revision {
 	if readErr != nil || end.Position.Revision == 0 {
 		return notCompared
 	}
 	same, known := a.Node.HasEntry(ident.Position{Index: end.Position.Index, Term: end.Term})
-	if same && known || end.Position.Revision <= a.Node.Applied().Revision {
+	if same && known || end.Position.Index <= a.Node.Applied().Position.Index {
 		return 0
 	}
 	return end.Position.Revision

@@ -26,7 +26,7 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		revision: metric.Gauge(r, "holdfast_archive_revision",
 			"The last revision in the archive, as far as this member knows."),
 		ahead: metric.Gauge(r, "holdfast_archive_ahead_revision",
-			"The last revision in the archive if this member lacks it, else 0; -1 if it leads or has not read the archive."),
+			"The last revision in the archive if this member lacks its last entry, else 0; -1 if it leads or has not read the archive."),
 		time: metric.Gauge(r, "holdfast_archive_time_seconds",
 			"The time of the last state in the archive, in seconds since 1970, as far as this member knows."),
 		failing: metric.Gauge(r, "holdfast_archive_failing",
