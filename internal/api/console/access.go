@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 )
 
@@ -111,10 +112,8 @@ var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-
 
 // isLocalRequest reports whether a request comes from a browser on the member's own machine.
 func isLocalRequest(r *http.Request) bool {
-	for _, name := range proxyHeaders {
-		if r.Header.Get(name) != "" {
-			return false
-		}
+	if slices.ContainsFunc(proxyHeaders, func(name string) bool { return r.Header.Get(name) != "" }) {
+		return false
 	}
 	at, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 	return ok && loopback(at.String()) && loopback(r.RemoteAddr) && (host(r) == "localhost" || isLoopback(host(r)))

@@ -148,10 +148,7 @@ func cancelReason(r *pb.WatchResponse) string {
 	if strings.Contains(r.CancelReason, rpctypes.ErrorDesc(rpctypes.ErrGRPCPermissionDenied)) {
 		return mayNotRead
 	}
-	if r.CancelReason != "" {
-		return r.CancelReason
-	}
-	return "The member has ended the watch."
+	return cmp.Or(r.CancelReason, "The member has ended the watch.")
 }
 
 // send writes a message. A write that is canceled closes the connection, and the page would not learn why its watch has

@@ -75,23 +75,23 @@ func TestLocal(t *testing.T) {
 func TestSessionsEnd(t *testing.T) {
 	var s sessions
 	now := time.Now()
-	first, _ := s.create(nil, now)
+	first, _ := s.add(&session{}, now)
 	if s.find(first, now.Add(maxIdle-time.Second)) == nil {
 		t.Error("a session ended early")
 	}
 	if s.find(first, now.Add(2*maxIdle+time.Second)) != nil {
 		t.Error("an unused session goes on")
 	}
-	old, _ := s.create(nil, now)
+	old, _ := s.add(&session{}, now)
 	for at := now; at.Before(now.Add(maxAge)); at = at.Add(maxIdle / 2) {
 		s.find(old, at)
 	}
 	if s.find(old, now.Add(maxAge+time.Second)) != nil {
 		t.Error("a session goes on for ever")
 	}
-	oldest, _ := s.create(nil, now)
+	oldest, _ := s.add(&session{}, now)
 	for i := range maxSessions {
-		s.create(nil, now.Add(time.Duration(i+1)*time.Millisecond))
+		s.add(&session{}, now.Add(time.Duration(i+1)*time.Millisecond))
 	}
 	if s.find(oldest, now.Add(time.Second)) != nil || len(s.byHandle) != maxSessions {
 		t.Errorf("%d sessions, and the oldest is still there", len(s.byHandle))

@@ -53,11 +53,6 @@ type session struct {
 	}
 }
 
-// create makes a session and returns its handle.
-func (s *sessions) create(login *server.Login, now time.Time) (string, *session) {
-	return s.add(&session{login: login}, now)
-}
-
 // add registers a new session and returns its handle, the value of the browser's cookie. It first removes expired
 // sessions, and the least recently used one if there are too many.
 func (s *sessions) add(n *session, now time.Time) (string, *session) {
@@ -247,7 +242,7 @@ func (c *Console) showSession(w http.ResponseWriter, r *http.Request, _ *session
 	_, n := c.sessionOf(r)
 	if _, ok := c.user(r, n); ok && n == nil {
 		var handle string
-		handle, n = c.sessions.create(nil, time.Now())
+		handle, n = c.sessions.add(&session{}, time.Now())
 		c.setCookie(w, r, handle)
 	}
 	return c.sessionInfo(r, n), nil

@@ -1,6 +1,7 @@
 package grpcserver
 
 import (
+	"cmp"
 	"context"
 	"io"
 
@@ -194,10 +195,7 @@ func (s *serverStream) RecvMsg(m any) error {
 		return err
 	}
 	if _, err := c.next(); err != io.EOF {
-		if err == nil {
-			err = errManyRequests
-		}
-		return err
+		return cmp.Or(err, errManyRequests)
 	}
 	return nil
 }

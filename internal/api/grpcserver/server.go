@@ -233,14 +233,12 @@ func (s *Server) startConnection(conn net.Conn) {
 		d.OnDrain(c.drain)
 	}
 	s.mu.connections[c] = true
-	s.serving.Add(1)
-	go func() {
-		defer s.serving.Done()
+	s.serving.Go(func() {
 		c.serve()
 		s.mu.Lock()
 		delete(s.mu.connections, c)
 		s.mu.Unlock()
-	}()
+	})
 }
 
 // GracefulStop refuses new connections and calls, and returns when all running calls have ended. Stop ends them early.

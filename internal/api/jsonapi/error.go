@@ -24,8 +24,7 @@ type errorBody struct {
 
 // writeError answers a request that has failed.
 func writeError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error) {
-	var routed *runtime.HTTPStatusError
-	if errors.As(err, &routed) {
+	if routed, ok := errors.AsType[*runtime.HTTPStatusError](err); ok {
 		s := status.Convert(routed.Err)
 		writeErrorBody(w, routed.HTTPStatus, s.Code(), s.Message())
 		return

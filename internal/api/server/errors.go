@@ -143,8 +143,7 @@ func outcome(reply machine.Reply, err error) error {
 // readFailed is toStatus for a read. A read that finds damage in the store stops the member: damaged data must not be
 // served, and the extent of the damage is unknown.
 func (s *Server) readFailed(err error) error {
-	var damage *store.Corruption
-	if errors.As(err, &damage) {
+	if _, ok := errors.AsType[*store.Corruption](err); ok {
 		s.o.Fail(fmt.Errorf("read the store: %w", err))
 		return rpctypes.ErrGRPCCorrupt
 	}

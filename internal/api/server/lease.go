@@ -186,9 +186,7 @@ func appendLeaseKeys(ctx context.Context, body []byte, view *mvcc.View, id ident
 		body = protowire.AppendBytes(protowire.AppendTag(body, fieldKeys, protowire.BytesType), key)
 		return ctx.Err() == nil
 	})
-	if err == nil {
-		err = cmp.Or(denied, ctx.Err())
-	}
+	err = cmp.Or(err, denied, ctx.Err())
 	if err != nil {
 		release()
 		return nil, nil, err

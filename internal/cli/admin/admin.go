@@ -144,7 +144,7 @@ func (t *tool) printFields(cmd *cobra.Command, jsonValue any, fields []outputFie
 	out := cmd.OutOrStdout()
 	switch form {
 	case "json":
-		return writeJSON(out, jsonValue)
+		return json.NewEncoder(out).Encode(jsonValue)
 	case "fields":
 		for _, f := range fields {
 			if _, err := fmt.Fprintf(out, "%q : %v\n", f.field, f.value); err != nil {
@@ -161,14 +161,5 @@ func (t *tool) printFields(cmd *cobra.Command, jsonValue any, fields []outputFie
 		return terminal.PrintTable(cmd, header, [][]string{row})
 	}
 	_, err = fmt.Fprintln(out, strings.Join(row, ", "))
-	return err
-}
-
-func writeJSON(out io.Writer, v any) error {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	_, err = fmt.Fprintln(out, string(b))
 	return err
 }

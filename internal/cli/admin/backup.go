@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -233,7 +234,7 @@ func printList[T listItem](t *tool, cmd *cobra.Command, items []T, emptyText str
 	switch out := cmd.OutOrStdout(); {
 	case err != nil:
 	case form == "json":
-		err = writeJSON(out, items)
+		err = json.NewEncoder(out).Encode(items)
 	case form == "fields":
 		_, err = io.WriteString(out, fields.String())
 	case len(items) == 0:

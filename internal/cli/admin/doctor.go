@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -88,7 +89,7 @@ func printFindings(cmd *cobra.Command, form string, s *doctor.Summary) error {
 		if findings == nil {
 			findings = []doctor.Finding{}
 		}
-		return writeJSON(out, struct {
+		return json.NewEncoder(out).Encode(struct {
 			Findings []doctor.Finding `json:"findings"`
 			Errors   int              `json:"errors"`
 			Warnings int              `json:"warnings"`

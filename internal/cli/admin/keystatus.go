@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -56,7 +57,7 @@ func (t *tool) keyStatusCommand() *cobra.Command {
 			return err
 		}
 		if form == "json" {
-			err = writeJSON(cmd.OutOrStdout(), s)
+			err = json.NewEncoder(cmd.OutOrStdout()).Encode(s)
 		} else {
 			_, err = fmt.Fprint(cmd.OutOrStdout(), keyScreen(s, terminal.Width(cmd, cmd.OutOrStdout())))
 		}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -195,7 +196,7 @@ func secretStatusCommand() *cobra.Command {
 			rows = append(rows, []string{m.Name, m.Step, m.Signs, m.Trusts, m.Revocations, strings.Join(m.OldClients, ", ")})
 		}
 		if form == "json" {
-			err = writeJSON(cmd.OutOrStdout(), map[string]any{"file": own, "members": members})
+			err = json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]any{"file": own, "members": members})
 		} else {
 			err = terminal.PrintTextTable(cmd, []string{"member", "step", "signs", "also trusts", "revocations", "clients of the old secret"}, rows)
 		}

@@ -237,6 +237,15 @@ func (f *Program) Connect(cmd *cobra.Command, supported output.FormatSet) (*Conn
 	return c, p, err
 }
 
+// TextConnector is Connector for a command that prints the same text in every format. It refuses an unknown format.
+func (f *Program) TextConnector(cmd *cobra.Command) (*Connector, error) {
+	c, err := f.Connector(cmd)
+	if err != nil {
+		return nil, err
+	}
+	return c, output.CheckFormat(f.Globals.WriteOut)
+}
+
 // Call sends one request of cmd with send, and prints the reply.
 func (f *Program) Call(cmd *cobra.Command, supported output.FormatSet, send func(context.Context, *clientv3.Client) (output.Reply, error)) error {
 	c, p, err := f.Connect(cmd, supported)

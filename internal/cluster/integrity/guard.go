@@ -24,6 +24,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -108,12 +109,8 @@ func (g *Guard) wait(ctx context.Context, d time.Duration) error {
 
 // isSoleVoter reports whether there is no other voter to fetch the state from.
 func (g *Guard) isSoleVoter() bool {
-	for _, id := range g.node.Replica.Machine().ConfState().GetVoters() {
-		if ident.MemberID(id) != g.node.Identity.Member {
-			return false
-		}
-	}
-	return true
+	voters := g.node.Replica.Machine().ConfState().GetVoters()
+	return !slices.ContainsFunc(voters, func(id uint64) bool { return ident.MemberID(id) != g.node.Identity.Member })
 }
 
 // Advise implements node.Observer. If the store is damaged, it adds what an operator can do.

@@ -128,16 +128,10 @@ func (c *Config) setDefaults() {
 	c.FlushInterval = cmp.Or(c.FlushInterval, 5*time.Minute)
 	c.KeepLogBytes = cmp.Or(c.KeepLogBytes, 256<<20)
 	c.KeepLogTime = cmp.Or(c.KeepLogTime, 30*time.Minute)
-	if c.Transport == nil {
-		c.Transport = nopTransport{}
-	}
-	if c.Writers == nil {
-		c.Writers = throttle.New()
-	}
+	c.Transport = cmp.Or[Transport](c.Transport, nopTransport{})
+	c.Writers = cmp.Or(c.Writers, throttle.New())
 	c.Clock = cmp.Or(c.Clock, SystemClock())
-	if c.Observer == nil {
-		c.Observer = nopObserver{}
-	}
+	c.Observer = cmp.Or[Observer](c.Observer, nopObserver{})
 }
 
 // Node runs one member. All exported methods, also those of its parts, may be called from any goroutine.

@@ -226,8 +226,6 @@ func (b *Builder) Abandon() (useful bool) {
 		b.options.Partial.close()
 		useful = b.failed == nil && err == nil && (len(b.tables) > 0 || b.options.Partial.Bytes() > 0)
 	}
-	if b.failed == nil {
-		b.failed = errors.New("the snapshot was abandoned")
-	}
+	b.failed = cmp.Or(b.failed, errors.New("the snapshot was abandoned"))
 	return useful
 }

@@ -139,10 +139,7 @@ func openChunk(b []byte, number uint64) (kind byte, payload []byte, err error) {
 // appendRecord appends a record, without the prefix that its key shares with last. last is the previous key in the
 // chunk, and empty for the first record.
 func appendRecord(dst, last, key, value []byte) []byte {
-	shared := 0
-	for shared < len(last) && shared < len(key) && last[shared] == key[shared] {
-		shared++
-	}
+	shared := codec.SharedPrefixLen(last, key)
 	dst = binary.AppendUvarint(dst, uint64(shared))
 	dst = binary.AppendUvarint(dst, uint64(len(key)-shared))
 	dst = binary.AppendUvarint(dst, uint64(len(value)))

@@ -3,6 +3,7 @@ package transport
 import (
 	"errors"
 	"net"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -45,12 +46,7 @@ func (w *goneWatch) failed(p *peer, err error) time.Duration {
 // nobodyListens reports whether an error of dialURLs says that the connection was refused at every URL.
 func nobodyListens(err error) bool {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		for _, one := range joined.Unwrap() {
-			if !nobodyListens(one) {
-				return false
-			}
-		}
-		return true
+		return !slices.ContainsFunc(joined.Unwrap(), func(one error) bool { return !nobodyListens(one) })
 	}
 	op, ok := errors.AsType[*net.OpError](err)
 	if !ok || op.Op != "dial" {

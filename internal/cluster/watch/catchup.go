@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -183,10 +184,7 @@ func (c *catchUp) selectWatchers() (start ident.Revision) {
 	}
 	clear(c.all[len(keep):])
 	c.all = keep
-	if lowestAhead != 0 {
-		return lowestAhead
-	}
-	return lowest
+	return cmp.Or(lowestAhead, lowest)
 }
 
 // addToGroup merges what a lagging watcher asks for (start revision, event types, prev_kv) into the needs of all

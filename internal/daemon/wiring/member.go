@@ -564,8 +564,7 @@ func (m *Member) Stop() {
 // withAdvice adds to an error of opening the log or the store what an operator can do. Damage of the log already has
 // advice. If the operating system has refused something, nothing is damaged, and the advice is to remove the cause.
 func withAdvice(err error) error {
-	var damage *wal.Corruption
-	if errors.As(err, &damage) {
+	if _, ok := errors.AsType[*wal.Corruption](err); ok {
 		return err
 	}
 	if errors.Is(err, store.ErrNewer) || errors.Is(err, wal.ErrNewerFormat) {
@@ -590,10 +589,7 @@ func withAdvice(err error) error {
 
 // orOff translates a setting whose 0 means "off" or "none" for an option whose 0 means the default.
 func orOff[T int | int64](n T) T {
-	if n == 0 {
-		return -1
-	}
-	return n
+	return cmp.Or(n, -1)
 }
 
 // storeFailed handles failures that Pebble reports by itself, such as a broken table found in a compaction. Pebble may

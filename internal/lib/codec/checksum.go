@@ -61,3 +61,11 @@ func AppendUint64s(dst []byte, numbers ...uint64) []byte {
 func AppendSpan[S string | []byte](dst []byte, s S) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(s))), s...)
 }
+
+// SharedPrefixLen returns how many bytes a and b begin with in common.
+func SharedPrefixLen(a, b []byte) (n int) {
+	for n < len(a) && n < len(b) && a[n] == b[n] {
+		n++
+	}
+	return n
+}

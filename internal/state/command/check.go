@@ -1,5 +1,7 @@
 package command
 
+import "slices"
+
 // Check refuses a put without a key (ErrEmptyKey). It also refuses one that keeps the value or the lease of the key and
 // provides a new one (ErrValueProvided, ErrLeaseProvided). The first error in this order is returned.
 func (p *Put) Check() error {
@@ -117,19 +119,9 @@ func (t *Txn) ReadOnly() bool { return onlyRanges(t.Success) && onlyRanges(t.Fai
 func (t *Txn) Serializable() bool { return serializable(t.Success) && serializable(t.Failure) }
 
 func onlyRanges(branch []Op) bool {
-	for i := range branch {
-		if branch[i].Range == nil {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(branch, func(op Op) bool { return op.Range == nil })
 }
 
 func serializable(branch []Op) bool {
-	for i := range branch {
-		if r := branch[i].Range; r == nil || !r.Serializable {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(branch, func(op Op) bool { return op.Range == nil || !op.Range.Serializable })
 }

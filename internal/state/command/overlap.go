@@ -35,12 +35,7 @@ func simple(branch []Op) bool {
 	if len(branch) > few {
 		return false
 	}
-	for i := range branch {
-		if branch[i].Txn != nil {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(branch, func(op Op) bool { return op.Txn != nil })
 }
 
 // writesKeyTwice reports whether a simple branch writes a key twice.

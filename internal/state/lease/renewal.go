@@ -130,9 +130,7 @@ func (w *Writer) dropOldestRenewal() int {
 	invariant.Check(ok, "renewal %d of those up to %d is not there", w.renewals.first, w.renewals.next)
 	w.oldest = append(w.oldest[:0], value...)
 	r, err := decodeRenewal(w.key, w.oldest)
-	if err != nil {
-		store.Fail("forget a renewal of leases", err)
-	}
+	store.Must("forget a renewal of leases", err)
 	w.batch.Delete(w.key)
 	for i := range r.len() {
 		if l, exists := w.Get(r.id(i)); exists && l.Deadline == r.deadline(l) {

@@ -1,6 +1,8 @@
 package mvcc
 
 import (
+	"cmp"
+
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 )
@@ -12,9 +14,7 @@ func (w *Writer) BumpRevision(by ident.Revision) {
 	invariant.Check(w.open && !w.changed && by > 0, "the revision is raised by %d in a command that changes keys", by)
 	// The revisions between have no events. Watchers that would wait for them are cancelled, because
 	// they find the revisions compacted.
-	if w.firstUnlisted == 0 {
-		w.firstUnlisted = w.revision + 1
-	}
+	w.firstUnlisted = cmp.Or(w.firstUnlisted, w.revision+1)
 	w.revision += by
 	w.compacted = w.revision
 }

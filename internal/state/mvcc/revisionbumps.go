@@ -12,10 +12,7 @@ import (
 
 // revisionBump is an empty record that etcd's `snapshot restore --bump-revision` leaves in a data file to raise the
 // revision. It is no change of a key, but etcd hashes it and keeps it in its snapshots.
-type revisionBump struct {
-	revision ident.Revision
-	sub      uint32 // its number within the revision
-}
+type revisionBump historyPos
 
 // bumpsKey holds the bumps of an imported store, in order: version (1), for each bump revision (8)
 // and sub (4), and crc32c (4), big endian. It is written once.

@@ -119,9 +119,6 @@ func (b *Batch) Release() {
 	b.readers = b.readers[:0]
 }
 
-// Len returns the number of uncommitted records.
-func (b *Batch) Len() int { return int(b.pending.Count()) }
-
 // Size returns the size of the uncommitted records in bytes.
 func (b *Batch) Size() int { return b.pending.Len() }
 

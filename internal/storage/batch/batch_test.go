@@ -420,3 +420,6 @@ func TestBoundsOfAnyBytes(t *testing.T) {
 		}
 	}
 }
+
+// Len returns the number of uncommitted records.
+func (b *Batch) Len() int { return int(b.pending.Count()) }

@@ -109,8 +109,8 @@ func checkFreshOrComplete(t *testing.T, name string, disk vfs.FS) (complete bool
 		}
 		return false
 	}
-	if d.Encrypted() != testOptions.Keys.Encrypts() || d.Identity() != identity || d.Name() != "alpha" {
-		t.Errorf("%s: belongs to %v, %q", name, d.Identity(), d.Name())
+	if d.Encrypted() != testOptions.Keys.Encrypts() || d.Identity() != identity || d.name != "alpha" {
+		t.Errorf("%s: belongs to %v, %q", name, d.Identity(), d.name)
 	}
 	checkWhole(t, name, d.Encrypting(disk), d.LogDir())
 	checkWhole(t, name, d.Encrypting(disk), d.StoreDir())

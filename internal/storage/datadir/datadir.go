@@ -207,12 +207,6 @@ func (d *Dir) Identity() ident.Identity {
 	return d.identity
 }
 
-// Name returns the name that the member had when the directory was created. It must not be called on a fresh directory.
-func (d *Dir) Name() string {
-	d.mustBeInitialized()
-	return d.name
-}
-
 // LogDir returns the path of the log directory.
 func (d *Dir) LogDir() string { return d.fs.PathJoin(cmp.Or(d.logFolder, d.path), logName) }
 

@@ -89,7 +89,7 @@ func TestMakeAndReopen(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if d.Fresh() || d.Identity() != identity || d.Name() != "Rafał \"1\"\n" || d.StoreDir() != root+"/store-1" || d.LogDir() != root+"/log" {
+		if d.Fresh() || d.Identity() != identity || d.name != "Rafał \"1\"\n" || d.StoreDir() != root+"/store-1" || d.LogDir() != root+"/log" {
 			t.Errorf("%+v", d)
 		}
 		if len(d.Warnings()) != 0 {

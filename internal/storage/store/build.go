@@ -62,9 +62,7 @@ func (t *TableWriter) Close() error {
 // Adopted). Everything is durable when Assemble returns. Before that, Open returns ErrUnfinished or ErrAbsent.
 func Assemble(fs vfs.FS, dir string, id ident.Identity, tables []string) (err error) {
 	a := newMonitor(nil)
-	p := pebbleOptions(fs, Options{}, a)
-	p.ErrorIfExists = true
-	pdb, err := createPebble(dir, p, a)
+	pdb, err := createPebble(fs, dir, a)
 	if err != nil {
 		return fmt.Errorf("assemble the store %s: %w", dir, err)
 	}

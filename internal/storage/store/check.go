@@ -71,8 +71,7 @@ func (db *DB) checkRecords() ([]*Corruption, error) {
 		last = append(last[:0], key...)
 		return nil
 	})
-	var c *Corruption
-	if errors.As(err, &c) {
+	if c, ok := errors.AsType[*Corruption](err); ok {
 		return []*Corruption{c}, nil
 	}
 	return nil, err

@@ -7,6 +7,8 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"holdfast/internal/lib/codec"
 )
 
 // ComparerName is stored by Pebble in the directory and checked when the store is opened. It is
@@ -99,10 +101,7 @@ func abbreviatedKey(key []byte) uint64 {
 // that lies between the prefixes of a and b. Such a key ends in a zero byte. It is not always the shortest possible.
 func separator(dst, a, b []byte) []byte {
 	ap, bp := a[:Split(a)], b[:Split(b)]
-	i := 0
-	for i < len(ap) && i < len(bp) && ap[i] == bp[i] {
-		i++
-	}
+	i := codec.SharedPrefixLen(ap, bp)
 	if i == len(ap) || i == len(bp) || ap[i] > bp[i] {
 		return append(dst, a...)
 	}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 
@@ -41,9 +42,7 @@ func Inspect(fs vfs.FS, dir string, w io.Writer, d Dump) (err error) {
 		return err
 	}
 	defer func() {
-		if closeErr := db.Close(false); err == nil {
-			err = closeErr
-		}
+		err = cmp.Or(err, db.Close(false))
 	}()
 	a, err := db.Applied()
 	if err != nil {

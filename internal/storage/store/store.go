@@ -87,9 +87,7 @@ type DB struct {
 // Open returns ErrUnfinished or ErrAbsent, and the directory may be removed.
 func Create(fs vfs.FS, dir string, id ident.Identity, genesis func(set func(key, value []byte)) error) error {
 	a := newMonitor(nil)
-	p := pebbleOptions(fs, Options{}, a)
-	p.ErrorIfExists = true
-	db, err := createPebble(dir, p, a)
+	db, err := createPebble(fs, dir, a)
 	if err != nil {
 		return fmt.Errorf("create the store %s: %w", dir, err)
 	}

@@ -140,8 +140,7 @@ func (v *inspector) open(sequences []uint64) error {
 			v.unreadable(&Corruption{l.fs.PathJoin(l.dir, segmentName(sequences[i+1]-1)), 0, "the file is missing"})
 		}
 		s, err := openSegment(l.fs, l.dir, seq, false)
-		var c *Corruption
-		if errors.As(err, &c) {
+		if c, ok := errors.AsType[*Corruption](err); ok {
 			v.unreadable(c)
 			continue
 		} else if err != nil {

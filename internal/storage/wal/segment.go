@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"crypto/cipher"
 	"errors"
 	"fmt"
@@ -170,9 +171,7 @@ func (l *Log) makeFile(name string, size, step int64) (path string, err error) {
 			err = l.syncFile(f)
 		}
 	}
-	if closeErr := f.Close(); err == nil {
-		err = closeErr
-	}
+	err = cmp.Or(err, f.Close())
 	if err != nil {
 		_ = l.fs.Remove(path) // frees the space; the first error is reported
 		return "", err

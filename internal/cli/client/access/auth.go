@@ -82,11 +82,8 @@ func authDisableCommand(f *connect.Program) *cobra.Command {
 // setAuthEnabled sends the request that enables or disables authentication, and
 // prints the message done, which is the same in every output format.
 func setAuthEnabled(f *connect.Program, cmd *cobra.Command, done string, request func(context.Context, *clientv3.Client) error) error {
-	c, err := f.Connector(cmd)
+	c, err := f.TextConnector(cmd)
 	if err != nil {
-		return err
-	}
-	if err := output.CheckFormat(f.Globals.WriteOut); err != nil {
 		return err
 	}
 	return c.Request(func(ctx context.Context, client *clientv3.Client) error {

@@ -13,7 +13,6 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
-	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/timetext"
@@ -43,11 +42,8 @@ times of the revisions since its start, and of those in its archive.`,
 		if err != nil {
 			return cmdline.WithExitCode(cmdline.ExitFailed, err)
 		}
-		c, err := f.Connector(cmd)
+		c, err := f.TextConnector(cmd)
 		if err != nil {
-			return err
-		}
-		if err := output.CheckFormat(f.Globals.WriteOut); err != nil {
 			return err
 		}
 		var opts []clientv3.CompactOption

@@ -11,7 +11,6 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
-	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 )
 
@@ -37,11 +36,8 @@ func DefragCommand(f *connect.Program) *cobra.Command {
 		case purge && cmd.Flags().Changed("write-out") && f.Globals.WriteOut != "simple":
 			return cmdline.BadArguments("defrag --purge writes plain text only; leave out --write-out")
 		}
-		c, err := f.Connector(cmd)
+		c, err := f.TextConnector(cmd)
 		if err != nil {
-			return err
-		}
-		if err := output.CheckFormat(f.Globals.WriteOut); err != nil {
 			return err
 		}
 		endpoints, err := c.Endpoints(cluster)

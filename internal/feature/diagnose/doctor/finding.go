@@ -33,12 +33,7 @@ func (s Severity) MarshalText() ([]byte, error) { return []byte(s.String()), nil
 
 // Condition is a possible problem. Names in braces in Sentence and Advice are placeholders for details.
 // An Advice of several lines is a sequence of steps.
-type Condition struct {
-	ID       string
-	Severity Severity
-	Sentence string
-	Advice   string
-}
+type Condition Finding
 
 // Finding is a condition that was found.
 type Finding struct {

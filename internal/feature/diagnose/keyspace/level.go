@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -119,9 +120,7 @@ func (s *Source) Measure(ctx context.Context, l Level, names []Name, report func
 		}
 		m.rangeSize = s.Cache.rangeSize()
 		defer func() { // what was read counts, even if the caller has left
-			if cacheErr := s.Cache.add(context.WithoutCancel(ctx), s.View, m.found); err == nil {
-				err = cacheErr
-			}
+			err = cmp.Or(err, s.Cache.add(context.WithoutCancel(ctx), s.View, m.found))
 		}()
 	}
 	for i := range names {

@@ -1,6 +1,7 @@
 package etcdfile
 
 import (
+	"cmp"
 	"fmt"
 
 	"holdfast/internal/state/mvcc"
@@ -50,9 +51,7 @@ func writeConcurrently(write func(mvcc.Change) error, read func(add func(mvcc.Ch
 	defer func() {
 		close(groups)
 		<-ended
-		if err == nil {
-			err = failed
-		}
+		err = cmp.Or(err, failed)
 	}()
 	err = read(func(c mvcc.Change) error {
 		group = append(group, c)

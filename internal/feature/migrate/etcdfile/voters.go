@@ -4,14 +4,15 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
-	"os"
 	"slices"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/lib/directory"
 )
 
 // voters are the ids of the members whose votes commit an entry. They come from the newest Raft snapshot,
@@ -111,12 +112,7 @@ func (r *logReader) setVoters(index uint64, state *raftpb.ConfState) {
 
 // readRaftSnapshot reads one file. It returns nil for a damaged one, which etcd ignores too.
 func readRaftSnapshot(path string) (*raftpb.Snapshot, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrLog, err)
-	}
-	defer func() { _ = f.Close() }()
-	b, err := io.ReadAll(io.LimitReader(f, maxRaftSnapshot))
+	b, err := directory.ReadAtMost(vfs.Default, path, maxRaftSnapshot)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrLog, err)
 	}

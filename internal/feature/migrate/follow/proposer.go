@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -81,10 +82,7 @@ func proposeFollow(ctx context.Context, n proposer, k command.Kind, payload []by
 		return err
 	}
 	reply, err := n.Propose(ctx, forSource(k, command.CallerIn(ctx), payload))
-	if err != nil {
-		return err
-	}
-	return reply.Err
+	return cmp.Or(err, reply.Err)
 }
 
 // canFollow returns node.ErrOldMachine if the cluster's machine version, which fixes the set of commands in its log, is

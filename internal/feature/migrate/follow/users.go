@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -153,9 +154,7 @@ func (f *Follower) readPasswords(ctx context.Context, now *machine.Following) (_
 	}
 	path := f.FS.PathJoin(f.Dir, "users")
 	defer func() {
-		if removed := f.FS.Remove(path); err == nil {
-			err = removed
-		}
+		err = cmp.Or(err, f.FS.Remove(path))
 	}()
 	f.Logger.Info("copying the passwords of the source", zap.String("from", r.Endpoint))
 	if err := r.Snapshot(ctx, f.FS, path, func(int64, int64) {}); err != nil {

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -114,9 +115,7 @@ func (r *Remote) Compacted(ctx context.Context, known ident.Revision) (ident.Rev
 	if compacted, ok := errors.AsType[*CompactedError](err); ok {
 		return compacted.At, nil
 	}
-	if err == nil {
-		err = errors.New("a watch from there is served")
-	}
+	err = cmp.Or(err, errors.New("a watch from there is served"))
 	return 0, fmt.Errorf("ask for the compacted revision, which is above %d: %w", known, err)
 }
 

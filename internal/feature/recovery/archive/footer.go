@@ -66,7 +66,7 @@ type indexWriter struct {
 
 // begin records the separator of a block: the shortest prefix of its first key that is above the last key of the previous block.
 func (w *indexWriter) begin(previousKey, key []byte) {
-	w.next = append(w.next[:0], key[:min(sharedPrefixLen(previousKey, key)+1, len(key))]...)
+	w.next = append(w.next[:0], key[:min(codec.SharedPrefixLen(previousKey, key)+1, len(key))]...)
 }
 
 // end records the offset and the length of a block.

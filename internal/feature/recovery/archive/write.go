@@ -36,17 +36,9 @@ type Author struct {
 	Cause string // why the cluster itself has deleted the key; empty if somebody has asked for it
 }
 
-// sharedPrefixLen returns how many bytes a and b begin with in common.
-func sharedPrefixLen(a, b []byte) (n int) {
-	for n < len(a) && n < len(b) && a[n] == b[n] {
-		n++
-	}
-	return n
-}
-
 // appendKey appends a key as the length of the prefix that it shares with the previous one, and the rest.
 func appendKey(dst, previous, key []byte) []byte {
-	shared := sharedPrefixLen(previous, key)
+	shared := codec.SharedPrefixLen(previous, key)
 	return codec.AppendSpan(binary.AppendUvarint(dst, uint64(shared)), key[shared:])
 }
 
