@@ -101,3 +101,18 @@ func TestDeletedUserAtLaggingMember(t *testing.T) {
 		})
 	}
 }
+
+// A linearizable read takes one round trip, even if the member has asked again before the answer comes.
+func TestReadOverASlowLink(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := membertest.StartCluster(t, 3, "--election-timeout=5000")
+		leader := c.Leader()
+		follower := c.Others(leader)[0]
+		c.Net.Delay(follower.Host, leader.Host, 800*time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := c.Client(follower).Get(ctx, "k"); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -320,7 +320,7 @@ func TestReadsShareAnAttempt(t *testing.T) {
 }
 
 // TestReadsAskAgain checks that a new attempt with a new context follows one that had no answer,
-// and that a late answer to the old one is ignored.
+// and that an answer serves only the reads that began before its attempt (I7).
 func TestReadsAskAgain(t *testing.T) {
 	r := newReads()
 	a, _, _ := r.join()
@@ -333,15 +333,16 @@ func TestReadsAskAgain(t *testing.T) {
 	if len(r.asked) != 2 || r.asked[0] == r.asked[1] {
 		t.Fatalf("asked for %v", r.asked)
 	}
-	r.setIndex(replica.Read{Context: r.asked[0], Index: 1})
-	r.release(ident.Index(1 << 40))
-	if released(a) {
-		t.Error("the answer to a lost attempt was taken for this one")
-	}
-	r.setIndex(replica.Read{Context: r.asked[1], Index: 2})
-	r.release(2)
-	if !released(a) || a.err != nil {
-		t.Errorf("released: %v, %v", released(a), a.err)
+	later, _, _ := r.join()
+	r.request(readRetry, r.index)
+	for _, step := range []struct {
+		context  uint64
+		a, later bool
+	}{{r.asked[0] - 1, false, false}, {r.asked[2] + 1, false, false}, {r.asked[0], true, false}, {r.asked[1], true, false}, {r.asked[2], true, true}} {
+		r.setIndex(replica.Read{Context: step.context, Index: 1})
+		if r.release(ident.Index(1)); released(a) != step.a || released(later) != step.later {
+			t.Errorf("after the answer %d to %v, released: %v, %v", step.context, r.asked, released(a), released(later))
+		}
 	}
 }
 

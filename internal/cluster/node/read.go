@@ -13,7 +13,7 @@ import (
 )
 
 // readRetry is how long an attempt to get a read index may take before another one is made. Each
-// attempt has its own context, so a late answer to an earlier attempt is ignored (see etcd#20418).
+// attempt has its own context, so its answer never serves a read that began after it (see etcd#20418).
 const readRetry = 500 * time.Millisecond
 
 // readBatch stands for all reads that share one read index.
@@ -23,7 +23,7 @@ type readBatch struct {
 	indexed atomic.Bool // the index is known, but may not be applied yet
 
 	// Guarded by the lock of the queue.
-	context uint64 // of the last attempt to get the index
+	context uint64 // of the first attempt to get the index
 	index   ident.Index
 }
 
@@ -97,28 +97,29 @@ func (q *readQueue) retry(now, after time.Duration, readIndex func(uint64)) (los
 	}
 	lost, q.mu.attempts = q.mu.attempts, 0
 	context := q.beginAttempt(now)
-	for _, b := range q.mu.asked {
-		b.context = context
-	}
 	q.mu.Unlock()
 	readIndex(context)
 	return lost
 }
 
 // setIndex records the response to an attempt. It also serves the reads of earlier attempts, whose answers may be lost:
-// they began before this one was made. An answer to an attempt that was given up or answered is ignored.
+// they began before this one was made. An attempt that was repeated still counts, because over a slow link every
+// answer comes after readRetry.
 func (q *readQueue) setIndex(r replica.Read) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	awaited := false
-	for i, b := range slices.Backward(q.mu.asked) {
-		if !awaited && b.context == r.Context && !b.indexed.Load() {
-			awaited, q.mu.attempts = true, len(q.mu.asked)-1-i // each later batch has an attempt of its own
-		}
-		if awaited && !b.indexed.Swap(true) {
+	waiting := 0
+	for _, b := range q.mu.asked {
+		switch {
+		case b.indexed.Load():
+		case r.Context-b.context <= q.mu.context-b.context: // from b's first attempt to the last; contexts may wrap around
 			b.index = r.Index
+			b.indexed.Store(true)
+		default:
+			waiting++
 		}
 	}
+	q.mu.attempts = min(q.mu.attempts, waiting)
 }
 
 // release wakes the reads whose index is applied.
