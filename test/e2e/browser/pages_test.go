@@ -180,7 +180,8 @@ func TestGraph(t *testing.T) {
 		plot.dispatchEvent(new PointerEvent('pointermove', {clientX: box.left + 0.55 * box.width}))
 		return [texts('.y-axis span'), texts('.x-axis span'), before, texts('.tip:not([hidden]) > *')].join(' | ')
 	})`)
-	if want := "0 50x 100x 150x | 12:00 12:01 12:02 12:03 12:04 | a 5 x | 12:02:00 a 130 x"; got != want {
+	zone := time.Date(2026, 1, 1, 12, 0, 0, 0, time.Local).Format("-07:00")
+	if want := "0 50x 100x 150x | 12:00 12:01 12:02 12:03 12:04 | a 5 x | 12:02:00" + zone + " a 130 x"; got != want {
 		t.Errorf("the graph shows\n%s, want\n%s", got, want)
 	}
 }
