@@ -1,6 +1,7 @@
 # "make help" lists the targets. docs/dev/testing.md describes those that test.
 
-.PHONY: build serve release help test integration lint race fuzz crash sim apisim chaos soak damage healing upgrade faults parity etcds etcd robustness kubestorage apiserver kube kubelet kubeadm chart systemd patroni matrix proxies s3 bench coverage careless memory browse console tabs
+# No target is a file.
+.PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*/\1/p' Makefile)
 
 ##@ Build and run
 
@@ -15,7 +16,7 @@ release: ## for linux on amd64 and arm64, in dist/: static binaries, packages, t
 	@scripts/release.sh
 
 help: ## this list
-	@awk '/^##@ / { print gap substr($$0, 5); gap = "\n" } /^[a-z0-9]+:.* ## / { print "  " sprintf("%-12s", substr($$1, 1, length($$1) - 1)) substr($$0, index($$0, " ## ") + 4) }' Makefile
+	@awk '/^##@ / { print gap substr($$0, 5); gap = "\n" } /^[a-z0-9-]+:.* ## / { print "  " sprintf("%-18s", substr($$1, 1, length($$1) - 1)) substr($$0, index($$0, " ## ") + 4) }' Makefile
 
 ##@ What CI runs
 
@@ -36,13 +37,13 @@ race: ## the race detector over all packages with goroutines or shared state
 fuzz: ## every fuzz target for FUZZTIME (30s)
 	@scripts/fuzz.sh
 
-crash: ## the tests of power cuts and failing disks, CRASH_COUNT (20) times
+disk-faults: ## the tests of power cuts and failing disks, CRASH_COUNT (20) times
 	@scripts/crash.sh
 
-sim: ## whole clusters from new seeds, for SIM_MINUTES (10)
+simulation: ## whole clusters from new seeds, for SIM_MINUTES (10)
 	@scripts/sim.sh
 
-apisim: ## locks, leases, permissions and snapshots of whole members under faults, from API_SEEDS (2000) new seeds
+api-simulation: ## locks, leases, permissions and snapshots of whole members under faults, from API_SEEDS (2000) new seeds
 	@scripts/apisim.sh
 
 chaos: ## CHAOS_KILLS (100) leaders of real clusters killed, within CHAOS_MINUTES (60)
@@ -51,10 +52,10 @@ chaos: ## CHAOS_KILLS (100) leaders of real clusters killed, within CHAOS_MINUTE
 soak: ## SOAK_KILLS (200) times kill -9 under load
 	@scripts/soak.sh
 
-damage: ## every kind of damage to ARCHIVE_SEEDS (10) archives, against every state of their ledgers
+archive-damage: ## every kind of damage to ARCHIVE_SEEDS (10) archives, against every state of their ledgers
 	CLOCK_SEEDS=40 ARCHIVE_SEEDS=$${ARCHIVE_SEEDS:-10} go test -count=1 -v -timeout 2h -run 'Test(Encrypted)?Archive(Damage|Ledger)|RoundTrip' ./internal/cli/admin
 
-healing: ## clusters with --peers: 200 seeds of each story in the simulator, and real processes that are killed at each step
+self-healing: ## clusters with --peers: 200 seeds of each story in the simulator, and real processes that are killed at each step
 	go test -count=1 -timeout 1h -run 'TestListed|TestMistakes' ./internal/testkit/sim -args -listed-seeds=200 -mistake-seeds=200
 	HEALING=full go test -count=1 -v -timeout 1h -run 'TestThreeCommands|TestAllStartOrders' ./test/e2e
 	HOLDFAST_SECRET_CHANGES=100 go test -count=1 -run TestDroppedSecretLosesNoRequest ./test/e2e
@@ -62,7 +63,7 @@ healing: ## clusters with --peers: 200 seeds of each story in the simulator, and
 upgrade: ## a cluster under load from each release in RELEASED to this build, back, and forward again
 	@scripts/upgrade.sh
 
-faults: ## plants each fault of test/faults in a copy of the tree; a test of "make test" must catch it
+planted-bugs: ## plants each fault of test/faults in a copy of the tree; a test of "make test" must catch it
 	@scripts/faults.sh
 
 ##@ Longer runs with other programs
@@ -70,23 +71,23 @@ faults: ## plants each fault of test/faults in a copy of the tree; a test of "ma
 parity: ## PARITY_OPS (100000) random operations on etcd and on Holdfast
 	cd test/parity && PARITY_OPS=$${PARITY_OPS:-100000} go test -count=1 -v -timeout 4h -run TestParity ./...
 
-etcds: ## migration from every version of etcd and back: ETCDS ("3.4 3.5 3.6 3.7 3.8"), CUTOVER_KILLS for each (4)
+etcd-migration: ## migration from every version of etcd and back: ETCDS ("3.4 3.5 3.6 3.7 3.8"), CUTOVER_KILLS for each (4)
 	@scripts/packages.sh etcd-server etcd-client
 	cd test/parity && ETCDS="$${ETCDS:-3.4 3.5 3.6 3.7 3.8}" CUTOVER_KILLS="$${CUTOVER_KILLS:-4}" go test -count=1 -v -timeout 4h -run TestEtcds ./...
 
-etcd: ## etcd's own end-to-end tests against Holdfast: ETCD_TESTS, a regular expression (all, an hour), each for ETCD_SECONDS (300) at most
+etcd-e2e: ## etcd's own end-to-end tests against Holdfast: ETCD_TESTS, a regular expression (all, an hour), each for ETCD_SECONDS (300) at most
 	@scripts/etcd.sh
 
-robustness: ## etcd's robustness checker on three members under faults, as root: ROBUSTNESS_SCENARIOS (200)
+etcd-robustness: ## etcd's robustness checker on three members under faults, as root: ROBUSTNESS_SCENARIOS (200)
 	@scripts/robustness.sh
 
-kubestorage: ## Kubernetes' own storage tests against Holdfast: APISERVERS ("v0.37.4 v0.38.0"), versions of k8s.io/apiserver
+kube-storage: ## Kubernetes' own storage tests against Holdfast: APISERVERS ("v0.37.4 v0.38.0"), versions of k8s.io/apiserver
 	@scripts/kubestorage.sh
 
 apiserver: ## a real kube-apiserver and kubeadm of KUBERNETES_VERSION (v1.37.3), which it builds, as root
 	@scripts/apiserver.sh
 
-kube: ## KUBE_SECONDS (60) of load from two apiservers; KUBE_PEER=etcd for comparison
+kube-load: ## KUBE_SECONDS (60) of load from two apiservers; KUBE_PEER=etcd for comparison
 	cd test/kube && KUBE_SECONDS=$${KUBE_SECONDS:-60} go test -count=1 -v -timeout 4h ./...
 
 kubeadm: ## the recipes for kubeadm, with its phases and real kube-apiservers, as root
@@ -104,7 +105,7 @@ systemd: ## the packages and the manual on machines with a real systemd, as root
 patroni: ## a real Patroni with three members, as root
 	@scripts/patroni.sh
 
-matrix: ## client libraries under each fault, on Holdfast and on etcd, as root: MATRIX_SCENES, a regular expression (all)
+client-faults: ## client libraries under each fault, on Holdfast and on etcd, as root: MATRIX_SCENES, a regular expression (all)
 	@scripts/clients.sh && scripts/kubernetes.sh
 	cd bench && go run . matrix -scenes "$${MATRIX_SCENES:-}"
 
@@ -122,17 +123,36 @@ bench: ## Holdfast and etcd side by side: BENCH_ROWS (marks); kube is a Kubernet
 coverage: ## the statement coverage of the product over test and integration, with that of its processes
 	@scripts/coverage.sh
 
-careless: ## a careful client at three members beside careless loads of full size
+overload: ## a light client at three members, while other clients overload them
 	cd bench && CARELESS=full go test -count=1 -v -timeout 1h -run TestCarefulClient .
 
-memory: ## a member with 512 MiB under large lists and requests, with its peaks
+low-memory: ## a member with 512 MiB under large lists and requests, with its peaks
 	MEMORY_LISTS=1 go test -count=1 -v -timeout 1h -run TestSmallMemory ./test/e2e
 
-browse: ## the first page of any level among BROWSE_KEYS (10000000) keys within 100 ms
+browse-latency: ## the first page of any level among BROWSE_KEYS (10000000) keys within 100 ms
 	BROWSE_KEYS=$${BROWSE_KEYS:-10000000} go test -count=1 -v -timeout 1h -run TestManyKeys ./internal/feature/diagnose/keyspace
 
-console: ## the console in Chromium over CONSOLE_KEYS (10000000) keys and CONSOLE_LEASES (100000) leases, with the times
+console-latency: ## the console in Chromium over CONSOLE_KEYS (10000000) keys and CONSOLE_LEASES (100000) leases, with the times
 	CONSOLE_KEYS=$${CONSOLE_KEYS:-10000000} CONSOLE_LEASES=$${CONSOLE_LEASES:-100000} go test -count=1 -v -timeout 1h -run 'TestTree$$|TestLeasePages' ./test/e2e/browser
 
-tabs: ## what ten browsers cost other clients, in periods of TABS_SECONDS (5) with and without them
+console-overhead: ## what ten browsers cost other clients, in periods of TABS_SECONDS (5) with and without them
 	TABS_SECONDS=$${TABS_SECONDS:-5} go test -count=1 -v -run TestTabs ./test/e2e
+
+# Earlier names, which "make help" does not list.
+apisim: api-simulation
+browse: browse-latency
+careless: overload
+console: console-latency
+crash: disk-faults
+damage: archive-damage
+etcd: etcd-e2e
+etcds: etcd-migration
+faults: planted-bugs
+healing: self-healing
+kube: kube-load
+kubestorage: kube-storage
+matrix: client-faults
+memory: low-memory
+robustness: etcd-robustness
+sim: simulation
+tabs: console-overhead

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the client libraries that the tests and "make matrix" run, with nginx and the firewall.
+# Installs the client libraries that the tests and "make client-faults" run, with nginx and the firewall.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

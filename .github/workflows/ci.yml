@@ -35,7 +35,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [kubestorage, apiserver, robustness, etcds]
+        target: [kube-storage, apiserver, etcd-robustness, etcd-migration]
     container:
       image: golang:1.26-bookworm
       options: --privileged --init

@@ -251,7 +251,7 @@ func TestThreeCommandsIntegration(t *testing.T) {
 func TestAllStartOrdersIntegration(t *testing.T) {
 	t.Parallel()
 	if !fullHealing() {
-		t.Skip("make healing runs it")
+		t.Skip("make self-healing runs it")
 	}
 	for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
 		t.Run(fmt.Sprint(order), func(t *testing.T) {

@@ -3,5 +3,5 @@
 // starts the members, makes the faults, and gives the checker the requests in the members' logs.
 //
 // The tests need root, nftables and strace, and a network namespace of their own, in which they
-// drop packets. Run them with "make robustness".
+// drop packets. Run them with "make etcd-robustness".
 package robustness

@@ -50,7 +50,7 @@ func TestMain(m *testing.M) {
 	// The tests change the firewall. In a new network namespace, the only interface is down.
 	interfaces, err := net.Interfaces()
 	if err != nil || slices.ContainsFunc(interfaces, func(i net.Interface) bool { return i.Flags&net.FlagUp != 0 }) {
-		fmt.Println(`These tests need a new network namespace. Run "make robustness".`)
+		fmt.Println(`These tests need a new network namespace. Run "make etcd-robustness".`)
 		os.Exit(1)
 	}
 	if output, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
