@@ -20,6 +20,23 @@ func BenchmarkPut(b *testing.B) {
 	})
 }
 
+// BenchmarkRange is BenchmarkPut for linearizable reads that wait for a read index.
+func BenchmarkRange(b *testing.B) {
+	benchmark(b, func(ctx context.Context, kv pb.KVClient) error {
+		_, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("benchmark")})
+		return err
+	})
+}
+
+// BenchmarkTxn is BenchmarkPut for transactions with one put.
+func BenchmarkTxn(b *testing.B) {
+	request := &pb.TxnRequest{Success: []*pb.RequestOp{putOf(&pb.PutRequest{Key: []byte("benchmark")})}}
+	benchmark(b, func(ctx context.Context, kv pb.KVClient) error {
+		_, err := kv.Txn(ctx, request)
+		return err
+	})
+}
+
 func benchmark(b *testing.B, call func(context.Context, pb.KVClient) error) {
 	_, address := serve(b, newFakeNode(b), Options{})
 	clients := make(chan pb.KVClient, 10)
