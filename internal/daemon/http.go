@@ -21,7 +21,7 @@ func (m *Member) addHTTPHandlers() error {
 		MaxRequestBytes: int(c.MaxRequestBytes),
 		Claim:           m.server.Claim,
 		Address:         server.ClientAddress,
-		TakeWebSocket:   m.server.TakeWebSocket,
+		TakeWebSocket:   m.server.Ports.WebSockets.Acquire,
 	})
 	if err != nil {
 		return fmt.Errorf("make the JSON gateway: %w", err)
@@ -29,7 +29,7 @@ func (m *Member) addHTTPHandlers() error {
 	if c.EnableGRPCGateway {
 		handler := m.tracing.gateway(g)
 		for _, prefix := range jsonapi.Prefixes() {
-			m.server.Handle(prefix, handler)
+			m.server.Ports.API.Handle(prefix, handler)
 		}
 	}
 	if c.BrowserConsole == "off" {
@@ -49,9 +49,9 @@ func (m *Member) addHTTPHandlers() error {
 		Launch:       m.startCommand,
 		Repair:       m.repair,
 	})
-	handle := m.server.Handle
+	handle := m.server.Ports.API.Handle
 	if len(c.ListenConsoleURLs) > 0 {
-		handle = m.server.HandleConsole
+		handle = m.server.Ports.Console.Handle
 	}
 	for _, pattern := range console.Paths() {
 		handle(pattern, pages)

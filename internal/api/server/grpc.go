@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/stats"
@@ -34,28 +35,15 @@ const (
 	transportBuffer    = 32 << 10 // for grpc-go
 )
 
-// newGRPC creates the gRPC servers, and the server for HTTP/2 on ports without gRPC. mixedGRPC serves gRPC and plain
-// HTTP on one connection. With --grpc-server=grpc-go, grpc-go serves the clients that speak only gRPC.
-func (s *Server) newGRPC() {
-	s.httpOnlyH2 = s.newGRPCServer(onlyHTTP)
-	s.mixedGRPC = s.newGRPCServer("")
-	s.Register(s.mixedGRPC)
-	s.grpc = s.mixedGRPC
-	if s.o.Settings.GRPCServer != "fast" {
-		s.grpc = s.newGRPCGo()
-		s.Register(s.grpc)
-	}
-}
-
 // newGRPCServer creates a server of package grpcserver. If the server has no services, elsewhere
 // tells clients where gRPC is served.
-func (s *Server) newGRPCServer(elsewhere string) *grpcserver.Server {
+func (s *portSet) newGRPCServer(elsewhere string) *grpcserver.Server {
 	var observers []stats.Handler
 	if s.o.Stats != nil {
 		observers = append(observers, s.o.Stats)
 	}
 	return grpcserver.New(grpcserver.Options{
-		Codec:              s.codec,
+		Codec:              s.o.Codec,
 		MaxReceiveBytes:    int(s.o.Settings.MaxRequestBytes) + grpcOverheadBytes,
 		MaxStreams:         min(s.o.Settings.MaxConcurrentStreams, maxStreamsPerConn),
 		MaxHeaderListBytes: maxHeaderListBytes,
@@ -68,7 +56,7 @@ func (s *Server) newGRPCServer(elsewhere string) *grpcserver.Server {
 			_, info, _ := handshakenCredentials{}.ServerHandshake(conn)
 			return info
 		},
-		Claim:                 func(p *peer.Peer) grpcserver.Claim { return s.Claim(peer.NewContext(context.Background(), p)) },
+		Claim:                 func(p *peer.Peer) grpcserver.Claim { return s.o.Claim(peer.NewContext(context.Background(), p)) },
 		Stats:                 observers,
 		HTTPHandler:           s.recoverHTTP(http.HandlerFunc(s.serveHTTP2)),
 		UnknownServiceMessage: elsewhere,
@@ -76,9 +64,9 @@ func (s *Server) newGRPCServer(elsewhere string) *grpcserver.Server {
 }
 
 // newGRPCGo creates a grpc-go server with the same codec and limits as newGRPCServer.
-func (s *Server) newGRPCGo() *grpc.Server {
+func (s *portSet) newGRPCGo() *grpc.Server {
 	options := []grpc.ServerOption{
-		grpc.ForceServerCodecV2(s.codec),
+		grpc.ForceServerCodecV2(s.o.Codec),
 		grpc.MaxRecvMsgSize(int(s.o.Settings.MaxRequestBytes) + grpcOverheadBytes),
 		grpc.MaxSendMsgSize(math.MaxInt32),
 		grpc.MaxConcurrentStreams(min(s.o.Settings.MaxConcurrentStreams, maxStreamsPerConn)),
@@ -94,10 +82,33 @@ func (s *Server) newGRPCGo() *grpc.Server {
 		}),
 		grpc.WriteBufferSize(transportBuffer),
 		grpc.ReadBufferSize(transportBuffer),
-		grpc.Creds(handshakenCredentials{}),
+		grpc.Creds(handshakenCredentials{insecure.NewCredentials()}),
 	}
 	if s.o.Stats != nil {
 		options = append(options, grpc.StatsHandler(s.o.Stats))
 	}
 	return grpc.NewServer(options...)
+}
+
+// handshakenCredentials are the transport credentials of gRPC servers whose connections have
+// completed their TLS handshake, if any, before gRPC gets them. Handlers find the client's verified
+// certificate in peer.AuthInfo as credentials.TLSInfo. Without TLS, AuthInfo is nil.
+type handshakenCredentials struct {
+	credentials.TransportCredentials
+}
+
+// ServerHandshake returns conn and the state of its TLS handshake.
+func (handshakenCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	c, ok := conn.(*listener.Conn)
+	if !ok {
+		return conn, nil, nil
+	}
+	state, ok := c.TLS()
+	if !ok {
+		return conn, nil, nil
+	}
+	return conn, credentials.TLSInfo{
+		State:          state,
+		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
+	}, nil
 }

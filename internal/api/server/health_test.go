@@ -15,7 +15,7 @@ import (
 func get(t *testing.T, s *Server, path string) (int, string) {
 	t.Helper()
 	w := httptest.NewRecorder()
-	s.HTTPHandler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+	s.Ports.API.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 	return w.Code, strings.TrimSpace(w.Body.String())
 }
 
@@ -77,7 +77,7 @@ func TestHealthMethodsAndMetrics(t *testing.T) {
 	s := New(newFakeNode(t), Options{})
 	for _, path := range []string{"/health", "/livez", "/readyz/non_learner", "/version"} {
 		w := httptest.NewRecorder()
-		s.HTTPHandler().ServeHTTP(w, httptest.NewRequest(http.MethodPost, path, nil))
+		s.Ports.API.ServeHTTP(w, httptest.NewRequest(http.MethodPost, path, nil))
 		if w.Code != http.StatusMethodNotAllowed || w.Header().Get("Allow") != "GET" {
 			t.Errorf("POST %s is %d, allow %q", path, w.Code, w.Header().Get("Allow"))
 		}
@@ -99,15 +99,15 @@ func TestHealthMethodsAndMetrics(t *testing.T) {
 
 // A panic in an HTTP handler stops the member too, and the client gets no answer.
 func TestHTTPPanicStopsTheMember(t *testing.T) {
-	var failed error
-	s := New(newFakeNode(t), Options{Fail: func(err error) { failed = err }})
-	defer func() {
-		if p := recover(); p != http.ErrAbortHandler || failed == nil || !strings.Contains(failed.Error(), "planted") {
-			t.Errorf("the panic became %v, the member was stopped because of %v", p, failed)
-		}
-	}()
-	s.recoverHTTP(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("planted") })).
-		ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil))
+	failed := make(chan error, 1)
+	s, address := serve(t, newFakeNode(t), Options{Fail: func(err error) { failed <- err }})
+	s.Ports.API.HandleFunc("/", func(http.ResponseWriter, *http.Request) { panic("planted") })
+	if response, err := http.Get("http://" + address); err == nil {
+		t.Errorf("the client gets %s", response.Status)
+	}
+	if len(failed) == 0 || !strings.Contains((<-failed).Error(), "planted") {
+		t.Error("the panic has not stopped the member")
+	}
 }
 
 // /livez fails for a stuck loop, which a restart cures, and not for a stuck disk.

@@ -1,18 +1,19 @@
 package server
 
 import (
-	"encoding/json"
-	"expvar"
+	"context"
 	"fmt"
 	"net"
 	"net/http"
-	"net/http/pprof"
 	"slices"
+	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+	"google.golang.org/grpc/status"
+
+	"holdfast/internal/lib/listener"
 )
 
 // Limits of an HTTP/1 connection. Package grpcserver has those of HTTP/2.
@@ -22,11 +23,8 @@ const (
 	maxHTTPHeaderBytes = 64 << 10
 )
 
-func (s *Server) newHTTP(handler http.Handler) *http.Server {
-	errorLog, err := zap.NewStdLogAt(s.log, zapcore.WarnLevel)
-	if err != nil {
-		errorLog = zap.NewStdLog(s.log)
-	}
+func (s *portSet) newHTTP(handler http.Handler) *http.Server {
+	errorLog, _ := zap.NewStdLogAt(s.o.Logger, zapcore.WarnLevel) // it fails only for an unknown level
 	return &http.Server{
 		Handler:           withTLS(rejectHTTP1GRPC(handler)),
 		ConnContext:       withConnection,
@@ -37,47 +35,9 @@ func (s *Server) newHTTP(handler http.Handler) *http.Server {
 	}
 }
 
-// HTTPHandler returns the handler of all paths: /version, /health, /livez, /readyz, /metrics,
-// /debug/vars, the profiles if they are enabled, and what Handle has added.
-func (s *Server) HTTPHandler() http.Handler {
-	h := s.recoverHTTP(s.mux)
-	if s.o.WrapHTTP != nil {
-		h = s.o.WrapHTTP(h)
-	}
-	return s.checkHost(h)
-}
-
-// Handle adds a handler for a pattern of paths. It must be called before the server serves.
-func (s *Server) Handle(pattern string, h http.Handler) { s.mux.Handle(pattern, h) }
-
-// HandleConsole adds a handler for a pattern of paths to the ports that serve only the console, and to
-// no others. It must be called before the server serves.
-func (s *Server) HandleConsole(pattern string, h http.Handler) { s.consoleMux.Handle(pattern, h) }
-
-func (s *Server) newMux() *http.ServeMux {
-	mux := http.NewServeMux()
-	mux.HandleFunc("/version", getOnly(s.serveVersion))
-	s.installProbes(mux)
-	mux.Handle("/debug/vars", expvar.Handler())
-	if s.o.Settings.EnablePprof {
-		mux.HandleFunc("/debug/pprof/", pprof.Index)
-		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	}
-	return mux
-}
-
-// installProbes adds health and metrics to mux.
-func (s *Server) installProbes(mux *http.ServeMux) {
-	s.health.install(mux)
-	mux.Handle("/metrics", promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{}))
-}
-
 // checkHost refuses requests without TLS whose host is not on the list, if there is a list. This
 // protects against DNS rebinding, where a web page makes its own host name resolve to this member.
-func (s *Server) checkHost(h http.Handler) http.Handler {
+func (s *portSet) checkHost(h http.Handler) http.Handler {
 	if len(s.o.Settings.HostWhitelist) == 0 || slices.Contains(s.o.Settings.HostWhitelist, "*") {
 		return h
 	}
@@ -94,8 +54,8 @@ func (s *Server) checkHost(h http.Handler) http.Handler {
 	})
 }
 
-// recoverHTTP stops the member when h panics, like handlePanic for gRPC. The client gets no complete answer.
-func (s *Server) recoverHTTP(h http.Handler) http.Handler {
+// recoverHTTP stops the member when h panics. The client gets no complete answer.
+func (s *portSet) recoverHTTP(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {
 			switch p := recover(); p {
@@ -103,7 +63,7 @@ func (s *Server) recoverHTTP(h http.Handler) http.Handler {
 			case http.ErrAbortHandler:
 				panic(p)
 			default:
-				s.stopAfterPanic("HTTP "+r.URL.Path, p)
+				s.o.Panicked("HTTP "+r.URL.Path, p)
 				panic(http.ErrAbortHandler)
 			}
 		}()
@@ -111,33 +71,74 @@ func (s *Server) recoverHTTP(h http.Handler) http.Handler {
 	})
 }
 
-// serveVersion answers with plain version numbers, since clients split them at the dots and parse each part.
-func (s *Server) serveVersion(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Type", "application/json")
-	writeJSON(w, struct {
-		Server  string `json:"etcdserver"`
-		Cluster string `json:"etcdcluster"`
-		Storage string `json:"storage"`
-	}{EtcdVersion, ClusterVersion, StorageVersion})
-}
-
-func writeJSON(w http.ResponseWriter, v any) {
-	b, err := json.Marshal(v)
+// serveHTTP2 serves an HTTP/2 request that is not gRPC, like an HTTP/1 request to the same port. An HTTP/1 connection
+// has one request at a time, so the limit of these requests is that of connections.
+func (s *portSet) serveHTTP2(w http.ResponseWriter, r *http.Request) {
+	releaseSlot, err := s.httpSlots.Acquire(r.Context())
 	if err != nil {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
+		http.Error(w, status.Convert(err).Message(), http.StatusServiceUnavailable)
 		return
 	}
-	_, _ = w.Write(b)
+	defer releaseSlot()
+	kind := Everything
+	if c, ok := listener.FromContext(r.Context()); ok {
+		kind = Kind(c.Kind())
+		r = r.WithContext(withConnection(r.Context(), c))
+	}
+	s.http[kind].Handler.ServeHTTP(w, r)
 }
 
-// getOnly refuses every method except GET.
-func getOnly(h http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != http.MethodGet {
-			w.Header().Set("Allow", http.MethodGet)
-			http.Error(w, "Method Not Allowed", http.StatusMethodNotAllowed)
+// rejectAll returns a handler that answers every request with an error message.
+func rejectAll(message string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, message, http.StatusMisdirectedRequest) })
+}
+
+// rejectHTTP1GRPC refuses gRPC calls that a proxy has converted to HTTP/1 requests.
+func rejectHTTP1GRPC(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		kind, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";")
+		if kind, _, _ = strings.Cut(kind, "+"); kind == "application/grpc" && r.ProtoMajor < 2 {
+			http.Error(w, needsHTTP2, http.StatusHTTPVersionNotSupported)
 			return
 		}
-		h(w, r)
-	}
+		h.ServeHTTP(w, r)
+	})
 }
+
+// connectionKey is the key of a *listener.Conn in the context of an HTTP request.
+type connectionKey struct{}
+
+// withConnection adds conn to the context of HTTP requests, where handlers find it.
+func withConnection(ctx context.Context, conn net.Conn) context.Context {
+	return context.WithValue(ctx, connectionKey{}, conn)
+}
+
+// withTLS sets Request.TLS. net/http does so only for connections on which it made the handshake itself.
+func withTLS(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if c, ok := r.Context().Value(connectionKey{}).(*listener.Conn); ok && r.TLS == nil {
+			if state, ok := c.TLS(); ok {
+				r.TLS = &state
+			}
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// ClientAddress returns the address of an HTTP request's client. A call through Local whose peer
+// has this address counts for the client's connection.
+func ClientAddress(r *http.Request) net.Addr {
+	if c, ok := r.Context().Value(connectionKey{}).(*listener.Conn); ok {
+		return c.RemoteAddr()
+	}
+	return textAddress(r.RemoteAddr)
+}
+
+// textAddress is an address in the format of http.Request.RemoteAddr.
+type textAddress string
+
+// Network returns the name of the network.
+func (textAddress) Network() string { return "tcp" }
+
+// String returns the address.
+func (a textAddress) String() string { return string(a) }

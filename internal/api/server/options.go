@@ -18,7 +18,6 @@ import (
 	"holdfast/internal/config"
 	"holdfast/internal/feature/audit/history"
 	"holdfast/internal/holdfastpb"
-	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/tlsconf"
@@ -108,7 +107,6 @@ func (o *Options) setDefaults() {
 	o.ReadTime = cmp.Or(o.ReadTime, defaultReadTime)
 	// The help of these settings says what 0 means.
 	c, defaults := o.Settings.WithDefaults(), config.Default("holdfast")
-	c.MaxConnections = cmp.Or(c.MaxConnections, uint64(filelimit.Connections()))
 	c.WatchProgressNotifyInterval = max(cmp.Or(c.WatchProgressNotifyInterval, defaults.WatchProgressNotifyInterval), 100*time.Millisecond)
 	c.WarningUnaryRequestDuration = cmp.Or(c.WarningUnaryRequestDuration, defaults.WarningUnaryRequestDuration)
 	c.GRPCKeepAliveMinTime = max(c.GRPCKeepAliveMinTime, 1) // 0 is a default for the gRPC servers

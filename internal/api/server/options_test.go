@@ -31,7 +31,7 @@ func TestZeroSettings(t *testing.T) {
 			t.Errorf("--%s is %q, want %q", name, got, want)
 		}
 	}
-	if o.Settings.MaxTxnOps != 7 || o.Settings.MaxConnections == 0 {
-		t.Errorf("%d operations and %d connections", o.Settings.MaxTxnOps, o.Settings.MaxConnections)
+	if o.Settings.MaxTxnOps != 7 {
+		t.Errorf("%d operations", o.Settings.MaxTxnOps)
 	}
 }

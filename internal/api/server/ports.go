@@ -6,11 +6,18 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
-	"strings"
+	"slices"
+	"sync"
 
-	"google.golang.org/grpc/status"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/stats"
 
 	"holdfast/internal/api/grpcserver"
+	"holdfast/internal/api/requestmem"
+	"holdfast/internal/config"
+	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/lib/listener"
 )
 
@@ -26,7 +33,7 @@ const (
 	OnlyConsole             // only the console, over HTTP
 )
 
-// Protocols returns the protocols that TLS settings for ServeKind must offer by ALPN, in this
+// Protocols returns the protocols that TLS settings for Serve must offer by ALPN, in this
 // order. A client that supports both gets HTTP/2. There, gRPC and other requests are told apart one
 // by one, since proxies send both over one connection.
 func Protocols() []string { return []string{"h2", "http/1.1"} }
@@ -38,15 +45,78 @@ const (
 	needsHTTP2 = "gRPC needs HTTP/2, and this request came over HTTP/1.1: configure the proxy in front of this member to use HTTP/2 (gRPC)"
 )
 
-// ServeKind serves a port of a kind on l until GracefulStop, and closes l. Clients use TLS with the settings of secure.
+// portOptions are the settings of a member's ports, and what they serve.
+type portOptions struct {
+	Settings config.Config // with its defaults
+	Logger   *zap.Logger
+
+	Register func(grpc.ServiceRegistrar) // adds the services to a gRPC server
+	Codec    encoding.CodecV2
+	Claim    func(context.Context) *requestmem.Claim // returns an empty share of the memory for requests
+	Panicked func(where string, cause any)           // stops the member
+
+	Stats    stats.Handler                   // gets the events of every call; may be nil
+	Secured  func(*tls.Conn)                 // called after the TLS handshake of each client; may be nil
+	WrapHTTP func(http.Handler) http.Handler // wraps the paths of the API; may be nil
+}
+
+// portSet serves all client ports of a member. All methods may be called from any goroutine.
+type portSet struct {
+	// The HTTP paths of ordinary ports, of ports of the kind OnlyProbes, and of those of the kind OnlyConsole.
+	API, Probes, Console *http.ServeMux
+	WebSockets           *listener.Limiter // limits the WebSockets of all ports
+
+	o           portOptions
+	grpc        grpcServer               // for clients that speak only gRPC; it is mixedGRPC unless --grpc-server is grpc-go
+	mixedGRPC   grpcServer               // serves gRPC and plain HTTP on one connection
+	httpOnlyH2  grpcServer               // serves HTTP/2 on ports without gRPC
+	http        []*http.Server           // for HTTP/1, by Kind; their handlers also serve HTTP/2
+	sharedSlots map[Kind]*listener.Slots // nil if --max-connections gives each port its own
+	httpSlots   *listener.Limiter        // limits HTTP/2 requests that are not gRPC
+}
+
+// newPorts returns a portSet that does not listen yet.
+func newPorts(o portOptions) *portSet {
+	s := &portSet{o: o, API: http.NewServeMux(), Probes: http.NewServeMux(), Console: http.NewServeMux()}
+	if o.Settings.MaxConnections == 0 { // probes have their own slots, so that leaked connections do not fail them
+		s.o.Settings.MaxConnections = uint64(filelimit.Connections())
+		clients, probes := listener.NewSlots(filelimit.Connections()), listener.NewSlots(filelimit.Reserved()/16)
+		s.sharedSlots = map[Kind]*listener.Slots{Everything: clients, OnlyGRPC: clients, OnlyHTTP: clients, OnlyConsole: clients, OnlyProbes: probes}
+	}
+	s.httpSlots = listener.NewLimiter("HTTP requests", "close some, or request them one at a time", int(s.o.Settings.MaxConnections))
+	s.WebSockets = listener.NewLimiter("WebSockets", "close some, or put several watches on one", int(o.Settings.MaxWebSockets))
+
+	s.httpOnlyH2 = s.newGRPCServer(onlyHTTP)
+	s.mixedGRPC = s.newGRPCServer("")
+	o.Register(s.mixedGRPC)
+	s.grpc = s.mixedGRPC
+	if o.Settings.GRPCServer != "fast" {
+		s.grpc = s.newGRPCGo()
+		o.Register(s.grpc)
+	}
+
+	paths := s.recoverHTTP(s.API)
+	if o.WrapHTTP != nil {
+		paths = o.WrapHTTP(paths)
+	}
+	api := s.newHTTP(s.checkHost(paths))
+	s.http = []*http.Server{
+		Everything: api, OnlyHTTP: api,
+		OnlyGRPC:    s.newHTTP(rejectAll(onlyGRPC)),
+		OnlyProbes:  s.newHTTP(s.recoverHTTP(s.Probes)),
+		OnlyConsole: s.newHTTP(s.recoverHTTP(s.Console)),
+	}
+	return s
+}
+
+// Serve serves a port of a kind on l until GracefulStop, and closes l. Clients use TLS with the settings of secure.
 // If plain is true, they may also connect without TLS, and secure may be nil. The result is nil after GracefulStop, and
-// otherwise the error of Accept. ServeKind may run for several listeners at the same time.
-func (s *Server) ServeKind(l net.Listener, secure *tls.Config, plain bool, kind Kind) error {
-	s.activity.start()
+// otherwise the error of Accept. Serve may run for several listeners at the same time.
+func (s *portSet) Serve(l net.Listener, secure *tls.Config, plain bool, kind Kind) error {
 	// grpc-go cannot serve plain HTTP, so TLS clients that offer both HTTP/1 and HTTP/2 get a server that can.
 	separateMixed := s.o.Settings.GRPCServer != "fast" && secure != nil
 	p := listener.New(l, listener.Options{
-		Log:           s.log,
+		Log:           s.o.Logger,
 		TLS:           secure,
 		Plain:         plain,
 		Secured:       s.o.Secured,
@@ -56,11 +126,12 @@ func (s *Server) ServeKind(l net.Listener, secure *tls.Config, plain bool, kind 
 		RefuseHTTP2:   grpcserver.Refuse,
 		Kind:          int(kind),
 	})
-	served := make(chan error, 3)
-	serving := 0
+	var serving sync.WaitGroup
 	serve := func(by interface{ Serve(net.Listener) error }, b net.Listener) {
-		serving++
-		go func() { served <- by.Serve(b) }()
+		serving.Go(func() {
+			_ = by.Serve(b)
+			p.Close() // the port ends with the first of its servers
+		})
 	}
 	if kind == Everything || kind == OnlyGRPC {
 		serve(s.grpc, p.HTTP2())
@@ -70,73 +141,23 @@ func (s *Server) ServeKind(l net.Listener, secure *tls.Config, plain bool, kind 
 	if separateMixed {
 		serve(s.mixedGRPC, p.Mixed())
 	}
-	serve(s.httpServer(kind), p.HTTP1())
-	accepted := make(chan error, 1)
-	go func() { accepted <- p.Run() }()
-	var err error
-	select {
-	case err = <-accepted:
-		// The servers end with their listeners, but keep serving their open connections.
-	case <-served:
-		serving--
-		p.Close()
-		err = <-accepted
-	}
-	for range serving {
-		<-served
-	}
-	return err
+	serve(s.http[kind], p.HTTP1())
+	defer serving.Wait() // the servers end with their listeners, but keep serving their open connections
+	return p.Run()
 }
 
-// httpServer returns the HTTP/1 server for ports of a kind. Its handler also serves HTTP/2 requests.
-func (s *Server) httpServer(kind Kind) *http.Server {
-	switch kind {
-	case OnlyGRPC:
-		return s.grpcOnlyHTTP
-	case OnlyProbes:
-		return s.metrics
-	case OnlyConsole:
-		return s.console
+// GracefulStop stops accepting and waits for the calls in progress until ctx ends. Then it ends the
+// remaining ones. All calls of Serve return.
+func (s *portSet) GracefulStop(ctx context.Context) {
+	var stopping sync.WaitGroup
+	for _, server := range slices.Compact([]grpcServer{s.grpc, s.mixedGRPC, s.httpOnlyH2}) {
+		stopping.Go(server.GracefulStop)
+		defer context.AfterFunc(ctx, server.Stop)()
 	}
-	return s.http
-}
-
-// serveHTTP2 serves an HTTP/2 request that is not gRPC, like an HTTP/1 request to the same port. An HTTP/1 connection
-// has one request at a time, so the limit of these requests is that of connections.
-func (s *Server) serveHTTP2(w http.ResponseWriter, r *http.Request) {
-	releaseSlot, err := s.httpSlots.Acquire(r.Context())
-	if err != nil {
-		http.Error(w, status.Convert(err).Message(), http.StatusServiceUnavailable)
-		return
-	}
-	defer releaseSlot()
-	kind := Everything
-	if c, ok := listener.FromContext(r.Context()); ok {
-		kind = Kind(c.Kind())
-		r = r.WithContext(withConnection(r.Context(), c))
-	}
-	s.httpServer(kind).Handler.ServeHTTP(w, r)
-}
-
-// TakeWebSocket reserves a slot for a WebSocket of the client of ctx. The caller must call
-// releaseSlot when the WebSocket is closed. The error is a gRPC status.
-func (s *Server) TakeWebSocket(ctx context.Context) (releaseSlot func(), err error) {
-	return s.webSockets.Acquire(ctx)
-}
-
-// rejectAll returns a handler that answers every request with an error message.
-func rejectAll(message string) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, message, http.StatusMisdirectedRequest) })
-}
-
-// rejectHTTP1GRPC refuses gRPC calls that a proxy has converted to HTTP/1 requests.
-func rejectHTTP1GRPC(h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		kind, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";")
-		if kind, _, _ = strings.Cut(kind, "+"); kind == "application/grpc" && r.ProtoMajor < 2 {
-			http.Error(w, needsHTTP2, http.StatusHTTPVersionNotSupported)
-			return
+	for _, web := range s.http {
+		if err := web.Shutdown(ctx); err != nil {
+			_ = web.Close()
 		}
-		h.ServeHTTP(w, r)
-	})
+	}
+	stopping.Wait()
 }

@@ -20,7 +20,7 @@ import (
 func TestRequestsAreBounded(t *testing.T) {
 	s := serveTLS(t, Options{Settings: config.Config{MaxConnections: 8}}, false, false)
 	began, end := make(chan struct{}), make(chan struct{})
-	s.server.Handle("/waits", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+	s.server.Ports.API.Handle("/waits", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		began <- struct{}{}
 		<-end
 	}))

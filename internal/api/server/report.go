@@ -1,11 +1,11 @@
 package server
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"net/http"
+	"strings"
 
+	"github.com/prometheus/common/expfmt"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
@@ -21,7 +21,7 @@ type Report struct {
 	Details []byte   // an encoded holdfastpb.MemberDetails; older releases send none
 }
 
-// Report returns this member's Report as JSON. It gets the metrics by calling its own /metrics handler.
+// Report returns this member's Report as JSON.
 func (s *Server) Report(ctx context.Context, details *holdfastpb.MemberDetails) ([]byte, error) {
 	status, err := (&maintenanceServer{s: s}).Status(ctx, &pb.StatusRequest{})
 	if err != nil {
@@ -34,27 +34,11 @@ func (s *Server) Report(ctx context.Context, details *holdfastpb.MemberDetails) 
 	if r.Details, err = proto.Marshal(details); err != nil {
 		return nil, err
 	}
-	asked, err := http.NewRequestWithContext(ctx, http.MethodGet, "/metrics", nil)
-	if err != nil {
-		return nil, err
+	var page strings.Builder
+	families, _ := s.registry.Gather() // a partial result is used
+	for _, f := range families {
+		_, _ = expfmt.MetricFamilyToText(&page, f) // Gather has checked it
 	}
-	page := responseBuffer{header: http.Header{}}
-	s.metrics.Handler.ServeHTTP(&page, asked)
-	r.Metrics = page.text.String()
+	r.Metrics = page.String()
 	return json.Marshal(r)
 }
-
-// responseBuffer keeps an answer in memory.
-type responseBuffer struct {
-	header http.Header
-	text   bytes.Buffer
-}
-
-// Header returns the headers, which nobody reads.
-func (p *responseBuffer) Header() http.Header { return p.header }
-
-// WriteHeader does nothing.
-func (p *responseBuffer) WriteHeader(int) {}
-
-// Write keeps b.
-func (p *responseBuffer) Write(b []byte) (int, error) { return p.text.Write(b) }

@@ -1,6 +1,6 @@
 // Package server serves the etcd v3 API: gRPC, and JSON, health, version and metrics over HTTP, on the same listeners.
 // It holds no state of the store. It decodes, checks and authorises requests, passes them to the node, and encodes the
-// answers. Package listener handles connections before they are gRPC or HTTP.
+// answers. Package ports accepts the connections.
 //
 // Invariants:
 //
@@ -31,7 +31,8 @@ package server
 
 import (
 	"context"
-	"net/http"
+	"crypto/tls"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -49,7 +50,6 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/feature/diagnose/keyspace"
-	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/lib/metric"
@@ -149,6 +149,8 @@ type Integrity interface {
 
 // Server serves the API of one member. All methods may be called from any goroutine.
 type Server struct {
+	Ports *portSet
+
 	node        Node
 	front       Front // node as a Front, or nil
 	o           Options
@@ -181,38 +183,19 @@ type Server struct {
 	direct         map[string]grpcserver.DirectHandler // direct handlers by method
 	streamOpeners  map[string]grpcserver.StreamOpener  // by method
 	streams        *listener.Limiter                   // limits streaming calls
-	webSockets     *listener.Limiter
-	browseSlots    *listener.Limiter // limits calls that read many keys
-	historySlots   *listener.Limiter // limits calls of History.Keys
+	browseSlots    *listener.Limiter                   // limits calls that read many keys
+	historySlots   *listener.Limiter                   // limits calls of History.Keys
 	backups        *listener.Limiter
 	grpcHealth     *grpcHealth
 	health         *healthChecks
 	stopping       chan struct{} // closed when streams that would not end by themselves have to end
 	stopOnce       sync.Once
-
-	grpc         grpcServer
-	mixedGRPC    *grpcserver.Server       // for clients that offer HTTP/1 too; equals grpc if that is from package grpcserver
-	httpOnlyH2   *grpcserver.Server       // serves HTTP/2 on ports without gRPC
-	sharedSlots  map[Kind]*listener.Slots // nil if --max-connections gives each port its own
-	httpSlots    *listener.Limiter        // limits HTTP/2 requests that are not gRPC
-	mux          *http.ServeMux
-	http         *http.Server
-	metrics      *http.Server // for ports that serve only health and metrics
-	consoleMux   *http.ServeMux
-	console      *http.Server // for ports that serve only the console
-	grpcOnlyHTTP *http.Server // for ports that serve only gRPC
 }
 
 // New returns the server of a node. It does not listen yet.
 func New(n Node, o Options) *Server {
-	var sharedSlots map[Kind]*listener.Slots
-	if o.Settings.MaxConnections == 0 { // probes have their own slots, so that leaked connections do not fail them
-		clients, probes := listener.NewSlots(filelimit.Connections()), listener.NewSlots(filelimit.Reserved()/16)
-		sharedSlots = map[Kind]*listener.Slots{Everything: clients, OnlyGRPC: clients, OnlyHTTP: clients, OnlyConsole: clients, OnlyProbes: probes}
-	}
 	o.setDefaults()
 	s := &Server{
-		sharedSlots:   sharedSlots,
 		refused:       refusedCalls{calls: map[uint16]refusedCall{}},
 		node:          n,
 		o:             o,
@@ -224,13 +207,11 @@ func New(n Node, o Options) *Server {
 		grpcHealth:    &grpcHealth{Server: grpchealth.NewServer(), state: o.Health},
 		streams:       listener.NewLimiter("streams", "close some, or put several watches on one stream", int(o.Settings.MaxStreams)),
 		browseSlots:   listener.NewLimiter("searches and counts of keys", "wait for some to finish, or cancel them", maxBrowses),
-		webSockets:    listener.NewLimiter("WebSockets", "close some, or put several watches on one", int(o.Settings.MaxWebSockets)),
 		lists:         newListGate(o.Writers),
 		stopping:      make(chan struct{}),
 		direct:        map[string]grpcserver.DirectHandler{},
 		streamOpeners: map[string]grpcserver.StreamOpener{},
 	}
-	s.httpSlots = listener.NewLimiter("HTTP requests", "close some, or request them one at a time", int(o.Settings.MaxConnections))
 	s.front, _ = n.(Front)
 	s.grpcHealth.moved = s.moved
 	s.requestMemory = requestmem.NewBudget(max(o.Settings.MaxPendingBytes, minRequests*int64(o.Settings.MaxRequestBytes+grpcOverheadBytes)))
@@ -243,15 +224,11 @@ func New(n Node, o Options) *Server {
 	s.activity.s, s.activity.began, s.activity.beganRevision = s, time.Now(), n.KV().Revision()
 	s.health = newHealthChecks(s)
 	s.registrations = s.services()
-	s.newGRPC()
-	s.mux = s.newMux()
-	s.http = s.newHTTP(s.HTTPHandler())
-	probes := http.NewServeMux()
-	s.installProbes(probes)
-	s.metrics = s.newHTTP(s.recoverHTTP(probes))
-	s.consoleMux = http.NewServeMux()
-	s.console = s.newHTTP(s.recoverHTTP(s.consoleMux))
-	s.grpcOnlyHTTP = s.newHTTP(rejectAll(onlyGRPC))
+	s.Ports = newPorts(portOptions{
+		Settings: o.Settings, Logger: o.Logger, Stats: o.Stats, Secured: o.Secured, WrapHTTP: o.WrapHTTP,
+		Register: s.Register, Codec: s.codec, Claim: s.Claim, Panicked: s.stopAfterPanic,
+	})
+	s.installPaths()
 	s.registry.MustRegister(o.Metrics)
 	if o.Settings.Metrics == "extensive" {
 		s.registry.MustRegister(s.handlingTimes())
@@ -276,37 +253,18 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 	}
 }
 
+// ServeKind is Ports.Serve. The first call also starts the statistics of requests.
+func (s *Server) ServeKind(l net.Listener, secure *tls.Config, plain bool, kind Kind) error {
+	s.activity.start()
+	return s.Ports.Serve(l, secure, plain, kind)
+}
+
 // GracefulStop stops accepting and waits for the calls in progress until ctx ends. Then it ends the
 // remaining ones. All calls of ServeKind return.
 func (s *Server) GracefulStop(ctx context.Context) {
 	s.grpcHealth.Shutdown()
 	s.stopOnce.Do(func() { close(s.stopping) })
-	servers := []grpcServer{s.grpc, s.httpOnlyH2}
-	if s.grpc != grpcServer(s.mixedGRPC) {
-		servers = append(servers, s.mixedGRPC)
-	}
-	stopped := make(chan struct{})
-	go func() {
-		defer close(stopped)
-		var stopping sync.WaitGroup
-		for _, c := range servers {
-			stopping.Go(c.GracefulStop)
-		}
-		stopping.Wait()
-	}()
-	for _, web := range []*http.Server{s.http, s.metrics, s.console, s.grpcOnlyHTTP} {
-		if err := web.Shutdown(ctx); err != nil {
-			_ = web.Close()
-		}
-	}
-	select {
-	case <-stopped:
-	case <-ctx.Done():
-		for _, c := range servers {
-			c.Stop()
-		}
-		<-stopped
-	}
+	s.Ports.GracefulStop(ctx)
 	s.lazyAnswers.stop()
 }
 

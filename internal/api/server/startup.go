@@ -44,10 +44,7 @@ func NewStartupServer(o StartupOptions) *StartupServer {
 	}
 	mux.HandleFunc("/health", getOnly(e.serveHealth))
 	mux.Handle("/metrics", promhttp.HandlerFor(o.Gatherer, promhttp.HandlerOpts{}))
-	errorLog, err := zap.NewStdLogAt(o.Logger, zapcore.DebugLevel)
-	if err != nil {
-		errorLog = zap.NewStdLog(o.Logger)
-	}
+	errorLog, _ := zap.NewStdLogAt(o.Logger, zapcore.DebugLevel) // it fails only for an unknown level
 	e.Early = listener.NewEarly(&http.Server{Handler: mux, ReadHeaderTimeout: startupTimeout, WriteTimeout: startupTimeout, MaxHeaderBytes: maxHTTPHeaderBytes, ErrorLog: errorLog})
 	return e
 }

@@ -176,8 +176,7 @@ func TestClientCertificateReachesHandlers(t *testing.T) {
 		t.Error("a client without a certificate comes in")
 	}
 	var name string
-	h := withTLS(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { name = r.TLS.VerifiedChains[0][0].Subject.CommonName }))
-	s.server.http.Handler = h
+	s.server.Ports.API.Handle("/", http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { name = r.TLS.VerifiedChains[0][0].Subject.CommonName }))
 	client := http.Client{Transport: &http.Transport{TLSClientConfig: s.ca.Client(pair), DisableKeepAlives: true}}
 	if _, err := client.Get("https://" + s.address + "/"); err != nil || name != "alice" {
 		t.Errorf("over HTTP: %q, %v", name, err)
