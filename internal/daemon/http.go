@@ -6,7 +6,7 @@ import (
 
 	"holdfast/internal/api/console"
 	"holdfast/internal/api/jsonapi"
-	"holdfast/internal/api/server"
+	"holdfast/internal/api/ports"
 )
 
 // addHTTPHandlers adds the JSON gateway and the console to the server.
@@ -20,7 +20,7 @@ func (m *Member) addHTTPHandlers() error {
 		Conn:            conn,
 		MaxRequestBytes: int(c.MaxRequestBytes),
 		Claim:           m.server.Claim,
-		Address:         server.ClientAddress,
+		Address:         ports.ClientAddress,
 		TakeWebSocket:   m.server.Ports.WebSockets.Acquire,
 	})
 	if err != nil {
@@ -66,8 +66,8 @@ func (m *Member) describeConsole() []string {
 	}
 	for _, p := range m.ports {
 		at := p.listener.Addr()
-		if p.kind == server.OnlyProbes || p.kind == server.OnlyGRPC || at.Network() == "unix" ||
-			p.kind != server.OnlyConsole && len(m.config.ListenConsoleURLs) > 0 {
+		if p.kind == ports.OnlyProbes || p.kind == ports.OnlyGRPC || at.Network() == "unix" ||
+			p.kind != ports.OnlyConsole && len(m.config.ListenConsoleURLs) > 0 {
 			continue
 		}
 		scheme := "http"

@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"holdfast/internal/api/server"
+	"holdfast/internal/api/ports"
 	"holdfast/internal/config"
 	"holdfast/internal/lib/tlsconf"
 )
@@ -23,12 +23,12 @@ import (
 // port is an address that the member serves clients or other members at.
 type port struct {
 	listener      net.Listener
-	kind          server.Kind // or peerKind
-	secure, plain bool        // whether clients can use TLS, and whether they can connect without it
+	kind          ports.Kind // or peerKind
+	secure, plain bool       // whether clients can use TLS, and whether they can connect without it
 }
 
 // peerKind is the kind of a port for other members.
-const peerKind server.Kind = -1
+const peerKind ports.Kind = -1
 
 // chosenPorts maps hosts to the ports that the system has chosen, because the settings have port 0.
 type chosenPorts map[string]string
@@ -77,26 +77,26 @@ func (m *Member) openPorts() error {
 	if m.ports != nil {
 		return nil
 	}
-	kind := server.Everything
+	kind := ports.Everything
 	if len(m.config.ListenClientHTTPURLs) > 0 {
-		kind = server.OnlyGRPC
+		kind = ports.OnlyGRPC
 	}
 	err := errors.Join(
 		m.openPortsOf(&m.ports, m.config.ListenClientURLs, kind, "--listen-client-urls", m.chosenPorts),
-		m.openPortsOf(&m.ports, m.config.ListenClientHTTPURLs, server.OnlyHTTP, "--listen-client-http-urls", chosenPorts{}),
-		m.openPortsOf(&m.ports, m.config.ListenConsoleURLs, server.OnlyConsole, "--listen-console-urls", chosenPorts{}),
+		m.openPortsOf(&m.ports, m.config.ListenClientHTTPURLs, ports.OnlyHTTP, "--listen-client-http-urls", chosenPorts{}),
+		m.openPortsOf(&m.ports, m.config.ListenConsoleURLs, ports.OnlyConsole, "--listen-console-urls", chosenPorts{}),
 	)
 	if m.probes != nil {
 		m.ports = append(m.ports, m.probes...)
 		return err
 	}
-	return errors.Join(err, m.openPortsOf(&m.ports, m.config.ListenMetricsURLs, server.OnlyProbes, "--listen-metrics-urls", chosenPorts{}))
+	return errors.Join(err, m.openPortsOf(&m.ports, m.config.ListenMetricsURLs, ports.OnlyProbes, "--listen-metrics-urls", chosenPorts{}))
 }
 
 // openPortsOf listens at urls, and appends the ports to opened. URLs with the same address share one port,
 // which serves TLS and plain connections. setting is the flag to name in errors, and chosen records the ports
 // that the system picks for port 0.
-func (m *Member) openPortsOf(opened *[]*port, urls []url.URL, kind server.Kind, setting string, chosen chosenPorts) error {
+func (m *Member) openPortsOf(opened *[]*port, urls []url.URL, kind ports.Kind, setting string, chosen chosenPorts) error {
 	byAddress, whom := map[string]*port{}, "clients"
 	if kind == peerKind {
 		whom = "other members"
@@ -167,9 +167,9 @@ func (m *Member) servePorts() {
 		address := zap.String("address", p.listener.Addr().String())
 		var secure *tls.Config
 		if p.secure {
-			secure = m.tls.ServerConfig(server.Protocols()...)
-			if p.kind == server.OnlyConsole {
-				secure = m.tls.OptionalServerConfig(server.Protocols()...)
+			secure = m.tls.ServerConfig(ports.Protocols()...)
+			if p.kind == ports.OnlyConsole {
+				secure = m.tls.OptionalServerConfig(ports.Protocols()...)
 			}
 		}
 		m.serving.Go(func() {
@@ -177,7 +177,7 @@ func (m *Member) servePorts() {
 				m.node.Fail(fmt.Errorf("serve clients at %s: %w", p.listener.Addr(), err))
 			}
 		})
-		if p.kind == server.OnlyProbes {
+		if p.kind == ports.OnlyProbes {
 			m.logger.Info("serving metrics", address)
 			continue
 		}
@@ -195,7 +195,7 @@ func (m *Member) servePorts() {
 func (m *Member) ClientEndpoints() []string {
 	var endpoints []string
 	for _, p := range m.ports {
-		if p.kind != server.Everything && p.kind != server.OnlyGRPC {
+		if p.kind != ports.Everything && p.kind != ports.OnlyGRPC {
 			continue
 		}
 		plain, secure := "http://", "https://"

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/internal/api/ports"
 	"holdfast/internal/api/server"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/config"
@@ -126,7 +127,7 @@ func (m *Member) openProbes() {
 		return
 	}
 	var opened []*port
-	if err := m.openPortsOf(&opened, c.ListenMetricsURLs, server.OnlyProbes, "--listen-metrics-urls", chosenPorts{}); err != nil {
+	if err := m.openPortsOf(&opened, c.ListenMetricsURLs, ports.OnlyProbes, "--listen-metrics-urls", chosenPorts{}); err != nil {
 		for _, p := range opened {
 			_ = p.listener.Close()
 		}

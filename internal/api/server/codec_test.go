@@ -117,7 +117,7 @@ func TestReleaseWithoutAReader(t *testing.T) {
 		handler := func(_ any, ctx context.Context, _ func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 			return &answer{body: make([]byte, 8<<20), release: listener.ReleaseOnClose(ctx, func() { released <- struct{}{} })}, nil
 		}
-		g := grpc.NewServer(grpc.ForceServerCodecV2(new(Codec)), grpc.Creds(handshakenCredentials{}))
+		g := grpc.NewServer(grpc.ForceServerCodecV2(new(Codec)))
 		g.RegisterService(&grpc.ServiceDesc{ServiceName: "a", HandlerType: (*any)(nil),
 			Methods: []grpc.MethodDesc{{MethodName: "B", Handler: handler}}}, t)
 		o, trust := listener.Options{Log: zap.NewNop(), Plain: true, Slots: listener.NewSlots(100), MaxHandshakes: 100}, insecure.NewCredentials()

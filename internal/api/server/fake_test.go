@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"holdfast/internal/api/ports"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/integrity"
 	"holdfast/internal/cluster/node"
@@ -208,7 +209,7 @@ func serve(t testing.TB, n Node, o Options) (*Server, string) {
 		t.Fatal(err)
 	}
 	done := make(chan error, 1)
-	go func() { done <- s.ServeKind(l, nil, true, Everything) }()
+	go func() { done <- s.ServeKind(l, nil, true, ports.Everything) }()
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()

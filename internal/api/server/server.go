@@ -44,6 +44,7 @@ import (
 	grpchealth "google.golang.org/grpc/health"
 
 	"holdfast/internal/api/grpcserver"
+	"holdfast/internal/api/ports"
 	"holdfast/internal/api/requestmem"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/integrity"
@@ -149,7 +150,7 @@ type Integrity interface {
 
 // Server serves the API of one member. All methods may be called from any goroutine.
 type Server struct {
-	Ports *portSet
+	Ports *ports.Set
 
 	node        Node
 	front       Front // node as a Front, or nil
@@ -214,7 +215,7 @@ func New(n Node, o Options) *Server {
 	}
 	s.front, _ = n.(Front)
 	s.grpcHealth.moved = s.moved
-	s.requestMemory = requestmem.NewBudget(max(o.Settings.MaxPendingBytes, minRequests*int64(o.Settings.MaxRequestBytes+grpcOverheadBytes)))
+	s.requestMemory = requestmem.NewBudget(max(o.Settings.MaxPendingBytes, minRequests*int64(o.Settings.MaxRequestBytes+ports.OverheadBytes)))
 	s.renewals.s = s
 	s.lazyAnswers.limiter = newBudgetLimiter(n.KV(), "large answers", lazyBytes, minLazyAnswers)
 	s.historySlots = newBudgetLimiter(n.KV(), "reads of past keys", transferBytes, minTransfers)
@@ -224,7 +225,7 @@ func New(n Node, o Options) *Server {
 	s.activity.s, s.activity.began, s.activity.beganRevision = s, time.Now(), n.KV().Revision()
 	s.health = newHealthChecks(s)
 	s.registrations = s.services()
-	s.Ports = newPorts(portOptions{
+	s.Ports = ports.New(ports.Options{
 		Settings: o.Settings, Logger: o.Logger, Stats: o.Stats, Secured: o.Secured, WrapHTTP: o.WrapHTTP,
 		Register: s.Register, Codec: s.codec, Claim: s.Claim, Panicked: s.stopAfterPanic,
 	})
@@ -254,7 +255,7 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 }
 
 // ServeKind is Ports.Serve. The first call also starts the statistics of requests.
-func (s *Server) ServeKind(l net.Listener, secure *tls.Config, plain bool, kind Kind) error {
+func (s *Server) ServeKind(l net.Listener, secure *tls.Config, plain bool, kind ports.Kind) error {
 	s.activity.start()
 	return s.Ports.Serve(l, secure, plain, kind)
 }

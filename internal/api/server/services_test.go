@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/api/ports"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/config"
 	"holdfast/internal/lib/invariant"
@@ -282,7 +283,7 @@ func TestTooLarge(t *testing.T) {
 	if status.Code(err) != codes.InvalidArgument || status.Convert(err).Message() != "etcdserver: request is too large" {
 		t.Errorf("a large command answers %v", err)
 	}
-	_, err = kv.Put(timeout(t), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, grpcOverheadBytes+1000)})
+	_, err = kv.Put(timeout(t), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, ports.OverheadBytes+1000)})
 	if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "received message larger than max") {
 		t.Errorf("a large message answers %v", err)
 	}

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"holdfast/internal/api/ports"
 	"holdfast/internal/lib/listener"
 )
 
@@ -45,7 +46,7 @@ func NewStartupServer(o StartupOptions) *StartupServer {
 	mux.HandleFunc("/health", getOnly(e.serveHealth))
 	mux.Handle("/metrics", promhttp.HandlerFor(o.Gatherer, promhttp.HandlerOpts{}))
 	errorLog, _ := zap.NewStdLogAt(o.Logger, zapcore.DebugLevel) // it fails only for an unknown level
-	e.Early = listener.NewEarly(&http.Server{Handler: mux, ReadHeaderTimeout: startupTimeout, WriteTimeout: startupTimeout, MaxHeaderBytes: maxHTTPHeaderBytes, ErrorLog: errorLog})
+	e.Early = listener.NewEarly(&http.Server{Handler: mux, ReadHeaderTimeout: startupTimeout, WriteTimeout: startupTimeout, MaxHeaderBytes: ports.MaxHTTPHeaderBytes, ErrorLog: errorLog})
 	return e
 }
 

@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/stats"
 
+	"holdfast/internal/api/ports"
 	"holdfast/internal/config"
 	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/lib/tlsconf"
@@ -49,7 +50,7 @@ func serveTLS(t testing.TB, o Options, plain, mutual bool) secured {
 		t.Fatal(err)
 	}
 	done := make(chan error, 1)
-	go func() { done <- s.server.ServeKind(l, config, plain, Everything) }()
+	go func() { done <- s.server.ServeKind(l, config, plain, ports.Everything) }()
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
@@ -78,7 +79,7 @@ func newSecured(t testing.TB, ca *servertest.Authority, o Options, mutual bool) 
 	o.Logger = zap.New(core)
 	o.Fail = func(err error) { t.Errorf("the member was stopped: %v", err) }
 	o.Settings.GRPCServer = grpcServerName()
-	return secured{server: New(newFakeNode(t), o), ca: ca, logged: logged}, b.ServerConfig(Protocols()...)
+	return secured{server: New(newFakeNode(t), o), ca: ca, logged: logged}, b.ServerConfig(ports.Protocols()...)
 }
 
 // put is a call of a client with TLS, or without if config is nil.

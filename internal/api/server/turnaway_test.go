@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"holdfast/internal/api/jsonapi"
+	"holdfast/internal/api/ports"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/config"
 	"holdfast/internal/lib/clientkind"
@@ -202,7 +203,7 @@ func TestUnhealthyWithoutLeader(t *testing.T) {
 func TestUnhealthyOverJSON(t *testing.T) {
 	t.Parallel()
 	s, _ := serve(t, newAppliedNode(t), Options{Health: newHealthSwitch(alone).get})
-	g, err := jsonapi.New(jsonapi.Config{Conn: s.Local(), MaxRequestBytes: 1 << 20, Claim: s.Claim, Address: ClientAddress})
+	g, err := jsonapi.New(jsonapi.Config{Conn: s.Local(), MaxRequestBytes: 1 << 20, Claim: s.Claim, Address: ports.ClientAddress})
 	if err != nil {
 		t.Fatal(err)
 	}

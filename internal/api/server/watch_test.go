@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/api/ports"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/config"
 	"holdfast/internal/testkit/memnet"
@@ -209,7 +210,7 @@ func TestWatchSend(t *testing.T) {
 		if len(m.Events) != 5 {
 			t.Errorf("fragment %d has %d events", i, len(m.Events))
 		}
-		if proto.Size(m) >= 1<<10+grpcOverheadBytes || m.Fragment != (i < len(sent.responses)-1) {
+		if proto.Size(m) >= 1<<10+ports.OverheadBytes || m.Fragment != (i < len(sent.responses)-1) {
 			t.Errorf("fragment %d is %d bytes, fragment %v", i, proto.Size(m), m.Fragment)
 		}
 	}

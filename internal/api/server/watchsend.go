@@ -3,6 +3,7 @@ package server
 import (
 	"encoding/binary"
 
+	"holdfast/internal/api/ports"
 	"holdfast/internal/cluster/watch"
 )
 
@@ -29,7 +30,7 @@ type watchSender struct {
 
 // send sends r. If r is too large and the client accepts fragments, it sends several.
 func (w *watchSender) send(r *watch.Response) {
-	limit := int(w.s.o.Settings.MaxRequestBytes) + grpcOverheadBytes
+	limit := int(w.s.o.Settings.MaxRequestBytes) + ports.OverheadBytes
 	if !r.Fragment || len(r.Events) < 2 || w.headSize(r, false)+r.Bytes < limit {
 		w.sendOne(r, r.Events, r.Bytes, false)
 		return

@@ -1,4 +1,4 @@
-package server
+package ports
 
 import (
 	"context"
@@ -25,8 +25,8 @@ type grpcServer interface {
 	Stop()
 }
 
-// grpcOverheadBytes is how much larger than max-request-bytes a gRPC message may be, as in etcd.
-const grpcOverheadBytes = 512 << 10
+// OverheadBytes is how much larger than max-request-bytes a gRPC message may be, as in etcd.
+const OverheadBytes = 512 << 10
 
 // Transport settings for which etcd has no flag.
 const (
@@ -37,14 +37,14 @@ const (
 
 // newGRPCServer creates a server of package grpcserver. If the server has no services, elsewhere
 // tells clients where gRPC is served.
-func (s *portSet) newGRPCServer(elsewhere string) *grpcserver.Server {
+func (s *Set) newGRPCServer(elsewhere string) *grpcserver.Server {
 	var observers []stats.Handler
 	if s.o.Stats != nil {
 		observers = append(observers, s.o.Stats)
 	}
 	return grpcserver.New(grpcserver.Options{
 		Codec:              s.o.Codec,
-		MaxReceiveBytes:    int(s.o.Settings.MaxRequestBytes) + grpcOverheadBytes,
+		MaxReceiveBytes:    int(s.o.Settings.MaxRequestBytes) + OverheadBytes,
 		MaxStreams:         min(s.o.Settings.MaxConcurrentStreams, maxStreamsPerConn),
 		MaxHeaderListBytes: maxHeaderListBytes,
 		KeepAlive: grpcserver.KeepAlive{
@@ -64,10 +64,10 @@ func (s *portSet) newGRPCServer(elsewhere string) *grpcserver.Server {
 }
 
 // newGRPCGo creates a grpc-go server with the same codec and limits as newGRPCServer.
-func (s *portSet) newGRPCGo() *grpc.Server {
+func (s *Set) newGRPCGo() *grpc.Server {
 	options := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(s.o.Codec),
-		grpc.MaxRecvMsgSize(int(s.o.Settings.MaxRequestBytes) + grpcOverheadBytes),
+		grpc.MaxRecvMsgSize(int(s.o.Settings.MaxRequestBytes) + OverheadBytes),
 		grpc.MaxSendMsgSize(math.MaxInt32),
 		grpc.MaxConcurrentStreams(min(s.o.Settings.MaxConcurrentStreams, maxStreamsPerConn)),
 		grpc.MaxHeaderListSize(maxHeaderListBytes),

@@ -1,4 +1,7 @@
-package server
+// Package ports serves a member's client ports: gRPC, HTTP/1 and HTTP/2, with and without TLS, on the same listeners.
+// It owns the servers of these protocols and the limits of their connections. It knows no RPC and no path.
+// Package listener handles connections before they are gRPC or HTTP.
+package ports
 
 import (
 	"cmp"
@@ -45,8 +48,8 @@ const (
 	needsHTTP2 = "gRPC needs HTTP/2, and this request came over HTTP/1.1: configure the proxy in front of this member to use HTTP/2 (gRPC)"
 )
 
-// portOptions are the settings of a member's ports, and what they serve.
-type portOptions struct {
+// Options are the settings of a member's ports, and what they serve.
+type Options struct {
 	Settings config.Config // with its defaults
 	Logger   *zap.Logger
 
@@ -60,13 +63,13 @@ type portOptions struct {
 	WrapHTTP func(http.Handler) http.Handler // wraps the paths of the API; may be nil
 }
 
-// portSet serves all client ports of a member. All methods may be called from any goroutine.
-type portSet struct {
+// Set serves all client ports of a member. All methods may be called from any goroutine.
+type Set struct {
 	// The HTTP paths of ordinary ports, of ports of the kind OnlyProbes, and of those of the kind OnlyConsole.
 	API, Probes, Console *http.ServeMux
 	WebSockets           *listener.Limiter // limits the WebSockets of all ports
 
-	o           portOptions
+	o           Options
 	grpc        grpcServer               // for clients that speak only gRPC; it is mixedGRPC unless --grpc-server is grpc-go
 	mixedGRPC   grpcServer               // serves gRPC and plain HTTP on one connection
 	httpOnlyH2  grpcServer               // serves HTTP/2 on ports without gRPC
@@ -75,9 +78,9 @@ type portSet struct {
 	httpSlots   *listener.Limiter        // limits HTTP/2 requests that are not gRPC
 }
 
-// newPorts returns a portSet that does not listen yet.
-func newPorts(o portOptions) *portSet {
-	s := &portSet{o: o, API: http.NewServeMux(), Probes: http.NewServeMux(), Console: http.NewServeMux()}
+// New returns a Set that does not listen yet.
+func New(o Options) *Set {
+	s := &Set{o: o, API: http.NewServeMux(), Probes: http.NewServeMux(), Console: http.NewServeMux()}
 	if o.Settings.MaxConnections == 0 { // probes have their own slots, so that leaked connections do not fail them
 		s.o.Settings.MaxConnections = uint64(filelimit.Connections())
 		clients, probes := listener.NewSlots(filelimit.Connections()), listener.NewSlots(filelimit.Reserved()/16)
@@ -112,7 +115,7 @@ func newPorts(o portOptions) *portSet {
 // Serve serves a port of a kind on l until GracefulStop, and closes l. Clients use TLS with the settings of secure.
 // If plain is true, they may also connect without TLS, and secure may be nil. The result is nil after GracefulStop, and
 // otherwise the error of Accept. Serve may run for several listeners at the same time.
-func (s *portSet) Serve(l net.Listener, secure *tls.Config, plain bool, kind Kind) error {
+func (s *Set) Serve(l net.Listener, secure *tls.Config, plain bool, kind Kind) error {
 	// grpc-go cannot serve plain HTTP, so TLS clients that offer both HTTP/1 and HTTP/2 get a server that can.
 	separateMixed := s.o.Settings.GRPCServer != "fast" && secure != nil
 	p := listener.New(l, listener.Options{
@@ -148,7 +151,7 @@ func (s *portSet) Serve(l net.Listener, secure *tls.Config, plain bool, kind Kin
 
 // GracefulStop stops accepting and waits for the calls in progress until ctx ends. Then it ends the
 // remaining ones. All calls of Serve return.
-func (s *portSet) GracefulStop(ctx context.Context) {
+func (s *Set) GracefulStop(ctx context.Context) {
 	var stopping sync.WaitGroup
 	for _, server := range slices.Compact([]grpcServer{s.grpc, s.mixedGRPC, s.httpOnlyH2}) {
 		stopping.Go(server.GracefulStop)

@@ -1,4 +1,4 @@
-package server
+package ports
 
 import (
 	"context"
@@ -20,24 +20,24 @@ import (
 const (
 	httpHeaderTimeout  = 10 * time.Second
 	httpIdleTimeout    = 2 * time.Minute
-	maxHTTPHeaderBytes = 64 << 10
+	MaxHTTPHeaderBytes = 64 << 10
 )
 
-func (s *portSet) newHTTP(handler http.Handler) *http.Server {
+func (s *Set) newHTTP(handler http.Handler) *http.Server {
 	errorLog, _ := zap.NewStdLogAt(s.o.Logger, zapcore.WarnLevel) // it fails only for an unknown level
 	return &http.Server{
 		Handler:           withTLS(rejectHTTP1GRPC(handler)),
 		ConnContext:       withConnection,
 		ReadHeaderTimeout: httpHeaderTimeout,
 		IdleTimeout:       httpIdleTimeout,
-		MaxHeaderBytes:    maxHTTPHeaderBytes,
+		MaxHeaderBytes:    MaxHTTPHeaderBytes,
 		ErrorLog:          errorLog,
 	}
 }
 
 // checkHost refuses requests without TLS whose host is not on the list, if there is a list. This
 // protects against DNS rebinding, where a web page makes its own host name resolve to this member.
-func (s *portSet) checkHost(h http.Handler) http.Handler {
+func (s *Set) checkHost(h http.Handler) http.Handler {
 	if len(s.o.Settings.HostWhitelist) == 0 || slices.Contains(s.o.Settings.HostWhitelist, "*") {
 		return h
 	}
@@ -55,7 +55,7 @@ func (s *portSet) checkHost(h http.Handler) http.Handler {
 }
 
 // recoverHTTP stops the member when h panics. The client gets no complete answer.
-func (s *portSet) recoverHTTP(h http.Handler) http.Handler {
+func (s *Set) recoverHTTP(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {
 			switch p := recover(); p {
@@ -73,7 +73,7 @@ func (s *portSet) recoverHTTP(h http.Handler) http.Handler {
 
 // serveHTTP2 serves an HTTP/2 request that is not gRPC, like an HTTP/1 request to the same port. An HTTP/1 connection
 // has one request at a time, so the limit of these requests is that of connections.
-func (s *portSet) serveHTTP2(w http.ResponseWriter, r *http.Request) {
+func (s *Set) serveHTTP2(w http.ResponseWriter, r *http.Request) {
 	releaseSlot, err := s.httpSlots.Acquire(r.Context())
 	if err != nil {
 		http.Error(w, status.Convert(err).Message(), http.StatusServiceUnavailable)
