@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 )
@@ -74,10 +75,10 @@ func (a *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	for range maxAuthorisations {
 		users := a.s.node.Auth().Snapshot()
 		if !users.Enabled() {
-			return nil, toStatus(auth.ErrNotEnabled)
+			return nil, rpcerror.Status(auth.ErrNotEnabled)
 		}
 		if err := a.s.confirmLogin(ctx, r.Name, password, verify, users); err != nil {
-			return nil, toStatus(err)
+			return nil, rpcerror.Status(err)
 		}
 		token, err := a.issueToken(ctx, r.Name, users)
 		switch {
@@ -88,7 +89,7 @@ func (a *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		}
 		return &pb.AuthenticateResponse{Header: a.s.currentHeader(), Token: token}, nil
 	}
-	return nil, toStatus(auth.ErrOldRevision)
+	return nil, rpcerror.Status(auth.ErrOldRevision)
 }
 
 // issueToken issues a token to a user whose password was verified against users. auth.ErrOldRevision, which is not a
@@ -109,7 +110,7 @@ func (a *authServer) issueToken(ctx context.Context, name string, users *auth.Sn
 		a.s.auditLogin(ctx, "Authenticate", name)
 		return token, nil
 	case !tokens.simple:
-		return "", toStatus(auth.ErrAuthFailed)
+		return "", rpcerror.Status(auth.ErrAuthFailed)
 	}
 	token := newToken()
 	grant := command.TokenGrant{User: name, Token: tokenID(token), TTL: uint64(tokens.ttl)}
@@ -123,7 +124,7 @@ func (a *authServer) issueToken(ctx context.Context, name string, users *auth.Sn
 	if errors.Is(reply.Err, auth.ErrOldRevision) {
 		return "", auth.ErrOldRevision
 	}
-	return token, outcome(reply, err)
+	return token, rpcerror.Outcome(reply, err)
 }
 
 // hash returns the hash that a request carries, or the hash of its password. Without either it
@@ -132,7 +133,7 @@ func (a *authServer) hash(ctx context.Context, password, encoded string) ([]byte
 	if password != "" {
 		hash, err := a.s.passwords.hash(ctx, password)
 		if err != nil {
-			return nil, toStatus(err)
+			return nil, rpcerror.Status(err)
 		}
 		return hash, nil
 	}
@@ -234,7 +235,7 @@ func (a *authServer) usersIfAllowed(ctx context.Context, alsoAllowed func(u *aut
 		}
 	}
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	return who.users, nil
 }
@@ -247,7 +248,7 @@ func (a *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb
 	}
 	u := users.User(r.Name)
 	if u == nil {
-		return nil, toStatus(auth.ErrUserNotFound)
+		return nil, rpcerror.Status(auth.ErrUserNotFound)
 	}
 	return &pb.AuthUserGetResponse{Header: a.s.currentHeader(), Roles: u.Roles}, nil
 }
@@ -272,7 +273,7 @@ func (a *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb
 	}
 	role := users.Role(r.Role)
 	if role == nil {
-		return nil, toStatus(auth.ErrRoleNotFound)
+		return nil, rpcerror.Status(auth.ErrRoleNotFound)
 	}
 	response := &pb.AuthRoleGetResponse{Header: a.s.currentHeader()}
 	if role.Name == auth.Root {

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
@@ -32,7 +33,7 @@ func (c *holdfastClusterServer) Backup(r *holdfastpb.BackupRequest, stream grpc.
 	defer cancel()
 	b, err := c.s.node.Backup(ctx, since, r.Confirms)
 	if err != nil {
-		return proposalFailed(err)
+		return rpcerror.ProposalFailed(err)
 	}
 	if !r.Confirms {
 		c.s.lastBackup.Store(&countedBackup{b.Point.Mark, time.Now()})
@@ -53,7 +54,7 @@ func (c *holdfastClusterServer) Backup(r *holdfastpb.BackupRequest, stream grpc.
 // ConfirmBackup serves Cluster.ConfirmBackup.
 func (c *holdfastClusterServer) ConfirmBackup(ctx context.Context, r *holdfastpb.ConfirmBackupRequest) (*holdfastpb.ConfirmBackupResponse, error) {
 	if err := c.s.node.ConfirmBackup(ctx, r.Mark); err != nil {
-		return nil, proposalFailed(err)
+		return nil, rpcerror.ProposalFailed(err)
 	}
 	c.s.lastBackup.Store(&countedBackup{r.Mark, time.Now()})
 	return &holdfastpb.ConfirmBackupResponse{}, nil

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/feature/diagnose/keyspace"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
@@ -105,7 +106,7 @@ func (s *Server) browse(ctx context.Context, what string, at readPoint, read fun
 	who, readable, err := s.readableSpans(ctx) // after the view, so that the permissions are at least as new
 	if err != nil {
 		_ = view.Close()
-		return toStatus(err)
+		return rpcerror.Status(err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"sync/atomic"
@@ -18,8 +19,10 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"holdfast/internal/api/requestmem"
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/feature/diagnose/activity"
 	"holdfast/internal/lib/invariant"
+	"holdfast/internal/storage/store"
 )
 
 // A permit ends a long call when its caller loses a right that the call has used. A claim is a request's share of the
@@ -295,4 +298,14 @@ func (s *Server) stopAfterPanic(where string, p any) {
 // unimplemented returns the error for a method that this version does not serve.
 func unimplemented(service, name string) error {
 	return status.Errorf(codes.Unimplemented, "this version of Holdfast does not serve %s/%s", service, name)
+}
+
+// readFailed is rpcerror.Status for a read. A read that finds damage in the store stops the member: damaged data must not be
+// served, and the extent of the damage is unknown.
+func (s *Server) readFailed(err error) error {
+	if _, ok := errors.AsType[*store.Corruption](err); ok {
+		s.o.Fail(fmt.Errorf("read the store: %w", err))
+		return rpctypes.ErrGRPCCorrupt
+	}
+	return rpcerror.Status(err)
 }

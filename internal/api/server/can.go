@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
@@ -13,7 +14,7 @@ import (
 // through which roles. Only root may ask about others. Open means that authentication is disabled.
 func (b *browseServer) Can(ctx context.Context, r *holdfastpb.CanRequest) (*holdfastpb.CanResponse, error) {
 	if len(r.Key) == 0 {
-		return nil, toStatus(command.ErrEmptyKey)
+		return nil, rpcerror.Status(command.ErrEmptyKey)
 	}
 	name := r.User
 	users, err := (&authServer{s: b.s}).usersIfAllowed(ctx, func(_ *auth.Snapshot, caller string) bool {
@@ -31,7 +32,7 @@ func (b *browseServer) Can(ctx context.Context, r *holdfastpb.CanRequest) (*hold
 	name = cmp.Or(name, auth.Root) // only the root role gets here without a name
 	grant, err := users.Grant(name, r.Write, command.NewInterval(r.Key, r.RangeEnd))
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	response.Allowed, response.Roles, response.Together, response.Partly = grant.Allowed, grant.Roles, grant.Together, grant.Partly
 	return response, nil

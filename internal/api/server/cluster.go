@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
@@ -120,18 +121,18 @@ func (s *Server) changeMembers(ctx context.Context, change command.MemberChange)
 	// The state machine does not check the caller of such a change. Without root, authentication cannot be enabled.
 	if s.node.Auth().Snapshot().User(auth.Root) != nil {
 		if err := s.readOwnIndex(ctx); err != nil {
-			return nil, toStatus(err)
+			return nil, rpcerror.Status(err)
 		}
 	}
 	who, err := s.identifyFor(ctx, admin)
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	if s.o.Audit.ChangelogEnabled() {
 		ctx = command.WithCaller(ctx, s.callerOf(ctx, who.id.Name))
 	}
 	reply, err := s.node.ChangeMembers(ctx, change)
-	return reply.Body, outcome(reply, err)
+	return reply.Body, rpcerror.Outcome(reply, err)
 }
 
 // membersOf decodes the members from the state machine's reply to a change.

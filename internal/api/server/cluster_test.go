@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -192,7 +193,7 @@ func TestMoveLeader(t *testing.T) {
 		status.Convert(err).Message() != "etcdserver: request timed out, leader transfer took too long" {
 		t.Errorf("to one that does not take it: %v", err)
 	}
-	if err := toStatus(errors.Join(member.ErrChangeInProgress)); status.Code(err) != codes.ResourceExhausted {
+	if err := rpcerror.Status(errors.Join(member.ErrChangeInProgress)); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a change under way is told as %v", err)
 	}
 }

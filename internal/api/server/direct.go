@@ -8,6 +8,7 @@ import (
 
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/requestmem"
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -75,7 +76,7 @@ func (p *directCall) Canceled() bool { return p.call.Cancelled() }
 func (p *directCall) OnResult(reply machine.Reply, err error, alone bool) {
 	switch {
 	case err != nil:
-		p.fail(proposalFailed(err))
+		p.fail(rpcerror.ProposalFailed(err))
 	case errors.Is(reply.Err, machine.ErrAuthChanged), errors.Is(reply.Err, machine.ErrLeaseExists):
 		// The command was refused before it had any effect. Authorising it again may take time, so
 		// it needs a goroutine. If the server chose the ID of a lease, it chooses another one.
@@ -83,7 +84,7 @@ func (p *directCall) OnResult(reply machine.Reply, err error, alone bool) {
 	case errors.Is(reply.Err, machine.ErrFenced) && (p.s.node.Following().Held() || len(p.s.node.Following().Fences) == 0):
 		go p.serve(p.h) // waits until the hold ends, if that has not happened yet
 	case reply.Err != nil:
-		p.fail(toStatus(reply.Err))
+		p.fail(rpcerror.Status(reply.Err))
 	case p.m.name == "LeaseGrant" && time.Since(p.start) > promptResponse:
 		granted := reply // a copy, so that other replies stay on the stack
 		go p.serve(func(ctx context.Context, _ []byte) (*answer, error) { return p.s.grantAnswer(ctx, granted, p.start) })

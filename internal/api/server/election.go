@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/command"
 )
 
@@ -41,7 +42,7 @@ func decodeFields(message []byte) (f fields, err error) {
 			f[field].number, f[field].bytes = int64(number), bytes
 		}
 	}); err != nil {
-		return f, malformed(err)
+		return f, rpcerror.Malformed(err)
 	}
 	return f, nil
 }

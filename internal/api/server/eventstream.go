@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"holdfast/internal/api/grpcserver"
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/lib/wakeup"
 )
@@ -71,7 +72,7 @@ func (s *Server) openEventStream(m *method, open func(*Server, *eventStream) (gr
 		return refusedHandler{}
 	}
 	s.monitor.add(stream)
-	context.AfterFunc(ctx, func() { stream.finish(toStatus(ctx.Err())) })
+	context.AfterFunc(ctx, func() { stream.finish(rpcerror.Status(ctx.Err())) })
 	return handler
 }
 

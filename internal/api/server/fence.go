@@ -6,6 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
@@ -24,7 +25,7 @@ func (m *maintenanceServer) isFence(ctx context.Context, a command.Alarm) (bool,
 	}
 	members, err := m.s.node.Members(ctx, false)
 	if err != nil {
-		return false, toStatus(err)
+		return false, rpcerror.Status(err)
 	}
 	return !slices.ContainsFunc(members, func(have member.Member) bool { return have.ID == a.Member }), nil
 }
@@ -38,10 +39,10 @@ func (m *maintenanceServer) changeFence(ctx context.Context, a command.Alarm) (*
 	if a.Action == command.AlarmRaise {
 		change.Op, raised = command.RaiseFence, true
 		if _, err := authorise(ctx, m.s, &change); err != nil {
-			return nil, toStatus(err)
+			return nil, rpcerror.Status(err)
 		}
 		if err := m.s.o.RequireVersion(ctx, machine.FollowVersion); err != nil {
-			return nil, toStatus(err)
+			return nil, rpcerror.Status(err)
 		}
 	}
 	if !raised { // nothing to lower, and the state machine may not know fences yet

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/machine"
 )
@@ -35,7 +36,7 @@ func askLeader[A proto.Message](ctx context.Context, s *Server, method string, r
 		if ctx.Err() != nil {
 			return none, status.FromContextError(ctx.Err()).Err()
 		}
-		if converted := toStatus(err); status.Code(converted) != codes.Unknown {
+		if converted := rpcerror.Status(err); status.Code(converted) != codes.Unknown {
 			return none, converted
 		}
 		return none, status.Error(codes.FailedPrecondition, err.Error())
@@ -80,7 +81,7 @@ func (f *followServer) End(ctx context.Context, r *holdfastpb.FollowEndRequest) 
 func (f *followServer) Hold(ctx context.Context, r *holdfastpb.FollowHoldRequest) (*holdfastpb.FollowHoldResponse, error) {
 	if f.s.o.RequireVersion != nil {
 		if err := f.s.o.RequireVersion(ctx, machine.FollowVersion); err != nil {
-			return nil, toStatus(err)
+			return nil, rpcerror.Status(err)
 		}
 	}
 	return askLeader(ctx, f.s, "Hold", r, &holdfastpb.FollowHoldResponse{})

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
@@ -152,7 +153,7 @@ type readRequest interface {
 func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, serializable bool) (*mvcc.View, error) {
 	who, err := authoriseBy(ctx, s, freshnessFor(!serializable), request)
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	view, err := s.openView(ctx, serializable, (*mvcc.Store).View)
 	if err != nil {
@@ -160,7 +161,7 @@ func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, s
 	}
 	if err := reauthorise(ctx, s, who, request); err != nil {
 		_ = view.Close()
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	return view, nil
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/lib/ident"
@@ -73,7 +74,7 @@ func (o internalClient) clientError(err error) error {
 	if gone := o.ctx.Err(); gone != nil {
 		return status.FromContextError(gone).Err()
 	}
-	return plainError(status.Convert(toStatus(err)).Message())
+	return plainError(status.Convert(rpcerror.Status(err)).Message())
 }
 
 func plainError(text string) error { return status.Error(codes.Unknown, text) }

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"holdfast/internal/api/grpcserver"
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
@@ -46,11 +47,11 @@ const maxIdleAnswers = 16
 func (s *Server) keepAlive(ctx context.Context, f freshness, request []byte, k *keepAlives) error {
 	id, _, err := command.DecodeLeaseKeepAlive(request)
 	if err != nil {
-		return malformed(err)
+		return rpcerror.Malformed(err)
 	}
 	if s.node.Auth().Snapshot().Enabled() {
 		if err := s.authoriseRenewal(ctx, f, id); err != nil {
-			return toStatus(err)
+			return rpcerror.Status(err)
 		}
 	}
 	k.mu.Lock()

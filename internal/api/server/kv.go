@@ -5,9 +5,8 @@ import (
 	"errors"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -37,13 +36,13 @@ func (s *Server) put(ctx context.Context, request []byte) (*answer, error) {
 func (s *Server) decodePut(request []byte) (p command.Put, payload []byte, err error) {
 	p, allFieldsKnown, err := command.DecodePut(request)
 	if err != nil {
-		return p, nil, malformed(err)
+		return p, nil, rpcerror.Malformed(err)
 	}
 	if err := p.Check(); err != nil {
-		return p, nil, toStatus(err)
+		return p, nil, rpcerror.Status(err)
 	}
 	if err := s.node.CheckSpace(p.Growth()); err != nil {
-		return p, nil, toStatus(err)
+		return p, nil, rpcerror.Status(err)
 	}
 	if !allFieldsKnown {
 		request = command.AppendPut(nil, &p)
@@ -65,10 +64,10 @@ func (s *Server) deleteRange(ctx context.Context, request []byte) (*answer, erro
 func (s *Server) decodeDeleteRange(request []byte) (r command.DeleteRange, payload []byte, err error) {
 	r, allFieldsKnown, err := command.DecodeDeleteRange(request)
 	if err != nil {
-		return r, nil, malformed(err)
+		return r, nil, rpcerror.Malformed(err)
 	}
 	if err := r.Check(); err != nil {
-		return r, nil, toStatus(err)
+		return r, nil, rpcerror.Status(err)
 	}
 	if !allFieldsKnown {
 		request = command.AppendDeleteRange(nil, &r)
@@ -94,16 +93,16 @@ func (s *Server) decodeTxn(request []byte) (t command.Txn, payload []byte, err e
 	t, allFieldsKnown, err := command.DecodeTxnWithin(request, int(s.o.Settings.MaxTxnOps))
 	switch {
 	case errors.Is(err, command.ErrTooManyOps):
-		return t, nil, toStatus(err)
+		return t, nil, rpcerror.Status(err)
 	case err != nil:
-		return t, nil, malformed(err)
+		return t, nil, rpcerror.Malformed(err)
 	}
 	if err := t.Check(int(s.o.Settings.MaxTxnOps)); err != nil {
-		return t, nil, toStatus(err)
+		return t, nil, rpcerror.Status(err)
 	}
 	if growth := t.Growth(); growth > 0 {
 		if err := s.node.CheckSpace(growth); err != nil {
-			return t, nil, toStatus(err)
+			return t, nil, rpcerror.Status(err)
 		}
 	}
 	if !allFieldsKnown {
@@ -118,7 +117,7 @@ func (s *Server) decodeTxn(request []byte) (t command.Txn, payload []byte, err e
 func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
 	who, err := authorise(ctx, s, t)
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	view, err := s.openView(ctx, t.Serializable(), (*mvcc.Store).View)
 	if err != nil {
@@ -143,7 +142,7 @@ func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
 	}
 	if err := reauthorise(ctx, s, who, t); err != nil {
 		done()
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	s.activity.recordTxnReads(t)
 	if len(reply.Gaps) == 0 {
@@ -164,7 +163,7 @@ func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
 func (s *Server) compact(ctx context.Context, request []byte) (*answer, error) {
 	c, allFieldsKnown, err := command.DecodeCompaction(request)
 	if err != nil {
-		return nil, malformed(err)
+		return nil, rpcerror.Malformed(err)
 	}
 	if !allFieldsKnown {
 		request = command.AppendCompaction(nil, &c)
@@ -185,17 +184,17 @@ func (s *Server) compact(ctx context.Context, request []byte) (*answer, error) {
 func (s *Server) rangeKeys(ctx context.Context, request []byte) (*answer, error) {
 	r, _, err := command.DecodeRange(request)
 	if err != nil {
-		return nil, malformed(err)
+		return nil, rpcerror.Malformed(err)
 	}
 	if err := s.checkLearnerRead(&r); err != nil {
 		return nil, err
 	}
 	if err := r.Check(); err != nil {
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	who, err := authorise(ctx, s, &r)
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	if !r.Serializable {
 		if err := s.readIndexFor(ctx, &r); err != nil {
@@ -208,7 +207,7 @@ func (s *Server) rangeKeys(ctx context.Context, request []byte) (*answer, error)
 	}
 	if err := reauthorise(ctx, s, who, &r); err != nil {
 		a.drop()
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	if a.lazy != nil {
 		a.lazy.whileAllowed(who, &auth.Read{Interval: r.Interval})
@@ -294,9 +293,4 @@ func (s *Server) checkLearnerRead(r *command.Range) error {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
 	return nil
-}
-
-// malformed returns gRPC's error for bytes that are not a valid request.
-func malformed(err error) error {
-	return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/wakeup"
@@ -43,11 +44,11 @@ func (r *renewals) afterGrant(ctx context.Context, response []byte, took time.Du
 		select {
 		case <-renewed:
 		case <-ctx.Done():
-			return proposalFailed(ctx.Err())
+			return rpcerror.ProposalFailed(ctx.Err())
 		}
 		switch answers, _, err := k.take(nil); {
 		case len(answers) > 0 && answers[0].ttl == 0: // the lease has expired before its client learned of it
-			return proposalFailed(node.ErrTimeout)
+			return rpcerror.ProposalFailed(node.ErrTimeout)
 		case len(answers) > 0 || err != nil:
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"holdfast/internal/api/grpcserver"
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/machine"
 )
@@ -169,7 +170,7 @@ func (s *Server) materialize(ctx context.Context, a *answer) (*answer, error) {
 	}
 	release, err := s.node.KV().Reserve(ctx, int64(a.lazy.size))
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	body := make([]byte, a.lazy.size)
 	for rest := body; len(rest) > 0; rest = rest[min(len(rest), largeBytes):] {

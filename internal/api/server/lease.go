@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
@@ -34,7 +35,7 @@ func (s *Server) leaseGrant(ctx context.Context, request []byte) (*answer, error
 		if err == nil {
 			return s.grantAnswer(ctx, reply, began)
 		}
-		if !errors.Is(err, toStatus(machine.ErrLeaseExists)) {
+		if !errors.Is(err, rpcerror.Status(machine.ErrLeaseExists)) {
 			return nil, err
 		}
 		if wanted, _, _ := command.DecodeLeaseGrant(request); wanted.ID != 0 {
@@ -53,10 +54,10 @@ func (s *Server) grantAnswer(ctx context.Context, reply machine.Reply, began tim
 // the ID, if the client leaves that to the server, and the minimum TTL.
 func (s *Server) decodeLeaseGrant(request []byte) (g command.LeaseGrant, payload []byte, err error) {
 	if g, _, err = command.DecodeLeaseGrant(request); err != nil {
-		return g, nil, malformed(err)
+		return g, nil, rpcerror.Malformed(err)
 	}
 	if err := s.node.CheckSpace(command.LeaseGrowth); err != nil {
-		return g, nil, toStatus(err)
+		return g, nil, rpcerror.Status(err)
 	}
 	g.TTL = max(g.TTL, s.o.MinLeaseTTL)
 	if g.ID == 0 {
@@ -78,7 +79,7 @@ func (s *Server) leaseRevoke(ctx context.Context, request []byte) (*answer, erro
 func (s *Server) decodeLeaseRevoke(request []byte) (r command.LeaseRevoke, payload []byte, err error) {
 	r, allFieldsKnown, err := command.DecodeLeaseRevoke(request)
 	if err != nil {
-		return r, nil, malformed(err)
+		return r, nil, rpcerror.Malformed(err)
 	}
 	if !allFieldsKnown {
 		request = command.AppendLeaseRevoke(nil, &r)
@@ -107,11 +108,11 @@ func appendInt(b []byte, field protowire.Number, v int64) []byte {
 func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, error) {
 	r, _, err := command.DecodeLeaseTimeToLive(request)
 	if err != nil {
-		return nil, malformed(err)
+		return nil, rpcerror.Malformed(err)
 	}
 	who, err := authorise(ctx, s, &r)
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	left, ttl, err := s.readLease(ctx, r.ID)
 	if err != nil {
@@ -134,7 +135,7 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 	}
 	if s.node.Auth().Snapshot() != who.users {
 		if who, err = authoriseAsApplied(ctx, s, &r); err != nil {
-			return nil, toStatus(err)
+			return nil, rpcerror.Status(err)
 		}
 	}
 	body := appendInt(nil, fieldLeaseID, int64(r.ID))
@@ -198,10 +199,10 @@ func appendLeaseKeys(ctx context.Context, body []byte, view *mvcc.View, id ident
 func (s *Server) leaseLeases(ctx context.Context, request []byte) (*answer, error) {
 	r, _, err := command.DecodeLeaseLeases(request)
 	if err != nil {
-		return nil, malformed(err)
+		return nil, rpcerror.Malformed(err)
 	}
 	if _, err := authorise(ctx, s, &r); err != nil {
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	all, err := s.readLeases(ctx)
 	if err != nil {
@@ -210,7 +211,7 @@ func (s *Server) leaseLeases(ctx context.Context, request []byte) (*answer, erro
 	// The caller must be allowed to read every key that is attached to a lease now.
 	who, err := authoriseAsApplied(ctx, s, &r)
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	revision := int64(s.node.KV().Revision())
 	const statusBytes = 2 + 1 + binary.MaxVarintLen64
@@ -218,7 +219,7 @@ func (s *Server) leaseLeases(ctx context.Context, request []byte) (*answer, erro
 	for _, id := range all {
 		one := command.LeaseTimeToLive{ID: id, Keys: true}
 		if err := who.users.Allow(who.id, &one, s.leaseKeys); err != nil {
-			return nil, toStatus(err)
+			return nil, rpcerror.Status(err)
 		}
 		var inner [1 + binary.MaxVarintLen64]byte
 		body = protowire.AppendTag(body, fieldLeases, protowire.BytesType)

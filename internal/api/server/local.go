@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/clientkind"
 )
 
@@ -80,7 +81,7 @@ func (l *localConn) Invoke(ctx context.Context, name string, request, response a
 	}
 	answered, err := m.handler(m.srv, incomingContext(ctx), func(into any) error { return l.s.codec.Unmarshal(encoded, into) }, nil)
 	if err != nil {
-		return toStatus(err)
+		return rpcerror.Status(err)
 	}
 	if a, ok := answered.(*answer); ok && a.lazy != nil {
 		if to, ok := response.(largeReceiver); ok {
@@ -126,7 +127,7 @@ func (l *localConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, name s
 		defer close(p.ended)
 		p.err = io.EOF
 		if err := m.handler(m.srv, (*serverEnd)(p)); err != nil {
-			p.err = toStatus(err)
+			p.err = rpcerror.Status(err)
 		}
 	}()
 	return (*clientEnd)(p), nil

@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"holdfast/internal/api/rpcerror"
 )
 
 // The Lock service. A lock is a prefix of keys, as in the recipes of the package clientv3/concurrency, so that clients
@@ -147,7 +149,7 @@ func (o internalClient) abandon(c lockAttempt, end func()) func() {
 			Compare: []*pb.Compare{notWrittenAfter(c.key, c.written)},
 			Success: []*pb.RequestOp{deleteOp(c.key)},
 		})
-		code := status.Code(toStatus(err))
+		code := status.Code(rpcerror.Status(err))
 		return code != codes.Unavailable && code != codes.ResourceExhausted
 	}
 	if !o.s.turnsAway() && tryDelete() {

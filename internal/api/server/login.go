@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 )
@@ -58,7 +59,7 @@ func (s *Server) Valid(l Login) bool { return l.valid(s.node.Auth().Snapshot()) 
 // AllowAdmin returns a gRPC status unless the caller of ctx may administer the cluster.
 func (s *Server) AllowAdmin(ctx context.Context) error {
 	if _, err := s.identifyFor(ctx, admin); err != nil {
-		return toStatus(err)
+		return rpcerror.Status(err)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -78,7 +79,7 @@ func (m *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 		return nil, m.s.readFailed(err)
 	}
 	if _, err := m.s.identifyFor(ctx, anyUser); err != nil { // the read may have brought newer users
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	// If this member already refuses requests, wait briefly for its alarm, so that the list shows why.
 	m.s.node.AwaitAlarm(ctx)
@@ -137,7 +138,7 @@ func (m *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequ
 		// etcd's text has no code of its own, and the client library does not know it.
 		return nil, status.Error(codes.Unknown, "etcdserver: "+node.ErrTimeoutLeaderTransfer.Error())
 	case err != nil:
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	return &pb.MoveLeaderResponse{}, nil
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
@@ -47,7 +48,7 @@ func (o *overviewServer) Get(ctx context.Context, r *holdfastpb.OverviewRequest)
 	}
 	response, err := o.s.o.Overview(ctx)
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	return response, nil
 }
@@ -94,7 +95,7 @@ func (s *Server) checkWithoutQuorum(ctx context.Context, name, password string) 
 		return errLoginPossible
 	}
 	if s.node.Corrupt() {
-		return toStatus(node.ErrCorrupt) // its users may be wrong too
+		return rpcerror.Status(node.ErrCorrupt) // its users may be wrong too
 	}
 	users := s.node.Auth().Snapshot()
 	var root *auth.User
@@ -103,7 +104,7 @@ func (s *Server) checkWithoutQuorum(ctx context.Context, name, password string) 
 	}
 	err := s.passwords.verify(ctx, name, root, password)
 	if err != nil && !errors.Is(err, auth.ErrAuthFailed) {
-		return toStatus(err)
+		return rpcerror.Status(err)
 	}
 	// The audit file gets its lines through the Raft log, so only after the outage. The member's log has them at once.
 	s.log.Warn("checked a password without a quorum, for the overview", zap.String("user", fmt.Sprintf("%.128s", name)),

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 )
@@ -57,7 +58,7 @@ func (s *Server) PermitReading(ctx context.Context, key, end []byte) (*Permit, e
 	p := s.newPermit(ctx)
 	if _, err := authorise(p.ctx, s, &auth.Read{Interval: command.NewInterval(key, end)}); err != nil {
 		p.Close()
-		return nil, toStatus(err)
+		return nil, rpcerror.Status(err)
 	}
 	return p, nil
 }
@@ -94,7 +95,7 @@ func (p *Permit) Check() error {
 	if p.mu.lost == nil && p.mu.used && p.mu.checked != users {
 		p.mu.checked = users
 		if err := p.allowedBy(users); err != nil {
-			p.mu.lost = toStatus(err)
+			p.mu.lost = rpcerror.Status(err)
 			p.cancel(p.mu.lost)
 		}
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/auth"
 )
 
@@ -31,13 +32,13 @@ func (s *Server) checkPolicy(ctx context.Context, m *method) error {
 	case public, byRequest:
 		return nil
 	case denied:
-		return toStatus(auth.ErrPermissionDenied)
+		return rpcerror.Status(auth.ErrPermissionDenied)
 	}
 	// Of the methods that use the state, only those that a learner serves can do without a majority.
 	f := freshnessFor(m.usesState && !m.learner || s.needsMajority(m, nil))
 	who, err := s.confirmDenial(ctx, f, func() (caller, error) { return s.identifyFor(ctx, m.policy) })
 	if err != nil {
-		return toStatus(err)
+		return rpcerror.Status(err)
 	}
 	if m.policy != anybody {
 		permitOf(ctx).record(who, m.policy)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
@@ -52,10 +53,10 @@ func proposeReply[R proposable](ctx context.Context, s *Server, k command.Kind, 
 		case errors.Is(reply.Err, machine.ErrFenced) && awaitHold(ctx, s.node):
 			refused = reply.Err // also without effect, and the writes are allowed again
 		default:
-			return reply, outcome(reply, err)
+			return reply, rpcerror.Outcome(reply, err)
 		}
 	}
-	return machine.Reply{}, toStatus(refused)
+	return machine.Reply{}, rpcerror.Status(refused)
 }
 
 // holdTimeout is how long a change waits at most while the cluster fails back to an etcd.
@@ -75,7 +76,7 @@ func awaitHold(ctx context.Context, n Node) bool {
 func authorisedCommand[R proposable](ctx context.Context, s *Server, f freshness, k command.Kind, request *R, payload []byte) (command.Command, error) {
 	who, err := authoriseBy(ctx, s, f, request)
 	if err != nil {
-		return command.Command{}, toStatus(err)
+		return command.Command{}, rpcerror.Status(err)
 	}
 	if err := s.checkAuditable(k); err != nil {
 		return command.Command{}, err

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
@@ -88,7 +89,7 @@ func (s *Server) RenewForPeer(ctx context.Context, _ string, request []byte) ([]
 		return nil, fmt.Errorf("the request is not a list of 1 to %d leases", maxRenewals)
 	}
 	reply, err := s.node.Propose(ctx, r.command())
-	if err := outcome(reply, err); err != nil {
+	if err := rpcerror.Outcome(reply, err); err != nil {
 		return nil, err
 	}
 	return json.Marshal(renewResult{reply.Revision, reply.Body})

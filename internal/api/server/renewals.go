@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/lease"
@@ -146,7 +147,7 @@ func (c *renewCommand) OnResult(reply machine.Reply, err error, _ bool) {
 	if c.decided.Swap(true) {
 		return
 	}
-	c.reply, c.err = reply, outcome(reply, err)
+	c.reply, c.err = reply, rpcerror.Outcome(reply, err)
 	r := c.r
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -194,7 +195,7 @@ func (r *renewals) answer(list []renewal, reply machine.Reply, took time.Duratio
 		case ttl == machine.Undecided && a.tries < undecidedTries:
 			again = append(again, renewal{a.id, a.stream, a.tries + 1})
 		case ttl == machine.Undecided:
-			a.stream.fail(proposalFailed(node.ErrTimeout))
+			a.stream.fail(rpcerror.ProposalFailed(node.ErrTimeout))
 		case ttl != 0 && tooLate(took, int64(ttl)) && a.tries < maxLateTries:
 			late = append(late, renewal{a.id, a.stream, a.tries + 1})
 		default:

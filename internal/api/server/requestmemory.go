@@ -11,6 +11,7 @@ import (
 
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/requestmem"
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/listener"
 )
 
@@ -80,7 +81,7 @@ func (s *Server) receive(ctx context.Context, m *method, read func(any) error, v
 		claim.Add(int64(len(f.data))) // the library copies the texts
 		if err := proto.Unmarshal(f.data, messageOf(v)); err != nil {
 			claim.Close()
-			return nil, malformed(err)
+			return nil, rpcerror.Malformed(err)
 		}
 	}
 	m.counts.received.Add(1)

@@ -7,7 +7,7 @@
 //  1. The value that is checked and authorised is decoded from the bytes that go into the log, or those
 //     bytes are its encoding.
 //  2. Every RPC of etcd's eight services is registered. One that is not served answers Unimplemented.
-//  3. Every error of the store or the node reaches clients through the table in errors.go, with etcd's
+//  3. Every error of the store or the node reaches clients through the table of package rpcerror, with etcd's
 //     code and text.
 //  4. A handler that panics stops the member, and its call is never answered. No bytes from a socket
 //     make a handler panic.

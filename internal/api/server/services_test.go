@@ -9,6 +9,7 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
@@ -20,6 +21,7 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/config"
 	"holdfast/internal/lib/invariant"
+	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/testkit/virtualtime"
@@ -113,7 +115,7 @@ func TestPayload(t *testing.T) {
 	}
 }
 
-// Every refusal of the node and of the machine reaches the client with its code and text.
+// Refusals of the node and of the machine reach the client with etcd's code and text. Package rpcerror tests each one.
 func TestRefusalsReachTheClient(t *testing.T) {
 	f := newFakeNode(t)
 	var reply machine.Reply
@@ -121,7 +123,13 @@ func TestRefusalsReachTheClient(t *testing.T) {
 	f.propose = func(context.Context, command.Command) (machine.Reply, error) { return reply, failure }
 	_, address := serve(t, f, Options{})
 	kv := pb.NewKVClient(dial(t, address))
-	for _, row := range etcdErrors {
+	for _, row := range []struct{ ours, etcds error }{
+		{command.ErrKeyNotFound, rpctypes.ErrGRPCKeyNotFound},
+		{machine.ErrLeaseExists, rpctypes.ErrGRPCLeaseExist}, // this one and the next leave the direct handler
+		{machine.ErrFenced, rpctypes.ErrGRPCCorrupt},
+		{auth.ErrPermissionDenied, rpctypes.ErrGRPCPermissionDenied},
+		{node.ErrTimeout, rpctypes.ErrGRPCTimeout},
+	} {
 		for _, inReply := range []bool{false, true} {
 			reply, failure = machine.Reply{}, fmt.Errorf("propose: %w", row.ours)
 			if inReply {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/api/grpcserver"
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -29,10 +30,10 @@ func (s *Server) rangeStream(stream grpc.ServerStream) error {
 	ctx := stream.Context()
 	r, _, err := command.DecodeRange(f.data)
 	if err != nil {
-		return malformed(err)
+		return rpcerror.Malformed(err)
 	}
 	if err := r.CheckStream(); err != nil {
-		return toStatus(err)
+		return rpcerror.Status(err)
 	}
 	view, err := authorisedView(ctx, s, &r, r.Serializable)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/mem"
 
 	"holdfast/internal/api/grpcserver"
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/wakeup"
 )
 
@@ -38,7 +39,7 @@ func (s *Server) adaptStream(m *method, open func(*Server, *eventStream) (grpcse
 		handler := s.openEventStream(m, open, c, s.refuseIfUnhealthy(stream.Context(), m, nil))
 		if handler == nil { // openEventStream has panicked, and the member stops
 			<-stream.Context().Done()
-			return toStatus(stream.Context().Err())
+			return rpcerror.Status(stream.Context().Err())
 		}
 		go c.read(handler)
 		for {

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/lib/clientkind"
 	"holdfast/internal/state/command"
@@ -162,7 +163,7 @@ func (s *Server) turnAway(ctx context.Context, kind callKind, request []byte) er
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return toStatus(ctx.Err())
+			return rpcerror.Status(ctx.Err())
 		case <-waited:
 			if isLocal(ctx) { // the console and Patroni need no special text
 				return status.Errorf(codes.Unavailable, "etcdserver: this member is unhealthy: %s; nothing was done, so try another member", state.Reason())

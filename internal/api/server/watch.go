@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/peer"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
@@ -83,7 +84,7 @@ func (s *Server) authoriseWatch(ctx context.Context, f freshness, iv command.Int
 	case err == nil:
 		return nil
 	case errors.Is(err, auth.ErrInvalidToken), errors.Is(err, auth.ErrOldRevision), errors.Is(err, auth.ErrUserEmpty):
-		return toStatus(err)
+		return rpcerror.Status(err)
 	}
 	return rpctypes.ErrGRPCPermissionDenied
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/api/grpcserver"
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/watch"
 )
 
@@ -89,7 +90,7 @@ func (w *watchCall) serve(request []byte, f freshness) error {
 	defer claim.Close()
 	var r pb.WatchRequest
 	if err := proto.Unmarshal(request, &r); err != nil {
-		return malformed(err)
+		return rpcerror.Malformed(err)
 	}
 	switch {
 	case r.GetCreateRequest() != nil:

@@ -1,4 +1,4 @@
-package server
+package rpcerror
 
 import (
 	"context"
@@ -56,7 +56,7 @@ func TestTableHoldsTheTextsOfTheAPI(t *testing.T) {
 			t.Errorf("%v is in the table twice", row.ours)
 		}
 		seen[row.ours] = true
-		if got := toStatus(fmt.Errorf("while doing something: %w", row.ours)); got != row.etcds {
+		if got := Status(fmt.Errorf("while doing something: %w", row.ours)); got != row.etcds {
 			t.Errorf("wrapped, %v becomes %v, want %v", row.ours, got, row.etcds)
 		}
 	}
@@ -208,11 +208,11 @@ func TestEndedContexts(t *testing.T) {
 		code codes.Code
 		text string
 	}{
-		{context.Canceled, proposalFailed, codes.Canceled, "etcdserver: request canceled"},
-		{context.DeadlineExceeded, proposalFailed, codes.Unavailable, "etcdserver: request timed out"},
-		{context.Canceled, toStatus, codes.Canceled, "context canceled"},
-		{context.DeadlineExceeded, toStatus, codes.DeadlineExceeded, "context deadline exceeded"},
-		{errors.New("something else"), toStatus, codes.Unknown, "something else"},
+		{context.Canceled, ProposalFailed, codes.Canceled, "etcdserver: request canceled"},
+		{context.DeadlineExceeded, ProposalFailed, codes.Unavailable, "etcdserver: request timed out"},
+		{context.Canceled, Status, codes.Canceled, "context canceled"},
+		{context.DeadlineExceeded, Status, codes.DeadlineExceeded, "context deadline exceeded"},
+		{errors.New("something else"), Status, codes.Unknown, "something else"},
 	} {
 		s, _ := status.FromError(c.tell(fmt.Errorf("wait: %w", c.err)))
 		want := c.text

@@ -1,9 +1,9 @@
-package server
+// Package rpcerror converts the errors of a member to the gRPC codes and texts that clients of etcd expect.
+package rpcerror
 
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -92,10 +92,10 @@ var etcdErrors = []struct {
 	{node.ErrTimeoutAppliedIndex, rpctypes.ErrGRPCTimeoutWaitAppliedIndex},
 }
 
-// toStatus returns the gRPC status that a client gets for err: etcd's code and text if etcdErrors lists it, or that of
+// Status returns the gRPC status that a client gets for err: etcd's code and text if etcdErrors lists it, or that of
 // a context that has ended. An error that is already a status stays as it is. Other errors keep their text, and most
 // get the code Unknown.
-func toStatus(err error) error {
+func Status(err error) error {
 	for i := range etcdErrors {
 		if errors.Is(err, etcdErrors[i].ours) {
 			return etcdErrors[i].etcds
@@ -117,35 +117,30 @@ func toStatus(err error) error {
 	return status.Error(codes.Unknown, err.Error())
 }
 
-// proposalFailed is toStatus for a command that was proposed before its caller's context ended. It
+// ProposalFailed is Status for a command that was proposed before its caller's context ended. It
 // uses etcd's texts for that, since the command may still be applied.
-func proposalFailed(err error) error {
+func ProposalFailed(err error) error {
 	switch {
 	case errors.Is(err, context.Canceled):
 		return rpctypes.ErrGRPCCanceled
 	case errors.Is(err, context.DeadlineExceeded):
 		return rpctypes.ErrGRPCTimeout
 	}
-	return toStatus(err)
+	return Status(err)
 }
 
-// outcome returns the gRPC status of a proposal that has failed or was refused, and otherwise nil.
-func outcome(reply machine.Reply, err error) error {
+// Outcome returns the gRPC status of a proposal that has failed or was refused, and otherwise nil.
+func Outcome(reply machine.Reply, err error) error {
 	switch {
 	case err != nil:
-		return proposalFailed(err)
+		return ProposalFailed(err)
 	case reply.Err != nil:
-		return toStatus(reply.Err)
+		return Status(reply.Err)
 	}
 	return nil
 }
 
-// readFailed is toStatus for a read. A read that finds damage in the store stops the member: damaged data must not be
-// served, and the extent of the damage is unknown.
-func (s *Server) readFailed(err error) error {
-	if _, ok := errors.AsType[*store.Corruption](err); ok {
-		s.o.Fail(fmt.Errorf("read the store: %w", err))
-		return rpctypes.ErrGRPCCorrupt
-	}
-	return toStatus(err)
+// Malformed returns gRPC's error for bytes that are not a valid request.
+func Malformed(err error) error {
+	return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
 }
