@@ -5,16 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
-	"sync/atomic"
-	"weak"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/holdfastpb"
@@ -48,52 +43,6 @@ func (noAudit) Lines(context.Context, bool, func(text []byte) error) error {
 	return errors.New("this server has no audit file")
 }
 func (noAudit) Marks() []command.ChangelogReader { return nil }
-
-// callerCache remembers the callers of the connections that were last active, so that commands of one
-// connection share a Caller.
-type callerCache [256]atomic.Pointer[cachedCaller]
-
-type cachedCaller struct {
-	from weak.Pointer[peer.Peer] // it is a part of the connection, which must not stay because of this
-	command.Caller
-}
-
-// callerOf returns the user, address and certificate name of a request, for the audit trail (the changelog), or nil
-// while that is disabled. The result is cached by the low byte of the client's port, so that the requests of one
-// connection share it.
-func (s *Server) callerOf(ctx context.Context, user string) *command.Caller {
-	if !s.o.Audit.ChangelogEnabled() {
-		return nil
-	}
-	from, ok := peer.FromContext(ctx)
-	if !ok || from.Addr == nil {
-		return &command.Caller{User: user}
-	}
-	port := 0
-	if tcp, ok := from.Addr.(*net.TCPAddr); ok {
-		port = tcp.Port
-	}
-	slot := &s.callers[uint8(port)]
-	if cached := slot.Load(); cached != nil && cached.from.Value() == from && cached.User == user {
-		return &cached.Caller
-	}
-	cached := &cachedCaller{from: weak.Make(from), Caller: command.Caller{User: user, Address: from.Addr.String()}}
-	if isLocal(ctx) {
-		cached.Through = "gateway"
-	}
-	if info, ok := from.AuthInfo.(credentials.TLSInfo); ok && len(info.State.VerifiedChains) > 0 {
-		cached.Certificate = s.o.Naming.Name(info.State.VerifiedChains[0][0])
-	}
-	slot.Store(cached)
-	return &cached.Caller
-}
-
-// auditLogin records a login that needs no entry of the log.
-func (s *Server) auditLogin(ctx context.Context, method, user string) {
-	if caller := s.callerOf(ctx, user); caller != nil {
-		s.o.Audit.Notice(changelog.Notice{Caller: *caller, Method: method, Request: fmt.Sprintf("user:%q", user)})
-	}
-}
 
 // isRejection reports whether a code means that a request was refused because of what it asks, and
 // certainly not executed.

@@ -2,14 +2,10 @@ package server
 
 import (
 	"context"
-	"encoding/base64"
 	"errors"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/auth"
@@ -90,61 +86,6 @@ func (a *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		return &pb.AuthenticateResponse{Header: a.s.currentHeader(), Token: token}, nil
 	}
 	return nil, rpcerror.Status(auth.ErrOldRevision)
-}
-
-// issueToken issues a token to a user whose password was verified against users. auth.ErrOldRevision, which is not a
-// gRPC status, means that the password may have changed since. A JWT is only signed. A simple token goes through the
-// log, so that all members know it.
-func (a *authServer) issueToken(ctx context.Context, name string, users *auth.Snapshot) (string, error) {
-	tokens := &a.s.o.Tokens
-	switch {
-	case tokens.jwt != nil:
-		token, err := tokens.jwt.sign(name, users.Revision(), time.Now())
-		if err != nil {
-			return "", status.Error(codes.Unknown, err.Error())
-		}
-		u := a.s.node.Auth().Snapshot().User(name)
-		if u == nil || u.Since > users.Revision() { // deleted, or its password has changed
-			return "", auth.ErrOldRevision
-		}
-		a.s.auditLogin(ctx, "Authenticate", name)
-		return token, nil
-	case !tokens.simple:
-		return "", rpcerror.Status(auth.ErrAuthFailed)
-	}
-	token := newToken()
-	grant := command.TokenGrant{User: name, Token: tokenID(token), TTL: uint64(tokens.ttl)}
-	reply, err := a.s.node.Propose(ctx, command.Command{
-		Kind:         command.KindAuthenticate,
-		User:         name,
-		Caller:       a.s.callerOf(ctx, name),
-		AuthRevision: users.Revision(),
-		Payload:      command.AppendTokenGrant(nil, &grant),
-	})
-	if errors.Is(reply.Err, auth.ErrOldRevision) {
-		return "", auth.ErrOldRevision
-	}
-	return token, rpcerror.Outcome(reply, err)
-}
-
-// hash returns the hash that a request carries, or the hash of its password. Without either it
-// returns an empty hash, with which nobody can log in.
-func (a *authServer) hash(ctx context.Context, password, encoded string) ([]byte, error) {
-	if password != "" {
-		hash, err := a.s.passwords.hash(ctx, password)
-		if err != nil {
-			return nil, rpcerror.Status(err)
-		}
-		return hash, nil
-	}
-	if encoded == "" {
-		return nil, nil
-	}
-	hash, err := base64.StdEncoding.DecodeString(encoded)
-	if err != nil || !isUsableHash(hash) {
-		return nil, status.Errorf(codes.InvalidArgument, "etcdserver: the hashed password is not the base64 of a bcrypt hash of a cost up to %d", maxHashCost)
-	}
-	return hash, nil
 }
 
 // UserAdd adds a user.

@@ -14,7 +14,6 @@ import (
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
-	"holdfast/internal/state/command"
 	"holdfast/internal/state/mvcc"
 )
 
@@ -69,20 +68,6 @@ func (b *browseCall) header() *holdfastpb.ResponseHeader {
 		revision = b.Revision
 	}
 	return b.s.holdfastHeader(revision)
-}
-
-// readableSpans identifies the caller and returns the key ranges that the caller may read. It records them for a
-// streaming call, so that the call ends if the caller loses that right.
-func (s *Server) readableSpans(ctx context.Context) (caller, command.Spans, error) {
-	who, err := s.identify(ctx)
-	if err != nil {
-		return caller{}, nil, err
-	}
-	spans, err := who.users.Readable(who.id)
-	if err == nil {
-		permitOf(ctx).record(who, spans)
-	}
-	return who, spans, err
 }
 
 // browse runs read on a view of the store as the caller may see it. read calls progress whenever the

@@ -22,6 +22,7 @@ import (
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/feature/diagnose/activity"
 	"holdfast/internal/lib/invariant"
+	"holdfast/internal/state/auth"
 	"holdfast/internal/storage/store"
 )
 
@@ -308,4 +309,35 @@ func (s *Server) readFailed(err error) error {
 		return rpctypes.ErrGRPCCorrupt
 	}
 	return rpcerror.Status(err)
+}
+
+// whilePermitted returns a handler that runs h with a permit, for unary calls that wait long, such as Lock.
+func (s *Server) whilePermitted(h rawHandler) rawHandler {
+	return func(ctx context.Context, request []byte) (*answer, error) {
+		p := s.newPermit(ctx)
+		defer p.Close()
+		a, err := h(p.ctx, request)
+		return a, p.explain(err)
+	}
+}
+
+// checkPolicy checks whether the caller may call m at all. It records the right in the call's permit, if there is one,
+// which ends the call when the right is lost.
+func (s *Server) checkPolicy(ctx context.Context, m *method) error {
+	switch m.policy {
+	case public, byRequest:
+		return nil
+	case denied:
+		return rpcerror.Status(auth.ErrPermissionDenied)
+	}
+	// Of the methods that use the state, only those that a learner serves can do without a majority.
+	f := freshnessFor(m.usesState && !m.learner || s.needsMajority(m, nil))
+	who, err := s.confirmDenial(ctx, f, func() (caller, error) { return s.identifyFor(ctx, m.policy) })
+	if err != nil {
+		return rpcerror.Status(err)
+	}
+	if m.policy != anybody {
+		permitOf(ctx).record(who, m.policy)
+	}
+	return nil
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -10,6 +11,7 @@ import (
 
 	"holdfast/internal/feature/audit/history"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 )
@@ -101,4 +103,9 @@ func (h *historyServer) Archive(ctx context.Context, r *holdfastpb.ArchiveReques
 	}
 	m.Header = h.s.holdfastHeader(h.s.node.KV().Revision())
 	return m, nil
+}
+
+// MadeAt returns when a revision was made. ok is false if the member does not remember it.
+func (s *Server) MadeAt(revision int64) (at time.Time, ok bool) {
+	return s.o.Times.MadeAt(ident.Revision(revision))
 }

@@ -2,18 +2,21 @@ package server
 
 import (
 	"context"
+	"fmt"
+	"net"
 	"strings"
+	"sync/atomic"
+	"weak"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
-	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/auth"
+	"holdfast/internal/state/changelog"
 	"holdfast/internal/state/command"
-	"holdfast/internal/state/mvcc"
 )
 
 // A Login is a password that this member has verified for calls within the process. A permit ends a long call when its
@@ -148,35 +151,94 @@ type readRequest interface {
 	command.Range | command.LeaseTimeToLive | command.LeaseLeases | auth.Read
 }
 
-// authorisedView authorises a read and opens a view of the store for it. The caller must close the
-// view. The error is a gRPC status.
-func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, serializable bool) (*mvcc.View, error) {
-	who, err := authoriseBy(ctx, s, freshnessFor(!serializable), request)
-	if err != nil {
-		return nil, rpcerror.Status(err)
-	}
-	view, err := s.openView(ctx, serializable, (*mvcc.Store).View)
-	if err != nil {
-		return nil, err
-	}
-	if err := reauthorise(ctx, s, who, request); err != nil {
-		_ = view.Close()
-		return nil, rpcerror.Status(err)
-	}
-	return view, nil
+// maxAuthorisations limits how often a command is authorised and proposed again because users or roles have changed in
+// a way that might matter to it. Each repetition needs such a change between proposing and applying the command.
+const maxAuthorisations = 16
+
+// proposable are the requests that become commands in the log.
+type proposable interface {
+	command.Put | command.DeleteRange | command.Txn | command.Compaction |
+		command.LeaseGrant | command.LeaseRevoke | command.LeaseRenew |
+		command.AuthChange | command.MemberUpdate | command.Alarm | command.Follow | command.VersionRaise
 }
 
-// openView opens a view of the current store. Unless serializable is set, it has every write that was acknowledged
-// before the call. The error is a gRPC status.
-func (s *Server) openView(ctx context.Context, serializable bool, open func(*mvcc.Store) (*mvcc.View, error)) (*mvcc.View, error) {
-	if !serializable {
-		if err := s.readIndex(ctx); err != nil {
-			return nil, s.readFailed(err)
-		}
+// callerCache remembers the callers of the connections that were last active, so that commands of one
+// connection share a Caller.
+type callerCache [256]atomic.Pointer[cachedCaller]
+
+type cachedCaller struct {
+	from weak.Pointer[peer.Peer] // it is a part of the connection, which must not stay because of this
+	command.Caller
+}
+
+// callerOf returns the user, address and certificate name of a request, for the audit trail (the changelog), or nil
+// while that is disabled. The result is cached by the low byte of the client's port, so that the requests of one
+// connection share it.
+func (s *Server) callerOf(ctx context.Context, user string) *command.Caller {
+	if !s.o.Audit.ChangelogEnabled() {
+		return nil
 	}
-	view, err := onCurrentStore(s, open)
-	if err != nil {
-		return nil, s.readFailed(err)
+	from, ok := peer.FromContext(ctx)
+	if !ok || from.Addr == nil {
+		return &command.Caller{User: user}
 	}
-	return view, nil
+	port := 0
+	if tcp, ok := from.Addr.(*net.TCPAddr); ok {
+		port = tcp.Port
+	}
+	slot := &s.callers[uint8(port)]
+	if cached := slot.Load(); cached != nil && cached.from.Value() == from && cached.User == user {
+		return &cached.Caller
+	}
+	cached := &cachedCaller{from: weak.Make(from), Caller: command.Caller{User: user, Address: from.Addr.String()}}
+	if isLocal(ctx) {
+		cached.Through = "gateway"
+	}
+	if info, ok := from.AuthInfo.(credentials.TLSInfo); ok && len(info.State.VerifiedChains) > 0 {
+		cached.Certificate = s.o.Naming.Name(info.State.VerifiedChains[0][0])
+	}
+	slot.Store(cached)
+	return &cached.Caller
+}
+
+// auditLogin records a login that needs no entry of the log.
+func (s *Server) auditLogin(ctx context.Context, method, user string) {
+	if caller := s.callerOf(ctx, user); caller != nil {
+		s.o.Audit.Notice(changelog.Notice{Caller: *caller, Method: method, Request: fmt.Sprintf("user:%q", user)})
+	}
+}
+
+// localKey marks the context of a call that came through Local.
+type localKey struct{}
+
+func isLocal(ctx context.Context) bool { return ctx.Value(localKey{}) != nil }
+
+// policy is the permission that a method requires from its caller while authentication is enabled.
+type policy uint8
+
+const (
+	// denied is the policy of a method without a row in the table of RPCs. It applies even without authentication.
+	denied policy = iota
+	// public methods require nothing, and the caller is not identified.
+	public
+	// anybody admits callers without an identity, but refuses invalid tokens.
+	anybody
+	// anyUser requires a user.
+	anyUser
+	// admin requires the root role.
+	admin
+	// byRequest leaves the decision to authorise, which the handler calls with the decoded request.
+	byRequest
+)
+
+// identifyFor is identify, with an error unless the caller meets p by the users and roles that this member has now.
+func (s *Server) identifyFor(ctx context.Context, p policy) (caller, error) {
+	who, err := s.identify(ctx)
+	switch {
+	case err == nil && p == anyUser:
+		err = who.users.AllowAnyUser(who.id)
+	case err == nil && p == admin:
+		err = who.users.AllowAdmin(who.id)
+	}
+	return who, err
 }

@@ -63,11 +63,6 @@ func incomingContext(ctx context.Context) context.Context {
 	return context.WithValue(metadata.NewIncomingContext(ctx, received), localKey{}, true)
 }
 
-// localKey marks the context of a call that came through Local.
-type localKey struct{}
-
-func isLocal(ctx context.Context) bool { return ctx.Value(localKey{}) != nil }
-
 // Invoke calls the handler of a unary method within the process. The messages are encoded and decoded as over gRPC. A
 // large response is handed over encoded if response can take it so (largeReceiver).
 func (l *localConn) Invoke(ctx context.Context, name string, request, response any, _ ...grpc.CallOption) error {

@@ -3,12 +3,10 @@ package server
 import (
 	"context"
 	"slices"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/internal/api/rpcerror"
-	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 )
 
@@ -74,9 +72,4 @@ func (s *Server) Users() any { return s.node.Auth().Snapshot() }
 func (s *Server) PasswordlessUsers() []string {
 	users := s.node.Auth().Snapshot()
 	return slices.DeleteFunc(users.Users(), func(name string) bool { return !users.User(name).NoPassword })
-}
-
-// MadeAt returns when a revision was made. ok is false if the member does not remember it.
-func (s *Server) MadeAt(revision int64) (at time.Time, ok bool) {
-	return s.o.Times.MadeAt(ident.Revision(revision))
 }

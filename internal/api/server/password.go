@@ -2,11 +2,15 @@ package server
 
 import (
 	"context"
+	"encoding/base64"
 	"runtime"
 	"sync"
 
 	"golang.org/x/crypto/bcrypt"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/auth"
 )
 
@@ -72,4 +76,24 @@ func (p *passwords) verify(ctx context.Context, name string, u *auth.User, passw
 func isUsableHash(hash []byte) bool {
 	cost, err := bcrypt.Cost(hash)
 	return err == nil && cost <= maxHashCost
+}
+
+// hash returns the hash that a request carries, or the hash of its password. Without either it
+// returns an empty hash, with which nobody can log in.
+func (a *authServer) hash(ctx context.Context, password, encoded string) ([]byte, error) {
+	if password != "" {
+		hash, err := a.s.passwords.hash(ctx, password)
+		if err != nil {
+			return nil, rpcerror.Status(err)
+		}
+		return hash, nil
+	}
+	if encoded == "" {
+		return nil, nil
+	}
+	hash, err := base64.StdEncoding.DecodeString(encoded)
+	if err != nil || !isUsableHash(hash) {
+		return nil, status.Errorf(codes.InvalidArgument, "etcdserver: the hashed password is not the base64 of a bcrypt hash of a cost up to %d", maxHashCost)
+	}
+	return hash, nil
 }

@@ -244,12 +244,16 @@ func (ps *permits) run(s *Server, stop <-chan struct{}) {
 	}
 }
 
-// whilePermitted returns a handler that runs h with a permit, for unary calls that wait long, such as Lock.
-func (s *Server) whilePermitted(h rawHandler) rawHandler {
-	return func(ctx context.Context, request []byte) (*answer, error) {
-		p := s.newPermit(ctx)
-		defer p.Close()
-		a, err := h(p.ctx, request)
-		return a, p.explain(err)
+// readableSpans identifies the caller and returns the key ranges that the caller may read. It records them for a
+// streaming call, so that the call ends if the caller loses that right.
+func (s *Server) readableSpans(ctx context.Context) (caller, command.Spans, error) {
+	who, err := s.identify(ctx)
+	if err != nil {
+		return caller{}, nil, err
 	}
+	spans, err := who.users.Readable(who.id)
+	if err == nil {
+		permitOf(ctx).record(who, spans)
+	}
+	return who, spans, err
 }

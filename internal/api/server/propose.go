@@ -16,17 +16,6 @@ import (
 // During a migration the state machine may refuse writes with ErrFenced: because of a fence, which stays until it is
 // lowered, or of a hold, which is the brief pause while this cluster fails back to an etcd.
 
-// maxAuthorisations limits how often a command is authorised and proposed again because users or roles have changed in
-// a way that might matter to it. Each repetition needs such a change between proposing and applying the command.
-const maxAuthorisations = 16
-
-// proposable are the requests that become commands in the log.
-type proposable interface {
-	command.Put | command.DeleteRange | command.Txn | command.Compaction |
-		command.LeaseGrant | command.LeaseRevoke | command.LeaseRenew |
-		command.AuthChange | command.MemberUpdate | command.Alarm | command.Follow | command.VersionRaise
-}
-
 // propose authorises a request, proposes it, and returns the machine's answer. payload is the encoded request.
 func propose[R proposable](ctx context.Context, s *Server, k command.Kind, request *R, payload []byte) (*answer, error) {
 	reply, err := proposeReply(ctx, s, k, request, payload)

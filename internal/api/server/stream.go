@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"encoding/binary"
 	"time"
 
@@ -150,4 +151,37 @@ func (s *Server) chunkAnswer(chunk mvcc.Answer) *answer {
 	head = append(head, fieldOne)
 	head = binary.AppendUvarint(head, uint64(len(header)+chunk.Len()))
 	return &answer{head: append(head, header...), body: chunk.Body}
+}
+
+// authorisedView authorises a read and opens a view of the store for it. The caller must close the
+// view. The error is a gRPC status.
+func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, serializable bool) (*mvcc.View, error) {
+	who, err := authoriseBy(ctx, s, freshnessFor(!serializable), request)
+	if err != nil {
+		return nil, rpcerror.Status(err)
+	}
+	view, err := s.openView(ctx, serializable, (*mvcc.Store).View)
+	if err != nil {
+		return nil, err
+	}
+	if err := reauthorise(ctx, s, who, request); err != nil {
+		_ = view.Close()
+		return nil, rpcerror.Status(err)
+	}
+	return view, nil
+}
+
+// openView opens a view of the current store. Unless serializable is set, it has every write that was acknowledged
+// before the call. The error is a gRPC status.
+func (s *Server) openView(ctx context.Context, serializable bool, open func(*mvcc.Store) (*mvcc.View, error)) (*mvcc.View, error) {
+	if !serializable {
+		if err := s.readIndex(ctx); err != nil {
+			return nil, s.readFailed(err)
+		}
+	}
+	view, err := onCurrentStore(s, open)
+	if err != nil {
+		return nil, s.readFailed(err)
+	}
+	return view, nil
 }

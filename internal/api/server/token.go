@@ -1,10 +1,16 @@
 package server
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
+	"errors"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 )
@@ -56,4 +62,39 @@ func (s *Server) tokenIdentity(token string, users *auth.Snapshot) (auth.Identit
 		return auth.Identity{Name: known.User, Revision: users.Revision()}, true
 	}
 	return auth.Identity{}, false
+}
+
+// issueToken issues a token to a user whose password was verified against users. auth.ErrOldRevision, which is not a
+// gRPC status, means that the password may have changed since. A JWT is only signed. A simple token goes through the
+// log, so that all members know it.
+func (a *authServer) issueToken(ctx context.Context, name string, users *auth.Snapshot) (string, error) {
+	tokens := &a.s.o.Tokens
+	switch {
+	case tokens.jwt != nil:
+		token, err := tokens.jwt.sign(name, users.Revision(), time.Now())
+		if err != nil {
+			return "", status.Error(codes.Unknown, err.Error())
+		}
+		u := a.s.node.Auth().Snapshot().User(name)
+		if u == nil || u.Since > users.Revision() { // deleted, or its password has changed
+			return "", auth.ErrOldRevision
+		}
+		a.s.auditLogin(ctx, "Authenticate", name)
+		return token, nil
+	case !tokens.simple:
+		return "", rpcerror.Status(auth.ErrAuthFailed)
+	}
+	token := newToken()
+	grant := command.TokenGrant{User: name, Token: tokenID(token), TTL: uint64(tokens.ttl)}
+	reply, err := a.s.node.Propose(ctx, command.Command{
+		Kind:         command.KindAuthenticate,
+		User:         name,
+		Caller:       a.s.callerOf(ctx, name),
+		AuthRevision: users.Revision(),
+		Payload:      command.AppendTokenGrant(nil, &grant),
+	})
+	if errors.Is(reply.Err, auth.ErrOldRevision) {
+		return "", auth.ErrOldRevision
+	}
+	return token, rpcerror.Outcome(reply, err)
 }
