@@ -47,7 +47,7 @@ func (m *Member) collectOverview(ctx context.Context) (*holdfastpb.OverviewRespo
 	members := m.node.Replica.Machine().Members()
 	o := &holdfastpb.OverviewResponse{
 		Members:     make([]*holdfastpb.MemberReport, len(members)),
-		AuthEnabled: m.server.Authenticating(), ClientCertificates: m.config.ClientCertificates(),
+		AuthEnabled: m.server.Access.Authenticating(), ClientCertificates: m.config.ClientCertificates(),
 		Archive: m.config.Archive != "", ArchiveKeepSeconds: int64(m.config.ArchiveKeep.Seconds()), PeerList: m.list != nil,
 	}
 	var asked sync.WaitGroup

@@ -48,7 +48,7 @@ func (c *Console) checkRequest(r *http.Request) *httpError {
 // checkAccess returns an error if this connection may not use the console, even with a password.
 func (c *Console) checkAccess(r *http.Request) *httpError {
 	switch {
-	case c.config.Server.Authenticating():
+	case c.config.Server.Access.Authenticating():
 		if r.TLS != nil || isLocalRequest(r) {
 			return nil
 		}

@@ -45,7 +45,7 @@ const (
 func (c *Console) cached(serve endpoint) endpoint {
 	return func(w http.ResponseWriter, r *http.Request, n *session) (any, error) {
 		name, _ := c.user(r, n) // the connections of a session may have different certificates
-		return nil, c.cache.serve(w, r, n, [2]any{name, c.config.Server.Users()}, serve)
+		return nil, c.cache.serve(w, r, n, [2]any{name, c.config.Server.Access.Users()}, serve)
 	}
 }
 

@@ -92,7 +92,7 @@ var errBehind = errors.New("the page is too far behind its feed")
 // also holds a permit, whose context ends when its user loses the right to read.
 func (c *Console) sendChanges(ctx context.Context, conn *websocket.Conn, sess *session, prefix []byte, after int64) error {
 	key, end := prefixRange(prefix)
-	permit, err := c.config.Server.PermitReading(ctx, key, end)
+	permit, err := c.config.Server.Access.PermitReading(ctx, key, end)
 	if err != nil {
 		return err
 	}

@@ -96,7 +96,7 @@ func (c *Console) repair(_ http.ResponseWriter, r *http.Request, n *session) (an
 	if !n.editing() {
 		return nil, errReadOnly
 	}
-	if err := c.config.Server.AllowAdmin(r.Context()); err != nil {
+	if err := c.config.Server.Access.AllowAdmin(r.Context()); err != nil {
 		return nil, err
 	}
 	err = c.config.Repair(r.Context(), id)

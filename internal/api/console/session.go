@@ -185,7 +185,7 @@ func (c *Console) sessionOf(r *http.Request) (string, *session) {
 		find = c.sessions.peek
 	}
 	n := find(cookie.Value, time.Now())
-	if n != nil && n.outage != nil && !c.config.Server.OutageLasts(r.Context(), *n.outage) {
+	if n != nil && n.outage != nil && !c.config.Server.Access.OutageLasts(r.Context(), *n.outage) {
 		c.sessions.end(cookie.Value)
 		n = nil
 	}
@@ -194,11 +194,11 @@ func (c *Console) sessionOf(r *http.Request) (string, *session) {
 
 // user returns who makes the calls of a session. It returns false if the user has to sign in.
 func (c *Console) user(r *http.Request, n *session) (name string, ok bool) {
-	if !c.config.Server.Authenticating() {
+	if !c.config.Server.Access.Authenticating() {
 		return "", true
 	}
 	if n != nil && n.login != nil {
-		return n.login.User, c.config.Server.Valid(*n.login)
+		return n.login.User, c.config.Server.Access.Valid(*n.login)
 	}
 	if n != nil && n.outage != nil {
 		return n.outage.User, true
@@ -209,7 +209,7 @@ func (c *Console) user(r *http.Request, n *session) (name string, ok bool) {
 
 // mayEdit reports whether a session may be allowed to change anything.
 func (c *Console) mayEdit(r *http.Request) bool {
-	return c.config.Write || hasVerifiedCert(r) || c.config.Server.Authenticating()
+	return c.config.Write || hasVerifiedCert(r) || c.config.Server.Access.Authenticating()
 }
 
 // sessionInfo describes a session to its pages.
@@ -271,14 +271,14 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request, _ *session) (an
 // with FailedPrecondition if a normal login is to be used.
 func (c *Console) checkPassword(ctx context.Context, name, password string) (*session, error) {
 	s := c.config.Server
-	outage, err := s.LoginWithoutQuorum(ctx, name, password)
+	outage, err := s.Access.LoginWithoutQuorum(ctx, s.Local(), name, password)
 	if status.Code(err) == codes.FailedPrecondition {
-		login, failed := s.Login(ctx, name, password)
+		login, failed := server.LogIn(ctx, s.Local(), name, password)
 		if failed == nil || errors.Is(failed, rpctypes.ErrGRPCAuthFailed) {
 			return &session{login: &login}, failed
 		}
 		// The member may have noticed only now that the quorum is lost.
-		if outage, err = s.LoginWithoutQuorum(ctx, name, password); status.Code(err) == codes.FailedPrecondition {
+		if outage, err = s.Access.LoginWithoutQuorum(ctx, s.Local(), name, password); status.Code(err) == codes.FailedPrecondition {
 			return nil, failed
 		}
 	}

@@ -353,7 +353,7 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 func TestUnlistedMethodIsDenied(t *testing.T) {
 	s := New(newFakeNode(t), Options{})
 	m := s.newMethod("etcdserverpb.KV", "New", "unary", rpcRow{})
-	if err := s.checkPolicy(context.Background(), m); status.Code(err) != codes.PermissionDenied {
+	if err := s.Access.CheckPolicy(context.Background(), m.policy, m.freshness); status.Code(err) != codes.PermissionDenied {
 		t.Errorf("a method that is not listed answers %v", err)
 	}
 }
@@ -482,11 +482,11 @@ func TestAdvisoryCVE_2018_16886_GatewayCommonName(t *testing.T) {
 			info.State.VerifiedChains = append(info.State.VerifiedChains, []*x509.Certificate{{Subject: pkix.Name{CommonName: name}}})
 		}
 		ctx := metadata.NewIncomingContext(context.Background(), metadata.Pairs(headers...))
-		who, err := s.identify(peer.NewContext(ctx, &peer.Peer{AuthInfo: info}))
+		who, err := s.Access.Identify(peer.NewContext(ctx, &peer.Peer{AuthInfo: info}))
 		if err != nil {
 			return err.Error()
 		}
-		return who.id.Name
+		return who.ID.Name
 	}
 	for _, c := range []struct {
 		auth    bool
@@ -520,7 +520,7 @@ func TestNamelessCertificate(t *testing.T) {
 	if status.Code(err) != codes.InvalidArgument || status.Convert(err).Message() != "etcdserver: user name is empty" {
 		t.Errorf("over the gateway: %v", err)
 	}
-	if _, err := authorise(ctx, s, &command.Range{}); !errors.Is(err, auth.ErrPermissionDenied) {
+	if _, err := authorise(ctx, s.Access, &command.Range{}); !errors.Is(err, auth.ErrPermissionDenied) {
 		t.Errorf("over gRPC: %v", err)
 	}
 }

@@ -20,11 +20,7 @@ import (
 // Audit records who requests changes. The changelog is the cluster's record of changes and their callers, from which
 // each member writes its audit file. All methods may be called from any goroutine.
 type Audit interface {
-	// ChangelogEnabled reports whether the cluster records callers, refused requests and logins. It is
-	// called for each change and must be cheap.
-	ChangelogEnabled() bool
-	// Notice records a refused request, or a login that needs no entry of the log. It must not block.
-	Notice(n changelog.Notice)
+	loginAudit
 	// CheckWritable returns why the member accepts no changes of clients, or nil.
 	CheckWritable() error
 	// Lines sends the lines of the member's audit file, and with follow those that are added until ctx ends.
@@ -82,8 +78,8 @@ func (s *Server) auditRefusal(ctx context.Context, m *method, err error, request
 	if f, ok := decoded.(*frame); ok {
 		request = f.data
 	}
-	who, _ := s.identify(ctx)
-	caller := s.callerOf(ctx, who.id.Name)
+	who, _ := s.Access.Identify(ctx)
+	caller := s.Access.CallerOf(ctx, who.ID.Name)
 	if caller == nil {
 		return // the changelog was just disabled
 	}

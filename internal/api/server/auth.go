@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -43,7 +42,7 @@ func (a *authServer) AuthDisable(ctx context.Context, _ *pb.AuthDisableRequest) 
 // currentUsers waits until this member has applied every change acknowledged before the call, and
 // returns the users and roles.
 func (a *authServer) currentUsers(ctx context.Context) (*auth.Snapshot, error) {
-	if err := a.s.awaitUsers(ctx, ""); err != nil {
+	if err := a.s.Access.AwaitUsers(ctx, ""); err != nil {
 		return nil, a.s.readFailed(err)
 	}
 	return a.s.node.Auth().Snapshot(), nil
@@ -58,34 +57,15 @@ func (a *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*
 	return &pb.AuthStatusResponse{Header: a.s.currentHeader(), Enabled: users.Enabled(), AuthRevision: users.Revision()}, nil
 }
 
-// Authenticate exchanges a password for a token. It starts again if the password may have changed meanwhile.
+// Authenticate exchanges a password for a token.
 func (a *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	password := r.Password
 	r.Password = ""
-	if err := a.s.awaitUsers(ctx, r.Name); err != nil {
+	token, err := a.s.Access.Authenticate(ctx, r.Name, password)
+	if err != nil {
 		return nil, a.s.readFailed(err)
 	}
-	verify := func(users *auth.Snapshot) error {
-		return a.s.passwords.verify(ctx, r.Name, users.User(r.Name), password)
-	}
-	for range maxAuthorisations {
-		users := a.s.node.Auth().Snapshot()
-		if !users.Enabled() {
-			return nil, rpcerror.Status(auth.ErrNotEnabled)
-		}
-		if err := a.s.confirmLogin(ctx, r.Name, password, verify, users); err != nil {
-			return nil, rpcerror.Status(err)
-		}
-		token, err := a.issueToken(ctx, r.Name, users)
-		switch {
-		case errors.Is(err, auth.ErrOldRevision):
-			continue
-		case err != nil:
-			return nil, err
-		}
-		return &pb.AuthenticateResponse{Header: a.s.currentHeader(), Token: token}, nil
-	}
-	return nil, rpcerror.Status(auth.ErrOldRevision)
+	return &pb.AuthenticateResponse{Header: a.s.currentHeader(), Token: token}, nil
 }
 
 // UserAdd adds a user.
@@ -95,7 +75,7 @@ func (a *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 	r.Password = ""
 	if !c.NoPassword {
 		var err error
-		if c.Hash, err = a.hash(ctx, password, r.HashedPassword); err != nil {
+		if c.Hash, err = a.s.Access.PasswordHash(ctx, password, r.HashedPassword); err != nil {
 			return nil, err
 		}
 	}
@@ -113,7 +93,7 @@ func (a *authServer) UserDelete(ctx context.Context, r *pb.AuthUserDeleteRequest
 func (a *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (*pb.AuthUserChangePasswordResponse, error) {
 	password := r.Password
 	r.Password = ""
-	hash, err := a.hash(ctx, password, r.HashedPassword)
+	hash, err := a.s.Access.PasswordHash(ctx, password, r.HashedPassword)
 	if err != nil {
 		return nil, err
 	}
@@ -169,16 +149,16 @@ func (a *authServer) usersIfAllowed(ctx context.Context, alsoAllowed func(u *aut
 	if _, err := a.currentUsers(ctx); err != nil {
 		return nil, err
 	}
-	who, err := a.s.identify(ctx)
+	who, err := a.s.Access.Identify(ctx)
 	if err == nil {
-		if err = who.users.AllowAdmin(who.id); err != nil && alsoAllowed != nil && who.users.AllowAnyUser(who.id) == nil && alsoAllowed(who.users, who.id.Name) {
+		if err = who.Users.AllowAdmin(who.ID); err != nil && alsoAllowed != nil && who.Users.AllowAnyUser(who.ID) == nil && alsoAllowed(who.Users, who.ID.Name) {
 			err = nil
 		}
 	}
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
-	return who.users, nil
+	return who.Users, nil
 }
 
 // UserGet lists the roles of a user. The root role and the user may ask.

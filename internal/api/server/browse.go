@@ -50,10 +50,10 @@ type browseCall struct {
 // reauthorise must be called before anything that was read is sent. It refuses a caller whose
 // permissions have changed since the call began.
 func (b *browseCall) reauthorise() error {
-	if b.s.node.Auth().Snapshot() == b.who.users {
+	if b.s.node.Auth().Snapshot() == b.who.Users {
 		return nil
 	}
-	who, readable, err := b.s.readableSpans(b.ctx)
+	who, readable, err := b.s.Access.ReadableSpans(b.ctx)
 	if err == nil && !slices.Equal(readable, b.Readable) {
 		err = auth.ErrPermissionDenied
 	}
@@ -88,7 +88,7 @@ func (s *Server) browse(ctx context.Context, what string, at readPoint, read fun
 	if err != nil {
 		return err
 	}
-	who, readable, err := s.readableSpans(ctx) // after the view, so that the permissions are at least as new
+	who, readable, err := s.Access.ReadableSpans(ctx) // after the view, so that the permissions are at least as new
 	if err != nil {
 		_ = view.Close()
 		return rpcerror.Status(err)

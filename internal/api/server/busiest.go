@@ -52,7 +52,7 @@ func (b *browseServer) Busiest(ctx context.Context, r *holdfastpb.BusiestRequest
 			response.Members = append(response.Members, loadOf(m))
 		}
 		response.Read = busyOf(read.Busiest(r.Delimiter, limit), commonPeriod)
-		if q.who.users.AllowAdmin(q.who.id) == nil {
+		if q.who.Users.AllowAdmin(q.who.ID) == nil {
 			response.Slowest = slowestOf(reports, limit)
 		}
 		response.Header = q.header()

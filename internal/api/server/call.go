@@ -22,7 +22,6 @@ import (
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/feature/diagnose/activity"
 	"holdfast/internal/lib/invariant"
-	"holdfast/internal/state/auth"
 	"holdfast/internal/storage/store"
 )
 
@@ -38,9 +37,10 @@ type method struct {
 	request      protoreflect.MessageDescriptor // see requestType
 	strict       string                         // if set, a request with unknown fields is refused, and this names it
 	policy       policy
-	learner      bool // a learner serves it, perhaps in part
-	audited      bool // all refusals are audited, not only those for lack of rights
-	usesState    bool // it reads or writes the member's state
+	freshness    freshness // of the users by which its policy denies a call
+	learner      bool      // a learner serves it, perhaps in part
+	audited      bool      // all refusals are audited, not only those for lack of rights
+	usesState    bool      // it reads or writes the member's state
 	counts       counters
 	activityKind activity.Kind       // the kind of its requests
 	durations    *activity.Durations // counts how long its calls take; nil if that is not recorded
@@ -142,7 +142,7 @@ func (s *Server) wrapUnary(m *method, h grpc.MethodHandler) grpc.MethodHandler {
 func (s *Server) wrapStream(m *method, h grpc.StreamHandler) grpc.StreamHandler {
 	return func(srv any, stream grpc.ServerStream) (err error) {
 		start := time.Now()
-		served := &servedStream{ServerStream: stream, m: m}
+		served := &servedStream{ServerStream: stream, s: s, m: m}
 		m.counts.started.Add(1)
 		defer func() {
 			if p := recover(); p != nil {
@@ -150,17 +150,17 @@ func (s *Server) wrapStream(m *method, h grpc.StreamHandler) grpc.StreamHandler 
 			}
 			s.endCall(stream.Context(), m, start, err, nil, served.request())
 		}()
-		permit := s.newPermit(stream.Context())
+		permit := s.Access.NewPermit(stream.Context())
 		defer permit.Close()
-		if err := s.admit(permit.ctx, m, &s.streamVersions); err != nil {
+		if err := s.admit(permit.Context(), m, &s.streamVersions); err != nil {
 			return err
 		}
-		releaseSlot, err := s.streams.Acquire(permit.ctx)
+		releaseSlot, err := s.streams.Acquire(permit.Context())
 		if err != nil {
 			return err
 		}
 		served.permit = permit
-		return permit.explain(s.supervise(m, h, srv, served, releaseSlot))
+		return permit.Explain(s.supervise(m, h, srv, served, releaseSlot))
 	}
 }
 
@@ -206,6 +206,7 @@ func (s *Server) supervise(m *method, h grpc.StreamHandler, srv any, stream *ser
 // servedStream is a stream as its handler sees it. It counts the messages, and sends none without the permit.
 type servedStream struct {
 	grpc.ServerStream
+	s      *Server
 	m      *method
 	permit *Permit
 	claim  *requestmem.Claim   // for the last request
@@ -221,7 +222,7 @@ func (c *servedStream) request() any {
 }
 
 // Context returns the context of the permit.
-func (c *servedStream) Context() context.Context { return c.permit.ctx }
+func (c *servedStream) Context() context.Context { return c.permit.Context() }
 
 // SendMsg sends m unless the caller has lost a right that the call has used; then it frees m's buffers and returns that
 // error.
@@ -242,7 +243,7 @@ func (c *servedStream) SendMsg(m any) error {
 // RecvMsg receives into m, and releases the claim of the previous request. It keeps the first request for the audit.
 func (c *servedStream) RecvMsg(m any) (err error) {
 	c.claim.Close()
-	c.claim, err = c.permit.s.receive(c.Context(), c.m, c.ServerStream.RecvMsg, m)
+	c.claim, err = c.s.receive(c.Context(), c.m, c.ServerStream.RecvMsg, m)
 	if err == nil {
 		c.first.CompareAndSwap(nil, &m)
 	}
@@ -271,7 +272,7 @@ func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions)
 	if state.Leader == 0 && wantsLeader(ctx) && !s.waitsForElection(ctx, m) {
 		return rpctypes.ErrGRPCNoLeader
 	}
-	return s.checkPolicy(ctx, m)
+	return s.Access.CheckPolicy(ctx, m.policy, m.freshness)
 }
 
 // handlePanic stops the member after a handler panicked with p. No request is answered from state that
@@ -314,30 +315,9 @@ func (s *Server) readFailed(err error) error {
 // whilePermitted returns a handler that runs h with a permit, for unary calls that wait long, such as Lock.
 func (s *Server) whilePermitted(h rawHandler) rawHandler {
 	return func(ctx context.Context, request []byte) (*answer, error) {
-		p := s.newPermit(ctx)
+		p := s.Access.NewPermit(ctx)
 		defer p.Close()
-		a, err := h(p.ctx, request)
-		return a, p.explain(err)
+		a, err := h(p.Context(), request)
+		return a, p.Explain(err)
 	}
-}
-
-// checkPolicy checks whether the caller may call m at all. It records the right in the call's permit, if there is one,
-// which ends the call when the right is lost.
-func (s *Server) checkPolicy(ctx context.Context, m *method) error {
-	switch m.policy {
-	case public, byRequest:
-		return nil
-	case denied:
-		return rpcerror.Status(auth.ErrPermissionDenied)
-	}
-	// Of the methods that use the state, only those that a learner serves can do without a majority.
-	f := freshnessFor(m.usesState && !m.learner || s.needsMajority(m, nil))
-	who, err := s.confirmDenial(ctx, f, func() (caller, error) { return s.identifyFor(ctx, m.policy) })
-	if err != nil {
-		return rpcerror.Status(err)
-	}
-	if m.policy != anybody {
-		permitOf(ctx).record(who, m.policy)
-	}
-	return nil
 }

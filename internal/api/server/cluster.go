@@ -33,7 +33,7 @@ func (c *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 	}
 	members, err := c.s.node.Members(ctx, r.Linearizable)
 	if err == nil {
-		_, err = c.s.identifyFor(ctx, anyUser) // the read may have brought newer users
+		_, err = c.s.Access.IdentifyFor(ctx, anyUser) // the read may have brought newer users
 	}
 	if err != nil {
 		return nil, c.s.readFailed(err)
@@ -120,16 +120,16 @@ func (c *clusterServer) change(ctx context.Context, step command.MemberStep) ([]
 func (s *Server) changeMembers(ctx context.Context, change command.MemberChange) ([]byte, error) {
 	// The state machine does not check the caller of such a change. Without root, authentication cannot be enabled.
 	if s.node.Auth().Snapshot().User(auth.Root) != nil {
-		if err := s.readOwnIndex(ctx); err != nil {
+		if err := s.Access.ReadOwnIndex(ctx); err != nil {
 			return nil, rpcerror.Status(err)
 		}
 	}
-	who, err := s.identifyFor(ctx, admin)
+	who, err := s.Access.IdentifyFor(ctx, admin)
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
 	if s.o.Audit.ChangelogEnabled() {
-		ctx = command.WithCaller(ctx, s.callerOf(ctx, who.id.Name))
+		ctx = command.WithCaller(ctx, s.Access.CallerOf(ctx, who.ID.Name))
 	}
 	reply, err := s.node.ChangeMembers(ctx, change)
 	return reply.Body, rpcerror.Outcome(reply, err)

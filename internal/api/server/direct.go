@@ -27,7 +27,7 @@ func directProposal[R proposable](k command.Kind,
 	decode func(*Server, []byte) (R, []byte, error), readOnly func(*R) bool) func(*Server, *method, rawHandler) grpcserver.DirectHandler {
 	return func(s *Server, m *method, ordinary rawHandler) grpcserver.DirectHandler {
 		return func(call *grpcserver.Call) bool {
-			if s.turnsAway() || s.authNeedsSource() {
+			if s.turnsAway() || s.Access.AuthNeedsSource() {
 				return false
 			}
 			start := time.Now()
@@ -174,7 +174,7 @@ func directRange(s *Server, m *method, _ rawHandler) grpcserver.DirectHandler {
 		}
 		// The answer is already known, so one check of the permissions is enough: changes of
 		// permissions are published before keys that are written after them.
-		if _, err := authoriseAsApplied(call.Context(), s, &r); err != nil {
+		if _, err := authoriseAsApplied(call.Context(), s.Access, &r); err != nil {
 			return false
 		}
 		p := &directCall{s: s, m: m, call: call, start: start}

@@ -38,7 +38,7 @@ func (m *maintenanceServer) changeFence(ctx context.Context, a command.Alarm) (*
 	raised := slices.Contains(m.s.node.Following().Fences, change.Fence)
 	if a.Action == command.AlarmRaise {
 		change.Op, raised = command.RaiseFence, true
-		if _, err := authorise(ctx, m.s, &change); err != nil {
+		if _, err := authorise(ctx, m.s.Access, &change); err != nil {
 			return nil, rpcerror.Status(err)
 		}
 		if err := m.s.o.RequireVersion(ctx, machine.FollowVersion); err != nil {

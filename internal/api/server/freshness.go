@@ -53,19 +53,19 @@ func freshnessOf(request any) freshness {
 var denials = []error{auth.ErrInvalidToken, auth.ErrUserEmpty, auth.ErrUserNotFound, auth.ErrOldRevision, auth.ErrPermissionDenied}
 
 // confirmDenial returns the result of check. After a denial, it lets the member catch up and checks once more.
-func (s *Server) confirmDenial(ctx context.Context, f freshness, check func() (caller, error)) (caller, error) {
+func (c *control) confirmDenial(ctx context.Context, f freshness, check func() (caller, error)) (caller, error) {
 	who, err := check()
 	switch {
 	case err == nil || f == asApplied || !slices.ContainsFunc(denials, func(d error) bool { return errors.Is(err, d) }):
 		return who, err
 	case f == current:
-		if err := s.readOwnIndex(ctx); err != nil {
+		if err := c.ReadOwnIndex(ctx); err != nil {
 			return who, err
 		}
-	case s.node.Status().Leader != 0:
+	case c.node.Status().Leader != 0:
 		soon, cancel := context.WithTimeout(ctx, catchUpTimeout)
 		defer cancel()
-		_ = s.readOwnIndex(soon) // otherwise the member's own state decides, as it does for the data
+		_ = c.ReadOwnIndex(soon) // otherwise the member's own state decides, as it does for the data
 	}
 	return check()
 }

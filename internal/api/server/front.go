@@ -11,18 +11,7 @@ import (
 // Front is a Node that passes requests on to the source: the cluster that this one copies during a migration, and that
 // owns the data until the cut-over. Its ReadIndex fails if the source does not answer.
 type Front interface {
-	// Fronts reports whether the source still owns the keys, leases and users. It must be cheap.
-	Fronts() bool
-	// AwaitUsers returns when this member gives the named user the rights that the source gave at the
-	// call. Without a name, that holds for all users.
-	AwaitUsers(ctx context.Context, name string) error
-	// TryUsers is AwaitUsers, but gives up soon if the source does not answer.
-	TryUsers(ctx context.Context, name string)
-	// SourceLogin reports whether the source accepts a password. If that differs from acceptedHere, the
-	// passwords are copied before it returns. If asked is false, the source has not answered.
-	SourceLogin(ctx context.Context, name, password string, acceptedHere bool) (accepted, asked bool)
-	// ReadOwnIndex is ReadIndex for state that this cluster owns. It does not need the source.
-	ReadOwnIndex(ctx context.Context) error
+	userFront
 	// SourceLease returns the seconds that a lease has left at the source, and its TTL, which is 0 if
 	// it does not exist. It includes a ReadIndex. If asked is false, this cluster owns the leases.
 	SourceLease(ctx context.Context, id ident.LeaseID) (left, ttl int64, asked bool, err error)

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/changelog"
@@ -24,24 +25,24 @@ import (
 
 // caller is the identity of a request and the auth snapshot that resolved it. The zero identity has no name.
 type caller struct {
-	id       auth.Identity
-	users    *auth.Snapshot
+	ID       auth.Identity
+	Users    *auth.Snapshot
 	password bool // a token or a Login has identified the caller
 }
 
-// identify resolves the identity of the caller, and is the only function that does so. A Login or a
+// Identify resolves the identity of the caller, and is the only function that does so. A Login or a
 // token takes precedence, and a wrong one is refused even if the caller has a valid certificate.
 // Without a token, the connection's verified certificate counts, as far as Options.Naming
 // says so. With authentication disabled, the identity has no name.
-func (s *Server) identify(ctx context.Context) (caller, error) {
-	return s.identifyAmong(ctx, s.node.Auth().Snapshot())
+func (c *control) Identify(ctx context.Context) (caller, error) {
+	return c.identifyAmong(ctx, c.node.Auth().Snapshot())
 }
 
 // identifyAmong finds the user of a call in the given snapshot of users: by a console login in the context, else by its
 // token, else by its certificate. With none of these, or with authentication disabled, the caller has no name.
-func (s *Server) identifyAmong(ctx context.Context, users *auth.Snapshot) (caller, error) {
+func (c *control) identifyAmong(ctx context.Context, users *auth.Snapshot) (caller, error) {
 	if !users.Enabled() {
-		return caller{users: users}, nil
+		return caller{Users: users}, nil
 	}
 	if l, ok := loginOf(ctx); ok {
 		if !l.valid(users) {
@@ -50,16 +51,16 @@ func (s *Server) identifyAmong(ctx context.Context, users *auth.Snapshot) (calle
 		return caller{auth.Identity{Name: l.User, Revision: users.Revision()}, users, true}, nil
 	}
 	if token, ok := tokenOf(ctx); ok {
-		id, known := s.tokenIdentity(token, users)
+		id, known := c.tokenIdentity(token, users)
 		if !known {
 			return caller{}, auth.ErrInvalidToken
 		}
 		return caller{id, users, true}, nil
 	}
-	if name, ok := s.certificateUser(ctx); ok {
+	if name, ok := c.certificateUser(ctx); ok {
 		return caller{auth.Identity{Name: name, Revision: users.Revision()}, users, false}, nil
 	}
-	return caller{users: users}, nil
+	return caller{Users: users}, nil
 }
 
 // tokenOf returns the token in the metadata of a call.
@@ -76,8 +77,8 @@ func tokenOf(ctx context.Context) (string, bool) {
 // through a gateway, the certificate is that of the gateway and does not identify the client, so it
 // does not count. As in etcd, a certificate without a common name identifies a user with an empty
 // name over gRPC, and nobody over the member's own gateway.
-func (s *Server) certificateUser(ctx context.Context) (name string, ok bool) {
-	naming := s.o.Naming
+func (c *control) certificateUser(ctx context.Context) (name string, ok bool) {
+	naming := c.o.Naming
 	if !naming.Others && !naming.Secret {
 		return "", false
 	}
@@ -98,39 +99,39 @@ func (s *Server) certificateUser(ctx context.Context) (name string, ok bool) {
 
 // authorise returns the identity of the caller, and an error if the caller may not make the request. Every handler that
 // reads or proposes for a client must call it first, with the value that is then executed.
-func authorise[R proposable | readRequest](ctx context.Context, s *Server, request *R) (caller, error) {
-	return authoriseBy(ctx, s, freshnessOf(request), request)
+func authorise[R proposable | readRequest](ctx context.Context, c *control, request *R) (caller, error) {
+	return authoriseBy(ctx, c, freshnessOf(request), request)
 }
 
 // authoriseBy is authorise for a handler that decides itself how long a denial may wait.
-func authoriseBy[R proposable | readRequest](ctx context.Context, s *Server, f freshness, request *R) (caller, error) {
-	return s.confirmDenial(ctx, f, func() (caller, error) { return authoriseAsApplied(ctx, s, request) })
+func authoriseBy[R proposable | readRequest](ctx context.Context, c *control, f freshness, request *R) (caller, error) {
+	return c.confirmDenial(ctx, f, func() (caller, error) { return authoriseAsApplied(ctx, c, request) })
 }
 
 // authoriseAsApplied is authorise by the users and roles that this member has now.
-func authoriseAsApplied[R proposable | readRequest](ctx context.Context, s *Server, request *R) (caller, error) {
-	identify := (*Server).identify
-	if s.authNeedsSource() && needsSource(request) {
-		identify = (*Server).identifyAtSource
+func authoriseAsApplied[R proposable | readRequest](ctx context.Context, c *control, request *R) (caller, error) {
+	identify := (*control).Identify
+	if c.AuthNeedsSource() && needsSource(request) {
+		identify = (*control).identifyAtSource
 	}
-	who, err := identify(s, ctx)
+	who, err := identify(c, ctx)
 	if err != nil {
 		return caller{}, err
 	}
-	if who.users.Enabled() {
+	if who.Users.Enabled() {
 		var attached auth.AttachedKeys
 		switch any(request).(type) {
 		case *command.LeaseRenew, *command.LeaseTimeToLive:
-			attached = s.leaseKeys // the machine checks the keys of leases for all other requests
+			attached = c.o.LeaseKeys // the machine checks the keys of leases for all other requests
 		}
-		if err := who.users.Allow(who.id, request, attached); err != nil {
+		if err := who.Users.Allow(who.ID, request, attached); err != nil {
 			return who, err
 		}
 	}
 	// A long call remembers what it was allowed, so that it ends if the caller loses that right.
 	if p := permitOf(ctx); p != nil {
 		kept := *request // a copy, so that the requests of other calls can stay on the stack
-		p.record(who, &kept)
+		p.Record(who, &kept)
 	}
 	return who, nil
 }
@@ -138,11 +139,11 @@ func authoriseAsApplied[R proposable | readRequest](ctx context.Context, s *Serv
 // reauthorise is called with the result of a read, before it is sent. The read was authorised for who. If users or
 // roles have changed since, it authorises the read again, because the result may be newer than the change: changes of
 // users and roles are published before keys that are written after them.
-func reauthorise[R readRequest | command.Txn](ctx context.Context, s *Server, who caller, request *R) error {
-	if s.node.Auth().Snapshot() == who.users {
+func reauthorise[R readRequest | command.Txn](ctx context.Context, c *control, who caller, request *R) error {
+	if c.node.Auth().Snapshot() == who.Users {
 		return nil
 	}
-	_, err := authoriseAsApplied(ctx, s, request)
+	_, err := authoriseAsApplied(ctx, c, request)
 	return err
 }
 
@@ -171,11 +172,11 @@ type cachedCaller struct {
 	command.Caller
 }
 
-// callerOf returns the user, address and certificate name of a request, for the audit trail (the changelog), or nil
+// CallerOf returns the user, address and certificate name of a request, for the audit trail (the changelog), or nil
 // while that is disabled. The result is cached by the low byte of the client's port, so that the requests of one
 // connection share it.
-func (s *Server) callerOf(ctx context.Context, user string) *command.Caller {
-	if !s.o.Audit.ChangelogEnabled() {
+func (c *control) CallerOf(ctx context.Context, user string) *command.Caller {
+	if !c.o.Audit.ChangelogEnabled() {
 		return nil
 	}
 	from, ok := peer.FromContext(ctx)
@@ -186,7 +187,7 @@ func (s *Server) callerOf(ctx context.Context, user string) *command.Caller {
 	if tcp, ok := from.Addr.(*net.TCPAddr); ok {
 		port = tcp.Port
 	}
-	slot := &s.callers[uint8(port)]
+	slot := &c.callers[uint8(port)]
 	if cached := slot.Load(); cached != nil && cached.from.Value() == from && cached.User == user {
 		return &cached.Caller
 	}
@@ -195,29 +196,33 @@ func (s *Server) callerOf(ctx context.Context, user string) *command.Caller {
 		cached.Through = "gateway"
 	}
 	if info, ok := from.AuthInfo.(credentials.TLSInfo); ok && len(info.State.VerifiedChains) > 0 {
-		cached.Certificate = s.o.Naming.Name(info.State.VerifiedChains[0][0])
+		cached.Certificate = c.o.Naming.Name(info.State.VerifiedChains[0][0])
 	}
 	slot.Store(cached)
 	return &cached.Caller
 }
 
 // auditLogin records a login that needs no entry of the log.
-func (s *Server) auditLogin(ctx context.Context, method, user string) {
-	if caller := s.callerOf(ctx, user); caller != nil {
-		s.o.Audit.Notice(changelog.Notice{Caller: *caller, Method: method, Request: fmt.Sprintf("user:%q", user)})
+func (c *control) auditLogin(ctx context.Context, method, user string) {
+	if caller := c.CallerOf(ctx, user); caller != nil {
+		c.o.Audit.Notice(changelog.Notice{Caller: *caller, Method: method, Request: fmt.Sprintf("user:%q", user)})
 	}
 }
 
-// localKey marks the context of a call that came through Local.
+// localKey marks the context of a call that came through the member's own gateway or console.
 type localKey struct{}
 
+// withLocal marks the call of ctx as one from within the process.
+func withLocal(ctx context.Context) context.Context { return context.WithValue(ctx, localKey{}, true) }
+
+// isLocal reports whether the call of ctx comes from within the process.
 func isLocal(ctx context.Context) bool { return ctx.Value(localKey{}) != nil }
 
 // policy is the permission that a method requires from its caller while authentication is enabled.
 type policy uint8
 
 const (
-	// denied is the policy of a method without a row in the table of RPCs. It applies even without authentication.
+	// denied is the policy of a method without a rule. It applies even without authentication.
 	denied policy = iota
 	// public methods require nothing, and the caller is not identified.
 	public
@@ -231,14 +236,33 @@ const (
 	byRequest
 )
 
-// identifyFor is identify, with an error unless the caller meets p by the users and roles that this member has now.
-func (s *Server) identifyFor(ctx context.Context, p policy) (caller, error) {
-	who, err := s.identify(ctx)
+// IdentifyFor is Identify, with an error unless the caller meets p by the users and roles that this member has now.
+func (c *control) IdentifyFor(ctx context.Context, p policy) (caller, error) {
+	who, err := c.Identify(ctx)
 	switch {
 	case err == nil && p == anyUser:
-		err = who.users.AllowAnyUser(who.id)
+		err = who.Users.AllowAnyUser(who.ID)
 	case err == nil && p == admin:
-		err = who.users.AllowAdmin(who.id)
+		err = who.Users.AllowAdmin(who.ID)
 	}
 	return who, err
+}
+
+// CheckPolicy checks whether the caller meets p. It records the right in the call's permit, if there is one,
+// which ends the call when the right is lost.
+func (c *control) CheckPolicy(ctx context.Context, p policy, f freshness) error {
+	switch p {
+	case public, byRequest:
+		return nil
+	case denied:
+		return rpcerror.Status(auth.ErrPermissionDenied)
+	}
+	who, err := c.confirmDenial(ctx, f, func() (caller, error) { return c.IdentifyFor(ctx, p) })
+	if err != nil {
+		return rpcerror.Status(err)
+	}
+	if p != anybody {
+		permitOf(ctx).Record(who, p)
+	}
+	return nil
 }

@@ -142,8 +142,7 @@ func keyOf(content []byte, k pemfile.Kind) ([]byte, error) {
 
 // parseKeys parses the two keys, either of which may be missing. Without the private key, this
 // member only verifies tokens.
-func (k *jwtKeys) parseKeys(private, public []byte) (err error) {
-	var parsedPublic crypto.PublicKey
+func (k *jwtKeys) parseKeys(private, public []byte) error {
 	switch k.method.(type) {
 	case *jwt.SigningMethodHMAC:
 		if len(private) == 0 {
@@ -152,47 +151,36 @@ func (k *jwtKeys) parseKeys(private, public []byte) (err error) {
 		k.private, k.public = private, private
 		return nil
 	case *jwt.SigningMethodRSA, *jwt.SigningMethodRSAPSS:
-		err = parsePair(k, private, public, &parsedPublic, jwt.ParseRSAPrivateKeyFromPEM, jwt.ParseRSAPublicKeyFromPEM)
+		return parsePair(k, private, public, jwt.ParseRSAPrivateKeyFromPEM, jwt.ParseRSAPublicKeyFromPEM)
 	case *jwt.SigningMethodECDSA:
-		err = parsePair(k, private, public, &parsedPublic, jwt.ParseECPrivateKeyFromPEM, jwt.ParseECPublicKeyFromPEM)
+		return parsePair(k, private, public, jwt.ParseECPrivateKeyFromPEM, jwt.ParseECPublicKeyFromPEM)
 	case *jwt.SigningMethodEd25519:
-		err = parsePair(k, private, public, &parsedPublic, jwt.ParseEdPrivateKeyFromPEM, jwt.ParseEdPublicKeyFromPEM)
-	default:
-		return fmt.Errorf("the method %s is not supported", k.method.Alg())
+		return parsePair(k, private, public, jwt.ParseEdPrivateKeyFromPEM, jwt.ParseEdPublicKeyFromPEM)
 	}
-	if err != nil {
-		return err
-	}
-	if signer, ok := k.private.(crypto.Signer); ok {
-		k.public = signer.Public()
-		if equal, ok := parsedPublic.(interface{ Equal(crypto.PublicKey) bool }); ok && !equal.Equal(k.public) {
-			return errKeyMismatch
-		}
-		return nil
-	}
-	if parsedPublic == nil {
-		return errNoKey
-	}
-	k.public = parsedPublic
-	return nil
+	return fmt.Errorf("the method %s is not supported", k.method.Alg())
 }
 
-// parsePair parses those of the two keys that are present, into k.private and *parsed.
-func parsePair[Private crypto.PrivateKey, Public crypto.PublicKey](k *jwtKeys, private, public []byte, parsed *crypto.PublicKey,
-	parsePrivate func([]byte) (Private, error), parsePublic func([]byte) (Public, error)) error {
+// parsePair is parseKeys for a method with two different keys.
+func parsePair[Private crypto.PrivateKey, Public crypto.PublicKey](k *jwtKeys, private, public []byte,
+	parsePrivate func([]byte) (Private, error), parsePublic func([]byte) (Public, error)) (err error) {
 	if len(private) > 0 {
-		key, err := parsePrivate(private)
-		if err != nil {
+		if k.private, err = parsePrivate(private); err != nil {
 			return fmt.Errorf("the private key cannot be read: %w", err)
 		}
-		k.private = key
 	}
 	if len(public) > 0 {
-		key, err := parsePublic(public)
-		if err != nil {
+		if k.public, err = parsePublic(public); err != nil {
 			return fmt.Errorf("the public key cannot be read: %w", err)
 		}
-		*parsed = key
+	}
+	if signer, ok := k.private.(crypto.Signer); ok {
+		if given, ok := k.public.(interface{ Equal(crypto.PublicKey) bool }); ok && !given.Equal(signer.Public()) {
+			return errKeyMismatch
+		}
+		k.public = signer.Public()
+	}
+	if k.public == nil {
+		return errNoKey
 	}
 	return nil
 }

@@ -50,7 +50,7 @@ func (s *Server) keepAlive(ctx context.Context, f freshness, request []byte, k *
 		return rpcerror.Malformed(err)
 	}
 	if s.node.Auth().Snapshot().Enabled() {
-		if err := s.authoriseRenewal(ctx, f, id); err != nil {
+		if err := s.Access.AuthoriseRenewal(ctx, f, id); err != nil {
 			return rpcerror.Status(err)
 		}
 	}

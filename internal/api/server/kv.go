@@ -115,7 +115,7 @@ func (s *Server) decodeTxn(request []byte) (t command.Txn, payload []byte, err e
 // large to build are left as gaps in the reply, and are encoded from the view while the client reads (a lazy answer).
 // The caller is authorised again after the read, since rights may have changed meanwhile.
 func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
-	who, err := authorise(ctx, s, t)
+	who, err := authorise(ctx, s.Access, t)
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
@@ -140,7 +140,7 @@ func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
 		release()
 		_ = view.Close()
 	}
-	if err := reauthorise(ctx, s, who, t); err != nil {
+	if err := reauthorise(ctx, s.Access, who, t); err != nil {
 		done()
 		return nil, rpcerror.Status(err)
 	}
@@ -192,7 +192,7 @@ func (s *Server) rangeKeys(ctx context.Context, request []byte) (*answer, error)
 	if err := r.Check(); err != nil {
 		return nil, rpcerror.Status(err)
 	}
-	who, err := authorise(ctx, s, &r)
+	who, err := authorise(ctx, s.Access, &r)
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
@@ -205,7 +205,7 @@ func (s *Server) rangeKeys(ctx context.Context, request []byte) (*answer, error)
 	if err != nil {
 		return nil, s.readFailed(err)
 	}
-	if err := reauthorise(ctx, s, who, &r); err != nil {
+	if err := reauthorise(ctx, s.Access, who, &r); err != nil {
 		a.drop()
 		return nil, rpcerror.Status(err)
 	}

@@ -61,8 +61,8 @@ func (a *answer) Lazy() (int, io.ReadCloser) {
 
 // whileAllowed makes the response fail when who may no longer make the request.
 func (l *lazyBody) whileAllowed(who caller, request any) {
-	l.permit = l.s.newPermit(l.ctx)
-	l.permit.record(who, request)
+	l.permit = l.s.Access.NewPermit(l.ctx)
+	l.permit.Record(who, request)
 	l.ends = append(l.ends, l.permit.Close)
 }
 

@@ -110,7 +110,7 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 	if err != nil {
 		return nil, rpcerror.Malformed(err)
 	}
-	who, err := authorise(ctx, s, &r)
+	who, err := authorise(ctx, s.Access, &r)
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
@@ -133,8 +133,8 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 		}
 		exists = exists || s.front != nil && s.front.Fronts()
 	}
-	if s.node.Auth().Snapshot() != who.users {
-		if who, err = authoriseAsApplied(ctx, s, &r); err != nil {
+	if s.node.Auth().Snapshot() != who.Users {
+		if who, err = authoriseAsApplied(ctx, s.Access, &r); err != nil {
 			return nil, rpcerror.Status(err)
 		}
 	}
@@ -181,7 +181,7 @@ func appendLeaseKeys(ctx context.Context, body []byte, view *mvcc.View, id ident
 	var denied error
 	err = lease.EachKey(view.DB(), view.Snapshot(), id, func(key []byte) bool {
 		readKey := auth.Read{Interval: command.Interval{Shape: command.Point, Start: key}}
-		if denied = who.users.Allow(who.id, &readKey, nil); denied != nil {
+		if denied = who.Users.Allow(who.ID, &readKey, nil); denied != nil {
 			return false
 		}
 		body = protowire.AppendBytes(protowire.AppendTag(body, fieldKeys, protowire.BytesType), key)
@@ -201,7 +201,7 @@ func (s *Server) leaseLeases(ctx context.Context, request []byte) (*answer, erro
 	if err != nil {
 		return nil, rpcerror.Malformed(err)
 	}
-	if _, err := authorise(ctx, s, &r); err != nil {
+	if _, err := authorise(ctx, s.Access, &r); err != nil {
 		return nil, rpcerror.Status(err)
 	}
 	all, err := s.readLeases(ctx)
@@ -209,7 +209,7 @@ func (s *Server) leaseLeases(ctx context.Context, request []byte) (*answer, erro
 		return nil, s.readFailed(err)
 	}
 	// The caller must be allowed to read every key that is attached to a lease now.
-	who, err := authoriseAsApplied(ctx, s, &r)
+	who, err := authoriseAsApplied(ctx, s.Access, &r)
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
@@ -218,7 +218,7 @@ func (s *Server) leaseLeases(ctx context.Context, request []byte) (*answer, erro
 	body := make([]byte, 0, len(all)*statusBytes)
 	for _, id := range all {
 		one := command.LeaseTimeToLive{ID: id, Keys: true}
-		if err := who.users.Allow(who.id, &one, s.leaseKeys); err != nil {
+		if err := who.Users.Allow(who.ID, &one, s.leaseKeys); err != nil {
 			return nil, rpcerror.Status(err)
 		}
 		var inner [1 + binary.MaxVarintLen64]byte

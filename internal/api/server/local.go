@@ -60,7 +60,7 @@ func incomingContext(ctx context.Context) context.Context {
 			received[key] = values
 		}
 	}
-	return context.WithValue(metadata.NewIncomingContext(ctx, received), localKey{}, true)
+	return withLocal(metadata.NewIncomingContext(ctx, received))
 }
 
 // Invoke calls the handler of a unary method within the process. The messages are encoded and decoded as over gRPC. A

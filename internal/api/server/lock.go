@@ -88,7 +88,7 @@ func (o internalClient) contend(prefix string, putIfExists *pb.PutRequest, lease
 			// would be wrong: the lease may have won with it at another member meanwhile.
 			return c, err
 		}
-		o.ctx = permitOf(o.ctx).withoutToken(o.ctx)
+		o.ctx = withoutToken(o.ctx)
 		if c.won == 0 {
 			c.won, err = o.awaitOwnership(prefix, c, lostText)
 		}

@@ -5,21 +5,23 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/auth"
 )
 
-// Login is a user whose password this member has verified. It is valid for calls through Local,
+// Login is a user whose password this member has verified. It is valid for calls within the process,
 // until the password changes or the user is deleted.
 type Login struct {
 	User         string
 	authRevision uint64 // the auth revision at which the password was right
 }
 
-// Login checks a password. It counts, and is audited, like every other login. The error is a gRPC status.
-func (s *Server) Login(ctx context.Context, name, password string) (Login, error) {
-	users := pb.NewAuthClient(s.Local())
+// LogIn checks a password over a connection within the process. So it counts, and is audited, like every other login.
+// The error is a gRPC status.
+func LogIn(ctx context.Context, local grpc.ClientConnInterface, name, password string) (Login, error) {
+	users := pb.NewAuthClient(local)
 	// A password that changes after this revision ends the login.
 	at, err := users.AuthStatus(ctx, &pb.AuthStatusRequest{})
 	if err != nil {
@@ -34,7 +36,7 @@ func (s *Server) Login(ctx context.Context, name, password string) (Login, error
 // loginKey is the key of a Login in the context of a call.
 type loginKey struct{}
 
-// Context returns a context whose calls through Local are made by the user.
+// Context returns a context whose calls within the process are made by the user.
 func (l Login) Context(ctx context.Context) context.Context {
 	return context.WithValue(ctx, loginKey{}, l)
 }
@@ -52,24 +54,24 @@ func (l Login) valid(users *auth.Snapshot) bool {
 }
 
 // Valid reports whether calls can still be made with a login.
-func (s *Server) Valid(l Login) bool { return l.valid(s.node.Auth().Snapshot()) }
+func (c *control) Valid(l Login) bool { return l.valid(c.node.Auth().Snapshot()) }
 
 // AllowAdmin returns a gRPC status unless the caller of ctx may administer the cluster.
-func (s *Server) AllowAdmin(ctx context.Context) error {
-	if _, err := s.identifyFor(ctx, admin); err != nil {
+func (c *control) AllowAdmin(ctx context.Context) error {
+	if _, err := c.IdentifyFor(ctx, admin); err != nil {
 		return rpcerror.Status(err)
 	}
 	return nil
 }
 
 // Authenticating reports whether authentication is enabled, so that callers need a user.
-func (s *Server) Authenticating() bool { return s.node.Auth().Snapshot().Enabled() }
+func (c *control) Authenticating() bool { return c.node.Auth().Snapshot().Enabled() }
 
 // Users returns a value that differs from earlier ones when users or their permissions have changed.
-func (s *Server) Users() any { return s.node.Auth().Snapshot() }
+func (c *control) Users() any { return c.node.Auth().Snapshot() }
 
 // PasswordlessUsers returns the users that were created without a password, by name.
-func (s *Server) PasswordlessUsers() []string {
-	users := s.node.Auth().Snapshot()
+func (c *control) PasswordlessUsers() []string {
+	users := c.node.Auth().Snapshot()
 	return slices.DeleteFunc(users.Users(), func(name string) bool { return !users.User(name).NoPassword })
 }

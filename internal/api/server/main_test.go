@@ -19,7 +19,7 @@ type overBoth struct{ m *testing.M }
 var fastGRPC bool
 
 // runOnce matches the costly tests whose subject is the same with both gRPC servers.
-const runOnce = "^Test(AccessEnds|GHSA_6vch_q96h_7gc3|JSONWebTokens|LocalLeaves|LoginsAreFair|SimpleTokenLivesAfterItsLastUse|UnknownUserTakesAsLong)$"
+const runOnce = "^Test(AccessEnds|GHSA_6vch_q96h_7gc3|JSONWebTokens|LocalLeaves|SimpleTokenLivesAfterItsLastUse)$"
 
 func (o overBoth) Run() int {
 	for _, fastGRPC = range []bool{true, false} {

@@ -75,10 +75,10 @@ func (m *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	default:
 		return nil, unimplemented("etcdserverpb.Maintenance", "Alarm with action "+r.Action.String())
 	}
-	if err := m.s.readOwnIndex(ctx); err != nil {
+	if err := m.s.Access.ReadOwnIndex(ctx); err != nil {
 		return nil, m.s.readFailed(err)
 	}
-	if _, err := m.s.identifyFor(ctx, anyUser); err != nil { // the read may have brought newer users
+	if _, err := m.s.Access.IdentifyFor(ctx, anyUser); err != nil { // the read may have brought newer users
 		return nil, rpcerror.Status(err)
 	}
 	// If this member already refuses requests, wait briefly for its alarm, so that the list shows why.

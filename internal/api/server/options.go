@@ -102,7 +102,6 @@ func (o *Options) setDefaults() {
 		o.Fail = func(err error) { log.Fatal("fatal error; the member cannot continue", zap.Error(err)) }
 	}
 	o.MinLeaseTTL = cmp.Or(o.MinLeaseTTL, 2)
-	o.Tokens = cmp.Or(o.Tokens, Tokens{simple: true, ttl: defaultTokenTTL})
 	o.RequestTimeout = cmp.Or(o.RequestTimeout, 7*time.Second)
 	o.ReadTime = cmp.Or(o.ReadTime, defaultReadTime)
 	// The help of these settings says what 0 means.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -34,45 +35,45 @@ var (
 
 // lacksQuorum reports whether the member is cut off from a quorum. A voter forgets its leader after an election
 // timeout. A learner never does, so it has to ask.
-func (s *Server) lacksQuorum(ctx context.Context) bool {
-	if state := s.node.Status(); state.Leader == 0 || !state.Learner {
+func (c *control) lacksQuorum(ctx context.Context) bool {
+	if state := c.node.Status(); state.Leader == 0 || !state.Learner {
 		return state.Leader == 0
 	}
 	// The caller's deadline must not pass for the silence of the leader.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), quorumTimeout)
 	defer cancel()
-	return s.readOwnIndex(ctx) != nil && ctx.Err() != nil // a refusal says nothing about the quorum
+	return c.ReadOwnIndex(ctx) != nil && ctx.Err() != nil // a refusal says nothing about the quorum
 }
 
-// checkWithoutQuorum checks a password against the member's local users, so that operators can see the cluster's health
+// CheckWithoutQuorum checks a password against the member's local users, so that operators can see the cluster's health
 // during an outage. It returns a gRPC status unless the member has no quorum and the user has the role root and this
 // password.
-func (s *Server) checkWithoutQuorum(ctx context.Context, name, password string) error {
-	if !s.Authenticating() || !s.lacksQuorum(ctx) {
+func (c *control) CheckWithoutQuorum(ctx context.Context, name, password string) error {
+	if !c.Authenticating() || !c.lacksQuorum(ctx) {
 		return errLoginPossible
 	}
-	if s.node.Corrupt() {
+	if c.node.Corrupt() {
 		return rpcerror.Status(node.ErrCorrupt) // its users may be wrong too
 	}
-	users := s.node.Auth().Snapshot()
+	users := c.node.Auth().Snapshot()
 	var root *auth.User
 	if users.AllowAdmin(auth.Identity{Name: name, Revision: users.Revision()}) == nil {
 		root = users.User(name)
 	}
-	err := s.passwords.verify(ctx, name, root, password)
+	err := c.passwords.verify(ctx, name, root, password)
 	if err != nil && !errors.Is(err, auth.ErrAuthFailed) {
 		return rpcerror.Status(err)
 	}
 	// The audit file gets its lines through the Raft log, so only after the outage. The member's log has them at once.
-	s.log.Warn("checked a password without a quorum, for the overview", zap.String("user", fmt.Sprintf("%.128s", name)),
+	c.o.Logger.Warn("checked a password without a quorum, for the overview", zap.String("user", fmt.Sprintf("%.128s", name)),
 		zap.Stringer("address", listener.CallerAddress(ctx)), zap.Bool("accepted", err == nil))
 	if err != nil {
 		return errNotRoot
 	}
-	if state := s.node.Status(); s.node.Auth().Snapshot() != users || state.Leader != 0 && !state.Learner {
+	if state := c.node.Status(); c.node.Auth().Snapshot() != users || state.Leader != 0 && !state.Learner {
 		return errLoginPossible // the quorum has returned while the password waited for its turn
 	}
-	s.auditLogin(ctx, "GetWithoutQuorum", name)
+	c.auditLogin(ctx, "GetWithoutQuorum", name)
 	return nil
 }
 
@@ -88,21 +89,21 @@ type OutageLogin struct {
 }
 
 // LoginWithoutQuorum checks a password as Overview.GetWithoutQuorum does, and counts and is audited as that call. The error
-// is a gRPC status. Its code is FailedPrecondition if Login is to be used instead.
-func (s *Server) LoginWithoutQuorum(ctx context.Context, name, password string) (OutageLogin, error) {
-	state := s.node.Status()
-	l := OutageLogin{name, s.node.Auth().Snapshot(), state.Index, state.Leaderless}
+// is a gRPC status. Its code is FailedPrecondition if LogIn is to be used instead.
+func (c *control) LoginWithoutQuorum(ctx context.Context, local grpc.ClientConnInterface, name, password string) (OutageLogin, error) {
+	state := c.node.Status()
+	l := OutageLogin{name, c.node.Auth().Snapshot(), state.Index, state.Leaderless}
 	if state.Leader != 0 && !state.Learner {
 		return OutageLogin{}, errLoginPossible
 	}
-	if _, err := holdfastpb.NewOverviewClient(s.Local()).GetWithoutQuorum(ctx, &holdfastpb.OverviewPasswordRequest{User: name, Password: password}); err != nil {
+	if _, err := holdfastpb.NewOverviewClient(local).GetWithoutQuorum(ctx, &holdfastpb.OverviewPasswordRequest{User: name, Password: password}); err != nil {
 		return OutageLogin{}, err
 	}
 	return l, nil
 }
 
 // OutageLasts reports whether the member has been without a quorum ever since l was checked.
-func (s *Server) OutageLasts(ctx context.Context, l OutageLogin) bool {
-	state := s.node.Status()
-	return s.node.Auth().Snapshot() == l.users && state.Index == l.committed && state.Leaderless.Equal(l.leaderless) && s.lacksQuorum(ctx)
+func (c *control) OutageLasts(ctx context.Context, l OutageLogin) bool {
+	state := c.node.Status()
+	return c.node.Auth().Snapshot() == l.users && state.Index == l.committed && state.Leaderless.Equal(l.leaderless) && c.lacksQuorum(ctx)
 }

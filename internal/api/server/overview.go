@@ -47,7 +47,7 @@ func (o *overviewServer) ArchiveKeys(ctx context.Context, r *holdfastpb.ArchiveK
 func (o *overviewServer) GetWithoutQuorum(ctx context.Context, r *holdfastpb.OverviewPasswordRequest) (*holdfastpb.OverviewResponse, error) {
 	password := r.Password
 	r.Password = ""
-	if err := o.s.checkWithoutQuorum(ctx, r.User, password); err != nil {
+	if err := o.s.Access.CheckWithoutQuorum(ctx, r.User, password); err != nil {
 		return nil, err
 	}
 	return o.Get(ctx, &holdfastpb.OverviewRequest{})

@@ -7,17 +7,22 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.uber.org/zap"
+	"golang.org/x/crypto/bcrypt"
 
 	"holdfast/internal/cluster/node"
-	"holdfast/internal/config"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/auth"
 	"holdfast/internal/testkit/virtualtime"
 )
 
 // cutOffNode is a node whose view of the quorum a test decides.
 type cutOffNode struct {
-	Node
+	accessNode
+	users     *auth.Store
 	leader    atomic.Uint64
 	learner   bool
 	corrupt   bool
@@ -27,12 +32,34 @@ type cutOffNode struct {
 func (n *cutOffNode) Status() node.Status {
 	return node.Status{Leader: ident.MemberID(n.leader.Load()), Learner: n.learner}
 }
+func (n *cutOffNode) Auth() *auth.Store                   { return n.users }
 func (n *cutOffNode) Corrupt() bool                       { return n.corrupt }
 func (n *cutOffNode) ReadIndex(ctx context.Context) error { return n.readIndex(ctx) }
 
+type auditOff struct{ loginAudit }
+
+func (auditOff) ChangelogEnabled() bool { return false }
+
+// rootOnly returns a store with authentication enabled, whose user root has the password root.
+func rootOnly(t *testing.T) *auth.Store {
+	hash, hashErr := bcrypt.GenerateFromPassword([]byte("root"), 4)
+	db, err := pebble.Open("", &pebble.Options{FS: vfs.NewMem()})
+	if err := errors.Join(hashErr, err); err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	root := auth.User{Name: auth.Root, Hash: hash, Roles: []string{auth.Root}}
+	auth.Write(func(key, value []byte) { _ = db.Set(key, value, nil) }, true, 1, []auth.User{root}, nil)
+	users, err := auth.Open(db)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return users
+}
+
 // TestCheckWithoutQuorum: the right password of root is accepted only by a member that has no quorum and trusts its state.
 func TestCheckWithoutQuorum(t *testing.T) {
-	users := newWorld(t, Options{}).node
+	users := rootOnly(t)
 	silence := func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 	for name, x := range map[string]struct {
 		node   *cutOffNode
@@ -46,11 +73,11 @@ func TestCheckWithoutQuorum(t *testing.T) {
 		"a learner whose leader answers":   {&cutOffNode{learner: true, readIndex: func(context.Context) error { return nil }}, 1, errLoginPossible},
 		"a learner that is busy":           {&cutOffNode{learner: true, readIndex: func(context.Context) error { return node.ErrTooManyRequests }}, 1, errLoginPossible},
 	} {
-		x.node.Node = users
+		x.node.users = users
 		x.node.leader.Store(x.leader)
-		s := New(x.node, Options{Settings: config.Config{BcryptCost: 4}})
+		s := newControl(x.node, controlOptions{BcryptCost: 4, Logger: zap.NewNop(), Audit: auditOff{}})
 		virtualtime.Test(t, func(t *testing.T) {
-			if err := s.checkWithoutQuorum(t.Context(), "root", "root"); !errors.Is(err, x.want) {
+			if err := s.CheckWithoutQuorum(t.Context(), "root", "root"); !errors.Is(err, x.want) {
 				t.Errorf("%s: %v, want %v", name, err, x.want)
 			}
 		})
@@ -60,15 +87,15 @@ func TestCheckWithoutQuorum(t *testing.T) {
 // TestCheckWithoutQuorumWaitsItsTurn: the checks wait in the bounded queue of logins, and one that has waited until the quorum
 // has returned is refused.
 func TestCheckWithoutQuorumWaitsItsTurn(t *testing.T) {
-	n := &cutOffNode{Node: newWorld(t, Options{}).node}
-	s := New(n, Options{Settings: config.Config{BcryptCost: 4}})
+	n := &cutOffNode{users: rootOnly(t)}
+	s := newControl(n, controlOptions{BcryptCost: 4, Logger: zap.NewNop(), Audit: auditOff{}})
 	virtualtime.Test(t, func(t *testing.T) {
 		s.passwords.queue.free = 0 // logins have all processors
 		flood, end := context.WithCancel(t.Context())
 		right, wrong := make(chan error, 1), make(chan error, maxPasswordsWaiting)
-		go func() { right <- s.checkWithoutQuorum(t.Context(), "root", "root") }()
+		go func() { right <- s.CheckWithoutQuorum(t.Context(), "root", "root") }()
 		for range maxPasswordsWaiting {
-			go func() { wrong <- s.checkWithoutQuorum(flood, "alice", "guess") }()
+			go func() { wrong <- s.CheckWithoutQuorum(flood, "alice", "guess") }()
 		}
 		if synctest.Wait(); len(wrong) != 1 || !errors.Is(<-wrong, rpctypes.ErrGRPCRequestTooManyRequests) {
 			t.Error("one check more than the queue holds was not refused")

@@ -78,11 +78,11 @@ func isUsableHash(hash []byte) bool {
 	return err == nil && cost <= maxHashCost
 }
 
-// hash returns the hash that a request carries, or the hash of its password. Without either it
+// PasswordHash returns the hash that a request carries, or the hash of its password. Without either it
 // returns an empty hash, with which nobody can log in.
-func (a *authServer) hash(ctx context.Context, password, encoded string) ([]byte, error) {
+func (c *control) PasswordHash(ctx context.Context, password, encoded string) ([]byte, error) {
 	if password != "" {
-		hash, err := a.s.passwords.hash(ctx, password)
+		hash, err := c.passwords.hash(ctx, password)
 		if err != nil {
 			return nil, rpcerror.Status(err)
 		}

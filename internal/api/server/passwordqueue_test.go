@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/state/auth"
+	"holdfast/internal/testkit/cputime"
 	"holdfast/internal/testkit/virtualtime"
 )
 
@@ -124,5 +126,38 @@ func TestPasswordQueue(t *testing.T) {
 	}
 	if len(q.attempts.of) > maxRemembered {
 		t.Errorf("%d accounts are remembered", len(q.attempts.of))
+	}
+}
+
+// Authentication takes as long for a user that does not exist as for one that does.
+func TestUnknownUserTakesAsLong(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
+	p := newPasswords(7)
+	hash, err := p.hash(context.Background(), "password")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = p.dummyHash()
+	fastest := func(u *auth.User, password string) time.Duration {
+		best := time.Hour
+		for range 5 {
+			best = min(best, cputime.Of(func() { err = p.verify(context.Background(), "name", u, password) }))
+			if !errors.Is(err, auth.ErrAuthFailed) {
+				t.Fatal(err)
+			}
+		}
+		return best
+	}
+	known := fastest(&auth.User{Hash: hash}, "wrong")
+	// Without the comparison it would take a thousandth of the time. An eighth leaves a margin.
+	for name, u := range map[string]*auth.User{"unknown": nil, "without password": {NoPassword: true}, "with an empty hash": {}} {
+		if took := fastest(u, "wrong"); took < known/8 {
+			t.Errorf("a user %s takes %v, a known one %v", name, took, known)
+		}
+	}
+	if took := fastest(&auth.User{Hash: hash}, ""); took < known/8 {
+		t.Errorf("an empty password takes %v, a wrong one %v", took, known)
 	}
 }

@@ -14,12 +14,12 @@ import (
 
 // A Permit ends a long call when its caller loses a right that the call has used. Every streaming call has one, except
 // those of stream handlers, and so has every unary call that waits for other clients. Handlers need not know of it:
-// checkPolicy, authorise and readableSpans record in the permit of the context what they have allowed.
+// CheckPolicy, authorise and ReadableSpans record in the permit of the context what they have allowed.
 //
 // A permit depends on the user, the password and the permissions. It does not depend on the token,
 // which may expire during the call.
 type Permit struct {
-	s      *Server
+	c      *control
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
@@ -44,19 +44,19 @@ func permitOf(ctx context.Context) *Permit {
 	return p
 }
 
-// newPermit returns a permit for the call of ctx. The caller must close it.
-func (s *Server) newPermit(ctx context.Context) *Permit {
-	p := &Permit{s: s}
+// NewPermit returns a permit for the call of ctx. The caller must close it.
+func (c *control) NewPermit(ctx context.Context) *Permit {
+	p := &Permit{c: c}
 	p.ctx, p.cancel = context.WithCancelCause(context.WithValue(ctx, permitKey{}, p))
-	s.permits.add(p)
+	c.permits.add(p)
 	return p
 }
 
 // PermitReading returns a permit for the caller of ctx to read the keys from key to end, as in a
 // Range. The caller must close it. The error is a gRPC status.
-func (s *Server) PermitReading(ctx context.Context, key, end []byte) (*Permit, error) {
-	p := s.newPermit(ctx)
-	if _, err := authorise(p.ctx, s, &auth.Read{Interval: command.NewInterval(key, end)}); err != nil {
+func (c *control) PermitReading(ctx context.Context, key, end []byte) (*Permit, error) {
+	p := c.NewPermit(ctx)
+	if _, err := authorise(p.ctx, c, &auth.Read{Interval: command.NewInterval(key, end)}); err != nil {
 		p.Close()
 		return nil, rpcerror.Status(err)
 	}
@@ -66,8 +66,9 @@ func (s *Server) PermitReading(ctx context.Context, key, end []byte) (*Permit, e
 // Context returns a context that ends with the call, and when the permit is lost.
 func (p *Permit) Context() context.Context { return p.ctx }
 
-// withoutToken returns a context for further requests of the call, which stay valid when its token expires. p may be nil.
-func (p *Permit) withoutToken(ctx context.Context) context.Context {
+// withoutToken returns a context for further requests of the call, which stay valid when its token expires.
+func withoutToken(ctx context.Context) context.Context {
+	p := permitOf(ctx)
 	if p == nil {
 		return ctx
 	}
@@ -81,7 +82,7 @@ func (p *Permit) withoutToken(ctx context.Context) context.Context {
 
 // Close ends the permit and its context.
 func (p *Permit) Close() {
-	p.s.permits.remove(p)
+	p.c.permits.remove(p)
 	p.cancel(nil)
 }
 
@@ -91,7 +92,7 @@ func (p *Permit) Close() {
 func (p *Permit) Check() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	users := p.s.node.Auth().Snapshot()
+	users := p.c.node.Auth().Snapshot()
 	if p.mu.lost == nil && p.mu.used && p.mu.checked != users {
 		p.mu.checked = users
 		if err := p.allowedBy(users); err != nil {
@@ -102,9 +103,9 @@ func (p *Permit) Check() error {
 	return p.mu.lost
 }
 
-// explain returns the reason for the loss of the permit instead of err, which is the result of a
+// Explain returns the reason for the loss of the permit instead of err, which is the result of a
 // handler that has seen its context end.
-func (p *Permit) explain(err error) error {
+func (p *Permit) Explain(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil && p.mu.lost != nil {
@@ -126,11 +127,11 @@ func (p *Permit) allowedBy(users *auth.Snapshot) error {
 		}
 		id.Name = l.User
 	} else {
-		who, err := p.s.identifyAmong(p.ctx, users)
+		who, err := p.c.identifyAmong(p.ctx, users)
 		if err != nil {
 			return err
 		}
-		id = who.id
+		id = who.ID
 	}
 	if p.mu.admin {
 		return users.AllowAdmin(id)
@@ -155,15 +156,15 @@ func (p *Permit) allowedBy(users *auth.Snapshot) error {
 	return nil
 }
 
-// record remembers a right that the call has used, so that the call can be ended when who loses it. allowed is a
+// Record remembers a right that the call has used, so that the call can be ended when who loses it. allowed is a
 // method's policy, key ranges to read, or an authorised request. It does nothing on a nil permit.
-func (p *Permit) record(who caller, allowed any) {
+func (p *Permit) Record(who caller, allowed any) {
 	if p == nil {
 		return
 	}
 	p.mu.Lock()
 	if p.mu.login == nil && who.password {
-		p.mu.login = &Login{who.id.Name, who.users.Revision()}
+		p.mu.login = &Login{who.ID.Name, who.Users.Revision()}
 	}
 	switch a := allowed.(type) {
 	case policy:
@@ -178,8 +179,8 @@ func (p *Permit) record(who caller, allowed any) {
 		p.mu.requests = append(p.mu.requests, a)
 	}
 	if !p.mu.used {
-		p.mu.used, p.mu.checked = true, who.users
-	} else if p.mu.checked != who.users {
+		p.mu.used, p.mu.checked = true, who.Users
+	} else if p.mu.checked != who.Users {
 		p.mu.checked = nil // allowed by different snapshots of the users, so Check must verify all again
 	}
 	p.mu.Unlock()
@@ -202,7 +203,7 @@ func (ps *permits) add(p *Permit) {
 	defer ps.mu.Unlock()
 	if len(ps.open) == 0 {
 		ps.open, ps.stop = map[*Permit]struct{}{}, make(chan struct{})
-		go ps.run(p.s, ps.stop)
+		go ps.run(p.c, ps.stop)
 	}
 	ps.open[p] = struct{}{}
 }
@@ -220,7 +221,7 @@ func (ps *permits) remove(p *Permit) {
 
 // run checks the rights of all long calls again whenever users or roles have changed. So a call that sends nothing
 // also ends when its caller loses a right.
-func (ps *permits) run(s *Server, stop <-chan struct{}) {
+func (ps *permits) run(c *control, stop <-chan struct{}) {
 	ticker := time.NewTicker(permitInterval)
 	defer ticker.Stop()
 	var seen *auth.Snapshot
@@ -230,7 +231,7 @@ func (ps *permits) run(s *Server, stop <-chan struct{}) {
 			return
 		case <-ticker.C:
 		}
-		users := s.node.Auth().Snapshot()
+		users := c.node.Auth().Snapshot()
 		if users == seen {
 			continue
 		}
@@ -244,16 +245,16 @@ func (ps *permits) run(s *Server, stop <-chan struct{}) {
 	}
 }
 
-// readableSpans identifies the caller and returns the key ranges that the caller may read. It records them for a
+// ReadableSpans identifies the caller and returns the key ranges that the caller may read. It records them for a
 // streaming call, so that the call ends if the caller loses that right.
-func (s *Server) readableSpans(ctx context.Context) (caller, command.Spans, error) {
-	who, err := s.identify(ctx)
+func (c *control) ReadableSpans(ctx context.Context) (caller, command.Spans, error) {
+	who, err := c.Identify(ctx)
 	if err != nil {
 		return caller{}, nil, err
 	}
-	spans, err := who.users.Readable(who.id)
+	spans, err := who.Users.Readable(who.ID)
 	if err == nil {
-		permitOf(ctx).record(who, spans)
+		permitOf(ctx).Record(who, spans)
 	}
 	return who, spans, err
 }

@@ -2,10 +2,9 @@ package server
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -15,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/cluster/node"
-	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/memnet"
 )
 
 // slowBackups is a member whose backups never begin.
@@ -74,7 +73,9 @@ func TestAccessEnds(t *testing.T) {
 			if testing.Short() && name != "user deleted" {
 				continue // every loss ends a call through the same goroutines
 			}
-			t.Run(m.name+"/"+name, func(t *testing.T) { accessEnds(t, m, lose) })
+			t.Run(m.name+"/"+name, func(t *testing.T) {
+				memnet.Virtual(t, func(t *testing.T) { accessEnds(t, m, lose) })
+			})
 		}
 	}
 }
@@ -98,30 +99,18 @@ func accessEnds(t *testing.T, m *method, lose func(*world, string) error) {
 	ended := make(chan error, 1)
 	go func() { ended <- callWithoutReading(ctx, s, m) }()
 
-	var permit *Permit
-	servertest.WaitFor(t, "the call to be allowed", func() bool {
-		if len(ended) > 0 {
-			t.Fatalf("the call has ended by itself: %v", <-ended)
-		}
-		s.permits.mu.Lock()
-		open := slices.Collect(maps.Keys(s.permits.open))
-		s.permits.mu.Unlock()
-		if len(open) == 0 {
-			return false
-		}
-		permit = open[0]
-		permit.mu.Lock()
-		defer permit.mu.Unlock()
-		return permit.mu.admin || len(permit.mu.reads) > 0
-	})
+	if synctest.Wait(); len(ended) > 0 {
+		t.Fatalf("the call has ended by itself: %v", <-ended)
+	}
 	_, err = w.auth.RoleGrantPermission(w.as("root"), &pb.AuthRoleGrantPermissionRequest{Name: "r", Perm: permission(authpb.Permission_READ, "a1", "")})
 	w.allowed("another permission", err)
 	_, err = w.auth.UserDelete(w.as("root"), &pb.AuthUserDeleteRequest{Name: "bob"})
 	w.allowed("another user", err)
 	w.node.pass(uint64(time.Hour))
 	w.login("root", "root")
-	if err := permit.Check(); err != nil {
-		t.Fatalf("the call ends with its token, or with changes for others: %v", err)
+	time.Sleep(time.Second) // the permits are checked several times
+	if len(ended) > 0 {
+		t.Fatalf("the call ends with its token, or with changes for others: %v", <-ended)
 	}
 
 	w.allowed("the loss", lose(w, role))
@@ -131,7 +120,7 @@ func accessEnds(t *testing.T, m *method, lose func(*world, string) error) {
 		if code := status.Code(err); code != codes.PermissionDenied && code != codes.Unauthenticated && !strings.Contains(err.Error(), "invalid auth token") {
 			t.Errorf("the call ends with %v", err)
 		}
-	case <-time.After(servertest.WaitTimeout):
+	case <-time.After(time.Second):
 		t.Error("the call goes on")
 	}
 }
@@ -198,7 +187,7 @@ func TestPermitEndsWithEnabling(t *testing.T) {
 	w := newWorld(t, Options{})
 	_, err := w.auth.AuthDisable(w.as("root"), &pb.AuthDisableRequest{})
 	w.allowed("disable", err)
-	p, err := New(w.node, Options{}).PermitReading(timeout(t), []byte("a"), nil)
+	p, err := New(w.node, Options{}).Access.PermitReading(timeout(t), []byte("a"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

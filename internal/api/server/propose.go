@@ -63,14 +63,14 @@ func awaitHold(ctx context.Context, n Node) bool {
 // authorisedCommand returns the command of a request if the caller may make the request, or a gRPC status. AuthRevision
 // lets the state machine refuse the command if rights change before it is applied.
 func authorisedCommand[R proposable](ctx context.Context, s *Server, f freshness, k command.Kind, request *R, payload []byte) (command.Command, error) {
-	who, err := authoriseBy(ctx, s, f, request)
+	who, err := authoriseBy(ctx, s.Access, f, request)
 	if err != nil {
 		return command.Command{}, rpcerror.Status(err)
 	}
 	if err := s.checkAuditable(k); err != nil {
 		return command.Command{}, err
 	}
-	return command.Command{Kind: k, User: who.id.Name, Caller: s.callerOf(ctx, who.id.Name), AuthRevision: who.users.Stamp(), Payload: payload}, nil
+	return command.Command{Kind: k, User: who.ID.Name, Caller: s.Access.CallerOf(ctx, who.ID.Name), AuthRevision: who.Users.Stamp(), Payload: payload}, nil
 }
 
 // leaseKeys yields the keys that are attached to a lease, so that the caller's rights to them can be checked.

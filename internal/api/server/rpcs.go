@@ -237,6 +237,8 @@ func (s *Server) newMethod(service, name, kind string, row rpcRow) *method {
 	if strings.HasPrefix(service, "holdfast.") {
 		m.strict = cmp.Or(row.about, "the request")
 	}
+	// Of the methods that use the state, only those that a learner serves can do without a majority.
+	m.freshness = freshnessFor(m.usesState && !m.learner || s.needsMajority(m, nil))
 	s.activity.classify(m)
 	s.methods = append(s.methods, m)
 	return m

@@ -14,12 +14,12 @@
 //  5. Everything read from a socket has a limit: the size of a request and of its headers, and the
 //     streams of a connection and of all connections. Package listener limits the connections, and package
 //     requestmem the memory of all requests.
-//  6. A stream or a waiting call ends when its caller loses a right that it has used: see Permit. Only
+//  6. A stream or a waiting call ends when its caller loses a right that it has used: see access.Permit. Only
 //     the watches of Watch.Watch go on, as in etcd. Each request of that stream and of LeaseKeepAlive
 //     is authorised by itself.
 //  7. An answer above largeBytes holds either its size of the budget or a view, and for a limited time.
 //  8. A call that may have been proposed never gets a refusal that invites a retry: see turnaway.go.
-//  9. A call that needs a majority is denied only by current users and roles: see freshness.go.
+//  9. A call that needs a majority is denied only by current users and roles: see access.Freshness.
 //
 // Services are registered through grpc.ServiceRegistrar. Their handlers include their own checks, counters and
 // recovery, so that they work with any transport that uses Codec. The requests and responses of the KV service remain
@@ -55,7 +55,6 @@ import (
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/throttle"
-	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/lease"
 	"holdfast/internal/state/machine"
@@ -65,10 +64,9 @@ import (
 
 // Node is the member as the server sees it. All methods may be called from any goroutine.
 type Node interface {
+	accessNode
 	ClusterID() ident.ClusterID
 	MemberID() ident.MemberID
-	// Status returns the state of the member. It is called several times for each request and must be cheap.
-	Status() node.Status
 	// Health returns the member's health for /readyz and /livez. Options.Health decides whether clients are turned away.
 	Health() (state health.State, changed <-chan struct{})
 	// Sizes returns the size of the store and of its parts.
@@ -90,23 +88,11 @@ type Node interface {
 	LeaseDeadline(lease.Lease) uint64
 	// Watch returns the hub of watchers.
 	Watch() *watch.Hub
-	// Auth returns the users, roles and tokens.
-	Auth() *auth.Store
-	// TokenUsed records the use of a token. The log learns of the last use later.
-	TokenUsed(*auth.Token)
-	// ClusterTime returns the time by which leases expire, in nanoseconds, and whether this member is the leader.
-	ClusterTime() (elapsed uint64, leading bool)
-	// Propose adds a command to the log, with its origin, and returns the machine's reply. It gives
-	// up after the request timeout, with one of the timeout errors of package node.
-	Propose(ctx context.Context, c command.Command) (machine.Reply, error)
 	// ProposeAsync is Propose for a caller that does not block. The reply goes to caller, perhaps
 	// before ProposeAsync returns.
 	ProposeAsync(caller node.Caller, c command.Command)
 	// Current reports whether ReadIndex would return at once. It must be cheap.
 	Current() bool
-	// ReadIndex returns when the published state contains every write that was acknowledged before
-	// the call. It gives up after the request timeout.
-	ReadIndex(ctx context.Context) error
 	// CheckSpace returns node.ErrNoSpace if there is no room for a command that may add this many bytes to the store.
 	CheckSpace(bytes int64) error
 	// NoSpaceReason returns why the member itself has no room, and which setting limits it. It is empty
@@ -126,9 +112,6 @@ type Node interface {
 	TransferLeadership(ctx context.Context, to ident.MemberID) error
 	// WaitCompacted returns when this member has deleted the versions that the compaction at revision made obsolete.
 	WaitCompacted(ctx context.Context, revision ident.Revision) error
-	// Corrupt reports whether the member refuses reads and writes, because its state is known to be
-	// wrong or no majority agrees on a state. It is called for each request and must be cheap.
-	Corrupt() bool
 	// Damaged reports whether the store is damaged, so that nothing may read it.
 	Damaged() bool
 	// CorruptNotify returns a channel that is closed while Corrupt.
@@ -150,7 +133,8 @@ type Integrity interface {
 
 // Server serves the API of one member. All methods may be called from any goroutine.
 type Server struct {
-	Ports *ports.Set
+	Ports  *ports.Set
+	Access *control
 
 	node        Node
 	front       Front // node as a Front, or nil
@@ -164,12 +148,9 @@ type Server struct {
 	lazyWork    *throttle.Work // shared by all lazy answers
 
 	refused       refusedCalls
-	passwords     *passwords
 	renewals      renewals
-	callers       callerCache
 	attempts      attemptLocks
 	monitor       *streamMonitor
-	permits       permits
 	requestMemory *requestmem.Budget   // the memory for requests
 	registry      *prometheus.Registry // o.Metrics, and the server's own series, which are too many for activity to gather
 	activity      activityRecorder
@@ -204,7 +185,6 @@ func New(n Node, o Options) *Server {
 		header:        newHeader(n.ClusterID(), n.MemberID()),
 		codec:         new(Codec),
 		registry:      prometheus.NewRegistry(),
-		passwords:     newPasswords(int(o.Settings.BcryptCost)),
 		grpcHealth:    &grpcHealth{Server: grpchealth.NewServer(), state: o.Health},
 		streams:       listener.NewLimiter("streams", "close some, or put several watches on one stream", int(o.Settings.MaxStreams)),
 		browseSlots:   listener.NewLimiter("searches and counts of keys", "wait for some to finish, or cancel them", maxBrowses),
@@ -214,6 +194,10 @@ func New(n Node, o Options) *Server {
 		streamOpeners: map[string]grpcserver.StreamOpener{},
 	}
 	s.front, _ = n.(Front)
+	s.Access = newControl(n, controlOptions{
+		Tokens: o.Tokens, Naming: o.Naming, BcryptCost: int(o.Settings.BcryptCost),
+		Logger: o.Logger, Audit: o.Audit, LeaseKeys: s.leaseKeys,
+	})
 	s.grpcHealth.moved = s.moved
 	s.requestMemory = requestmem.NewBudget(max(o.Settings.MaxPendingBytes, minRequests*int64(o.Settings.MaxRequestBytes+ports.OverheadBytes)))
 	s.renewals.s = s

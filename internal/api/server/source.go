@@ -10,17 +10,34 @@ import (
 	"holdfast/internal/state/command"
 )
 
-// readOwnIndex is ReadIndex for calls that must work without the source.
-func (s *Server) readOwnIndex(ctx context.Context) error {
-	if s.front != nil {
-		return s.front.ReadOwnIndex(ctx)
-	}
-	return s.node.ReadIndex(ctx)
+// userFront is a Node that asks the source about users. The source is the cluster that this one copies during a
+// migration, and that owns the users until the cut-over.
+type userFront interface {
+	// Fronts reports whether the source still owns the keys, leases and users. It must be cheap.
+	Fronts() bool
+	// AwaitUsers returns when this member gives the named user the rights that the source gave at the
+	// call. Without a name, that holds for all users.
+	AwaitUsers(ctx context.Context, name string) error
+	// TryUsers is AwaitUsers, but gives up soon if the source does not answer.
+	TryUsers(ctx context.Context, name string)
+	// SourceLogin reports whether the source accepts a password. If that differs from acceptedHere, the
+	// passwords are copied before it returns. If asked is false, the source has not answered.
+	SourceLogin(ctx context.Context, name, password string, acceptedHere bool) (accepted, asked bool)
+	// ReadOwnIndex is ReadIndex for state that this cluster owns. It does not need the source.
+	ReadOwnIndex(ctx context.Context) error
 }
 
-// authNeedsSource reports whether requests have to wait for the source before they are authorised.
-func (s *Server) authNeedsSource() bool {
-	return s.front != nil && s.front.Fronts() && s.node.Auth().Snapshot().Enabled()
+// ReadOwnIndex is ReadIndex for calls that must work without the source.
+func (c *control) ReadOwnIndex(ctx context.Context) error {
+	if c.front != nil {
+		return c.front.ReadOwnIndex(ctx)
+	}
+	return c.node.ReadIndex(ctx)
+}
+
+// AuthNeedsSource reports whether requests have to wait for the source before they are authorised.
+func (c *control) AuthNeedsSource() bool {
+	return c.front != nil && c.front.Fronts() && c.node.Auth().Snapshot().Enabled()
 }
 
 // needsSource reports whether, during a migration, a request has to reach the source cluster anyway: writes, lease
@@ -42,54 +59,55 @@ func needsSource(request any) bool {
 // identifyAtSource identifies the caller during a migration, while the source cluster owns the users. The first
 // identification gives the name, for which this member then awaits the source's current rights. The second one uses
 // them.
-func (s *Server) identifyAtSource(ctx context.Context) (caller, error) {
-	who, err := s.identify(ctx)
+func (c *control) identifyAtSource(ctx context.Context) (caller, error) {
+	who, err := c.Identify(ctx)
 	if err == nil {
-		err = s.front.AwaitUsers(ctx, who.id.Name)
+		err = c.front.AwaitUsers(ctx, who.ID.Name)
 	}
 	if err != nil {
 		return caller{}, err
 	}
-	return s.identify(ctx)
+	return c.Identify(ctx)
 }
 
-// authoriseRenewal authorises the renewal of a lease. During a migration a denial may come from an outdated copy of the
+// AuthoriseRenewal authorises the renewal of a lease. During a migration a denial may come from an outdated copy of the
 // source cluster's users, so it waits for the source and checks again. It waits only then, and for a second at most.
-func (s *Server) authoriseRenewal(ctx context.Context, f freshness, id ident.LeaseID) error {
+func (c *control) AuthoriseRenewal(ctx context.Context, f freshness, id ident.LeaseID) error {
 	renew := &command.LeaseRenew{IDs: []ident.LeaseID{id}}
-	who, err := authoriseBy(ctx, s, f, renew)
-	if f == asApplied || !errors.Is(err, auth.ErrPermissionDenied) || !s.authNeedsSource() {
+	who, err := authoriseBy(ctx, c, f, renew)
+	if f == asApplied || !errors.Is(err, auth.ErrPermissionDenied) || !c.AuthNeedsSource() {
 		return err
 	}
 	soon, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if s.front.AwaitUsers(soon, who.id.Name) == nil && s.node.ReadIndex(soon) == nil {
-		_, err = authoriseAsApplied(ctx, s, renew)
+	if c.front.AwaitUsers(soon, who.ID.Name) == nil && c.node.ReadIndex(soon) == nil {
+		_, err = authoriseAsApplied(ctx, c, renew)
 	}
 	return err
 }
 
-// awaitUsers waits for the changes of users that were acknowledged before the call, or for those
+// AwaitUsers waits for the changes of users that were acknowledged before the call, or for those
 // that concern the named one. If the source does not answer, it waits for this cluster only.
-func (s *Server) awaitUsers(ctx context.Context, name string) error {
-	if s.front != nil {
-		s.front.TryUsers(ctx, name)
+func (c *control) AwaitUsers(ctx context.Context, name string) error {
+	if c.front != nil {
+		c.front.TryUsers(ctx, name)
 	}
-	return s.readOwnIndex(ctx)
+	return c.ReadOwnIndex(ctx)
 }
 
-// confirmLogin checks a password with verify against this cluster's users. During a migration it also asks the source
+// confirmLogin checks a password against this cluster's users. During a migration it also asks the source
 // cluster, whose result takes precedence, because the copy of a new password takes a while.
-func (s *Server) confirmLogin(ctx context.Context, name, password string, verify func(*auth.Snapshot) error, users *auth.Snapshot) error {
-	err := verify(users)
-	if s.front == nil || err != nil && !errors.Is(err, auth.ErrAuthFailed) {
+func (c *control) confirmLogin(ctx context.Context, name, password string, users *auth.Snapshot) error {
+	err := c.passwords.verify(ctx, name, users.User(name), password)
+	if c.front == nil || err != nil && !errors.Is(err, auth.ErrAuthFailed) {
 		return err
 	}
-	switch accepted, sourceAnswered := s.front.SourceLogin(ctx, name, password, err == nil); {
+	switch accepted, sourceAnswered := c.front.SourceLogin(ctx, name, password, err == nil); {
 	case !sourceAnswered || accepted == (err == nil):
 		return err
 	case !accepted:
 		return auth.ErrAuthFailed
 	}
-	return verify(s.node.Auth().Snapshot()) // only the source accepted it, and SourceLogin has copied the passwords
+	// Only the source accepted it, and SourceLogin has copied the passwords.
+	return c.passwords.verify(ctx, name, c.node.Auth().Snapshot().User(name), password)
 }

@@ -156,7 +156,7 @@ func (s *Server) chunkAnswer(chunk mvcc.Answer) *answer {
 // authorisedView authorises a read and opens a view of the store for it. The caller must close the
 // view. The error is a gRPC status.
 func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, serializable bool) (*mvcc.View, error) {
-	who, err := authoriseBy(ctx, s, freshnessFor(!serializable), request)
+	who, err := authoriseBy(ctx, s.Access, freshnessFor(!serializable), request)
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
@@ -164,7 +164,7 @@ func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, s
 	if err != nil {
 		return nil, err
 	}
-	if err := reauthorise(ctx, s, who, request); err != nil {
+	if err := reauthorise(ctx, s.Access, who, request); err != nil {
 		_ = view.Close()
 		return nil, rpcerror.Status(err)
 	}

@@ -5,10 +5,8 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
+	"math/big"
 	"time"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/auth"
@@ -22,16 +20,10 @@ const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
 // newToken returns a random simple token. The store only has its SHA-256.
 func newToken() string {
-	token := make([]byte, 0, tokenLetters)
-	for len(token) < tokenLetters {
-		var random [64]byte
-		_, _ = rand.Read(random[:]) // never fails; see its documentation
-		for _, b := range random {
-			// 208 is the largest multiple of 52 below 256, so that all letters are equally likely.
-			if b < 208 && len(token) < tokenLetters {
-				token = append(token, letters[b%52])
-			}
-		}
+	token := make([]byte, tokenLetters)
+	for i := range token {
+		n, _ := rand.Int(rand.Reader, big.NewInt(int64(len(letters)))) // this reader never fails
+		token[i] = letters[n.Int64()]
 	}
 	return string(token)
 }
@@ -43,53 +35,73 @@ func tokenID(token string) command.TokenID {
 }
 
 // tokenIdentity returns the identity of a valid token. It records the use of a simple token, which keeps it alive.
-func (s *Server) tokenIdentity(token string, users *auth.Snapshot) (auth.Identity, bool) {
+func (c *control) tokenIdentity(token string, users *auth.Snapshot) (auth.Identity, bool) {
 	switch {
-	case s.o.Tokens.jwt != nil:
-		return s.o.Tokens.jwt.identity(token, time.Now())
-	case s.o.Tokens.simple:
-		known := s.node.Auth().Token(tokenID(token))
+	case c.o.Tokens.jwt != nil:
+		return c.o.Tokens.jwt.identity(token, time.Now())
+	case c.o.Tokens.simple:
+		known := c.node.Auth().Token(tokenID(token))
 		if known == nil {
 			return auth.Identity{}, false
 		}
-		now, _ := s.node.ClusterTime()
+		now, _ := c.node.ClusterTime()
 		if !known.Alive(now) {
 			return auth.Identity{}, false
 		}
 		if known.Use(now) {
-			s.node.TokenUsed(known)
+			c.node.TokenUsed(known)
 		}
 		return auth.Identity{Name: known.User, Revision: users.Revision()}, true
 	}
 	return auth.Identity{}, false
 }
 
+// Authenticate exchanges a password for a token. It starts again if the password may have changed meanwhile.
+func (c *control) Authenticate(ctx context.Context, name, password string) (token string, err error) {
+	if err := c.AwaitUsers(ctx, name); err != nil {
+		return "", err
+	}
+	for range maxAuthorisations {
+		users := c.node.Auth().Snapshot()
+		if !users.Enabled() {
+			return "", auth.ErrNotEnabled
+		}
+		if err := c.confirmLogin(ctx, name, password, users); err != nil {
+			return "", err
+		}
+		if token, err := c.issueToken(ctx, name, users); !errors.Is(err, auth.ErrOldRevision) {
+			return token, err
+		}
+	}
+	return "", auth.ErrOldRevision
+}
+
 // issueToken issues a token to a user whose password was verified against users. auth.ErrOldRevision, which is not a
 // gRPC status, means that the password may have changed since. A JWT is only signed. A simple token goes through the
 // log, so that all members know it.
-func (a *authServer) issueToken(ctx context.Context, name string, users *auth.Snapshot) (string, error) {
-	tokens := &a.s.o.Tokens
+func (c *control) issueToken(ctx context.Context, name string, users *auth.Snapshot) (string, error) {
+	tokens := &c.o.Tokens
 	switch {
 	case tokens.jwt != nil:
 		token, err := tokens.jwt.sign(name, users.Revision(), time.Now())
 		if err != nil {
-			return "", status.Error(codes.Unknown, err.Error())
+			return "", err
 		}
-		u := a.s.node.Auth().Snapshot().User(name)
+		u := c.node.Auth().Snapshot().User(name)
 		if u == nil || u.Since > users.Revision() { // deleted, or its password has changed
 			return "", auth.ErrOldRevision
 		}
-		a.s.auditLogin(ctx, "Authenticate", name)
+		c.auditLogin(ctx, "Authenticate", name)
 		return token, nil
 	case !tokens.simple:
-		return "", rpcerror.Status(auth.ErrAuthFailed)
+		return "", auth.ErrAuthFailed
 	}
 	token := newToken()
 	grant := command.TokenGrant{User: name, Token: tokenID(token), TTL: uint64(tokens.ttl)}
-	reply, err := a.s.node.Propose(ctx, command.Command{
+	reply, err := c.node.Propose(ctx, command.Command{
 		Kind:         command.KindAuthenticate,
 		User:         name,
-		Caller:       a.s.callerOf(ctx, name),
+		Caller:       c.CallerOf(ctx, name),
 		AuthRevision: users.Revision(),
 		Payload:      command.AppendTokenGrant(nil, &grant),
 	})

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/sha256"
 	"testing"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 type behindNode struct{ *appliedNode }
 
 func (n behindNode) ReadIndex(ctx context.Context) error {
-	grant := command.TokenGrant{User: "root", Token: tokenID("late"), TTL: uint64(time.Hour)}
+	grant := command.TokenGrant{User: "root", Token: sha256.Sum256([]byte("late")), TTL: uint64(time.Hour)}
 	_, err := n.Propose(ctx, command.Command{Kind: command.KindAuthenticate, User: "root",
 		AuthRevision: n.Auth().Snapshot().Revision(), Payload: command.AppendTokenGrant(nil, &grant)})
 	return err

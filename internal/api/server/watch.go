@@ -79,7 +79,7 @@ func (s *Server) createWatch(ctx context.Context, f freshness, w *watch.Stream, 
 
 // authoriseWatch checks whether the caller may watch iv. Its error has the text that clients expect.
 func (s *Server) authoriseWatch(ctx context.Context, f freshness, iv command.Interval) error {
-	_, err := authoriseBy(ctx, s, f, &auth.Read{Interval: iv})
+	_, err := authoriseBy(ctx, s.Access, f, &auth.Read{Interval: iv})
 	switch {
 	case err == nil:
 		return nil

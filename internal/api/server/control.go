@@ -1,0 +1,72 @@
+package server
+
+import (
+	"cmp"
+	"context"
+
+	"go.uber.org/zap"
+
+	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/tlsconf"
+	"holdfast/internal/state/auth"
+	"holdfast/internal/state/changelog"
+	"holdfast/internal/state/command"
+	"holdfast/internal/state/machine"
+)
+
+// accessNode is the member as a Control sees it. All methods may be called from any goroutine.
+type accessNode interface {
+	// Status returns the state of the member. It is called several times for each request and must be cheap.
+	Status() node.Status
+	// Auth returns the users, roles and tokens.
+	Auth() *auth.Store
+	// TokenUsed records the use of a token. The log learns of the last use later.
+	TokenUsed(*auth.Token)
+	// ClusterTime returns the time by which leases expire, in nanoseconds, and whether this member is the leader.
+	ClusterTime() (elapsed uint64, leading bool)
+	// Propose adds a command to the log, with its origin, and returns the machine's reply. It gives
+	// up after the request timeout, with one of the timeout errors of package node.
+	Propose(ctx context.Context, c command.Command) (machine.Reply, error)
+	// ReadIndex returns when the published state contains every write that was acknowledged before
+	// the call. It gives up after the request timeout.
+	ReadIndex(ctx context.Context) error
+	// Corrupt reports whether the member refuses reads and writes, because its state is known to be
+	// wrong or no majority agrees on a state. It is called for each request and must be cheap.
+	Corrupt() bool
+}
+
+// loginAudit is the cluster's record of changes and their callers (the changelog).
+type loginAudit interface {
+	// ChangelogEnabled reports whether the cluster records callers, refused requests and logins. It is
+	// called for each change and must be cheap.
+	ChangelogEnabled() bool
+	// Notice records a refused request, or a login that needs no entry of the log. It must not block.
+	Notice(n changelog.Notice)
+}
+
+// controlOptions are the settings of a Control, and the parts of the member that it uses.
+type controlOptions struct {
+	Tokens     Tokens         // which tokens callers get; default simple tokens
+	Naming     tlsconf.Naming // how a client's verified certificate identifies its user
+	BcryptCost int
+	Logger     *zap.Logger
+	Audit      loginAudit
+	LeaseKeys  auth.AttachedKeys
+}
+
+// control identifies and authorises the callers of one member. All methods may be called from any goroutine.
+type control struct {
+	node      accessNode
+	front     userFront // node as a userFront, or nil
+	o         controlOptions
+	passwords *passwords
+	callers   callerCache
+	permits   permits
+}
+
+// newControl returns the access control of a member.
+func newControl(n accessNode, o controlOptions) *control {
+	o.Tokens = cmp.Or(o.Tokens, Tokens{simple: true, ttl: defaultTokenTTL})
+	front, _ := n.(userFront)
+	return &control{node: n, front: front, o: o, passwords: newPasswords(o.BcryptCost)}
+}
