@@ -24,6 +24,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/singleflight"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/jsonapi"
 	"holdfast/internal/api/server"
 	"holdfast/internal/cluster/discovery"
@@ -343,7 +344,7 @@ func (m *Member) serveClients() error {
 	if err := m.openPorts(); err != nil {
 		return err
 	}
-	tokens, err := server.ParseTokens(c.AuthToken, time.Duration(c.AuthTokenTTL)*time.Second, os.ReadFile)
+	tokens, err := access.ParseTokens(c.AuthToken, time.Duration(c.AuthTokenTTL)*time.Second, os.ReadFile)
 	if err != nil {
 		return err
 	}

@@ -11,11 +11,11 @@ import (
 	"sync"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/server"
 )
 
@@ -37,8 +37,8 @@ type sessions struct {
 
 // session is the state of one browser.
 type session struct {
-	login   *server.Login       // nil without a password
-	outage  *server.OutageLogin // set instead of login if the member had no quorum; the session then sees only the overview
+	login   *access.Login       // nil without a password
+	outage  *access.OutageLogin // set instead of login if the member had no quorum; the session then sees only the overview
 	created time.Time
 	ctx     context.Context // ends with the session
 	stop    context.CancelFunc
@@ -273,7 +273,7 @@ func (c *Console) checkPassword(ctx context.Context, name, password string) (*se
 	s := c.config.Server
 	outage, err := s.Access.LoginWithoutQuorum(ctx, s.Local(), name, password)
 	if status.Code(err) == codes.FailedPrecondition {
-		login, failed := server.LogIn(ctx, s.Local(), name, password)
+		login, failed := access.LogIn(ctx, s.Local(), name, password)
 		if failed == nil || errors.Is(failed, rpctypes.ErrGRPCAuthFailed) {
 			return &session{login: &login}, failed
 		}

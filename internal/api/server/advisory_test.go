@@ -29,6 +29,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/config"
 	"holdfast/internal/holdfastpb"
@@ -277,7 +278,7 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 	s := New(w.node, Options{})
 	listed := map[string]bool{}
 	for _, m := range s.methods {
-		if m.policy == denied {
+		if m.policy == access.Denied {
 			t.Errorf("%s has no policy", m.full)
 		}
 		if requests[m.full] == nil {
@@ -294,19 +295,19 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 		}
 	}
 	// The RPCs that do not require the root role, as a second record beside the table.
-	open := map[string]policy{
-		"/etcdserverpb.Auth/AuthStatus": anybody, "/etcdserverpb.Auth/Authenticate": public,
-		"/grpc.health.v1.Health/Check": public, "/grpc.health.v1.Health/Watch": public, "/grpc.health.v1.Health/List": public,
-		"/etcdserverpb.Lease/LeaseGrant": anyUser, "/etcdserverpb.Cluster/MemberList": anyUser,
-		"/holdfast.v1.Overview/Get": anyUser, "/holdfast.v1.Overview/GetWithoutQuorum": public,
+	open := map[string]access.Policy{
+		"/etcdserverpb.Auth/AuthStatus": access.Anybody, "/etcdserverpb.Auth/Authenticate": access.Public,
+		"/grpc.health.v1.Health/Check": access.Public, "/grpc.health.v1.Health/Watch": access.Public, "/grpc.health.v1.Health/List": access.Public,
+		"/etcdserverpb.Lease/LeaseGrant": access.AnyUser, "/etcdserverpb.Cluster/MemberList": access.AnyUser,
+		"/holdfast.v1.Overview/Get": access.AnyUser, "/holdfast.v1.Overview/GetWithoutQuorum": access.Public,
 		// These show what the user may read.
-		"/holdfast.v1.Browse/Level": anyUser, "/holdfast.v1.Browse/Search": anyUser, "/holdfast.v1.Browse/Largest": anyUser,
-		"/holdfast.v1.Follow/State": anyUser, "/etcdserverpb.Maintenance/Alarm": anyUser, "/etcdserverpb.Maintenance/Status": anyUser,
-		"/holdfast.v1.Cluster/MachineVersion": anyUser,
-		"/holdfast.v1.Browse/Busiest":         anyUser, "/holdfast.v1.Browse/Figures": anyUser, "/holdfast.v1.Browse/Queues": anyUser, "/holdfast.v1.Browse/Leases": anyUser,
+		"/holdfast.v1.Browse/Level": access.AnyUser, "/holdfast.v1.Browse/Search": access.AnyUser, "/holdfast.v1.Browse/Largest": access.AnyUser,
+		"/holdfast.v1.Follow/State": access.AnyUser, "/etcdserverpb.Maintenance/Alarm": access.AnyUser, "/etcdserverpb.Maintenance/Status": access.AnyUser,
+		"/holdfast.v1.Cluster/MachineVersion": access.AnyUser,
+		"/holdfast.v1.Browse/Busiest":         access.AnyUser, "/holdfast.v1.Browse/Figures": access.AnyUser, "/holdfast.v1.Browse/Queues": access.AnyUser, "/holdfast.v1.Browse/Leases": access.AnyUser,
 	}
 	for _, m := range s.methods {
-		if want, is := open[m.full]; (m.policy == public || m.policy == anybody || m.policy == anyUser) != is || is && m.policy != want {
+		if want, is := open[m.full]; (m.policy == access.Public || m.policy == access.Anybody || m.policy == access.AnyUser) != is || is && m.policy != want {
 			t.Errorf("%s has policy %d, want %d", m.full, m.policy, want)
 		}
 	}
@@ -320,16 +321,16 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 		if code == codes.Unimplemented || m.name == "GetWithoutQuorum" {
 			continue
 		}
-		if m.policy == public || m.policy == anybody {
+		if m.policy == access.Public || m.policy == access.Anybody {
 			w.allowed(m.full+" of nobody", err)
 		} else if text != "etcdserver: user name is empty" {
 			t.Errorf("%s of nobody answers %v", m.full, err)
 		}
 		err = w.call(metadata.AppendToOutgoingContext(timeout(t), "token", "nonsense"), m)
-		if code, text := status.Code(err), status.Convert(err).Message(); m.policy != public && text != "etcdserver: invalid auth token" {
+		if code, text := status.Code(err), status.Convert(err).Message(); m.policy != access.Public && text != "etcdserver: invalid auth token" {
 			t.Errorf("%s with a wrong token answers %v: %v", m.full, code, err)
 		}
-		if m.policy == public || m.policy == anybody || m.policy == anyUser {
+		if m.policy == access.Public || m.policy == access.Anybody || m.policy == access.AnyUser {
 			w.allowed(m.full+" of a user without rights", w.call(w.as("bob"), m))
 			continue
 		}
@@ -520,7 +521,7 @@ func TestNamelessCertificate(t *testing.T) {
 	if status.Code(err) != codes.InvalidArgument || status.Convert(err).Message() != "etcdserver: user name is empty" {
 		t.Errorf("over the gateway: %v", err)
 	}
-	if _, err := authorise(ctx, s.Access, &command.Range{}); !errors.Is(err, auth.ErrPermissionDenied) {
+	if _, err := access.Authorise(ctx, s.Access, &command.Range{}); !errors.Is(err, auth.ErrPermissionDenied) {
 		t.Errorf("over gRPC: %v", err)
 	}
 }

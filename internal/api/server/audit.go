@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/changelog"
 	"holdfast/internal/state/command"
@@ -20,7 +21,7 @@ import (
 // Audit records who requests changes. The changelog is the cluster's record of changes and their callers, from which
 // each member writes its audit file. All methods may be called from any goroutine.
 type Audit interface {
-	loginAudit
+	access.Audit
 	// CheckWritable returns why the member accepts no changes of clients, or nil.
 	CheckWritable() error
 	// Lines sends the lines of the member's audit file, and with follow those that are added until ctx ends.

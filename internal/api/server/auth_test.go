@@ -16,6 +16,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc/metadata"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
@@ -267,7 +268,7 @@ func TestHashedPassword(t *testing.T) {
 
 // JSON web tokens identify users until the user's password changes.
 func TestJSONWebTokens(t *testing.T) {
-	tokens, err := ParseTokens("jwt,sign-method=HS256,priv-key=secret,ttl=1h", time.Minute, func(string) ([]byte, error) { return []byte("secret"), nil })
+	tokens, err := access.ParseTokens("jwt,sign-method=HS256,priv-key=secret,ttl=1h", time.Minute, func(string) ([]byte, error) { return []byte("secret"), nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -305,7 +306,7 @@ func BenchmarkAuthorisePut(b *testing.B) {
 	put := command.Put{Key: []byte("a1"), Value: make([]byte, 256)}
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := authorise(ctx, s.Access, &put); err != nil {
+		if _, err := access.Authorise(ctx, s.Access, &put); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/feature/diagnose/keyspace"
 	"holdfast/internal/holdfastpb"
@@ -44,7 +45,7 @@ type browseCall struct {
 	keyspace.Source
 	s   *Server
 	ctx context.Context
-	who caller
+	who access.Caller
 }
 
 // reauthorise must be called before anything that was read is sent. It refuses a caller whose

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/requestmem"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/feature/diagnose/activity"
@@ -36,11 +37,11 @@ type method struct {
 	kind         string                         // unary, client_stream, server_stream or bidi_stream
 	request      protoreflect.MessageDescriptor // see requestType
 	strict       string                         // if set, a request with unknown fields is refused, and this names it
-	policy       policy
-	freshness    freshness // of the users by which its policy denies a call
-	learner      bool      // a learner serves it, perhaps in part
-	audited      bool      // all refusals are audited, not only those for lack of rights
-	usesState    bool      // it reads or writes the member's state
+	policy       access.Policy
+	freshness    access.Freshness // of the users by which its policy denies a call
+	learner      bool             // a learner serves it, perhaps in part
+	audited      bool             // all refusals are audited, not only those for lack of rights
+	usesState    bool             // it reads or writes the member's state
 	counts       counters
 	activityKind activity.Kind       // the kind of its requests
 	durations    *activity.Durations // counts how long its calls take; nil if that is not recorded
@@ -208,7 +209,7 @@ type servedStream struct {
 	grpc.ServerStream
 	s      *Server
 	m      *method
-	permit *Permit
+	permit *access.Permit
 	claim  *requestmem.Claim   // for the last request
 	first  atomic.Pointer[any] // the first request
 }

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
@@ -33,7 +34,7 @@ func (c *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 	}
 	members, err := c.s.node.Members(ctx, r.Linearizable)
 	if err == nil {
-		_, err = c.s.Access.IdentifyFor(ctx, anyUser) // the read may have brought newer users
+		_, err = c.s.Access.IdentifyFor(ctx, access.AnyUser) // the read may have brought newer users
 	}
 	if err != nil {
 		return nil, c.s.readFailed(err)
@@ -124,7 +125,7 @@ func (s *Server) changeMembers(ctx context.Context, change command.MemberChange)
 			return nil, rpcerror.Status(err)
 		}
 	}
-	who, err := s.Access.IdentifyFor(ctx, admin)
+	who, err := s.Access.IdentifyFor(ctx, access.Admin)
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}

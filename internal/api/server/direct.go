@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/requestmem"
 	"holdfast/internal/api/rpcerror"
@@ -23,7 +24,7 @@ import (
 // proposes a request on the goroutine that reads the connection, so it must not block. It returns false to leave the
 // request to the ordinary handler: if it only reads, if the member is unhealthy, or if authorising it may have to wait
 // for a migration's source cluster. The ordinary handler also refuses invalid requests, and confirms a denial.
-func directProposal[R proposable](k command.Kind,
+func directProposal[R access.Proposable](k command.Kind,
 	decode func(*Server, []byte) (R, []byte, error), readOnly func(*R) bool) func(*Server, *method, rawHandler) grpcserver.DirectHandler {
 	return func(s *Server, m *method, ordinary rawHandler) grpcserver.DirectHandler {
 		return func(call *grpcserver.Call) bool {
@@ -42,7 +43,7 @@ func directProposal[R proposable](k command.Kind,
 			}
 			p := &directCall{s: s, m: m, h: ordinary, call: call, start: start, claim: claim}
 			defer p.recoverPanic()
-			c, err := authorisedCommand(call.Context(), s, asApplied, k, &request, payload)
+			c, err := authorisedCommand(call.Context(), s, access.AsApplied, k, &request, payload)
 			if err != nil {
 				claim.Close()
 				return false
@@ -174,7 +175,7 @@ func directRange(s *Server, m *method, _ rawHandler) grpcserver.DirectHandler {
 		}
 		// The answer is already known, so one check of the permissions is enough: changes of
 		// permissions are published before keys that are written after them.
-		if _, err := authoriseAsApplied(call.Context(), s.Access, &r); err != nil {
+		if _, err := access.AuthoriseAsApplied(call.Context(), s.Access, &r); err != nil {
 			return false
 		}
 		p := &directCall{s: s, m: m, call: call, start: start}

@@ -6,6 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -38,7 +39,7 @@ func (m *maintenanceServer) changeFence(ctx context.Context, a command.Alarm) (*
 	raised := slices.Contains(m.s.node.Following().Fences, change.Fence)
 	if a.Action == command.AlarmRaise {
 		change.Op, raised = command.RaiseFence, true
-		if _, err := authorise(ctx, m.s.Access, &change); err != nil {
+		if _, err := access.Authorise(ctx, m.s.Access, &change); err != nil {
 			return nil, rpcerror.Status(err)
 		}
 		if err := m.s.o.RequireVersion(ctx, machine.FollowVersion); err != nil {

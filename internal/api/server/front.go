@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/lease"
 	"holdfast/internal/state/machine"
@@ -11,7 +12,7 @@ import (
 // Front is a Node that passes requests on to the source: the cluster that this one copies during a migration, and that
 // owns the data until the cut-over. Its ReadIndex fails if the source does not answer.
 type Front interface {
-	userFront
+	access.Front
 	// SourceLease returns the seconds that a lease has left at the source, and its TTL, which is 0 if
 	// it does not exist. It includes a ReadIndex. If asked is false, this cluster owns the leases.
 	SourceLease(ctx context.Context, id ident.LeaseID) (left, ttl int64, asked bool, err error)

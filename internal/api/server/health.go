@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.uber.org/zap"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/state/command"
@@ -114,7 +115,7 @@ func (h *healthChecks) serveChecks(w http.ResponseWriter, r *http.Request, check
 // readyzFailures returns the checks of /readyz that fail, with their reasons. It skips the check non_learner.
 // It does not wait for an election, so that a member without a quorum reports in time.
 func (h *healthChecks) readyzFailures(ctx context.Context) (failed []string) {
-	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
+	ctx, cancel := context.WithTimeout(ctx, access.QuorumTimeout)
 	defer cancel()
 	for _, c := range h.checks {
 		if c.kind != "readyz" || c.name == "non_learner" {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/ident"
@@ -44,7 +45,7 @@ const maxIdleAnswers = 16
 // keepAlive renews the lease of a LeaseKeepAliveRequest if the caller may do so, and queues the answer in k. The leader
 // answers at once for a lease that was renewed within lease.Grace (Fresh), because every lease gets that much extra
 // time. Other renewals are batched for the log. Errors are gRPC statuses.
-func (s *Server) keepAlive(ctx context.Context, f freshness, request []byte, k *keepAlives) error {
+func (s *Server) keepAlive(ctx context.Context, f access.Freshness, request []byte, k *keepAlives) error {
 	id, _, err := command.DecodeLeaseKeepAlive(request)
 	if err != nil {
 		return rpcerror.Malformed(err)
@@ -152,9 +153,9 @@ func (s *Server) openKeepAlive(a *eventStream) (grpcserver.StreamHandler, error)
 func (k *keepAliveCall) Receive(request []byte) {
 	defer k.recoverPanic()
 	k.received(request)
-	if k.waits() || k.serve(request, asApplied) != nil {
+	if k.waits() || k.serve(request, access.AsApplied) != nil {
 		k.later(func() {
-			if err := k.serve(request, current); err != nil {
+			if err := k.serve(request, access.Current); err != nil {
 				k.keepAlives.finish(err)
 			}
 		})
@@ -162,7 +163,7 @@ func (k *keepAliveCall) Receive(request []byte) {
 }
 
 // serve carries out a request. The error is a gRPC status, and means that nothing was done.
-func (k *keepAliveCall) serve(request []byte, f freshness) error {
+func (k *keepAliveCall) serve(request []byte, f access.Freshness) error {
 	if k.isOver() {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
@@ -115,7 +116,7 @@ func (s *Server) decodeTxn(request []byte) (t command.Txn, payload []byte, err e
 // large to build are left as gaps in the reply, and are encoded from the view while the client reads (a lazy answer).
 // The caller is authorised again after the read, since rights may have changed meanwhile.
 func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
-	who, err := authorise(ctx, s.Access, t)
+	who, err := access.Authorise(ctx, s.Access, t)
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
@@ -140,7 +141,7 @@ func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
 		release()
 		_ = view.Close()
 	}
-	if err := reauthorise(ctx, s.Access, who, t); err != nil {
+	if err := access.Reauthorise(ctx, s.Access, who, t); err != nil {
 		done()
 		return nil, rpcerror.Status(err)
 	}
@@ -192,7 +193,7 @@ func (s *Server) rangeKeys(ctx context.Context, request []byte) (*answer, error)
 	if err := r.Check(); err != nil {
 		return nil, rpcerror.Status(err)
 	}
-	who, err := authorise(ctx, s.Access, &r)
+	who, err := access.Authorise(ctx, s.Access, &r)
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
@@ -205,7 +206,7 @@ func (s *Server) rangeKeys(ctx context.Context, request []byte) (*answer, error)
 	if err != nil {
 		return nil, s.readFailed(err)
 	}
-	if err := reauthorise(ctx, s.Access, who, &r); err != nil {
+	if err := access.Reauthorise(ctx, s.Access, who, &r); err != nil {
 		a.drop()
 		return nil, rpcerror.Status(err)
 	}

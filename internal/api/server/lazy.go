@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/throttle"
@@ -28,8 +29,8 @@ type lazyBody struct {
 	ctx    context.Context
 	size   int
 	parts  io.Reader
-	permit *Permit  // nil in a stream, whose permit ends ctx
-	ends   []func() // called by Close
+	permit *access.Permit // nil in a stream, whose permit ends ctx
+	ends   []func()       // called by Close
 	// A transaction with sorted ranges holds reserved bytes of the budget, until unreserve or Close.
 	reserved  int
 	unreserve func()
@@ -60,7 +61,7 @@ func (a *answer) Lazy() (int, io.ReadCloser) {
 }
 
 // whileAllowed makes the response fail when who may no longer make the request.
-func (l *lazyBody) whileAllowed(who caller, request any) {
+func (l *lazyBody) whileAllowed(who access.Caller, request any) {
 	l.permit = l.s.Access.NewPermit(l.ctx)
 	l.permit.Record(who, request)
 	l.ends = append(l.ends, l.permit.Close)
@@ -132,7 +133,7 @@ func (s *Server) prepareAnswer(ctx context.Context, a *answer) (*answer, error) 
 	case a.lazy.size > grpcserver.MaxMessageBytes:
 		_ = a.lazy.Close()
 		return nil, grpcserver.TooLarge(a.lazy.size)
-	case !isLocal(ctx) && !grpcserver.SendsLazily(ctx):
+	case !access.IsLocal(ctx) && !grpcserver.SendsLazily(ctx):
 		return s.materialize(ctx, a)
 	}
 	releaseSlot, err := s.lazyAnswers.limiter.Acquire(ctx)

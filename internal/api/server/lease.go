@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
@@ -110,7 +111,7 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 	if err != nil {
 		return nil, rpcerror.Malformed(err)
 	}
-	who, err := authorise(ctx, s.Access, &r)
+	who, err := access.Authorise(ctx, s.Access, &r)
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
@@ -134,7 +135,7 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 		exists = exists || s.front != nil && s.front.Fronts()
 	}
 	if s.node.Auth().Snapshot() != who.Users {
-		if who, err = authoriseAsApplied(ctx, s.Access, &r); err != nil {
+		if who, err = access.AuthoriseAsApplied(ctx, s.Access, &r); err != nil {
 			return nil, rpcerror.Status(err)
 		}
 	}
@@ -162,7 +163,7 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 
 // appendLeaseKeys appends the keys of a lease to an encoded LeaseTimeToLiveResponse. A first pass measures them: if
 // they are large, it waits until the memory budget for responses has room, and holds that room until release is called.
-func appendLeaseKeys(ctx context.Context, body []byte, view *mvcc.View, id ident.LeaseID, who caller) (_ []byte, release func(), err error) {
+func appendLeaseKeys(ctx context.Context, body []byte, view *mvcc.View, id ident.LeaseID, who access.Caller) (_ []byte, release func(), err error) {
 	size := len(body)
 	if err := lease.EachKey(view.DB(), view.Snapshot(), id, func(key []byte) bool {
 		size += protowire.SizeTag(fieldKeys) + protowire.SizeBytes(len(key))
@@ -201,7 +202,7 @@ func (s *Server) leaseLeases(ctx context.Context, request []byte) (*answer, erro
 	if err != nil {
 		return nil, rpcerror.Malformed(err)
 	}
-	if _, err := authorise(ctx, s.Access, &r); err != nil {
+	if _, err := access.Authorise(ctx, s.Access, &r); err != nil {
 		return nil, rpcerror.Status(err)
 	}
 	all, err := s.readLeases(ctx)
@@ -209,7 +210,7 @@ func (s *Server) leaseLeases(ctx context.Context, request []byte) (*answer, erro
 		return nil, s.readFailed(err)
 	}
 	// The caller must be allowed to read every key that is attached to a lease now.
-	who, err := authoriseAsApplied(ctx, s.Access, &r)
+	who, err := access.AuthoriseAsApplied(ctx, s.Access, &r)
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}

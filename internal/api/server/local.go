@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/clientkind"
 )
@@ -60,7 +61,7 @@ func incomingContext(ctx context.Context) context.Context {
 			received[key] = values
 		}
 	}
-	return withLocal(metadata.NewIncomingContext(ctx, received))
+	return access.WithLocal(metadata.NewIncomingContext(ctx, received))
 }
 
 // Invoke calls the handler of a unary method within the process. The messages are encoded and decoded as over gRPC. A

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 )
 
@@ -88,7 +89,7 @@ func (o internalClient) contend(prefix string, putIfExists *pb.PutRequest, lease
 			// would be wrong: the lease may have won with it at another member meanwhile.
 			return c, err
 		}
-		o.ctx = withoutToken(o.ctx)
+		o.ctx = access.WithoutToken(o.ctx)
 		if c.won == 0 {
 			c.won, err = o.awaitOwnership(prefix, c, lostText)
 		}

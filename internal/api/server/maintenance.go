@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
@@ -78,7 +79,7 @@ func (m *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	if err := m.s.Access.ReadOwnIndex(ctx); err != nil {
 		return nil, m.s.readFailed(err)
 	}
-	if _, err := m.s.Access.IdentifyFor(ctx, anyUser); err != nil { // the read may have brought newer users
+	if _, err := m.s.Access.IdentifyFor(ctx, access.AnyUser); err != nil { // the read may have brought newer users
 		return nil, rpcerror.Status(err)
 	}
 	// If this member already refuses requests, wait briefly for its alarm, so that the list shows why.

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc/stats"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/revtime"
@@ -74,7 +75,7 @@ type Options struct {
 	ReadTime       time.Duration // for a client to read a large answer while others wait for the budget; see readRate
 	QuotaBytes     int64         // the quota that Status reports; default 2 GiB, as in etcd
 
-	Tokens Tokens         // which tokens callers get; default simple tokens
+	Tokens access.Tokens  // which tokens callers get; default simple tokens
 	Naming tlsconf.Naming // how a client's verified certificate identifies its user
 
 	Secured func(*tls.Conn) // called after the TLS handshake of each client; may be nil

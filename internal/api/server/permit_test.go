@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/testkit/memnet"
 )
@@ -67,7 +68,7 @@ func TestAccessEnds(t *testing.T) {
 			continue
 		}
 		for name, lose := range losses {
-			if m.policy == admin && name == "permission revoked" {
+			if m.policy == access.Admin && name == "permission revoked" {
 				continue // the root role has no single permissions
 			}
 			if testing.Short() && name != "user deleted" {
@@ -83,7 +84,7 @@ func TestAccessEnds(t *testing.T) {
 func accessEnds(t *testing.T, m *method, lose func(*world, string) error) {
 	w := newWorld(t, Options{}, permission(authpb.Permission_READWRITE, "a", "b"))
 	role := "r"
-	if m.policy == admin {
+	if m.policy == access.Admin {
 		role = "root"
 		_, err := w.auth.UserGrantRole(w.as("root"), &pb.AuthUserGrantRoleRequest{User: "alice", Role: role})
 		w.allowed("grant", err)

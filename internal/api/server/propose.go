@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
@@ -17,7 +18,7 @@ import (
 // lowered, or of a hold, which is the brief pause while this cluster fails back to an etcd.
 
 // propose authorises a request, proposes it, and returns the machine's answer. payload is the encoded request.
-func propose[R proposable](ctx context.Context, s *Server, k command.Kind, request *R, payload []byte) (*answer, error) {
+func propose[R access.Proposable](ctx context.Context, s *Server, k command.Kind, request *R, payload []byte) (*answer, error) {
 	reply, err := proposeReply(ctx, s, k, request, payload)
 	if err != nil {
 		return nil, err
@@ -28,10 +29,10 @@ func propose[R proposable](ctx context.Context, s *Server, k command.Kind, reque
 // proposeReply authorises a request, proposes it, and returns the state machine's reply. payload is the encoded
 // request. It proposes again if the command was refused because rights changed meanwhile, or because a failback to etcd
 // paused writes briefly (a hold). Errors are gRPC statuses.
-func proposeReply[R proposable](ctx context.Context, s *Server, k command.Kind, request *R, payload []byte) (machine.Reply, error) {
+func proposeReply[R access.Proposable](ctx context.Context, s *Server, k command.Kind, request *R, payload []byte) (machine.Reply, error) {
 	var refused error
-	for range maxAuthorisations {
-		c, err := authorisedCommand(ctx, s, current, k, request, payload)
+	for range access.MaxAuthorisations {
+		c, err := authorisedCommand(ctx, s, access.Current, k, request, payload)
 		if err != nil {
 			return machine.Reply{}, err
 		}
@@ -62,8 +63,8 @@ func awaitHold(ctx context.Context, n Node) bool {
 
 // authorisedCommand returns the command of a request if the caller may make the request, or a gRPC status. AuthRevision
 // lets the state machine refuse the command if rights change before it is applied.
-func authorisedCommand[R proposable](ctx context.Context, s *Server, f freshness, k command.Kind, request *R, payload []byte) (command.Command, error) {
-	who, err := authoriseBy(ctx, s.Access, f, request)
+func authorisedCommand[R access.Proposable](ctx context.Context, s *Server, f access.Freshness, k command.Kind, request *R, payload []byte) (command.Command, error) {
+	who, err := access.AuthoriseBy(ctx, s.Access, f, request)
 	if err != nil {
 		return command.Command{}, rpcerror.Status(err)
 	}

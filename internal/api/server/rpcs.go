@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/command"
@@ -16,13 +17,13 @@ import (
 
 // rpcRow describes an RPC: who may call it, when, and which handler serves it.
 type rpcRow struct {
-	name    string // /service/method
-	caller  policy // which callers may call it
-	learner bool   // a learner serves it, perhaps in part
-	state   bool   // it reads or writes the member's state for clients, so a member in quarantine refuses it
-	audited bool   // it changes something or is a login, so a refusal is audited
-	waits   bool   // it is unary and waits for other clients, so it needs a Permit like a stream
-	about   string // what an error calls the request of a holdfast.v1 method; by default "the request"
+	name    string        // /service/method
+	caller  access.Policy // which callers may call it
+	learner bool          // a learner serves it, perhaps in part
+	state   bool          // it reads or writes the member's state for clients, so a member in quarantine refuses it
+	audited bool          // it changes something or is a login, so a refusal is audited
+	waits   bool          // it is unary and waits for other clients, so it needs a Permit like a stream
+	about   string        // what an error calls the request of a holdfast.v1 method; by default "the request"
 
 	// At most one of these is set, and serves the calls. If none is, the generated handler of the service does.
 	unary  func(*Server, context.Context, []byte) (*answer, error) // reads the bytes of the request
@@ -37,108 +38,108 @@ type rpcRow struct {
 // row is denied. A test compares the table with the descriptors of the services.
 func rpcs() []rpcRow {
 	return []rpcRow{
-		{name: "/etcdserverpb.KV/Range", caller: byRequest, learner: true, state: true, unary: (*Server).rangeKeys, direct: directRange},
-		{name: "/etcdserverpb.KV/RangeStream", caller: byRequest, state: true, stream: (*Server).rangeStream},
-		{name: "/etcdserverpb.KV/Put", caller: byRequest, audited: true, state: true, unary: (*Server).put,
+		{name: "/etcdserverpb.KV/Range", caller: access.ByRequest, learner: true, state: true, unary: (*Server).rangeKeys, direct: directRange},
+		{name: "/etcdserverpb.KV/RangeStream", caller: access.ByRequest, state: true, stream: (*Server).rangeStream},
+		{name: "/etcdserverpb.KV/Put", caller: access.ByRequest, audited: true, state: true, unary: (*Server).put,
 			direct: directProposal(command.KindPut, (*Server).decodePut, nil)},
-		{name: "/etcdserverpb.KV/DeleteRange", caller: byRequest, audited: true, state: true, unary: (*Server).deleteRange,
+		{name: "/etcdserverpb.KV/DeleteRange", caller: access.ByRequest, audited: true, state: true, unary: (*Server).deleteRange,
 			direct: directProposal(command.KindDelete, (*Server).decodeDeleteRange, nil)},
-		{name: "/etcdserverpb.KV/Txn", caller: byRequest, audited: true, state: true, unary: (*Server).txn,
+		{name: "/etcdserverpb.KV/Txn", caller: access.ByRequest, audited: true, state: true, unary: (*Server).txn,
 			direct: directProposal(command.KindTxn, (*Server).decodeTxn, (*command.Txn).ReadOnly)},
-		{name: "/etcdserverpb.KV/Compact", caller: admin, audited: true, state: true, unary: (*Server).compact},
+		{name: "/etcdserverpb.KV/Compact", caller: access.Admin, audited: true, state: true, unary: (*Server).compact},
 
-		{name: "/etcdserverpb.Watch/Watch", caller: byRequest, state: true, open: (*Server).openWatch},
+		{name: "/etcdserverpb.Watch/Watch", caller: access.ByRequest, state: true, open: (*Server).openWatch},
 
-		{name: "/etcdserverpb.Lease/LeaseGrant", caller: anyUser, audited: true, state: true, unary: (*Server).leaseGrant,
+		{name: "/etcdserverpb.Lease/LeaseGrant", caller: access.AnyUser, audited: true, state: true, unary: (*Server).leaseGrant,
 			direct: directProposal(command.KindLeaseGrant, (*Server).decodeLeaseGrant, nil)},
-		{name: "/etcdserverpb.Lease/LeaseRevoke", caller: byRequest, audited: true, state: true, unary: (*Server).leaseRevoke,
+		{name: "/etcdserverpb.Lease/LeaseRevoke", caller: access.ByRequest, audited: true, state: true, unary: (*Server).leaseRevoke,
 			direct: directProposal(command.KindLeaseRevoke, (*Server).decodeLeaseRevoke, nil)},
-		{name: "/etcdserverpb.Lease/LeaseKeepAlive", caller: byRequest, state: true, open: (*Server).openKeepAlive},
-		{name: "/etcdserverpb.Lease/LeaseTimeToLive", caller: byRequest, state: true, unary: (*Server).leaseTimeToLive},
-		{name: "/etcdserverpb.Lease/LeaseLeases", caller: byRequest, state: true, unary: (*Server).leaseLeases},
+		{name: "/etcdserverpb.Lease/LeaseKeepAlive", caller: access.ByRequest, state: true, open: (*Server).openKeepAlive},
+		{name: "/etcdserverpb.Lease/LeaseTimeToLive", caller: access.ByRequest, state: true, unary: (*Server).leaseTimeToLive},
+		{name: "/etcdserverpb.Lease/LeaseLeases", caller: access.ByRequest, state: true, unary: (*Server).leaseLeases},
 
-		{name: "/etcdserverpb.Cluster/MemberAdd", caller: admin, audited: true},
-		{name: "/etcdserverpb.Cluster/MemberRemove", caller: admin, audited: true},
-		{name: "/etcdserverpb.Cluster/MemberUpdate", caller: admin, audited: true},
-		{name: "/etcdserverpb.Cluster/MemberList", caller: anyUser},
-		{name: "/etcdserverpb.Cluster/MemberPromote", caller: admin, audited: true},
+		{name: "/etcdserverpb.Cluster/MemberAdd", caller: access.Admin, audited: true},
+		{name: "/etcdserverpb.Cluster/MemberRemove", caller: access.Admin, audited: true},
+		{name: "/etcdserverpb.Cluster/MemberUpdate", caller: access.Admin, audited: true},
+		{name: "/etcdserverpb.Cluster/MemberList", caller: access.AnyUser},
+		{name: "/etcdserverpb.Cluster/MemberPromote", caller: access.Admin, audited: true},
 
-		{name: "/etcdserverpb.Maintenance/Alarm", caller: anyUser, audited: true}, // changes require the root role
-		{name: "/etcdserverpb.Maintenance/Status", caller: anyUser, learner: true},
-		{name: "/etcdserverpb.Maintenance/Defragment", caller: admin},
-		{name: "/etcdserverpb.Maintenance/Hash", caller: admin},
-		{name: "/etcdserverpb.Maintenance/HashKV", caller: admin},
-		{name: "/etcdserverpb.Maintenance/Snapshot", caller: admin, learner: true, state: true},
-		{name: "/etcdserverpb.Maintenance/MoveLeader", caller: admin},
-		{name: "/etcdserverpb.Maintenance/Downgrade", caller: admin},
+		{name: "/etcdserverpb.Maintenance/Alarm", caller: access.AnyUser, audited: true}, // changes require the root role
+		{name: "/etcdserverpb.Maintenance/Status", caller: access.AnyUser, learner: true},
+		{name: "/etcdserverpb.Maintenance/Defragment", caller: access.Admin},
+		{name: "/etcdserverpb.Maintenance/Hash", caller: access.Admin},
+		{name: "/etcdserverpb.Maintenance/HashKV", caller: access.Admin},
+		{name: "/etcdserverpb.Maintenance/Snapshot", caller: access.Admin, learner: true, state: true},
+		{name: "/etcdserverpb.Maintenance/MoveLeader", caller: access.Admin},
+		{name: "/etcdserverpb.Maintenance/Downgrade", caller: access.Admin},
 
-		{name: "/etcdserverpb.Auth/AuthEnable", caller: admin, audited: true, state: true},
-		{name: "/etcdserverpb.Auth/AuthDisable", caller: admin, audited: true, state: true},
-		{name: "/etcdserverpb.Auth/AuthStatus", caller: anybody, state: true},
-		{name: "/etcdserverpb.Auth/Authenticate", caller: public, audited: true, state: true},
-		{name: "/etcdserverpb.Auth/UserAdd", caller: admin, audited: true, state: true},
-		{name: "/etcdserverpb.Auth/UserGet", caller: byRequest, state: true},
-		{name: "/etcdserverpb.Auth/UserList", caller: admin, state: true},
-		{name: "/etcdserverpb.Auth/UserDelete", caller: admin, audited: true, state: true},
-		{name: "/etcdserverpb.Auth/UserChangePassword", caller: admin, audited: true, state: true},
-		{name: "/etcdserverpb.Auth/UserGrantRole", caller: admin, audited: true, state: true},
-		{name: "/etcdserverpb.Auth/UserRevokeRole", caller: admin, audited: true, state: true},
-		{name: "/etcdserverpb.Auth/RoleAdd", caller: admin, audited: true, state: true},
-		{name: "/etcdserverpb.Auth/RoleGet", caller: byRequest, state: true},
-		{name: "/etcdserverpb.Auth/RoleList", caller: admin, state: true},
-		{name: "/etcdserverpb.Auth/RoleDelete", caller: admin, audited: true, state: true},
-		{name: "/etcdserverpb.Auth/RoleGrantPermission", caller: admin, audited: true, state: true},
-		{name: "/etcdserverpb.Auth/RoleRevokePermission", caller: admin, audited: true, state: true},
+		{name: "/etcdserverpb.Auth/AuthEnable", caller: access.Admin, audited: true, state: true},
+		{name: "/etcdserverpb.Auth/AuthDisable", caller: access.Admin, audited: true, state: true},
+		{name: "/etcdserverpb.Auth/AuthStatus", caller: access.Anybody, state: true},
+		{name: "/etcdserverpb.Auth/Authenticate", caller: access.Public, audited: true, state: true},
+		{name: "/etcdserverpb.Auth/UserAdd", caller: access.Admin, audited: true, state: true},
+		{name: "/etcdserverpb.Auth/UserGet", caller: access.ByRequest, state: true},
+		{name: "/etcdserverpb.Auth/UserList", caller: access.Admin, state: true},
+		{name: "/etcdserverpb.Auth/UserDelete", caller: access.Admin, audited: true, state: true},
+		{name: "/etcdserverpb.Auth/UserChangePassword", caller: access.Admin, audited: true, state: true},
+		{name: "/etcdserverpb.Auth/UserGrantRole", caller: access.Admin, audited: true, state: true},
+		{name: "/etcdserverpb.Auth/UserRevokeRole", caller: access.Admin, audited: true, state: true},
+		{name: "/etcdserverpb.Auth/RoleAdd", caller: access.Admin, audited: true, state: true},
+		{name: "/etcdserverpb.Auth/RoleGet", caller: access.ByRequest, state: true},
+		{name: "/etcdserverpb.Auth/RoleList", caller: access.Admin, state: true},
+		{name: "/etcdserverpb.Auth/RoleDelete", caller: access.Admin, audited: true, state: true},
+		{name: "/etcdserverpb.Auth/RoleGrantPermission", caller: access.Admin, audited: true, state: true},
+		{name: "/etcdserverpb.Auth/RoleRevokePermission", caller: access.Admin, audited: true, state: true},
 
-		{name: "/v3lockpb.Lock/Lock", caller: byRequest, audited: true, waits: true, state: true, unary: (*Server).lock},
-		{name: "/v3lockpb.Lock/Unlock", caller: byRequest, audited: true, state: true, unary: (*Server).unlock},
+		{name: "/v3lockpb.Lock/Lock", caller: access.ByRequest, audited: true, waits: true, state: true, unary: (*Server).lock},
+		{name: "/v3lockpb.Lock/Unlock", caller: access.ByRequest, audited: true, state: true, unary: (*Server).unlock},
 
-		{name: "/v3electionpb.Election/Campaign", caller: byRequest, audited: true, waits: true, state: true, unary: (*Server).campaign},
-		{name: "/v3electionpb.Election/Proclaim", caller: byRequest, audited: true, state: true, unary: (*Server).proclaim},
-		{name: "/v3electionpb.Election/Leader", caller: byRequest, state: true, unary: (*Server).leader},
-		{name: "/v3electionpb.Election/Observe", caller: byRequest, state: true, stream: (*Server).observe},
-		{name: "/v3electionpb.Election/Resign", caller: byRequest, audited: true, state: true, unary: (*Server).resign},
+		{name: "/v3electionpb.Election/Campaign", caller: access.ByRequest, audited: true, waits: true, state: true, unary: (*Server).campaign},
+		{name: "/v3electionpb.Election/Proclaim", caller: access.ByRequest, audited: true, state: true, unary: (*Server).proclaim},
+		{name: "/v3electionpb.Election/Leader", caller: access.ByRequest, state: true, unary: (*Server).leader},
+		{name: "/v3electionpb.Election/Observe", caller: access.ByRequest, state: true, stream: (*Server).observe},
+		{name: "/v3electionpb.Election/Resign", caller: access.ByRequest, audited: true, state: true, unary: (*Server).resign},
 
-		{name: "/holdfast.v1.Cluster/Change", caller: admin, audited: true, about: "the membership change"},
-		{name: "/holdfast.v1.Cluster/Repair", caller: admin, learner: true},
-		{name: "/holdfast.v1.Cluster/Purge", caller: admin, learner: true, state: true},
-		{name: "/holdfast.v1.Cluster/Backup", caller: admin, state: true, about: "the request for a backup"},
-		{name: "/holdfast.v1.Cluster/ConfirmBackup", caller: admin, state: true, about: "the confirmation of a backup"},
-		{name: "/holdfast.v1.Cluster/Audit", caller: admin, learner: true, about: "the request for the audit file"},
-		{name: "/holdfast.v1.Cluster/Hash", caller: admin, state: true},
-		{name: "/holdfast.v1.Cluster/MachineVersion", caller: anyUser, learner: true},
-		{name: "/holdfast.v1.Cluster/RaiseMachineVersion", caller: admin, audited: true},
+		{name: "/holdfast.v1.Cluster/Change", caller: access.Admin, audited: true, about: "the membership change"},
+		{name: "/holdfast.v1.Cluster/Repair", caller: access.Admin, learner: true},
+		{name: "/holdfast.v1.Cluster/Purge", caller: access.Admin, learner: true, state: true},
+		{name: "/holdfast.v1.Cluster/Backup", caller: access.Admin, state: true, about: "the request for a backup"},
+		{name: "/holdfast.v1.Cluster/ConfirmBackup", caller: access.Admin, state: true, about: "the confirmation of a backup"},
+		{name: "/holdfast.v1.Cluster/Audit", caller: access.Admin, learner: true, about: "the request for the audit file"},
+		{name: "/holdfast.v1.Cluster/Hash", caller: access.Admin, state: true},
+		{name: "/holdfast.v1.Cluster/MachineVersion", caller: access.AnyUser, learner: true},
+		{name: "/holdfast.v1.Cluster/RaiseMachineVersion", caller: access.Admin, audited: true},
 
-		{name: "/holdfast.v1.Overview/Get", caller: anyUser, learner: true, about: "the request for the overview"},
-		{name: "/holdfast.v1.Overview/ArchiveKeys", caller: admin, learner: true, about: "the request for the keys of the archive"},
-		{name: "/holdfast.v1.Overview/GetWithoutQuorum", caller: public, learner: true, about: "the request for the overview"}, // it checks a password itself
+		{name: "/holdfast.v1.Overview/Get", caller: access.AnyUser, learner: true, about: "the request for the overview"},
+		{name: "/holdfast.v1.Overview/ArchiveKeys", caller: access.Admin, learner: true, about: "the request for the keys of the archive"},
+		{name: "/holdfast.v1.Overview/GetWithoutQuorum", caller: access.Public, learner: true, about: "the request for the overview"}, // it checks a password itself
 
-		{name: "/holdfast.v1.Browse/Level", caller: anyUser, learner: true, state: true, about: "the request for a level of the key tree"},
-		{name: "/holdfast.v1.Browse/Search", caller: anyUser, learner: true, state: true, about: "the search"},
-		{name: "/holdfast.v1.Browse/Largest", caller: anyUser, learner: true, state: true, about: "the request for the largest keys"},
-		{name: "/holdfast.v1.Browse/Busiest", caller: anyUser, learner: true, state: true, about: "the request for the busiest keys"},
-		{name: "/holdfast.v1.Browse/Queues", caller: anyUser, state: true, about: "the request for locks and elections"},
-		{name: "/holdfast.v1.Browse/Leases", caller: anyUser, state: true, about: "the request for leases"},
-		{name: "/holdfast.v1.Browse/Figures", caller: anyUser, learner: true, about: "the request for statistics"},
-		{name: "/holdfast.v1.Browse/Can", caller: byRequest, state: true, about: "the question"},
+		{name: "/holdfast.v1.Browse/Level", caller: access.AnyUser, learner: true, state: true, about: "the request for a level of the key tree"},
+		{name: "/holdfast.v1.Browse/Search", caller: access.AnyUser, learner: true, state: true, about: "the search"},
+		{name: "/holdfast.v1.Browse/Largest", caller: access.AnyUser, learner: true, state: true, about: "the request for the largest keys"},
+		{name: "/holdfast.v1.Browse/Busiest", caller: access.AnyUser, learner: true, state: true, about: "the request for the busiest keys"},
+		{name: "/holdfast.v1.Browse/Queues", caller: access.AnyUser, state: true, about: "the request for locks and elections"},
+		{name: "/holdfast.v1.Browse/Leases", caller: access.AnyUser, state: true, about: "the request for leases"},
+		{name: "/holdfast.v1.Browse/Figures", caller: access.AnyUser, learner: true, about: "the request for statistics"},
+		{name: "/holdfast.v1.Browse/Can", caller: access.ByRequest, state: true, about: "the question"},
 
-		{name: "/holdfast.v1.History/Versions", caller: byRequest, state: true, about: "the request for versions"},
-		{name: "/holdfast.v1.History/Keys", caller: byRequest, state: true, about: "the request for keys"},
-		{name: "/holdfast.v1.Follow/State", caller: anyUser, learner: true},
-		{name: "/holdfast.v1.Follow/Verify", caller: admin},
-		{name: "/holdfast.v1.Follow/Check", caller: admin},
-		{name: "/holdfast.v1.Follow/CutOver", caller: admin, audited: true},
-		{name: "/holdfast.v1.Follow/Unfence", caller: admin, audited: true},
-		{name: "/holdfast.v1.Follow/End", caller: admin, audited: true},
-		{name: "/holdfast.v1.Follow/Hold", caller: admin, audited: true},
-		{name: "/holdfast.v1.Follow/HandOver", caller: admin, audited: true},
-		{name: "/holdfast.v1.Follow/Release", caller: admin, audited: true},
-		{name: "/holdfast.v1.Follow/Beside", caller: admin, audited: true},
-		{name: "/holdfast.v1.History/Archive", caller: admin, learner: true},
+		{name: "/holdfast.v1.History/Versions", caller: access.ByRequest, state: true, about: "the request for versions"},
+		{name: "/holdfast.v1.History/Keys", caller: access.ByRequest, state: true, about: "the request for keys"},
+		{name: "/holdfast.v1.Follow/State", caller: access.AnyUser, learner: true},
+		{name: "/holdfast.v1.Follow/Verify", caller: access.Admin},
+		{name: "/holdfast.v1.Follow/Check", caller: access.Admin},
+		{name: "/holdfast.v1.Follow/CutOver", caller: access.Admin, audited: true},
+		{name: "/holdfast.v1.Follow/Unfence", caller: access.Admin, audited: true},
+		{name: "/holdfast.v1.Follow/End", caller: access.Admin, audited: true},
+		{name: "/holdfast.v1.Follow/Hold", caller: access.Admin, audited: true},
+		{name: "/holdfast.v1.Follow/HandOver", caller: access.Admin, audited: true},
+		{name: "/holdfast.v1.Follow/Release", caller: access.Admin, audited: true},
+		{name: "/holdfast.v1.Follow/Beside", caller: access.Admin, audited: true},
+		{name: "/holdfast.v1.History/Archive", caller: access.Admin, learner: true},
 
-		{name: "/grpc.health.v1.Health/Check", caller: public},
-		{name: "/grpc.health.v1.Health/Watch", caller: public},
-		{name: "/grpc.health.v1.Health/List", caller: public},
+		{name: "/grpc.health.v1.Health/Check", caller: access.Public},
+		{name: "/grpc.health.v1.Health/Watch", caller: access.Public},
+		{name: "/grpc.health.v1.Health/List", caller: access.Public},
 	}
 }
 
@@ -238,7 +239,7 @@ func (s *Server) newMethod(service, name, kind string, row rpcRow) *method {
 		m.strict = cmp.Or(row.about, "the request")
 	}
 	// Of the methods that use the state, only those that a learner serves can do without a majority.
-	m.freshness = freshnessFor(m.usesState && !m.learner || s.needsMajority(m, nil))
+	m.freshness = access.FreshnessFor(m.usesState && !m.learner || s.needsMajority(m, nil))
 	s.activity.classify(m)
 	s.methods = append(s.methods, m)
 	return m

@@ -43,6 +43,7 @@ import (
 	"google.golang.org/grpc"
 	grpchealth "google.golang.org/grpc/health"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/ports"
 	"holdfast/internal/api/requestmem"
@@ -64,7 +65,7 @@ import (
 
 // Node is the member as the server sees it. All methods may be called from any goroutine.
 type Node interface {
-	accessNode
+	access.Node
 	ClusterID() ident.ClusterID
 	MemberID() ident.MemberID
 	// Health returns the member's health for /readyz and /livez. Options.Health decides whether clients are turned away.
@@ -134,7 +135,7 @@ type Integrity interface {
 // Server serves the API of one member. All methods may be called from any goroutine.
 type Server struct {
 	Ports  *ports.Set
-	Access *control
+	Access *access.Control
 
 	node        Node
 	front       Front // node as a Front, or nil
@@ -194,7 +195,7 @@ func New(n Node, o Options) *Server {
 		streamOpeners: map[string]grpcserver.StreamOpener{},
 	}
 	s.front, _ = n.(Front)
-	s.Access = newControl(n, controlOptions{
+	s.Access = access.New(n, access.Options{
 		Tokens: o.Tokens, Naming: o.Naming, BcryptCost: int(o.Settings.BcryptCost),
 		Logger: o.Logger, Audit: o.Audit, LeaseKeys: s.leaseKeys,
 	})

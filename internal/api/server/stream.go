@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/listener"
@@ -155,8 +156,8 @@ func (s *Server) chunkAnswer(chunk mvcc.Answer) *answer {
 
 // authorisedView authorises a read and opens a view of the store for it. The caller must close the
 // view. The error is a gRPC status.
-func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, serializable bool) (*mvcc.View, error) {
-	who, err := authoriseBy(ctx, s.Access, freshnessFor(!serializable), request)
+func authorisedView[R access.ReadRequest](ctx context.Context, s *Server, request *R, serializable bool) (*mvcc.View, error) {
+	who, err := access.AuthoriseBy(ctx, s.Access, access.FreshnessFor(!serializable), request)
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
@@ -164,7 +165,7 @@ func authorisedView[R readRequest](ctx context.Context, s *Server, request *R, s
 	if err != nil {
 		return nil, err
 	}
-	if err := reauthorise(ctx, s.Access, who, request); err != nil {
+	if err := access.Reauthorise(ctx, s.Access, who, request); err != nil {
 		_ = view.Close()
 		return nil, rpcerror.Status(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/lib/clientkind"
@@ -165,7 +166,7 @@ func (s *Server) turnAway(ctx context.Context, kind callKind, request []byte) er
 		case <-ctx.Done():
 			return rpcerror.Status(ctx.Err())
 		case <-waited:
-			if isLocal(ctx) { // the console and Patroni need no special text
+			if access.IsLocal(ctx) { // the console and Patroni need no special text
 				return status.Errorf(codes.Unavailable, "etcdserver: this member is unhealthy: %s; nothing was done, so try another member", state.Reason())
 			}
 			return errTryAnother

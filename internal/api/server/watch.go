@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/peer"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/lib/ident"
@@ -39,8 +40,8 @@ func remoteAddress(ctx context.Context) string {
 }
 
 // createWatch creates a watcher, or tells the client why it does not. The watcher gets exactly the
-// interval that was authorised. A denial with asApplied is not certain, so it is only returned.
-func (s *Server) createWatch(ctx context.Context, f freshness, w *watch.Stream, r *pb.WatchCreateRequest) error {
+// interval that was authorised. A denial with access.AsApplied is not certain, so it is only returned.
+func (s *Server) createWatch(ctx context.Context, f access.Freshness, w *watch.Stream, r *pb.WatchCreateRequest) error {
 	key := r.Key
 	if len(key) == 0 {
 		key = []byte{0} // the smallest key
@@ -68,7 +69,7 @@ func (s *Server) createWatch(ctx context.Context, f freshness, w *watch.Stream, 
 	switch err := s.authoriseWatch(ctx, f, q.Interval); {
 	case err == nil:
 		w.Watch(q)
-	case f == asApplied:
+	case f == access.AsApplied:
 		return err
 	default:
 		s.auditRefusal(ctx, &method{name: "Watch"}, err, nil, r)
@@ -78,8 +79,8 @@ func (s *Server) createWatch(ctx context.Context, f freshness, w *watch.Stream, 
 }
 
 // authoriseWatch checks whether the caller may watch iv. Its error has the text that clients expect.
-func (s *Server) authoriseWatch(ctx context.Context, f freshness, iv command.Interval) error {
-	_, err := authoriseBy(ctx, s.Access, f, &auth.Read{Interval: iv})
+func (s *Server) authoriseWatch(ctx context.Context, f access.Freshness, iv command.Interval) error {
+	_, err := access.AuthoriseBy(ctx, s.Access, f, &auth.Read{Interval: iv})
 	switch {
 	case err == nil:
 		return nil

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/watch"
@@ -65,9 +66,9 @@ func (s *Server) openWatch(a *eventStream) (grpcserver.StreamHandler, error) {
 func (w *watchCall) Receive(request []byte) {
 	defer w.recoverPanic()
 	w.received(request)
-	if w.waits() || w.serve(request, asApplied) != nil {
+	if w.waits() || w.serve(request, access.AsApplied) != nil {
 		w.later(func() {
-			if err := w.serve(request, currentIfPossible); err != nil {
+			if err := w.serve(request, access.CurrentIfPossible); err != nil {
 				w.finish(err)
 			}
 		})
@@ -78,7 +79,7 @@ func (w *watchCall) Receive(request []byte) {
 
 // serve carries out a request. readCreate is a fast path for the usual request to create a watcher. The error is a gRPC
 // status, and means that nothing was done.
-func (w *watchCall) serve(request []byte, f freshness) error {
+func (w *watchCall) serve(request []byte, f access.Freshness) error {
 	var create pb.WatchCreateRequest
 	if readCreate(request, &create) {
 		return w.s.createWatch(w.call.Context(), f, w.stream, &create)

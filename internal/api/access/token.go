@@ -1,4 +1,4 @@
-package server
+package access
 
 import (
 	"context"
@@ -35,7 +35,7 @@ func tokenID(token string) command.TokenID {
 }
 
 // tokenIdentity returns the identity of a valid token. It records the use of a simple token, which keeps it alive.
-func (c *control) tokenIdentity(token string, users *auth.Snapshot) (auth.Identity, bool) {
+func (c *Control) tokenIdentity(token string, users *auth.Snapshot) (auth.Identity, bool) {
 	switch {
 	case c.o.Tokens.jwt != nil:
 		return c.o.Tokens.jwt.identity(token, time.Now())
@@ -57,11 +57,11 @@ func (c *control) tokenIdentity(token string, users *auth.Snapshot) (auth.Identi
 }
 
 // Authenticate exchanges a password for a token. It starts again if the password may have changed meanwhile.
-func (c *control) Authenticate(ctx context.Context, name, password string) (token string, err error) {
+func (c *Control) Authenticate(ctx context.Context, name, password string) (token string, err error) {
 	if err := c.AwaitUsers(ctx, name); err != nil {
 		return "", err
 	}
-	for range maxAuthorisations {
+	for range MaxAuthorisations {
 		users := c.node.Auth().Snapshot()
 		if !users.Enabled() {
 			return "", auth.ErrNotEnabled
@@ -79,7 +79,7 @@ func (c *control) Authenticate(ctx context.Context, name, password string) (toke
 // issueToken issues a token to a user whose password was verified against users. auth.ErrOldRevision, which is not a
 // gRPC status, means that the password may have changed since. A JWT is only signed. A simple token goes through the
 // log, so that all members know it.
-func (c *control) issueToken(ctx context.Context, name string, users *auth.Snapshot) (string, error) {
+func (c *Control) issueToken(ctx context.Context, name string, users *auth.Snapshot) (string, error) {
 	tokens := &c.o.Tokens
 	switch {
 	case tokens.jwt != nil:

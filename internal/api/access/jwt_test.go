@@ -1,4 +1,4 @@
-package server
+package access
 
 import (
 	"bytes"
@@ -153,7 +153,7 @@ func TestNoTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, known := newControl(nil, controlOptions{Tokens: tokens}).tokenIdentity("anything", nil); known {
+	if _, known := New(nil, Options{Tokens: tokens}).tokenIdentity("anything", nil); known {
 		t.Error("a token counts")
 	}
 }

@@ -1,4 +1,4 @@
-package server
+package access
 
 import (
 	"context"
@@ -10,9 +10,9 @@ import (
 	"holdfast/internal/state/command"
 )
 
-// userFront is a Node that asks the source about users. The source is the cluster that this one copies during a
+// Front is a Node that asks the source about users. The source is the cluster that this one copies during a
 // migration, and that owns the users until the cut-over.
-type userFront interface {
+type Front interface {
 	// Fronts reports whether the source still owns the keys, leases and users. It must be cheap.
 	Fronts() bool
 	// AwaitUsers returns when this member gives the named user the rights that the source gave at the
@@ -28,7 +28,7 @@ type userFront interface {
 }
 
 // ReadOwnIndex is ReadIndex for calls that must work without the source.
-func (c *control) ReadOwnIndex(ctx context.Context) error {
+func (c *Control) ReadOwnIndex(ctx context.Context) error {
 	if c.front != nil {
 		return c.front.ReadOwnIndex(ctx)
 	}
@@ -36,7 +36,7 @@ func (c *control) ReadOwnIndex(ctx context.Context) error {
 }
 
 // AuthNeedsSource reports whether requests have to wait for the source before they are authorised.
-func (c *control) AuthNeedsSource() bool {
+func (c *Control) AuthNeedsSource() bool {
 	return c.front != nil && c.front.Fronts() && c.node.Auth().Snapshot().Enabled()
 }
 
@@ -59,36 +59,36 @@ func needsSource(request any) bool {
 // identifyAtSource identifies the caller during a migration, while the source cluster owns the users. The first
 // identification gives the name, for which this member then awaits the source's current rights. The second one uses
 // them.
-func (c *control) identifyAtSource(ctx context.Context) (caller, error) {
+func (c *Control) identifyAtSource(ctx context.Context) (Caller, error) {
 	who, err := c.Identify(ctx)
 	if err == nil {
 		err = c.front.AwaitUsers(ctx, who.ID.Name)
 	}
 	if err != nil {
-		return caller{}, err
+		return Caller{}, err
 	}
 	return c.Identify(ctx)
 }
 
 // AuthoriseRenewal authorises the renewal of a lease. During a migration a denial may come from an outdated copy of the
 // source cluster's users, so it waits for the source and checks again. It waits only then, and for a second at most.
-func (c *control) AuthoriseRenewal(ctx context.Context, f freshness, id ident.LeaseID) error {
+func (c *Control) AuthoriseRenewal(ctx context.Context, f Freshness, id ident.LeaseID) error {
 	renew := &command.LeaseRenew{IDs: []ident.LeaseID{id}}
-	who, err := authoriseBy(ctx, c, f, renew)
-	if f == asApplied || !errors.Is(err, auth.ErrPermissionDenied) || !c.AuthNeedsSource() {
+	who, err := AuthoriseBy(ctx, c, f, renew)
+	if f == AsApplied || !errors.Is(err, auth.ErrPermissionDenied) || !c.AuthNeedsSource() {
 		return err
 	}
 	soon, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if c.front.AwaitUsers(soon, who.ID.Name) == nil && c.node.ReadIndex(soon) == nil {
-		_, err = authoriseAsApplied(ctx, c, renew)
+		_, err = AuthoriseAsApplied(ctx, c, renew)
 	}
 	return err
 }
 
 // AwaitUsers waits for the changes of users that were acknowledged before the call, or for those
 // that concern the named one. If the source does not answer, it waits for this cluster only.
-func (c *control) AwaitUsers(ctx context.Context, name string) error {
+func (c *Control) AwaitUsers(ctx context.Context, name string) error {
 	if c.front != nil {
 		c.front.TryUsers(ctx, name)
 	}
@@ -97,7 +97,7 @@ func (c *control) AwaitUsers(ctx context.Context, name string) error {
 
 // confirmLogin checks a password against this cluster's users. During a migration it also asks the source
 // cluster, whose result takes precedence, because the copy of a new password takes a while.
-func (c *control) confirmLogin(ctx context.Context, name, password string, users *auth.Snapshot) error {
+func (c *Control) confirmLogin(ctx context.Context, name, password string, users *auth.Snapshot) error {
 	err := c.passwords.verify(ctx, name, users.User(name), password)
 	if c.front == nil || err != nil && !errors.Is(err, auth.ErrAuthFailed) {
 		return err

@@ -1,4 +1,4 @@
-package server
+package access
 
 import (
 	"context"
@@ -21,10 +21,10 @@ import (
 )
 
 // A Login is a password that this member has verified for calls within the process. A permit ends a long call when its
-// caller loses a right that the call has used. The source is the cluster that this one copies during a migration.
+// Caller loses a right that the call has used. The source is the cluster that this one copies during a migration.
 
-// caller is the identity of a request and the auth snapshot that resolved it. The zero identity has no name.
-type caller struct {
+// Caller is the identity of a request and the auth snapshot that resolved it. The zero identity has no name.
+type Caller struct {
 	ID       auth.Identity
 	Users    *auth.Snapshot
 	password bool // a token or a Login has identified the caller
@@ -34,33 +34,33 @@ type caller struct {
 // token takes precedence, and a wrong one is refused even if the caller has a valid certificate.
 // Without a token, the connection's verified certificate counts, as far as Options.Naming
 // says so. With authentication disabled, the identity has no name.
-func (c *control) Identify(ctx context.Context) (caller, error) {
+func (c *Control) Identify(ctx context.Context) (Caller, error) {
 	return c.identifyAmong(ctx, c.node.Auth().Snapshot())
 }
 
 // identifyAmong finds the user of a call in the given snapshot of users: by a console login in the context, else by its
 // token, else by its certificate. With none of these, or with authentication disabled, the caller has no name.
-func (c *control) identifyAmong(ctx context.Context, users *auth.Snapshot) (caller, error) {
+func (c *Control) identifyAmong(ctx context.Context, users *auth.Snapshot) (Caller, error) {
 	if !users.Enabled() {
-		return caller{Users: users}, nil
+		return Caller{Users: users}, nil
 	}
 	if l, ok := loginOf(ctx); ok {
 		if !l.valid(users) {
-			return caller{}, auth.ErrInvalidToken
+			return Caller{}, auth.ErrInvalidToken
 		}
-		return caller{auth.Identity{Name: l.User, Revision: users.Revision()}, users, true}, nil
+		return Caller{auth.Identity{Name: l.User, Revision: users.Revision()}, users, true}, nil
 	}
 	if token, ok := tokenOf(ctx); ok {
 		id, known := c.tokenIdentity(token, users)
 		if !known {
-			return caller{}, auth.ErrInvalidToken
+			return Caller{}, auth.ErrInvalidToken
 		}
-		return caller{id, users, true}, nil
+		return Caller{id, users, true}, nil
 	}
 	if name, ok := c.certificateUser(ctx); ok {
-		return caller{auth.Identity{Name: name, Revision: users.Revision()}, users, false}, nil
+		return Caller{auth.Identity{Name: name, Revision: users.Revision()}, users, false}, nil
 	}
-	return caller{Users: users}, nil
+	return Caller{Users: users}, nil
 }
 
 // tokenOf returns the token in the metadata of a call.
@@ -77,7 +77,7 @@ func tokenOf(ctx context.Context) (string, bool) {
 // through a gateway, the certificate is that of the gateway and does not identify the client, so it
 // does not count. As in etcd, a certificate without a common name identifies a user with an empty
 // name over gRPC, and nobody over the member's own gateway.
-func (c *control) certificateUser(ctx context.Context) (name string, ok bool) {
+func (c *Control) certificateUser(ctx context.Context) (name string, ok bool) {
 	naming := c.o.Naming
 	if !naming.Others && !naming.Secret {
 		return "", false
@@ -94,29 +94,29 @@ func (c *control) certificateUser(ctx context.Context) (name string, ok bool) {
 		return "", false
 	}
 	name, ok = naming.User(info.State.VerifiedChains)
-	return name, ok && (name != "" || !isLocal(ctx))
+	return name, ok && (name != "" || !IsLocal(ctx))
 }
 
-// authorise returns the identity of the caller, and an error if the caller may not make the request. Every handler that
+// Authorise returns the identity of the caller, and an error if the caller may not make the request. Every handler that
 // reads or proposes for a client must call it first, with the value that is then executed.
-func authorise[R proposable | readRequest](ctx context.Context, c *control, request *R) (caller, error) {
-	return authoriseBy(ctx, c, freshnessOf(request), request)
+func Authorise[R Proposable | ReadRequest](ctx context.Context, c *Control, request *R) (Caller, error) {
+	return AuthoriseBy(ctx, c, freshnessOf(request), request)
 }
 
-// authoriseBy is authorise for a handler that decides itself how long a denial may wait.
-func authoriseBy[R proposable | readRequest](ctx context.Context, c *control, f freshness, request *R) (caller, error) {
-	return c.confirmDenial(ctx, f, func() (caller, error) { return authoriseAsApplied(ctx, c, request) })
+// AuthoriseBy is Authorise for a handler that decides itself how long a denial may wait.
+func AuthoriseBy[R Proposable | ReadRequest](ctx context.Context, c *Control, f Freshness, request *R) (Caller, error) {
+	return c.confirmDenial(ctx, f, func() (Caller, error) { return AuthoriseAsApplied(ctx, c, request) })
 }
 
-// authoriseAsApplied is authorise by the users and roles that this member has now.
-func authoriseAsApplied[R proposable | readRequest](ctx context.Context, c *control, request *R) (caller, error) {
-	identify := (*control).Identify
+// AuthoriseAsApplied is Authorise by the users and roles that this member has now.
+func AuthoriseAsApplied[R Proposable | ReadRequest](ctx context.Context, c *Control, request *R) (Caller, error) {
+	identify := (*Control).Identify
 	if c.AuthNeedsSource() && needsSource(request) {
-		identify = (*control).identifyAtSource
+		identify = (*Control).identifyAtSource
 	}
 	who, err := identify(c, ctx)
 	if err != nil {
-		return caller{}, err
+		return Caller{}, err
 	}
 	if who.Users.Enabled() {
 		var attached auth.AttachedKeys
@@ -136,28 +136,28 @@ func authoriseAsApplied[R proposable | readRequest](ctx context.Context, c *cont
 	return who, nil
 }
 
-// reauthorise is called with the result of a read, before it is sent. The read was authorised for who. If users or
+// Reauthorise is called with the result of a read, before it is sent. The read was authorised for who. If users or
 // roles have changed since, it authorises the read again, because the result may be newer than the change: changes of
 // users and roles are published before keys that are written after them.
-func reauthorise[R readRequest | command.Txn](ctx context.Context, c *control, who caller, request *R) error {
+func Reauthorise[R ReadRequest | command.Txn](ctx context.Context, c *Control, who Caller, request *R) error {
 	if c.node.Auth().Snapshot() == who.Users {
 		return nil
 	}
-	_, err := authoriseAsApplied(ctx, c, request)
+	_, err := AuthoriseAsApplied(ctx, c, request)
 	return err
 }
 
-// readRequest are the requests that only read.
-type readRequest interface {
+// ReadRequest are the requests that only read.
+type ReadRequest interface {
 	command.Range | command.LeaseTimeToLive | command.LeaseLeases | auth.Read
 }
 
-// maxAuthorisations limits how often a command is authorised and proposed again because users or roles have changed in
+// MaxAuthorisations limits how often a command is authorised and proposed again because users or roles have changed in
 // a way that might matter to it. Each repetition needs such a change between proposing and applying the command.
-const maxAuthorisations = 16
+const MaxAuthorisations = 16
 
-// proposable are the requests that become commands in the log.
-type proposable interface {
+// Proposable are the requests that become commands in the log.
+type Proposable interface {
 	command.Put | command.DeleteRange | command.Txn | command.Compaction |
 		command.LeaseGrant | command.LeaseRevoke | command.LeaseRenew |
 		command.AuthChange | command.MemberUpdate | command.Alarm | command.Follow | command.VersionRaise
@@ -175,7 +175,7 @@ type cachedCaller struct {
 // CallerOf returns the user, address and certificate name of a request, for the audit trail (the changelog), or nil
 // while that is disabled. The result is cached by the low byte of the client's port, so that the requests of one
 // connection share it.
-func (c *control) CallerOf(ctx context.Context, user string) *command.Caller {
+func (c *Control) CallerOf(ctx context.Context, user string) *command.Caller {
 	if !c.o.Audit.ChangelogEnabled() {
 		return nil
 	}
@@ -192,7 +192,7 @@ func (c *control) CallerOf(ctx context.Context, user string) *command.Caller {
 		return &cached.Caller
 	}
 	cached := &cachedCaller{from: weak.Make(from), Caller: command.Caller{User: user, Address: from.Addr.String()}}
-	if isLocal(ctx) {
+	if IsLocal(ctx) {
 		cached.Through = "gateway"
 	}
 	if info, ok := from.AuthInfo.(credentials.TLSInfo); ok && len(info.State.VerifiedChains) > 0 {
@@ -203,7 +203,7 @@ func (c *control) CallerOf(ctx context.Context, user string) *command.Caller {
 }
 
 // auditLogin records a login that needs no entry of the log.
-func (c *control) auditLogin(ctx context.Context, method, user string) {
+func (c *Control) auditLogin(ctx context.Context, method, user string) {
 	if caller := c.CallerOf(ctx, user); caller != nil {
 		c.o.Audit.Notice(changelog.Notice{Caller: *caller, Method: method, Request: fmt.Sprintf("user:%q", user)})
 	}
@@ -212,37 +212,37 @@ func (c *control) auditLogin(ctx context.Context, method, user string) {
 // localKey marks the context of a call that came through the member's own gateway or console.
 type localKey struct{}
 
-// withLocal marks the call of ctx as one from within the process.
-func withLocal(ctx context.Context) context.Context { return context.WithValue(ctx, localKey{}, true) }
+// WithLocal marks the call of ctx as one from within the process.
+func WithLocal(ctx context.Context) context.Context { return context.WithValue(ctx, localKey{}, true) }
 
-// isLocal reports whether the call of ctx comes from within the process.
-func isLocal(ctx context.Context) bool { return ctx.Value(localKey{}) != nil }
+// IsLocal reports whether the call of ctx comes from within the process.
+func IsLocal(ctx context.Context) bool { return ctx.Value(localKey{}) != nil }
 
-// policy is the permission that a method requires from its caller while authentication is enabled.
-type policy uint8
+// Policy is the permission that a method requires from its caller while authentication is enabled.
+type Policy uint8
 
 const (
-	// denied is the policy of a method without a rule. It applies even without authentication.
-	denied policy = iota
-	// public methods require nothing, and the caller is not identified.
-	public
-	// anybody admits callers without an identity, but refuses invalid tokens.
-	anybody
-	// anyUser requires a user.
-	anyUser
-	// admin requires the root role.
-	admin
-	// byRequest leaves the decision to authorise, which the handler calls with the decoded request.
-	byRequest
+	// Denied is the policy of a method without a rule. It applies even without authentication.
+	Denied Policy = iota
+	// Public methods require nothing, and the caller is not identified.
+	Public
+	// Anybody admits callers without an identity, but refuses invalid tokens.
+	Anybody
+	// AnyUser requires a user.
+	AnyUser
+	// Admin requires the root role.
+	Admin
+	// ByRequest leaves the decision to Authorise, which the handler calls with the decoded request.
+	ByRequest
 )
 
 // IdentifyFor is Identify, with an error unless the caller meets p by the users and roles that this member has now.
-func (c *control) IdentifyFor(ctx context.Context, p policy) (caller, error) {
+func (c *Control) IdentifyFor(ctx context.Context, p Policy) (Caller, error) {
 	who, err := c.Identify(ctx)
 	switch {
-	case err == nil && p == anyUser:
+	case err == nil && p == AnyUser:
 		err = who.Users.AllowAnyUser(who.ID)
-	case err == nil && p == admin:
+	case err == nil && p == Admin:
 		err = who.Users.AllowAdmin(who.ID)
 	}
 	return who, err
@@ -250,18 +250,18 @@ func (c *control) IdentifyFor(ctx context.Context, p policy) (caller, error) {
 
 // CheckPolicy checks whether the caller meets p. It records the right in the call's permit, if there is one,
 // which ends the call when the right is lost.
-func (c *control) CheckPolicy(ctx context.Context, p policy, f freshness) error {
+func (c *Control) CheckPolicy(ctx context.Context, p Policy, f Freshness) error {
 	switch p {
-	case public, byRequest:
+	case Public, ByRequest:
 		return nil
-	case denied:
+	case Denied:
 		return rpcerror.Status(auth.ErrPermissionDenied)
 	}
-	who, err := c.confirmDenial(ctx, f, func() (caller, error) { return c.IdentifyFor(ctx, p) })
+	who, err := c.confirmDenial(ctx, f, func() (Caller, error) { return c.IdentifyFor(ctx, p) })
 	if err != nil {
 		return rpcerror.Status(err)
 	}
-	if p != anybody {
+	if p != Anybody {
 		permitOf(ctx).Record(who, p)
 	}
 	return nil

@@ -1,4 +1,4 @@
-package server
+package access
 
 import (
 	"context"
@@ -80,7 +80,7 @@ func isUsableHash(hash []byte) bool {
 
 // PasswordHash returns the hash that a request carries, or the hash of its password. Without either it
 // returns an empty hash, with which nobody can log in.
-func (c *control) PasswordHash(ctx context.Context, password, encoded string) ([]byte, error) {
+func (c *Control) PasswordHash(ctx context.Context, password, encoded string) ([]byte, error) {
 	if password != "" {
 		hash, err := c.passwords.hash(ctx, password)
 		if err != nil {

@@ -1,4 +1,9 @@
-package server
+// Package access finds out who makes a call, and whether that user may make it. It owns the checks of passwords, the
+// tokens, and the permits of long calls. The users and roles themselves are replicated state: see package auth.
+//
+// A call first passes CheckPolicy. Its handler then calls Authorise with the decoded request, and after a read also
+// Reauthorise.
+package access
 
 import (
 	"cmp"
@@ -14,8 +19,8 @@ import (
 	"holdfast/internal/state/machine"
 )
 
-// accessNode is the member as a Control sees it. All methods may be called from any goroutine.
-type accessNode interface {
+// Node is the member as a Control sees it. All methods may be called from any goroutine.
+type Node interface {
 	// Status returns the state of the member. It is called several times for each request and must be cheap.
 	Status() node.Status
 	// Auth returns the users, roles and tokens.
@@ -35,8 +40,8 @@ type accessNode interface {
 	Corrupt() bool
 }
 
-// loginAudit is the cluster's record of changes and their callers (the changelog).
-type loginAudit interface {
+// Audit is the cluster's record of changes and their callers (the changelog).
+type Audit interface {
 	// ChangelogEnabled reports whether the cluster records callers, refused requests and logins. It is
 	// called for each change and must be cheap.
 	ChangelogEnabled() bool
@@ -44,29 +49,29 @@ type loginAudit interface {
 	Notice(n changelog.Notice)
 }
 
-// controlOptions are the settings of a Control, and the parts of the member that it uses.
-type controlOptions struct {
+// Options are the settings of a Control, and the parts of the member that it uses.
+type Options struct {
 	Tokens     Tokens         // which tokens callers get; default simple tokens
 	Naming     tlsconf.Naming // how a client's verified certificate identifies its user
 	BcryptCost int
 	Logger     *zap.Logger
-	Audit      loginAudit
+	Audit      Audit
 	LeaseKeys  auth.AttachedKeys
 }
 
-// control identifies and authorises the callers of one member. All methods may be called from any goroutine.
-type control struct {
-	node      accessNode
-	front     userFront // node as a userFront, or nil
-	o         controlOptions
+// Control identifies and authorises the callers of one member. All methods may be called from any goroutine.
+type Control struct {
+	node      Node
+	front     Front // node as a Front, or nil
+	o         Options
 	passwords *passwords
 	callers   callerCache
 	permits   permits
 }
 
-// newControl returns the access control of a member.
-func newControl(n accessNode, o controlOptions) *control {
+// New returns the access control of a member.
+func New(n Node, o Options) *Control {
 	o.Tokens = cmp.Or(o.Tokens, Tokens{simple: true, ttl: defaultTokenTTL})
-	front, _ := n.(userFront)
-	return &control{node: n, front: front, o: o, passwords: newPasswords(o.BcryptCost)}
+	front, _ := n.(Front)
+	return &Control{node: n, front: front, o: o, passwords: newPasswords(o.BcryptCost)}
 }

@@ -1,4 +1,4 @@
-package server
+package access
 
 import (
 	"context"
@@ -54,24 +54,24 @@ func (l Login) valid(users *auth.Snapshot) bool {
 }
 
 // Valid reports whether calls can still be made with a login.
-func (c *control) Valid(l Login) bool { return l.valid(c.node.Auth().Snapshot()) }
+func (c *Control) Valid(l Login) bool { return l.valid(c.node.Auth().Snapshot()) }
 
 // AllowAdmin returns a gRPC status unless the caller of ctx may administer the cluster.
-func (c *control) AllowAdmin(ctx context.Context) error {
-	if _, err := c.IdentifyFor(ctx, admin); err != nil {
+func (c *Control) AllowAdmin(ctx context.Context) error {
+	if _, err := c.IdentifyFor(ctx, Admin); err != nil {
 		return rpcerror.Status(err)
 	}
 	return nil
 }
 
 // Authenticating reports whether authentication is enabled, so that callers need a user.
-func (c *control) Authenticating() bool { return c.node.Auth().Snapshot().Enabled() }
+func (c *Control) Authenticating() bool { return c.node.Auth().Snapshot().Enabled() }
 
 // Users returns a value that differs from earlier ones when users or their permissions have changed.
-func (c *control) Users() any { return c.node.Auth().Snapshot() }
+func (c *Control) Users() any { return c.node.Auth().Snapshot() }
 
 // PasswordlessUsers returns the users that were created without a password, by name.
-func (c *control) PasswordlessUsers() []string {
+func (c *Control) PasswordlessUsers() []string {
 	users := c.node.Auth().Snapshot()
 	return slices.DeleteFunc(users.Users(), func(name string) bool { return !users.User(name).NoPassword })
 }

@@ -1,4 +1,4 @@
-package server
+package access
 
 import (
 	"context"
@@ -14,12 +14,12 @@ import (
 
 // A Permit ends a long call when its caller loses a right that the call has used. Every streaming call has one, except
 // those of stream handlers, and so has every unary call that waits for other clients. Handlers need not know of it:
-// CheckPolicy, authorise and ReadableSpans record in the permit of the context what they have allowed.
+// CheckPolicy, Authorise and ReadableSpans record in the permit of the context what they have allowed.
 //
 // A permit depends on the user, the password and the permissions. It does not depend on the token,
 // which may expire during the call.
 type Permit struct {
-	c      *control
+	c      *Control
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
@@ -45,7 +45,7 @@ func permitOf(ctx context.Context) *Permit {
 }
 
 // NewPermit returns a permit for the call of ctx. The caller must close it.
-func (c *control) NewPermit(ctx context.Context) *Permit {
+func (c *Control) NewPermit(ctx context.Context) *Permit {
 	p := &Permit{c: c}
 	p.ctx, p.cancel = context.WithCancelCause(context.WithValue(ctx, permitKey{}, p))
 	c.permits.add(p)
@@ -54,9 +54,9 @@ func (c *control) NewPermit(ctx context.Context) *Permit {
 
 // PermitReading returns a permit for the caller of ctx to read the keys from key to end, as in a
 // Range. The caller must close it. The error is a gRPC status.
-func (c *control) PermitReading(ctx context.Context, key, end []byte) (*Permit, error) {
+func (c *Control) PermitReading(ctx context.Context, key, end []byte) (*Permit, error) {
 	p := c.NewPermit(ctx)
-	if _, err := authorise(p.ctx, c, &auth.Read{Interval: command.NewInterval(key, end)}); err != nil {
+	if _, err := Authorise(p.ctx, c, &auth.Read{Interval: command.NewInterval(key, end)}); err != nil {
 		p.Close()
 		return nil, rpcerror.Status(err)
 	}
@@ -66,8 +66,8 @@ func (c *control) PermitReading(ctx context.Context, key, end []byte) (*Permit, 
 // Context returns a context that ends with the call, and when the permit is lost.
 func (p *Permit) Context() context.Context { return p.ctx }
 
-// withoutToken returns a context for further requests of the call, which stay valid when its token expires.
-func withoutToken(ctx context.Context) context.Context {
+// WithoutToken returns a context for further requests of the call, which stay valid when its token expires.
+func WithoutToken(ctx context.Context) context.Context {
 	p := permitOf(ctx)
 	if p == nil {
 		return ctx
@@ -158,7 +158,7 @@ func (p *Permit) allowedBy(users *auth.Snapshot) error {
 
 // Record remembers a right that the call has used, so that the call can be ended when who loses it. allowed is a
 // method's policy, key ranges to read, or an authorised request. It does nothing on a nil permit.
-func (p *Permit) Record(who caller, allowed any) {
+func (p *Permit) Record(who Caller, allowed any) {
 	if p == nil {
 		return
 	}
@@ -167,8 +167,8 @@ func (p *Permit) Record(who caller, allowed any) {
 		p.mu.login = &Login{who.ID.Name, who.Users.Revision()}
 	}
 	switch a := allowed.(type) {
-	case policy:
-		p.mu.admin = p.mu.admin || a == admin
+	case Policy:
+		p.mu.admin = p.mu.admin || a == Admin
 	case command.Spans:
 		p.mu.reads = append(p.mu.reads, a...).Normalize()
 	case *command.Range:
@@ -221,7 +221,7 @@ func (ps *permits) remove(p *Permit) {
 
 // run checks the rights of all long calls again whenever users or roles have changed. So a call that sends nothing
 // also ends when its caller loses a right.
-func (ps *permits) run(c *control, stop <-chan struct{}) {
+func (ps *permits) run(c *Control, stop <-chan struct{}) {
 	ticker := time.NewTicker(permitInterval)
 	defer ticker.Stop()
 	var seen *auth.Snapshot
@@ -247,10 +247,10 @@ func (ps *permits) run(c *control, stop <-chan struct{}) {
 
 // ReadableSpans identifies the caller and returns the key ranges that the caller may read. It records them for a
 // streaming call, so that the call ends if the caller loses that right.
-func (c *control) ReadableSpans(ctx context.Context) (caller, command.Spans, error) {
+func (c *Control) ReadableSpans(ctx context.Context) (Caller, command.Spans, error) {
 	who, err := c.Identify(ctx)
 	if err != nil {
-		return caller{}, nil, err
+		return Caller{}, nil, err
 	}
 	spans, err := who.Users.Readable(who.ID)
 	if err == nil {

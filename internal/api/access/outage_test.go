@@ -1,4 +1,4 @@
-package server
+package access
 
 import (
 	"context"
@@ -21,7 +21,7 @@ import (
 
 // cutOffNode is a node whose view of the quorum a test decides.
 type cutOffNode struct {
-	accessNode
+	Node
 	users     *auth.Store
 	leader    atomic.Uint64
 	learner   bool
@@ -36,7 +36,7 @@ func (n *cutOffNode) Auth() *auth.Store                   { return n.users }
 func (n *cutOffNode) Corrupt() bool                       { return n.corrupt }
 func (n *cutOffNode) ReadIndex(ctx context.Context) error { return n.readIndex(ctx) }
 
-type auditOff struct{ loginAudit }
+type auditOff struct{ Audit }
 
 func (auditOff) ChangelogEnabled() bool { return false }
 
@@ -75,7 +75,7 @@ func TestCheckWithoutQuorum(t *testing.T) {
 	} {
 		x.node.users = users
 		x.node.leader.Store(x.leader)
-		s := newControl(x.node, controlOptions{BcryptCost: 4, Logger: zap.NewNop(), Audit: auditOff{}})
+		s := New(x.node, Options{BcryptCost: 4, Logger: zap.NewNop(), Audit: auditOff{}})
 		virtualtime.Test(t, func(t *testing.T) {
 			if err := s.CheckWithoutQuorum(t.Context(), "root", "root"); !errors.Is(err, x.want) {
 				t.Errorf("%s: %v, want %v", name, err, x.want)
@@ -88,7 +88,7 @@ func TestCheckWithoutQuorum(t *testing.T) {
 // has returned is refused.
 func TestCheckWithoutQuorumWaitsItsTurn(t *testing.T) {
 	n := &cutOffNode{users: rootOnly(t)}
-	s := newControl(n, controlOptions{BcryptCost: 4, Logger: zap.NewNop(), Audit: auditOff{}})
+	s := New(n, Options{BcryptCost: 4, Logger: zap.NewNop(), Audit: auditOff{}})
 	virtualtime.Test(t, func(t *testing.T) {
 		s.passwords.queue.free = 0 // logins have all processors
 		flood, end := context.WithCancel(t.Context())

@@ -1,4 +1,4 @@
-package server
+package access
 
 import (
 	"context"
@@ -23,8 +23,8 @@ import (
 // none. So a member without a quorum checks the password of a user with the role root against its last state. That
 // check opens the overview and nothing else: it yields no token, and no identity that identify would accept.
 
-// quorumTimeout is how long a member that knows a leader waits for it to confirm the quorum.
-const quorumTimeout = 2 * time.Second
+// QuorumTimeout is how long a member that knows a leader waits for it to confirm the quorum.
+const QuorumTimeout = 2 * time.Second
 
 var (
 	errLoginPossible = status.Error(codes.FailedPrecondition, "the member has a quorum, or authentication is disabled: use the ordinary login")
@@ -35,12 +35,12 @@ var (
 
 // lacksQuorum reports whether the member is cut off from a quorum. A voter forgets its leader after an election
 // timeout. A learner never does, so it has to ask.
-func (c *control) lacksQuorum(ctx context.Context) bool {
+func (c *Control) lacksQuorum(ctx context.Context) bool {
 	if state := c.node.Status(); state.Leader == 0 || !state.Learner {
 		return state.Leader == 0
 	}
 	// The caller's deadline must not pass for the silence of the leader.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), quorumTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), QuorumTimeout)
 	defer cancel()
 	return c.ReadOwnIndex(ctx) != nil && ctx.Err() != nil // a refusal says nothing about the quorum
 }
@@ -48,7 +48,7 @@ func (c *control) lacksQuorum(ctx context.Context) bool {
 // CheckWithoutQuorum checks a password against the member's local users, so that operators can see the cluster's health
 // during an outage. It returns a gRPC status unless the member has no quorum and the user has the role root and this
 // password.
-func (c *control) CheckWithoutQuorum(ctx context.Context, name, password string) error {
+func (c *Control) CheckWithoutQuorum(ctx context.Context, name, password string) error {
 	if !c.Authenticating() || !c.lacksQuorum(ctx) {
 		return errLoginPossible
 	}
@@ -90,7 +90,7 @@ type OutageLogin struct {
 
 // LoginWithoutQuorum checks a password as Overview.GetWithoutQuorum does, and counts and is audited as that call. The error
 // is a gRPC status. Its code is FailedPrecondition if LogIn is to be used instead.
-func (c *control) LoginWithoutQuorum(ctx context.Context, local grpc.ClientConnInterface, name, password string) (OutageLogin, error) {
+func (c *Control) LoginWithoutQuorum(ctx context.Context, local grpc.ClientConnInterface, name, password string) (OutageLogin, error) {
 	state := c.node.Status()
 	l := OutageLogin{name, c.node.Auth().Snapshot(), state.Index, state.Leaderless}
 	if state.Leader != 0 && !state.Learner {
@@ -103,7 +103,7 @@ func (c *control) LoginWithoutQuorum(ctx context.Context, local grpc.ClientConnI
 }
 
 // OutageLasts reports whether the member has been without a quorum ever since l was checked.
-func (c *control) OutageLasts(ctx context.Context, l OutageLogin) bool {
+func (c *Control) OutageLasts(ctx context.Context, l OutageLogin) bool {
 	state := c.node.Status()
 	return c.node.Auth().Snapshot() == l.users && state.Index == l.committed && state.Leaderless.Equal(l.leaderless) && c.lacksQuorum(ctx)
 }
