@@ -19,6 +19,7 @@ type Facts struct {
 
 	Term            ident.Term
 	Leader          ident.MemberID // 0 when unknown
+	Time            uint64         // the cluster time if this member leads, else 0
 	Commit, Applied ident.Index
 	Queued, Written uint64        // appends that the log's writer has got, and those that it has finished
 	Steps           uint64        // grows while the applier is within a long command, or waits for a store that writes its files
@@ -262,7 +263,7 @@ func (m *Monitor) Report() (payload []byte, to []ident.MemberID) {
 	f := &m.facts
 	r := report{summary: summary{Fault: m.found, Standing: m.standing(m.works), Accepts: !f.Starting && !f.Untrusted && !m.state.TurnsAway,
 		Pauses: uint8(len(m.pauses)), Term: f.Term, Leader: f.Leader, Applied: f.Applied, Waiting: m.waiting()}}
-	r.extension = extension{m.ownPatience, f.Ample}
+	r.extension = extension{m.ownPatience, f.Ample, f.Time}
 	if m.Withdraws() && f.Leader == m.self {
 		r.Leader = 0 // see Resigned
 	}

@@ -267,9 +267,9 @@ func TestDispensable(t *testing.T) {
 func TestReportFormat(t *testing.T) {
 	const golden = "010302010001" + "0000000000000007" + "0000000000000001" + "0000000000000100" + "000000003b9aca00" +
 		"0000000000000002" + "0000000000000005" + "0000000000000006"
-	const extended = "0000000000000009" + "01" + "0000000000000008"
+	const extended = "0000000000000009" + "01" + "0000000000000004" + "0000000000000008"
 	want := report{summary{Fault: CutOff, Standing: led, Accepts: true, Term: 7, Leader: 1, Applied: 256, Waiting: time.Second}, []link{{2, 5, 6}},
-		extension{9, true}, []uint64{8}}
+		extension{9, true, 4}, []uint64{8}}
 	b := want.encode()
 	if hex.EncodeToString(b) != golden+extended {
 		t.Errorf("the format has changed: %x", b)

@@ -23,6 +23,7 @@ type report struct {
 type extension struct {
 	Patience time.Duration // as the sender's own election timeout gives it
 	Ample    bool          // its disk has ample room
+	Time     uint64        // Facts.Time
 }
 
 type summary struct {

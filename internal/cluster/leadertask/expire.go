@@ -85,7 +85,7 @@ func (c *expiry) readAhead(ctx context.Context, ids []ident.LeaseID) int {
 			}
 			began := c.Clock.Now()
 			c.Node.Warm(piece)
-			c.Node.LogTime() // this may take long, and the cluster time must be logged every 500 ms (leadertask.K2)
+			c.Node.KeepTime() // this may take long, and the cluster time must be logged meanwhile (leadertask.K2)
 			_ = node.Sleep(ctx, c.Clock, expireThrottle.After(c.Clock.Now()-began))
 		}
 		if read += len(keys); read >= aheadTotalKeys {

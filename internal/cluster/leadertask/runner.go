@@ -7,8 +7,8 @@
 //
 //	K1  Only a leader that has applied an entry of its own term does the leader's tasks. Before that it does
 //	    not know the cluster time.
-//	K2  While any lease lives, an entry is logged at least every 500 ms. So a change of the leader or a restart
-//	    extends leases by less than that.
+//	K2  While any lease or token lives, entries are logged so often that a crash extends it by less than 1 % of its TTL,
+//	    or 500 ms if that is more.
 //	K3  Expiry is proposed in bounded batches, one after another. Each should take at most two milliseconds to
 //	    apply, and is followed by a pause of the same length. So a put waits for one batch at most. A lease with
 //	    very many keys takes longer, because all of them go in one revision. All members read them ahead.
@@ -40,6 +40,8 @@ type Node interface {
 	ClusterTime() (elapsed uint64, leading bool)
 	// LogTime asks for an entry with the time if the last entry is older than 250 ms.
 	LogTime()
+	// KeepTime calls LogTime as rarely as leases and tokens allow.
+	KeepTime()
 	// Leases returns the table of leases.
 	Leases() *lease.Table
 	// Following returns the state of a migration, in which this cluster copies another one and refuses writes.
@@ -89,7 +91,7 @@ func (t Tasks) propose(ctx context.Context, c command.Command) error {
 	return reply.Err
 }
 
-// interval is the longest time between two turns. It is half of what leadertask.K2 promises.
+// interval is the longest time between two turns. It is half of the 500 ms in leadertask.K2.
 const interval = 250 * time.Millisecond
 
 // minInterval is the shortest time between two turns, so that leases that expire one after another share a batch.
@@ -152,7 +154,7 @@ func (c *expiry) runDue(ctx context.Context) time.Duration {
 	if !hasLeases {
 		return interval
 	}
-	c.Node.LogTime() // so that a new leader or a restart extends the leases only a little
+	c.Node.KeepTime() // so that a new leader or a restart extends the leases only a little
 	deadline += lease.Grace
 	now, _ = c.Node.ClusterTime()
 	if deadline <= now {

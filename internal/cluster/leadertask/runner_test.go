@@ -33,7 +33,7 @@ type fake struct {
 	fail    error
 	cost    time.Duration // the applier's time for each lease
 	applied time.Duration
-	times   int     // calls of LogTime
+	times   int     // calls of LogTime and KeepTime
 	batches []int   // leases in each proposal
 	ended   []int64 // ids of the ended leases
 	mark    bool    // MarkDue
@@ -67,6 +67,7 @@ func newFake(t *testing.T) *fake {
 
 func (f *fake) ClusterTime() (uint64, bool) { return f.now, f.leading }
 func (f *fake) LogTime()                    { f.times++ }
+func (f *fake) KeepTime()                   { f.times++ }
 func (f *fake) Leases() *lease.Table        { return f.table }
 func (f *fake) ApplyTime() time.Duration    { return f.applied }
 

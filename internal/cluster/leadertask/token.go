@@ -35,7 +35,7 @@ func (t Tasks) KeepTokens(ctx context.Context, uses *node.TokenUses) {
 			if !leading || t.Node.Auth().Tokens() == 0 {
 				continue
 			}
-			t.Node.LogTime()
+			t.Node.KeepTime()
 			if t.Node.Auth().Due(now) {
 				t.logUses(ctx, nil) // applying the command removes the expired tokens
 			}

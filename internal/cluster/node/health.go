@@ -125,6 +125,9 @@ func (m *monitor) facts() health.Facts {
 		Written: n.writer.written.Load(), Queued: n.writer.queued.Load(), Ticked: time.Duration(n.lastTick.Load())}
 	f.Full, f.Ample = n.Space.low.Load(), n.Space.ample()
 	f.Steps = n.applier.steps.Load() + n.current.Load().DB.StallProgress()
+	if lead := n.leading.Load(); lead != nil && lead.term == s.Term {
+		f.Time = lead.elapsed(n.now())
+	}
 	for _, member := range n.Replica.Machine().Members() {
 		if member.ID == n.Identity.Member {
 			f.Voter = !member.Learner
@@ -153,6 +156,11 @@ func (m *monitor) takeReports(ms []transport.Message) []transport.Message {
 		}
 		if err := m.mu.health.Receive(message.From, message.Payload); err != nil {
 			m.node.Logger.Warn("dropped a message from another member", zap.Stringer("member", message.From), zap.Error(err))
+			continue
+		}
+		applied := m.node.applied.Load().Position
+		if elapsed := m.mu.health.LeaderTime(message.From, applied); elapsed != 0 {
+			m.node.time.reported.Store(&reportedTime{applied.Term, elapsed})
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(ms), isReport)

@@ -35,8 +35,8 @@ func (n *Node) TransferLeadership(ctx context.Context, to ident.MemberID) error 
 	if to == n.Identity.Member {
 		return nil
 	}
-	n.runOnLoop(func(*loopState) error {
-		n.Replica.Transfer(to)
+	n.runOnLoop(func(l *loopState) error {
+		l.transfer(to)
 		return nil
 	})
 	err := waitUntil(ctx, n, &n.leaderChanged, n.requestTimeout(), func() bool { return n.Status().Leader == to })
@@ -49,12 +49,13 @@ func (n *Node) TransferLeadership(ctx context.Context, to ident.MemberID) error 
 // transferBeforeStop lets another member lead before this one stops, so that clients do not wait for an election.
 func transferBeforeStop(n *Node) {
 	if s := n.Status(); !s.Leading || s.SoleVoter {
+		logTimeBeforeStop(n)
 		return
 	}
 	n.runOnLoop(func(l *loopState) error {
 		if to, found := l.pickTransferee(nil); found {
 			n.Logger.Info("transferring leadership before this member stops", zap.Stringer("to", to))
-			n.Replica.Transfer(to)
+			l.transfer(to)
 		}
 		return nil
 	})

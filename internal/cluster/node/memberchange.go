@@ -199,7 +199,7 @@ func (l *loopState) proposeMemberChange(next waitingChange) (done bool, err erro
 		l.memberChanges.handedOver = l.state.Term
 		if to, found := l.pickTransferee(func(id ident.MemberID) bool { return removes(change, id) }); found {
 			l.node.Logger.Info("transferring leadership before this member is removed", zap.Stringer("to", to))
-			l.node.Replica.Transfer(to)
+			l.transfer(to)
 			l.rejectMemberChange(rejectRetry, "")
 			return true, l.dispatch()
 		}

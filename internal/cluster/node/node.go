@@ -156,6 +156,7 @@ type Node struct {
 	applier   applier
 	lookahead lookahead
 	stores    stores
+	time      timekeeper
 	monitor   monitor
 	hub       *watch.Hub
 	metrics   *metrics

@@ -57,7 +57,7 @@ func (l *loopState) decideLeadership() {
 	m.mu.Unlock()
 	switch {
 	case handOver && h.Cause.Urgent():
-		n.Replica.Transfer(h.To)
+		l.transfer(h.To)
 	case handOver:
 		m.questions <- h // has room, because no other question is under way
 	case resigned && n.Replica.Gone(l.state.Leader, n.Peers.priorityOf):
@@ -107,7 +107,7 @@ func (m *monitor) askSuccessors(ctx context.Context) {
 				m.mu.Lock()
 				defer m.mu.Unlock()
 				if m.mu.succession.Answer(n.now(), facts, h, refusal) {
-					n.Replica.Transfer(h.To)
+					l.transfer(h.To)
 				}
 				return nil
 			})

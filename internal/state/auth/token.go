@@ -3,7 +3,9 @@ package auth
 import (
 	"container/heap"
 	"maps"
+	"math"
 	"sync/atomic"
+	"time"
 
 	"holdfast/internal/state/command"
 )
@@ -66,6 +68,19 @@ func (t *tokens) find(id command.TokenID) *Token {
 		return nil
 	}
 	return (*shard)[id]
+}
+
+// ShortestTTL scans the tokens for the shortest TTL. Without tokens it returns the longest duration. Any goroutine may call it.
+func (s *Store) ShortestTTL() time.Duration {
+	shortest := uint64(math.MaxInt64)
+	for i := range s.tokens.shards {
+		if shard := s.tokens.shards[i].Load(); shard != nil {
+			for _, token := range *shard {
+				shortest = min(shortest, token.TTL)
+			}
+		}
+	}
+	return time.Duration(shortest)
 }
 
 // change replaces the map that holds id by a copy that do has changed.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
@@ -112,6 +113,19 @@ func (t *Table) Len() int {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return len(t.mu.index)
+}
+
+// ShortestTTL scans the leases for the shortest TTL. Without leases it returns MaxTTL.
+func (t *Table) ShortestTTL() time.Duration {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	shortest := int64(MaxTTL)
+	for i := range t.mu.slots {
+		if ttl := t.mu.slots[i].TTL; ttl != 0 {
+			shortest = min(shortest, ttl)
+		}
+	}
+	return time.Duration(shortest) * time.Second
 }
 
 // Get returns a lease and whether it exists.

@@ -1,0 +1,25 @@
+package health
+
+import (
+	"testing"
+	"time"
+
+	"holdfast/internal/lib/ident"
+)
+
+func TestTimeInReports(t *testing.T) {
+	m := NewMonitor(1, 100*time.Millisecond, time.Second)
+	r := report{summary: summary{Accepts: true, Term: 3, Leader: 2, Applied: 10}}
+	if err := m.Receive(2, r.encode()); err != nil || m.SharesTime() {
+		t.Errorf("a member of an older release counts as knowing the time, %v", err)
+	}
+	r.extension = extension{Patience: time.Second, Time: 77}
+	if err := m.Receive(2, r.encode()); err != nil || !m.SharesTime() {
+		t.Errorf("a member of this release counts as not knowing the time, %v", err)
+	}
+	for applied, want := range map[ident.Position]uint64{{Term: 3, Index: 10}: 77, {Term: 3, Index: 9}: 0, {Term: 4, Index: 11}: 0} {
+		if got := m.LeaderTime(2, applied); got != want {
+			t.Errorf("at %v the time is %d, want %d", applied, got, want)
+		}
+	}
+}

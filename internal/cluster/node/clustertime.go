@@ -1,0 +1,134 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/command"
+)
+
+// Cluster time is the clock of leases and tokens. Each entry carries it, and a new leader continues it from the last
+// applied entry. So a crash lengthens leases by the age of that entry, and never shortens them. Between entries, the
+// other members learn the time from the leader's health reports.
+
+// timekeeper is the state that lets an idle leader log the time rarely.
+type timekeeper struct {
+	reported atomic.Pointer[reportedTime] // nil before the first report of a leader
+	withheld atomic.Bool                  // the last call of KeepTime did not ask for an entry
+
+	mu struct {
+		sync.Mutex
+		applied  ident.Index
+		shortest time.Duration // the shortest TTL of a lease or token at that index
+	}
+}
+
+// reportedTime is valid only in its term, because the next leader may continue from an earlier time.
+type reportedTime struct {
+	term    ident.Term
+	elapsed uint64
+}
+
+// ClusterTime returns the cluster time in nanoseconds. leading reports that this member leads and its tasks have begun.
+// Then the result is the time that a new entry would carry. Otherwise it is that of the last applied entry or report.
+func (n *Node) ClusterTime() (elapsed uint64, leading bool) {
+	applied := n.applied.Load()
+	if l := n.leading.Load(); l != nil && l.ready && !n.Trust.atLeast(Accused) {
+		return max(applied.Elapsed, l.elapsed(n.now())), true
+	}
+	if r := n.time.reported.Load(); r != nil && r.term == applied.Position.Term {
+		return max(applied.Elapsed, r.elapsed), false
+	}
+	return applied.Elapsed, false
+}
+
+// LogTime asks for the cluster time to be logged. If this member leads and its last entry is older
+// than 250 ms, the loop makes an entry that carries only the time. LogTime does not wait.
+func (n *Node) LogTime() {
+	if !n.queue.timeWanted.Swap(true) {
+		n.loop.signal()
+	}
+}
+
+// KeepTime calls LogTime as rarely as leases and tokens allow. If it is called every 250 ms, a crash lengthens them by
+// less than 1 % of their TTL, or 500 ms if that is more.
+func (n *Node) KeepTime() {
+	withhold := n.mayWithholdTime()
+	if n.time.withheld.Store(withhold); !withhold {
+		n.LogTime()
+	}
+}
+
+// mayWithholdTime reports whether the next entry with the time can wait for the next call.
+func (n *Node) mayWithholdTime() bool {
+	n.monitor.mu.Lock()
+	shared := n.monitor.mu.health.SharesTime()
+	n.monitor.mu.Unlock()
+	lead, applied := n.leading.Load(), n.applied.Load()
+	// An entry that is not applied yet may grant a shorter lease.
+	if !shared || lead == nil || n.Status().Index > applied.Position.Index {
+		return false
+	}
+	age := time.Duration(lead.elapsed(n.now()) - applied.Elapsed)
+	if age < timeInterval { // so a busy leader never scans its leases
+		return true
+	}
+	mu := &n.time.mu
+	mu.Lock()
+	defer mu.Unlock()
+	if mu.applied != applied.Position.Index {
+		mu.applied, mu.shortest = applied.Position.Index, min(n.Leases().ShortestTTL(), n.Auth().ShortestTTL())
+	}
+	// The intervals of a new leader grow gradually, so that leases expire even if every leader crashes soon.
+	return age+2*timeInterval < min(mu.shortest/100, time.Duration(applied.Elapsed-lead.base))
+}
+
+// logTime proposes the time if LogTime has asked for it and this leader has made no entry lately.
+func (l *loopState) logTime() error {
+	if !l.node.queue.timeWanted.Swap(false) || l.state.Role != raft.StateLeader || !l.pacer.mayLogTime(l.node.now()) {
+		return nil
+	}
+	if err := l.proposeTime(); err != nil {
+		return err
+	}
+	return l.dispatch()
+}
+
+// proposeTime proposes an entry without commands, if this member leads.
+func (l *loopState) proposeTime() error {
+	if _, leading := l.node.ClusterTime(); !leading {
+		return nil
+	}
+	l.pacer.lastEntry = l.node.now()
+	err := l.node.Replica.Propose(command.AppendEntry(nil, &command.Entry{Elapsed: l.elapsed(), Wall: l.node.Clock.Wall().UnixNano()}))
+	if errors.Is(err, raft.ErrProposalDropped) {
+		return nil
+	}
+	return err
+}
+
+// transfer hands leadership over. raft first gives the successor all entries, so it continues from the present time.
+func (l *loopState) transfer(to ident.MemberID) {
+	if l.node.time.withheld.Load() && l.pacer.mayLogTime(l.node.now()) {
+		_ = l.proposeTime() // without the entry, the handover costs as much time as a crash
+	}
+	l.node.Replica.Transfer(to)
+}
+
+// logTimeBeforeStop lets a sole voter continue from the present time at its next start.
+func logTimeBeforeStop(n *Node) {
+	now, leading := n.ClusterTime()
+	if !leading || !n.time.withheld.Load() {
+		return
+	}
+	n.runOnLoop((*loopState).proposeTime)
+	for until := n.now() + transferTimeout; n.applied.Load().Elapsed < now && n.now() < until; {
+		_ = Sleep(context.Background(), n.Clock, time.Millisecond)
+	}
+}
