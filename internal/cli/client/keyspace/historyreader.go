@@ -88,7 +88,7 @@ func openArchiveFor(ctx context.Context, f *connect.Program, cmd *cobra.Command,
 	if err != nil {
 		return nil, err
 	}
-	return openArchive(ctx, f, from, keys, connect.TargetCluster{Cluster: members.Header.ClusterId, Warnings: cmd.ErrOrStderr()})
+	return openArchive(ctx, f, from, keys, connect.TargetCluster{Cluster: members.Header.GetClusterId(), Warnings: cmd.ErrOrStderr()})
 }
 
 // historyFlags has the flags --at (a time or a revision) and --from (an archive).

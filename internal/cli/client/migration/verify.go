@@ -191,7 +191,7 @@ func (v *verification) run(ctx context.Context, rev int64) error {
 // checkDistinct fails if both sides reach one cluster, which is always equal to itself. The cluster id alone cannot tell,
 // because all clusters with default settings share one. So the term and the members with their URLs count too.
 func (v *verification) checkDistinct(ctx context.Context) error {
-	var identities [2]string
+	identities := [2]string{"here", "there"}
 	for i, s := range v.sides {
 		asked, cancel := context.WithTimeout(ctx, s.connector.Timeout)
 		list, err := s.client.MemberList(asked, clientv3.WithSerializable())
@@ -199,7 +199,9 @@ func (v *verification) checkDistinct(ctx context.Context) error {
 		if err != nil {
 			return s.wrapError("list the members", err)
 		}
-		identities[i] = fmt.Sprint(list.Header.ClusterId, list.Header.RaftTerm, list.Members)
+		if list.Header != nil { // a gRPC proxy lists itself, and does not say which cluster is behind it
+			identities[i] = fmt.Sprint(list.Header.ClusterId, list.Header.RaftTerm, list.Members)
+		}
 	}
 	here, there := v.sides[0].client.Endpoints(), v.sides[1].client.Endpoints()
 	if identities[0] == identities[1] || slices.ContainsFunc(here, func(e string) bool { return slices.Contains(there, e) }) {
