@@ -292,6 +292,7 @@ func TestBackupsOfTwoClustersIntegration(t *testing.T) {
 	}
 	b.save("Removed 000003-full.backup.\n", "--keep=1")
 	b.run(0, "000002-full.backup", "backup", "verify", b.dir)
+	b.run(0, "backups of several clusters", "restore", b.dir, "--data-dir", filepath.Join(t.TempDir(), "restored"))
 	_, remove, _ := strings.Cut(servertest.Run(t, "", "backup", b.dir, "--keep=1", "--endpoints", b.server.Endpoint()).Stderr, "remove them with: ")
 	if out, err := exec.Command("sh", "-c", remove).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %s, %v", remove, out, err)

@@ -161,6 +161,10 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, keys connect.Keys, wa
 	last := &chain[len(chain)-1]
 	setDefaultToken(cmd, &o, last.Cluster.String())
 	fmt.Fprintf(cmd.ErrOrStderr(), "Restoring revision %d from the backup of %s.\n", cmp.Or(want.Revision, last.Revision), timetext.Point(last.Time))
+	if backup.OfSeveralClusters(chains) {
+		cmdline.Warn(cmd, "this directory may have backups of several clusters, for example after a restore or a start with an empty data directory. "+
+			"Check with \"holdfast backup list\" that this is the backup that you want. --at chooses another.")
+	}
 	highest := slices.MaxFunc(slices.Concat(chains...), func(a, b backup.File) int { return cmp.Compare(a.Revision, b.Revision) }).Revision
 	raiseAbove(cmd, &o, cmp.Or(want.Revision, last.Revision), highest)
 	err = runRestore(cmd, o, func(progress *terminal.Progress) (restore.Result, error) {

@@ -120,14 +120,20 @@ func AtTime(chains []Chain, at time.Time) (Chain, error) {
 	return nil, fmt.Errorf("no backup is as old as %s; the first was taken at %s", timetext.Format(at), timetext.Point(oldestTime))
 }
 
+// OfSeveralClusters reports whether a chain is known to be of another cluster than the last one. A cluster that was
+// restored, or started with an empty data directory, counts as another.
+func OfSeveralClusters(chains []Chain) bool {
+	return slices.ContainsFunc(chains, func(c Chain) bool {
+		a, b := c[0], chains[len(chains)-1][0]
+		return a.Cluster != b.Cluster || b.BackupID&command.BackupTag == command.BackupBegun && !command.SameSeries(a.BackupID, b.BackupID)
+	})
+}
+
 // FirstMissing returns the first number that is missing in the sequence of backup files, or 0. A gap after a chain with
 // compressed files, or with other master keys than the next chain, does not count: Prune spares such chains and deletes later
 // ones. For the same reason, no gap between chains counts in a directory with backups of several clusters.
 func FirstMissing(chains []Chain) uint64 {
-	shared := slices.ContainsFunc(chains, func(c Chain) bool {
-		a, b := c[0], chains[len(chains)-1][0]
-		return a.Cluster != b.Cluster || b.BackupID&command.BackupTag == command.BackupBegun && !command.SameSeries(a.BackupID, b.BackupID)
-	})
+	shared := OfSeveralClusters(chains)
 	previous := uint64(0)
 	for c, chain := range chains {
 		for i := range chain {
