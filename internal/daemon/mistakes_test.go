@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"holdfast/internal/config"
+	"holdfast/internal/feature/recovery/archiver"
 	"holdfast/internal/feature/recovery/restore"
+	"holdfast/internal/storage/store"
 	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
@@ -305,5 +307,28 @@ func TestSurvivorLacksARole(t *testing.T) {
 		c.end(c.Members...)
 		c.Start(behind)
 		c.verdictSays(behind, "The archive has the same keys, but is newer")
+	})
+}
+
+// TestSurvivorOfAnEarlierTimeline: the archive is newer than a survivor if a restored cluster has gone on in it.
+func TestSurvivorOfAnEarlierTimeline(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := newListed(t, 3, 3, "--archive="+t.TempDir())
+		c.Start(c.Members...)
+		c.greet(c.Members[0])
+		time.Sleep(5 * time.Second)
+		first := c.Leader()
+		old := c.Others(first)[0]
+		c.must(first.Node().WithStore(archiver.AbandonTimeline)) // as a restore does
+		c.must(first.Node().WithStore(func(db *store.DB) error { return db.Flush() }))
+		c.end(c.Members...)
+		time.Sleep(time.Minute)
+		first.Config.ForceNewCluster = true
+		c.Start(first)
+		c.Put(c.Client(first), "late", "write")
+		time.Sleep(10 * time.Second)
+		c.end(first)
+		c.Start(old)
+		c.verdictSays(old, "use the archive")
 	})
 }

@@ -138,6 +138,8 @@ func (f *facts) addNoQuorum(r *findingList, id string, pairs ...string) {
 		pairs = append(pairs, "archived", fmt.Sprint(archived), "name", f.nameAt(best), "revision", fmt.Sprint(best.status.Header.Revision))
 	} else if best != nil && f.overview.GetArchive() {
 		highest += best.describeArchiveComparison()
+	} else if best != nil && f.overview.GetBackupRevision() > 0 {
+		highest += fmt.Sprintf(" If your latest backup goes beyond revision %d, restore that instead.", best.status.Header.Revision)
 	}
 	if len(unreported) > 0 {
 		highest += " The index of " + enumerate(slices.Sorted(slices.Values(unreported))) + " is not known yet and may be higher: check again before you choose."

@@ -53,6 +53,7 @@ import (
 // Node is a member as an Archiver needs it. Its methods may be called at any time.
 type Node interface {
 	ClusterID() ident.ClusterID
+	Status() node.Status
 	// Hold and WithStore keep the current store open while it is used.
 	Hold() (*node.Handle, error)
 	WithStore(func(*store.DB) error) error

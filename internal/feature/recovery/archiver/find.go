@@ -21,6 +21,7 @@ type followerState struct {
 	end      archive.Position
 	// newest is the end of the timeline of this store, even if a leader that this member never heard of has written it.
 	newest archive.RestorePoint
+	folder string // of that timeline
 }
 
 // timelineMatch says how a timeline relates to this member's store.
@@ -215,17 +216,17 @@ func (a *Archiver) abandonTimeline(w *timelineWriter) error {
 // yet. It looks for the timeline at first and after warnAfter without progress; otherwise it only lists the new segments.
 func (a *Archiver) pollProgress(ctx context.Context) (err error) {
 	s := &a.follower
-	defer func() { a.Metrics.ahead.Set(float64(a.aheadOfLog(s.newest, err))) }()
+	defer func() { a.Metrics.ahead.Set(float64(a.aheadOfLog(ctx, s.newest, err))) }()
 	if s.timeline == nil || a.Clock.Now()-a.advancedAt > warnAfter {
 		// The leader may have begun another timeline meanwhile.
 		match, err := a.findTimeline(ctx)
 		if err == nil && !match.found() && a.Clock.Now()-a.advancedAt > warnAfter {
 			return fmt.Errorf("%s has no files of this cluster: check that it is mounted, and that the leader writes to the same archive", a.Location)
 		}
-		if s.newest = match.end; err != nil || !match.mine {
+		if s.newest, s.folder = match.end, match.timeline.Folder; err != nil || !match.mine {
 			return err
 		}
-		*s = followerState{timeline: &match.timeline, end: match.end.Position, newest: match.end}
+		*s = followerState{timeline: &match.timeline, end: match.end.Position, newest: match.end, folder: s.folder}
 		a.setArchived(match.end)
 		return a.saveTimeline(match.timeline)
 	}
@@ -255,9 +256,20 @@ const notCompared = -1
 
 // aheadOfLog returns the revision at the end of the archive if this member has its last entry neither applied nor in its log,
 // and otherwise 0. After the loss of a majority, that decides between a restore and --force-new-cluster.
-func (a *Archiver) aheadOfLog(end archive.RestorePoint, readErr error) ident.Revision {
+func (a *Archiver) aheadOfLog(ctx context.Context, end archive.RestorePoint, readErr error) ident.Revision {
 	if readErr != nil || end.Position.Revision == 0 {
 		return notCompared
+	}
+	if a.Node.Status().Leader == 0 { // a restored or forced cluster may have gone on in another timeline
+		all, err := archive.Summarize(ctx, a.ObjectStore, a.keys)
+		own := slices.IndexFunc(all, func(s archive.Summary) bool { return s.Timeline.Folder == a.follower.folder })
+		if err != nil || own < 0 {
+			return notCompared
+		}
+		related := archive.Related(all, own)
+		if latest := related[len(related)-1]; latest.Began.After(all[own].End) {
+			return latest.Last
+		}
 	}
 	same, known := a.Node.HasEntry(ident.Position{Index: end.Position.Index, Term: end.Term})
 	if same && known || end.Position.Index <= a.Node.Applied().Position.Index {
