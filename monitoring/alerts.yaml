@@ -144,6 +144,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The archive of {{ $labels.job }} is more than five minutes behind; "holdfast archive" says why.'
+      - alert: holdfastBackupsStopped
+        expr: >-
+          time() - max by (job) (max_over_time(holdfast_backup_time_seconds{job=~".*(etcd|holdfast).*"}[7d])) > 93600
+          and sum by (job) (changes(holdfast_backup_time_seconds{job=~".*(etcd|holdfast).*"}[7d])) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.job }} had regular backups this week, but none was stored in the last 26 hours.'
       - alert: holdfastArchiveGap
         expr: increase(holdfast_archive_gaps_total{job=~".*(etcd|holdfast).*"}[1h]) > 0
         labels: {severity: warning}
