@@ -178,6 +178,22 @@ func TestQuietWatchesSurvive(t *testing.T) {
 	})
 }
 
+// A quiet watch stays through a short fault, so a compaction that its member has not heard of does not cancel it.
+func TestQuietWatchMissesNoCompaction(t *testing.T) {
+	followerFaults(t, func(t *testing.T, c *faultyCluster, endure func(time.Duration)) {
+		client := c.Client(c.follower)
+		watch := client.Watch(t.Context(), "quiet")
+		c.Put(client, "other", "")
+		client.SetEndpoints(c.follower.ClientAddress, c.leader.ClientAddress)
+		time.AfterFunc(300*time.Millisecond, func() { c.compact(t) })
+		endure(2500 * time.Millisecond)
+		c.Put(c.Client(c.leader), "quiet", "changed")
+		if r := <-watch; len(r.Events) != 1 {
+			t.Errorf("the watch gets %+v", r)
+		}
+	})
+}
+
 // A member that catches up sends large watch responses. Each is one chunk, because etcd3gw decodes chunks by themselves.
 func TestJSONWatchChunks(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {

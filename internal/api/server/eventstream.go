@@ -128,8 +128,8 @@ func (stream *eventStream) finish(err error) {
 // are event streams.
 type streamMonitor struct {
 	s      *Server
-	fewer  chan struct{} // there may be no calls left
-	moving atomic.Bool   // the member turned clients away at the last moveStreams
+	fewer  chan struct{}             // there may be no calls left
+	moving atomic.Pointer[time.Time] // since when the member turns clients away; nil if it did not at the last moveStreams
 	mu     struct {
 		sync.Mutex
 		calls map[*eventStream]struct{}
@@ -177,7 +177,7 @@ func (o *streamMonitor) run() {
 		case <-o.fewer:
 		case <-ticker.C:
 			changed = o.moveStreams()
-			if state, _ := o.s.o.Health(); state.Fault != health.DiskFull {
+			if state, _ := o.s.o.Health(); state.Fault != health.DiskFull || !state.TurnsAway {
 				hadRoom = time.Now()
 			} else if time.Since(hadRoom) >= fullDiskSilence {
 				hadRoom = time.Now()

@@ -196,8 +196,11 @@ func (s *Server) waitsForElection(ctx context.Context, m *method) bool {
 // returned during this fault stay. The result is closed when the member's health changes.
 func (o *streamMonitor) moveStreams() <-chan struct{} {
 	state, changed := o.s.o.Health()
-	if !o.moving.Swap(state.TurnsAway) && !state.TurnsAway {
+	if !state.TurnsAway && o.moving.Swap(nil) == nil {
 		return changed
+	}
+	if state.TurnsAway && o.moving.CompareAndSwap(nil, new(time.Now())) {
+		time.AfterFunc(shortFault, func() { o.moveStreams() }) // for quiet watches: see watchCall.leave
 	}
 	for _, a := range o.open() {
 		t, _ := o.s.treatmentOf(clientkind.Of(a.call.Context()), a.m.callKind(), state)

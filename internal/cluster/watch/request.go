@@ -306,7 +306,8 @@ func (s *Stream) Tick() {
 // Resumable reports whether the client could resume all watchers on another stream without meeting a compaction that
 // this member knows. A client resumes after the last response of each watcher. So the caller must first send progress,
 // which has a notification for each watcher that asked for them. It belongs to the goroutine that calls Take.
-func (s *Stream) Resumable() (progress []Response, ok bool) {
+// Without fromHistory, no watcher may have to resume below the current revision.
+func (s *Stream) Resumable(fromHistory bool) (progress []Response, ok bool) {
 	h := s.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -318,7 +319,7 @@ func (s *Stream) Resumable() (progress []Response, ok bool) {
 	for _, w := range s.mu.watchers {
 		if w.progress && w.state == live && w.resume <= h.mu.rev {
 			progress = append(progress, Response{WatchID: w.id, Revision: h.mu.rev})
-		} else if w.resume < h.mu.kv.Compacted() {
+		} else if w.resume < h.mu.kv.Compacted() || w.resume < h.mu.rev && !fromHistory {
 			return nil, false
 		}
 	}
