@@ -73,6 +73,8 @@ func TestOneFullDisk(t *testing.T) {
 			setRoom(noRoom, full)
 			leader := c.Leader()
 			third := c.Others(full, leader)[0]
+			expectPuts(c, full, 100, nil) // an eighth of its free space is for further entries
+			expectPuts(c, third, 70, nil)
 			last := full.Node().Replica.Log().LastIndex()
 			expectPuts(c, third, 40, nil)
 			full.Kill()
@@ -117,7 +119,7 @@ func TestFullMemberKeepsItsReserve(t *testing.T) {
 		leader := c.Leader()
 		full, third := c.Others(leader)[0], c.Others(leader)[1]
 		setRoom(1000, full)
-		expectPuts(c, leader, 40, nil)
+		expectPuts(c, leader, 70, nil)
 		leader.Kill()
 		time.Sleep(8 * time.Second)
 		if behind := third.Node().Replica.Log().LastIndex() - full.Node().Replica.Log().LastIndex(); behind < 10 || c.Leader() != third {
@@ -128,6 +130,27 @@ func TestFullMemberKeepsItsReserve(t *testing.T) {
 		}
 		setRoom(ampleRoom, full)
 		expectPuts(c, full, 1, nil)
+	})
+}
+
+// TestFullMemberOfAQuietCluster checks that no call fails at the moment when the leader's disk fills, and that a watch
+// goes on there.
+func TestFullMemberOfAQuietCluster(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := startWithDisks(t)
+		full := c.Leader()
+		client := c.Client(full)
+		watch := client.Watch(t.Context(), "quiet")
+		full.FS.(*gaugedDisk).free.Store(1000)
+		for range 300 {
+			c.Put(client, "busy", "")
+			time.Sleep(10 * time.Millisecond)
+		}
+		time.Sleep(70 * time.Second)
+		c.Put(client, "quiet", "changed")
+		if r := <-watch; len(r.Events) != 1 || c.Leader() == full || verdictAt(c, full).Finding != "member-disk-full" {
+			t.Errorf("the watch gets %+v; status says %+v", r, verdictAt(c, full))
+		}
 	})
 }
 

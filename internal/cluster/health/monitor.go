@@ -14,6 +14,7 @@ type Facts struct {
 	Starting  bool // it does not serve clients yet
 	Untrusted bool // its state may be wrong, so it may have stopped applying on purpose
 	Full      bool // its disk is down to the reserve
+	Spent     bool // it is Full, and has taken all the entries that it has room for
 	Ample     bool // its disk has so much room that the cluster can do without a member that is Full
 	Peers     []Peer
 
@@ -192,7 +193,7 @@ func (m *Monitor) decide() State {
 	case networkFault != None:
 		m.found, m.unsureUntil = networkFault, m.now+2*m.patience
 		return State{networkFault, othersServing || m.voters(func(p *peer) bool { return !m.reportedWithin(p, m.patience) }) >= m.quorum(), othersServing}
-	case m.facts.Full && m.roomElsewhere():
+	case m.facts.Spent && m.roomElsewhere():
 		m.found = DiskFull
 		return State{DiskFull, true, true}
 	case stallFault != None && othersServing:
@@ -203,6 +204,8 @@ func (m *Monitor) decide() State {
 		return State{m.state.Fault, true, true}
 	case m.log.lasted >= logOverdue*m.patience:
 		m.found = LogStalled
+	case m.facts.Full && m.roomElsewhere():
+		m.found = DiskFull
 	}
 	return State{Fault: m.found}
 }

@@ -23,7 +23,7 @@ const (
 	CutOff         Fault = 3 // the member has no working links to a majority of the voters
 	LeaderUnheard  Fault = 4 // another member has a leader that this member cannot hear
 	LoopStalled    Fault = 5 // raft gets no ticks and no messages
-	DiskFull       Fault = 6 // the member takes no entries, because its disk is full and a majority has room
+	DiskFull       Fault = 6 // the member's disk is full and a majority has room, so it soon takes no more entries
 )
 
 // Faults lists all faults but None.

@@ -123,7 +123,7 @@ func (m *monitor) facts() health.Facts {
 	s := n.Status()
 	f := health.Facts{Starting: !closed(n.ready), Untrusted: n.Corrupt() || n.Damaged(), Term: s.Term, Leader: s.Leader, Commit: s.Index, Applied: s.Applied,
 		Written: n.writer.written.Load(), Queued: n.writer.queued.Load(), Ticked: time.Duration(n.lastTick.Load())}
-	f.Full, f.Ample = n.Space.low.Load(), n.Space.ample()
+	f.Full, f.Spent, f.Ample = n.Space.low.Load(), n.Space.spent(), n.Space.ample()
 	f.Steps = n.applier.steps.Load() + n.current.Load().DB.StallProgress()
 	if lead := n.leading.Load(); lead != nil && lead.term == s.Term {
 		f.Time = lead.elapsed(n.now())

@@ -30,6 +30,7 @@ type Space struct {
 	exceeded   atomic.Bool
 	free       atomic.Uint64         // free bytes at the last check
 	spareBytes atomic.Int64          // free bytes above twice the limit at the last check; very large without a limit
+	allowance  atomic.Int64          // bytes of entries that the member may still take; see spent
 	storeBytes atomic.Uint64         // size of the store; while room is ample, it is measured only after a flush
 	wanted     chan struct{}         // holds a token when the flusher must check at once
 	logged     bool                  // the value of low that was last logged; belongs to the flusher
@@ -53,6 +54,7 @@ func (s *Space) setSpareError(err error) {
 		return
 	}
 	s.spareError.Store(new(err))
+	s.allowance.Store(0)
 	s.low.Store(true)
 	s.node.AlarmCheck.Trigger()
 }
@@ -80,6 +82,9 @@ func (s *Space) check() {
 			s.spareBytes.Store(int64(free) - 2*int64(n.MinFreeBytes))
 		}
 	}
+	if most := catchUpSlack + int64(free/8); !short || most < s.allowance.Load() {
+		s.allowance.Store(most)
+	}
 	if s.low.Swap(short) != short || s.logged != short {
 		n.AlarmCheck.Trigger()
 	}
@@ -100,7 +105,7 @@ func (n *Node) CheckSpace(bytes int64) error {
 	switch {
 	case n.Space.alarmed():
 		return ErrNoSpace
-	case n.Space.full():
+	case n.Space.full(), n.Space.leftBehind():
 	case n.Space.exceeds(bytes):
 		if !n.Space.exceeded.Swap(true) {
 			n.Logger.Warn("a request does not fit into the quota (--quota-backend-bytes); writes that grow the store are refused from now on",
@@ -131,10 +136,11 @@ func (n *Node) NoSpaceReason() string {
 	return ""
 }
 
-// full reports whether this member has no space even for the smallest command that grows the store.
+// full reports whether this member has no space even for the smallest command that grows the store. A full disk does
+// not count while a majority has room, unless the log cannot grow.
 func (s *Space) full() bool {
 	disk, quota := s.Lacks()
-	return disk || quota
+	return quota || disk && (!s.Excused() || s.spareError.Load() != nil)
 }
 
 // Lacks reports why this member refuses even the smallest command that grows the store: the disk

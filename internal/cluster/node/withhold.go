@@ -30,8 +30,8 @@ func (l *loopState) hasRoomFor(m *transport.Message) bool {
 	s := &l.node.Space
 	switch {
 	case m.Raft.GetType() != raftpb.MsgApp:
-	case s.pausesLog():
-		return false
+	case s.Excused() && !s.alarmed():
+		return s.allowance.Add(-int64(m.Size())) > 0
 	case !s.leftBehind() || s.alarmed():
 		l.caughtUpBytes = 0
 	case l.caughtUpBytes+uint64(m.Size()) > s.free.Load()/2+catchUpSlack:
@@ -47,12 +47,16 @@ func (s *Space) Excused() bool { return s.low.Load() && s.node.monitor.dispensab
 
 // pausesLog reports whether the member takes no entries. During an alarm it does: they are few, and one of them may be the
 // compaction that frees its disk.
-func (s *Space) pausesLog() bool { return s.Excused() && !s.alarmed() }
+func (s *Space) pausesLog() bool { return s.Excused() && s.spent() && !s.alarmed() }
+
+// spent reports whether the disk is full and the member has used up its allowance. Until then it keeps up and serves its
+// clients, as etcd does while its files have room. A member that starts with a full disk has no allowance.
+func (s *Space) spent() bool { return s.low.Load() && s.allowance.Load() <= 0 }
 
 // leftBehind reports whether the disk is full, and the others have gone on writing without this member.
 func (s *Space) leftBehind() bool {
 	state, _ := s.node.Health()
-	return s.low.Load() && state.Fault == health.DiskFull
+	return s.low.Load() && state.Fault == health.DiskFull && state.TurnsAway
 }
 
 // ample reports whether the disk has three times its reserve free, and half the size of the store. The files of two
