@@ -264,6 +264,24 @@ func TestDispensable(t *testing.T) {
 	}
 }
 
+// A full member that loses one link raises no alarm while the other two hear each other.
+func TestDispensableWithoutOneLink(t *testing.T) {
+	c := newCluster(3, time.Second)
+	full := c.members[2]
+	c.members[0].Ample, c.members[1].Ample, full.Full = true, true, true
+	c.run(t, 3*time.Second)
+	c.sever(2, 1)
+	for i := range 100 {
+		if c.run(t, testTick); !full.Dispensable() {
+			t.Fatalf("the member is needed after %d ticks", i)
+		}
+	}
+	c.members[1].frozen = true
+	if c.run(t, 3*time.Second); full.Dispensable() {
+		t.Error("the member is not needed although another is dead")
+	}
+}
+
 func TestReportFormat(t *testing.T) {
 	const golden = "010302010001" + "0000000000000007" + "0000000000000001" + "0000000000000100" + "000000003b9aca00" +
 		"0000000000000002" + "0000000000000005" + "0000000000000006"

@@ -3,9 +3,12 @@ package health
 import "holdfast/internal/lib/ident"
 
 // hasRoom reports whether a peer is live, keeps up with this member, and has ample room on its disk. It overlooks a
-// short silence, because the alarm that would follow fails the writes of all clients.
+// short silence, because the alarm that would follow fails the writes of all clients. If only this member has lost its link to
+// the peer, the last report still counts: a peer that fills up meanwhile raises the alarm itself.
 func (m *Monitor) hasRoom(p *peer) bool {
-	return p != nil && p.report.Ample && p.report.Accepts && m.now-p.caughtUpAt < 2*m.patience
+	keepsUp := func(p *peer) bool { return p.report.Accepts && m.now-p.caughtUpAt < 2*m.patience }
+	hears := func(other *peer) bool { return keepsUp(other) && other.report.linkTo(p.ID).Silence < m.patience }
+	return p != nil && p.report.Ample && (keepsUp(p) || m.lost(p) && m.voters(hears) > 0)
 }
 
 // roomElsewhere reports whether a majority can go on writing without this member.
