@@ -153,6 +153,28 @@ func TestLeasesOutlastStall(t *testing.T) {
 				t.Error("clientv3 has lost its lease")
 			}
 		})
+		membertest.RunVirtual(t, name+" with a password", func(t *testing.T) {
+			c := startFaultyCluster(t)
+			root := c.enableRoot(t)
+			connect := func(m *membertest.Member) *clientv3.Client {
+				root.Endpoints = membertest.Endpoints(m)
+				client, err := membertest.Connect(t, root)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return client
+			}
+			a, writer := &application{}, connect(c.leader)
+			ctx, stop := context.WithTimeout(t.Context(), 15*time.Second)
+			defer stop()
+			time.AfterFunc(2*time.Second, func() {
+				fault(c)
+				c.Put(writer, "large", strings.Repeat("x", 4000))
+			})
+			if a.keepLease(ctx, connect(c.follower), 0); len(a.mu.ended) > 0 {
+				t.Error("clientv3 has lost its lease")
+			}
+		})
 	}
 }
 

@@ -59,6 +59,17 @@ func (c *faultyCluster) heal() {
 	}
 }
 
+// enableRoot turns authentication on, and returns the settings of a client that logs in.
+func (c *faultyCluster) enableRoot(t *testing.T) clientv3.Config {
+	client := c.Client(c.leader)
+	_, _ = client.UserAdd(t.Context(), "root", "secret")
+	_, _ = client.UserGrantRole(t.Context(), "root", "root")
+	if _, err := client.AuthEnable(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return clientv3.Config{Username: "root", Password: "secret"}
+}
+
 // lastingFaults are the faults of one member that clients must not notice.
 var lastingFaults = map[string]func(c *faultyCluster){
 	"the leader's log stalls":     func(c *faultyCluster) { c.leader.StallDisk() },
@@ -290,13 +301,7 @@ func TestOneUnhealthyMemberInOtherSettingsIntegration(t *testing.T) {
 		})
 		membertest.RunVirtual(t, "password/"+name, func(t *testing.T) {
 			c := startFaultyCluster(t)
-			client := c.Client(c.leader)
-			_, _ = client.UserAdd(t.Context(), "root", "secret")
-			_, _ = client.UserGrantRole(t.Context(), "root", "root")
-			if _, err := client.AuthEnable(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			runApplication(t, c, lastingFaults[name], clientv3.Config{Username: "root", Password: "secret"}).checkUnnoticed(t)
+			runApplication(t, c, lastingFaults[name], c.enableRoot(t)).checkUnnoticed(t)
 		})
 	}
 }

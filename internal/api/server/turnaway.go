@@ -64,6 +64,10 @@ const fullDiskSilence = time.Minute
 // shortFault is how long a short fault lasts after the member has noticed it.
 const shortFault = 2 * time.Second
 
+// relayTrial is how long keep-alive streams stay while the member finds out whether it can relay renewals. A client with
+// one endpoint and a password could not return, because it must log in first.
+const relayTrial = 250 * time.Millisecond
+
 var (
 	// errTryAnother has clientv3 repeat the call at another member, even if it is a write.
 	errTryAnother = status.Error(codes.Unavailable, health.RefusalText)
@@ -200,15 +204,25 @@ func (o *streamMonitor) moveStreams() <-chan struct{} {
 		return changed
 	}
 	if state.TurnsAway && o.moving.CompareAndSwap(nil, new(time.Now())) {
+		time.AfterFunc(relayTrial, func() { o.moveStreams() })
 		time.AfterFunc(shortFault, func() { o.moveStreams() }) // for quiet watches: see watchCall.leave
 	}
+	mayRelay := state.MajorityElsewhere && o.faultAge() < relayTrial
 	for _, a := range o.open() {
 		t, _ := o.s.treatmentOf(clientkind.Of(a.call.Context()), a.m.callKind(), state)
 		if !state.TurnsAway {
 			a.returned.Store(false)
-		} else if t.moves && (t.giveUp == 0 || !a.returned.Load()) {
+		} else if t.moves && (t.giveUp == 0 || !a.returned.Load()) && !(t.relayed && mayRelay) {
 			a.move()
 		}
 	}
 	return changed
+}
+
+// faultAge returns for how long the member has been turning clients away.
+func (o *streamMonitor) faultAge() time.Duration {
+	if since := o.moving.Load(); since != nil {
+		return time.Since(*since)
+	}
+	return 0
 }

@@ -135,8 +135,7 @@ func (w *watchCall) Flush() {
 // leave ends the stream if its client can resume all its watches at another member. A quiet watch stays through a
 // short fault, because the others may just have compacted the revision at which it would resume.
 func (w *watchCall) leave() {
-	since := w.s.monitor.moving.Load()
-	progress, ok := w.stream.Resumable(since != nil && time.Since(*since) >= shortFault)
+	progress, ok := w.stream.Resumable(w.s.monitor.faultAge() >= shortFault)
 	if !ok {
 		return
 	}
