@@ -49,7 +49,7 @@ func (c *Config) holdfastSettings() []Setting {
 		boolean(&c.HugePages, "huge-pages", "true").
 			help("Put the buffers of the storage engine into huge pages, which saves CPU time. To do that, the program restarts itself once, with the same process id. GLIBC_TUNABLES in the environment takes precedence. Only on Linux with glibc 2.35 or later, and not with the static binaries of a release."),
 		size(&c.AnswerBudgetBytes, "answer-budget-bytes", "256MiB").between(mib, 1<<46).
-			help("Memory for all large answers that are built whole, until their clients have read them: sorted ranges, answers to writes, and all answers with gzip or --grpc-server=grpc-go. Further ones wait. One that is larger than the budget is refused. Ranges in key order are sent piece by piece, and may be larger."),
+			help("Memory for all large responses that are built whole, until their clients have read them: sorted ranges, responses to writes, and all responses with gzip or --grpc-server=grpc-go. Further ones wait. One that is larger than the budget is refused. Ranges in key order are sent piece by piece, and may be larger."),
 		size(&c.WatchCacheBytes, "watch-cache-bytes", "16MiB").between(kib, 1<<46).
 			help("Memory for the latest changes. Watchers that lag a little are served from it, without reading the store. While they need older changes, it grows to 16 times as much, or a sixteenth of --memory-bytes if that is less."),
 		number(&c.MaxConnections, "max-connections", "0").between(0, 1<<24).
@@ -73,7 +73,7 @@ func (c *Config) holdfastSettings() []Setting {
 		duration(&c.GroupCommitInterval, "group-commit-interval", "2ms").lasting(0, 20*time.Millisecond).
 			help("How long writes are batched for one sync of the log, if at least 1.25 arrive in that time on average: 625 a second with the default. It saves CPU time, and delays a write by half the interval on average. The leader keeps the interval only while it measures no loss of write throughput. 0 starts each sync as early as possible."),
 		duration(&c.ViewMaxAge, "view-max-age", "5m0s").lasting(time.Second, 24*time.Hour).
-			help("How long a client may take to read a RangeStream or a large answer. Until then the space of keys that are deleted meanwhile is not freed."),
+			help("How long a client may take to read a RangeStream or a large response. Until then the space of keys that are deleted meanwhile is not freed."),
 		text(&c.Archive, "archive", "").checked(checkArchiveLocation).
 			help("Where the cluster archives all its changes, so that \"holdfast restore\" can bring back any revision and any second: a directory that all members reach, or an S3-compatible bucket, as s3://bucket/prefix?endpoint=URL&region=NAME."),
 		duration(&c.ArchiveKeep, "archive-keep", "720h0m0s").lasting(24*time.Hour, 1_000_000*time.Hour).

@@ -61,7 +61,7 @@ func (c *Config) memberSettings() []Setting {
 		milliseconds(&c.ElectionTimeout, "election-timeout", "1000").between(1, 50_000).
 			help("How long a member waits for a leader before it starts an election, in milliseconds; at least five times --heartbeat-interval."),
 		boolean(&c.InitialElectionTickAdvance, "initial-election-tick-advance", "true").
-			help("After a start, hold the first election as soon as the member is connected to a majority, instead of waiting for a whole election timeout."),
+			help("After a start, hold the first election as soon as the member is connected to a quorum, instead of waiting for a whole election timeout."),
 		listenURLs(&c.ListenPeerURLs, "listen-peer-urls", "http://localhost:2380").
 			help("Where to listen for other members: URLs with an IP address or localhost, or unix://path; https:// and unixs:// for TLS."),
 		listenURLs(&c.ListenClientURLs, "listen-client-urls", "http://localhost:2379").
@@ -83,7 +83,7 @@ func (c *Config) memberSettings() []Setting {
 		duration(&c.GRPCKeepAliveInterval, "grpc-keepalive-interval", "2h0m0s").lasting(0, 10000*time.Hour).
 			help("How often the server pings a client that sends nothing (0 switches it off)."),
 		duration(&c.GRPCKeepAliveTimeout, "grpc-keepalive-timeout", "20s").lasting(0, 24*time.Hour).
-			help("How long the server waits for the answer to its ping before it closes the connection (0 switches it off)."),
+			help("How long the server waits for the response to its ping before it closes the connection (0 switches it off)."),
 		text(&c.ConfigFile, "config-file", "").onlyFlag().
 			help("A YAML file with the settings, under the names of the flags. With it, other flags and the environment are ignored."),
 		boolean(&c.Version, "version", "false").onlyFlag().
@@ -118,7 +118,7 @@ func (c *Config) clusteringSettings() []Setting {
 		duration(&c.DiscoveryKeepAliveTime, "discovery-keepalive-time", "2s").lasting(0, time.Hour).
 			help("How often an idle connection to --discovery-endpoints is probed."),
 		duration(&c.DiscoveryKeepAliveTimeout, "discovery-keepalive-timeout", "6s").lasting(0, time.Hour).
-			help("How long to wait for the answer to such a probe."),
+			help("How long to wait for the response to such a probe."),
 		boolean(&c.DiscoveryInsecureTransport, "discovery-insecure-transport", "true").
 			help("Connect to --discovery-endpoints without TLS, unless an endpoint or a certificate asks for it."),
 		boolean(&c.DiscoveryInsecureSkipVerify, "discovery-insecure-skip-tls-verify", "false").
@@ -250,7 +250,7 @@ func (c *Config) loggingSettings() []Setting {
 		boolean(&c.EnableLogRotation, "enable-log-rotation", "false").
 			help("Rotate the log file by size, as --log-rotation-config-json specifies. --log-outputs must then have exactly one file."),
 		text(&c.LogRotationConfigJSON, "log-rotation-config-json", `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`).spansLines().checked(checkRotationJSON).
-			help("With --enable-log-rotation: maxsize is how many MB a log file may have, maxage how many days an old one is kept (0: for ever), maxbackups how many old ones are kept (0: all), localtime names them by local time instead of UTC, compress compresses them with gzip."),
+			help("With --enable-log-rotation: maxsize is how many MB a log file may have, maxage how many days an old one is kept (0: forever), maxbackups how many old ones are kept (0: all), localtime names them by local time instead of UTC, compress compresses them with gzip."),
 		duration(&c.WarningUnaryRequestDuration, "warning-unary-request-duration", "300ms").lasting(0, 24*time.Hour).
 			help("Requests that take longer are logged. 0 means 300ms."),
 	)

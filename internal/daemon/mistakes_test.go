@@ -183,7 +183,7 @@ func TestFollowAfterPlainStart(t *testing.T) {
 
 func forceBesideMajority(c *listedCluster, a, b, third *membertest.Member) {
 	a.Config.ForceNewCluster = true
-	c.refused(a, "a majority of the cluster answers")
+	c.refused(a, "a quorum of the cluster answers")
 	c.end(b, third)
 	c.refused(a, "at an earlier start")
 	a.Config.ForceNewCluster = false
@@ -225,7 +225,7 @@ func leftoverOfAnotherFounding(c *listedCluster, a, b, third *membertest.Member)
 		said := false
 		for _, line := range m.Logs.All() {
 			text, _ := line.ContextMap()["error"].(string)
-			said = said || strings.Contains(text, "founding")
+			said = said || strings.Contains(text, "bootstrapped separately")
 		}
 		if m.Err() != nil || !said {
 			c.T.Errorf("%s has the error %v; it names the other founding: %v", m.Name, m.Err(), said)

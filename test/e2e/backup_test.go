@@ -158,7 +158,7 @@ func TestBackup(t *testing.T) {
 	want := everything(t, b.client, revision)
 
 	data := filepath.Join(t.TempDir(), "restored")
-	b.run(0, "1 leases, 2 users and 1 roles", "restore", b.dir, "--data-dir", data, "--bump-revision=0", "--mark-compacted=false")
+	b.run(0, "1 lease, 2 users and 1 role.", "restore", b.dir, "--data-dir", data, "--bump-revision=0", "--mark-compacted=false")
 	restored := servertest.StartIn(t, data, "--bcrypt-cost=4")
 	root := connectAs(t, restored.Endpoint(), "root", "secret")
 	if got := everything(t, root, revision); got != want || len(got) < 1000 {

@@ -162,7 +162,7 @@ func TestUndeleteValuesIntegration(t *testing.T) {
 	undelete(0, "nothing to write", "one")
 	holds("one", "last")
 	undelete(1, "is not known", "lost")
-	undelete(1, "lease of the key has ended", "lock")
+	undelete(1, "lease of the key has expired", "lock")
 	undelete(0, "1 keys were written", "lock", "--without-lease")
 
 	// With --exact a key also gets its lease back, or loses one.

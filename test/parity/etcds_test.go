@@ -83,7 +83,7 @@ func importKilled(t *testing.T, binary string, e *process) {
 		t.Fatal(err)
 	}
 	dir := filepath.Join(t.TempDir(), "imported")
-	if said := importInto(t, binary, e.dir, dir, peer); !strings.Contains(said, "commands came from etcd's log") || strings.Contains(said, "left out") {
+	if said := importInto(t, binary, e.dir, dir, peer); !strings.Contains(said, " came from etcd's log") || strings.Contains(said, "left out") {
 		t.Errorf("it said:\n%s", said)
 	}
 	h := startImported(t, binary, dir, peer)

@@ -367,7 +367,7 @@ func TestImport(t *testing.T) {
 		}
 		byLog := filepath.Join(t.TempDir(), "by-log")
 		said := importInto(t, binary, left, byLog, peer)
-		if !strings.Contains(said, "commands came from etcd's log") {
+		if !strings.Contains(said, " came from etcd's log") {
 			t.Errorf("it said:\n%s", said)
 		}
 		if err := e.start(); err != nil {

@@ -98,7 +98,7 @@ func printFindings(cmd *cobra.Command, form string, s *doctor.Summary) error {
 		}{findings, countFindings(findings, doctor.Error), countFindings(findings, doctor.Warning), version, s.Verdict})
 	}
 	if version > 0 {
-		terminal.PrintIfTerminal(cmd, "The cluster has machine version %d.", version)
+		terminal.PrintIfTerminal(cmd, "The cluster format version is %d.", version)
 	}
 	if form == "simple" && s.Verdict.Health.ExitCode() > 1 { // worse than warnings
 		if _, err := fmt.Fprintln(out, verdictLines(cmd, s.Verdict)); err != nil {

@@ -71,7 +71,7 @@ func TestEncryptedBackups(t *testing.T) {
 	}
 	restore(false, "--allow-unencrypted", key)
 	expect(t, false, "NOT ENCRYPTED", "backup", "verify", dir, key)
-	restore(true, "with 1 keys", key, "--allow-unencrypted")
+	restore(true, "with 1 key,", key, "--allow-unencrypted")
 
 	recovery := "--recovery-key=" + crypttest.KeyFile(t, public)
 	backup(true, "the encryption keys have changed", key, recovery, "--keep=1")
@@ -134,7 +134,7 @@ func TestEncryptedArchiveCommands(t *testing.T) {
 	target := filepath.Join(t.TempDir(), "new")
 	commands := map[string][]string{
 		marker + "\n" + marker: {"get", marker, "--at=2", from}, "delete": {"history", marker, from}, marker: {"undelete", marker, "--at=2", "--yes", from, endpoint},
-		"ok, encrypted": {"archive", dir}, "ok, enc": {"archive", "verify", dir}, "with 1 keys": {"restore", dir, "--to-revision=2", "--data-dir=" + target},
+		"ok, encrypted": {"archive", dir}, "ok, enc": {"archive", "verify", dir}, "with 1 key,": {"restore", dir, "--to-revision=2", "--data-dir=" + target},
 	}
 	for _, args := range commands {
 		expect(t, false, "the encryption key is missing: the data needs kms-", args...)

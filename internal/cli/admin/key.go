@@ -135,7 +135,7 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 		Short: "Take old master keys off a timeline of an archive that no cluster writes any more",
 		Long: "Remove all master keys but those in --encryption-key from one timeline (folder) of an archive. No data is rewritten.\n\n" +
 			"A cluster does that for the timeline that it writes. To other timelines it only adds its keys, because another cluster may still need theirs.",
-		RunE: onePath("key retire needs one argument, the folder of a line", func(cmd *cobra.Command, place string) error {
+		RunE: onePath("key retire needs one argument, the folder of a timeline", func(cmd *cobra.Command, place string) error {
 			ring, err := flags.Open()
 			if err != nil {
 				return err
@@ -148,7 +148,7 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 			case len(timelines) == 0:
 				return fmt.Errorf("there is no archive in %s", place)
 			case timelines[0].Timeline.Folder != "":
-				return cmdline.BadArguments("%s is a whole archive; name the folder of one line:%s", place, listFolders(place, timelines))
+				return cmdline.BadArguments("%s is a whole archive; name the folder of one timeline:%s", place, listFolders(place, timelines))
 			case !timelines[0].Timeline.Encrypted():
 				return fmt.Errorf("%s is not encrypted", place)
 			case timelines[0].Alive(time.Now()):
@@ -181,7 +181,7 @@ func (t *tool) checkMembersKeys(ctx context.Context, place string, keys connect.
 		return err
 	}
 	if last := slices.MaxFunc(timelines, func(a, b archive.Summary) int { return a.End.Compare(b.End) }); last.Locked != nil {
-		return fmt.Errorf("nothing was changed: give the keys that are to stay, which are those of the members. They must open the line that was written last, %s: %w", last.Timeline.Folder, last.Locked)
+		return fmt.Errorf("nothing was changed: give the keys that are to stay, which are those of the members. They must open the timeline that was written last, %s: %w", last.Timeline.Folder, last.Locked)
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ func (t *tool) keyStatusCommand() *cobra.Command {
 		Short: "Show what is encrypted, which keys open it, and the next step",
 		Long: "Show for each member and for the archive whether it is encrypted, and which keys open it. It needs no key and changes nothing.\n" +
 			"With --data-dir, --archive or --backups, it reads those files and asks no member.\n\n" +
-			"Exits with 1 if there is a step to take, or if a part cannot be checked.",
+			"Exits with 1 if there is a step to take, or if a member, timeline or backup cannot be checked.",
 	}
 	settings := connect.NewSettings(c)
 	c.Flags().StringVar(&dataDir, "data-dir", "", "read the data `directory` of a member")
@@ -64,9 +64,9 @@ func (t *tool) keyStatusCommand() *cobra.Command {
 		switch {
 		case err != nil:
 		case slices.ContainsFunc(s.Parts, func(p doctor.KeyPart) bool { return p.Encrypted == "unknown" }):
-			err = cmdline.Exit(1, errors.New("not every part could be checked"))
+			err = cmdline.Exit(1, errors.New("not every member, timeline and backup could be checked"))
 		case slices.ContainsFunc(s.Parts, func(p doctor.KeyPart) bool { return p.Encrypted == "yes" && len(p.Keys) == 0 }):
-			err = cmdline.Exit(1, errors.New("there is a part that no single key opens"))
+			err = cmdline.Exit(1, errors.New("there is a member, timeline or backup that no single key opens"))
 		case len(s.Findings) > 0 || s.Rotation != "" && len(s.Retirable) == 0:
 			err = cmdline.Exit(1, errors.New("there are steps to take"))
 		}

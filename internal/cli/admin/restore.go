@@ -202,7 +202,7 @@ func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys connec
 	if chosen.Timeline.Folder == "" && archive.IsTimeline(o.Timeline) { // the other timelines are beside the named folder
 		beside, err := t.listTimelines(ctx, objstore.Parent(place), keys)
 		if err != nil {
-			fmt.Fprintf(stderr, "Warning: the other lines of the archive may have higher revisions, but cannot be read: %v.\n", err)
+			fmt.Fprintf(stderr, "Warning: the other timelines of the archive may have higher revisions, but cannot be read: %v.\n", err)
 		}
 		timelines = append(timelines, beside...)
 	}

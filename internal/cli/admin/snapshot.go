@@ -94,7 +94,7 @@ func snapshotExportCommand() *cobra.Command {
 			if s.Following.Refuses() == machine.ErrFollowing {
 				fmt.Fprintf(cmd.ErrOrStderr(), "The member followed %s, which may have later writes.\n", shell.Text(s.Following.DescribeSource()))
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Snapshot saved at %s. It is at revision %d with %d keys.\n", args[1], s.Revision, s.Keys)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Snapshot saved at %s. It is at revision %d with %s.\n", args[1], s.Revision, terminal.Count(cmd, s.Keys, "key"))
 			return err
 		}),
 	}
@@ -245,7 +245,8 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*terminal.Progres
 	}
 	printf := func(format string, args ...any) { fmt.Fprintf(stderr, format+"\n", args...) }
 	printf("Made %s: member %s (%v) of cluster %v.", o.DataDir, o.Name, r.Identity.Member, r.Identity.Cluster)
-	printf("It is at revision %d with %d keys, %d leases, %d users and %d roles.", r.Revision, r.Keys, r.Leases, r.Users, r.Roles)
+	printf("It is at revision %d with %s, %s, %s and %s.", r.Revision,
+		shell.Count(r.Keys, "key"), shell.Count(r.Leases, "lease"), shell.Count(r.Users, "user"), shell.Count(r.Roles, "role"))
 	if r.Compacted != mvcc.NeverCompacted {
 		printf("Revisions below %d are compacted.", r.Compacted)
 	}
@@ -259,22 +260,22 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*terminal.Progres
 	}
 	for i, orphan := range r.Orphans {
 		if i == maxOrphans {
-			printf("Warning: the same holds for %d more leases.", len(r.Orphans)-i)
+			printf("Warning: the same holds for %s.", shell.Count(len(r.Orphans)-i, "more lease"))
 			break
 		}
-		printf("Warning: the TTL of lease %x, which the key %q has, was not recorded. The lease ends %d seconds after the start, and its keys with it, "+
+		printf("Warning: the TTL of lease %x, which the key %q has, was not recorded. The lease expires %d seconds after the start, and its keys with it, "+
 			"unless you renew it or put them again.", uint64(orphan.ID), orphan.Key, restore.OrphanTTL)
 	}
 	if r.Replayed > 0 {
-		printf("%d commands came from etcd's log: it had not been stopped cleanly.", r.Replayed)
+		printf("%s came from etcd's log: etcd had not been stopped cleanly.", shell.Count(r.Replayed, "command"))
 	}
 	if r.Dropped > 0 {
 		printf("%d entries at the end of etcd's log were left out: it does not say whether the other members have them. If they do, clients may "+
 			"have been told that they were written: start that etcd with its cluster once more, stop it (not with kill -9), and import it again.", r.Dropped)
 	}
 	if len(r.V2Keys) > 0 {
-		printf("Warning: etcd also has %d keys of the API v2, such as %.200q. They were left out, because Holdfast has only the API v3. "+
-			"If clients need them, write them with the API v3 and import again.", len(r.V2Keys), r.V2Keys[0])
+		printf("Warning: etcd also has %s of the API v2, such as %.200q. Such keys were left out, because Holdfast has only the API v3. "+
+			"If clients need them, write them with the API v3 and import again.", shell.Count(len(r.V2Keys), "key"), r.V2Keys[0])
 	}
 	warnOfRunningClusters(cmd, o, r)
 	warnOfOwner(cmd, o.DataDir)

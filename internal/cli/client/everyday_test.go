@@ -157,7 +157,7 @@ func TestExportAndLoad(t *testing.T) {
 	for round := range 8 {
 		change()
 		exported := stored()
-		file := holdfast("", "export", "/app/", "-w", []string{"yaml", "json"}[round%2]).is(t, 0, "1 keys have a lease").stdout
+		file := holdfast("", "export", "/app/", "-w", []string{"yaml", "json"}[round%2]).is(t, 0, "1 key with a lease").stdout
 		change()
 		want := stored()
 		holdfast(file, "load", "-", "--dry-run", "--delete").is(t, 0, "A load would")

@@ -26,12 +26,12 @@ func TestLoadForeignFiles(t *testing.T) {
 	holdfast(get("-w=json", "--limit=3"), "load", "-").is(t, 0, "lacks some keys")
 	holdfast("", "del", "--prefix", "/a/").is(t, 0)
 	holdfast(file, "load", "-", "--delete").is(t, 128, "do not name their prefix")
-	holdfast(file, "load", "-").is(t, 0, "1 keys have a lease", "Created 3 keys, changed 0 and deleted 0.\n")
+	holdfast(file, "load", "-").is(t, 0, "1 key with a lease", "Created 3 keys, changed 0 and deleted 0.\n")
 	holdfast(file, "load", "-").is(t, 0, "Created 0 keys, changed 0")
 	if got := get(); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	holdfast(`[{"key":"c/","flags":0,"value":""}, {"key":"/b","flags":42,"value":"bmV3"}]`, "load", "-").is(t, 0, "1 keys have flags", "Created 1 keys, changed 1")
+	holdfast(`[{"key":"c/","flags":0,"value":""}, {"key":"/b","flags":42,"value":"bmV3"}]`, "load", "-").is(t, 0, "flags of 1 key are", "Created 1 keys, changed 1")
 	holdfast("", "get", "/b").is(t, 0, "new")
 }
 

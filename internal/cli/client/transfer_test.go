@@ -42,7 +42,7 @@ func TestSlowAnswer(t *testing.T) {
 		}
 	}()
 	o := client("", "--endpoints="+l.Addr().String(), "--command-timeout=1s", "get", "large")
-	if o.code != cmdline.ExitFailed || !strings.Contains(o.stderr, "1.4 MB are on their way, of which 500 kB came within 1s. Use --command-timeout=10s, or read in pages") {
+	if o.code != cmdline.ExitFailed || !strings.Contains(o.stderr, "1.4 MB, of which 500 kB arrived within 1s. Use --command-timeout=10s, or read in pages") {
 		t.Errorf("code %d, %q", o.code, o.stderr)
 	}
 	if o := client("", "--endpoints="+server, "get", "large"); o.code != 0 || len(o.stdout) < 1_400_000 {

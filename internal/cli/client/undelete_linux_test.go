@@ -35,7 +35,7 @@ func TestPrintedUndeleteCommands(t *testing.T) {
 		t.Errorf("a script gets %+v", r)
 	}
 	del := func() []string { return run(0, "To take it back: holdfast", "del", "--prefix", "/a/u/", endpoint) }
-	const restored = "2 keys were written"
+	const restored = "Keys written or deleted: 2."
 	run(0, restored, append(del(), "--yes")...)
 
 	del()

@@ -107,7 +107,7 @@ func (c *Connector) silenceHint(err error, endpoints []string, waited time.Durat
 		return silence + ". " + found.Sentence + "\n" + found.Advice
 	}
 	if health.IsRefusal(err.Error()) || c.Log != nil && health.IsRefusal(c.Log.Text()) {
-		return fmt.Sprintf("The member has turned the request away: it has no majority, its disk stalls, or it is stopping. "+
+		return fmt.Sprintf("The member has refused the request: it has no quorum, its disk stalls, or it is stopping. "+
 			"\"%s\" says which it is. A change may still take effect. Try other members with --endpoints.", shell.ToCluster(c.Flags, "status"))
 	}
 	if c.Log != nil && c.Log.Text() != "" {

@@ -72,11 +72,11 @@ func (g *Globals) RegisterEtcdctl(fs *pflag.FlagSet) {
 	own.BoolVar(&g.Wide, "wide", false, "show tables whole, however narrow the terminal is (table)")
 
 	own.DurationVar(&g.dialTimeout, "dial-timeout", 2*time.Second, "how long to wait for a connection and the login")
-	own.DurationVar(&g.CommandTimeout, "command-timeout", 5*time.Second, "how long to wait for the answer to one request")
+	own.DurationVar(&g.CommandTimeout, "command-timeout", 5*time.Second, "how long to wait for the response to one request")
 	own.DurationVar(&g.keepaliveTime, "keepalive-time", 2*time.Second, "interval between keepalive pings on an idle connection")
-	own.DurationVar(&g.keepaliveTimeout, "keepalive-timeout", 6*time.Second, "how long to wait for the answer to a keepalive ping")
+	own.DurationVar(&g.keepaliveTimeout, "keepalive-timeout", 6*time.Second, "how long to wait for the response to a keepalive ping")
 	own.IntVar(&g.maxRequestBytes, "max-request-bytes", 0, "largest request to send, in bytes (0 means 2 MiB)")
-	own.IntVar(&g.maxRecvBytes, "max-recv-bytes", 0, "largest answer to accept, in bytes (0 means 2 GiB less one byte)")
+	own.IntVar(&g.maxRecvBytes, "max-recv-bytes", 0, "largest response to accept, in bytes (0 means 2 GiB less one byte)")
 
 	own.BoolVar(&g.insecureTransport, "insecure-transport", true, "connect without TLS unless an endpoint or a certificate requires it")
 	own.BoolVar(&g.insecureDiscovery, "insecure-discovery", true, "accept SRV records that name endpoints without TLS")

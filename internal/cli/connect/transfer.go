@@ -50,7 +50,7 @@ func (a *transferProgress) hint(waited time.Duration) string {
 	if a.pages {
 		or = ", or read in pages (--limit)"
 	}
-	return fmt.Sprintf("The member has answered: %s are on their way, of which %s came within %v. Use --command-timeout=%ds%s.",
+	return fmt.Sprintf("The member is sending a response of %s, of which %s arrived within %v. Use --command-timeout=%ds%s.",
 		shell.Size(a.expected), shell.Size(a.received), waited, int(enough.Seconds()), or)
 }
 

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"holdfast/internal/lib/shell"
 )
 
 // rangeResponse is the output of "etcdctl get -w json" without its list of keys.
@@ -56,10 +58,10 @@ func parseForeign(text []byte, more bool) (*File, error) {
 		return nil, errors.New("it has no values: check the prefix, and write it again without --keys-only or --count-only")
 	}
 	if leased > 0 {
-		f.Warnings = append(f.Warnings, fmt.Sprintf("%d keys have a lease and are left out, because they would never expire.", leased))
+		f.Warnings = append(f.Warnings, fmt.Sprintf("left out %s with a lease, because such keys would never expire.", shell.Count(leased, "key")))
 	}
 	if flagged > 0 {
-		f.Warnings = append(f.Warnings, fmt.Sprintf("%d keys have flags of Consul, which are not stored.", flagged))
+		f.Warnings = append(f.Warnings, fmt.Sprintf("the Consul flags of %s are not stored.", shell.Count(flagged, "key")))
 	}
 	if more {
 		f.Warnings = append(f.Warnings, "the file was written with --limit, and lacks some keys of its range.")

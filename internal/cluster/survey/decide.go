@@ -90,7 +90,7 @@ func resume(d Directory, s Settings, answers, withData []Answer) Verdict {
 	case overlap(d.Refusal.URLs, s.URLs) && (s.Force || beginsAlone):
 		return d.refuse("at an earlier start, " + d.Refusal.Cause)
 	case s.Force && !d.Forced && inPlace && hasMajority(sameClusterID):
-		return d.record("--force-new-cluster was refused, because a majority of the cluster answers without this member (%s), and its writes would be lost: "+
+		return d.record("--force-new-cluster was refused, because a quorum of the cluster answers without this member (%s), and its writes would be lost: "+
 			"leave the flag out", describe(sameClusterID))
 	case s.Force && !d.Forced && inPlace && len(forcing) > 0:
 		return d.record("--force-new-cluster was refused, because another member was starting with it too (%s), and each would become a cluster of its own: "+
@@ -107,7 +107,7 @@ func resume(d Directory, s Settings, answers, withData []Answer) Verdict {
 	}
 	v := Verdict{Action: Serve, Begins: beginsAlone}
 	if len(foreign) > 0 {
-		v.Why = fmt.Sprintf("another cluster, or another founding of this one, answers at %s: clients that know both may write to both; stop the members "+
+		v.Why = fmt.Sprintf("another cluster, or one that was bootstrapped separately with the same list, answers at %s: clients that know both may write to both; stop the members "+
 			"that run with the wrong data directory", describe(foreign))
 	}
 	return v

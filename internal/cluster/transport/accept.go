@@ -116,8 +116,8 @@ func (t *Transport) answerHello(conn net.Conn, h hello) {
 // opens for this member's use (reverse) must also authenticate the peer.
 func (t *Transport) admit(conn net.Conn, h hello) (*peer, status, error) {
 	if incarnationsDiffer(t.incarnations.of(h.from), h.incarnation) {
-		return nil, statusDataLost, errors.New("it has another data directory than before: it has lost its data, or it belongs to another " +
-			"founding of a cluster with the same list and token")
+		return nil, statusDataLost, errors.New("it has another data directory than before: it has lost its data, or it belongs to a cluster " +
+			"that was bootstrapped separately with the same list and token")
 	}
 	if incarnationsDiffer(h.known, t.config.Identity.Incarnation) {
 		return nil, statusDataLost, ErrDataLost

@@ -80,7 +80,7 @@ var (
 	ErrDataLost     = errors.New("this member has run before with another data directory")
 	ErrPeerDataLost = errors.New("it has run before with another data directory, and has lost writes that it acknowledged")
 	// ErrOtherFounding means that each of two members knows the other by another data directory. Neither can tell which is right.
-	ErrOtherFounding = errors.New("the two members belong to different foundings of a cluster with the same list and token")
+	ErrOtherFounding = errors.New("the two members belong to clusters that were bootstrapped separately with the same list and token")
 	// ErrWrongCluster means that the two members belong to different clusters.
 	ErrWrongCluster = errors.New("the other member belongs to another cluster")
 	// ErrWrongMember means that another member than expected answers at the URL.

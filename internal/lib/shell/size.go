@@ -1,23 +1,16 @@
 package shell
 
 import (
-	"fmt"
-	"math"
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 )
 
 // Size formats a number of bytes with decimal units. Values below 10 have one decimal place.
 func Size(bytes int64) string {
-	if bytes < 10 {
-		return fmt.Sprintf("%d B", max(bytes, 0))
-	}
-	value, unit := float64(bytes), 0
-	units := []string{"B", "kB", "MB", "GB", "TB", "PB", "EB"}
-	for value >= 1000 && unit < len(units)-1 {
-		value /= 1000
-		unit++
-	}
-	if value = math.Round(value*10) / 10; value < 10 {
-		return fmt.Sprintf("%.1f %s", value, units[unit])
-	}
-	return fmt.Sprintf("%.0f %s", value, units[unit])
+	return humanize.Bytes(uint64(max(bytes, 0)))
+}
+
+// Count formats a number with a noun: "1 key", "2 keys".
+func Count[N int | int64 | uint64](n N, noun string) string {
+	return english.Plural(int(n), noun, "")
 }

@@ -15,7 +15,7 @@ export function cluster() {
     fill(said, error && problem(error))
     if (!c) return
     renew(findings, found(c, () => look()))
-    renew(members, el('h2', {}, 'Members'), list(c.members, () => look()), el('p', { class: 'dim small' }, 'State machine version ' + c.machineVersion))
+    renew(members, el('h2', {}, 'Members'), list(c.members, () => look()), el('p', { class: 'dim small' }, 'Cluster format version ' + c.machineVersion))
   })
   return [el('div', { class: 'page' }, said, members, findings), stop]
 }

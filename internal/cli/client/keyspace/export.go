@@ -67,7 +67,7 @@ are written as base64. Keys with a lease are left out, because they would not ex
 				return tooLarge
 			}
 			if skipped > 0 {
-				cmdline.Warn(cmd, "%d keys have a lease and are left out; --leased includes them.", skipped)
+				cmdline.Warn(cmd, "left out %s with a lease; --leased includes such keys.", shell.Count(skipped, "key"))
 			}
 			_, err = terminal.SafeStdout(cmd).Write(text)
 			return err
@@ -144,7 +144,7 @@ refuses --delete, because these files do not name their prefix.`,
 				return plan.print(cmd)
 			}
 			if plan.deleted > 0 {
-				if err := errors.Join(f.AnnounceContext(cmd), cmdline.Confirm(cmd, fmt.Sprintf("This deletes %d keys. Continue?", plan.deleted))); err != nil {
+				if err := errors.Join(f.AnnounceContext(cmd), cmdline.Confirm(cmd, fmt.Sprintf("This deletes %s. Continue?", shell.Count(plan.deleted, "key")))); err != nil {
 					return err
 				}
 			}
@@ -232,15 +232,15 @@ func (p *loadPlan) print(cmd *cobra.Command) error {
 			s.Printf("  + %q\n", line)
 		}
 	}
-	s.Printf("A load would create %d keys, change %d and delete %d.%s\n", p.created, p.changed, p.deleted, p.describeKept())
+	s.Printf("A load would create %s, change %d and delete %d.%s\n", terminal.Count(cmd, p.created, "key"), p.changed, p.deleted, p.describeKept(cmd))
 	return s.Err
 }
 
-func (p *loadPlan) describeKept() string {
+func (p *loadPlan) describeKept(cmd *cobra.Command) string {
 	if p.kept == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" %d keys that are not in the file stay.", p.kept)
+	return fmt.Sprintf(terminal.Wording(cmd, " Keys that are not in the file and stay: %d.", " %d keys that are not in the file stay."), p.kept)
 }
 
 // write applies the plan in transactions, and prints the result. After a
@@ -255,7 +255,7 @@ func (p *loadPlan) write(ctx context.Context, cmd *cobra.Command, c *connect.Con
 		err = w.flush(ctx)
 	}
 	if err == nil && w.conflicts == 0 {
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Created %d keys, changed %d and deleted %d.%s\n", p.created, p.changed, p.deleted, p.describeKept())
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Created %s, changed %d and deleted %d.%s\n", terminal.Count(cmd, p.created, "key"), p.changed, p.deleted, p.describeKept(cmd))
 		return err
 	}
 	hint := fmt.Sprintf("%d of %d changes were made", w.written, len(p.writes))
@@ -265,7 +265,7 @@ func (p *loadPlan) write(ctx context.Context, cmd *cobra.Command, c *connect.Con
 	if done := w.written + w.conflicts; err != nil {
 		hint += fmt.Sprintf("; the load stopped at the key %q", p.writes[min(done, len(p.writes)-1)].key)
 	} else {
-		err = fmt.Errorf("somebody else changed %d keys meanwhile, which stay as they are", w.conflicts)
+		err = fmt.Errorf("somebody else changed %s meanwhile, which the load did not overwrite", shell.Count(w.conflicts, "key"))
 	}
 	hint += ". With --dry-run the command shows the rest, and it can be run again.\n" + c.Hint(err, c.Spec.Endpoints, c.Timeout)
 	return &cmdline.Error{Code: cmdline.ExitFailed, Err: connect.PlainError(ctx, err), Hint: strings.TrimSpace(hint)}

@@ -51,7 +51,7 @@ func (g *getFlags) register(fs *pflag.FlagSet) {
 	fs.Int64Var(&g.maxCreateRev, "max-create-rev", 0, "leave out keys created after this revision")
 	fs.Int64Var(&g.minModRev, "min-mod-rev", 0, "leave out keys last changed before this revision")
 	fs.Int64Var(&g.maxModRev, "max-mod-rev", 0, "leave out keys last changed after this revision")
-	fs.BoolVar(&g.stream, "stream", false, "receive the answer in pieces, by the RangeStream call")
+	fs.BoolVar(&g.stream, "stream", false, "receive the response in pieces, by the RangeStream call")
 }
 
 // GetCommand returns the command get.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 
 	"github.com/spf13/cobra"
@@ -75,7 +74,7 @@ prints an undo command. That command undoes only these changes, and only of keys
 		if err != nil {
 			return err
 		}
-		u.connection, u.given, u.notes = c.Flags, own, cmd.ErrOrStderr()
+		u.connection, u.given = c.Flags, own
 		c.Spec.MaxCallSendMsgSize = cmp.Or(c.Spec.MaxCallSendMsgSize, math.MaxInt32) // the server has taken these values before
 		return c.WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
 			u.client, u.history = client, clusterHistory{holdfastpb.NewHistoryClient(client.ActiveConnection())}
@@ -131,7 +130,7 @@ func (o *undeleteFlags) parse(cmd *cobra.Command, args []string) (*undeletion, e
 	if err != nil {
 		return nil, err
 	}
-	u := &undeletion{undeleteFlags: *o, name: args[0], request: r, out: terminal.SafeStdout(cmd), leases: map[int64]bool{}}
+	u := &undeletion{cmd: cmd, undeleteFlags: *o, name: args[0], request: r, leases: map[int64]bool{}}
 	if o.written != nil {
 		u.only, err = parseRevisions("written", o.written)
 	}
@@ -147,7 +146,7 @@ type undeletion struct {
 	request         *holdfastpb.KeysRequest
 	history         connect.HistoryReader
 	client          *clientv3.Client
-	out, notes      io.Writer
+	cmd             *cobra.Command
 	connection      []string       // the flags that reach the cluster, for printed commands
 	given           *pflag.FlagSet // the other flags
 	previewRevision int64          // the revision of the current keys in the preview
@@ -167,7 +166,7 @@ func (u *undeletion) findLastRevision(ctx context.Context) (gone bool, err error
 		return false, err
 	}
 	if current.Count > 0 {
-		_, err := fmt.Fprintln(u.out, "The key is there, so there is nothing to write. --changed with --at gives it an earlier value.")
+		_, err := fmt.Fprintln(terminal.SafeStdout(u.cmd), "The key is there, so there is nothing to write. --changed with --at gives it an earlier value.")
 		return false, err
 	}
 	var last keyVersion
@@ -194,7 +193,7 @@ func (u *undeletion) findLastRevision(ctx context.Context) (gone bool, err error
 		return false, err
 	}
 	u.request.Revision, u.request.Time = revision, 0
-	_, err = fmt.Fprintf(u.out, "Compared with %s:\n", stateText(revision, 0))
+	_, err = fmt.Fprintf(terminal.SafeStdout(u.cmd), "Compared with %s:\n", stateText(revision, 0))
 	return true, err
 }
 
@@ -304,7 +303,7 @@ func (u *undeletion) eachDiff(ctx context.Context, visit func(d keyDiff) error) 
 	err := u.history.Keys(ctx, u.request, func(part *holdfastpb.KeysResponse) error {
 		if part.Revision != 0 && u.request.Revision == 0 {
 			u.request.Revision, u.request.Time = part.Revision, 0 // the next pass reads the same state
-			fmt.Fprintf(u.out, "Compared with %s:\n", stateText(part.Revision, part.Time))
+			fmt.Fprintf(terminal.SafeStdout(u.cmd), "Compared with %s:\n", stateText(part.Revision, part.Time))
 		}
 		for _, kv := range part.Kvs {
 			u.existed = true
@@ -381,7 +380,7 @@ const maxPreviewKeys = 100
 func (u *undeletion) preview(ctx context.Context) (anyToWrite bool, err error) {
 	counts := map[byte]int{}
 	chosen, total := 0, 0
-	s := &terminal.Writer{Out: u.out}
+	s := &terminal.Writer{Out: terminal.SafeStdout(u.cmd)}
 	err = u.eachDiff(ctx, func(d keyDiff) error {
 		counts[d.sign]++
 		if d.chosen {
@@ -412,11 +411,11 @@ func (u *undeletion) preview(ctx context.Context) (anyToWrite bool, err error) {
 	case !u.existed && !u.exact:
 		return false, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("there was no such key at revision %d, so nothing was written", u.request.Revision))
 	case chosen == 0 && counts['!'] > 0 && !u.prefix:
-		return false, cmdline.WithExitCode(cmdline.ExitFailed, errors.New("nothing was written, because the lease of the key has ended"))
+		return false, cmdline.WithExitCode(cmdline.ExitFailed, errors.New("nothing was written, because the lease of the key has expired or was revoked"))
 	case chosen == 0:
 		s.Printf("There is nothing to write.\n")
 	default:
-		s.Printf("%d keys are to be written or deleted.\n", chosen)
+		s.Printf(terminal.Wording(u.cmd, "Keys to write or delete: %d.\n", "%d keys are to be written or deleted.\n"), chosen)
 	}
 	return chosen > 0, s.Err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 )
@@ -55,7 +56,7 @@ func (u *undeletion) proposeLastDeletion(ctx context.Context) error {
 		return err
 	}
 	u.request.Revision, u.request.Time = last.Revision-1, 0
-	_, err = fmt.Fprintf(u.out, "The last deletion was in %s. Compared with revision %d:\n", last.moment(), u.request.Revision)
+	_, err = fmt.Fprintf(terminal.SafeStdout(u.cmd), "The last deletion was in %s. Compared with revision %d:\n", last.moment(), u.request.Revision)
 	return err
 }
 
@@ -68,10 +69,10 @@ func (u *undeletion) noteEarlierDeletion(ctx context.Context) {
 		return newest && v.Change == "delete" && v.Revision <= u.request.Revision
 	})
 	if err == nil { // without the advice, the result of the command is the same
-		fmt.Fprintf(u.notes, "%q was already gone then. It last existed at revision %d, and was deleted in %s. To restore from there: %s\n",
+		fmt.Fprintf(u.cmd.ErrOrStderr(), "%q was already gone then. It last existed at revision %d, and was deleted in %s. To restore from there: %s\n",
 			last.Key, last.Revision-1, last.moment(), u.commandAt(last.Revision-1, "yes"))
 		if u.prefix && last.Revision == u.request.Revision {
-			fmt.Fprintln(u.notes, "If the keys were deleted in several steps, give --at a time before the first one.")
+			fmt.Fprintln(u.cmd.ErrOrStderr(), "If the keys were deleted in several steps, give --at a time before the first one.")
 		}
 	}
 }

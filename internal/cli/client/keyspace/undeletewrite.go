@@ -72,15 +72,16 @@ func (u *undeletion) write(ctx context.Context) error {
 	if err == nil {
 		err = w.flush(ctx)
 	}
-	s := &terminal.Writer{Out: u.out}
+	s := &terminal.Writer{Out: terminal.SafeStdout(u.cmd)}
 	if w.conflicts > 0 {
-		s.Printf("%d keys were changed by somebody else meanwhile, and stay as they are.\n", w.conflicts)
+		s.Printf(terminal.Wording(u.cmd, "Keys skipped, because somebody else changed them meanwhile: %d.\n",
+			"%d keys were changed by somebody else meanwhile, and stay as they are.\n"), w.conflicts)
 	}
 	if w.unknown > 0 {
-		s.Printf("The last write had no answer. Its %d keys may have been written, and no command undoes that.\n", w.unknown)
+		s.Printf("The last write had no answer. Its %s may have been written, and no command undoes that.\n", terminal.Count(u.cmd, w.unknown, "key"))
 	}
 	if w.written > 0 {
-		s.Printf("%d keys were written or deleted. To take it back:\n%s\n", w.written, u.undoCommand(w.revisions))
+		s.Printf(terminal.Wording(u.cmd, "Keys written or deleted: %d.", "%d keys were written or deleted.")+" To take it back:\n%s\n", w.written, u.undoCommand(w.revisions))
 	}
 	if err != nil {
 		return &cmdline.Error{Code: cmdline.ExitFailed, Err: connect.PlainError(ctx, err), Hint: "To write the rest: " + u.commandAt(u.request.Revision)}

@@ -129,7 +129,7 @@ func holdLock(ctx context.Context, cmd *cobra.Command, session *concurrency.Sess
 	case <-ctx.Done():
 		return release(client, mutex.Unlock)
 	case <-lost:
-		return &cmdline.Error{Code: cmdline.ExitFailed, Err: errors.New("session expired"), Hint: "The lock is lost: its lease has ended, or its key was deleted."}
+		return &cmdline.Error{Code: cmdline.ExitFailed, Err: errors.New("session expired"), Hint: "The lock is lost: its lease has expired or was revoked, or its key was deleted."}
 	}
 }
 

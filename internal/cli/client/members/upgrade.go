@@ -26,7 +26,7 @@ func UpgradeCommand(f *connect.Program) *cobra.Command {
 		Short: "Show or raise the cluster format version: status, finish",
 		Long: `Show or raise the cluster format version.
 
-The cluster format version is the set of rules by which all members apply the log; the output calls it "machine version".
+The cluster format version is the set of rules by which all members apply the log; piped output and logs call it "machine version".
 A cluster keeps it when its members are upgraded, so each of them can go back to the older release. "upgrade finish" raises it.`,
 	}
 	cmd.AddCommand(upgradeStatusCommand(f), upgradeFinishCommand(f))
@@ -53,19 +53,24 @@ func upgradeStatusCommand(f *connect.Program) *cobra.Command {
 				}
 				rows = append(rows, []string{strconv.FormatUint(m.Id, 16), m.Name, m.Release, latest})
 			}
-			if err := terminal.PrintTextTable(cmd, []string{"id", "name", "release", "newest machine version"}, rows); err != nil {
+			if err := terminal.PrintTextTable(cmd, []string{"id", "name", "release", "newest " + versionName(cmd)}, rows); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), describeVersion(r))
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), describeVersion(r, versionName(cmd)))
 			return err
 		}),
 	}
 }
 
+// versionName returns what the output of cmd calls the machine version.
+func versionName(cmd *cobra.Command) string {
+	return terminal.Wording(cmd, "cluster format version", "machine version")
+}
+
 // describeVersion says which machine version (the rules by which members apply the log) a cluster has, and what to do
 // next. r.Supported is the newest that all members support, or 0 if one is not connected.
-func describeVersion(r *holdfastpb.MachineVersionResponse) string {
-	text := fmt.Sprintf("The cluster has machine version %d.", r.Version)
+func describeVersion(r *holdfastpb.MachineVersionResponse, name string) string {
+	text := fmt.Sprintf("The cluster has %s %d.", name, r.Version)
 	newest := r.Version
 	for _, m := range r.Members {
 		newest = max(newest, m.Latest)
@@ -92,7 +97,7 @@ func machineVersionNotice(ctx context.Context, cmd *cobra.Command, client *clien
 	if err != nil || r.Supported <= r.Version && !terminal.IsTerminal(cmd.ErrOrStderr()) {
 		return ""
 	}
-	return describeVersion(r)
+	return describeVersion(r, versionName(cmd))
 }
 
 func upgradeFinishCommand(f *connect.Program) *cobra.Command {
@@ -108,7 +113,7 @@ support it refuse to start. Running the command again changes nothing. It needs 
 	cmd.Flags().Uint32Var(&to, "to", 0, "the `version` to raise it to, instead of the newest")
 	cmd.PreRunE = cmdline.Action(func(*cobra.Command, []string) error {
 		if to == 0 && cmd.Flags().Changed("to") { // in the request, 0 means the newest
-			return cmdline.BadArguments("there is no machine version 0; leave out --to for the newest")
+			return cmdline.BadArguments("there is no cluster format version 0; leave out --to for the newest")
 		}
 		return nil
 	})
@@ -119,9 +124,9 @@ support it refuse to start. Running the command again changes nothing. It needs 
 		case asJSON:
 			err = json.NewEncoder(cmd.OutOrStdout()).Encode(r)
 		case r.Previous == r.Version:
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "The cluster has machine version %d already.\n", r.Version)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "The cluster has %s %d already.\n", versionName(cmd), r.Version)
 		default:
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Raised the machine version from %d to %d.\n", r.Previous, r.Version)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Raised the %s from %d to %d.\n", versionName(cmd), r.Previous, r.Version)
 		}
 		return err
 	})

@@ -15,7 +15,7 @@ func TestUpgradeToZero(t *testing.T) {
 	var said strings.Builder
 	cmd.SetErr(&said)
 	cmd.SetArgs([]string{"--to=0"})
-	if err := cmd.Execute(); cmdline.ExitCode(err) != cmdline.ExitBadArguments || !strings.Contains(said.String(), "no machine version 0") {
+	if err := cmd.Execute(); cmdline.ExitCode(err) != cmdline.ExitBadArguments || !strings.Contains(said.String(), "no cluster format version 0") {
 		t.Errorf("the command ends with %v and says %q", err, said.String())
 	}
 }

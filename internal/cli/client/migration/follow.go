@@ -17,6 +17,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 )
@@ -49,7 +50,7 @@ If the source is lost, --source-is-lost takes over without it. Writes that have 
 			}
 			if err == nil && !lost {
 				if s, err := c.State(ctx, &holdfastpb.FollowStateRequest{}); err == nil {
-					printFailbackStatus(w, s.WayBack, f.Globals.ConnectionFlags(cmd))
+					printFailbackStatus(w, terminal.Wording(cmd, "The failback path", "The way back"), s.WayBack, f.Globals.ConnectionFlags(cmd))
 				}
 			}
 			return r, err
@@ -63,7 +64,7 @@ If the source is lost, --source-is-lost takes over without it. Writes that have 
 				r, err := c.State(ctx, &holdfastpb.FollowStateRequest{})
 				if err == nil {
 					printFollowState(w, r, time.Now())
-					printFailbackStatus(w, r.WayBack, f.Globals.ConnectionFlags(cmd))
+					printFailbackStatus(w, terminal.Wording(cmd, "The failback path", "The way back"), r.WayBack, f.Globals.ConnectionFlags(cmd))
 				}
 				if r.GetState() == "broken" {
 					err = errors.New("the state is broken")

@@ -94,7 +94,7 @@ It exits with 0 if both hold the same, and with 1 if not.`,
 		if f.Globals.WriteOut == "json" {
 			err = json.NewEncoder(cmd.OutOrStdout()).Encode(v.report)
 		} else {
-			err = v.report.print(cmd.OutOrStdout())
+			err = v.report.print(cmd)
 		}
 		if err == nil && !v.report.Equal {
 			return cmdline.WithExitCode(cmdline.ExitFailed, errors.New("the clusters do not hold the same"))

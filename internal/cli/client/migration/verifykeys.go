@@ -5,16 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/shell"
 )
 
@@ -37,27 +38,27 @@ type difference struct {
 	What string `json:"what"`
 }
 
-func (r *verifyReport) print(w io.Writer) error {
+func (r *verifyReport) print(cmd *cobra.Command) error {
 	var b strings.Builder
 	for _, d := range r.Differences {
 		fmt.Fprintf(&b, "%s %s: %s\n", d.Kind, shell.Text(d.Name), shell.Text(d.What))
 	}
 	if more := r.Total - len(r.Differences); more > 0 {
-		fmt.Fprintf(&b, "and %d differences more\n", more)
+		fmt.Fprintf(&b, "and %s more\n", terminal.Count(cmd, more, "difference"))
 	}
 	for _, line := range r.NotCompared {
 		fmt.Fprintf(&b, "Not compared: %s\n", line)
 	}
 	switch {
 	case r.Equal && r.Hash != "":
-		fmt.Fprintf(&b, "Both clusters hold the same at revision %d: %d keys, hash %s.\n", r.Revision, r.Keys, r.Hash)
+		fmt.Fprintf(&b, "Both clusters hold the same at revision %d: %s, hash %s.\n", r.Revision, terminal.Count(cmd, r.Keys, "key"), r.Hash)
 	case r.Equal:
-		fmt.Fprintf(&b, "Both clusters hold the same at revision %d: %d keys, compared one by one.\n", r.Revision, r.Keys)
+		fmt.Fprintf(&b, "Both clusters hold the same at revision %d: %s, compared one by one.\n", r.Revision, terminal.Count(cmd, r.Keys, "key"))
 	}
 	if r.Latest[0] != r.Latest[1] {
 		fmt.Fprintf(&b, "This cluster is at revision %d, the other at %d.\n", r.Latest[0], r.Latest[1])
 	}
-	_, err := io.WriteString(w, b.String())
+	_, err := fmt.Fprint(cmd.OutOrStdout(), b.String())
 	return err
 }
 

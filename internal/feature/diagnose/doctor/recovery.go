@@ -51,7 +51,7 @@ const (
 	adviceAlone         = "There is no other member to fetch the data from. Stop the member, and restore the archive or the last backup: " +
 		"\"holdfast restore SOURCE --data-dir=new.holdfast\"."
 	adviceFenced = "Point clients at the cluster that has taken over. Do not disarm the alarm, or both clusters accept writes.\n" +
-		"To see which one has taken over, and the way back, ask the Holdfast cluster: \"holdfast follow status --endpoints=HOLDFAST\"."
+		"To see which one has taken over, and whether failback is possible, ask the Holdfast cluster: \"holdfast follow status --endpoints=HOLDFAST\"."
 	adviceSourceSilent = "Start the source again, or correct the network or the --follow flags. \"holdfast follow status\" shows the error.\n" +
 		"Only if the source is lost for good, make sure that all its members stay stopped, and take over: \"holdfast follow cutover --source-is-lost\"."
 

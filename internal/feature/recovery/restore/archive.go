@@ -41,7 +41,7 @@ func Archive(ctx context.Context, o Options, plan archive.Plan, progress func(re
 		if err := b.finalize(0); err != nil {
 			return err
 		}
-		return store.WrapRead("record the line of the archive", errors.Join(b.db.Set(archive.RestoredKey, []byte(timeline), pebble.NoSync),
+		return store.WrapRead("record the timeline of the archive", errors.Join(b.db.Set(archive.RestoredKey, []byte(timeline), pebble.NoSync),
 			b.db.Set(archive.RestoredRevisionKey, fmt.Appendf(nil, "%d", plan.Target.Revision), pebble.NoSync)))
 	})
 }

@@ -65,7 +65,7 @@ func (b *storeBuilder) completeChain(chain backup.Chain, revision ident.Revision
 // checkVersion refuses a backup whose machine version, the feature level of its cluster, this build does not support.
 func checkVersion(version uint32) error {
 	if version > machine.Latest() {
-		return fmt.Errorf("%w: it has machine version %d, this build knows up to %d", backup.ErrNewer, version, machine.Latest())
+		return fmt.Errorf("%w: it has cluster format version %d, this build knows up to %d", backup.ErrNewer, version, machine.Latest())
 	}
 	return nil
 }
