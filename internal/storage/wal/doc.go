@@ -75,7 +75,9 @@
 // is any, the log continues in a new segment, whose header says that the old one ends at X. In the old segment, such
 // data could become valid again after new records.
 //
-// Before that, Open writes all data again that no record calls synced, and syncs it. After a kill,
+// A seal at X says that the segment had a successor. In the last segment that is corruption too.
+//
+// Before the log continues, Open writes all data again that no record calls synced, and syncs it. After a kill,
 // such data may be only in the page cache. After a failed sync it may be in the page cache, marked
 // as clean, without ever having reached the disk.
 //

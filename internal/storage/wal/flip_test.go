@@ -138,7 +138,7 @@ func TestWitnesses(t *testing.T) {
 			return b
 		}
 	}
-	corrupt(opens(Witness{Applied: last}, without(name)), "entries that were synced are lost")
+	corrupt(opens(Witness{Applied: last}, without(name)), "which is missing")
 	corrupt(opens(Witness{Applied: ident.Position{}}, without(segmentName(1))), "the entries between are missing")
 	// A file is too short.
 	corrupt(opens(Witness{}, func(n string, b []byte) []byte {
@@ -179,6 +179,26 @@ func TestMissingMiddle(t *testing.T) {
 	if !errors.As(err, &c) || c.File != testDir+"/"+segmentName(2) {
 		t.Fatal(err)
 	}
+}
+
+// TestMissingNewest checks that a log without its newest segment opens only after the operator has cut it.
+func TestMissingNewest(t *testing.T) {
+	fs := vfs.NewMem()
+	l := newLog(t, fs, smallLog)
+	for i := uint64(1); l.tail.sequence < 3; i++ {
+		must(t, l.Append(entriesOf(i, i, 1, 1500), nil))
+	}
+	must(t, l.Close())
+	must(t, fs.Remove(testDir+"/"+segmentName(3)))
+	if _, err := Open(fs, testDir, testID, Witness{}, smallLog); !errors.As(err, new(*Corruption)) {
+		t.Fatal(err)
+	}
+	loss, err := PlanCut(fs, testDir)
+	must(t, err)
+	must(t, Cut(fs, testDir, loss))
+	l, err = Open(fs, testDir, testID, Witness{}, smallLog)
+	must(t, err)
+	must(t, l.Close())
 }
 
 // TestAdopted checks that Open does a Reset that a crash has prevented, but only if it is

@@ -78,7 +78,7 @@ func TestFileOperations(t *testing.T) {
 }
 
 // TestVersion1 checks that the files in testdata/v1 can be opened, and that version 1 is still
-// written in the same way.
+// written in the same way, with a seal where 0.3.0 wrote none.
 func TestVersion1(t *testing.T) {
 	written := vfs.NewMem()
 	want := goldenWork(t, written, func(string) {})
@@ -86,7 +86,7 @@ func TestVersion1(t *testing.T) {
 	must(t, err)
 	for _, name := range names {
 		if filepath.Ext(name) == logSuffix {
-			golden(t, "v1/"+name, readFile(t, written, testDir+"/"+name))
+			golden(t, "v1-sealed/"+name, readFile(t, written, testDir+"/"+name))
 		}
 	}
 	kept := vfs.NewMem()

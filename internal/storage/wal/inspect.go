@@ -96,10 +96,13 @@ func (v *inspector) read() error {
 			if i == 0 {
 				l.mu.start = s.start
 			}
-			end, _, err := l.readSegment(i, func(rec scannedRecord) {
+			end, trailing, err := l.readSegment(i, func(rec scannedRecord) {
 				r.Records++
 				fmt.Fprintln(v.out, rec.describe())
 			})
+			if trailing.sealed && r.Damage != nil { // that says what is wrong with the next segment
+				err = nil
+			}
 			var c *Corruption
 			if stopped = errors.As(err, &c); stopped {
 				r.Damage = c

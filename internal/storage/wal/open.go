@@ -214,6 +214,12 @@ func (l *Log) readSegment(i int, visit func(scannedRecord)) (end int64, trailing
 		}
 		return end, trailing, err
 	}
+	next := make([]byte, min(sealSize, s.size-end))
+	if err := readFull(s.file, next, end); err != nil {
+		return end, trailing, wrapSegmentError(s, err)
+	} else if slices.Equal(next, s.seal()) {
+		return end, trailingData{sealed: true}, &Corruption{s.path, end, "the log goes on in " + segmentName(s.sequence+1) + ", which is missing"}
+	}
 	if trailing, err = sc.searchTrailing(end, nil); err != nil {
 		return end, trailing, wrapSegmentError(s, err)
 	}

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -126,6 +127,12 @@ func (l *Log) roll(h header, recordBytes int64) error {
 	s, err := l.install(taken.path, h)
 	if err != nil {
 		return l.fail(fmt.Sprintf("begin log segment %016x", h.sequence), err)
+	}
+	// There is no seal if the new segment overwrites entries, because Open may remove that segment again (tailIsVoid).
+	if l.end+sealSize <= l.tail.size && h.start.Index >= l.last().Index {
+		if _, err := l.tail.file.WriteAt(l.tail.seal(), l.end); err != nil {
+			return l.fail("seal "+l.tail.path, errors.Join(err, s.file.Close()))
+		}
 	}
 	if len(l.spares) > 0 && l.spares[0].path == taken.path {
 		l.spares = l.spares[1:]

@@ -79,6 +79,7 @@ func (s *scan) all(visit func(scannedRecord) error) (end int64, reason string, e
 
 // trailingData describes the data after the end of the valid records.
 type trailingData struct {
+	sealed     bool  // it begins with the segment's seal, and was not searched
 	zero       bool  // only zeros
 	currentUse bool  // written during this use of the file: a damaged record at the end, or valid records after it
 	synced     int64 // highest synced offset in valid records of the rest

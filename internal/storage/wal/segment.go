@@ -3,6 +3,7 @@ package wal
 import (
 	"cmp"
 	"crypto/cipher"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -193,4 +194,13 @@ func (l *Log) syncDir() error {
 		return nil
 	}
 	return directory.SyncDir(l.fs, l.dir)
+}
+
+// sealSize is the length of a seal.
+const sealSize = 8
+
+// seal returns the bytes that follow the last record once the next segment is durable. They show that a deleted newest
+// segment existed. The constant is "NEXTFILE".
+func (s *segment) seal() []byte {
+	return binary.LittleEndian.AppendUint64(nil, 0x454c49465458454e^s.id.Incarnation^s.sequence)
 }
