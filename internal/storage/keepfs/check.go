@@ -18,11 +18,15 @@ import (
 // tmpName is the name of a copy until it is complete.
 const tmpName = "deleted.tmp"
 
-// lost reports whether the file is missing, or shorter than it was.
+// lost reports whether the file is missing, or shorter than it was. One that this process writes is also lost if a
+// copy has taken its name, because the copy gets no further writes.
 func (k *kept) lost(name string) bool {
 	info, err := os.Stat(name)
 	if err != nil {
 		return os.IsNotExist(err)
+	}
+	if k.written != nil && !os.SameFile(k.written, info) {
+		return true
 	}
 	k.size = max(k.size, info.Size())
 	return info.Size() < k.size
@@ -87,6 +91,7 @@ func (fs *FS) writeBack(name string, k *kept) error {
 	}
 	_ = k.file.Close()
 	k.file = copied
+	k.written, _ = copied.Stat()
 	fs.log.Error("another program has deleted a file of this member, which has written it back; exclude the directory from clean-up jobs", zap.String("path", name))
 	return err
 }

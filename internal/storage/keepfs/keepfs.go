@@ -17,6 +17,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 
@@ -43,8 +44,9 @@ type FS struct {
 
 // kept is a file that must not disappear.
 type kept struct {
-	file *os.File // nil if it could not be held open
-	size int64    // when it was last seen; no kept file ever shrinks
+	file    *os.File    // nil if it could not be held open
+	written os.FileInfo // of file, if this process has had it open for writing; else nil
+	size    int64       // when it was last seen; no kept file ever shrinks
 }
 
 // New returns a file system that holds about maxOpen files open. It only notices the loss of further tables.
@@ -76,6 +78,9 @@ func (fs *FS) keep(name string, err error) error {
 	k := &kept{}
 	if kind := filepath.Ext(name); len(fs.files) < fs.maxOpen || kind != ".sst" && kind != ".blob" {
 		k.file, _ = os.Open(name)
+	}
+	if slices.Contains(slices.Collect(maps.Values(fs.writers)), name) {
+		k.written, _ = k.file.Stat()
 	}
 	fs.files[name] = k
 	k.lost(name) // records the size

@@ -50,6 +50,9 @@ func TestModel(t *testing.T) {
 			f.name = name
 		case step == 2:
 			_ = os.Remove(f.name) // it may be deleted already
+			if r.IntN(2) == 0 {   // a copy of the size that a preallocated file has
+				err = os.WriteFile(f.name, make([]byte, len(f.content)), 0o600)
+			}
 		case step == 3:
 			must(t, fs.Check())
 			names, _ := fs.List(dir)
