@@ -57,6 +57,7 @@ const (
 
 	adviceAlarmClears = " The alarm then clears itself within a minute."
 	adviceNoSpace     = "Free space on the member's disk or enlarge it, or delete keys and compact." + adviceAlarmClears
+	adviceNoFiles     = "The member cannot create files. Free inodes (df -i) or space on the disks of its data directory and of --wal-dir." + adviceAlarmClears
 	adviceQuota       = "The keys and values take {live}, and the quota is {quota}. Delete keys, or raise --quota-backend-bytes." + adviceAlarmClears
 	adviceHistory     = "The keys and values take {live}; the rest of the store is history. Discard it up to the current revision: " +
 		"\"holdfast compaction {revision}\"." + adviceAlarmClears + " If it stays, enlarge the disk."
@@ -250,6 +251,8 @@ func (f *facts) addNoSpace(r *findingList, id uint64) {
 		missing := m.metrics.value("holdfast_setting", "name", "min-free-bytes") - m.metrics.value("holdfast_disk_free_bytes")
 		if quota > 0 && float64(live) > f.limits.QuotaShare*float64(quota) {
 			advice = adviceQuota
+		} else if why := fmt.Sprint(m.status.Errors); strings.Contains(why, "inodes") || strings.Contains(why, "--wal-dir") { // see node.NoSpaceReason
+			advice = adviceNoFiles
 		} else if revision > int64(m.metrics.value("etcd_debugging_mvcc_compact_revision")) && float64(m.status.DbSize) >= missing {
 			advice = adviceHistory
 			if policy := m.metrics.value("holdfast_setting", "name", "auto-compaction"); policy == 0 {
