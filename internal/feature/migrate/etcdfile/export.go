@@ -45,6 +45,9 @@ const StorageVersion = "3.6.0"
 // batchBytes is the size of a transaction or batch.
 const batchBytes = 8 << 20
 
+// exportBatchBytes is the size of a transaction that is not synced. It fits into the processor's cache.
+const exportBatchBytes = 512 << 10
+
 // Export makes a snapshot in etcd's format of the state that a view shows. It reads the view once in order and closes
 // it. After that it does not use the store. When ctx ends, Export stops and deletes its files.
 func Export(ctx context.Context, c ExportConfig) (_ *Snapshot, err error) {
@@ -165,7 +168,8 @@ func rowKey(rev ident.Revision, sub uint32, key []byte) []byte {
 
 // write writes the bbolt file and returns the length of its used part.
 func (e *exporter) write(path string) (size int64, err error) {
-	db, err := bolt.Open(path, 0o600, &bolt.Options{NoSync: true, NoGrowSync: true, NoFreelistSync: true, FreelistType: bolt.FreelistMapType})
+	db, err := bolt.Open(path, 0o600, &bolt.Options{NoSync: true, NoGrowSync: true, NoFreelistSync: true, FreelistType: bolt.FreelistMapType,
+		InitialMmapSize: 1 << 30}) // bbolt copies the whole transaction whenever it maps more
 	if err != nil {
 		return 0, fmt.Errorf("make %s: %w", path, err)
 	}
@@ -196,11 +200,12 @@ func (e *exporter) write(path string) (size int64, err error) {
 
 // fileWriter writes a bbolt file in transactions of limited size.
 type fileWriter struct {
-	ctx   context.Context
-	db    *bolt.DB
-	tx    *bolt.Tx
-	bytes int
-	room  func(bytes int64) error
+	ctx    context.Context
+	db     *bolt.DB
+	tx     *bolt.Tx
+	bytes  int
+	values []byte // of the transaction
+	room   func(bytes int64) error
 }
 
 // commit commits the transaction if the disk has room for it, and begins the next one.
@@ -211,7 +216,7 @@ func (w *fileWriter) commit() (err error) {
 	if err := w.tx.Commit(); err != nil {
 		return err
 	}
-	w.bytes = 0
+	w.bytes, w.values = 0, w.values[:0]
 	w.tx, err = w.db.Begin(true)
 	return err
 }
@@ -221,10 +226,11 @@ func (w *fileWriter) put(bucket, key, value []byte) error {
 	b := w.tx.Bucket(bucket)
 	b.FillPercent = 0.9 // keys come in order
 	// bbolt keeps the value until the transaction ends, but most values are only valid until their iterator moves.
-	if err := b.Put(key, bytes.Clone(value)); err != nil {
+	w.values = append(w.values, value...)
+	if err := b.Put(key, w.values[len(w.values)-len(value):]); err != nil {
 		return err
 	}
-	if w.bytes += len(key) + len(value); w.bytes < batchBytes {
+	if w.bytes += len(key) + len(value); w.bytes < exportBatchBytes {
 		return nil
 	}
 	return w.commit()

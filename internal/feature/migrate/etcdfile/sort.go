@@ -19,12 +19,13 @@ type sorter struct {
 	prefix  string
 	options *pebble.Options
 	files   []string
-	bytes   int // of records
+	data    []byte // of records; used again for each file
 	records []sortedRecord
 	room    func(bytes int64) error // see ExportConfig.Room
 }
 
-type sortedRecord struct{ key, value []byte }
+// sortedRecord has offsets in sorter.data.
+type sortedRecord struct{ key, value, end int }
 
 // sortBytes is how much is sorted in memory at first. The amount grows with the number of files, so
 // that not too many are open at the same time: 50 GB make about 600 files.
@@ -35,7 +36,7 @@ const sortBlockBytes = 64 << 10
 
 // newSorter returns a sorter whose files have paths that begin with prefix.
 func newSorter(prefix string, room func(bytes int64) error) *sorter {
-	o := &pebble.Options{FormatMajorVersion: pebble.FormatNewest}
+	o := &pebble.Options{FormatMajorVersion: pebble.FormatMinSupported} // blocks of rows are cheaper to write than columns
 	o.Levels[0].BlockSize = sortBlockBytes
 	o.EnsureDefaults()
 	return &sorter{prefix: prefix, options: o, room: room}
@@ -43,9 +44,13 @@ func newSorter(prefix string, room func(bytes int64) error) *sorter {
 
 // put adds a record. Keys must be unique.
 func (s *sorter) put(key, value []byte) error {
-	both := slices.Concat(key, value)
-	s.records = append(s.records, sortedRecord{both[:len(key)], both[len(key):]})
-	if s.bytes += len(both); s.bytes < sortBytes*(1+len(s.files)/64) {
+	at := len(s.data)
+	if cap(s.data)-at < len(key)+len(value) {
+		s.data = slices.Grow(s.data, at) // append alone would grow it in many small steps
+	}
+	s.data = append(append(s.data, key...), value...)
+	s.records = append(s.records, sortedRecord{at, at + len(key), len(s.data)})
+	if len(s.data) < sortBytes*(1+len(s.files)/64) {
 		return nil
 	}
 	return s.flush()
@@ -56,10 +61,10 @@ func (s *sorter) flush() (err error) {
 	if len(s.records) == 0 {
 		return nil
 	}
-	if err := s.room(int64(s.bytes)); err != nil {
+	if err := s.room(int64(len(s.data))); err != nil {
 		return err
 	}
-	slices.SortFunc(s.records, func(a, b sortedRecord) int { return bytes.Compare(a.key, b.key) })
+	slices.SortFunc(s.records, func(a, b sortedRecord) int { return bytes.Compare(s.data[a.key:a.value], s.data[b.key:b.value]) })
 	path := fmt.Sprintf("%s-%d", s.prefix, len(s.files))
 	f, err := vfs.Default.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
@@ -67,14 +72,14 @@ func (s *sorter) flush() (err error) {
 	}
 	w := sstable.NewWriter(objstorageprovider.NewFileWritable(f), s.options.MakeWriterOptions(0, s.options.FormatMajorVersion.MaxTableFormat()))
 	for _, r := range s.records {
-		if err := w.Set(r.key, r.value); err != nil {
+		if err := w.Set(s.data[r.key:r.value], s.data[r.value:r.end]); err != nil {
 			return errors.Join(err, w.Close())
 		}
 	}
 	if err := w.Close(); err != nil {
 		return err
 	}
-	s.files, s.records, s.bytes = append(s.files, path), nil, 0
+	s.files, s.records, s.data = append(s.files, path), s.records[:0], s.data[:0]
 	return nil
 }
 
@@ -83,6 +88,7 @@ func (s *sorter) sorted() (*pebble.Iterator, error) {
 	if err := s.flush(); err != nil {
 		return nil, err
 	}
+	s.data, s.records = nil, nil
 	files := make([][]sstable.ReadableFile, 0, len(s.files))
 	for _, path := range s.files {
 		f, err := vfs.Default.Open(path)
