@@ -18,15 +18,16 @@ import (
 )
 
 // withDirectory opens the data directory of a stopped member read-only, and
-// calls read. With keysOptional, it does so even if the keys cannot decrypt the
+// calls read. With o.Keys.Optional, it does so even if the keys cannot decrypt the
 // store.
-func withDirectory(path string, keys *crypt.Flags, keysOptional bool, read func(*datadir.Dir) error) (err error) {
+func withDirectory(path string, keys *crypt.Flags, o datadir.Options, read func(*datadir.Dir) error) (err error) {
 	ring, err := keys.Open()
 	if err != nil {
 		return err
 	}
 	defer ring.Close()
-	d, err := datadir.Open(vfs.Default, path, datadir.Options{ReadOnly: true, Keys: datadir.KeyOptions{Ring: ring, Optional: keysOptional}})
+	o.ReadOnly, o.Keys.Ring = true, ring
+	d, err := datadir.Open(vfs.Default, path, o)
 	if err != nil {
 		return err
 	}

@@ -54,7 +54,8 @@ func runInspection(m *stoppedMember, part string, inspect func(*cobra.Command, i
 		if err := cmdline.NormalizeFlags(cmd); err != nil {
 			return err
 		}
-		return withDirectory(m.dataDir, &m.keys, part == "log" && len(m.keys.Keys) == 0, func(d *datadir.Dir) error {
+		keys := datadir.KeyOptions{Optional: part == "log" && len(m.keys.Keys) == 0}
+		return withDirectory(m.dataDir, &m.keys, datadir.Options{Keys: keys}, func(d *datadir.Dir) error {
 			progress := terminal.StartProgress(cmd, "reading the %s in %s", part, m.dataDir)
 			defer progress.End()
 			return inspect(cmd, progress.Writer(cmd.OutOrStdout()), d)

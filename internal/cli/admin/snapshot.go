@@ -77,10 +77,12 @@ func snapshotExportCommand() *cobra.Command {
 		RunE: cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
 			if len(args) != 2 {
 				return cmdline.BadArguments("snapshot export needs the data directory of a stopped member and a file, and got %d arguments", len(args))
+			} else if args[1] == "-" {
+				return cmdline.BadArguments("snapshot export cannot write to standard output; name a file")
 			}
 			var s etcdfile.Stopped
 			progress := terminal.StartProgress(cmd, "reading %s", args[0])
-			err := withDirectory(args[0], &keys, false, func(d *datadir.Dir) (err error) {
+			err := withDirectory(args[0], &keys, datadir.Options{WithoutLog: withoutLog}, func(d *datadir.Dir) (err error) {
 				s, err = etcdfile.ExportStopped(cmd.Context(), d, args[1], withoutLog)
 				return err
 			})

@@ -97,7 +97,7 @@ func withStore(path string, keys *crypt.Flags, read func(*datadir.Dir, *store.DB
 	if info, statErr := os.Stat(path); statErr == nil && !info.IsDir() {
 		return fmt.Errorf("%s is a file: specify the data directory of a stopped member; \"snapshot status\" inspects snapshots", path)
 	}
-	return withDirectory(path, keys, false, func(d *datadir.Dir) (err error) {
+	return withDirectory(path, keys, datadir.Options{}, func(d *datadir.Dir) (err error) {
 		db, err := store.OpenReadOnly(d.Encrypting(vfs.Default), d.StoreDir(), store.Options{})
 		if err != nil {
 			return err

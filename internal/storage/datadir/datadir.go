@@ -142,6 +142,8 @@ type Options struct {
 	// ReadOnly opens only an existing directory, and changes nothing in it but LOCK. Leftovers of an interrupted Init
 	// and temporary files are kept. Methods that change the directory must not be called.
 	ReadOnly bool
+	// WithoutLog, with ReadOnly, opens a directory whose log may be lost. LogDir must not be used then.
+	WithoutLog bool
 	// Restoring creates the directory for a member that exists elsewhere. After an interruption, only another restore
 	// can create it again. Otherwise the directory would be taken for that of a new member.
 	Restoring bool

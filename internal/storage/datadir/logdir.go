@@ -132,8 +132,8 @@ func (d *Dir) findLogFolder() error {
 		return nil
 	}
 	if !hasLog(folder) {
-		return newOpenError(ErrUnpaired, "The log of the member in %s belongs in %s, but is not there. Mount its disk, or give --wal-dir the "+
-			"directory to which %s was moved, or restore the member from a backup.", d.root, folder, d.fs.PathBase(folder))
+		return newOpenError(ErrUnpaired, "The log of the member in %s belongs in %s, but is not there. Mount its disk at that path, or start the member "+
+			"with --wal-dir set to the directory to which %s was moved, or restore it from a backup."+exportAdvice, d.root, folder, d.fs.PathBase(folder))
 	}
 	if err := d.useLogFolder(folder); err != nil || folder == recorded || d.options.ReadOnly {
 		return err

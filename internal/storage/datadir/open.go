@@ -163,14 +163,14 @@ func (d *Dir) load() error {
 // files that only its creation needed. names are its entries. FORMAT is written last, so anything missing is damage
 // (D1).
 func (d *Dir) loadInitialized(names []string) error {
-	if err := d.findLogFolder(); err != nil {
+	if err := d.findLogFolder(); err != nil && !(d.options.WithoutLog && errors.Is(err, ErrUnpaired)) {
 		return err
 	}
-	hasLog, hasStore := d.logFolder != "" || slices.Contains(names, logName), slices.ContainsFunc(names, isStoreName)
+	hasLog, hasStore := d.options.WithoutLog || d.logFolder != "" || slices.Contains(names, logName), slices.ContainsFunc(names, isStoreName)
 	switch {
 	case hasStore && !hasLog:
 		return newOpenError(ErrUnpaired, "%s holds a store but no log. The latest acknowledged writes are only in the log, so the member "+
-			"does not start with the store alone. Bring the directory log back, or restore the member from a backup.", d.path)
+			"does not start with the store alone. Bring the directory log back, or restore the member from a backup."+exportAdvice, d.path)
 	case hasLog && !hasStore:
 		return newOpenError(ErrUnpaired, "%s holds a log but no store. The log does not go back to the beginning, so the member does "+
 			"not start with it alone. Bring the directory store-N back, or restore the member from a backup.", d.path)
@@ -198,6 +198,9 @@ func (d *Dir) loadInitialized(names []string) error {
 	}
 	return d.removeMarks(freshMarks...)
 }
+
+// exportAdvice ends the errors about a missing log.
+const exportAdvice = ` If the log is lost, "holdfast snapshot export --without-log" saves what the store has.`
 
 func isStoreName(name string) bool {
 	_, ok := storeNumber(name)
