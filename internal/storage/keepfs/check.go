@@ -18,6 +18,9 @@ import (
 // tmpName is the name of a copy until it is complete.
 const tmpName = "deleted.tmp"
 
+// maxTries limits the copies of one file. The clean-up job may still run, and delete a copy too.
+const maxTries = 10
+
 // lost reports whether the file is missing, or shorter than it was. One that this process writes is also lost if a
 // copy has taken its name, because the copy gets no further writes.
 func (k *kept) lost(name string) bool {
@@ -51,7 +54,11 @@ func (fs *FS) Check() error {
 			continue
 		}
 		fs.writing.Lock()
-		if err := fs.writeBack(name, fs.files[name]); err != nil {
+		err := os.ErrNotExist
+		for tries := 0; tries < maxTries && errors.Is(err, os.ErrNotExist); tries++ {
+			err = fs.writeBack(name, fs.files[name])
+		}
+		if err != nil {
 			fs.err = cmp.Or(fs.err, fmt.Errorf("%s is lost and cannot be written back: %w; bring it back, or treat the member's disk as lost "+
 				"(holdfast status); if only the log is lost, \"holdfast snapshot export --without-log\" saves the data", name, err))
 		}
