@@ -176,6 +176,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The peer certificate of {{ $labels.instance }} lacks the key usage clientAuth; issue it again before any member restarts.'
+      - alert: holdfastTLSFilesUnusable
+        expr: holdfast_tls_files_unusable{job=~".*(etcd|holdfast).*"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} would not start again, because a TLS file is missing or invalid; its log names the file.'
       - alert: holdfastNoSpace
         expr: etcd_debugging_server_alarms{job=~".*(etcd|holdfast).*",alarm_type="NOSPACE"} == 1
         labels: {severity: critical}

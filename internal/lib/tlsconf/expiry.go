@@ -11,6 +11,14 @@ import (
 // CallCertFile, and "-ca" for the first authority that is needed. The caller must not change the result.
 func (b *Builder) Expiries() map[string]time.Time { return b.current().expiries }
 
+// Unusable reports whether a file is missing or invalid, so that the next start would fail.
+func (b *Builder) Unusable() bool {
+	b.current()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.mu.lastError != ""
+}
+
 // LacksClientAuth reports whether members with these settings refuse the certificate with which this one connects.
 // Open connections hide that until they are lost.
 func (b *Builder) LacksClientAuth() bool {

@@ -94,6 +94,7 @@ type Builder struct {
 		files     []*watchedFile // state at the last check
 		changed   bool           // a file has changed since the last attempt to load all
 		lastError string         // last logged error, so that it is logged once
+		invalid   error          // why the files, as they were last read, could not be parsed
 	}
 	material atomic.Pointer[material] // the last good files
 	resolver resolver
@@ -249,14 +250,16 @@ func (b *Builder) reload() (*material, error) {
 		failed = errors.Join(failed, err)
 	}
 	if failed != nil || !b.mu.changed {
-		return nil, failed
+		return nil, cmp.Or(failed, b.mu.invalid)
 	}
 	contents, err := b.contents()
 	if err != nil {
 		return nil, err
 	}
 	b.mu.changed = false // do not parse invalid files again in every handshake
-	return b.load(contents)
+	m, err := b.load(contents)
+	b.mu.invalid = err
+	return m, err
 }
 
 // describe returns a description of a certificate for logs and errors.

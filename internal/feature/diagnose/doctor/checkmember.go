@@ -80,6 +80,9 @@ var otherCertificates = map[string]struct{ subject, advice string }{
 
 // checkOwnCertificates checks the certificates that a member has reported, and that no handshake has shown.
 func (f *facts) checkOwnCertificates(r *findingList, m *endpointState) {
+	if m.metrics.on("holdfast_tls_files_unusable") {
+		r.add("tls-files-unusable", "endpoint", m.endpoint)
+	}
 	if m.metrics.on("holdfast_peer_certificate_lacks_client_auth") {
 		r.add("peer-certificate-usage", "endpoint", m.endpoint)
 	}

@@ -145,6 +145,8 @@ var connectionConditions = []Condition{
 		"Pass a new certificate and its key with --cert and --key. The member's log has the reason for each refusal."},
 	{"certificate-ending", Warning, "The certificate of {endpoint} expires on {date}, in {days}.",
 		"Replace the file of --cert-file before then; the member reloads it without a restart."},
+	{"tls-files-unusable", Warning, "A TLS file of {endpoint} is missing or invalid. The member uses the previous version, but would not start again.",
+		"Replace the file that its log names; the member reloads it without a restart."},
 	{"peer-certificate-usage", Warning, "The peer certificate of {endpoint} lacks the key usage clientAuth, so other members refuse its new connections.",
 		"Before any restart, issue it again with serverAuth and clientAuth, or set --peer-client-cert-file."},
 	{"login-failed", Error, "{endpoint} does not accept the user and password: {cause}.",

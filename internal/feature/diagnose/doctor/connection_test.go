@@ -286,7 +286,11 @@ func TestCertificatesThatFailLater(t *testing.T) {
 	}
 	spec := clientv3.ConfigSpec{Endpoints: []string{m.client}}
 	absent(t, examineAs(t, spec, func(l *Limits) { l.Certificate = time.Hour }), "certificate-ending", "peer-certificate-usage")
+	servertest.WriteFile(t, dir, "peer.key", []byte("no key"))
+	expect(t, examineAs(t, spec, nil), "tls-files-unusable",
+		"A TLS file of "+m.client+" is missing or invalid. The member uses the previous version, but would not start again.")
 	authority.Issue(servertest.Leaf{OnlyServer: true}).Write(t, dir, "peer")
+	absent(t, examineAs(t, spec, nil), "tls-files-unusable")
 	expect(t, examineAs(t, spec, nil), "peer-certificate-usage",
 		"The peer certificate of "+m.client+" lacks the key usage clientAuth, so other members refuse its new connections.")
 	var said string
