@@ -67,13 +67,13 @@ func (w *writer) run() error {
 	ticker := w.node.Clock.NewTicker(idleInterval)
 	defer ticker.Stop()
 	var appends []*replica.Append
-	busy := true
+	quietTicks := 0
 	size := log.Bytes()
 	for {
 		tasks := w.tasks.take(nil) // before the appends, so that no task overtakes one
 		appends = w.queue.take(appends)
 		if len(appends) > 0 {
-			busy = true
+			quietTicks = 0
 			if err := w.write(appends); err != nil {
 				return err
 			}
@@ -101,12 +101,15 @@ func (w *writer) run() error {
 		case <-w.queue.wake:
 		case <-w.tasks.wake:
 		case <-ticker.C():
-			if busy {
-				busy = false // idle only if nothing arrives until the next tick
+			if quietTicks++; quietTicks == 1 { // idle only if nothing arrives until the next tick
 				continue
 			}
-			// The sync makes the mark survive a power cut.
-			if err := errors.Join(log.Mark(), log.Sync()); err != nil {
+			// The sync makes the first mark survive a power cut. A later one only covers a commit index, which Raft finds again.
+			err := log.Mark()
+			if quietTicks == 2 {
+				err = errors.Join(err, log.Sync())
+			}
+			if err != nil {
 				return err
 			}
 			w.wantSpare()
