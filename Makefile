@@ -90,14 +90,14 @@ apiserver: ## a real kube-apiserver and kubeadm of KUBERNETES_VERSION (v1.37.3),
 kube-load: ## KUBE_SECONDS (60) of load from two apiservers; KUBE_PEER=etcd for comparison
 	cd test/kube && KUBE_SECONDS=$${KUBE_SECONDS:-60} go test -count=1 -v -timeout 4h ./...
 
-kubeadm: ## the recipes for kubeadm, with its phases and real kube-apiservers, as root
-	@scripts/kubeadm.sh
-
-chart: ## the Helm chart with real Helm and Kubernetes, as root: CHART_TESTS, a regular expression (all), HELM_VERSION (4.2.0)
-	@scripts/chart.sh
-
-kubelet: ## the images, the recipes for kubeadm and the chart under real kubelets, as root: CHART_TESTS, CHART_UPGRADES (20)
+kubelet: ## the images under real kubelets, as root: both of the next two targets
 	@scripts/kubelet.sh
+
+kubeadm: ## the recipes for kubeadm, on one node and on three
+	@scripts/kubelet.sh stacked follow-1 follow-3
+
+chart: ## the Helm chart: CHART_TESTS, a regular expression (all), CHART_UPGRADES (20), HELM_VERSION (4.2.0)
+	@scripts/kubelet.sh chart
 
 systemd: ## the packages and the manual on machines with a real systemd, as root
 	@scripts/systemd.sh

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs a real kube-apiserver and kubeadm of KUBERNETES_VERSION on Holdfast: the tests of test/kube that
-# start an apiserver, and then the recipes of scripts/kubeadm.sh, which need root. It builds both
-# programs and kubectl from their Go module, and keeps them in bin/ for the next run.
+# start an apiserver, and then the kubeadm recipes of scripts/kubelet.sh, which need root. It builds the control
+# plane, kubeadm and kubectl from their Go module, and keeps them in bin/ for the next run. The kubelet is
+# that of scripts/kubelet.sh, which Kubernetes allows to be three minor versions older.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -25,15 +26,16 @@ build() (
 	for package in k8s.io/component-base/version k8s.io/client-go/pkg/version; do
 		flags+=" -X $package.gitVersion=$version -X $package.gitMajor=1 -X $package.gitMinor=$minor"
 	done
-	GOGC=400 CGO_ENABLED=0 go build -mod=mod -trimpath -ldflags="$flags" -o programs/ k8s.io/kubernetes/cmd/{kube-apiserver,kubeadm,kubectl}
-	mkdir -p "$(dirname "$KUBERNETES")"
-	mv programs "$KUBERNETES"
+	GOGC=400 CGO_ENABLED=0 go build -mod=mod -trimpath -ldflags="$flags" -o programs/ \
+		k8s.io/kubernetes/cmd/{kube-{apiserver,controller-manager,scheduler},kubeadm,kubectl}
+	mkdir -p "$KUBERNETES"
+	mv programs/* "$KUBERNETES"
 )
 
-if [ ! -d "$KUBERNETES" ]; then
-	echo "The build of Kubernetes $version takes about 15 minutes on two cores."
+if [ ! -e "$KUBERNETES/kube-scheduler" ]; then
+	echo "The build of Kubernetes $version takes more than 15 minutes on two cores."
 	build
 fi
 "$KUBERNETES/kube-apiserver" --version
 go test -C test/kube -count=1 -v -run 'TestDecodeStoredObjects|TestCachesFillFromStreams'
-scripts/kubeadm.sh
+scripts/kubelet.sh stacked follow-3

@@ -18,6 +18,7 @@ elif [ "$*" != chart ]; then
 	go build -C test/parity/etcds/v3.6 -o "$work/bin/etcd" go.etcd.io/etcd/server/v3
 fi
 if [[ $* == *chart* ]]; then
+	CHART=full go test -C packaging -count=1 -run TestMajority .
 	released 430b341
 	go build -C test/s3 -o "$work/bin/versitygw" github.com/versity/versitygw/cmd/versitygw
 	go test -C packaging -c -o "$work/bin/kubelettest" ./kubelettest

@@ -85,7 +85,6 @@ stage_bench() {
 
 stage_packaging() {
 	need rpm
-	scripts/kubernetes.sh
 	HOLDFAST_BINARY=$binary go_test packaging ./...
 }
 

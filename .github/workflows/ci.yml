@@ -35,7 +35,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [kube-storage, apiserver, etcd-robustness, etcd-migration]
+        target: [kube-storage, etcd-robustness, etcd-migration]
     container:
       image: golang:1.26-bookworm
       options: --privileged --init
@@ -53,7 +53,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [kubelet, systemd]
+        target: [kubelet, systemd, apiserver]
     steps:
       - uses: actions/checkout@v5
         with:
