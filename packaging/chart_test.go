@@ -202,6 +202,37 @@ func TestValuesReachThePods(t *testing.T) {
 	}
 }
 
+// TestOneVolumeForEachClaim: extraVolumes may name a claim that the chart mounts too. A kubelet would not start a pod
+// with two volumes for it.
+func TestOneVolumeForEachClaim(t *testing.T) {
+	for _, extra := range []string{"history", "holdfast-backup", "files", "other"} {
+		files, err := render(parse(t, `{tls: {secret: own}, archive: {claim: history}, backup: {enabled: true}, restore: {from: a, claim: files},
+  extraVolumes: [{name: extra, persistentVolumeClaim: {claimName: `+extra+`, readOnly: true}}],
+  extraVolumeMounts: [{name: extra, mountPath: /extra}]}`), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := map[string]string{"/archive": "history", "/backup": "holdfast-backup", "/source": "files", "/extra": extra}
+		for _, pod := range decode(t, files).pods {
+			c, volumes := pod.Spec.Containers[0], map[string]corev1.Volume{}
+			for _, v := range pod.Spec.Volumes {
+				if claim := v.PersistentVolumeClaim; claim != nil {
+					if _, twice := volumes[claim.ClaimName]; twice {
+						t.Errorf("the pod of %s has two volumes for the claim %s", c.Name, claim.ClaimName)
+					}
+					volumes[claim.ClaimName] = v
+				}
+			}
+			for _, mount := range c.VolumeMounts {
+				claim, checked := want[mount.MountPath]
+				if v := volumes[claim]; checked && (v.Name != mount.Name || v.PersistentVolumeClaim.ReadOnly && mount.MountPath != "/extra") {
+					t.Errorf("the pod of %s mounts %s at %s, but the volume %q has %v", c.Name, mount.Name, mount.MountPath, v.Name, v.PersistentVolumeClaim)
+				}
+			}
+		}
+	}
+}
+
 // TestValuesAreChecked: values that are misspelt, would be misread or contradict each other are refused with the reason.
 func TestValuesAreChecked(t *testing.T) {
 	for values, reason := range map[string]string{

@@ -149,13 +149,13 @@ spec:
         - {name: clients, mountPath: /clients, readOnly: true}
         {{- end }}
         {{- if .Values.archive.claim }}
-        - {name: archive, mountPath: /archive}
+        - {name: {{ include "holdfast.volumeName" (list $ .Values.archive.claim "archive") }}, mountPath: /archive}
         {{- end }}
         {{- if $encrypted }}
         - {name: scratch, mountPath: /scratch}
         {{- end }}
         {{- include "holdfast.lines" (list "holdfast.mounts" . 8) }}
-  {{- if or .Values.archive.claim $encrypted (include "holdfast.volumes" .) }}
+  {{- if or .Values.archive.claim $encrypted (include "holdfast.volumes" (list . "")) }}
   volumes:
     {{- if .Listed }}
     - {name: members, configMap: {name: {{ $members }}}}
@@ -165,11 +165,11 @@ spec:
     - {name: clients, secret: {secretName: {{ .Name }}-clients-ca, items: [{key: trusted.crt, path: trusted.crt}]}}
     {{- end }}
     {{- with .Values.archive.claim }}
-    - {name: archive, persistentVolumeClaim: {claimName: {{ quote . }}}}
+    - {name: {{ include "holdfast.volumeName" (list $ . "archive") }}, persistentVolumeClaim: {claimName: {{ quote . }}}}
     {{- end }}
     {{- if $encrypted }}
     - {name: scratch, emptyDir: {medium: Memory, sizeLimit: {{ $scratch }}}}
     {{- end }}
-    {{- include "holdfast.lines" (list "holdfast.volumes" . 4) }}
+    {{- include "holdfast.lines" (list "holdfast.volumes" (list . .Values.archive.claim) 4) }}
   {{- end }}
 {{- end -}}

@@ -124,7 +124,22 @@ securityContext:
 {{- end }}
 {{- end -}}
 
+{{- /*
+The name of the volume for a claim. The argument is a list of the root, the claim and the usual name. A kubelet never starts
+a pod that has two volumes for one claim. So this volume replaces such an entry of extraVolumes, and takes its name.
+*/ -}}
+{{- define "holdfast.volumeName" }}
+{{- $name := last . }}
+{{- range (first .).Values.extraVolumes }}
+{{- if eq (dig "persistentVolumeClaim" "claimName" "" .) (index $ 1) }}{{ $name = quote .name }}{{ end }}
+{{- end }}
+{{- $name }}
+{{- end -}}
+
+{{- /* The argument is a list of the root and the claim for which the pod has its own volume, if any. */ -}}
 {{- define "holdfast.volumes" }}
+{{- $claim := last . }}
+{{- with first . }}
 {{- if .Values.tls.enabled }}
 - {name: tls, secret: {secretName: {{ include "holdfast.tlsSecret" . | quote }}, defaultMode: 0440}}
 {{- end }}
@@ -141,11 +156,14 @@ securityContext:
 - {name: bucket, configMap: {name: {{ quote . }}}}
 {{- end }}
 {{- range .Values.extraVolumes }}
+{{- if not (and $claim (eq $claim (dig "persistentVolumeClaim" "claimName" "" .))) }}
 - {{ toJson . }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- end -}}
 
-{{- /* Indents the lines of a template, and drops it if it has none. The argument is a list of its name, the root and the indentation. */ -}}
+{{- /* Indents the lines of a template, and drops it if it has none. The argument is a list of its name, its argument and the indentation. */ -}}
 {{- define "holdfast.lines" }}
 {{- with include (first .) (index . 1) | trim }}{{ nindent (last $) . }}{{ end }}
 {{- end -}}

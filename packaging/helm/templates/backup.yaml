@@ -53,9 +53,9 @@ spec:
                 {{- include "holdfast.lines" (list "holdfast.env" . 16) }}
               resources: {{ .Values.backup.resources | default (dict "requests" (dict "cpu" "100m" "memory" "128Mi") "limits" (dict "memory" "1Gi")) | toJson }}
               volumeMounts:
-                - {name: backup, mountPath: /backup}
+                - {name: {{ include "holdfast.volumeName" (list $ $name "backup") }}, mountPath: /backup}
                 {{- include "holdfast.lines" (list "holdfast.mounts" . 16) }}
           volumes:
-            - {name: backup, persistentVolumeClaim: {claimName: {{ $name }}}}
-            {{- include "holdfast.lines" (list "holdfast.volumes" . 12) }}
+            - {name: {{ include "holdfast.volumeName" (list $ $name "backup") }}, persistentVolumeClaim: {claimName: {{ $name }}}}
+            {{- include "holdfast.lines" (list "holdfast.volumes" (list . $name) 12) }}
 {{- end }}

@@ -57,7 +57,7 @@ spec:
             - {name: scratch, mountPath: /scratch}
             {{- end }}
             {{- if .claim }}
-            - {name: source, mountPath: /source, readOnly: true}
+            - {name: {{ include "holdfast.volumeName" (list $ .claim "source") }}, mountPath: /source, readOnly: true}
             {{- end }}
             {{- include "holdfast.lines" (list "holdfast.mounts" $ 12) }}
       volumes:
@@ -66,7 +66,7 @@ spec:
         - {name: scratch, emptyDir: {medium: Memory, sizeLimit: {{ $.Values.encryption.scratchSize }}}}
         {{- end }}
         {{- with .claim }}
-        - {name: source, persistentVolumeClaim: {claimName: {{ quote . }}}}
+        - {name: {{ include "holdfast.volumeName" (list $ . "source") }}, persistentVolumeClaim: {claimName: {{ quote . }}}}
         {{- end }}
-        {{- include "holdfast.lines" (list "holdfast.volumes" $ 8) }}
+        {{- include "holdfast.lines" (list "holdfast.volumes" (list $ .claim) 8) }}
 {{- end }}
