@@ -141,8 +141,9 @@ func readHeader(f vfs.File, path string, sequence uint64) (*segment, error) {
 	return &segment{header: h, path: path, file: f, seed: checksumSeed(h.id.Incarnation, h.sequence)}, nil
 }
 
-// zeros is the contents of new files. It must not be changed.
-var zeros [windowBytes]byte
+// zeros is the contents of new files. It must not be changed. Linux may cache a file in units of the size of the
+// first writes, and then processes a whole unit for each small append. So the zeros are written in small pieces.
+var zeros [32 << 10]byte
 
 // fill writes zeros between two offsets.
 func fill(f vfs.File, from, to int64) error {
