@@ -70,6 +70,9 @@ func (o *Options) merges(held bool) (usual, most int) {
 	return usual, most
 }
 
+// blockBytes is the size of a block. With Pebble's header it takes 16 KiB of memory. Go would round a larger one up to 18.
+const blockBytes = 16<<10 - 512
+
 // l0StopWrites is the number of sublevels in level 0 at which writes wait.
 const l0StopWrites = 24
 
@@ -116,7 +119,7 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 	valuesOnly.DataBlocks, valuesOnly.OtherBlocks = sstable.NoCompression.DataBlocks, sstable.NoCompression.OtherBlocks
 	for i := range p.Levels {
 		p.Levels[i] = pebble.LevelOptions{
-			BlockSize:      16 << 10,
+			BlockSize:      blockBytes,
 			IndexBlockSize: 64 << 10,
 			FilterPolicy:   filterPolicy,
 			FilterType:     pebble.TableFilter,
