@@ -137,7 +137,7 @@ func (p *Pending) endLease(id ident.LeaseID, expired bool) {
 			closeTogether = scanned == len(keys)
 		}
 		for _, key := range keys[scanned:] {
-			n := p.writer.DeleteRange(command.NewInterval(key, nil), mvcc.DeleteOptions{Prev: check})
+			n := p.writer.DeleteRange(command.NewInterval(key, nil), mvcc.DeleteOptions{Prev: check, NoValues: true})
 			invariant.Check(n == 1, "the key %q is attached to lease %v and does not exist", key, id)
 			detach(key)
 		}

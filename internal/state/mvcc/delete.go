@@ -72,13 +72,13 @@ func (w *Writer) DeleteRange(iv command.Interval, o DeleteOptions) (deleted int6
 
 // DeleteNeighbours deletes keys, which must be sorted, by scanning, which is several times faster than a search for
 // each. It gives up when at most a quarter of the scanned keys are wanted, and returns how many of the first keys it
-// has deleted. deleted is called after each, and may commit the batch.
+// has deleted. deleted is called after each, with a row that may lack its value, and may commit the batch.
 func (w *Writer) DeleteNeighbours(keys [][]byte, deleted func(Row)) (n int) {
 	var rows []Row
 	var buffer []byte
 	for n < len(keys) {
 		lower, upper := bounds(command.NewInterval(keys[n], append(bytes.Clone(keys[len(keys)-1]), 0)))
-		rows, buffer, _ = w.readBatch(lower, upper, true, rows[:0], buffer[:0])
+		rows, buffer, _ = w.readBatch(lower, upper, false, rows[:0], buffer[:0])
 		first := n
 		for _, row := range rows {
 			if n < len(keys) && bytes.Equal(row.Key(), keys[n]) {

@@ -16,6 +16,8 @@ const (
 	keysPerSearch = 50
 	// bytesPerSearch is how many bytes of large rows count as one search. So a store with 8 MiB of them gets an index.
 	bytesPerSearch = 256
+	// indexedValueBytes is the size from which the search for a new key counts too. An index is small beside such values.
+	indexedValueBytes = 512
 	// indexBytesPerKey is the approximate size of a key in the index, and emptyIndexBytes the size of an empty index.
 	indexBytesPerKey = 35
 	emptyIndexBytes  = 1 << 20
@@ -117,6 +119,10 @@ func (s *Store) indexBatch(x *keyIndex, pending [][]indexEntry, lower, upper []b
 		if s.hooks.found != nil {
 			s.hooks.found()
 		}
+		if largeAndLeased(row) {
+			x.enter(row.Key(), row, false)
+			continue
+		}
 		shard, n := x.locate(row.Key())
 		pending[shard] = append(pending[shard], newIndexEntry(n, row))
 		if len(pending[shard]) == indexBatch {
@@ -134,7 +140,7 @@ func (s *Store) head(sc *scan) (Row, error) {
 	if n := sc.it.ValueLen(); n >= store.LargeValueBytes {
 		if known, ok := s.index.Load().latest(key, 0); ok && known.Mod == sc.mod {
 			var row Row
-			sc.plain, row = appendRow(sc.plain[:0], key, nil, known.Create, known.Mod, known.Version, 0)
+			sc.plain, row = appendRow(sc.plain[:0], key, nil, known.Create, known.Mod, known.Version, known.Lease)
 			row.length = known.length
 			return row, nil
 		}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/storage/store"
 )
 
 // keyIndex holds for every live key what a put needs to know of the version that it replaces:
@@ -39,6 +40,8 @@ type indexShard struct {
 		sync.Mutex
 		table  indexTable
 		filled bool // the shard is complete, so deletes need not leave marks
+		// leased describes the large rows that have a lease, for which an entry has no room.
+		leased map[fingerprint]Row
 	}
 }
 
@@ -47,7 +50,7 @@ func newKeyIndex(limit int64) *keyIndex {
 	x := &keyIndex{seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}, limit: limit}
 	for i := range x.shards {
 		t := newIndexTable(0)
-		x.shards[i].mu.table = t
+		x.shards[i].mu.table, x.shards[i].mu.leased = t, make(map[fingerprint]Row)
 		x.bytes.Add(t.bytes())
 	}
 	return x
@@ -73,7 +76,7 @@ func (x *keyIndex) locate(key []byte) (shard int, n fingerprint) {
 	return int(first % indexShards), fingerprint{hash: maphash.Bytes(x.seeds[1], key), extra: uint16(first >> 48)}
 }
 
-// latest returns the revisions, version number and length of the latest version of key, or the zero Row if it is
+// latest returns the revisions, version number, lease and length of the latest version of key, or the zero Row if it is
 // absent. If known is false, the store must be searched; r then has at most the mod revision. live is the number of
 // keys in the store: if the index has as many, a miss proves absence.
 func (x *keyIndex) latest(key []byte, live int64) (r Row, known bool) {
@@ -90,18 +93,40 @@ func (x *keyIndex) latest(key []byte, live int64) (r Row, known bool) {
 	if !found {
 		return Row{}, hasAllKeys
 	}
+	if r, ok := s.mu.leased[n]; ok {
+		return r, true
+	}
 	return s.mu.table.slots[at].row()
 }
 
 // update records a change: r is the latest version of key, or the zero Row for a delete. While the shard is still being
 // filled from the store, a delete leaves a mark, so that the key is not added again.
-func (x *keyIndex) update(key []byte, r Row) {
+func (x *keyIndex) update(key []byte, r Row) { x.enter(key, r, true) }
+
+// leasedRowBytes is the approximate size of a row in indexShard.leased.
+const leasedRowBytes = 160
+
+func largeAndLeased(r Row) bool { return r.Lease != 0 && r.length >= store.LargeValueBytes }
+
+// enter is update, but an existing entry stays unless replace is set.
+func (x *keyIndex) enter(key []byte, r Row, replace bool) {
 	shard, n := x.locate(key)
 	s := &x.shards[shard]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := &s.mu.table
 	at, found := t.find(n)
+	if found && !replace {
+		return
+	}
+	if _, ok := s.mu.leased[n]; ok {
+		delete(s.mu.leased, n)
+		x.grow(-leasedRowBytes)
+	}
+	if largeAndLeased(r) {
+		s.mu.leased[n] = Row{Create: r.Create, Mod: r.Mod, Version: r.Version, Lease: r.Lease, length: r.length}
+		x.grow(leasedRowBytes)
+	}
 	wasLive := found && !t.slots[at].absent()
 	switch {
 	case found && !r.Exists() && s.mu.filled:
@@ -182,10 +207,14 @@ func (x *keyIndex) insert(t *indexTable, at int, e indexEntry) bool {
 		at, _ = t.find(e.fingerprint())
 		room = t.insert(at, e)
 	}
-	if x.bytes.Load() > x.limit {
+	return true
+}
+
+// grow adds to the size of the index, which is full once that exceeds its limit.
+func (x *keyIndex) grow(bytes int64) {
+	if x.bytes.Add(bytes) > x.limit {
 		x.full.Store(true)
 	}
-	return true
 }
 
 // resize replaces a table by one for at least the given number of entries.
@@ -195,7 +224,7 @@ func (x *keyIndex) resize(t *indexTable, entries int) {
 		if !ok {
 			continue
 		}
-		x.bytes.Add(n.bytes() - t.bytes())
+		x.grow(n.bytes() - t.bytes())
 		*t = n
 		return
 	}

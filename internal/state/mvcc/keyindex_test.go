@@ -401,3 +401,16 @@ func TestComparedKeyIsSearchedOnce(t *testing.T) {
 		t.Error("there is an index for keys that have to be read anyway")
 	}
 }
+
+// Searches for new keys lead to an index only if it is small beside their values.
+func TestNewKeysAndTheIndex(t *testing.T) {
+	for size, want := range map[int]bool{indexedValueBytes - 1: false, indexedValueBytes: true} {
+		w := newHarness(t, vfs.NewMem(), Options{RowCacheBytes: -1, IndexSearches: 10})
+		for i := range 20 {
+			w.do(func(wr *Writer) { wr.Replace(benchKey(i), make([]byte, size), 0) })
+		}
+		if w.s.NeedsIndexing() != want {
+			t.Errorf("values of %d bytes need an index: %v", size, !want)
+		}
+	}
+}

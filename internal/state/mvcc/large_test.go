@@ -43,7 +43,7 @@ func TestLargeValuesAreNotRead(t *testing.T) {
 	})), Options{RowCacheBytes: -1, IndexSearches: 1})
 	w.db.UseBlobs()
 	for i := range 100 {
-		w.put(fmt.Sprint(i), strings.Repeat("v", 20_000))
+		w.do(func(wr *Writer) { wr.Replace(fmt.Append(nil, i), make([]byte, 20_000), ident.LeaseID((i+1)%3)) })
 	}
 	w.flushAndIndex()
 	for _, r := range valueless {
@@ -87,7 +87,8 @@ func TestLargeRowsReadAlike(t *testing.T) {
 				for range 1 + r.IntN(3) {
 					key := []byte{byte('a' + r.IntN(12))}
 					if r.IntN(4) > 0 {
-						wr.Replace(key, make([]byte, r.IntN(3*store.LargeValueBytes)), ident.LeaseID(r.IntN(4)/3))
+						prev := wr.Replace(key, make([]byte, r.IntN(3*store.LargeValueBytes)), ident.LeaseID(r.IntN(3)))
+						note(prev.Create, prev.Mod, prev.Version, prev.Lease)
 						continue
 					}
 					end, noValues := [][]byte{nil, {key[0] + 3}}[r.IntN(2)], r.IntN(3) > 0
@@ -98,6 +99,9 @@ func TestLargeRowsReadAlike(t *testing.T) {
 			})
 			for _, e := range changes.Events {
 				note(e.Previous, len(e.Before.Encoded) == int(e.Before.length), step%3 == 0 && e.Before.Exists())
+			}
+			if step%40 == 0 {
+				w.s.index.Store(nil) // the next one is filled from the store
 			}
 			if step%20 == 5 {
 				w.flushAndIndex()

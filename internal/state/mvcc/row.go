@@ -9,7 +9,7 @@ import (
 )
 
 // Row is one version of a key. The zero Row means that the key is absent. A Row returned by
-// Writer.Replace may have only revisions and version number.
+// Writer.Replace may have only revisions, version number and lease.
 type Row struct {
 	Encoded []byte // the KeyValue in protobuf encoding; read-only
 	Create  ident.Revision

@@ -69,8 +69,8 @@ type Writer struct {
 	arena arena
 	// replaced is the size of the rows that the batch has replaced or deleted.
 	replaced int64
-	// versionsFound counts the searches in the store that found a version.
-	versionsFound int64
+	// versionsFound counts the searches in the store that found a version, and versionsMissed the others.
+	versionsFound, versionsMissed int64
 	// last is the row that Get returned last. A command that compares a key usually writes it next.
 	// A second search would count towards creating a keyIndex, which cannot answer compares.
 	last Row
@@ -246,7 +246,7 @@ func (w *Writer) Put(key, value []byte, lease ident.LeaseID) (prev Row) {
 }
 
 // Replace writes key, and returns the version that it replaced or the zero Row. Unlike Put it may take that from the
-// in-memory index of keys and save a search on disk. prev then has only revisions and version number, and had no lease.
+// in-memory index of keys and save a search on disk. prev then has only revisions, version number and lease.
 func (w *Writer) Replace(key, value []byte, lease ident.LeaseID) (prev Row) {
 	if w.wantPrevKV || w.overflowed { // watchers need the bytes, or the index may be stale for this batch
 		return w.Put(key, value, lease)
@@ -256,9 +256,11 @@ func (w *Writer) Replace(key, value []byte, lease ident.LeaseID) (prev Row) {
 		prev, known = w.store.index.Load().latest(key, w.live)
 	}
 	if !known {
-		foundBefore := w.versionsFound
+		found, missed := w.versionsFound, w.versionsMissed
 		prev, _ = w.Get(key)
-		w.store.searches.Add(w.versionsFound - foundBefore)
+		if w.versionsFound > found || w.versionsMissed > missed && len(value) >= indexedValueBytes {
+			w.store.searches.Add(1)
+		}
 	}
 	w.put(key, value, lease, prev)
 	return prev
@@ -515,6 +517,7 @@ func (w *Writer) readLatest(key []byte) []byte {
 	w.key = appendVersionKey(w.key[:0], key, latest)
 	if !it.SeekPrefixGE(w.key) {
 		store.Must("read a key", it.Error())
+		w.versionsMissed++
 		return nil
 	}
 	w.versionsFound++
