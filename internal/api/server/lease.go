@@ -153,7 +153,7 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 		return nil, s.readFailed(err)
 	}
 	a := s.newAnswer(revision, body)
-	if cap(a.body) > largeBytes {
+	if len(body) > largeBytes {
 		a.release = s.trackUntilRead(ctx, len(body), release)
 	} else {
 		release()
@@ -161,33 +161,31 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 	return a, nil
 }
 
-// appendLeaseKeys appends the keys of a lease to an encoded LeaseTimeToLiveResponse. A first pass measures them: if
-// they are large, it waits until the memory budget for responses has room, and holds that room until release is called.
+// appendLeaseKeys appends the keys of a lease to an encoded LeaseTimeToLiveResponse. If they are large, the first
+// pass only measures them. It then waits until the memory budget for responses has room, and holds that until release.
 func appendLeaseKeys(ctx context.Context, body []byte, view *mvcc.View, id ident.LeaseID, who access.Caller) (_ []byte, release func(), err error) {
-	size := len(body)
-	if err := lease.EachKey(view.DB(), view.Snapshot(), id, func(key []byte) bool {
-		size += protowire.SizeTag(fieldKeys) + protowire.SizeBytes(len(key))
-		return ctx.Err() == nil
-	}); err != nil {
-		return nil, nil, err
-	}
+	head, size, room := len(body), len(body), largeBytes
 	release = func() {}
-	if size > largeBytes {
-		if release, err = view.Store().Reserve(ctx, int64(size)); err != nil {
-			return nil, nil, err
-		}
-	}
-	body = append(make([]byte, 0, size), body...)
 	// A key may have been attached since the request was authorised. It is shown only if the caller may read it.
 	var denied error
-	err = lease.EachKey(view.DB(), view.Snapshot(), id, func(key []byte) bool {
+	add := func(key []byte) bool {
+		if size += protowire.SizeTag(fieldKeys) + protowire.SizeBytes(len(key)); size > room {
+			return ctx.Err() == nil
+		}
 		readKey := auth.Read{Interval: command.Interval{Shape: command.Point, Start: key}}
 		if denied = who.Users.Allow(who.ID, &readKey, nil); denied != nil {
 			return false
 		}
 		body = protowire.AppendBytes(protowire.AppendTag(body, fieldKeys, protowire.BytesType), key)
 		return ctx.Err() == nil
-	})
+	}
+	if err = lease.EachKey(view.DB(), view.Snapshot(), id, add); err == nil && size > room {
+		if release, err = view.Store().Reserve(ctx, int64(size)); err != nil {
+			return nil, nil, err
+		}
+		body, size, room = append(make([]byte, 0, size), body[:head]...), head, size
+		err = lease.EachKey(view.DB(), view.Snapshot(), id, add)
+	}
 	err = cmp.Or(err, denied, ctx.Err())
 	if err != nil {
 		release()
