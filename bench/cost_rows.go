@@ -11,7 +11,12 @@ import (
 	"syscall"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/emptypb"
 )
 
 // costGroup has the rows that look for work which costs more than on etcd.
@@ -22,6 +27,9 @@ const (
 	usual     = 1.1
 	fromIndex = 2 // etcd answers from its index in memory, or copies its file
 )
+
+// often stands for as many times as take the server about half a second of CPU time. What it does when idle then hardly counts.
+const often = 0
 
 // A workload is one step of a row cost-*. It finds the store as the steps before it have left it.
 type workload struct {
@@ -34,18 +42,42 @@ type workload struct {
 var (
 	valueWorkloads = []workload{
 		{"load", usual, 1, func(d *dataset) error { return d.put("/bench/", d.keys, 0) }},
-		{"keys only", fromIndex, 10, ranging(&pb.RangeRequest{KeysOnly: true})},
-		{"count a tenth", fromIndex, 100, ranging(&pb.RangeRequest{CountOnly: true, RangeEnd: []byte("/bench/1a")})},
-		{"oldest key", usual, 2, ranging(&pb.RangeRequest{Limit: 1, SortTarget: pb.RangeRequest_CREATE, SortOrder: pb.RangeRequest_ASCEND})},
-		{"list a quarter", usual, 2, ranging(&pb.RangeRequest{RangeEnd: []byte("/bench/4")})},
-		{"get", usual, 300, (*dataset).get},
+		{"keys only", fromIndex, often, ranging(&pb.RangeRequest{KeysOnly: true})},
+		{"count a tenth", fromIndex, often, ranging(&pb.RangeRequest{CountOnly: true, RangeEnd: []byte("/bench/1a")})},
+		{"oldest key", usual, often, ranging(&pb.RangeRequest{Limit: 1, SortTarget: pb.RangeRequest_CREATE, SortOrder: pb.RangeRequest_ASCEND})},
+		{"list a quarter", usual, often, ranging(&pb.RangeRequest{RangeEnd: []byte("/bench/4")})},
+		{"stream a quarter", usual, often, (*dataset).stream},
+		{"last keys", usual, often, ranging(&pb.RangeRequest{Limit: 10, SortOrder: pb.RangeRequest_DESCEND})},
+		{"get", usual, often, (*dataset).get},
 		{"replay a quarter", usual, 1, (*dataset).replay},
 		{"resume watches", usual, 1, (*dataset).resume},
-		{"hash", usual, 2, (*dataset).hash},
+		{"hash", usual, often, (*dataset).hash},
 		{"snapshot", fromIndex, 1, (*dataset).snapshot},
 		{"overwrite a fifth", usual, 1, func(d *dataset) error { return d.put("/bench/", d.keys/5, 0) }},
 		{"compact", usual, 1, (*dataset).compact},
+		{"defragment", usual, 1, calling("Maintenance/Defragment", &pb.DefragmentRequest{})},
+		{"compare and put", usual, 100, (*dataset).update},
 		{"delete prefix", fromIndex, 1, func(d *dataset) error { return d.remove("/bench/") }},
+	}
+	leasedWorkloads = []workload{
+		{"grant", 0, 1, (*dataset).grant},
+		{"load", usual, 1, func(d *dataset) error { return d.put("/bench/", d.keys, costLease) }},
+		{"keys only", fromIndex, often, ranging(&pb.RangeRequest{KeysOnly: true})},
+		{"keys of a lease", fromIndex, often, (*dataset).leaseKeys},
+		{"overwrite a fifth", usual, 1, func(d *dataset) error { return d.put("/bench/", d.keys/5, costLease) }},
+		{"revoke", fromIndex, 1, calling("Lease/LeaseRevoke", &pb.LeaseRevokeRequest{ID: costLease})},
+	}
+	otherWorkloads = []workload{
+		{"load", 0, 1, (*dataset).rewrite},
+		{"status", usual, often, calling("Maintenance/Status", &pb.StatusRequest{})},
+		{"alarms", usual, 200, calling("Maintenance/Alarm", &pb.AlarmRequest{})},
+		{"hash of the store", usual, often, calling("Maintenance/Hash", &pb.HashRequest{})},
+		{"members", usual, often, calling("Cluster/MemberList", &pb.MemberListRequest{Linearizable: true})},
+		{"grant", usual, 500, calling("Lease/LeaseGrant", &pb.LeaseGrantRequest{TTL: 3600})},
+		{"leases", usual, often, calling("Lease/LeaseLeases", &pb.LeaseLeasesRequest{})},
+		{"users and roles", usual, 30, (*dataset).administer},
+		{"grant one", 0, 1, (*dataset).grant},
+		{"lock and elect", usual, 50, (*dataset).lockAndElect},
 	}
 	churnWorkloads = []workload{
 		{"load", 0, 1, func(d *dataset) error { return d.put("/bench/", d.keys/2, 0) }},
@@ -54,11 +86,11 @@ var (
 			return errors.Join(d.put("/queue/a/", d.keys/20, costLease), d.remove("/queue/a/"), d.put("/queue/b/", 10, costLease))
 		}},
 		{"keys of a lease", fromIndex, 2000, (*dataset).leaseKeys},
-		{"keys of a lease again", fromIndex, 500, (*dataset).leaseKeys},
+		{"keys of a lease again", fromIndex, often, (*dataset).leaseKeys},
 		{"first of a queue", fromIndex, 200, firstOfQueue},
 		{"compact", 0, 1, (*dataset).compact},
 		{"compacted queue", fromIndex, 2000, firstOfQueue},
-		{"compacted queue again", fromIndex, 500, firstOfQueue},
+		{"compacted queue again", fromIndex, often, firstOfQueue},
 	}
 	rewriteWorkloads = []workload{
 		{"watch", 0, 1, (*dataset).watchPrevious},
@@ -85,6 +117,8 @@ func costRows() []row {
 	add("100kB", valueWorkloads, 1, 100_000)
 	add("1400kB", valueWorkloads, 1, 1_400_000)
 	add("mixed", valueWorkloads, 1, 100, 300, 300, 1000, 1000, 4000, 60_000)
+	add("leased", leasedWorkloads, 1, 100_000)
+	add("other", otherWorkloads, 1, 1000)
 	add("churn", churnWorkloads, 1, 1000)
 	add("rewrite", rewriteWorkloads, 4, 500)
 	return all
@@ -94,6 +128,7 @@ func costRows() []row {
 type dataset struct {
 	api
 	pb.MaintenanceClient
+	grpc   *grpc.ClientConn
 	ctx    context.Context
 	t      *trial
 	v      *server
@@ -127,7 +162,7 @@ func costs(workloads []workload, divisor int, sizes []int) func(context.Context,
 			sum += size
 		}
 		d := &dataset{api: api{pb.NewKVClient(large), pb.NewLeaseClient(conn), conn}, MaintenanceClient: pb.NewMaintenanceClient(large),
-			ctx: ctx, t: t, v: v, sizes: sizes, keys: max(5, t.scale.Megabytes*1e6/divisor*len(sizes)/sum), random: rand.NewChaCha8([32]byte{})}
+			grpc: large, ctx: ctx, t: t, v: v, sizes: sizes, keys: max(5, t.scale.Megabytes*1e6/divisor*len(sizes)/sum), random: rand.NewChaCha8([32]byte{})}
 		for _, w := range workloads {
 			some, err := d.measure(w)
 			if err != nil {
@@ -146,14 +181,17 @@ func costs(workloads []workload, divisor int, sizes []int) func(context.Context,
 func (d *dataset) measure(w workload) ([]figure, error) {
 	before, err := cpuTime(d.v.pid())
 	wroteBefore, err2 := writtenBytes(d.v.pid())
-	for i := 0; i < w.times && err == nil; i++ {
-		err = w.do(d)
+	times, until := 0, before+min(time.Second/2, d.t.scale.Settle/10)
+	for now := before; err == nil && (times < w.times || w.times == often && now < until); times++ {
+		if err = w.do(d); err == nil {
+			now, err = cpuTime(d.v.pid())
+		}
 	}
 	after, err3 := settle(d.ctx, d.v.pid(), d.t.scale.Settle)
 	wrote, err4 := writtenBytes(d.v.pid())
 	return []figure{
-		{metric: "cpu, " + w.name, unit: "ms", value: milliseconds(after-before) / float64(w.times), ratioMark: w.mark},
-		{metric: "written, " + w.name, unit: "kB", value: float64(wrote-wroteBefore) / 1000 / float64(w.times)},
+		{metric: "cpu, " + w.name, unit: "ms", value: milliseconds(after-before) / float64(times), ratioMark: w.mark},
+		{metric: "written, " + w.name, unit: "kB", value: float64(wrote-wroteBefore) / 1000 / float64(times)},
 	}, errors.Join(err, err2, err3, err4)
 }
 
@@ -176,13 +214,17 @@ func (d *dataset) put(prefix string, keys int, lease int64) (err error) {
 	for first := 0; first < keys && err == nil; first += together {
 		txn := new(pb.TxnRequest)
 		for i := first; i < min(keys, first+together); i++ {
-			put := &pb.PutRequest{Key: costKey(prefix, i), Value: make([]byte, d.sizes[i%len(d.sizes)]), Lease: lease}
-			_, _ = d.random.Read(put.Value) // it never fails
-			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+			txn.Success = append(txn.Success, d.putOp(prefix, i, lease))
 		}
 		_, err = d.Txn(d.ctx, txn)
 	}
 	return err
+}
+
+func (d *dataset) putOp(prefix string, i int, lease int64) *pb.RequestOp {
+	put := &pb.PutRequest{Key: costKey(prefix, i), Value: make([]byte, d.sizes[i%len(d.sizes)]), Lease: lease}
+	_, _ = d.random.Read(put.Value) // it never fails
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}}
 }
 
 func (d *dataset) rewrite() error { return d.put("/bench/", d.keys, 0) }
@@ -213,6 +255,54 @@ func (d *dataset) find(r *pb.RangeRequest) error {
 
 func (d *dataset) get() error {
 	return d.find(&pb.RangeRequest{Key: costKey("/bench/", rand.New(d.random).IntN(d.keys))})
+}
+
+// update replaces a key that exists, as Kubernetes does.
+func (d *dataset) update() error {
+	i := rand.New(d.random).IntN(d.keys)
+	exists := &pb.Compare{Key: costKey("/bench/", i), Target: pb.Compare_MOD, Result: pb.Compare_GREATER, TargetUnion: &pb.Compare_ModRevision{}}
+	_, err := d.Txn(d.ctx, &pb.TxnRequest{Compare: []*pb.Compare{exists}, Success: []*pb.RequestOp{d.putOp("/bench/", i, 0)}})
+	return err
+}
+
+func (d *dataset) stream() error {
+	return receiveAll(d.RangeStream(d.ctx, &pb.RangeRequest{Key: []byte("/bench/"), RangeEnd: []byte("/bench/4")}))
+}
+
+// calling returns a workload that sends one request, and ignores the content of the response.
+func calling(method string, request any) func(*dataset) error {
+	return func(d *dataset) error {
+		return d.grpc.Invoke(d.ctx, "/etcdserverpb."+method, request, new(emptypb.Empty))
+	}
+}
+
+// administer creates, reads and deletes a user and a role.
+func (d *dataset) administer() error {
+	call := func(method string, request any) error { return calling("Auth/"+method, request)(d) }
+	return errors.Join(
+		call("UserAdd", &pb.AuthUserAddRequest{Name: "u", Options: &authpb.UserAddOptions{NoPassword: true}}),
+		call("RoleAdd", &pb.AuthRoleAddRequest{Name: "r"}),
+		call("RoleGrantPermission", &pb.AuthRoleGrantPermissionRequest{Name: "r", Perm: &authpb.Permission{Key: []byte("k")}}),
+		call("UserGrantRole", &pb.AuthUserGrantRoleRequest{User: "u", Role: "r"}),
+		call("UserGet", &pb.AuthUserGetRequest{Name: "u"}),
+		call("RoleGet", &pb.AuthRoleGetRequest{Role: "r"}),
+		call("UserList", &pb.AuthUserListRequest{}),
+		call("RoleList", &pb.AuthRoleListRequest{}),
+		call("AuthStatus", &pb.AuthStatusRequest{}),
+		call("RoleRevokePermission", &pb.AuthRoleRevokePermissionRequest{Role: "r", Key: []byte("k")}),
+		call("UserRevokeRole", &pb.AuthUserRevokeRoleRequest{Name: "u", Role: "r"}),
+		call("RoleDelete", &pb.AuthRoleDeleteRequest{Role: "r"}),
+		call("UserDelete", &pb.AuthUserDeleteRequest{Name: "u"}))
+}
+
+// lockAndElect takes a lock and wins an election, and gives up both.
+func (d *dataset) lockAndElect() error {
+	locks, elections := v3lockpb.NewLockClient(d.grpc), v3electionpb.NewElectionClient(d.grpc)
+	lock, err := locks.Lock(d.ctx, &v3lockpb.LockRequest{Name: []byte("lock"), Lease: costLease})
+	_, err2 := locks.Unlock(d.ctx, &v3lockpb.UnlockRequest{Key: lock.GetKey()})
+	won, err3 := elections.Campaign(d.ctx, &v3electionpb.CampaignRequest{Name: []byte("election"), Lease: costLease})
+	_, err4 := elections.Resign(d.ctx, &v3electionpb.ResignRequest{Leader: won.GetLeader()})
+	return errors.Join(err, err2, err3, err4)
 }
 
 // replay has one watcher read the history of a quarter of the keys.
@@ -259,8 +349,10 @@ func (d *dataset) hash() error {
 	return err
 }
 
-func (d *dataset) snapshot() error {
-	stream, err := d.Snapshot(d.ctx, &pb.SnapshotRequest{})
+func (d *dataset) snapshot() error { return receiveAll(d.Snapshot(d.ctx, &pb.SnapshotRequest{})) }
+
+// receiveAll reads a stream to its end. err is that of opening it.
+func receiveAll[T any](stream grpc.ServerStreamingClient[T], err error) error {
 	for err == nil {
 		_, err = stream.Recv()
 	}
