@@ -330,7 +330,11 @@ func (q *query) appendKv(dst, row []byte) (_ []byte, err error) {
 		return dst, q.measureKv(n)
 	}
 	if room := n + 6 + tailLen; len(dst)+room > cap(dst) {
-		if dst, err = q.alloc.grow(dst, room, q.estimateSize(len(dst))); err != nil {
+		expected := q.estimateSize(len(dst))
+		if q.await == nil && q.chunk == nil && len(dst) > unreservedBytes && int64(expected) > q.room {
+			return dst, ErrLarge // what is built until the room is used up would be thrown away
+		}
+		if dst, err = q.alloc.grow(dst, room, expected); err != nil {
 			return dst, err
 		}
 	}

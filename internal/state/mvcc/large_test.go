@@ -122,3 +122,18 @@ func TestLargeRowsReadAlike(t *testing.T) {
 		}
 	}
 }
+
+// A large row that changes while the index is being filled keeps its newer lease.
+func TestIndexingKeepsANewerLease(t *testing.T) {
+	w := newHarness(t, vfs.NewMem(), Options{IndexSearches: 1})
+	put := func(lease ident.LeaseID) (prev Row) {
+		w.do(func(wr *Writer) { prev = wr.Replace([]byte("k"), make([]byte, store.LargeValueBytes), lease) })
+		return prev
+	}
+	put(1)
+	w.s.hooks.found = func() { put(2) }
+	w.flushAndIndex()
+	if prev := put(0); prev.Lease != 2 || prev.Version != 2 {
+		t.Errorf("the replaced row has lease %v and version %d", prev.Lease, prev.Version)
+	}
+}
