@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"os"
+	"slices"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -61,6 +62,28 @@ func TestRecordLayouts(t *testing.T) {
 	}
 	golden(t, "applied-1.bin", EncodeApplied(a))
 	golden(t, "identity-1.bin", encodeIdentity(1, testIdentity))
+}
+
+// The local records keep their keys and their bytes. Each golden file has the key, followed by the value.
+func TestLocalRecordLayouts(t *testing.T) {
+	fs := vfs.NewMem()
+	mustAll(t, Create(fs, "store", testIdentity, nil))
+	db, err := Open(fs, "store", testIdentity, Options{})
+	mustAll(t, err)
+	defer db.Close(false)
+	mustAll(t, db.SetPurgedAfter(0x0102))
+	purged, _, err := Get(db.DB, purgedKey, "read the record")
+	mustAll(t, err)
+	golden(t, "local-purged-1.bin", slices.Concat(purgedKey, purged))
+	if mark, ok, err := PurgedAfter(db.DB); mark != 0x0102 || !ok {
+		t.Errorf("the purge reads as %#x, %v", mark, err)
+	}
+
+	position := ident.Position{Index: 3, Term: 4}
+	golden(t, "local-adopted-1.bin", slices.Concat(adoptedKey, encodeAdopted(position)))
+	if got, err := decodeAdopted(encodeAdopted(position)); got != position || err != nil {
+		t.Errorf("the mark reads as %v, %v", got, err)
+	}
 }
 
 func golden(t *testing.T, name string, got []byte) {

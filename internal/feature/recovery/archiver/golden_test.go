@@ -62,3 +62,26 @@ func TestRestoredRecordsGolden(t *testing.T) {
 		}
 	})
 }
+
+// Both versions of the record of the last timeline keep their bytes. Each golden file has the key, followed by the value.
+func TestTimelineRecordGolden(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
+		<-seats[0].Ready()
+		f := begin(t, seats[0], vfs.NewMem())
+		f.stop()
+		f.archiver.Location = "/mnt/archive"
+		const folder = "00000000000000ab"
+		for _, version := range []byte{plainRecord, encryptedRecord} {
+			golden, err := os.ReadFile(fmt.Sprintf("testdata/local-archive-%d.bin", version))
+			check(t, err)
+			check(t, f.archiver.saveFolder(folder, version))
+			if value, _, err := f.archiver.readLocal(recordKey); string(recordKey)+string(value) != string(golden) {
+				t.Errorf("version %d is written as %q, %v", version, value, err)
+			}
+			if got, err := f.archiver.savedFolder(); got != folder {
+				t.Errorf("version %d reads as %q, %v", version, got, err)
+			}
+		}
+	})
+}
