@@ -18,6 +18,7 @@ func TestConformance(t *testing.T) {
 			MaxReceiveBytes:    s.MaxReceiveBytes,
 			MaxStreams:         s.MaxStreams,
 			MaxHeaderListBytes: s.MaxHeaderListBytes,
+			HTTPHandler:        s.HTTPHandler,
 			KeepAlive: grpcserver.KeepAlive{
 				MinTime: s.PingMinTime, PermitWithoutStream: s.PermitWithoutStream, Interval: s.PingInterval, Timeout: s.PingTimeout,
 			},

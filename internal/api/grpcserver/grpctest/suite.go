@@ -9,6 +9,7 @@ package grpctest
 import (
 	"fmt"
 	"net"
+	"net/http"
 	"slices"
 	"testing"
 	"time"
@@ -35,6 +36,7 @@ type Settings struct {
 	PermitWithoutStream bool
 	PingInterval        time.Duration // silence after which the server pings the client
 	PingTimeout         time.Duration // then, silence after which it closes the connection
+	HTTPHandler         http.Handler  // for requests that are not gRPC; grpc-go has none
 }
 
 // Subject is a server under test.
