@@ -24,6 +24,7 @@ import (
 	"holdfast"
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/config"
+	"holdfast/internal/lib/platform"
 	"holdfast/internal/lib/shell"
 )
 
@@ -91,7 +92,7 @@ func (d *devCluster) run(ctx context.Context, stop func()) (err error) {
 	if d.members < 1 || d.members > maxDevMembers {
 		return d.fail("--members is %d, but must be from 1 to %d", d.members, maxDevMembers)
 	}
-	syscall.Umask(0o077)
+	platform.Umask(0o077)
 	if d.dir != "" {
 		if err := d.chooseBasePort(); err != nil {
 			return d.fail("%v", err)

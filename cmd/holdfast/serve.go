@@ -15,15 +15,16 @@ import (
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
-	"github.com/mattn/go-isatty"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/grpclog"
 
 	"holdfast"
 	"holdfast/internal/api/server"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/config"
 	"holdfast/internal/lib/memlimit"
+	"holdfast/internal/lib/platform"
 	"holdfast/internal/lib/shell"
 )
 
@@ -56,12 +57,12 @@ func serve(program string, args []string) int {
 	reexec(c.TimerSlack, mallocTunables(&c, builtWithCgo()), c.ConfigFile)
 	runtime.UnlockOSThread() // which init has locked
 	cmdline.IgnoreBrokenPipe()
-	console := c.Console(isatty.IsTerminal(os.Stderr.Fd()))
+	console := c.Console(terminal.IsTerminal(os.Stderr))
 	// Other users must not read the member's files. Only sockets and new log files are open to its group, if the umask allows it.
-	sharedUmask := syscall.Umask(0o077)&0o070 | 0o007
-	syscall.Umask(sharedUmask)
+	sharedUmask := platform.Umask(0o077)&0o070 | 0o007
+	platform.Umask(sharedUmask)
 	logger, err := newLogger(&c, console)
-	syscall.Umask(0o077)
+	platform.Umask(0o077)
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", program, err)
 		return exitRefused
@@ -189,7 +190,7 @@ func endBySignal(logger *zap.Logger) int {
 	}
 	flushLog(logger)
 	signal.Reset(syscall.SIGTERM)
-	if syscall.Kill(os.Getpid(), syscall.SIGTERM) == nil {
+	if self, err := os.FindProcess(os.Getpid()); err == nil && self.Signal(syscall.SIGTERM) == nil {
 		time.Sleep(time.Second) // the process ends during this sleep, unless it ignores the signal
 	}
 	return exitOK

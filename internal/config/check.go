@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/url"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"unicode"
@@ -50,6 +51,11 @@ func (c *Config) complete() (warnings []Warning) {
 		}
 	}
 	c.LogOutputs = slices.Compact(c.LogOutputs)
+	for _, name := range []string{"timer-slack", "huge-pages"} {
+		if runtime.GOOS != "linux" && c.given(name) {
+			warnings = append(warnings, Warning("--"+name+" is ignored: it works only on Linux."))
+		}
+	}
 	warnings = append(warnings, c.securityWarnings()...)
 	warnings = append(warnings, c.peerListWarnings()...)
 	if c.UnsafeNoFsync {

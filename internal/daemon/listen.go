@@ -17,6 +17,7 @@ import (
 
 	"holdfast/internal/api/ports"
 	"holdfast/internal/config"
+	"holdfast/internal/lib/platform"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -137,7 +138,7 @@ func addressOf(u url.URL) (network, address string) {
 func listen(network, address string, reusePort bool) (net.Listener, error) {
 	var lc net.ListenConfig
 	if reusePort && network == "tcp" {
-		lc.Control = setReusePort
+		lc.Control = platform.ReusePort
 	}
 	l, err := lc.Listen(context.Background(), network, address)
 	if network != "unix" || !errors.Is(err, syscall.EADDRINUSE) {

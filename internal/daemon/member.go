@@ -13,6 +13,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -36,6 +37,7 @@ import (
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/feature/migrate/follow"
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/memlimit"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/shell"
@@ -162,6 +164,9 @@ const serverTimeout = time.Second
 // empty. It returns when the member serves clients. Canceling ctx later does not affect the member.
 // A removed member that is still in its list of peers joins anew.
 func Start(ctx context.Context, c Config, o Options) (*Member, error) {
+	if runtime.GOOS == "windows" && directory.OnDisk(cmp.Or(o.FS, vfs.Default)) {
+		return nil, errors.New("a member cannot run on Windows: it cannot sync directories there, so a power cut could lose acknowledged writes; run it on Linux")
+	}
 	for {
 		if m, err := start(ctx, c, o); !errors.Is(err, ErrStillListed) || ctx.Err() != nil {
 			return m, err

@@ -2,8 +2,11 @@ package grpcserver
 
 import (
 	"net"
+	"runtime"
 	"slices"
 	"syscall"
+
+	"holdfast/internal/lib/platform"
 )
 
 // nonblockingWriter writes to a connection without ever blocking. It lets the reader, or a
@@ -18,7 +21,7 @@ type nonblockingWriter struct {
 // prepare sets up writes that take only what the socket accepts at once. It does nothing if conn has no raw socket.
 func (i *nonblockingWriter) prepare(conn net.Conn) {
 	conn, ok := rawConn(conn)
-	if !ok {
+	if !ok || runtime.GOOS == "windows" { // there, Go's sockets are not in nonblocking mode
 		return
 	}
 	raw, err := conn.(syscall.Conn).SyscallConn()
@@ -27,7 +30,7 @@ func (i *nonblockingWriter) prepare(conn net.Conn) {
 	}
 	i.raw = raw
 	i.try = func(fd uintptr) bool {
-		n, err := syscall.Write(int(fd), i.data)
+		n, err := syscall.Write(platform.Descriptor(fd), i.data)
 		if n > 0 {
 			i.data = i.data[n:]
 		}

@@ -22,6 +22,7 @@ package client
 import (
 	"io"
 	"path/filepath"
+	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -74,7 +75,7 @@ func AddTo(root *cobra.Command, v connect.Version, archives ...connect.OpenArchi
 func Main(v connect.Version, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	name := "holdfastctl"
 	if len(args) > 0 {
-		name, args = filepath.Base(args[0]), args[1:]
+		name, args = strings.TrimSuffix(filepath.Base(args[0]), ".exe"), args[1:]
 	}
 	allowPrefixes()
 	f := &connect.Program{Version: v, Globals: &connect.Globals{}}

@@ -8,26 +8,22 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
+
+	"golang.org/x/term"
 )
 
-var (
-	// errNoTerminal: the input is not a terminal, so there is no echo to turn off.
-	errNoTerminal = errors.New("this is not a terminal")
-	// ErrNoPassword: the standard input has ended.
-	ErrNoPassword = errors.New("there is no password on standard input, and no terminal to ask for one")
-)
+// ErrNoPassword means that the standard input has ended.
+var ErrNoPassword = errors.New("there is no password on standard input, and no terminal to ask for one")
 
 // AskSecret asks for a password. A terminal does not echo it. From any other input, it is the next line.
 func AskSecret(stdin io.Reader, stderr io.Writer, prompt string) (string, error) {
-	terminal, isFile := stdin.(*os.File)
-	restore, err := func() {}, errNoTerminal
-	if isFile {
-		restore, err = disableEcho(terminal)
-	}
+	terminal, _ := stdin.(*os.File)
+	fd := int(terminal.Fd()) // invalid if stdin is no file
+	before, err := term.GetState(fd)
 	if err != nil {
 		return readSecret(stdin, stderr, prompt)
 	}
-	defer restore()
+	defer func() { _ = term.Restore(fd, before) }()
 	signals := make(chan os.Signal, 1) // the default action would end the process and leave the echo off
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	defer signal.Stop(signals)
@@ -35,7 +31,7 @@ func AskSecret(stdin io.Reader, stderr io.Writer, prompt string) (string, error)
 	typed := make(chan struct{}) // closed when word and err are set
 	go func() {
 		defer close(typed)
-		word, err = readSecret(terminal, stderr, prompt)
+		word, err = readHidden(terminal, stderr, prompt)
 	}()
 	select {
 	case <-signals:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/olekukonko/tablewriter/pkg/twwidth"
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"holdfast/internal/lib/shell"
 )
@@ -70,7 +71,7 @@ func (p *Progress) refresh() {
 		return
 	}
 	line := fmt.Sprintf("%s (%v)", p.text, took.Truncate(time.Second))
-	if width, _ := terminalSize(p.Screen); width > 0 { // a line that wraps cannot be overwritten
+	if width, _, _ := term.GetSize(int(p.Screen.Fd())); width > 0 { // a line that wraps cannot be overwritten
 		line = twwidth.Truncate(line, width-1)
 	}
 	p.visible = true

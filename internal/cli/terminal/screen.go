@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"holdfast/internal/lib/shell"
 )
@@ -33,7 +34,7 @@ func ScreenOf(cmd *cobra.Command, stream any) Screen {
 		colour:   os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb",
 		ascii:    !strings.Contains(locale, "UTF-8") && !strings.Contains(locale, "UTF8"),
 	}
-	s.Width, s.Height = terminalSize(stream.(*os.File))
+	s.Width, s.Height, _ = term.GetSize(int(stream.(*os.File).Fd())) // zeros after an error
 	return s
 }
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/mattn/go-isatty"
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 )
 
 // PrintIfInteractive prints what a command is waiting for, so that a user at a terminal does not think that it hangs.
@@ -25,5 +25,5 @@ func IsInteractive(cmd *cobra.Command) bool {
 // IsTerminal reports whether a stream is a terminal.
 func IsTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
-	return ok && isatty.IsTerminal(f.Fd())
+	return ok && term.IsTerminal(int(f.Fd()))
 }

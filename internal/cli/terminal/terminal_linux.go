@@ -2,6 +2,7 @@ package terminal
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -9,29 +10,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// terminalSize returns the size of a terminal, or zeros if it is unknown.
-func terminalSize(f *os.File) (columns, rows int) {
-	size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
+// readHidden turns the terminal's echo off, and asks for a line. Unlike term.ReadPassword, it turns the echo off before
+// the prompt appears, which matters when a program types the password, and it ends at Ctrl-D.
+func readHidden(f *os.File, stderr io.Writer, prompt string) (string, error) {
+	hidden, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
 	if err != nil {
-		return 0, 0
+		return "", err
 	}
-	return int(size.Col), int(size.Row)
-}
-
-// disableEcho turns the terminal's echo off until restore is called. It returns an error if f is not a terminal.
-func disableEcho(f *os.File) (restore func(), err error) {
-	fd := int(f.Fd())
-	before, err := unix.IoctlGetTermios(fd, unix.TCGETS)
-	if err != nil {
-		return nil, err
-	}
-	hidden := *before
 	hidden.Lflag &^= unix.ECHO
 	hidden.Lflag |= unix.ICANON | unix.ISIG
-	if err := unix.IoctlSetTermios(fd, unix.TCSETS, &hidden); err != nil {
-		return nil, err
+	if err := unix.IoctlSetTermios(int(f.Fd()), unix.TCSETS, hidden); err != nil {
+		return "", err
 	}
-	return func() { _ = unix.IoctlSetTermios(fd, unix.TCSETS, before) }, nil
+	return readSecret(f, stderr, prompt)
 }
 
 // OnKey calls pressed when key is typed at the terminal f, without Enter and without an echo. stop restores the

@@ -2,14 +2,20 @@
 
 package terminal
 
-import "os"
+import (
+	"fmt"
+	"io"
+	"os"
 
-// terminalSize is only implemented on Linux.
-func terminalSize(*os.File) (columns, rows int) { return 0, 0 }
+	"golang.org/x/term"
+)
 
-// disableEcho is only implemented on Linux. On other systems, passwords must be in a flag or a variable.
-func disableEcho(*os.File) (restore func(), err error) {
-	return nil, errNoTerminal
+// readHidden asks for a line, which the terminal does not echo.
+func readHidden(f *os.File, stderr io.Writer, prompt string) (string, error) {
+	fmt.Fprint(stderr, prompt)
+	defer fmt.Fprintln(stderr)
+	line, err := term.ReadPassword(int(f.Fd()))
+	return string(line), err
 }
 
 // OnKey is only implemented on Linux.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/lib/platform"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/storage/store"
 )
@@ -107,12 +108,9 @@ func (fs throttledFS) Remove(name string) error {
 // as in a checkpoint. The steps end at block boundaries, because the file system would have to write the rest
 // of a partial block.
 func (fs throttledFS) free(f vfs.File) {
-	fd := int(f.Fd())
-	var s syscall.Stat_t
-	if f.Fd() == vfs.InvalidFd || syscall.Fstat(fd, &s) != nil || s.Nlink > 0 {
-		return
-	}
-	for size := (s.Size - 1) &^ (truncateStep - 1); size > 0 && syscall.Ftruncate(fd, size) == nil; size -= truncateStep {
+	fd := platform.Descriptor(f.Fd())
+	whole := platform.UnlinkedSize(fd)
+	for size := (whole - 1) &^ (truncateStep - 1); size > 0 && syscall.Ftruncate(fd, size) == nil; size -= truncateStep {
 		fs.removing.Pause(context.Background())
 	}
 }

@@ -1,30 +1,24 @@
 package directory
 
 import (
-	"cmp"
 	"errors"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
-	"syscall"
-
-	"golang.org/x/sys/unix"
 )
-
-// identity identifies a directory independently of its path.
-type identity struct{ device, inode uint64 }
 
 // owned has the directories that this process has locked.
 var owned struct {
 	sync.Mutex
-	dirs map[identity]bool
+	dirs []os.FileInfo
 }
 
 // diskLock is a lock that this process holds.
 type diskLock struct {
-	identity identity
-	dir      *os.File // while it is open the inode is not given to another directory
+	identity os.FileInfo // identifies the directory independently of its path
+	dir      *os.File    // while it is open the inode is not given to another directory
 	file     *os.File
 	closed   bool
 }
@@ -39,7 +33,7 @@ func lockOnDisk(dir, name string, flag int) (io.Closer, error) {
 	if l.dir, err = os.Open(dir); err != nil {
 		return nil, err
 	}
-	if l.identity, err = identify(l.dir); err == nil && owned.dirs[l.identity] {
+	if l.identity, err = l.dir.Stat(); err == nil && slices.ContainsFunc(owned.dirs, l.locks) {
 		err = ErrHeldHere
 	}
 	if err == nil {
@@ -54,35 +48,11 @@ func lockOnDisk(dir, name string, flag int) (io.Closer, error) {
 		}
 		return nil, errors.Join(err, l.file.Close(), l.dir.Close())
 	}
-	if owned.dirs == nil {
-		owned.dirs = map[identity]bool{}
-	}
-	owned.dirs[l.identity] = true
+	owned.dirs = append(owned.dirs, l.identity)
 	return l, nil
 }
 
-func identify(dir *os.File) (identity, error) {
-	info, err := dir.Stat()
-	if err != nil {
-		return identity{}, err
-	}
-	s := info.Sys().(*syscall.Stat_t)
-	return identity{uint64(s.Dev), uint64(s.Ino)}, nil
-}
-
-// setLock locks the whole file, without waiting. It prefers Linux's lock of the open file description,
-// which closing another descriptor does not release, to a POSIX record lock.
-func setLock(file *os.File, shared bool) error {
-	lock := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart}
-	if shared {
-		lock.Type = unix.F_RDLCK
-	}
-	err := unix.FcntlFlock(file.Fd(), cmp.Or(setOFDLock, unix.F_SETLK), &lock)
-	if errors.Is(err, unix.EINVAL) { // from kernels and sandboxes that know only the older kind
-		err = unix.FcntlFlock(file.Fd(), unix.F_SETLK, &lock)
-	}
-	return err
-}
+func (l *diskLock) locks(dir os.FileInfo) bool { return os.SameFile(dir, l.identity) }
 
 // Close releases the lock. A second call returns os.ErrClosed and releases nothing, since the directory may
 // have a new owner.
@@ -93,6 +63,6 @@ func (l *diskLock) Close() error {
 		return os.ErrClosed
 	}
 	l.closed = true
-	delete(owned.dirs, l.identity)
+	owned.dirs = slices.DeleteFunc(owned.dirs, l.locks)
 	return errors.Join(l.file.Close(), l.dir.Close())
 }

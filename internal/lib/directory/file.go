@@ -7,9 +7,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/lib/platform"
 )
 
 // CreateFile writes a new file durably, and creates its directory if that is missing. The error is fs.ErrExist if the
@@ -28,13 +29,13 @@ func UpdateFile(path string, edit func(path string) ([]byte, error)) error {
 	if err != nil {
 		return err
 	}
-	dir, err := os.Open(filepath.Dir(path))
+	turn, err := openTurn(filepath.Dir(path))
 	if err != nil {
 		return err
 	}
-	defer dir.Close()
-	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX); err != nil {
-		return fmt.Errorf("lock %s: %w", dir.Name(), err)
+	defer turn.Close()
+	if err := awaitTurn(turn); err != nil {
+		return fmt.Errorf("lock %s: %w", turn.Name(), err)
 	}
 	info, err := os.Stat(path)
 	if err != nil {
@@ -47,9 +48,11 @@ func UpdateFile(path string, edit func(path string) ([]byte, error)) error {
 	if err != nil {
 		return err
 	}
-	return writeBeside(path, content, func(f *os.File) error {
-		owner := info.Sys().(*syscall.Stat_t)
-		return errors.Join(f.Chown(int(owner.Uid), int(owner.Gid)), f.Chmod(info.Mode().Perm()))
+	return writeBeside(path, content, func(f *os.File) (err error) {
+		if uid, gid, ok := platform.Owner(info); ok {
+			err = f.Chown(int(uid), int(gid))
+		}
+		return errors.Join(err, f.Chmod(info.Mode().Perm()))
 	}, os.Rename)
 }
 

@@ -4,16 +4,18 @@ import (
 	"os"
 	"os/user"
 	"strconv"
-	"syscall"
+
+	"holdfast/internal/lib/platform"
 )
 
-// Owner returns the user id of the owner of a file or directory.
+// Owner returns the user id of the owner of a file or directory. On Windows it is always 0.
 func Owner(path string) (uint32, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return 0, err
 	}
-	return info.Sys().(*syscall.Stat_t).Uid, nil
+	uid, _, _ := platform.Owner(info)
+	return uid, nil
 }
 
 // UserName returns the name of a user, or its id if it has no name. chown accepts both.

@@ -2,7 +2,8 @@ package directory
 
 import (
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"golang.org/x/sys/unix"
+
+	"holdfast/internal/lib/platform"
 )
 
 // minInodes is how many files a flush of the store may have to create.
@@ -23,6 +24,5 @@ func Usage(fs vfs.FS, path string) (vfs.DiskUsage, error) {
 
 // LacksInodes reports whether the file system of path limits the number of its files, and can create fewer than want.
 func LacksInodes(fs vfs.FS, path string, want uint64) bool {
-	var s unix.Statfs_t
-	return vfs.Root(fs) == vfs.Default && unix.Statfs(path, &s) == nil && s.Files > 0 && uint64(s.Ffree) < want
+	return OnDisk(fs) && platform.LacksInodes(path, want)
 }

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/platform"
 )
 
 // tmpName is the name of a copy until it is complete.
@@ -93,7 +94,7 @@ func (fs *FS) writeBack(name string, k *kept) error {
 	_, err = copied.Seek(0, io.SeekEnd)
 	for w, its := range fs.writers {
 		if its == name {
-			err = cmp.Or(err, redirect(w.Fd(), copied.Fd()))
+			err = cmp.Or(err, platform.Redirect(w.Fd(), copied.Fd()))
 		}
 	}
 	_ = k.file.Close()

@@ -79,7 +79,7 @@ func TopCommand(f *connect.Program) *cobra.Command {
 see. A prefix is left out if a longer one, or a key, has 90% of its rate. The first lines are what each member did in its last
 seconds. If a member did not answer, its reads and calls are missing.
 
-At a terminal the screen is refreshed until you press q or Ctrl-C. Otherwise it is printed once.`,
+At a terminal the screen is refreshed until you press Ctrl-C or, on Linux, q. Otherwise it is printed once.`,
 		Example: `  top
   top /registry/ --interval=10s
   top -w json --text`,

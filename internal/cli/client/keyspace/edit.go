@@ -96,6 +96,9 @@ func editKey(c *connect.Connector, cmd *cobra.Command, key string) error {
 func runEditor(cmd *cobra.Command, file string, before []byte) ([]byte, error) {
 	editor := cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR"), "vi")
 	run := exec.Command("sh", "-c", editor+` "$1"`, "sh", file) // the variable may have arguments
+	if run.Err != nil {                                         // there is no sh, as on Windows
+		run = exec.Command(editor, file)
+	}
 	run.Stdin, run.Stdout, run.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
 	if err := run.Run(); err != nil {
 		return nil, fmt.Errorf("the editor %q failed, so nothing was saved: %w", editor, err)

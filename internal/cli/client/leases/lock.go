@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"runtime"
 	"syscall"
 	"time"
 
@@ -58,6 +59,9 @@ when the command has ended. Under the name etcdctl it only warns.`,
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return cmdline.BadArguments("lock takes a lock name argument and an optional command to execute")
+		}
+		if o.stopWhenLost && runtime.GOOS == "windows" {
+			return cmdline.BadArguments("--stop-when-lost sends SIGTERM, which Windows does not have")
 		}
 		if (o.stopWhenLost || o.stdin) && len(args) == 1 {
 			return cmdline.BadArguments("--stop-when-lost and --stdin need a command to run")

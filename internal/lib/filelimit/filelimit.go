@@ -1,16 +1,10 @@
-//go:build unix
-
 // Package filelimit divides the process's limit of open files, so that clients cannot take those that the store needs.
 package filelimit
 
-import "syscall"
+import "holdfast/internal/lib/platform"
 
 // Total returns the limit of open files.
-func Total() int {
-	limit := syscall.Rlimit{Cur: 1 << 16} // if the system does not tell
-	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit)
-	return int(min(limit.Cur, 1<<30))
-}
+func Total() int { return platform.FileLimit() }
 
 // Reserved returns how many files are not for client connections. A quarter of them is for tables that the store reads,
 // a quarter for files that keepfs holds, a sixteenth for the metrics ports, and the rest for the log and the peers.

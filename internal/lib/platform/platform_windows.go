@@ -1,0 +1,30 @@
+package platform
+
+import (
+	"io/fs"
+	"syscall"
+)
+
+// Descriptor is the type of an open file in package syscall.
+type Descriptor = syscall.Handle
+
+// Umask does nothing, because new files inherit the access list of their directory.
+func Umask(int) int { return 0 }
+
+// FileLimit returns a number of open files that Windows always allows.
+func FileLimit() int { return 1 << 16 }
+
+// Owner reports that files have no numeric owner.
+func Owner(fs.FileInfo) (uid, gid uint32, ok bool) { return 0, 0, false }
+
+// UnlinkedSize returns 0, because the file may still have a name.
+func UnlinkedSize(Descriptor) int64 { return 0 }
+
+// LacksInodes reports that the number of files is not limited.
+func LacksInodes(string, uint64) bool { return false }
+
+// Redirect returns an error.
+func Redirect(_, _ uintptr) error { return syscall.EWINDOWS }
+
+// ReusePort returns an error.
+func ReusePort(_, _ string, _ syscall.RawConn) error { return syscall.EWINDOWS }
