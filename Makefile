@@ -133,7 +133,7 @@ browse-latency: ## the first page of any level among BROWSE_KEYS (10000000) keys
 	BROWSE_KEYS=$${BROWSE_KEYS:-10000000} go test -count=1 -v -timeout 1h -run TestManyKeys ./internal/feature/diagnose/keyspace
 
 console-latency: ## the console in Chromium over CONSOLE_KEYS (10000000) keys and CONSOLE_LEASES (100000) leases, with the times
-	CONSOLE_KEYS=$${CONSOLE_KEYS:-10000000} CONSOLE_LEASES=$${CONSOLE_LEASES:-100000} go test -count=1 -v -timeout 1h -run 'TestTree$$|TestLeasePages' ./test/e2e/browser
+	CONSOLE_KEYS=$${CONSOLE_KEYS:-10000000} CONSOLE_LEASES=$${CONSOLE_LEASES:-100000} go test -C test/e2e/browser -count=1 -v -timeout 1h -run 'TestTree$$|TestLeasePages'
 
 console-overhead: ## what ten browsers cost other clients, in periods of TABS_SECONDS (5) with and without them
 	TABS_SECONDS=$${TABS_SECONDS:-5} go test -count=1 -v -run TestTabs ./test/e2e

@@ -16,7 +16,7 @@ if ! [ -x "$tools/bin/golangci-lint" ]; then
 	fi
 fi
 code=0
-for module in . bench packaging test/kube test/kubestorage test/parity test/robustness; do
+for module in . bench packaging test/e2e/browser test/kube test/kubestorage test/parity test/robustness; do
 	(cd "$module" && golangci-lint run --allow-parallel-runners --show-stats=false) || code=$?
 done
 exit "$code"

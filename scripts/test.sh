@@ -19,13 +19,14 @@ export GOFLAGS="${GOFLAGS:-} -trimpath -vet=off"
 binary=${HOLDFAST_BINARY:-$PWD/bin/test/holdfast}
 marked='Integration$'
 proxies=./internal/testkit/reverseproxy
-browser=./test/e2e/browser
+browser=test/e2e/browser
+lint=./internal/testkit/lint
 
 stage_unit() {
 	need etcd-server etcd-client python3-etcd3
 	# Most parallel tests only wait. The longest packages are named first, so that they start first.
 	# shellcheck disable=SC2046 # one argument for each package
-	go_test . -parallel 8 -skip "$marked" ./test/e2e ./internal/daemon ./internal/api/server ./internal/testkit/sim $(packages_except "$proxies" "$browser")
+	go_test . -parallel 8 -skip "$marked" ./test/e2e ./internal/daemon ./internal/api/server ./internal/testkit/sim $(packages_except "$proxies")
 }
 
 stage_parity() {
@@ -38,7 +39,7 @@ stage_processes() {
 	scripts/clients.sh || [ -z "${CI:-}" ]
 	local package found=() code=0
 	# Only the packages that have such a test are linked.
-	for package in $(packages_except "$proxies" "$browser"); do
+	for package in $(packages_except "$proxies" "$lint"); do
 		if grep -qsE '^func (Test|Fuzz|Example)\w*Integration\(' "$package"/*_test.go; then
 			found+=("$package")
 		fi
@@ -50,7 +51,7 @@ stage_processes() {
 
 stage_browser() {
 	need chromium libnss3-tools openssl
-	go_test . "$browser"
+	go_test "$browser" .
 }
 
 # The other stages run the same tests at full length, and "make race" does so with the race detector.
@@ -91,7 +92,7 @@ stage_packaging() {
 stage_lint() {
 	local code=0
 	scripts/lint.sh || code=$?
-	go_test . ./internal/testkit/lint
+	go_test . "$lint"
 	return "$code"
 }
 
@@ -110,7 +111,9 @@ packages_except() {
 go_test() {
 	local module=$1 cover=()
 	shift
-	[ -z "${TEST_COVERAGE:-}" ] || [ "$module" != . ] || cover=(-coverpkg=./... -args "-test.gocoverdir=$TEST_COVERAGE")
+	if [ -n "${TEST_COVERAGE:-}" ] && [[ $module == . || $module == "$browser" ]]; then
+		cover=(-coverpkg=holdfast/... -args "-test.gocoverdir=$TEST_COVERAGE")
+	fi
 	# -count=1 disables go's cache of test results, because go does not know that many tests depend on
 	# the holdfast binary. Many tests wait for members, so one more package runs than there are cores.
 	# GOGC makes the compiler and the linker faster. The tests do not get it.

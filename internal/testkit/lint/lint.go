@@ -129,7 +129,7 @@ func (f File) isGo() bool   { return strings.HasSuffix(f.Path, ".go") }
 func (f File) isTest() bool { return strings.HasSuffix(f.Path, "_test.go") }
 
 // nestedModules have their own go.mod, so that their dependencies stay out of the product.
-var nestedModules = []string{"bench", "packaging", "test/etcd", "test/kube", "test/kubestorage", "test/parity", "test/robustness", "test/s3"}
+var nestedModules = []string{"bench", "packaging", "test/e2e/browser", "test/etcd", "test/h2spec", "test/kube", "test/kubestorage", "test/parity", "test/robustness", "test/s3"}
 
 func (f File) inNestedModule() bool {
 	return slices.ContainsFunc(nestedModules, func(module string) bool { return within(f.dir(), module) })
