@@ -3,6 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+command -v npm >/dev/null || scripts/packages.sh nodejs npm
 if command -v npm >/dev/null && ! [ -d test/e2e/testdata/node/node_modules/etcd3 ]; then
 	npm install --prefix test/e2e/testdata/node --no-package-lock --ignore-scripts --no-audit --no-fund --silent ||
 		echo "npm cannot install the package etcd3. The tests that need it are skipped." >&2

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs those of the given Debian packages that are missing. Without root or apt-get, it only
 # lists them, and the tests that need them are skipped. It does not start the services of packages
-# such as etcd-server, because the tests start them.
+# such as etcd-server, because the tests start them. In CI, a package that stays missing is an error.
 set -euo pipefail
 
 missing=()
@@ -11,6 +11,7 @@ done
 [ ${#missing[@]} -gt 0 ] || exit 0
 if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
 	echo "Tests that need these Debian packages are skipped: apt install ${missing[*]}" >&2
+	[ -z "${CI:-}" ]
 	exit 0
 fi
 
@@ -27,6 +28,7 @@ apt-get update -qq
 for i in "${!missing[@]}"; do
 	if ! apt-cache show "${missing[$i]}" >/dev/null 2>&1; then
 		echo "This Debian has no package ${missing[$i]}. The tests that need it say so." >&2
+		[ -z "${CI:-}" ]
 		unset "missing[$i]"
 	fi
 done

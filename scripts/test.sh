@@ -8,6 +8,7 @@
 #
 # A test belongs to "make integration" if its name ends in Integration, or if a stage of that command
 # has its whole package. All stages run, even after one has failed. No test gets a second run.
+# If CI is set, a skipped test fails its stage, unless test/allowed-skips.txt allows it.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 
@@ -24,6 +25,8 @@ lint=./internal/testkit/lint
 
 stage_unit() {
 	need etcd-server etcd-client python3-etcd3
+	GOBIN=$PWD/bin/h2spec go install -C test/h2spec -buildvcs=false tool
+	PATH=$PWD/bin/h2spec:$PATH
 	# Most parallel tests only wait. The longest packages are named first, so that they start first.
 	# shellcheck disable=SC2046 # one argument for each package
 	go_test . -parallel 8 -skip "$marked" ./test/e2e ./internal/daemon ./internal/api/server ./internal/testkit/sim $(packages_except "$proxies")
@@ -59,6 +62,7 @@ stage_browser() {
 stage_race() {
 	if ! command -v "${CC:-gcc}" >/dev/null; then
 		printf 'skip\t0\tthe race detector\tit needs a C compiler: apt install gcc\n' >>"$results"
+		[ -z "${CI:-}" ]
 		return
 	fi
 	local packages
@@ -85,7 +89,7 @@ stage_bench() {
 }
 
 stage_packaging() {
-	need rpm
+	need rpm systemd
 	HOLDFAST_BINARY=$binary go_test packaging ./...
 }
 
@@ -159,6 +163,11 @@ stage() {
 	)
 	# shellcheck disable=SC2181
 	[ $? = 0 ] || verdict=FAILED
+	# The stage race skips many tests with -short. The other stages run them.
+	if [ -n "${CI:-}" ] && [ "$1" != race ]; then
+		scripts/skips.sh <"$results" >"$results.judged" || verdict=FAILED
+		mv "$results.judged" "$results"
+	fi
 	printf '%-12s %-6s %5d s\n' "$1" "$verdict" $((SECONDS - began)) | tee -a "$work/stages" | sed 's/^/== /'
 }
 

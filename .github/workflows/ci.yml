@@ -4,8 +4,9 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call: # for a release
   schedule:
-    - cron: "17 4 * * 1" # for others' test suites, and for new vulnerabilities in unchanged code
+    - cron: "17 4 * * 1" # for the longer runs, and for new vulnerabilities in unchanged code
 
 permissions:
   contents: read
@@ -16,8 +17,8 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     # .ci/run runs "make lint", "make test" and "make integration", and reports every stage that fails.
-    # The tests use Debian's packages, which .ci/run installs as root. Some create namespaces and
-    # mount small disks.
+    # The tests use Debian's packages, Node and h2spec, which .ci/run installs as root. Some create
+    # namespaces and mount small disks.
     container:
       image: golang:1.26-bookworm
       options: --privileged --init
@@ -26,16 +27,20 @@ jobs:
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: .ci/run
 
   suites:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 300
     strategy:
       fail-fast: false
       matrix:
-        target: [kube-storage, etcd-robustness, etcd-migration]
+        target: [kube-storage, etcd-robustness, etcd-migration, upgrade, s3, fuzz, simulation, api-simulation]
     container:
       image: golang:1.26-bookworm
       options: --privileged --init
@@ -43,8 +48,15 @@ jobs:
       GOTOOLCHAIN: auto # Kubernetes 1.38 needs Go 1.27
     steps:
       - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # upgrades start from earlier releases
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make ${{ matrix.target }}
+      - if: failure() && matrix.target == 'fuzz'
+        uses: actions/upload-artifact@v4
+        with:
+          name: fuzz-findings
+          path: "**/testdata/fuzz"
 
   deployments:
     if: github.event_name == 'schedule'
@@ -65,7 +77,7 @@ jobs:
       # /tmp is a volume, because overlays cannot keep their changes on the container's own overlay. With
       # cgroup v2, the container's group must be empty before it can pass controllers on to the sandboxes.
       - run: |
-          docker run --rm --interactive --privileged --init --env GOTOOLCHAIN=auto --volume /tmp --volume "$PWD:/src" --workdir /src \
+          docker run --rm --interactive --privileged --init --env CI --env GOTOOLCHAIN=auto --volume /tmp --volume "$PWD:/src" --workdir /src \
             --volume "$RUNNER_TEMP/bin/micromamba:/usr/local/bin/micromamba:ro" golang:1.26-bookworm bash -e <<'END'
           mkdir /sys/fs/cgroup/init
           for pid in 1 $$; do echo $pid >/sys/fs/cgroup/init/cgroup.procs; done
