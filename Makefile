@@ -12,7 +12,7 @@ build: ## the binary, in bin/
 serve: build ## a single member in ./default.holdfast
 	bin/holdfast serve
 
-release: ## for linux on amd64 and arm64, in dist/: static binaries, packages, the files of two images, checksums
+release: ## in dist/: binaries for Linux, macOS and Windows, Linux packages, the files of two images, checksums
 	@scripts/release.sh
 
 help: ## this list

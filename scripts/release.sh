@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Builds a release in dist/, for linux on amd64 and arm64: static binaries, .deb and .rpm packages,
-# the files of two container images, and their checksums. The same commit gives the same files.
+# the files of two container images, and their checksums. It also builds binaries for macOS and Windows.
+# The same commit gives the same files.
 #
 #   scripts/release.sh                       everything
 #   scripts/release.sh build <file>          one binary, for GOOS and GOARCH
@@ -110,7 +111,9 @@ mkdir -p dist
 rm -rf dist/holdfast* dist/image dist/SHA256SUMS
 for arch in amd64 arm64; do
 	GOOS=linux GOARCH=$arch build "dist/holdfast-linux-$arch"
+	GOOS=darwin GOARCH=$arch build "dist/holdfast-darwin-$arch"
 done
+GOOS=windows GOARCH=amd64 build dist/holdfast-windows-amd64.exe
 here=dist/holdfast-linux-$(go env GOHOSTARCH)
 check "$here"
 texts "$work" "$here"
