@@ -276,22 +276,12 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 		},
 	})
 	s := New(w.node, Options{})
-	listed := map[string]bool{}
 	for _, m := range s.methods {
 		if m.policy == access.Denied {
 			t.Errorf("%s has no policy", m.full)
 		}
 		if requests[m.full] == nil {
 			t.Errorf("this test has no request for %s", m.full)
-		}
-		listed[m.full] = true
-	}
-	if len(rpcs()) != len(s.methods) {
-		t.Errorf("%d methods are registered, %d have a row", len(s.methods), len(rpcs()))
-	}
-	for _, row := range rpcs() {
-		if !listed[row.name] {
-			t.Errorf("%s has a row and is not registered", row.name)
 		}
 	}
 	// The RPCs that do not require the root role, as a second record beside the table.
@@ -350,12 +340,22 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 	}
 }
 
-// An RPC without a row in the table is denied, even without authentication.
+// A service that registers its methods without rules serves nobody: neither root, nor anybody while authentication is
+// disabled.
 func TestUnlistedMethodIsDenied(t *testing.T) {
-	s := New(newFakeNode(t), Options{})
-	m := s.newMethod("etcdserverpb.KV", "New", "unary", rpcRow{})
-	if err := s.Access.CheckPolicy(context.Background(), m.policy, m.freshness); status.Code(err) != codes.PermissionDenied {
-		t.Errorf("a method that is not listed answers %v", err)
+	w := newWorld(t, Options{})
+	for _, n := range []Node{w.node, newFakeNode(t)} {
+		s := New(n, Options{})
+		before := len(s.methods)
+		s.register(&holdfastpb.History_ServiceDesc, holdfastpb.UnimplementedHistoryServer{}, nil)
+		if len(s.methods) == before {
+			t.Fatal("no method was registered")
+		}
+		for _, m := range s.methods[before:] {
+			if err := callWithoutReading(w.as("root"), s, m); status.Code(err) != codes.PermissionDenied {
+				t.Errorf("without a rule, %s answers %v", m.full, err)
+			}
+		}
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/feature/diagnose/keyspace"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/mvcc"
 )
@@ -22,7 +23,25 @@ import (
 // split at a delimiter. A name is a key or a prefix in that tree; its figures are its numbers of keys and bytes.
 type browseServer struct {
 	holdfastpb.UnimplementedBrowseServer
-	s *Server
+	s     *Server
+	slots *listener.Limiter // limits calls that read many keys
+	stats keyspace.StatsCache
+	peers activityCache
+}
+
+// registerBrowse adds the service to s.
+func registerBrowse(s *Server) {
+	slots := listener.NewLimiter("searches and counts of keys", "wait for some to finish, or cancel them", maxBrowses)
+	s.register(&holdfastpb.Browse_ServiceDesc, &browseServer{s: s, slots: slots}, rules{
+		"Level":   {policy: access.AnyUser, learner: true, state: true, about: "the request for a level of the key tree"},
+		"Search":  {policy: access.AnyUser, learner: true, state: true, about: "the search"},
+		"Largest": {policy: access.AnyUser, learner: true, state: true, about: "the request for the largest keys"},
+		"Busiest": {policy: access.AnyUser, learner: true, state: true, about: "the request for the busiest keys"},
+		"Queues":  {policy: access.AnyUser, state: true, about: "the request for locks and elections"},
+		"Leases":  {policy: access.AnyUser, state: true, about: "the request for leases"},
+		"Figures": {policy: access.AnyUser, learner: true, about: "the request for statistics"},
+		"Can":     {policy: access.ByRequest, state: true, about: "the question"},
+	})
 }
 
 // maxBrowses limits the calls that read many keys. They take turns, so more of them would only make each slower.
@@ -73,42 +92,42 @@ func (b *browseCall) header() *holdfastpb.ResponseHeader {
 
 // browse runs read on a view of the store as the caller may see it. read calls progress whenever the
 // client has received something. what names the response in the error for a client that stops reading.
-func (s *Server) browse(ctx context.Context, what string, at readPoint, read func(b *browseCall, progress func()) error) error {
+func (b *browseServer) browse(ctx context.Context, what string, at readPoint, read func(b *browseCall, progress func()) error) error {
 	if at.revision < 0 {
 		return status.Error(codes.InvalidArgument, "the revision must not be negative; 0 means the latest")
 	}
 	if !at.serializable {
-		if s.node.Status().Learner {
+		if b.s.node.Status().Learner {
 			return rpctypes.ErrGRPCNotSupportedForLearner
 		}
-		if err := s.refuseRead(ctx); err != nil {
+		if err := b.s.refuseRead(ctx); err != nil {
 			return err
 		}
 	}
-	view, err := s.openView(ctx, at.serializable, (*mvcc.Store).WholeView)
+	view, err := b.s.openView(ctx, at.serializable, (*mvcc.Store).WholeView)
 	if err != nil {
 		return err
 	}
-	who, readable, err := s.Access.ReadableSpans(ctx) // after the view, so that the permissions are at least as new
+	who, readable, err := b.s.Access.ReadableSpans(ctx) // after the view, so that the permissions are at least as new
 	if err != nil {
 		_ = view.Close()
 		return rpcerror.Status(err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	b := &browseCall{s: s, ctx: ctx, who: who, Source: keyspace.Source{
-		View: view, Revision: ident.Revision(at.revision), Readable: readable, Writers: s.o.Writers, Cache: &s.statsCache}}
-	return s.sendWithIdleTimeout(what, view.Close, func(progress func()) error { return read(b, progress) })
+	call := &browseCall{s: b.s, ctx: ctx, who: who, Source: keyspace.Source{
+		View: view, Revision: ident.Revision(at.revision), Readable: readable, Writers: b.s.o.Writers, Cache: &b.stats}}
+	return b.s.sendWithIdleTimeout(what, view.Close, func(progress func()) error { return read(call, progress) })
 }
 
 // read is browse for a call that reads many keys, of which a member serves only some at a time.
 func (b *browseServer) read(ctx context.Context, what string, at readPoint, read func(b *browseCall, progress func()) error) error {
-	releaseSlot, err := b.s.browseSlots.Acquire(ctx)
+	releaseSlot, err := b.slots.Acquire(ctx)
 	if err != nil {
 		return err
 	}
 	defer releaseSlot()
-	return b.s.browse(ctx, what, at, read)
+	return b.browse(ctx, what, at, read)
 }
 
 // Level serves Browse.Level, which shows the keys as a tree split at a delimiter. It sends a page of the keys and
@@ -120,7 +139,7 @@ func (b *browseServer) Level(r *holdfastpb.LevelRequest, stream grpc.ServerStrea
 		return err
 	}
 	l := keyspace.Level{Prefix: r.Prefix, Delimiter: r.Delimiter, After: r.After, Limit: limit}
-	run := b.s.browse
+	run := b.browse
 	if r.Figures {
 		run = b.read // counting reads many keys, so few such calls run at a time
 	}

@@ -22,7 +22,7 @@ func (b *browseServer) Busiest(ctx context.Context, r *holdfastpb.BusiestRequest
 	if err != nil {
 		return nil, err
 	}
-	reports, err := b.s.clusterActivity(ctx)
+	reports, err := b.clusterActivity(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -31,17 +31,17 @@ import (
 
 // method is one RPC of a registered service.
 type method struct {
+	rule
+	// One of these is set. It is the handler with all checks, and ignores its first argument.
+	serveUnary  grpc.MethodHandler
+	serveStream grpc.StreamHandler
+
 	full         string // /service/name
 	service      string
 	name         string
 	kind         string                         // unary, client_stream, server_stream or bidi_stream
 	request      protoreflect.MessageDescriptor // see requestType
-	strict       string                         // if set, a request with unknown fields is refused, and this names it
-	policy       access.Policy
-	freshness    access.Freshness // of the users by which its policy denies a call
-	learner      bool             // a learner serves it, perhaps in part
-	audited      bool             // all refusals are audited, not only those for lack of rights
-	usesState    bool             // it reads or writes the member's state
+	freshness    access.Freshness               // of the users by which its policy denies a call
 	counts       counters
 	activityKind activity.Kind       // the kind of its requests
 	durations    *activity.Durations // counts how long its calls take; nil if that is not recorded
@@ -61,74 +61,50 @@ func (s *Server) endCall(ctx context.Context, m *method, start time.Time, err er
 // rawHandler serves a method from the encoded request.
 type rawHandler func(ctx context.Context, request []byte) (*answer, error)
 
-// wrapRaw returns the gRPC handler of a unary method that h serves from the encoded request. It reserves memory for the
-// request, makes the checks common to all calls (admit), counts and logs the call, and stops the member on a panic. It
-// takes the place of interceptors, which the gRPC servers do not have.
-func (s *Server) wrapRaw(m *method, h rawHandler) grpc.MethodHandler {
-	return func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (_ any, err error) {
+// wrapUnary returns the gRPC handler of a unary method, which m.unary serves, or else its generated handler with srv.
+// It makes the checks common to all calls (admit), reserves memory for the request, counts and logs the call, and stops
+// the member on a panic. It takes the place of interceptors, which the gRPC servers do not have.
+func (s *Server) wrapUnary(m *method, srv any, generated grpc.MethodHandler) grpc.MethodHandler {
+	return func(_ any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (response any, err error) {
 		start := time.Now()
 		m.counts.started.Add(1)
-		var f frame
+		var request struct { // one allocation for all three
+			frame       // for m.unary
+			decoded any // for the generated handler
+			claim   *requestmem.Claim
+		}
 		var a *answer
-		var claim *requestmem.Claim
 		defer func() {
 			if p := recover(); p != nil {
 				err = s.handlePanic(ctx, m, p)
 			}
-			s.endCall(ctx, m, start, err, f.data, nil)
+			s.endCall(ctx, m, start, err, request.data, request.decoded)
 			size, count := a.size()
-			s.logSlow(ctx, m, start, f.data, size, count)
-			claim.Close()
+			s.logSlow(ctx, m, start, request.data, size, count)
+			request.claim.Close()
 		}()
-		if claim, err = s.receive(ctx, m, decode, &f); err != nil {
-			return nil, err
+		if m.unary != nil {
+			if request.claim, err = s.receive(ctx, m, decode, &request.frame); err != nil {
+				return nil, err
+			}
 		}
-		if err := s.refuseIfUnhealthy(ctx, m, f.data); err != nil {
+		if err := s.refuseIfUnhealthy(ctx, m, request.data); err != nil {
 			return nil, err
 		}
 		if err := s.admit(ctx, m, &s.unaryVersions); err != nil {
 			return nil, err
 		}
-		a, err = h(ctx, f.data)
-		if err == nil {
+		if m.unary == nil {
+			response, err = generated(srv, ctx, func(v any) (err error) {
+				if request.claim, err = s.receive(ctx, m, decode, v); err == nil {
+					request.decoded = v
+				}
+				return err
+			}, interceptor)
+		} else if a, err = m.unary(ctx, request.data); err == nil {
 			a, err = s.prepareAnswer(ctx, a)
+			response = a
 		}
-		if err != nil {
-			return nil, err
-		}
-		m.counts.sent.Add(1)
-		return a, nil
-	}
-}
-
-// wrapUnary wraps the generated handler of a unary method. It makes the checks common to all calls (admit), reserves
-// memory for the request, counts and logs the call, and stops the member on a panic.
-func (s *Server) wrapUnary(m *method, h grpc.MethodHandler) grpc.MethodHandler {
-	return func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (response any, err error) {
-		start := time.Now()
-		m.counts.started.Add(1)
-		var decoded any
-		var claim *requestmem.Claim
-		defer func() {
-			if p := recover(); p != nil {
-				err = s.handlePanic(ctx, m, p)
-			}
-			s.endCall(ctx, m, start, err, nil, decoded)
-			s.logSlow(ctx, m, start, nil, 0, 0)
-			claim.Close()
-		}()
-		if err := s.refuseIfUnhealthy(ctx, m, nil); err != nil {
-			return nil, err
-		}
-		if err := s.admit(ctx, m, &s.unaryVersions); err != nil {
-			return nil, err
-		}
-		response, err = h(srv, ctx, func(v any) (err error) {
-			if claim, err = s.receive(ctx, m, decode, v); err == nil {
-				decoded = v
-			}
-			return err
-		}, interceptor)
 		if err != nil {
 			return nil, err
 		}
@@ -140,8 +116,8 @@ func (s *Server) wrapUnary(m *method, h grpc.MethodHandler) grpc.MethodHandler {
 // wrapStream wraps the handler of a streaming method. It makes the checks common to all calls (admit), takes one of the
 // limited stream slots, counts the call, and stops the member on a panic. The call runs under a permit, which ends it
 // when its caller loses a right that it has used.
-func (s *Server) wrapStream(m *method, h grpc.StreamHandler) grpc.StreamHandler {
-	return func(srv any, stream grpc.ServerStream) (err error) {
+func (s *Server) wrapStream(m *method, h func(grpc.ServerStream) error) grpc.StreamHandler {
+	return func(_ any, stream grpc.ServerStream) (err error) {
 		start := time.Now()
 		served := &servedStream{ServerStream: stream, s: s, m: m}
 		m.counts.started.Add(1)
@@ -161,43 +137,43 @@ func (s *Server) wrapStream(m *method, h grpc.StreamHandler) grpc.StreamHandler 
 			return err
 		}
 		served.permit = permit
-		return permit.Explain(s.supervise(m, h, srv, served, releaseSlot))
+		return permit.Explain(served.supervise(h, releaseSlot))
 	}
 }
 
 // supervise runs the handler of a stream on another goroutine. It returns early if the caller loses a right that the
 // call has used (its permit), or if the client requires a leader and there is none. That ends the stream, even if the
 // handler is blocked by a client that does not read. onReturn runs after the handler.
-func (s *Server) supervise(m *method, h grpc.StreamHandler, srv any, stream *servedStream, onReturn func()) error {
-	ctx := stream.Context()
+func (c *servedStream) supervise(h func(grpc.ServerStream) error, onReturn func()) error {
+	ctx := c.Context()
 	var tick <-chan time.Time
 	if wantsLeader(ctx) {
-		tick = time.Tick(s.o.Settings.ElectionTimeout)
+		tick = time.Tick(c.s.o.Settings.ElectionTimeout)
 	}
 	ended := make(chan error, 1)
 	go func() {
 		var err error
 		defer func() {
 			if p := recover(); p != nil {
-				err = s.handlePanic(ctx, m, p)
+				err = c.s.handlePanic(ctx, c.m, p)
 			}
-			stream.claim.Close()
+			c.claim.Close()
 			onReturn()
 			ended <- err
 		}()
-		err = h(srv, stream)
+		err = h(c)
 	}()
 	for done := ctx.Done(); ; {
 		select {
 		case err := <-ended:
 			return err
 		case <-done:
-			if err := stream.permit.Check(); err != nil {
+			if err := c.permit.Check(); err != nil {
 				return err
 			}
 			done = nil // the call has ended, so nothing blocks the handler
 		case <-tick:
-			if s.longLeaderless() {
+			if c.s.longLeaderless() {
 				return rpctypes.ErrGRPCNoLeader
 			}
 		}
@@ -259,7 +235,7 @@ func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions)
 	if state.Learner && !m.learner {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
-	if m.usesState && s.node.Corrupt() {
+	if m.state && s.node.Corrupt() {
 		return rpctypes.ErrGRPCCorrupt
 	}
 	version := "unknown"

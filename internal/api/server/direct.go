@@ -25,8 +25,8 @@ import (
 // request to the ordinary handler: if it only reads, if the member is unhealthy, or if authorising it may have to wait
 // for a migration's source cluster. The ordinary handler also refuses invalid requests, and confirms a denial.
 func directProposal[R access.Proposable](k command.Kind,
-	decode func(*Server, []byte) (R, []byte, error), readOnly func(*R) bool) func(*Server, *method, rawHandler) grpcserver.DirectHandler {
-	return func(s *Server, m *method, ordinary rawHandler) grpcserver.DirectHandler {
+	decode func([]byte) (R, []byte, error), readOnly func(*R) bool) func(*Server, *method) grpcserver.DirectHandler {
+	return func(s *Server, m *method) grpcserver.DirectHandler {
 		return func(call *grpcserver.Call) bool {
 			if s.turnsAway() || s.Access.AuthNeedsSource() {
 				return false
@@ -36,12 +36,12 @@ func directProposal[R access.Proposable](k command.Kind,
 			if err != nil {
 				return false // the ordinary handler refuses it, unless there is room by then
 			}
-			request, payload, err := decode(s, call.Request())
+			request, payload, err := decode(call.Request())
 			if err != nil || readOnly != nil && readOnly(&request) {
 				claim.Close()
 				return false
 			}
-			p := &directCall{s: s, m: m, h: ordinary, call: call, start: start, claim: claim}
+			p := &directCall{s: s, m: m, call: call, start: start, claim: claim}
 			defer p.recoverPanic()
 			c, err := authorisedCommand(call.Context(), s, access.AsApplied, k, &request, payload)
 			if err != nil {
@@ -63,7 +63,6 @@ func directProposal[R access.Proposable](k command.Kind,
 type directCall struct {
 	s     *Server
 	m     *method
-	h     rawHandler
 	call  *grpcserver.Call
 	start time.Time
 	claim *requestmem.Claim
@@ -81,9 +80,9 @@ func (p *directCall) OnResult(reply machine.Reply, err error, alone bool) {
 	case errors.Is(reply.Err, machine.ErrAuthChanged), errors.Is(reply.Err, machine.ErrLeaseExists):
 		// The command was refused before it had any effect. Authorising it again may take time, so
 		// it needs a goroutine. If the server chose the ID of a lease, it chooses another one.
-		go p.serve(p.h)
+		go p.serve(p.m.unary)
 	case errors.Is(reply.Err, machine.ErrFenced) && (p.s.node.Following().Held() || len(p.s.node.Following().Fences) == 0):
-		go p.serve(p.h) // waits until the hold ends, if that has not happened yet
+		go p.serve(p.m.unary) // waits until the hold ends, if that has not happened yet
 	case reply.Err != nil:
 		p.fail(rpcerror.Status(reply.Err))
 	case p.m.name == "LeaseGrant" && time.Since(p.start) > promptResponse:
@@ -162,7 +161,7 @@ func (p *directCall) recoverPanic() {
 // directRange returns the fast path of KV.Range, which runs on the goroutine that reads the connection. It answers a
 // read of a single key whose latest version is cached, if the read is serializable or needs no wait for a read index.
 // It returns false to leave any other to the ordinary handler.
-func directRange(s *Server, m *method, _ rawHandler) grpcserver.DirectHandler {
+func directRange(s *Server, m *method) grpcserver.DirectHandler {
 	return func(call *grpcserver.Call) bool {
 		start := time.Now()
 		r, _, err := command.DecodeRange(call.Request())

@@ -48,9 +48,9 @@ type eventStream struct {
 }
 
 // openEventStream begins a watch or keep-alive stream. It makes the checks common to all calls (admit), takes one of
-// the limited stream slots, and returns the handler that open creates. A refused call is finished at once.
+// the limited stream slots, and returns the handler that m.open creates. A refused call is finished at once.
 // refusal is the result of refuseIfUnhealthy.
-func (s *Server) openEventStream(m *method, open func(*Server, *eventStream) (grpcserver.StreamHandler, error), call streamConn, refusal error) grpcserver.StreamHandler {
+func (s *Server) openEventStream(m *method, call streamConn, refusal error) grpcserver.StreamHandler {
 	ctx := call.Context()
 	stream := &eventStream{s: s, m: m, call: call, start: time.Now(), requireLeader: wantsLeader(ctx)}
 	stream.returned.Store(s.turnsAway())
@@ -65,7 +65,7 @@ func (s *Server) openEventStream(m *method, open func(*Server, *eventStream) (gr
 	}
 	var handler grpcserver.StreamHandler
 	if err == nil {
-		handler, err = open(s, stream)
+		handler, err = m.open(stream)
 	}
 	if err != nil {
 		stream.finish(err)

@@ -88,7 +88,8 @@ func FuzzKVRequest(f *testing.F) {
 	}
 	s := New(n, Options{})
 	f.Fuzz(func(t *testing.T, request []byte) {
-		for name, h := range map[string]rawHandler{"Range": s.rangeKeys, "Put": s.put, "DeleteRange": s.deleteRange, "Txn": s.txn, "Compact": s.compact} {
+		for _, name := range []string{"Range", "Put", "DeleteRange", "Txn", "Compact"} {
+			h := s.byName["/etcdserverpb.KV/"+name].unary
 			a, err := h(context.Background(), bytes.Clone(request))
 			if err == nil {
 				b, err := s.codec.Marshal(a)

@@ -9,9 +9,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/feature/audit/history"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 )
@@ -20,12 +22,23 @@ import (
 // archive, which keeps history that the store has compacted. The budget limits the memory of all large answers.
 type historyServer struct {
 	holdfastpb.UnsafeHistoryServer
-	s *Server
+	s     *Server
+	slots *listener.Limiter // limits calls of Keys
+}
+
+// registerHistory adds the service to s.
+func registerHistory(s *Server) {
+	slots := newBudgetLimiter(s.node.KV(), "reads of past keys", transferBytes, minTransfers)
+	s.register(&holdfastpb.History_ServiceDesc, &historyServer{s: s, slots: slots}, rules{
+		"Versions": {policy: access.ByRequest, state: true, about: "the request for versions"},
+		"Keys":     {policy: access.ByRequest, state: true, about: "the request for keys"},
+		"Archive":  {policy: access.Admin, learner: true},
+	})
 }
 
 // Versions serves History.Versions: it streams a page of the past versions of a key or an interval.
 func (h *historyServer) Versions(r *holdfastpb.VersionsRequest, stream grpc.ServerStreamingServer[holdfastpb.VersionsResponse]) error {
-	return h.s.serveHistory(stream.Context(), command.NewInterval(r.Key, r.RangeEnd), func(past *history.Reader, header *holdfastpb.ResponseHeader, progress func()) error {
+	return h.serve(stream.Context(), command.NewInterval(r.Key, r.RangeEnd), func(past *history.Reader, header *holdfastpb.ResponseHeader, progress func()) error {
 		// The page is collected before its first part is sent, so it needs a share of the memory budget for large
 		// responses. The client then has a limited time to read it.
 		kv := past.View.Store()
@@ -46,42 +59,40 @@ func (h *historyServer) Versions(r *holdfastpb.VersionsRequest, stream grpc.Serv
 				stopDeadline = h.s.startReadDeadline(stream.Context(), h.s.readTime(history.PageBytes))
 			}
 			part.Header = header
-			err := stream.Send(part)
-			progress()
-			return err
+			defer progress()
+			return stream.Send(part)
 		})
 	})
 }
 
 // Keys serves History.Keys: it streams the keys of an interval as they were in the past. Few such calls run at a time.
 func (h *historyServer) Keys(r *holdfastpb.KeysRequest, stream grpc.ServerStreamingServer[holdfastpb.KeysResponse]) error {
-	releaseSlot, err := h.s.historySlots.Acquire(stream.Context())
+	releaseSlot, err := h.slots.Acquire(stream.Context())
 	if err != nil {
 		return err
 	}
 	defer releaseSlot()
-	return h.s.serveHistory(stream.Context(), command.NewInterval(r.Key, r.RangeEnd), func(past *history.Reader, header *holdfastpb.ResponseHeader, progress func()) error {
+	return h.serve(stream.Context(), command.NewInterval(r.Key, r.RangeEnd), func(past *history.Reader, header *holdfastpb.ResponseHeader, progress func()) error {
 		return past.Keys(stream.Context(), r, func(part *holdfastpb.KeysResponse) error {
 			part.Header = header
-			err := stream.Send(part)
-			progress()
-			return err
+			defer progress()
+			return stream.Send(part)
 		})
 	})
 }
 
-// serveHistory authorises a request for the history of keys, and calls respond. A caller who may read keys now may read
+// serve authorises a request for the history of keys, and calls respond. A caller who may read keys now may read
 // their history. respond must call progress after each send, or the call times out.
-func (s *Server) serveHistory(ctx context.Context, iv command.Interval, respond func(reader *history.Reader, header *holdfastpb.ResponseHeader, progress func()) error) error {
-	if err := s.refuseRead(ctx); err != nil {
+func (h *historyServer) serve(ctx context.Context, iv command.Interval, respond func(reader *history.Reader, header *holdfastpb.ResponseHeader, progress func()) error) error {
+	if err := h.s.refuseRead(ctx); err != nil {
 		return err
 	}
-	view, err := authorisedView(ctx, s, &auth.Read{Interval: iv}, false)
+	view, err := authorisedView(ctx, h.s, &auth.Read{Interval: iv}, false)
 	if err != nil {
 		return err
 	}
-	return s.sendWithIdleTimeout("history", view.Close, func(progress func()) error {
-		err := respond(&history.Reader{View: view, Clock: s.o.Times, Archive: s.o.Archive}, s.holdfastHeader(view.Revision()), progress)
+	return h.s.sendWithIdleTimeout("history", view.Close, func(progress func()) error {
+		err := respond(&history.Reader{View: view, Clock: h.s.o.Times, Archive: h.s.o.Archive}, h.s.holdfastHeader(view.Revision()), progress)
 		switch {
 		case errors.Is(err, history.ErrRequest):
 			return status.Error(codes.InvalidArgument, err.Error())

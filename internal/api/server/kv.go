@@ -23,15 +23,6 @@ import (
 // The budget limits the memory of all large answers until their clients have read them. A lazy answer is not built in
 // memory: its rows are encoded from an open view, into the gaps of its body, while the client reads.
 
-// put serves KV.Put through the Raft log.
-func (s *Server) put(ctx context.Context, request []byte) (*answer, error) {
-	p, payload, err := s.decodePut(request)
-	if err != nil {
-		return nil, err
-	}
-	return propose(ctx, s, command.KindPut, &p, payload)
-}
-
 // decodePut decodes and checks a PutRequest. payload is what goes into the log: the request, encoded again if it has
 // unknown fields, so that the state machine sees exactly what was checked. Errors are gRPC statuses.
 func (s *Server) decodePut(request []byte) (p command.Put, payload []byte, err error) {
@@ -49,15 +40,6 @@ func (s *Server) decodePut(request []byte) (p command.Put, payload []byte, err e
 		request = command.AppendPut(nil, &p)
 	}
 	return p, request, nil
-}
-
-// deleteRange serves KV.DeleteRange.
-func (s *Server) deleteRange(ctx context.Context, request []byte) (*answer, error) {
-	r, payload, err := s.decodeDeleteRange(request)
-	if err != nil {
-		return nil, err
-	}
-	return propose(ctx, s, command.KindDelete, &r, payload)
 }
 
 // decodeDeleteRange decodes and checks a DeleteRangeRequest. payload is what goes into the log: the request, encoded

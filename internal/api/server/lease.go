@@ -67,15 +67,6 @@ func (s *Server) decodeLeaseGrant(request []byte) (g command.LeaseGrant, payload
 	return g, command.AppendLeaseGrant(nil, &g), nil
 }
 
-// leaseRevoke serves Lease.LeaseRevoke.
-func (s *Server) leaseRevoke(ctx context.Context, request []byte) (*answer, error) {
-	r, payload, err := s.decodeLeaseRevoke(request)
-	if err != nil {
-		return nil, err
-	}
-	return propose(ctx, s, command.KindLeaseRevoke, &r, payload)
-}
-
 // decodeLeaseRevoke returns the request and its payload for the log, which is encoded again if it has unknown fields.
 func (s *Server) decodeLeaseRevoke(request []byte) (r command.LeaseRevoke, payload []byte, err error) {
 	r, allFieldsKnown, err := command.DecodeLeaseRevoke(request)

@@ -20,36 +20,11 @@ import (
 // localConn is a connection to the server within its process, for the gateway. It has no socket. It
 // calls the same handlers as gRPC, with the same checks. The context of a call identifies its
 // client, by the peer and the outgoing metadata: see incomingContext.
-type localConn struct {
-	s       *Server
-	unary   map[string]localUnary
-	streams map[string]localStream
-}
-
-type localUnary struct {
-	srv     any
-	handler grpc.MethodHandler
-}
-
-type localStream struct {
-	srv     any
-	handler grpc.StreamHandler
-}
+type localConn struct{ s *Server }
 
 // Local returns a connection to the server that stays within the process. The context of a call contains the client's
 // peer, with the state of TLS for the client's certificate, and its outgoing metadata.
-func (s *Server) Local() grpc.ClientConnInterface {
-	l := &localConn{s: s, unary: map[string]localUnary{}, streams: map[string]localStream{}}
-	for _, g := range s.registrations {
-		for _, d := range g.desc.Methods {
-			l.unary["/"+g.desc.ServiceName+"/"+d.MethodName] = localUnary{g.srv, d.Handler}
-		}
-		for _, d := range g.desc.Streams {
-			l.streams["/"+g.desc.ServiceName+"/"+d.StreamName] = localStream{g.srv, d.Handler}
-		}
-	}
-	return l
-}
+func (s *Server) Local() grpc.ClientConnInterface { return &localConn{s} }
 
 // incomingContext converts the context of a client's call to that of the handler. It drops the metadata by which a
 // gateway in another process identifies itself: here the peer is the client, and the client's own certificate counts.
@@ -67,15 +42,15 @@ func incomingContext(ctx context.Context) context.Context {
 // Invoke calls the handler of a unary method within the process. The messages are encoded and decoded as over gRPC. A
 // large response is handed over encoded if response can take it so (largeReceiver).
 func (l *localConn) Invoke(ctx context.Context, name string, request, response any, _ ...grpc.CallOption) error {
-	m, ok := l.unary[name]
-	if !ok {
+	m, ok := l.s.byName[name]
+	if !ok || m.serveUnary == nil {
 		return status.Errorf(codes.Unimplemented, "unknown method %s", name)
 	}
 	encoded, err := l.encode(request)
 	if err != nil {
 		return err
 	}
-	answered, err := m.handler(m.srv, incomingContext(ctx), func(into any) error { return l.s.codec.Unmarshal(encoded, into) }, nil)
+	answered, err := m.serveUnary(nil, incomingContext(ctx), func(into any) error { return l.s.codec.Unmarshal(encoded, into) }, nil)
 	if err != nil {
 		return rpcerror.Status(err)
 	}
@@ -104,8 +79,8 @@ type largeReceiver interface {
 // NewStream calls a streaming method. The handler runs on its own goroutine until it returns or ctx
 // ends. The caller must read until it gets an error, or end ctx.
 func (l *localConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, name string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
-	m, ok := l.streams[name]
-	if !ok {
+	m, ok := l.s.byName[name]
+	if !ok || m.serveStream == nil {
 		return nil, status.Errorf(codes.Unimplemented, "unknown method %s", name)
 	}
 	ctx, cancel := context.WithCancel(incomingContext(ctx))
@@ -122,7 +97,7 @@ func (l *localConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, name s
 		defer cancel()
 		defer close(p.ended)
 		p.err = io.EOF
-		if err := m.handler(m.srv, (*serverEnd)(p)); err != nil {
+		if err := m.serveStream(nil, (*serverEnd)(p)); err != nil {
 			p.err = rpcerror.Status(err)
 		}
 	}()

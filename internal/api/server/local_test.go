@@ -13,12 +13,12 @@ import (
 // early.
 func TestLocalLeaves(t *testing.T) {
 	s := New(newAppliedNode(t), Options{})
-	l := s.Local().(*localConn)
+	l := s.Local()
 	for range 2 {
 		ctx, leave := context.WithCancel(t.Context())
 		released := make(chan struct{})
 		body := protowire.AppendBytes([]byte{2<<3 | 2}, protowire.AppendBytes([]byte{5<<3 | 2}, make([]byte, 32<<20))) // a key with a value
-		l.unary["/large"] = localUnary{nil, func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) {
+		s.byName["/large"] = &method{serveUnary: func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) {
 			a := s.newAnswer(1, body)
 			a.release = func() { close(released) }
 			leave()

@@ -257,7 +257,7 @@ func (s *Server) unlock(ctx context.Context, request []byte) (*answer, error) {
 	revision, err := client.release(key)
 	if errors.Is(err, rpctypes.ErrGRPCPermissionDenied) { // as in etcd, the permission to write is enough
 		var reply pb.DeleteRangeResponse
-		err = client.call(s.deleteRange, &pb.DeleteRangeRequest{Key: key}, &reply)
+		err = client.call(s.byName[pb.KV_DeleteRange_FullMethodName].unary, &pb.DeleteRangeRequest{Key: key}, &reply)
 		revision = reply.GetHeader().GetRevision()
 	}
 	if err != nil {

@@ -78,22 +78,22 @@ const (
 
 // clusterActivity returns the recent reads, slow calls and load of all members, ordered by name. The reports of the
 // other members are cached for a moment; this member's is always fresh.
-func (s *Server) clusterActivity(ctx context.Context) ([]memberActivity, error) {
-	o := &s.peerActivity
+func (b *browseServer) clusterActivity(ctx context.Context) ([]memberActivity, error) {
+	o := &b.peers
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if time.Since(o.at) > activityCacheTTL {
-		members, err := s.node.Members(ctx, false)
+		members, err := b.s.node.Members(ctx, false)
 		if err != nil {
-			return nil, s.readFailed(err)
+			return nil, b.s.readFailed(err)
 		}
-		o.members = s.fetchActivity(context.WithoutCancel(ctx), members) // the next caller needs the answers too
+		o.members = b.fetchActivity(context.WithoutCancel(ctx), members) // the next caller needs the answers too
 		o.at = time.Now()
 	}
 	all := slices.Clone(o.members)
 	for i := range all {
-		if all[i].ID == s.node.MemberID() {
-			all[i].activityReport = s.activity.report()
+		if all[i].ID == b.s.node.MemberID() {
+			all[i].activityReport = b.s.activity.report()
 		}
 	}
 	return all, nil
@@ -101,20 +101,20 @@ func (s *Server) clusterActivity(ctx context.Context) ([]memberActivity, error) 
 
 // fetchActivity asks all members but this one for their recent reads, slow calls and load, concurrently. The result has
 // an element for every member, ordered by name; its field problem says why a member gave no report.
-func (s *Server) fetchActivity(ctx context.Context, members []member.Member) []memberActivity {
+func (b *browseServer) fetchActivity(ctx context.Context, members []member.Member) []memberActivity {
 	ctx, cancel := context.WithTimeout(ctx, activityTimeout)
 	defer cancel()
 	all := make([]memberActivity, len(members))
 	var asked sync.WaitGroup
 	for i, m := range members {
 		all[i].Member = m
-		if m.ID == s.node.MemberID() {
+		if m.ID == b.s.node.MemberID() {
 			continue
 		}
 		asked.Go(func() {
-			b, err := s.o.CallPeer(ctx, m.ID, node.CallBusy, nil)
+			report, err := b.s.o.CallPeer(ctx, m.ID, node.CallBusy, nil)
 			if err == nil {
-				err = json.Unmarshal(b, &all[i].activityReport)
+				err = json.Unmarshal(report, &all[i].activityReport)
 			}
 			if errors.Is(err, context.DeadlineExceeded) {
 				err = errors.New("it does not answer in time")

@@ -56,15 +56,12 @@ var losses = map[string]func(w *world, role string) error{
 // Every stream and every waiting call in the table of RPCs ends when its caller loses the right to
 // it, even while the client reads nothing. It survives the end of its token and other changes.
 func TestAccessEnds(t *testing.T) {
-	waits := map[string]bool{}
-	for _, row := range rpcs() {
-		waits[row.name] = row.waits
-	}
-	if !waits["/v3lockpb.Lock/Lock"] || !waits["/v3electionpb.Election/Campaign"] {
+	s := New(newFakeNode(t), Options{})
+	if !s.byName["/v3lockpb.Lock/Lock"].waits || !s.byName["/v3electionpb.Election/Campaign"].waits {
 		t.Error("Lock and Campaign wait for other clients")
 	}
-	for _, m := range New(newFakeNode(t), Options{}).methods {
-		if m.kind == "unary" && !waits[m.full] || withoutPermit[m.full] != "" {
+	for _, m := range s.methods {
+		if m.kind == "unary" && !m.waits || withoutPermit[m.full] != "" {
 			continue
 		}
 		for name, lose := range losses {

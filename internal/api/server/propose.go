@@ -17,6 +17,18 @@ import (
 // During a migration the state machine may refuse writes with ErrFenced: because of a fence, which stays until it is
 // lowered, or of a hold, which is the brief pause while this cluster fails back to an etcd.
 
+// proposal returns the handler of a method that only proposes its request. decode checks the request, and also returns
+// the payload for the log.
+func proposal[R access.Proposable](s *Server, k command.Kind, decode func([]byte) (R, []byte, error)) rawHandler {
+	return func(ctx context.Context, encoded []byte) (*answer, error) {
+		request, payload, err := decode(encoded)
+		if err != nil {
+			return nil, err
+		}
+		return propose(ctx, s, k, &request, payload)
+	}
+}
+
 // propose authorises a request, proposes it, and returns the machine's answer. payload is the encoded request.
 func propose[R access.Proposable](ctx context.Context, s *Server, k command.Kind, request *R, payload []byte) (*answer, error) {
 	reply, err := proposeReply(ctx, s, k, request, payload)

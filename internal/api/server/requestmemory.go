@@ -1,8 +1,10 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
@@ -62,7 +64,7 @@ func (s *Server) reserve(ctx context.Context, m *method, request []byte) (*reque
 }
 
 // receive reads a request of m with read, reserves its memory, and stores it in v: as bytes in a *frame, or decoded in
-// a protobuf message. Holdfast's own methods (m.strict) refuse unknown fields. The caller closes the returned
+// a protobuf message. Holdfast's own methods refuse unknown fields. The caller closes the returned
 // reservation, also after an error.
 func (s *Server) receive(ctx context.Context, m *method, read func(any) error, v any) (*requestmem.Claim, error) {
 	f, raw := v.(*frame)
@@ -85,8 +87,8 @@ func (s *Server) receive(ctx context.Context, m *method, read func(any) error, v
 		}
 	}
 	m.counts.received.Add(1)
-	if m.strict != "" {
-		return claim, rejectUnknownFields(m.strict, messageOf(v))
+	if strings.HasPrefix(m.service, "holdfast.") {
+		return claim, rejectUnknownFields(cmp.Or(m.about, "the request"), messageOf(v))
 	}
 	return claim, nil
 }

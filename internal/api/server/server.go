@@ -51,7 +51,6 @@ import (
 	"holdfast/internal/cluster/integrity"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/watch"
-	"holdfast/internal/feature/diagnose/keyspace"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/lib/metric"
@@ -155,19 +154,14 @@ type Server struct {
 	requestMemory *requestmem.Budget   // the memory for requests
 	registry      *prometheus.Registry // o.Metrics, and the server's own series, which are too many for activity to gather
 	activity      activityRecorder
-	peerActivity  activityCache
-	statsCache    keyspace.StatsCache
 	lastBackup    atomic.Pointer[countedBackup]
 
 	methods        []*method // every registered RPC, in the order of registration
 	unaryVersions  clientVersions
 	streamVersions clientVersions
-	registrations  []registration
-	direct         map[string]grpcserver.DirectHandler // direct handlers by method
-	streamOpeners  map[string]grpcserver.StreamOpener  // by method
-	streams        *listener.Limiter                   // limits streaming calls
-	browseSlots    *listener.Limiter                   // limits calls that read many keys
-	historySlots   *listener.Limiter                   // limits calls of History.Keys
+	byName         map[string]*method // by their full names
+	services       []*grpc.ServiceDesc
+	streams        *listener.Limiter // limits streaming calls
 	backups        *listener.Limiter
 	grpcHealth     *grpcHealth
 	health         *healthChecks
@@ -179,20 +173,18 @@ type Server struct {
 func New(n Node, o Options) *Server {
 	o.setDefaults()
 	s := &Server{
-		refused:       refusedCalls{calls: map[uint16]refusedCall{}},
-		node:          n,
-		o:             o,
-		log:           o.Logger,
-		header:        newHeader(n.ClusterID(), n.MemberID()),
-		codec:         new(Codec),
-		registry:      prometheus.NewRegistry(),
-		grpcHealth:    &grpcHealth{Server: grpchealth.NewServer(), state: o.Health},
-		streams:       listener.NewLimiter("streams", "close some, or put several watches on one stream", int(o.Settings.MaxStreams)),
-		browseSlots:   listener.NewLimiter("searches and counts of keys", "wait for some to finish, or cancel them", maxBrowses),
-		lists:         newListGate(o.Writers),
-		stopping:      make(chan struct{}),
-		direct:        map[string]grpcserver.DirectHandler{},
-		streamOpeners: map[string]grpcserver.StreamOpener{},
+		refused:    refusedCalls{calls: map[uint16]refusedCall{}},
+		node:       n,
+		o:          o,
+		log:        o.Logger,
+		header:     newHeader(n.ClusterID(), n.MemberID()),
+		codec:      new(Codec),
+		registry:   prometheus.NewRegistry(),
+		grpcHealth: &grpcHealth{Server: grpchealth.NewServer(), state: o.Health},
+		streams:    listener.NewLimiter("streams", "close some, or put several watches on one stream", int(o.Settings.MaxStreams)),
+		lists:      newListGate(o.Writers),
+		byName:     map[string]*method{},
+		stopping:   make(chan struct{}),
 	}
 	s.front, _ = n.(Front)
 	s.Access = access.New(n, access.Options{
@@ -203,13 +195,12 @@ func New(n Node, o Options) *Server {
 	s.requestMemory = requestmem.NewBudget(max(o.Settings.MaxPendingBytes, minRequests*int64(o.Settings.MaxRequestBytes+ports.OverheadBytes)))
 	s.renewals.s = s
 	s.lazyAnswers.limiter = newBudgetLimiter(n.KV(), "large answers", lazyBytes, minLazyAnswers)
-	s.historySlots = newBudgetLimiter(n.KV(), "reads of past keys", transferBytes, minTransfers)
 	s.backups = newBudgetLimiter(n.KV(), "backups", transferBytes, minTransfers)
 	s.lazyWork = o.Writers.Work(lazyThrottle)
 	s.monitor = newStreamMonitor(s)
 	s.activity.s, s.activity.began, s.activity.beganRevision = s, time.Now(), n.KV().Revision()
 	s.health = newHealthChecks(s)
-	s.registrations = s.services()
+	s.registerServices()
 	s.Ports = ports.New(ports.Options{
 		Settings: o.Settings, Logger: o.Logger, Stats: o.Stats, Secured: o.Secured, WrapHTTP: o.WrapHTTP,
 		Register: s.Register, Codec: s.codec, Claim: s.Claim, Panicked: s.stopAfterPanic,
@@ -226,15 +217,21 @@ func New(n Node, o Options) *Server {
 // Register registers all services with r, which must use the server's Codec. A grpcserver.Server
 // also gets the direct handlers and the stream handlers.
 func (s *Server) Register(r grpc.ServiceRegistrar) {
-	for _, g := range s.registrations {
-		r.RegisterService(g.desc, g.srv)
+	for _, desc := range s.services {
+		r.RegisterService(desc, s)
 	}
-	if r, ok := r.(*grpcserver.Server); ok {
-		for path, h := range s.direct {
-			r.HandleDirect(path, h)
-		}
-		for path, open := range s.streamOpeners {
-			r.HandleStream(path, open)
+	own, ok := r.(*grpcserver.Server)
+	for _, m := range s.methods {
+		switch {
+		case ok && m.direct != nil:
+			own.HandleDirect(m.full, m.direct(s, m))
+		case ok && m.open != nil:
+			own.HandleStream(m.full, func(call *grpcserver.Call) grpcserver.StreamHandler {
+				if s.turnsAway() {
+					return nil // a refusal waits, which only the ordinary handler may do
+				}
+				return s.openEventStream(m, call, nil)
+			})
 		}
 	}
 }

@@ -99,22 +99,22 @@ func TestUnhealthyRefusals(t *testing.T) {
 		"Put":        {&pb.PutRequest{Key: []byte("a")}},
 		"MemberList": {&pb.MemberListRequest{Linearizable: true}, &pb.MemberListRequest{}},
 	}
-	for _, row := range rpcs() {
-		name := row.name[strings.LastIndex(row.name, "/")+1:]
+	for _, m := range New(f, Options{}).methods {
+		name := m.name
 		pair, listed := requests[name]
 		switch {
-		case strings.HasPrefix(row.name, "/holdfast.") || slices.Contains([]string{"MoveLeader", "Downgrade", "RangeStream", "Observe"}, name):
+		case strings.HasPrefix(m.full, "/holdfast.") || slices.Contains([]string{"MoveLeader", "Downgrade", "RangeStream", "Observe"}, name):
 			continue
-		case strings.HasPrefix(row.name, "/grpc.health.") || slices.Contains([]string{"Status", "Defragment", "Hash", "HashKV", "Snapshot"}, name):
+		case strings.HasPrefix(m.full, "/grpc.health.") || slices.Contains([]string{"Status", "Defragment", "Hash", "HashKV", "Snapshot"}, name):
 			pair[1] = encoded(nil)
 		case !listed:
 			pair[0] = encoded(nil)
 		}
-		if pair[0] != nil && !refused(row.name, pair[0]) {
-			t.Errorf("%s is not refused", row.name)
+		if pair[0] != nil && !refused(m.full, pair[0]) {
+			t.Errorf("%s is not refused", m.full)
 		}
-		if pair[1] != nil && refused(row.name, pair[1]) {
-			t.Errorf("%s is refused although it needs no majority", row.name)
+		if pair[1] != nil && refused(m.full, pair[1]) {
+			t.Errorf("%s is refused although it needs no majority", m.full)
 		}
 	}
 	if f.readsMade() > 0 {
