@@ -10,6 +10,7 @@ import (
 
 	"holdfast/internal/feature/diagnose/activity"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/command"
 )
 
@@ -57,7 +58,7 @@ func (r *activityRecorder) record(ctx context.Context, m *method, start time.Tim
 	if !r.slow.Qualifies(took) || strings.HasPrefix(m.service, "v3") || m.name == "Busiest" {
 		return
 	}
-	r.slow.Observe(activity.Call{Began: start, Took: took, Method: m.full, Client: remoteAddress(ctx), Request: describe(m.name, request)})
+	r.slow.Observe(activity.Call{Began: start, Took: took, Method: m.full, Client: listener.RemoteAddress(ctx), Request: describe(m.name, request)})
 }
 
 // recordTxnReads records the reads of a transaction that only reads.

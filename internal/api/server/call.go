@@ -116,7 +116,17 @@ func (s *Server) wrapUnary(m *method, srv any, generated grpc.MethodHandler) grp
 // wrapStream wraps the handler of a streaming method. It makes the checks common to all calls (admit), takes one of the
 // limited stream slots, counts the call, and stops the member on a panic. The call runs under a permit, which ends it
 // when its caller loses a right that it has used.
-func (s *Server) wrapStream(m *method, h func(grpc.ServerStream) error) grpc.StreamHandler {
+func (s *Server) wrapStream(m *method, srv any, generated grpc.StreamHandler) grpc.StreamHandler {
+	h := func(stream grpc.ServerStream) error {
+		if m.stream == nil {
+			return generated(srv, stream)
+		}
+		var request frame
+		if err := stream.RecvMsg(&request); err != nil {
+			return err
+		}
+		return m.stream(stream, request.data)
+	}
 	return func(_ any, stream grpc.ServerStream) (err error) {
 		start := time.Now()
 		served := &servedStream{ServerStream: stream, s: s, m: m}

@@ -5,7 +5,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -49,37 +48,23 @@ func decodeFields(message []byte) (f fields, err error) {
 
 // append appends the encoded fields of l to dst.
 func (l *leaderKey) append(dst []byte) []byte {
-	dst = appendBytes(dst, 1, l.name)
-	dst = appendBytes(dst, 2, l.key)
-	dst = appendInt(dst, 3, l.rev)
-	return appendInt(dst, 4, l.lease)
+	dst = command.AppendBytes(dst, 1, l.name)
+	dst = command.AppendBytes(dst, 2, l.key)
+	dst = command.AppendNumber(dst, 3, l.rev)
+	return command.AppendNumber(dst, 4, l.lease)
 }
 
-func appendBytes(dst []byte, number protowire.Number, v []byte) []byte {
-	if len(v) == 0 {
-		return dst
-	}
-	return protowire.AppendBytes(protowire.AppendTag(dst, number, protowire.BytesType), v)
-}
-
-// campaign serves Election.Campaign. It returns when the caller is the leader.
-func (s *Server) campaign(ctx context.Context, request []byte) (*answer, error) {
+// Campaign serves Election.Campaign. It returns when the caller is the leader.
+func (s *lockService) Campaign(ctx context.Context, request []byte) (*lockResponse, error) {
 	byNumber, err := decodeFields(request)
 	if err != nil {
 		return nil, err
 	}
 	name, lease, value := byNumber[1].bytes, byNumber[2].number, byNumber[3].bytes
 	client := internalClient{s, ctx}
-	if lease, err = client.ensureLease(lease); err != nil {
-		return nil, client.clientError(err)
-	}
-	prefix := string(name) + "/"
-	attempt, err := client.contend(prefix, &pb.PutRequest{Value: value}, lease, errNotLeader)
-	if err != nil {
-		return nil, client.clientError(err)
-	}
-	l := leaderKey{name: name, key: attempt.key, rev: attempt.created, lease: lease}
-	return s.newAnswer(attempt.written, appendBytes(nil, 2, l.append(nil))), nil // field 2 is CampaignResponse.leader
+	attempt, err := client.contend(string(name)+"/", &pb.PutRequest{Value: value}, lease, errNotLeader)
+	l := leaderKey{name: name, key: attempt.key, rev: attempt.created, lease: attempt.lease}
+	return &lockResponse{attempt.written, command.AppendBytes(nil, 2, l.append(nil))}, client.clientError(err) // field 2 is CampaignResponse.leader
 }
 
 // leaderRequest decodes a request that contains a LeaderKey. value is the value to proclaim, if there is one.
@@ -95,8 +80,8 @@ func leaderRequest(request []byte) (l *leaderKey, value []byte, err error) {
 	return &leaderKey{name: key[1].bytes, key: key[2].bytes, rev: key[3].number, lease: key[4].number}, f[2].bytes, err
 }
 
-// proclaim serves Election.Proclaim: it changes the leader's value without a new election.
-func (s *Server) proclaim(ctx context.Context, request []byte) (*answer, error) {
+// Proclaim serves Election.Proclaim: it changes the leader's value without a new election.
+func (s *lockService) Proclaim(ctx context.Context, request []byte) (*lockResponse, error) {
 	l, value, err := leaderRequest(request)
 	if err != nil {
 		return nil, err
@@ -112,21 +97,18 @@ func (s *Server) proclaim(ctx context.Context, request []byte) (*answer, error) 
 	if !reply.Succeeded {
 		return nil, client.clientError(plainError(errNotLeader))
 	}
-	return s.newAnswer(reply.Header.Revision, nil), nil
+	return &lockResponse{reply.Header.Revision, nil}, nil
 }
 
-// resign serves Election.Resign. If the caller is not the leader, it has no effect.
-func (s *Server) resign(ctx context.Context, request []byte) (*answer, error) {
+// Resign serves Election.Resign. If the caller is not the leader, it has no effect.
+func (s *lockService) Resign(ctx context.Context, request []byte) (*lockResponse, error) {
 	l, _, err := leaderRequest(request)
 	if err != nil {
 		return nil, err
 	}
 	client := internalClient{s, ctx}
 	revision, err := client.release(l.key, created(l.key, l.rev))
-	if err != nil {
-		return nil, client.clientError(err)
-	}
-	return s.newAnswer(revision, nil), nil
+	return &lockResponse{revision, nil}, client.clientError(err)
 }
 
 // decodeFirstField returns the bytes in field 1: the name of a LeaderRequest, or the key of an UnlockRequest.
@@ -135,55 +117,51 @@ func decodeFirstField(request []byte) ([]byte, error) {
 	return f[1].bytes, err
 }
 
-// leader serves Election.Leader: it returns the oldest key under the election's prefix, whose owner is the leader.
-func (s *Server) leader(ctx context.Context, request []byte) (*answer, error) {
+// Leader serves Election.Leader: it returns the oldest key under the election's prefix, whose owner is the leader.
+func (s *lockService) Leader(ctx context.Context, request []byte) (*lockResponse, error) {
 	name, err := decodeFirstField(request)
 	if err != nil {
 		return nil, err
 	}
 	client := internalClient{s, ctx}
 	var oldest pb.RangeResponse
-	if err := client.call(s.rangeKeys, firstCreated(string(name)+"/"), &oldest); err != nil {
+	if err := client.get(firstCreated(string(name)+"/"), &oldest); err != nil {
 		return nil, client.clientError(err)
 	}
 	if len(oldest.Kvs) == 0 {
 		return nil, plainError(errNoLeader)
 	}
-	return s.leaderAnswer(oldest.Header.Revision, oldest.Kvs[0])
+	return leaderResponse(oldest.Header.Revision, oldest.Kvs[0])
 }
 
-// leaderAnswer returns a LeaderResponse with the leader's key and value.
-func (s *Server) leaderAnswer(revision int64, kv *mvccpb.KeyValue) (*answer, error) {
+// leaderResponse returns a LeaderResponse with the leader's key and value.
+func leaderResponse(revision int64, kv *mvccpb.KeyValue) (*lockResponse, error) {
 	b, err := proto.Marshal(kv)
 	if err != nil {
 		return nil, err
 	}
-	return s.newAnswer(revision, appendBytes(nil, 2, b)), nil
+	return &lockResponse{revision, command.AppendBytes(nil, 2, b)}, nil
 }
 
-// observe serves Election.Observe: it sends the current leader's value, and then every later value
+// Observe serves Election.Observe: it sends the current leader's value, and then every later value
 // of this leader and its successors. It continues across compactions.
-func (s *Server) observe(stream grpc.ServerStream) error {
-	var request frame
-	if err := stream.RecvMsg(&request); err != nil {
-		return err
-	}
-	name, err := decodeFirstField(request.data)
+func (s *lockService) Observe(ctx context.Context, request []byte, respond func(*lockResponse) error) error {
+	name, err := decodeFirstField(request)
 	if err != nil {
 		return err
 	}
-	client := internalClient{s, stream.Context()}
+	client := internalClient{s, ctx}
 	prefix := string(name) + "/"
 	send := func(revision int64, kv *mvccpb.KeyValue) error {
-		a, err := s.leaderAnswer(revision, kv)
+		a, err := leaderResponse(revision, kv)
 		if err != nil {
 			return err
 		}
-		return stream.SendMsg(a)
+		return respond(a)
 	}
 	for {
 		var oldest pb.RangeResponse
-		if err := client.call(s.rangeKeys, firstCreated(prefix), &oldest); err != nil {
+		if err := client.get(firstCreated(prefix), &oldest); err != nil {
 			return client.clientError(err)
 		}
 		revision := oldest.Header.Revision
@@ -214,7 +192,17 @@ func (o internalClient) awaitPut(from int64, prefix string) (*mvccpb.KeyValue, e
 		return nil, err
 	}
 	defer f.close()
-	return f.first(mvccpb.Event_PUT)
+	for {
+		events, err := f.next()
+		if err != nil || events == nil {
+			return nil, err
+		}
+		for _, e := range events {
+			if e.Type == mvccpb.Event_PUT {
+				return e.Kv, nil
+			}
+		}
+	}
 }
 
 // observeKey sends every value that is put under a leader's key from a revision on. It returns nil when the key is

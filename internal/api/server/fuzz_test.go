@@ -3,7 +3,6 @@ package server
 import (
 	"bytes"
 	"context"
-	"io"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -18,20 +17,10 @@ import (
 // fuzzStream is the server's side of a stream with one request.
 type fuzzStream struct {
 	grpc.ServerStream
-	request []byte
-	codec   *Codec
+	codec *Codec
 }
 
 func (f *fuzzStream) Context() context.Context { return context.Background() }
-
-func (f *fuzzStream) RecvMsg(m any) error {
-	if f.request == nil {
-		return io.EOF
-	}
-	m.(*frame).data = f.request
-	f.request = nil
-	return nil
-}
 
 func (f *fuzzStream) SendMsg(m any) error {
 	data, err := f.codec.Marshal(m)
@@ -102,7 +91,7 @@ func FuzzKVRequest(f *testing.F) {
 			}
 			describe(name, request)
 		}
-		if err := s.rangeStream(&fuzzStream{request: append([]byte{}, request...), codec: s.codec}); err != nil {
+		if err := s.rangeStream(&fuzzStream{codec: s.codec}, append([]byte{}, request...)); err != nil {
 			if _, ok := status.FromError(err); !ok {
 				t.Errorf("RangeStream answers %v, which has no code", err)
 			}

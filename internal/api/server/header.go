@@ -6,6 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/command"
 )
 
 // header encodes the header of responses, which is field 1 of every response message. Its fields are cluster_id 1,
@@ -20,7 +21,7 @@ type header struct {
 const headerBytes = 2 + 4*(1+binary.MaxVarintLen64)
 
 func newHeader(cluster ident.ClusterID, member ident.MemberID) header {
-	return header{cluster: cluster, member: member, ids: appendInt(appendInt(nil, 1, int64(cluster)), 2, int64(member))}
+	return header{cluster: cluster, member: member, ids: command.AppendNumber(command.AppendNumber(nil, 1, int64(cluster)), 2, int64(member))}
 }
 
 // append appends an encoded ResponseHeader as field 1 of a response. A protobuf tag is the field number << 3, plus 2

@@ -2,9 +2,11 @@ package server
 
 import (
 	"context"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -13,13 +15,57 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/command"
+	"holdfast/internal/state/mvcc"
 )
 
-// internalClient is a client of this server's handlers, for the services that are built on keys:
-// Lock and Election. Its requests are authorised for the caller of ctx, like all others.
+// The descriptors of the two services are not in etcd's API module. Their few messages are
+// encoded and decoded by hand.
+var (
+	lockDesc = grpc.ServiceDesc{
+		ServiceName: "v3lockpb.Lock",
+		Methods:     []grpc.MethodDesc{{MethodName: "Lock"}, {MethodName: "Unlock"}},
+		Metadata:    "v3lock.proto",
+	}
+	electionDesc = grpc.ServiceDesc{
+		ServiceName: "v3electionpb.Election",
+		Methods: []grpc.MethodDesc{{MethodName: "Campaign"}, {MethodName: "Proclaim"}, {MethodName: "Leader"},
+			{MethodName: "Resign"}},
+		Streams:  []grpc.StreamDesc{{StreamName: "Observe", ServerStreams: true}},
+		Metadata: "v3election.proto",
+	}
+)
+
+// lockNode is the member as the services see it.
+type lockNode interface {
+	KV() *mvcc.Store
+	Watch() *watch.Hub
+	CorruptNotify() <-chan struct{}
+}
+
+// lockService serves Lock and Election for one member. Its methods take encoded requests, and their errors are gRPC
+// statuses. They may be called from any goroutine.
+type lockService struct {
+	Node lockNode
+	// Call calls a method of the KV or the Lease service for the caller of ctx.
+	Call      func(ctx context.Context, method string, request, response proto.Message) error
+	TurnsAway func() bool     // reports whether the member is unhealthy and turns clients away
+	Stopping  <-chan struct{} // closed when calls that wait have to end
+
+	attempts attemptLocks
+}
+
+// lockResponse is the revision for the header of a response, and its other fields in encoded form.
+type lockResponse struct {
+	Revision int64
+	Body     []byte
+}
+
+// internalClient is a client of the member's own API.
+// Its requests are authorised for the caller of ctx, like all others.
 type internalClient struct {
-	s   *Server
+	s   *lockService
 	ctx context.Context
 }
 
@@ -28,31 +74,13 @@ func (o internalClient) uncancelled() internalClient {
 	return internalClient{o.s, context.WithoutCancel(o.ctx)}
 }
 
-// call encodes a request, passes it to a handler, and decodes the answer.
-func (o internalClient) call(h rawHandler, request, response proto.Message) error {
-	b, err := proto.Marshal(request)
-	if err != nil {
-		return err
-	}
-	a, err := h(o.ctx, b)
-	if err == nil && a.lazy != nil {
-		a, err = o.s.materialize(o.ctx, a)
-	}
-	if err != nil {
-		return err
-	}
-	if a.release != nil {
-		defer a.release()
-	}
-	return proto.Unmarshal(append(a.head[:len(a.head):len(a.head)], a.body...), response)
+func (o internalClient) txn(t *pb.TxnRequest) (*pb.TxnResponse, error) {
+	reply := new(pb.TxnResponse)
+	return reply, o.s.Call(o.ctx, pb.KV_Txn_FullMethodName, t, reply)
 }
 
-func (o internalClient) txn(t *pb.TxnRequest) (*pb.TxnResponse, error) {
-	var reply pb.TxnResponse
-	if err := o.call(o.s.txn, t, &reply); err != nil {
-		return nil, err
-	}
-	return &reply, nil
+func (o internalClient) get(r *pb.RangeRequest, reply *pb.RangeResponse) error {
+	return o.s.Call(o.ctx, pb.KV_Range_FullMethodName, r, reply)
 }
 
 // ensureLease returns the caller's lease, or grants one if the caller has none.
@@ -61,7 +89,7 @@ func (o internalClient) ensureLease(lease int64) (int64, error) {
 		return lease, nil
 	}
 	var granted pb.LeaseGrantResponse
-	err := o.call(o.s.leaseGrant, &pb.LeaseGrantRequest{TTL: sessionTTL}, &granted)
+	err := o.s.Call(o.ctx, pb.Lease_LeaseGrant_FullMethodName, &pb.LeaseGrantRequest{TTL: sessionTTL}, &granted)
 	return granted.ID, err
 }
 
@@ -97,7 +125,7 @@ func (o internalClient) watchKeys(from int64, onlyDeletes bool, keys ...[]byte) 
 
 // watchIntervals watches key ranges from a revision on, within this process. The caller must close the watcher.
 func (o internalClient) watchIntervals(from int64, onlyDeletes bool, intervals ...command.Interval) (*keyWatcher, error) {
-	stream, err := o.s.node.Watch().NewStream(remoteAddress(o.ctx))
+	stream, err := o.s.Node.Watch().NewStream(listener.RemoteAddress(o.ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -123,12 +151,8 @@ func (f *keyWatcher) next() ([]*mvccpb.Event, error) {
 			case r.Canceled:
 				return nil, plainError(r.Reason)
 			case len(r.Events) > 0:
-				var wire []byte
-				for _, e := range r.Events {
-					wire = append(wire, e...)
-				}
 				var response pb.WatchResponse
-				if err := proto.Unmarshal(wire, &response); err != nil {
+				if err := proto.Unmarshal(slices.Concat(r.Events...), &response); err != nil {
 					return nil, err
 				}
 				events = append(events, response.Events...)
@@ -139,28 +163,12 @@ func (f *keyWatcher) next() ([]*mvccpb.Event, error) {
 		}
 		select {
 		case <-f.stream.Ready():
-		case <-f.s.stopping:
+		case <-f.s.Stopping:
 			return nil, node.ErrStopped
-		case <-f.s.node.CorruptNotify():
+		case <-f.s.Node.CorruptNotify():
 			return nil, node.ErrCorrupt
 		case <-f.ctx.Done():
 			return nil, f.ctx.Err()
-		}
-	}
-}
-
-// first waits for the first event of a kind and returns its key and value. It returns nil if the start of the watch was
-// compacted, so that the caller has to read the keys again.
-func (f *keyWatcher) first(kind mvccpb.Event_EventType) (*mvccpb.KeyValue, error) {
-	for {
-		events, err := f.next()
-		if err != nil || events == nil {
-			return nil, err
-		}
-		for _, e := range events {
-			if e.Type == kind {
-				return e.Kv, nil
-			}
 		}
 	}
 }

@@ -74,7 +74,7 @@ func (s *Server) keepAlive(ctx context.Context, f access.Freshness, request []by
 
 // appendKeepAliveResponse appends the fields of a LeaseKeepAliveResponse after its header.
 func appendKeepAliveResponse(b []byte, a keepAliveResponse) []byte {
-	return appendInt(appendInt(b, fieldLeaseID, int64(a.id)), fieldTTL, a.ttl)
+	return command.AppendNumber(command.AppendNumber(b, fieldLeaseID, int64(a.id)), fieldTTL, a.ttl)
 }
 
 // full reports whether the stream has reached maxKeepAlives.

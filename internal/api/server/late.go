@@ -4,6 +4,9 @@ import (
 	"context"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
@@ -28,12 +31,15 @@ func tooLate(took time.Duration, ttl int64) bool { return took.Seconds() > float
 
 // afterGrant returns when the response to a grant that took so long may be sent. The error is a gRPC status.
 func (r *renewals) afterGrant(ctx context.Context, response []byte, took time.Duration) error {
-	granted, err := decodeFields(response)
-	if err != nil || took <= promptResponse {
-		return err
+	if took <= promptResponse {
+		return nil
 	}
-	id := ident.LeaseID(granted[fieldLeaseID].number)
-	if !tooLate(took, granted[fieldTTL].number) {
+	var granted pb.LeaseGrantResponse
+	if err := proto.Unmarshal(response, &granted); err != nil {
+		return rpcerror.Malformed(err)
+	}
+	id := ident.LeaseID(granted.ID)
+	if !tooLate(took, granted.TTL) {
 		r.add(renewal{id: id})
 		return nil
 	}

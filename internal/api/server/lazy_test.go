@@ -227,12 +227,12 @@ func TestInternalClientReadsLargeAnswers(t *testing.T) {
 		t.Fatal(err)
 	}
 	// While the budget is taken, the handler does not build its answer.
-	handler := func(ctx context.Context, request []byte) (*answer, error) {
+	s.byName[pb.KV_Range_FullMethodName].unary = func(ctx context.Context, request []byte) (*answer, error) {
 		defer release()
 		return s.rangeKeys(ctx, request)
 	}
 	var got pb.RangeResponse
-	if err := (internalClient{s, timeout(t)}).call(handler, allKeys(pb.RangeRequest_KEY), &got); err != nil || len(got.Kvs) != 40 {
+	if err := s.callOwn(timeout(t), pb.KV_Range_FullMethodName, allKeys(pb.RangeRequest_KEY), &got); err != nil || len(got.Kvs) != 40 {
 		t.Errorf("%d keys, %v", len(got.Kvs), err)
 	}
 	awaitReleased(t, f)

@@ -89,13 +89,6 @@ const (
 	fieldStatusID   protowire.Number = 1
 )
 
-func appendInt(b []byte, field protowire.Number, v int64) []byte {
-	if v == 0 {
-		return b
-	}
-	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), uint64(v))
-}
-
 // leaseTimeToLive serves Lease.LeaseTimeToLive. A lease that does not exist has a TTL of -1.
 func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, error) {
 	r, _, err := command.DecodeLeaseTimeToLive(request)
@@ -130,12 +123,12 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 			return nil, rpcerror.Status(err)
 		}
 	}
-	body := appendInt(nil, fieldLeaseID, int64(r.ID))
+	body := command.AppendNumber(nil, fieldLeaseID, int64(r.ID))
 	if !exists {
-		return s.newAnswer(revision, appendInt(body, fieldTTL, -1)), nil
+		return s.newAnswer(revision, command.AppendNumber(body, fieldTTL, -1)), nil
 	}
-	body = appendInt(body, fieldTTL, left)
-	body = appendInt(body, fieldGrantedTTL, ttl)
+	body = command.AppendNumber(body, fieldTTL, left)
+	body = command.AppendNumber(body, fieldGrantedTTL, ttl)
 	if !r.Keys {
 		return s.newAnswer(revision, body), nil
 	}
@@ -213,7 +206,7 @@ func (s *Server) leaseLeases(ctx context.Context, request []byte) (*answer, erro
 		}
 		var inner [1 + binary.MaxVarintLen64]byte
 		body = protowire.AppendTag(body, fieldLeases, protowire.BytesType)
-		body = protowire.AppendBytes(body, appendInt(inner[:0], fieldStatusID, int64(id)))
+		body = protowire.AppendBytes(body, command.AppendNumber(inner[:0], fieldStatusID, int64(id)))
 	}
 	return s.newAnswer(revision, body), nil
 }

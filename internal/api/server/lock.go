@@ -17,6 +17,7 @@ import (
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
+	"holdfast/internal/state/command"
 )
 
 // The Lock service. A lock is a prefix of keys, as in the recipes of the package clientv3/concurrency, so that clients
@@ -39,29 +40,23 @@ const (
 	fieldLockKey protowire.Number = 2
 )
 
-// lock serves Lock.Lock. It waits until the lock is free. If the caller gives up, its key is deleted. If its key
+// Lock serves Lock.Lock. It waits until the lock is free. If the caller gives up, its key is deleted. If its key
 // disappears while it waits, because the lease has ended, it gets an error at once. IgnoreValue keeps the value of a
 // key that the lease already has.
-func (s *Server) lock(ctx context.Context, request []byte) (*answer, error) {
+func (s *lockService) Lock(ctx context.Context, request []byte) (*lockResponse, error) {
 	byNumber, err := decodeFields(request)
 	if err != nil {
 		return nil, err
 	}
 	name, lease := byNumber[1].bytes, byNumber[2].number
 	client := internalClient{s, ctx}
-	if lease, err = client.ensureLease(lease); err != nil {
-		return nil, client.clientError(err)
-	}
-	prefix := string(name) + "/"
-	attempt, err := client.contend(prefix, &pb.PutRequest{IgnoreValue: true}, lease, errSessionExpired)
-	if err != nil {
-		return nil, client.clientError(err)
-	}
-	return s.newAnswer(attempt.won, appendBytes(nil, fieldLockKey, attempt.key)), nil
+	attempt, err := client.contend(string(name)+"/", &pb.PutRequest{IgnoreValue: true}, lease, errSessionExpired)
+	return &lockResponse{attempt.won, command.AppendBytes(nil, fieldLockKey, attempt.key)}, client.clientError(err)
 }
 
 // lockAttempt is the result of an attempt to own the oldest key of a prefix.
 type lockAttempt struct {
+	lease   int64
 	key     []byte
 	created int64 // revision at which the key was created
 	written int64 // revision at which this attempt last wrote the key
@@ -72,7 +67,11 @@ type lockAttempt struct {
 // putIfExists is the put for a key that exists already. lostText is the error if the key disappears meanwhile. After an
 // error or cancellation it deletes the key, unless the lease already held the lock or the key was written since.
 func (o internalClient) contend(prefix string, putIfExists *pb.PutRequest, lease int64, lostText string) (lockAttempt, error) {
-	c := lockAttempt{key: contenderKey(prefix, lease)}
+	lease, err := o.ensureLease(lease)
+	if err != nil {
+		return lockAttempt{}, err
+	}
+	c := lockAttempt{lease: lease, key: contenderKey(prefix, lease)}
 	end, err := o.s.attempts.begin(o.ctx, string(c.key))
 	if err != nil {
 		return c, err
@@ -153,7 +152,7 @@ func (o internalClient) abandon(c lockAttempt, end func()) func() {
 		code := status.Code(rpcerror.Status(err))
 		return code != codes.Unavailable && code != codes.ResourceExhausted
 	}
-	if !o.s.turnsAway() && tryDelete() {
+	if !o.s.TurnsAway() && tryDelete() {
 		return end
 	}
 	o.s.attempts.hold(string(c.key))
@@ -162,7 +161,7 @@ func (o internalClient) abandon(c lockAttempt, end func()) func() {
 		for began := time.Now(); time.Since(began) < abandonTimeout; {
 			select {
 			case <-time.After(abandonRetryInterval):
-			case <-o.s.stopping:
+			case <-o.s.Stopping:
 				return
 			}
 			if tryDelete() {
@@ -247,8 +246,8 @@ func (a *attemptLocks) begin(ctx context.Context, key string) (end func(), err e
 	}
 }
 
-// unlock serves Lock.Unlock, which deletes the key that Lock has returned.
-func (s *Server) unlock(ctx context.Context, request []byte) (*answer, error) {
+// Unlock serves Lock.Unlock, which deletes the key that Lock has returned.
+func (s *lockService) Unlock(ctx context.Context, request []byte) (*lockResponse, error) {
 	key, err := decodeFirstField(request)
 	if err != nil {
 		return nil, err
@@ -257,13 +256,10 @@ func (s *Server) unlock(ctx context.Context, request []byte) (*answer, error) {
 	revision, err := client.release(key)
 	if errors.Is(err, rpctypes.ErrGRPCPermissionDenied) { // as in etcd, the permission to write is enough
 		var reply pb.DeleteRangeResponse
-		err = client.call(s.byName[pb.KV_DeleteRange_FullMethodName].unary, &pb.DeleteRangeRequest{Key: key}, &reply)
+		err = s.Call(ctx, pb.KV_DeleteRange_FullMethodName, &pb.DeleteRangeRequest{Key: key}, &reply)
 		revision = reply.GetHeader().GetRevision()
 	}
-	if err != nil {
-		return nil, client.clientError(err)
-	}
-	return s.newAnswer(revision, nil), nil
+	return &lockResponse{revision, nil}, client.clientError(err)
 }
 
 // releaseWindow is for how long the caller of Unlock or Resign is believed to wait. A partition can hide that it has left.
@@ -273,7 +269,7 @@ const releaseWindow = time.Second
 // only a version that existed while its caller still waited, because the caller may win the key again afterwards.
 func (o internalClient) release(key []byte, conditions ...*pb.Compare) (int64, error) {
 	began := time.Now()
-	for seen := int64(o.s.node.KV().Revision()); o.ctx.Err() == nil && time.Since(began) < releaseWindow; {
+	for seen := int64(o.s.Node.KV().Revision()); o.ctx.Err() == nil && time.Since(began) < releaseWindow; {
 		reply, err := o.txn(&pb.TxnRequest{
 			Compare: append(conditions, notWrittenAfter(key, seen)),
 			Success: []*pb.RequestOp{deleteOp(key)},
@@ -346,9 +342,9 @@ func prefixEnd(prefix string) []byte {
 func (o internalClient) awaitOwnership(prefix string, c lockAttempt, lostText string) (revision int64, err error) {
 	for {
 		var older, own pb.RangeResponse
-		err := o.call(o.s.rangeKeys, lastCreated(prefix, c.created-1), &older)
+		err := o.get(lastCreated(prefix, c.created-1), &older)
 		if err == nil { // the first read has brought this member up to date
-			err = o.call(o.s.rangeKeys, &pb.RangeRequest{Key: c.key, Serializable: true}, &own)
+			err = o.get(&pb.RangeRequest{Key: c.key, Serializable: true}, &own)
 		}
 		switch {
 		case err != nil:

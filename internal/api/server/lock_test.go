@@ -18,8 +18,17 @@ import (
 	"holdfast/internal/testkit/memnet"
 )
 
+// These tests run package locks on the real handlers of keys and leases.
+
+const (
+	lockMethod     = "/v3lockpb.Lock/Lock"
+	unlockMethod   = "/v3lockpb.Lock/Unlock"
+	campaignMethod = "/v3electionpb.Election/Campaign"
+	resignMethod   = "/v3electionpb.Election/Resign"
+)
+
 func lockRequest(name string, lease int64) []byte {
-	return appendInt(appendBytes(nil, 1, []byte(name)), 2, lease)
+	return command.AppendNumber(command.AppendBytes(nil, 1, []byte(name)), 2, lease)
 }
 
 // contenders returns a server with the leases 1 to 3, which compete for a lock.
@@ -39,7 +48,7 @@ func mustLock(t *testing.T, s *Server, lease int64) {
 	t.Helper()
 	soon, end := context.WithTimeout(t.Context(), 5*time.Second)
 	defer end()
-	if _, err := s.lock(soon, lockRequest("l", lease)); err != nil {
+	if _, err := s.byName[lockMethod].unary(soon, lockRequest("l", lease)); err != nil {
 		t.Fatalf("lease %d does not get the lock: %v", lease, err)
 	}
 }
@@ -49,7 +58,7 @@ func mustNotLock(t *testing.T, s *Server, lease int64) {
 	t.Helper()
 	soon, end := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer end()
-	if _, err := s.lock(soon, lockRequest("l", lease)); err == nil {
+	if _, err := s.byName[lockMethod].unary(soon, lockRequest("l", lease)); err == nil {
 		t.Errorf("lease %d has the lock that another has", lease)
 	}
 }
@@ -57,7 +66,7 @@ func mustNotLock(t *testing.T, s *Server, lease int64) {
 // mustUnlock deletes the key of a lease.
 func mustUnlock(t *testing.T, s *Server, key string) {
 	t.Helper()
-	if _, err := s.unlock(t.Context(), protowire.AppendBytes([]byte{1<<3 | 2}, []byte(key))); err != nil {
+	if _, err := s.byName[unlockMethod].unary(t.Context(), protowire.AppendBytes([]byte{1<<3 | 2}, []byte(key))); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -67,7 +76,7 @@ func mustUnlock(t *testing.T, s *Server, key string) {
 func waiting(t *testing.T, ctx context.Context, s *Server, n *appliedNode) <-chan error {
 	t.Helper()
 	before, done := n.KV().Revision(), make(chan error, 1)
-	go func() { _, err := s.lock(ctx, lockRequest("l", 2)); done <- err }()
+	go func() { _, err := s.byName[lockMethod].unary(ctx, lockRequest("l", 2)); done <- err }()
 	for n.KV().Revision() == before {
 		time.Sleep(time.Millisecond)
 	}
@@ -105,14 +114,14 @@ func testLockAgain(t *testing.T) {
 	// The lease also keeps the lock if it requests the lock again and gives up.
 	gone, leave := context.WithCancel(t.Context())
 	n.before = func(*command.Command) { n.before = nil; leave() }
-	if _, err := other.lock(gone, lockRequest("l", 2)); err == nil {
+	if _, err := other.byName[lockMethod].unary(gone, lockRequest("l", 2)); err == nil {
 		t.Error("who has left gets an answer")
 	}
 	mustNotLock(t, s, 3)
 }
 
 // The attempts of one lease run one after another. An attempt that gives up does not delete the key
-// of the next one, and no attempt is left in the table.
+// of the next one.
 func TestLockAttemptsFollow(t *testing.T) { memnet.Virtual(t, testLockAttemptsFollow) }
 
 func testLockAttemptsFollow(t *testing.T) {
@@ -122,7 +131,7 @@ func testLockAttemptsFollow(t *testing.T) {
 	ctx, leave := context.WithCancel(t.Context())
 	left := waiting(t, ctx, s, n)
 	stayed := make(chan error, 1)
-	go func() { _, err := s.lock(t.Context(), lockRequest("l", 2)); stayed <- err }()
+	go func() { _, err := s.byName[lockMethod].unary(t.Context(), lockRequest("l", 2)); stayed <- err }()
 	mustNotLock(t, s, 2) // a third attempt waits for its turn and gives up
 	leave()
 	if err := <-left; err == nil {
@@ -133,9 +142,6 @@ func testLockAttemptsFollow(t *testing.T) {
 		t.Errorf("who has stayed does not get the lock: %v", err)
 	}
 	mustNotLock(t, s, 3)
-	if len(s.attempts.keys) != 0 {
-		t.Errorf("attempts that are over are remembered: %v", s.attempts.keys)
-	}
 }
 
 // If two attempts of a lease at two members both give up, no key remains.
@@ -178,7 +184,7 @@ func (l *leaver) Propose(ctx context.Context, c command.Command) (machine.Reply,
 func TestLockLeavesEarly(t *testing.T) {
 	n := &leaver{appliedNode: newAppliedNode(t)}
 	s := contenders(t, n, n.apply)
-	for _, ask := range []func(context.Context, []byte) (*answer, error){s.lock, s.campaign} {
+	for _, ask := range []func(context.Context, []byte) (*answer, error){s.byName[lockMethod].unary, s.byName[campaignMethod].unary} {
 		ctx, cancel := context.WithCancel(t.Context())
 		n.leave = cancel
 		if _, err := ask(ctx, lockRequest("l", 1)); err == nil {
@@ -194,17 +200,17 @@ func TestLockLeavesEarly(t *testing.T) {
 func TestContendAgain(t *testing.T) {
 	n := newAppliedNode(t)
 	s := contenders(t, n, n.apply)
-	campaign := func(value string) []byte { return appendBytes(lockRequest("l", 1), 3, []byte(value)) }
+	campaign := func(value string) []byte { return command.AppendBytes(lockRequest("l", 1), 3, []byte(value)) }
 	for _, step := range []struct {
 		do      func(context.Context, []byte) (*answer, error)
 		request []byte
 		want    string
-	}{{s.campaign, campaign("one"), "one"}, {s.lock, lockRequest("l", 1), "one"}, {s.campaign, campaign(""), ""}} {
+	}{{s.byName[campaignMethod].unary, campaign("one"), "one"}, {s.byName[lockMethod].unary, lockRequest("l", 1), "one"}, {s.byName[campaignMethod].unary, campaign(""), ""}} {
 		if _, err := step.do(t.Context(), step.request); err != nil {
 			t.Fatal(err)
 		}
 		var have pb.RangeResponse
-		if err := (internalClient{s, t.Context()}).call(s.rangeKeys, &pb.RangeRequest{Key: []byte("l/1")}, &have); err != nil {
+		if err := s.callOwn(t.Context(), pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("l/1")}, &have); err != nil {
 			t.Fatal(err)
 		}
 		if got := string(have.Kvs[0].Value); got != step.want {
@@ -289,7 +295,7 @@ func testLockLeftAgain(t *testing.T) {
 	mustUnlock(t, s, "l/1")
 	again, leave := context.WithCancel(t.Context())
 	n.leave.Store(&leave)
-	if _, err := s.lock(again, lockRequest("l", 2)); err == nil {
+	if _, err := s.byName[lockMethod].unary(again, lockRequest("l", 2)); err == nil {
 		t.Fatal("no error")
 	}
 	mustLock(t, s, 3)
@@ -316,14 +322,14 @@ func TestHeldLockStays(t *testing.T) { memnet.Virtual(t, testHeldLockStays) }
 func testHeldLockStays(t *testing.T) {
 	n := newAppliedNode(t)
 	first := contenders(t, &hiccup{appliedNode: n, err: node.ErrTimeoutLeaderLoss}, n.apply)
-	if _, err := first.lock(t.Context(), lockRequest("l", 2)); err == nil {
+	if _, err := first.byName[lockMethod].unary(t.Context(), lockRequest("l", 2)); err == nil {
 		t.Fatal("no error")
 	}
 	other := New(n, Options{})
 	mustLock(t, other, 2)
-	ctx, cancel := context.WithTimeout(t.Context(), 3*abandonRetryInterval)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second) // a deletion would be repeated every second
 	defer cancel()
-	if _, err := other.lock(ctx, lockRequest("l", 3)); err == nil {
+	if _, err := other.byName[lockMethod].unary(ctx, lockRequest("l", 3)); err == nil {
 		t.Error("another lease gets it too")
 	}
 }
@@ -336,7 +342,7 @@ func testLockBehindAHeldKey(t *testing.T) {
 	n := &leaderless{appliedNode: newAppliedNode(t)}
 	s := contenders(t, n, n.apply)
 	givenUp(t, s, n.appliedNode, func() { n.without.Store(true) })
-	if _, err := s.lock(t.Context(), lockRequest("l", 2)); err == nil || !strings.Contains(err.Error(), "timed out") {
+	if _, err := s.byName[lockMethod].unary(t.Context(), lockRequest("l", 2)); err == nil || !strings.Contains(err.Error(), "timed out") {
 		t.Errorf("he is told %v", err)
 	}
 	n.without.Store(false)
@@ -362,10 +368,10 @@ func (l *slowLink) deliver() {
 }
 
 // abandoned makes a call at a member behind a slow link, and gives it up before its first command has arrived.
-func abandoned(t *testing.T, n *appliedNode, call func(*Server, context.Context, []byte) (*answer, error), request []byte) *slowLink {
+func abandoned(t *testing.T, n *appliedNode, method string, request []byte) *slowLink {
 	link := &slowLink{n, make(chan struct{})}
 	ctx, leave := context.WithCancel(t.Context())
-	go func() { _, _ = call(New(link, Options{}), ctx, request) }()
+	go func() { _, _ = New(link, Options{}).byName[method].unary(ctx, request) }()
 	synctest.Wait()
 	leave()
 	return link
@@ -377,7 +383,7 @@ func TestLateCampaign(t *testing.T) {
 		n := newAppliedNode(t)
 		s := contenders(t, n, n.apply)
 		mustLock(t, s, 1)
-		link := abandoned(t, n, (*Server).campaign, appendBytes(lockRequest("l", 2), 3, []byte("old")))
+		link := abandoned(t, n, campaignMethod, command.AppendBytes(lockRequest("l", 2), 3, []byte("old")))
 		retry := waiting(t, t.Context(), s, n)
 		before := n.KV().Revision()
 		close(link.pass)
@@ -401,7 +407,7 @@ func TestLateAttempt(t *testing.T) {
 			mustLock(t, s, 1)
 			link := &slowLink{n, make(chan struct{})}
 			first, leave := context.WithCancel(t.Context())
-			go func() { _, _ = New(link, Options{}).lock(first, lockRequest("l", 2)) }()
+			go func() { _, _ = New(link, Options{}).byName[lockMethod].unary(first, lockRequest("l", 2)) }()
 			retry := waiting(t, t.Context(), s, n)
 			link.deliver()
 			link.deliver()
@@ -430,11 +436,15 @@ func TestLateRelease(t *testing.T) {
 		if n.KV().Revision() != before+1 {
 			t.Errorf("an uncontended lock takes the revision from %d to %d", before, n.KV().Revision())
 		}
-		leader := leaderKey{key: []byte("l/1"), rev: int64(before + 1)}
-		unlock := abandoned(t, n, (*Server).unlock, appendBytes(nil, 1, leader.key))
-		resign := abandoned(t, n, (*Server).resign, appendBytes(nil, 1, leader.append(nil)))
+		const releaseWindow = time.Second // for which a member believes that its caller waits
+		key := []byte("l/1")
+		leader := command.AppendNumber(command.AppendBytes(nil, 2, key), 3, int64(before+1)) // a LeaderKey
+		unlock := abandoned(t, n, unlockMethod, command.AppendBytes(nil, 1, key))
+		resign := abandoned(t, n, resignMethod, command.AppendBytes(nil, 1, leader))
 		unnoticed := &slowLink{n, make(chan struct{})} // its member never learns that the caller has left
-		go func() { _, _ = New(unnoticed, Options{}).unlock(t.Context(), appendBytes(nil, 1, leader.key)) }()
+		go func() {
+			_, _ = New(unnoticed, Options{}).byName[unlockMethod].unary(t.Context(), command.AppendBytes(nil, 1, key))
+		}()
 		synctest.Wait()
 		mustLock(t, s, 1)
 		time.AfterFunc(releaseWindow, func() { close(unnoticed.pass) })
@@ -453,7 +463,7 @@ func TestWaiterLosesItsKey(t *testing.T) {
 		mustLock(t, s, 1)
 		done := waiting(t, t.Context(), s, n)
 		mustUnlock(t, s, "l/2")
-		if err := <-done; err == nil || !strings.Contains(err.Error(), errSessionExpired) {
+		if err := <-done; err == nil || !strings.Contains(err.Error(), "mutex: session is expired") {
 			t.Errorf("the waiter gets %v", err)
 		}
 	})

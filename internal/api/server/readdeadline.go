@@ -64,7 +64,7 @@ func (s *Server) startReadDeadline(ctx context.Context, minTime time.Duration) (
 		timer.Reset(s.o.ReadTime / 2)
 		mu.Unlock() // the reset frees the answer, which calls markRead
 		s.log.Warn("canceling a call: the client did not read a large response in time",
-			zap.String("remote", remoteAddress(ctx)), zap.Duration("after", time.Since(began)))
+			zap.String("remote", listener.RemoteAddress(ctx)), zap.Duration("after", time.Since(began)))
 		return !grpcserver.Reset(ctx)
 	}
 	mu.Lock()

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+
+	"holdfast/internal/lib/listener"
 )
 
 // refusedCalls recognizes a call that returns after a refusal. Nothing else tells a client with one endpoint from one
@@ -28,7 +30,7 @@ const keepAlivePause = 500 * time.Millisecond
 // age records an attempt, and returns the time since the call's first one. All attempts have the same request and
 // deadline. The connection counts only without a deadline, because a proxy may use another one for each attempt.
 func (r *refusedCalls) age(ctx context.Context, kind callKind, request []byte) time.Duration {
-	caller := remoteAddress(ctx)
+	caller := listener.RemoteAddress(ctx)
 	if deadline, ok := ctx.Deadline(); ok {
 		caller = deadline.Truncate(returnsWithin).String()
 	}

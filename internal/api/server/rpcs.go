@@ -23,7 +23,7 @@ type rule struct {
 
 	// At most one of these is set, and serves the calls. If none is, the generated handler of the service does.
 	unary  rawHandler // reads the bytes of the request
-	stream func(grpc.ServerStream) error
+	stream func(stream grpc.ServerStream, request []byte) error
 	open   func(*eventStream) (grpcserver.StreamHandler, error)
 
 	// direct, if set, returns the handler that is tried first, on the goroutine that reads the connection.
@@ -47,13 +47,10 @@ func (s *Server) register(service *grpc.ServiceDesc, srv any, rules rules) {
 	}
 	for _, d := range service.Streams {
 		m := s.newMethod(desc.ServiceName, d.StreamName, streamKind(d), rules[d.StreamName])
-		switch generated := d.Handler; {
-		case m.open != nil:
+		if m.open != nil {
 			m.serveStream = s.adaptStream(m)
-		case m.stream != nil:
-			m.serveStream = s.wrapStream(m, m.stream)
-		default:
-			m.serveStream = s.wrapStream(m, func(stream grpc.ServerStream) error { return generated(srv, stream) })
+		} else {
+			m.serveStream = s.wrapStream(m, srv, d.Handler)
 		}
 		d.Handler = m.serveStream
 		desc.Streams = append(desc.Streams, d)
@@ -71,23 +68,6 @@ func (s *Server) newMethod(service, name, kind string, r rule) *method {
 	s.methods, s.byName[m.full] = append(s.methods, m), m
 	return m
 }
-
-// The descriptors of these two services are not in etcd's API module. Their few messages are
-// encoded and decoded by hand.
-var (
-	lockDesc = grpc.ServiceDesc{
-		ServiceName: "v3lockpb.Lock",
-		Methods:     []grpc.MethodDesc{{MethodName: "Lock"}, {MethodName: "Unlock"}},
-		Metadata:    "v3lock.proto",
-	}
-	electionDesc = grpc.ServiceDesc{
-		ServiceName: "v3electionpb.Election",
-		Methods: []grpc.MethodDesc{{MethodName: "Campaign"}, {MethodName: "Proclaim"}, {MethodName: "Leader"},
-			{MethodName: "Resign"}},
-		Streams:  []grpc.StreamDesc{{StreamName: "Observe", ServerStreams: true}},
-		Metadata: "v3election.proto",
-	}
-)
 
 // registerServices registers all services. A new RPC needs a handler and a rule.
 func (s *Server) registerServices() {
@@ -153,17 +133,6 @@ func (s *Server) registerServices() {
 		"RoleGrantPermission":  {policy: access.Admin, audited: true, state: true},
 		"RoleRevokePermission": {policy: access.Admin, audited: true, state: true},
 	})
-	s.register(&lockDesc, nil, rules{
-		"Lock":   {policy: access.ByRequest, audited: true, waits: true, state: true, unary: s.lock},
-		"Unlock": {policy: access.ByRequest, audited: true, state: true, unary: s.unlock},
-	})
-	s.register(&electionDesc, nil, rules{
-		"Campaign": {policy: access.ByRequest, audited: true, waits: true, state: true, unary: s.campaign},
-		"Proclaim": {policy: access.ByRequest, audited: true, state: true, unary: s.proclaim},
-		"Leader":   {policy: access.ByRequest, state: true, unary: s.leader},
-		"Observe":  {policy: access.ByRequest, state: true, stream: s.observe},
-		"Resign":   {policy: access.ByRequest, audited: true, state: true, unary: s.resign},
-	})
 	s.register(&holdfastpb.Cluster_ServiceDesc, &holdfastClusterServer{s: s}, rules{
 		"Change":              {policy: access.Admin, audited: true, about: "the membership change"},
 		"Repair":              {policy: access.Admin, learner: true},
@@ -197,6 +166,7 @@ func (s *Server) registerServices() {
 		"Watch": {policy: access.Public},
 		"List":  {policy: access.Public},
 	})
+	registerLocks(s)
 	registerBrowse(s)
 	registerHistory(s)
 }

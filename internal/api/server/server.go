@@ -149,7 +149,6 @@ type Server struct {
 
 	refused       refusedCalls
 	renewals      renewals
-	attempts      attemptLocks
 	monitor       *streamMonitor
 	requestMemory *requestmem.Budget   // the memory for requests
 	registry      *prometheus.Registry // o.Metrics, and the server's own series, which are too many for activity to gather

@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/command"
 )
 
@@ -26,7 +27,7 @@ func (s *Server) logSlow(ctx context.Context, m *method, start time.Time, reques
 	if entry == nil {
 		return
 	}
-	remote := cmp.Or(remoteAddress(ctx), "No remote client info.")
+	remote := cmp.Or(listener.RemoteAddress(ctx), "No remote client info.")
 	requestSize, responseSize, responseCount := -1, -1, int64(-1)
 	if request != nil {
 		requestSize, responseSize, responseCount = len(request), bytes, count

@@ -24,13 +24,9 @@ import (
 
 // rangeStream serves KV.RangeStream: a Range whose answer is sent in chunks. Only the last chunk
 // has a header, more and count. Its revision is that of the store when the stream began.
-func (s *Server) rangeStream(stream grpc.ServerStream) error {
-	var f frame
-	if err := stream.RecvMsg(&f); err != nil {
-		return err
-	}
+func (s *Server) rangeStream(stream grpc.ServerStream, request []byte) error {
 	ctx := stream.Context()
-	r, _, err := command.DecodeRange(f.data)
+	r, _, err := command.DecodeRange(request)
 	if err != nil {
 		return rpcerror.Malformed(err)
 	}

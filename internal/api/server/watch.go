@@ -8,7 +8,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/peer"
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
@@ -29,14 +28,6 @@ func (s *Server) progressInterval(connection string) time.Duration {
 // between runs, and a simulation must be repeatable.
 func jitter(connection string, d time.Duration) time.Duration {
 	return time.Duration(xxhash.Sum64String(connection) % uint64(max(d, 1)))
-}
-
-// remoteAddress returns a name for the connection of a call.
-func remoteAddress(ctx context.Context) string {
-	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
-		return p.Addr.String()
-	}
-	return ""
 }
 
 // createWatch creates a watcher, or tells the client why it does not. The watcher gets exactly the

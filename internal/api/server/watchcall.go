@@ -17,6 +17,7 @@ import (
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/watch"
+	"holdfast/internal/lib/listener"
 )
 
 // watchCall is a stream of the Watch service. The goroutine that reads the connection carries out the requests. The
@@ -34,7 +35,7 @@ func (s *Server) openWatch(a *eventStream) (grpcserver.StreamHandler, error) {
 	if err := s.moved(); err != nil {
 		return nil, err
 	}
-	client := remoteAddress(a.call.Context())
+	client := listener.RemoteAddress(a.call.Context())
 	stream, err := s.node.Watch().NewStream(client)
 	if err != nil {
 		return nil, status.Error(codes.ResourceExhausted, "etcdserver: "+err.Error())

@@ -5,6 +5,7 @@ import (
 
 	"holdfast/internal/api/ports"
 	"holdfast/internal/cluster/watch"
+	"holdfast/internal/state/command"
 )
 
 // sharedEvent is the minimum size of an event that is sent without a copy. Copying a smaller one is
@@ -55,15 +56,15 @@ func (w *watchSender) headSize(r *watch.Response, fragment bool) int {
 // head appends the response without its events.
 func (w *watchSender) head(b []byte, r *watch.Response, fragment bool) []byte {
 	b = w.s.header.append(b, int64(r.Revision), uint64(w.s.node.Status().Term))
-	b = appendInt(b, fieldWatchID, r.WatchID)
+	b = command.AppendNumber(b, fieldWatchID, r.WatchID)
 	if r.Created {
 		b = append(b, tagCreated, 1)
 	}
 	if r.Canceled {
 		b = append(b, tagCanceled, 1)
 	}
-	b = appendInt(b, fieldCompactRevision, int64(r.CompactRevision))
-	b = appendBytes(b, fieldCancelReason, []byte(r.Reason))
+	b = command.AppendNumber(b, fieldCompactRevision, int64(r.CompactRevision))
+	b = command.AppendBytes(b, fieldCancelReason, []byte(r.Reason))
 	if fragment {
 		b = append(b, tagFragment, 1)
 	}

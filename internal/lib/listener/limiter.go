@@ -70,3 +70,11 @@ func CallerAddress(ctx context.Context) netip.Addr {
 	}
 	return addressOf(p.Addr)
 }
+
+// RemoteAddress returns a name for the connection of a call.
+func RemoteAddress(ctx context.Context) string {
+	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
+		return p.Addr.String()
+	}
+	return ""
+}

@@ -11,9 +11,9 @@ import (
 
 // AppendPut appends p as an etcdserverpb.PutRequest.
 func AppendPut(dst []byte, p *Put) []byte {
-	dst = appendBytes(dst, 1, p.Key)
-	dst = appendBytes(dst, 2, p.Value)
-	dst = appendNumber(dst, 3, int64(p.Lease))
+	dst = AppendBytes(dst, 1, p.Key)
+	dst = AppendBytes(dst, 2, p.Value)
+	dst = AppendNumber(dst, 3, int64(p.Lease))
 	dst = appendBool(dst, 4, p.PrevKV)
 	dst = appendBool(dst, 5, p.IgnoreValue)
 	return appendBool(dst, 6, p.IgnoreLease)
@@ -22,26 +22,26 @@ func AppendPut(dst []byte, p *Put) []byte {
 // AppendRange appends r as an etcdserverpb.RangeRequest.
 func AppendRange(dst []byte, r *Range) []byte {
 	key, end := r.Interval.Wire()
-	dst = appendBytes(dst, 1, key)
-	dst = appendBytes(dst, 2, end)
-	dst = appendNumber(dst, 3, r.Limit)
-	dst = appendNumber(dst, 4, int64(r.Revision))
-	dst = appendNumber(dst, 5, int64(r.Order))
-	dst = appendNumber(dst, 6, int64(r.Target))
+	dst = AppendBytes(dst, 1, key)
+	dst = AppendBytes(dst, 2, end)
+	dst = AppendNumber(dst, 3, r.Limit)
+	dst = AppendNumber(dst, 4, int64(r.Revision))
+	dst = AppendNumber(dst, 5, int64(r.Order))
+	dst = AppendNumber(dst, 6, int64(r.Target))
 	dst = appendBool(dst, 7, r.Serializable)
 	dst = appendBool(dst, 8, r.KeysOnly)
 	dst = appendBool(dst, 9, r.CountOnly)
-	dst = appendNumber(dst, 10, int64(r.MinMod))
-	dst = appendNumber(dst, 11, int64(r.MaxMod))
-	dst = appendNumber(dst, 12, int64(r.MinCreate))
-	return appendNumber(dst, 13, int64(r.MaxCreate))
+	dst = AppendNumber(dst, 10, int64(r.MinMod))
+	dst = AppendNumber(dst, 11, int64(r.MaxMod))
+	dst = AppendNumber(dst, 12, int64(r.MinCreate))
+	return AppendNumber(dst, 13, int64(r.MaxCreate))
 }
 
 // AppendDeleteRange appends r as an etcdserverpb.DeleteRangeRequest.
 func AppendDeleteRange(dst []byte, r *DeleteRange) []byte {
 	key, end := r.Interval.Wire()
-	dst = appendBytes(dst, 1, key)
-	dst = appendBytes(dst, 2, end)
+	dst = AppendBytes(dst, 1, key)
+	dst = AppendBytes(dst, 2, end)
 	return appendBool(dst, 3, r.PrevKV)
 }
 
@@ -80,19 +80,20 @@ func appendOp(dst []byte, o *Op) []byte {
 // appendCompare appends c as an etcdserverpb.Compare. The field number of the operand depends on the target.
 func appendCompare(dst []byte, c *Compare) []byte {
 	key, end := c.Interval.Wire()
-	dst = appendNumber(dst, 1, int64(c.Result))
-	dst = appendNumber(dst, 2, int64(c.Target))
-	dst = appendBytes(dst, 3, key)
+	dst = AppendNumber(dst, 1, int64(c.Result))
+	dst = AppendNumber(dst, 2, int64(c.Target))
+	dst = AppendBytes(dst, 3, key)
 	switch {
 	case c.Target == CompareValue:
-		dst = appendBytes(dst, 7, c.Value)
+		dst = AppendBytes(dst, 7, c.Value)
 	case c.Target >= 0 && int(c.Target) < len(operands):
-		dst = appendNumber(dst, protowire.Number(operands[c.Target]), c.Number)
+		dst = AppendNumber(dst, protowire.Number(operands[c.Target]), c.Number)
 	}
-	return appendBytes(dst, 64, end)
+	return AppendBytes(dst, 64, end)
 }
 
-func appendBytes(dst []byte, number protowire.Number, v []byte) []byte {
+// AppendBytes appends a protobuf field of bytes, unless v is empty.
+func AppendBytes(dst []byte, number protowire.Number, v []byte) []byte {
 	if len(v) == 0 {
 		return dst
 	}
@@ -100,7 +101,8 @@ func appendBytes(dst []byte, number protowire.Number, v []byte) []byte {
 	return protowire.AppendBytes(dst, v)
 }
 
-func appendNumber(dst []byte, number protowire.Number, v int64) []byte {
+// AppendNumber appends a protobuf field with an integer, unless v is 0.
+func AppendNumber(dst []byte, number protowire.Number, v int64) []byte {
 	if v == 0 {
 		return dst
 	}

@@ -52,7 +52,7 @@ func (c *coder) takes(field protowire.Number, wire uint64) bool {
 // enumerations of the etcd API, which the protobuf library truncates.
 func number[T ~uint8 | ~int32 | ~uint32 | ~int64 | ~uint64](c *coder, field protowire.Number, v *T) {
 	if !c.decoding {
-		c.out = appendNumber(c.out, field, int64(*v))
+		c.out = AppendNumber(c.out, field, int64(*v))
 	} else if c.takes(field, wireVarint) {
 		*v = T(c.number)
 		c.require(^T(0) < 0 || uint64(*v) == c.number)
@@ -81,7 +81,7 @@ func boolean(c *coder, field protowire.Number, v *bool) {
 // text is a field of a string or of bytes.
 func text[T string | []byte](c *coder, field protowire.Number, v *T) {
 	if !c.decoding {
-		c.out = appendBytes(c.out, field, []byte(*v))
+		c.out = AppendBytes(c.out, field, []byte(*v))
 	} else if c.takes(field, wireBytes) {
 		*v = T(c.bytes)
 	}

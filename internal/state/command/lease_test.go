@@ -101,5 +101,5 @@ func FuzzLease(f *testing.F) {
 
 // appendLeaseTimeToLive appends r as an etcdserverpb.LeaseTimeToLiveRequest.
 func appendLeaseTimeToLive(dst []byte, r *LeaseTimeToLive) []byte {
-	return appendBool(appendNumber(dst, 1, int64(r.ID)), 2, r.Keys)
+	return appendBool(AppendNumber(dst, 1, int64(r.ID)), 2, r.Keys)
 }

@@ -1,0 +1,58 @@
+package server
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/api/access"
+)
+
+// registerLocks adds the services Lock and Election to s.
+func registerLocks(s *Server) {
+	l := &lockService{Node: s.node, Call: s.callOwn, TurnsAway: s.turnsAway, Stopping: s.stopping}
+	withHeader := func(h func(context.Context, []byte) (*lockResponse, error)) rawHandler {
+		return func(ctx context.Context, request []byte) (*answer, error) {
+			r, err := h(ctx, request)
+			if err != nil {
+				return nil, err
+			}
+			return s.newAnswer(r.Revision, r.Body), nil
+		}
+	}
+	observe := func(stream grpc.ServerStream, request []byte) error {
+		return l.Observe(stream.Context(), request, func(r *lockResponse) error { return stream.SendMsg(s.newAnswer(r.Revision, r.Body)) })
+	}
+	s.register(&lockDesc, nil, rules{
+		"Lock":   {policy: access.ByRequest, audited: true, waits: true, state: true, unary: withHeader(l.Lock)},
+		"Unlock": {policy: access.ByRequest, audited: true, state: true, unary: withHeader(l.Unlock)},
+	})
+	s.register(&electionDesc, nil, rules{
+		"Campaign": {policy: access.ByRequest, audited: true, waits: true, state: true, unary: withHeader(l.Campaign)},
+		"Proclaim": {policy: access.ByRequest, audited: true, state: true, unary: withHeader(l.Proclaim)},
+		"Leader":   {policy: access.ByRequest, state: true, unary: withHeader(l.Leader)},
+		"Observe":  {policy: access.ByRequest, state: true, stream: observe},
+		"Resign":   {policy: access.ByRequest, audited: true, state: true, unary: withHeader(l.Resign)},
+	})
+}
+
+// callOwn calls the handler of a method as a part of another call, which has been admitted and is counted. The handler
+// authorises the request for the caller of ctx.
+func (s *Server) callOwn(ctx context.Context, method string, request, response proto.Message) error {
+	b, err := proto.Marshal(request)
+	if err != nil {
+		return err
+	}
+	a, err := s.byName[method].unary(ctx, b)
+	if err == nil && a.lazy != nil {
+		a, err = s.materialize(ctx, a)
+	}
+	if err != nil {
+		return err
+	}
+	if a.release != nil {
+		defer a.release()
+	}
+	return proto.Unmarshal(append(a.head[:len(a.head):len(a.head)], a.body...), response)
+}
