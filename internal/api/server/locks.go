@@ -7,12 +7,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/api/access"
+	"holdfast/internal/api/locks"
 )
 
 // registerLocks adds the services Lock and Election to s.
 func registerLocks(s *Server) {
-	l := &lockService{Node: s.node, Call: s.callOwn, TurnsAway: s.turnsAway, Stopping: s.stopping}
-	withHeader := func(h func(context.Context, []byte) (*lockResponse, error)) rawHandler {
+	l := &locks.Service{Node: s.node, Call: s.callOwn, TurnsAway: s.turnsAway, Stopping: s.stopping}
+	withHeader := func(h func(context.Context, []byte) (*locks.Response, error)) rawHandler {
 		return func(ctx context.Context, request []byte) (*answer, error) {
 			r, err := h(ctx, request)
 			if err != nil {
@@ -22,13 +23,13 @@ func registerLocks(s *Server) {
 		}
 	}
 	observe := func(stream grpc.ServerStream, request []byte) error {
-		return l.Observe(stream.Context(), request, func(r *lockResponse) error { return stream.SendMsg(s.newAnswer(r.Revision, r.Body)) })
+		return l.Observe(stream.Context(), request, func(r *locks.Response) error { return stream.SendMsg(s.newAnswer(r.Revision, r.Body)) })
 	}
-	s.register(&lockDesc, nil, rules{
+	s.register(&locks.LockDesc, nil, rules{
 		"Lock":   {policy: access.ByRequest, audited: true, waits: true, state: true, unary: withHeader(l.Lock)},
 		"Unlock": {policy: access.ByRequest, audited: true, state: true, unary: withHeader(l.Unlock)},
 	})
-	s.register(&electionDesc, nil, rules{
+	s.register(&locks.ElectionDesc, nil, rules{
 		"Campaign": {policy: access.ByRequest, audited: true, waits: true, state: true, unary: withHeader(l.Campaign)},
 		"Proclaim": {policy: access.ByRequest, audited: true, state: true, unary: withHeader(l.Proclaim)},
 		"Leader":   {policy: access.ByRequest, state: true, unary: withHeader(l.Leader)},

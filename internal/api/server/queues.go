@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"holdfast/internal/api/locks"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -108,7 +109,7 @@ func (p *queuePage) trim() []string {
 func (b *browseCall) queue(name string, leases []ident.LeaseID) (*holdfastpb.Queue, error) {
 	queue := &holdfastpb.Queue{Name: []byte(name)}
 	for _, id := range leases {
-		key := contenderKey(name+"/", int64(id))
+		key := locks.ContenderKey(name+"/", int64(id))
 		walk, err := b.View.Walk(b.ctx, command.Interval{Shape: command.Point, Start: key}, 0)
 		if err != nil {
 			return nil, err
@@ -129,7 +130,7 @@ func (b *browseCall) queue(name string, leases []ident.LeaseID) (*holdfastpb.Que
 	queue.All = int64(len(queue.Contenders))
 	queue.Contenders = queue.Contenders[:min(len(queue.Contenders), maxContenders, 1+queueBytes/(1+len(name)))]
 	for _, c := range queue.Contenders {
-		c.Key = contenderKey(name+"/", c.Lease)
+		c.Key = locks.ContenderKey(name+"/", c.Lease)
 	}
 	return queue, nil
 }

@@ -1,4 +1,4 @@
-package server
+package locks
 
 import (
 	"cmp"
@@ -43,7 +43,7 @@ const (
 // Lock serves Lock.Lock. It waits until the lock is free. If the caller gives up, its key is deleted. If its key
 // disappears while it waits, because the lease has ended, it gets an error at once. IgnoreValue keeps the value of a
 // key that the lease already has.
-func (s *lockService) Lock(ctx context.Context, request []byte) (*lockResponse, error) {
+func (s *Service) Lock(ctx context.Context, request []byte) (*Response, error) {
 	byNumber, err := decodeFields(request)
 	if err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func (s *lockService) Lock(ctx context.Context, request []byte) (*lockResponse, 
 	name, lease := byNumber[1].bytes, byNumber[2].number
 	client := internalClient{s, ctx}
 	attempt, err := client.contend(string(name)+"/", &pb.PutRequest{IgnoreValue: true}, lease, errSessionExpired)
-	return &lockResponse{attempt.won, command.AppendBytes(nil, fieldLockKey, attempt.key)}, client.clientError(err)
+	return &Response{attempt.won, command.AppendBytes(nil, fieldLockKey, attempt.key)}, client.clientError(err)
 }
 
 // lockAttempt is the result of an attempt to own the oldest key of a prefix.
@@ -71,7 +71,7 @@ func (o internalClient) contend(prefix string, putIfExists *pb.PutRequest, lease
 	if err != nil {
 		return lockAttempt{}, err
 	}
-	c := lockAttempt{lease: lease, key: contenderKey(prefix, lease)}
+	c := lockAttempt{lease: lease, key: ContenderKey(prefix, lease)}
 	end, err := o.s.attempts.begin(o.ctx, string(c.key))
 	if err != nil {
 		return c, err
@@ -247,7 +247,7 @@ func (a *attemptLocks) begin(ctx context.Context, key string) (end func(), err e
 }
 
 // Unlock serves Lock.Unlock, which deletes the key that Lock has returned.
-func (s *lockService) Unlock(ctx context.Context, request []byte) (*lockResponse, error) {
+func (s *Service) Unlock(ctx context.Context, request []byte) (*Response, error) {
 	key, err := decodeFirstField(request)
 	if err != nil {
 		return nil, err
@@ -259,7 +259,7 @@ func (s *lockService) Unlock(ctx context.Context, request []byte) (*lockResponse
 		err = s.Call(ctx, pb.KV_DeleteRange_FullMethodName, &pb.DeleteRangeRequest{Key: key}, &reply)
 		revision = reply.GetHeader().GetRevision()
 	}
-	return &lockResponse{revision, nil}, client.clientError(err)
+	return &Response{revision, nil}, client.clientError(err)
 }
 
 // releaseWindow is for how long the caller of Unlock or Resign is believed to wait. A partition can hide that it has left.
@@ -282,8 +282,8 @@ func (o internalClient) release(key []byte, conditions ...*pb.Compare) (int64, e
 	return 0, rpctypes.ErrGRPCTimeout
 }
 
-// contenderKey returns the key with which a lease competes for prefix.
-func contenderKey(prefix string, lease int64) []byte { return fmt.Appendf(nil, "%s%x", prefix, lease) }
+// ContenderKey returns the key with which a lease competes for prefix.
+func ContenderKey(prefix string, lease int64) []byte { return fmt.Appendf(nil, "%s%x", prefix, lease) }
 
 // created compares the revision at which a key was created. 0 means that the key does not exist.
 func created(key []byte, revision int64) *pb.Compare {

@@ -1,4 +1,4 @@
-package server
+package locks
 
 import (
 	"context"
@@ -55,7 +55,7 @@ func (l *leaderKey) append(dst []byte) []byte {
 }
 
 // Campaign serves Election.Campaign. It returns when the caller is the leader.
-func (s *lockService) Campaign(ctx context.Context, request []byte) (*lockResponse, error) {
+func (s *Service) Campaign(ctx context.Context, request []byte) (*Response, error) {
 	byNumber, err := decodeFields(request)
 	if err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (s *lockService) Campaign(ctx context.Context, request []byte) (*lockRespon
 	client := internalClient{s, ctx}
 	attempt, err := client.contend(string(name)+"/", &pb.PutRequest{Value: value}, lease, errNotLeader)
 	l := leaderKey{name: name, key: attempt.key, rev: attempt.created, lease: attempt.lease}
-	return &lockResponse{attempt.written, command.AppendBytes(nil, 2, l.append(nil))}, client.clientError(err) // field 2 is CampaignResponse.leader
+	return &Response{attempt.written, command.AppendBytes(nil, 2, l.append(nil))}, client.clientError(err) // field 2 is CampaignResponse.leader
 }
 
 // leaderRequest decodes a request that contains a LeaderKey. value is the value to proclaim, if there is one.
@@ -81,7 +81,7 @@ func leaderRequest(request []byte) (l *leaderKey, value []byte, err error) {
 }
 
 // Proclaim serves Election.Proclaim: it changes the leader's value without a new election.
-func (s *lockService) Proclaim(ctx context.Context, request []byte) (*lockResponse, error) {
+func (s *Service) Proclaim(ctx context.Context, request []byte) (*Response, error) {
 	l, value, err := leaderRequest(request)
 	if err != nil {
 		return nil, err
@@ -97,18 +97,18 @@ func (s *lockService) Proclaim(ctx context.Context, request []byte) (*lockRespon
 	if !reply.Succeeded {
 		return nil, client.clientError(plainError(errNotLeader))
 	}
-	return &lockResponse{reply.Header.Revision, nil}, nil
+	return &Response{reply.Header.Revision, nil}, nil
 }
 
 // Resign serves Election.Resign. If the caller is not the leader, it has no effect.
-func (s *lockService) Resign(ctx context.Context, request []byte) (*lockResponse, error) {
+func (s *Service) Resign(ctx context.Context, request []byte) (*Response, error) {
 	l, _, err := leaderRequest(request)
 	if err != nil {
 		return nil, err
 	}
 	client := internalClient{s, ctx}
 	revision, err := client.release(l.key, created(l.key, l.rev))
-	return &lockResponse{revision, nil}, client.clientError(err)
+	return &Response{revision, nil}, client.clientError(err)
 }
 
 // decodeFirstField returns the bytes in field 1: the name of a LeaderRequest, or the key of an UnlockRequest.
@@ -118,7 +118,7 @@ func decodeFirstField(request []byte) ([]byte, error) {
 }
 
 // Leader serves Election.Leader: it returns the oldest key under the election's prefix, whose owner is the leader.
-func (s *lockService) Leader(ctx context.Context, request []byte) (*lockResponse, error) {
+func (s *Service) Leader(ctx context.Context, request []byte) (*Response, error) {
 	name, err := decodeFirstField(request)
 	if err != nil {
 		return nil, err
@@ -135,17 +135,17 @@ func (s *lockService) Leader(ctx context.Context, request []byte) (*lockResponse
 }
 
 // leaderResponse returns a LeaderResponse with the leader's key and value.
-func leaderResponse(revision int64, kv *mvccpb.KeyValue) (*lockResponse, error) {
+func leaderResponse(revision int64, kv *mvccpb.KeyValue) (*Response, error) {
 	b, err := proto.Marshal(kv)
 	if err != nil {
 		return nil, err
 	}
-	return &lockResponse{revision, command.AppendBytes(nil, 2, b)}, nil
+	return &Response{revision, command.AppendBytes(nil, 2, b)}, nil
 }
 
 // Observe serves Election.Observe: it sends the current leader's value, and then every later value
 // of this leader and its successors. It continues across compactions.
-func (s *lockService) Observe(ctx context.Context, request []byte, respond func(*lockResponse) error) error {
+func (s *Service) Observe(ctx context.Context, request []byte, respond func(*Response) error) error {
 	name, err := decodeFirstField(request)
 	if err != nil {
 		return err

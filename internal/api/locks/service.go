@@ -1,4 +1,6 @@
-package server
+// Package locks serves etcd's services Lock and Election. Both are built on keys, leases and watches, as the recipes of
+// clientv3 are. Package server registers them, and has most of their tests.
+package locks
 
 import (
 	"context"
@@ -23,12 +25,12 @@ import (
 // The descriptors of the two services are not in etcd's API module. Their few messages are
 // encoded and decoded by hand.
 var (
-	lockDesc = grpc.ServiceDesc{
+	LockDesc = grpc.ServiceDesc{
 		ServiceName: "v3lockpb.Lock",
 		Methods:     []grpc.MethodDesc{{MethodName: "Lock"}, {MethodName: "Unlock"}},
 		Metadata:    "v3lock.proto",
 	}
-	electionDesc = grpc.ServiceDesc{
+	ElectionDesc = grpc.ServiceDesc{
 		ServiceName: "v3electionpb.Election",
 		Methods: []grpc.MethodDesc{{MethodName: "Campaign"}, {MethodName: "Proclaim"}, {MethodName: "Leader"},
 			{MethodName: "Resign"}},
@@ -37,17 +39,17 @@ var (
 	}
 )
 
-// lockNode is the member as the services see it.
-type lockNode interface {
+// Node is the member as the services see it.
+type Node interface {
 	KV() *mvcc.Store
 	Watch() *watch.Hub
 	CorruptNotify() <-chan struct{}
 }
 
-// lockService serves Lock and Election for one member. Its methods take encoded requests, and their errors are gRPC
+// Service serves Lock and Election for one member. Its methods take encoded requests, and their errors are gRPC
 // statuses. They may be called from any goroutine.
-type lockService struct {
-	Node lockNode
+type Service struct {
+	Node Node
 	// Call calls a method of the KV or the Lease service for the caller of ctx.
 	Call      func(ctx context.Context, method string, request, response proto.Message) error
 	TurnsAway func() bool     // reports whether the member is unhealthy and turns clients away
@@ -56,8 +58,8 @@ type lockService struct {
 	attempts attemptLocks
 }
 
-// lockResponse is the revision for the header of a response, and its other fields in encoded form.
-type lockResponse struct {
+// Response is the revision for the header of a response, and its other fields in encoded form.
+type Response struct {
 	Revision int64
 	Body     []byte
 }
@@ -65,7 +67,7 @@ type lockResponse struct {
 // internalClient is a client of the member's own API.
 // Its requests are authorised for the caller of ctx, like all others.
 type internalClient struct {
-	s   *lockService
+	s   *Service
 	ctx context.Context
 }
 
