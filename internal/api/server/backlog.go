@@ -24,7 +24,7 @@ func (a *eventStream) later(step func()) {
 		return
 	}
 	go func() {
-		defer a.recoverPanic()
+		defer a.s.recoverPanic(a.m.full)
 		for ; step != nil && !a.finished.Load(); step = a.backlog.next() {
 			step()
 		}

@@ -102,7 +102,7 @@ func (s *Server) wrapUnary(m *method, srv any, generated grpc.MethodHandler) grp
 				return err
 			}, interceptor)
 		} else if a, err = m.unary(ctx, request.data); err == nil {
-			a, err = s.prepareAnswer(ctx, a)
+			a, err = s.large.prepareAnswer(ctx, a)
 			response = a
 		}
 		if err != nil {
@@ -268,6 +268,14 @@ func (s *Server) handlePanic(ctx context.Context, m *method, p any) error {
 	s.stopAfterPanic(m.full, p)
 	<-ctx.Done()
 	return rpctypes.ErrGRPCStopped
+}
+
+// recoverPanic is deferred by handlers that must not block. After a panic it stops the member, and the call is never
+// answered.
+func (s *Server) recoverPanic(where string) {
+	if cause := recover(); cause != nil {
+		s.stopAfterPanic(where, cause)
+	}
 }
 
 // stopAfterPanic stops the member after the handler named by where panicked with p.

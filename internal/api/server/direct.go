@@ -42,7 +42,7 @@ func directProposal[R access.Proposable](k command.Kind,
 				return false
 			}
 			p := &directCall{s: s, m: m, call: call, start: start, claim: claim}
-			defer p.recoverPanic()
+			defer p.s.recoverPanic(p.m.full)
 			c, err := authorisedCommand(call.Context(), s, access.AsApplied, k, &request, payload)
 			if err != nil {
 				claim.Close()
@@ -97,7 +97,7 @@ func (p *directCall) OnResult(reply machine.Reply, err error, alone bool) {
 
 // serve answers the call with a handler that may wait.
 func (p *directCall) serve(h rawHandler) {
-	defer p.recoverPanic()
+	defer p.s.recoverPanic(p.m.full)
 	a, err := h(p.call.Context(), p.call.Request())
 	if err != nil {
 		p.fail(err)
@@ -109,7 +109,7 @@ func (p *directCall) serve(h rawHandler) {
 // sendAnswer sends a response whose body may be large.
 func (p *directCall) sendAnswer(a *answer) {
 	p.m.counts.sent.Add(1)
-	p.s.chargeBudget(p.call.Context(), a)
+	p.s.large.chargeBudget(p.call.Context(), a)
 	size, count := a.size()
 	p.finish(nil, size, count)
 	p.call.Return(a, nil)
@@ -151,13 +151,6 @@ func (p *directCall) finish(err error, size int, count int64) {
 	p.claim.Close()
 }
 
-// recoverPanic stops the member if the handler has panicked. Such a call is never answered.
-func (p *directCall) recoverPanic() {
-	if cause := recover(); cause != nil {
-		p.s.stopAfterPanic(p.m.full, cause)
-	}
-}
-
 // directRange returns the fast path of KV.Range, which runs on the goroutine that reads the connection. It answers a
 // read of a single key whose latest version is cached, if the read is serializable or needs no wait for a read index.
 // It returns false to leave any other to the ordinary handler.
@@ -178,7 +171,7 @@ func directRange(s *Server, m *method) grpcserver.DirectHandler {
 			return false
 		}
 		p := &directCall{s: s, m: m, call: call, start: start}
-		defer p.recoverPanic()
+		defer p.s.recoverPanic(p.m.full)
 		p.begin()
 		if err = cmp.Or(s.admit(call.Context(), m, &s.unaryVersions), s.checkLearnerRead(&r)); err != nil {
 			p.fail(err)

@@ -54,7 +54,7 @@ func (s *Server) openEventStream(m *method, call streamConn, refusal error) grpc
 	ctx := call.Context()
 	stream := &eventStream{s: s, m: m, call: call, start: time.Now(), requireLeader: wantsLeader(ctx)}
 	stream.returned.Store(s.turnsAway())
-	defer stream.recoverPanic()
+	defer stream.s.recoverPanic(stream.m.full)
 	m.counts.started.Add(1)
 	err := refusal
 	if err == nil {
@@ -82,13 +82,6 @@ type refusedHandler struct{}
 func (refusedHandler) Receive([]byte) {}
 func (refusedHandler) End(error)      {}
 func (refusedHandler) Flush()         {}
-
-// recoverPanic stops the member if the stream handler has panicked. Such a call is never answered.
-func (a *eventStream) recoverPanic() {
-	if cause := recover(); cause != nil {
-		a.s.stopAfterPanic(a.m.full, cause)
-	}
-}
 
 // received counts a request.
 func (a *eventStream) received(request []byte) {

@@ -56,7 +56,7 @@ func (h *historyServer) Versions(r *holdfastpb.VersionsRequest, stream grpc.Serv
 		}()
 		return past.Versions(stream.Context(), r, func(part *holdfastpb.VersionsResponse) error {
 			if stopDeadline == nil {
-				stopDeadline = h.s.startReadDeadline(stream.Context(), h.s.readTime(history.PageBytes))
+				stopDeadline = h.s.large.startReadDeadline(stream.Context(), h.s.large.readTime(history.PageBytes))
 			}
 			part.Header = header
 			defer progress()

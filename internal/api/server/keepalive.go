@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"io"
 	"sync"
@@ -42,16 +41,19 @@ type keepAliveResponse struct {
 // maxIdleAnswers is the largest capacity for answers that an idle stream keeps.
 const maxIdleAnswers = 16
 
-// keepAlive renews the lease of a LeaseKeepAliveRequest if the caller may do so, and queues the answer in k. The leader
+// serve renews the lease of a LeaseKeepAliveRequest if the caller may do so, and queues the answer. The leader
 // answers at once for a lease that was renewed within lease.Grace (Fresh), because every lease gets that much extra
-// time. Other renewals are batched for the log. Errors are gRPC statuses.
-func (s *Server) keepAlive(ctx context.Context, f access.Freshness, request []byte, k *keepAlives) error {
+// time. Other renewals are batched for the log. The error is a gRPC status, and means that nothing was done.
+func (k *keepAliveCall) serve(request []byte, f access.Freshness) error {
+	if k.isOver() {
+		return nil
+	}
 	id, _, err := command.DecodeLeaseKeepAlive(request)
 	if err != nil {
 		return rpcerror.Malformed(err)
 	}
-	if s.node.Auth().Snapshot().Enabled() {
-		if err := s.Access.AuthoriseRenewal(ctx, f, id); err != nil {
+	if k.s.node.Auth().Snapshot().Enabled() {
+		if err := k.s.Access.AuthoriseRenewal(k.call.Context(), f, id); err != nil {
 			return rpcerror.Status(err)
 		}
 	}
@@ -60,15 +62,15 @@ func (s *Server) keepAlive(ctx context.Context, f access.Freshness, request []by
 	alone := k.mu.unanswered == 1 // with earlier requests open, this one must wait for their answers
 	k.mu.Unlock()
 	// If other members could have ended the lease meanwhile, the renewal has to go through the log.
-	if alone && s.node.Current() {
-		now, leading := s.node.ClusterTime()
-		if l, exists := s.node.Leases().Get(id); exists && leading && l.Fresh(now) {
-			k.answer(keepAliveResponse{id, l.TTL, s.node.KV().Revision()})
+	if alone && k.s.node.Current() {
+		now, leading := k.s.node.ClusterTime()
+		if l, exists := k.s.node.Leases().Get(id); exists && leading && l.Fresh(now) {
+			k.answer(keepAliveResponse{id, l.TTL, k.s.node.KV().Revision()})
 			k.notify()
 			return nil
 		}
 	}
-	s.renewals.add(renewal{id: id, stream: k})
+	k.s.renewals.add(renewal{id: id, stream: &k.keepAlives})
 	return nil
 }
 
@@ -151,7 +153,7 @@ func (s *Server) openKeepAlive(a *eventStream) (grpcserver.StreamHandler, error)
 // Receive renews a lease. A refused request ends the stream, and requests after it are ignored. The
 // client may send more once its requests are answered.
 func (k *keepAliveCall) Receive(request []byte) {
-	defer k.recoverPanic()
+	defer k.s.recoverPanic(k.m.full)
 	k.received(request)
 	if k.waits() || k.serve(request, access.AsApplied) != nil {
 		k.later(func() {
@@ -162,21 +164,13 @@ func (k *keepAliveCall) Receive(request []byte) {
 	}
 }
 
-// serve carries out a request. The error is a gRPC status, and means that nothing was done.
-func (k *keepAliveCall) serve(request []byte, f access.Freshness) error {
-	if k.isOver() {
-		return nil
-	}
-	return k.s.keepAlive(k.call.Context(), f, request, &k.keepAlives)
-}
-
 // End ends the stream after all its requests are answered.
 func (k *keepAliveCall) End(why error) { k.later(func() { k.keepAlives.finish(why) }) }
 
 // Flush sends the queued keep-alive responses. It then ends the stream if that is due, or else lets the client send
 // more requests, unless too many are unanswered.
 func (k *keepAliveCall) Flush() {
-	defer k.recoverPanic()
+	defer k.s.recoverPanic(k.m.full)
 	var over bool
 	var err error
 	k.sent, over, err = k.take(k.sent)

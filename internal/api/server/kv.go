@@ -130,11 +130,11 @@ func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
 	s.activity.recordTxnReads(t)
 	if len(reply.Gaps) == 0 {
 		a := s.newAnswer(int64(reply.Revision), reply.Body)
-		s.chargeBudget(ctx, a) // takes the place of the reservation, which a body of some 100 KiB lacks
+		s.large.chargeBudget(ctx, a) // takes the place of the reservation, which a body of some 100 KiB lacks
 		release()
 		return a, nil
 	}
-	a := s.lazyAnswer(ctx, s.newAnswer(int64(reply.Revision), nil).head, reply.Body, reply.Gaps, done)
+	a := s.large.lazyAnswer(ctx, s.newAnswer(int64(reply.Revision), nil).head, reply.Body, reply.Gaps, done)
 	a.lazy.whileAllowed(who, new(*t))
 	if len(reply.Body) > mvcc.TxnUnreservedBytes {
 		a.lazy.unreserve, a.lazy.reserved = release, len(reply.Body)
@@ -245,7 +245,7 @@ func (s *Server) readKeys(ctx context.Context, kv *mvcc.Store, r *command.Range,
 		return a, nil
 	}
 	a.recycle = recycle
-	a.release = s.trackUntilRead(ctx, len(a.body), func() {
+	a.release = s.large.trackUntilRead(ctx, len(a.body), func() {
 		release()
 		leaveGate()
 	})
@@ -265,7 +265,7 @@ func (s *Server) measureKeys(ctx context.Context, kv *mvcc.Store, r *command.Ran
 		return nil, err
 	}
 	head := s.newAnswer(int64(read.Revision), nil).head
-	a := s.lazyAnswer(ctx, head, read.Body, []machine.Gap{{Rows: read.Rows}}, func() { _ = view.Close() })
+	a := s.large.lazyAnswer(ctx, head, read.Body, []machine.Gap{{Rows: read.Rows}}, func() { _ = view.Close() })
 	a.count = read.Count
 	return a, nil
 }

@@ -40,8 +40,8 @@ type lazyBody struct {
 
 // lazyAnswer returns a response that is encoded while the client reads it: head, then body, with the rows of each gap
 // read from the store and inserted at the gap's offset. end is called when the rows are no longer needed.
-func (s *Server) lazyAnswer(ctx context.Context, head, body []byte, gaps []machine.Gap, end func()) *answer {
-	l := &lazyBody{s: s, ctx: ctx, size: len(head) + len(body), ends: []func(){end}}
+func (all *largeAnswers) lazyAnswer(ctx context.Context, head, body []byte, gaps []machine.Gap, end func()) *answer {
+	l := &lazyBody{s: all.s, ctx: ctx, size: len(head) + len(body), ends: []func(){end}}
 	parts, from := []io.Reader{bytes.NewReader(head)}, 0
 	for _, g := range gaps {
 		parts = append(parts, bytes.NewReader(body[from:g.At]), g.Rows)
@@ -95,7 +95,7 @@ func (l *lazyBody) Read(p []byte) (n int, err error) {
 	}
 	if len(p) > smallBody {
 		runtime.Gosched()
-		l.s.lazyWork.Pause(l.ctx)
+		l.s.large.work.Pause(l.ctx)
 	}
 	if n, err = l.parts.Read(p); l.counted {
 		l.s.codec.sent.Add(uint64(n))
@@ -125,51 +125,51 @@ const (
 // prepareAnswer makes a response count against the member's memory limits until the client has read it. A lazy one,
 // which is encoded while it is sent, takes one of a limited number of slots and gets a deadline. It is built in memory
 // instead if the transport cannot send it so, or no slot is free. On failure the response is released.
-func (s *Server) prepareAnswer(ctx context.Context, a *answer) (*answer, error) {
+func (all *largeAnswers) prepareAnswer(ctx context.Context, a *answer) (*answer, error) {
 	switch {
 	case a.lazy == nil:
-		s.chargeBudget(ctx, a)
+		all.chargeBudget(ctx, a)
 		return a, nil
 	case a.lazy.size > grpcserver.MaxMessageBytes:
 		_ = a.lazy.Close()
 		return nil, grpcserver.TooLarge(a.lazy.size)
 	case !access.IsLocal(ctx) && !grpcserver.SendsLazily(ctx):
-		return s.materialize(ctx, a)
+		return all.materialize(ctx, a)
 	}
-	releaseSlot, err := s.lazyAnswers.limiter.Acquire(ctx)
-	if total, _ := s.node.KV().AnswerBudget(); err != nil && int64(a.lazy.size) > total {
+	releaseSlot, err := all.limiter.Acquire(ctx)
+	if total, _ := all.s.node.KV().AnswerBudget(); err != nil && int64(a.lazy.size) > total {
 		_ = a.lazy.Close()
 		return nil, err
 	} else if err != nil {
-		return s.materialize(ctx, a)
+		return all.materialize(ctx, a)
 	}
-	if a.lazy.ends = append(a.lazy.ends, releaseSlot); !s.lazyAnswers.add(a.lazy) {
+	if a.lazy.ends = append(a.lazy.ends, releaseSlot); !all.add(a.lazy) {
 		_ = a.lazy.Close()
 		return nil, rpctypes.ErrGRPCStopped
 	}
-	minReadTime := s.o.Settings.ViewMaxAge
+	minReadTime := all.s.o.Settings.ViewMaxAge
 	if a.lazy.reserved > 0 {
-		minReadTime = s.readTime(a.lazy.size)
+		minReadTime = all.readTime(a.lazy.size)
 	}
-	a.lazy.ends = append(a.lazy.ends, s.startReadDeadline(ctx, minReadTime))
+	a.lazy.ends = append(a.lazy.ends, all.startReadDeadline(ctx, minReadTime))
 	return a, nil
 }
 
 // chargeBudget counts a large answer that was built without a reservation against the budget.
-func (s *Server) chargeBudget(ctx context.Context, a *answer) {
+func (all *largeAnswers) chargeBudget(ctx context.Context, a *answer) {
 	if a.release == nil && len(a.body) > largeBytes {
-		a.release = s.trackUntilRead(ctx, len(a.body), s.node.KV().Charge(int64(len(a.body))))
+		a.release = all.trackUntilRead(ctx, len(a.body), all.s.node.KV().Charge(int64(len(a.body))))
 	}
 }
 
 // materialize builds a response in memory that would otherwise be encoded while it is sent (a lazy answer). It first
 // waits until the memory budget for large responses has room, and closes the lazy answer.
-func (s *Server) materialize(ctx context.Context, a *answer) (*answer, error) {
+func (all *largeAnswers) materialize(ctx context.Context, a *answer) (*answer, error) {
 	defer a.lazy.Close()
 	if a.lazy.reserved > 0 {
 		a.lazy.unreserve() // nobody may wait for the budget while holding a part of it
 	}
-	release, err := s.node.KV().Reserve(ctx, int64(a.lazy.size))
+	release, err := all.s.node.KV().Reserve(ctx, int64(a.lazy.size))
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
@@ -180,5 +180,5 @@ func (s *Server) materialize(ctx context.Context, a *answer) (*answer, error) {
 			return nil, err
 		}
 	}
-	return &answer{body: body, count: a.count, release: s.trackUntilRead(ctx, len(body), release)}, nil
+	return &answer{body: body, count: a.count, release: all.trackUntilRead(ctx, len(body), release)}, nil
 }

@@ -138,7 +138,7 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 	}
 	a := s.newAnswer(revision, body)
 	if len(body) > largeBytes {
-		a.release = s.trackUntilRead(ctx, len(body), release)
+		a.release = s.large.trackUntilRead(ctx, len(body), release)
 	} else {
 		release()
 	}

@@ -59,7 +59,7 @@ func (l *localConn) Invoke(ctx context.Context, name string, request, response a
 			to.TakeLarge(a.Lazy())
 			return nil
 		}
-		if answered, err = l.s.materialize(ctx, a); err != nil {
+		if answered, err = l.s.large.materialize(ctx, a); err != nil {
 			return err
 		}
 	}

@@ -47,7 +47,7 @@ func (s *Server) callOwn(ctx context.Context, method string, request, response p
 	}
 	a, err := s.byName[method].unary(ctx, b)
 	if err == nil && a.lazy != nil {
-		a, err = s.materialize(ctx, a)
+		a, err = s.large.materialize(ctx, a)
 	}
 	if err != nil {
 		return err

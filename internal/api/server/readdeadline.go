@@ -9,6 +9,7 @@ import (
 
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/lib/listener"
+	"holdfast/internal/lib/throttle"
 )
 
 // A large answer holds a part of the budget (the memory for all large answers), or a view of the store, until its
@@ -24,8 +25,8 @@ const (
 // trackUntilRead starts the read deadline of an answer that has reserved size bytes of the budget. It returns the
 // function that the transport calls when it has sent the answer, which may be nil: see listener.ReleaseOnClose. release
 // runs then, or when the connection closes.
-func (s *Server) trackUntilRead(ctx context.Context, size int, release func()) func() {
-	read := s.startReadDeadline(ctx, s.readTime(size))
+func (all *largeAnswers) trackUntilRead(ctx context.Context, size int, release func()) func() {
+	read := all.startReadDeadline(ctx, all.readTime(size))
 	return listener.ReleaseOnClose(ctx, func() {
 		read()
 		release()
@@ -33,15 +34,15 @@ func (s *Server) trackUntilRead(ctx context.Context, size int, release func()) f
 }
 
 // readTime returns the time to read an answer of size bytes while others wait for the budget.
-func (s *Server) readTime(size int) time.Duration {
-	return s.o.ReadTime + time.Duration(size/readRate)*time.Second
+func (all *largeAnswers) readTime(size int) time.Duration {
+	return all.s.o.ReadTime + time.Duration(size/readRate)*time.Second
 }
 
 // startReadDeadline ends the call of ctx unless markRead reports in time that the client has read a large response.
 // It has minTime, or up to --view-max-age while nobody waits for the memory budget of responses. A reset of the
 // stream is tried first. The connection is closed if that is not possible, as with grpc-go and HTTP/1, or if the
 // response is stuck in a write to the socket.
-func (s *Server) startReadDeadline(ctx context.Context, minTime time.Duration) (markRead func()) {
+func (all *largeAnswers) startReadDeadline(ctx context.Context, minTime time.Duration) (markRead func()) {
 	var (
 		mu          sync.Mutex
 		timer       *time.Timer
@@ -55,15 +56,15 @@ func (s *Server) startReadDeadline(ctx context.Context, minTime time.Duration) (
 			defer mu.Unlock()
 			return !done
 		}
-		if _, othersWait := s.node.KV().AnswerBudget(); !othersWait && time.Since(began) < s.o.Settings.ViewMaxAge {
-			timer.Reset(s.o.ReadTime / 10)
+		if _, othersWait := all.s.node.KV().AnswerBudget(); !othersWait && time.Since(began) < all.s.o.Settings.ViewMaxAge {
+			timer.Reset(all.s.o.ReadTime / 10)
 			mu.Unlock()
 			return false
 		}
 		reset = true
-		timer.Reset(s.o.ReadTime / 2)
+		timer.Reset(all.s.o.ReadTime / 2)
 		mu.Unlock() // the reset frees the answer, which calls markRead
-		s.log.Warn("canceling a call: the client did not read a large response in time",
+		all.s.log.Warn("canceling a call: the client did not read a large response in time",
 			zap.String("remote", listener.RemoteAddress(ctx)), zap.Duration("after", time.Since(began)))
 		return !grpcserver.Reset(ctx)
 	}
@@ -82,9 +83,13 @@ func (s *Server) startReadDeadline(ctx context.Context, minTime time.Duration) (
 	}
 }
 
-// lazyAnswers are the answers that are being encoded from a view while their clients read. They must end before the
-// store is closed, and net/http waits neither for WebSockets nor for the handlers of connections that it has closed.
-type lazyAnswers struct {
+// largeAnswers limits the memory and the time that large answers take until their clients have read them.
+//
+// It tracks the lazy ones, which are encoded from a view while their clients read. They must end before the store is
+// closed, and net/http waits neither for WebSockets nor for the handlers of connections that it has closed.
+type largeAnswers struct {
+	s       *Server
+	work    *throttle.Work    // shared by all lazy answers
 	limiter *listener.Limiter // limits their number
 
 	mu      sync.Mutex
@@ -95,14 +100,11 @@ type lazyAnswers struct {
 
 // add tracks a response that is encoded from a view of the store while it is sent, so that stop can wait until it is
 // closed. It returns false if the server has stopped.
-func (all *lazyAnswers) add(l *lazyBody) bool {
+func (all *largeAnswers) add(l *lazyBody) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if all.stopped {
 		return false
-	}
-	if all.open == nil {
-		all.open = map[*lazyBody]struct{}{}
 	}
 	all.open[l] = struct{}{}
 	all.closed.Add(1)
@@ -116,7 +118,7 @@ func (all *lazyAnswers) add(l *lazyBody) bool {
 }
 
 // stop closes the connections of all lazy answers, and waits until their views are closed.
-func (all *lazyAnswers) stop() {
+func (all *largeAnswers) stop() {
 	all.mu.Lock()
 	all.stopped = true
 	for l := range all.open {

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
@@ -74,7 +76,7 @@ func (r *renewals) add(list ...renewal) {
 // run proposes the queued keep-alives in batches until the queue is empty. After each round it waits for the result,
 // but at most renewalWait, so that keep-alives that arrive meanwhile share the next command.
 func (r *renewals) run() {
-	defer r.recoverPanic()
+	defer r.s.recoverPanic(pb.Lease_LeaseKeepAlive_FullMethodName)
 	timer := time.NewTimer(renewalWait)
 	defer timer.Stop()
 	for {
@@ -119,13 +121,6 @@ func batchLength(list []renewal, maxLeases int) int {
 // startsNewLease reports whether a keep-alive is for another lease than the one before it.
 func startsNewLease(list []renewal, i int) bool { return i == 0 || list[i].id != list[i-1].id }
 
-// recoverPanic stops the member after a panic.
-func (r *renewals) recoverPanic() {
-	if p := recover(); p != nil {
-		r.s.stopAfterPanic("/etcdserverpb.Lease/LeaseKeepAlive", p)
-	}
-}
-
 // propose proposes the renewal of the leases. Each request was authorised when it arrived.
 func (r *renewals) propose(list []renewal) *renewCommand {
 	renew := renewRequest{AuthRevision: r.s.node.Auth().Snapshot().Stamp(), IDs: make([]ident.LeaseID, 0, min(len(list), maxRenewals))}
@@ -160,7 +155,7 @@ func (c *renewCommand) OnResult(reply machine.Reply, err error, _ bool) {
 
 // answerDecided passes results to the streams until none is left.
 func (r *renewals) answerDecided() {
-	defer r.recoverPanic()
+	defer r.s.recoverPanic(pb.Lease_LeaseKeepAlive_FullMethodName)
 	for {
 		r.mu.Lock()
 		decided := r.mu.decided

@@ -54,7 +54,6 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/lib/metric"
-	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/lease"
 	"holdfast/internal/state/machine"
@@ -136,16 +135,15 @@ type Server struct {
 	Ports  *ports.Set
 	Access *access.Control
 
-	node        Node
-	front       Front // node as a Front, or nil
-	o           Options
-	log         *zap.Logger
-	header      header
-	codec       *Codec
-	shared      sharedReads
-	lists       listGate
-	lazyAnswers lazyAnswers
-	lazyWork    *throttle.Work // shared by all lazy answers
+	node   Node
+	front  Front // node as a Front, or nil
+	o      Options
+	log    *zap.Logger
+	header header
+	codec  *Codec
+	shared sharedReads
+	lists  listGate
+	large  largeAnswers
 
 	refused       refusedCalls
 	renewals      renewals
@@ -193,9 +191,9 @@ func New(n Node, o Options) *Server {
 	s.grpcHealth.moved = s.moved
 	s.requestMemory = requestmem.NewBudget(max(o.Settings.MaxPendingBytes, minRequests*int64(o.Settings.MaxRequestBytes+ports.OverheadBytes)))
 	s.renewals.s = s
-	s.lazyAnswers.limiter = newBudgetLimiter(n.KV(), "large answers", lazyBytes, minLazyAnswers)
+	s.large = largeAnswers{s: s, work: o.Writers.Work(lazyThrottle), open: map[*lazyBody]struct{}{}}
+	s.large.limiter = newBudgetLimiter(n.KV(), "large answers", lazyBytes, minLazyAnswers)
 	s.backups = newBudgetLimiter(n.KV(), "backups", transferBytes, minTransfers)
-	s.lazyWork = o.Writers.Work(lazyThrottle)
 	s.monitor = newStreamMonitor(s)
 	s.activity.s, s.activity.began, s.activity.beganRevision = s, time.Now(), n.KV().Revision()
 	s.health = newHealthChecks(s)
@@ -247,7 +245,7 @@ func (s *Server) GracefulStop(ctx context.Context) {
 	s.grpcHealth.Shutdown()
 	s.stopOnce.Do(func() { close(s.stopping) })
 	s.Ports.GracefulStop(ctx)
-	s.lazyAnswers.stop()
+	s.large.stop()
 }
 
 // currentHeader returns a response header with the current revision and term.

@@ -46,7 +46,7 @@ func (s *Server) rangeStream(stream grpc.ServerStream, request []byte) error {
 		first := true
 		return view.RangeStream(ctx, r, int(s.o.Settings.MaxRequestBytes), func(chunk mvcc.Answer) error {
 			if first && r.Target != command.TargetKey { // sorting needs the whole result in memory, so the client must read it in time
-				first, stopDeadline = false, s.startReadDeadline(ctx, s.o.ReadTime)
+				first, stopDeadline = false, s.large.startReadDeadline(ctx, s.o.ReadTime)
 			}
 			return s.sendChunk(stream, chunk)
 		})
@@ -60,17 +60,17 @@ func (s *Server) sendChunk(stream grpc.ServerStream, chunk mvcc.Answer) (err err
 	ctx, a := stream.Context(), s.chunkAnswer(chunk)
 	switch {
 	case chunk.Rows != nil: // too large to build: its rows are encoded while the client reads
-		a = s.lazyAnswer(ctx, a.head, a.body, []machine.Gap{{Rows: chunk.Rows}}, func() {})
+		a = s.large.lazyAnswer(ctx, a.head, a.body, []machine.Gap{{Rows: chunk.Rows}}, func() {})
 		defer a.lazy.Close()
-		prepare := s.materialize
+		prepare := s.large.materialize
 		if grpcserver.SendsLazily(ctx) {
-			prepare = s.prepareAnswer
+			prepare = s.large.prepareAnswer
 		}
 		if a, err = prepare(ctx, a); err != nil {
 			return err
 		}
 	case cap(chunk.Body) > largeBytes || chunk.Revision != 0: // the last chunk of a sorted answer holds the reservation of all
-		a.release, a.recycle = s.trackUntilRead(ctx, len(chunk.Body), chunk.Release), chunk.Recycle
+		a.release, a.recycle = s.large.trackUntilRead(ctx, len(chunk.Body), chunk.Release), chunk.Recycle
 	default:
 		chunk.Release()
 	}

@@ -32,13 +32,14 @@ func jitter(connection string, d time.Duration) time.Duration {
 
 // createWatch creates a watcher, or tells the client why it does not. The watcher gets exactly the
 // interval that was authorised. A denial with access.AsApplied is not certain, so it is only returned.
-func (s *Server) createWatch(ctx context.Context, f access.Freshness, w *watch.Stream, r *pb.WatchCreateRequest) error {
+func (w *watchCall) createWatch(f access.Freshness, r *pb.WatchCreateRequest) error {
+	ctx := w.call.Context()
 	key := r.Key
 	if len(key) == 0 {
 		key = []byte{0} // the smallest key
 	}
 	if r.StartRevision < 0 {
-		w.Reject(rpctypes.ErrCompacted.Error())
+		w.stream.Reject(rpctypes.ErrCompacted.Error())
 		return nil
 	}
 	q := watch.Request{
@@ -57,14 +58,14 @@ func (s *Server) createWatch(ctx context.Context, f access.Freshness, w *watch.S
 			q.NoDelete = true
 		}
 	}
-	switch err := s.authoriseWatch(ctx, f, q.Interval); {
+	switch err := w.s.authoriseWatch(ctx, f, q.Interval); {
 	case err == nil:
-		w.Watch(q)
+		w.stream.Watch(q)
 	case f == access.AsApplied:
 		return err
 	default:
-		s.auditRefusal(ctx, &method{name: "Watch"}, err, nil, r)
-		w.Reject(err.Error())
+		w.s.auditRefusal(ctx, &method{name: "Watch"}, err, nil, r)
+		w.stream.Reject(err.Error())
 	}
 	return nil
 }

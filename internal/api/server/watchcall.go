@@ -65,7 +65,7 @@ func (s *Server) openWatch(a *eventStream) (grpcserver.StreamHandler, error) {
 // Receive carries out a WatchRequest. The client gets flow-control credit for more requests only while the queue of its
 // responses has room.
 func (w *watchCall) Receive(request []byte) {
-	defer w.recoverPanic()
+	defer w.s.recoverPanic(w.m.full)
 	w.received(request)
 	if w.waits() || w.serve(request, access.AsApplied) != nil {
 		w.later(func() {
@@ -83,7 +83,7 @@ func (w *watchCall) Receive(request []byte) {
 func (w *watchCall) serve(request []byte, f access.Freshness) error {
 	var create pb.WatchCreateRequest
 	if readCreate(request, &create) {
-		return w.s.createWatch(w.call.Context(), f, w.stream, &create)
+		return w.createWatch(f, &create)
 	}
 	claim, err := w.s.reserve(w.call.Context(), w.m, request)
 	if err != nil {
@@ -96,7 +96,7 @@ func (w *watchCall) serve(request []byte, f access.Freshness) error {
 	}
 	switch {
 	case r.GetCreateRequest() != nil:
-		return w.s.createWatch(w.call.Context(), f, w.stream, r.GetCreateRequest())
+		return w.createWatch(f, r.GetCreateRequest())
 	case r.GetCancelRequest() != nil:
 		w.stream.Cancel(r.GetCancelRequest().WatchId)
 	case r.GetProgressRequest() != nil:
@@ -115,7 +115,7 @@ func (w *watchCall) End(why error) {
 // Flush sends the responses that wait for the client. If some remain, it asks to be called again; otherwise it lets the
 // client send more requests.
 func (w *watchCall) Flush() {
-	defer w.recoverPanic()
+	defer w.s.recoverPanic(w.m.full)
 	list := responses.Get().(*[]watch.Response)
 	*list = w.stream.Take((*list)[:0])
 	for i := range *list {
