@@ -14,7 +14,6 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/auth"
-	"holdfast/internal/state/changelog"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -38,15 +37,6 @@ type Node interface {
 	// Corrupt reports whether the member refuses reads and writes, because its state is known to be
 	// wrong or no majority agrees on a state. It is called for each request and must be cheap.
 	Corrupt() bool
-}
-
-// Audit is the cluster's record of changes and their callers (the changelog).
-type Audit interface {
-	// ChangelogEnabled reports whether the cluster records callers, refused requests and logins. It is
-	// called for each change and must be cheap.
-	ChangelogEnabled() bool
-	// Notice records a refused request, or a login that needs no entry of the log. It must not block.
-	Notice(n changelog.Notice)
 }
 
 // Options are the settings of a Control, and the parts of the member that it uses.

@@ -75,3 +75,19 @@ func (s *Server) holdfastHeader(revision ident.Revision) *holdfastpb.ResponseHea
 	h := s.header.message(revision, s.node.Status().Term)
 	return &holdfastpb.ResponseHeader{ClusterId: h.ClusterId, MemberId: h.MemberId, Revision: h.Revision, RaftTerm: h.RaftTerm}
 }
+
+// Hash serves Cluster.Hash: the hash of the keys at r.Revision as an etcd compacted at r.Compacted would compute it, so
+// that the two can be compared.
+func (c *holdfastClusterServer) Hash(ctx context.Context, r *holdfastpb.HashRequest) (*holdfastpb.HashResponse, error) {
+	h, err := c.s.node.KV().EtcdHash(ctx, max(ident.Revision(r.Revision), 0), ident.Revision(r.Compacted))
+	if err != nil {
+		return nil, c.s.readFailed(err)
+	}
+	return &holdfastpb.HashResponse{
+		Header:    c.s.holdfastHeader(c.s.node.KV().Revision()),
+		Hash:      h.Hash,
+		Revision:  int64(h.Revision),
+		Compacted: int64(h.Compacted),
+		Unordered: h.Unordered,
+	}, nil
+}
