@@ -16,7 +16,7 @@ import (
 )
 
 // A Login is a password that this member has verified for calls within the process. A permit ends a long call when its
-// Caller loses a right that the call has used. The source is the cluster that this one copies during a migration.
+// caller loses a right that the call has used. The source is the cluster that this one copies during a migration.
 
 // Caller is the identity of a request and the auth snapshot that resolved it. The zero identity has no name.
 type Caller struct {

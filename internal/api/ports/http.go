@@ -125,7 +125,7 @@ func withTLS(h http.Handler) http.Handler {
 	})
 }
 
-// ClientAddress returns the address of an HTTP request's client. A call through Local whose peer
+// ClientAddress returns the address of an HTTP request's client. A call within the process whose peer
 // has this address counts for the client's connection.
 func ClientAddress(r *http.Request) net.Addr {
 	if c, ok := r.Context().Value(connectionKey{}).(*listener.Conn); ok {

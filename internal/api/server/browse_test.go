@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,11 +12,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/feature/diagnose/activity"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/state/changelog"
 )
 
 // level returns the final names of a level as text, as a user sees them.
@@ -323,6 +326,50 @@ func TestQueuesWithLongNames(t *testing.T) {
 		}
 		if more = r.More; more != (seen < locks) {
 			t.Fatalf("more is %v after %d locks", more, seen)
+		}
+	}
+}
+
+// notices is an Audit that keeps the methods of refused requests.
+type notices struct {
+	noAudit
+	methods []string
+}
+
+func (*notices) ChangelogEnabled() bool      { return true }
+func (a *notices) Notice(n changelog.Notice) { a.methods = append(a.methods, n.Method) }
+
+// Browse and History register their own RPCs. A learner and a member in quarantine still refuse all but the listed
+// ones, and a denial is audited.
+func TestRulesOfBrowseAndHistory(t *testing.T) {
+	learner, corrupt, audit := newFakeNode(t), newFakeNode(t), new(notices)
+	learner.mu.status.Learner = true
+	corrupt.refusing = make(chan struct{})
+	close(corrupt.refusing)
+	guarded := New(newWorld(t, Options{}).node, Options{Audit: audit})
+	for _, c := range []struct {
+		s       *Server
+		refusal error
+		others  string
+	}{
+		{New(learner, Options{}), rpctypes.ErrGRPCNotSupportedForLearner, "[Archive Busiest Figures]"},
+		{New(corrupt, Options{}), rpctypes.ErrGRPCCorrupt, "[Archive Figures]"},
+		{guarded, rpctypes.ErrGRPCUserEmpty, "[]"},
+	} {
+		var others []string
+		for _, m := range c.s.methods {
+			if m.service != "holdfast.v1.Browse" && m.service != "holdfast.v1.History" {
+				continue
+			}
+			if err := callWithoutReading(timeout(t), c.s, m); !errors.Is(err, c.refusal) {
+				others = append(others, m.name)
+			}
+			if c.s == guarded && !slices.Contains(audit.methods, m.name) {
+				t.Errorf("the denial of %s is not audited", m.name)
+			}
+		}
+		if slices.Sort(others); fmt.Sprint(others) != c.others {
+			t.Errorf("%v are not refused with %q, want %s", others, c.refusal, c.others)
 		}
 	}
 }

@@ -297,8 +297,8 @@ func unimplemented(service, name string) error {
 	return status.Errorf(codes.Unimplemented, "this version of Holdfast does not serve %s/%s", service, name)
 }
 
-// readFailed is rpcerror.Status for a read. A read that finds damage in the store stops the member: damaged data must not be
-// served, and the extent of the damage is unknown.
+// readFailed is rpcerror.Status for a read. A read that finds damage in the store stops the member: damaged data
+// must not be served, and the extent of the damage is unknown.
 func (s *Server) readFailed(err error) error {
 	if _, ok := errors.AsType[*store.Corruption](err); ok {
 		s.o.Fail(fmt.Errorf("read the store: %w", err))

@@ -130,14 +130,17 @@ func (h *healthChecks) readyzFailures(ctx context.Context) (failed []string) {
 	return failed
 }
 
+// healthResponse is the body of a response of /health.
+type healthResponse struct {
+	Health string `json:"health"`
+	Reason string `json:"reason"`
+}
+
 // serveHealth serves /health, the older form: a JSON object that says "true" or "false" with a reason.
 func (h *healthChecks) serveHealth(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	reason := h.reason(r.Context(), query.Get("serializable") == "true", query["exclude"])
-	answer := struct {
-		Health string `json:"health"`
-		Reason string `json:"reason"`
-	}{"true", reason}
+	answer := healthResponse{"true", reason}
 	if reason == "" {
 		h.succeeded.Add(1)
 		writeJSON(w, answer)
@@ -146,10 +149,7 @@ func (h *healthChecks) serveHealth(w http.ResponseWriter, r *http.Request) {
 	h.failed.Add(1)
 	answer.Health = "false"
 	h.s.log.Warn("the health check failed", zap.String("reason", reason))
-	body, err := json.Marshal(answer)
-	if err != nil {
-		body = []byte(reason)
-	}
+	body, _ := json.Marshal(answer) // it has only strings
 	http.Error(w, string(body), http.StatusServiceUnavailable)
 }
 

@@ -38,11 +38,7 @@ func serveVersion(w http.ResponseWriter, _ *http.Request) {
 }
 
 func writeJSON(w http.ResponseWriter, v any) {
-	b, err := json.Marshal(v)
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
-		return
-	}
+	b, _ := json.Marshal(v) // all callers pass only strings
 	_, _ = w.Write(b)
 }
 

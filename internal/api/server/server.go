@@ -132,8 +132,8 @@ type Integrity interface {
 
 // Server serves the API of one member. All methods may be called from any goroutine.
 type Server struct {
-	Ports  *ports.Set
-	Access *access.Control
+	Ports  *ports.Set      // serves the connections
+	Access *access.Control // identifies and authorises the callers
 
 	node   Node
 	front  Front // node as a Front, or nil
@@ -153,11 +153,11 @@ type Server struct {
 	activity      activityRecorder
 	lastBackup    atomic.Pointer[countedBackup]
 
-	methods        []*method // every registered RPC, in the order of registration
-	unaryVersions  clientVersions
-	streamVersions clientVersions
+	methods        []*method          // every registered RPC, in the order of registration
 	byName         map[string]*method // by their full names
 	services       []*grpc.ServiceDesc
+	unaryVersions  clientVersions
+	streamVersions clientVersions
 	streams        *listener.Limiter // limits streaming calls
 	backups        *listener.Limiter
 	grpcHealth     *grpcHealth

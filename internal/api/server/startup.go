@@ -68,8 +68,5 @@ func (e *StartupServer) serveLive(w http.ResponseWriter, r *http.Request) {
 func (e *StartupServer) serveHealth(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(http.StatusServiceUnavailable)
-	writeJSON(w, struct {
-		Health string `json:"health"`
-		Reason string `json:"reason"`
-	}{"false", "STARTING: " + e.o.Awaited()})
+	writeJSON(w, healthResponse{"false", "STARTING: " + e.o.Awaited()})
 }

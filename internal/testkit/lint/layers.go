@@ -61,7 +61,7 @@ var bans = []struct {
 }{
 	{machineParts, machineParts, "only machine joins its parts"},
 	{[]string{"."}, []string{"github.com/spf13/cobra", "github.com/olekukonko/tablewriter"}, "a program that embeds a member does not link the command line"},
-	{[]string{"internal/cli"}, []string{"internal/api/server", "internal/daemon"}, "a command uses the API, like any other client"},
+	{[]string{"internal/cli"}, []string{"internal/api/server", "internal/api/access", "internal/api/locks", "internal/daemon"}, "a command uses the API, like any other client"},
 	{commandParts, []string{"internal/cli/client", "internal/cli/admin"}, "what the commands share knows none of them"},
 	{deterministic, []string{"net", "math/rand", "crypto/rand", "google.golang.org/grpc", "go.uber.org/zap"}, "messages, random numbers and log lines are passed in and out (I5)"},
 }
