@@ -15,9 +15,10 @@ import (
 // date, and after Shutdown.
 type grpcHealth struct {
 	*grpchealth.Server
-	state func() (health.State, <-chan struct{}) // Options.Health
-	moved func() error                           // Server.moved
-	mu    sync.Mutex                             // orders the calls of refresh
+	state  func() (health.State, <-chan struct{}) // Options.Health
+	moved  func() error                           // Server.moved
+	mu     sync.Mutex                             // orders the calls of refresh
+	status healthpb.HealthCheckResponse_ServingStatus
 }
 
 // refresh adopts the member's health. It returns a channel that is closed when that changes.
@@ -29,7 +30,10 @@ func (h *grpcHealth) refresh() (changed <-chan struct{}) {
 	if state.TurnsAway || h.moved() != nil {
 		status = healthpb.HealthCheckResponse_NOT_SERVING
 	}
-	h.SetServingStatus("", status)
+	if status != h.status { // setting it wakes every stream, and each stream calls refresh once a second
+		h.status = status
+		h.SetServingStatus("", status)
+	}
 	return changed
 }
 
