@@ -162,12 +162,15 @@ func (c *clientEnd) SendMsg(m any) error {
 	select {
 	case c.requests <- encoded:
 		return nil
+	case <-c.ctx.Done(): // this also follows the end of the handler, whose error must take precedence
+	}
+	select {
 	case <-c.ended:
 		if c.single {
 			return nil // RecvMsg returns the reason
 		}
 		return io.EOF
-	case <-c.ctx.Done():
+	default:
 		return status.FromContextError(c.ctx.Err()).Err()
 	}
 }

@@ -1,10 +1,13 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -29,5 +32,22 @@ func TestLocalLeaves(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-released
+	}
+}
+
+// A stream that is refused before its request is sent reports the refusal, and not a cancellation.
+func TestLocalRefusalBeforeRequest(t *testing.T) {
+	f := newFakeNode(t)
+	f.mu.status.Learner = true
+	local := New(f, Options{}).Local()
+	for range 30 {
+		stream, err := local.NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true}, pb.KV_RangeStream_FullMethodName)
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-stream.Context().Done()
+		if err := cmp.Or(stream.SendMsg(&pb.RangeRequest{}), stream.RecvMsg(nil)); !errors.Is(err, rpctypes.ErrGRPCNotSupportedForLearner) {
+			t.Fatalf("the caller gets %v", err)
+		}
 	}
 }
