@@ -23,7 +23,9 @@ import (
 // A closed etcd may still renew leases for a client that was left there at the cut-over. That client believes
 // that it holds its locks, so its lease must not end in the cluster. To notice it, this process asks for the
 // remaining time of a lease just before it renews it. An etcd rounds that down to seconds, so the question comes
-// just after a whole number of seconds. Then the answer shows nearly every renewal since the last own one.
+// just after a whole number of seconds. Then the answer shows nearly every renewal since the last own one
+// (see source.WatchedLease). Unlike a cluster that watches a fenced source, this process cannot wait until a lease is
+// about to run out: a process that takes over from it needs the rest of the TTL.
 
 const (
 	maxRenewInterval = 20 * time.Second
@@ -37,13 +39,12 @@ const (
 
 // targetLease is a lease at the target. leases.mu guards the fields that change.
 type targetLease struct {
+	source.WatchedLease
 	id        int64
-	ttl       time.Duration
 	inherited bool      // the target had it before this process came, so a client there may hold it
 	renewed   time.Time // when this process last got the answer to a renewal
 
-	noticed    time.Time // when a renewal of a client was last seen
-	straggler  bool      // the last two of them came within one TTL; a single one may be an election at the target
+	straggler  bool      // the last two renewals of a client came within one TTL; a single one may be an election at the target
 	warned     bool      // the user was told of that client
 	relayUntil time.Time // until when each renewal at the target is also made in the cluster
 	shifted    bool      // the last check without a result has postponed the renewal
@@ -53,7 +54,7 @@ type targetLease struct {
 
 // due reports whether this process has to renew the lease.
 func (t *targetLease) due(now time.Time) bool {
-	interval := min(t.ttl/4, maxRenewInterval)
+	interval := min(t.TTL/4, maxRenewInterval)
 	if t.inherited {
 		interval = max(interval.Truncate(time.Second), time.Second) + clockSlack
 	}
@@ -63,10 +64,10 @@ func (t *targetLease) due(now time.Time) bool {
 // observe takes the time that the lease has left at the etcd, as asked at a moment. If it ends later than this process's own
 // renewal explains, a client has renewed it, and it is then renewed in the cluster too, for a whole TTL. A client's renewal that
 // coincides with an own one cannot be seen, so meanwhile every second own renewal without such a sign is delayed by phaseShift.
-func (t *targetLease) observe(asked time.Time, left time.Duration) {
-	if !t.renewed.IsZero() && asked.Add(left).After(t.renewed.Add(t.ttl)) {
-		t.straggler, t.noticed = asked.Sub(t.noticed) < t.ttl, asked
-		t.relayUntil = asked.Add(t.ttl)
+func (t *targetLease) observe(asked, answered time.Time, left time.Duration) {
+	if before := t.Noticed; t.RenewedByOther(asked, answered, left, 0) {
+		t.straggler = asked.Sub(before) < t.TTL
+		t.relayUntil = asked.Add(t.TTL)
 	} else if asked.Before(t.relayUntil) && t.notBefore.Before(t.renewed) {
 		if t.shifted = !t.shifted; t.shifted {
 			t.notBefore = asked.Add(phaseShift)
@@ -80,7 +81,8 @@ func (l *leases) inherit(id, seconds int64) {
 	ttl := time.Duration(seconds) * time.Second
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.byID[id] = &targetLease{id: id, ttl: ttl, inherited: true, relay: true, relayUntil: time.Now().Add(min(ttl, maxRenewInterval))}
+	l.byID[id] = &targetLease{WatchedLease: source.WatchedLease{TTL: ttl}, id: id,
+		inherited: true, relay: true, relayUntil: time.Now().Add(min(ttl, maxRenewInterval))}
 }
 
 // keepAlive renews the leases of the target etcd until ctx ends, because an expiry would make a revision that the cluster does
@@ -117,7 +119,7 @@ func (l *leases) due() (due []*targetLease, shortest time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, t := range l.byID {
-		switch shortest = min(shortest, t.ttl); {
+		switch shortest = min(shortest, t.TTL); {
 		case !t.due(now):
 		case t.inherited:
 			inherited = append(inherited, t)
@@ -125,7 +127,7 @@ func (l *leases) due() (due []*targetLease, shortest time.Duration) {
 			due = append(due, t)
 		}
 	}
-	slices.SortFunc(inherited, func(a, b *targetLease) int { return a.renewed.Add(a.ttl).Compare(b.renewed.Add(b.ttl)) })
+	slices.SortFunc(inherited, func(a, b *targetLease) int { return a.renewed.Add(a.TTL).Compare(b.renewed.Add(b.TTL)) })
 	return append(inherited[:min(len(inherited), maxChecksPerTick)], due...), shortest
 }
 
@@ -148,7 +150,7 @@ func (l *leases) checkForClients(ctx context.Context, at *target, due []*targetL
 				unchecked = append(unchecked, t)
 				return
 			}
-			if t.observe(asked, time.Duration(a.TTL)*time.Second); t.straggler && !t.warned {
+			if t.observe(asked, time.Now(), time.Duration(a.TTL)*time.Second); t.straggler && !t.warned {
 				t.warned = true
 				l.warn("a client renews the lease %016x at the etcd, so it is kept alive in this cluster: point that client at this cluster", uint64(t.id))
 			}
@@ -166,8 +168,8 @@ func (l *leases) stragglers() (first []*holdfastpb.FollowStraggler, count int64)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, t := range l.byID {
-		if t.straggler && time.Since(t.noticed) < t.ttl {
-			first = append(first, &holdfastpb.FollowStraggler{Lease: t.id, Ttl: int64(t.ttl / time.Second)})
+		if t.straggler && time.Since(t.Noticed) < t.TTL {
+			first = append(first, &holdfastpb.FollowStraggler{Lease: t.id, Ttl: int64(t.TTL / time.Second)})
 		}
 	}
 	slices.SortFunc(first, func(a, b *holdfastpb.FollowStraggler) int { return cmp.Compare(a.Lease, b.Lease) })
@@ -240,6 +242,7 @@ func (l *leases) renewOn(ctx context.Context, s *renewals, some []*targetLease) 
 	defer l.mu.Unlock()
 	for _, t := range some {
 		t.renewed = time.Now()
+		t.RecordRenewal(t.renewed)
 	}
 	return ttls, nil
 }

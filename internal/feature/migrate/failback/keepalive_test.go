@@ -36,7 +36,9 @@ func TestRelayModel(t *testing.T) {
 			}
 		}
 		delay := func() time.Duration { return time.Duration(r.Int64N(int64(20 * time.Millisecond))) }
-		l := &targetLease{ttl: ttl, inherited: true, renewed: now, relayUntil: now.Add(min(ttl, maxRenewInterval))}
+		l := &targetLease{inherited: true, renewed: now, relayUntil: now.Add(min(ttl, maxRenewInterval))}
+		l.TTL = ttl
+		l.RecordRenewal(now)
 		for ; now.Before(endsHere); pass(renewTick) {
 			if now.After(endsThere) || now.After(leaves.Add(3*ttl)) {
 				t.Fatalf("seed %d: %v after the client has left, a lease of %v has %v here and %v there", seed, now.Sub(leaves), ttl, endsHere.Sub(now), endsThere.Sub(now))
@@ -46,11 +48,12 @@ func TestRelayModel(t *testing.T) {
 			}
 			asked := now
 			pass(delay())
-			l.observe(asked, endsThere.Sub(now).Truncate(time.Second))
+			l.observe(asked, now, endsThere.Sub(now).Truncate(time.Second))
 			if pass(delay()); l.due(now) {
 				endsThere = now.Add(ttl)
 				pass(delay())
 				l.renewed = now
+				l.RecordRenewal(now)
 			}
 			if l.relay {
 				endsHere, l.relay = now.Add(ttl), false

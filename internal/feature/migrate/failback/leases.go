@@ -107,7 +107,7 @@ func (l *leases) get(id int64) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if t := l.byID[id]; t != nil {
-		return int64(t.ttl / time.Second)
+		return int64(t.TTL / time.Second)
 	}
 	return 0
 }
@@ -116,7 +116,7 @@ func (l *leases) get(id int64) int64 {
 func (l *leases) set(id, ttl int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.byID[id] = &targetLease{id: id, ttl: time.Duration(ttl) * time.Second}
+	l.byID[id] = &targetLease{id: id, WatchedLease: source.WatchedLease{TTL: time.Duration(ttl) * time.Second}}
 }
 
 func (l *leases) forget(id int64) {

@@ -23,8 +23,8 @@ import (
 // left there) thus believes that it holds its locks, and its lease must not end here. The leader also renews all leases
 // at the source: one that runs out behind the fence would end as soon as a failback lowers the fence.
 //
-// To tell the two apart, the leader renews a lease only when it is about to run out, and knows by when it ends
-// at the latest. If the source names a later end, a client has renewed it.
+// To tell the two apart, the leader renews a lease only when it is about to run out, so that it hides no
+// renewal of a client from source.WatchedLease.
 
 const (
 	leaseTick    = 250 * time.Millisecond
@@ -43,12 +43,11 @@ const (
 
 // sourceLease is what is known of a lease at the source.
 type sourceLease struct {
-	id               ident.LeaseID
-	ttl              time.Duration
-	term             uint64    // of the source; 0 until the leader has renewed the lease
-	earliest, latest time.Time // between which it ends
-	checked          time.Time
-	renewed          time.Time // when a client's renewal was last noticed
+	source.WatchedLease
+	id       ident.LeaseID
+	term     uint64    // of the source; 0 until the leader has renewed the lease
+	earliest time.Time // before which it does not end
+	checked  time.Time
 }
 
 // leaseSample is an answer of the source about a lease, made between asked and answered.
@@ -59,39 +58,36 @@ type leaseSample struct {
 }
 
 // renewAt returns when the leader has to renew the lease at the source.
-func (l *sourceLease) renewAt() time.Time { return l.earliest.Add(-max(l.ttl/3, leaseLeast)) }
+func (l *sourceLease) renewAt() time.Time { return l.earliest.Add(-max(l.TTL/3, leaseLeast)) }
 
 // due reports whether to look at the lease. endsHere is its end in this cluster, or the zero time.
 func (l *sourceLease) due(now, endsHere time.Time) bool {
 	closely := now.Add(leaseClosely)
-	return now.Sub(l.checked) >= min(l.ttl/8, leasePause) || closely.After(l.renewAt()) || !endsHere.IsZero() && closely.After(endsHere)
+	return now.Sub(l.checked) >= min(l.TTL/8, leasePause) || closely.After(l.renewAt()) || !endsHere.IsZero() && closely.After(endsHere)
 }
 
 // observe updates the bounds between which the lease ends at the source from an answer, whose clock may be off by slack.
 // renewHere reports that a client may have renewed it there, because it ends later than was possible, so this cluster must renew
 // it too. renewAtSource reports that it is about to run out there, or that its end is unknown.
 func (l *sourceLease) observe(s leaseSample, slack time.Duration) (renewHere, renewAtSource bool) {
-	l.ttl, l.checked = s.ttl, s.answered
+	l.TTL, l.checked = s.ttl, s.answered
 	if s.left < 0 { // it has run out, and the source cannot renew it any more
-		l.earliest = s.answered.Add(leasePause + max(l.ttl/3, leaseLeast))
+		l.earliest = s.answered.Add(leasePause + max(l.TTL/3, leaseLeast))
 		return false, false
 	}
 	if s.term != l.term || s.left > s.ttl { // an election has renewed it, or nothing is known: a client may have, too
 		return true, true
 	}
-	earliest, latest := s.asked.Add(s.left), s.answered.Add(min(s.left+time.Second, s.ttl))
-	if renewHere = earliest.After(l.latest.Add(slack)); renewHere {
-		l.latest, l.renewed = latest, s.answered
-	}
-	if earliest.After(l.earliest) {
+	if earliest := s.asked.Add(s.left); earliest.After(l.earliest) {
 		l.earliest = earliest
 	}
-	return renewHere, s.answered.After(l.renewAt())
+	return l.RenewedByOther(s.asked, s.answered, s.left, slack), s.answered.After(l.renewAt())
 }
 
 // recordRenewal records that the leader has renewed the lease between asked and answered.
 func (l *sourceLease) recordRenewal(asked, answered time.Time, term uint64) {
-	l.earliest, l.latest, l.term = asked.Add(l.ttl), answered.Add(l.ttl), term
+	l.earliest, l.term = asked.Add(l.TTL), term
+	l.RecordRenewal(answered)
 }
 
 // leaseRelay watches the leases of a fenced source.
@@ -157,7 +153,7 @@ func (s *leaseRelay) list(ctx context.Context, r *source.Remote) error {
 	for _, id := range ids {
 		if leases[id] = s.leases[id]; leases[id] == nil {
 			here, _ := s.Node.Leases().Get(id)
-			leases[id] = &sourceLease{id: id, ttl: time.Duration(here.TTL) * time.Second}
+			leases[id] = &sourceLease{id: id, WatchedLease: source.WatchedLease{TTL: time.Duration(here.TTL) * time.Second}}
 		}
 	}
 	// An etcd asks its leader for the time of a lease. Another member of Holdfast knows it up to an entry.
@@ -183,7 +179,7 @@ func (s *leaseRelay) due() (short []*sourceLease) {
 		}
 		switch {
 		case !l.due(now, endsHere):
-		case l.ttl > longLease:
+		case l.TTL > longLease:
 			long = append(long, l)
 		default:
 			short = append(short, l)
@@ -201,13 +197,13 @@ func (s *leaseRelay) checkLease(ctx context.Context, r *source.Remote, l *source
 	if err != nil {
 		return false, err
 	}
-	before := l.renewed
+	before := l.Noticed
 	seconds := func(n int64) time.Duration { return time.Duration(min(n, command.MaxLeaseTTL)) * time.Second }
 	renewHere, renewAtSource := l.observe(leaseSample{asked, time.Now(), seconds(a.TTL), seconds(a.GrantedTTL), a.Header.GetRaftTerm()}, s.slack)
 	if k := s.failback.Load(); k != nil && k.Target == uint64(r.Cluster) && time.Since(k.at) < returnBegins {
-		l.renewed = before // a failback renews all leases, so no client is named
+		l.Noticed = before // a failback renews all leases, so no client is named
 	}
-	if before.IsZero() && !l.renewed.IsZero() {
+	if before.IsZero() && !l.Noticed.IsZero() {
 		s.Logger.Warn("a client renews its lease at the source, which accepts no writes: point the client at this cluster", zap.Stringer("lease", l.id))
 	}
 	if renewAtSource {
@@ -218,7 +214,7 @@ func (s *leaseRelay) checkLease(ctx context.Context, r *source.Remote, l *source
 		if _, err := r.KeepAlive(ctx, []ident.LeaseID{l.id}); err == nil {
 			l.recordRenewal(asked, time.Now(), a.Header.GetRaftTerm())
 		} else {
-			l.latest = time.Now().Add(l.ttl) // it may have been renewed nevertheless
+			l.RecordRenewal(time.Now()) // it may have been renewed nevertheless
 		}
 	}
 	return renewHere, nil
@@ -231,9 +227,9 @@ const maxStragglers = 100
 func (s *leaseRelay) publish() {
 	var found []*holdfastpb.FollowStraggler
 	for _, l := range s.leases {
-		if !l.renewed.IsZero() && time.Since(l.renewed) < l.ttl {
+		if !l.Noticed.IsZero() && time.Since(l.Noticed) < l.TTL {
 			_, exists := s.Node.Leases().Get(l.id)
-			found = append(found, &holdfastpb.FollowStraggler{Lease: int64(l.id), Ttl: int64(l.ttl / time.Second), Ended: !exists})
+			found = append(found, &holdfastpb.FollowStraggler{Lease: int64(l.id), Ttl: int64(l.TTL / time.Second), Ended: !exists})
 		}
 	}
 	slices.SortFunc(found, func(a, b *holdfastpb.FollowStraggler) int { return cmp.Compare(a.Lease, b.Lease) })

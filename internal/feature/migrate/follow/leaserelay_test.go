@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"holdfast/internal/feature/migrate/source"
 )
 
 // TestStragglers plays a source, a leader and a client on a clock of its own. A lease that the client renews at the source does not end
@@ -23,7 +25,7 @@ func TestStragglers(t *testing.T) {
 			}
 		}
 		delay := func() time.Duration { return time.Duration(r.Int64N(int64(20 * time.Millisecond))) }
-		l := &sourceLease{ttl: ttl}
+		l := &sourceLease{WatchedLease: source.WatchedLease{TTL: ttl}}
 		for ; now.Before(endsHere); pass(leaseTick) {
 			if now.After(endsThere) || now.After(leaves.Add(2*ttl+leaseClosely)) {
 				t.Fatalf("seed %d: %v after the client has left, a lease of %v has %v here and %v there", seed, now.Sub(leaves), ttl, endsHere.Sub(now), endsThere.Sub(now))
