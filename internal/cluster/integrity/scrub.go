@@ -72,7 +72,8 @@ func (g *Guard) scrub(ctx context.Context) error {
 		}
 	}
 	started := g.node.Clock.Now()
-	reading := &readThrottle{guard: g, ctx: ctx, store: h, since: started}
+	wait := func(d time.Duration) error { return node.Sleep(ctx, g.node.Clock, d) }
+	reading := &readThrottle{guard: g, store: h, Scan: throttle.Scan{Share: scrubThrottle, Now: g.node.Clock.Now, Wait: wait, Resumed: started}}
 	if err := g.scrubTables(db, &progress, reading); err != nil {
 		return err
 	}
@@ -142,33 +143,19 @@ func (g *Guard) countDamage(err error) error {
 
 // readThrottle makes a long read pause between its pieces.
 type readThrottle struct {
+	throttle.Scan
 	guard *Guard
-	ctx   context.Context // ends when the node stops or fails
 	store *node.Handle
-	since time.Duration // when the last pause ended
-	owed  time.Duration // pauses that were too short for a timer, to be made up later
 	bytes int64
 }
-
-// minPause is the shortest pause that is worth a timer.
-const minPause = 2 * time.Millisecond
 
 // pause is called before a piece of this many bytes is read. It sleeps as long as ScrubBytes and scrubThrottle demand,
 // and returns errInterrupted if the node stops or the store was replaced.
 func (r *readThrottle) pause(bytes int) error {
-	g, clock := r.guard, r.guard.node.Clock
 	r.bytes += int64(bytes)
-	g.Metrics.scrubBytes.Add(float64(bytes))
-	worked := clock.Now() - r.since
-	r.owed += max(time.Duration(float64(bytes)/float64(g.node.Settings.ScrubBytes)*float64(time.Second)), scrubThrottle.After(worked))
-	if r.owed >= minPause {
-		if node.Sleep(r.ctx, clock, r.owed) != nil {
-			return errInterrupted
-		}
-		r.owed = 0
-	}
-	r.since = clock.Now()
-	if r.store.Err() != nil {
+	r.guard.Metrics.scrubBytes.Add(float64(bytes))
+	least := time.Duration(float64(bytes) / float64(r.guard.node.Settings.ScrubBytes) * float64(time.Second))
+	if r.Pause(least) != nil || r.store.Err() != nil {
 		return errInterrupted
 	}
 	return nil

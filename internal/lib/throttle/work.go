@@ -100,3 +100,29 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 		return true
 	}
 }
+
+// Scan throttles a long read by one goroutine, on a clock that may be simulated.
+type Scan struct {
+	Share
+	Now     func() time.Duration
+	Wait    func(time.Duration) error
+	Resumed time.Duration // when the scan began, or its last pause ended
+	owed    time.Duration // pauses that were too short for a timer
+}
+
+// minPause is the shortest pause that is worth a timer.
+const minPause = 2 * time.Millisecond
+
+// Pause is called between two pieces of work. It calls Wait with the pause for the work since the last one, or with
+// least if that is longer.
+func (s *Scan) Pause(least time.Duration) (err error) {
+	worked := s.Now() - s.Resumed
+	if worked < s.MinWork {
+		return nil
+	}
+	if s.owed += max(least, s.After(worked)); s.owed >= minPause {
+		s.owed, err = 0, s.Wait(s.owed)
+	}
+	s.Resumed = s.Now()
+	return err
+}

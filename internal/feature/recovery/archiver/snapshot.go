@@ -10,6 +10,7 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
 )
@@ -68,52 +69,42 @@ func (snap *snapshot) position() archive.Position {
 }
 
 // eachRow visits the whole state as a base backup has it: users, roles and leases, and then the latest version of each key.
-// The row is valid during the call. It slows down while the member applies entries; see throttle.
+// The row is valid during the call. It slows down while the member applies entries.
 func (a *Archiver) eachRow(ctx context.Context, snap *snapshot, visit func(*archive.Row) error) error {
-	throttle := throttle{node: a.Node, clock: a.Clock, resumedAt: a.Clock.Now(), applied: a.Node.Applied().Position.Index}
+	visit = a.throttled(ctx, visit)
 	var row archive.Row
 	err := eachRecord(snap, func(key, value []byte) error {
 		row = archive.Row{Key: key, At: uint64(snap.applied.Position.Index), Record: value}
-		return cmp.Or(visit(&row), throttle.pause(ctx))
+		return visit(&row)
 	})
 	if err != nil {
 		return err
 	}
 	return mvcc.LatestVersions(ctx, snap, snap.applied.Revision, func(key []byte, rev ident.Revision, value []byte) error {
 		row = archive.Row{Key: key, At: uint64(rev), Record: value}
-		return cmp.Or(visit(&row), throttle.pause(ctx))
+		return visit(&row)
 	})
 }
 
-// After each workSlice, a throttle sleeps pauseFactor times as long.
-const (
-	workSlice   = 5 * time.Millisecond
-	pauseFactor = 3
-)
+// scanThrottle gives a scan of the store a quarter of the time, so that clients hardly notice it.
+var scanThrottle = throttle.Share{PauseFactor: 3, MinWork: 5 * time.Millisecond, MaxPause: time.Hour}
 
-// throttle slows a scan of the store while the member applies entries, so that clients hardly notice the scan.
-type throttle struct {
-	node      Node
-	clock     node.Clock
-	resumedAt time.Duration // when the last pause ended
-	applied   ident.Index   // at the last pause
-	rows      int
-}
-
-// pause is called for each row. After each workSlice it sleeps if the member has applied entries meanwhile.
-func (t *throttle) pause(ctx context.Context) (err error) {
-	if t.rows++; t.rows%64 != 0 {
-		return nil
+// throttled returns a visit that pauses while the member applies entries.
+func (a *Archiver) throttled(ctx context.Context, visit func(*archive.Row) error) func(*archive.Row) error {
+	applied, rows := a.Node.Applied().Position.Index, 0
+	scan := throttle.Scan{Share: scanThrottle, Now: a.Clock.Now, Resumed: a.Clock.Now(), Wait: func(d time.Duration) error {
+		before := applied
+		if applied = a.Node.Applied().Position.Index; applied == before {
+			return nil
+		}
+		return node.Sleep(ctx, a.Clock, d)
+	}}
+	return func(row *archive.Row) error {
+		if rows++; rows%64 != 0 {
+			return visit(row)
+		}
+		return cmp.Or(visit(row), scan.Pause(0))
 	}
-	worked := t.clock.Now() - t.resumedAt
-	if worked < workSlice {
-		return nil
-	}
-	if applied := t.node.Applied().Position.Index; applied != t.applied {
-		t.applied, err = applied, node.Sleep(ctx, t.clock, pauseFactor*worked)
-	}
-	t.resumedAt = t.clock.Now()
-	return err
 }
 
 // waitConfirmed waits until a majority has confirmed this member's state at an index or a later one.
