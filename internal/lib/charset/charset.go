@@ -14,12 +14,12 @@ package charset
 import (
 	"bufio"
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-	"unicode/utf16"
-	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // The byte-order marks.
@@ -72,84 +72,36 @@ func ReadPassword(r io.Reader) (string, error) {
 func NewReader(r io.Reader) io.Reader { return &reader{in: bufio.NewReader(r)} }
 
 type reader struct {
-	in      *bufio.Reader
-	bomRead bool
-	order   binary.ByteOrder // of UTF-16; nil for text that is passed on as it is
-	decoded []byte           // decoded, and not read yet
+	in   *bufio.Reader
+	text io.Reader // nil until the first Read, which may have to wait for typed input
 }
 
-// Read implements io.Reader. It converts UTF-16 to UTF-8 and passes other text on. Once it has a character, it decodes
-// more only while 4 bytes, the longest UTF-16 character, are buffered, so that it does not wait for typed input.
+// Read implements io.Reader. It converts UTF-16 to UTF-8 and passes other text on.
 func (r *reader) Read(p []byte) (int, error) {
-	if !r.bomRead {
-		r.bomRead = true
-		r.readBOM()
-	}
-	if r.order == nil {
-		return r.in.Read(p)
-	}
-	if len(p) == 0 {
-		return 0, nil
-	}
-	for len(r.decoded) < len(p) && (len(r.decoded) == 0 || r.in.Buffered() >= 4) {
-		c, err := r.next()
-		if err != nil {
-			if len(r.decoded) > 0 {
-				break // the next call meets it again
+	if r.text == nil {
+		r.text = r.in
+		switch first, _ := r.in.Peek(1); string(first) { // other text must not wait for more bytes
+		case bomUTF8[:1]:
+			if mark, _ := r.in.Peek(len(bomUTF8)); string(mark) == bomUTF8 {
+				_, _ = r.in.Discard(len(mark))
 			}
-			return 0, err
+		case bomLittleEndian[:1], bomBigEndian[:1]:
+			if mark, _ := r.in.Peek(2); string(mark) == bomLittleEndian || string(mark) == bomBigEndian {
+				r.text = transform.NewReader(r.in, wholeCharacters{unicode.UTF16(unicode.BigEndian, unicode.ExpectBOM).NewDecoder()})
+			}
 		}
-		r.decoded = utf8.AppendRune(r.decoded, c)
 	}
-	n := copy(p, r.decoded)
-	r.decoded = r.decoded[:copy(r.decoded, r.decoded[n:])]
-	return n, nil
+	return r.text.Read(p)
 }
 
-// readBOM consumes the byte-order mark, if any. It waits for more bytes only if the first one can begin a mark.
-func (r *reader) readBOM() {
-	first, _ := r.in.Peek(1)
-	for _, mark := range []string{bomUTF8, bomLittleEndian, bomBigEndian} {
-		if len(first) == 0 || first[0] != mark[0] {
-			continue
-		}
-		if start, _ := r.in.Peek(len(mark)); string(start) != mark {
-			continue
-		}
-		_, _ = r.in.Discard(len(mark))
-		switch mark {
-		case bomLittleEndian:
-			r.order = binary.LittleEndian
-		case bomBigEndian:
-			r.order = binary.BigEndian
-		}
-		return
-	}
-}
+// wholeCharacters is a decoder that refuses a text that ends within a character, instead of replacing that character.
+type wholeCharacters struct{ transform.Transformer }
 
-// next decodes one UTF-16 character. An unpaired surrogate becomes U+FFFD.
-func (r *reader) next() (rune, error) {
-	unit, err := r.unit()
-	if err != nil || !utf16.IsSurrogate(unit) {
-		return unit, err
+// Transform implements transform.Transformer.
+func (d wholeCharacters) Transform(dst, src []byte, atEOF bool) (written, read int, err error) {
+	written, read, err = d.Transformer.Transform(dst, src, false)
+	if atEOF && errors.Is(err, transform.ErrShortSrc) {
+		err = ErrTruncated
 	}
-	b, _ := r.in.Peek(2)
-	if len(b) < 2 {
-		return 0, ErrTruncated
-	}
-	c := utf16.DecodeRune(unit, rune(r.order.Uint16(b)))
-	if c != utf8.RuneError {
-		_, _ = r.in.Discard(2)
-	}
-	return c, nil
-}
-
-func (r *reader) unit() (rune, error) {
-	var b [2]byte
-	if _, err := io.ReadFull(r.in, b[:]); errors.Is(err, io.ErrUnexpectedEOF) {
-		return 0, ErrTruncated
-	} else if err != nil {
-		return 0, err
-	}
-	return rune(r.order.Uint16(b[:])), nil
+	return written, read, err
 }
