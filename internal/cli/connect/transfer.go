@@ -39,7 +39,7 @@ const largeResponseBytes = 64 << 10
 func (a *transferProgress) hint(waited time.Duration) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.expected == 0 || a.received == 0 {
+	if a.received == a.expected || a.received == 0 {
 		return ""
 	}
 	// Twice the time that the whole answer takes at this speed, rounded up to 10
@@ -89,7 +89,7 @@ func (c observedCredentials) ClientHandshake(ctx context.Context, authority stri
 	if err != nil {
 		return conn, info, err
 	}
-	return &observedConn{Conn: conn, progress: c.progress, messages: map[uint32]*partialMessage{}}, info, nil
+	return &observedConn{Conn: conn, progress: c.progress, messages: map[uint32]piece{}}, info, nil
 }
 
 func (c observedCredentials) Clone() credentials.TransportCredentials {
@@ -104,18 +104,35 @@ type observedConn struct {
 	net.Conn
 	progress *transferProgress
 
-	head     []byte // received bytes of the frame header
-	left     int    // missing bytes of the payload
-	data     *partialMessage
-	stream   uint32
-	messages map[uint32]*partialMessage // incomplete messages by stream
+	frame    piece
+	messages map[uint32]piece // incomplete messages by stream
 }
 
-// partialMessage is the received part of a message.
-type partialMessage struct {
-	head  []byte
-	left  int64
-	large bool // counted in transferProgress
+// piece is the frame or message that is arriving: a header, and a payload whose length is in the header.
+type piece struct {
+	head             []byte
+	length, received int64 // of the payload
+}
+
+// split takes the next bytes of a sequence of pieces, and visits each part of a payload. A header has headBytes, of
+// which those from lengthFrom up to lengthTo are the length.
+func (p *piece) split(b []byte, headBytes, lengthFrom, lengthTo int, visit func(payload []byte)) {
+	for len(b) > 0 {
+		for ; len(p.head) < headBytes; p.head, b = append(p.head, b[0]), b[1:] {
+			if len(b) == 0 {
+				return
+			}
+			if len(p.head) >= lengthFrom && len(p.head) < lengthTo {
+				p.length = p.length<<8 | int64(b[0])
+			}
+		}
+		n := min(p.length-p.received, int64(len(b)))
+		p.received += n
+		visit(b[:n])
+		if b = b[n:]; p.received == p.length {
+			*p = piece{head: p.head[:0]}
+		}
+	}
 }
 
 const (
@@ -130,80 +147,26 @@ func (c *observedConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// decodeFrames follows the HTTP/2 frames in b, which may end anywhere, and passes the payload of DATA frames
-// to decodeMessages.
+// decodeFrames passes the payload of data frames on to the messages of their streams.
 func (c *observedConn) decodeFrames(b []byte) {
-	for len(b) > 0 {
-		if c.left == 0 {
-			b = fillHeader(&c.head, b, frameHeaderBytes)
-			if len(c.head) < frameHeaderBytes {
-				return
-			}
-			// The header is: length (3 bytes), type (1), flags (1), stream id (4).
-			c.left = int(c.head[0])<<16 | int(c.head[1])<<8 | int(c.head[2])
-			c.stream = binary.BigEndian.Uint32(c.head[5:]) & (1<<31 - 1)
-			if c.data = nil; c.head[3] == frameData && c.left > 0 {
-				if c.data = c.messages[c.stream]; c.data == nil {
-					c.data = &partialMessage{}
-					c.messages[c.stream] = c.data
-				}
-			}
-			c.head = c.head[:0]
-			continue
+	c.frame.split(b, frameHeaderBytes, 0, 3, func(payload []byte) {
+		if c.frame.head[3] != frameData {
+			return
 		}
-		n := min(c.left, len(b))
-		if c.data != nil {
-			c.decodeMessages(b[:n])
+		stream := binary.BigEndian.Uint32(c.frame.head[5:]) & (1<<31 - 1)
+		m := c.messages[stream]
+		m.split(payload, messageHeaderBytes, 1, 5, func([]byte) { c.progress.record(m) })
+		if c.messages[stream] = m; len(m.head) == 0 {
+			delete(c.messages, stream)
 		}
-		if b, c.left = b[n:], c.left-n; c.left == 0 && c.data != nil && c.data.left == 0 && len(c.data.head) == 0 {
-			delete(c.messages, c.stream)
-		}
-	}
+	})
 }
 
-// decodeMessages follows the gRPC messages in the payload b, and reports the
-// progress of large ones. Each begins with a byte for compression and four for
-// its length.
-func (c *observedConn) decodeMessages(b []byte) {
-	m := c.data
-	for len(b) > 0 {
-		if m.left == 0 {
-			b = fillHeader(&m.head, b, messageHeaderBytes)
-			if len(m.head) < messageHeaderBytes {
-				return
-			}
-			m.left, m.head = int64(binary.BigEndian.Uint32(m.head[1:])), m.head[:0]
-			if m.large = m.left >= largeResponseBytes; m.large {
-				c.progress.begin(m.left)
-			}
-			continue
-		}
-		n := min(m.left, int64(len(b)))
-		b, m.left = b[n:], m.left-n
-		if m.large {
-			c.progress.add(n, m.left)
-		}
-	}
-}
-
-// fillHeader moves bytes from b to head until head has size bytes. It returns the rest of b.
-func fillHeader(head *[]byte, b []byte, size int) []byte {
-	n := min(size-len(*head), len(b))
-	*head = append(*head, b[:n]...)
-	return b[n:]
-}
-
-func (a *transferProgress) begin(expected int64) {
+// record notes how much of a large message has arrived.
+func (a *transferProgress) record(message piece) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.expected, a.received = expected, 0
-}
-
-// add records received bytes. left is the number of missing ones.
-func (a *transferProgress) add(received, left int64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.received += received; left == 0 {
-		a.expected = 0
+	if message.length >= largeResponseBytes {
+		a.expected, a.received = message.length, message.received
 	}
 }
