@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/command"
 	"holdfast/internal/state/mvcc"
 )
 
@@ -171,7 +172,7 @@ func decodeLease(b []byte) (l etcdLease, err error) {
 // scanFields stores the fields 1, 2 and so on of a message in targets. Each target is a *uint64, an *int64 or a
 // *[]byte, or nil for a field that is skipped. It reports whether the message is whole.
 func scanFields(b []byte, targets ...any) bool {
-	return eachField(b, func(field protowire.Number, v uint64, data []byte) {
+	return command.EachField(b, func(field protowire.Number, v uint64, data []byte) {
 		if int(field) > len(targets) {
 			return
 		}
@@ -183,30 +184,5 @@ func scanFields(b []byte, targets ...any) bool {
 		case *[]byte:
 			*target = data
 		}
-	})
-}
-
-// eachField walks over the fields of a protobuf message whose Go type, in etcd's server module, is not imported here. visit gets
-// the field number, and v for a varint or data for bytes. It reports whether the message is well-formed.
-func eachField(b []byte, visit func(field protowire.Number, v uint64, data []byte)) bool {
-	for len(b) > 0 {
-		field, wire, tag := protowire.ConsumeTag(b)
-		if tag < 0 {
-			return false
-		}
-		n := protowire.ConsumeFieldValue(field, wire, b[tag:])
-		if n < 0 {
-			return false
-		}
-		switch wire {
-		case protowire.VarintType:
-			v, _ := protowire.ConsumeVarint(b[tag:])
-			visit(field, v, nil)
-		case protowire.BytesType:
-			data, _ := protowire.ConsumeBytes(b[tag:])
-			visit(field, 0, data)
-		}
-		b = b[tag+n:]
-	}
-	return true
+	}) == nil
 }

@@ -351,7 +351,7 @@ const fieldV2 = 2
 // requests that concern only etcd's cluster.
 func (r *logReader) commandOf(request []byte) (c command.Command, isCommand bool, err error) {
 	isV2 := false
-	whole := eachField(request, func(field protowire.Number, _ uint64, message []byte) {
+	malformed := command.EachField(request, func(field protowire.Number, _ uint64, message []byte) {
 		switch {
 		case message == nil || isV2 || err != nil:
 		case field == fieldV2:
@@ -363,7 +363,7 @@ func (r *logReader) commandOf(request []byte) (c command.Command, isCommand bool
 	switch {
 	case err != nil || isV2:
 		return command.Command{}, false, err
-	case !whole:
+	case malformed != nil:
 		return command.Command{}, false, errRecord
 	case c.Kind == command.KindCompact || c.Kind == command.KindLeaseGrant:
 		c.AuthRevision = command.ByMember
