@@ -13,11 +13,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -36,8 +33,6 @@ type tool struct {
 	fs      vfs.FS
 
 	etcdutl bool
-	format  string
-	timeout time.Duration // etcdutl's timeout for a lock; ignored, because nothing waits for a lock
 }
 
 // AddTo adds the commands to the root command of holdfast. If there are commands called snapshot
@@ -63,7 +58,8 @@ func (t *tool) addTo(root *cobra.Command) {
 			snapshot = nil
 		}
 		if c.Name() == "backup" {
-			c.AddCommand(t.backupListCommand(), t.backupVerifyCommand())
+			c.AddCommand(t.backupCommand("list", "List the backups in a directory, and what can be restored"))
+			c.AddCommand(t.backupCommand("verify", "Read all backups in a directory and check that they are intact"))
 		}
 	}
 	if snapshot != nil {
@@ -83,14 +79,14 @@ func Main(version connect.Version, args []string, out, failures io.Writer) int {
 	}
 	cobra.EnablePrefixMatching = true
 	flags := root.PersistentFlags()
-	flags.StringVarP(&t.format, "write-out", "w", "simple", "output format: fields, json, protobuf, simple or table")
-	flags.DurationVar(&t.timeout, "timeout", 10*time.Second, "accepted for compatibility; has no effect because a directory that is in use is refused at once")
+	flags.StringP("write-out", "w", "simple", "output format: fields, json, protobuf, simple or table")
+	flags.Duration("timeout", 10*time.Second, "accepted for compatibility; has no effect because a directory that is in use is refused at once")
 	root.AddCommand(t.snapshotCommand(), t.importCommand(), t.hashCommand(), t.migrateCommand(), t.defragCommand(), t.boltCommand(), t.versionCommand(version))
 	root.SetArgs(args)
 	root.SetOut(out)
 	root.SetErr(failures)
 	cmdline.RejectUnknownCommands(root)
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := cmdline.UntilSignal(context.Background())
 	defer stop()
 	err := root.ExecuteContext(ctx)
 	if err != nil && strings.HasPrefix(err.Error(), "unknown ") {
@@ -113,11 +109,10 @@ var outputFormats = []string{"simple", "fields", "json", "table", "protobuf"}
 
 // outputFormat returns the value of --write-out. It refuses protobuf, which these commands cannot print.
 func (t *tool) outputFormat(cmd *cobra.Command) (string, error) {
-	form := t.format
+	form := "simple"
 	if f := cmd.Flag("write-out"); f != nil {
-		form = f.Value.String()
+		form = cmp.Or(f.Value.String(), form)
 	}
-	form = cmp.Or(form, "simple")
 	if !slices.Contains(outputFormats, form) {
 		return "", cmdline.BadArguments("--write-out is %q, but must be one of %s", form, strings.Join(outputFormats, ", "))
 	}

@@ -40,16 +40,20 @@ type backupFile struct {
 	revisions, state string // for the table
 }
 
-func (t *tool) backupListCommand() *cobra.Command {
+// backupCommand returns "backup list" or "backup verify".
+func (t *tool) backupCommand(name, short string) *cobra.Command {
 	var flags connect.KeyFlags
 	c := &cobra.Command{
-		Use:   "list <directory>",
-		Short: "List the backups in a directory, and what can be restored",
-		RunE: onePath("backup list needs one directory", func(cmd *cobra.Command, path string) error {
-			return t.showBackups(cmd, path, &flags, false)
+		Use:   name + " <directory>",
+		Short: short,
+		RunE: onePath("backup "+name+" needs one directory", func(cmd *cobra.Command, path string) error {
+			return t.showBackups(cmd, path, &flags, name == "verify")
 		}),
 	}
 	flags.Flags.AddTo(c.Flags())
+	if name == "verify" {
+		connect.AddAllowUnencrypted(c.Flags(), &flags.AllowUnencrypted)
+	}
 	return c
 }
 
@@ -70,19 +74,6 @@ func listBackups(path string) ([]backup.Chain, error) {
 	}
 	r.Close()
 	return nil, fmt.Errorf("%s is a file, but must be a directory of backups: specify the directory that holds it; \"snapshot status\" and \"snapshot restore\" read snapshots", path)
-}
-
-func (t *tool) backupVerifyCommand() *cobra.Command {
-	var flags connect.KeyFlags
-	c := &cobra.Command{
-		Use:   "verify <directory>",
-		Short: "Read all backups in a directory and check that they are intact",
-		RunE: onePath("backup verify needs one directory", func(cmd *cobra.Command, path string) error {
-			return t.showBackups(cmd, path, &flags, true)
-		}),
-	}
-	flags.AddTo(c.Flags())
-	return c
 }
 
 // showBackups lists the backups in dir. With verify it reads them completely. It fails if one cannot be restored.

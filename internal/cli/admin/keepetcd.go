@@ -4,9 +4,6 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -54,7 +51,7 @@ It exits with 0 when a signal stops it, and with 1 if it cannot start. After tha
 		if err != nil {
 			return err
 		}
-		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+		ctx, stop := cmdline.UntilSignal(cmd.Context())
 		defer stop()
 		return keepEtcd(ctx, cmd, spec, path, metrics)
 	})

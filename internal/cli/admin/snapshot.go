@@ -26,15 +26,6 @@ func (t *tool) snapshotCommand() *cobra.Command {
 	return c
 }
 
-// snapshotStatus is the JSON output of etcdutl.
-type snapshotStatus struct {
-	Hash      uint32 `json:"hash"`
-	Revision  int64  `json:"revision"`
-	TotalKey  int    `json:"totalKey"`
-	TotalSize int64  `json:"totalSize"`
-	Version   string `json:"version"`
-}
-
 func (t *tool) snapshotStatusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status <filename>",
@@ -55,7 +46,7 @@ func (t *tool) snapshotStatusCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return t.printFields(cmd, snapshotStatus{s.Hash, int64(s.Revision), s.TotalKey, s.TotalSize, s.Version}, []outputField{
+			return t.printFields(cmd, s, []outputField{
 				{"hash", "Hash", fmt.Sprintf("%x", s.Hash), s.Hash},
 				{"revision", "Revision", fmt.Sprint(s.Revision), s.Revision},
 				{"total keys", "Keys", fmt.Sprint(s.TotalKey), s.TotalKey},
@@ -168,7 +159,6 @@ func (t *tool) snapshotRestoreCommand() *cobra.Command {
 	var g memberFlags
 	var walDir string
 	var skipHash bool
-	var mmap uint64
 	suffix, defaultBump := ".holdfast", uint64(safeBump)
 	if t.etcdutl {
 		suffix, defaultBump = ".etcd", 0
@@ -191,7 +181,7 @@ func (t *tool) snapshotRestoreCommand() *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&walDir, "wal-dir", "", "the directory for the new member's log (default: the data directory)")
 	f.BoolVar(&skipHash, "skip-hash-check", false, "accept a file without a checksum at its end, such as one copied from a data directory")
-	f.Uint64Var(&mmap, "initial-memory-map-size", 0, "accepted for compatibility; has no effect because the file is only read")
+	f.Uint64("initial-memory-map-size", 0, "accepted for compatibility; has no effect because the file is only read")
 	g.addBumpFlags(c, defaultBump)
 	return c
 }

@@ -109,7 +109,6 @@ func withStore(path string, keys *crypt.Flags, read func(*datadir.Dir, *store.DB
 
 func (t *tool) migrateCommand() *cobra.Command {
 	var dir, target string
-	var force bool
 	var keys crypt.Flags
 	c := &cobra.Command{
 		Use:   "migrate --data-dir {directory} --target-version {version}",
@@ -129,7 +128,7 @@ func (t *tool) migrateCommand() *cobra.Command {
 	}
 	c.Flags().StringVar(&dir, "data-dir", "", "the data directory")
 	c.Flags().StringVar(&target, "target-version", "", "the version of etcd, as in 3.6")
-	c.Flags().BoolVar(&force, "force", false, "accepted for compatibility; has no effect because nothing is changed")
+	c.Flags().Bool("force", false, "accepted for compatibility; has no effect because nothing is changed")
 	keys.AddTo(c.Flags())
 	_ = c.MarkFlagDirname("data-dir")
 	return c

@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"context"
 	"os"
 	"os/signal"
 	"syscall"
@@ -14,4 +15,9 @@ func IgnoreBrokenPipe() {
 	// Nothing reads the channel. Notify only makes the write return an error instead of ending the
 	// process. Unlike signal.Ignore, child processes do not inherit it.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+}
+
+// UntilSignal returns a context that ends at Ctrl-C or SIGTERM.
+func UntilSignal(ctx context.Context) (context.Context, context.CancelFunc) {
+	return signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 }

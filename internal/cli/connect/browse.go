@@ -59,12 +59,11 @@ func (c *Connector) WithClient(cmd *cobra.Command, do func(context.Context, *cli
 func ReceiveAll[T any](stream grpc.ServerStreamingClient[T], err error, visit func(*T) error) error {
 	for err == nil {
 		var part *T
-		if part, err = stream.Recv(); err == nil {
+		if part, err = stream.Recv(); errors.Is(err, io.EOF) {
+			return nil
+		} else if err == nil {
 			err = visit(part)
 		}
-	}
-	if errors.Is(err, io.EOF) {
-		return nil
 	}
 	return err
 }

@@ -8,9 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -100,7 +98,7 @@ func (f *Program) Connector(cmd *cobra.Command) (*Connector, error) {
 // CommandContext returns the context of a command without a time limit, unless --command-timeout is given.
 // A signal ends it.
 func (c *Connector) CommandContext(cmd *cobra.Command) (context.Context, context.CancelFunc) {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := cmdline.UntilSignal(context.Background())
 	if !cmd.Flags().Changed("command-timeout") {
 		return ctx, stop
 	}

@@ -5,9 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -71,7 +68,7 @@ func startCommand() *cobra.Command {
 				return err
 			}
 			cmdline.IgnoreBrokenPipe()
-			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+			ctx, stop := cmdline.UntilSignal(cmd.Context())
 			defer stop()
 			return s.run(ctx)
 		}),

@@ -3,8 +3,6 @@ package grpcproxy
 import (
 	"bytes"
 	"context"
-	"errors"
-	"io"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -66,24 +64,12 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 		r.Key, r.RangeEnd = prefixRange(prefix, r.Key, r.RangeEnd)
 	}
 	in, err := pb.NewKVClient(s.p.client.ActiveConnection()).RangeStream(outgoing(stream.Context()), r)
-	if err != nil {
-		return asStatus(err)
-	}
-	for {
-		piece, err := in.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return asStatus(err)
-		}
+	return asStatus(connect.ReceiveAll(in, err, func(piece *pb.RangeStreamResponse) error {
 		for _, kv := range piece.GetRangeResponse().GetKvs() {
 			kv.Key = bytes.TrimPrefix(kv.Key, prefix)
 		}
-		if err := stream.Send(piece); err != nil {
-			return err
-		}
-	}
+		return stream.Send(piece)
+	}))
 }
 
 // prefixRange converts the key range of a request to the keys below prefix. An end of one zero byte

@@ -38,7 +38,6 @@ import (
 	"go.etcd.io/etcd/client/v3/ordering"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -128,10 +127,7 @@ func (o orderedKV) Do(ctx context.Context, op clientv3.Op) (clientv3.OpResponse,
 		return o.KV.Do(ctx, op)
 	}
 	r, err := o.KV.Get(ctx, string(op.KeyBytes()), func(to *clientv3.Op) { *to = op })
-	if err != nil {
-		return clientv3.OpResponse{}, err
-	}
-	return r.OpResponse(), nil
+	return r.OpResponse(), err
 }
 
 // Close ends the proxy's own goroutines. The gRPC server must be stopped before.
@@ -189,17 +185,11 @@ func outgoing(ctx context.Context) context.Context {
 
 // asStatus converts an error of the client library to a gRPC status with its original code.
 func asStatus(err error) error {
-	if err == nil {
-		return nil
-	}
 	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok {
 		return status.Error(known.Code(), known.Error())
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return status.FromContextError(err).Err()
 	}
-	if _, ok := status.FromError(err); ok {
-		return err
-	}
-	return status.Error(codes.Unknown, err.Error())
+	return err // gRPC gives any other error the code Unknown
 }

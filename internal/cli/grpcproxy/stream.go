@@ -2,7 +2,6 @@ package grpcproxy
 
 import (
 	"context"
-	"maps"
 	"math"
 	"sync"
 	"time"
@@ -146,14 +145,14 @@ func (w *watchStream) remove(to *watcher) {
 func (w *watchStream) close() {
 	w.mu.Lock()
 	w.closed, w.queue = true, nil
-	watchers := maps.Clone(w.watchers)
-	clear(w.watchers)
+
 	shared := map[*watcher]*sharedWatch{}
-	for _, to := range watchers {
+	for _, to := range w.watchers {
 		if to.shared != nil {
 			shared[to] = to.shared
 		}
 	}
+	clear(w.watchers)
 	w.mu.Unlock()
 	for to, s := range shared {
 		s.leave(to)

@@ -100,16 +100,12 @@ func MemberChangeReply(id uint64, done string, r memberResponse) Reply {
 type hexHeader struct {
 	ClusterID string `json:"cluster_id"`
 	MemberID  string `json:"member_id"`
-	Revision  int64  `json:"revision,omitempty"`
-	RaftTerm  uint64 `json:"raft_term,omitempty"`
+	*pb.ResponseHeader
 }
 
 type hexMember struct {
-	ID         string   `json:"ID"`
-	Name       string   `json:"name,omitempty"`
-	PeerURLs   []string `json:"peerURLs,omitempty"`
-	ClientURLs []string `json:"clientURLs,omitempty"`
-	IsLearner  bool     `json:"isLearner,omitempty"`
+	ID string `json:"ID"`
+	*pb.Member
 }
 
 type hexMembers struct {
@@ -122,7 +118,7 @@ func hexOf(m *pb.Member) *hexMember {
 	if m == nil {
 		return nil
 	}
-	return &hexMember{fmt.Sprintf("%x", m.GetID()), m.GetName(), m.GetPeerURLs(), m.GetClientURLs(), m.GetIsLearner()}
+	return &hexMember{fmt.Sprintf("%x", m.GetID()), m}
 }
 
 // membersJSON prints a response about members as JSON. With --hex, the ids are
@@ -134,7 +130,7 @@ func (p *Printer) membersJSON(r memberResponse, added *pb.Member) {
 	}
 	h := r.GetHeader()
 	out := hexMembers{
-		Header: &hexHeader{fmt.Sprintf("%x", h.GetClusterId()), fmt.Sprintf("%x", h.GetMemberId()), h.GetRevision(), h.GetRaftTerm()},
+		Header: &hexHeader{fmt.Sprintf("%x", h.GetClusterId()), fmt.Sprintf("%x", h.GetMemberId()), h},
 		Member: hexOf(added), Members: []*hexMember{},
 	}
 	for _, m := range r.GetMembers() {

@@ -3,9 +3,6 @@ package tcpproxy
 import (
 	"errors"
 	"net"
-	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -57,7 +54,7 @@ func startCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+			ctx, stop := cmdline.UntilSignal(cmd.Context())
 			defer stop()
 			logger.Info("ready to proxy client requests", zap.Stringer("address", l.Addr()), zap.Strings("endpoints", endpoints))
 			_, _ = daemon.SdNotify(false, daemon.SdNotifyReady) // for a systemd unit with Type=notify

@@ -192,10 +192,7 @@ func readAuditFile(ctx context.Context, cmd *cobra.Command, path string, follow 
 		return cmdline.WithExitCode(cmdline.ExitFailed, err)
 	}
 	err = auditlog.Follow(path, func() error {
-		if !follow {
-			return io.EOF
-		}
-		if !throttle.Sleep(ctx, 250*time.Millisecond) {
+		if !follow || !throttle.Sleep(ctx, 250*time.Millisecond) {
 			return io.EOF
 		}
 		return nil

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -311,25 +310,15 @@ func (r *backupReceiver) stream(ctx context.Context, client *clientv3.Client, re
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := holdfastpb.NewClusterClient(client.ActiveConnection()).Backup(call, request)
-	if err != nil {
+	err = connect.ReceiveAll(stream, err, r.writeChunk)
+	switch s, ofServer := status.FromError(err); {
+	case !ofServer:
+		return err
+	case s.Code() == codes.Unimplemented:
+		return errors.New("the server does not support this backup: it is an etcd, an earlier Holdfast or a proxy; point --endpoints at the members, or use \"snapshot save\"")
+	case err != nil:
 		return connect.PlainError(ctx, err)
-	}
-	for {
-		answer, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if status.Code(err) == codes.Unimplemented {
-			return errors.New("the server does not support this backup: it is an etcd, an earlier Holdfast or a proxy; point --endpoints at the members, or use \"snapshot save\"")
-		}
-		if err != nil {
-			return connect.PlainError(ctx, err)
-		}
-		if err := r.writeChunk(answer); err != nil {
-			return err
-		}
-	}
-	if r.writer == nil {
+	case r.writer == nil:
 		return errors.New("the server has sent nothing")
 	}
 	return nil

@@ -2,7 +2,6 @@ package keyspace
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -57,13 +56,10 @@ func withHistory(f *connect.Program, cmd *cobra.Command, source *sourceFlags, do
 	}
 	defer keys.Ring.Close()
 	past, err := openArchive(ctx, f, source.from, keys, connect.TargetCluster{Warnings: cmd.ErrOrStderr()})
-	if err == nil {
-		err = do(ctx, past)
-	}
-	if _, hasExitCode := errors.AsType[*cmdline.Error](err); hasExitCode || err == nil {
+	if err != nil {
 		return err
 	}
-	return cmdline.WithExitCode(cmdline.ExitFailed, err)
+	return do(ctx, past)
 }
 
 func openArchive(ctx context.Context, f *connect.Program, from string, keys connect.Keys, target connect.TargetCluster) (connect.HistoryReader, error) {

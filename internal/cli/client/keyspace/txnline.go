@@ -120,11 +120,8 @@ func parseRequest(line string, stderr io.Writer) (op clientv3.Op, warned bool, e
 		del.register(flags)
 		build = func(args []string) (clientv3.Op, error) {
 			key, opts, err := del.options(args)
-			if err != nil {
-				return clientv3.Op{}, err
-			}
-			warned = del.warn(args, stderr)
-			return clientv3.OpDelete(key, opts...), nil
+			warned = err == nil && del.warn(args, stderr)
+			return clientv3.OpDelete(key, opts...), err
 		}
 	default:
 		return invalid(fmt.Errorf("unknown request %q; the requests are get, put and del", name))

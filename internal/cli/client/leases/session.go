@@ -2,15 +2,13 @@ package leases
 
 import (
 	"context"
-	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
@@ -29,7 +27,7 @@ func untilSignal(f *connect.Program, cmd *cobra.Command, do func(ctx context.Con
 		return err
 	}
 	defer client.Close()
-	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := cmdline.UntilSignal(cmd.Context())
 	defer stop()
 	return c.WrapError(c.FailFast(ctx, client, func(ctx context.Context) error { return do(ctx, client, p) }), c.Spec.DialTimeout)
 }

@@ -8,12 +8,9 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
-	"os"
-	"os/signal"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -81,7 +78,7 @@ func withCheck(f *connect.Program, cmd *cobra.Command, prefix string, loads map[
 			c.writers = append(c.writers, client)
 		}
 		c.out, c.stderr = &terminal.Writer{Out: cmd.OutOrStdout()}, cmd.ErrOrStderr()
-		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+		ctx, stop := cmdline.UntilSignal(context.Background())
 		defer stop()
 		return run(c, ctx)
 	})
@@ -117,9 +114,6 @@ func (m *latencies) add(took time.Duration, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err != nil {
-		if m.failures == nil {
-			m.failures = map[string]int{}
-		}
 		m.failures[err.Error()]++
 		return
 	}
@@ -164,7 +158,7 @@ func (m *latencies) printFailures(s *terminal.Writer) bool {
 // write puts values under random keys with all clients concurrently, until next returns false or ctx ends. next is
 // called before each write with its number, and may wait. progress returns the text for the progress display.
 func (c *checker) write(ctx context.Context, keyBytes, valueBytes int, next func(n int) bool, progress func(done int) string) *latencies {
-	m := &latencies{}
+	m := &latencies{failures: map[string]int{}}
 	bar := terminal.NewProgress(c.stderr)
 	puts := make(chan clientv3.Op, c.Clients)
 	// After ctx has ended, current writes may still complete, so that they are deleted with the

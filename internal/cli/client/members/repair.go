@@ -64,13 +64,10 @@ func memberRepairCommand(f *connect.Program) *cobra.Command {
 					endpoint, time.Duration(r.Nanoseconds).Round(time.Millisecond), r.Cause, r.Index, r.Revision)
 			}
 		}
-		switch {
-		case failures != nil:
-			return cmdline.WithExitCode(cmdline.ExitFailed, failures)
-		case repaired == 0:
+		if failures == nil && repaired == 0 {
 			return cmdline.WithExitCode(cmdline.ExitFailed, errors.New("no member was repaired"))
 		}
-		return nil
+		return failures
 	})
 	return cmd
 }

@@ -167,10 +167,8 @@ func followAction(f *connect.Program, name, short, long string, ask func(context
 			return cmdline.WithExitCode(cmdline.ExitFailed, errors.New("this is an etcd, or an earlier Holdfast: it follows no other cluster"))
 		case err != nil && status.Code(err) != codes.Unknown:
 			return &cmdline.Error{Code: cmdline.ExitFailed, Err: errors.New(status.Convert(err).Message()), Hint: c.Hint(err, c.Spec.Endpoints, c.Timeout)}
-		case err != nil:
-			return cmdline.WithExitCode(cmdline.ExitFailed, err)
 		}
-		return nil
+		return err
 	})
 	return cmd
 }

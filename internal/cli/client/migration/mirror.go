@@ -104,15 +104,13 @@ revisions are not copied.`,
 // every mirrorReportInterval, and in the progress display every second.
 func (m *mirrorOptions) report(ctx context.Context, out io.Writer, progress *terminal.Progress) {
 	defer progress.End()
-	lineTicker, progressTicker := time.NewTicker(mirrorReportInterval), time.NewTicker(time.Second)
-	defer lineTicker.Stop()
-	defer progressTicker.Stop()
+	lines, updates := time.Tick(mirrorReportInterval), time.Tick(time.Second)
 	for {
 		select {
-		case <-lineTicker.C:
+		case <-lines:
 			progress.End()
 			fmt.Fprintln(out, m.total.Load())
-		case <-progressTicker.C:
+		case <-updates:
 			progress.Set("%d changes copied", m.total.Load())
 		case <-ctx.Done():
 			return

@@ -55,10 +55,7 @@ func (l *otherLogin) auth(cmd *cobra.Command) (*clientv3.AuthConfig, error) {
 	if errors.Is(err, terminal.ErrNoPassword) { // its advice names the flags for this cluster
 		err = fmt.Errorf("%w; give it with --%s-password-file", terminal.ErrNoPassword, l.prefix)
 	}
-	if err != nil {
-		return nil, cmdline.WithExitCode(cmdline.ExitFailed, err)
-	}
-	return auth, nil
+	return auth, err
 }
 
 // readPasswordFile returns the text of a file without its line end.

@@ -193,11 +193,11 @@ func sumOf(f *os.File, length int64) ([]byte, error) {
 
 // Status is the description of a snapshot that etcdutl prints.
 type Status struct {
-	Hash      uint32 // CRC-32C over all buckets, names, keys and values
-	Revision  ident.Revision
-	TotalKey  int // keys that are not deleted
-	TotalSize int64
-	Version   string // of the storage, such as 3.6.0; empty if the file is older than 3.6
+	Hash      uint32         `json:"hash"` // CRC-32C over all buckets, names, keys and values
+	Revision  ident.Revision `json:"revision"`
+	TotalKey  int            `json:"totalKey"` // keys that are not deleted
+	TotalSize int64          `json:"totalSize"`
+	Version   string         `json:"version"` // of the storage, such as 3.6.0; empty if the file is older than 3.6
 }
 
 // Status reads the whole file and checks that its keys are in order.
