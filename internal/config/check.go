@@ -213,8 +213,18 @@ func (c *Config) checkArchive() error {
 	data, dataErr := filepath.Abs(c.DataDir)
 	archive, archiveErr := filepath.Abs(c.Archive)
 	inside, err := filepath.Rel(data, archive)
-	if dataErr == nil && archiveErr == nil && err == nil && inside != ".." && !strings.HasPrefix(inside, ".."+string(filepath.Separator)) {
+	if dataErr == nil && archiveErr == nil && err == nil && filepath.IsLocal(inside) {
 		return valueError("--archive is %s, but must not be in the data directory %s, because both would be lost together", c.Archive, c.DataDir)
 	}
 	return nil
+}
+
+// flagsInUse returns the flags of those settings that are neither empty nor switched off.
+func (c *Config) flagsInUse(names ...string) (flags []string) {
+	for _, name := range names {
+		if s := c.setting(name); s.format() != "" && (s.Kind != Bool || s.format() == "true") {
+			flags = append(flags, "--"+name)
+		}
+	}
+	return flags
 }

@@ -11,16 +11,7 @@ func (c *Config) Discovers() bool { return c.DiscoverySRV != "" || len(c.Discove
 
 // checkDiscovery refuses contradictory settings for finding the first members.
 func (c *Config) checkDiscovery() error {
-	ways := make([]string, 0, 3)
-	if len(c.InitialCluster) > 0 {
-		ways = append(ways, "--initial-cluster")
-	}
-	if c.DiscoverySRV != "" {
-		ways = append(ways, "--discovery-srv")
-	}
-	if len(c.DiscoveryEndpoints) > 0 {
-		ways = append(ways, "--discovery-endpoints")
-	}
+	ways := c.flagsInUse("initial-cluster", "discovery-srv", "discovery-endpoints")
 	switch {
 	case len(ways) > 1:
 		return valueError("%s are set, but only one of them may be: each defines the initial members", strings.Join(ways, " and "))

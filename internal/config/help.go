@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"strings"
+
+	"holdfast/internal/lib/shell"
 )
 
 // helpWidth is the maximal length of a line in the help, in bytes.
@@ -18,9 +20,9 @@ func Help(w io.Writer, program string) error {
 		serve = program + " [flags]"
 	}
 	fmt.Fprintf(&b, "Usage:\n\n  %s\n    Start a member.\n\n  %s --version\n    Print the version and exit.\n\n", serve, program)
-	b.WriteString(wrap("A flag may be written --name value or --name=value. A setting comes from its flag, else from the "+
+	b.WriteString(shell.Wrap("", strings.Fields("A flag may be written --name value or --name=value. A setting comes from its flag, else from the "+
 		"environment variable HOLDFAST_NAME (dashes become underscores), else from ETCD_NAME, else it has its default. "+
-		"With --config-file every setting comes from that file.", "", helpWidth))
+		"With --config-file every setting comes from that file."), helpWidth))
 	for _, section := range Sections() {
 		fmt.Fprintf(&b, "\n%s:\n", section)
 		for _, s := range Flags() {
@@ -32,7 +34,7 @@ func Help(w io.Writer, program string) error {
 				flag = "  --" + s.Name + "\n   " + s.placeholder(program)
 			}
 			b.WriteString(flag + "\n")
-			b.WriteString(wrap(s.Description(), "    ", helpWidth))
+			b.WriteString(shell.Wrap("    ", strings.Fields(s.Description()), helpWidth))
 		}
 	}
 	_, err := io.WriteString(w, b.String())
@@ -45,23 +47,4 @@ func (s Setting) placeholder(program string) string {
 		return ""
 	}
 	return " '" + s.DefaultFor(program) + "'"
-}
-
-// wrap breaks text into lines of at most width bytes, each beginning with indent. A longer word gets a line of its own.
-func wrap(text, indent string, width int) string {
-	var b strings.Builder
-	line := indent
-	for _, word := range strings.Fields(text) {
-		switch {
-		case line == indent:
-			line += word
-		case len(line)+1+len(word) > width:
-			b.WriteString(line + "\n")
-			line = indent + word
-		default:
-			line += " " + word
-		}
-	}
-	b.WriteString(line + "\n")
-	return b.String()
 }

@@ -14,24 +14,12 @@ func (c *Config) checkPeerSecurity() error {
 		return valueError("--peer-client-cert-auth is on, but --peer-trusted-ca-file is not set: without it anybody could connect " +
 			"as a member with a certificate from any public CA")
 	}
-	if !c.MakesPeerCertificate() {
-		return nil
-	}
-	for _, s := range []struct {
-		flag string
-		set  bool
-	}{
-		{"--peer-client-cert-auth", c.PeerClientCertAuth},
-		{"--peer-trusted-ca-file", c.PeerTrustedCAFile != ""},
-		{"--peer-client-cert-file", c.PeerClientCertFile != ""},
-		{"--peer-cert-allowed-cn", len(c.PeerCertAllowedCNs) > 0},
-		{"--peer-cert-allowed-hostname", len(c.PeerCertAllowedHostnames) > 0},
-		{"--peer-crl-file", c.PeerCRLFile != ""},
-	} {
-		if s.set {
-			return valueError("--peer-auto-tls makes a self-signed certificate, but %s needs verified peers: "+
-				"set --peer-cert-file and --peer-key-file instead of --peer-auto-tls", s.flag)
-		}
+
+	conflicts := c.flagsInUse("peer-client-cert-auth", "peer-trusted-ca-file", "peer-client-cert-file",
+		"peer-cert-allowed-cn", "peer-cert-allowed-hostname", "peer-crl-file")
+	if c.MakesPeerCertificate() && len(conflicts) > 0 {
+		return valueError("--peer-auto-tls makes a self-signed certificate, but %s needs verified peers: "+
+			"set --peer-cert-file and --peer-key-file instead of --peer-auto-tls", conflicts[0])
 	}
 	return nil
 }
@@ -66,18 +54,9 @@ func (c *Config) peerSecurityWarnings() []Warning {
 			"operating system trusts.")
 	}
 	if !c.PeerClientCertificates() && slices.ContainsFunc(c.ListenPeerURLs, IsSecure) && !c.MakesPeerCertificate() {
-		for _, s := range []struct {
-			flag string
-			set  bool
-		}{
-			{"--peer-crl-file", c.PeerCRLFile != ""},
-			{"--peer-cert-allowed-cn", len(c.PeerCertAllowedCNs) > 0},
-			{"--peer-cert-allowed-hostname", len(c.PeerCertAllowedHostnames) > 0},
-		} {
-			if s.set {
-				warn("%s applies only to outgoing peer connections: incoming ones need no certificate without "+
-					"--peer-client-cert-auth and --peer-trusted-ca-file.", s.flag)
-			}
+		for _, flag := range c.flagsInUse("peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname") {
+			warn("%s applies only to outgoing peer connections: incoming ones need no certificate without "+
+				"--peer-client-cert-auth and --peer-trusted-ca-file.", flag)
 		}
 	}
 	return warnings

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"go.etcd.io/etcd/client/pkg/v3/tlsutil"
+
 	"holdfast/internal/lib/suggest"
 )
 
@@ -55,17 +57,9 @@ func checkTLSVersion(version string) string {
 	return ""
 }
 
-// oldSuiteNames has names that Go used earlier, and that etcd accepts.
-var oldSuiteNames = map[string]string{
-	"TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305":   "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
-	"TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305": "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
-}
-
 func findSuite(suites []*tls.CipherSuite, name string) *tls.CipherSuite {
-	if now, ok := oldSuiteNames[name]; ok {
-		name = now
-	}
-	i := slices.IndexFunc(suites, func(s *tls.CipherSuite) bool { return s.Name == name })
+	id, _ := tlsutil.GetCipherSuite(name) // which also knows the names that Go had earlier
+	i := slices.IndexFunc(suites, func(s *tls.CipherSuite) bool { return s.ID == id })
 	if i < 0 {
 		return nil
 	}
@@ -103,17 +97,13 @@ func nearestSuite(name string) string {
 
 // checkSecurity refuses contradictory TLS settings.
 func (c *Config) checkSecurity() error {
-	for _, pair := range []struct{ cert, key, certFlag, keyFlag string }{
-		{c.CertFile, c.KeyFile, "--cert-file", "--key-file"},
-		{c.ClientCertFile, c.ClientKeyFile, "--client-cert-file", "--client-key-file"},
-		{c.PeerCertFile, c.PeerKeyFile, "--peer-cert-file", "--peer-key-file"},
-		{c.PeerClientCertFile, c.PeerClientKeyFile, "--peer-client-cert-file", "--peer-client-key-file"},
-	} {
-		if pair.key == "" && pair.cert != "" {
-			return valueError("%s is %q, but %s is not set: a certificate needs its private key", pair.certFlag, pair.cert, pair.keyFlag)
+	for _, prefix := range []string{"", "client-", "peer-", "peer-client-"} {
+		cert, key := prefix+"cert-file", prefix+"key-file"
+		if c.Value(key) == "" && c.Value(cert) != "" {
+			return valueError("%s is %q, but %s is not set: a certificate needs its private key", "--"+cert, c.Value(cert), "--"+key)
 		}
-		if pair.cert == "" && pair.key != "" {
-			return valueError("%s is %q, but %s is not set: a private key needs its certificate", pair.keyFlag, pair.key, pair.certFlag)
+		if c.Value(cert) == "" && c.Value(key) != "" {
+			return valueError("%s is %q, but %s is not set: a private key needs its certificate", "--"+key, c.Value(key), "--"+cert)
 		}
 	}
 	for setting, urls := range map[string][]url.URL{

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -193,17 +192,5 @@ func wrap(prefix, text string, width int) string {
 	if width <= 0 {
 		return prefix + text + "\n"
 	}
-	var b strings.Builder
-	line, empty := prefix, true
-	for _, word := range unbroken.FindAllString(text, -1) {
-		if !empty && utf8.RuneCountInString(line+word) >= width {
-			b.WriteString(line + "\n")
-			line, empty = strings.Repeat(" ", len(prefix)), true
-		}
-		if !empty {
-			line += " "
-		}
-		line, empty = line+word, false
-	}
-	return b.String() + line + "\n"
+	return shell.Wrap(prefix, unbroken.FindAllString(text, -1), width)
 }

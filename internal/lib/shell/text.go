@@ -37,3 +37,21 @@ func escape(text, keep string) string {
 func isTerminalControl(r rune) bool {
 	return unicode.IsControl(r) || r >= '\u2028' && r <= '\u202e' || r >= '\u2066' && r <= '\u2069'
 }
+
+// Wrap returns the words in lines of at most width characters. The first line begins with prefix, and the others are
+// indented as far.
+func Wrap(prefix string, words []string, width int) string {
+	var b strings.Builder
+	line, empty := prefix, true
+	for _, word := range words {
+		if !empty && utf8.RuneCountInString(line+word) >= width {
+			b.WriteString(line + "\n")
+			line, empty = strings.Repeat(" ", len(prefix)), true
+		}
+		if !empty {
+			line += " "
+		}
+		line, empty = line+word, false
+	}
+	return b.String() + line + "\n"
+}
