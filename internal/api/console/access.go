@@ -22,7 +22,7 @@ import (
 
 // checkRequest returns why a request is not served at all, whoever has sent it.
 func (c *Console) checkRequest(r *http.Request) *httpError {
-	if !c.isOwnHost(r) {
+	if !c.hosts.IsOwnHost(r) {
 		// DNS rebinding: the host name of a foreign page may resolve to this member. The browser then
 		// treats both as one origin.
 		return &httpError{http.StatusMisdirectedRequest, "This member does not know the host " + host(r) + " as its own. " +
@@ -81,18 +81,6 @@ func tunnelHint(r *http.Request) string {
 // host returns the host that a request names, without its port.
 func host(r *http.Request) string {
 	return strings.ToLower(strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), "."))
-}
-
-// isOwnHost reports whether a request names a host of the member.
-func (c *Console) isOwnHost(r *http.Request) bool {
-	name := host(r)
-	if c.hosts["*"] || c.hosts[name] {
-		return true
-	}
-	// A member that listens everywhere listens at the address that the browser has reached.
-	at, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	ip := net.ParseIP(name)
-	return ok && ip != nil && ip.Equal(at.IP)
 }
 
 // hasVerifiedCert reports whether the browser has shown a certificate that the member has verified.

@@ -3,6 +3,7 @@ package console
 import (
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"holdfast/internal/lib/clientkind"
@@ -11,25 +12,17 @@ import (
 // The calls of the API that pages make, by their paths under /v3/. A session that only reads may
 // make those that change nothing.
 var (
-	readPaths = set(
+	readPaths = []string{
 		"kv/range", "lease/leases", "lease/timetolive", "cluster/member/list", "maintenance/status",
 		"browse/level", "browse/search", "browse/largest", "browse/can", "browse/busiest", "browse/figures", "browse/queues", "browse/leases",
 		"history/versions", "auth/status", "auth/user/get", "auth/user/list", "auth/role/get", "auth/role/list",
-	)
-	writePaths = set(
+	}
+	writePaths = []string{
 		"kv/txn", "kv/deleterange", "lease/revoke", "maintenance/alarm",
 		"auth/user/add", "auth/user/delete", "auth/user/changepw", "auth/user/grant", "auth/user/revoke",
 		"auth/role/add", "auth/role/delete", "auth/role/grant", "auth/role/revoke",
-	)
-)
-
-func set(paths ...string) map[string]bool {
-	s := map[string]bool{}
-	for _, path := range paths {
-		s[path] = true
 	}
-	return s
-}
+)
 
 // alarmPath is the path whose requests list alarms or end them, by what is in their bodies.
 const alarmPath = "maintenance/alarm"
@@ -40,12 +33,12 @@ func (c *Console) proxyAPICall(w http.ResponseWriter, r *http.Request, n *sessio
 	path := strings.TrimPrefix(r.URL.Path, "/console/v3/")
 	asked := r.Clone(r.Context())
 	switch {
-	case readPaths[path]:
-	case path == alarmPath && !n.editing():
+	case slices.Contains(readPaths, path):
+	case path == alarmPath && !n.editing.Load():
 		asked.Body, asked.ContentLength = io.NopCloser(strings.NewReader(`{"action":"GET"}`)), -1
-	case writePaths[path] && !n.editing():
+	case slices.Contains(writePaths, path) && !n.editing.Load():
 		return nil, errReadOnly
-	case !writePaths[path]:
+	case !slices.Contains(writePaths, path):
 		return nil, &httpError{http.StatusNotFound, "The console does not make this call."}
 	}
 	leave := n.acquireCallSlot(r.Context())

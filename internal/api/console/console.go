@@ -71,7 +71,7 @@ type Console struct {
 	mux      *http.ServeMux
 	sessions sessions
 	cache    responseCache
-	hosts    map[string]bool
+	hosts    *jsonapi.Origins
 	origin   *http.CrossOriginProtection
 	decoding sync.Mutex // one Kubernetes object at a time, since a large one takes much memory
 }
@@ -87,10 +87,7 @@ const (
 
 // New makes a Console.
 func New(c Config) *Console {
-	n := &Console{config: c, mux: http.NewServeMux(), hosts: map[string]bool{}, origin: http.NewCrossOriginProtection()}
-	for _, host := range c.Hosts {
-		n.hosts[strings.ToLower(host)] = true
-	}
+	n := &Console{config: c, mux: http.NewServeMux(), hosts: jsonapi.NewOrigins(nil, c.Hosts), origin: http.NewCrossOriginProtection()}
 	for path, f := range assets() {
 		n.mux.Handle("GET "+path, f)
 	}

@@ -44,7 +44,7 @@ func (c *Console) changeMembers(_ http.ResponseWriter, r *http.Request, n *sessi
 	if err := c.decodeBody(r, &asked); err != nil {
 		return nil, err
 	}
-	if !n.editing() {
+	if !n.editing.Load() {
 		return nil, errReadOnly
 	}
 	change := &holdfastpb.ChangeRequest{}
@@ -93,7 +93,7 @@ func (c *Console) repair(_ http.ResponseWriter, r *http.Request, n *session) (an
 	if err != nil {
 		return nil, &httpError{http.StatusBadRequest, "The member ID is invalid."}
 	}
-	if !n.editing() {
+	if !n.editing.Load() {
 		return nil, errReadOnly
 	}
 	if err := c.config.Server.Access.AllowAdmin(r.Context()); err != nil {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -40,6 +41,7 @@ type session struct {
 	login   *access.Login       // nil without a password
 	outage  *access.OutageLogin // set instead of login if the member had no quorum; the session then sees only the overview
 	created time.Time
+	editing atomic.Bool
 	ctx     context.Context // ends with the session
 	stop    context.CancelFunc
 	calls   chan struct{} // a token for each call
@@ -48,7 +50,6 @@ type session struct {
 	mu struct {
 		sync.Mutex
 		used          time.Time
-		editing       bool
 		sharedWatches map[string]*sharedWatch // by prefix
 	}
 }
@@ -96,10 +97,7 @@ func (s *sessions) peek(handle string, now time.Time) *session {
 	s.Lock()
 	defer s.Unlock()
 	n := s.byHandle[handle]
-	if n == nil {
-		return nil
-	}
-	if n.expired(now) {
+	if n != nil && n.expired(now) {
 		s.remove(handle)
 		return nil
 	}
@@ -135,12 +133,6 @@ func (n *session) lastUse() time.Time {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.mu.used
-}
-
-func (n *session) editing() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.mu.editing
 }
 
 // acquireCallSlot waits for a slot for a call. The caller must call leave, if it is not nil, when the call has ended.
@@ -229,7 +221,7 @@ func (c *Console) sessionInfo(r *http.Request, n *session) sessionInfo {
 	name, ok := c.user(r, n)
 	v := sessionInfo{Member: c.config.Name, ID: c.config.ID, Version: server.Version, SignIn: !ok}
 	if ok {
-		v.User, v.Signed, v.MayEdit, v.Editing = name, n.login != nil, c.mayEdit(r), n.editing()
+		v.User, v.Signed, v.MayEdit, v.Editing = name, n.login != nil, c.mayEdit(r), n.editing.Load()
 	}
 	if ok && n.outage != nil {
 		v.Signed, v.MayEdit, v.Outage = true, false, true
@@ -317,9 +309,7 @@ func (c *Console) setEditing(_ http.ResponseWriter, r *http.Request, n *session)
 		return nil, &httpError{http.StatusForbidden, "This console is read-only, because the cluster has neither users nor client certificates. " +
 			"Start the member with --console=write to change data here."}
 	}
-	n.mu.Lock()
-	n.mu.editing = asked.On
-	n.mu.Unlock()
+	n.editing.Store(asked.On)
 	return c.sessionInfo(r, n), nil
 }
 

@@ -1,11 +1,13 @@
 package jsonapi
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"io"
 	"runtime"
 	"time"
+	"unicode/utf8"
 
 	"holdfast/internal/api/requestmem"
 )
@@ -46,7 +48,8 @@ type Decoder struct {
 // NewDecoder returns a decoder of messages of at most most bytes. A message counts until the next
 // call of Decode, or until the caller closes claim.
 func NewDecoder(r io.Reader, most int64, claim *requestmem.Claim, unmarshal func([]byte, any) error) *Decoder {
-	d := &Decoder{maxBytes: most, unmarshal: unmarshal, source: claimReader{r: &bomStripper{r: r}, claim: claim, factor: textFactor, parsed: true}}
+	text := &bomStripper{r: bufio.NewReaderSize(r, utf8.UTFMax)}
+	d := &Decoder{maxBytes: most, unmarshal: unmarshal, source: claimReader{r: text, claim: claim, factor: textFactor, parsed: true}}
 	d.json = json.NewDecoder(&d.source)
 	return d
 }

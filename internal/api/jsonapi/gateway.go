@@ -91,10 +91,7 @@ func New(c Config) (*Gateway, error) {
 		gw.RegisterAuthHandlerClient(ctx, g.mux, pb.NewAuthClient(c.Conn)),
 		g.registerRoutes(),
 	)
-	if err != nil {
-		return nil, err
-	}
-	return g, nil
+	return g, err
 }
 
 // ServeHTTP serves a call as its client, over HTTP or a WebSocket. It limits the body unless that is a stream.

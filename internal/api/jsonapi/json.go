@@ -1,7 +1,7 @@
 package jsonapi
 
 import (
-	"bytes"
+	"bufio"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -46,9 +46,8 @@ func (f *marshaler) NewDecoder(r io.Reader) runtime.Decoder {
 
 // bomStripper reads r without the byte-order mark at its beginning.
 type bomStripper struct {
-	r     io.Reader
+	r     *bufio.Reader
 	begun bool
-	read  []byte // bytes that were read and not returned yet
 }
 
 const byteOrderMark = "\xef\xbb\xbf"
@@ -57,22 +56,12 @@ const byteOrderMark = "\xef\xbb\xbf"
 // mark, with which no JSON begins.
 func (u *bomStripper) Read(p []byte) (int, error) {
 	if !u.begun {
-		first := make([]byte, len(byteOrderMark))
-		n, err := u.r.Read(first[:1])
-		if n == 0 {
-			return 0, err
-		}
 		u.begun = true
-		if first[0] == byteOrderMark[0] {
-			n, _ = io.ReadFull(u.r, first[1:]) // the next Read returns the error again
-			n++
+		if first, _, err := u.r.ReadRune(); err != nil {
+			return 0, err
+		} else if string(first) != byteOrderMark {
+			_ = u.r.UnreadRune() // it cannot fail after ReadRune
 		}
-		u.read = bytes.TrimPrefix(first[:n], []byte(byteOrderMark))
-	}
-	if len(u.read) > 0 {
-		n := copy(p, u.read)
-		u.read = u.read[n:]
-		return n, nil
 	}
 	return u.r.Read(p)
 }

@@ -54,7 +54,7 @@ func (o *Origins) Wrap(h http.Handler) http.Handler {
 			w.WriteHeader(http.StatusOK)
 		case origin == "" || allowed:
 			h.ServeHTTP(w, r)
-		case !o.isOwnHost(r):
+		case !o.IsOwnHost(r):
 			writeErrorBody(w, http.StatusForbidden, codes.PermissionDenied,
 				"a page from "+origin+" may not call this member by the host "+strconv.Quote(r.Host)+", which is not one of the member's own hosts: "+
 					"start it with --cors="+origin+" to allow that, or name all its hosts with --host-whitelist")
@@ -67,10 +67,10 @@ func (o *Origins) Wrap(h http.Handler) http.Handler {
 	})
 }
 
-// isOwnHost reports whether a request names a host of this member. The host name of a foreign page may
+// IsOwnHost reports whether a request names a host of this member. The host name of a foreign page may
 // have been pointed at this member after the page was loaded (DNS rebinding). The browser then
 // takes the member for a part of that page.
-func (o *Origins) isOwnHost(r *http.Request) bool {
+func (o *Origins) IsOwnHost(r *http.Request) bool {
 	host := (&url.URL{Host: r.Host}).Hostname()
 	if o.allowed["*"] || o.hosts["*"] || o.hosts[strings.ToLower(strings.TrimSuffix(host, "."))] {
 		return true
