@@ -47,9 +47,6 @@ func majorMinor(version string) string {
 
 // openFiles returns the number of open files, or 0 if it is unknown.
 func openFiles() float64 {
-	entries, err := os.ReadDir("/proc/self/fd")
-	if err != nil {
-		return 0
-	}
+	entries, _ := os.ReadDir("/proc/self/fd")
 	return float64(len(entries))
 }

@@ -59,10 +59,8 @@ func Register(ctx context.Context, r Registry, id string, self config.InitialMem
 	if _, err := v.read(ctx); err != nil {
 		return nil, err
 	}
-	if err := v.retry(ctx, "register this member", func(ctx context.Context) error {
-		_, err := client.Put(ctx, v.memberKey(id), config.FormatMembers([]config.InitialMember{self}))
-		return err
-	}); err != nil {
+	put := clientv3.OpPut(v.memberKey(id), config.FormatMembers([]config.InitialMember{self}))
+	if _, err := v.retry(ctx, "register this member", put); err != nil {
 		return nil, err
 	}
 	for {
@@ -141,11 +139,7 @@ func (v *registration) read(ctx context.Context) (s registryState, err error) {
 	if s.size, err = v.size(ctx); err != nil {
 		return s, err
 	}
-	var response *clientv3.GetResponse
-	err = v.retry(ctx, "read the members of the new cluster", func(ctx context.Context) (err error) {
-		response, err = v.client.Get(ctx, v.prefix()+"members/", clientv3.WithPrefix())
-		return err
-	})
+	response, err := v.retry(ctx, "read the members of the new cluster", clientv3.OpGet(v.prefix()+"members/", clientv3.WithPrefix()))
 	if err != nil {
 		return s, err
 	}
@@ -177,11 +171,7 @@ func (v *registration) read(ctx context.Context) (s registryState, err error) {
 // size reads the number of members in the new cluster.
 func (v *registration) size(ctx context.Context) (size int, err error) {
 	key := v.prefix() + "_config/size"
-	var response *clientv3.GetResponse
-	err = v.retry(ctx, "read the size of the new cluster", func(ctx context.Context) (err error) {
-		response, err = v.client.Get(ctx, key)
-		return err
-	})
+	response, err := v.retry(ctx, "read the size of the new cluster", clientv3.OpGet(key))
 	if err != nil {
 		return 0, err
 	}
@@ -233,23 +223,23 @@ func decodeRecord(value []byte) (config.InitialMember, error) {
 
 // retry repeats a request until it succeeds or ctx ends. It does not repeat a request that the
 // cluster has refused, for example because of a wrong password.
-func (v *registration) retry(ctx context.Context, what string, request func(ctx context.Context) error) error {
+func (v *registration) retry(ctx context.Context, what string, request clientv3.Op) (*clientv3.GetResponse, error) {
 	pause := v.Retry
 	for {
 		bounded, cancel := context.WithTimeout(ctx, v.Settings.DiscoveryRequestTimeout)
-		err := request(bounded)
+		response, err := v.client.Do(bounded, request)
 		cancel()
 		switch {
 		case err == nil:
-			return nil
+			return response.Get(), nil
 		case ctx.Err() != nil:
-			return fmt.Errorf("%s: %w", what, ctx.Err())
+			return nil, fmt.Errorf("%s: %w", what, ctx.Err())
 		case isPermanent(err):
-			return fmt.Errorf("%s at --discovery-endpoints: %w", what, err)
+			return nil, fmt.Errorf("%s at --discovery-endpoints: %w", what, err)
 		}
 		v.Logger.Warn("could not "+what+"; will retry", zap.Strings("discovery-endpoints", v.Settings.DiscoveryEndpoints), zap.Error(err), zap.Duration("after", pause))
 		if !throttle.Sleep(ctx, pause) {
-			return fmt.Errorf("%s: %w", what, ctx.Err())
+			return nil, fmt.Errorf("%s: %w", what, ctx.Err())
 		}
 		pause = min(2*pause, 256*v.Retry)
 	}

@@ -9,12 +9,13 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
-	"os"
 	"slices"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"holdfast/internal/lib/charset"
+	"holdfast/internal/lib/directory"
 )
 
 // A key file has one key on each line, the newest first. A line is a label and, in base64, the key and its CRC-32.
@@ -166,12 +167,7 @@ func ReadFile(path string) ([]FileKey, error) {
 
 // readText returns the text of a key file as UTF-8, without byte-order marks.
 func readText(path string) (string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	content, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
+	content, err := directory.ReadAtMost(vfs.Default, path, maxFileBytes+1)
 	if err != nil {
 		return "", err
 	}

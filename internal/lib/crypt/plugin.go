@@ -18,6 +18,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	kms "k8s.io/kms/apis/v2"
+
+	"holdfast/internal/lib/throttle"
 )
 
 const (
@@ -167,12 +169,10 @@ func (p *plugin) unwrap(ctx context.Context, w Wrapping) (*DataKey, error) {
 			}
 			return nil, fmt.Errorf("the plugin at %s returns a different key than the one that it was given", p.address)
 		case code == codes.ResourceExhausted, throttled.MatchString(message):
-			select {
-			case <-time.After(pause):
+			if throttle.Sleep(ctx, pause) {
 				continue
-			case <-ctx.Done():
-				return nil, p.unavailable("%.300q", message)
 			}
+			fallthrough
 		case code == codes.Unavailable, code == codes.DeadlineExceeded, code == codes.Canceled, code == codes.Aborted:
 			return nil, p.unavailable("%.300q", message)
 		}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
@@ -64,10 +65,7 @@ func commonPrefix(i command.Interval) []byte {
 	if i.Shape == command.From {
 		return nil
 	}
-	n := 0
-	for n < len(i.Start) && n < len(i.End) && i.Start[n] == i.End[n] {
-		n++
-	}
+	n := codec.SharedPrefixLen(i.Start, i.End)
 	if n < len(i.Start) && n+1 == len(i.End) && i.Start[n]+1 == i.End[n] {
 		n++
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/state/mvcc"
 )
 
@@ -99,10 +100,7 @@ const maxDepth = 32
 // add counts a key under its longest prefix that ends with the delimiter. Keys come in order, so a prefix
 // that this key does not share is complete, and is folded into its parent.
 func (t *prefixTree) add(key []byte, f Stats) {
-	same := 0
-	for same < len(key) && same < len(t.key) && key[same] == t.key[same] {
-		same++
-	}
+	same := codec.SharedPrefixLen(key, t.key)
 	for len(t.open) > 0 && t.open[len(t.open)-1].length > same {
 		t.open = t.fold(t.open, &t.prefixes)
 	}

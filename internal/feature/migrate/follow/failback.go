@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/config"
 	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
@@ -97,7 +98,7 @@ func (f *Follower) canForwardTo(ctx context.Context, target ident.ClusterID) (bo
 		}
 		err = fmt.Errorf("%s belongs to the cluster %v", r.Endpoint, r.Cluster)
 	}
-	return false, fmt.Errorf("the members of this cluster were started with --follow=%s, and do not reach the etcd %v there (%w): start them with its URLs, or without --follow", strings.Join(o.URLs(), ","), target, err)
+	return false, fmt.Errorf("the members of this cluster were started with --follow=%s, and do not reach the etcd %v there (%w): start them with its URLs, or without --follow", config.FormatURLs(o.Endpoints), target, err)
 }
 
 // handOver serves the RPC HandOver: it commits that this cluster follows the etcd q.Target from now on. The pause of writes

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
 
+	"holdfast/internal/config"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/machine"
 )
@@ -57,7 +57,7 @@ func (f *Follower) returnFlags() []string {
 	if len(o.Endpoints) == 0 {
 		return nil
 	}
-	flags := []string{"--to=" + strings.Join(o.URLs(), ",")}
+	flags := []string{"--to=" + config.FormatURLs(o.Endpoints)}
 	for _, file := range [][2]string{{"--to-cacert=", o.CAFile}, {"--to-cert=", o.CertFile}, {"--to-key=", o.KeyFile}} {
 		if file[1] != "" {
 			flags = append(flags, file[0]+file[1])

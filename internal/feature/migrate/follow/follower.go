@@ -3,10 +3,9 @@ package follow
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -274,8 +273,4 @@ func (f *Follower) Copy(ctx context.Context, progress func(bytes, of int64)) (c 
 }
 
 // Random returns the number from which the ids of fences are made. It is not a secret.
-func Random() uint64 {
-	var b [8]byte
-	_, _ = rand.Read(b[:]) // never fails, according to its documentation
-	return max(1, binary.LittleEndian.Uint64(b[:]))
-}
+func Random() uint64 { return max(1, rand.Uint64()) }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/config"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/machine"
 )
@@ -91,7 +92,7 @@ func (f *Follower) state(context.Context, *holdfastpb.FollowStateRequest) (*hold
 		Header: f.header(), State: now.State.String(), Source: uint64(now.Source), Reason: now.Reason, Attempt: now.Open, FinalRevision: int64(now.Final),
 		Latest: int64(s.Latest), Behind: s.Behind, LagNanoseconds: int64(s.Lag), Waiting: s.Spooled, Error: s.Error, Opening: now.Opening(), Reopened: now.Reopened(),
 	}
-	a.WayBack, a.Endpoints = f.failbackStatus(now), f.Source.URLs()
+	a.WayBack, a.Endpoints = f.failbackStatus(now), config.URLStrings(f.Source.Endpoints)
 	if !s.Asked.IsZero() {
 		a.Asked = s.Asked.UnixNano()
 	}

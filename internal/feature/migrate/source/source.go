@@ -45,14 +45,6 @@ type Options struct {
 	Dial func(url.URL) (grpc.ClientConnInterface, error)
 }
 
-// URLs returns the endpoints as text.
-func (o Options) URLs() (urls []string) {
-	for _, u := range o.Endpoints {
-		urls = append(urls, u.String())
-	}
-	return urls
-}
-
 // CallTimeout limits a small call to the source.
 const CallTimeout = 5 * time.Second
 
