@@ -31,10 +31,8 @@ func doctorCommand() *cobra.Command {
 	c.Flags().Lookup("wide").Hidden = false
 	c.Flags().StringVar(&dataDir, "data-dir", "", "check the data `directory` of a stopped member instead of a cluster")
 	keys.AddTo(c.Flags())
+	c.Args = cmdline.Args(cobra.NoArgs, "doctor takes no arguments: specify a cluster with --endpoints or a data directory with --data-dir")
 	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) > 0 {
-			return cmdline.BadArguments("doctor takes no arguments: specify a cluster with --endpoints or a data directory with --data-dir")
-		}
 		if dataDir == "" && cmd.Flags().Changed("data-dir") {
 			return cmdline.BadArguments("--data-dir is empty: specify a directory, or leave it out to check a cluster")
 		}

@@ -36,10 +36,8 @@ func (t *tool) keyStatusCommand() *cobra.Command {
 	c.Flags().StringVar(&dataDir, "data-dir", "", "read the data `directory` of a member")
 	c.Flags().StringVar(&place, "archive", "", "read the archive in a `directory` or bucket")
 	c.Flags().StringVar(&backups, "backups", "", "read a `directory` of backups")
+	c.Args = cmdline.Args(cobra.NoArgs, "key status takes no arguments: specify files with --data-dir, --archive or --backups")
 	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) > 0 {
-			return cmdline.BadArguments("key status takes no arguments: specify files with --data-dir, --archive or --backups")
-		}
 		spec, timeout, form, err := settings.Read(cmd)
 		if err != nil {
 			return err

@@ -32,10 +32,8 @@ func statusCommand() *cobra.Command {
 			"has reported its state.",
 	}
 	settings := connect.NewSettings(c)
+	c.Args = cmdline.Args(cobra.NoArgs, "status takes no arguments: specify the cluster with --endpoints")
 	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) > 0 {
-			return cmdline.BadArguments("status takes no arguments: specify the cluster with --endpoints")
-		}
 		spec, timeout, form, err := settings.Read(cmd)
 		if err != nil {
 			return cmdline.BadArguments("%w", err) // exit code 1 would mean warnings

@@ -5,6 +5,7 @@ package cmdline
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -121,3 +122,15 @@ func PathAction(do func(cmd *cobra.Command, args []string) error) func(*cobra.Co
 
 // Exit returns the error for a command that has already printed its result, with an exit code.
 func Exit(code int, err error) error { return &Error{Code: code, Err: err, printed: true} }
+
+// Args returns a check of the number of arguments that fails as an Action does, with this message. A %d in the
+// message stands for the number that was given.
+func Args(check cobra.PositionalArgs, message string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if check(cmd, args) == nil {
+			return nil
+		}
+		err := BadArguments("%s", strings.ReplaceAll(message, "%d", fmt.Sprint(len(args))))
+		return Action(func(*cobra.Command, []string) error { return err })(cmd, args)
+	}
+}

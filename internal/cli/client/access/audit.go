@@ -50,10 +50,8 @@ If lines are damaged or missing, the others are shown, and the command exits wit
 		Example: `  audit --prefix=/registry/secrets/ --since=7d
   audit --kind=refused --follow
   audit /var/log/holdfast/audit.log --by=ops -w json`,
+		Args: cmdline.Args(cobra.MaximumNArgs(1), "audit needs one file or none, and got %d arguments"),
 		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) (err error) {
-			if len(args) > 1 {
-				return cmdline.BadArguments("audit needs one file or none, and got %d arguments", len(args))
-			}
 			if o.since != "" {
 				if o.from, err = cmdline.ParseTime("since", o.since, time.Now()); err != nil {
 					return err

@@ -28,10 +28,8 @@ rotated files beside it are checked, against the cluster only if --endpoints is 
 It exits with 0 if every line is as it was written, and with 1 if one is not, if lines are missing, or if a file is empty.`,
 		Example: `  audit verify --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
   audit verify /var/log/holdfast/audit.log`,
+		Args: cmdline.Args(cobra.MaximumNArgs(1), "audit verify needs one file or none, and got %d arguments"),
 		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
-			if len(args) > 1 {
-				return cmdline.BadArguments("audit verify needs one file or none, and got %d arguments", len(args))
-			}
 			c, err := f.Connector(cmd)
 			if err != nil {
 				return err

@@ -39,10 +39,8 @@ has the role root; "auth enable" creates that role and grants it to that user if
 
 func authEnableCommand(f *connect.Program) *cobra.Command {
 	cmd := &cobra.Command{Use: "enable", Short: "Enable authentication"}
+	cmd.Args = cmdline.Args(cobra.NoArgs, "auth enable command does not accept any arguments")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) != 0 {
-			return cmdline.BadArguments("auth enable command does not accept any arguments")
-		}
 		return setAuthEnabled(f, cmd, "Authentication Enabled", func(ctx context.Context, client *clientv3.Client) error {
 			for {
 				_, err := client.AuthEnable(ctx)
@@ -64,10 +62,8 @@ func authEnableCommand(f *connect.Program) *cobra.Command {
 func authDisableCommand(f *connect.Program) *cobra.Command {
 	cmd := &cobra.Command{Use: "disable", Short: "Disable authentication"}
 	cmdline.AddYesFlag(cmd)
+	cmd.Args = cmdline.Args(cobra.NoArgs, "auth disable command does not accept any arguments")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) != 0 {
-			return cmdline.BadArguments("auth disable command does not accept any arguments")
-		}
 		if err := cmdline.Confirm(cmd, "Everybody who reaches the cluster can then read and write everything. Continue?"); err != nil {
 			return err
 		}

@@ -92,10 +92,8 @@ func roleGrantCommand(f *connect.Program) *cobra.Command {
   role grant-permission writers readwrite a m`,
 	}
 	flags.register(cmd.Flags())
+	cmd.Args = cmdline.Args(cobra.MinimumNArgs(3), "role grant command requires role name, permission type, and key [endkey] as its argument")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) < 3 {
-			return cmdline.BadArguments("role grant command requires role name, permission type, and key [endkey] as its argument")
-		}
 		kind, err := clientv3.StrToPermissionType(args[1])
 		if err != nil {
 			return cmdline.WithExitCode(cmdline.ExitBadArguments, err)
@@ -119,10 +117,8 @@ func roleRevokeCommand(f *connect.Program) *cobra.Command {
 		Short: "Revoke a permission from a role; give the same key or range as in the grant",
 	}
 	flags.register(cmd.Flags())
+	cmd.Args = cmdline.Args(cobra.MinimumNArgs(2), "role revoke-permission command requires role name and key [endkey] as its argument")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) < 2 {
-			return cmdline.BadArguments("role revoke-permission command requires role name and key [endkey] as its argument")
-		}
 		key, end, err := flags.keyRange(args[1:])
 		if err != nil {
 			return err

@@ -69,10 +69,8 @@ The password is asked for twice, unless it follows the name after a colon, or --
 	cmd.Flags().BoolVar(&interactive, "interactive", true, "ask for the password on the terminal; if false, read it from standard input")
 	cmd.Flags().StringVar(&fromFlag, "new-user-password", "", "the password")
 	cmd.Flags().BoolVar(&noPassword, "no-password", false, "add a user without a password, who authenticates only by the common name of a certificate")
+	cmd.Args = cmdline.Args(cobra.ExactArgs(1), "user add command requires user name as its argument")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 {
-			return cmdline.BadArguments("user add command requires user name as its argument")
-		}
 		user, password := args[0], fromFlag
 		if !noPassword && fromFlag == "" {
 			name, given, found := strings.Cut(args[0], ":")
@@ -129,10 +127,8 @@ func userGetCommand(f *connect.Program) *cobra.Command {
 	var detail bool
 	cmd := &cobra.Command{Use: "get <user name> [options]", Short: "Show the roles of a user"}
 	cmd.Flags().BoolVar(&detail, "detail", false, "show the permissions of the roles instead")
+	cmd.Args = cmdline.Args(cobra.ExactArgs(1), "user get command requires user name as its argument")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 {
-			return cmdline.BadArguments("user get command requires user name as its argument")
-		}
 		if detail {
 			return userDetail(f, cmd, args[0])
 		}
@@ -178,10 +174,8 @@ func userPasswdCommand(f *connect.Program) *cobra.Command {
 	var interactive bool
 	cmd := &cobra.Command{Use: "passwd <user name> [options]", Short: "Change the password of a user"}
 	cmd.Flags().BoolVar(&interactive, "interactive", true, "ask for the password on the terminal; if false, read it from standard input")
+	cmd.Args = cmdline.Args(cobra.ExactArgs(1), "user passwd command requires user name as its argument")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 {
-			return cmdline.BadArguments("user passwd command requires user name as its argument")
-		}
 		password, err := newPassword(cmd, args[0], interactive)
 		if err != nil {
 			return err

@@ -48,10 +48,8 @@ long as it needs, unless --command-timeout is given.
 
 The filename - means standard output, as in "kubectl exec POD -- holdfast snapshot save - > backup.db". The output is
 complete only if the exit code is 0.`,
+		Args: cmdline.Args(cobra.ExactArgs(1), "snapshot save expects one argument <filename>"),
 		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
-			if len(args) != 1 {
-				return cmdline.BadArguments("snapshot save expects one argument <filename>")
-			}
 			path, err := cmdline.NormalizePath(cmd, args[0])
 			if err != nil {
 				return err

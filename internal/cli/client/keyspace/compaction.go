@@ -28,10 +28,8 @@ func CompactionCommand(f *connect.Program) *cobra.Command {
 times of the revisions since its start, and of those in its archive.`,
 	}
 	cmd.Flags().BoolVar(&physical, "physical", false, "wait until the old versions are removed from the disk")
+	cmd.Args = cmdline.Args(cobra.ExactArgs(1), "compaction command needs 1 argument")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 {
-			return cmdline.BadArguments("compaction command needs 1 argument")
-		}
 		rev, err := strconv.ParseInt(args[0], 10, 64)
 		var keepFrom time.Time
 		if err != nil && terminal.IsHoldfast(cmd) {

@@ -28,10 +28,8 @@ func EditCommand(f *connect.Program) *cobra.Command {
 		Short: "Edit the value of a key in your editor",
 		Long: `Edit the value of a key with the program in VISUAL or EDITOR, or with vi. The value is saved only if nobody has changed
 the key meanwhile. The key keeps its lease. A final line break that the editor adds is left out.`,
+		Args: cmdline.Args(cobra.ExactArgs(1), "edit needs one key, and got %d arguments"),
 		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
-			if len(args) != 1 {
-				return cmdline.BadArguments("edit needs one key, and got %d arguments", len(args))
-			}
 			c, err := f.Connector(cmd)
 			if err != nil {
 				return err

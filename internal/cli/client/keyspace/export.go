@@ -113,10 +113,8 @@ refuses --delete, because these files do not name their prefix.`,
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the differences, and change nothing")
 	cmd.Flags().BoolVar(&prune, "delete", false, "also delete the keys with the file's prefix that it lacks, except those with a lease")
 	cmdline.AddYesFlag(cmd)
+	cmd.Args = cmdline.Args(cobra.ExactArgs(1), "load needs one file, and got %d arguments")
 	cmd.RunE = cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 {
-			return cmdline.BadArguments("load needs one file, and got %d arguments", len(args))
-		}
 		c, err := f.Connector(cmd)
 		if err != nil {
 			return err

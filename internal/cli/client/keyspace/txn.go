@@ -50,10 +50,8 @@ needs quotes: 'as it is', or "with \n and other escapes".`,
   END`,
 	}
 	cmd.Flags().BoolVarP(&interactive, "interactive", "i", false, "ask for each list")
+	cmd.Args = cmdline.Args(cobra.NoArgs, "txn command does not accept argument")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) != 0 {
-			return cmdline.BadArguments("txn command does not accept argument")
-		}
 		c, p, err := f.Connect(cmd, output.UsualFormats)
 		if err != nil {
 			return err

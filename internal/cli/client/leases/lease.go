@@ -45,10 +45,8 @@ func leaseID(args []string, usage string) (clientv3.LeaseID, error) {
 
 func leaseGrantCommand(f *connect.Program) *cobra.Command {
 	cmd := &cobra.Command{Use: "grant <ttl>", Short: "Grant a lease with a TTL in seconds"}
+	cmd.Args = cmdline.Args(cobra.ExactArgs(1), "lease grant command needs TTL argument")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 {
-			return cmdline.BadArguments("lease grant command needs TTL argument")
-		}
 		ttl, err := strconv.ParseInt(args[0], 10, 64)
 		if err != nil {
 			return cmdline.BadArguments("bad TTL (%w)", err)

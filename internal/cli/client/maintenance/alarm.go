@@ -42,10 +42,8 @@ func alarmDisarmCommand(f *connect.Program) *cobra.Command {
 An alarm whose cause is still there comes back. NOSPACE clears itself when there is free space again.`,
 	}
 	cmdline.AddYesFlag(cmd)
+	cmd.Args = cmdline.Args(cobra.NoArgs, "alarm disarm command accepts no arguments")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) != 0 {
-			return cmdline.BadArguments("alarm disarm command accepts no arguments")
-		}
 		c, p, err := f.Connect(cmd, output.UsualFormats)
 		if err == nil && terminal.IsHoldfast(cmd) {
 			err = confirmIfFenced(cmd, c)

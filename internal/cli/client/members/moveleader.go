@@ -24,10 +24,8 @@ func MoveLeaderCommand(f *connect.Program) *cobra.Command {
 The endpoint of the leader must be among those given.`,
 		Example: `  move-leader 8211f1d0f64f3269 --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379`,
 	}
+	cmd.Args = cmdline.Args(cobra.ExactArgs(1), "move-leader command needs 1 argument")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 {
-			return cmdline.BadArguments("move-leader command needs 1 argument")
-		}
 		target, err := strconv.ParseUint(args[0], 16, 64)
 		if terminal.IsHoldfast(cmd) {
 			if target, err = findMember(f, cmd, args[0]); err != nil {

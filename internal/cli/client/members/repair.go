@@ -34,10 +34,8 @@ func memberRepairCommand(f *connect.Program) *cobra.Command {
 			"The others keep serving meanwhile. The command may be stopped and run again at any moment.",
 	}
 	cmd.Flags().DurationVar(&wait, "wait", time.Hour, "how long it may take")
+	cmd.Args = cmdline.Args(cobra.MaximumNArgs(1), "member repair takes the name or id of one member, or its endpoint as --endpoints")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		if len(args) > 1 {
-			return cmdline.BadArguments("member repair takes the name or id of one member, or its endpoint as --endpoints")
-		}
 		connector, err := f.Connector(cmd)
 		if err != nil {
 			return err

@@ -35,10 +35,8 @@ func memberReplaceCommand(f *connect.Program) *cobra.Command {
 			"voting members than before, or fewer than a quorum.\n\n" +
 			"The command says how to start the new member and waits for it. It may be stopped and run again at any moment: it resumes\n" +
 			"from the cluster's current state, and says so when there is nothing left to do.",
+		Args: cmdline.Args(cobra.ExactArgs(1), "member replace needs the id or the name of the member that is gone"),
 		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
-			if len(args) != 1 {
-				return cmdline.BadArguments("member replace needs the id or the name of the member that is gone")
-			}
 			r.old = args[0]
 			if r.name == "" || len(r.urls) == 0 {
 				return cmdline.BadArguments("member replace needs --name and --peer-urls of the new member")
