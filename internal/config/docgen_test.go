@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"holdfast/internal/lib/shell"
 )
 
 // essentials are the settings at the beginning of the page, with their purposes.
@@ -163,7 +165,7 @@ func defaultCell(s Setting) string {
 }
 
 func (s Setting) document(b *strings.Builder) {
-	fmt.Fprintf(b, "\n### `--%s`\n\n%s\n", s.Name, wrap(s.Description(), "", 100))
+	fmt.Fprintf(b, "\n### `--%s`\n\n%s\n", s.Name, shell.Wrap("", strings.Fields(s.Description()), 100))
 	facts := []string{s.Kind.String()}
 	switch {
 	case len(s.OneOf) > 1:

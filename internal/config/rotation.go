@@ -2,8 +2,6 @@ package config
 
 import (
 	"encoding/json"
-	"errors"
-	"io"
 	"strings"
 )
 
@@ -52,14 +50,8 @@ func (c *Config) logFiles() (files []string) {
 func decodeRotation(text string) (r Rotation, complaint string) {
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.DisallowUnknownFields()
-	err := decoder.Decode(&r)
-	if err == nil {
-		if _, more := decoder.Token(); !errors.Is(more, io.EOF) {
-			err = errors.New("something follows it")
-		}
-	}
-	switch {
-	case err != nil:
+	switch err := decoder.Decode(&r); {
+	case err != nil || !json.Valid([]byte(text)): // the decoder ignores what follows the object
 		return r, `must be a JSON object such as {"maxsize": 100, "maxage": 7, "maxbackups": 5, "localtime": false, "compress": true}`
 	case r.MaxSize < 0 || r.MaxAge < 0 || r.MaxBackups < 0:
 		return r, "no number in it may be negative"

@@ -3,12 +3,11 @@ package config
 import (
 	"fmt"
 	"net/url"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"holdfast/internal/lib/invariant"
 )
 
 // A Setting is a row of the table of settings. s.field points to its field in a Config, and s.Kind is the form of its text.
@@ -64,19 +63,11 @@ func levelName(text string) string {
 
 // store writes v, a number in the unit of s.Kind, to the field of s.
 func (s Setting) store(v int64) {
-	switch p := s.field.(type) {
-	case *int64:
-		*p = v
-	case *uint64:
-		*p = uint64(v)
-	case *uint32:
-		*p = uint32(v)
-	case *time.Duration:
-		*p = time.Duration(v)
-		if s.Kind == Milliseconds {
-			*p = time.Duration(v) * time.Millisecond
-		}
+	if s.Kind == Milliseconds {
+		v *= int64(time.Millisecond)
 	}
+	field := reflect.ValueOf(s.field).Elem()
+	field.Set(reflect.ValueOf(v).Convert(field.Type()))
 }
 
 // decodeNumber reads a number in the unit of the kind, and checks the row's range.
@@ -137,20 +128,12 @@ func (s Setting) format() string {
 		return FormatURLs(*p)
 	case *[]InitialMember:
 		return FormatMembers(*p)
-	case *int64:
-		return s.formatNumber(*p)
-	case *uint64:
-		return s.formatNumber(int64(*p))
-	case *uint32:
-		return s.formatNumber(int64(*p))
-	case *time.Duration:
-		if s.Kind == Milliseconds {
-			return s.formatNumber(int64(*p / time.Millisecond))
-		}
-		return s.formatNumber(int64(*p))
 	}
-	invariant.Check(false, "setting %s has a field of no known kind", s.Name)
-	return ""
+	v := reflect.ValueOf(s.field).Elem().Convert(reflect.TypeFor[int64]()).Int()
+	if s.Kind == Milliseconds {
+		v /= int64(time.Millisecond)
+	}
+	return s.formatNumber(v)
 }
 
 func (s Setting) formatNumber(v int64) string {

@@ -114,6 +114,9 @@ func (m *latencies) add(took time.Duration, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err != nil {
+		if m.failures == nil {
+			m.failures = map[string]int{}
+		}
 		m.failures[err.Error()]++
 		return
 	}
@@ -158,7 +161,7 @@ func (m *latencies) printFailures(s *terminal.Writer) bool {
 // write puts values under random keys with all clients concurrently, until next returns false or ctx ends. next is
 // called before each write with its number, and may wait. progress returns the text for the progress display.
 func (c *checker) write(ctx context.Context, keyBytes, valueBytes int, next func(n int) bool, progress func(done int) string) *latencies {
-	m := &latencies{failures: map[string]int{}}
+	m := &latencies{}
 	bar := terminal.NewProgress(c.stderr)
 	puts := make(chan clientv3.Op, c.Clients)
 	// After ctx has ended, current writes may still complete, so that they are deleted with the
