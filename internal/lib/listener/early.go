@@ -42,7 +42,9 @@ func NewEarly(web *http.Server) *Early {
 // speak TLS with the settings of secure, unless that is nil. If plain is true, they may also connect without TLS.
 func (e *Early) Serve(l net.Listener, secure *tls.Config, plain bool) (next net.Listener) {
 	h := newHandover(l)
-	first := netutil.LimitListener(firstListener{h}, earlyConnections)
+	borrowed := &handover{Listener: l, conns: h.conns, first: true}
+	borrowed.open, borrowed.end = context.WithCancelCause(h.open)
+	first := netutil.LimitListener(borrowed, earlyConnections)
 	p := New(first, Options{Log: zap.NewNop(), TLS: secure, Plain: plain})
 	p.http2, p.mixed = p.http1, p.http1 // web refuses HTTP/2
 	e.first, e.ports = append(e.first, first), append(e.ports, p)
@@ -71,17 +73,15 @@ func (e *Early) End(ctx context.Context) {
 // is served by one of the two. The handover itself is the listener of the second server.
 type handover struct {
 	net.Listener
-	conns  chan net.Conn
-	passed chan struct{} // closed when the first server gets no more connections
-	closed chan struct{}
-	broken chan struct{} // closed after err is set
-	err    error
-	once   sync.Once
-	pass   sync.Once
+	conns chan net.Conn
+	open  context.Context // its cause is the error of Accept
+	end   context.CancelCauseFunc
+	first bool // Close leaves the port open for the next server
 }
 
 func newHandover(l net.Listener) *handover {
-	h := &handover{Listener: l, conns: make(chan net.Conn), passed: make(chan struct{}), closed: make(chan struct{}), broken: make(chan struct{})}
+	h := &handover{Listener: l, conns: make(chan net.Conn)}
+	h.open, h.end = context.WithCancelCause(context.Background())
 	go h.run()
 	return h
 }
@@ -89,57 +89,35 @@ func newHandover(l net.Listener) *handover {
 // run accepts connections until Close.
 func (h *handover) run() {
 	for {
-		conn, err := Accept(h.Listener, h.closed)
+		conn, err := Accept(h.Listener, h.open.Done())
 		if err != nil {
-			h.err = err
-			close(h.broken)
+			h.end(err)
 			return
 		}
 		select {
 		case h.conns <- conn:
-		case <-h.closed:
+		case <-h.open.Done():
 			_ = conn.Close()
 		}
 	}
 }
 
-// accept returns the next connection, or net.ErrClosed once end is closed. end is nil for the second server.
-func (h *handover) accept(end <-chan struct{}) (net.Conn, error) {
-	select {
-	case <-end: // checked first: the first server might close a connection that it got now, without an answer
-		return nil, net.ErrClosed
-	default:
-	}
-	select {
-	case conn := <-h.conns:
-		return conn, nil
-	case <-end:
-		return nil, net.ErrClosed
-	case <-h.closed:
-		return nil, net.ErrClosed
-	case <-h.broken:
-		return nil, h.err
-	}
-}
-
 // Accept returns the next connection for the second server.
-func (h *handover) Accept() (net.Conn, error) { return h.accept(nil) }
+func (h *handover) Accept() (net.Conn, error) {
+	if h.open.Err() == nil { // a closed listener must not take a connection from the next one
+		select {
+		case conn := <-h.conns:
+			return conn, nil
+		case <-h.open.Done():
+		}
+	}
+	return nil, context.Cause(h.open)
+}
 
 // Close closes the listener for both servers.
-func (h *handover) Close() (err error) {
-	h.once.Do(func() {
-		close(h.closed)
-		err = h.Listener.Close()
-	})
-	return err
-}
-
-// firstListener is the listener of the first server. Its Close leaves later connections to the second.
-type firstListener struct{ *handover }
-
-func (f firstListener) Accept() (net.Conn, error) { return f.accept(f.passed) }
-
-func (f firstListener) Close() error {
-	f.pass.Do(func() { close(f.passed) })
-	return nil
+func (h *handover) Close() error {
+	if h.end(net.ErrClosed); h.first {
+		return nil
+	}
+	return h.Listener.Close()
 }
