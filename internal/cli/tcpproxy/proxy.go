@@ -23,6 +23,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -52,7 +53,7 @@ type Proxy struct {
 
 type remote struct {
 	Target
-	inactive bool
+	inactive atomic.Bool
 }
 
 // New returns a proxy for the targets. An endpoint that fails gets no connections until it is reached again, which is
@@ -129,9 +130,7 @@ func (p *Proxy) dial(ctx context.Context) net.Conn {
 		if err == nil {
 			return conn
 		}
-		p.mu.Lock()
-		r.inactive = true
-		p.mu.Unlock()
+		r.inactive.Store(true)
 		p.logger.Warn("deactivated endpoint", zap.String("address", r.Address), zap.Duration("interval", p.retryDelay), zap.Error(err))
 	}
 }
@@ -149,7 +148,7 @@ func (p *Proxy) pick() *remote {
 	weights := 0
 	for _, r := range p.remotes {
 		switch {
-		case r.inactive || len(best) > 0 && r.Priority > best[0].Priority:
+		case r.inactive.Load() || len(best) > 0 && r.Priority > best[0].Priority:
 			continue
 		case len(best) > 0 && r.Priority < best[0].Priority:
 			best, weights = nil, 0
@@ -182,9 +181,7 @@ func (p *Proxy) pick() *remote {
 // reactivate tries to dial the inactive endpoints at each interval until ctx ends.
 func (p *Proxy) reactivate(ctx context.Context) {
 	for throttle.Sleep(ctx, p.retryDelay) {
-		p.mu.Lock()
-		inactive := slices.DeleteFunc(slices.Clone(p.remotes), func(r *remote) bool { return !r.inactive })
-		p.mu.Unlock()
+		inactive := slices.DeleteFunc(slices.Clone(p.remotes), func(r *remote) bool { return !r.inactive.Load() })
 		for _, r := range inactive {
 			conn, err := dial(ctx, r.Address)
 			if err != nil {
@@ -192,9 +189,7 @@ func (p *Proxy) reactivate(ctx context.Context) {
 				continue
 			}
 			_ = conn.Close()
-			p.mu.Lock()
-			r.inactive = false
-			p.mu.Unlock()
+			r.inactive.Store(false)
 			p.logger.Info("activated", zap.String("address", r.Address))
 		}
 	}
