@@ -164,10 +164,6 @@ func (m *Member) join(ctx context.Context, s *survey.Starter, d survey.Directory
 // transientError is an error that may disappear after some time.
 type transientError struct{ error }
 
-func transientErrorf(format string, args ...any) error {
-	return &transientError{fmt.Errorf(format, args...)}
-}
-
 // findSelf returns this member's id from another member's answer, where it is
 // found by its peer URLs. It fails unless the members in the answer are exactly
 // those of list, from --initial-cluster.

@@ -105,7 +105,7 @@ func (m *Member) findItem(ctx context.Context, peers []config.Peer) (config.Peer
 	}
 	err := fmt.Errorf("this member is not in the list: no entry has its name or one of its addresses; add it, or choose its entry with --name (%s)", strings.Join(all, ", "))
 	if unresolved != nil {
-		return config.Peer{}, transientErrorf("%w; %w", err, unresolved)
+		return config.Peer{}, &transientError{fmt.Errorf("%w; %w", err, unresolved)}
 	}
 	if c.PeersFile != "" {
 		return config.Peer{}, &transientError{err}

@@ -10,6 +10,10 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/lib/directory"
 )
 
 // Open opens the file at path and continues it, or begins one. What a crash has left of an unfinished line is removed.
@@ -42,10 +46,7 @@ func (f *File) create() (err error) {
 		return err
 	}
 	f.size = 0
-	if dir, err := os.Open(filepath.Dir(f.path)); err == nil {
-		_ = dir.Sync() // some file systems cannot
-		_ = dir.Close()
-	}
+	_ = directory.SyncDir(vfs.Default, filepath.Dir(f.path)) // not every file system can
 	return nil
 }
 
