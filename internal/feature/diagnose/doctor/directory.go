@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
@@ -59,7 +60,7 @@ func Directory(ctx context.Context, path string, o DirectoryOptions) ([]Finding,
 func (d *directoryCheck) run() {
 	info, err := d.FS.Stat(d.path)
 	if err == nil && info.IsDir() {
-		d.checkMetadata()
+		d.checkMetadata(info.Mode())
 	}
 	dir, err := datadir.Open(d.FS, d.path, datadir.Options{ReadOnly: true, Keys: datadir.KeyOptions{Ring: d.Keys, Optional: true}})
 	if errors.Is(err, datadir.ErrMissing) || errors.Is(err, datadir.ErrNotDirectory) || err == nil && dir.Fresh() {
@@ -136,13 +137,9 @@ func (d *directoryCheck) addNeighbours() {
 }
 
 // checkMetadata reports a directory that others may access, a nearly full disk, and files of another owner.
-func (d *directoryCheck) checkMetadata() {
-	if directory.OnDisk(d.FS) {
-		if info, err := d.FS.Stat(d.path); err != nil {
-			d.addError(err)
-		} else if mode := info.Mode(); mode.Perm()&0o077 != 0 {
-			d.add("directory-open", "path", d.path, "mode", fmt.Sprintf("%04o", mode.Perm()))
-		}
+func (d *directoryCheck) checkMetadata(mode os.FileMode) {
+	if directory.OnDisk(d.FS) && mode.Perm()&0o077 != 0 {
+		d.add("directory-open", "path", d.path, "mode", fmt.Sprintf("%04o", mode.Perm()))
 	}
 	if usage, err := directory.Usage(d.FS, d.path); err != nil && !errors.Is(err, vfs.ErrUnsupported) {
 		d.addError(err)
