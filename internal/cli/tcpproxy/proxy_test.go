@@ -170,12 +170,12 @@ func TestPick(t *testing.T) {
 		t.Errorf("they were picked %v", got)
 	}
 	for _, r := range p.remotes[1:] {
-		r.inactive = true
+		r.inactive.Store(true)
 	}
 	if r := p.pick(); r == nil || r.Address != "far" {
 		t.Errorf("with the near ones down %v was picked", r)
 	}
-	p.remotes[0].inactive = true
+	p.remotes[0].inactive.Store(true)
 	if r := p.pick(); r != nil {
 		t.Errorf("with all down %v was picked", r)
 	}
