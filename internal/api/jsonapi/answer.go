@@ -40,15 +40,6 @@ func (a *answer) writeLarge(w http.ResponseWriter, out runtime.Marshaler, before
 	}
 }
 
-// forward writes the response of a unary call.
-func (g *Gateway) forward(ctx context.Context, out runtime.Marshaler, w http.ResponseWriter, r *http.Request, a *answer) {
-	if a.body == nil {
-		runtime.ForwardResponseMessage(ctx, g.mux, out, w, r, a.Message)
-	} else {
-		a.writeLarge(w, out, "", "")
-	}
-}
-
 // forwardStream writes the responses of a stream as JSON, one on each line. receive reads the next one. grpc-gateway
 // writes the small ones; a large one arrives encoded and is converted here piece by piece.
 func (g *Gateway) forwardStream(ctx context.Context, out runtime.Marshaler, w http.ResponseWriter, r *http.Request,

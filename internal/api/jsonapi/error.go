@@ -47,11 +47,7 @@ func prepareError(w http.ResponseWriter, r *http.Request, err error) {
 
 // writeErrorBody writes an error as JSON, with its gRPC code and message.
 func writeErrorBody(w http.ResponseWriter, httpStatus int, code codes.Code, message string) {
-	b, err := json.Marshal(errorBody{message, code, message})
-	if err != nil {
-		http.Error(w, message, httpStatus)
-		return
-	}
+	b, _ := json.Marshal(errorBody{message, code, message}) // texts and a number always have an encoding
 	h := w.Header()
 	h.Del("Trailer")
 	h.Del("Transfer-Encoding")

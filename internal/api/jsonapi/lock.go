@@ -32,7 +32,7 @@ const (
 
 // lockMessages and electionMessages describe the messages of the two services.
 func lockMessages() *descriptorpb.FileDescriptorProto {
-	header := field{"header", 1, messageField, name(&pb.ResponseHeader{})}
+	header := field{"header", 1, messageField, "etcdserverpb.ResponseHeader"}
 	return file("v3lock.proto", "v3lockpb",
 		message("LockRequest", field{"name", 1, bytesField, ""}, field{"lease", 2, int64Field, ""}),
 		message("LockResponse", header, field{"key", 2, bytesField, ""}),
@@ -42,14 +42,14 @@ func lockMessages() *descriptorpb.FileDescriptorProto {
 }
 
 func electionMessages() *descriptorpb.FileDescriptorProto {
-	header := field{"header", 1, messageField, name(&pb.ResponseHeader{})}
+	header := field{"header", 1, messageField, "etcdserverpb.ResponseHeader"}
 	leader := field{"leader", 1, messageField, "v3electionpb.LeaderKey"}
 	return file("v3election.proto", "v3electionpb",
 		message("CampaignRequest", field{"name", 1, bytesField, ""}, field{"lease", 2, int64Field, ""}, field{"value", 3, bytesField, ""}),
 		message("CampaignResponse", header, field{"leader", 2, messageField, "v3electionpb.LeaderKey"}),
 		message("LeaderKey", field{"name", 1, bytesField, ""}, field{"key", 2, bytesField, ""}, field{"rev", 3, int64Field, ""}, field{"lease", 4, int64Field, ""}),
 		message("LeaderRequest", field{"name", 1, bytesField, ""}),
-		message("LeaderResponse", header, field{"kv", 2, messageField, name(&mvccpb.KeyValue{})}),
+		message("LeaderResponse", header, field{"kv", 2, messageField, "mvccpb.KeyValue"}),
 		message("ResignRequest", leader),
 		message("ResignResponse", header),
 		message("ProclaimRequest", leader, field{"value", 2, bytesField, ""}),
@@ -57,18 +57,13 @@ func electionMessages() *descriptorpb.FileDescriptorProto {
 	)
 }
 
-func name(m proto.Message) string { return string(m.ProtoReflect().Descriptor().FullName()) }
-
 // file describes a proto3 file whose messages may use etcd's ResponseHeader and KeyValue.
 func file(path, pkg string, messages ...*descriptorpb.DescriptorProto) *descriptorpb.FileDescriptorProto {
 	return &descriptorpb.FileDescriptorProto{
-		Name:    proto.String(path),
-		Package: proto.String(pkg),
-		Syntax:  proto.String("proto3"),
-		Dependency: []string{
-			(&pb.ResponseHeader{}).ProtoReflect().Descriptor().ParentFile().Path(),
-			(&mvccpb.KeyValue{}).ProtoReflect().Descriptor().ParentFile().Path(),
-		},
+		Name:        proto.String(path),
+		Package:     proto.String(pkg),
+		Syntax:      proto.String("proto3"),
+		Dependency:  []string{pb.File_rpc_proto.Path(), mvccpb.File_kv_proto.Path()},
 		MessageType: messages,
 	}
 }

@@ -121,8 +121,10 @@ func (g *Gateway) call(ctx context.Context, m route, in runtime.Decoder, out run
 	if m.form == unary {
 		answer := newAnswer(m.response)
 		err := g.config.Conn.Invoke(ctx, m.method, request, answer)
-		if err == nil {
-			g.forward(ctx, out, w, r, answer)
+		if err == nil && answer.body == nil {
+			runtime.ForwardResponseMessage(ctx, g.mux, out, w, r, answer.Message)
+		} else if err == nil {
+			answer.writeLarge(w, out, "", "")
 		}
 		return err
 	}

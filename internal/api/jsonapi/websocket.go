@@ -66,7 +66,7 @@ func (g *Gateway) serveWebSocket(w http.ResponseWriter, r *http.Request) {
 	}()
 	answers := &messageWriter{ctx: ctx, conn: conn, header: http.Header{}}
 	g.serve(answers, asked)
-	if answers.finish() == nil {
+	if answers.send(); answers.err == nil {
 		_ = conn.Close(websocket.StatusNormalClosure, "")
 	}
 }
@@ -183,10 +183,4 @@ func (m *messageWriter) send() {
 		m.err = m.conn.Write(m.ctx, websocket.MessageText, m.line.Bytes())
 	}
 	m.line.Reset()
-}
-
-// finish sends a last line that has no newline, and returns the first error.
-func (m *messageWriter) finish() error {
-	m.send()
-	return m.err
 }
