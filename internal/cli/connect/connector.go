@@ -283,14 +283,12 @@ type RPC struct {
 // WithRPCs adds a subcommand for each row to parent, and returns parent.
 func (f *Program) WithRPCs(parent *cobra.Command, rows []RPC) *cobra.Command {
 	for _, r := range rows {
-		parent.AddCommand(&cobra.Command{Use: r.Use, Short: r.Short, RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
-			if len(args) != r.Args {
-				return cmdline.BadArguments("%s", r.Usage)
-			}
-			return f.Call(cmd, r.Formats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
-				return r.Send(ctx, client, args)
-			})
-		})})
+		parent.AddCommand(&cobra.Command{Use: r.Use, Short: r.Short, Args: cmdline.Args(cobra.ExactArgs(r.Args), r.Usage),
+			RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
+				return f.Call(cmd, r.Formats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
+					return r.Send(ctx, client, args)
+				})
+			})})
 	}
 	return parent
 }

@@ -32,10 +32,9 @@ count. All keys are read, which takes a few seconds for ten million.`,
 	flags.StringVar(&delimiter, "delimiter", "/", "the delimiter that ends a prefix")
 	flags.Int64Var(&limit, "limit", 20, "how many prefixes and how many keys to show, at most 1000")
 	connect.AddConsistencyFlag(cmd, &consistency)
+	cmd.Args = cmdline.Args(cobra.MaximumNArgs(1), "du needs one prefix or none, and got %d arguments")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
-		case len(args) > 1:
-			return cmdline.BadArguments("du needs one prefix or none, and got %d arguments", len(args))
 		case limit < 1 || limit > 1000:
 			return cmdline.BadArguments("--limit must be from 1 to 1000")
 		case consistency != "l" && consistency != "s":

@@ -51,10 +51,9 @@ Without a prefix, ls starts after the first delimiter if all keys begin with it.
 	flags.BoolVar(&o.namesOnly, "names-only", false, "skip counting, which is slow with many keys")
 	flags.Int64Var(&o.rev, "rev", 0, "show the keys as of this revision (0 means the latest)")
 	connect.AddConsistencyFlag(cmd, &o.consistency)
+	cmd.Args = cmdline.Args(cobra.MaximumNArgs(1), "ls needs one prefix or none, and got %d arguments")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
-		case len(args) > 1:
-			return cmdline.BadArguments("ls needs one prefix or none, and got %d arguments", len(args))
 		case o.depth < 1:
 			return cmdline.BadArguments("--depth must be 1 or more")
 		case o.rev < 0:

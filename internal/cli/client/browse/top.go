@@ -88,10 +88,9 @@ At a terminal the screen is refreshed until you press Ctrl-C or, on Linux, q. Ot
 	flags.StringVar(&delimiter, "delimiter", "/", "the delimiter that ends a prefix")
 	flags.Int64Var(&limit, "limit", 10, "how many entries each list has at most, up to 1000; at a terminal, as many of them as fit")
 	flags.DurationVar(&interval, "interval", 2*time.Second, "how often the screen is refreshed")
+	cmd.Args = cmdline.Args(cobra.MaximumNArgs(1), "top needs one prefix or none, and got %d arguments")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
-		case len(args) > 1:
-			return cmdline.BadArguments("top needs one prefix or none, and got %d arguments", len(args))
 		case limit < 1 || limit > 1000:
 			return cmdline.BadArguments("--limit must be from 1 to 1000")
 		case interval < 100*time.Millisecond:

@@ -64,11 +64,9 @@ compaction. If changes are missing, the command says so.`,
 	flags.Int64Var(&limit, "limit", 100, "how many changes to show at most (0 means all)")
 	source.register(flags)
 	output.AddDecodeFlags(cmd)
+	cmd.Args = cmdline.Args(cobra.ExactArgs(1), "history needs one key or prefix, and got %d arguments")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		switch {
-		case len(args) != 1:
-			return cmdline.BadArguments("history needs one key or prefix, and got %d arguments", len(args))
-		case limit < 0:
+		if limit < 0 {
 			return cmdline.BadArguments("--limit must be 0 or more")
 		}
 		if err := source.checkFrom(cmd); err != nil {

@@ -56,10 +56,9 @@ the cut-over, and waits for that. If this cluster is lost, "follow reopen" opens
 	o.addTargetFlags(flags)
 	flags.DurationVar(&o.hold, "max-hold", time.Second, "longest time for which neither cluster accepts writes")
 	flags.BoolVar(&o.ready, "keep-ready", false, "replay all changes until Ctrl-C, and keep accepting writes here; waits for the cut-over")
+	cmd.Args = cmdline.Args(cobra.NoArgs, "follow return takes no arguments; specify the etcd with --to")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
-		case len(args) > 0:
-			return cmdline.BadArguments("follow return takes no arguments; specify the etcd with --to")
 		case len(o.to) == 0:
 			return cmdline.BadArguments("follow return needs --to, the etcd")
 		case o.hold <= 0 || o.hold > time.Minute:

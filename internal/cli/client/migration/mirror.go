@@ -61,10 +61,9 @@ revisions are not copied.`,
 	flags.BoolVar(&m.insecure, "dest-insecure-transport", true, "connect to the destination without TLS unless its URL or a certificate requires it")
 	flags.StringVar(&m.user, "dest-user", "", "user at the destination, as `name[:password]`; without a password it is asked for")
 	flags.StringVar(&m.password, "dest-password", "", "password of that user; then --dest-user holds only the name")
+	cmd.Args = cmdline.Args(cobra.ExactArgs(1), "make-mirror takes one destination argument")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
-		case len(args) != 1:
-			return cmdline.BadArguments("make-mirror takes one destination argument")
 		case m.noDestPrefix && m.destPrefix != "":
 			return cmdline.BadArguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
 		case m.maxTxnOps == 0:

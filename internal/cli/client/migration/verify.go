@@ -53,10 +53,9 @@ It exits with 0 if both hold the same, and with 1 if not.`,
 	o.login.register(flags, "against", "user at the other cluster")
 	flags.Int64Var(&o.rev, "rev", 0, "the revision to compare (0 means the latest that both have)")
 	flags.IntVar(&o.limit, "limit", 100, "how many differences to print")
+	cmd.Args = cmdline.Args(cobra.NoArgs, "verify takes no arguments; specify the other cluster with --against")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
-		case len(args) > 0:
-			return cmdline.BadArguments("verify takes no arguments; specify the other cluster with --against")
 		case len(o.against) == 0:
 			return cmdline.BadArguments("verify needs --against, the other cluster")
 		case o.rev < 0 || o.limit < 1:
