@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -55,17 +57,28 @@ func (fs *FS) Check() error {
 			continue
 		}
 		fs.writing.Lock()
-		err := os.ErrNotExist
-		for tries := 0; tries < maxTries && errors.Is(err, os.ErrNotExist); tries++ {
-			err = fs.writeBack(name, fs.files[name])
-		}
-		if err != nil {
+		if err := fs.writeBackPatiently(name); err != nil {
 			fs.err = cmp.Or(fs.err, fmt.Errorf("%s is lost and cannot be written back: %w; bring it back, or treat the member's disk as lost "+
 				"(holdfast status); if only the log is lost, \"holdfast snapshot export --without-log\" saves the data", name, err))
 		}
 		fs.writing.Unlock()
 	}
 	return fs.err
+}
+
+// writeBackPatiently repeats writeBack while that may help. On a full disk it waits for room, because an exit would drop
+// the only copy of the file. Meanwhile nothing is written, so the member looks like one whose disk stalls.
+func (fs *FS) writeBackPatiently(name string) error {
+	for tries := 1; ; tries++ {
+		err := fs.writeBack(name, fs.files[name])
+		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+			fs.log.Error("a deleted file cannot be written back until the disk has room; free some space, and do not stop this member, "+
+				"which holds the only copy", zap.String("path", name))
+			time.Sleep(time.Second)
+		} else if !errors.Is(err, os.ErrNotExist) || tries >= maxTries {
+			return err
+		}
+	}
 }
 
 // writeBack copies the content of a lost file to its name, and points its writers to the copy.

@@ -111,6 +111,12 @@ func (fs *FS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
 	return fs.FS.Open(name, options...)
 }
 
+// Stat implements vfs.FS.
+func (fs *FS) Stat(name string) (vfs.FileInfo, error) {
+	fs.ensure(name)
+	return fs.FS.Stat(name)
+}
+
 // Create implements vfs.FS.
 func (fs *FS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	fs.Forget(name)
@@ -127,7 +133,10 @@ func (fs *FS) OpenReadWrite(name string, category vfs.DiskWriteCategory, options
 }
 
 // Link implements vfs.FS.
-func (fs *FS) Link(from, to string) error { return fs.keep(to, fs.FS.Link(from, to)) }
+func (fs *FS) Link(from, to string) error {
+	fs.ensure(from)
+	return fs.keep(to, fs.FS.Link(from, to))
+}
 
 // Rename implements vfs.FS.
 func (fs *FS) Rename(from, to string) error {

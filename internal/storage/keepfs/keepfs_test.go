@@ -5,7 +5,10 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
@@ -107,4 +110,33 @@ func TestLosses(t *testing.T) {
 		}
 		must(t, log.Close())
 	}
+}
+
+// fullDisk creates no file until a time.
+type fullDisk struct {
+	vfs.FS
+	until time.Time
+}
+
+func (d fullDisk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if time.Now().Before(d.until) {
+		return nil, syscall.ENOSPC
+	}
+	return d.FS.Create(name, category)
+}
+
+// A deleted file comes back as soon as the store looks for it, even if that must wait for room on the disk.
+func TestStatOnAFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs, dir := start(t, 100)
+		name, freed := filepath.Join(dir, "1.blob"), time.Now().Add(time.Minute)
+		must(t, os.WriteFile(name, []byte("value"), 0o600))
+		fs.Keep(dir)
+		fs.FS = fullDisk{fs.FS, freed}
+		must(t, os.Remove(name))
+		if info, err := fs.Stat(name); err != nil || info.Size() != 5 || time.Now().Before(freed) {
+			t.Errorf("at %v: %v, %v", time.Now(), info, err)
+		}
+		must(t, fs.Check())
+	})
 }
