@@ -7,13 +7,13 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
 	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/virtualtime"
 )
 
 func must(t *testing.T, err error) {
@@ -127,7 +127,7 @@ func (d fullDisk) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 
 // A deleted file comes back as soon as the store looks for it, even if that must wait for room on the disk.
 func TestStatOnAFullDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		fs, dir := start(t, 100)
 		name, freed := filepath.Join(dir, "1.blob"), time.Now().Add(time.Minute)
 		must(t, os.WriteFile(name, []byte("value"), 0o600))
