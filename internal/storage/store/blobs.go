@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -26,6 +27,9 @@ const (
 	LargeValueBytes = 8 << 10
 	// blobDepth is how many blob files may have values of one key range. A merge that finds more copies the values.
 	blobDepth = 48
+	// wideTables is the number of tables above which a merge leaves that to later, smaller ones. Pebble limits a merge of
+	// level 0 by its tables alone. With their values it may have gigabytes, and writes would wait until it ends.
+	wideTables = 48
 	// blobFooterBytes is the size of the footer with which a blob file ends.
 	blobFooterBytes = 38
 )
@@ -48,8 +52,22 @@ func (a *monitor) blobPolicy() pebble.ValueSeparationPolicy {
 	p := pebble.ValueSeparationPolicy{Enabled: a.blobs.Load(), MinimumSize: LargeValueBytes, TargetGarbageRatio: 1}
 	if a.copying.Load() == 0 && !a.disk.wasScarce.Load() {
 		p.MaxBlobReferenceDepth = blobDepth
+		if a.wide.Load() > 0 {
+			p.MaxBlobReferenceDepth = math.MaxInt32
+		}
 	}
 	return p
+}
+
+// countWide adds n to the number of wide merges, if this is one. Pebble announces a merge before it calls blobPolicy.
+func (a *monitor) countWide(merge pebble.CompactionInfo, n int32) {
+	tables := 0
+	for _, level := range merge.Input {
+		tables += len(level.Tables)
+	}
+	if tables > wideTables {
+		a.wide.Add(n)
+	}
 }
 
 // eachBlob calls visit for the current blob files, none of which is removed meanwhile. Pebble names them only in its

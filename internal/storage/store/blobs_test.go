@@ -222,3 +222,22 @@ func TestTidyRemovesMarks(t *testing.T) {
 		t.Errorf("a scan still takes %d steps", scan())
 	}
 }
+
+// A merge of many tables copies no values, however many blob files overlap. The next small merge does.
+func TestWideMergesCopyNoValues(t *testing.T) {
+	fs := vfs.NewMem()
+	mustAll(t, Create(fs, "data/store", testIdentity, nil))
+	db := testOpen(t, fs, Options{ManualCompactions: true})
+	defer db.Close(false)
+	db.UseBlobs()
+	const many = max(wideTables, blobDepth) + 1
+	for _, flushes := range []int{many, 1} {
+		for i := range flushes {
+			mustAll(t, db.Set(filledKey(0), nil, pebble.NoSync), db.Set(filledKey(i+1), largeValue(i), pebble.NoSync), db.Flush())
+		}
+		mustAll(t, db.Compact(t.Context(), firstKey, lastKey, false))
+		if files := len(blobNames(db)); files != flushes {
+			t.Fatalf("a merge of %d flushes has left %d blob files", flushes, files)
+		}
+	}
+}

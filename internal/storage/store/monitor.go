@@ -29,6 +29,7 @@ type monitor struct {
 	spans       spans
 	blobs       atomic.Bool  // large values go into blob files
 	copying     atomic.Int32 // number of callers that want merges to copy the values of blob files
+	wide        atomic.Int32 // running merges of more than wideTables tables
 
 	flushBlobErr, mergeBlobErr atomic.Pointer[error] // see output
 
@@ -76,8 +77,14 @@ func (a *monitor) close(db *pebble.DB) error {
 // listener returns the handlers for the events of Pebble that matter here.
 func (a *monitor) listener() *pebble.EventListener {
 	return &pebble.EventListener{
-		CompactionBegin: func(pebble.CompactionInfo) { a.disk.mergeBegins() },
-		CompactionEnd:   func(info pebble.CompactionInfo) { a.disk.mergeEnds(info.Err) },
+		CompactionBegin: func(info pebble.CompactionInfo) {
+			a.countWide(info, 1)
+			a.disk.mergeBegins()
+		},
+		CompactionEnd: func(info pebble.CompactionInfo) {
+			a.countWide(info, -1)
+			a.disk.mergeEnds(info.Err)
+		},
 		BackgroundError: func(err error) {
 			if errors.Is(err, ErrNoRoom) {
 				return // Pebble has discarded the merge, and tries again
