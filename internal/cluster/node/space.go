@@ -102,10 +102,10 @@ func (s *Space) check() {
 // proposal, so commands that are under way at that moment can exceed it by their size. As in etcd,
 // a command that the quota refuses raises the alarm, and then even small commands are refused.
 func (n *Node) CheckSpace(bytes int64) error {
-	switch {
+	switch state, _ := n.Health(); {
 	case n.Space.alarmed():
 		return ErrNoSpace
-	case n.Space.full(), n.Space.leftBehind():
+	case n.Space.full(), n.Space.low.Load() && state.TurnsAway:
 	case n.Space.exceeds(bytes):
 		if !n.Space.exceeded.Swap(true) {
 			n.Logger.Warn("a request does not fit into the quota (--quota-backend-bytes); writes that grow the store are refused from now on",
