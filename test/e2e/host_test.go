@@ -57,7 +57,7 @@ func TestCleanUpJobIntegration(t *testing.T) {
 	revision := servertest.Revision(t, servertest.Client(t, s.Endpoint()))
 	clean(func(name string) error { return os.Truncate(name, 0) }, "*/*.log")
 	servertest.WaitFor(t, "the member stops", func() bool { return !s.Alive() })
-	clean(func(name string) error { return os.RemoveAll(filepath.Dir(name)) }, "*/*.log")
+	clean(os.RemoveAll, "log")
 	export := exec.Command(servertest.Binary(t), "snapshot", "export", "--without-log", s.DataDir(), filepath.Join(t.TempDir(), "s"))
 	if said, err := export.CombinedOutput(); err != nil || !strings.Contains(string(said), fmt.Sprintf("revision %d ", revision)) {
 		t.Errorf("the export lacks revision %d: %s", revision, said)
