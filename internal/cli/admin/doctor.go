@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/shell"
 )
 
 // doctorCommand returns the command "doctor". It exits with 0 if there are no problems, 1 after warnings
@@ -84,9 +85,7 @@ func examineDirectory(cmd *cobra.Command, dataDir string, keys *crypt.Flags) ([]
 func printFindings(cmd *cobra.Command, form string, s *doctor.Summary) error {
 	out, findings, version := cmd.OutOrStdout(), s.Findings, s.MachineVersion
 	if form == "json" {
-		if findings == nil {
-			findings = []doctor.Finding{}
-		}
+		findings = append([]doctor.Finding{}, findings...) // never null
 		return json.NewEncoder(out).Encode(struct {
 			Findings []doctor.Finding `json:"findings"`
 			Errors   int              `json:"errors"`
@@ -106,7 +105,7 @@ func printFindings(cmd *cobra.Command, form string, s *doctor.Summary) error {
 	if form == "table" && len(findings) > 0 {
 		var rows [][]string
 		for _, f := range findings {
-			rows = append(rows, []string{f.Severity.String(), f.ID, f.Sentence, strings.ReplaceAll(f.Advice, "\n", " ")})
+			rows = append(rows, []string{f.Severity.String(), f.ID, terminal.Terms(cmd, f.Sentence), strings.ReplaceAll(terminal.Terms(cmd, f.Advice), "\n", " ")})
 		}
 		return terminal.PrintTextTable(cmd, []string{"severity", "id", "message", "advice"}, rows)
 	}
@@ -115,7 +114,7 @@ func printFindings(cmd *cobra.Command, form string, s *doctor.Summary) error {
 		if f.Severity == doctor.Error {
 			word = terminal.ErrorWord
 		}
-		if _, err := fmt.Fprintf(out, "%s (%s): %s\n    %s\n", word(cmd, out, strings.ToUpper(f.Severity.String())), f.ID, f.Sentence, strings.ReplaceAll(f.Advice, "\n", "\n    ")); err != nil {
+		if _, err := fmt.Fprintf(out, "%s (%s): %s\n    %s\n", word(cmd, out, strings.ToUpper(f.Severity.String())), f.ID, terminal.Terms(cmd, f.Sentence), strings.ReplaceAll(terminal.Terms(cmd, f.Advice), "\n", "\n    ")); err != nil {
 			return err
 		}
 	}
@@ -133,14 +132,8 @@ func countFindings(findings []doctor.Finding, s doctor.Severity) (n int) {
 }
 
 func summarizeFindings(findings []doctor.Finding) string {
-	many := func(n int, word string) string {
-		if n == 1 {
-			return "1 " + word
-		}
-		return fmt.Sprintf("%d %ss", n, word)
-	}
 	if len(findings) == 0 {
 		return "Nothing is wrong."
 	}
-	return many(countFindings(findings, doctor.Error), "error") + ", " + many(countFindings(findings, doctor.Warning), "warning") + "."
+	return shell.Count(countFindings(findings, doctor.Error), "error") + ", " + shell.Count(countFindings(findings, doctor.Warning), "warning") + "."
 }

@@ -65,7 +65,7 @@ func runInspection(m *stoppedMember, part string, inspect func(*cobra.Command, i
 		cmd.SilenceUsage, cmd.SilenceErrors = true, true
 		err := run(cmd)
 		if err != nil && !errors.Is(err, errDamaged) {
-			fmt.Fprintf(cmd.ErrOrStderr(), "holdfast: %v\n", err)
+			fmt.Fprintf(cmd.ErrOrStderr(), "holdfast: %s\n", terminal.ScreenOf(cmd, cmd.ErrOrStderr()).Terms(err.Error()))
 		}
 		return err
 	}

@@ -57,7 +57,7 @@ func (t *tool) keyStatusCommand() *cobra.Command {
 		if form == "json" {
 			err = json.NewEncoder(cmd.OutOrStdout()).Encode(s)
 		} else {
-			_, err = fmt.Fprint(cmd.OutOrStdout(), keyScreen(s, terminal.Width(cmd, cmd.OutOrStdout())))
+			_, err = fmt.Fprint(cmd.OutOrStdout(), keyScreen(s, terminal.ScreenOf(cmd, cmd.OutOrStdout())))
 		}
 		switch {
 		case err != nil:
@@ -152,13 +152,13 @@ func backupParts(_ context.Context, path string) (parts []doctor.KeyPart, err er
 // keyScreen returns the text of "key status": what is encrypted, each member's
 // keys, and the findings. Consecutive findings with the same advice show it
 // once.
-func keyScreen(s *doctor.KeyStatus, width int) string {
+func keyScreen(s *doctor.KeyStatus, screen terminal.Screen) string {
 	var b strings.Builder
 	list := func(ids []string) string { return cmp.Or(shell.Text(strings.Join(ids, ", ")), "-") }
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "PART\tENCRYPTED\tOPENS WITH ANY OF\tNOTE")
 	for _, p := range s.Parts {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", shell.Text(p.Name), p.Encrypted, list(p.Keys), shell.Text(p.Note))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", shell.Text(p.Name), p.Encrypted, list(p.Keys), shell.Text(screen.Terms(p.Note)))
 	}
 	if len(s.Members) > 0 {
 		fmt.Fprintln(w, "\nMEMBER\tCURRENT KEYS\tOLDER KEYS")
@@ -168,15 +168,15 @@ func keyScreen(s *doctor.KeyStatus, width int) string {
 	}
 	_ = w.Flush() // it writes to memory
 	if s.Rotation != "" {
-		b.WriteString("\n" + wrap("", shell.Text(s.Rotation), width))
+		b.WriteString("\n" + wrap("", shell.Text(s.Rotation), screen))
 	}
 	for i, f := range s.Findings {
 		if i == 0 || s.Findings[i-1].ID != f.ID {
 			b.WriteString("\n")
 		}
-		b.WriteString(wrap("- ", f.Sentence, width))
+		b.WriteString(wrap("- ", f.Sentence, screen))
 		if i+1 == len(s.Findings) || s.Findings[i+1].Advice != f.Advice {
-			b.WriteString(wrap("  ", f.Advice, width))
+			b.WriteString(wrap("  ", f.Advice, screen))
 		}
 	}
 	return b.String()

@@ -459,7 +459,7 @@ func (s *site) checkTimes() {
 			continue
 		}
 		got := restored(s.t, s.tool.fs, strings.TrimPrefix(dir, "--data-dir="))
-		if excused(notes, "", "when leases were granted, were revoked or expired") || excused(notes, "", "Warning: the TTL of lease") {
+		if excused(notes, "", "when leases were granted or ended") || excused(notes, "", "Warning: the TTL of lease") {
 			got.leases = want.leases
 		}
 		if got != want || !strings.Contains(notes, fmt.Sprintf("Restoring revision %d of", f.revision)) {

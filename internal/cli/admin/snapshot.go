@@ -261,8 +261,8 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*terminal.Progres
 		printf("%s came from etcd's log: etcd had not been stopped cleanly.", shell.Count(r.Replayed, "command"))
 	}
 	if r.Dropped > 0 {
-		printf("%d entries at the end of etcd's log were left out: it does not say whether the other members have them. If they do, clients may "+
-			"have been told that they were written: start that etcd with its cluster once more, stop it (not with kill -9), and import it again.", r.Dropped)
+		printf("The import left out %s at the end of etcd's log, which does not say whether the other members have these entries. If they do, clients may "+
+			"have been told that they were written: start that etcd with its cluster once more, stop it (not with kill -9), and import it again.", shell.Count(r.Dropped, "entry"))
 	}
 	if len(r.V2Keys) > 0 {
 		printf("Warning: etcd also has %s of the API v2, such as %.200q. Such keys were left out, because Holdfast has only the API v3. "+

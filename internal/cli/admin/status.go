@@ -68,10 +68,10 @@ func verdictLines(cmd *cobra.Command, v doctor.Verdict) string {
 	case doctor.Warnings:
 		paint = terminal.WarningWord
 	}
-	word, width := strings.ToUpper(string(v.Health)), terminal.Width(cmd, out)
-	text := paint(cmd, out, word) + strings.TrimPrefix(wrap(word+": ", v.Sentence, width), word)
+	word, screen := strings.ToUpper(string(v.Health)), terminal.ScreenOf(cmd, out)
+	text := paint(cmd, out, word) + strings.TrimPrefix(wrap(word+": ", v.Sentence, screen), word)
 	if v.Source != "" {
-		text += wrap("", v.Source, width)
+		text += wrap("", v.Source, screen)
 	}
 	return text
 }
@@ -87,7 +87,7 @@ func statusScreen(cmd *cobra.Command, s *doctor.Summary) string {
 		s = &named
 	}
 	var b strings.Builder
-	v, width := s.Verdict, terminal.Width(cmd, cmd.OutOrStdout())
+	v, screen := s.Verdict, terminal.ScreenOf(cmd, cmd.OutOrStdout())
 	b.WriteString(verdictLines(cmd, v))
 	if len(s.Members) > 0 {
 		b.WriteString("\n")
@@ -97,18 +97,18 @@ func statusScreen(cmd *cobra.Command, s *doctor.Summary) string {
 		b.WriteString("\n")
 	}
 	for _, f := range s.Facts {
-		b.WriteString(wrap(fmt.Sprintf("%-14s", f.Name+":"), f.Text, width))
+		b.WriteString(wrap(fmt.Sprintf("%-14s", f.Name+":"), f.Text, screen))
 	}
 	if others := otherFindings(s); len(others) > 0 {
 		b.WriteString("\n")
 		for _, line := range others {
-			b.WriteString(wrap("- ", line, width))
+			b.WriteString(wrap("- ", line, screen))
 		}
 	}
 	if v.Health.ExitCode() > 1 { // worse than warnings
 		b.WriteString("\nWhat to do:\n")
 		for i, step := range v.Steps {
-			b.WriteString(wrap(fmt.Sprintf("%d. ", i+1), step.Text, width))
+			b.WriteString(wrap(fmt.Sprintf("%d. ", i+1), step.Text, screen))
 		}
 	}
 	if v.Next != "" {
@@ -185,10 +185,10 @@ func otherFindings(s *doctor.Summary) (lines []string) {
 // unbroken matches a word, or a quoted command, which must stay on one line to be copied.
 var unbroken = regexp.MustCompile(`"holdfast [^"]*"\S*|\S+`)
 
-// wrap returns text in lines of at most width columns, after a prefix. A width of 0 means one line.
-func wrap(prefix, text string, width int) string {
-	if width <= 0 {
-		return prefix + text + "\n"
+// wrap returns text in lines of the screen's width and in its terms, after a prefix. A pipe gets one line.
+func wrap(prefix, text string, screen terminal.Screen) string {
+	if screen.Width <= 0 {
+		return prefix + screen.Terms(text) + "\n"
 	}
-	return shell.Wrap(prefix, unbroken.FindAllString(text, -1), width)
+	return shell.Wrap(prefix, unbroken.FindAllString(screen.Terms(text), -1), screen.Width)
 }

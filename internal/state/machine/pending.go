@@ -189,7 +189,7 @@ func (p *Pending) apply(e Entry) error {
 	for i := first; i < len(p.entry.Commands); i++ {
 		c := &p.entry.Commands[i]
 		if !version.executes(c.Kind) {
-			return fmt.Errorf("%w: command %d is of kind %d, unknown to cluster format version %d", ErrUnknownEntry, i, c.Kind, after.MachineVersion)
+			return fmt.Errorf("%w: command %d is of kind %d, unknown to machine version %d", ErrUnknownEntry, i, c.Kind, after.MachineVersion)
 		}
 		p.current = cursor{entry: e.Position, command: uint32(i), digest: p.digest.value}
 		if err := p.execute(c); err != nil {
@@ -209,7 +209,7 @@ func (p *Pending) decodeEntry(data []byte) (*Version, error) {
 	}
 	version := findVersion(p.applied.MachineVersion)
 	if p.entry.Callers && !version.Changelog {
-		return nil, fmt.Errorf("%w: it names callers, which cluster format version %d does not know", ErrUnknownEntry, version.Number)
+		return nil, fmt.Errorf("%w: it names callers, which machine version %d does not know", ErrUnknownEntry, version.Number)
 	}
 	return version, nil
 }

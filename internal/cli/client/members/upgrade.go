@@ -53,24 +53,19 @@ func upgradeStatusCommand(f *connect.Program) *cobra.Command {
 				}
 				rows = append(rows, []string{strconv.FormatUint(m.Id, 16), m.Name, m.Release, latest})
 			}
-			if err := terminal.PrintTextTable(cmd, []string{"id", "name", "release", "newest " + versionName(cmd)}, rows); err != nil {
+			if err := terminal.PrintTextTable(cmd, []string{"id", "name", "release", terminal.Terms(cmd, "newest machine version")}, rows); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), describeVersion(r, versionName(cmd)))
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), terminal.Terms(cmd, describeVersion(r)))
 			return err
 		}),
 	}
 }
 
-// versionName returns what the output of cmd calls the machine version.
-func versionName(cmd *cobra.Command) string {
-	return terminal.Wording(cmd, "cluster format version", "machine version")
-}
-
 // describeVersion says which machine version (the rules by which members apply the log) a cluster has, and what to do
 // next. r.Supported is the newest that all members support, or 0 if one is not connected.
-func describeVersion(r *holdfastpb.MachineVersionResponse, name string) string {
-	text := fmt.Sprintf("The cluster has %s %d.", name, r.Version)
+func describeVersion(r *holdfastpb.MachineVersionResponse) string {
+	text := fmt.Sprintf("The cluster has machine version %d.", r.Version)
 	newest := r.Version
 	for _, m := range r.Members {
 		newest = max(newest, m.Latest)
@@ -97,7 +92,7 @@ func machineVersionNotice(ctx context.Context, cmd *cobra.Command, client *clien
 	if err != nil || r.Supported <= r.Version && !terminal.IsTerminal(cmd.ErrOrStderr()) {
 		return ""
 	}
-	return describeVersion(r, versionName(cmd))
+	return terminal.Terms(cmd, describeVersion(r))
 }
 
 func upgradeFinishCommand(f *connect.Program) *cobra.Command {
@@ -124,9 +119,9 @@ support it refuse to start. Running the command again changes nothing. It needs 
 		case asJSON:
 			err = json.NewEncoder(cmd.OutOrStdout()).Encode(r)
 		case r.Previous == r.Version:
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "The cluster has %s %d already.\n", versionName(cmd), r.Version)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), terminal.Terms(cmd, "The cluster has machine version %d already.\n"), r.Version)
 		default:
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Raised the %s from %d to %d.\n", versionName(cmd), r.Previous, r.Version)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), terminal.Terms(cmd, "Raised the machine version from %d to %d.\n"), r.Previous, r.Version)
 		}
 		return err
 	})

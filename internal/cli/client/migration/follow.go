@@ -50,7 +50,7 @@ If the source is lost, --source-is-lost takes over without it. Writes that have 
 			}
 			if err == nil && !lost {
 				if s, err := c.State(ctx, &holdfastpb.FollowStateRequest{}); err == nil {
-					printFailbackStatus(w, terminal.Wording(cmd, "The failback path", "The way back"), s.WayBack, f.Globals.ConnectionFlags(cmd))
+					printFailbackStatus(w, s.WayBack, f.Globals.ConnectionFlags(cmd))
 				}
 			}
 			return r, err
@@ -64,7 +64,7 @@ If the source is lost, --source-is-lost takes over without it. Writes that have 
 				r, err := c.State(ctx, &holdfastpb.FollowStateRequest{})
 				if err == nil {
 					printFollowState(w, r, time.Now())
-					printFailbackStatus(w, terminal.Wording(cmd, "The failback path", "The way back"), r.WayBack, f.Globals.ConnectionFlags(cmd))
+					printFailbackStatus(w, r.WayBack, f.Globals.ConnectionFlags(cmd))
 				}
 				if r.GetState() == "broken" {
 					err = errors.New("the state is broken")
@@ -151,15 +151,15 @@ func followAction(f *connect.Program, name, short, long string, ask func(context
 		defer stop()
 		var text strings.Builder
 		answer, err := ask(ctx, holdfastpb.NewFollowClient(client.ActiveConnection()), &text)
+		result := terminal.Terms(cmd, text.String())
 		if f.Globals.WriteOut == "json" && answer != nil && answer.ProtoReflect().IsValid() {
-			text.Reset()
 			b, marshalErr := protojson.Marshal(answer)
 			if marshalErr != nil {
 				return marshalErr
 			}
-			text.Write(append(b, '\n'))
+			result = string(b) + "\n"
 		}
-		if _, writeErr := io.WriteString(cmd.OutOrStdout(), text.String()); writeErr != nil {
+		if _, writeErr := io.WriteString(cmd.OutOrStdout(), result); writeErr != nil {
 			return writeErr
 		}
 		switch {

@@ -39,7 +39,7 @@ func TestKeyConditions(t *testing.T) {
 		{"directory-not-encrypted", "The data directory of member 2 is not encrypted", func(k *keys, _ *line) { k.Directory = nil }},
 		{"plain-copy", "Member 2 keeps unencrypted data in removed/7", func(k *keys, _ *line) { k.PlainCopies = ids("removed/7") }},
 		{"plain-archive-line", "The archive has unencrypted data in old", func(_ *keys, l *line) { l.Encrypted, l.Keys = false, nil }},
-		{"archive-old-key", "The archive's timeline old, which this cluster does not write, also opens with key-b,", func(_ *keys, l *line) { l.Keys = ids("key-a key-b recovery-b") }},
+		{"archive-old-key", "The archive's line old, which this cluster does not write, also opens with key-b,", func(_ *keys, l *line) { l.Keys = ids("key-a key-b recovery-b") }},
 		{"no-recovery-key", "Member 2 has no recovery key", func(k *keys, _ *line) { k.Current, k.Directory = ids("key-a"), ids("key-a") }},
 		{"key-on-data-volume", "Member 2 has its key file /k on the volume", func(k *keys, _ *line) { k.FileOnDataVolume = "/k" }},
 		{"key-readable", "Every user on the machine of member 2 may read the key file /k", func(k *keys, _ *line) { k.FileReadableByAll = "/k" }},

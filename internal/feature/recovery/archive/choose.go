@@ -164,7 +164,7 @@ func Related(all []Summary, one int) (related []Summary) {
 type ChoiceError struct{ Timelines []Summary }
 
 func (e *ChoiceError) Error() string {
-	return fmt.Sprintf("the archive has %d timelines that match", len(e.Timelines))
+	return fmt.Sprintf("the archive has %d lines that match", len(e.Timelines))
 }
 
 // Choose returns the timeline from which to restore want. It does not guess: the error is a ChoiceError if the timelines are not
@@ -184,7 +184,7 @@ func Choose(all []Summary, own string, want RecoveryTarget) (Summary, error) {
 	matching := candidates(all, want)
 	for _, s := range matching {
 		if s.Locked != nil && len(all) > 1 {
-			return Summary{}, fmt.Errorf("%w; to read another timeline without that key, name its folder", s.Locked)
+			return Summary{}, fmt.Errorf("%w; to read another line without that key, name its folder", s.Locked)
 		} else if s.Locked != nil {
 			return Summary{}, s.Locked
 		}

@@ -162,7 +162,7 @@ func (s *search) relativeToLast(points []RestorePoint) RestorePoint {
 func (s *search) findBaseBackup(ctx context.Context) error {
 	bases, want := BaseBackups(s.files), s.want
 	if len(bases) == 0 {
-		return fmt.Errorf("%w: it has no usable base backup", ErrEmpty)
+		return fmt.Errorf("%w: it has no usable base", ErrEmpty)
 	}
 	oldestSeen := ""
 	for _, f := range bases {

@@ -27,7 +27,7 @@ const (
 var keyName = regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{8})-[0-9a-f]{8}$`)
 
 // errKeyObjectsLost is the error for an encrypted file in a timeline that looks plain.
-var errKeyObjectsLost = errors.New(`the folder "keys" of its timeline is missing or empty`)
+var errKeyObjectsLost = errors.New(`the folder "keys" of its line is missing or empty`)
 
 // Keys opens encrypted timelines. It keeps the data keys that it has unwrapped, so that a running member does not depend on a KMS
 // plugin. A nil Keys opens none. Any goroutine may use it.
@@ -176,7 +176,7 @@ func (tl *Timeline) named(err error) error {
 	if tl.Folder == "" {
 		return err
 	}
-	return fmt.Errorf("the timeline %s: %w", tl.Folder, err)
+	return fmt.Errorf("the line %s: %w", tl.Folder, err)
 }
 
 // setObjects keeps the key objects of this timeline. Those that were copied from another timeline open nothing here.

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrMixed means that the files of a timeline record different histories.
-var ErrMixed = errors.New("two clusters with different histories have written into this timeline")
+var ErrMixed = errors.New("two clusters with different histories have written into this line")
 
 // CheckOneHistory returns ErrMixed if files of different writers disagree about the changes between two positions, as when a copy
 // of a cluster has written into its timeline. It compares a hash of each revision, and the Raft terms. It reads only files that

@@ -34,7 +34,7 @@ func Locate(ctx context.Context, all []Summary, own string, want RecoveryTarget)
 		for _, next := range all {
 			if next.Cluster == s.Cluster && next.Began.After(want.Time) && next.Revision > end.Known.Position.Revision {
 				first := RestorePoint{Time: next.Began, Position: Position{Revision: next.Revision}}
-				return s, Plan{}, gapError(end.Known, first, "the cluster went on before its next timeline began")
+				return s, Plan{}, gapError(end.Known, first, "the cluster went on before its next line began")
 			}
 		}
 	}
@@ -85,7 +85,7 @@ func (s *search) resolveTime(ctx context.Context, next RestorePoint) error {
 		return gapError(s.exact, next, "it is not known when users or roles were changed")
 	}
 	if leasesChanged {
-		s.plan.Warning = s.unknownTime(next, "leases were granted, were revoked or expired", "so they may be those of either time")
+		s.plan.Warning = s.unknownTime(next, "leases were granted or ended", "so they may be those of either time")
 	}
 	return err
 }

@@ -1,0 +1,57 @@
+package admin
+
+import (
+	"io"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/internal/cluster/node/nodetest"
+	"holdfast/internal/lib/crypt/crypttest"
+	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/terminaltest"
+)
+
+// atTerminal runs a command line with a terminal for both outputs, and returns what it shows.
+func atTerminal(t *testing.T, args ...string) string {
+	keyboard, tty := terminaltest.Open(t)
+	root, commands := &cobra.Command{Use: "holdfast"}, &tool{}
+	commands.addTo(root)
+	root.AddCommand(commands.keyCommand())
+	root.SetArgs(args)
+	root.SetOut(tty)
+	root.SetErr(tty)
+	go func() {
+		defer tty.Close()
+		_ = root.ExecuteContext(t.Context()) // the terminal shows the error
+	}()
+	shown, _ := io.ReadAll(keyboard) // a closed terminal ends with an error
+	return string(shown)
+}
+
+// The doctor and the archive use the manual's terms only in text for a terminal. JSON and pipes get the earlier ones.
+func TestScriptsGetEarlierTerms(t *testing.T) {
+	c := membertest.Settings()
+	c.Archive, c.EncryptionKey = filepath.Join(t.TempDir(), "archive"), []string{crypttest.KeyFile(t)}
+	endpoint := "--endpoints=" + membertest.StartOnDisk(t, c).ClientEndpoints()[0]
+	nodetest.WaitFor(t, "the base backup", func() bool {
+		out, _, _ := (&tool{}).execute("archive", endpoint)
+		return strings.Contains(out, "Every revision from")
+	})
+	compare := func(earlier, current string, args ...string) {
+		t.Helper()
+		out, notes, _ := (&tool{}).execute(args...)
+		for _, got := range []string{out + notes, atTerminal(t, append(args, "--write-out=json")...)} {
+			if !strings.Contains(got, earlier) {
+				t.Errorf("%q gives a script %q, want %q", args, got, earlier)
+			}
+		}
+		if got := atTerminal(t, args...); !strings.Contains(got, current) {
+			t.Errorf("%q shows %q, want %q", args, got, current)
+		}
+	}
+	compare("the current line", "the current timeline", "key", "status", endpoint)
+	compare("the line ", "the timeline ", "archive", c.Archive) // the key is missing
+}
