@@ -35,7 +35,10 @@ type treatment struct {
 	backoff bool          // it waits longer each time that it returns, because the client has a limited number of attempts
 	giveUp  time.Duration // a call that has returned for so long has no other member, and is admitted; 0 means never
 	moves   bool          // an open stream is ended
-	relayed bool          // none of this applies while other members renew the leases: see relay.go
+	quiet   time.Duration // but not before this age of the fault, if one of its watches would resume at an old revision
+	// None of this applies while other members renew the leases (see relay.go), and an open stream waits so long to
+	// learn whether they do. 0 means that relays change nothing.
+	relay time.Duration
 }
 
 // treatments has all departures from etcd's behaviour, except for a full disk, which ends an etcd.
@@ -43,15 +46,15 @@ var treatments = map[clientkind.Kind]map[callKind]treatment{
 	clientkind.Go: {
 		unaryCall:       {wait: 2 * time.Millisecond, backoff: true},
 		watchStream:     resumedWatch,
-		keepAliveStream: {wait: 25 * time.Millisecond, giveUp: 3 * keepAlivePause, moves: true, relayed: true},
+		keepAliveStream: {wait: 25 * time.Millisecond, giveUp: 3 * keepAlivePause, moves: true, relay: relayTrial},
 	},
 	clientkind.Proxy:   {watchStream: resumedWatch}, // it passes other calls on with their errors
 	clientkind.Patroni: {unaryCall: {wait: shortFault}, keepAliveStream: {wait: shortFault}},
-	clientkind.Own:     {unaryCall: {}, watchStream: {moves: true}, keepAliveStream: {moves: true}},
+	clientkind.Own:     {unaryCall: {}, watchStream: {moves: true, quiet: shortFault}, keepAliveStream: {moves: true}},
 }
 
 // resumedWatch is for the watches of clientv3. One that stayed away for the whole fault could miss a compaction.
-var resumedWatch = treatment{wait: 25 * time.Millisecond, giveUp: 500 * time.Millisecond, moves: true}
+var resumedWatch = treatment{wait: 25 * time.Millisecond, giveUp: 500 * time.Millisecond, moves: true, quiet: shortFault}
 
 // fullDiskWait is how long the call of any other client waits for room, instead of failing at once as if the whole
 // cluster had none. It is etcd's default timeout of a request.
@@ -139,7 +142,7 @@ func (s *Server) refuseRead(ctx context.Context) error { return s.turnAway(ctx, 
 // treatmentOf returns how a member in this state treats a call, and false if it does so as etcd does.
 func (s *Server) treatmentOf(client clientkind.Kind, kind callKind, state health.State) (t treatment, departs bool) {
 	t, departs = treatments[client][kind]
-	if !state.TurnsAway || t.relayed && s.renewals.relays(state) {
+	if !state.TurnsAway || t.relay > 0 && s.renewals.relays(state) {
 		return treatment{}, false
 	}
 	if !departs && kind == unaryCall && state.Fault == health.DiskFull {
@@ -207,12 +210,12 @@ func (o *streamMonitor) moveStreams() <-chan struct{} {
 		time.AfterFunc(relayTrial, func() { o.moveStreams() })
 		time.AfterFunc(shortFault, func() { o.moveStreams() }) // for quiet watches: see watchCall.leave
 	}
-	mayRelay := state.MajorityElsewhere && o.faultAge() < relayTrial
 	for _, a := range o.open() {
 		t, _ := o.s.treatmentOf(clientkind.Of(a.call.Context()), a.m.callKind(), state)
+		mayRelay := state.MajorityElsewhere && o.faultAge() < t.relay
 		if !state.TurnsAway {
 			a.returned.Store(false)
-		} else if t.moves && (t.giveUp == 0 || !a.returned.Load()) && !(t.relayed && mayRelay) {
+		} else if t.moves && (t.giveUp == 0 || !a.returned.Load()) && !mayRelay {
 			a.move()
 		}
 	}

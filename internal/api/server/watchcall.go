@@ -20,6 +20,7 @@ import (
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/watch"
+	"holdfast/internal/lib/clientkind"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/auth"
@@ -142,7 +143,8 @@ func (w *watchCall) Flush() {
 // leave ends the stream if its client can resume all its watches at another member. A quiet watch stays through a
 // short fault, because the others may just have compacted the revision at which it would resume.
 func (w *watchCall) leave() {
-	progress, ok := w.stream.Resumable(w.s.monitor.faultAge() >= shortFault)
+	t := treatments[clientkind.Of(w.call.Context())][watchStream]
+	progress, ok := w.stream.Resumable(w.s.monitor.faultAge() >= t.quiet)
 	if !ok {
 		return
 	}
