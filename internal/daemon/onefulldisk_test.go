@@ -133,6 +133,26 @@ func TestFullMemberKeepsItsReserve(t *testing.T) {
 	})
 }
 
+// TestFullMemberCatchesUpBySnapshot needs a full member for the quorum. The entries that it has missed do not fit on its
+// disk, but the store does.
+func TestFullMemberCatchesUpBySnapshot(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := startWithDisks(t)
+		leader := c.Leader()
+		full, third := c.Others(leader)[0], c.Others(leader)[1]
+		setRoom(noRoom, full)
+		client, value := c.Client(leader), strings.Repeat("x", 200_000)
+		for range 40 {
+			c.Put(client, "key", value)
+			time.Sleep(100 * time.Millisecond)
+		}
+		time.Sleep(3 * time.Second)
+		leader.Kill()
+		time.Sleep(8 * time.Second)
+		c.MustRead(c.Client(third), "key", value)
+	})
+}
+
 // TestFullMemberOfAQuietCluster checks that no call fails at the moment when the leader's disk fills, and that a watch
 // goes on there.
 func TestFullMemberOfAQuietCluster(t *testing.T) {

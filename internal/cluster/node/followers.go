@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/ident"
 )
@@ -98,6 +99,12 @@ func (k *flusher) truncateIndex(seen followerProgress, durable ident.Index) iden
 		through = 0
 	} else {
 		through = min(through, last-ident.Index(k.node.Settings.CatchUpEntries))
+	}
+	// A member with a full disk has little room to catch up. It must get a snapshot if that is smaller than the log.
+	for _, m := range k.node.Replica.Machine().Members() {
+		if k.node.Peers.FaultOf(m.ID) == health.DiskFull {
+			most = min(most, int64(k.node.Space.storeBytes.Load())+2*packBytes)
+		}
 	}
 	for _, f := range k.node.Followers() {
 		p := seen.update(f, uint64(f.Match)+k.node.Settings.CatchUpEntries >= uint64(last), k.node.now())
