@@ -172,10 +172,10 @@ groups:
         annotations:
           summary: 'The {{ $labels.use }} certificate of {{ $labels.instance }} expires within two weeks; replace its file. The member reloads it without a restart.'
       - alert: holdfastPeerCertificateUsage
-        expr: holdfast_peer_certificate_lacks_client_auth{job=~".*(etcd|holdfast).*"} == 1
+        expr: holdfast_peer_certificate_lacks_key_usage{job=~".*(etcd|holdfast).*"} == 1
         labels: {severity: warning}
         annotations:
-          summary: 'The peer certificate of {{ $labels.instance }} lacks the key usage clientAuth; issue it again before any member restarts.'
+          summary: 'The peer certificate of {{ $labels.instance }} lacks the key usage serverAuth or clientAuth; issue it again before any member restarts.'
       - alert: holdfastTLSFilesUnusable
         expr: holdfast_tls_files_unusable{job=~".*(etcd|holdfast).*"} == 1
         for: 5m

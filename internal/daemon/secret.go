@@ -33,8 +33,8 @@ func (m *Member) reportCertificates(r metric.Report) {
 	if m.peerTLS != nil {
 		expiry("peer", m.peerTLS, m.config.PeerCertFile)
 	}
-	r.Gauge("holdfast_peer_certificate_lacks_client_auth", "Whether other members will refuse new connections of this one for its certificate's key usage: 1 or 0.",
-		metric.Bool(m.peerTLS != nil && m.peerTLS.LacksClientAuth()))
+	r.Gauge("holdfast_peer_certificate_lacks_key_usage", "Whether other members will refuse new connections of this one for its certificate's key usage: 1 or 0.",
+		metric.Bool(m.peerTLS != nil && m.peerTLS.LacksKeyUsage()))
 	r.Gauge("holdfast_tls_files_unusable", "Whether a TLS file is missing or invalid, so that the member would not start again: 1 or 0.",
 		metric.Bool(m.peerTLS != nil && m.peerTLS.Unusable() || m.tls != nil && m.tls.Unusable()))
 	if m.tls != nil {

@@ -19,12 +19,15 @@ func (b *Builder) Unusable() bool {
 	return b.mu.lastError != ""
 }
 
-// LacksClientAuth reports whether members with these settings refuse the certificate with which this one connects.
+// LacksKeyUsage reports whether members with these settings refuse a certificate of this one, as a server or as a client.
 // Open connections hide that until they are lost.
-func (b *Builder) LacksClientAuth() bool {
-	leaf := b.current().clientCert.Leaf
-	return b.o.ClientCertificates && leaf != nil && len(leaf.ExtKeyUsage) > 0 &&
-		!slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageClientAuth) && !slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageAny)
+func (b *Builder) LacksKeyUsage() bool {
+	lacks := func(leaf *x509.Certificate, usage x509.ExtKeyUsage) bool {
+		return leaf != nil && len(leaf.ExtKeyUsage) > 0 &&
+			!slices.Contains(leaf.ExtKeyUsage, usage) && !slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageAny)
+	}
+	m := b.current()
+	return lacks(m.certificate.Leaf, x509.ExtKeyUsageServerAuth) || b.o.ClientCertificates && lacks(m.clientCert.Leaf, x509.ExtKeyUsageClientAuth)
 }
 
 // expiries returns the result of Expiries for valid files. A CA file often has old authorities that nothing needs. So

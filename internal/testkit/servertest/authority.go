@@ -35,6 +35,7 @@ type Leaf struct {
 	URIs       []string  // such as a SPIFFE ID
 	Expired    bool      // expired an hour ago
 	OnlyServer bool      // lacks the key usage clientAuth
+	OnlyClient bool      // lacks serverAuth
 	From       time.Time // start of the validity; zero means an hour ago
 }
 
@@ -82,6 +83,9 @@ func (a *Authority) Issue(l Leaf) Pair {
 	}
 	if l.OnlyServer {
 		template.ExtKeyUsage = template.ExtKeyUsage[:1]
+	}
+	if l.OnlyClient {
+		template.ExtKeyUsage = template.ExtKeyUsage[1:]
 	}
 	if l.Expired {
 		template.NotBefore, template.NotAfter = time.Now().Add(-2*time.Hour), time.Now().Add(-time.Hour)

@@ -83,7 +83,7 @@ func (f *facts) checkOwnCertificates(r *findingList, m *endpointState) {
 	if m.metrics.on("holdfast_tls_files_unusable") {
 		r.add("tls-files-unusable", "endpoint", m.endpoint)
 	}
-	if m.metrics.on("holdfast_peer_certificate_lacks_client_auth") {
+	if m.metrics.on("holdfast_peer_certificate_lacks_key_usage") {
 		r.add("peer-certificate-usage", "endpoint", m.endpoint)
 	}
 	for _, c := range m.ownCertificates() {

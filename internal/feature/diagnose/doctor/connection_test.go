@@ -289,10 +289,12 @@ func TestCertificatesThatFailLater(t *testing.T) {
 	servertest.WriteFile(t, dir, "peer.key", []byte("no key"))
 	expect(t, examineAs(t, spec, nil), "tls-files-unusable",
 		"A TLS file of "+m.client+" is missing or invalid. The member uses the previous version, but would not start again.")
-	authority.Issue(servertest.Leaf{OnlyServer: true}).Write(t, dir, "peer")
-	absent(t, examineAs(t, spec, nil), "tls-files-unusable")
-	expect(t, examineAs(t, spec, nil), "peer-certificate-usage",
-		"The peer certificate of "+m.client+" lacks the key usage clientAuth, so other members refuse its new connections.")
+	for _, leaf := range []servertest.Leaf{{OnlyClient: true}, {OnlyServer: true}} {
+		authority.Issue(leaf).Write(t, dir, "peer")
+		absent(t, examineAs(t, spec, nil), "tls-files-unusable")
+		expect(t, examineAs(t, spec, nil), "peer-certificate-usage",
+			"The peer certificate of "+m.client+" lacks the key usage serverAuth or clientAuth, so other members refuse its new connections.")
+	}
 	var said string
 	for _, f := range examineAs(t, spec, func(l *Limits) { l.Certificate = 2 * tlsconf.Year }) {
 		said += f.Sentence
