@@ -393,6 +393,7 @@ func (m *Member) serveClients() error {
 	})
 	m.node.Peers.HandleCall(node.CallReport, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.report(ctx) })
 	m.node.Peers.HandleCall(node.CallRenew, m.server.RenewForPeer)
+	m.node.Peers.HandleCall(node.CallAssure, m.server.AssureForPeer)
 	m.node.Peers.HandleCall(node.CallBusy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.server.ActivityReport(ctx) })
 	m.node.Peers.HandleCall(node.CallRepair, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 		_, err := m.core.Guard().Repair(ctx)

@@ -250,3 +250,7 @@ func timeout(t testing.TB) context.Context {
 	t.Cleanup(cancel)
 	return ctx
 }
+
+func (f *fakeNode) AssuredTTLs(context.Context, []ident.LeaseID) ([]time.Duration, error) {
+	return nil, node.ErrNotLeader
+}

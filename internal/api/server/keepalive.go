@@ -21,8 +21,9 @@ const maxKeepAlives = 1024
 // its way to the leader delays other answers. A lease that does not exist is answered with a TTL of 0,
 // and the stream continues.
 type keepAlives struct {
-	notify func() // called when take may return something new; must not block
-	mu     struct {
+	notify  func() // called when take may return something new; must not block
+	session bool   // the client gets interim responses: see interim.go
+	mu      struct {
 		sync.Mutex
 		unanswered int                 // requests that were read and whose answers take has not returned
 		answers    []keepAliveResponse // for the next call of take
@@ -100,6 +101,15 @@ func (k *keepAlives) answer(a keepAliveResponse) {
 	k.mu.Unlock()
 }
 
+// answerAgain sends a response in addition to the one that each request gets.
+func (k *keepAlives) answerAgain(a keepAliveResponse) {
+	k.mu.Lock()
+	k.mu.unanswered++
+	k.mu.answers = append(k.mu.answers, a)
+	k.mu.Unlock()
+	k.notify()
+}
+
 // fail ends the stream with err, because a renewal was not made or its outcome is unknown.
 func (k *keepAlives) fail(err error) {
 	k.mu.Lock()
@@ -145,7 +155,7 @@ type keepAliveCall struct {
 // openKeepAlive returns the stream handler of a call of Lease.LeaseKeepAlive.
 func (s *Server) openKeepAlive(a *eventStream) (grpcserver.StreamHandler, error) {
 	k := &keepAliveCall{eventStream: a}
-	k.notify = a.call.Ready
+	k.notify, k.session = a.call.Ready, isSession(a.call.Context())
 	a.move = func() { a.finish(errStreamMoves) }
 	return k, nil
 }

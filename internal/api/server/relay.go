@@ -19,13 +19,13 @@ import (
 // replication. Here a renewal is a command, whose result such a member does not learn. So it relays the command: the
 // other members propose it too, and the first result counts. It does no harm if all are applied.
 
-// renewRequest is a renewal that was authorised. It is the request of the peer call node.CallRenew, in JSON.
+// renewRequest is a renewal that was authorised. It is the request of node.CallRenew and node.CallAssure, in JSON.
 type renewRequest struct {
 	IDs          []ident.LeaseID
 	AuthRevision uint64
 }
 
-// renewResult is the response of that call.
+// renewResult is the response of node.CallRenew.
 type renewResult struct {
 	Revision ident.Revision
 	TTLs     []byte // the body of the machine's reply
@@ -33,6 +33,13 @@ type renewResult struct {
 
 // relayTimeout limits a relay. Its outcome is remembered for as long.
 const relayTimeout = 5 * time.Second
+
+func decodeRenewRequest(request []byte) (r renewRequest, err error) {
+	if err := json.Unmarshal(request, &r); err != nil || len(r.IDs) == 0 || len(r.IDs) > maxRenewals {
+		return r, fmt.Errorf("the request is not a list of 1 to %d leases", maxRenewals)
+	}
+	return r, nil
+}
 
 func (r renewRequest) command() command.Command {
 	payload := command.AppendLeaseRenew(nil, &command.LeaseRenew{IDs: r.IDs})
@@ -84,9 +91,9 @@ func (c *renewCommand) relayIfUnhealthy() {
 
 // RenewForPeer is the node.CallHandler of node.CallRenew.
 func (s *Server) RenewForPeer(ctx context.Context, _ string, request []byte) ([]byte, error) {
-	var r renewRequest
-	if err := json.Unmarshal(request, &r); err != nil || len(r.IDs) == 0 || len(r.IDs) > maxRenewals {
-		return nil, fmt.Errorf("the request is not a list of 1 to %d leases", maxRenewals)
+	r, err := decodeRenewRequest(request)
+	if err != nil {
+		return nil, err
 	}
 	reply, err := s.node.Propose(ctx, r.command())
 	if err := rpcerror.Outcome(reply, err); err != nil {

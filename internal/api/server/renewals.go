@@ -98,6 +98,7 @@ func (r *renewals) run() {
 		case <-timer.C:
 			for _, c := range round {
 				go c.relayIfUnhealthy()
+				go c.sendInterim()
 			}
 		}
 	}
@@ -199,15 +200,12 @@ func (r *renewals) answer(list []renewal, reply machine.Reply, took time.Duratio
 			}
 			a.stream.answer(keepAliveResponse{a.id, int64(ttl), reply.Revision})
 		}
-		if i+1 < len(list) && list[i+1].stream == a.stream {
-			list[i].stream = nil // one call of notify for each run of answers is enough
-		}
 	}
 	if len(late) > 0 {
 		r.add(late...)
 	}
-	for _, a := range list {
-		if a.stream != nil {
+	for i, a := range list {
+		if a.stream != nil && (i == 0 || list[i-1].stream != a.stream) { // one call for each run of answers is enough
 			a.stream.notify()
 		}
 	}

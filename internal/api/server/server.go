@@ -85,6 +85,8 @@ type Node interface {
 	// LeaseDeadline returns the deadline of an existing lease, including renewals that were answered and
 	// are not applied yet.
 	LeaseDeadline(lease.Lease) uint64
+	// AssuredTTLs returns how long leases cannot expire, even if uncommitted renewals are lost. Only a leader knows that.
+	AssuredTTLs(ctx context.Context, ids []ident.LeaseID) ([]time.Duration, error)
 	// Watch returns the hub of watchers.
 	Watch() *watch.Hub
 	// ProposeAsync is Propose for a caller that does not block. The reply goes to caller, perhaps

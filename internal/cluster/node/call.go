@@ -18,11 +18,13 @@ const CallLead = "lead"
 
 // Peer calls that the layers above the node serve; see HandleCall.
 const (
-	CallReport = "report" // asks for a member's status report
-	CallBusy   = "busy"   // asks for a member's recent activity
-	CallRenew  = "renew"  // renews leases for an unhealthy member
-	CallRepair = "repair" // makes a member in quarantine fetch its state again
-	CallFollow = "follow" // asks the leader about a migration; a space and a method follow the name
+	CallReport   = "report"   // asks for a member's status report
+	CallBusy     = "busy"     // asks for a member's recent activity
+	CallRenew    = "renew"    // renews leases for an unhealthy member
+	CallAssure   = "assure"   // asks the leader for AssuredTTLs
+	CallTimeline = "timeline" // asks which timeline a member has seen in an archive
+	CallRepair   = "repair"   // makes a member in quarantine fetch its state again
+	CallFollow   = "follow"   // asks the leader about a migration; a space and a method follow the name
 )
 
 // A CallHandler serves a peer call. argument is what follows the call's name and a space, if anything.
@@ -46,7 +48,7 @@ func (p *Peers) Call(ctx context.Context, from ident.MemberID, method string, re
 		return []byte(p.refusalToLead(ctx, request)), nil
 	case CallHash:
 		return p.node.Observer.Hash(ctx, request)
-	case CallReport, CallBusy, CallRenew, CallRepair, CallFollow:
+	case CallReport, CallBusy, CallRenew, CallAssure, CallTimeline, CallRepair, CallFollow:
 		if h, ok := p.callHandlers.Load(name); ok {
 			return h.(CallHandler)(ctx, argument, request)
 		}

@@ -3,6 +3,7 @@ package machine
 import (
 	"math"
 	"slices"
+	"time"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -22,9 +23,11 @@ const Undecided = math.MaxUint64
 //
 // It may be used concurrently with the applier, by one goroutine at a time.
 type Lookahead struct {
-	machine *Machine
-	local   Local
+	machine     *Machine
+	local       Local
+	uncommitted bool // the entries may be lost, so each renewal matters
 
+	applied   ident.Index // at the last call of Next
 	through   ident.Index // the last entry that was read
 	elapsed   uint64      // the cluster time at that entry
 	steps     map[ident.LeaseID][]leaseStep
@@ -46,6 +49,9 @@ type leaseStep struct {
 // Lookahead returns a Lookahead that replies to the renewals of local. local is this process of this member.
 func (m *Machine) Lookahead(local Local) *Lookahead { return &Lookahead{machine: m, local: local} }
 
+// UncommittedLookahead returns a Lookahead for Assured, which may read all entries of one leader.
+func (m *Machine) UncommittedLookahead() *Lookahead { return &Lookahead{machine: m, uncommitted: true} }
+
 // BelongsTo reports whether l belongs to m. It is false for a nil l.
 func (l *Lookahead) BelongsTo(m *Machine) bool { return l != nil && l.machine == m }
 
@@ -56,6 +62,7 @@ func (l *Lookahead) Next() ident.Index {
 	l.machine.publishing.Lock()
 	applied, elapsed := l.machine.state.Position.Index, l.machine.state.Elapsed
 	l.machine.publishing.Unlock()
+	l.applied = applied
 	switch {
 	case applied >= l.through:
 		l.through, l.elapsed, l.steps, l.kept = applied, elapsed, nil, 0
@@ -132,13 +139,16 @@ func (l *Lookahead) classify(c *command.Command) (ids []ident.LeaseID, step leas
 	return nil, step, false
 }
 
-// add remembers a step. Of consecutive renewals only the last one matters.
+// add remembers a step. Of consecutive committed renewals only the last one matters.
 func (l *Lookahead) add(id ident.LeaseID, step leaseStep) {
 	if l.steps == nil {
 		l.steps = make(map[ident.LeaseID][]leaseStep)
 	}
 	steps := l.steps[id]
-	if n := len(steps); n > 0 && step.kind == command.KindLeaseRenew && steps[n-1].kind == command.KindLeaseRenew {
+	for len(steps) > 1 && steps[0].index <= l.applied {
+		steps = steps[1:]
+	}
+	if n := len(steps); n > 0 && !l.uncommitted && step.kind == command.KindLeaseRenew && steps[n-1].kind == command.KindLeaseRenew {
 		steps[n-1] = step
 		return
 	}
@@ -173,6 +183,31 @@ func (l *Lookahead) Deadline(id ident.LeaseID) uint64 {
 	defer l.machine.publishing.Unlock()
 	projected, _ := l.project(id)
 	return projected.Deadline
+}
+
+// Assured returns the least time that a lease has left at any entry that was read, and at the cluster time now. So the
+// result holds however many of those entries are lost. It is 0 if the lease may have ended.
+func (l *Lookahead) Assured(id ident.LeaseID, now uint64) time.Duration {
+	m := l.machine
+	m.publishing.Lock()
+	defer m.publishing.Unlock()
+	held, exists := m.leases.Get(id)
+	if !exists || l.barrier > m.state.Position.Index || m.Following().refuses(command.KindLeaseRenew) != nil {
+		return 0
+	}
+	ttl := uint64(held.TTL) * lease.NanosPerSecond
+	least := ttl
+	for _, s := range l.steps[id] {
+		least = min(least, held.Deadline-min(held.Deadline, s.elapsed))
+		switch {
+		case s.index <= m.state.Position.Index:
+		case s.kind == command.KindLeaseRenew:
+			held.Deadline = max(held.Deadline, s.elapsed+ttl)
+		case s.kind == command.KindLeaseRevoke:
+			return 0
+		}
+	}
+	return time.Duration(min(least, held.Deadline-min(held.Deadline, now)))
 }
 
 // project returns a lease as it will be after the commands that were read. One that does not exist

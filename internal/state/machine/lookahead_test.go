@@ -84,3 +84,51 @@ func TestLookahead(t *testing.T) {
 		t.Errorf("too few cases: %d decided, %d undecided", decided, undecided)
 	}
 }
+
+// Assured must be exactly the least time that the machine gives a lease after any prefix of the entries.
+func TestAssured(t *testing.T) {
+	positive := 0
+	for seed := range uint64(40) {
+		rng := rand.New(rand.NewPCG(seed, 2))
+		r := createHarness(t, vfs.NewMem(), mvcc.Options{}, Options{})
+		r.do(&command.LeaseGrant{ID: 1, TTL: 5})
+		l := r.UncommittedLookahead()
+		var log [][]byte
+		var times []uint64
+		now := r.Machine.state.Elapsed
+		for range 10 {
+			var c any = &command.LeaseRenew{IDs: []ident.LeaseID{1}}
+			if n := rng.IntN(50); n == 0 {
+				c = &command.LeaseRevoke{ID: 1}
+			} else if n < 25 {
+				c = &command.LeaseExpire{IDs: []ident.LeaseID{1}}
+			}
+			now += rng.Uint64N(2 * lease.NanosPerSecond)
+			entry := command.AppendEntry(nil, &command.Entry{Elapsed: now, Commands: []command.Command{encodeCommand(c)}})
+			l.Read(nil, l.Next(), entry)
+			log, times = append(log, entry), append(times, now)
+		}
+		now += rng.Uint64N(2 * lease.NanosPerSecond)
+		applied := 1 + rng.IntN(4)
+		r.apply(log[:applied]...)
+		got := l.Assured(1, now)
+		left := func(at uint64) uint64 {
+			held, _ := r.Leases().Get(1)
+			return held.Deadline - min(held.Deadline, at)
+		}
+		want := left(times[applied])
+		for i := applied; i < len(log); i++ {
+			want = min(want, left(times[i]))
+			r.apply(log[i])
+		}
+		if want = min(want, left(now)); uint64(got) != want {
+			t.Errorf("seed %d: %d ns are assured, want %d", seed, got, want)
+		} else if want > 0 {
+			positive++
+		}
+		r.close(false)
+	}
+	if positive < 10 || positive > 35 {
+		t.Errorf("%d of 40 leases have time left", positive)
+	}
+}
