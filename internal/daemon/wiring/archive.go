@@ -3,6 +3,7 @@ package wiring
 import (
 	"context"
 
+	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/audit/history"
 	"holdfast/internal/feature/recovery/archiver"
 	"holdfast/internal/feature/recovery/objstore"
@@ -45,11 +46,13 @@ func (m *Member) newArchiver(metrics *archiver.Metrics) (*archiver.Archiver, err
 	if m.spool > 0 {
 		spool = objstore.Directory(m.dir.Encrypting(m.o.FS), m.dir.SpoolDir())
 	}
-	return archiver.New(archiver.Config{
+	a := archiver.New(archiver.Config{
 		Spool: spool, SpoolBytes: m.spool, Recent: &m.recent, Times: &m.times,
 		Node: m.node, Integrity: m.guard, ObjectStore: place, Location: c.Archive, Retention: c.ArchiveKeep, BootID: m.node.Boot,
-		Keyring: m.o.Keys, Versions: m.versions.Status,
+		Keyring: m.o.Keys, Versions: m.versions.Status, CallPeer: m.node.Transport.Call,
 		Logger: m.o.Logger.Named("archive"), Metrics: metrics, Clock: m.o.Clock,
 		Interval: m.o.Sizes.ArchiveInterval, FanIn: m.o.Sizes.ArchiveFanIn,
-	}), nil
+	})
+	m.node.Peers.HandleCall(node.CallTimeline, a.FolderForPeer)
+	return a, nil
 }

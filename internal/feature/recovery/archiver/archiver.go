@@ -47,12 +47,15 @@ import (
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/state/member"
 	"holdfast/internal/storage/store"
 )
 
 // Node is a member as an Archiver needs it. Its methods may be called at any time.
 type Node interface {
 	ClusterID() ident.ClusterID
+	MemberID() ident.MemberID
+	Members(ctx context.Context, linearizable bool) ([]member.Member, error)
 	Status() node.Status
 	// Hold and WithStore keep the current store open while it is used.
 	Hold() (*node.Handle, error)
@@ -90,6 +93,8 @@ type Config struct {
 	Retention   time.Duration
 	Keyring     *crypt.Keyring            // nil for a plain archive
 	Versions    func() node.VersionStatus // the releases of the members; needed with Keyring
+	// CallPeer makes a peer call; nil if there are no other members.
+	CallPeer func(ctx context.Context, to ident.MemberID, method string, request []byte) ([]byte, error)
 	// Spool is on the disk of this member. It takes up to SpoolBytes of files while the archive is unreachable; nil for none.
 	Spool      objstore.Store
 	SpoolBytes int64

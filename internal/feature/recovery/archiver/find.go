@@ -223,6 +223,11 @@ func (a *Archiver) pollProgress(ctx context.Context) (err error) {
 		if err == nil && !match.found() && a.Clock.Now()-a.advancedAt > warnAfter {
 			return fmt.Errorf("%s has no files of this cluster: check that it is mounted, and that the leader writes to the same archive", a.Location)
 		}
+		if err == nil && !match.found() {
+			if err := a.checkMounted(ctx); errors.Is(err, errMissing) {
+				return err
+			}
+		}
 		if s.newest, s.folder = match.end, match.timeline.Folder; err != nil || !match.mine {
 			return err
 		}

@@ -96,10 +96,13 @@ func (a *Archiver) savedFolder() (string, error) {
 	return string(folder), nil
 }
 
-// checkMounted refuses to begin a new timeline where this member has seen one that is gone: a directory that
-// is not mounted looks like an empty one.
+// checkMounted refuses to begin a new timeline where this member, or else another, has seen one that is gone: a
+// directory that is not mounted looks like an empty one.
 func (a *Archiver) checkMounted(ctx context.Context) error {
 	folder, err := a.savedFolder()
+	if err == nil && folder == "" {
+		folder, err = a.folderOfPeers(ctx)
+	}
 	if err != nil || folder == "" {
 		return err
 	}
