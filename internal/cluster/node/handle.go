@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/wakeup"
@@ -27,6 +28,8 @@ type Handle struct {
 	turn      chan struct{}  // holds a token while a sweep or a purge deletes or rewrites versions
 	compacted ident.Revision // when the sweeper was last woken; belongs to the applier
 	swept     atomic.Pointer[sweepProgress]
+
+	tidied time.Duration // up to when merges for reads have used their share of the time; only the tidier uses it
 }
 
 // newHandle returns the handle of the store of m.

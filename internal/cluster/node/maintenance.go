@@ -204,8 +204,11 @@ func (m maintenance) reclaim() (err error) {
 	return err
 }
 
-// tidyPauses is how many times as long as a merge for reads has taken the next one waits.
-const tidyPauses = 20
+// Merges for reads run one part in tidyShare of the time. What they have not used within tidyWindow is lost.
+const (
+	tidyShare  = 20
+	tidyWindow = 2 * time.Minute
+)
 
 // tidy runs the merges that reads need. One that does not fit on the disk is left out.
 func (m maintenance) tidy() error {
@@ -216,7 +219,8 @@ func (m maintenance) tidy() error {
 	if err := m.DB.Tidy(m.ctx); err != nil && !errors.Is(err, store.ErrNoRoom) {
 		return err
 	}
-	return Sleep(m.ctx, n.Clock, tidyPauses*(n.now()-started))
+	m.tidied = max(m.tidied, started) + tidyShare*(n.now()-started)
+	return Sleep(m.ctx, n.Clock, max(0, m.tidied-tidyWindow-n.now()))
 }
 
 // index fills the index of keys, with pauses while writers wait. The applier creates that index when its searches
