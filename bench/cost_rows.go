@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -67,6 +69,11 @@ var (
 		{"overwrite a fifth", usual, 1, func(d *dataset) error { return d.put("/bench/", d.keys/5, costLease) }},
 		{"revoke", fromIndex, 1, calling("Lease/LeaseRevoke", &pb.LeaseRevokeRequest{ID: costLease})},
 	}
+	watchedWorkloads = []workload{
+		{"grant", 0, 1, (*dataset).grant},
+		{"load", usual, 1, func(d *dataset) error { return d.put("/bench/", d.keys, costLease) }},
+		{"revoke beside a watch", usual, 1, (*dataset).revokeWatched},
+	}
 	otherWorkloads = []workload{
 		{"load", 0, 1, (*dataset).rewrite},
 		{"status", usual, often, calling("Maintenance/Status", &pb.StatusRequest{})},
@@ -118,6 +125,7 @@ func costRows() []row {
 	add("1400kB", valueWorkloads, 1, 1_400_000)
 	add("mixed", valueWorkloads, 1, 100, 300, 300, 1000, 1000, 4000, 60_000)
 	add("leased", leasedWorkloads, 1, 100_000)
+	add("watched", watchedWorkloads, 1, 200)
 	add("other", otherWorkloads, 1, 1000)
 	add("churn", churnWorkloads, 1, 1000)
 	add("rewrite", rewriteWorkloads, 4, 500)
@@ -342,6 +350,28 @@ func (d *dataset) watchPrevious() error {
 	}
 	context.AfterFunc(d.ctx, func() { w.close() })
 	return w.await(0)
+}
+
+// revokeWatched revokes the lease of all keys, and waits until a watcher has their previous values.
+func (d *dataset) revokeWatched() error {
+	stream, err := pb.NewWatchClient(d.grpc).Watch(d.ctx, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+	if err != nil {
+		return err
+	}
+	create := &pb.WatchCreateRequest{Key: []byte("/bench/"), RangeEnd: prefixEnd("/bench/"), PrevKv: true}
+	err = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+	if _, err2 := stream.Recv(); err != nil || err2 != nil {
+		return errors.Join(err, err2)
+	}
+	// The revocation goes on after the server's timeout.
+	if _, err := d.LeaseRevoke(d.ctx, &pb.LeaseRevokeRequest{ID: costLease}); err != nil && !strings.Contains(err.Error(), "timed out") {
+		return err
+	}
+	r, err := stream.Recv()
+	if err == nil && len(r.Events) != d.keys {
+		err = fmt.Errorf("the watcher got %d of %d events", len(r.Events), d.keys)
+	}
+	return err
 }
 
 func (d *dataset) hash() error {

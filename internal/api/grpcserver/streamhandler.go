@@ -114,6 +114,21 @@ func (c *Call) Send(head []byte, parts ...[]byte) {
 	}
 }
 
+// SendPart sends the next bytes of a message, and left more follow. data must not change afterwards. Only Flush may call
+// it, and must send nothing else until left is 0. If the call finishes before that, its stream is reset.
+func (c *Call) SendPart(data []byte, left int) {
+	c.conn.mu.Lock()
+	defer c.conn.mu.Unlock()
+	if c.closed || c.out.finalStatus != nil {
+		return
+	}
+	if !c.out.partial {
+		c.conn.queuePart(c, part{data: appendPrefix(nil, 0, len(data)+left)})
+	}
+	c.out.partial = left > 0
+	c.conn.queuePart(c, part{data, sharedOwner})
+}
+
 // sharedOwner is the owner of data that does not count against maxCopiedBytes: many calls may send
 // the same data, and the stream handler limits what it sends. Freeing it has no effect.
 var sharedOwner mem.Buffer = mem.SliceBuffer(nil)

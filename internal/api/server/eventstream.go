@@ -95,9 +95,14 @@ func (a *eventStream) send(head []byte, parts ...[]byte) {
 	for _, p := range parts {
 		n += len(p)
 	}
-	a.m.counts.sent.Add(1)
-	a.s.codec.sent.Add(uint64(n))
+	a.countSent(n)
 	a.call.Send(head, parts...)
+}
+
+// countSent counts a message in the metrics.
+func (a *eventStream) countSent(bytes int) {
+	a.m.counts.sent.Add(1)
+	a.s.codec.sent.Add(uint64(bytes))
 }
 
 // finish ends the stream with err, frees its slot and counts it in the metrics. Calls after the first have no effect.

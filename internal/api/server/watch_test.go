@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -264,5 +266,60 @@ func TestWatchFromThePast(t *testing.T) {
 			t.Fatalf("after %d events: %v", got, err)
 		}
 		got += len(r.Events)
+	}
+}
+
+// A response that is read while it is sent arrives whole or in fragments. If a compaction interrupts it, the stream ends
+// with a code after which clients resume their watches.
+func TestHugeWatchResponse(t *testing.T) {
+	f := filled(t, 1<<30)
+	_, address := serve(t, f, Options{})
+	kv := pb.NewKVClient(dial(t, address))
+	deleted, err := kv.DeleteRange(timeout(t), &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := f.machine
+	f = newFakeNode(t)
+	f.machine, f.hub = m, watch.New(m.KV(), watch.Options{ChunkBytes: 1 << 20, HistoryBytes: 100_000})
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() { _ = f.hub.Run(t.Context()) })
+	s, address := serve(t, f, Options{})
+	open := func(fragment bool) pb.Watch_WatchClient {
+		stream := openWatch(t, timeout(t), dial(t, address, grpc.WithInitialWindowSize(1<<16)))
+		create := &pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), StartRevision: deleted.Header.Revision, PrevKv: true, Fragment: fragment}
+		err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+		if _, err2 := stream.Recv(); err != nil || err2 != nil {
+			t.Fatal(err, err2)
+		}
+		return stream
+	}
+	for _, fragment := range []bool{false, true} {
+		stream, messages := open(fragment), 0
+		var events []*mvccpb.Event
+		for more := true; more; messages++ {
+			r, err := stream.Recv()
+			if err != nil {
+				t.Fatal(err)
+			}
+			events, more = append(events, r.Events...), r.Fragment
+		}
+		same := func(e *mvccpb.Event, kv *mvccpb.KeyValue) bool { return proto.Equal(e.PrevKv, kv) }
+		if fragment != (messages > 1) || !slices.EqualFunc(events, deleted.PrevKvs, same) {
+			t.Errorf("fragment %v: %d messages have %d events, or wrong ones", fragment, messages, len(events))
+		}
+	}
+	needsFast(t)
+	before := s.codec.sent.Load()
+	late := open(false)
+	for ctx := timeout(t); ctx.Err() == nil && (s.codec.sent.Load() < before+1<<20 || f.machine.DB().Metrics().Snapshots.Count > 0); {
+		runtime.Gosched()
+	}
+	if _, err := kv.Compact(timeout(t), &pb.CompactionRequest{Revision: deleted.Header.Revision}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := late.Recv(); status.Code(err) != codes.Internal {
+		t.Errorf("an interrupted response ends with %v", err)
 	}
 }

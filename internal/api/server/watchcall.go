@@ -33,8 +33,10 @@ type watchCall struct {
 	*eventStream
 	stream   *watch.Stream
 	progress *time.Timer
-	sender   watchSender // only Flush uses it
-	moving   atomic.Bool // Flush should call leave
+	sender   watchSender    // only Flush uses it
+	huge     watch.Response // its Pieces are not sent yet; only Flush uses it
+	left     int            // their bytes that belong to the message which has begun
+	moving   atomic.Bool    // Flush should call leave
 }
 
 // openWatch returns the stream handler of a call of Watch.Watch, and starts the timer of its progress notifications.
@@ -47,6 +49,7 @@ func (s *Server) openWatch(a *eventStream) (grpcserver.StreamHandler, error) {
 	if err != nil {
 		return nil, status.Error(codes.ResourceExhausted, "etcdserver: "+err.Error())
 	}
+	_, stream.TakesPieces = a.call.(*grpcserver.Call)
 	stream.Notify(a.call.Ready)
 	w := &watchCall{eventStream: a, stream: stream, sender: watchSender{s: s, sendMessage: a.send}}
 	interval := s.progressInterval(client)
@@ -123,10 +126,18 @@ func (w *watchCall) End(why error) {
 // client send more requests.
 func (w *watchCall) Flush() {
 	defer w.s.recoverPanic(w.m.full)
+	if len(w.huge.Pieces) > 0 {
+		w.sendPiece()
+		return
+	}
 	list := responses.Get().(*[]watch.Response)
 	*list = w.stream.Take((*list)[:0])
 	for i := range *list {
-		w.sender.send(&(*list)[i])
+		if r := &(*list)[i]; r.Pieces != nil {
+			w.huge = *r
+		} else {
+			w.sender.send(r)
+		}
 	}
 	watch.ClearResponses(*list)
 	responses.Put(list)
@@ -138,6 +149,32 @@ func (w *watchCall) Flush() {
 	if w.moving.Swap(false) && w.s.turnsAway() {
 		w.leave()
 	}
+}
+
+// sendPiece encodes and sends the next piece of a huge response. Other calls of the connection get their turn between pieces.
+func (w *watchCall) sendPiece() {
+	call, r := w.call.(*grpcserver.Call), &w.huge
+	if !r.Fragment && w.sender.headSize(r, false)+r.Bytes > grpcserver.MaxMessageBytes {
+		w.finish(grpcserver.TooLarge(r.Bytes))
+		return
+	}
+	data, err := r.Pieces[0].Encode()
+	if err != nil {
+		reason := status.Convert(w.s.readFailed(err)).Message()
+		w.finish(status.Error(codes.Unavailable, "etcdserver: cannot finish a large watch response: "+reason))
+		return
+	}
+	if w.left == 0 {
+		var n int
+		n, w.left = w.sender.nextMessage(r, len(r.Pieces), func(i int) int { return r.Pieces[i].Bytes })
+		head := w.sender.head(nil, r, n < len(r.Pieces))
+		w.countSent(len(head) + w.left)
+		call.SendPart(head, w.left)
+	}
+	w.left -= len(data)
+	call.SendPart(data, w.left)
+	r.Pieces[0], r.Pieces = watch.Piece{}, r.Pieces[1:]
+	call.Ready()
 }
 
 // leave ends the stream if its client can resume all its watches at another member. A quiet watch stays through a

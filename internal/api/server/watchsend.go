@@ -31,20 +31,28 @@ type watchSender struct {
 
 // send sends r. If r is too large and the client accepts fragments, it sends several.
 func (w *watchSender) send(r *watch.Response) {
-	limit := int(w.s.o.Settings.MaxRequestBytes) + ports.OverheadBytes
-	if !r.Fragment || len(r.Events) < 2 || w.headSize(r, false)+r.Bytes < limit {
-		w.sendOne(r, r.Events, r.Bytes, false)
+	if !r.Fragment || len(r.Events) < 2 || w.headSize(r, false)+r.Bytes < w.fragmentLimit() {
+		w.sendOne(r, r.Events, false)
 		return
 	}
 	for rest := r.Events; len(rest) > 0; {
-		n, bytes := 1, len(rest[0])
-		for n < len(rest) && w.headSize(r, true)+bytes+len(rest[n]) < limit {
-			bytes += len(rest[n])
-			n++
-		}
-		w.sendOne(r, rest[:n], bytes, n < len(rest))
+		n, _ := w.nextMessage(r, len(rest), func(i int) int { return len(rest[i]) })
+		w.sendOne(r, rest[:n], n < len(rest))
 		rest = rest[n:]
 	}
+}
+
+func (w *watchSender) fragmentLimit() int {
+	return int(w.s.o.Settings.MaxRequestBytes) + ports.OverheadBytes
+}
+
+// nextMessage returns how many of the remaining pieces of r go into the next message, and their bytes.
+func (w *watchSender) nextMessage(r *watch.Response, pieces int, size func(int) int) (n, bytes int) {
+	room := w.fragmentLimit() - w.headSize(r, true)
+	for ; n < pieces && (n == 0 || !r.Fragment || bytes+size(n) < room); n++ {
+		bytes += size(n)
+	}
+	return n, bytes
 }
 
 // headSize returns the size of a response without its events.
@@ -71,9 +79,9 @@ func (w *watchSender) head(b []byte, r *watch.Response, fragment bool) []byte {
 	return b
 }
 
-// sendOne sends events, whose total size is bytes, as one response. events are encoded pieces. If there are many, it
+// sendOne sends events as one response. events are encoded pieces. If there are many, it
 // copies the small ones together. fragment says that more of r follows.
-func (w *watchSender) sendOne(r *watch.Response, events [][]byte, bytes int, fragment bool) {
+func (w *watchSender) sendOne(r *watch.Response, events [][]byte, fragment bool) {
 	if len(events) <= 4 { // one event has two parts, or four with the version before it
 		w.buf = w.head(w.buf[:0], r, fragment)
 		w.sendMessage(w.buf, events...)

@@ -219,7 +219,8 @@ func New(c Config) *Node {
 		n.stores.keepUnfinished(n.Stores.Dir.Unfinished())
 	}
 	n.hub = watch.New(n.KV(), watch.Options{
-		RingBytes: s.WatchCacheBytes, RingMaxBytes: min(watch.DefaultRingGrowth*s.WatchCacheBytes, s.MemoryShare(16)),
+		ViewMaxAge: n.Settings.ViewMaxAge,
+		RingBytes:  s.WatchCacheBytes, RingMaxBytes: min(watch.DefaultRingGrowth*s.WatchCacheBytes, s.MemoryShare(16)),
 		Streams: int(s.MaxWatchStreams), Watchers: int(s.MaxWatches), WatcherBytes: s.MaxWatchBytes, Writers: c.Writers,
 	})
 	n.applied.Store(new(m.State()))

@@ -43,6 +43,7 @@ type groupMatches struct {
 	from      ident.Revision       // the lowest next of the served watchers
 	wantsType [2]bool              // whether some watcher wants puts (0), deletes (1)
 	prevKV    bool                 // some watcher wants previous versions
+	inMemory  bool                 // the stream of some watcher takes no Pieces
 	numbers   []uint32             // the matching changes, as numbered by matchChange
 	parts     [skipVariants][]part // the matches as each set of filters gives them
 	made      [skipVariants]bool   // which of parts are computed
@@ -203,6 +204,7 @@ func (c *catchUp) addToGroup(w *Watcher) {
 	needs.wantsType[0] = needs.wantsType[0] || !w.filter.omits(false) // some watcher wants puts
 	needs.wantsType[1] = needs.wantsType[1] || !w.filter.omits(true)  // some watcher wants deletes
 	needs.prevKV = needs.prevKV || w.prevKV
+	needs.inMemory = needs.inMemory || !w.stream.TakesPieces
 	c.prevKV = c.prevKV || w.prevKV
 	c.withoutPrevKV = c.withoutPrevKV || !w.prevKV
 }
@@ -342,7 +344,11 @@ func (c *catchUp) fromHistory(ctx context.Context, start ident.Revision, read *c
 	if err != nil {
 		return nil, 0, err
 	}
-	defer view.Close()
+	defer func() {
+		if read.source == nil {
+			_ = view.Close()
+		}
+	}()
 	if start > view.Revision() {
 		return nil, 0, nil // the new store has a lower revision than the old one
 	}

@@ -92,6 +92,7 @@ func (w *world) close() {
 		w.stop()
 		w.done.Wait()
 	}
+	w.db.AwaitReaders()
 	if err := errors.Join(w.b.Close(), w.db.Close(false)); err != nil {
 		w.t.Error(err)
 	}

@@ -40,6 +40,8 @@ type Options struct {
 	ChunkBytes   int   // bytes of rows that a pass reads
 	HistoryBytes int64 // bytes read for clients and not taken yet; above it, passes are small
 
+	ViewMaxAge time.Duration // how long a huge revision is protected from compactions while it is sent; 0 means not at all
+
 	Streams           int   // open at a time
 	StreamsPerClient  int   // open on one connection; 0 means a fifth of Streams
 	Watchers          int   // of all streams together

@@ -3,6 +3,7 @@ package watch
 import (
 	"bytes"
 	"context"
+	"math"
 	"slices"
 
 	"holdfast/internal/lib/ident"
@@ -10,8 +11,9 @@ import (
 )
 
 // An event takes several hundred bytes of memory, which is ten times the size of a deletion in a response. So a revision
-// with more than Options.ChunkChanges wanted changes is encoded while it is read. Consecutive changes that go to the same
-// watchers become one event that has only their encoding.
+// with more than Options.ChunkChanges wanted changes, or more bytes than a chunk, is encoded while it is read. Consecutive
+// changes that go to the same watchers become one event that has only their encoding. Beyond Options.HistoryBytes not even
+// that is kept: see Piece.
 
 // joinedBytes limits the size of joined changes. It is far below the size of a fragment, which cannot end among them.
 const joinedBytes = 32 << 10
@@ -37,7 +39,7 @@ func (c *catchUp) readChunk(ctx context.Context, view *mvcc.View, q mvcc.History
 	return events, to, err
 }
 
-// readLarge is fromHistory for one large revision.
+// readLarge is fromHistory for one large revision. If read.source is set afterwards, it has taken over view.
 func (c *catchUp) readLarge(ctx context.Context, view *mvcc.View, rev ident.Revision, read *chunk) (places []eventRef, to ident.Revision, err error) {
 	c.resetMatches()
 	r, joined := &revision{number: rev}, new(content)
@@ -45,15 +47,23 @@ func (c *catchUp) readLarge(ctx context.Context, view *mvcc.View, rev ident.Revi
 	var last *event // it takes the next changes, if they go to the same groups
 	var groups []*group
 	var wire, wirePrevKV []byte
+	var from, end uint32 // the subs of last
+	omitted := make(map[uint32]omission)
 	finish := func() {
-		if last != nil {
+		if last == nil {
+			return
+		}
+		needsAll := slices.ContainsFunc(groups, func(g *group) bool { return g.found.inMemory })
+		if read.bytes += eventCost; needsAll || read.bytes <= c.hub.o.HistoryBytes {
 			last.wire.Store(new(bytes.Clone(wire)))
 			last.wirePrevKV.Store(new(bytes.Clone(wirePrevKV)))
-			read.bytes += int64(eventCost + len(wire) + len(wirePrevKV))
-			wire, wirePrevKV = wire[:0], wirePrevKV[:0]
+			read.bytes += int64(len(wire) + len(wirePrevKV))
+		} else {
+			omitted[c.next-1] = omission{from, end, len(wire), len(wirePrevKV)}
 		}
+		wire, wirePrevKV = wire[:0], wirePrevKV[:0]
 	}
-	err = view.EachEvent(ctx, rev, c.findGroups, func(change *mvcc.Event) {
+	err = view.EachEvent(ctx, rev, 0, math.MaxUint32, c.findGroups, func(change *mvcc.Event) {
 		var e event
 		e.set(change)
 		wanted := c.findGroups(rev, e.deleted, e.key)
@@ -64,9 +74,10 @@ func (c *catchUp) readLarge(ctx context.Context, view *mvcc.View, rev ident.Revi
 			finish()
 			places = append(places, eventRef{r, c.next})
 			joined.events = append(joined.events, event{deleted: e.deleted})
-			last, groups = &joined.events[c.next], append(groups[:0], c.groups...)
+			last, from, groups = &joined.events[c.next], change.Sub, append(groups[:0], c.groups...)
 			c.matchChange(rev, e.deleted, e.key)
 		}
+		end = change.Sub + 1
 		if c.withoutPrevKV {
 			wire = e.appendWire(wire, false)
 		}
@@ -76,5 +87,10 @@ func (c *catchUp) readLarge(ctx context.Context, view *mvcc.View, rev ident.Revi
 		c.hub.counts.read.Add(1)
 	})
 	finish()
+	if err == nil && len(omitted) > 0 {
+		read.source = &source{view: view, rev: rev, omitted: omitted}
+		ctx, read.source.release = context.WithTimeout(ctx, c.hub.o.ViewMaxAge)
+		context.AfterFunc(ctx, read.source.close)
+	}
 	return places, rev, err
 }

@@ -1,8 +1,12 @@
 package watch
 
 import (
+	"errors"
 	"fmt"
+	"runtime"
+	"strings"
 	"testing"
+	"time"
 
 	"holdfast/internal/state/mvcc"
 )
@@ -39,5 +43,52 @@ func TestMemoryOfLargeRevision(t *testing.T) {
 		if r.Fragment && len(r.Events[0]) > joinedBytes {
 			t.Errorf("%d bytes cannot be divided into fragments", len(r.Events[0]))
 		}
+	}
+}
+
+// A huge response is not kept in memory, whether it has many events or large ones. A compaction takes it away only from a
+// client that needs longer than ViewMaxAge.
+func TestHugeRevisionIsReadWhileSent(t *testing.T) {
+	for count, maxAge := range map[int]time.Duration{5000: time.Hour, 50: 0} {
+		const size = 5 << 20
+		w := newWorld(t, mvcc.Options{}, Options{ChunkBytes: 1 << 20, HistoryBytes: 1, ViewMaxAge: maxAge})
+		var keys []string
+		for i := range count {
+			keys = append(keys, fmt.Sprint("k", i))
+		}
+		w.do(w.put(strings.Repeat("v", size/count), keys...))
+		w.do(w.remove(span("k", "l")))
+		s := w.reader(t).stream
+		s.TakesPieces = true
+		s.Watch(Request{Interval: span("k", "l"), Start: w.kv.Revision(), PrevKV: true})
+		if _, err := (&catchUp{hub: w.hub}).step(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		r := s.Take(nil)[1]
+		if held := w.hub.counts.historyBytes.Load(); r.Count != count || r.Bytes < size || held > size/50 {
+			t.Fatalf("a response with %d events and %d bytes has taken %d bytes", r.Count, r.Bytes, held)
+		}
+		awaitNoView := func() {
+			for end := time.Now().Add(time.Minute); w.db.Metrics().Snapshots.Count > 0; runtime.Gosched() {
+				if time.Now().After(end) {
+					t.Fatal("the view stays open")
+				}
+			}
+		}
+		var afterCompaction error
+		if maxAge == 0 {
+			awaitNoView()
+			afterCompaction = mvcc.ErrCompacted
+		}
+		for i, want := range []error{nil, afterCompaction} {
+			if i == 1 {
+				w.compact(w.kv.Revision())
+			}
+			if wire, err := r.Pieces[i].Encode(); !errors.Is(err, want) || err == nil && len(wire) != r.Pieces[i].Bytes {
+				t.Errorf("%d keys: piece %d has %d bytes: %v", count, i, len(wire), err)
+			}
+		}
+		s.Take(nil)
+		awaitNoView()
 	}
 }

@@ -86,6 +86,13 @@ func (r *reader) note(response *Response) {
 		}
 		return
 	}
+	for _, p := range response.Pieces {
+		wire, err := p.Encode()
+		if err != nil || len(wire) != p.Bytes {
+			r.t.Fatalf("a piece of %d bytes has %d: %v", p.Bytes, len(wire), err)
+		}
+		response.Events = append(response.Events, wire)
+	}
 	rec := r.got[response.WatchID]
 	switch {
 	case rec == nil || rec.canceled:
@@ -231,14 +238,16 @@ func playModel(t *testing.T, r *rand.Rand) {
 		QueuedEvents: []int64{1, 1 << 10}[r.Intn(2)],
 		ChunkChanges: 1 + r.Intn(1<<r.Intn(7)),
 		ChunkBytes:   1 + r.Intn(4000),
-		HistoryBytes: []int64{1, 1 << 20}[r.Intn(2)],
+		HistoryBytes: []int64{1, 600, 1 << 20}[r.Intn(3)],
+		ViewMaxAge:   time.Hour,
 	}
 	mo := mvcc.Options{EventBytes: []int{300, 2000, 1 << 20}[r.Intn(3)], RowCacheBytes: []int64{-1, 1 << 20}[r.Intn(2)], IndexSearches: 1}
 	w := newWorld(t, mo, o).run()
 	w.late = func() bool { return r.Intn(10) == 0 }
 	var readers []*reader
-	for range 4 {
+	for i := range 4 {
 		readers = append(readers, w.reader(t))
+		readers[i].stream.TakesPieces = i > 0
 	}
 	var compactions []ident.Revision
 	next := int64(0)

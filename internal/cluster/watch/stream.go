@@ -23,7 +23,9 @@ type Response struct {
 	// Events are encoded events fields, to be sent one after another. If Fragment is set, each
 	// piece is one event, or several of at most joinedBytes together. Otherwise a piece may be any part of the sequence.
 	Events [][]byte
-	Bytes  int // total size of Events
+	// Pieces take the place of Events for a huge revision. Such a response is the last one of its Take.
+	Pieces []Piece
+	Bytes  int // total size of the events
 	Count  int // number of events
 
 	drops int // the stream's count of drops when this progress notification was queued
@@ -32,6 +34,9 @@ type Response struct {
 // Stream is the queue between the hub and one client. Watch, Cancel, Reject, Progress and Tick belong to the goroutine
 // that reads the client's requests. Take belongs to the one that writes to the client. Both may run at the same time.
 type Stream struct {
+	// TakesPieces allows responses with Pieces. It may be set before the first watcher is created.
+	TakesPieces bool
+
 	hub    *Hub
 	client string // names the connection
 	ready  chan struct{}
@@ -91,6 +96,7 @@ type chunk struct {
 	hub     *Hub
 	bytes   int64
 	holders atomic.Int64
+	source  *source // nil if all events are in memory
 }
 
 // hold adds a holder; release removes one. The bytes count while there is any. A nil chunk is ignored.
@@ -103,6 +109,9 @@ func (c *chunk) hold() {
 func (c *chunk) release() {
 	if c != nil && c.holders.Add(-1) == 0 {
 		c.hub.counts.historyBytes.Add(-c.bytes)
+		if c.source != nil {
+			c.source.release()
+		}
 	}
 }
 

@@ -179,6 +179,13 @@ func (t *takeState) events(i item) *Watcher {
 		t.account(w, r, r.Bytes-bytes, r.Count-count, wholeRevision.number)
 		return nil
 	}
+	if batch.read != nil && batch.read.source != nil && s.TakesPieces {
+		w.takeID, w.resume = 0, batch.read.source.rev+1 // it is not merged into an earlier response
+		r := t.response(w)
+		batch.read.source.addPieces(r, w, batch.parts[0])
+		t.account(w, r, takeBytes, r.Count, batch.head)
+		return nil
+	}
 	lists := t.lists[:0]
 	for _, p := range batch.parts {
 		events := p.r.events()
@@ -239,7 +246,7 @@ func (t *takeState) account(w *Watcher, r *Response, bytes, count int, head iden
 func (t *takeState) raiseHeaders(from int) {
 	most := ident.Revision(0)
 	for i := range t.dst[from:] {
-		if r := &t.dst[from+i]; len(r.Events) > 0 {
+		if r := &t.dst[from+i]; r.Count > 0 {
 			r.Revision = max(r.Revision, most)
 			most = r.Revision
 		}

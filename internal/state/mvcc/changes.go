@@ -29,8 +29,8 @@ const (
 type HistoryQuery struct {
 	From ident.Revision // first revision; between the compacted revision and the revision of the view
 	// MaxChanges and MaxBytes limit the chunk. It ends with the revision that reaches MaxChanges,
-	// or before the revision whose wanted rows would exceed MaxBytes in total. It always has at
-	// least one whole revision, however large.
+	// or before the revision whose wanted rows would exceed MaxBytes in total. So it ends before
+	// From if that revision alone is too large. EachEvent reads such a revision.
 	MaxChanges int
 	MaxBytes   int
 	// Want is called for each change in the order of (revision, sub). key is valid until Want
@@ -279,7 +279,7 @@ func (h *historyRead) fill(r *rowRead, row Row) {
 	}
 }
 
-// eventsThatFit returns how many events fit into maxBytes: whole revisions only, and at least one.
+// eventsThatFit returns how many events fit into maxBytes: whole revisions only.
 func (h *historyRead) eventsThatFit() int {
 	lengths := make([]int, len(h.events))
 	for i := range h.reads {
@@ -290,7 +290,7 @@ func (h *historyRead) eventsThatFit() int {
 		if i > 0 && h.events[i].Revision != h.events[i-1].Revision {
 			start = i
 		}
-		if total += lengths[i]; total > h.maxBytes && start > 0 {
+		if total += lengths[i]; total > h.maxBytes {
 			return start
 		}
 	}

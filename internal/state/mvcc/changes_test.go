@@ -95,7 +95,7 @@ func TestHistoryAgreesWithEvents(t *testing.T) {
 				}
 				return NotWanted
 			}})
-		if err != nil || to < from || asked == 0 && from > 1 {
+		if err != nil || to < from-1 || asked == 0 && from > 1 {
 			t.Fatalf("from %d to %d: %v", from, to, err)
 		}
 		bytes, i := 0, 0
@@ -120,16 +120,14 @@ func TestHistoryAgreesWithEvents(t *testing.T) {
 				if have.before != "" && events[i].Before.Mod != want.Previous {
 					t.Fatalf("the version before change %d of %d is of revision %d", want.Sub, rev, events[i].Before.Mod)
 				}
-				if rev > from {
-					bytes += len(have.row)
-				}
+				bytes += len(have.row)
 				i++
 			}
 		}
 		if i != len(events) {
 			t.Fatalf("from %d to %d there are %d changes, want %d", from, to, len(events), i)
 		}
-		if bytes > maxBytes+200*50 && to > from {
+		if bytes > maxBytes+200*50 {
 			t.Fatalf("%d bytes are read, the bound is %d", bytes, maxBytes)
 		}
 		if err := v.Close(); err != nil {

@@ -15,12 +15,16 @@ import (
 
 // One revision can delete millions of keys. The functions in this file read it without holding all its changes.
 
-// eventBatch is how many events EachEvent reads at a time.
-const eventBatch = 256
+// EachEvent reads at most eventBatch events at a time, and about eventBatchBytes if their sizes are similar.
+const (
+	eventBatch      = 256
+	eventBatchBytes = 1 << 20
+)
 
-// EachEvent calls visit for the events that History would return for the revision rev, which v must have. want is
-// HistoryQuery.Want. The error is that of ctx, or a failure of the store.
-func (v *View) EachEvent(ctx context.Context, rev ident.Revision, want func(ident.Revision, bool, []byte) Wanted, visit func(*Event)) error {
+// EachEvent calls visit for the events that History would return for the revision rev, which v must have, with a Sub in
+// [from, to). want is HistoryQuery.Want. The error is that of ctx, or a failure of the store.
+func (v *View) EachEvent(ctx context.Context, rev ident.Revision, from, to uint32, want func(ident.Revision, bool, []byte) Wanted, visit func(*Event)) error {
+	portion := firstPortion
 	h := historyRead{view: v, ctx: ctx, maxBytes: math.MaxInt}
 	flush := func() error {
 		if _, err := h.fetch(rev); err != nil {
@@ -29,15 +33,21 @@ func (v *View) EachEvent(ctx context.Context, rev ident.Revision, want func(iden
 		for i := range h.events {
 			visit(&h.events[i])
 		}
-		h.events, h.reads = h.events[:0], h.reads[:0]
-		return nil
+		portion = min(eventBatch, len(h.events)*eventBatchBytes/(h.bytes+1))
+		h.events, h.bytes = h.events[:0], 0
+		return ctx.Err()
 	}
-	err := walkChanges(ctx, v.snapshot, rev, rev, func(c change) error {
+	subs := &pebble.IterOptions{LowerBound: historyPos{rev, from}.key(), UpperBound: historyPos{rev, to}.key()}
+	err := store.Walk(v.snapshot, subs, "read the history", func(key, record []byte) error {
+		c, err := readChange(key, record)
+		if err != nil {
+			return err
+		}
 		wanted := want(rev, c.deleted, c.key)
 		if wanted == NotWanted {
 			return nil
 		}
-		if err := h.addEvent(c, wanted == WantPrevKV); err != nil || len(h.events) < eventBatch {
+		if err := h.addEvent(c, wanted == WantPrevKV); err != nil || len(h.events) < portion {
 			return err
 		}
 		return flush()
