@@ -36,6 +36,8 @@ const (
 
 func isBlob(name string) bool { return strings.HasSuffix(name, ".blob") }
 
+func refersToBlobs(t pebble.TableInfo) bool { return len(t.GetBlobReferenceFiles()) > 0 }
+
 // IsDataFile reports whether name is that of a table or a blob file.
 func IsDataFile(name string) bool { return strings.HasSuffix(name, ".sst") || isBlob(name) }
 

@@ -241,3 +241,17 @@ func TestWideMergesCopyNoValues(t *testing.T) {
 		}
 	}
 }
+
+// On a scarce disk a merge copies values. The store then asks for Tidy, which frees the old copies.
+func TestScarceDiskAsksForTidy(t *testing.T) {
+	disk := newSmallDisk(100 << 20)
+	db := withLargeValues(t, disk)
+	defer db.Close(false)
+	for len(db.NeedsTidy) > 0 {
+		<-db.NeedsTidy
+	}
+	mustAll(t, db.Set(filledKey(1), largeValue(0), pebble.NoSync), db.Compact(t.Context(), firstKey, lastKey, false))
+	if len(db.NeedsTidy) == 0 {
+		t.Error("the store does not ask for Tidy")
+	}
+}

@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"io/fs"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"holdfast/internal/lib/wakeup"
 )
 
 // monitor has the state that Pebble's callbacks share with a store: its first failure, which it reports to the
@@ -20,6 +23,7 @@ type monitor struct {
 	onFailure   func(error)
 	failedCh    chan struct{} // closed at the first failure
 	closing     chan struct{} // closed when closing starts, or opening is given up
+	needsTidy   chan struct{} // DB.NeedsTidy
 	closeOnce   sync.Once
 	flushes     atomic.Uint64 // number of flushes that have ended, successfully or not
 	mergeHolds  atomic.Int32  // number of holders that want no compaction to start; see DB.HoldMerges
@@ -39,7 +43,7 @@ type monitor struct {
 }
 
 func newMonitor(onFailure func(error)) *monitor {
-	return &monitor{onFailure: onFailure, failedCh: make(chan struct{}), closing: make(chan struct{})}
+	return &monitor{onFailure: onFailure, failedCh: make(chan struct{}), closing: make(chan struct{}), needsTidy: make(chan struct{}, 1)}
 }
 
 // fail stores the first failure and reports it to the owner.
@@ -84,6 +88,10 @@ func (a *monitor) listener() *pebble.EventListener {
 		CompactionEnd: func(info pebble.CompactionInfo) {
 			a.countWide(info, -1)
 			a.disk.mergeEnds(info.Err)
+			// The merge has copied values, and their old blob files stay while other tables refer to them.
+			if a.disk.wasScarce.Load() && slices.ContainsFunc(info.Output.Tables, refersToBlobs) {
+				wakeup.Signal(a.needsTidy)
+			}
 		},
 		BackgroundError: func(err error) {
 			if errors.Is(err, ErrNoRoom) {

@@ -175,7 +175,7 @@ func openUnverified(fs vfs.FS, dir string, o Options, readOnly bool) (*DB, error
 	}
 	a.spans.db.Store(pdb)
 	return &DB{
-		DB: pdb, NeedsTidy: make(chan struct{}, 1), fs: fs, dir: dir, monitor: a, manual: o.ManualCompactions,
+		DB: pdb, NeedsTidy: a.needsTidy, fs: fs, dir: dir, monitor: a, manual: o.ManualCompactions,
 		readers: readers{none: make(chan struct{}, 1)},
 	}, nil
 }

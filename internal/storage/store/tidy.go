@@ -33,7 +33,8 @@ func (db *DB) NoteScan(it *pebble.Iterator, bounds func() (lower, upper []byte))
 }
 
 // Tidy runs the merges that reads need. It removes the marks of deleted records that scans have reported. Otherwise it
-// moves large values into blob files, in a store that was upgraded, restored or received. The errors are those of Merge.
+// moves large values into blob files, in a store that was upgraded, restored or received, and frees the copies that merges
+// have left on a scarce disk. The errors are those of Merge.
 func (db *DB) Tidy(ctx context.Context) error {
 	if db.manual {
 		return nil
