@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sort"
 	"time"
 
 	"holdfast/internal/lib/ident"
@@ -377,10 +378,7 @@ func (c *catchUp) fromHistory(ctx context.Context, start ident.Revision, read *c
 	var revisions []*revision
 	for len(events) > 0 {
 		// Take the n events of the next revision.
-		n := 1
-		for n < len(events) && events[n].Revision == events[0].Revision {
-			n++
-		}
+		n := sort.Search(len(events), func(i int) bool { return events[i].Revision > events[0].Revision })
 		r := newRevision(events[:n], false)
 		read.bytes += r.bytes
 		for i := range n {
@@ -476,10 +474,9 @@ func (c *catchUp) eventsByRevision(w *Watcher, places []eventRef) []part {
 // published. It works in small steps, so that the applier does not wait long for the hub's lock.
 func (c *catchUp) promote() {
 	h := c.hub
-	for picks := c.selected; len(picks) > 0; {
-		n := min(promoteStep, len(picks))
+	for picks := range slices.Chunk(c.selected, promoteStep) {
 		h.mu.Lock()
-		for _, w := range picks[:n] {
+		for _, w := range picks {
 			s := w.stream
 			s.mu.Lock()
 			if w.state == lagging && s.canPromote(w, h.mu.rev) && h.promote(w) {
@@ -488,12 +485,11 @@ func (c *catchUp) promote() {
 			s.mu.Unlock()
 		}
 		h.mu.Unlock()
-		for _, w := range picks[:n] {
+		for _, w := range picks {
 			if !w.selected { // promoted above
 				w.stream.wake()
 			}
 		}
-		picks = picks[n:]
 	}
 }
 

@@ -2,9 +2,10 @@ package watch
 
 import (
 	"encoding/binary"
-	"math/bits"
 	"sync/atomic"
 	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/mvcc"
@@ -12,7 +13,7 @@ import (
 
 // event is one change of a key in the form that watchers need. It is sent in pieces, without a
 // copy: head and row, or headPrevKV, row, tail and prevKV. If a caller needs it as one piece,
-// encode builds that once.
+// appendTo builds that once.
 type event struct {
 	key     []byte
 	row     []byte // the new version, encoded
@@ -75,7 +76,8 @@ func (e *event) appendTo(pieces [][]byte, withPrevKV, whole bool) (all [][]byte,
 		return append(pieces, head, e.row), len(head) + len(e.row)
 	}
 	if encoded == nil {
-		encoded = e.encode(withPrevKV)
+		encoded = new(e.appendWire(make([]byte, 0, e.size(withPrevKV)), withPrevKV))
+		e.cached(withPrevKV).Store(encoded) // concurrent calls store equal bytes
 	}
 	if n := len(pieces) - 1; n >= 0 && !whole {
 		if both, ok := joinAdjacent(pieces[n], *encoded); ok {
@@ -86,19 +88,12 @@ func (e *event) appendTo(pieces [][]byte, withPrevKV, whole bool) (all [][]byte,
 	return append(pieces, *encoded), len(*encoded)
 }
 
-// cached returns the pointer to e as one piece. It holds nil until encode has run.
+// cached returns the pointer to e as one piece. It holds nil until that is made.
 func (e *event) cached(withPrevKV bool) *atomic.Pointer[[]byte] {
 	if withPrevKV {
 		return &e.wirePrevKV
 	}
 	return &e.wire
-}
-
-// encode builds e as one piece and stores it. Concurrent calls are safe: they store equal bytes.
-func (e *event) encode(withPrevKV bool) *[]byte {
-	b := e.appendWire(make([]byte, 0, e.size(withPrevKV)), withPrevKV)
-	e.cached(withPrevKV).Store(&b)
-	return &b
 }
 
 // appendHead appends the wire bytes that precede the row.
@@ -150,8 +145,7 @@ func encodeBlock(revisions []*revision, withoutPrevKV, withPrevKV bool) {
 		each(func(e *event) {
 			start := len(b)
 			b = e.appendWire(b, withPrevKV)
-			wire := b[start:]
-			e.cached(withPrevKV).Store(&wire)
+			e.cached(withPrevKV).Store(new(b[start:]))
 		})
 	}
 	if withoutPrevKV {
@@ -165,23 +159,20 @@ func encodeBlock(revisions []*revision, withoutPrevKV, withPrevKV bool) {
 
 // size returns the length of e as an events field, with tag and length prefix.
 func (e *event) size(withPrevKV bool) int {
-	inner := e.bodySize(withPrevKV)
-	return 1 + uvarintLen(inner) + inner
+	return 1 + protowire.SizeBytes(e.bodySize(withPrevKV))
 }
 
 // bodySize returns the length of e without the tag and the length prefix.
 func (e *event) bodySize(withPrevKV bool) int {
-	size := 1 + uvarintLen(len(e.row)) + len(e.row)
+	size := 1 + protowire.SizeBytes(len(e.row))
 	if e.deleted {
 		size += 2
 	}
 	if withPrevKV && e.prevKV != nil {
-		size += 1 + uvarintLen(len(e.prevKV)) + len(e.prevKV)
+		size += 1 + protowire.SizeBytes(len(e.prevKV))
 	}
 	return size
 }
-
-func uvarintLen(n int) int { return (bits.Len(uint(n)|1) + 6) / 7 }
 
 // revision holds all changes of one store revision. When the ring drops a revision it clears
 // content, although stream queues may still refer to the revision (watch.W6).
@@ -230,13 +221,6 @@ func newRevision(changes []mvcc.Event, willEncode bool) *revision {
 	return r
 }
 
-// hasAllPrevKVs reports whether changes include the previous version of every key that had one.
-// They lack it if no watcher wanted previous versions when the batch was applied.
-func hasAllPrevKVs(changes []mvcc.Event) bool {
-	for i := range changes {
-		if changes[i].Previous > 0 && !changes[i].Before.Exists() {
-			return false
-		}
-	}
-	return true
-}
+// lacksPrevKV reports whether c lacks the version that it has replaced. That is so if no watcher wanted previous versions
+// when the batch was applied.
+func lacksPrevKV(c mvcc.Event) bool { return c.Previous > 0 && !c.Before.Exists() }

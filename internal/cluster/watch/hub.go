@@ -2,6 +2,8 @@ package watch
 
 import (
 	"cmp"
+	"slices"
+	"sort"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -156,14 +158,11 @@ func (h *Hub) Publish(c mvcc.Changes) {
 	}
 	now, fragmenting := time.Now(), h.counts.fragmenting.Load() > 0
 	for events := c.Events; len(events) > 0; {
-		n := 1
-		for n < len(events) && events[n].Revision == events[0].Revision {
-			n++
-		}
+		n := sort.Search(len(events), func(i int) bool { return events[i].Revision > events[0].Revision })
 		if events[0].Revision != h.mu.rev+1 { // passing the numbers allocates
 			invariant.Check(false, "revision %d is published after %d", events[0].Revision, h.mu.rev)
 		}
-		if !hasAllPrevKVs(events[:n]) {
+		if slices.ContainsFunc(events[:n], lacksPrevKV) {
 			h.mu.ring.noPrevKV = events[0].Revision
 		}
 		r := newRevision(events[:n], fragmenting)
@@ -268,11 +267,13 @@ func (h *Hub) offerMatching(r *revision, events []event) {
 		}
 	}
 	for _, w := range touched {
+		w.stream.mu.Lock()
 		if n := len(w.part.match); n == len(events) {
-			h.offer(w, r.number, r)
+			h.offerLocked(w, r.number, r)
 		} else {
-			h.offer(w, r.number, &bundle{head: r.number, parts: []part{*w.part}, events: n})
+			h.offerLocked(w, r.number, &bundle{head: r.number, parts: []part{*w.part}, events: n})
 		}
+		w.stream.mu.Unlock()
 		w.part = nil
 	}
 	clear(touched)
@@ -299,14 +300,6 @@ func (h *Hub) offerAll(watchers []*Watcher, r *revision, deleted bool) {
 	if s != nil {
 		s.mu.Unlock()
 	}
-}
-
-// offer queues events of a revision for a live watcher. The watcher becomes lagging if the queue is
-// full, or if it wants previous versions and the revision lacks them.
-func (h *Hub) offer(w *Watcher, number ident.Revision, payload any) {
-	w.stream.mu.Lock()
-	h.offerLocked(w, number, payload)
-	w.stream.mu.Unlock()
 }
 
 // offerLocked queues the events of the revision number for w; payload is the *revision, or a *bundle of some of its

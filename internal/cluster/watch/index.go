@@ -2,6 +2,7 @@ package watch
 
 import (
 	"bytes"
+	"math/rand/v2"
 
 	"holdfast/internal/state/command"
 )
@@ -12,7 +13,7 @@ import (
 type index struct {
 	points map[string]*group
 	root   *treapNode
-	seed   uint64
+	random rand.PCG // for priorities, which only keep the treap balanced
 	size   int
 }
 
@@ -182,13 +183,7 @@ func (n *treapNode) update() *treapNode {
 // insert adds the range to the subtree n and returns the new root. It stores the range's group in g.
 func (x *index) insert(n *treapNode, start, end []byte, g **group) *treapNode {
 	if n == nil {
-		// The priorities only keep the treap balanced, so they need not be good random numbers, but
-		// clients must not be able to choose them. This is splitmix64.
-		x.seed += 0x9e3779b97f4a7c15
-		p := x.seed
-		p = (p ^ p>>30) * 0xbf58476d1ce4e5b9
-		p = (p ^ p>>27) * 0x94d049bb133111eb
-		n = &treapNode{start: start, end: end, priority: p ^ p>>31}
+		n = &treapNode{start: start, end: end, priority: x.random.Uint64()}
 		*g = &n.group
 		return n.update()
 	}

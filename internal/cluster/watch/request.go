@@ -66,16 +66,14 @@ func (s *Stream) Close() {
 	s.confirmSent()
 	s.mu.controls, s.mu.batches = 0, 0
 	s.mu.Unlock()
-	for len(all) > 0 {
-		n := min(closeStep, len(all))
+	for some := range slices.Chunk(all, closeStep) {
 		h.mu.Lock()
-		for _, w := range all[:n] {
+		for _, w := range some {
 			s.mu.Lock()
 			h.removeWatcher(w)
 			s.mu.Unlock()
 		}
 		h.mu.Unlock()
-		all = all[n:]
 	}
 	h.shrinkRing()
 	h.mu.Lock()

@@ -1,6 +1,8 @@
 package watch
 
 import (
+	"cmp"
+
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/wakeup"
 )
@@ -172,18 +174,14 @@ func (t *takeState) events(i item) *Watcher {
 		if events == nil {
 			return t.markLagging(w, wholeRevision.number)
 		}
-		r := t.response(w)
-		bytes, count := r.Bytes, r.Count
-		r.add(events, nil, w.prevKV)
-		w.resume = wholeRevision.number + 1
-		t.account(w, r, r.Bytes-bytes, r.Count-count, wholeRevision.number)
+		t.add(w, t.response(w, wholeRevision.number), part{r: wholeRevision}, events)
 		return nil
 	}
 	if batch.read != nil && batch.read.source != nil && s.TakesPieces {
 		w.takeID, w.resume = 0, batch.read.source.rev+1 // it is not merged into an earlier response
-		r := t.response(w)
+		r := t.response(w, batch.head)
 		batch.read.source.addPieces(r, w, batch.parts[0])
-		t.account(w, r, takeBytes, r.Count, batch.head)
+		t.bytes, t.sent = takeBytes, t.sent+int64(r.Count)
 		return nil
 	}
 	lists := t.lists[:0]
@@ -194,19 +192,15 @@ func (t *takeState) events(i item) *Watcher {
 		}
 		lists = append(lists, events)
 	}
-	r := t.response(w)
-	bytes, count := r.Bytes, r.Count
+	r := t.response(w, batch.head)
 	for n, p := range batch.parts {
 		if r.Bytes >= fullBytes {
-			t.account(w, r, r.Bytes-bytes, r.Count-count, batch.head)
-			r, bytes, count = t.response(w), 0, 0
+			r = t.response(w, batch.head)
 		}
-		r.add(lists[n], p.match, w.prevKV)
-		w.resume = p.r.number + 1
+		t.add(w, r, p, lists[n])
 	}
 	clear(lists)
 	t.lists = lists
-	t.account(w, r, r.Bytes-bytes, r.Count-count, batch.head)
 	return nil
 }
 
@@ -221,24 +215,17 @@ func (t *takeState) markLagging(w *Watcher, from ident.Revision) *Watcher {
 }
 
 // response returns the response for the next events of w: when merging, its last one of this Take if that is still
-// small, and otherwise a new one.
-func (t *takeState) response(w *Watcher) *Response {
-	if t.merge && w.takeID == t.s.mu.takeID && t.dst[w.responseIndex].Bytes < mergeBytes {
-		return &t.dst[w.responseIndex]
+// small, and otherwise a new one. head is the lowest revision allowed in its header.
+func (t *takeState) response(w *Watcher, head ident.Revision) *Response {
+	if !t.merge || w.takeID != t.s.mu.takeID || t.dst[w.responseIndex].Bytes >= mergeBytes {
+		w.responseIndex, w.takeID = uint32(len(t.dst)), t.s.mu.takeID
+		t.next()
 	}
-	w.responseIndex, w.takeID = uint32(len(t.dst)), t.s.mu.takeID
-	r := t.next()
-	r.WatchID, r.Fragment = w.id, w.fragment
-	return r
-}
-
-// account records that bytes and count were added to r. head is the lowest revision allowed in its header.
-func (t *takeState) account(w *Watcher, r *Response, bytes, count int, head ident.Revision) {
-	t.bytes += bytes
-	t.sent += int64(count)
 	t.s.mu.headerFloor = max(t.s.mu.headerFloor, head)
-	r.Revision = t.s.mu.headerFloor
 	w.idle = false
+	r := &t.dst[w.responseIndex]
+	r.WatchID, r.Fragment, r.Revision = w.id, w.fragment, t.s.mu.headerFloor
+	return r
 }
 
 // raiseHeaders raises header revisions so that they never decrease. Merging can put a later revision in
@@ -262,21 +249,18 @@ func joinAdjacent(a, b []byte) (both []byte, ok bool) {
 	return a[:end], true
 }
 
-// add appends to r the events at the positions in match, or all if match is nil.
-func (r *Response) add(events []event, match []uint32, withPrevKV bool) {
-	one := func(e *event) {
-		var bytes int
-		r.Events, bytes = e.appendTo(r.Events, withPrevKV, r.Fragment)
-		r.Bytes += bytes
-		r.Count += 1 + int(e.joined)
-	}
-	if match == nil {
-		for i := range events {
-			one(&events[i])
+// add appends the events of p to r, which is a response for w. events are those of the whole revision.
+func (t *takeState) add(w *Watcher, r *Response, p part, events []event) {
+	w.resume = p.r.number + 1
+	for i := range cmp.Or(len(p.match), len(events)) {
+		if p.match != nil {
+			i = int(p.match[i])
 		}
-		return
-	}
-	for _, i := range match {
-		one(&events[i])
+		var bytes int
+		r.Events, bytes = events[i].appendTo(r.Events, w.prevKV, r.Fragment)
+		r.Bytes += bytes
+		t.bytes += bytes
+		r.Count += 1 + int(events[i].joined)
+		t.sent += 1 + int64(events[i].joined)
 	}
 }

@@ -80,7 +80,6 @@ type rowRead struct {
 	event  int
 	before bool
 	length int
-	unread bool // not read yet, because the chunk was full
 }
 
 // firstPortion is the number of rows whose sizes tell how many more fit into a chunk.
@@ -178,12 +177,12 @@ func (h *historyRead) fetch(to ident.Revision) (ident.Revision, error) {
 		return to, err
 	}
 	end := h.eventsThatFit()
+	_, err = h.read(it, -1, end)
 	if end < len(h.events) {
 		to = h.events[end].Revision - 1
 		clear(h.events[end:])
 		h.events = h.events[:end]
 	}
-	_, err = h.read(it, -1, end)
 	return to, err
 }
 
@@ -196,15 +195,18 @@ func (h *historyRead) read(it *pebble.Iterator, maxBytes, eventCount int) (full 
 	c := forwardSeeker{it: it}
 	for i := range h.reads {
 		r := &h.reads[i]
-		if r.event >= eventCount || maxBytes < 0 && !r.unread {
+		row := &h.events[r.event].Row
+		if r.before {
+			row = &h.events[r.event].Before
+		}
+		if r.event >= eventCount || row.Exists() {
 			continue
 		}
 		if i%1024 == 1023 && h.ctx.Err() != nil {
 			return false, h.ctx.Err()
 		}
 		if same.Mod == r.rev && same.Exists() && bytes.Equal(same.Key(), r.key) {
-			r.length = len(same.Encoded)
-			h.fill(r, same)
+			*row, r.length = same, len(same.Encoded)
 			continue
 		}
 		seek = appendVersionKey(seek[:0], r.key, r.rev)
@@ -221,7 +223,7 @@ func (h *historyRead) read(it *pebble.Iterator, maxBytes, eventCount int) (full 
 		r.length = unpackedLen(value)
 		total += r.length
 		if maxBytes >= 0 && total > maxBytes {
-			r.unread, full = true, true
+			full = true
 			continue
 		}
 		plain, err := appendUnpacked(h.arena.take(r.length), value)
@@ -229,12 +231,10 @@ func (h *historyRead) read(it *pebble.Iterator, maxBytes, eventCount int) (full 
 			return false, err
 		}
 		h.arena.keep(len(plain))
-		row, err := decodeVersion(plain, r.key, r.rev)
-		if err != nil {
+		if same, err = decodeVersion(plain, r.key, r.rev); err != nil {
 			return false, err
 		}
-		h.fill(r, row)
-		same = row
+		*row = same
 	}
 	return full, nil
 }
@@ -267,16 +267,6 @@ func (c *forwardSeeker) seek(key []byte) bool {
 		return c.it.SeekPrefixGE(key) && bytes.Equal(c.it.Key(), key)
 	}
 	return c.it.SeekGE(key) && bytes.Equal(c.it.Key(), key)
-}
-
-// fill puts a row that was read into the event that needs it.
-func (h *historyRead) fill(r *rowRead, row Row) {
-	r.unread = false
-	if r.before {
-		h.events[r.event].Before = row
-	} else {
-		h.events[r.event].Row = row
-	}
 }
 
 // eventsThatFit returns how many events fit into maxBytes: whole revisions only.

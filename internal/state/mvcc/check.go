@@ -109,22 +109,16 @@ func (c *checker) versions() error {
 	}
 	defer changes.Close()
 	var buffer []byte
-	it, err := c.view.open(allKeys)
-	if err != nil {
-		return err
-	}
-	defer it.Close()
-	for ok := it.First(); ok; ok = it.Next() {
-		length := it.LazyValue()
-		if err := c.throttle(len(it.Key()) + length.Len()); err != nil {
+	return store.Walk(c.view.snapshot, store.FamilyOptions(store.FamilyVersion), "read versions of keys", func(key, stored []byte) error {
+		if err := c.throttle(len(key) + len(stored)); err != nil {
 			return err
 		}
-		prefix, mod, sound := splitVersionKey(it.Key())
+		prefix, mod, sound := splitVersionKey(key)
 		if !sound {
-			c.report("a key of the versions has no revision: %x", it.Key())
-			continue
+			c.report("a key of the versions has no revision: %x", key)
+			return nil
 		}
-		value, err := plainValue(storeCursor{it}, &buffer)
+		value, err := unpacked(stored, &buffer)
 		if err != nil {
 			return err
 		}
@@ -133,13 +127,10 @@ func (c *checker) versions() error {
 		}
 		if mod > c.view.revision {
 			c.ahead = true
-			continue
+			return nil
 		}
-		if err := c.version(changes, mod, value); err != nil {
-			return err
-		}
-	}
-	return store.WrapRead("read versions of keys", it.Error())
+		return c.version(changes, mod, value)
+	})
 }
 
 // version checks the version of c.key at revision mod, a KeyValue or a tombstone: the history must have that revision,

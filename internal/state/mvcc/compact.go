@@ -157,7 +157,7 @@ func (s *Store) CompactStep(rest func()) (done bool, err error) {
 			return false, store.WrapRead("move the cursor of the compaction", err)
 		}
 		s.compaction.bytesSinceMerge += int64(b.Len())
-		if err := commit(b); err != nil {
+		if err := store.Commit(b); err != nil {
 			return false, store.WrapRead("commit a step of the compaction", err)
 		}
 		s.compaction.setProgress(w.progress)
@@ -252,10 +252,4 @@ func (w *historyCompactor) drop() (start, end []byte) {
 	start, end = p.dropped.key(), to.key()
 	p.dropped = to
 	return start, end
-}
-
-// commit commits b. Pebble reports a fatal failure by a panic on this goroutine, which commit turns into an error.
-func commit(b *pebble.Batch) (err error) {
-	defer store.Recover(&err)
-	return b.Commit(pebble.NoSync)
 }

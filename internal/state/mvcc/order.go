@@ -216,7 +216,7 @@ func (s *Store) sweepOrder(rest func()) error {
 		if n%sweepBatch != 0 {
 			continue
 		}
-		if err := commit(b); err != nil {
+		if err := store.Commit(b); err != nil {
 			return store.WrapRead("delete the order of changes", err)
 		}
 		b.Reset()
@@ -224,5 +224,5 @@ func (s *Store) sweepOrder(rest func()) error {
 			rest()
 		}
 	}
-	return store.WrapRead("delete the order of changes", errors.Join(it.Error(), commit(b)))
+	return store.WrapRead("delete the order of changes", errors.Join(it.Error(), store.Commit(b)))
 }

@@ -113,7 +113,7 @@ func (p *purger) deleteRetired() error {
 		}
 	}
 	p.s.maker, p.s.retired = nil, nil // the next maker reads the new dictionaries
-	return store.WrapRead("delete old dictionaries", commit(b))
+	return store.WrapRead("delete old dictionaries", store.Commit(b))
 }
 
 // repack adds a version to b again if its value is compressed with a dictionary that is to be deleted. It is compressed
@@ -210,7 +210,7 @@ func (p *purger) step(from, end []byte, change func(b *pebble.Batch, key, value 
 		return next, err
 	}
 	p.s.compaction.bytesSinceMerge += int64(b.Len())
-	return next, commit(b)
+	return next, store.Commit(b)
 }
 
 // makeRoom returns store.ErrNoRoom if the rewritten rows have used up the disk space.

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"bytes"
 	"sort"
+	"strings"
 	"sync"
 
 	"holdfast/internal/lib/ident"
@@ -73,7 +74,7 @@ func (t *rangeCounts) reset(keys int64, rev ident.Revision) {
 
 // publish updates the cached counts with the key creations and deletions (deltas) of a batch, which leaves liveKeys
 // keys at rev. It runs before readers can see rev. If the batch was too large to list them (complete is false), only
-// the total is kept. The deltas' keys are copied into one string.
+// the total is kept. The deltas' keys are copied.
 func (t *rangeCounts) publish(deltas []countDelta, complete bool, liveKeys int64, rev ident.Revision) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -83,26 +84,14 @@ func (t *rangeCounts) publish(deltas []countDelta, complete bool, liveKeys int64
 		return
 	}
 	m.revision, m.keys = rev, liveKeys
-	if len(deltas) == 0 {
-		return
-	}
-	size := 0
-	for i := range deltas {
-		size += len(deltas[i].key)
-	}
-	copied := make([]byte, 0, size)
-	for i := range deltas {
-		copied = append(copied, deltas[i].key...)
-	}
-	names := string(copied)
 	for _, u := range deltas {
-		u.key, names = names[:len(u.key)], names[len(u.key):]
+		u.key = strings.Clone(u.key)
+		m.deltaBytes += len(u.key)
 		if s := &m.segments[t.find(u.key)]; s.keys != uncounted {
 			s.keys += u.by
 		}
 		m.deltas = append(m.deltas, u)
 	}
-	m.deltaBytes += size
 	t.trimDeltas()
 }
 
@@ -113,20 +102,12 @@ func (t *rangeCounts) trimDeltas() {
 	if len(m.deltas) <= maxDeltas && m.deltaBytes <= maxDeltaBytes {
 		return
 	}
-	firstKept := len(m.deltas)
-	for bytes := 0; firstKept > 0 && len(m.deltas)-firstKept < maxDeltas/2; firstKept-- {
-		if bytes += len(m.deltas[firstKept-1].key); bytes > maxDeltaBytes/2 {
-			break
-		}
+	for len(m.deltas) > maxDeltas/2 || m.deltaBytes > maxDeltaBytes/2 {
+		m.since = m.deltas[0].revision
+		m.deltaBytes -= len(m.deltas[0].key)
+		m.deltas = m.deltas[1:]
 	}
-	if firstKept > 0 {
-		m.since = m.deltas[firstKept-1].revision
-	}
-	m.deltas = append([]countDelta(nil), m.deltas[firstKept:]...)
-	m.deltaBytes = 0
-	for i := range m.deltas {
-		m.deltaBytes += len(m.deltas[i].key)
-	}
+	m.deltas = append([]countDelta(nil), m.deltas...)
 }
 
 // find returns the index of the segment that contains key.

@@ -87,7 +87,7 @@ func (s *Store) rewrite(rest func(), pause func() (resume func(), err error)) (d
 	if err := r.batch.Set(progressKey, appendProgress(nil, progress), nil); err != nil {
 		return false, store.WrapRead("move the cursor of the compaction", err)
 	}
-	if err := commit(r.batch); err != nil {
+	if err := store.Commit(r.batch); err != nil {
 		return false, store.WrapRead("commit a compaction", err)
 	}
 	s.compaction.removedAtMerge.Store(progress.removed)

@@ -136,7 +136,7 @@ func Open(db *store.DB, o Options) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the versions of keys: %w", err)
 	}
-	s := &Store{Budgets: o.Budgets, db: db, options: o, cache: newRowCache(o.RowCacheBytes), countCache: newCountCache()}
+	s := &Store{Budgets: o.Budgets, db: db, options: o, cache: newRowCache(o.RowCacheBytes), countCache: new(countCache)}
 	if err := s.compaction.open(db); err != nil {
 		return nil, fmt.Errorf("open the versions of keys: %w", err)
 	}

@@ -71,7 +71,7 @@ func undoBatch(db *store.DB, to ident.Revision, undone func(b *pebble.Batch, key
 	if err := b.DeleteRange(lower, upper, nil); err != nil {
 		return false, err
 	}
-	return ok, commit(b)
+	return ok, store.Commit(b)
 }
 
 // reportUndone calls undone for a change that is reverted, with the version that goes (rows[0]) and the one that is

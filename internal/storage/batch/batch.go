@@ -153,7 +153,7 @@ func (b *Batch) write(group bool) error {
 	if group {
 		records = b.byFamily()
 	}
-	if err := commit(records); err != nil {
+	if err := store.Commit(records); err != nil {
 		return store.WrapRead("commit a batch to the store", err)
 	}
 	b.clear()
@@ -186,12 +186,6 @@ func (b *Batch) byFamily() *pebble.Batch {
 		arrange(f.unsorted)
 	}
 	return b.grouped
-}
-
-// commit commits p. Pebble reports a fatal failure by a panic on this goroutine, which commit turns into an error.
-func commit(p *pebble.Batch) (err error) {
-	defer store.Recover(&err)
-	return p.Commit(pebble.NoSync)
 }
 
 // Spill commits the records so far and continues with an empty overlay. It is for a command with

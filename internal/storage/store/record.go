@@ -54,3 +54,9 @@ func CheckRecord(r *codec.Reader, damaged string) error {
 	}
 	return nil
 }
+
+// Commit commits b without a sync. Pebble reports a fatal failure by a panic on this goroutine, which Commit turns into an error.
+func Commit(b *pebble.Batch) (err error) {
+	defer Recover(&err)
+	return b.Commit(pebble.NoSync)
+}
