@@ -36,8 +36,6 @@ const (
 
 func isBlob(name string) bool { return strings.HasSuffix(name, ".blob") }
 
-func refersToBlobs(t pebble.TableInfo) bool { return len(t.GetBlobReferenceFiles()) > 0 }
-
 // IsDataFile reports whether name is that of a table or a blob file.
 func IsDataFile(name string) bool { return strings.HasSuffix(name, ".sst") || isBlob(name) }
 
@@ -52,11 +50,12 @@ func (db *DB) UseBlobs() {
 // files stays off, because it ignores failed writes and panics on damage.
 func (a *monitor) blobPolicy() pebble.ValueSeparationPolicy {
 	p := pebble.ValueSeparationPolicy{Enabled: a.blobs.Load(), MinimumSize: LargeValueBytes, TargetGarbageRatio: 1}
-	if a.copying.Load() == 0 && !a.disk.wasScarce.Load() {
+	switch {
+	case a.copying.Load() > 0:
+	case a.wide.Load() > 0:
+		p.MaxBlobReferenceDepth = math.MaxInt32
+	case !a.disk.wasScarce.Load():
 		p.MaxBlobReferenceDepth = blobDepth
-		if a.wide.Load() > 0 {
-			p.MaxBlobReferenceDepth = math.MaxInt32
-		}
 	}
 	return p
 }

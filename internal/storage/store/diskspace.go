@@ -27,7 +27,8 @@ type diskSpace struct {
 	floor   atomic.Uint64 // free bytes that these merges must leave; 0 until one of them writes
 	refused atomic.Bool   // a merge was given up, and none has waited since
 
-	wasScarce atomic.Bool // the last result of scarce, for callers that must not ask the file system
+	wroteBlobs atomic.Bool // a blob file was created since the store was opened
+	wasScarce  atomic.Bool // the last result of scarce, for callers that must not ask the file system
 }
 
 // free returns the free bytes of the disk. If the file system cannot tell, the result is very large.
@@ -44,9 +45,14 @@ func (r *diskSpace) free() uint64 {
 func (r *diskSpace) reserve() uint64 { return min(r.levelBytes, r.free()/2) }
 
 // scarce reports whether the largest merge that Pebble chooses might not fit. That merge has one
-// table and the ten times as many bytes below it.
+// table and the ten times as many bytes below it. Overlapping blob files need about as much again, because each stays
+// until all its values have been copied.
 func (r *diskSpace) scarce() bool {
-	r.wasScarce.Store(r.free() < 12*r.levelBytes)
+	need := 12 * r.levelBytes
+	if r.wroteBlobs.Load() {
+		need *= 2
+	}
+	r.wasScarce.Store(r.free() < need)
 	return r.wasScarce.Load()
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -88,8 +87,8 @@ func (a *monitor) listener() *pebble.EventListener {
 		CompactionEnd: func(info pebble.CompactionInfo) {
 			a.countWide(info, -1)
 			a.disk.mergeEnds(info.Err)
-			// The merge has copied values, and their old blob files stay while other tables refer to them.
-			if a.disk.wasScarce.Load() && slices.ContainsFunc(info.Output.Tables, refersToBlobs) {
+			// The merge may have copied values, and their old blob files stay while other tables refer to them.
+			if a.disk.wasScarce.Load() && a.disk.wroteBlobs.Load() && info.Err == nil {
 				wakeup.Signal(a.needsTidy)
 			}
 		},
