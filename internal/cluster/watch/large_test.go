@@ -92,3 +92,23 @@ func TestHugeRevisionIsReadWhileSent(t *testing.T) {
 		awaitNoView()
 	}
 }
+
+// A piece leaves out the changes between its own that its watcher does not want.
+func TestPieceSkipsOtherChanges(t *testing.T) {
+	w := newWorld(t, mvcc.Options{}, Options{ChunkChanges: 1, HistoryBytes: 1})
+	w.do(w.put("value", "k0"))
+	w.do(func(wr *mvcc.Writer) {
+		w.put("value", "k1", "other")(wr)
+		w.remove(point("k0"))(wr)
+		w.put("value", "k2")(wr)
+	})
+	r := w.reader(t)
+	r.stream.TakesPieces = true
+	got := r.watch(Request{ID: 1, Interval: span("k", "l"), Start: w.kv.Revision(), NoDelete: true})
+	if _, err := (&catchUp{hub: w.hub}).step(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if r.take(); len(got.changes) != 2 {
+		t.Errorf("the watcher got %v", got.changes)
+	}
+}
