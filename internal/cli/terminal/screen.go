@@ -130,9 +130,13 @@ var namedTimeline = regexp.MustCompile(`the line ([0-9a-f]{16}|:)`)
 
 // Terms is Wording for a message that also goes into JSON or over the wire, and so must keep its words at the source. A
 // terminal gets the manual's terms and correct plurals. Quoted text stays, because it may be a key or a command to copy.
+// So does the whole message if an argument of the program, such as a path, contains one of the phrases.
 func (s Screen) Terms(message string) string {
+	if arguments := strings.Join(os.Args, "\n"); !s.Terminal || manualTerms.Replace(arguments) != arguments {
+		return message
+	}
 	return quotedOrNot.ReplaceAllStringFunc(message, func(text string) string {
-		if !s.Terminal || text[0] == '"' && !strings.HasPrefix(text, `"holdfast key retire PLACE`) {
+		if text[0] == '"' && !strings.HasPrefix(text, `"holdfast key retire PLACE`) {
 			return text
 		}
 		return manualTerms.Replace(namedTimeline.ReplaceAllString(text, "the timeline $1"))

@@ -1,6 +1,9 @@
 package terminal
 
-import "testing"
+import (
+	"os"
+	"testing"
+)
 
 func TestTerms(t *testing.T) {
 	for piped, shown := range map[string]string{
@@ -16,5 +19,13 @@ func TestTerms(t *testing.T) {
 		if got := (Screen{}).Terms(piped); got != piped {
 			t.Errorf("a pipe gets %q, want %q", got, piped)
 		}
+	}
+}
+
+func TestTermsSpareArguments(t *testing.T) {
+	defer func(before []string) { os.Args = before }(os.Args)
+	os.Args = []string{"holdfast", "restore", "my new baseline"}
+	if got := (Screen{Terminal: true}).Terms("open my new baseline"); got != "open my new baseline" {
+		t.Errorf("a terminal gets %q", got)
 	}
 }
