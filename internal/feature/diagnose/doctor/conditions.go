@@ -148,7 +148,7 @@ var connectionConditions = []Condition{
 	{"tls-files-unusable", Warning, "A TLS file of {endpoint} is missing or invalid. The member uses the previous version, but would not start again.",
 		"Replace the file that its log names; the member reloads it without a restart."},
 	{"peer-certificate-usage", Warning, "The peer certificate of {endpoint} lacks the key usage serverAuth or clientAuth, so other members refuse its new connections.",
-		"Before any restart, issue it again with serverAuth and clientAuth, or set --peer-client-cert-file."},
+		"Before any restart, issue it again with serverAuth and clientAuth."},
 	{"login-failed", Error, "{endpoint} does not accept the user and password: {cause}.",
 		"Check --user and --password."},
 	{"not-allowed", Warning, "{endpoint} does not let this user see {what}, so that check was skipped.",
