@@ -17,10 +17,15 @@ func TestNewMemberWithoutMountedArchive(t *testing.T) {
 		late := c.Members[2]
 		c.Start(c.Others(late)...)
 		time.Sleep(15 * time.Second)
+		for _, m := range c.Others(late) { // only their records can tell of the archive now
+			m.PowerCut()
+			_ = m.FS.RemoveAll("/archive")
+		}
+		late.Config.Archive += "/"
 		if err := late.FS.MkdirAll("/archive", 0o700); err != nil {
 			t.Fatal(err)
 		}
-		c.Start(late)
+		c.Start(c.Members...)
 		client := c.Client(late)
 		check := func(role string) {
 			c.Put(client, "key", role)
@@ -30,7 +35,7 @@ func TestNewMemberWithoutMountedArchive(t *testing.T) {
 				t.Errorf("the %s has written %v, and reports %v, %v", role, files, r, err)
 			}
 		}
-		check("follower")
+		check("new member")
 		c.Eventually(fmt.Sprint(late.Name, " leads"), func(ctx context.Context) error {
 			return c.Leader().Node().TransferLeadership(ctx, late.Node().MemberID())
 		})

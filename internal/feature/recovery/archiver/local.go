@@ -77,8 +77,9 @@ func (a *Archiver) saveFolder(folder string, version byte) error {
 	}
 	return a.updateStore(func(db *store.DB) error {
 		err := db.Set(recordKey, b, pebble.NoSync)
-		if err == nil && version == encryptedRecord && len(before) > 0 && before[0] == plainRecord {
-			err = db.Flush() // a kill must not bring the plain record back
+		// A kill must not bring a plain record back, and should not lose any. But a flush on a full disk stops the member.
+		if err == nil && (a.Node.SpareDiskBytes() > 0 || version == encryptedRecord && len(before) > 0 && before[0] == plainRecord) {
+			err = db.Flush()
 		}
 		return err
 	})

@@ -3,6 +3,7 @@ package archiver
 import (
 	"context"
 	"errors"
+	"path"
 	"time"
 
 	"holdfast/internal/cluster/node"
@@ -18,7 +19,7 @@ const peerTimeout = 2 * time.Second
 // FolderForPeer is the node.CallHandler of node.CallTimeline. The request is a location. The response is the folder
 // that this member has last seen there, or empty.
 func (a *Archiver) FolderForPeer(_ context.Context, _ string, location []byte) ([]byte, error) {
-	if string(location) != a.Location {
+	if path.Clean(string(location)) != path.Clean(a.Location) {
 		return nil, nil
 	}
 	folder, err := a.savedFolder()
