@@ -7,6 +7,8 @@
 //
 // The members run in the process of the test. They listen on free ports of the loopback interface, keep their files in
 // memory, and stop when the test ends. Only the goroutine of the test may call the methods of this package.
+//
+// The members write no log, and cannot serve snapshots, which need a disk. Package holdfast starts members that do both.
 package holdfasttest
 
 import (
@@ -23,6 +25,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
+	"holdfast/internal/cluster/node"
 	"holdfast/internal/daemon"
 	"holdfast/internal/daemon/wiring"
 )
@@ -59,7 +62,7 @@ type Member struct {
 }
 
 // Start starts a single member. flags are those of "holdfast serve", such as "--max-txn-ops=1000". They must not set
-// names, URLs or TLS.
+// names, URLs, TLS or logging.
 func Start(t TB, flags ...string) *Member {
 	t.Helper()
 	return start(t, 1, flags).Members[0]
@@ -132,7 +135,9 @@ func (m *Member) Stop() {
 	m.t.Helper()
 	if running := m.running; running != nil {
 		m.running = nil
-		check(m.t, "stop", running.Close())
+		if err := running.Close(); !errors.Is(err, node.ErrRemoved) {
+			check(m.t, "stop", err)
+		}
 	}
 }
 
@@ -143,7 +148,8 @@ func (m *Member) Restart() {
 	check(m.t, "restart", m.start())
 }
 
-// Isolate cuts the member off from the other members, until Reconnect. Clients still reach it.
+// Isolate cuts the member off from the other members, until Reconnect. Clients still reach it, so calls of
+// Cluster.Client can time out, as they would with a real partition.
 func (m *Member) Isolate() { m.network.setIsolated(m.peer, true) }
 
 // Reconnect ends Isolate.

@@ -1,9 +1,11 @@
 package holdfasttest_test
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -64,4 +66,28 @@ func BenchmarkStart(b *testing.B) {
 		put(b, holdfasttest.Start(t), "value")
 		t.end()
 	}
+}
+
+// A test may remove a member, which then stops by itself.
+func TestRemovedMember(t *testing.T) {
+	t.Parallel()
+	c := holdfasttest.StartCluster(t, "--strict-reconfig-check=false")
+	leader, removed := c.Leader(), c.Members[0]
+	if removed == leader {
+		removed = c.Members[1]
+	}
+	r, err := removed.Client.Get(t.Context(), "key")
+	if err == nil {
+		_, err = leader.Client.MemberRemove(t.Context(), r.Header.MemberId)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for err == nil {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		_, err = removed.Client.Get(ctx, "key")
+		cancel()
+	}
+	removed.Stop()
+	put(t, leader, "value")
 }
