@@ -5,9 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/cli/cmdline"
@@ -91,6 +93,9 @@ func fetchArchiveState(c *connect.Connector, cmd *cobra.Command) (*archiveState,
 	var places []memberArchive
 	for _, endpoint := range endpoints {
 		r, err := askArchive(c.At(endpoint), cmd, false)
+		if err != nil && strings.Contains(err.Error(), rpctypes.ErrorDesc(rpctypes.ErrGRPCNotSupportedForLearner)) {
+			continue // a learner refuses logins, and never writes the archive
+		}
 		if err != nil {
 			state.Failures = append(state.Failures, archiveFailure{Endpoint: endpoint, Error: err.Error()})
 			continue
