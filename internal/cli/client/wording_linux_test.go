@@ -20,7 +20,7 @@ func TestWordingAtTerminalAndInPipe(t *testing.T) {
 		args           []string
 		current, piped string
 	}{
-		{[]string{"upgrade", "status", endpoint}, "has cluster format version", "has machine version"},
+		{[]string{"upgrade", "status", endpoint}, "cluster format version is", "has machine version"},
 		{[]string{"load", "--dry-run", file, endpoint}, "create 1 key,", "create 1 keys,"},
 	} {
 		if s := atTerminal(t, 400, "", c.args...); !strings.Contains(s.text, c.current) {

@@ -110,6 +110,7 @@ func Count[N int | int64 | uint64](cmd *cobra.Command, n N, noun string) string 
 // manualTerms has pairs of an earlier release's phrase and the manual's. Single words would also match a line of a
 // file, or a user's path.
 var manualTerms = strings.NewReplacer(
+	"cluster has machine version", "cluster format version is",
 	"machine version", "cluster format version", "The way back", "The failback path", "opens every part", "opens all encrypted data",
 	"archive's line", "archive's timeline", "current line", "current timeline", "encrypted line", "encrypted timeline",
 	"no line yet", "no timeline yet", "no line of", "no timeline of", "lines that match", "timelines that match",
