@@ -235,3 +235,35 @@ func TestJSONWatchChunks(t *testing.T) {
 		}
 	})
 }
+
+// With two endpoints, clientv3 logs in at the healthy member and then opens its stream at the other, which does not
+// know the new token. The watch must survive that.
+func TestWatchWithTwoEndpointsAndPassword(t *testing.T) {
+	for _, fault := range []string{"a follower is cut off", "a follower's log stalls"} {
+		membertest.RunVirtual(t, fault, func(t *testing.T) {
+			c := startFaultyCluster(t)
+			root := c.enableRoot(t)
+			root.Endpoints = membertest.Endpoints(c.follower)
+			watcher, err := membertest.Connect(t, root)
+			root.Endpoints = membertest.Endpoints(c.leader)
+			writer, writerErr := membertest.Connect(t, root)
+			if err != nil || writerErr != nil {
+				t.Fatal(err, writerErr)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			events := watcher.Watch(ctx, "key")
+			watcher.SetEndpoints(membertest.Endpoints(c.follower, c.leader)...)
+			time.Sleep(time.Second)
+			lastingFaults[fault](c)
+			c.Put(writer, "other", "value")
+			time.Sleep(8 * time.Second)
+			c.Net.HealAll()
+			c.follower.ResumeDisk()
+			c.Put(writer, "key", "value")
+			if r := <-events; len(r.Events) != 1 {
+				t.Errorf("the watch has ended: %v", r.Err())
+			}
+		})
+	}
+}

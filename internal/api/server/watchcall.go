@@ -241,6 +241,9 @@ func (w *watchCall) createWatch(f access.Freshness, r *pb.WatchCreateRequest) er
 		w.stream.Watch(q)
 	case f == access.AsApplied:
 		return err
+	case errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) && w.returned.Load() && treatments[clientkind.Of(ctx)][watchStream].moves:
+		// The client may have logged in elsewhere after this member fell behind. A rejection would end its watch for good.
+		return errStreamMoves
 	default:
 		w.s.auditRefusal(ctx, &method{name: "Watch"}, err, nil, r)
 		w.stream.Reject(err.Error())
