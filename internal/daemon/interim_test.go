@@ -100,3 +100,16 @@ func TestNoInterimResponse(t *testing.T) {
 		}
 	})
 }
+
+// Any client's renewals succeed at a follower whose own large write fills its link to the leader.
+func TestRenewalsPassLargeWriteOfFollower(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := startFaultyCluster(t)
+		client := c.Client(c.follower)
+		time.AfterFunc(time.Second, func() {
+			c.Net.Throttle(c.follower.Host, c.leader.Host, 25_000)
+			_ = putWithin(client, time.Second, "large", 500_000)
+		})
+		renewOnOneStream(t, unknownClient(t, c.follower), 12)
+	})
+}

@@ -31,6 +31,10 @@ type renewResult struct {
 	TTLs     []byte // the body of the machine's reply
 }
 
+// relayDelay is how long a healthy follower waits for a result before it asks the leader. Over a slow link, the command
+// and its entry can wait behind large writes, which peer calls do not.
+const relayDelay = 500 * time.Millisecond
+
 // relayTimeout limits a relay. Its outcome is remembered for as long.
 const relayTimeout = 5 * time.Second
 
@@ -57,36 +61,48 @@ func (r *renewals) relays(state health.State) bool {
 	return state.MajorityElsewhere && !recent(r.relayFailed.Load())
 }
 
-// relayIfUnhealthy waits for the command's result, and gets it from another member if this one is unhealthy.
-func (c *renewCommand) relayIfUnhealthy() {
-	s := c.r.s
+// relayIfDelayed waits for the command's result, and gets it from another member if this one lags or is unhealthy.
+func (c *renewCommand) relayIfDelayed() {
+	s, lagging := c.r.s, time.After(relayDelay)
 	for state, changed := s.node.Health(); !state.MajorityElsewhere; state, changed = s.node.Health() {
 		select {
 		case <-c.done:
 			return
+		case <-lagging:
+			go c.relayTo(s.node.Status().Leader)
 		case <-changed:
 		}
 	}
-	request, _ := json.Marshal(c.request)                     // it has only numbers
 	members, _ := s.node.Members(context.Background(), false) // only a linearizable list can fail
-	ctx, cancel := context.WithTimeout(context.Background(), relayTimeout)
-	defer cancel()
 	var asked sync.WaitGroup
 	for _, m := range members {
-		if m.ID != s.node.MemberID() && s.o.CallPeer != nil {
-			asked.Go(func() {
-				var result renewResult
-				if response, err := s.o.CallPeer(ctx, m.ID, node.CallRenew, request); err == nil && json.Unmarshal(response, &result) == nil {
-					c.r.relayWorked.Store(time.Now().UnixNano())
-					c.OnResult(machine.Reply{Revision: result.Revision, Body: result.TTLs}, nil, false)
-				}
-			})
-		}
+		asked.Go(func() {
+			if c.relayTo(m.ID) {
+				c.r.relayWorked.Store(time.Now().UnixNano())
+			}
+		})
 	}
 	if asked.Wait(); !c.decided.Load() { // older releases do not know the call
 		c.r.relayFailed.Store(time.Now().UnixNano())
 		s.monitor.moveStreams()
 	}
+}
+
+// relayTo has another member propose the command, and reports whether that gave a result.
+func (c *renewCommand) relayTo(to ident.MemberID) bool {
+	s := c.r.s
+	if to == s.node.MemberID() || s.o.CallPeer == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), relayTimeout)
+	defer cancel()
+	request, _ := json.Marshal(c.request) // it has only numbers
+	var result renewResult
+	if response, err := s.o.CallPeer(ctx, to, node.CallRenew, request); err != nil || json.Unmarshal(response, &result) != nil {
+		return false
+	}
+	c.OnResult(machine.Reply{Revision: result.Revision, Body: result.TTLs}, nil, false)
+	return true
 }
 
 // RenewForPeer is the node.CallHandler of node.CallRenew.

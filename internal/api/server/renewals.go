@@ -97,7 +97,7 @@ func (r *renewals) run() {
 		case <-round[len(round)-1].done:
 		case <-timer.C:
 			for _, c := range round {
-				go c.relayIfUnhealthy()
+				go c.relayIfDelayed()
 				go c.sendInterim()
 			}
 		}

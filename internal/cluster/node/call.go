@@ -20,7 +20,7 @@ const CallLead = "lead"
 const (
 	CallReport   = "report"   // asks for a member's status report
 	CallBusy     = "busy"     // asks for a member's recent activity
-	CallRenew    = "renew"    // renews leases for an unhealthy member
+	CallRenew    = "renew"    // renews leases for a member that lags or is unhealthy
 	CallAssure   = "assure"   // asks the leader for AssuredTTLs
 	CallTimeline = "timeline" // asks which timeline a member has seen in an archive
 	CallRepair   = "repair"   // makes a member in quarantine fetch its state again
