@@ -39,7 +39,7 @@ func (c *Control) identifyAmong(ctx context.Context, users *auth.Snapshot) (Call
 	if !users.Enabled() {
 		return Caller{Users: users}, nil
 	}
-	if l, ok := loginOf(ctx); ok {
+	if l, ok := ctx.Value(loginKey{}).(Login); ok {
 		if !l.valid(users) {
 			return Caller{}, auth.ErrInvalidToken
 		}

@@ -41,12 +41,6 @@ func (l Login) Context(ctx context.Context) context.Context {
 	return context.WithValue(ctx, loginKey{}, l)
 }
 
-// loginOf returns the user who has logged in for the call of ctx.
-func loginOf(ctx context.Context) (Login, bool) {
-	l, ok := ctx.Value(loginKey{}).(Login)
-	return l, ok
-}
-
 // valid reports whether the user still has the password that was verified.
 func (l Login) valid(users *auth.Snapshot) bool {
 	u := users.User(l.User)
@@ -58,10 +52,8 @@ func (c *Control) Valid(l Login) bool { return l.valid(c.node.Auth().Snapshot())
 
 // AllowAdmin returns a gRPC status unless the caller of ctx may administer the cluster.
 func (c *Control) AllowAdmin(ctx context.Context) error {
-	if _, err := c.IdentifyFor(ctx, Admin); err != nil {
-		return rpcerror.Status(err)
-	}
-	return nil
+	_, err := c.IdentifyFor(ctx, Admin)
+	return rpcerror.Status(err)
 }
 
 // Authenticating reports whether authentication is enabled, so that callers need a user.

@@ -3,6 +3,7 @@ package access
 import (
 	"context"
 	"encoding/base64"
+	"net/netip"
 	"runtime"
 	"sync"
 
@@ -32,7 +33,7 @@ type passwords struct {
 func newPasswords(cost int) *passwords {
 	return &passwords{
 		cost:  cost,
-		queue: passwordQueue{free: max(1, runtime.GOMAXPROCS(0)/2)},
+		queue: passwordQueue{free: max(1, runtime.GOMAXPROCS(0)/2), queued: map[netip.Addr]int{}},
 		dummyHash: sync.OnceValue(func() []byte {
 			hash, err := bcrypt.GenerateFromPassword([]byte("nobody"), cost)
 			if err != nil {
@@ -83,10 +84,7 @@ func isUsableHash(hash []byte) bool {
 func (c *Control) PasswordHash(ctx context.Context, password, encoded string) ([]byte, error) {
 	if password != "" {
 		hash, err := c.passwords.hash(ctx, password)
-		if err != nil {
-			return nil, rpcerror.Status(err)
-		}
-		return hash, nil
+		return hash, rpcerror.Status(err)
 	}
 	if encoded == "" {
 		return nil, nil

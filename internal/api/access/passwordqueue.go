@@ -61,9 +61,6 @@ func (q *passwordQueue) enter(ctx context.Context, a account) error {
 	w := &passwordWaiter{a, make(chan error, 1)}
 	q.mu.Lock()
 	q.attempts.add(a, 1)
-	if q.queued == nil {
-		q.queued = map[netip.Addr]int{}
-	}
 	q.waiting = append(q.waiting, w)
 	q.queued[a.address]++
 	if q.free > 0 {

@@ -32,7 +32,7 @@ func TestLoginsAreFair(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				q := passwordQueue{free: 1}
+				q := passwordQueue{free: 1, queued: map[netip.Addr]int{}}
 				login := func(ctx context.Context, a account) error {
 					if err := q.enter(ctx, a); err != nil {
 						return err
@@ -73,7 +73,7 @@ func TestLoginsAreFair(t *testing.T) {
 // logins succeed.
 func TestLoginsBesideTimeouts(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		q, root := passwordQueue{free: 1}, accountAt(0, 0)
+		q, root := passwordQueue{free: 1, queued: map[netip.Addr]int{}}, accountAt(0, 0)
 		login := func(a account) error {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
@@ -104,7 +104,7 @@ func TestLoginsBesideTimeouts(t *testing.T) {
 
 // The queue and what it remembers are limited, and a caller may stop waiting.
 func TestPasswordQueue(t *testing.T) {
-	var q passwordQueue // without processors
+	q := passwordQueue{queued: map[netip.Addr]int{}} // without processors
 	ctx, cancel := context.WithCancel(t.Context())
 	errs := make(chan error, maxPasswordsWaiting+10)
 	for range cap(errs) {

@@ -222,14 +222,13 @@ func (ps *permits) remove(p *Permit) {
 // run checks the rights of all long calls again whenever users or roles have changed. So a call that sends nothing
 // also ends when its caller loses a right.
 func (ps *permits) run(c *Control, stop <-chan struct{}) {
-	ticker := time.NewTicker(permitInterval)
-	defer ticker.Stop()
+	ticks := time.Tick(permitInterval)
 	var seen *auth.Snapshot
 	for {
 		select {
 		case <-stop:
 			return
-		case <-ticker.C:
+		case <-ticks:
 		}
 		users := c.node.Auth().Snapshot()
 		if users == seen {

@@ -64,9 +64,6 @@ func (a *responseCache) serve(w http.ResponseWriter, r *http.Request, sess *sess
 	first := cached == nil
 	if first {
 		cached = &cachedResponse{at: time.Now(), done: make(chan struct{}), status: http.StatusOK, header: http.Header{}}
-		if a.entries == nil {
-			a.entries = map[cacheKey]*cachedResponse{}
-		}
 		if len(a.entries) < maxCacheEntries {
 			a.entries[key] = cached
 		}

@@ -41,11 +41,10 @@ func (c *Console) proxyAPICall(w http.ResponseWriter, r *http.Request, n *sessio
 	case !slices.Contains(writePaths, path):
 		return nil, &httpError{http.StatusNotFound, "The console does not make this call."}
 	}
-	leave := n.acquireCallSlot(r.Context())
-	if leave == nil {
+	if !n.acquireCallSlot(r.Context()) {
 		return nil, errBusy
 	}
-	defer leave()
+	defer n.releaseCallSlot()
 	asked.URL.Path, asked.URL.RawPath, asked.URL.RawQuery = "/v3/"+path, "", ""
 	asked.Header = http.Header{"Content-Type": {"application/json"}, "User-Agent": {clientkind.OwnAgent}} // no other identity than the session's
 	c.config.Gateway.ServeHTTP(w, asked)

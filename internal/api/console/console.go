@@ -88,6 +88,7 @@ const (
 // New makes a Console.
 func New(c Config) *Console {
 	n := &Console{config: c, mux: http.NewServeMux(), hosts: jsonapi.NewOrigins(nil, c.Hosts), origin: http.NewCrossOriginProtection()}
+	n.sessions.byHandle, n.cache.entries = map[string]*session{}, map[cacheKey]*cachedResponse{}
 	for path, f := range assets() {
 		n.mux.Handle("GET "+path, f)
 	}

@@ -73,7 +73,7 @@ func TestLocal(t *testing.T) {
 // TestSessionsEnd: a session ends when it is unused or old, and the one that is unused for longest
 // makes room.
 func TestSessionsEnd(t *testing.T) {
-	var s sessions
+	s := sessions{byHandle: map[string]*session{}}
 	now := time.Now()
 	first, _ := s.add(&session{}, now)
 	if s.find(first, now.Add(maxIdle-time.Second)) == nil {

@@ -27,11 +27,10 @@ func (c *Console) showDeleted(_ http.ResponseWriter, r *http.Request, n *session
 	if err := protojson.Unmarshal(body, asked); err != nil || asked.Limit < 1 || asked.Limit > 1000 || asked.Values {
 		return nil, &httpError{http.StatusBadRequest, "The request must ask for 1 to 1000 versions, without their values."}
 	}
-	leave := n.acquireCallSlot(r.Context())
-	if leave == nil {
+	if !n.acquireCallSlot(r.Context()) {
 		return nil, errBusy
 	}
-	defer leave()
+	defer n.releaseCallSlot()
 	found, err := c.findDeleted(r.Context(), asked)
 	if err == nil {
 		body, err = protojson.Marshal(found)

@@ -27,11 +27,10 @@ func (c *Console) showObject(_ http.ResponseWriter, r *http.Request, n *session)
 		}
 		asked.Value = found.Kvs[0].Value
 	}
-	leave := n.acquireCallSlot(r.Context())
-	if leave == nil {
+	if !n.acquireCallSlot(r.Context()) {
 		return nil, errBusy
 	}
-	defer leave()
+	defer n.releaseCallSlot()
 	c.decoding.Lock()
 	object, err := kubeobject.Decode(asked.Value, kubeobject.Options{ManagedFields: asked.Managed, HideSecrets: !asked.Secrets})
 	c.decoding.Unlock()

@@ -14,11 +14,10 @@ import (
 
 // showCluster answers with the state of the members. Every user may ask for that, as over the API.
 func (c *Console) showCluster(_ http.ResponseWriter, r *http.Request, n *session) (any, error) {
-	leave := n.acquireCallSlot(r.Context())
-	if leave == nil {
+	if !n.acquireCallSlot(r.Context()) {
 		return nil, errBusy
 	}
-	defer leave()
+	defer n.releaseCallSlot()
 	return c.config.Cluster(r.Context())
 }
 

@@ -59,13 +59,10 @@ type session struct {
 func (s *sessions) add(n *session, now time.Time) (string, *session) {
 	n.created, n.calls, n.watches = now, make(chan struct{}, maxCalls), make(chan struct{}, maxWatches)
 	n.ctx, n.stop = context.WithTimeout(context.Background(), maxAge)
-	n.mu.used = now
+	n.mu.used, n.mu.sharedWatches = now, map[string]*sharedWatch{}
 	handle := rand.Text() + rand.Text()
 	s.Lock()
 	defer s.Unlock()
-	if s.byHandle == nil {
-		s.byHandle = map[string]*session{}
-	}
 	for handle, old := range s.byHandle {
 		if old.expired(now) {
 			s.remove(handle)
@@ -135,17 +132,19 @@ func (n *session) lastUse() time.Time {
 	return n.mu.used
 }
 
-// acquireCallSlot waits for a slot for a call. The caller must call leave, if it is not nil, when the call has ended.
-func (n *session) acquireCallSlot(ctx context.Context) (leave func()) {
+// acquireCallSlot waits for a slot for a call. If it returns true, the caller must release the slot when the call has ended.
+func (n *session) acquireCallSlot(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, callSlotTimeout)
 	defer cancel()
 	select {
 	case n.calls <- struct{}{}:
-		return func() { <-n.calls }
+		return true
 	case <-ctx.Done():
-		return nil
+		return false
 	}
 }
+
+func (n *session) releaseCallSlot() { <-n.calls }
 
 // cookieName returns the name of the session's cookie. Browsers send cookies to every port of a host,
 // so it names the member.
@@ -250,9 +249,8 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request, _ *session) (an
 	if err != nil {
 		return nil, signInFailed(err)
 	}
-	if old, _ := c.sessionOf(r); old != "" {
-		c.sessions.end(old)
-	}
+	old, _ := c.sessionOf(r)
+	c.sessions.end(old)
 	handle, _ := c.sessions.add(n, time.Now())
 	c.setCookie(w, r, handle)
 	return c.sessionInfo(r, n), nil
@@ -292,9 +290,8 @@ func signInFailed(err error) *httpError {
 
 // signOut ends a session.
 func (c *Console) signOut(w http.ResponseWriter, r *http.Request, _ *session) (any, error) {
-	if handle, _ := c.sessionOf(r); handle != "" {
-		c.sessions.end(handle)
-	}
+	handle, _ := c.sessionOf(r)
+	c.sessions.end(handle)
 	c.setCookie(w, r, "")
 	return struct{}{}, nil
 }

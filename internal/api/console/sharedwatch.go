@@ -51,9 +51,6 @@ func (n *session) joinWatch(ctx context.Context, conn grpc.ClientConnInterface, 
 		ctx, stop := context.WithCancel(context.WithoutCancel(ctx)) // it may outlive its first page
 		watch, seen = &sharedWatch{stop: stop}, 0
 		watch.mu.startRevision, watch.mu.more = after, make(chan struct{})
-		if n.mu.sharedWatches == nil {
-			n.mu.sharedWatches = map[string]*sharedWatch{}
-		}
 		n.mu.sharedWatches[string(prefix)] = watch
 		go watch.run(ctx, conn, prefix, after)
 	}
@@ -118,10 +115,7 @@ func (f *sharedWatch) initialMessage(seen int) []byte {
 }
 
 func encode(h eventBatch) []byte {
-	text, err := json.Marshal(h)
-	if err != nil {
-		panic(err) // it has only texts and numbers
-	}
+	text, _ := json.Marshal(h) // texts, bytes and numbers always have an encoding
 	return text
 }
 

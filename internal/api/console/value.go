@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"net/http"
 	"path"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -38,11 +39,10 @@ func newValue(kv *mvccpb.KeyValue, most int, revision int64) value {
 
 // getKey reads a key.
 func (c *Console) getKey(r *http.Request, n *session, request *pb.RangeRequest) (*pb.RangeResponse, error) {
-	leave := n.acquireCallSlot(r.Context())
-	if leave == nil {
+	if !n.acquireCallSlot(r.Context()) {
 		return nil, errBusy
 	}
-	defer leave()
+	defer n.releaseCallSlot()
 	found, err := pb.NewKVClient(c.config.Conn).Range(r.Context(), request)
 	if err != nil {
 		return nil, err
@@ -97,14 +97,11 @@ func (c *Console) downloadValue(w http.ResponseWriter, r *http.Request, n *sessi
 
 // fileName returns the last part of a key as far as every system has it in names of files.
 func fileName(key []byte) string {
-	name := strings.Map(func(r rune) rune {
-		if r == '-' || r == '_' || r == '.' || r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' {
-			return r
-		}
-		return -1
-	}, path.Base(string(key)))
+	name := unsafeInName.ReplaceAllString(path.Base(string(key)), "")
 	if name = strings.TrimLeft(name, "."); name == "" {
 		return "value"
 	}
 	return name[:min(len(name), 100)]
 }
+
+var unsafeInName = regexp.MustCompile(`[^-_.0-9a-zA-Z]`)

@@ -85,7 +85,7 @@ func (c *connection) serve() {
 		return
 	}
 	_ = c.conn.SetWriteDeadline(time.Time{})
-	c.peer = peer.Peer{Addr: c.conn.RemoteAddr(), LocalAddr: c.conn.LocalAddr(), AuthInfo: c.server.o.AuthInfo(c.conn)}
+	c.peer = peer.Peer{Addr: c.conn.RemoteAddr(), LocalAddr: c.conn.LocalAddr(), AuthInfo: TLSInfo(c.conn)}
 	if claim := c.server.o.Claim; claim != nil {
 		c.buffered.claim = claim(&c.peer)
 		defer c.buffered.claim.Close()
@@ -104,8 +104,9 @@ func (c *connection) serve() {
 	c.end(err)
 }
 
-// tlsInfo is the default for Options.AuthInfo.
-func tlsInfo(conn net.Conn) credentials.AuthInfo {
+// TLSInfo returns the state of a TLS connection as gRPC handlers expect it, or nil for a plain connection.
+func TLSInfo(conn net.Conn) credentials.AuthInfo {
+	conn, _ = rawConn(conn)
 	secure, ok := conn.(*tls.Conn)
 	if !ok {
 		return nil

@@ -66,8 +66,7 @@ type headerParser struct {
 	*requestHeaders
 	pseudo      [4]string // :method, :scheme, :path, :authority
 	seen        [4]bool
-	regular     bool // there was a field other than a pseudo header
-	problem     string
+	regular     bool   // there was a field other than a pseudo header
 	requestType string // content type of the request
 	isGRPC      bool
 	unreadable  error // the error of malformed binary metadata
@@ -79,13 +78,13 @@ var pseudoHeaders = [4]string{":method", ":scheme", ":path", ":authority"}
 // hopByHop are the headers that belong to an HTTP/1 connection and are forbidden in HTTP/2 (RFC 9113, section 8.2.2).
 var hopByHop = []string{"connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"}
 
-// field takes one decoded header of a request. A violation of HTTP/2's rules goes to p.problem; other headers
+// field takes one decoded header of a request. A violation of HTTP/2's rules goes to p.malformed; other headers
 // become the call's options and metadata.
 func (p *headerParser) field(f hpack.HeaderField) {
 	if strings.HasPrefix(f.Name, ":") {
 		i := slices.Index(pseudoHeaders[:], f.Name)
 		if i < 0 || p.seen[i] || p.regular {
-			p.problem = "the pseudo header " + strconv.Quote(f.Name) + " is unknown, repeated, or follows a regular header"
+			p.malformed = "the pseudo header " + strconv.Quote(f.Name) + " is unknown, repeated, or follows a regular header"
 			return
 		}
 		p.seen[i], p.pseudo[i] = true, f.Value
@@ -96,23 +95,23 @@ func (p *headerParser) field(f hpack.HeaderField) {
 	}
 	p.regular = true
 	if !validName(f.Name) || !httpguts.ValidHeaderFieldValue(f.Value) {
-		p.problem = "the header " + strconv.Quote(f.Name) + " has invalid characters"
+		p.malformed = "the header " + strconv.Quote(f.Name) + " has invalid characters"
 		return
 	}
 	if slices.Contains(hopByHop, f.Name) {
-		p.problem = "the header " + f.Name + " belongs to HTTP/1"
+		p.malformed = "the header " + f.Name + " belongs to HTTP/1"
 		return
 	}
 	switch f.Name {
 	case "te":
 		if f.Value != "trailers" {
-			p.problem = "te is not trailers"
+			p.malformed = "te is not trailers"
 		}
 	case "content-length":
 		if n, err := strconv.ParseUint(f.Value, 10, 62); err == nil {
 			p.length = int(n)
 		} else {
-			p.problem = "the content length is not a number"
+			p.malformed = "the content length is not a number"
 		}
 	case "content-type":
 		p.requestType = f.Value
@@ -127,8 +126,6 @@ func (p *headerParser) field(f hpack.HeaderField) {
 		if f.Value != "identity" {
 			p.encoding = f.Value
 		}
-	case "grpc-accept-encoding":
-		p.metadata.Append(f.Name, f.Value)
 	case "grpc-message-type", "grpc-message", "grpc-status":
 	default:
 		p.forwarded = p.forwarded || f.Name == "x-forwarded-for" || f.Name == "forwarded"
@@ -144,8 +141,8 @@ func (p *headerParser) field(f hpack.HeaderField) {
 // finish returns why the request is malformed, or an empty string.
 func (p *headerParser) finish() string {
 	switch {
-	case p.problem != "":
-		return p.problem
+	case p.malformed != "":
+		return p.malformed
 	case p.pseudo[0] == "CONNECT": // the indexes are 0 :method, 1 :scheme, 2 :path
 		return "CONNECT is not supported"
 	case !p.seen[0] || !p.seen[1] || p.pseudo[2] == "":

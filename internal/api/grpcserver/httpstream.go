@@ -51,8 +51,7 @@ func newHTTPStream(pseudo [4]string, fields []hpack.HeaderField) *httpStream {
 		case f.Name == "host":
 			p.host = f.Value
 		default:
-			name := http.CanonicalHeaderKey(f.Name)
-			p.header[name] = append(p.header[name], f.Value)
+			p.header.Add(f.Name, f.Value)
 		}
 	}
 	// Clients may split cookies into several headers, which handlers do not expect (RFC 9113, section 8.2.3).
@@ -110,11 +109,8 @@ func (p *httpStream) request() (*http.Request, string) {
 	if p.host != "" && p.host != p.authority {
 		return nil, "the request names two hosts, in :authority and in Host"
 	}
-	var u *url.URL
-	var err error
-	if p.path == "*" && p.method == http.MethodOptions {
-		u = &url.URL{Path: p.path}
-	} else if u, err = url.ParseRequestURI(p.path); err != nil {
+	u, err := url.ParseRequestURI(p.path) // it accepts the "*" of OPTIONS
+	if err != nil {
 		return nil, "the path of the request is malformed"
 	}
 	c := p.call.conn

@@ -64,9 +64,7 @@ func (w *httpWriter) bodyless() bool {
 
 // Write sends a piece of the body. It blocks while the client reads too slowly.
 func (w *httpWriter) Write(data []byte) (int, error) {
-	if w.status == 0 {
-		w.WriteHeader(http.StatusOK)
-	}
+	w.WriteHeader(http.StatusOK) // unless the handler has set a status
 	if w.bodyless() && w.stream.method != http.MethodHead {
 		return 0, http.ErrBodyNotAllowed
 	}
@@ -92,9 +90,7 @@ func (w *httpWriter) Flush() { _ = w.FlushError() }
 
 // FlushError is Flush, and returns an error if the client has gone or a deadline has passed.
 func (w *httpWriter) FlushError() error {
-	if w.status == 0 {
-		w.WriteHeader(http.StatusOK)
-	}
+	w.WriteHeader(http.StatusOK) // unless the handler has set a status
 	return w.send(nil)
 }
 
@@ -163,9 +159,7 @@ func (w *httpWriter) sendLocked(more []byte) error {
 func (w *httpWriter) finish() {
 	p := w.stream
 	c, call := p.call.conn, p.call
-	if w.status == 0 {
-		w.WriteHeader(http.StatusOK)
-	}
+	w.WriteHeader(http.StatusOK) // unless the handler has set a status
 	if !w.bodyless() && w.written < w.length {
 		return // the answer is too short: serveHTTP resets the stream
 	}
@@ -205,7 +199,7 @@ func (w *httpWriter) trailers() http.Header {
 			found[rest] = values
 		}
 	}
-	for name := range declaredTrailers(w.header) {
+	for _, name := range declaredTrailers(w.header) {
 		if values := w.header[name]; len(values) > 0 {
 			found[name] = values
 		}
@@ -213,18 +207,17 @@ func (w *httpWriter) trailers() http.Header {
 	return found
 }
 
-// declaredTrailers yields the names in the header Trailer.
-func declaredTrailers(header http.Header) func(func(string) bool) {
-	return func(yield func(string) bool) {
-		for _, list := range header["Trailer"] {
-			for name := range strings.SplitSeq(list, ",") {
-				name = http.CanonicalHeaderKey(strings.TrimSpace(name))
-				if httpguts.ValidTrailerHeader(name) && !yield(name) {
-					return
-				}
+// declaredTrailers returns the names in the header Trailer.
+func declaredTrailers(header http.Header) (names []string) {
+	for _, list := range header["Trailer"] {
+		for name := range strings.SplitSeq(list, ",") {
+			name = http.CanonicalHeaderKey(strings.TrimSpace(name))
+			if httpguts.ValidTrailerHeader(name) {
+				names = append(names, name)
 			}
 		}
 	}
+	return names
 }
 
 // sendHeaders sends the headers. The first bytes of the body, beginning, determine a missing
@@ -238,7 +231,7 @@ func (w *httpWriter) sendHeaders(beginning []byte, end bool) {
 	if _, typed := h["Content-Type"]; !typed && h.Get("Content-Encoding") == "" && len(beginning) > 0 {
 		h.Set("Content-Type", http.DetectContentType(beginning))
 	}
-	for name := range declaredTrailers(h) {
+	for _, name := range declaredTrailers(h) {
 		delete(h, name)
 	}
 	call := w.stream.call

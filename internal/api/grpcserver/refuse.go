@@ -24,7 +24,7 @@ func Refuse(conn io.ReadWriter, message string) {
 	var answer []byte
 	stream, isGRPC := firstRequest(conn)
 	if stream != 0 {
-		answer = appendRefusal(nil, stream, isGRPC, message)
+		answer = encodeRefusal(stream, isGRPC, message)
 	}
 	_, _ = conn.Write(appendGoAway(answer, stream, http2.ErrCodeEnhanceYourCalm, message))
 }
@@ -55,19 +55,18 @@ func firstRequest(conn io.Reader) (stream uint32, isGRPC bool) {
 	return 0, false
 }
 
-// appendRefusal appends a complete response with message: the status ResourceExhausted for gRPC, else a 503. It needs
+// encodeRefusal returns a complete response with message: the status ResourceExhausted for gRPC, else a 503. It needs
 // no dynamic table of HPACK.
-func appendRefusal(b []byte, stream uint32, isGRPC bool, message string) []byte {
-	from := len(b)
+func encodeRefusal(stream uint32, isGRPC bool, message string) []byte {
 	e := headerEncoder{noIndexing: true}
-	b = e.begin(b, stream, isGRPC)
+	b := e.begin(nil, stream, isGRPC)
 	if isGRPC {
 		b = append(b, status200)
 		b = e.appendContentType(b, contentType)
-		return sealHeaders(e.appendStatus(b, status.New(codes.ResourceExhausted, message)), from)
+		return sealHeaders(e.appendStatus(b, status.New(codes.ResourceExhausted, message)), 0)
 	}
 	b = appendHTTPStatus(b, http.StatusServiceUnavailable)
-	b = sealHeaders(e.appendContentType(b, "text/plain; charset=utf-8"), from)
+	b = sealHeaders(e.appendContentType(b, "text/plain; charset=utf-8"), 0)
 	b = appendFrameHeader(b, len(message)+1, http2.FrameData, http2.FlagDataEndStream, stream)
 	return append(append(b, message...), '\n')
 }

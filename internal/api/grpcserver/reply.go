@@ -83,10 +83,7 @@ func appendInteger(b []byte, first byte, bits int, n uint64) []byte {
 		return append(b, first|byte(n))
 	}
 	b = append(b, first|byte(prefixMax))
-	for n -= prefixMax; n >= 0x80; n >>= 7 {
-		b = append(b, byte(n)|0x80)
-	}
-	return append(b, byte(n))
+	return binary.AppendUvarint(b, n-prefixMax)
 }
 
 func appendString(b []byte, s string) []byte {

@@ -35,7 +35,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/stats"
@@ -56,9 +55,6 @@ type Options struct {
 	// MaxHeaderListBytes limits the headers of a call, counted as in HTTP/2. The default is 64 KiB.
 	MaxHeaderListBytes uint32
 	KeepAlive          KeepAlive
-	// AuthInfo returns what the handshake of a connection has established. The default returns
-	// credentials.TLSInfo for a *tls.Conn.
-	AuthInfo func(net.Conn) credentials.AuthInfo
 	// Claim returns the Claim that counts the unfinished requests of a new connection. If it is nil,
 	// each connection has only its own limit.
 	Claim func(*peer.Peer) Claim
@@ -83,13 +79,14 @@ type KeepAlive struct {
 
 // Server serves gRPC. All methods may be called from any goroutine.
 type Server struct {
-	o          Options
-	methods    map[string]*method // by /service/name; read-only once a listener is served
-	services   map[string]bool
-	httpMethod *method // handles the requests that are not gRPC
-	workers    workers
-	postponed  postponed
-	observers  observers
+	o           Options
+	methods     map[string]*method // by /service/name; read-only once a listener is served
+	services    map[string]bool
+	httpMethod  *method // handles the requests that are not gRPC
+	workers     workers
+	stopWorkers func()
+	postponed   postponed
+	observers   observers
 
 	serving  sync.WaitGroup // running connections
 	handlers sync.WaitGroup // running handlers
@@ -98,7 +95,6 @@ type Server struct {
 		listeners   map[net.Listener]bool
 		connections map[*connection]bool
 		draining    bool // no new connection is accepted
-		stopped     bool
 	}
 }
 
@@ -123,12 +119,10 @@ func New(o Options) *Server {
 	o.KeepAlive.MinTime = cmp.Or(o.KeepAlive.MinTime, 5*time.Minute)
 	o.KeepAlive.Interval = cmp.Or(o.KeepAlive.Interval, 2*time.Hour)
 	o.KeepAlive.Timeout = cmp.Or(o.KeepAlive.Timeout, 20*time.Second)
-	if o.AuthInfo == nil {
-		o.AuthInfo = tlsInfo
-	}
 	s := &Server{o: o, methods: map[string]*method{}, services: map[string]bool{}, observers: o.Stats}
 	s.httpMethod = &method{stream: s.serveHTTP}
 	s.workers.idle = make(chan *Call)
+	s.stopWorkers = sync.OnceFunc(func() { close(s.workers.idle) })
 	s.mu.listeners = map[net.Listener]bool{}
 	s.mu.connections = map[*connection]bool{}
 	return s
@@ -273,10 +267,5 @@ func (s *Server) close() []*connection {
 // await waits until the connections have ended, and then ends the idle workers.
 func (s *Server) await() {
 	s.serving.Wait()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.mu.stopped {
-		s.mu.stopped = true
-		close(s.workers.idle)
-	}
+	s.stopWorkers()
 }

@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -329,12 +330,8 @@ func lastCreated(prefix string, upTo int64) *pb.RangeRequest {
 	}
 }
 
-// prefixEnd returns the end of the interval of a prefix. The prefix must end in a slash.
-func prefixEnd(prefix string) []byte {
-	end := []byte(prefix)
-	end[len(end)-1]++
-	return end
-}
+// prefixEnd returns the end of the interval of a prefix.
+func prefixEnd(prefix string) []byte { return []byte(clientv3.GetPrefixRangeEnd(prefix)) }
 
 // awaitOwnership waits until the key of c is the oldest under prefix, by watching for the deletion of the next older
 // one. It returns the revision at which it saw that, or 0 if the key must be written again because another call of the

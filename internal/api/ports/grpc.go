@@ -52,10 +52,6 @@ func (s *Set) newGRPCServer(elsewhere string) *grpcserver.Server {
 			Interval: s.o.Settings.GRPCKeepAliveInterval,
 			Timeout:  s.o.Settings.GRPCKeepAliveTimeout,
 		},
-		AuthInfo: func(conn net.Conn) credentials.AuthInfo {
-			_, info, _ := handshakenCredentials{}.ServerHandshake(conn)
-			return info
-		},
 		Claim:                 func(p *peer.Peer) grpcserver.Claim { return s.o.Claim(peer.NewContext(context.Background(), p)) },
 		Stats:                 observers,
 		HTTPHandler:           s.recoverHTTP(http.HandlerFunc(s.serveHTTP2)),
@@ -99,16 +95,5 @@ type handshakenCredentials struct {
 
 // ServerHandshake returns conn and the state of its TLS handshake.
 func (handshakenCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	c, ok := conn.(*listener.Conn)
-	if !ok {
-		return conn, nil, nil
-	}
-	state, ok := c.TLS()
-	if !ok {
-		return conn, nil, nil
-	}
-	return conn, credentials.TLSInfo{
-		State:          state,
-		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
-	}, nil
+	return conn, grpcserver.TLSInfo(conn), nil
 }
