@@ -14,7 +14,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -24,6 +23,7 @@ import (
 	"holdfast"
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/config"
+	"holdfast/internal/lib/parallel"
 	"holdfast/internal/lib/platform"
 	"holdfast/internal/lib/shell"
 )
@@ -227,20 +227,16 @@ func (d *devCluster) address(offset int) (string, error) {
 // start starts all members concurrently and waits until they serve clients.
 func (d *devCluster) start(ctx context.Context) error {
 	errs := make([]error, len(d.list))
-	var group sync.WaitGroup
-	for i, m := range d.list {
-		group.Go(func() {
-			if d.processes {
-				errs[i] = d.spawn(ctx, m)
-			} else {
-				errs[i] = m.startInProcess(ctx)
-			}
-			if errs[i] != nil {
-				errs[i] = fmt.Errorf("%s: %w", m.name, errs[i])
-			}
-		})
-	}
-	group.Wait()
+	parallel.Each(d.list, func(i int, m *devMember) {
+		if d.processes {
+			errs[i] = d.spawn(ctx, m)
+		} else {
+			errs[i] = m.startInProcess(ctx)
+		}
+		if errs[i] != nil {
+			errs[i] = fmt.Errorf("%s: %w", m.name, errs[i])
+		}
+	})
 	return errors.Join(errs...)
 }
 
@@ -313,16 +309,14 @@ func (m *devMember) copyOutput(r io.Reader) {
 }
 
 func (d *devCluster) printReady() {
-	var endpoints []string
-	for _, m := range d.list {
-		endpoints = append(endpoints, m.client)
-	}
 	where := "in this process"
 	if d.processes {
 		where = "each in its own process"
 	}
 	fmt.Fprintf(d.out, "A cluster of %d members runs, %s, with its data in %s:\n\n", d.members, where, d.dir)
+	var endpoints []string
 	for _, m := range d.list {
+		endpoints = append(endpoints, m.client)
 		fmt.Fprintf(d.out, "  %s  clients at http://%s, members at http://%s", m.name, m.client, m.peer)
 		if m.command != nil {
 			fmt.Fprintf(d.out, ", process %d", m.command.Process.Pid)
@@ -356,22 +350,18 @@ func (d *devCluster) wait(ctx context.Context) (none bool) {
 
 // stop stops all members concurrently and waits for them.
 func (d *devCluster) stop() {
-	var group sync.WaitGroup
-	for _, m := range d.list {
-		group.Go(func() {
-			switch {
-			case m.embedded != nil:
-				_ = m.embedded.Close()
-			case m.command != nil:
-				_ = m.command.Process.Signal(syscall.SIGTERM)
-				select {
-				case <-m.ended:
-				case <-time.After(10 * time.Second):
-					_ = m.command.Process.Kill()
-					<-m.ended
-				}
+	parallel.Each(d.list, func(_ int, m *devMember) {
+		switch {
+		case m.embedded != nil:
+			_ = m.embedded.Close()
+		case m.command != nil:
+			_ = m.command.Process.Signal(syscall.SIGTERM)
+			select {
+			case <-m.ended:
+			case <-time.After(10 * time.Second):
+				_ = m.command.Process.Kill()
+				<-m.ended
 			}
-		})
-	}
-	group.Wait()
+		}
+	})
 }

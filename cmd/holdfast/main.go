@@ -11,7 +11,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -64,7 +63,6 @@ func run(args []string) int {
 	}
 	root := rootCommand()
 	root.SetArgs(rest)
-	root.SetContext(context.Background())
 	err := root.Execute()
 	if err != nil && strings.HasPrefix(err.Error(), "unknown command") {
 		message, _, _ := strings.Cut(err.Error(), "\n") // the following lines are cobra's suggestions
@@ -86,8 +84,7 @@ func rootCommand() *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.AddCommand(serveCommand())
-	root.AddCommand(devCommand())
+	root.AddCommand(serveCommand(), devCommand())
 	root.AddCommand(proxies()...)
 	client.AddTo(root, version, admin.OpenArchive)
 	admin.AddTo(root)

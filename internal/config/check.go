@@ -37,9 +37,8 @@ func (c *Config) complete() (warnings []Warning) {
 				FormatURLs(c.AdvertiseClientURLs))))
 		}
 	}
-	if c.WarningUnaryRequestDuration == 0 { // like in etcd, where this warning cannot be disabled
-		c.WarningUnaryRequestDuration = defaultSlowRequest
-	}
+	// As in etcd, this warning cannot be disabled.
+	c.WarningUnaryRequestDuration = cmp.Or(c.WarningUnaryRequestDuration, defaultSlowRequest)
 	for i, output := range c.LogOutputs {
 		switch output {
 		case "systemd/journal":

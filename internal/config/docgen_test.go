@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
+
 	"holdfast/internal/lib/shell"
 )
 
@@ -169,7 +171,7 @@ func (s Setting) document(b *strings.Builder) {
 	facts := []string{s.Kind.String()}
 	switch {
 	case len(s.OneOf) > 1:
-		facts[0] += " (" + orList(s.OneOf) + ")"
+		facts[0] += " (" + english.WordSeries(s.OneOf, "or") + ")"
 	case s.Min != 0 || s.Max != 0:
 		facts[0] += fmt.Sprintf(" from %s to %s", s.formatNumber(s.Min), s.formatNumber(s.Max))
 	}

@@ -41,8 +41,8 @@ func decodeFile(path string, content []byte, lenient bool) (map[string]rawValue,
 			return nil, nil, inFile(path, err)
 		}
 	}
-	var unknown []string
-	if unknown, err = expandSections(keys, lenient); err != nil {
+	unknown, err := expandSections(keys, lenient)
+	if err != nil {
 		return nil, nil, inFile(path, err)
 	}
 	proxy, err := removeProxyKeys(path, keys)

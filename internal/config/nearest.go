@@ -47,11 +47,9 @@ func unknownVariable(variable string) Warning {
 
 // nearest returns the setting whose name is most similar, or "" if none is similar enough.
 func nearest(name string) string {
-	return suggest.Nearest(name, func(yield func(string) bool) {
-		for _, s := range Flags() {
-			if !yield(s.Name) {
-				return
-			}
-		}
-	})
+	var names []string
+	for _, s := range table {
+		names = append(names, s.Name)
+	}
+	return suggest.Nearest(name, names)
 }

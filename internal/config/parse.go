@@ -208,8 +208,11 @@ func scanFlags(args []string) (flags, deprecated map[string]rawValue, err error)
 			break
 		}
 		if name == arg || name == "" {
+			if arg == "--" {
+				arg = args[0] // the stray argument follows it
+			}
 			return nil, nil, unknownError("%q is not a flag: flags begin with --, and a bool that is false is written "+
-				"--flag=false. See --help.", strayArgument(arg, args))
+				"--flag=false. See --help.", arg)
 		}
 		name, value, hasValue := strings.Cut(name, "=")
 		name = withoutLineEnd(name)
@@ -244,14 +247,6 @@ func scanFlags(args []string) (flags, deprecated map[string]rawValue, err error)
 		into[name] = rawValue{text: value, source: FromFlag}
 	}
 	return flags, deprecated, nil
-}
-
-// strayArgument returns the argument to name in the error: arg, or the one after it if arg is "--".
-func strayArgument(arg string, rest []string) string {
-	if arg == "--" {
-		return rest[0]
-	}
-	return arg
 }
 
 // scanEnvironment finds the settings in the environment. As in etcd, an empty variable counts as

@@ -2,6 +2,7 @@ package config
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 )
 
@@ -37,13 +38,10 @@ func checkAuditFile(c *Config) string {
 }
 
 // logFiles returns the elements of LogOutputs that are files.
-func (c *Config) logFiles() (files []string) {
-	for _, output := range c.LogOutputs {
-		if output != "stderr" && output != "stdout" && output != "default" {
-			files = append(files, output)
-		}
-	}
-	return files
+func (c *Config) logFiles() []string {
+	return slices.DeleteFunc(slices.Clone(c.LogOutputs), func(output string) bool {
+		return output == "stderr" || output == "stdout" || output == "default"
+	})
 }
 
 // decodeRotation parses --log-rotation-config-json. The complaint says what is wrong, or is empty.

@@ -4,11 +4,6 @@ import (
 	"net/url"
 )
 
-// secretRequiresCertificates reports whether clients need a certificate because of the secret.
-func (c *Config) secretRequiresCertificates() bool {
-	return c.SecretFile != "" && !c.given("client-cert-auth")
-}
-
 // secureDefaults replaces http by https in the URLs that have their default, if there is a secret.
 func (c *Config) secureDefaults() {
 	if c.SecretFile == "" {

@@ -14,17 +14,17 @@ type section struct {
 }
 
 var sections = []section{
-	{"client-transport-security", withTLSKeys("", map[string]string{
+	{"client-transport-security", map[string]string{
 		"cert-file": "cert-file", "key-file": "key-file", "client-cert-file": "client-cert-file",
 		"client-key-file": "client-key-file", "client-cert-auth": "client-cert-auth", "trusted-ca-file": "trusted-ca-file",
 		"auto-tls": "auto-tls", "allowed-hostname": "client-cert-allowed-hostname", "skip-client-san-verification": "",
-	})},
-	{"peer-transport-security", withTLSKeys("peer-", map[string]string{
+	}},
+	{"peer-transport-security", map[string]string{
 		"cert-file": "peer-cert-file", "key-file": "peer-key-file", "client-cert-file": "peer-client-cert-file",
 		"client-key-file": "peer-client-key-file", "client-cert-auth": "peer-client-cert-auth",
 		"trusted-ca-file": "peer-trusted-ca-file", "auto-tls": "peer-auto-tls", "allowed-cn": "peer-cert-allowed-cn",
 		"allowed-hostname": "peer-cert-allowed-hostname", "skip-client-san-verification": "peer-skip-client-san-verification",
-	})},
+	}},
 	{"socket-options", map[string]string{"reuse-port": "socket-reuse-port", "reuse-address": "socket-reuse-address"}},
 	{"discovery-config", map[string]string{
 		"token": "discovery-token", "client.endpoints": "discovery-endpoints", "client.dial-timeout": "discovery-dial-timeout",
@@ -92,12 +92,4 @@ func (s section) move(keys map[string]value, lenient bool) (unknown []string, er
 		keys[name] = v
 	}
 	return unknown, nil
-}
-
-// withTLSKeys adds the keys that the sections for clients and for peers have in common. Their settings have this prefix.
-func withTLSKeys(prefix string, keys map[string]string) map[string]string {
-	for _, key := range []string{"cert-file", "key-file", "client-cert-file", "client-key-file", "client-cert-auth", "trusted-ca-file", "auto-tls"} {
-		keys[key] = prefix + key
-	}
-	return keys
 }

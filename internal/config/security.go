@@ -19,7 +19,8 @@ func IsSecure(u url.URL) bool { return u.Scheme == "https" || u.Scheme == "unixs
 // ClientCertificates reports whether clients that use TLS need a certificate. As in etcd, that
 // follows from setting their authorities.
 func (c *Config) ClientCertificates() bool {
-	return c.ClientCertAuth || c.TrustedCAFile != "" || c.secretRequiresCertificates()
+	bySecret := c.SecretFile != "" && !c.given("client-cert-auth")
+	return c.ClientCertAuth || c.TrustedCAFile != "" || bySecret
 }
 
 // PeerClientCertificates reports whether members that connect need a certificate. As in etcd, that

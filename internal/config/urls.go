@@ -76,11 +76,10 @@ func isSocket(u url.URL) bool { return u.Scheme == "unix" || u.Scheme == "unixs"
 // checkListenURLs returns a complaint about URLs on which a member cannot listen without DNS.
 func checkListenURLs(urls []url.URL) string {
 	for _, u := range urls {
-		if isSocket(u) || u.Hostname() == "localhost" || net.ParseIP(u.Hostname()) != nil {
-			continue
+		if !isSocket(u) && u.Hostname() != "localhost" && net.ParseIP(u.Hostname()) == nil {
+			return fmt.Sprintf("a URL to listen on needs an IP address or localhost (%s has neither); "+
+				"to listen on every address write 0.0.0.0", u.String())
 		}
-		return fmt.Sprintf("a URL to listen on needs an IP address or localhost (%s has neither); "+
-			"to listen on every address write 0.0.0.0", u.String())
 	}
 	return ""
 }

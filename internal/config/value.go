@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize/english"
 )
 
 // A Setting is a row of the table of settings. s.field points to its field in a Config, and s.Kind is the form of its text.
@@ -21,7 +23,7 @@ func (s Setting) decode(text string) (complaint string) {
 			text = levelName(text)
 		}
 		if s.Kind == Word && !slices.Contains(s.OneOf, text) {
-			return "must be " + orList(s.OneOf)
+			return "must be " + english.WordSeries(s.OneOf, "or")
 		}
 		*p = text
 	case *bool:
@@ -108,7 +110,7 @@ func (s Setting) allowed() string {
 	}[s.Kind]
 	switch {
 	case s.Kind == Word:
-		return orList(s.OneOf)
+		return english.WordSeries(s.OneOf, "or")
 	case s.Min == 0 && s.Max == 0:
 		return unit
 	}
@@ -192,13 +194,6 @@ func splitList(text string) []string {
 		}
 	}
 	return parts
-}
-
-func orList(words []string) string {
-	if len(words) == 1 {
-		return words[0]
-	}
-	return strings.Join(words[:len(words)-1], ", ") + " or " + words[len(words)-1]
 }
 
 // WithDefaults returns a copy of c in which each number that is 0, although its range begins above 0, has its default.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
 	"slices"
 	"strings"
@@ -61,7 +60,7 @@ func (m *Member) bootstrap(ctx context.Context, dir *datadir.Dir) (b wiring.Boot
 	self := config.InitialMember{Name: c.Name, PeerURLs: c.InitialAdvertisePeerURLs}
 	switch {
 	case c.DiscoverySRV != "":
-		b.Members, err = discovery.FromDNS(ctx, m.resolver(), discovery.DNS{Domain: c.DiscoverySRV, Suffix: c.DiscoverySRVName, Self: self})
+		b.Members, err = discovery.FromDNS(ctx, m.env.Resolver, discovery.DNS{Domain: c.DiscoverySRV, Suffix: c.DiscoverySRVName, Self: self})
 	case len(c.DiscoveryEndpoints) > 0:
 		b.Token, b.Members, err = m.discover(ctx, self)
 	default:
@@ -75,7 +74,7 @@ func (m *Member) bootstrap(ctx context.Context, dir *datadir.Dir) (b wiring.Boot
 	err = checked.CheckBootstrapWith(func(listed, advertised []url.URL) string {
 		limited, cancel := context.WithTimeout(ctx, resolveTimeout)
 		defer cancel()
-		return discovery.Difference(limited, m.resolver(), listed, advertised)
+		return discovery.Difference(limited, m.env.Resolver, listed, advertised)
 	})
 	if err != nil {
 		return b, err
@@ -100,13 +99,6 @@ func (m *Member) bootstrap(ctx context.Context, dir *datadir.Dir) (b wiring.Boot
 	}
 	err = m.bootstrapFollower(ctx, dir, &b, slices.MinFunc(b.Members, func(a, b config.InitialMember) int { return cmp.Compare(a.Name, b.Name) }))
 	return b, err
-}
-
-func (m *Member) resolver() discovery.Resolver {
-	if m.env.Resolver != nil {
-		return m.env.Resolver
-	}
-	return net.DefaultResolver
 }
 
 // register finds the members through another cluster, with a discovery token.
@@ -214,7 +206,7 @@ func (m *Member) sameURLs(ctx context.Context, listed []url.URL, known []string)
 	}
 	limited, cancel := context.WithTimeout(ctx, peerQueryTimeout)
 	defer cancel()
-	return discovery.Difference(limited, m.resolver(), listed, others) == ""
+	return discovery.Difference(limited, m.env.Resolver, listed, others) == ""
 }
 
 // logIgnoredBootstrapFlags logs the first-start settings that are ignored because the data directory has a member.

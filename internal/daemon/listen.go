@@ -151,7 +151,6 @@ func listen(network, address string, reusePort bool) (net.Listener, error) {
 	conn, dialErr := net.Dial(network, address)
 	if dialErr == nil {
 		_ = conn.Close()
-		return nil, err
 	}
 	if !errors.Is(dialErr, syscall.ECONNREFUSED) {
 		return nil, err

@@ -186,6 +186,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 		done:        make(chan struct{}),
 		chosenPorts: chosenPorts{},
 	}
+	m.env.Resolver = cmp.Or[discovery.Resolver](m.env.Resolver, net.DefaultResolver)
 	m.running, m.stopRunning = context.WithCancel(context.Background())
 	m.config.Derive()
 	m.config.FitMemory(memlimit.Limit())
@@ -363,7 +364,7 @@ func (m *Member) serveClients() error {
 		Integrity:      m.core.Guard(),
 		Purge:          m.core.Purge,
 		Source:         m.follower,
-		RequireVersion: m.core.RequireVersion,
+		RequireVersion: m.core.Versions().Require,
 		VersionStatus:  m.core.Versions().Status,
 		Audit:          m.core.Audit(),
 		Archive:        m.core.History(),
@@ -396,8 +397,7 @@ func (m *Member) serveClients() error {
 	m.node.Peers.HandleCall(node.CallAssure, m.server.AssureForPeer)
 	m.node.Peers.HandleCall(node.CallBusy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.server.ActivityReport(ctx) })
 	m.node.Peers.HandleCall(node.CallRepair, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
-		_, err := m.core.Guard().Repair(ctx)
-		return nil, err
+		return nil, m.repair(ctx, uint64(m.node.MemberID()))
 	})
 	metric.Collect(m.registry, func(r metric.Report) { m.reportFacts(r, quota) })
 	metric.Collect(m.registry, m.reportCertificates)

@@ -31,7 +31,8 @@ func (m *Member) reportFacts(r metric.Report, quota int64) {
 		backup = float64(at.UnixMilli()) / 1000
 	}
 	r.Gauge("holdfast_backup_time_seconds", "When the cluster's last backup was stored, in seconds since 1970; 0 unless the client has told this member since its start.", backup)
-	r.Gauge("os_fd_used", "Open files of the process.", openFiles())
+	files, _ := os.ReadDir("/proc/self/fd") // none on a system without /proc
+	r.Gauge("os_fd_used", "Open files of the process.", float64(len(files)))
 	r.Gauge("os_fd_limit", "How many files the process may have open.", float64(filelimit.Total()))
 	r.Counter("holdfast_log_lines_dropped_total", "Log lines that were dropped because the log's reader or disk did not take them.",
 		float64(logqueue.Dropped()))
@@ -43,10 +44,4 @@ func (m *Member) reportFacts(r metric.Report, quota int64) {
 
 func majorMinor(version string) string {
 	return version[:strings.LastIndexByte(version, '.')]
-}
-
-// openFiles returns the number of open files, or 0 if it is unknown.
-func openFiles() float64 {
-	entries, _ := os.ReadDir("/proc/self/fd")
-	return float64(len(entries))
 }

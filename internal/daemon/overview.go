@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -18,6 +17,7 @@ import (
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/parallel"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/member"
@@ -50,11 +50,8 @@ func (m *Member) collectOverview(ctx context.Context) (*holdfastpb.OverviewRespo
 		AuthEnabled: m.server.Access.Authenticating(), ClientCertificates: m.config.ClientCertificates(),
 		Archive: m.config.Archive != "", ArchiveKeepSeconds: int64(m.config.ArchiveKeep.Seconds()), PeerList: m.list != nil,
 	}
-	var asked sync.WaitGroup
-	for i, other := range members {
-		asked.Go(func() { o.Members[i] = m.reportOf(ctx, other) })
-	}
-	if asked.Wait(); ctx.Err() != nil {
+	parallel.Each(members, func(i int, other member.Member) { o.Members[i] = m.reportOf(ctx, other) })
+	if ctx.Err() != nil {
 		return nil, errCallerGone
 	}
 	revision, state, following := m.node.KV().Revision(), m.node.Status(), m.node.Following()

@@ -121,7 +121,7 @@ func (m *Member) isOwnHost(ctx context.Context, host string) (bool, error) {
 	if name, err := os.Hostname(); err == nil && strings.EqualFold(name, host) {
 		return true, nil
 	}
-	addresses, err := m.resolver().LookupIPAddr(ctx, host)
+	addresses, err := m.env.Resolver.LookupIPAddr(ctx, host)
 	return slices.ContainsFunc(addresses, func(a net.IPAddr) bool { return isOwnAddress(a.IP) }), err
 }
 

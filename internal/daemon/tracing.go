@@ -40,10 +40,7 @@ func newTracing(c *Config) (*tracing, error) {
 	if c.TracingInstanceID != "" {
 		about = append(about, attribute.String("service.instance.id", c.TracingInstanceID))
 	}
-	sampler := trace.NeverSample()
-	if c.TracingSamplingRate > 0 {
-		sampler = trace.TraceIDRatioBased(float64(c.TracingSamplingRate) / 1_000_000)
-	}
+	sampler := trace.TraceIDRatioBased(float64(c.TracingSamplingRate) / 1_000_000)
 	return &tracing{trace.NewTracerProvider(
 		trace.WithBatcher(exporter),
 		trace.WithResource(resource.NewSchemaless(about...)),

@@ -41,29 +41,21 @@ func AddTo(root *cobra.Command) {
 	(&tool{}).addTo(root)
 	root.AddCommand(secretCommand(), certificateCommand(), consoleCommand())
 	root.AddCommand(inspectCommand(), doctorCommand(), statusCommand(), (&tool{}).keyCommand())
-	for _, c := range root.Commands() {
-		if c.Name() == "follow" {
-			c.AddCommand(keepEtcdCommand())
-		}
-	}
 }
 
-// addTo adds the commands that work on files to root. Those of snapshot and backup join the client's commands
+// addTo adds the commands that work on files to root. Those of snapshot, backup and follow join the client's commands
 // of these names.
 func (t *tool) addTo(root *cobra.Command) {
-	snapshot := t.snapshotCommand()
 	for _, c := range root.Commands() {
-		if c.Name() == "snapshot" {
-			c.AddCommand(snapshot.Commands()...)
-			snapshot = nil
-		}
-		if c.Name() == "backup" {
+		switch c.Name() {
+		case "snapshot":
+			c.AddCommand(t.snapshotCommand().Commands()...)
+		case "backup":
 			c.AddCommand(t.backupCommand("list", "List the backups in a directory, and what can be restored"))
 			c.AddCommand(t.backupCommand("verify", "Read all backups in a directory and check that they are intact"))
+		case "follow":
+			c.AddCommand(keepEtcdCommand())
 		}
-	}
-	if snapshot != nil {
-		root.AddCommand(snapshot)
 	}
 	root.AddCommand(t.restoreCommand(), t.archiveCommand(), t.importCommand(), t.hashCommand(), t.migrateCommand())
 }

@@ -71,7 +71,7 @@ func (t *tool) archiveCommand() *cobra.Command {
 		Long: `Show the archive that members write with --archive: its latest revision, which members cannot use it and why, the time range that can be
 restored, its size, and the result of its last restore test. With a directory or bucket, the command lists its contents and contacts no member.`,
 	}
-	settings := connect.NewSettings(c)
+	f := connect.NewProgram(c)
 	var keys connect.KeyFlags
 	keys.Flags.AddTo(c.Flags())
 	c.RunE = cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
@@ -80,7 +80,7 @@ restored, its size, and the result of its last restore test. With a directory or
 			if err := connect.RefuseKeyFlags(cmd, "a directory or bucket"); err != nil {
 				return err
 			}
-			return backups.ShowArchive(settings, cmd)
+			return backups.ShowArchive(f, cmd)
 		case 1:
 			return t.showArchive(cmd, args[0], &keys, false)
 		}

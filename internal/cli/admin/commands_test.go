@@ -33,6 +33,7 @@ func (t *tool) execute(args ...string) (out, notes string, err error) {
 	if args[0] != "restore" && args[0] != "archive" { // the client's commands are slow to build, and cobra never frees their flags
 		client.AddTo(root, connect.Version{}, t.openHistory)
 	}
+	root.AddCommand(&cobra.Command{Use: "snapshot"}) // in the program, package client adds it
 	t.addTo(root)
 	root.AddCommand(t.keyCommand())
 	var stdout, stderr bytes.Buffer

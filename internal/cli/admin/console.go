@@ -41,13 +41,10 @@ func consoleCommand() *cobra.Command {
 			"For a browser on another machine, forward the port:\n\n" +
 			"  ssh -t -L 2378:127.0.0.1:2378 HOST holdfast console --port=2378 --secret-file=/etc/holdfast/secret",
 	}
-	settings := connect.NewSettings(c)
+	f := connect.NewProgram(c)
 	port := c.Flags().Uint16("port", 0, "`port` on the loopback address; 0 means any free one")
-	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		spec, timeout, form, err := settings.Read(cmd)
-		if err != nil {
-			return err
-		}
+	c.RunE = f.Action(func(cmd *cobra.Command, args []string, to *connect.Connector) error {
+		spec, timeout, form := to.Spec, to.Timeout, f.Globals.WriteOut
 		if len(args) > 0 || spec.Auth != nil || form != "simple" || spec.Secure.Cacert+spec.Secure.Cert == "" {
 			return cmdline.BadArguments("console needs --secret-file, or --cacert, --cert and --key; it takes no arguments, --user or --write-out")
 		}

@@ -28,7 +28,7 @@ func doctorCommand() *cobra.Command {
 			"(--data-dir), and reports what is wrong and what to do, the most severe first. It changes nothing.\n\n" +
 			"Exits with 0 if nothing is wrong, with 1 if there are warnings, with 2 if there are errors.",
 	}
-	settings := connect.NewSettings(c)
+	f := connect.NewProgram(c)
 	c.Flags().Lookup("wide").Hidden = false
 	c.Flags().StringVar(&dataDir, "data-dir", "", "check the data `directory` of a stopped member instead of a cluster")
 	keys.AddTo(c.Flags())
@@ -43,10 +43,11 @@ func doctorCommand() *cobra.Command {
 		if dataDir == "" && cmd.Flags().Changed("encryption-key") {
 			return cmdline.BadArguments("--encryption-key is for --data-dir: the members of a cluster check their own keys")
 		}
-		spec, timeout, form, err := settings.Read(cmd)
+		to, err := f.Connector(cmd)
 		if err != nil {
 			return err
 		}
+		form := f.Globals.WriteOut
 		if form != "simple" && form != "json" && form != "table" {
 			return cmdline.BadArguments("--write-out is %q, but doctor supports simple, json and table", form)
 		}
@@ -54,7 +55,7 @@ func doctorCommand() *cobra.Command {
 		if dataDir != "" {
 			summary.Findings, err = examineDirectory(cmd, dataDir, &keys)
 		} else {
-			summary, err = doctor.Cluster(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout, ConnectionFlags: settings.ConnectionFlags(cmd)})
+			summary, err = doctor.Cluster(cmd.Context(), doctor.Options{Spec: to.Spec, Timeout: to.Timeout, ConnectionFlags: to.Flags})
 		}
 		if err != nil {
 			return err
@@ -94,8 +95,8 @@ func printFindings(cmd *cobra.Command, form string, s *doctor.Summary) error {
 			Verdict  doctor.Verdict   `json:"verdict,omitzero"`
 		}{findings, countFindings(findings, doctor.Error), countFindings(findings, doctor.Warning), version, s.Verdict})
 	}
-	if version > 0 {
-		terminal.PrintIfTerminal(cmd, "The cluster format version is %d.", version)
+	if version > 0 && terminal.IsTerminal(cmd.ErrOrStderr()) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "The cluster format version is %d.\n", version)
 	}
 	if form == "simple" && s.Verdict.Health.ExitCode() > 1 { // worse than warnings
 		if _, err := fmt.Fprintln(out, verdictLines(cmd, s.Verdict)); err != nil {
@@ -110,11 +111,12 @@ func printFindings(cmd *cobra.Command, form string, s *doctor.Summary) error {
 		return terminal.PrintTextTable(cmd, []string{"severity", "id", "message", "advice"}, rows)
 	}
 	for _, f := range findings {
-		word := terminal.WarningWord
+		colour := terminal.Yellow
 		if f.Severity == doctor.Error {
-			word = terminal.ErrorWord
+			colour = terminal.Red
 		}
-		if _, err := fmt.Fprintf(out, "%s (%s): %s\n    %s\n", word(cmd, out, strings.ToUpper(f.Severity.String())), f.ID, terminal.Terms(cmd, f.Sentence), strings.ReplaceAll(terminal.Terms(cmd, f.Advice), "\n", "\n    ")); err != nil {
+		word := terminal.ScreenOf(cmd, out).Paint(colour, strings.ToUpper(f.Severity.String()))
+		if _, err := fmt.Fprintf(out, "%s (%s): %s\n    %s\n", word, f.ID, terminal.Terms(cmd, f.Sentence), strings.ReplaceAll(terminal.Terms(cmd, f.Advice), "\n", "\n    ")); err != nil {
 			return err
 		}
 	}

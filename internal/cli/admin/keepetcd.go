@@ -35,7 +35,7 @@ It exits with 0 when a signal stops it, and with 1 if it cannot start. After tha
 		Example: `  follow keep-etcd --endpoints=10.0.0.1:2379,10.0.0.2:2379 --file=/srv/etcd-ready.db
   etcdutl snapshot restore /srv/etcd-ready.db --skip-hash-check --data-dir=/var/lib/etcd`,
 	}
-	settings := connect.NewSettings(c)
+	f := connect.NewProgram(c)
 	c.Flags().StringVar(&file, "file", "", "the `file` to keep current; a directory beside it holds its temporary files")
 	c.Flags().StringVar(&metrics, "metrics-addr", "", "`host:port` of a listener for /metrics, and for /health, which fails while the file is 10 s behind")
 	_ = c.MarkFlagFilename("file")
@@ -47,13 +47,13 @@ It exits with 0 when a signal stops it, and with 1 if it cannot start. After tha
 		if err != nil {
 			return err
 		}
-		spec, _, _, err := settings.Read(cmd)
+		to, err := f.Connector(cmd)
 		if err != nil {
 			return err
 		}
 		ctx, stop := cmdline.UntilSignal(cmd.Context())
 		defer stop()
-		return keepEtcd(ctx, cmd, spec, path, metrics)
+		return keepEtcd(ctx, cmd, to.Spec, path, metrics)
 	})
 	return c
 }

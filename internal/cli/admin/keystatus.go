@@ -32,16 +32,13 @@ func (t *tool) keyStatusCommand() *cobra.Command {
 			"With --data-dir, --archive or --backups, it reads those files and asks no member.\n\n" +
 			"Exits with 1 if there is a step to take, or if a member, timeline or backup cannot be checked.",
 	}
-	settings := connect.NewSettings(c)
+	f := connect.NewProgram(c)
 	c.Flags().StringVar(&dataDir, "data-dir", "", "read the data `directory` of a member")
 	c.Flags().StringVar(&place, "archive", "", "read the archive in a `directory` or bucket")
 	c.Flags().StringVar(&backups, "backups", "", "read a `directory` of backups")
 	c.Args = cmdline.Args(cobra.NoArgs, "key status takes no arguments: specify files with --data-dir, --archive or --backups")
-	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		spec, timeout, form, err := settings.Read(cmd)
-		if err != nil {
-			return err
-		}
+	c.RunE = f.Action(func(cmd *cobra.Command, args []string, to *connect.Connector) (err error) {
+		form := f.Globals.WriteOut
 		if form != "simple" && form != "json" && form != "table" {
 			return cmdline.BadArguments("--write-out is %q, but key status supports simple, json and table", form)
 		}
@@ -49,7 +46,7 @@ func (t *tool) keyStatusCommand() *cobra.Command {
 		if slices.ContainsFunc([]string{"data-dir", "archive", "backups"}, cmd.Flags().Changed) {
 			s.Parts, err = t.keysOfFiles(cmd, dataDir, place, backups)
 		} else {
-			s, err = doctor.Keys(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout, ConnectionFlags: settings.ConnectionFlags(cmd)})
+			s, err = doctor.Keys(cmd.Context(), doctor.Options{Spec: to.Spec, Timeout: to.Timeout, ConnectionFlags: to.Flags})
 		}
 		if err != nil {
 			return err

@@ -86,13 +86,9 @@ type askFunc func() ([]doctor.MemberSecret, error)
 // connection flags. run gets the path of the secret file, the output format,
 // and a function that asks the members which secrets they have.
 func secretAction(c *cobra.Command, run func(cmd *cobra.Command, path, form string, ask askFunc) error) {
-	settings := connect.NewSettings(c)
-	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		spec, timeout, form, err := settings.Read(cmd)
-		if err != nil {
-			return err
-		}
-		path := cmd.Flag("secret-file").Value.String()
+	f := connect.NewProgram(c)
+	c.RunE = f.Action(func(cmd *cobra.Command, args []string, to *connect.Connector) error {
+		path, form := cmd.Flag("secret-file").Value.String(), f.Globals.WriteOut
 		if len(args) > 0 || path == "" {
 			return cmdline.BadArguments("secret %s takes no arguments, and needs --secret-file", cmd.Name())
 		}
@@ -100,7 +96,7 @@ func secretAction(c *cobra.Command, run func(cmd *cobra.Command, path, form stri
 			return cmdline.BadArguments("--write-out is %q, which secret %s does not support", form, cmd.Name())
 		}
 		return run(cmd, path, form, func() ([]doctor.MemberSecret, error) {
-			return doctor.Secrets(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout})
+			return doctor.Secrets(cmd.Context(), doctor.Options{Spec: to.Spec, Timeout: to.Timeout})
 		})
 	})
 }

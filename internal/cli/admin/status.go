@@ -31,17 +31,18 @@ func statusCommand() *cobra.Command {
 			"Exits with 0 if the cluster is healthy, 1 if there are warnings, 2 if it is degraded or unavailable, and 3 if no member\n" +
 			"has reported its state.",
 	}
-	settings := connect.NewSettings(c)
+	f := connect.NewProgram(c)
 	c.Args = cmdline.Args(cobra.NoArgs, "status takes no arguments: specify the cluster with --endpoints")
 	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		spec, timeout, form, err := settings.Read(cmd)
+		to, err := f.Connector(cmd)
 		if err != nil {
 			return cmdline.BadArguments("%w", err) // exit code 1 would mean warnings
 		}
+		form := f.Globals.WriteOut
 		if form != "simple" && form != "json" && form != "table" {
 			return cmdline.BadArguments("--write-out is %q, but status supports simple, json and table", form)
 		}
-		s, err := doctor.Cluster(cmd.Context(), doctor.Options{Spec: spec, Timeout: timeout, ConnectionFlags: settings.ConnectionFlags(cmd), Quick: true})
+		s, err := doctor.Cluster(cmd.Context(), doctor.Options{Spec: to.Spec, Timeout: to.Timeout, ConnectionFlags: to.Flags, Quick: true})
 		if err != nil {
 			return cmdline.BadArguments("%w", err)
 		}
@@ -61,15 +62,15 @@ func statusCommand() *cobra.Command {
 // verdictLines returns the head of "status": the health as a coloured word, the
 // reason for it, and which member has reported that and when.
 func verdictLines(cmd *cobra.Command, v doctor.Verdict) string {
-	out, paint := cmd.OutOrStdout(), terminal.ErrorWord
+	out, colour := cmd.OutOrStdout(), terminal.Red
 	switch v.Health {
 	case doctor.Healthy:
-		paint = terminal.GoodWord
+		colour = terminal.Green
 	case doctor.Warnings:
-		paint = terminal.WarningWord
+		colour = terminal.Yellow
 	}
 	word, screen := strings.ToUpper(string(v.Health)), terminal.ScreenOf(cmd, out)
-	text := paint(cmd, out, word) + strings.TrimPrefix(wrap(word+": ", v.Sentence, screen), word)
+	text := screen.Paint(colour, word) + strings.TrimPrefix(wrap(word+": ", v.Sentence, screen), word)
 	if v.Source != "" {
 		text += wrap("", v.Source, screen)
 	}

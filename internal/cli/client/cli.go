@@ -44,8 +44,8 @@ import (
 // setting for the whole process.
 var allowPrefixes = sync.OnceFunc(func() { cobra.EnablePrefixMatching = true })
 
-// Commands returns new client commands. Each has the client's flags, so that the root command can have other flags.
-func Commands(v connect.Version, archives ...connect.OpenArchive) []*cobra.Command {
+// AddTo adds the client commands to root. With an OpenArchive, they can also read archives.
+func AddTo(root *cobra.Command, v connect.Version, archives ...connect.OpenArchive) {
 	f := &connect.Program{Version: v, Globals: &connect.Globals{}, Archives: archives}
 	commands := append(etcdctlCommands(f), browse.LsCommand(f), browse.FindCommand(f), browse.DuCommand(f), browse.TopCommand(f), browse.CanCommand(f), keyspace.HistoryCommand(f), keyspace.UndeleteCommand(f), backups.BackupCommand(f), migration.VerifyCommand(f), migration.FollowCommand(f), access.AuditCommand(f), members.UpgradeCommand(f), manCommand(f),
 		keyspace.EditCommand(f), keyspace.ExportCommand(f), keyspace.LoadCommand(f), f.ContextCommand())
@@ -55,18 +55,13 @@ func Commands(v connect.Version, archives ...connect.OpenArchive) []*cobra.Comma
 			f.Globals.AddTo(c, c.PersistentFlags())
 		}
 		if c.Name() == "version" {
-			allowFormats(c)
+			// Not in the program etcdctl: there the general flag has no effect on this command, as in the original.
+			c.Flags().StringP("write-out", "w", "simple", "output `format`: simple, json, table")
+			cmdline.CompleteWith(c, "write-out", output.Simple, output.JSON, output.Table)
 		}
-		c.SetUsageFunc(cmdline.Usage)
-		c.SetFlagErrorFunc(cmdline.BadFlag)
 	}
-	return commands
-}
-
-// AddTo adds the client commands to root. With an OpenArchive, they can also read archives.
-func AddTo(root *cobra.Command, v connect.Version, archives ...connect.OpenArchive) {
-	root.AddCommand(Commands(v, archives...)...)
-	root.SetFlagErrorFunc(cmdline.BadFlag) // for the commands beside ours, which have none of their own
+	root.AddCommand(commands...)
+	root.SetFlagErrorFunc(cmdline.BadFlag)
 	root.SetUsageFunc(cmdline.Usage)
 }
 

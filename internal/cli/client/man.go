@@ -45,9 +45,7 @@ With --dir the pages of the program and of all its commands are written into a d
 		}),
 	}
 	c.Flags().StringVar(&dir, "dir", "", "write the pages of all commands into this `directory`")
-	if err := c.MarkFlagDirname("dir"); err != nil {
-		panic(err) // impossible, because the flag is defined above
-	}
+	_ = c.MarkFlagDirname("dir")
 	return c
 }
 

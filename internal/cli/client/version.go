@@ -43,10 +43,3 @@ func versionCommand(f *connect.Program) *cobra.Command {
 		}),
 	}
 }
-
-// allowFormats adds the flag to print the version as JSON or as a table. The program etcdctl does not have it,
-// because there the general flag has no effect on this command, as in the original.
-func allowFormats(version *cobra.Command) {
-	version.Flags().StringP("write-out", "w", "simple", "output `format`: simple, json, table")
-	cmdline.CompleteWith(version, "write-out", output.Simple, output.JSON, output.Table)
-}

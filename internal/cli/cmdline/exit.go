@@ -67,10 +67,9 @@ func Action(do func(cmd *cobra.Command, args []string) error) func(*cobra.Comman
 		if err == nil {
 			err = do(cmd, args)
 		}
-		if err == nil {
-			return nil
+		if err != nil {
+			printError(cmd, err)
 		}
-		printError(cmd, err)
 		return err
 	}
 }
@@ -92,7 +91,8 @@ func printError(cmd *cobra.Command, err error) {
 // Warn prints a warning about a problem that does not stop the command.
 func Warn(cmd *cobra.Command, format string, args ...any) {
 	stderr := cmd.ErrOrStderr()
-	fmt.Fprintf(stderr, "%s %s\n", terminal.WarningWord(cmd, stderr, "Warning:"), terminal.ScreenOf(cmd, stderr).Lines(fmt.Sprintf(format, args...)))
+	screen := terminal.ScreenOf(cmd, stderr)
+	fmt.Fprintln(stderr, screen.Paint(terminal.Yellow, "Warning:"), screen.Lines(fmt.Sprintf(format, args...)))
 }
 
 // BadFlag handles errors of cobra about the flags of cmd.

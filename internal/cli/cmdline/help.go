@@ -32,7 +32,6 @@ func Usage(cmd *cobra.Command) error {
 	}
 	own := pflag.NewFlagSet("own", pflag.ContinueOnError)
 	client := pflag.NewFlagSet("client", pflag.ContinueOnError)
-	own.SortFlags, client.SortFlags = true, true
 	sortFlag := func(f *pflag.Flag) {
 		if f.Annotations[ClientAnnotation] != nil {
 			client.AddFlag(f)

@@ -109,14 +109,13 @@ func suggestFlag(cmd *cobra.Command, err error) string {
 	if letters := unknown.GetSpecifiedShortnames(); len(letters) > 1 { // a long name after a single dash
 		word, _, _ = strings.Cut(letters, "=")
 	}
-	near := suggest.Nearest(word, func(yield func(string) bool) {
-		goOn := true
-		cmd.Flags().VisitAll(func(f *pflag.Flag) {
-			if !f.Hidden && goOn {
-				goOn = yield(f.Name)
-			}
-		})
+	var names []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden {
+			names = append(names, f.Name)
+		}
 	})
+	near := suggest.Nearest(word, names)
 	if near == "" || len(word) == 1 {
 		return ""
 	}

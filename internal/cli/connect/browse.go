@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -56,7 +55,7 @@ func (c *Connector) WithClient(cmd *cobra.Command, do func(context.Context, *cli
 }
 
 // ReceiveAll passes each message of stream to visit. err is the error of the call that has opened stream.
-func ReceiveAll[T any](stream grpc.ServerStreamingClient[T], err error, visit func(*T) error) error {
+func ReceiveAll[T any](stream interface{ Recv() (*T, error) }, err error, visit func(*T) error) error {
 	for err == nil {
 		var part *T
 		if part, err = stream.Recv(); errors.Is(err, io.EOF) {

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/grpclog"
@@ -121,7 +122,7 @@ func (c *Connector) Open(endpoints ...string) (*clientv3.Client, error) {
 		return nil, cmdline.WithExitCode(cmdline.ExitBadArguments, err)
 	}
 	if c.Log != nil {
-		cfg.Logger = c.Log.logger()
+		cfg.Logger = zap.New(c.Log)
 	}
 	cfg.DialOptions = append(cfg.DialOptions, append(c.transfer.dialOptions(cfg, endpoints), reconnectSoon)...)
 	client, err := clientv3.New(*cfg)
@@ -244,6 +245,17 @@ func (f *Program) TextConnector(cmd *cobra.Command) (*Connector, error) {
 	return c, output.CheckFormat(f.Globals.WriteOut)
 }
 
+// Action is like cmdline.Action, for a command that begins by getting its Connector.
+func (f *Program) Action(do func(cmd *cobra.Command, args []string, c *Connector) error) func(*cobra.Command, []string) error {
+	return cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		c, err := f.Connector(cmd)
+		if err != nil {
+			return err
+		}
+		return do(cmd, args, c)
+	})
+}
+
 // Call sends one request of cmd with send, and prints the reply.
 func (f *Program) Call(cmd *cobra.Command, supported output.FormatSet, send func(context.Context, *clientv3.Client) (output.Reply, error)) error {
 	c, p, err := f.Connect(cmd, supported)
@@ -334,18 +346,16 @@ func (c *Connector) Endpoints(cluster bool, options ...clientv3.OpOption) ([]str
 	if !cluster {
 		return c.Spec.Endpoints, nil
 	}
-	var all []string
-	err := c.Request(func(ctx context.Context, client *clientv3.Client) error {
+	return Fetch(c, func(ctx context.Context, client *clientv3.Client) (all []string, _ error) {
 		resp, err := client.MemberList(ctx, options...)
 		if err != nil {
-			return fmt.Errorf("failed to fetch endpoints from etcd cluster member list: %w", err)
+			return nil, fmt.Errorf("failed to fetch endpoints from etcd cluster member list: %w", err)
 		}
 		for _, member := range resp.Members {
 			all = append(all, member.ClientURLs...)
 		}
-		return nil
+		return all, nil
 	})
-	return all, err
 }
 
 func (p statusError) Error() string { return p.status.Message() }

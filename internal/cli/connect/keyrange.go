@@ -22,11 +22,10 @@ func KeyRange(args []string, prefix, fromKey bool) (string, []clientv3.OpOption,
 		}
 		return key, []clientv3.OpOption{clientv3.WithRange(args[1])}, nil
 	}
-	if key == "" && (prefix || fromKey) {
+	switch {
+	case key == "" && (prefix || fromKey):
 		// Keys are not empty, so the lowest possible key is a zero byte.
 		return "\x00", []clientv3.OpOption{clientv3.WithFromKey()}, nil
-	}
-	switch {
 	case prefix:
 		return key, []clientv3.OpOption{clientv3.WithPrefix()}, nil
 	case fromKey:

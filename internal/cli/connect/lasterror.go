@@ -4,7 +4,6 @@ import (
 	"strings"
 	"sync"
 
-	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -18,8 +17,6 @@ type LastError struct {
 	mu   sync.Mutex
 	last string
 }
-
-func (l *LastError) logger() *zap.Logger { return zap.New(l) }
 
 // Text returns the reason without the prefixes of the error's layers, or "" if there was no error.
 func (l *LastError) Text() string {

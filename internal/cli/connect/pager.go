@@ -2,6 +2,7 @@ package connect
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -27,9 +28,7 @@ func (p *Pager) Peek(ctx context.Context) (*mvccpb.KeyValue, error) {
 		if err != nil {
 			return nil, err
 		}
-		if p.Revision == 0 {
-			p.Revision = r.Header.Revision
-		}
+		p.Revision = cmp.Or(p.Revision, r.Header.GetRevision())
 		if p.page, p.done = r.Kvs, !r.More; len(p.page) > 0 {
 			p.Key = append(bytes.Clone(p.page[len(p.page)-1].Key), 0)
 		}

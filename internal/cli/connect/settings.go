@@ -2,43 +2,23 @@ package connect
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/spf13/cobra"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/cli/cmdline"
 )
 
-// Settings adds the client's flags to a command of another package that creates its own clients.
-type Settings struct{ Program *Program }
-
-// NewSettings adds the client's flags to cmd. --hex, --text and --wide have no effect there, and are hidden.
-func NewSettings(cmd *cobra.Command) *Settings {
-	s := &Settings{&Program{Globals: &Globals{}}}
-	s.Program.Globals.AddTo(cmd, cmd.Flags())
+// NewProgram gives cmd the flags of client commands, and returns the Program that reads them. It is for a
+// command outside package client that connects to a cluster. --hex, --text and --wide have no effect there, and are hidden.
+func NewProgram(cmd *cobra.Command) *Program {
+	f := &Program{Globals: &Globals{}}
+	f.Globals.AddTo(cmd, cmd.Flags())
 	for _, name := range []string{"hex", "text", "wide"} {
 		cmd.Flags().Lookup(name).Hidden = true
 	}
 	cmd.SetUsageFunc(cmdline.Usage)
 	cmd.SetFlagErrorFunc(cmdline.BadFlag)
-	return s
-}
-
-// Read returns the client's configuration, the time limit of one request, and the value of --write-out. It takes
-// settings that are not on the command line from the environment, and asks for a password if necessary.
-func (s *Settings) Read(cmd *cobra.Command) (spec clientv3.ConfigSpec, timeout time.Duration, writeOut string, err error) {
-	c, err := s.Program.Connector(cmd)
-	if err != nil {
-		return clientv3.ConfigSpec{}, 0, "", err
-	}
-	return c.Spec, c.Timeout, s.Program.Globals.WriteOut, nil
-}
-
-// ConnectionFlags returns the flags of cmd that describe how to reach its cluster, for commands that are
-// printed (ToCluster). Call Read first.
-func (s *Settings) ConnectionFlags(cmd *cobra.Command) []string {
-	return s.Program.Globals.ConnectionFlags(cmd)
+	return f
 }
 
 // SecretFileFlag adds --secret-file to a command that needs no cluster. The function that it returns yields the path,

@@ -77,7 +77,8 @@ func (c *clusterServer) register(ctx context.Context) error {
 		return err
 	}
 	url := c.p.o.AdvertiseURL
-	self := endpoints.Endpoint{Addr: url, Metadata: encodeMetadata()}
+	metadata, _ := json.Marshal(proxyMetadata{Name: hostName()}) // cannot fail for a struct with a string
+	self := endpoints.Endpoint{Addr: url, Metadata: string(metadata)}
 	if err := manager.AddEndpoint(ctx, c.p.o.ResolverPrefix+"/"+url, self, clientv3.WithLease(session.Lease())); err != nil {
 		return err
 	}
@@ -127,11 +128,6 @@ type proxyMetadata struct {
 func hostName() string {
 	name, _ := os.Hostname() // a proxy may have no name
 	return name
-}
-
-func encodeMetadata() string {
-	b, _ := json.Marshal(proxyMetadata{Name: hostName()}) // cannot fail for a struct with a string
-	return string(b)
 }
 
 // MemberList returns the registered proxies, or only this one if none is registered.

@@ -5,11 +5,9 @@ import (
 	"io"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/status"
 )
 
 // frame is a message that is forwarded without decoding.
@@ -37,10 +35,7 @@ func (codec) Unmarshal(data mem.BufferSlice, v any) error {
 
 // forward handles the methods that the proxy does not serve: it passes them on unchanged, with the caller's token.
 func (p *Proxy) forward(_ any, in grpc.ServerStream) error {
-	method, ok := grpc.MethodFromServerStream(in)
-	if !ok {
-		return status.Error(codes.Internal, "the call has no method")
-	}
+	method, _ := grpc.MethodFromServerStream(in) // every stream of a gRPC server has one
 	out, err := p.client.ActiveConnection().NewStream(outgoing(in.Context()),
 		&grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method, grpc.ForceCodecV2(codec{}))
 	if err != nil {

@@ -26,7 +26,7 @@ const (
 const pageBytes = 64 << 20
 
 // Handler returns the HTTP pages. /health, /metrics and /version describe the cluster; /proxy/health and /proxy/metrics
-// describe the proxy. self is a client of the proxy and may be nil.
+// describe the proxy. self is a client of the proxy.
 func (p *Proxy) Handler(self *clientv3.Client, debug bool) http.Handler {
 	members := &http.Client{Transport: &http.Transport{TLSClientConfig: p.o.TLS}}
 	mux := http.NewServeMux()
@@ -81,9 +81,6 @@ func clusterHealth(ctx context.Context, c *clientv3.Client) string {
 // proxyHealth returns why a read or a watch through the proxy itself fails, or
 // "" if both work.
 func proxyHealth(ctx context.Context, self *clientv3.Client) string {
-	if self == nil {
-		return "no connection to proxy"
-	}
 	if reason := clusterHealth(ctx, self); reason != "" {
 		return reason
 	}

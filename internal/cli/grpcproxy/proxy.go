@@ -66,15 +66,14 @@ type Options struct {
 
 // Proxy provides the gRPC services and the HTTP pages.
 type Proxy struct {
-	o        Options
-	client   *clientv3.Client
-	kv       clientv3.KV
-	watcher  clientv3.Watcher
-	decodeKV bool // KV requests are decoded instead of forwarded
-	watch    *watchServer
-	cluster  *clusterServer
-	metrics  *metrics
-	close    []func()
+	o       Options
+	client  *clientv3.Client
+	kv      clientv3.KV
+	watcher clientv3.Watcher
+	watch   *watchServer
+	cluster *clusterServer
+	metrics *metrics
+	close   []func()
 }
 
 // orderingRetryInterval is the pause between two attempts to read from a cluster that does not answer.
@@ -111,7 +110,6 @@ func New(ctx context.Context, client *clientv3.Client, o Options) (*Proxy, error
 		p.kv, client.KV = kv, kv
 		p.close = append(p.close, end)
 	}
-	p.decodeKV = o.Ordering || o.Namespace != "" || o.LeasingPrefix != ""
 	p.watch = newWatchServer(p, clientv3.NewKV(client))
 	p.cluster = newClusterServer(p)
 	return p, nil
@@ -150,7 +148,7 @@ func (p *Proxy) Register(s *grpc.Server) {
 	if p.o.AdvertiseURL != "" {
 		s.RegisterService(onlyMethod(pb.Cluster_ServiceDesc, "MemberList"), p.cluster)
 	}
-	if p.decodeKV {
+	if p.o.Ordering || p.o.Namespace != "" || p.o.LeasingPrefix != "" { // otherwise KV calls are forwarded undecoded
 		pb.RegisterKVServer(s, &kvServer{p: p})
 	}
 	if p.o.Namespace != "" {

@@ -317,13 +317,6 @@ func TestPages(t *testing.T) {
 	if code, _ := page("/debug/pprof/"); code != 404 {
 		t.Errorf("profiles are served unasked: %d", code)
 	}
-	if code, body := func() (int, string) { // without a client of the proxy
-		w := httptest.NewRecorder()
-		p.Handler(nil, false).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/proxy/health", nil))
-		return w.Code, w.Body.String()
-	}(); code != 503 || body != `{"health":"false","reason":"no connection to proxy"}` {
-		t.Errorf("%d %s", code, body)
-	}
 }
 
 // Contradictory settings are refused.

@@ -189,9 +189,7 @@ func (w *sharedWatch) leave(to *watcher) {
 	delete(w.watchers, to)
 	w.updateMetric(before)
 	last := len(w.watchers) == 0 && !w.closed
-	if last {
-		w.closed = true
-	}
+	w.closed = w.closed || last
 	w.mu.Unlock()
 	if last {
 		w.server.unregister(w)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -206,8 +205,7 @@ func (w *watchStream) events(to *watcher, h *pb.ResponseHeader, events []*client
 	w.lastHeader = h
 	m := &pb.WatchResponse{Header: h, WatchId: to.id}
 	size := 0
-	for _, e := range events {
-		event := (*mvccpb.Event)(e)
+	for _, event := range events {
 		n := proto.Size(event)
 		if to.fragment && size > 0 && size+n > fragmentBytes {
 			m.Fragment = true

@@ -2,8 +2,6 @@ package grpcproxy
 
 import (
 	"context"
-	"errors"
-	"io"
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -11,6 +9,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"holdfast/internal/cli/connect"
 )
 
 // watchServer serves Watch. Client watchers with the same keys, options and credentials share one watch of the cluster.
@@ -92,14 +92,7 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 }
 
 func (w *watchStream) receive(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]) error {
-	for {
-		r, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
+	return connect.ReceiveAll(stream, nil, func(r *pb.WatchRequest) error {
 		switch r := r.GetRequestUnion().(type) {
 		case *pb.WatchRequest_CreateRequest:
 			w.create(r.CreateRequest)
@@ -108,7 +101,8 @@ func (w *watchStream) receive(stream grpc.BidiStreamingServer[pb.WatchRequest, p
 		case *pb.WatchRequest_ProgressRequest:
 			w.requestProgress()
 		}
-	}
+		return nil
+	})
 }
 
 // create lets a new watcher join a shared watch, or opens one for it alone if it needs events that were already

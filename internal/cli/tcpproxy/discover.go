@@ -99,10 +99,7 @@ func checkNoLoop(listen string, targets []Target) error {
 		return fmt.Errorf("failed to resolve listen host %s: %w", host, err)
 	}
 	for _, t := range targets {
-		targetHost, targetPort, err := net.SplitHostPort(t.Address)
-		if err != nil {
-			return fmt.Errorf("error parsing endpoint %q: %w", t.Address, err)
-		}
+		targetHost, targetPort, _ := net.SplitHostPort(t.Address) // Targets has checked it
 		addresses, err := net.LookupHost(cmp.Or(targetHost, "localhost"))
 		if err != nil {
 			return fmt.Errorf("failed to resolve endpoint host %s: %w", targetHost, err)

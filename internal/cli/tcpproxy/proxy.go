@@ -126,7 +126,7 @@ func (p *Proxy) dial(ctx context.Context) net.Conn {
 		if r == nil || ctx.Err() != nil {
 			return nil
 		}
-		conn, err := dial(ctx, r.Address)
+		conn, err := dialer.DialContext(ctx, "tcp", r.Address)
 		if err == nil {
 			return conn
 		}
@@ -135,31 +135,26 @@ func (p *Proxy) dial(ctx context.Context) net.Conn {
 	}
 }
 
-func dial(ctx context.Context, address string) (net.Conn, error) {
-	d := net.Dialer{Timeout: dialTimeout}
-	return d.DialContext(ctx, "tcp", address)
-}
+var dialer = net.Dialer{Timeout: dialTimeout}
 
 // pick chooses among the active endpoints with the lowest priority number, by weight or else in turn. Nil means none.
 func (p *Proxy) pick() *remote {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var best []*remote
-	weights := 0
 	for _, r := range p.remotes {
 		switch {
 		case r.inactive.Load() || len(best) > 0 && r.Priority > best[0].Priority:
 			continue
 		case len(best) > 0 && r.Priority < best[0].Priority:
-			best, weights = nil, 0
+			best = nil
 		}
 		best = append(best, r)
-		weights += int(r.Weight)
 	}
 	switch {
 	case len(best) == 0:
 		return nil
-	case weights == 0:
+	case !slices.ContainsFunc(best, func(r *remote) bool { return r.Weight > 0 }):
 		p.next++
 		return best[p.next%len(best)]
 	}
@@ -183,7 +178,7 @@ func (p *Proxy) reactivate(ctx context.Context) {
 	for throttle.Sleep(ctx, p.retryDelay) {
 		inactive := slices.DeleteFunc(slices.Clone(p.remotes), func(r *remote) bool { return !r.inactive.Load() })
 		for _, r := range inactive {
-			conn, err := dial(ctx, r.Address)
+			conn, err := dialer.DialContext(ctx, "tcp", r.Address)
 			if err != nil {
 				p.logger.Warn("failed to activate endpoint (stay inactive for another interval)", zap.String("address", r.Address), zap.Duration("interval", p.retryDelay), zap.Error(err))
 				continue

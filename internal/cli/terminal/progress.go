@@ -121,10 +121,3 @@ func (p *Progress) Suspend(write func() error) error {
 	p.clear()
 	return write()
 }
-
-// PrintIfTerminal prints a line on standard error if that is a terminal. The output for scripts does not change.
-func PrintIfTerminal(cmd *cobra.Command, format string, args ...any) {
-	if IsTerminal(cmd.ErrOrStderr()) {
-		fmt.Fprintf(cmd.ErrOrStderr(), format+"\n", args...)
-	}
-}

@@ -46,7 +46,7 @@ type Colour string
 const (
 	Red    Colour = "31"
 	Green  Colour = "32"
-	yellow Colour = "33"
+	Yellow Colour = "33"
 )
 
 // Paint returns text in a colour if the screen supports colours.
@@ -72,21 +72,6 @@ func (s Screen) Lines(text string) string {
 		return text
 	}
 	return shell.Lines(text)
-}
-
-// ErrorWord returns the first word of an error message of cmd on a stream, in red on a terminal.
-func ErrorWord(cmd *cobra.Command, stream any, word string) string {
-	return ScreenOf(cmd, stream).Paint(Red, word)
-}
-
-// GoodWord returns a word of cmd on a stream that says that all is well, in green on a terminal.
-func GoodWord(cmd *cobra.Command, stream any, word string) string {
-	return ScreenOf(cmd, stream).Paint(Green, word)
-}
-
-// WarningWord returns the first word of a warning of cmd on a stream, in yellow on a terminal.
-func WarningWord(cmd *cobra.Command, stream any, word string) string {
-	return ScreenOf(cmd, stream).Paint(yellow, word)
 }
 
 // IsHoldfast reports whether cmd runs in the program holdfast. Under the names of etcd's tools, commands keep to the

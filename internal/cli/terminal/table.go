@@ -1,6 +1,7 @@
 package terminal
 
 import (
+	"cmp"
 	"io"
 	"slices"
 	"strings"
@@ -94,9 +95,6 @@ func (s Screen) fitTable(header []string, rows [][]string, wide bool) ([]string,
 // wrapCells breaks the cells below the titles in the first row into lines, so that the table is not wider
 // than width, if possible.
 func wrapCells(rows [][]string, width int) {
-	if len(rows) == 0 {
-		return
-	}
 	natural, least := make([]int, len(rows[0])), make([]int, len(rows[0]))
 	for i, title := range rows[0] {
 		if least[i] = max(minColumnWidth, twwidth.Width(title)); title == "ID" {
@@ -152,9 +150,7 @@ func wrapText(text string, width int) string {
 				lastBreak = end
 			}
 		}
-		if lastBreak > 0 {
-			end = lastBreak
-		}
+		end = cmp.Or(lastBreak, end)
 		if end == 0 || len(lines) == maxCellLines-1 {
 			break
 		}

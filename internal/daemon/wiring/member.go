@@ -488,11 +488,6 @@ func (m *Member) auditConfig() auditor.Config {
 			MaxAge: time.Duration(how.MaxAge) * 24 * time.Hour, MaxBackups: how.MaxBackups, LocalTime: how.LocalTime, Compress: how.Compress}}
 }
 
-// RequireVersion returns an error that says what to do if the cluster has an older machine version.
-func (m *Member) RequireVersion(ctx context.Context, version uint32) error {
-	return m.versions.Require(ctx, version)
-}
-
 // Versions returns the tracker of the machine versions of the cluster and its members.
 func (m *Member) Versions() *leadertask.Versions { return m.versions }
 

@@ -1,6 +1,7 @@
 package wiring
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -55,11 +56,8 @@ func (m *Member) publishOnce(ctx context.Context, me command.MemberPublish) erro
 		}
 	}
 	reply, err := m.node.Propose(ctx, command.Command{Kind: command.KindMemberPublish, AuthRevision: command.ByMember, Payload: command.AppendMemberPublish(nil, &me)})
-	if err != nil {
+	if err := cmp.Or(err, reply.Err); err != nil {
 		return err
-	}
-	if reply.Err != nil {
-		return reply.Err
 	}
 	m.o.Logger.Info("published the name and the client URLs of this member", zap.String("name", me.Name), zap.Strings("client-urls", me.ClientURLs),
 		zap.Stringer("member", ident.MemberID(me.ID)))

@@ -52,8 +52,7 @@ func exactTimers(wanted bool) {
 // goroutine between threads, so it reaches all busy ones in time.
 func setTimerSlack() {
 	t := &timers
-	tick := time.NewTicker(exactEvery)
-	defer tick.Stop()
+	tick := time.Tick(exactEvery)
 	for left := exactAfter; ; left-- {
 		t.Lock()
 		slack := t.usual
@@ -67,6 +66,6 @@ func setTimerSlack() {
 		}
 		t.Unlock()
 		_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(slack), 0, 0, 0)
-		<-tick.C
+		<-tick
 	}
 }

@@ -3,6 +3,7 @@ package kubeobject
 import (
 	"encoding/base64"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -87,12 +88,9 @@ func (m wireMessage) get(number protowire.Number) (last wireField) {
 
 // only reports whether m has no other fields than 1, 2 and so on with these types.
 func (m wireMessage) only(types ...protowire.Type) bool {
-	for _, f := range m {
-		if int(f.number) > len(types) || f.typ != types[f.number-1] {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(m, func(f wireField) bool {
+		return int(f.number) > len(types) || f.typ != types[f.number-1]
+	})
 }
 
 // envelope decodes runtime.Unknown: the version and kind in field 1, and the object in field 2.
@@ -185,17 +183,10 @@ func (d *decoder) add(tree map[string]any, f field, w wireField) bool {
 }
 
 func isEmpty(value any) bool {
-	switch v := value.(type) {
-	case string:
-		return v == ""
-	case int64:
-		return v == 0
-	case bool:
-		return !v
-	case map[string]any:
-		return len(v) == 0
+	if m, ok := value.(map[string]any); ok {
+		return len(m) == 0
 	}
-	return value == nil
+	return value == nil || value == "" || value == int64(0) || value == false
 }
 
 // value decodes w as the schema's type typ, and reports whether it is one. A message whose only field is named "="

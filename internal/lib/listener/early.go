@@ -41,7 +41,9 @@ func NewEarly(web *http.Server) *Early {
 // Serve answers on l until End. It returns the listener for the next server, which the caller must always close. Clients
 // speak TLS with the settings of secure, unless that is nil. If plain is true, they may also connect without TLS.
 func (e *Early) Serve(l net.Listener, secure *tls.Config, plain bool) (next net.Listener) {
-	h := newHandover(l)
+	h := &handover{Listener: l, conns: make(chan net.Conn)}
+	h.open, h.end = context.WithCancelCause(context.Background())
+	go h.run()
 	borrowed := &handover{Listener: l, conns: h.conns, first: true}
 	borrowed.open, borrowed.end = context.WithCancelCause(h.open)
 	first := netutil.LimitListener(borrowed, earlyConnections)
@@ -77,13 +79,6 @@ type handover struct {
 	open  context.Context // its cause is the error of Accept
 	end   context.CancelCauseFunc
 	first bool // Close leaves the port open for the next server
-}
-
-func newHandover(l net.Listener) *handover {
-	h := &handover{Listener: l, conns: make(chan net.Conn)}
-	h.open, h.end = context.WithCancelCause(context.Background())
-	go h.run()
-	return h
 }
 
 // run accepts connections until Close.

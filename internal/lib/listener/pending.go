@@ -48,7 +48,7 @@ type pendingConn struct {
 	// The lock of pendingConns guards the fields below.
 	answered bool          // its client got an answer in the handshake
 	since    time.Time     // start of the current wait
-	entry    *list.Element // in waiting; nil while the handshake is computed or queued for that
+	entry    *list.Element // in waiting, except while the handshake is computed or queued for that
 	removed  bool          // it has left or was evicted
 }
 
@@ -152,10 +152,7 @@ func (l *pendingConns) removeLocked(g *pendingConn) {
 		return
 	}
 	g.removed = true
-	if g.entry != nil {
-		l.mu.waiting.Remove(g.entry)
-		g.entry = nil
-	}
+	l.mu.waiting.Remove(g.entry) // does nothing if it is not in the list
 	l.mu.count--
 	if l.mu.byAddress[g.from]--; l.mu.byAddress[g.from] == 0 {
 		delete(l.mu.byAddress, g.from)
@@ -187,10 +184,7 @@ func (l *pendingConns) markAnswered(g *pendingConn) {
 // acquireWorker is called when g's client has sent something. It returns when the handshake may use a processor.
 func (l *pendingConns) acquireWorker(g *pendingConn) {
 	l.mu.Lock()
-	if g.entry != nil {
-		l.mu.waiting.Remove(g.entry)
-		g.entry = nil
-	}
+	l.mu.waiting.Remove(g.entry) // does nothing if it is not in the list
 	l.mu.Unlock()
 	l.workers <- struct{}{}
 }

@@ -19,6 +19,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"holdfast/internal/lib/charset"
@@ -65,13 +66,8 @@ func (b Block) At(err error) error {
 type Blocks []Block
 
 // Of returns the blocks of one kind.
-func (b Blocks) Of(k Kind) (found Blocks) {
-	for _, one := range b {
-		if one.Kind == k {
-			found = append(found, one)
-		}
-	}
-	return found
+func (b Blocks) Of(k Kind) Blocks {
+	return slices.DeleteFunc(slices.Clone(b), func(one Block) bool { return one.Kind != k })
 }
 
 // Read returns all blocks of a file, which must have at least one of the kind wanted. DER content is one block

@@ -21,12 +21,8 @@ func ListenAt(advertised []url.URL) (listen []url.URL) {
 			listen = append(listen, url.URL{Scheme: u.Scheme, Host: net.JoinHostPort("0.0.0.0", u.Port())})
 		}
 	}
-	for _, u := range advertised {
-		if !everywhere[u.Port()] {
-			listen = append(listen, u)
-		}
-	}
-	return listen
+	rest := slices.DeleteFunc(slices.Clone(advertised), func(u url.URL) bool { return everywhere[u.Port()] })
+	return append(listen, rest...)
 }
 
 // Member is a member that was added to a cluster and is to be started.

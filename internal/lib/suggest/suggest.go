@@ -1,23 +1,20 @@
 // Package suggest finds the known name that is closest to a misspelled one.
 package suggest
 
-import (
-	"iter"
-	"strings"
-)
+import "strings"
 
 // maxWordBytes is the length above which a word is not considered a typo.
 const maxWordBytes = 64
 
 // Nearest returns the known name that is closest to word, or "" if none is close. It ignores case and treats
 // underscores as dashes.
-func Nearest(word string, known iter.Seq[string]) string {
+func Nearest(word string, known []string) string {
 	if len(word) > maxWordBytes {
 		return ""
 	}
 	word = strings.ReplaceAll(strings.ToLower(word), "_", "-")
 	best, bestDistance := "", 1+max(2, len(word)/3)
-	for name := range known {
+	for _, name := range known {
 		if d := Distance(word, name); d < bestDistance {
 			best, bestDistance = name, d
 		}

@@ -65,3 +65,13 @@ func Dial(ctx context.Context, s *clientv3.SecureConfig, address string, timeout
 	}
 	return (&tls.Dialer{NetDialer: &net.Dialer{Timeout: timeout}, Config: config}).DialContext(ctx, "tcp", address)
 }
+
+// NewQuietClient returns a client for spec that logs nothing.
+func NewQuietClient(spec *clientv3.ConfigSpec) (*clientv3.Client, error) {
+	config, err := NewClientConfig(spec, zap.NewNop())
+	if err != nil {
+		return nil, err
+	}
+	config.Logger = zap.NewNop()
+	return clientv3.New(*config)
+}

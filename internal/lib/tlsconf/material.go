@@ -134,11 +134,3 @@ func loadPair(certFile, keyFile string, cert, key []byte) (c tls.Certificate, er
 	}
 	return tls.Certificate{}, fmt.Errorf("the certificate %s and the key %s: %w", certFile, keyFile, err)
 }
-
-// leaf returns the certificate to name in the log: the server's, else the client's, else nil.
-func (m *material) leaf() *x509.Certificate {
-	if m.certificate.Leaf != nil {
-		return m.certificate.Leaf
-	}
-	return m.clientCert.Leaf
-}

@@ -9,6 +9,8 @@ import (
 	"weak"
 
 	"go.uber.org/zap"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // openConnections are the connections whose other side has shown a certificate. The pointers are
@@ -77,15 +79,8 @@ func (b *Builder) CloseRevoked(ctx context.Context) {
 	if !b.revokes() {
 		return
 	}
-	ticker := time.NewTicker(checkInterval)
-	defer ticker.Stop()
 	var checked *material
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for throttle.Sleep(ctx, checkInterval) {
 		m := b.current()
 		if m == checked {
 			continue

@@ -9,7 +9,6 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"fmt"
 	"math/big"
 	"net"
@@ -19,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/throttle"
 )
 
 // SelfSigned has the settings for a certificate that a member creates for itself.
@@ -66,16 +66,9 @@ const renewInterval = time.Hour
 // Renew renews the certificate of Make before it expires, until ctx ends. A Builder for these files uses the new one
 // automatically. report is called after each renewal, and after each failure, which is followed by another attempt.
 func (s SelfSigned) Renew(ctx context.Context, report func(error)) {
-	ticker := time.NewTicker(min(renewInterval, s.Valid/12))
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			if _, _, made, err := s.Make(); made || err != nil {
-				report(err)
-			}
+	for throttle.Sleep(ctx, min(renewInterval, s.Valid/12)) {
+		if _, _, made, err := s.Make(); made || err != nil {
+			report(err)
 		}
 	}
 }
@@ -100,10 +93,8 @@ func (s SelfSigned) usable(cert, key string) (*x509.Certificate, crypto.Signer) 
 	if now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
 		return nil, nil
 	}
-	for _, host := range s.Hosts {
-		if leaf.VerifyHostname(host) != nil {
-			return nil, nil
-		}
+	if slices.ContainsFunc(s.Hosts, func(host string) bool { return leaf.VerifyHostname(host) != nil }) {
+		return nil, nil
 	}
 	private, _ := b.current().certificate.PrivateKey.(crypto.Signer)
 	return leaf, private
@@ -114,10 +105,7 @@ const clockSkew = 5 * time.Minute
 
 // make creates a certificate. It uses the key private, or a new one if private is nil.
 func (s SelfSigned) make(certPath, keyPath string, private crypto.Signer) error {
-	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
-	if err != nil {
-		return err
-	}
+	serial := must(rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127)))
 	now := time.Now()
 	template := &x509.Certificate{
 		SerialNumber:          serial,
@@ -145,7 +133,8 @@ func (s SelfSigned) make(certPath, keyPath string, private crypto.Signer) error 
 	}
 	if private == nil {
 		// A crash before the certificate is written leaves files that do not fit, which the next start replaces.
-		if private, err = s.makeKey(keyPath); err != nil {
+		private = must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+		if err := s.write(keyPath, encode("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(private)))); err != nil {
 			return err
 		}
 	}
@@ -153,19 +142,7 @@ func (s SelfSigned) make(certPath, keyPath string, private crypto.Signer) error 
 	if err != nil {
 		return err
 	}
-	return s.write(certPath, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
-}
-
-func (s SelfSigned) makeKey(path string) (crypto.Signer, error) {
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return nil, err
-	}
-	der, err := x509.MarshalPKCS8PrivateKey(private)
-	if err != nil {
-		return nil, err
-	}
-	return private, s.write(path, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
+	return s.write(certPath, encode("CERTIFICATE", der))
 }
 
 // write replaces the file at path. Other users cannot read it; the permissions are set before the content is written.

@@ -231,12 +231,13 @@ func (b *Builder) current() *material {
 		b.o.Logger.Info("the secret file was read and is in use", zap.Stringer("content", m.secrets.Summary()))
 		return m
 	}
-	if m.leaf() == nil {
+	leaf := cmp.Or(m.certificate.Leaf, m.clientCert.Leaf)
+	if leaf == nil {
 		b.o.Logger.Info("the TLS files have changed and are in use for new connections")
 		return m
 	}
 	b.o.Logger.Info("the TLS files have changed and are in use for new connections",
-		zap.String("certificate", describe(m.leaf())), zap.Time("not-after", m.leaf().NotAfter))
+		zap.String("certificate", describe(leaf)), zap.Time("not-after", leaf.NotAfter))
 	return m
 }
 

@@ -78,7 +78,7 @@ func (b *Builder) checkAddress(ctx context.Context, s tls.ConnectionState, from 
 			return nil
 		}
 	}
-	refusal := fmt.Errorf("the client comes from %s, which its certificate (%s) does not name; it names %s", address, describe(leaf), strings.Join(hostsOf(leaf), ", "))
+	refusal := fmt.Errorf("the client comes from %s, which its certificate (%s) does not name; it names %s", address, describe(leaf), strings.Join(HostsOf(leaf), ", "))
 	if failed != nil {
 		return fmt.Errorf("%w (looking the names up: %w)", refusal, failed)
 	}
@@ -119,7 +119,8 @@ func (b *Builder) hasName(ctx context.Context, leaf *x509.Certificate, address s
 	return found.Load(), failed
 }
 
-func hostsOf(leaf *x509.Certificate) []string {
+// HostsOf returns the names and addresses for which a certificate is valid.
+func HostsOf(leaf *x509.Certificate) []string {
 	hosts := slices.Clone(leaf.DNSNames)
 	for _, ip := range leaf.IPAddresses {
 		hosts = append(hosts, ip.String())

@@ -259,7 +259,7 @@ func TestFollow(t *testing.T) {
 			if l := w.leader(); l != nil && l.life.serves() {
 				m := l.life.member()
 				l.life.work(func(ctx context.Context) {
-					if m.RequireVersion(ctx, machine.FollowVersion) == nil {
+					if m.Versions().Require(ctx, machine.FollowVersion) == nil {
 						if f, ok := followers.Load(m.Node()); ok {
 							_ = f.(*follow.Follower).Node.Follow(ctx, &command.Follow{Op: command.FollowBegin, Source: from.member.Node().ClusterID(), Revision: 1, Fence: 77})
 						}

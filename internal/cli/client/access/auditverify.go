@@ -29,11 +29,7 @@ It exits with 0 if every line is as it was written, and with 1 if one is not, if
 		Example: `  audit verify --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
   audit verify /var/log/holdfast/audit.log`,
 		Args: cmdline.Args(cobra.MaximumNArgs(1), "audit verify needs one file or none, and got %d arguments"),
-		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
-			c, err := f.Connector(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: f.Action(func(cmd *cobra.Command, args []string, c *connect.Connector) error {
 			ctx, stop := c.CommandContext(cmd)
 			defer stop()
 			if len(args) == 1 {

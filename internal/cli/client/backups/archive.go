@@ -58,12 +58,12 @@ type archiveCheck struct {
 // ShowArchive prints the state of the cluster's archive. It fails if a member
 // has trouble with the archive, if its latest revision cannot be restored, or
 // if the last restore test has failed.
-func ShowArchive(s *connect.Settings, cmd *cobra.Command) error {
-	c, err := s.Program.Connector(cmd)
+func ShowArchive(f *connect.Program, cmd *cobra.Command) error {
+	c, err := f.Connector(cmd)
 	if err != nil {
 		return err
 	}
-	form := s.Program.Globals.WriteOut
+	form := f.Globals.WriteOut
 	if form != output.Simple && form != output.JSON {
 		return output.UnsupportedFormat(form)
 	}
@@ -156,7 +156,13 @@ func (a *archiveState) fetchContents(c *connect.Connector, cmd *cobra.Command) {
 	if r.Failure != "" {
 		a.Failures = append(a.Failures, archiveFailure{Endpoint: a.Writer, Error: r.Failure})
 	}
-	a.addContents(r)
+	for _, s := range r.Stretches {
+		a.Contents = append(a.Contents, archiveRange{s.FirstRevision, pointTime(s.FirstTime), s.LastRevision, pointTime(s.LastTime)})
+		a.Bytes += s.Bytes
+	}
+	if t := r.Trial; t != nil {
+		a.Trial = &archiveCheck{wholeSecond(t.Time), t.Revision, t.Failure}
+	}
 }
 
 // memberArchive is a member's endpoint and its --archive.
@@ -173,17 +179,6 @@ func (a *archiveState) checkLocations(places []memberArchive) {
 		default:
 			a.Failures = append(a.Failures, archiveFailure{Endpoint: p.endpoint, Error: fmt.Sprintf("its --archive is %s; start all members with the same", p.place)})
 		}
-	}
-}
-
-// addContents takes the restorable ranges, their size and the last restore test from the answer of the member that writes.
-func (a *archiveState) addContents(r *holdfastpb.ArchiveResponse) {
-	for _, s := range r.Stretches {
-		a.Contents = append(a.Contents, archiveRange{s.FirstRevision, pointTime(s.FirstTime), s.LastRevision, pointTime(s.LastTime)})
-		a.Bytes += s.Bytes
-	}
-	if t := r.Trial; t != nil {
-		a.Trial = &archiveCheck{wholeSecond(t.Time), t.Revision, t.Failure}
 	}
 }
 

@@ -1,6 +1,7 @@
 package browse
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
@@ -41,9 +42,7 @@ count. All keys are read, which takes a few seconds for ten million.`,
 			return cmdline.BadArguments("--consistency must be l or s")
 		}
 		r := &holdfastpb.LargestRequest{Delimiter: []byte(delimiter), Limit: limit, Serializable: consistency == "s"}
-		if len(args) == 1 {
-			r.Prefix = []byte(args[0])
-		}
+		r.Prefix = []byte(cmp.Or(args...))
 		return f.Browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *output.Printer) error {
 			progress := terminal.StartProgress(cmd, "reading keys")
 			defer progress.End()

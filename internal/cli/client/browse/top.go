@@ -97,9 +97,7 @@ At a terminal the screen is refreshed until you press Ctrl-C or, on Linux, q. Ot
 			return cmdline.BadArguments("--interval must be 100ms or more")
 		}
 		r := &holdfastpb.BusiestRequest{Delimiter: []byte(delimiter), Limit: limit}
-		if len(args) == 1 {
-			r.Prefix = []byte(args[0])
-		}
+		r.Prefix = []byte(cmp.Or(args...))
 		return f.Browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *output.Printer) error {
 			if !p.Terminal() || os.Getenv("TERM") == "dumb" || p.Format == output.JSON {
 				b, err := fetchTopReport(ctx, client, r)

@@ -29,11 +29,7 @@ func EditCommand(f *connect.Program) *cobra.Command {
 		Long: `Edit the value of a key with the program in VISUAL or EDITOR, or with vi. The value is saved only if nobody has changed
 the key meanwhile. The key keeps its lease. A final line break that the editor adds is left out.`,
 		Args: cmdline.Args(cobra.ExactArgs(1), "edit needs one key, and got %d arguments"),
-		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
-			c, err := f.Connector(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: f.Action(func(cmd *cobra.Command, args []string, c *connect.Connector) error {
 			if f.Globals.WriteOut != output.Simple && cmd.Flags().Changed("write-out") {
 				return output.UnsupportedFormat(f.Globals.WriteOut)
 			}

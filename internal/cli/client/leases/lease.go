@@ -31,16 +31,18 @@ live (TTL) has passed without a keep-alive. Ids are written in hexadecimal.`,
 	return cmd
 }
 
-// leaseID parses the single argument of a command about a lease.
-func leaseID(args []string, usage string) (clientv3.LeaseID, error) {
-	if len(args) != 1 {
-		return 0, cmdline.BadArguments("%s", usage)
-	}
-	id, err := strconv.ParseInt(args[0], 16, 64)
-	if err != nil {
-		return 0, cmdline.BadArguments("bad lease ID arg (%w), expecting ID in Hex", err)
-	}
-	return clientv3.LeaseID(id), nil
+// leaseAction is like cmdline.Action, for a command whose one argument is a lease id in hexadecimal.
+func leaseAction(usage string, do func(*cobra.Command, clientv3.LeaseID) error) func(*cobra.Command, []string) error {
+	return cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		if len(args) != 1 {
+			return cmdline.BadArguments("%s", usage)
+		}
+		id, err := strconv.ParseInt(args[0], 16, 64)
+		if err != nil {
+			return cmdline.BadArguments("bad lease ID arg (%w), expecting ID in Hex", err)
+		}
+		return do(cmd, clientv3.LeaseID(id))
+	})
 }
 
 func leaseGrantCommand(f *connect.Program) *cobra.Command {
@@ -64,11 +66,7 @@ func leaseGrantCommand(f *connect.Program) *cobra.Command {
 
 func leaseRevokeCommand(f *connect.Program) *cobra.Command {
 	cmd := &cobra.Command{Use: "revoke <leaseID>", Short: "Revoke a lease and delete its keys"}
-	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		id, err := leaseID(args, "lease revoke command needs 1 argument")
-		if err != nil {
-			return err
-		}
+	cmd.RunE = leaseAction("lease revoke command needs 1 argument", func(cmd *cobra.Command, id clientv3.LeaseID) error {
 		return f.Call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.Revoke(ctx, id)
 			if err != nil {
@@ -84,11 +82,7 @@ func leaseTimeToLiveCommand(f *connect.Program) *cobra.Command {
 	var keys bool
 	cmd := &cobra.Command{Use: "timetolive <leaseID>", Short: "Show how long a lease has left"}
 	cmd.Flags().BoolVar(&keys, "keys", false, "show the keys of the lease too")
-	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		id, err := leaseID(args, "lease timetolive command needs lease ID as argument")
-		if err != nil {
-			return err
-		}
+	cmd.RunE = leaseAction("lease timetolive command needs lease ID as argument", func(cmd *cobra.Command, id clientv3.LeaseID) error {
 		var opts []clientv3.LeaseOption
 		if keys {
 			opts = append(opts, clientv3.WithAttachedKeys())
@@ -116,11 +110,7 @@ func leaseKeepAliveCommand(f *connect.Program) *cobra.Command {
 	var once bool
 	cmd := &cobra.Command{Use: "keep-alive [--once] <leaseID>", Short: "Keep a lease alive until the command is stopped"}
 	cmd.Flags().BoolVar(&once, "once", false, "renew the lease once and exit")
-	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		id, err := leaseID(args, "lease keep-alive command needs lease ID as argument")
-		if err != nil {
-			return err
-		}
+	cmd.RunE = leaseAction("lease keep-alive command needs lease ID as argument", func(cmd *cobra.Command, id clientv3.LeaseID) error {
 		c, p, err := f.Connect(cmd, output.UsualFormats)
 		if err != nil {
 			return err

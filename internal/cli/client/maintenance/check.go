@@ -114,9 +114,6 @@ func (m *latencies) add(took time.Duration, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err != nil {
-		if m.failures == nil {
-			m.failures = map[string]int{}
-		}
 		m.failures[err.Error()]++
 		return
 	}
@@ -161,7 +158,7 @@ func (m *latencies) printFailures(s *terminal.Writer) bool {
 // write puts values under random keys with all clients concurrently, until next returns false or ctx ends. next is
 // called before each write with its number, and may wait. progress returns the text for the progress display.
 func (c *checker) write(ctx context.Context, keyBytes, valueBytes int, next func(n int) bool, progress func(done int) string) *latencies {
-	m := &latencies{}
+	m := &latencies{failures: map[string]int{}}
 	bar := terminal.NewProgress(c.stderr)
 	puts := make(chan clientv3.Op, c.Clients)
 	// After ctx has ended, current writes may still complete, so that they are deleted with the
@@ -181,8 +178,9 @@ func (c *checker) write(ctx context.Context, keyBytes, valueBytes int, next func
 	}
 	value := strings.Repeat("\x00", valueBytes)
 	for n := 0; ctx.Err() == nil && next(n); n++ {
+		key := fmt.Sprintf("%s%0*x", c.prefix, keyBytes, rand.Uint64())
 		select {
-		case puts <- clientv3.OpPut(randomKey(c.prefix, keyBytes), value):
+		case puts <- clientv3.OpPut(key, value):
 		case <-ctx.Done():
 		}
 		bar.Set("%s", progress(m.succeeded()))
@@ -191,11 +189,6 @@ func (c *checker) write(ctx context.Context, keyBytes, valueBytes int, next func
 	writers.Wait()
 	bar.End()
 	return m
-}
-
-// randomKey returns prefix and a random hexadecimal number, padded to size digits.
-func randomKey(prefix string, size int) string {
-	return fmt.Sprintf("%s%0*x", prefix, size, rand.Uint64())
 }
 
 // cleanupTimeout is the time limit for each step of the cleanup.

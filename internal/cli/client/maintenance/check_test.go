@@ -11,7 +11,7 @@ import (
 
 // TestSpread checks the numbers that check perf uses for its verdict.
 func TestSpread(t *testing.T) {
-	m := &latencies{}
+	m := &latencies{failures: map[string]int{}}
 	for _, ms := range []int{10, 10, 30, 30} {
 		m.add(time.Duration(ms)*time.Millisecond, nil)
 	}

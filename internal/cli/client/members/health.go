@@ -3,7 +3,6 @@ package members
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,6 +13,7 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/lib/parallel"
 )
 
 func endpointHealthCommand(f *connect.Program, cluster *bool) *cobra.Command {
@@ -30,11 +30,7 @@ func endpointHealthCommand(f *connect.Program, cluster *bool) *cobra.Command {
 				return err
 			}
 			all := make([]output.EndpointHealth, len(endpoints))
-			var asked sync.WaitGroup
-			for i, endpoint := range endpoints {
-				asked.Go(func() { all[i] = checkHealth(c, endpoint) })
-			}
-			asked.Wait()
+			parallel.Each(endpoints, func(i int, endpoint string) { all[i] = checkHealth(c, endpoint) })
 			if err := p.Print(output.HealthReply(all)); err != nil {
 				return err
 			}

@@ -101,16 +101,12 @@ func memberRemoveCommand(f *connect.Program) *cobra.Command {
   member remove 8211f1d0f64f3269`,
 	}
 	cmdline.AddYesFlag(cmd)
-	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		id, err := memberArgument(f, cmd, args)
-		if err != nil {
-			return err
-		}
+	cmd.RunE = memberAction(f, func(cmd *cobra.Command, id uint64) error {
 		if err := cmdline.Confirm(cmd, fmt.Sprintf("Member %x can never come back with its data. Remove it?", id)); err != nil {
 			return err
 		}
 		listed := false
-		err = f.Call(cmd, output.WithProtobuf, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
+		err := f.Call(cmd, output.WithProtobuf, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			listed = slices.Contains(listedMembers(ctx, client), id)
 			resp, err := client.MemberRemove(ctx, id)
 			return output.MemberChangeReply(id, "removed from", (*pb.MemberRemoveResponse)(resp)), err
@@ -131,11 +127,7 @@ func memberUpdateCommand(f *connect.Program) *cobra.Command {
 		Example: `  member update 8211f1d0f64f3269 --peer-urls=http://10.0.0.7:2380`,
 	}
 	cmd.Flags().StringVar(&urls, "peer-urls", "", "new peer URLs of the member, separated by commas")
-	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		id, err := memberArgument(f, cmd, args)
-		if err != nil {
-			return err
-		}
+	cmd.RunE = memberAction(f, func(cmd *cobra.Command, id uint64) error {
 		if urls == "" {
 			return cmdline.BadArguments("member peer urls not provided")
 		}
@@ -152,11 +144,7 @@ func memberPromoteCommand(f *connect.Program) *cobra.Command {
 		Use:   "promote <member name or ID>",
 		Short: "Promote a learner to a voting member",
 	}
-	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		id, err := memberArgument(f, cmd, args)
-		if err != nil {
-			return err
-		}
+	cmd.RunE = memberAction(f, func(cmd *cobra.Command, id uint64) error {
 		return f.Call(cmd, output.WithProtobuf, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.MemberPromote(ctx, id)
 			return output.MemberChangeReply(id, "promoted in", (*pb.MemberPromoteResponse)(resp)), err

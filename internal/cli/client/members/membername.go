@@ -17,6 +17,17 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
+// memberAction is like cmdline.Action, for a command whose one argument names a member.
+func memberAction(f *connect.Program, do func(cmd *cobra.Command, id uint64) error) func(*cobra.Command, []string) error {
+	return cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		id, err := memberArgument(f, cmd, args)
+		if err != nil {
+			return err
+		}
+		return do(cmd, id)
+	})
+}
+
 // memberArgument returns the id of the member that the single argument of cmd names.
 func memberArgument(f *connect.Program, cmd *cobra.Command, args []string) (uint64, error) {
 	if len(args) != 1 {

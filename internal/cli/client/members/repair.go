@@ -35,11 +35,7 @@ func memberRepairCommand(f *connect.Program) *cobra.Command {
 	}
 	cmd.Flags().DurationVar(&wait, "wait", time.Hour, "how long it may take")
 	cmd.Args = cmdline.Args(cobra.MaximumNArgs(1), "member repair takes the name or id of one member, or its endpoint as --endpoints")
-	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		connector, err := f.Connector(cmd)
-		if err != nil {
-			return err
-		}
+	cmd.RunE = f.Action(func(cmd *cobra.Command, args []string, connector *connect.Connector) error {
 		ctx, cancel := context.WithTimeout(cmd.Context(), wait)
 		defer cancel()
 		if len(args) == 1 {

@@ -239,11 +239,9 @@ func (r *replacement) checkQuorum(ctx context.Context, s membership) error {
 		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("of the %d voting members, %d must be up apart from the one to replace, but only %d are (no answer from %s at "+
 			"their client URLs): bring one of them back first", voters, need, alive, strings.Join(silent, ", ")))
 	}
-	if voters == 1 && s.new != nil {
-		// The only member of a cluster must be alive until it is replaced, because there is no other majority.
-		if !r.isAlive(ctx, s.old) {
-			return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the cluster has one member, %s, and it does not answer", r.old))
-		}
+	// The only member of a cluster must be alive until it is replaced, because there is no other majority.
+	if voters == 1 && s.new != nil && !r.isAlive(ctx, s.old) {
+		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the cluster has one member, %s, and it does not answer", r.old))
 	}
 	return nil
 }

@@ -25,11 +25,10 @@ import (
 // failbackOptions has the flags of "follow return", the failback: it replays this cluster's changes at an etcd, and
 // then moves the writes there. It undoes a cut-over, in which this cluster took over from an etcd that it had followed.
 type failbackOptions struct {
-	to                []string
-	cert, key, cacert string
-	login             otherLogin
-	hold              time.Duration
-	ready             bool
+	to []string
+	otherLogin
+	hold  time.Duration
+	ready bool
 }
 
 func returnCommand(f *connect.Program) *cobra.Command {
@@ -105,17 +104,14 @@ the cut-over, and waits for that. If this cluster is lost, "follow reopen" opens
 // addTargetFlags adds the flags that say where the etcd is and how to log in there.
 func (o *failbackOptions) addTargetFlags(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&o.to, "to", nil, "members of the etcd, as `host:port` or URL, separated by commas")
-	flags.StringVar(&o.cert, "to-cert", "", "`file` of the client's certificate for the etcd (PEM)")
-	flags.StringVar(&o.key, "to-key", "", "`file` of the client's private key for the etcd (PEM)")
-	flags.StringVar(&o.cacert, "to-cacert", "", "`file` of the trusted CA certificates for the etcd (PEM)")
-	o.login.register(flags, "to", "the user root at the etcd")
+	o.register(flags, "to", "the etcd", "the user root at the etcd")
 }
 
 // targetOptions returns the options of a failback that say how to connect and
 // log in to the etcd at --to, and where progress and warnings go. here is the
 // connector of this cluster, whose time limits also apply to the etcd.
 func (o *failbackOptions) targetOptions(cmd *cobra.Command, here *connect.Connector, progress *terminal.Progress) (failback.Options, error) {
-	credentials, err := o.login.auth(cmd)
+	credentials, err := o.auth(cmd)
 	if err != nil {
 		return failback.Options{}, err
 	}

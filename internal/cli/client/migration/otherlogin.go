@@ -16,15 +16,19 @@ import (
 	"holdfast/internal/lib/charset"
 )
 
-// otherLogin has the flags for the user of a second cluster, such as --to-user.
+// otherLogin has the flags for the user and the certificates at a second cluster, such as --to-user.
 type otherLogin struct {
 	prefix               string
 	user, password, file string
+	cert, key, cacert    string
 }
 
-// register adds the flags with a prefix. whose describes the user.
-func (l *otherLogin) register(flags *pflag.FlagSet, prefix, whose string) {
+// register adds the flags with a prefix. cluster and whose describe the cluster and the user in their help.
+func (l *otherLogin) register(flags *pflag.FlagSet, prefix, cluster, whose string) {
 	l.prefix = prefix
+	flags.StringVar(&l.cert, prefix+"-cert", "", "`file` of the client's certificate for "+cluster+" (PEM)")
+	flags.StringVar(&l.key, prefix+"-key", "", "`file` of the client's private key for "+cluster+" (PEM)")
+	flags.StringVar(&l.cacert, prefix+"-cacert", "", "`file` of the trusted CA certificates for "+cluster+" (PEM)")
 	flags.StringVar(&l.user, prefix+"-user", "", whose+", as `name[:password]`; without a password it is asked for")
 	flags.StringVar(&l.password, prefix+"-password", "", "password of that user; then --"+prefix+"-user holds only the name (variable "+connect.EnvName(connect.EnvPrefixes[0], prefix+"-password")+")")
 	flags.StringVar(&l.file, prefix+"-password-file", "", "`file` with the password of that user")

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,6 +22,7 @@ import (
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/feature/migrate/failback"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/parallel"
 )
 
 func reopenCommand(f *connect.Program) *cobra.Command {
@@ -111,11 +111,7 @@ var errEtcdAnswers = errors.New("an etcd answers")
 // those of an etcd.
 func mustBeSilent(ctx context.Context, c *connect.Connector, endpoints []string) error {
 	answers := make([]error, len(endpoints))
-	var all sync.WaitGroup
-	for i, endpoint := range endpoints {
-		all.Go(func() { answers[i] = probe(ctx, c, endpoint) })
-	}
-	all.Wait()
+	parallel.Each(endpoints, func(i int, endpoint string) { answers[i] = probe(ctx, c, endpoint) })
 	if answers = slices.DeleteFunc(answers, func(err error) bool { return err == errEtcdAnswers }); len(answers) == 0 {
 		return errors.New("nothing was changed, because the members of the lost cluster are not known: name them with --endpoints, " +
 			"by addresses that the etcd does not have, so that this command can check that none answers")

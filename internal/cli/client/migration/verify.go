@@ -1,6 +1,7 @@
 package migration
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,11 +20,10 @@ import (
 )
 
 type verifyOptions struct {
-	against           []string
-	cert, key, cacert string
-	login             otherLogin
-	rev               int64
-	limit             int
+	against []string
+	otherLogin
+	rev   int64
+	limit int
 }
 
 // VerifyCommand returns the command verify.
@@ -47,10 +47,7 @@ It exits with 0 if both hold the same, and with 1 if not.`,
 	}
 	flags := cmd.Flags()
 	flags.StringSliceVar(&o.against, "against", nil, "members of the other cluster, as `host:port` or URL, separated by commas")
-	flags.StringVar(&o.cert, "against-cert", "", "`file` of the client's certificate for the other cluster (PEM)")
-	flags.StringVar(&o.key, "against-key", "", "`file` of the client's private key for the other cluster (PEM)")
-	flags.StringVar(&o.cacert, "against-cacert", "", "`file` of the trusted CA certificates for the other cluster (PEM)")
-	o.login.register(flags, "against", "user at the other cluster")
+	o.register(flags, "against", "the other cluster", "user at the other cluster")
 	flags.Int64Var(&o.rev, "rev", 0, "the revision to compare (0 means the latest that both have)")
 	flags.IntVar(&o.limit, "limit", 100, "how many differences to print")
 	cmd.Args = cmdline.Args(cobra.NoArgs, "verify takes no arguments; specify the other cluster with --against")
@@ -68,7 +65,7 @@ It exits with 0 if both hold the same, and with 1 if not.`,
 		there := *here
 		there.Spec.Endpoints = o.against
 		there.Spec.Secure = &clientv3.SecureConfig{Cert: o.cert, Key: o.key, Cacert: o.cacert, InsecureTransport: true}
-		if there.Spec.Auth, err = o.login.auth(cmd); err != nil {
+		if there.Spec.Auth, err = o.auth(cmd); err != nil {
 			return err
 		}
 		v := verification{limit: o.limit, progress: terminal.NewProgress(cmd.ErrOrStderr())}
@@ -158,9 +155,7 @@ func (v *verification) run(ctx context.Context, rev int64) error {
 	if rev > r.Revision {
 		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("revision %d is not there yet: this cluster is at revision %d, the other at %d", rev, r.Latest[0], r.Latest[1]))
 	}
-	if rev > 0 {
-		r.Revision = rev
-	}
+	r.Revision = cmp.Or(rev, r.Revision)
 	for i := range v.sides {
 		s := &v.sides[i]
 		answer, err := s.count(ctx, r.Revision)

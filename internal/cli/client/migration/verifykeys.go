@@ -115,16 +115,14 @@ func keyDifference(a, b *mvccpb.KeyValue) string {
 	if !bytes.Equal(a.Value, b.Value) {
 		all = append(all, fmt.Sprintf("the value has %d bytes here and %d there, not the same ones", len(a.Value), len(b.Value)))
 	}
-	for _, f := range []struct {
-		name        string
-		here, there int64
-	}{
-		{"create revision", a.CreateRevision, b.CreateRevision}, {"mod revision", a.ModRevision, b.ModRevision}, {"version", a.Version, b.Version},
-	} {
-		if f.here != f.there {
-			all = append(all, fmt.Sprintf("%s %d here and %d there", f.name, f.here, f.there))
+	compare := func(name string, here, there int64) {
+		if here != there {
+			all = append(all, fmt.Sprintf("%s %d here and %d there", name, here, there))
 		}
 	}
+	compare("create revision", a.CreateRevision, b.CreateRevision)
+	compare("mod revision", a.ModRevision, b.ModRevision)
+	compare("version", a.Version, b.Version)
 	if a.Lease != b.Lease {
 		all = append(all, fmt.Sprintf("lease %x here and %x there", a.Lease, b.Lease))
 	}

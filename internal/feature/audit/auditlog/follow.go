@@ -16,7 +16,7 @@ import (
 // Follow goes on after a damaged line or file. In the end it returns the first damage in place of the error of wait.
 func Follow(path string, wait func() error, visit func(text []byte) error) error {
 	t := tail{path: filepath.Clean(path), visit: visit}
-	defer t.close()
+	defer func() { t.file.Close() }()
 	for {
 		if err := t.read(); err != nil {
 			return err
@@ -36,13 +36,6 @@ type tail struct {
 	file      *os.File
 	lines     *lineReader // of file
 	firstLine []byte      // the first line of file
-}
-
-func (t *tail) close() {
-	if t.file != nil {
-		t.file.Close()
-		t.file = nil
-	}
 }
 
 // read visits the lines added since the last call. After a rotation it reads all files again, and skips the lines seen.
@@ -76,7 +69,7 @@ func (t *tail) read() error {
 // is rotated meanwhile, so that the two fit together.
 func (t *tail) open() (rotatedFiles []string, err error) {
 	for {
-		t.close()
+		t.file.Close() // does nothing if it is nil
 		if t.file, err = os.Open(t.path); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err
 		}

@@ -322,11 +322,8 @@ func (a *Auditor) Lines(ctx context.Context, follow bool, send func(text []byte)
 
 // Marks returns the chains that the cluster knows of its members' audit files.
 func (a *Auditor) Marks() []command.ChangelogReader {
-	var marks []command.ChangelogReader
-	for _, r := range a.node.Replica.Machine().ChangelogReaders().List {
-		if r.Purpose == command.ForAudit && r.Lines > 0 {
-			marks = append(marks, r)
-		}
-	}
-	return marks
+	readers := slices.Clone(a.node.Replica.Machine().ChangelogReaders().List)
+	return slices.DeleteFunc(readers, func(r command.ChangelogReader) bool {
+		return r.Purpose != command.ForAudit || r.Lines == 0
+	})
 }

@@ -3,6 +3,7 @@ package activity
 import (
 	"bytes"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -81,10 +82,5 @@ func (r *Reads) Since(moment time.Time) (reads []Read, from time.Time) {
 			from = oldest
 		}
 	}
-	for _, read := range r.mu.ring {
-		if !read.At.Before(from) {
-			reads = append(reads, read)
-		}
-	}
-	return reads, from
+	return slices.DeleteFunc(slices.Clone(r.mu.ring), func(read Read) bool { return read.At.Before(from) }), from
 }

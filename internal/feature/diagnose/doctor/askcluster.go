@@ -5,12 +5,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
+	"holdfast/internal/lib/parallel"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/tlsconf"
 )
@@ -43,15 +42,11 @@ func (f *facts) collectHashes(ctx context.Context, o *Options) {
 			f.hashRev = rev
 		}
 	}
-	var group sync.WaitGroup
-	for _, m := range members {
-		group.Go(func() {
-			m.hash, _ = request(ctx, o, m, "the hash of its keys", func(ctx context.Context) (*clientv3.HashKVResponse, error) {
-				return m.client.HashKV(ctx, m.endpoint, f.hashRev)
-			})
+	parallel.Each(members, func(_ int, m *endpointState) {
+		m.hash, _ = request(ctx, o, m, "the hash of its keys", func(ctx context.Context) (*clientv3.HashKVResponse, error) {
+			return m.client.HashKV(ctx, m.endpoint, f.hashRev)
 		})
-	}
-	group.Wait()
+	})
 	var first *clientv3.HashKVResponse
 	for _, m := range members {
 		if first = cmp.Or(first, m.hash); m.hash != nil && m.hash.CompactRevision != first.CompactRevision {
@@ -87,12 +82,7 @@ func (m *endpointState) rootPasswordEmpty(ctx context.Context, o *Options) (bool
 	spec := o.Spec
 	spec.Auth = nil
 	spec.Endpoints = []string{m.endpoint}
-	config, err := tlsconf.NewClientConfig(&spec, zap.NewNop())
-	if err != nil {
-		return false, err
-	}
-	config.Logger = zap.NewNop()
-	client, err := clientv3.New(*config)
+	client, err := tlsconf.NewQuietClient(&spec)
 	if err != nil {
 		return false, err
 	}

@@ -13,12 +13,12 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"holdfast/internal/lib/parallel"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -35,17 +35,14 @@ func Connection(ctx context.Context, o Options) (found *Finding, permanent bool)
 		return nil, false
 	}
 	cluster := &facts{now: time.Now()}
-	var group sync.WaitGroup
 	for _, endpoint := range o.Spec.Endpoints {
-		m := &endpointState{address: address{endpoint: endpoint}}
-		cluster.endpoints = append(cluster.endpoints, m)
-		group.Go(func() {
-			if m.probe(ctx, &o, config.TLS) {
-				m.scrape(ctx, &o, config.TLS) // its /metrics say whether it has a leader
-			}
-		})
+		cluster.endpoints = append(cluster.endpoints, &endpointState{address: address{endpoint: endpoint}})
 	}
-	group.Wait()
+	parallel.Each(cluster.endpoints, func(_ int, m *endpointState) {
+		if m.probe(ctx, &o, config.TLS) {
+			m.scrape(ctx, &o, config.TLS) // its /metrics say whether it has a leader
+		}
+	})
 	causes := &findingList{connectionFlags: o.ConnectionFlags}
 	permanent = true
 	for _, m := range cluster.endpoints {
@@ -216,10 +213,7 @@ func (m *endpointState) checkServer(certificates []*x509.Certificate, c *tls.Con
 		m.mismatch("certificate-invalid", "", "cause", err.Error())
 	}
 	if host := m.serverName(c); leaf.VerifyHostname(host) != nil {
-		names := slices.Clone(leaf.DNSNames)
-		for _, ip := range leaf.IPAddresses {
-			names = append(names, ip.String())
-		}
+		names := tlsconf.HostsOf(leaf)
 		m.mismatch("certificate-names", "", "host", host, "names", cmp.Or(strings.Join(names, ", "), "no name at all"))
 	}
 }

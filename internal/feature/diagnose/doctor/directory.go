@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,9 +49,7 @@ func Directory(ctx context.Context, path string, o DirectoryOptions) ([]Finding,
 	if o.FS == nil {
 		o.FS, o.Owner = vfs.Default, directory.Owner
 	}
-	if o.Limits == (Limits{}) {
-		o.Limits = DefaultLimits()
-	}
+	o.Limits = cmp.Or(o.Limits, DefaultLimits())
 	d := &directoryCheck{DirectoryOptions: o, ctx: ctx, path: path}
 	d.run()
 	return d.sorted(), ctx.Err()
@@ -64,7 +63,9 @@ func (d *directoryCheck) run() {
 	}
 	dir, err := datadir.Open(d.FS, d.path, datadir.Options{ReadOnly: true, Keys: datadir.KeyOptions{Ring: d.Keys, Optional: true}})
 	if errors.Is(err, datadir.ErrMissing) || errors.Is(err, datadir.ErrNotDirectory) || err == nil && dir.Fresh() {
-		d.addNeighbours()
+		if near := datadir.Neighbours(d.FS, d.path, nil); near != nil {
+			d.add("data-nearby", "path", d.path, "paths", enumerate(near))
+		}
 	}
 	if err != nil {
 		d.addError(err)
@@ -126,13 +127,6 @@ func (d *directoryCheck) checkStart(dir *datadir.Dir) {
 	s := survey.Settings{URLs: facts.Refusal.URLs, Peers: facts.Witnesses, Force: facts.Refusal.URLs != nil}
 	if v := survey.Decide(facts, s, nil); v.Action == survey.Refuse {
 		d.add("start-refused", "path", d.path, "cause", v.Why)
-	}
-}
-
-// addNeighbours names the directories with data near a path that has none.
-func (d *directoryCheck) addNeighbours() {
-	if near := datadir.Neighbours(d.FS, d.path, nil); near != nil {
-		d.add("data-nearby", "path", d.path, "paths", enumerate(near))
 	}
 }
 
@@ -290,7 +284,24 @@ func (d *directoryCheck) checkContent(db *store.DB) error {
 	if err != nil {
 		return err
 	}
-	return d.checkValueSizes(kv)
+	view, err := kv.View()
+	if err != nil {
+		return err
+	}
+	var large []largeValue
+	seen := map[string]bool{}
+	err = view.EachVersion(d.ctx, func(row mvcc.Row, _ uint32) error {
+		if size := int64(len(row.Value())); size > int64(d.Limits.ValueBytes) && !seen[string(row.Key())] {
+			seen[string(row.Key())] = true
+			large = keepLarge(large, string(row.Key()), size, d.Limits)
+		}
+		return nil
+	})
+	if err := errors.Join(err, view.Close()); err != nil {
+		return err
+	}
+	checkValues(&d.findingList, large, d.Limits)
+	return nil
 }
 
 // CheckStore reads the keys, users and leases of a stopped member, and calls report for each inconsistency. It returns the keys.
@@ -317,25 +328,4 @@ func CheckStore(ctx context.Context, db *store.DB, report func(problem string)) 
 		return nil, err
 	}
 	return kv, machine.CheckLeases(ctx, leases, kv, report)
-}
-
-func (d *directoryCheck) checkValueSizes(kv *mvcc.Store) error {
-	view, err := kv.View()
-	if err != nil {
-		return err
-	}
-	var large []largeValue
-	seen := map[string]bool{}
-	err = view.EachVersion(d.ctx, func(row mvcc.Row, _ uint32) error {
-		if size := int64(len(row.Value())); size > int64(d.Limits.ValueBytes) && !seen[string(row.Key())] {
-			seen[string(row.Key())] = true
-			large = keepLarge(large, string(row.Key()), size, d.Limits)
-		}
-		return nil
-	})
-	if err := errors.Join(err, view.Close()); err != nil {
-		return err
-	}
-	checkValues(&d.findingList, large, d.Limits)
-	return nil
 }

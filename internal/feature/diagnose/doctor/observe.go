@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -21,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/parallel"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -148,32 +148,24 @@ func (f *facts) askable() []*endpointState {
 // Cluster examines a running cluster. It returns an error only for unusable settings, or that of ctx.
 func Cluster(ctx context.Context, o Options) (*Summary, error) {
 	o.Timeout = cmp.Or(o.Timeout, 5*time.Second)
-	if o.Limits == (Limits{}) {
-		o.Limits = DefaultLimits()
-	}
-	f, err := collectFacts(ctx, &o)
-	if err != nil {
-		return nil, err
-	}
-	return summarize(f), nil
-}
-
-// collectFacts questions the given endpoints, then those that members advertise, then the cluster as a whole.
-func collectFacts(ctx context.Context, o *Options) (*facts, error) {
-	f, err := observeMembers(ctx, o)
+	o.Limits = cmp.Or(o.Limits, DefaultLimits())
+	f, err := observeMembers(ctx, &o)
 	if err != nil {
 		return nil, err
 	}
 	defer f.close()
-	f.refreshTerms(ctx, o)
+	f.refreshTerms(ctx, &o)
 	if !o.Quick {
-		f.collectHashes(ctx, o)
-		f.queryClusterData(ctx, o)
+		f.collectHashes(ctx, &o)
+		f.queryClusterData(ctx, &o)
 		if slices.ContainsFunc(f.memberKeys(), hasKey) {
-			f.askArchiveKeys(ctx, o)
+			f.askArchiveKeys(ctx, &o)
 		}
 	}
-	return f, ctx.Err()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	return summarize(f), nil
 }
 
 // close closes the clients of the endpoints.
@@ -187,14 +179,13 @@ func (f *facts) close() {
 
 // observeMembers questions the given endpoints and those that members advertise. The caller must close the result.
 func observeMembers(ctx context.Context, o *Options) (*facts, error) {
-	spec := o.Spec
-	config, err := tlsconf.NewClientConfig(&spec, zap.NewNop())
+	config, err := tlsconf.NewClientConfig(&o.Spec, zap.NewNop())
 	if err != nil {
 		return nil, err
 	}
 	config.Logger = zap.NewNop() // problems are reported as findings
 	f := &facts{limits: o.Limits, connectionFlags: o.ConnectionFlags, now: time.Now()}
-	for _, endpoint := range spec.Endpoints {
+	for _, endpoint := range o.Spec.Endpoints {
 		f.endpoints = append(f.endpoints, &endpointState{address: address{endpoint: endpoint}})
 	}
 	f.observe(ctx, o, config, f.endpoints)
@@ -238,11 +229,7 @@ func (f *facts) addAdvertised(quick bool) (added []*endpointState) {
 
 // observe examines endpoints concurrently.
 func (f *facts) observe(ctx context.Context, o *Options, config *clientv3.Config, endpoints []*endpointState) {
-	var group sync.WaitGroup
-	for _, m := range endpoints {
-		group.Go(func() { m.observe(ctx, o, *config) })
-	}
-	group.Wait()
+	parallel.Each(endpoints, func(_ int, m *endpointState) { m.observe(ctx, o, *config) })
 }
 
 // observe fills m with what one endpoint tells. After the connection and /metrics it asks for the overview, Holdfast's single

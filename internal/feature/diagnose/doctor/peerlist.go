@@ -25,11 +25,7 @@ var peerListConditions = []Condition{
 
 // checkPeerLists compares the lists of the members with each other and with the membership.
 func (f *facts) checkPeerLists(r *findingList, members []*endpointState) {
-	var known []*endpointState
 	for _, m := range members {
-		if m.details != nil {
-			known = append(known, m)
-		}
 		if cause := m.details.GetPeersError(); cause != "" {
 			r.add("peers-unreadable", "endpoint", m.endpoint, "cause", cause)
 		}
@@ -37,6 +33,7 @@ func (f *facts) checkPeerLists(r *findingList, members []*endpointState) {
 			r.add("removed-files", "path", fmt.Sprintf("%s on the machine of %s", path, f.nameAt(m)))
 		}
 	}
+	known := slices.DeleteFunc(slices.Clone(members), func(m *endpointState) bool { return m.details == nil })
 	lists, text := groupBy(known, func(m *endpointState) string { return cmp.Or(strings.Join(m.details.Peers, ","), "none") })
 	if len(lists) > 1 {
 		r.add("peers-differ", "lists", text)

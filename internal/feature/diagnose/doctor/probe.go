@@ -67,7 +67,7 @@ func (a address) isLoopback() bool {
 		return true
 	}
 	ip := net.ParseIP(a.hostname())
-	return ip != nil && (ip.IsLoopback() || ip.IsUnspecified())
+	return ip.IsLoopback() || ip.IsUnspecified()
 }
 
 func (a address) dial(ctx context.Context) (net.Conn, error) {

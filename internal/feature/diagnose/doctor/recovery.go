@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/internal/lib/shell"
@@ -106,13 +107,8 @@ func (f *facts) votes() (voters int, missing []string) {
 // hasQuorum reports whether any member has a quorum.
 func (f *facts) hasQuorum() bool { return slices.ContainsFunc(f.endpoints, (*endpointState).hasQuorum) }
 
-// enumerate joins words as a sentence does.
-func enumerate(words []string) string {
-	if len(words) < 2 {
-		return strings.Join(words, "")
-	}
-	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
-}
+// enumerate returns "a", "a and b", or "a, b and c".
+func enumerate(words []string) string { return english.WordSeries(words, "and") }
 
 // addNoQuorum adds the finding id, with the steps to recover from a lost majority as its advice. They name the missing members,
 // the survivor with the most complete log, and members in quarantine (with damaged data), which must not be used. pairs are

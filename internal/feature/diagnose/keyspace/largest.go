@@ -29,10 +29,8 @@ func (s *Source) Largest(ctx context.Context, prefix, delimiter []byte, limit in
 		var f Stats
 		f.add(row)
 		t.add(row.Key(), f)
-		if n := (Name{Exact: true}); values.wants(int64(len(row.Key()) + len(row.Value()))) {
-			n.Name = bytes.Clone(row.Key())
-			n.add(row)
-			values.insert(n)
+		if values.wants(f.Bytes) {
+			values.insert(Name{Name: bytes.Clone(row.Key()), Stats: f, Exact: true})
 		}
 		return true
 	}, func(progress Progress) error {

@@ -6,6 +6,8 @@ import (
 	"sort"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
@@ -101,12 +103,8 @@ func prefixInterval(prefix []byte) command.Interval {
 
 // prefixEnd returns the lowest key above all that begin with prefix, or nil if there is none.
 func prefixEnd(prefix []byte) []byte {
-	for i := len(prefix) - 1; i >= 0; i-- {
-		if prefix[i] < 0xff {
-			end := bytes.Clone(prefix[:i+1])
-			end[i]++
-			return end
-		}
+	if end := clientv3.GetPrefixRangeEnd(string(prefix)); end != "\x00" {
+		return []byte(end)
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ func level(t *testing.T, k *Copier, c *clientv3.Client) {
 	latest := servertest.Revision(t, c)
 	servertest.WaitFor(t, "the file to be current", func() bool {
 		s := k.Status()
-		return int64(s.Revision) >= latest && s.Proved > 0
+		return int64(s.Revision) >= latest && !s.ProvedAt.IsZero()
 	})
 }
 

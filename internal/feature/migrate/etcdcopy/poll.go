@@ -209,7 +209,7 @@ func (s *session) verifyHash(ctx context.Context, r *source.Remote) error {
 	}
 	s.proved = time.Now()
 	s.Logger.Info("the file is equal to the cluster", zap.Int64("revision", int64(at)), zap.String("hash", fmt.Sprintf("%08x", hash)))
-	s.updateStatus(func(status *Status) { status.Proved, status.ProvedAt = at, s.proved })
+	s.updateStatus(func(status *Status) { status.ProvedAt = s.proved })
 	return nil
 }
 

@@ -35,12 +35,7 @@ func NewSource(spec clientv3.ConfigSpec, logger *zap.Logger) (*source.Source, er
 	o.Dial = func(u url.URL) (grpc.ClientConnInterface, error) {
 		one := spec
 		one.Endpoints = []string{given[u.String()]}
-		config, err := tlsconf.NewClientConfig(&one, zap.NewNop())
-		if err != nil {
-			return nil, err
-		}
-		config.Logger = zap.NewNop()
-		client, err := clientv3.New(*config)
+		client, err := tlsconf.NewQuietClient(&one)
 		if err != nil {
 			return nil, err
 		}

@@ -21,8 +21,7 @@ type Status struct {
 
 	Copied, ToCopy int64 // bytes of a snapshot that is on its way
 
-	Proved   ident.Revision // at which the hash of the file was last equal to that of the cluster
-	ProvedAt time.Time
+	ProvedAt time.Time // when the hash of the file was last equal to that of the cluster
 
 	level time.Time // when the file was last level with the cluster, as far as is known
 }

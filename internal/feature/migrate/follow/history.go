@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -140,9 +141,7 @@ func (f *Follower) page(ctx context.Context, from []byte, rev ident.Revision) (k
 		return nil, nil, 0, err
 	}
 	defer view.Close()
-	if at = rev; at == 0 {
-		at = view.Revision()
-	}
+	at = cmp.Or(rev, view.Revision())
 	bytes := 0
 	err = view.EachKey(ctx, command.NewInterval(from, source.AllKeys), at, func(row mvcc.Row) error {
 		if len(kvs) == pageKeys || bytes >= pageBytes {

@@ -94,9 +94,7 @@ func (f *Follower) syncPermissions(ctx context.Context, now *machine.Following, 
 		return err
 	}
 	if here := f.Node.Auth().Snapshot(); passwords != nil || !lists.same(here) || lists.version.revision > here.Revision() {
-		if passwords == nil {
-			passwords = here
-		}
+		passwords = cmp.Or(passwords, here)
 		if err := f.Node.ProposeMetadata(ctx, &command.SourceMetadata{Epoch: now.Epoch, Users: lists.records(passwords)}); err != nil {
 			return err
 		}

@@ -69,7 +69,8 @@ var ErrInsecure = errors.New("the connection would not be encrypted")
 func New(o Options) (*Source, error) {
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	for _, u := range o.Endpoints {
-		if u.Scheme != "https" && !o.Insecure && !isLocal(u.Hostname()) {
+		local := u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()
+		if u.Scheme != "https" && !o.Insecure && !local {
 			return nil, fmt.Errorf("%w: %s is on another machine and has no TLS; use https://, or allow it with --follow-insecure", ErrInsecure, u.String())
 		}
 	}
@@ -82,11 +83,6 @@ func New(o Options) (*Source, error) {
 		return nil, err
 	}
 	return s, nil
-}
-
-func isLocal(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
 // Password reads the password file.

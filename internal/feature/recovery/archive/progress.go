@@ -118,9 +118,7 @@ func (tl *Timeline) readRanges(ctx context.Context, p Progress) (ranges []Range,
 // Union sorts ranges, joins those that overlap, and cuts off what lies before from.
 func Union(ranges []Range, from Position) (joined []Range) {
 	for _, s := range slices.SortedFunc(slices.Values(ranges), func(a, b Range) int { return a.First.Compare(b.First) }) {
-		if s.First.Before(from) {
-			s.First = from
-		}
+		s.First = maxPosition(s.First, from)
 		switch n := len(joined); {
 		case s.Last.Before(s.First): // it lies wholly before from
 		case n == 0 || joined[n-1].Last.Before(s.First):

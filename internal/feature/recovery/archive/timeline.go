@@ -155,7 +155,7 @@ func (e *FileError) Unwrap() error { return e.Err }
 // newer format. Any other failure says nothing about the file.
 func UnusableFile(err error) (File, bool) {
 	e, ok := errors.AsType[*FileError](err)
-	if !ok || !errors.Is(e, ErrDamaged) && !errors.Is(e, ErrNewer) && !errors.Is(e, objstore.ErrNotFound) {
+	if !ok || !isDamage(e) && !errors.Is(e, objstore.ErrNotFound) {
 		return File{}, false
 	}
 	return e.File, true

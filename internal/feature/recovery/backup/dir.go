@@ -45,10 +45,8 @@ type Chain []File
 
 // Usable returns the files of the chain before the first unusable one.
 func (c Chain) Usable() Chain {
-	for i := range c {
-		if c[i].Problem != nil {
-			return c[:i]
-		}
+	if i := slices.IndexFunc(c, func(f File) bool { return f.Problem != nil }); i >= 0 {
+		return c[:i]
 	}
 	return c
 }
