@@ -21,6 +21,8 @@ const (
 	noWatcher = -1
 	// queueMessages and queueBytes limit the queue for a client that does not read.
 	queueMessages, queueBytes = 10_000, 64 << 20
+	// queueGrace is how long the queue may exceed queueBytes. One revision alone can be larger.
+	queueGrace = 10 * time.Second
 	// fragmentBytes is the approximate size limit of a message if the client accepts fragments.
 	fragmentBytes = 1 << 20
 )
@@ -37,6 +39,7 @@ type watchStream struct {
 	nextID   int64
 	queue    []*pb.WatchResponse
 	bytes    int
+	hadRoom  time.Time // when a response last found the queue within queueBytes
 	failure  error
 
 	// A request for progress is answered when every watcher in awaited has reported a revision. The answer concerns all
@@ -53,9 +56,12 @@ func (w *watchStream) send(r *pb.WatchResponse) {
 	if w.closed || w.failure != nil {
 		return
 	}
+	if w.bytes <= queueBytes {
+		w.hadRoom = time.Now()
+	}
 	w.queue = append(w.queue, r)
 	w.bytes += proto.Size(r)
-	if len(w.queue) > queueMessages || w.bytes > queueBytes {
+	if len(w.queue) > queueMessages || time.Since(w.hadRoom) > queueGrace {
 		w.queue, w.failure = nil, status.Error(codes.ResourceExhausted, "the client does not read its events; watch again from the last revision it has seen")
 	}
 	wakeup.Signal(w.ready)
