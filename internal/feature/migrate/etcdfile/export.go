@@ -174,7 +174,7 @@ func (e *exporter) write(path string) (size int64, err error) {
 		return 0, fmt.Errorf("make %s: %w", path, err)
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	w := &fileWriter{ctx: e.ctx, db: db, room: e.Room}
+	w := &fileWriter{ctx: e.ctx, db: db, room: e.Room, mapped: reading{db: db}}
 	if w.tx, err = db.Begin(true); err != nil {
 		return 0, err
 	}
@@ -204,7 +204,8 @@ type fileWriter struct {
 	db     *bolt.DB
 	tx     *bolt.Tx
 	bytes  int
-	values []byte // of the transaction
+	values []byte  // of the transaction
+	mapped reading // each transaction reads the last pages again
 	room   func(bytes int64) error
 }
 
@@ -213,9 +214,11 @@ func (w *fileWriter) commit() (err error) {
 	if err := cmp.Or(w.ctx.Err(), w.room(2*int64(w.bytes))); err != nil { // pages may be half empty
 		return err
 	}
+	w.mapped.size = w.tx.Size()
 	if err := w.tx.Commit(); err != nil {
 		return err
 	}
+	w.mapped.add(w.bytes)
 	w.bytes, w.values = 0, w.values[:0]
 	w.tx, err = w.db.Begin(true)
 	return err
