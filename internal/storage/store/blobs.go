@@ -26,7 +26,11 @@ const (
 	// LargeValueBytes is the size from which a value goes into a blob file.
 	LargeValueBytes = 8 << 10
 	// blobDepth is how many blob files may have values of one key range. A merge that finds more copies the values.
-	blobDepth = 48
+	// Copying pays only for small files, so one more is allowed for each bytesPerDepth of all blob files. With up to
+	// maxBlobDepth, the files of a scan stay open.
+	blobDepth     = 48
+	bytesPerDepth = 2 << 20
+	maxBlobDepth  = DefaultMaxOpenFiles / 2
 	// wideTables is the number of tables above which a merge leaves that to later, smaller ones. Pebble limits a merge of
 	// level 0 by its tables alone. With their values it may have gigabytes, and writes would wait until it ends.
 	wideTables = 48
@@ -55,7 +59,7 @@ func (a *monitor) blobPolicy() pebble.ValueSeparationPolicy {
 	case a.wide.Load() > 0:
 		p.MaxBlobReferenceDepth = math.MaxInt32
 	case !a.disk.wasScarce.Load():
-		p.MaxBlobReferenceDepth = blobDepth
+		p.MaxBlobReferenceDepth = min(blobDepth+int(a.blobBytes.Load()/bytesPerDepth), maxBlobDepth)
 	}
 	return p
 }

@@ -242,6 +242,21 @@ func TestWideMergesCopyNoValues(t *testing.T) {
 	}
 }
 
+// A larger store allows more overlapping blob files before a merge copies values.
+func TestDepthGrowsWithBlobs(t *testing.T) {
+	fs := vfs.NewMem()
+	mustAll(t, Create(fs, "data/store", testIdentity, nil))
+	db := testOpen(t, fs, Options{ManualCompactions: true})
+	defer db.Close(false)
+	db.UseBlobs()
+	value := make([]byte, 3*bytesPerDepth)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
+	mustAll(t, db.Set(filledKey(0), value, pebble.NoSync), db.Flush())
+	if bytes, depth := db.Usage(), db.monitor.blobPolicy().MaxBlobReferenceDepth; depth != blobDepth+3 {
+		t.Errorf("a store of %d bytes has the depth %d", bytes, depth)
+	}
+}
+
 // On a scarce disk a merge copies values. The store then asks for Tidy, which frees the old copies.
 func TestScarceDiskAsksForTidy(t *testing.T) {
 	disk := newSmallDisk(100 << 20)

@@ -30,9 +30,10 @@ type monitor struct {
 	stallWrites atomic.Uint64 // writes to tables while stalled was set
 	disk        diskSpace
 	spans       spans
-	blobs       atomic.Bool  // large values go into blob files
-	copying     atomic.Int32 // number of callers that want merges to copy the values of blob files
-	wide        atomic.Int32 // running merges of more than wideTables tables
+	blobs       atomic.Bool   // large values go into blob files
+	copying     atomic.Int32  // number of callers that want merges to copy the values of blob files
+	blobBytes   atomic.Uint64 // of all blob files, at the last call of DB.Usage
+	wide        atomic.Int32  // running merges of more than wideTables tables
 
 	flushBlobErr, mergeBlobErr atomic.Pointer[error] // see output
 

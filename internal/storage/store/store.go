@@ -271,7 +271,12 @@ func (db *DB) Debt() Debt {
 func (d Debt) NearStall() bool { return d.Memtables >= 4 || d.Sublevels > l0StopWrites/4*3 }
 
 // Usage returns the size of the store on disk in bytes, including obsolete files that are not removed yet.
-func (db *DB) Usage() uint64 { return usage(db.Metrics()) }
+// The owner should call it after flushes, because merges adapt to the size.
+func (db *DB) Usage() uint64 {
+	m := db.Metrics()
+	db.monitor.blobBytes.Store(m.BlobFiles.LiveSize)
+	return usage(m)
+}
 
 // usage corrects Pebble's sum, in which Local.LiveSize lacks the blob files that the store was opened with.
 func usage(m *pebble.Metrics) uint64 {
