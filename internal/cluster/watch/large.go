@@ -54,7 +54,7 @@ func (c *catchUp) readLarge(ctx context.Context, view *mvcc.View, rev ident.Revi
 			return
 		}
 		needsAll := slices.ContainsFunc(groups, func(g *group) bool { return g.found.inMemory })
-		if read.bytes += eventCost; needsAll || read.bytes <= c.hub.o.HistoryBytes {
+		if read.bytes += eventCost; needsAll || read.bytes+c.hub.counts.historyBytes.Load() <= c.hub.o.HistoryBytes {
 			last.wire.Store(new(bytes.Clone(wire)))
 			last.wirePrevKV.Store(new(bytes.Clone(wirePrevKV)))
 			read.bytes += int64(len(wire) + len(wirePrevKV))

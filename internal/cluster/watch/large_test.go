@@ -112,3 +112,29 @@ func TestPieceSkipsOtherChanges(t *testing.T) {
 		t.Errorf("the watcher got %v", got.changes)
 	}
 }
+
+// Clients that resume at a huge revision one after another, and do not read, share one limit of memory.
+func TestStoppedReadersShareTheLimit(t *testing.T) {
+	const limit = 1 << 20
+	w := newWorld(t, mvcc.Options{}, Options{ChunkBytes: limit, HistoryBytes: limit})
+	var keys []string
+	for i := range 100 {
+		keys = append(keys, fmt.Sprint("k", i))
+	}
+	w.do(w.put(strings.Repeat("v", limit/50), keys...))
+	w.do(w.remove(span("k", "l")))
+	for range 5 {
+		s := w.reader(t).stream
+		s.TakesPieces = true
+		s.Watch(Request{Interval: span("k", "l"), Start: w.kv.Revision(), PrevKV: true})
+		if _, err := (&catchUp{hub: w.hub}).step(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if held := w.hub.counts.historyBytes.Load(); held < limit || held > 2*limit {
+		t.Errorf("five readers hold %d bytes", held)
+	}
+	for w.db.Metrics().Snapshots.Count > 0 { // the views close by themselves
+		runtime.Gosched()
+	}
+}
