@@ -61,6 +61,14 @@ var (
 		{"compare and put", usual, 100, (*dataset).update},
 		{"delete prefix", fromIndex, 1, func(d *dataset) error { return d.remove("/bench/") }},
 	}
+	// inlineWorkloads scan keys whose values are just too small for blob files.
+	inlineWorkloads = []workload{
+		{"load", usual, 1, func(d *dataset) error { return d.put("/bench/", d.keys, 0) }},
+		{"keys only", fromIndex, often, ranging(&pb.RangeRequest{KeysOnly: true})},
+		{"put and count", fromIndex, 10, (*dataset).putAndCount},
+		{"delete prefix", fromIndex, 1, func(d *dataset) error { return d.remove("/bench/") }},
+		{"list deleted keys", fromIndex, 10, calling("KV/Range", everything())},
+	}
 	leasedWorkloads = []workload{
 		{"grant", 0, 1, (*dataset).grant},
 		{"load", usual, 1, func(d *dataset) error { return d.put("/bench/", d.keys, costLease) }},
@@ -121,6 +129,7 @@ func costRows() []row {
 			row{name: "cost-" + name, measure: costs(workloads, divisor, sizes), extra: true})
 	}
 	add("1kB", valueWorkloads, 1, 1000)
+	add("6kB", inlineWorkloads, 1, 6000)
 	add("100kB", valueWorkloads, 1, 100_000)
 	add("1400kB", valueWorkloads, 1, 1_400_000)
 	add("mixed", valueWorkloads, 1, 100, 300, 300, 1000, 1000, 4000, 60_000)
@@ -270,6 +279,13 @@ func (d *dataset) update() error {
 	i := rand.New(d.random).IntN(d.keys)
 	exists := &pb.Compare{Key: costKey("/bench/", i), Target: pb.Compare_MOD, Result: pb.Compare_GREATER, TargetUnion: &pb.Compare_ModRevision{}}
 	_, err := d.Txn(d.ctx, &pb.TxnRequest{Compare: []*pb.Compare{exists}, Success: []*pb.RequestOp{d.putOp("/bench/", i, 0)}})
+	return err
+}
+
+func (d *dataset) putAndCount() error {
+	count := everything()
+	count.CountOnly = true
+	_, err := d.Txn(d.ctx, &pb.TxnRequest{Success: []*pb.RequestOp{d.putOp("/bench/", 0, 0), {Request: &pb.RequestOp_RequestRange{RequestRange: count}}}})
 	return err
 }
 
