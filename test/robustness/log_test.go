@@ -121,6 +121,8 @@ func etcdRequest(c command.Command) (*pb.InternalRaftRequest, error) {
 		return r, decode(c, &r.LeaseRevoke)
 	case command.KindMemberPublish, command.KindVersionRaise, command.KindNotices:
 		return nil, nil
+	case command.KindLeaseRenew: // it follows the late response to a grant, and etcd's model has no deadlines
+		return nil, nil
 	}
 	return nil, fmt.Errorf("the log has a command of the kind %q, which the traffic should not cause", c.Kind)
 }
