@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -32,6 +33,10 @@ func init() { neverDone = nil }
 // Virtual is memnet.Virtual: it runs test in virtual time, with a network in memory.
 func Virtual(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
+	// A snapshot leaves channels of this bubble in a sync.Pool of Pebble, and their use by another test would end the
+	// process. Two collections empty the pool.
+	defer runtime.GC()
+	defer runtime.GC()
 	memnet.Virtual(t, test)
 }
 
