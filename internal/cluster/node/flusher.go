@@ -65,7 +65,7 @@ func (k *flusher) checkLog() error {
 	}
 	applied := k.node.applied.Load().Position.Index
 	if durable.Index != k.durable || !k.node.Space.ample() {
-		k.node.Space.storeBytes.Store(h.DB.Usage())
+		k.node.Space.storeBytes.Store(h.DB.Measure())
 	}
 	// A store that was fetched anew can be older. The log still holds what follows it.
 	if durable.Index != k.durable || durable.Index == applied {

@@ -252,7 +252,7 @@ func TestDepthGrowsWithBlobs(t *testing.T) {
 	value := make([]byte, 3*bytesPerDepth)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
 	mustAll(t, db.Set(filledKey(0), value, pebble.NoSync), db.Flush())
-	if bytes, depth := db.Usage(), db.monitor.blobPolicy().MaxBlobReferenceDepth; depth != blobDepth+3 {
+	if bytes, depth := db.Measure(), db.monitor.blobPolicy().MaxBlobReferenceDepth; depth != blobDepth+3 {
 		t.Errorf("a store of %d bytes has the depth %d", bytes, depth)
 	}
 }

@@ -32,7 +32,7 @@ type monitor struct {
 	spans       spans
 	blobs       atomic.Bool   // large values go into blob files
 	copying     atomic.Int32  // number of callers that want merges to copy the values of blob files
-	blobBytes   atomic.Uint64 // of all blob files, at the last call of DB.Usage
+	blobBytes   atomic.Uint64 // of all blob files, at the last call of DB.Measure
 	wide        atomic.Int32  // running merges of more than wideTables tables
 
 	flushBlobErr, mergeBlobErr atomic.Pointer[error] // see output

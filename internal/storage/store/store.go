@@ -271,8 +271,10 @@ func (db *DB) Debt() Debt {
 func (d Debt) NearStall() bool { return d.Memtables >= 4 || d.Sublevels > l0StopWrites/4*3 }
 
 // Usage returns the size of the store on disk in bytes, including obsolete files that are not removed yet.
-// The owner should call it after flushes, because merges adapt to the size.
-func (db *DB) Usage() uint64 {
+func (db *DB) Usage() uint64 { return usage(db.Metrics()) }
+
+// Measure is Usage for the owner, who should call it after flushes. It also adapts merges to the size of the blob files.
+func (db *DB) Measure() uint64 {
 	m := db.Metrics()
 	db.monitor.blobBytes.Store(m.BlobFiles.LiveSize)
 	return usage(m)
