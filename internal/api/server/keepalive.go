@@ -19,7 +19,7 @@ const maxKeepAlives = 1024
 // is in the log, except within lease.Grace, which a lease gets anyway. Answers come in the order of
 // the requests, except that neither a lease whose end is being applied nor a renewal that is late or was lost on
 // its way to the leader delays other answers. A lease that does not exist is answered with a TTL of 0,
-// and the stream continues.
+// and the stream continues. An interim response is extra, and promises only its own TTL.
 type keepAlives struct {
 	notify  func() // called when take may return something new; must not block
 	session bool   // the client gets interim responses: see interim.go
