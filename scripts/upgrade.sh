@@ -6,6 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 releases=(
+	e5d433a # 0.4.0
 	358af87 # 0.3.0, the later build
 	a856bc7 # 0.3.0
 	430b341 # 0.2.0
