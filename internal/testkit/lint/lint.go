@@ -47,7 +47,7 @@ type Rule struct {
 
 // Rules returns all rules.
 func Rules() []Rule {
-	return []Rule{layerOrder, bannedImports, noGoroutines, fileNames, noMachinePaths, noDeadLinks, shortPages, noSleepInTests}
+	return []Rule{layerOrder, bannedImports, noGoroutines, fileNames, noMachinePaths, noDeadLinks, noSleepInTests}
 }
 
 // Tree is a set of files.

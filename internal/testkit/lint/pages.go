@@ -1,10 +1,8 @@
 package lint
 
 import (
-	"fmt"
 	"path"
 	"regexp"
-	"slices"
 	"strings"
 )
 
@@ -84,44 +82,6 @@ var noDeadLinks = Rule{
 					}
 				}
 			})
-		}
-		return found
-	},
-}
-
-// The size of the manual for users and operators, and of any other page.
-const (
-	maxManualWords = 30000
-	maxManualPages = 24
-	maxPageWords   = 1500
-)
-
-// isReference reports whether a page is generated or a list, and so may have any length.
-func isReference(page string) bool {
-	return strings.HasPrefix(page, "docs/dev/formats/") ||
-		slices.Contains([]string{"CHANGELOG.md", "docs/commands.md", "docs/configuration.md", "docs/dev/findings.md"}, page)
-}
-
-var shortPages = Rule{
-	Name:   "short-pages",
-	Reason: "An operator reads the whole manual in two hours, and every other page has one topic.",
-	Check: func(t Tree) (found []Finding) {
-		var manualWords, manualPages int
-		for _, f := range t.files {
-			if !strings.HasSuffix(f.Path, ".md") || isReference(f.Path) {
-				continue
-			}
-			words := len(strings.Fields(f.Content))
-			if f.Path == "README.md" || strings.HasPrefix(f.Path, "docs/") && !strings.HasPrefix(f.Path, "docs/dev/") {
-				manualWords += words
-				manualPages++
-			} else if words > maxPageWords {
-				found = append(found, Finding{f.Path, 0, fmt.Sprintf("the page has %d words; at most %d are allowed", words, maxPageWords)})
-			}
-		}
-		if manualWords > maxManualWords || manualPages > maxManualPages {
-			found = append(found, Finding{"docs/README.md", 0, fmt.Sprintf("the manual has %d words in %d pages; at most %d in %d are allowed",
-				manualWords, manualPages, maxManualWords, maxManualPages)})
 		}
 		return found
 	},

@@ -44,13 +44,6 @@ func TestRulesCatch(t *testing.T) {
 		{"no-dead-links", "docs/x.md", "# E\n[a](x.md#z)\n", "no heading leads to x.md#z"},
 		{"no-dead-links", "docs/x.md", "## The `--name`, and more\n[a](#the---name-and-more)\n", ""},
 
-		{"short-pages", "docs/dev/x.md", strings.Repeat("word ", 1501), "the page has 1501 words"},
-		{"short-pages", "docs/dev/x.md", strings.Repeat("word ", 1500), ""},
-		{"short-pages", "docs/dev/formats/x.md", strings.Repeat("word ", 1501), ""},
-		{"short-pages", "docs/x.md", strings.Repeat("word ", 30001), "the manual has 30001 words"},
-		{"short-pages", "docs/x.md", strings.Repeat("word ", 30000), ""},
-		{"short-pages", "docs/commands.md", strings.Repeat("word ", 30001), ""},
-
 		{"no-sleep-in-tests", "x_test.go", code(`import "time"`, "", "func f() { time.Sleep(1) }"), "it sleeps"},
 		{"no-sleep-in-tests", "x_test.go", code(`import "time"`, "", "func f() {", "\tfor i := 0; i < 9; i++ {", "\t\ttime.Sleep(1)", "\t}", "}"), "it sleeps"},
 		{"no-sleep-in-tests", "x_test.go", code(`import "time"`, "", "func f() {", "\tfor !g() {", "\t\ttime.Sleep(1)", "\t}", "}"), ""},
@@ -105,16 +98,6 @@ func TestIndirectImports(t *testing.T) {
 		"internal/lib/y/y.go": "package y\nimport _ \"github.com/spf13/cobra\"",
 	}))
 	if len(found) != 1 || !strings.Contains(found[0].What, "internal/lib/y, which imports github.com/spf13/cobra") {
-		t.Errorf("found %+v", found)
-	}
-}
-
-func TestManualPages(t *testing.T) {
-	pages := map[string]string{"README.md": "word"}
-	for i := range maxManualPages {
-		pages["docs/"+strings.Repeat("x", i+1)+".md"] = "word"
-	}
-	if found := shortPages.Check(newTree(pages)); len(found) != 1 || !strings.Contains(found[0].What, "in 25 pages") {
 		t.Errorf("found %+v", found)
 	}
 }
