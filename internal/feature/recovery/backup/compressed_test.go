@@ -126,3 +126,22 @@ func TestPackedRefused(t *testing.T) {
 		t.Errorf("one that unpacks to a huge one: %v", problem)
 	}
 }
+
+// A run does not unpack superseded backups, except those that Prune counts. So a truncated one replaces no older chain.
+func TestSupersededFilesStayPacked(t *testing.T) {
+	fs := vfs.NewMem()
+	d := open(t, fs)
+	write(t, d, 0, 10)
+	write(t, d, 0, 20)
+	write(t, d, 0, 30)
+	check(t, d.Close())
+	put(t, fs, "000002-full.backup", append(d.Chains()[1][0].encode(), make([]byte, 1<<20)...)) // without a footer
+	pack(t, fs, "000002-full.backup", ".gz", gzipWriter)
+	d = open(t, fs)
+	if problem := d.Chains()[1][0].Problem; problem != nil {
+		t.Errorf("Open has read the file to its end: %v", problem)
+	}
+	if removed, _, err := d.Prune(t.Context(), 2, noneForeign); len(removed) > 0 || err != nil {
+		t.Errorf("removed %v, %v", removed, err)
+	}
+}

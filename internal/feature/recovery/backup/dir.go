@@ -58,11 +58,22 @@ func List(fs vfs.FS, path string) ([]Chain, error) {
 	if err != nil {
 		return nil, fmt.Errorf("look for backups: %w", err)
 	}
-	return chainsOf(fs, path, entries), nil
+	return chainsOf(fs, path, entries, 0), nil
 }
 
-// chainsOf returns the chains of the backups among the entries of a directory.
-func chainsOf(fs vfs.FS, path string, entries []string) (chains []Chain) {
+// lastFull returns the number of the last full backup among the entries of a directory, or 0.
+func lastFull(entries []string) (number uint64) {
+	for _, name := range entries {
+		if match := namePattern.FindStringSubmatch(name); match != nil && match[2] == "full" {
+			number = max(number, numberIn(name))
+		}
+	}
+	return number
+}
+
+// chainsOf returns the chains of the backups among the entries of a directory. Of a compressed file whose number is
+// below checkFrom it reads only the header: such files are never pruned, and reaching their end means reading them all.
+func chainsOf(fs vfs.FS, path string, entries []string, checkFrom uint64) (chains []Chain) {
 	copies := map[string][]string{} // by the uncompressed name, which comes first
 	for _, name := range slices.Sorted(slices.Values(entries)) {
 		if namePattern.MatchString(name) {
@@ -71,17 +82,18 @@ func chainsOf(fs vfs.FS, path string, entries []string) (chains []Chain) {
 	}
 	byNumber := func(a, b string) int { return cmp.Or(cmp.Compare(numberIn(a), numberIn(b)), strings.Compare(a, b)) }
 	for _, name := range slices.SortedFunc(maps.Keys(copies), byNumber) {
-		chains = appendFile(chains, firstUsableCopy(fs, path, copies[name]))
+		chains = appendFile(chains, firstUsableCopy(fs, path, copies[name], checkFrom))
 	}
 	return chains
 }
 
 // firstUsableCopy returns the first intact copy of a backup file, judged by its header and footer. names are the copies, the
 // uncompressed one first if it exists. If none is intact, it returns the first with its Problem set.
-func firstUsableCopy(fs vfs.FS, path string, names []string) File {
+func firstUsableCopy(fs vfs.FS, path string, names []string, checkFrom uint64) File {
 	var copies []File
 	for _, name := range names {
 		f := File{Name: name, compressed: names[0] != uncompressedName(name)}
+		f.headerOnly = f.compressed && len(names) == 1 && numberIn(name) < checkFrom
 		if f.Problem = f.withContent(fs, path, f.readHeaderAndFooter); f.Problem == nil && fileName(&f.Header) != uncompressedName(name) {
 			f.Problem = fmt.Errorf("%w: it was called %s", ErrUnlinked, fileName(&f.Header))
 		}
@@ -103,7 +115,9 @@ func appendFile(chains []Chain, f File) []Chain {
 	}
 	chain := &chains[len(chains)-1]
 	last := (*chain)[len(*chain)-1]
-	if f.Problem == nil && (last.Problem != nil || f.Previous != last.Sum || f.Cluster != last.Cluster || f.Since != last.Revision) {
+	sumFits := last.headerOnly || f.Previous == last.Sum
+	continues := sumFits && f.Cluster == last.Cluster && f.Since == last.Revision
+	if f.Problem == nil && (last.Problem != nil || !continues) {
 		f.Problem = ErrUnlinked
 	}
 	*chain = append(*chain, f)
@@ -146,7 +160,7 @@ func Open(fs vfs.FS, path string) (*Dir, error) {
 			}
 		}
 	}
-	return &Dir{fs: fs, path: path, lock: lock, chains: chainsOf(fs, path, entries)}, nil
+	return &Dir{fs: fs, path: path, lock: lock, chains: chainsOf(fs, path, entries, lastFull(entries))}, nil
 }
 
 // Close releases the lock.
@@ -172,6 +186,15 @@ func numberIn(name string) uint64 {
 	return n
 }
 
+// restorable reports whether the full backup of a chain is usable. Older chains are deleted on the strength of the
+// answer, so it reads the end of the file if Open has not.
+func (d *Dir) restorable(chain Chain) bool {
+	if full := chain[0]; full.Problem == nil && full.headerOnly {
+		return firstUsableCopy(d.fs, d.path, []string{full.Name}, 0).Problem == nil
+	}
+	return len(chain.Usable()) > 0
+}
+
 // Prune deletes the chains (a full backup with its incremental ones) before the last n that can be restored, and returns the
 // deleted names. It spares what a user has compressed: such copies, and a whole chain if one of its files exists only compressed.
 // A chain that the given keys do not open neither counts nor goes, because the keys may be the wrong ones; locked names the first
@@ -179,7 +202,7 @@ func numberIn(name string) uint64 {
 func (d *Dir) Prune(ctx context.Context, n int, foreign func(Chain) bool) (removed, locked []string, err error) {
 	firstKept := len(d.chains)
 	for restorable := 0; firstKept > 0 && restorable < n; firstKept-- {
-		if chain := d.chains[firstKept-1]; len(chain.Usable()) > 0 && !foreign(chain) && !chain.locked(ctx, d.ring) {
+		if chain := d.chains[firstKept-1]; !foreign(chain) && !chain.locked(ctx, d.ring) && d.restorable(chain) {
 			restorable++
 		}
 	}

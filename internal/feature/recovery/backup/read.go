@@ -33,6 +33,7 @@ type File struct {
 	Problem error // why the file is unusable, as far as its header and its end show; nil if it is usable
 
 	compressed bool // the file exists only in a compressed form
+	headerOnly bool // its end was not read, so Size and Sum are not known
 
 	wrappings []crypt.Wrapping // of its data key; nil if it is plain
 	key       *crypt.DataKey   // see Unlock
@@ -51,7 +52,7 @@ func (f *File) readHeaderAndFooter(file vfs.File, content *decompress.Reader) er
 	if err == nil && f.Encrypted {
 		err = f.readKeyBlock(in)
 	}
-	if err != nil {
+	if err != nil || f.headerOnly {
 		return err
 	}
 	if content.Compressed() {
