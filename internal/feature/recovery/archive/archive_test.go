@@ -122,6 +122,7 @@ func (p *past) write(f File, points []RestorePoint, rows []Row) File {
 	}
 	_, err := w.Close()
 	check(p.t, err)
+	f.Times = TimeRangeOf(points)
 	return p.put(f, b.Bytes())
 }
 
@@ -163,7 +164,8 @@ func (p *past) join(level Level, files []File) File {
 	if size != int64(b.Len()) {
 		p.t.Fatalf("Join says %d bytes and has written %d", size, b.Len())
 	}
-	return p.put(File{Level: level, Start: files[0].Start, End: files[len(files)-1].End}, b.Bytes())
+	f := File{Level: level, Start: files[0].Start, End: EndOf(files), Times: TimeRangeOf(MergedPoints(readers))}
+	return p.put(f, b.Bytes())
 }
 
 // state reads a state back.

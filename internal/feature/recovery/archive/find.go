@@ -165,10 +165,13 @@ func (s *search) findBaseBackup(ctx context.Context) error {
 		return fmt.Errorf("%w: it has no usable base", ErrEmpty)
 	}
 	oldestSeen := ""
-	for _, f := range bases {
+	for i, f := range bases {
 		if want.Revision > 0 && (want.Revision < f.End.Revision || want.Index > 0 && want.Index < f.End.Index) {
 			oldestSeen = fmt.Sprintf("revision %d", f.End.Revision)
 			continue
+		}
+		if !want.Time.IsZero() && positionOf(s.span.To).Before(f.End) && i+1 < len(bases) {
+			continue // its name shows that it is later; only the oldest is opened, because the error names its time
 		}
 		r, err := s.timeline.Open(ctx, &f)
 		if err != nil {

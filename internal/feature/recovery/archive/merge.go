@@ -150,8 +150,13 @@ func (s *stateReader) endKey() error {
 func MergeFiles(out io.Writer, level Level, readers []*Reader) (size int64, err error) {
 	last := readers[len(readers)-1].Header
 	header := Header{Level: level, MachineVersion: last.MachineVersion, BackupID: last.BackupID, Start: readers[0].Header.Start}
-	var points []RestorePoint
-	at := header.Start
+	eachRow := func(add func(*Row) error) error { return eachMergedRow(readers, add) }
+	return WriteFile(out, header, MergedPoints(readers), eachRow)
+}
+
+// MergedPoints returns the restore points of the file that MergeFiles makes.
+func MergedPoints(readers []*Reader) (points []RestorePoint) {
+	at := readers[0].Header.Start
 	for _, r := range readers {
 		invariant.Check(!at.Before(r.Header.Start), "a file that begins after %v is joined to one that ends at %v", r.Header.Start, at)
 		for _, point := range r.RestorePoints {
@@ -161,5 +166,5 @@ func MergeFiles(out io.Writer, level Level, readers []*Reader) (size int64, err 
 			}
 		}
 	}
-	return WriteFile(out, header, points, func(add func(*Row) error) error { return eachMergedRow(readers, add) })
+	return points
 }

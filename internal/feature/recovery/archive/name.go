@@ -19,6 +19,7 @@ type File struct {
 	Start  Position // the zero Position for a base backup
 	End    Position
 	Unique string // differs between files that would otherwise have the same name
+	Times  TimeRange
 	Size   int64
 }
 
@@ -30,7 +31,7 @@ func (l Level) Folder() string { return folders[l] }
 // Name returns the name of a file in the folder of its timeline. Names of a level are ordered by Start and then by End.
 func (f *File) Name() string {
 	return fmt.Sprintf("%s/%016x-%016x-%016x-%016x-%s", f.Level.Folder(), uint64(f.Start.Revision), uint64(f.Start.Index),
-		uint64(f.End.Revision), uint64(f.End.Index), f.Unique)
+		uint64(f.End.Revision), uint64(f.End.Index), f.Unique+f.Times.suffix())
 }
 
 var (
@@ -46,7 +47,10 @@ func parseFile(level Level, name string, size int64) (f File, ok bool) {
 		return f, false
 	}
 	numbers := parseHex(match[1:5])
-	f = File{level, Position{ident.Revision(numbers[0]), ident.Index(numbers[1])}, Position{ident.Revision(numbers[2]), ident.Index(numbers[3])}, match[5], size}
+	f = File{Level: level, Size: size}
+	f.Start = Position{ident.Revision(numbers[0]), ident.Index(numbers[1])}
+	f.End = Position{ident.Revision(numbers[2]), ident.Index(numbers[3])}
+	f.Unique, f.Times = cutTimeRange(match[5])
 	return f, f.Start.Before(f.End) && (level == BaseBackup) == (f.Start == Position{})
 }
 
@@ -90,8 +94,20 @@ func nextFile(files []File, from Position) (best File, found bool) {
 // continuing yields the consecutive segments that continue a position, up to the first gap.
 func continuing(files []File, from Position) iter.Seq[File] {
 	return func(yield func(File) bool) {
-		for f, found := nextFile(files, from); found && yield(f); {
-			f, found = nextFile(files, f.End)
+		// A timeline has thousands of files, so each step looks only at those that contain its position.
+		waiting := slices.DeleteFunc(segmentsOf(files), func(f File) bool { return !from.Before(f.End) })
+		slices.SortStableFunc(waiting, func(a, b File) int { return a.Start.Compare(b.Start) })
+		var begun []File
+		for at := from; ; {
+			for len(waiting) > 0 && !at.Before(waiting[0].Start) {
+				begun, waiting = append(begun, waiting[0]), waiting[1:]
+			}
+			begun = slices.DeleteFunc(begun, func(f File) bool { return !at.Before(f.End) })
+			next, found := nextFile(begun, at)
+			if !found || !yield(next) {
+				return
+			}
+			at = next.End
 		}
 	}
 }

@@ -102,8 +102,29 @@ func (tl *Timeline) FilesAfter(ctx context.Context, level Level, last File) ([]F
 
 // Open returns a Reader of a file, after checking that its header fits its name. The error is a FileError.
 func (tl *Timeline) Open(ctx context.Context, f *File) (*Reader, error) {
-	r, err := NewReader(objstore.NewReader(ctx, tl.Objects(), tl.Path(f)))
-	if err == nil && (r.Header.Level != f.Level || r.Header.Start != f.Start || r.LastPoint().Position != f.End) {
+	if f.Level == HourlySegment {
+		return tl.open(ctx, f, hourlyHeadBytes)
+	}
+	return tl.open(ctx, f, 0)
+}
+
+// hourlyHeadBytes is enough for the header and the restore points of an hourly segment.
+const hourlyHeadBytes = FanIn * FanIn * 16
+
+// matches reports whether the header and the restore points are those that the name of a file promises.
+func (r *Reader) matches(f *File) bool {
+	if f.Times.known() && f.Times != TimeRangeOf(r.RestorePoints) {
+		return false
+	}
+	return r.Header.Level == f.Level && r.Header.Start == f.Start && r.LastPoint().Position == f.End
+}
+
+// open is Open for a caller who expects to read so many bytes.
+func (tl *Timeline) open(ctx context.Context, f *File, expected int64) (*Reader, error) {
+	content := objstore.NewReader(ctx, tl.Objects(), tl.Path(f))
+	content.Expect(expected)
+	r, err := NewReader(content)
+	if err == nil && !r.matches(f) {
 		err = fmt.Errorf("%w: its header does not match its name", ErrDamaged)
 	}
 	if errors.Is(err, errKeyObjectsLost) && tl.Keys == nil {
@@ -136,9 +157,9 @@ func InParallel[T, R any](items []T, read func(*T) (R, error)) ([]R, error) {
 	return results, cmp.Or(failures...)
 }
 
-// OpenAll returns a Reader for each file.
+// OpenAll returns a Reader for each file, for a caller who reads all their rows.
 func (tl *Timeline) OpenAll(ctx context.Context, files []File) ([]*Reader, error) {
-	return InParallel(files, func(f *File) (*Reader, error) { return tl.Open(ctx, f) })
+	return InParallel(files, func(f *File) (*Reader, error) { return tl.open(ctx, f, f.Size) })
 }
 
 // FileError is a failure to read a file.

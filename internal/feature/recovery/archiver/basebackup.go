@@ -22,7 +22,9 @@ func (a *Archiver) writeBaseBackup(ctx context.Context, timeline *archive.Timeli
 	header := archive.Header{Level: archive.BaseBackup, MachineVersion: snap.applied.MachineVersion, BackupID: backups[len(backups)-1].ID}
 	point := snap.restorePoint()
 	point.FirstRestorable = snap.applied.Revision
-	f, err := a.upload(ctx, timeline, archive.File{Level: archive.BaseBackup, End: point.Position}, func(out io.Writer) (int64, error) {
+	f := archive.File{Level: archive.BaseBackup, End: point.Position}
+	f.Times = archive.TimeRangeOf([]archive.RestorePoint{point})
+	f, err = a.upload(ctx, timeline, f, func(out io.Writer) (int64, error) {
 		return archive.WriteFile(out, header, []archive.RestorePoint{point}, func(add func(*archive.Row) error) error { return a.eachRow(ctx, snap, add) })
 	})
 	if err == nil {

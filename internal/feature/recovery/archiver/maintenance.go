@@ -317,6 +317,7 @@ func (a *Archiver) merge(ctx context.Context, timeline *archive.Timeline, level 
 		return f, err
 	}
 	f = archive.File{Level: level, Start: group[0].Start, End: archive.EndOf(group)}
+	f.Times = archive.TimeRangeOf(archive.MergedPoints(readers))
 	f, err = a.upload(ctx, timeline, f, func(out io.Writer) (int64, error) { return archive.MergeFiles(out, level, readers) })
 	if err != nil {
 		return f, err

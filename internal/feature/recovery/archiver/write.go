@@ -257,6 +257,7 @@ func rowsFromStore(ctx context.Context, snap *snapshot, after, last ident.Revisi
 // large says that the segment has one revision, whose versions are not among rows.
 func (a *Archiver) writeSegment(ctx context.Context, w *timelineWriter, snap *snapshot, points []archive.RestorePoint, rows []archive.Row, large bool) error {
 	f := archive.File{Level: archive.Segment, Start: w.end, End: points[len(points)-1].Position}
+	f.Times = archive.TimeRangeOf(points)
 	header := archive.Header{Level: archive.Segment, MachineVersion: snap.applied.MachineVersion, BackupID: a.backupID, Start: w.end}
 	// A store recognizes its files by the backup ID in the header, but remembers only the last few IDs. So prefer the
 	// latest to this leader's own, unless it was committed after the end of the file.

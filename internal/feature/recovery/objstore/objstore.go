@@ -105,6 +105,11 @@ func NewSection(ctx context.Context, b Store, name string, offset, length int64)
 	return &Reader{ctx: ctx, store: b, name: name, at: offset, until: offset + length, next: maxReadBytes}
 }
 
+// Expect says that n bytes will be read, which saves the short first requests.
+func (r *Reader) Expect(n int64) {
+	r.next = max(r.next, int(min(n+1, maxReadBytes))) // one more byte shows whether the object ends there
+}
+
 // Read implements io.Reader.
 func (r *Reader) Read(p []byte) (int, error) {
 	if len(r.rest) == 0 {

@@ -1,0 +1,93 @@
+package admin
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/storage/wal/waltest"
+	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/virtualtime"
+)
+
+// restore --at and get --at need fewer than 100 requests in an archive of ARCHIVE_DAYS days. The times are the last
+// before a base backup, which need the most files.
+func TestRequestsDoNotGrowWithAge(t *testing.T) {
+	days := int(servertest.FromEnv(t, "ARCHIVE_DAYS", 8))
+	place := &failing{Store: objstore.Directory(vfs.NewMem(), "place")}
+	bases := writeBusyDays(t, place, days)
+	for _, day := range []int{1, days} {
+		at := " --at=" + bases[day].Add(-time.Minute).Format(time.RFC3339)
+		for _, line := range []string{"restore place --data-dir=new" + at, "get k --from=place" + at} {
+			place.requests.Store(0)
+			program := &tool{objects: place, fs: waltest.HeadersOnly(vfs.NewMem())}
+			_, _, err := program.execute(strings.Fields(line)...)
+			check(t, err)
+			if t.Logf("%s: %d requests", line, place.requests.Load()); place.requests.Load() >= 100 {
+				t.Error("too many requests")
+			}
+		}
+	}
+}
+
+// writeBusyDays writes a timeline with a restore point in each second, and returns the times of its base backups.
+func writeBusyDays(t *testing.T, place objstore.Store, days int) (bases []time.Time) {
+	timeline := archive.Timeline{ObjectStore: place, Folder: archive.TimelineFolder(1)}
+	point := archive.RestorePoint{Time: time.Unix(1e9, 0), Position: archive.Position{Revision: 1, Index: 1}, Term: 1}
+	check(t, timeline.WriteOrigin(t.Context(), archive.Origin{Cluster: 1, Began: point.Time, Revision: 1}))
+	write := func(level archive.Level, start archive.Position, points ...archive.RestorePoint) {
+		var content bytes.Buffer
+		w := archive.NewWriter(&content, archive.Header{Level: level, MachineVersion: 1, Start: start}, points)
+		_, err := w.Close()
+		check(t, err)
+		f := archive.File{Level: level, Start: start, End: point.Position, Unique: "1"}
+		f.Times = archive.TimeRangeOf(points)
+		check(t, place.Put(t.Context(), timeline.Path(&f), content.Bytes()))
+	}
+	points := make([]archive.RestorePoint, archive.FanIn*archive.FanIn)
+	for len(bases) <= days {
+		if len(bases) == 0 || point.Time.Sub(bases[len(bases)-1]) >= 24*time.Hour {
+			write(archive.BaseBackup, archive.Position{}, point)
+			bases = append(bases, point.Time)
+		}
+		start := point.Position
+		for i := range points {
+			point.Time, point.FirstRestorable = point.Time.Add(time.Second), point.Position.Revision+1
+			point.Position.Revision += 100
+			point.Position.Index += 100
+			points[i] = point
+		}
+		write(archive.HourlySegment, start, points...)
+	}
+	return bases
+}
+
+// The archiver names files of all levels with their times.
+func TestArchiverNamesTimes(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s := newLedger(t, 1)
+		s.bootstrap("")
+		for range 20 {
+			s.step(4 * time.Second)
+		}
+		s.shutDown()
+		timelines, err := archive.Timelines(t.Context(), s.place, nil)
+		check(t, err)
+		files, err := timelines[0].Files(t.Context())
+		check(t, err)
+		levels := map[archive.Level]bool{}
+		for _, f := range files {
+			if levels[f.Level] = true; f.Times == (archive.TimeRange{}) {
+				t.Errorf("%s has no times", f.Name())
+			}
+		}
+		if len(levels) != 4 {
+			t.Errorf("the levels are %v", levels)
+		}
+	})
+}
