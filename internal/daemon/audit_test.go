@@ -21,7 +21,7 @@ import (
 // result. It omits lines about the member itself.
 func audited(t *testing.T, path string) (lines []string) {
 	t.Helper()
-	err := auditlog.Follow(path, func() error { return io.EOF }, func(text []byte) error {
+	err := auditlog.Follow(path, auditlog.Period{}, func() error { return io.EOF }, func(text []byte) error {
 		l, err := auditlog.Parse(bytes.TrimSuffix(text, []byte("\n")))
 		if l.From != "" {
 			lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s %s %q %s %s", l.User, l.Method, l.Keys, l.Request, l.Result)))

@@ -877,6 +877,8 @@ type AuditRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Follow        bool                   `protobuf:"varint,1,opt,name=follow,proto3" json:"follow,omitempty"`                        // continues with new lines
 	OnlyMarks     bool                   `protobuf:"varint,2,opt,name=only_marks,json=onlyMarks,proto3" json:"only_marks,omitempty"` // ends after the first response
+	Since         int64                  `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`                          // only lines of this time or later, in milliseconds since 1970; 0 for no bound
+	Until         int64                  `protobuf:"varint,4,opt,name=until,proto3" json:"until,omitempty"`                          // only lines of this time or earlier, likewise
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -923,6 +925,20 @@ func (x *AuditRequest) GetOnlyMarks() bool {
 		return x.OnlyMarks
 	}
 	return false
+}
+
+func (x *AuditRequest) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *AuditRequest) GetUntil() int64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
 }
 
 // AuditResponse is a part of the file. The first one has no lines.
@@ -1514,11 +1530,13 @@ const file_internal_holdfastpb_cluster_proto_rawDesc = "" +
 	"\tencrypted\x18\b \x01(\bR\tencrypted\"*\n" +
 	"\x14ConfirmBackupRequest\x12\x12\n" +
 	"\x04mark\x18\x01 \x01(\x04R\x04mark\"\x17\n" +
-	"\x15ConfirmBackupResponse\"E\n" +
+	"\x15ConfirmBackupResponse\"q\n" +
 	"\fAuditRequest\x12\x16\n" +
 	"\x06follow\x18\x01 \x01(\bR\x06follow\x12\x1d\n" +
 	"\n" +
-	"only_marks\x18\x02 \x01(\bR\tonlyMarks\"k\n" +
+	"only_marks\x18\x02 \x01(\bR\tonlyMarks\x12\x14\n" +
+	"\x05since\x18\x03 \x01(\x03R\x05since\x12\x14\n" +
+	"\x05until\x18\x04 \x01(\x03R\x05until\"k\n" +
 	"\rAuditResponse\x12\x14\n" +
 	"\x05lines\x18\x01 \x01(\fR\x05lines\x12\x16\n" +
 	"\x06member\x18\x02 \x01(\x04R\x06member\x12,\n" +

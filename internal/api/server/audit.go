@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/api/access"
+	"holdfast/internal/feature/audit/auditlog"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/changelog"
 	"holdfast/internal/state/command"
@@ -25,7 +27,7 @@ type Audit interface {
 	// CheckWritable returns why the member accepts no changes of clients, or nil.
 	CheckWritable() error
 	// Lines sends the lines of the member's audit file, and with follow those that are added until ctx ends.
-	Lines(ctx context.Context, follow bool, send func(text []byte) error) error
+	Lines(ctx context.Context, period auditlog.Period, follow bool, send func(text []byte) error) error
 	// Marks returns the line count and hash chain that the cluster has recorded for each member's audit file.
 	Marks() []command.ChangelogReader
 }
@@ -36,7 +38,7 @@ type noAudit struct{}
 func (noAudit) ChangelogEnabled() bool  { return false }
 func (noAudit) Notice(changelog.Notice) {}
 func (noAudit) CheckWritable() error    { return nil }
-func (noAudit) Lines(context.Context, bool, func(text []byte) error) error {
+func (noAudit) Lines(context.Context, auditlog.Period, bool, func(text []byte) error) error {
 	return errors.New("this server has no audit file")
 }
 func (noAudit) Marks() []command.ChangelogReader { return nil }
@@ -146,7 +148,14 @@ func (c *holdfastClusterServer) Audit(r *holdfastpb.AuditRequest, stream grpc.Se
 	if err := stream.Send(first); err != nil || r.OnlyMarks {
 		return err
 	}
-	err := c.s.o.Audit.Lines(stream.Context(), r.Follow, func(text []byte) error {
+	var period auditlog.Period
+	if r.Since != 0 {
+		period.Since = time.UnixMilli(r.Since)
+	}
+	if r.Until != 0 {
+		period.Until = time.UnixMilli(r.Until)
+	}
+	err := c.s.o.Audit.Lines(stream.Context(), period, r.Follow, func(text []byte) error {
 		return stream.Send(&holdfastpb.AuditResponse{Lines: text})
 	})
 	if _, known := status.FromError(err); known {

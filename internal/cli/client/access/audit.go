@@ -29,8 +29,9 @@ import (
 
 // auditFilter has the flags that select lines of an audit file.
 type auditFilter struct {
-	prefix, by, kind, since string
-	from                    time.Time
+	prefix, by, kind string
+	since, until     string
+	period           auditlog.Period // from since and until
 }
 
 // AuditCommand returns the command audit.
@@ -41,10 +42,11 @@ func AuditCommand(f *connect.Program) *cobra.Command {
 		Use:   "audit [file]",
 		Short: "Show who has changed what, and who was refused",
 		Long: `Show the lines of an audit file: changes, logins and refusals, with time, user, address, method and keys. Without a file, the
-file of the member at --endpoints is read, which is for root only. With one, it and the rotated files beside it are read, and no
-member is asked. Members write such files with "serve --audit-log".
+file of a member at --endpoints is read, or of another member if that has none. This is for root only. With a file, it
+and the rotated files beside it are read, and no member is asked. Members write such files with "serve --audit-log".
 
-If lines are damaged or missing, the others are shown, and the command exits with 1.
+If lines are damaged or missing, the others are shown, and the command exits with 1. With --since or --until, files
+that have no line of that period are neither read nor checked.
 
 --kind is a method such as Put, DeleteRange or UserAdd, or "refused" for all that was refused. -w json shows the lines as they are.`,
 		Example: `  audit --prefix=/registry/secrets/ --since=7d
@@ -52,10 +54,8 @@ If lines are damaged or missing, the others are shown, and the command exits wit
   audit /var/log/holdfast/audit.log --by=ops -w json`,
 		Args: cmdline.Args(cobra.MaximumNArgs(1), "audit needs one file or none, and got %d arguments"),
 		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) (err error) {
-			if o.since != "" {
-				if o.from, err = cmdline.ParseTime("since", o.since, time.Now()); err != nil {
-					return err
-				}
+			if err := o.parsePeriod(follow); err != nil {
+				return err
 			}
 			show, err := auditPrinter(f, cmd)
 			if err != nil {
@@ -63,6 +63,9 @@ If lines are damaged or missing, the others are shown, and the command exits wit
 			}
 			shown, kinds := false, map[string]bool{}
 			visit := func(text []byte) error {
+				if !o.period.Includes(text) {
+					return nil
+				}
 				l, err := auditlog.Parse(bytes.TrimSuffix(text, []byte("\n")))
 				if err == nil {
 					kinds[l.Method] = true
@@ -85,9 +88,9 @@ If lines are damaged or missing, the others are shown, and the command exits wit
 			ctx, stop := c.CommandContext(cmd)
 			defer stop()
 			if len(args) == 1 {
-				return readAuditFile(ctx, cmd, args[0], follow, visit)
+				return readAuditFile(ctx, cmd, args[0], o.period, follow, visit)
 			}
-			_, err = auditLines(ctx, c, c.Spec.Endpoints, &holdfastpb.AuditRequest{Follow: follow}, visit)
+			err = readAuditOfCluster(ctx, c, o.period, follow, visit)
 			if follow && ctx.Err() != nil {
 				return nil
 			}
@@ -99,27 +102,48 @@ If lines are damaged or missing, the others are shown, and the command exits wit
 	flags.StringVar(&o.by, "by", "", "only what this user has done or tried")
 	flags.StringVar(&o.kind, "kind", "", "only this method, or refused")
 	flags.StringVar(&o.since, "since", "", "only what is newer than this `time`: 17:03, \"2026-01-31 17:00:05\", or 30m or 7d for that long ago")
+	flags.StringVar(&o.until, "until", "", "only what is not newer than this `time`")
 	flags.BoolVar(&follow, "follow", false, "keep printing new lines as they are written")
 	cmd.AddCommand(auditVerifyCommand(f))
 	return cmd
+}
+
+// parsePeriod sets o.period from --since and --until.
+func (o *auditFilter) parsePeriod(follow bool) (err error) {
+	now := time.Now()
+	if o.since != "" {
+		o.period.Since, err = cmdline.ParseTime("since", o.since, now)
+	}
+	if err != nil || o.until == "" {
+		return err
+	}
+	o.period.Until, err = cmdline.ParseTime("until", o.until, now)
+	switch {
+	case err != nil:
+		return err
+	case follow:
+		return cmdline.BadArguments("--until cannot be used with --follow")
+	case o.period.Until.Before(o.period.Since):
+		return cmdline.BadArguments("--until is before --since")
+	}
+	return nil
 }
 
 // printNoMatch prints that no line has passed the filter, and which methods the file contains.
 func (o *auditFilter) printNoMatch(w io.Writer, kinds map[string]bool) {
 	text := "No line matches."
 	if o.kind != "" && len(kinds) > 0 {
-		text += " The kinds in the file are " + strings.Join(slices.Sorted(maps.Keys(kinds)), ", ") + "."
+		where := "the file"
+		if o.period != (auditlog.Period{}) {
+			where = "that period"
+		}
+		text += " The kinds in " + where + " are " + strings.Join(slices.Sorted(maps.Keys(kinds)), ", ") + "."
 	}
 	fmt.Fprintln(w, text)
 }
 
-// matches reports whether a line passes the filter. Lines with an unreadable time pass.
+// matches reports whether a line passes --by, --kind and --prefix.
 func (o *auditFilter) matches(l *auditlog.Line) bool {
-	if !o.from.IsZero() {
-		if t, err := time.Parse(time.RFC3339, l.Time); err == nil && t.Before(o.from) {
-			return false
-		}
-	}
 	switch {
 	case o.by != "" && l.User != o.by:
 		return false
@@ -177,7 +201,8 @@ func formatAuditLine(l *auditlog.Line) string {
 
 // readAuditFile passes each line of an audit file and its rotated files to
 // visit. With follow it then polls for new lines until ctx ends.
-func readAuditFile(ctx context.Context, cmd *cobra.Command, path string, follow bool, visit func(text []byte) error) error {
+func readAuditFile(ctx context.Context, cmd *cobra.Command, path string, period auditlog.Period, follow bool,
+	visit func(text []byte) error) error {
 	path, err := cmdline.NormalizePath(cmd, path)
 	if err != nil {
 		return err
@@ -189,7 +214,7 @@ func readAuditFile(ctx context.Context, cmd *cobra.Command, path string, follow 
 	if err != nil {
 		return cmdline.WithExitCode(cmdline.ExitFailed, err)
 	}
-	err = auditlog.Follow(path, func() error {
+	err = auditlog.Follow(path, period, func() error {
 		if !follow || !throttle.Sleep(ctx, 250*time.Millisecond) {
 			return io.EOF
 		}

@@ -140,7 +140,7 @@ func TestFollow(t *testing.T) {
 	}
 	defer f.Close()
 	next, round := uint64(1), uint64(0)
-	err = Follow(path, func() error {
+	err = Follow(path, Period{}, func() error {
 		if round++; round > 20 {
 			return errStop
 		}

@@ -24,7 +24,7 @@ func must(t testing.TB, err error) {
 
 // shown returns what the command audit shows of the files at path.
 func shown(path string) (text string, err error) {
-	err = Follow(path, func() error { return errStop }, func(line []byte) error {
+	err = Follow(path, Period{}, func() error { return errStop }, func(line []byte) error {
 		text += string(line)
 		return nil
 	})
@@ -205,7 +205,7 @@ func TestTruncated(t *testing.T) {
 		must(t, err)
 		write(t, f, 1, 1)
 		rounds, puts := 0, 0
-		err = Follow(path, func() error {
+		err = Follow(path, Period{}, func() error {
 			if rounds++; rounds > 1 {
 				return errStop
 			}

@@ -13,6 +13,7 @@
 //	U4  A writer never continues files that lack the last line it knows: the one it wrote last, or after
 //	    a restart the one that the cluster knows. It begins a new file after that line, so the break stays visible.
 //	U5  Lines are written only to the file that has the path. If that changes during a write, they are written again.
+//	U6  A reader leaves out a file only if a later file records that none of its times is wanted.
 //
 // The cluster keeps the chain of each member's file as of the last minute (changelog.Readers). A file whose
 // later lines were rewritten does not have that value.

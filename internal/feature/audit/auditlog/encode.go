@@ -33,7 +33,13 @@ func (l *Line) encode(b []byte) []byte {
 	b = appendText(b, `,"result":`, l.Result, true)
 	b = appendText(b, `,"previous":`, l.Previous, false)
 	b = appendText(b, `,"data":`, l.Data, false)
-	return appendNumber(b, `,"format":`, int64(l.Format))
+	b = appendNumber(b, `,"format":`, int64(l.Format))
+	if l.PreviousStart != 0 {
+		b = strconv.AppendUint(append(b, `,"previous_start":`...), l.PreviousStart, 10)
+	}
+	b = appendText(b, `,"previous_earliest":`, l.PreviousEarliest, false)
+	b = appendText(b, `,"previous_latest":`, l.PreviousLatest, false)
+	return appendText(b, `,"latest_so_far":`, l.LatestSoFar, false)
 }
 
 // appendNumber appends a field unless it is 0, as omitempty does. name includes the comma and the colon.

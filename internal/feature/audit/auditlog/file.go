@@ -102,6 +102,7 @@ func (f *File) Append(l *Line) error {
 func (f *File) writeHeader(l *Line) error {
 	l.Index, l.Part, l.Revision = f.last.Index, f.last.Part, f.revision
 	l.Method, l.Result, l.Previous, l.Data = MethodFile, "ok", f.chain.String(), f.o.Data
+	f.describePrevious(l)
 	f.append(l)
 	f.first = l.Line
 	return f.flush()

@@ -7,15 +7,19 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // Follow calls visit for the lines of the audit file at path and of the rotated files beside it, with
 // their line breaks, oldest first. Then it calls wait, and goes on with the lines that were added
 // meanwhile, until wait returns an error, which Follow returns. The text is valid during the call.
 //
+// Follow leaves out the rotated files that have no line in the period. It visits all lines of the other files, so that
+// visit can end a long search. The caller selects among them with Period.Includes.
+//
 // Follow goes on after a damaged line or file. In the end it returns the first damage in place of the error of wait.
-func Follow(path string, wait func() error, visit func(text []byte) error) error {
-	t := tail{path: filepath.Clean(path), visit: visit}
+func Follow(path string, period Period, wait func() error, visit func(text []byte) error) error {
+	t := tail{path: filepath.Clean(path), period: period, visit: visit}
 	defer func() { t.file.Close() }()
 	for {
 		if err := t.read(); err != nil {
@@ -29,6 +33,7 @@ func Follow(path string, wait func() error, visit func(text []byte) error) error
 
 type tail struct {
 	path      string
+	period    Period
 	visit     func(text []byte) error
 	checker   Checker
 	damage    error
@@ -38,7 +43,7 @@ type tail struct {
 	firstLine []byte      // the first line of file
 }
 
-// read visits the lines added since the last call. After a rotation it reads all files again, and skips the lines seen.
+// read visits the lines added since the last call. After a rotation it goes on in the file with the next line.
 func (t *tail) read() error {
 	if t.file != nil {
 		rotated, emptied, err := t.changed()
@@ -54,8 +59,10 @@ func (t *tail) read() error {
 		return err
 	}
 	t.seen = t.checker.Last.Line
-	for _, name := range rotatedFiles {
-		if err := t.readRotated(name); err != nil {
+	for _, f := range t.selectFiles(rotatedFiles) {
+		if f.skip {
+			t.skipFile(f)
+		} else if err := t.readRotated(f.name); err != nil {
 			return err
 		}
 	}
@@ -63,6 +70,48 @@ func (t *tail) read() error {
 		return nil
 	}
 	return t.readToEnd()
+}
+
+// rotatedFile is a file that a tail has not read yet.
+type rotatedFile struct {
+	name   string
+	header []byte // its first line
+	skip   bool   // it has no line in the period
+}
+
+// selectFiles returns the rotated files from the first one that may have a wanted line, oldest first. It goes back from
+// the current file and reads only first lines. A first line that is missing or damaged rules out nothing.
+func (t *tail) selectFiles(names []string) (selected []rotatedFile) {
+	text, _ := firstText(t.path) // whoever reads the file gets the error
+	next := parseHeader(text)
+	for _, name := range slices.Backward(names) {
+		allSeen := t.seen > 0 && next.Line > 0 && next.Line <= t.seen+1
+		if allSeen || t.seen == 0 && !t.period.overlaps("", next.LatestSoFar) {
+			break
+		}
+		text, _ := firstText(name)
+		header := parseHeader(text)
+		described := header.Line > t.seen && header.Line == next.PreviousStart
+		skip := described && !t.period.overlaps(next.PreviousEarliest, next.PreviousLatest)
+		selected, next = append(selected, rotatedFile{name, text, skip}), header
+	}
+	slices.Reverse(selected)
+	return selected
+}
+
+// skipFile passes over a file. Its first line shows whether the lines before it were complete. The check of the hash
+// chain then begins again, as it can with any file (U2).
+func (t *tail) skipFile(f rotatedFile) {
+	before := t.checker.Last.Line
+	t.noteDamage(f.name, before, t.checker.Add(f.header))
+	t.checker = Checker{}
+}
+
+// noteDamage keeps the first error of the checker. before is the number of the line before the damage.
+func (t *tail) noteDamage(name string, before uint64, err error) {
+	if err != nil && t.damage == nil {
+		t.damage = fmt.Errorf("%s, after the line with the number %d: %w", name, before, err)
+	}
 }
 
 // open opens the current file if there is one, and returns the names of the rotated files before it. It starts over if the file
@@ -150,9 +199,7 @@ func (t *tail) handleLine(name string, text []byte) error {
 	if errors.Is(err, ErrNewer) {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	if err != nil && t.damage == nil {
-		t.damage = fmt.Errorf("%s, after the line with the number %d: %w", name, before, err)
-	}
+	t.noteDamage(name, before, err)
 	if !readable {
 		return nil
 	}

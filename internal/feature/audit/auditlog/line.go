@@ -32,7 +32,14 @@ type Line struct {
 	Previous    string   `json:"previous,omitempty"` // of an AuditFile: the chain before it
 	Data        string   `json:"data,omitempty"`     // of an AuditFile: Options.Data
 	Format      int      `json:"format,omitempty"`   // of an AuditFile: the version of the format, if it is not 1
-	Chain       string   `json:"chain,omitempty"`
+
+	// An AuditFile line describes the lines before it, so that a reader can leave out their files. See period.go.
+	PreviousStart    uint64 `json:"previous_start,omitempty"`    // the number of the first line of the previous file
+	PreviousEarliest string `json:"previous_earliest,omitempty"` // the earliest time in that file
+	PreviousLatest   string `json:"previous_latest,omitempty"`   // the latest time in that file
+	LatestSoFar      string `json:"latest_so_far,omitempty"`     // the latest time in all earlier files
+
+	Chain string `json:"chain,omitempty"`
 }
 
 // Methods of lines about the audit itself.

@@ -34,7 +34,8 @@ func Files(path string) ([]string, error) {
 	first := map[string]uint64{} // the number of a file's first line
 	for _, e := range entries {  // in the order of their names, which is that of time for a member's files
 		name := filepath.Join(filepath.Dir(path), e.Name())
-		if unpacked, packed := strings.CutSuffix(name, ".gz"); packed && slices.Contains(files, unpacked) && !firstLinesDiffer(name, unpacked) {
+		unpacked, packed := strings.CutSuffix(name, ".gz")
+		if _, both := slices.BinarySearch(files, unpacked); packed && both && !firstLinesDiffer(name, unpacked) {
 			continue // it is being compressed
 		}
 		if _, ownRotation := rotationTime(path, name, time.UTC); ownRotation {

@@ -127,7 +127,7 @@ func (f *File) resumeAfter(last []byte, newest string, files []string, own bool,
 
 // containLine reports whether one of the files has the known line, with the same hash chain.
 func containLine(files []string, known cursor) (found bool) {
-	number := fmt.Appendf(nil, `{"line":%d,`, known.lines)
+	number := linePrefix(known.lines)
 	for _, name := range slices.Backward(files) {
 		_ = eachLine(name, func(text []byte) error { // a line that cannot be read is not there
 			if !bytes.HasPrefix(text, number) {
@@ -137,23 +137,32 @@ func containLine(files []string, known cursor) (found bool) {
 			found = chain == known.chain
 			return errStop
 		})
-		if found {
-			return true
+		if first, _ := firstLine(name); found || first.Line > 0 && first.Line < known.lines {
+			return found // older files have lower numbers
 		}
 	}
 	return false
 }
 
 // firstLine returns the first line of a file, or an empty one.
-func firstLine(name string) (l Line, err error) {
-	readErr := eachLine(name, func(text []byte) error {
-		l, _, _, err = parse(text)
+func firstLine(name string) (Line, error) {
+	text, err := firstText(name)
+	if text == nil {
+		return Line{}, err
+	}
+	return Parse(text)
+}
+
+// firstText returns the first line of a file without its line break, or nil.
+func firstText(name string) (first []byte, err error) {
+	err = eachLine(name, func(text []byte) error {
+		first = append([]byte{}, text...)
 		return errStop
 	})
-	if !errors.Is(readErr, errStop) {
-		err = readErr
+	if errors.Is(err, errStop) {
+		return first, nil
 	}
-	return l, err
+	return nil, err
 }
 
 // lastLine returns the last whole line of a file, without its line break, and where it ends.

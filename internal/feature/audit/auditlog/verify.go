@@ -32,7 +32,7 @@ type lineReader struct {
 }
 
 func newLineReader(file *os.File, content io.Reader) *lineReader {
-	return &lineReader{file: file, in: bufio.NewReaderSize(content, 64<<10)}
+	return &lineReader{file: file, in: bufio.NewReaderSize(content, 8<<10)} // many callers want only one line
 }
 
 // each calls visit for the lines up to the present end of the file, without their line breaks. The text is valid during

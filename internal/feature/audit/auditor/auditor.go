@@ -279,9 +279,9 @@ func (a *Auditor) Failing() bool { return a.writer != nil && a.writer.failure.Lo
 // ErrNoFile means that this member has no audit file.
 var ErrNoFile = errors.New("this member has no audit file: it runs without --audit-log")
 
-// Lines sends the lines of the audit file, whole ones in each call of send, and if follow is set those
+// Lines sends the lines of a period, whole ones in each call of send, and if follow is set those
 // that are added until ctx ends.
-func (a *Auditor) Lines(ctx context.Context, follow bool, send func(text []byte) error) error {
+func (a *Auditor) Lines(ctx context.Context, period auditlog.Period, follow bool, send func(text []byte) error) error {
 	if a.writer == nil {
 		return ErrNoFile
 	}
@@ -300,7 +300,7 @@ func (a *Auditor) Lines(ctx context.Context, follow bool, send func(text []byte)
 		return err
 	}
 	errEnd := errors.New("that is all")
-	err := auditlog.Follow(a.writer.path, func() error {
+	err := auditlog.Follow(a.writer.path, period, func() error {
 		if err := flush(); err != nil {
 			return err
 		}
@@ -309,6 +309,9 @@ func (a *Auditor) Lines(ctx context.Context, follow bool, send func(text []byte)
 		}
 		return node.Sleep(ctx, a.clock, writeInterval)
 	}, func(text []byte) error {
+		if !period.Includes(text) {
+			return ctx.Err()
+		}
 		if chunk = append(chunk, text...); len(chunk) < 64<<10 {
 			return nil
 		}
