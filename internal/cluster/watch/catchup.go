@@ -259,7 +259,6 @@ const ringChunk = 1024
 func (c *catchUp) serve(ctx context.Context, start ident.Revision) (to ident.Revision, err error) {
 	h := c.hub
 	h.mu.Lock()
-	head := h.headerRevision()
 	rev := h.mu.rev
 	c.throttled = h.o.Writers.Waiting()
 	var held []*revision
@@ -284,7 +283,7 @@ func (c *catchUp) serve(ctx context.Context, start ident.Revision) (to ident.Rev
 		read.hold()
 		defer read.release()
 	}
-	c.deliver(places, start, to, head, read)
+	c.deliver(places, start, to, read)
 	return to, nil
 }
 
@@ -415,9 +414,9 @@ func (c *catchUp) cancelCompacted(compacted ident.Revision) {
 }
 
 // deliver queues, for each selected watcher, its events in the revisions from start to to, and advances it past to.
-// places locates the events that the pass has found. head is the store's revision for response headers. read accounts
-// for their memory if they came from the store, and is nil otherwise.
-func (c *catchUp) deliver(places []eventRef, start, to, head ident.Revision, read *chunk) {
+// places locates the events that the pass has found. read accounts for their memory if they came from the store, and
+// is nil otherwise.
+func (c *catchUp) deliver(places []eventRef, start, to ident.Revision, read *chunk) {
 	for _, w := range c.selected {
 		if w.from < start || w.from > to {
 			continue
@@ -425,7 +424,7 @@ func (c *catchUp) deliver(places []eventRef, start, to, head ident.Revision, rea
 		parts := c.eventsByRevision(w, places)
 		first, _ := slices.BinarySearchFunc(parts, w.from, func(p part, rev ident.Revision) int { return int(p.r.number - rev) })
 		parts = parts[first:]
-		b := &bundle{head: max(head, to), parts: parts, read: read}
+		b := &bundle{through: to, parts: parts, read: read}
 		for i := range parts {
 			b.events += len(parts[i].match)
 		}
@@ -515,7 +514,7 @@ func (h *Hub) promote(w *Watcher) bool {
 		if w.next < h.mu.ring.firstWith(w.prevKV) || h.mu.rev-w.next >= promoteRevisions {
 			return false
 		}
-		b := &bundle{head: h.headerRevision()}
+		b := &bundle{through: h.mu.rev}
 		visited := 0
 		for _, r := range h.mu.ring.from(w.next, promoteRevisions) {
 			events := r.events()

@@ -43,6 +43,9 @@
 //	    streams. Then it frees old revisions; a client that reads again gets them from the history.
 //	W7  A watcher is cancelled with the compacted revision if its next is below that revision and no
 //	    longer in the ring. Its next is never moved forward over compacted events.
+//	W8  The header of a response with events names a revision up to which the watcher has been given
+//	    everything, so a client may resume after it. These headers rise for each watcher. They may fall
+//	    within a stream, because one watcher can catch up while another is live.
 //
 // Lock order: the hub's lock comes before a stream's. Neither is held during a read from the store
 // or while something is sent.

@@ -271,7 +271,7 @@ func (h *Hub) offerMatching(r *revision, events []event) {
 		if n := len(w.part.match); n == len(events) {
 			h.offerLocked(w, r.number, r)
 		} else {
-			h.offerLocked(w, r.number, &bundle{head: r.number, parts: []part{*w.part}, events: n})
+			h.offerLocked(w, r.number, &bundle{through: r.number, parts: []part{*w.part}, events: n})
 		}
 		w.stream.mu.Unlock()
 		w.part = nil

@@ -28,7 +28,6 @@ type reader struct {
 	t      testing.TB
 	stream *Stream
 	got    map[int64]*record
-	most   ident.Revision // the revision of the latest header over events
 }
 
 // mark is a progress notification, with the number of changes that the watcher had been given
@@ -47,6 +46,7 @@ type record struct {
 	canceled  bool
 	compacted ident.Revision
 	progress  []mark
+	header    ident.Revision // of the last response with events
 }
 
 func (w *world) reader(t testing.TB) *reader {
@@ -143,11 +143,11 @@ func (r *reader) note(response *Response) {
 		if c.rev > response.Revision {
 			r.t.Fatalf("a header of revision %d stands over an event of %d", response.Revision, c.rev)
 		}
+		if c.rev <= rec.header {
+			r.t.Fatalf("an event of %d comes after a header of %d (W8)", c.rev, rec.header)
+		}
 	}
-	if response.Revision < r.most {
-		r.t.Fatalf("a header of revision %d comes after one of %d", response.Revision, r.most)
-	}
-	r.most = response.Revision
+	rec.header = response.Revision
 }
 
 func (r *reader) decode(e *mvccpb.Event, before bool) change {

@@ -107,7 +107,7 @@ func (h *Hub) removeWatcher(w *Watcher) {
 	}
 }
 
-// headerRevision returns the revision for response headers. The caller holds the hub's lock. The
+// headerRevision returns the revision for created and canceled responses. The caller holds the hub's lock. The
 // store may have published a batch that Publish has not been given yet, so this is the greater of
 // the two revisions: a client must not see a header older than what it has already read.
 func (h *Hub) headerRevision() ident.Revision { return max(h.mu.rev, h.mu.kv.Revision()) }

@@ -44,12 +44,11 @@ type Stream struct {
 
 	mu struct {
 		sync.Mutex
-		watchers    map[int64]*Watcher
-		nextID      int64
-		lagging     int            // number of lagging watchers
-		maxStart    ident.Revision // no watcher starts after this revision
-		headerFloor ident.Revision // the highest revision sent so far: headers of events must not be lower
-		closed      bool
+		watchers map[int64]*Watcher
+		nextID   int64
+		lagging  int            // number of lagging watchers
+		maxStart ident.Revision // no watcher starts after this revision
+		closed   bool
 
 		items        queue
 		controls     int       // control responses in items
@@ -84,10 +83,10 @@ type part struct {
 // bundle holds the parts of one or several revisions for one watcher. It becomes one response, or
 // several if it is large.
 type bundle struct {
-	head   ident.Revision // the revision for the response header
-	parts  []part
-	events int
-	read   *chunk // the chunk that the parts belong to; nil if they are in the ring
+	through ident.Revision // with these parts, the watcher has all its events up to this revision
+	parts   []part
+	events  int
+	read    *chunk // the chunk that the parts belong to; nil if they are in the ring
 }
 
 // chunk counts the bytes that a pass of the catch-up loop has read. They count against

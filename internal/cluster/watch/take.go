@@ -46,9 +46,6 @@ func (s *Stream) Take(dst []Response) []Response {
 			}
 		}
 	}
-	if t.merge {
-		t.raiseHeaders(len(dst))
-	}
 	if len(t.dst) == len(dst) {
 		// The ring had dropped everything that was taken. The caller has nothing to send, and so
 		// will not call Take again to confirm it.
@@ -138,9 +135,7 @@ func (t *takeState) control(c *Response) {
 	switch {
 	case c.WatchID == AllWatchers:
 		s.mu.takeID++ // no later event may be merged into a response in front of this progress
-	case !c.isProgress():
-		s.mu.headerFloor = max(s.mu.headerFloor, c.Revision)
-	default:
+	case c.isProgress():
 		if w := s.mu.watchers[c.WatchID]; w != nil {
 			w.takeID = 0 // nor may one of this watcher
 		}
@@ -174,12 +169,13 @@ func (t *takeState) events(i item) *Watcher {
 		if events == nil {
 			return t.markLagging(w, wholeRevision.number)
 		}
-		t.add(w, t.response(w, wholeRevision.number), part{r: wholeRevision}, events)
+		t.add(w, t.response(w), part{r: wholeRevision}, events)
 		return nil
 	}
 	if batch.read != nil && batch.read.source != nil && s.TakesPieces {
 		w.takeID, w.resume = 0, batch.read.source.rev+1 // it is not merged into an earlier response
-		r := t.response(w, batch.head)
+		r := t.response(w)
+		r.Revision = batch.through
 		batch.read.source.addPieces(r, w, batch.parts[0])
 		t.bytes, t.sent = takeBytes, t.sent+int64(r.Count)
 		return nil
@@ -192,13 +188,15 @@ func (t *takeState) events(i item) *Watcher {
 		}
 		lists = append(lists, events)
 	}
-	r := t.response(w, batch.head)
+	r := t.response(w)
 	for n, p := range batch.parts {
 		if r.Bytes >= fullBytes {
-			r = t.response(w, batch.head)
+			r = t.response(w)
 		}
 		t.add(w, r, p, lists[n])
 	}
+	// Only the bundle's last response may claim the revisions that had no events for w (watch.W8).
+	r.Revision = batch.through
 	clear(lists)
 	t.lists = lists
 	return nil
@@ -215,29 +213,16 @@ func (t *takeState) markLagging(w *Watcher, from ident.Revision) *Watcher {
 }
 
 // response returns the response for the next events of w: when merging, its last one of this Take if that is still
-// small, and otherwise a new one. head is the lowest revision allowed in its header.
-func (t *takeState) response(w *Watcher, head ident.Revision) *Response {
+// small, and otherwise a new one.
+func (t *takeState) response(w *Watcher) *Response {
 	if !t.merge || w.takeID != t.s.mu.takeID || t.dst[w.responseIndex].Bytes >= mergeBytes {
 		w.responseIndex, w.takeID = uint32(len(t.dst)), t.s.mu.takeID
 		t.next()
 	}
-	t.s.mu.headerFloor = max(t.s.mu.headerFloor, head)
 	w.idle = false
 	r := &t.dst[w.responseIndex]
-	r.WatchID, r.Fragment, r.Revision = w.id, w.fragment, t.s.mu.headerFloor
+	r.WatchID, r.Fragment = w.id, w.fragment
 	return r
-}
-
-// raiseHeaders raises header revisions so that they never decrease. Merging can put a later revision in
-// front of an earlier one.
-func (t *takeState) raiseHeaders(from int) {
-	most := ident.Revision(0)
-	for i := range t.dst[from:] {
-		if r := &t.dst[from+i]; r.Count > 0 {
-			r.Revision = max(r.Revision, most)
-			most = r.Revision
-		}
-	}
 }
 
 // joinAdjacent returns a and b as one slice, if b directly follows a in the same block of memory.
@@ -251,6 +236,7 @@ func joinAdjacent(a, b []byte) (both []byte, ok bool) {
 
 // add appends the events of p to r, which is a response for w. events are those of the whole revision.
 func (t *takeState) add(w *Watcher, r *Response, p part, events []event) {
+	r.Revision = p.r.number
 	w.resume = p.r.number + 1
 	for i := range cmp.Or(len(p.match), len(events)) {
 		if p.match != nil {

@@ -10,5 +10,7 @@
 //	A4  An acknowledged change of permissions holds at every member, for writes and linearizable reads.
 //	A5  Every snapshot, backup and response with several keys is the state of one moment.
 //
+// It also checks that a watch can resume after any header (watch.W8), and that no member diverges (replica.R6).
+//
 // A seed gives the same faults and choices of the clients, but does not decide the order of goroutines.
 package apisim

@@ -117,6 +117,7 @@ func (r *run) execute() {
 	start(5, (*client).holdLeases)
 	start(1, (*client).changePermissions)
 	start(2, (*client).writeGroups)
+	start(1, (*client).resumeWatches)
 	r.injectFaults(r.newClient())
 	time.Sleep(settleTime)
 	r.over.Store(true)

@@ -205,6 +205,19 @@ var planted = []struct {
 	{"an event above its header", Watches{}, "under a header", func(s *story) {
 		s.tell(s.watch(all()), events(1, putEvent(kv("a", "1", 2, 2, 1))))
 	}},
+	{"a header before its event", Watches{}, "after a header", func(s *story) {
+		s.tell(s.watch(all()), events(3, putEvent(kv("a", "1", 2, 2, 1))))
+		s.tell(0, events(3, putEvent(kv("b", "1", 3, 3, 1))))
+	}},
+	{"a header whose event never comes", Watches{}, "given a header", func(s *story) {
+		s.done(put("a", "1", 2)).done(put("b", "1", 3))
+		s.tell(s.watch(all()), events(3, putEvent(kv("a", "1", 2, 2, 1))))
+	}},
+	{"fragments with two headers", Watches{}, "the headers", func(s *story) {
+		w, first := all(), events(2, putEvent(kv("a", "1", 2, 2, 1)))
+		w.Fragment, first.Fragment = true, true
+		s.tell(s.watch(w), first).tell(0, events(3, putEvent(kv("b", "1", 3, 3, 1))))
+	}},
 	{"progress before the event", Watches{}, "progress", func(s *story) {
 		s.done(put("a", "1", 2))
 		s.tell(s.watch(all()), WatchResponse{Progress: true, Revision: 2}).tell(0, events(2, putEvent(kv("a", "1", 2, 2, 1))))

@@ -396,9 +396,9 @@ func (r *reference) feed(f *fed) {
 		list = list[1:]
 	}
 	if len(list) > 0 {
-		r.tell(f.id, events(r.revision(), list...))
+		r.tell(f.id, events(f.next, list...))
 		if r.strikes("event twice", 12) {
-			r.tell(f.id, events(r.revision(), list...))
+			r.tell(f.id, events(f.next, list...))
 		}
 	}
 	f.next++

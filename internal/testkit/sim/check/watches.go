@@ -17,6 +17,8 @@ import (
 //     asked for fragments.
 //   - complete: no event is missing between the start and the last event, or up to a revision that
 //     a progress notification has named.
+//   - resumable: a complete response with events has delivered everything up to the revision in its
+//     header. The fragments of a response share one header.
 //   - consistent: an event shows the same key and previous value as reads do (together with
 //     Accounts).
 //   - A watcher is cancelled as compacted if its next event was compacted, and only then. No
@@ -72,6 +74,8 @@ type follower struct {
 	first    ident.Revision // the lowest revision that may come; 0 if not known yet
 	last     ident.Revision // the highest revision that has come
 	promised ident.Revision // revision of the last progress notification
+	claimed  ident.Revision // header of the last complete response with events
+	header   ident.Revision // header of the last response with events, also of a fragment
 	open     bool           // the last response was a fragment with more to follow
 	ended    bool
 	lost     bool // cancelled because of a compaction
@@ -122,6 +126,9 @@ func (f *follower) follow(keys []string) {
 	if !f.complete(keys, upTo, "it was given later events, but not") {
 		return
 	}
+	if !f.complete(keys, f.claimed, fmt.Sprintf("it was given a header of %d, but not", f.claimed)) {
+		return
+	}
 	if f.w.CaughtUpTo != 0 && !f.lost && !f.ended {
 		f.complete(keys, f.w.CaughtUpTo, fmt.Sprintf("at the end it has everything up to %d, but not", f.w.CaughtUpTo))
 	}
@@ -151,6 +158,10 @@ func (f *follower) events(r *WatchResponse) bool {
 			f.violate("an event of %d came after progress to %d", at, f.promised)
 		case at == before && !f.open:
 			f.violate("the events of revision %d came in two responses", at)
+		case at <= f.claimed:
+			f.violate("an event of %d came after a header of %d", at, f.claimed)
+		case f.open && r.Revision != f.header:
+			f.violate("the fragments of one response have the headers %d and %d", f.header, r.Revision)
 		default:
 			f.given[g] = true
 			f.last = at
@@ -161,7 +172,10 @@ func (f *follower) events(r *WatchResponse) bool {
 		return false
 	}
 	if len(r.Events) > 0 {
-		f.open = r.Fragment
+		f.open, f.header = r.Fragment, r.Revision
+		if !r.Fragment {
+			f.claimed = r.Revision
+		}
 		if r.Fragment && !f.w.Fragment {
 			f.violate("the events of %d came in fragments, which it did not ask for", f.last)
 			return false
