@@ -36,6 +36,8 @@ linters:
           msg: "it skips damaged PEM blocks in silence: use pemfile or tlsconf"
         - pattern: \.NewSnapshot$
           msg: "it may show a part of a large command: use store.DB.Snapshot"
+        - pattern: ^(runtime\.SetDefaultGOMAXPROCS|debug\.Set(GCPercent|MemoryLimit)|unix\.Prctl)$
+          msg: "it tunes the whole process, which an embedded member does not own: move it to cmd"
         - pattern: ^synctest\.Test$
           msg: "it can crash the race detector: use virtualtime.Test"
 
@@ -66,6 +68,8 @@ linters:
         path: _test\.go$|^(bench|examples|packaging|test|internal/lib/pemfile|internal/lib/tlsconf|internal/testkit)/
       - text: part of a large command
         path: _test\.go$|^internal/(storage/store/snapshot|state/mvcc/view)\.go$
+      - text: tunes the whole process
+        path: _test\.go$|^(bench|cmd|test|internal/cli|internal/testkit)/
       - text: crash the race detector
         path: ^(bench|internal/testkit/virtualtime)/
       # A comment need not begin with the name, and the comment of a type covers its constants.

@@ -14,15 +14,15 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coreos/go-systemd/v22/daemon"
+	systemd "github.com/coreos/go-systemd/v22/daemon"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/grpclog"
 
-	"holdfast"
 	"holdfast/internal/api/server"
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/config"
+	"holdfast/internal/daemon"
 	"holdfast/internal/lib/memlimit"
 	"holdfast/internal/lib/platform"
 	"holdfast/internal/lib/shell"
@@ -91,15 +91,16 @@ func serve(program string, args []string) int {
 // signal ends ctx. A member that the cluster removes although it is still in
 // --peers is started again, and joins anew.
 func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, logger *zap.Logger, console bool) int {
-	m, err := holdfast.Start(ctx, c, holdfast.Options{Logger: logger, Starting: extendStart, SocketMode: socketMode})
+	options := daemon.Options{Logger: logger, Starting: extendStart, SocketMode: socketMode, Sweeping: addThread}
+	m, err := daemon.Start(ctx, c, options)
 	if err != nil {
 		if ctx.Err() != nil {
 			logger.Info("stopped by a signal before it served")
 			return endBySignal(logger)
 		}
-		if errors.Is(err, holdfast.ErrRemoved) {
+		if errors.Is(err, daemon.ErrRemoved) {
 			fail(logger, console, removedMessage)
-			_, _ = daemon.SdNotify(false, daemon.SdNotifyReady) // systemd restarts a service that ends before it is ready
+			_, _ = systemd.SdNotify(false, systemd.SdNotifyReady) // systemd restarts a service that ends before it is ready
 			return exitOK
 		}
 		fail(logger, console, "could not start: "+err.Error())
@@ -108,25 +109,25 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 	if !c.AsEtcd() || awaitReady(ctx, m) {
 		printReady(logger, console, m)
 		// A systemd unit with Type=notify, like etcd's, counts as started after this. Without systemd it does nothing.
-		if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
+		if _, err := systemd.SdNotify(false, systemd.SdNotifyReady); err != nil {
 			logger.Warn("could not notify systemd that the member is ready; systemd may stop it", zap.Error(err))
 		}
 	}
 	if awaitEnd(ctx, m); ctx.Err() != nil {
 		logger.Info("stopping on a signal")
 	}
-	if errors.Is(m.Err(), holdfast.ErrStillListed) {
-		if err := m.Close(); errors.Is(err, holdfast.ErrStillOpen) {
+	if errors.Is(m.Err(), daemon.ErrStillListed) {
+		if err := m.Close(); errors.Is(err, daemon.ErrStillOpen) {
 			fail(logger, console, "the member stopped: "+err.Error())
 			return exitFailed
 		}
 		report(logger.Warn, console, "the cluster has removed this member, but it is still listed, so it asks to join again")
 		return runMember(ctx, c, socketMode, logger, console)
 	}
-	_, _ = daemon.SdNotify(false, daemon.SdNotifyStopping+"\nSTATUS=")
+	_, _ = systemd.SdNotify(false, systemd.SdNotifyStopping+"\nSTATUS=")
 	started := time.Now()
 	err = m.Close()
-	if errors.Is(m.Err(), holdfast.ErrRemoved) {
+	if errors.Is(m.Err(), daemon.ErrRemoved) {
 		report(logger.Warn, console, removedMessage)
 		return exitOK // like etcd, so that a service manager does not restart it
 	}
@@ -144,14 +145,14 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 }
 
 // awaitEnd waits for a signal or the member's end. Meanwhile it keeps the line of "systemctl status" up to date.
-func awaitEnd(ctx context.Context, m *holdfast.Member) {
+func awaitEnd(ctx context.Context, m *daemon.Member) {
 	var ticks <-chan time.Time
 	if os.Getenv("NOTIFY_SOCKET") != "" {
 		ticks = time.Tick(time.Second)
 	}
 	for shown := ""; ; {
 		if summary := m.Summary(); summary != shown {
-			_, _ = daemon.SdNotify(false, "STATUS="+summary)
+			_, _ = systemd.SdNotify(false, "STATUS="+summary)
 			shown = summary
 		}
 		select {
@@ -166,13 +167,13 @@ func awaitEnd(ctx context.Context, m *holdfast.Member) {
 
 // awaitReady waits for the moment at which etcd tells its launcher that it is ready. It reports false if the member
 // stops before. A removed member still notifies systemd, which restarts a service that ends before it is ready.
-func awaitReady(ctx context.Context, m *holdfast.Member) bool {
+func awaitReady(ctx context.Context, m *daemon.Member) bool {
 	select {
 	case <-m.Ready():
 		return true
 	case <-m.Done():
-		if errors.Is(m.Err(), holdfast.ErrRemoved) {
-			_, _ = daemon.SdNotify(false, daemon.SdNotifyReady)
+		if errors.Is(m.Err(), daemon.ErrRemoved) {
+			_, _ = systemd.SdNotify(false, systemd.SdNotifyReady)
 		}
 	case <-ctx.Done():
 	}
@@ -199,11 +200,11 @@ func endBySignal(logger *zap.Logger) int {
 // extendStart extends systemd's start timeout and reports the progress. Without it, systemd stops a
 // unit with Type=notify after 90 seconds, but a member that receives a large snapshot needs longer.
 func extendStart(awaited string) {
-	_, _ = daemon.SdNotify(false, "EXTEND_TIMEOUT_USEC=60000000\nSTATUS=Starting: "+awaited)
+	_, _ = systemd.SdNotify(false, "EXTEND_TIMEOUT_USEC=60000000\nSTATUS=Starting: "+awaited)
 }
 
 // printReady prints or logs the member's addresses and a command to try.
-func printReady(logger *zap.Logger, console bool, m *holdfast.Member) {
+func printReady(logger *zap.Logger, console bool, m *daemon.Member) {
 	try := "Try: holdfast --help"
 	if flags := m.ClientFlags(); flags != nil {
 		try += ", or: " + shell.Command(slices.Concat([]string{"holdfast", "put"}, flags, []string{"greeting", "hello"})...)

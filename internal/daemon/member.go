@@ -66,6 +66,10 @@ type Options struct {
 
 	SocketMode os.FileMode // of Unix sockets; 0 leaves it to the umask
 
+	// Sweeping is node.Config.Sweeping. With it the owner of the process can tune the Go runtime, which a member
+	// never does by itself.
+	Sweeping func() (end func())
+
 	Sizes wiring.Sizes // for tests
 	Env   Environment
 }
@@ -206,7 +210,7 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	if err := m.prepare(ctx); err != nil {
 		return nil, err
 	}
-	if err := m.openCore(ctx, o.Sizes); err != nil {
+	if err := m.openCore(ctx, o); err != nil {
 		return nil, err
 	}
 	if err := m.startCore(ctx); err != nil {
@@ -247,9 +251,11 @@ func (m *Member) prepare(ctx context.Context) (err error) {
 
 // openCore opens the data directory, the store, the log and the raft node. It
 // creates the member if the directory is empty.
-func (m *Member) openCore(ctx context.Context, sizes wiring.Sizes) (err error) {
+func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 	options := wiring.Options{
-		FS: m.fs, Logger: m.logger, Registerer: m.registry, Sizes: sizes, Keys: m.keys, LatestVersion: m.env.MachineMax,
+		FS: m.fs, Logger: m.logger, Registerer: m.registry, Keys: m.keys, LatestVersion: m.env.MachineMax,
+		Sizes:       o.Sizes,
+		Sweeping:    o.Sweeping,
 		BeforeApply: m.env.BeforeApply,
 		Spilled:     m.env.Spilled,
 		Bootstrap:   func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },

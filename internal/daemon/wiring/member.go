@@ -94,6 +94,8 @@ type Options struct {
 	ManualCompactions bool
 	// LatestVersion is the newest machine version that the member claims to support; 0 means machine.Latest.
 	LatestVersion uint32
+	// Sweeping is node.Config.Sweeping.
+	Sweeping func() (end func())
 	// BeforeApply is node.Config.BeforeApply.
 	BeforeApply func()
 	// Spilled is machine.Options.Spilled.
@@ -270,7 +272,7 @@ func (m *Member) open() error {
 		FlushLogEntries: m.o.Sizes.FlushLogEntries,
 		KeepLogBytes:    m.o.Sizes.KeepLogBytes,
 		SnapshotTables:  m.o.Sizes.SnapshotTables,
-		Sweeping:        addThread,
+		Sweeping:        m.o.Sweeping,
 		Stores:          stores,
 		Observer:        m.guard,
 		OnApplied:       []func(*machine.Pending){m.times.OnApplied, m.recent.OnApplied},

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package wiring
+package main
 
 // exactTimers does nothing, because only Linux has late timers.
 func exactTimers(bool) {}

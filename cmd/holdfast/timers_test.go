@@ -1,6 +1,6 @@
 //go:build linux
 
-package wiring
+package main
 
 import (
 	"os"
@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/testkit/servertest"
 )
 
 // exactTimers makes the timers of a process with late timers exact, and late again afterwards. The
@@ -36,7 +38,7 @@ func TestExactTimers(t *testing.T) {
 			return err == nil && time.Duration(now) == want
 		}
 	}
-	until(t, "timers are exact", are(exactSlack))
+	servertest.WaitFor(t, "timers are exact", are(exactSlack))
 	exactTimers(false)
-	until(t, "timers are late again", are(late))
+	servertest.WaitFor(t, "timers are late again", are(late))
 }
