@@ -38,8 +38,9 @@ type devCluster struct {
 	serveFlags  []string // flags that every member gets
 	out         io.Writer
 
-	list     []*devMember
-	reserved []net.Listener // reserved ports, so that no port is used twice
+	list      []*devMember
+	reserved  []net.Listener // reserved ports, so that no port is used twice
+	allExited bool           // every member has ended by itself, and the user was told how to start it again
 }
 
 // devMember is a member of a devCluster.
@@ -101,9 +102,9 @@ func (d *devCluster) run(ctx context.Context, stop func()) (err error) {
 		if d.dir, err = os.MkdirTemp("", "holdfast-dev-"); err != nil {
 			return d.fail("make a temporary directory: %v", err)
 		}
-		defer os.RemoveAll(d.dir)
+		defer d.removeTemporaryDir()
 	}
-	defer d.stop() // runs before RemoveAll, which would delete files in use
+	defer d.stop() // runs before removeTemporaryDir
 	if err := d.plan(); err != nil {
 		return d.fail("%v", err)
 	}
@@ -119,8 +120,8 @@ func (d *devCluster) run(ctx context.Context, stop func()) (err error) {
 		return d.fail("could not start the cluster: %v", err)
 	}
 	d.printReady()
-	if d.wait(ctx) {
-		return d.fail("no member is left")
+	if d.allExited = d.wait(ctx); d.allExited {
+		return d.fail("no member is left of those that this command has started")
 	}
 	stop() // a second signal ends the process at once
 	fmt.Fprintln(d.out, "Stopping the cluster.")
