@@ -233,6 +233,24 @@ func (b *backedUp) killed() {
 	b.t.Error("no run could be killed while it wrote")
 }
 
+// TestBackupWithoutItsDisk checks that a backup warns if the earlier ones have vanished from its directory, as they do
+// from a mount point. A cluster's first backup gives no warning.
+func TestBackupWithoutItsDisk(t *testing.T) {
+	t.Parallel()
+	endpoint, dir := servertest.Start(t).Endpoint(), filepath.Join(t.TempDir(), "mount")
+	for run, vanished := range []bool{false, false, true} {
+		if vanished {
+			if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		r := servertest.Run(t, "", "backup", dir, "--endpoints", endpoint)
+		if r.Code != 0 || strings.Contains(r.Stderr, "their disk is mounted") != vanished {
+			t.Errorf("run %d exits with %d and says %q", run, r.Code, r.Stderr)
+		}
+	}
+}
+
 // TestBackupRefusals checks that the exit codes distinguish an unwritable directory from an
 // unreachable member.
 func TestBackupRefusals(t *testing.T) {

@@ -171,6 +171,7 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 		return err
 	}
 	defer client.Close()
+	first := len(dir.Chains()) == 0
 	progress := terminal.NewProgress(cmd.ErrOrStderr())
 	defer progress.End()
 	began := time.Now()
@@ -192,6 +193,9 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 		}
 	}
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "Saved %s in %s: %s in %v.%s\n", saved, file.Name, shell.Size(file.Size), time.Since(began).Round(time.Millisecond), why)
+	if first {
+		warnOfEarlierBackups(ctx, c, cmd, client, path, file.BackupID) // before confirm makes this one the last
+	}
 	if err := confirm(ctx, c, client, file.BackupID); err != nil {
 		cmdline.Warn(cmd, "the backup is complete, but the cluster could not record it, so \"status\" shows an earlier one: %v.", connect.PlainError(ctx, err))
 	}
