@@ -99,6 +99,7 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 			return endBySignal(logger)
 		}
 		if errors.Is(err, daemon.ErrRemoved) {
+			logRemovalAsEtcd(&c, logger)
 			fail(logger, console, removedMessage)
 			_, _ = systemd.SdNotify(false, systemd.SdNotifyReady) // systemd restarts a service that ends before it is ready
 			return exitOK
@@ -128,6 +129,7 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 	started := time.Now()
 	err = m.Close()
 	if errors.Is(m.Err(), daemon.ErrRemoved) {
+		logRemovalAsEtcd(&c, logger)
 		report(logger.Warn, console, removedMessage)
 		return exitOK // like etcd, so that a service manager does not restart it
 	}
@@ -142,6 +144,13 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 	}
 	logger.Info("stopped", zap.Duration("took", time.Since(started)))
 	return endBySignal(logger)
+}
+
+// logRemovalAsEtcd writes etcd's line for a removed member, for which start scripts wait: see docs/compat.md.
+func logRemovalAsEtcd(c *config.Config, logger *zap.Logger) {
+	if c.AsEtcd() {
+		logger.Warn("the member has been permanently removed from the cluster")
+	}
 }
 
 // awaitEnd waits for a signal or the member's end. Meanwhile it keeps the line of "systemctl status" up to date.

@@ -116,6 +116,33 @@ func TestImportAtStartRefusesOneOfSeveralIntegration(t *testing.T) {
 	}
 }
 
+// Bitnami's start script waits without a time limit for one of three lines of etcd.
+func TestLinesForStartScriptsIntegration(t *testing.T) {
+	t.Parallel()
+	a, b := newPlace(t), newPlace(t)
+	cluster := "--initial-cluster=a=" + a.peer + ",b=" + b.peer
+	startB := func(line string, flags ...string) (end func(syscall.Signal)) {
+		log, end := b.start(b.ours, append(flags, cluster, "--name=b")...)
+		servertest.WaitFor(t, line, func() bool { return strings.Contains(log(), line) })
+		return end
+	}
+	_, endA := a.start(a.ours, cluster, "--name=a")
+	endB := startB("established TCP streaming connection with remote peer")
+	if _, err := servertest.Client(t, b.client).Put(servertest.Within(t), "k", "v"); err != nil {
+		t.Fatal(err)
+	}
+	endB(syscall.SIGKILL)
+	endA(syscall.SIGKILL)
+
+	_, endA = a.start(a.ours, "--data-dir="+t.TempDir())
+	startB(`"error":"cluster ID mismatch"`)(syscall.SIGKILL)
+	endA(syscall.SIGKILL)
+
+	log, _ := a.start(a.ours, cluster, "--name=a", "--force-new-cluster")
+	servertest.WaitFor(t, readyLine, func() bool { return strings.Contains(log(), readyLine) })
+	startB("the member has been permanently removed from the cluster")
+}
+
 func TestReadyNeedsMajorityAsEtcdIntegration(t *testing.T) {
 	t.Parallel()
 	a, b := newPlace(t), newPlace(t)
