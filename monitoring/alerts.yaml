@@ -91,6 +91,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The state of {{ $labels.instance }} differs from that of the majority; it serves no requests. "holdfast member repair" fetches a new copy.'
+      - alert: holdfastMemberDiverged
+        expr: holdfast_diverged{job=~".*(etcd|holdfast).*"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has committed writes that a leader lacks; it neither serves nor votes. Keep its data directory.'
       - alert: holdfastMemberUnhealthy
         expr: holdfast_health_fault{job=~".*(etcd|holdfast).*"} == 1
         for: 1m

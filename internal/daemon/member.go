@@ -438,6 +438,8 @@ func (m *Member) Summary() string {
 		role = "Learner"
 	}
 	switch state, _ := m.node.Health(); {
+	case m.core.Guard().Divergence() != "":
+		return role + ", unhealthy: it has writes that the leader lacks"
 	case m.node.Corrupt() || m.node.Damaged():
 		return role + ", unhealthy: its data is damaged"
 	case state.Reason() != "":

@@ -26,7 +26,8 @@ func (c *holdfastClusterServer) Repair(ctx context.Context, r *holdfastpb.Repair
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return nil, status.FromContextError(ctx.Err()).Err()
-	case errors.Is(err, integrity.ErrNothingToRepair), errors.Is(err, integrity.ErrRepairing), errors.Is(err, integrity.ErrNobodyToAsk):
+	case errors.Is(err, integrity.ErrNothingToRepair), errors.Is(err, integrity.ErrRepairing), errors.Is(err, integrity.ErrNobodyToAsk),
+		errors.Is(err, integrity.ErrDiverged):
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	case err != nil:
 		return nil, status.Error(codes.Unavailable, err.Error()) // the text with all its reasons, for operators
@@ -51,6 +52,8 @@ func (c *holdfastClusterServer) repairOther(ctx context.Context, member uint64) 
 		return nil, status.FromContextError(ctx.Err()).Err()
 	case err != nil && strings.Contains(err.Error(), integrity.ErrNothingToRepair.Error()): // only its text comes from the other member
 		return nil, status.Error(codes.FailedPrecondition, integrity.ErrNothingToRepair.Error())
+	case err != nil && strings.Contains(err.Error(), integrity.ErrDiverged.Error()):
+		return nil, status.Error(codes.FailedPrecondition, integrity.ErrDiverged.Error())
 	case err != nil:
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}

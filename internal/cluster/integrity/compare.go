@@ -145,6 +145,8 @@ func (g *Guard) runReports(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
+		case <-g.diverged:
+			return // the digests of two histories say nothing about either
 		case <-g.reports.wake:
 		case <-timer.C():
 		}

@@ -15,6 +15,7 @@
 //	G2  A quarantine is recorded on disk before a restart can forget it. The record is removed only after the
 //	    new state has agreed with the majority, by digest and by hash.
 //	G3  While no majority agrees, every member refuses reads and writes. No member is in quarantine for that.
+//	G4  A member that has diverged from its leader refuses reads and writes, and is never repaired (diverged.go).
 //
 // Use: pass the Guard that New returns as node.Config.Observer. The node runs it.
 package integrity
@@ -41,7 +42,8 @@ type Config struct {
 	Logger         *zap.Logger
 	Metrics        *Metrics
 	QuarantineFile QuarantineFile // keeps a quarantine across restarts
-	RepairCommand  string         // the command by which an operator repairs this member
+	DivergenceFile DivergenceFile
+	RepairCommand  string // the command by which an operator repairs this member
 }
 
 // QuarantineFile keeps the record of a quarantine. With the zero value a restart forgets the
@@ -61,6 +63,8 @@ type Guard struct {
 	reports    reports
 	quarantine quarantine
 	repairing  atomic.Bool
+	divergence atomic.Pointer[string] // its proof
+	diverged   chan struct{}          // closed when divergence is set
 }
 
 var _ node.Observer = (*Guard)(nil)
@@ -68,17 +72,20 @@ var _ node.Observer = (*Guard)(nil)
 // New creates the Guard of one node.
 func New(c Config) *Guard {
 	c.RepairCommand = cmp.Or(c.RepairCommand, "holdfast member repair")
-	g := &Guard{Config: c}
+	g := &Guard{Config: c, diverged: make(chan struct{})}
 	running := context.Background()
 	g.running.Store(&running)
 	g.reports.init()
 	return g
 }
 
-// Begin implements node.Observer. It restores the quarantine of an earlier run.
+// Begin implements node.Observer. It restores the quarantine or the divergence of an earlier run.
 func (g *Guard) Begin(n *node.Node) {
 	g.node = n
 	g.beginQuarantine()
+	if proof := g.DivergenceFile.Proof; proof != "" {
+		g.Diverged(proof)
+	}
 }
 
 // Run implements node.Observer. It compares digests and scrubs the store until the node ends.
@@ -89,7 +96,9 @@ func (g *Guard) Run(ctx context.Context) {
 		defer g.node.Recover("scrubber")
 		g.runScrubber(ctx)
 	})
+	group.Go(func() { g.recordDivergence(ctx) })
 	g.runReports(ctx)
+	<-ctx.Done()
 	group.Wait()
 }
 

@@ -32,7 +32,7 @@ func (g *Guard) Hash(ctx context.Context, request []byte) ([]byte, error) {
 
 // hash hashes all keys at a revision; 0 means the latest.
 func (g *Guard) hash(ctx context.Context, rev ident.Revision) (h keyHash, err error) {
-	if g.node.Damaged() {
+	if g.node.Damaged() || g.Divergence() != "" {
 		return h, node.ErrCorrupt
 	}
 	h.hash, h.compacted, h.revision, err = g.node.KV().HashKV(ctx, rev)

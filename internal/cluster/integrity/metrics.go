@@ -10,6 +10,7 @@ import (
 type Metrics struct {
 	differing     prometheus.Counter
 	quarantined   prometheus.Gauge
+	diverged      prometheus.Gauge
 	scrubPasses   prometheus.Counter
 	scrubBytes    prometheus.Counter
 	scrubProblems prometheus.Counter
@@ -23,5 +24,7 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		scrubPasses:   metric.Counter(r, "holdfast_scrub_passes_total", "Completed scrubs, each of which reads and checks the whole store."),
 		scrubBytes:    metric.Counter(r, "holdfast_scrub_bytes_total", "Bytes that scrubs have read."),
 		scrubProblems: metric.Counter(r, "holdfast_scrub_problems_total", "Damaged or inconsistent data that scrubs have found."),
+		diverged: metric.Gauge(r, "holdfast_diverged",
+			"Whether this member refuses clients because it has committed writes that a leader lacks: 1 or 0."),
 	}
 }

@@ -57,8 +57,12 @@ func (g *Guard) updateTrust() {
 		standing = node.Doubted
 	}
 	q.mu.Unlock()
+	quarantined := standing != node.Trusted
+	if g.Divergence() != "" {
+		standing, quarantined = node.Wrong, false // the advice for a quarantine is a repair
+	}
 	g.node.Trust.Set(standing) // without q.mu: it answers callers, which may call Quarantine
-	g.Metrics.quarantined.Set(metric.Bool(standing != node.Trusted))
+	g.Metrics.quarantined.Set(metric.Bool(quarantined))
 }
 
 // Quarantine returns why the member refuses reads and writes, or "" if it does not.
@@ -67,6 +71,8 @@ func (g *Guard) Quarantine() string {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
+	case g.Divergence() != "":
+		return g.Divergence()
 	case q.mu.cause != "":
 		return q.mu.cause
 	case q.mu.alarmed:

@@ -35,6 +35,9 @@ type Repaired struct {
 // majority. If they agree, it ends the quarantine and clears the alarm. If ctx ends first, Repair can be called again.
 func (g *Guard) Repair(ctx context.Context) (Repaired, error) {
 	started := g.node.Clock.Now()
+	if g.Divergence() != "" {
+		return Repaired{}, ErrDiverged
+	}
 	if !g.repairable() {
 		return Repaired{}, ErrNothingToRepair
 	}

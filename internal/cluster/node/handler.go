@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/ident"
 )
@@ -77,7 +78,7 @@ func (l *loopState) receive(m transport.Message) error {
 		if m.Raft == nil || ident.MemberID(m.Raft.GetFrom()) != m.From || ident.MemberID(m.Raft.GetTo()) != m.To || !l.hasRoomFor(&m) {
 			return nil
 		}
-		return l.node.Replica.Receive(m.Raft)
+		return l.receiveRaft(m.Raft)
 	case transport.KindForward:
 		if a, ok := l.node.Peers.parseForward(m); ok {
 			l.receivedForwards = append(l.receivedForwards, a)
@@ -95,6 +96,16 @@ func (l *loopState) receive(m transport.Message) error {
 		l.handleGone(m.From)
 	}
 	return nil
+}
+
+// receiveRaft gives a message to the replica. A divergence is no failure: the member must keep running to report it.
+func (l *loopState) receiveRaft(m *raftpb.Message) error {
+	err := l.node.Replica.Receive(m)
+	if proof, ok := errors.AsType[*replica.Divergence](err); ok {
+		l.node.Observer.Diverged(proof.Error())
+		return nil
+	}
+	return err
 }
 
 // queueMessages prepares raft's messages for sending. Snapshots go to the goroutine that sends them.

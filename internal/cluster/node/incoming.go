@@ -86,7 +86,7 @@ func (p *Peers) Snapshot(from ident.MemberID, m *raftpb.Message, id uint64) (_ t
 		return nil, ErrStopped
 	case in.refetch == nil && in.at.Index <= status.Index:
 		// raft answers the sender with this member's progress.
-		n.runOnLoop(func(l *loopState) error { return l.node.Replica.Receive(m) })
+		n.runOnLoop(func(l *loopState) error { return l.receiveRaft(m) })
 		return nil, errSnapshotLate
 	case ident.Term(m.GetTerm()) < status.Term:
 		return nil, errSnapshotLate
@@ -269,7 +269,7 @@ func (in *incomingSnapshot) offerToRaft(l *loopState) error {
 		m = proto.Clone(m).(*raftpb.Message)
 		m.Term, m.From = new(uint64(now.Term)), new(uint64(now.Leader))
 	}
-	if err := l.node.Replica.Receive(m); err != nil {
+	if err := l.receiveRaft(m); err != nil {
 		return err
 	}
 	if err := l.dispatch(); err != nil {

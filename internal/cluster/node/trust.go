@@ -93,6 +93,8 @@ type Observer interface {
 	Applied(p *machine.Pending)
 	// Adopted is called when a snapshot has replaced the member's state.
 	Adopted()
+	// Diverged is called by the loop when a leader has contradicted a committed entry (replica.R6).
+	Diverged(proof string)
 	// Report is called by the loop with each message of kind KindDigest.
 	Report(m transport.Message)
 	// Hash answers the peer call CallHash.
@@ -111,6 +113,7 @@ func (nopObserver) Run(context.Context)      {}
 func (nopObserver) Alarms([]machine.Alarm)   {}
 func (nopObserver) Applied(*machine.Pending) {}
 func (nopObserver) Adopted()                 {}
+func (nopObserver) Diverged(string)          {}
 func (nopObserver) Report(transport.Message) {}
 func (nopObserver) Advise(err error) error   { return err }
 func (nopObserver) Failed(error)             {}

@@ -14,7 +14,12 @@ import (
 // Receive handles a message from another member. It drops messages that other members should not
 // send, and messages from members that raft no longer knows. That is safe, because any message may
 // get lost. The caller must not change m afterwards.
+//
+// It returns a *Divergence at most once, and drops all messages from then on (R6). Any other error is a failure.
 func (r *Replica) Receive(m *raftpb.Message) error {
+	if r.diverged {
+		return nil
+	}
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgSnap,
 		raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp, raftpb.MsgTimeoutNow,
@@ -34,6 +39,12 @@ func (r *Replica) Receive(m *raftpb.Message) error {
 	if !validEntries(m) {
 		r.logger.Warningf("dropping a message of type %v from member %v: its entries do not follow each other", m.GetType(), ident.MemberID(m.GetFrom()))
 		return nil
+	}
+	if proof := r.findDivergence(m); proof != nil {
+		if err := r.leave(m); err != nil {
+			return err
+		}
+		return proof
 	}
 	delete(r.gone, m.GetFrom())
 	if r.dropsCampaign(m) || r.holdsVote(m) || r.answersRead(m) {

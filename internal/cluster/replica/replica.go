@@ -18,6 +18,8 @@
 //	R5  No answer relies on followers refusing their votes for an election timeout. A member may
 //	    forget its leader at any time, so each read index is confirmed by a majority. The
 //	    request of a follower counts as its confirmation (read.go).
+//	R6  A member whose committed entries a leader contradicts takes no further part in raft, so its
+//	    log and its store stay as they are (diverge.go). That never happens within the fault model.
 package replica
 
 import (
@@ -57,6 +59,7 @@ type Config struct {
 	HeartbeatTicks int // ticks between a leader's heartbeats
 	PreVote        bool
 	Logger         raft.Logger
+	Diverged       bool // Receive has returned a *Divergence in an earlier run
 }
 
 // Replica is one member. The package comment says which goroutine may call which method.
@@ -79,6 +82,11 @@ type Replica struct {
 	failover    *failover       // nil unless an election is under way because the leader is gone
 	durable     hardState       // the hard state of the latest Append returned by Next
 	acked       ack             // the latest acknowledgement in such an Append
+
+	// loggedCommit is the commit index of the last Append that is done. raft's own commit index may cover entries
+	// that have not replaced their predecessors in the log yet.
+	loggedCommit ident.Index
+	diverged     bool // see R6
 
 	adopted ident.Index // applied index of the machine at Adopt; used by the applier
 }
@@ -139,6 +147,7 @@ func Open(c Config) (*Replica, error) {
 	}
 	r := &Replica{id: c.Member, raw: raw, storage: s, log: c.Log, logger: c.Logger, preVote: c.PreVote, gone: map[uint64]bool{},
 		abstention: abstention{election: c.ElectionTicks}, durable: hardState{s.hard.GetTerm(), s.hard.GetVote()}}
+	r.loggedCommit, r.diverged = ident.Index(s.hard.GetCommit()), c.Diverged
 	r.machine.Store(c.Machine)
 	r.configured(confState)
 	r.refresh()
@@ -151,6 +160,9 @@ func (r *Replica) TermAt(i ident.Index) (ident.Term, error) { return r.log.Term(
 
 // Tick advances raft's clock by one tick.
 func (r *Replica) Tick() {
+	if r.diverged {
+		return
+	}
 	before := r.raw.BasicStatus()
 	if !r.abstainTick() {
 		r.raw.Tick()
@@ -163,7 +175,7 @@ func (r *Replica) Tick() {
 
 // Campaign starts an election now. The only voter of a cluster uses it to avoid the election timeout.
 func (r *Replica) Campaign() error {
-	if r.abstention.on {
+	if r.abstention.on || r.diverged {
 		return nil
 	}
 	return r.raw.Campaign()
@@ -302,6 +314,7 @@ func (r *Replica) Done(w Work) error {
 	switch w := w.(type) {
 	case *Append:
 		responses = w.responses
+		r.loggedCommit = max(r.loggedCommit, ident.Index(w.HardState.GetCommit()))
 		if at := w.Snapshot.GetMetadata(); at != nil {
 			r.storage.setApplied(ident.Position{Index: ident.Index(at.GetIndex()), Term: ident.Term(at.GetTerm())}, at.GetConfState())
 		}

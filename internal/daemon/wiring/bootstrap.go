@@ -167,6 +167,14 @@ func (m *Member) forceNewCluster() error {
 	if err != nil {
 		return fmt.Errorf("--force-new-cluster: %w", err)
 	}
+	// The operator has chosen this member's history. The mark goes after the removal of the others is in the log, so
+	// that a crash in between cannot bring the member back to their cluster.
+	if m.marks.Divergence != "" {
+		if err := m.dir.EndDivergence(); err != nil {
+			return fmt.Errorf("--force-new-cluster: %w", err)
+		}
+		m.marks.Divergence = ""
+	}
 	if !forced {
 		if err := m.dir.SetForced(true); err != nil {
 			return err

@@ -226,6 +226,7 @@ func (m *Member) open() error {
 		ElectionTicks:  election,
 		HeartbeatTicks: 1,
 		PreVote:        c.PreVote,
+		Diverged:       m.marks.Divergence != "",
 		Logger:         raftLogger{m.o.Logger.Named("raft").Sugar()},
 	})
 	if err != nil {
@@ -255,6 +256,10 @@ func (m *Member) open() error {
 				return stores.Locked(func() error { return dir.SetQuarantine(cause, damaged) })
 			},
 			Release: func() error { return stores.Locked(dir.EndQuarantine) },
+		},
+		DivergenceFile: integrity.DivergenceFile{
+			Proof: m.marks.Divergence,
+			Keep:  func(proof string) error { return stores.Locked(func() error { return dir.SetDivergence(proof) }) },
 		},
 	})
 	m.node = node.New(node.Config{

@@ -3,10 +3,11 @@ package datadir
 // Marks has the contents of the optional files that affect the start of a member.
 type Marks struct {
 	Quarantine Quarantine // the zero value if the store is not in quarantine
+	Divergence string     // the proof that a leader lacks entries that the member has committed, or ""
 	NewCluster uint32     // version of the state machine with which a new cluster must begin, or 0
 }
 
-// Marks reads the files DISOWNED, QUARANTINE and NEW. An error means that the member must not
+// Marks reads the files DISOWNED, QUARANTINE, DIVERGED and NEW. An error means that the member must not
 // start: one of them is damaged or unreadable, the log is that of another directory, or the cluster refuses the directory (ErrDisowned).
 // The member's start and the checks of a stopped member all call it, so that they agree.
 func (d *Dir) Marks() (m Marks, err error) {
@@ -17,6 +18,9 @@ func (d *Dir) Marks() (m Marks, err error) {
 		return Marks{}, err
 	}
 	if m.Quarantine, _, err = d.Quarantine(); err != nil {
+		return Marks{}, err
+	}
+	if m.Divergence, err = d.Divergence(); err != nil {
 		return Marks{}, err
 	}
 	m.NewCluster, err = d.NewCluster()

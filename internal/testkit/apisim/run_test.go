@@ -123,6 +123,11 @@ func (r *run) execute() {
 	r.over.Store(true)
 	defer time.AfterFunc(finishLimit, cancel).Stop()
 	running.Wait()
+	for _, m := range r.Members {
+		if m.Member != nil && m.Node().Corrupt() { // both a divergence and a quarantine survive restarts
+			r.T.Errorf("%s has diverged, or is in quarantine", m.Name)
+		}
+	}
 	if root.Err() != nil {
 		r.T.Fatalf("A2: the clients have not finished %v after the last fault", finishLimit)
 	}

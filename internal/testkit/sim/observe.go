@@ -112,6 +112,9 @@ func (w *World) observeMember(h *host) (changed bool) {
 		}
 		s.first = first
 	}
+	if proof := l.member().Guard().Divergence(); proof != "" {
+		w.wrong("%s has diverged within the fault model (replica.R6): %s", h.name, proof)
+	}
 	if corrupt := n.Corrupt(); corrupt != s.corrupt {
 		s.corrupt = corrupt
 		if corrupt {

@@ -17,10 +17,14 @@ import (
 func checkAll(f *facts) *findingList {
 	r := &findingList{connectionFlags: f.connectionFlags}
 	for _, m := range f.endpoints {
+		if m.diverged() {
+			r.add("diverged", "name", f.nameAt(m)) // that explains whatever else fails there
+			continue
+		}
 		f.checkConnection(r, m)
 	}
 	f.checkQuorum(r)
-	members := f.responding()
+	members := withoutDiverged(f.responding())
 	f.compareMembers(r, members)
 	f.checkHealth(r, members)
 	f.checkAddresses(r)

@@ -52,6 +52,8 @@ var clusterConditions = []Condition{
 var memberConditions = []Condition{
 	{"alarm-corrupt", Error, "The alarm CORRUPT is active for member {member}: its state differs from the others', or is damaged.",
 		adviceRepair},
+	{"diverged", Error, "The member {name} has committed writes that a leader lacks, so it neither serves nor votes.",
+		adviceDiverged},
 	{"quarantined", Error, "The member at {endpoint} is in quarantine and refuses reads and writes.",
 		adviceRepair},
 	{"alarm-no-space", Error, "The alarm NOSPACE is active for member {member}: writes that need space are refused.",
@@ -197,6 +199,8 @@ var directoryConditions = []Condition{
 		"Bring back the directory with which the member ran before. If it is lost, remove the member from the cluster, add it again, and start it with an empty directory.\n" + datadir.DisownedAdvice},
 	{"start-refused", Error, "A start with {path} is refused: {cause}.",
 		"Do what that refusal says. It lasts when the other members are silent, and when this one is restarted."},
+	{"diverged-mark", Error, "The member has writes that a leader lacks: {cause}.",
+		adviceDiverged},
 	{"quarantine-mark", Error, "The member was put into quarantine: {cause}.",
 		"Start it with the others and run \"holdfast member repair\" against it."},
 	{"directory-open", Warning, "The data directory {path} is open to other users: its mode is {mode}.",

@@ -91,6 +91,8 @@ func (d *directoryCheck) run() {
 		d.add("directory-disowned", "path", d.path, "cause", cause)
 	case err != nil:
 		d.addError(err)
+	case marks.Divergence != "":
+		d.add("diverged-mark", "cause", marks.Divergence)
 	case marks.Quarantine.Cause != "":
 		d.add("quarantine-mark", "cause", marks.Quarantine.Cause)
 	}

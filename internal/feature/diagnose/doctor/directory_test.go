@@ -325,6 +325,20 @@ func TestDirectories(t *testing.T) {
 		}
 		only(t, found, "directory-disk-full", "Only # are free")
 	})
+	t.Run("diverged", func(t *testing.T) {
+		dir := copied(t, whole)
+		d, err := datadir.Open(vfs.Default, dir, datadir.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := d.SetDivergence("entry 7 differs"); err != nil {
+			t.Fatal(err)
+		}
+		if err := d.Close(); err != nil {
+			t.Fatal(err)
+		}
+		only(t, diagnose(t, dir), "diverged-mark", "The member has writes that a leader lacks: entry 7 differs.")
+	})
 	t.Run("quarantine", func(t *testing.T) {
 		dir := copied(t, whole)
 		d, err := datadir.Open(vfs.Default, dir, datadir.Options{})

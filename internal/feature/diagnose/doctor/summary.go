@@ -149,7 +149,7 @@ func (f *facts) isFence(a *pb.AlarmMember) bool {
 // listMembers returns the members by name; those without one come last. If no member has told who they are, it lists the
 // endpoints that show their metrics.
 func (f *facts) listMembers() []Member {
-	front := highestApplied(f.responding())
+	front := highestApplied(withoutDiverged(f.responding()))
 	list := []Member{}
 	for _, member := range f.members {
 		v := Member{ID: fmt.Sprintf("%x", member.ID), Name: member.Name, ClientURLs: member.ClientURLs, PeerURLs: member.PeerURLs, Learner: member.IsLearner}
@@ -189,7 +189,7 @@ func (v *Member) fill(m *endpointState, maxApplied uint64) {
 	if s := m.status; s != nil {
 		hasLeader, isLeader, learner = s.Leader != 0, s.Leader == m.id, s.IsLearner
 		v.Index, v.Revision = strconv.FormatUint(s.RaftIndex, 10), strconv.FormatInt(s.Header.Revision, 10)
-		v.Behind, v.Bytes = maxApplied-s.RaftAppliedIndex, s.DbSize
+		v.Behind, v.Bytes = maxApplied-min(maxApplied, s.RaftAppliedIndex), s.DbSize
 	}
 	if releases := m.metrics.values("holdfast_version", "version"); v.Version == "" && len(releases) > 0 {
 		v.Version = releases[0]
@@ -197,6 +197,8 @@ func (v *Member) fill(m *endpointState, maxApplied uint64) {
 		v.Version = "etcd " + m.status.Version
 	}
 	switch {
+	case m.diverged():
+		v.Role = "diverged"
 	case learner:
 		v.Role = "learner"
 	case isLeader:

@@ -70,7 +70,8 @@ func (f *facts) judge(r *findingList) Verdict {
 			priorities = append([]string{"quarantined"}, priorities...)
 		}
 	}
-	for _, id := range priorities {
+	// The usual advice for a lost quorum could destroy the only copy of a diverged member's writes.
+	for _, id := range append([]string{"diverged"}, priorities...) {
 		if found := r.find(id); found != nil {
 			first = *found
 			break
@@ -83,7 +84,7 @@ func (f *facts) judge(r *findingList) Verdict {
 	switch {
 	case leaderless || f.writesStall() || f.sourceLost():
 		v.Health = Unavailable
-	case len(f.responding()) == 0 && first.ID != "quarantined":
+	case len(f.responding()) == 0 && first.ID != "quarantined" && first.ID != "diverged":
 		v.Health = Unknown
 	case first.Severity == Error:
 		v.Health = Degraded
@@ -95,6 +96,8 @@ func (f *facts) judge(r *findingList) Verdict {
 		// The commands for warnings are not urgent, and some cannot be undone.
 		v.Next = shell.ToCluster(f.connectionFlags, "doctor")
 		return v
+	case first.ID == "diverged": // the member is up, but its vote does not count
+		v.Sentence = first.Sentence
 	case v.Sentence == "" || slices.Contains([]string{"no-quorum", "cluster-mismatch", "foreign-peer", "member-disk-full", "member-stalled", "link-cut"}, first.ID):
 		v.Sentence = first.Sentence
 	case first.ID != "member-silent" || len(r.steps[first]) == 1:

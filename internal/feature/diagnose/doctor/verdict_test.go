@@ -243,6 +243,21 @@ func TestSurvivorsThatCannotBeCompared(t *testing.T) {
 	}
 }
 
+// TestDivergedMember: the verdict names a member that is ahead of its leader, and does not blame the others for lagging.
+func TestDivergedMember(t *testing.T) {
+	t.Parallel()
+	c := model{{id: 1, running: true, index: 10}, {id: 2, running: true, index: 10}, {id: 3, running: true, index: 1e6}}
+	o := c.overview(c[0])
+	o.Members[2].Metrics = "holdfast_diverged 1\n"
+	s := Summarize(o, nil)
+	expect(t, s.Findings, "diverged",
+		"The member m3 has committed writes that a leader lacks, so it neither serves nor votes.")
+	absent(t, s.Findings, "member-lagging", "quarantined")
+	if s.Verdict.Finding != "diverged" || s.Members[0].Behind != 0 || s.Members[2].Role != "diverged" {
+		t.Errorf("%+v", s)
+	}
+}
+
 // TestQuarantineBlocksElection: two of three members run, but elect nobody if the one in quarantine has the longer log.
 func TestQuarantineBlocksElection(t *testing.T) {
 	t.Parallel()
