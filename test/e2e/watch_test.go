@@ -429,8 +429,9 @@ func TestWatchProgress(t *testing.T) {
 	}
 
 	idle := w.stream()
-	idle.created(&pb.WatchCreateRequest{Key: []byte("idle"), ProgressNotify: true, WatchId: 5})
 	idle.created(&pb.WatchCreateRequest{Key: []byte("idle2"), WatchId: 6})
+	// This one is created last, because its notifications may overtake the response to a later request.
+	idle.created(&pb.WatchCreateRequest{Key: []byte("idle"), ProgressNotify: true, WatchId: 5})
 	for range 2 {
 		if r := idle.next(); r.WatchId != 5 || r.Header.Revision != rev+2 || len(r.Events) != 0 {
 			t.Fatalf("the idle watcher is told %v", r)
@@ -438,7 +439,7 @@ func TestWatchProgress(t *testing.T) {
 	}
 }
 
-// While a watcher reads the history, every header has the revision of the store, and there is no
+// While a watcher reads the history, no header is ahead of its events, and there is no
 // progress notification until the watcher is up to date.
 func TestWatchProgressWhileCatchingUpIntegration(t *testing.T) {
 	t.Parallel()
@@ -460,8 +461,8 @@ func TestWatchProgressWhileCatchingUpIntegration(t *testing.T) {
 		if len(r.Events) == 0 {
 			t.Fatalf("progress %v comes before revision %d", r, next)
 		}
-		if r.Header.Revision != last {
-			t.Fatalf("a header says %d, the store is at %d", r.Header.Revision, last)
+		if through := r.Events[len(r.Events)-1].Kv.ModRevision; r.Header.Revision != through {
+			t.Fatalf("a header says %d, and its last event is of %d", r.Header.Revision, through)
 		}
 		for _, e := range r.Events {
 			if e.Kv.ModRevision != next {
