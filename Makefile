@@ -5,9 +5,10 @@
 
 ##@ Build and run
 
+# The compiler's flags are those of the tests, which then reuse this build. For a debugger, use a plain "go build".
 build: ## the binary, in bin/
 	@[ -e bin/holdfast ] || echo "The first build takes some minutes."
-	go build -trimpath -o bin/holdfast ./cmd/holdfast
+	go build -trimpath -gcflags=all=-dwarf=false -ldflags=-w -o bin/holdfast ./cmd/holdfast
 
 serve: build ## a single member in ./default.holdfast
 	bin/holdfast serve

@@ -9,8 +9,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD
 
-# With -trimpath, the copy shares the build cache with this tree.
-export GOFLAGS="${GOFLAGS:-} -trimpath -vet=off -buildvcs=false"
+# With these settings, the copy shares the build cache with "make test".
+export GOFLAGS="${GOFLAGS:-} -trimpath -vet=off -gcflags=all=-dwarf=false -buildvcs=false" CGO_ENABLED=0
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

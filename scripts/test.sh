@@ -13,8 +13,9 @@ set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 
 # With -trimpath, the tests share the build cache with "make build" and with other checkouts.
-# The linters include go vet, so go test need not repeat it.
-export GOFLAGS="${GOFLAGS:-} -trimpath -vet=off"
+# The linters include go vet, so go test need not repeat it. The linker drops the debug information of
+# tests, so the compiler need not write it. Stack traces keep their files and lines.
+export GOFLAGS="${GOFLAGS:-} -trimpath -vet=off -gcflags=all=-dwarf=false"
 
 # Package launch finds this binary by itself. The modules that do not use that package are told.
 binary=${HOLDFAST_BINARY:-$PWD/bin/test/holdfast}
@@ -22,10 +23,11 @@ marked='Integration$'
 proxies=./internal/testkit/reverseproxy
 browser=test/e2e/browser
 lint=./internal/testkit/lint
+unit_packages=(etcd-server etcd-client python3-etcd3)
 
 stage_unit() {
-	need etcd-server etcd-client python3-etcd3
-	GOBIN=$PWD/bin/h2spec go install -C test/h2spec -buildvcs=false tool
+	need "${unit_packages[@]}"
+	GOBIN=$PWD/bin/h2spec go install -C test/h2spec -buildvcs=false -ldflags='-s -w' tool
 	PATH=$PWD/bin/h2spec:$PATH
 	# Most parallel tests only wait. The longest packages are named first, so that they start first.
 	# shellcheck disable=SC2046 # one argument for each package
@@ -105,6 +107,14 @@ stage_lint() {
 need() {
 	scripts/packages.sh "$@" || [ -z "${CI:-}" ]
 }
+
+# download fetches what the stages of "make test" need. They repeat a step that has failed, and report it.
+download() {
+	need "${unit_packages[@]}"
+	go list -deps -test ./...
+	go list -C test/h2spec -deps tool
+	go list -C test/parity -deps -test ./... go.etcd.io/etcd/{server,etcdctl,etcdutl}/v3
+} >/dev/null 2>&1
 
 # packages_except lists the directories of the main module's packages, without the given ones.
 packages_except() {
@@ -217,8 +227,10 @@ build -o bin/test/summary ./internal/testkit/summary || exit
 for name; do
 	case $name in
 	test)
-		stage unit
-		stage parity
+		# Downloads need the network and the build needs the processors, so they run at the same time. Then parity
+		# uses the time in which the unit tests wait for their members.
+		{ download | build_for unit >&3; } 3>&1
+		{ stage parity >&3 | stage unit; } 3>&1
 		;;
 	integration)
 		stage processes

@@ -64,8 +64,8 @@ func tellEverywhere(t *testing.T, args ...string) {
 	}
 }
 
-// TestLab tells the story to one server in both languages: what one telling leaves behind does not disturb the next.
-func TestLab(t *testing.T) {
+// This test tells the story to one server in both languages: what one telling leaves behind does not disturb the next.
+func TestLabIntegration(t *testing.T) {
 	t.Parallel()
 	tellEverywhere(t, "--endpoint", strings.TrimPrefix(servertest.Start(t).Endpoint(), "http://"))
 }

@@ -105,12 +105,12 @@ func (u *upgradable) versions(member int) (current, supported uint32) {
 	return 0, 0
 }
 
-// TestRollingUpgrade replaces the members of a cluster under load by those of a newer build, one at a time, and
+// This test replaces the members of a cluster under load by those of a newer build, one at a time, and
 // then by the older build again. The machine version stays until "holdfast upgrade finish" raises it. No member
 // differs, no alarm is raised, and no acknowledged write is lost. After the raise the old build refuses to start.
 // HOLDFAST_RELEASED names the binary of a release to upgrade from. Without it, the newer build is this one with
 // one more machine version.
-func TestRollingUpgrade(t *testing.T) {
+func TestRollingUpgradeIntegration(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("it builds another binary and runs three members of each")

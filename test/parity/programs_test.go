@@ -55,7 +55,8 @@ func programsOf(t *testing.T, version string) programs {
 	if _, err := os.Stat(p.tools); err == nil {
 		return p
 	}
-	build := exec.Command("go", "build", "-o", dir+"/", "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/etcdctl/v3", "go.etcd.io/etcd/etcdutl/v3")
+	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", dir+"/",
+		"go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/etcdctl/v3", "go.etcd.io/etcd/etcdutl/v3")
 	build.Dir = filepath.Join("etcds", "v"+version)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build etcd %s: %v\n%s", version, err, out)

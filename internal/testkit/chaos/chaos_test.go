@@ -103,9 +103,9 @@ func (l *load) writes(through []*box, what string) {
 	}
 }
 
-// TestThree checks with three members, under failures of processes and links, that no acknowledged
+// TestThreeIntegration checks with three members, under failures of processes and links, that no acknowledged
 // write is lost or reordered, and that the guarantees of reads, watches and leases hold.
-func TestThree(t *testing.T) {
+func TestThreeIntegration(t *testing.T) {
 	seed := seedOf(t)
 	f := newFleet(t, 3, 500*time.Millisecond)
 	l := f.work(seed, 9, 15)

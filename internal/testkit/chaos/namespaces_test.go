@@ -230,7 +230,7 @@ func (l *load) another(cut *box, what string) {
 	}
 }
 
-// TestNamespacesIntegration checks the same as TestThree for members with their own addresses. The kernel
+// TestNamespacesIntegration checks the guarantees for members with their own addresses. The kernel
 // drops the packets between them, and no proxy is involved.
 func TestNamespacesIntegration(t *testing.T) {
 	if testing.Short() {
